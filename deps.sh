@@ -1,5 +1,5 @@
 #!/bin/bash
-# deps.sh [--list] [build|test|ci|soak] - installs the Debian packages that building (and testing) needs and that are missing.
+# deps.sh [--list] [build|test|full|soak] - installs the Debian packages that building (and testing) needs and that are missing.
 # As root, or by sudo; where neither is possible it says what to install, and fails.
 # Without dpkg it installs nothing: it names the missing programs and libraries, if there are any.
 # --list only prints the packages; `--list chroot` those that the mount and S3 tests need on another release.
@@ -7,11 +7,13 @@ set -eu
 
 build=(gcc libc6-dev meson ninja-build pkg-config curl fuse3 libfuse3-dev libcurl4-openssl-dev libhiredis-dev libjansson-dev
        libgnutls28-dev libarchive-dev libexpat1-dev libmicrohttpd-dev librocksdb-dev libxxhash-dev procps util-linux mount)
-scripts=(libcmocka-dev python3 python3-hypothesis python3-pytest git iproute2 ed make openssl patch rsync sqlite3 vim-tiny xz-utils acl
-         libcap2-bin openssh-client)
-test=("${scripts[@]}" clang libclang-rt-dev redis-server clang-format clang-tidy shellcheck flake8 mypy eslint node-typescript
-      chromium chromium-driver bash-completion man-db systemd awscli rclone restic python3-boto3)
-platforms=(mmdebstrap debian-archive-keyring qemu-system-x86 busybox-static cpio kmod e2fsprogs)
+test=(libcmocka-dev python3 python3-pytest acl libcap2-bin openssl redis-server rsync xz-utils)
+scripts=(python3-hypothesis python3-boto3 git iproute2 ed make patch sqlite3 vim-tiny openssh-client)
+full=(clang libclang-rt-dev clang-format clang-tidy shellcheck flake8 mypy eslint node-typescript chromium chromium-driver
+      bash-completion man-db systemd awscli rclone restic prometheus
+      postgresql mariadb-server-core nginx e2fsprogs python3-lmdb python3-psycopg2 python3-pymysql python3-redis)
+soak=(llvm mmdebstrap debian-archive-keyring qemu-system-x86 busybox-static cpio kmod)
+services=(redis-server prometheus postgresql nginx) # that these packages start; the tests run their own
 programs=(cc meson ninja pkg-config curl fusermount3 pgrep pidwait findmnt)
 libraries=(expat fuse3 libarchive gnutls libcurl hiredis jansson libmicrohttpd libxxhash) # as pkg-config names them
 
@@ -20,16 +22,19 @@ list=
 want=("${build[@]}")
 case ${1:-build} in
 build) ;;
-chroot) want+=("${scripts[@]}" redis-server python3-boto3) ;;
-test | ci | soak)
-    [ "$1" != ci ] || want+=(prometheus) # for promtool; it also starts a server
-    [ "$1" != soak ] || want+=("${platforms[@]}")
+chroot) want+=("${test[@]}" "${scripts[@]}") ;;
+soak) want+=("${soak[@]}") ;&
+full)
+    want+=("${scripts[@]}" "${full[@]}")
+    programs+=(clang git ip ed make patch sqlite3 vim clang-format clang-tidy shellcheck flake8 mypy eslint tsc man
+               systemd-analyze aws rclone restic ssh-keygen)
+    ;&
+test)
     want+=("${test[@]}")
-    programs+=(python3 clang git ip ed make openssl patch redis-server rsync sqlite3 vim xz
-               clang-format clang-tidy shellcheck flake8 mypy eslint tsc man systemd-analyze aws rclone restic setfacl setcap ssh-keygen)
+    programs+=(python3 pytest openssl redis-server rsync xz setfacl setcap)
     libraries+=(cmocka)
     ;;
-*) echo "usage: deps.sh [--list] [build|test|ci|soak]" >&2; exit 2 ;;
+*) echo "usage: deps.sh [--list] [build|test|full|soak]" >&2; exit 2 ;;
 esac
 [ -z "$list" ] || { printf '%s\n' "${want[@]}"; exit 0; }
 
@@ -48,6 +53,7 @@ if ! command -v dpkg-query >/dev/null; then
 fi
 
 for package in "${want[@]}"; do
+    [ "$package" != awscli ] || ! command -v aws >/dev/null || continue # Ubuntu 24.04 has it only as a snap
     [ "$(dpkg-query -W -f='${db:Status-Status}' "$package" 2>/dev/null)" = installed ] || missing+=("$package")
 done
 [ ${#missing[@]} -gt 0 ] || exit 0
@@ -62,6 +68,23 @@ else
     echo "Please install these packages first: apt-get install ${missing[*]}" >&2
     exit 1
 fi
+
+has_service() { [ -e "/etc/init.d/$1" ] || [ -e "/lib/systemd/system/$1.service" ]; }
+
+# Only those that this run has installed: one that the machine had before is not ours to stop.
+disable_new_services() {
+    for service in "${new_services[@]}"; do
+        has_service "$service" || continue
+        "${as_root[@]}" service "$service" stop >/dev/null 2>&1 || echo "Could not stop the service $service." >&2
+        "${as_root[@]}" update-rc.d "$service" disable >/dev/null 2>&1 || echo "Could not disable the service $service." >&2
+    done
+}
+
+new_services=()
+for service in "${services[@]}"; do
+    has_service "$service" || new_services+=("$service")
+done
+trap disable_new_services EXIT
 echo "Installing: ${missing[*]}"
 "${as_root[@]}" apt-get update -qq
 "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "${missing[@]}" >/dev/null

@@ -36,7 +36,7 @@ test_env = {
   'MALLOC_PERTURB_': '0', # meson's default makes malloc touch every page of a large buffer
 }
 # These begin first, so that none runs alone last.
-long_tests = ['backup', 'clients', 'disasters', 'disk', 'displaced', 'explore', 'feed', 'interrupt', 'links',
+long_tests = ['applications', 'backup', 'clients', 'disasters', 'disk', 'displaced', 'explore', 'feed', 'interrupt', 'links',
   'memory', 'nemesis', 'power', 'replace_nodes', 'second_upgrade', 'shared_locks', 'slow_clients',
   'snapshot_commands', 'store', 'store_blocks', 'store_damage', 'store_faults', 'third_upgrade', 'upgrade']
 # Meson's timeouts only catch hangs.
@@ -62,7 +62,7 @@ foreach entry : run_command(discover, 'sim/*.c', 'unit/test_*.c', check: true).s
   test(name, program, suite: suite, priority: suite == 'sim' ? 1 : priority, timeout: 600, kwargs: defaults)
 endforeach
 
-# tests/runner/plan.py says which of these the gate and the soak run, and on which build.
+# tests/runner/plan.py says which of these each tier runs, and on which build.
 alias_target('unit', test_programs['unit'], preloads)
 alias_target('sim', test_programs['sim'])
 alias_target('programs', kvnode, kvfs, kvctl, preloads, test_programs['tools'])
@@ -81,8 +81,8 @@ foreach entry : scripts.stdout().split()
   how = {
     'suite': suite,
     'priority': name in long_tests ? 3 : 2,
-    # These build an earlier release, or the Debian package.
-    'timeout': {'compat': 900, 'package': 3600}.get(suite, name == 'nemesis' ? 900 : 600),
+    # These sit through outages, or build an earlier release or the Debian package.
+    'timeout': {'apps': 900, 'compat': 900, 'package': 3600}.get(suite, name == 'nemesis' ? 900 : 600),
   }
   command = entry.split(',')[1] == 'pytest' ? pytest_command : [python.full_path()]
   test(script, env, args: [command, files(script)], kwargs: defaults + how)

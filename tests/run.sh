@@ -1,12 +1,13 @@
 #!/bin/bash
-# run.sh [--quick|--both|--soak [MINUTES]|--platform NAME] [FILTER] - installs what is missing, builds and tests.
-# Without options it is the gate, which every change must pass. The last line is "N passed, N failed".
+# run.sh [--full|--rest|--both|--soak [MINUTES]|--platform NAME] [FILTER] - installs what is missing, builds and tests.
+# Without arguments it takes about five minutes. The last line is "N passed, N failed".
 # See docs/internals/testing.md, or --help.
 set -u
 cd "$(dirname "$(realpath "$0")")/.." || exit
 case " $* " in
 *' --help '* | *' -h '*) packages=build ;;
 *' --soak '* | *' --platform '*) packages=soak ;;
+*' --'*) packages=full ;;
 *) packages='test' ;;
 esac
 bash deps.sh $packages || { echo "0 passed, 1 failed"; exit 1; }

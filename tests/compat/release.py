@@ -1,4 +1,5 @@
 """The released versions: their programs, and clusters that mix one with the version under test."""
+import contextlib
 import fcntl
 import hashlib
 import json
@@ -134,3 +135,7 @@ class SecuredRedis(Secured, RedisCluster):
 
 CLUSTERS = {"rocksdb": Mixed, "redis": MixedRedis}
 SECURED_CLUSTERS = {"rocksdb": Secured, "redis": SecuredRedis}
+
+if __name__ == "__main__":  # the runner builds the latest release before any test starts
+    with contextlib.suppress(Skip):
+        build(THIRD)

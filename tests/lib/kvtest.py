@@ -7,6 +7,7 @@ claim. Each claim prints one line, "ok SENTENCE" or "not ok SENTENCE: REASON". T
 import concurrent.futures
 import contextlib
 import fcntl
+import functools
 import http.client
 import importlib.util
 import itertools
@@ -33,6 +34,7 @@ BUILD = pathlib.Path(os.environ.get("KVTEST_BUILD", ROOT / "build")).absolute()
 KVNODE = os.environ.get("KVNODE", str(BUILD / "node/kvnode"))
 KVFS = os.environ.get("KVFS", str(BUILD / "fs/kvfs"))
 DEBIAN_PYTHON = "/usr/bin/python3"
+FUSE_DEVICE = os.makedev(10, 229)
 START_LIMIT_S = 30
 STOP_LIMIT_S = 20
 LOCK_LIMIT_S = 200
@@ -46,9 +48,23 @@ class Skip(unittest.SkipTest):
     """Skips the current test, or outside one the rest of the program. The message says why. pytest obeys it."""
 
 
+def unavailable(what):
+    """Skips the test. As root under KVTEST_STRICT it fails instead, so that CI cannot pass by skipping."""
+    assert not (os.environ.get("KVTEST_STRICT") and os.geteuid() == 0), f"needs {what}"
+    raise Skip(f"needs {what}")
+
+
+@functools.cache
+def may_create_namespaces():
+    """Root in an unprivileged container may not, and may not mount either."""
+    return subprocess.run(["unshare", "--mount", "--net", "true"], capture_output=True, check=False).returncode == 0
+
+
 def need_root():
     if os.geteuid() != 0:
-        raise Skip("needs root")
+        unavailable("root")
+    if not may_create_namespaces():
+        unavailable("the right to mount and to create namespaces")
 
 
 def not_on(platform, reason):
@@ -57,9 +73,15 @@ def not_on(platform, reason):
 
 
 def need_fuse():
-    """Root is never skipped, so that a CI machine without FUSE fails."""
-    if os.geteuid() != 0 and not os.access("/dev/fuse", os.R_OK | os.W_OK):
-        raise Skip("needs access to /dev/fuse")
+    try:
+        with open("/dev/fuse", "r+b", buffering=0) as device:
+            is_usable = os.fstat(device.fileno()).st_rdev == FUSE_DEVICE
+    except OSError:
+        is_usable = False
+    if not is_usable:
+        unavailable("access to /dev/fuse")
+    if os.geteuid() == 0:
+        need_root()
 
 
 def use_debian_python(module):

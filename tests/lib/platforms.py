@@ -43,11 +43,10 @@ def prepare():
     Otherwise a namespace that another test makes would copy our mounts, and keep kvfs running after its umount."""
     try:
         unshare(CLONE_NEWNS)
-    except PermissionError:
+        subprocess.run(["mount", "--make-rprivate", "/"], check=True)
+    except (OSError, subprocess.CalledProcessError):
         if NAME == "user":
             raise
-        return
-    subprocess.run(["mount", "--make-rprivate", "/"], check=True)
     if NAME == "user":
         open_fuse_to_users()
 

@@ -1,6 +1,5 @@
 """main.py - what tests/run.sh runs: builds, runs the tests that meson lists for each phase of the plan, and reports."""
 import argparse
-import concurrent.futures
 import contextlib
 import os
 import random
@@ -22,35 +21,22 @@ class BuildFailed(Exception):
     pass
 
 
-class Runner(contextlib.ExitStack):
-    """Compiles for later phases while the tests of earlier ones run, which leave processor time unused."""
-
+class Runner:
     def __init__(self, text):
-        super().__init__()
-        self.text, self.report, self.children, self.tests = text, Report(), set(), {}
-        self.compiler = concurrent.futures.ThreadPoolExecutor(1)
-        self.callback(self.stop)
+        self.text, self.report, self.tests = text, Report(), {}
 
-    def stop(self):
-        self.compiler.shutdown(wait=False, cancel_futures=True)
-        for child in list(self.children):
-            child.terminate()
-            child.wait()
-
-    def execute(self, command, **how):
-        with subprocess.Popen(command, cwd=ROOT, stdin=subprocess.DEVNULL, **how) as child:
-            self.children.add(child)
+    @staticmethod
+    def must(command):
+        """Returns the output of a build step."""
+        with subprocess.Popen(command, cwd=ROOT, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
+                              stderr=subprocess.STDOUT, errors="replace") as child:
             try:
                 output, _ = child.communicate()
             finally:
                 child.terminate()
-                self.children.discard(child)
-        return child.returncode, output
-
-    def must(self, command):
-        status, output = self.execute(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, errors="replace")
-        if status != 0:
+        if child.returncode != 0:
             raise BuildFailed(output)
+        return output
 
     def tests_of(self, build):
         if build not in self.tests:
@@ -65,8 +51,10 @@ class Runner(contextlib.ExitStack):
     def prepare(self, phase):
         """Returns the phase's tests, once they are built."""
         if tests := phase.select(self.tests_of(phase.build), self.text):
-            print(f"Building for {phase.label}", flush=True)
+            self.report.progress(f"building for {phase.label}")
             self.must(phase.build.compile_command(tests))
+            if phase.before:
+                self.must(phase.before)
         return tests
 
     def job(self, phase, test):
@@ -78,37 +66,40 @@ class Runner(contextlib.ExitStack):
         repeat = [*build.prefix, "env", *variables, "meson", "test", "-C", build.directory, "--no-rebuild",
                   "--timeout-multiplier", f"{phase.slowdown:g}",
                   *(["--wrapper", shlex.join(phase.wrapper)] if phase.wrapper else []), "-v", entry["name"]]
-        return Job(f"{phase.label}/{test}", test, command, shlex.join(repeat),
+        return Job(f"{phase.label}/{test}", command, shlex.join(repeat),
                    build.path / "test-logs" / phase.label / f"{test}.log", entry["priority"],
                    entry["timeout"] * phase.slowdown or float("inf"))
 
-    def begin_builds(self, phases):
-        return [(phase, self.compiler.submit(self.prepare, phase)) for phase in phases]
-
-    def test(self, builds):
-        """Runs the tests of these phases in one pool, each from when it is built."""
-        with Pool(ROOT, *min(phase.jobs for phase, _ in builds)) as pool:
-            while builds or not pool.is_done():
-                while builds and builds[0][1].done():
-                    phase, built = builds.pop(0)
-                    try:
-                        pool.add([self.job(phase, test) for test in built.result()])
-                    except BuildFailed as failure:
-                        self.report.fail(f"the build for {phase.label}", str(failure))
-                for result in pool.step():
-                    self.report.add(result)
+    @contextlib.contextmanager
+    def reporting(self, what):
+        try:
+            yield
+        except BuildFailed as failure:
+            self.report.fail(what, str(failure))
 
     def run_together(self, phases):
-        self.test(self.begin_builds(phases))
+        """Runs their tests in one pool. All builds come first: beside a compiler, tests with short timeouts fail."""
+        jobs, built = [], []
+        for phase in phases:
+            with self.reporting(f"the build for {phase.label}"):
+                jobs += [self.job(phase, test) for test in self.prepare(phase)]
+                built.append(phase)
+        with Pool(ROOT, jobs, *min(phase.jobs for phase in phases)) as pool:
+            while not pool.is_done():
+                for result in pool.step():
+                    self.report.add(result)
+        for phase in built:
+            if phase.after:
+                with self.reporting(f"the report of {phase.label}"):
+                    print(self.must(phase.after), end="", flush=True)
 
     def run_in_turn(self, phases, end):
         """Begins no phase after the end."""
-        for phase, built in self.begin_builds(phases):
+        for phase in phases:
             if time.monotonic() > end:
-                built.cancel()
                 self.report.skip(f"{phase.label}: the time is over")
             else:
-                self.test([(phase, built)])
+                self.run_together([phase])
 
     def soak(self, minutes):
         """Fresh seeds get half of the time, and whatever the rest leaves. Without a limit, one round."""
@@ -135,35 +126,44 @@ def processes_and_mounts():
 
 
 def parse_arguments():
-    parser = argparse.ArgumentParser("tests/run.sh",
-                                     description="Without options, runs the gate. See docs/internals/testing.md.")
+    parser = argparse.ArgumentParser("tests/run.sh", description="Without arguments, runs the unit tests, the "
+                                     "simulation and short tests of each feature. See docs/internals/testing.md.")
     mode = parser.add_mutually_exclusive_group()
-    mode.add_argument("--quick", action="store_true", help="only the plain build")
+    mode.add_argument("--full", action="store_true", help="what CI runs: also long tests, linters and sanitizers")
+    mode.add_argument("--rest", action="store_true", help="only what --full adds to the default")
     mode.add_argument("--both", action="store_true", help="on the plain build and under sanitizers, and fuzzing")
     mode.add_argument("--soak", nargs="?", const=0, type=float, metavar="MINUTES",
                       help="fresh seeds, long runs, sanitizers and platforms; all of them, or as many as fit")
     mode.add_argument("--platform", choices=plan.PLATFORMS, help="the mount suite and the explorer there")
     parser.add_argument("filter", nargs="?", default="", metavar="FILTER",
-                        help="only tests whose name contains this; implies --both, unless there is another option")
+                        help="only tests whose name contains this; without an option, any test on the plain build")
     return parser.parse_args()
+
+
+def choose_phases(args):
+    if args.platform:
+        return [plan.on_platform(args.platform)]
+    if args.full:
+        return [*plan.default(), *plan.rest()]
+    if args.rest:
+        return plan.rest()
+    if args.both:
+        return plan.both()
+    return plan.plain() if args.filter else plan.default()
 
 
 def main():
     args = parse_arguments()
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     before = processes_and_mounts()
-    with Runner(args.filter) as runner:
-        if args.soak is not None:
-            try:
-                runner.soak(args.soak)
-            except BuildFailed as failure:
-                runner.report.fail("the setup of a build", str(failure))
-        elif args.platform:
-            runner.run_together([plan.on_platform(args.platform)])
-        elif args.quick:
-            runner.run_together(plan.quick())
-        else:
-            runner.run_together(plan.both() if args.both or args.filter else plan.gate())
+    if args.full or args.rest or args.soak is not None:
+        os.environ.setdefault("KVTEST_STRICT", "1")
+    runner = Runner(args.filter)
+    if args.soak is not None:
+        with runner.reporting("the setup of a build"):
+            runner.soak(args.soak)
+    else:
+        runner.run_together(choose_phases(args))
     if leaked := processes_and_mounts() - before:
         runner.report.fail("leaked processes or mounts", "\n".join(sorted(leaked)))
     return runner.report.finish()

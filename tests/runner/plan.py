@@ -1,31 +1,51 @@
-"""plan.py - which tests run on which build and platform: in the gate, and in the soak."""
+"""plan.py - which tests run on which build and platform: by default, with --full, and in the soak."""
 import dataclasses
 import fnmatch
 
-from builds import ASAN, ASAN_UNIT, DEBIAN_13, FUZZ, PLAIN, ROOT, Build
+from builds import ASAN, ASAN_UNIT, CLANG, DEBIAN_13, FUZZ, PLAIN, ROOT, TSAN, Build
 
 SEEDS = ("SEED", "KVFS_SIM_SEED", "FUZZ_SEED", "NEMESIS_SEED", "BANK_SEED", "RENAME_SEED", "DISK_SEED", "POWER_SEED",
          "KVTEST_SEED")
 FIXED_SEEDS = {name: 1 for name in SEEDS if name != "KVFS_SIM_SEED"}  # each simulation has a first seed of its own
-EXPLORER, FAULT_RUN, ANALYZER = "explore/*", "mount/test_nemesis.py", "lint/analyzer"
+EXPLORER, FAULT_RUN, ANALYZER, APPS = "explore/*", "mount/test_nemesis.py", "lint/analyzer", "apps/*"
+WITHOUT_SOAK = "-m 'not soak'"
 SCRIPTS = "node/*", "mount/*", "s3/*", EXPLORER
-# Each builds a release. The gate has the data of all releases, and the rolling upgrade from the last.
+# Each builds a release. --full has the data of all releases, and the rolling upgrade from the last.
+LATEST_UPGRADE = "compat/test_third_upgrade.py"
 OLDER_UPGRADES = "compat/test_upgrade.py", "compat/test_second_upgrade.py"
 SOAK_ONLY = ANALYZER, *OLDER_UPGRADES
 MOUNT_SUITE = "mount/*", EXPLORER
 
 
+def tests_of(suite, names):
+    return tuple(f"{suite}/test_{name}.py" for name in names.split())
+
+
 def mount_tests(names):
-    return tuple(f"mount/test_{name}.py" for name in names.split())
+    return tests_of("mount", names)
 
 
+# A few seconds each. They need only the packages of `deps.sh test`, and pass on a busy machine.
+SHORT = (
+    *tests_of("node", """batches block_repair certificates hidden_keys http_clients join journals key_operations keys kv
+                      kvctl listen openapi quorum reinstate snapshots tls tokens usage"""),
+    *mount_tests("""acl basic expiring_files failed_writes files hard_links hard_names http_dates listxattr locks meta
+                 mount_options open_flags pid_namespace restored_attributes scopes sequential snapshot_trees space
+                 stale_config writebehind writebehind_cuts"""),
+    *tests_of("s3", "doors multipart objects signatures"),
+    *tests_of("compat", "expansion fixtures"),
+)
+DEFAULT = "unit/*", "sim/*", *SHORT
 # Where the mount would like to know its callers.
-CONTAINER_GATE = (EXPLORER, *mount_tests("identity coherence hard_links append writeback failed_writes locks acl"))
+IN_CONTAINER = (EXPLORER, *mount_tests("identity coherence hard_links append writeback failed_writes locks acl"))
 # They take away two nodes for a majority, or look for each key on every node.
 FOR_THREE_NODES = mount_tests("""clocks control expiring_files faults feed gateways lifecycle other_ring patches
                               read_one scopes sequential shared_locks sleep two_mounts writeback""")
 # They work on one mount, and expect nothing of the cluster that write-behind gives up.
 FOR_ONE_WRITER = mount_tests("basic builds git hard_names http_dates programs sqlite")
+# Concurrent work in nodes and mounts, without time limits that ThreadSanitizer's slowdown would break.
+THREADED = (*tests_of("node", "kv key_operations snapshots tokens usage"), *tests_of("s3", "multipart"),
+            *mount_tests("basic files hard_links locks sequential space writeback writebehind"))
 # Where kernels differ. Under emulation the whole suite would take hours.
 KERNEL_SOAK = (EXPLORER, *mount_tests("identity coherence late_news hard_links open_flags locks acl watchdog"))
 
@@ -38,9 +58,11 @@ class Phase:
     patterns: tuple
     excluded: tuple = ()
     variables: dict = dataclasses.field(default_factory=lambda: FIXED_SEEDS)
-    jobs: tuple = (3, 5)  # at a time: always, and while a processor is idle. Time limits assume two cores
+    jobs: tuple = (3, 7)  # at a time: always, and while a processor is idle. Time limits assume two cores
     slowdown: float = 1  # multiplies the time limits
     wrapper: tuple = ()  # words before each test
+    before: tuple = ()  # a command that is part of the build
+    after: tuple = ()  # a command that prints a report
 
     def select(self, tests, text):
         def matches(test, patterns):
@@ -69,24 +91,30 @@ def on_platform(name, patterns=MOUNT_SUITE, **variables):
 PLATFORMS = "container", "user", "six-nodes", "writebehind", "debian-13", "linux-6.1", "linux-6.12"
 
 
-def gate():
-    """What is not named here runs on the plain build, so no new test is left out. Builds are made in this order."""
+def default():
+    return [Phase("plain", PLAIN, DEFAULT)]
+
+
+def rest():
+    """What --full adds. A test that is named nowhere runs here on the plain build, so no new one is left out."""
     return [
-        Phase("plain", PLAIN, ("*",), ("unit/*", "sim/*", *SOAK_ONLY),
-              with_variables(NEMESIS_SECONDS=40, NEMESIS_PAUSE_MS=150, EXPLORE_SEQUENCES=15)),
+        Phase("plain", PLAIN, ("*",), (*DEFAULT, LATEST_UPGRADE, *SOAK_ONLY),
+              with_variables(NEMESIS_SECONDS=40, NEMESIS_PAUSE_MS=150, EXPLORE_SEQUENCES=15,
+                             PYTEST_ADDOPTS=WITHOUT_SOAK)),
+        Phase("upgrade", PLAIN, (LATEST_UPGRADE,),
+              before=("env", "PYTHONPATH=tests/lib", "python3", "tests/compat/release.py")),
         Phase("behind", PLAIN, (EXPLORER,), variables=with_variables(EXPLORE_MODE="behind", EXPLORE_SEQUENCES=4)),
-        on_platform("container", CONTAINER_GATE, SEED=2, EXPLORE_SEQUENCES=8),
+        on_platform("container", IN_CONTAINER, SEED=2, EXPLORE_SEQUENCES=8),
         Phase("asan", ASAN_UNIT, ("unit/*", "fuzz/*"), variables=with_variables(FUZZ_RUNS=2000)),
-        Phase("plain", PLAIN, ("sim/*",)),
     ]
 
 
-def quick():
-    return [Phase("plain", PLAIN, ("*",), (ANALYZER,))]
+def plain():
+    return [Phase("plain", PLAIN, ("*",), (ANALYZER,), with_variables(PYTEST_ADDOPTS=WITHOUT_SOAK))]
 
 
 def both():
-    return [*quick(), Phase("asan", ASAN, ("unit/*", "sim/*", *SCRIPTS)), Phase("fuzz", FUZZ, ("*",))]
+    return [*plain(), Phase("asan", ASAN, ("unit/*", "sim/*", *SCRIPTS)), Phase("fuzz", FUZZ, ("*",))]
 
 
 def fresh_seeds(seed, seconds):
@@ -112,9 +140,14 @@ def fresh_seeds(seed, seconds):
 
 def once():
     """The part of the soak that is the same each time."""
+    coverage = f"{ROOT}/tests/runner/coverage.sh", str(CLANG.path)
     return [
         *(on_platform(name) for name in PLATFORMS if not name.startswith("linux-")),
         Phase("asan", ASAN, ("sim/*", *SCRIPTS), variables=with_variables(NEMESIS_SECONDS=100, NEMESIS_PAUSE_MS=150)),
-        Phase("plain", PLAIN, ("unit/*", *SOAK_ONLY)),
+        Phase("plain", PLAIN, SOAK_ONLY),
+        Phase("apps", PLAIN, (APPS,), slowdown=10),
+        Phase("tsan", TSAN, THREADED, jobs=(1, 3), slowdown=3, wrapper=(f"{ROOT}/tests/runner/tsan.sh",)),
+        Phase("clang", CLANG, ("unit/*", "sim/*", *SCRIPTS), wrapper=(*coverage, "run"), before=(*coverage, "reset"),
+              after=(*coverage, "report")),
         *(on_platform(name, KERNEL_SOAK) for name in PLATFORMS if name.startswith("linux-")),
     ]

@@ -16,7 +16,6 @@ EXIT_SKIPPED = 77
 @dataclasses.dataclass
 class Job:
     label: str
-    test: str  # runs of one test share its ports, so they take turns
     command: list
     repeat: str  # the command for a person
     log: pathlib.Path
@@ -75,8 +74,9 @@ def idle_seconds():
 class Pool(contextlib.AbstractContextManager):
     """Runs `least` jobs at a time, and up to `most`. Leaving the `with` block ends those that still run."""
 
-    def __init__(self, directory, least, most):
-        self.directory, self.least, self.most, self.waiting, self.running = directory, least, most, [], []
+    def __init__(self, directory, jobs, least, most):
+        self.directory, self.least, self.most, self.running = directory, least, most, []
+        self.waiting = sorted(jobs, key=lambda job: -job.priority)
         self.begin_sample()
 
     def __exit__(self, *_):
@@ -85,16 +85,13 @@ class Pool(contextlib.AbstractContextManager):
         while self.running:
             self.collect()
 
-    def add(self, jobs):
-        self.waiting = sorted([*self.waiting, *jobs], key=lambda job: -job.priority)
-
     def is_done(self):
         return not self.waiting and not self.running
 
     def step(self):
         """Starts what there is room for, waits a moment, and returns the results of the jobs that have ended."""
-        while self.has_room() and (job := self.take_next()):
-            self.running.append(Run(job, self.directory))
+        while self.waiting and self.has_room():
+            self.running.append(Run(self.waiting.pop(0), self.directory))
             self.begin_sample()
         return self.collect()
 
@@ -109,13 +106,6 @@ class Pool(contextlib.AbstractContextManager):
             return False
         self.begin_sample()
         return len(self.running) < self.most and (self.sample[1] - idle_before) / seconds >= IDLE_CORES_MIN
-
-    def take_next(self):
-        taken = {run.job.test for run in self.running}
-        job = next((job for job in self.waiting if job.test not in taken), None)
-        if job:
-            self.waiting.remove(job)
-        return job
 
     def collect(self):
         time.sleep(0.05)

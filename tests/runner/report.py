@@ -6,7 +6,7 @@ import time
 # The result lines of a script, of pytest, and of cmocka, which repeats some in its own summary.
 PASSED = re.compile(r"^(?:ok|PASSED|\[ +OK \]) (.*)", re.M)
 FAILED = re.compile(r"^(?:not ok|(?:FAILED|ERROR)(?= tests/)|\[ +FAILED +\](?! \d)) (.*)", re.M)
-SKIPPED = re.compile(r"^(?:# skipped:|SKIPPED|XFAIL|\[ +SKIPPED \](?! \d)) (.*)", re.M)
+SKIPPED = re.compile(r"^(?:# skipped:|SKIPPED \[\d+\] \S+|XFAIL|\[ +SKIPPED \](?! \d)) (.*)", re.M)
 TAIL_LINES = 60
 N_SLOWEST = 10
 LINKER_NOISE = "Cannot export local symbol"  # gold, for each symbol of the sanitizer runtime
@@ -37,6 +37,9 @@ class Report:
     def __init__(self):
         self.began, self.n_passed, self.failures, self.skips, self.durations = time.monotonic(), 0, [], [], []
 
+    def progress(self, text):
+        print(f"at {time.monotonic() - self.began:4.0f} s: {text}", flush=True)
+
     def add(self, result):
         name = result.job.label
         passed, failed, skipped = cases(result)
@@ -44,8 +47,7 @@ class Report:
         self.failures += [f"FAILED {name}: {case}" for case in failed]
         self.skips += [f"SKIPPED {name}: {case}" for case in skipped]
         self.durations.append((result.seconds, times(result)))
-        print(f"at {time.monotonic() - self.began:4.0f} s: {'FAIL' if failed else 'pass' if passed else 'skip'}",
-              times(result), flush=True)
+        self.progress(f"{'FAIL' if failed else 'pass' if passed else 'skip'} {times(result)}")
         if failed:
             print_tail(name, result.output)
             self.failures[-1] += f"\n  repeat with: {result.job.repeat}"
