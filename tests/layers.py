@@ -8,7 +8,7 @@ import sys
 
 ROOT = pathlib.Path(__file__).resolve().parents[1]
 # Lowest first: a folder may use itself and those before it.
-CLIENT = ["client/" + floor for floor in ["round", "blocks", "register", "rename", "link", "format1", "listing",
+CLIENT = ["client/" + layer for layer in ["round", "blocks", "register", "rename", "link", "format1", "listing",
                                           "names", "keys", "move", "usage", "journal", "cut", "capture"]]
 LAYERS = {
     "common": ["base", "proto", "proto/attrs", "proto/snapshot", "proto/usage",
@@ -75,7 +75,7 @@ def main(build):
     checks = {
         "every source folder has a layer": [s for s in sources if not has_layer(s)],
         "includes follow the dependency rule": list(bad_includes(sources)),
-        "the rule refuses each floor of the client the next one": [
+        "the rule forbids each layer of the client to use the next one": [
             low for low, high in zip(CLIENT, CLIENT[1:] + ["client"])
             if may_use(f"common/{low}/a.c", f"common/{high}/b.h")],
     }

@@ -82,8 +82,8 @@ const struct command node_move_command = {
     .operands = "ID=HOST:PORT...",
     .summary = "Change the addresses of nodes.",
     .details = "No data moves. A node counts as down until you start it at its new address. If "
-               "most nodes have already moved, start them with an edited cluster.json, and name "
-               "them all in one command.",
+               "most nodes already have new addresses, put those into cluster.json, "
+               "restart the nodes, and pass all new addresses to a single 'node move'.",
     .example = "kv2=10.0.1.2:8081",
     .n_operands_min = 1,
     .n_operands_max = UINT_MAX,

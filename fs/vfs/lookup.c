@@ -6,8 +6,8 @@
 #include "fs/core/root.h"
 #include "fs/vfs/place.h"
 
-/* One with the name and one with the number. A restored copy stays a rival. */
-#define RIVALS_MAX 2u
+/* Outdated inodes per lookup: one by name, one by number. A restored copy stays outdated. */
+#define OUTDATED_MAX 2u
 
 /*
  * Errors as inode_remember(). An inode whose readers keep an overwritten version stays theirs. One
@@ -144,23 +144,23 @@ int fs_take_free_name(struct fs *fs, struct caller *who, const struct name *n,
     return err == 0 ? -EEXIST : err == -ENOENT ? 0 : err;
 }
 
-static struct inode *find_rival(struct fs *fs, const struct name *n, struct span key,
-                                const struct found *found)
+static struct inode *find_outdated(struct fs *fs, const struct name *n, struct span key,
+                                   const struct found *found)
 {
-    struct inode *rival = inode_rival_dir(fs->inodes, buf_span(&n->subdir), found);
+    struct inode *outdated = inode_rival_dir(fs->inodes, buf_span(&n->subdir), found);
 
-    return rival == NULL && found->kind == INODE_FILE ? inode_rival_file(fs->inodes, key, found)
-                                                      : rival;
+    return outdated == NULL && found->kind == INODE_FILE ? inode_rival_file(fs->inodes, key, found)
+                                                         : outdated;
 }
 
-/* A rival whose forwards lead beyond the token's prefix must not close the name. */
-static int correct_rival(struct fs *fs, struct caller *who, struct inode *rival)
+/* An outdated inode that has moved beyond the token's prefix must not fail the lookup. */
+static int correct_outdated(struct fs *fs, struct caller *who, struct inode *outdated)
 {
     struct read_result res = {0};
     struct found found;
-    int err = rival->kind == INODE_DIR
-                  ? place_correct(fs, who, rival)
-                  : bound_read(fs, who, rival, REACH_HANDLE, (struct read_args){0}, &res, &found);
+    int err = outdated->kind == INODE_DIR ? place_correct(fs, who, outdated)
+                                          : bound_read(fs, who, outdated, REACH_HANDLE,
+                                                       (struct read_args){0}, &res, &found);
 
     read_result_fini(&res);
     return err == -ENOENT || err == -ESTALE || err == -EACCES ? 0 : err;
@@ -187,8 +187,8 @@ static bool may_rename_onto_itself(struct fs *fs, const struct caller *who, stru
            (call == SYSCALL_UNKNOWN && !kernel_may_be_retrying(fs->inodes, who));
 }
 
-/* -EAGAIN: look again, after *rival, if that is set, has been corrected. rival: may be NULL. */
-static int look_up(struct fs *fs, struct caller *who, const struct name *n, struct inode **rival,
+/* -EAGAIN: correct *outdated if it is set, then look up again. outdated may be NULL. */
+static int look_up(struct fs *fs, struct caller *who, const struct name *n, struct inode **outdated,
                    struct fs_entry *out)
 {
     struct lookup_result r = {.mark = name_mark(fs, n)};
@@ -206,8 +206,8 @@ static int look_up(struct fs *fs, struct caller *who, const struct name *n, stru
     }
     name = buf_span(r.found.kind == INODE_DIR ? &n->subdir : &n->file);
     key = more.read.home.len > 0 ? buf_span(&more.read.home) : name;
-    if ((err == 0 || err == -ENOENT) && rival != NULL && r.found.source != SOURCE_ONE &&
-        !r.is_recalled && (*rival = find_rival(fs, n, key, &r.found)) != NULL)
+    if ((err == 0 || err == -ENOENT) && outdated != NULL && r.found.source != SOURCE_ONE &&
+        !r.is_recalled && (*outdated = find_outdated(fs, n, key, &r.found)) != NULL)
         err = -EAGAIN;
     if (err == 0 && r.found.kind == INODE_DIR && may_rename_onto_itself(fs, who, name))
         err = -ESTALE;
@@ -236,26 +236,26 @@ static int look_up(struct fs *fs, struct caller *who, const struct name *n, stru
 static int look_up_in_place(struct fs *fs, struct caller *who, struct inode *dir, const char *text,
                             struct fs_entry *out)
 {
-    unsigned n_rivals = 0;
+    unsigned n_outdated = 0;
     struct name n;
     int err;
 
     do {
-        struct inode *rival = NULL;
+        struct inode *outdated = NULL;
 
         err = place_check(fs, who, dir, REACH_HANDLE);
         if (err == 0)
             err = name_resolve(fs, who, dir->id, text, &n);
         if (err != 0)
             return err == -EINVAL ? -ENOENT : err; /* a name that nothing can have does not exist */
-        err = look_up(fs, who, &n, n_rivals < RIVALS_MAX ? &rival : NULL, out);
+        err = look_up(fs, who, &n, n_outdated < OUTDATED_MAX ? &outdated : NULL, out);
         err = name_leave(fs, who, &n, REACH_HANDLE, err);
-        if (rival != NULL) {
-            int failed = correct_rival(fs, who, rival);
+        if (outdated != NULL) {
+            int failed = correct_outdated(fs, who, outdated);
 
             err = failed < 0 ? failed : err;
-            n_rivals++;
-            inode_put(fs->inodes, rival);
+            n_outdated++;
+            inode_put(fs->inodes, outdated);
         }
     } while (err == -EAGAIN && !caller_stopped(who));
     return err == -EAGAIN ? -EINTR : err;

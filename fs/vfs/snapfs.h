@@ -8,7 +8,7 @@
  *
  * Nothing in a snapshot changes, so none of the core's caches and checks apply. Its inodes have a
  * table of their own, and never meet live ones. The nodes erase a deleted snapshot key by key, so
- * "there is no more" is believed only if the catalog lists the snapshot afterwards: else -ESTALE.
+ * "there is no more" is trusted only if the catalog lists the snapshot afterwards: else -ESTALE.
  */
 #ifndef KVFS_FS_VFS_SNAPFS_H
 #define KVFS_FS_VFS_SNAPFS_H
@@ -17,7 +17,7 @@
 
 #define SNAPFS_BITS (UINT64_C(5) << 61) /* the highest three of each id; see control_has() */
 #define SNAPFS_TOP (SNAPFS_BITS | INODE_ROOT)
-#define SNAPFS_CACHE_S 3600u /* how long the kernel may believe attributes, and names in a tree */
+#define SNAPFS_CACHE_S 3600u /* how long the kernel may cache attributes, and names in a tree */
 
 static inline bool snapfs_has(uint64_t id)
 {

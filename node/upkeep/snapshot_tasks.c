@@ -266,7 +266,7 @@ int snapshot_tasks_schedule(struct snapshot_tasks *st, struct waiter *w, struct 
     return err == -EALREADY ? BG_IDLE : err;
 }
 
-/* --- life ------------------------------------------------------------------------------------- */
+/* --- life cycle ------------------------------------------------------------------------------- */
 
 struct snapshot_tasks *snapshot_tasks_new(const struct snapshot_tasks_opts *opts)
 {

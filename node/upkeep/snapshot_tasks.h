@@ -34,7 +34,7 @@ struct snapshot_tasks_report {
     unsigned n_complete;
     uint64_t held_bytes; /* of this node's store, by snapshots alone */
     uint64_t overdue_us; /* see tiers_overdue_us() */
-    uint64_t n_failed;   /* scheduled snapshots that this node tried in vain */
+    uint64_t n_failed;   /* scheduled snapshots that this node failed to take */
 };
 struct snapshot_tasks_report snapshot_tasks_report(struct snapshot_tasks *st); /* any thread */
 /* Adds an object: by name, what each snapshot within the scope holds alone. Any thread. */

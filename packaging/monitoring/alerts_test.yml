@@ -195,7 +195,7 @@ tests:
               summary: A quota is 90 % full. Delete data below its prefix, or raise it with kvctl quota set.
       - {alertname: KvfsQuotaNearlyFull, eval_time: 2m, exp_alerts: *quota}
 
-  - name: write-behind waits, fails, and meets a rival
+  - name: write-behind waits, fails, and conflicts with another client
     interval: 1m
     input_series:
       - {series: 'kvfs_unstored_age_seconds{job="kvfs"}', values: 0 60 120 180}

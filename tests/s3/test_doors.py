@@ -131,7 +131,7 @@ def encodings(t, c, s3, box):
         s3.store("box/css", gzip.compress(PLAIN), {"Content-Encoding": "gzip"})
         eq(gzip.decompress((box / "css").read_bytes()), PLAIN)
 
-    with t.claim("Content-Encoding ends with its bytes, through every door"):
+    with t.claim("Content-Encoding ends with its bytes, through every interface"):
         for name, write in {**writers(c, s3), "mount": lambda key: (box / "css").write_bytes(PLAIN),
                             "truncate": lambda key: os.truncate(box / "css", 1)}.items():
             store_packed()

@@ -2,7 +2,7 @@
  * capture.c - the steps of a snapshot:
  *
  *   reserve   adds it to the catalog as being created, which takes its name and a new number
- *   cut, fill copy the keys. Meanwhile the entry gets a sign of life now and then
+ *   cut, fill copy the keys. Meanwhile the entry gets a heartbeat now and then
  *   commit    marks it complete, if it is still there
  *   give up   after an error: removes the entry, so that the nodes erase the keys
  */
@@ -96,7 +96,7 @@ static int reserve(void *ctx, struct catalog *c)
     return catalog_add(c, &cp->args->snap);
 }
 
-/* Another job may have tried the same number, in vain. */
+/* Another job may have failed with the same number. */
 static struct snap *find_own(const struct capture *cp, const struct catalog *c)
 {
     struct snap *s = catalog_find_number(c, cp->args->snap.number);

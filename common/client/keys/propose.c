@@ -17,7 +17,7 @@ struct agreement {
     uint32_t epoch;
     uint64_t ring; /* fingerprint of the proposal's */
     struct value proposal;
-    struct value rival; /* what the last edit found instead of a predecessor */
+    struct value competing; /* what the last edit found instead of a predecessor */
 };
 
 /* Ends the job with err, after adopting a chosen layout if there is one. */
@@ -42,11 +42,11 @@ static int propose_edit(void *ctx, const struct record *cur, struct value cur_va
     struct err why;
     int err = record_is_live(cur) ? layout_decode(value_span(cur_value), &stored, &why) : 0;
 
-    value_fini(&a->rival);
+    value_fini(&a->competing);
     if (client_layout(a->job.op.c)->epoch >= a->epoch) {
         err = -EBUSY;
     } else if (stored != NULL && stored->epoch >= a->epoch) {
-        a->rival = value_ref(cur_value);
+        a->competing = value_ref(cur_value);
         err = -EBUSY;
     }
     layout_free(stored);
@@ -66,7 +66,7 @@ static void on_written(void *arg, struct write_result *res)
     if (res->err == 0) {
         chosen = a->proposal;
     } else if (res->err == -EBUSY) {
-        chosen = a->rival;
+        chosen = a->competing;
         err_set(&res->why, res->err, "another change of the cluster came first");
     } else if (res->err == -EOPNOTSUPP) {
         err_set(&res->why, res->err, "the cluster is in format 1");
@@ -103,7 +103,7 @@ static void agreement_finish(struct job *job, int err)
 
     (void)err;
     value_fini(&a->proposal);
-    value_fini(&a->rival);
+    value_fini(&a->competing);
 }
 
 static struct agreement *agreement_new(struct client *c, op_done_fn *done, void *arg)

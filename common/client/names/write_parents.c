@@ -4,7 +4,7 @@
 
 /*
  * A live record of this epoch was stored by the same rule, and a chosen one is seen by the pass
- * that precedes PARENTS_TRUSTED. Any other may be one that only this write brings to life.
+ * that precedes PARENTS_TRUSTED. Any other may be one that only this write creates.
  */
 static bool inherits_parents(const struct write_op *w)
 {

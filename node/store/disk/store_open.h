@@ -9,7 +9,7 @@
  * is bound to node_id; one that is bound to another node is refused (-EINVAL). Removes value files
  * that no record names, which a crash leaves behind.
  *
- * A damaged store is set aside (set_aside.h) and replaced by a new one. -EBADMSG: it is damaged but
+ * A damaged store is quarantined (set_aside.h) and replaced. -EBADMSG: it is damaged but
  * stays where it is; err says why. Any other failure (rights, space, the device) changes nothing.
  *
  * *fresh: the store is new. *distrusted: it may have lost its last acknowledged writes in a power
