@@ -371,6 +371,7 @@ static int io_init(struct io *io, struct cluster *c)
     struct client_opts opts = {
         .health = c->health,
         .timeout_ms = c->opts.timeout_ms,
+        .hard_ms = c->opts.hard_ms,
         .cache = c->cache,
         .outcomes = c->outcomes,
         .known_dirs = c->known_dirs,

@@ -26,7 +26,7 @@ struct cluster_opts {
     unsigned n_threads;       /* 0: a few, depending on the number of processors */
     struct workers *workers;  /* borrowed; for large answers (transport_http.h); may be NULL */
     const struct credentials *credentials; /* borrowed; NULL: no TLS and no token */
-    uint32_t timeout_ms;
+    uint32_t timeout_ms, hard_ms; /* as in client_opts */
     uint32_t self; /* node index of this process, or MESSAGE_NODE_NONE */
     bool may_sleep; /* a mount: nodes keep its snapshots while it is suspended or cut off */
     /* Where a node reaches itself, as behind NAT; NULL: at its address in the layout. */

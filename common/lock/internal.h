@@ -124,6 +124,12 @@ static inline uint64_t manager_now_us(const struct lock_manager *m)
     return transport_now_us(m->transport);
 }
 
+/* For every operation of the manager. None may be hard: leases are timed by their outcomes. */
+static inline uint32_t manager_timeout_ms(const struct lock_manager *m)
+{
+    return client_options(m->opts.client)->timeout_ms;
+}
+
 static inline uint64_t ticks_us(const struct lock_manager *m, unsigned n)
 {
     return (uint64_t)m->opts.lease_ms * 1000 * n / LEASE_TICKS;

@@ -100,7 +100,7 @@ void own_lease_step(struct actor *a)
 {
     struct lock_manager *m = a->m;
     struct own_lease *lease = &m->lease;
-    struct write_args args = {.edit = edit, .ctx = m};
+    struct write_args args = {.edit = edit, .ctx = m, .timeout_ms = manager_timeout_ms(m)};
     struct lock_key key;
 
     if (m->n_registers == 0)

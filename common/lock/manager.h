@@ -63,9 +63,10 @@ struct lock_request {
     } state;
     enum verdict { VERDICT_NONE, VERDICT_GRANT, VERDICT_CONFLICT, VERDICT_RECALL } verdict;
     uint64_t deadline_us;
-    unsigned n_recalls;                   /* delegations that it has waited for */
-    uint64_t delegation;                  /* identifies the last of them */
-    uint64_t search;                      /* the last search for deadlocks that met it */
+    uint64_t limit_us;   /* the deadline is extended up to this while a quorum is missing */
+    unsigned n_recalls;  /* delegations that it has waited for */
+    uint64_t delegation; /* identifies the last of them */
+    uint64_t search;     /* the last search for deadlocks that met it */
     struct lock_request *next_unexplored; /* in that search */
 };
 
@@ -86,7 +87,10 @@ void lock_manager_free(struct lock_manager *m); /* after idle(); accepts NULL */
  * cluster. A release succeeds even without a quorum, and is published later. Any thread.
  */
 int lock_submit(struct lock_manager *m, struct lock_request *rq);
-/* Ends a request with -EINTR, unless it has ended. May precede its submission. Any thread. */
+/*
+ * Ends a request with -EINTR, or a release that is under way with 0. May precede its submission.
+ * Any thread.
+ */
 void lock_cancel(struct lock_manager *m, struct lock_request *rq);
 
 /* True if the lease of a conflicting lock was renewed while requests met it. Any thread. */

@@ -115,11 +115,15 @@ static void peer_step(struct actor *a)
     } else if (p->revocation != 0) {
         actor_sleep(a, forget_us);
     } else if (now_us >= revoke_us) {
-        struct write_args args = {.key = key, .edit = edit_revoke, .ctx = p};
+        struct write_args args = {
+            .key = key, .edit = edit_revoke, .ctx = p, .timeout_ms = manager_timeout_ms(a->m)};
 
         actor_await(a, client_write(client, &args, on_revoked, p));
     } else if (now_us >= read_us) {
-        struct read_args args = {.key = key, .want_value = true, .length = READ_ALL};
+        struct read_args args = {.key = key,
+                                 .want_value = true,
+                                 .length = READ_ALL,
+                                 .timeout_ms = manager_timeout_ms(a->m)};
 
         actor_await(a, client_read(client, &args, on_read, p));
     } else {

@@ -70,7 +70,8 @@ static void on_settled(void *arg, struct write_result *res)
 static void start_settle(struct lock_register *r)
 {
     struct lock_manager *m = r->actor.m;
-    struct settle_args args = {.key = buf_span(r->key.len > 0 ? &r->key : &r->seen.key)};
+    struct settle_args args = {.key = buf_span(r->key.len > 0 ? &r->key : &r->seen.key),
+                               .timeout_ms = manager_timeout_ms(m)};
 
     r->unsettled = false;
     if (args.key.len == 0) { /* the table has gone meanwhile */
@@ -156,7 +157,8 @@ static void start_write(struct lock_register *r)
     struct write_args args = {.key = lock_key_make(LOCK_TABLE_PREFIX, r->file, &key),
                               .edit = edit,
                               .ctx = r,
-                              .want_value = true};
+                              .want_value = true,
+                              .timeout_ms = manager_timeout_ms(r->actor.m)};
 
     r->delegated = false;
     r->sent_us = manager_now_us(r->actor.m);
@@ -201,7 +203,8 @@ static void start_read(struct lock_register *r)
     struct lock_key key;
     struct read_args args = {.key = lock_key_make(LOCK_TABLE_PREFIX, r->file, &key),
                              .want_value = true,
-                             .length = READ_ALL};
+                             .length = READ_ALL,
+                             .timeout_ms = manager_timeout_ms(r->actor.m)};
 
     catch_up(r);
     actor_await(&r->actor, client_read(r->actor.m->opts.client, &args, on_read, r));

@@ -99,16 +99,25 @@ void requests_conclude(struct lock_register *r)
     }
 }
 
-static int expire(struct lock_register *r, const struct lock_request *rq)
+/* -EINPROGRESS: a quorum is missing, and the request of a hard client goes on waiting. */
+static int expire(struct lock_register *r, struct lock_request *rq)
 {
-    int err = r->err != 0 ? r->err : r->actor.m->lease.err;
+    const struct lock_manager *m = r->actor.m;
+    int err = r->err != 0 ? r->err : m->lease.err;
 
     if (rq->state == REQUEST_APPLIED)
         return 0;
     if (rq->state == REQUEST_BLOCKED)
         return -EAGAIN;
+    if (err == 0 || err == -EAGAIN)
+        err = -EHOSTDOWN;
+    if (err == -EHOSTDOWN && manager_now_us(m) < rq->limit_us) {
+        rq->deadline_us =
+            min_u64(rq->limit_us, manager_now_us(m) + manager_timeout_ms(m) * UINT64_C(1000));
+        return -EINPROGRESS;
+    }
     r->dirty |= rq->op != LOCK_OP_TEST && rq->state != REQUEST_NEW; /* withdraws it */
-    return err != 0 && err != -EAGAIN ? err : -EHOSTDOWN;
+    return err;
 }
 
 uint64_t requests_serve(struct lock_register *r)
@@ -246,7 +255,8 @@ static int submit_locked(struct lock_manager *m, struct lock_request *rq)
     (void)snprintf(rq->lock.host, sizeof(rq->lock.host), "%s", m->opts.host);
     rq->state = REQUEST_NEW;
     rq->verdict = VERDICT_NONE;
-    rq->deadline_us = r->used_us + client_options(m->opts.client)->timeout_ms * UINT64_C(1000);
+    rq->limit_us = r->used_us + client_limit_ms(m->opts.client) * UINT64_C(1000);
+    rq->deadline_us = r->used_us + manager_timeout_ms(m) * UINT64_C(1000);
     err = begin(r, rq);
     if (err == -EINPROGRESS)
         list_insert(&r->requests, &rq->link);
@@ -272,7 +282,9 @@ void lock_cancel(struct lock_manager *m, struct lock_request *rq)
     pthread_mutex_lock(&m->mutex);
     if (rq->state == REQUEST_IDLE) {
         rq->state = REQUEST_CANCELLED;
-    } else if (rq->state != REQUEST_CANCELLED && rq->state != REQUEST_APPLIED) {
+    } else if (rq->state == REQUEST_APPLIED) {
+        request_finish(rq, 0); /* it is published later */
+    } else if (rq->state != REQUEST_CANCELLED) {
         request_withdraw(register_get(m, rq->file), rq, -EINTR);
     }
     pthread_mutex_unlock(&m->mutex);

@@ -54,7 +54,8 @@ void sweep_step(struct actor *a)
     struct list_args args = {.prefix = prefix_of(s),
                              .start_after = buf_span(&s->after[s->kind]),
                              .may_pause = true,
-                             .limit = PAGE_KEYS};
+                             .limit = PAGE_KEYS,
+                             .timeout_ms = manager_timeout_ms(m)};
 
     if (m->n_registers == 0)
         return;

@@ -206,7 +206,7 @@ static void transmit(struct delivery *d, enum state next)
 {
     struct round *r = d->leg->round;
 
-    if (r->op != NULL)
+    if (r->op != NULL && !op_is_hard(r->op)) /* a hard op begins a new try instead */
         r->deadline_us = r->op->deadline_us;
     TRANSITION(transitions, d->state, next);
     if (transport_now_us(r->c->opts.transport) >= r->deadline_us)

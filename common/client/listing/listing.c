@@ -20,6 +20,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/base/minmax.h"
+
 #define SETTLE_PARALLEL_MAX 16u
 #define REPEATS_MAX 2u
 #define ASK_GROWTH 4u /* the most by which more names are asked for, from page to page */
@@ -203,7 +205,7 @@ static void list_settle_next(struct list_op *l)
 
             /* It may be healed in time. If not, there must be time left to end the listing. */
             if (item->damaged)
-                args.timeout_ms = (args.timeout_ms + 1) / 2;
+                args.timeout_ms = (uint32_t)(min_u64(args.timeout_ms, l->op.timeout_us / 1000) + 1) / 2;
             item->sub = above(&l->op)->client_read(l->op.c, &args, on_key_settled, item);
         }
         if (item->sub == NULL) {

@@ -73,7 +73,7 @@ static void pause_or_fail(struct awaiting *a, uint64_t still_us)
     struct job *job = &a->job;
 
     /* The node, too, waits until it sees the move stand still. */
-    if (still_us > 2 * (uint64_t)MOVE_ABANDONED_US + job->op.timeout_us) {
+    if (still_us > 2 * (uint64_t)MOVE_ABANDONED_US + job->op.limit_us) {
         job_finish(job, err_set(&job->why, -EHOSTDOWN, "no node completes a directory move"));
         return;
     }

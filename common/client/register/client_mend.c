@@ -460,8 +460,10 @@ struct op *client_mend(struct client *c, const struct mend_args *args, mend_done
                        void *arg)
 {
     struct mend_op *m = calloc(1, sizeof *m);
+    /* Never hard: no program waits for a repair. */
+    uint32_t timeout_ms = args->timeout_ms != 0 ? args->timeout_ms : c->opts.timeout_ms;
 
-    if (m == NULL || op_init(&m->op, c, args->key, OP_OF_KEY, args->timeout_ms, 0) < 0) {
+    if (m == NULL || op_init(&m->op, c, args->key, OP_OF_KEY, timeout_ms, 0) < 0) {
         free(m);
         return NULL;
     }

@@ -495,12 +495,17 @@ static void read_mend(struct read_op *rd)
         read_fetch(rd, 0, rec->size, read_mend);
         return;
     }
+    if (op_try_has_expired(op, rd->tried_us)) {
+        (void)op_restart(op);
+        return;
+    }
     rd->to.n = rd->to.n_replicas;
     r = round_of_quorum(op, &rd->to, on_mended);
     if (r == NULL || delivery_attach_record(r, rec, rd->res.value) < 0) {
         read_finish(rd, -ENOMEM);
         return;
     }
+    r->deadline_us = op_message_deadline_us(op, rd->tried_us);
     for (unsigned i = 0; i < r->n; i++) {
         if (rd->holds[i].stale)
             send_newest(rd, r, i);
@@ -757,6 +762,7 @@ static void read_try(struct read_op *rd)
     struct op *op = &rd->op;
     struct round *r = read_line_up(rd);
 
+    rd->tried_us = transport_now_us(op->c->opts.transport);
     rd->value_leg = rd->n_left = 0;
     rd->res.lone = false;
     if (r == NULL) {

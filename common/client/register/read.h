@@ -35,6 +35,7 @@ struct read_op {
     struct holder *holds; /* by replica in `to`: what it answered */
     bool *answered;       /* scratch, by node index: for layout_covered() */
     unsigned tries;
+    uint64_t tried_us; /* when the present try began */
     void (*after_fetch)(struct read_op *rd); /* continues once the value has come */
     struct op *sub;     /* started by this op: a fetch, a settling write or a listing */
     int ending;         /* the error to end with as soon as sub has ended; 0: none */

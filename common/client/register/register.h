@@ -157,6 +157,8 @@ struct draft {
  */
 typedef int edit_fn(void *ctx, const struct record *cur, struct value cur_value,
                     struct draft *next);
+/* From an edit whose lock lease is overdue: the write begins a new try, until its deadline. */
+#define EDIT_AWAITS_LEASE (-5040)
 
 /* Whether write-behind may keep a change back (keycache.h). Clients ignore it. */
 enum deferral {

@@ -231,6 +231,10 @@ void write_accept(struct write_op *w)
         write_fetch(w, w->at.cur.rec.version);
         return;
     }
+    if (op_try_has_expired(op, w->at.prepared_us)) {
+        write_pause(w, 0);
+        return;
+    }
     if (w->at.purpose == FOR_WRITE)
         trace_note_sent(w->trace, &w->at.cur.rec, w->at.ballot);
     if (w->at.draft.same_value) {
@@ -248,6 +252,7 @@ void write_accept(struct write_op *w)
     r->adds_usage = adds_usage(w);
     r->late_version = w->at.ballot;
     r->on_late = write_note_refusal;
+    r->deadline_us = op_message_deadline_us(op, w->at.began_us);
     if (w->at.began_us >
         w->at.prepared_us) /* dropping tombstones counts on a timeout from the PREPARE */
         r->deadline_us -= w->at.began_us - w->at.prepared_us;

@@ -163,6 +163,11 @@ void write_judge(struct write_op *w)
     w->at.draft = write_draft_of(w->args.key, cur, &w->at.notes);
     err = w->args.edit(w->args.ctx, cur, w->args.want_value ? w->at.cur_value : (struct value){0},
                        &w->at.draft);
+    if (err == EDIT_AWAITS_LEASE) {
+        err_set(&w->res.why, 0, "the lock lease could not be renewed");
+        write_pause(w, op_backoff_us(&w->op, w->setbacks.n_pauses++));
+        return;
+    }
     if (err >= 0)
         err = check_format(w);
     if (err >= 0 && (err = above(&w->op)->write_inherit(w)) == WRITE_JUDGES_AGAIN)

@@ -37,11 +37,18 @@ struct client_opts {
     uint64_t flat_size_max;              /* of a value in format 1; 0: no limit */
     /* For one-round writes, which need a proposer with step 0. Borrowed; NULL: there are none. */
     struct reservations *reservations;
+    /*
+     * If not 0, operations that set no timeout are *hard*: they keep trying for this long, and
+     * timeout_ms bounds each of their messages instead.
+     */
+    uint32_t hard_ms;
     bool thrifty;        /* every write is: see write_args */
     const char *self_id; /* of the node in this process, which is asked first; or NULL */
 };
 
 const struct client_opts *client_options(const struct client *c); /* borrowed */
+/* Returns for how long an operation that sets no timeout waits for a quorum. */
+uint32_t client_limit_ms(const struct client *c);
 /* Returns the newest layout that the process knows. It stays valid as long as the client. */
 const struct layout *client_layout(const struct client *c);
 struct time_reading client_time(const struct client *c); /* any thread */

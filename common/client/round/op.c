@@ -24,6 +24,11 @@ const struct client_opts *client_options(const struct client *c)
     return &c->opts;
 }
 
+uint32_t client_limit_ms(const struct client *c)
+{
+    return c->opts.hard_ms != 0 ? c->opts.hard_ms : c->opts.timeout_ms;
+}
+
 /*
  * splitmix64 (Steele, Lea, Flood 2014): small, and good enough for ids and jitter; seeded, so that
  * tests repeat.
@@ -182,7 +187,7 @@ static bool is_lost(struct op *op, uint64_t now)
         return false;
     }
     op->check_us = now + CHECK_EVERY_US;
-    return silent_us(op->c, buf_span(&op->key), op->scope, now) >= op->timeout_us;
+    return silent_us(op->c, buf_span(&op->key), op->scope, now) >= op->limit_us;
 }
 
 static void on_op_timer(struct timer *timer)
@@ -215,19 +220,27 @@ static uint64_t patience_us(const struct op *op, uint64_t now)
 {
     uint64_t silent = silent_us(op->c, buf_span(&op->key), op->scope, now);
 
-    return op->timeout_us > silent + PATIENCE_MIN_US ? op->timeout_us - silent : PATIENCE_MIN_US;
+    return op->limit_us > silent + PATIENCE_MIN_US ? op->limit_us - silent : PATIENCE_MIN_US;
+}
+
+static uint64_t transfer_us(uint64_t size)
+{
+    return size * 1000000u / BYTES_PER_SECOND_PLANNED;
 }
 
 int op_init(struct op *op, struct client *c, struct span key, enum op_scope scope,
             uint32_t timeout_ms, uint64_t size)
 {
     uint64_t now = transport_now_us(c->opts.transport);
-    uint64_t timeout_us = 1000ull * (timeout_ms != 0 ? timeout_ms : c->opts.timeout_ms);
+    uint64_t timeout_us = 1000ull * (timeout_ms != 0 ? timeout_ms : client_limit_ms(c));
 
     op->c = c;
     op->layout = client_layout(c);
     op->scope = scope;
-    op->timeout_us = timeout_us;
+    op->limit_us = op->timeout_us = timeout_us;
+    if (c->opts.hard_ms != 0)
+        op->timeout_us = min_u64(timeout_us, 1000ull * c->opts.timeout_ms);
+    op->transfer_us = transfer_us(size);
     op->wake_us = UINT64_MAX;
     op->timer.fire = on_op_timer;
     buf_add_span(&op->key, key);
@@ -235,7 +248,7 @@ int op_init(struct op *op, struct client *c, struct span key, enum op_scope scop
         return -ENOMEM;
     timeout_us = patience_us(op, now);
     op->check_us = size > 0 ? now + timeout_us : UINT64_MAX;
-    op->deadline_us = now + timeout_us + size * 1000000u / BYTES_PER_SECOND_PLANNED;
+    op->deadline_us = now + timeout_us + op->transfer_us;
     c->n_ops++;
     op_rearm(op);
     return 0;
@@ -303,7 +316,8 @@ void op_add_bytes(struct op *op, uint64_t size)
         return;
     if (op->check_us == UINT64_MAX)
         op->check_us = op->deadline_us;
-    op->deadline_us += size * 1000000u / BYTES_PER_SECOND_PLANNED;
+    op->deadline_us += transfer_us(size);
+    op->transfer_us += transfer_us(size);
     op_rearm(op);
 }
 
@@ -313,8 +327,9 @@ void op_progress(struct op *op, uint64_t size)
 
     for (; op != NULL && size >= CHUNK_SIZE / 2; op = op->parent) {
         uint64_t check_us = now + patience_us(op, now);
-        uint64_t deadline_us = check_us + size * 1000000u / BYTES_PER_SECOND_PLANNED;
+        uint64_t deadline_us = check_us + transfer_us(size);
 
+        op->transfer_us = max_u64(op->transfer_us, transfer_us(size));
         if (op->firm_deadline || deadline_us <= op->deadline_us)
             continue;
         op->deadline_us = deadline_us;
@@ -326,7 +341,20 @@ void op_progress(struct op *op, uint64_t size)
 
 uint32_t op_timeout_ms(const struct op *op)
 {
-    return (uint32_t)(op->timeout_us / 1000);
+    return (uint32_t)(op->limit_us / 1000);
+}
+
+uint64_t op_message_deadline_us(const struct op *op, uint64_t since_us)
+{
+    if (!op_is_hard(op))
+        return op->deadline_us;
+    return min_u64(op->deadline_us, since_us + op->timeout_us + op->transfer_us);
+}
+
+bool op_try_has_expired(const struct op *op, uint64_t since_us)
+{
+    return op_is_hard(op) &&
+           transport_now_us(op->c->opts.transport) >= op_message_deadline_us(op, since_us);
 }
 
 void op_fail_soon(struct op *op, int err)

@@ -85,7 +85,9 @@ struct op {
      * then whether what it needs is still reachable; UINT64_MAX: the deadline was not extended.
      */
     uint64_t check_us;
-    uint64_t timeout_us; /* how long what it needs may be out of reach */
+    uint64_t limit_us;    /* how long what it needs may be out of reach */
+    uint64_t timeout_us;  /* of one try; less than limit_us only if the op is hard (core.h) */
+    uint64_t transfer_us; /* what a try of a hard op gets on top of that, for its bytes */
     enum op_scope scope;
     struct op *parent;  /* the op that waits for this one, for op_progress(); or NULL */
     bool firm_deadline; /* op_progress() leaves it alone */
@@ -132,7 +134,18 @@ void op_add_bytes(struct op *op, uint64_t size);
  * timeouts of the op and its ancestors start anew.
  */
 void op_progress(struct op *op, uint64_t size);
-uint32_t op_timeout_ms(const struct op *op);
+uint32_t op_timeout_ms(const struct op *op); /* its limit, for an operation that it starts */
+static inline bool op_is_hard(const struct op *op)
+{
+    return op->timeout_us < op->limit_us;
+}
+/*
+ * Returns the deadline of messages that rest on what the op has learned since since_us. Dropping
+ * tombstones and revoking locks both rely on no ACCEPT arriving later than that.
+ */
+uint64_t op_message_deadline_us(const struct op *op, uint64_t since_us);
+/* True if a hard op has outlasted that deadline, and must begin a new try before any ACCEPT. */
+bool op_try_has_expired(const struct op *op, uint64_t since_us);
 /* Returns a pause before the next try, after `tries` earlier ones: random, growing, bounded. */
 uint64_t op_backoff_us(struct op *op, unsigned tries);
 

@@ -59,7 +59,8 @@ struct round *round_new(struct op *op, struct span key, const unsigned *nodes, u
     r->op = op;
     r->on_answer = on_answer;
     r->layout = op->layout;
-    r->deadline_us = r->restore_until_us = op->deadline_us;
+    r->deadline_us = r->restore_until_us =
+        op_message_deadline_us(op, transport_now_us(op->c->opts.transport));
     r->n = n;
     r->n_votes = n_votes;
     for (unsigned i = 0; i < n; i++) {
