@@ -14,14 +14,10 @@
  * Threads: main (waits for the end of the session), libfuse's workers (run the handlers,
  * max_threads at most), the cluster's I/O threads, "kvfs-disk" (writes large answers to temporary
  * files), "signals" (caller.c), "notify" (ops_notify.c), and the one that waits for signals
- * (stop_on_signal() below). "kvfs-lock" threads finish lock calls, and "tracker" threads follow
+ * (shutdown.h). "kvfs-lock" and "kv-unlock" finish lock calls, and "tracker" threads follow
  * others' changes. "kv-credentials" reloads the CAs and the token, and "resolver" threads look up
  * host names. The option metrics adds libmicrohttpd's (exporter.h), and writebehind "tree-lock".
  * watchdog.h starts a process.
- *
- * Shutdown, by SIGTERM, SIGINT or umount: no more requests are read; those in flight end within
- * `timeout`, and after a signal within CALLS_LIMIT_S; dirty files are stored, or named in the log;
- * the mount disappears; the connections to the cluster close.
  */
 #include <errno.h>
 #include <malloc.h>
@@ -49,6 +45,7 @@
 #include "fs/daemon.h"
 #include "fs/exporter.h"
 #include "fs/options.h"
+#include "fs/shutdown.h"
 #include "fs/vfs/tracker.h"
 #include "fs/watchdog.h"
 
@@ -57,12 +54,7 @@
 #define ARENAS_MAX 2
 #define IDLE_THREADS 10u
 #define N_WORKERS 2u
-#define CALLS_LIMIT_S 5  /* on shutdown: for calls under way, */
-#define FLUSH_LIMIT_S 10 /* and then for all dirty files together */
-#define STALL_TIMEOUTS 2u /* with write-behind instead: for the next progress */
-#define RETRY_NS 200000000
 #define NOFILE_KEPT 192u /* descriptors for connections and files; threads get the rest */
-#define WAKE_MS 20
 
 struct program {
     struct options opts;
@@ -81,124 +73,10 @@ struct program {
     pid_t watchdog; /* not positive: there is none */
     struct buf tmpdir; /* $TMPDIR as an absolute path, if it is a relative one */
     int ready_fd; /* -1: in the foreground */
-    pthread_t main_thread, stop_thread;
-    pthread_mutex_t lock; /* guards all below */
-    pthread_cond_t changed;
-    bool loop_ended, flushed;
-    struct caller *flusher; /* set while dirty files are being stored */
+    struct shutdown *shutdown;
 };
 
 /* --- stopping --------------------------------------------------------------------------------- */
-
-static void on_wake(int sig)
-{
-    (void)sig; /* its only purpose is to interrupt a wait */
-}
-
-/* False: the time is over. */
-static bool wait_until_locked(struct program *p, struct timespec until)
-{
-    return pthread_cond_clockwait(&p->changed, &p->lock, CLOCK_MONOTONIC, &until) == 0;
-}
-
-/* One batch, such as a directory's move, may take any time. So a quorum and no error count too. */
-static bool makes_progress(struct program *p, uint64_t *n_batches)
-{
-    struct keycache_status now = cluster_cache_status(p->cluster, NULL, NULL);
-    bool has_stored = now.n_batches != *n_batches;
-    struct err why;
-
-    *n_batches = now.n_batches;
-    return has_stored || (now.err == 0 && cluster_wait_ready(p->cluster, 0, &why) == 0);
-}
-
-/* Waits until all is stored, or the time is over. With write-behind, progress restarts it. */
-static void await_flush_locked(struct program *p)
-{
-    uint64_t limit_us = p->opts.writebehind ? STALL_TIMEOUTS * UINT64_C(1000) * p->opts.timeout_ms
-                                            : FLUSH_LIMIT_S * UINT64_C(1000000);
-    uint64_t since_us = clock_now_us(), n_batches = 0;
-
-    while (!p->flushed && clock_now_us() < since_us + limit_us) {
-        (void)wait_until_locked(p, clock_after_us(WAKE_MS * 1000u));
-        if (p->opts.writebehind && makes_progress(p, &n_batches))
-            since_us = clock_now_us();
-    }
-}
-
-/*
- * Waits for a signal that ends the mount. libfuse's loop checks its exit flag only when a signal
- * interrupts the main thread's wait. That signal may come a moment too early, so it is repeated.
- * Then makes sure that storing dirty files ends in time.
- */
-static void *stop_on_signal(void *arg)
-{
-    struct program *p = arg;
-    sigset_t set;
-    int sig;
-
-    process_stop_signals(&set);
-    sigwait(&set, &sig);
-    pthread_mutex_lock(&p->lock);
-    if (!p->loop_ended)
-        log_event(LOG_LEVEL_INFO, "stopping", "signal=SIG%s", sigabbrev_np(sig));
-    for (unsigned waited_ms = 0; !p->loop_ended; waited_ms += WAKE_MS) {
-        if (notifier_leave(p->mount.notifier))
-            fuse_session_exit(p->session);
-        if (waited_ms >= CALLS_LIMIT_S * 1000u)
-            callers_stop_all(p->mount.callers);
-        pthread_kill(p->main_thread, SIGUSR1);
-        (void)wait_until_locked(p, clock_after_us(WAKE_MS * 1000u));
-    }
-    await_flush_locked(p);
-    if (!p->flushed && p->flusher != NULL)
-        caller_stop(p->flusher);
-    pthread_mutex_unlock(&p->lock);
-    return NULL;
-}
-
-static int stop_start(struct program *p)
-{
-    struct sigaction wake = {.sa_handler = on_wake}; /* no SA_RESTART */
-
-    sigaction(SIGUSR1, &wake, NULL);
-    p->main_thread = pthread_self();
-    pthread_mutex_init(&p->lock, NULL);
-    pthread_cond_init(&p->changed, NULL);
-    return -pthread_create(&p->stop_thread, NULL, stop_on_signal, p);
-}
-
-/* The loop has ended: stores dirty files while the other thread watches the time, then joins that
- * thread. Returns as fs_flush_all(). */
-static int flush_and_join(struct program *p)
-{
-    struct caller who;
-    int err;
-
-    tree_lock_close(p->tree_lock);
-    caller_begin(p->mount.callers, CALL_NONE, 0, 0, 0, &who);
-    pthread_mutex_lock(&p->lock);
-    p->loop_ended = true;
-    p->flusher = &who;
-    pthread_cond_broadcast(&p->changed);
-    pthread_mutex_unlock(&p->lock);
-    pthread_kill(p->stop_thread, SIGTERM); /* in case it still waits for a signal */
-    while (p->opts.writebehind && fs_barrier(p->mount.fs, &who, BARRIER_DRAINS) < 0 &&
-           cluster_cache_status(p->cluster, NULL, NULL).err < 0 && !caller_stopped(&who))
-        (void)nanosleep(&(struct timespec){.tv_nsec = RETRY_NS}, NULL);
-    err = fs_flush_all(p->mount.fs, &who);
-    pthread_mutex_lock(&p->lock);
-    p->flushed = true;
-    p->flusher = NULL;
-    pthread_cond_broadcast(&p->changed);
-    pthread_mutex_unlock(&p->lock);
-    pthread_join(p->stop_thread, NULL);
-    caller_end(&who);
-    locks_drain(p->mount.locks);
-    pthread_cond_destroy(&p->changed);
-    pthread_mutex_destroy(&p->lock);
-    return err;
-}
 
 /*
  * libfuse unmounts by path, where after `umount -l` another file system may be mounted. It only
@@ -385,6 +263,7 @@ static int connect_cluster(struct program *p)
     struct cluster_opts opts = {.cfg = p->cfg,
                                 .workers = p->workers,
                                 .timeout_ms = p->opts.timeout_ms,
+                                .hard_ms = p->opts.hard_ms,
                                 .self = MESSAGE_NODE_NONE,
                                 .may_sleep = true,
                                 .guest_start = feeding_guest_start,
@@ -442,7 +321,8 @@ static uint32_t choose_lease_ms(const struct options *o)
 
 static int make_locks(struct program *p)
 {
-    struct locks_opts opts = {.fs = p->mount.fs, .client = p->feeding.client};
+    struct locks_opts opts = {
+        .fs = p->mount.fs, .callers = p->mount.callers, .client = p->feeding.client};
 
     opts.lease_ms = p->opts.lock_lease_ms = choose_lease_ms(&p->opts);
     return p->opts.local_lock ? 0 : locks_new(&opts, &p->mount.locks);
@@ -491,9 +371,10 @@ static int make_core(struct program *p)
         .write_behind = p->opts.writebehind,
         .checks_permissions = p->opts.default_permissions,
         .max_threads = threads_max(p->opts.max_threads),
+        .hard_ms = p->opts.hard_ms,
         .writeback = {.delay_ms = choose_delay_ms(&p->opts),
-                      .timeout_ms = p->opts.timeout_ms,
-                      .in_place = p->opts.overwrite_in_place},
+                      .timeout_ms = p->opts.hard_ms != 0 ? p->opts.hard_ms : p->opts.timeout_ms,
+                      .overwrite = p->opts.overwrite},
         .defaults = {.uid = p->opts.uid, .gid = p->opts.gid, .umask = p->opts.umask}};
     int err = callers_new(&p->mount.callers);
 
@@ -510,6 +391,11 @@ static int make_core(struct program *p)
         err = make_control(p);
     if (err < 0)
         return fail("starting", strerror(-err));
+    callers_set_policy(p->mount.callers,
+                       (struct outage_policy){.health = cluster_health(p->cluster),
+                                              .hard = p->opts.hard_ms != 0,
+                                              .timeout_ms = p->opts.timeout_ms,
+                                              .max_threads = opts.max_threads});
     p->mount.path = p->opts.mountpoint;
     p->mount.attr_timeout_s = p->opts.attr_timeout_s;
     p->mount.max_threads = opts.max_threads;
@@ -528,6 +414,7 @@ static int load_root(struct program *p)
     int err;
 
     caller_begin(p->mount.callers, CALL_NONE, 0, 0, 0, &who);
+    caller_limit_to_timeout(&who);
     err = fs_load_root(p->mount.fs, &who);
     caller_end(&who);
     if (err == -ENOENT)
@@ -632,16 +519,20 @@ static int serve(struct program *p)
     err = session_new(p);
     if (err == 0) {
         p->mount.notifier = notifier_new(p->session, &p->mount);
-        err = p->mount.notifier != NULL ? stop_start(p) : -ENOMEM;
+        err = p->mount.notifier != NULL ? 0 : -ENOMEM;
     }
+    if (err == 0)
+        err = shutdown_watch(&p->opts, &p->mount, p->session, &p->shutdown);
     if (err < 0)
         return fail("starting", strerror(-err));
     mounted = fuse_session_mount(p->session, p->opts.mountpoint) == 0;
     code = mounted ? serve_mounted(p) : fail(p->opts.mountpoint, "cannot be mounted");
     tracker_stop(p->tracker);
     notifier_stop(p->mount.notifier);
-    if (flush_and_join(p) < 0)
+    tree_lock_close(p->tree_lock);
+    if (!shutdown_finish(p->shutdown))
         code = fail(p->opts.mountpoint, "changes to open files were not stored (see not_stored)");
+    locks_drain(p->mount.locks);
     if (mounted) {
         log_event(LOG_LEVEL_INFO, "unmounted", "mountpoint=%s", log_text(p->opts.mountpoint));
         unmount_own(p);

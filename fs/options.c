@@ -17,6 +17,8 @@
 #define MAX_THREADS_DEFAULT 1024u
 #define MAX_THREADS_LIMIT 16384u
 #define TIMEOUT_LIMIT_MS 600000u
+#define HARD_DEFAULT_MS 3600000u
+#define HARD_LIMIT_S 21600 /* a retried write must end long before tombstones are dropped */
 #define OPTION_NAME_MAX 64u
 
 /* In sections, since C11 guarantees only 4,095 bytes for a string. Lines fit 80 columns. */
@@ -57,11 +59,13 @@ static const char *const usage[] = {
     "\n"
     "Writing:\n"
     "  -o writeback=SECONDS    Flush written data within this time (default: 1).\n"
-    "  -o overwrite=atomic|inplace\n"
+    "  -o overwrite=atomic|inplace|follow\n"
     "                          When other clients see a file that is truncated and\n"
     "                          rewritten (default: atomic).\n"
     "                          atomic: all at once, at the first fsync or close.\n"
     "                          inplace: while it is being written.\n"
+    "                          follow: like inplace, and files that are open here\n"
+    "                          show other clients' overwrites, as on a local disk.\n"
     "  -o writebehind          Return from changes at once and flush them in order,\n"
     "                          in the background. Use it only if this mount is the\n"
     "                          only writer of its directory tree.\n",
@@ -81,6 +85,9 @@ static const char *const usage[] = {
     "Outages and locks:\n"
     "  -o timeout=SECONDS      Fail a call if a majority of replicas does not respond\n"
     "                          within this time (default: 5).\n"
+    "  -o hard[=SECONDS]       Make calls wait through an outage instead of failing,\n"
+    "                          for up to this long (default: 3600). Use it for\n"
+    "                          services and databases.\n"
     "  -o max_threads=N        Number of calls that can wait for the cluster at the\n"
     "                          same time (default: 1024).\n"
     "  -o lock_lease=SECONDS   Let other mounts take over this mount's locks once it\n"
@@ -153,6 +160,22 @@ static int parse_ms(const char *name, const char *value, double max_s, uint32_t 
     return code;
 }
 
+static int set_overwrite(struct options *o, const char *value, struct err *err)
+{
+    static const char *const names[] = {[OVERWRITE_ATOMIC] = "atomic",
+                                        [OVERWRITE_IN_PLACE] = "inplace",
+                                        [OVERWRITE_FOLLOW] = "follow"};
+
+    for (enum overwrite_mode mode = 0; mode < sizeof(names) / sizeof(names[0]); mode++) {
+        if (strcmp(value, names[mode]) == 0) {
+            o->overwrite = mode;
+            o->asks_atomic = mode == OVERWRITE_ATOMIC;
+            return 0;
+        }
+    }
+    return err_set(err, -EINVAL, "option overwrite: '%s' is not atomic, inplace or follow", value);
+}
+
 static int set_subdir(struct options *o, const char *value, struct err *err)
 {
     buf_clear(&o->subdir);
@@ -188,7 +211,7 @@ static int set_metrics(struct options *o, const char *value, struct err *err)
 /* clang-format off */
 enum option_kind {
     OPT_UID, OPT_GID, OPT_UMASK, OPT_MAX_THREADS, OPT_ATTR_TIMEOUT, OPT_TIMEOUT, OPT_WRITEBACK,
-    OPT_LOCK_LEASE, OPT_OVERWRITE, OPT_READ, OPT_METRICS, OPT_IGNORED_VALUE,
+    OPT_HARD, OPT_LOCK_LEASE, OPT_OVERWRITE, OPT_READ, OPT_METRICS, OPT_IGNORED_VALUE,
     OPT_SUBDIR, OPT_TOKEN_FILE, OPT_KERNEL_VALUE, /* these need a value, and the rest take none */
     OPT_ALLOW_OTHER, OPT_KERNEL, OPT_TOGGLE, OPT_IGNORED, N_KINDS
 };
@@ -196,7 +219,7 @@ enum option_kind {
 /* The names of each kind, separated by spaces. */
 static const char *const option_names[N_KINDS] = {
     "uid", "gid", "umask", "max_threads", "attr_timeout", "timeout", "writeback",
-    "lock_lease", "overwrite", "read", "metrics",
+    "hard", "lock_lease", "overwrite", "read", "metrics",
     "user_id group_id", /* mount(8) reads these in /proc/self/mountinfo, for a remount */
     "subdir", "token_file", "fsname context fscontext defcontext rootcontext",
     [OPT_ALLOW_OTHER] = "allow_other",
@@ -267,14 +290,17 @@ static int set_value(struct options *o, enum option_kind kind, const char *name,
         code = parse_ms(name, value, 86400, &o->writeback_ms, err);
         o->writeback_ms += o->writeback_ms == 0;
         return code;
+    case OPT_HARD:
+        code = parse_ms(name, value, HARD_LIMIT_S, &o->hard_ms, err);
+        o->hard_ms += o->hard_ms == 0; /* options_parse() compares it with the timeout */
+        return code;
     case OPT_LOCK_LEASE:
         code = parse_ms(name, value, 3600, &o->lock_lease_ms, err);
         if (code == 0 && o->lock_lease_ms < 1000)
             return err_set(err, -EINVAL, "option lock_lease: must be at least 1 second");
         return code;
     case OPT_OVERWRITE:
-        o->asks_atomic = strcmp(value, "atomic") == 0;
-        return parse_choice(name, value, "atomic", "inplace", &o->overwrite_in_place, err);
+        return set_overwrite(o, value, err);
     case OPT_READ:
         return parse_choice(name, value, "quorum", "one", &o->read_one, err);
     case OPT_METRICS:
@@ -338,6 +364,10 @@ static int parse_option(struct options *o, char *text, struct err *err)
         return kind;
     if (kind >= OPT_SUBDIR && kind <= OPT_KERNEL_VALUE && (value == NULL || *value == 0))
         return err_set(err, -EINVAL, "option %s needs a value", text);
+    if (kind == OPT_HARD && value == NULL) {
+        o->hard_ms = HARD_DEFAULT_MS;
+        return 0;
+    }
     if (kind <= OPT_KERNEL_VALUE)
         return set_value(o, (enum option_kind)kind, text, value != NULL ? value : "", err);
     if (value != NULL)
@@ -406,7 +436,9 @@ static int apply_writebehind(struct options *o, struct err *err)
             return err_set(err, -EINVAL, "option writebehind cannot be combined with %s: %s",
                            contrary[i].name, contrary[i].why);
     }
-    o->nocto = o->overwrite_in_place = true;
+    o->nocto = true;
+    if (o->overwrite == OVERWRITE_ATOMIC)
+        o->overwrite = OVERWRITE_IN_PLACE;
     return 0;
 }
 
@@ -471,6 +503,9 @@ int options_parse(int argc, char **argv, struct options *out, struct err *err)
                                          : "too many arguments");
     if (out->writebehind && !out->remount && apply_writebehind(out, err) < 0)
         return -EINVAL;
+    if (out->hard_ms != 0 && out->hard_ms < out->timeout_ms)
+        return err_set(err, -EINVAL, "option hard: must be at least the timeout, %g seconds",
+                       out->timeout_ms / 1000.0);
     if (out->noacl && out->default_permissions && !out->remount)
         return err_set(err, -EINVAL,
                        "option noacl cannot be combined with default_permissions or allow_other: "

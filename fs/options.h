@@ -8,6 +8,7 @@
 
 #include "common/base/buf.h"
 #include "common/base/err.h"
+#include "fs/file/writeback.h"
 
 struct options {
     const char *config, *mountpoint; /* borrowed from argv */
@@ -16,10 +17,12 @@ struct options {
     uint32_t uid, gid, umask;
     double attr_timeout_s;
     uint32_t timeout_ms, writeback_ms, lock_lease_ms;
-    bool overwrite_in_place, local_lock, nocto, noacl, default_permissions;
+    uint32_t hard_ms; /* 0: calls fail after timeout_ms */
+    enum overwrite_mode overwrite;
+    bool local_lock, nocto, noacl, default_permissions;
     unsigned max_threads;
     bool read_one, remount;
-    bool writebehind;                    /* implies nocto and overwrite_in_place */
+    bool writebehind;                    /* implies nocto, and overwrites in place */
     bool asks_cto, asks_atomic, dirsync; /* given explicitly; writebehind would break them */
     unsigned long flags; /* of mount(2) */
     char *token_file;  /* absolute; NULL: the one that the configuration names */

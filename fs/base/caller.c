@@ -6,19 +6,25 @@
 #include <stdlib.h>
 
 #include "common/base/clock.h"
+#include "common/base/minmax.h"
+#include "common/client/round/placement.h"
 #include "fs/base/inspect.h"
 
 #define WAIT_STEP_US 100000u
 #define COMPANY_US 1000000u /* a rename holds its directories during its lookups too */
+#define STUCK_US 500000u    /* in a shorter wait, the nodes may only be busy */
+#define SPARE_THREADS_MAX 4u
 #define POOL_MAX 64u
 
 struct callers {
+    struct outage_policy policy;
     _Atomic uint64_t crowded_us; /* when a path walk last came while n_in_dirs was not 0 */
-    pthread_mutex_t lock; /* guards all below; only the waiters' own locks are taken under it */
+    pthread_mutex_t lock; /* guards all below; taken before the locks of what ends a wait */
     pthread_cond_t changed;
     unsigned n_in_dirs;  /* calls under way that may be part of a rename */
+    unsigned n_threads;  /* calls with has_thread */
     struct list all;     /* struct caller: calls under way, oldest first */
-    struct list watched; /* those that got a signal which did not mean "stop" */
+    struct list watched; /* those with a deadline, or a signal that has not ended them */
     struct waiter *pool[POOL_MAX];
     unsigned n_pool;
     bool stop;
@@ -32,38 +38,102 @@ static uint64_t bit(int sig)
     return 1ull << (sig - 1);
 }
 
-/* True if the thread has a pending signal that means "stop". A thread that cannot be inspected
+static bool lacks_quorum(const struct caller *who)
+{
+    const struct health *h = who->callers->policy.health;
+
+    return h != NULL && !placement_covers(health_layout(h), h, health_fit);
+}
+
+/* True if the thread has a pending signal that ends its call. A thread that cannot be inspected
  * may only have had a timer signal, so its call runs on until it completes or times out. */
-static bool told_to_stop(pid_t pid)
+static bool told_to_stop(const struct caller *who)
 {
     const uint64_t harmless = bit(SIGCHLD) | bit(SIGURG) | bit(SIGWINCH) | bit(SIGCONT) |
                               bit(SIGTSTP) | bit(SIGTTIN) | bit(SIGTTOU) | bit(SIGSTOP);
-    const uint64_t wish = bit(SIGINT) | bit(SIGQUIT) | bit(SIGTERM) | bit(SIGHUP) | bit(SIGKILL);
-    uint64_t caught = 0, due = inspect_signals(pid, &caught);
+    const uint64_t wish = bit(SIGINT) | bit(SIGQUIT) | bit(SIGTERM) | bit(SIGHUP);
+    uint64_t caught = 0, due = inspect_signals(who->pid, &caught);
+    bool may_unlock = who->call == CALL_FLUSH || who->call == CALL_LOCK;
+    bool is_slow = caller_age_us(who) >= STUCK_US;
 
-    return (due & wish) != 0 || (due & ~caught & ~harmless) != 0;
+    /* On a healthy cluster, the locks of a killed process are free by the time that it has died. */
+    if ((due & ~caught & ~harmless) != 0)
+        return !may_unlock || is_slow || lacks_quorum(who);
+    return (due & wish) != 0 && !who->callers->policy.hard && is_slow && lacks_quorum(who);
+}
+
+static void stop_locked(struct caller *who, enum caller_state why)
+{
+    if (caller_stopped(who))
+        return;
+    who->state = why;
+    list_remove(&who->watched);
+    if (who->waiter != NULL)
+        waiter_interrupt(who->waiter);
+    if (who->on_stop != NULL)
+        who->on_stop(who);
 }
 
 void caller_stop(struct caller *who)
 {
-    atomic_store(&who->stopped, true);
-    if (who->waiter != NULL)
-        waiter_interrupt(who->waiter);
+    pthread_mutex_lock(&who->callers->lock);
+    stop_locked(who, CALLER_INTERRUPTED);
+    pthread_mutex_unlock(&who->callers->lock);
+}
+
+int caller_result(const struct caller *who, int err)
+{
+    return err == -EINTR && who->state == CALLER_TIMED_OUT ? -EHOSTDOWN : err;
+}
+
+static void watch_locked(struct caller *who)
+{
+    if (list_empty(&who->watched) && !caller_stopped(who)) {
+        list_insert(&who->callers->watched, &who->watched);
+        pthread_cond_signal(&who->callers->changed);
+    }
 }
 
 void caller_signalled(struct caller *who)
 {
+    bool stops = told_to_stop(who);
+
+    pthread_mutex_lock(&who->callers->lock);
+    if (stops)
+        stop_locked(who, CALLER_INTERRUPTED);
+    else
+        watch_locked(who);
+    pthread_mutex_unlock(&who->callers->lock);
+}
+
+static void limit_locked(struct caller *who)
+{
+    const struct outage_policy *policy = &who->callers->policy;
+
+    if (policy->hard) {
+        who->deadline_us = who->begun_us + policy->timeout_ms * UINT64_C(1000);
+        watch_locked(who);
+    }
+}
+
+void caller_limit_to_timeout(struct caller *who)
+{
+    pthread_mutex_lock(&who->callers->lock);
+    limit_locked(who);
+    pthread_mutex_unlock(&who->callers->lock);
+}
+
+void caller_leave_thread(struct caller *who, void (*on_stop)(struct caller *who))
+{
     struct callers *c = who->callers;
 
-    if (told_to_stop(who->pid)) {
-        caller_stop(who);
-        return;
-    }
     pthread_mutex_lock(&c->lock);
-    if (list_empty(&who->watched)) {
-        list_insert(&c->watched, &who->watched);
-        pthread_cond_signal(&c->changed);
-    }
+    c->n_threads -= who->has_thread;
+    who->has_thread = false;
+    who->deadline_us = 0;
+    who->on_stop = on_stop;
+    if (caller_stopped(who))
+        on_stop(who);
     pthread_mutex_unlock(&c->lock);
 }
 
@@ -89,10 +159,10 @@ static void *watch(void *arg)
             struct caller *who = container_of(l, struct caller, watched);
 
             next = l->next;
-            if (told_to_stop(who->pid)) {
-                list_remove(l);
-                caller_stop(who);
-            }
+            if (who->deadline_us != 0 && clock_now_us() >= who->deadline_us && lacks_quorum(who))
+                stop_locked(who, CALLER_TIMED_OUT);
+            else if (told_to_stop(who))
+                stop_locked(who, CALLER_INTERRUPTED);
         }
     }
     pthread_mutex_unlock(&c->lock);
@@ -140,6 +210,22 @@ void callers_free(struct callers *c)
     free(c);
 }
 
+void callers_set_policy(struct callers *c, struct outage_policy policy)
+{
+    c->policy = policy;
+}
+
+/* If every thread waited through an outage, none would read the kernel's reports of signals. */
+static void take_thread_locked(struct caller *who)
+{
+    struct callers *c = who->callers;
+    unsigned max = c->policy.max_threads;
+
+    who->has_thread = true;
+    if (++c->n_threads + min_u64((max + 3) / 4, SPARE_THREADS_MAX) > max)
+        limit_locked(who);
+}
+
 static bool holds_dir(const struct caller *who)
 {
     return who->call == CALL_LOOKUP || who->call == CALL_RENAME;
@@ -166,6 +252,8 @@ void caller_begin(struct callers *c, enum fs_call call, uid_t uid, gid_t gid, pi
     if ((call == CALL_GETATTR || call == CALL_LOOKUP) && c->n_in_dirs > 0)
         c->crowded_us = who->begun_us;
     c->n_in_dirs += holds_dir(who);
+    if (call != CALL_NONE)
+        take_thread_locked(who);
     list_insert(&c->all, &who->link);
     pthread_mutex_unlock(&c->lock);
 }
@@ -181,6 +269,7 @@ void caller_end(struct caller *who)
 
     pthread_mutex_lock(&c->lock);
     c->n_in_dirs -= holds_dir(who);
+    c->n_threads -= who->has_thread;
     list_remove(&who->link);
     list_remove(&who->watched);
     /* An interrupted waiter stays interrupted, so it cannot be reused. */
@@ -192,12 +281,21 @@ void caller_end(struct caller *who)
     waiter_free(who->waiter);
 }
 
-void callers_stop_all(struct callers *c)
+void callers_stop_others(struct callers *c, const struct caller *spared)
 {
     pthread_mutex_lock(&c->lock);
-    for (struct list *l = c->all.next; l != &c->all; l = l->next)
-        caller_stop(container_of(l, struct caller, link));
+    for (struct list *l = c->all.next; l != &c->all; l = l->next) {
+        struct caller *who = container_of(l, struct caller, link);
+
+        if (who != spared)
+            stop_locked(who, CALLER_INTERRUPTED);
+    }
     pthread_mutex_unlock(&c->lock);
+}
+
+void callers_stop_all(struct callers *c)
+{
+    callers_stop_others(c, NULL);
 }
 
 bool callers_wait_in(struct callers *c, uint64_t dir, uint64_t age_us)

@@ -1,11 +1,11 @@
 /*
  * caller.h - the program behind a call, and how its wait can end early.
  *
- * The kernel reports any signal to a waiting process, but only a signal that means "stop" ends the
- * call: one that kills, or SIGINT, SIGQUIT, SIGTERM, SIGHUP. Timers, SIGCHLD and the like are
- * handled after the call, as with a local disk, and must not make it fail. The kernel does not
- * report a second signal, so a caller that was left waiting after the first one is watched from
- * then on.
+ * The kernel reports any signal to a waiting process. A fatal one ends the call at once. Others are
+ * handled after the call, as with a local disk, and must not make it fail. The exception is a call
+ * that is stuck without a quorum on a mount that is not hard: a handled SIGINT, SIGQUIT, SIGTERM or
+ * SIGHUP ends that too. The kernel does not report a second signal, so a caller that was left
+ * waiting after the first one is watched from then on.
  */
 #ifndef KVFS_FS_BASE_CALLER_H
 #define KVFS_FS_BASE_CALLER_H
@@ -22,6 +22,12 @@
 
 struct callers; /* all calls under way, a pool of waiters, and the thread that watches */
 
+enum caller_state {
+    CALLER_RUNS,
+    CALLER_INTERRUPTED, /* by a signal, or by the mount's shutdown */
+    CALLER_TIMED_OUT,   /* see caller_limit_to_timeout() */
+};
+
 struct caller {
     enum fs_call call;
     uint64_t begun_us; /* monotonic */
@@ -30,7 +36,10 @@ struct caller {
     mode_t umask;
     pid_t pid;             /* the calling thread; 0: none, or outside our pid namespace */
     struct waiter *waiter; /* NULL: cannot be interrupted */
-    atomic_bool stopped;
+    _Atomic enum caller_state state;
+    uint64_t deadline_us; /* under the lock of `callers`, like the next two; 0: none */
+    bool has_thread;      /* it occupies one of those that serve requests */
+    void (*on_stop)(struct caller *who);
     bool moves;     /* it moves a directory, so its own stores there do not wait for the move */
     struct err why; /* the cluster's last failure, for the log */
     uint64_t term;  /* of the locks that guard its changes, see fence.h; 0: none do */
@@ -45,6 +54,15 @@ struct caller {
 int callers_new(struct callers **out);
 void callers_free(struct callers *c); /* no call is under way */
 
+/* How calls behave in an outage. Without a policy, only fatal signals end them. */
+struct outage_policy {
+    struct health *health; /* borrowed until the last call has ended */
+    bool hard;
+    uint32_t timeout_ms;
+    unsigned max_threads;
+};
+void callers_set_policy(struct callers *c, struct outage_policy policy); /* before the first call */
+
 void caller_begin(struct callers *c, enum fs_call call, uid_t uid, gid_t gid, pid_t pid,
                   struct caller *who);
 void caller_end(struct caller *who);
@@ -53,8 +71,16 @@ uint64_t caller_age_us(const struct caller *who); /* since caller_begin() */
 void caller_signalled(struct caller *who);
 /* Ends the caller's present wait and any later one. */
 void caller_stop(struct caller *who);
+/* Even on a hard mount, stops the caller once it has lacked a quorum for the mount's timeout. */
+void caller_limit_to_timeout(struct caller *who);
+/*
+ * For a call that is going to wait without a thread. on_stop() must end that wait without blocking.
+ * It is called if the caller is or has been stopped, from any thread, until caller_end().
+ */
+void caller_leave_thread(struct caller *who, void (*on_stop)(struct caller *who));
 /* Stops all callers under way. */
 void callers_stop_all(struct callers *c);
+void callers_stop_others(struct callers *c, const struct caller *spared);
 /* True if a call that is older than this has the directory as its `dir`. */
 bool callers_wait_in(struct callers *c, uint64_t dir, uint64_t age_us);
 /* True if another thread has walked a path during this rename, and so may be waiting for it. */
@@ -69,8 +95,10 @@ struct call_info {
 size_t callers_list(struct callers *c, struct call_info *out, size_t max);
 static inline bool caller_stopped(const struct caller *who)
 {
-    return atomic_load(&who->stopped);
+    return who->state != CALLER_RUNS;
 }
+/* Returns the result of a call that has ended with err: being timed out is no interruption. */
+int caller_result(const struct caller *who, int err);
 /* Waits on the condition, so briefly that a loop around it soon notices a signal or a stop. */
 void caller_wait_step(pthread_cond_t *cond, pthread_mutex_t *lock);
 

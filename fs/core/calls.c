@@ -8,6 +8,8 @@
 
 #define MOVE_SHARED_US 150000u /* how long a move may keep other programs out of its directories */
 #define MOVE_ALONE_US 10000000u /* the same if there is no sign of any */
+#define RENEWAL_WAIT_MS 1000u /* after a pause of the mount, the lease is renewed within this */
+#define RENEWAL_STEP_NS 10000000
 #define FIRST_PAGE_KEYS 32u /* deleted ones count, and a further page costs a round */
 
 bool core_has_format_3(struct fs *fs, const char *feature)
@@ -104,6 +106,21 @@ void core_wrote(struct fs *fs, struct span key, const struct write_result *res)
     }
 }
 
+int core_await_lease(struct fs *fs, struct caller *who)
+{
+    uint64_t limit_us = (fs->hard_ms != 0 ? fs->hard_ms : RENEWAL_WAIT_MS) * UINT64_C(1000);
+    int err;
+
+    while ((err = core_fence(fs, who->term)) == EDIT_AWAITS_LEASE) {
+        if (caller_stopped(who))
+            return -EINTR;
+        if (caller_age_us(who) >= limit_us)
+            return err_set(&who->why, -EHOSTDOWN, "the lock lease could not be renewed");
+        (void)nanosleep(&(struct timespec){.tv_nsec = RENEWAL_STEP_NS}, NULL);
+    }
+    return err;
+}
+
 /* A change that fails if the caller's locks are lost. */
 struct fenced {
     struct fs *fs;
@@ -180,7 +197,7 @@ int core_link(struct fs *fs, struct caller *who, const struct link_args *args,
               struct write_result *out)
 {
     struct link_args checked = *args;
-    int err = core_fence(fs, who->term);
+    int err = core_await_lease(fs, who);
 
     if (err < 0)
         return err;

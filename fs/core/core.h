@@ -9,6 +9,7 @@
 #include "common/lock/fence.h"
 #include "fs/base/caller.h"
 #include "fs/base/dir_moves.h"
+#include "fs/base/losses.h"
 #include "fs/base/subtree.h"
 #include "fs/cache/inode.h"
 #include "fs/cache/listings.h"
@@ -24,6 +25,7 @@ struct fs {
     struct attr_defaults defaults;
     bool read_one, read_only, nocto, write_behind, checks_permissions; /* see fs_opts */
     unsigned max_threads;
+    uint32_t hard_ms; /* see fs_opts */
     atomic_uint n_syncing;     /* threads that wait for the kernel, see show.c */
     atomic_size_t base_memory; /* bytes that the open files hold of their versions */
     _Atomic(const char *) refused_feature; /* the last that core_has_format_3() logged */
@@ -33,6 +35,8 @@ struct fs {
     struct writeback *writeback;
     struct space *space;
     struct fence fence;
+    struct losses losses;
+    atomic_bool is_stopping; /* see fs_write_back_mappings() */
     struct dir_moves moves;   /* directories that this mount is moving */
     struct span subdir;           /* see fs_opts */
     pthread_mutex_t root_lock;    /* guards the next two, see root.h */
@@ -72,10 +76,19 @@ static inline int core_refuse(struct fs *fs, const struct caller *who, struct in
 #define NEXT_CALL_US 20000u
 #define LISTED_US 1000000u
 
+/* For the edit of a change that the locks of this term guard: 0, -ENOLCK or EDIT_AWAITS_LEASE. */
 static inline int core_fence(const struct fs *fs, uint64_t term)
 {
-    return term != 0 ? fence_check(&fs->fence, term, clock_now_us()) : 0;
+    int err = term != 0 ? fence_check(&fs->fence, term, clock_now_us()) : 0;
+
+    return err == -EHOSTDOWN ? EDIT_AWAITS_LEASE : err;
 }
+
+/*
+ * Call before accepting a change whose fence is checked later or not at all. Waits while the lease
+ * of the caller's locks is overdue. 0, -ENOLCK, -EHOSTDOWN or -EINTR. (calls.c)
+ */
+int core_await_lease(struct fs *fs, struct caller *who);
 
 /* A fence must be checked when the change is stored. */
 static inline enum deferral core_deferral(uint64_t term)

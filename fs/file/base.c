@@ -61,6 +61,8 @@ bool base_is_pinned_locked(const struct file *f, const struct found *found)
 {
     const struct meta *have = &f->base.found.meta;
 
+    if (writeback_overwrite_mode(f->fs->writeback) == OVERWRITE_FOLLOW)
+        return false;
     return base_is_behind_locked(f, found) && found->meta.generation != have->generation &&
            have->size > 0 && f->n_batches == 0 && file_users_locked(f).n_plain > 0;
 }

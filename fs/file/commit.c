@@ -14,6 +14,7 @@
 /* Results of the edit: */
 #define NOTHING_TO_DO (-EALREADY)
 #define NAME_IS_TAKEN (-EEXIST)
+#define OVERWRITTEN (-EOWNERDEAD)
 
 /* While COMMITTING, this and the batch's `resume` and `drafted` belong to the cluster's thread. */
 struct commit {
@@ -105,9 +106,9 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
         return NOTHING_TO_DO;
     /* Truncating twice would undo what others wrote since. */
     if (next->maybe_applied && (b->kind == BATCH_APPEND ? queued : b->keep != UINT64_MAX))
-        return -ESTALE;
+        return OVERWRITTEN;
     if (queued && is_overwritten(c, &found))
-        return -ESTALE;
+        return OVERWRITTEN;
     c->patch = batch_patch(b, found.meta.size, c->extents);
     if (c->patch.size > c->file->fs->max_value_size)
         return -EFBIG;
@@ -163,6 +164,7 @@ static void succeed_locked(struct commit *c, const struct write_result *res, str
 static void fail_locked(struct file *f, enum commit_cause cause, int err, const struct err *why)
 {
     f->failure.err = err;
+    f->failure.overwritten = false;
     f->failure.why = *why;
     f->failure.n_flushes += cause == COMMIT_FLUSH;
 }
@@ -195,6 +197,8 @@ static void on_written(void *arg, struct write_result *res)
         result.err = 0;
         result.rec_is = WRITE_SUPERSEDED;
         result.existed = true;
+    } else if (res->err == OVERWRITTEN) {
+        result.err = -ESTALE;
     }
     err = bound_write_end(&c->write, &result, &c->batch->drafted, &now);
     if (err == NAME_IS_TAKEN) {
@@ -206,6 +210,7 @@ static void on_written(void *arg, struct write_result *res)
         succeed_locked(c, &result, &now);
     else
         fail_locked(f, c->cause, err, &res->why);
+    f->failure.overwritten = res->err == OVERWRITTEN;
     finish_locked(c);
     pthread_mutex_unlock(&f->lock);
     file_put(f->fs, f);

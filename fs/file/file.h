@@ -43,10 +43,14 @@ struct handle {
     pid_t opener;                /* a thread */
     _Atomic uint64_t lock_id;    /* of the file; 0: not known */
     _Atomic uint64_t lock_epoch; /* as of the last revalidation for a lock */
-    atomic_int lost_err;         /* data was discarded with its lock; for the next flush */
+    _Atomic uint64_t lost_term;  /* of locks whose data in this file was discarded; 0: none */
 
     /* Private to this folder: */
     struct list file_link;
+    struct handle_loss { /* a discard that it has yet to report, see failure.c */
+        int err;
+        bool fails_close;
+    } loss;
     struct readahead readahead;
     struct tailing { /* evidence that a reader waits at the end of the file, see tail.c */
         unsigned n_end_reads, n_polls;
@@ -197,6 +201,9 @@ int file_check_room(struct fs *fs, struct caller *who, struct file *f, struct ro
 /* append: ignore `off`, and write at the end of the file as of the commit. */
 int file_write(struct fs *fs, struct caller *who, struct file *f, uint64_t off, struct span data,
                bool append);
+/* Takes mapped pages that the kernel writes back. No temporary condition makes this fail. */
+int file_write_pages(struct fs *fs, struct caller *who, struct file *f, uint64_t off,
+                     struct span data);
 /* Writes zeros, or part of a retained pinned value, without copying. */
 int file_splice(struct fs *fs, struct caller *who, struct file *f, struct extent e);
 /* withhold: unless the file is dirty already, commit this only by a flush, and never queue it. */
@@ -211,6 +218,18 @@ int file_extend(struct fs *fs, struct caller *who, struct file *f, uint64_t size
  * replaced the file.
  */
 int file_flush(struct fs *fs, struct caller *who, struct file *f);
+
+/* --- failures (failure.c) --- */
+
+/* True for an error of a flush that ends with an outage, or once there is space. */
+bool failure_is_temporary(int err);
+enum loss_report { REPORT_BY_CLOSE, REPORT_BY_FSYNC };
+/* Returns the error of a discard that this call has to report, once. Otherwise 0. */
+int file_take_loss(struct handle *h, enum loss_report by);
+/* Records that mapped pages, which the kernel does not write back twice, are lost. */
+void file_lose_pages(const struct caller *who, struct file *f, int err);
+/* Records the file's dirty data as lost, if it has any. */
+void file_lose_at_exit(struct file *f);
 
 /* --- write-behind (order.c); without it these do nothing --- */
 
@@ -232,7 +251,7 @@ int file_catch_up(struct fs *fs, struct caller *who, struct file *f, bool force)
 void file_guard_dirty(struct file *f, uint64_t term, pid_t process);
 /* True if the process has written dirty data under a lock. */
 bool file_is_written_by(struct file *f, pid_t process, bool descendants);
-/* Like file_flush(), but a failure discards what was written under locks. Blocks. */
-int file_flush_guarded(struct fs *fs, struct file *f);
+/* Discards what was written under locks, after a flush has failed with `why`. 0 or -EINTR. */
+int file_discard_guarded(struct caller *who, struct file *f, int why);
 
 #endif

@@ -20,17 +20,6 @@ void file_guard_dirty(struct file *f, uint64_t term, pid_t process)
     pthread_mutex_unlock(&f->lock);
 }
 
-void guard_discard_locked(struct fs *fs, struct file *f, unsigned index, int why)
-{
-    for (struct list *l = f->handles.next; l != &f->handles; l = l->next) {
-        struct handle *h = container_of(l, struct handle, file_link);
-
-        h->lock_epoch = 0; /* so that its next lock revalidates */
-        h->lost_err = !h->mode.write ? 0 : why == -ESTALE ? why : -ENOLCK;
-    }
-    writeback_discard_locked(fs, f, index, 1, why);
-}
-
 bool file_is_written_by(struct file *f, pid_t process, bool descendants)
 {
     bool written = false;
@@ -45,18 +34,17 @@ bool file_is_written_by(struct file *f, pid_t process, bool descendants)
     return written;
 }
 
-int file_flush_guarded(struct fs *fs, struct file *f)
+int file_discard_guarded(struct caller *who, struct file *f, int why)
 {
-    struct caller uninterruptible = {0};
+    enum loss_cause cause;
     int err;
 
     pthread_mutex_lock(&f->lock);
-    err = file_flush_locked(fs, &uninterruptible, f);
-    if (err < 0)
-        (void)file_wait_idle_locked(&uninterruptible, f);
-    for (unsigned i = f->n_batches; err < 0 && i-- > 0;) {
+    cause = failure_is_temporary(why) ? LOSS_UNLOCK_FAILED : failure_cause_locked(f, why);
+    err = file_wait_idle_locked(who, f);
+    for (unsigned i = f->n_batches; err == 0 && i-- > 0;) {
         if (f->batches[i]->term != 0)
-            guard_discard_locked(fs, f, i, err);
+            failure_discard_locked(f, i, 1, cause, why);
     }
     pthread_mutex_unlock(&f->lock);
     return err;

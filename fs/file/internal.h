@@ -35,7 +35,9 @@ struct base {
 struct failure {
     int err; /* 0: a commit has succeeded since */
     struct err why;
-    bool reported;      /* a flush has failed, and nothing was written since */
+    bool overwritten; /* -ESTALE is because another client has overwritten the file */
+    bool reported;    /* a flush has failed, and nothing was written since */
+    enum fs_call reported_by;
     unsigned n_flushes; /* failed commits that a flush had started */
 };
 
@@ -145,6 +147,8 @@ bool tail_count_read_locked(struct handle *h, uint64_t end);
 void tail_end_moved_locked(struct file *f);
 
 /* write.c */
+/* Call before a change of the data, without f->lock. Blocks; fails if its lock may be lost. */
+int file_begin_change(struct fs *fs, struct caller *who, struct file *f);
 /* Puts a new batch on top, for which there must be room. NULL: out of memory. */
 struct batch *file_push_batch_locked(struct file *f, enum batch_kind kind);
 /* Truncates the view to zero. 0 or -ENOMEM. */
@@ -184,11 +188,18 @@ bool commit_has_sealed_locked(const struct file *f, const struct batch *b);
 /* guard.c */
 /* Notes the caller's locks in the top batch, which it has just changed. */
 void guard_batch_locked(const struct caller *who, struct file *f);
-void guard_discard_locked(struct fs *fs, struct file *f, unsigned index, int why);
+
+/* failure.c */
+/* Drops n batches from index `first` on, none of which is being committed, and reports the loss. */
+void failure_discard_locked(struct file *f, unsigned first, unsigned n, enum loss_cause cause,
+                            int err);
+enum loss_cause failure_cause_locked(const struct file *f, int err); /* err is not temporary */
+/* Call when a commit has failed. False: its batch is gone, so the next commit need not wait. */
+bool failure_handle_locked(struct file *f, enum commit_cause cause);
+/* Queues or discards what the last writer could not store because of err. */
+void failure_abandon_locked(struct file *f, int err);
 
 /* writeback.c */
-/* Drops n batches from index `first` on, and logs the errno `why`. */
-void writeback_discard_locked(struct fs *fs, struct file *f, unsigned first, unsigned n, int why);
 /* Call after any change of the batches: updates the budget, the timer and the queue. */
 void writeback_update_locked(struct fs *fs, struct file *f);
 /* Holds a reference to the file for a few seconds from now. */
@@ -204,12 +215,14 @@ void writeback_end_write_locked(const struct caller *who, struct file *f, bool m
 /* Call when a commit has ended, with f->failure up to date. */
 void writeback_ended_locked(struct fs *fs, struct file *f, enum commit_cause cause,
                             uint64_t took_us);
-/* Queues or discards what the last writer could not store because of err. */
-void writeback_abandon_locked(struct fs *fs, struct file *f, int err);
+/* Adds the file to the queue, or updates its share. False: there is no room. */
+bool writeback_enqueue_locked(struct file *f);
+unsigned file_n_queued_locked(const struct file *f); /* the queued batches are the oldest */
 /* Appends the ids of the dirty files' inodes but one, each by buf_u64(). 0 or -ENOMEM. */
 int writeback_list_dirty(struct writeback *wb, const struct inode *except, struct buf *ids);
 bool writeback_is_over_budget(const struct writeback *wb);
-bool writeback_is_in_place(const struct writeback *wb);
+bool writeback_has_room_for_pages(const struct writeback *wb);
+enum overwrite_mode writeback_overwrite_mode(const struct writeback *wb);
 int file_flush_locked(struct fs *fs, struct caller *who, struct file *f); /* unlocks */
 
 #endif

@@ -75,7 +75,7 @@ int file_open(struct fs *fs, struct caller *who, struct handle *h)
     struct inode *in = f->entry.inode;
     bool checks = fs->checks_permissions && who->uid != 0;
     uint64_t acl = checks ? acl_id(fs, in) : 0;
-    int err = h->mode.truncate ? file_order(fs, who, in) : 0;
+    int err = h->mode.truncate ? file_begin_change(fs, who, f) : 0;
 
     if (err == 0)
         err = bound_check(fs, who, in, REACH_OPEN);
@@ -186,7 +186,7 @@ int file_close(struct fs *fs, struct caller *who, struct handle *h)
     if (is_last_locked(h))
         err = f->failure.reported ? f->failure.err : file_flush_locked(fs, who, f);
     if (err < 0 && is_last_locked(h))
-        writeback_abandon_locked(fs, f, err);
+        failure_abandon_locked(f, err);
     else if (h->mode.write && file_users_locked(f).n_writers > 0)
         pass_to_appenders_locked(fs, f);
     pthread_mutex_unlock(&f->lock);

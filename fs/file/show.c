@@ -162,7 +162,7 @@ enum sync_result file_sync_kernel(struct fs *fs, struct caller *who, struct file
     if (!sample(f, what, view, &k))
         return SYNC_NOT_NEEDED;
     /* The kernel waits for reads of these pages, so one thread must remain to serve them. */
-    if (++fs->n_syncing >= fs->max_threads && who->call != CALL_LOCK && what != SYNC_UNASKED) {
+    if (++fs->n_syncing >= fs->max_threads && who->call != CALL_LOCK && who->call != CALL_NONE) {
         result = SYNC_POSTPONED;
         kernel_expire_file_attrs(fs->inodes, f->entry.inode); /* so that it asks for the size */
     } else {

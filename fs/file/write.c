@@ -13,6 +13,19 @@ static bool too_large(const struct fs *fs, uint64_t off, uint64_t len)
     return off > fs->max_value_size || len > fs->max_value_size - off;
 }
 
+int file_begin_change(struct fs *fs, struct caller *who, struct file *f)
+{
+    int err = core_await_lease(fs, who);
+
+    return err < 0 ? err : file_order(fs, who, f->entry.inode);
+}
+
+/* A lease that is merely overdue is left to the commit, which checks it again. */
+static int check_term(const struct fs *fs, const struct caller *who)
+{
+    return core_fence(fs, who->term) == -ENOLCK ? -ENOLCK : 0;
+}
+
 /* As on Linux, set-group-ID without group execution goes only for a writer outside the group. */
 static unsigned privileges_lost_locked(const struct caller *who, const struct file *f)
 {
@@ -72,7 +85,7 @@ static struct batch *top_locked(const struct file *f)
 static int batch_for_locked(struct fs *fs, struct caller *who, struct file *f, enum batch_kind kind,
                             struct batch **out)
 {
-    int err = core_fence(fs, who->term);
+    int err = check_term(fs, who);
 
     while (err == 0) {
         /* An unlinked file is never committed. The last slot is for all of its further changes. */
@@ -96,7 +109,7 @@ static int batch_for_locked(struct fs *fs, struct caller *who, struct file *f, e
 int file_empty_locked(struct fs *fs, const struct caller *who, struct file *f)
 {
     unsigned n_busy = f->commit != NULL;
-    int err = core_fence(fs, who->term);
+    int err = check_term(fs, who);
     struct batch *b;
 
     if (err < 0)
@@ -107,8 +120,10 @@ int file_empty_locked(struct fs *fs, const struct caller *who, struct file *f)
     for (unsigned i = n_busy; i < f->n_batches; i++)
         attr_change_add(&b->attrs, &f->batches[i]->attrs);
     file_drop_batches_locked(fs, f, n_busy, f->n_batches - n_busy);
-    if (file_size_locked(f) > 0 && !writeback_is_in_place(fs->writeback))
+    if (file_size_locked(f) > 0 && writeback_overwrite_mode(fs->writeback) == OVERWRITE_ATOMIC)
         b->policy = BATCH_WITHHELD;
+    if (fs->losses.n > 0) /* what was lost earlier would be gone now anyway */
+        (void)losses_take(&fs->losses, file_st_ino_locked(f));
     push_locked(f, b);
     changed_locked(fs, who, f);
     kernel_truncated(fs->inodes, f->entry.inode, 0); /* it was the kernel that asked for it */
@@ -187,10 +202,8 @@ static int write_locked(struct fs *fs, struct caller *who, struct file *f, uint6
                         struct span data, bool append)
 {
     struct batch *b = NULL;
-    int err = throttle_locked(fs, who, f);
+    int err = batch_for_locked(fs, who, f, append ? BATCH_APPEND : BATCH_PATCH, &b);
 
-    if (err == 0)
-        err = batch_for_locked(fs, who, f, append ? BATCH_APPEND : BATCH_PATCH, &b);
     if (err != 0)
         return err;
     if (append) {
@@ -211,17 +224,21 @@ static bool fills_request(size_t len)
 int file_write(struct fs *fs, struct caller *who, struct file *f, uint64_t off, struct span data,
                bool append)
 {
-    int err = file_order(fs, who, f->entry.inode);
+    int err = file_begin_change(fs, who, f);
+    uint64_t start;
 
     pthread_mutex_lock(&f->lock);
-    if (err == 0 && too_large(fs, append ? file_size_locked(f) : off, data.len))
+    start = append ? file_size_locked(f) : off;
+    if (err < 0) {
+        room_note_write_locked(f, start + data.len, err);
+    } else if (too_large(fs, start, data.len)) {
         err = -EFBIG;
-    if (err == 0) {
-        uint64_t end = (append ? file_size_locked(f) : off) + data.len;
-
+    } else {
         writeback_begin_write_locked(who, f);
-        err = write_locked(fs, who, f, off, data, append);
-        room_note_write_locked(f, end, err);
+        err = throttle_locked(fs, who, f);
+        if (err == 0)
+            err = write_locked(fs, who, f, off, data, append);
+        room_note_write_locked(f, start + data.len, err);
         stages_send_locked(f, false);
         writeback_end_write_locked(who, f, err == 0 && append && fills_request(data.len));
     }
@@ -229,10 +246,31 @@ int file_write(struct fs *fs, struct caller *who, struct file *f, uint64_t off, 
     return err;
 }
 
+/*
+ * The kernel marks the pages clean whatever the result, so a refusal would roll back the memory of
+ * a running program. While nothing can be stored they exceed the usual budget, and then wait.
+ */
+int file_write_pages(struct fs *fs, struct caller *who, struct file *f, uint64_t off,
+                     struct span data)
+{
+    int err;
+
+    (void)file_order(fs, who, f->entry.inode); /* the kernel keeps no order among pages either */
+    pthread_mutex_lock(&f->lock);
+    do {
+        err = throttle_locked(fs, who, f);
+        if (err == 0 || writeback_has_room_for_pages(fs->writeback))
+            err = write_locked(fs, who, f, off, data, false);
+    } while (failure_is_temporary(err) && file_wait_locked(who, f) == 0);
+    stages_send_locked(f, false);
+    pthread_mutex_unlock(&f->lock);
+    return err;
+}
+
 int file_splice(struct fs *fs, struct caller *who, struct file *f, struct extent e)
 {
     struct batch *b;
-    int err = too_large(fs, e.offset, e.length) ? -EFBIG : file_order(fs, who, f->entry.inode);
+    int err = too_large(fs, e.offset, e.length) ? -EFBIG : file_begin_change(fs, who, f);
 
     if (err < 0)
         return err;
@@ -250,7 +288,7 @@ int file_splice(struct fs *fs, struct caller *who, struct file *f, struct extent
 int file_truncate(struct fs *fs, struct caller *who, struct file *f, uint64_t size, bool withhold)
 {
     struct batch *b;
-    int err = too_large(fs, size, 0) ? -EFBIG : file_order(fs, who, f->entry.inode);
+    int err = too_large(fs, size, 0) ? -EFBIG : file_begin_change(fs, who, f);
 
     if (err < 0)
         return err;
@@ -271,7 +309,7 @@ int file_truncate(struct fs *fs, struct caller *who, struct file *f, uint64_t si
 int file_extend(struct fs *fs, struct caller *who, struct file *f, uint64_t size)
 {
     struct batch *b;
-    int err = too_large(fs, size, 0) ? -EFBIG : file_order(fs, who, f->entry.inode);
+    int err = too_large(fs, size, 0) ? -EFBIG : file_begin_change(fs, who, f);
 
     if (err < 0)
         return err;

@@ -32,6 +32,7 @@ struct writeback {
     atomic_bool armed;
     _Atomic uint64_t now; /* in ticks */
     atomic_size_t memory; /* of all dirty data */
+    _Atomic uint64_t n_commits;
 
     pthread_mutex_t lock; /* guards all below; taken after a file's */
     struct list queue, dirty;
@@ -43,37 +44,24 @@ bool writeback_is_over_budget(const struct writeback *wb)
     return wb->memory >= DIRTY_MOUNT_MAX;
 }
 
-bool writeback_is_in_place(const struct writeback *wb)
+bool writeback_has_room_for_pages(const struct writeback *wb)
 {
-    return wb->opts.in_place;
+    return wb->memory < DIRTY_PAGES_MAX;
 }
 
-/* --- giving up, and the queue --- */
-
-/* True if waiting for the nodes to come back will not help. */
-static bool is_permanent(int err)
+uint64_t writeback_n_commits(const struct writeback *wb)
 {
-    return err == -ESTALE || err == -EFBIG || err == -ENOSPC || err == -EDQUOT || err == -EBADMSG;
+    return wb->n_commits;
 }
 
-void writeback_discard_locked(struct fs *fs, struct file *f, unsigned first, unsigned n, int why)
+enum overwrite_mode writeback_overwrite_mode(const struct writeback *wb)
 {
-    struct buf key = {0};
-
-    if (n == 0)
-        return;
-    if (inode_last_key(fs->inodes, f->entry.inode, &key) == 0)
-        log_event(LOG_LEVEL_ERROR, "not_stored", "key=%s error=%s", log_quote(key.data, key.len),
-                  strerrorname_np(-why));
-    buf_fini(&key);
-    file_drop_batches_locked(fs, f, first, n);
-    kernel_pages_changed(fs->inodes, f->entry.inode, 0);
-    if (f->n_batches == 0 && f->entry.inode->state == INODE_NEW) /* it may or may not exist */
-        inode_set_state(fs->inodes, f->entry.inode, INODE_DISPLACED);
+    return wb->opts.overwrite;
 }
 
-/* Returns the number of queued batches, which are the oldest. */
-static unsigned n_queued_locked(const struct file *f)
+/* --- the queue --- */
+
+unsigned file_n_queued_locked(const struct file *f)
 {
     unsigned n = 0;
 
@@ -82,9 +70,9 @@ static unsigned n_queued_locked(const struct file *f)
     return n;
 }
 
-/* Adds the file to the queue, or updates its share. False: there is no room. */
-static bool enqueue_locked(struct writeback *wb, struct file *f)
+bool writeback_enqueue_locked(struct file *f)
 {
+    struct writeback *wb = f->fs->writeback;
     size_t share = MAX(f->wb.memory, 1);
     bool is_new = f->wb.queued_memory == 0, fits;
 
@@ -95,6 +83,7 @@ static bool enqueue_locked(struct writeback *wb, struct file *f)
         wb->n_queued += is_new;
         wb->queued_memory += share - f->wb.queued_memory;
         f->wb.queued_memory = share;
+        f->wb.due_tick = wb->now;
         if (is_new)
             list_insert(&wb->queue, &file_ref(wb->fs, f)->wb.queue_link);
     }
@@ -111,21 +100,6 @@ static void dequeue(struct writeback *wb, struct file *f)
     f->wb.queued_memory = 0;
     pthread_mutex_unlock(&wb->lock);
     file_put(wb->fs, f);
-}
-
-void writeback_abandon_locked(struct fs *fs, struct file *f, int err)
-{
-    unsigned n = n_queued_locked(f);
-
-    if (!is_permanent(err) && enqueue_locked(fs->writeback, f)) {
-        while (n < f->n_batches && f->batches[n]->policy != BATCH_WITHHELD)
-            f->batches[n++]->policy = BATCH_QUEUED;
-    }
-    if (n == 0 && f->commit != NULL)
-        n = 1; /* left to writeback_ended_locked() */
-    writeback_discard_locked(fs, f, n, f->n_batches - n, err);
-    f->wb.due_tick = fs->writeback->now;
-    writeback_update_locked(fs, f);
 }
 
 /* --- the timer --- */
@@ -195,7 +169,7 @@ void writeback_update_locked(struct fs *fs, struct file *f)
         f->wb.warn_tick = wb->now + WITHHELD_WARN_MS / wb->tick_ms;
     if (wants_timer_locked(f) || (f->wb.warn_tick != 0 && f->wb.warn_tick != UINT64_MAX))
         arm(wb);
-    if (f->wb.queued_memory > 0 && n_queued_locked(f) == 0)
+    if (f->wb.queued_memory > 0 && file_n_queued_locked(f) == 0)
         dequeue(wb, f);
 }
 
@@ -263,22 +237,11 @@ void writeback_ended_locked(struct fs *fs, struct file *f, enum commit_cause cau
     if (err == 0) {
         /* In format 1 each commit rewrites the whole value. */
         f->wb.rest_tick = flush ? 0 : wb->now + REST_FACTOR * took_us / 1000 / wb->tick_ms;
-    } else if (err == -ENOLCK) {
-        guard_discard_locked(fs, f, 0, err);
-    } else if (n_queued_locked(f) > 0 && is_permanent(err)) {
-        writeback_discard_locked(fs, f, 0, n_queued_locked(f), err);
-        if (f->n_batches > 0) /* a later writer's, which is not to blame */
-            f->failure = (struct failure){.n_flushes = f->failure.n_flushes};
-    } else if (f->n_batches > 1 && f->batches[1]->kind == BATCH_REPLACE && !flush) {
-        attr_change_add(&f->batches[0]->attrs, &f->batches[1]->attrs);
-        f->batches[1]->attrs = f->batches[0]->attrs;
-        file_drop_batches_locked(fs, f, 0, 1); /* truncated meanwhile */
-        f->failure.err = 0;
-        f->failure.reported = false;
-    } else {
-        f->wb.rest_tick = wb->now + (is_permanent(err) ? RETRY_REFUSED_MS : RETRY_MS) / wb->tick_ms;
-        if (file_users_locked(f).n_writers == 0)
-            writeback_abandon_locked(fs, f, err);
+        wb->n_commits++;
+    } else if (failure_handle_locked(f, cause)) {
+        bool refused = err == -ENOSPC || err == -EDQUOT || !failure_is_temporary(err);
+
+        f->wb.rest_tick = wb->now + (refused ? RETRY_REFUSED_MS : RETRY_MS) / wb->tick_ms;
     }
     writeback_update_locked(fs, f);
 }
@@ -332,7 +295,7 @@ static void visit(struct writeback *wb, struct file *f)
         unkeep_locked(wb->fs, f);
     if (inode_is_gone(in)) {
         if (f->state == FILE_IDLE && in->state == INODE_STALE)
-            writeback_discard_locked(wb->fs, f, 0, n_queued_locked(f), -ESTALE);
+            failure_discard_locked(f, 0, file_n_queued_locked(f), LOSS_FILE_REPLACED, -ESTALE);
         else if (f->wb.queued_memory > 0 && in->state == INODE_UNLINKED)
             dequeue(wb, f);
     } else if (wants_timer_locked(f)) {
@@ -427,6 +390,7 @@ int file_flush_locked(struct fs *fs, struct caller *who, struct file *f)
         /* Concurrent flushes share a failure, or they would time out one after another. */
         if (f->failure.n_flushes != n_flushes && f->failure.err < 0) {
             f->failure.reported = f->last_serial == serial;
+            f->failure.reported_by = who->call;
             who->why = f->failure.why;
             return f->failure.err;
         }

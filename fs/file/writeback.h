@@ -8,21 +8,30 @@
 #define WRITEBACK_DEFAULT_MS 1000u
 #define DIRTY_FILE_MAX (32u << 20)   /* bytes in memory at which a file's writers wait */
 #define DIRTY_MOUNT_MAX (128u << 20) /* the same for all files together */
+#define DIRTY_PAGES_MAX (512u << 20) /* the same for mapped pages, while nothing can be stored */
 #define QUEUE_FILES_MAX 1024u
 #define QUEUE_MEMORY_MAX (64u << 20)
 
 struct fs;
 struct writeback;
 
+/* How a truncating overwrite behaves. */
+enum overwrite_mode {
+    OVERWRITE_ATOMIC,   /* it is published by its first flush */
+    OVERWRITE_IN_PLACE, /* it is written back like other changes */
+    OVERWRITE_FOLLOW,   /* the same, and open readers follow those of other clients */
+};
+
 struct writeback_opts {
     uint32_t delay_ms;   /* how long data may stay dirty; 0: the default */
     uint32_t timeout_ms; /* of the cluster's calls */
-    bool in_place;       /* truncating overwrites are written back like other changes */
+    enum overwrite_mode overwrite;
 };
 
 /* NULL: out of memory. */
 struct writeback *writeback_new(struct fs *fs, const struct writeback_opts *opts);
 /* Drops the queue. The cluster must have stopped, and all handles must be gone. Accepts NULL. */
 void writeback_free(struct writeback *wb);
+uint64_t writeback_n_commits(const struct writeback *wb); /* that have succeeded; any thread */
 
 #endif

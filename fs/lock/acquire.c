@@ -8,7 +8,7 @@ static int list_companions(struct lock_call *call, struct buf *out)
 {
     struct locks *ls = call->locks;
     struct fs *fs = ls->fs;
-    struct lineage lineage = locks_lineage(ls, call->who->pid);
+    struct lineage lineage = locks_lineage(ls, call->who.pid);
 
     pthread_mutex_lock(&fs->open_lock);
     for (struct list *l = fs->open_files.next; l != &fs->open_files; l = l->next) {
@@ -41,9 +41,9 @@ static int expire_attrs(struct fs *fs)
 }
 
 /* A file that has left the token's prefix must not keep its process from locking others. */
-static int catch_up_companion(const struct lock_call *call, struct file *f)
+static int catch_up_companion(struct lock_call *call, struct file *f)
 {
-    int err = file_catch_up(call->locks->fs, call->who, f, false);
+    int err = file_catch_up(call->locks->fs, &call->who, f, false);
 
     return err == -EACCES ? 0 : err;
 }
@@ -53,7 +53,7 @@ static int revalidate(struct lock_call *call)
     struct locks *ls = call->locks;
     struct buf companions = {0};
     struct keycache *keys = cluster_keycache(ls->fs->cluster);
-    int err = fs_barrier(ls->fs, call->who, BARRIER_DRAINS); /* others must find the locked file */
+    int err = fs_barrier(ls->fs, &call->who, BARRIER_DRAINS); /* others must find the locked file */
 
     /* The previous holder's changes may still be on their way through the change feed. */
     if (keys != NULL)
@@ -62,7 +62,7 @@ static int revalidate(struct lock_call *call)
     if (err == 0)
         err = expire_attrs(ls->fs);
     if (err == 0)
-        err = file_catch_up(ls->fs, call->who, call->handle->file, true);
+        err = file_catch_up(ls->fs, &call->who, call->handle->file, true);
     if (err == 0)
         err = list_companions(call, &companions);
     for (size_t at = 0; at < companions.len; at += sizeof(struct file *)) {
@@ -74,10 +74,8 @@ static int revalidate(struct lock_call *call)
         file_put(ls->fs, f);
     }
     buf_fini(&companions);
-    if (err == 0) {
+    if (err == 0)
         call->handle->lock_epoch = call->request.epoch;
-        call->handle->lost_err = 0;
-    }
     return err;
 }
 
@@ -126,16 +124,14 @@ static int translate(const struct lock_request *rq, int err)
 
 int locks_test(struct locks *ls, struct caller *who, struct handle *h, struct lock *l)
 {
-    struct awaited_request a = {.rq = {.op = LOCK_OP_TEST, .lock = *l}};
+    struct lock_request rq = {.op = LOCK_OP_TEST, .lock = *l};
     struct buf key = {0};
-    int err = describe(ls, who, h, &key, &a.rq);
+    int err = describe(ls, who, h, &key, &rq);
 
-    if (err == 0) {
-        request_start(ls, &a);
-        err = translate(&a.rq, request_await(&a));
-    }
+    if (err == 0)
+        err = translate(&rq, request_run(ls, who, &rq));
     buf_fini(&key);
-    *l = err == -EBUSY ? a.rq.conflict : (struct lock){.type = LOCK_NONE};
+    *l = err == -EBUSY ? rq.conflict : (struct lock){.type = LOCK_NONE};
     return err == -EBUSY ? 0 : err;
 }
 
@@ -143,8 +139,7 @@ int locks_test(struct locks *ls, struct caller *who, struct handle *h, struct lo
 static int keep(struct lock_call *call, int err)
 {
     struct locks *ls = call->locks;
-    struct awaited_request undo = {
-        .rq = {.op = LOCK_OP_TRY, .file = call->request.file, .lock = call->lock}};
+    struct lock_request undo = {.op = LOCK_OP_TRY, .file = call->request.file, .lock = call->lock};
     struct holding held;
     /* Unlocking would also drop what the owner had before, so a failed conversion stays. */
     bool converts = err < 0 && holders_find(ls, call->handle, &call->lock, &held) &&
@@ -157,9 +152,8 @@ static int keep(struct lock_call *call, int err)
             return err;
         err = add_err;
     }
-    undo.rq.lock.type = LOCK_NONE;
-    request_start(ls, &undo);
-    (void)request_await(&undo);
+    undo.lock.type = LOCK_NONE;
+    (void)request_run(ls, &call->who, &undo);
     return err;
 }
 
@@ -191,21 +185,33 @@ static void on_decided(struct lock_request *rq, int err)
 static int begin_conversion(struct locks *ls, struct lock_call *call)
 {
     struct holding held;
+    int err = holders_adopt(ls, &call->who, call->handle, &call->request);
 
-    holders_adopt(ls, call->handle, &call->request);
-    if (!holders_find(ls, call->handle, &call->lock, &held))
-        return 0;
+    if (err == 0)
+        err = retained_await(ls, &call->who, &call->request);
+    if (err < 0 || !holders_find(ls, call->handle, &call->lock, &held))
+        return err;
     if (held.term != ls->fs->fence.term)
         return -ENOLCK;
     if (held.strongest > call->lock.type) {
-        collect_mapped(ls, call->who, &held);
-        call->flush_err = flush_guarded(ls, call->handle, &held);
+        struct guarded_flush flush = flush_for_unlock(ls, &call->who, call->handle, &held);
+
+        if (flush.unstored != UNSTORED_NONE)
+            return flush.err; /* the owner keeps its exclusive lock */
+        call->flush_err = flush.err;
         call->request.unsettled = call->flush_err < 0;
     }
     /* As on Linux, flock releases first, so that two upgrades cannot deadlock. */
     if (held.strongest < call->lock.type && (call->lock.flags & LOCK_FLOCK))
-        return locks_release(ls, call->who, call->handle, &call->lock);
+        return locks_release(ls, &call->who, call->handle, &call->lock);
     return 0;
+}
+
+static void on_caller_stopped(struct caller *who)
+{
+    struct lock_call *call = container_of(who, struct lock_call, who);
+
+    locks_interrupt(call->locks, call);
 }
 
 void locks_acquire(struct locks *ls, struct lock_call *call)
@@ -218,11 +224,13 @@ void locks_acquire(struct locks *ls, struct lock_call *call)
     rq->op = call->wait ? LOCK_OP_WAIT : LOCK_OP_TRY;
     rq->lock = call->lock;
     rq->done = on_decided;
-    err = describe(ls, call->who, call->handle, &key, rq);
+    err = describe(ls, &call->who, call->handle, &key, rq);
     if (err == 0)
         err = begin_conversion(ls, call);
-    if (err == 0)
+    if (err == 0) {
+        caller_leave_thread(&call->who, on_caller_stopped);
         err = translate(rq, lock_submit(ls->manager, rq));
+    }
     buf_fini(&key);
     if (err == 0 && must_revalidate(call))
         on_decided(rq, 0); /* this thread may be needed to serve the kernel meanwhile */

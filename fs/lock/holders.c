@@ -8,9 +8,6 @@
 
 #include <stdlib.h>
 
-#define RENEWAL_WAIT_US 1000000u
-#define RENEWAL_STEP_NS 5000000
-
 struct holder {
     struct list link;
     struct holding is;     /* over the whole file */
@@ -173,11 +170,28 @@ bool holders_of_handle(struct locks *ls, const struct handle *h, size_t n, struc
     return found;
 }
 
-int locks_check(struct locks *ls, const struct handle *h)
+static bool may_share_process(const struct holding *a, const struct holding *b)
 {
-    struct holding oldest;
+    return a->process == b->process || a->opener == b->opener;
+}
 
-    return holders_of_handle(ls, h, 0, &oldest) && oldest.term != ls->fs->fence.term ? -ENOLCK : 0;
+bool holders_is_sole_guard(struct locks *ls, const struct holding *held, enum unstored where)
+{
+    bool elsewhere = where == UNSTORED_OTHER_FILES;
+    bool is_sole = !elsewhere || held->process != 0; /* all invisible processes count as one */
+
+    pthread_mutex_lock(&ls->mutex);
+    is_sole &= list_empty(&ls->retained);
+    for (struct list *l = ls->holders.next; is_sole && l != &ls->holders; l = l->next) {
+        const struct holding *other = &holder_at(l)->is;
+
+        if (other->file != held->file)
+            is_sole = !elsewhere || !may_share_process(other, held);
+        else if (!lock_same_owner(&other->whole, &held->whole))
+            is_sole = other->strongest != LOCK_EXCLUSIVE;
+    }
+    pthread_mutex_unlock(&ls->mutex);
+    return is_sole;
 }
 
 /* --- the last close --- */
@@ -215,17 +229,20 @@ static bool is_ending_locked(struct locks *ls, const struct lock_request *rq)
     return false;
 }
 
-void holders_adopt(struct locks *ls, struct handle *h, const struct lock_request *rq)
+int holders_adopt(struct locks *ls, struct caller *who, struct handle *h,
+                  const struct lock_request *rq)
 {
     struct holder *o;
+    bool is_ending;
 
     pthread_mutex_lock(&ls->mutex);
-    while (is_ending_locked(ls, rq))
-        pthread_cond_wait(&ls->ended, &ls->mutex);
-    o = find_locked(ls, rq->file, &rq->lock);
+    while ((is_ending = is_ending_locked(ls, rq)) && !caller_stopped(who))
+        caller_wait_step(&ls->ended, &ls->mutex);
+    o = is_ending ? NULL : find_locked(ls, rq->file, &rq->lock);
     if (o != NULL && o->is.term == ls->fs->fence.term) /* a lost one stays with its handle */
         o->handle = h;
     pthread_mutex_unlock(&ls->mutex);
+    return is_ending ? -EINTR : 0;
 }
 
 /* --- guarding changes --- */
@@ -235,6 +252,31 @@ static bool acts_for(const struct lineage *lineage, const struct holding *held)
     if (held->whole.flags & LOCK_FLOCK)
         return lineage_has(lineage, held->process) || lineage_has(lineage, held->opener);
     return lineage->pids[0] == held->process;
+}
+
+/* True if h has taken the holder's lock, or shows a file whose data went with that lock. */
+static bool depends_on_locked(struct locks *ls, const struct handle *h, const struct holder *o)
+{
+    struct lineage lineage;
+
+    if (o->handle == h || o->is.term != h->lost_term)
+        return o->handle == h;
+    lineage = lineage_of(&ls->lineages, h->opener);
+    return acts_for(&lineage, &o->is);
+}
+
+int locks_check(struct locks *ls, const struct handle *h)
+{
+    bool is_lost = false;
+
+    if (ls == NULL || ls->n_holders == 0)
+        return 0;
+    pthread_mutex_lock(&ls->mutex);
+    for (struct list *l = ls->holders.next; !is_lost && l != &ls->holders; l = l->next)
+        is_lost =
+            holder_at(l)->is.term != ls->fs->fence.term && depends_on_locked(ls, h, holder_at(l));
+    pthread_mutex_unlock(&ls->mutex);
+    return is_lost ? -ENOLCK : 0;
 }
 
 static void guard_locked(struct locks *ls, struct caller *who, const struct handle *h)
@@ -262,7 +304,4 @@ void locks_guard(struct locks *ls, struct caller *who, const struct handle *h)
     pthread_mutex_lock(&ls->mutex);
     guard_locked(ls, who, h);
     pthread_mutex_unlock(&ls->mutex);
-    /* After a pause of the mount, the overdue renewal soon tells whether the lock is lost. */
-    while (core_fence(ls->fs, who->term) == -EHOSTDOWN && caller_age_us(who) < RENEWAL_WAIT_US)
-        (void)nanosleep(&(struct timespec){.tv_nsec = RENEWAL_STEP_NS}, NULL);
 }

@@ -4,6 +4,7 @@
 
 #include <semaphore.h>
 
+#include "common/base/bg_task.h"
 #include "fs/core/core.h"
 #include "fs/lock/locks.h"
 
@@ -16,6 +17,7 @@ struct locks {
     struct fs *fs;
     struct lock_manager *manager;
     struct workers *workers; /* finish the calls that had to wait */
+    struct bg_task unlocker; /* releases the retained locks */
     char host[LOCK_HOST_LEN_MAX + 1];
 
     struct loop_job run;
@@ -24,8 +26,8 @@ struct locks {
 
     pthread_mutex_t mutex; /* guards all below; innermost */
     struct list holders;
-    struct list endings;
-    pthread_cond_t ended;
+    struct list endings, retained;
+    pthread_cond_t ended;       /* an entry has left one of those two */
     atomic_size_t n_holders;    /* also read without it */
     _Atomic uint64_t collected; /* the process and fault count of the last collect_mapped() */
     struct lineage_cache lineages;
@@ -41,6 +43,14 @@ struct holding {
     bool is_wal; /* that has only the locks of a WAL index that no other mount can use */
 };
 
+/* What a failed flush of guarded data has left for another try. */
+enum unstored {
+    UNSTORED_NONE,
+    UNSTORED_DEFERRED, /* changes that write-behind has kept back */
+    UNSTORED_LOCKED_FILE,
+    UNSTORED_OTHER_FILES, /* and perhaps the locked one */
+};
+
 /* holders.c */
 struct lineage locks_lineage(struct locks *ls, pid_t thread);
 /* Records a granted request. -ENOLCK: the owner's earlier locks are lost. -ENOMEM. */
@@ -49,6 +59,8 @@ int holders_remove(struct locks *ls, uint64_t file, const struct lock *range); /
 /* Finds the holding of the range's owner, or with NULL of any, on h's file. */
 bool holders_find(struct locks *ls, struct handle *h, const struct lock *range,
                   struct holding *out);
+/* True if the unstored data cannot be that of any other lock or process. */
+bool holders_is_sole_guard(struct locks *ls, const struct holding *held, enum unstored where);
 /* Finds the n-th holding that was taken through h. */
 bool holders_of_handle(struct locks *ls, const struct handle *h, size_t n, struct holding *out);
 /*
@@ -62,22 +74,38 @@ struct ending {
 /* Marks a holding of h as being released, until holders_finish_ending(). False: it has none. */
 bool holders_begin_ending(struct locks *ls, const struct handle *h, struct ending *out);
 void holders_finish_ending(struct locks *ls, struct ending *e);
-/* Blocks while the owner's holding is being released; otherwise moves it to h. */
-void holders_adopt(struct locks *ls, struct handle *h, const struct lock_request *rq);
+/* Blocks while the owner's holding is being released; otherwise moves it to h. 0, -EINTR. */
+int holders_adopt(struct locks *ls, struct caller *who, struct handle *h,
+                  const struct lock_request *rq);
 void holders_free(struct locks *ls);
 
 /* identity.c */
 /* Finds the id that all mounts use for the file's locks. Stores a file that is new. */
 int lock_identify(struct locks *ls, struct caller *who, struct handle *h, uint64_t *out);
 
-/* release.c */
-/*
- * Has the kernel write back what the holder has stored into shared mappings, for flush_guarded().
- * Not for a close, which writes back its own file anyway.
- */
-void collect_mapped(struct locks *ls, struct caller *who, const struct holding *held);
-/* Stores what was written under the holding, or discards it and returns why. */
-int flush_guarded(struct locks *ls, struct handle *h, const struct holding *held);
+/* release.c; all of these block */
+struct guarded_flush {
+    int err;
+    enum unstored unstored; /* unless there is none, the lock must stay */
+};
+/* Stores what was written under the holding. Discards only what can never be stored. */
+struct guarded_flush flush_guarded(struct locks *ls, struct caller *who, struct file *locked,
+                                   const struct holding *held);
+/* The same for an explicit unlock or downgrade: it includes mapped pages, and may discard more. */
+struct guarded_flush flush_for_unlock(struct locks *ls, struct caller *who, struct handle *h,
+                                      const struct holding *held);
+int release_range(struct locks *ls, struct caller *who, struct file *f, struct lock_request rq);
+
+/* retain.c */
+int retained_start(struct locks *ls);
+void retained_stop(struct locks *ls); /* stops all callers; may be repeated */
+/* Submits the release once the holding's data, whose flush gave `why`, is stored. 0 or -ENOMEM. */
+int retained_add(struct locks *ls, struct file *f, const struct holding *held,
+                 const struct lock_request *release, int why);
+/* True if a release by the request's owner is put off. That owner's later requests must wait. */
+bool retained_has(struct locks *ls, const struct lock_request *rq);
+/* Waits for those, as long as a call may take. 0, -EINTR, or why their data is not stored. */
+int retained_await(struct locks *ls, struct caller *who, const struct lock_request *rq);
 
 /* service.c */
 struct awaited_request {
@@ -86,6 +114,8 @@ struct awaited_request {
     int err;
 };
 void request_start(struct locks *ls, struct awaited_request *a);
-int request_await(struct awaited_request *a);
+/* Waits for the result. Cancels the request if the caller is stopped. */
+int request_await(struct locks *ls, const struct caller *who, struct awaited_request *a);
+int request_run(struct locks *ls, const struct caller *who, struct lock_request *rq); /* both */
 
 #endif

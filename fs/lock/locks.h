@@ -11,7 +11,8 @@
 struct locks;
 
 struct locks_opts {
-    struct fs *fs;         /* borrowed, as is client */
+    struct fs *fs; /* borrowed, as are the next two */
+    struct callers *callers;
     struct client *client; /* of the cluster's guest thread */
     uint32_t lease_ms;
 };
@@ -26,7 +27,7 @@ void locks_free(struct locks *ls);
 
 /* A call that takes a lock. The caller sets the first part and zeroes the rest. */
 struct lock_call {
-    struct caller *who;
+    struct caller who;
     struct handle *handle;
     struct lock lock; /* owner, range, type and LOCK_FLOCK */
     bool wait;
@@ -48,17 +49,17 @@ void locks_acquire(struct locks *ls, struct lock_call *call);
 void locks_interrupt(struct locks *ls, struct lock_call *call);
 /* Replaces *l by a conflicting lock, or sets its type to LOCK_NONE. */
 int locks_test(struct locks *ls, struct caller *who, struct handle *h, struct lock *l);
-/* Blocks. An error means that guarded data was discarded; the range is released all the same. */
+/* An error means that guarded data was not stored. The owner gives up the range all the same. */
 int locks_release(struct locks *ls, struct caller *who, struct handle *h, const struct lock *range);
 
 /* The rest accept NULL for ls, which is a mount with local_lock. */
 
 /* `owner` has closed a descriptor of h; or the last one is closed. Both as locks_release(). */
-int locks_on_close(struct locks *ls, struct handle *h, uint64_t owner);
-int locks_on_last_close(struct locks *ls, struct handle *h);
+int locks_on_close(struct locks *ls, struct caller *who, struct handle *h, uint64_t owner);
+int locks_on_last_close(struct locks *ls, struct caller *who, struct handle *h);
 /* Notes in *who the locks that guard a change, which is made through h unless that is NULL. */
 void locks_guard(struct locks *ls, struct caller *who, const struct handle *h);
-/* -ENOLCK: a lock that was taken through h is lost. */
+/* -ENOLCK: a lock is lost that was taken through h, or whose data in that file was discarded. */
 int locks_check(struct locks *ls, const struct handle *h);
 /* Appends the text of .kvfs/locks. Blocks for a few seconds at most. */
 void locks_report(void *locks, struct buf *out);

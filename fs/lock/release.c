@@ -1,5 +1,13 @@
-/* release.c - gives up locks, after storing what was written under them. */
+/*
+ * release.c - gives up locks, after storing what was written under them.
+ *
+ * Guarded data must never be stored once its lock is free. So if it cannot be stored now, either
+ * the mount retains the lock until it can (retain.c), or the data is discarded. Only an explicit
+ * unlock discards, since it reports the error, and only data that certainly belongs to that lock.
+ */
 #include "fs/lock/internal.h"
+
+#include <sys/param.h>
 
 #include "fs/base/inspect.h"
 
@@ -13,7 +21,11 @@ static bool is_written_under(struct file *f, const struct holding *held)
            (held->opener != held->process && file_is_written_by(f, held->opener, inherited));
 }
 
-void collect_mapped(struct locks *ls, struct caller *who, const struct holding *held)
+/*
+ * Has the kernel write back what the holder has stored into shared mappings. Not for a close, which
+ * writes back its own file anyway.
+ */
+static void collect_mapped(struct locks *ls, struct caller *who, const struct holding *held)
 {
     struct fs *fs = ls->fs;
     struct file_list all;
@@ -37,45 +49,108 @@ void collect_mapped(struct locks *ls, struct caller *who, const struct holding *
     ls->collected = state;
 }
 
-int flush_guarded(struct locks *ls, struct handle *h, const struct holding *held)
-{
-    bool exclusive = held->strongest == LOCK_EXCLUSIVE;
-    struct file_list all =
-        exclusive && !held->is_wal ? file_list(ls->fs, NULL) : (struct file_list){0};
-    int result = all.err, err;
+/* --- guarded data --- */
 
-    if (held->is_wal)
-        return 0;
-    /* Other files go first: they may be journals of the locked one. */
-    for (struct file *f; (f = file_next(&all)) != NULL;) {
-        err = f != h->file && is_written_under(f, held) ? file_flush_guarded(ls->fs, f) : 0;
-        result = result < 0 ? result : err;
-    }
-    err = exclusive || is_written_under(h->file, held) ? file_flush_guarded(ls->fs, h->file) : 0;
-    if (result == 0 && err == 0)
-        err = fs_barrier(ls->fs, &(struct caller){0}, BARRIER_DRAINS);
-    return result < 0 ? result : err;
+static void flush_file(struct locks *ls, struct caller *who, struct file *f, enum unstored where,
+                       struct guarded_flush *result)
+{
+    int err = file_flush(ls->fs, who, f);
+
+    if (err < 0 && (failure_is_temporary(err) || file_discard_guarded(who, f, err) < 0))
+        result->unstored = MAX(result->unstored, where);
+    if (result->err == 0)
+        result->err = err;
 }
 
-static int release(struct locks *ls, struct handle *h, const struct holding *held,
-                   const struct lock *range)
+/* Lists the files that the holding may guard besides the locked one. */
+static struct file_list list_others(struct locks *ls, const struct holding *held)
 {
-    struct awaited_request a = {.rq = {.op = LOCK_OP_TRY, .file = held->file, .lock = *range}};
-    struct buf key = {0};
-    int flush_err, err;
+    return held->strongest == LOCK_EXCLUSIVE ? file_list(ls->fs, NULL) : (struct file_list){0};
+}
 
-    (void)inode_last_key(ls->fs->inodes, file_inode(h->file), &key); /* or the manager's serves */
-    a.rq.key = buf_span(&key);
-    a.rq.lock.type = LOCK_NONE;
-    flush_err = flush_guarded(ls, h, held);
-    a.rq.unsettled = flush_err < 0;
-    err = holders_remove(ls, held->file, &a.rq.lock);
-    if (err == 0) {
-        request_start(ls, &a);
-        err = request_await(&a);
+struct guarded_flush flush_guarded(struct locks *ls, struct caller *who, struct file *locked,
+                                   const struct holding *held)
+{
+    struct guarded_flush result = {0};
+    struct file_list all;
+
+    if (held->is_wal)
+        return result;
+    all = list_others(ls, held);
+    if (all.err < 0)
+        return (struct guarded_flush){all.err, UNSTORED_OTHER_FILES};
+    /* Other files go first: they may be journals of the locked one. */
+    for (struct file *f; (f = file_next(&all)) != NULL;) {
+        if (f != locked && is_written_under(f, held))
+            flush_file(ls, who, f, UNSTORED_OTHER_FILES, &result);
     }
+    if (held->strongest == LOCK_EXCLUSIVE || is_written_under(locked, held))
+        flush_file(ls, who, locked, UNSTORED_LOCKED_FILE, &result);
+    if (result.err == 0) {
+        result.err = fs_barrier(ls->fs, who, BARRIER_DRAINS);
+        result.unstored = failure_is_temporary(result.err) ? UNSTORED_DEFERRED : UNSTORED_NONE;
+    }
+    return result;
+}
+
+static int discard_guarded(struct locks *ls, struct caller *who, struct file *locked,
+                           const struct holding *held, const struct guarded_flush *failed)
+{
+    struct file_list all = list_others(ls, held);
+    int err = all.err;
+
+    for (struct file *f; (f = file_next(&all)) != NULL;) {
+        if (err == 0 && f != locked && failed->unstored == UNSTORED_OTHER_FILES &&
+            is_written_under(f, held))
+            err = file_discard_guarded(who, f, failed->err);
+    }
+    return err < 0 ? err : file_discard_guarded(who, locked, failed->err);
+}
+
+struct guarded_flush flush_for_unlock(struct locks *ls, struct caller *who, struct handle *h,
+                                      const struct holding *held)
+{
+    struct guarded_flush result;
+
+    collect_mapped(ls, who, held);
+    result = flush_guarded(ls, who, h->file, held);
+    if (result.unstored >= UNSTORED_LOCKED_FILE && !caller_stopped(who) &&
+        holders_is_sole_guard(ls, held, result.unstored) &&
+        discard_guarded(ls, who, h->file, held, &result) == 0)
+        result.unstored = UNSTORED_NONE;
+    if (result.err < 0) /* this call reports it */
+        (void)file_take_loss(h, REPORT_BY_CLOSE);
+    return result;
+}
+
+/* --- releasing --- */
+
+int release_range(struct locks *ls, struct caller *who, struct file *f, struct lock_request rq)
+{
+    struct buf key = {0};
+    int err;
+
+    (void)inode_last_key(ls->fs->inodes, file_inode(f), &key); /* or the manager's serves */
+    rq.key = buf_span(&key);
+    err = request_run(ls, who, &rq);
     buf_fini(&key);
-    return flush_err < 0 ? flush_err : err;
+    return err;
+}
+
+static int release(struct locks *ls, struct caller *who, struct handle *h,
+                   const struct holding *held, const struct lock *range, struct guarded_flush flush)
+{
+    struct lock_request rq = {
+        .op = LOCK_OP_TRY, .file = held->file, .lock = *range, .unsettled = flush.err < 0};
+    int err;
+
+    rq.lock.type = LOCK_NONE;
+    err = holders_remove(ls, held->file, &rq.lock);
+    if (err == 0 && (flush.unstored != UNSTORED_NONE || retained_has(ls, &rq)))
+        err = retained_add(ls, h->file, held, &rq, flush.err);
+    else if (err == 0)
+        err = release_range(ls, who, h->file, rq);
+    return flush.err < 0 ? flush.err : err;
 }
 
 int locks_release(struct locks *ls, struct caller *who, struct handle *h, const struct lock *range)
@@ -85,12 +160,17 @@ int locks_release(struct locks *ls, struct caller *who, struct handle *h, const 
 
     if (!holders_find(ls, h, range, &held))
         return 0;
-    collect_mapped(ls, who, &held);
-    err = release(ls, h, &held, range);
+    err = release(ls, who, h, &held, range, flush_for_unlock(ls, who, h, &held));
     return err < 0 || held.is_wal ? err : fs_barrier(ls->fs, who, BARRIER_REPORTS);
 }
 
-int locks_on_close(struct locks *ls, struct handle *h, uint64_t owner)
+static int release_by_close(struct locks *ls, struct caller *who, struct handle *h,
+                            const struct holding *held, const struct lock *range)
+{
+    return release(ls, who, h, held, range, flush_guarded(ls, who, h->file, held));
+}
+
+int locks_on_close(struct locks *ls, struct caller *who, struct handle *h, uint64_t owner)
 {
     struct lock all = {.owner = owner, .end = LOCK_EOF};
     struct holding held;
@@ -98,25 +178,23 @@ int locks_on_close(struct locks *ls, struct handle *h, uint64_t owner)
 
     if (ls == NULL || ls->n_holders == 0)
         return 0;
-    err = holders_find(ls, h, &all, &held) ? release(ls, h, &held, &all) : 0;
+    err = holders_find(ls, h, &all, &held) ? release_by_close(ls, who, h, &held, &all) : 0;
     /* flock and OFD locks end with the last descriptor, but close() does not wait for that. */
     for (size_t i = 0; holders_of_handle(ls, h, i, &held); i++) {
-        struct awaited_request a = {
-            .rq = {.op = LOCK_OP_CLOSING, .file = held.file, .lock = held.whole}};
+        struct lock_request rq = {.op = LOCK_OP_CLOSING, .file = held.file, .lock = held.whole};
 
-        request_start(ls, &a);
-        (void)request_await(&a);
+        (void)request_run(ls, who, &rq);
     }
     return err;
 }
 
-int locks_on_last_close(struct locks *ls, struct handle *h)
+int locks_on_last_close(struct locks *ls, struct caller *who, struct handle *h)
 {
     struct ending e;
     int result = 0;
 
     while (holders_begin_ending(ls, h, &e)) {
-        int err = release(ls, h, &e.held, &e.held.whole);
+        int err = release_by_close(ls, who, h, &e.held, &e.held.whole);
 
         holders_finish_ending(ls, &e);
         result = result < 0 ? result : err;

@@ -24,6 +24,7 @@ static bool read_registers(struct locks *ls)
     bool complete = cluster_list(ls->fs->cluster, &args, NULL, &page) == 0 && !page.more;
     struct awaited_request *tests = calloc(page.n + 1, sizeof(*tests));
     struct cursor entries = cursor_of(buf_span(&page.entries));
+    struct caller who;
     struct entry e;
     size_t n = 0;
 
@@ -33,12 +34,15 @@ static bool read_registers(struct locks *ls)
         if (lock_key_parse(LOCK_TABLE_PREFIX, e.key, &tests[n].rq.file) == 64)
             request_start(ls, &tests[n++]);
     }
+    caller_begin(ls->opts.callers, CALL_NONE, 0, 0, 0, &who);
+    caller_limit_to_timeout(&who);
     for (size_t i = 0; i < n; i++) {
-        int err = request_await(&tests[i]);
+        int err = request_await(ls, &who, &tests[i]);
 
         complete =
             complete && (err == 0 || (err == -EAGAIN && tests[i].rq.verdict != VERDICT_RECALL));
     }
+    caller_end(&who);
     free(tests);
     list_result_fini(&page);
     return complete;

@@ -7,6 +7,7 @@
 #include "common/lock/keys.h"
 
 #define N_WORKERS 4u
+#define WAIT_STEP_US 100000u
 #define DRAIN_US 2000000u
 #define DRAIN_STEP_NS 1000000
 
@@ -52,10 +53,13 @@ int locks_new(const struct locks_opts *opts, struct locks **out)
     pthread_mutex_init(&ls->mutex, NULL);
     list_init(&ls->holders);
     list_init(&ls->endings);
+    list_init(&ls->retained);
     pthread_cond_init(&ls->ended, NULL);
     err = workers_new(N_WORKERS, "kvfs-lock", &ls->workers);
     if (err == 0)
         err = lock_manager_new(&manager, &ls->manager);
+    if (err == 0)
+        err = retained_start(ls);
     if (err < 0)
         locks_free(ls);
     else
@@ -70,6 +74,7 @@ void locks_drain(struct locks *ls)
     if (ls == NULL)
         return;
     lock_manager_drain(ls->manager);
+    retained_stop(ls);
     workers_free(ls->workers);
     ls->workers = NULL;
     while (!lock_manager_is_drained(ls->manager) && clock_now_us() < until_us)
@@ -97,6 +102,7 @@ void locks_free(struct locks *ls)
 {
     if (ls == NULL)
         return;
+    retained_stop(ls);
     workers_free(ls->workers);
     feed_free(ls->feed);
     lock_manager_free(ls->manager);
@@ -127,10 +133,26 @@ void request_start(struct locks *ls, struct awaited_request *a)
         on_done(&a->rq, err);
 }
 
-int request_await(struct awaited_request *a)
+int request_await(struct locks *ls, const struct caller *who, struct awaited_request *a)
 {
-    while (sem_wait(&a->done) < 0)
-        continue;
+    struct timespec until;
+
+    do {
+        if (caller_stopped(who))
+            lock_cancel(ls->manager, &a->rq);
+        until = clock_after_us(WAIT_STEP_US);
+    } while (sem_clockwait(&a->done, CLOCK_MONOTONIC, &until) < 0);
     sem_destroy(&a->done);
     return a->err;
+}
+
+int request_run(struct locks *ls, const struct caller *who, struct lock_request *rq)
+{
+    struct awaited_request a = {.rq = *rq};
+    int err;
+
+    request_start(ls, &a);
+    err = request_await(ls, who, &a);
+    rq->conflict = a.rq.conflict;
+    return err;
 }

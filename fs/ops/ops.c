@@ -67,7 +67,7 @@ static int errno_for_kernel(int err)
 
 int request_end(fuse_req_t req, struct caller *who, int err)
 {
-    int code = errno_for_kernel(err);
+    int code = errno_for_kernel(caller_result(who, err));
 
     fuse_req_interrupt_func(req, NULL, NULL);
     metrics_answered(mount_of(req)->metrics, who->call, code, caller_age_us(who));

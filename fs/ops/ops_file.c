@@ -25,7 +25,7 @@ static int release(struct mount *m, struct caller *who, fuse_ino_t ino,
     else if (control_has(ino))
         blob_unref(opened_of(fi));
     else
-        (void)locks_on_last_close(m->locks, handle_of(fi)); /* losses are logged */
+        (void)locks_on_last_close(m->locks, who, handle_of(fi)); /* losses are logged */
     return control_has(ino) ? 0 : fs_release(m->fs, who, handle_of(fi));
 }
 
@@ -164,7 +164,7 @@ void on_write(fuse_req_t req, fuse_ino_t ino, const char *data, size_t size, off
 static int close_descriptor(struct mount *m, struct caller *who, const struct fuse_file_info *fi)
 {
     int err = fs_flush(m->fs, who, handle_of(fi));
-    int unlock_err = locks_on_close(m->locks, handle_of(fi), fi->lock_owner);
+    int unlock_err = locks_on_close(m->locks, who, handle_of(fi), fi->lock_owner);
 
     return err < 0 ? err : unlock_err;
 }

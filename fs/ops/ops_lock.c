@@ -8,7 +8,6 @@
 /* Outlives its handler while the lock is awaited. */
 struct pending_lock {
     struct lock_call call;
-    struct caller who;
     fuse_req_t req;
 };
 
@@ -33,7 +32,7 @@ static int lock_request_end(fuse_req_t req, struct caller *who, int err)
 {
     int code;
 
-    if (err == -EINTR && !fuse_req_interrupted(req))
+    if (caller_result(who, err) == -EINTR && !fuse_req_interrupted(req))
         err = -ENOTCONN;
     code = request_end(req, who, err == -EBUSY ? 0 : err);
     if (err == -EBUSY)
@@ -45,14 +44,17 @@ static void on_acquired(struct lock_call *call, int err)
 {
     struct pending_lock *p = container_of(call, struct pending_lock, call);
 
-    fuse_reply_err(p->req, lock_request_end(p->req, &p->who, err));
+    fuse_reply_err(p->req, lock_request_end(p->req, &call->who, err));
     free(p);
 }
 
 /* Any signal ends the wait. The kernel restarts the call unless a handler is to see EINTR. */
 static void on_signal(fuse_req_t req, void *arg)
 {
-    locks_interrupt(mount_of(req)->locks, arg);
+    struct lock_call *call = arg;
+
+    locks_interrupt(mount_of(req)->locks, call);
+    caller_signalled(&call->who); /* it may be waiting for the cluster instead */
 }
 
 static void acquire(fuse_req_t req, struct handle *h, struct lock lock, bool wait)
@@ -64,9 +66,8 @@ static void acquire(fuse_req_t req, struct handle *h, struct lock lock, bool wai
         return;
     }
     p->req = req;
-    p->call = (struct lock_call){
-        .who = &p->who, .handle = h, .lock = lock, .wait = wait, .done = on_acquired};
-    request_begin(req, CALL_LOCK, &p->who);
+    p->call = (struct lock_call){.handle = h, .lock = lock, .wait = wait, .done = on_acquired};
+    request_begin(req, CALL_LOCK, &p->call.who);
     if (wait)
         fuse_req_interrupt_func(req, on_signal, &p->call);
     locks_acquire(mount_of(req)->locks, &p->call);

@@ -24,10 +24,12 @@ int fs_new(const struct fs_opts *opts, struct fs **out)
                       .read_only = opts->read_only,
                       .write_behind = opts->write_behind,
                       .nocto = opts->nocto,
+                      .hard_ms = opts->hard_ms,
                       .checks_permissions = opts->checks_permissions,
                       .max_threads = opts->max_threads != 0 ? opts->max_threads : UINT_MAX,
                       .max_value_size = cluster_config(opts->cluster)->max_value_size};
     pthread_mutex_init(&fs->root_lock, NULL);
+    losses_init(&fs->losses);
     dir_moves_init(&fs->moves);
     pthread_mutex_init(&fs->open_lock, NULL);
     list_init(&fs->open_files);
@@ -57,6 +59,7 @@ int fs_load_root(struct fs *fs, struct caller *who)
 
     if (err == 0)
         err = root_load(fs, who, 0);
+    err = caller_result(who, err);
     if (err == -EHOSTDOWN) {
         struct inode *root = inode_get(fs->inodes, INODE_ROOT);
 
@@ -83,6 +86,7 @@ void fs_free(struct fs *fs)
     space_free(fs->space);
     pthread_mutex_destroy(&fs->open_lock);
     pthread_mutex_destroy(&fs->root_lock);
+    losses_fini(&fs->losses);
     dir_moves_fini(&fs->moves);
     free(fs);
 }

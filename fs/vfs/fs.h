@@ -49,6 +49,7 @@ struct fs_opts {
     bool write_behind;       /* changes return before they are stored (docs/guide/writebehind.md) */
     bool checks_permissions; /* the kernel does, by default_permissions */
     unsigned max_threads;    /* that serve calls; 0: no limit */
+    uint32_t hard_ms;        /* for how long calls wait through an outage; 0: they do not */
     struct writeback_opts writeback;
 };
 int fs_new(const struct fs_opts *opts, struct fs **out);
@@ -128,9 +129,14 @@ int fs_flush(struct fs *fs, struct caller *who, struct handle *h);
 int fs_fsync(struct fs *fs, struct caller *who, struct handle *h);
 /* Frees h even if it fails. Changes that could not be stored are queued, or logged as lost. */
 int fs_release(struct fs *fs, struct caller *who, struct handle *h);
-/* Stores all dirty files and directory times when the mount ends. Logs those that it could not
- * store, and returns an error if a file is among them. */
+/*
+ * The end of a mount (drain.c). First, while requests are still served, the kernel writes back all
+ * mapped pages. It gets no more pages that a program could change.
+ */
+void fs_write_back_mappings(struct fs *fs, struct caller *who);
+/* Stores all dirty files and directory times. The error is temporary if that of any file is. */
 int fs_flush_all(struct fs *fs, struct caller *who);
+void fs_report_unstored(struct fs *fs); /* records all that is still dirty as lost */
 
 /* Reading a directory. A read at offset 0 lists it afresh. Until the next one each entry keeps its
  * offset, even if others come and go, so that seekdir() works. */

@@ -7,9 +7,7 @@
 #include <sys/param.h>
 
 #include "common/base/limits.h"
-#include "common/base/log.h"
 #include "fs/base/inspect.h"
-#include "fs/core/dirtime.h"
 #include "fs/vfs/place.h"
 
 #define COPY_MAX (64u << 20) /* bytes of one call, which can thus be interrupted */
@@ -119,6 +117,8 @@ int fs_read(struct fs *fs, struct caller *who, struct handle *h, uint64_t off, s
             struct value *out)
 {
     kernel_fills_pages(fs->inodes, file_inode(h->file));
+    if (fs->is_stopping && h->mode.write) /* nothing would write these pages back any more */
+        return -ENOTCONN;
     return file_read(fs, who, h, off, len, out);
 }
 
@@ -170,8 +170,10 @@ int fs_write(struct fs *fs, struct caller *who, struct handle *h, uint64_t off, 
 
     if (!direct)
         kernel_fills_pages(fs->inodes, in);
-    err = writeback ? file_write(fs, who, h->file, off, data, false)
+    err = writeback ? file_write_pages(fs, who, h->file, off, data)
                     : write_if_room(fs, who, h->file, off, data, h->append_now);
+    if (err < 0 && writeback)
+        file_lose_pages(who, h->file, err);
     if (err == 0)
         kernel_extended(fs->inodes, in, off + data.len);
     if (direct || err < 0) /* the kernel keeps the page of a failed write as if it were stored */
@@ -179,7 +181,7 @@ int fs_write(struct fs *fs, struct caller *who, struct handle *h, uint64_t off, 
     if (direct && file_status(h->file).n_readers > 0) /* before the reply raises the size */
         (void)file_sync_kernel(fs, who, h->file, SYNC_PAGES, &view);
     /* munmap waits for this write, and for no later request. A failure is retried. */
-    if (err == 0 && writeback && h->flushed)
+    if (err == 0 && writeback && h->flushed && !fs->is_stopping)
         (void)file_flush(fs, who, h->file);
     return err;
 }
@@ -337,11 +339,11 @@ static int store_new(struct fs *fs, struct caller *who, struct file *f)
     return err == -EAGAIN ? 0 : err == -ENOENT ? -ESTALE : err;
 }
 
-static int store(struct fs *fs, struct caller *who, struct handle *h)
+static int store(struct fs *fs, struct caller *who, struct handle *h, enum loss_report by)
 {
     int err = file_inode(h->file)->state == INODE_NEW ? store_new(fs, who, h->file)
                                                       : file_flush(fs, who, h->file);
-    int lost_err = atomic_exchange(&h->lost_err, 0);
+    int lost_err = file_take_loss(h, by);
 
     return lost_err < 0 ? lost_err : err;
 }
@@ -353,12 +355,12 @@ int fs_flush(struct fs *fs, struct caller *who, struct handle *h)
     /* A reader stores only a file that it has created itself, as flock(1) does. */
     if (!h->mode.write && (!status.pending || status.n_writers > 0))
         return 0;
-    return is_redirection(fs, who, h) ? 0 : store(fs, who, h);
+    return is_redirection(fs, who, h) ? 0 : store(fs, who, h, REPORT_BY_CLOSE);
 }
 
 int fs_fsync(struct fs *fs, struct caller *who, struct handle *h)
 {
-    int err = store(fs, who, h);
+    int err = store(fs, who, h, REPORT_BY_FSYNC);
 
     return err < 0 ? err : fs_barrier(fs, who, BARRIER_REPORTS);
 }
@@ -388,33 +390,4 @@ void fs_close_files(struct fs *fs)
         file_put(fs, h->file);
         free(h);
     }
-}
-
-int fs_flush_all(struct fs *fs, struct caller *who)
-{
-    struct file_list all = file_list(fs, &(struct span){0});
-    int result = all.err, unstored;
-
-    if (result < 0)
-        log_event(LOG_LEVEL_ERROR, "not_stored",
-                  "error=ENOMEM reason=\"no memory for the list of open files\"");
-    for (struct file *f; (f = file_next(&all)) != NULL;) {
-        struct buf key = {0};
-        int err = file_flush(fs, who, f);
-        const char *why = caller_stopped(who) ? "there was no time left" : who->why.msg;
-
-        if (err < 0)
-            result = err;
-        if (err < 0 && inode_key(fs->inodes, file_inode(f), &key) == 0)
-            log_event(LOG_LEVEL_ERROR, "not_stored", "key=%s error=%s reason=%s",
-                      log_quote(key.data, key.len), strerrorname_np(-err), log_text(why));
-        buf_fini(&key);
-    }
-    dirtimes_store_all(fs, who);
-    unstored = cluster_barrier(fs->cluster, BARRIER_DRAINS, who->waiter, &who->why);
-    if (unstored == 0)
-        return result;
-    log_event(LOG_LEVEL_ERROR, "not_stored", "changes=write-behind error=%s reason=%s",
-              strerrorname_np(-unstored), log_text(who->why.msg));
-    return unstored;
 }

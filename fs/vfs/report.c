@@ -60,6 +60,7 @@ static void add_files(struct json *j, struct fs *fs)
     field_number(j, "dirty_bytes", u.dirty_bytes);
     field_number(j, "n_open", u.n_open);
     field_number(j, "n_queued", u.n_queued);
+    field_number(j, "n_discards", fs->losses.n);
     json_end(j, '}');
     field_flag(j, "feed_live", cache_is_live(fs->inodes));
 }
@@ -142,6 +143,8 @@ void report_metrics(const struct report_source *src, struct buf *out)
     prom_gauge(out, "kvfs_dirty_bytes", "Their sizes together.", (double)u.dirty_bytes);
     prom_gauge(out, "kvfs_queued_files", "Closed files that wait to be stored.",
                (double)u.n_queued);
+    prom_counter(out, "kvfs_discards_total", "Times that accepted data was discarded.",
+                 src->fs->losses.n);
     cache_report_metrics(out, src->fs->cluster);
     prom_gauge(out, "kvfs_feed_live", "Whether this mount receives change notifications.",
                cache_is_live(inodes));

@@ -739,7 +739,7 @@ static void what_could_not_be_stored_is_seen_by_nobody_before_it_is(void **state
 static void
 what_could_not_be_stored_is_gone_once_its_writer_is_though_others_still_read(void **state)
 {
-    const int errors[] = {-ENOSPC, -ESTALE};
+    const int errors[] = {-EBADMSG, -ESTALE};
     struct world *w = *state;
 
     for (unsigned i = 0; i < 2; i++) {
@@ -749,8 +749,8 @@ what_could_not_be_stored_is_gone_once_its_writer_is_though_others_still_read(voi
         reader = mounted_open(&w->a, "f", O_RDONLY, NULL);
         h = mounted_open(&w->a, "f", O_RDWR, NULL);
         mounted_write(&w->a, h, 0, "lost");
-        if (errors[i] == -ENOSPC)
-            fake_cluster_fail(w->cluster, 0, -ENOSPC, true, false);
+        if (errors[i] == -EBADMSG)
+            fake_cluster_fail(w->cluster, 0, -EBADMSG, true, false);
         else
             assert_int_equal(fs_unlink(w->b.fs, &w->b.root, 1, "f"), 0);
         assert_int_equal(fs_flush(w->a.fs, &w->a.root, h), errors[i]);
@@ -848,10 +848,10 @@ static void a_reader_keeps_its_version_though_an_append_here_could_not_be_stored
     assert_reads(&w->a, reader, "old");
     h = mounted_open(&w->a, "f", O_WRONLY | O_APPEND, NULL);
     mounted_write(&w->a, h, 0, "lost");
-    fake_cluster_fail(w->cluster, 0, -ENOSPC, true, false);
-    assert_int_equal(fs_flush(w->a.fs, &w->a.root, h), -ENOSPC);
+    fake_cluster_fail(w->cluster, 0, -EBADMSG, true, false);
+    assert_int_equal(fs_flush(w->a.fs, &w->a.root, h), -EBADMSG);
     fake_cluster_heal(w->cluster);
-    assert_int_equal(fs_release(w->a.fs, &w->a.root, h), -ENOSPC);
+    assert_int_equal(fs_release(w->a.fs, &w->a.root, h), -EBADMSG);
     mounted_put(&w->b, "f", "another");
     assert_reads(&w->a, reader, "old");
     mounted_close(&w->a, reader);
@@ -868,10 +868,10 @@ static void what_was_read_before_a_failed_store_is_not_continued_with_another_ve
     assert_int_equal(read_at(&w->a, reader, 0, &byte), 0);
     h = mounted_open(&w->a, "f", O_RDWR, NULL);
     mounted_write(&w->a, h, 0, "lost");
-    fake_cluster_fail(w->cluster, 0, -ENOSPC, true, false);
-    assert_int_equal(fs_flush(w->a.fs, &w->a.root, h), -ENOSPC);
+    fake_cluster_fail(w->cluster, 0, -EBADMSG, true, false);
+    assert_int_equal(fs_flush(w->a.fs, &w->a.root, h), -EBADMSG);
     fake_cluster_heal(w->cluster);
-    assert_int_equal(fs_release(w->a.fs, &w->a.root, h), -ENOSPC);
+    assert_int_equal(fs_release(w->a.fs, &w->a.root, h), -EBADMSG);
     mounted_put(&w->b, "f", "another");
     assert_reads(&w->a, reader, "old");
     mounted_close(&w->a, reader);

@@ -1,0 +1,190 @@
+/* shutdown.c - the main thread stores what is left, while another watches signals and the time. */
+#include "fs/shutdown.h"
+
+#include <signal.h>
+#include <stdlib.h>
+
+#include "common/base/log.h"
+#include "common/base/minmax.h"
+#include "common/base/process.h"
+
+#define CALLS_LIMIT_US 5000000u
+#define STALL_LIMIT_MS 10000u
+#define STALL_TIMEOUTS 2u /* the limit with write-behind */
+#define RETRY_NS 200000000
+#define POLL_NS 20000000
+#define WAKE_SIGNAL SIGUSR1
+
+enum phase { PHASE_SERVING, PHASE_FLUSHING, PHASE_DONE };
+
+struct shutdown {
+    const struct options *opts;
+    struct mount *mount;
+    struct fuse_session *session;
+    pthread_t main_thread, watcher;
+    _Atomic enum phase phase;
+    struct caller flusher; /* valid from PHASE_FLUSHING on */
+    uint64_t n_losses;     /* when the signal came; UINT64_MAX: none did */
+};
+
+/* --- the watcher --- */
+
+/* True if a stop signal came. Returns early when the phase changes. timeout: NULL for none. */
+static bool await_signal(const struct timespec *timeout)
+{
+    sigset_t set;
+    int sig;
+
+    process_stop_signals(&set);
+    sigaddset(&set, WAKE_SIGNAL);
+    sig = sigtimedwait(&set, NULL, timeout);
+    if (sig < 0 || sig == WAKE_SIGNAL)
+        return false;
+    log_event(LOG_LEVEL_INFO, "stopping", "signal=SIG%s", sigabbrev_np(sig));
+    return true;
+}
+
+static bool poll_signal(void)
+{
+    return await_signal(&(struct timespec){.tv_nsec = POLL_NS});
+}
+
+static void *write_back_mappings(void *arg)
+{
+    const struct mount *m = arg;
+    struct caller who;
+
+    caller_begin(m->callers, CALL_NONE, 0, 0, 0, &who);
+    fs_write_back_mappings(m->fs, &who);
+    caller_end(&who);
+    return NULL;
+}
+
+/*
+ * The write-back has a thread of its own, because the kernel may make it wait for calls that have
+ * to be stopped. libfuse's loop checks its exit flag only when a signal interrupts the main thread.
+ * That signal may come a moment too early, so it is repeated.
+ */
+static void end_session(struct shutdown *s)
+{
+    uint64_t until_us = clock_now_us() + CALLS_LIMIT_US;
+    pthread_t writer;
+    bool writes_back = pthread_create(&writer, NULL, write_back_mappings, s->mount) == 0;
+
+    if (!writes_back)
+        (void)write_back_mappings(s->mount);
+    while (s->phase == PHASE_SERVING) {
+        writes_back = writes_back && pthread_tryjoin_np(writer, NULL) != 0;
+        if (!writes_back && notifier_leave(s->mount->notifier))
+            fuse_session_exit(s->session);
+        if (clock_now_us() >= until_us)
+            callers_stop_others(s->mount->callers, &s->flusher);
+        pthread_kill(s->main_thread, WAKE_SIGNAL);
+        (void)poll_signal();
+    }
+    if (writes_back)
+        pthread_join(writer, NULL);
+}
+
+/* One batch, such as a directory's move, may take any time. So a quorum and no error count too. */
+static bool makes_progress(struct fs *fs, uint64_t *n_stored)
+{
+    struct keycache_status behind = cluster_cache_status(fs->cluster, NULL, NULL);
+    uint64_t before = *n_stored;
+    struct err why;
+
+    *n_stored = behind.n_batches + writeback_n_commits(fs->writeback);
+    return *n_stored != before ||
+           (behind.age_us > 0 && behind.err == 0 && cluster_wait_ready(fs->cluster, 0, &why) == 0);
+}
+
+static uint64_t stall_limit_ms(const struct options *o, bool signalled)
+{
+    if (o->hard_ms != 0 && !signalled)
+        return o->hard_ms;
+    return o->writebehind ? STALL_TIMEOUTS * o->timeout_ms : STALL_LIMIT_MS;
+}
+
+static void limit_flush(struct shutdown *s, bool signalled)
+{
+    uint64_t since_us = clock_now_us(), n_stored = 0;
+
+    while (s->phase == PHASE_FLUSHING) {
+        if (makes_progress(s->mount->fs, &n_stored))
+            since_us = clock_now_us();
+        else if (clock_now_us() >= since_us + 1000 * stall_limit_ms(s->opts, signalled))
+            caller_stop(&s->flusher);
+        signalled |= poll_signal();
+    }
+}
+
+static void *watch(void *arg)
+{
+    struct shutdown *s = arg;
+    bool signalled = false;
+
+    while (!signalled && s->phase == PHASE_SERVING)
+        signalled = await_signal(NULL);
+    if (signalled) {
+        s->n_losses = s->mount->fs->losses.n;
+        end_session(s);
+    }
+    limit_flush(s, signalled);
+    return NULL;
+}
+
+/* --- the main thread --- */
+
+static void on_wake(int sig)
+{
+    (void)sig; /* its only purpose is to interrupt a wait */
+}
+
+int shutdown_watch(const struct options *opts, struct mount *m, struct fuse_session *session,
+                   struct shutdown **out)
+{
+    struct shutdown *s = malloc(sizeof(*s));
+    int err;
+
+    if (s == NULL)
+        return -ENOMEM;
+    *s = (struct shutdown){.opts = opts,
+                           .mount = m,
+                           .session = session,
+                           .main_thread = pthread_self(),
+                           .n_losses = UINT64_MAX};
+    sigaction(WAKE_SIGNAL, &(struct sigaction){.sa_handler = on_wake}, NULL); /* no SA_RESTART */
+    err = -pthread_create(&s->watcher, NULL, watch, s);
+    if (err < 0)
+        free(s);
+    else
+        *out = s;
+    return err;
+}
+
+static void enter(struct shutdown *s, enum phase phase)
+{
+    s->phase = phase;
+    pthread_kill(s->watcher, WAKE_SIGNAL);
+}
+
+bool shutdown_finish(struct shutdown *s)
+{
+    struct fs *fs = s->mount->fs;
+    uint64_t n_losses = fs->losses.n;
+    bool is_complete;
+    int err;
+
+    caller_begin(s->mount->callers, CALL_NONE, 0, 0, 0, &s->flusher);
+    enter(s, PHASE_FLUSHING);
+    while (failure_is_temporary(err = fs_flush_all(fs, &s->flusher)) &&
+           !caller_stopped(&s->flusher))
+        (void)nanosleep(&(struct timespec){.tv_nsec = RETRY_NS}, NULL);
+    enter(s, PHASE_DONE);
+    pthread_join(s->watcher, NULL);
+    caller_end(&s->flusher);
+    fs_report_unstored(fs);
+    is_complete = err == 0 && fs->losses.n == min_u64(n_losses, s->n_losses);
+    free(s);
+    return is_complete;
+}

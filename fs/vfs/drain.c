@@ -1,0 +1,52 @@
+/* drain.c - stores all that a mount has accepted before it ends, and names what it cannot. */
+#include "fs/vfs/impl.h"
+
+#include "common/base/log.h"
+#include "fs/core/dirtime.h"
+
+void fs_write_back_mappings(struct fs *fs, struct caller *who)
+{
+    struct file_list all;
+    struct meta view;
+
+    fs->is_stopping = true;
+    all = file_list(fs, &(struct span){0});
+    for (struct file *f; (f = file_next(&all)) != NULL;) {
+        if (file_may_be_mapped(f))
+            (void)file_sync_kernel(fs, who, f, SYNC_MAPPINGS, &view);
+    }
+}
+
+/* Keeps the error after which another try is worthwhile, if either is one. */
+static int worse(int err, int next)
+{
+    return next == 0 || failure_is_temporary(err) ? err : next;
+}
+
+int fs_flush_all(struct fs *fs, struct caller *who)
+{
+    struct file_list all = file_list(fs, &(struct span){0});
+    int err = all.err;
+
+    for (struct file *f; (f = file_next(&all)) != NULL;)
+        err = worse(err, file_flush(fs, who, f));
+    dirtimes_store_all(fs, who);
+    return worse(err, cluster_barrier(fs->cluster, BARRIER_DRAINS, who->waiter, &who->why));
+}
+
+void fs_report_unstored(struct fs *fs)
+{
+    struct keycache_status behind = cluster_cache_status(fs->cluster, NULL, NULL);
+    struct file_list all = file_list(fs, NULL);
+
+    if (all.err < 0)
+        losses_record(&fs->losses,
+                      &(struct loss){.cause = LOSS_EXIT,
+                                     .err = all.err,
+                                     .reason = "no memory for the list of open files"});
+    for (struct file *f; (f = file_next(&all)) != NULL;)
+        file_lose_at_exit(f);
+    if (behind.n_keys > 0)
+        log_event(LOG_LEVEL_ERROR, "not_stored", "changes=write-behind error=%s",
+                  strerrorname_np(behind.err < 0 ? -behind.err : EINTR));
+}
