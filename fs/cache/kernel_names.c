@@ -319,19 +319,23 @@ void kernel_name_moved(struct inode_table *t, struct span from, struct span to, 
 
 /* --- telling callers apart --- */
 
-void kernel_refuse(struct inode_table *t, struct inode *in, pid_t thread)
+void kernel_refuse(struct inode_table *t, struct inode *in, const struct caller *who)
 {
+    bool holds_dir = in->kind == INODE_FILE && (who->call == CALL_LINK || who->call == CALL_UNLINK);
     /* All unknown threads are 0. For a directory that is gone, only the errno is at stake. */
-    bool is_known = thread > 0 && in->kind == INODE_FILE && !inode_is_named(in);
+    bool is_known = who->pid > 0 && in->kind == INODE_FILE && !inode_is_named(in);
     uint64_t ended_us;
 
-    if (is_known && kernel_may_have_name(t, NULL, in))
+    if (is_known && !holds_dir && kernel_may_have_name(t, NULL, in))
         kernel_await_names(t);
     pthread_mutex_lock(&t->lock);
     kernel_contend_locked(t, in);
-    t->refused_us[(unsigned)thread % REFUSED_SLOTS] = clock_now_us();
-    if (in->kind == INODE_DIR || (is_known && in->name.state == NAME_EXPIRED))
-        in->name.refused = thread;
+    if (!holds_dir)
+        t->refused_us[(unsigned)who->pid % REFUSED_SLOTS] = clock_now_us();
+    if (in->kind == INODE_DIR || (is_known && in->name.state == NAME_EXPIRED)) {
+        in->name.refused = who->pid;
+        in->name.refused_call = who->call;
+    }
     ended_us = in->kind == INODE_FILE ? in->name.ended_us : 0;
     pthread_mutex_unlock(&t->lock);
     sleep_until(ended_us); /* or the second try would pass for a slow call's walk too */
@@ -345,13 +349,21 @@ void kernel_refuse_key(struct inode_table *t, struct span key, pid_t thread)
     pthread_mutex_unlock(&t->lock);
 }
 
-bool kernel_has_refused(struct inode_table *t, struct inode *in, pid_t thread)
+/*
+ * link(2) first checks the file's permissions, and goes on with the same name if that fails for an
+ * owner (may_linkat()). So only the refusal of a LINK proves that the next one is a second try.
+ */
+bool kernel_has_refused(struct inode_table *t, struct inode *in, const struct caller *who)
 {
+    const struct kernel_name *n = &in->name;
     bool has;
 
     pthread_mutex_lock(&t->lock);
-    has = in->kind == INODE_DIR ? in->name.refused == thread || kernel_has_withheld_locked(in)
-                                : in->name.refused == thread && in->name.state == NAME_EXPIRED;
+    if (in->kind == INODE_DIR)
+        has = n->refused == who->pid || kernel_has_withheld_locked(in);
+    else
+        has = n->refused == who->pid && n->state == NAME_EXPIRED &&
+              (who->call != CALL_LINK || n->refused_call == CALL_LINK);
     pthread_mutex_unlock(&t->lock);
     return has;
 }

@@ -44,6 +44,7 @@ struct kernel_name {
     unsigned n_notices;            /* revocations that have not returned */
     struct stray *stray;
     pid_t refused; /* by kernel_refuse(); -1: no thread */
+    enum fs_call refused_call;
     /* Of a file: see kernel_watch_walks(). Of a directory: the last walk that it has heard of. */
     uint64_t watched_dir, walked_us;
     uint64_t left_us; /* of a directory whose entry has not followed a move yet: its last use */
@@ -81,11 +82,11 @@ bool kernel_may_open_removed(struct inode_table *t, const struct caller *who, st
 /* The kernel moves its entry, whichever inode that has; with `exchange`, both. */
 void kernel_name_moved(struct inode_table *t, struct span from, struct span to, bool exchange);
 
-/* Call before a request on the inode gets -ESTALE. thread: -1 if it holds the directory. */
-void kernel_refuse(struct inode_table *t, struct inode *in, pid_t thread);
+/* Call before a request on the inode gets -ESTALE. */
+void kernel_refuse(struct inode_table *t, struct inode *in, const struct caller *who);
 void kernel_refuse_key(struct inode_table *t, struct span key, pid_t thread); /* for a CREATE */
 /* True if the thread was refused, and no walk that it has begun since can have used the name. */
-bool kernel_has_refused(struct inode_table *t, struct inode *in, pid_t thread);
+bool kernel_has_refused(struct inode_table *t, struct inode *in, const struct caller *who);
 bool kernel_may_be_retrying(struct inode_table *t, const struct caller *who);
 /* id: what a lookup has found, or 0. Contention ends once that has long been the same. */
 bool kernel_is_contended(struct inode_table *t, struct span key, uint64_t id);

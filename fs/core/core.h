@@ -62,9 +62,7 @@ static inline enum read_from fs_attrs_from(struct fs *fs)
 /* Returns -ESTALE for a call on this inode, upon which the kernel walks its path again. */
 static inline int core_refuse(struct fs *fs, const struct caller *who, struct inode *in)
 {
-    bool holds_dir = who->call == CALL_LINK || who->call == CALL_UNLINK;
-
-    kernel_refuse(fs->inodes, in, holds_dir && in->kind == INODE_FILE ? -1 : who->pid);
+    kernel_refuse(fs->inodes, in, who);
     return -ESTALE;
 }
 

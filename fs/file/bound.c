@@ -30,7 +30,7 @@ bool bound_would_refuse(struct fs *fs, struct caller *who, struct inode *in, enu
 
     if (reach == REACH_HANDLE || reach == REACH_NAME)
         return reach == REACH_NAME;
-    if (!kernel_may_have_name(fs->inodes, who, in) || kernel_has_refused(fs->inodes, in, who->pid))
+    if (!kernel_may_have_name(fs->inodes, who, in) || kernel_has_refused(fs->inodes, in, who))
         return false;
     call = reach == REACH_OPEN ? SYSCALL_BY_PATH : inspect_syscall(who->pid);
     if (call == SYSCALL_BY_PATH || call >= SYSCALL_WRITE)

@@ -378,7 +378,7 @@ static int locate_anchor(struct fs *fs, struct caller *who, struct span key, pid
 bool place_may_be_replaced(struct fs *fs, const struct caller *who, struct inode *dir)
 {
     return dir->state == INODE_STALE && kernel_may_have_name(fs->inodes, who, dir) &&
-           !kernel_has_refused(fs->inodes, dir, who->pid);
+           !kernel_has_refused(fs->inodes, dir, who);
 }
 
 /* An unknown stat may show a removed directory: it reaches nothing, and fstat has no second try. */

@@ -517,11 +517,11 @@ static void a_directory_that_moves_after_its_name_was_withheld_misleads_no_call(
 
     cache_on_live(w->inodes, true);
     dir = keep(w, "a/", 1);
-    assert_false(kernel_has_refused(w->inodes, dir, 0));
+    assert_false(kernel_has_refused(w->inodes, dir, &(struct caller){0}));
     assert_true(misleads_by_moving(w, dir, "a/", "b/"));
     dir = keep(w, "c/", 1);
     kernel_withhold_name(w->inodes, dir);
-    assert_true(kernel_has_refused(w->inodes, dir, 0));
+    assert_true(kernel_has_refused(w->inodes, dir, &(struct caller){0}));
     assert_false(misleads_by_moving(w, dir, "c/", "d/"));
 }
 
