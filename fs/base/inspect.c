@@ -128,7 +128,7 @@ int inspect_has_reached(pid_t thread, dev_t device, uint64_t st_ino, uint64_t of
     return has_descriptor(thread, device, st_ino, offset, false);
 }
 
-int inspect_has_mapped(pid_t thread, dev_t device, uint64_t st_ino)
+int inspect_has_mapped(pid_t thread, dev_t device, uint64_t st_ino, enum mapping_kind kind)
 {
     FILE *f = device != 0 && is_visible(thread) ? open_proc(thread, "maps") : NULL;
     char file[64], *line = NULL;
@@ -140,7 +140,7 @@ int inspect_has_mapped(pid_t thread, dev_t device, uint64_t st_ino)
     (void)snprintf(file, sizeof(file), " %02x:%02x %llu ", major(device), minor(device),
                    (unsigned long long)st_ino);
     while (!found && getline(&line, &cap, f) > 0) /* "START-END rw-s OFFSET DEVICE INODE PATH" */
-        found = strstr(line, file) != NULL && strchr(line, ' ')[4] == 's';
+        found = strstr(line, file) != NULL && (kind == MAPPING_ANY || strchr(line, ' ')[4] == 's');
     free(line);
     (void)fclose(f);
     return found;

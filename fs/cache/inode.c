@@ -489,6 +489,25 @@ int inode_add_nameless(struct inode_table *t, struct span key, const struct foun
     return err;
 }
 
+int inode_add_twin(struct inode_table *t, struct inode *of, struct inode **out)
+{
+    struct found found;
+    struct inode *in;
+
+    pthread_mutex_lock(&t->lock);
+    found = of->attrs.found;
+    found.source = SOURCE_QUORUM;
+    in = add_found_locked(t, key_of(of), found, &(struct cache_mark){0});
+    table_set_state_locked(t, in, INODE_DISPLACED);
+    if (in != NULL) { /* the kernel has checked the open against these */
+        in->kernel.mode = of->kernel.mode;
+        in->kernel.uid = of->kernel.uid;
+        in->kernel.gid = of->kernel.gid;
+    }
+    *out = ref_and_unlock(t, in);
+    return in != NULL ? 0 : -ENOMEM;
+}
+
 uint64_t inode_count_lookup(struct inode_table *t, struct inode *in)
 {
     pthread_mutex_lock(&t->lock);

@@ -146,6 +146,8 @@ int inode_remember(struct inode_table *t, struct span key, const struct found *f
 /* Makes the inode of a file from O_TMPFILE, which is INODE_UNLINKED. Otherwise as above. */
 int inode_add_nameless(struct inode_table *t, struct span key, const struct found *found,
                        struct inode **out);
+/* Makes a displaced inode for the same file, unknown to the kernel, with a reference. -ENOMEM. */
+int inode_add_twin(struct inode_table *t, struct inode *of, struct inode **out);
 uint64_t inode_count_lookup(struct inode_table *t, struct inode *in); /* returns its id */
 bool inode_forget(struct inode_table *t, uint64_t id, uint64_t nlookup); /* true: the last */
 

@@ -70,6 +70,12 @@ static bool end_grant_locked(struct inode *in)
     return had;
 }
 
+void kernel_invalidate_attrs(struct inode_table *t, const struct inode *in)
+{
+    if (t->kernel.drop_pages != NULL)
+        t->kernel.drop_pages(t->kernel.arg, in->id, PAGES_NONE);
+}
+
 void kernel_expire_file_attrs(struct inode_table *t, struct inode *in)
 {
     bool had;
@@ -77,8 +83,8 @@ void kernel_expire_file_attrs(struct inode_table *t, struct inode *in)
     pthread_mutex_lock(&t->lock);
     had = end_grant_locked(in);
     pthread_mutex_unlock(&t->lock);
-    if (had && t->kernel.drop_pages != NULL)
-        t->kernel.drop_pages(t->kernel.arg, in->id, PAGES_NONE);
+    if (had)
+        kernel_invalidate_attrs(t, in);
 }
 
 struct inode *kernel_oldest_grant(struct inode_table *t, uint64_t until_us)

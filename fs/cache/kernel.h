@@ -61,6 +61,8 @@ bool kernel_grant_attrs(struct inode_table *t, struct inode *in, struct found *s
 bool kernel_grant_file_attrs(struct inode_table *t, struct inode *in, uint64_t size);
 /* Ends that grant now. Must not overlap with kernel_sync() of the inode, which ends it too. */
 void kernel_expire_file_attrs(struct inode_table *t, struct inode *in);
+/* The same with or without a grant. The kernel also ignores the replies that are on their way. */
+void kernel_invalidate_attrs(struct inode_table *t, const struct inode *in);
 /* Returns a file whose grant began by this monotonic time, with a reference; or NULL. */
 struct inode *kernel_oldest_grant(struct inode_table *t, uint64_t until_us);
 /* Call before a reply with attributes. */

@@ -175,6 +175,16 @@ bool kernel_may_have_name(struct inode_table *t, const struct caller *who, struc
     return has;
 }
 
+bool kernel_has_looked_up(struct inode_table *t, const struct caller *who, struct inode *in)
+{
+    bool has;
+
+    pthread_mutex_lock(&t->lock);
+    has = who->begun_us < in->name.withheld_us + WALK_US;
+    pthread_mutex_unlock(&t->lock);
+    return has;
+}
+
 bool kernel_trusts_name(struct inode_table *t, uint64_t id)
 {
     struct inode *in;

@@ -65,6 +65,8 @@ void kernel_withhold_name(struct inode_table *t, struct inode *in);
 void kernel_lend_name(struct inode_table *t, struct inode *in);
 /* True if the call may have reached the inode by a name, without a lookup. NULL: the next call. */
 bool kernel_may_have_name(struct inode_table *t, const struct caller *who, struct inode *in);
+/* True if a lookup has given out the inode so recently that it may be of the same system call. */
+bool kernel_has_looked_up(struct inode_table *t, const struct caller *who, struct inode *in);
 /* True if that name was not revoked, so that a LOOKUP of it precedes a change of the name. */
 bool kernel_trusts_name(struct inode_table *t, uint64_t id);
 /* Gets the key of the inode's stray name, or of one that has ended. -ENOENT; -ENOMEM. */

@@ -37,13 +37,14 @@ struct handle {
     struct file *file; /* referenced */
     struct open_mode mode;
     enum page_use page_use;
-    struct list link;            /* in fs->open_files */
-    atomic_bool append_now;      /* O_APPEND as of the latest write: F_SETFL can change it */
-    atomic_bool flushed;         /* one of its descriptors has been closed */
-    pid_t opener;                /* a thread */
-    _Atomic uint64_t lock_id;    /* of the file; 0: not known */
-    _Atomic uint64_t lock_epoch; /* as of the last revalidation for a lock */
-    _Atomic uint64_t lost_term;  /* of locks whose data in this file was discarded; 0: none */
+    _Atomic uint64_t reopened_id; /* the kernel's inode, if that is not the file's (reopen.h) */
+    struct list link;             /* in fs->open_files */
+    atomic_bool append_now;       /* O_APPEND as of the latest write: F_SETFL can change it */
+    atomic_bool flushed;          /* one of its descriptors has been closed */
+    pid_t opener;                 /* a thread */
+    _Atomic uint64_t lock_id;     /* of the file; 0: not known */
+    _Atomic uint64_t lock_epoch;  /* as of the last revalidation for a lock */
+    _Atomic uint64_t lost_term;   /* of locks whose data in this file was discarded; 0: none */
 
     /* Private to this folder: */
     struct list file_link;
@@ -146,6 +147,9 @@ enum sync_result file_sync_kernel(struct fs *fs, struct caller *who, struct file
 
 /* Makes the kernel ask for a file's attributes, if they have a timeout. Blocks. 0 or -ENOMEM. */
 int file_expire_attrs(struct fs *fs, struct inode *in);
+
+/* Keeps the kernel from caching the attributes in replies to requests under way. Blocks. */
+void file_invalidate_attrs(struct fs *fs, struct file *f);
 
 /* Keeps a held file readable after its key is deleted or replaced. unopened: file_keep() too. */
 int file_retain(struct fs *fs, struct caller *who, struct file *f, bool unopened);

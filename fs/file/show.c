@@ -188,3 +188,10 @@ int file_expire_attrs(struct fs *fs, struct inode *in)
     file_put(fs, f);
     return 0;
 }
+
+void file_invalidate_attrs(struct fs *fs, struct file *f)
+{
+    pthread_mutex_lock(&f->sync_lock);
+    kernel_invalidate_attrs(fs->inodes, f->entry.inode);
+    pthread_mutex_unlock(&f->sync_lock);
+}

@@ -42,7 +42,8 @@ static void collect_mapped(struct locks *ls, struct caller *who, const struct ho
     for (struct file *f; (f = file_next(&all)) != NULL;) {
         /* This drops the pages too, which is worth avoiding. */
         if (file_may_be_mapped(f) &&
-            inspect_has_mapped(held->process, fs->device, file_status(f).st_ino) != 0 &&
+            inspect_has_mapped(held->process, fs->device, file_status(f).st_ino, MAPPING_SHARED) !=
+                0 &&
             file_sync_kernel(fs, who, f, SYNC_MAPPINGS, &view) == SYNC_DONE)
             file_guard_dirty(f, held->term, held->process);
     }

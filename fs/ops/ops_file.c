@@ -117,6 +117,12 @@ static struct value part_of(struct blob *text, uint64_t off, size_t len)
     return (struct value){blob_ref(text), text->data + at, MIN(len, text->len - at)};
 }
 
+/* Only direct reads have an owner. A reopened file must not fill the pages of another version. */
+static int check_read(struct mount *m, const struct handle *h, uint64_t owner)
+{
+    return h->reopened_id != 0 && owner == 0 ? -ESTALE : locks_check(m->locks, h);
+}
+
 void on_read(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off, struct fuse_file_info *fi)
 {
     struct mount *m = mount_of(req);
@@ -129,7 +135,7 @@ void on_read(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off, struct fuse
         err = snapfs_read(opened_of(fi), &who, (uint64_t)off, size, &v);
     else if (control_has(ino))
         v = part_of(opened_of(fi), (uint64_t)off, size);
-    else if ((err = locks_check(m->locks, handle_of(fi))) == 0)
+    else if ((err = check_read(m, opened_of(fi), fi->lock_owner)) == 0)
         err = fs_read(m->fs, &who, handle_of(fi), (uint64_t)off, size, &v);
     if (err == 0 && (snapfs_has(ino) || !control_has(ino)))
         metrics_read(m->metrics, v.len);

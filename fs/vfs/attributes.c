@@ -8,6 +8,7 @@
 #include "fs/core/dirtime.h"
 #include "fs/vfs/change.h"
 #include "fs/vfs/place.h"
+#include "fs/vfs/reopen.h"
 
 /* --- showing --- */
 
@@ -115,9 +116,12 @@ static int revalidate(struct fs *fs, struct caller *who, struct inode *in, struc
 int fs_getattr(struct fs *fs, struct caller *who, uint64_t id, struct handle *h, struct stat *out)
 {
     struct inode *in = inode_get(fs->inodes, id);
-    int err = in != NULL ? revalidate(fs, who, in, h) : -ESTALE;
+    int err = in != NULL ? revalidate(fs, who, h != NULL ? file_inode(h->file) : in, h) : -ESTALE;
+    struct meta current;
 
-    if (err == 0)
+    if (err == 0 && reopen_attrs(fs, who, in, h, &current))
+        to_stat(fs, in, &current, out);
+    else if (err == 0)
         fs_show(fs, who, in, out);
     inode_put(fs->inodes, in);
     return err;

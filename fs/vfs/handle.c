@@ -9,6 +9,7 @@
 #include "common/base/limits.h"
 #include "fs/base/inspect.h"
 #include "fs/vfs/place.h"
+#include "fs/vfs/reopen.h"
 
 #define COPY_MAX (64u << 20) /* bytes of one call, which can thus be interrupted */
 #define SHARE_MAX (1u << 30) /* the same if blocks are shared: the reply has 32 bits */
@@ -67,10 +68,13 @@ int fs_open(struct fs *fs, struct caller *who, uint64_t id, int flags, struct ha
 {
     struct inode *in = inode_get(fs->inodes, id);
     int err = in != NULL ? fs_open_inode(fs, who, in, flags, out) : -ESTALE;
-    struct handle *h = err == 0 ? *out : NULL;
+    struct handle *h;
     struct meta view;
 
-    if (h != NULL && !h->mode.truncate) {
+    if (err == 0)
+        err = reopen_if_pinned(fs, who, in, flags, out);
+    h = err == 0 ? *out : NULL;
+    if (h != NULL && !h->mode.truncate && h->reopened_id == 0) {
         if (file_sync_kernel(fs, who, h->file, SYNC_SIZE, &view) == SYNC_POSTPONED &&
             !h->mode.append)
             h->page_use = PAGES_DROP;
@@ -283,6 +287,9 @@ int fs_copy_range(struct fs *fs, struct caller *who, struct handle *from, uint64
     uint64_t n = 0;
     int got = 1;
 
+    /* The kernel has cut the range to the size of another version. Programs fall back to read. */
+    if (from->reopened_id != 0)
+        return -EINVAL;
     while (got > 0 && n < MIN(len, COPY_MAX)) {
         got = copy_some(fs, who, from, from_off + n, to, to_off + n, len - n);
         n += (uint64_t)MAX(got, 0);

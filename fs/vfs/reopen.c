@@ -1,0 +1,128 @@
+/* reopen.c - a second version of a file behind one inode of the kernel. */
+#include "fs/vfs/reopen.h"
+
+#include "fs/base/inspect.h"
+
+#define OPEN_FOR_EXEC 0x20 /* the kernel's __FMODE_EXEC */
+
+static struct handle *handle_at(struct list *link)
+{
+    return container_of(link, struct handle, link);
+}
+
+/* A program or library is of no use without a mapping, so its old version serves better. */
+static bool will_be_mapped(struct fs *fs, struct file *f, int flags)
+{
+    uint64_t st_ino = file_status(f).st_ino;
+    bool mapped = (flags & OPEN_FOR_EXEC) != 0;
+    struct buf openers = {0};
+
+    pthread_mutex_lock(&fs->open_lock);
+    for (struct list *l = fs->open_files.next; l != &fs->open_files; l = l->next) {
+        if (handle_at(l)->file == f)
+            buf_u32(&openers, (uint32_t)handle_at(l)->opener);
+    }
+    pthread_mutex_unlock(&fs->open_lock);
+    for (struct cursor c = cursor_of(buf_span(&openers)); !mapped && cursor_left(&c) > 0;)
+        mapped = inspect_has_mapped((pid_t)cursor_u32(&c), fs->device, st_ino, MAPPING_ANY) > 0;
+    buf_fini(&openers);
+    return mapped;
+}
+
+static int open_current(struct fs *fs, struct caller *who, struct inode *in, int flags,
+                        struct handle **out)
+{
+    struct inode *current;
+    int err = inode_add_twin(fs->inodes, in, &current);
+
+    if (err < 0)
+        return err;
+    err = fs_open_inode(fs, who, current, flags, out);
+    if (err == 0) {
+        (*out)->page_use = PAGES_BYPASS;
+        (*out)->reopened_id = in->id;
+    }
+    inode_put(fs->inodes, current);
+    return err;
+}
+
+int reopen_if_pinned(struct fs *fs, struct caller *who, struct inode *in, int flags,
+                     struct handle **h)
+{
+    struct handle *old = *h;
+    int err;
+
+    /* An overwrite since this call's own lookup is concurrent, so either version is right. */
+    if (inode_is_gone(in) || !file_is_pinned(old->file) ||
+        kernel_has_looked_up(fs->inodes, who, in))
+        return 0;
+    if (old->mode.write) /* a writer takes the readers along, as its first write would */
+        err = file_catch_up(fs, who, old->file, true);
+    else
+        err = will_be_mapped(fs, old->file, flags) ? 0 : open_current(fs, who, in, flags, h);
+    if (err < 0 || *h != old)
+        (void)fs_release(fs, who, old);
+    return err;
+}
+
+/* --- attributes --- */
+
+/*
+ * FUSE does not name the descriptor of an fstat. It is taken to be the last that the calling thread
+ * has opened, or else the last of all. Returns its file with a reference; NULL: the pinned one.
+ */
+static struct file *file_of_fstat(struct fs *fs, const struct caller *who, const struct inode *in)
+{
+    const struct handle *best = NULL;
+    struct file *f = NULL;
+
+    pthread_mutex_lock(&fs->open_lock);
+    for (struct list *l = fs->open_files.next; l != &fs->open_files; l = l->next) {
+        const struct handle *h = handle_at(l);
+
+        if ((h->reopened_id == in->id || file_inode(h->file) == in) &&
+            (best == NULL || best->opener != who->pid || h->opener == who->pid))
+            best = h;
+    }
+    if (best != NULL && best->reopened_id != 0)
+        f = inode_file(fs->inodes, file_inode(best->file));
+    pthread_mutex_unlock(&fs->open_lock);
+    return f;
+}
+
+static bool find_current_attrs(struct fs *fs, struct caller *who, struct inode *in,
+                               struct meta *out)
+{
+    struct file *f;
+
+    if (inspect_syscall(who->pid) == SYSCALL_BY_PATH) {
+        *out = inode_attrs(fs->inodes, in).meta;
+        return !inode_is_gone(in) && !kernel_has_looked_up(fs->inodes, who, in);
+    }
+    f = file_of_fstat(fs, who, in);
+    *out = file_status(f).meta;
+    file_put(fs, f);
+    return out->mode != 0;
+}
+
+bool reopen_attrs(struct fs *fs, struct caller *who, struct inode *in, struct handle *h,
+                  struct meta *out)
+{
+    struct file *f;
+    bool found;
+
+    if (h != NULL && h->reopened_id != 0) {
+        /* lseek(SEEK_END) needs the kernel to adopt this size. The old readers ask for theirs. */
+        *out = file_status(h->file).meta;
+        kernel_tell(fs->inodes, in, out);
+        kernel_pages_changed(fs->inodes, in, 0);
+        return true;
+    }
+    f = h == NULL ? inode_file(fs->inodes, in) : NULL;
+    found = f != NULL && file_is_pinned(f) && find_current_attrs(fs, who, in, out) &&
+            !kernel_has_other_permissions(fs->inodes, in, out);
+    if (found) /* the program gets these attributes, and the kernel keeps the pinned size */
+        file_invalidate_attrs(fs, f);
+    file_put(fs, f);
+    return found;
+}
