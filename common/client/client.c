@@ -1,5 +1,5 @@
 /*
- * client.c - puts the floors together. The three tables are all the calls that lead from a floor to
+ * client.c - puts the layers together. The three tables are all the calls that lead from a layer to
  * one above it.
  */
 #include "common/client/client.h"
@@ -45,7 +45,7 @@ static const struct register_hooks register_hooks = {
     .client_read = client_read,
 };
 
-struct floors {
+struct layers {
     struct client client;
     struct blocks blocks;
     struct registers registers;
@@ -57,36 +57,36 @@ struct floors {
 
 int client_new(const struct client_opts *opts, struct client **out)
 {
-    struct floors *f = calloc(1, sizeof(*f));
+    struct layers *layers = calloc(1, sizeof(*layers));
     struct client *c;
 
     assert(opts->proposer != 0 && opts->proposer != BALLOT_PROPOSER_MAX);
     assert(opts->reservations == NULL || (opts->proposer & BALLOT_STEP_MAX) == 0);
-    if (f == NULL)
+    if (layers == NULL)
         return -ENOMEM;
-    c = &f->client;
+    c = &layers->client;
     *c = (struct client){.opts = *opts,
                          .rng = opts->seed,
                          .hooks = &round_hooks,
-                         .blocks = &f->blocks,
-                         .registers = &f->registers};
+                         .blocks = &layers->blocks,
+                         .registers = &layers->registers};
     list_init(&c->waiting);
     list_init(&c->background);
 
-    f->blocks = (struct blocks){.hooks = &block_hooks, .renewer = renewer_new(c)};
-    deliveries_init(&f->blocks.deliveries, c);
+    layers->blocks = (struct blocks){.hooks = &block_hooks, .renewer = renewer_new(c)};
+    deliveries_init(&layers->blocks.deliveries, c);
 
-    f->registers.hooks = &register_hooks;
-    turns_init(&f->registers.turns);
-    background_init(&f->registers.background);
+    layers->registers.hooks = &register_hooks;
+    turns_init(&layers->registers.turns);
+    background_init(&layers->registers.background);
 
     if (opts->cache == NULL)
-        c->opts.cache = f->cache = tree_cache_new();
+        c->opts.cache = layers->cache = tree_cache_new();
     if (opts->outcomes == NULL)
-        c->opts.outcomes = f->outcomes = outcomes_new();
+        c->opts.outcomes = layers->outcomes = outcomes_new();
     if (opts->known_dirs == NULL)
-        c->opts.known_dirs = f->known_dirs = known_dirs_new();
-    if (f->blocks.renewer == NULL || c->opts.cache == NULL || c->opts.outcomes == NULL ||
+        c->opts.known_dirs = layers->known_dirs = known_dirs_new();
+    if (layers->blocks.renewer == NULL || c->opts.cache == NULL || c->opts.outcomes == NULL ||
         c->opts.known_dirs == NULL) {
         client_free(c);
         return -ENOMEM;
@@ -106,14 +106,14 @@ void client_stop_background(struct client *c)
 
 void client_free(struct client *c)
 {
-    struct floors *f = (struct floors *)c;
+    struct layers *layers = (struct layers *)c;
 
     if (c == NULL)
         return;
     assert(c->n_ops == 0 && c->n_rounds == 0);
-    renewer_unref(f->blocks.renewer);
-    tree_cache_free(f->cache);
-    outcomes_free(f->outcomes);
-    known_dirs_free(f->known_dirs);
-    free(f);
+    renewer_unref(layers->blocks.renewer);
+    tree_cache_free(layers->cache);
+    outcomes_free(layers->outcomes);
+    known_dirs_free(layers->known_dirs);
+    free(layers);
 }

@@ -1,8 +1,8 @@
 /*
  * client.h - makes and frees a client: the asynchronous core, on one event loop.
  *
- * The client has floors (docs/internals/architecture.md), each of which uses only those below it.
- * This header gives a program the operations of the floors up to names/.
+ * The client has layers (docs/internals/architecture.md), each of which uses only those below it.
+ * This header gives a program the operations of the layers up to names/.
  */
 #ifndef KVFS_COMMON_CLIENT_CLIENT_H
 #define KVFS_COMMON_CLIENT_CLIENT_H

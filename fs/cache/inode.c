@@ -308,7 +308,8 @@ struct inode *inode_anchor(struct inode_table *t, struct span key)
     return ref_and_unlock(t, in != NULL && in->number != 0 ? in : NULL);
 }
 
-struct inode *inode_rival_dir(struct inode_table *t, struct span prefix, const struct found *found)
+struct inode *inode_outdated_dir(struct inode_table *t, struct span prefix,
+                                 const struct found *found)
 {
     uint64_t number = found->kind == INODE_DIR ? found->meta.ino : 0;
     struct inode *in;
@@ -329,7 +330,7 @@ static bool is_rival(const struct inode *in, struct span key, const struct found
     return is_held(in) && !span_eq(key_of(in), key);
 }
 
-struct inode *inode_rival_file(struct inode_table *t, struct span key, const struct found *found)
+struct inode *inode_outdated_file(struct inode_table *t, struct span key, const struct found *found)
 {
     struct inode *in = NULL;
 

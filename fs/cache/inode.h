@@ -130,9 +130,11 @@ struct inode *inode_anchor(struct inode_table *t, struct span key);
  * A directory that must have moved or gone if `found` is what has this prefix: one with another
  * number there, or one with that number elsewhere. found: mode 0 if there is no directory.
  */
-struct inode *inode_rival_dir(struct inode_table *t, struct span prefix, const struct found *found);
+struct inode *inode_outdated_dir(struct inode_table *t, struct span prefix,
+                                 const struct found *found);
 /* The inode of the file that was found at a key, if it has missed a change of its names. */
-struct inode *inode_rival_file(struct inode_table *t, struct span key, const struct found *found);
+struct inode *inode_outdated_file(struct inode_table *t, struct span key,
+                                  const struct found *found);
 struct inode *inode_ref(struct inode_table *t, struct inode *in);
 void inode_put(struct inode_table *t, struct inode *in); /* accepts NULL */
 

@@ -9,7 +9,7 @@
  * A cached name that is no longer its inode's key is *stray*. It is revoked, and counts until the
  * walks that may have used it have ended.
  *
- * The kernel repeats a call that got -ESTALE only once. So a name that has led astray is
+ * The kernel repeats a call that got -ESTALE only once. So a name that was found stale is
  * *contended*: it is not cached, and its second try cannot be refused. Nor does that try get any
  * other name on its path.
  *

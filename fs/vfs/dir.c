@@ -599,8 +599,8 @@ static int entry_terms(const struct dir_handle *d, size_t i, struct span key,
 /* Only a lookup reads the marks of a move, finds a home, and corrects the inodes after either. */
 static bool needs_lookup(struct fs *fs, struct span key, const struct found *found)
 {
-    struct inode *rival = found->kind == INODE_DIR ? inode_rival_dir(fs->inodes, key, found)
-                                                   : inode_rival_file(fs->inodes, key, found);
+    struct inode *rival = found->kind == INODE_DIR ? inode_outdated_dir(fs->inodes, key, found)
+                                                   : inode_outdated_file(fs->inodes, key, found);
 
     inode_put(fs->inodes, rival);
     return rival != NULL || found->group != 0 ||

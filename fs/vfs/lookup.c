@@ -147,10 +147,11 @@ int fs_take_free_name(struct fs *fs, struct caller *who, const struct name *n,
 static struct inode *find_outdated(struct fs *fs, const struct name *n, struct span key,
                                    const struct found *found)
 {
-    struct inode *outdated = inode_rival_dir(fs->inodes, buf_span(&n->subdir), found);
+    struct inode *outdated = inode_outdated_dir(fs->inodes, buf_span(&n->subdir), found);
 
-    return outdated == NULL && found->kind == INODE_FILE ? inode_rival_file(fs->inodes, key, found)
-                                                         : outdated;
+    return outdated == NULL && found->kind == INODE_FILE
+               ? inode_outdated_file(fs->inodes, key, found)
+               : outdated;
 }
 
 /* An outdated inode that has moved beyond the token's prefix must not fail the lookup. */

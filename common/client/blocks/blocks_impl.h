@@ -1,4 +1,4 @@
-/* blocks_impl.h - this floor's state and hooks, and its jobs (job.h) for the floors above. */
+/* blocks_impl.h - this layer's state and hooks, and its jobs (job.h) for the layers above. */
 #ifndef KVFS_COMMON_CLIENT_BLOCKS_BLOCKS_IMPL_H
 #define KVFS_COMMON_CLIENT_BLOCKS_BLOCKS_IMPL_H
 

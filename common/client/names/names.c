@@ -1,4 +1,4 @@
-/* names.c - chooses the floor at which a read, write or rename of a name begins. */
+/* names.c - chooses the layer at which a read, write or rename of a name begins. */
 #include "common/client/names/names.h"
 
 #include <assert.h>

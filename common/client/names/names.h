@@ -1,5 +1,5 @@
 /*
- * names.h - reads, writes and renames of a name, through all the floors below; see core.h.
+ * names.h - reads, writes and renames of a name, through all the layers below; see core.h.
  *
  * Every name of a file with hard links (links.h) stands for the file: reads, edits, conditions and
  * listings get the record of its home, never an alias. A result names the home's key if that is

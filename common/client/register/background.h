@@ -20,9 +20,9 @@ void background_stop(struct client *c); /* ends all that is under way */
  */
 void background_check(struct client *c, struct span key, struct ballot version, uint64_t size,
                       unsigned *nodes, unsigned n);
-/* Mends the key soon: a replica is stale or damaged. size: of the value that may have to travel. */
+/* Schedules the repair of a stale or corrupt replica. size: of the value that may be copied. */
 void background_mend(struct client *c, struct span key, uint64_t size);
-/* True if the leg's answer is a reason to mend: the replica is damaged, or older than version. */
+/* True if the leg's response calls for repair: the replica is corrupt, or older than version. */
 bool background_is_behind(const struct leg *leg, struct ballot version);
 
 #endif

@@ -1,5 +1,5 @@
 /*
- * hooks.h - the state of this floor, and the points at which the floors above take part in a READ
+ * hooks.h - the state of this layer, and the points at which the layers above take part in a READ
  * or WRITE. They are its only way up. CASPaxos needs none of them: a first reading can skip them.
  *
  * A hook that "takes over" has started another operation or try, or has ended this operation. Its
@@ -38,7 +38,7 @@ struct register_hooks {
     int (*write_inherit)(struct write_op *w); /* completes a draft: 0, WRITE_JUDGES_AGAIN, error */
     bool (*write_has_parents)(struct write_op *w); /* before the ACCEPT; false: took over */
     bool (*parents_keep_tombstone)(const struct client *c, const struct layout *l, struct span key);
-    /* A READ through all floors, for those below names/ whose key may be that of a directory. */
+    /* A READ through all layers, for those below names/ whose key may be that of a directory. */
     struct op *(*client_read)(struct client *c, const struct read_args *args, read_done_fn *done,
                               void *arg);
 };

@@ -3,7 +3,7 @@
  * core.h.
  *
  * Programs read and write through names/names.h, which takes the same arguments. Those about files,
- * directories and renames are for the floors above this one, which get them through hooks.h.
+ * directories and renames are for the layers above this one, which get them through hooks.h.
  */
 #ifndef KVFS_COMMON_CLIENT_REGISTER_REGISTER_H
 #define KVFS_COMMON_CLIENT_REGISTER_REGISTER_H
@@ -271,7 +271,7 @@ void write_result_take(struct write_result *to, struct write_result *from);
  * A WRITE that changes nothing: stores the newest record again under a fresh ballot with a counter
  * above `above`, even if a majority holds it already, and waits for the other replicas until its
  * timeout ends. res->reports tell which of them stored it. This overtakes promises that no ACCEPT
- * followed. It also heals a replica whose record is damaged, which accepts only a ballot above all
+ * followed. It also repairs a replica with a corrupt record, which accepts only a ballot above all
  * that the damaged record can have had.
  */
 struct settle_args {

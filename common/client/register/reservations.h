@@ -9,7 +9,7 @@
 #include "common/proto/record.h"
 
 #define RESERVATION_US 250000U /* how long one lasts, from its PREPARE */
-#define CONTENDED_US 2000000U  /* how long a key gets none after a rival was met */
+#define CONTENDED_US 2000000U  /* how long a concurrent writer suspends reservations */
 #define RESERVATIONS_MAX 4096U
 #define RESERVED_BYTES_MAX (8U << 20)
 

@@ -87,7 +87,7 @@ static bool grow_locked(struct cluster_time *t, unsigned n)
 
 /*
  * The node read its clock at some time during the call. The estimate moves only as far as that
- * demands, so a slow call does not spoil it. The initial estimate of the offset is zero.
+ * demands, so a slow call does not spoil it. At first, the node's clock is assumed to equal ours.
  */
 static void estimate(struct node_clock *n, struct clock *own, struct clock_sample s)
 {

@@ -1,5 +1,5 @@
 /*
- * core.h - what all floors of the client share: its options, and the handle of an operation.
+ * core.h - what all layers of the client share: its options, and the handle of an operation.
  *
  * Single-threaded: everything runs on the transport's loop. The same code runs over HTTP and over
  * the tests' in-memory network; all randomness comes from opts.seed. Operations copy their key.

@@ -1,5 +1,5 @@
 /*
- * op.h - the inside of the client's lowest floor: an operation under way, and the
+ * op.h - the inside of the client's lowest layer: an operation under way, and the
  * rounds of messages that it consists of.
  *
  *   op      one READ, WRITE, listing, mending or question, from its start to its done(). It has one
@@ -52,7 +52,7 @@ struct client {
     bool stopped;           /* no work begins in the background any more */
     struct list background; /* jobs that nobody waits for (job.h) */
     const struct round_hooks *hooks;
-    struct blocks *blocks; /* the states of the next two floors, opaque here */
+    struct blocks *blocks; /* the states of the next two layers, opaque here */
     struct registers *registers;
 };
 

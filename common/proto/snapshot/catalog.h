@@ -21,7 +21,7 @@ struct snap {
     uint64_t number; /* of its keys; never reused */
     enum snap_state state;
     enum tier tier;
-    uint64_t time_us; /* its instant; while it is being created, the last sign of life */
+    uint64_t time_us; /* its instant; while it is being created, the last heartbeat */
     uint64_t n_keys, n_bytes;
     struct span name, prefix;
 };

@@ -9,7 +9,7 @@
 
 #include "common/proto/snapshot/catalog.h"
 
-/* A snapshot that is being created is given up after so long without a sign of life. */
+/* A snapshot that is being created is given up after so long without a heartbeat. */
 #define SNAP_ABANDONED_US 60000000u
 /* Of all tiers together, which leaves room for other snapshots. */
 #define TIERS_KEEP_MAX 900u
