@@ -51,6 +51,7 @@ struct batch {
 
     uint64_t term;         /* of the locks under which it was written; 0: none */
     struct lineage writer; /* whose unlock stores it */
+    bool has_pages;        /* some of it was written through a mapping */
 
     int write_err;              /* a write was refused, so the contents are incomplete ... */
     uint64_t refused_end;       /* ... until a later one reaches this offset */

@@ -255,6 +255,7 @@ int file_catch_up(struct fs *fs, struct caller *who, struct file *f, bool force)
 void file_guard_dirty(struct file *f, uint64_t term, pid_t process);
 /* True if the process has written dirty data under a lock. */
 bool file_is_written_by(struct file *f, pid_t process, bool descendants);
+bool file_has_dirty_pages(struct file *f); /* some dirty data was written through a mapping */
 /* Discards what was written under locks, after a flush has failed with `why`. 0 or -EINTR. */
 int file_discard_guarded(struct caller *who, struct file *f, int why);
 

@@ -34,6 +34,17 @@ bool file_is_written_by(struct file *f, pid_t process, bool descendants)
     return written;
 }
 
+bool file_has_dirty_pages(struct file *f)
+{
+    bool has = false;
+
+    pthread_mutex_lock(&f->lock);
+    for (unsigned i = 0; i < f->n_batches; i++)
+        has |= f->batches[i]->has_pages;
+    pthread_mutex_unlock(&f->lock);
+    return has;
+}
+
 int file_discard_guarded(struct caller *who, struct file *f, int why)
 {
     enum loss_cause cause;

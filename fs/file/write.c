@@ -262,6 +262,8 @@ int file_write_pages(struct fs *fs, struct caller *who, struct file *f, uint64_t
         if (err == 0 || writeback_has_room_for_pages(fs->writeback))
             err = write_locked(fs, who, f, off, data, false);
     } while (failure_is_temporary(err) && file_wait_locked(who, f) == 0);
+    if (err == 0)
+        f->batches[f->n_batches - 1]->has_pages = true;
     stages_send_locked(f, false);
     pthread_mutex_unlock(&f->lock);
     return err;

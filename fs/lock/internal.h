@@ -46,9 +46,9 @@ struct holding {
 /* What a failed flush of guarded data has left for another try. */
 enum unstored {
     UNSTORED_NONE,
-    UNSTORED_DEFERRED, /* changes that write-behind has kept back */
     UNSTORED_LOCKED_FILE,
     UNSTORED_OTHER_FILES, /* and perhaps the locked one */
+    UNSTORED_IRREVOCABLE, /* among it mapped memory, or changes that write-behind has kept back */
 };
 
 /* holders.c */

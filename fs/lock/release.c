@@ -58,7 +58,8 @@ static void flush_file(struct locks *ls, struct caller *who, struct file *f, enu
     int err = file_flush(ls->fs, who, f);
 
     if (err < 0 && (failure_is_temporary(err) || file_discard_guarded(who, f, err) < 0))
-        result->unstored = MAX(result->unstored, where);
+        result->unstored =
+            file_has_dirty_pages(f) ? UNSTORED_IRREVOCABLE : MAX(result->unstored, where);
     if (result->err == 0)
         result->err = err;
 }
@@ -89,7 +90,7 @@ struct guarded_flush flush_guarded(struct locks *ls, struct caller *who, struct 
         flush_file(ls, who, locked, UNSTORED_LOCKED_FILE, &result);
     if (result.err == 0) {
         result.err = fs_barrier(ls->fs, who, BARRIER_DRAINS);
-        result.unstored = failure_is_temporary(result.err) ? UNSTORED_DEFERRED : UNSTORED_NONE;
+        result.unstored = failure_is_temporary(result.err) ? UNSTORED_IRREVOCABLE : UNSTORED_NONE;
     }
     return result;
 }
@@ -115,8 +116,8 @@ struct guarded_flush flush_for_unlock(struct locks *ls, struct caller *who, stru
 
     collect_mapped(ls, who, held);
     result = flush_guarded(ls, who, h->file, held);
-    if (result.unstored >= UNSTORED_LOCKED_FILE && !caller_stopped(who) &&
-        holders_is_sole_guard(ls, held, result.unstored) &&
+    if (result.unstored != UNSTORED_NONE && result.unstored != UNSTORED_IRREVOCABLE &&
+        !caller_stopped(who) && holders_is_sole_guard(ls, held, result.unstored) &&
         discard_guarded(ls, who, h->file, held, &result) == 0)
         result.unstored = UNSTORED_NONE;
     if (result.err < 0) /* this call reports it */
