@@ -117,6 +117,7 @@ struct sim_opts {
     uint64_t scrub_us; /* how often a node scrubs */
     uint64_t tombstone_age_us;
     uint32_t repair_timeout_ms; /* of the client in a node */
+    uint32_t message_timeout_ms; /* if not 0, client processes are hard, up to their own timeout */
 };
 
 struct sim_clock {

@@ -324,6 +324,10 @@ static struct sim_client *process_new(struct sim *s, unsigned node, uint32_t tim
     err = health_new(node == SIM_NO_NODE ? cl->view.membership : s->nodes[node].view.membership,
                      &cl->health);
     assert(err == 0);
+    if (node == SIM_NO_NODE && s->opts.message_timeout_ms != 0) {
+        opts.hard_ms = timeout_ms;
+        opts.timeout_ms = s->opts.message_timeout_ms;
+    }
     opts.health = cl->health;
     opts.seed = rng_next(&s->rng);
     opts.proposer = cl->proposer = (rng_next(&s->rng) & ~BALLOT_STEP_MAX) | (BALLOT_STEP_MAX + 1);

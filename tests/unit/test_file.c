@@ -838,6 +838,24 @@ what_is_written_to_a_file_whose_name_another_mount_gave_away_is_not_taken_for_st
 }
 
 /* Whoever reads a small file can reach its end whatever replaces it. */
+static void an_append_that_meets_full_disks_is_stored_once_there_is_room(void **state)
+{
+    struct world *w = *state;
+    struct handle *h;
+
+    mounted_put(&w->a, "f", "old");
+    h = mounted_open(&w->a, "f", O_WRONLY | O_APPEND, NULL);
+    mounted_write(&w->a, h, 0, " kept");
+    fake_cluster_fail(w->cluster, 0, -ENOSPC, true, false);
+    assert_int_equal(fs_flush(w->a.fs, &w->a.root, h), -ENOSPC);
+    assert_int_equal(fs_release(w->a.fs, &w->a.root, h), -ENOSPC);
+    fake_cluster_heal(w->cluster);
+    assert_int_equal(fs_flush_all(w->a.fs, &w->a.root), 0);
+    h = mounted_open(&w->b, "f", O_RDONLY, NULL);
+    assert_reads(&w->b, h, "old kept");
+    mounted_close(&w->b, h);
+}
+
 static void a_reader_keeps_its_version_though_an_append_here_could_not_be_stored(void **state)
 {
     struct world *w = *state;
@@ -1208,6 +1226,7 @@ int main(int argc, char **argv)
         TEST(a_file_created_by_a_reader_is_stored_by_its_close),
         TEST(what_is_written_to_a_file_whose_name_another_mount_gave_away_is_not_taken_for_stored),
         TEST(pages_written_back_after_the_close_are_stored_though_others_still_read),
+        TEST(an_append_that_meets_full_disks_is_stored_once_there_is_room),
         TEST(a_reader_keeps_its_version_though_an_append_here_could_not_be_stored),
         TEST(what_was_read_before_a_failed_store_is_not_continued_with_another_version),
         TEST(a_reader_hears_nothing_of_what_a_writer_could_not_store),

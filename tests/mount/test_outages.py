@@ -1,0 +1,243 @@
+"""The failure policy: what a mount keeps, waits for and reports while the cluster cannot take a write."""
+import concurrent.futures
+import contextlib
+import errno
+import fcntl
+import mmap
+import os
+import signal
+import subprocess
+import sys
+
+import pytest
+
+from kvtest import not_on, soon, wait_until
+
+LIMIT_S = 60
+TIMEOUT = "timeout=1"
+LEASE = "lock_lease=3"
+PAST_THE_LEASE_MS = 3500
+PAGE = mmap.PAGESIZE
+
+
+@pytest.fixture
+def stack(make_mount):
+    """Closes files and ends programs before the mounts go."""
+    with contextlib.ExitStack() as made:
+        yield made
+
+
+@contextlib.contextmanager
+def outage(cluster):
+    frozen = list(cluster.nodes())[1:]
+    for node in frozen:
+        cluster.sigstop(node)
+    try:
+        yield
+    finally:
+        for node in frozen:
+            cluster.sigcont(node)
+    cluster.wait_alive()
+
+
+def error_of(call, *args):
+    try:
+        call(*args)
+    except OSError as e:
+        return e.errno
+    return 0
+
+
+def opened(stack, path, mode="r+b"):
+    f = open(path, mode, buffering=0)
+    stack.callback(error_of, f.close)
+    return f
+
+
+def program(stack, mount, before, after):
+    """Runs `before` in a new process, which runs `after` once it is told to proceed()."""
+    code = f"import fcntl, mmap, os, signal\n{before}\nprint(flush=True); input()\n{after}"
+    p = stack.enter_context(subprocess.Popen([sys.executable, "-I", "-c", code], cwd=mount.path, bufsize=0,
+                                             stdin=subprocess.PIPE, stdout=subprocess.PIPE))
+    stack.callback(p.kill)
+    assert p.stdout.readline() == b"\n"
+    return p
+
+
+def proceed(*programs):
+    for p in programs:
+        p.stdin.write(b"\n")
+
+
+def await_calls(mount, count, for_ms):
+    """The calls named "none" are the mount's own."""
+    soon(lambda: sum(c["call"] != "none" and c["for_ms"] >= for_ms for c in mount.status()["calls"]), count)
+
+
+def stored(cluster, key):
+    return cluster.http("GET", f"/kv/{key}").body
+
+
+def await_overdue_lease(locked):
+    soon(lambda: error_of(os.pwrite, locked.fileno(), b"\0", PAGE), errno.EHOSTDOWN)
+
+
+def test_hard_calls_wait_past_the_lease_and_take_effect_once(cluster, make_mount, stack):
+    m = make_mount("hard", TIMEOUT, LEASE)
+    calls = {"mkdir": "os.mkdir('new')",
+             "create": "open('new', 'x').close()",
+             "rename": "os.rename('f', 'new')",
+             "link": "os.link('f', 'new')",
+             "list": "assert os.listdir('.') == ['f']",
+             "append": "f.write(b'+'); f.close()",
+             "lock": "fcntl.flock(f, fcntl.LOCK_EX | fcntl.LOCK_NB)"}
+    for name in [*calls, "guarded"]:
+        (m.path / name).mkdir()
+        (m.path / name / "f").write_text("old")
+    programs = [program(stack, m, f"os.chdir('{name}'); f = open('f', 'ab', 0)", call) for name, call in calls.items()]
+    programs.append(program(stack, m, "f = open('guarded/f', 'r+b', 0); fcntl.flock(f, fcntl.LOCK_EX)",
+                            "f.write(b'new'); fcntl.flock(f, fcntl.LOCK_UN)"))
+    with outage(cluster):
+        soon(lambda: m.status()["feed_live"], False)
+        proceed(*programs)
+        await_calls(m, len(programs), PAST_THE_LEASE_MS)
+    assert [p.wait(LIMIT_S) for p in programs] == [0] * len(programs)
+    assert [stored(cluster, key) for key in ("append/f", "guarded/f", "rename/new")] == [b"old+", b"new", b"old"]
+
+
+def test_a_hard_call_fails_at_its_limit(cluster, make_mount):
+    m = make_mount("hard=2", TIMEOUT)
+    with outage(cluster):
+        assert error_of(os.stat, m.path / "f") == errno.EHOSTDOWN
+
+
+def test_only_a_fatal_signal_ends_a_hard_unlock_and_the_lock_outlives_it(cluster, make_mount, stack):
+    not_on("container", "the mount cannot see its callers' signals")
+    m, n = make_mount("hard", TIMEOUT), make_mount()
+    p = program(stack, m, "signal.signal(signal.SIGTERM, lambda *_: os._exit(3))\n"
+                "f = open('f', 'wb', 0); fcntl.lockf(f, fcntl.LOCK_EX)",
+                "f.write(b'kept'); fcntl.lockf(f, fcntl.LOCK_UN)")
+    with outage(cluster):
+        proceed(p)
+        await_calls(m, 1, 100)
+        p.terminate()
+        await_calls(m, 1, 2000)
+        p.kill()
+        assert p.wait(LIMIT_S) == -signal.SIGKILL
+    f = opened(stack, n.path / "f")
+    fcntl.lockf(f, fcntl.LOCK_EX)
+    assert f.read() == b"kept"
+
+
+def test_the_last_thread_of_a_hard_mount_does_not_wait(cluster, make_mount):
+    m = make_mount("hard", TIMEOUT, "max_threads=4")
+    with concurrent.futures.ThreadPoolExecutor(3) as pool, outage(cluster):
+        patient = [pool.submit(error_of, os.stat, m.path / f"f{i}") for i in range(3)]
+        await_calls(m, 3, 1500)
+        assert error_of(os.stat, m.path / "last") == errno.EHOSTDOWN
+    assert [f.result() for f in patient] == [errno.ENOENT] * 3
+
+
+def test_handled_signals_interrupt_nothing_on_a_healthy_cluster(mount, stack):
+    p = program(stack, mount, "got = []; signal.signal(signal.SIGHUP, lambda *_: got.append(1))",
+                "while len(got) < 100: os.mkdir('d'); os.rename('d', 'e'); os.rmdir('e')\nos._exit(0)")
+    proceed(p)
+    wait_until(lambda: p.send_signal(signal.SIGHUP) or p.poll() is not None, LIMIT_S, "it ends", interval_s=0.005)
+    assert p.returncode == 0
+
+
+def test_mapped_pages_survive_an_overdue_lease_and_a_failed_unlock(cluster, make_mount, stack):
+    m = make_mount(TIMEOUT, LEASE)
+    (m.path / "f").write_bytes(bytes(2 * PAGE))
+    f = opened(stack, m.path / "f")
+    fcntl.flock(f, fcntl.LOCK_EX)
+    memory = stack.enter_context(mmap.mmap(f.fileno(), PAGE))
+    memory[:4] = b"kept"
+    with outage(cluster):
+        await_overdue_lease(f)
+        assert error_of(memory.flush) == errno.EHOSTDOWN
+        assert error_of(fcntl.flock, f, fcntl.LOCK_UN) == errno.EHOSTDOWN
+    soon(lambda: stored(cluster, "f")[:4], b"kept")
+    os.fstat(f.fileno())  # drops pages that the mount has refused
+    assert memory[:4] == b"kept"
+
+
+def test_a_lock_that_is_closed_in_an_outage_stays_until_its_data_is_stored(cluster, make_mount, stack):
+    m, n = make_mount(TIMEOUT), make_mount()
+    p = program(stack, m, "lock = open('lock', 'w'); fcntl.flock(lock, fcntl.LOCK_EX); out = open('out', 'wb', 0)",
+                "out.write(b'kept'); os._exit(0)")
+    with outage(cluster):
+        proceed(p)
+        assert p.wait(LIMIT_S) == 0
+        soon(lambda: [call for call in m.status()["calls"] if call["call"] == "release"], [])
+    fcntl.flock(opened(stack, n.path / "lock"), fcntl.LOCK_EX)
+    assert (n.path / "out").read_bytes() == b"kept"
+
+
+def test_a_failed_unlock_discards_no_data_of_another_lock(cluster, make_mount, stack):
+    m = make_mount(TIMEOUT)
+    brief, lasting = (opened(stack, m.path / name, "wb") for name in ("brief", "lasting"))
+    for f in brief, lasting:
+        fcntl.lockf(f, fcntl.LOCK_EX)
+    with outage(cluster):
+        lasting.write(b"kept")
+        assert error_of(fcntl.lockf, brief, fcntl.LOCK_UN) == errno.EHOSTDOWN
+    soon(lambda: stored(cluster, "lasting"), b"kept")
+    fcntl.lockf(brief, fcntl.LOCK_EX)
+    assert m.status()["files"]["n_discards"] == 0
+
+
+def test_a_discard_that_nobody_saw_fails_the_next_fsync_once(cluster, make_mount, stack):
+    m = make_mount(TIMEOUT)
+    (m.path / "f").write_text("old")
+    f = opened(stack, m.path / "f", "ab")
+    with outage(cluster):
+        f.write(b" lost")
+        assert error_of(f.close) == errno.EHOSTDOWN
+        soon(lambda: m.status()["files"]["n_queued"], 1)
+        m.sigstop()
+    assert cluster.http("PUT", "/kv/f", b"theirs").status < 300
+    m.sigcont()
+    soon(lambda: m.status()["files"]["n_discards"], 1)
+    assert "cause=file-replaced" in m.log()
+    later = opened(stack, m.path / "f")
+    assert [error_of(os.fsync, later) for _ in range(2)] == [errno.ESTALE, 0]
+
+
+def test_after_a_revocation_a_guarded_file_fails_until_the_unlock(make_mount, stack):
+    m, n = make_mount(TIMEOUT, LEASE, "writeback=600"), make_mount()
+    (m.path / "data").write_text("old")
+    lock, data = opened(stack, m.path / "lock", "wb"), opened(stack, m.path / "data")
+    fcntl.flock(lock, fcntl.LOCK_EX)
+    data.write(b"new")
+    m.sigstop()
+    try:
+        with open(n.path / "lock") as theirs:
+            fcntl.flock(theirs, fcntl.LOCK_EX)
+    finally:
+        m.sigcont()
+    assert error_of(os.fsync, data) == errno.EIO
+    assert "cause=lock-revoked" in m.log()
+    os.fstat(data.fileno())
+    assert error_of(os.pread, data.fileno(), 3, 0) == errno.EIO
+    fcntl.flock(lock, fcntl.LOCK_UN)
+    fcntl.flock(lock, fcntl.LOCK_EX)
+    assert os.pread(data.fileno(), 3, 0) == b"old"
+
+
+def test_sigterm_stores_mapped_pages(cluster, mount, stack):
+    (mount.path / "f").write_bytes(bytes(PAGE))
+    program(stack, mount, "f = open('f', 'r+b'); memory = mmap.mmap(f.fileno(), 0); memory[:4] = b'kept'", "")
+    assert mount.stop() == 0
+    assert stored(cluster, "f")[:4] == b"kept"
+
+
+def test_a_hard_mount_stores_what_is_left_after_its_unmount(cluster, make_mount):
+    m = make_mount("hard", "writebehind", TIMEOUT, "writeback=600")
+    (m.path / "f").write_text("kept")
+    with outage(cluster):
+        subprocess.run(["fusermount3", "-u", m.path], check=True)
+        with pytest.raises(subprocess.TimeoutExpired):
+            m.proc.wait(4)  # any other mount gives up after two timeouts
+    assert m.proc.wait(LIMIT_S) == 0
+    assert stored(cluster, "f") == b"kept"

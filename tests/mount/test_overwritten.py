@@ -1,0 +1,50 @@
+"""What open and newly opened files show after another client has overwritten them."""
+import os
+import subprocess
+
+import pytest
+
+from kvtest import soon
+
+OLD = b"old " * 5000
+
+
+@pytest.fixture(params=[b"new " * 9000, b"new " * 5000, b"new"], ids=["longer", "equal", "shorter"])
+def new(request):
+    return request.param
+
+
+def test_with_follow_an_open_reader_sees_the_overwrite(cluster, make_mount, new):
+    path = make_mount("overwrite=follow").path / "f"
+    path.write_bytes(OLD)
+    with open(path, "rb", buffering=0) as reader:
+        assert reader.read(4) == b"old "
+        cluster.http("PUT", "/kv/f", new)
+        soon(lambda: os.pread(reader.fileno(), 3, 0), b"new")
+        assert os.fstat(reader.fileno()).st_size == len(new)
+        assert os.pread(reader.fileno(), 1 << 20, 0) == new
+
+
+@pytest.fixture
+def bound(mount, tmp_path):
+    target = tmp_path / "bound"
+    target.touch()
+    (mount.path / "f").write_bytes(OLD)
+    subprocess.run(["mount", "--bind", mount.path / "f", target], check=True)
+    yield target
+    subprocess.run(["umount", "-l", target], check=True)
+
+
+@pytest.mark.root
+def test_a_bind_mount_opens_the_new_version_beside_a_reader_of_the_old(cluster, bound, tmp_path, new):
+    with open(bound, "rb", buffering=0) as reader:
+        assert reader.read(4) == b"old "
+        cluster.http("PUT", "/kv/f", new)
+        with open(bound, "rb", buffering=0) as later:
+            assert os.fstat(later.fileno()).st_size == len(new)
+            assert later.read() == new
+            assert later.seek(0, os.SEEK_END) == len(new)
+        subprocess.run(["cp", bound, tmp_path / "copy"], check=True)
+        assert (tmp_path / "copy").read_bytes() == new
+        assert reader.read() == OLD[4:]
+    assert bound.read_bytes() == new
