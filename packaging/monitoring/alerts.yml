@@ -111,6 +111,12 @@ groups:
         annotations:
           summary: A mount cannot store closed files. Keep it mounted, and read its .kvfs/status.
 
+      - alert: KvfsDataDiscarded
+        expr: increase(kvfs_discards_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: A mount has discarded written data. The not_stored lines in its log name the files.
+
       - alert: KvfsWriteBehindStuck
         expr: kvfs_unstored_failing == 1 and kvfs_unstored_age_seconds > 60
         labels: {severity: critical}

@@ -218,3 +218,15 @@ tests:
           - exp_labels: {job: kvfs, severity: warning}
             exp_annotations:
               summary: Another client writes the tree of a write-behind mount. Its .kvfs/status names the files.
+
+  - interval: 1m
+    input_series:
+      - {series: 'kvfs_discards_total{job="kvfs"}', values: 0x5 1x30}
+    alert_rule_test:
+      - {alertname: KvfsDataDiscarded, eval_time: 4m, exp_alerts: []}
+      - alertname: KvfsDataDiscarded
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: {job: kvfs, severity: warning}
+            exp_annotations:
+              summary: A mount has discarded written data. The not_stored lines in its log name the files.
