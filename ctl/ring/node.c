@@ -68,7 +68,7 @@ const struct command node_remove_command = {
     .name = "node remove",
     .operands = "ID...",
     .summary = "Remove running or dead nodes.",
-    .details = "Their keys are copied to the remaining nodes. Keep a running node on until this "
+    .details = "Their keys are copied to the remaining nodes. Do not stop a node until this "
                "command says that it may be switched off.",
     .example = "kv4",
     .n_operands_min = 1,
