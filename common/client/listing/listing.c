@@ -205,7 +205,8 @@ static void list_settle_next(struct list_op *l)
 
             /* It may be healed in time. If not, there must be time left to end the listing. */
             if (item->damaged)
-                args.timeout_ms = (uint32_t)(min_u64(args.timeout_ms, l->op.timeout_us / 1000) + 1) / 2;
+                args.timeout_ms =
+                    (uint32_t)(min_u64(args.timeout_ms, l->op.timeout_us / 1000) + 1) / 2;
             item->sub = above(&l->op)->client_read(l->op.c, &args, on_key_settled, item);
         }
         if (item->sub == NULL) {
