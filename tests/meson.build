@@ -36,9 +36,10 @@ test_env = {
   'MALLOC_PERTURB_': '0', # meson's default makes malloc touch every page of a large buffer
 }
 # These begin first, so that none runs alone last.
-long_tests = ['applications', 'backup', 'clients', 'disasters', 'disk', 'displaced', 'explore', 'feed', 'interrupt', 'links',
-  'memory', 'nemesis', 'power', 'replace_nodes', 'second_upgrade', 'shared_locks', 'slow_clients',
-  'snapshot_commands', 'store', 'store_blocks', 'store_damage', 'store_faults', 'third_upgrade', 'upgrade']
+long_tests = ['applications', 'backup', 'clients', 'disasters', 'disk', 'displaced', 'explore', 'feed',
+  'fourth_upgrade', 'interrupt', 'links', 'memory', 'nemesis', 'power', 'replace_nodes', 'second_upgrade',
+  'shared_locks', 'slow_clients', 'snapshot_commands', 'store', 'store_blocks', 'store_damage', 'store_faults',
+  'third_upgrade', 'upgrade']
 # Meson's timeouts only catch hangs.
 defaults = {'env': test_env, 'workdir': meson.project_source_root(), 'depends': preloads}
 

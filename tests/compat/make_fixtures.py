@@ -9,6 +9,7 @@ sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 import archive
 import dataset
+import fourth_dataset
 import release
 import second_dataset
 import third_dataset
@@ -39,7 +40,8 @@ def with_backup(commit, data, build):
 
 
 makers = {release.FIRST: first, release.SECOND: functools.partial(with_backup, release.SECOND, second_dataset),
-          release.THIRD: functools.partial(with_backup, release.THIRD, third_dataset)}
+          release.THIRD: functools.partial(with_backup, release.THIRD, third_dataset),
+          release.FOURTH: functools.partial(with_backup, release.FOURTH, fourth_dataset)}
 if len(sys.argv) != 2 or sys.argv[1] not in makers:
     sys.exit(f"usage: make_fixtures.py {' | '.join(makers)}")
 makers[sys.argv[1]](release.build(sys.argv[1]))

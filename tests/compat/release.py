@@ -18,8 +18,10 @@ from tokens import TokenCluster, bearer
 FIRST = "3a04dd6"  # 0.1.0: format 1 only, and no kvctl
 SECOND = "e692939"
 THIRD = "097bd39a"
+FOURTH = "eb010172"
 PROGRAMS = ["node/kvnode", "fs/kvfs", "ctl/kvctl"]
-BUILD_VARIABLES = {FIRST: "KVFS_RELEASE_BUILD", SECOND: "KVFS_SECOND_RELEASE_BUILD", THIRD: "KVFS_THIRD_RELEASE_BUILD"}
+BUILD_VARIABLES = {FIRST: "KVFS_RELEASE_BUILD", SECOND: "KVFS_SECOND_RELEASE_BUILD", THIRD: "KVFS_THIRD_RELEASE_BUILD",
+                   FOURTH: "KVFS_FOURTH_RELEASE_BUILD"}
 
 
 def run(*command):
@@ -138,4 +140,4 @@ SECURED_CLUSTERS = {"rocksdb": Secured, "redis": SecuredRedis}
 
 if __name__ == "__main__":  # the runner builds the latest release before any test starts
     with contextlib.suppress(Skip):
-        build(THIRD)
+        build(FOURTH)

@@ -1,5 +1,4 @@
 """A rolling restart from the third release under load, while its mount shares files, links and locks with a new one."""
-import contextlib
 import errno
 import os
 import pathlib
@@ -7,51 +6,15 @@ import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-import dataset
 import release
 import third_dataset
 from kvctl import kvctl
 from kvtest import Claims, eq, need_root, soon, together
-from load import roll
-from lockers import Lockers
+from mixing import LARGE, roll_with_open_files, share_names, take_snapshots
 from quotas import set_quota
-from renames import EXCHANGE, renameat2
 from third_dataset import PARTS, UPLOAD
 
 PORT = 32240
-LARGE = dataset.pattern(9 * dataset.MIB)
-
-
-def read_with_links(path):
-    with open(path, "rb") as f:
-        return f.read(), os.fstat(f.fileno()).st_nlink
-
-
-def share_names(c, top):
-    """Each mount goes on from what the other has done."""
-    for i, (one, other) in enumerate((top, top[::-1])):
-        one, other = (mount / f"names-{len(c.upgraded)}-{i}" for mount in (one, other))
-        (one / "dir").mkdir(parents=True)
-        eq(c.http("PUT", f"/kv/{one.name}/dir/a", b"a").status, 201)
-        (other / "b").write_bytes(b"b")
-        os.link(one / "dir/a", one / "link")
-        renameat2(other / "link", other / "b", EXCHANGE)
-        os.rename(one / "dir", one / "moved")
-        with open(other / "moved/a", "ab") as f:
-            f.write(b"+")
-        eq([read_with_links(one / name) for name in ("b", "link")], [(b"a+", 2), (b"b", 1)])
-        os.unlink(other / "b")
-        eq(read_with_links(one / "moved/a"), (b"a+", 1))
-
-
-def take_snapshots(c, mounts):
-    """With each kvctl; both mounts read them."""
-    for name, program in ("old", c.old_kvctl()), ("new", contextlib.nullcontext()):
-        name += f"-{len(c.upgraded)}"
-        with program:
-            kvctl(c, "snapshot", "create", name, "--prefix", "data/team/")
-        for mount in mounts:
-            eq((mount / ".kvfs/snapshots" / name / third_dataset.TEAM_FILE).read_bytes(), b"the team's")
 
 
 def meet_quota(c, top):
@@ -81,18 +44,7 @@ with Claims() as t:
         with t.claim("quota set names the nodes that know no quotas"):
             assert b"node-1, node-2, node-3" in kvctl(c, "quota", "set", "/", "--keys=1", code=1).stderr
         with t.claim("no operation fails during a rolling restart, locks exclude, and open files stay usable"):
-            (old.path / "counter").write_text("0")
-            (old.path / "deleted").write_bytes(LARGE)
-            with open(old.path / "open", "wb", buffering=0) as writer, open(old.path / "deleted", "rb") as reader, \
-                    contextlib.closing(Lockers([mount / "counter" for mount in mounts])) as lockers:
-                writer.write(LARGE)
-                os.unlink(new.path / "deleted")
-                roll(c, old, new, before_stop=mix)
-                writer.write(b"after")
-                assert reader.read() == LARGE
-                lockers.stop()
-                assert lockers.values() and not lockers.violations()
-            assert c.http("GET", "/kv/open").body == LARGE + b"after"
+            roll_with_open_files(c, old, new, mix)
         with t.claim("the data is unchanged in both mounts"):
             eq(c.upgraded, set(c.nodes()))
             c.check_stores_kept()

@@ -7,12 +7,12 @@ from builds import ASAN, ASAN_UNIT, CLANG, DEBIAN_13, FUZZ, PLAIN, ROOT, TSAN, B
 SEEDS = ("SEED", "KVFS_SIM_SEED", "FUZZ_SEED", "NEMESIS_SEED", "BANK_SEED", "RENAME_SEED", "DISK_SEED", "POWER_SEED",
          "KVTEST_SEED")
 FIXED_SEEDS = {name: 1 for name in SEEDS if name != "KVFS_SIM_SEED"}  # each simulation has a first seed of its own
-EXPLORER, FAULT_RUN, ANALYZER, APPS = "explore/*", "mount/test_nemesis.py", "lint/analyzer", "apps/*"
+EXPLORER, FAULT_RUN, ANALYZER, APPS = "explore/test_explore.py", "mount/test_nemesis.py", "lint/analyzer", "apps/*"
 WITHOUT_SOAK = "-m 'not soak'"
 SCRIPTS = "node/*", "mount/*", "s3/*", EXPLORER
 # Each builds a release. --full has the data of all releases, and the rolling upgrade from the last.
-LATEST_UPGRADE = "compat/test_third_upgrade.py"
-OLDER_UPGRADES = "compat/test_upgrade.py", "compat/test_second_upgrade.py"
+LATEST_UPGRADE = "compat/test_fourth_upgrade.py"
+OLDER_UPGRADES = "compat/test_upgrade.py", "compat/test_second_upgrade.py", "compat/test_third_upgrade.py"
 SOAK_ONLY = ANALYZER, *OLDER_UPGRADES
 MOUNT_SUITE = "mount/*", EXPLORER
 
