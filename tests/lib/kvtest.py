@@ -25,7 +25,6 @@ import time
 import traceback
 import unittest
 
-import platform_marks
 import platforms
 from ports import PortBlock
 
@@ -143,9 +142,7 @@ class Claims:
         except Skip as e:
             print(f"# skipped: {sentence}: {e}", flush=True)
         except Exception as e:
-            if why := platform_marks.explanation(platforms.NAME, pathlib.Path(sys.argv[0]).stem, sentence):
-                print(f"# skipped: {sentence}: {why}", flush=True)
-                return
+            print("#", traceback.format_exc().rstrip().replace("\n", "\n# "))
             self.failed += 1
             frames, script = traceback.extract_tb(e.__traceback__), os.path.abspath(sys.argv[0])
             line = next((f for f in reversed(frames) if os.path.abspath(f.filename) == script), frames[-1])

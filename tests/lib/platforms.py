@@ -32,6 +32,11 @@ def pid_for_kvfs(pid):
     return 0 if NAME == "container" else pid
 
 
+def pid_of_kvfs(mount):
+    """Returns the pid that kvfs reports as its own."""
+    return 1 if NAME == "container" else mount.proc.pid
+
+
 def unshare(flags):
     if libc.unshare(flags) != 0:
         raise OSError(ctypes.get_errno(), "unshare")

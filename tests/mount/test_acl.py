@@ -7,6 +7,7 @@ import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvtest import KVFS, Claims, Cluster, eq, need_root, soon, wait_feed
+from platform_marks import AS_USER, fails_on
 from users import ALICE, BOB, acting_as, failure
 
 
@@ -99,7 +100,8 @@ def privileged(t):
         run("setcap", "cap_net_raw=ep", m / "cat")
         for top, want in (m, "2000"), (n, "0000"):
             status = run(top / "cat", "/proc/self/status", user=ALICE, group=ALICE, extra_groups=[])
-            assert f"CapEff:\t000000000000{want}" in status, status
+            with fails_on(AS_USER if top == m else (), r"CapEff:\t0{16}", "suid needs root"):
+                assert f"CapEff:\t000000000000{want}" in status, status
 
     for what, change in (("a write", lambda f: os.pwrite(f, b"x", 0)), ("a truncation", lambda f: os.ftruncate(f, 1)),
                          ("chown", lambda f: os.fchown(f, BOB, BOB))):

@@ -16,6 +16,7 @@ import time
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 import platforms
 from kvtest import Claims, Cluster, Skip, Threads, eq, meanwhile, metric, soon, wait_feed, wait_until
+from platform_marks import CONTAINER, fails_on
 from users import failure
 
 MIB = 1 << 20
@@ -187,7 +188,10 @@ with Claims() as t, Cluster(fsync="never") as c:
         (m / "tree/last").write_bytes(b"")
         fd = os.open(n / "tree", os.O_RDONLY)
         seen = os.fstat(fd).st_ctime_ns
-        Threads(1, lambda _: soon(lambda: os.stat(n / "tree").st_ctime_ns, os.stat(m / "tree").st_ctime_ns)).join()
+        latest = os.stat(m / "tree").st_ctime_ns
+        with fails_on(CONTAINER if seen != latest else (), f"got {seen}, want", "the time is hidden from all threads"):
+            limit_s = 3 if platforms.NAME == "container" else 30
+            Threads(1, lambda _: soon(lambda: os.stat(n / "tree").st_ctime_ns, latest, limit_s)).join()
         eq(os.fstat(fd).st_ctime_ns, seen)
         (m / "tree/later").write_bytes(b"")
         soon(lambda: os.fstat(fd).st_ctime_ns > seen, True)

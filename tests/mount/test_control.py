@@ -50,7 +50,7 @@ with Claims() as t, Cluster(fsync="never") as c:
         s = json.loads(cat(k / "status"))
         soon(lambda: [(n["id"], n["addr"], n["alive"]) for n in m.status()["nodes"]],
              [(f"node-{i}", f"localhost:{c.port(i)}", True) for i in c.nodes()])
-        eq((s["mountpoint"], s["pid"], s["ring"]["total_vnodes"]), (str(m.path), m.proc.pid, 300))
+        eq((s["mountpoint"], s["pid"], s["ring"]["total_vnodes"]), (str(m.path), platforms.pid_of_kvfs(m), 300))
 
     with t.claim("kvfs accepts the config that another mount shows"):
         r = run(os.environ.get("KVFS", "build/fs/kvfs"), k / "config", c.dir / "nowhere")
@@ -119,7 +119,7 @@ with Claims() as t, Cluster(fsync="never") as c:
             eq(run("cp", k / name, m.path / "copied").returncode, 0)
             eq((m.path / "copied").read_text(), (k / name).read_text())
         eq(run("cp", "-a", k, c.dir / "copy").returncode, 0)
-        eq(json.loads((c.dir / "copy" / "status").read_text())["pid"], m.proc.pid)
+        eq(json.loads((c.dir / "copy" / "status").read_text())["pid"], platforms.pid_of_kvfs(m))
         eq(run("tail", "-c", "3", k / "config").stdout, (k / "config").read_text()[-3:])
 
     with t.claim("rm -rf of everything in the mount removes all files, and prints no error because of .kvfs"):

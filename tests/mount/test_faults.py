@@ -10,7 +10,7 @@ import sys
 import threading
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from kvtest import Claims, Cluster, Threads, eq, wait_until
+from kvtest import Claims, Cluster, Threads, eq, not_on, wait_until
 
 LIMIT_S = 60
 MIB = 1 << 20
@@ -68,6 +68,7 @@ with Claims() as t, Cluster() as c:
     c.sigstop(2)  # from now on calls wait for up to 5 s, and later ones fail at once
 
     with t.claim("Ctrl-C ends a waiting call"):
+        not_on("container", "signals do not end a call, so it would go on waiting during the later tests")
         p = subprocess.Popen(["cat", patient / "there"], stderr=subprocess.DEVNULL)
         wait_until(lambda: p.pid in [x["pid"] for x in json.loads((patient / ".kvfs/status").read_text())["calls"]], 30, "cat waits")
         p.send_signal(signal.SIGINT)

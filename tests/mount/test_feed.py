@@ -11,6 +11,7 @@ import sys
 import threading
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+import platforms
 from kvtest import Claims, Cluster, cost, eq, is_frozen, requests_sent, soon, wait_feed, wait_until, with_steady_feed
 
 SHOWS_LIMIT_S = 30  # less than the minute after which the kernel drops a name by itself
@@ -318,7 +319,8 @@ with Claims() as t, Cluster() as c:
             os.unlink(b / "hides")
 
     with t.claim("kvfs ends when it is killed or crashes while it waits to revoke a name"):
-        for end in (signal.SIGKILL, signal.SIGABRT):
+        # In a container kvfs has pid 1, to which Linux does not deliver SIGABRT.
+        for end in [signal.SIGKILL] + [signal.SIGABRT] * (platforms.NAME != "container"):
             with c.mount(f"ends{end}", options=["timeout=60"]) as m:
                 eq(caught_revoking(c, a, m, end), -end)
 

@@ -7,6 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvtest import Claims, Cluster, eq, need_root, soon, wait_feed
+from platform_marks import CONTAINER, fails_on
 from users import ALICE, BOB, acting_as, failure
 
 CHANGES = {
@@ -162,4 +163,6 @@ with Claims() as t, Cluster(fsync="never") as c:
                 with acting_as(ALICE, groups), open(m / "setid", "r+b", buffering=0) as f:
                     change(f.fileno())
                 mode, _, mtime_ns, _, _ = state(n / "setid")
-                eq((oct(mode & 0o7777), mtime_ns > 5 * 10 ** 9), (oct(want), True), f"change {i}")
+                assert mtime_ns > 5 * 10 ** 9, f"change {i}"
+                with fails_on(CONTAINER if groups else (), "got '0o666'", "the caller's groups are unknown"):
+                    eq(oct(mode & 0o7777), oct(want), f"change {i}")

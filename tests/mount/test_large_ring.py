@@ -14,6 +14,7 @@ import elastic
 from costs import TimelessMount, check_costs, costs_of
 from kvctl import kvctl
 from kvtest import Claims, Cluster, eq, metric, need_fuse, requests_sent, soon, wait_feed
+from platform_marks import CONTAINER, fails_on
 from ports import free_ports
 from tokens import TokenCluster
 
@@ -56,7 +57,9 @@ def costs(t, c, a, b):
     with t.claim("a first read takes 4 messages, a reread 2, an absent name 4"), TimelessMount(c, "counted") as reader:
         spend_checks(reader)
         for messages in (4, 2):
-            check_costs(each(reader, lambda path: eq(path.read_bytes(), path.name.encode())), (40, messages))
+            with fails_on(CONTAINER if messages == 4 else (), r"got \[\(40, 6\)\]",
+                          "an open cannot use what its lookup brought"):
+                check_costs(each(reader, lambda path: eq(path.read_bytes(), path.name.encode())), (40, messages))
         check_costs(each(reader, absent), (40, 4))
     with t.claim("an open that follows a stat, or a refused open, sees the last write"):
         for i, look in enumerate((os.stat, lambda path: error_of(os.open, f"{path}/x", os.O_RDONLY)) * 20):

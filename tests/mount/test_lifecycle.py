@@ -235,6 +235,7 @@ with Claims() as t, Cluster() as c:
         path = str(c.dir / "notify")
         with contextlib.closing(socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)) as s:
             s.bind(path)
+            os.chmod(path, 0o666)  # kvfs may run as another user
             s.settimeout(LIMIT_S)
             os.environ["NOTIFY_SOCKET"] = path
             try:

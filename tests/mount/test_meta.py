@@ -11,7 +11,9 @@ import sys
 import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+import platforms
 from kvtest import Claims, Cluster, eq, need_root, soon
+from platform_marks import AS_USER, fails_on
 
 USER, GROUP, OTHER = 4001, 4002, 4003
 SUID, SGID = stat.S_ISUID, stat.S_ISGID
@@ -134,6 +136,8 @@ def privileges():
             p = put("suid", mode=0o6777)
             as_user(call)
             eq(mode(p), oct(0o777), what)
+            if platforms.BLIND and what == "O_TRUNC":  # a file that is only truncated is flushed just after its close
+                soon(lambda: mode(other.path / "suid"), oct(0o777))
             eq(mode(other.path / "suid"), oct(0o777), f"{what}, on the other mount")
 
     with t.claim("the set-group-ID bit of a file that its group may not execute stays"):
@@ -490,8 +494,9 @@ def kinds():
                 eq((oct(st.st_mode), st.st_rdev, st.st_uid, st.st_gid), (oct(how), dev, 11, 12), name)
 
     with t.claim("a device node works if the mount allows devices, and a socket can be bound and connected to"):
-        with opened(mnt / "k-null2", os.O_RDWR) as fd:
-            eq((os.write(fd, b"gone"), os.read(fd, 10)), (4, b""))
+        with fails_on(AS_USER, "^PermissionError", "dev needs root"):
+            with opened(mnt / "k-null2", os.O_RDWR) as fd:
+                eq((os.write(fd, b"gone"), os.read(fd, 10)), (4, b""))
         server, client = socket.socket(socket.AF_UNIX), socket.socket(socket.AF_UNIX)
         here = os.getcwd()
         os.chdir(mnt)  # the path of a socket must be short

@@ -8,7 +8,7 @@ import sys
 import unittest
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from kvtest import KVFS, Claims, Cluster, eq, metric, need_root, wait_until
+from kvtest import KVFS, Claims, Cluster, eq, metric, need_root, not_on, wait_until
 
 LIMIT_S = 30
 
@@ -70,6 +70,7 @@ with Claims() as t, Cluster(n=1, rf=1, fsync="never") as c:
 
     with t.claim("nosymfollow lets symlinks be read, but not followed"):
         need_root()
+        not_on("user", "it needs root or libfuse 3.17")
         with c.mount(options=["nosymfollow"]) as m:
             link = m.path / "link"
             link.symlink_to(".")

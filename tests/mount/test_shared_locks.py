@@ -15,6 +15,7 @@ import sys
 from fcntl import F_RDLCK, F_UNLCK, F_WRLCK, LOCK_EX, LOCK_NB, LOCK_SH, LOCK_UN, flock, lockf
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+import platforms
 from kvtest import Claims, Cluster, Threads, connect, cost, eq, is_frozen, soon, wait_until
 from lockers import Lockers
 from ports import free_ports
@@ -159,7 +160,7 @@ def semantics(t, m, n, third):
         a, b = opened(m, "ofd"), opened(n, "ofd")
         control(a, fcntl.F_OFD_SETLK, F_WRLCK)
         os.close(os.dup(a.fileno()))
-        eq(control(a, fcntl.F_GETLK, F_RDLCK), (F_WRLCK, 0, 0, os.getpid()))
+        eq(control(a, fcntl.F_GETLK, F_RDLCK), (F_WRLCK, 0, 0, platforms.pid_for_kvfs(os.getpid())))
         eq(error_of(control, b, fcntl.F_OFD_SETLK, F_RDLCK), errno.EAGAIN)
         a.close()
         control(b, fcntl.F_OFD_SETLKW, F_RDLCK)
@@ -203,7 +204,7 @@ def semantics(t, m, n, third):
             queue.append(spawn(mount, "queue", "flock(f, LOCK_EX)"))
             await_waiters(third, "queue", len(queue) - 1)
         for p in queue:
-            soon(lambda: listed(third, "queue", "held"), [(socket.gethostname(), p.pid)])
+            soon(lambda: listed(third, "queue", "held"), [(socket.gethostname(), platforms.pid_for_kvfs(p.pid))])
             p.kill()
     with t.claim("a handled signal interrupts a wait, which leaves no trace"), stack:
         def interrupt(*_):

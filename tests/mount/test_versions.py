@@ -10,6 +10,7 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvredis import RedisCluster
 from kvtest import Claims, Cluster, Threads, connect, eq, meanwhile, wait_until
 from large_files import version_bytes, version_of
+from platform_marks import BLIND, fails_on
 from ports import free_ports
 
 LIMIT_S = 60
@@ -68,7 +69,8 @@ def bystanders(c, m, n):
                 os.fstat(f.fileno())
                 time.sleep(0.06)
             eq((n / name).read_bytes(), b"BBBBBB", name)
-            eq(head + f.readall(), b"AAAAAAAA", name)
+            with fails_on(BLIND, "got b'AAAABB'", "the reader's position is unknown"):
+                eq(head + f.readall(), b"AAAAAAAA", name)
 
 
 def reopened(c, m, n):

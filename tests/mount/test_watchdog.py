@@ -8,6 +8,7 @@ import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvtest import Claims, Cluster, Skip, eq, need_root, wait_until
+from platform_marks import CONTAINER, fails_on
 
 CLONE_NEWNS = 0x20000
 SYS_PIDFD_GETFD = 438
@@ -46,5 +47,6 @@ with Claims() as t, t.claim("SIGKILL aborts the connection while its descriptor 
             aborted.register(device, select.POLLERR)
             eq(aborted.poll(0), [])
             m.proc.kill()
-            eq(aborted.poll(30_000), [(device.fileno(), select.POLLERR)])
+            with fails_on(CONTAINER, r"got \[\]", "Linux kills the watchdog together with pid 1"):
+                eq(aborted.poll(30_000), [(device.fileno(), select.POLLERR)])
         m.kill9()
