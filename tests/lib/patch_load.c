@@ -21,8 +21,10 @@ struct actor {
     struct timer next;
     unsigned n_left;
     struct sparse_source slots[N_SLOTS]; /* the pinned values that it holds */
+    uint64_t pinned_since_us[N_SLOTS];   /* when the operation began that filled each slot */
     /* The operation in progress. */
     bool busy;
+    uint64_t began_us;
     struct sparse_source *slot;
     struct history_op *op;
     uint64_t patch_seed; /* tries on the same revision draw the same patch */
@@ -75,6 +77,22 @@ static void hold(struct sparse_source *slot, struct pinned *pinned, const struct
     *slot = (struct sparse_source){pinned_ref(pinned), pinned != NULL ? model : NULL};
 }
 
+/* Keeps the result of the operation in progress in its slot. */
+static void hold_result(struct actor *a, struct pinned *pinned, const struct sparse *model)
+{
+    hold(a->slot, pinned, model);
+    a->pinned_since_us[a->slot - a->slots] = a->began_us;
+}
+
+/* A full disk revokes the leases that exist at that time, but none that is granted later. */
+static bool may_have_lost_lease(const struct actor *a)
+{
+    uint64_t since_us =
+        a->slot->pinned != NULL ? a->pinned_since_us[a->slot - a->slots] : a->began_us;
+
+    return a->load->opts.may_expire || since_us < a->load->w->sim->full_until_us;
+}
+
 static void end_op(struct actor *a, const char *what, int err, const struct err *why)
 {
     struct patch_load *l = a->load;
@@ -83,7 +101,7 @@ static void end_op(struct actor *a, const char *what, int err, const struct err 
 
     if (err == -ESTALE) {
         l->counts->n_stale++;
-        if (!l->opts.may_expire && s->n_refused_as_full == 0) /* a full disk ends its leases */
+        if (!may_have_lost_lease(a))
             workload_complain(l->w, "lost lease: %s: %s", what, why->msg);
         hold(a->slot, NULL, NULL);
     } else if (err < 0 && !l->opts.may_fail) {
@@ -101,6 +119,7 @@ static void begin_op(struct actor *a, const struct op *op)
 {
     assert(op != NULL);
     a->busy = true;
+    a->began_us = a->load->w->sim->now_us;
 }
 
 static void begin_history(struct actor *a, unsigned key, enum history_kind kind)
@@ -126,7 +145,7 @@ static void read_done(void *arg, struct read_result *res)
         if (pinned_size(res->pinned) != r->value.size ||
             !sparse_matches(&r->value, res->value_offset, value_span(res->value)))
             workload_complain(w, "wrong contents: read of revision %" PRIu32, res->rec.rec.uid);
-        hold(a->slot, res->pinned, &r->value);
+        hold_result(a, res->pinned, &r->value);
     }
     history_end(a->op, res->err == 0 ? HISTORY_OK : HISTORY_NONE, w->sim->now_us);
     end_op(a, "read", res->err, &res->why);
@@ -182,7 +201,7 @@ static void stage_done(void *arg, struct stage_result *res)
     struct actor *a = arg;
 
     if (res->err == 0) {
-        hold(a->slot, res->pinned, &draft_patch(a, a->base)->value);
+        hold_result(a, res->pinned, &draft_patch(a, a->base)->value);
         a->load->counts->n_staged++;
     }
     end_op(a, "stage", res->err, &res->why);
@@ -247,7 +266,7 @@ static void write_done(void *arg, struct write_result *res)
             a->op->seen = (struct history_seen){0};
         if (res->pinned != NULL && rng_chance(l->rng, 500) &&
             (l->opts.may_expire || pinned_is_retained(res->pinned)))
-            hold(a->slot, res->pinned, &revision_of(l, &res->rec.rec)->value);
+            hold_result(a, res->pinned, &revision_of(l, &res->rec.rec)->value);
     } else if (res->err == -ENOENT) {
         outcome = HISTORY_FAILED;
     }
@@ -350,6 +369,7 @@ void patch_load_read_all(struct patch_load *l)
     struct actor a = {.load = l, .cl = sim_client_start(l->w->sim, 5000), .slot = a.slots};
 
     l->opts.may_fail = l->opts.may_expire = false;
+    l->w->sim->full_until_us = 0; /* current values need no lease */
     for (unsigned key = 0; key < l->w->opts.n_keys; key++) {
         start_read(&a, key);
         if (await(&a))

@@ -177,7 +177,7 @@ struct sim {
     struct repair_progress repaired; /* by node processes that have ended */
     unsigned n_superseded;           /* superseded ones among these */
     unsigned n_blocks_dropped;       /* on all disks */
-    unsigned n_refused_as_full;      /* writes, likewise */
+    uint64_t full_until_us;          /* until then a node may revoke leases for lack of space */
 };
 
 /* --- events (sim.c) -------------------------------------------------------------------------- */

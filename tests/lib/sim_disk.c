@@ -54,9 +54,12 @@ struct sim_disk {
     struct store_stats stats;
 };
 
+/* A node counts its disk as full for 10 s after a refused write, by a clock that may drift. */
+#define FULL_FOR_US 11000000u
+
 static int refuse_as_full(struct sim_disk *d)
 {
-    d->sim->n_refused_as_full++;
+    d->sim->full_until_us = d->sim->now_us + FULL_FOR_US;
     return -ENOSPC;
 }
 

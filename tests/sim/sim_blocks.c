@@ -41,6 +41,7 @@ struct scenario {
     bool one_in_trouble; /* only node 0 has faults, so no operation may fail */
     bool everysec;
     bool changes;         /* of the membership */
+    bool was_full;        /* a disk was full until the actors started */
     bool never_truncates; /* a planted fault: a patch keeps bytes that it should cut off */
     struct sim_lies lies;
     const char *caught_as; /* with a planted fault: a part of the report that it must cause */
@@ -208,6 +209,8 @@ static bool run_schedule(const struct scenario *sc, uint64_t seed, FILE *report,
     bool good;
 
     workload_start(&w, s, &clients);
+    if (sc->was_full)
+        s->full_until_us = s->now_us + 1;
     load = patch_load_start(&w, &opts, &t->ops);
     sim_upgrade_within(s, opts.n_ops * opts.think_us / 2);
     admin_start(&admin);
@@ -369,6 +372,8 @@ int main(int argc, char **argv)
                 .never_truncates = true, .caught_as = "wrong contents"),
         PLANTED("planted_early_expiry", .n_nodes = 3, .leases = LEASES_IGNORED,
                 .caught_as = "lost lease"),
+        PLANTED("planted_expiry_after_full_disk", .n_nodes = 3, .leases = LEASES_IGNORED,
+                .was_full = true, .caught_as = "lost lease"),
         PLANTED("planted_unchecked_children", .n_nodes = 5, .leases = LEASES_EXPIRE,
                 .lies.claim_blocks = true, .caught_as = "broken closure"),
         PLANTED("planted_unrepaired_block", .n_nodes = 3, .faults = CHAOS_DAMAGE,
