@@ -31,9 +31,10 @@ uint64_t batches_now_us(const struct keycache *kc)
     return transport_now_us(transport_of(kc));
 }
 
-static struct batch *oldest(const struct keycache *kc)
+static struct change_batch *oldest(const struct keycache *kc)
 {
-    return list_empty(&kc->batches) ? NULL : container_of(kc->batches.next, struct batch, link);
+    return list_empty(&kc->batches) ? NULL
+                                    : container_of(kc->batches.next, struct change_batch, link);
 }
 
 static void wake(struct keycache *kc)
@@ -48,7 +49,7 @@ static void wake(struct keycache *kc)
 
 bool batches_has_room(struct keycache *kc)
 {
-    const struct batch *b = oldest(kc);
+    const struct change_batch *b = oldest(kc);
 
     return b == NULL || (kc->status.err == 0 && kc->status.n_keys < KEYCACHE_UNSTORED_KEYS_MAX &&
                          kc->status.n_bytes < KEYCACHE_UNSTORED_BYTES_MAX &&
@@ -56,9 +57,9 @@ bool batches_has_room(struct keycache *kc)
                              b->born_us + max_u64(2000ULL * kc->opts.delay_ms, AGE_LIMIT_MIN_US));
 }
 
-static struct batch *batch_add(struct keycache *kc)
+static struct change_batch *batch_add(struct keycache *kc)
 {
-    struct batch *b = calloc(1, sizeof(*b));
+    struct change_batch *b = calloc(1, sizeof(*b));
 
     if (b == NULL)
         return NULL;
@@ -70,7 +71,7 @@ static struct batch *batch_add(struct keycache *kc)
     return b;
 }
 
-static void batch_count(struct keycache *kc, struct batch *b, size_t n_keys, size_t n_bytes)
+static void batch_count(struct keycache *kc, struct change_batch *b, size_t n_keys, size_t n_bytes)
 {
     b->n_keys += n_keys;
     b->n_bytes += n_bytes;
@@ -116,8 +117,8 @@ static struct change *change_for(struct keycache *kc, const struct revision *r)
 
 static void revise(struct keycache *kc, struct change *c, struct revision *r)
 {
-    struct node *n = c->node;
-    struct batch *b = kc->open;
+    struct trie_node *n = c->node;
+    struct change_batch *b = kc->open;
     size_t n_bytes = c->n_bytes;
 
     if (c->batch == NULL) {
@@ -165,7 +166,7 @@ int batches_revise(struct keycache *kc, struct revision *r, unsigned n)
 
 int batches_move(struct keycache *kc, struct dir_rename *move)
 {
-    struct batch *b = batch_add(kc);
+    struct change_batch *b = batch_add(kc);
 
     if (b == NULL)
         return -ENOMEM;
@@ -194,7 +195,7 @@ void dir_rename_free(struct dir_rename *m)
     free(m);
 }
 
-static void batch_free(struct batch *b)
+static void batch_free(struct change_batch *b)
 {
     for (size_t i = 0; i < b->journal.n; i++)
         mutation_fini(&b->journal.mutations[i]);
@@ -240,7 +241,7 @@ static uint64_t *last_write_of(struct keycache *kc, struct span key)
 /* What the change has made of the key becomes the base of the next one, even after a conflict. */
 static void take_outcome(struct keycache *kc, struct change *c, const struct mutation *m)
 {
-    struct node *n = c->node;
+    struct trie_node *n = c->node;
     bool has_result = m->outcome == MUTATION_STORED || m->outcome == MUTATION_COPIED;
     const struct record *rec = has_result ? &m->result.rec : &c->rec.rec;
     enum knowledge known = record_is_live(rec) ? KNOWN_RECORD : KNOWN_ABSENT;
@@ -272,7 +273,7 @@ static void take_outcome(struct keycache *kc, struct change *c, const struct mut
 }
 
 /* Unlocks. */
-static void retire(struct keycache *kc, struct batch *b)
+static void retire(struct keycache *kc, struct change_batch *b)
 {
     list_remove(&b->link);
     kc->status.n_keys -= b->n_keys;
@@ -293,7 +294,7 @@ static void report(struct keycache *kc, struct span key, const struct record *re
 static void on_applied(void *ctx)
 {
     struct keycache *kc = ctx;
-    struct batch *b = kc->storing;
+    struct change_batch *b = kc->storing;
     const struct mutation *m = b->journal.mutations;
 
     pthread_mutex_lock(&kc->lock);
@@ -313,7 +314,7 @@ static void on_applied(void *ctx)
 static void on_stored(void *arg, int err, const struct err *why)
 {
     struct keycache *kc = arg;
-    struct batch *b = kc->storing;
+    struct change_batch *b = kc->storing;
     bool is_applied = kc->stored_serial >= b->serial;
 
     kc->op = NULL;
@@ -399,7 +400,7 @@ static void on_moved(void *arg, int err, const struct err *why)
 
 /* --- storing --- */
 
-static int describe_batch(struct keycache *kc, struct batch *b)
+static int describe_batch(struct keycache *kc, struct change_batch *b)
 {
     static const struct record absent;
     struct mutation *m = calloc(b->n_keys, sizeof(*m));
@@ -427,7 +428,7 @@ static int describe_batch(struct keycache *kc, struct batch *b)
     return 0;
 }
 
-static uint64_t due_us(const struct keycache *kc, const struct batch *b)
+static uint64_t due_us(const struct keycache *kc, const struct change_batch *b)
 {
     bool is_ready =
         b != kc->open || b->n_keys >= BATCH_KEYS_READY || kc->awaited_serial >= b->serial;
@@ -436,10 +437,10 @@ static uint64_t due_us(const struct keycache *kc, const struct batch *b)
 }
 
 /* Seals the oldest batch and returns it, if it is due. */
-static struct batch *take_due(struct keycache *kc)
+static struct change_batch *take_due(struct keycache *kc)
 {
     struct transport *t = transport_of(kc);
-    struct batch *b = oldest(kc);
+    struct change_batch *b = oldest(kc);
 
     kc->woken = false;
     if (b == NULL || kc->storing != NULL || kc->stopped)
@@ -456,7 +457,7 @@ static struct batch *take_due(struct keycache *kc)
 void keycache_run(struct keycache *kc)
 {
     static const struct err no_memory = {"no memory"};
-    struct batch *b;
+    struct change_batch *b;
     int err = 0;
 
     pthread_mutex_lock(&kc->lock);
@@ -521,7 +522,7 @@ void batches_init(struct keycache *kc)
 
 void batches_fini(struct keycache *kc)
 {
-    for (struct batch *b; (b = oldest(kc)) != NULL;) {
+    for (struct change_batch *b; (b = oldest(kc)) != NULL;) {
         for (struct list *l = b->changes.next; l != &b->changes; l = l->next)
             change_detach(kc, container_of(l, struct change, link));
         list_remove(&b->link);

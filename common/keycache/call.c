@@ -87,7 +87,7 @@ bool calls_are_passing(const struct keycache *kc, struct span key)
 static bool has_changes(struct keycache *kc, struct span key, bool below)
 {
     enum knowledge known;
-    const struct node *n = trie_find(kc, key, &known);
+    const struct trie_node *n = trie_find(kc, key, &known);
 
     return n != NULL && (below ? n->n_changes > 0 : n->change != NULL);
 }
@@ -157,7 +157,7 @@ static void on_listing_loaded(void *arg, struct list_result *res)
 static bool wants_value(const struct keycall *call, struct span key)
 {
     enum knowledge known;
-    const struct node *n = trie_find(call->kc, key, &known);
+    const struct trie_node *n = trie_find(call->kc, key, &known);
 
     if (call->kind == CALL_READ)
         return call->args.read.want_value;

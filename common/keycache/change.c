@@ -33,7 +33,7 @@ static struct need admit(struct keycache *kc, enum deferral deferral)
 static struct need find_operand(struct keycache *kc, struct span key, struct operand *out)
 {
     enum knowledge known;
-    struct node *n = trie_find(kc, key, &known);
+    struct trie_node *n = trie_find(kc, key, &known);
 
     if (!keycache_covers(kc, key) || calls_are_passing(kc, key))
         return NEED(CLUSTER);
@@ -125,7 +125,7 @@ static int revise_by_draft(struct keycache *kc, struct operand *o, const struct 
 static int revise_to_copy(struct keycache *kc, struct operand *to, const struct operand *from,
                           struct record rec)
 {
-    const struct node *n = from->next.node;
+    const struct trie_node *n = from->next.node;
     bool is_stored_tree = n->stored != NULL && record_is_tree(from->cur) &&
                           record_same_value(&n->stored->rec.rec, from->cur);
     int err = is_stored_tree ? -ENODATA : value_map(n, n->change, &to->next.extents);
@@ -141,7 +141,7 @@ static struct need commit(struct keycache *kc, struct operand *o, unsigned n, in
                           struct write_result *out)
 {
     struct revision next[2] = {o[0].next, n > 1 ? o[1].next : (struct revision){.keep = 0}};
-    struct node *last = next[n - 1].node;
+    struct trie_node *last = next[n - 1].node;
     bool is_loadable = o[0].cur->size <= INLINE_VALUE_MAX;
 
     out->existed = record_is_live(o[n - 1].cur);
@@ -315,12 +315,12 @@ struct need change_link(struct keycache *kc, const struct link_args *args, struc
 /* --- directories --- */
 
 /* True if the keys at and below the node are known to be at most `room` bytes longer than its. */
-static bool has_room_below(const struct node *n, size_t room)
+static bool has_room_below(const struct trie_node *n, size_t room)
 {
     if (node_is_dir(n) && !n->complete)
         return false;
     for (struct list *l = n->children.next; l != &n->children; l = l->next) {
-        const struct node *child = container_of(l, struct node, sibling);
+        const struct trie_node *child = container_of(l, struct trie_node, sibling);
 
         if (child->name_len > room || !has_room_below(child, room - child->name_len))
             return false;
@@ -328,12 +328,12 @@ static bool has_room_below(const struct node *n, size_t room)
     return true;
 }
 
-static bool is_empty(const struct node *n)
+static bool is_empty(const struct trie_node *n)
 {
     if (n->known != KNOWN_ABSENT || (node_is_dir(n) && !n->complete))
         return false;
     for (struct list *l = n->children.next; l != &n->children; l = l->next) {
-        if (!is_empty(container_of(l, struct node, sibling)))
+        if (!is_empty(container_of(l, struct trie_node, sibling)))
             return false;
     }
     return true;
@@ -343,7 +343,7 @@ static bool is_empty(const struct node *n)
 static bool has_unstored_links(const struct keycache *kc)
 {
     for (struct list *b = kc->batches.next; b != &kc->batches; b = b->next) {
-        const struct list *changes = &container_of(b, struct batch, link)->changes;
+        const struct list *changes = &container_of(b, struct change_batch, link)->changes;
 
         for (struct list *l = changes->next; l != changes; l = l->next) {
             if (record_is_alias(&container_of(l, struct change, link)->rec.rec))

@@ -36,9 +36,9 @@ struct stored {
 enum knowledge { KNOWN_NOTHING, KNOWN_ABSENT, KNOWN_ENTRY, KNOWN_RECORD };
 
 /* One component of a key. That of a directory ends in '/', and stands for its marker too. */
-struct node {
+struct trie_node {
     struct hash_link link; /* by parent and name */
-    struct node *parent;
+    struct trie_node *parent;
     struct list sibling, children;
     struct list lru;
 
@@ -63,8 +63,8 @@ struct node {
 /* The net change of one key in one batch. */
 struct change {
     struct list link;
-    struct batch *batch;
-    struct node *node;
+    struct change_batch *batch;
+    struct trie_node *node;
     struct change *earlier; /* of the node, in an older batch; or NULL */
     struct buf key;         /* a later move gives the node another */
     struct record_copy rec; /* has a provisional version, and for a tree a made-up root */
@@ -84,7 +84,7 @@ struct dir_rename {
     uint64_t stored_us; /* 0: not yet */
 };
 
-struct batch {
+struct change_batch {
     struct list link;
     uint64_t serial, born_us;
     struct list changes;
@@ -99,7 +99,7 @@ struct keycache {
     pthread_mutex_t lock;
 
     /* trie.c */
-    struct node root;
+    struct trie_node root;
     struct hash_table nodes;
     struct list full,
         bare; /* unchanged nodes with and without a record; least recently used first */
@@ -115,10 +115,11 @@ struct keycache {
     struct err refusal_why;
 
     /* batches.c */
-    struct list batches; /* oldest first */
-    struct batch *open;  /* the last of them, if it takes changes */
+    struct list batches;       /* oldest first */
+    struct change_batch *open; /* the last of them, if it takes changes */
     uint64_t last_serial, stored_serial, awaited_serial;
-    struct batch *storing; /* the one that `op` is about; it leaves `batches` once it is applied */
+    struct change_batch
+        *storing; /* the one that `op` is about; it leaves `batches` once it is applied */
     struct op *op;
     struct timer timer;
     uint64_t retry_us; /* after a failure; monotonic */
@@ -156,40 +157,41 @@ void trie_init(struct keycache *kc);
 void trie_fini(struct keycache *kc);
 void trie_unlock(struct keycache *kc); /* evicts first; no pointer to a node may be kept */
 /* Returns the node of a key, or NULL. *known: what is known of the stored key in either case. */
-struct node *trie_find(struct keycache *kc, struct span key, enum knowledge *known);
-struct node *trie_child(struct keycache *kc, struct node *dir, struct span name);
+struct trie_node *trie_find(struct keycache *kc, struct span key, enum knowledge *known);
+struct trie_node *trie_child(struct keycache *kc, struct trie_node *dir, struct span name);
 /* These two add nodes as needed. NULL: out of memory. */
-struct node *trie_make(struct keycache *kc, struct span key);
-struct node *trie_make_child(struct keycache *kc, struct node *dir, struct span name);
+struct trie_node *trie_make(struct keycache *kc, struct span key);
+struct trie_node *trie_make_child(struct keycache *kc, struct trie_node *dir, struct span name);
 /* Frees the node, and those above it, if they say nothing that their parents do not. */
-void trie_prune(struct keycache *kc, struct node *n);
+void trie_prune(struct keycache *kc, struct trie_node *n);
 /* Gives the node, with all below it, the place of `to`, which has no changes or loads. */
-void trie_move(struct keycache *kc, struct node *n, struct node *to);
-int trie_sort(struct node *dir); /* 0 or -ENOMEM */
+void trie_move(struct keycache *kc, struct trie_node *n, struct trie_node *to);
+int trie_sort(struct trie_node *dir); /* 0 or -ENOMEM */
 /* Notes that the cluster has changed the key, to this version; none: it is not known. */
 void trie_doubt(struct keycache *kc, struct span key, struct ballot version);
 /* The same for all keys of a directory. */
 void trie_doubt_all(struct keycache *kc, struct span prefix);
 /* Forgets what is stored at and below a node, or with KNOWN_ABSENT knows that nothing is. */
-void trie_clear(struct keycache *kc, struct node *n, enum knowledge known);
+void trie_clear(struct keycache *kc, struct trie_node *n, enum knowledge known);
 
-void node_use(struct keycache *kc, struct node *n);
-void node_touch(struct keycache *kc, struct node *n);
-void node_count_changes(struct keycache *kc, struct node *n, int delta);
+void node_use(struct keycache *kc, struct trie_node *n);
+void node_touch(struct keycache *kc, struct trie_node *n);
+void node_count_changes(struct keycache *kc, struct trie_node *n, int delta);
 /* These take over their last argument. */
-void node_set_entry(struct keycache *kc, struct node *n, struct entry *e);
-void node_set_stored(struct keycache *kc, struct node *n, enum knowledge known, struct stored *s);
-void node_set_absent(struct keycache *kc, struct node *n); /* in an unknown version */
-void node_forget(struct keycache *kc, struct node *n);
+void node_set_entry(struct keycache *kc, struct trie_node *n, struct entry *e);
+void node_set_stored(struct keycache *kc, struct trie_node *n, enum knowledge known,
+                     struct stored *s);
+void node_set_absent(struct keycache *kc, struct trie_node *n); /* in an unknown version */
+void node_forget(struct keycache *kc, struct trie_node *n);
 /* Returns the record that shows under the node's key; NULL: it is not known. */
-const struct record *node_record(const struct node *n, enum knowledge known);
+const struct record *node_record(const struct trie_node *n, enum knowledge known);
 
-static inline struct span node_name(const struct node *n)
+static inline struct span node_name(const struct trie_node *n)
 {
     return span_of(n->name, n->name_len);
 }
 
-static inline bool node_is_dir(const struct node *n)
+static inline bool node_is_dir(const struct trie_node *n)
 {
     return n->parent == NULL || key_is_marker(node_name(n));
 }
@@ -203,14 +205,14 @@ bool record_is_cacheable(struct span key, const struct record *rec);
 /* --- value.c --- */
 
 /* Maps the value that shows after a change (NULL: before all). -ENODATA: it is not in memory. */
-int value_map(const struct node *n, const struct change *c, struct extents *out);
+int value_map(const struct trie_node *n, const struct change *c, struct extents *out);
 /* Returns it in one piece; *out is NULL if it is empty. -ENODATA: also if it is too long. */
-int value_join(const struct node *n, const struct change *c, struct pinned **out);
+int value_join(const struct trie_node *n, const struct change *c, struct pinned **out);
 
 /* The next state of a key. Its value is relative to the one that shows. */
 struct revision {
     struct span key;
-    struct node *node;
+    struct trie_node *node;
     struct record_copy rec;
     uint64_t keep;
     struct extents extents;

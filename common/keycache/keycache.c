@@ -204,7 +204,7 @@ bool keycache_has_value(struct keycache *kc, struct span key)
     struct extents map = {0};
     enum knowledge known;
     const struct record *rec;
-    struct node *n;
+    struct trie_node *n;
     bool has;
 
     pthread_mutex_lock(&kc->lock);

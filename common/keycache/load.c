@@ -18,7 +18,8 @@
 struct load {
     struct keycache *kc;
     uint64_t begun;
-    struct node *node, *dir; /* of the key, and of the prefix that is peeked or listed; or NULL */
+    struct trie_node *node,
+        *dir; /* of the key, and of the prefix that is peeked or listed; or NULL */
     struct buf key;
     bool is_first_page;
     union {
@@ -33,16 +34,16 @@ uint64_t load_begin(struct keycache *kc)
     return kc->live ? ++kc->clock : 0;
 }
 
-static struct node *hold(struct keycache *kc, struct span key)
+static struct trie_node *hold(struct keycache *kc, struct span key)
 {
-    struct node *n = trie_make(kc, key);
+    struct trie_node *n = trie_make(kc, key);
 
     if (n != NULL)
         n->n_loads++;
     return n;
 }
 
-static void release(struct keycache *kc, struct node *n)
+static void release(struct keycache *kc, struct trie_node *n)
 {
     if (n != NULL) {
         n->n_loads--;
@@ -94,7 +95,7 @@ static struct op *load_started(struct load *l, struct op *op)
     return op;
 }
 
-static bool is_untouched(const struct load *l, const struct node *n)
+static bool is_untouched(const struct load *l, const struct trie_node *n)
 {
     return n->touched < l->begun;
 }
@@ -114,7 +115,7 @@ static struct pinned *copy_of(struct value bytes, uint64_t size)
     return p;
 }
 
-static void take_record(struct keycache *kc, struct node *n, const struct record *rec,
+static void take_record(struct keycache *kc, struct trie_node *n, const struct record *rec,
                         struct value bytes)
 {
     bool has_same = n->stored != NULL && record_same_value(&n->stored->rec.rec, rec);
@@ -131,7 +132,7 @@ static void take_record(struct keycache *kc, struct node *n, const struct record
 }
 
 /* The same value is as good under changes, whatever else is known of the key. */
-static void take_base_value(struct keycache *kc, struct node *n, const struct read_result *res)
+static void take_base_value(struct keycache *kc, struct trie_node *n, const struct read_result *res)
 {
     struct stored *s = n->stored;
 
@@ -143,7 +144,7 @@ static void take_base_value(struct keycache *kc, struct node *n, const struct re
 
 static void take_read(const struct load *l, const struct read_result *res, bool is_vouched)
 {
-    struct node *n = l->node;
+    struct trie_node *n = l->node;
     const struct record *rec = &res->rec.rec;
     bool is_own = res->home.len == 0 && res->moved_to.len == 0;
     struct span key = span_of(l->key.data, l->key.len - (l->dir != NULL));
@@ -162,7 +163,7 @@ void load_written(struct keycache *kc, struct span key, const struct write_resul
                   uint64_t begun)
 {
     const struct record *rec = &res->rec.rec;
-    struct node *n = keycache_covers(kc, key) ? trie_make(kc, key) : NULL;
+    struct trie_node *n = keycache_covers(kc, key) ? trie_make(kc, key) : NULL;
     struct value bytes = {0};
 
     if (res->err < 0 || res->rec_is != WRITE_AS_DRAFTED || res->home.len > 0 ||
@@ -181,7 +182,8 @@ void load_written(struct keycache *kc, struct span key, const struct write_resul
 /* --- entries --- */
 
 /* e: the first live key at or below the node's, which is `key`; NULL: there is none. */
-static void take_entry(const struct load *l, struct node *n, size_t key_len, const struct entry *e)
+static void take_entry(const struct load *l, struct trie_node *n, size_t key_len,
+                       const struct entry *e)
 {
     struct entry *copy;
 
@@ -207,17 +209,17 @@ static void take_entry(const struct load *l, struct node *n, size_t key_len, con
     node_set_entry(l->kc, n, copy);
 }
 
-static void take_nothing(const struct load *l, struct node *n)
+static void take_nothing(const struct load *l, struct trie_node *n)
 {
     if (is_untouched(l, n) && n->n_changes == 0)
         trie_clear(l->kc, n, KNOWN_ABSENT);
 }
 
 /* Children that the listing has passed over are absent. Returns the next one after those. */
-static struct list *pass_over(const struct load *l, struct list *at, const struct node *listed)
+static struct list *pass_over(const struct load *l, struct list *at, const struct trie_node *listed)
 {
     for (; at != &l->dir->children; at = at->next) {
-        struct node *n = container_of(at, struct node, sibling);
+        struct trie_node *n = container_of(at, struct trie_node, sibling);
 
         if (n == listed)
             return at->next;
@@ -227,7 +229,7 @@ static struct list *pass_over(const struct load *l, struct list *at, const struc
 }
 
 /* Returns the node that an entry of the listing stands for, and its key's length. */
-static struct node *node_of_entry(const struct load *l, const struct entry *e, size_t *key_len)
+static struct trie_node *node_of_entry(const struct load *l, const struct entry *e, size_t *key_len)
 {
     *key_len = e->prefix_len > 0 ? e->prefix_len : e->key.len;
     if (*key_len == l->key.len)
@@ -244,7 +246,7 @@ static void take_page(const struct load *l, const struct list_result *page)
     size_t key_len;
 
     while (entry_next(&c, &e) > 0) {
-        struct node *n = node_of_entry(l, &e, &key_len);
+        struct trie_node *n = node_of_entry(l, &e, &key_len);
 
         if (n == NULL)
             return;
@@ -257,7 +259,7 @@ static void take_page(const struct load *l, const struct list_result *page)
         take_entry(l, l->dir, l->key.len, NULL);
     at = l->dir->children.next;
     for (c = cursor_of(buf_span(&page->entries)); entry_next(&c, &e) > 0;) {
-        struct node *n = node_of_entry(l, &e, &key_len);
+        struct trie_node *n = node_of_entry(l, &e, &key_len);
 
         at = n != l->dir ? pass_over(l, at, n) : at;
     }
@@ -356,20 +358,20 @@ static void on_listed_ahead(void *slot, struct list_result *page)
     job_slot_ended(slot);
 }
 
-static bool is_small_file(const struct node *n)
+static bool is_small_file(const struct trie_node *n)
 {
     return n->known == KNOWN_ENTRY && n->n_loads == 0 && !node_is_dir(n) &&
            n->entry->size <= INLINE_VALUE_MAX;
 }
 
 /* Who has missed some listed files is likely to want the next ones, as grep -r and rm -r do. */
-static void choose_files(struct node *missed, struct span prefix, struct buf *keys)
+static void choose_files(struct trie_node *missed, struct span prefix, struct buf *keys)
 {
-    struct node *dir = missed->parent;
+    struct trie_node *dir = missed->parent;
     uint64_t n_left = min_u64(4U << 2 * min_u64(dir->n_misses++, 2), AHEAD_MAX);
 
     for (struct list *l = missed->sibling.next; l != &dir->children && n_left > 0; l = l->next) {
-        const struct node *n = container_of(l, struct node, sibling);
+        const struct trie_node *n = container_of(l, struct trie_node, sibling);
 
         n_left--;
         if (!is_small_file(n))
@@ -386,7 +388,7 @@ static bool plan_ahead(struct keycache *kc, const struct read_args *args, struct
     const uint8_t *slash = memrchr(args->key.data, '/', args->key.len);
     struct span prefix = {args->key.data, slash != NULL ? (size_t)(slash + 1 - args->key.data) : 0};
     enum knowledge known;
-    struct node *n = trie_find(kc, args->key, &known), *dir;
+    struct trie_node *n = trie_find(kc, args->key, &known), *dir;
 
     if (!kc->live || key_is_marker(args->key) || !keycache_covers(kc, prefix) ||
         moves_in_the_way(kc, prefix) != 0)

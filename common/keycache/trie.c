@@ -10,9 +10,9 @@
 /* Above all versions, so that only a load which begins later is believed. */
 #define VERSION_UNKNOWN ((struct ballot){.counter = 1, .epoch = UINT32_MAX})
 
-static struct node *node_of_sibling(struct list *link)
+static struct trie_node *node_of_sibling(struct list *link)
 {
-    return container_of(link, struct node, sibling);
+    return container_of(link, struct trie_node, sibling);
 }
 
 /* --- records --- */
@@ -47,7 +47,7 @@ bool record_is_cacheable(struct span key, const struct record *rec)
            record_flat_size(rec) <= INLINE_VALUE_MAX;
 }
 
-const struct record *node_record(const struct node *n, enum knowledge known)
+const struct record *node_record(const struct trie_node *n, enum knowledge known)
 {
     static const struct record absent;
 
@@ -60,14 +60,14 @@ const struct record *node_record(const struct node *n, enum knowledge known)
 
 /* --- one node --- */
 
-static size_t full_bytes_of(const struct node *n)
+static size_t full_bytes_of(const struct trie_node *n)
 {
     if (n->stored != NULL)
         return sizeof(*n->stored) + n->stored->rec.own.cap + pinned_size(n->stored->value);
     return n->entry != NULL ? sizeof(*n->entry) : 0;
 }
 
-void node_use(struct keycache *kc, struct node *n)
+void node_use(struct keycache *kc, struct trie_node *n)
 {
     if (n->change != NULL || n == &kc->root)
         list_remove(&n->lru);
@@ -75,8 +75,8 @@ void node_use(struct keycache *kc, struct node *n)
         list_move(n->stored != NULL || n->entry != NULL ? &kc->full : &kc->bare, &n->lru);
 }
 
-static void node_set(struct keycache *kc, struct node *n, enum knowledge known, struct entry *e,
-                     struct stored *s)
+static void node_set(struct keycache *kc, struct trie_node *n, enum knowledge known,
+                     struct entry *e, struct stored *s)
 {
     kc->full_bytes -= full_bytes_of(n);
     free(n->entry);
@@ -88,23 +88,24 @@ static void node_set(struct keycache *kc, struct node *n, enum knowledge known, 
     node_use(kc, n);
 }
 
-void node_set_entry(struct keycache *kc, struct node *n, struct entry *e)
+void node_set_entry(struct keycache *kc, struct trie_node *n, struct entry *e)
 {
     node_set(kc, n, KNOWN_ENTRY, e, NULL);
 }
 
-void node_set_stored(struct keycache *kc, struct node *n, enum knowledge known, struct stored *s)
+void node_set_stored(struct keycache *kc, struct trie_node *n, enum knowledge known,
+                     struct stored *s)
 {
     node_set(kc, n, known, NULL, s);
 }
 
-void node_set_absent(struct keycache *kc, struct node *n)
+void node_set_absent(struct keycache *kc, struct trie_node *n)
 {
     n->heard = BALLOT_NONE;
     node_set(kc, n, KNOWN_ABSENT, NULL, NULL);
 }
 
-void node_forget(struct keycache *kc, struct node *n)
+void node_forget(struct keycache *kc, struct trie_node *n)
 {
     if (n->change != NULL)
         n->known = KNOWN_NOTHING;
@@ -112,13 +113,13 @@ void node_forget(struct keycache *kc, struct node *n)
         node_set(kc, n, KNOWN_NOTHING, NULL, NULL);
 }
 
-void node_touch(struct keycache *kc, struct node *n)
+void node_touch(struct keycache *kc, struct trie_node *n)
 {
     for (kc->clock++; n != NULL; n = n->parent)
         n->touched = kc->clock;
 }
 
-void node_count_changes(struct keycache *kc, struct node *n, int delta)
+void node_count_changes(struct keycache *kc, struct trie_node *n, int delta)
 {
     node_use(kc, n);
     for (; n != NULL; n = n->parent)
@@ -127,7 +128,7 @@ void node_count_changes(struct keycache *kc, struct node *n, int delta)
 
 /* --- finding and adding --- */
 
-static uint64_t hash_of(const struct node *dir, struct span name)
+static uint64_t hash_of(const struct trie_node *dir, struct span name)
 {
     return hash_xxh3(name) ^ (uintptr_t)dir;
 }
@@ -142,12 +143,12 @@ static struct span take_name(struct span *key)
     return name;
 }
 
-struct node *trie_child(struct keycache *kc, struct node *dir, struct span name)
+struct trie_node *trie_child(struct keycache *kc, struct trie_node *dir, struct span name)
 {
     uint64_t hash = hash_of(dir, name);
 
     for (struct hash_link *l = NULL; (l = hash_table_find(&kc->nodes, hash, l)) != NULL;) {
-        struct node *n = container_of(l, struct node, link);
+        struct trie_node *n = container_of(l, struct trie_node, link);
 
         if (n->parent == dir && span_eq(node_name(n), name))
             return n;
@@ -156,13 +157,13 @@ struct node *trie_child(struct keycache *kc, struct node *dir, struct span name)
 }
 
 /* Returns the deepest node on the way to the key, and leaves the rest of that in *key. */
-static struct node *descend(struct keycache *kc, struct span *key)
+static struct trie_node *descend(struct keycache *kc, struct span *key)
 {
-    struct node *n = &kc->root;
+    struct trie_node *n = &kc->root;
 
     while (key->len > 0) {
         struct span rest = *key;
-        struct node *child = trie_child(kc, n, take_name(&rest));
+        struct trie_node *child = trie_child(kc, n, take_name(&rest));
 
         if (child == NULL)
             break;
@@ -172,10 +173,10 @@ static struct node *descend(struct keycache *kc, struct span *key)
     return n;
 }
 
-struct node *trie_find(struct keycache *kc, struct span key, enum knowledge *known)
+struct trie_node *trie_find(struct keycache *kc, struct span key, enum knowledge *known)
 {
     bool is_listed = !key_is_internal(key); /* or a complete root says nothing of it */
-    struct node *n = descend(kc, &key);
+    struct trie_node *n = descend(kc, &key);
 
     if (key.len > 0) {
         *known = n->complete && is_listed ? KNOWN_ABSENT : KNOWN_NOTHING;
@@ -186,7 +187,7 @@ struct node *trie_find(struct keycache *kc, struct span key, enum knowledge *kno
     return n;
 }
 
-static void attach(struct keycache *kc, struct node *dir, struct node *n)
+static void attach(struct keycache *kc, struct trie_node *dir, struct trie_node *n)
 {
     if (list_empty(&dir->children))
         dir->sorted = true;
@@ -198,16 +199,16 @@ static void attach(struct keycache *kc, struct node *dir, struct node *n)
     kc->bare_bytes += sizeof(*n) + n->name_len;
 }
 
-static void detach(struct keycache *kc, struct node *n)
+static void detach(struct keycache *kc, struct trie_node *n)
 {
     list_remove(&n->sibling);
     hash_table_remove(&kc->nodes, &n->link);
     kc->bare_bytes -= sizeof(*n) + n->name_len;
 }
 
-struct node *trie_make_child(struct keycache *kc, struct node *dir, struct span name)
+struct trie_node *trie_make_child(struct keycache *kc, struct trie_node *dir, struct span name)
 {
-    struct node *n = trie_child(kc, dir, name);
+    struct trie_node *n = trie_child(kc, dir, name);
     uint8_t *copy;
 
     if (n != NULL)
@@ -229,9 +230,9 @@ struct node *trie_make_child(struct keycache *kc, struct node *dir, struct span 
     return n;
 }
 
-struct node *trie_make(struct keycache *kc, struct span key)
+struct trie_node *trie_make(struct keycache *kc, struct span key)
 {
-    struct node *n = &kc->root;
+    struct trie_node *n = &kc->root;
 
     while (n != NULL && key.len > 0)
         n = trie_make_child(kc, n, take_name(&key));
@@ -240,23 +241,24 @@ struct node *trie_make(struct keycache *kc, struct span key)
 
 static int compare_nodes(const void *a, const void *b)
 {
-    return span_cmp(node_name(*(struct node *const *)a), node_name(*(struct node *const *)b));
+    return span_cmp(node_name(*(struct trie_node *const *)a),
+                    node_name(*(struct trie_node *const *)b));
 }
 
-int trie_sort(struct node *dir)
+int trie_sort(struct trie_node *dir)
 {
     struct buf all = {0};
-    struct node **nodes;
+    struct trie_node **nodes;
     int err;
 
     for (struct list *l = dir->children.next; !dir->sorted && l != &dir->children; l = l->next)
-        buf_add(&all, &(struct node *){node_of_sibling(l)}, sizeof(struct node *));
-    nodes = (struct node **)(void *)all.data;
+        buf_add(&all, &(struct trie_node *){node_of_sibling(l)}, sizeof(struct trie_node *));
+    nodes = (struct trie_node **)(void *)all.data;
     err = all.err;
     if (err == 0 && all.len > 0) {
-        size_t n = all.len / sizeof(struct node *);
+        size_t n = all.len / sizeof(struct trie_node *);
 
-        qsort(nodes, n, sizeof(struct node *), compare_nodes);
+        qsort(nodes, n, sizeof(struct trie_node *), compare_nodes);
         for (size_t i = 0; i < n; i++)
             list_move(&dir->children, &nodes[i]->sibling);
         dir->sorted = true;
@@ -267,26 +269,26 @@ int trie_sort(struct node *dir)
 
 /* --- removing --- */
 
-static bool is_removable(const struct node *n)
+static bool is_removable(const struct trie_node *n)
 {
     return n->parent != NULL && list_empty(&n->children) && n->change == NULL && n->n_loads == 0 &&
            n->parent->n_loads == 0;
 }
 
-static bool is_vacant(const struct node *n)
+static bool is_vacant(const struct trie_node *n)
 {
     return n->known == KNOWN_ABSENT && (n->complete || !node_is_dir(n));
 }
 
 /* True if its parent says the same without it. */
-static bool is_redundant(const struct node *n)
+static bool is_redundant(const struct trie_node *n)
 {
     if (!is_removable(n))
         return false;
     return n->parent->complete ? is_vacant(n) : n->known == KNOWN_NOTHING && !n->complete;
 }
 
-static void node_free(struct keycache *kc, struct node *n)
+static void node_free(struct keycache *kc, struct trie_node *n)
 {
     node_set(kc, n, KNOWN_NOTHING, NULL, NULL);
     list_remove(&n->lru);
@@ -295,17 +297,17 @@ static void node_free(struct keycache *kc, struct node *n)
     free(n);
 }
 
-void trie_prune(struct keycache *kc, struct node *n)
+void trie_prune(struct keycache *kc, struct trie_node *n)
 {
     while (is_redundant(n)) {
-        struct node *parent = n->parent;
+        struct trie_node *parent = n->parent;
 
         node_free(kc, n);
         n = parent;
     }
 }
 
-void trie_clear(struct keycache *kc, struct node *n, enum knowledge known)
+void trie_clear(struct keycache *kc, struct trie_node *n, enum knowledge known)
 {
     n->complete = known == KNOWN_ABSENT;
     n->n_misses = 0;
@@ -313,7 +315,7 @@ void trie_clear(struct keycache *kc, struct node *n, enum knowledge known)
     if (known == KNOWN_ABSENT)
         node_set_absent(kc, n);
     for (struct list *l = n->children.next, *next; l != &n->children; l = next) {
-        struct node *child = node_of_sibling(l);
+        struct trie_node *child = node_of_sibling(l);
 
         next = l->next;
         trie_clear(kc, child, known);
@@ -322,7 +324,7 @@ void trie_clear(struct keycache *kc, struct node *n, enum knowledge known)
     }
 }
 
-static void evict_name(struct keycache *kc, struct node *n)
+static void evict_name(struct keycache *kc, struct trie_node *n)
 {
     if (!is_removable(n)) {
         node_use(kc, n);
@@ -339,19 +341,19 @@ void trie_unlock(struct keycache *kc)
     size_t max = kc->opts.clean_bytes_max;
 
     while (kc->full_bytes + kc->bare_bytes > max && !list_empty(&kc->full))
-        node_forget(kc, container_of(kc->full.next, struct node, lru));
+        node_forget(kc, container_of(kc->full.next, struct trie_node, lru));
     for (unsigned i = 0; i < EVICTIONS_TRIED_MAX; i++) {
         if (kc->bare_bytes <= max / 2 || list_empty(&kc->bare))
             break;
-        evict_name(kc, container_of(kc->bare.next, struct node, lru));
+        evict_name(kc, container_of(kc->bare.next, struct trie_node, lru));
     }
     pthread_mutex_unlock(&kc->lock);
 }
 
 /* The two exchange their places, so nothing has to be allocated. */
-void trie_move(struct keycache *kc, struct node *n, struct node *to)
+void trie_move(struct keycache *kc, struct trie_node *n, struct trie_node *to)
 {
-    struct node *from_dir = n->parent, *to_dir = to->parent;
+    struct trie_node *from_dir = n->parent, *to_dir = to->parent;
     uint8_t *from_name = n->name;
     size_t from_len = n->name_len;
 
@@ -374,7 +376,7 @@ void trie_move(struct keycache *kc, struct node *n, struct node *to)
 void trie_doubt(struct keycache *kc, struct span key, struct ballot version)
 {
     struct span rest = key;
-    struct node *above = descend(kc, &rest), *n = above;
+    struct trie_node *above = descend(kc, &rest), *n = above;
 
     if (key_is_internal(key))
         return;
@@ -401,7 +403,7 @@ void trie_doubt(struct keycache *kc, struct span key, struct ballot version)
 void trie_doubt_all(struct keycache *kc, struct span prefix)
 {
     enum knowledge known;
-    struct node *n;
+    struct trie_node *n;
 
     trie_doubt(kc, prefix, BALLOT_NONE);
     n = trie_find(kc, prefix, &known);

@@ -23,7 +23,7 @@ static int put_all(struct extents *map, const struct extent *extents, size_t n)
     return err;
 }
 
-int value_map(const struct node *n, const struct change *c, struct extents *out)
+int value_map(const struct trie_node *n, const struct change *c, struct extents *out)
 {
     const struct stored *s = n->stored;
     int err = 0;
@@ -69,7 +69,7 @@ static int join(const struct extents *map, uint64_t size, struct pinned **out)
     return err;
 }
 
-int value_join(const struct node *n, const struct change *c, struct pinned **out)
+int value_join(const struct trie_node *n, const struct change *c, struct pinned **out)
 {
     const struct record *rec = c != NULL ? &c->rec.rec : &n->stored->rec.rec;
     struct extents map = {0};

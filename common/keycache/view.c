@@ -6,7 +6,7 @@
 enum existence { ABSENT, LIVE, UNKNOWN };
 
 /* Describes the node's own key. *out gets no key. */
-static enum existence describe(const struct node *n, struct entry *out)
+static enum existence describe(const struct trie_node *n, struct entry *out)
 {
     const struct record *rec = node_record(n, n->known);
 
@@ -21,7 +21,7 @@ static enum existence describe(const struct node *n, struct entry *out)
 }
 
 /* Finds a key that proves a directory: its marker, or else any below. Appends the rest of it. */
-static enum existence find_witness(const struct node *n, struct buf *key, struct entry *out)
+static enum existence find_witness(const struct trie_node *n, struct buf *key, struct entry *out)
 {
     enum existence found = describe(n, out);
     size_t len = key->len;
@@ -29,7 +29,7 @@ static enum existence find_witness(const struct node *n, struct buf *key, struct
     if (found != ABSENT || !node_is_dir(n))
         return found;
     for (struct list *l = n->children.next; l != &n->children; l = l->next) {
-        const struct node *child = container_of(l, struct node, sibling);
+        const struct trie_node *child = container_of(l, struct trie_node, sibling);
         enum existence below;
 
         buf_add_span(key, node_name(child));
@@ -48,7 +48,7 @@ static enum existence peek(struct keycache *kc, struct span key, struct read_res
 {
     enum existence found;
     enum knowledge known;
-    struct node *dir;
+    struct trie_node *dir;
 
     buf_add_span(&out->child_key, key);
     buf_u8(&out->child_key, '/');
@@ -63,7 +63,8 @@ static enum existence peek(struct keycache *kc, struct span key, struct read_res
     return out->child_key.err < 0 ? UNKNOWN : found;
 }
 
-static int read_value(const struct node *n, const struct read_args *args, struct read_result *out)
+static int read_value(const struct trie_node *n, const struct read_args *args,
+                      struct read_result *out)
 {
     struct value bytes;
     int err = value_join(n, n->change, &out->pinned);
@@ -77,7 +78,7 @@ static struct need read_key(struct keycache *kc, const struct read_args *args,
                             struct read_result *out)
 {
     enum knowledge known;
-    struct node *n = trie_find(kc, args->key, &known);
+    struct trie_node *n = trie_find(kc, args->key, &known);
     const struct record *rec = node_record(n, known);
 
     if (rec != NULL && record_is_alias(rec)) { /* its home is in the same batch */
@@ -143,7 +144,7 @@ static bool add_entry(struct walk *w, enum existence found, struct entry *e, siz
     return true;
 }
 
-static bool visit(struct walk *w, struct node *n)
+static bool visit(struct walk *w, struct trie_node *n)
 {
     size_t len = w->key.len;
     struct span key = buf_span(&w->key), after = w->args->start_after;
@@ -163,7 +164,7 @@ static bool visit(struct walk *w, struct node *n)
     if (!n->complete || trie_sort(n) < 0)
         return false;
     for (struct list *l = n->children.next; l != &n->children; l = l->next) {
-        struct node *child = container_of(l, struct node, sibling);
+        struct trie_node *child = container_of(l, struct trie_node, sibling);
 
         w->key.len = len;
         buf_add_span(&w->key, node_name(child));
@@ -177,7 +178,7 @@ struct need view_list(struct keycache *kc, const struct list_args *args, struct 
 {
     struct walk w = {args, out, {0}};
     enum knowledge known;
-    struct node *dir;
+    struct trie_node *dir;
     bool usable;
 
     *out = (struct list_result){.followed = kc->live};
