@@ -80,7 +80,10 @@ enum message_flags {
     MSG_ROSTER = 32768, /* any kind, in frame 3: name no members if `roster` is their digest */
     MSG_UNSETTLED = 1 << 16, /* VIEW: only homes, and records in a rename or directory move */
     MSG_DROPS = 1 << 17,     /* REAP */
-    /* ACCEPT, STAGE: no quota may refuse it. Only to a node that has named a quota. */
+    /*
+     * ACCEPT, STAGE: no quota refuses it, and a full disk lends it a part of its reserve. Sent only
+     * after a refusal, to nodes that support quotas.
+     */
     MSG_EXEMPT = 1 << 18,
     /* HELLO: the sender lacks disk space, so collect garbage first. Only after KNOWN_DISK_ROOM. */
     MSG_RECLAIM = 1 << 19,

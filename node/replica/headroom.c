@@ -45,3 +45,15 @@ int headroom_check(struct replica_request *rq)
     h->recent_len += rq->total;
     return 0;
 }
+
+bool headroom_may_use_reserve(const struct replica_request *rq, uint64_t len)
+{
+    struct store *s = rq->r->opts.store;
+    enum key_class kind = key_class_of(rq->m.key);
+
+    if (store_key_is_essential(rq->m.key))
+        return true;
+    if (kind != KEY_LOCK && kind != KEY_LEASE && !(rq->m.flags & MSG_EXEMPT))
+        return false;
+    return s->ops->reserve_lends == NULL || s->ops->reserve_lends(s, rq->m.key, len);
+}

@@ -11,6 +11,7 @@
 #include "common/proto/key_class.h"
 #include "common/proto/links.h"
 #include "node/replica/epoch.h"
+#include "node/replica/headroom.h"
 #include "node/replica/present.h"
 #include "node/replica/replica_impl.h"
 #include "node/replica/staging.h"
@@ -204,6 +205,16 @@ static bool is_accepted(const struct accept *a)
     return a->rq->err == 0 && a->outcome == ANS_ACCEPTED;
 }
 
+static void retry_from_reserve_locked(struct accept *a)
+{
+    struct store *s = a->rq->r->opts.store;
+    struct store_put *put = &a->put.store;
+
+    if (s->ops->put_essential != NULL && put->file == NULL &&
+        headroom_may_use_reserve(a->rq, put->record.len + put->value.len))
+        s->ops->put_essential(s, put);
+}
+
 static void commit_locked(struct replica *r, struct accept *group, unsigned n)
 {
     struct store_put *puts[BATCH_ITEMS_MAX];
@@ -215,6 +226,8 @@ static void commit_locked(struct replica *r, struct accept *group, unsigned n)
     if (n_puts > 0)
         store_put_many(r->opts.store, puts, n_puts);
     for (struct accept *a = group; a < group + n; a++) {
+        if (a->put.store.err == -ENOSPC)
+            retry_from_reserve_locked(a);
         if (a->put.rec != NULL)
             put_end_locked(a);
         if (a->before.state != PRESENT_WHOLE && !is_accepted(a))

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "common/base/id_map.h"
+#include "node/replica/headroom.h"
 #include "node/replica/replica_impl.h"
 #include "node/replica/stored_tree.h"
 
@@ -106,13 +107,14 @@ static int check_closure(const struct staging *st, struct block_ref root)
     return err;
 }
 
-static int put(const struct staging *st, struct span key, bool sync)
+static int put(const struct staging *st, const struct replica_request *rq, bool sync)
 {
     struct replica *r = st->r;
     struct store *s = r->opts.store;
     int err = s->ops->blocks_put(s, st->blocks, st->n, sync);
 
-    if (err == -ENOSPC && store_key_is_essential(key) && s->ops->blocks_put_essential != NULL)
+    if (err == -ENOSPC && s->ops->blocks_put_essential != NULL &&
+        headroom_may_use_reserve(rq, st->n_bytes))
         err = s->ops->blocks_put_essential(s, st->blocks, st->n, sync);
     if (err == -ENOSPC) {
         collector_reclaim(r->collector);
@@ -146,7 +148,7 @@ int staging_store(struct replica_request *rq, struct block_ref root)
     if (rq->lacks_blocks)
         err = 0;
     else if (err == 0 && st.n > 0)
-        err = put(&st, rq->m.key, rq->m.kind == MSG_STAGE);
+        err = put(&st, rq, rq->m.kind == MSG_STAGE);
     leases_unpin(st.r->leases, &pin);
 out:
     buf_fini(&st.named);

@@ -92,6 +92,13 @@ struct store_ops {
                struct store_file *file, bool keep);
     /* Puts distinct keys with one sync. Each may fail alone. NULL: see store_put_many(). */
     void (*put_many)(struct store *s, struct store_put *const *puts, unsigned n);
+    /*
+     * Repeats a put that failed with -ENOSPC, from the space that is kept for deletes. NULL: the
+     * store keeps none.
+     */
+    void (*put_essential)(struct store *s, struct store_put *put);
+    /* True if that space can spare len bytes for the key. NULL: it has no limit of its own. */
+    bool (*reserve_lends)(struct store *s, struct span key, uint64_t len);
     /* Removes a key and its record altogether. */
     int (*drop)(struct store *s, struct span key);
     /* Drops up to STORE_DROP_MAX distinct keys with one sync. NULL: see store_drop_many(). */

@@ -92,6 +92,7 @@ struct op {
     struct op *parent;  /* the op that waits for this one, for op_progress(); or NULL */
     bool firm_deadline; /* op_progress() leaves it alone */
     bool exempt;        /* as in write_args; its child jobs are too */
+    bool uses_reserve;  /* its writes, and those of its descendants, have MSG_EXEMPT */
     uint64_t n_sent;    /* bytes of values and blocks, including those of its descendants */
     uint64_t wake_us; /* when to call on_wake; UINT64_MAX: never */
     struct timer timer;

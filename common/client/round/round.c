@@ -242,8 +242,11 @@ static int leg_encode(struct leg *leg, struct message *m)
     m->budget_ms = left_ms > UINT32_MAX ? UINT32_MAX : (uint32_t)left_ms;
     m->deadline_ms = health_node_deadline_ms(c->opts.health, leg->node, now, left_ms);
     m->key = buf_span(&r->key);
-    if (m->kind == MSG_STAGE || m->kind == MSG_ACCEPT)
+    if (m->kind == MSG_STAGE || m->kind == MSG_ACCEPT) {
         m->length = r->body.len + r->blocks.len;
+        for (const struct op *op = r->op; op != NULL; op = op->parent)
+            m->flags |= op->uses_reserve ? MSG_EXEMPT : 0;
+    }
     name_roster(leg, m);
     message_encode(&head, m);
     buf_fini(&leg->head);

@@ -173,6 +173,19 @@ bool reserve_admits(struct reserve *r, uint64_t len, bool in_tables)
     return fits;
 }
 
+bool reserve_lends(struct reserve *r, uint64_t len, bool is_transient)
+{
+    uint64_t needed = len + r->size / 2 + (is_transient ? 0 : atomic_load(&r->rewriting));
+    uint64_t free_len = room(r);
+
+    if (free_len >= needed)
+        return true;
+    if (free_len + atomic_load(&r->held_len) < needed)
+        return false;
+    give_up(r);
+    return true;
+}
+
 bool reserve_is_full(struct reserve *r)
 {
     return atomic_load(&r->full);

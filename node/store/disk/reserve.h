@@ -30,6 +30,12 @@ void reserve_close(struct reserve *r); /* accepts NULL; the file stays */
  * where compaction will rewrite them. Any thread.
  */
 bool reserve_admits(struct reserve *r, uint64_t len, bool in_tables);
+/*
+ * Returns whether len bytes that reserve_admits() has refused may come out of the reserve. Half a
+ * reserve always remains for deletes, and unless the bytes are transient, so does the room that
+ * compaction needs. Any thread.
+ */
+bool reserve_lends(struct reserve *r, uint64_t len, bool is_transient);
 /* Returns the most that reserve_admits() would admit if free_len bytes are free. Any thread. */
 uint64_t reserve_admissible(const struct reserve *r, uint64_t free_len);
 /* Sets how many bytes compaction needs, with the tables as they are now. */

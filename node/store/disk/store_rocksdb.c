@@ -30,6 +30,7 @@
 
 #include "common/base/limits.h"
 #include "common/base/log.h"
+#include "common/proto/key_class.h"
 #include "common/proto/record.h"
 #include "node/store/data_dir.h"
 #include "node/store/disk/blocks.h"
@@ -330,7 +331,7 @@ static size_t room_for(struct span key, struct span record, struct span value,
 
 /* Admits a put and adds it to the batch. *m starts zeroed. */
 static int put_begin(struct disk *s, struct rocks_batch *batch, const struct store_put *p,
-                     struct move *m)
+                     bool is_essential, struct move *m)
 {
     size_t room;
     int err;
@@ -347,7 +348,7 @@ static int put_begin(struct disk *s, struct rocks_batch *batch, const struct sto
     if (err < 0)
         return err;
     room = room_for(p->key, p->record, p->value, p->file, m->old.record_len);
-    if (room == 0)
+    if (room == 0 || is_essential)
         reserve_yield(s->reserve);
     else if (!reserve_admits(s->reserve, room, true))
         return -ENOSPC;
@@ -378,14 +379,14 @@ static void put_end(struct disk *s, struct store_put *p, struct move m, int err)
         forget_file(s, m.old.where.id);
 }
 
-static void disk_put_many(struct store *base, struct store_put *const *puts, unsigned n)
+static void put_all(struct disk *s, struct store_put *const *puts, unsigned n, bool is_essential)
 {
-    struct disk *s = disk_of(base);
     struct move *moves = calloc(n, sizeof(*moves));
     struct rocks_batch *batch = moves != NULL ? rocks_batch_new(s->rocks) : NULL;
 
     for (unsigned i = 0; i < n; i++)
-        puts[i]->err = batch != NULL ? put_begin(s, batch, puts[i], &moves[i]) : -ENOMEM;
+        puts[i]->err =
+            batch != NULL ? put_begin(s, batch, puts[i], is_essential, &moves[i]) : -ENOMEM;
     if (batch != NULL && !rocks_batch_is_empty(batch)) {
         int err = disk_write_after_blocks(s, batch);
 
@@ -395,6 +396,22 @@ static void disk_put_many(struct store *base, struct store_put *const *puts, uns
     }
     rocks_batch_free(batch);
     free(moves);
+}
+
+static void disk_put_many(struct store *base, struct store_put *const *puts, unsigned n)
+{
+    put_all(disk_of(base), puts, n, false);
+}
+
+static void disk_put_essential(struct store *base, struct store_put *put)
+{
+    put_all(disk_of(base), &put, 1, true);
+}
+
+/* Locks, leases and journals have no subject, and are soon deleted again. */
+static bool disk_reserve_lends(struct store *base, struct span key, uint64_t len)
+{
+    return reserve_lends(disk_of(base)->reserve, len, !key_subject(key, &(struct span){0}));
 }
 
 static int disk_put(struct store *base, struct span key, struct span record, struct span value,
@@ -776,6 +793,8 @@ const struct store_ops disk_ops = {
     .get = disk_get,
     .get_many = disk_get_many,
     .put = disk_put,
+    .put_essential = disk_put_essential,
+    .reserve_lends = disk_reserve_lends,
     .put_many = disk_put_many,
     .drop = disk_drop,
     .drop_many = disk_drop_many,

@@ -269,10 +269,9 @@ static int change_keys(struct redis *s, enum redis_script script, size_t n_keys,
     return err;
 }
 
-static int redis_put(struct store *base, struct span key, struct span record, struct span value,
-                     struct store_file *file, bool keep)
+static int put_key(struct redis *s, struct span key, struct span record, struct span value,
+                   struct store_file *file, bool keep, bool is_essential)
 {
-    struct redis *s = redis_of(base);
     const char *mode = keep ? "keep" : file != NULL ? "file" : value.len > 0 ? "value" : "none";
     int64_t expires_ns = expiry_of_stored(key, record);
     struct buf where = {0}, expiry = {0};
@@ -288,7 +287,7 @@ static int redis_put(struct store *base, struct span key, struct span record, st
         expiry_row_add(&expiry, expires_ns, (struct span){0});
     err = where.err < 0 ? where.err : expiry.err;
     if (err == 0)
-        err = change_keys(s, store_key_is_essential(key) ? REDIS_PUT_ESSENTIAL : REDIS_PUT, 1,
+        err = change_keys(s, is_essential ? REDIS_PUT_ESSENTIAL : REDIS_PUT, 1,
                           (struct span[]){key, buf_span(&where), record, span_str(mode), value,
                                           buf_span(&expiry)},
                           6, 1, keep);
@@ -297,6 +296,17 @@ static int redis_put(struct store *base, struct span key, struct span record, st
     if (err == 0 && file != NULL)
         redis_file_keep(file);
     return err;
+}
+
+static int redis_put(struct store *base, struct span key, struct span record, struct span value,
+                     struct store_file *file, bool keep)
+{
+    return put_key(redis_of(base), key, record, value, file, keep, store_key_is_essential(key));
+}
+
+static void redis_put_essential(struct store *base, struct store_put *p)
+{
+    p->err = put_key(redis_of(base), p->key, p->record, p->value, p->file, p->keep, true);
 }
 
 static int redis_drop_many(struct store *base, const struct span *keys, unsigned n)
@@ -613,6 +623,7 @@ static void redis_close(struct store *base)
 static const struct store_ops redis_ops = {
     .get = redis_get,
     .put = redis_put,
+    .put_essential = redis_put_essential,
     .put_many = redis_put_many,
     .drop = redis_drop,
     .drop_many = redis_drop_many,
