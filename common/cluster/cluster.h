@@ -91,6 +91,9 @@ bool cluster_try_write(struct cluster *c, const struct write_args *args, struct 
 bool cluster_has_value(struct cluster *c, struct span key);
 /* As keycache_status(); all zero without a cache. */
 struct keycache_status cluster_cache_status(struct cluster *c, conflict_fn *visit, void *arg);
+/* As keycache_note_conflict() and keycache_each_unstored(); they need a cache. */
+void cluster_note_conflict(struct cluster *c, struct span key, struct span copy_key);
+void cluster_each_unstored(struct cluster *c, void (*visit)(void *arg, struct span key), void *arg);
 
 /* Runs job->fn on the guest's thread. Any thread. False: the cluster stops, and it will not run. */
 bool cluster_post(struct cluster *c, struct loop_job *job);

@@ -51,6 +51,16 @@ struct keycache_status cluster_cache_status(struct cluster *c, conflict_fn *visi
     return kc != NULL ? keycache_status(kc, visit, arg) : (struct keycache_status){0};
 }
 
+void cluster_note_conflict(struct cluster *c, struct span key, struct span copy_key)
+{
+    keycache_note_conflict(c->keycache, key, copy_key);
+}
+
+void cluster_each_unstored(struct cluster *c, void (*visit)(void *arg, struct span key), void *arg)
+{
+    keycache_each_unstored(c->keycache, visit, arg);
+}
+
 bool cluster_has_value(struct cluster *c, struct span key)
 {
     return c->keycache != NULL && keycache_has_value(c->keycache, key);

@@ -6,6 +6,7 @@
 #include "common/keycache/impl.h"
 
 #include "common/base/minmax.h"
+#include "common/base/transition.h"
 #include "common/client/round/job.h"
 
 #define LOADS_MAX 3U /* two keys, and a value; more would not be cached either */
@@ -27,6 +28,13 @@ enum call_phase {
     CALL_DONE, /* it has its result */
 };
 
+static const unsigned phases[] = {
+    [CALL_TRYING] = TO(CALL_DRAINING) | TO(CALL_DONE),
+    [CALL_DRAINING] = TO(CALL_PASSING) | TO(CALL_DONE),
+    [CALL_PASSING] = TO(CALL_DONE),
+    [CALL_DONE] = TO(CALL_DRAINING), /* a change has overtaken a read */
+};
+
 struct keycall {
     struct job job;
     struct keycache *kc;
@@ -40,7 +48,7 @@ struct keycall {
         struct rename_args rename;
         struct link_args link;
         struct move_args move;
-        bool reports; /* a barrier does, of conflicts */
+        bool reports; /* a barrier does, of conflicts and losses */
     } args;
     union {
         struct read_result read;
@@ -115,6 +123,7 @@ static bool is_behind(const struct keycall *call)
 
 static void wait_for(struct keycall *call, uint64_t serial)
 {
+    assert(serial > call->kc->stored_serial && serial <= call->kc->last_serial);
     list_insert(&call->kc->waiting, &call->waiting);
     batches_hurry(call->kc, serial);
 }
@@ -130,6 +139,22 @@ void calls_resume(struct keycache *kc, int err, const struct err *why)
         } else {
             call->job.why = *why;
             op_fail_soon(&call->job.op, err);
+        }
+    }
+}
+
+/* What a write does is not known before its edit runs, but one that can resume commits data. */
+void calls_fail_removals(struct keycache *kc)
+{
+    for (struct list *l = kc->waiting.next, *next; l != &kc->waiting; l = next) {
+        struct keycall *call = container_of(l, struct keycall, waiting);
+
+        next = l->next;
+        if (call->kind == CALL_RENAME ||
+            (call->kind == CALL_WRITE && call->args.write.resume == NULL)) {
+            list_remove(l);
+            op_fail_soon(&call->job.op,
+                         err_set(&call->job.why, -EIO, "earlier changes were discarded"));
         }
     }
 }
@@ -191,13 +216,13 @@ static void on_read(void *arg, struct read_result *res)
 
     call->res.read = *res;
     *res = (struct read_result){0};
-    call->phase = CALL_DONE;
+    TRANSITION(phases, call->phase, CALL_DONE);
     pthread_mutex_lock(&kc->lock);
     /* A provisional version is lower than the stored one of an older state, which must not show. */
     if (call->res.read.err == 0 && list_empty(&call->passing) && is_behind(call)) {
         read_result_fini(&call->res.read);
         call->res.read = (struct read_result){0};
-        call->phase = CALL_DRAINING;
+        TRANSITION(phases, call->phase, CALL_DRAINING);
         call->serial = kc->last_serial;
         list_insert(&kc->passing, &call->passing);
     }
@@ -211,7 +236,7 @@ static void on_listed(void *arg, struct list_result *res)
 
     call->res.list = *res;
     *res = (struct list_result){0};
-    call->phase = CALL_DONE;
+    TRANSITION(phases, call->phase, CALL_DONE);
     job_resume(call, 0, NULL);
 }
 
@@ -229,7 +254,7 @@ static void on_written(void *arg, struct write_result *res)
         load_written(kc, call->keys[1], res, call->begun);
     trie_unlock(kc);
     write_result_take(&call->res.write, res);
-    call->phase = CALL_DONE;
+    TRANSITION(phases, call->phase, CALL_DONE);
     job_resume(call, 0, NULL);
 }
 
@@ -244,7 +269,7 @@ static void on_moved(void *arg, int err, const struct err *why)
         trie_doubt(call->kc, span_of(call->keys[i].data, call->keys[i].len - 1), BALLOT_NONE);
     }
     trie_unlock(call->kc);
-    call->phase = CALL_DONE;
+    TRANSITION(phases, call->phase, CALL_DONE);
     job_resume(call, err, why);
 }
 
@@ -277,18 +302,29 @@ static struct op *start_pass(struct keycall *call)
 static int end_barrier(struct keycall *call)
 {
     struct keycache *kc = call->kc;
-    uint64_t n = call->args.reports ? kc->status.n_conflicts - kc->n_conflicts_reported : 0;
+    int err = call->args.reports ? kc->unreported : 0;
 
-    kc->n_conflicts_reported += n;
     kc->status.n_barriers++;
-    if (n == 0)
+    if (err == 0)
         return 0;
-    return err_set(&call->job.why, -ESTALE,
-                   "another client has changed the same keys: %llu conflicts",
-                   (unsigned long long)n);
+    kc->unreported = 0;
+    return err_set(&call->job.why, err, "%s",
+                   err == -ESTALE ? "another client has changed the same files"
+                                  : "earlier changes were discarded");
 }
 
 /* --- the job --- */
+
+/* A large file with changes can be read once its base has a lease, which only the loop can take. */
+static struct need try_read(struct keycall *call)
+{
+    enum knowledge known;
+    struct trie_node *n = trie_find(call->kc, call->keys[0], &known);
+
+    if (n != NULL && call->args.read.accepts_patched)
+        value_lease_base(call->kc, n);
+    return view_read(call->kc, &call->args.read, &call->res.read);
+}
 
 static struct need try_memory(struct keycall *call)
 {
@@ -296,7 +332,7 @@ static struct need try_memory(struct keycall *call)
 
     switch (call->kind) {
     case CALL_READ:
-        return view_read(kc, &call->args.read, &call->res.read);
+        return try_read(call);
     case CALL_LIST:
         return view_list(kc, &call->args.list, &call->res.list);
     case CALL_WRITE:
@@ -334,7 +370,7 @@ static void begin_pass(struct keycall *call)
     struct keycache *kc = call->kc;
     bool is_ordered = call->kind >= CALL_WRITE || is_behind(call);
 
-    call->phase = CALL_DRAINING;
+    TRANSITION(phases, call->phase, CALL_DRAINING);
     call->serial = is_ordered ? kc->last_serial : 0;
     if (is_ordered && call->kind != CALL_LIST && call->kind != CALL_BARRIER)
         list_insert(&kc->passing, &call->passing);
@@ -357,7 +393,7 @@ static void call_step(struct job *job)
     if (call->phase == CALL_TRYING && need.kind == NEED_CLUSTER)
         begin_pass(call);
     if (need.kind == NEED_NOTHING) {
-        call->phase = CALL_DONE;
+        TRANSITION(phases, call->phase, CALL_DONE);
     } else if (call->phase != CALL_DONE && is_change(call) && kc->refusal < 0) {
         err = err_set(&job->why, kc->refusal, "%s", kc->refusal_why.msg);
     } else if (need.kind == NEED_PROGRESS) {
@@ -366,9 +402,9 @@ static void call_step(struct job *job)
         wait_for(call, call->serial);
     } else if (call->kind == CALL_BARRIER) {
         err = end_barrier(call);
-        call->phase = CALL_DONE;
+        TRANSITION(phases, call->phase, CALL_DONE);
     } else if (call->phase == CALL_DRAINING) {
-        call->phase = CALL_PASSING;
+        TRANSITION(phases, call->phase, CALL_PASSING);
         call->begun = load_begin(kc);
     }
     trie_unlock(kc);

@@ -86,6 +86,7 @@ static struct record dated(struct keycache *kc, const struct operand *o, struct 
 static int revise_to(struct keycache *kc, struct operand *o, struct record rec)
 {
     rec = dated(kc, o, rec);
+    o->next.delta.flags = DELTA_REPLACES;
     return record_copy(&rec, &o->next.rec);
 }
 
@@ -101,7 +102,8 @@ static int revise_attributes(struct keycache *kc, struct operand *o, struct reco
     return revision_patch(kc, &o->next, dated(kc, o, rec), &same);
 }
 
-static int revise_by_draft(struct keycache *kc, struct operand *o, const struct draft *d)
+static int revise_by_draft(struct keycache *kc, struct operand *o, const struct draft *d,
+                           bool appends)
 {
     struct extent all = {.length = d->value.len};
     struct patch whole = {.size = d->value.len, .extents = &all, .n_extents = d->value.len > 0};
@@ -118,6 +120,10 @@ static int revise_by_draft(struct keycache *kc, struct operand *o, const struct 
         return -ENOMEM;
     err = revision_patch(kc, &o->next, dated(kc, o, rec), d->patch != NULL ? d->patch : &whole);
     pinned_unref(all.source);
+    if (d->patch == NULL || d->replaces || !record_is_live(o->cur))
+        o->next.delta.flags = DELTA_REPLACES;
+    else if (err == 0)
+        err = revision_describe(&o->next, d->patch, appends);
     return err;
 }
 
@@ -155,6 +161,8 @@ static struct need commit(struct keycache *kc, struct operand *o, unsigned n, in
         write_result_fini(out);
         *out = (struct write_result){0};
     }
+    if (err == -ENOBUFS || err == -E2BIG)
+        return err == -ENOBUFS ? NEED(PROGRESS) : NEED(CLUSTER);
     if (err == -ENODATA)
         return is_loadable ? NEED_OF(KEY, o[0].next.key) : NEED(CLUSTER);
     if (err < 0)
@@ -218,7 +226,7 @@ static struct need edit_key(struct keycache *kc, const struct write_args *args, 
     if (err < 0 && has_file)
         need = fail(out, err, o->cur);
     else if (err >= 0 && is_ordinary_draft(&d))
-        need = commit(kc, o, 1, revise_by_draft(kc, o, &d), out);
+        need = commit(kc, o, 1, revise_by_draft(kc, o, &d, args->appends), out);
     value_fini(&d.value);
     buf_fini(&notes);
     return need;
@@ -368,6 +376,7 @@ static struct dir_rename *dir_rename_new(const struct move_args *args, uint64_t 
                                  .to = buf_span(&m->to),
                                  .number = number,
                                  .noreplace = true,
+                                 .exempt = true,
                                  .ctime_ns = args->ctime_ns};
     return m;
 }

@@ -1,22 +1,41 @@
 /*
  * impl.h - the inside of the key cache.
  *
- *   trie.c      the keys, by their components; eviction; what others change
- *   value.c     the values of unstored changes
- *   view.c      answers reads and listings
- *   change.c    applies writes, renames, links and moves
- *   load.c      asks the cluster, and takes in what it says
- *   batches.c   batches, and how they are stored
- *   call.c      the operation that gets a call whatever it needs
+ * The cache is a trie of keys (trie.c). A node has the record that the cluster stores, and above
+ * that a chain of *changes*, one for each unstored batch that concerns the key.
+ *
+ * The normal path of a write with write-behind:
+ *
+ *   1. If the key is not cached, load it (call.c, load.c).
+ *   2. Run the caller's edit on the record that shows. That makes a *revision* (change.c, value.c).
+ *   3. Fold the revision into the key's change in the open batch (batches.c), and return. Reads
+ *      and listings see it from now on (view.c).
+ *   4. Seal the batch when it is old or full, or somebody waits for it, and hand it to the journal
+ *      (store.c). Batches are stored one at a time, so the cluster has a prefix of the changes.
+ *   5. What each change has stored becomes the base of the next one in its chain (outcome.c).
+ *
+ * What can go wrong:
+ *
+ *   - Memory cannot answer a call, or a change is too large. The call waits for the batches before
+ *     it, and goes to the cluster (call.c).
+ *   - Too much is unstored. Changes wait for the oldest batch.
+ *   - A batch cannot be stored, for lack of a quorum or of disk space. It is kept and retried. The
+ *     calls that wait for it fail, and so do further changes.
+ *   - The journal has merged a change with another client's, made a conflict copy, or dropped a
+ *     file whose data is gone. Later changes then rest on a state that the cluster never had, and
+ *     the cache *resynchronizes*: it takes no changes until those are stored (outcome.c).
+ *   - The feed fails. The cache forgets what is stored, but keeps the bases of its changes.
  *
  * One mutex guards everything. It is never held during a callback to a caller, except an edit.
  */
 #ifndef KVFS_COMMON_KEYCACHE_IMPL_H
 #define KVFS_COMMON_KEYCACHE_IMPL_H
 
+#include <assert.h>
 #include <pthread.h>
 
 #include "common/base/hash_table.h"
+#include "common/base/id_map.h"
 #include "common/client/blocks/extents.h"
 #include "common/client/journal/journal.h"
 #include "common/keycache/keycache.h"
@@ -25,11 +44,13 @@
 
 #define CACHED_VALUE_MAX CHUNK_SIZE
 #define DELETIONS_KEPT 1024U
+#define BATCH_KEYS_READY 256U /* enough to be worth a journal, if nothing else is being stored */
 
 /* A live record in the cluster. */
 struct stored {
     struct record_copy rec;
     struct pinned *value; /* all of it, in memory; NULL: not loaded, or empty */
+    struct pinned *tree;  /* its blocks, while changes build on them; see value_lease_base() */
 };
 
 /* What the feed vouches for. */
@@ -60,6 +81,20 @@ struct trie_node {
     size_t name_len;
 };
 
+/* What unstored changes amount to. */
+struct volume {
+    size_t n_keys, n_bytes;
+    size_t memory_bytes; /* the part of n_bytes that is not staged */
+};
+
+/* Where a change is stored, which depends on the fate of the one before it. */
+enum destination {
+    TO_ITS_KEY,
+    TO_COPY,            /* the conflict copy of that one */
+    TO_INCOMPLETE_COPY, /* likewise, but that lacks the old bytes of the file */
+    TO_NOWHERE,         /* it patches a value that was lost */
+};
+
 /* The net change of one key in one batch. */
 struct change {
     struct list link;
@@ -71,7 +106,16 @@ struct change {
     /* The value: extents over so many bytes of the one before. A small one is whole or the same. */
     uint64_t keep;
     struct extents extents;
-    size_t n_bytes; /* in memory */
+    struct delta delta;
+    struct volume volume;
+
+    /* outcome.c */
+    enum destination destination;
+    struct buf copy_key;
+    struct record sent;   /* `rec` as the journal gets it, perhaps with a new inode number */
+    struct buf shown_key; /* the node's present key, if the mount must hear of the outcome */
+    struct ballot heard;  /* and the version to report */
+    bool was_last;        /* of its node */
 };
 
 /* The move of a directory. It outlives its batch, for as long as reports of old keys may come. */
@@ -89,7 +133,7 @@ struct change_batch {
     uint64_t serial, born_us;
     struct list changes;
     struct dir_rename *move; /* instead of changes; or NULL */
-    size_t n_keys, n_bytes;
+    struct volume volume;
     uint64_t begun; /* the first try to store it, by the cache's clock; 0: none, or without feed */
     struct journal_batch journal; /* from that try on */
 };
@@ -114,7 +158,7 @@ struct keycache {
     int refusal;
     struct err refusal_why;
 
-    /* batches.c */
+    /* batches.c, store.c */
     struct list batches;       /* oldest first */
     struct change_batch *open; /* the last of them, if it takes changes */
     uint64_t last_serial, stored_serial, awaited_serial;
@@ -124,11 +168,17 @@ struct keycache {
     struct timer timer;
     uint64_t retry_us; /* after a failure; monotonic */
     bool woken, stopped;
-    bool is_uncleared;                  /* the journal may still have an applied batch */
-    uint64_t deletions[DELETIONS_KEPT]; /* their ids, by key hash: see mutation.last_write */
+    bool is_uncleared; /* the journal may still have an applied batch */
+    bool has_doubts;   /* others may have replaced the base of a change that has no lease yet */
     struct keycache_status status;
+
+    /* outcome.c */
+    uint64_t deletions[DELETIONS_KEPT]; /* their ids, by key hash: see mutation.last_write */
+    uint64_t resync_serial;             /* no change is taken until this batch is stored */
+    uint64_t loss_serial;               /* the last batch that was made before data was lost */
+    struct id_map numbers;              /* until then: the new inode numbers, by the old ones */
     struct list conflicts;
-    uint64_t n_conflicts_reported; /* by a barrier */
+    int unreported; /* the error that the next barrier returns; or 0 */
 
     /* call.c */
     struct list waiting, passing;
@@ -174,6 +224,7 @@ void trie_doubt_all(struct keycache *kc, struct span prefix);
 /* Forgets what is stored at and below a node, or with KNOWN_ABSENT knows that nothing is. */
 void trie_clear(struct keycache *kc, struct trie_node *n, enum knowledge known);
 
+void node_key(const struct trie_node *n, struct buf *out); /* appends it */
 void node_use(struct keycache *kc, struct trie_node *n);
 void node_touch(struct keycache *kc, struct trie_node *n);
 void node_count_changes(struct keycache *kc, struct trie_node *n, int delta);
@@ -208,6 +259,10 @@ bool record_is_cacheable(struct span key, const struct record *rec);
 int value_map(const struct trie_node *n, const struct change *c, struct extents *out);
 /* Returns it in one piece; *out is NULL if it is empty. -ENODATA: also if it is too long. */
 int value_join(const struct trie_node *n, const struct change *c, struct pinned **out);
+/* Returns it as a pinned_of_patch(). -ENODATA: its base is neither in memory nor leased. */
+int value_pin(const struct trie_node *n, const struct change *c, struct pinned **out);
+/* On the loop: keeps the blocks that the node's changes patch, even if others replace the key. */
+void value_lease_base(struct keycache *kc, struct trie_node *n);
 
 /* The next state of a key. Its value is relative to the one that shows. */
 struct revision {
@@ -216,10 +271,14 @@ struct revision {
     struct record_copy rec;
     uint64_t keep;
     struct extents extents;
+    struct delta delta;
 };
 /* Fills in the value and record, for a patch of the present value. -ENODATA, -ENOMEM. */
 int revision_patch(struct keycache *kc, struct revision *r, struct record rec,
                    const struct patch *patch);
+/* Fills in the delta for the same patch. 0 or -ENOMEM. */
+int revision_describe(struct revision *r, const struct patch *patch, bool appends);
+struct volume revision_volume(const struct revision *r);
 void revision_fini(struct revision *r);
 /* Prepares to merge a revision into a change, so that change_merge() cannot fail. 0 or -ENOMEM. */
 int change_reserve(struct change *c, const struct revision *r);
@@ -262,12 +321,40 @@ void load_written(struct keycache *kc, struct span key, const struct write_resul
 void batches_init(struct keycache *kc);
 void batches_fini(struct keycache *kc);
 bool batches_has_room(struct keycache *kc);
-/* Makes the revisions part of the open batch, all or none. 0 or -ENOMEM. */
+/*
+ * Makes the revisions part of the open batch, all or none. 0, -ENOMEM, -ENOBUFS (there is no room
+ * now) or -E2BIG (there never will be).
+ */
 int batches_revise(struct keycache *kc, struct revision *r, unsigned n);
-int batches_move(struct keycache *kc, struct dir_rename *move); /* adds a batch; 0 or -ENOMEM */
-void batches_hurry(struct keycache *kc, uint64_t serial);       /* somebody waits for that batch */
-uint64_t batches_now_us(const struct keycache *kc);
+int batches_move(struct keycache *kc, struct dir_rename *move);   /* adds a batch; 0 or -ENOMEM */
+struct change_batch *batches_oldest(const struct keycache *kc);   /* or NULL */
+void batches_retire(struct keycache *kc, struct change_batch *b); /* the oldest is stored */
+void change_batch_free(struct change_batch *b);
+void change_detach(struct keycache *kc, struct change *c); /* takes it off its node */
 void dir_rename_free(struct dir_rename *m);
+
+/* --- store.c --- */
+
+void batches_wake(struct keycache *kc);                   /* causes a keycache_run() */
+void batches_hurry(struct keycache *kc, uint64_t serial); /* somebody waits for that batch */
+uint64_t batches_now_us(const struct keycache *kc);
+
+/* --- outcome.c --- */
+
+/* Describes the oldest change of a node to the journal. *m starts zeroed, and borrows from c. */
+void outcome_prepare(struct keycache *kc, struct change *c, struct mutation *m);
+/* Takes the change off its node, and leaves the base for the next one. */
+void outcome_take(struct keycache *kc, struct change *c, const struct mutation *m);
+/* Without the mutex: tells the mount if the outcome differs from what the cache has shown. */
+void outcome_report(struct keycache *kc, const struct change *c, const struct mutation *m);
+void conflicts_add(struct keycache *kc, struct span key, struct span copy_key);
+void conflicts_each(const struct keycache *kc, conflict_fn *visit, void *arg);
+void conflicts_fini(struct keycache *kc);
+
+static inline bool is_resynchronizing(const struct keycache *kc)
+{
+    return kc->stored_serial < kc->resync_serial;
+}
 
 /* --- call.c --- */
 
@@ -275,5 +362,7 @@ void dir_rename_free(struct dir_rename *m);
 bool calls_are_passing(const struct keycache *kc, struct span key);
 /* On the loop: a try to store a batch has ended. */
 void calls_resume(struct keycache *kc, int err, const struct err *why);
+/* On the loop: data was lost. Fails the waiting calls that may remove what that was to replace. */
+void calls_fail_removals(struct keycache *kc);
 
 #endif

@@ -26,6 +26,7 @@ void keycache_free(struct keycache *kc)
 {
     if (kc == NULL)
         return;
+    assert(list_empty(&kc->waiting) && list_empty(&kc->passing));
     batches_fini(kc);
     trie_fini(kc);
     pthread_mutex_destroy(&kc->lock);
@@ -193,7 +194,7 @@ bool keycache_try_barrier(struct keycache *kc)
     bool is_clean;
 
     pthread_mutex_lock(&kc->lock);
-    is_clean = list_empty(&kc->batches) && kc->n_conflicts_reported == kc->status.n_conflicts;
+    is_clean = list_empty(&kc->batches) && kc->unreported == 0;
     kc->status.n_barriers += is_clean;
     pthread_mutex_unlock(&kc->lock);
     return is_clean;

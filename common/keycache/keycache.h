@@ -16,11 +16,25 @@
 #include "common/client/move/move.h"
 
 #define KEYCACHE_CLEAN_BYTES_MAX ((size_t)64 << 20)
-#define KEYCACHE_UNSTORED_BYTES_MAX ((size_t)64 << 20)
+#define KEYCACHE_UNSTORED_BYTES_MAX ((size_t)24 << 20) /* a larger change is not deferred */
 #define KEYCACHE_UNSTORED_KEYS_MAX 4096U
 #define KEYCACHE_CONFLICTS_KEPT 100U
 
 struct keycache;
+
+/* A change that was accepted, and is not under its key after all. */
+struct setback {
+    enum setback_kind {
+        SETBACK_CONFLICT, /* another client's version has the key */
+        SETBACK_DIVERTED, /* because of a conflict, the file continues as `rec` under `new_key` */
+        SETBACK_LOST,     /* its data has expired or is corrupt, or it relied on such data */
+    } kind;
+    struct span key;
+    uint64_t file; /* record_file_id(), as the cache has shown it; 0 for a deletion */
+    struct span new_key;
+    const struct record *rec;
+    bool is_incomplete; /* that copy lacks the old bytes of the file */
+};
 
 struct keycache_opts {
     bool write_behind;
@@ -31,6 +45,12 @@ struct keycache_opts {
     void (*changed)(void *arg, struct span key, struct ballot version, enum feed_kind kind);
     void (*diverged)(void *arg); /* the same for any number of keys */
     void *arg;
+    /* For the mount's open files. On the loop; both may be NULL. */
+    void (*setback)(void *files_arg, const struct setback *s);
+    /* A large value is stored, and its provisional record_value_id() gives way to the real one. */
+    void (*identified)(void *files_arg, struct span key, uint64_t provisional, uint64_t real,
+                       struct pinned *value);
+    void *files_arg;
 
     /* With write-behind. cluster_start_keycache() fills these in. */
     struct client *client;        /* borrowed; has no other user, and no reservations */
@@ -76,8 +96,9 @@ struct op *keycache_link(struct keycache *kc, struct client *c, const struct lin
 struct op *keycache_move(struct keycache *kc, struct client *c, const struct move_args *args,
                          op_done_fn *done, void *arg);
 /*
- * Ends once all earlier changes are stored. -ESTALE: since the last barrier, one has met a rival's.
- * Otherwise an error is that which keeps them from being stored; they are retried.
+ * Ends once all earlier changes are stored. Reports once what has happened since the last barrier:
+ * -ESTALE for a conflict, -EIO for a loss. Any other error is that which keeps the changes
+ * from being stored; they are retried.
  */
 struct op *keycache_barrier(struct keycache *kc, struct client *c, op_done_fn *done, void *arg);
 /* The same for a caller that cannot report a conflict, which is left to the next barrier. */
@@ -85,6 +106,8 @@ struct op *keycache_drain(struct keycache *kc, struct client *c, op_done_fn *don
 
 /* True if the cache has the key's record and value. Any thread. */
 bool keycache_has_value(struct keycache *kc, struct span key);
+/* Lists a conflict copy that the mount has made itself, for the next barrier. Any thread. */
+void keycache_note_conflict(struct keycache *kc, struct span key, struct span copy_key);
 /* Makes further changes fail with err, until it is called with 0. Any thread. */
 void keycache_refuse_changes(struct keycache *kc, int err, const char *why);
 
@@ -92,6 +115,7 @@ void keycache_refuse_changes(struct keycache *kc, int err, const char *why);
 
 struct keycache_status {
     uint64_t n_keys, n_bytes, age_us; /* of the changes that are not stored; the oldest one's age */
+    uint64_t memory_bytes;            /* the part of n_bytes that is not staged on the replicas */
     uint64_t clean_bytes;
     uint64_t n_batches, n_barriers, n_conflicts; /* since the start */
     int err;                                     /* of the last try to store; 0: it has succeeded */
@@ -107,5 +131,8 @@ typedef void conflict_fn(void *arg, const struct conflict *c);
 
 /* visit gets the latest conflicts, oldest first, under the cache's mutex. It may be NULL. */
 struct keycache_status keycache_status(struct keycache *kc, conflict_fn *visit, void *arg);
+/* Calls visit for each change that is not stored, oldest first, under the cache's mutex. */
+void keycache_each_unstored(struct keycache *kc, void (*visit)(void *arg, struct span key),
+                            void *arg);
 
 #endif

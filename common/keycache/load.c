@@ -46,6 +46,7 @@ static struct trie_node *hold(struct keycache *kc, struct span key)
 static void release(struct keycache *kc, struct trie_node *n)
 {
     if (n != NULL) {
+        assert(n->n_loads > 0);
         n->n_loads--;
         trie_prune(kc, n);
     }
@@ -123,6 +124,7 @@ static void take_record(struct keycache *kc, struct trie_node *n, const struct r
                                                                 : copy_of(bytes, rec->size);
     struct stored *s = record_is_live(rec) ? stored_new(rec, value) : NULL;
 
+    assert(n->change == NULL); /* the journal borrows the base of a change */
     pinned_unref(value);
     n->heard = rec->version;
     if (record_is_live(rec))

@@ -26,6 +26,7 @@ struct stored *stored_new(const struct record *rec, struct pinned *value)
         return NULL;
     }
     s->value = pinned_ref(value);
+    s->tree = NULL;
     return s;
 }
 
@@ -35,6 +36,7 @@ void stored_free(struct stored *s)
         return;
     record_copy_fini(&s->rec);
     pinned_unref(s->value);
+    pinned_unref(s->tree);
     free(s);
 }
 
@@ -67,6 +69,14 @@ static size_t full_bytes_of(const struct trie_node *n)
     return n->entry != NULL ? sizeof(*n->entry) : 0;
 }
 
+void node_key(const struct trie_node *n, struct buf *out)
+{
+    if (n->parent != NULL) {
+        node_key(n->parent, out);
+        buf_add_span(out, node_name(n));
+    }
+}
+
 void node_use(struct keycache *kc, struct trie_node *n)
 {
     if (n->change != NULL || n == &kc->root)
@@ -78,6 +88,8 @@ void node_use(struct keycache *kc, struct trie_node *n)
 static void node_set(struct keycache *kc, struct trie_node *n, enum knowledge known,
                      struct entry *e, struct stored *s)
 {
+    assert((known == KNOWN_ENTRY) == (e != NULL) && (known == KNOWN_RECORD) == (s != NULL));
+    assert(kc->full_bytes >= full_bytes_of(n));
     kc->full_bytes -= full_bytes_of(n);
     free(n->entry);
     stored_free(n->stored);
@@ -101,16 +113,22 @@ void node_set_stored(struct keycache *kc, struct trie_node *n, enum knowledge kn
 
 void node_set_absent(struct keycache *kc, struct trie_node *n)
 {
+    assert(n->change == NULL);
     n->heard = BALLOT_NONE;
     node_set(kc, n, KNOWN_ABSENT, NULL, NULL);
 }
 
 void node_forget(struct keycache *kc, struct trie_node *n)
 {
-    if (n->change != NULL)
-        n->known = KNOWN_NOTHING;
-    else
+    if (n->change == NULL) {
         node_set(kc, n, KNOWN_NOTHING, NULL, NULL);
+        return;
+    }
+    n->known = KNOWN_NOTHING;
+    if (n->stored != NULL && record_is_tree(&n->stored->rec.rec) && n->stored->tree == NULL) {
+        kc->has_doubts = true;
+        batches_wake(kc);
+    }
 }
 
 void node_touch(struct keycache *kc, struct trie_node *n)
@@ -121,6 +139,7 @@ void node_touch(struct keycache *kc, struct trie_node *n)
 
 void node_count_changes(struct keycache *kc, struct trie_node *n, int delta)
 {
+    assert(delta >= 0 || n->n_changes >= (unsigned)-delta);
     node_use(kc, n);
     for (; n != NULL; n = n->parent)
         n->n_changes += (unsigned)delta;
@@ -290,6 +309,7 @@ static bool is_redundant(const struct trie_node *n)
 
 static void node_free(struct keycache *kc, struct trie_node *n)
 {
+    assert(is_removable(n) && n->n_changes == 0);
     node_set(kc, n, KNOWN_NOTHING, NULL, NULL);
     list_remove(&n->lru);
     detach(kc, n);
@@ -357,6 +377,7 @@ void trie_move(struct keycache *kc, struct trie_node *n, struct trie_node *to)
     uint8_t *from_name = n->name;
     size_t from_len = n->name_len;
 
+    assert(node_is_dir(n) && node_is_dir(to) && to->n_changes == 0);
     node_count_changes(kc, from_dir, -(int)n->n_changes);
     node_count_changes(kc, to_dir, (int)n->n_changes);
     detach(kc, n);

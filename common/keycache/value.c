@@ -11,9 +11,6 @@
 #include "common/base/minmax.h"
 #include "common/client/blocks/overlay.h"
 
-#define STAGED_PER_BYTE 4096U
-#define PATCH_LEN_MAX ((uint64_t)64 << 30)
-
 static int put_all(struct extents *map, const struct extent *extents, size_t n)
 {
     int err = 0;
@@ -81,6 +78,43 @@ int value_join(const struct trie_node *n, const struct change *c, struct pinned 
     return err;
 }
 
+int value_pin(const struct trie_node *n, const struct change *c, struct pinned **out)
+{
+    struct pinned *below = NULL;
+    int err = 0;
+
+    if (c == NULL) {
+        /* A base that another client has replaced may have expired. */
+        if (n->known != KNOWN_RECORD)
+            return -ENODATA;
+        *out = pinned_ref(n->stored->value != NULL ? n->stored->value : n->stored->tree);
+        return *out != NULL ? 0 : -ENODATA;
+    }
+    if (c->keep > 0)
+        err = value_pin(n, c->earlier, &below);
+    if (err < 0)
+        return err;
+    *out = pinned_of_patch(&(struct patch){c->keep, c->rec.rec.size, c->extents.at, c->extents.n},
+                           below);
+    pinned_unref(below);
+    return *out != NULL ? 0 : -ENOMEM;
+}
+
+/* Without memory there is no lease, and reads wait for the changes to be stored. */
+void value_lease_base(struct keycache *kc, struct trie_node *n)
+{
+    const struct change *first = n->change;
+    struct stored *s = n->stored;
+
+    if (first == NULL || s == NULL || s->tree != NULL || !record_is_tree(&s->rec.rec))
+        return;
+    while (first->earlier != NULL)
+        first = first->earlier;
+    if (first->keep > 0 && moves_in_the_way(kc, buf_span(&first->key)) == 0)
+        (void)pinned_of_tree(kc->opts.client, buf_span(&first->key), s->rec.rec.root,
+                             s->rec.rec.size, &s->tree);
+}
+
 /* --- revisions --- */
 
 /* Identifies a value that has no tree yet, and counts no fewer data blocks than that will have. */
@@ -125,16 +159,13 @@ static int join_small(struct revision *r, uint64_t size, struct buf *sums)
 /* A flat value of format 1 may be replaced before the patch is stored. */
 static bool can_wait(const struct patch *patch)
 {
-    uint64_t len = 0;
-
     for (size_t i = 0; i < patch->n_extents; i++) {
         const struct extent *e = &patch->extents[i];
 
         if (e->source != NULL && e->source->kind == PINNED_FLAT)
             return false;
-        len += e->source != NULL ? e->length : 0;
     }
-    return len <= PATCH_LEN_MAX;
+    return true;
 }
 
 int revision_patch(struct keycache *kc, struct revision *r, struct record rec,
@@ -171,37 +202,97 @@ int revision_patch(struct keycache *kc, struct revision *r, struct record rec,
     return err;
 }
 
+int revision_describe(struct revision *r, const struct patch *patch, bool appends)
+{
+    uint64_t old_size = node_record(r->node, r->node->known)->size;
+    struct delta *d = &r->delta;
+    int err = 0;
+
+    d->truncated_to = min_u64(patch->keep, patch->size);
+    if (d->truncated_to < old_size)
+        d->flags = DELTA_RESIZES | DELTA_TRUNCATES;
+    else if (patch->size > old_size)
+        d->flags = appends ? DELTA_APPENDS : DELTA_RESIZES;
+    for (size_t i = 0; err == 0 && i < patch->n_extents; i++) {
+        const struct extent *e = &patch->extents[i];
+
+        err = extents_put(&d->written, (struct extent){.offset = e->offset, .length = e->length});
+    }
+    return err;
+}
+
+struct volume revision_volume(const struct revision *r)
+{
+    size_t overhead = r->rec.rec.attrs.len + r->extents.n * sizeof(struct extent);
+    struct volume v = {1, overhead, overhead};
+
+    for (size_t i = 0; i < r->extents.n; i++) {
+        const struct extent *e = &r->extents.at[i];
+
+        v.n_bytes += e->source != NULL ? e->length : 0;
+        v.memory_bytes += min_u64(e->length, pinned_memory(e->source));
+    }
+    return v;
+}
+
 void revision_fini(struct revision *r)
 {
     record_copy_fini(&r->rec);
     extents_fini(&r->extents);
+    extents_fini(&r->delta.written);
+}
+
+/* --- changes --- */
+
+static int reserve_for(struct extents *map, const struct extents *added)
+{
+    return added->n > 0 ? extents_reserve(map, map->n + 2 * added->n + 2) : 0;
 }
 
 int change_reserve(struct change *c, const struct revision *r)
 {
-    return extents_reserve(&c->extents, c->extents.n + 2 * r->extents.n + 2);
+    int err = reserve_for(&c->extents, &r->extents);
+
+    return err < 0 ? err : reserve_for(&c->delta.written, &r->delta.written);
 }
 
-/* Staged bytes count a little, so that a journal can hold them all. */
-static size_t cost_of(const struct extent *e)
+static void put_reserved(struct extents *map, const struct extents *added)
 {
-    struct value bytes;
+    int err = put_all(map, added->at, added->n);
 
-    if (e->source == NULL)
-        return sizeof(*e);
-    return sizeof(*e) + (pinned_bytes(e->source, &bytes) ? e->length : e->length / STAGED_PER_BYTE);
+    assert(err == 0);
 }
 
+static void delta_add(struct delta *d, const struct delta *later)
+{
+    if (later->flags & DELTA_TRUNCATES) {
+        if (!(d->flags & DELTA_TRUNCATES) || later->truncated_to < d->truncated_to)
+            d->truncated_to = later->truncated_to;
+        extents_truncate(&d->written, later->truncated_to);
+    }
+    d->flags |= later->flags;
+    if (d->flags & DELTA_REPLACES)
+        extents_truncate(&d->written, 0);
+    else
+        put_reserved(&d->written, &later->written);
+}
+
+/* Bytes that a later patch covers go on counting, since their buffer may still be referenced. */
 void change_merge(struct change *c, struct revision *r)
 {
+    struct volume volume = revision_volume(r);
     struct record_copy old = c->rec;
 
-    c->n_bytes = (r->keep > 0 ? c->n_bytes - old.rec.attrs.len : 0) + r->rec.rec.attrs.len;
-    for (size_t i = 0; i < r->extents.n; i++)
-        c->n_bytes += cost_of(&r->extents.at[i]);
+    if (r->keep > 0) {
+        volume.n_bytes += c->volume.n_bytes - old.rec.attrs.len;
+        volume.memory_bytes += c->volume.memory_bytes - old.rec.attrs.len;
+    }
+    c->volume = volume;
     c->keep = min_u64(c->keep, r->keep);
     extents_truncate(&c->extents, r->keep);
-    (void)put_all(&c->extents, r->extents.at, r->extents.n);
+    put_reserved(&c->extents, &r->extents);
+    delta_add(&c->delta, &r->delta);
     c->rec = r->rec;
     r->rec = old;
+    assert(c->extents.n == 0 || extent_end(&c->extents.at[c->extents.n - 1]) <= c->rec.rec.size);
 }

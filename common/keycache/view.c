@@ -67,8 +67,12 @@ static int read_value(const struct trie_node *n, const struct read_args *args,
                       struct read_result *out)
 {
     struct value bytes;
-    int err = value_join(n, n->change, &out->pinned);
+    bool may_patch = args->accepts_patched && n->change != NULL;
+    bool prefers_patch = may_patch && args->length == 0 && record_is_tree(&n->change->rec.rec);
+    int err = prefers_patch ? -ENODATA : value_join(n, n->change, &out->pinned);
 
+    if (err == -ENODATA && may_patch)
+        err = value_pin(n, n->change, &out->pinned);
     if (err == 0 && args->length > 0 && pinned_bytes(out->pinned, &bytes))
         out->value = value_ref(bytes);
     return err;

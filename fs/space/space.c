@@ -84,7 +84,10 @@ static uint64_t minus_or_zero(uint64_t a, uint64_t b)
 /* Returns the room that is spoken for, but does not show on the disks yet. */
 static uint64_t promised_bytes(struct space *s)
 {
-    return s->disk_margin + s->unsent_bytes + cluster_cache_status(s->cluster, NULL, NULL).n_bytes;
+    uint64_t behind = cluster_cache_status(s->cluster, NULL, NULL).memory_bytes;
+
+    /* A small file takes room in the journal, under its key, and again for compaction. */
+    return s->disk_margin + s->unsent_bytes + 3 * behind;
 }
 
 static bool fits_disks(struct space *s, struct span key, uint64_t n_bytes)

@@ -14,7 +14,7 @@ static void check_redo(const struct redo_set *set, const struct redo *rd)
     struct buf copy_key = {0};
     struct overlay value;
 
-    redo_copy_key(set, rd, &copy_key);
+    conflict_copy_key(rd->key, redo_id(set, rd), COPY_INCOMPLETE, &copy_key);
     CLAIM(is_in_tree(set, rd->key) && is_in_tree(set, buf_span(&copy_key)));
     CLAIM(!record_is_alias(&rd->after) || is_in_tree(set, key_placed_as(rd->after.links.home)));
     CLAIM(redo_set_find(set, rd->key) == rd);

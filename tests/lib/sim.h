@@ -379,6 +379,8 @@ bool sim_node_recovering(const struct sim_node *n); /* or has yet to begin that,
  */
 int sim_node_serve(struct sim_node *n, const struct sim_client *from, struct span request,
                    struct blob **out);
+/* For a tap, in place of that: the answer of a node whose disk is full. */
+int sim_answer_disk_full(struct blob **out);
 
 /* --- lies (sim_lies.c) ----------------------------------------------------------------------- */
 

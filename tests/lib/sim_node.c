@@ -649,3 +649,18 @@ int sim_node_serve(struct sim_node *n, const struct sim_client *from, struct spa
         *out = answer;
     return err;
 }
+
+int sim_answer_disk_full(struct blob **out)
+{
+    struct answer refusal = {.kind = ANS_ERROR, .cluster = SIM_CLUSTER_ID, .status = 507};
+    struct buf head = {0};
+    struct value bytes;
+    int err;
+
+    answer_encode(&head, (struct span){0}, &refusal);
+    err = value_copy(buf_span(&head), &bytes);
+    assert(err == 0);
+    buf_fini(&head);
+    *out = bytes.blob;
+    return 0;
+}

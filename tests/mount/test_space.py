@@ -83,7 +83,6 @@ def test_each_call_that_needs_room_fails_itself(cluster, root, team):
     assert (os.listdir(team), stored(cluster, team, "log")) == (["log"], b"old")
 
 
-@default_mode_only
 def test_what_adds_nothing_passes_over_the_limit(cluster, team):
     for name in "dense", "sparse", "replaced":
         (team / name).write_bytes(PIECE)
@@ -110,7 +109,6 @@ def test_a_failed_atomic_overwrite_leaves_the_old_value(cluster, team):
     assert stored(cluster, team, "config") == b"precious"
 
 
-@default_mode_only
 def test_accepted_data_is_stored_although_the_quota_has_filled(cluster, team):
     with open(team / "mapped", "w+b") as mapped, open(team / "log", "wb", buffering=0) as log:
         mapped.truncate(6 * MIB)

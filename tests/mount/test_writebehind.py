@@ -11,10 +11,9 @@ import sys
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvctl import kvctl
 from kvtest import KVFS, Claims, eq, meanwhile, soon, wait_feed, wait_until, with_steady_feed
-from quotas import set_quota
-from tokens import TokenCluster, bearer
+from tokens import TokenCluster
 from users import failure
-from writebehind import barrier, contents, fill_quota, gauge, unstored
+from writebehind import barrier, contents, gauge, unstored
 
 LIMIT_S = 30
 MIB = 1 << 20
@@ -297,19 +296,6 @@ def conflicts():
 
 
 def faults():
-    set_quota(c, "limited", "--bytes=1G")
-    with t.claim("a full quota fails barriers and changes, and nothing is lost once it is raised"), \
-            mount("limited", "writeback=600") as limited:
-        for name in "ab":
-            (limited.path / name).write_bytes(b"x" * 5000)
-        fill_quota(c, "limited", bearer(c.tokens["admin"]))
-        eq((failure(barrier, limited.path), failure((limited.path / "d").mkdir)), ("EDQUOT", "EDQUOT"))
-        assert "quota" in unstored(limited)["last_error"], unstored(limited)
-        set_quota(c, "limited", "--bytes=1G")
-        soon(lambda: failure(barrier, limited.path), None)
-        eq([(other / "limited" / name).read_bytes() for name in "ab"], [b"x" * 5000] * 2)
-        assert "last_error" not in unstored(limited), unstored(limited)
-
     with t.claim("without a quorum barriers and changes fail, and what was accepted is stored later"), \
             mount("outage", "writeback=600", "timeout=1") as cut_off:
         for name in "ab":
@@ -327,7 +313,7 @@ def faults():
 with Claims() as t, TokenCluster(n=3, fsync="never") as c:
     c.start()
     other = c.mount("other", ["attr_timeout=0"]).path
-    for tree in "team", "timed", "limited", "outage":
+    for tree in "team", "timed", "outage":
         (other / tree).mkdir()
     c.create("team", "--prefix", "team/")
     c.create("reader", "--role", "read-only")

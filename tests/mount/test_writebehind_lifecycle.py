@@ -14,9 +14,8 @@ import platforms
 from crashes import Git, Rsync, Tar
 from kvtest import KVFS, ROOT, Claims, Cluster, Mount, eq, is_frozen, is_mounted, need_root, soon, wait_until
 from ports import free_ports
-from quotas import set_quota
 from users import failure
-from writebehind import barrier, fill_quota, unstored
+from writebehind import barrier, unstored
 
 N_KILLS = int(os.environ.get("WRITEBEHIND_KILLS", 3))
 SEED = int(os.environ.get("SEED", random.randrange(1 << 30)))
@@ -110,16 +109,14 @@ def endings():
         failure(os.close, fd)
         eq((code, stored("signalled"), stored("open")), (0, b"v", b"open"))
 
-    (other / "full").mkdir()
-    set_quota(c, "full", "--bytes=1G")
-    with t.claim("a shutdown outlasts a failed try to store"), mount("patient", "timeout=30") as m:
-        for name in "ab":
-            (m.path / "full" / name).write_bytes(b"value")
-        fill_quota(c, "full")
+    with t.claim("a shutdown outlasts a failed try to store"), with_change("patient", "timeout=3") as m:
+        for node in 1, 2:
+            c.sigstop(node)
         m.proc.terminate()
         soon(lambda: "write-behind-stalled" in m.log(), True)
-        set_quota(c, "full", "--bytes=1G")
-        eq((m.proc.wait(LIMIT_S), stored("full/b")), (0, b"value"))
+        for node in 1, 2:
+            c.sigcont(node)
+        eq((m.proc.wait(LIMIT_S), stored("patient")), (0, b"v"))
 
     with t.claim("after an unmount without the helper, the next mount waits for the changes"), \
             with_change("drained") as m:

@@ -38,18 +38,11 @@ static int serve(struct sim_tap *tap, struct sim_node *n, const struct sim_clien
                  struct span request, struct blob **out)
 {
     const struct full_disks *full = container_of(tap, struct full_disks, tap);
-    struct answer refusal = {.kind = ANS_ERROR, .cluster = SIM_CLUSTER_ID, .status = 507};
-    struct buf head = {0};
-    struct value bytes;
 
     if (n->index >= full->n_nodes || !needs_room(request) ||
         !rng_chance(&n->sim->rng, full->chance))
         return sim_node_serve(n, from, request, out);
-    answer_encode(&head, (struct span){0}, &refusal);
-    assert_int_equal(value_copy(buf_span(&head), &bytes), 0);
-    buf_fini(&head);
-    *out = bytes.blob;
-    return 0;
+    return sim_answer_disk_full(out);
 }
 
 /* The replicas refuse by themselves. One that restarts gets another limit, and counts from zero. */

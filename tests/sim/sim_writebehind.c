@@ -24,6 +24,7 @@
 #include "common/proto/key_class.h"
 #include "common/proto/roots.h"
 #include "node/replica/present.h"
+#include "node/replica/tables/quotas.h"
 #include "tests/lib/admin.h"
 #include "tests/lib/behind.h"
 #include "tests/lib/schedule.h"
@@ -37,7 +38,7 @@
 #define FOREIGN_KEY span_str(MODEL_TREE "foreign") /* not in the model; the mount only reads it */
 #define JOURNAL span_of("\0journal/" MODEL_TREE "batch", 16)
 
-enum trouble { NO_TROUBLE, FAULTS, FAULTS_AND_CHANGES };
+enum trouble { NO_TROUBLE, FAULTS, FAULTS_AND_CHANGES, FULL_QUOTA, FULL_DISKS };
 
 struct plan {
     uint64_t seed;
@@ -74,6 +75,8 @@ struct run {
     struct actor actors[N_ACTORS];
     bool is_ending, blocks_clears;
     unsigned n_messages;
+    unsigned fills_after; /* so many of those, the quota or the disks are full */
+    unsigned n_exempt;    /* requests that they have taken all the same */
 
     struct tree_model model;
     struct tree_image states[CALLS_MAX + 1];
@@ -151,6 +154,34 @@ static enum sim_fate route(struct sim_tap *tap, const struct sim_client *from, u
                    !record_is_live(&m->record)
                ? SIM_RESET
                : SIM_DELIVER;
+}
+
+static bool needs_room(const struct message *m)
+{
+    return m->kind == MSG_STAGE ||
+           (m->kind == MSG_ACCEPT && m->record.size > 0 && !(m->flags & MSG_SAME_VALUE));
+}
+
+/* The first node's disk never fills, so a refused commit may be left on a minority. */
+static int serve_at_limit(struct sim_tap *tap, struct sim_node *n, const struct sim_client *from,
+                          struct span request, struct blob **out)
+{
+    struct run *run = container_of(tap, struct run, tap);
+    struct message m;
+
+    if (run->n_messages < run->fills_after || message_decode(request, &m, &(size_t){0}) < 0)
+        return sim_node_serve(n, from, request, out);
+    run->n_exempt += (m.flags & MSG_EXEMPT) != 0;
+    if (run->plan.trouble == FULL_QUOTA && !quotas_exist(replica_quotas(n->replica))) {
+        struct usage_table table = {.serial = 1};
+
+        usage_table_add(&table, (struct usage_row){.prefix = TREE, .limit = {1, 1}});
+        (void)quotas_install(replica_quotas(n->replica), &table);
+    }
+    if (run->plan.trouble == FULL_DISKS && n->index > 0 && needs_room(&m) &&
+        !(m.flags & MSG_EXEMPT))
+        return sim_answer_disk_full(out);
+    return sim_node_serve(n, from, request, out);
 }
 
 /* --- waiting ---------------------------------------------------------------------------------- */
@@ -267,6 +298,7 @@ static int write_key(struct run *run)
     run->extent = (struct extent){c->offset, c->length,
                                   pinned_of_value((struct value){blob, blob->data, c->length}), 0};
     blob_unref(blob);
+    args.exempt = true;
     args.deferral = draw(run, 0, 19) == 0 ? DEFER_NEVER : DEFER_ALWAYS;
     err = await(
         run, keycache_write(run->mount.cache, run->mount.process->client, &args, on_written, run));
@@ -292,6 +324,12 @@ static int perform(struct run *run, uint64_t number)
                                            : keycache_rename(kc, client, &rename, on_written, run));
 }
 
+static bool is_limit(const struct run *run, int err)
+{
+    return run->plan.trouble >= FULL_QUOTA &&
+           err == (run->plan.trouble == FULL_QUOTA ? -EDQUOT : -ENOSPC);
+}
+
 /* False: the call may or may not take effect, so the model cannot go on. */
 static bool change(struct run *run, struct model_call call)
 {
@@ -309,7 +347,8 @@ static bool change(struct run *run, struct model_call call)
                run->latest, call.kind, model_key(call.slot).data, model_key(call.to).data, err);
     if (err == 0 && brings_data && run->versions[call.serial] == UNWRITTEN)
         run->versions[call.serial] = WRITTEN;
-    if (err < 0 && err != -EHOSTDOWN && err != -EINTR && err != -EBUSY && !run->plan.has_rival)
+    if (err < 0 && err != -EHOSTDOWN && err != -EINTR && err != -EBUSY && !is_limit(run, err) &&
+        !run->plan.has_rival)
         (void)VIOLATE(run, "call %d of slot %u fails: %s", call.kind, call.slot, strerror(-err));
     return err == 0 || run->plan.has_rival;
 }
@@ -321,6 +360,8 @@ static int barrier(struct run *run)
                   ? 0
                   : await(run, keycache_barrier(b->cache, b->process->client, on_done, run));
 
+    if (err == -EDQUOT)
+        (void)VIOLATE(run, "a quota holds up a batch");
     if (err < 0 && err != -ESTALE)
         return err;
     run->stored = run->latest;
@@ -478,6 +519,7 @@ static void check_remains(struct run *run)
 
     run->observer = sim_client_start(run->sim, PATIENT_MS)->client; /* it knows the last ring */
     assert_int_equal(await(run, journal_recover(run->observer, TREE, on_done, run)), 0);
+    run->tap.serve = NULL; /* only the journal must get by without room */
     for (unsigned i = 1; i < MODEL_DIRS; i++) {
         struct await_args move = {.key = model_key(i)};
 
@@ -622,7 +664,7 @@ static struct run *run_new(struct plan plan)
                             .net = {.delay_us = 1000},
                             .clocks_apart_us = 1000000,
                             .repair = plan.trouble != NO_TROUBLE,
-                            .may_batch = true,
+                            .may_batch = plan.trouble < FULL_QUOTA,
                             .scrub_us = 2000000,
                             .repair_timeout_ms = 1000};
     struct keycache_opts cache = {.tree = TREE, .delay_ms = delays_ms[plan.seed / 2 % 3]};
@@ -702,7 +744,10 @@ static struct run *run_random(struct plan plan)
     else
         actor_start(run, PHOTOGRAPHER, start_cut, 400000);
     admin_start(&admin);
-    if (plan.trouble != NO_TROUBLE) {
+    if (plan.trouble >= FULL_QUOTA) {
+        run->fills_after = (unsigned)draw(run, 1, 600);
+        run->tap.serve = serve_at_limit;
+    } else if (plan.trouble != NO_TROUBLE) {
         run->sim->net = (struct sim_net){.delay_us = 1000,
                                          .lose = 3,
                                          .duplicate = 50,
@@ -723,7 +768,7 @@ static struct run *run_random(struct plan plan)
 }
 
 struct totals {
-    uint64_t n_calls, n_batches, n_conflicts, n_cuts, n_messages;
+    uint64_t n_calls, n_batches, n_conflicts, n_cuts, n_messages, n_exempt;
 };
 
 static void run_honestly(struct plan plan, struct totals *sum)
@@ -740,6 +785,7 @@ static void run_honestly(struct plan plan, struct totals *sum)
     sum->n_calls += run->latest;
     sum->n_batches += run->n_batches;
     sum->n_conflicts += run->n_conflicts;
+    sum->n_exempt += run->n_exempt;
     sum->n_cuts += run->n_cuts;
     sum->n_messages += run->n_messages;
     run_free(run);
@@ -757,6 +803,7 @@ static void run_batch(unsigned usual, enum trouble trouble, bool has_rival)
                   " cuts\n",
                   sum.n_calls, sum.n_batches, sum.n_conflicts, sum.n_cuts);
     assert_true(n == 1 || (sum.n_batches > 0 && (has_rival ? sum.n_conflicts : sum.n_cuts) > 0));
+    assert_true(n < 10 || trouble < FULL_QUOTA || sum.n_exempt > 0);
 }
 
 /* --- tests ------------------------------------------------------------------------------------ */
@@ -795,6 +842,18 @@ static void a_prefix_is_left_amid_changes_of_the_ring(void **state)
 {
     (void)state;
     run_batch(30, FAULTS_AND_CHANGES, false);
+}
+
+static void a_full_quota_holds_up_no_batch(void **state)
+{
+    (void)state;
+    run_batch(40, FULL_QUOTA, false);
+}
+
+static void a_prefix_is_left_when_the_disks_fill(void **state)
+{
+    (void)state;
+    run_batch(150, FULL_DISKS, false);
 }
 
 static void no_version_vanishes_beside_a_rival(void **state)
@@ -851,6 +910,8 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_kill_after_any_message_leaves_a_prefix),
         cmocka_unit_test(a_prefix_is_left_amid_faults),
         cmocka_unit_test(a_prefix_is_left_amid_changes_of_the_ring),
+        cmocka_unit_test(a_full_quota_holds_up_no_batch),
+        cmocka_unit_test(a_prefix_is_left_when_the_disks_fill),
         cmocka_unit_test(no_version_vanishes_beside_a_rival),
         cmocka_unit_test(later_batches_do_not_overtake_a_journal_that_is_left),
         cmocka_unit_test(the_checker_catches_planted_faults),

@@ -10,6 +10,7 @@
 
 #include <cmocka.h>
 
+#include "common/client/blocks/blocks.h"
 #include "common/client/cut/cut.h"
 #include "common/client/journal/codec.h"
 #include "common/proto/attrs/marker.h"
@@ -399,7 +400,7 @@ static void a_conflict_keeps_both_versions(void **state)
     assert_int_equal(m[0].outcome, MUTATION_COPIED);
     assert_value(r, buf_span(&m[0].copy_key), span_str("ours"));
     assert_int_not_equal(r->got.rec.rec.rdev, r->edits[0].after.rdev);
-    assert_int_equal(m[0].rival.rec.size, 6);
+    assert_int_equal(m[0].theirs.rec.size, 6);
     assert_value(r, buf_span(&m[1].copy_key), large());
     assert_int_equal(m[2].outcome, MUTATION_SKIPPED);
     assert_int_equal(m[3].outcome, MUTATION_SUPERSEDED);
@@ -408,7 +409,7 @@ static void a_conflict_keeps_both_versions(void **state)
         assert_text(r, r->edits[i].key, "theirs");
 }
 
-static void a_copy_outlives_the_lease_of_its_base(void **state)
+static void a_copy_without_its_base_has_only_the_appended_bytes(void **state)
 {
     struct rig *r = *state;
 
@@ -419,9 +420,8 @@ static void a_copy_outlives_the_lease_of_its_base(void **state)
     read_result_fini(&r->got);
     sim_run(r->sim, 200000000);
     assert_int_equal(store(r), 0);
-    assert_int_equal(look_at(r, buf_span(&r->mutations[0].copy_key))->size, LARGE_LEN + 1);
-    assert_int_equal(r->got.value.data[0], 0);
-    assert_int_equal(r->got.value.data[LARGE_LEN], 'x');
+    assert_int_equal(r->mutations[0].outcome, MUTATION_COPIED_IN_PART);
+    assert_value(r, buf_span(&r->mutations[0].copy_key), span_str("x"));
 }
 
 static void the_names_of_copies_are_within_the_limits(void **state)
@@ -518,7 +518,7 @@ static void a_late_writer_revives_and_copies_nothing(void **state)
     assert_int_equal(redo_set_of_batch(&r->batch, &set), 0);
     assert_int_equal(redo_judge(&set, &set.records[0], &r->got.rec.rec, APPLIERS_MAYBE),
                      MUTATION_COPIED);
-    redo_copy_key(&set, &set.records[0], &copy);
+    conflict_copy_key(set.records[0].key, redo_id(&set, &set.records[0]), COPY_WHOLE, &copy);
     assert_false(record_is_live(look_at(r, buf_span(&copy))));
     redo_set_fini(&set);
     buf_fini(&copy);
@@ -627,32 +627,91 @@ static void limit_to(struct rig *r, const char *prefix, struct usage limit)
     }
 }
 
-static void a_quota_refuses_a_whole_batch_or_nothing(void **state)
+static void no_quota_refuses_a_batch(void **state)
 {
     struct rig *r = *state;
 
+    limit_to(r, "t/q/", (struct usage){1, 1});
     put(r, "t/q/a", "1234");
-    put(r, "t/q/b", "5678");
+    write_at(r, "t/q/b", 0, large());
     store_and_begin(r);
-    sim_run(r->sim, 100000);
+    put(r, "t/q/alone", "5678");
+    store_and_begin(r);
+    assert_text(r, "t/q/alone", "5678");
     assert_int_equal(r->n_usage_messages, 0);
-    limit_to(r, "t/q/", (struct usage){6, 2}); /* which is overrun already */
-    put(r, "t/outside", "a long value");
-    put(r, "t/q/c", "12"); /* stored first, and so beyond both limits */
-    erase(r, "t/q/a");
+}
+
+static void on_staged(void *arg, struct stage_result *res)
+{
+    struct rig *r = arg;
+    struct extent *e = &r->edits[r->batch.n - 1].extent;
+
+    pinned_unref(e->source);
+    e->source = pinned_ref(res->pinned);
+    on_done(r, res->err, &res->why);
+}
+
+/* Adds a large file whose blocks were staged, and have expired. */
+static void put_expired(struct rig *r, const char *key)
+{
+    struct edit *e = write_at(r, key, 0, large());
+    struct stage_args args = {.key = span_str(key), .patch = {0, LARGE_LEN, &e->extent, 1}};
+
+    assert_int_equal(await(r, client_stage(r->writer->client, &args, on_staged, r)), 0);
+    r->fate = SIM_RESET;
+    sim_run(r->sim, 200000000);
+    r->fate = SIM_DELIVER;
+    sim_run(r->sim, 3000000);
+}
+
+static void rename_key(struct rig *r, const char *from, const char *to, const char *text)
+{
+    struct edit *target = put(r, to, text);
+
+    erase(r, from);
+    target->after = r->edits[r->batch.n - 1].before.rec;
+}
+
+static void expired_data_takes_only_deletions_with_it(void **state)
+{
+    struct rig *r = *state;
+
+    put(r, "t/f", "original");
+    put(r, "t/from", "renamed");
     store_and_begin(r);
-    sim_run(r->sim, 100000);
-    for (unsigned i = 0; i < 3; i++) {
-        put(r, i == 1 ? "t/q/d" : "t/q/c", i == 1 ? "1" : "123");
-        if (i < 2)
-            put(r, "t/outside", "");
-        if (i == 1)
-            put(r, "t/q/b", "1");
-        assert_int_equal(store(r), -EDQUOT);
-        assert_text(r, "t/outside", "a long value");
-        begin(r);
-    }
-    assert_false(record_is_live(look_at(r, JOURNAL)));
+    put_expired(r, "t/f.gz");
+    erase(r, "t/f");
+    put(r, "t/small", "small");
+    rename_key(r, "t/from", "t/to", "renamed");
+    assert_int_equal(store(r), 0);
+    assert_int_equal(r->mutations[0].outcome, MUTATION_LOST);
+    assert_int_equal(r->mutations[1].outcome, MUTATION_WITHDRAWN);
+    assert_text(r, "t/small", "small");
+    assert_text(r, "t/to", "renamed");
+    assert_false(record_is_live(look(r, "t/from")) || record_is_live(look(r, "t/f.gz")));
+    begin(r);
+    put_expired(r, "t/f");
+    assert_int_equal(store(r), 0);
+    assert_int_equal(r->mutations[0].outcome, MUTATION_LOST);
+    assert_text(r, "t/f", "original");
+}
+
+static void a_replayed_rename_that_conflicts_leaves_two_numbers(void **state)
+{
+    struct rig *r = *state;
+    uint64_t number;
+
+    number = put(r, "t/from", "old")->after.rdev;
+    store_and_begin(r);
+    rename_key(r, "t/from", "t/to", "old");
+    commit_only(r);
+    rival(r, "t/from", "theirs");
+    recover(r, "t/");
+    assert_int_equal(look(r, "t/from")->rdev, number);
+    assert_text(r, "t/to", "old");
+    assert_int_not_equal(r->got.rec.rec.rdev, number);
+    assert_int_equal(store(r), 0);
+    assert_int_equal(r->mutations[0].result.rec.rdev, r->got.rec.rec.rdev);
 }
 
 static int try_cut(struct rig *r)
@@ -722,7 +781,7 @@ int main(void)
         TEST(a_rename_leaves_a_forward),
         TEST(an_alias_leads_to_its_home),
         TEST(a_conflict_keeps_both_versions),
-        TEST(a_copy_outlives_the_lease_of_its_base),
+        TEST(a_copy_without_its_base_has_only_the_appended_bytes),
         TEST(the_names_of_copies_are_within_the_limits),
         TEST(a_directory_stays_for_a_rivals_key),
         TEST(only_the_rights_of_a_marker_conflict),
@@ -730,7 +789,9 @@ int main(void)
         TEST(a_late_writer_revives_and_copies_nothing),
         TEST(a_name_that_is_used_often_is_no_conflict),
         TEST(a_dead_writers_commit_cannot_follow_a_recovery),
-        TEST(a_quota_refuses_a_whole_batch_or_nothing),
+        TEST(no_quota_refuses_a_batch),
+        TEST(expired_data_takes_only_deletions_with_it),
+        TEST(a_replayed_rename_that_conflicts_leaves_two_numbers),
         TEST(no_cut_is_made_amid_a_batch),
         TEST(a_replay_stays_in_its_tree),
         cmocka_unit_test(a_journal_needs_the_right_to_its_whole_tree),

@@ -23,7 +23,7 @@ static void append(struct overlay *l, struct extent e)
 
     if (e.source == NULL || e.length == 0)
         return;
-    assert(e.source_offset + e.length <= e.source->size);
+    assert(e.source_offset + e.length <= e.source->size && !pinned_is_patched(e.source));
     if (last != NULL && extent_end(last) == e.offset && last->source == e.source &&
         extent_source_at(last, e.offset) == e.source_offset) {
         last->length += e.length;

@@ -1,11 +1,21 @@
 /* pinned.c - reference-counted handles to immutable values. */
 #include "common/client/blocks/pinned.h"
 
+#include <assert.h>
 #include <stdatomic.h>
 #include <stdlib.h>
 
+#include "common/base/minmax.h"
 #include "common/client/blocks/blocks_impl.h"
+#include "common/client/blocks/extents.h"
 #include "common/client/blocks/lease.h"
+
+struct patched {
+    struct extents extents;
+    struct pinned *below;
+    uint64_t keep;
+    size_t memory;
+};
 
 static struct pinned *pinned_new(enum pinned_kind kind, uint64_t size)
 {
@@ -92,6 +102,11 @@ void pinned_unref(struct pinned *s)
 {
     if (s == NULL || atomic_fetch_sub_explicit(&s->refs, 1, memory_order_acq_rel) > 1)
         return;
+    if (s->patched != NULL) {
+        extents_fini(&s->patched->extents);
+        pinned_unref(s->patched->below);
+        free(s->patched);
+    }
     block_lease_free(s->lease);
     value_fini(&s->bytes);
     buf_fini(&s->key);
@@ -127,4 +142,64 @@ bool pinned_same(const struct pinned *a, const struct pinned *b)
 {
     return a->kind == b->kind && a->size == b->size && a->bytes.data == b->bytes.data &&
            block_ref_eq(a->root, b->root) && a->value_id == b->value_id;
+}
+
+/* --- patched values --- */
+
+struct pinned *pinned_of_patch(const struct patch *patch, struct pinned *below)
+{
+    struct pinned *s = pinned_new(PINNED_PATCHED, patch->size);
+    struct patched *p = s != NULL ? s->patched = calloc(1, sizeof(*p)) : NULL;
+
+    assert(patch->keep <= pinned_size(below));
+    if (p == NULL || extents_reserve(&p->extents, patch->n_extents) < 0) {
+        pinned_unref(s);
+        return NULL;
+    }
+    p->below = pinned_ref(below);
+    p->keep = patch->keep;
+    p->memory = pinned_memory(below);
+    for (size_t i = 0; i < patch->n_extents; i++) {
+        const struct extent *e = &patch->extents[i];
+
+        p->extents.at[p->extents.n++] = *e;
+        p->memory += min_u64(e->length, pinned_memory(pinned_ref(e->source)));
+    }
+    return s;
+}
+
+bool pinned_is_patched(const struct pinned *s)
+{
+    return s != NULL && s->kind == PINNED_PATCHED;
+}
+
+void pinned_resolve(struct extent *range)
+{
+    while (pinned_is_patched(range->source)) {
+        const struct patched *p = range->source->patched;
+        uint64_t at = range->source_offset, end;
+        size_t i = extents_search(&p->extents, at);
+
+        end = i < p->extents.n ? p->extents.at[i].offset : UINT64_MAX;
+        if (end <= at) {
+            const struct extent *e = &p->extents.at[i];
+
+            range->source = e->source;
+            range->source_offset = e->source_offset + (at - e->offset);
+            end = extent_end(e);
+        } else if (at < p->keep) {
+            range->source = p->below;
+            end = min_u64(end, p->keep);
+        } else {
+            range->source = NULL;
+        }
+        range->length = min_u64(range->length, end - at);
+    }
+}
+
+size_t pinned_memory(const struct pinned *s)
+{
+    if (pinned_is_patched(s))
+        return s->patched->memory;
+    return s != NULL ? s->bytes.len : 0;
 }

@@ -47,4 +47,15 @@ struct patch {
     size_t n_extents;
 };
 
+/*
+ * Pins a patch over `below`, which may be NULL if it keeps nothing. No byte is copied. The result
+ * can be read only through pinned_resolve(), and is no source for a write. NULL: out of memory.
+ */
+struct pinned *pinned_of_patch(const struct patch *patch, struct pinned *below);
+bool pinned_is_patched(const struct pinned *s);
+/* If the range's source is patched, shortens it to a prefix with an ordinary source (borrowed). */
+void pinned_resolve(struct extent *range);
+/* Returns how many of its bytes are in this process. */
+size_t pinned_memory(const struct pinned *s);
+
 #endif

@@ -7,7 +7,7 @@
 
 struct client;
 
-enum pinned_kind { PINNED_LOCAL, PINNED_TREE, PINNED_FLAT };
+enum pinned_kind { PINNED_LOCAL, PINNED_TREE, PINNED_FLAT, PINNED_PATCHED };
 
 struct pinned {
     _Atomic unsigned refs;
@@ -19,6 +19,7 @@ struct pinned {
     struct ballot version;     /* FLAT */
     uint64_t value_id;         /* FLAT: see record_value_id() */
     struct block_lease *lease; /* or NULL */
+    struct patched *patched;   /* PATCHED */
 };
 
 /* These two run on the client's thread, and return 0 or -ENOMEM. */

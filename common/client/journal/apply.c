@@ -9,16 +9,14 @@
  * Appliers also refuse each other's ballots, so a slow batch would get slower with each replay. One
  * that makes progress therefore *renews* the journal, by storing it again, and the nodes wait.
  */
+#include <assert.h>
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/base/hash.h"
-#include "common/base/id_map.h"
 #include "common/base/log.h"
 #include "common/base/minmax.h"
-#include "common/client/blocks/overlay.h"
-#include "common/client/journal/steps.h"
+#include "common/client/journal/applying.h"
 #include "common/proto/attrs/marker.h"
 #include "common/proto/key_class.h"
 #include "common/proto/rename_note.h"
@@ -32,52 +30,20 @@
 #define CHECK_EVERY_US 1000000U /* far less than tombstones, and the ids in them, are kept */
 #define RENEW_EVERY_US (JOURNAL_ABANDONED_US / 4)
 
-/* In this order a reader finds no entry without its directory, and no file without a name. */
-enum phase {
-    PHASE_MARKERS,
-    PHASE_NEW,
-    PHASE_REPLACE,
-    PHASE_ALIASES,
-    PHASE_COPIES,
-    PHASE_DELETE,
-    PHASE_SURVEY, /* lists the directories that are to go */
-    PHASE_DELETE_MARKERS,
-    PHASE_DONE,
-};
-
-/* The progress of one change. */
-struct task {
-    struct applying *a;
-    const struct redo *rd;
-    enum phase phase;       /* in which its next step is due */
-    uint64_t begun_us;      /* its last step */
-    bool occupied;          /* a marker with a rival's keys below it */
-    struct buf key;         /* of its conflict copy; in a survey, the last one that was listed */
-    struct overlay overlay; /* the value of the copy ... */
-    struct patch patch;     /* ... as a patch */
-};
-
-struct applying {
-    struct job job;
-    const struct redo_set *set;
-    enum commitment how;
-    struct task *tasks;     /* by change */
-    struct id_map arrivals; /* by file id: 1 + the index of the change that puts the file */
-    enum phase phase;
-    size_t next;             /* task */
-    uint64_t alone_until_us; /* no replay begins before */
-    uint64_t check_us;       /* when the journal must be read again */
-    uint64_t renew_us;       /* when it is to be stored again; UINT64_MAX: not without progress */
-    struct op *renewal;
-    bool cleared;   /* somebody else has completed the batch: only find out what became of it */
-    int err;        /* the first failure ... */
-    struct err why; /* ... and its reason */
-    struct window window;
-    unsigned width; /* of the window, at present */
-};
-
-static void fail(struct task *t, int err, const struct err *why)
+/* Blocks that have expired since the commit are still in the journal, where a replay finds them. */
+static bool has_lost_data(const struct task *t, int err)
 {
+    return t->rd->report != NULL && t->rd->report->outcome == MUTATION_PENDING &&
+           !redo_deletes(t->rd) && !t->rd->same_value &&
+           (err == -EBADMSG || (err == -ESTALE && !is_journaled(t->a->how)));
+}
+
+void task_fail(struct task *t, int err, const struct err *why)
+{
+    if (has_lost_data(t, err)) {
+        t->rd->report->outcome = MUTATION_LOST;
+        err = -ENODATA;
+    }
     if (t->a->err == 0)
         t->a->err =
             err_set(&t->a->why, err, "%.200s: %s", log_quote(t->rd->key.data, t->rd->key.len),
@@ -118,7 +84,10 @@ static void on_renewed(void *arg, struct write_result *res)
 static void renew_if_due(struct applying *a)
 {
     struct op *op = &a->job.op;
-    struct write_args args = {.key = buf_span(&op->key), .edit = renew_edit, .ctx = a};
+    struct write_args args = {.key = buf_span(&op->key),
+                              .edit = renew_edit,
+                              .ctx = a,
+                              .timeout_ms = op->c->opts.timeout_ms};
 
     if (now_us(a) >= a->renew_us) {
         a->renew_us = now_us(a) + RENEW_EVERY_US;
@@ -130,81 +99,135 @@ static void renew_if_due(struct applying *a)
 
 /* --- outcomes --------------------------------------------------------------------------------- */
 
-/* rec: the result, or what the rival has stored. */
-static void conclude(struct task *t, enum mutation_outcome outcome, const struct record *rec)
+/* Returns the task that stores t's file under another key, or NULL. */
+static struct task *arrival_of(const struct task *t)
+{
+    uint64_t file = t->rd->base.identity;
+    uint64_t place = file != 0 ? id_map_get(&t->a->arrivals, file) : 0;
+
+    return place != 0 && &t->a->tasks[place - 1] != t ? &t->a->tasks[place - 1] : NULL;
+}
+
+/* Call with the record that has made a conflict of t. */
+static void note_twin(const struct task *t, const struct record *theirs)
+{
+    struct task *arrival = arrival_of(t);
+
+    if (arrival != NULL && record_is_live(theirs) && record_file_id(theirs) == t->rd->base.identity)
+        arrival->has_twin = true;
+}
+
+void task_conclude(struct task *t, enum mutation_outcome outcome, const struct record *rec)
 {
     struct mutation *m = t->rd->report;
-    bool is_ours = outcome == MUTATION_STORED || outcome == MUTATION_COPIED;
+    bool is_ours = outcome != MUTATION_SUPERSEDED && outcome != MUTATION_SKIPPED;
 
+    assert(outcome != MUTATION_PENDING && t->phase == t->a->phase);
     t->phase = PHASE_DONE;
     begin_renewing(t->a);
     if (m == NULL)
         return;
-    if (record_replace(is_ours ? &m->result : &m->rival, rec) < 0 ||
-        (outcome == MUTATION_COPIED && buf_set(&m->copy_key, buf_span(&t->key)) < 0))
-        fail(t, -ENOMEM, NULL);
+    if (record_replace(is_ours ? &m->result : &m->theirs, rec) < 0 ||
+        (is_ours && t->a->phase == PHASE_COPIES && buf_set(&m->copy_key, buf_span(&t->key)) < 0))
+        task_fail(t, -ENOMEM, NULL);
+    else if (outcome == MUTATION_STORED && m->merged != MERGED_NOTHING)
+        m->outcome = MUTATION_MERGED;
     else
         m->outcome = outcome;
 }
 
-static struct op *start_write(struct task *t, struct span key, edit_fn *edit, write_done_fn *done,
-                              struct window_slot *slot)
+/* The mount has checked the quotas before it accepted the change. */
+struct op *task_write(struct task *t, struct write_args args, write_done_fn *done,
+                      struct window_slot *slot)
 {
-    struct write_args args = {.key = key,
-                              .edit = edit,
-                              .ctx = t,
-                              .id = redo_id(t->a->set, t->rd),
-                              .exempt = is_journaled(t->a->how),
-                              .thrifty = true};
+    struct op *op;
 
-    return write_begin(t->a->job.op.c, &args, done, slot);
+    args.ctx = t;
+    args.exempt = args.thrifty = true;
+    op = write_begin(t->a->job.op.c, &args, done, slot);
+    if (op != NULL)
+        op->uses_reserve = t->a->job.op.uses_reserve;
+    return op;
 }
 
 /* --- the change itself ------------------------------------------------------------------------ */
 
-static enum mutation_outcome judge(const struct task *t, const struct record *cur)
+static enum appliers other_appliers(const struct task *t)
 {
-    const struct applying *a = t->a;
-    bool is_alone = now_us(a) < a->alone_until_us;
-
-    return redo_judge(a->set, t->rd, cur,
-                      a->cleared || t->occupied ? APPLIERS_DECIDE
-                      : is_alone                ? APPLIERS_NONE
-                                                : APPLIERS_MAYBE);
+    if (t->a->cleared || t->occupied)
+        return APPLIERS_DECIDE;
+    return now_us(t->a) < t->a->alone_until_us ? APPLIERS_NONE : APPLIERS_MAYBE;
 }
 
-/* Lets other mounts' writers follow a file that the batch moves to another key. */
-static void add_forward(const struct task *t, const struct record *cur, struct buf *notes)
+static enum mutation_outcome judge(const struct task *t, const struct record *cur)
 {
-    const struct redo *records = t->a->set->records;
-    uint64_t file = t->rd->base.identity;
-    uint64_t arrival = file != 0 ? id_map_get(&t->a->arrivals, file) : 0;
+    return redo_judge(t->a->set, t->rd, cur, other_appliers(t));
+}
 
-    if (arrival != 0 && &records[arrival - 1] != t->rd && !record_is_alias(&t->rd->after))
-        notes_add_forward(notes, file, records[arrival - 1].key, cur->notes);
+/*
+ * Only the writer merges, since the journal does not say what the programs did. It must be certain
+ * that the change is not applied yet, or it would append twice. Its write has the change's usual
+ * id, so a later replay finds that applied. One that runs at the same time may add a needless copy.
+ */
+static bool may_merge(const struct task *t, const struct record *cur)
+{
+    enum appliers others = other_appliers(t);
+
+    if (t->rd->report == NULL || others == APPLIERS_DECIDE || arrival_of(t) != NULL ||
+        record_is_recent(cur, redo_id(t->a->set, t->rd)))
+        return false;
+    return others == APPLIERS_NONE || redo_would_show(t->rd, cur);
+}
+
+static int draft_merge(struct task *t, const struct record *cur, struct draft *next)
+{
+    struct mutation *m = t->rd->report;
+    int err;
+
+    if (t->merge == NULL && (t->merge = calloc(1, sizeof(*t->merge))) == NULL)
+        return -ENOMEM;
+    err = merge_mutation(m, cur, t->merge);
+    if (err < 0)
+        return err == -ESTALE ? -EALREADY : err;
+    if (t->merge->taken > m->merged) /* any of its drafts may be the one that is stored */
+        m->merged = t->merge->taken;
+    next->rec = t->merge->rec;
+    next->patch = &t->merge->patch;
+    return 0;
 }
 
 static int change_edit(void *ctx, const struct record *cur, struct value cur_value,
                        struct draft *next)
 {
-    const struct task *t = ctx;
+    struct task *t = ctx;
+    const struct task *arrival = arrival_of(t);
 
     (void)cur_value;
     if (judge(t, cur) != MUTATION_PENDING)
-        return -EALREADY;
+        return may_merge(t, cur) ? draft_merge(t, cur, next) : -EALREADY;
     next->rec = t->rd->after;
     next->patch = &t->rd->patch;
-    add_forward(t, cur, next->notes);
+    /* The forward lets other mounts' writers follow a file that moves to another key. */
+    if (arrival != NULL && !record_is_alias(&t->rd->after))
+        notes_add_forward(next->notes, t->rd->base.identity, arrival->rd->key, cur->notes);
     return next->notes->err;
 }
 
-static void note_conflict(struct task *t, const struct record *rival)
+static void take_verdict(struct task *t, const struct record *rec)
 {
+    enum mutation_outcome outcome = judge(t, rec);
     struct mutation *m = t->rd->report;
 
+    if (outcome == MUTATION_SKIPPED || outcome == MUTATION_COPIED)
+        note_twin(t, rec);
+    if (outcome != MUTATION_COPIED) {
+        task_conclude(t, outcome, rec);
+        return;
+    }
+    assert(t->phase < PHASE_COPIES);
     t->phase = PHASE_COPIES;
-    if (m != NULL && record_replace(&m->rival, rival) < 0)
-        fail(t, -ENOMEM, NULL);
+    if (m != NULL && record_replace(&m->theirs, rec) < 0)
+        task_fail(t, -ENOMEM, NULL);
 }
 
 static void adapt_width(struct applying *a, const struct task *t)
@@ -223,81 +246,27 @@ static void on_changed(void *arg, struct write_result *res)
 
     adapt_width(t->a, t);
     if (res->err == 0 && ballot_is_none(rec->version))
-        fail(t, -ENOMEM, NULL);
+        task_fail(t, -ENOMEM, NULL);
     else if (res->err < 0 && res->err != -EALREADY)
-        fail(t, res->err, &res->why);
-    else if (judge(t, rec) == MUTATION_COPIED)
-        note_conflict(t, rec);
+        task_fail(t, res->err, &res->why);
+    else if (judge(t, rec) == MUTATION_PENDING) /* later writes have undone it, and hide it */
+        task_conclude(t, MUTATION_SUPERSEDED, rec);
     else
-        conclude(t, judge(t, rec), rec);
+        take_verdict(t, rec);
+    if (res->err == -EFBIG && t->merge != NULL) /* the next attempt makes a copy instead */
+        t->rd->report->delta = NULL;
     job_slot_ended(slot);
 }
 
-/* --- its conflict copy ------------------------------------------------------------------------ */
-
-/* An alias keeps its link id, which its home counts. Any other copy is a new file. */
-static int copy_edit(void *ctx, const struct record *cur, struct value cur_value,
-                     struct draft *next)
+static struct op *start_change(struct task *t, struct window_slot *slot)
 {
-    const struct task *t = ctx;
-    uint64_t id = redo_id(t->a->set, t->rd);
+    const struct delta *d = t->rd->report != NULL ? t->rd->report->delta : NULL;
+    struct write_args args = {.key = t->rd->key,
+                              .edit = change_edit,
+                              .id = redo_id(t->a->set, t->rd),
+                              .patches = d != NULL && d->written.n > 0};
 
-    (void)cur_value;
-    if (t->a->cleared || record_is_live(cur) || record_is_recent(cur, id))
-        return -EALREADY;
-    next->rec = t->rd->after;
-    next->patch = &t->patch;
-    if (record_is_alias(&next->rec))
-        return 0;
-    next->rec.links = (struct links){0};
-    next->rec.generation = hash_fmix64(id) | 1;
-    next->rec.rdev = record_renumbered(&next->rec, next->rec.generation);
-    return 0;
-}
-
-static struct op *start_copy(struct task *t, bool with_base, struct window_slot *slot);
-
-static void on_copied(void *arg, struct write_result *res)
-{
-    struct window_slot *slot = arg;
-    struct task *t = slot->item;
-    const struct record *rec = &res->rec.rec;
-    bool lost = res->err == -ESTALE || res->err == -EBADMSG;
-
-    /* The rival's write has ended the base's lease. Our bytes over zeros are better than none. */
-    if (lost && !block_is_hole(t->overlay.base) && !t->a->job.ending) {
-        slot->op = start_copy(t, false, slot);
-        if (slot->op != NULL)
-            return;
-        fail(t, -ENOMEM, NULL);
-    } else if (res->err < 0 && res->err != -EALREADY) {
-        fail(t, res->err, &res->why);
-    } else if (record_is_live(rec) || record_is_recent(rec, redo_id(t->a->set, t->rd))) {
-        conclude(t, MUTATION_COPIED, rec);
-    } else if (t->rd->report != NULL) { /* the replay met no conflict, and later writes hide that */
-        conclude(t, MUTATION_SUPERSEDED, &t->rd->report->rival.rec);
-    }
-    job_slot_ended(slot);
-}
-
-static struct op *start_copy(struct task *t, bool with_base, struct window_slot *slot)
-{
-    const struct redo *rd = t->rd;
-    struct pinned *base = NULL;
-    int err = 0;
-
-    overlay_fini(&t->overlay);
-    buf_clear(&t->key);
-    redo_copy_key(t->a->set, rd, &t->key);
-    if (with_base && rd->patch.keep > 0 && rd->base.tree_size > 0)
-        err = pinned_of_tree(t->a->job.op.c, rd->key, rd->base.root, rd->base.tree_size, &base);
-    if (err == 0)
-        err = overlay_init(&t->overlay, &rd->patch, base);
-    pinned_unref(base);
-    if (err < 0 || t->key.err < 0)
-        return NULL;
-    t->patch = (struct patch){0, t->overlay.size, t->overlay.extents, t->overlay.n};
-    return start_write(t, buf_span(&t->key), copy_edit, on_copied, slot);
+    return task_write(t, args, on_changed, slot);
 }
 
 /* --- the survey of a directory that is to go -------------------------------------------------- */
@@ -333,14 +302,14 @@ static void on_surveyed(void *arg, struct list_result *res)
     struct entry e;
 
     if (res->err < 0)
-        fail(t, res->err, &res->why);
+        task_fail(t, res->err, &res->why);
     for (struct cursor c = cursor_of(buf_span(&res->entries)); entry_next(&c, &e) == 1;)
         note_entry(t->a, t->rd->key, &e);
     if (t->a->err == 0 && res->more && !t->a->job.ending) {
         slot->op = buf_set(&t->key, buf_span(&res->next)) == 0 ? start_survey(t, slot) : NULL;
         if (slot->op != NULL)
             return;
-        fail(t, -ENOMEM, NULL);
+        task_fail(t, -ENOMEM, NULL);
     }
     job_slot_ended(slot);
 }
@@ -375,14 +344,35 @@ static bool is_check_due(const struct applying *a)
 static void start_task(struct applying *a, struct task *t)
 {
     struct window_slot *slot = window_enter(&a->window, t, min_u64(t->rd->patch.size, CHUNK_SIZE));
-    struct op *op = a->phase == PHASE_COPIES ? start_copy(t, true, slot)
-                    : a->phase == PHASE_SURVEY
-                        ? start_survey(t, slot)
-                        : start_write(t, t->rd->key, change_edit, on_changed, slot);
+    struct op *op;
 
+    if (a->phase == PHASE_COPIES)
+        op = conflict_copy(t, COPY_WHOLE, slot);
+    else if (a->phase == PHASE_RENUMBER)
+        op = conflict_renumber(t, slot);
+    else if (a->phase == PHASE_SURVEY)
+        op = start_survey(t, slot);
+    else
+        op = start_change(t, slot);
     t->begun_us = now_us(a);
     if (window_begun(slot, op) < 0)
-        fail(t, -ENOMEM, NULL);
+        task_fail(t, -ENOMEM, NULL);
+}
+
+static void begin_next_phase(struct applying *a)
+{
+    assert(a->window.n == 0 && a->phase < PHASE_DONE);
+    a->phase++;
+    a->next = 0;
+    if (a->phase != PHASE_COPIES && a->phase != PHASE_RENUMBER)
+        return;
+    for (struct task *t = a->tasks; t < a->tasks + a->set->n; t++) {
+        if (a->phase == PHASE_RENUMBER && t->has_twin)
+            t->phase = PHASE_RENUMBER;
+        if (t->phase ==
+            a->phase) /* its conflict is real only if the batch is still the journal's */
+            a->check_us = 0;
+    }
 }
 
 /* Returns the next task that may start now, or NULL. */
@@ -396,11 +386,7 @@ static struct task *next_task(struct applying *a)
                 return has_room ? &a->tasks[a->next] : NULL;
         if (a->window.n > 0)
             break;
-        a->phase++;
-        a->next = 0;
-        for (size_t i = 0; a->phase == PHASE_COPIES && i < a->set->n; i++)
-            if (a->tasks[i].phase == PHASE_COPIES)
-                a->check_us = 0;
+        begin_next_phase(a);
     }
     return NULL;
 }
@@ -436,6 +422,9 @@ static void applying_finish(struct job *job, int err)
     for (size_t i = 0; a->tasks != NULL && i < a->set->n; i++) {
         buf_fini(&a->tasks[i].key);
         overlay_fini(&a->tasks[i].overlay);
+        if (a->tasks[i].merge != NULL)
+            merge_fini(a->tasks[i].merge);
+        free(a->tasks[i].merge);
     }
     free(a->tasks);
     id_map_fini(&a->arrivals);
@@ -475,24 +464,31 @@ static int plan(struct applying *a)
             id_map_set(&a->arrivals, record_file_id(&rd->after), i + 1) < 0)
             return -ENOMEM;
     }
-    /* The times of a directory are not worth a phase of their own. */
-    for (struct task *t = a->tasks; t < a->tasks + a->set->n; t++)
+    for (struct task *t = a->tasks; t < a->tasks + a->set->n; t++) {
+        const struct mutation *m = t->rd->report;
+
+        if (m != NULL && (m->outcome == MUTATION_SKIPPED || mutation_is_copied(m)))
+            note_twin(t, &m->theirs.rec); /* found by an earlier attempt */
+        /* The times of a directory are not worth a phase of their own. */
         if (t->phase == PHASE_MARKERS && redo_is_touch(t->rd))
             t->phase = first;
+    }
     return 0;
 }
 
-struct op *redo_apply(struct job *parent, const struct redo_set *set, enum commitment how)
+struct op *redo_apply(struct job *parent, const struct redo_set *set, enum commitment how,
+                      op_done_fn *done)
 {
     static const struct job_type type = {sizeof(struct applying), OP_OF_NODE, applying_step,
                                          applying_finish};
     struct client *c = parent->op.c;
-    struct applying *a = job_new_untimed(&type, c, buf_span(&parent->op.key), job_resume, parent);
+    struct applying *a = job_new_untimed(&type, c, buf_span(&parent->op.key), done, parent);
 
     if (a == NULL)
         return NULL;
     a->set = set;
     a->how = how;
+    a->job.op.uses_reserve = parent->op.uses_reserve;
     a->job.window = &a->window;
     window_init(&a->window, a, WINDOW_SIZE_MAX, WINDOW_BYTES_MAX);
     a->width = WIDTH_FIRST;

@@ -1,6 +1,7 @@
 /* codec.c - lays a redo set out as one value, and reads it back. */
 #include "common/client/journal/codec.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <stdlib.h>
 
@@ -30,6 +31,7 @@ static bool is_long(const struct extent *run, size_t n)
 
 static void append(struct journal_value *v, struct extent e)
 {
+    assert(e.length > 0);
     e.offset = v->patch.size;
     v->extents[v->patch.n_extents++] = e;
     v->patch.size += e.length;
@@ -125,6 +127,7 @@ void journal_share(struct redo_set *set, const struct journal_value *v, struct p
     const struct extent *place = v->extents;
     struct value local;
 
+    assert(pinned_size(stored) == v->patch.size);
     for (const struct redo *rd = set->records; rd < set->records + set->n; rd++) {
         for (size_t i = 0, n; i < rd->patch.n_extents; i += n) {
             struct extent *run = set->extents + (rd->patch.extents - set->extents) + i;

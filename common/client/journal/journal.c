@@ -1,14 +1,36 @@
-/* journal.c - what the writer of a batch does: admit, commit, apply, clear. */
+/* journal.c - what the writer of a batch does: rebase, commit, apply, clear (see journal.h). */
 #include "common/client/journal/journal.h"
 
+#include <assert.h>
 #include <errno.h>
+#include <stdlib.h>
 
+#include "common/base/transition.h"
 #include "common/client/journal/codec.h"
 #include "common/client/journal/steps.h"
 #include "common/proto/key_class.h"
 #include "common/proto/roots.h"
 
-enum step { STEP_ADMIT, STEP_PLAN, STEP_COMMIT, STEP_APPLY, STEP_CLEAR, STEP_DONE };
+enum step { STEP_REBASE, STEP_PLAN, STEP_COMMIT, STEP_APPLY, STEP_SALVAGE, STEP_CLEAR, STEP_DONE };
+
+/* The steps of one call of journal_store(). It plans again only with fewer mutations. */
+static const unsigned steps[] = {
+    [STEP_REBASE] = TO(STEP_PLAN),
+    [STEP_PLAN] = TO(STEP_COMMIT) | TO(STEP_APPLY),
+    [STEP_COMMIT] = TO(STEP_APPLY) | TO(STEP_SALVAGE),
+    [STEP_APPLY] = TO(STEP_CLEAR) | TO(STEP_PLAN),
+    [STEP_SALVAGE] = TO(STEP_PLAN),
+    [STEP_CLEAR] = TO(STEP_DONE),
+    [STEP_DONE] = 0,
+};
+
+/* The progress of the batch, over all calls. One that needs no journal is never committed. */
+static const unsigned phases[] = {
+    [JOURNAL_UNCOMMITTED] = TO(JOURNAL_COMMITTED) | TO(JOURNAL_APPLIED),
+    [JOURNAL_COMMITTED] = TO(JOURNAL_APPLIED),
+    [JOURNAL_APPLIED] = TO(JOURNAL_CLEARED),
+    [JOURNAL_CLEARED] = 0,
+};
 
 struct storing {
     struct job job; /* its key is the journal's */
@@ -23,13 +45,46 @@ struct storing {
 void mutation_fini(struct mutation *m)
 {
     record_copy_fini(&m->result);
-    record_copy_fini(&m->rival);
+    record_copy_fini(&m->theirs);
     buf_fini(&m->copy_key);
+    if (m->rebased != NULL) {
+        record_copy_fini(&m->rebased->before);
+        record_copy_fini(&m->rebased->after);
+        pinned_unref(m->rebased->value.source);
+    }
+    free(m->rebased);
+    m->rebased = NULL;
 }
 
 static bool needs_journal(const struct journal_batch *b)
 {
     return b->n > 1 || b->follows_uncleared;
+}
+
+/* True if the batch only deletes keys or changes their attributes. */
+static bool adds_nothing(const struct redo_set *set)
+{
+    for (const struct redo *rd = set->records; rd < set->records + set->n; rd++)
+        if (!redo_deletes(rd) && (rd->base.state == 0 || rd->patch.n_extents > 0))
+            return false;
+    return true;
+}
+
+/* Goes on after a commit or an apply. Full disks and lost data each have a way out. */
+static void resume(struct storing *s, int err, const struct err *why)
+{
+    bool may_use_reserve = s->batch->phase == JOURNAL_COMMITTED || adds_nothing(&s->set);
+
+    if (s->step == STEP_COMMIT && (err == -ESTALE || err == -EBADMSG)) {
+        TRANSITION(steps, s->step, STEP_SALVAGE);
+        err = 0;
+    } else if (s->step == STEP_APPLY && err == -ENODATA) {
+        TRANSITION(steps, s->step, STEP_PLAN);
+        err = 0;
+    } else if (may_use_reserve && journal_turns_to_reserve(&s->job, err)) {
+        err = 0;
+    }
+    job_resume(s, err, why);
 }
 
 static int commit_edit(void *ctx, const struct record *cur, struct value cur_value,
@@ -63,16 +118,36 @@ static void on_committed(void *arg, struct write_result *res)
         return;
     }
     if (res->err == 0 || res->err == -EALREADY) {
-        s->batch->phase = JOURNAL_COMMITTED;
-        s->step = STEP_APPLY;
+        TRANSITION(phases, s->batch->phase, JOURNAL_COMMITTED);
+        TRANSITION(steps, s->step, STEP_APPLY);
     }
     if (res->err == 0 && journal_holds(&res->rec.rec, s->batch->id)) {
         s->how = JUST_COMMITTED;
+        assert(s->stored == NULL);
         s->stored = pinned_ref(res->pinned);
         if (pinned_size(s->stored) == s->value.patch.size)
             journal_share(&s->set, &s->value, s->stored);
     }
-    job_resume(s, res->err == -EALREADY ? 0 : res->err, &res->why);
+    resume(s, res->err == -EALREADY ? 0 : res->err, &res->why);
+}
+
+static void on_applied(void *arg, int err, const struct err *why)
+{
+    struct storing *s = arg;
+
+    s->how = is_journaled(s->how) ? ONCE_COMMITTED : SINGLE_AGAIN;
+    if (err == 0)
+        TRANSITION(steps, s->step, STEP_CLEAR);
+    resume(s, err, why);
+}
+
+static void announce_applied(struct journal_batch *b)
+{
+    for (size_t i = 0; i < b->n; i++)
+        assert(b->mutations[i].outcome != MUTATION_PENDING);
+    TRANSITION(phases, b->phase, JOURNAL_APPLIED);
+    if (b->applied != NULL)
+        b->applied(b->ctx);
 }
 
 static int plan(struct storing *s)
@@ -83,8 +158,13 @@ static int plan(struct storing *s)
 
     if (ballot_is_none(b->born))
         b->born = client_ballot(c, client_layout(c)->epoch);
-    err = redo_set_of_batch(b, &s->set);
-    s->step = needs_journal(b) && b->phase == JOURNAL_UNCOMMITTED ? STEP_COMMIT : STEP_APPLY;
+    redo_set_fini(&s->set);
+    journal_value_fini(&s->value);
+    err = journal_withdraw(b);
+    if (err == 0)
+        err = redo_set_of_batch(b, &s->set);
+    TRANSITION(steps, s->step,
+               needs_journal(b) && b->phase == JOURNAL_UNCOMMITTED ? STEP_COMMIT : STEP_APPLY);
     if (err == 0 && s->step == STEP_COMMIT)
         err = journal_encode(&s->set, &s->value);
     if (err == -EINVAL || err == -E2BIG)
@@ -101,11 +181,10 @@ static void storing_step(struct job *job)
     int err;
 
     switch (s->step) {
-    case STEP_ADMIT: /* only once: a batch that has been born may be committed, and count already */
-        s->step = STEP_PLAN;
-        if (needs_journal(b) && ballot_is_none(b->born) &&
-            health_quotas(client_health(job->op.c)) != 0)
-            job_await(job, journal_admit(job, b));
+    case STEP_REBASE: /* a batch that has been born may be committed, and must not change */
+        TRANSITION(steps, s->step, STEP_PLAN);
+        if (b->n > 1 && ballot_is_none(b->born))
+            job_await(job, journal_rebase(job, b));
         else
             job_yield(job);
         break;
@@ -120,23 +199,24 @@ static void storing_step(struct job *job)
         job_await(job, write_begin(job->op.c, &commit, on_committed, s));
         break;
     case STEP_APPLY:
-        s->step = STEP_CLEAR;
-        job_await(job, redo_apply(job, &s->set, s->how));
+        assert(is_journaled(s->how) == (b->phase == JOURNAL_COMMITTED));
+        job_await(job, redo_apply(job, &s->set, s->how, on_applied));
+        break;
+    case STEP_SALVAGE:
+        TRANSITION(steps, s->step, STEP_PLAN);
+        job_await(job, journal_salvage(job, b));
         break;
     case STEP_CLEAR:
-        s->step = STEP_DONE;
-        if (b->phase < JOURNAL_APPLIED) {
-            b->phase = JOURNAL_APPLIED;
-            if (b->applied != NULL)
-                b->applied(b->ctx);
-        }
+        TRANSITION(steps, s->step, STEP_DONE);
+        if (b->phase < JOURNAL_APPLIED)
+            announce_applied(b);
         if (!is_journaled(s->how))
             job_yield(job);
         else
             job_await(job, journal_clear(job, &b->id));
         break;
     case STEP_DONE:
-        b->phase = JOURNAL_CLEARED;
+        TRANSITION(phases, b->phase, JOURNAL_CLEARED);
         job_finish(job, 0);
         break;
     }

@@ -3,12 +3,32 @@
  * dies (docs/internals/journal.md). These are operations like those of core.h. Their arguments are
  * borrowed until done(). They have no deadline, but each of their steps has the client's timeout.
  *
- * A *batch* is committed by writing it to the *journal* of its tree, an internal key. Its
- * mutations are then applied as conditional writes, by the writer or by a replay.
+ * The normal path (journal.c):
+ *
+ *   1. Rebase. If the batch renames stored files, read their old keys and take along what other
+ *      clients have changed there (rebase.c).
+ *   2. Commit. Write the whole batch to the *journal* of its tree, an internal key (codec.c). From
+ *      now on it takes effect, whoever dies. A batch of one mutation skips steps 2 and 4.
+ *   3. Apply. Write each key, on the condition that it still has the expected state (apply.c).
+ *   4. Clear. Delete the journal.
+ *
+ * What can go wrong:
+ *
+ *   - There is no quorum. The call fails, and the next one resumes. A mutation has the same
+ *     operation id in every attempt, so none is applied twice.
+ *   - The writer dies or stalls after the commit. A node, or the next writer, does steps 3 and 4
+ *     (replay.c). All appliers judge a key by the same rules (redo.c).
+ *   - Another client has changed a key. The writer merges the two changes if it can (merge.c).
+ *     Otherwise, and in a replay, the other version stays and ours goes to a copy (conflict.c).
+ *   - The disks are full. A committed batch, or one that adds nothing, continues from the nodes'
+ *     reserve. Any other fails with -ENOSPC and can be retried. No quota refuses a batch.
+ *   - Staged blocks have expired or are corrupt. The files that need them are dropped, together
+ *     with the deletions that may rely on them, and the rest is stored (salvage.c).
  */
 #ifndef KVFS_COMMON_CLIENT_JOURNAL_JOURNAL_H
 #define KVFS_COMMON_CLIENT_JOURNAL_JOURNAL_H
 
+#include "common/client/blocks/extents.h"
 #include "common/client/names/names.h"
 
 #define JOURNAL_MUTATIONS_MAX 2048U
@@ -20,10 +40,31 @@
 enum mutation_outcome {
     MUTATION_PENDING,
     MUTATION_STORED,     /* `result` is its record */
+    MUTATION_MERGED,     /* likewise, but that record differs from `after` */
     MUTATION_SUPERSEDED, /* it was stored or needless, and another client has written the key */
     MUTATION_SKIPPED,    /* a conflict: a change that brings no data was left out */
     MUTATION_COPIED,     /* a conflict: the file is under `copy_key`, and `result` is that record */
+    MUTATION_COPIED_IN_PART, /* likewise, but the bytes that it kept of the old file are gone */
+    MUTATION_LOST,           /* its data has expired or is corrupt; the key is unchanged */
+    MUTATION_WITHDRAWN, /* a deletion or link that may rely on lost data; the key is unchanged */
 };
+
+enum delta_flags {
+    DELTA_REPLACES = 1,  /* the new value does not derive from the old; nothing else counts */
+    DELTA_APPENDS = 2,   /* bytes were added at the end, wherever that is */
+    DELTA_RESIZES = 4,   /* the size was changed in another way */
+    DELTA_TRUNCATES = 8, /* ... which removed the bytes from `truncated_to` on */
+};
+
+/* What programs did to a value, so that it can be done to a newer one. {0} is nothing. */
+struct delta {
+    unsigned flags;
+    uint64_t truncated_to;
+    struct extents written; /* ranges without sources; the mutation's patch has their bytes */
+};
+
+/* What a mutation has taken over from other clients. */
+enum merged { MERGED_NOTHING, MERGED_ATTRIBUTES, MERGED_DATA };
 
 /* The net change of one key. */
 struct mutation {
@@ -38,14 +79,33 @@ struct mutation {
     const struct record *after;
     /* Of before's value. Of a flat one it keeps all, with no extents, or nothing. */
     struct patch patch;
+    const struct delta *delta; /* NULL: any change by another client is a conflict */
 
     /* Results. The owner of the batch frees them with mutation_fini(). */
-    enum mutation_outcome outcome;
+    enum mutation_outcome outcome; /* the owner may preset MUTATION_LOST */
+    enum merged merged;
     struct record_copy result;
     struct buf copy_key;
-    struct record_copy rival; /* after the outcomes from MUTATION_SUPERSEDED on: what the key has */
+    struct record_copy theirs; /* if it was superseded, or after a conflict: what the key has */
+
+    /* Private. Once a rename is rebased, `before`, `after` and `patch` may point here. */
+    struct rebased *rebased;
 };
 void mutation_fini(struct mutation *m);
+
+static inline bool mutation_is_copied(const struct mutation *m)
+{
+    return m->outcome == MUTATION_COPIED || m->outcome == MUTATION_COPIED_IN_PART;
+}
+
+static inline bool mutation_is_dropped(const struct mutation *m)
+{
+    return m->outcome == MUTATION_LOST || m->outcome == MUTATION_WITHDRAWN;
+}
+
+enum copy_kind { COPY_WHOLE, COPY_INCOMPLETE };
+/* Appends the key for a conflict copy of `key`, which is in the same tree. */
+void conflict_copy_key(struct span key, uint64_t id, enum copy_kind kind, struct buf *out);
 
 enum journal_phase {
     JOURNAL_UNCOMMITTED, /* the journal may have the batch all the same, after a failed write */
@@ -62,6 +122,7 @@ struct journal_batch {
     /* The last batch may be left in the journal. Nothing may overtake it, or a replay of it would
      * find conflicts. */
     bool follows_uncleared;
+    bool follows_loss; /* it was made before an earlier batch lost data: withdraw its deletions */
     /* Called once no mutation is pending, before the journal is cleared. May be NULL. */
     void (*applied)(void *ctx);
     void *ctx;
@@ -72,9 +133,9 @@ struct journal_batch {
 
 /*
  * Commits and applies a batch, and clears the journal, which one mutation skips. After an error,
- * call it again with the same batch: it goes on, and nothing is applied twice. -EDQUOT: the batch
- * would overrun a quota, and is not committed. -EINVAL: it is not as described above. -E2BIG: it is
- * beyond these limits, or its extents add up to more than one value can hold.
+ * call it again with the same batch: it goes on, and nothing is applied twice. -EINVAL: it is not
+ * as described above. -E2BIG: it is beyond these limits, or its extents add up to more than one
+ * value can hold.
  */
 struct op *journal_store(struct client *c, struct journal_batch *batch, op_done_fn *done,
                          void *arg);

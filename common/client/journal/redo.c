@@ -1,19 +1,16 @@
 /* redo.c - turns mutations into changes, checks them, and finds their conflicts. */
 #include "common/client/journal/redo.h"
 
+#include <assert.h>
 #include <errno.h>
-#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "common/base/hash.h"
-#include "common/base/minmax.h"
 #include "common/proto/attrs/marker.h"
 #include "common/proto/keypath.h"
 #include "common/proto/rename_note.h"
 #include "common/proto/roots.h"
-
-#define COPY_SUFFIX_LEN (sizeof(".conflict-") - 1 + 16)
 
 static uint64_t digest(const uint64_t *words, size_t n)
 {
@@ -98,6 +95,7 @@ static void add_change(struct redo_set *set, struct mutation *m)
     struct extent *extents = set->extents + set->n_extents;
     const struct patch *p = &m->patch;
 
+    assert(set->n <= JOURNAL_MUTATIONS_MAX);
     *rd = (struct redo){
         .key = m->key, .base = base_of(m->key, m->before), .after = bare(m->after), .report = m};
     if (rd->base.last_write == 0)
@@ -136,7 +134,8 @@ int redo_set_of_batch(struct journal_batch *batch, struct redo_set *out)
     if (redo_set_reserve(out, batch->n, n_extents) < 0)
         return -ENOMEM;
     for (size_t i = 0; i < batch->n; i++)
-        add_change(out, &batch->mutations[i]);
+        if (!mutation_is_dropped(&batch->mutations[i]))
+            add_change(out, &batch->mutations[i]);
     qsort(out->records, out->n, sizeof(*out->records), compare_changes);
     return redo_set_is_valid(out) ? 0 : -EINVAL;
 }
@@ -218,6 +217,11 @@ bool redo_is_touch(const struct redo *rd)
            state_of(rd->key, &rd->after) == rd->base.state;
 }
 
+bool redo_would_show(const struct redo *rd, const struct record *cur)
+{
+    return roots_reach(&(struct roots){.ids = {rd->base.last_write}, .n = 1}, cur);
+}
+
 /*
  * True if the change may have been applied and undone since, although cur does not list it. The
  * state of a live file never returns, but absence and the rights of a marker do.
@@ -225,9 +229,7 @@ bool redo_is_touch(const struct redo *rd)
 static bool may_be_hidden(const struct redo_set *set, const struct redo *rd,
                           const struct record *cur)
 {
-    const struct roots roots = {.ids = {rd->base.last_write}, .n = 1};
-
-    return (rd->base.state == 0 || key_is_marker(rd->key)) && !roots_reach(&roots, cur) &&
+    return (rd->base.state == 0 || key_is_marker(rd->key)) && !redo_would_show(rd, cur) &&
            ballot_cmp(cur->version, set->born) > 0;
 }
 
@@ -250,17 +252,4 @@ enum mutation_outcome redo_judge(const struct redo_set *set, const struct redo *
     if (redo_is_touch(rd) || (rd->base.state == 0 && record_is_live(cur)))
         return MUTATION_SUPERSEDED;
     return MUTATION_SKIPPED;
-}
-
-void redo_copy_key(const struct redo_set *set, const struct redo *rd, struct buf *out)
-{
-    const uint8_t *slash = memrchr(rd->key.data, '/', rd->key.len);
-    size_t dir_len = slash != NULL ? (size_t)(slash - rd->key.data) + 1 : 0;
-    size_t len_max = min_u64(dir_len + FILE_NAME_LEN_MAX, KEY_LEN_MAX) - COPY_SUFFIX_LEN;
-    size_t len = min_u64(rd->key.len, len_max);
-
-    while (len < rd->key.len && len + 3 > len_max && (rd->key.data[len] & 0xc0) == 0x80)
-        len--; /* not within a character of UTF-8 */
-    buf_add(out, rd->key.data, len);
-    buf_addf(out, ".conflict-%016" PRIx64, redo_id(set, rd));
 }

@@ -57,6 +57,8 @@ uint64_t redo_id(const struct redo_set *set, const struct redo *rd);
 uint64_t marker_identity(uint32_t mode, uint32_t uid, uint32_t gid, uint64_t rdev);
 /* True if only the times of a marker change. */
 bool redo_is_touch(const struct redo *rd);
+/* True if the history of cur is certain to list the change, had that been applied. */
+bool redo_would_show(const struct redo *rd, const struct record *cur);
 
 /* What an applier knows of the others. */
 enum appliers {
@@ -71,7 +73,5 @@ enum appliers {
  */
 enum mutation_outcome redo_judge(const struct redo_set *set, const struct redo *rd,
                                  const struct record *cur, enum appliers others);
-/* Appends the key of the conflict copy, which is in the tree. */
-void redo_copy_key(const struct redo_set *set, const struct redo *rd, struct buf *out);
 
 #endif

@@ -2,6 +2,7 @@
 #include <errno.h>
 
 #include "common/base/minmax.h"
+#include "common/base/transition.h"
 #include "common/client/blocks/blocks.h"
 #include "common/client/journal/codec.h"
 #include "common/client/journal/steps.h"
@@ -30,7 +31,16 @@ struct op *journal_clear(struct job *parent, uint64_t *id)
 
 /* --- one journal ------------------------------------------------------------------------------ */
 
-enum step { STEP_READ, STEP_TRAILER, STEP_TABLE, STEP_CLEAR, STEP_DONE };
+enum step { STEP_READ, STEP_TRAILER, STEP_TABLE, STEP_APPLY, STEP_CLEAR, STEP_DONE };
+
+static const unsigned transitions[] = {
+    [STEP_READ] = TO(STEP_TRAILER) | TO(STEP_DONE),
+    [STEP_TRAILER] = TO(STEP_TABLE) | TO(STEP_CLEAR), /* a malformed journal is only cleared */
+    [STEP_TABLE] = TO(STEP_APPLY) | TO(STEP_CLEAR),
+    [STEP_APPLY] = TO(STEP_CLEAR),
+    [STEP_CLEAR] = TO(STEP_DONE),
+    [STEP_DONE] = 0,
+};
 
 struct replay {
     struct job job; /* its key is the journal's */
@@ -44,7 +54,7 @@ struct replay {
 
 static void want(struct replay *r, enum step step, uint64_t offset, uint64_t length)
 {
-    r->step = step;
+    TRANSITION(transitions, r->step, step);
     r->offset = offset;
     r->length = length;
     buf_clear(&r->bytes);
@@ -55,14 +65,25 @@ static void on_read(void *arg, struct read_result *res)
     struct replay *r = arg;
     uint64_t size = res->rec.rec.size, length = min_u64(size, JOURNAL_TRAILER_LEN);
 
-    r->step = STEP_DONE;
     if (res->err == 0 && record_is_live(&res->rec.rec)) {
         r->set.id = res->rec.rec.rdev;
         r->set.tree = key_journal_tree(buf_span(&r->job.op.key));
         r->stored = pinned_ref(res->pinned);
         want(r, STEP_TRAILER, size - length, length);
+    } else if (res->err == 0) {
+        TRANSITION(transitions, r->step, STEP_DONE);
     }
-    job_resume(r, res->err, &res->why);
+    /* Reading a commit that only a minority has stores it on the others. */
+    job_resume(r, journal_turns_to_reserve(&r->job, res->err) ? 0 : res->err, &res->why);
+}
+
+static void on_applied(void *arg, int err, const struct err *why)
+{
+    struct replay *r = arg;
+
+    if (err == 0)
+        TRANSITION(transitions, r->step, STEP_CLEAR);
+    job_resume(r, journal_turns_to_reserve(&r->job, err) ? 0 : err, why);
 }
 
 static void on_fetched(void *arg, struct fetch_result *res)
@@ -91,8 +112,8 @@ static void parse(struct replay *r)
         want(r, STEP_TABLE, offset, length);
         job_yield(&r->job);
     } else {
-        r->step = STEP_CLEAR;
-        job_await(&r->job, redo_apply(&r->job, &r->set, ONCE_COMMITTED));
+        TRANSITION(transitions, r->step, STEP_APPLY);
+        job_yield(&r->job);
     }
 }
 
@@ -116,8 +137,11 @@ static void replay_step(struct job *job)
         else
             parse(r);
         break;
+    case STEP_APPLY:
+        job_await(job, redo_apply(job, &r->set, ONCE_COMMITTED, on_applied));
+        break;
     case STEP_CLEAR:
-        r->step = STEP_DONE;
+        TRANSITION(transitions, r->step, STEP_DONE);
         job_await(job, journal_clear(job, &r->set.id));
         break;
     case STEP_DONE:
@@ -186,7 +210,8 @@ static void on_fenced(void *arg, struct write_result *res)
 {
     struct recovery *r = arg;
 
-    if (res->err == -EBUSY && !r->job.ending) {
+    /* -ENOSPC: the fence has met a commit on a minority, and could not settle it. */
+    if ((res->err == -EBUSY || res->err == -ENOSPC) && !r->job.ending) {
         r->job.child = NULL;
         job_await(&r->job, journal_replay(r->job.op.c, r->key, on_replayed, r));
     } else {

@@ -2,6 +2,9 @@
 #ifndef KVFS_COMMON_CLIENT_JOURNAL_STEPS_H
 #define KVFS_COMMON_CLIENT_JOURNAL_STEPS_H
 
+#include <errno.h>
+
+#include "common/base/id_map.h"
 #include "common/client/journal/redo.h"
 #include "common/client/round/job.h"
 
@@ -12,7 +15,7 @@ static inline bool journal_holds(const struct record *journal, uint64_t id)
 }
 
 enum commitment {
-    SINGLE,         /* one change without a journal, which a quota may refuse */
+    SINGLE,         /* one change without a journal */
     SINGLE_AGAIN,   /* the same, after a try that may have stored it */
     JUST_COMMITTED, /* the journal, which is the parent's key, held the set a moment ago */
     ONCE_COMMITTED, /* it may have been replayed since */
@@ -23,11 +26,41 @@ static inline bool is_journaled(enum commitment how)
     return how >= JUST_COMMITTED;
 }
 
-/* These are jobs (job.h). The first ends with -EDQUOT if the batch would overrun a quota. */
-struct op *journal_admit(struct job *parent, const struct journal_batch *batch);
-/* Applies the changes that have no outcome yet. */
-struct op *redo_apply(struct job *parent, const struct redo_set *set, enum commitment how);
+struct rebased {
+    struct record_copy before, after;
+    struct extent value; /* references its source */
+};
+
+/* Indexes the mutations by the files that they store, for journal_arrival(). 0 or -ENOMEM. */
+int journal_index_files(const struct journal_batch *batch, struct id_map *out);
+/* Returns the mutation that gives a new key to the file that `source` had, or NULL. */
+struct mutation *journal_arrival(const struct journal_batch *batch, const struct id_map *files,
+                                 const struct mutation *source);
+/* Withdraws the pending mutations that may rely on lost data. 0 or -ENOMEM. */
+int journal_withdraw(struct journal_batch *batch);
+
+/* The rest are jobs (job.h). */
+
+/* Updates the renames of an uncommitted batch to what their old keys have now. */
+struct op *journal_rebase(struct job *parent, struct journal_batch *batch);
+/* Marks the pending mutations whose data is gone as MUTATION_LOST. -EIO: there are none. */
+struct op *journal_salvage(struct job *parent, struct journal_batch *batch);
+/*
+ * Applies the changes that have no outcome yet. done() gets the parent. -ENODATA: it has stopped at
+ * one that is now MUTATION_LOST.
+ */
+struct op *redo_apply(struct job *parent, const struct redo_set *set, enum commitment how,
+                      op_done_fn *done);
 /* Empties the parent's journal if it holds the batch *id. */
 struct op *journal_clear(struct job *parent, uint64_t *id);
+
+/* True if a step that has failed with err is to be repeated, now from the nodes' reserve. */
+static inline bool journal_turns_to_reserve(struct job *job, int err)
+{
+    if (err != -ENOSPC || job->op.uses_reserve)
+        return false;
+    job->op.uses_reserve = true;
+    return true;
+}
 
 #endif

@@ -296,6 +296,7 @@ static struct op *write_marker(struct move *m)
     struct write_args args = {.key = written_key(m),
                               .edit = edit_marker,
                               .ctx = m,
+                              .exempt = m->args.exempt,
                               .thrifty = true,
                               .reserve = m->step <= STEP_COMMIT};
 

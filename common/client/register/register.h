@@ -69,6 +69,7 @@ struct read_args {
     /* For HTTP and S3: the vestige of a marker is a tombstone (names/vestige.h). Not with peek. */
     bool as_keys;
     enum caching caching;
+    bool accepts_patched; /* that cache may answer with a pinned_of_patch() and no bytes */
     /* For the client's own reads: */
     bool relies;    /* see message_relies(); not with want_value */
     uint64_t group; /* find the home of this group, at the key or else at its internal key */
