@@ -355,7 +355,10 @@ static int start_keycache(struct program *p)
                                  .clean_bytes_max = KEYCACHE_CLEAN_BYTES_MAX,
                                  .changed = cache_on_change,
                                  .diverged = feeding_on_diverged,
-                                 .arg = fs_inodes(p->mount.fs)};
+                                 .arg = fs_inodes(p->mount.fs),
+                                 .setback = file_on_setback,
+                                 .identified = file_on_identified,
+                                 .files_arg = p->mount.fs};
 
     return p->opts.nocto ? cluster_start_keycache(p->cluster, opts) : 0;
 }
@@ -598,16 +601,48 @@ static int mount_and_serve(struct program *p)
     return code;
 }
 
+static int fail_sync(const char *path, int err)
+{
+    if (err == -ESTALE)
+        return fail(path, "some changes conflicted with another client's; see write-conflict in "
+                          "the log of kvfs");
+    if (err == -EIO)
+        return fail(path, "some changes were not stored; see not_stored in the log of kvfs");
+    if (err == -EPERM)
+        return fail(path, "permission denied; run this as the user who mounted it");
+    fprintf(stderr, "kvfs: %s: cannot flush the changes: %s\n", path, strerror(-err));
+    return EXIT_FAIL;
+}
+
+static int sync_mount(const char *mountpoint)
+{
+    char *path = realpath(mountpoint, NULL);
+    int code = 0, err;
+
+    if (path == NULL)
+        code = fail(mountpoint, strerror(errno));
+    else if (!is_mounted(path))
+        code = fail(path, "no kvfs is mounted here");
+    else if ((err = mountpoint_sync(path, SYNC_ALWAYS)) < 0)
+        code = fail_sync(path, err);
+    free(path);
+    return code;
+}
+
 /* The flags belong to the kernel, so the process that serves the mount need not know. */
 static int remount(const struct options *o)
 {
     char *path = realpath(o->mountpoint, NULL);
-    int code = 0;
+    int code = 0, err = 0;
 
     if (path != NULL && !is_mounted(path))
         code = fail(path, "no kvfs is mounted here");
     else if (path == NULL || mount(NULL, path, NULL, MS_REMOUNT | o->flags, NULL) < 0)
         code = fail(o->mountpoint, strerror(errno));
+    else if (o->flags & MS_RDONLY)
+        err = mountpoint_sync(path, SYNC_IF_WRITE_BEHIND);
+    if (err < 0 && err != -EPERM) /* even root may not enter another user's mount */
+        code = fail_sync(path, err);
     free(path);
     return code;
 }
@@ -633,6 +668,8 @@ int main(int argc, char **argv)
         options_print_usage();
     } else if (p.opts.version) {
         puts("kvfs " KVFS_VERSION);
+    } else if (p.opts.sync) {
+        code = sync_mount(p.opts.mountpoint);
     } else if (p.opts.remount) {
         code = remount(&p.opts);
     } else {

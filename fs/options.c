@@ -24,6 +24,7 @@
 /* In sections, since C11 guarantees only 4,095 bytes for a string. Lines fit 80 columns. */
 static const char *const usage[] = {
     "usage: kvfs CONFIG MOUNTPOINT [-o OPTION,...] [-f] [-d]\n"
+    "       kvfs --sync MOUNTPOINT\n"
     "\n"
     "Mounts a kvfs cluster as a directory. CONFIG is the cluster's cluster.json.\n"
     "A file's path is its key, and its contents are the value.\n"
@@ -41,6 +42,8 @@ static const char *const usage[] = {
     "  -o fsname=NAME          Source name that mount and df show (default: CONFIG).\n"
     "  -o metrics=HOST:PORT    Serve Prometheus metrics at this address, without TLS\n"
     "                          or authentication.\n"
+    "  --sync                  Flush all changes of an existing mount. Exit with 32\n"
+    "                          if that fails, or if any were lost or had conflicts.\n"
     "  -h, --help              Print this help.\n"
     "  -V, --version           Print the version.\n",
 
@@ -446,8 +449,10 @@ static int apply_writebehind(struct options *o, struct err *err)
 
 static int parse_flags(int argc, char **argv, struct options *o, struct err *err)
 {
-    static const struct option names[] = {
-        {"help", no_argument, NULL, 'h'}, {"version", no_argument, NULL, 'V'}, {NULL, 0, NULL, 0}};
+    static const struct option names[] = {{"help", no_argument, NULL, 'h'},
+                                          {"version", no_argument, NULL, 'V'},
+                                          {"sync", no_argument, NULL, 'S'},
+                                          {NULL, 0, NULL, 0}};
     int c, code = 0;
 
     opterr = 0;
@@ -464,6 +469,9 @@ static int parse_flags(int argc, char **argv, struct options *o, struct err *err
             break;
         case 'h':
             o->help = true;
+            break;
+        case 'S':
+            o->sync = true;
             break;
         case 'V':
             o->version = true;
@@ -497,6 +505,10 @@ int options_parse(int argc, char **argv, struct options *out, struct err *err)
     code = parse_flags(argc, argv, out, err);
     if (code < 0 || out->help || out->version)
         return code;
+    if (out->sync) {
+        out->mountpoint = argv[optind];
+        return argc - optind == 1 ? 0 : err_set(err, -EINVAL, "--sync needs one MOUNTPOINT");
+    }
     if (argc - optind != 2)
         return err_set(err, -EINVAL,
                        argc - optind < 2 ? "CONFIG and MOUNTPOINT are needed"

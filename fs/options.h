@@ -13,6 +13,7 @@
 struct options {
     const char *config, *mountpoint; /* borrowed from argv */
     bool help, version;              /* then the other fields do not count */
+    bool sync;                       /* --sync; then only the mountpoint counts */
     bool foreground, debug;
     uint32_t uid, gid, umask;
     double attr_timeout_s;

@@ -12,6 +12,8 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "common/proto/keypath.h"
+
 dev_t mountpoint_device(const char *path)
 {
     struct statx st;
@@ -45,4 +47,31 @@ void mountpoint_visit(const char *path, dev_t device, char *directory)
         close(parent);
     }
     close(root);
+}
+
+/* Without write-behind, kvfs ignores fdatasync(2) of a directory. */
+static int sync_directory(int root, const char *name, enum sync_when when)
+{
+    int fd = openat(root, name, O_RDONLY | O_DIRECTORY | O_CLOEXEC), err = 0;
+
+    if (fd < 0)
+        return errno == EACCES ? -EPERM : -errno;
+    if ((when == SYNC_ALWAYS ? fsync(fd) : fdatasync(fd)) < 0)
+        err = -errno;
+    close(fd);
+    return err;
+}
+
+/* A bind mount of a subdirectory has no .kvfs, and an older kvfs ignores its fsync. */
+int mountpoint_sync(const char *path, enum sync_when when)
+{
+    int root = open(path, O_PATH | O_CLOEXEC), err;
+
+    if (root < 0)
+        return -errno;
+    err = sync_directory(root, KEY_CONTROL, when);
+    if (err == -ENOENT || (err == 0 && when == SYNC_ALWAYS))
+        err = sync_directory(root, ".", SYNC_IF_WRITE_BEHIND);
+    close(root);
+    return err;
 }

@@ -298,6 +298,18 @@ struct inode *inode_find(struct inode_table *t, struct span key, enum inode_kind
     return ref_and_unlock(t, table_find_locked(t, key, kind));
 }
 
+struct inode *inode_find_numbered(struct inode_table *t, struct span key, uint64_t file)
+{
+    struct inode *in, *best = NULL;
+
+    pthread_mutex_lock(&t->lock);
+    for (in = NULL; (in = table_next_locked(t, in, key, INODE_FILE)) != NULL;) {
+        if (found_file_id(&in->attrs.found) == file && (best == NULL || in->state < best->state))
+            best = in;
+    }
+    return ref_and_unlock(t, best);
+}
+
 struct inode *inode_anchor(struct inode_table *t, struct span key)
 {
     struct inode *in = NULL;
@@ -617,6 +629,43 @@ int inode_relocate(struct inode_table *t, struct inode *in, struct span from, st
     }
     pthread_mutex_unlock(&t->lock);
     return err;
+}
+
+int inode_divert(struct inode_table *t, struct inode *in, struct span key, struct found *copy)
+{
+    bool moves;
+    int err;
+
+    pthread_mutex_lock(&t->lock);
+    moves = !span_eq(key_of(in), key);
+    if (moves)
+        table_set_state_locked(t, in, INODE_DISPLACED);
+    err = rekey_locked(t, in, key);
+    if (err == 0) {
+        if (moves && in->state != INODE_UNLINKED)
+            in->state = INODE_MOVED;
+        copy->key_serial = in->attrs.found.key_serial;
+        in->attrs.found = *copy;
+        table_renumber_locked(t, in);
+        in->n_diversions++;
+    }
+    pthread_mutex_unlock(&t->lock);
+    return err;
+}
+
+void inode_identify(struct inode_table *t, struct inode *in, uint64_t provisional, uint64_t real)
+{
+    struct found *found = &in->attrs.found;
+
+    pthread_mutex_lock(&t->lock);
+    if (found->meta.value_id == provisional) {
+        bool is_cached = in->kernel.content_id == found_content_id(found);
+
+        found->meta.value_id = real;
+        if (is_cached)
+            in->kernel.content_id = found_content_id(found);
+    }
+    pthread_mutex_unlock(&t->lock);
 }
 
 int inode_move(struct inode_table *t, struct inode *in, struct span from, struct span to)

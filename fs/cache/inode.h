@@ -41,8 +41,9 @@ static inline bool control_is_name(uint64_t parent, const char *name)
 }
 
 /*
- * An inode moves down this list, except by inode_name() and inode_relocate(), and when a lookup
- * finds a shared or moved one. Lookups find the first two by key, and a shared one by number.
+ * An inode moves down this list, except by inode_name(), inode_relocate() and inode_divert(), and
+ * when a lookup finds a shared or moved one. Lookups find the first two by key, and a shared one by
+ * number.
  */
 enum inode_state {
     INODE_NEW,    /* created here, and not stored yet */
@@ -91,6 +92,7 @@ struct inode {
     _Atomic uint64_t searched_us, proven_us; /* its last lookup began; it was in its place */
     _Atomic uint64_t checked_us;             /* of a shared file: its stray name led to it */
     atomic_bool is_tracked;                  /* it waits for the tracker */
+    atomic_uint n_diversions;                /* by inode_divert() */
     uint64_t number;             /* by which it is indexed; 0: it is not */
     uint8_t *key;
     size_t key_len;
@@ -124,6 +126,8 @@ size_t inode_count(struct inode_table *t);
 /* Return the inode with a new reference, or NULL if there is none. */
 struct inode *inode_get(struct inode_table *t, uint64_t id);
 struct inode *inode_find(struct inode_table *t, struct span key, enum inode_kind kind);
+/* The file with this record_file_id() that has, or last had, this key. */
+struct inode *inode_find_numbered(struct inode_table *t, struct span key, uint64_t file);
 /* The nearest directory with a number whose prefix begins the key, other than the root. */
 struct inode *inode_anchor(struct inode_table *t, struct span key);
 /*
@@ -170,6 +174,10 @@ int inode_name(struct inode_table *t, struct inode *in, struct span key);
 void inode_relinked(struct inode_table *t, const struct found *file, uint32_t n_links);
 /* Gives it another key, unless it has left the first. An unshared one is moved. 0, -ENOMEM. */
 int inode_relocate(struct inode_table *t, struct inode *in, struct span from, struct span to);
+/* Binds a file's inode to its conflict copy, and completes *copy. 0 or -ENOMEM. */
+int inode_divert(struct inode_table *t, struct inode *in, struct span key, struct found *copy);
+/* Replaces the provisional value id of write-behind. The bytes stay, and so do cached pages. */
+void inode_identify(struct inode_table *t, struct inode *in, uint64_t provisional, uint64_t real);
 /*
  * This mount has renamed a file, whose inode is `in`; NULL: it has none. Any other inode of either
  * name is displaced. 0 or -ENOMEM.

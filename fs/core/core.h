@@ -36,6 +36,9 @@ struct fs {
     struct space *space;
     struct fence fence;
     struct losses losses;
+    struct { /* the counts as of the last fs_barrier() and fs_sync() */
+        _Atomic uint64_t losses_by_barrier, losses_by_sync, conflicts_by_sync;
+    } reported;
     atomic_bool is_stopping; /* see fs_write_back_mappings() */
     struct dir_moves moves;   /* directories that this mount is moving */
     struct span subdir;           /* see fs_opts */

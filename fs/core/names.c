@@ -301,6 +301,7 @@ int name_find(struct fs *fs, struct caller *who, const struct name *n, enum read
                              .peek = n->subdir.len > 0,
                              .from = from,
                              .want_value = more != NULL && more->wants_contents,
+                             .accepts_patched = true,
                              .caching = more != NULL ? CACHE_ALWAYS : CACHE_WITH_WRITE_BEHIND,
                              .prepare = walks_is_creating(fs->walks, who)};
 

@@ -9,20 +9,15 @@ static bool base_is_loaded(const struct base *base)
     return base->pinned != NULL || base->found.meta.size == 0;
 }
 
-static size_t memory_of(const struct pinned *s)
-{
-    struct value bytes;
-
-    return pinned_bytes(s, &bytes) ? bytes.len : 0;
-}
-
 void base_set_pinned_locked(struct file *f, struct pinned *pinned)
 {
     struct pinned *old = f->base.pinned;
 
-    read_cache_evict(f->fs->read_cache, f);
+    /* The patched values of write-behind follow each other quickly, over the same blocks. */
+    if (list_empty(&f->handles) || !(pinned_is_patched(old) || pinned_is_patched(pinned)))
+        read_cache_evict(f->fs->read_cache, f);
     f->base.pinned = pinned_ref(pinned);
-    f->fs->base_memory += memory_of(pinned) - memory_of(old);
+    f->fs->base_memory += pinned_memory(pinned) - pinned_memory(old);
     pinned_unref(old);
 }
 
@@ -44,6 +39,29 @@ void base_set_locked(struct file *f, const struct found *found, struct pinned *p
     if (changed)
         tail_end_moved_locked(f);
     f->base.found = *found;
+}
+
+void file_on_identified(void *arg, struct span key, uint64_t provisional, uint64_t real,
+                        struct pinned *value)
+{
+    struct fs *fs = arg;
+    struct inode *in = inode_find(fs->inodes, key, INODE_FILE);
+    struct file *f = in != NULL ? inode_file(fs->inodes, in) : NULL;
+
+    if (f != NULL) {
+        pthread_mutex_lock(&f->lock);
+        inode_identify(fs->inodes, in, provisional, real);
+        if (f->base.found.meta.value_id == provisional) {
+            f->base.found.meta.value_id = real;
+            if (f->base.pinned == NULL || pinned_is_patched(f->base.pinned))
+                base_set_pinned_locked(f, value);
+        }
+        pthread_mutex_unlock(&f->lock);
+    } else if (in != NULL) {
+        inode_identify(fs->inodes, in, provisional, real);
+    }
+    file_put(fs, f);
+    inode_put(fs->inodes, in);
 }
 
 /* --- the rule --- */
@@ -109,15 +127,16 @@ static struct pinned *pinned_of(const struct read_result *res)
 }
 
 static int read_base(struct fs *fs, struct caller *who, struct inode *in, enum reach reach,
-                     struct read_args args, struct base *out)
+                     struct read_args args, uint64_t prefetch_max, struct base *out)
 {
     struct read_result res = {0};
     int err;
 
     /* A small file is fetched whole, which saves its reads a round trip. */
-    if (args.want_value && inode_attrs(fs->inodes, in).meta.size <= CHUNK_SIZE &&
+    if (args.want_value && inode_attrs(fs->inodes, in).meta.size <= prefetch_max &&
         fs->base_memory < PREFETCH_MEMORY_MAX)
         args.length = CHUNK_SIZE;
+    args.accepts_patched = fs->base_memory < PREFETCH_MEMORY_MAX;
     err = bound_read(fs, who, in, reach, args, &res, &out->found);
     if (err == 0 && args.want_value && args.length == 0 && out->found.meta.size <= CHUNK_SIZE &&
         !pinned_is_retained(res.pinned)) {
@@ -133,15 +152,21 @@ static int read_base(struct fs *fs, struct caller *who, struct inode *in, enum r
 int base_refresh_locked(struct caller *who, struct file *f, enum reach reach, struct read_args args,
                         enum advance how)
 {
+    uint64_t prefetch_max = CHUNK_SIZE;
     int err = -EAGAIN;
 
     args.want_value |= file_users_locked(f).n_readers > 0;
+    /* A conflict copy needs the old bytes, even if nobody reads. A lease keeps a large file's. */
+    if (f->fs->write_behind && !args.want_value && !args.prepare) {
+        args.want_value = true;
+        prefetch_max = INLINE_VALUE_MAX;
+    }
     for (unsigned i = 0; err == -EAGAIN && i < REFRESH_TRIES_MAX; i++) {
         unsigned n_holds = f->n_holds;
         struct base next = {0};
 
         pthread_mutex_unlock(&f->lock);
-        err = read_base(f->fs, who, f->entry.inode, reach, args, &next);
+        err = read_base(f->fs, who, f->entry.inode, reach, args, prefetch_max, &next);
         pthread_mutex_lock(&f->lock);
         /* What was read may be the effect of this mount's own commit, or be moving just now. */
         if (err == 0 && (f->state == FILE_HELD || found_is_newer(&next.found, &f->base.found)))
@@ -230,6 +255,7 @@ static int keep_unopened(struct fs *fs, struct caller *who, struct file *f, stru
     bool is_kept;
     int err;
 
+    args.accepts_patched = true;
     pthread_mutex_lock(&f->lock);
     is_kept = base_is_kept_locked(f) || file_is_local_locked(f);
     pthread_mutex_unlock(&f->lock);

@@ -227,6 +227,8 @@ static int checked_edit(void *ctx, const struct record *cur, struct value cur_va
 
     if (err < 0)
         return err;
+    if (w->n_diversions != w->in->n_diversions)
+        return BOUND_DIVERTED;
     if (!creates && !found_is_same_file(&w->file, &found))
         return OTHER_FILE;
     return w->edit(w->ctx, cur, cur_value, next);
@@ -235,6 +237,7 @@ static int checked_edit(void *ctx, const struct record *cur, struct value cur_va
 int bound_write_init(struct bound_write *w, struct fs *fs, struct inode *in, uint64_t term,
                      const struct write_args *args)
 {
+    unsigned n_diversions = in->n_diversions;
     int err;
 
     *w = (struct bound_write){.args = *args,
@@ -244,6 +247,7 @@ int bound_write_init(struct bound_write *w, struct fs *fs, struct inode *in, uin
                               .edit = args->edit,
                               .ctx = args->ctx,
                               .state = in->state,
+                              .n_diversions = n_diversions,
                               .file = inode_attrs(fs->inodes, in)};
     err = inode_last_key(fs->inodes, in, &w->key);
     w->args.key = buf_span(&w->key);
@@ -321,6 +325,8 @@ static int try_write(struct fs *fs, struct caller *who, struct inode *in, enum r
         if (err == OTHER_FILE) {
             err = take_in(fs, in, &s);
             err = err == 0 ? -EAGAIN : err;
+        } else if (err == BOUND_DIVERTED) {
+            err = -EAGAIN;
         } else if (err < 0) {
             who->why = res.why;
             err = err == -EAGAIN ? -EHOSTDOWN : err;

@@ -13,6 +13,9 @@
 
 #include "fs/core/core.h"
 
+/* The error of a write that was begun before inode_divert(). It must begin again. */
+#define BOUND_DIVERTED (-EREMCHG)
+
 /* How a call has reached the inode. */
 enum reach {
     REACH_HANDLE,
@@ -53,6 +56,7 @@ struct bound_write {
     void *ctx;
     enum inode_state state;
     struct found file;
+    unsigned n_diversions;
     struct buf key;
     struct cache_mark mark;
 };

@@ -255,7 +255,7 @@ void commit_resume_locked(struct file *f, int err, const struct err *why)
     }
 }
 
-/* An fsync waits in any case, and a large file would have to be stored before it is read. */
+/* An fsync waits in any case, and a large file gains little by waiting. */
 static enum deferral deferral_locked(const struct file *f, enum fs_call call)
 {
     bool is_large = (call == CALL_NONE || call == CALL_FLUSH) && file_size_locked(f) > CHUNK_SIZE;

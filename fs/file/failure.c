@@ -35,7 +35,7 @@ enum loss_cause failure_cause_locked(const struct file *f, int err)
 /* --- discarding --- */
 
 /* Only fsync reports the loss of an earlier writer's data: it must not fail a later one's close. */
-static void tell_handles_locked(struct file *f, int err, uint64_t term, bool of_open_writers)
+void failure_tell_handles_locked(struct file *f, int err, uint64_t term, bool of_open_writers)
 {
     for (struct list *l = f->handles.next; l != &f->handles; l = l->next) {
         struct handle *h = container_of(l, struct handle, file_link);
@@ -82,8 +82,8 @@ void failure_discard_locked(struct file *f, unsigned first, unsigned n, enum los
         const struct batch *b = f->batches[i];
 
         is_reported &= b->policy != BATCH_QUEUED; /* that close has only reported a delay */
-        tell_handles_locked(f, cause == LOSS_UNLOCK_FAILED ? -ENOLCK : err, b->term,
-                            b->policy != BATCH_QUEUED);
+        failure_tell_handles_locked(f, cause == LOSS_UNLOCK_FAILED ? -ENOLCK : err, b->term,
+                                    b->policy != BATCH_QUEUED);
     }
     record_locked(
         f,
@@ -97,7 +97,7 @@ void failure_discard_locked(struct file *f, unsigned first, unsigned n, enum los
 void file_lose_pages(const struct caller *who, struct file *f, int err)
 {
     pthread_mutex_lock(&f->lock);
-    tell_handles_locked(f, err, who->term, true);
+    failure_tell_handles_locked(f, err, who->term, true);
     record_locked(f,
                   (struct loss){.cause = err == -EINTR ? LOSS_EXIT : failure_cause_locked(f, err),
                                 .err = err,
@@ -123,7 +123,7 @@ int file_take_loss(struct handle *h, enum loss_report by)
     struct file *f = h->file;
     int err = 0;
 
-    if (f->fs->losses.n == 0)
+    if (f->fs->losses.n == 0 && !f->fs->write_behind) /* a conflict is reported like a loss */
         return 0;
     pthread_mutex_lock(&f->lock);
     if (by == REPORT_BY_FSYNC || h->loss.fails_close) {
@@ -172,6 +172,10 @@ bool failure_handle_locked(struct file *f, enum commit_cause cause)
     int err = f->failure.err;
 
     assert(err < 0 && f->commit == NULL);
+    if (err == BOUND_DIVERTED || conflict_needs_copy_locked(f)) { /* the data goes to the copy */
+        f->failure.err = 0;
+        return false;
+    }
     if (err == -ENOLCK || (n_queued > 0 && is_final(err))) {
         failure_discard_locked(f, 0, err == -ENOLCK ? 1 : n_queued, failure_cause_locked(f, err),
                                err);

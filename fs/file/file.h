@@ -239,8 +239,17 @@ void file_lose_at_exit(struct file *f);
 
 /* Call before any change, holding no file. changed: the inode whose data it changes, or NULL. */
 int file_order(struct fs *fs, struct caller *who, const struct inode *changed);
-/* Stores all changes of the mount. Errors as keycache_barrier(). */
+/* Stores all changes of the mount. Errors as keycache_barrier(); any discard is a loss. */
 int fs_barrier(struct fs *fs, struct caller *who, enum barrier_kind kind);
+/*
+ * For kvfs --sync, in either mode: stores all but unfinished atomic overwrites. It reports the
+ * conflicts (-ESTALE) and losses (-EIO) since its last call, even if a barrier has done so.
+ */
+int fs_sync(struct fs *fs, struct caller *who);
+/* For keycache_opts; arg is the struct fs. */
+void file_on_setback(void *arg, const struct setback *s);
+void file_on_identified(void *arg, struct span key, uint64_t provisional, uint64_t real,
+                        struct pinned *value);
 
 /* --- locks (guard.c) --- */
 

@@ -185,11 +185,22 @@ void commit_resume_locked(struct file *f, int err, const struct err *why);
 /* True if the batch must not change, because it is or may have been committed. */
 bool commit_has_sealed_locked(const struct file *f, const struct batch *b);
 
+/* conflict.c */
+/* True if another client has replaced or deleted the file, and its dirty data can go to a copy. */
+bool conflict_needs_copy_locked(const struct file *f);
+/* Makes that copy of an idle file, and binds the inode to it. Ask again afterwards. Unlocks. */
+int conflict_copy_locked(struct caller *who, struct file *f);
+
+/* order.c */
+/* With write-behind, flushes the file if a crash would lose too much of it. Unlocks. */
+int order_bound_locked(struct caller *who, struct file *f);
+
 /* guard.c */
 /* Notes the caller's locks in the top batch, which it has just changed. */
 void guard_batch_locked(const struct caller *who, struct file *f);
 
 /* failure.c */
+void failure_tell_handles_locked(struct file *f, int err, uint64_t term, bool of_open_writers);
 /* Drops n batches from index `first` on, none of which is being committed, and reports the loss. */
 void failure_discard_locked(struct file *f, unsigned first, unsigned n, enum loss_cause cause,
                             int err);

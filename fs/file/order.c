@@ -7,7 +7,22 @@
  */
 #include "fs/file/internal.h"
 
-/* A file that a rival has deleted will never be stored, and must not hold the others up. */
+/* A crash loses at most this, what the cache holds, and the write requests under way. */
+#define UNCOMMITTED_MAX ((uint64_t)32 << 20)
+_Static_assert(UNCOMMITTED_MAX + KEYCACHE_UNSTORED_BYTES_MAX + FILE_WRITE_MAX <= 64 << 20,
+               "the manual promises 64 MiB");
+
+/* Staged bytes count too: they are on the replicas, but no record names them. */
+int order_bound_locked(struct caller *who, struct file *f)
+{
+    uint64_t n_bytes = 0;
+
+    for (unsigned i = 0; i < f->n_batches; i++)
+        n_bytes += f->batches[i]->filled;
+    return f->fs->write_behind && n_bytes >= UNCOMMITTED_MAX ? file_flush_locked(f->fs, who, f) : 0;
+}
+
+/* Data that can never be stored must not hold the other files up. */
 static int commit_in_order(struct fs *fs, struct caller *who, uint64_t id)
 {
     struct inode *in = inode_get(fs->inodes, id);
@@ -16,7 +31,7 @@ static int commit_in_order(struct fs *fs, struct caller *who, uint64_t id)
 
     if (f != NULL) {
         pthread_mutex_lock(&f->lock);
-        if (!inode_is_gone(in))
+        if (!inode_is_gone(in) || conflict_needs_copy_locked(f))
             err = file_flush_locked(fs, who, f);
         writeback_update_locked(fs, f);
         pthread_mutex_unlock(&f->lock);
@@ -37,9 +52,69 @@ int file_order(struct fs *fs, struct caller *who, const struct inode *changed)
     return err;
 }
 
+/* --- barriers --- */
+
+/* True if a barrier with this result has stored everything that still can be. */
+static bool has_drained(int err)
+{
+    return err == 0 || err == -ESTALE || err == -EIO;
+}
+
+/* True if a count has grown since the last call with this cursor. */
+static bool has_news(_Atomic uint64_t *cursor, uint64_t n)
+{
+    uint64_t seen = *cursor;
+
+    while (seen < n && !atomic_compare_exchange_weak(cursor, &seen, n))
+        continue;
+    return seen < n;
+}
+
+static int report_loss(struct caller *who)
+{
+    return err_set(&who->why, -EIO, "earlier changes were discarded");
+}
+
 int fs_barrier(struct fs *fs, struct caller *who, enum barrier_kind kind)
 {
     int err = file_order(fs, who, NULL);
 
-    return err < 0 ? err : cluster_barrier(fs->cluster, kind, who->waiter, &who->why);
+    if (err == 0)
+        err = cluster_barrier(fs->cluster, kind, who->waiter, &who->why);
+    if (fs->write_behind && kind == BARRIER_REPORTS && has_drained(err) &&
+        has_news(&fs->reported.losses_by_barrier, fs->losses.n))
+        return report_loss(who);
+    return err;
+}
+
+static int flush_files(struct fs *fs, struct caller *who)
+{
+    struct file_list all = file_list(fs, NULL);
+    int result = all.err;
+
+    for (struct file *f; (f = file_next(&all)) != NULL;) {
+        pthread_mutex_lock(&f->lock);
+        if (has_drained(result) && f->n_batches > 0 &&
+            f->batches[f->n_batches - 1]->policy != BATCH_WITHHELD) {
+            int err = file_flush_locked(fs, who, f);
+
+            result = err < 0 ? err : result;
+        }
+        pthread_mutex_unlock(&f->lock);
+    }
+    return result;
+}
+
+int fs_sync(struct fs *fs, struct caller *who)
+{
+    int flush_err = flush_files(fs, who);
+    int err = has_drained(flush_err) ? fs_barrier(fs, who, BARRIER_REPORTS) : flush_err;
+
+    if (!has_drained(err))
+        return err;
+    if (has_news(&fs->reported.conflicts_by_sync,
+                 cluster_cache_status(fs->cluster, NULL, NULL).n_conflicts))
+        err = -ESTALE;
+    return has_news(&fs->reported.losses_by_sync, fs->losses.n) || flush_err < 0 ? report_loss(who)
+                                                                                 : err;
 }

@@ -23,7 +23,8 @@ static bool resolve_locked(const struct file *f, struct extent *range)
     }
     range->source = f->base.pinned;
     range->source_offset = range->offset;
-    return range->source != NULL;
+    pinned_resolve(range);
+    return f->base.pinned != NULL;
 }
 
 /* Maps [off, off + len), up to the end of the file and to n_max extents. -ESTALE: load the base. */

@@ -81,6 +81,8 @@ bool file_follow(struct fs *fs, struct caller *who, struct file *f)
     bool in_use, busy;
 
     pthread_mutex_lock(&f->lock);
+    if (conflict_needs_copy_locked(f))
+        (void)file_flush_locked(fs, who, f);
     in_use = file_in_use_locked(f);
     busy = in_use && !inode_is_gone(f->entry.inode) && (f->state != FILE_IDLE || f->n_batches > 0);
     if (in_use)

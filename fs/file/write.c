@@ -92,7 +92,7 @@ static int batch_for_locked(struct fs *fs, struct caller *who, struct file *f, e
         bool unlinked = inode_is_gone(f->entry.inode);
         struct batch *b = top_locked(f);
 
-        if (unlinked)
+        if (unlinked && !(fs->write_behind && f->entry.inode->state == INODE_STALE))
             kind = BATCH_PATCH;
         if (b != NULL && (b->kind == kind || b->kind == BATCH_REPLACE)) {
             *out = b;
@@ -179,7 +179,7 @@ static int throttle_locked(struct fs *fs, struct caller *who, struct file *f)
         else
             err = stage_all_locked(fs, who, f);
     }
-    return err;
+    return err < 0 ? err : order_bound_locked(who, f);
 }
 
 /* --- changes --- */
@@ -283,6 +283,8 @@ int file_splice(struct fs *fs, struct caller *who, struct file *f, struct extent
         room_note_write_locked(f, extent_end(&e), err);
         changed_locked(fs, who, f);
     }
+    if (err == 0)
+        err = order_bound_locked(who, f);
     pthread_mutex_unlock(&f->lock);
     return err;
 }

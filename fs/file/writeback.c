@@ -123,7 +123,8 @@ static bool is_withheld_locked(const struct file *f)
 
 static void list_if_dirty_locked(struct writeback *wb, struct file *f)
 {
-    bool is_dirty = wb->fs->write_behind && f->n_batches > 0 && !inode_is_gone(f->entry.inode);
+    bool is_dirty = wb->fs->write_behind && f->n_batches > 0 &&
+                    (!inode_is_gone(f->entry.inode) || conflict_needs_copy_locked(f));
 
     if (is_dirty == (f->wb.id != 0))
         return;
@@ -293,7 +294,10 @@ static void visit(struct writeback *wb, struct file *f)
         arm(wb);
     else if (in->state != INODE_UNLINKED)
         unkeep_locked(wb->fs, f);
-    if (inode_is_gone(in)) {
+    if (conflict_needs_copy_locked(f)) {
+        inode_track(wb->fs->inodes, in); /* making the copy blocks */
+        arm(wb);
+    } else if (inode_is_gone(in)) {
         if (f->state == FILE_IDLE && in->state == INODE_STALE)
             failure_discard_locked(f, 0, file_n_queued_locked(f), LOSS_FILE_REPLACED, -ESTALE);
         else if (f->wb.queued_memory > 0 && in->state == INODE_UNLINKED)
@@ -401,6 +405,8 @@ int file_flush_locked(struct fs *fs, struct caller *who, struct file *f)
             err = file_wait_locked(who, f);
         else if (in->state == INODE_UNLINKED)
             break;
+        else if (conflict_needs_copy_locked(f))
+            err = conflict_copy_locked(who, f);
         else if (waited_for_move_locked(fs, who, f))
             err = caller_stopped(who) ? -EINTR : 0;
         else

@@ -207,15 +207,16 @@ void on_releasedir(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 }
 
 /* Without write-behind names are stored already, only the directory's times may not be, and
- * fdatasync(2) does not ask for them. */
+ * fdatasync(2) does not ask for them. The directory .kvfs stands for the whole mount. */
 void on_fsyncdir(fuse_req_t req, fuse_ino_t ino, int datasync, struct fuse_file_info *fi)
 {
     struct caller who;
     int err = 0;
 
-    if (!control_has(ino) && (!datasync || mount_of(req)->write_behind)) {
+    if ((!control_has(ino) || control_is_top(ino)) && (!datasync || mount_of(req)->write_behind)) {
         request_begin(req, CALL_FSYNC, &who);
-        err = fs_fsyncdir(mount_of(req)->fs, &who, opened_of(fi));
+        err = control_is_top(ino) ? fs_sync(mount_of(req)->fs, &who)
+                                  : fs_fsyncdir(mount_of(req)->fs, &who, opened_of(fi));
         err = request_end(req, &who, err);
     }
     fuse_reply_err(req, err);

@@ -107,6 +107,11 @@ struct snapfs *control_snapshots(struct control *c)
 
 /* --- what an id is ---------------------------------------------------------------------------- */
 
+bool control_is_top(uint64_t id)
+{
+    return id == (ID_BIT | FIXED_BIT | FIXED_TOP);
+}
+
 struct item {
     bool dir;
     bool fixed_id;    /* then this counts: */

@@ -31,6 +31,7 @@ struct control_opts { /* all borrowed */
 int control_new(const struct control_opts *opts, struct control **out);
 void control_free(struct control *c);
 struct snapfs *control_snapshots(struct control *c); /* borrowed */
+bool control_is_top(uint64_t id);                    /* true for .kvfs itself */
 /* Appends the text of the file `metrics`. Any thread. */
 void control_metrics(void *control, struct buf *out);
 

@@ -1,7 +1,6 @@
 /* drain.c - stores all that a mount has accepted before it ends, and names what it cannot. */
 #include "fs/vfs/impl.h"
 
-#include "common/base/log.h"
 #include "fs/core/dirtime.h"
 
 void fs_write_back_mappings(struct fs *fs, struct caller *who)
@@ -34,6 +33,23 @@ int fs_flush_all(struct fs *fs, struct caller *who)
     return worse(err, cluster_barrier(fs->cluster, BARRIER_DRAINS, who->waiter, &who->why));
 }
 
+struct unstored {
+    struct fs *fs;
+    const struct keycache_status *status;
+};
+
+static void record_unstored(void *arg, struct span key)
+{
+    const struct unstored *u = arg;
+    bool has_failed = u->status->err < 0;
+    struct loss loss = {.key = key,
+                        .cause = LOSS_EXIT,
+                        .err = has_failed ? u->status->err : -EINTR,
+                        .reason = has_failed ? u->status->why.msg : "there was no time left"};
+
+    losses_record(&u->fs->losses, &loss);
+}
+
 void fs_report_unstored(struct fs *fs)
 {
     struct keycache_status behind = cluster_cache_status(fs->cluster, NULL, NULL);
@@ -47,6 +63,5 @@ void fs_report_unstored(struct fs *fs)
     for (struct file *f; (f = file_next(&all)) != NULL;)
         file_lose_at_exit(f);
     if (behind.n_keys > 0)
-        log_event(LOG_LEVEL_ERROR, "not_stored", "changes=write-behind error=%s",
-                  strerrorname_np(behind.err < 0 ? -behind.err : EINTR));
+        cluster_each_unstored(fs->cluster, record_unstored, &(struct unstored){fs, &behind});
 }

@@ -350,8 +350,11 @@ static int store(struct fs *fs, struct caller *who, struct handle *h, enum loss_
 {
     int err = file_inode(h->file)->state == INODE_NEW ? store_new(fs, who, h->file)
                                                       : file_flush(fs, who, h->file);
-    int lost_err = file_take_loss(h, by);
+    int lost_err;
 
+    if (err == 0 && by == REPORT_BY_FSYNC)
+        err = fs_barrier(fs, who, BARRIER_REPORTS);
+    lost_err = file_take_loss(h, by);
     return lost_err < 0 ? lost_err : err;
 }
 
@@ -367,9 +370,7 @@ int fs_flush(struct fs *fs, struct caller *who, struct handle *h)
 
 int fs_fsync(struct fs *fs, struct caller *who, struct handle *h)
 {
-    int err = store(fs, who, h, REPORT_BY_FSYNC);
-
-    return err < 0 ? err : fs_barrier(fs, who, BARRIER_REPORTS);
+    return store(fs, who, h, REPORT_BY_FSYNC);
 }
 
 int fs_release(struct fs *fs, struct caller *who, struct handle *h)

@@ -893,6 +893,16 @@ struct keycache_status cluster_cache_status(struct cluster *c, conflict_fn *visi
     return (struct keycache_status){0};
 }
 
+void cluster_note_conflict(struct cluster *c, struct span key, struct span copy_key)
+{
+    (void)c, (void)key, (void)copy_key;
+}
+
+void cluster_each_unstored(struct cluster *c, void (*visit)(void *arg, struct span key), void *arg)
+{
+    (void)c, (void)visit, (void)arg;
+}
+
 bool cluster_has_value(struct cluster *c, struct span key)
 {
     (void)c, (void)key;

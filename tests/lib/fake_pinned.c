@@ -71,6 +71,23 @@ bool pinned_is_retained(const struct pinned *s)
     return true;
 }
 
+/* Only write-behind makes patched values. */
+bool pinned_is_patched(const struct pinned *s)
+{
+    (void)s;
+    return false;
+}
+
+void pinned_resolve(struct extent *range)
+{
+    (void)range;
+}
+
+size_t pinned_memory(const struct pinned *s)
+{
+    return s != NULL && !s->remote ? s->bytes.len : 0;
+}
+
 struct value fake_pinned_patch(const struct patch *patch, struct value old, uint64_t *n_sent)
 {
     struct blob *b = blob_new(patch->size);

@@ -1,0 +1,277 @@
+"""test_writebehind_limits.py - write-behind beside other writers, on full disks, and when data is lost."""
+import contextlib
+import itertools
+import os
+import random
+import shutil
+import subprocess
+
+import pytest
+
+from disks import SmallDiskCluster
+from kvctl import kvctl
+from kvtest import KVFS, ROOT, soon, wait_feed, wait_until
+from users import failure
+from writebehind import barrier, contents, gauge, unstored
+
+MIB = 1 << 20
+sizes = pytest.mark.parametrize("size", [10, 200_000, 3 * MIB])
+
+
+@pytest.fixture
+def there(make_mount):
+    """An ordinary mount."""
+    return make_mount("attr_timeout=0").path
+
+
+@pytest.fixture
+def mount(cluster, make_mount):
+    """A write-behind mount that only barriers flush."""
+    mounted = make_mount("writebehind", "writeback=600")
+    wait_feed(mounted.path, cluster.n)
+    return mounted
+
+
+@pytest.fixture
+def here(mount):
+    return mount.path
+
+
+def sync(path):
+    done = subprocess.run([KVFS, "--sync", path], capture_output=True, text=True, timeout=60)
+    return done.returncode, done.stderr
+
+
+def create(path, size):
+    """Flushes a new file, and then begins a batch: a large file's changes would not begin one."""
+    data = os.urandom(size)
+    path.write_bytes(data)
+    barrier(path.parent)
+    path.with_suffix(".dir").mkdir()
+    return data
+
+
+def append(path, data):
+    with open(path, "ab") as f:
+        f.write(data)
+
+
+def replace(path, data):
+    path.with_suffix(".new").write_bytes(data)
+    path.with_suffix(".new").rename(path)
+
+
+def copy_of(path):
+    (copy,) = path.parent.glob(f"{path.name}.conflict-*")
+    return copy
+
+
+class TestOtherWriters:
+    @sizes
+    def test_appends_patches_and_attributes_merge(self, here, there, size):
+        old = create(here / "f", size)
+        for root, name, offset in (here, b"here", 0), (there, b"THERE", 5):
+            append(root / "f", name)
+            with open(root / "f", "r+b") as f:
+                os.pwrite(f.fileno(), name, offset)
+            os.setxattr(root / "f", b"user." + name, b"v")
+        (there / "f").chmod(0o4750)
+        barrier(here)
+        for root in there, here:
+            assert contents(root) == {"f": b"here" + old[4:5] + b"THERE" + old[10:] + b"THEREhere"}
+            assert sorted(os.listxattr(root / "f")) == ["user.THERE", "user.here"]
+            soon(lambda: (root / "f").stat().st_mode & 0o7777, 0o750)  # the bit was not meant for these contents
+
+    def test_a_chmod_survives_an_overwrite_and_a_rename_and_prevents_no_deletion(self, here, there):
+        old = [create(here / name, 10) for name in "abc"]
+        (here / "a").write_bytes(b"new")
+        (here / "b").rename(here / "moved")
+        (here / "c").unlink()
+        for name in "abc":
+            (there / name).chmod(0o600)
+        append(there / "b", b"more")
+        barrier(here)
+        assert contents(there) == contents(here) == {"a": b"new", "moved": old[1] + b"more"}
+        assert [(there / name).stat().st_mode & 0o777 for name in ("a", "moved")] == [0o600] * 2
+
+    def test_a_rename_that_conflicts_leaves_two_inode_numbers(self, here, there):
+        old = create(here / "a", 10)
+        with open(here / "a", "ab", buffering=0) as f:
+            f.write(b"ours")
+            (here / "a").rename(here / "b")
+            append(there / "a", b"theirs")
+            assert failure(barrier, here) == "ESTALE"
+            f.write(b"later")
+        barrier(here)
+        assert contents(there) == {"a": old + b"theirs", "b": old + b"ourslater"}
+        assert not (there / "a").samefile(there / "b")
+
+    @sizes
+    @pytest.mark.parametrize("data_is_in", ["batch", "file"])
+    def test_a_descriptor_goes_on_in_one_whole_copy(self, here, there, size, data_is_in):
+        old = create(here / "log", size)
+        with open(here / "log", "ab", buffering=0) as f:
+            f.write(b"one")
+            if data_is_in == "batch":
+                (here / "next").mkdir()
+            replace(there / "log", b"theirs")
+            if data_is_in == "file":
+                soon((here / "log").read_bytes, b"theirs")
+            assert [failure(barrier, here), failure(barrier, here)] == ["ESTALE", None]
+            assert [failure(os.fsync, f), failure(os.fsync, f)] == ["ESTALE", None]
+            f.write(b"two")
+            os.fsync(f)
+            copy = copy_of(there / "log")
+            assert os.fstat(f.fileno()).st_ino == copy.stat().st_ino != (there / "log").stat().st_ino
+        assert contents(there) == contents(here) == {"log": b"theirs", copy.name: old + b"onetwo"}
+        code, text = sync(here)
+        assert (code, "conflicted" in text, sync(here)) == (32, True, (0, ""))
+
+
+def test_reading_a_patched_file_flushes_nothing(mount, here):
+    want, rng = bytearray(create(here / "f", 2 * MIB)), random.Random(1)
+    n_batches = gauge(mount, "kvfs_batches_total")
+    for i in range(20):
+        with open(here / "f", "r+b", buffering=0) as f:
+            at, data = rng.randrange(MIB, 2 * MIB), rng.randbytes(rng.randrange(50_000))
+            want = want.ljust(at, b"\0")
+            if i % 5 == 4:
+                f.truncate(at)
+                del want[at:]
+            else:
+                os.pwrite(f.fileno(), data, at)
+                want[at:at + len(data)] = data
+            os.posix_fadvise(f.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+        assert (here / "f").read_bytes() == want
+    assert gauge(mount, "kvfs_batches_total") == n_batches
+
+
+def test_the_kernel_keeps_the_pages_of_a_flushed_file(mount, here):
+    def count_reads():
+        return gauge(mount, 'kvfs_call_seconds_count{call="read"}')
+
+    with open(here / "f", "w+b", buffering=0) as f:
+        f.write(os.urandom(2 * MIB))
+        (here / "next").mkdir()
+        barrier(here)
+        f.write(b"more")
+        os.fsync(f)
+        _, first, before = count_reads(), count_reads(), count_reads()
+        os.pread(f.fileno(), 2 * MIB, 0)
+        assert count_reads() - before == before - first  # those of the metrics file
+
+
+@pytest.mark.parametrize("n_files", [1, 9])
+def test_at_most_64_mib_are_unflushed(here, there, n_files):
+    piece, n_written = os.urandom(MIB), 0
+    (here / "d").mkdir()
+    for i in range(n_files):
+        with open(here / f"d/{i}", "wb", buffering=0) as f:
+            for _ in range(72 // n_files):
+                n_written += f.write(piece)
+            assert n_written - sum(path.stat().st_size for path in there.glob("d/*")) <= 64 * MIB
+
+
+class TestExpiredBlocks:
+    @pytest.fixture
+    def cluster(self, make_cluster):
+        return make_cluster(n=1, rf=1, args=["--block-lease", "1"])
+
+    @contextlib.contextmanager
+    def cut_off_until_blocks_expire(self, cluster, mount):
+        mount.sigstop()
+        try:
+            yield
+            cluster.stop(1)
+            cluster.start(1)
+            wait_until(lambda: cluster.metric(1, "kvnode_blocks_collected_total"), 30, "the blocks are collected")
+        finally:
+            mount.sigcont()
+
+    def test_a_lost_file_is_reported_and_spares_what_it_was_to_replace(self, cluster, mount, here, there):
+        old = {name: create(here / name, 10) for name in ("source", "target")}
+        (here / "before").write_bytes(b"1")
+        replace(here / "target", os.urandom(5 * MIB))
+        (here / "source").unlink()
+        (here / "after").write_bytes(b"2")
+        with self.cut_off_until_blocks_expire(cluster, mount):
+            pass
+        assert [failure(barrier, here), failure(barrier, here)] == ["EIO", None]
+        assert contents(there) == contents(here) == {**old, "before": b"1", "after": b"2"}
+        assert "not_stored key=target" in mount.log()
+        assert [sync(here)[0], sync(here)[0]] == [32, 0]
+
+    def test_a_copy_without_the_old_bytes_says_so_and_has_no_zeros(self, cluster, mount, here, there):
+        create(here / "f", 3 * MIB)
+        append(here / "f", b"more")
+        with self.cut_off_until_blocks_expire(cluster, mount):
+            cluster.http("PUT", "/kv/f", b"theirs")
+        assert failure(barrier, here) == "ESTALE"
+        copy = copy_of(there / "f")
+        assert (copy.suffix, copy.read_bytes()) == (".incomplete", b"more")
+        assert [conflict["copy"] for conflict in unstored(mount)["conflicts"]] == [copy.name]
+
+
+@pytest.mark.root
+class TestFullDisks:
+    @pytest.fixture
+    def cluster(self, make_cluster):
+        return make_cluster(SmallDiskCluster, size=128, n=1, rf=1)
+
+    def test_a_mount_starts_and_deletes(self, cluster, make_mount, there):
+        (there / "d").mkdir()
+        for i in range(400):  # so many that the journal is a tree of blocks
+            os.mknod(there / f"d/{i}")
+        filler = cluster.inside(1, "filler")
+        with open(filler, "wb") as f:
+            os.posix_fallocate(f.fileno(), 0, shutil.disk_usage(filler).free - 12 * MIB)
+        assert cluster.http("PUT", "/kv/refused", b"v").status == 507
+        here = make_mount("writebehind", "writeback=600").path
+        shutil.rmtree(here / "d")
+        assert (sync(here), os.listdir(there)) == ((0, ""), [])
+
+    def test_an_import_that_fills_them_can_be_backed_up_and_removed(self, cluster, here, there, tmp_path):
+        (here / "d").mkdir()
+        errors = (failure((here / f"d/{i}").write_bytes, os.urandom(50_000)) for i in itertools.count())
+        assert next(filter(None, errors)) == "ENOSPC"
+        assert sync(here) == (0, "")
+        kvctl(cluster, "backup", tmp_path / "backup.tar", "--prefix", "d/0")
+        shutil.rmtree(here / "d")
+        assert (sync(here), os.listdir(there)) == ((0, ""), [])
+
+
+class TestSync:
+    @pytest.mark.parametrize("mode", ["rw", "writebehind"])
+    def test_it_flushes_open_files_and_fails_without_a_quorum(self, cluster, make_mount, mode):
+        root = make_mount(mode, "writeback=600", "timeout=1").path
+        with open(root / "f", "ab", buffering=0) as f:
+            f.write(b"one")
+            assert (sync(root), cluster.http("GET", "/kv/f").body) == ((0, ""), b"one")
+            f.write(b"two")
+            cluster.stop(2, 3)
+            code, text = sync(root)
+            cluster.start(2, 3)
+            assert (code, "cannot flush" in text) == (32, True)
+            soon(lambda: sync(root), (0, ""))
+            assert cluster.http("GET", "/kv/f").body == b"onetwo"
+
+    def test_it_refuses_other_directories(self, tmp_path):
+        assert sync(tmp_path) == (32, f"kvfs: {tmp_path}: no kvfs is mounted here\n")
+
+    @pytest.mark.root
+    def test_remounting_read_only_is_a_barrier(self, cluster, here):
+        (here / "f").write_bytes(b"v")
+        subprocess.run([KVFS, cluster.config_path, here, "-o", "remount,ro"], check=True)
+        assert cluster.http("GET", "/kv/f").body == b"v"
+
+    def test_the_umount_helper_needs_no_sync_and_keeps_its_process_group(self, cluster, here, tmp_path):
+        note_group = f'cut -d" " -f5 /proc/$$/stat >>{tmp_path}/groups'
+        for name, text in {"sync": "", "umount": "", "kvfs": f'{note_group}; exec {KVFS} "$@"',
+                           "grep": f'{note_group}; exec {shutil.which("grep")} "$@"'}.items():
+            (tmp_path / name).write_text(f"#!/bin/sh\n{text}\n")
+            (tmp_path / name).chmod(0o755)
+        (here / "f").write_bytes(b"v")
+        subprocess.run([ROOT / "packaging/umount.fuse.kvfs", here], check=True,
+                       env={**os.environ, "PATH": f"{tmp_path}:{os.environ['PATH']}"})
+        assert cluster.http("GET", "/kv/f").body == b"v"
+        assert set((tmp_path / "groups").read_text().split()) == {str(os.getpgrp())}
