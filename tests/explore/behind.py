@@ -51,6 +51,10 @@ class BehindRun(Run):
             self.end_turn()
             self.has_looked |= arguments.get("mount") == "M"
 
+    def counted_as(self):
+        """A call on another mount says nothing about write-behind."""
+        return self.step.name + " elsewhere" * (self.step.races and not self.states)
+
     def begin_turn(self):
         if self.states:
             return

@@ -73,7 +73,7 @@ def old_type_refuses(x, f):
 def file_is_gone(x, f):
     if x.handle is None:
         return x.races and refused(f, "ESTALE of a writer")
-    return f.what == "result" and (x.races and f.got == "ESTALE" or not x.races and x.is_gone(x.handle))
+    return refused(f, "ESTALE") and (x.races or x.is_gone(x.handle))
 
 
 @limit("guide/locks.md", "An exclusive lock also guards the holder's changes to other files")

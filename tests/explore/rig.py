@@ -19,6 +19,8 @@ FEED_DELAY_S = 0.1
 TEAM = "team/"  # the prefix of the token "team"
 BUCKETS = (TEAM, "pub/")
 OPTIONS = ["allow_other", "uid=0", "gid=0", "timeout=30"]
+HARD_TIMEOUT_S = 0.5
+HARD = ["hard", "overwrite=follow", f"timeout={HARD_TIMEOUT_S}", "lock_lease=90"]  # of M and N in the mode "hard"
 ROOMY = "--bytes=1T", "--keys=1G"  # the limits of the quotas on all keys and on TEAM
 # M's further options, by mode. In "behind" no batch is sealed by age, so they are the same on any machine.
 WRITE_BEHIND = {mode: ["writebehind", f"writeback={age_s}", "lock_lease=3", "attr_timeout=0.3"]
@@ -79,10 +81,11 @@ class Rig(contextlib.ExitStack):
             self.s3.store(bucket.rstrip("/"))
         self.kvctl("quota", "set", "/", TEAM, *ROOMY)
         self.proxy = self.enter_context(Proxy(c))
+        options = OPTIONS + HARD * (self.mode == "hard")
         self.mounts = {
             "M": self.enter_context(Mount(self.proxy.config_path, c.dir / "M",
-                                          [*OPTIONS, *WRITE_BEHIND.get(self.mode, ())])),
-            "N": c.mount("N", OPTIONS),
+                                          [*options, *WRITE_BEHIND.get(self.mode, ())])),
+            "N": c.mount("N", options),
             "T": c.mount("T", [*OPTIONS, f"subdir={TEAM}", f"token_file={c.file('team')}"]),
         }
         self.observing_mount = c.mount("O", [*OPTIONS, "attr_timeout=0"])

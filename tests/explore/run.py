@@ -98,6 +98,9 @@ class Run(contextlib.ExitStack):
     def prepare(self, arguments):
         """Called before each step that has something to act on."""
 
+    def counted_as(self):
+        return self.step.name
+
     def take(self, name, drawn):
         """Runs a step and checks the invariants. Raises a Finding, or SequenceOver."""
         self.begin(STEPS[name])
@@ -111,7 +114,7 @@ class Run(contextlib.ExitStack):
                 self.note(f"{name}({', '.join(f'{name}={value!r}' for name, value in arguments.items())})")
                 self.last_use.update(dict.fromkeys(self.keys, len(self.log)))
                 self.step.function(self, **arguments)
-                tally["step", name] += 1
+                tally["step", self.counted_as()] += 1
             self.check()
 
     @contextlib.contextmanager
@@ -256,7 +259,8 @@ class Run(contextlib.ExitStack):
     def will_overwrite(self, key):
         self.will_access(key)
         for handle in self.handles:
-            handle.overwritten |= handle.number == self.number_at(key)
+            if "overwrite=follow" not in self.rig.mounts[handle.mount].options:
+                handle.overwritten |= handle.number == self.number_at(key)
 
     def write_through(self, handle, user, data, offset):
         """A write to a deleted file stays on its mount."""

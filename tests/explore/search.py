@@ -11,13 +11,14 @@ import checks
 import races
 import steps_behind  # noqa: F401 (each registers its steps)
 import steps_doors  # noqa: F401
+import steps_hard
 import steps_kvctl  # noqa: F401
 import steps_mount  # noqa: F401
 import steps_quotas  # noqa: F401
 from behind import BehindRun
 from findings import SequenceOver
 from rig import WRITE_BEHIND
-from run import Run
+from run import Run, tally
 from steps import STEPS, WEIGHT_MIN
 
 PLANTING = [["plant_files", {}], ["plant_objects", {}]]
@@ -25,6 +26,17 @@ OPENING = "open_file", "open_path", "snapshot", "backup", "link", "bind_socket" 
 ENDING = [["catch_up", {"mount": mount}] for mount in "NTM"]
 OPENING_STEPS, LATER_STEPS = 3, 30
 SHRINKING_LAG_LIMIT_S = 1.5
+STEPS_MIN = 15  # Hypothesis begins with nearly empty sequences, which do not count
+EXTRA_SEQUENCES_MAX = 30  # to reach the main steps
+DRAWS_PER_SEQUENCE = 10  # at most
+ON_FILES = "read", "overwrite", "append", "write", "rename", "link", "unlink", "mkdir", "chmod", "lock"
+# By mode: a batch goes on until each of these has succeeded, and fails if one never does.
+MAIN_STEPS = {
+    "turns": (*ON_FILES, "http_put", "s3_put", "restore_snapshot"),
+    "race": ON_FILES,
+    "hard": ("follow_overwrite", *steps_hard.IN_OUTAGE),
+    **dict.fromkeys(WRITE_BEHIND, (*ON_FILES, "barrier", "crash")),
+}
 
 
 def one_of(steps):
@@ -57,6 +69,11 @@ class Search:
 
     def __init__(self, rig):
         self.rig, self.failures, self.began, self.latest = rig, [], None, None
+        self.n_sequences, self.tally_before = 0, tally.copy()
+
+    def unreached(self):
+        """Returns the mode's main steps that have not succeeded in this batch."""
+        return [name for name in MAIN_STEPS[self.rig.mode] if tally["step", name] == self.tally_before["step", name]]
 
     def progress(self):
         """Changes with each step."""
@@ -95,37 +112,54 @@ class Search:
                 x.take(name, drawn)
             races.race(x, pair)
 
+    def is_worth_running(self, drawn_sequences, is_extra):
+        names = {name for sequence in drawn_sequences for name, _ in sequence}
+        return min(map(len, drawn_sequences)) >= STEPS_MIN and (not is_extra or names.intersection(self.unreached()))
+
     def explore(self, seed, n_sequences, shrink_s):
         mode = self.rig.mode
-        common = [step for step in STEPS.values() if not step.behind]
+        common = [step for step in STEPS.values() if not step.behind and not step.hard]
+        behind = [step for step in STEPS.values() if step.behind]
+        hard = [step for step in STEPS.values() if step.hard]
         racing = [step for step in STEPS.values() if step.races]
         gentle = [step for step in racing if not step.destroys]
         function, drawn = {
             "turns": (self.take_turns, sequences(common)),
-            **dict.fromkeys(WRITE_BEHIND, (self.take_turns, sequences([*STEPS.values(), *racing * 3]))),
+            "hard": (self.take_turns, sequences(common + hard)),
+            **dict.fromkeys(WRITE_BEHIND, (self.take_turns, sequences(common + behind + racing * 3))),
             "race": (self.race, strategies.one_of(strategies.tuples(*[sequences(s)] * 2) for s in (racing, gentle))),
         }[mode]
 
         @hypothesis.seed(seed)
-        @hypothesis.settings(max_examples=n_sequences, deadline=None, database=None, report_multiple_bugs=False,
+        @hypothesis.settings(max_examples=DRAWS_PER_SEQUENCE * (n_sequences + EXTRA_SEQUENCES_MAX), deadline=None,
+                             database=None, report_multiple_bugs=False,
                              verbosity=hypothesis.Verbosity.quiet, suppress_health_check=list(hypothesis.HealthCheck),
                              phases=[hypothesis.Phase.generate, hypothesis.Phase.shrink])
         @hypothesis.given(drawn)
         def holds(example):
             if self.failures and time.monotonic() > self.began + (0 if mode == "race" else shrink_s):
-                raise OutOfTime
+                raise SearchOver
+            if not self.failures:
+                if self.n_sequences >= n_sequences + EXTRA_SEQUENCES_MAX * bool(self.unreached()):
+                    raise SearchOver
+                if not self.is_worth_running(example if mode == "race" else [example], self.n_sequences >= n_sequences):
+                    return
+                self.n_sequences += 1
             try:
                 function(example)
             except Exception as error:
                 raise Failed from error
 
-        with contextlib.suppress(OutOfTime):
+        with contextlib.suppress(SearchOver):
             holds()
+        if not self.failures:
+            assert self.n_sequences >= n_sequences, f"only {self.n_sequences} sequences were long enough"
+            assert not self.unreached(), f"never succeeded in {self.n_sequences} sequences: {self.unreached()}"
 
 
 class Failed(Exception):
     """Hypothesis shrinks only among failures that are raised on one line."""
 
 
-class OutOfTime(KeyboardInterrupt):
+class SearchOver(KeyboardInterrupt):
     """Hypothesis does not catch it."""

@@ -30,16 +30,17 @@ class Step:
     opens: bool
     destroys: bool
     behind: bool
+    hard: bool
 
 
-def step(weight=1, races=False, opens=False, destroys=False, behind=False, **arguments):
+def step(weight=1, races=False, opens=False, destroys=False, behind=False, hard=False, **arguments):
     """Registers function(x, **arguments), where x is the run.
 
     races: the concurrent mode uses it too. opens: it begins by opening a file. destroys: it may overwrite bytes.
-    behind: only the write-behind modes use it."""
+    behind: only the write-behind modes use it. hard: only the mode of that name does."""
     def register(function):
         name = function.__name__
-        STEPS[name] = Step(name, function, arguments, weight, races, opens, destroys, behind)
+        STEPS[name] = Step(name, function, arguments, weight, races, opens, destroys, behind, hard)
         return function
     return register
 

@@ -73,17 +73,18 @@ def seeds():
 def explore(t):
     for seed, mode in ((seed, mode) for seed in seeds() for mode in MODES):
         with_seed = f"SEED={seed} EXPLORE_SEQUENCES={SEQUENCES}"
-        with t.claim(f"{SEQUENCES} sequences, mode {mode}, seed {seed}"), \
+        with t.claim(f"at least {SEQUENCES} sequences with all main steps, mode {mode}, seed {seed}"), \
                 searching(mode, (lambda _: with_seed) if mode == "race" else with_steps) as search:
             search.explore(seed, SEQUENCES, SHRINK_S)
+            print(f"# {search.n_sequences} sequences were run", flush=True)
         if terminated.is_set():
             raise KeyboardInterrupt
     for what in "step", "limit", "known fault":
         counts = [f"{name} {n}" for (kind, name), n in sorted(tally.items()) if kind == what]
         print(f"# {what}s: {', '.join(counts) or 'none'}", flush=True)
     if "turns" in MODES and SEQUENCES >= 40:
-        with t.claim("most kinds of step have succeeded, so the sequences were not cut short"):
-            names = [name for name, step in STEPS.items() if not step.behind]
+        with t.claim("a long run also reaches most other kinds of step"):
+            names = [name for name, step in STEPS.items() if not step.behind and not step.hard]
             eq(sum(bool(tally["step", name]) for name in names) > len(names) * 3 / 4, True)
 
 

@@ -31,7 +31,7 @@ SHORT = (
                       kvctl listen openapi quorum reinstate snapshots tls tokens usage"""),
     *mount_tests("""acl basic expiring_files failed_writes files hard_links hard_names http_dates listxattr locks meta
                  mount_options open_flags pid_namespace restored_attributes scopes sequential snapshot_trees space
-                 stale_config writebehind writebehind_cuts"""),
+                 stale_config overwritten tutorial writebehind writebehind_cuts"""),
     *tests_of("s3", "doors multipart objects signatures"),
     *tests_of("compat", "expansion fixtures"),
 )
@@ -80,7 +80,7 @@ def on_platform(name, patterns=MOUNT_SUITE, **variables):
     if name == "debian-13":
         return Phase(name, DEBIAN_13, (*patterns, "s3/*", "node/test_protocol_abuse.py"), ("s3/test_clients.py",))
     if name.startswith("linux-"):
-        return Phase(name, PLAIN, patterns, variables=with_variables(EXPLORE_SEQUENCES=8), jobs=(2, 2), slowdown=10,
+        return Phase(name, PLAIN, patterns, variables=with_variables(EXPLORE_SEQUENCES=3), jobs=(2, 2), slowdown=10,
                      wrapper=(f"{ROOT}/tests/platform/kernel.sh", name.removeprefix("linux-")))
     if name == "writebehind":
         patterns = FOR_ONE_WRITER
@@ -99,12 +99,13 @@ def rest():
     """What --full adds. A test that is named nowhere runs here on the plain build, so no new one is left out."""
     return [
         Phase("plain", PLAIN, ("*",), (*DEFAULT, LATEST_UPGRADE, *SOAK_ONLY),
-              with_variables(NEMESIS_SECONDS=40, NEMESIS_PAUSE_MS=150, EXPLORE_SEQUENCES=15,
+              with_variables(NEMESIS_SECONDS=40, NEMESIS_PAUSE_MS=150, EXPLORE_SEQUENCES=6,
                              PYTEST_ADDOPTS=WITHOUT_SOAK)),
         Phase("upgrade", PLAIN, (LATEST_UPGRADE,),
               before=("env", "PYTHONPATH=tests/lib", "python3", "tests/compat/release.py")),
         Phase("behind", PLAIN, (EXPLORER,), variables=with_variables(EXPLORE_MODE="behind", EXPLORE_SEQUENCES=4)),
-        on_platform("container", IN_CONTAINER, SEED=2, EXPLORE_SEQUENCES=8),
+        Phase("hard", PLAIN, (EXPLORER,), variables=with_variables(EXPLORE_MODE="hard", EXPLORE_SEQUENCES=2)),
+        on_platform("container", IN_CONTAINER, SEED=2, EXPLORE_SEQUENCES=3),
         Phase("asan", ASAN_UNIT, ("unit/*", "fuzz/*"), variables=with_variables(FUZZ_RUNS=2000)),
     ]
 
@@ -127,8 +128,8 @@ def fresh_seeds(seed, seconds):
         *(Phase(f"explore-{platform}", PLAIN, (EXPLORER,), slowdown=1 + share / 600,
                 variables={"SEED": seed + 10_000 * i, "EXPLORE_SECONDS": share // 2, "KVTEST_PLATFORM": platform})
           for i, platform in enumerate(("host", "container"))),
-        Phase("explore-behind", PLAIN, (EXPLORER,), slowdown=1 + share / 600,
-              variables={"SEED": seed, "EXPLORE_SECONDS": share // 2, "EXPLORE_MODE": "behind behind-eager",
+        Phase("explore-options", PLAIN, (EXPLORER,), slowdown=1 + share / 600,
+              variables={"SEED": seed, "EXPLORE_SECONDS": share // 2, "EXPLORE_MODE": "behind behind-eager hard",
                          "EXPLORE_SEQUENCES": 20}),
         Phase("faults", PLAIN, (FAULT_RUN,), slowdown=1 + share / 450,
               variables={**seeds, "NEMESIS_SECONDS": share, "NEMESIS_PAUSE_MS": 150}),
