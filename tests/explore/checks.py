@@ -72,7 +72,7 @@ def key_matches(x, key, listed_entry):
     expires = listed_entry.get("expires", "").encode()
     require(blame(x, key, "expiry"), "expiry", key, expires, want.xattrs.get(EXPIRES, b""))
     if want.kind == "file":
-        headers = doors_agree(x, key, got, listed_entry)
+        headers = interfaces_agree(x, key, got, listed_entry)
         for check in metadata_describes_bytes, upload_keeps_metadata, etag_has_form, etag_follows_bytes:
             with x.judging(harmless=True):
                 check(x, key, want, headers)
@@ -87,22 +87,22 @@ def number_stays(x, key, got, want):
     require(Invariant.IDENTITY, "names of one number", key, same, x.oracle.names(want.number))
 
 
-def doors_agree(x, key, file, listed_entry):
+def interfaces_agree(x, key, file, listed_entry):
     """Returns the headers of S3."""
     answer = x.rig.http("GET", key)
-    require(Invariant.DOORS, "GET", key, (answer.status, answer.body), (200, file.data))
-    require(Invariant.DOORS, "Kvfs-Links", key, int(answer.headers.get("Kvfs-Links", 1)), file.links)
-    require(Invariant.DOORS, "listed size", key, listed_entry["size"], file.size)
+    require(Invariant.AGREE, "GET", key, (answer.status, answer.body), (200, file.data))
+    require(Invariant.AGREE, "Kvfs-Links", key, int(answer.headers.get("Kvfs-Links", 1)), file.links)
+    require(Invariant.AGREE, "listed size", key, listed_entry["size"], file.size)
     answer = x.rig.s3.get(key)
-    require(Invariant.DOORS, "GetObject", key, (answer.status, answer.body), (200, file.data))
+    require(Invariant.AGREE, "GetObject", key, (answer.status, answer.body), (200, file.data))
     return answer.headers
 
 
 def metadata_describes_bytes(x, key, want, headers):
     for name, value in upload_headers(want.data).items():
-        require(Invariant.DOORS, name, key, headers.get(name, value), value)
+        require(Invariant.AGREE, name, key, headers.get(name, value), value)
     if "-" not in headers["ETag"]:
-        require(Invariant.DOORS, "MD5", key, headers["ETag"], md5_etag(want.data))
+        require(Invariant.AGREE, "MD5", key, headers["ETag"], md5_etag(want.data))
 
 
 def upload_keeps_metadata(x, key, want, headers):
@@ -112,21 +112,21 @@ def upload_keeps_metadata(x, key, want, headers):
 
 
 def etag_has_form(x, key, want, headers):
-    require(Invariant.DOORS, "form of the ETag", key, bool(ETAG.fullmatch(headers["ETag"])), True)
+    require(Invariant.AGREE, "form of the ETag", key, bool(ETAG.fullmatch(headers["ETag"])), True)
 
 
 def etag_follows_bytes(x, key, want, headers):
     etag, version = headers["ETag"], (want.number, want.mtime_ns, want.data)
-    require(Invariant.DOORS, "ETag of the same bytes", key, etag, x.seen.etags.setdefault(version, etag))
+    require(Invariant.AGREE, "ETag of the same bytes", key, etag, x.seen.etags.setdefault(version, etag))
     others = {data for (_, _, data), other in x.seen.etags.items() if other == etag}
-    require(Invariant.DOORS, "bytes with one ETag", key, others, {want.data})
+    require(Invariant.AGREE, "bytes with one ETag", key, others, {want.data})
 
 
 def token_has_its_access(x, key, want):
     answer = x.rig.http("GET", key, token="team")
     require(Invariant.ACCESS, "status for the token", key, answer.status, 200 if key.startswith(TEAM) else 403)
     if answer.status == 200:
-        require(Invariant.DOORS, "GET by the token", key, answer.body, want.data)
+        require(Invariant.AGREE, "GET by the token", key, answer.body, want.data)
 
 
 # --- mounts ---

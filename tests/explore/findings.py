@@ -7,7 +7,7 @@ class Invariant(enum.Enum):
     RESULT = "each call has the result that it has on a local disk"
     REACH = "nothing changes that the step did not name"
     ACCESS = "access is what the steps have granted"
-    DOORS = "all doors show the same bytes, with metadata that describes them"
+    AGREE = "all interfaces show the same bytes, with metadata that describes them"
     DATA = "no acknowledged change is lost"
     IDENTITY = "a file stays that file"
     PREFIX = "a crash leaves a prefix of the changes, with all before the last barrier"

@@ -1,6 +1,6 @@
 """oracle.py - a local directory that shows what the cluster should hold.
 
-Calls on a mount are simply repeated in it. The methods here say what the other doors do to files. What Linux has no
+Calls on a mount are repeated in it. The methods here say what the other interfaces do to files. What Linux has no
 field for is kept in trusted.* attributes, so it follows links, renames and restores by itself."""
 import contextlib
 import os

@@ -94,16 +94,16 @@ def race(x, sequences):
 
 def tree_is_sound(x, final):
     listing = checks.listed(x)
-    require(Invariant.DOORS, "files beside a directory of their name", (),
+    require(Invariant.AGREE, "files beside a directory of their name", (),
             [key for key in listing if any(other.startswith(f"{key}/") for other in listing)], [])
-    require(Invariant.DOORS, "listed names that are absent", (), [key for key in final if final[key] is None], [])
+    require(Invariant.AGREE, "listed names that are absent", (), [key for key in final if final[key] is None], [])
     files = {key: entry for key, entry in final.items() if entry.kind != "dir"}
-    require(Invariant.DOORS, "the keys", (), sorted(key for key in listing if key[-1] != "/"), sorted(files))
+    require(Invariant.AGREE, "the keys", (), sorted(key for key in listing if key[-1] != "/"), sorted(files))
     names = collections.Counter(entry.number for entry in files.values())
     for key, entry in files.items():
         require(Invariant.IDENTITY, "links", key, entry.links, names[entry.number])
         if entry.kind == "file":
-            checks.doors_agree(x, key, entry, listing[key])
+            checks.interfaces_agree(x, key, entry, listing[key])
     unmarked = [key for key, entry in final.items() if entry.kind == "dir" and f"{key}/" not in listing]
     require(Invariant.ACCESS, "directories that have lost their rights", (), unmarked, [])
 

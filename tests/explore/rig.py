@@ -1,4 +1,4 @@
-"""rig.py - the cluster that is explored, and its doors: mounts, HTTP, S3 and kvctl."""
+"""rig.py - the cluster that is explored, and its interfaces: mounts, HTTP, S3 and kvctl."""
 import contextlib
 import json
 import os

@@ -10,8 +10,8 @@ from hypothesis import strategies
 import checks
 import races
 import steps_behind  # noqa: F401 (each registers its steps)
-import steps_doors  # noqa: F401
 import steps_hard
+import steps_http  # noqa: F401
 import steps_kvctl  # noqa: F401
 import steps_mount  # noqa: F401
 import steps_quotas  # noqa: F401

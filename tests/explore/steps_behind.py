@@ -9,7 +9,7 @@ from findings import Finding, Invariant, SequenceOver, StepOver, require
 from kvtest import STOP_LIMIT_S, Threads
 from run import attempt, tally
 from steps import DATA, FILE_OR_NEW, Choice, step
-from steps_doors import http_put
+from steps_http import http_put
 from steps_mount import kill_and_restart, opened, set_lock, writer
 
 SCRATCH = "pub/scratch"  # outside of every run's directories

@@ -52,7 +52,7 @@ def read_snapshot(x, saved):
     for key, entry in saved.entries.items():
         if entry.kind == "file":
             answer = x.rig.http("GET", key, f"snapshot={saved.name}")
-            require(Invariant.DOORS, "GET in a snapshot", key, (answer.status, answer.body), (200, entry.data))
+            require(Invariant.AGREE, "GET in a snapshot", key, (answer.status, answer.body), (200, entry.data))
             if not key.startswith(TEAM):
                 answer = x.rig.http("GET", key, f"snapshot={saved.name}", token="team")
                 require(Invariant.ACCESS, "status for the token in a snapshot", key, answer.status, 403)

@@ -29,9 +29,9 @@ def count_usage(x):
             found = x.rig.kvctl("du", prefix or "/")
             for i in x.rig.cluster.nodes():
                 counted = by_prefix(x.rig.cluster.call("admin", "GET", "/quotas", node=i).json()["quotas"])[prefix]
-                require(Invariant.DOORS, "use of a quota", prefix, counted, (found["bytes"], found["keys"]))
+                require(Invariant.AGREE, "use of a quota", prefix, counted, (found["bytes"], found["keys"]))
         n_keys = sum(x.rig.kvctl("du", top)["keys"] for top in x.tops)
-        require(Invariant.DOORS, "keys that du counts", x.tops, n_keys, len(checks.listed(x)) + len(x.uploads))
+        require(Invariant.AGREE, "keys that du counts", x.tops, n_keys, len(checks.listed(x)) + len(x.uploads))
 
     x.store_all()
     checks.eventually(x, agree)

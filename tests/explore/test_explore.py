@@ -1,4 +1,4 @@
-"""test_explore.py - random steps through all doors have the effects that they have on a local disk.
+"""test_explore.py - random steps through all interfaces have the effects that they have on a local disk.
 
 docs/internals/testing.md describes it, and the variables that it reads."""
 import contextlib

@@ -1,4 +1,4 @@
-"""steps_doors.py - what clients of HTTP and S3 do."""
+"""steps_http.py - what clients of HTTP and S3 do."""
 import dataclasses
 import hashlib
 from urllib.parse import quote
@@ -180,7 +180,7 @@ def end_upload(x, upload, how):
 
 @step(0)
 def plant_objects(x):
-    """Every sequence begins with a file from each door."""
+    """Every sequence begins with a file from each interface."""
     team, pub = x.tops
     http_put(x, "admin", f"{team}/b", x.new_tag().ljust(8, b"."), None)
     s3_put(x, f"{pub}/a", x.new_tag().ljust(8, b"."))
