@@ -13,7 +13,7 @@
 #include "node/upkeep/cleanup.h"
 #include "node/upkeep/reaper.h"
 #include "node/upkeep/redating.h"
-#include "node/upkeep/warden.h"
+#include "node/upkeep/quota_sync.h"
 #include "node/upkeep/watchlist.h"
 
 /* At most so many notes are on their way to the loop. What is dropped will be found again. */
@@ -59,7 +59,7 @@ struct upkeep {
     struct watchlist *moves, *journals;
     struct redating redating;
     struct expirer expirer;
-    struct warden warden;
+    struct quota_sync quota_sync;
 };
 
 /* --- from other threads to the loop ----------------------------------------------------------- */
@@ -144,7 +144,7 @@ void upkeep_quotas(void *arg)
 {
     struct upkeep *up = arg;
 
-    up->warden.is_stale = true;
+    up->quota_sync.is_stale = true;
     bg_task_wake(&up->tasks[QUOTAS]);
 }
 
@@ -400,7 +400,7 @@ static int collect(void *up, struct bg_step *step)
 
 static int follow_quotas(void *up, struct bg_step *step)
 {
-    return warden_step(&((struct upkeep *)up)->warden, step);
+    return quota_sync_step(&((struct upkeep *)up)->quota_sync, step);
 }
 
 /* A task whose steps also have other work to do in time does not back off. */
@@ -468,7 +468,7 @@ int upkeep_start(struct upkeep *up, struct cluster *cluster)
         .arg = up,
     };
     up->redating = (struct redating){up->replica, cluster, .waiter = up->waiters[REDATE]};
-    up->warden.opts = (struct warden_opts){
+    up->quota_sync.opts = (struct quota_sync_opts){
         up->replica, cluster, up->waiters[QUOTAS], up->opts.clock, up->opts.self, reindex, up};
     up->snapshot_tasks = snapshot_tasks_new(&snapshot_opts);
     up->reaper = reaper_new(&reaping);

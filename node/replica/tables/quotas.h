@@ -3,7 +3,7 @@
  * Counting).
  *
  * The use of a quota is the cluster's. It changes at once with each record that this node stores,
- * and node/upkeep/warden.h adds what the other replica sets hold. Any thread; never blocks.
+ * and node/upkeep/quota_sync.h adds what the other replica sets hold. Any thread; never blocks.
  */
 #ifndef KVFS_NODE_REPLICA_TABLES_QUOTAS_H
 #define KVFS_NODE_REPLICA_TABLES_QUOTAS_H
