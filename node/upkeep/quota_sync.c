@@ -3,13 +3,9 @@
 
 #include <errno.h>
 
-#include "common/base/minmax.h"
 #include "common/cluster/cluster_usage.h"
 
 #define REFRESH_US 10000000U /* of the table, for a node that was not told of a change */
-#define RETRY_US 200000U
-#define GATHER_US 500000U
-#define GATHER_US_PER_NODE 15000U /* each node may ask nearly all others */
 #define GATHER_TIMEOUT_MS 1000U
 
 /* True if this node's own store says that the cluster has never had a quota. */
@@ -47,7 +43,8 @@ static int refresh(struct quota_sync *s, uint64_t now_us)
     return 0;
 }
 
-static int gather(struct quota_sync *s)
+/* Returns BG_IDLE, BG_WORKING while a node is still counting its store, or -errno. */
+static int gather(struct quota_sync *s, struct err *why)
 {
     struct quotas *quotas = replica_quotas(s->opts.replica);
     struct usage_gather g = {
@@ -56,34 +53,37 @@ static int gather(struct quota_sync *s)
         .skips_first = quotas_has_count(quotas, cluster_layout(s->opts.cluster)->ring),
         .timeout_ms = GATHER_TIMEOUT_MS,
     };
-    struct err why;
     int err;
 
     g.first = g.skips_first ? s->opts.self : MESSAGE_NODE_NONE;
-    err = cluster_run(s->opts.cluster, cluster_gather_usage, &g, s->opts.waiter, &why);
+    err = cluster_run(s->opts.cluster, cluster_gather_usage, &g, s->opts.waiter, why);
     if (err == 0 || err == -EHOSTDOWN)
         quotas_set_use(quotas,
                        (struct quota_census){&g.table, g.skips_first ? g.ring : NULL, err == 0});
     usage_table_fini(&g.table);
-    return err;
+    if (err == -EHOSTDOWN && g.is_counting)
+        return BG_WORKING;
+    return err < 0 ? err_wrap(why, err, "cannot gather the usage of the quotas") : BG_IDLE;
 }
 
 int quota_sync_step(struct quota_sync *s, struct bg_step *step)
 {
     uint64_t now_us = s->opts.clock->mono_us(s->opts.clock);
-    uint64_t spacing_us = GATHER_US_PER_NODE * layout_n_members(cluster_layout(s->opts.cluster));
+    uint64_t period_us = quota_sync_period_us(layout_n_members(cluster_layout(s->opts.cluster)));
     int err = 0;
 
-    step->pause_us = max_u64(RETRY_US, spacing_us);
+    step->pause_us = period_us / 2; /* of a retry */
     if (!replica_votes(s->opts.replica) || replica_freshness(s->opts.replica) != FRESHNESS_FRESH)
         return BG_IDLE;
     if (s->is_stale || now_us >= s->refresh_us)
         err = refresh(s, now_us);
     if (quotas_exist(replica_quotas(s->opts.replica))) {
-        if (gather(s) < 0)
-            return BG_WORKING;
+        int result = gather(s, &step->why);
+
+        if (result != BG_IDLE)
+            return result;
         step->n_done++;
-        step->pause_us = max_u64(GATHER_US, spacing_us);
+        step->pause_us = period_us;
     } else if (err == 0) {
         step->pause_us = s->refresh_us - now_us;
     }

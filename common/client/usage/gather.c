@@ -90,6 +90,7 @@ static void start_again_without(struct share *s, const struct ask_result *res)
     struct gathering *g = s->g;
 
     s->state = SHARE_FAILED;
+    g->args->is_counting |= res->err == 0;
     err_set(&g->job.why, 0, "%s: %s", g->layout->nodes[s - g->shares].id,
             res->err == -EINVAL ? "its version cannot count usage"
             : res->err < 0      ? transport_strerror(res->err)
