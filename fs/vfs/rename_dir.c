@@ -45,25 +45,24 @@ static int move_inodes(struct fs *fs, struct inode *dir, const struct move_args 
 }
 
 struct measurement {
-    struct space *space;
+    struct fs *fs;
     struct caller *who;
     struct usage_change change;
 };
 
-/* The bytes of a linked file stay charged where they are. */
 static int add_entry(void *ctx, const struct entry *e)
 {
     struct measurement *m = ctx;
+    struct found file = found_of_file_entry(&m->fs->defaults, e);
 
-    m->change.amount.bytes += e->group == 0 ? (int64_t)(e->size - e->hole_len) : 0;
-    m->change.amount.keys++;
-    return space_check_quotas(m->space, m->who, &m->change);
+    m->change.amount = usage_plus(m->change.amount, meta_usage(&file.meta));
+    return space_check_quotas(m->fs->space, m->who, &m->change);
 }
 
 /* Nothing stops a move once it is committed, so a directory that enters a quota is listed first. */
 static int move_if_room(struct fs *fs, struct caller *who, struct move_args *args)
 {
-    struct measurement m = {fs->space, who, {.key = args->to, .from = args->from}};
+    struct measurement m = {fs, who, {.key = args->to, .from = args->from}};
     int err = 0;
 
     if (space_enters_quota(fs->space, who, args->from, args->to))

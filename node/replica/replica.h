@@ -289,6 +289,9 @@ int replica_sweep(struct replica *r, struct buf *pos, uint64_t old_counter,
  */
 int replica_find_postdated(struct replica *r, struct buf *pos, uint64_t latest_us,
                            scrub_tombstone_fn *found, void *arg);
+/* The same for the aliases of quotas_is_crossing(). */
+int replica_find_crossing_aliases(struct replica *r, struct buf *pos, scrub_tombstone_fn *found,
+                                  void *arg);
 /* True shortly after a REAP that drops. Never blocks. */
 bool replica_is_reaping(const struct replica *r);
 /* Returns the tombstones that listings skip. Valid until replica_close(). */

@@ -310,6 +310,14 @@ static bool is_postdated(const struct replica *r, struct span key, const struct 
            ring_replicas(replica_layout(r)->ring, key)[0] == r->opts.self;
 }
 
+static bool is_crossing_alias(const struct replica *r, struct span key, const struct record *rec,
+                              uint64_t time_us)
+{
+    (void)time_us;
+    return quotas_is_crossing(r->quotas, key, rec) &&
+           ring_replicas(replica_layout(r)->ring, key)[0] == r->opts.self;
+}
+
 typedef bool record_filter(const struct replica *r, struct span key, const struct record *rec,
                            uint64_t time_us);
 
@@ -350,6 +358,12 @@ int replica_find_postdated(struct replica *r, struct buf *pos, uint64_t latest_u
                            scrub_tombstone_fn *found, void *arg)
 {
     return sweep(r, pos, is_postdated, latest_us, found, arg);
+}
+
+int replica_find_crossing_aliases(struct replica *r, struct buf *pos, scrub_tombstone_fn *found,
+                                  void *arg)
+{
+    return sweep(r, pos, is_crossing_alias, 0, found, arg);
 }
 
 int replica_scrub(struct replica *r, struct buf *pos, uint64_t bytes, uint64_t old_counter,

@@ -11,9 +11,10 @@
 #include "common/client/journal/journal.h"
 #include "common/proto/key_class.h"
 #include "node/upkeep/cleanup.h"
+#include "node/upkeep/quota_sync.h"
 #include "node/upkeep/reaper.h"
 #include "node/upkeep/redating.h"
-#include "node/upkeep/quota_sync.h"
+#include "node/upkeep/rehoming.h"
 #include "node/upkeep/watchlist.h"
 
 /* At most so many notes are on their way to the loop. What is dropped will be found again. */
@@ -39,6 +40,7 @@ enum {
     EXPIRE,
     COLLECT,
     QUOTAS,
+    LINKS,
     N_TASKS
 };
 
@@ -60,6 +62,7 @@ struct upkeep {
     struct redating redating;
     struct expirer expirer;
     struct quota_sync quota_sync;
+    struct rehoming rehoming;
 };
 
 /* --- from other threads to the loop ----------------------------------------------------------- */
@@ -151,6 +154,7 @@ void upkeep_quotas(void *arg)
 static void on_indexed(void *arg)
 {
     bg_task_wake(&((struct upkeep *)arg)->tasks[QUOTAS]);
+    bg_task_wake(&((struct upkeep *)arg)->tasks[LINKS]);
     post_note(arg, NOTE_INDEXED, span_of(NULL, 0), BALLOT_NONE);
 }
 
@@ -403,6 +407,11 @@ static int follow_quotas(void *up, struct bg_step *step)
     return quota_sync_step(&((struct upkeep *)up)->quota_sync, step);
 }
 
+static int rehome(void *up, struct bg_step *step)
+{
+    return rehoming_step(&((struct upkeep *)up)->rehoming, step);
+}
+
 /* A task whose steps also have other work to do in time does not back off. */
 static const struct bg_type types[N_TASKS] = {
     [SCRUB] = {"scrub", "keys", verify, .backoff_max_us = BACKOFF_MAX_US},
@@ -417,6 +426,7 @@ static const struct bg_type types[N_TASKS] = {
     [EXPIRE] = {"expire", "keys", .step = expire},
     [COLLECT] = {"collect", "blocks", .step = collect},
     [QUOTAS] = {"quotas", "sums", .step = follow_quotas},
+    [LINKS] = {"links", "files", .step = rehome},
 };
 
 /* --- life ------------------------------------------------------------------------------------- */
@@ -468,6 +478,7 @@ int upkeep_start(struct upkeep *up, struct cluster *cluster)
         .arg = up,
     };
     up->redating = (struct redating){up->replica, cluster, .waiter = up->waiters[REDATE]};
+    up->rehoming = (struct rehoming){up->replica, cluster, .waiter = up->waiters[LINKS]};
     up->quota_sync.opts = (struct quota_sync_opts){
         up->replica, cluster, up->waiters[QUOTAS], up->opts.clock, up->opts.self, reindex, up};
     up->snapshot_tasks = snapshot_tasks_new(&snapshot_opts);
@@ -507,6 +518,7 @@ void upkeep_free(struct upkeep *up)
     watchlist_free(up->moves);
     watchlist_free(up->journals);
     redating_fini(&up->redating);
+    rehoming_fini(&up->rehoming);
     expirer_fini(&up->expirer);
     repair_free(up->repair);
     free(up);

@@ -1,6 +1,7 @@
 /*
  * reclaim.c - makes an ordinary record of a file's last alias. A home does not know the names of
- * its aliases, so this is left to a reader whose token has the name, but not the home.
+ * its aliases, so this is left to a reader whose token has the name, but not the home, and to
+ * the nodes if the two are under different quotas.
  */
 #include "common/client/link/link_impl.h"
 

@@ -7,6 +7,8 @@
 #include <stdlib.h>
 
 #include "common/client/usage/room.h"
+#include "common/proto/key_class.h"
+#include "common/proto/links.h"
 #include "node/replica/tables/ledger.h"
 #include "node/replica/tables/uploads.h"
 
@@ -14,6 +16,7 @@ struct quotas {
     unsigned self;
     _Atomic bool exist; /* spares a cluster without quotas the lock */
     _Atomic uint64_t serial;
+    _Atomic bool has_new_crossing;
 
     pthread_mutex_t lock; /* guards the rest */
     struct usage_table table;
@@ -104,6 +107,27 @@ bool quotas_get(struct quotas *q, struct span prefix, struct usage_table *out)
     return is_counted;
 }
 
+/* --- hard links ------------------------------------------------------------------------------- */
+
+bool quotas_is_crossing(struct quotas *q, struct span key, const struct record *rec)
+{
+    struct span home;
+    bool crosses;
+
+    if (!record_is_alias(rec) || key_is_internal(key) ||
+        !usage_subject(record_alias(rec).home, &home))
+        return false;
+    pthread_mutex_lock(&q->lock);
+    crosses = usage_table_innermost(&q->table, key) != usage_table_innermost(&q->table, home);
+    pthread_mutex_unlock(&q->lock);
+    return crosses;
+}
+
+bool quotas_take_crossing(struct quotas *q)
+{
+    return atomic_exchange(&q->has_new_crossing, false);
+}
+
 /* --- counting --------------------------------------------------------------------------------- */
 
 static void book_locked(struct quotas *q, struct ledger *ledger, struct span key,
@@ -124,6 +148,8 @@ void quotas_note_change(struct quotas *q, const struct ring *ring, struct span k
 
     if (!q->exist || !usage_subject(key, &subject))
         return;
+    if (quotas_is_crossing(q, key, to))
+        q->has_new_crossing = true;
     change = usage_minus(usage_of(key, to), usage_of(key, from));
     pthread_mutex_lock(&q->lock);
     quota = usage_table_innermost(&q->table, subject);
@@ -157,6 +183,8 @@ void quotas_count(struct quotas *q, struct span key, const struct record *rec)
 
     if (!q->exist || !record_is_live(rec) || !usage_subject(key, &subject))
         return;
+    if (quotas_is_crossing(q, key, rec))
+        q->has_new_crossing = true;
     pthread_mutex_lock(&q->lock);
     book_locked(q, q->fresh, key, usage_table_innermost(&q->table, subject), usage_of(key, rec));
     pthread_mutex_unlock(&q->lock);

@@ -29,6 +29,13 @@ bool quotas_exist(const struct quotas *q);
  */
 bool quotas_get(struct quotas *q, struct span prefix, struct usage_table *out);
 
+/* --- hard links ------------------------------------------------------------------------------- */
+
+/* True if the record is an alias whose file is charged to other quotas than those of its key. */
+bool quotas_is_crossing(struct quotas *q, struct span key, const struct record *rec);
+/* True if such a record was stored or counted since the last call. */
+bool quotas_take_crossing(struct quotas *q);
+
 /* --- counting --------------------------------------------------------------------------------- */
 
 /* Call under the key's lock, for each change of the store. ring: the installed one. */
