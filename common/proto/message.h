@@ -87,6 +87,8 @@ enum message_flags {
     MSG_EXEMPT = 1 << 18,
     /* HELLO: the sender lacks disk space, so collect garbage first. Only after KNOWN_DISK_ROOM. */
     MSG_RECLAIM = 1 << 19,
+    /* STAGE: a new upload of the key begins, and ends the charge of any earlier one. Likewise. */
+    MSG_FIRST = 1 << 21,
 };
 
 enum usage_question {

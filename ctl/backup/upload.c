@@ -104,7 +104,8 @@ static int stage_part(struct staging *s)
     *stage = (struct stage){
         .offset = s->part_offset,
         .part = {.length = s->part.len, .source = pinned_of_value(s->part)},
-        .args = {s->member->key, .patch = {0, s->part.len, &stage->part, 1}},
+        .args = {s->member->key, .patch = {0, s->part.len, &stage->part, 1},
+                 .is_first = s->part_offset == 0},
         .slot = slot,
     };
     value_fini(&s->part);

@@ -76,6 +76,8 @@ int admission_check_stage(struct replica_request *rq)
 
     if (!is_subject(rq, &subject))
         return 0;
+    if (rq->m.flags & MSG_FIRST)
+        quotas_begin_upload(rq->r->quotas, subject);
     err = present_load(rq->r, rq->m.key, false, &before);
     if (err < 0)
         return replica_fail_load(rq, err);

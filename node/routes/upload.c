@@ -130,6 +130,7 @@ static struct stage *stage_new_locked(struct upload *u, size_t first, size_t n)
     s->args = (struct stage_args){
         .key = buf_span(&u->key),
         .patch = {.size = size, .extents = s->sources, .n_extents = n},
+        .is_first = first == 0 && n == 1,
         .timeout_ms = TIMEOUT_DEFAULT_MS + (uint32_t)(backlog / BYTES_PER_MS_MIN),
     };
     for (size_t i = 0; i < n; i++) {

@@ -45,6 +45,7 @@ struct stage_args {
     struct span key;
     struct patch patch;  /* borrowed until done() */
     bool exempt;         /* as in write_args */
+    bool is_first;       /* of its upload: quotas stop counting what earlier attempts have staged */
     uint32_t timeout_ms; /* without progress; 0: the client's */
 };
 struct stage_result {

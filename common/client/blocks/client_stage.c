@@ -22,6 +22,7 @@ struct staging {
     struct buf donors;
     struct block_lease *orphans; /* staged subtrees that wait for their parent */
     bool may_keep;               /* the batch may be left to an ACCEPT */
+    bool is_first;               /* the batch begins an upload */
     struct built_tree *out;
     struct lineup to;
     const struct layout *first_layout;
@@ -33,13 +34,21 @@ struct staging {
 
 /* --- storing a batch -------------------------------------------------------------------------- */
 
+static void send_batch(struct round *r, unsigned leg)
+{
+    const struct staging *s = container_of(r->op, struct staging, job.op);
+    struct message m = {.kind = MSG_STAGE};
+
+    if (s->is_first && health_get(client_health(r->c), r->legs[leg].node).reports_room)
+        m.flags = MSG_FIRST;
+    round_send(r, leg, &m);
+}
+
 /* Sends to the replicas that were left out, all or as many as a quorum takes. */
 static void top_up(struct round *r, bool all)
 {
-    struct message m = {.kind = MSG_STAGE};
-
     while ((all || tally_is_short(&r->tally)) && round_next(r) < r->n)
-        round_send(r, round_next(r), &m);
+        send_batch(r, round_next(r));
 }
 
 static int batch_stored(struct staging *s)
@@ -74,6 +83,7 @@ static void on_stage_answer(struct round *r, struct leg *leg)
     if (tally_state(&r->tally) == TALLY_WAIT)
         return;
     if (tally_state(&r->tally) == TALLY_MET) {
+        s->is_first = false;
         err = batch_stored(s);
     } else {
         round_explain(r, &s->job.why);
@@ -94,7 +104,6 @@ static void store_batch(struct staging *s)
 {
     struct op *op = &s->job.op;
     struct client *c = op->c;
-    struct message m = {.kind = MSG_STAGE};
     struct round *r;
 
     if (op_line_up(op, &s->to) < 0) {
@@ -113,7 +122,7 @@ static void store_batch(struct staging *s)
     r->adds_usage = !op->exempt;
     for (unsigned i = 0; i < s->to.n_fit; i++)
         if (!delivery_is_congested(c, s->to.nodes[i]))
-            round_send(r, i, &m);
+            send_batch(r, i);
     top_up(r, !client_quorum_is_fit(c, buf_span(&op->key)));
     op_wake_at(op, round_slow_us(r));
 }
@@ -240,7 +249,9 @@ static int new_series(struct client *c, struct block_series *out)
     return 0;
 }
 
-static struct op *staging_start(struct op *parent, const struct overlay *l, bool may_keep,
+enum staging_use { FOR_WRITE, FOR_FIRST_STAGE, FOR_LATER_STAGE };
+
+static struct op *staging_start(struct op *parent, const struct overlay *l, enum staging_use use,
                                 struct built_tree *out, op_done_fn *done, void *arg)
 {
     static const struct job_type type = {sizeof(struct staging), OP_OF_KEY, staging_step,
@@ -252,7 +263,8 @@ static struct op *staging_start(struct op *parent, const struct overlay *l, bool
         return NULL;
     s->builder.overlay = l;
     s->builder.pool.cache = parent->c->opts.cache;
-    s->may_keep = may_keep;
+    s->may_keep = use == FOR_WRITE;
+    s->is_first = use == FOR_FIRST_STAGE;
     s->out = out;
     s->first_layout = s->job.op.layout;
     err = donors_of_overlay(&s->donors, l, buf_span(&parent->key));
@@ -266,7 +278,7 @@ static struct op *staging_start(struct op *parent, const struct overlay *l, bool
 struct op *stage_for_write(struct op *parent, const struct overlay *l, struct built_tree *out,
                            op_done_fn *done, void *arg)
 {
-    return staging_start(parent, l, true, out, done, arg);
+    return staging_start(parent, l, FOR_WRITE, out, done, arg);
 }
 
 /* --- client_stage() --------------------------------------------------------------------------- */
@@ -276,6 +288,7 @@ struct stage_call {
     struct overlay overlay;
     struct built_tree tree;
     struct value expanded; /* instead of the tree, in format 1 */
+    enum staging_use use;
     stage_done_fn *done;
     void *arg;
 };
@@ -298,7 +311,7 @@ static void call_step(struct job *job)
     else if (format1_in_use(job->op.c) && overlay_bytes_from(&s->overlay, PINNED_TREE) == 0)
         job_await(job, format1_expand(&job->op, &expand, job_resume, job));
     else
-        job_await(job, staging_start(&job->op, &s->overlay, false, &s->tree, job_resume, job));
+        job_await(job, staging_start(&job->op, &s->overlay, s->use, &s->tree, job_resume, job));
 }
 
 static void call_finish(struct job *job, int err)
@@ -328,6 +341,7 @@ struct op *client_stage(struct client *c, const struct stage_args *args, stage_d
         return NULL;
     s->done = done;
     s->arg = arg;
+    s->use = args->is_first ? FOR_FIRST_STAGE : FOR_LATER_STAGE;
     s->job.op.exempt = args->exempt;
     if (overlay_init(&s->overlay, &args->patch, NULL) < 0)
         op_fail_soon(&s->job.op, -ENOMEM);

@@ -46,7 +46,7 @@ struct health_info {
     struct phase_progress progress;
     uint64_t disk_room;    /* for new data: as last reported, less what it has taken from us since */
     uint64_t disk_room_us; /* monotonic: when it was reported */
-    bool reclaims;         /* it supports MSG_RECLAIM */
+    bool reports_room;     /* by KNOWN_DISK_ROOM, so it supports MSG_RECLAIM and MSG_FIRST */
 };
 
 /*

@@ -29,7 +29,7 @@ static void disk_job_step(struct job *job)
         bool is_short = info.disk_room < d->q->needed;
         struct message hello = {.kind = MSG_HELLO,
                                 .node = MESSAGE_NODE_NONE,
-                                .flags = is_short && info.reclaims ? MSG_RECLAIM : 0};
+                                .flags = is_short && info.reports_room ? MSG_RECLAIM : 0};
         struct ask_args args = {.node = node, .m = &hello, .timeout_ms = d->q->timeout_ms};
 
         if (health_alive(&info) && (is_short || now_us > info.disk_room_us + d->q->max_age_us)) {

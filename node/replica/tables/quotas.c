@@ -272,6 +272,13 @@ int quotas_admit(struct quotas *q, struct span subject, const struct demand *d, 
     return err;
 }
 
+void quotas_begin_upload(struct quotas *q, struct span subject)
+{
+    pthread_mutex_lock(&q->lock);
+    uploads_forget(&q->uploads, subject);
+    pthread_mutex_unlock(&q->lock);
+}
+
 int quotas_admit_blocks(struct quotas *q, struct span subject, int64_t n_bytes, int64_t credit,
                         uint64_t now_us, struct err *why)
 {

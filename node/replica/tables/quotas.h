@@ -64,6 +64,8 @@ void quotas_set_use(struct quotas *q, struct quota_census census);
 /* --- admission: 0, or -EDQUOT with the quota in `why` ----------------------------------------- */
 
 int quotas_admit(struct quotas *q, struct span subject, const struct demand *d, struct err *why);
+/* Ends the charge of the key's earlier upload. */
+void quotas_begin_upload(struct quotas *q, struct span subject);
 /* Charges blocks to the key's upload, which has `credit` bytes for free from now on. */
 int quotas_admit_blocks(struct quotas *q, struct span subject, int64_t n_bytes, int64_t credit,
                         uint64_t now_us, struct err *why);

@@ -46,13 +46,23 @@ void uploads_commit(struct uploads *u, struct span subject, int64_t n_bytes)
         *c = u->all[--u->n];
 }
 
+void uploads_forget(struct uploads *u, struct span subject)
+{
+    uploads_commit(u, subject, INT64_MAX);
+}
+
+static bool is_active(const struct upload_charge *c, uint64_t now_us)
+{
+    return c->refused_us == 0 && now_us <= c->used_us + UPLOAD_PAUSED_US;
+}
+
 int64_t uploads_charge(const struct uploads *u, const struct upload_charge *own,
                        const struct usage_row *quota)
 {
     int64_t sum = 0;
 
     for (const struct upload_charge *c = u->all; c < u->all + u->n; c++)
-        if (c->staged > c->credit && (c == own || c->refused_us == 0) &&
+        if (c->staged > c->credit && (c == own || is_active(c, own->used_us)) &&
             span_has_prefix(c->quota->prefix, quota->prefix))
             sum += c->staged - c->credit;
     return sum;

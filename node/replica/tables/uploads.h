@@ -10,6 +10,8 @@
 #define UPLOADS_MAX 1024U
 /* Shorter than a lease, so that an abandoned upload does not keep its retry out for long. */
 #define UPLOAD_IDLE_US 10000000U
+/* An upload that pauses for this long may have broken off, and takes no room from others. */
+#define UPLOAD_PAUSED_US 1000000U
 /* A mount repeats a refused message at once. What comes later than this is a new upload. */
 #define UPLOAD_REFUSED_US 1000000U
 
@@ -32,7 +34,8 @@ struct upload_charge *uploads_touch(struct uploads *u, struct span subject,
                                     const struct usage_row *quota, uint64_t now_us);
 /* A record with so many bytes was stored for the key. */
 void uploads_commit(struct uploads *u, struct span subject, int64_t n_bytes);
-/* Returns the charge of `own` and of the other uploads under the quota. */
+void uploads_forget(struct uploads *u, struct span subject);
+/* Returns the charge of `own`, which was just touched, and of the active uploads under the quota. */
 int64_t uploads_charge(const struct uploads *u, const struct upload_charge *own,
                        const struct usage_row *quota);
 
