@@ -29,6 +29,9 @@ enum key_class {
     KEY_SYSTEM,  /* any other internal key, such as the layout and the tokens */
 };
 
+/* The number of a KEY_PART is upload id << PART_BITS | part; that of the upload's record is 0. */
+#define PART_BITS 16
+
 /* Which tokens other than an admin's may write the keys of a class. */
 enum key_writers {
     KEY_WRITERS_NONE,

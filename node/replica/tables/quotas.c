@@ -256,6 +256,20 @@ void quotas_set_use(struct quotas *q, struct quota_census census)
 
 /* --- admission -------------------------------------------------------------------------------- */
 
+/*
+ * An upload that its old object covers also ignores the parts of other uploads, so that all objects
+ * of a full quota can be replaced at once. Twice the limit suffices for that.
+ */
+static int check_demand(struct usage_row quota, const struct demand *d, struct err *why)
+{
+    bool is_within = d->source.len > 0 && span_has_prefix(d->source, quota.prefix);
+
+    quota.used.bytes -= d->credit;
+    if (d->is_covered && quota.limit.bytes != QUOTA_NO_LIMIT)
+        quota.used.bytes -= quota.limit.bytes;
+    return quota_check_room(&quota, is_within ? d->more_within : d->more, why);
+}
+
 int quotas_admit(struct quotas *q, struct span subject, const struct demand *d, struct err *why)
 {
     const struct usage_row *quota;
@@ -263,11 +277,8 @@ int quotas_admit(struct quotas *q, struct span subject, const struct demand *d, 
 
     pthread_mutex_lock(&q->lock);
     quota = usage_table_innermost(&q->table, subject);
-    for (; err == 0 && quota != NULL; quota = quota->outer) {
-        bool is_within = d->source.len > 0 && span_has_prefix(d->source, quota->prefix);
-
-        err = quota_check_room(quota, is_within ? d->more_within : d->more, why);
-    }
+    for (; err == 0 && quota != NULL; quota = quota->outer)
+        err = check_demand(*quota, d, why);
     pthread_mutex_unlock(&q->lock);
     return err;
 }

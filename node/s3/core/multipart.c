@@ -11,8 +11,6 @@
 #include "node/s3/core/walk.h"
 #include "node/s3/protocol/xml_write.h"
 
-/* A part's key has the number id << PART_BITS | part; an upload's has 0. */
-#define PART_BITS 16
 #define ID_MAX (UINT64_MAX >> PART_BITS)
 #define UNKNOWN_TEXT "there is no such upload: it may be complete, aborted or expired"
 
