@@ -7,6 +7,7 @@
 #include "ctl/backup/saved_range.h"
 #include "ctl/base/connection.h"
 #include "ctl/base/output.h"
+#include "ctl/snapshot/forecast.h"
 #include "ctl/snapshot/rollback.h"
 
 #define N_EXAMPLES 5u
@@ -23,6 +24,7 @@ static const struct {
 
 struct restoration {
     struct comparison compare;
+    struct forecast forecast;
     struct rollback *rollback;
     struct progress progress;
     uint64_t counts[N_DIFFERENCES];
@@ -37,7 +39,7 @@ static int count(void *ctx, const struct name_pair *p)
         buf_bytes16(&r->examples[p->difference], p->name);
     r->progress.n_keys++;
     progress_update(&r->progress);
-    return 0;
+    return forecast_add(&r->forecast, p);
 }
 
 static int apply(void *ctx, const struct name_pair *p)
@@ -127,6 +129,12 @@ static int plan_and_restore(struct ctl *ctl, struct restoration *r, struct err *
         return err_wrap(err, rc, "nothing was changed");
     if (!ctl->json)
         print_plan(r, ctl->operands[0]);
+    if (forecast_check(&r->forecast, err) < 0) {
+        if (!dry_run)
+            return err_wrap(err, -EDQUOT, "nothing was changed");
+        output_warn("the restore would fail: %s", err->msg);
+        *err = (struct err){0};
+    }
     if (!dry_run && n_changes(r) > 0)
         rc = ctl_confirm(ctl, err);
     if (rc == 0 && !dry_run)
@@ -160,12 +168,16 @@ static int run(struct ctl *ctl, struct err *err)
         rc = cluster_cut_open(ctl->cluster, saved.prefix, &r.compare.cut, err);
     if (rc == 0) /* Then the cut has all its keys, whatever happens to it. */
         rc = saved_range_confirm(&saved, ctl->cluster, err);
-    if (rc == 0)
-        rc = rollback_new(&r.compare, &r.progress, err, &r.rollback);
+    if (rc == 0) {
+        forecast_init(&r.forecast, ctl->cluster, saved.prefix);
+        rc = rollback_new(&r.compare, forecast_has_quotas(&r.forecast), &r.progress, err,
+                          &r.rollback);
+    }
     if (rc == 0)
         rc = plan_and_restore(ctl, &r, err);
     rollback_free(r.rollback);
     cluster_cut_close(ctl->cluster, r.compare.cut);
+    forecast_fini(&r.forecast);
     comparison_fini(&r.compare);
     saved_range_fini(&saved);
     for (enum difference d = DIFF_NONE; d < N_DIFFERENCES; d++)

@@ -41,6 +41,7 @@ struct rollback {
     struct link_table *anchors; /* a live name of each linked file, by its group in the snapshot */
     struct progress *progress;
     struct err *err;
+    bool exempt;
     uint64_t seed;
     struct buf markers; /* to be deleted at the end */
     struct window window;
@@ -104,7 +105,7 @@ static void on_read(void *arg, struct read_result *res)
 
     c->all = (struct extent){.length = size, .source = pinned_ref(res->pinned)};
     c->patch = (struct patch){.size = size, .extents = &c->all, .n_extents = size > 0};
-    c->write = (struct write_args){buf_span(&c->name), edit, .ctx = c};
+    c->write = (struct write_args){buf_span(&c->name), edit, .ctx = c, .exempt = c->r->exempt};
     if (rc == 0)
         rc = cluster_write_async(c->r->cluster, &c->write, on_written, c);
     if (rc < 0)
@@ -174,7 +175,7 @@ static bool is_storing_above(const struct rollback *r, struct span name)
 
 static int restore_link(struct rollback *r, const struct name_pair *p, struct span anchor)
 {
-    struct link_args args = {.from = anchor, .to = p->name};
+    struct link_args args = {.from = anchor, .to = p->name, .exempt = r->exempt};
     struct write_result res = {0};
     int rc;
 
@@ -226,8 +227,8 @@ int rollback_finish(struct rollback *r, int rc)
     return rc < 0 ? rc : markers_delete(r->cluster, &r->markers, r->err);
 }
 
-int rollback_new(struct comparison *compare, struct progress *progress, struct err *err,
-                 struct rollback **out)
+int rollback_new(struct comparison *compare, bool exempt, struct progress *progress,
+                 struct err *err, struct rollback **out)
 {
     struct rollback *r = calloc(1, sizeof(*r));
 
@@ -241,6 +242,7 @@ int rollback_new(struct comparison *compare, struct progress *progress, struct e
     r->anchors = &compare->saved_files;
     r->progress = progress;
     r->err = err;
+    r->exempt = exempt;
     window_init(&r->window, NULL, N_CHANGES, 0);
     *out = r;
     return 0;

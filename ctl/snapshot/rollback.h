@@ -10,9 +10,12 @@
 
 struct rollback;
 
-/* Borrows its arguments. It counts the keys and bytes that it has changed in *progress. */
-int rollback_new(struct comparison *compare, struct progress *progress, struct err *err,
-                 struct rollback **out);
+/*
+ * Borrows its arguments. It counts the keys and bytes that it has changed in *progress. exempt: the
+ * caller checks the quotas, so the replicas do not.
+ */
+int rollback_new(struct comparison *compare, bool exempt, struct progress *progress,
+                 struct err *err, struct rollback **out);
 void rollback_free(struct rollback *r); /* accepts NULL */
 
 /* Begins to undo the pair's difference. The comparison must have made a whole pass before. */

@@ -82,6 +82,7 @@ void home_plan_link(struct home_move *m, struct client *c, struct span from,
     m->alias.group = link_random(c);
     m->alias.id = link_random(c);
     plan_departure(m, from, args->to, args->timeout_ms);
+    m->txn.exempt = args->exempt;
 }
 
 int home_plan_eviction(struct home_move *m, struct client *c, struct span key, uint64_t group,

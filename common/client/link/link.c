@@ -59,7 +59,8 @@ static void plan_further(struct linking *l, struct span home, uint64_t group)
                                   .claim = claim_home,
                                   .publish = publish_alias,
                                   .ctx = l,
-                                  .timeout_ms = l->args->timeout_ms};
+                                  .timeout_ms = l->args->timeout_ms,
+                                  .exempt = l->args->exempt};
     l->naming.txn = &l->txn;
 }
 

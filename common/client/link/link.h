@@ -58,6 +58,7 @@ struct link_args {
     uint64_t number;     /* the rdev that the file gets if it has none; 0: a random one */
     int64_t ctime_ns;    /* that it gets; 0: now */
     uint32_t timeout_ms; /* of each write; 0: the client's */
+    bool exempt;         /* as in write_args */
     enum deferral deferral;
 };
 /*
