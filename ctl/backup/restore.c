@@ -528,6 +528,8 @@ static int run_restore(struct ctl *ctl, struct err *err)
 
     if (fd < 0)
         return fd;
+    if (prefix != NULL)
+        output_warn_if_path(prefix);
     rc = ctl_connect(ctl, err);
     r.from.cluster = ctl->cluster;
     if (rc == 0)

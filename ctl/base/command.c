@@ -13,6 +13,7 @@
 #include "common/base/limits.h"
 #include "common/base/nearest.h"
 #include "common/base/text.h"
+#include "ctl/base/output.h"
 
 #define HELP_WIDTH 80
 #define HELP_INDENT 29  /* the column of the descriptions */
@@ -72,6 +73,8 @@ int ctl_option_prefix(const struct ctl *ctl, struct span *out, struct err *err)
     *out = span_str(text != NULL ? text : "");
     if (out->len > KEY_LEN_MAX)
         return err_set(err, EXIT_USAGE, "--prefix is longer than %u bytes", KEY_LEN_MAX);
+    if (text != NULL)
+        output_warn_if_path(text);
     return EXIT_OK;
 }
 

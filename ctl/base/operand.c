@@ -11,6 +11,7 @@
 #include "common/base/text.h"
 #include "common/ring/address.h"
 #include "ctl/base/command.h"
+#include "ctl/base/output.h"
 
 #define DIGITS "0123456789"
 
@@ -121,6 +122,7 @@ int operand_directory(const char *text, struct buf *out, struct err *err)
 
     if (path.len == 0 || strcmp(text, "/") == 0)
         return EXIT_OK;
+    output_warn_if_path(text);
     buf_add_span(out, path);
     if (text[path.len - 1] != '/')
         buf_u8(out, '/');

@@ -180,6 +180,7 @@ static int parse_scope(const struct ctl *ctl, struct scope *out, struct err *err
         return err_set(err, EXIT_USAGE, "--prefix: an admin token cannot have one");
     if (prefix[0] == '\0' || scope_init(out, role, span_str(prefix)) < 0)
         return err_set(err, EXIT_USAGE, "--prefix: expected 1 to %u bytes", SCOPE_PREFIX_MAX);
+    output_warn_if_path(prefix);
     if (prefix[strlen(prefix) - 1] != '/')
         output_warn(
             "this prefix also covers keys such as %s2/file; end it with / for one directory",

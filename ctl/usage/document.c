@@ -25,21 +25,24 @@ static int fetch(struct ctl *ctl, const char *target, struct buf *body, struct e
                : rc;
 }
 
-int document_show(struct ctl *ctl, const char *target, document_print_fn *print, struct err *err)
+int document_show(struct ctl *ctl, const char *target, struct document_view view, struct err *err)
 {
     struct buf body = {0};
+    json_t *document = NULL;
     int rc = ctl_connect(ctl, err);
 
     if (rc == 0)
         rc = fetch(ctl, target, &body, err);
-    if (rc == 0 && ctl->json) {
+    if (rc == 0)
+        document = json_loadb((const char *)body.data, body.len, 0, NULL);
+    if (document != NULL && view.warn != NULL)
+        view.warn(document);
+    if (rc == 0 && ctl->json)
         fwrite(body.data, 1, body.len, stdout);
-    } else if (rc == 0) {
-        json_t *document = json_loadb((const char *)body.data, body.len, 0, NULL);
-
-        rc = document != NULL ? print(document) : err_set(err, -EPROTO, "the node sent no JSON");
-        json_decref(document);
-    }
+    else if (rc == 0)
+        rc = document != NULL ? view.print(document)
+                              : err_set(err, -EPROTO, "the node sent no JSON");
+    json_decref(document);
     buf_fini(&body);
     return rc;
 }
@@ -49,15 +52,25 @@ int64_t document_number(const json_t *object, const char *name)
     return json_integer_value(json_object_get(object, name));
 }
 
-void document_prefix_cell(struct table *t, const json_t *object)
+void document_prefix(const json_t *object, struct buf *out)
 {
     const char *plain = json_string_value(json_object_get(object, "prefix"));
     const char *coded = json_string_value(json_object_get(object, "prefix_base64"));
+
+    if (coded != NULL)
+        (void)base64_decode(out, span_str(coded));
+    else if (plain != NULL)
+        buf_add_span(out, span_str(plain));
+}
+
+void document_prefix_cell(struct table *t, const json_t *object)
+{
     struct buf bytes = {0};
 
-    if (coded != NULL && base64_decode(&bytes, span_str(coded)) == 0 && bytes.len > 0)
+    document_prefix(object, &bytes);
+    if (bytes.len > 0)
         table_cell(t, "%.*s", (int)bytes.len, (const char *)bytes.data);
     else
-        table_cell(t, "%s", plain != NULL && plain[0] != '\0' ? plain : "(all keys)");
+        table_cell(t, "(all keys)");
     buf_fini(&bytes);
 }

@@ -6,11 +6,16 @@
 #include "ctl/base/output.h"
 
 struct json_t;
-typedef int document_print_fn(const struct json_t *document);
 
-/* Fetches a document, and prints it: as it is with --json, otherwise by print(). 0 or -errno. */
-int document_show(struct ctl *ctl, const char *target, document_print_fn *print, struct err *err);
+struct document_view {
+    int (*print)(const struct json_t *document); /* unless --json prints it as it is */
+    void (*warn)(const struct json_t *document); /* in either case; may be NULL */
+};
+
+/* Fetches a document, and prints it. 0 or -errno. */
+int document_show(struct ctl *ctl, const char *target, struct document_view view, struct err *err);
 int64_t document_number(const struct json_t *object, const char *name); /* 0 if there is none */
+void document_prefix(const struct json_t *object, struct buf *out);     /* appends it, decoded */
 /* Adds the object's prefix as a cell. */
 void document_prefix_cell(struct table *t, const struct json_t *object);
 

@@ -48,7 +48,9 @@ static int run(struct ctl *ctl, struct err *err)
         buf_addf(&target, "%%%02X", prefix.data[i]);
     buf_u8(&target, 0);
     if (rc == EXIT_OK)
-        rc = target.err < 0 ? target.err : document_show(ctl, (char *)target.data, print, err);
+        rc = target.err < 0 ? target.err
+                            : document_show(ctl, (char *)target.data,
+                                            (struct document_view){.print = print}, err);
     buf_fini(&prefix);
     buf_fini(&target);
     return rc;

@@ -290,9 +290,30 @@ static int print_quotas(const json_t *document)
     return table_print(&t);
 }
 
+/* Even an empty directory has one key, its marker. */
+static void warn_of_missing_directories(const json_t *document)
+{
+    const json_t *quotas = json_object_get(document, "quotas");
+
+    if (!json_is_true(json_object_get(document, "counted")))
+        return;
+    for (size_t i = 0; i < json_array_size(quotas); i++) {
+        const json_t *quota = json_array_get(quotas, i);
+        struct buf prefix = {0};
+
+        document_prefix(quota, &prefix);
+        if (prefix.len > 0 && document_number(quota, "keys") == 0)
+            output_warn("the directory %.*s has a quota but does not exist; "
+                        "if it was renamed, set a quota on its new name",
+                        (int)prefix.len, (const char *)prefix.data);
+        buf_fini(&prefix);
+    }
+}
+
 static int run_list(struct ctl *ctl, struct err *err)
 {
-    return document_show(ctl, "/quotas", print_quotas, err);
+    return document_show(ctl, "/quotas",
+                         (struct document_view){print_quotas, warn_of_missing_directories}, err);
 }
 
 const struct command quota_list_command = {
