@@ -21,6 +21,10 @@ def full(x, prefix):
         x.rig.kvctl("quota", "set", prefix, *ROOMY)
 
 
+def require_refusal(key, function, *args):
+    require(Invariant.RESULT, "result", key, attempt("root", function, *args)[0], "EDQUOT")
+
+
 @step()
 def count_usage(x):
     """The counters have followed every step of every sequence, and du counts afresh."""
@@ -42,7 +46,8 @@ def create_when_full(x, key, data):
     with full(x, "/"):
         require(Invariant.RESULT, "status", key, x.rig.http("PUT", key, body=data).status, 507)
         require(Invariant.RESULT, "status in S3", key, x.rig.s3.put(key, data).status, 403)
-        require(Invariant.RESULT, "result", key, attempt("root", os.mkdir, x.rig.observer / key)[0], "EDQUOT")
+        for create in os.mkdir, lambda path: x.open(path, os.O_CREAT), lambda path: os.symlink("target", path):
+            require_refusal(key, create, x.rig.observer / key)
 
 
 @step(key=FILE)
@@ -50,6 +55,20 @@ def append_when_full(x, key):
     """More than a block, since the last one of a sparse file counts as whole."""
     with full(x, "/"):
         require(Invariant.RESULT, "status", key, x.rig.http("POST", key, "append", b"+" * 40_000).status, 507)
+
+
+@step(key=FILE, data=DATA)
+def fill_before_close(x, key, data):
+    """What a write has accepted is stored, although the quota is full by then and refuses more."""
+    x.store_all()
+    fds = [x.open(path, os.O_WRONLY | os.O_APPEND) for path in (x.rig.observer / key, x.oracle.place(key))]
+    for fd in fds:
+        os.write(fd, data)
+    with full(x, "/"):
+        require(Invariant.RESULT, "free blocks", key, os.statvfs(fds[0]).f_bavail, 0)
+        require_refusal(key, os.write, fds[0], b"+")
+        require_refusal(key, os.posix_fallocate, fds[0], os.fstat(fds[0]).st_size, 1)
+        require(Invariant.RESULT, "result", key, [attempt("root", x.close_fd, fd)[0] for fd in fds], ["ok", "ok"])
 
 
 @step(who=WHO, old=Key("file", "dir", "symlink"), new=Key("file", None))
