@@ -19,7 +19,7 @@ product=$(grep -E '^(common|node|fs|ctl)/' <<<"$sources")
 including() { grep -nE "^#include [<\"]$1" $2 /dev/null; } # PATTERN FILES: the lines that include it
 only_in() { including "$1" "$sources" | grep -vE "^($2):"; } # PATTERN FILES-THAT-MAY: the same lines in all other files
 
-pure='common/(proto/[a-z_/]+|base/(hash|base64|nearest|buf|date|err|list|limits|text)|ring/ring|client/register/turns)'
+pure='common/(proto/[a-z_/]+|base/(hash|base64|nearest|buf|date|err|list|limits|minmax|text)|ring/ring|client/register/turns)'
 claim "the modules of common that do no I/O include only each other" \
     "$(including 'common/' "$(grep -E "^$pure\.[ch]$" <<<"$sources")" | grep -vE "\"$pure\.h\"")"
 

@@ -44,7 +44,7 @@ struct health_info {
     uint32_t epoch;       /* of its layout, by its answers */
     bool phase_done;      /* in that epoch, by its last ANS_HELLO, like the next */
     struct phase_progress progress;
-    uint64_t disk_room;    /* for new data: as last reported, less what it has taken from us since */
+    uint64_t disk_room;    /* for new data: as last reported, less what we have sent since */
     uint64_t disk_room_us; /* monotonic: when it was reported */
     bool reports_room;     /* by KNOWN_DISK_ROOM, so it supports MSG_RECLAIM and MSG_FIRST */
 };

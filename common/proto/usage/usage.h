@@ -54,7 +54,7 @@ struct demand {
     /* If the write brings a file or directory: its old name, borrowed from the new record ... */
     struct span source;
     struct usage more_within; /* ... and what it needs of a quota that has that name too */
-    /* If it stores a part of an S3 upload: the size of the object that the upload will replace ... */
+    /* If it stores a part of an S3 upload: the size of the object that it will replace ... */
     int64_t credit;
     bool is_covered; /* ... and whether that is at least as large as all the parts together */
 };

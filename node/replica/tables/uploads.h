@@ -35,7 +35,7 @@ struct upload_charge *uploads_touch(struct uploads *u, struct span subject,
 /* A record with so many bytes was stored for the key. */
 void uploads_commit(struct uploads *u, struct span subject, int64_t n_bytes);
 void uploads_forget(struct uploads *u, struct span subject);
-/* Returns the charge of `own`, which was just touched, and of the active uploads under the quota. */
+/* Returns the charge of `own`, just touched, and of the active uploads under the quota. */
 int64_t uploads_charge(const struct uploads *u, const struct upload_charge *own,
                        const struct usage_row *quota);
 
