@@ -1,4 +1,5 @@
 """test_space.py - a mount refuses the call that does not fit, and stores all that it has accepted."""
+import concurrent.futures
 import contextlib
 import errno
 import itertools
@@ -165,6 +166,19 @@ class TestLaggingReports:
         soon(lambda: use(cluster)["team/"][0], 1000 << 10)
         cluster.http("DELETE", "/kv/team/0")
         soon(lambda: available(team), 48 << 10)
+
+    def test_concurrent_writers_that_fit_together_are_not_refused(self, cluster, team):
+        def write(name):
+            with open(team / name, "ab", buffering=0) as f:
+                for _ in range(16):
+                    f.write(PIECE[:64 << 10])
+                    os.fsync(f.fileno())
+                    os.statvfs(team)  # fetches a report while the others commit
+
+        limit(cluster, team, "--bytes=4M", "--keys=5")
+        with concurrent.futures.ThreadPoolExecutor(4) as pool:
+            list(pool.map(write, "abcd"))
+        soon(lambda: use(cluster)["team/"], (4 * MIB, 5))
 
 
 class UnequalDisks(SmallDiskCluster):
