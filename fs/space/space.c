@@ -95,18 +95,39 @@ static bool fits_disks(struct space *s, struct span key, uint64_t n_bytes)
     return disks_room_for(cluster_health(s->cluster), key) >= promised_bytes(s) + n_bytes;
 }
 
+/* Asks the replicas whose figure is stale. Those with less room than `needed` reclaim some. */
+static void refresh_disks(struct space *s, struct caller *who, struct span key, uint64_t needed)
+{
+    struct disk_query query = {
+        .key = key, .max_age_us = STALE_US, .needed = needed, .timeout_ms = DISK_TIMEOUT_MS};
+    struct err ignored;
+
+    (void)cluster_run(s->cluster, cluster_query_disks, &query, who->waiter, &ignored);
+}
+
+/* Queued data counts for more than it will take, so a writer waits for it rather than fail. */
+static int drain_write_behind(struct space *s, struct caller *who)
+{
+    struct keycache_status queue = cluster_cache_status(s->cluster, NULL, NULL);
+
+    if (queue.memory_bytes == 0 || queue.err == -ENOSPC)
+        return 0;
+    return cluster_barrier(s->cluster, BARRIER_DRAINS, who->waiter, &who->why);
+}
+
 int space_check_disks(struct space *s, struct caller *who, struct span key, uint64_t n_bytes)
 {
-    struct disk_query query = {.key = key, .max_age_us = STALE_US, .timeout_ms = DISK_TIMEOUT_MS};
-    struct err ignored;
+    int err;
 
     if (fits_disks(s, key, n_bytes + NEAR_BYTES))
         return 0;
-    (void)cluster_run(s->cluster, cluster_query_disks, &query, who->waiter, &ignored);
+    refresh_disks(s, who, key, 0);
     if (fits_disks(s, key, n_bytes))
         return 0;
-    query.needed = promised_bytes(s) + n_bytes;
-    (void)cluster_run(s->cluster, cluster_query_disks, &query, who->waiter, &ignored);
+    err = drain_write_behind(s, who);
+    if (err < 0)
+        return err;
+    refresh_disks(s, who, key, promised_bytes(s) + n_bytes);
     if (fits_disks(s, key, n_bytes))
         return 0;
     return err_set(&who->why, -ENOSPC, "no space left on a majority of the key's replicas");

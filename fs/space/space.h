@@ -29,7 +29,10 @@ void space_free(struct space *s); /* once the cluster has stopped; accepts NULL 
 
 /* --- checking; a refusal leaves its reason in who->why --- */
 
-/* Returns 0, or -ENOSPC if the key's replicas have no room for a record and so many bytes. */
+/*
+ * Returns 0, or -ENOSPC if the key's replicas have no room for a record and so many bytes. Before
+ * it refuses, it drains the write-behind queue, which may wait and fail as a barrier does.
+ */
 int space_check_disks(struct space *s, struct caller *who, struct span key, uint64_t n_bytes);
 /* Returns 0 or -EDQUOT. A change that adds nothing always fits. */
 int space_check_quotas(struct space *s, struct caller *who, const struct usage_change *change);
