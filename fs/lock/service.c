@@ -1,6 +1,7 @@
 /* service.c - runs the lock manager and its change feed on the cluster's guest thread. */
 #include "fs/lock/internal.h"
 
+#include <assert.h>
 #include <stdlib.h>
 #include <unistd.h>
 
@@ -136,12 +137,16 @@ void request_start(struct locks *ls, struct awaited_request *a)
 int request_await(struct locks *ls, const struct caller *who, struct awaited_request *a)
 {
     struct timespec until;
+    int n_further_posts;
 
     do {
         if (caller_stopped(who))
             lock_cancel(ls->manager, &a->rq);
         until = clock_after_us(WAIT_STEP_US);
     } while (sem_clockwait(&a->done, CLOCK_MONOTONIC, &until) < 0);
+    /* This also shows ThreadSanitizer the ordering, since it does not know sem_clockwait(). */
+    sem_getvalue(&a->done, &n_further_posts);
+    assert(n_further_posts == 0);
     sem_destroy(&a->done);
     return a->err;
 }

@@ -11,6 +11,7 @@
 
 #include <sched.h>
 #include <stdlib.h>
+#include <sys/syscall.h>
 #include <unistd.h>
 
 #include "common/base/clock.h"
@@ -160,7 +161,7 @@ static void keep_only(int fd)
     if (unshare(CLONE_FILES) < 0)
         return;
     for (int i = 0; i < fd; i++)
-        close(i);
+        (void)syscall(SYS_close, i); /* ThreadSanitizer's close() assumes one shared table */
     closefrom(fd + 1);
 }
 
