@@ -44,10 +44,15 @@ def cluster(make_cluster):
 @pytest.fixture
 def make_mount(request):
     """make_mount(*options) mounts the cluster on a new directory."""
+    def make(*options):
+        made = mounted.mount(next(names), options)
+        made.status()  # waits for FUSE's handshake, before which the kernel allows only one lookup at a time
+        return made
+
     kvtest.need_fuse()
     mounted = request.getfixturevalue("cluster")
     names = itertools.chain(["mnt"], (f"mnt{i}" for i in itertools.count(2)))
-    return lambda *options: mounted.mount(next(names), options)
+    return make
 
 
 @pytest.fixture

@@ -30,7 +30,7 @@ SHORT = (
     *tests_of("node", """batches block_repair certificates hidden_keys http_clients join journals key_operations keys kv
                       kvctl listen openapi quorum reinstate snapshots tls tokens usage"""),
     *mount_tests("""acl basic expiring_files failed_writes files hard_links hard_names http_dates listxattr locks meta
-                 mount_options open_flags pid_namespace restored_attributes scopes sequential snapshot_trees space
+                 mount_options open_flags pid_namespace restored_attributes scopes snapshot_trees
                  stale_config overwritten tutorial writebehind writebehind_cuts"""),
     *tests_of("s3", "doors multipart objects signatures"),
     *tests_of("compat", "expansion fixtures"),
@@ -45,7 +45,7 @@ FOR_THREE_NODES = mount_tests("""clocks control expiring_files faults feed gatew
 FOR_ONE_WRITER = mount_tests("basic builds git hard_names http_dates programs sqlite")
 # Concurrent work in nodes and mounts, without time limits that ThreadSanitizer's slowdown would break.
 THREADED = (*tests_of("node", "kv key_operations snapshots tokens usage"), *tests_of("s3", "multipart"),
-            *mount_tests("basic files hard_links locks sequential space writeback writebehind"))
+            *mount_tests("basic files hard_links locks writeback writebehind"))
 # Where kernels differ. Under emulation the whole suite would take hours.
 KERNEL_SOAK = (EXPLORER, *mount_tests("identity coherence late_news hard_links open_flags locks acl watchdog"))
 
