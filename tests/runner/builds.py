@@ -50,7 +50,7 @@ TSAN = Build("build-tsan", ("-Dtests=true", "-Doptimization=1", "-Db_sanitize=th
 # Optimized as a release is. Its counters live in a mapped file, so a process that a test kills still counts.
 COVERAGE = "-fprofile-instr-generate -fcoverage-mapping -mllvm -runtime-counter-relocation"
 CLANG = Build("build-clang", ("-Dtests=true", f"-Dc_args={COVERAGE}", "-Dc_link_args=-fprofile-instr-generate"),
-              ("CC=clang",))
+              ("CC=clang", "LLVM_PROFILE_FILE=/dev/null"))  # meson runs programs during its setup
 FUZZ = Build("build-fuzz", ("-Dtests=false", "-Dfuzz=true", "-Doptimization=1", *SANITIZED), ("CC=clang",))
 DEBIAN_13 = Build("build", ("-Dtests=true",), prefix=("tests/platform/debian13.sh",),
                   seen_at="build-images/debian13-builds/build")
