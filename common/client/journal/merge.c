@@ -80,14 +80,16 @@ static int repeat_writes(const struct mutation *m, uint64_t their_size, struct m
 
 static int merge_value(const struct mutation *m, const struct record *theirs, struct merge *out)
 {
-    if (record_same_value(m->before, theirs)) {
+    bool is_overwritten = record_generation(theirs) != record_generation(m->before);
+
+    if (!is_overwritten && record_same_value(m->before, theirs)) {
         out->taken = MERGED_ATTRIBUTES;
         out->patch = m->patch;
         return 0;
     }
     out->taken = MERGED_DATA;
     if (!is_same_file(m->before, m->after) || (m->delta->flags & DELTA_REPLACES) ||
-        (changes_value(m->delta) && record_generation(theirs) != record_generation(m->before)))
+        (changes_value(m->delta) && is_overwritten))
         return -ESTALE;
     return repeat_writes(m, theirs->size, out);
 }
