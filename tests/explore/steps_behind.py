@@ -1,4 +1,4 @@
-"""steps_behind.py - what is new with write-behind: barriers, a crash with unstored changes, and a rival writer."""
+"""steps_behind.py - what is new with write-behind: barriers, a crash with unstored changes, and a second writer."""
 import os
 import select
 
@@ -8,7 +8,7 @@ from behind import sync_directory
 from findings import Finding, Invariant, SequenceOver, StepOver, require
 from kvtest import STOP_LIMIT_S, Threads
 from run import attempt, tally
-from steps import DATA, FILE_OR_NEW, Choice, step
+from steps import DATA, FILE, FILE_OR_NEW, Choice, Who, step
 from steps_http import http_put
 from steps_mount import kill_and_restart, opened, set_lock, writer
 
@@ -104,3 +104,17 @@ def conflict(x, key, ours, theirs, deleting):
             [] if deleting else [ours])
     for name in copies:
         x.rig.http("DELETE", name)
+
+
+@step(4, behind=True, key=FILE, data=DATA, mode=Choice(0o666, 0o755))
+def merge(x, key, data, mode):
+    """M appends to a file, and another mount changes its mode before M's batch. Both take effect."""
+    entry = x.oracle.entries[key]
+    if entry.links != 1 or any(handle.number == entry.number for handle in x.handles):
+        raise StepOver
+    x.store_all()
+    x.check()
+    x.call(Who("M"), writer(data, os.O_APPEND), key)
+    x.call(Who("N"), lambda path: os.chmod(path, mode), key)
+    require(Invariant.RESULT, "barrier", key, attempt("root", sync_directory, x.rig.place("M", ""))[0], "ok")
+    x.states = []

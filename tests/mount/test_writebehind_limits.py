@@ -19,6 +19,11 @@ sizes = pytest.mark.parametrize("size", [10, 200_000, 3 * MIB])
 
 
 @pytest.fixture
+def cluster(make_cluster):
+    return make_cluster(n=1, rf=1)
+
+
+@pytest.fixture
 def there(make_mount):
     """An ordinary mount."""
     return make_mount("attr_timeout=0").path
@@ -248,9 +253,9 @@ class TestSync:
             f.write(b"one")
             assert (sync(root), cluster.http("GET", "/kv/f").body) == ((0, ""), b"one")
             f.write(b"two")
-            cluster.stop(2, 3)
+            cluster.stop(1)
             code, text = sync(root)
-            cluster.start(2, 3)
+            cluster.start(1)
             assert (code, "cannot flush" in text) == (32, True)
             soon(lambda: sync(root), (0, ""))
             assert cluster.http("GET", "/kv/f").body == b"onetwo"
