@@ -9,6 +9,8 @@
 
 #define RETRY_US 250000U
 
+static void store_next(struct keycache *kc);
+
 static struct transport *transport_of(const struct keycache *kc)
 {
     return client_options(kc->opts.client)->transport;
@@ -92,7 +94,7 @@ static void on_stored(void *arg, int err, const struct err *why)
         change_batch_free(b);
     else
         calls_resume(kc, err, why);
-    keycache_run(kc);
+    store_next(kc);
 }
 
 /* --- moves --- */
@@ -184,7 +186,7 @@ static uint64_t due_us(const struct keycache *kc, const struct change_batch *b)
 
 static void on_timer(struct timer *t)
 {
-    keycache_run(container_of(t, struct keycache, timer));
+    store_next(container_of(t, struct keycache, timer));
 }
 
 /* A conflict copy needs the old bytes too, however long its batch waits. */
@@ -209,7 +211,6 @@ static struct change_batch *take_due(struct keycache *kc)
     struct transport *t = transport_of(kc);
     struct change_batch *b = batches_oldest(kc);
 
-    kc->woken = false;
     if (b == NULL || kc->storing != NULL || kc->stopped)
         return NULL;
     if (due_us(kc, b) > batches_now_us(kc)) {
@@ -223,7 +224,7 @@ static struct change_batch *take_due(struct keycache *kc)
     return kc->storing = b;
 }
 
-void keycache_run(struct keycache *kc)
+static void store_next(struct keycache *kc)
 {
     static const struct err no_memory = {"no memory"};
     struct change_batch *b;
@@ -249,6 +250,16 @@ void keycache_run(struct keycache *kc)
         kc->op = journal_store(kc->opts.client, &b->journal, on_stored, kc);
     if (kc->op == NULL)
         on_stored(kc, -ENOMEM, &no_memory);
+}
+
+/* Only this may clear `woken`: until it runs, the job that wake() has posted is still queued. */
+void keycache_run(struct keycache *kc)
+{
+    pthread_mutex_lock(&kc->lock);
+    assert(kc->woken);
+    kc->woken = false;
+    pthread_mutex_unlock(&kc->lock);
+    store_next(kc);
 }
 
 void keycache_stop(struct keycache *kc)

@@ -23,6 +23,7 @@ static void wake(void *arg)
 {
     struct behind *b = arg;
 
+    assert(b->wake.slot == 0); /* posting a queued job again would corrupt a real loop */
     sim_timer_set(b->process->sim, &b->wake, b->process->sim->now_us, b->process);
 }
 
