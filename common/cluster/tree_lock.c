@@ -149,13 +149,18 @@ static struct op *start_recovery(struct client *c, void *ctx, op_done_fn *done, 
 
 static int take(struct tree_lock *tl, struct err *why)
 {
-    uint64_t term = tl->fence.term;
+    uint64_t term;
     int err = 0;
 
-    for (size_t i = 0; err == 0 && i < tl->n_levels; i++)
-        err = take_level(tl, &tl->levels[i], why);
+    do { /* an inherited lease may turn out to be revoked */
+        term = tl->fence.term;
+        for (size_t i = 0; err == 0 && i < tl->n_levels; i++)
+            err = take_level(tl, &tl->levels[i], why);
+    } while (err == 0 && term != tl->fence.term);
     if (err < 0)
         return err;
+    if (tl->opts.taken != NULL)
+        tl->opts.taken(tl->opts.arg, lock_manager_lease(tl->manager));
     err = cluster_run(tl->opts.cluster, start_recovery, tl, tl->waiter, why);
     if (err < 0)
         return err_wrap(why, err, "replaying the journals of the tree");
@@ -245,6 +250,8 @@ int tree_lock_new(const struct tree_lock_opts *opts, struct tree_lock **out)
     err = waiter_new(&tl->waiter);
     if (err == 0)
         err = lock_manager_new(&manager, &tl->manager);
+    if (err == 0)
+        lock_manager_adopt_lease(tl->manager, opts->inherited_lease);
     if (err < 0)
         tree_lock_free(tl);
     else
@@ -270,19 +277,32 @@ void tree_lock_close(struct tree_lock *tl)
     }
 }
 
+void tree_lock_interrupt(struct tree_lock *tl)
+{
+    if (tl == NULL)
+        return;
+    tl->is_closing = true;
+    waiter_interrupt(tl->waiter);
+}
+
+void tree_lock_leave(struct tree_lock *tl)
+{
+    tree_lock_interrupt(tl);
+    if (tl != NULL && tl->has_keeper)
+        pthread_join(tl->keeper, NULL);
+}
+
 void tree_lock_release(struct tree_lock *tl)
 {
     uint64_t until_us = clock_now_us() + RELEASE_US;
 
     if (tl == NULL)
         return;
-    tl->is_closing = true;
-    waiter_interrupt(tl->waiter);
+    tree_lock_interrupt(tl);
     lock_manager_drain(tl->manager);
     while (!lock_manager_is_drained(tl->manager) && clock_now_us() < until_us)
         (void)nanosleep(&(struct timespec){.tv_nsec = RELEASE_STEP_NS}, NULL);
-    if (tl->has_keeper)
-        pthread_join(tl->keeper, NULL);
+    tree_lock_leave(tl);
 }
 
 void tree_lock_stop(struct tree_lock *tl, void (*idle)(void *arg), void *arg)

@@ -21,6 +21,10 @@ struct tree_lock_opts {
     struct span tree;        /* empty, or it ends in '/' */
     uint32_t lease_ms;
     bool (*is_interrupted)(void); /* true ends the wait of tree_lock_take() */
+    /* For the mount's next worker, which need not wait for the lease to expire: */
+    uint64_t inherited_lease;                 /* 0: none */
+    void (*taken)(void *arg, uint64_t lease); /* may be NULL; any thread */
+    void *arg;
 };
 
 /* The steps of its life, in order. Those after tree_lock_take() accept NULL. */
@@ -32,7 +36,11 @@ int tree_lock_new(const struct tree_lock_opts *opts, struct tree_lock **out); /*
 int tree_lock_take(struct tree_lock *tl, struct err *why);
 /* Tells successors to wait rather than give up. Call it once. Does not block. */
 void tree_lock_close(struct tree_lock *tl);
-/* Releases the lock. Waits briefly. */
+/* Ends tree_lock_take(), now or later. Any thread; does not block. */
+void tree_lock_interrupt(struct tree_lock *tl);
+/* Stops watching the lock, and leaves it to the next worker. */
+void tree_lock_leave(struct tree_lock *tl);
+/* Releases the lock instead. Waits briefly. */
 void tree_lock_release(struct tree_lock *tl);
 /* On the guest thread, as cluster_opts.guest_stop. */
 void tree_lock_stop(struct tree_lock *tl, void (*idle)(void *arg), void *arg);

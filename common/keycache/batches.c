@@ -193,10 +193,23 @@ void batches_retire(struct keycache *kc, struct change_batch *b)
     recount(kc, b, b->volume, (struct volume){0});
     kc->stored_serial = b->serial;
     kc->status.n_batches++;
+    if (b->serial == kc->acknowledged_serial)
+        kc->opts.unstored(kc->opts.files_arg, false);
     if (!is_resynchronizing(kc))
         id_map_fini(&kc->numbers);
     if (list_empty(&kc->batches))
         assert(kc->status.n_keys == 0 && kc->status.n_bytes == 0 && kc->root.n_changes == 0);
+}
+
+void keycache_acknowledge(struct keycache *kc)
+{
+    pthread_mutex_lock(&kc->lock);
+    if (!list_empty(&kc->batches)) {
+        if (kc->acknowledged_serial <= kc->stored_serial)
+            kc->opts.unstored(kc->opts.files_arg, true);
+        kc->acknowledged_serial = container_of(kc->batches.prev, struct change_batch, link)->serial;
+    }
+    pthread_mutex_unlock(&kc->lock);
 }
 
 /* --- status --- */

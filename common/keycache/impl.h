@@ -178,7 +178,8 @@ struct keycache {
     uint64_t loss_serial;               /* the last batch that was made before data was lost */
     struct id_map numbers;              /* until then: the new inode numbers, by the old ones */
     struct list conflicts;
-    int unreported; /* the error that the next barrier returns; or 0 */
+    uint64_t acknowledged_serial; /* of the newest batch at keycache_acknowledge() */
+    int unreported;               /* the error that the next barrier returns; or 0 */
 
     /* call.c */
     struct list waiting, passing;

@@ -50,6 +50,8 @@ struct keycache_opts {
     /* A large value is stored, and its provisional record_value_id() gives way to the real one. */
     void (*identified)(void *files_arg, struct span key, uint64_t provisional, uint64_t real,
                        struct pinned *value);
+    /* The cache begins or ceases to hold acknowledged changes. Any thread, under its mutex. */
+    void (*unstored)(void *files_arg, bool has_unstored);
     void *files_arg;
 
     /* With write-behind. cluster_start_keycache() fills these in. */
@@ -108,6 +110,8 @@ struct op *keycache_drain(struct keycache *kc, struct client *c, op_done_fn *don
 bool keycache_has_value(struct keycache *kc, struct span key);
 /* Lists a conflict copy that the mount has made itself, for the next barrier. Any thread. */
 void keycache_note_conflict(struct keycache *kc, struct span key, struct span copy_key);
+/* Call before a program hears that its change has succeeded, for opts.unstored. Any thread. */
+void keycache_acknowledge(struct keycache *kc);
 /* Makes further changes fail with err, until it is called with 0. Any thread. */
 void keycache_refuse_changes(struct keycache *kc, int err, const char *why);
 

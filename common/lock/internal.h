@@ -9,6 +9,7 @@
  *   deadlock.c   finds cycles of waiters, within the mount and across mounts
  *   lease.c      this mount's lease
  *   peers.c      watches and revokes the leases of other mounts
+ *   handover.c   passes the lease and the locks to another process
  *   sweep.c      finds what dead mounts left behind
  *
  * All functions here need the manager's mutex.

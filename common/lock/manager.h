@@ -100,6 +100,16 @@ bool lock_manager_saw_renewal(struct lock_manager *m, uint64_t lease);
 typedef void lock_visit_fn(void *arg, struct span key, const struct lock *l);
 void lock_manager_visit(struct lock_manager *m, lock_visit_fn *visit, void *arg);
 
+/* --- for a successor in another process; any thread --- */
+
+/* Appends the lease, the term and the held locks. No request may be under way, or follow. */
+void lock_manager_export(struct lock_manager *m, struct buf *out);
+/* Call before the first request, once the predecessor has stopped. -EBADMSG or -ENOMEM. */
+int lock_manager_import(struct lock_manager *m, struct span exported);
+/* The same for the lease alone, which may be 0. Its locks then block no request of this manager. */
+uint64_t lock_manager_lease(struct lock_manager *m);
+void lock_manager_adopt_lease(struct lock_manager *m, uint64_t id);
+
 /* Callbacks for a feed with LOCK_FEED_QUERY; arg is the manager. Without a live feed it polls. */
 void lock_manager_changed(void *arg, struct span key, struct ballot version, enum feed_kind kind);
 void lock_manager_live(void *arg, bool live);

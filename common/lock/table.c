@@ -171,13 +171,8 @@ const struct lock *lock_table_blocker(const struct lock_table *t, const struct l
 
 /* --- encoding --- */
 
-void lock_table_encode(struct buf *out, const struct lock_table *t)
+static void encode_locks(struct buf *out, const struct lock_table *t)
 {
-    buf_u8(out, TABLE_VERSION);
-    buf_u64(out, t->delegate);
-    buf_u64(out, t->delegation);
-    buf_u8(out, t->recalled);
-    buf_bytes16(out, buf_span(&t->key));
     for (size_t i = 0; i < t->n; i++) {
         const struct lock *l = &t->locks[i];
 
@@ -191,6 +186,22 @@ void lock_table_encode(struct buf *out, const struct lock_table *t)
         buf_u32(out, l->pid);
         buf_bytes16(out, span_str(l->host));
     }
+}
+
+void lock_table_encode(struct buf *out, const struct lock_table *t)
+{
+    buf_u8(out, TABLE_VERSION);
+    buf_u64(out, t->delegate);
+    buf_u64(out, t->delegation);
+    buf_u8(out, t->recalled);
+    buf_bytes16(out, buf_span(&t->key));
+    encode_locks(out, t);
+}
+
+void lock_list_encode(struct buf *out, const struct lock_table *t)
+{
+    buf_u32(out, (uint32_t)t->n);
+    encode_locks(out, t);
 }
 
 static int decode_lock(struct cursor *c, struct lock_table *t)
@@ -207,13 +218,22 @@ static int decode_lock(struct cursor *c, struct lock_table *t)
     l.flags = cursor_u8(c);
     l.pid = cursor_u32(c);
     host = cursor_bytes16(c);
-    if (c->err < 0 || l.lease == 0 || l.start > l.end || l.end > LOCK_EOF ||
+    if (c->err < 0 || l.start > l.end || l.end > LOCK_EOF ||
         (l.type != LOCK_SHARED && l.type != LOCK_EXCLUSIVE) || (l.flags & ~KNOWN_FLAGS) ||
         host.len > LOCK_HOST_LEN_MAX)
         return -EBADMSG;
     if (host.len > 0)
         memcpy(l.host, host.data, host.len);
     return strlen(l.host) == host.len ? lock_table_append(t, &l) : -EBADMSG;
+}
+
+int lock_list_decode(struct cursor *c, struct lock_table *t)
+{
+    int err = 0;
+
+    for (uint32_t n = cursor_u32(c); err == 0 && n > 0; n--)
+        err = decode_lock(c, t);
+    return err < 0 ? err : c->err;
 }
 
 static int decode_head(struct cursor *c, struct lock_table *t)
@@ -241,8 +261,11 @@ int lock_table_decode(struct span bytes, struct lock_table *t)
     struct lock_table decoded = {0};
     int err = bytes.len > 0 ? decode_head(&c, &decoded) : 0;
 
-    while (err == 0 && cursor_left(&c) > 0)
+    while (err == 0 && cursor_left(&c) > 0) {
         err = decode_lock(&c, &decoded);
+        if (err == 0 && decoded.locks[decoded.n - 1].lease == 0)
+            err = -EBADMSG;
+    }
     lock_table_fini(err == 0 ? t : &decoded);
     if (err == 0)
         *t = decoded;

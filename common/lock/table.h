@@ -60,5 +60,8 @@ const struct lock *lock_table_blocker(const struct lock_table *t, const struct l
 void lock_table_encode(struct buf *out, const struct lock_table *t);
 /* No bytes are an empty table. Replaces *t on success. -EBADMSG, -EPROTO, -ENOMEM. */
 int lock_table_decode(struct span bytes, struct lock_table *t);
+/* Only the entries, which need no lease, for a hand-over. Decoding appends. -EBADMSG, -ENOMEM. */
+void lock_list_encode(struct buf *out, const struct lock_table *t);
+int lock_list_decode(struct cursor *c, struct lock_table *t);
 
 #endif
