@@ -6,6 +6,9 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "common/base/log.h"
+#include "common/base/process.h"
+
 int daemon_start(int fail_code, int *ready_fd)
 {
     int fds[2], err;
@@ -30,10 +33,11 @@ int daemon_start(int fail_code, int *ready_fd)
     _exit(TEMP_FAILURE_RETRY(read(fds[0], &byte, 1)) == 1 ? 0 : fail_code);
 }
 
-void daemon_ready(int ready_fd)
+void daemon_detach(void)
 {
     int null = open("/dev/null", O_RDWR | O_CLOEXEC);
 
+    log_to_syslog();
     (void)setsid();
     (void)!chdir("/");
     if (null >= 0) {
@@ -43,6 +47,17 @@ void daemon_ready(int ready_fd)
         if (null > STDERR_FILENO)
             close(null);
     }
+}
+
+void daemon_announce(int ready_fd, const char *config, const char *mountpoint)
+{
+    if (ready_fd >= 0)
+        daemon_detach();
+    log_event(LOG_LEVEL_INFO, "mounted", "config=%s mountpoint=%s", log_text(config),
+              log_text(mountpoint));
+    process_notify("READY=1");
+    if (ready_fd < 0)
+        return;
     (void)TEMP_FAILURE_RETRY(write(ready_fd, "", 1));
     close(ready_fd);
 }

@@ -25,6 +25,7 @@
 static const char *const usage[] = {
     "usage: kvfs CONFIG MOUNTPOINT [-o OPTION,...] [-f] [-d]\n"
     "       kvfs --sync MOUNTPOINT\n"
+    "       kvfs --reload MOUNTPOINT\n"
     "\n"
     "Mounts a kvfs cluster as a directory. CONFIG is the cluster's cluster.json.\n"
     "A file's path is its key, and its contents are the value.\n"
@@ -44,6 +45,11 @@ static const char *const usage[] = {
     "                          or authentication.\n"
     "  --sync                  Flush all changes of an existing mount. Exit with 32\n"
     "                          if that fails, or if any were lost or had conflicts.\n"
+    "  -o restart              Keep the mount and its open files when kvfs crashes,\n"
+    "                          and allow --reload.\n"
+    "  --reload                Switch an existing mount to the installed version of\n"
+    "                          kvfs, without a failed call. Exit with 32 if something\n"
+    "                          cannot be handed over; the mount then keeps working.\n"
     "  -h, --help              Print this help.\n"
     "  -V, --version           Print the version.\n",
 
@@ -187,7 +193,7 @@ static int set_subdir(struct options *o, const char *value, struct err *err)
     return 0;
 }
 
-static int set_token_file(struct options *o, const char *value, struct err *err)
+int options_set_token_file(struct options *o, const char *value, struct err *err)
 {
     free(o->token_file);
     o->token_file = config_resolve_path(NULL, value);
@@ -229,7 +235,7 @@ static const char *const option_names[N_KINDS] = {
     [OPT_KERNEL] = "default_permissions ro rw suid nosuid dev nodev exec noexec dirsync "
                    "auto_unmount allow_root",
     [OPT_TOGGLE] = "cto nocto local_lock nolocal_lock remount atime noatime sync async symfollow "
-                   "nosymfollow writebehind acl noacl",
+                   "nosymfollow writebehind acl noacl restart",
     /* mount(8)'s own, and those that describe how things are anyway */
     [OPT_IGNORED] = "auto noauto user nouser users owner group _netdev nofail defaults relatime "
                     "norelatime strictatime nostrictatime lazytime nolazytime iversion noiversion "
@@ -311,7 +317,7 @@ static int set_value(struct options *o, enum option_kind kind, const char *name,
     case OPT_SUBDIR:
         return set_subdir(o, value, err);
     case OPT_TOKEN_FILE:
-        return set_token_file(o, value, err);
+        return options_set_token_file(o, value, err);
     default:
         /* Like mount(8), drop SELinux labels without SELinux, whose kernel refuses them. */
         if (kind == OPT_KERNEL_VALUE &&
@@ -380,6 +386,7 @@ static int parse_option(struct options *o, char *text, struct err *err)
     set_toggle(&o->noacl, text, "noacl", "acl");
     set_toggle(&o->asks_cto, text, "cto", "nocto");
     o->writebehind |= strcmp(text, "writebehind") == 0;
+    o->restart |= strcmp(text, "restart") == 0;
     o->dirsync |= strcmp(text, "dirsync") == 0;
     /* Others are let in only to files whose modes allow it. */
     o->default_permissions |= kind == OPT_ALLOW_OTHER || strcmp(text, "default_permissions") == 0;
@@ -452,6 +459,8 @@ static int parse_flags(int argc, char **argv, struct options *o, struct err *err
     static const struct option names[] = {{"help", no_argument, NULL, 'h'},
                                           {"version", no_argument, NULL, 'V'},
                                           {"sync", no_argument, NULL, 'S'},
+                                          {"reload", no_argument, NULL, 'R'},
+                                          {"worker", no_argument, NULL, 'W'},
                                           {NULL, 0, NULL, 0}};
     int c, code = 0;
 
@@ -459,6 +468,7 @@ static int parse_flags(int argc, char **argv, struct options *o, struct err *err
     while (code == 0 && (c = getopt_long(argc, argv, ":o:fdhVnsv", names, NULL)) != -1) {
         switch (c) {
         case 'o':
+            buf_addf(&o->given, "%s,", optarg);
             code = parse_list(o, optarg, err);
             break;
         case 'd':
@@ -471,7 +481,13 @@ static int parse_flags(int argc, char **argv, struct options *o, struct err *err
             o->help = true;
             break;
         case 'S':
-            o->sync = true;
+            o->command = COMMAND_SYNC;
+            break;
+        case 'R':
+            o->command = COMMAND_RELOAD;
+            break;
+        case 'W':
+            o->command = COMMAND_WORKER;
             break;
         case 'V':
             o->version = true;
@@ -505,9 +521,11 @@ int options_parse(int argc, char **argv, struct options *out, struct err *err)
     code = parse_flags(argc, argv, out, err);
     if (code < 0 || out->help || out->version)
         return code;
-    if (out->sync) {
+    if (out->command == COMMAND_SYNC || out->command == COMMAND_RELOAD) {
+        const char *flag = out->command == COMMAND_SYNC ? "--sync" : "--reload";
+
         out->mountpoint = argv[optind];
-        return argc - optind == 1 ? 0 : err_set(err, -EINVAL, "--sync needs one MOUNTPOINT");
+        return argc - optind == 1 ? 0 : err_set(err, -EINVAL, "%s needs one MOUNTPOINT", flag);
     }
     if (argc - optind != 2)
         return err_set(err, -EINVAL,
@@ -530,7 +548,8 @@ int options_parse(int argc, char **argv, struct options *out, struct err *err)
         buf_add_str(&out->fuse, "sync,");
     if (out->flags & MS_NOATIME)
         buf_add_str(&out->fuse, "noatime,");
-    return out->fuse.err;
+    buf_u8(&out->given, 0);
+    return out->fuse.err < 0 ? out->fuse.err : out->given.err;
 }
 
 void options_fini(struct options *o)
@@ -539,4 +558,5 @@ void options_fini(struct options *o)
     free(o->metrics_host);
     buf_fini(&o->subdir);
     buf_fini(&o->fuse);
+    buf_fini(&o->given);
 }

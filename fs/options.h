@@ -10,10 +10,13 @@
 #include "common/base/err.h"
 #include "fs/file/writeback.h"
 
+/* For --sync and --reload, only the mountpoint counts. */
+enum command { COMMAND_MOUNT, COMMAND_SYNC, COMMAND_RELOAD, COMMAND_WORKER };
+
 struct options {
     const char *config, *mountpoint; /* borrowed from argv */
     bool help, version;              /* then the other fields do not count */
-    bool sync;                       /* --sync; then only the mountpoint counts */
+    enum command command;
     bool foreground, debug;
     uint32_t uid, gid, umask;
     double attr_timeout_s;
@@ -22,7 +25,7 @@ struct options {
     enum overwrite_mode overwrite;
     bool local_lock, nocto, noacl, default_permissions;
     unsigned max_threads;
-    bool read_one, remount;
+    bool read_one, remount, restart;
     bool writebehind;                    /* implies nocto, and overwrites in place */
     bool asks_cto, asks_atomic, dirsync; /* given explicitly; writebehind would break them */
     unsigned long flags; /* of mount(2) */
@@ -31,11 +34,13 @@ struct options {
     uint16_t metrics_port;
     struct buf subdir; /* key prefix of the mount's root */
     struct buf fuse; /* options to pass on to the kernel, each followed by a comma */
+    struct buf given; /* all lists of options as one string, for a worker */
 };
 
 /* Returns 0, or -EINVAL with the reason in err. The caller finishes *out in either case. */
 int options_parse(int argc, char **argv, struct options *out, struct err *err);
 void options_fini(struct options *o);
+int options_set_token_file(struct options *o, const char *value, struct err *err);
 /* Appends "name=value," to a list of options for libfuse. */
 void options_add_escaped(struct buf *list, const char *name, const char *value);
 void options_print_usage(void); /* to stdout */

@@ -13,7 +13,6 @@
 #define STALL_TIMEOUTS 2u /* the limit with write-behind */
 #define RETRY_NS 200000000
 #define POLL_NS 20000000
-#define WAKE_SIGNAL SIGUSR1
 
 enum phase { PHASE_SERVING, PHASE_FLUSHING, PHASE_DONE };
 

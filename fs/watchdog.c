@@ -43,7 +43,7 @@ static int mount_control(void)
     return dir;
 }
 
-static int open_abort(dev_t device)
+int watchdog_open_abort(dev_t device)
 {
     static const char control[] = "/sys/fs/fuse/connections/";
     char path[64];
@@ -61,7 +61,7 @@ static int open_abort(dev_t device)
 pid_t watchdog_start(dev_t device)
 {
     pid_t parent = getpid(), child;
-    int fd = open_abort(device); /* now, because the number may belong to another mount later */
+    int fd = watchdog_open_abort(device);
 
     if (fd < 0)
         return -errno;

@@ -10,6 +10,8 @@
 
 #include <sys/types.h>
 
+/* Opens the file that aborts a connection, or returns -1. Later the number may be another's. */
+int watchdog_open_abort(dev_t device);
 /* Watches the calling thread. Returns the child's pid, or -errno. */
 pid_t watchdog_start(dev_t device);
 /* Ends the child and waits for it. Accepts an error of watchdog_start(), and 0. */

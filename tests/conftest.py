@@ -61,6 +61,13 @@ def mount(make_mount):
     return make_mount()
 
 
+@pytest.fixture
+def stack(make_mount):
+    """Closes files and ends programs before the mounts go."""
+    with contextlib.ExitStack() as made:
+        yield made
+
+
 def pytest_sessionstart():
     os.environ.setdefault("KVFS_FATAL_TRANSITIONS", "1")
     platforms.prepare()

@@ -298,6 +298,18 @@ void callers_stop_all(struct callers *c)
     callers_stop_others(c, NULL);
 }
 
+void callers_stop_threadless(struct callers *c)
+{
+    pthread_mutex_lock(&c->lock);
+    for (struct list *l = c->all.next; l != &c->all; l = l->next) {
+        struct caller *who = container_of(l, struct caller, link);
+
+        if (who->on_stop != NULL)
+            stop_locked(who, CALLER_INTERRUPTED);
+    }
+    pthread_mutex_unlock(&c->lock);
+}
+
 bool callers_wait_in(struct callers *c, uint64_t dir, uint64_t age_us)
 {
     bool found = false;

@@ -81,6 +81,7 @@ void caller_leave_thread(struct caller *who, void (*on_stop)(struct caller *who)
 /* Stops all callers under way. */
 void callers_stop_all(struct callers *c);
 void callers_stop_others(struct callers *c, const struct caller *spared);
+void callers_stop_threadless(struct callers *c); /* only those after caller_leave_thread() */
 /* True if a call that is older than this has the directory as its `dir`. */
 bool callers_wait_in(struct callers *c, uint64_t dir, uint64_t age_us);
 /* True if another thread has walked a path during this rename, and so may be waiting for it. */

@@ -107,3 +107,53 @@ uint64_t found_content_id(const struct found *f)
 
     return known ? f->meta.value_id + f->meta.generation : 0;
 }
+
+void found_encode(struct buf *out, const struct found *f)
+{
+    const struct meta *m = &f->meta;
+
+    buf_u8(out, (uint8_t)f->kind);
+    buf_u8(out, (uint8_t)f->facts);
+    buf_u64(out, f->group);
+    buf_u64(out, f->arrival);
+    buf_u64(out, f->departure);
+    buf_u32(out, m->mode);
+    buf_u32(out, m->uid);
+    buf_u32(out, m->gid);
+    buf_u32(out, m->n_links);
+    buf_u64(out, m->rdev);
+    buf_u64(out, m->size);
+    buf_u64(out, m->hole_len);
+    buf_u64(out, m->ino);
+    buf_u64(out, m->value_id);
+    buf_u64(out, m->generation);
+    buf_u64(out, (uint64_t)m->mtime_ns);
+    buf_u64(out, (uint64_t)m->ctime_ns);
+    buf_u64(out, (uint64_t)m->atime_ns);
+}
+
+struct found found_decode(struct cursor *c)
+{
+    struct found f = {.source = SOURCE_QUORUM};
+    struct meta *m = &f.meta;
+
+    f.kind = cursor_u8(c) == INODE_DIR ? INODE_DIR : INODE_FILE;
+    f.facts = cursor_u8(c);
+    f.group = cursor_u64(c);
+    f.arrival = cursor_u64(c);
+    f.departure = cursor_u64(c);
+    m->mode = cursor_u32(c);
+    m->uid = cursor_u32(c);
+    m->gid = cursor_u32(c);
+    m->n_links = cursor_u32(c);
+    m->rdev = cursor_u64(c);
+    m->size = cursor_u64(c);
+    m->hole_len = cursor_u64(c);
+    m->ino = cursor_u64(c);
+    m->value_id = cursor_u64(c);
+    m->generation = cursor_u64(c);
+    m->mtime_ns = (int64_t)cursor_u64(c);
+    m->ctime_ns = (int64_t)cursor_u64(c);
+    m->atime_ns = (int64_t)cursor_u64(c);
+    return f;
+}

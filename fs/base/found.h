@@ -55,4 +55,8 @@ bool found_is_newer(const struct found *a, const struct found *than);
 uint64_t found_file_id(const struct found *f);    /* as record_file_id() */
 uint64_t found_content_id(const struct found *f); /* identifies the bytes; 0: not known */
 
+/* For the state table. The version is left out, so every later result counts as newer. */
+void found_encode(struct buf *out, const struct found *f);
+struct found found_decode(struct cursor *c);
+
 #endif

@@ -2,6 +2,7 @@
 #include "fs/base/losses.h"
 
 #include <assert.h>
+#include <errno.h>
 #include <string.h>
 
 #include "common/base/log.h"
@@ -21,6 +22,7 @@ static const char *const cause_names[] = {
     [LOSS_UNSTORABLE] = "unstorable",
     [LOSS_QUEUE_FULL] = "queue-full",
     [LOSS_EXIT] = "exit",
+    [LOSS_CRASH] = "crash",
 };
 
 void losses_init(struct losses *l)
@@ -35,19 +37,52 @@ void losses_fini(struct losses *l)
     pthread_mutex_destroy(&l->lock);
 }
 
+static void save_locked(struct losses *l)
+{
+    struct buf record = {0};
+
+    if (l->state == NULL)
+        return;
+    buf_u64(&record, l->n);
+    for (unsigned i = 0; i < N_LOSS_READERS; i++)
+        buf_u64(&record, l->n_reported[i]);
+    buf_add_span(&record, buf_span(&l->unreported));
+    state_put(l->state, &l->saved, STATE_LOSSES, &record);
+}
+
+static int restore(void *arg, struct state_slot slot, struct cursor *record)
+{
+    struct losses *l = arg;
+
+    l->saved = slot;
+    l->n = cursor_u64(record);
+    for (unsigned i = 0; i < N_LOSS_READERS; i++)
+        l->n_reported[i] = cursor_u64(record);
+    if (cursor_left(record) % sizeof(struct unreported) != 0)
+        return -EBADMSG;
+    return buf_set(&l->unreported, cursor_bytes(record, cursor_left(record)));
+}
+
+int losses_restore(struct losses *l, struct state_table *state)
+{
+    l->state = state;
+    return state_restore(state, STATE_LOSSES, restore, l);
+}
+
 static void remove_at(struct buf *list, size_t at)
 {
     list->len -= sizeof(struct unreported);
     memmove(list->data + at, list->data + at + sizeof(struct unreported), list->len - at);
 }
 
-static int take_locked(struct losses *l, uint64_t file)
+/* only: the error that is wanted; 0: any. */
+static int take_locked(struct losses *l, uint64_t file, int only)
 {
     struct unreported u;
 
     for (size_t at = 0; at < l->unreported.len; at += sizeof(u)) {
         memcpy(&u, l->unreported.data + at, sizeof(u));
-        if (u.file == file) {
+        if (u.file == file && (only == 0 || u.err == only)) {
             remove_at(&l->unreported, at);
             return (int)u.err;
         }
@@ -63,23 +98,42 @@ void losses_record(struct losses *l, const struct loss *loss)
     log_event(LOG_LEVEL_ERROR, "not_stored", "key=%s error=%s reason=%s cause=%s",
               log_quote(loss->key.data, loss->key.len), strerrorname_np(-loss->err),
               log_text(loss->reason != NULL ? loss->reason : ""), cause_names[loss->cause]);
-    l->n++;
-    if (loss->file == 0)
-        return;
     pthread_mutex_lock(&l->lock);
-    (void)take_locked(l, loss->file);
-    if (l->unreported.len == UNREPORTED_MAX * sizeof(u))
-        remove_at(&l->unreported, 0);
-    buf_add(&l->unreported, &u, sizeof(u));
+    l->n++;
+    if (loss->file != 0) {
+        (void)take_locked(l, loss->file, 0);
+        if (l->unreported.len == UNREPORTED_MAX * sizeof(u))
+            remove_at(&l->unreported, 0);
+        buf_add(&l->unreported, &u, sizeof(u));
+    }
+    save_locked(l);
     pthread_mutex_unlock(&l->lock);
+}
+
+int losses_take_only(struct losses *l, uint64_t file, int err)
+{
+    pthread_mutex_lock(&l->lock);
+    err = take_locked(l, file, err);
+    if (err < 0)
+        save_locked(l);
+    pthread_mutex_unlock(&l->lock);
+    return err;
 }
 
 int losses_take(struct losses *l, uint64_t file)
 {
-    int err;
+    return losses_take_only(l, file, 0);
+}
+
+bool losses_have_grown(struct losses *l, enum loss_reader reader)
+{
+    bool have;
 
     pthread_mutex_lock(&l->lock);
-    err = take_locked(l, file);
+    have = l->n_reported[reader] < l->n;
+    l->n_reported[reader] = l->n;
+    if (have)
+        save_locked(l);
     pthread_mutex_unlock(&l->lock);
-    return err;
+    return have;
 }

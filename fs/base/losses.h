@@ -8,7 +8,7 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
-#include "common/base/buf.h"
+#include "fs/base/state_table.h"
 
 enum loss_cause {
     LOSS_LOCK_REVOKED,     /* the data would overwrite that of the lock's next holder */
@@ -17,8 +17,12 @@ enum loss_cause {
     LOSS_OVERWRITE_FAILED, /* a failed atomic overwrite leaves the old contents */
     LOSS_UNSTORABLE,       /* its blocks have expired or are corrupt, or the nodes reject it */
     LOSS_QUEUE_FULL,
-    LOSS_EXIT, /* kvfs had to exit */
+    LOSS_EXIT,  /* kvfs had to exit */
+    LOSS_CRASH, /* of the previous worker */
 };
+
+/* The calls that each report the losses since they last did. */
+enum loss_reader { READER_BARRIER, READER_SYNC, N_LOSS_READERS };
 
 struct loss {
     struct span key;
@@ -29,9 +33,12 @@ struct loss {
 };
 
 struct losses {
-    _Atomic uint64_t n; /* so far */
-    pthread_mutex_t lock;
-    struct buf unreported; /* under the lock; oldest first */
+    _Atomic uint64_t n;    /* so far */
+    pthread_mutex_t lock;  /* guards all below */
+    struct buf unreported; /* oldest first */
+    uint64_t n_reported[N_LOSS_READERS];
+    struct state_table *state; /* NULL: they are not saved */
+    struct state_slot saved;
 };
 
 void losses_init(struct losses *l);
@@ -40,5 +47,11 @@ void losses_fini(struct losses *l);
 void losses_record(struct losses *l, const struct loss *loss);
 /* Returns the file's error if no call has reported it yet, and forgets it. Otherwise 0. */
 int losses_take(struct losses *l, uint64_t file);
+/* The same, but only if it is this error. */
+int losses_take_only(struct losses *l, uint64_t file, int err);
+/* True if there was a loss since this reader's last call. */
+bool losses_have_grown(struct losses *l, enum loss_reader reader);
+/* Continues the previous worker's record, and saves each change from now on. -EBADMSG, -ENOMEM. */
+int losses_restore(struct losses *l, struct state_table *state);
 
 #endif

@@ -5,6 +5,8 @@
 #include <fcntl.h>
 #include <libgen.h>
 #include <linux/openat2.h>
+#include <stdlib.h>
+#include <string.h>
 #include <sys/mount.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
@@ -13,6 +15,25 @@
 #include <unistd.h>
 
 #include "common/proto/keypath.h"
+#include "common/ring/config.h"
+
+bool mountpoint_is_descriptor(const char *path)
+{
+    return span_has_prefix(span_str(path), span_str("/dev/fd/"));
+}
+
+bool mountpoint_covers(const char *path, const char *file)
+{
+    char *dir = file != NULL ? config_resolve_path(file, ".") : NULL;
+    char *real = dir != NULL ? realpath(dir, NULL) : NULL;
+    size_t len = strlen(path);
+    bool covers =
+        real != NULL && strncmp(real, path, len) == 0 && (real[len] == '/' || real[len] == '\0');
+
+    free(real);
+    free(dir);
+    return covers;
+}
 
 dev_t mountpoint_device(const char *path)
 {

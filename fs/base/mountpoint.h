@@ -2,8 +2,13 @@
 #ifndef KVFS_FS_BASE_MOUNTPOINT_H
 #define KVFS_FS_BASE_MOUNTPOINT_H
 
+#include <stdbool.h>
 #include <sys/types.h>
 
+/* With drop_privileges, mount.fuse3 has mounted already, and passes only the descriptor. */
+bool mountpoint_is_descriptor(const char *path);
+/* True if a mount at path, which is canonical, would cover this file. That may be NULL. */
+bool mountpoint_covers(const char *path, const char *file);
 /* Returns the device number of the topmost file system at path, or 0. Sends it no request. */
 dev_t mountpoint_device(const char *path);
 /* Sets nosymfollow on the mount at path. Needs CAP_SYS_ADMIN and Linux 5.14. 0 or -errno. */

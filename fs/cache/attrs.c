@@ -76,6 +76,7 @@ enum update_result attrs_update_locked(struct inode_table *t, struct inode *in, 
     install_locked(t, in, found);
     if (in->state == INODE_NEW)
         in->state = INODE_LINKED;
+    table_save_locked(t, in);
     if (proves_place(t, in, found, mark))
         have->place_epoch = t->epoch;
     /* Changes are not counted for the top directory and for pieces of long names. */
@@ -112,6 +113,7 @@ void inode_adopt(struct inode_table *t, struct inode *dir, struct found *success
     dir->attrs.valid = 0;
     dir->attrs.updated = ++t->clock;
     table_renumber_locked(t, dir);
+    table_save_locked(t, dir);
     pthread_mutex_unlock(&t->lock);
 }
 

@@ -147,7 +147,8 @@ static bool has_shrunk_locked(struct inode_table *t)
     return true;
 }
 
-static struct inode *add_locked(struct inode_table *t, struct span key, enum inode_kind kind)
+struct inode *table_add_locked(struct inode_table *t, uint64_t id, struct span key,
+                               enum inode_kind kind)
 {
     struct inode *in = calloc(1, sizeof(*in));
 
@@ -163,7 +164,7 @@ static struct inode *add_locked(struct inode_table *t, struct span key, enum ino
     in->kernel.stale_from = PAGES_NONE;
     list_init(&in->grant_link);
     in->name.refused = -1;
-    in->id = t->next_id++;
+    in->id = id;
     index_locked(t, BY_ID, in);
     index_locked(t, BY_KEY, in);
     if (t->n_peak < t->indexes[BY_ID].n)
@@ -187,6 +188,7 @@ static void release_locked(struct inode_table *t, struct inode *in)
     assert(in->file == NULL);
     for (enum inode_index by = BY_ID; by < N_INDEXES; by++)
         unindex_locked(t, by, in);
+    state_drop(t->state, &in->saved);
     inode_free(in);
 }
 
@@ -203,6 +205,7 @@ static void leave_state_locked(struct inode_table *t, struct inode *in, enum ino
     in->state = state;
     in->attrs.valid = 0;
     attrs_unplace_locked(t, in);
+    table_save_locked(t, in);
 }
 
 void table_set_state_locked(struct inode_table *t, struct inode *in, enum inode_state state)
@@ -240,7 +243,7 @@ int inode_table_new(struct span root_prefix, const struct meta *root_meta,
     list_init(&t->granted);
     list_init(&t->strays);
     pthread_mutex_init(&t->lock, NULL);
-    root = add_locked(t, root_prefix, INODE_DIR);
+    root = table_add_locked(t, t->next_id++, root_prefix, INODE_DIR);
     if (root == NULL) {
         inode_table_free(t);
         return -ENOMEM;
@@ -394,6 +397,7 @@ static int rekey_locked(struct inode_table *t, struct inode *in, struct span to)
     in->attrs.newest = in->attrs.found.version = BALLOT_NONE;
     in->attrs.found.key_serial++;
     attrs_unplace_locked(t, in);
+    table_save_locked(t, in);
     return 0;
 }
 
@@ -438,7 +442,7 @@ static struct inode *recognize_locked(struct inode_table *t, struct span key, st
 static struct inode *add_found_locked(struct inode_table *t, struct span key, struct found found,
                                       const struct cache_mark *mark)
 {
-    struct inode *in = add_locked(t, key, found.kind);
+    struct inode *in = table_add_locked(t, t->next_id++, key, found.kind);
 
     if (in == NULL)
         return NULL;
@@ -454,12 +458,13 @@ static struct inode *add_found_locked(struct inode_table *t, struct span key, st
     return in;
 }
 
-static int hand_out_locked(struct inode *in, struct inode **out)
+static int hand_out_locked(struct inode_table *t, struct inode *in, struct inode **out)
 {
     if (in == NULL)
         return -ENOMEM;
     in->nlookup++;
     in->refs++;
+    table_save_locked(t, in);
     *out = in;
     return 0;
 }
@@ -472,7 +477,7 @@ static int remember_locked(struct inode_table *t, struct span key, struct found 
     if (found.kind == INODE_FILE && found.source != SOURCE_ONE && !is_created(&found))
         admit_claimant_locked(t, key, &found);
     in = recognize_locked(t, key, &found, mark);
-    return hand_out_locked(in != NULL ? in : add_found_locked(t, key, found, mark), out);
+    return hand_out_locked(t, in != NULL ? in : add_found_locked(t, key, found, mark), out);
 }
 
 int inode_remember(struct inode_table *t, struct span key, const struct found *found,
@@ -497,7 +502,7 @@ int inode_add_nameless(struct inode_table *t, struct span key, const struct foun
     pthread_mutex_lock(&t->lock);
     in = add_found_locked(t, key, *found, &(struct cache_mark){0});
     table_set_state_locked(t, in, INODE_UNLINKED);
-    err = hand_out_locked(in, out);
+    err = hand_out_locked(t, in, out);
     pthread_mutex_unlock(&t->lock);
     return err;
 }
@@ -525,6 +530,7 @@ uint64_t inode_count_lookup(struct inode_table *t, struct inode *in)
 {
     pthread_mutex_lock(&t->lock);
     in->nlookup++;
+    table_save_locked(t, in);
     pthread_mutex_unlock(&t->lock);
     return in->id;
 }
@@ -539,6 +545,7 @@ bool inode_forget(struct inode_table *t, uint64_t id, uint64_t nlookup)
     if (in != NULL && id != INODE_ROOT) {
         in->nlookup -= nlookup < in->nlookup ? nlookup : in->nlookup;
         last = in->nlookup == 0;
+        table_save_locked(t, in);
         release_locked(t, in);
     }
     shrunk = has_shrunk_locked(t);
@@ -594,6 +601,7 @@ int inode_name(struct inode_table *t, struct inode *in, struct span key)
     err = rekey_locked(t, in, key);
     if (err == 0)
         in->state = INODE_NEW;
+    table_save_locked(t, in);
     pthread_mutex_unlock(&t->lock);
     return err;
 }
@@ -648,6 +656,7 @@ int inode_divert(struct inode_table *t, struct inode *in, struct span key, struc
         in->attrs.found = *copy;
         table_renumber_locked(t, in);
         in->n_diversions++;
+        table_save_locked(t, in);
     }
     pthread_mutex_unlock(&t->lock);
     return err;
@@ -795,6 +804,8 @@ struct file *inode_attach(struct inode_table *t, struct inode *in, struct file *
         in->refs++;
         entry_of(fresh)->inode = in;
         list_insert(&t->files, &entry_of(fresh)->link);
+        if (in->nlookup == 0) /* a twin has no record yet */
+            table_save_locked(t, in);
     }
     f = in->file;
     entry_of(f)->refs++;

@@ -21,6 +21,7 @@
 #include "common/base/hash_table.h"
 #include "common/base/list.h"
 #include "common/proto/keypath.h"
+#include "fs/base/state_table.h"
 #include "fs/cache/attrs.h"
 #include "fs/cache/kernel.h"
 #include "fs/cache/kernel_names.h"
@@ -105,6 +106,7 @@ struct inode {
     struct kernel_name name;
     struct dirtime time;
     struct hash_link links[N_INDEXES];
+    struct state_slot saved;
 };
 
 static inline bool inode_is_named(const struct inode *in)

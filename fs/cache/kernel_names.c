@@ -211,6 +211,18 @@ void kernel_revoke_name_locked(struct inode_table *t, struct inode *in, enum nam
         revoke_key_locked(t, in, key_of(in), 0);
 }
 
+/* Without memory, the inode gets no stray name, or one whose key has an error. */
+static void add_stray_locked(struct inode_table *t, struct inode *in, struct span key)
+{
+    struct stray *s = in->name.stray = malloc(sizeof(*s));
+
+    if (s != NULL) {
+        *s = (struct stray){.in = in};
+        buf_add_span(&s->key, key);
+        list_insert(&t->strays, &s->link);
+    }
+}
+
 void kernel_leave_name_locked(struct inode_table *t, struct inode *in, enum name_doubt doubt)
 {
     struct kernel_name *n = &in->name;
@@ -220,11 +232,8 @@ void kernel_leave_name_locked(struct inode_table *t, struct inode *in, enum name
     n->state = NAME_REVOKED;
     if (doubt != NAME_IS_ALIAS)
         kernel_contend_locked(t, in);
-    if (n->stray == NULL && (n->stray = malloc(sizeof(*n->stray))) != NULL) {
-        *n->stray = (struct stray){.in = in};
-        buf_add_span(&n->stray->key, key_of(in));
-        list_insert(&t->strays, &n->stray->link);
-    }
+    if (n->stray == NULL)
+        add_stray_locked(t, in, key_of(in));
     /* The old name of a link is usually removed next, which a cached entry saves a lookup. */
     if (n->stray != NULL && n->stray->key.err == 0 && may_revoke(t, doubt))
         revoke_key_locked(t, in, buf_span(&n->stray->key),
@@ -323,7 +332,51 @@ void kernel_name_moved(struct inode_table *t, struct span from, struct span to, 
         s->in->name.watched_dir = 0;
         kernel_contend_locked(t, s->in);
         revoke_key_locked(t, s->in, forth ? to : from, 0);
+        table_save_locked(t, s->in);
     }
+    pthread_mutex_unlock(&t->lock);
+}
+
+/* --- from one worker to the next --- */
+
+void kernel_encode_name_locked(struct buf *out, const struct inode *in)
+{
+    buf_u64(out, in->name.until_us);
+    buf_bytes32(out, in->name.stray != NULL ? buf_span(&in->name.stray->key) : (struct span){0});
+}
+
+int kernel_decode_name_locked(struct inode_table *t, struct inode *in, struct cursor *c,
+                              enum succession after)
+{
+    uint64_t until_us = cursor_u64(c);
+    struct span stray = cursor_bytes32(c);
+
+    if (after == AFTER_CRASH && inode_is_named(in)) { /* grants are not saved */
+        grant_locked(in, NAME_CACHED, NAME_TIMEOUT_S);
+    } else if (clock_now_us() < until_us) {
+        grant_locked(in, stray.len > 0 ? NAME_REVOKED : NAME_CACHED, 0);
+        in->name.until_us = until_us;
+        if (stray.len == 0)
+            return 0;
+        add_stray_locked(t, in, stray);
+        return in->name.stray != NULL ? in->name.stray->key.err : -ENOMEM;
+    }
+    return 0;
+}
+
+void kernel_revoke_stray_locked(struct inode_table *t, struct inode *in)
+{
+    if (in->name.stray != NULL)
+        kernel_contend_locked(t, in);
+    if (in->name.stray != NULL &&
+        may_revoke(t, in->state == INODE_SHARED ? NAME_IS_ALIAS : NAME_IS_WRONG))
+        revoke_key_locked(t, in, buf_span(&in->name.stray->key), 0);
+}
+
+void kernel_revoke_entry(struct inode_table *t, uint64_t parent, const char *name)
+{
+    pthread_mutex_lock(&t->lock);
+    t->kernel.revoke_name(t->kernel.arg, parent, span_str(name), 0, 0);
     pthread_mutex_unlock(&t->lock);
 }
 

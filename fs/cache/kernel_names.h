@@ -84,6 +84,9 @@ bool kernel_may_open_removed(struct inode_table *t, const struct caller *who, st
 /* The kernel moves its entry, whichever inode that has; with `exchange`, both. */
 void kernel_name_moved(struct inode_table *t, struct span from, struct span to, bool exchange);
 
+/* Revokes a name, whichever inode it leads to: a crash has interrupted its change. */
+void kernel_revoke_entry(struct inode_table *t, uint64_t parent, const char *name);
+
 /* Call before a request on the inode gets -ESTALE. */
 void kernel_refuse(struct inode_table *t, struct inode *in, const struct caller *who);
 void kernel_refuse_key(struct inode_table *t, struct span key, pid_t thread); /* for a CREATE */

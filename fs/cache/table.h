@@ -38,6 +38,9 @@ struct inode_table {
     struct inode *root;
     struct list files; /* struct file, the open ones */
 
+    struct state_table *state; /* NULL: inodes are not saved */
+    enum state_type state_type;
+
     uint64_t clock;        /* counts changes, updates and renames */
     uint64_t tree_renamed; /* when this mount last moved a directory */
     uint64_t epoch;        /* of the live or partial feed; 0: it is neither */
@@ -70,6 +73,9 @@ static inline bool table_is_rendezvous(const struct inode *in)
 }
 
 /* inode.c */
+/* Adds an INODE_LINKED inode without references. NULL: out of memory. */
+struct inode *table_add_locked(struct inode_table *t, uint64_t id, struct span key,
+                               enum inode_kind kind);
 struct inode *table_get_locked(struct inode_table *t, uint64_t id);
 struct inode *table_each_locked(struct inode_table *t, struct inode *after); /* NULL at first */
 /* True if an INODE_MOVED inode is waiting to take this one's place. */
@@ -89,6 +95,10 @@ bool attrs_are_cached_locked(const struct inode_table *t, const struct inode *in
 void attrs_trim_locked(struct inode *in); /* when its file is closed */
 void attrs_unplace_locked(struct inode_table *t, struct inode *in);
 void attrs_track_locked(struct inode_table *t, struct inode *in);
+
+/* saved_inodes.c */
+/* Call after a change of the inode's key, state, attributes, stray name or lookup count. */
+void table_save_locked(struct inode_table *t, struct inode *in);
 
 /* invalidate.c */
 /* True if a result from this source, read under the mark, may be cached. */
@@ -113,5 +123,10 @@ void kernel_forget_name_locked(struct inode *in); /* the kernel has dropped it *
 bool kernel_has_name_locked(struct inode *in);
 bool kernel_has_withheld_locked(const struct inode *in); /* since the last grant */
 void kernel_contend_locked(struct inode_table *t, struct inode *in);
+/* Its part of an inode's record. Decoding returns 0 or -ENOMEM, and revokes nothing. */
+void kernel_encode_name_locked(struct buf *out, const struct inode *in);
+int kernel_decode_name_locked(struct inode_table *t, struct inode *in, struct cursor *c,
+                              enum succession after);
+void kernel_revoke_stray_locked(struct inode_table *t, struct inode *in); /* if it has one */
 
 #endif

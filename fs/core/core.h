@@ -10,6 +10,7 @@
 #include "fs/base/caller.h"
 #include "fs/base/dir_moves.h"
 #include "fs/base/losses.h"
+#include "fs/base/start_gate.h"
 #include "fs/base/subtree.h"
 #include "fs/cache/inode.h"
 #include "fs/cache/listings.h"
@@ -36,9 +37,10 @@ struct fs {
     struct space *space;
     struct fence fence;
     struct losses losses;
-    struct { /* the counts as of the last fs_barrier() and fs_sync() */
-        _Atomic uint64_t losses_by_barrier, losses_by_sync, conflicts_by_sync;
-    } reported;
+    _Atomic uint64_t n_synced_conflicts; /* as of the last fs_sync() */
+    struct state_table *state;           /* see fs_opts */
+    struct state_slot deferred;          /* see file_on_unstored() */
+    struct start_gate gate;
     atomic_bool is_stopping; /* see fs_write_back_mappings() */
     struct dir_moves moves;   /* directories that this mount is moving */
     struct span subdir;           /* see fs_opts */

@@ -18,7 +18,8 @@ int marker_peek(struct fs *fs, struct caller *who, struct span key, struct recor
 /* A marker that stays the same through a wait is left over from a move that was withdrawn. */
 int marker_read(struct fs *fs, struct caller *who, struct span key, struct record_copy *out)
 {
-    struct await_args args = {key, fs->read_only ? AWAIT_READ_ONLY : AWAIT_OR_COMPLETE};
+    bool read_only = fs->read_only || cluster_is_read_only(fs->cluster);
+    struct await_args args = {key, read_only ? AWAIT_READ_ONLY : AWAIT_OR_COMPLETE};
     struct ballot awaited = BALLOT_NONE;
     int err = marker_peek(fs, who, key, out);
 

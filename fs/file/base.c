@@ -4,7 +4,7 @@
 #define REFRESH_TRIES_MAX 16u
 #define PREFETCH_MEMORY_MAX ((size_t)32 << 20) /* in the bases of all open files */
 
-static bool base_is_loaded(const struct base *base)
+bool base_is_loaded(const struct base *base)
 {
     return base->pinned != NULL || base->found.meta.size == 0;
 }
@@ -39,6 +39,7 @@ void base_set_locked(struct file *f, const struct found *found, struct pinned *p
     if (changed)
         tail_end_moved_locked(f);
     f->base.found = *found;
+    file_save_locked(f);
 }
 
 void file_on_identified(void *arg, struct span key, uint64_t provisional, uint64_t real,
@@ -314,6 +315,7 @@ void file_removed(struct fs *fs, struct file *f, const struct found *last, uint3
     inode_set_state(fs->inodes, f->entry.inode, n_left > 0 ? INODE_SHARED : INODE_UNLINKED);
     pthread_mutex_lock(&f->lock);
     room_update_locked(f);
+    file_save_locked(f);
     pthread_mutex_unlock(&f->lock);
 }
 

@@ -205,6 +205,7 @@ static void on_written(void *arg, struct write_result *res)
         inode_set_state(f->fs->inodes, f->entry.inode, INODE_STALE);
         err = -ESTALE;
     }
+    fs_acknowledge_changes(f->fs); /* before the file counts as clean */
     pthread_mutex_lock(&f->lock);
     if (err == 0)
         succeed_locked(c, &result, &now);

@@ -15,7 +15,8 @@
 /* True if no retry can store the data. */
 static bool is_final(int err)
 {
-    return err == -ESTALE || err == -EFBIG || err == -EBADMSG || err == -ENOLCK;
+    return err == -ESTALE || err == -EFBIG || err == -EBADMSG || err == -ENOLCK ||
+           err == FILE_CRASHED;
 }
 
 bool failure_is_temporary(int err)
@@ -46,6 +47,7 @@ void failure_tell_handles_locked(struct file *f, int err, uint64_t term, bool of
             h->lost_term = term;
             h->lock_epoch = 0; /* so that its next lock reloads the pages */
         }
+        handle_save_locked(h);
     }
 }
 
@@ -92,10 +94,35 @@ void failure_discard_locked(struct file *f, unsigned first, unsigned n, enum los
     kernel_pages_changed(f->fs->inodes, in, 0);
     if (f->n_batches == 0 && in->state == INODE_NEW) /* it may or may not exist */
         inode_set_state(f->fs->inodes, in, INODE_DISPLACED);
+    file_save_locked(f);
+}
+
+void failure_crash_locked(struct file *f)
+{
+    struct inode *in = f->entry.inode;
+
+    if (f->fatal_err < 0)
+        return;
+    f->fatal_err = FILE_CRASHED;
+    record_locked(f, (struct loss){.cause = LOSS_CRASH,
+                                   .err = FILE_CRASHED,
+                                   .reason = "the previous worker crashed",
+                                   .file = file_st_ino_locked(f)});
+    inode_set_state(f->fs->inodes, in, INODE_STALE);
+    file_save_locked(f);
+    kernel_pages_changed(f->fs->inodes, in, 0);
+    inode_track(f->fs->inodes, in); /* which drops them */
+}
+
+int file_fatal_error(const struct file *f)
+{
+    return f->fatal_err;
 }
 
 void file_lose_pages(const struct caller *who, struct file *f, int err)
 {
+    if (f->fatal_err < 0) /* that loss is on record */
+        return;
     pthread_mutex_lock(&f->lock);
     failure_tell_handles_locked(f, err, who->term, true);
     record_locked(f,
@@ -124,7 +151,7 @@ int file_take_loss(struct handle *h, enum loss_report by)
     int err = 0;
 
     if (f->fs->losses.n == 0 && !f->fs->write_behind) /* a conflict is reported like a loss */
-        return 0;
+        return f->fatal_err;
     pthread_mutex_lock(&f->lock);
     if (by == REPORT_BY_FSYNC || h->loss.fails_close) {
         err = losses_take(&f->fs->losses, file_st_ino_locked(f));
@@ -132,7 +159,7 @@ int file_take_loss(struct handle *h, enum loss_report by)
         h->loss = (struct handle_loss){0};
     }
     pthread_mutex_unlock(&f->lock);
-    return err;
+    return f->fatal_err < 0 ? f->fatal_err : err;
 }
 
 /* --- deciding --- */

@@ -26,6 +26,7 @@ static void file_free(struct fs *fs, struct file *f)
 {
     file_drop_batches_locked(fs, f, 0, f->n_batches);
     base_set_pinned_locked(f, NULL);
+    state_drop(fs->state, &f->saved);
     pthread_cond_destroy(&f->changed);
     pthread_mutex_destroy(&f->lock);
     pthread_mutex_destroy(&f->sync_lock);

@@ -22,6 +22,8 @@
 
 #define FILE_WRITE_MAX (1u << 20) /* the kernel splits a longer write into several requests */
 
+#define FILE_CRASHED (-ECONNABORTED) /* see saved_files.h; programs get EIO */
+
 struct open_mode {
     bool read, write, append, truncate, sync;
 };
@@ -34,7 +36,8 @@ enum page_use {
 
 /* An open file description. Whoever opens it sets `file` and `mode`. */
 struct handle {
-    struct file *file; /* referenced */
+    struct file *file;   /* referenced */
+    _Atomic uint64_t id; /* see opened.h; 0: the kernel does not know it */
     struct open_mode mode;
     enum page_use page_use;
     _Atomic uint64_t reopened_id; /* the kernel's inode, if that is not the file's (reopen.h) */
@@ -52,6 +55,8 @@ struct handle {
         int err;
         bool fails_close;
     } loss;
+    struct state_slot saved;
+    bool is_mapping_fenced; /* see files_fence_mappings() */
     struct readahead readahead;
     struct tailing { /* evidence that a reader waits at the end of the file, see tail.c */
         unsigned n_end_reads, n_polls;
@@ -227,6 +232,8 @@ int file_flush(struct fs *fs, struct caller *who, struct file *f);
 
 /* True for an error of a flush that ends with an outage, or once there is space. */
 bool failure_is_temporary(int err);
+/* Returns the error of every call on a file that a crash has broken (saved_files.h), or 0. */
+int file_fatal_error(const struct file *f);
 enum loss_report { REPORT_BY_CLOSE, REPORT_BY_FSYNC };
 /* Returns the error of a discard that this call has to report, once. Otherwise 0. */
 int file_take_loss(struct handle *h, enum loss_report by);
@@ -235,7 +242,7 @@ void file_lose_pages(const struct caller *who, struct file *f, int err);
 /* Records the file's dirty data as lost, if it has any. */
 void file_lose_at_exit(struct file *f);
 
-/* --- write-behind (order.c); without it these do nothing --- */
+/* --- the order of changes, mainly for write-behind (order.c) --- */
 
 /* Call before any change, holding no file. changed: the inode whose data it changes, or NULL. */
 int file_order(struct fs *fs, struct caller *who, const struct inode *changed);
@@ -246,7 +253,10 @@ int fs_barrier(struct fs *fs, struct caller *who, enum barrier_kind kind);
  * conflicts (-ESTALE) and losses (-EIO) since its last call, even if a barrier has done so.
  */
 int fs_sync(struct fs *fs, struct caller *who);
+/* Call before a change is reported as done, so that the next worker knows if it is lost. */
+void fs_acknowledge_changes(struct fs *fs);
 /* For keycache_opts; arg is the struct fs. */
+void file_on_unstored(void *arg, bool has_unstored);
 void file_on_setback(void *arg, const struct setback *s);
 void file_on_identified(void *arg, struct span key, uint64_t provisional, uint64_t real,
                         struct pinned *value);

@@ -41,6 +41,9 @@ struct failure {
     unsigned n_flushes; /* failed commits that a flush had started */
 };
 
+/* What a crash would lose, by rising severity. */
+enum saved_data { DATA_STORED, DATA_DIRTY, DATA_QUEUED };
+
 struct file {
     struct file_entry entry;
     struct fs *fs;
@@ -65,6 +68,10 @@ struct file {
     struct commit *commit; /* while DRAINING or COMMITTING */
     struct failure failure;
     struct space_hold room; /* room.c */
+
+    struct state_slot saved; /* saved_files.c, as are the next two */
+    enum saved_data saved_data;
+    atomic_int fatal_err;
 
     struct {                    /* writeback.c */
         size_t memory;          /* as charged to the mount */
@@ -116,6 +123,7 @@ int file_wait_idle_locked(struct caller *who, struct file *f);
 int file_wait_unheld_locked(struct caller *who, struct file *f);
 
 /* base.c */
+bool base_is_loaded(const struct base *base);
 enum advance { ADVANCE_UNLESS_PINNED, ADVANCE_ALL };
 /* Reads the current version as bound_read() does, and advances to it. Unlocks. */
 int base_refresh_locked(struct caller *who, struct file *f, enum reach reach, struct read_args args,
@@ -195,6 +203,13 @@ int conflict_copy_locked(struct caller *who, struct file *f);
 /* With write-behind, flushes the file if a crash would lose too much of it. Unlocks. */
 int order_bound_locked(struct caller *who, struct file *f);
 
+/* saved_files.c */
+/* Call after a change of the base, after a discard, and when a handle has left. */
+void file_save_locked(struct file *f);
+/* Call after any change of the batches, which a truncation leaves empty for a moment. */
+void file_save_if_dirtier_locked(struct file *f);
+void handle_save_locked(struct handle *h);
+
 /* guard.c */
 /* Notes the caller's locks in the top batch, which it has just changed. */
 void guard_batch_locked(const struct caller *who, struct file *f);
@@ -205,6 +220,8 @@ void failure_tell_handles_locked(struct file *f, int err, uint64_t term, bool of
 void failure_discard_locked(struct file *f, unsigned first, unsigned n, enum loss_cause cause,
                             int err);
 enum loss_cause failure_cause_locked(const struct file *f, int err); /* err is not temporary */
+/* Fails the file for good, because a crash has lost its data or the lock that guarded that. */
+void failure_crash_locked(struct file *f);
 /* Call when a commit has failed. False: its batch is gone, so the next commit need not wait. */
 bool failure_handle_locked(struct file *f, enum commit_cause cause);
 /* Queues or discards what the last writer could not store because of err. */
@@ -223,6 +240,7 @@ void writeback_start_locked(struct fs *fs, struct file *f);
  */
 void writeback_begin_write_locked(const struct caller *who, struct file *f);
 void writeback_end_write_locked(const struct caller *who, struct file *f, bool may_continue);
+bool writeback_awaits_piece_locked(const struct file *f);
 /* Call when a commit has ended, with f->failure up to date. */
 void writeback_ended_locked(struct fs *fs, struct file *f, enum commit_cause cause,
                             uint64_t took_us);

@@ -75,8 +75,10 @@ int file_open(struct fs *fs, struct caller *who, struct handle *h)
     struct inode *in = f->entry.inode;
     bool checks = fs->checks_permissions && who->uid != 0;
     uint64_t acl = checks ? acl_id(fs, in) : 0;
-    int err = h->mode.truncate ? file_begin_change(fs, who, f) : 0;
+    int err = f->fatal_err < 0 ? core_refuse(fs, who, in) : 0;
 
+    if (err == 0 && h->mode.truncate)
+        err = file_begin_change(fs, who, f);
     if (err == 0)
         err = bound_check(fs, who, in, REACH_OPEN);
     if (err < 0)
@@ -181,6 +183,7 @@ int file_close(struct fs *fs, struct caller *who, struct handle *h)
 
     pthread_mutex_lock(&f->lock);
     list_remove(&h->file_link);
+    state_drop(fs->state, &h->saved);
     if (list_empty(&f->handles))
         f->ino_alias = 0;
     if (is_last_locked(h))
@@ -189,6 +192,8 @@ int file_close(struct fs *fs, struct caller *who, struct handle *h)
         failure_abandon_locked(f, err);
     else if (h->mode.write && file_users_locked(f).n_writers > 0)
         pass_to_appenders_locked(fs, f);
+    if (list_empty(&f->handles))
+        file_save_locked(f);
     pthread_mutex_unlock(&f->lock);
     return err;
 }

@@ -41,7 +41,7 @@ static int commit_in_order(struct fs *fs, struct caller *who, uint64_t id)
     return err == -ESTALE || err == -ENOLCK ? 0 : err;
 }
 
-int file_order(struct fs *fs, struct caller *who, const struct inode *changed)
+static int commit_others(struct fs *fs, struct caller *who, const struct inode *changed)
 {
     struct buf ids = {0};
     int err = fs->write_behind ? writeback_list_dirty(fs->writeback, changed, &ids) : 0;
@@ -50,6 +50,31 @@ int file_order(struct fs *fs, struct caller *who, const struct inode *changed)
         err = commit_in_order(fs, who, cursor_u64(&c));
     buf_fini(&ids);
     return err;
+}
+
+int file_order(struct fs *fs, struct caller *who, const struct inode *changed)
+{
+    int err = start_gate_pass(&fs->gate, who, TO_CHANGE);
+
+    return err < 0 ? err : commit_others(fs, who, changed);
+}
+
+/* --- changes that a crash would lose --- */
+
+void fs_acknowledge_changes(struct fs *fs)
+{
+    if (fs->state != NULL && fs->write_behind)
+        keycache_acknowledge(cluster_keycache(fs->cluster));
+}
+
+void file_on_unstored(void *arg, bool has_unstored)
+{
+    struct fs *fs = arg;
+
+    if (has_unstored)
+        state_put(fs->state, &fs->deferred, STATE_DEFERRED, &(struct buf){0});
+    else
+        state_drop(fs->state, &fs->deferred);
 }
 
 /* --- barriers --- */
@@ -77,12 +102,12 @@ static int report_loss(struct caller *who)
 
 int fs_barrier(struct fs *fs, struct caller *who, enum barrier_kind kind)
 {
-    int err = file_order(fs, who, NULL);
+    int err = commit_others(fs, who, NULL);
 
     if (err == 0)
         err = cluster_barrier(fs->cluster, kind, who->waiter, &who->why);
     if (fs->write_behind && kind == BARRIER_REPORTS && has_drained(err) &&
-        has_news(&fs->reported.losses_by_barrier, fs->losses.n))
+        losses_have_grown(&fs->losses, READER_BARRIER))
         return report_loss(who);
     return err;
 }
@@ -112,9 +137,8 @@ int fs_sync(struct fs *fs, struct caller *who)
 
     if (!has_drained(err))
         return err;
-    if (has_news(&fs->reported.conflicts_by_sync,
+    if (has_news(&fs->n_synced_conflicts,
                  cluster_cache_status(fs->cluster, NULL, NULL).n_conflicts))
         err = -ESTALE;
-    return has_news(&fs->reported.losses_by_sync, fs->losses.n) || flush_err < 0 ? report_loss(who)
-                                                                                 : err;
+    return losses_have_grown(&fs->losses, READER_SYNC) || flush_err < 0 ? report_loss(who) : err;
 }

@@ -32,7 +32,7 @@ static int map_locked(const struct file *f, uint64_t off, uint64_t len, size_t n
                       struct extents *out)
 {
     uint64_t end = MIN(file_size_locked(f), off + len);
-    int err = 0;
+    int err = f->fatal_err;
 
     while (err == 0 && off < end && out->n < n_max) {
         struct extent range = {.offset = off, .length = end - off};
@@ -46,7 +46,7 @@ static int map_locked(const struct file *f, uint64_t off, uint64_t len, size_t n
 /* Gets a usable base in place of `failed`, which is referenced or NULL. Unlocks. */
 static int reload_locked(struct caller *who, struct file *f, const struct pinned *failed)
 {
-    int err = file_wait_idle_locked(who, f);
+    int err = f->fatal_err < 0 ? f->fatal_err : file_wait_idle_locked(who, f);
 
     if (err == 0 && f->base.pinned == failed)
         err = base_refresh_locked(who, f, REACH_HANDLE, (struct read_args){.want_value = true},

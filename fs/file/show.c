@@ -85,7 +85,11 @@ bool file_follow(struct fs *fs, struct caller *who, struct file *f)
         (void)file_flush_locked(fs, who, f);
     in_use = file_in_use_locked(f);
     busy = in_use && !inode_is_gone(f->entry.inode) && (f->state != FILE_IDLE || f->n_batches > 0);
-    if (in_use)
+    /* A restored file needs a lease on its version, in case another client deletes that. */
+    if (!busy && file_users_locked(f).n_readers > 0 && !base_is_loaded(&f->base))
+        (void)base_refresh_locked(who, f, REACH_HANDLE, (struct read_args){0},
+                                  ADVANCE_UNLESS_PINNED);
+    else if (in_use)
         (void)file_poll_locked(who, f, REACH_HANDLE);
     pthread_mutex_unlock(&f->lock);
     if (in_use)

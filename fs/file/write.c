@@ -15,7 +15,7 @@ static bool too_large(const struct fs *fs, uint64_t off, uint64_t len)
 
 int file_begin_change(struct fs *fs, struct caller *who, struct file *f)
 {
-    int err = core_await_lease(fs, who);
+    int err = f->fatal_err < 0 ? f->fatal_err : core_await_lease(fs, who);
 
     return err < 0 ? err : file_order(fs, who, f->entry.inode);
 }
@@ -85,7 +85,7 @@ static struct batch *top_locked(const struct file *f)
 static int batch_for_locked(struct fs *fs, struct caller *who, struct file *f, enum batch_kind kind,
                             struct batch **out)
 {
-    int err = check_term(fs, who);
+    int err = f->fatal_err < 0 ? f->fatal_err : check_term(fs, who);
 
     while (err == 0) {
         /* An unlinked file is never committed. The last slot is for all of its further changes. */
@@ -246,6 +246,15 @@ int file_write(struct fs *fs, struct caller *who, struct file *f, uint64_t off, 
     return err;
 }
 
+static bool has_fenced_mapping_locked(const struct file *f)
+{
+    for (struct list *l = f->handles.next; l != &f->handles; l = l->next) {
+        if (container_of(l, struct handle, file_link)->is_mapping_fenced)
+            return true;
+    }
+    return false;
+}
+
 /*
  * The kernel marks the pages clean whatever the result, so a refusal would roll back the memory of
  * a running program. While nothing can be stored they exceed the usual budget, and then wait.
@@ -257,6 +266,8 @@ int file_write_pages(struct fs *fs, struct caller *who, struct file *f, uint64_t
 
     (void)file_order(fs, who, f->entry.inode); /* the kernel keeps no order among pages either */
     pthread_mutex_lock(&f->lock);
+    if (has_fenced_mapping_locked(f))
+        failure_crash_locked(f);
     do {
         err = throttle_locked(fs, who, f);
         if (err == 0 || writeback_has_room_for_pages(fs->writeback))

@@ -160,6 +160,7 @@ void writeback_update_locked(struct fs *fs, struct file *f)
     f->wb.memory = memory;
     room_update_locked(f);
     list_if_dirty_locked(wb, f);
+    file_save_if_dirtier_locked(f);
     if (f->n_batches == 0)
         f->wb.due_tick = 0;
     else if (f->wb.due_tick == 0) /* a tick early, to leave time for the commit */
@@ -174,13 +175,17 @@ void writeback_update_locked(struct fs *fs, struct file *f)
         dequeue(wb, f);
 }
 
+bool writeback_awaits_piece_locked(const struct file *f)
+{
+    return f->n_batches > 0 && f->fs->writeback->now < f->piece.until_tick;
+}
+
 void writeback_start_locked(struct fs *fs, struct file *f)
 {
     struct inode *in = f->entry.inode;
 
-    if (f->state == FILE_IDLE && wants_timer_locked(f) &&
-        fs->writeback->now >= f->piece.until_tick && !inode_is_gone(in) &&
-        !fs_is_moving(fs, &(struct caller){0}, in))
+    if (f->state == FILE_IDLE && wants_timer_locked(f) && !writeback_awaits_piece_locked(f) &&
+        !inode_is_gone(in) && !fs_is_moving(fs, &(struct caller){0}, in))
         commit_start_locked(fs, f, COMMIT_BACKGROUND, CALL_NONE, 0);
 }
 

@@ -104,8 +104,12 @@ static bool joins_wal_index(const struct lock_request *rq)
 static int describe(struct locks *ls, struct caller *who, struct handle *h, struct buf *key,
                     struct lock_request *rq)
 {
-    int err = lock_identify(ls, who, h, &rq->file);
+    int err = file_fatal_error(h->file);
 
+    if (err == 0) /* until nodes have told their format, locks would not leave the mount */
+        err = start_gate_pass(&ls->fs->gate, who, TO_READ);
+    if (err == 0)
+        err = lock_identify(ls, who, h, &rq->file);
     if (err == 0)
         err = inode_last_key(ls->fs->inodes, file_inode(h->file), key);
     rq->key = buf_span(key);
@@ -159,7 +163,15 @@ static int keep(struct lock_call *call, int err)
 
 static void finish(struct lock_call *call, int err)
 {
-    call->done(call, err < 0 ? err : call->flush_err);
+    struct locks *ls = call->locks;
+
+    call->done(call, call->flush_err < 0 ? call->flush_err : err);
+    ls->n_acquiring--;
+}
+
+bool locks_are_idle(const struct locks *ls)
+{
+    return ls == NULL || ls->n_acquiring == 0;
 }
 
 static void finish_on_worker(struct loop_job *job)
@@ -220,6 +232,7 @@ void locks_acquire(struct locks *ls, struct lock_call *call)
     struct buf key = {0};
     int err;
 
+    ls->n_acquiring++;
     call->locks = ls;
     rq->op = call->wait ? LOCK_OP_WAIT : LOCK_OP_TRY;
     rq->lock = call->lock;

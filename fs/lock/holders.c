@@ -8,13 +8,6 @@
 
 #include <stdlib.h>
 
-struct holder {
-    struct list link;
-    struct holding is;     /* over the whole file */
-    struct handle *handle; /* of its latest lock; closing that ends the holder */
-    struct lock_table ranges;
-};
-
 static struct holder *holder_at(struct list *link)
 {
     return container_of(link, struct holder, link);
@@ -24,6 +17,7 @@ static void holder_free(struct locks *ls, struct holder *o)
 {
     list_remove(&o->link);
     ls->n_holders--;
+    state_drop(ls->fs->state, &o->saved);
     lock_table_fini(&o->ranges);
     free(o);
 }
@@ -64,6 +58,8 @@ static int set_locked(struct locks *ls, struct holder *o, const struct lock *ran
     o->is.strongest = lock_table_strongest(&o->ranges, &o->is.whole);
     if (o->ranges.n == 0)
         holder_free(ls, o);
+    else
+        holder_save_locked(ls, o);
     return err;
 }
 
@@ -239,8 +235,11 @@ int holders_adopt(struct locks *ls, struct caller *who, struct handle *h,
     while ((is_ending = is_ending_locked(ls, rq)) && !caller_stopped(who))
         caller_wait_step(&ls->ended, &ls->mutex);
     o = is_ending ? NULL : find_locked(ls, rq->file, &rq->lock);
-    if (o != NULL && o->is.term == ls->fs->fence.term) /* a lost one stays with its handle */
+    /* A lost lock stays with its handle. */
+    if (o != NULL && o->is.term == ls->fs->fence.term && o->handle != h) {
         o->handle = h;
+        holder_save_locked(ls, o);
+    }
     pthread_mutex_unlock(&ls->mutex);
     return is_ending ? -EINTR : 0;
 }

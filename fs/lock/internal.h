@@ -18,6 +18,7 @@ struct locks {
     struct lock_manager *manager;
     struct workers *workers; /* finish the calls that had to wait */
     struct bg_task unlocker; /* releases the retained locks */
+    atomic_uint n_acquiring;
     char host[LOCK_HOST_LEN_MAX + 1];
 
     struct loop_job run;
@@ -41,6 +42,14 @@ struct holding {
     pid_t process, opener;    /* that took the lock, and that opened a flock's descriptor */
     enum lock_type strongest; /* within the range asked about */
     bool is_wal; /* that has only the locks of a WAL index that no other mount can use */
+};
+
+struct holder {
+    struct list link;
+    struct holding is;     /* over the whole file */
+    struct handle *handle; /* of its latest lock; closing that ends the holder */
+    struct lock_table ranges;
+    struct state_slot saved;
 };
 
 /* What a failed flush of guarded data has left for another try. */
@@ -78,6 +87,9 @@ void holders_finish_ending(struct locks *ls, struct ending *e);
 int holders_adopt(struct locks *ls, struct caller *who, struct handle *h,
                   const struct lock_request *rq);
 void holders_free(struct locks *ls);
+
+/* saved_locks.c */
+void holder_save_locked(struct locks *ls, struct holder *o);
 
 /* identity.c */
 /* Finds the id that all mounts use for the file's locks. Stores a file that is new. */

@@ -6,7 +6,7 @@
 #define KVFS_FS_LOCK_LOCKS_H
 
 #include "common/lock/manager.h"
-#include "fs/vfs/fs.h"
+#include "fs/vfs/opened.h"
 
 struct locks;
 
@@ -63,5 +63,11 @@ void locks_guard(struct locks *ls, struct caller *who, const struct handle *h);
 int locks_check(struct locks *ls, const struct handle *h);
 /* Appends the text of .kvfs/locks. Blocks for a few seconds at most. */
 void locks_report(void *locks, struct buf *out);
+/* True if done() has returned for every call of locks_acquire(). */
+bool locks_are_idle(const struct locks *ls);
+/* For a hand-over, while no call is under way. False: a release still awaits its data. */
+bool locks_export(struct locks *ls, struct buf *out);
+/* Restores the holders. Without an export, they have lost their locks. -EBADMSG, -ENOMEM. */
+int locks_restore(struct locks *ls, struct open_table *opened, struct span exported);
 
 #endif

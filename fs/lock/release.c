@@ -163,6 +163,8 @@ int locks_release(struct locks *ls, struct caller *who, struct handle *h, const 
     if (!holders_find(ls, h, range, &held))
         return 0;
     err = release(ls, who, h, &held, range, flush_for_unlock(ls, who, h, &held));
+    if (err == 0)
+        err = file_fatal_error(h->file);
     return err < 0 || held.is_wal ? err : fs_barrier(ls->fs, who, BARRIER_REPORTS);
 }
 

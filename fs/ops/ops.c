@@ -3,6 +3,7 @@
 #include "fs/ops/ops.h"
 
 #include <string.h>
+#include <unistd.h>
 
 #include "common/base/log.h"
 #include "fs/base/inspect.h"
@@ -48,6 +49,7 @@ static int errno_for_kernel(int err)
     case EBADMSG: /* damaged on every replica */
     case EBADE:   /* the nodes hold another ring */
     case ENOLCK:  /* the lock that guards the call is lost */
+    case -FILE_CRASHED:
     case EPROTO:
     case EREMCHG:
         return EIO;
@@ -69,6 +71,8 @@ int request_end(fuse_req_t req, struct caller *who, int err)
 {
     int code = errno_for_kernel(caller_result(who, err));
 
+    if (changes_by_name(who->call) || who->call == CALL_SETATTR)
+        fs_acknowledge_changes(mount_of(req)->fs);
     fuse_req_interrupt_func(req, NULL, NULL);
     metrics_answered(mount_of(req)->metrics, who->call, code, caller_age_us(who));
     caller_end(who);
@@ -146,6 +150,26 @@ static void on_statfs(fuse_req_t req, fuse_ino_t ino)
     fuse_reply_statfs(req, &st);
 }
 
+static void on_ioctl(fuse_req_t req, fuse_ino_t ino, unsigned cmd, void *arg,
+                     struct fuse_file_info *fi, unsigned flags, const void *in, size_t in_len,
+                     size_t out_len)
+{
+    struct mount *m = mount_of(req);
+    uid_t uid = fuse_req_ctx(req)->uid;
+    struct reload_status status;
+    int err = -ENOSYS;
+
+    (void)arg, (void)fi, (void)flags, (void)in, (void)in_len, (void)out_len;
+    if (m->on_reload != NULL && control_is_top(ino) && (cmd == RELOAD_BEGIN || cmd == RELOAD_POLL))
+        err = uid == 0 || uid == geteuid()
+                  ? m->on_reload(m->callback_arg, cmd == RELOAD_BEGIN, &status)
+                  : -EPERM;
+    if (err < 0)
+        fuse_reply_err(req, -err);
+    else
+        fuse_reply_ioctl(req, 0, &status, sizeof(status));
+}
+
 /* --- inodes ----------------------------------------------------------------------------------- */
 
 static void on_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
@@ -205,7 +229,7 @@ static void on_getattr(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi
     if (control_has(ino))
         err = control_getattr(mount_of(req)->control, ino, &st);
     else
-        err = fs_getattr(mount_of(req)->fs, &who, ino, handle_of(fi), &st);
+        err = fs_getattr(mount_of(req)->fs, &who, ino, handle_of(req, fi), &st);
     reply_attr(req, &who, err, ino, &st, true);
 }
 
@@ -252,8 +276,8 @@ static void on_setattr(fuse_req_t req, fuse_ino_t ino, struct stat *attr, int to
 
     request_begin(req, CALL_SETATTR, &who);
     if (!control_has(ino)) {
-        locks_guard(mount_of(req)->locks, &who, handle_of(fi));
-        err = fs_setattr(mount_of(req)->fs, &who, ino, handle_of(fi), &ch, size, &st);
+        locks_guard(mount_of(req)->locks, &who, handle_of(req, fi));
+        err = fs_setattr(mount_of(req)->fs, &who, ino, handle_of(req, fi), &ch, size, &st);
     }
     reply_attr(req, &who, err, ino, &st, false);
 }
@@ -356,6 +380,7 @@ static void on_removexattr(fuse_req_t req, fuse_ino_t ino, const char *name)
 const struct fuse_lowlevel_ops ops_table = {
     .init = on_init,
     .statfs = on_statfs,
+    .ioctl = on_ioctl,
     .lookup = on_lookup,
     .forget = on_forget,
     .forget_multi = on_forget_multi,

@@ -4,18 +4,23 @@
 
 #define FUSE_USE_VERSION 312
 #include <fuse_lowlevel.h>
+#include <signal.h>
 
 #include "fs/lock/locks.h"
 #include "fs/vfs/control.h"
 #include "fs/vfs/fs.h"
 
 #define TMPFILE_NAME "/" /* what the kernel calls a file from O_TMPFILE */
+#define IDLE_THREADS_MAX 10u
+#define WAKE_SIGNAL SIGUSR1 /* only interrupts a wait */
 #define HAVE_LIBFUSE_3_17 (FUSE_VERSION >= FUSE_MAKE_VERSION(3, 17))
 
 /* The session's userdata, which every request finds. */
 struct mount {
     struct fs *fs;
     struct control *control;
+    struct open_table *opened;
+    struct pump *pump;   /* NULL without the option restart */
     struct locks *locks; /* NULL: the kernel keeps them, see local_lock */
     struct callers *callers;
     struct metrics *metrics;
@@ -24,8 +29,9 @@ struct mount {
     dev_t device;                /* set once it is mounted */
     double attr_timeout_s;       /* for attributes known to hold, see fs_attrs_hold() */
     unsigned max_threads;        /* threads that serve calls */
-    void (*on_ready)(void *arg); /* called at INIT: the mount answers from now on */
-    void *on_ready_arg;
+    void (*on_ready)(void *arg); /* called at INIT, unless NULL: the mount answers from now on */
+    int (*on_reload)(void *arg, bool begins, struct reload_status *out); /* of a worker */
+    void *callback_arg;
     bool checks_permissions;
     bool noacl;           /* see on_getxattr() */
     bool write_behind;
@@ -51,16 +57,16 @@ static inline struct mount *mount_of(fuse_req_t req)
     return fuse_req_userdata(req);
 }
 
-/* What the open has stored for a file or directory. Its type follows from the inode's id. */
-static inline void *opened_of(const struct fuse_file_info *fi)
+/* NULL only for a release that is repeated after a crash. */
+static inline struct opened *opened_of(fuse_req_t req, const struct fuse_file_info *fi)
 {
-    return (void *)(uintptr_t)fi->fh;
+    return opened_find(mount_of(req)->opened, fi->fh);
 }
 
-/* The open file through which the request came; NULL if there is none. */
-static inline struct handle *handle_of(const struct fuse_file_info *fi)
+/* The open file through which the request came; NULL if there is none, or it is in .kvfs. */
+static inline struct handle *handle_of(fuse_req_t req, const struct fuse_file_info *fi)
 {
-    return fi != NULL ? opened_of(fi) : NULL;
+    return fi != NULL ? opened_handle(opened_of(req, fi)) : NULL;
 }
 
 /* For ids with snapfs_has(). */
@@ -72,7 +78,9 @@ static inline struct snapfs *snapfs_of(fuse_req_t req)
 /* ops_init.c */
 void on_init(void *userdata, struct fuse_conn_info *conn);
 /* Call it after mounting and before the loop. */
-int ops_init_io(struct fuse_session *session);
+int ops_init_io(struct fuse_session *session, int fd);
+void ops_adapt_request(void *request, size_t len); /* for one that libfuse has not read itself */
+void session_unblock_wake_signal(void);            /* in the calling thread */
 
 /* ops_notify.c: revokes what the kernel has cached. The steps of its life, in order: */
 struct notifier;
@@ -80,10 +88,15 @@ struct notifier;
 struct notifier *notifier_new(struct fuse_session *session, const struct mount *m);
 int notifier_start(struct notifier *n); /* after mounting */
 struct kernel_ops notifier_ops(struct notifier *n, const struct fuse_conn_info *conn);
+/* Begins none in the background until notifier_resume(). True if none of any kind is under way. */
+bool notifier_pause(struct notifier *n);
+void notifier_resume(struct notifier *n);
 /* Begins no more notifications. Until it returns true, requests must still be served. */
 bool notifier_leave(struct notifier *n);
 void notifier_stop(struct notifier *n);
 void notifier_free(struct notifier *n); /* accepts NULL; nobody may notify any more */
+/* True if threads may have descriptor tables of their own. For a process with one thread. */
+bool notifier_can_isolate(void);
 
 /* ops_file.c */
 void on_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode,

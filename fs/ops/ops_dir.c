@@ -90,32 +90,16 @@ void on_rename(fuse_req_t req, fuse_ino_t parent, const char *name, fuse_ino_t n
 
 /* --- reading directories ---------------------------------------------------------------------- */
 
-static void release_dir(struct mount *m, fuse_ino_t ino, const struct fuse_file_info *fi)
-{
-    if (snapfs_has(ino))
-        snapfs_releasedir(opened_of(fi));
-    else if (!control_has(ino))
-        fs_releasedir(m->fs, opened_of(fi));
-}
-
 void on_opendir(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 {
-    struct mount *m = mount_of(req);
-    struct snapfs_dir *saved = NULL;
-    struct dir_handle *live = NULL;
+    struct open_table *opened = mount_of(req)->opened;
     struct caller who;
     int err;
 
     request_begin(req, CALL_OPENDIR, &who);
-    if (snapfs_has(ino))
-        err = snapfs_opendir(snapfs_of(req), &who, ino, &saved);
-    else if (control_has(ino))
-        err = control_opendir(m->control, &who, ino, fi->flags);
-    else
-        err = fs_opendir(m->fs, &who, ino, &live);
-    fi->fh = saved != NULL ? (uintptr_t)saved : (uintptr_t)live;
+    err = opened_add_dir(opened, &who, ino, fi->flags, &fi->fh);
     if (request_succeeds(req, &who, err) && fuse_reply_open(req, fi) == -ENOENT)
-        release_dir(m, ino, fi);
+        opened_remove(opened_find(opened, fi->fh));
 }
 
 struct dirent_buffer { /* the reply to READDIR or READDIRPLUS */
@@ -152,24 +136,15 @@ static void dirent_add(struct dirent_buffer *b, const struct fs_dirent *e,
  * Fills b with entries from off on. Waits for the cluster only before the first entry: the kernel
  * drops an error that follows entries, so a signal that interrupted the wait would be lost.
  */
-static int fill_dir(struct caller *who, fuse_ino_t ino, const struct fuse_file_info *fi,
-                    uint64_t off, struct dirent_buffer *b)
+static int fill_dir(struct caller *who, struct opened *dir, uint64_t off, struct dirent_buffer *b)
 {
-    struct mount *m = mount_of(b->req);
-
     for (struct fs_dirent e;; off = e.next_off) {
         struct fs_entry entry;
-        int got = snapfs_has(ino)    ? snapfs_readdir(opened_of(fi), off, &e)
-                  : control_has(ino) ? control_readdir(m->control, ino, off, &e)
-                                     : fs_readdir(m->fs, who, opened_of(fi), off, b->len == 0, &e);
-        int err = -EAGAIN;
+        int got = opened_readdir(dir, who, off, b->len == 0, &e), err;
 
         if (got <= 0 || !dirent_fits(b, &e))
             return got < 0 && b->len == 0 ? got : 0;
-        if (b->plus && snapfs_has(ino))
-            err = snapfs_readdir_remember(snapfs_of(b->req), opened_of(fi), off, &entry);
-        else if (b->plus && !control_has(ino) && !e.dots)
-            err = fs_readdir_remember(m->fs, who, opened_of(fi), &entry);
+        err = b->plus && !e.dots ? opened_remember(dir, who, off, &entry) : -EAGAIN;
         dirent_add(b, &e, err == 0 ? &entry : NULL);
     }
 }
@@ -183,7 +158,7 @@ static void read_dir(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off,
 
     request_begin(req, CALL_READDIR, &who);
     who.dir = ino;
-    err = b.data != NULL ? fill_dir(&who, ino, fi, (uint64_t)off, &b) : -ENOMEM;
+    err = b.data != NULL ? fill_dir(&who, opened_of(req, fi), (uint64_t)off, &b) : -ENOMEM;
     if (request_succeeds(req, &who, err))
         fuse_reply_buf(req, b.data, b.len);
     free(b.data);
@@ -202,7 +177,8 @@ void on_readdirplus(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off,
 
 void on_releasedir(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 {
-    release_dir(mount_of(req), ino, fi);
+    (void)ino;
+    opened_remove(opened_of(req, fi));
     fuse_reply_err(req, 0);
 }
 
@@ -215,8 +191,9 @@ void on_fsyncdir(fuse_req_t req, fuse_ino_t ino, int datasync, struct fuse_file_
 
     if ((!control_has(ino) || control_is_top(ino)) && (!datasync || mount_of(req)->write_behind)) {
         request_begin(req, CALL_FSYNC, &who);
-        err = control_is_top(ino) ? fs_sync(mount_of(req)->fs, &who)
-                                  : fs_fsyncdir(mount_of(req)->fs, &who, opened_of(fi));
+        err = control_is_top(ino)
+                  ? fs_sync(mount_of(req)->fs, &who)
+                  : fs_fsyncdir(mount_of(req)->fs, &who, opened_dir(opened_of(req, fi)));
         err = request_end(req, &who, err);
     }
     fuse_reply_err(req, err);

@@ -3,39 +3,45 @@
 
 #include <fcntl.h>
 #include <string.h>
-#include <sys/param.h>
 
 static int open_flags(const struct mount *m, const struct fuse_file_info *fi)
 {
     return m->sync ? fi->flags | O_SYNC : fi->flags;
 }
 
-static void fill_info(struct handle *h, struct fuse_file_info *fi)
+/* Gives the handle an id for the reply. Closes it if that fails. */
+static int fill_info(struct mount *m, struct caller *who, struct handle *h,
+                     struct fuse_file_info *fi)
 {
-    fi->fh = (uintptr_t)h;
+    int err = opened_add_handle(m->opened, h);
+
+    fi->fh = h->id;
     fi->keep_cache = h->page_use != PAGES_DROP;
     fi->direct_io = h->page_use == PAGES_BYPASS;
+    if (err < 0)
+        (void)fs_release(m->fs, who, h);
+    return err;
 }
 
-static int release(struct mount *m, struct caller *who, fuse_ino_t ino,
-                   const struct fuse_file_info *fi)
+static int release(struct mount *m, struct caller *who, const struct fuse_file_info *fi)
 {
-    if (snapfs_has(ino))
-        snapfs_release(opened_of(fi));
-    else if (control_has(ino))
-        blob_unref(opened_of(fi));
-    else
-        (void)locks_on_last_close(m->locks, who, handle_of(fi)); /* losses are logged */
-    return control_has(ino) ? 0 : fs_release(m->fs, who, handle_of(fi));
+    struct opened *o = opened_find(m->opened, fi->fh);
+    struct handle *h = opened_handle(o);
+
+    opened_remove(o);
+    if (h == NULL)
+        return 0;
+    (void)locks_on_last_close(m->locks, who, h); /* losses are logged */
+    return fs_release(m->fs, who, h);
 }
 
 /* The caller was gone before the reply. */
-static void undo_open(struct mount *m, fuse_ino_t ino, const struct fuse_file_info *fi)
+static void undo_open(struct mount *m, const struct fuse_file_info *fi)
 {
     struct caller nobody;
 
     caller_begin(m->callers, CALL_NONE, 0, 0, 0, &nobody);
-    (void)release(m, &nobody, ino, fi);
+    (void)release(m, &nobody, fi);
     caller_end(&nobody);
 }
 
@@ -52,15 +58,16 @@ void on_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode,
     request_begin(req, CALL_CREATE, &who);
     err = fs_create(m->fs, &who, parent, strcmp(name, TMPFILE_NAME) != 0 ? name : NULL, mode,
                     open_flags(m, fi), &e, &h);
+    /* Through its pages the kernel would ask for a capability first, and split unaligned writes. */
+    if (err == 0 && m->write_behind && !h->mode.read)
+        h->page_use = PAGES_BYPASS;
+    if (err == 0 && (err = fill_info(m, &who, h, fi)) < 0)
+        fs_forget(m->fs, e.id, 1);
     if (!request_succeeds(req, &who, err))
         return;
-    /* Through its pages the kernel would ask for a capability first, and split unaligned writes. */
-    if (m->write_behind && !h->mode.read)
-        h->page_use = PAGES_BYPASS;
-    fill_info(h, fi);
     fill_entry(m, &e, &param);
     if (fuse_reply_create(req, &param, fi) == -ENOENT) {
-        undo_open(m, e.id, fi);
+        undo_open(m, fi);
         fs_forget(m->fs, e.id, 1);
     }
 }
@@ -70,23 +77,12 @@ void on_tmpfile(fuse_req_t req, fuse_ino_t parent, mode_t mode, struct fuse_file
     on_create(req, parent, TMPFILE_NAME, mode, fi);
 }
 
-/* Stores a snapfs_file in fi, or else a blob with the text of the file, which is made now. */
-static int open_control(fuse_req_t req, struct caller *who, fuse_ino_t ino,
+static int open_control(struct mount *m, struct caller *who, fuse_ino_t ino,
                         struct fuse_file_info *fi)
 {
-    struct snapfs_file *f = NULL;
-    struct buf text = {0};
-    struct value v = {0};
-    int err = snapfs_has(ino) ? snapfs_open(snapfs_of(req), who, ino, fi->flags, &f)
-                              : control_open(mount_of(req)->control, ino, fi->flags, &text);
-
-    if (err == 0 && f == NULL)
-        err = value_copy(buf_span(&text), &v); /* no text is ever empty */
-    buf_fini(&text);
-    fi->fh = f != NULL ? (uintptr_t)f : (uintptr_t)v.blob;
-    fi->keep_cache = f != NULL;
-    fi->direct_io = f == NULL; /* the kernel does not know the size of a text */
-    return err;
+    fi->keep_cache = snapfs_has(ino);
+    fi->direct_io = !snapfs_has(ino); /* the kernel does not know the size of a text */
+    return opened_add_control(m->opened, who, ino, fi->flags, &fi->fh);
 }
 
 void on_open(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
@@ -100,21 +96,13 @@ void on_open(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
     if (fi->flags & O_TRUNC)
         locks_guard(m->locks, &who, NULL);
     if (control_has(ino))
-        err = open_control(req, &who, ino, fi);
+        err = open_control(m, &who, ino, fi);
     else if ((err = fs_open(m->fs, &who, ino, open_flags(m, fi), &h)) == 0)
-        fill_info(h, fi);
+        err = fill_info(m, &who, h, fi);
     /* Any close releases the process's fcntl locks, of which only FLUSH would tell the mount. */
     fi->noflush = m->write_behind && m->locks == NULL && (fi->flags & O_ACCMODE) == O_RDONLY;
     if (request_succeeds(req, &who, err) && fuse_reply_open(req, fi) == -ENOENT)
-        undo_open(m, ino, fi);
-}
-
-/* With a reference, since the program may close the file as soon as it has the reply. */
-static struct value part_of(struct blob *text, uint64_t off, size_t len)
-{
-    size_t at = MIN(off, text->len);
-
-    return (struct value){blob_ref(text), text->data + at, MIN(len, text->len - at)};
+        undo_open(m, fi);
 }
 
 /* Only direct reads have an owner. A reopened file must not fill the pages of another version. */
@@ -126,17 +114,16 @@ static int check_read(struct mount *m, const struct handle *h, uint64_t owner)
 void on_read(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off, struct fuse_file_info *fi)
 {
     struct mount *m = mount_of(req);
+    struct opened *o = opened_of(req, fi);
     struct value v = {0};
     struct caller who;
     int err = 0;
 
     request_begin(req, CALL_READ, &who);
-    if (snapfs_has(ino))
-        err = snapfs_read(opened_of(fi), &who, (uint64_t)off, size, &v);
-    else if (control_has(ino))
-        v = part_of(opened_of(fi), (uint64_t)off, size);
-    else if ((err = check_read(m, opened_of(fi), fi->lock_owner)) == 0)
-        err = fs_read(m->fs, &who, handle_of(fi), (uint64_t)off, size, &v);
+    if (control_has(ino))
+        err = opened_read_control(o, &who, (uint64_t)off, size, &v);
+    else if ((err = check_read(m, opened_handle(o), fi->lock_owner)) == 0)
+        err = fs_read(m->fs, &who, opened_handle(o), (uint64_t)off, size, &v);
     if (err == 0 && (snapfs_has(ino) || !control_has(ino)))
         metrics_read(m->metrics, v.len);
     if (request_succeeds(req, &who, err))
@@ -148,7 +135,7 @@ void on_write(fuse_req_t req, fuse_ino_t ino, const char *data, size_t size, off
               struct fuse_file_info *fi)
 {
     struct mount *m = mount_of(req);
-    struct handle *h = handle_of(fi);
+    struct handle *h = handle_of(req, fi);
     struct caller who;
     int err;
 
@@ -169,8 +156,9 @@ void on_write(fuse_req_t req, fuse_ino_t ino, const char *data, size_t size, off
 
 static int close_descriptor(struct mount *m, struct caller *who, const struct fuse_file_info *fi)
 {
-    int err = fs_flush(m->fs, who, handle_of(fi));
-    int unlock_err = locks_on_close(m->locks, who, handle_of(fi), fi->lock_owner);
+    struct handle *h = opened_handle(opened_find(m->opened, fi->fh));
+    int err = fs_flush(m->fs, who, h);
+    int unlock_err = locks_on_close(m->locks, who, h, fi->lock_owner);
 
     return err < 0 ? err : unlock_err;
 }
@@ -192,7 +180,7 @@ void on_fsync(fuse_req_t req, fuse_ino_t ino, int datasync, struct fuse_file_inf
 
     (void)datasync;
     request_begin(req, CALL_FSYNC, &who);
-    err = control_has(ino) ? 0 : fs_fsync(mount_of(req)->fs, &who, handle_of(fi));
+    err = control_has(ino) ? 0 : fs_fsync(mount_of(req)->fs, &who, handle_of(req, fi));
     reply_status(req, &who, err);
 }
 
@@ -200,8 +188,9 @@ void on_release(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 {
     struct caller who;
 
+    (void)ino;
     request_begin(req, CALL_RELEASE, &who);
-    reply_status(req, &who, release(mount_of(req), &who, ino, fi));
+    reply_status(req, &who, release(mount_of(req), &who, fi));
 }
 
 void on_fallocate(fuse_req_t req, fuse_ino_t ino, int mode, off_t off, off_t len,
@@ -212,14 +201,16 @@ void on_fallocate(fuse_req_t req, fuse_ino_t ino, int mode, off_t off, off_t len
 
     (void)ino;
     request_begin(req, CALL_FALLOCATE, &who);
-    locks_guard(mount_of(req)->locks, &who, handle_of(fi));
-    err = fs_fallocate(mount_of(req)->fs, &who, handle_of(fi), mode, (uint64_t)off, (uint64_t)len);
+    locks_guard(mount_of(req)->locks, &who, handle_of(req, fi));
+    err = fs_fallocate(mount_of(req)->fs, &who, handle_of(req, fi), mode, (uint64_t)off,
+                       (uint64_t)len);
     reply_status(req, &who, err);
 }
 
 void on_lseek(fuse_req_t req, fuse_ino_t ino, off_t off, int whence, struct fuse_file_info *fi)
 {
     bool seeks = whence == SEEK_DATA || whence == SEEK_HOLE;
+    struct snapfs_file *saved;
     uint64_t found = 0;
     struct caller who;
     int err = -EINVAL;
@@ -227,11 +218,12 @@ void on_lseek(fuse_req_t req, fuse_ino_t ino, off_t off, int whence, struct fuse
     request_begin(req, CALL_LSEEK, &who);
     if (off < 0)
         err = -ENXIO;
-    else if (seeks && snapfs_has(ino))
-        err = snapfs_lseek(opened_of(fi), &who, (uint64_t)off, whence == SEEK_HOLE, &found);
+    else if (seeks && snapfs_has(ino) &&
+             (err = opened_snapshot_file(opened_of(req, fi), &who, &saved)) == 0)
+        err = snapfs_lseek(saved, &who, (uint64_t)off, whence == SEEK_HOLE, &found);
     else if (seeks && !control_has(ino))
-        err = fs_lseek(mount_of(req)->fs, &who, handle_of(fi), (uint64_t)off, whence == SEEK_HOLE,
-                       &found);
+        err = fs_lseek(mount_of(req)->fs, &who, handle_of(req, fi), (uint64_t)off,
+                       whence == SEEK_HOLE, &found);
     if (request_succeeds(req, &who, err))
         fuse_reply_lseek(req, (off_t)found);
 }
@@ -240,21 +232,23 @@ void on_copy_file_range(fuse_req_t req, fuse_ino_t ino_in, off_t off_in,
                         struct fuse_file_info *fi_in, fuse_ino_t ino_out, off_t off_out,
                         struct fuse_file_info *fi_out, size_t len, int flags)
 {
+    struct snapfs_file *saved;
     uint64_t done = 0;
     struct caller who;
     int err = -EINVAL;
 
     (void)ino_out;
     request_begin(req, CALL_COPY, &who);
-    locks_guard(mount_of(req)->locks, &who, handle_of(fi_out));
-    if (snapfs_has(ino_in) && flags == 0)
-        err = snapfs_copy_range(opened_of(fi_in), &who, (uint64_t)off_in, handle_of(fi_out),
+    locks_guard(mount_of(req)->locks, &who, handle_of(req, fi_out));
+    if (snapfs_has(ino_in) && flags == 0 &&
+        opened_snapshot_file(opened_of(req, fi_in), &who, &saved) == 0)
+        err = snapfs_copy_range(saved, &who, (uint64_t)off_in, handle_of(req, fi_out),
                                 (uint64_t)off_out, len, &done);
     else if (control_has(ino_in)) /* the target cannot be in .kvfs */
         err = -EXDEV;             /* the kernel copies instead */
     else if (flags == 0)
-        err = fs_copy_range(mount_of(req)->fs, &who, handle_of(fi_in), (uint64_t)off_in,
-                            handle_of(fi_out), (uint64_t)off_out, len, &done);
+        err = fs_copy_range(mount_of(req)->fs, &who, handle_of(req, fi_in), (uint64_t)off_in,
+                            handle_of(req, fi_out), (uint64_t)off_out, len, &done);
     if (request_succeeds(req, &who, err))
         fuse_reply_write(req, done);
 }

@@ -1,5 +1,5 @@
 /* ops_init.c - the beginning of a session: what the kernel and the mount agree on. */
-#include "fs/ops/ops.h"
+#include "fs/ops/pump.h"
 
 #include <linux/fuse.h>
 #include <stdatomic.h>
@@ -39,7 +39,17 @@ void on_init(void *userdata, struct fuse_conn_info *conn)
     m->parallel_dirops = conn->capable & FUSE_CAP_PARALLEL_DIROPS;
 #endif
     kernel_set_ops(fs_inodes(m->fs), notifier_ops(m->notifier, conn));
-    m->on_ready(m->on_ready_arg);
+    if (m->on_ready != NULL)
+        m->on_ready(m->callback_arg);
+}
+
+void session_unblock_wake_signal(void)
+{
+    sigset_t wake;
+
+    sigemptyset(&wake);
+    sigaddset(&wake, WAKE_SIGNAL);
+    pthread_sigmask(SIG_UNBLOCK, &wake, NULL);
 }
 
 /* --- what libfuse forgets --------------------------------------------------------------------- */
@@ -76,26 +86,34 @@ static ssize_t write_answer(int fd, struct iovec *iov, int count, void *userdata
             hello->flags2 |= ALLOW_MMAP;
         }
     }
+    /* A hand-over has stopped the wait for a lock, see lock_request_end(). */
+    if (head->error == -ENOTCONN && m->pump != NULL && pump_requeue(m->pump, head->unique))
+        return head->len;
     return writev(fd, iov, count);
 }
 
 /* Nor does it know FUSE_TMPFILE (Linux 6.1), which is a CREATE of TMPFILE_NAME in all but name. */
+void ops_adapt_request(void *request, size_t len)
+{
+    struct fuse_in_header *head = request;
+
+    if (len >= sizeof(*head) && head->opcode == FUSE_TMPFILE)
+        head->opcode = FUSE_CREATE;
+}
+
 static ssize_t read_request(int fd, void *buf, size_t len, void *userdata)
 {
     ssize_t n = read(fd, buf, len);
-    struct fuse_in_header *head = buf;
 
     (void)userdata;
-    if (n >= (ssize_t)sizeof(*head) && head->opcode == FUSE_TMPFILE)
-        head->opcode = FUSE_CREATE;
+    if (n > 0)
+        ops_adapt_request(buf, (size_t)n);
     return n;
 }
 
-int ops_init_io(struct fuse_session *session)
+int ops_init_io(struct fuse_session *session, int fd)
 {
     static const struct fuse_custom_io io = {.writev = write_answer, .read = read_request};
 
-    if (HAVE_LIBFUSE_3_17) /* on_init() can ask for all three flags */
-        return 0;
-    return fuse_session_custom_io(session, &io, fuse_session_fd(session));
+    return fuse_session_custom_io(session, &io, fd);
 }

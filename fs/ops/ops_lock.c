@@ -90,7 +90,7 @@ static void set_lock(fuse_req_t req, fuse_ino_t ino, struct handle *h, struct lo
 
 void on_setlk(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi, struct flock *fl, int wait)
 {
-    set_lock(req, ino, handle_of(fi), lock_of(fi, fl), wait);
+    set_lock(req, ino, handle_of(req, fi), lock_of(fi, fl), wait);
 }
 
 void on_flock(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi, int op)
@@ -100,7 +100,7 @@ void on_flock(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi, int op)
 
     if (!(op & LOCK_UN))
         lock.type = op & LOCK_EX ? LOCK_EXCLUSIVE : LOCK_SHARED;
-    set_lock(req, ino, handle_of(fi), lock, !(op & LOCK_NB));
+    set_lock(req, ino, handle_of(req, fi), lock, !(op & LOCK_NB));
 }
 
 void on_getlk(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi, struct flock *fl)
@@ -115,7 +115,7 @@ void on_getlk(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi, struct 
     if (control_has(ino))
         lock.type = LOCK_NONE;
     else
-        err = locks_test(mount_of(req)->locks, &who, handle_of(fi), &lock);
+        err = locks_test(mount_of(req)->locks, &who, handle_of(req, fi), &lock);
     err = lock_request_end(req, &who, err);
     if (err != 0) {
         fuse_reply_err(req, err);

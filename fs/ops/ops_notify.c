@@ -9,6 +9,7 @@
  */
 #include "fs/ops/ops.h"
 
+#include <limits.h>
 #include <sched.h>
 #include <stdlib.h>
 #include <sys/syscall.h>
@@ -50,8 +51,8 @@ struct notifier {
     pthread_mutex_t lock; /* guards all below; innermost */
     pthread_cond_t changed;
     struct lane lanes[N_LANES];
-    unsigned n_active; /* notifications that are in the kernel */
-    bool leaving;
+    atomic_uint n_active; /* notifications that are in the kernel, or about to be */
+    enum notifier_state { NOTIFIER_RUNS, NOTIFIER_PAUSED, NOTIFIER_LEAVES } state;
 };
 
 static bool enter_kernel(struct notifier *n)
@@ -59,7 +60,7 @@ static bool enter_kernel(struct notifier *n)
     bool entered;
 
     pthread_mutex_lock(&n->lock);
-    entered = !n->leaving;
+    entered = n->state != NOTIFIER_LEAVES;
     n->n_active += entered;
     pthread_mutex_unlock(&n->lock);
     return entered;
@@ -158,11 +159,17 @@ static void send_visit(struct notifier *n, struct notice *notice)
  */
 static void keep_only(int fd)
 {
-    if (unshare(CLONE_FILES) < 0)
+    if (close_range((unsigned)fd + 1, UINT_MAX, CLOSE_RANGE_UNSHARE) < 0 &&
+        unshare(CLONE_FILES) < 0)
         return;
     for (int i = 0; i < fd; i++)
         (void)syscall(SYS_close, i); /* ThreadSanitizer's close() assumes one shared table */
     closefrom(fd + 1);
+}
+
+bool notifier_can_isolate(void)
+{
+    return close_range(UINT_MAX, UINT_MAX, CLOSE_RANGE_UNSHARE) == 0 || unshare(CLONE_FILES) == 0;
 }
 
 static void wait_for_notices_locked(struct lane *lane)
@@ -195,27 +202,26 @@ static void *run_lane(void *arg)
     if (lane != &n->lanes[ATTRS])
         keep_only(fuse_session_fd(n->session));
     pthread_mutex_lock(&n->lock);
-    while (!n->leaving) {
+    while (n->state != NOTIFIER_LEAVES) {
         struct notice *notice;
 
-        if (list_empty(&lane->queue)) {
+        if (list_empty(&lane->queue) || n->state == NOTIFIER_PAUSED) {
             wait_for_notices_locked(lane);
             continue;
         }
         notice = take_first(&lane->queue);
+        n->n_active++;
         pthread_mutex_unlock(&n->lock);
         if (is_put_off(n, notice)) {
             if (list_empty(&lane->deferred))
                 lane->retry_at = clock_after_us(RETRY_US);
             list_insert(&lane->deferred, &notice->link);
         } else {
-            if (enter_kernel(n)) {
-                lane->send(n, notice);
-                leave_kernel(n);
-            }
+            lane->send(n, notice);
             free(notice);
         }
         pthread_mutex_lock(&n->lock);
+        n->n_active--;
         lane->n_sent++;
         pthread_cond_broadcast(&n->changed);
     }
@@ -251,29 +257,60 @@ static void await_visits(void *arg, pid_t thread)
         await_lane(arg, lane);
 }
 
-static void drop_pages(void *arg, uint64_t id, uint64_t from)
+struct page_notice {
+    struct fuse_session *session;
+    uint64_t id, from;
+    uint8_t *last_byte; /* to store at `from` first; or NULL */
+};
+
+/*
+ * Storing a byte at the end is the only notification that raises the size. It is dropped again,
+ * since a write may have changed it meanwhile.
+ */
+static void send_pages(const struct page_notice *p)
 {
-    struct notifier *n = arg;
+    off_t from = p->from == PAGES_NONE ? -1 : (off_t)p->from;
+    struct fuse_bufvec bytes = FUSE_BUFVEC_INIT(1);
+
+    bytes.buf[0].mem = p->last_byte;
+    if (p->last_byte != NULL)
+        (void)fuse_lowlevel_notify_store(p->session, p->id, from, &bytes, 0);
+    (void)fuse_lowlevel_notify_inval_inode(p->session, p->id, from, 0);
+}
+
+static void *send_pages_isolated(void *arg)
+{
+    const struct page_notice *p = arg;
+
+    keep_only(fuse_session_fd(p->session));
+    send_pages(p);
+    return NULL;
+}
+
+/* A thread that waits for a page outlives a killed worker, and must not hide its death. */
+static void notify_pages(struct notifier *n, struct page_notice p)
+{
+    pthread_t thread;
 
     if (!enter_kernel(n))
         return;
-    (void)fuse_lowlevel_notify_inval_inode(n->session, id, from == PAGES_NONE ? -1 : (off_t)from,
-                                           0);
+    p.session = n->session;
+    if (n->mount->pump != NULL && p.from != PAGES_NONE &&
+        pthread_create(&thread, NULL, send_pages_isolated, &p) == 0)
+        pthread_join(thread, NULL);
+    else
+        send_pages(&p);
     leave_kernel(n);
 }
 
-/* Storing a byte at the end is the only notification that raises the size. */
+static void drop_pages(void *arg, uint64_t id, uint64_t from)
+{
+    notify_pages(arg, (struct page_notice){.id = id, .from = from});
+}
+
 static void extend(void *arg, uint64_t id, uint64_t size, uint8_t last_byte)
 {
-    struct fuse_bufvec bytes = FUSE_BUFVEC_INIT(1);
-    struct notifier *n = arg;
-
-    if (!enter_kernel(n))
-        return;
-    bytes.buf[0].mem = &last_byte;
-    (void)fuse_lowlevel_notify_store(n->session, id, (off_t)(size - 1), &bytes, 0);
-    leave_kernel(n);
-    drop_pages(n, id, size - 1); /* a write may have changed that byte meanwhile */
+    notify_pages(arg, (struct page_notice){.id = id, .from = size - 1, .last_byte = &last_byte});
 }
 
 /* --- lifetime --- */
@@ -310,8 +347,32 @@ struct notifier *notifier_new(struct fuse_session *session, const struct mount *
     return n;
 }
 
+static const struct notifier *_Atomic crash_guarded;
+
+/* A core dump waits for all threads, even one that waits for the next worker. So do without it. */
+static void on_fatal_signal(int sig)
+{
+    const struct notifier *n = crash_guarded;
+
+    (void)raise(n != NULL && n->n_active > 0 ? SIGKILL : sig);
+}
+
+static void guard_crashes(const struct notifier *n)
+{
+    static const int signals[] = {SIGABRT, SIGBUS, SIGFPE, SIGILL, SIGQUIT, SIGSEGV};
+    struct sigaction action = {.sa_handler = on_fatal_signal, .sa_flags = (int)SA_RESETHAND}, old;
+
+    crash_guarded = n;
+    for (size_t i = 0; i < sizeof(signals) / sizeof(signals[0]); i++) {
+        if (sigaction(signals[i], NULL, &old) == 0 && old.sa_handler == SIG_DFL)
+            (void)sigaction(signals[i], &action, NULL);
+    }
+}
+
 int notifier_start(struct notifier *n)
 {
+    if (n->mount->pump != NULL)
+        guard_crashes(n);
     for (; n->n_started < N_LANES; n->n_started++) {
         struct lane *lane = &n->lanes[n->n_started];
         int err = -pthread_create(&lane->thread, NULL, run_lane, lane);
@@ -323,20 +384,38 @@ int notifier_start(struct notifier *n)
     return 0;
 }
 
-bool notifier_leave(struct notifier *n)
+/* Returns true if no notification is under way. */
+static bool enter_state(struct notifier *n, enum notifier_state state)
 {
     bool idle;
 
     pthread_mutex_lock(&n->lock);
-    n->leaving = true;
+    if (n->state != NOTIFIER_LEAVES)
+        n->state = state;
     idle = n->n_active == 0;
     pthread_cond_broadcast(&n->changed);
     pthread_mutex_unlock(&n->lock);
     return idle;
 }
 
+bool notifier_pause(struct notifier *n)
+{
+    return enter_state(n, NOTIFIER_PAUSED);
+}
+
+void notifier_resume(struct notifier *n)
+{
+    (void)enter_state(n, NOTIFIER_RUNS);
+}
+
+bool notifier_leave(struct notifier *n)
+{
+    return enter_state(n, NOTIFIER_LEAVES);
+}
+
 void notifier_stop(struct notifier *n)
 {
+    crash_guarded = NULL;
     (void)notifier_leave(n);
     while (n->n_started > 0)
         pthread_join(n->lanes[--n->n_started].thread, NULL);

@@ -100,6 +100,9 @@ static int revalidate(struct fs *fs, struct caller *who, struct inode *in, struc
         err = file_revalidate(fs, who, f, h != NULL ? REACH_HANDLE : REACH_EITHER, h);
         file_put(fs, f);
     } else if (in->id == INODE_ROOT) {
+        /* Other users would be denied access. systemd, mount and .kvfs must not have to wait. */
+        if (who->uid != 0 && who->uid != geteuid())
+            err = start_gate_pass(&fs->gate, who, TO_READ);
         root_refresh(fs, who, in);
     } else if (inode_recall(fs->inodes, in, VALID_CACHED | VALID_NEXT_CALL, who->pid, &found) ==
                ATTRS_VALID) {

@@ -18,6 +18,7 @@
 #include "common/base/hash.h"
 #include "common/proto/keypath.h"
 #include "common/ring/config.h"
+#include "fs/cache/saved_inodes.h"
 #include "fs/vfs/impl.h"
 
 /*
@@ -98,6 +99,13 @@ void control_free(struct control *c)
     inode_table_free(c->keys);
     pthread_mutex_destroy(&c->lock);
     free(c);
+}
+
+int control_restore(struct control *c)
+{
+    int err = inodes_restore(c->keys, c->opts.source.fs->state, STATE_REPLICAS_INODE, AFTER_CRASH);
+
+    return err < 0 ? err : snapfs_restore(c->snapshots);
 }
 
 struct snapfs *control_snapshots(struct control *c)

@@ -32,6 +32,8 @@ int control_new(const struct control_opts *opts, struct control **out);
 void control_free(struct control *c);
 struct snapfs *control_snapshots(struct control *c); /* borrowed */
 bool control_is_top(uint64_t id);                    /* true for .kvfs itself */
+/* As inodes_restore(), for all that is below .kvfs. */
+int control_restore(struct control *c);
 /* Appends the text of the file `metrics`. Any thread. */
 void control_metrics(void *control, struct buf *out);
 

@@ -376,8 +376,10 @@ static void drop_listed(struct fs *fs, struct dir_handle *d)
 
 static int start(struct fs *fs, struct caller *who, struct dir_handle *d)
 {
-    int err;
+    int err = start_gate_pass(&fs->gate, who, TO_READ);
 
+    if (err < 0)
+        return err;
     drop_listed(fs, d);
     d->n = d->n_pending = d->n_unlinked = d->n_prepared = 0;
     d->piece = d->last = SIZE_MAX;
@@ -404,16 +406,14 @@ static int start(struct fs *fs, struct caller *who, struct dir_handle *d)
 
 /* --- handles ---------------------------------------------------------------------------------- */
 
-int fs_opendir(struct fs *fs, struct caller *who, uint64_t id, struct dir_handle **out)
+int fs_reopendir(struct fs *fs, pid_t opener, uint64_t id, struct dir_handle **out)
 {
     struct inode *in = inode_get(fs->inodes, id);
     struct dir_handle *d = NULL;
     struct found found;
     int err = in == NULL ? -ESTALE : in->kind == INODE_DIR ? 0 : -ENOTDIR;
 
-    if (err == 0)
-        err = fs_check_listed_dir(fs, who, id);
-    if (err == 0 || err == -ENOENT) { /* one that is gone lists as empty */
+    if (err == 0) {
         d = (struct dir_handle *)calloc(1, sizeof(*d));
         err = d == NULL ? -ENOMEM : 0;
     }
@@ -423,7 +423,7 @@ int fs_opendir(struct fs *fs, struct caller *who, uint64_t id, struct dir_handle
     }
     d->in = in;
     d->root = fs->subdir;
-    d->opener = who->pid;
+    d->opener = opener;
     d->opened_ns = attr_now_ns();
     if (inode_recall(fs->inodes, in, VALID_CACHED, 0, &found) == ATTRS_VALID) {
         dirtime_show(fs, in, found.version, &found.meta); /* the kernel may answer its fstat */
@@ -436,6 +436,14 @@ int fs_opendir(struct fs *fs, struct caller *who, uint64_t id, struct dir_handle
     pthread_mutex_unlock(&fs->open_lock);
     *out = d;
     return 0;
+}
+
+int fs_opendir(struct fs *fs, struct caller *who, uint64_t id, struct dir_handle **out)
+{
+    int err = fs_check_listed_dir(fs, who, id);
+
+    /* One that is gone lists as empty. */
+    return err == 0 || err == -ENOENT ? fs_reopendir(fs, who->pid, id, out) : err;
 }
 
 void fs_releasedir(struct fs *fs, struct dir_handle *d)

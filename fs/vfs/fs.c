@@ -23,12 +23,14 @@ int fs_new(const struct fs_opts *opts, struct fs **out)
                       .read_one = opts->read_one,
                       .read_only = opts->read_only,
                       .write_behind = opts->write_behind,
+                      .state = opts->state,
                       .nocto = opts->nocto,
                       .hard_ms = opts->hard_ms,
                       .checks_permissions = opts->checks_permissions,
                       .max_threads = opts->max_threads != 0 ? opts->max_threads : UINT_MAX,
                       .max_value_size = cluster_config(opts->cluster)->max_value_size};
     pthread_mutex_init(&fs->root_lock, NULL);
+    start_gate_init(&fs->gate, opts->writeback.timeout_ms);
     losses_init(&fs->losses);
     dir_moves_init(&fs->moves);
     pthread_mutex_init(&fs->open_lock, NULL);
@@ -52,6 +54,16 @@ int fs_new(const struct fs_opts *opts, struct fs **out)
     return err;
 }
 
+void fs_restrict_root(struct fs *fs)
+{
+    struct inode *root = inode_get(fs->inodes, INODE_ROOT);
+    struct attr_change private = {
+        .set = CHANGE_MODE | CHANGE_UID, .mode = 0700, .uid = geteuid(), .ctime_ns = attr_now_ns()};
+
+    inode_change_locally(fs->inodes, root, &private);
+    inode_put(fs->inodes, root);
+}
+
 int fs_load_root(struct fs *fs, struct caller *who)
 {
     struct found found;
@@ -60,14 +72,8 @@ int fs_load_root(struct fs *fs, struct caller *who)
     if (err == 0)
         err = root_load(fs, who, 0);
     err = caller_result(who, err);
-    if (err == -EHOSTDOWN) {
-        struct inode *root = inode_get(fs->inodes, INODE_ROOT);
-
-        inode_change_locally(
-            fs->inodes, root,
-            &(struct attr_change){.set = CHANGE_MODE | CHANGE_UID, .mode = 0700, .uid = geteuid()});
-        inode_put(fs->inodes, root);
-    }
+    if (err == -EHOSTDOWN)
+        fs_restrict_root(fs);
     return err;
 }
 
@@ -86,6 +92,7 @@ void fs_free(struct fs *fs)
     space_free(fs->space);
     pthread_mutex_destroy(&fs->open_lock);
     pthread_mutex_destroy(&fs->root_lock);
+    start_gate_fini(&fs->gate);
     losses_fini(&fs->losses);
     dir_moves_fini(&fs->moves);
     free(fs);

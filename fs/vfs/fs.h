@@ -51,6 +51,7 @@ struct fs_opts {
     unsigned max_threads;    /* that serve calls; 0: no limit */
     uint32_t hard_ms;        /* for how long calls wait through an outage; 0: they do not */
     struct writeback_opts writeback;
+    struct state_table *state; /* borrowed; NULL without the option restart */
 };
 int fs_new(const struct fs_opts *opts, struct fs **out);
 /*
@@ -58,6 +59,7 @@ int fs_new(const struct fs_opts *opts, struct fs **out);
  * -EHOSTDOWN: the root admits only the mount's own user until they can be read.
  */
 int fs_load_root(struct fs *fs, struct caller *who);
+void fs_restrict_root(struct fs *fs); /* as after that error, without asking */
 /* No call may be under way. Closes all open files without storing them: see fs_flush_all(). */
 void fs_free(struct fs *fs);
 
@@ -147,6 +149,8 @@ struct fs_dirent {
     bool dots; /* "." or "..": not for fs_readdir_remember() */
 };
 int fs_opendir(struct fs *fs, struct caller *who, uint64_t id, struct dir_handle **out);
+/* The same for a directory that the kernel has open already. Does not block. */
+int fs_reopendir(struct fs *fs, pid_t opener, uint64_t id, struct dir_handle **out);
 /* Returns 1 and the entry at off, or 0 at the end. !may_wait: -EAGAIN if it would have to wait for
  * the cluster. */
 int fs_readdir(struct fs *fs, struct caller *who, struct dir_handle *d, uint64_t off, bool may_wait,

@@ -271,9 +271,12 @@ int fs_lookup(struct fs *fs, struct caller *who, uint64_t parent, const char *te
               struct fs_entry *out)
 {
     struct inode *dir = inode_get(fs->inodes, parent);
-    int err = dir != NULL ? look_up_in_place(fs, who, dir, text, out) : -ESTALE;
-    bool misled = err == 0 && dir->misled_us > who->begun_us;
+    int err = dir != NULL ? start_gate_pass(&fs->gate, who, TO_READ) : -ESTALE;
+    bool misled;
 
+    if (err == 0)
+        err = look_up_in_place(fs, who, dir, text, out);
+    misled = err == 0 && dir->misled_us > who->begun_us;
     if (misled && inspect_syscall(who->pid) == SYSCALL_MAKE) {
         walks_went_astray(fs->walks, who);
     } else if (misled) {

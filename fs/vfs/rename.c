@@ -345,6 +345,17 @@ static int leave_both(struct fs *fs, struct caller *who, struct name *from, stru
     return moved < 0 ? moved : err;
 }
 
+/* A shell ignores the error of the close, and would go on to replace a good file by this one. */
+static int report_crash(struct fs *fs, const struct name *from)
+{
+    struct found file;
+
+    if (fs->losses.n == 0)
+        return 0;
+    file = inode_attrs_at(fs->inodes, buf_span(&from->file), INODE_FILE);
+    return losses_take_only(&fs->losses, file.meta.ino, FILE_CRASHED);
+}
+
 int fs_rename(struct fs *fs, struct caller *who, uint64_t parent, const char *text,
               uint64_t new_parent, const char *new_text, unsigned flags)
 {
@@ -365,7 +376,8 @@ int fs_rename(struct fs *fs, struct caller *who, uint64_t parent, const char *te
             err = names_resolve(fs, who, parent, text, &from, new_parent, new_text, &to);
         if (err < 0)
             return err;
-        if (from.dir != to.dir || strcmp(text, new_text) != 0)
+        err = report_crash(fs, &from);
+        if (err == 0 && (from.dir != to.dir || strcmp(text, new_text) != 0))
             err = rename_names(fs, who, &from, &to, flags, &source, &replaces);
         if (err == 0)
             break;

@@ -109,6 +109,13 @@ void report_status(const struct report_source *src, struct buf *out)
     if (src->fs->write_behind)
         cache_report_json(&j, src->fs->cluster);
     add_calls(&j, src->callers);
+    if (src->restarts != NULL) {
+        field_begin(&j, "restart", '{');
+        field_number(&j, "n_crashes", src->restarts->n_crashes);
+        field_number(&j, "n_reloads", src->restarts->n_reloads);
+        field_number(&j, "supervisor_pid", (uint64_t)getppid());
+        json_end(&j, '}');
+    }
     if (json_is_utf8(span_str(src->mountpoint)))
         field_text(&j, "mountpoint", src->mountpoint);
     peers_json_moment(&j, "since", src->since_us);
@@ -145,6 +152,10 @@ void report_metrics(const struct report_source *src, struct buf *out)
                (double)u.n_queued);
     prom_counter(out, "kvfs_discards_total", "Times that accepted data was discarded.",
                  src->fs->losses.n);
+    prom_counter(out, "kvfs_crashes_total", "Crashes of the worker that the mount has survived.",
+                 src->restarts != NULL ? src->restarts->n_crashes : 0);
+    prom_counter(out, "kvfs_reloads_total", "Times that kvfs --reload has replaced the worker.",
+                 src->restarts != NULL ? src->restarts->n_reloads : 0);
     cache_report_metrics(out, src->fs->cluster);
     prom_gauge(out, "kvfs_feed_live", "Whether this mount receives change notifications.",
                cache_is_live(inodes));

@@ -3,6 +3,7 @@
 #define KVFS_FS_VFS_REPORT_H
 
 #include "common/base/json.h"
+#include "fs/base/reload.h"
 #include "fs/vfs/fs.h"
 
 struct report_source { /* all borrowed */
@@ -10,7 +11,8 @@ struct report_source { /* all borrowed */
     struct callers *callers;
     struct metrics *metrics;
     const char *mountpoint;
-    uint64_t since_us; /* monotonic: when it was mounted */
+    const struct restarts *restarts; /* NULL without the option restart */
+    uint64_t since_us; /* monotonic: when it was mounted, or this worker has started */
 };
 
 struct file_usage {

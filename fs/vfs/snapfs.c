@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "common/proto/attrs/acl.h"
+#include "fs/cache/saved_inodes.h"
 #include "fs/core/root.h"
 
 int snapfs_new(struct fs *fs, struct snapfs **out)
@@ -21,6 +22,11 @@ int snapfs_new(struct fs *fs, struct snapfs **out)
     s->fs = fs;
     *out = s;
     return 0;
+}
+
+int snapfs_restore(struct snapfs *s)
+{
+    return inodes_restore(s->inodes, s->fs->state, STATE_SNAPSHOT_INODE, AFTER_CRASH);
 }
 
 void snapfs_free(struct snapfs *s)

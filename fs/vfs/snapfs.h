@@ -28,6 +28,7 @@ struct snapfs;
 
 int snapfs_new(struct fs *fs, struct snapfs **out); /* borrows fs */
 void snapfs_free(struct snapfs *s);                 /* accepts NULL */
+int snapfs_restore(struct snapfs *s);               /* as inodes_restore() */
 
 /* These do what the functions of the same names in fs.h do. */
 int snapfs_lookup(struct snapfs *s, struct caller *who, uint64_t parent, const char *name,

@@ -21,7 +21,7 @@ struct tracker {
     pthread_mutex_t lock; /* guards all below; innermost but for the callers' */
     pthread_cond_t changed;
     struct lane lanes[2]; /* by enum inode_kind */
-    bool stopping;
+    enum { TRACKER_RUNS, TRACKER_PAUSED, TRACKER_STOPS } state;
 };
 
 /* Without memory, the next call on the inode does the work. */
@@ -53,6 +53,10 @@ static void track_locked(struct lane *lane, uint64_t id)
     struct caller who;
     struct inode *in;
 
+    while (t->state == TRACKER_PAUSED)
+        pthread_cond_wait(&t->changed, &t->lock);
+    if (t->state == TRACKER_STOPS)
+        return;
     caller_begin(t->callers, CALL_NONE, 0, 0, 0, &who);
     lane->who = &who;
     pthread_mutex_unlock(&t->lock);
@@ -71,17 +75,16 @@ static void *run(void *arg)
     struct tracker *t = lane->tracker;
 
     pthread_mutex_lock(&t->lock);
-    while (!t->stopping) {
+    while (t->state != TRACKER_STOPS) {
         struct timespec until = clock_after_us(FILE_PAUSE_US);
         struct buf ids = lane->ids;
 
         lane->ids = (struct buf){0};
         if (ids.len == 0)
             pthread_cond_wait(&t->changed, &t->lock);
-        for (struct cursor c = cursor_of(buf_span(&ids));
-             cursor_left(&c) >= sizeof(uint64_t) && !t->stopping;)
+        for (struct cursor c = cursor_of(buf_span(&ids)); cursor_left(&c) >= sizeof(uint64_t);)
             track_locked(lane, cursor_u64(&c));
-        while (ids.len > 0 && lane == &t->lanes[INODE_FILE] && !t->stopping &&
+        while (ids.len > 0 && lane == &t->lanes[INODE_FILE] && t->state != TRACKER_STOPS &&
                pthread_cond_clockwait(&t->changed, &t->lock, CLOCK_MONOTONIC, &until) == 0)
             continue;
         buf_fini(&ids);
@@ -116,6 +119,25 @@ int tracker_start(struct fs *fs, struct callers *callers, struct tracker **out)
     return 0;
 }
 
+bool tracker_pause(struct tracker *t)
+{
+    bool is_idle;
+
+    pthread_mutex_lock(&t->lock);
+    t->state = TRACKER_PAUSED;
+    is_idle = t->lanes[INODE_FILE].who == NULL && t->lanes[INODE_DIR].who == NULL;
+    pthread_mutex_unlock(&t->lock);
+    return is_idle;
+}
+
+void tracker_resume(struct tracker *t)
+{
+    pthread_mutex_lock(&t->lock);
+    t->state = TRACKER_RUNS;
+    pthread_cond_broadcast(&t->changed);
+    pthread_mutex_unlock(&t->lock);
+}
+
 void tracker_stop(struct tracker *t)
 {
     if (t == NULL)
@@ -123,7 +145,7 @@ void tracker_stop(struct tracker *t)
     cache_set_tracker(t->fs->inodes, NULL, NULL);
     for (struct lane *lane = t->lanes; lane < t->lanes + 2; lane++) {
         pthread_mutex_lock(&t->lock);
-        t->stopping = true;
+        t->state = TRACKER_STOPS;
         if (lane->who != NULL)
             caller_stop(lane->who);
         pthread_cond_broadcast(&t->changed);

@@ -117,6 +117,12 @@ groups:
         annotations:
           summary: A mount has discarded written data. The not_stored lines in its log name the files.
 
+      - alert: KvfsMountCrashed
+        expr: increase(kvfs_crashes_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: A mount has recovered from a crash. Programs that had locks or unflushed data got errors.
+
       - alert: KvfsWriteBehindStuck
         expr: kvfs_unstored_failing == 1 and kvfs_unstored_age_seconds > 60
         labels: {severity: critical}

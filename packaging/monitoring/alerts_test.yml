@@ -230,3 +230,15 @@ tests:
           - exp_labels: {job: kvfs, severity: warning}
             exp_annotations:
               summary: A mount has discarded written data. The not_stored lines in its log name the files.
+
+  - interval: 1m
+    input_series:
+      - {series: 'kvfs_crashes_total{job="kvfs"}', values: 0x5 1x30}
+    alert_rule_test:
+      - {alertname: KvfsMountCrashed, eval_time: 4m, exp_alerts: []}
+      - alertname: KvfsMountCrashed
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: {job: kvfs, severity: warning}
+            exp_annotations:
+              summary: A mount has recovered from a crash. Programs that had locks or unflushed data got errors.

@@ -1,0 +1,149 @@
+/* saved_inodes.c - encodes and restores the records of inodes. */
+#include "fs/cache/saved_inodes.h"
+
+#include <errno.h>
+
+#include "common/base/minmax.h"
+#include "fs/cache/table.h"
+
+#define RECORD_LEN_USUAL 200U /* without keys */
+
+static void encode_kernel_state(struct buf *out, const struct kernel_state *k)
+{
+    buf_u32(out, k->mode);
+    buf_u32(out, k->uid);
+    buf_u32(out, k->gid);
+    buf_u64(out, k->size_min);
+    buf_u64(out, k->size_max);
+    buf_u64(out, k->size_peak);
+    buf_u64(out, k->content_id);
+    buf_u64(out, k->stale_from);
+    buf_u8(out, k->has_pages);
+    buf_u8(out, k->granted_us != 0);
+}
+
+static struct kernel_state decode_kernel_state(struct cursor *c)
+{
+    struct kernel_state k = {0};
+
+    k.mode = cursor_u32(c);
+    k.uid = cursor_u32(c);
+    k.gid = cursor_u32(c);
+    k.size_min = cursor_u64(c);
+    k.size_max = cursor_u64(c);
+    k.size_peak = cursor_u64(c);
+    k.content_id = cursor_u64(c);
+    k.stale_from = cursor_u64(c);
+    k.has_pages = cursor_u8(c) != 0;
+    k.granted_us = cursor_u8(c) != 0 ? clock_now_us() : 0;
+    return k;
+}
+
+void table_save_locked(struct inode_table *t, struct inode *in)
+{
+    struct buf record = {0};
+
+    if (t->state == NULL || in == t->root || (in->nlookup == 0 && in->refs == 0))
+        return;
+    (void)buf_reserve(&record, RECORD_LEN_USUAL + in->key_len);
+    buf_u64(&record, in->id);
+    buf_u8(&record, (uint8_t)in->state);
+    buf_bytes32(&record, key_of(in));
+    found_encode(&record, &in->attrs.found);
+    buf_u64(&record, in->nlookup);
+    encode_kernel_state(&record, &in->kernel);
+    kernel_encode_name_locked(&record, in);
+    state_put(t->state, &in->saved, t->state_type, &record);
+}
+
+void inodes_save_all(struct inode_table *t)
+{
+    pthread_mutex_lock(&t->lock);
+    for (struct inode *in = NULL; (in = table_each_locked(t, in)) != NULL;)
+        table_save_locked(t, in);
+    pthread_mutex_unlock(&t->lock);
+}
+
+/* --- restoring --- */
+
+struct restoring {
+    struct inode_table *table;
+    enum succession after;
+};
+
+/* After a crash, the kernel may have any size and any pages. */
+static struct kernel_state unknown_kernel_state(const struct meta *m)
+{
+    return (struct kernel_state){.mode = m->mode,
+                                 .uid = m->uid,
+                                 .gid = m->gid,
+                                 .size_max = UINT64_MAX,
+                                 .size_peak = UINT64_MAX,
+                                 .has_pages = true};
+}
+
+static int restore_locked(void *arg, struct state_slot slot, struct cursor *record)
+{
+    const struct restoring *r = arg;
+    struct inode_table *t = r->table;
+    uint64_t id = cursor_u64(record);
+    unsigned state = cursor_u8(record);
+    struct span key = cursor_bytes32(record);
+    struct found found = found_decode(record);
+    struct inode *in;
+
+    if (id == 0 || id >= t->next_id || table_get_locked(t, id) != NULL || state > INODE_UNLINKED)
+        return -EBADMSG;
+    in = table_add_locked(t, id, key, found.kind);
+    if (in == NULL)
+        return -ENOMEM;
+    in->saved = slot;
+    in->state = state;
+    in->attrs.found = found;
+    table_renumber_locked(t, in);
+    in->nlookup = cursor_u64(record);
+    in->kernel = decode_kernel_state(record);
+    if (r->after == AFTER_CRASH)
+        in->kernel = unknown_kernel_state(&found.meta);
+    in->kernel.has_attrs = in->kind == INODE_DIR;
+    if (in->kernel.granted_us != 0)
+        list_insert(&t->granted, &in->grant_link);
+    return kernel_decode_name_locked(t, in, record, r->after);
+}
+
+int inodes_restore(struct inode_table *t, struct state_table *state, enum state_type type,
+                   enum succession after)
+{
+    int err;
+
+    pthread_mutex_lock(&t->lock);
+    t->state = state;
+    t->state_type = type;
+    t->next_id = max_u64(t->next_id, state_table_first_id(state));
+    err = state_restore(state, type, restore_locked, &(struct restoring){t, after});
+    for (struct inode *in = NULL; err == 0 && (in = table_each_locked(t, in)) != NULL;) {
+        if (in->state == INODE_NEW) /* it may or may not have been stored */
+            table_set_state_locked(t, in, INODE_DISPLACED);
+        else
+            kernel_revoke_stray_locked(t, in);
+    }
+    pthread_mutex_unlock(&t->lock);
+    return err;
+}
+
+void inodes_finish_restore(struct inode_table *t)
+{
+    struct buf unused = {0};
+
+    pthread_mutex_lock(&t->lock);
+    for (struct inode *in = NULL; (in = table_each_locked(t, in)) != NULL;) {
+        kernel_revoke_attrs_locked(t, in);
+        kernel_revoke_name_locked(t, in, NAME_MAY_BE_WRONG);
+        if (in->nlookup == 0)
+            buf_u64(&unused, in->id);
+    }
+    pthread_mutex_unlock(&t->lock);
+    for (struct cursor c = cursor_of(buf_span(&unused)); cursor_left(&c) > 0;)
+        inode_put(t, inode_get(t, cursor_u64(&c)));
+    buf_fini(&unused);
+}

@@ -1,0 +1,384 @@
+/* saved_files.c - encodes and restores the records of open files and handles. */
+#include "fs/file/saved_files.h"
+
+#include <stdlib.h>
+
+#include "common/base/log.h"
+#include "common/base/minmax.h"
+#include "fs/file/internal.h"
+
+#define CONTENTS_MAX ((uint64_t)64 << 20) /* of all files that the cluster no longer has */
+
+enum handle_flags {
+    HANDLE_READ = 1,
+    HANDLE_WRITE = 2,
+    HANDLE_APPEND = 4,
+    HANDLE_TRUNCATE = 8,
+    HANDLE_SYNC = 16,
+    HANDLE_BYPASSES_PAGES = 32,
+    HANDLE_FLUSHED = 64,
+    HANDLE_LOSS_FAILS_CLOSE = 128,
+    HANDLE_MAPPING_FENCED = 256,
+};
+
+/* --- saving --- */
+
+static unsigned flags_of(const struct handle *h)
+{
+    return h->mode.read * HANDLE_READ | h->mode.write * HANDLE_WRITE |
+           h->mode.append * HANDLE_APPEND | h->mode.truncate * HANDLE_TRUNCATE |
+           h->mode.sync * HANDLE_SYNC | (h->page_use == PAGES_BYPASS) * HANDLE_BYPASSES_PAGES |
+           h->flushed * HANDLE_FLUSHED | h->loss.fails_close * HANDLE_LOSS_FAILS_CLOSE |
+           (unsigned)h->is_mapping_fenced * HANDLE_MAPPING_FENCED;
+}
+
+void handle_save_locked(struct handle *h)
+{
+    struct state_table *state = h->file->fs->state;
+    struct buf record = {0};
+
+    if (state == NULL || h->id == 0)
+        return;
+    buf_u64(&record, h->file->entry.inode->id);
+    buf_u64(&record, h->id);
+    buf_u32(&record, flags_of(h));
+    buf_u32(&record, (uint32_t)h->opener);
+    buf_u64(&record, h->reopened_id);
+    buf_u64(&record, h->lock_id);
+    buf_u64(&record, h->lost_term);
+    buf_u16(&record, (uint16_t)-h->loss.err);
+    state_put(state, &h->saved, STATE_HANDLE, &record);
+}
+
+static enum saved_data data_of_locked(const struct file *f)
+{
+    if (f->n_batches == 0 || f->entry.inode->state == INODE_UNLINKED)
+        return DATA_STORED;
+    return file_n_queued_locked(f) > 0 ? DATA_QUEUED : DATA_DIRTY;
+}
+
+/* The contents may follow. */
+static void encode_file_locked(struct buf *out, const struct file *f)
+{
+    struct found base = f->base.found;
+
+    if (f->entry.inode->state == INODE_UNLINKED && f->n_batches > 0)
+        base.meta = file_meta_locked(f);
+    buf_u64(out, f->entry.inode->id);
+    buf_u8(out, (uint8_t)data_of_locked(f));
+    buf_u8(out, f->kept_tick != 0);
+    buf_u16(out, (uint16_t)-f->fatal_err);
+    buf_u64(out, f->ino_alias);
+    found_encode(out, &base);
+}
+
+void file_save_locked(struct file *f)
+{
+    struct buf record = {0};
+
+    if (f->fs->state == NULL)
+        return;
+    f->saved_data = data_of_locked(f);
+    if (list_empty(&f->handles) && f->saved_data == DATA_STORED) {
+        state_drop(f->fs->state, &f->saved);
+        return;
+    }
+    encode_file_locked(&record, f);
+    state_put(f->fs->state, &f->saved, STATE_FILE, &record);
+}
+
+void file_save_if_dirtier_locked(struct file *f)
+{
+    if (f->fs->state != NULL && data_of_locked(f) > f->saved_data)
+        file_save_locked(f);
+}
+
+void handle_save(struct handle *h)
+{
+    struct file *f = h->file;
+
+    if (f->fs->state == NULL)
+        return;
+    pthread_mutex_lock(&f->lock);
+    if (f->saved.offset == 0)
+        file_save_locked(f);
+    handle_save_locked(h);
+    pthread_mutex_unlock(&f->lock);
+}
+
+/* --- handing over --- */
+
+/* True if somebody may still read the view, and the successor could not load it. */
+static bool needs_contents_locked(const struct file *f)
+{
+    struct inode *in = f->entry.inode;
+    struct found now = inode_attrs(f->fs->inodes, in);
+
+    if (f->fatal_err < 0 || (file_users_locked(f).n_readers == 0 && f->kept_tick == 0) ||
+        !(base_is_loaded(&f->base) || file_is_local_locked(f)))
+        return false;
+    return inode_is_gone(in) || base_is_pinned_locked(f, &now) ||
+           (in->state == INODE_DISPLACED && f->n_batches == 0);
+}
+
+/* Returns what keeps the file from being handed over, or NULL. */
+static const char *find_obstacle_locked(const struct file *f, uint64_t *contents_len)
+{
+    if (needs_contents_locked(f) && (*contents_len += file_size_locked(f)) > CONTENTS_MAX)
+        return "is open but was deleted or replaced, and such files exceed 64 MiB";
+    if (f->entry.inode->state == INODE_UNLINKED)
+        return f->fresh && f->creator.tmpfile ? "was opened with O_TMPFILE and has no name yet"
+                                              : NULL;
+    for (unsigned i = 0; i < f->n_batches; i++) {
+        if (f->batches[i]->policy == BATCH_WITHHELD)
+            return "is being overwritten, and has not been synced or closed";
+    }
+    return writeback_awaits_piece_locked(f) ? "is in the middle of a large append" : NULL;
+}
+
+static int blame_file(struct file *f, struct err *why, int err)
+{
+    struct buf key = {0};
+
+    (void)inode_last_key(f->fs->inodes, f->entry.inode, &key);
+    err_wrap(why, err, "file %s", log_quote(key.data, key.len));
+    buf_fini(&key);
+    return err;
+}
+
+int files_check_hand_over(struct fs *fs, struct err *why)
+{
+    struct file_list all = file_list(fs, NULL);
+    uint64_t contents_len = 0;
+    int err = all.err;
+
+    for (struct file *f; (f = file_next(&all)) != NULL;) {
+        const char *obstacle;
+
+        pthread_mutex_lock(&f->lock);
+        obstacle = find_obstacle_locked(f, &contents_len);
+        pthread_mutex_unlock(&f->lock);
+        if (err == 0 && obstacle != NULL)
+            err = blame_file(f, why, err_set(why, -EBUSY, "it %s", obstacle));
+    }
+    return err;
+}
+
+static int start_commit(struct fs *fs, struct caller *who, struct file *f)
+{
+    (void)who;
+    pthread_mutex_lock(&f->lock);
+    writeback_start_locked(fs, f);
+    pthread_mutex_unlock(&f->lock);
+    return 0;
+}
+
+static int append_contents(struct caller *who, struct file *f, uint64_t size, struct buf *out)
+{
+    struct handle reader = {.file = f};
+    int err = 0;
+
+    for (uint64_t off = 0; err == 0 && off < size; off += CHUNK_SIZE) {
+        struct value part = {0};
+
+        err = file_read(f->fs, who, &reader, off, min_u64(size - off, CHUNK_SIZE), &part);
+        buf_add_span(out, value_span(part));
+        value_fini(&part);
+    }
+    return err < 0 ? err : out->err;
+}
+
+/* A small file's bytes go along too, in case it is replaced before the successor has read it. */
+static int save_with_contents(struct fs *fs, struct caller *who, struct file *f)
+{
+    struct buf record = {0};
+    struct value bytes;
+    uint64_t size = 0;
+    int err;
+
+    pthread_mutex_lock(&f->lock);
+    for (struct list *l = f->handles.next; l != &f->handles; l = l->next)
+        handle_save_locked(container_of(l, struct handle, file_link));
+    encode_file_locked(&record, f);
+    if (f->n_batches == 0 && f->base.pinned != NULL && pinned_bytes(f->base.pinned, &bytes))
+        buf_add_span(&record, value_span(bytes));
+    else if (needs_contents_locked(f))
+        size = file_size_locked(f);
+    pthread_mutex_unlock(&f->lock);
+    err = append_contents(who, f, size, &record);
+    pthread_mutex_lock(&f->lock);
+    if (err == 0)
+        state_put(fs->state, &f->saved, STATE_FILE, &record);
+    pthread_mutex_unlock(&f->lock);
+    buf_fini(&record);
+    return err;
+}
+
+static int each_file(struct fs *fs, struct caller *who,
+                     int (*step)(struct fs *fs, struct caller *who, struct file *f))
+{
+    struct file_list all = file_list(fs, NULL);
+    int err = all.err;
+
+    for (struct file *f; (f = file_next(&all)) != NULL;) {
+        if (err < 0)
+            continue;
+        err = caller_result(who, step(fs, who, f));
+        if (err < 0)
+            err = blame_file(f, &who->why, err_set(&who->why, err, "%s", strerror(-err)));
+    }
+    return err;
+}
+
+int files_hand_over(struct fs *fs, struct caller *who)
+{
+    int err = each_file(fs, who, start_commit); /* so that they run in parallel */
+
+    if (err == 0)
+        err = each_file(fs, who, file_flush);
+    if (err == 0)
+        err = fs_barrier(fs, who, BARRIER_DRAINS);
+    return err < 0 ? err : each_file(fs, who, save_with_contents);
+}
+
+/* --- restoring --- */
+
+struct restoring {
+    struct fs *fs;
+    enum succession after;
+    bool has_lost_queued;
+};
+
+/* Gets the file of an inode, with a reference. -ENOENT: there is no such inode. */
+static int get_file(struct fs *fs, uint64_t id, struct file **out)
+{
+    struct inode *in = inode_get(fs->inodes, id);
+    int err = in != NULL && in->kind == INODE_FILE ? file_get(fs, in, out) : -ENOENT;
+
+    inode_put(fs->inodes, in);
+    return err;
+}
+
+static void decode_handle(struct cursor *c, struct handle *h)
+{
+    unsigned flags;
+
+    h->id = cursor_u64(c);
+    flags = cursor_u32(c);
+    h->opener = (pid_t)cursor_u32(c);
+    h->reopened_id = cursor_u64(c);
+    h->lock_id = cursor_u64(c);
+    h->lost_term = cursor_u64(c);
+    h->loss = (struct handle_loss){-cursor_u16(c), flags & HANDLE_LOSS_FAILS_CLOSE};
+    h->mode = (struct open_mode){.read = flags & HANDLE_READ,
+                                 .write = flags & HANDLE_WRITE,
+                                 .append = flags & HANDLE_APPEND,
+                                 .truncate = flags & HANDLE_TRUNCATE,
+                                 .sync = flags & HANDLE_SYNC};
+    h->page_use = flags & HANDLE_BYPASSES_PAGES ? PAGES_BYPASS : PAGES_KEEP;
+    h->append_now = h->mode.append;
+    h->flushed = flags & HANDLE_FLUSHED;
+    h->is_mapping_fenced = flags & HANDLE_MAPPING_FENCED;
+}
+
+static int restore_handle(void *arg, struct state_slot slot, struct cursor *record)
+{
+    struct fs *fs = arg;
+    struct handle *h = calloc(1, sizeof(*h));
+    int err = h != NULL ? get_file(fs, cursor_u64(record), &h->file) : -ENOMEM;
+
+    if (err != 0) {
+        free(h);
+        return err == -ENOENT ? -EBADMSG : err;
+    }
+    h->saved = slot;
+    decode_handle(record, h);
+    list_insert(&h->file->handles, &h->file_link);
+    list_insert(&fs->open_files, &h->link);
+    return 0;
+}
+
+static int restore_contents_locked(struct file *f, struct span contents)
+{
+    struct value bytes = {0};
+    struct pinned *pinned = value_copy(contents, &bytes) == 0 ? pinned_of_value(bytes) : NULL;
+
+    base_set_pinned_locked(f, pinned);
+    pinned_unref(pinned);
+    value_fini(&bytes);
+    return f->base.pinned != NULL ? 0 : -ENOMEM;
+}
+
+static int decode_file_locked(struct restoring *r, struct file *f, struct cursor *c)
+{
+    unsigned data = cursor_u8(c);
+    bool is_kept = cursor_u8(c) != 0;
+    int fatal_err = -cursor_u16(c), err = 0;
+
+    f->ino_alias = cursor_u64(c);
+    f->base.found = found_decode(c);
+    r->has_lost_queued |= data == DATA_QUEUED;
+    if (fatal_err < 0) {
+        f->fatal_err = fatal_err;
+    } else if (data != DATA_STORED) {
+        failure_crash_locked(f);
+    } else if (r->after == AFTER_CRASH && inode_is_gone(f->entry.inode)) {
+        f->fatal_err = -ESTALE;
+    } else if (r->after == AFTER_HAND_OVER) {
+        if (cursor_left(c) > 0 && cursor_left(c) == f->base.found.meta.size)
+            err = restore_contents_locked(f, cursor_bytes(c, cursor_left(c)));
+        if (is_kept)
+            writeback_keep_locked(f->fs, f);
+    }
+    return err;
+}
+
+/* The record of a closed file may have outlasted its inode, or the next open, by a moment. */
+static int restore_file(void *arg, struct state_slot slot, struct cursor *record)
+{
+    struct restoring *r = arg;
+    struct file *f;
+    int err = get_file(r->fs, cursor_u64(record), &f);
+
+    if (err == -ENOENT) {
+        state_drop(r->fs->state, &slot);
+        return 0;
+    }
+    if (err < 0)
+        return err;
+    pthread_mutex_lock(&f->lock);
+    state_drop(r->fs->state, &f->saved);
+    f->saved = slot;
+    err = decode_file_locked(r, f, record);
+    file_save_locked(f);
+    pthread_mutex_unlock(&f->lock);
+    file_put(r->fs, f);
+    return err;
+}
+
+int files_restore(struct fs *fs, enum succession after)
+{
+    struct restoring r = {.fs = fs, .after = after};
+    int err = state_restore(fs->state, STATE_HANDLE, restore_handle, fs);
+
+    if (err == 0)
+        err = state_restore(fs->state, STATE_FILE, restore_file, &r);
+    return err == 0 && r.has_lost_queued ? -ENOTRECOVERABLE : err;
+}
+
+void file_fail(struct file *f)
+{
+    pthread_mutex_lock(&f->lock);
+    failure_crash_locked(f);
+    pthread_mutex_unlock(&f->lock);
+}
+
+void files_fence_mappings(struct fs *fs)
+{
+    for (struct list *l = fs->open_files.next; l != &fs->open_files; l = l->next) {
+        struct handle *h = container_of(l, struct handle, link);
+
+        h->is_mapping_fenced = h->mode.read && h->mode.write;
+        handle_save(h);
+    }
+}

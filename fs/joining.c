@@ -1,0 +1,192 @@
+/* joining.c - the steps of joining, and the task that repeats them until they succeed. */
+#include "fs/joining.h"
+
+#include "common/base/log.h"
+#include "common/base/process.h"
+
+#define QUORUM_STEP_MS 250U
+#define RETRY_US 100000U
+#define RETRY_REFUSED_US 2000000U
+
+/* --- the steps --- */
+
+static int await_quorum(struct joining *j, uint32_t timeout_ms, struct err *why)
+{
+    struct cluster *cluster = j->mount->fs->cluster;
+    int err = cluster_wait_ready(cluster, timeout_ms, why);
+
+    if (err == -EHOSTDOWN && cluster_is_partly_ready(cluster)) {
+        log_event(LOG_LEVEL_WARN, "partly-available", "reason=%s", log_text(why->msg));
+        return 0;
+    }
+    return err < 0 ? err_wrap(why, err, "%s", j->opts->config) : 0;
+}
+
+static int lock_tree(struct joining *j, struct err *why)
+{
+    int err;
+
+    if (j->tree_lock == NULL || j->has_tree)
+        return 0;
+    err = cluster_is_read_only(j->mount->fs->cluster)
+              ? err_set(why, -EROFS, "the token may only read")
+              : tree_lock_take(j->tree_lock, why);
+    j->has_tree = err == 0;
+    return err < 0 ? err_wrap(why, err, "option writebehind") : 0;
+}
+
+/* In a cluster that is partly available, the root may be among the missing keys. */
+static int load_root(struct joining *j, struct err *why)
+{
+    const struct buf *subdir = &j->opts->subdir;
+    struct caller who;
+    int err;
+
+    caller_begin(j->mount->callers, CALL_NONE, 0, 0, 0, &who);
+    caller_limit_to_timeout(&who);
+    err = fs_load_root(j->mount->fs, &who);
+    caller_end(&who);
+    if (err == -ENOENT)
+        return err_set(why, err, "option subdir: no such directory: %s",
+                       log_quote(subdir->data, subdir->len));
+    if (err == -EACCES)
+        return err_set(why, err, "option subdir must lie within the token's prefix: %s",
+                       who.why.msg);
+    if (err < 0 && err != -EHOSTDOWN)
+        return err_set(why, err, "reading the root directory: %s", who.why.msg);
+    return 0;
+}
+
+static int join(struct joining *j, uint32_t timeout_ms, struct err *why)
+{
+    int err = await_quorum(j, timeout_ms, why);
+
+    if (err == 0)
+        err = lock_tree(j, why);
+    return err < 0 ? err : load_root(j, why);
+}
+
+int joining_check(struct joining *j, struct err *why)
+{
+    int err = cluster_wait_ready(j->mount->fs->cluster, j->opts->timeout_ms, why);
+
+    return err < 0 ? err : load_root(j, why);
+}
+
+/* --- in the background --- */
+
+static bool is_outage(int err)
+{
+    return err == -EHOSTDOWN || err == -EAGAIN || err == -ETIMEDOUT;
+}
+
+static void open_gate(struct joining *j)
+{
+    struct fs *fs = j->mount->fs;
+
+    if (fs->write_behind) {
+        keycache_invalidate(cluster_keycache(fs->cluster)); /* journals may have been replayed */
+        keycache_refuse_changes(cluster_keycache(fs->cluster), 0, "");
+    }
+    start_gate_set(&fs->gate, cluster_is_read_only(fs->cluster) ? GATE_READ_ONLY : GATE_OPEN);
+    if (j->logged_err != 0)
+        log_event(LOG_LEVEL_INFO, "joined", "mountpoint=%s", log_text(j->opts->mountpoint));
+}
+
+static void log_failure(struct joining *j, int err, const struct err *why)
+{
+    if (err == j->logged_err)
+        return;
+    j->logged_err = err;
+    if (is_outage(err))
+        log_event(LOG_LEVEL_WARN, "waiting-for-quorum", "mountpoint=%s reason=%s",
+                  log_text(j->opts->mountpoint), log_text(why->msg));
+    else
+        log_event(LOG_LEVEL_ERROR, "cannot-join",
+                  "mountpoint=%s reason=%s effect=\"calls get EIO\"", log_text(j->opts->mountpoint),
+                  log_text(why->msg));
+}
+
+static int try_joining(void *arg, struct bg_step *step)
+{
+    struct joining *j = arg;
+    struct err why = {0};
+    int err = join(j, QUORUM_STEP_MS, &why);
+
+    if (err == 0) {
+        open_gate(j);
+        step->pause_us = BG_UNTIL_WOKEN;
+        return BG_IDLE;
+    }
+    if (!*step->stop) {
+        log_failure(j, err, &why);
+        start_gate_set(&j->mount->fs->gate, is_outage(err) ? GATE_WAITING : GATE_REFUSED);
+    }
+    step->pause_us = is_outage(err) ? RETRY_US : RETRY_REFUSED_US;
+    return BG_WORKING;
+}
+
+int join_later(struct joining *j)
+{
+    static const struct bg_type type = {.name = "join", .unit = "attempts", .step = try_joining};
+    struct fs *fs = j->mount->fs;
+
+    start_gate_set(&fs->gate, GATE_WAITING);
+    if (fs->write_behind) /* mapped pages are accepted even if their wait at the gate fails */
+        keycache_refuse_changes(cluster_keycache(fs->cluster), -EHOSTDOWN,
+                                "the mount has not locked its tree yet");
+    return bg_task_start(&j->task, &type, j);
+}
+
+int join_now(struct joining *j, struct err *why)
+{
+    int err = join(j, j->opts->timeout_ms, why);
+
+    if (!is_outage(err) || j->opts->hard_ms == 0)
+        return err;
+    log_failure(j, err, why);
+    return join_later(j);
+}
+
+/* --- lifetime --- */
+
+static void save_lease(void *arg, uint64_t lease)
+{
+    struct joining *j = arg;
+    struct buf record = {0};
+
+    buf_u64(&record, lease);
+    state_put(j->mount->fs->state, &j->saved_lease, STATE_TREE_LEASE, &record);
+}
+
+static int restore_lease(void *arg, struct state_slot slot, struct cursor *record)
+{
+    struct tree_lock_opts *opts = arg;
+
+    ((struct joining *)opts->arg)->saved_lease = slot;
+    opts->inherited_lease = cursor_u64(record);
+    return 0;
+}
+
+int joining_prepare(struct joining *j, struct client *guest)
+{
+    struct fs *fs = j->mount->fs;
+    struct tree_lock_opts opts = {.cluster = fs->cluster,
+                                  .client = guest,
+                                  .tree = fs->subdir,
+                                  .lease_ms = j->opts->lock_lease_ms,
+                                  .is_interrupted = process_is_told_to_stop,
+                                  .taken = save_lease,
+                                  .arg = j};
+    int err =
+        fs->state != NULL ? state_restore(fs->state, STATE_TREE_LEASE, restore_lease, &opts) : 0;
+
+    return err == 0 && fs->write_behind ? tree_lock_new(&opts, &j->tree_lock) : err;
+}
+
+void joining_stop(struct joining *j)
+{
+    bg_task_cancel(&j->task);
+    tree_lock_interrupt(j->tree_lock);
+    bg_task_stop(&j->task);
+}

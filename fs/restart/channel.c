@@ -1,0 +1,71 @@
+/* channel.c - sends and receives messages of one size on a SOCK_SEQPACKET socket. */
+#include "fs/restart/channel.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+union attachment {
+    struct cmsghdr head;
+    char bytes[CMSG_SPACE(sizeof(int))];
+};
+
+void channel_send(int socket, const struct channel_message *m, int fd)
+{
+    struct channel_message copy = *m;
+    struct iovec part = {&copy, sizeof(copy)};
+    struct msghdr message = {.msg_iov = &part, .msg_iovlen = 1};
+    union attachment attached = {.bytes = {0}};
+
+    if (fd >= 0) {
+        attached.head.cmsg_len = CMSG_LEN(sizeof(fd));
+        attached.head.cmsg_level = SOL_SOCKET;
+        attached.head.cmsg_type = SCM_RIGHTS;
+        memcpy(CMSG_DATA(&attached.head), &fd, sizeof(fd));
+        message.msg_control = &attached;
+        message.msg_controllen = sizeof(attached);
+    }
+    (void)TEMP_FAILURE_RETRY(sendmsg(socket, &message, MSG_NOSIGNAL));
+}
+
+void channel_say(int socket, enum channel_type type, const char *text)
+{
+    struct channel_message m = {.type = type};
+
+    (void)snprintf(m.text, sizeof(m.text), "%s", text);
+    channel_send(socket, &m, -1);
+}
+
+bool channel_receive(int socket, struct channel_message *out)
+{
+    struct iovec part = {out, sizeof(*out)};
+    union attachment attached = {.bytes = {0}};
+    struct msghdr message = {.msg_iov = &part,
+                             .msg_iovlen = 1,
+                             .msg_control = &attached,
+                             .msg_controllen = sizeof(attached)};
+    ssize_t len;
+
+    do /* a peer that exits with unread messages resets the socket, ahead of its own last ones */
+        len = recvmsg(socket, &message, MSG_CMSG_CLOEXEC);
+    while (len < 0 && (errno == EINTR || errno == ECONNRESET));
+    if (len != sizeof(*out))
+        return false;
+    out->text[sizeof(out->text) - 1] = '\0';
+    if (attached.head.cmsg_type == SCM_RIGHTS) {
+        int fd;
+
+        memcpy(&fd, CMSG_DATA(&attached.head), sizeof(fd));
+        (void)dup3(fd, WORKER_FD_FUSE, O_CLOEXEC);
+        close(fd);
+    }
+    return true;
+}
+
+void channel_stop_receiving(int socket)
+{
+    (void)shutdown(socket, SHUT_RD);
+}

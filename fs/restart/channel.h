@@ -1,0 +1,56 @@
+/*
+ * channel.h - the socket between a supervisor and one of its workers.
+ *
+ * A supervisor is never upgraded, so later releases must keep all that is defined here. A worker
+ * runs as `kvfs --worker`, with the descriptors below. Only threads that die at once may hold its
+ * socket: the end of that tells the supervisor that the worker neither runs nor reads any more.
+ */
+#ifndef KVFS_FS_RESTART_CHANNEL_H
+#define KVFS_FS_RESTART_CHANNEL_H
+
+#include <stdbool.h>
+
+#include "fs/base/reload.h"
+
+enum worker_fd {
+    WORKER_FD_FUSE = 3, /* a placeholder, until the descriptor comes with CHANNEL_SERVE */
+    WORKER_FD_CHANNEL,
+    WORKER_FD_STATE,
+    WORKER_FD_REQUESTS,
+    WORKER_FD_END
+};
+
+enum worker_role { WORKER_FIRST, WORKER_RELOADED, WORKER_RESTARTED };
+
+enum channel_type {
+    /* To the worker: */
+    CHANNEL_START,     /* role, restarts; text: the token file, if it is an option */
+    CHANNEL_SERVE,     /* device. No other worker uses the memory files any more. */
+    CHANNEL_HAND_OVER, /* its successor is ready */
+    /* In both directions: */
+    CHANNEL_NO_RELOAD, /* text: why */
+    /* To the supervisor: */
+    CHANNEL_READY, /* cluster_id, is_read_only */
+    CHANNEL_SERVING,
+    CHANNEL_FAILED, /* instead of those two; text: why */
+    CHANNEL_WANTS_RELOAD,
+    CHANNEL_HANDED_OVER,
+    CHANNEL_STOPPED, /* in order, after a signal or an unmount */
+};
+
+struct channel_message {
+    uint32_t type;
+    uint16_t role, is_read_only;
+    uint64_t device, cluster_id;
+    struct restarts restarts;
+    char text[4096];
+};
+
+/* Sends the message, with a descriptor unless that is -1. Any thread. A dead peer is no error. */
+void channel_send(int socket, const struct channel_message *m, int fd);
+void channel_say(int socket, enum channel_type type, const char *text);
+/* Blocks. False: the peer has gone. A descriptor that comes along becomes WORKER_FD_FUSE. */
+bool channel_receive(int socket, struct channel_message *out);
+void channel_stop_receiving(int socket); /* ends that wait, as if the peer had gone */
+
+#endif

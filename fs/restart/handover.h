@@ -1,0 +1,15 @@
+/* handover.h - a worker ends so that the next one can continue without a failed call. */
+#ifndef KVFS_FS_RESTART_HANDOVER_H
+#define KVFS_FS_RESTART_HANDOVER_H
+
+#include "fs/ops/pump.h"
+#include "fs/vfs/tracker.h"
+
+/*
+ * Pauses the mount, flushes it, and saves and seals its state. Blocks, and tries for a few seconds.
+ * On success the worker must exit without releasing anything. Otherwise it serves on, and *why
+ * names the obstacle.
+ */
+int hand_over(struct mount *m, struct tracker *tracker, struct err *why);
+
+#endif

@@ -1,0 +1,155 @@
+/* takeover.c - the order of restoring, and the rules for what a crash has interrupted. */
+#include "fs/restart/takeover.h"
+
+#include "fs/cache/saved_inodes.h"
+#include "fs/file/saved_files.h"
+
+/* --- unanswered requests --- */
+
+/* Makes calls that come by a cached name look it up again, until the kernel has dropped that. */
+static void distrust_file(struct mount *m, uint64_t parent, const char *text)
+{
+    struct inode_table *inodes = fs_inodes(m->fs);
+    struct caller nobody = {0};
+    struct inode *in;
+    struct name name;
+
+    if (name_resolve(m->fs, &nobody, parent, text, &name) < 0)
+        return;
+    in = inode_find(inodes, buf_span(&name.file), INODE_FILE);
+    inode_set_state(inodes, in, INODE_MOVED);
+    inode_put(inodes, in);
+    name_fini(m->fs, &name);
+}
+
+/* The call may have taken effect, but the kernel hears that it failed, and keeps its entries. */
+static void doubt_names(struct mount *m, const struct request_cell *request, size_t args_len)
+{
+    const char *name = request->body + args_len, *new_name;
+    struct fuse_rename_in args;
+
+    if (request->head.len > CELL_REQUEST_LEN) /* no file has such a name */
+        return;
+    kernel_revoke_entry(fs_inodes(m->fs), request->head.nodeid, name);
+    if (args_len == 0)
+        return;
+    memcpy(&args, request->body, sizeof(args));
+    new_name = name + strlen(name) + 1;
+    kernel_revoke_entry(fs_inodes(m->fs), args.newdir, new_name);
+    distrust_file(m, request->head.nodeid, name);
+    distrust_file(m, args.newdir, new_name);
+}
+
+/* Nobody hears of a failed write-back, and the kernel takes those pages for clean. */
+static void fail_write(struct mount *m, const struct request_cell *request)
+{
+    struct fuse_write_in args;
+    struct handle *h;
+
+    memcpy(&args, request->body, sizeof(args));
+    h = opened_handle(opened_find(m->opened, args.fh));
+    if (h != NULL && (args.write_flags & FUSE_WRITE_CACHE))
+        file_fail(h->file);
+}
+
+/* An fsync is not among them, since it may have consumed the report of an earlier loss. */
+static bool is_idempotent(uint32_t opcode)
+{
+    static const uint32_t opcodes[] = {
+        FUSE_LOOKUP,     FUSE_GETATTR, FUSE_ACCESS,  FUSE_READLINK,    FUSE_GETXATTR,
+        FUSE_LISTXATTR,  FUSE_STATFS,  FUSE_OPEN,    FUSE_READ,        FUSE_LSEEK,
+        FUSE_FLUSH,      FUSE_RELEASE, FUSE_OPENDIR, FUSE_READDIRPLUS, FUSE_READDIR,
+        FUSE_RELEASEDIR, FUSE_GETLK,   FUSE_SETLK};
+
+    for (size_t i = 0; i < sizeof(opcodes) / sizeof(opcodes[0]); i++) {
+        if (opcodes[i] == opcode)
+            return true;
+    }
+    return false;
+}
+
+static bool may_repeat_after_crash(struct mount *m, struct request_cell *request)
+{
+    uint32_t opcode = request->head.opcode;
+    bool is_suspect = request->repeated == request->head.unique; /* it may cause the crashes */
+
+    request->repeated = request->head.unique;
+    if (opcode == FUSE_WRITE)
+        fail_write(m, request);
+    else if (opcode == FUSE_UNLINK || opcode == FUSE_RMDIR)
+        doubt_names(m, request, 0);
+    else if (opcode == FUSE_RENAME)
+        doubt_names(m, request, sizeof(struct fuse_rename_in));
+    else if (opcode == FUSE_RENAME2)
+        doubt_names(m, request, sizeof(struct fuse_rename2_in));
+    return opcode == FUSE_SETLKW || (is_idempotent(opcode) && !is_suspect);
+}
+
+/* --- the state table --- */
+
+static int restore_objects(struct mount *m, enum succession after, struct span exported_locks)
+{
+    int err = inodes_restore(fs_inodes(m->fs), m->fs->state, STATE_INODE, after);
+
+    if (err == 0)
+        err = control_restore(m->control);
+    if (err == 0)
+        err = files_restore(m->fs, after);
+    if (err == 0)
+        err = open_table_restore(m->opened, after);
+    if (err == 0)
+        err = locks_restore(m->locks, m->opened, exported_locks);
+    if (err == 0 && after == AFTER_CRASH)
+        pump_sift(m->pump, may_repeat_after_crash);
+    return err;
+}
+
+/* *has_lost: the crash has cost an open file its data. */
+static int restore(struct mount *m, bool *has_lost)
+{
+    struct fs *fs = m->fs;
+    struct state_slot hand_over = {0};
+    struct buf record = {0};
+    int err = losses_restore(&fs->losses, fs->state);
+    uint64_t n_losses = fs->losses.n;
+    enum succession after;
+
+    if (err == 0)
+        err = state_restore_one(fs->state, STATE_DEFERRED, &fs->deferred, &record);
+    if (err == 0)
+        err = state_restore_one(fs->state, STATE_HAND_OVER, &hand_over, &record);
+    after = hand_over.offset != 0 ? AFTER_HAND_OVER : AFTER_CRASH;
+    state_drop(fs->state, &hand_over);
+    if (err == 0)
+        err = restore_objects(m, after, buf_span(&record));
+    buf_fini(&record);
+    *has_lost = fs->losses.n > n_losses;
+    return err;
+}
+
+static void track_open_files(struct fs *fs)
+{
+    struct file_list all = file_list(fs, NULL);
+
+    for (struct file *f; (f = file_next(&all)) != NULL;)
+        inode_track(fs->inodes, file_inode(f));
+}
+
+int take_over(struct mount *m, struct err *why)
+{
+    bool has_lost;
+    int err = restore(m, &has_lost);
+
+    if (err == -ENOTRECOVERABLE)
+        return err_set(why, err, "closed files had not been stored yet");
+    if (err < 0)
+        return err_set(why, err, "cannot restore the state table: %s", strerror(-err));
+    if (m->write_behind && (has_lost || m->fs->deferred.offset != 0))
+        return err_set(why, -ENOTRECOVERABLE, "write-behind had changes that were not stored yet");
+    /* The kernel would keep the file's locks with the old inode, and grant them for the new one. */
+    if (m->locks == NULL && has_lost)
+        return err_set(why, -ENOTRECOVERABLE, "a file has lost data on a mount with local_lock");
+    inodes_finish_restore(fs_inodes(m->fs));
+    track_open_files(m->fs);
+    return 0;
+}

@@ -1,0 +1,13 @@
+/* worker.h - kvfs --worker: serves a mount for a supervisor (supervisor.h, restart/channel.h). */
+#ifndef KVFS_FS_WORKER_H
+#define KVFS_FS_WORKER_H
+
+#include "fs/options.h"
+
+/*
+ * Blocks until the mount has ended or is handed over. Call it with blocked signals. Returns 0 or
+ * -errno. *why is empty if the supervisor has been told the reason.
+ */
+int worker_run(struct options *opts, struct err *why);
+
+#endif
