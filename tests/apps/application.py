@@ -31,6 +31,7 @@ class Application:
     pause_s = 0.2  # between records
     idles = False  # it writes before and after the event, but not during it
     survives_errors = False  # after errors it continues without a restart
+    syncs = True  # before it reports a record as done
     lock_file = None  # a file in its directory that it locks
     reload_signal = signal.SIGHUP
     reload_interval_s = 0  # at least

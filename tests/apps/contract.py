@@ -18,6 +18,7 @@ class Kind(enum.Enum):
     OUTAGE = enum.auto()  # the mount reaches no majority
     LOCKS_TAKEN = enum.auto()  # the same, and another mount takes its locks
     NO_SPACE = enum.auto()
+    CRASH = enum.auto()  # of the mount's worker
 
 
 class Discard(enum.Enum):
@@ -25,12 +26,13 @@ class Discard(enum.Enum):
 
     LOCK_REVOKED = "lock-revoked"
     FAILED_OVERWRITE = "overwrite-failed"
+    CRASH = "crash"
 
 
 def may_see_errors(application, mode, kind):
     if kind is Kind.HARMLESS:
         return False
-    if kind is Kind.NO_SPACE or "hard" not in MODES[mode]:
+    if kind in (Kind.NO_SPACE, Kind.CRASH) or "hard" not in MODES[mode]:
         return True
     return kind is Kind.LOCKS_TAKEN and application.lock_file is not None
 
@@ -39,8 +41,13 @@ def allowed_discards(application, mode, kind):
     possible = {
         Discard.LOCK_REVOKED: kind is Kind.LOCKS_TAKEN,
         Discard.FAILED_OVERWRITE: mode == "default" and kind in (Kind.OUTAGE, Kind.LOCKS_TAKEN),
+        Discard.CRASH: kind is Kind.CRASH,
     }
     return [reason for reason in application.discards if possible[reason]]
+
+
+def may_lose_unsynced(mode, kind):
+    return kind is Kind.CRASH and "writebehind" in MODES[mode]
 
 
 def is_logged(reason, key, log):

@@ -4,9 +4,11 @@ import dataclasses
 import fcntl
 import itertools
 import os
+import random
 import shutil
 import time
 
+import restarts
 from contract import Kind
 from kvctl import kvctl
 from kvtest import Threads, meanwhile, wait_until
@@ -15,6 +17,8 @@ from testbed import CLIENT, NODES
 # The mounts have the default timeout of 5 s and the default lock lease of 15 s.
 SHORT_S = 7
 LONG_S = float(os.environ.get("APPS_OUTAGE_SECONDS", 20))
+N_RESTARTS = int(os.environ.get("APPS_RESTARTS", 10))
+CRASH_PAUSES_S = 0, 0.1, 0.3, 1, 6  # some hit the applications' recovery, and some outlast the lock lease
 MAJORITY = 1, 2
 SIGNAL_INTERVAL_S = 0.02
 FREE_WHEN_FULL = 24 << 20  # less than a node's reserve
@@ -109,11 +113,41 @@ def signals_in_outage(scenario):
         yield
 
 
+@contextlib.contextmanager
+def reloads(scenario, times=N_RESTARTS):
+    """A reload may be refused while a file is being overwritten, but not for good."""
+    def has_reloaded():
+        done = restarts.try_reload(scenario.mount)
+        print(done.stderr, end="")
+        return done.returncode == 0
+
+    for _ in range(times):
+        wait_until(has_reloaded, restarts.LIMIT_S, "a reload succeeds")
+        time.sleep(0.2)
+    counts = scenario.mount.status()["restart"]
+    assert (counts["n_reloads"], counts["n_crashes"]) == (times, 0)
+    yield
+
+
+@contextlib.contextmanager
+def crashes(scenario):
+    """Where recovery is ruled out, an operator mounts again."""
+    mount = scenario.mount
+    for pause_s in random.Random(1).choices(CRASH_PAUSES_S, k=N_RESTARTS):
+        if not restarts.crash(mount):
+            assert "writebehind" in mount.options, mount.log()[-500:]
+            mount.kill9()
+            mount.start()
+        time.sleep(pause_s)
+    yield
+
+
 @dataclasses.dataclass(frozen=True)
 class Event:
     happen: object  # takes the scenario, and returns the context manager
     kind: Kind
     seconds: float = SHORT_S
+    options: tuple = ()  # of the mount, beside those of the mode
 
 
 OUTAGES = {"frozen": frozen_nodes, "killed": killed_nodes, "dropped": dropped_packets, "partition": partitioned_mount}
@@ -125,4 +159,6 @@ EVENTS = {
     "full_disks": Event(full_disks, Kind.NO_SPACE),
     "signals": Event(handled_signals, Kind.HARMLESS),
     "reload_in_outage": Event(signals_in_outage, Kind.OUTAGE),
+    "worker_reloads": Event(reloads, Kind.HARMLESS, 0, ("restart",)),
+    "worker_crashes": Event(crashes, Kind.CRASH, 0, ("restart", "lock_lease=4")),
 }

@@ -71,6 +71,7 @@ class Ext4(Application):
 class Git(Application):
     name = "git"
     needs = "git",
+    syncs = False
     pause_s = 0.5
 
     def git(self, *arguments):
@@ -99,6 +100,8 @@ class ShellJob(Application):
     pause_s = 0.05
     script = 'produce >"$file"'
     wrapper = ()
+    syncs = False
+    discards = Discard.CRASH,
 
     def start(self):
         self.silent_input, _ = os.pipe()
@@ -113,7 +116,7 @@ class ShellJob(Application):
 
 class ShellOverwrite(ShellJob):
     name = "shell_overwrite"
-    discards = Discard.FAILED_OVERWRITE,
+    discards = Discard.FAILED_OVERWRITE, Discard.CRASH
 
     @classmethod
     def prepare(cls, template):
@@ -143,4 +146,4 @@ class ShellLocked(ShellJob):
     name = "shell_flock"
     lock_file = "lock"
     wrapper = "flock", lock_file
-    discards = Discard.LOCK_REVOKED,
+    discards = Discard.LOCK_REVOKED, Discard.CRASH

@@ -22,7 +22,7 @@ WRITE_BACK_BEFORE_END_S = 4
 class Scenario:
     def __init__(self, cluster, mode, event):
         self.cluster, self.mode, self.event = cluster, mode, event
-        self.mount = cluster.mount_on_client([OPTIONS] if OPTIONS else contract.MODES[mode])
+        self.mount = cluster.mount_on_client([OPTIONS] if OPTIONS else [*contract.MODES[mode], *event.options])
         self.root = self.mount.path / "apps"
         self.workers = {}  # by the application's class
         self.stuck = {}  # by worker: what it failed to do in time
@@ -69,7 +69,8 @@ class Scenario:
             scratch = self.cluster.dir / kind.name
             scratch.mkdir()
             os.chown(scratch, template.stat().st_uid, -1)
-            self.workers[kind] = Worker(kind(self.root / kind.name, scratch), self.cluster.dir)
+            self.workers[kind] = Worker(kind(self.root / kind.name, scratch), self.cluster.dir,
+                                        restarts_after_errors=self.event.kind is contract.Kind.CRASH)
             self.workers[kind].start_writing(template)
 
     def _warm_up(self):

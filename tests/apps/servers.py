@@ -126,6 +126,7 @@ class Nginx(Server):
 
     name = "nginx"
     needs = "nginx",
+    syncs = False
     survives_errors = True
     reload_signal = signal.SIGUSR1  # reopens the log
 

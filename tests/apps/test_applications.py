@@ -6,6 +6,7 @@ Cases are named MODE-EVENT-APPLICATION. The selected applications of one mode an
     pytest tests/apps -k "default-full_quota and shell"
     APPS_OUTAGE_SECONDS=900 pytest tests/apps -k follow-frozen_long"""
 import contextlib
+import dataclasses
 import functools
 import importlib.util
 import os
@@ -19,8 +20,9 @@ import pytest
 import contract
 import kvtest
 from application import record
+from busy import BusySqliteWal, Pgbench, Volume
 from embedded import IdleLmdb, IdleSqliteWal, Lmdb, MappedLmdb, Sqlite, SqliteWal
-from events import EVENTS
+from events import EVENTS, reloads
 from file_users import Ext4, Git, Service, ShellJob, ShellLocked, ShellLog, ShellOverwrite, ShellReplace
 from scenario import Scenario
 from servers import MariaDb, Nginx, Postgres, Redis
@@ -80,6 +82,8 @@ def scenario(request, template_of):
 
 def is_excused(scenario, application, n):
     """A loss needs a reason that the contract allows here, and the mount must have logged it for that file."""
+    if not application.syncs and contract.may_lose_unsynced(scenario.mode, scenario.event.kind):
+        return True
     return any(contract.is_logged(reason, scenario.key_of(application.path_of(n)), scenario.mount.log())
                for reason in contract.allowed_discards(application, scenario.mode, scenario.event.kind))
 
@@ -108,5 +112,16 @@ def test_survives(scenario, application):
 
 def test_mount_ends_with_everything_stored(scenario):
     print(tail(scenario.mount.log()))
-    assert scenario.barrier_error is None
+    assert scenario.barrier_error is None or contract.may_lose_unsynced(scenario.mode, scenario.event.kind)
     assert scenario.exit_code == 0
+
+
+@pytest.mark.soak
+def test_busy_databases_go_through_100_reloads(template_of):
+    kvtest.need_fuse()
+    busy = [kind for kind in (BusySqliteWal, Volume, Pgbench) if not missing_for(kind)]
+    event = dataclasses.replace(EVENTS["worker_reloads"], happen=functools.partial(reloads, times=100))
+    with Testbed() as cluster, contextlib.closing(Scenario(cluster, "follow", event)) as finished:
+        finished.run({kind: template_of(kind) for kind in busy})
+        for kind in BusySqliteWal, Volume, Pgbench:
+            test_survives(finished, kind)

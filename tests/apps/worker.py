@@ -17,8 +17,9 @@ PAUSE_AFTER_ERROR_S = 0.5
 class Worker:
     """The child appends what happens to a local file, which stays readable if the child hangs or dies."""
 
-    def __init__(self, application, directory):
+    def __init__(self, application, directory, restarts_after_errors):
         self.application, self.process = application, None
+        self.restarts_after_errors = restarts_after_errors
         self.log_path, self.report_path = (directory / f"{application.name}.{end}" for end in ("out", "report"))
         self.report_path.touch()
         self.pausing, self.paused, self.stopping = (FORK.RawValue("b") for _ in range(3))
@@ -94,8 +95,18 @@ class Worker:
         except Exception as error:
             self._report("error", f"record {n} at {time.strftime('%T', time.gmtime())}: {error!r}")
             time.sleep(PAUSE_AFTER_ERROR_S)
+            if self.restarts_after_errors:
+                self._restart()
         else:
             self._report("done", n)
+
+    def _restart(self):
+        """As a service manager would. A failure is reported, and the next record leads to another try."""
+        for step in self.application.stop, self.application.start:
+            try:
+                step()
+            except Exception as error:
+                self._report("error", f"{step.__name__}: {error!r}")
 
     def _check(self):
         self.application.start()

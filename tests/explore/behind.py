@@ -45,7 +45,7 @@ class BehindRun(Run):
 
     def prepare(self, arguments):
         actor = arguments.get("who") or arguments.get("handle")
-        if self.step.behind or self.step.name == "kill_during" or actor and actor.mount == "M":
+        if self.step.behind or self.step.restart or self.step.name == "kill_during" or actor and actor.mount == "M":
             self.begin_turn()
         else:
             self.end_turn()

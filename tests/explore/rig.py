@@ -10,6 +10,7 @@ from urllib.parse import quote
 from kvctl import kvctl
 from kvtest import Mount, eq, wait_feed
 from ports import free_ports
+from restarts import crash
 from s3 import Client, ServesS3
 from tokens import TokenCluster
 
@@ -24,7 +25,8 @@ HARD = ["hard", "overwrite=follow", f"timeout={HARD_TIMEOUT_S}", "lock_lease=90"
 ROOMY = "--bytes=1T", "--keys=1G"  # the limits of the quotas on all keys and on TEAM
 # M's further options, by mode. In "behind" no batch is sealed by age, so they are the same on any machine.
 WRITE_BEHIND = {mode: ["writebehind", f"writeback={age_s}", "lock_lease=3", "attr_timeout=0.3"]
-                for mode, age_s in (("behind", 600), ("behind-eager", 0.005))}
+                for mode, age_s in (("behind", 600), ("behind-eager", 0.005), ("restart-behind", 600))}
+RESTARTING = {mode: ["restart"] for mode in ("restart", "restart-behind")}
 
 
 class Nodes(ServesS3, TokenCluster):
@@ -84,7 +86,7 @@ class Rig(contextlib.ExitStack):
         options = OPTIONS + HARD * (self.mode == "hard")
         self.mounts = {
             "M": self.enter_context(Mount(self.proxy.config_path, c.dir / "M",
-                                          [*options, *WRITE_BEHIND.get(self.mode, ())])),
+                                          [*options, *WRITE_BEHIND.get(self.mode, ()), *RESTARTING.get(self.mode, ())])),
             "N": c.mount("N", options),
             "T": c.mount("T", [*OPTIONS, f"subdir={TEAM}", f"token_file={c.file('team')}"]),
         }
@@ -96,10 +98,16 @@ class Rig(contextlib.ExitStack):
     def place(self, mount, key):
         return f"{self.mounts[mount].path}/{key.removeprefix(TEAM) if mount == 'T' else key}"
 
+    def kill(self, name):
+        """With the option restart this kills the worker, and the mount stays if it can recover."""
+        mount = self.mounts[name]
+        if not ("restart" in mount.options and mount.proc.poll() is None and crash(mount)):
+            mount.kill9()
+
     def restart(self, mount):
         """After a kill."""
-        self.proxy.reopen()
-        self.mounts[mount].start()
+        if self.mounts[mount].proc is None:
+            self.mounts[mount].start()
         wait_feed(self.mounts[mount].path, self.cluster.n)
 
     def http(self, method, key, query="", body=None, token="admin"):

@@ -15,9 +15,10 @@ import steps_http  # noqa: F401
 import steps_kvctl  # noqa: F401
 import steps_mount  # noqa: F401
 import steps_quotas  # noqa: F401
+import steps_restart  # noqa: F401
 from behind import BehindRun
 from findings import SequenceOver
-from rig import WRITE_BEHIND
+from rig import RESTARTING, WRITE_BEHIND
 from run import Run, tally
 from steps import STEPS, WEIGHT_MIN
 
@@ -36,6 +37,7 @@ MAIN_STEPS = {
     "race": ON_FILES,
     "hard": ("follow_overwrite", *steps_hard.IN_OUTAGE),
     **dict.fromkeys(WRITE_BEHIND, (*ON_FILES, "barrier", "crash")),
+    **dict.fromkeys(RESTARTING, ("link", "lock", "reload", "crash_worker")),
 }
 
 
@@ -118,13 +120,17 @@ class Search:
 
     def explore(self, seed, n_sequences, shrink_s):
         mode = self.rig.mode
-        common = [step for step in STEPS.values() if not step.behind and not step.hard]
+        common = [step for step in STEPS.values() if step.is_common]
         behind = [step for step in STEPS.values() if step.behind]
+        if mode in RESTARTING:
+            common += [step for step in STEPS.values() if step.restart]
+            behind.remove(STEPS["conflict"])  # after which a reload is refused
         hard = [step for step in STEPS.values() if step.hard]
         racing = [step for step in STEPS.values() if step.races]
         gentle = [step for step in racing if not step.destroys]
         function, drawn = {
             "turns": (self.take_turns, sequences(common)),
+            "restart": (self.take_turns, sequences(common)),
             "hard": (self.take_turns, sequences(common + hard)),
             **dict.fromkeys(WRITE_BEHIND, (self.take_turns, sequences(common + behind + racing * 3))),
             "race": (self.race, strategies.one_of(strategies.tuples(*[sequences(s)] * 2) for s in (racing, gentle))),

@@ -31,16 +31,21 @@ class Step:
     destroys: bool
     behind: bool
     hard: bool
+    restart: bool
+
+    @property
+    def is_common(self):
+        return not (self.behind or self.hard or self.restart)
 
 
-def step(weight=1, races=False, opens=False, destroys=False, behind=False, hard=False, **arguments):
+def step(weight=1, races=False, opens=False, destroys=False, behind=False, hard=False, restart=False, **arguments):
     """Registers function(x, **arguments), where x is the run.
 
     races: the concurrent mode uses it too. opens: it begins by opening a file. destroys: it may overwrite bytes.
-    behind: only the write-behind modes use it. hard: only the mode of that name does."""
+    behind: only the write-behind modes use it. hard, restart: only the modes with that option do."""
     def register(function):
         name = function.__name__
-        STEPS[name] = Step(name, function, arguments, weight, races, opens, destroys, behind, hard)
+        STEPS[name] = Step(name, function, arguments, weight, races, opens, destroys, behind, hard, restart)
         return function
     return register
 

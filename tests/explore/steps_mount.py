@@ -320,13 +320,20 @@ def catch_up(x, mount):
     checks.mount_catches_up(x, mount)
 
 
+def abandon(x, handle):
+    """Closes a descriptor whose calls may fail. A close alone would release its locks only a moment later."""
+    x.handles.remove(handle)
+    for kind in handle.locks:
+        attempt("root", set_lock, handle.fd, kind, None)
+    for fd in handle.fd, handle.twin:
+        attempt("root", x.close_fd, fd)
+
+
 def kill_and_restart(x, mount):
-    x.rig.mounts[mount].kill9()
+    x.rig.kill(mount)
+    x.rig.proxy.reopen()
     for handle in [handle for handle in x.handles if handle.mount == mount]:
-        x.handles.remove(handle)
-        for fd in handle.fd, handle.twin:
-            with contextlib.suppress(OSError):
-                x.close_fd(fd)
+        abandon(x, handle)
     x.locked_by_the_dead.update(x.oracle.pins)
     x.old[mount].clear()
     x.rig.restart(mount)
@@ -362,10 +369,14 @@ def kill_during(x, call, one, other, after_requests):
     attempt("root", INTERRUPTED[call], x.oracle.place(one), x.oracle.place(other))
     states = x.oracle.refresh(), x.oracle.entries
 
+    def both_show(state, **how):
+        for root in x.rig.observer, x.rig.mounts["M"].path:
+            checks.shows(checks.place_in(root), state, x.tops, **how)
+
     def whole_or_not_at_all():
         with contextlib.suppress(Finding):
-            return checks.shows(checks.place_in(x.rig.observer), states[0], x.tops)
-        return checks.shows(checks.place_in(x.rig.observer), states[1], x.tops, invariant=Invariant.DATA)
+            return both_show(states[0])
+        return both_show(states[1], invariant=Invariant.DATA)
 
     checks.eventually(x, whole_or_not_at_all)
     tally["step", "kill_during"] += 1

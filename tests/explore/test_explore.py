@@ -84,7 +84,7 @@ def explore(t):
         print(f"# {what}s: {', '.join(counts) or 'none'}", flush=True)
     if "turns" in MODES and SEQUENCES >= 40:
         with t.claim("a long run also reaches most other kinds of step"):
-            names = [name for name, step in STEPS.items() if not step.behind and not step.hard]
+            names = [name for name, step in STEPS.items() if step.is_common]
             eq(sum(bool(tally["step", name]) for name in names) > len(names) * 3 / 4, True)
 
 

@@ -40,14 +40,14 @@ DEFAULT = "unit/*", "sim/*", *SHORT
 IN_CONTAINER = (EXPLORER, *mount_tests("identity coherence hard_links append writeback failed_writes locks acl"))
 # They take away two nodes for a majority, or look for each key on every node.
 FOR_THREE_NODES = mount_tests("""clocks control expiring_files faults feed gateways lifecycle other_ring patches
-                              read_one scopes sequential shared_locks sleep two_mounts writeback""")
+                              read_one restart scopes sequential shared_locks sleep two_mounts writeback""")
 # They work on one mount, and expect nothing of the cluster that write-behind gives up.
 FOR_ONE_WRITER = mount_tests("basic builds git hard_names http_dates programs sqlite")
 # Concurrent work in nodes and mounts, without time limits that ThreadSanitizer's slowdown would break.
 THREADED = (*tests_of("node", "kv key_operations snapshots tokens usage"), *tests_of("s3", "multipart"),
             *mount_tests("basic files hard_links locks writeback writebehind"))
 # Where kernels differ. Under emulation the whole suite would take hours.
-KERNEL_SOAK = (EXPLORER, *mount_tests("identity coherence late_news hard_links open_flags locks acl watchdog"))
+KERNEL_SOAK = (EXPLORER, *mount_tests("identity coherence late_news hard_links open_flags locks acl restart watchdog"))
 
 
 @dataclasses.dataclass(frozen=True)
@@ -105,6 +105,7 @@ def rest():
               before=("env", "PYTHONPATH=tests/lib", "python3", "tests/compat/release.py")),
         Phase("behind", PLAIN, (EXPLORER,), variables=with_variables(EXPLORE_MODE="behind", EXPLORE_SEQUENCES=4)),
         Phase("hard", PLAIN, (EXPLORER,), variables=with_variables(EXPLORE_MODE="hard", EXPLORE_SEQUENCES=2)),
+        Phase("restart", PLAIN, (EXPLORER,), variables=with_variables(EXPLORE_MODE="restart", EXPLORE_SEQUENCES=2)),
         on_platform("container", IN_CONTAINER, SEED=2, EXPLORE_SEQUENCES=3),
         Phase("asan", ASAN_UNIT, ("unit/*", "fuzz/*"), variables=with_variables(FUZZ_RUNS=2000)),
     ]
@@ -129,8 +130,8 @@ def fresh_seeds(seed, seconds):
                 variables={"SEED": seed + 10_000 * i, "EXPLORE_SECONDS": share // 2, "KVTEST_PLATFORM": platform})
           for i, platform in enumerate(("host", "container"))),
         Phase("explore-options", PLAIN, (EXPLORER,), slowdown=1 + share / 600,
-              variables={"SEED": seed, "EXPLORE_SECONDS": share // 2, "EXPLORE_MODE": "behind behind-eager hard",
-                         "EXPLORE_SEQUENCES": 20}),
+              variables={"SEED": seed, "EXPLORE_SECONDS": share // 2, "EXPLORE_SEQUENCES": 20,
+                         "EXPLORE_MODE": "behind behind-eager hard restart restart-behind"}),
         Phase("faults", PLAIN, (FAULT_RUN,), slowdown=1 + share / 450,
               variables={**seeds, "NEMESIS_SECONDS": share, "NEMESIS_PAUSE_MS": 150}),
         Phase("fuzz", FUZZ, ("*",), variables={**seeds, "FUZZ_SECONDS": max(2, share // 15)}, jobs=(2, 2)),
