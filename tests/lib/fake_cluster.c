@@ -893,6 +893,23 @@ struct keycache_status cluster_cache_status(struct cluster *c, conflict_fn *visi
     return (struct keycache_status){0};
 }
 
+bool cluster_is_read_only(struct cluster *c)
+{
+    (void)c;
+    return false;
+}
+
+struct keycache *cluster_keycache(struct cluster *c)
+{
+    (void)c;
+    return NULL;
+}
+
+void keycache_acknowledge(struct keycache *kc)
+{
+    (void)kc;
+}
+
 void cluster_note_conflict(struct cluster *c, struct span key, struct span copy_key)
 {
     (void)c, (void)key, (void)copy_key;
