@@ -18,7 +18,8 @@ from testbed import CLIENT, NODES
 SHORT_S = 7
 LONG_S = float(os.environ.get("APPS_OUTAGE_SECONDS", 20))
 N_RESTARTS = int(os.environ.get("APPS_RESTARTS", 10))
-CRASH_PAUSES_S = 0, 0.1, 0.3, 1, 6  # some hit the applications' recovery, and some outlast the lock lease
+CRASH_PAUSES_S = 0, 0.1, 0.3, 1, 7  # some hit the applications' recovery, and some outlast the lock lease
+REVIVE_INTERVAL_S = 0.1
 MAJORITY = 1, 2
 SIGNAL_INTERVAL_S = 0.02
 FREE_WHEN_FULL = 24 << 20  # less than a node's reserve
@@ -138,7 +139,10 @@ def crashes(scenario):
             assert "writebehind" in mount.options, mount.log()[-500:]
             mount.kill9()
             mount.start()
-        time.sleep(pause_s)
+        for _ in range(round(pause_s / REVIVE_INTERVAL_S)):
+            time.sleep(REVIVE_INTERVAL_S)
+            for worker in scenario.workers.values():
+                worker.revive()
     yield
 
 

@@ -72,6 +72,9 @@ class Scenario:
             self.workers[kind] = Worker(kind(self.root / kind.name, scratch), self.cluster.dir,
                                         restarts_after_errors=self.event.kind is contract.Kind.CRASH)
             self.workers[kind].start_writing(template)
+        self._wait_for_each("start", lambda worker: worker.paused.value)  # writers would slow the others' start
+        for worker in self.workers.values():
+            worker.pausing.value = False
 
     def _warm_up(self):
         goals = {worker: worker.n_attempts() + N_RECORDS for worker in self.workers.values()}

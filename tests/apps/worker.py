@@ -1,6 +1,5 @@
 """worker.py - runs an application in a process of its own, so that its locks, mappings and crashes are its own."""
 import contextlib
-import itertools
 import json
 import multiprocessing
 import os
@@ -12,6 +11,7 @@ from application import Server, run
 
 FORK = multiprocessing.get_context("fork")
 PAUSE_AFTER_ERROR_S = 0.5
+PAUSED_POLL_S = 0.1
 
 
 class Worker:
@@ -23,6 +23,7 @@ class Worker:
         self.log_path, self.report_path = (directory / f"{application.name}.{end}" for end in ("out", "report"))
         self.report_path.touch()
         self.pausing, self.paused, self.stopping = (FORK.RawValue("b") for _ in range(3))
+        self.n_begun = FORK.RawValue("i")  # records
         self.server_pid, self.next_reload = FORK.RawValue("i"), 0
 
     def reported(self, kind):
@@ -37,7 +38,19 @@ class Worker:
         return self.process.is_alive()
 
     def start_writing(self, template):
-        self._fork(lambda: self._write(template), "error")
+        """It pauses once it has started."""
+        def install_and_write():
+            run("cp", "-a", "--sparse=always", template, self.application.directory)
+            self._write()
+
+        self.pausing.value = True
+        self._fork(install_and_write, "error")
+
+    def revive(self):
+        """A failed read of a mapped page kills the process with SIGBUS."""
+        if not self.is_running():
+            self._report("error", f"it ended with {self.process.exitcode}")
+            self._fork(self._write, "error")
 
     def start_checking(self):
         self._fork(self._check, "wrong")
@@ -72,19 +85,18 @@ class Worker:
         with open(self.report_path, "a") as reports:
             reports.write(json.dumps([kind, value]) + "\n")
 
-    def _write(self, template):
-        run("cp", "-a", "--sparse=always", template, self.application.directory)
+    def _write(self):
         self.application.start()
         if isinstance(self.application, Server):
             self.server_pid.value = self.application.process.pid
         signal.signal(signal.SIGHUP, lambda *_: None)
         signal.siginterrupt(signal.SIGHUP, False)  # SA_RESTART
-        numbers = itertools.count()
         while not self.stopping.value:
             self.paused.value = self.pausing.value
             if not self.paused.value:
-                self._attempt(next(numbers))
-            time.sleep(self.application.pause_s)
+                self.n_begun.value += 1
+                self._attempt(self.n_begun.value - 1)
+            time.sleep(PAUSED_POLL_S if self.paused.value else self.application.pause_s)
         self.application.stop()
 
     def _attempt(self, n):

@@ -123,14 +123,14 @@ class Search:
         common = [step for step in STEPS.values() if step.is_common]
         behind = [step for step in STEPS.values() if step.behind]
         if mode in RESTARTING:
-            common += [step for step in STEPS.values() if step.restart]
+            common += [step for step in STEPS.values() if step.restart] * 2
             behind.remove(STEPS["conflict"])  # after which a reload is refused
         hard = [step for step in STEPS.values() if step.hard]
         racing = [step for step in STEPS.values() if step.races]
         gentle = [step for step in racing if not step.destroys]
         function, drawn = {
             "turns": (self.take_turns, sequences(common)),
-            "restart": (self.take_turns, sequences(common)),
+            "restart": (self.take_turns, sequences(common + racing)),
             "hard": (self.take_turns, sequences(common + hard)),
             **dict.fromkeys(WRITE_BEHIND, (self.take_turns, sequences(common + behind + racing * 3))),
             "race": (self.race, strategies.one_of(strategies.tuples(*[sequences(s)] * 2) for s in (racing, gentle))),
