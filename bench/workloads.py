@@ -17,6 +17,7 @@ from costs import CountingTrial
 from locks import locks
 from membership import membership
 from projects import make, npm_install
+from reload import reload
 from ring_size import ring_size
 from s3 import s3
 from sandbox import expect, run
@@ -326,6 +327,7 @@ GROUPS = {
     "backup": Group(backup, Feature.KVFS, default=False),
     "backup-keys": Group(backup_keys, Feature.KVFS, timeout_s=3600, default=False),
     "snapshots": Group(snapshots, Feature.KVFS, timeout_s=600, default=False),
+    "reload": Group(reload, Feature.KVFS, default=False),
     "tombstones": Group(tombstones, Feature.KVFS, timeout_s=600, default=False),
     "quotas": Group(quotas, Feature.KVFS, default=False),
     "usage": Group(usage, Feature.KVFS, timeout_s=1800, default=False),
