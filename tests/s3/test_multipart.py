@@ -107,7 +107,7 @@ def uploads(t, c, s3):
             eq(got.headers["x-amz-checksum-crc32"], crc32(b"tail"))
             got = s3.get("big/sum", {"x-amz-object-attributes": "Checksum,ObjectParts"}, attributes="")
             eq(texts(got, "Checksum/ChecksumCRC32") + texts(got, "ObjectParts/Part/ChecksumCRC32"),
-               [want, *map(crc32, parts.values())])
+               [want.removesuffix("-2"), *map(crc32, parts.values())])
 
     with t.claim("uploads are listed by key and age, and an abort removes one with its parts"):
         begun = [(key, s3.begin_upload(f"big/{key}")) for key in ("a", "a", "a b", "d/e")]

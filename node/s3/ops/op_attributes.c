@@ -70,7 +70,7 @@ static enum s3_code check(struct s3_request *rq, struct err *why)
 static void add_checksum(struct buf *out, const struct seal *seal)
 {
     xml_open(out, names[CHECKSUM]);
-    seal_checksum_xml(seal, out);
+    seal_checksum_xml(&(struct seal){.checksum = seal->checksum}, out); /* without "-PARTS" */
     xml_text(out, "ChecksumType", span_str(seal_checksum_type(seal)));
     xml_close(out, names[CHECKSUM]);
 }

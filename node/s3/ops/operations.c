@@ -7,6 +7,10 @@
 #include "common/base/text.h"
 
 #define NOT_IMPLEMENTED_TEXT " is not implemented by kvfs"
+/* The parameters that change what a GET or HEAD of an object means. */
+#define OBJECT_SUBRESOURCES                                                                        \
+    "acl annotation* attributes encryption legal-hold renameObject restore retention select "      \
+    "select-type tagging torrent uploadId uploads"
 
 /* The first that matches is chosen. */
 static const struct s3_operation *const operations[] = {
@@ -70,12 +74,26 @@ static bool matches(const struct s3_operation *op, const struct s3_request *rq)
            (op->header == NULL || fields_get(&rq->headers, op->header) != NULL);
 }
 
-/* SDKs add x-id, the operation's name. Without versions, each object is its version "null". */
+/*
+ * Web pages add arbitrary parameters to downloads, and names with x- are for access logs. Any other
+ * unknown parameter may select an operation that kvfs lacks, which must not run as a PUT or DELETE.
+ */
+static bool ignores_param(const struct s3_operation *op, const struct field *f)
+{
+    if (field_is_amz(f))
+        return false;
+    if (op == &op_get_object || op == &op_head_object)
+        return !text_lists(OBJECT_SUBRESOURCES, ' ', f->name);
+    return text_lists("x-*", ' ', f->name);
+}
+
+/* Without versions, each object is its version "null". */
 static bool knows_param(const struct s3_operation *op, const struct field *f)
 {
     if (strcasecmp(f->name, "versionId") == 0 && strcmp(f->value, "null") != 0)
         return false;
-    return field_is_header(f) || text_lists("x-id " SIGNATURE_PARAMS, ' ', f->name) ||
+    return field_is_header(f) || ignores_param(op, f) ||
+           text_lists(SIGNATURE_PARAMS, ' ', f->name) ||
            (op->param != NULL && strcasecmp(op->param, f->name) == 0) ||
            (op->params != NULL && text_lists(op->params, ' ', f->name));
 }

@@ -24,7 +24,37 @@ static struct span take_until(struct span *rest, const char *mark)
     return head;
 }
 
-/* Finds a parameter in `; a=1; b="2"`. Browsers write a quote within a value as %22. */
+/*
+ * Browsers write a quote within a value as %22, and other clients as \". Before most characters a
+ * backslash stands for itself, because some browsers send Windows paths unescaped.
+ */
+static bool is_escape(struct span text, size_t at)
+{
+    return text.data[at] == '\\' && at + 1 < text.len &&
+           (text.data[at + 1] == '"' || text.data[at + 1] == '\\');
+}
+
+/* Takes a quoted string from *rest. Returns its contents, still escaped. */
+static struct span take_quoted(struct span *rest)
+{
+    struct span text = text_from(*rest, 1);
+    size_t len = 0;
+
+    while (len < text.len && text.data[len] != '"')
+        len += is_escape(text, len) ? 2 : 1;
+    *rest = text_from(text, len);
+    return span_of(text.data, len);
+}
+
+static void add_unescaped(struct buf *out, struct span text)
+{
+    for (size_t i = 0; i < text.len; i++) {
+        i += is_escape(text, i);
+        buf_u8(out, text.data[i]);
+    }
+}
+
+/* Finds a parameter in `; a=1; b="2"`. Its value is still escaped. */
 static struct span find_parameter(struct span rest, const char *wanted)
 {
     while (rest.len > 0) {
@@ -32,8 +62,7 @@ static struct span find_parameter(struct span rest, const char *wanted)
 
         rest = text_trim(rest);
         if (span_has_prefix(rest, span_str("\""))) {
-            rest = text_from(rest, 1);
-            value = text_until(&rest, '"');
+            value = take_quoted(&rest);
             (void)text_until(&rest, ';');
         } else {
             value = text_trim(text_until(&rest, ';'));
@@ -94,11 +123,18 @@ static bool expand(struct form *f, struct span filename)
 
 static enum s3_code begin_file(struct form *f, struct span filename, struct err *why)
 {
+    struct buf path = {0};
     const char *name;
+    bool fits;
+    int err;
 
-    if (!expand(f, base_name(filename)))
+    add_unescaped(&path, filename);
+    fits = expand(f, base_name(buf_span(&path)));
+    err = path.err;
+    buf_fini(&path);
+    if (!fits)
         return refuse_length(why);
-    if (f->raw.err < 0 || f->fields.text.err < 0)
+    if (err < 0 || f->raw.err < 0 || f->fields.text.err < 0)
         return s3_no_memory(why);
     name = (const char *)f->fields.text.data;
     for (unsigned i = 0; i < f->n_fields; i++) {
@@ -133,7 +169,7 @@ static enum s3_code take_headers(struct form *f, struct span lines, struct err *
         return begin_file(f, find_parameter(parameters, "filename"), why);
     if (++f->n_fields > FORM_FIELDS_MAX)
         return refuse_length(why);
-    buf_add_span(&f->raw, name);
+    add_unescaped(&f->raw, name);
     buf_u8(&f->raw, 0);
     f->state = FORM_VALUE;
     return S3_OK;

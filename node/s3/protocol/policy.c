@@ -160,6 +160,27 @@ static int decode(const char *base64, struct buf *out)
     return err < 0 ? err : out->err;
 }
 
+/* Amazon accepts a comma at the end of a list, and its examples have one. Jansson does not. */
+static void blank_trailing_commas(struct buf *json)
+{
+    uint8_t *last = NULL; /* outside strings, and not white space */
+    bool in_string = false;
+
+    for (size_t i = 0; i < json->len; i++) {
+        uint8_t c = json->data[i];
+
+        if (in_string) {
+            i += c == '\\';
+            in_string = c != '"';
+        } else if (c > ' ') {
+            if ((c == ']' || c == '}') && last != NULL && *last == ',')
+                *last = ' ';
+            last = &json->data[i];
+            in_string = c == '"';
+        }
+    }
+}
+
 enum s3_code policy_check(const struct fields *form, struct span bucket, int64_t now_s,
                           struct size_range *out, struct err *why)
 {
@@ -173,8 +194,10 @@ enum s3_code policy_check(const struct fields *form, struct span bucket, int64_t
     *out = (struct size_range){0, UINT64_MAX};
     if (base64 == NULL)
         return S3_OK;
-    if (decode(base64, &text) == 0 && text.len > 0)
+    if (decode(base64, &text) == 0 && text.len > 0) {
+        blank_trailing_commas(&text);
         policy = json_loadb((const char *)text.data, text.len, JSON_REJECT_DUPLICATES, &error);
+    }
     if (policy != NULL)
         code = judge_policy(&j, policy, now_s, why);
     else

@@ -25,7 +25,7 @@ static enum s3_code refuse_algorithm(struct err *why)
 static bool take_time(struct signature *s, const char *text)
 {
     static const char *const forms[] = {TIMESTAMP_FORMAT, "%a, %d %b %Y %H:%M:%S GMT",
-                                        "%a, %d %b %Y %H:%M:%S +0000",
+                                        "%a, %d %b %Y %H:%M:%S UTC", "%a, %d %b %Y %H:%M:%S +0000",
                                         "%a, %d %b %Y %H:%M:%S -0000"};
 
     for (size_t i = 0; text != NULL && i < sizeof(forms) / sizeof(forms[0]); i++) {
