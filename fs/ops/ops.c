@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "common/base/log.h"
+#include "common/proto/attrs/acl.h"
 #include "fs/base/inspect.h"
 
 /* An entry reply may make an inode known to the kernel just after the notification that it has
@@ -311,6 +312,28 @@ static void reply_xattr(fuse_req_t req, struct caller *who, int err, const struc
         fuse_reply_buf(req, (const char *)b->data, b->len);
 }
 
+static int get_xattr(fuse_req_t req, struct caller *who, fuse_ino_t ino, const char *name,
+                     struct buf *out)
+{
+    if (snapfs_has(ino))
+        return snapfs_getxattr(snapfs_of(req), who, ino, name, out);
+    return control_has(ino) ? -ENODATA : fs_getxattr(mount_of(req)->fs, who, ino, name, out);
+}
+
+/* cp and tar read both ACLs of a directory, and copy neither if one is "not supported". */
+static bool may_have_other_acl(fuse_req_t req, struct caller *who, fuse_ino_t ino, const char *name)
+{
+    bool is_access = strcmp(name, ACL_ACCESS_ATTR) == 0;
+    struct buf value = {0};
+    int err;
+
+    if (!is_access && strcmp(name, ACL_DEFAULT_ATTR) != 0)
+        return false;
+    err = get_xattr(req, who, ino, is_access ? ACL_DEFAULT_ATTR : ACL_ACCESS_ATTR, &value);
+    buf_fini(&value);
+    return err != -ENODATA;
+}
+
 /*
  * With noacl, an absent ACL or label is "not supported", after which ls asks for no other file's.
  * One that is stored still shows: a copy without its ACL would give the mask's rights to the group.
@@ -329,11 +352,9 @@ static void on_getxattr(fuse_req_t req, fuse_ino_t ino, const char *name, size_t
     int err;
 
     request_begin(req, CALL_GETXATTR, &who);
-    if (snapfs_has(ino))
-        err = snapfs_getxattr(snapfs_of(req), &who, ino, name, &value);
-    else
-        err = control_has(ino) ? -ENODATA : fs_getxattr(mount_of(req)->fs, &who, ino, name, &value);
-    if (err == -ENODATA && is_unsupported(mount_of(req), name))
+    err = get_xattr(req, &who, ino, name, &value);
+    if (err == -ENODATA && is_unsupported(mount_of(req), name) &&
+        !may_have_other_acl(req, &who, ino, name))
         err = -EOPNOTSUPP;
     reply_xattr(req, &who, err, &value, size);
     buf_fini(&value);

@@ -93,6 +93,15 @@ with Claims() as t, Cluster(n=1, rf=1, fsync="never") as c:
         assert "group::---\nmask::rw-" in subprocess.check_output(["getfacl", "-p", d / "f1"], text=True)
         shutil.rmtree(d)
 
+    with t.claim("with noacl cp -a copies the one ACL that a directory has"), c.mount(options=["noacl"]) as m:
+        for name, entry in ("access", "user:1234:rwx"), ("default", "default:user:1234:rwx"):
+            (top / name).mkdir()
+            subprocess.run(["setfacl", "-m", entry, top / name], check=True)
+            subprocess.run(["cp", "-a", m.path / name, top / "copy"], check=True)
+            assert entry in subprocess.check_output(["getfacl", "-pn", top / "copy"], text=True).split()
+            (top / name).rmdir()
+            (top / "copy").rmdir()
+
     with t.claim("noacl is refused where the kernel checks permissions"):
         for option in "default_permissions", "allow_other":
             done = subprocess.run([KVFS, c.config_path, top, "-o", f"noacl,{option}"], capture_output=True, text=True)
