@@ -16,8 +16,9 @@ node_ids() {
     } | sort -u
 }
 
-# A field of the first node of cluster.json.
-first_node() { grep -o "\"$1\"[[:space:]]*:[[:space:]]*\"[^\"]*" cluster.json | sed 's/.*"//;q'; }
+# A field of each node of cluster.json, or of the first.
+each_node() { grep -o "\"$1\"[[:space:]]*:[[:space:]]*\"[^\"]*" cluster.json | sed 's/.*"//'; }
+first_node() { each_node "$1" | head -n 1; }
 s3_addr() {
     local addr
     addr=$(first_node addr)
@@ -26,8 +27,8 @@ s3_addr() {
 
 # The pid of a program of ours with exactly these arguments at its end; nothing when it does not run.
 pid_of() {
-    pgrep -f "^$top/build/$1( |$)" | while read -r pid; do
-        if tr '\0' ' ' <"/proc/$pid/cmdline" 2>/dev/null | grep -qF -- "$2"; then
+    pgrep -f "/build/$1 " | while read -r pid; do
+        if [[ $(tr '\0' ' ' 2>/dev/null <"/proc/$pid/cmdline") == "$top/build/$1 "*"$2"* ]]; then
             echo "$pid"
             break
         fi
@@ -45,6 +46,19 @@ wait_end() {
     [ $status -ne 124 ] || { echo "process $1 does not end" >&2; return 1; } # 1: it was gone already
 }
 
+stop_nodes() {
+    local id pid
+    for id; do
+        pid=$(node_pid "$id")
+        [ -n "$pid" ] || continue
+        kill "$pid"
+        wait_end "$pid"
+        echo "$id has stopped"
+    done
+}
+
+# If a node fails, those in `started` stop too, since they would not notice a corrected cluster.json.
+started=()
 start_node() {
     local id=$1 log=data/$1.log join=${2-} s3= pid
     [ "$id" != "$(first_node id)" ] || s3=$(s3_addr)
@@ -58,12 +72,17 @@ start_node() {
     setsid "$top/build/node/kvnode" --config cluster.json --id "$id" --data "data/$id" ${join:+--join "$join"} \
         ${s3:+--s3 "$s3"} >>"$log" 2>&1 </dev/null &
     pid=$!
+    started+=("$id")
     # Ready is a line of the log. Should the process end first, so does tail.
     exec 3< <(exec tail -n +1 --pid=$pid -s 0.1 -f "$log")
     local follower=$!
     if ! timeout $limit grep -q -m1 ' listening ' <&3; then
         echo "$id did not start:" >&2
         tail -n 5 "$log" >&2
+        stop_nodes "${started[@]}"
+        if [ -z "$join" ] && grep -q 'in use' "$log"; then
+            echo "Give $id another port in cluster.json, and run ./quickstart.sh again." >&2
+        fi
         exit 1
     fi
     kill $follower 2>/dev/null || true
@@ -85,7 +104,7 @@ start() {
     drop_dead_mount
     [ -f build/build.ninja ] || meson setup build -Dtests=false >data-meson.log 2>&1 || { cat data-meson.log >&2; exit 1; }
     rm -f data-meson.log
-    ninja -C build --quiet
+    [[ $(ninja -C build -n) == *"no work to do"* ]] || ninja -C build
     mkdir -p data mnt
     for id in $(node_ids); do
         start_node "$id"
@@ -103,9 +122,9 @@ S3 endpoint: http://$(s3_addr), with any key (see docs/guide/s3.md)
 
 Try these, or follow docs/guide/tutorial.md:
     echo hello > mnt/greeting; cat mnt/greeting; ls -la mnt
-    curl localhost:8082/kv/greeting
-    curl -T README.md localhost:8083/kv/readme; ls -l mnt
-    curl localhost:8081/replicas/greeting
+    curl $(each_node addr | head -n 2 | tail -n 1)/kv/greeting
+    curl -T README.md $(each_node addr | tail -n 1)/kv/readme; ls -l mnt
+    curl $(first_node addr)/replicas/greeting
     ./quickstart.sh stop
 END
 }
@@ -119,13 +138,7 @@ stop() {
         echo "mnt is unmounted"
     fi
     [ -z "$pid" ] || wait_end "$pid"
-    for id in $(node_ids); do
-        pid=$(node_pid "$id")
-        [ -n "$pid" ] || continue
-        kill "$pid"
-        wait_end "$pid"
-        echo "$id has stopped"
-    done
+    stop_nodes $(node_ids)
 }
 
 case ${1:-start}/$# in

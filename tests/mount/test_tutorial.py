@@ -2,6 +2,7 @@
 import os
 import pathlib
 import re
+import socket
 import subprocess
 
 import pytest
@@ -18,7 +19,7 @@ class Checkout:
 
     def __init__(self, path):
         self.path, self.base = path, free_ports()
-        (path / "build").mkdir()
+        (path / "build").mkdir(parents=True)
         for folder in "ctl", "fs", "node":
             (path / "build" / folder).symlink_to(pathlib.Path(KVNODE).resolve().parents[1] / folder)
         (path / "build/build.ninja").touch()
@@ -57,7 +58,7 @@ def matches(shown, output):
 @pytest.fixture
 def checkout(tmp_path):
     need_fuse()
-    made = Checkout(tmp_path)
+    made = Checkout(tmp_path / "kvfs (1)")  # as a browser names a second download
     yield made
     made.shell("fusermount3 -quz data/mnt2; ./quickstart.sh stop")
 
@@ -69,3 +70,12 @@ def test_the_tutorial_works_and_ends_with_a_healthy_cluster(checkout):
 def test_the_quick_start_prints_what_the_readme_shows(checkout):
     checkout.shell("./quickstart.sh")
     assert checkout.follow("README.md").split() == ["hello"]
+
+
+def test_the_quick_start_starts_and_stops_after_a_taken_port_is_changed(checkout):
+    taken, free = checkout.base + 2, checkout.base + 12
+    with socket.create_server(("127.0.0.1", taken)):
+        assert "Give node-2 another port" in checkout.shell("! ./quickstart.sh")
+        output = checkout.shell(f"sed -i s/{taken}/{free}/ cluster.json; ./quickstart.sh")
+    assert f"curl localhost:{free}/kv/greeting" in output
+    assert checkout.shell("./quickstart.sh stop").count("has stopped") == 3
