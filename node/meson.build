@@ -200,7 +200,11 @@ node_lib = static_library('kvnodecore',
   dependencies: [common, expat, hiredis, microhttpd, rocksdb])
 node_core = declare_dependency(link_with: node_lib, dependencies: [common, expat, hiredis, microhttpd, rocksdb])
 
+# libstdc++ must be a direct dependency. Otherwise a RocksDB that was built with jemalloc gets
+# jemalloc's operator new but libc's malloc_usable_size(), and crashes.
+libstdcxx = '-Wl,--push-state,--no-as-needed,-l:libstdc++.so.6,--pop-state'
+
 kvnode = executable('kvnode', 'address.c', 'backing.c', 'endpoint.c', 'enrollment.c', 'main.c', 'options.c',
   's3_port.c', 'separation.c',
   '../common/io/epoll_guard.c', # not in a library, where a sanitizer's epoll_wait() would displace it
-  dependencies: node_core, install: true)
+  link_args: libstdcxx, dependencies: node_core, install: true)

@@ -276,7 +276,8 @@ static struct MHD_Response *make_response(struct exchange *x)
         return NULL;
     while (response_next_header(r, &pos, &name, &value))
         (void)MHD_add_response_header(m, name, value);
-    if (r->close || atomic_load(&x->server->draining) > (x->kept ? DRAIN_CLIENTS : DRAIN_NONE))
+    if (r->close || x->on_standby ||
+        atomic_load(&x->server->draining) > (x->kept ? DRAIN_CLIENTS : DRAIN_NONE))
         (void)MHD_add_response_header(m, "Connection", "close");
     return m;
 }
@@ -858,6 +859,11 @@ bool exchange_has_length(const struct exchange *x)
 bool exchange_is_tls(const struct exchange *x)
 {
     return conn_tls(x->conn) != NULL;
+}
+
+bool exchange_may_block(const struct exchange *x)
+{
+    return !x->on_standby;
 }
 
 uint64_t exchange_started_us(const struct exchange *x)

@@ -46,6 +46,7 @@ struct exchange {
     bool pausing; /* exchange_pause() was called in this part() */
     bool swallow; /* answered, but the rest of the body must be read first */
     bool queued;
+    bool on_standby;
     bool answering; /* server.lock; counted in n_answering */
     bool kept;      /* from another node or a mount */
     unsigned n_last_calls;
@@ -71,6 +72,7 @@ struct server {
     _Atomic int n_front; /* connections */
     /* The listener's thread starts this one for the first TLS client, and keeps the count. */
     struct MHD_Daemon *tls_daemon;
+    struct MHD_Daemon *standby, *tls_standby; /* likewise started when first needed */
     unsigned n_silent; /* accepted connections whose protocol is not known yet */
     pthread_mutex_t lock;
     pthread_cond_t drained;

@@ -7,6 +7,9 @@
  *
  * A third, the front, takes plain connections that begin with a request for a key. Their handlers
  * never wait for a disk, so few threads suffice, and each wake-up serves many of them.
+ *
+ * While the disk hangs, standby daemons take the new connections, for one request each, so that the
+ * node can still report what is wrong.
  */
 #include "node/http/exchange.h"
 
@@ -30,7 +33,7 @@
 /* Further connections go to the main daemon, which has more threads. */
 #define FRONT_CONNECTIONS_MAX 100
 
-enum daemon_kind { DAEMON_MAIN, DAEMON_TLS, DAEMON_FRONT };
+enum daemon_kind { DAEMON_MAIN, DAEMON_FRONT, DAEMON_STANDBY };
 
 static void on_connection(void *cls, struct MHD_Connection *connection, void **context,
                           enum MHD_ConnectionNotificationCode code)
@@ -71,6 +74,15 @@ static void on_front_connection(void *cls, struct MHD_Connection *connection, vo
     on_connection(s, connection, context, code);
 }
 
+static void *on_standby_uri(void *cls, const char *uri, struct MHD_Connection *connection)
+{
+    struct exchange *x = exchange_on_uri(cls, uri, connection);
+
+    if (x != NULL)
+        x->on_standby = true;
+    return x;
+}
+
 /* --- open, drain, close ----------------------------------------------------------------------- */
 
 /* Keeps escapes in place, as we decode keys ourselves: libmicrohttpd would cut them at %00. */
@@ -88,11 +100,11 @@ unsigned server_front_threads(void)
     return n < 1 ? 1 : n < N_THREADS ? (unsigned)n : N_THREADS;
 }
 
-static struct MHD_Daemon *start_daemon(struct server *s, enum daemon_kind kind)
+static struct MHD_Daemon *start_daemon(struct server *s, enum daemon_kind kind, bool tls)
 {
-    bool tls = kind == DAEMON_TLS, front = kind == DAEMON_FRONT;
+    bool front = kind == DAEMON_FRONT, standby = kind == DAEMON_STANDBY;
     MHD_NotifyConnectionCallback notify = front ? on_front_connection : on_connection;
-    unsigned n_threads = front ? server_front_threads() : s->opts.n_threads;
+    unsigned n_threads = front ? server_front_threads() : standby ? 1 : s->opts.n_threads;
     /* The limit is split among the threads, and one of them may get most of the connections. */
     unsigned never_reached = 2 * n_threads * s->opts.connections_max;
     struct MHD_OptionItem parser[] = {
@@ -113,7 +125,8 @@ static struct MHD_Daemon *start_daemon(struct server *s, enum daemon_kind kind)
     return MHD_start_daemon(
         MHD_USE_EPOLL_INTERNAL_THREAD | MHD_ALLOW_SUSPEND_RESUME | MHD_USE_ITC |
             MHD_USE_NO_LISTEN_SOCKET | (tls ? MHD_USE_TLS : 0),
-        0, NULL, NULL, exchange_on_request, s, MHD_OPTION_URI_LOG_CALLBACK, exchange_on_uri, s,
+        0, NULL, NULL, exchange_on_request, s, MHD_OPTION_URI_LOG_CALLBACK,
+        standby ? on_standby_uri : exchange_on_uri, s,
         MHD_OPTION_UNESCAPE_CALLBACK, keep_escapes, NULL, MHD_OPTION_NOTIFY_COMPLETED,
         exchange_on_completed, s, MHD_OPTION_NOTIFY_CONNECTION, notify, s,
         MHD_OPTION_THREAD_POOL_SIZE, n_threads, MHD_OPTION_CONNECTION_MEMORY_LIMIT,
@@ -122,10 +135,23 @@ static struct MHD_Daemon *start_daemon(struct server *s, enum daemon_kind kind)
         MHD_OPTION_END);
 }
 
-static struct MHD_Daemon *plain_daemon_for(struct server *s, int fd)
+/* Starts *daemon, unless it runs. Returns NULL if that fails. */
+static struct MHD_Daemon *ensure_daemon(struct server *s, struct MHD_Daemon **daemon,
+                                        enum daemon_kind kind, bool tls)
+{
+    if (*daemon == NULL && (*daemon = start_daemon(s, kind, tls)) == NULL && tls)
+        log_event(LOG_LEVEL_ERROR, "tls-failed", "reason=\"libmicrohttpd cannot start with TLS\"");
+    return *daemon;
+}
+
+static struct MHD_Daemon *daemon_for(struct server *s, int fd, bool tls)
 {
     char start[sizeof("DELETE /kv/")] = "";
 
+    if (s->opts.handler.is_stalled != NULL && s->opts.handler.is_stalled(s->opts.ctx))
+        return ensure_daemon(s, tls ? &s->tls_standby : &s->standby, DAEMON_STANDBY, tls);
+    if (tls)
+        return ensure_daemon(s, &s->tls_daemon, DAEMON_MAIN, true);
     if (s->front != NULL && atomic_load(&s->n_front) < FRONT_CONNECTIONS_MAX &&
         recv(fd, start, sizeof(start) - 1, MSG_PEEK) > 0 && strstr(start, " /kv/") != NULL)
         return s->front;
@@ -155,11 +181,8 @@ static void turn_away(struct server *s, int fd)
  */
 static void admit(struct server *s, int fd, bool tls, const struct sockaddr *sa, unsigned len)
 {
-    struct MHD_Daemon *daemon;
+    struct MHD_Daemon *daemon = daemon_for(s, fd, tls);
 
-    if (tls && s->tls_daemon == NULL && (s->tls_daemon = start_daemon(s, DAEMON_TLS)) == NULL)
-        log_event(LOG_LEVEL_ERROR, "tls-failed", "reason=\"libmicrohttpd cannot start with TLS\"");
-    daemon = tls ? s->tls_daemon : plain_daemon_for(s, fd);
     if (daemon != NULL && conns_have_room(s->conns, s->opts.connections_max))
         hand_over(s, daemon, fd, sa, len);
     else if (tls)
@@ -219,9 +242,9 @@ int server_open(const struct server_opts *opts, struct server **out, struct err 
         err_set(err, r, "cannot start the server: %s", strerror(-r));
         goto fail;
     }
-    s->daemon = start_daemon(s, DAEMON_MAIN);
+    s->daemon = start_daemon(s, DAEMON_MAIN, false);
     if (s->daemon != NULL && opts->has_front)
-        s->front = start_daemon(s, DAEMON_FRONT);
+        s->front = start_daemon(s, DAEMON_FRONT, false);
     if (s->daemon == NULL || (opts->has_front && s->front == NULL)) {
         r = err_set(err, -ENOMEM, "cannot start the server: %s", strerror(errno));
         goto fail;
@@ -278,6 +301,15 @@ void server_drain(struct server *s, unsigned timeout_s)
     pthread_mutex_unlock(&s->lock);
 }
 
+static void stop_daemons(struct server *s)
+{
+    struct MHD_Daemon *all[] = {s->daemon, s->front, s->tls_daemon, s->standby, s->tls_standby};
+
+    for (size_t i = 0; i < sizeof(all) / sizeof(all[0]); i++)
+        if (all[i] != NULL)
+            MHD_stop_daemon(all[i]);
+}
+
 void server_close(struct server *s)
 {
     if (s == NULL)
@@ -291,11 +323,7 @@ void server_close(struct server *s)
             pthread_cond_wait(&s->released, &s->lock);
         await_answers_locked(s);
         pthread_mutex_unlock(&s->lock);
-        MHD_stop_daemon(s->daemon);
-        if (s->front != NULL)
-            MHD_stop_daemon(s->front);
-        if (s->tls_daemon != NULL)
-            MHD_stop_daemon(s->tls_daemon);
+        stop_daemons(s);
     }
     listener_free(s->opts.listener);
     conns_free(s->conns);

@@ -44,6 +44,11 @@ struct server_handler {
      * that belongs to the request. Never called while end() still owes a reply.
      */
     void (*gone)(void *ctx, struct exchange *x);
+    /*
+     * True while the disk hangs, and perhaps all the server's threads with it. New connections then
+     * go to a standby thread: see exchange_may_block(). Any thread; must not block. May be NULL.
+     */
+    bool (*is_stalled)(void *ctx);
 };
 
 struct server_opts {
@@ -100,6 +105,7 @@ void exchange_header_list(const struct exchange *x, const char *name, struct buf
 uint64_t exchange_body_length(const struct exchange *x);
 bool exchange_has_length(const struct exchange *x); /* Content-Length or chunked was given */
 bool exchange_is_tls(const struct exchange *x);
+bool exchange_may_block(const struct exchange *x); /* false: the handler must not use the disk */
 uint64_t exchange_started_us(const struct exchange *x);
 unsigned exchange_connections(const struct exchange *x); /* open connections of its server */
 /* Call before refusing x for lack of room: closes slow transfers to make some. Any thread. */

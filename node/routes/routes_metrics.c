@@ -13,7 +13,7 @@ static void write_store(struct service *s, struct buf *out)
 
     prom_gauge(out, "kvfs_store_healthy", "Whether the store could last be written and synced.",
                watch_state(s->watch) == 0);
-    if (s->store->ops->stats(s->store, &st) != 0)
+    if (service_is_stalled(s) || s->store->ops->stats(s->store, &st) != 0)
         return;
     prom_gauge(out, "kvfs_store_keys", "Keys and tombstones in the store (an estimate).",
                (double)st.n_keys);

@@ -18,7 +18,7 @@ static void add_store(struct json *j, struct service *s)
     struct store_stats st;
 
     field_text(j, "store", s->store->ops->kind);
-    if (s->store->ops->stats(s->store, &st) != 0)
+    if (service_is_stalled(s) || s->store->ops->stats(s->store, &st) != 0)
         return;
     field_number(j, "keys", st.n_keys);
     field_number(j, "bytes", st.n_bytes);

@@ -186,6 +186,10 @@ static void on_begin(void *ctx, struct exchange *x)
         reply_problem(x, 503, DISPLACED_TEXT);
         return;
     }
+    if (r->route == ROUTE_REPLICA && !exchange_may_block(x)) {
+        reply_problem(x, 503, "this node's disk or store hangs");
+        return;
+    }
     t = r->begin(s, x, rest);
     if (t != NULL)
         t->grant = grant;
@@ -230,7 +234,17 @@ static void on_gone(void *ctx, struct exchange *x)
         t->ops->free(t);
 }
 
-const struct server_handler service_handler = {on_begin, on_part, on_end, on_gone};
+bool service_is_stalled(const struct service *s)
+{
+    return s->watch != NULL && watch_is_stalled(s->watch);
+}
+
+static bool is_stalled(void *ctx)
+{
+    return service_is_stalled(ctx);
+}
+
+const struct server_handler service_handler = {on_begin, on_part, on_end, on_gone, is_stalled};
 
 /* --- for the routes --------------------------------------------------------------------------- */
 

@@ -101,6 +101,7 @@ typedef struct task *route_begin_fn(struct service *s, struct exchange *x, struc
 
 /* The server's handler; its ctx is a struct service. */
 extern const struct server_handler service_handler;
+bool service_is_stalled(const struct service *s); /* any call of its store may hang */
 
 /*
  * Returns a zeroed task of `size` bytes, which starts with a struct task. If out of memory, replies

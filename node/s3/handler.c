@@ -255,7 +255,7 @@ static void on_gone(void *ctx, struct exchange *x)
 
 void s3_serve(struct s3 *s3, struct server_opts *opts)
 {
-    opts->handler = (struct server_handler){on_begin, on_part, on_end, on_gone};
+    opts->handler = (struct server_handler){on_begin, on_part, on_end, on_gone, NULL};
     opts->ctx = s3;
     opts->problem = s3_problem;
     opts->n_threads = server_front_threads(); /* the handlers never wait */

@@ -6,6 +6,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <fts.h>
 #include <libgen.h>
 #include <pthread.h>
 #include <stdio.h>
@@ -167,6 +168,38 @@ int data_dir_probe(const char *dir)
     (void)unlinkat(fd, PROBE_NAME, 0);
     close(fd);
     return err;
+}
+
+/* RocksDB keeps its old text logs as LOG.old.*. */
+static bool is_never_read(const char *name)
+{
+    return strcmp(name, "lost+found") == 0 || span_has_prefix(span_str(name), span_str("LOG.old."));
+}
+
+int data_dir_check_access(const char *dir, const char *name, struct err *why)
+{
+    const FTSENT *file;
+    struct stat st;
+    char *top;
+    FTS *walk;
+    int ret;
+
+    if (asprintf(&top, "%s/%s", dir, name) < 0)
+        return -ENOMEM;
+    walk = fts_open((char *[]){top, NULL}, FTS_PHYSICAL | FTS_COMFOLLOW | FTS_NOCHDIR | FTS_NOSTAT,
+                    NULL);
+    ret = walk != NULL ? 0 : -ENOMEM;
+    while (ret == 0 && (file = fts_read(walk)) != NULL)
+        if (faccessat(AT_FDCWD, file->fts_path, R_OK | W_OK, AT_EACCESS) < 0 && errno == EACCES &&
+            !is_never_read(file->fts_name) && stat(file->fts_path, &st) == 0)
+            ret = err_set(why, -EACCES,
+                          "no permission for %s, which belongs to uid %u: run 'chown -R %u' on "
+                          "the data directory",
+                          file->fts_path + strlen(dir) + 1, st.st_uid, geteuid());
+    if (walk != NULL)
+        fts_close(walk);
+    free(top);
+    return ret;
 }
 
 /*

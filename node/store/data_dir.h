@@ -32,6 +32,11 @@ int data_dir_write(int dir_fd, const char *name, const char *text);
 bool data_dir_is_removed(int fd, const char *path);
 /* Creates, syncs and removes a small file in dir. 0 or -errno. */
 int data_dir_probe(const char *dir);
+/*
+ * Checks that this process may read and write all of dir/name. Blocks for each file. Returns 0,
+ * -ENOMEM, or -EACCES with one such file in why.
+ */
+int data_dir_check_access(const char *dir, const char *name, struct err *why);
 /* Makes the names in the directory durable. */
 int data_dir_sync(const char *dir, struct err *err);
 

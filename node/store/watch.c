@@ -80,11 +80,16 @@ void watch_free(struct watch *w)
     free(w);
 }
 
-int watch_state(struct watch *w)
+bool watch_is_stalled(struct watch *w)
 {
     uint64_t begun = atomic_load(&w->begun_us);
 
-    if (begun != 0 && w->clock->mono_us(w->clock) - begun > WATCH_STUCK_US)
+    return begun != 0 && w->clock->mono_us(w->clock) - begun > WATCH_STUCK_US;
+}
+
+int watch_state(struct watch *w)
+{
+    if (watch_is_stalled(w))
         return -ETIMEDOUT;
     return w->store->ops->damage(w->store, NULL) < 0 ? -EBADMSG : atomic_load(&w->state);
 }
@@ -96,7 +101,8 @@ int watch_explain(struct watch *w, struct err *why)
     if (err == -EBADMSG)
         err_set(why, err, "it is damaged");
     else if (err == -ETIMEDOUT)
-        err_set(why, err, "a write has not come back for %u s", WATCH_STUCK_US / 1000000);
+        err_set(why, err, "its disk or store hangs: a write has taken over %u s",
+                WATCH_STUCK_US / 1000000);
     else if (err < 0)
         store_explain(w->store, err, why);
     return err;

@@ -23,6 +23,7 @@ void watch_free(struct watch *w); /* joins the thread; waits for a probe under w
  * or the error of the last probe. Does not block on the disk.
  */
 int watch_state(struct watch *w);
+bool watch_is_stalled(struct watch *w); /* a probe hangs; takes no lock */
 /* As watch_state(); if that is not 0, stores the reason in why. */
 int watch_explain(struct watch *w, struct err *why);
 /* Returns since when the store has been healthy, or has not been (monotonic). */

@@ -53,6 +53,8 @@ struct disk {
     atomic_int probed;     /* result of the last probe */
     atomic_bool worked;    /* a probe has succeeded since the store was opened */
     atomic_uint n_refused; /* tends in a row that found that reopening would help */
+    pthread_mutex_t denied_lock;
+    struct err denied; /* denied_lock; names a file that this process may not use, or is empty */
 
     struct block_queue *queue;
     pthread_rwlock_t pack_readers;   /* shared from the lookup of a block to the end of its read */

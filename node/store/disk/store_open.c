@@ -44,6 +44,7 @@ void disk_close(struct store *base)
     if (s->lock_fd >= 0)
         close(s->lock_fd);
     block_queue_free(s->queue);
+    pthread_mutex_destroy(&s->denied_lock);
     pthread_rwlock_destroy(&s->pack_readers);
     free(s->dir);
     free(s);
@@ -264,6 +265,7 @@ static int disk_new(const char *dir, enum store_fsync mode, struct disk **out)
     }
     s->base.ops = &disk_ops;
     s->mode = mode;
+    pthread_mutex_init(&s->denied_lock, NULL);
     s->pack_readers = (pthread_rwlock_t)PTHREAD_RWLOCK_WRITER_NONRECURSIVE_INITIALIZER_NP;
     s->lock_fd = s->db_fd = -1;
     *out = s;

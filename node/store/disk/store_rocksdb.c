@@ -717,6 +717,29 @@ static int probe_values(const struct disk *s)
     return err;
 }
 
+/* A run as root leaves files that the usual user cannot read, although new writes succeed. */
+static int probe_access(struct disk *s)
+{
+    struct err denied = {0};
+    int err = data_dir_check_access(s->dir, "db", &denied);
+
+    if (err == 0)
+        err = data_dir_check_access(s->dir, "values", &denied);
+    pthread_mutex_lock(&s->denied_lock);
+    s->denied = denied;
+    pthread_mutex_unlock(&s->denied_lock);
+    return err;
+}
+
+static void disk_explain(struct store *base, struct err *out)
+{
+    struct disk *s = disk_of(base);
+
+    pthread_mutex_lock(&s->denied_lock);
+    *out = s->denied;
+    pthread_mutex_unlock(&s->denied_lock);
+}
+
 static int disk_probe(struct store *base)
 {
     struct disk *s = disk_of(base);
@@ -729,6 +752,8 @@ static int disk_probe(struct store *base)
                   log_text(s->dir));
     }
     err = disk_state_put(base, "probe", span_str("ok"));
+    if (err == 0 && !atomic_load(&s->worked))
+        err = probe_access(s);
     if (err == 0)
         err = high_water_sync(s->high_water);
     if (err == 0)
@@ -826,6 +851,7 @@ const struct store_ops disk_ops = {
     .state_put = disk_state_put,
     .stats = disk_stats,
     .probe = disk_probe,
+    .explain = disk_explain,
     .tend = disk_tend,
     .damage = disk_damage,
     .stuck = disk_stuck,
