@@ -7,6 +7,7 @@
 #include "common/base/clock.h"
 #include "common/ring/displacement.h"
 #include "ctl/ring/transition.h"
+#include "ctl/status/hosts.h"
 
 #define ANNOUNCE_TIMEOUT_MS 2000u
 #define RESUME_LIMIT_US 15000000u
@@ -362,11 +363,14 @@ int change_run(struct ctl *ctl, struct layout_change *wanted, struct err *err)
     struct change c = {.ctl = ctl, .wanted = wanted};
     bool dry_run = has_option(&c, "dry-run");
     int rc = prepare(&c, err);
+    struct err risk;
 
     if (rc == 0)
         rc = make_plan(&c, err);
     if (rc == 0 && !ctl->json)
         rc = print_plan(&c);
+    if (rc == 0 && hosts_find_risk(c.next, &risk))
+        output_warn("After this change, %s. " SHARED_HOST_ADVICE, risk.msg);
     if (rc == 0 && !has_option(&c, "force"))
         rc = check_outcome(&c, err);
     if (rc == 0 && !dry_run)

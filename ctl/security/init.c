@@ -7,12 +7,14 @@
 
 #include "common/base/text.h"
 #include "common/base/token.h"
+#include "common/ring/address.h"
 #include "common/ring/config.h"
 #include "ctl/base/command.h"
 #include "ctl/base/new_file.h"
 #include "ctl/base/operand.h"
 #include "ctl/base/output.h"
 #include "ctl/security/authority.h"
+#include "ctl/status/hosts.h"
 
 #define REPLICATION_FACTOR_DEFAULT 3U
 
@@ -35,22 +37,71 @@ static int make_token(struct new_file *file, char hash_text[TOKEN_HASH_TEXT_SIZE
     return 0;
 }
 
-static int add_node(struct buf *out, char *operand, struct err *err)
-{
+struct founder {
     struct node_change node;
+    char *host;
+};
 
-    if (operand_node(operand, true, &node, err) != EXIT_OK ||
-        authority_check_name(node.id, err) < 0)
+static int parse_founder(char *operand, struct founder *out, struct err *err)
+{
+    uint16_t port;
+
+    if (operand_node(operand, true, &out->node, err) != EXIT_OK ||
+        authority_check_name(out->node.id, err) < 0)
         return EXIT_USAGE;
-    buf_addf(out, "    {\"id\": \"%s\", \"addr\": \"%s\"", node.id, node.addr);
-    if (node.zone != NULL && node.zone[0] != '\0') {
-        buf_add_str(out, ", \"zone\": ");
-        json_text(&(struct json){.out = out}, node.zone);
+    return config_split_addr(out->node.addr, &out->host, &port, err);
+}
+
+/* Nodes that share one of several hosts get one zone: the first that was given, or the host. */
+static const char *default_zone(const struct founder *all, unsigned n, const char *host)
+{
+    const char *given = NULL, *name = NULL;
+    unsigned n_on_host = 0;
+
+    for (const struct founder *f = all; f < all + n; f++) {
+        if (!hosts_are_same(f->host, host))
+            continue;
+        if (n_on_host++ == 0)
+            name = f->host;
+        if (given == NULL)
+            given = f->node.zone;
     }
-    if (node.weight > 0)
-        buf_addf(out, ", \"weight\": %.15g", node.weight);
+    if (n_on_host <= 1 || n_on_host == n)
+        return "";
+    return given != NULL ? given : name;
+}
+
+static void add_node(struct buf *out, const struct node_change *node, const char *zone)
+{
+    buf_addf(out, "    {\"id\": \"%s\", \"addr\": \"%s\"", node->id, node->addr);
+    if (zone[0] != '\0') {
+        buf_add_str(out, ", \"zone\": ");
+        json_text(&(struct json){.out = out}, zone);
+    }
+    if (node->weight > 0)
+        buf_addf(out, ", \"weight\": %.15g", node->weight);
     buf_u8(out, '}');
-    return 0;
+}
+
+static int add_nodes(struct buf *out, char **operands, unsigned n, struct err *err)
+{
+    struct founder *all = calloc(n, sizeof(*all));
+    int rc = 0;
+
+    if (all == NULL)
+        return -ENOMEM;
+    for (unsigned i = 0; i < n && rc == 0; i++)
+        rc = parse_founder(operands[i], &all[i], err);
+    for (unsigned i = 0; i < n && rc == 0; i++) {
+        const char *zone = all[i].node.zone;
+
+        add_node(out, &all[i].node, zone != NULL ? zone : default_zone(all, n, all[i].host));
+        buf_add_str(out, i + 1 < n ? ",\n" : "\n");
+    }
+    for (unsigned i = 0; i < n; i++)
+        free(all[i].host);
+    free(all);
+    return rc;
 }
 
 /* Also sets ctl->cfg. */
@@ -61,10 +112,8 @@ static int make_config(struct ctl *ctl, const char *admin_hash, struct buf *out,
     int rc = ctl_option_number(ctl, "replication-factor", n, &factor, err);
 
     buf_add_str(out, "{\n  \"nodes\": [\n");
-    for (unsigned i = 1; i <= n && rc == 0; i++) {
-        rc = add_node(out, ctl->operands[i], err);
-        buf_add_str(out, i < n ? ",\n" : "\n");
-    }
+    if (rc == 0)
+        rc = add_nodes(out, ctl->operands + 1, n, err);
     if (rc != 0)
         return rc;
     buf_addf(out,
@@ -180,6 +229,7 @@ static int run(struct ctl *ctl, struct err *err)
     const char *dir = ctl->operands[0];
     size_t n_files = N_SHARED + 2 * (ctl->n_operands - 1);
     struct new_file *files = calloc(n_files, sizeof(*files));
+    struct err risk;
     int rc;
 
     if (files == NULL)
@@ -193,6 +243,8 @@ static int run(struct ctl *ctl, struct err *err)
         rc = ctl->json ? print_json(ctl->cfg, files) : print_table(ctl->cfg, dir);
     else if (rc == -EEXIST)
         err_wrap(err, rc, "nothing was written");
+    if (rc == 0 && hosts_find_risk(ctl->cfg->layout, &risk))
+        output_warn("%s. " SHARED_HOST_ADVICE, risk.msg);
     new_files_fini(files, n_files);
     free(files);
     return rc;
@@ -203,7 +255,8 @@ const struct command init_command = {
     .operands = "DIR ID=HOST:PORT...",
     .summary = "Create the files for a new, secured cluster.",
     .details = "Writes cluster.json, certificates and tokens to DIR, and prints which files each "
-               "machine needs. Existing files are never overwritten. " OPERAND_NODE_HELP,
+               "machine needs. Existing files are never overwritten. " OPERAND_NODE_HELP
+               " By default, nodes that share one of several hosts get one zone.",
     .example = "cluster kv1=10.0.0.1:8081 kv2=10.0.0.2:8081 kv3=10.0.0.3:8081",
     .n_operands_min = 2,
     .n_operands_max = UINT_MAX,

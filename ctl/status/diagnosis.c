@@ -10,6 +10,7 @@
 #include "common/client/round/cluster_time.h"
 #include "common/ring/balance.h"
 #include "ctl/base/output.h"
+#include "ctl/status/hosts.h"
 
 #define MINUTE_S 60
 #define HOUR_S 3600
@@ -58,6 +59,7 @@ static const struct advice clock_skew = {
     "clock_skew", "Correct its clock, and keep all clocks synchronized with NTP."};
 static const struct advice exposed = {"exposed",
                                       "Turn on TLS and tokens: see docs/operations/security.md."};
+static const struct advice shared_host = {"shared_host", SHARED_HOST_ADVICE};
 static const struct advice mixed_versions = {"mixed_versions",
                                              "Update the older nodes, one at a time."};
 static const struct advice old_format = {
@@ -246,6 +248,7 @@ int diagnosis_init(struct diagnosis *d, const struct layout *l, const struct nod
 {
     bool *voting = calloc(l->n_nodes, sizeof(bool));
     struct buf problems = {0};
+    struct err risk;
 
     *d = (struct diagnosis){.may_stop = calloc(l->n_nodes, sizeof(bool)), .may_stop_any = true};
     if (voting == NULL || d->may_stop == NULL) {
@@ -268,6 +271,8 @@ int diagnosis_init(struct diagnosis *d, const struct layout *l, const struct nod
     check_versions(&problems, reports, l->n_nodes);
     check_schedule(&problems, reports, l->n_nodes);
     check_quotas(&problems, reports, l->n_nodes);
+    if (hosts_find_risk(l, &risk))
+        add(&problems, shared_host, NULL, "%s", risk.msg);
     if (check_balance(&problems, l) < 0)
         problems.err = -ENOMEM;
     free(voting);

@@ -1,0 +1,67 @@
+/* hosts.c - compares the hosts within each replica set. */
+#include "ctl/status/hosts.h"
+
+#include <arpa/inet.h>
+#include <strings.h>
+
+#include "common/ring/address.h"
+
+static bool is_loopback(const char *host)
+{
+    struct in6_addr v6;
+    struct in_addr v4;
+
+    if (inet_pton(AF_INET, host, &v4) == 1)
+        return ntohl(v4.s_addr) >> IN_CLASSA_NSHIFT == IN_LOOPBACKNET;
+    if (inet_pton(AF_INET6, host, &v6) == 1)
+        return IN6_IS_ADDR_LOOPBACK(&v6);
+    return strcasecmp(host, "localhost") == 0;
+}
+
+bool hosts_are_same(const char *a, const char *b)
+{
+    return address_hash(a, 0) == address_hash(b, 0) || (is_loopback(a) && is_loopback(b));
+}
+
+static bool needs_several(const struct ring *ring, const bool *on_host)
+{
+    unsigned n_replicas = ring_n_replicas(ring);
+
+    for (uint32_t set = 0; set < ring_n_sets(ring); set++) {
+        unsigned n = 0;
+
+        for (unsigned i = 0; i < n_replicas; i++)
+            n += on_host[ring_set(ring, set)[i]];
+        if (n > 1 && n_replicas - n < ring_majority(ring))
+            return true;
+    }
+    return false;
+}
+
+bool hosts_find_risk(const struct layout *l, struct err *why)
+{
+    const struct ring *ring = l->target != NULL ? l->target : l->ring;
+    bool seen[LAYOUT_NODES_MAX] = {0};
+    struct err names = {0};
+
+    for (unsigned first = 0; first < l->n_nodes; first++) {
+        const char *host = l->nodes[first].host;
+        bool on_host[LAYOUT_NODES_MAX] = {0};
+        unsigned n = 0;
+
+        if (seen[first] || !ring_has(ring, first))
+            continue;
+        for (unsigned i = first; i < l->n_nodes; i++) {
+            on_host[i] = ring_has(ring, i) && hosts_are_same(host, l->nodes[i].host);
+            seen[i] |= on_host[i];
+            n += on_host[i];
+        }
+        if (n > 1 && n < ring_n_members(ring) && needs_several(ring, on_host))
+            err_set(&names, 0, "%s%s%s", names.msg, names.msg[0] != '\0' ? " or " : "", host);
+    }
+    if (names.msg[0] == '\0')
+        return false;
+    err_set(why, 0, "some keys have several replicas on the same host, and no quorum without %s",
+            names.msg);
+    return true;
+}
