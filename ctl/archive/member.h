@@ -12,6 +12,8 @@
 /* Headers of their own, which older programs pass over. */
 #define DIGESTS_XATTR "kvfs.digests"
 #define ABOVE_XATTR "kvfs.above"
+#define SETTINGS_XATTR "kvfs.settings"
+#define SETTINGS_LEN_MAX (384u << 10) /* libarchive reads no header over 1 MiB */
 #define TAR_BLOCK_LEN 512u
 #define TRAILER_MAGIC "kvfs backup xxh3="
 #define NS_PER_S 1000000000
@@ -24,8 +26,9 @@ struct tar_member {
     struct span copy_of; /* of a hard link: the key of an earlier member, which has all the rest */
     /* What S3 knows of the value: more attributes, of which the last is the seal. May be empty. */
     struct span digests;
-    bool is_above;    /* a directory that is no part of the backup, but has its keys inside */
-    struct span lost; /* unless empty, names something of the member that a key cannot have */
+    bool is_above;        /* a directory that is no part of the backup, but has its keys inside */
+    struct span lost;     /* unless empty, names something of the member that a key cannot have */
+    struct span settings; /* of the cluster, in the first member of a full backup; else empty */
 };
 
 /* True for the attributes that users can set. Others are bookkeeping of one cluster. */

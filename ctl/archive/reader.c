@@ -189,6 +189,8 @@ static int decode_member(struct reader *r, struct archive_entry *entry, struct s
         return rc == -EBADMSG ? corrupt(r, "bad " MEMBER_XATTR) : rc;
     m->is_above =
         key_is_marker(m->key) && m->rec.size == 0 && find_xattr(entry, ABOVE_XATTR, &text);
+    if (find_xattr(entry, SETTINGS_XATTR, &text))
+        m->settings = text;
     if (find_xattr(entry, DIGESTS_XATTR, &text)) {
         rc = digests_decode(text, &r->digests);
         m->digests = buf_span(&r->digests);

@@ -30,6 +30,7 @@ struct writer {
     enum { BETWEEN_KEYS, IN_KEY, ENDED } state;
     uint64_t offset, size; /* of the current member's data */
     uint64_t n_spare;
+    struct span settings; /* until they are written */
     struct buf text;
     struct buf last_key;
     struct link_table first_names; /* by group: the path with its NUL, and the key */
@@ -90,6 +91,11 @@ int writer_new(FILE *file, struct err *err, struct writer **out)
     }
     *out = w;
     return 0;
+}
+
+void writer_set_settings(struct writer *w, struct span text)
+{
+    w->settings = text;
 }
 
 /* --- headers ---------------------------------------------------------------------------------- */
@@ -285,6 +291,9 @@ int writer_begin_key(struct writer *w, const struct writer_key *k)
         return rc;
     if (k->is_above)
         archive_entry_xattr_add_entry(w->entry, ABOVE_XATTR, "1", 1);
+    if (w->settings.len > 0)
+        archive_entry_xattr_add_entry(w->entry, SETTINGS_XATTR, w->settings.data, w->settings.len);
+    w->settings = (struct span){0};
     w->state = IN_KEY;
     return check(w, archive_write_header(w->archive, w->entry));
 }

@@ -22,6 +22,8 @@ struct writer_key {
 
 /* `file` and `err`, which explains the failure of any call, must outlive the writer. */
 int writer_new(FILE *file, struct err *err, struct writer **out);
+/* Has the first key's member carry this text as SETTINGS_XATTR. Borrows it until then. */
+void writer_set_settings(struct writer *w, struct span text);
 /* Keys come in byte order, each with its data in order of offset, and then writer_end_key(). */
 int writer_begin_key(struct writer *w, const struct writer_key *k);
 int writer_data(struct writer *w, uint64_t offset, struct span bytes);

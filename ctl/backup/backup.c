@@ -2,9 +2,11 @@
 #include <inttypes.h>
 
 #include "common/base/window.h"
+#include "ctl/archive/member.h"
 #include "ctl/backup/destination.h"
 #include "ctl/backup/download.h"
 #include "ctl/backup/markers.h"
+#include "ctl/backup/settings.h"
 #include "ctl/backup/source.h"
 #include "ctl/base/output.h"
 
@@ -227,8 +229,31 @@ static int each_page(struct backup *b, int (*visit)(struct backup *b))
     return rc;
 }
 
+/* The keys matter more than the settings, so the backup goes on without these if it must. */
+static int save_settings(struct backup *b, struct settings *settings, struct buf *text)
+{
+    enum read_from from = b->source.kind == SOURCE_SALVAGE ? READ_ONE : READ_MAJORITY;
+    struct err why = {0};
+
+    if (b->source.kind == SOURCE_SALVAGE) { /* the format is unknown until a node has responded */
+        (void)source_next_page(&b->source, b->source.prefix, 1, &b->page, &why);
+        cut_page_fini(&b->page);
+    }
+    if (settings_read(b->source.cluster, from, settings, &why) < 0)
+        output_warn("the archive may lack quotas and the snapshot schedule: %s", why.msg);
+    if (settings_encode(text, settings) < 0)
+        return -ENOMEM;
+    if (text->len <= SETTINGS_LEN_MAX)
+        writer_set_settings(b->to.writer, buf_span(text));
+    else
+        settings_warn(settings, "the quotas' prefixes are too long for an archive");
+    return 0;
+}
+
 static int write_archive(struct backup *b, FILE *file)
 {
+    struct settings settings = {0};
+    struct buf settings_text = {0};
     int rc;
 
     b->to.cluster = b->source.cluster;
@@ -236,6 +261,8 @@ static int write_archive(struct backup *b, FILE *file)
     b->to.writer = NULL;
     rc = writer_new(file, b->to.err, &b->to.writer);
     window_init(&b->window, NULL, N_READS, 0);
+    if (rc == 0 && b->source.prefix.len == 0)
+        rc = save_settings(b, &settings, &settings_text);
     if (rc == 0 && b->to.progress->visible)
         rc = each_page(b, measure_page);
     if (rc == 0)
@@ -246,7 +273,11 @@ static int write_archive(struct backup *b, FILE *file)
         rc = source_complete(&b->source, save_late, b, b->to.err);
     if (rc == 0)
         rc = writer_finish(b->to.writer);
+    if (rc == 0 && b->to.progress->n_keys == 0)
+        settings_warn(&settings, "an archive without keys cannot hold it");
     writer_free(b->to.writer);
+    settings_fini(&settings);
+    buf_fini(&settings_text);
     return rc;
 }
 
@@ -351,7 +382,8 @@ const struct command backup_command = {
     .operands = "FILE|-",
     .summary = "Save the keys to a tar archive.",
     .details = "The archive contains all keys as they were at one instant, and the cluster stays "
-               "in use. An existing FILE is replaced only by a complete archive.",
+               "in use. Without --prefix, it also has the quotas and the snapshot schedule. "
+               "An existing FILE is replaced only by a complete archive.",
     .example = "--prefix team/ team.tar",
     .n_operands_min = 1,
     .n_operands_max = 1,

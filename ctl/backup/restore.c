@@ -24,6 +24,7 @@
 #include "common/proto/rename_note.h"
 #include "ctl/archive/link_table.h"
 #include "ctl/backup/markers.h"
+#include "ctl/backup/settings.h"
 #include "ctl/backup/upload.h"
 #include "ctl/base/connection.h"
 #include "ctl/base/output.h"
@@ -60,6 +61,8 @@ struct restore {
     /* By the hash of a key outside the prefix: the first link to it inside, which gets the file. */
     struct link_table stand_ins;
     bool copies_links; /* the user was told that the cluster has no hard links */
+    struct settings settings;
+    struct settings_outcome applied;
     struct window window;
     struct key_write writes[N_WRITES];
 };
@@ -435,6 +438,14 @@ static uint64_t file_size(int fd)
     return fstat(fd, &st) == 0 && S_ISREG(st.st_mode) ? (uint64_t)st.st_size : 0;
 }
 
+static int note_settings(struct restore *r, const struct tar_member *m)
+{
+    int rc = m->settings.len > 0 ? settings_decode(m->settings, &r->settings) : 0;
+
+    return rc < 0 ? err_set(r->from.err, rc, "the archive's " SETTINGS_XATTR ": %s", strerror(-rc))
+                  : 0;
+}
+
 static int each_member(struct restore *r, int fd,
                        int (*visit)(struct restore *r, const struct tar_member *m))
 {
@@ -449,7 +460,9 @@ static int each_member(struct restore *r, int fd,
         return rc;
     window_init(&r->window, NULL, N_WRITES, WRITE_BYTES_MAX);
     while (rc == 0 && (rc = reader_next(r->from.reader, &m)) == 1) {
-        rc = visit(r, &m);
+        rc = note_settings(r, &m);
+        if (rc == 0)
+            rc = visit(r, &m);
         progress->done = reader_position(r->from.reader);
         progress_update(progress);
     }
@@ -482,6 +495,11 @@ static int report(const struct ctl *ctl, const struct restore *r, const char *ve
         progress_print(r->from.progress, stdout, verb);
         if (r->n_expired > 0)
             printf("Left out %" PRIu64 " keys that have expired since.\n", r->n_expired);
+        if (r->applied.n_quotas > 0)
+            printf("Restored %zu quota%s.\n", r->applied.n_quotas,
+                   r->applied.n_quotas > 1 ? "s" : "");
+        if (r->applied.schedule)
+            puts("Restored the snapshot schedule.");
         return 0;
     }
     json_begin(&j, '{');
@@ -491,6 +509,10 @@ static int report(const struct ctl *ctl, const struct restore *r, const char *ve
         field_number(&j, "expired", r->n_expired);
     if (r->n_incomplete > 0)
         field_number(&j, "incomplete", r->n_incomplete);
+    if (r->applied.n_quotas > 0 || r->applied.schedule)
+        field_number(&j, "settings_restored", r->applied.n_quotas + r->applied.schedule);
+    if (r->applied.n_skipped > 0)
+        field_number(&j, "settings_skipped", r->applied.n_skipped);
     json_end(&j, '}');
     return output_json(stdout, &j);
 }
@@ -534,7 +556,10 @@ static int run_restore(struct ctl *ctl, struct err *err)
     r.from.cluster = ctl->cluster;
     if (rc == 0)
         rc = restore_archive(&r, ctl->operands[0], fd);
+    if (rc == 0 && r.prefix.len == 0) /* last, because the saved keys may exceed a quota */
+        r.applied = settings_restore(ctl->cluster, &r.settings);
     close(fd);
+    settings_fini(&r.settings);
     link_table_fini(&r.stand_ins);
     cut_page_fini(&r.above);
     buf_fini(&r.vestiges);
@@ -559,6 +584,7 @@ static int run_verify(struct ctl *ctl, struct err *err)
         return fd;
     rc = each_member(&r, fd, verify_member);
     close(fd);
+    settings_fini(&r.settings);
     return rc < 0 ? rc : report(ctl, &r, "Verified");
 }
 
@@ -567,7 +593,8 @@ const struct command restore_command = {
     .operands = "FILE|-",
     .summary = "Load a backup or another tar archive.",
     .details = "FILE is verified before anything is written; standard input is verified as it is "
-               "read. Each key is restored completely or not at all, and no key is deleted.",
+               "read. Each key is restored completely or not at all, and no key is deleted. "
+               "A new cluster also gets the quotas and the snapshot schedule of a full backup.",
     .example = "--overwrite team.tar",
     .n_operands_min = 1,
     .n_operands_max = 1,

@@ -16,12 +16,14 @@
 #include "common/proto/keypath.h"
 #include "ctl/archive/reader.h"
 #include "ctl/archive/writer.h"
+#include "ctl/backup/settings.h"
 
 enum { USTAR_SIZE = 124, USTAR_SUM = 148, USTAR_TYPE = 156, USTAR_LINK = 157, USTAR_MAGIC = 257 };
 
 static void decode_record(struct span fields)
 {
     struct buf bytes = {0}, text = {0}, again = {0};
+    struct settings settings = {0};
     struct tar_member m;
 
     (void)member_decode(fields, &bytes, &m);
@@ -35,6 +37,12 @@ static void decode_record(struct span fields)
     base64_encode(&text, fields);
     if (digests_decode(buf_span(&text), &bytes) == 0)
         CLAIM(span_eq(buf_span(&bytes), fields) && xattr_find(fields, SEAL_ATTR, NULL));
+    buf_clear(&again);
+    if (settings_decode(buf_span(&text), &settings) == 0) {
+        CLAIM(settings_encode(&again, &settings) == 0);
+        CLAIM(again.len == 0 || settings_decode(buf_span(&again), &settings) == 0);
+    }
+    settings_fini(&settings);
     buf_fini(&bytes);
     buf_fini(&text);
     buf_fini(&again);

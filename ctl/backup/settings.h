@@ -1,0 +1,38 @@
+/* settings.h - the quotas and the snapshot schedule, which a full backup keeps beside the keys. */
+#ifndef KVFS_CTL_BACKUP_SETTINGS_H
+#define KVFS_CTL_BACKUP_SETTINGS_H
+
+#include "common/cluster/cluster.h"
+#include "common/proto/snapshot/catalog.h"
+#include "common/proto/usage/usage_table.h"
+
+/* {0} is none. */
+struct settings {
+    uint32_t keep[N_TIERS]; /* as in the catalog */
+    struct usage_table quotas;
+};
+
+void settings_fini(struct settings *s);
+/* Appends the value of SETTINGS_XATTR; nothing if there are no settings. 0 or -ENOMEM. */
+int settings_encode(struct buf *out, const struct settings *s);
+/* Replaces *out. 0, -EBADMSG, -EPROTO or -ENOMEM. */
+int settings_decode(struct span text, struct settings *out);
+
+/* Reads the cluster's settings with any token. Blocks. The caller finishes *out in any case. */
+int settings_read(struct cluster *c, enum read_from from, struct settings *out, struct err *why);
+/* Prints each setting to stderr, as left out for this reason. */
+void settings_warn(const struct settings *s, const char *reason);
+
+struct settings_outcome {
+    size_t n_quotas; /* applied */
+    bool schedule;   /* applied */
+    size_t n_skipped;
+};
+/*
+ * Applies the quotas if the cluster has never had any, and likewise the schedule: an old limit
+ * could stop writers, and an old schedule delete snapshots.
+ * Names on stderr what still differs. Blocks.
+ */
+struct settings_outcome settings_restore(struct cluster *c, struct settings *saved);
+
+#endif

@@ -1,0 +1,66 @@
+"""test_backup_settings.py - a full backup keeps quotas and the snapshot schedule."""
+import json
+import subprocess
+
+import pytest
+
+from elastic import run
+from kvctl import kvctl
+from secured import SecuredCluster
+
+
+@pytest.fixture
+def cluster(make_cluster):
+    """Its data exceeds its quota."""
+    made = make_cluster(SecuredCluster)
+    assert made.http("PUT", "/kv/team/f", bytes(5000)).status == 201
+    kvctl(made, "quota", "set", "team/", "--bytes=1000")
+    kvctl(made, "snapshot", "schedule", "hourly=24", "daily=7")
+    return made
+
+
+def token(cluster, role):
+    (cluster.dir / role).write_bytes(kvctl(cluster, "token", "create", role, "--role", role).stdout)
+    return "--token-file", cluster.dir / role
+
+
+def settings(cluster):
+    quotas = {quota["prefix"]: quota["max_bytes"] for quota in run(cluster, "quota", "list")["quotas"]}
+    return quotas, kvctl(cluster, "snapshot", "schedule").stdout
+
+
+def test_a_restore_applies_the_settings_or_names_them(cluster, make_cluster):
+    archive = kvctl(cluster, *token(cluster, "read-only"), "backup", "-").stdout
+    assert subprocess.check_output(["tar", "-t"], input=archive, stderr=subprocess.STDOUT) == b"team/f\n"
+    new = make_cluster(SecuredCluster, n=1)
+    unset = settings(new)
+
+    def restore(*args):
+        return kvctl(new, "--json", "restore", "--overwrite", *args, "-", input=archive)
+
+    assert restore("--prefix=team/").stderr == b""
+    said = restore(*token(new, "read-write")).stderr
+    assert b"schedule hourly=24 daily=7: setting it needs an admin" in said and b"quota team/ --bytes 1000" in said
+    assert settings(new) == unset
+    assert json.loads(restore().stdout)["settings_restored"] == 2
+    assert settings(new) == settings(cluster) != unset
+    assert restore().stderr == b""
+
+    kvctl(new, "quota", "remove", "team/")
+    kvctl(new, "snapshot", "schedule", "hourly=48")
+    own = settings(new)
+    assert json.loads(restore().stdout)["settings_skipped"] == 2
+    assert settings(new) == own
+
+
+def test_the_last_node_still_has_the_settings(cluster, make_cluster):
+    saved = settings(cluster)
+    cluster.kill9(2, 3)
+    new = make_cluster(n=1, rf=1)
+    kvctl(new, "restore", "-", input=kvctl(cluster, "backup", "--without-quorum", "-").stdout)
+    assert settings(new) == saved
+
+
+def test_a_backup_without_keys_names_the_settings(cluster):
+    cluster.http("DELETE", "/kv/team/f")
+    assert b"left out the quota team/" in kvctl(cluster, "backup", "-").stderr
