@@ -4,6 +4,7 @@
  *   archive/    the file format of backups
  *   base/       the command line, output, the connection to the cluster
  *   status/     surveys the nodes, and diagnoses what they report
+ *   watch/      follows the change feed, and confirms each change with a quorum
  *   backup/     keeps a window of calls under way, and moves values by download and upload
  *   snapshot/   edits the catalog; a restore compares a cut with a snapshot, and rolls keys back
  *   usage/      du and quotas
@@ -22,7 +23,7 @@
 #include "ctl/base/output.h"
 
 extern const struct command init_command, cert_command;
-extern const struct command status_command, upgrade_command;
+extern const struct command status_command, upgrade_command, watch_command;
 extern const struct command backup_command, restore_command, verify_command;
 extern const struct command token_create_command, token_list_command, token_revoke_command;
 extern const struct command node_add_command, node_remove_command, node_move_command;
@@ -33,7 +34,8 @@ extern const struct command snapshot_restore_command, snapshot_schedule_command;
 extern const struct command du_command, quota_set_command, quota_list_command, quota_remove_command;
 
 static const struct command_group groups[] = {
-    {"Cluster", {&init_command, &status_command, &config_command, &upgrade_command}},
+    {"Cluster",
+     {&init_command, &status_command, &watch_command, &config_command, &upgrade_command}},
     {"Nodes and key placement",
      {&node_add_command, &node_remove_command, &node_move_command, &node_set_command,
       &ring_set_command, &ring_status_command, &ring_abort_command}},

@@ -48,6 +48,8 @@ ctl_lib = static_library('kvctlcore',
   'usage/du.c',
   'usage/quota.c',
   'status/tasks.c',
+  'watch/tracker.c',
+  'watch/watch.c',
   dependencies: [common, libarchive])
 ctl_core = declare_dependency(link_with: ctl_lib, dependencies: [common, libarchive])
 

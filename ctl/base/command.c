@@ -154,12 +154,22 @@ static void print_command_help(const struct command *command)
     print_options(globals, OPT_HELP);
 }
 
+/* Takes a result of getopt_long(). Negative: it is no option. */
+static int option_index(const struct command *command, int found)
+{
+    for (int i = 0; command != NULL && command->letters[i] != '\0'; i++)
+        if (command->letters[i] == found)
+            return N_GLOBALS + i;
+    return found == 'h' ? OPT_HELP : found - OPTION_BASE;
+}
+
 /* Leaves optind at the first operand. Until the command is known, options end there. */
 static int parse_options(int argc, char **argv, struct ctl *ctl, const char *given[N_GLOBALS],
                          struct err *err)
 {
     struct option known[N_GLOBALS + COMMAND_OPTIONS_MAX + 1] = {0};
     const struct command *command = ctl->command;
+    char letters[sizeof("+:h") + COMMAND_OPTIONS_MAX] = "+:h";
     int found;
 
     for (unsigned i = 0; i < N_GLOBALS + n_options(command); i++) {
@@ -168,9 +178,11 @@ static int parse_options(int argc, char **argv, struct ctl *ctl, const char *giv
 
         known[i] = (struct option){o->name, o->value != NULL, NULL, OPTION_BASE + (int)i};
     }
+    if (command != NULL)
+        snprintf(letters, sizeof(letters), ":h%s", command->letters);
     optind = 0;
-    while ((found = getopt_long(argc, argv, command != NULL ? ":h" : "+:h", known, NULL)) != -1) {
-        int i = found == 'h' ? OPT_HELP : found - OPTION_BASE;
+    while ((found = getopt_long(argc, argv, letters, known, NULL)) != -1) {
+        int i = option_index(command, found);
         const char **value;
 
         if (found == ':')

@@ -33,6 +33,7 @@ struct command {
     const char *example; /* the arguments that follow the name */
     unsigned n_operands_min, n_operands_max;
     struct command_option options[COMMAND_OPTIONS_MAX];
+    char letters[COMMAND_OPTIONS_MAX + 1]; /* short forms of the first options, which are flags */
     /*
      * Returns an exit code or -errno, and main() prints *err unless that is EXIT_OK or *err is
      * empty. -EHOSTDOWN becomes EXIT_UNAVAILABLE, and -EACCES EXIT_DENIED.

@@ -40,7 +40,11 @@ const char *ctl_address(const struct ctl *ctl, const struct layout *l, unsigned 
 
 int ctl_open_cluster(struct ctl *ctl, struct err *err)
 {
-    struct cluster_opts opts = {.timeout_ms = OPERATION_TIMEOUT_MS, .self = MESSAGE_NODE_NONE};
+    return ctl_open_cluster_with(ctl, (struct cluster_opts){0}, err);
+}
+
+int ctl_open_cluster_with(struct ctl *ctl, struct cluster_opts opts, struct err *err)
+{
     int rc = ctl_load_config(ctl, err);
 
     if (ctl->cluster != NULL)
@@ -52,6 +56,8 @@ int ctl_open_cluster(struct ctl *ctl, struct err *err)
     process_raise_nofile();
     spool_set_workers(ctl->workers);
     opts.cfg = ctl->cfg;
+    opts.timeout_ms = OPERATION_TIMEOUT_MS;
+    opts.self = MESSAGE_NODE_NONE;
     opts.membership = ctl->membership;
     opts.credentials = ctl->credentials;
     opts.workers = ctl->workers;

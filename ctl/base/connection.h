@@ -15,7 +15,9 @@ const struct layout *ctl_layout(const struct ctl *ctl);
 const char *ctl_address(const struct ctl *ctl, const struct layout *l, unsigned node);
 /* Sets ctl->cfg and ctl->cluster, unless they are set. */
 int ctl_open_cluster(struct ctl *ctl, struct err *err);
-/* The same, and waits for a quorum. */
+/* The same, with the guest that opts names. It runs until cluster_stop(). */
+int ctl_open_cluster_with(struct ctl *ctl, struct cluster_opts opts, struct err *err);
+/* As ctl_open_cluster(), and waits for a quorum. */
 int ctl_connect(struct ctl *ctl, struct err *err);
 void ctl_close(struct ctl *ctl);
 

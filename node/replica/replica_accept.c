@@ -186,6 +186,7 @@ static void put_end_locked(struct accept *a)
         changes_add(r->opts.changes, (struct change){.key = m->key,
                                                      .version = m->record.version,
                                                      .deleted = deletes_key(m),
+                                                     .repair = m->flags & MSG_RESTORE,
                                                      .departs = departs,
                                                      .group = group});
     if (r->opts.on_work != NULL && (key_is_marker(m->key) || key_class_of(m->key) == KEY_JOURNAL))

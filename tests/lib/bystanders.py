@@ -1,4 +1,4 @@
-"""bystanders.py - two clients of a fault run that check their own results: of expiry, and of S3 uploads."""
+"""bystanders.py - clients of a fault run that check their own results: of expiry, S3 uploads and kvctl watch."""
 import collections
 import contextlib
 import datetime
@@ -9,8 +9,9 @@ import threading
 import time
 from xml.etree import ElementTree
 
-from kvtest import Threads, eq, wait_until
+from kvtest import Threads, eq, soon, wait_until
 from s3 import MIB, Client, md5_etag, texts
+from watching import Watch
 from world import GATE
 
 PAUSE_S = 0.1
@@ -177,3 +178,47 @@ class Uploader(Bystander):
         s3 = self.client(self.world, GATE)
         for path in self.objects:
             wait_until(lambda path=path: self.verify(s3, path), SETTLE_LIMIT_S, f"a read of {path}")
+
+
+class WatchedWriter(Bystander):
+    """kvctl watch reports each key's last change, or else prints a gap soon after that change."""
+
+    FOLDER = "beside-watched/"
+    CHANGES_PER_KEY = 2
+
+    def __init__(self, world, seed):
+        self.watch = Watch(world, self.FOLDER)
+        self.last = {}  # key: when its last change began, and its size (None: deleted)
+        self.uncertain = set()
+        super().__init__(world, seed)
+
+    def step(self, n):
+        key, began = f"{self.FOLDER}{n // self.CHANGES_PER_KEY}", time.monotonic()
+        if key in self.uncertain:
+            return
+        size = None if key in self.last and self.rng.random() < 0.3 else n % 1000
+        method, body = ("DELETE", None) if size is None else ("PUT", bytes(size))
+        self.uncertain.add(key)
+        if self.world.http(method, f"/kv/{key}", body, node=self.some_server()).status < 300:
+            self.last[key] = began, size
+            self.uncertain.remove(key)
+
+    def unreported(self):
+        events = list(self.watch.events)
+        sizes = {event.get("key"): event.get("size") for event in events}
+        gaps = [event["at"] for event in events if event["kind"] == "gap"]
+        certain = self.last.keys() - self.uncertain
+        missed = [key for key in certain if sizes.get(key, -1) != self.last[key][1]]
+        self.counts = {"reported": len(certain) - len(missed), "missed": len(missed), "gaps": len(gaps)}
+        return [key for key in missed if not any(0 < at - self.last[key][0] < SETTLE_LIMIT_S for at in gaps)]
+
+    def check(self):
+        self.stop()
+        eq(self.world.http("PUT", f"/kv/{self.FOLDER}last", b"", node=GATE).status, 201)
+        self.watch.wait_for(f"put {self.FOLDER}last")
+        soon(self.unreported, [], SETTLE_LIMIT_S)
+        assert self.counts["reported"] > self.counts["missed"], self.counts
+
+    def close(self):
+        self.stopping.set()
+        self.watch.close()

@@ -30,7 +30,7 @@ sys.path.insert(0, str(LIB))
 import bank
 import linked_files
 import moving_files
-from bystanders import Expirer, Uploader
+from bystanders import Expirer, Uploader, WatchedWriter
 from clients import tokens_of
 from clocks import ERA_US, LEAD_MAX_S
 from kvtest import Claims, eq, soon, wait_until
@@ -357,10 +357,14 @@ with Claims() as t, contextlib.ExitStack() as stack:
     eq(world.http("PUT", f"/kv/{COUNTER}", b"0").status, 201)
     lockers = Lockers([m.path / COUNTER for m in world.mounts])
     stack.callback(lockers.close)
+    watched = stack.enter_context(contextlib.closing(WatchedWriter(world, SEED)))
 
     with t.claim("the clients go on working during all faults, and see no impossible answer"):
         run.go()
         world.wait_alive()
+    with t.claim("kvctl watch has reported each key's last change, or a gap"):
+        watched.check()
+    print(f"# watched keys: {dict(watched.counts)}", flush=True)
     with t.claim("no increment under a lock is lost"):
         n_increments = len(lockers.values())
         wait_until(lambda: len(lockers.values()) > n_increments, CALLS_LIMIT_S, "locks are granted after the faults")

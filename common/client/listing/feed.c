@@ -36,7 +36,7 @@
 /* Every byte of a key as \u0000, plus the rest of the line. */
 #define LINE_LEN_MAX (6u * STORED_KEY_LEN_MAX + 1024u)
 
-enum { POSITION, LATEST, NODE, RING, CLUSTER, EPOCH, GAP, KEY, VERSION, KIND, LINK, HOME };
+enum { POSITION, LATEST, NODE, RING, CLUSTER, EPOCH, GAP, KEY, VERSION, KIND, CAUSE, LINK, HOME };
 #define N_MEMBERS (HOME + 1)
 
 struct follow {
@@ -49,6 +49,7 @@ struct follow {
     struct ballot position; /* of the last line: (life, number); none: nothing ever came */
     struct ballot latest;   /* from the greeting: the stream is current from there on */
     uint64_t opened_us;
+    uint64_t gained_us; /* since when it counts */
     uint64_t came_us;   /* when the last bytes came, or it was opened */
     uint64_t heard_us;  /* when the last bytes came while it was current */
     unsigned n_failed;  /* streams since one was current for a while */
@@ -67,6 +68,7 @@ struct feed {
     enum feed_state state;
     struct timer settled; /* since the last change of nodes that left the feed down */
     bool stopped;
+    bool has_missed; /* missed() is due */
     struct json_member members[N_MEMBERS]; /* scratch: of the line being read */
     uint32_t line_epoch;                   /* likewise */
     bool *counting;                        /* scratch */
@@ -103,6 +105,9 @@ static void go_up(struct feed *f)
     if (f->state == STATE_DOWN && layout_covered(f->layout, counting(f))) {
         f->state = STATE_LIVE;
         f->opts.live(f->opts.arg, true);
+        if (f->has_missed && f->opts.missed != NULL)
+            f->opts.missed(f->opts.arg);
+        f->has_missed = false;
     } else if (f->state == STATE_DOWN && f->opts.partial != NULL) {
         t->ops->timer_set(t, &f->settled, now_us(f) + SETTLE_US);
     }
@@ -125,6 +130,17 @@ static void set_followed(struct feed *f, unsigned node, uint64_t since_us)
         health_follow(f->health, node, since_us);
 }
 
+/* True if the nodes that count have reported, or will, every write that the lost one has not. */
+static bool others_overlap(const struct follow *lost)
+{
+    struct feed *f = lost->feed;
+
+    for (unsigned i = 0; i < f->n; i++)
+        f->counting[i] =
+            f->nodes[i].counts && f->nodes[i].gained_us + FEED_SILENT_US <= lost->heard_us;
+    return layout_covered(f->layout, f->counting);
+}
+
 static void lose(struct follow *fl)
 {
     struct feed *f = fl->feed;
@@ -132,6 +148,7 @@ static void lose(struct follow *fl)
     if (!fl->counts)
         return;
     fl->counts = false;
+    f->has_missed |= f->state == STATE_LIVE && !others_overlap(fl);
     set_followed(f, fl->node, 0); /* first, so that no new result relies on it */
     go_down(f);
     go_up(f);
@@ -142,6 +159,7 @@ static void gain(struct follow *fl)
     struct feed *f = fl->feed;
 
     fl->counts = true;
+    fl->gained_us = now_us(f);
     set_followed(f, fl->node, now_us(f));
     if (f->state == STATE_PARTIAL)
         go_down(f);
@@ -284,19 +302,39 @@ static int take_greeting(struct follow *fl, struct ballot position)
     return 0;
 }
 
-/* An internal home is reported as its group and its first key. This gives the line its key. */
-static int name_home(struct json_member *m)
+static int read_group(const struct json_member *m, uint64_t *out)
 {
     char text[sizeof("0123456789abcdef")] = {0}, *end;
-    uint64_t group;
 
     if (m[LINK].value.len != sizeof(text) - 1)
         return -EBADMSG;
     memcpy(text, m[LINK].value.data, m[LINK].value.len);
-    group = strtoull(text, &end, 16);
+    *out = strtoull(text, &end, 16);
+    return *end != '\0' ? -EBADMSG : 0;
+}
+
+/* An internal home is reported as its group and its first key. This gives the line its key. */
+static int name_home(struct json_member *m)
+{
+    uint64_t group;
+
+    if (read_group(m, &group) < 0)
+        return -EBADMSG;
     buf_clear(&m[KEY].value);
     link_internal_key(&m[KEY].value, group, buf_span(&m[HOME].value));
-    return *end != '\0' ? -EBADMSG : m[KEY].value.err;
+    return m[KEY].value.err;
+}
+
+static int take_link(struct feed *f)
+{
+    struct ballot version;
+    uint64_t group;
+
+    if (read_group(f->members, &group) < 0 || read_ballot(&f->members[VERSION], &version) < 0)
+        return -EBADMSG;
+    version.epoch = f->line_epoch;
+    f->opts.linked(f->opts.arg, group, version);
+    return 0;
 }
 
 static int take_change(struct follow *fl, struct ballot position)
@@ -332,12 +370,19 @@ static int take_line(struct follow *fl, struct span line)
     if (!fl->greeted)
         return take_greeting(fl, position);
     if (m[GAP].given) {
+        fl->feed->has_missed |= fl->counts; /* the other streams may have skipped the same */
         lose(fl);
         fl->position = position;
         return fl->feed->line_epoch > fl->feed->layout->epoch ? -ECHRNG : 0;
     }
     if (position.counter != fl->position.counter || position.proposer < fl->position.proposer)
         return -EBADMSG;
+    if (fl->feed->opts.skips_repairs && is_text(&m[CAUSE], "repair")) {
+        fl->position = position;
+        return 0;
+    }
+    if (m[LINK].given && fl->feed->opts.linked != NULL && (err = take_link(fl->feed)) < 0)
+        return err;
     if (m[HOME].given && (err = name_home(m)) < 0)
         return err;
     if (m[KEY].given || m[HOME].given)
@@ -484,6 +529,7 @@ static void on_restart(struct timer *timer)
     struct feed *f = container_of(timer, struct feed, restart);
 
     stop_streams(f);
+    f->has_missed |= f->state == STATE_LIVE;
     go_down(f);
     if (start_streams(f) < 0)
         f->opts.transport->ops->timer_set(f->opts.transport, timer, now_us(f) + AGAIN_MAX_US);
@@ -511,6 +557,7 @@ int feed_new(const struct feed_opts *opts, struct feed **out)
     f->members[KEY] = (struct json_member){.name = "key", .coded = true};
     f->members[VERSION].name = "version";
     f->members[KIND].name = "kind";
+    f->members[CAUSE].name = "cause";
     f->members[LINK].name = "link_id";
     f->members[HOME] = (struct json_member){.name = "home", .coded = true};
     f->members[CLUSTER].name = "cluster_id";

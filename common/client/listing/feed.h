@@ -53,12 +53,20 @@ struct feed_opts {
      * soon as a node is lost or gained. Restricted like live(); may be NULL.
      */
     void (*partial)(void *arg);
+    /*
+     * For a user that needs every change, rather than a valid cache. missed() follows live(true) if
+     * an acknowledged write may have gone unreported since the previous one. linked() reports a
+     * version of a file with hard links, whatever its key. Restricted like live(); may be NULL.
+     */
+    void (*missed)(void *arg);
+    void (*linked)(void *arg, uint64_t group, struct ballot version);
     void *arg;
+    bool skips_repairs; /* do not report what repair and migration copy */
     /* A filter such as "prefix=a"; borrowed. Nothing may be cached by such a feed. NULL: none. */
     const char *query;
 };
 
-#define FEED_QUERY_LEN_MAX 64
+#define FEED_QUERY_LEN_MAX 1024
 
 /* A node sends something at least every 250 ms; one that is silent for this long counts as lost. */
 #define FEED_SILENT_US 1000000u

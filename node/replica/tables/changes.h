@@ -20,6 +20,7 @@ struct change {
     uint64_t number;
     struct ballot version;
     bool deleted;
+    bool repair;     /* a copy of a version that other replicas had stored before */
     bool departs;    /* it is a marker that is deleted or moving; only for changes_add() */
     uint64_t group;  /* of a file with several names (links.h); otherwise 0 */
     struct span key; /* empty: the layout of version.epoch was installed */

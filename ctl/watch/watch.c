@@ -1,0 +1,323 @@
+/*
+ * watch.c - kvctl watch. The feed runs on an I/O thread, and leaves its notifications in an inbox.
+ * The main thread confirms and prints them, so a slow reader never holds up the nodes' streams.
+ */
+#include <poll.h>
+#include <pthread.h>
+#include <unistd.h>
+
+#include "common/base/clock.h"
+#include "common/base/minmax.h"
+#include "common/client/listing/feed.h"
+#include "common/proto/key_class.h"
+#include "common/proto/scope.h"
+#include "ctl/base/connection.h"
+#include "ctl/base/output.h"
+#include "ctl/watch/tracker.h"
+
+#define INBOX_LEN_MAX (32u << 20)
+#define POLL_MS 25
+#define OUTAGE_CHECK_US 2000000u
+#define OUTAGE_PROBE_MS 500u
+
+_Static_assert(sizeof("prefix=") + 3UL * SCOPE_PREFIX_MAX <= FEED_QUERY_LEN_MAX, "the query fits");
+
+struct notification {
+    struct ballot version;
+    uint64_t group; /* of a file with hard links; 0: the notification is about a key */
+    size_t key_len;
+};
+
+struct inbox {
+    struct buf notifications; /* each followed by its key */
+    bool live, has_missed;
+};
+
+enum phase { PHASE_STARTING, PHASE_WATCHING, PHASE_OUTAGE };
+
+struct watch {
+    struct ctl *ctl;
+    struct span prefix;
+    struct buf query;
+    struct feed *feed;
+    pthread_mutex_t lock;
+    struct inbox inbox; /* lock */
+
+    /* The main thread's: */
+    struct tracker *tracker;
+    enum phase phase;
+    bool owes_gap;
+    uint64_t check_us; /* when to ask why the feed is not live */
+    int output_err;
+};
+
+/* --- the feed's thread ------------------------------------------------------------------------ */
+
+static void post(struct watch *w, struct span key, uint64_t group, struct ballot version)
+{
+    struct notification n = {version, group, key.len};
+    struct buf *queue = &w->inbox.notifications;
+
+    pthread_mutex_lock(&w->lock);
+    buf_add(queue, &n, sizeof(n));
+    buf_add_span(queue, key);
+    if (queue->err < 0 || queue->len > INBOX_LEN_MAX) {
+        buf_fini(queue);
+        w->inbox.has_missed = true;
+    }
+    pthread_mutex_unlock(&w->lock);
+}
+
+static void on_changed(void *arg, struct span key, struct ballot version, enum feed_kind kind)
+{
+    struct watch *w = arg;
+
+    (void)kind;
+    if (!key_is_internal(key) && span_has_prefix(key, w->prefix))
+        post(w, key, 0, version);
+}
+
+static void on_linked(void *arg, uint64_t group, struct ballot version)
+{
+    post(arg, span_str(""), group, version);
+}
+
+static void on_live(void *arg, bool live)
+{
+    struct watch *w = arg;
+
+    pthread_mutex_lock(&w->lock);
+    w->inbox.live = live;
+    pthread_mutex_unlock(&w->lock);
+}
+
+static void on_missed(void *arg)
+{
+    struct watch *w = arg;
+
+    pthread_mutex_lock(&w->lock);
+    w->inbox.has_missed = true;
+    pthread_mutex_unlock(&w->lock);
+}
+
+/* The nodes filter by as much of the prefix as a token can have, and on_changed() by the rest. */
+static int start_feed(void *arg, struct client *client, struct transport *transport)
+{
+    struct watch *w = arg;
+    struct feed_opts opts = {.client = client,
+                             .transport = transport,
+                             .changed = on_changed,
+                             .live = on_live,
+                             .missed = on_missed,
+                             .linked = on_linked,
+                             .arg = w,
+                             .skips_repairs = true};
+
+    buf_add_str(&w->query, "prefix=");
+    for (size_t i = 0; i < min_u64(w->prefix.len, SCOPE_PREFIX_MAX); i++)
+        buf_addf(&w->query, "%%%02x", w->prefix.data[i]);
+    buf_u8(&w->query, 0);
+    opts.query = (const char *)w->query.data;
+    return w->query.err < 0 ? w->query.err : feed_new(&opts, &w->feed);
+}
+
+static void stop_feed(void *arg, void (*idle)(void *idle_arg), void *idle_arg)
+{
+    struct watch *w = arg;
+
+    feed_stop(w->feed, idle, idle_arg);
+}
+
+/* --- output ----------------------------------------------------------------------------------- */
+
+/* Escapes what `read` would split or trim, and control codes. `printf %b` reverses it. */
+static void add_escaped(struct buf *out, struct span key)
+{
+    for (size_t at = 0; at < key.len;) {
+        const uint8_t *c = key.data + at;
+        size_t len = utf8_char_len(span_of(c, key.len - at));
+        bool is_control = *c < ' ' || *c == 0x7f || (len == 2 && *c == 0xc2 && c[1] < 0xa0);
+
+        if (len == 0 || is_control || *c == '\\' || (*c == ' ' && (at == 0 || at + 1 == key.len))) {
+            buf_addf(out, "\\x%02x", *c);
+            at++;
+        } else {
+            buf_add(out, c, len);
+            at += len;
+        }
+    }
+}
+
+static void add_json(struct buf *out, const char *kind, struct span key, const struct record *rec)
+{
+    struct json j = {.out = out};
+
+    json_begin(&j, '{');
+    field_text(&j, "kind", kind);
+    if (key.len > 0)
+        json_field_key(&j, "key", key);
+    if (record_is_live(rec) && !record_is_alias(rec))
+        field_number(&j, "size", rec->size);
+    json_end(&j, '}');
+}
+
+static void print_event(struct watch *w, const char *kind, struct span key,
+                        const struct record *rec)
+{
+    bool is_raw = ctl_option(w->ctl, "null") != NULL;
+    struct buf line = {0};
+
+    if (w->ctl->json) {
+        add_json(&line, kind, key, rec);
+    } else {
+        buf_addf(&line, "%s%s", kind, key.len > 0 ? " " : "");
+        (is_raw ? buf_add_span : add_escaped)(&line, key);
+    }
+    buf_u8(&line, is_raw ? '\0' : '\n');
+    if (line.err < 0)
+        w->output_err = line.err;
+    else if (fwrite(line.data, line.len, 1, stdout) != 1 || fflush(stdout) != 0)
+        w->output_err = -errno;
+    buf_fini(&line);
+}
+
+static void on_confirmed(void *arg, struct span key, const struct record *rec)
+{
+    print_event(arg, record_is_live(rec) ? "put" : "delete", key, rec);
+}
+
+/* --- the main thread -------------------------------------------------------------------------- */
+
+/* Returns whether the feed is live. */
+static bool empty_inbox(struct watch *w)
+{
+    struct notification n;
+    struct inbox taken;
+
+    pthread_mutex_lock(&w->lock);
+    taken = w->inbox;
+    w->inbox = (struct inbox){.live = taken.live};
+    pthread_mutex_unlock(&w->lock);
+    for (struct cursor c = cursor_of(buf_span(&taken.notifications)); cursor_left(&c) > 0;) {
+        memcpy(&n, cursor_bytes(&c, sizeof(n)).data, sizeof(n));
+        if (n.key_len > 0)
+            tracker_note_key(w->tracker, cursor_bytes(&c, n.key_len), n.version);
+        else
+            tracker_note_link(w->tracker, n.group, n.version);
+    }
+    buf_fini(&taken.notifications);
+    w->owes_gap |= taken.has_missed;
+    return taken.live;
+}
+
+/* A gap is printed only once it has ended, so that a scan in response to it misses nothing. */
+static void while_live(struct watch *w)
+{
+    if (w->phase != PHASE_WATCHING)
+        output_warn("watching for changes");
+    w->phase = PHASE_WATCHING;
+    w->check_us = clock_now_us() + OUTAGE_CHECK_US;
+    if (w->owes_gap || tracker_has_missed(w->tracker)) {
+        print_event(w, "gap", (struct span){0}, &(struct record){0});
+        tracker_note_gap(w->tracker);
+        w->owes_gap = false;
+    }
+}
+
+/* An outage may end, but a revoked token stays so. */
+static int while_down(struct watch *w, struct err *err)
+{
+    struct err why;
+
+    if (clock_now_us() < w->check_us)
+        return 0;
+    if (cluster_wait_ready(w->ctl->cluster, OUTAGE_PROBE_MS, &why) == -EACCES)
+        return err_set(err, -EACCES, "%s", why.msg);
+    if (w->phase != PHASE_OUTAGE)
+        output_warn("too few nodes report their changes; waiting for them");
+    w->phase = PHASE_OUTAGE;
+    w->owes_gap = true;
+    w->check_us = clock_now_us() + OUTAGE_CHECK_US;
+    return 0;
+}
+
+static int follow(struct watch *w, struct err *err)
+{
+    struct pollfd reader_gone = {.fd = STDOUT_FILENO};
+    int rc = 0;
+
+    w->tracker = tracker_new(w->ctl->cluster, w->prefix, on_confirmed, w);
+    if (w->tracker == NULL)
+        return -ENOMEM;
+    w->check_us = clock_now_us() + OUTAGE_CHECK_US;
+    while (rc == 0 && w->output_err == 0) {
+        if (empty_inbox(w))
+            while_live(w);
+        else
+            rc = while_down(w, err);
+        if (!tracker_confirm(w->tracker) && poll(&reader_gone, 1, POLL_MS) > 0)
+            w->output_err = -EPIPE;
+    }
+    tracker_free(w->tracker);
+    clearerr(stdout);
+    if (rc < 0 || w->output_err == -EPIPE)
+        return rc;
+    return err_set(err, -EIO, "cannot write to standard output: %s", strerror(-w->output_err));
+}
+
+/* The feed would retry a forbidden prefix forever. */
+static int check_access(struct watch *w, struct err *err)
+{
+    struct read_args args = {.key = w->prefix, .raw = true};
+    struct read_result res = {0};
+    int rc = w->prefix.len > 0 ? cluster_read(w->ctl->cluster, &args, NULL, &res) : 0;
+
+    read_result_fini(&res);
+    if (rc == -EACCES)
+        return err_set(err, rc, "'%s' is outside the token's prefix", w->ctl->operands[0]);
+    return 0;
+}
+
+static int run(struct ctl *ctl, struct err *err)
+{
+    const char *prefix = ctl->n_operands > 0 ? ctl->operands[0] : "/";
+    struct watch w = {.ctl = ctl,
+                      .prefix = span_str(strcmp(prefix, "/") != 0 ? prefix : ""),
+                      .lock = PTHREAD_MUTEX_INITIALIZER,
+                      .owes_gap = ctl_option(ctl, "initial-gap") != NULL};
+    struct cluster_opts opts = {.guest_start = start_feed, .guest_stop = stop_feed, .arg = &w};
+    int rc;
+
+    if (w.prefix.len > KEY_LEN_MAX)
+        return err_set(err, EXIT_USAGE, "a prefix has at most %u bytes", KEY_LEN_MAX);
+    if (span_has_prefix(w.prefix, span_str("/")))
+        output_warn("'%s' is a prefix of keys; those of a mount's files have no leading /", prefix);
+    rc = ctl_open_cluster_with(ctl, opts, err);
+    if (rc == 0)
+        rc = ctl_connect(ctl, err);
+    if (rc == 0)
+        rc = check_access(&w, err);
+    if (rc == 0)
+        rc = follow(&w, err);
+    if (ctl->cluster != NULL)
+        cluster_stop(ctl->cluster);
+    feed_free(w.feed);
+    buf_fini(&w.inbox.notifications);
+    buf_fini(&w.query);
+    return rc;
+}
+
+const struct command watch_command = {
+    .name = "watch",
+    .operands = "[PREFIX]",
+    .summary = "Print the changes of keys as they happen.",
+    .details = "Prints 'put KEY' or 'delete KEY' for each change that a quorum confirms. Rapid "
+               "changes of one key may be merged. The line 'gap' means that changes may have been "
+               "missed, so read the keys again. Unusual bytes of a key are written as \\xNN.",
+    .example = "incoming/",
+    .n_operands_max = 1,
+    .options = {{"null", NULL, "End each line with a NUL byte, and do not escape keys (also -0)."},
+                {"initial-gap", NULL, "Print 'gap' as soon as the watch has begun."}},
+    .letters = "0",
+    .run = run,
+};

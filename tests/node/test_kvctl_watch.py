@@ -1,0 +1,112 @@
+"""test_kvctl_watch.py - kvctl watch prints each confirmed change once, and says when it may have missed some."""
+import contextlib
+import os
+import signal
+import time
+from urllib.parse import quote
+
+import pytest
+
+from elastic import join, run
+from kvctl import kvctl
+from secured import SecuredCluster
+from watching import LIMIT_S, Watch, start_watch
+
+OVERLAP_S = 2  # after which the streams of the other nodes cover for a lost one
+
+
+@pytest.fixture
+def make_watch():
+    with contextlib.ExitStack() as cleanup:
+        yield lambda *args: cleanup.enter_context(contextlib.closing(Watch(*args)))
+
+
+def put(cluster, *keys):
+    for key in keys:
+        assert cluster.http("PUT", f"/kv/{quote(key)}", b"value").status < 300
+    return [f"put {key}" for key in keys]
+
+
+def expect(cluster, watch, *lines):
+    """Exactly these lines have come since the last call. A stall of the machine may add a gap."""
+    watch.wait_for(*lines)
+    watch.wait_for(*put(cluster, "in/end"))
+    assert sorted(line for line in watch.lines() if line not in ("gap", "put in/")) == sorted([*lines, "put in/end"])
+    watch.events.clear()
+
+
+def test_each_change_below_the_prefix_is_one_line(cluster, make_watch):
+    put(cluster, "in/old", "in/untouched")
+    watch = make_watch(cluster, "in/")
+    put(cluster, "out/a", "in")
+    expect(cluster, watch, *put(cluster, *(f"in/{i}" for i in range(200))))
+    cluster.http("DELETE", "/kv/in/0")
+    cluster.http("POST", "/kv/in/new?move_from=in/old")
+    expect(cluster, watch, "delete in/0", "delete in/old", "put in/new", *put(cluster, "in/1"))
+    cluster.http("PUT", "/kv/in/brief?ttl=1", b"")
+    watch.wait_for("delete in/brief")
+
+
+def test_a_write_through_a_hard_link_is_reported_for_the_watched_names(cluster, mount, make_watch):
+    put(cluster, "in/end", "outside")
+    for name in "in/a", "in/b":
+        os.link(mount.path / "outside", mount.path / name)
+    watch = make_watch(cluster, "in/")
+    put(cluster, "outside")
+    expect(cluster, watch, "put in/a", "put in/b")
+    (mount.path / "outside").unlink()
+    (mount.path / "in/a").unlink()
+    watch.wait_for("delete in/a")
+    watch.wait_for(*put(cluster, "in/end"))
+    watch.events.clear()
+    expect(cluster, watch, *put(cluster, "in/b"))
+
+
+def test_odd_keys_stay_on_their_line_and_a_closed_pipe_ends_the_watch(cluster):
+    key = b" a b\ngap\\\xff\xc3\xa9 "
+    for option, output in (("--initial-gap", b"gap\nput \\x20a b\\x0agap\\x5c\\xff\xc3\xa9\\x20\n"),
+                           ("-0", b"put " + key + b"\0")):
+        with start_watch(cluster, option) as proc:
+            put(cluster, key)
+            assert proc.stdout.read(len(output)) == output
+        assert proc.returncode == 0
+
+
+def test_a_dead_node_is_no_gap_and_copied_keys_are_no_changes(cluster, make_watch):
+    put(cluster, *(f"in/old{i}" for i in range(30)))
+    watch = make_watch(cluster, "in/")
+    time.sleep(OVERLAP_S)
+    watch.events.clear()
+    cluster.kill9(3)
+    watch.wait_for(*put(cluster, "in/a"))
+    assert watch.lines() == ["put in/a"]
+    cluster.wipe(3)
+    cluster.start(3)
+    run(cluster, "node", "add", *join(cluster, 4))
+    watch.wait_for("gap")
+    cluster.kill9(2)
+    expect(cluster, watch, "put in/a", *put(cluster, *(f"in/new{i}" for i in range(30))))
+
+
+def test_a_change_that_the_nodes_have_forgotten_is_a_gap(cluster, make_watch):
+    watch = make_watch(cluster, "in/")
+    watch.proc.send_signal(signal.SIGSTOP)
+    for key in "in/missed", "in/pending":
+        cluster.kill9()
+        cluster.start()
+        put(cluster, key)
+    watch.proc.send_signal(signal.SIGCONT)
+    watch.wait_for("gap")
+    watch.wait_for(*put(cluster, "in/later"))
+
+
+def test_a_token_sees_only_its_prefix_until_it_is_revoked(make_cluster, make_watch):
+    cluster = make_cluster(SecuredCluster)
+    token = cluster.dir / "in.token"
+    token.write_bytes(kvctl(cluster, "token", "create", "in", "--role=read-only", "--prefix=in/").stdout)
+    assert b"outside the token's prefix" in kvctl(cluster, "--token-file", token, "watch", "out/", code=4).stderr
+    watch = make_watch(cluster, "--token-file", token)
+    put(cluster, "out/secret")
+    expect(cluster, watch, *put(cluster, "in/a"))
+    kvctl(cluster, "token", "revoke", "in")
+    assert watch.proc.wait(LIMIT_S) == 4
