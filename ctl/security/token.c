@@ -92,6 +92,8 @@ static int edit_table(void *ctx, const struct record *cur, struct value value, s
         err = found ? 0 : -ENOENT;
     else if (found)
         err = -EEXIST;
+    else if (token_table_find(&table, c->added->hash) != NULL)
+        err = -ENOTUNIQ;
     else if (table.n >= TOKEN_TABLE_ROWS_MAX)
         err = -E2BIG;
     else if (c->added->secret[0] != '\0' && health_format(c->health) < 3)
@@ -122,6 +124,8 @@ static int change_table(struct ctl *ctl, const struct token_row *added, struct e
         err_set(err, ret, "no token is named %s", c.name);
     else if (ret == -EEXIST)
         err_set(err, ret, "a token named %s exists already", c.name);
+    else if (ret == -ENOTUNIQ)
+        err_set(err, ret, "another token has this access key");
     else if (ret == -E2BIG)
         err_set(err, ret, "a cluster has at most %u tokens", TOKEN_TABLE_ROWS_MAX);
     else if (ret == -EOPNOTSUPP)
@@ -196,6 +200,26 @@ static int generate(const struct ctl *ctl, struct token_row *row, char out[TOKEN
     return token_generate_s3(out, row->secret) < 0 ? -EIO : token_hash_access_key(out, row->hash);
 }
 
+/* The table has room only for secrets like those that generate() makes. */
+static int import_s3(const struct ctl *ctl, struct token_row *row, struct err *err)
+{
+    const char *access_key = getenv("AWS_ACCESS_KEY_ID"), *secret = getenv("AWS_SECRET_ACCESS_KEY");
+
+    if (ctl_option(ctl, "s3") == NULL)
+        return err_set(err, EXIT_USAGE, "--from-env needs --s3");
+    if (access_key == NULL || !token_name_is_valid(span_str(access_key)))
+        return err_set(err, EXIT_USAGE,
+                       "AWS_ACCESS_KEY_ID must be 1 to %u letters, digits or characters of ._-@",
+                       TOKEN_NAME_MAX);
+    if (secret == NULL || strlen(secret) != SECRET_KEY_SIZE - 1 ||
+        secret[strspn(secret, "0123456789abcdefABCDEF")] != '\0')
+        return err_set(
+            err, EXIT_USAGE,
+            "AWS_SECRET_ACCESS_KEY must be 40 hex digits, as from 'openssl rand -hex 20'");
+    memcpy(row->secret, secret, SECRET_KEY_SIZE);
+    return token_hash_access_key(access_key, row->hash);
+}
+
 static int print_credentials(const struct ctl *ctl, const char *access_key, const char *secret)
 {
     if (ctl->json)
@@ -209,19 +233,25 @@ static int print_credentials(const struct ctl *ctl, const char *access_key, cons
 static int run_create(struct ctl *ctl, struct err *err)
 {
     struct token_row row = {.created_s = (uint64_t)time(NULL)};
+    bool imports = ctl_option(ctl, "from-env") != NULL;
     char token[TOKEN_TEXT_SIZE];
     int ret;
 
     if (check_name(ctl, err) != EXIT_OK || parse_scope(ctl, &row.scope, err) != EXIT_OK)
         return EXIT_USAGE;
     (void)snprintf(row.name, sizeof(row.name), "%s", ctl->operands[0]);
-    if (generate(ctl, &row, token) < 0)
+    ret = imports ? import_s3(ctl, &row, err) : generate(ctl, &row, token);
+    if (ret == EXIT_USAGE)
+        return ret;
+    if (ret < 0)
         return err_set(err, -EIO, "GnuTLS cannot generate a token");
     ret = change_table(ctl, &row, err);
     if (ret < 0)
         return ret;
     if (!ctl->cfg->auth.enabled || ctl->cfg->auth.allow_anonymous)
         output_warn("%s does not require tokens yet", ctl->cfg->path);
+    if (imports)
+        return ctl->json ? print_result(ctl, (const char *[]){NULL}) : EXIT_OK;
     if (row.secret[0] != '\0')
         return print_credentials(ctl, token, row.secret);
     if (ctl->json)
@@ -241,7 +271,9 @@ const struct command token_create_command = {
     .n_operands_max = 1,
     .options = {{"role", "ROLE", "One of admin, read-write and read-only (default: read-write)."},
                 {"prefix", "PREFIX", "Allow access only to keys that begin with PREFIX."},
-                {"s3", NULL, "Create an S3 access key and secret instead."}},
+                {"s3", NULL, "Create an S3 access key and secret instead."},
+                {"from-env", NULL,
+                 "With --s3, take them from $AWS_ACCESS_KEY_ID and $AWS_SECRET_ACCESS_KEY."}},
     .run = run_create,
 };
 

@@ -88,9 +88,20 @@ def signatures(t, c, s3):
             fails(s3.send(method, url, b"", headers), 403, "SignatureDoesNotMatch")
         fails(s3.send("GET", s3.presign_v2("GET", "team/shared", -1)), 403, "AccessDenied")
 
+    with t.claim("kvctl stores credentials from the environment, if they are well-formed and new"):
+        def create(name, secret, code):
+            env = {**os.environ, "AWS_ACCESS_KEY_ID": "chosen", "AWS_SECRET_ACCESS_KEY": secret}
+            return kvctl(c, "token", "create", name, "--s3", "--from-env", env=env, code=code).stderr
+
+        assert b"40 hex digits" in create("own", "x" * 40, 2)
+        create("own", "a" * 40, 0)
+        assert b"another token has this access key" in create("twin", "b" * 40, 1)
+        eq(c.s3(("chosen", "a" * 40)).get("team").status, 200)
+        kvctl(c, "token", "revoke", "own")
+
     with t.claim("version 2 also works in a header, for 15 minutes"):
-        for age_s, status in (0, 200), (1000, 403):
-            date = email.utils.formatdate(time.time() - age_s, usegmt=True)
+        for age_s, zone, status in (0, "GMT", 200), (0, "UTC", 200), (1000, "GMT", 403):
+            date = email.utils.formatdate(time.time() - age_s, usegmt=True).replace("GMT", zone)
             signature = s3.sign_v2("GET", "", "", date, "/team/?location")
             headers = {"Date": date, "Authorization": f"AWS {s3.access_key}:{signature}"}
             eq(s3.send("GET", "/team?location", None, headers).status, status)
