@@ -1,0 +1,10 @@
+"""manual.py - takes commands from the manual, so that tests run what readers will."""
+import re
+
+from kvtest import ROOT
+
+
+def shell_blocks(page, heading):
+    """Returns the `sh` blocks of one section of a page in docs/."""
+    section = (ROOT / "docs" / page).read_text().split(f"\n## {heading}\n")[1].split("\n## ")[0]
+    return re.findall(r"^```sh\n(.*?)^```", section, re.M | re.S)
