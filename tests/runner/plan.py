@@ -13,7 +13,8 @@ SCRIPTS = "node/*", "mount/*", "s3/*", EXPLORER
 # Each builds a release. --full has the data of all releases, and the rolling upgrade from the last.
 LATEST_UPGRADE = "compat/test_fourth_upgrade.py"
 OLDER_UPGRADES = "compat/test_upgrade.py", "compat/test_second_upgrade.py", "compat/test_third_upgrade.py"
-SOAK_ONLY = ANALYZER, *OLDER_UPGRADES
+ON_REQUEST = ANALYZER, "node/test_power_cut.py", "package/test_container.py"
+SOAK_ONLY = *ON_REQUEST, *OLDER_UPGRADES
 MOUNT_SUITE = "mount/*", EXPLORER
 
 
@@ -28,11 +29,11 @@ def mount_tests(names):
 # A few seconds each. They need only the packages of `deps.sh test`, and pass on a busy machine.
 SHORT = (
     *tests_of("node", """batches block_repair certificates hidden_keys http_clients join journals key_operations keys kv
-                      kvctl listen openapi quorum reinstate snapshots tls tokens usage"""),
+                      kvctl listen openapi quorum reinstate shared_hosts snapshots tls tokens usage"""),
     *mount_tests("""acl basic expiring_files failed_writes files hard_links hard_names http_dates listxattr locks meta
                  mount_options open_flags pid_namespace restored_attributes scopes snapshot_trees
                  stale_config overwritten tutorial writebehind writebehind_cuts"""),
-    *tests_of("s3", "doors multipart objects signatures"),
+    *tests_of("s3", "client_quirks doors multipart objects signatures"),
     *tests_of("compat", "expansion fixtures"),
 )
 DEFAULT = "unit/*", "sim/*", *SHORT
@@ -112,11 +113,11 @@ def rest():
 
 
 def plain():
-    return [Phase("plain", PLAIN, ("*",), (ANALYZER,), with_variables(PYTEST_ADDOPTS=WITHOUT_SOAK))]
+    return [Phase("plain", PLAIN, ("*",), ON_REQUEST, with_variables(PYTEST_ADDOPTS=WITHOUT_SOAK))]
 
 
 def both():
-    return [*plain(), Phase("asan", ASAN, ("unit/*", "sim/*", *SCRIPTS)), Phase("fuzz", FUZZ, ("*",))]
+    return [*plain(), Phase("asan", ASAN, ("unit/*", "sim/*", *SCRIPTS), ON_REQUEST), Phase("fuzz", FUZZ, ("*",))]
 
 
 def fresh_seeds(seed, seconds):
