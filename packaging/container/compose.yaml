@@ -1,0 +1,65 @@
+# Three kvfs nodes and, with the profile "mount", a mount for other containers.
+# docs/operations/containers.md explains how to build the image and use this file.
+
+x-environment: &environment
+  KVFS_NODES: node1 node2 node3
+  # Those that you leave unset are generated, and printed once.
+  KVFS_ADMIN_TOKEN: ${KVFS_ADMIN_TOKEN:-}
+  KVFS_S3_ACCESS_KEY: ${KVFS_S3_ACCESS_KEY:-}
+  KVFS_S3_SECRET_KEY: ${KVFS_S3_SECRET_KEY:-}
+
+x-node: &node
+  image: localhost/kvfs
+  restart: unless-stopped
+  cap_drop: [ALL]
+  stop_grace_period: 30s
+
+services:
+  node1:
+    <<: *node
+    environment:
+      <<: *environment
+      KVFS_ID: node1
+    ports: ["127.0.0.1:8081:8081", "127.0.0.1:9081:9081"]
+    volumes: ["node1:/var/lib/kvfs", "config:/var/lib/kvfs/config"]
+
+  node2:
+    <<: *node
+    environment:
+      <<: *environment
+      KVFS_ID: node2
+    ports: ["127.0.0.1:8082:8081", "127.0.0.1:9082:9081"]
+    volumes: ["node2:/var/lib/kvfs", "config:/var/lib/kvfs/config"]
+
+  node3:
+    <<: *node
+    environment:
+      <<: *environment
+      KVFS_ID: node3
+    ports: ["127.0.0.1:8083:8081", "127.0.0.1:9083:9081"]
+    volumes: ["node3:/var/lib/kvfs", "config:/var/lib/kvfs/config"]
+
+  mount:
+    profiles: [mount]
+    image: localhost/kvfs
+    command: [mount, -o, "${KVFS_MOUNT_OPTIONS:-hard,overwrite=follow}"]
+    restart: unless-stopped
+    user: "0:0"
+    devices: [/dev/fuse]
+    cap_add: [SYS_ADMIN]
+    security_opt: [apparmor=unconfined] # the default profile forbids mounting
+    volumes:
+      - config:/var/lib/kvfs/config:ro
+      - ${KVFS_SHARED:-/srv/kvfs}:/shared:rshared
+    # The mount stops before the nodes, and gets the time to flush its data to them.
+    stop_grace_period: 15m
+    depends_on:
+      node1: {condition: service_healthy}
+      node2: {condition: service_healthy}
+      node3: {condition: service_healthy}
+
+volumes:
+  config:
+  node1:
+  node2:
+  node3:
