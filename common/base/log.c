@@ -9,7 +9,9 @@
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <syslog.h>
 #include <time.h>
 #include <unistd.h>
@@ -26,6 +28,7 @@ static const char cut_mark[] = "...";
 static const char *program_name = "kvfs";
 static enum log_level level_most = LOG_LEVEL_INFO;
 static atomic_bool syslog_on;
+static bool stderr_is_journal;
 
 static const struct {
     const char *name;
@@ -48,10 +51,24 @@ void log_open_std(void)
         close(fd);
 }
 
+/* The variable alone does not tell: a process whose stderr is redirected inherits it too. */
+static bool is_journal(int fd)
+{
+    const char *stream = getenv("JOURNAL_STREAM");
+    struct stat st;
+    char id[48];
+
+    if (stream == NULL || fstat(fd, &st) < 0)
+        return false;
+    (void)snprintf(id, sizeof(id), "%ju:%ju", (uintmax_t)st.st_dev, (uintmax_t)st.st_ino);
+    return strcmp(stream, id) == 0;
+}
+
 void log_open(const char *program, enum log_level most)
 {
     program_name = program;
     level_most = most;
+    stderr_is_journal = is_journal(STDERR_FILENO);
 }
 
 void log_to_syslog(void)
@@ -60,7 +77,7 @@ void log_to_syslog(void)
     atomic_store(&syslog_on, true);
 }
 
-/* "2026-01-02T03:04:05.678Z" */
+/* "2026-01-02T03:04:05.678Z " */
 static void timestamp(char *out, size_t cap)
 {
     struct clock *c = clock_real();
@@ -71,7 +88,7 @@ static void timestamp(char *out, size_t cap)
 
     (void)gmtime_r(&seconds, &tm);
     len = strftime(out, cap, "%Y-%m-%dT%H:%M:%S", &tm);
-    (void)snprintf(out + len, cap - len, ".%03uZ", (unsigned)(us / 1000u % 1000u));
+    (void)snprintf(out + len, cap - len, ".%03uZ ", (unsigned)(us / 1000u % 1000u));
 }
 
 static void compose(char *out, size_t cap, const char *event, const char *fmt, va_list ap)
@@ -101,12 +118,15 @@ static void compose(char *out, size_t cap, const char *event, const char *fmt, v
 
 static void write_stderr(enum log_level level, const char *text)
 {
-    char line[LINE_CAP], stamp[64];
+    char line[LINE_CAP], prefix[64];
     int n;
     ssize_t done;
 
-    timestamp(stamp, sizeof(stamp));
-    n = snprintf(line, sizeof(line), "%s %s %s %s\n", stamp, program_name, levels[level].name,
+    if (stderr_is_journal) /* it adds the time, and takes the priority from this prefix */
+        (void)snprintf(prefix, sizeof(prefix), "<%d>", levels[level].priority);
+    else
+        timestamp(prefix, sizeof(prefix));
+    n = snprintf(line, sizeof(line), "%s%s %s %s\n", prefix, program_name, levels[level].name,
                  text);
     if (n < 0)
         return;
