@@ -13,7 +13,7 @@ full=(clang libclang-rt-dev clang-format clang-tidy shellcheck flake8 mypy eslin
       bash-completion man-db systemd awscli rclone restic prometheus
       postgresql mariadb-server-core nginx e2fsprogs python3-lmdb python3-psycopg2 python3-pymysql python3-redis)
 soak=(llvm mmdebstrap debian-archive-keyring qemu-system-x86 busybox-static cpio kmod xfsprogs
-      podman runc netavark aardvark-dns iptables docker-compose)
+      podman runc netavark aardvark-dns iptables docker-compose build-essential debhelper lintian systemd-container)
 services=(redis-server prometheus postgresql nginx) # that these packages start; the tests run their own
 programs=(cc meson ninja pkg-config curl fusermount3 pgrep pidwait findmnt)
 libraries=(expat fuse3 libarchive gnutls libcurl hiredis jansson libmicrohttpd libxxhash) # as pkg-config names them

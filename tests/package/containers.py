@@ -4,6 +4,7 @@ import hashlib
 import os
 import pathlib
 import platform
+import shlex
 import shutil
 import subprocess
 
@@ -17,7 +18,7 @@ cp /root/.ssh/id_ed25519.pub /root/.ssh/authorized_keys
 echo "* $(cat /etc/ssh/ssh_host_ed25519_key.pub)" >/root/.ssh/known_hosts
 systemctl mask timers.target console-getty.service
 """
-PACKAGES = "systemd-sysv,dbus,openssh-server,curl"
+PACKAGES = "systemd-sysv,dbus,openssh-server,curl,e2fsprogs,ifupdown,plocate"
 
 
 def run(*command, timeout=LIMIT_S, **how):
@@ -79,21 +80,19 @@ class Container(contextlib.ExitStack):
 
     def boot(self):
         cgroups = list(self.cgroups())
-
-        def enter_cgroups():
-            for cgroup in cgroups:
-                cgroup.mkdir()
-                (cgroup / "cgroup.procs").write_text("0")
-
+        for cgroup in cgroups:
+            cgroup.mkdir()
+        enter = "".join(f"echo $$ >{shlex.quote(str(cgroup))}/cgroup.procs; " for cgroup in cgroups)
+        self.machine.ip("addr flush dev eth0", "link set eth0 down")  # ifupdown brings it up, and down at shutdown
         with open(self.dir / "console", "w") as console:
             self.process = subprocess.Popen(
-                ["unshare", "--mount", "sh", "-ec", 'mount -t tmpfs tmpfs /run; exec "$@"', "-",
+                ["unshare", "--mount", "sh", "-ec", enter + 'mount -t tmpfs tmpfs /run; exec "$@"', "-",
                  "setpriv", "--pdeathsig", "TERM", "systemd-nspawn", "--boot", "--register=no", "--keep-unit",
                  "--link-journal=no", "--resolv-conf=off", f"--directory={self.root}", f"--machine={self.machine.name}",
-                 f"--network-namespace-path={self.machine.net}"],
-                stdin=subprocess.DEVNULL, stdout=console, stderr=console, preexec_fn=enter_cgroups)
+                 f"--network-namespace-path={self.machine.net}", "--capability=CAP_NET_ADMIN"],
+                stdin=subprocess.DEVNULL, stdout=console, stderr=console)
         self.init = wait_until(self._find_init, LIMIT_S, "systemd starts")
-        self.sh("until systemctl is-system-running --wait | grep -qxE 'running|degraded'; do sleep 0.2; done")
+        self.sh("until [[ $(systemctl is-system-running --wait) =~ running|degraded ]]; do sleep 0.2; done")
 
     def _find_init(self):
         assert self.process.poll() is None, (self.dir / "console").read_text()

@@ -2,64 +2,24 @@
 
 KVTEST_DEPLOY=1 builds a clone of HEAD; KVTEST_DEPLOY=FILE.deb uses that package. See docs/internals/testing.md.
 """
-import contextlib
 import json
 import os
 import pathlib
 import random
-import re
 import shutil
 import sys
 import tempfile
-from concurrent.futures import ThreadPoolExecutor
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
-from containers import Container, base_image, download, run
+from containers import download, run
+from deployment import ADDRESSES, deployment, follow, get_package, image_for
 from kvtest import EXIT_SKIPPED, ROOT, Claims, eq, need_root, soon
 from machines import Machines
 
-PAGE = (ROOT / "docs/operations/deploy.md").read_text()
-ADDRESSES = {"kv1": "10.0.0.1", "kv2": "10.0.0.2", "kv3": "10.0.0.3"}
 BACKUP = "var/backups/kvfs.tar"
 # Covers names, contents, owners, modes, modification times and extended attributes.
 DIGEST = "tar -c --sort=name --xattrs --pax-option=delete=atime,delete=ctime -C {} tree | sha256sum"
-
-
-def build_package(work):
-    run("git", "clone", ROOT, work / "kvfs")
-    run("sh", "-c", re.search(r".*dpkg-buildpackage.*", PAGE)[0], cwd=work / "kvfs", timeout=3600)
-    return next(work.glob("kvfs_*.deb"))
-
-
-def follow(heading, machines):
-    """Runs each sh block of the section on the machines that its first line names."""
-    section, = (s for s in PAGE.split("\n## ") if s.startswith(heading))
-    blocks = re.findall(r"```sh\n# on (.*?)\n(.*?)```", section, re.S)
-    assert 0 < len(blocks) == section.count("```sh"), heading
-    for where, script in blocks:
-        chosen = list(machines.values()) if where == "every machine" else [machines[where]]
-        with ThreadPoolExecutor() as pool:
-            list(pool.map(lambda machine: machine.sh(script), chosen))
-
-
-@contextlib.contextmanager
-def deployment(network, image, package, work):
-    with contextlib.ExitStack() as stack:
-        machines = {name: stack.enter_context(Container(network[name], image, work / name)) for name in ADDRESSES}
-        for name, machine in machines.items():
-            # As Debian's installer writes it, a machine's own name is a loopback address.
-            hosts = {"localhost": "127.0.0.1", **ADDRESSES, name: "127.0.1.1"}
-            (machine.root / "etc/hosts").write_text("".join(f"{ip} {host}\n" for host, ip in hosts.items()))
-            shutil.copy(package, machine.root / "root")
-            machine.boot()
-        try:
-            for step in ("1.", "2.", "3.", "4.", "5."):
-                follow(step, machines)
-            yield machines
-        except Exception:
-            print(machines["kv1"].sh("journalctl -n 40 | sed 's/^/# /'"))
-            raise
 
 
 def make_tree(tree):
@@ -117,24 +77,20 @@ def check_maintenance(t, kv3, digest):
         eq(kv3.sh(pid), "0\n")
 
 
-mode = os.environ.get("KVTEST_DEPLOY")
-if not mode:
+if not os.environ.get("KVTEST_DEPLOY"):
     print("# skipped: all tests: needs KVTEST_DEPLOY=1")
     sys.exit(EXIT_SKIPPED)
 
 with Claims() as t, tempfile.TemporaryDirectory() as tmp:
     work = pathlib.Path(tmp)
-    package = build_package(work) if mode == "1" else pathlib.Path(mode)
+    package = get_package()
     with t.claim("lintian finds no errors or warnings"):
         run("lintian", "--fail-on", "error,warning", package)
 
     need_root()
-    image = base_image()
-    download(image, [run("dpkg-deb", "--field", package, "Depends").strip()])
+    image = image_for(package)
     download(image, ["--no-install-recommends", "prometheus"])
-    network = Machines(ADDRESSES)
-    for name, address in ADDRESSES.items():
-        network[name].ip(f"addr add {address}/24 dev eth0")
+    network = Machines(ADDRESSES, {})
 
     with deployment(network, image, package, work) as machines:
         kv1, kv2, kv3 = machines.values()

@@ -83,13 +83,15 @@ def on_platform(name, patterns=MOUNT_SUITE, **variables):
     if name.startswith("linux-"):
         return Phase(name, PLAIN, patterns, variables=with_variables(EXPLORE_SEQUENCES=3), jobs=(2, 2), slowdown=10,
                      wrapper=(f"{ROOT}/tests/platform/kernel.sh", name.removeprefix("linux-")))
+    if name == "systemd":  # one at a time, because they share the package and the image
+        return Phase(name, PLAIN, tests_of("package", "deploy systemd"), variables={"KVTEST_DEPLOY": 1}, jobs=(1, 1))
     if name == "writebehind":
         patterns = FOR_ONE_WRITER
     excluded = FAULT_RUN, *(FOR_THREE_NODES if name == "six-nodes" else ())
     return Phase(name, PLAIN, patterns, excluded, with_variables(KVTEST_PLATFORM=name, **variables))
 
 
-PLATFORMS = "container", "user", "six-nodes", "writebehind", "debian-13", "linux-6.1", "linux-6.12"
+PLATFORMS = "container", "user", "six-nodes", "writebehind", "systemd", "debian-13", "linux-6.1", "linux-6.12"
 
 
 def default():

@@ -1,0 +1,71 @@
+"""deployment.py - the Debian package, and three machines that are set up by the commands of deploy.md."""
+import contextlib
+import os
+import pathlib
+import re
+import shutil
+import tempfile
+from concurrent.futures import ThreadPoolExecutor
+
+from containers import Container, base_image, download, run
+from kvtest import ROOT
+
+PAGE = (ROOT / "docs/operations/deploy.md").read_text()
+ADDRESSES = {"kv1": "10.0.0.1", "kv2": "10.0.0.2", "kv3": "10.0.0.3"}
+# Its threads must last, because a machine powers off when the thread that booted it ends.
+POOL = ThreadPoolExecutor(len(ADDRESSES))
+
+
+def in_parallel(function, machines):
+    return list(POOL.map(function, machines))
+
+
+def get_package():
+    """Returns the package that KVTEST_DEPLOY names. For "1" it is built from a clone of HEAD, once per commit."""
+    if os.environ["KVTEST_DEPLOY"] != "1":
+        return pathlib.Path(os.environ["KVTEST_DEPLOY"])
+    package = ROOT / "build-images" / f"kvfs_{run('git', '-C', ROOT, 'rev-parse', 'HEAD').strip()}.deb"
+    if not package.exists():
+        package.parent.mkdir(mode=0o700, exist_ok=True)
+        with tempfile.TemporaryDirectory(dir=package.parent) as work:
+            run("git", "clone", ROOT, f"{work}/kvfs")
+            run("sh", "-c", re.search(r".*dpkg-buildpackage.*", PAGE)[0], cwd=f"{work}/kvfs", timeout=3600)
+            next(pathlib.Path(work).glob("kvfs_*.deb")).rename(package)
+    return package
+
+
+def image_for(package):
+    image = base_image()
+    download(image, [run("dpkg-deb", "--field", package, "Depends").strip()])
+    return image
+
+
+def follow(heading, machines):
+    """Runs each sh block of the section on the machines that its first line names."""
+    section, = (s for s in PAGE.split("\n## ") if s.startswith(heading))
+    blocks = re.findall(r"```sh\n# on (.*?)\n(.*?)```", section, re.S)
+    assert 0 < len(blocks) == section.count("```sh"), heading
+    for where, script in blocks:
+        chosen = list(machines.values()) if where == "every machine" else [machines[where]]
+        in_parallel(lambda machine: machine.sh(script), chosen)
+
+
+@contextlib.contextmanager
+def deployment(network, image, package, work, steps=("1.", "2.", "3.", "4.", "5.")):
+    with contextlib.ExitStack() as stack:
+        machines = {name: stack.enter_context(Container(network[name], image, work / name)) for name in ADDRESSES}
+        for name, machine in machines.items():
+            # As Debian's installer writes it, a machine's own name is a loopback address.
+            hosts = {"localhost": "127.0.0.1", **ADDRESSES, name: "127.0.1.1"}
+            (machine.root / "etc/hosts").write_text("".join(f"{ip} {host}\n" for host, ip in hosts.items()))
+            (machine.root / "etc/network/interfaces").write_text(
+                f"auto eth0\niface eth0 inet static\n    address {ADDRESSES[name]}/24\n")
+            shutil.copy(package, machine.root / "root")
+        in_parallel(Container.boot, machines.values())
+        try:
+            for step in steps:
+                follow(step, machines)
+            yield machines
+        except Exception:
+            print(machines["kv1"].sh("journalctl -n 40 | sed 's/^/# /'"))
+            raise
