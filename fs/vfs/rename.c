@@ -221,7 +221,10 @@ static int rename_file(struct fs *fs, struct caller *who, const struct name *fro
 
     if (span_eq(r.from, r.to)) /* one file: its plain name, and the one it had while hidden */
         return 0;
-    err = fs_file_to_hold(fs, r.from, &moved);
+    /* A program that ignores close, or renames first, would publish what a crash has left. */
+    err = fs->losses.n > 0 ? losses_take_only(&fs->losses, source->meta.ino, FILE_CRASHED) : 0;
+    if (err == 0)
+        err = fs_file_to_hold(fs, r.from, &moved);
     if (err == 0)
         err = fs_file_to_hold(fs, r.to, &replaced);
     if (err == 0)
@@ -345,17 +348,6 @@ static int leave_both(struct fs *fs, struct caller *who, struct name *from, stru
     return moved < 0 ? moved : err;
 }
 
-/* A shell ignores the error of the close, and would go on to replace a good file by this one. */
-static int report_crash(struct fs *fs, const struct name *from)
-{
-    struct found file;
-
-    if (fs->losses.n == 0)
-        return 0;
-    file = inode_attrs_at(fs->inodes, buf_span(&from->file), INODE_FILE);
-    return losses_take_only(&fs->losses, file.meta.ino, FILE_CRASHED);
-}
-
 int fs_rename(struct fs *fs, struct caller *who, uint64_t parent, const char *text,
               uint64_t new_parent, const char *new_text, unsigned flags)
 {
@@ -376,8 +368,7 @@ int fs_rename(struct fs *fs, struct caller *who, uint64_t parent, const char *te
             err = names_resolve(fs, who, parent, text, &from, new_parent, new_text, &to);
         if (err < 0)
             return err;
-        err = report_crash(fs, &from);
-        if (err == 0 && (from.dir != to.dir || strcmp(text, new_text) != 0))
+        if (from.dir != to.dir || strcmp(text, new_text) != 0)
             err = rename_names(fs, who, &from, &to, flags, &source, &replaces);
         if (err == 0)
             break;
