@@ -112,8 +112,10 @@ static uint32_t choose_lease_ms(const struct options *o)
 
 static int make_locks(struct server *s)
 {
-    struct locks_opts opts = {
-        .fs = s->mount.fs, .callers = s->mount.callers, .client = s->feeding.client};
+    struct locks_opts opts = {.fs = s->mount.fs,
+                              .callers = s->mount.callers,
+                              .client = s->feeding.client,
+                              .mountpoint = s->opts->mountpoint};
 
     opts.lease_ms = s->opts->lock_lease_ms = choose_lease_ms(s->opts);
     return s->opts->local_lock ? 0 : locks_new(&opts, &s->mount.locks);

@@ -36,6 +36,7 @@
 /* After so many recalls a non-blocking request joins the queue, which prevents delegations. */
 #define RECALLS_MAX 6u
 
+#define LEASE_TAG_SHIFT 44u /* the bits of a lease id below its tag are random */
 #define RETRY_US 100000u
 #define BUCKET_BITS 10u
 #define NEVER UINT64_MAX
@@ -207,6 +208,8 @@ void peers_watch(struct lock_manager *m, uint64_t lease, bool urgent);
 uint64_t peers_revocation(struct lock_manager *m, uint64_t lease);
 /* Returns the encoded chains of a watched lease, as last read. Borrowed. */
 struct span peers_chains(struct lock_manager *m, uint64_t lease);
+/* True if the lease seems to be that of a crashed process of this mount: see opts.lease_tag. */
+bool peers_is_predecessor(struct lock_manager *m, uint64_t lease);
 void peers_free(struct lock_manager *m);
 
 /* sweep.c */

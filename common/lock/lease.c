@@ -93,6 +93,8 @@ static uint64_t new_id(struct lock_manager *m)
 
     if (c->secure_random == NULL || c->secure_random(&id) < 0)
         id = hash_fmix64(hash_fmix64(c->seed ^ c->proposer) + ++m->serial);
+    if (m->opts.lease_tag != 0)
+        id = (uint64_t)m->opts.lease_tag << LEASE_TAG_SHIFT | id >> (64 - LEASE_TAG_SHIFT);
     return id | 1;
 }
 

@@ -170,6 +170,14 @@ bool lock_manager_saw_renewal(struct lock_manager *m, uint64_t lease)
     return saw;
 }
 
+bool peers_is_predecessor(struct lock_manager *m, uint64_t lease)
+{
+    uint64_t tag = (uint64_t)m->opts.lease_tag << LEASE_TAG_SHIFT;
+    const struct peer *p = find(m, lease);
+
+    return tag != 0 && (lease ^ tag) >> LEASE_TAG_SHIFT == 0 && (p == NULL || !p->renewed);
+}
+
 struct span peers_chains(struct lock_manager *m, uint64_t lease)
 {
     const struct peer *p = find(m, lease);

@@ -47,7 +47,11 @@ static int grant(struct lock_register *r, struct lock_request *rq)
     return rq->op == LOCK_OP_TEST ? 0 : lock_table_set(&r->held, &rq->lock);
 }
 
-/* Handles rq->conflict. Returns -EAGAIN, or -EINPROGRESS if the request goes on waiting. */
+/*
+ * Handles rq->conflict. Returns -EAGAIN, or -EINPROGRESS if the request goes on waiting. A program
+ * like LMDB takes -EAGAIN as proof that another process keeps their shared memory valid, so a lock
+ * that a crash has left on this machine must not cause it.
+ */
 static int block(struct lock_register *r, struct lock_request *rq, bool recalling)
 {
     uint64_t wait_us = recalling ? RECALL_WAIT_US : CLOSING_WAIT_US;
@@ -59,6 +63,8 @@ static int block(struct lock_register *r, struct lock_request *rq, bool recallin
     }
     if (rq->op == LOCK_OP_WAIT)
         rq->deadline_us = NEVER;
+    else if (peers_is_predecessor(r->actor.m, rq->conflict.lease))
+        rq->deadline_us = manager_now_us(r->actor.m) + ticks_us(r->actor.m, LEASE_TICKS);
     else if (recalling || (rq->conflict.flags & LOCK_CLOSING))
         rq->deadline_us = min_u64(rq->deadline_us, manager_now_us(r->actor.m) + wait_us);
     else
@@ -107,7 +113,7 @@ static int expire(struct lock_register *r, struct lock_request *rq)
 
     if (rq->state == REQUEST_APPLIED)
         return 0;
-    if (rq->state == REQUEST_BLOCKED)
+    if (rq->state == REQUEST_BLOCKED && !peers_is_predecessor(r->actor.m, rq->conflict.lease))
         return -EAGAIN;
     if (err == 0 || err == -EAGAIN)
         err = -EHOSTDOWN;

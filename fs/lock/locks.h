@@ -15,6 +15,7 @@ struct locks_opts {
     struct callers *callers;
     struct client *client; /* of the cluster's guest thread */
     uint32_t lease_ms;
+    const char *mountpoint; /* borrowed; with the option restart, it identifies earlier workers */
 };
 
 /* The steps of its life, in order. All but the first accept NULL. */

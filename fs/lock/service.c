@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "common/base/hash.h"
 #include "common/lock/keys.h"
 
 #define N_WORKERS 4u
@@ -51,6 +52,9 @@ int locks_new(const struct locks_opts *opts, struct locks **out)
     ls->run.fn = run;
     (void)gethostname(ls->host, sizeof(ls->host));
     manager.host = ls->host;
+    if (ls->fs->state != NULL)
+        manager.lease_tag =
+            (uint32_t)(hash_xxh3(span_str(ls->host)) ^ hash_xxh3(span_str(opts->mountpoint))) | 1;
     pthread_mutex_init(&ls->mutex, NULL);
     list_init(&ls->holders);
     list_init(&ls->endings);

@@ -56,10 +56,9 @@ static void fail_write(struct mount *m, const struct request_cell *request)
 static bool is_idempotent(uint32_t opcode)
 {
     static const uint32_t opcodes[] = {
-        FUSE_LOOKUP,     FUSE_GETATTR, FUSE_ACCESS,  FUSE_READLINK,    FUSE_GETXATTR,
-        FUSE_LISTXATTR,  FUSE_STATFS,  FUSE_OPEN,    FUSE_READ,        FUSE_LSEEK,
-        FUSE_FLUSH,      FUSE_RELEASE, FUSE_OPENDIR, FUSE_READDIRPLUS, FUSE_READDIR,
-        FUSE_RELEASEDIR, FUSE_GETLK,   FUSE_SETLK};
+        FUSE_LOOKUP,  FUSE_GETATTR,     FUSE_ACCESS,  FUSE_READLINK,  FUSE_GETXATTR, FUSE_LISTXATTR,
+        FUSE_STATFS,  FUSE_OPEN,        FUSE_READ,    FUSE_LSEEK,     FUSE_FLUSH,    FUSE_RELEASE,
+        FUSE_OPENDIR, FUSE_READDIRPLUS, FUSE_READDIR, FUSE_RELEASEDIR};
 
     for (size_t i = 0; i < sizeof(opcodes) / sizeof(opcodes[0]); i++) {
         if (opcodes[i] == opcode)
@@ -82,7 +81,9 @@ static bool may_repeat_after_crash(struct mount *m, struct request_cell *request
         doubt_names(m, request, sizeof(struct fuse_rename_in));
     else if (opcode == FUSE_RENAME2)
         doubt_names(m, request, sizeof(struct fuse_rename2_in));
-    return opcode == FUSE_SETLKW || (is_idempotent(opcode) && !is_suspect);
+    if (opcode == FUSE_GETLK || opcode == FUSE_SETLK || opcode == FUSE_SETLKW)
+        return true; /* these may wait through any number of crashes */
+    return is_idempotent(opcode) && !is_suspect;
 }
 
 /* --- the state table --- */

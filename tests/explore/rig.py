@@ -26,7 +26,7 @@ ROOMY = "--bytes=1T", "--keys=1G"  # the limits of the quotas on all keys and on
 # M's further options, by mode. In "behind" no batch is sealed by age, so they are the same on any machine.
 WRITE_BEHIND = {mode: ["writebehind", f"writeback={age_s}", "lock_lease=3", "attr_timeout=0.3"]
                 for mode, age_s in (("behind", 600), ("behind-eager", 0.005), ("restart-behind", 600))}
-RESTARTING = {mode: ["restart"] for mode in ("restart", "restart-behind")}
+RESTARTING = {mode: ["restart", "lock_lease=3"] for mode in ("restart", "restart-behind")}
 
 
 class Nodes(ServesS3, TokenCluster):
@@ -86,7 +86,8 @@ class Rig(contextlib.ExitStack):
         options = OPTIONS + HARD * (self.mode == "hard")
         self.mounts = {
             "M": self.enter_context(Mount(self.proxy.config_path, c.dir / "M",
-                                          [*options, *WRITE_BEHIND.get(self.mode, ()), *RESTARTING.get(self.mode, ())])),
+                                          [*options, *WRITE_BEHIND.get(self.mode, ()),
+                                           *RESTARTING.get(self.mode, ())])),
             "N": c.mount("N", options),
             "T": c.mount("T", [*OPTIONS, f"subdir={TEAM}", f"token_file={c.file('team')}"]),
         }

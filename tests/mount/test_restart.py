@@ -159,13 +159,14 @@ def test_a_file_with_unstored_data_fails_for_good(mount, stack):
     assert error_of(writer.close) == errno.EIO
 
 
-def test_a_script_cannot_rename_a_partial_file_into_place(mount, stack):
+def test_a_program_cannot_rename_a_partial_file_into_place(mount, stack):
+    kvtest.wait_feed(mount.path, 3)
     (mount.path / "config").write_text("good")
     partial = opened(stack, mount.path / "tmp", "xb")
     partial.write(b"better")
-    assert crash(mount)
-    assert error_of(partial.close) == errno.EIO
+    os.kill(worker_of(mount), signal.SIGKILL)  # the rename comes by the name that the kernel has cached
     assert error_of(os.rename, mount.path / "tmp", mount.path / "config") == errno.EIO
+    assert error_of(partial.close) == errno.EIO
     assert (mount.path / "config").read_text() == "good"
 
 
@@ -182,7 +183,7 @@ def test_the_holder_of_a_lost_lock_changes_nothing(cluster, make_mount, stack):
     assert {stored(cluster, name) for name in ("db", "journal", "mapped")} == {bytes(PAGE)}
     db.close()
     again = opened(stack, mount.path / "db")
-    fcntl.lockf(again, fcntl.LOCK_EX)
+    fcntl.lockf(again, fcntl.LOCK_EX | fcntl.LOCK_NB)  # a conflict would mean that a live process has the lock
     again.write(b"y")
     again.close()
     assert stored(cluster, "db")[:1] == b"y"
