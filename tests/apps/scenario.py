@@ -72,13 +72,16 @@ class Scenario:
             self.workers[kind] = Worker(kind(self.root / kind.name, scratch), self.cluster.dir,
                                         restarts_after_errors=self.event.kind is contract.Kind.CRASH)
             self.workers[kind].start_writing(template)
-        self._wait_for_each("start", lambda worker: worker.paused.value)  # writers would slow the others' start
-        for worker in self.workers.values():
-            worker.pausing.value = False
+        self._wait_for_each("start", lambda worker: worker.paused.value)
 
     def _warm_up(self):
+        """Those that are done pause, so that they do not starve the slow ones on a busy machine."""
+        def is_done(worker):
+            worker.pausing.value = worker.n_attempts() >= goals[worker]
+            return worker.pausing.value
+
         goals = {worker: worker.n_attempts() + N_RECORDS for worker in self.workers.values()}
-        self._wait_for_each("write before the event", lambda worker: worker.n_attempts() >= goals[worker])
+        self._wait_for_each("write before the event", is_done)
         self.stuck.update({worker: "write without errors before the event" for worker in goals
                            if worker.reported("error")})
 

@@ -113,12 +113,15 @@ class Worker:
             self._report("done", n)
 
     def _restart(self):
-        """As a service manager would. A failure is reported, and the next record leads to another try."""
-        for step in self.application.stop, self.application.start:
+        """As a service manager would, until it starts."""
+        while not self.stopping.value:
+            with contextlib.suppress(Exception):  # its error has been reported
+                self.application.stop()
             try:
-                step()
+                return self.application.start()
             except Exception as error:
-                self._report("error", f"{step.__name__}: {error!r}")
+                self._report("error", f"restart: {error!r}")
+                time.sleep(PAUSE_AFTER_ERROR_S)
 
     def _check(self):
         self.application.start()

@@ -1,13 +1,11 @@
 """The failure policy: what a mount keeps, waits for and reports while the cluster cannot take a write."""
 import concurrent.futures
-import contextlib
 import errno
 import fcntl
 import mmap
 import os
 import signal
 import subprocess
-import sys
 
 import pytest
 
