@@ -1,6 +1,6 @@
 datadir = get_option('datadir')
 
-install_man('man/kvctl.1', 'man/kvfs.1', 'man/kvnode.1')
+install_man('man/kvctl.1', 'man/kvfs.1', 'man/kvnode.1', 'man/umount.fuse.kvfs.8')
 
 # umount(8) looks only in /sbin, which is /usr/sbin on most systems.
 install_data('umount.fuse.kvfs', install_mode: 'rwxr-xr-x', install_dir: get_option('sbindir'))
