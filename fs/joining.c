@@ -3,6 +3,7 @@
 
 #include "common/base/log.h"
 #include "common/base/process.h"
+#include "fs/file/saved_files.h"
 
 #define QUORUM_STEP_MS 250U
 #define RETRY_US 100000U
@@ -83,7 +84,12 @@ static bool is_outage(int err)
 static void open_gate(struct joining *j)
 {
     struct fs *fs = j->mount->fs;
+    struct caller who;
 
+    caller_begin(j->mount->callers, CALL_NONE, 0, 0, 0, &who);
+    caller_limit_to_timeout(&who);
+    files_create_lost(fs, &who);
+    caller_end(&who);
     if (fs->write_behind) {
         keycache_invalidate(cluster_keycache(fs->cluster)); /* journals may have been replayed */
         keycache_refuse_changes(cluster_keycache(fs->cluster), 0, "");

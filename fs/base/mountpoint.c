@@ -70,7 +70,7 @@ void mountpoint_visit(const char *path, dev_t device, char *directory)
     close(root);
 }
 
-/* Without write-behind, kvfs ignores fdatasync(2) of a directory. */
+/* Without write-behind, fdatasync(2) of a directory is no barrier. */
 static int sync_directory(int root, const char *name, enum sync_when when)
 {
     int fd = openat(root, name, O_RDONLY | O_DIRECTORY | O_CLOEXEC), err = 0;

@@ -69,8 +69,9 @@ struct file {
     struct failure failure;
     struct space_hold room; /* room.c */
 
-    struct state_slot saved; /* saved_files.c, as are the next two */
+    struct state_slot saved; /* saved_files.c, as are the next three */
     enum saved_data saved_data;
+    bool lacks_name; /* see files_create_lost() */
     atomic_int fatal_err;
 
     struct {                    /* writeback.c */

@@ -68,6 +68,7 @@ static void encode_file_locked(struct buf *out, const struct file *f)
     buf_u8(out, (uint8_t)data_of_locked(f));
     buf_u8(out, f->kept_tick != 0);
     buf_u16(out, (uint16_t)-f->fatal_err);
+    buf_u8(out, f->lacks_name || f->entry.inode->state == INODE_NEW);
     buf_u64(out, f->ino_alias);
     found_encode(out, &base);
 }
@@ -315,6 +316,7 @@ static int decode_file_locked(struct restoring *r, struct file *f, struct cursor
     bool is_kept = cursor_u8(c) != 0;
     int fatal_err = -cursor_u16(c), err = 0;
 
+    f->lacks_name = cursor_u8(c) != 0;
     f->ino_alias = cursor_u64(c);
     f->base.found = found_decode(c);
     r->has_lost_queued |= data == DATA_QUEUED;
@@ -371,6 +373,31 @@ void file_fail(struct file *f)
     pthread_mutex_lock(&f->lock);
     failure_crash_locked(f);
     pthread_mutex_unlock(&f->lock);
+}
+
+static int create_if_lost(struct fs *fs, struct caller *who, struct file *f)
+{
+    struct buf key = {0};
+    struct found made;
+
+    if (!f->lacks_name)
+        return 0;
+    made = f->base.found;                /* that of a failed file is constant */
+    if (!(made.facts & FOUND_NO_XATTRS)) /* an ACL is lost, which may have denied access */
+        made.meta.mode &= ~(uint32_t)(S_IRWXG | S_IRWXO);
+    if (inode_last_key(fs->inodes, f->entry.inode, &key) == 0)
+        (void)key_create(fs, who, buf_span(&key), &(struct contents){0}, &made);
+    buf_fini(&key);
+    pthread_mutex_lock(&f->lock);
+    f->lacks_name = false;
+    file_save_locked(f);
+    pthread_mutex_unlock(&f->lock);
+    return 0;
+}
+
+void files_create_lost(struct fs *fs, struct caller *who)
+{
+    (void)each_file(fs, who, create_if_lost);
 }
 
 void files_fence_mappings(struct fs *fs)

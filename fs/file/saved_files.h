@@ -31,5 +31,10 @@ int files_restore(struct fs *fs, enum succession after);
 void file_fail(struct file *f);
 /* After the loss of a lock, fails each open file as soon as a mapping turns out to change it. */
 void files_fence_mappings(struct fs *fs);
+/*
+ * Creates, empty, the open files whose first commit the crash has prevented: a program may go on to
+ * refer to their names. Blocks. Failures are ignored, since those files are logged as lost.
+ */
+void files_create_lost(struct fs *fs, struct caller *who);
 
 #endif

@@ -1,5 +1,5 @@
 /* ops_dir.c - the handlers of names and directories. */
-#include "fs/ops/ops.h"
+#include "fs/ops/pump.h"
 
 #include <stdlib.h>
 
@@ -81,6 +81,7 @@ void on_rename(fuse_req_t req, fuse_ino_t parent, const char *name, fuse_ino_t n
 
     request_begin(req, CALL_RENAME, &p.who);
     p.who.answer_early = answer_rename;
+    p.who.progress = pump_progress();
     err = fs_rename(mount_of(req)->fs, &p.who, parent, name, new_parent, new_name, flags);
     if (p.req != NULL)
         reply_status(req, &p.who, err);
@@ -182,19 +183,20 @@ void on_releasedir(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
     fuse_reply_err(req, 0);
 }
 
-/* Without write-behind names are stored already, only the directory's times may not be, and
- * fdatasync(2) does not ask for them. The directory .kvfs stands for the whole mount. */
+/* The directory .kvfs stands for the whole mount, see mountpoint_sync(). */
 void on_fsyncdir(fuse_req_t req, fuse_ino_t ino, int datasync, struct fuse_file_info *fi)
 {
+    struct mount *m = mount_of(req);
+    bool syncs_all = !datasync || m->write_behind; /* fdatasync(2) does not ask for the times */
     struct caller who;
     int err = 0;
 
-    if ((!control_has(ino) || control_is_top(ino)) && (!datasync || mount_of(req)->write_behind)) {
-        request_begin(req, CALL_FSYNC, &who);
-        err = control_is_top(ino)
-                  ? fs_sync(mount_of(req)->fs, &who)
-                  : fs_fsyncdir(mount_of(req)->fs, &who, opened_dir(opened_of(req, fi)));
-        err = request_end(req, &who, err);
-    }
-    fuse_reply_err(req, err);
+    request_begin(req, CALL_FSYNC, &who);
+    if (!control_has(ino))
+        err = fs_store_new_files(m->fs, &who, ino);
+    if (err == 0 && syncs_all && !control_has(ino))
+        err = fs_fsyncdir(m->fs, &who, opened_dir(opened_of(req, fi)));
+    else if (syncs_all && control_is_top(ino))
+        err = fs_sync(m->fs, &who);
+    reply_status(req, &who, err);
 }

@@ -18,7 +18,7 @@
 struct request_cell {
     struct fuse_in_header head;
     char body[CELL_REQUEST_LEN - sizeof(struct fuse_in_header)];
-    uint64_t repeated; /* head.unique, if the request was repeated after a crash */
+    _Atomic uint64_t progress; /* see struct caller */
 };
 
 /* The right to use a cell. */

@@ -36,9 +36,16 @@ struct pump {
     int err; /* of a read */
 };
 
+static _Thread_local _Atomic uint64_t *own_progress;
+
 static int start_thread_locked(struct pump *p);
 
 /* --- one thread --- */
+
+_Atomic uint64_t *pump_progress(void)
+{
+    return own_progress;
+}
 
 static bool is_lock_request(const struct fuse_in_header *head)
 {
@@ -52,12 +59,13 @@ static void process(struct pump *p, void *request, size_t len)
 }
 
 /* The buffer has the rest of the request. Unlocks. */
-static void serve_locked(struct pump_thread *t, const struct request_cell *cell)
+static void serve_locked(struct pump_thread *t, struct request_cell *cell)
 {
     struct pump *p = t->pump;
     size_t len = cell->head.len;
 
     memcpy(t->buffer, cell, min_u64(len, CELL_REQUEST_LEN));
+    own_progress = &cell->progress;
     t->state = THREAD_SERVES;
     if (++p->n_serving == p->n_threads && p->n_threads < p->mount->max_threads)
         (void)start_thread_locked(p); /* otherwise requests wait for one that is free */
@@ -99,6 +107,7 @@ static void read_and_serve_locked(struct pump_thread *t)
                             {t->buffer + CELL_REQUEST_LEN, BUFFER_LEN - CELL_REQUEST_LEN}};
     int err;
 
+    cell->progress = 0;
     t->state = THREAD_READS;
     pthread_mutex_unlock(&p->lock);
     err = readv(p->log.fuse_fd, parts, 2) < 0 ? -errno : 0;

@@ -22,6 +22,8 @@ void pump_free(struct pump *p); /* accepts NULL */
 
 /* The rest is for any thread, and does not block. */
 
+/* Returns caller.progress for the request that this thread serves; NULL without a pump. */
+_Atomic uint64_t *pump_progress(void);
 /* Reads no more requests. True once no handler runs; call it repeatedly until then. */
 bool pump_pause(struct pump *p);
 void pump_resume(struct pump *p);

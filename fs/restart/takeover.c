@@ -22,7 +22,7 @@ static void distrust_file(struct mount *m, uint64_t parent, const char *text)
     name_fini(m->fs, &name);
 }
 
-/* The call may have taken effect, but the kernel hears that it failed, and keeps its entries. */
+/* The call may have taken effect, while the kernel still has its entries. */
 static void doubt_names(struct mount *m, const struct request_cell *request, size_t args_len)
 {
     const char *name = request->body + args_len, *new_name;
@@ -52,13 +52,18 @@ static void fail_write(struct mount *m, const struct request_cell *request)
         file_fail(h->file);
 }
 
-/* An fsync is not among them, since it may have consumed the report of an earlier loss. */
-static bool is_idempotent(uint32_t opcode)
+/*
+ * Programs take a failed stat for a missing file, so these are repeated even if they may have caused
+ * the crash. An fsync is not, since it may have consumed the report of an earlier loss.
+ */
+static bool is_repeatable(uint32_t opcode)
 {
     static const uint32_t opcodes[] = {
-        FUSE_LOOKUP,  FUSE_GETATTR,     FUSE_ACCESS,  FUSE_READLINK,  FUSE_GETXATTR, FUSE_LISTXATTR,
-        FUSE_STATFS,  FUSE_OPEN,        FUSE_READ,    FUSE_LSEEK,     FUSE_FLUSH,    FUSE_RELEASE,
-        FUSE_OPENDIR, FUSE_READDIRPLUS, FUSE_READDIR, FUSE_RELEASEDIR};
+        FUSE_LOOKUP,     FUSE_GETATTR, FUSE_ACCESS,  FUSE_READLINK,    FUSE_GETXATTR,
+        FUSE_LISTXATTR,  FUSE_STATFS,  FUSE_OPEN,    FUSE_READ,        FUSE_LSEEK,
+        FUSE_FLUSH,      FUSE_RELEASE, FUSE_OPENDIR, FUSE_READDIRPLUS, FUSE_READDIR,
+        FUSE_RELEASEDIR, FUSE_GETLK,   FUSE_SETLK,   FUSE_SETLKW,      FUSE_RENAME,
+        FUSE_RENAME2};
 
     for (size_t i = 0; i < sizeof(opcodes) / sizeof(opcodes[0]); i++) {
         if (opcodes[i] == opcode)
@@ -70,20 +75,18 @@ static bool is_idempotent(uint32_t opcode)
 static bool may_repeat_after_crash(struct mount *m, struct request_cell *request)
 {
     uint32_t opcode = request->head.opcode;
-    bool is_suspect = request->repeated == request->head.unique; /* it may cause the crashes */
 
-    request->repeated = request->head.unique;
     if (opcode == FUSE_WRITE)
         fail_write(m, request);
     else if (opcode == FUSE_UNLINK || opcode == FUSE_RMDIR)
         doubt_names(m, request, 0);
-    else if (opcode == FUSE_RENAME)
+    else if (opcode == FUSE_RENAME && request->progress != 0)
         doubt_names(m, request, sizeof(struct fuse_rename_in));
-    else if (opcode == FUSE_RENAME2)
+    else if (opcode == FUSE_RENAME2 && request->progress != 0)
         doubt_names(m, request, sizeof(struct fuse_rename2_in));
-    if (opcode == FUSE_GETLK || opcode == FUSE_SETLK || opcode == FUSE_SETLKW)
-        return true; /* these may wait through any number of crashes */
-    return is_idempotent(opcode) && !is_suspect;
+    if (opcode == FUSE_FSYNCDIR) /* only a barrier reports losses */
+        return !m->write_behind && !control_has(request->head.nodeid);
+    return is_repeatable(opcode);
 }
 
 /* --- the state table --- */

@@ -172,4 +172,7 @@ int fs_setxattr(struct fs *fs, struct caller *who, uint64_t id, const char *name
                 int flags);
 int fs_removexattr(struct fs *fs, struct caller *who, uint64_t id, const char *name);
 
+/* Stores the files that were created in a directory and are still open. Blocks. */
+int fs_store_new_files(struct fs *fs, struct caller *who, uint64_t dir);
+
 #endif

@@ -346,6 +346,37 @@ static int store_new(struct fs *fs, struct caller *who, struct file *f)
     return err == -EAGAIN ? 0 : err == -ENOENT ? -ESTALE : err;
 }
 
+static bool is_new_in(struct fs *fs, struct file *f, struct span prefix)
+{
+    struct buf key = {0};
+    bool is = file_inode(f)->state == INODE_NEW &&
+              inode_key(fs->inodes, file_inode(f), &key) == 0 && key.len > prefix.len &&
+              memchr(key.data + prefix.len, '/', key.len - prefix.len) == NULL;
+
+    buf_fini(&key);
+    return is;
+}
+
+/* A file that another client has replaced has its name, and its writer hears of the rest. */
+int fs_store_new_files(struct fs *fs, struct caller *who, uint64_t dir)
+{
+    struct inode *in = inode_get(fs->inodes, dir);
+    struct buf key = {0};
+    int err = in != NULL ? inode_last_key(fs->inodes, in, &key) : -ESTALE;
+    struct span prefix = buf_span(&key);
+    struct file_list below = file_list(fs, &prefix);
+
+    if (err == 0)
+        err = start_gate_pass(&fs->gate, who, TO_READ); /* see files_create_lost() */
+    for (struct file *f; (f = file_next(&below)) != NULL;) {
+        if (err == 0 && is_new_in(fs, f, prefix) && (err = store_new(fs, who, f)) == -ESTALE)
+            err = 0;
+    }
+    buf_fini(&key);
+    inode_put(fs->inodes, in);
+    return err < 0 ? err : below.err;
+}
+
 static int store(struct fs *fs, struct caller *who, struct handle *h, enum loss_report by)
 {
     int err = file_inode(h->file)->state == INODE_NEW ? store_new(fs, who, h->file)

@@ -197,6 +197,15 @@ int fs_store_for_rename(struct fs *fs, struct caller *who, struct file *f)
     return err == -ESTALE ? 0 : err;
 }
 
+#define NOT_RESUMABLE UINT64_MAX
+
+/* Tells resume() which file the rename is about to move. */
+static void note_progress(const struct caller *who, uint64_t file)
+{
+    if (who->progress != NULL)
+        *who->progress = file != 0 ? file : NOT_RESUMABLE;
+}
+
 /* An open file may have grown since its name was looked up. */
 static struct usage usage_as_seen(struct file *f, const struct meta *looked_up)
 {
@@ -223,6 +232,8 @@ static int rename_file(struct fs *fs, struct caller *who, const struct name *fro
         return 0;
     /* A program that ignores close, or renames first, would publish what a crash has left. */
     err = fs->losses.n > 0 ? losses_take_only(&fs->losses, source->meta.ino, FILE_CRASHED) : 0;
+    if (err == 0 && !(flags & RENAME_EXCHANGE))
+        note_progress(who, found_file_id(source));
     if (err == 0)
         err = fs_file_to_hold(fs, r.from, &moved);
     if (err == 0)
@@ -295,6 +306,7 @@ static int rename_found(struct fs *fs, struct caller *who, const struct name *fr
     struct found target = {0};
     int there = find_target(fs, who, to, flags, &target);
 
+    note_progress(who, NOT_RESUMABLE);
     *replaces = there == 0 && flags == 0 ? found_file_id(&target) : 0;
     if (there < 0 && (there != -ENOENT || (flags & RENAME_EXCHANGE)))
         return there;
@@ -348,14 +360,38 @@ static int leave_both(struct fs *fs, struct caller *who, struct name *from, stru
     return moved < 0 ? moved : err;
 }
 
+static bool has_file(struct fs *fs, struct caller *who, const struct name *n, uint64_t file)
+{
+    struct found found;
+
+    return name_prepare(fs, who, n, &found) == 0 && found_file_id(&found) == file;
+}
+
+/*
+ * For a rename of this file that a crash has interrupted. Programs undo their other steps after an
+ * error, so it should not fail if it has taken effect. 1: it has. 0: it can start again.
+ */
+static int resume(struct fs *fs, struct caller *who, const struct name *from, const struct name *to,
+                  uint64_t file)
+{
+    if (file != NOT_RESUMABLE && has_file(fs, who, from, file))
+        return 0;
+    if (file == NOT_RESUMABLE || !has_file(fs, who, to, file))
+        return FILE_CRASHED;
+    kernel_name_moved(fs->inodes, buf_span(&from->file), buf_span(&to->file), false);
+    return 1;
+}
+
 int fs_rename(struct fs *fs, struct caller *who, uint64_t parent, const char *text,
               uint64_t new_parent, const char *new_text, unsigned flags)
 {
     struct found source = {0};
     struct name from, to;
-    uint64_t replaces = 0;
-    int err;
+    uint64_t replaces = 0, interrupted = who->progress != NULL ? *who->progress : 0;
+    int err = start_gate_pass(&fs->gate, who, TO_CHANGE);
 
+    if (err < 0)
+        return err;
     if ((flags & ~(unsigned)(RENAME_NOREPLACE | RENAME_EXCHANGE | RENAME_WHITEOUT)) ||
         ((flags & (RENAME_EXCHANGE | RENAME_WHITEOUT)) &&
          !core_has_format_3(fs, "RENAME_EXCHANGE and RENAME_WHITEOUT")))
@@ -368,9 +404,13 @@ int fs_rename(struct fs *fs, struct caller *who, uint64_t parent, const char *te
             err = names_resolve(fs, who, parent, text, &from, new_parent, new_text, &to);
         if (err < 0)
             return err;
-        if (from.dir != to.dir || strcmp(text, new_text) != 0)
+        if (interrupted != 0)
+            err = resume(fs, who, &from, &to, interrupted);
+        if (err == 0 && (from.dir != to.dir || strcmp(text, new_text) != 0))
             err = rename_names(fs, who, &from, &to, flags, &source, &replaces);
-        if (err == 0)
+        if (err == -ENOENT && interrupted != 0) /* the first attempt may have overtaken this one */
+            err = resume(fs, who, &from, &to, interrupted) > 0 ? 0 : FILE_CRASHED;
+        if (err >= 0)
             break;
         err = leave_both(fs, who, &from, &to, err == -EAGAIN ? -EHOSTDOWN : err);
     } while (err == -EAGAIN);

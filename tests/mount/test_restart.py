@@ -134,10 +134,37 @@ def test_a_crash_in_an_outage_repeats_reads_and_fails_changes(cluster, make_moun
     with outage(cluster):
         proceed(reader, changer)
         await_calls(mount, 2, 300)
-        assert crash(mount)
+        assert crash(mount) and crash(mount)
         assert int(changer.stdout.readline()) == errno.EIO
         assert "not reloaded" in refusal(mount)
     assert reader.stdout.readline() == b"old\n"
+
+
+def test_a_rename_in_a_crash_succeeds_and_happens_once(mount):
+    def rename(*_):
+        os.rename(mount.path / names[-1], mount.path / str(len(names)))
+        names.append(str(len(names)))
+
+    names = ["0"]
+    (mount.path / "0").write_text("moving")
+    with kvtest.meanwhile(1, rename):
+        for _ in range(10):
+            wait_until(lambda before=len(names): len(names) > before + 3, LIMIT_S, "renames continue")
+            assert crash(mount)
+    assert [name for name in names if (mount.path / name).exists()] == names[-1:]
+    assert (mount.path / names[-1]).read_text() == "moving"
+
+
+def test_the_name_of_a_new_file_outlasts_a_crash(cluster, mount, stack):
+    opened(stack, mount.path / "synced", "wb")
+    stack.callback(os.close, directory := os.open(mount.path, os.O_RDONLY))
+    os.fdatasync(directory)
+    assert cluster.http("GET", "/kv/synced").status == 200
+    mode = os.fstat(opened(stack, mount.path / "unsynced", "wb").fileno()).st_mode
+    assert crash(mount)
+    os.fdatasync(directory)
+    assert cluster.http("GET", "/kv/unsynced").status == 200
+    assert (mount.path / "unsynced").stat().st_mode == mode
 
 
 # --- what a crash loses ---
