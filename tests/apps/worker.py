@@ -1,5 +1,6 @@
 """worker.py - runs an application in a process of its own, so that its locks, mappings and crashes are its own."""
 import contextlib
+import faulthandler
 import json
 import multiprocessing
 import os
@@ -70,6 +71,7 @@ class Worker:
     def _fork(self, work, kind_of_failure):
         def child():
             os.setsid()
+            faulthandler.disable()  # SIGBUS is expected after the loss of a lock
             with open(self.log_path, "a") as log:
                 os.dup2(log.fileno(), 1)
                 os.dup2(log.fileno(), 2)
