@@ -47,7 +47,7 @@ struct caller {
     _Atomic uint64_t dir;   /* that it looks up or lists; the kernel has locked that. 0: none */
     /* If set, tells the kernel that the call has succeeded while its work goes on. Any thread. */
     void (*answer_early)(struct caller *who);
-    /* Unless NULL, a word that outlasts a crash, for when the call is repeated. It is 0 at first. */
+    /* Unless NULL, a word that outlasts a crash, for when the call is repeated; 0 at first. */
     _Atomic uint64_t *progress;
     struct callers *callers;
     struct list link, watched; /* in callers' lists: all, watched; under its lock */

@@ -53,7 +53,7 @@ static void fail_write(struct mount *m, const struct request_cell *request)
 }
 
 /*
- * Programs take a failed stat for a missing file, so these are repeated even if they may have caused
+ * Programs take a failed stat for a missing file, so these are repeated even if they may cause
  * the crash. An fsync is not, since it may have consumed the report of an earlier loss.
  */
 static bool is_repeatable(uint32_t opcode)

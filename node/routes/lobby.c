@@ -47,7 +47,7 @@ int lobby_open(struct listener **listener, struct clock *clock,
 {
     struct lobby *l = calloc(1, sizeof(*l));
     struct server_opts opts = {
-        .handler = {on_begin, on_part, on_end, on_end},
+        .handler = {on_begin, on_part, on_end, on_end, .is_stalled = NULL},
         .ctx = l,
         .clock = clock,
         .listener = *listener,

@@ -34,7 +34,7 @@ static struct world *world_new(void)
     w->metrics = metrics_new();
     assert_int_equal(callers_new(&w->callers), 0);
     assert_int_equal(fs_new(&(struct fs_opts){.cluster = w->cluster}, &w->fs), 0);
-    opts = (struct control_opts){.source = {w->fs, w->callers, w->metrics, "/mnt", 0}};
+    opts = (struct control_opts){.source = {w->fs, w->callers, w->metrics, .mountpoint = "/mnt"}};
     assert_int_equal(control_new(&opts, &w->control), 0);
     caller_begin(w->callers, CALL_OPEN, 10, 20, 0, &w->who);
     return w;
