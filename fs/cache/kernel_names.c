@@ -13,6 +13,8 @@
 #define UNSURE_DIR_TIMEOUT_S 1u
 #define NAME_MARGIN_S 1u /* the kernel counts from when it has the reply, and rounds up */
 #define CALM_US 1000000u /* for which a contended name must lead to one inode */
+#define NAME_END_WAIT_US 1000000u
+#define NAME_END_STEP_US 10000u
 
 struct stray {
     struct list link; /* in the table's list */
@@ -477,6 +479,15 @@ void kernel_await_names(struct inode_table *t)
 {
     if (t->kernel.await_names != NULL)
         t->kernel.await_names(t->kernel.arg);
+}
+
+void kernel_await_name_end(struct inode_table *t, struct inode *in)
+{
+    uint64_t until_us = clock_now_us() + NAME_END_WAIT_US;
+
+    while (t->kernel.await_names != NULL && kernel_may_have_name(t, NULL, in) &&
+           clock_now_us() < until_us)
+        sleep_until(clock_now_us() + NAME_END_STEP_US);
 }
 
 void kernel_expire_name(struct inode_table *t, struct inode *dir)

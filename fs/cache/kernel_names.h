@@ -106,6 +106,8 @@ bool kernel_may_have_walked(struct inode_table *t, struct inode *in);
 
 /* Waits a moment at most for the names that were revoked so far. */
 void kernel_await_names(struct inode_table *t);
+/* Waits up to a second for a stray name to end. Only that tells an unknown thread's second try. */
+void kernel_await_name_end(struct inode_table *t, struct inode *in);
 /* Revokes the name of a directory even if that was done before, and waits likewise. */
 void kernel_expire_name(struct inode_table *t, struct inode *dir);
 /*

@@ -57,6 +57,8 @@ int file_check_pinned(struct fs *fs, struct caller *who, struct file *f, enum re
         !bound_would_refuse(fs, who, in, reach))
         return 0;
     inode_set_state(fs->inodes, in, INODE_DISPLACED);
+    if (who->pid == 0 && reach == REACH_OPEN) /* a bind mount's second try has this inode */
+        kernel_await_name_end(fs->inodes, in);
     return core_refuse(fs, who, in);
 }
 
