@@ -14,6 +14,7 @@
 #define STATFS_TIMEOUT_MS 300U /* df must not hang with the cluster */
 #define REFRESH_US 500000U     /* in the background, while the mount writes under a quota */
 #define STALE_US 1000000U      /* near a limit, an older estimate admits nothing */
+#define BEHIND_STALE_US 20000U /* with write-behind: a batch takes more room than it sends */
 #define REPLICA_LAG_US 250000U /* a replica beyond the quorum may store a write this much later */
 
 /* A limit is near if less than this is left, or if QUOTA_WARNING_PERCENT of it are used. */
@@ -36,7 +37,7 @@ struct refresh {
 struct space {
     struct cluster *cluster;
     struct span subdir;
-    uint64_t disk_margin;
+    uint64_t disk_margin, disk_max_age_us;
     _Atomic uint64_t unsent_bytes; /* of all holds */
 
     atomic_bool is_refreshing; /* whoever sets this owns the next two */
@@ -59,6 +60,7 @@ struct space *space_new(struct cluster *cluster, struct span subdir, bool write_
     s->cluster = cluster;
     s->subdir = subdir;
     s->disk_margin = DISK_MARGIN + (write_behind ? JOURNAL_MARGIN : 0);
+    s->disk_max_age_us = write_behind ? BEHIND_STALE_US : STALE_US;
     s->background_args = (struct run_args){cluster_query_quotas, &s->background.query};
     pthread_mutex_init(&s->lock, NULL);
     list_init(&s->holds);
@@ -98,8 +100,10 @@ static bool fits_disks(struct space *s, struct span key, uint64_t n_bytes)
 /* Asks the replicas whose figure is stale. Those with less room than `needed` reclaim some. */
 static void refresh_disks(struct space *s, struct caller *who, struct span key, uint64_t needed)
 {
-    struct disk_query query = {
-        .key = key, .max_age_us = STALE_US, .needed = needed, .timeout_ms = DISK_TIMEOUT_MS};
+    struct disk_query query = {.key = key,
+                               .max_age_us = s->disk_max_age_us,
+                               .needed = needed,
+                               .timeout_ms = DISK_TIMEOUT_MS};
     struct err ignored;
 
     (void)cluster_run(s->cluster, cluster_query_disks, &query, who->waiter, &ignored);
