@@ -73,10 +73,13 @@ def locks_taken(scenario):
         yield
 
 
-def wait_refused(scenario):
-    path = f"/kv/{scenario.key_of(scenario.root)}/probe-"
-    wait_until(lambda: scenario.cluster.http("PUT", f"{path}{time.time_ns()}", os.urandom(4096)).status == 507, 30,
-               "the cluster refuses new data", interval_s=0.2)
+def wait_refused(scenario, fill=lambda: None):
+    def is_refused():
+        fill()
+        path = f"/kv/{scenario.key_of(scenario.root)}/probe-{time.time_ns()}"
+        return scenario.cluster.http("PUT", path, os.urandom(4096)).status == 507
+
+    wait_until(is_refused, 30, "the cluster refuses new data", interval_s=0.2)
 
 
 @contextlib.contextmanager
@@ -90,10 +93,13 @@ def full_quota(scenario):
 
 @contextlib.contextmanager
 def full_disks(scenario):
+    def shrink():
+        """It is repeated, since a node that runs out of space collects garbage and gives up its reserve file."""
+        for i in cluster.nodes():
+            cluster.resize_disk(i, shutil.disk_usage(cluster.data_dir(i)).used + FREE_WHEN_FULL)
+
     cluster = scenario.cluster
-    for i in cluster.nodes():
-        cluster.resize_disk(i, shutil.disk_usage(cluster.data_dir(i)).used + FREE_WHEN_FULL)
-    wait_refused(scenario)
+    wait_refused(scenario, shrink)
     yield
     for i in cluster.nodes():
         cluster.resize_disk(i)
