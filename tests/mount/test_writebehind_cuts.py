@@ -19,8 +19,8 @@ def assert_whole(names):
     eq(sorted(int(name.rsplit("/", 1)[1].split("-")[0]) for name in names), list(range(N_FILES)))
 
 
-need_fuse()
 with Claims() as t, TokenCluster(n=3) as c:
+    need_fuse()
     c.start()
     eq(c.call("admin", "PUT", "/kv/team/", b"").status, 201)
     c.create("team", "--prefix=team/")
