@@ -6,6 +6,7 @@ from itertools import dropwhile, takewhile
 
 ROWS = ("create, 1 thread", "overwrite, 1 thread", "create, 8 threads", "first read, 8 threads",
         "read again, 1 thread", "untar", "git add", "rm -r", "mv of",
+        "pgbench -N", "8 KiB random write + fdatasync, 1 ",
         "PUT, 1 ", "PUT, 8 ", "PUT, 64 ", "GET, 1 ", "GET, 8 ", "GET, 64 ")
 COLUMNS, PANEL_WIDTH, LINE, NAME_WIDTH, BAR_WIDTH = 3, 300, 17, 112, 128
 
@@ -33,7 +34,7 @@ def main() -> None:
     table = read_table(sys.stdin)
     panels = [list(panel(table[0], row)) for name in ROWS for row in table if row[0].startswith(name)]
     if not panels:
-        sys.exit("chart: the input has no results of the groups small, tree or http")
+        sys.exit("chart: the input has no results of the groups small, tree, commits or http")
     y, body = 3 * LINE, []
     for start in range(0, len(panels), COLUMNS):
         line = panels[start:start + COLUMNS]

@@ -125,6 +125,7 @@ def report(t: Trial, row: str, period: Period, normal: Period, required: int) ->
     t.record(f"{row}: failed calls", "calls", len(period.failures))
     for kind in sorted(normal.latencies):
         t.record(f"{row}: {kind}, p99", "x normal", period.p99(kind) / normal.p99(kind))
+        t.record(f"{row}: {kind}, p99", "ms", 1000 * period.p99(kind))
     t.record(f"{row}: slowest call", "ms", 1000 * max(period.calls()))
     t.record(f"{row}: bytes moved", "x required", period.copied_bytes / required)
     t.record(f"{row}: loopback traffic", "x required", (period.network_bytes - of_load) / required)
@@ -143,6 +144,8 @@ def membership(t: Trial) -> None:
     run("sync", "--file-system", t.box.dir)
     with under_load(clients) as normal:
         time.sleep(10 * t.sizes.seconds)
+    for kind in sorted(normal.latencies):
+        t.record(f"normal: {kind}, p99", "ms", 1000 * normal.p99(kind))
     with under_load(clients) as growing:
         result = kvctl("node", "add", *(f"node-{n}=127.0.0.1:{8080 + n}" for n in NEW_NODES))
     report(t, "3 to 6 nodes", growing, normal, json.loads(result)["plan"]["bytes"])

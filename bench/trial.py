@@ -34,6 +34,7 @@ class Sizes:
     random_writes: int
     quiet_s: int
     keys: tuple[int, ...]
+    pgbench_scale: int
     delay_ms: float = 0  # added to the round trip between clients and servers
 
 

@@ -1,0 +1,66 @@
+"""Random I/O within one large file, as databases and disk images do it, measured with fio."""
+import json
+import zlib
+
+from sandbox import run
+from trial import Trial
+
+# Each page carries its offset and a checksum, which every read verifies.
+CHECKSUMS = ("--verify=crc32c", "--verify_interval=4k", "--verify_state_save=0")
+JOBS = {1: "1 job", 8: "8 jobs"}
+
+
+def file_mib(t: Trial) -> int:
+    return max(t.sizes.large_mib) // 2
+
+
+def rate(t: Trial, pattern: str, *options: str) -> float:
+    """Returns operations a second. fio first drops the file from the mount's page cache."""
+    direction = pattern.removeprefix("rand")
+    seed = zlib.crc32(repr(options).encode())  # or a row would revisit the pages of the one before
+    report = t.box.dir / "fio.json"
+    run("fio", "--name=job", "--filename=data", f"--size={file_mib(t)}M", "--fallocate=none",
+        f"--rw={pattern}", f"--randseed={seed}", *CHECKSUMS, f"--do_verify={int(direction == 'read')}",
+        "--group_reporting", "--output-format=json", f"--output={report}", *options, cwd=t.box.mount)
+    text = report.read_text()  # warnings may precede the JSON
+    return float(json.loads(text[text.index("{"):])["jobs"][0][direction]["iops"])
+
+
+def record_rate(t: Trial, row: str, pattern: str, *options: str) -> None:
+    time_box = "--time_based", f"--runtime={round(2000 * t.sizes.seconds)}ms"
+    t.record(row, "ops/s", rate(t, pattern, *options, *time_box))
+
+
+def create_file(t: Trial) -> float:
+    """Returns MiB a second."""
+    return rate(t, "write", "--bs=1M", "--end_fsync=1")
+
+
+def verify_file(t: Trial) -> float:
+    """Returns MiB a second, or raises Failure if a page is damaged or misplaced."""
+    return rate(t, "read", "--bs=1M")
+
+
+def record_synced_writes(t: Trial, jobs: int) -> None:
+    record_rate(t, f"8 KiB random write + fdatasync, {JOBS[jobs]}", "randwrite",
+                "--bs=8k", "--fdatasync=1", f"--numjobs={jobs}")
+
+
+def synced_writes(t: Trial) -> None:
+    """The one row of the group that resembles a database's commit."""
+    create_file(t)
+    record_synced_writes(t, 1)
+    verify_file(t)
+
+
+def fio(t: Trial) -> None:
+    t.record("sequential write", "MiB/s", create_file(t))
+    for jobs, name in JOBS.items():
+        record_rate(t, f"4 KiB random read, {name}", "randread", "--bs=4k", "--direct=1", f"--numjobs={jobs}")
+    record_rate(t, "4 KiB random read by mmap", "randread", "--bs=4k", "--ioengine=mmap")
+    for jobs in JOBS:
+        record_synced_writes(t, jobs)
+    # A fixed amount, since a time box would not limit the final fsync.
+    t.record("4 KiB random write, one fsync", "ops/s",
+             rate(t, "randwrite", "--bs=4k", f"--io_size={file_mib(t) * 1024 // 32}k", "--end_fsync=1"))
+    t.record("sequential read after random writes", "MiB/s", verify_file(t))
