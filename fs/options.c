@@ -11,6 +11,7 @@
 #include "common/base/limits.h"
 #include "common/base/nearest.h"
 #include "common/ring/config.h"
+#include "fs/cache/budget.h"
 #include "fs/base/subtree.h"
 
 #define ATTR_TIMEOUT_DEFAULT_S 1.0
@@ -97,6 +98,8 @@ static const char *const usage[] = {
     "  -o hard[=SECONDS]       Make calls wait through an outage instead of failing,\n"
     "                          for up to this long (default: 3600). Use it for\n"
     "                          services and databases.\n"
+    "  -o max_names=N          Number of files and directories that stay cached, at\n"
+    "                          about 1 KiB each (default: 120000).\n"
     "  -o max_threads=N        Number of calls that can wait for the cluster at the\n"
     "                          same time (default: 1024).\n"
     "  -o lock_lease=SECONDS   Let other mounts take over this mount's locks once it\n"
@@ -220,7 +223,8 @@ static int set_metrics(struct options *o, const char *value, struct err *err)
 /* clang-format off */
 enum option_kind {
     OPT_UID, OPT_GID, OPT_UMASK, OPT_MAX_THREADS, OPT_ATTR_TIMEOUT, OPT_TIMEOUT, OPT_WRITEBACK,
-    OPT_HARD, OPT_LOCK_LEASE, OPT_OVERWRITE, OPT_READ, OPT_METRICS, OPT_IGNORED_VALUE,
+    OPT_HARD, OPT_LOCK_LEASE, OPT_OVERWRITE, OPT_READ, OPT_METRICS, OPT_MAX_NAMES,
+    OPT_IGNORED_VALUE,
     OPT_SUBDIR, OPT_TOKEN_FILE, OPT_KERNEL_VALUE, /* these need a value, and the rest take none */
     OPT_ALLOW_OTHER, OPT_KERNEL, OPT_TOGGLE, OPT_IGNORED, N_KINDS
 };
@@ -228,7 +232,7 @@ enum option_kind {
 /* The names of each kind, separated by spaces. */
 static const char *const option_names[N_KINDS] = {
     "uid", "gid", "umask", "max_threads", "attr_timeout", "timeout", "writeback",
-    "hard", "lock_lease", "overwrite", "read", "metrics",
+    "hard", "lock_lease", "overwrite", "read", "metrics", "max_names",
     "user_id group_id", /* mount(8) reads these in /proc/self/mountinfo, for a remount */
     "subdir", "token_file", "fsname context fscontext defcontext rootcontext",
     [OPT_ALLOW_OTHER] = "allow_other",
@@ -286,6 +290,8 @@ static int set_value(struct options *o, enum option_kind kind, const char *name,
                          err);
     case OPT_UMASK:
         return parse_u32(name, value, 8, 0, 0777, &o->umask, err);
+    case OPT_MAX_NAMES:
+        return parse_u32(name, value, 10, BUDGET_MIN_INODES, INT32_MAX, &o->max_names, err);
     case OPT_MAX_THREADS:
         return parse_u32(name, value, 10, 1, MAX_THREADS_LIMIT, &o->max_threads, err);
     case OPT_ATTR_TIMEOUT:
@@ -517,6 +523,7 @@ int options_parse(int argc, char **argv, struct options *out, struct err *err)
                             .flags = MS_NOSUID | MS_NODEV,
                             .attr_timeout_s = ATTR_TIMEOUT_DEFAULT_S,
                             .timeout_ms = TIMEOUT_DEFAULT_MS,
+                            .max_names = BUDGET_DEFAULT_INODES,
                             .max_threads = MAX_THREADS_DEFAULT};
     code = parse_flags(argc, argv, out, err);
     if (code < 0 || out->help || out->version)

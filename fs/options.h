@@ -24,7 +24,7 @@ struct options {
     uint32_t hard_ms; /* 0: calls fail after timeout_ms */
     enum overwrite_mode overwrite;
     bool local_lock, nocto, noacl, default_permissions;
-    unsigned max_threads;
+    unsigned max_threads, max_names;
     bool read_one, remount, restart;
     bool writebehind;                    /* implies nocto, and overwrites in place */
     bool asks_cto, asks_atomic, dirsync; /* given explicitly; writebehind would break them */

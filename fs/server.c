@@ -173,6 +173,7 @@ static int make_core(struct server *s)
         .write_behind = s->opts->writebehind,
         .checks_permissions = s->opts->default_permissions,
         .max_threads = threads_max(s->opts->max_threads),
+        .max_names = s->opts->max_names,
         .hard_ms = s->opts->hard_ms,
         .writeback = {.delay_ms = choose_delay_ms(s->opts),
                       .timeout_ms = s->opts->hard_ms != 0 ? s->opts->hard_ms : s->opts->timeout_ms,

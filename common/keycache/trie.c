@@ -6,7 +6,7 @@
 #include "common/base/hash.h"
 #include "common/proto/rename_note.h"
 
-#define EVICTIONS_TRIED_MAX 64U /* at a time; the others may all be in use */
+#define EVICTIONS_FAILED_MAX 64U /* at a time; the others may all be in use */
 /* Above all versions, so that only a load which begins later is believed. */
 #define VERSION_UNKNOWN ((struct ballot){.counter = 1, .epoch = UINT32_MAX})
 
@@ -344,15 +344,17 @@ void trie_clear(struct keycache *kc, struct trie_node *n, enum knowledge known)
     }
 }
 
-static void evict_name(struct keycache *kc, struct trie_node *n)
+/* False: the node is in use. */
+static bool evict_name(struct keycache *kc, struct trie_node *n)
 {
     if (!is_removable(n)) {
         node_use(kc, n);
-        return;
+        return false;
     }
     if (!is_vacant(n))
         n->parent->complete = false;
     node_free(kc, n);
+    return true;
 }
 
 /* Records go first: the bare names keep a directory complete, which saves each create a round. */
@@ -362,10 +364,10 @@ void trie_unlock(struct keycache *kc)
 
     while (kc->full_bytes + kc->bare_bytes > max && !list_empty(&kc->full))
         node_forget(kc, container_of(kc->full.next, struct trie_node, lru));
-    for (unsigned i = 0; i < EVICTIONS_TRIED_MAX; i++) {
+    for (unsigned n_failed = 0; n_failed < EVICTIONS_FAILED_MAX;) {
         if (kc->bare_bytes <= max / 2 || list_empty(&kc->bare))
             break;
-        evict_name(kc, container_of(kc->bare.next, struct trie_node, lru));
+        n_failed += !evict_name(kc, container_of(kc->bare.next, struct trie_node, lru));
     }
     pthread_mutex_unlock(&kc->lock);
 }

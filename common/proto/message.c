@@ -208,7 +208,7 @@ static uint32_t flags_of_kind(enum message_kind kind)
     case MSG_LIST:
         return MSG_DELIMITER | MSG_NO_SKIP;
     case MSG_HELLO:
-        return MSG_UPGRADE | MSG_MARK | MSG_RECLAIM;
+        return MSG_UPGRADE | MSG_MARK | MSG_RECLAIM | MSG_FLUSH_FEED;
     case MSG_DIGEST:
     case MSG_KEYS:
     case MSG_PAUSE:

@@ -89,6 +89,8 @@ enum message_flags {
     MSG_RECLAIM = 1 << 19,
     /* STAGE: a new upload of the key begins, and ends the charge of any earlier one. Likewise. */
     MSG_FIRST = 1 << 21,
+    /* HELLO: send watchers all changes up to KNOWN_FEED now. Only to a node that has sent that. */
+    MSG_FLUSH_FEED = 1 << 26,
 };
 
 enum usage_question {
@@ -160,6 +162,8 @@ enum node_state {
 #define KNOWN_JOURNALS (KNOWN_WHOLE - 9)
 /* HELLO, in frame 3: how much of disk_free new data may still take, in KiB. */
 #define KNOWN_DISK_ROOM (KNOWN_WHOLE - 10)
+/* HELLO, in frame 3: the change_stamp() of the last change that the node has stored. */
+#define KNOWN_FEED (KNOWN_WHOLE - 16)
 #define CHANGE_STAMP_BITS 44U
 
 /* A position in a node's change feed, shortened to fit a pair. */

@@ -244,6 +244,21 @@ void inode_vouch(struct inode_table *t, struct inode *in, enum attrs_validity us
     in->attrs.valid = (in->attrs.valid & VALID_CACHED) | use;
     in->attrs.thread = thread;
     in->attrs.until_us = until_us;
+    if (use == VALID_LISTED)
+        budget_note_listed_locked(t, in);
+    else
+        budget_note_use_locked(t, in);
+    pthread_mutex_unlock(&t->lock);
+}
+
+void inode_end_listed(struct inode_table *t, uint64_t id)
+{
+    struct inode *in;
+
+    pthread_mutex_lock(&t->lock);
+    in = table_get_locked(t, id);
+    if (in != NULL)
+        in->attrs.valid &= ~(unsigned)VALID_LISTED;
     pthread_mutex_unlock(&t->lock);
 }
 

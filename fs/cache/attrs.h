@@ -78,6 +78,8 @@ enum freshness inode_recall(struct inode_table *t, struct inode *in, unsigned wa
 void inode_vouch(struct inode_table *t, struct inode *in, enum attrs_validity use, pid_t thread,
                  uint64_t until_us);
 void inode_invalidate(struct inode_table *t, struct inode *in, unsigned validities);
+/* Ends VALID_LISTED, if the inode still exists. Unlike inode_get(), this is no use of it. */
+void inode_end_listed(struct inode_table *t, uint64_t id);
 
 /*
  * True if a directory with a number is known to be at its key, and not moving: by the feed, or

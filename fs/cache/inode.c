@@ -167,6 +167,7 @@ struct inode *table_add_locked(struct inode_table *t, uint64_t id, struct span k
     in->id = id;
     index_locked(t, BY_ID, in);
     index_locked(t, BY_KEY, in);
+    budget_add_locked(t, in);
     if (t->n_peak < t->indexes[BY_ID].n)
         t->n_peak = t->indexes[BY_ID].n;
     return in;
@@ -188,6 +189,7 @@ static void release_locked(struct inode_table *t, struct inode *in)
     assert(in->file == NULL);
     for (enum inode_index by = BY_ID; by < N_INDEXES; by++)
         unindex_locked(t, by, in);
+    budget_remove_locked(t, in);
     state_drop(t->state, &in->saved);
     inode_free(in);
 }
@@ -242,6 +244,7 @@ int inode_table_new(struct span root_prefix, const struct meta *root_meta,
     list_init(&t->files);
     list_init(&t->granted);
     list_init(&t->strays);
+    budget_init(&t->budget);
     pthread_mutex_init(&t->lock, NULL);
     root = table_add_locked(t, t->next_id++, root_prefix, INODE_DIR);
     if (root == NULL) {
@@ -291,8 +294,13 @@ static struct inode *ref_and_unlock(struct inode_table *t, struct inode *in)
 
 struct inode *inode_get(struct inode_table *t, uint64_t id)
 {
+    struct inode *in;
+
     pthread_mutex_lock(&t->lock);
-    return ref_and_unlock(t, table_get_locked(t, id));
+    in = table_get_locked(t, id);
+    if (in != NULL)
+        budget_note_use_locked(t, in);
+    return ref_and_unlock(t, in);
 }
 
 struct inode *inode_find(struct inode_table *t, struct span key, enum inode_kind kind)

@@ -23,6 +23,7 @@
 #include "common/proto/keypath.h"
 #include "fs/base/state_table.h"
 #include "fs/cache/attrs.h"
+#include "fs/cache/budget.h"
 #include "fs/cache/kernel.h"
 #include "fs/cache/kernel_names.h"
 
@@ -104,6 +105,7 @@ struct inode {
     struct kernel_state kernel;
     struct list grant_link; /* in the table's `granted`, while kernel.granted_us is set */
     struct kernel_name name;
+    struct budget_entry budget;
     struct dirtime time;
     struct hash_link links[N_INDEXES];
     struct state_slot saved;

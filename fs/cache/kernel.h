@@ -21,12 +21,13 @@ struct inode;
 
 struct kernel_ops {
     /*
-     * These three are called under the table's lock, and must not block. Spans are borrowed.
+     * These four are called under the table's lock, and must not block. Spans are borrowed.
      * id: for kernel_name_revoked(). due_us: not before this monotonic time.
      */
     void (*revoke_name)(void *arg, uint64_t parent, struct span name, uint64_t id, uint64_t due_us);
     void (*revoke_attrs)(void *arg, uint64_t id);
-    void (*visit)(void *arg, struct span path); /* from the root */
+    void (*visit)(void *arg, struct span path);      /* from the root */
+    void (*wake_pruner)(void *arg, uint64_t due_us); /* see budget.h; NULL: it cannot prune */
     /* The others wait for the kernel, which may need the mount to serve requests meanwhile. */
     void (*await_names)(void *arg);
     void (*await_visits)(void *arg, pid_t thread); /* unless that is the visitor */

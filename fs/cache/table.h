@@ -34,6 +34,7 @@ struct inode_table {
     pthread_mutex_t lock; /* guards all below, and the inodes' fields */
     struct hash_table indexes[N_INDEXES];
     size_t n_peak; /* the most inodes since memory was last given back */
+    struct budget budget;
     uint64_t next_id;
     struct inode *root;
     struct list files; /* struct file, the open ones */
@@ -95,6 +96,13 @@ bool attrs_are_cached_locked(const struct inode_table *t, const struct inode *in
 void attrs_trim_locked(struct inode *in); /* when its file is closed */
 void attrs_unplace_locked(struct inode_table *t, struct inode *in);
 void attrs_track_locked(struct inode_table *t, struct inode *in);
+
+/* budget.c */
+void budget_init(struct budget *b);
+void budget_add_locked(struct inode_table *t, struct inode *in);
+void budget_remove_locked(struct inode_table *t, struct inode *in);
+void budget_note_use_locked(struct inode_table *t, struct inode *in);
+void budget_note_listed_locked(struct inode_table *t, struct inode *in);
 
 /* saved_inodes.c */
 /* Call after a change of the inode's key, state, attributes, stray name or lookup count. */

@@ -1,7 +1,30 @@
 /* acquire.c - takes and tests locks, and revalidates what a new holder may read. */
 #include "fs/lock/internal.h"
 
+#include "fs/lock/feed_barrier.h"
+
+/* In lookups. A database that uses only its own few files between two locks never pays it. */
+#define FEED_BARRIER_PRICE 32U
+
 /* --- revalidation --- */
+
+/* The previous holder's changes may still be on their way through the change feed. */
+static void refresh_metadata(struct locks *ls)
+{
+    struct fs *fs = ls->fs;
+    struct keycache *keys = cluster_keycache(fs->cluster);
+
+    if (cache_is_live(fs->inodes) && budget_spend_credit(fs->inodes, FEED_BARRIER_PRICE) &&
+        feed_barrier(fs->cluster, ls->opts.client)) {
+        fs->n_lock_keeps++;
+        return;
+    }
+    if (keys != NULL)
+        keycache_invalidate(keys);
+    cache_invalidate_all(fs->inodes);
+    budget_clear_credit(fs->inodes);
+    fs->n_lock_drops++;
+}
 
 /* Lists the other files that the caller or an ancestor has opened for reading, with references. */
 static int list_companions(struct lock_call *call, struct buf *out)
@@ -52,13 +75,9 @@ static int revalidate(struct lock_call *call)
 {
     struct locks *ls = call->locks;
     struct buf companions = {0};
-    struct keycache *keys = cluster_keycache(ls->fs->cluster);
     int err = fs_barrier(ls->fs, &call->who, BARRIER_DRAINS); /* others must find the locked file */
 
-    /* The previous holder's changes may still be on their way through the change feed. */
-    if (keys != NULL)
-        keycache_invalidate(keys);
-    cache_invalidate_all(ls->fs->inodes);
+    refresh_metadata(ls);
     if (err == 0)
         err = expire_attrs(ls->fs);
     if (err == 0)

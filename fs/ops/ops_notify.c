@@ -3,13 +3,14 @@
  *
  * To revoke a name, the kernel locks its directory, whose holder may be waiting for this mount. So
  * a thread does that, and another one revokes attributes, which must not wait behind it. FUSE has
- * no notification of a rename, so a third thread visits the new path of a directory. None of this
- * may be under way once requests are no longer served: see notifier_leave(), and watchdog.h for a
+ * no notification of a rename, so a third thread visits the new path of a directory. A fourth asks
+ * the kernel to prune inodes (budget.h). None of this may be under way once requests are no longer served: see notifier_leave(), and watchdog.h for a
  * mount that is killed.
  */
 #include "fs/ops/ops.h"
 
 #include <limits.h>
+#include <linux/fuse.h>
 #include <sched.h>
 #include <stdlib.h>
 #include <sys/syscall.h>
@@ -21,6 +22,18 @@
 #define AWAIT_US 200000u /* the waiting call may itself hold the directory */
 #define RETRY_US 100000u /* for notices that were put off */
 #define STUCK_US 250000u /* a lookup that takes longer may be waiting for a quorum */
+
+/* FUSE_NOTIFY_PRUNE (Linux 6.18), which libfuse and older kernel headers lack. */
+#define PRUNE_CODE 9
+#define PRUNE_PROTO_MINOR 45U
+#define PRUNE_BATCH 256U
+
+struct prune_message {
+    struct fuse_out_header header;
+    uint32_t count, padding;
+    uint64_t spare;
+    uint64_t ids[PRUNE_BATCH];
+};
 
 struct notice {
     struct list link;
@@ -42,7 +55,7 @@ struct lane {
     uint64_t n_queued, n_sent;
 };
 
-enum { NAMES, ATTRS, VISITS, N_LANES };
+enum { NAMES, ATTRS, VISITS, PRUNES, N_LANES };
 
 struct notifier {
     struct fuse_session *session;
@@ -119,6 +132,11 @@ static void visit(void *arg, struct span path)
     enqueue(&((struct notifier *)arg)->lanes[VISITS], 0, 0, path, 0);
 }
 
+static void wake_pruner(void *arg, uint64_t due_us)
+{
+    enqueue(&((struct notifier *)arg)->lanes[PRUNES], 0, 0, span_of(NULL, 0), due_us);
+}
+
 static void expire_name(struct fuse_session *session, const struct notice *notice)
 {
     const char *name = notice->name;
@@ -151,6 +169,18 @@ static void send_attrs(struct notifier *n, struct notice *notice)
 static void send_visit(struct notifier *n, struct notice *notice)
 {
     mountpoint_visit(n->mount->path, n->mount->device, notice->name);
+}
+
+static void send_prunes(struct notifier *n, struct notice *notice)
+{
+    struct inode_table *t = fs_inodes(n->mount->fs);
+    struct prune_message m = {.header.error = PRUNE_CODE};
+
+    (void)notice;
+    while ((m.count = (uint32_t)budget_take_victims(t, clock_now_us(), m.ids, PRUNE_BATCH)) > 0) {
+        m.header.len = (uint32_t)(offsetof(struct prune_message, ids) + m.count * sizeof(m.ids[0]));
+        (void)!write(fuse_session_fd(n->session), &m, m.header.len); /* or they are offered again */
+    }
 }
 
 /*
@@ -320,6 +350,8 @@ struct kernel_ops notifier_ops(struct notifier *n, const struct fuse_conn_info *
     return (struct kernel_ops){.revoke_name = revoke_name,
                                .revoke_attrs = revoke_attrs,
                                .visit = visit,
+                               .wake_pruner =
+                                   conn->proto_minor >= PRUNE_PROTO_MINOR ? wake_pruner : NULL,
                                .await_names = await_names,
                                .await_visits = await_visits,
                                .drop_pages = drop_pages,
@@ -330,7 +362,8 @@ struct kernel_ops notifier_ops(struct notifier *n, const struct fuse_conn_info *
 
 struct notifier *notifier_new(struct fuse_session *session, const struct mount *m)
 {
-    static __typeof__(send_name) *const sends[N_LANES] = {send_name, send_attrs, send_visit};
+    static __typeof__(send_name) *const sends[N_LANES] = {send_name, send_attrs, send_visit,
+                                                          send_prunes};
     struct notifier *n = calloc(1, sizeof(*n));
 
     if (n == NULL)

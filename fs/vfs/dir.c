@@ -2,7 +2,7 @@
  * dir.c - reads directories, page by page, from the cluster's listing.
  *
  * A handle keeps all entries that it has read, so that their offsets stay while others come and go:
- * offset i + 2 is entries[i].
+ * offset i + 2 is entries[i]. It keeps their attributes only near the reader's position.
  *
  * The key "a" and keys below "a/" show as one directory, which hides the file. In key order other
  * names can stand between the two ("a-b", "a.c"), and so can the end of a page. So a file is *held*
@@ -26,13 +26,27 @@
 
 #define AHEAD_MAX 32u /* files: few enough to be removed before their reservations expire */
 #define DIR_WEIGHT 4u /* a subdirectory counts as so many files */
+/* More entries than one reply holds: the kernel asks again for those that its caller left. */
+#define REREAD_MAX 8192U
+
+enum listed_state { SHOWN, HELD, HIDDEN };
 
 struct listed {
     uint32_t name; /* offset in names; ends with a NUL */
-    enum { SHOWN, HELD, HIDDEN } state;
+    uint16_t mode;
+    uint8_t state; /* enum listed_state */
+    bool is_dir : 1, has_marker : 1;
+    uint64_t ino; /* as in struct meta */
+};
+
+struct listed_attrs {
     struct found found;
     uint64_t read_us; /* when its page was asked for; monotonic */
-    uint64_t id;      /* of its inode, once that was told to the kernel; 0: it was not */
+};
+
+/* An inode that this handle has made VALID_LISTED. */
+struct vouched {
+    uint64_t id, until_us;
 };
 
 struct held {
@@ -54,6 +68,9 @@ struct dir_handle {
     struct buf names;
     struct listed *entries;
     size_t n, cap;
+    struct buf attrs; /* struct listed_attrs, of the entries from first_attrs on */
+    size_t first_attrs;
+    struct buf vouched; /* struct vouched */
     struct buf held;     /* struct held */
     struct buf held_key; /* of the file that was held last, without the prefix */
     size_t piece;        /* entry of the piece of a long name that was listed last, whose keys stand
@@ -76,6 +93,37 @@ static const char *name_of(const struct dir_handle *d, size_t i)
     return (const char *)d->names.data + d->entries[i].name;
 }
 
+/* NULL: the reader has gone back to an entry that it passed long ago. */
+static const struct listed_attrs *attrs_of(const struct dir_handle *d, size_t i)
+{
+    const struct listed_attrs *kept = (const void *)d->attrs.data;
+
+    return i >= d->first_attrs ? &kept[i - d->first_attrs] : NULL;
+}
+
+static void drop_front(struct buf *b, size_t len)
+{
+    if (len > 0)
+        memmove(b->data, b->data + len, b->len - len);
+    b->len -= len;
+}
+
+/* Frees what a reader that has come to entry i no longer needs. */
+static void drop_passed(struct dir_handle *d, size_t i)
+{
+    const struct vouched *vouched = (const void *)d->vouched.data;
+    uint64_t now_us = clock_now_us();
+    size_t n_expired = 0;
+
+    while (n_expired < d->vouched.len / sizeof(*vouched) && vouched[n_expired].until_us < now_us)
+        n_expired++;
+    drop_front(&d->vouched, n_expired * sizeof(*vouched));
+    if (i > d->first_attrs + REREAD_MAX) {
+        drop_front(&d->attrs, (i - REREAD_MAX - d->first_attrs) * sizeof(struct listed_attrs));
+        d->first_attrs = i - REREAD_MAX;
+    }
+}
+
 /* Adds an entry whose name was just appended to names, from `start` on. */
 static int add_entry(struct dir_handle *d, size_t start, const struct found *found)
 {
@@ -93,8 +141,10 @@ static int add_entry(struct dir_handle *d, size_t start, const struct found *fou
         return d->names.err;
     if (d->names.len > UINT32_MAX)
         return -EOVERFLOW;
-    d->entries[d->n++] =
-        (struct listed){.name = (uint32_t)start, .found = *found, .read_us = d->read_us};
+    buf_add(&d->attrs, &(struct listed_attrs){*found, d->read_us}, sizeof(struct listed_attrs));
+    if (d->attrs.err < 0)
+        return d->attrs.err;
+    d->entries[d->n++] = (struct listed){.name = (uint32_t)start, .mode = (uint16_t)found->meta.mode, .has_marker = found->facts & FOUND_MARKER, .is_dir = found->kind == INODE_DIR, .ino = found->meta.ino};
     return 0;
 }
 
@@ -173,6 +223,7 @@ static int add_listed(struct fs *fs, struct dir_handle *d, const struct entry *e
         (is_dir && d->piece != SIZE_MAX &&
          strcmp(name_of(d, d->piece), name_of(d, d->n - 1)) == 0)) {
         d->n--;
+        d->attrs.len -= sizeof(struct listed_attrs);
         d->names.len = start;
         return 0;
     }
@@ -365,13 +416,11 @@ static int add_shadowed(struct fs *fs, struct caller *who, struct dir_handle *d)
 /* Drops the notes that were left for this reader's lookups: they are no longer fresh. */
 static void drop_listed(struct fs *fs, struct dir_handle *d)
 {
-    for (size_t i = 0; i < d->n; i++) {
-        struct inode *in = d->entries[i].id != 0 ? inode_get(fs->inodes, d->entries[i].id) : NULL;
+    const struct vouched *vouched = (const void *)d->vouched.data;
 
-        if (in != NULL)
-            inode_invalidate(fs->inodes, in, VALID_LISTED);
-        inode_put(fs->inodes, in);
-    }
+    for (size_t i = 0; i < d->vouched.len / sizeof(*vouched); i++)
+        inode_end_listed(fs->inodes, vouched[i].id);
+    buf_clear(&d->vouched);
 }
 
 static int start(struct fs *fs, struct caller *who, struct dir_handle *d)
@@ -381,10 +430,11 @@ static int start(struct fs *fs, struct caller *who, struct dir_handle *d)
     if (err < 0)
         return err;
     drop_listed(fs, d);
-    d->n = d->n_pending = d->n_unlinked = d->n_prepared = 0;
+    d->n = d->first_attrs = d->n_pending = d->n_unlinked = d->n_prepared = 0;
     d->piece = d->last = SIZE_MAX;
     d->broken = 0;
     d->exists = d->in->id == INODE_ROOT;
+    buf_clear(&d->attrs);
     buf_clear(&d->held);
     buf_clear(&d->names);
     buf_clear(&d->position);
@@ -455,6 +505,8 @@ void fs_releasedir(struct fs *fs, struct dir_handle *d)
     buf_fini(&d->held);
     buf_fini(&d->held_key);
     free(d->entries);
+    buf_fini(&d->attrs);
+    buf_fini(&d->vouched);
     buf_fini(&d->names);
     buf_fini(&d->position);
     buf_fini(&d->prefix);
@@ -527,7 +579,7 @@ static void dot_entry(struct fs *fs, struct dir_handle *d, uint64_t off, struct 
 static int entry_key(const struct dir_handle *d, size_t i, struct buf *out)
 {
     return subtree_key(d->root, out, buf_span(&d->prefix), span_str(name_of(d, i)),
-                       d->entries[i].found.kind == INODE_DIR);
+                       d->entries[i].is_dir);
 }
 
 static int read_locked(struct fs *fs, struct caller *who, struct dir_handle *d, uint64_t off,
@@ -547,14 +599,18 @@ static int read_locked(struct fs *fs, struct caller *who, struct dir_handle *d, 
             return 0;
         if (!may_wait)
             return -EAGAIN;
+        drop_passed(d, MIN(i, d->n));
         err = fetch_page(fs, who, d);
         if (err < 0)
             return err;
     }
     err = entry_key(d, i, &key);
     if (err == 0) {
+        const struct listed_attrs *attrs = attrs_of(d, i);
+        struct meta bare = {.mode = d->entries[i].mode, .ino = d->entries[i].ino};
+
         *out = (struct fs_dirent){.name = name_of(d, i), .next_off = i + DOTS + 1};
-        meta_to_stat(&d->entries[i].found.meta, attr_st_ino(buf_span(&key)), true, &out->st);
+        meta_to_stat(attrs != NULL ? &attrs->found.meta : &bare, attr_st_ino(buf_span(&key)), true, &out->st);
         d->last = i;
         err = 1;
     }
@@ -592,7 +648,7 @@ static int entry_terms(const struct dir_handle *d, size_t i, struct span key,
         err = subtree_key(d->root, &subdir, prefix, name, true);
     *out = (struct entry_terms){.mark = mark,
                                 .use = VALID_LISTED,
-                                .until_us = d->entries[i].read_us + LISTED_US};
+                                .until_us = attrs_of(d, i)->read_us + LISTED_US};
     if (name_is_ordinary(prefix, &file, &subdir))
         out->name = key;
     *mark = file.len > 0 && subdir.len > 0
@@ -615,6 +671,13 @@ static bool needs_lookup(struct fs *fs, struct span key, const struct found *fou
            (found->kind == INODE_DIR && !(found->facts & FOUND_NO_XATTRS));
 }
 
+/* Beyond the budget, a listing creates inodes only while programs look up names in its directory. */
+static bool deserves_inode(struct fs *fs, const struct dir_handle *d, struct span key, enum inode_kind kind)
+{
+    return !budget_is_exhausted(fs->inodes) || clock_now_us() < d->in->searched_us + LISTED_US ||
+           inode_attrs_at(fs->inodes, key, kind).meta.mode != 0;
+}
+
 int fs_readdir_remember(struct fs *fs, struct caller *who, struct dir_handle *d,
                         struct fs_entry *out)
 {
@@ -622,13 +685,17 @@ int fs_readdir_remember(struct fs *fs, struct caller *who, struct dir_handle *d,
     struct cache_mark mark;
     struct buf key = {0};
     struct file *open = NULL;
-    struct listed *e;
+    const struct listed_attrs *e;
     int err;
 
     pthread_mutex_lock(&d->lock);
     assert(d->last < d->n);
-    e = &d->entries[d->last];
-    err = entry_key(d, d->last, &key);
+    e = attrs_of(d, d->last);
+    err = e != NULL ? entry_key(d, d->last, &key) : -EAGAIN;
+    if (err == 0 && !deserves_inode(fs, d, buf_span(&key), e->found.kind))
+        err = -EAGAIN;
+    if (err == 0 && buf_reserve(&d->vouched, sizeof(struct vouched)) == NULL)
+        err = -ENOMEM;
     if (err == 0)
         err = entry_terms(d, d->last, buf_span(&key), &mark, &terms);
     if (err == 0)
@@ -641,7 +708,7 @@ int fs_readdir_remember(struct fs *fs, struct caller *who, struct dir_handle *d,
     if (err == 0)
         err = fs_entry_of(fs, who, buf_span(&key), &e->found, &terms, out);
     if (err == 0)
-        e->id = out->id;
+        buf_add(&d->vouched, &(struct vouched){out->id, terms.until_us}, sizeof(struct vouched));
     pthread_mutex_unlock(&d->lock);
     file_put(fs, open);
     buf_fini(&key);
@@ -652,7 +719,7 @@ int fs_readdir_remember(struct fs *fs, struct caller *who, struct dir_handle *d,
 
 static bool has_key(const struct listed *e)
 {
-    return e->found.kind == INODE_FILE ? e->state != HIDDEN : (e->found.facts & FOUND_MARKER) != 0;
+    return e->is_dir ? e->has_marker : e->state != HIDDEN;
 }
 
 /* Returns the end of the entries from n_unlinked on that count as this many files. */
@@ -661,7 +728,7 @@ static size_t window_end(const struct dir_handle *d, size_t n_files)
     size_t i = d->n_unlinked;
 
     for (size_t weight = 0; i < d->n && weight < n_files; i++)
-        weight += d->entries[i].found.kind == INODE_DIR ? DIR_WEIGHT : 1;
+        weight += d->entries[i].is_dir ? DIR_WEIGHT : 1;
     return i;
 }
 
@@ -689,7 +756,7 @@ static void prepare_ahead_locked(struct fs *fs, struct dir_handle *d, const char
         buf_clear(&key);
         if (!has_key(e) || entry_key(d, d->n_prepared, &key) < 0)
             continue;
-        if (e->found.kind == INODE_DIR)
+        if (e->is_dir)
             ahead_enter(fs, buf_span(&key));
         else
             ahead_prepare(fs, buf_span(&key));

@@ -37,6 +37,8 @@ int fs_new(const struct fs_opts *opts, struct fs **out)
     list_init(&fs->open_files);
     list_init(&fs->open_dirs);
     err = inode_table_new(fs->subdir, &root, &fs->inodes);
+    if (err == 0 && opts->max_names != 0)
+        budget_set_max(fs->inodes, opts->max_names);
     if (err == 0)
         err = listings_new(fs->inodes, LISTINGS_BYTES_MAX, &fs->listings);
     if (err == 0)

@@ -49,6 +49,7 @@ struct fs_opts {
     bool write_behind;       /* changes return before they are stored (docs/guide/writebehind.md) */
     bool checks_permissions; /* the kernel does, by default_permissions */
     unsigned max_threads;    /* that serve calls; 0: no limit */
+    unsigned max_names;      /* the budget of inodes (budget.h); 0: the default */
     uint32_t hard_ms;        /* for how long calls wait through an outage; 0: they do not */
     struct writeback_opts writeback;
     struct state_table *state; /* borrowed; NULL without the option restart */

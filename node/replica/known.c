@@ -108,6 +108,15 @@ static void add_departure(struct naming *n, enum answer_kind kind)
         add_pair(n, KNOWN_DEPARTURE, change_stamp(changes_life(c), changes_departure(c)));
 }
 
+static void add_feed_position(struct naming *n, bool flush)
+{
+    struct changes *c = n->r->opts.changes;
+
+    if (c != NULL)
+        add_pair(n, KNOWN_FEED,
+                 change_stamp(changes_life(c), flush ? changes_flush(c) : changes_latest(c)));
+}
+
 static void add_reliance(struct naming *n, struct span key)
 {
     uint64_t left_us = reliance_left_us(&n->r->reliance, n->r->opts.clock, key);
@@ -149,6 +158,7 @@ int known_fill(const struct replica_request *rq, struct span key, struct answer 
     if (a->frame == FRAME_3 && is_hello) {
         add_pair(&n, KNOWN_JOURNALS, 1);
         add_pair(&n, KNOWN_DISK_ROOM, a->disk_room >> 10);
+        add_feed_position(&n, m->flags & MSG_FLUSH_FEED);
     }
     if (a->frame == FRAME_3 && (is_hello || a->kind == ANS_STATE || a->kind == ANS_PROMISE) &&
         quotas_exist(rq->r->quotas))

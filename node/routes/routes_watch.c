@@ -51,8 +51,9 @@ static void json_position(struct json *j, const char *name, uint64_t life, uint6
     field_text(j, name, text);
 }
 
-static void line_begin(struct json *j, const struct watch_task *w)
+static void line_begin(struct json *j, struct watch_task *w)
 {
+    w->watcher.told = w->number;
     json_begin(j, '{');
     json_position(j, "position", changes_life(w->task.service->changes), w->number);
 }
@@ -214,7 +215,7 @@ static int fill(struct watch_task *w)
     if (!w->greeted)
         greet(w);
     err = fill_changes(w);
-    if (err == 0 && w->lines.len == 0 && now >= atomic_load(&w->watcher.due_us))
+    if (err == 0 && w->lines.len == 0 && (now >= atomic_load(&w->watcher.due_us) || w->watcher.told < changes_flushed(w->task.service->changes)))
         add_heartbeat(w);
     if (err == 0)
         err = w->lines.err;

@@ -24,6 +24,7 @@ struct watcher {
      * before watchers_add(); due_us only grows.
      */
     _Atomic uint64_t seen, due_us;
+    _Atomic uint64_t told; /* the position in its last line; behind `seen` after filtered changes */
 };
 
 /* Starts the thread. changes is borrowed. Returns 0 or -errno. */

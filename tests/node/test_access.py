@@ -115,6 +115,7 @@ MESSAGES = [
     ("PREPARE", SNAPSHOT + b"team/a", {}, ADMINS),
     ("HELLO", b"", {}, VALID),
     ("HELLO", b"", {"flag": "RECLAIM"}, VALID),
+    ("HELLO", b"", {"flag": "FLUSH_FEED"}, VALID),
     ("HELLO", b"", {"node": 0}, ADMINS),
     ("HELLO", b"", {"flag": "UPGRADE"}, ADMINS),
     ("HELLO", b"", {"flag": "MARK"}, ADMINS),

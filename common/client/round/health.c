@@ -241,6 +241,7 @@ void health_note_room(struct health *h, unsigned node, uint64_t now_us, const st
         return;
     n = &lock_row(h, node)->info;
     if (a->kind == ANS_HELLO) { /* older nodes do not report their reserve */
+        n->flushes_feed = answer_find_known(a, KNOWN_FEED, &(uint64_t){0});
         n->reports_room = answer_find_known(a, KNOWN_DISK_ROOM, &kib);
         n->disk_room = n->reports_room ? kib << 10 : a->disk_free;
         n->disk_room_us = now_us;

@@ -30,7 +30,7 @@ struct changes {
     unsigned n_max;
     size_t bytes_max;
     _Atomic uint32_t n_markers;
-    _Atomic uint64_t departure;
+    _Atomic uint64_t departure, flushed;
     pthread_mutex_t lock;
     pthread_cond_t wake;
     /* lock, all below: */
@@ -41,7 +41,7 @@ struct changes {
     uint64_t awaited; /* a change above this number wakes the waiting thread; UINT64_MAX: none */
     const struct layout *layout;
     bool kicked;
-    bool urgent; /* an internal key has changed since the last pause */
+    bool urgent; /* an internal key has changed, or a flush has come, since the last pause */
 };
 
 int changes_new(uint64_t life, unsigned n_max, size_t bytes_max, struct changes **out)
@@ -266,6 +266,26 @@ void changes_await(struct changes *c, uint64_t seen, uint64_t for_us)
     c->kicked = false;
     c->urgent &= seen != UINT64_MAX;
     pthread_mutex_unlock(&c->lock);
+}
+
+uint64_t changes_flush(struct changes *c)
+{
+    uint64_t latest;
+
+    pthread_mutex_lock(&c->lock);
+    latest = c->latest;
+    if (c->flushed < latest) {
+        c->flushed = latest;
+        c->kicked = c->urgent = true;
+        pthread_cond_signal(&c->wake);
+    }
+    pthread_mutex_unlock(&c->lock);
+    return latest;
+}
+
+uint64_t changes_flushed(const struct changes *c)
+{
+    return c->flushed;
 }
 
 void changes_kick(struct changes *c)

@@ -69,5 +69,8 @@ bool changes_next(struct cursor *from, struct change *out);
  */
 void changes_await(struct changes *c, uint64_t seen, uint64_t for_us);
 void changes_kick(struct changes *c);
+/* Returns changes_latest(), and has all watchers told of that position without the usual pause. */
+uint64_t changes_flush(struct changes *c);
+uint64_t changes_flushed(const struct changes *c); /* its last result, or 0 */
 
 #endif

@@ -1,0 +1,105 @@
+"""A lock keeps the metadata cache, and still shows all that other clients completed before it."""
+import fcntl
+import os
+import pathlib
+import sys
+
+import pytest
+
+from kvtest import Mount, metric, requests_sent, wait_feed, with_steady_feed
+from ports import free_ports
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "explore"))
+import rig  # noqa: E402
+
+N_FILES = 150
+MODES = pytest.mark.parametrize("options", [(), ("nocto",), ("writebehind",)], ids=["default", "nocto", "writebehind"])
+
+
+@pytest.fixture
+def cluster(make_cluster):
+    made = make_cluster()
+    for key in ["lock", *(f"dir/{i}" for i in range(N_FILES))]:
+        change(made, "PUT", key, b"x")
+    return made
+
+
+def change(cluster, method, key, body=None):
+    assert cluster.http(method, f"/kv/{key}", body).status < 300
+
+
+def lock(mount):
+    with open(mount.path / "lock") as f:
+        fcntl.flock(f, fcntl.LOCK_EX)
+
+
+def sizes(mount):
+    return {name: os.stat(mount.path / "dir" / name).st_size for name in os.listdir(mount.path / "dir")}
+
+
+def n_keeps(mount):
+    return metric((mount.path / ".kvfs/metrics").read_text(), "kvfs_lock_cache_keeps_total")
+
+
+def check_freshness(cluster, mount, turn, fault=lambda: None):
+    changed, removed, added = str(2 * turn), str(2 * turn + 1), f"new-{turn}"
+    expected = {**sizes(mount), changed: 7, added: 3}
+    del expected[removed]
+    assert (mount.path / "dir" / changed).read_bytes() == b"x"
+    assert not (mount.path / "dir" / added).exists()
+    fault()
+    change(cluster, "DELETE", f"dir/{removed}")
+    change(cluster, "PUT", f"dir/{added}", b"new")
+    change(cluster, "PUT", f"dir/{changed}", b"changed")
+    lock(mount)
+    assert (mount.path / "dir" / changed).stat().st_size == 7
+    assert sizes(mount) == expected
+    assert (mount.path / "dir" / changed).read_bytes() == b"changed"
+
+
+@MODES
+def test_a_lock_keeps_the_cache(cluster, make_mount, options):
+    def cost():
+        names = sizes(mount)
+        lock(mount)
+        before = requests_sent(mount.path)
+        for name in names:
+            os.stat(mount.path / "dir" / name)
+        return requests_sent(mount.path) - before
+
+    mount = make_mount(*options)
+    assert with_steady_feed(mount.path, cluster.n, cost) < N_FILES / 3
+
+
+def test_locks_do_not_wait_for_the_feed_when_little_is_cached(cluster, mount):
+    wait_feed(mount.path, cluster.n)
+    for _ in range(50):
+        lock(mount)
+    assert n_keeps(mount) == 0
+
+
+@MODES
+@pytest.mark.parametrize("delay_s", [0.02, 0.4])  # a lock waits for the first, and gives up on the second
+def test_a_lock_shows_changes_when_the_feed_is_late(cluster, stack, monkeypatch, options, delay_s):
+    monkeypatch.setattr(rig, "FEED_DELAY_S", delay_s)
+    proxy = stack.enter_context(rig.Proxy(cluster, free_ports()))
+    mount = stack.enter_context(Mount(proxy.config_path, cluster.dir / "late", options))
+    wait_feed(mount.path, cluster.n)
+    for turn in range(5):
+        check_freshness(cluster, mount, turn)
+    if delay_s < 0.05:
+        assert n_keeps(mount) > 0
+
+
+@pytest.mark.parametrize("fault", ["kill9", "sigstop"])
+def test_a_lock_shows_changes_when_a_node_fails(cluster, make_mount, stack, fault):
+    mount = make_mount("nocto")
+    wait_feed(mount.path, cluster.n)
+    if fault == "sigstop":
+        stack.callback(cluster.sigcont, 2)
+    check_freshness(cluster, mount, 0, lambda: getattr(cluster, fault)(2))
+    wait_feed(mount.path, cluster.n - 1)
+    before = n_keeps(mount)
+    for turn in 1, 2, 3:
+        check_freshness(cluster, mount, turn)
+    assert n_keeps(mount) > before
