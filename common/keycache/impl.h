@@ -69,13 +69,18 @@ struct trie_node {
     struct change *change; /* the newest one that is not stored; or NULL */
     struct ballot heard;   /* the newest version that is known or reported */
     uint64_t touched;   /* when the cluster last changed it or a key below, by the cache's clock */
+    uint64_t listed;    /* when the last page that has shown it was asked for, likewise */
     unsigned n_changes; /* of it and the keys below */
     unsigned n_loads;   /* under way; they keep it and its children from being freed */
 
     /* Of a directory: */
-    bool complete;     /* nothing is live below a name that has no node */
-    bool sorted;       /* the children are in key order */
-    unsigned n_misses; /* loads of its children, which decide on reading ahead */
+    bool complete;          /* nothing is live below a name that has no node */
+    bool sorted;            /* the children are in key order */
+    unsigned n_misses;      /* loads of its children, which decide on reading ahead */
+    struct paging {         /* the consecutive pages that have been loaded, from the first on */
+        uint64_t begun;     /* when the first was asked for; 0: there are none */
+        uint64_t next_hash; /* of the next one's start_after */
+    } paging;
 
     uint8_t *name;
     size_t name_len;

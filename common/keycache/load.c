@@ -9,6 +9,7 @@
 #include <stdlib.h>
 #include <sys/stat.h>
 
+#include "common/base/hash.h"
 #include "common/base/minmax.h"
 #include "common/client/round/job.h"
 
@@ -22,6 +23,7 @@ struct load {
         *dir; /* of the key, and of the prefix that is peeked or listed; or NULL */
     struct buf key;
     bool is_first_page;
+    uint64_t start_hash; /* of a listing's start_after */
     union {
         read_done_fn *read;
         list_done_fn *list;
@@ -183,6 +185,23 @@ void load_written(struct keycache *kc, struct span key, const struct write_resul
 
 /* --- entries --- */
 
+static bool entry_is_cacheable(const struct entry *e)
+{
+    return e->group == 0 && !(e->flags & ~RECORD_TREE) && !key_is_vestige(e->key, e->mode);
+}
+
+bool keycache_can_hold(const struct list_result *page)
+{
+    struct cursor c = cursor_of(buf_span(&page->entries));
+    struct entry e;
+
+    while (entry_next(&c, &e) > 0) {
+        if (!entry_is_cacheable(&e) || (e.prefix_len > 0 && e.prefix_len < e.key.len))
+            return false;
+    }
+    return true;
+}
+
 /* e: the first live key at or below the node's, which is `key`; NULL: there is none. */
 static void take_entry(const struct load *l, struct trie_node *n, size_t key_len,
                        const struct entry *e)
@@ -197,9 +216,7 @@ static void take_entry(const struct load *l, struct trie_node *n, size_t key_len
     }
     if (n->known == KNOWN_RECORD && ballot_cmp(e->version, n->stored->rec.rec.version) == 0)
         return;
-    copy = e->group == 0 && !(e->flags & ~RECORD_TREE) && !key_is_vestige(e->key, e->mode)
-               ? malloc(sizeof(*copy))
-               : NULL;
+    copy = entry_is_cacheable(e) ? malloc(sizeof(*copy)) : NULL;
     if (copy == NULL) {
         node_forget(l->kc, n);
         return;
@@ -211,23 +228,16 @@ static void take_entry(const struct load *l, struct trie_node *n, size_t key_len
     node_set_entry(l->kc, n, copy);
 }
 
-static void take_nothing(const struct load *l, struct trie_node *n)
+/* Children that a whole listing, begun at that time, has not shown are absent. */
+static void complete_dir(struct keycache *kc, struct trie_node *dir, uint64_t begun)
 {
-    if (is_untouched(l, n) && n->n_changes == 0)
-        trie_clear(l->kc, n, KNOWN_ABSENT);
-}
-
-/* Children that the listing has passed over are absent. Returns the next one after those. */
-static struct list *pass_over(const struct load *l, struct list *at, const struct trie_node *listed)
-{
-    for (; at != &l->dir->children; at = at->next) {
+    for (struct list *at = dir->children.next; at != &dir->children; at = at->next) {
         struct trie_node *n = container_of(at, struct trie_node, sibling);
 
-        if (n == listed)
-            return at->next;
-        take_nothing(l, n);
+        if (n->listed < begun && n->touched < begun && n->n_changes == 0)
+            trie_clear(kc, n, KNOWN_ABSENT);
     }
-    return at;
+    dir->complete = true;
 }
 
 /* Returns the node that an entry of the listing stands for, and its key's length. */
@@ -239,34 +249,48 @@ static struct trie_node *node_of_entry(const struct load *l, const struct entry 
     return trie_make_child(l->kc, l->dir, span_of(e->key.data + l->key.len, *key_len - l->key.len));
 }
 
+/* No load holds the directory between two pages, so any change there spoils the sequence. */
+static bool continues_listing(const struct load *l)
+{
+    const struct paging *p = &l->dir->paging;
+
+    return p->next_hash == l->start_hash && p->begun < l->begun && p->begun > l->kc->reset &&
+           p->begun > l->dir->touched;
+}
+
 static void take_page(const struct load *l, const struct list_result *page)
 {
-    bool is_whole = l->is_first_page && !page->more, has_marker = false;
     struct cursor c = cursor_of(buf_span(&page->entries));
-    struct list *at;
+    struct paging *paging = &l->dir->paging;
+    bool has_marker = false;
     struct entry e;
     size_t key_len;
 
+    /* Overlapping listings of a huge directory keep its names from being evicted. */
+    if (!l->is_first_page && l->kc->bare_bytes > l->kc->opts.clean_bytes_max / 2)
+        return;
     while (entry_next(&c, &e) > 0) {
         struct trie_node *n = node_of_entry(l, &e, &key_len);
 
         if (n == NULL)
             return;
-        has_marker |= n == l->dir;
+        if (n == l->dir)
+            has_marker = true;
+        else
+            n->listed = max_u64(n->listed, l->begun);
         take_entry(l, n, key_len, &e);
     }
-    if (!is_whole || trie_sort(l->dir) < 0)
-        return;
-    if (!has_marker)
+    if (l->is_first_page && !has_marker && (page->n > 0 || !page->more))
         take_entry(l, l->dir, l->key.len, NULL);
-    at = l->dir->children.next;
-    for (c = cursor_of(buf_span(&page->entries)); entry_next(&c, &e) > 0;) {
-        struct trie_node *n = node_of_entry(l, &e, &key_len);
-
-        at = n != l->dir ? pass_over(l, at, n) : at;
+    if (l->is_first_page)
+        paging->begun = l->begun;
+    else if (!continues_listing(l))
+        return;
+    paging->next_hash = hash_xxh3(buf_span(&page->next));
+    if (!page->more) {
+        complete_dir(l->kc, l->dir, paging->begun);
+        paging->begun = 0;
     }
-    (void)pass_over(l, at, NULL);
-    l->dir->complete = true;
 }
 
 /* --- loads --- */
@@ -323,6 +347,7 @@ struct op *load_listing(struct keycache *kc, struct client *c, const struct list
     if (l == NULL)
         return NULL;
     l->is_first_page = args->start_after.len == 0;
+    l->start_hash = hash_xxh3(args->start_after);
     l->done.list = done;
     l->arg = arg;
     return load_started(l, client_list(c, args, on_listed, l));

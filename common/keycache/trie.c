@@ -220,6 +220,7 @@ static void attach(struct keycache *kc, struct trie_node *dir, struct trie_node 
 
 static void detach(struct keycache *kc, struct trie_node *n)
 {
+    n->parent->paging.begun = 0;
     list_remove(&n->sibling);
     hash_table_remove(&kc->nodes, &n->link);
     kc->bare_bytes -= sizeof(*n) + n->name_len;

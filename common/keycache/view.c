@@ -128,10 +128,22 @@ struct need view_read(struct keycache *kc, const struct read_args *args, struct 
 /* --- listing --- */
 
 struct walk {
+    struct keycache *kc;
     const struct list_args *args;
     struct list_result *page;
     struct buf key; /* of the node that is visited */
 };
+
+/* Skips the children before start_after, if that names one. w->key is that of the sorted dir. */
+static struct list *first_to_visit(const struct walk *w, struct trie_node *dir)
+{
+    struct span after = w->args->start_after;
+    struct trie_node *child = NULL;
+
+    if (after.len > w->key.len && span_has_prefix(after, buf_span(&w->key)))
+        child = trie_child(w->kc, dir, span_of(after.data + w->key.len, after.len - w->key.len));
+    return child != NULL ? &child->sibling : dir->children.next;
+}
 
 /* These return false to end the walk: the page is full, or the next entry is not known. */
 
@@ -167,9 +179,10 @@ static bool visit(struct walk *w, struct trie_node *n)
         return true;
     if (!n->complete || trie_sort(n) < 0)
         return false;
-    for (struct list *l = n->children.next; l != &n->children; l = l->next) {
+    for (struct list *l = first_to_visit(w, n); l != &n->children; l = l->next) {
         struct trie_node *child = container_of(l, struct trie_node, sibling);
 
+        node_use(w->kc, child);
         w->key.len = len;
         buf_add_span(&w->key, node_name(child));
         if (w->key.err < 0 || !visit(w, child))
@@ -180,13 +193,14 @@ static bool visit(struct walk *w, struct trie_node *n)
 
 struct need view_list(struct keycache *kc, const struct list_args *args, struct list_result *out)
 {
-    struct walk w = {args, out, {0}};
+    struct walk w = {.kc = kc, .args = args, .page = out};
     enum knowledge known;
     struct trie_node *dir;
     bool usable;
 
     *out = (struct list_result){.followed = kc->live};
-    if (!kc->opts.write_behind || (args->prefix.len > 0 && !key_is_marker(args->prefix)))
+    if (!(kc->opts.write_behind || args->accepts_cached) ||
+        (args->prefix.len > 0 && !key_is_marker(args->prefix)))
         return NEED(CLUSTER);
     dir = trie_find(kc, args->prefix, &known);
     if (dir == NULL)

@@ -2,6 +2,8 @@
  * listings.h - keeps pages of directory listings as long as they hold (invalidate.h), so that `ls`
  * costs no request. A change in a directory drops all its pages. When they take too much memory,
  * the directory that was read longest ago goes.
+ *
+ * With nocto the key cache has the listings, and this gets only the pages that it cannot hold.
  */
 #ifndef KVFS_FS_CACHE_LISTINGS_H
 #define KVFS_FS_CACHE_LISTINGS_H

@@ -288,7 +288,7 @@ static bool has_aliases(const struct list_result *page)
 struct list_args core_page_args(struct span prefix)
 {
     return (struct list_args){
-        .prefix = prefix, .delimiter = true, .may_pause = true, .limit = LIST_LIMIT_DEFAULT};
+        .prefix = prefix, .delimiter = true, .may_pause = true, .accepts_cached = true, .limit = LIST_LIMIT_DEFAULT};
 }
 
 bool core_keep_page(struct fs *fs, const struct list_args *args, const struct list_result *page,
@@ -296,7 +296,7 @@ bool core_keep_page(struct fs *fs, const struct list_args *args, const struct li
 {
     bool followed = page->followed && !has_aliases(page);
 
-    if (followed)
+    if (followed && !(cluster_keycache(fs->cluster) != NULL && keycache_can_hold(page)))
         listings_put(fs->listings, args, page, mark);
     return followed;
 }

@@ -7,7 +7,7 @@ import subprocess
 
 import pytest
 
-from kvtest import connect, metric, wait_feed, wait_until
+from kvtest import connect, cost, metric, soon, wait_feed, wait_until, with_steady_feed
 
 BUDGET, N_FILES = 100, 600
 IN_MODIFY = 2
@@ -84,6 +84,24 @@ def test_pruning_spares_mounts(cluster, make_mount, stack):
     scan_until_pruned(mount)
 
     assert (directory / "f").read_text() == file.read_text() == "bound"
+
+
+@pytest.mark.parametrize("mode", ["rw", "nocto", "writebehind"])
+def test_a_listing_of_several_pages_is_cached_and_misses_no_change(cluster, make_mount, mode):
+    fill(cluster, 2500)
+    mount = make_mount(mode)
+    many = mount.path / "many"
+    wait_feed(mount.path, 1)
+    with os.scandir(many) as reader:
+        next(reader)
+        cluster.http("PUT", "/kv/many/00000-theirs", b"x")
+        cluster.http("DELETE", "/kv/many/00001")
+        (many / "00000-ours").touch()
+        list(reader)
+    expected = {"00000-theirs", "00000-ours", *(f"{i:05}" for i in range(2500) if i != 1)}
+    soon(lambda: set(os.listdir(many)), expected)
+    assert with_steady_feed(mount.path, 1, lambda: cost(mount.path, lambda: os.listdir(many), 20)) < 1
+    assert set(os.listdir(many)) == expected
 
 
 def test_seekdir_returns_to_entries_whose_attributes_were_freed(cluster, mount, stack):

@@ -708,6 +708,36 @@ static void of_what_a_listing_told_only_what_has_changed_since_no_longer_holds(v
     assert_false(cache_mark_holds(w->inodes, &a)); /* the feed was not live at that mark */
 }
 
+static void add_inodes(struct world *w, const char *prefix, unsigned n, enum attrs_validity use)
+{
+    for (unsigned i = 0; i < n; i++) {
+        char key[32];
+
+        (void)snprintf(key, sizeof(key), "%s%u", prefix, i);
+        inode_vouch(w->inodes, inode_of(w, key, 1), use, 1, 0);
+    }
+}
+
+static void listed_inodes_are_pruned_before_used_ones(void **state)
+{
+    struct world *w = *state;
+    uint64_t ids[100], now_us = clock_now_us();
+
+    budget_set_max(w->inodes, 80);
+    add_inodes(w, "used", 39, VALID_NEXT_CALL); /* and the root */
+    add_inodes(w, "listed", 45, VALID_LISTED);
+    assert_false(budget_is_exhausted(w->inodes));
+    assert_int_equal(budget_take_victims(w->inodes, now_us, ids, 100), 5);
+    assert_int_equal(ids[0], inode_of(w, "listed0", 1)->id);
+    assert_int_equal(budget_take_victims(w->inodes, now_us, ids, 100), 0);
+
+    /* After the grace period they keep only an eighth of the budget. */
+    now_us = clock_now_us() + BUDGET_GRACE_US;
+    assert_int_equal(budget_take_victims(w->inodes, now_us, ids, 100), 30);
+    add_inodes(w, "more", 6, VALID_LISTED);
+    assert_true(budget_is_exhausted(w->inodes)); /* this kernel has forgotten none */
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -736,6 +766,7 @@ int main(void)
         TEST(a_change_that_was_read_before_it_was_told_drops_the_listing_that_lacks_it),
         TEST(a_directory_read_before_it_was_reported_drops_the_listing_above),
         TEST(the_listing_read_longest_ago_makes_room),
+        TEST(listed_inodes_are_pruned_before_used_ones),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -21,6 +21,7 @@ struct list_args {
     bool as_keys;              /* as in read_args */
     /* For the client's own listings: it asks only whether the prefix is a directory. */
     bool probes;
+    bool accepts_cached; /* a mount's key cache may answer, even without write-behind */
 };
 
 struct list_result {
