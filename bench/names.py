@@ -9,7 +9,7 @@ N_DIRECTORIES = 1000
 N_READERS = 8
 
 
-def names(t: Trial) -> None:
+def scan_memory(t: Trial) -> None:
     """One mount does all the work, so each peak includes the rows before it."""
     n_files = t.sizes.keys[-1]
     os.environ["KVBENCH_DIRECTORIES"] = str(N_DIRECTORIES)
