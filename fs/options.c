@@ -99,7 +99,7 @@ static const char *const usage[] = {
     "                          for up to this long (default: 3600). Use it for\n"
     "                          services and databases.\n"
     "  -o max_names=N          Number of files and directories that stay cached, at\n"
-    "                          about 1 KiB each (default: 120000).\n"
+    "                          about 1 KiB each (default: 100000).\n"
     "  -o max_threads=N        Number of calls that can wait for the cluster at the\n"
     "                          same time (default: 1024).\n"
     "  -o lock_lease=SECONDS   Let other mounts take over this mount's locks once it\n"
