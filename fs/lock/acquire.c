@@ -3,7 +3,7 @@
 
 #include "fs/lock/feed_barrier.h"
 
-/* In lookups. A database that uses only its own few files between two locks never pays it. */
+/* In lookups. A database that uses only its own few files between locks rarely pays it. */
 #define FEED_BARRIER_PRICE 32U
 
 /* --- revalidation --- */
