@@ -6,7 +6,8 @@ from sandbox import run
 from trial import Trial
 
 # Each page carries its offset and a checksum, which every read verifies.
-CHECKSUMS = ("--verify=crc32c", "--verify_interval=4k", "--verify_state_save=0")
+# Without verify_fatal, fio exits with 0 after a bad checksum in the middle of a request.
+CHECKSUMS = ("--verify=crc32c", "--verify_interval=4k", "--verify_fatal=1", "--verify_state_save=0")
 JOBS = {1: "1 job", 8: "8 jobs"}
 
 
