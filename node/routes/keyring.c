@@ -22,16 +22,20 @@ struct keyring {
     struct store *store;
     const struct config_auth *cfg;
     struct bg_task task;
+    struct bg_task saver;  /* requests wait for `task`, so that must never wait for the store */
+    uint64_t saved_serial; /* only the saver uses it */
 
     /* Only the task uses these. */
     struct read_result last; /* the source of `table`, if `has_last` */
-    bool has_last, unsaved;
+    bool has_last;
     int file_err;
     uint64_t ended_us; /* of the last refresh, by clock_awake_us() */
 
     pthread_mutex_t lock; /* guards the rest; taken before the server's */
     struct buf node_hashes;
     struct token_table table;
+    struct value to_save; /* the newest table that was read, encoded */
+    uint64_t serial;      /* counts the changes of to_save */
     bool has_table;
     bool consulted;   /* since the last refresh ended */
     uint64_t read_us; /* when the last refresh began */
@@ -98,6 +102,16 @@ static int install_table(struct keyring *k, struct span bytes)
     return 0;
 }
 
+static void request_save(struct keyring *k)
+{
+    pthread_mutex_lock(&k->lock);
+    value_fini(&k->to_save);
+    k->to_save = value_ref(k->last.value);
+    k->serial++;
+    pthread_mutex_unlock(&k->lock);
+    bg_task_wake(&k->saver);
+}
+
 /* Fetches the value only if the record has changed. */
 static int read_table(struct keyring *k, struct err *why)
 {
@@ -119,7 +133,7 @@ static int read_table(struct keyring *k, struct err *why)
     k->last = res;
     res = (struct read_result){0};
     k->has_last = true;
-    k->unsaved = k->store != NULL;
+    request_save(k);
 out:
     if (err < 0)
         err_set(why, err, "the table of tokens: %s", res.err < 0 ? res.why.msg : strerror(-err));
@@ -127,12 +141,27 @@ out:
     return err;
 }
 
-static void save_table(struct keyring *k)
+static int save_table(void *arg, struct bg_step *step)
 {
-    if (k->unsaved)
-        k->unsaved =
-            k->store->ops->state_put(k->store, STATE_TOKENS, value_span(k->last.value)) < 0;
+    struct keyring *k = arg;
+    struct value bytes;
+    uint64_t serial;
+    int err = 0;
+
+    pthread_mutex_lock(&k->lock);
+    bytes = value_ref(k->to_save);
+    serial = k->serial;
+    pthread_mutex_unlock(&k->lock);
+    if (serial != k->saved_serial)
+        err = k->store->ops->state_put(k->store, STATE_TOKENS, value_span(bytes));
+    if (err == 0)
+        k->saved_serial = step->n_done = serial;
+    value_fini(&bytes);
+    step->pause_us = err < 0 ? REFRESH_US : BG_UNTIL_WOKEN;
+    return err;
 }
+
+static const struct bg_type saving = {"keyring-save", "tables", .step = save_table};
 
 /* A missing or damaged copy only makes clients wait for a quorum. */
 static void load_saved_table(struct keyring *k)
@@ -188,7 +217,6 @@ static int refresh(struct keyring *k, unsigned n_served, struct bg_step *step)
 
     for (unsigned i = 0; i < n_served; i++)
         exchange_go_on(served[i]);
-    save_table(k);
     return err < 0 ? err : k->file_err;
 }
 
@@ -228,6 +256,8 @@ int keyring_open(struct cluster *cluster, struct store *store, struct keyring **
     pthread_mutex_init(&k->lock, NULL);
     load_saved_table(k);
     ret = load_node_tokens(k, err);
+    if (ret == 0 && store != NULL && bg_task_start(&k->saver, &saving, k) < 0)
+        ret = err_set(err, -EAGAIN, "cannot start the thread that saves tokens");
     if (ret == 0 && bg_task_start(&k->task, &refreshing, k) < 0)
         ret = err_set(err, -EAGAIN, "cannot start the thread that refreshes tokens");
     if (ret < 0)
@@ -242,6 +272,10 @@ void keyring_close(struct keyring *k)
     if (k == NULL)
         return;
     bg_task_stop(&k->task);
+    bg_task_stop(&k->saver);
+    if (k->store != NULL) /* the saver may have missed the last change */
+        (void)save_table(k, &(struct bg_step){0});
+    value_fini(&k->to_save);
     read_result_fini(&k->last);
     token_table_fini(&k->table);
     buf_fini(&k->node_hashes);

@@ -61,6 +61,18 @@ def test_a_hung_disk_is_named_while_it_blocks_the_servers_threads(make_cluster, 
     assert cluster.stop(3) == [0]
 
 
+def test_a_node_with_a_hung_disk_follows_changes_of_tokens(make_cluster):
+    cluster = make_cluster(SecuredShimCluster)
+    cluster.start()
+    cluster.fault(3, "sync db/ -1\nwrite db/ -1\n")
+    wait_until(lambda: "disk or store hangs" in health(cluster, 3), 40, "/health names the disk")
+    for name in "first", "second":  # the node cannot finish saving the first
+        token = kvctl(cluster, "token", "create", name).stdout.decode().strip()
+        assert cluster.http("GET", "/status", node=3, token=token, timeout=5).status == 200
+    assert "disk or store hangs" in unhealthy(cluster, 5)["node-3"]
+    cluster.no_fault(3)
+
+
 @pytest.mark.root
 def test_files_from_a_run_as_root_are_named_until_they_change_owner(make_cluster):
     cluster = make_cluster(UserCluster, n=1, rf=1, start=False)
