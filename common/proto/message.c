@@ -204,9 +204,9 @@ static uint32_t flags_of_kind(enum message_kind kind)
         return MSG_SAME_VALUE | MSG_RESTORE | MSG_EXEMPT;
     case MSG_READ:
         return MSG_WANT_VALUE | MSG_PEEK | MSG_RECORD_ONLY | MSG_SETTLE | MSG_RESOLVE |
-               MSG_PROMISE | MSG_PARENTS | MSG_LOOKUP;
+               MSG_PROMISE | MSG_PARENTS | MSG_LOOKUP | MSG_BOUNDED_WALK;
     case MSG_LIST:
-        return MSG_DELIMITER | MSG_NO_SKIP;
+        return MSG_DELIMITER | MSG_NO_SKIP | MSG_BOUNDED_WALK;
     case MSG_HELLO:
         return MSG_UPGRADE | MSG_MARK | MSG_RECLAIM | MSG_FLUSH_FEED;
     case MSG_DIGEST:

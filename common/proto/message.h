@@ -89,6 +89,11 @@ enum message_flags {
     MSG_RECLAIM = 1 << 19,
     /* STAGE: a new upload of the key begins, and ends the charge of any earlier one. Likewise. */
     MSG_FIRST = 1 << 21,
+    /*
+     * LIST, READ with MSG_PEEK: the node may give up a long walk over the tombstones below a
+     * prefix, and report ENTRY_DAMAGED for it. Only after KNOWN_BOUNDED_WALKS.
+     */
+    MSG_BOUNDED_WALK = 1 << 22,
     /* HELLO: send watchers all changes up to KNOWN_FEED now. Only to a node that has sent that. */
     MSG_FLUSH_FEED = 1 << 26,
 };
@@ -162,6 +167,8 @@ enum node_state {
 #define KNOWN_JOURNALS (KNOWN_WHOLE - 9)
 /* HELLO, in frame 3: how much of disk_free new data may still take, in KiB. */
 #define KNOWN_DISK_ROOM (KNOWN_WHOLE - 10)
+/* HELLO, in frame 3: the node supports MSG_BOUNDED_WALK. */
+#define KNOWN_BOUNDED_WALKS (KNOWN_WHOLE - 12)
 /* HELLO, in frame 3: the change_stamp() of the last change that the node has stored. */
 #define KNOWN_FEED (KNOWN_WHOLE - 16)
 #define CHANGE_STAMP_BITS 44U

@@ -18,6 +18,8 @@
 #define KEYS_WALK_MAX 8192u
 /* Keys of a group that are walked over between two looks at the deadline: some 0.5 ms. */
 #define GROUP_STEP 1024u
+/* A walk that can be resumed ends after one in so many parts of its request's time. */
+#define BUDGET_PARTS 8U
 
 static struct span span_head(struct span s, size_t len)
 {
@@ -153,13 +155,24 @@ static int keep_entry(const struct entry *e, struct buf *own, struct entry *out)
     return 0;
 }
 
+enum group_walk { GROUP_EMPTY, GROUP_DECIDED, GROUP_UNDECIDED };
+
+static bool should_stop_early(const struct replica_request *rq)
+{
+    struct clock *clock = rq->r->opts.clock;
+
+    return (rq->m.flags & MSG_BOUNDED_WALK) &&
+           clock->mono_us(clock) - rq->arrived_us > rq->m.budget_ms * UINT64_C(1000) / BUDGET_PARTS;
+}
+
 /*
  * Walks over the keys that begin with group, from where the iterator stands, and stops at the first
  * live one: *e is its entry. If none is live, it is that of the first damaged one, for nobody knows
  * what that is. If all are dead, it is that of the first, with a digest of them all in rdev, which
  * shows other nodes whether they know of the same deletions: these may hide what others still have.
  * A directory that was removed leaves millions of them, so the walk ends with the request's
- * deadline. e->key borrows from own. 1: there are such keys, 0: there are none, -errno.
+ * deadline, or with MSG_BOUNDED_WALK well before, as if the key that it has reached were damaged.
+ * e->key borrows from own. Returns an enum group_walk, or -errno.
  */
 static int walk_group(struct replica_request *rq, struct store_iter *it, struct span group,
                       struct buf *own, struct entry *e)
@@ -175,6 +188,10 @@ static int walk_group(struct replica_request *rq, struct store_iter *it, struct 
         struct entry here;
         bool live;
 
+        if ((n + 1) % GROUP_STEP == 0 && should_stop_early(rq)) {
+            entry_of_damage(&here, s->ops->iter_key(it));
+            return keep_entry(&here, own, e) < 0 ? -ENOMEM : GROUP_UNDECIDED;
+        }
         if (err == 0 && skip_unlisted(r, it, true))
             continue;
         entry_here(r, it, true, &here);
@@ -184,7 +201,7 @@ static int walk_group(struct replica_request *rq, struct store_iter *it, struct 
         if (err < 0)
             return err;
         if (live)
-            return 1;
+            return GROUP_DECIDED;
         any = true;
         damaged |= here.flags == ENTRY_DAMAGED;
         digest ^= digest_of(here.key, here.version);
@@ -192,7 +209,9 @@ static int walk_group(struct replica_request *rq, struct store_iter *it, struct 
     }
     if (any && !damaged)
         e->rdev = digest;
-    return s->ops->iter_valid(it) || walk_end(r, it) == 0 ? any : s->ops->iter_err(it);
+    if (!s->ops->iter_valid(it) && walk_end(r, it) < 0)
+        return s->ops->iter_err(it);
+    return any ? GROUP_DECIDED : GROUP_EMPTY;
 }
 
 /* Adds the entry of the group of the key under the iterator, and moves on behind the group. */
@@ -256,7 +275,7 @@ int scan_list(struct replica_request *rq, struct buf *entries, uint32_t *n_entri
             err = ++n_skipped % GROUP_STEP == 0 ? request_check_late(rq) : 0;
             continue;
         }
-        if (n == limit || entries->len >= PAGE_LEN_MAX) {
+        if (n == limit || entries->len >= PAGE_LEN_MAX || (n > 0 && should_stop_early(rq))) {
             full = true;
             break;
         }
@@ -348,11 +367,11 @@ int scan_below(struct replica_request *rq, struct buf *own, struct entry *entry,
         goto out;
     s->ops->iter_seek(it, buf_span(&prefix));
     err = walk_group(rq, it, buf_span(&prefix), own, entry);
-    if (err == 1 && entry->flags == ENTRY_DAMAGED)
+    if (err == GROUP_DECIDED && entry->flags == ENTRY_DAMAGED)
         err = -EBADMSG;
     if (err < 0)
         goto out;
-    *found = err == 1;
+    *found = err != GROUP_EMPTY;
     err = 0;
 out:
     if (it != NULL)

@@ -26,7 +26,8 @@ int scan_seek_start(struct store *s, struct store_iter *it, const struct message
  * entry: that of the first live key; if none is live, of the first damaged one; if all are dead, of
  * the first, with a digest of them all. If start_after begins with those bytes, the entry was
  * listed before and is left out. Keys in front of the first live one are walked over one by one;
- * -ETIMEDOUT, recorded in rq: that took longer than the request has.
+ * -ETIMEDOUT, recorded in rq: that took longer than the request has. With MSG_BOUNDED_WALK the
+ * page ends long before that, and a group that is still undecided is listed with ENTRY_DAMAGED.
  */
 int scan_list(struct replica_request *rq, struct buf *entries, uint32_t *n_entries, bool *more);
 
@@ -43,7 +44,7 @@ int scan_keys(struct replica *r, const struct message *m, struct buf *entries, u
 /*
  * Finds the first live key below the key of rq, a MSG_READ; if all keys there are dead, the first
  * of them, with a digest of them all in rdev. *found: there is a key; entry->key then borrows from
- * `own`. -EBADMSG: none is live, but one is damaged. -ETIMEDOUT: as above.
+ * `own`. -EBADMSG: none is live, but one is damaged. -ETIMEDOUT, MSG_BOUNDED_WALK: as above.
  */
 int scan_below(struct replica_request *rq, struct buf *own, struct entry *entry, bool *found);
 

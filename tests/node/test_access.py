@@ -82,7 +82,7 @@ NODE_REQUESTS = [
 ]
 READS = [("READ", None), ("READ", "WANT_VALUE"), ("READ", "PEEK"), ("READ", "RECORD_ONLY"), ("READ", "SETTLE"),
          ("READ", "RESOLVE"), ("READ", "PROMISE"), ("READ", "LOOKUP"), ("LIST", "ROSTER"),
-         ("LIST", None), ("LIST", "DELIMITER"),
+         ("LIST", None), ("LIST", "DELIMITER"), ("LIST", "BOUNDED_WALK"),
          ("LIST", "NO_SKIP"), ("FETCH", None), ("HOLD", None)]
 WRITES = [("PREPARE", {}), ("ACCEPT", {}), ("ACCEPT", {"flag": "SAME_VALUE"}), ("ACCEPT", {"tree": True}),
           ("PREPARE", {"flag": "GRACE"}), ("READ", {"flag": "PARENTS"}), ("STAGE", {"value": b"x"}),

@@ -493,6 +493,68 @@ static void a_page_that_may_pause_ends_with_what_it_has_when_half_of_the_time_is
     assert_string_equal(f->next, "b");
 }
 
+/* Answers the two newest requests, page after page, with a tombstone each, for three timeouts. */
+static void advance_slowly(struct fixture *f)
+{
+    for (unsigned page = 0; page < 5; page++) {
+        unsigned first = f->h.n_calls - 2;
+        char key[] = {'d', '/', (char)('a' + page), '\0'};
+        struct buf entries = {0};
+
+        hand_run_until(&f->h, HAND_START_US + (page + 1) * 600ULL * TIMEOUT_MS);
+        assert_false(f->done);
+        add(&entries, key, 0, &tombstone);
+        for (unsigned i = first; i < first + 2; i++)
+            hand_answer_value(&f->h, i,
+                              (struct answer){.kind = ANS_LIST, .n_entries = 1, .more = true},
+                              buf_span(&entries));
+        buf_fini(&entries);
+    }
+}
+
+static void a_listing_times_out_only_when_it_stops_advancing(void **state_)
+{
+    struct fixture *f = *state_;
+
+    list(f, true);
+    for (unsigned i = 0; i < 2; i++) {
+        struct buf undecided = {0};
+
+        add(&undecided, "d/a", 2, NULL);
+        answer(f, i, &undecided, 1);
+    }
+    advance_slowly(f);
+    hand_run_until(&f->h, HAND_START_US + 4010ULL * TIMEOUT_MS);
+    assert_true(f->done);
+    assert_int_equal(f->err, -EHOSTDOWN);
+    hand_run_out(&f->h);
+}
+
+static void on_looked_up(void *arg, struct read_result *res)
+{
+    struct fixture *f = arg;
+
+    f->done = true;
+    f->err = res->err;
+}
+
+static void a_lookup_lasts_while_its_listing_advances_and_can_be_interrupted(void **state_)
+{
+    struct fixture *f = *state_;
+    struct read_args args = {.key = span_str("d"), .peek = true};
+    struct answer undecided = {.kind = ANS_STATE, .has_peek = true};
+    struct op *lookup = client_read(f->h.client, &args, on_looked_up, f);
+
+    entry_of_damage(&undecided.peek, span_str("d/a"));
+    for (unsigned i = 0; i < 2; i++)
+        hand_answer(&f->h, i, undecided, 5);
+    advance_slowly(f);
+    op_cancel(lookup);
+    hand_run_until(&f->h, HAND_START_US + 3010ULL * TIMEOUT_MS);
+    assert_int_equal(f->err, -EINTR);
+    hand_run_out(&f->h);
+}
+
 static void a_node_that_recovers_is_asked_last_and_one_that_fails_is_replaced(void **state_)
 {
     struct fixture *f = *state_;
@@ -541,6 +603,8 @@ int main(void)
         TEST(a_damaged_child_does_not_count_until_it_is_settled),
         TEST(a_listing_that_meets_deleted_keys_asks_for_more_at_a_time),
         TEST(a_page_that_may_pause_ends_with_what_it_has_when_half_of_the_time_is_over),
+        TEST(a_listing_times_out_only_when_it_stops_advancing),
+        TEST(a_lookup_lasts_while_its_listing_advances_and_can_be_interrupted),
         TEST(a_node_that_recovers_is_asked_last_and_one_that_fails_is_replaced),
     };
 

@@ -768,12 +768,13 @@ static void every_answer_names_the_incarnations_of_the_others(void **state)
 
     rig_hello(f, MESSAGE_NODE_NONE, 0, &g);
     assert_int_equal(g.a.kind, ANS_HELLO);
-    assert_int_equal(g.a.n_known, 2);
+    assert_int_equal(g.a.n_known, 3);
+    assert_true(answer_find_known(&g.a, KNOWN_BOUNDED_WALKS, &(uint64_t){0}));
     assert_true(answer_find_known(&g.a, KNOWN_JOURNALS, &(uint64_t){0}));
     assert_true(answer_find_known(&g.a, KNOWN_DISK_ROOM, &(uint64_t){0}));
     rig_hello(f, 2, 500, &g);
     rig_hello(f, 2, 400, &g);         /* older: ignored */
-    assert_int_equal(g.a.n_known, 5); /* also the newest, the newest whole one, and its mark */
+    assert_int_equal(g.a.n_known, 6); /* also the newest, the newest whole one, and its mark */
     rig_restart(f);
     assert_true(replica_incarnation(f->r) == own);
     assert_int_equal(rig_prepare(f, "k", 1000, &g), ANS_PROMISE);
@@ -888,7 +889,18 @@ static void a_walk_over_a_group_of_dead_keys_ends_when_nobody_waits_for_it_any_m
     assert_int_equal(g.status, 504);
     rig_send(f, &peek, (struct span){0}, &g);
     assert_int_equal(g.status, 504);
+
+    list.flags |= MSG_BOUNDED_WALK;
+    peek.flags |= MSG_BOUNDED_WALK;
+    rig_send(f, &list, (struct span){0}, &g);
+    assert_int_equal(g.a.n_entries, 1);
+    rig_send(f, &peek, (struct span){0}, &g);
+    assert_true(g.a.has_peek);
+    assert_int_equal(g.a.peek.flags, ENTRY_DAMAGED);
+
     f->tick = 0;
+    rig_send(f, &peek, (struct span){0}, &g);
+    assert_int_not_equal(g.a.peek.flags, ENTRY_DAMAGED);
     rig_send(f, &list, (struct span){0}, &g);
     assert_int_equal(g.a.n_entries, 1);
     got_fini(&g);

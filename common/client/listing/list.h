@@ -15,8 +15,8 @@ struct list_args {
     bool may_pause;
     /* Ask the quorum of the key `prefix` first: after a write of that, other nodes may lag. */
     bool marker_first;
-    uint32_t limit; /* 1..LIST_LIMIT_MAX */
-    uint32_t timeout_ms;
+    uint32_t limit;      /* 1..LIST_LIMIT_MAX */
+    uint32_t timeout_ms; /* restarts whenever the listing has advanced by a page of the nodes */
     const struct scope *scope; /* as in read_args; such an alias is listed without attributes */
     bool as_keys;              /* as in read_args */
     /* For the client's own listings: it asks only whether the prefix is a directory. */

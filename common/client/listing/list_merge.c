@@ -7,10 +7,8 @@
 #include <errno.h>
 #include <string.h>
 
+#include "common/base/minmax.h"
 #include "common/proto/attrs/marker.h"
-
-/* A listing can pause only between pages, so settling one must take a fraction of its timeout. */
-#define PAGE_DOUBTFUL_MAX 256u
 
 struct span list_entry_name(const struct entry *e)
 {
@@ -242,7 +240,9 @@ int list_merge(struct list_op *l)
 
     l->exhausted = false;
     buf_set(&l->merged, buf_span(&l->after));
-    while (l->n_items < want && l->n_doubtful < PAGE_DOUBTFUL_MAX && !horizon) {
+    /* Doubtful names may be deleted ones. The more there have been, the more are taken as spares. */
+    while (l->n_items < want + min_u64(l->n_doubtful, l->n_settled) &&
+           l->n_doubtful < PAGE_DOUBTFUL_MAX && !horizon) {
         bool is_prefix = false;
         struct span name = next_name(l, &is_prefix);
 

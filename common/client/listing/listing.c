@@ -24,6 +24,7 @@
 
 #define SETTLE_PARALLEL_MAX 16u
 #define REPEATS_MAX 2u
+#define FULL_RUN_MAX 32U
 #define ASK_GROWTH 4u /* the most by which more names are asked for, from page to page */
 #define ASK_LEAST 32u /* after the first page: a round trip costs more than some names */
 
@@ -213,6 +214,7 @@ static void list_settle_next(struct list_op *l)
             list_end(&l->op, -ENOMEM);
             return;
         }
+        item->sub->parent = &l->op;
         l->n_subs++;
     }
     if (l->n_subs == 0 && !list_repeat_if_overtaken(l))
@@ -289,6 +291,7 @@ static void list_page_done(struct list_op *l)
     items_clear(l);
     if (!l->exhausted && l->res.entries.len < LIST_LEN_MAX &&
         transport_now_us(l->op.c->opts.transport) < l->pause_us) {
+        op_renew(&l->op);
         list_plan(l, l->res.n - n_before);
         list_ask(l);
         return;
@@ -352,7 +355,8 @@ static void list_send(struct list_op *l, struct round *r, unsigned i)
 {
     struct message m = {
         .kind = MSG_LIST,
-        .flags = (l->delimiter ? MSG_DELIMITER : 0) | (l->no_skip ? MSG_NO_SKIP : 0),
+        .flags = (l->delimiter ? MSG_DELIMITER | MSG_BOUNDED_WALK : 0) |
+                 (l->n_full_pages > 0 ? MSG_NO_SKIP : 0),
         .start_after = buf_span(&l->after),
         .limit = l->ask > LIST_LIMIT_MAX ? LIST_LIMIT_MAX : l->ask,
     };
@@ -401,6 +405,21 @@ static bool list_ask_rest(struct list_op *l, struct round *r)
     return round_has_time(r);
 }
 
+/*
+ * A tombstone that only some nodes skip is doubtful, and a full page decides many at once. Each
+ * further attempt to skip that ends in doubt doubles the number of full pages before the next.
+ */
+static void list_plan_skipping(struct list_op *l)
+{
+    if (l->n_full_pages > 0) {
+        l->n_full_pages--;
+    } else if (l->n_doubtful > 0 && l->n_settled > SETTLE_PARALLEL_MAX &&
+               health_format(l->op.c->opts.health) >= 2) {
+        l->full_run = (unsigned)min_u64(max_u64(2ULL * l->full_run, 1), FULL_RUN_MAX);
+        l->n_full_pages = l->full_run;
+    }
+}
+
 /* The responses cover the ring: takes their merged page, unless more of them would save work. */
 static void list_decide(struct list_op *l, struct round *r)
 {
@@ -420,9 +439,7 @@ static void list_decide(struct list_op *l, struct round *r)
     l->after = l->merged;
     l->merged = spare;
     l->n_settled += l->n_doubtful;
-    /* A tombstone that only some nodes skip is doubtful. A full page decides many at once. */
-    l->no_skip = l->n_doubtful > 0 && l->n_settled > SETTLE_PARALLEL_MAX &&
-                 health_format(l->op.c->opts.health) >= 2;
+    list_plan_skipping(l);
     l->res.followed &= round_followed(r);
     l->merging = true;
     op_wake_at(&l->op, UINT64_MAX);
@@ -537,7 +554,7 @@ struct op *client_list(struct client *c, const struct list_args *args, list_done
     assert(args->limit >= 1 && args->limit <= LIST_LIMIT_MAX);
     if (l == NULL)
         return NULL;
-    l->items = calloc(args->limit + 1, sizeof *l->items);
+    l->items = calloc(args->limit + 1 + PAGE_DOUBTFUL_MAX, sizeof *l->items);
     buf_add_span(&l->after, args->start_after);
     if (l->items == NULL || l->after.err != 0 ||
         op_init(&l->op, c, args->prefix, OP_OF_RING, args->timeout_ms, 0) < 0) {

@@ -5,6 +5,9 @@
 #include "common/client/listing/list.h"
 #include "common/client/register/hooks.h"
 
+/* A listing can pause only between pages, so settling one must take a fraction of its timeout. */
+#define PAGE_DOUBTFUL_MAX 256u
+
 enum item_state {
     ITEM_SHOW,
     ITEM_DOUBTFUL, /* to be settled */
@@ -58,7 +61,8 @@ struct list_op {
     struct buf merged;   /* the last name of this page; becomes `after` when the page is taken */
     unsigned n_doubtful; /* items of this page */
     unsigned n_settled;  /* doubtful items of the pages taken so far */
-    bool no_skip;        /* this page is asked for with MSG_NO_SKIP */
+    unsigned n_full_pages; /* still to be asked for with MSG_NO_SKIP */
+    unsigned full_run;     /* what n_full_pages was last set to */
     struct item *items;
     unsigned n_items, next_item, n_subs;
     int ending; /* the error to end with as soon as no settling is under way; 0: none */

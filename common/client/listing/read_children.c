@@ -36,4 +36,6 @@ void read_children(struct read_op *rd)
     buf_fini(&prefix);
     if (rd->sub == NULL)
         read_finish(rd, -ENOMEM);
+    else
+        rd->sub->parent = &rd->op;
 }

@@ -652,8 +652,8 @@ void read_send(struct read_op *rd, struct round *r, unsigned i, bool hurry)
     }
     if (rd->relies)
         m.length = RELIANCE_US;
-    if (rd->peek)
-        m.flags |= MSG_PEEK;
+    if (rd->peek) /* only a majority's read goes on to a listing */
+        m.flags |= MSG_PEEK | (r->on_answer == on_read_answer ? MSG_BOUNDED_WALK : 0);
     if (rd->in_lookup)
         m.flags |= MSG_LOOKUP | (i == 0 && !rd->apart ? MSG_WANT_VALUE : 0);
     round_send(r, i, &m);

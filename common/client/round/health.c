@@ -245,6 +245,7 @@ void health_note_room(struct health *h, unsigned node, uint64_t now_us, const st
         n->reports_room = answer_find_known(a, KNOWN_DISK_ROOM, &kib);
         n->disk_room = n->reports_room ? kib << 10 : a->disk_free;
         n->disk_room_us = now_us;
+        n->bounds_walks = answer_find_known(a, KNOWN_BOUNDED_WALKS, &(uint64_t){0});
     } else {
         n->disk_room = n->disk_room > n_sent ? n->disk_room - n_sent : 0;
     }

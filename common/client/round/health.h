@@ -46,6 +46,7 @@ struct health_info {
     struct phase_progress progress;
     uint64_t disk_room;    /* for new data: as last reported, less what we have sent since */
     uint64_t disk_room_us; /* monotonic: when it was reported */
+    bool bounds_walks;     /* it supports MSG_BOUNDED_WALK */
     bool reports_room;     /* by KNOWN_DISK_ROOM, so it supports MSG_RECLAIM and MSG_FIRST */
     bool flushes_feed;     /* it sends KNOWN_FEED, so it supports MSG_FLUSH_FEED */
 };

@@ -321,11 +321,11 @@ void op_add_bytes(struct op *op, uint64_t size)
     op_rearm(op);
 }
 
-void op_progress(struct op *op, uint64_t size)
+static void restart_timeouts(struct op *op, uint64_t size)
 {
     uint64_t now = transport_now_us(op->c->opts.transport);
 
-    for (; op != NULL && size >= CHUNK_SIZE / 2; op = op->parent) {
+    for (; op != NULL; op = op->parent) {
         uint64_t check_us = now + patience_us(op, now);
         uint64_t deadline_us = check_us + transfer_us(size);
 
@@ -337,6 +337,17 @@ void op_progress(struct op *op, uint64_t size)
             op->check_us = check_us;
         op_rearm(op);
     }
+}
+
+void op_progress(struct op *op, uint64_t size)
+{
+    if (size >= CHUNK_SIZE / 2)
+        restart_timeouts(op, size);
+}
+
+void op_renew(struct op *op)
+{
+    restart_timeouts(op, 0);
 }
 
 uint32_t op_timeout_ms(const struct op *op)

@@ -135,6 +135,8 @@ void op_add_bytes(struct op *op, uint64_t size);
  * timeouts of the op and its ancestors start anew.
  */
 void op_progress(struct op *op, uint64_t size);
+/* Restarts the timeouts of the op and its ancestors, after a step that will not be repeated. */
+void op_renew(struct op *op);
 uint32_t op_timeout_ms(const struct op *op); /* its limit, for an operation that it starts */
 static inline bool op_is_hard(const struct op *op)
 {

@@ -247,6 +247,8 @@ static int leg_encode(struct leg *leg, struct message *m)
         for (const struct op *op = r->op; op != NULL; op = op->parent)
             m->flags |= op->uses_reserve ? MSG_EXEMPT : 0;
     }
+    if ((m->flags & MSG_BOUNDED_WALK) && !health_get(c->opts.health, leg->node).bounds_walks)
+        m->flags &= ~(uint32_t)MSG_BOUNDED_WALK;
     name_roster(leg, m);
     message_encode(&head, m);
     buf_fini(&leg->head);
