@@ -35,14 +35,16 @@ def damages(path):
     yield "deleted", None
     if not data:
         return
-    half = len(data) // 2
+    used = data.rstrip(b"\0") if path.suffix == ".log" else data  # zeros follow the last record
+    half = len(used) // 2
     yield "emptied", b""
     yield "halved", data[:half]
     yield "zeroed from the middle", data[:half].ljust(len(data), b"\0")
     yield "flipped", flip(data, half)
     if path.suffix == ".log" or path.name.startswith("MANIFEST"):
-        for at in last_records(data)[-2 if path.suffix == ".log" else -8:]:
+        for at in last_records(used)[-2 if path.suffix == ".log" else -8:]:
             yield f"cut at {at}", data[:at]
+            yield f"zeroed from {at}", data[:at].ljust(len(data), b"\0")
             yield f"length flipped at {at}", flip(data, at + 5)
 
 
@@ -108,7 +110,7 @@ def older_log(t):
     with t.claim("no damage to a log before the newest makes a key absent"), Cluster(1, BASE, rf=1) as c:
         values = {}
         while len(logs := sorted(c.data_dir(1).glob("db/*.log"))) < 3:
-            values |= put(c, {f"k{len(values)}": b"v" * 65_000})
+            values |= put(c, {f"k{len(values)}": b"v" * 30_000})
         values |= put(c, {"last": b"v"})
         c.kill9()
         sweep(c, values, logs[1].name)

@@ -406,7 +406,8 @@ static void cut_and_look(struct fixture *f, size_t at, enum power_mode mode, str
         fail_msg("the floor is %u, but a higher one was acknowledged", value);
     buf_fini(&floor);
     s->ops->close(s);
-    remove_tree(f->cut);
+    if (after->n_set_aside == 0 || f->mode != STORE_FSYNC_ALWAYS) /* POWER_KEEP shows a failure */
+        remove_tree(f->cut);
     free(acks);
 }
 

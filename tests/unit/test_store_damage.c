@@ -13,12 +13,15 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <limits.h>
+#include <linux/magic.h>
 #include <sched.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mount.h>
 #include <sys/stat.h>
+#include <sys/vfs.h>
 #include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
@@ -466,6 +469,87 @@ static void a_hole_before_the_last_record_is_damage(void **state)
     assert_int_equal(names(f, "damaged-", NULL, 0), 1);
 }
 
+static void note_log(const char *path, void *arg)
+{
+    if (ends_in(path, ".log"))
+        (void)snprintf(arg, PATH_MAX, "%s", path);
+}
+
+/* Finds the only log, and returns its length. */
+static off_t find_log(const struct fixture *f, char path[PATH_MAX])
+{
+    struct stat st;
+
+    (void)each_file(f->dir, note_log, path);
+    assert_int_equal(stat(path, &st), 0);
+    return st.st_size;
+}
+
+static void small_writes_do_not_extend_the_log(void **state)
+{
+    struct fixture *f = *state;
+    char log[PATH_MAX] = "";
+    struct statfs fs;
+    off_t len;
+
+    assert_int_equal(statfs(f->top, &fs), 0);
+    if (fs.f_type != TMPFS_MAGIC || (uint64_t)fs.f_bavail * (uint64_t)fs.f_frsize < 1u << 30)
+        skip();
+    open_store(f);
+    len = find_log(f, log);
+    for (unsigned i = 0; i < N_KEYS; i++)
+        assert_int_equal(put(f->s, i), 0);
+    assert_int_equal(find_log(f, log), len);
+}
+
+/*
+ * Leaves a log as a power loss does, with zeros behind it and no high-water mark. Its last record
+ * reaches from the first block of 32 KiB into the second, and is cut at cut_at, unless that is 0.
+ */
+static void lose_power_in_long_record(struct fixture *f, off_t cut_at, char log[PATH_MAX])
+{
+    static uint8_t value[40000];
+    char mark[100];
+
+    memset(value, 'v', sizeof(value));
+    open_store(f);
+    assert_int_equal(put(f->s, 5), 0);
+    assert_int_equal(put_bytes(f->s, span_str("k"), span_str("r"), span_of(value, sizeof(value))),
+                     0);
+    close_store(&f->s);
+    assert_true(find_log(f, log) > cut_at);
+    assert_true(cut_at == 0 || truncate(log, cut_at) == 0);
+    assert_int_equal(truncate(log, 1 << 20), 0);
+    snprintf(mark, sizeof(mark), "%s/high-water", f->dir);
+    assert_int_equal(truncate(mark, 0), 0);
+}
+
+static void a_record_that_ends_in_the_unused_zeros_is_torn(void **state)
+{
+    static const off_t cuts[] = {8192, 32767, 32768, 32771, 36864};
+    struct fixture *f = *state;
+    char log[PATH_MAX] = "";
+
+    for (size_t i = 0; i < sizeof(cuts) / sizeof(cuts[0]); i++) {
+        lose_power_in_long_record(f, cuts[i], log);
+        open_store(f);
+        assert_int_equal(look(f->s, 5), 1);
+        close_store(&f->s);
+        remove_tree(f->dir);
+    }
+}
+
+static void the_unused_zeros_do_not_excuse_a_damaged_last_record(void **state)
+{
+    struct fixture *f = *state;
+    char log[PATH_MAX] = "";
+
+    lose_power_in_long_record(f, 0, log);
+    flip_byte(log, 36000);
+    open_store(f);
+    assert_int_equal(names(f, "damaged-", NULL, 0), 1);
+}
+
 /* --- flipped bytes --------------------------------------------------------------------- */
 
 struct pick {
@@ -717,6 +801,9 @@ int main(int argc, char **argv)
         CLAIM(a_directory_without_a_valid_node_id_is_refused),
         CLAIM(a_log_torn_in_its_last_record_loses_that_alone),
         CLAIM(a_hole_before_the_last_record_is_damage),
+        CLAIM(small_writes_do_not_extend_the_log),
+        CLAIM(a_record_that_ends_in_the_unused_zeros_is_torn),
+        CLAIM(the_unused_zeros_do_not_excuse_a_damaged_last_record),
         CLAIM(no_flipped_byte_shows_other_bytes_or_ends_the_process),
         CLAIM(only_a_power_loss_without_fsync_always_makes_a_store_distrusted),
         CLAIM(the_mode_that_counts_is_the_one_before_the_loss),

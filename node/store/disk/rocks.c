@@ -18,6 +18,8 @@
 #include <sys/statvfs.h>
 
 #include "common/base/log.h"
+#include "node/store/disk/wal_files.h"
+#include "node/store/disk/wal_fill.h"
 
 /*
  * An idle node should stay below 64 MiB of memory. A busy one adds two buffers per family and the
@@ -36,6 +38,11 @@
 #define REWRITE_LEN_MAX (384ull << 20)
 /* ... and all together this much: two at a time, the first of all of level 0 and of the next. */
 #define REWRITE_ROOM_MAX (1ull << 30)
+/*
+ * Block names are random, so each merge of new tables rewrites the whole next level, of up to
+ * 256 MiB. The default of 4 does that three times as often. Writes are slowed down at 20.
+ */
+#define BLOCK_TABLES_PER_MERGE 12
 /* A table with DELETES_MANY deletes among DELETES_WINDOW entries in a row is compacted soon. */
 #define DELETES_WINDOW 1000
 #define DELETES_MANY 300
@@ -53,6 +60,7 @@ struct rocks {
     rocksdb_writeoptions_t *write_options[2][2]; /* [synced][may wait] */
     rocks_may_wait_fn *may_wait;                 /* NULL: it may */
     void *may_wait_arg;
+    struct wal_fill *fill; /* NULL if the database is read-only */
     atomic_bool *broken;
     atomic_int last_err;       /* logged already */
     _Atomic uint64_t full_log; /* number of the last log that met the end of the disk */
@@ -212,6 +220,8 @@ static rocksdb_options_t *make_family_options(rocksdb_block_based_table_options_
     rocksdb_options_set_level_compaction_dynamic_level_bytes(o, 1);
     rocksdb_options_set_max_compaction_bytes(o, REWRITE_LEN_MAX);
     rocksdb_options_set_disable_auto_compactions(o, 1); /* until rocks_let_rewrite() */
+    if (family == ROCKS_STATE)
+        rocksdb_options_set_level0_file_num_compaction_trigger(o, BLOCK_TABLES_PER_MERGE);
     if (family == ROCKS_DATA)
         rocksdb_options_add_compact_on_deletion_collector_factory(o, DELETES_WINDOW, DELETES_MANY);
     return o;
@@ -348,24 +358,11 @@ static int check_current(const char *path, struct err *err)
     return tables && !current ? err_set(err, -EBADMSG, "%s/CURRENT is gone", path) : 0;
 }
 
-/* Finds the newest log whose number is at most `limit`. *out is 0 if there is none. */
 static int find_log(const char *path, uint64_t limit, uint64_t *out, struct err *err)
 {
-    const struct dirent *e;
-    DIR *dir = opendir(path);
+    int ret = wal_files_find(path, limit, out);
 
-    if (dir == NULL)
-        return err_set(err, -errno, "%s: %s", path, strerror(errno));
-    *out = 0;
-    while ((e = readdir(dir)) != NULL) {
-        char *end;
-        uint64_t number = strtoull(e->d_name, &end, 10);
-
-        if (strcmp(end, ".log") == 0 && number <= limit && number > *out)
-            *out = number;
-    }
-    closedir(dir);
-    return 0;
+    return ret < 0 ? err_set(err, ret, "%s: %s", path, strerror(-ret)) : 0;
 }
 
 static struct rocks_position position(struct rocks *r, bool write_failed)
@@ -426,6 +423,8 @@ int rocks_open(const char *path, bool forgive, atomic_bool *broken, struct rocks
         ret = find_log(path, UINT64_MAX, &r->first_log, err);
     if (ret == 0)
         ret = manifest_fingerprint(path, UINT64_MAX, &r->manifest, err);
+    if (ret == 0 && (r->fill = wal_fill_new(path)) == NULL)
+        ret = err_set(err, -ENOMEM, "no memory");
     if (ret < 0) {
         rocks_close(r);
         return ret;
@@ -481,6 +480,7 @@ void rocks_close(struct rocks *r)
             rocksdb_column_family_handle_destroy(r->families[i]);
         rocksdb_close(r->db);
     }
+    wal_fill_free(r->fill);
     rocksdb_readoptions_destroy(r->read_options);
     for (unsigned i = 0; i < 4; i++)
         rocksdb_writeoptions_destroy(r->write_options[i / 2][i % 2]);
@@ -756,6 +756,21 @@ void rocks_on_stall(struct rocks *r, rocks_may_wait_fn *fn, void *arg)
     r->may_wait_arg = arg;
 }
 
+/* Returns the error text, which the caller frees, or NULL. */
+static char *write_batch(struct rocks_batch *b, bool sync, bool may_wait)
+{
+    struct rocks *r = b->rocks;
+    enum wal_write done = sync ? WAL_SYNCED : WAL_UNSYNCED;
+    char *text = NULL;
+    size_t len;
+
+    (void)rocksdb_writebatch_data(b->batch, &len);
+    wal_fill_begin_write(r->fill);
+    rocksdb_write(r->db, r->write_options[sync][may_wait], b->batch, &text);
+    wal_fill_end_write(r->fill, len, text != NULL ? WAL_FAILED : done);
+    return text;
+}
+
 int rocks_write(struct rocks_batch *b, bool sync)
 {
     static const char stalled[] = "Result incomplete";
@@ -766,13 +781,12 @@ int rocks_write(struct rocks_batch *b, bool sync)
         return -EIO;
     if (rocks_must_reopen(r))
         return atomic_load(&r->refusal);
-    rocksdb_write(r->db, r->write_options[sync][0], b->batch, &text);
+    text = write_batch(b, sync, false);
     if (text != NULL && strncmp(text, stalled, sizeof(stalled) - 1) == 0) {
         rocksdb_free(text);
         if (r->may_wait != NULL && !r->may_wait(r->may_wait_arg))
             return -ENOSPC;
-        text = NULL;
-        rocksdb_write(r->db, r->write_options[sync][1], b->batch, &text);
+        text = write_batch(b, sync, true);
     }
     if (text != NULL && errno_of_text(text) == -ENOSPC)
         judge_log(r, text);

@@ -6,31 +6,28 @@
  *
  *   u32 checksum (crc32c of type and bytes, masked), u16 length, u8 type, bytes
  *   type: 1 a whole record; 2 the first, 3 a middle, 4 the last fragment of one
+ *
+ * A record is a batch of writes. It begins with the u64 sequence number of the first, and their u32
+ * count. Zeros may follow the last record (wal_fill.h).
  */
 #include "node/store/disk/wal_tail.h"
 
-#include <dirent.h>
 #include <errno.h>
-#include <fcntl.h>
 #include <pthread.h>
 #include <stdint.h>
-#include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
-#include <unistd.h>
 
-#include "common/base/buf.h"
 #include "common/base/minmax.h"
+#include "node/store/disk/wal_files.h"
 
 #define BLOCK 32768u
-#define HEAD 7u
+#define HEAD WAL_HEADER_LEN
 #define SECTOR 512u
 #define TYPE_FULL 1
 #define TYPE_FIRST 2
 #define TYPE_LAST 4
-/* So many zeros in a row are a missing sector, or the rest of one, and not part of a value. */
-#define ZEROS_MIN 64u
-#define EMPTY_LOG_LEN (HEAD + 12u) /* recovery starts a new log with an empty batch */
+#define BATCH_HEAD 12u
+#define EMPTY_LOG_LEN (HEAD + BATCH_HEAD) /* recovery starts a new log with an empty batch */
 
 static uint32_t crc_table[256];
 
@@ -57,45 +54,65 @@ static uint32_t masked_crc32c(const uint8_t *p, size_t len)
     return (c >> 15 | c << 17) + 0xa282ead8u;
 }
 
+/* Returns the length that the header at `at` states, itself included; 0: it is not a header. */
+static size_t stated_len(struct span log, size_t at)
+{
+    size_t room = min_u64(BLOCK - at % BLOCK, log.len - at), len;
+    struct cursor c = cursor_of(span_of(log.data + at, room));
+    uint8_t type;
+
+    (void)cursor_u32(&c);
+    len = HEAD + cursor_u16(&c);
+    type = cursor_u8(&c);
+    return c.err == 0 && type >= TYPE_FULL && type <= TYPE_LAST && len <= room ? len : 0;
+}
+
 /* Returns the length of the fragment at `at`, header included; 0: there is no whole one. */
 static size_t fragment_at(struct span log, size_t at, uint8_t *type)
 {
-    size_t room = BLOCK - at % BLOCK;
-    struct cursor c;
-    uint32_t crc;
-    size_t len;
+    size_t len = stated_len(log, at);
+    struct cursor c = cursor_of(span_of(log.data + at, len));
 
-    if (room > log.len - at)
-        room = log.len - at;
-    if (room < HEAD)
+    if (len == 0 || cursor_u32(&c) != masked_crc32c(log.data + at + HEAD - 1, len - HEAD + 1))
         return 0;
-    c = cursor_of(span_of(log.data + at, HEAD));
-    crc = cursor_u32(&c);
-    len = cursor_u16(&c);
-    *type = cursor_u8(&c);
-    if (*type < TYPE_FULL || *type > TYPE_LAST || len > room - HEAD ||
-        crc != masked_crc32c(log.data + at + HEAD - 1, len + 1))
-        return 0;
-    return HEAD + len;
+    *type = log.data[at + HEAD - 1];
+    return len;
 }
 
-/* Returns where the first fragment that is not whole begins, or the end of the log. */
-static size_t first_bad(struct span log)
-{
-    size_t at = 0, len;
-    uint8_t type;
+/* The part of a log before the first fragment that is not whole. */
+struct intact {
+    size_t len;
+    bool ends_within_record;
+    /* The sequence numbers of its first write and of the one after its last; 0: it has none. */
+    uint64_t first_write, next_write;
+};
 
-    while (at < log.len) {
-        if (BLOCK - at % BLOCK < HEAD) {
-            at += BLOCK - at % BLOCK;
-            continue;
+static struct intact find_intact(struct span log)
+{
+    struct intact part = {0};
+    uint8_t head[BATCH_HEAD] = {0}, type;
+    size_t n_head = 0, len;
+
+    while (part.len < log.len && (len = fragment_at(log, part.len, &type)) > 0) {
+        size_t n = min_u64(len - HEAD, BATCH_HEAD - n_head);
+
+        memcpy(head + n_head, log.data + part.len + HEAD, n);
+        n_head += n;
+        part.ends_within_record = type != TYPE_FULL && type != TYPE_LAST;
+        if (!part.ends_within_record) {
+            struct cursor c = cursor_of(span_of(head, n_head));
+            uint64_t sequence = cursor_u64(&c);
+
+            if (part.first_write == 0)
+                part.first_write = sequence;
+            part.next_write = sequence + cursor_u32(&c);
+            n_head = 0;
         }
-        len = fragment_at(log, at, &type);
-        if (len == 0)
-            return at;
-        at += len;
+        part.len += len;
+        if (BLOCK - part.len % BLOCK < HEAD)
+            part.len = min_u64(part.len + BLOCK - part.len % BLOCK, log.len);
     }
-    return log.len;
+    return part;
 }
 
 static bool all_zero(const uint8_t *p, size_t len)
@@ -104,17 +121,19 @@ static bool all_zero(const uint8_t *p, size_t len)
 }
 
 /*
- * Returns whether any sector from `at` on is empty. Of the first one only the rest from `at` on
- * counts.
+ * Returns whether the fragment at `at` breaks off into the unused zeros, or has an empty sector. Of
+ * its first sector only the rest from `at` on counts.
  */
-static bool has_empty_sector(struct span log, size_t at)
+static bool is_incomplete(struct span log, size_t at)
 {
-    while (at < log.len) {
-        size_t end = at - at % SECTOR + SECTOR;
+    size_t fragment_end = min_u64(at + max_u64(stated_len(log, at), HEAD), log.len);
 
-        if (end > log.len)
-            end = log.len;
-        if (end - at >= ZEROS_MIN && all_zero(log.data + at, end - at))
+    if (all_zero(log.data + fragment_end - 1, log.len - fragment_end + 1))
+        return true;
+    while (at < fragment_end) {
+        size_t end = min_u64(at - at % SECTOR + SECTOR, log.len);
+
+        if (all_zero(log.data + at, end - at))
             return true;
         at = end;
     }
@@ -138,74 +157,28 @@ enum verdict { WHOLE, TORN, DAMAGED };
 
 static enum verdict judge(struct span log)
 {
-    size_t bad = first_bad(log);
+    struct intact part = find_intact(log);
+    size_t bad = part.len;
 
-    if (bad == log.len || all_zero(log.data + bad, log.len - bad))
+    if (bad == log.len)
         return WHOLE;
-    return has_empty_sector(log, bad) && !has_record_behind(log, bad) ? TORN : DAMAGED;
-}
-
-/* Reads the whole log of that number. */
-static int read_log(const char *db, uint64_t number, struct buf *out)
-{
-    struct buf path = {0};
-    struct stat st = {0};
-    int fd, err = 0;
-
-    buf_addf(&path, "%s/%06llu.log", db, (unsigned long long)number);
-    buf_u8(&path, 0);
-    fd = path.err < 0 ? -1 : open((const char *)path.data, O_RDONLY | O_CLOEXEC);
-    if (fd < 0 || fstat(fd, &st) < 0)
-        err = path.err < 0 ? path.err : -errno;
-    buf_fini(&path);
-    while (err == 0 && out->len < (size_t)st.st_size) {
-        size_t left = (size_t)st.st_size - out->len;
-        uint8_t *to = buf_reserve(out, left);
-        ssize_t n = to == NULL ? 0 : read(fd, to, left);
-
-        if (n > 0)
-            out->len += (size_t)n;
-        else
-            err = to == NULL ? -ENOMEM : n < 0 ? -errno : -EIO;
-    }
-    if (fd >= 0)
-        close(fd);
-    return err;
-}
-
-/* Lists the numbers of the logs, in order, as u64 in host order. */
-static int list_logs(const char *db, struct buf *out)
-{
-    DIR *dir = opendir(db);
-    const struct dirent *e;
-
-    if (dir == NULL)
-        return -errno;
-    while ((e = readdir(dir)) != NULL) {
-        char *end;
-        uint64_t number = strtoull(e->d_name, &end, 10);
-
-        if (end != e->d_name && strcmp(end, ".log") == 0)
-            buf_add(out, &number, sizeof(number));
-    }
-    closedir(dir);
-    if (out->err == 0 && out->len > 0)
-        qsort(out->data, out->len / sizeof(uint64_t), sizeof(uint64_t), u64_cmp);
-    return out->err;
+    if (all_zero(log.data + bad, log.len - bad))
+        return part.ends_within_record ? TORN : WHOLE;
+    return is_incomplete(log, bad) && !has_record_behind(log, bad) ? TORN : DAMAGED;
 }
 
 int wal_tail_check(const char *db, bool *torn)
 {
     struct buf numbers = {0};
     enum verdict verdict = WHOLE;
-    int err = list_logs(db, &numbers);
+    int err = wal_files_list(db, &numbers);
 
     for (size_t at = 0; err == 0 && verdict == WHOLE && at < numbers.len; at += sizeof(uint64_t)) {
         struct buf log = {0};
         uint64_t number;
 
         memcpy(&number, numbers.data + at, sizeof(number));
-        err = read_log(db, number, &log);
+        err = wal_files_read(db, number, &log);
         if (err == 0)
             verdict = judge(buf_span(&log));
         if (verdict == TORN && at + sizeof(number) < numbers.len)
@@ -219,20 +192,35 @@ int wal_tail_check(const char *db, bool *torn)
 }
 
 /* True if zeros replace a header. A write that the end of the disk cut short leaves none. */
-static bool has_zeroed_header(struct span log)
+static bool has_zeroed_header(struct span log, size_t from)
 {
-    for (size_t at = first_bad(log); at + HEAD <= log.len; at += BLOCK - at % BLOCK) {
+    for (size_t at = from; at + HEAD <= log.len; at += BLOCK - at % BLOCK) {
         if (all_zero(log.data + at, HEAD))
             return true;
     }
     return false;
 }
 
+/* Zeros in earlier logs were unused space if this one goes on with the write after theirs. */
+static int check_continues(struct span log, uint64_t *next_write)
+{
+    struct intact part = find_intact(log);
+
+    if (part.first_write != 0 && part.len > EMPTY_LOG_LEN) {
+        if (part.first_write > *next_write)
+            return -EBADMSG;
+        *next_write = UINT64_MAX;
+    }
+    if (has_zeroed_header(log, part.len))
+        *next_write = min_u64(*next_write, part.next_write);
+    return 0;
+}
+
 int wal_tail_find_gap(const char *db, uint64_t oldest)
 {
     struct buf numbers = {0};
-    bool zeroed = false;
-    int err = list_logs(db, &numbers);
+    uint64_t next_write = UINT64_MAX; /* the one that belongs after the last zeros, if any */
+    int err = wal_files_list(db, &numbers);
 
     for (size_t at = 0; err == 0 && at < numbers.len; at += sizeof(uint64_t)) {
         struct buf log = {0};
@@ -240,11 +228,9 @@ int wal_tail_find_gap(const char *db, uint64_t oldest)
 
         memcpy(&number, numbers.data + at, sizeof(number));
         if (number >= oldest)
-            err = read_log(db, number, &log);
-        if (zeroed && log.len > EMPTY_LOG_LEN)
-            err = -EBADMSG;
-        else if (at + sizeof(number) < numbers.len)
-            zeroed |= has_zeroed_header(buf_span(&log));
+            err = wal_files_read(db, number, &log);
+        if (err == 0)
+            err = check_continues(buf_span(&log), &next_write);
         buf_fini(&log);
     }
     buf_fini(&numbers);
