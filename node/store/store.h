@@ -153,7 +153,7 @@ struct store_ops {
                        unsigned cap);
     /*
      * Gives back some of the space of dropped blocks. Returns 1 if there is more to do, 0, or
-     * -errno. One thread at a time. NULL: dropping does that.
+     * -errno, which is -EAGAIN if it is put off. One thread at a time. NULL: dropping does that.
      */
     int (*blocks_compact)(struct store *s);
 

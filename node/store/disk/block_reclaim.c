@@ -10,12 +10,15 @@
 
 #include <errno.h>
 
+#include "common/base/clock.h"
 #include "node/store/disk/block_rows.h"
 
 #define STEP_ROWS 64u
 /* The tables are compacted once inline garbage has this size, and is this part of them. */
 #define GARBAGE_LEN_MIN (1u << 20)
 #define GARBAGE_PART 6u
+#define BUSY_GARBAGE_PART 2u
+#define BUSY_US 1000000u
 #define STEP_TABLES_LEN (128u << 20) /* roughly what one step of that rewrites */
 #define N_SLICES 0x10000u            /* by the first two bytes of a series, which are random */
 
@@ -121,6 +124,17 @@ static bool is_worth_compacting(struct disk *s, uint64_t garbage, uint64_t size)
     return garbage >= GARBAGE_LEN_MIN && (is_full || garbage >= size / GARBAGE_PART);
 }
 
+/*
+ * While a program keeps replacing blocks, most of those that are still live will be garbage within
+ * a lease time. Copying them now would take the disk away from its commits.
+ */
+static bool is_better_later(struct disk *s, uint64_t garbage, uint64_t size)
+{
+    return size > STEP_TABLES_LEN && garbage < size / BUSY_GARBAGE_PART &&
+           clock_now_us() < atomic_load(&s->inline_put_us) + BUSY_US &&
+           reserve_has_spare(s->reserve, size);
+}
+
 /* RocksDB compacts only as new writes come in, so a quiet node would keep its garbage. */
 static int compact_tables(struct disk *s)
 {
@@ -130,6 +144,8 @@ static int compact_tables(struct disk *s)
 
     if (err < 0 || (s->next_slice == 0 && !is_worth_compacting(s, garbage, size)))
         return err;
+    if (s->next_slice == 0 && is_better_later(s, garbage, size))
+        return -EAGAIN;
     /* On a full disk, the logs may hold the very room that compaction needs. */
     err = reserve_has_room(s->reserve) ? rocks_flush(s->rocks) : -ENOSPC;
     if (err < 0)

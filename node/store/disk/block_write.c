@@ -3,6 +3,7 @@
 
 #include <errno.h>
 
+#include "common/base/clock.h"
 #include "node/store/disk/block_rows.h"
 
 /* Below this, the two syncs of a new file cost more than writing the bytes twice. */
@@ -46,7 +47,8 @@ static int raise_format(struct change *c)
     struct buf format = {0};
     int err = disk_state_get(&c->disk->base, "format", &format);
 
-    if (err == 0 && format.data[0] < needed)
+    c->disk->has_block_format = err == 0 && format.data[0] >= needed;
+    if (err == 0 && !c->disk->has_block_format)
         rocks_batch_put(c->batch, ROCKS_STATE, span_str("format"), span_of(&needed, 1),
                         (struct span){0});
     buf_fini(&format);
@@ -59,13 +61,14 @@ static int add_rows(struct change *c, const struct block *blocks, unsigned n,
 {
     struct buf packed = {0};
     uint32_t offset = 0;
-    int err = raise_format(c);
+    int err = c->disk->has_block_format ? 0 : raise_format(c);
 
     for (unsigned i = 0; i < n && err == 0; i++) {
         const struct block *b = &blocks[i];
         struct location at = {.kind = LOCATION_INLINE, .len = (uint32_t)b->bytes.len};
 
-        err = discard(c, b->ref);
+        if (is_data(b)) /* an index block is never in a pack, so its rows are just replaced */
+            err = discard(c, b->ref);
         if (pack != NULL && is_data(b)) {
             at = (struct location){LOCATION_PACK, at.len, offset, value_file_id(pack)};
             offset += at.len;
@@ -77,6 +80,8 @@ static int add_rows(struct change *c, const struct block *blocks, unsigned n,
     }
     if (pack != NULL)
         row_put(c->batch, row_of_pack(value_file_id(pack)), buf_span(&packed));
+    else
+        atomic_store(&c->disk->inline_put_us, clock_now_us());
     if (err == 0)
         err = packed.err;
     buf_fini(&packed);

@@ -113,6 +113,11 @@ void reserve_yield(struct reserve *r)
         give_up(r);
 }
 
+bool reserve_has_spare(const struct reserve *r, uint64_t len)
+{
+    return reserve_admissible(r, room(r)) >= len;
+}
+
 void reserve_for_rewriting(struct reserve *r, uint64_t len)
 {
     atomic_store(&r->rewriting, len);

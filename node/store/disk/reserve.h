@@ -38,6 +38,8 @@ bool reserve_admits(struct reserve *r, uint64_t len, bool in_tables);
 bool reserve_lends(struct reserve *r, uint64_t len, bool is_transient);
 /* Returns the most that reserve_admits() would admit if free_len bytes are free. Any thread. */
 uint64_t reserve_admissible(const struct reserve *r, uint64_t free_len);
+/* Returns whether reserve_admits() would admit len bytes, without its effects. Any thread. */
+bool reserve_has_spare(const struct reserve *r, uint64_t len);
 /* Sets how many bytes compaction needs, with the tables as they are now. */
 void reserve_for_rewriting(struct reserve *r, uint64_t len);
 /*

@@ -57,8 +57,10 @@ struct disk {
     struct err denied; /* denied_lock; names a file that this process may not use, or is empty */
 
     struct block_queue *queue;
+    bool has_block_format;           /* it is known to be stored; for the writer of the queue */
     pthread_rwlock_t pack_readers;   /* shared from the lookup of a block to the end of its read */
     _Atomic uint64_t inline_garbage; /* bytes of inline blocks dropped since the last compaction */
+    _Atomic uint64_t inline_put_us;  /* when the last inline block was written */
     unsigned next_slice;             /* where that compaction goes on; 0: none is under way */
 };
 
