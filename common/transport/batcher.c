@@ -142,7 +142,7 @@ static void schedule_flush(struct queue *q)
 {
     uint64_t due_us = q->holding != NULL ? q->hold_until_us : 0;
 
-    timer_set(&q->batcher->base, &q->flush, q->awaited ? due_us : q->sent_us + BATCHER_SPARE_US);
+    timer_set(&q->batcher->base, &q->flush, q->awaited ? due_us : q->sent_us + CALL_SPARE_US);
 }
 
 static void member_enqueue(struct member *m)

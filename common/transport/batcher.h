@@ -7,7 +7,7 @@
  * does not wait, and a stuck request does not block the queue.
  *
  * A spare message waits for another to share its request and its sync, but only until the queue's
- * previous request is BATCHER_SPARE_US old. A series of writes thus costs a sync at a majority.
+ * previous request is CALL_SPARE_US old. A series of writes thus costs a sync at a majority.
  * A request of spare messages alone holds nothing back. A spare ACCEPT ends unsent, with
  * -ECANCELED, if a later one in its queue replaces record and value: a node would sync for each.
  */
@@ -17,7 +17,6 @@
 #include "common/transport/transport.h"
 
 #define BATCHER_HOLD_US 2000u
-#define BATCHER_SPARE_US 10000u
 
 struct batcher_opts {
     struct transport *inner; /* borrowed */

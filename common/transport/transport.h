@@ -17,6 +17,8 @@
 #include "common/base/rope.h"
 #include "common/io/timer_heap.h"
 
+#define CALL_SPARE_US 10000u /* how long a spare call may wait to share a request and a sync */
+
 struct transport;
 
 /*

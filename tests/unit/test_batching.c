@@ -208,7 +208,7 @@ static void a_spare_message_waits_for_company_only_in_a_series(void **state)
     f.spare = true;
     send_key(MSG_ACCEPT, "last", 5);
     assert_int_equal(n_requests(), 2);
-    hand_run_until(&f.net, HAND_START_US + BATCHER_SPARE_US);
+    hand_run_until(&f.net, HAND_START_US + CALL_SPARE_US);
     assert_int_equal(n_requests(), 3);
 }
 

@@ -220,8 +220,10 @@ static void appends_take_two_rounds_and_keep_the_generation(void **state)
         put(f, sizes[k]);
         assert_int_not_equal(f->rec.generation, generation);
         generation = f->rec.generation;
-        for (unsigned i = 0; i < 10; i++)
+        for (unsigned i = 0; i < 10; i++) {
             append(f, 100);
+            world_run(&f->w, 2ull * CALL_SPARE_US); /* so that none are merged */
+        }
         world_run(&f->w, SECOND_US);
         assert_int_equal(n_calls(f), 10 * 2 * 3);
         assert_int_equal(f->rec.generation, generation);
@@ -294,9 +296,77 @@ static void a_slower_replica_gets_each_block_once(void **state)
     for (unsigned i = 0; i < 200; i++)
         rewrite(f, i);
     world_run(&f->w, SECOND_US);
-    assert_int_equal(f->w.nodes[2].n_bytes, f->w.nodes[0].n_bytes);
+    assert_in_range(f->w.nodes[2].n_bytes, 200 * BLOCK_LEN_MAX, f->w.nodes[0].n_bytes);
     assert_int_equal(f->w.nodes[2].n_calls[MSG_HOLD], 0);
     assert_int_equal(writes_behind(f, 2), 0);
+}
+
+/* Returns the node that has received the fewest bytes. */
+static unsigned spare_node(const struct fixture *f)
+{
+    unsigned least = 0;
+
+    for (unsigned i = 1; i < 3; i++)
+        if (f->w.nodes[i].n_bytes < f->w.nodes[least].n_bytes)
+            least = i;
+    return least;
+}
+
+static void a_series_of_patches_merges_beyond_the_quorum(void **state)
+{
+    struct fixture *f = *state;
+    unsigned spare;
+
+    f->w.client->opts.thrifty = true;
+    put(f, SIZE);
+    for (unsigned i = 0; i < 200; i++)
+        rewrite(f, i % 3);
+    world_run(&f->w, 2ull * CALL_SPARE_US);
+    spare = spare_node(f);
+    assert_in_range(f->w.nodes[spare].n_calls[MSG_ACCEPT], 2, 20);
+    assert_true(f->w.nodes[spare].n_bytes < 60 * PATCH_BYTES_MAX);
+    assert_int_equal(f->w.nodes[spare].n_calls[MSG_HOLD], 0); /* it never lacked a block */
+    assert_int_equal(writes_behind(f, spare), 0);
+    f->w.nodes[(spare + 1) % 3].dead = true;
+    assert_value(f);
+}
+
+static void a_lone_patch_is_not_held_back(void **state)
+{
+    struct fixture *f = *state;
+
+    put(f, SIZE);
+    rewrite(f, 0);
+    for (unsigned i = 0; i < 3; i++)
+        assert_int_equal(f->w.nodes[i].n_calls[MSG_ACCEPT], 1);
+}
+
+static void a_client_that_stops_sends_what_it_held_back(void **state)
+{
+    struct fixture *f = *state;
+
+    put(f, SIZE);
+    for (unsigned i = 0; i < 5; i++)
+        rewrite(f, i);
+    assert_int_equal(writes_behind(f, spare_node(f)), 4);
+    client_stop_background(f->w.client);
+    world_run(&f->w, CALL_SPARE_US / 2);
+    assert_int_equal(writes_behind(f, spare_node(f)), 0);
+}
+
+static void a_patch_does_not_send_the_zeros_at_the_end_of_its_block(void **state)
+{
+    static const uint8_t page[8192] = {1};
+    struct fixture *f = *state;
+    struct pinned *source;
+    struct value bytes;
+
+    assert_int_equal(value_copy(span_of(page, sizeof(page)), &bytes), 0);
+    source = pinned_of_value(bytes);
+    assert_int_equal(write_extent(f, 0, SIZE, (struct extent){0, sizeof(page), source, 0}), 0);
+    assert_in_range(f->w.nodes[0].n_bytes, 512, 2048);
+    pinned_unref(source);
+    value_fini(&bytes);
 }
 
 static void a_far_slower_replica_skips_versions(void **state)
@@ -321,8 +391,11 @@ static void a_replica_catches_up_while_the_file_keeps_changing(void **state)
     f->w.nodes[2].dead = true;
     put(f, SIZE);
     revive(f, 2);
-    for (unsigned i = 0; i < 100; i++)
+    f->w.client->opts.thrifty = true; /* as in the programs */
+    for (unsigned i = 0; i < 100; i++) {
         rewrite(f, i);
+        world_run(&f->w, CALL_SPARE_US / 2);
+    }
     assert_in_range(writes_behind(f, 2), 0, 1);
     assert_true(f->w.nodes[2].n_bytes < SIZE + 100 * PATCH_BYTES_MAX);
 }
@@ -425,6 +498,13 @@ int main(void)
         cmocka_unit_test_setup_teardown(a_copy_sends_blocks_only_to_other_replicas, setup,
                                         teardown),
         cmocka_unit_test_setup_teardown(a_slower_replica_gets_each_block_once, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_series_of_patches_merges_beyond_the_quorum, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(a_lone_patch_is_not_held_back, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_client_that_stops_sends_what_it_held_back, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(a_patch_does_not_send_the_zeros_at_the_end_of_its_block,
+                                        setup, teardown),
         cmocka_unit_test_setup_teardown(a_far_slower_replica_skips_versions, setup, teardown),
         cmocka_unit_test_setup_teardown(a_replica_catches_up_while_the_file_keeps_changing, setup,
                                         teardown),

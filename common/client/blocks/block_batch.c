@@ -1,8 +1,10 @@
 /* block_batch.c - the blocks of one message. */
 #include "common/client/blocks/block_batch.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "common/client/blocks/block_map.h"
 
@@ -62,6 +64,79 @@ int block_batch_dependencies(const struct block_batch *b, struct buf *refs)
     }
     block_map_fini(&inside);
     return err < 0 ? err : refs->err;
+}
+
+/* Borrows the bytes of a block of the batch. */
+static struct value bytes_of(const struct block_batch *b, const struct block *block)
+{
+    const struct value *piece = b->bytes.pieces;
+
+    while ((uintptr_t)block->bytes.data - (uintptr_t)piece->data >= piece->len) {
+        piece++;
+        assert(piece < b->bytes.pieces + b->bytes.n);
+    }
+    return (struct value){piece->blob, block->bytes.data, block->bytes.len};
+}
+
+int block_batch_add_all(struct block_batch *b, const struct block_batch *from)
+{
+    int err = 0;
+
+    for (unsigned i = 0; i < from->n && err == 0; i++) {
+        const struct block *block = &from->blocks[i];
+
+        err = block_batch_add(b, block->ref, block->origin, bytes_of(from, block));
+    }
+    return err;
+}
+
+static bool is_parent(const struct block *b, struct block_ref child)
+{
+    for (size_t at = 0; b->ref.level == child.level + 1 && at < b->bytes.len; at += sizeof(child))
+        if (memcmp(b->bytes.data + at, &child, sizeof(child)) == 0)
+            return true;
+    return false;
+}
+
+/* An origin helps only a replica that has it. */
+static struct block_ref origin_before(const struct block_batch *skipped, struct block_ref origin)
+{
+    for (unsigned i = 0; i < skipped->n; i++)
+        if (block_ref_eq(skipped->blocks[i].ref, origin))
+            return skipped->blocks[i].origin;
+    return origin;
+}
+
+int block_batch_merge(const struct block_batch *earlier, const struct block_batch *later,
+                      struct block_ref root, struct block_batch *out)
+{
+    bool *needed = calloc(earlier->n + 1, sizeof(*needed));
+    int err = 0;
+
+    if (needed == NULL)
+        return -ENOMEM;
+    for (unsigned i = earlier->n; i-- > 0;) {
+        struct block_ref ref = earlier->blocks[i].ref;
+
+        needed[i] = block_ref_eq(ref, root);
+        for (unsigned k = 0; k < later->n && !needed[i]; k++)
+            needed[i] = is_parent(&later->blocks[k], ref);
+        for (unsigned k = i + 1; k < earlier->n && !needed[i]; k++)
+            needed[i] = needed[k] && is_parent(&earlier->blocks[k], ref);
+    }
+    for (unsigned i = 0; i < earlier->n && err == 0; i++) {
+        const struct block *b = &earlier->blocks[i];
+
+        if (needed[i])
+            err = block_batch_add(out, b->ref, b->origin, bytes_of(earlier, b));
+    }
+    for (unsigned i = 0; i < later->n && err == 0; i++) {
+        const struct block *b = &later->blocks[i];
+
+        err = block_batch_add(out, b->ref, origin_before(earlier, b->origin), bytes_of(later, b));
+    }
+    free(needed);
+    return err;
 }
 
 void block_batch_fini(struct block_batch *b)

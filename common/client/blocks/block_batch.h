@@ -19,6 +19,15 @@ int block_batch_add(struct block_batch *b, struct block_ref ref, struct block_re
 int block_batch_encode(const struct block_batch *b, struct rope *out);
 /* Appends the references that lead out of the batch: what a replica needs first. 0 or -ENOMEM. */
 int block_batch_dependencies(const struct block_batch *b, struct buf *refs);
+/* Appends all blocks of `from`, referencing their bytes. 0 or -ENOMEM. */
+int block_batch_add_all(struct block_batch *b, const struct block_batch *from);
+/*
+ * Fills the empty *out with what a replica that lacks both batches needs in order to have `root`:
+ * the blocks of `earlier` that are still part of that tree, and all of `later`. 0 or -ENOMEM. The
+ * caller finishes *out either way.
+ */
+int block_batch_merge(const struct block_batch *earlier, const struct block_batch *later,
+                      struct block_ref root, struct block_batch *out);
 void block_batch_fini(struct block_batch *b); /* leaves it empty */
 
 #endif

@@ -25,6 +25,10 @@
 #define UNTHROTTLED_US 5000000u
 /* Without a pause, each write would fetch blocks for a node that has no space for them. */
 #define FULL_PAUSE_US 5000000u
+/* Larger patches gain little by merging. */
+#define HELD_LEN_MAX (128u << 10)
+#define MERGED_LEN_MAX (512u << 10)
+#define MERGED_BLOCKS_MAX 64u
 
 enum state { INACTIVE, QUEUED, SENT, LACKING, TRANSFERRING, RESENT };
 
@@ -43,13 +47,18 @@ struct delivery {
     struct list link; /* in deliveries.all, unless inactive */
     struct leg *leg;
     uint64_t begun_us;
+    uint64_t held_until_us; /* it waits for later ones to merge with; or 0 */
     struct op *transfer;
+    struct block_batch merged; /* instead of the shipment's blocks, unless empty */
+    struct rope merged_body;
 };
 
 /* What a round has besides its message. */
 struct shipment {
     struct buf dependencies; /* the trees that a replica must have to store it */
     struct buf donors;
+    struct block_ref root;        /* of an ACCEPT that is small enough to merge; otherwise a hole */
+    struct block_batch blocks;    /* of such an ACCEPT */
     struct delivery deliveries[]; /* by leg */
 };
 
@@ -111,7 +120,7 @@ static struct backlog backlog_of(struct client *c, unsigned node)
         if (d->leg->node == node && is_late(d)) {
             b.n++;
             b.n_transfers += d->state == TRANSFERRING;
-            b.n_bytes += d->leg->round->blocks.len;
+            b.n_bytes += d->leg->blocks->len;
         }
     }
     return b;
@@ -179,7 +188,7 @@ static void leave_to_repair(struct delivery *d)
 static uint64_t due_us(struct delivery *d)
 {
     struct round *r = d->leg->round;
-    uint64_t due = 0;
+    uint64_t due = d->held_until_us;
 
     if (r->shipment->dependencies.len == 0)
         return 0;
@@ -303,6 +312,70 @@ static void bound_backlog(struct delivery *d)
         leave_to_repair(d);
 }
 
+/* --- merging ---------------------------------------------------------------------------------- */
+
+static struct delivery *previous_in_lane(const struct delivery *d)
+{
+    const struct list *all = &d->leg->round->c->blocks->deliveries.all;
+
+    for (struct list *at = d->link.prev; at != all; at = at->prev)
+        if (same_lane(delivery_at(at), d))
+            return delivery_at(at);
+    return NULL;
+}
+
+/* Holds a spare patch back if it is one of a series. Any other message ends its lane's wait. */
+static void plan_hold(struct delivery *d, bool spare)
+{
+    const struct shipment *s = d->leg->round->shipment;
+    struct deliveries *all = &d->leg->round->c->blocks->deliveries;
+
+    if (spare && s->blocks.n > 0 && s->blocks.bytes.len <= HELD_LEN_MAX &&
+        s->dependencies.len > 0) {
+        if (d->begun_us < all->series_until_us)
+            d->held_until_us = d->begun_us + CALL_SPARE_US;
+        all->series_until_us = d->begun_us + CALL_SPARE_US;
+        return;
+    }
+    while ((d = previous_in_lane(d)) != NULL)
+        d->held_until_us = 0;
+}
+
+static bool may_merge(const struct delivery *d)
+{
+    const struct round *r = d->leg->round;
+
+    return d->state == QUEUED && is_late(d) && !block_is_hole(r->shipment->root) &&
+           !ballot_is_none(r->late_version);
+}
+
+static bool fits_merged(const struct block_batch *b)
+{
+    return b->n <= MERGED_BLOCKS_MAX && b->bytes.len <= MERGED_LEN_MAX;
+}
+
+/* d has just become late. To the protocol, the ACCEPT that it replaces is a lost message. */
+static void merge_previous(struct delivery *d)
+{
+    struct delivery *before = previous_in_lane(d);
+    const struct round *r = d->leg->round;
+    const struct block_batch *earlier;
+
+    if (before == NULL || !may_merge(before) || !may_merge(d) ||
+        ballot_cmp(before->leg->round->late_version, r->late_version) >= 0)
+        return;
+    earlier = before->merged.n > 0 ? &before->merged : &before->leg->round->shipment->blocks;
+    if (block_batch_merge(earlier, &r->shipment->blocks, r->shipment->root, &d->merged) < 0 ||
+        !fits_merged(&d->merged) || block_batch_encode(&d->merged, &d->merged_body) < 0) {
+        block_batch_fini(&d->merged);
+        return;
+    }
+    d->leg->blocks = &d->merged_body;
+    d->leg->n_bytes = d->merged_body.len;
+    d->held_until_us = before->held_until_us;
+    fail(before, -ECANCELED);
+}
+
 /* --- events of a round ------------------------------------------------------------------------ */
 
 void delivery_begin(struct leg *leg)
@@ -314,6 +387,8 @@ void delivery_begin(struct leg *leg)
     d->leg = leg;
     d->begun_us = transport_now_us(c->opts.transport);
     list_insert(&c->blocks->deliveries.all, &d->link);
+    plan_hold(d, leg->call.spare);
+    leg->call.spare = false; /* the transport would drop it without merging its blocks */
     if (due_us(d) > d->begun_us) {
         reschedule(c);
         return;
@@ -357,6 +432,7 @@ void delivery_detach(struct round *r)
                 backlog_of(r->c, leg->node).n_transfers > LATE_TRANSFERS_MAX)
                 stop_transfer(d);
         }
+        merge_previous(d);
         if (is_waiting(d))
             bound_backlog(d);
     }
@@ -375,6 +451,8 @@ int delivery_attach(struct round *r, const struct block_batch *batch, struct blo
         block_ref_encode(&s->dependencies, root);
     if (s->donors.err < 0 || block_batch_dependencies(batch, &s->dependencies) < 0)
         return -ENOMEM;
+    if (!block_is_hole(root) && fits_merged(batch) && block_batch_add_all(&s->blocks, batch) == 0)
+        s->root = root;
     return block_batch_encode(batch, &r->blocks);
 }
 
@@ -389,6 +467,11 @@ int delivery_attach_record(struct round *r, const struct record *rec, struct val
 
 void delivery_free(struct round *r)
 {
+    for (unsigned i = 0; i < r->n; i++) {
+        block_batch_fini(&r->shipment->deliveries[i].merged);
+        rope_fini(&r->shipment->deliveries[i].merged_body);
+    }
+    block_batch_fini(&r->shipment->blocks);
     buf_fini(&r->shipment->dependencies);
     buf_fini(&r->shipment->donors);
     free(r->shipment);
@@ -435,7 +518,9 @@ void deliveries_stop(struct client *c)
         struct delivery *d = delivery_at(at);
 
         at = at->next;
-        if (is_late(d) && delivery_is_deferred(d->leg))
+        if (is_late(d) && d->state == QUEUED && d->held_until_us > 0)
+            transmit(d, SENT);
+        else if (is_late(d) && delivery_is_deferred(d->leg))
             fail(d, -ECANCELED);
     }
 }

@@ -6,6 +6,10 @@
  * goes on in the background once a majority has stored the message. Meanwhile later messages about
  * the key queue behind it, since each builds on the blocks of those before. So a slow replica gets
  * each block once, and one that was away catches up with a file that never stops changing.
+ *
+ * Small ACCEPTs that queue for a replica merge into the last of them, which then takes one sync,
+ * and leaves out the blocks that were replaced meanwhile. In a rapid series of patches, those to a
+ * replica beyond the quorum (call.spare) wait up to CALL_SPARE_US for that.
  */
 #ifndef KVFS_COMMON_CLIENT_BLOCKS_DELIVERY_H
 #define KVFS_COMMON_CLIENT_BLOCKS_DELIVERY_H
@@ -24,6 +28,7 @@ struct deliveries {
     struct client *c;
     struct list all; /* oldest first */
     struct timer timer;
+    uint64_t series_until_us;      /* a spare patch before then is part of a series */
     uint64_t unthrottled_until_us; /* see delivery_should_throttle() */
     unsigned full_node;            /* gets no background transfers ... */
     uint64_t full_until_us;        /* ... until then */
@@ -47,7 +52,7 @@ bool delivery_should_throttle(struct client *c, const unsigned *nodes, unsigned 
                               uint64_t since_us);
 
 void deliveries_init(struct deliveries *all, struct client *c);
-/* Abandons what no operation waits for. */
+/* Sends what waits only to be merged, and abandons the rest of what no operation waits for. */
 void deliveries_stop(struct client *c);
 
 /* These are round_hooks. */

@@ -17,6 +17,7 @@
 #define FLUSH_DATA_BLOCKS 132u
 #define FLUSH_BLOCKS 512u
 #define POOL_BYTES_MAX (8u << 20)
+#define SECTOR_LEN 512u
 #define LOOK_AHEAD_UNITS 8192u
 
 _Static_assert((FLUSH_DATA_BLOCKS * BLOCK_LEN_MAX) + (FLUSH_BLOCKS + BLOCK_LEVEL_MAX) *
@@ -150,6 +151,16 @@ static int fill_from(struct tree_builder *b, const struct extent *e, uint64_t en
     return 0;
 }
 
+/* Returns the length without the empty sectors at the end, as in a log that was preallocated. */
+static size_t trimmed_len(const uint8_t *data, size_t len)
+{
+    static const uint8_t empty[SECTOR_LEN];
+
+    while (len >= SECTOR_LEN && memcmp(data + len - SECTOR_LEN, empty, SECTOR_LEN) == 0)
+        len -= SECTOR_LEN;
+    return len;
+}
+
 /* Assembles the block from its extents. After an error it continues where it stopped. */
 static int assemble(struct tree_builder *b, size_t len, struct value *out)
 {
@@ -172,7 +183,8 @@ static int assemble(struct tree_builder *b, size_t len, struct value *out)
         if (err < 0)
             return err;
     }
-    *out = (struct value){b->partial, b->partial->data, b->filled - b->at};
+    len = trimmed_len(b->partial->data, b->filled - b->at);
+    *out = (struct value){b->partial, b->partial->data, len};
     b->partial = NULL;
     return 0;
 }

@@ -156,13 +156,10 @@ void write_accept_lost(struct write_op *w)
         write_retry(w);
 }
 
-/*
- * True if the next ACCEPT goes beyond the quorum, or clears a rename in the background. Blocks are
- * never held back, since the key's next write queues behind them.
- */
+/* True if the next ACCEPT goes beyond the quorum, or clears a rename in the background. */
 static bool is_spare(const struct write_op *w, const struct round *r)
 {
-    if (w->args.report_wait_ms > 0 || write_is_settling(w) || r->shipment != NULL)
+    if (w->args.report_wait_ms > 0 || write_is_settling(w))
         return false;
     return w->args.one_try || !tally_is_short(&r->tally);
 }

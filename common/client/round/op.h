@@ -172,6 +172,7 @@ struct leg {
     struct list waiting;       /* in client.waiting */
     struct call call;
     struct buf head;
+    const struct rope *blocks; /* the round's, unless delivery.h has merged others into them */
     struct roster *roster; /* that the head names, or NULL */
     struct buf known;      /* of ans, if restored from that */
     uint64_t newest; /* the newest incarnation of its node that an answer of the round names */

@@ -66,6 +66,7 @@ struct round *round_new(struct op *op, struct span key, const unsigned *nodes, u
     for (unsigned i = 0; i < n; i++) {
         r->legs[i].round = r;
         r->legs[i].node = nodes[i];
+        r->legs[i].blocks = &r->blocks;
         list_init(&r->legs[i].waiting);
     }
     op->c->n_rounds++;
@@ -243,7 +244,7 @@ static int leg_encode(struct leg *leg, struct message *m)
     m->deadline_ms = health_node_deadline_ms(c->opts.health, leg->node, now, left_ms);
     m->key = buf_span(&r->key);
     if (m->kind == MSG_STAGE || m->kind == MSG_ACCEPT) {
-        m->length = r->body.len + r->blocks.len;
+        m->length = r->body.len + leg->blocks->len;
         for (const struct op *op = r->op; op != NULL; op = op->parent)
             m->flags |= op->uses_reserve ? MSG_EXEMPT : 0;
     }
@@ -268,7 +269,7 @@ void leg_transmit(struct leg *leg)
     leg->call.node = leg->node;
     leg->call.head = buf_span(&leg->head);
     leg->call.body = r->body;
-    leg->call.blocks = r->blocks;
+    leg->call.blocks = *leg->blocks;
     leg->call.bulk = leg->n_bytes > CHUNK_SIZE;
     leg->call.deadline_us = r->deadline_us > now ? r->deadline_us : now + 1;
     /* A name may lead to the right node by now, but only a new connection looks it up. */
