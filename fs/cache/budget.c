@@ -4,7 +4,7 @@
 #include <assert.h>
 
 /* Fractions of the budget. */
-#define LISTED_SHARE 8U    /* may stay unused beyond the grace period */
+#define LISTED_SHARE 16U   /* may stay unused beyond the grace period */
 #define BATCH_SHARE 128U   /* is pruned at a time */
 #define OVERSHOOT_SHARE 8U /* may exceed it before listings stop creating inodes */
 

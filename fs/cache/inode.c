@@ -138,10 +138,10 @@ bool table_has_claimant_locked(struct inode_table *t, const struct inode *in)
     return find_claimant_locked(t, key_of(in), &in->attrs.found) != NULL;
 }
 
-/* True once most of many inodes are forgotten: malloc() may have memory to give back. */
+/* True once a third of many inodes are forgotten: malloc() may have memory to give back. */
 static bool has_shrunk_locked(struct inode_table *t)
 {
-    if (t->n_peak < SHRINK_MIN || t->indexes[BY_ID].n > t->n_peak / 4)
+    if (t->n_peak < SHRINK_MIN || t->indexes[BY_ID].n > t->n_peak - t->n_peak / 3)
         return false;
     t->n_peak = t->indexes[BY_ID].n;
     return true;
@@ -301,6 +301,12 @@ struct inode *inode_get(struct inode_table *t, uint64_t id)
     if (in != NULL)
         budget_note_use_locked(t, in);
     return ref_and_unlock(t, in);
+}
+
+struct inode *inode_peek(struct inode_table *t, uint64_t id)
+{
+    pthread_mutex_lock(&t->lock);
+    return ref_and_unlock(t, table_get_locked(t, id));
 }
 
 struct inode *inode_find(struct inode_table *t, struct span key, enum inode_kind kind)

@@ -130,6 +130,8 @@ size_t inode_count(struct inode_table *t);
 /* Return the inode with a new reference, or NULL if there is none. */
 struct inode *inode_get(struct inode_table *t, uint64_t id);
 struct inode *inode_find(struct inode_table *t, struct span key, enum inode_kind kind);
+/* As inode_get(), but this does not count as a use of the inode (budget.h). */
+struct inode *inode_peek(struct inode_table *t, uint64_t id);
 /* The file with this record_file_id() that has, or last had, this key. */
 struct inode *inode_find_numbered(struct inode_table *t, struct span key, uint64_t file);
 /* The nearest directory with a number whose prefix begins the key, other than the root. */

@@ -731,9 +731,9 @@ static void listed_inodes_are_pruned_before_used_ones(void **state)
     assert_int_equal(ids[0], inode_of(w, "listed0", 1)->id);
     assert_int_equal(budget_take_victims(w->inodes, now_us, ids, 100), 0);
 
-    /* After the grace period they keep only an eighth of the budget. */
+    /* After the grace period they keep only a sixteenth of the budget. */
     now_us = clock_now_us() + BUDGET_GRACE_US;
-    assert_int_equal(budget_take_victims(w->inodes, now_us, ids, 100), 30);
+    assert_int_equal(budget_take_victims(w->inodes, now_us, ids, 100), 35);
     add_inodes(w, "more", 6, VALID_LISTED);
     assert_true(budget_is_exhausted(w->inodes)); /* this kernel has forgotten none */
 }
