@@ -287,8 +287,11 @@ static bool has_aliases(const struct list_result *page)
 
 struct list_args core_page_args(struct span prefix)
 {
-    return (struct list_args){
-        .prefix = prefix, .delimiter = true, .may_pause = true, .accepts_cached = true, .limit = LIST_LIMIT_DEFAULT};
+    return (struct list_args){.prefix = prefix,
+                              .delimiter = true,
+                              .may_pause = true,
+                              .accepts_cached = true,
+                              .limit = LIST_LIMIT_DEFAULT};
 }
 
 bool core_keep_page(struct fs *fs, const struct list_args *args, const struct list_result *page,

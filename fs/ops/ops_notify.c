@@ -4,8 +4,8 @@
  * To revoke a name, the kernel locks its directory, whose holder may be waiting for this mount. So
  * a thread does that, and another one revokes attributes, which must not wait behind it. FUSE has
  * no notification of a rename, so a third thread visits the new path of a directory. A fourth asks
- * the kernel to prune inodes (budget.h). None of this may be under way once requests are no longer served: see notifier_leave(), and watchdog.h for a
- * mount that is killed.
+ * the kernel to prune inodes (budget.h). None of this may be under way once requests are no longer
+ * served: see notifier_leave(), and watchdog.h for a mount that is killed.
  */
 #include "fs/ops/ops.h"
 

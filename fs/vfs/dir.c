@@ -144,7 +144,11 @@ static int add_entry(struct dir_handle *d, size_t start, const struct found *fou
     buf_add(&d->attrs, &(struct listed_attrs){*found, d->read_us}, sizeof(struct listed_attrs));
     if (d->attrs.err < 0)
         return d->attrs.err;
-    d->entries[d->n++] = (struct listed){.name = (uint32_t)start, .mode = (uint16_t)found->meta.mode, .has_marker = found->facts & FOUND_MARKER, .is_dir = found->kind == INODE_DIR, .ino = found->meta.ino};
+    d->entries[d->n++] = (struct listed){.name = (uint32_t)start,
+                                         .mode = (uint16_t)found->meta.mode,
+                                         .has_marker = found->facts & FOUND_MARKER,
+                                         .is_dir = found->kind == INODE_DIR,
+                                         .ino = found->meta.ino};
     return 0;
 }
 
@@ -610,7 +614,8 @@ static int read_locked(struct fs *fs, struct caller *who, struct dir_handle *d, 
         struct meta bare = {.mode = d->entries[i].mode, .ino = d->entries[i].ino};
 
         *out = (struct fs_dirent){.name = name_of(d, i), .next_off = i + DOTS + 1};
-        meta_to_stat(attrs != NULL ? &attrs->found.meta : &bare, attr_st_ino(buf_span(&key)), true, &out->st);
+        meta_to_stat(attrs != NULL ? &attrs->found.meta : &bare, attr_st_ino(buf_span(&key)), true,
+                     &out->st);
         d->last = i;
         err = 1;
     }
@@ -671,8 +676,9 @@ static bool needs_lookup(struct fs *fs, struct span key, const struct found *fou
            (found->kind == INODE_DIR && !(found->facts & FOUND_NO_XATTRS));
 }
 
-/* Beyond the budget, a listing creates inodes only while programs look up names in its directory. */
-static bool deserves_inode(struct fs *fs, const struct dir_handle *d, struct span key, enum inode_kind kind)
+/* Beyond the budget, a listing creates inodes only while programs look up names there. */
+static bool deserves_inode(struct fs *fs, const struct dir_handle *d, struct span key,
+                           enum inode_kind kind)
 {
     return !budget_is_exhausted(fs->inodes) || clock_now_us() < d->in->searched_us + LISTED_US ||
            inode_attrs_at(fs->inodes, key, kind).meta.mode != 0;

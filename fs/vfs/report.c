@@ -144,9 +144,13 @@ void report_metrics(const struct report_source *src, struct buf *out)
     prom_gauge(out, "kvfs_calls_in_flight", "Calls begun and not yet answered.",
                (double)callers_list(src->callers, NULL, 0));
     prom_gauge(out, "kvfs_inodes", "Entries in the inode table.", (double)inode_count(inodes));
-    prom_counter(out, "kvfs_inode_prunes_total", "Inodes that the kernel was asked to forget.", budget_n_offered(inodes));
-    prom_counter(out, "kvfs_lock_cache_keeps_total", "Locks that waited for the change feed and kept the metadata cache.", src->fs->n_lock_keeps);
-    prom_counter(out, "kvfs_lock_cache_drops_total", "Locks that emptied the metadata cache.", src->fs->n_lock_drops);
+    prom_counter(out, "kvfs_inode_prunes_total", "Inodes that the kernel was asked to forget.",
+                 budget_n_offered(inodes));
+    prom_counter(out, "kvfs_lock_cache_keeps_total",
+                 "Locks that waited for the change feed and kept the metadata cache.",
+                 src->fs->n_lock_keeps);
+    prom_counter(out, "kvfs_lock_cache_drops_total", "Locks that emptied the metadata cache.",
+                 src->fs->n_lock_drops);
     prom_gauge(out, "kvfs_open_files", "Files that are open.", (double)u.n_open);
     prom_gauge(out, "kvfs_dirty_files", "Files with something that is not stored yet.",
                (double)u.n_dirty);

@@ -215,7 +215,9 @@ static int fill(struct watch_task *w)
     if (!w->greeted)
         greet(w);
     err = fill_changes(w);
-    if (err == 0 && w->lines.len == 0 && (now >= atomic_load(&w->watcher.due_us) || w->watcher.told < changes_flushed(w->task.service->changes)))
+    if (err == 0 && w->lines.len == 0 &&
+        (now >= atomic_load(&w->watcher.due_us) ||
+         w->watcher.told < changes_flushed(w->task.service->changes)))
         add_heartbeat(w);
     if (err == 0)
         err = w->lines.err;

@@ -41,7 +41,8 @@ static uint64_t wake_locked(struct watchers *ws, uint64_t latest, uint64_t now)
         struct watcher *w = container_of(l, struct watcher, link);
         uint64_t due = atomic_load(&w->due_us);
 
-        if (atomic_load(&w->seen) < latest || w->told < changes_flushed(ws->changes) || due <= now) {
+        if (atomic_load(&w->seen) < latest || w->told < changes_flushed(ws->changes) ||
+            due <= now) {
             exchange_wake(w->x);
             due = now + AGAIN_US;
         }

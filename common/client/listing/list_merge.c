@@ -240,7 +240,7 @@ int list_merge(struct list_op *l)
 
     l->exhausted = false;
     buf_set(&l->merged, buf_span(&l->after));
-    /* Doubtful names may be deleted ones. The more there have been, the more are taken as spares. */
+    /* Doubtful names may be deleted ones. The more there have been, the more spares it takes. */
     while (l->n_items < want + min_u64(l->n_doubtful, l->n_settled) &&
            l->n_doubtful < PAGE_DOUBTFUL_MAX && !horizon) {
         bool is_prefix = false;
