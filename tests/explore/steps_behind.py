@@ -1,12 +1,13 @@
 """steps_behind.py - what is new with write-behind: barriers, a crash with unstored changes, and a second writer."""
 import os
 import select
+import subprocess
 
 import checks
 import tree
 from behind import sync_directory
 from findings import Finding, Invariant, SequenceOver, StepOver, require
-from kvtest import STOP_LIMIT_S, Threads
+from kvtest import KVFS, STOP_LIMIT_S, Threads
 from run import attempt, tally
 from steps import DATA, FILE, FILE_OR_NEW, Choice, Who, step
 from steps_http import http_put
@@ -33,6 +34,11 @@ BARRIERS = {"fdatasync": sync_data, "O_SYNC": writer(b".", os.O_SYNC), "unlock":
 def barrier(x, how):
     """On a file that has nothing to do with the changes."""
     x.barrier(BARRIERS[how], SCRATCH)
+
+
+@step(2, behind=True)
+def sync_command(x):
+    x.barrier(lambda path: subprocess.run([KVFS, "--sync", path], check=True, timeout=STOP_LIMIT_S))
 
 
 @step(2, behind=True)

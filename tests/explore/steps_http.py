@@ -1,15 +1,18 @@
 """steps_http.py - what clients of HTTP and S3 do."""
+import contextlib
 import dataclasses
 import hashlib
 from urllib.parse import quote
 
 import checks
 from findings import Finding, Invariant, StepOver, require
+from kvtest import wait_until
 from oracle import EXPIRES, seal_of
 from rig import TEAM
 from s3 import md5_etag
 from steps import DATA, DIR, FILE, OBJECT, Choice, Key, Pick, step
 from tree import NOTE, parents
+from watching import LIMIT_S, Watch
 
 TOKEN = Choice("admin", "admin", "team")
 TTL = Choice(None, None, None, 3600)
@@ -47,6 +50,13 @@ def http_put(x, token, key, data, ttl):
     require(Invariant.RESULT, "an expiry", key, "expires" in answer.json(), bool(ttl))
     x.oracle.write(key, data)
     set_expiry(x, key, answer)
+
+
+@step(key=OBJECT, data=DATA)
+def watched_put(x, key, data):
+    with contextlib.closing(Watch(x.rig.cluster)) as watch:
+        http_put(x, "admin", key, data, None)
+        wait_until(lambda: f"put {key}" in watch.lines(), LIMIT_S, f"kvctl watch reports {key}")
 
 
 @step(token=TOKEN, key=OBJECT, data=DATA)
