@@ -5,6 +5,7 @@
  * Input: the records and zeros of two logs, then edits of each.
  */
 #include <errno.h>
+#include <string.h>
 #include <unistd.h>
 
 #include "node/store/disk/wal_tail.h"
