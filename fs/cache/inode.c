@@ -163,7 +163,7 @@ struct inode *table_add_locked(struct inode_table *t, uint64_t id, struct span k
     in->state = INODE_LINKED;
     in->kernel.stale_from = PAGES_NONE;
     list_init(&in->grant_link);
-    in->name.refused = -1;
+    in->name.refused = in->name.revalidator = -1;
     in->id = id;
     index_locked(t, BY_ID, in);
     index_locked(t, BY_KEY, in);

@@ -92,7 +92,7 @@ static void grant_locked(struct inode *in, enum name_state state, unsigned secon
     struct kernel_name *n = &in->name;
 
     n->state = state;
-    n->refused = -1;
+    n->refused = n->revalidator = -1;
     n->granted_us = clock_now_us();
     n->until_us = MAX(n->until_us, n->granted_us + (seconds + NAME_MARGIN_S) * UINT64_C(1000000));
 }
@@ -418,6 +418,17 @@ void kernel_refuse_key(struct inode_table *t, struct span key, pid_t thread)
  * link(2) first checks the file's permissions, and goes on with the same name if that fails for an
  * owner (may_linkat()). So only the refusal of a LINK proves that the next one is a second try.
  */
+bool kernel_note_revalidation(struct inode_table *t, struct inode *dir, const struct caller *who)
+{
+    bool is_first;
+
+    pthread_mutex_lock(&t->lock);
+    is_first = dir->name.revalidator != who->pid;
+    dir->name.revalidator = who->pid;
+    pthread_mutex_unlock(&t->lock);
+    return is_first;
+}
+
 bool kernel_has_refused(struct inode_table *t, struct inode *in, const struct caller *who)
 {
     const struct kernel_name *n = &in->name;

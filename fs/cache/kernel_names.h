@@ -45,6 +45,7 @@ struct kernel_name {
     struct stray *stray;
     pid_t refused; /* by kernel_refuse(); -1: no thread */
     enum fs_call refused_call;
+    pid_t revalidator; /* see kernel_note_revalidation(); -1: no thread */
     /* Of a file: see kernel_watch_walks(). Of a directory: the last walk that it has heard of. */
     uint64_t watched_dir, walked_us;
     uint64_t left_us; /* of a directory whose entry has not followed a move yet: its last use */
@@ -90,6 +91,11 @@ void kernel_revoke_entry(struct inode_table *t, uint64_t parent, const char *nam
 /* Call before a request on the inode gets -ESTALE. */
 void kernel_refuse(struct inode_table *t, struct inode *in, const struct caller *who);
 void kernel_refuse_key(struct inode_table *t, struct span key, pid_t thread); /* for a CREATE */
+/*
+ * True once for a thread whose LOOKUP in a removed directory may only revalidate an entry. -ESTALE
+ * is then no refusal: the kernel drops the entry, and asks again within the same walk.
+ */
+bool kernel_note_revalidation(struct inode_table *t, struct inode *dir, const struct caller *who);
 /* True if the thread was refused, and no walk that it has begun since can have used the name. */
 bool kernel_has_refused(struct inode_table *t, struct inode *in, const struct caller *who);
 bool kernel_may_be_retrying(struct inode_table *t, const struct caller *who);

@@ -177,8 +177,12 @@ struct finding {
 /* Finds the directory that shows under a name, or else the file. -ENOENT sets *out, too. */
 int name_find(struct fs *fs, struct caller *who, const struct name *n, enum read_from from,
               struct found *out, struct finding *more);
-/* Returns 0 if the name exists under the last path of a directory that is gone. */
-int name_find_in_successor(struct fs *fs, struct caller *who, uint64_t parent, const char *text);
+/*
+ * Returns 0 if the name exists under the last path of a directory that is gone. *has_inode: the
+ * kernel may have an entry for it.
+ */
+int name_find_in_successor(struct fs *fs, struct caller *who, uint64_t parent, const char *text,
+                           bool *has_inode);
 /* The same as name_find(), from a majority, before a write. */
 int name_prepare(struct fs *fs, struct caller *who, const struct name *n, struct found *out);
 

@@ -311,13 +311,16 @@ int name_find(struct fs *fs, struct caller *who, const struct name *n, enum read
     return find_both(fs, who, &args, true, out, more);
 }
 
-int name_find_in_successor(struct fs *fs, struct caller *who, uint64_t parent, const char *text)
+int name_find_in_successor(struct fs *fs, struct caller *who, uint64_t parent, const char *text,
+                           bool *has_inode)
 {
     struct found found;
     struct name n;
     int err = name_keys(fs, parent, text, inode_last_key, &n);
 
     if (err == 0) {
+        *has_inode = inode_attrs_at(fs->inodes, buf_span(&n.file), INODE_FILE).meta.mode != 0 ||
+                     inode_attrs_at(fs->inodes, buf_span(&n.subdir), INODE_DIR).meta.mode != 0;
         err = name_find(fs, who, &n, READ_MAJORITY, &found, NULL);
         name_free(fs, &n);
     }

@@ -272,7 +272,7 @@ int fs_lookup(struct fs *fs, struct caller *who, uint64_t parent, const char *te
 {
     struct inode *dir = inode_get(fs->inodes, parent);
     int err = dir != NULL ? start_gate_pass(&fs->gate, who, TO_READ) : -ESTALE;
-    bool misled;
+    bool misled, has_inode = false;
 
     if (err == 0)
         err = look_up_in_place(fs, who, dir, text, out);
@@ -283,8 +283,10 @@ int fs_lookup(struct fs *fs, struct caller *who, uint64_t parent, const char *te
         fs_forget(fs, out->id, 1);
         err = -ESTALE;
     } else if (err == -ENOENT && place_may_be_replaced(fs, who, dir) &&
-               name_find_in_successor(fs, who, parent, text) == 0) {
-        err = core_refuse(fs, who, dir);
+               name_find_in_successor(fs, who, parent, text, &has_inode) == 0) {
+        err = has_inode && kernel_note_revalidation(fs->inodes, dir, who)
+                  ? -ESTALE
+                  : core_refuse(fs, who, dir);
     }
     if (dir != NULL && dir->searched_us < who->begun_us)
         dir->searched_us = who->begun_us;

@@ -198,6 +198,17 @@ def directories_and_rights(claim, m, n):
             eq([key["key"].split("/")[1] for name in (f"spool{i}", f"spooled{i}")
                 for key in c.http("GET", f"/kv?prefix={m.name}/{name}/new").json()["keys"]], [f"spool{i}"])
 
+    with claim("a name that the kernel revalidates is found in the directory that has replaced its own"):
+        for i in range(8):
+            (m / f"run{i}").mkdir()
+            os.mkfifo(m / f"run{i}/pipe")  # the kernel asks about such a name in each walk
+            (n / f"run{i}/pipe").unlink()
+            (n / f"run{i}").rmdir()
+            (n / f"run{i}").mkdir()
+            os.mkfifo(n / f"run{i}/pipe")
+            time.sleep(i * 0.015)  # at each stage of the feed's arrival
+            eq(failure(os.rename, m / f"run{i}/pipe", m / f"pipe{i}"), None)
+
     with claim("a user who may write a file can change it while another mount keeps changing its mode, but no longer"):
         def set_note():
             with as_file_user(BOB):
