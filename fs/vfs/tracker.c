@@ -42,7 +42,7 @@ static void track(struct fs *fs, struct caller *who, struct inode *in)
     in->is_tracked = false;
     if (in->kind == INODE_DIR)
         place_track(fs, who, in);
-    else if (f != NULL && !file_follow(fs, who, f))
+    else if (f != NULL && (!file_follow(fs, who, f) || caller_stopped(who)))
         inode_track(fs->inodes, in);
     file_put(fs, f);
 }
@@ -125,6 +125,8 @@ bool tracker_pause(struct tracker *t)
 
     pthread_mutex_lock(&t->lock);
     t->state = TRACKER_PAUSED;
+    if (t->lanes[INODE_FILE].who != NULL) /* its read may be lost, and is repeated later */
+        caller_stop(t->lanes[INODE_FILE].who);
     is_idle = t->lanes[INODE_FILE].who == NULL && t->lanes[INODE_DIR].who == NULL;
     pthread_mutex_unlock(&t->lock);
     return is_idle;

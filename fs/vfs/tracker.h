@@ -13,7 +13,7 @@ struct tracker;
 int tracker_start(struct fs *fs, struct callers *callers, struct tracker **out);
 /* Ends the work under way, joins the threads, and frees it. Accepts NULL. */
 void tracker_stop(struct tracker *t);
-/* Begins no more work until tracker_resume(). True once none is under way. Neither blocks. */
+/* Puts off all work until tracker_resume(). True once none is under way. Neither blocks. */
 bool tracker_pause(struct tracker *t);
 void tracker_resume(struct tracker *t);
 
