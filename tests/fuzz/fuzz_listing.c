@@ -147,13 +147,15 @@ static void claim_names(const struct run *r, struct span start_after)
 static void list_all(struct run *r, struct span start_after)
 {
     for (unsigned page = 0; page < PAGES_MAX; page++) {
+        /* Each advance restarts the timeout. It takes a key, or input for a lie. */
+        uint64_t n_timeouts = 1 + GRAMMAR_KEYS + (r->net.lies ? r->net.in->len : 0);
         struct buf after = {0};
 
         buf_add_span(&after, page == 0 ? start_after : buf_span(&r->next));
         r->args.start_after = buf_span(&after);
         r->done = false;
         CLAIM(client_list(r->net.client, &r->args, list_done, r) != NULL);
-        net_run(&r->net, &r->done, r->net.now_us + 1000 * NET_TIMEOUT_MS + 1000);
+        net_run(&r->net, &r->done, r->net.now_us + n_timeouts * 1000 * NET_TIMEOUT_MS + 1000);
         buf_fini(&after);
         if (r->err < 0)
             return;
