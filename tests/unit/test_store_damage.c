@@ -505,13 +505,14 @@ static void small_writes_do_not_extend_the_log(void **state)
 /*
  * Leaves a log as a power loss does, with zeros behind it and no high-water mark. Its last record
  * reaches from the first block of 32 KiB into the second, and is cut at cut_at, unless that is 0.
+ * Its value ends in zeros.
  */
 static void lose_power_in_long_record(struct fixture *f, off_t cut_at, char log[PATH_MAX])
 {
     static uint8_t value[40000];
     char mark[100];
 
-    memset(value, 'v', sizeof(value));
+    memset(value, 'v', sizeof(value) - 16);
     open_store(f);
     assert_int_equal(put(f->s, 5), 0);
     assert_int_equal(put_bytes(f->s, span_str("k"), span_str("r"), span_of(value, sizeof(value))),

@@ -20,6 +20,7 @@
 #include "common/base/log.h"
 #include "node/store/disk/wal_files.h"
 #include "node/store/disk/wal_fill.h"
+#include "node/store/disk/wal_tail.h"
 
 /*
  * An idle node should stay below 64 MiB of memory. A busy one adds two buffers per family and the
@@ -781,6 +782,8 @@ int rocks_write(struct rocks_batch *b, bool sync)
         return -EIO;
     if (rocks_must_reopen(r))
         return atomic_load(&r->refusal);
+    /* Only the log gets these bytes. */
+    rocksdb_writebatch_put_log_data(b->batch, WAL_RECORD_END, strlen(WAL_RECORD_END));
     text = write_batch(b, sync, false);
     if (text != NULL && strncmp(text, stalled, sizeof(stalled) - 1) == 0) {
         rocksdb_free(text);

@@ -15,6 +15,9 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+/* Ends each record. A damaged one that ended in zeros would look as if its end were missing. */
+#define WAL_RECORD_END "\xff"
+
 /*
  * Reads the logs in the directory of a database. *torn: all of them are whole, but for the last
  * record of the last one, which is incomplete. 0 or -errno.
