@@ -74,6 +74,33 @@ static int plan(struct tree_builder *b, uint64_t at, struct unit *u)
     }
 }
 
+/*
+ * Borrows the references of the subtrees of this level from `at` on that a source has side by side.
+ * A small patch shares whole index blocks but for one child, and so need not plan each of them. The
+ * run stops before the last child of the open index block, which closes it.
+ */
+static struct span shared_run(struct tree_builder *b, uint64_t at, unsigned level)
+{
+    const struct overlay *l = b->overlay;
+    const struct extent *e = &l->extents[overlay_find(l, at)];
+    uint64_t reach = block_reach(level), slot = at / reach % BLOCK_FANOUT, from, first, n;
+    struct block_ref parent;
+    struct value index;
+
+    if (slot == 0 || e == l->extents + l->n || e->offset > at || e->source->kind != PINNED_TREE)
+        return (struct span){0};
+    from = extent_source_at(e, at);
+    first = from / reach % BLOCK_FANOUT;
+    n = min_u64((min_u64(extent_end(e), l->size - 1) - at) / reach, BLOCK_FANOUT - 1 - slot);
+    if (n == 0 || from % reach != 0 ||
+        tree_find(&b->pool, e->source->root, level + 1, from, &parent) < 0 ||
+        parent.level != level + 1 || block_pool_get(&b->pool, parent, &index) < 0 ||
+        first >= block_n_refs(value_span(index)))
+        return (struct span){0};
+    n = min_u64(n, block_n_refs(value_span(index)) - first);
+    return span_of(index.data + first * sizeof(parent), n * sizeof(parent));
+}
+
 /* Lists the blocks that are missing for the data block at this offset. */
 static void request_sources(struct tree_builder *b, uint64_t at)
 {
@@ -105,6 +132,7 @@ static void look_ahead(struct tree_builder *b)
         if (b->pool.n_missing == BLOCK_FETCH_MAX || n_data == BLOCK_FETCH_MAX)
             break;
         at += block_reach(u.level);
+        at += block_reach(u.level) * block_n_refs(shared_run(b, at, u.level));
     }
 }
 
@@ -273,6 +301,16 @@ static int advance(struct tree_builder *b, struct unit u)
     return err;
 }
 
+static void advance_over_shared(struct tree_builder *b, unsigned level)
+{
+    struct span run = shared_run(b, b->at, level);
+    uint64_t reach = block_reach(level);
+
+    if (run.len > 0)
+        memcpy(&b->open[level][b->at / reach % BLOCK_FANOUT], run.data, run.len);
+    b->at += reach * block_n_refs(run);
+}
+
 int tree_builder_run(struct tree_builder *b)
 {
     while (b->at < b->overlay->size) {
@@ -288,6 +326,8 @@ int tree_builder_run(struct tree_builder *b)
             err = make_data_block(b, &u.ref);
         if (err == 0)
             err = advance(b, u);
+        if (err == 0)
+            advance_over_shared(b, u.level);
         if (err == -EAGAIN) {
             look_ahead(b);
             return BUILDER_NEED_BLOCKS;
