@@ -1,6 +1,7 @@
 /*
  * history.c - searches for an order that explains a history: depth first over pairs of (operations
- * left, state), visiting each pair once.
+ * left, state), visiting each pair once. States that no operation can tell apart count as one, so
+ * the search does not try all orders of the writes that nobody saw.
  */
 #include "tests/lib/history.h"
 
@@ -21,6 +22,8 @@ struct state {
 };
 
 #define LIST_EMPTY 1u /* hash of the empty list; an absent key has 0 */
+#define LIST_UNSEEN 4u /* any list that is no prefix of a seen one */
+#define MARK_UNSEEN UINT32_MAX /* any mark that nobody saw or expects */
 static const struct state absent = {0, 0};
 
 struct visit {
@@ -33,6 +36,7 @@ struct search {
     const struct history_op *ops;
     uint64_t must; /* operations with known outcomes, which an order must contain */
     uint64_t seen_list[HISTORY_OPS_MAX];
+    struct state seen_after[HISTORY_OPS_MAX]; /* what of each write's result can be observed */
     uint64_t left_best;
     unsigned n;
     unsigned order[HISTORY_OPS_MAX]; /* in which to try them */
@@ -43,7 +47,16 @@ struct search {
 
 static uint64_t list_add(uint64_t list, uint32_t id)
 {
-    return rng_mix(list * 0x9e3779b97f4a7c15ull + id) | 2; /* never 0 or LIST_EMPTY */
+    return rng_mix(list * 0x9e3779b97f4a7c15ull + id) | 2; /* never 0 or a LIST_ constant */
+}
+
+static uint64_t list_of(const struct history_seen *seen, unsigned n)
+{
+    uint64_t list = LIST_EMPTY;
+
+    for (unsigned k = 0; k < n; k++)
+        list = list_add(list, seen->ids[k]);
+    return list;
 }
 
 struct history_op *history_add(struct history *h, enum history_kind kind, unsigned client,
@@ -114,6 +127,17 @@ static struct state effect(const struct history_op *op, struct state st)
     }
 }
 
+/* Returns the state that stands for all those that look like st, the result of ops[i]. */
+static struct state blur(const struct search *s, unsigned i, struct state st)
+{
+    if (st.mark == 0 || s->ops[i].kind == HISTORY_READ)
+        return st;
+    if (s->ops[i].kind != HISTORY_TOUCH && st.list != s->seen_after[i].list)
+        st.list = LIST_UNSEEN;
+    st.mark = s->seen_after[i].mark;
+    return st;
+}
+
 /* True if ops[i] can happen in st with its outcome. *next: the state after it. */
 static bool apply(const struct search *s, unsigned i, struct state st, struct state *next)
 {
@@ -126,7 +150,7 @@ static bool apply(const struct search *s, unsigned i, struct state st, struct st
         return false;
     if (op->outcome == HISTORY_OK && !seen_matches(s, i, st))
         return false;
-    *next = effect(op, st);
+    *next = blur(s, i, effect(op, st));
     return true;
 }
 
@@ -198,7 +222,7 @@ static uint64_t may_be_next(const struct search *s, uint64_t left)
     return next;
 }
 
-/* Removes what can come next and changes nothing: doing that at once never spoils an order. */
+/* Removes what can come next and is no write: doing that at once never spoils an order. */
 static uint64_t skip_pure(const struct search *s, uint64_t left, struct state st)
 {
     uint64_t before;
@@ -206,9 +230,11 @@ static uint64_t skip_pure(const struct search *s, uint64_t left, struct state st
     do {
         before = left;
         for (uint64_t b = may_be_next(s, left) & s->must; b != 0; b &= b - 1) {
+            unsigned i = (unsigned)__builtin_ctzll(b);
+            bool is_pure = s->ops[i].kind == HISTORY_READ || s->ops[i].outcome == HISTORY_FAILED;
             struct state next;
 
-            if (apply(s, (unsigned)__builtin_ctzll(b), st, &next) && state_eq(next, st))
+            if (is_pure && apply(s, i, st, &next))
                 left &= ~(b & -b);
         }
     } while (left != before);
@@ -232,8 +258,8 @@ static bool explain(struct search *s, uint64_t left, struct state st)
         uint64_t bit = 1ull << s->order[k];
         struct state next;
 
-        if ((eligible & bit) && apply(s, s->order[k], st, &next) && !state_eq(next, st) &&
-            explain(s, left & ~bit, next))
+        if ((eligible & bit) && apply(s, s->order[k], st, &next) &&
+            ((s->must & bit) || !state_eq(next, st)) && explain(s, left & ~bit, next))
             return true;
     }
     return false;
@@ -320,6 +346,27 @@ static void order_tries(struct search *s, const struct history *h)
 }
 
 /*
+ * Returns the write's id if that mark matters, and the seen list that ends with its id. A write
+ * takes effect once, so if answers disagree on that list, no order explains them anyway.
+ */
+static struct state find_seen_after(const struct history *h, uint32_t id)
+{
+    struct state st = {LIST_UNSEEN, MARK_UNSEEN};
+
+    for (const struct history_op *op = h->ops; op < h->ops + h->n; op++) {
+        bool is_binding = op->outcome == HISTORY_OK || op->outcome == HISTORY_FAILED;
+        unsigned place = is_binding && op->seen.list_known ? place_in(&op->seen, id) : 0;
+
+        if ((is_binding && op->seen.mark_known && op->seen.mark == id) ||
+            ((op->kind == HISTORY_CAS || op->kind == HISTORY_EXPIRE) && op->expect == id))
+            st.mark = id;
+        if (place > 0 && op->seen.mark != 0)
+            st.list = list_of(&op->seen, place);
+    }
+    return st;
+}
+
+/*
  * Returns the operations that may be part of an order. *likely: the same without those unknown
  * writes whose ids nobody saw.
  */
@@ -340,11 +387,9 @@ static uint64_t prepare(struct search *s, const struct history *h, uint64_t *lik
             s->must |= bit;
         if (op->outcome != HISTORY_UNKNOWN || op->kind == HISTORY_DELETE || was_seen(h, op->id))
             *likely |= bit;
-        if (op->seen.list_known && op->seen.mark != 0) {
-            s->seen_list[i] = LIST_EMPTY;
-            for (unsigned k = 0; k < op->seen.n; k++)
-                s->seen_list[i] = list_add(s->seen_list[i], op->seen.ids[k]);
-        }
+        if (op->seen.list_known && op->seen.mark != 0)
+            s->seen_list[i] = list_of(&op->seen, op->seen.n);
+        s->seen_after[i] = find_seen_after(h, op->id);
     }
     return left;
 }

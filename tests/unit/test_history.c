@@ -187,6 +187,32 @@ static void many_unknown_writes_in_the_order_that_a_read_shows_are_good(void **s
     assert_true(is_good());
 }
 
+/* As on full disks, where the writes that a minority holds see each other. */
+static void many_unknown_writes_that_only_saw_each_other_get_a_verdict(void **state)
+{
+    struct history_op *read;
+
+    (void)state;
+    for (uint32_t id = 1; id <= 40; id++)
+        SAW(unknown(id % 3 == 0 ? HISTORY_TOUCH : HISTORY_APPEND, id, id), id + 1, id + 1);
+    unknown(HISTORY_CREATE, 50, 50);
+    read = ok(HISTORY_READ, 0, 60, 70);
+    SAW(read, 50, 50);
+    assert_true(is_good());
+    SAW(read, 50, 1, 50);
+    assert_false(is_good());
+}
+
+static void a_write_that_nobody_saw_may_still_be_needed_later(void **state)
+{
+    (void)state;
+    ok(HISTORY_SET, 1, 0, 10);
+    ok(HISTORY_SET, 2, 20, 100);
+    ok(HISTORY_DELETE, 3, 30, 40);
+    add(HISTORY_CREATE, 4, 50, 60, HISTORY_FAILED);
+    assert_true(is_good());
+}
+
 static void an_unknown_write_may_never_take_effect(void **state)
 {
     (void)state;
@@ -464,6 +490,8 @@ int main(void)
         cmocka_unit_test_setup(an_unknown_write_may_take_effect_late, begin),
         cmocka_unit_test_setup(an_unknown_write_does_not_take_effect_before_it_began, begin),
         cmocka_unit_test_setup(many_unknown_writes_in_the_order_that_a_read_shows_are_good, begin),
+        cmocka_unit_test_setup(many_unknown_writes_that_only_saw_each_other_get_a_verdict, begin),
+        cmocka_unit_test_setup(a_write_that_nobody_saw_may_still_be_needed_later, begin),
         cmocka_unit_test_setup(an_unknown_write_may_never_take_effect, begin),
         cmocka_unit_test_setup(an_unknown_write_that_comes_and_goes_is_bad, begin),
         cmocka_unit_test_setup(a_write_that_surely_had_no_effect_is_never_seen, begin),
