@@ -14,7 +14,7 @@ enum loss_cause {
     LOSS_LOCK_REVOKED,     /* the data would overwrite that of the lock's next holder */
     LOSS_UNLOCK_FAILED,    /* the same, after an unlock that has reported the error */
     LOSS_FILE_REPLACED,    /* another client has replaced or deleted the file */
-    LOSS_OVERWRITE_FAILED, /* a failed atomic overwrite leaves the old contents */
+    LOSS_OVERWRITE_FAILED, /* a write of an atomic overwrite, or a truncate(2), has failed */
     LOSS_UNSTORABLE,       /* its blocks have expired or are corrupt, or the nodes reject it */
     LOSS_QUEUE_FULL,
     LOSS_EXIT,  /* kvfs had to exit */

@@ -31,6 +31,7 @@ void batch_free(struct batch *b)
     extents_fini(&b->unstaged.extents);
     pinned_unref(b->buffer);
     write_resume_fini(&b->resume);
+    buf_fini(&b->dropped_mtimes);
     free(b);
 }
 
@@ -99,6 +100,26 @@ void batch_truncate(struct batch *b, uint64_t size)
     extents_truncate(&b->unstaged.extents, size);
     b->keep = MIN(b->keep, size);
     b->size = size;
+}
+
+void batch_supersede(struct batch *b, const struct batch *dropped)
+{
+    struct attr_change attrs = dropped->attrs;
+
+    attr_change_add(&attrs, &b->attrs);
+    b->attrs = attrs;
+    buf_add_span(&b->dropped_mtimes, buf_span(&dropped->dropped_mtimes));
+    if (write_resume_has_begun(&dropped->resume))
+        buf_u64(&b->dropped_mtimes, (uint64_t)dropped->drafted.mtime_ns);
+}
+
+bool batch_has_superseded(const struct batch *b, const struct meta *now)
+{
+    for (struct cursor c = cursor_of(buf_span(&b->dropped_mtimes)); cursor_left(&c) > 0;) {
+        if (cursor_u64(&c) == (uint64_t)now->mtime_ns)
+            return true;
+    }
+    return false;
 }
 
 struct unstaged batch_take_unstaged(struct batch *b)

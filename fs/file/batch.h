@@ -21,7 +21,7 @@ enum batch_kind {
 
 enum batch_policy {
     BATCH_WRITE_BACK, /* committed in the background */
-    BATCH_WITHHELD,   /* committed only by a flush, and discarded if the last one fails */
+    BATCH_WITHHELD,   /* committed only by a flush, and not at all if a write has failed */
     BATCH_QUEUED,     /* its writers are gone: retried until somebody replaces the file */
 };
 
@@ -57,6 +57,8 @@ struct batch {
     uint64_t refused_end;       /* ... until a later one reaches this offset */
     struct write_resume resume; /* of its commits */
     struct meta drafted;        /* the attributes that the latest attempt wrote */
+    struct buf dropped_mtimes;  /* see batch_supersede(); each by buf_u64() */
+    bool is_bare_truncate;      /* its only change is a truncate(2), which reports a failure */
 };
 
 struct batch *batch_new(enum batch_kind kind, uint64_t below); /* NULL: out of memory */
@@ -67,6 +69,13 @@ int batch_write(struct batch *b, uint64_t *offset, struct span *data);
 /* Maps a range to zeros, or to a pinned value on the replicas. 0 or -ENOMEM. */
 int batch_put(struct batch *b, struct extent e);
 void batch_truncate(struct batch *b, uint64_t size);
+/*
+ * Prepares a REPLACE batch for the dropping of an earlier one. It takes over the attributes, and
+ * remembers the version that a failed commit of that batch may yet produce.
+ */
+void batch_supersede(struct batch *b, const struct batch *dropped);
+/* True if `now` is such a version. */
+bool batch_has_superseded(const struct batch *b, const struct meta *now);
 /* Hands the unstaged data to the caller. It stays part of the batch, and of b->memory. */
 struct unstaged batch_take_unstaged(struct batch *b);
 /* True if the unstaged data is in runs so short that staging would mostly send partial blocks. */

@@ -70,6 +70,8 @@ static bool is_overwritten(const struct commit *c, const struct found *cur)
 {
     const struct meta *base = &c->base.meta, *now = &cur->meta;
 
+    if (batch_has_superseded(c->batch, now))
+        return false;
     if (c->batch->kind == BATCH_REPLACE && now->value_id != base->value_id)
         return true;
     if (c->write.state == INODE_NEW)
@@ -135,6 +137,18 @@ static void count_usage_locked(const struct commit *c, const struct meta *now)
     space_hold_commit(c->file->fs->space, &c->file->room, &change);
 }
 
+/*
+ * A resumed commit may learn that it was applied long ago, and overwritten since. The queued rest
+ * of its contents must not patch the other client's.
+ */
+static bool has_obsolete_rest_locked(const struct commit *c, const struct meta *now)
+{
+    const struct file *f = c->file;
+
+    return c->batch->kind == BATCH_REPLACE && now->mtime_ns != c->batch->drafted.mtime_ns &&
+           file_n_queued_locked(f) > 1 && f->batches[1]->kind != BATCH_APPEND;
+}
+
 /* Replaces the oldest batch and the base by the version that includes both, if that is known. */
 static void succeed_locked(struct commit *c, const struct write_result *res, struct found *now)
 {
@@ -148,6 +162,8 @@ static void succeed_locked(struct commit *c, const struct write_result *res, str
         now->meta.mtime_ns = c->batch->drafted.mtime_ns;
         now->meta.value_id = 0;
     }
+    if (has_obsolete_rest_locked(c, &now->meta))
+        failure_discard_locked(f, 1, file_n_queued_locked(f) - 1, LOSS_FILE_REPLACED, -ESTALE);
     if (c->write.state == INODE_NEW && !list_empty(&f->handles))
         f->ino_alias = c->write.file.meta.ino;
     f->committed_serial = c->batch->serial;

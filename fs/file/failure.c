@@ -164,38 +164,71 @@ int file_take_loss(struct handle *h, enum loss_report by)
 
 /* --- deciding --- */
 
+/* True for an overwrite that lacks a write, or a truncation whose caller has got the error. */
+static bool has_failed(const struct batch *b)
+{
+    return b->policy == BATCH_WITHHELD && (b->write_err < 0 || b->is_bare_truncate);
+}
+
+/* Returns the index of the latest REPLACE among the oldest n batches, or 0. */
+static unsigned find_replace_locked(const struct file *f, unsigned n)
+{
+    while (n > 0 && f->batches[n - 1]->kind != BATCH_REPLACE)
+        n--;
+    return n > 0 ? n - 1 : 0;
+}
+
+bool failure_queue_locked(struct file *f)
+{
+    unsigned n = 0, replace;
+
+    if (!writeback_enqueue_locked(f))
+        return false;
+    while (n < f->n_batches && !has_failed(f->batches[n]))
+        f->batches[n++]->policy = BATCH_QUEUED;
+    replace = find_replace_locked(f, n);
+    if (replace > 0) {
+        file_supersede_locked(f, f->commit != NULL, replace);
+        (void)writeback_enqueue_locked(f); /* its share has shrunk */
+    }
+    return true;
+}
+
 void failure_abandon_locked(struct file *f, int err)
 {
-    unsigned n = file_n_queued_locked(f);
     enum loss_cause cause = LOSS_OVERWRITE_FAILED;
+    unsigned n;
 
-    if (is_final(err)) {
+    if (is_final(err))
         cause = failure_cause_locked(f, err);
-    } else if (writeback_enqueue_locked(f)) {
-        while (n < f->n_batches && f->batches[n]->policy != BATCH_WITHHELD)
-            f->batches[n++]->policy = BATCH_QUEUED;
-    } else {
+    else if (!failure_queue_locked(f))
         cause = LOSS_QUEUE_FULL;
-    }
+    n = file_n_queued_locked(f);
     if (n == 0 && f->commit != NULL)
         n = 1; /* that batch is decided when its commit has ended */
     failure_discard_locked(f, n, f->n_batches - n, cause, err);
     writeback_update_locked(f->fs, f);
 }
 
-/* The oldest batch is obsolete, because the file was truncated during its commit. */
-static void skip_truncated_locked(struct file *f)
+/*
+ * True if the truncation b obsoletes the batches below it, whose commit has failed. Queued data
+ * stays while that overwrite may fail, unless it keeps the truncation from freeing a full disk.
+ */
+static bool may_skip_to_locked(const struct file *f, const struct batch *b, enum commit_cause cause)
 {
-    attr_change_add(&f->batches[0]->attrs, &f->batches[1]->attrs);
-    f->batches[1]->attrs = f->batches[0]->attrs;
-    file_drop_batches_locked(f->fs, f, 0, 1);
-    f->failure.err = 0;
-    f->failure.reported = false;
+    bool is_queued = f->batches[0]->policy == BATCH_QUEUED;
+    int err = f->failure.err;
+
+    if (err == -ENOLCK || (is_queued && is_final(err))) /* they are lost in any case */
+        return f->failure.overwritten && b->policy != BATCH_QUEUED;
+    if (is_queued && b->policy == BATCH_WITHHELD)
+        return cause == COMMIT_FLUSH && err == -ENOSPC && batch_is_blank(b) && b->write_err == 0;
+    return cause != COMMIT_FLUSH;
 }
 
 bool failure_handle_locked(struct file *f, enum commit_cause cause)
 {
-    unsigned n_queued = file_n_queued_locked(f);
+    unsigned n_queued = file_n_queued_locked(f), replace = find_replace_locked(f, f->n_batches);
     int err = f->failure.err;
 
     assert(err < 0 && f->commit == NULL);
@@ -203,15 +236,17 @@ bool failure_handle_locked(struct file *f, enum commit_cause cause)
         f->failure.err = 0;
         return false;
     }
+    if (replace > 0 && may_skip_to_locked(f, f->batches[replace], cause)) {
+        file_supersede_locked(f, 0, replace);
+        f->failure.err = 0;
+        f->failure.reported = false;
+        return false;
+    }
     if (err == -ENOLCK || (n_queued > 0 && is_final(err))) {
         failure_discard_locked(f, 0, err == -ENOLCK ? 1 : n_queued, failure_cause_locked(f, err),
                                err);
         if (n_queued > 0 && f->n_batches > 0) /* a later writer's flush goes on */
             f->failure = (struct failure){.n_flushes = f->failure.n_flushes};
-        return false;
-    }
-    if (f->n_batches > 1 && f->batches[1]->kind == BATCH_REPLACE && cause != COMMIT_FLUSH) {
-        skip_truncated_locked(f);
         return false;
     }
     if (file_users_locked(f).n_writers == 0)

@@ -96,6 +96,13 @@ void file_drop_batches_locked(struct fs *fs, struct file *f, unsigned first, uns
     writeback_update_locked(fs, f);
 }
 
+void file_supersede_locked(struct file *f, unsigned first, unsigned index)
+{
+    for (unsigned i = index; i-- > first;)
+        batch_supersede(f->batches[index], f->batches[i]);
+    file_drop_batches_locked(f->fs, f, first, index - first);
+}
+
 /* --- the view --- */
 
 struct users file_users_locked(const struct file *f)

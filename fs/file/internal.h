@@ -118,6 +118,8 @@ struct meta file_meta_locked(const struct file *f);
 uint64_t file_st_ino_locked(const struct file *f);
 /* Frees n batches from index `first` on. The caller holds a reference to f. */
 void file_drop_batches_locked(struct fs *fs, struct file *f, unsigned first, unsigned n);
+/* Frees the batches from index `first` up to the REPLACE batch at `index`, which obsoletes them. */
+void file_supersede_locked(struct file *f, unsigned first, unsigned index);
 /* Wait briefly for f->changed; for FILE_IDLE; for the end of FILE_HELD. Unlock. 0 or -EINTR. */
 int file_wait_locked(struct caller *who, struct file *f);
 int file_wait_idle_locked(struct caller *who, struct file *f);
@@ -225,6 +227,8 @@ enum loss_cause failure_cause_locked(const struct file *f, int err); /* err is n
 void failure_crash_locked(struct file *f);
 /* Call when a commit has failed. False: its batch is gone, so the next commit need not wait. */
 bool failure_handle_locked(struct file *f, enum commit_cause cause);
+/* Queues all that precedes a failed overwrite. False: the queue has no room. */
+bool failure_queue_locked(struct file *f);
 /* Queues or discards what the last writer could not store because of err. */
 void failure_abandon_locked(struct file *f, int err);
 
@@ -254,5 +258,7 @@ bool writeback_is_over_budget(const struct writeback *wb);
 bool writeback_has_room_for_pages(const struct writeback *wb);
 enum overwrite_mode writeback_overwrite_mode(const struct writeback *wb);
 int file_flush_locked(struct fs *fs, struct caller *who, struct file *f); /* unlocks */
+/* The same for the oldest n batches. */
+int file_flush_oldest_locked(struct fs *fs, struct caller *who, struct file *f, unsigned n);
 
 #endif

@@ -118,10 +118,14 @@ static int flush_files(struct fs *fs, struct caller *who)
     int result = all.err;
 
     for (struct file *f; (f = file_next(&all)) != NULL;) {
+        unsigned n;
+
         pthread_mutex_lock(&f->lock);
-        if (has_drained(result) && f->n_batches > 0 &&
-            f->batches[f->n_batches - 1]->policy != BATCH_WITHHELD) {
-            int err = file_flush_locked(fs, who, f);
+        n = f->n_batches;
+        if (n > 0 && f->batches[n - 1]->policy == BATCH_WITHHELD)
+            n = file_n_queued_locked(f);
+        if (has_drained(result) && n > 0) {
+            int err = file_flush_oldest_locked(fs, who, f, n);
 
             result = err < 0 ? err : result;
         }

@@ -47,17 +47,27 @@ void room_update_locked(struct file *f)
 
 void room_note_write_locked(struct file *f, uint64_t end, int err)
 {
-    struct batch *top = f->n_batches > 0 ? f->batches[f->n_batches - 1] : NULL;
+    struct batch *b = NULL;
 
-    if (top == NULL || commit_has_sealed_locked(f, top) || err == -EINTR)
+    /* It is not the top batch if a failed flush has sealed it. */
+    for (unsigned i = 0; i < f->n_batches; i++)
+        b = f->batches[i]->policy == BATCH_WITHHELD ? f->batches[i] : b;
+    if (b == NULL)
         return;
     if (err < 0) {
-        top->write_err = err;
-        top->refused_end = max_u64(top->refused_end, end);
-    } else if (end >= top->refused_end) {
-        top->write_err = 0;
-        top->refused_end = 0;
+        b->write_err = err == -EINTR ? -EIO : err; /* programs would repeat the fsync for ever */
+        b->refused_end = max_u64(b->refused_end, end);
+    } else if (end >= b->refused_end) {
+        b->write_err = 0;
+        b->refused_end = 0;
     }
+}
+
+void file_note_failed_write(struct file *f, uint64_t end, int err)
+{
+    pthread_mutex_lock(&f->lock);
+    room_note_write_locked(f, end, err);
+    pthread_mutex_unlock(&f->lock);
 }
 
 static int check_growth(struct caller *who, struct file *f, struct span key, struct room_request r)
@@ -119,10 +129,7 @@ int file_check_room(struct fs *fs, struct caller *who, struct file *f, struct ro
     if (err == 0)
         err = space_check_disks(fs->space, who, buf_span(&key), r.disk_len);
     buf_fini(&key);
-    if (err < 0 && r.use != ROOM_TO_ALLOCATE) {
-        pthread_mutex_lock(&f->lock);
-        room_note_write_locked(f, r.offset + r.length, err);
-        pthread_mutex_unlock(&f->lock);
-    }
+    if (err < 0 && r.use != ROOM_TO_ALLOCATE)
+        file_note_failed_write(f, r.offset + r.length, err);
     return err;
 }

@@ -46,6 +46,7 @@ static void changed_locked(struct fs *fs, const struct caller *who, struct file 
 
     ch.mtime_ns = ch.ctime_ns = attr_now_ns();
     attr_change_add(&f->batches[f->n_batches - 1]->attrs, &ch);
+    f->batches[f->n_batches - 1]->is_bare_truncate = false;
     guard_batch_locked(who, f);
     f->failure.reported = false;
     writeback_update_locked(fs, f);
@@ -106,9 +107,21 @@ static int batch_for_locked(struct fs *fs, struct caller *who, struct file *f, e
     return err;
 }
 
+/* Returns how many batches hold the old contents, which must outlast an overwrite that fails. */
+static unsigned keep_old_contents_locked(struct file *f)
+{
+    if (inode_is_gone(f->entry.inode))
+        return 0;
+    /* A close returns before its RELEASE has queued the data. */
+    if (f->n_batches > 0 && f->failure.reported && failure_is_temporary(f->failure.err))
+        (void)failure_queue_locked(f);
+    return MIN(file_n_queued_locked(f), BATCHES_MAX - 1);
+}
+
 int file_empty_locked(struct fs *fs, const struct caller *who, struct file *f)
 {
-    unsigned n_busy = f->commit != NULL;
+    bool is_atomic = writeback_overwrite_mode(fs->writeback) == OVERWRITE_ATOMIC;
+    unsigned n_kept = 0;
     int err = check_term(fs, who);
     struct batch *b;
 
@@ -117,10 +130,13 @@ int file_empty_locked(struct fs *fs, const struct caller *who, struct file *f)
     b = batch_new(BATCH_REPLACE, 0);
     if (b == NULL)
         return -ENOMEM;
-    for (unsigned i = n_busy; i < f->n_batches; i++)
-        attr_change_add(&b->attrs, &f->batches[i]->attrs);
-    file_drop_batches_locked(fs, f, n_busy, f->n_batches - n_busy);
-    if (file_size_locked(f) > 0 && writeback_overwrite_mode(fs->writeback) == OVERWRITE_ATOMIC)
+    if (is_atomic)
+        n_kept = keep_old_contents_locked(f);
+    n_kept = MAX(n_kept, f->commit != NULL);
+    for (unsigned i = f->n_batches; i-- > n_kept;)
+        batch_supersede(b, f->batches[i]);
+    file_drop_batches_locked(fs, f, n_kept, f->n_batches - n_kept);
+    if (is_atomic && file_size_locked(f) > 0)
         b->policy = BATCH_WITHHELD;
     if (fs->losses.n > 0) /* what was lost earlier would be gone now anyway */
         (void)losses_take(&fs->losses, file_st_ino_locked(f));
@@ -229,10 +245,10 @@ int file_write(struct fs *fs, struct caller *who, struct file *f, uint64_t off, 
 
     pthread_mutex_lock(&f->lock);
     start = append ? file_size_locked(f) : off;
+    if (err == 0 && too_large(fs, start, data.len))
+        err = -EFBIG;
     if (err < 0) {
         room_note_write_locked(f, start + data.len, err);
-    } else if (too_large(fs, start, data.len)) {
-        err = -EFBIG;
     } else {
         writeback_begin_write_locked(who, f);
         err = throttle_locked(fs, who, f);
@@ -285,15 +301,14 @@ int file_splice(struct fs *fs, struct caller *who, struct file *f, struct extent
     struct batch *b;
     int err = too_large(fs, e.offset, e.length) ? -EFBIG : file_begin_change(fs, who, f);
 
-    if (err < 0)
-        return err;
     pthread_mutex_lock(&f->lock);
-    err = batch_for_locked(fs, who, f, BATCH_PATCH, &b);
+    if (err == 0)
+        err = batch_for_locked(fs, who, f, BATCH_PATCH, &b);
     if (err == 0) {
         err = batch_put(b, e);
-        room_note_write_locked(f, extent_end(&e), err);
         changed_locked(fs, who, f);
     }
+    room_note_write_locked(f, extent_end(&e), err);
     if (err == 0)
         err = order_bound_locked(who, f);
     pthread_mutex_unlock(&f->lock);
@@ -315,8 +330,10 @@ int file_truncate(struct fs *fs, struct caller *who, struct file *f, uint64_t si
         kernel_truncated(fs->inodes, f->entry.inode, size);
         changed_locked(fs, who, f);
     }
-    if (err == 0 && withhold)
+    if (err == 0 && withhold) {
         f->batches[0]->policy = BATCH_WITHHELD;
+        f->batches[0]->is_bare_truncate = true;
+    }
     pthread_mutex_unlock(&f->lock);
     return err;
 }

@@ -387,9 +387,10 @@ static uint32_t timeout_left_ms(const struct writeback *wb, uint64_t begun_us)
     return wb->opts.timeout_ms - (uint32_t)spent_ms;
 }
 
-int file_flush_locked(struct fs *fs, struct caller *who, struct file *f)
+int file_flush_oldest_locked(struct fs *fs, struct caller *who, struct file *f, unsigned n)
 {
-    uint64_t serial = f->last_serial, begun_us = clock_now_us();
+    uint64_t serial = n < f->n_batches ? f->batches[n - 1]->serial : f->last_serial;
+    uint64_t begun_us = clock_now_us();
     unsigned n_flushes = f->failure.n_flushes;
     struct inode *in = f->entry.inode;
     int err = 0;
@@ -421,6 +422,11 @@ int file_flush_locked(struct fs *fs, struct caller *who, struct file *f)
     if (f->n_batches == 0)
         f->fresh = false;
     return err;
+}
+
+int file_flush_locked(struct fs *fs, struct caller *who, struct file *f)
+{
+    return file_flush_oldest_locked(fs, who, f, f->n_batches);
 }
 
 int file_flush(struct fs *fs, struct caller *who, struct file *f)

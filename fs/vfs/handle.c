@@ -294,6 +294,8 @@ int fs_copy_range(struct fs *fs, struct caller *who, struct handle *from, uint64
         got = copy_some(fs, who, from, from_off + n, to, to_off + n, len - n);
         n += (uint64_t)MAX(got, 0);
     }
+    if (got < 0) /* also if it is the source that has failed */
+        file_note_failed_write(to->file, to_off + n + 1, got);
     return got < 0 && n == 0 ? got : end_copy(fs, who, to, to_off, n, done);
 }
 

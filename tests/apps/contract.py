@@ -25,7 +25,6 @@ class Discard(enum.Enum):
     """The reasons for which the mount may drop accepted data in these scenarios, as its log names them."""
 
     LOCK_REVOKED = "lock-revoked"
-    FAILED_OVERWRITE = "overwrite-failed"
     CRASH = "crash"
 
 
@@ -39,10 +38,9 @@ def may_see_errors(application, mode, kind):
     return kind is Kind.LOCKS_TAKEN and (application.lock_file is not None or makes_barriers)
 
 
-def allowed_discards(application, mode, kind):
+def allowed_discards(application, kind):
     possible = {
         Discard.LOCK_REVOKED: kind is Kind.LOCKS_TAKEN,
-        Discard.FAILED_OVERWRITE: mode == "default" and kind in (Kind.OUTAGE, Kind.LOCKS_TAKEN),
         Discard.CRASH: kind is Kind.CRASH,
     }
     return [reason for reason in application.discards if possible[reason]]

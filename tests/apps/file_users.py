@@ -116,7 +116,6 @@ class ShellJob(Application):
 
 class ShellOverwrite(ShellJob):
     name = "shell_overwrite"
-    discards = Discard.FAILED_OVERWRITE, Discard.CRASH
 
     @classmethod
     def prepare(cls, template):

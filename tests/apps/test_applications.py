@@ -85,7 +85,7 @@ def is_excused(scenario, application, n):
     if not application.syncs and contract.may_lose_unsynced(scenario.mode, scenario.event.kind):
         return True
     return any(contract.is_logged(reason, scenario.key_of(application.path_of(n)), scenario.mount.log())
-               for reason in contract.allowed_discards(application, scenario.mode, scenario.event.kind))
+               for reason in contract.allowed_discards(application, scenario.event.kind))
 
 
 @pytest.mark.parametrize("application", APPLICATIONS, ids=lambda application: application.name)

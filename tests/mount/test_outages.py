@@ -11,6 +11,7 @@ import pytest
 
 from kvtest import not_on, soon, wait_until
 from outages import await_calls, error_of, opened, outage, proceed, program
+from quotas import set_quota
 
 LIMIT_S = 60
 TIMEOUT = "timeout=1"
@@ -147,6 +148,58 @@ def test_a_discard_that_nobody_saw_fails_the_next_fsync_once(cluster, make_mount
     assert "cause=file-replaced" in m.log()
     later = opened(stack, m.path / "f")
     assert [error_of(os.fsync, later) for _ in range(2)] == [errno.ESTALE, 0]
+
+
+def test_a_shell_that_overwrites_in_an_outage_loses_nothing(cluster, make_mount, stack):
+    m = make_mount(TIMEOUT)
+    scripts = {"plain": "echo new", "linked": "echo new", "killed": "echo new; kill -KILL $$",
+               "children": "/bin/true; /bin/echo -n ne; echo w", "empty": ":"}
+    for name in scripts:
+        (m.path / name).write_text("the old contents")
+    os.link(m.path / "linked", m.path / "link")
+    shells = [stack.enter_context(subprocess.Popen(["bash", "-c", f"exec >{name}; echo >&2; read; {script}"],
+                                                   cwd=m.path, stdin=subprocess.PIPE, stderr=subprocess.PIPE))
+              for name, script in scripts.items()]
+    assert [p.stderr.readline() for p in shells] == [b"\n"] * len(shells)
+    with outage(cluster):
+        for p in shells:
+            p.communicate(b"\n", LIMIT_S)
+        soon(lambda: m.status()["files"]["n_queued"], len(shells))
+    soon(lambda: m.status()["files"]["n_queued"], 0)
+    want = dict.fromkeys([*scripts, "link"], b"new\n") | {"empty": b""}
+    assert {name: stored(cluster, name) for name in want} == want
+    assert m.status()["files"]["n_discards"] == 0
+
+
+def test_the_later_of_two_overwrites_in_an_outage_wins(cluster, make_mount, stack):
+    m = make_mount(TIMEOUT)
+    (m.path / "f").write_text("old")
+    first, second = opened(stack, m.path / "f", "wb"), opened(stack, m.path / "f")
+    with outage(cluster):
+        first.write(b"the first")
+        assert error_of(first.close) == errno.EHOSTDOWN
+        second.truncate(0)
+        second.write(b"second")
+        assert error_of(second.close) == errno.EHOSTDOWN
+    soon(lambda: m.status()["files"]["n_dirty"], 0)
+    assert stored(cluster, "f") == b"second"
+
+
+def test_a_write_that_is_refused_after_a_failed_close_leaves_the_old_contents(cluster, make_mount, stack):
+    m = make_mount(TIMEOUT)
+    (m.path / "team").mkdir()
+    (m.path / "team/f").write_text("old")
+    set_quota(cluster, "team/", "--bytes=8")
+    os.statvfs(m.path / "team")
+    f = opened(stack, m.path / "team/f", "wb")
+    cluster.kill9()
+    assert error_of(os.fsync, f) == errno.EHOSTDOWN
+    assert error_of(f.write, b"much too long") == errno.EDQUOT
+    assert error_of(f.close) == errno.EDQUOT
+    soon(lambda: m.status()["files"]["n_dirty"], 0)
+    assert "cause=overwrite-failed" in m.log()
+    cluster.start()
+    assert stored(cluster, "team/f") == b"old"
 
 
 def test_after_a_revocation_a_guarded_file_fails_until_the_unlock(make_mount, stack):

@@ -128,22 +128,22 @@ with Claims() as t, Cluster() as c:
 
     old = version_bytes("old", 200_000)
     modes = {"created": "wb", "appended": "ab", "patched": "r+b", "overwritten": "wb", "replaced": "r+b",
-             "deleted": "ab", "created-twice": "wb"}
+             "deleted": "ab", "created-twice": "wb", "overwritten-twice": "wb"}
     for name in modes.keys() - {"created", "created-twice"}:
         (m / name).write_bytes(old)
     files = {name: open(m / name, mode, buffering=0) for name, mode in modes.items()}
     c.kill9(2, 3)
 
-    with t.claim("without a quorum close fails, and .kvfs/status shows the queue, which has no truncating overwrite"):
+    with t.claim("without a quorum close fails, and .kvfs/status shows the queue"):
         for f in files.values():
             f.write(b"new")
         eq({name: close_error(f) for name, f in files.items()}, dict.fromkeys(files, errno.EHOSTDOWN))
-        soon(lambda: unstored(mount), files.keys() - {"overwritten"})
-        soon(lambda: mount.status()["files"]["n_queued"], len(files) - 1)
+        soon(lambda: unstored(mount), set(files))
+        soon(lambda: mount.status()["files"]["n_queued"], len(files))
 
     mount.sigstop()
     c.start(2, 3)
-    for name in "replaced", "created-twice":
+    for name in "replaced", "created-twice", "overwritten-twice":
         c.http("PUT", f"/kv/{name}", b"by another")
     c.http("DELETE", "/kv/deleted")
     mount.sigcont()
@@ -156,10 +156,11 @@ with Claims() as t, Cluster() as c:
     with t.claim("queued data does not touch a file that was replaced or deleted since"):
         eq([stored(name) for name in ("replaced", "created-twice", "deleted")], [b"by another", b"by another", 404])
         eq((m / "replaced").read_bytes(), b"by another")
+        eq(stored("overwritten-twice"), b"by another")
 
-    with t.claim("a truncating overwrite whose close failed leaves the old value"):
-        eq(stored("overwritten"), old)
-        eq((m / "overwritten").read_bytes(), old)
+    with t.claim("a truncating overwrite whose close failed is stored whole"):
+        eq(stored("overwritten"), b"new")
+        eq((m / "overwritten").read_bytes(), b"new")
 
     with t.claim("the queue holds 64 MiB at most, and what does not fit is logged and dropped"):
         data = version_bytes("bounded", 3 * MIB)

@@ -11,6 +11,7 @@
 #include <cmocka.h>
 
 #include "common/base/hash.h"
+#include "fs/core/core.h"
 #include "fs/vfs/report.h"
 
 #define MIB ((size_t)1 << 20)
@@ -199,13 +200,13 @@ static void write_back_stores_all_but_an_overwrite(void **state)
     assert_false(fake_cluster_run_delayed(w->cluster));
 }
 
-static void a_failed_close_is_retried_unless_it_overwrites_or_was_overwritten(void **state)
+static void a_failed_close_is_retried_unless_the_file_was_overwritten(void **state)
 {
     static const struct {
         int flags;
         const char *theirs, *result;
-    } cases[] = {
-        {O_APPEND, NULL, "old+"}, {0, NULL, "+ld"}, {O_APPEND, "x", "x"}, {O_TRUNC, NULL, "old"}};
+    } cases[] = {{O_APPEND, NULL, "old+"}, {0, NULL, "+ld"},    {O_APPEND, "x", "x"},
+                 {O_TRUNC, NULL, "+"},     {O_TRUNC, "x", "x"}, {O_TRUNC, "old", "old"}};
     struct world *w = *state;
 
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
@@ -215,7 +216,7 @@ static void a_failed_close_is_retried_unless_it_overwrites_or_was_overwritten(vo
         h = mounted_open(&w->a, "f", O_WRONLY | cases[i].flags, NULL);
         mounted_write(&w->a, h, 0, "+");
         close_in_outage(w, h);
-        assert_int_equal(n_queued(&w->a), cases[i].flags != O_TRUNC);
+        assert_int_equal(n_queued(&w->a), 1);
         if (cases[i].theirs != NULL)
             mounted_put(&w->b, "f", cases[i].theirs);
         pass_time(w);
@@ -253,6 +254,218 @@ static void an_overwrite_that_exceeded_the_dirty_limit_in_an_outage_is_not_publi
     fake_cluster_heal(w->cluster);
     assert_int_equal(fs_flush(w->a.fs, &w->a.root, h), -EHOSTDOWN);
     assert_true(holds(w, "old"));
+}
+
+/* --- queued overwrites --- */
+
+static struct handle *overwrite_with(struct world *w, const char *text)
+{
+    struct handle *h = mounted_open(&w->a, "f", O_WRONLY | O_TRUNC, NULL);
+
+    if (text != NULL)
+        mounted_write(&w->a, h, 0, text);
+    return h;
+}
+
+/* applied: the commit takes effect, but the mount is not told. */
+static void fail_fsync(struct world *w, struct handle *h, int err, bool applied)
+{
+    fake_cluster_fail(w->cluster, 0, err, true, applied);
+    assert_int_equal(fs_fsync(w->a.fs, &w->a.root, h), err);
+    fake_cluster_heal(w->cluster);
+}
+
+static void fail_close(struct world *w, struct handle *h, int err, bool applied)
+{
+    fail_fsync(w, h, err, applied);
+    assert_int_equal(fs_release(w->a.fs, &w->a.root, h), err);
+}
+
+/* Writes in an outage until the file may take no more memory. */
+static void fail_write(struct world *w, struct handle *h)
+{
+    for (size_t n = 0; n <= DIRTY_FILE_MAX; n += MIB) {
+        int err;
+
+        fake_cluster_fail(w->cluster, 0, -EHOSTDOWN, true, false);
+        err = write_noise(&w->a, h, 0, MIB);
+        fake_cluster_heal(w->cluster);
+        if (err == -EHOSTDOWN)
+            return;
+    }
+    fail();
+}
+
+static void assert_settles(struct world *w, const char *text, uint64_t n_discards)
+{
+    for (int i = 0; i < 10 && n_queued(&w->a) > 0; i++)
+        pass_time(w);
+    assert_int_equal(n_queued(&w->a), 0);
+    assert_true(holds(w, text));
+    assert_int_equal(w->a.fs->losses.n, n_discards);
+}
+
+static void an_overwrite_is_queued_after_any_refusal_and_shows_on_its_mount(void **state)
+{
+    static const int errors[] = {-ENOSPC, -EDQUOT, -EACCES, -EROFS};
+    struct world *w = *state;
+
+    for (size_t i = 0; i < sizeof(errors) / sizeof(errors[0]); i++) {
+        struct handle *reader;
+
+        mounted_put(&w->b, "f", "the old");
+        fail_close(w, overwrite_with(w, "new"), errors[i], false);
+        reader = mounted_open(&w->a, "f", O_RDONLY, NULL);
+        assert_true(reads(&w->a, reader, 0, 100, span_str("new")));
+        mounted_close(&w->a, reader);
+        assert_true(holds(w, "the old"));
+        assert_settles(w, "new", 0);
+    }
+}
+
+static void a_truncating_open_without_writes_is_queued(void **state)
+{
+    struct world *w = *state;
+
+    mounted_put(&w->b, "f", "old");
+    fail_close(w, overwrite_with(w, NULL), -EHOSTDOWN, false);
+    assert_settles(w, "", 0);
+}
+
+static void a_failed_truncate_is_not_queued(void **state)
+{
+    struct world *w = *state;
+
+    mounted_put(&w->b, "f", "old");
+    for (unsigned size = 0; size < 2; size++) {
+        struct handle *h = mounted_open(&w->a, "f", O_WRONLY, NULL);
+
+        assert_int_equal(file_truncate(w->a.fs, &w->a.root, h->file, size, true), 0);
+        fail_close(w, h, -EHOSTDOWN, false);
+        assert_settles(w, "old", size + 1);
+    }
+}
+
+static void a_write_that_fails_after_a_failed_flush_leaves_the_old_contents(void **state)
+{
+    struct world *w = *state;
+    struct handle *h;
+
+    mounted_put(&w->b, "f", "old");
+    h = overwrite_with(w, NULL);
+    fail_fsync(w, h, -EHOSTDOWN, false);
+    fail_write(w, h);
+    close_in_outage(w, h);
+    assert_settles(w, "old", 1);
+}
+
+static void an_overwrite_that_is_too_large_leaves_the_old_contents(void **state)
+{
+    struct world *w = *state;
+    struct handle *h;
+
+    mounted_put(&w->b, "f", "old");
+    h = overwrite_with(w, "new");
+    assert_int_equal(write_noise(&w->a, h, MOUNTS_VALUE_MAX, 1), -EFBIG);
+    assert_int_equal(fs_release(w->a.fs, &w->a.root, h), -EFBIG);
+    assert_settles(w, "old", 1);
+}
+
+static void a_copy_whose_source_fails_leaves_the_old_contents(void **state)
+{
+    struct world *w = *state;
+    struct handle *from = mounted_create(&w->b, "source", 0644, 0, NULL), *to;
+    uint64_t n;
+
+    assert_int_equal(write_noise(&w->b, from, 0, 2 * MIB), 0);
+    mounted_close(&w->b, from);
+    mounted_put(&w->b, "f", "old");
+    from = mounted_open(&w->a, "source", O_RDONLY, NULL);
+    to = overwrite_with(w, NULL);
+    fake_cluster_fail(w->cluster, 0, -EHOSTDOWN, true, false);
+    assert_int_equal(fs_copy_range(w->a.fs, &w->a.root, from, 1, to, 0, MIB, &n), -EHOSTDOWN);
+    fail_close(w, to, -EHOSTDOWN, false);
+    assert_settles(w, "old", 1);
+}
+
+static void the_last_of_many_queued_overwrites_wins(void **state)
+{
+    struct world *w = *state;
+    char text[16];
+
+    for (unsigned applied = 0; applied < 20; applied += 3) {
+        mounted_put(&w->b, "f", "old");
+        for (unsigned i = 0; i < 20; i++) {
+            (void)snprintf(text, sizeof(text), "%u", i);
+            fail_close(w, overwrite_with(w, text), -EHOSTDOWN, i == applied);
+        }
+        assert_settles(w, "19", 0);
+    }
+}
+
+static void a_failed_overwrite_leaves_the_queued_one_before_it(void **state)
+{
+    struct world *w = *state;
+
+    for (unsigned late_release = 0; late_release < 2; late_release++) {
+        struct handle *first, *second;
+
+        mounted_put(&w->b, "f", "old");
+        first = overwrite_with(w, "first");
+        fail_fsync(w, first, -EHOSTDOWN, false);
+        if (!late_release)
+            (void)fs_release(w->a.fs, &w->a.root, first);
+        second = overwrite_with(w, "second");
+        if (late_release)
+            (void)fs_release(w->a.fs, &w->a.root, first);
+        fake_cluster_fail(w->cluster, 0, -EHOSTDOWN, true, false);
+        pass_time(w);
+        fail_write(w, second);
+        close_in_outage(w, second);
+        assert_settles(w, "first", late_release + 1);
+    }
+}
+
+static void sync_stores_a_queued_overwrite_but_not_the_unfinished_next(void **state)
+{
+    struct world *w = *state;
+
+    mounted_put(&w->b, "f", "old");
+    close_in_outage(w, overwrite_with(w, "first"));
+    (void)overwrite_with(w, "second");
+    assert_int_equal(fs_sync(w->a.fs, &w->a.root), 0);
+    assert_true(holds(w, "first"));
+}
+
+static void queued_data_does_not_block_a_truncation_on_full_disks(void **state)
+{
+    struct world *w = *state;
+    struct handle *h;
+
+    mounted_put(&w->b, "f", "old");
+    fail_close(w, overwrite_with(w, "new"), -ENOSPC, false);
+    h = overwrite_with(w, NULL);
+    fake_cluster_fail(w->cluster, 0, -ENOSPC, false, false);
+    assert_int_equal(fs_fsync(w->a.fs, &w->a.root, h), 0);
+    assert_true(holds(w, ""));
+}
+
+static void the_rest_of_a_queued_overwrite_follows_unless_the_file_was_overwritten(void **state)
+{
+    struct world *w = *state;
+
+    for (unsigned theirs = 0; theirs < 2; theirs++) {
+        struct handle *h;
+
+        mounted_put(&w->b, "f", "old");
+        h = overwrite_with(w, NULL);
+        fail_fsync(w, h, -EHOSTDOWN, true);
+        mounted_write(&w->a, h, 0, "new");
+        close_in_outage(w, h);
+        if (theirs)
+            mounted_put(&w->b, "f", "theirs");
+        assert_settles(w, theirs ? "theirs" : "new", theirs);
+    }
 }
 
 /* --- costs --- */
@@ -310,9 +523,20 @@ int main(void)
         TEST(writes_of_two_mounts_to_different_bytes_merge),
         TEST(a_reader_keeps_its_generation_until_it_revalidates),
         TEST(write_back_stores_all_but_an_overwrite),
-        TEST(a_failed_close_is_retried_unless_it_overwrites_or_was_overwritten),
+        TEST(a_failed_close_is_retried_unless_the_file_was_overwritten),
         TEST(the_queue_is_bounded_and_forgets_deleted_files),
         TEST(an_overwrite_that_exceeded_the_dirty_limit_in_an_outage_is_not_published),
+        TEST(an_overwrite_is_queued_after_any_refusal_and_shows_on_its_mount),
+        TEST(a_truncating_open_without_writes_is_queued),
+        TEST(a_failed_truncate_is_not_queued),
+        TEST(a_write_that_fails_after_a_failed_flush_leaves_the_old_contents),
+        TEST(an_overwrite_that_is_too_large_leaves_the_old_contents),
+        TEST(a_copy_whose_source_fails_leaves_the_old_contents),
+        TEST(the_last_of_many_queued_overwrites_wins),
+        TEST(a_failed_overwrite_leaves_the_queued_one_before_it),
+        TEST(sync_stores_a_queued_overwrite_but_not_the_unfinished_next),
+        TEST(queued_data_does_not_block_a_truncation_on_full_disks),
+        TEST(the_rest_of_a_queued_overwrite_follows_unless_the_file_was_overwritten),
         TEST(each_byte_of_a_large_file_travels_once),
         TEST(holes_are_found_before_and_after_the_commit),
     };
