@@ -217,7 +217,7 @@ int file_write_pages(struct fs *fs, struct caller *who, struct file *f, uint64_t
                      struct span data);
 /* Writes zeros, or part of a retained pinned value, without copying. */
 int file_splice(struct fs *fs, struct caller *who, struct file *f, struct extent e);
-/* withhold: unless the file is dirty already, commit this only by a flush, and never queue it. */
+/* withhold: unless a writer has dirty data, commit this only by a flush, and never queue it. */
 int file_truncate(struct fs *fs, struct caller *who, struct file *f, uint64_t size, bool withhold);
 /* Makes the file at least `size` bytes long. It counts as written even if it is already. */
 int file_extend(struct fs *fs, struct caller *who, struct file *f, uint64_t size);

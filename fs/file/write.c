@@ -318,21 +318,24 @@ int file_splice(struct fs *fs, struct caller *who, struct file *f, struct extent
 int file_truncate(struct fs *fs, struct caller *who, struct file *f, uint64_t size, bool withhold)
 {
     struct batch *b;
+    unsigned n_queued;
     int err = too_large(fs, size, 0) ? -EFBIG : file_begin_change(fs, who, f);
 
     if (err < 0)
         return err;
     pthread_mutex_lock(&f->lock);
-    withhold = withhold && f->n_batches == 0 && file_users_locked(f).n_writers == 1;
+    n_queued = file_n_queued_locked(f);
+    withhold = withhold && f->n_batches == n_queued && file_users_locked(f).n_writers == 1;
     err = size == 0 ? file_empty_locked(fs, who, f) : batch_for_locked(fs, who, f, BATCH_PATCH, &b);
     if (err == 0 && size > 0) {
         batch_truncate(b, size);
         kernel_truncated(fs->inodes, f->entry.inode, size);
         changed_locked(fs, who, f);
     }
-    if (err == 0 && withhold) {
-        f->batches[0]->policy = BATCH_WITHHELD;
-        f->batches[0]->is_bare_truncate = true;
+    if (err == 0 && withhold && f->n_batches == n_queued + 1 &&
+        file_n_queued_locked(f) == n_queued) { /* otherwise it has replaced the queued data */
+        f->batches[n_queued]->policy = BATCH_WITHHELD;
+        f->batches[n_queued]->is_bare_truncate = true;
     }
     pthread_mutex_unlock(&f->lock);
     return err;

@@ -336,13 +336,17 @@ static void a_failed_truncate_is_not_queued(void **state)
 {
     struct world *w = *state;
 
-    mounted_put(&w->b, "f", "old");
-    for (unsigned size = 0; size < 2; size++) {
-        struct handle *h = mounted_open(&w->a, "f", O_WRONLY, NULL);
+    for (unsigned i = 0; i < 4; i++) {
+        bool after_queued = i >= 2;
+        struct handle *h;
 
-        assert_int_equal(file_truncate(w->a.fs, &w->a.root, h->file, size, true), 0);
+        mounted_put(&w->b, "f", "old");
+        if (after_queued)
+            fail_close(w, overwrite_with(w, "new"), -EROFS, false);
+        h = mounted_open(&w->a, "f", O_WRONLY, NULL);
+        assert_int_equal(file_truncate(w->a.fs, &w->a.root, h->file, i % 2, true), 0);
         fail_close(w, h, -EHOSTDOWN, false);
-        assert_settles(w, "old", size + 1);
+        assert_settles(w, after_queued ? "new" : "old", i + 1);
     }
 }
 
