@@ -1,6 +1,13 @@
 /* write_trace.c - detects whether a retried write was applied. */
 #include "common/proto/write_trace.h"
 
+#include "common/base/hash.h"
+
+uint64_t trace_generation(const struct write_trace *t)
+{
+    return hash_fmix64(t->id) | 1;
+}
+
 void trace_note_sent(struct write_trace *t, const struct record *cur, struct ballot ballot)
 {
     if (t->fate == FATE_IN_DOUBT)

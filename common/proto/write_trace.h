@@ -23,6 +23,8 @@ struct write_trace {
     bool replaces_live;   /* the last ACCEPT replaces a live record */
 };
 
+/* Returns the generation of a value that the write puts in place of another, in every attempt. */
+uint64_t trace_generation(const struct write_trace *t);
 /* Notes that an ACCEPT which replaces cur goes out. The write is in doubt from then on. */
 void trace_note_sent(struct write_trace *t, const struct record *cur, struct ballot ballot);
 /*

@@ -139,13 +139,14 @@ static void count_usage_locked(const struct commit *c, const struct meta *now)
 
 /*
  * A resumed commit may learn that it was applied long ago, and overwritten since. The queued rest
- * of its contents must not patch the other client's.
+ * of its contents must not patch the other client's. Format 1 has no generations, but only mtimes.
  */
 static bool has_obsolete_rest_locked(const struct commit *c, const struct meta *now)
 {
     const struct file *f = c->file;
 
     return c->batch->kind == BATCH_REPLACE && now->mtime_ns != c->batch->drafted.mtime_ns &&
+           !write_resume_has_made(&c->batch->resume, now->generation) &&
            file_n_queued_locked(f) > 1 && f->batches[1]->kind != BATCH_APPEND;
 }
 

@@ -151,7 +151,7 @@ static uint64_t store(struct cluster *c, struct span key, struct draft *d, struc
     record_sums(&sums, value_span(value));
     rec.version = (struct ballot){++c->counter, 1, 0};
     if (record_is_live(&rec) && (d->replaces || rec.generation == 0))
-        rec.generation = c->counter;
+        rec.generation = trace_generation(&(struct write_trace){.id = c->counter});
     rec.seq = it->rec.rec.seq + 1;
     rec.n_recent = it->rec.rec.n_recent;
     memcpy(rec.recent, it->rec.rec.recent, sizeof(rec.recent));

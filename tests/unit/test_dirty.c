@@ -472,6 +472,24 @@ static void the_rest_of_a_queued_overwrite_follows_unless_the_file_was_overwritt
     }
 }
 
+static void the_rest_of_a_queued_overwrite_follows_after_a_touch(void **state)
+{
+    struct world *w = *state;
+    struct attr_change touch = {.set = CHANGE_MTIME, .mtime_ns = 12345};
+    struct handle *h;
+    struct stat st;
+    uint64_t id;
+
+    mounted_put(&w->b, "f", "old");
+    h = overwrite_with(w, NULL);
+    fail_fsync(w, h, -EHOSTDOWN, true);
+    mounted_write(&w->a, h, 0, "new");
+    close_in_outage(w, h);
+    mounted_close(&w->b, mounted_open(&w->b, "f", O_RDONLY, &id));
+    assert_int_equal(fs_setattr(w->b.fs, &w->b.user, id, NULL, &touch, UINT64_MAX, &st), 0);
+    assert_settles(w, "new", 0);
+}
+
 /* --- costs --- */
 
 static void each_byte_of_a_large_file_travels_once(void **state)
@@ -541,6 +559,7 @@ int main(void)
         TEST(sync_stores_a_queued_overwrite_but_not_the_unfinished_next),
         TEST(queued_data_does_not_block_a_truncation_on_full_disks),
         TEST(the_rest_of_a_queued_overwrite_follows_unless_the_file_was_overwritten),
+        TEST(the_rest_of_a_queued_overwrite_follows_after_a_touch),
         TEST(each_byte_of_a_large_file_travels_once),
         TEST(holes_are_found_before_and_after_the_commit),
     };

@@ -15,6 +15,11 @@ bool write_resume_has_begun(const struct write_resume *r)
     return r->trace.fate != FATE_UNSENT || r->undecided;
 }
 
+bool write_resume_has_made(const struct write_resume *r, uint64_t generation)
+{
+    return generation == trace_generation(&r->trace);
+}
+
 int resume_note_draft(struct write_resume *r, struct span key, const struct record *cur,
                       bool appends)
 {

@@ -7,7 +7,6 @@
 #include <string.h>
 #include <sys/stat.h>
 
-#include "common/base/hash.h"
 #include "common/client/register/write.h"
 #include "common/proto/attrs/marker.h"
 #include "common/proto/key_class.h"
@@ -175,7 +174,7 @@ static uint64_t generation_of_draft(const struct write_op *w)
     if (w->at.cur.rec.generation == 0 && w->at.draft.rec.notes.len == 0 && format1_in_use(w->op.c))
         return 0;
     if (w->at.draft.replaces || w->at.draft.rec.generation == 0)
-        return hash_fmix64(w->trace->id) | 1; /* the same in every try */
+        return trace_generation(w->trace);
     return w->at.draft.rec.generation;
 }
 
