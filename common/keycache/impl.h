@@ -64,6 +64,7 @@ struct trie_node {
     struct list lru;
 
     enum knowledge known;
+    bool is_own;           /* a write through the cache has set `known`, and touched the node */
     struct entry *entry;   /* with KNOWN_ENTRY; has no key */
     struct stored *stored; /* with KNOWN_RECORD; under changes it is their base in any case */
     struct change *change; /* the newest one that is not stored; or NULL */

@@ -181,6 +181,7 @@ void load_written(struct keycache *kc, struct span key, const struct write_resul
     (void)pinned_bytes(res->pinned, &bytes);
     take_record(kc, n, rec, bytes);
     node_touch(kc, n);
+    n->is_own = true;
 }
 
 /* --- entries --- */

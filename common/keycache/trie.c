@@ -94,6 +94,7 @@ static void node_set(struct keycache *kc, struct trie_node *n, enum knowledge kn
     free(n->entry);
     stored_free(n->stored);
     n->known = known;
+    n->is_own = false;
     n->entry = e;
     n->stored = s;
     kc->full_bytes += full_bytes_of(n);
@@ -415,10 +416,13 @@ void trie_doubt(struct keycache *kc, struct span key, struct ballot version)
         kc->reset = ++kc->clock;
         return;
     }
-    if (ballot_is_none(version))
+    if (ballot_is_none(version)) {
         version = VERSION_UNKNOWN;
-    else if (n->known != KNOWN_NOTHING && ballot_cmp(version, n->heard) <= 0)
+    } else if (n->known != KNOWN_NOTHING && ballot_cmp(version, n->heard) <= 0) {
+        if (!n->is_own) /* a read was faster, but a listing under way may still lack the change */
+            node_touch(kc, n);
         return;
+    }
     n->heard = ballot_max(n->heard, version);
     node_forget(kc, n);
     node_touch(kc, n);
