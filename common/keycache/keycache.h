@@ -106,8 +106,6 @@ struct op *keycache_barrier(struct keycache *kc, struct client *c, op_done_fn *d
 /* The same for a caller that cannot report a conflict, which is left to the next barrier. */
 struct op *keycache_drain(struct keycache *kc, struct client *c, op_done_fn *done, void *arg);
 
-/* False for a page with hard links, damage or a subdirectory without a marker. Pure. */
-bool keycache_can_hold(const struct list_result *page);
 /* True if the cache has the key's record and value. Any thread. */
 bool keycache_has_value(struct keycache *kc, struct span key);
 /* Lists a conflict copy that the mount has made itself, for the next barrier. Any thread. */

@@ -146,6 +146,13 @@ static void take_base_value(struct keycache *kc, struct trie_node *n, const stru
     }
 }
 
+/* Listings may go on showing a key whose record cannot be cached, such as a file with links. */
+static bool confirms_entry(const struct trie_node *n, const struct record *rec)
+{
+    return n->known == KNOWN_ENTRY && record_is_live(rec) &&
+           ballot_cmp(rec->version, n->entry->version) == 0;
+}
+
 static void take_read(const struct load *l, const struct read_result *res, bool is_vouched)
 {
     struct trie_node *n = l->node;
@@ -159,7 +166,7 @@ static void take_read(const struct load *l, const struct read_result *res, bool 
         return;
     else if (is_vouched && is_own && record_is_cacheable(key, rec))
         take_record(l->kc, n, rec, res->value);
-    else
+    else if (!is_own || !confirms_entry(n, rec))
         node_forget(l->kc, n);
 }
 
@@ -176,6 +183,8 @@ void load_written(struct keycache *kc, struct span key, const struct write_resul
         trie_doubt(kc, key, BALLOT_NONE);
         if (res->moved_to.len > 0)
             trie_doubt(kc, buf_span(&res->moved_to), BALLOT_NONE);
+        if (res->home.len > 0)
+            trie_doubt(kc, buf_span(&res->home), BALLOT_NONE);
         return;
     }
     (void)pinned_bytes(res->pinned, &bytes);
@@ -186,21 +195,10 @@ void load_written(struct keycache *kc, struct span key, const struct write_resul
 
 /* --- entries --- */
 
+/* An alias changes with its home, and a vestige with the keys below it, without a report. */
 static bool entry_is_cacheable(const struct entry *e)
 {
-    return e->group == 0 && !(e->flags & ~RECORD_TREE) && !key_is_vestige(e->key, e->mode);
-}
-
-bool keycache_can_hold(const struct list_result *page)
-{
-    struct cursor c = cursor_of(buf_span(&page->entries));
-    struct entry e;
-
-    while (entry_next(&c, &e) > 0) {
-        if (!entry_is_cacheable(&e) || (e.prefix_len > 0 && e.prefix_len < e.key.len))
-            return false;
-    }
-    return true;
+    return e->home.len == 0 && !(e->flags & ~RECORD_TREE) && !key_is_vestige(e->key, e->mode);
 }
 
 /* e: the first live key at or below the node's, which is `key`; NULL: there is none. */
@@ -227,6 +225,20 @@ static void take_entry(const struct load *l, struct trie_node *n, size_t key_len
     copy->prefix_len = 0;
     n->heard = e->version;
     node_set_entry(l->kc, n, copy);
+}
+
+/* A directory without a marker shows for as long as the key that the listing has found in it. */
+static void take_witness(const struct load *l, const struct trie_node *dir, const struct entry *e)
+{
+    struct trie_node *n = is_untouched(l, dir) ? trie_make(l->kc, e->key) : NULL;
+
+    if (n == NULL)
+        return;
+    take_entry(l, n, e->key.len, e);
+    /* The directory has the time of its first key, so that one must be found first. */
+    for (const struct trie_node *at = n; at != dir; at = at->parent)
+        (void)trie_sort(at->parent);
+    trie_prune(l->kc, n);
 }
 
 /* Children that a whole listing, begun at that time, has not shown are absent. */
@@ -280,6 +292,8 @@ static void take_page(const struct load *l, const struct list_result *page)
         else
             n->listed = max_u64(n->listed, l->begun);
         take_entry(l, n, key_len, &e);
+        if (e.key.len > key_len)
+            take_witness(l, n, &e);
     }
     if (l->is_first_page && !has_marker && (page->n > 0 || !page->more))
         take_entry(l, l->dir, l->key.len, NULL);
@@ -292,6 +306,25 @@ static void take_page(const struct load *l, const struct list_result *page)
         complete_dir(l->kc, l->dir, paging->begun);
         paging->begun = 0;
     }
+}
+
+/* For a live key of a result that is not cached: its report may still be on the way. */
+static void doubt_absence(const struct load *l, const struct entry *e)
+{
+    enum knowledge known;
+    const struct trie_node *n = trie_find(l->kc, e->key, &known);
+
+    if (known == KNOWN_ABSENT && (n == NULL || n->change == NULL) && l->begun > l->kc->reset)
+        trie_doubt(l->kc, e->key, e->version);
+}
+
+static void doubt_absences(const struct load *l, const struct list_result *page)
+{
+    struct cursor c = cursor_of(buf_span(&page->entries));
+    struct entry e;
+
+    while (entry_next(&c, &e) > 0)
+        doubt_absence(l, &e);
 }
 
 /* --- loads --- */
@@ -309,6 +342,8 @@ static void on_read(void *arg, struct read_result *res)
         take_entry(l, l->dir, l->key.len, &res->child);
     else if (l->dir != NULL && is_vouched)
         take_page(l, &(struct list_result){0});
+    if (l->dir != NULL && res->err == 0 && res->has_child)
+        doubt_absence(l, &res->child);
     load_release(l);
     l->done.read(l->arg, res);
     load_free(l);
@@ -334,6 +369,8 @@ static void on_listed(void *arg, struct list_result *page)
     pthread_mutex_lock(&l->kc->lock);
     if (l->dir != NULL && page->err == 0 && page->followed && l->begun > l->kc->reset)
         take_page(l, page);
+    else if (page->err == 0)
+        doubt_absences(l, page);
     load_release(l);
     l->done.list(l->arg, page);
     load_free(l);
@@ -388,7 +425,7 @@ static void on_listed_ahead(void *slot, struct list_result *page)
 
 static bool is_small_file(const struct trie_node *n)
 {
-    return n->known == KNOWN_ENTRY && n->n_loads == 0 && !node_is_dir(n) &&
+    return n->known == KNOWN_ENTRY && n->n_loads == 0 && !node_is_dir(n) && n->entry->group == 0 &&
            n->entry->size <= INLINE_VALUE_MAX;
 }
 

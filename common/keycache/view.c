@@ -20,26 +20,35 @@ static enum existence describe(const struct trie_node *n, struct entry *out)
     return record_is_live(rec) ? LIVE : ABSENT;
 }
 
-/* Finds a key that proves a directory: its marker, or else any below. Appends the rest of it. */
-static enum existence find_witness(const struct trie_node *n, struct buf *key, struct entry *out)
+/* Finds a live key below the node, and appends the rest of it. */
+static enum existence find_below(struct keycache *kc, struct trie_node *n, struct buf *key,
+                                 struct entry *out)
 {
-    enum existence found = describe(n, out);
+    enum existence found = n->complete || !node_is_dir(n) ? ABSENT : UNKNOWN;
     size_t len = key->len;
 
-    if (found != ABSENT || !node_is_dir(n))
-        return found;
     for (struct list *l = n->children.next; l != &n->children; l = l->next) {
-        const struct trie_node *child = container_of(l, struct trie_node, sibling);
-        enum existence below;
+        struct trie_node *child = container_of(l, struct trie_node, sibling);
+        enum existence own = describe(child, out), below = ABSENT;
 
         buf_add_span(key, node_name(child));
-        below = find_witness(child, key, out);
-        if (below == LIVE)
+        if (own == LIVE || (below = find_below(kc, child, key, out)) == LIVE) {
+            node_use(kc, child);
             return LIVE;
+        }
         key->len = len;
-        found = below == UNKNOWN ? UNKNOWN : found;
+        found = own == UNKNOWN || below == UNKNOWN ? UNKNOWN : found;
     }
-    return n->complete ? found : UNKNOWN;
+    return found;
+}
+
+/* Finds a key that proves a directory: its marker, or any below if it is known to have none. */
+static enum existence find_witness(struct keycache *kc, struct trie_node *dir, struct buf *key,
+                                   struct entry *out)
+{
+    enum existence marker = describe(dir, out);
+
+    return marker != ABSENT ? marker : find_below(kc, dir, key, out);
 }
 
 /* --- reading --- */
@@ -57,7 +66,7 @@ static enum existence peek(struct keycache *kc, struct span key, struct read_res
     dir = trie_find(kc, buf_span(&out->child_key), &known);
     if (dir == NULL)
         return known == KNOWN_ABSENT ? ABSENT : UNKNOWN;
-    found = find_witness(dir, &out->child_key, &out->child);
+    found = find_witness(kc, dir, &out->child_key, &out->child);
     out->has_child = found == LIVE;
     out->child.key = buf_span(&out->child_key);
     return out->child_key.err < 0 ? UNKNOWN : found;
@@ -168,7 +177,7 @@ static bool visit(struct walk *w, struct trie_node *n)
     struct entry e = {0};
 
     if (w->args->delimiter && node_is_dir(n) && len > w->args->prefix.len) {
-        enum existence found = is_due ? find_witness(n, &w->key, &e) : ABSENT;
+        enum existence found = is_due ? find_witness(w->kc, n, &w->key, &e) : ABSENT;
 
         e.prefix_len = (uint32_t)len;
         return add_entry(w, found, &e, len);

@@ -146,6 +146,8 @@ bool listings_get(struct listings *l, const struct list_args *args, struct list_
     struct page *p;
     bool there;
 
+    if (l == NULL)
+        return false;
     pthread_mutex_lock(&l->lock);
     d = find_locked(l, args->prefix);
     p = find_page(d, args);
@@ -183,6 +185,8 @@ bool listings_contradict(struct listings *l, struct span key, bool exists)
     const struct listing *d;
     bool differs = false;
 
+    if (l == NULL)
+        return false;
     pthread_mutex_lock(&l->lock);
     d = find_locked(l, key_parent(key));
     for (const struct page *p = d != NULL ? d->pages : NULL; p != NULL && !differs; p = p->next)
@@ -229,7 +233,7 @@ void listings_put(struct listings *l, const struct list_args *args, const struct
                   const struct cache_mark *mark)
 {
     bool missed = page->n == 0 && args->prefix.len > 0;
-    struct page *p = mark->epoch != 0 && !missed ? page_new(args, page) : NULL;
+    struct page *p = l != NULL && mark->epoch != 0 && !missed ? page_new(args, page) : NULL;
     struct listing *d = NULL;
 
     if (p == NULL)

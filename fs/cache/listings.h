@@ -3,7 +3,8 @@
  * costs no request. A change in a directory drops all its pages. When they take too much memory,
  * the directory that was read longest ago goes.
  *
- * With nocto the key cache has the listings, and this gets only the pages that it cannot hold.
+ * A mount has either this or a key cache (keycache.h), which must know the entries of a directory
+ * anyway. So all functions accept NULL, a cache that keeps nothing.
  */
 #ifndef KVFS_FS_CACHE_LISTINGS_H
 #define KVFS_FS_CACHE_LISTINGS_H
@@ -17,7 +18,7 @@ struct listings;
 
 /* Registers with cache_set_listener(). inodes: borrowed. */
 int listings_new(struct inode_table *inodes, size_t bytes_max, struct listings **out);
-void listings_free(struct listings *l); /* accepts NULL */
+void listings_free(struct listings *l);
 
 /* Copies the page that args name (prefix, start_after, limit), and the mark under which it was
  * read. False: it is not kept. */

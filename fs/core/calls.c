@@ -299,7 +299,7 @@ bool core_keep_page(struct fs *fs, const struct list_args *args, const struct li
 {
     bool followed = page->followed && !has_aliases(page);
 
-    if (followed && !(cluster_keycache(fs->cluster) != NULL && keycache_can_hold(page)))
+    if (followed)
         listings_put(fs->listings, args, page, mark);
     return followed;
 }

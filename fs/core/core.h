@@ -21,7 +21,7 @@ struct fs {
     struct cluster *cluster;
     struct inode_table *inodes;
     struct walks *walks;
-    struct listings *listings;
+    struct listings *listings; /* NULL with nocto: the key cache has them */
     struct dirtimes *dirtimes;
     struct attr_defaults defaults;
     bool read_one, read_only, nocto, write_behind, checks_permissions; /* see fs_opts */

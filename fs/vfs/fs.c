@@ -39,7 +39,7 @@ int fs_new(const struct fs_opts *opts, struct fs **out)
     err = inode_table_new(fs->subdir, &root, &fs->inodes);
     if (err == 0 && opts->max_names != 0)
         budget_set_max(fs->inodes, opts->max_names);
-    if (err == 0)
+    if (err == 0 && !opts->nocto)
         err = listings_new(fs->inodes, LISTINGS_BYTES_MAX, &fs->listings);
     if (err == 0)
         err = dirtimes_new(fs, &fs->dirtimes);

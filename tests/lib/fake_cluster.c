@@ -905,12 +905,6 @@ struct keycache *cluster_keycache(struct cluster *c)
     return NULL;
 }
 
-bool keycache_can_hold(const struct list_result *page)
-{
-    (void)page;
-    return false;
-}
-
 void keycache_acknowledge(struct keycache *kc)
 {
     (void)kc;
