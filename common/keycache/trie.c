@@ -7,6 +7,7 @@
 #include "common/proto/rename_note.h"
 
 #define EVICTIONS_FAILED_MAX 64U /* at a time; the others may all be in use */
+#define MALLOC_OVERHEAD 16U      /* for each allocation */
 /* Above all versions, so that only a load which begins later is believed. */
 #define VERSION_UNKNOWN ((struct ballot){.counter = 1, .epoch = UINT32_MAX})
 
@@ -66,7 +67,13 @@ static size_t full_bytes_of(const struct trie_node *n)
 {
     if (n->stored != NULL)
         return sizeof(*n->stored) + n->stored->rec.own.cap + pinned_size(n->stored->value);
-    return n->entry != NULL ? sizeof(*n->entry) : 0;
+    return n->entry != NULL ? sizeof(*n->entry) + MALLOC_OVERHEAD : 0;
+}
+
+/* The node, its name and its share of the hash table. */
+static size_t bare_bytes_of(const struct trie_node *n)
+{
+    return sizeof(*n) + n->name_len + 3 * (size_t)MALLOC_OVERHEAD;
 }
 
 void node_key(const struct trie_node *n, struct buf *out)
@@ -216,7 +223,7 @@ static void attach(struct keycache *kc, struct trie_node *dir, struct trie_node 
     n->parent = dir;
     list_insert(&dir->children, &n->sibling);
     hash_table_add(&kc->nodes, &n->link, hash_of(dir, node_name(n)));
-    kc->bare_bytes += sizeof(*n) + n->name_len;
+    kc->bare_bytes += bare_bytes_of(n);
 }
 
 static void detach(struct keycache *kc, struct trie_node *n)
@@ -224,7 +231,7 @@ static void detach(struct keycache *kc, struct trie_node *n)
     n->parent->paging.begun = 0;
     list_remove(&n->sibling);
     hash_table_remove(&kc->nodes, &n->link);
-    kc->bare_bytes -= sizeof(*n) + n->name_len;
+    kc->bare_bytes -= bare_bytes_of(n);
 }
 
 struct trie_node *trie_make_child(struct keycache *kc, struct trie_node *dir, struct span name)

@@ -26,8 +26,6 @@
 
 #define AHEAD_MAX 32u /* files: few enough to be removed before their reservations expire */
 #define DIR_WEIGHT 4u /* a subdirectory counts as so many files */
-/* More entries than one reply holds: the kernel asks again for those that its caller left. */
-#define REREAD_MAX 8192U
 
 enum listed_state { SHOWN, HELD, HIDDEN };
 
@@ -93,7 +91,7 @@ static const char *name_of(const struct dir_handle *d, size_t i)
     return (const char *)d->names.data + d->entries[i].name;
 }
 
-/* NULL: the reader has gone back to an entry that it passed long ago. */
+/* NULL: the reader has gone back to an entry of an earlier page. */
 static const struct listed_attrs *attrs_of(const struct dir_handle *d, size_t i)
 {
     const struct listed_attrs *kept = (const void *)d->attrs.data;
@@ -108,7 +106,10 @@ static void drop_front(struct buf *b, size_t len)
     b->len -= len;
 }
 
-/* Frees what a reader that has come to entry i no longer needs. */
+/*
+ * Frees what a reader that has come to entry i no longer needs. Only the first entry of a reply may
+ * wait for a page, so the kernel will not ask again for those before it.
+ */
 static void drop_passed(struct dir_handle *d, size_t i)
 {
     const struct vouched *vouched = (const void *)d->vouched.data;
@@ -118,9 +119,9 @@ static void drop_passed(struct dir_handle *d, size_t i)
     while (n_expired < d->vouched.len / sizeof(*vouched) && vouched[n_expired].until_us < now_us)
         n_expired++;
     drop_front(&d->vouched, n_expired * sizeof(*vouched));
-    if (i > d->first_attrs + REREAD_MAX) {
-        drop_front(&d->attrs, (i - REREAD_MAX - d->first_attrs) * sizeof(struct listed_attrs));
-        d->first_attrs = i - REREAD_MAX;
+    if (i > d->first_attrs) {
+        drop_front(&d->attrs, (i - d->first_attrs) * sizeof(struct listed_attrs));
+        d->first_attrs = i;
     }
 }
 
