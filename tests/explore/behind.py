@@ -53,7 +53,7 @@ class BehindRun(Run):
 
     def counted_as(self):
         """A call on another mount says nothing about write-behind."""
-        return self.step.name + " elsewhere" * (self.step.races and not self.states)
+        return self.step.name + " elsewhere" * ((self.step.races or self.step.evicts) and not self.states)
 
     def begin_turn(self):
         if self.states:

@@ -19,6 +19,9 @@ PROXY_PORT = PORT + 20
 FEED_DELAY_S = 0.1
 TEAM = "team/"  # the prefix of the token "team"
 BUCKETS = (TEAM, "pub/")
+EVICTING = "+evict"  # ends the name of any mode, whose mounts then get MAX_NAMES
+MAX_NAMES = 100  # the least that a mount accepts
+BALLAST, N_BALLAST = f"{TEAM}ballast", 150  # a directory of no run, with files enough to evict all other names
 OPTIONS = ["allow_other", "uid=0", "gid=0", "timeout=30"]
 HARD_TIMEOUT_S = 0.5
 HARD = ["hard", "overwrite=follow", f"timeout={HARD_TIMEOUT_S}", "lock_lease=90"]  # of M and N in the mode "hard"
@@ -65,7 +68,7 @@ class Rig(contextlib.ExitStack):
 
     def __init__(self, mode):
         super().__init__()
-        self.mode = mode
+        self.mode, self.evicts = mode.removesuffix(EVICTING), mode.endswith(EVICTING)
         try:
             self.start()
         except BaseException:
@@ -81,15 +84,18 @@ class Rig(contextlib.ExitStack):
         self.s3 = Client(c.s3_port(2), created["access_key"], created["secret_key"])
         for bucket in BUCKETS:
             self.s3.store(bucket.rstrip("/"))
+        for i in range(N_BALLAST * self.evicts):
+            eq(self.http("PUT", f"{BALLAST}/{i}", body=b"").status, 201)
         self.kvctl("quota", "set", "/", TEAM, *ROOMY)
         self.proxy = self.enter_context(Proxy(c))
-        options = OPTIONS + HARD * (self.mode == "hard")
+        common = OPTIONS + [f"max_names={MAX_NAMES}"] * self.evicts
+        options = common + HARD * (self.mode == "hard")
         self.mounts = {
             "M": self.enter_context(Mount(self.proxy.config_path, c.dir / "M",
                                           [*options, *WRITE_BEHIND.get(self.mode, ()),
                                            *RESTARTING.get(self.mode, ())])),
             "N": c.mount("N", options),
-            "T": c.mount("T", [*OPTIONS, f"subdir={TEAM}", f"token_file={c.file('team')}"]),
+            "T": c.mount("T", [*common, f"subdir={TEAM}", f"token_file={c.file('team')}"]),
         }
         self.observing_mount = c.mount("O", [*OPTIONS, "attr_timeout=0"])
         self.observer = self.observing_mount.path

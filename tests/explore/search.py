@@ -75,7 +75,8 @@ class Search:
 
     def unreached(self):
         """Returns the mode's main steps that have not succeeded in this batch."""
-        return [name for name in MAIN_STEPS[self.rig.mode] if tally["step", name] == self.tally_before["step", name]]
+        main_steps = [*MAIN_STEPS[self.rig.mode], *["evict"] * self.rig.evicts]
+        return [name for name in main_steps if tally["step", name] == self.tally_before["step", name]]
 
     def progress(self):
         """Changes with each step."""
@@ -120,18 +121,19 @@ class Search:
 
     def explore(self, seed, n_sequences, shrink_s):
         mode = self.rig.mode
+        evicting = [step for step in STEPS.values() if step.evicts and self.rig.evicts]
         common = [step for step in STEPS.values() if step.is_common]
         behind = [step for step in STEPS.values() if step.behind]
         if mode in RESTARTING:
             common += [step for step in STEPS.values() if step.restart] * 2
             behind.remove(STEPS["conflict"])  # after which a reload is refused
         hard = [step for step in STEPS.values() if step.hard]
-        racing = [step for step in STEPS.values() if step.races]
+        racing = [step for step in STEPS.values() if step.races] + evicting
         gentle = [step for step in racing if not step.destroys]
         function, drawn = {
-            "turns": (self.take_turns, sequences(common)),
+            "turns": (self.take_turns, sequences(common + evicting)),
             "restart": (self.take_turns, sequences(common + racing)),
-            "hard": (self.take_turns, sequences(common + hard)),
+            "hard": (self.take_turns, sequences(common + hard + evicting)),
             **dict.fromkeys(WRITE_BEHIND, (self.take_turns, sequences(common + behind + racing * 3))),
             "race": (self.race, strategies.one_of(strategies.tuples(*[sequences(s)] * 2) for s in (racing, gentle))),
         }[mode]

@@ -32,20 +32,23 @@ class Step:
     behind: bool
     hard: bool
     restart: bool
+    evicts: bool
 
     @property
     def is_common(self):
-        return not (self.behind or self.hard or self.restart)
+        return not (self.behind or self.hard or self.restart or self.evicts)
 
 
-def step(weight=1, races=False, opens=False, destroys=False, behind=False, hard=False, restart=False, **arguments):
+def step(weight=1, races=False, opens=False, destroys=False, behind=False, hard=False, restart=False, evicts=False,
+         **arguments):
     """Registers function(x, **arguments), where x is the run.
 
     races: the concurrent mode uses it too. opens: it begins by opening a file. destroys: it may overwrite bytes.
-    behind: only the write-behind modes use it. hard, restart: only the modes with that option do."""
+    behind: only the write-behind modes use it. hard, restart: only the modes with that option do.
+    evicts: only the modes that end in "+evict" do."""
     def register(function):
         name = function.__name__
-        STEPS[name] = Step(name, function, arguments, weight, races, opens, destroys, behind, hard, restart)
+        STEPS[name] = Step(name, function, arguments, weight, races, opens, destroys, behind, hard, restart, evicts)
         return function
     return register
 

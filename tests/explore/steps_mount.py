@@ -7,10 +7,12 @@ import socket
 import struct
 
 import checks
+import platforms
 import tree
-from findings import Finding, Invariant, SequenceOver, StepOver
-from kvtest import Threads
+from findings import Finding, Invariant, SequenceOver, StepOver, require
+from kvtest import Threads, metric
 from renames import EXCHANGE, NOREPLACE, renameat2
+from rig import BALLAST, N_BALLAST
 from run import attempt, once_open, tally
 from steps import (ANY, DATA, DIR, FILE, FILE_OR_NEW, NAME, NEW, OPEN_FLAGS, USER, USERS, WHO, Choice, Key, Who,
                    handles, step)
@@ -318,6 +320,25 @@ def catch_up(x, mount):
     x.check()
     x.by_token = mount == "T"
     checks.mount_catches_up(x, mount)
+
+
+@step(16, evicts=True, who=WHO)
+def evict(x, who):
+    """Uses more names than the mount may cache. Later steps must not notice that it has dropped the others."""
+    def use_ballast(path):
+        names = os.listdir(path)
+        for name in names:
+            os.close(os.open(f"{path}/{name}", os.O_RDONLY))  # the kernel may answer a stat itself
+        return len(names)
+
+    def has_evicted():
+        n_inodes = metric((x.rig.mounts[who.mount].path / ".kvfs/metrics").read_text(), "kvfs_inodes")
+        require(Invariant.LAG, "cached names", BALLAST, n_inodes, min(n_inodes, N_BALLAST - 1))
+
+    result = attempt("root", use_ballast, x.rig.place(who.mount, BALLAST))
+    require(Invariant.RESULT, "result", BALLAST, result, ("ok", N_BALLAST))
+    if platforms.KERNEL_PRUNES:
+        checks.eventually(x, has_evicted)
 
 
 def abandon(x, handle):

@@ -26,7 +26,7 @@ def test_a_batch_fails_if_a_main_step_never_succeeds(monkeypatch, mode, broken):
     monkeypatch.setattr(search, "EXTRA_SEQUENCES_MAX", 2)
     monkeypatch.setattr(search.Search, "take_turns", take_all_but_one)
     with pytest.raises(AssertionError, match=rf"never succeeded .*\['{broken}'\]"):
-        search.Search(types.SimpleNamespace(mode=mode)).explore(seed=1, n_sequences=1, shrink_s=0)
+        search.Search(types.SimpleNamespace(mode=mode, evicts=False)).explore(seed=1, n_sequences=1, shrink_s=0)
 
 
 @pytest.fixture

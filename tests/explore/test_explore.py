@@ -74,7 +74,7 @@ def explore(t):
     for seed, mode in ((seed, mode) for seed in seeds() for mode in MODES):
         with_seed = f"SEED={seed} EXPLORE_SEQUENCES={SEQUENCES}"
         with t.claim(f"at least {SEQUENCES} sequences with all main steps, mode {mode}, seed {seed}"), \
-                searching(mode, (lambda _: with_seed) if mode == "race" else with_steps) as search:
+                searching(mode, (lambda _: with_seed) if mode.startswith("race") else with_steps) as search:
             search.explore(seed, SEQUENCES, SHRINK_S)
             print(f"# {search.n_sequences} sequences were run", flush=True)
         if terminated.is_set():

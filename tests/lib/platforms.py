@@ -22,6 +22,7 @@ if NAME not in NAMES:
 N_NODES = 6 if NAME == "six-nodes" else 3
 BLIND = NEEDS_ROOT = NAME in ("container", "user")  # kvfs cannot inspect its callers
 KERNEL = tuple(map(int, re.findall(r"\d+", os.uname().release)[:2]))
+KERNEL_PRUNES = KERNEL >= (6, 18)  # so a mount can evict names
 MOUNT_USER = 65534  # nobody: fusermount3 needs an account
 CLONE_NEWNS, CLONE_NEWPID = 0x20000, 0x20000000
 libc = ctypes.CDLL(None, use_errno=True)

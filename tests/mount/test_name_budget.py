@@ -1,18 +1,17 @@
 """The mount keeps its inodes within max_names, and programs do not notice."""
 import ctypes
 import os
-import re
 import select
 import subprocess
 
 import pytest
 
+import platforms
 from kvtest import connect, cost, metric, soon, wait_feed, wait_until, with_steady_feed
 
 BUDGET, N_FILES = 100, 600
 IN_MODIFY = 2
-KERNEL = tuple(map(int, re.findall(r"\d+", os.uname().release)[:2]))
-needs_pruning = pytest.mark.skipif(KERNEL < (6, 18), reason="this kernel cannot prune inodes")
+needs_pruning = pytest.mark.skipif(not platforms.KERNEL_PRUNES, reason="this kernel cannot prune inodes")
 libc = ctypes.CDLL(None)
 
 

@@ -109,6 +109,7 @@ def rest():
         Phase("behind", PLAIN, (EXPLORER,), variables=with_variables(EXPLORE_MODE="behind", EXPLORE_SEQUENCES=4)),
         Phase("hard", PLAIN, (EXPLORER,), variables=with_variables(EXPLORE_MODE="hard", EXPLORE_SEQUENCES=2)),
         Phase("restart", PLAIN, (EXPLORER,), variables=with_variables(EXPLORE_MODE="restart", EXPLORE_SEQUENCES=2)),
+        Phase("evict", PLAIN, (EXPLORER,), variables=with_variables(EXPLORE_MODE="turns+evict", EXPLORE_SEQUENCES=2)),
         on_platform("container", IN_CONTAINER, SEED=2, EXPLORE_SEQUENCES=3),
         Phase("asan", ASAN_UNIT, ("unit/*", "fuzz/*"), variables=with_variables(FUZZ_RUNS=2000)),
     ]
@@ -135,6 +136,9 @@ def fresh_seeds(seed, seconds):
         Phase("explore-options", PLAIN, (EXPLORER,), slowdown=1 + share / 600,
               variables={"SEED": seed, "EXPLORE_SECONDS": share // 2, "EXPLORE_SEQUENCES": 20,
                          "EXPLORE_MODE": "behind behind-eager hard restart restart-behind"}),
+        Phase("explore-evict", PLAIN, (EXPLORER,), slowdown=1 + share / 600,
+              variables={"SEED": seed, "EXPLORE_SECONDS": share // 4, "EXPLORE_SEQUENCES": 10,
+                         "EXPLORE_MODE": "turns+evict race+evict behind+evict restart+evict"}),
         Phase("faults", PLAIN, (FAULT_RUN,), slowdown=1 + share / 450,
               variables={**seeds, "NEMESIS_SECONDS": share, "NEMESIS_PAUSE_MS": 150}),
         Phase("fuzz", FUZZ, ("*",), variables={**seeds, "FUZZ_SECONDS": max(2, share // 15)}, jobs=(2, 2)),
