@@ -3,6 +3,8 @@
 
 #include <assert.h>
 
+#include "common/base/minmax.h"
+
 /* Fractions of the budget. */
 #define LISTED_SHARE 16U   /* may stay unused beyond the grace period */
 #define BATCH_SHARE 128U   /* is pruned at a time */
@@ -35,26 +37,36 @@ static bool has_many_listed(const struct budget *b)
     return b->lengths[QUEUE_LISTED] > b->max / LISTED_SHARE;
 }
 
+/* Returns when waiting inodes become victims; UINT64_MAX: there are too few to matter. */
+static uint64_t next_due_us(const struct budget *b)
+{
+    uint64_t since_us = UINT64_MAX;
+
+    if (has_many_listed(b))
+        since_us = oldest(b, QUEUE_LISTED)->since_us;
+    if (b->lengths[QUEUE_OFFERED] > 0 && n_counted(b) + b->lengths[QUEUE_OFFERED] > b->max)
+        since_us = min_u64(since_us, oldest(b, QUEUE_OFFERED)->since_us);
+    return since_us == UINT64_MAX ? UINT64_MAX : since_us + BUDGET_GRACE_US + WAKE_SLACK_US;
+}
+
 static void schedule_locked(struct inode_table *t)
 {
     struct budget *b = &t->budget;
-    uint64_t due_us;
 
-    if (n_counted(b) > b->max)
-        due_us = 1; /* at once */
-    else if (has_many_listed(b))
-        due_us = oldest(b, QUEUE_LISTED)->since_us + BUDGET_GRACE_US + WAKE_SLACK_US;
-    else
+    if (t->kernel.wake_pruner == NULL || b->is_pruning)
         return;
-    if (t->kernel.wake_pruner != NULL && (b->wake_us == 0 || due_us < b->wake_us)) {
-        b->wake_us = due_us;
-        t->kernel.wake_pruner(t->kernel.arg, due_us);
+    if (n_counted(b) > b->max) {
+        b->is_pruning = true;
+        t->kernel.wake_pruner(t->kernel.arg, 0);
+    } else if (next_due_us(b) < b->wake_us) {
+        b->wake_us = next_due_us(b);
+        t->kernel.wake_pruner(t->kernel.arg, b->wake_us);
     }
 }
 
 void budget_init(struct budget *b)
 {
-    *b = (struct budget){.max = BUDGET_DEFAULT_INODES, .period = 1};
+    *b = (struct budget){.max = BUDGET_DEFAULT_INODES, .wake_us = UINT64_MAX, .period = 1};
     for (unsigned i = 0; i < N_QUEUES; i++)
         list_init(&b->queues[i]);
 }
@@ -89,8 +101,12 @@ static void earn_credit(struct budget *b, struct budget_entry *e)
 
 void budget_note_use_locked(struct inode_table *t, struct inode *in)
 {
+    bool was_offered = in->budget.queue == QUEUE_OFFERED;
+
     earn_credit(&t->budget, &in->budget);
     requeue(&t->budget, &in->budget, QUEUE_USED);
+    if (was_offered)
+        schedule_locked(t);
 }
 
 void budget_note_listed_locked(struct inode_table *t, struct inode *in)
@@ -143,8 +159,10 @@ size_t budget_take_victims(struct inode_table *t, uint64_t now_us, uint64_t *ids
         ids[n++] = container_of(victim, struct inode, budget)->id;
     }
     b->n_offered += n;
-    if (n == 0 && b->wake_us <= now_us) {
-        b->wake_us = 0;
+    if (n == 0) {
+        b->is_pruning = false;
+        if (b->wake_us <= now_us)
+            b->wake_us = UINT64_MAX;
         schedule_locked(t);
     }
     pthread_mutex_unlock(&t->lock);

@@ -45,7 +45,8 @@ struct budget {
     size_t max;
     struct list queues[N_QUEUES]; /* oldest first */
     size_t lengths[N_QUEUES];
-    uint64_t wake_us; /* when budget_take_victims() is due; 0: it is not */
+    bool is_pruning;  /* budget_take_victims() is due now, and has not yet returned 0 */
+    uint64_t wake_us; /* when it is due again; UINT64_MAX: it is not */
     uint64_t n_offered;
     uint32_t credit, period; /* see budget_spend_credit(), each call of which ends a period */
 };

@@ -738,6 +738,28 @@ static void listed_inodes_are_pruned_before_used_ones(void **state)
     assert_true(budget_is_exhausted(w->inodes)); /* this kernel has forgotten none */
 }
 
+static void on_wake_pruner(void *arg, uint64_t due_us)
+{
+    *(uint64_t *)arg = due_us;
+}
+
+static void inodes_that_the_kernel_keeps_wake_the_pruner_again(void **state)
+{
+    struct world *w = *state;
+    uint64_t ids[100], due_us = 0, now_us = clock_now_us();
+
+    budget_set_max(w->inodes, 80);
+    add_inodes(w, "used", 84, VALID_NEXT_CALL);
+    kernel_set_ops(w->inodes, (struct kernel_ops){.wake_pruner = on_wake_pruner, .arg = &due_us});
+    assert_int_equal(budget_take_victims(w->inodes, now_us, ids, 100), 5);
+    assert_int_equal(budget_take_victims(w->inodes, now_us, ids, 100), 0);
+    assert_in_range(due_us, now_us + BUDGET_GRACE_US, now_us + 2 * BUDGET_GRACE_US);
+
+    inode_put(w->inodes, inode_get(w->inodes, ids[1])); /* a request shows that it was kept */
+    assert_true(due_us <= now_us);
+    assert_int_equal(budget_take_victims(w->inodes, now_us, ids, 100), 1);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -767,6 +789,7 @@ int main(void)
         TEST(a_directory_read_before_it_was_reported_drops_the_listing_above),
         TEST(the_listing_read_longest_ago_makes_room),
         TEST(listed_inodes_are_pruned_before_used_ones),
+        TEST(inodes_that_the_kernel_keeps_wake_the_pruner_again),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
