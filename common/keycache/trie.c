@@ -416,9 +416,7 @@ void trie_doubt(struct keycache *kc, struct span key, struct ballot version)
         node_touch(kc, above);
         return;
     }
-    if (rest.len > 0)
-        n = trie_make(kc, key);
-    if (n == NULL) {
+    if (rest.len > 0 && (n = trie_make(kc, key)) == NULL) {
         trie_clear(kc, above, KNOWN_NOTHING);
         kc->reset = ++kc->clock;
         return;
