@@ -6,7 +6,8 @@
  *   again     A second look after a pause: a write under way reaches one node a moment before the
  *             other, but a replica that is behind stays behind. Only buckets that differ both times
  *             count. A peer that has just come back gets no second look: it did miss something.
- *   keys      The keys of the buckets that differ, from both nodes, side by side.
+ *   keys      The keys of the buckets that differ, from both nodes, side by side. While clients
+ *             keep either node busy, a pause follows each page.
  *   pull      If this node is behind, it pulls those buckets from the replicas of such keys.
  *
  * A peer that is down, recovering or not ready yet is quietly tried again.
@@ -25,6 +26,8 @@
 #define PERIOD_MAX_US 60000000u /* while there is a difference that is never mended */
 /* Listing any bucket walks all keys, and under many writes some bucket always differs. */
 #define REST_PER_KEY_US 100u
+#define YIELD_FACTOR 8U /* the pause after a page, in times that the page took */
+#define YIELD_MAX_US 1000000U
 #define SECOND_LOOK_US 500000u
 #define HURRY_AGAIN_US 250000u
 #define WORDS (DIGEST_BUCKETS / 64)
@@ -47,7 +50,7 @@ struct comparison {
     const struct repair_part *part;
     struct comparison_opts opts;
     enum step step;
-    struct timer timer; /* IDLE: the next comparison; PAUSE: the second look */
+    struct timer timer; /* IDLE: the next comparison; PAUSE: the second look; KEYS: a page */
     struct op *op;
     bool hurry;       /* without a second look */
     bool hurry_after; /* comparison_hurry() was called while this one is under way */
@@ -60,6 +63,7 @@ struct comparison {
     unsigned group;                        /* being asked about now */
     uint64_t differ[WORDS], before[WORDS]; /* buckets that differ: now, and at the first look */
     struct key_merge *merge;
+    uint64_t asked_us;      /* when the merge last asked for pages */
     struct merged_key next; /* taken from the merge, but there was no room */
     bool has_next;
     uint64_t n_behind;                   /* keys that this node must pull */
@@ -210,6 +214,7 @@ static void merge_close(struct comparison *c)
 {
     struct key_merge *m = c->merge;
 
+    repair_timer_clear(c->part, &c->timer);
     c->merge = NULL;
     c->has_next = false;
     if (m != NULL)
@@ -276,8 +281,10 @@ static void comparison_pump(struct comparison *c)
             return;
         c->has_next = false;
     }
-    if (r == -EAGAIN)
+    if (r == -EAGAIN) {
+        c->asked_us = repair_now_us(c->part);
         return;
+    }
     merge_close(c);
     if (r == 0 && c->n_behind > 0)
         comparison_pull(c);
@@ -287,9 +294,17 @@ static void comparison_pump(struct comparison *c)
         comparison_fail(c);
 }
 
+/* One missed write costs a walk over all keys, and an overloaded node misses some all the time. */
 static void on_merge_ready(void *arg)
 {
-    comparison_pump(arg);
+    struct comparison *c = arg;
+    uint64_t now = repair_now_us(c->part);
+
+    if (c->part->peers[c->opts.peer].busy || replica_is_busy(c->part->opts->replica))
+        repair_timer_set(c->part, &c->timer,
+                         now + min_u64(YIELD_FACTOR * (now - c->asked_us), YIELD_MAX_US));
+    else
+        comparison_pump(c);
 }
 
 void comparison_go_on(struct comparison *c)
@@ -465,6 +480,8 @@ static void on_timer(struct timer *t)
 
     if (c->step == PAUSE)
         comparison_look_again(c);
+    else if (c->step == KEYS)
+        comparison_pump(c);
     else
         comparison_begin(c);
 }
@@ -508,7 +525,6 @@ void comparison_close(struct comparison *c)
 {
     if (c == NULL)
         return;
-    repair_timer_clear(c->part, &c->timer);
     merge_close(c);
     stop_pulling(c);
     c->opts.all->n--;

@@ -417,6 +417,64 @@ static void a_quiet_cluster_compares_but_mends_nothing(void **state)
     sim_free(s);
 }
 
+/* Times the requests for keys that node 2 sends to node 0 during its first walk. */
+struct walk_timer {
+    struct sim_tap tap;
+    struct sim *s;
+    unsigned n_pages;
+    uint64_t first_us, last_us;
+};
+
+enum { WALK_PAGES = 6, WALK_PAGE_KEYS = 1000 };
+
+static enum sim_fate time_walk(struct sim_tap *tap, const struct sim_client *from, unsigned node,
+                               const struct message *m, bool is_answer)
+{
+    struct walk_timer *t = container_of(tap, struct walk_timer, tap);
+
+    (void)from;
+    if (m->kind != MSG_KEYS || is_answer || node != 0 || m->node != 2 || t->n_pages == WALK_PAGES)
+        return SIM_DELIVER;
+    t->last_us = t->s->now_us;
+    if (m->start_after.len == 0) {
+        t->first_us = t->last_us;
+        t->n_pages = 0;
+    }
+    t->n_pages++;
+    return SIM_DELIVER;
+}
+
+/* Returns the simulated time of a walk over the keys that a node has missed. */
+static uint64_t walk_us(bool is_busy)
+{
+    struct sim *s = cluster_new(3, 3);
+    struct sim_client *cl = sim_client_start(s, 5000);
+    struct walk_timer t = {.tap.route = time_walk, .s = s};
+
+    run_until_same(s, 10 * SECOND_US);
+    sim_node_crash(&s->nodes[2], 1000 * SECOND_US);
+    write_keys(s, cl, WALK_PAGES * WALK_PAGE_KEYS, "a");
+    sim_run(s, 5 * SECOND_US);
+    s->tap = &t.tap;
+    sim_node_start(&s->nodes[2]);
+    while (t.n_pages < WALK_PAGES) {
+        if (is_busy)
+            write_keys(s, cl, 2 * WRITES_AT_ONCE, "b");
+        else
+            sim_step(s);
+    }
+    s->tap = NULL;
+    run_until_same(s, 60 * SECOND_US);
+    sim_free(s);
+    return t.last_us - t.first_us;
+}
+
+static void a_walk_over_the_keys_yields_to_clients(void **state)
+{
+    (void)state;
+    assert_true(walk_us(true) > 4 * walk_us(false));
+}
+
 /* --- tombstones ---------------------------------------------------------------------------- */
 
 /* Each look at one costs as much as a read. */
@@ -474,6 +532,7 @@ int main(void)
         cmocka_unit_test(with_data_loss_accepted_a_key_that_nobody_can_read_is_given_up),
         cmocka_unit_test(what_a_node_missed_is_copied_once),
         cmocka_unit_test(a_quiet_cluster_compares_but_mends_nothing),
+        cmocka_unit_test(a_walk_over_the_keys_yields_to_clients),
         cmocka_unit_test(while_a_replica_is_down_nobody_looks_after_old_tombstones),
         cmocka_unit_test(while_there_is_room_no_old_tombstone_is_turned_away),
     };
