@@ -26,8 +26,8 @@
 #define PERIOD_MAX_US 60000000u /* while there is a difference that is never mended */
 /* Listing any bucket walks all keys, and under many writes some bucket always differs. */
 #define REST_PER_KEY_US 100u
-#define YIELD_FACTOR 8U /* the pause after a page, in times that the page took */
-#define YIELD_MAX_US 1000000U
+#define YIELD_FACTOR 16U /* the pause after a page, in times that the page took */
+#define YIELD_MAX_US 2000000U
 #define SECOND_LOOK_US 500000u
 #define HURRY_AGAIN_US 250000u
 #define WORDS (DIGEST_BUCKETS / 64)

@@ -16,6 +16,17 @@ static struct dead_ranges *ranges;
 static uint8_t names[N_KEYS];
 static bool live[N_KEYS], listed[N_KEYS], listed_live[N_KEYS];
 
+static unsigned n_comparisons;
+
+int __real_span_cmp(struct span a, struct span b);
+int __wrap_span_cmp(struct span a, struct span b);
+
+int __wrap_span_cmp(struct span a, struct span b)
+{
+    n_comparisons++;
+    return __real_span_cmp(a, b);
+}
+
 static struct span key(unsigned i)
 {
     names[i] = (uint8_t)(i + 1);
@@ -117,11 +128,31 @@ static void a_flood_of_puts_clears_the_ranges_and_voids_the_scan(void **state)
     dead_ranges_free(ranges);
 }
 
+static void puts_elsewhere_cost_a_run_no_searches(void **state)
+{
+    enum { N_RUNS = N_KEYS / 2 - 1, N_PUTS = 1000 };
+
+    (void)state;
+    assert_int_equal(dead_ranges_new(&ranges), 0);
+    dead_ranges_watch(ranges);
+    for (unsigned i = 0; i < N_PUTS; i++)
+        put(key(N_KEYS - 1));
+    n_comparisons = 0;
+    for (unsigned i = 0; i < 2 * N_RUNS; i += 2) {
+        struct dead_run run = {key(i), key(i + 2), key(i + 1), key(i + 1), 1000};
+
+        assert_true(dead_ranges_add(ranges, &run));
+    }
+    assert_in_range(n_comparisons, N_RUNS, 3 * N_RUNS * N_PUTS);
+    dead_ranges_free(ranges);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(no_live_key_is_skipped_and_ranges_join_again),
         cmocka_unit_test(a_flood_of_puts_clears_the_ranges_and_voids_the_scan),
+        cmocka_unit_test(puts_elsewhere_cost_a_run_no_searches),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -200,6 +200,13 @@ bool dead_ranges_wants(struct dead_ranges *d, const struct dead_run *run)
     return wanted;
 }
 
+/* A key outside the run is still in no range. A mass deletion puts thousands during each scan. */
+static void split_if_within(struct dead_ranges *d, const struct dead_run *run, struct span key)
+{
+    if (span_cmp(key, run->after) >= 0 && (run->before.len == 0 || span_cmp(key, run->before) <= 0))
+        split(d, key);
+}
+
 /* Replaces the ranges within the run by one that spans them and its tombstones. */
 static void join(struct dead_ranges *d, const struct dead_run *run)
 {
@@ -217,9 +224,9 @@ static void join(struct dead_ranges *d, const struct dead_run *run)
     erase(d, at, end);
     insert(d, at, joined);
     for (struct cursor c = cursor_of(buf_span(&d->watched)); cursor_left(&c) > 0;)
-        split(d, cursor_bytes16(&c));
+        split_if_within(d, run, cursor_bytes16(&c));
     for (struct list *put = d->puts.next; put != &d->puts; put = put->next)
-        split(d, container_of(put, struct pending_put, link)->key);
+        split_if_within(d, run, container_of(put, struct pending_put, link)->key);
 }
 
 bool dead_ranges_add(struct dead_ranges *d, const struct dead_run *run)
