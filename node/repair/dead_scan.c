@@ -18,6 +18,8 @@
 #define PAUSE_PER_LISTED_US 20u
 #define PAUSE_PER_MERGED_US 3u
 #define PAUSE_MAX_US 30000000u
+#define YIELD_FACTOR 4U /* the pause after a page while clients are busy, in times that it took */
+#define YIELD_MAX_US 2000000U
 #define MERGED_IN_VAIN_MAX 2048u /* then a new merge gets to the next tombstone sooner */
 
 enum verdict { KEEP_LISTED, CANDIDATE, CHOSEN };
@@ -41,9 +43,11 @@ struct dead_scan {
     bool fruitful, incomplete;
     struct op *listing;
     struct key_merge *merge;
+    struct timer yield; /* requests the next page */
     unsigned n_peers, n_in_vain;
 
     /* Its page. */
+    uint64_t asked_us;
     struct buf after, entries;
     struct page_key *keys;
     unsigned n_keys, at;
@@ -64,6 +68,7 @@ static void end_pass(struct dead_scan *s, int err)
 {
     bool retry = err < 0 || s->incomplete;
 
+    repair_timer_clear(s->part, &s->yield);
     close_merge(s);
     dead_ranges_unwatch(s->ranges);
     buf_fini(&s->after);
@@ -94,8 +99,14 @@ static struct dead_run run_at(const struct dead_scan *s, unsigned at, enum verdi
     return run;
 }
 
+static void on_yielded(struct timer *t)
+{
+    request_page(container_of(t, struct dead_scan, yield));
+}
+
 static void finish_page(struct dead_scan *s)
 {
+    uint64_t now = repair_now_us(s->part);
     unsigned n_added = 0;
 
     close_merge(s);
@@ -115,7 +126,11 @@ static void finish_page(struct dead_scan *s)
         return;
     }
     buf_set(&s->after, s->keys[s->n_keys - 1].key);
-    request_page(s);
+    if (replica_is_busy(s->part->opts->replica))
+        repair_timer_set(s->part, &s->yield,
+                         now + min_u64(YIELD_FACTOR * (now - s->asked_us), YIELD_MAX_US));
+    else
+        request_page(s);
 }
 
 /* Merges the keys of the voting peers, from shortly before `key` on. */
@@ -247,6 +262,7 @@ static void request_page(struct dead_scan *s)
     struct ask_args args = {
         .node = o->self, .m = &m, .layout = s->layout, .timeout_ms = REPAIR_TIMEOUT_MS};
 
+    s->asked_us = repair_now_us(s->part);
     dead_ranges_watch(s->ranges);
     /* A put that failed before now may yet appear, unwatched. */
     if (s->after.err == 0 && replica_is_certain(o->replica))
@@ -299,6 +315,7 @@ int dead_scan_new(const struct repair_part *part, struct dead_scan **out)
     if (s == NULL)
         return -ENOMEM;
     s->part = part;
+    s->yield.fire = on_yielded;
     s->ranges = replica_dead_ranges(part->opts->replica);
     *out = s;
     return 0;

@@ -417,7 +417,7 @@ static void a_quiet_cluster_compares_but_mends_nothing(void **state)
     sim_free(s);
 }
 
-/* Times the requests for keys that node 2 sends to node 0 during its first walk. */
+/* Times the requests for keys that node 2 sends to node 0 in its first walk of several pages. */
 struct walk_timer {
     struct sim_tap tap;
     struct sim *s;
@@ -425,15 +425,15 @@ struct walk_timer {
     uint64_t first_us, last_us;
 };
 
-enum { WALK_PAGES = 6, WALK_PAGE_KEYS = 1000 };
+enum { WALK_PAGES = 4, WALK_KEYS = 6000 };
 
 static enum sim_fate time_walk(struct sim_tap *tap, const struct sim_client *from, unsigned node,
                                const struct message *m, bool is_answer)
 {
     struct walk_timer *t = container_of(tap, struct walk_timer, tap);
 
-    (void)from;
-    if (m->kind != MSG_KEYS || is_answer || node != 0 || m->node != 2 || t->n_pages == WALK_PAGES)
+    if (m->kind != MSG_KEYS || is_answer || from != t->s->nodes[2].agent || node != 0 ||
+        t->n_pages == WALK_PAGES)
         return SIM_DELIVER;
     t->last_us = t->s->now_us;
     if (m->start_after.len == 0) {
@@ -453,7 +453,7 @@ static uint64_t walk_us(bool is_busy)
 
     run_until_same(s, 10 * SECOND_US);
     sim_node_crash(&s->nodes[2], 1000 * SECOND_US);
-    write_keys(s, cl, WALK_PAGES * WALK_PAGE_KEYS, "a");
+    write_keys(s, cl, WALK_KEYS, "a");
     sim_run(s, 5 * SECOND_US);
     s->tap = &t.tap;
     sim_node_start(&s->nodes[2]);

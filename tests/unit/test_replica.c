@@ -906,6 +906,19 @@ static void a_walk_over_a_group_of_dead_keys_ends_when_nobody_waits_for_it_any_m
     got_fini(&g);
 }
 
+static void two_pages_of_a_long_listing_make_a_replica_busy(void **state)
+{
+    struct rig *f = *state;
+    struct message m = rig_message(f, MSG_LIST, "");
+
+    for (m.limit = LIST_LIMIT_MAX - 1; m.limit <= LIST_LIMIT_MAX; m.limit++) {
+        assert_false(replica_is_busy(f->r));
+        assert_int_equal(ask(f, &m), ANS_LIST);
+        assert_int_equal(ask(f, &m), ANS_LIST);
+    }
+    assert_true(replica_is_busy(f->r));
+}
+
 static void a_listing_continues_after_a_group_that_was_listed(void **state)
 {
     struct rig *f = *state;
@@ -1068,6 +1081,7 @@ int main(void)
         TEST(a_listing_with_delimiter_rolls_up_groups_live_or_dead),
         TEST(a_walk_over_a_group_of_dead_keys_ends_when_nobody_waits_for_it_any_more),
         TEST(a_listing_continues_after_a_group_that_was_listed),
+        TEST(two_pages_of_a_long_listing_make_a_replica_busy),
         TEST(a_page_ends_early_when_it_becomes_long),
         TEST(peek_finds_the_first_live_key_below_or_tells_of_the_dead),
         TEST(each_deletion_in_a_dead_group_changes_its_digest),

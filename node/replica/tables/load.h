@@ -1,4 +1,4 @@
-/* load.h - whether clients keep this replica busy, so that bulk copies can yield. Any thread. */
+/* load.h - whether clients keep this replica busy, so that repair can yield. Any thread. */
 #ifndef KVFS_NODE_REPLICA_TABLES_LOAD_H
 #define KVFS_NODE_REPLICA_TABLES_LOAD_H
 
@@ -23,11 +23,17 @@ static inline bool load_counts(const struct message *m)
     return m->kind == MSG_ACCEPT || m->kind == MSG_STAGE || m->kind == MSG_LIST;
 }
 
+/* A long listing asks for the largest pages, of which only a few fit in a window. */
+static inline bool load_is_heavy(const struct message *m)
+{
+    return m->kind == MSG_LIST && m->limit >= LIST_LIMIT_MAX;
+}
+
 static inline void load_note(struct load *l, struct clock *clock, const struct message *m)
 {
     uint64_t now;
 
-    if (!load_counts(m) || ++l->n_requests % LOAD_BUSY_REQUESTS != 0)
+    if (!load_counts(m) || (++l->n_requests % LOAD_BUSY_REQUESTS != 0 && !load_is_heavy(m)))
         return;
     now = clock->mono_us(clock);
     if (now < l->window_end_us)
