@@ -4,7 +4,7 @@ import pytest
 import fourth_dataset
 import release
 import third_dataset
-from kvtest import wait_until
+from kvtest import Threads, wait_until
 from mixing import roll_with_open_files, share_names, take_snapshots
 from users import failure
 
@@ -40,6 +40,25 @@ def test_rolling_restart(make_cluster, old_build):
         third_dataset.check_all(c, mount, expected)
     work_together(c)
     assert [old.stop(), new.stop(), *c.stop()] == [0] * 5
+
+
+def test_going_back_after_a_clean_stop(make_cluster, old_build):
+    """The release takes zeros in any log but the last for damage. The values fill more than one write buffer."""
+    c = make_cluster(release.Mixed, old_build=old_build, start=False)
+    values = {f"/kv/{i}": i.to_bytes(4, "big") * 3000 for i in range(2000)}
+    c.upgraded.update(c.nodes())
+    c.start()
+    c.http("PUT", "/kv/first", b"")
+    logs = set(c.data_dir(1).glob("db/*.log"))
+    statuses = Threads(4, lambda n: {c.http("PUT", *item).status for item in list(values.items())[n::4]}).join()
+    assert statuses == [{201}] * 4
+    assert set(c.data_dir(1).glob("db/*.log")) - logs, "no second log was started"
+    assert c.stop() == [0] * c.n
+
+    c.upgraded.clear()
+    c.start()
+    c.check_stores_kept()
+    assert [path for path, value in values.items() if c.http("GET", path).body != value] == []
 
 
 @pytest.mark.parametrize("old", ["nodes", "mount"])
