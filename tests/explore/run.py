@@ -77,6 +77,7 @@ class Run(contextlib.ExitStack):
         self.old = {mount: collections.defaultdict(list) for mount in rig.mounts}  # entries that it may still have
         self.unstored = {}  # by inode number: the handle whose writes may not be stored yet
         self.foreign, self.locked_by_the_dead, self.have_lost_names = set(), set(), set()  # inode numbers
+        self.ever_linked = set()  # inode numbers of the files that have had several names
         self.diverged = collections.defaultdict(set)  # by inode number: the mounts that lack a write of the twin
         self.begin(None)
 
@@ -153,6 +154,7 @@ class Run(contextlib.ExitStack):
             handle.revoked |= handle.mount == "T" and self.has_left_prefix(handle.number)
         for key, entry in self.oracle.entries.items():
             if entry.kind != "dir" and entry.links > 1:
+                self.ever_linked.add(entry.number)
                 if not any(name.startswith(TEAM) for name in self.oracle.names(entry.number)):
                     self.foreign.add(entry.number)
 

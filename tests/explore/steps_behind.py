@@ -93,7 +93,7 @@ def crash(x, after_requests):
 def conflict(x, key, ours, theirs, deleting):
     """M changes a name, and HTTP stores it before M's batch. No version is lost, and one barrier says so."""
     entry = x.oracle.entries.get(key)
-    is_plain = entry is None or entry.links == 1 and all(handle.number != entry.number for handle in x.handles)
+    is_plain = entry is None or entry.number not in x.ever_linked | {handle.number for handle in x.handles}
     is_deferred = x.rig.mode == "behind" and not any(handle.locks for handle in x.handles)
     if not is_deferred or not is_plain or deleting and entry is None:
         raise StepOver
