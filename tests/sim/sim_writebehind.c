@@ -21,6 +21,7 @@
 #include "common/client/cut/cut.h"
 #include "common/client/journal/codec.h"
 #include "common/client/round/op.h"
+#include "common/proto/attrs/marker.h"
 #include "common/proto/key_class.h"
 #include "common/proto/roots.h"
 #include "node/replica/present.h"
@@ -371,16 +372,23 @@ static int barrier(struct run *run)
     return err;
 }
 
+/* A mover may leave its last write to others. As a mount does, this waits for that write. */
 static bool read_locally(struct run *run, struct span key)
 {
+    struct client *client = run->mount.process->client;
+    struct await_args move = {.key = key};
     struct read_args args = {.key = key,
                              .want_value = true,
                              .length = READ_ALL,
                              .peek = key.data[key.len - 1] != '/' && draw(run, 0, 1)};
+    int err = await(run, keycache_read(run->mount.cache, client, &args, on_read, run));
 
-    return await(run, keycache_read(run->mount.cache, run->mount.process->client, &args, on_read,
-                                    run)) == 0 &&
-           !run->plan.has_rival;
+    if (err == 0 && marker_is_moving(key, &run->read.rec.rec)) {
+        err = await(run, client_await_move(client, &move, on_done, run));
+        if (err == 0)
+            err = await(run, keycache_read(run->mount.cache, client, &args, on_read, run));
+    }
+    return err == 0 && !run->plan.has_rival;
 }
 
 static void check_read(struct run *run)
@@ -393,15 +401,34 @@ static void check_read(struct run *run)
         (void)VIOLATE(run, "the mount reads a wrong %s", model_key(slot).data);
 }
 
+/* Lists again after it has waited for the targets of moves, which have no number yet. */
+static bool list_locally(struct run *run, const struct list_args *args)
+{
+    struct client *client = run->mount.process->client;
+    bool has_waited = false;
+    struct entry e;
+
+    if (await(run, keycache_list(run->mount.cache, client, args, on_listed, run)) < 0 ||
+        run->plan.has_rival)
+        return false;
+    for (struct cursor c = cursor_of(buf_span(&run->list.entries)); entry_next(&c, &e) == 1;) {
+        if (!key_is_marker(e.key) || e.rdev != 0)
+            continue;
+        if (!read_locally(run, e.key))
+            return false;
+        has_waited = true;
+    }
+    return !has_waited ||
+           await(run, keycache_list(run->mount.cache, client, args, on_listed, run)) == 0;
+}
+
 static void check_listing(struct run *run, unsigned dir)
 {
     struct list_args args = {.prefix = model_key(dir), .delimiter = true, .limit = 100};
     unsigned n = dir > 0 ? run->model.slots[dir] != NULL : run->foreign == PRESENT;
     struct entry e;
 
-    if (await(run, keycache_list(run->mount.cache, run->mount.process->client, &args, on_listed,
-                                 run)) < 0 ||
-        run->plan.has_rival || (dir == 0 && run->foreign == UNKNOWN))
+    if (!list_locally(run, &args) || (dir == 0 && run->foreign == UNKNOWN))
         return;
     for (unsigned i = 1; i < MODEL_SLOTS; i++)
         n += model_parent(i) == dir && run->model.slots[i] != NULL;
