@@ -7,8 +7,7 @@ import subprocess
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from kvtest import Claims, Cluster, Skip, eq, need_root, wait_until
-from platform_marks import CONTAINER, fails_on
+from kvtest import Claims, Cluster, Skip, eq, need_root, not_on, wait_until
 
 CLONE_NEWNS = 0x20000
 SYS_PIDFD_GETFD = 438
@@ -38,6 +37,7 @@ def child_names(pid):
 
 
 with Claims() as t, t.claim("SIGKILL aborts the connection while its descriptor is still open"):
+    not_on("container", "Linux kills the watchdog together with pid 1, before or after it has acted")
     need_fusectl()
     with Cluster(n=1, rf=1, fsync="never") as c:
         m = c.mount()
@@ -47,6 +47,5 @@ with Claims() as t, t.claim("SIGKILL aborts the connection while its descriptor 
             aborted.register(device, select.POLLERR)
             eq(aborted.poll(0), [])
             m.proc.kill()
-            with fails_on(CONTAINER, r"got \[\]", "Linux kills the watchdog together with pid 1"):
-                eq(aborted.poll(30_000), [(device.fileno(), select.POLLERR)])
+            eq(aborted.poll(30_000), [(device.fileno(), select.POLLERR)])
         m.kill9()
