@@ -190,6 +190,7 @@ struct file_status file_status(struct file *f)
     s.in_use = file_in_use_locked(f);
     s.dirty = f->n_batches > 0;
     s.blank = s.dirty && batch_is_blank(f->batches[f->n_batches - 1]);
+    s.refused = s.dirty && f->batches[f->n_batches - 1]->write_err < 0;
     s.pending = f->entry.inode->state == INODE_NEW;
     s.fresh = is_fresh_locked(f);
     s.nameless = s.fresh && f->creator.tmpfile && f->entry.inode->state == INODE_UNLINKED;

@@ -86,6 +86,7 @@ struct file_status {
     bool in_use; /* open or dirty; otherwise nothing else here is meaningful */
     bool dirty;
     bool blank;    /* dirty only because it was created or truncated to zero */
+    bool refused;  /* a write has failed, and was not repeated */
     bool pending;  /* created here, and unknown to the cluster */
     bool fresh;    /* created here, and its attributes go with the next commit */
     bool nameless; /* from O_TMPFILE, and not linked yet */

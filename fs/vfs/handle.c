@@ -304,8 +304,8 @@ int fs_copy_range(struct fs *fs, struct caller *who, struct handle *from, uint64
  * anything is written. That close must not replace the stored value with an empty one.
  *
  * FLUSH does not say whether other descriptors remain. If /proc does not either, the first close of
- * a truncated file is assumed to be the shell's; the next close or RELEASE stores the file. A new
- * file has no value to protect, and is stored at once.
+ * a truncated file is assumed to be the shell's, unless a write has failed; the next close or
+ * RELEASE stores the file. A new file has no value to protect, and is stored at once.
  */
 static bool is_redirection(struct fs *fs, struct caller *who, struct handle *h)
 {
@@ -316,7 +316,7 @@ static bool is_redirection(struct fs *fs, struct caller *who, struct handle *h)
     if (!status.blank || status.n_writers != 1)
         return false;
     held = inspect_holds_open(who->pid, fs->device, status.st_ino);
-    return held >= 0 ? held : first && !h->mode.sync && !status.pending;
+    return held >= 0 ? held : first && !h->mode.sync && !status.pending && !status.refused;
 }
 
 /* The first commit creates the name, in a directory that may have left since the open. */

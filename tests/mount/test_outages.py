@@ -9,6 +9,7 @@ import subprocess
 
 import pytest
 
+import platforms
 from kvtest import not_on, soon, wait_until
 from outages import await_calls, error_of, opened, outage, proceed, program
 from quotas import set_quota
@@ -164,7 +165,8 @@ def test_a_shell_that_overwrites_in_an_outage_loses_nothing(cluster, make_mount,
     with outage(cluster):
         for p in shells:
             p.communicate(b"\n", LIMIT_S)
-        soon(lambda: m.status()["files"]["n_queued"], len(shells))
+        # `echo >&2` closes a copy of the descriptor. A mount that cannot see the others stores "empty" then.
+        soon(lambda: m.status()["files"]["n_queued"], len(shells) - platforms.BLIND)
     soon(lambda: m.status()["files"]["n_queued"], 0)
     want = dict.fromkeys([*scripts, "link"], b"new\n") | {"empty": b""}
     assert {name: stored(cluster, name) for name in want} == want
