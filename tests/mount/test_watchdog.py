@@ -37,7 +37,6 @@ def child_names(pid):
 
 
 with Claims() as t, t.claim("SIGKILL aborts the connection while its descriptor is still open"):
-    not_on("container", "Linux kills the watchdog together with pid 1, before or after it has acted")
     need_fusectl()
     with Cluster(n=1, rf=1, fsync="never") as c:
         m = c.mount()
@@ -46,6 +45,7 @@ with Claims() as t, t.claim("SIGKILL aborts the connection while its descriptor 
             aborted = select.poll()
             aborted.register(device, select.POLLERR)
             eq(aborted.poll(0), [])
+            not_on("container", "Linux kills the watchdog together with pid 1, before or after it has acted")
             m.proc.kill()
             eq(aborted.poll(30_000), [(device.fileno(), select.POLLERR)])
         m.kill9()
