@@ -43,7 +43,9 @@ def fill(c):
 
 
 def change_tree(c, mount_with, tree):
-    """Returns a write-behind mount that has taken the tree from BEFORE_BATCH to AFTER_BATCH, in an unflushed batch."""
+    """Returns a write-behind mount that has taken the tree from BEFORE_BATCH to AFTER_BATCH, and then made `last`.
+
+    It may have stored the first changes: it defers none until its change feed is live."""
     for name, data in BEFORE_BATCH.items():
         eq(c.http("PUT", f"/kv/{tree}/{name}", data).status, 201)
     mount = mount_with(tree, ["writebehind", f"subdir={tree}", "writeback=600", "timeout=60", "lock_lease=3"])
@@ -55,16 +57,18 @@ def change_tree(c, mount_with, tree):
         patched.write(b"patch")
     os.rename(mount.path / "old-name", mount.path / "new-name")
     os.unlink(mount.path / "deleted")
+    (mount.path / "last").mkdir()
     return mount
 
 
 def abandon_batch(c, mount_with, tree):
     """Kills the mount as soon as it begins to apply its batch. The nodes replay that two seconds later.
 
+    A batch's directories are applied first, so `last` shows that all changes are committed.
     Returns False if the kill came too late."""
     mount = change_tree(c, mount_with, tree)
     flushing = Threads(1, lambda _: failure(barrier, mount.path))
-    wait_until(lambda: c.http("HEAD", f"/kv/{tree}/many/").status == 200, 60, "the batch is committed", interval_s=0)
+    wait_until(lambda: c.http("HEAD", f"/kv/{tree}/last/").status == 200, 60, "the batch is committed", interval_s=0)
     mount.kill9()
     flushing.join()
     return c.http("HEAD", f"/kv/{tree}/deleted").status == 200
