@@ -712,7 +712,8 @@ def cost(mountpoint, call, times):
 def wait_feed(mountpoint, n_nodes):
     """Waits until the mount follows exactly so many nodes. Returns how often its cache has been reset.
 
-    A live feed is not enough: it takes only a majority, and what the other nodes answer is not cached."""
+    A live feed is not enough: it takes only a majority, and what the other nodes answer is not cached.
+    Without a live feed, a write-behind mount stores changes at once."""
     def following():
         text = (mountpoint / ".kvfs/metrics").read_text()
         return metric(text, "kvfs_feed_live") and metric(text, "kvfs_feed_nodes") == n_nodes and text

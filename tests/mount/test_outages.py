@@ -10,7 +10,7 @@ import subprocess
 import pytest
 
 import platforms
-from kvtest import not_on, soon, wait_until
+from kvtest import not_on, soon, wait_feed, wait_until
 from outages import await_calls, error_of, opened, outage, proceed, program
 from quotas import set_quota
 
@@ -234,6 +234,7 @@ def test_sigterm_stores_mapped_pages(cluster, mount, stack):
 
 def test_a_hard_mount_stores_what_is_left_after_its_unmount(cluster, make_mount):
     m = make_mount("hard", "writebehind", TIMEOUT, "writeback=600")
+    wait_feed(m.path, cluster.n)
     (m.path / "f").write_text("kept")
     with outage(cluster):
         subprocess.run(["fusermount3", "-u", m.path], check=True)

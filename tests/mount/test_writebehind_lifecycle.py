@@ -12,7 +12,8 @@ import sys
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 import platforms
 from crashes import Git, Rsync, Tar
-from kvtest import KVFS, ROOT, Claims, Cluster, Mount, eq, is_frozen, is_mounted, need_root, soon, wait_until
+from kvtest import (KVFS, ROOT, Claims, Cluster, Mount, eq, is_frozen, is_mounted, need_root, soon, wait_feed,
+                    wait_until)
 from ports import free_ports
 from users import failure
 from writebehind import barrier, unstored
@@ -25,7 +26,9 @@ PORT = free_ports()
 
 def mount(name, *options):
     """Nothing is stored without a barrier."""
-    return c.mount(name, ["writebehind", "writeback=600", *options])
+    mounted = c.mount(name, ["writebehind", "writeback=600", *options])
+    wait_feed(mounted.path, c.n)
+    return mounted
 
 
 def start(cluster, name, options):
