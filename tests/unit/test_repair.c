@@ -47,10 +47,13 @@ static void on_written(void *arg, struct write_result *res)
 static int edit(void *ctx, const struct record *cur, struct value cur_value, struct draft *next)
 {
     (void)cur, (void)cur_value;
-    return value_copy(span_str(ctx), &next->value);
+    if (ctx != NULL)
+        return value_copy(span_str(ctx), &next->value);
+    next->rec.flags = RECORD_TOMBSTONE;
+    return 0;
 }
 
-/* Writes this value under the keys 000000 to n-1. */
+/* Writes this value under the keys 000000 to n-1. NULL deletes them. */
 static void write_keys(struct sim *s, struct sim_client *cl, unsigned n, const char *value)
 {
     unsigned n_left = 0;
@@ -417,23 +420,25 @@ static void a_quiet_cluster_compares_but_mends_nothing(void **state)
     sim_free(s);
 }
 
-/* Times the requests for keys that node 2 sends to node 0 in its first walk of several pages. */
+/* Times the requests that node 2 sends in its first walk of several pages. */
 struct walk_timer {
     struct sim_tap tap;
     struct sim *s;
-    unsigned n_pages;
+    enum message_kind kind;
+    unsigned node; /* whose keys it walks */
+    unsigned n_pages, n_wanted;
     uint64_t first_us, last_us;
 };
 
-enum { WALK_PAGES = 4, WALK_KEYS = 6000 };
+enum { WALK_PAGES = 4, WALK_KEYS = 6000, SCAN_PAGES = 2, SCAN_KEYS = 4200 };
 
 static enum sim_fate time_walk(struct sim_tap *tap, const struct sim_client *from, unsigned node,
                                const struct message *m, bool is_answer)
 {
     struct walk_timer *t = container_of(tap, struct walk_timer, tap);
 
-    if (m->kind != MSG_KEYS || is_answer || from != t->s->nodes[2].agent || node != 0 ||
-        t->n_pages == WALK_PAGES)
+    if (m->kind != t->kind || is_answer || from != t->s->nodes[2].agent || node != t->node ||
+        t->n_pages == t->n_wanted)
         return SIM_DELIVER;
     t->last_us = t->s->now_us;
     if (m->start_after.len == 0) {
@@ -444,35 +449,67 @@ static enum sim_fate time_walk(struct sim_tap *tap, const struct sim_client *fro
     return SIM_DELIVER;
 }
 
-/* Returns the simulated time of a walk over the keys that a node has missed. */
-static uint64_t walk_us(bool is_busy)
+/* Starts node 2, which has crashed, and returns the simulated time of its walk. */
+static uint64_t time_restart(struct walk_timer t, struct sim_client *cl, bool is_busy)
+{
+    struct sim *s = t.s;
+
+    t.tap.route = time_walk;
+    s->tap = &t.tap;
+    sim_node_start(&s->nodes[2]);
+    for (uint64_t end_us = s->now_us + 60ULL * SECOND_US; t.n_pages < t.n_wanted;) {
+        assert_true(s->now_us < end_us);
+        if (is_busy)
+            write_keys(s, cl, WRITES_AT_ONCE, "b");
+        sim_run(s, SECOND_US / 20);
+    }
+    s->tap = NULL;
+    return t.last_us - t.first_us;
+}
+
+static uint64_t comparison_us(bool is_busy)
 {
     struct sim *s = cluster_new(3, 3);
     struct sim_client *cl = sim_client_start(s, 5000);
-    struct walk_timer t = {.tap.route = time_walk, .s = s};
+    struct walk_timer t = {.s = s, .kind = MSG_KEYS, .node = 0, .n_wanted = WALK_PAGES};
+    uint64_t took_us;
 
     run_until_same(s, 10 * SECOND_US);
     sim_node_crash(&s->nodes[2], 1000 * SECOND_US);
     write_keys(s, cl, WALK_KEYS, "a");
     sim_run(s, 5 * SECOND_US);
-    s->tap = &t.tap;
-    sim_node_start(&s->nodes[2]);
-    while (t.n_pages < WALK_PAGES) {
-        if (is_busy)
-            write_keys(s, cl, 2 * WRITES_AT_ONCE, "b");
-        else
-            sim_step(s);
-    }
-    s->tap = NULL;
+    took_us = time_restart(t, cl, is_busy);
     run_until_same(s, 60 * SECOND_US);
     sim_free(s);
-    return t.last_us - t.first_us;
+    return took_us;
 }
 
 static void a_walk_over_the_keys_yields_to_clients(void **state)
 {
     (void)state;
-    assert_true(walk_us(true) > 4 * walk_us(false));
+    assert_true(comparison_us(true) > 4 * comparison_us(false));
+}
+
+static uint64_t dead_scan_us(bool is_busy)
+{
+    struct sim *s = cluster_new(3, 3);
+    struct sim_client *cl = sim_client_start(s, 5000);
+    struct walk_timer t = {.s = s, .kind = MSG_LIST, .node = 2, .n_wanted = SCAN_PAGES};
+    uint64_t took_us;
+
+    run_until_same(s, 10 * SECOND_US);
+    write_keys(s, cl, SCAN_KEYS, NULL);
+    sim_run(s, SECOND_US);
+    sim_node_crash(&s->nodes[2], 1000 * SECOND_US);
+    took_us = time_restart(t, cl, is_busy);
+    sim_free(s);
+    return took_us;
+}
+
+static void a_scan_for_dead_ranges_yields_to_clients(void **state)
+{
+    (void)state;
+    assert_true(dead_scan_us(true) > 3 * dead_scan_us(false));
 }
 
 /* --- tombstones ---------------------------------------------------------------------------- */
@@ -533,6 +570,7 @@ int main(void)
         cmocka_unit_test(what_a_node_missed_is_copied_once),
         cmocka_unit_test(a_quiet_cluster_compares_but_mends_nothing),
         cmocka_unit_test(a_walk_over_the_keys_yields_to_clients),
+        cmocka_unit_test(a_scan_for_dead_ranges_yields_to_clients),
         cmocka_unit_test(while_a_replica_is_down_nobody_looks_after_old_tombstones),
         cmocka_unit_test(while_there_is_room_no_old_tombstone_is_turned_away),
     };
