@@ -580,6 +580,36 @@ static void a_node_that_recovers_is_asked_last_and_one_that_fails_is_replaced(vo
     }
 }
 
+static void a_third_node_is_asked_only_if_one_lags_behind_the_other(void **state_)
+{
+    enum { PAGE_US = 2 * HEALTH_HEDGE_MAX_US };
+    struct fixture *f = *state_;
+
+    list(f, false);
+    hand_run_until(&f->h, HAND_START_US + PAGE_US);
+    answer_nothing(f, 0);
+    hand_run_until(&f->h, HAND_START_US + 2 * PAGE_US - 1);
+    assert_int_equal(f->h.n_calls, 2);
+    hand_run_until(&f->h, HAND_START_US + 2 * PAGE_US);
+    assert_int_equal(f->h.n_calls, 3);
+    answer_nothing(f, 2);
+    assert_true(f->done && f->err == 0);
+    hand_run_out(&f->h);
+}
+
+static void a_third_node_is_asked_if_the_first_two_are_slow(void **state_)
+{
+    struct fixture *f = *state_;
+
+    list(f, false);
+    hand_run_until(&f->h, HAND_START_US + 2ULL * HEALTH_SLOW_MIN_US);
+    assert_int_equal(f->h.n_calls, 3);
+    answer_nothing(f, 2);
+    answer_nothing(f, 0);
+    assert_true(f->done && f->err == 0);
+    hand_run_out(&f->h);
+}
+
 int main(void)
 {
     static const struct CMUnitTest tests[] = {
@@ -591,6 +621,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(the_entry_of_a_prefix_is_the_first_key_below,
                                         setup_five_with_three_replicas, hand_teardown),
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, hand_teardown)
+        TEST(a_third_node_is_asked_only_if_one_lags_behind_the_other),
+        TEST(a_third_node_is_asked_if_the_first_two_are_slow),
         TEST(a_deleted_key_on_a_page_costs_only_one_more_small_request),
         TEST(the_more_of_a_page_was_deleted_the_more_is_asked_for_next),
         TEST(a_key_that_one_node_finds_damaged_is_settled_among_the_others),

@@ -446,6 +446,18 @@ static void list_decide(struct list_op *l, struct round *r)
     list_settle_next(l);
 }
 
+/*
+ * A page of 10,000 names takes far longer than a node's usual response. So another node is asked
+ * only when the missing ones have had twice the time that this one needed.
+ */
+static void list_hedge_after(struct round *r, const struct leg *leg)
+{
+    uint64_t now = transport_now_us(r->c->opts.transport);
+    uint64_t took_us = leg->err == 0 ? now - leg->sent_us : 0;
+
+    op_wake_at(r->op, max_u64(round_hedge_us(r), now + took_us));
+}
+
 static void on_list_answer(struct round *r, struct leg *leg)
 {
     struct list_op *l = container_of(r->op, struct list_op, op);
@@ -456,7 +468,9 @@ static void on_list_answer(struct round *r, struct leg *leg)
         leg->err = -EPROTO; /* another node is asked instead */
     if (list_covered(l, r, false))
         list_decide(l, r);
-    else if (!list_top_up(l, r))
+    else if (list_top_up(l, r))
+        list_hedge_after(r, leg);
+    else
         list_retry(l);
 }
 
@@ -523,7 +537,7 @@ static void list_ask(struct list_op *l)
     r->whole_ring = true;
     l->merging = false;
     (void)list_top_up(l, r); /* never false: all nodes together cover the ring */
-    round_hedge_later(r);
+    op_wake_at(op, round_slow_us(r)); /* without one of these, the others cover nothing */
 }
 
 static void list_wake(struct op *op)
