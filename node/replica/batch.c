@@ -49,6 +49,7 @@ static void commit_accepts(struct batch *b)
 
 static void add_accept(struct batch *b, struct replica_request *rq)
 {
+    load_note(&rq->r->load, rq->r->opts.clock, &rq->m); /* it bypasses replica_perform() */
     for (unsigned i = 0; i < b->n_accepts; i++)
         if (span_eq(b->accepts[i]->m.key, rq->m.key))
             commit_accepts(b); /* rq must be judged by what that one stores */

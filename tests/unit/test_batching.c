@@ -10,10 +10,11 @@
 #include "common/proto/batch_frame.h"
 #include "common/transport/batcher.h"
 #include "node/replica/batch.h"
+#include "node/replica/tables/load.h"
 #include "tests/lib/hand.h"
 #include "tests/lib/replica_rig.h"
 
-#define SENT_MAX 16u
+#define SENT_MAX 80U
 #define PENDING 1
 
 struct sent {
@@ -176,6 +177,25 @@ static void a_lone_message_leaves_at_once_and_later_ones_share_a_write(void **st
         rig_read_value(f.rig, keys[i], &f.got);
         rig_assert_value(&f.got, keys[i]);
     }
+}
+
+static void accepts_in_batches_make_a_replica_busy(void **state)
+{
+    enum { PER_BATCH = 8 };
+
+    (void)state;
+    for (unsigned n = 0; n < 2 * LOAD_BUSY_REQUESTS; n += PER_BATCH) {
+        unsigned lone = n_requests();
+
+        assert_false(replica_is_busy(f.rig->r));
+        send_key(MSG_ACCEPT, "lone", 5);
+        assert_int_equal(n_requests(), lone + 1);
+        for (unsigned i = 0; i < PER_BATCH; i++)
+            send_key(MSG_ACCEPT, (char[]){'k', (char)('0' + n + i), '\0'}, 5);
+        hand_say(&f.net, lone, ANS_ACCEPTED);
+        assert_int_equal(serve(lone + 1), 200);
+    }
+    assert_true(replica_is_busy(f.rig->r));
 }
 
 static void a_stuck_request_holds_only_its_class_and_only_briefly(void **state)
@@ -368,6 +388,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         TEST(a_lone_message_leaves_at_once_and_later_ones_share_a_write),
+        TEST(accepts_in_batches_make_a_replica_busy),
         TEST(a_stuck_request_holds_only_its_class_and_only_briefly),
         TEST(a_spare_message_waits_for_company_only_in_a_series),
         TEST(a_request_of_spare_messages_holds_nothing_back),
