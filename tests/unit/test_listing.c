@@ -435,6 +435,37 @@ static void the_entry_of_a_prefix_is_the_first_key_below(void **state_)
 
 /* --- how much is asked for, and which nodes are asked ----------------------------------------- */
 
+static void skipping_is_tried_again_with_a_small_page(void **state_)
+{
+    enum { N_UNSKIPPED = 20, LIMIT = 5000 };
+    struct fixture *f = *state_;
+    struct list_args args = {.limit = LIMIT};
+    struct answer page = {.kind = ANS_LIST, .n_entries = N_UNSKIPPED, .more = true};
+    struct buf entries = {0};
+    unsigned i = 3;
+
+    health_pin_cluster(f->h.health, 1);
+    assert_non_null(client_list(f->h.client, &args, on_long_list, f));
+    for (unsigned k = 0; k < N_UNSKIPPED; k++)
+        add(&entries, (char[]){'-', (char)('a' + k), '\0'}, 0, &tombstone);
+    hand_answer_value(&f->h, 0, page, buf_span(&entries));
+    buf_fini(&entries);
+    answer_nothing(f, 1);
+    answer_nothing(f, 2);
+    for (; hand_message(&f->h, i).kind == MSG_READ; i++)
+        state(f, i, &tombstone);
+    assert_true(hand_message(&f->h, i).flags & MSG_NO_SKIP);
+    assert_true(hand_message(&f->h, i).limit > LIMIT);
+    answer_page(f, i, 0, 1, 1);
+    i = f->h.n_calls - 2;
+    assert_false(hand_message(&f->h, i).flags & MSG_NO_SKIP);
+    assert_in_range(hand_message(&f->h, i).limit, 1, 1000);
+    answer_nothing(f, i);
+    answer_nothing(f, i + 1);
+    assert_true(f->done && f->err == 0 && f->n == 0);
+    hand_run_out(&f->h);
+}
+
 /* Otherwise it would take thousands of requests to get past thousands of deleted keys. */
 static void a_listing_that_meets_deleted_keys_asks_for_more_at_a_time(void **state_)
 {
@@ -623,6 +654,7 @@ int main(void)
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, hand_teardown)
         TEST(a_third_node_is_asked_only_if_one_lags_behind_the_other),
         TEST(a_third_node_is_asked_if_the_first_two_are_slow),
+        TEST(skipping_is_tried_again_with_a_small_page),
         TEST(a_deleted_key_on_a_page_costs_only_one_more_small_request),
         TEST(the_more_of_a_page_was_deleted_the_more_is_asked_for_next),
         TEST(a_key_that_one_node_finds_damaged_is_settled_among_the_others),

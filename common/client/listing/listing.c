@@ -408,11 +408,13 @@ static bool list_ask_rest(struct list_op *l, struct round *r)
 /*
  * A tombstone that only some nodes skip is doubtful, and a full page decides many at once. Each
  * further attempt to skip that ends in doubt doubles the number of full pages before the next.
+ * An attempt asks for few names: skipping costs the nodes seeks, and doubt ends the merge early.
  */
 static void list_plan_skipping(struct list_op *l)
 {
     if (l->n_full_pages > 0) {
-        l->n_full_pages--;
+        if (--l->n_full_pages == 0)
+            l->ask = (unsigned)min_u64(l->ask, 2 * PAGE_DOUBTFUL_MAX / ASK_GROWTH);
     } else if (l->n_doubtful > 0 && l->n_settled > SETTLE_PARALLEL_MAX &&
                health_format(l->op.c->opts.health) >= 2) {
         l->full_run = (unsigned)min_u64(max_u64(2ULL * l->full_run, 1), FULL_RUN_MAX);
