@@ -173,6 +173,21 @@ def test_a_shell_that_overwrites_in_an_outage_loses_nothing(cluster, make_mount,
     assert m.status()["files"]["n_discards"] == 0
 
 
+def test_an_overwrite_that_is_killed_in_a_write_leaves_the_old_contents(cluster, make_mount, stack):
+    not_on("container", "the mount cannot see its callers' signals")
+    m = make_mount("hard", TIMEOUT)
+    (m.path / "f").write_text("old")
+    writer = program(stack, m, "f = open('f', 'wb', 0); f.write(b'new')", "while True: f.write(os.urandom(1 << 20))")
+    with outage(cluster):
+        proceed(writer)
+        await_calls(m, 1, 1500)
+        writer.kill()
+        assert writer.wait(LIMIT_S) == -signal.SIGKILL
+    soon(lambda: m.status()["files"]["n_dirty"], 0)
+    assert (stored(cluster, "f"), (m.path / "f").read_bytes()) == (b"old", b"old")
+    assert "overwrite-failed" in m.log()
+
+
 def test_the_later_of_two_overwrites_in_an_outage_wins(cluster, make_mount, stack):
     m = make_mount(TIMEOUT)
     (m.path / "f").write_text("old")
