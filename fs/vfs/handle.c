@@ -359,6 +359,20 @@ static bool is_new_in(struct fs *fs, struct file *f, struct span prefix)
     return is;
 }
 
+/* Before a mount has joined, only files that it has taken over can lack a name. */
+static int await_lost_files(struct fs *fs, struct caller *who)
+{
+    if (fs->gate.state == GATE_WAITING) {
+        struct file_list all = file_list(fs, NULL);
+
+        while (file_next(&all) != NULL)
+            continue;
+        if (all.err == 0 && all.n == 0)
+            return 0;
+    }
+    return start_gate_pass(&fs->gate, who, TO_READ); /* see files_create_lost() */
+}
+
 /* A file that another client has replaced has its name, and its writer hears of the rest. */
 int fs_store_new_files(struct fs *fs, struct caller *who, uint64_t dir)
 {
@@ -369,7 +383,7 @@ int fs_store_new_files(struct fs *fs, struct caller *who, uint64_t dir)
     struct file_list below = file_list(fs, &prefix);
 
     if (err == 0)
-        err = start_gate_pass(&fs->gate, who, TO_READ); /* see files_create_lost() */
+        err = await_lost_files(fs, who);
     for (struct file *f; (f = file_next(&below)) != NULL;) {
         if (err == 0 && is_new_in(fs, f, prefix) && (err = store_new(fs, who, f)) == -ESTALE)
             err = 0;

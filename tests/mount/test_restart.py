@@ -366,3 +366,10 @@ def test_a_hard_mount_appears_without_a_quorum(cluster, make_mount, stack, optio
     assert early.stdout.readline() == b"\n"
     assert stored(cluster, "f") == b"early"
     assert is_locked(make_mount().path / "f")
+
+
+def test_a_mount_that_has_never_had_a_quorum_has_nothing_to_sync(cluster, make_mount):
+    """umount runs this command, so a shutdown would wait for it."""
+    with outage(cluster):
+        mount = make_mount("hard", "timeout=1", "restart", "writebehind")
+        subprocess.run([KVFS, "--sync", mount.path], check=True, timeout=LIMIT_S)
