@@ -324,6 +324,7 @@ static int open_replica(struct node *n, struct err *err)
     opts.on_layout = upkeep_layout;
     opts.on_work = upkeep_work;
     opts.on_quotas = upkeep_quotas;
+    opts.is_dead_key = upkeep_is_dead_key;
     opts.on_damage_arg = s->upkeep;
     r = replica_open(&opts, &s->replica, err);
     note_damaged(n, r, err);

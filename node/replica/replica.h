@@ -109,7 +109,9 @@ struct replica_opts {
      */
     void (*on_work)(void *arg, struct span key, bool unfinished);
     void (*on_quotas)(void *arg); /* likewise: their table may have changed */
-    void *on_damage_arg;          /* for these five callbacks */
+    /* Likewise, under the key's lock: true if the key's snapshot is known to be dead. */
+    bool (*is_dead_key)(void *arg, struct span key);
+    void *on_damage_arg; /* for these six callbacks */
     /*
      * The membership was refused a layout, because this node has another number in it or began to
      * vote without knowing the cluster; or the store was reverted.

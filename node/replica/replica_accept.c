@@ -100,6 +100,15 @@ static void accept_begin(struct accept *a, struct replica_request *rq)
         (void)request_fail(rq, -ENOMEM, "no memory for the record");
 }
 
+/*
+ * The keys of a dead snapshot are erased without tombstones, and on each node at another moment. If
+ * they were stored again, repair could pass them from node to node for ever.
+ */
+static bool is_dead_key(const struct replica *r, struct span key)
+{
+    return r->opts.is_dead_key != NULL && r->opts.is_dead_key(r->opts.on_damage_arg, key);
+}
+
 /* Sets the outcome. Returns true if the record is to be stored. */
 static bool decide_locked(struct accept *a)
 {
@@ -109,6 +118,11 @@ static bool decide_locked(struct accept *a)
 
     if (rq->err < 0 || request_check_current(rq) < 0 || cuts_check_unpaused(rq) < 0)
         return false;
+    if (is_dead_key(rq->r, m->key)) { /* as if it were stored, and erased at once */
+        a->outcome = ANS_ACCEPTED;
+        leases_collect_later(rq->r->leases);
+        return false;
+    }
     err = present_load(rq->r, m->key, false, &a->before);
     if (err < 0) {
         (void)replica_fail_load(rq, err);

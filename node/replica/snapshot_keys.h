@@ -13,8 +13,8 @@
 int replica_has_snapshots(struct replica *r);
 /*
  * Erases some keys of the snapshots that are dead by a chosen catalog, however old. It leaves no
- * tombstones: a key that repair brings back is erased again. Returns how many, or -errno. *pos is
- * where a pass has come to; it starts empty, and is so again at the end.
+ * tombstones: replica_opts.is_dead_key keeps repair from bringing a key back. Returns how many, or
+ * -errno. *pos is where a pass has come to; it starts empty, and is so again at the end.
  */
 int replica_erase_snapshots(struct replica *r, const struct catalog *c, struct buf *pos);
 

@@ -108,6 +108,16 @@ static int refresh(struct snapshot_tasks *st, struct waiter *w, struct err *why)
     return 0;
 }
 
+bool snapshot_tasks_is_dead(struct snapshot_tasks *st, uint64_t number)
+{
+    bool is_dead;
+
+    pthread_mutex_lock(&st->lock);
+    is_dead = catalog_is_dead(&st->catalog, number);
+    pthread_mutex_unlock(&st->lock);
+    return is_dead;
+}
+
 static void publish_survey(struct snapshot_tasks *st)
 {
     st->held_bytes = st->catalog.n > 0 ? st->survey.n_bytes : 0;

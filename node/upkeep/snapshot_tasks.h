@@ -29,6 +29,9 @@ void snapshot_tasks_free(struct snapshot_tasks *st);        /* accepts NULL */
 int snapshot_tasks_maintain(struct snapshot_tasks *st, struct waiter *w, struct bg_step *step);
 int snapshot_tasks_schedule(struct snapshot_tasks *st, struct waiter *w, struct bg_step *step);
 
+/* catalog_is_dead(), by the last catalog that this node has read. Any thread. */
+bool snapshot_tasks_is_dead(struct snapshot_tasks *st, uint64_t number);
+
 /* As far as this node knows. */
 struct snapshot_tasks_report {
     unsigned n_complete;

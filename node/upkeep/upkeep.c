@@ -151,6 +151,17 @@ void upkeep_quotas(void *arg)
     bg_task_wake(&up->tasks[QUOTAS]);
 }
 
+bool upkeep_is_dead_key(void *arg, struct span key)
+{
+    struct upkeep *up = arg;
+
+    /* upkeep_start() sets the cluster after it has made the tasks. */
+    if (atomic_load(&up->cluster) == NULL || up->snapshot_tasks == NULL)
+        return false;
+    return key_class_of(key) == KEY_SNAPSHOT &&
+           snapshot_tasks_is_dead(up->snapshot_tasks, key_number(key));
+}
+
 static void on_indexed(void *arg)
 {
     bg_task_wake(&((struct upkeep *)arg)->tasks[QUOTAS]);

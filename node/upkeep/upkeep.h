@@ -22,7 +22,7 @@ struct upkeep_opts {
 };
 
 /*
- * Call them in this order. At the start: upkeep_new(); replica_open(), with the next four as its
+ * Call them in this order. At the start: upkeep_new(); replica_open(), with the next five as its
  * callbacks and the upkeep as their arg; upkeep_guest(); cluster_open(), with the options that it
  * filled in; upkeep_start(). At the end: upkeep_stop(), before the cluster is stopped;
  * upkeep_free(), after it is closed.
@@ -32,6 +32,7 @@ void upkeep_damaged(void *arg, struct span key);
 void upkeep_layout(void *arg, enum layout_event event);
 void upkeep_work(void *arg, struct span key, bool unfinished);
 void upkeep_quotas(void *arg);
+bool upkeep_is_dead_key(void *arg, struct span key);
 void upkeep_guest(struct upkeep *up, struct replica *replica, struct cluster_opts *out);
 int upkeep_start(struct upkeep *up, struct cluster *cluster);
 void upkeep_stop(struct upkeep *up); /* NULL is allowed, as below */

@@ -1,4 +1,5 @@
 """kvctl snapshot, and snapshots over HTTP: their contents, errors, schedule and space, and what they survive."""
+import base64
 import json
 import os
 import pathlib
@@ -52,8 +53,12 @@ def names(c):
     return [s["name"] for s in run(c, "snapshot", "list")["snapshots"]]
 
 
+def snapshot_keys(c):
+    return c.http("GET", "/kv?prefix_base64=AHNuYXAv&limit=10000").json()["keys"]
+
+
 def n_snapshot_keys(c):
-    return len(c.http("GET", "/kv?prefix_base64=AHNuYXAv&limit=10000").json()["keys"])
+    return len(snapshot_keys(c))
 
 
 def wait_held(c, low, high):
@@ -183,6 +188,31 @@ def surviving(t, c):
         eq(c.http("GET", "/kv/a/small?snapshot=four").body, FILES["a/small"])
 
 
+def erasing(t, c):
+    def send(i, *message, **fields):
+        response = c.http("POST", "/replica", wire.message(ring, *message, **fields), node=i)
+        eq(response.status, 200)
+        return response.body
+
+    def has(i, key, value):
+        return wire.checksum(value) in send(i, "READ", key)  # the response has the record, with the value's checksum
+
+    with t.claim("a node that has erased a deleted snapshot does not store its keys again"):
+        ring = int(status(c, 1)["ring"]["fingerprint"], 16)
+        store(c, {"key": b"first value"})
+        for name in "deleted", "kept":
+            run(c, "snapshot", "create", name)
+        deleted, kept = (base64.b64decode(entry["key_base64"]) for entry in snapshot_keys(c))
+        for i in c.nodes():
+            wait_until(lambda i=i: has(i, deleted, b"first value"), 60, f"node-{i} has the key")
+        run(c, "snapshot", "delete", "deleted")
+        for i in c.nodes():
+            wait_until(lambda i=i: not has(i, deleted, b"first value"), 60, f"node-{i} erases the key")
+            for key in deleted, kept:
+                send(i, "ACCEPT", key, "RESTORE", value=b"late copy", ahead_s=1)
+            eq([has(i, key, b"late copy") for key in (deleted, kept)], [False, True])
+
+
 def scheduling(t, c):
     def hourly():
         return [s["name"] for s in c.http("GET", "/snapshots", node=2).json()["snapshots"]
@@ -294,6 +324,8 @@ with Claims() as claims:
     with Cluster(base_port=BASE, fsync="never", config={"hash": "fnv1a-mix"}) as cluster:
         for part in reading, restoring, space_and_errors, surviving:
             part(claims, cluster)
+    with Cluster(base_port=BASE, store="memory") as cluster:
+        erasing(claims, cluster)
     with ClockCluster(base_port=BASE, store="memory") as cluster:
         scheduling(claims, cluster)
     with ClockCluster(base_port=BASE, store="memory", rf=1) as cluster:
