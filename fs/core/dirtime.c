@@ -3,15 +3,13 @@
 
 #include <stdlib.h>
 #include <string.h>
-#include <time.h>
 
 #include "common/base/log.h"
 #include "fs/core/marker.h"
 
 #define STORING_MAX 16u
-#define RETRY_MS 5000u         /* while some cannot be stored */
-#define LAST_TRY_MS 3000u      /* for each store when the mount ends */
-#define STOP_LOOK_NS 20000000l /* how soon a waiting caller notices that it is to stop */
+#define RETRY_MS 5000u    /* while some cannot be stored */
+#define LAST_TRY_MS 3000u /* for each store when the mount ends */
 
 struct dirtimes {
     struct fs *fs;
@@ -384,6 +382,38 @@ int dirtime_store(struct fs *fs, struct caller *who, struct inode *in)
     return res.err == -EINTR ? -EINTR : 0;
 }
 
+static void begin_round_now_locked(struct dirtimes *d)
+{
+    d->failing = false;
+    d->n_failed = 0;
+    list_splice(&d->going, &d->waiting);
+}
+
+/* Runs a round and waits for its end. False: a store has failed, or the caller is to stop. */
+static bool run_round(struct dirtimes *d, struct caller *who)
+{
+    bool is_complete;
+
+    pthread_mutex_lock(&d->lock);
+    begin_round_now_locked(d);
+    pthread_mutex_unlock(&d->lock);
+    store_next(d);
+    pthread_mutex_lock(&d->lock);
+    while ((d->n_storing > 0 || !list_empty(&d->going)) && !d->failing && !caller_stopped(who))
+        caller_wait_step(&d->changed, &d->lock);
+    is_complete = !d->failing && !caller_stopped(who);
+    pthread_mutex_unlock(&d->lock);
+    return is_complete;
+}
+
+int dirtimes_sync(struct fs *fs, struct caller *who)
+{
+    /* A directory that changed during its last store is queued again only when that store ends. */
+    if (run_round(fs->dirtimes, who))
+        (void)run_round(fs->dirtimes, who);
+    return caller_stopped(who) ? -EINTR : 0;
+}
+
 /* Empties the list. Returns how many of its directories had a time that was not stored yet. */
 static unsigned drop_locked(struct dirtimes *d, struct list *list)
 {
@@ -406,18 +436,14 @@ void dirtimes_store_all(struct fs *fs, struct caller *who)
 
     pthread_mutex_lock(&d->lock);
     d->ending = true;
-    d->failing = false;
-    d->n_failed = d->n_lost = 0;
-    list_splice(&d->going, &d->waiting);
+    d->n_lost = 0;
+    begin_round_now_locked(d);
     pthread_mutex_unlock(&d->lock);
     if (!caller_stopped(who))
         store_next(d);
     pthread_mutex_lock(&d->lock);
-    while (d->n_storing > 0 && !caller_stopped(who)) {
-        struct timespec until = clock_after_us(STOP_LOOK_NS / 1000);
-
-        pthread_cond_clockwait(&d->changed, &d->lock, CLOCK_MONOTONIC, &until);
-    }
+    while (d->n_storing > 0 && !caller_stopped(who))
+        caller_wait_step(&d->changed, &d->lock);
     d->n_lost += d->n_storing + drop_locked(d, &d->going);
     if (d->n_lost > 0)
         log_event(LOG_LEVEL_WARN, "dir_times_not_stored", "directories=%u", d->n_lost);

@@ -2,9 +2,10 @@
  * dirtime.h - the times of directories in which this mount makes and removes names.
  *
  * They show here at once, but are stored a little later, once for all changes until then:
- * DIRTIME_MS after the first change, at fsync of the directory, or when the mount ends. So making
- * or removing a name costs no second write. (A mount that is killed loses the directory times of
- * about the last second, never the names.) Other mounts learn of the new time as of any change.
+ * DIRTIME_MS after the first change, at fsync of the directory or kvfs --sync, or when the mount
+ * ends. So making or removing a name costs no second write. (A mount that is killed loses the
+ * directory times of about the last second, never the names.) Other mounts learn of the new time as
+ * of any change.
  *
  * The store is a conditional write of the directory's marker. It never creates one, so a directory
  * that anybody removed stays removed; and it leaves an mtime alone that was set since
@@ -58,6 +59,8 @@ void dirtime_give_back(struct fs *fs, struct inode *in, int64_t changed_ns);
 /* Stores the time now if it is not stored yet; blocks. Returns -EINTR or 0: another failure costs
  * only the time. */
 int dirtime_store(struct fs *fs, struct caller *who, struct inode *in);
+/* Likewise for all directories. After a failure it leaves the rest to the background. */
+int dirtimes_sync(struct fs *fs, struct caller *who);
 /* Stores all times when the mount ends. Blocks, for a few seconds as a rule. */
 void dirtimes_store_all(struct fs *fs, struct caller *who);
 

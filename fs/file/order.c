@@ -5,6 +5,7 @@
  * takes no request. The cache then holds a prefix of the mount's changes at any moment, and can end
  * a batch whenever it likes.
  */
+#include "fs/core/dirtime.h"
 #include "fs/file/internal.h"
 
 /* A crash loses at most this, what the cache holds, and the write requests under way. */
@@ -137,8 +138,10 @@ static int flush_files(struct fs *fs, struct caller *who)
 int fs_sync(struct fs *fs, struct caller *who)
 {
     int flush_err = flush_files(fs, who);
-    int err = has_drained(flush_err) ? fs_barrier(fs, who, BARRIER_REPORTS) : flush_err;
+    int err = has_drained(flush_err) ? dirtimes_sync(fs, who) : flush_err;
 
+    if (err == 0)
+        err = fs_barrier(fs, who, BARRIER_REPORTS);
     if (!has_drained(err))
         return err;
     if (has_news(&fs->n_synced_conflicts,

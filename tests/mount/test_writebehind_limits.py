@@ -260,6 +260,21 @@ class TestSync:
             soon(lambda: sync(root), (0, ""))
             assert cluster.http("GET", "/kv/f").body == b"onetwo"
 
+    @pytest.mark.parametrize("mode", ["rw", "writebehind"])
+    def test_it_stores_the_times_of_directories(self, cluster, make_mount, there, mode):
+        mount = make_mount(mode, "writeback=600")
+        wait_feed(mount.path, cluster.n)
+        names = [f"d{i}" for i in range(40)]  # more than are stored at once
+        for name in names:
+            (mount.path / name).mkdir()
+        assert sync(mount.path) == (0, "")
+        for name in names:
+            (mount.path / name / "f").touch()
+        times = [(mount.path / name).stat().st_mtime_ns for name in names]
+        assert sync(mount.path) == (0, "")
+        mount.kill9()
+        assert [(there / name).stat().st_mtime_ns for name in names] == times
+
     def test_it_refuses_other_directories(self, tmp_path):
         assert sync(tmp_path) == (32, f"kvfs: {tmp_path}: no kvfs is mounted here\n")
 
