@@ -88,8 +88,10 @@ def start_as_user(args, config_path, mountpoint, **how):
         os.chown(path, MOUNT_USER, MOUNT_USER)
     options = ",".join(args[args.index("-o") + 1:]) if "-o" in args else ""
     defaults = ["-o", "uid=0,gid=0" + ("" if "allow_" in options else ",allow_root")]
-    with open(args[0], "rb") as program:  # the user may not reach the checkout
-        return subprocess.Popen([args[0], *defaults, *args[1:]], executable=f"/proc/self/fd/{program.fileno()}",
+    with open(args[0], "rb") as program:
+        # The user may not reach the checkout. A test's own copy runs by its path, where a reload looks for the next.
+        path = args[0] if pathlib.Path(args[0]).parent == config_dir else f"/proc/self/fd/{program.fileno()}"
+        return subprocess.Popen([args[0], *defaults, *args[1:]], executable=path,
                                 pass_fds=[program.fileno()], user=MOUNT_USER, group=MOUNT_USER, extra_groups=[],
                                 **{**how, "env": {**os.environ, "TMPDIR": "/tmp"}})
 
