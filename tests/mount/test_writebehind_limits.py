@@ -10,7 +10,7 @@ import pytest
 
 from disks import SmallDiskCluster
 from kvctl import kvctl
-from kvtest import KVFS, ROOT, soon, wait_feed, wait_until
+from kvtest import KVFS, ROOT, not_on, soon, wait_feed, wait_until
 from users import failure
 from writebehind import barrier, contents, gauge, unstored
 
@@ -285,6 +285,7 @@ class TestSync:
         assert cluster.http("GET", "/kv/f").body == b"v"
 
     def test_the_umount_helper_needs_no_sync_and_keeps_its_process_group(self, cluster, here, tmp_path):
+        not_on("user", "the helper becomes that user, who may not reach the test's programs")
         note_group = f'cut -d" " -f5 /proc/$$/stat >>{tmp_path}/groups'
         for name, text in {"sync": "", "umount": "", "kvfs": f'{note_group}; exec {KVFS} "$@"',
                            "grep": f'{note_group}; exec {shutil.which("grep")} "$@"'}.items():
