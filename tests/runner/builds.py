@@ -52,5 +52,8 @@ COVERAGE = "-fprofile-instr-generate -fcoverage-mapping -mllvm -runtime-counter-
 CLANG = Build("build-clang", ("-Dtests=true", f"-Dc_args={COVERAGE}", "-Dc_link_args=-fprofile-instr-generate"),
               ("CC=clang", "LLVM_PROFILE_FILE=/dev/null"))  # meson runs programs during its setup
 FUZZ = Build("build-fuzz", ("-Dtests=false", "-Dfuzz=true", "-Doptimization=1", *SANITIZED), ("CC=clang",))
-DEBIAN_13 = Build("build", ("-Dtests=true",), prefix=("tests/platform/debian13.sh",),
-                  seen_at="build-images/debian13-builds/build")
+
+
+def in_chroot(release):
+    return Build("build", ("-Dtests=true",), prefix=("tests/platform/debian.sh", release),
+                 seen_at=f"build-images/debian-{release}-build")

@@ -2,7 +2,7 @@
 import dataclasses
 import fnmatch
 
-from builds import ASAN, ASAN_UNIT, CLANG, DEBIAN_13, FUZZ, PLAIN, ROOT, TSAN, Build
+from builds import ASAN, ASAN_UNIT, CLANG, FUZZ, PLAIN, ROOT, TSAN, Build, in_chroot
 
 SEEDS = ("SEED", "KVFS_SIM_SEED", "FUZZ_SEED", "NEMESIS_SEED", "BANK_SEED", "RENAME_SEED", "DISK_SEED", "POWER_SEED",
          "KVTEST_SEED")
@@ -78,8 +78,9 @@ def with_variables(**variables):
 
 
 def on_platform(name, patterns=MOUNT_SUITE, **variables):
-    if name == "debian-13":
-        return Phase(name, DEBIAN_13, (*patterns, "s3/*", "node/test_protocol_abuse.py"), ("s3/test_clients.py",))
+    if name.startswith("debian-"):
+        return Phase(name, in_chroot(name.removeprefix("debian-")),
+                     (*patterns, "s3/*", "node/test_protocol_abuse.py"), ("s3/test_clients.py",))
     if name.startswith("linux-"):
         return Phase(name, PLAIN, patterns, variables=with_variables(EXPLORE_SEQUENCES=3), jobs=(2, 2), slowdown=10,
                      wrapper=(f"{ROOT}/tests/platform/kernel.sh", name.removeprefix("linux-")))
@@ -91,7 +92,8 @@ def on_platform(name, patterns=MOUNT_SUITE, **variables):
     return Phase(name, PLAIN, patterns, excluded, with_variables(KVTEST_PLATFORM=name, **variables))
 
 
-PLATFORMS = "container", "user", "six-nodes", "writebehind", "systemd", "debian-13", "linux-6.1", "linux-6.12"
+PLATFORMS = ("container", "user", "six-nodes", "writebehind", "systemd", "debian-13", "debian-unstable", "linux-6.1",
+             "linux-6.12")
 
 
 def default():

@@ -1,0 +1,38 @@
+#!/bin/bash
+# debian.sh 13|unstable COMMAND... - runs a command in this checkout, with that Debian's programs and libraries. Needs root.
+# The chroot is made from apt's sources once, in build-images/debian-RELEASE; delete it to get newer packages.
+# Inside it, build/ is build-images/debian-RELEASE-build, so the systems share no object file.
+set -eu
+case ${2:+$1} in
+13) suite=trixie ;;
+unstable) suite=unstable ;;
+*) echo "usage: tests/platform/debian.sh 13|unstable COMMAND..." >&2; exit 2 ;;
+esac
+top=$(realpath "$(dirname "$(realpath "$0")")/../..")
+image=${KVTEST_IMAGES:-$top/build-images}/debian-$1
+build=$top/build-images/debian-$1-build
+shift
+
+if [ ! -d "$image" ]; then
+    # shellcheck disable=SC2016 # apt expands it
+    mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Origin: Debian' 'Label: Debian' | sort -u | head -n 1)
+    mkdir -p "$(dirname "$image")"
+    unshare --mount mmdebstrap --quiet --variant=apt --dpkgopt=force-unsafe-io \
+        --include="$(bash "$top/deps.sh" --list chroot | paste -sd,)" "$suite" "$image.$$" ${mirror:+"$mirror"}
+    mv "$image.$$" "$image"
+fi
+
+mkdir -p "$image$top" "$build" "$top/build"
+# shellcheck disable=SC2016 # the inner shell expands them
+exec unshare --mount bash -ec '
+    image=$1 top=$2 build=$3
+    shift 3
+    mount --bind "$image" "$image" # so that programs inside can make mount namespaces of their own
+    for dir in /dev /proc /sys; do mount --rbind "$dir" "$image$dir"; done
+    mount --bind "$top" "$image$top"
+    mount --bind "$build" "$image$top/build"
+    cd "$image"
+    pivot_root . mnt
+    umount --lazy /mnt
+    cd "$top"
+    exec env -u TMPDIR -u CC -u CC_LD PATH=/usr/sbin:/usr/bin HOME=/root "$@"' debian "$image" "$top" "$build" "$@"
