@@ -1,5 +1,5 @@
 project('kvfs', 'c',
-  version: '0.4.0',
+  version: run_command('grep', 'define KVFS_VERSION ', 'common/proto/version.h', check: true).stdout().split('"')[1],
   license: 'MIT',
   meson_version: '>=1.0.0',
   default_options: [
@@ -15,7 +15,6 @@ add_project_arguments(cc.get_supported_arguments([
   '-Wshadow', '-Wmissing-prototypes', '-Wstrict-prototypes', '-Wvla', '-Wformat=2', '-Wundef', '-Wcast-qual',
   '-Wpointer-arith', '-Wwrite-strings', '-Wimplicit-fallthrough',
 ]), language: 'c')
-add_project_arguments('-DKVFS_VERSION="@0@"'.format(meson.project_version()), language: 'c')
 
 if get_option('fuzz')
   # Coverage for libFuzzer, which only clang has; the sanitizers are b_sanitize's.

@@ -34,6 +34,7 @@
 #include "common/base/log.h"
 #include "common/base/process.h"
 #include "common/io/spool.h"
+#include "common/proto/version.h"
 #include "fs/base/mountpoint.h"
 #include "fs/daemon.h"
 #include "fs/server.h"

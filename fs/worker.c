@@ -8,6 +8,7 @@
 
 #include "common/base/limits.h"
 #include "common/base/log.h"
+#include "common/proto/version.h"
 #include "common/ring/config.h"
 #include "fs/daemon.h"
 #include "fs/restart/channel.h"

@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "common/base/text.h"
+#include "common/proto/version.h"
 #include "common/ring/address.h"
 
 #define SECONDS_MAX 315360000u /* ten years */

@@ -39,7 +39,7 @@ run_linter() {
     clang-format) "$@" --dry-run --Werror ;;
     clang-tidy)
         read -ra flags < <(pkg-config --cflags fuse3 hiredis libcurl libmicrohttpd)
-        flags+=(-xc -std=gnu11 -I. -D_GNU_SOURCE -D_FILE_OFFSET_BITS=64 -DKVFS_VERSION='"0"')
+        flags+=(-xc -std=gnu11 -I. -D_GNU_SOURCE -D_FILE_OFFSET_BITS=64)
         for ((i = 2; i <= $#; i += files_per_process)); do
             clang-tidy --quiet --checks="$checks" "${@:i:files_per_process}" -- "${flags[@]}" || status=1
         done

@@ -13,6 +13,7 @@
 #include "common/base/limits.h"
 #include "common/base/nearest.h"
 #include "common/base/text.h"
+#include "common/proto/version.h"
 #include "ctl/base/output.h"
 
 #define HELP_WIDTH 80

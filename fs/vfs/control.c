@@ -17,6 +17,7 @@
 
 #include "common/base/hash.h"
 #include "common/proto/keypath.h"
+#include "common/proto/version.h"
 #include "common/ring/config.h"
 #include "fs/cache/saved_inodes.h"
 #include "fs/vfs/impl.h"

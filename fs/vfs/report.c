@@ -7,6 +7,7 @@
 #include "common/base/prometheus.h"
 #include "common/cluster/cache_report.h"
 #include "common/cluster/peers.h"
+#include "common/proto/version.h"
 
 #define SHOWN_MAX 100u /* calls and dirty files listed at most; all are counted */
 

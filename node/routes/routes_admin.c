@@ -9,6 +9,7 @@
 #include <time.h>
 
 #include "common/base/json.h"
+#include "common/proto/version.h"
 
 struct task *replicas_begin(struct service *s, struct exchange *x, struct span rest)
 {

@@ -5,6 +5,7 @@
 #include "common/cluster/cluster_usage.h"
 #include "common/cluster/peers.h"
 #include "common/proto/keypath.h"
+#include "common/proto/version.h"
 #include "common/ring/balance.h"
 #include "common/transport/credentials.h"
 #include "node/routes/routes.h"

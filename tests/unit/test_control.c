@@ -11,6 +11,7 @@
 
 #include <cmocka.h>
 
+#include "common/proto/version.h"
 #include "tests/lib/fake_cluster.h"
 
 struct world {
