@@ -12,7 +12,7 @@ from pathlib import Path
 
 from report import Results, markdown
 from sandbox import UNSHARE, Failure, run
-from systems import PEERS, System, kvfs
+from systems import PEERS, Feature, System, kvfs
 from trial import Outcome, launch
 from workloads import FULL, GROUPS, SHORT
 
@@ -36,6 +36,10 @@ def milliseconds(text: str) -> float:
     return float(text)
 
 
+def default_groups(*, with_rate: bool) -> str:
+    return ",".join(name for name, group in GROUPS.items() if group.default and group.needs_rate == with_rate)
+
+
 def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="bench/run.sh", description=__doc__)
     add = parser.add_argument
@@ -43,18 +47,21 @@ def parse_arguments() -> argparse.Namespace:
     add("--systems", default="kvfs,peers", metavar="LIST",
         help=f"of kvfs[-secured][@COMMIT][+MOUNT_OPTION], {', '.join(PEERS)}, and peers for all "
         "that are installed; ratios refer to the first (default: %(default)s)")
-    add("--groups", default=",".join(name for name, group in GROUPS.items() if group.default),
-        metavar="LIST", help=f"of {', '.join(GROUPS)} (default: %(default)s)")
+    add("--groups", metavar="LIST", help=f"of {', '.join(GROUPS)} (default: {default_groups(with_rate=False)}; "
+        f"with --rate: {default_groups(with_rate=True)})")
     add("--rounds", type=positive, metavar="N", help="rounds of every group")
     add("--seconds", type=positive, metavar="S", help="time box of a repeated operation")
     add("--delay", type=milliseconds, default=0, metavar="MS",
         help="add this to every round trip between clients and servers; at most 1000")
+    add("--rate", type=positive, default=0, metavar="MBIT",
+        help="put the mount and each replica on a link of so many Mbit/s in each direction")
     add("--timeout", type=positive, metavar="S", help="limit for one group on one system")
     add("--dir", type=Path, default="/var/tmp", help="where data goes (default: %(default)s)")
     add("--build", action="append", default=[], metavar="[COMMIT=]DIR",
         help="use the programs in this build directory as they are; may be repeated")
     args = parser.parse_args()
-    args.systems, args.groups = args.systems.split(","), args.groups.split(",")
+    args.systems = args.systems.split(",")
+    args.groups = (args.groups or default_groups(with_rate=bool(args.rate))).split(",")
     for name in args.systems:
         if name not in (*PEERS, "peers") and not KVFS_NAME.fullmatch(name):
             parser.error(f"unknown system '{name}'")
@@ -63,6 +70,10 @@ def parse_arguments() -> argparse.Namespace:
             parser.error(f"unknown group '{name}'")
         if args.delay and not GROUPS[name].delayable:
             parser.error(f"the group '{name}' does not work with --delay")
+        if GROUPS[name].needs_rate and not args.rate:
+            parser.error(f"the group '{name}' needs --rate")
+        if args.rate and not GROUPS[name].needs_rate and GROUPS[name].needs != Feature.MOUNT:
+            parser.error(f"the group '{name}' does not work with --rate")
     return args
 
 
@@ -110,7 +121,7 @@ def measure(name: str, systems: dict[str, System], args: argparse.Namespace,
             shared: Path) -> dict[str, list[Outcome]]:
     """Runs the rounds of one group. Each round starts one system further on."""
     group, sizes = GROUPS[name], SHORT if args.short else FULL
-    sizes = replace(sizes, seconds=args.seconds or sizes.seconds, delay_ms=args.delay)
+    sizes = replace(sizes, seconds=args.seconds or sizes.seconds, delay_ms=args.delay, rate_mbit=args.rate)
     outcomes: dict[str, list[Outcome]] = {system: [] for system in systems}
     order = [system for system in systems if group.needs in systems[system].features]
     for n in range(args.rounds or (1 if args.short else group.rounds)):

@@ -3,7 +3,7 @@ from collections.abc import Iterator
 from statistics import median
 
 from systems import System
-from trial import Outcome, Row
+from trial import SHARE_OF_LINK, Outcome, Row
 
 Results = dict[str, dict[str, list[Outcome]]]  # by group, system and round
 
@@ -32,7 +32,8 @@ def cell(row: Row, rounds: list[Outcome], baseline: list[Outcome]) -> str:
         text += f" [{number(before_barrier)}]"
     if rounds is baseline or not base or not value:
         return text
-    return f"{text} ({ratio(base / value if row[1].endswith('/s') else value / base)}x)"
+    more_is_better = row[1].endswith("/s") or row[1] == SHARE_OF_LINK
+    return f"{text} ({ratio(base / value if more_is_better else value / base)}x)"
 
 
 def table_row(*cells: str) -> str:

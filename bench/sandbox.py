@@ -4,11 +4,13 @@ They reach no network, their ports collide with nothing, and when the first proc
 kernel removes all the others and their mounts.
 """
 import os
+import shutil
 import signal
 import subprocess
 import time
 from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import dataclass
 from pathlib import Path
 
 UNSHARE = ["unshare", "--net", "--pid", "--mount-proc", "--kill-child"]
@@ -17,6 +19,7 @@ if os.geteuid() != 0:
 
 # A second address of the loopback interface: MooseFS refuses a master in 127.0.0.0/8.
 HOST = "10.99.0.1"
+MOUNT_CACHE = "cache"  # the directory for a mount that caches on disk
 START_TIMEOUT_S = 45
 
 
@@ -47,6 +50,14 @@ def stop(unshare: subprocess.Popen[bytes]) -> None:
         unshare.wait()
 
 
+@dataclass(frozen=True)
+class Machine:
+    """Where a client or a server runs; see network.py."""
+    address: str
+    enter: tuple[str, ...] = ()  # runs a command in its network namespace
+    link: str = "lo"  # the name of the device at either end
+
+
 class Sandbox:
     """The inside of the namespaces. Daemons keep their data and logs in the working directory."""
 
@@ -58,11 +69,15 @@ class Sandbox:
         self.daemons: dict[str, subprocess.Popen[bytes]] = {}
         self.endpoint: tuple[str, int] | None = None  # kvbench's protocol and port
         self.start_s3: Callable[[], None] | None = None  # serves the bucket "bench"
-        self.as_client: tuple[str, ...] = ()  # runs a command in the clients' network namespace
-        self.client_host = HOST
+        self.client = Machine(HOST)
+        self.servers: dict[int, Machine] = {}
         self.writes_behind = False  # whether the mount's changes are stored only by a barrier
         run("ip", "link", "set", "lo", "up")
         run("ip", "address", "add", f"{HOST}/32", "dev", "lo")
+
+    def server(self, n: int, shared_address: str = "127.0.0.1") -> Machine:
+        """The machine of replica n. Unless it has its own, that is the sandbox, at shared_address."""
+        return self.servers.get(n, Machine(shared_address))
 
     def mkdir(self, name: str) -> Path:
         (self.dir / name).mkdir(parents=True, exist_ok=True)
@@ -83,7 +98,18 @@ class Sandbox:
                 [str(word) for word in command], stdin=subprocess.DEVNULL, stdout=log, stderr=log)
 
     def spawn_mount(self, *command: object) -> None:
-        self.spawn("mount", *self.as_client, *command)
+        self.spawn("mount", *self.client.enter, *command)
+        self.wait_for("the mount", self.mount.is_mount)
+
+    def remount(self) -> None:
+        """Replaces the mount with one that has cached nothing."""
+        daemon = self.daemons.pop("mount")
+        assert isinstance(daemon.args, list)
+        run("umount", self.mount)
+        daemon.kill()
+        daemon.wait()
+        shutil.rmtree(self.mkdir(MOUNT_CACHE))
+        self.spawn("mount", *daemon.args)
         self.wait_for("the mount", self.mount.is_mount)
 
     def wait_for(self, what: str, ready: Callable[[], object],
@@ -103,5 +129,5 @@ class Sandbox:
             time.sleep(0.1)
         raise Failure(f"timed out waiting for {what}{reason}")
 
-    def wait_for_port(self, port: int) -> None:
-        self.wait_for(f"port {port}", lambda: run("ss", "-Hltn", f"sport = {port}"))
+    def wait_for_port(self, port: int, machine: Machine = Machine(HOST)) -> None:
+        self.wait_for(f"port {port}", lambda: run(*machine.enter, "ss", "-Hltn", f"sport = {port}"))

@@ -12,12 +12,13 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from delay import round_trip_ms, separate_clients
+from network import round_trip_ms, separate_clients, separate_servers
 from sandbox import UNSHARE, Sandbox, run, stop
-from systems import Feature, System
+from systems import NODES, Feature, System
 
 UNLIMITED_S = 86_400
 REPEATS_MAX = 50
+SHARE_OF_LINK = "% of link"
 READING = ("read", "stat")  # the operations of fsbench that change nothing
 
 Row = tuple[str, str]  # the work, and its unit
@@ -36,6 +37,7 @@ class Sizes:
     keys: tuple[int, ...]
     pgbench_scale: int
     delay_ms: float = 0  # added to the round trip between clients and servers
+    rate_mbit: int = 0  # of each machine's link; 0 is unlimited
 
 
 @dataclass(frozen=True)
@@ -64,7 +66,7 @@ class Trial:
     shared: Path  # the load generators, and input files that all trials use
 
     def record(self, row: str, unit: str, value: float, before_barrier: float | None = None) -> None:
-        """Reports a figure. More is better if the unit ends in /s, and worse otherwise."""
+        """Reports a figure. More is better if the unit ends in /s or is SHARE_OF_LINK, and worse otherwise."""
         print(json.dumps([row, unit, value, before_barrier if self.box.writes_behind else None]), flush=True)
 
     def barrier(self) -> float:
@@ -122,7 +124,7 @@ class Trial:
 
     def load(self, program: str, *args: object, seconds: float | None = None) -> Load:
         limit_ms = round((seconds or self.sizes.seconds) * 1000)
-        return Load(**json.loads(run(*self.box.as_client, self.shared / program, *args, limit_ms)))
+        return Load(**json.loads(run(*self.box.client.enter, self.shared / program, *args, limit_ms)))
 
 
 @dataclass(frozen=True)
@@ -133,6 +135,7 @@ class Group:
     timeout_s: int = 180
     default: bool = True
     delayable: bool = False  # whether its only clients are the one mount and the load generators
+    needs_rate: bool = False
 
 
 @contextmanager
@@ -178,8 +181,11 @@ def main() -> None:
     with reporting_failure("start"):
         box = Sandbox()
         trial = Trial(box, sizes, shared)
+        if sizes.delay_ms or sizes.rate_mbit:
+            separate_clients(box, shared / "wire", sizes.delay_ms, sizes.rate_mbit)
+        if sizes.rate_mbit:
+            separate_servers(box, NODES, sizes.rate_mbit)
         if sizes.delay_ms:
-            separate_clients(box, shared / "wire", sizes.delay_ms)
             trial.record("round trip of the network", "ms", round_trip_ms(box))
         system.start(box)
         if Feature.MOUNT in system.features:
