@@ -1,6 +1,7 @@
 #!/bin/bash
 # deps.sh [--list] [build|test|full|soak] - installs the Debian packages that building (and testing) needs and that are missing.
 # As root, or by sudo; where neither is possible it says what to install, and fails.
+# It removes no package: it fails if one that is installed conflicts.
 # Without dpkg it installs nothing: it names the missing programs and libraries, if there are any.
 # --list only prints the packages; `--list chroot` those that the mount and S3 tests need on another release.
 set -eu
@@ -88,4 +89,8 @@ done
 trap disable_new_services EXIT
 echo "Installing: ${missing[*]}"
 "${as_root[@]}" apt-get update -qq
-"${as_root[@]}" env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "${missing[@]}" >/dev/null
+"${as_root[@]}" env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends --no-remove "${missing[@]}" >/dev/null || {
+    echo "Nothing was removed. If an installed package conflicts, this command names it and asks:" >&2
+    echo "    apt-get install --no-install-recommends ${missing[*]}" >&2
+    exit 1
+}

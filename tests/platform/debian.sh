@@ -16,8 +16,10 @@ shift
 if [ ! -d "$image" ]; then
     # shellcheck disable=SC2016 # apt expands it
     mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Origin: Debian' 'Label: Debian' | sort -u | head -n 1)
+    # That mirror may be a snapshot, so the chroot judges its age as this system's apt does.
+    mapfile -t apt_options < <(apt-config dump --format='--aptopt=%f "%v"%n' Acquire::Check-Valid-Until)
     mkdir -p "$(dirname "$image")"
-    unshare --mount mmdebstrap --quiet --variant=apt --dpkgopt=force-unsafe-io \
+    unshare --mount mmdebstrap --quiet --variant=apt --dpkgopt=force-unsafe-io "${apt_options[@]}" \
         --include="$(bash "$top/deps.sh" --list chroot | paste -sd,)" "$suite" "$image.$$" ${mirror:+"$mirror"}
     mv "$image.$$" "$image"
 fi

@@ -94,7 +94,7 @@ static void start(unsigned n_nodes, unsigned replication_factor)
     sim_run(sim, 10 * SECOND_US);
 }
 
-static int stop(void **state)
+static int tear_down(void **state)
 {
     (void)state;
     sim_free(sim);
@@ -426,13 +426,13 @@ static void an_idle_node_compares_no_more_with_more_peers(void **state)
 {
     uint64_t of_three = idle_comparisons(3);
 
-    stop(state);
+    tear_down(state);
     assert_in_range(idle_comparisons(30), of_three / 2, of_three);
 }
 
 int main(void)
 {
-#define TEST(name) cmocka_unit_test_teardown(name, stop)
+#define TEST(name) cmocka_unit_test_teardown(name, tear_down)
     const struct CMUnitTest tests[] = {
         TEST(three_nodes_grow_to_six),
         TEST(one_replica_grows_to_three),

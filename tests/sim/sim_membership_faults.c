@@ -211,7 +211,7 @@ static void abort_change(struct script *sc)
     advance(sc, LAYOUT_STABLE);
 }
 
-static void stop(struct script *sc, const char *nodes)
+static void stop_nodes(struct script *sc, const char *nodes)
 {
     for (; *nodes != '\0'; nodes++)
         sim_node_crash(script_node(sc, *nodes), 3600 * SECOND_US);
@@ -255,7 +255,7 @@ static void migration_misses_two_rivals(struct script *sc)
     change(sc, "ABFGH", 5, LAYOUT_JOINING);
     half_write(sc, "ACD", "A");
     half_write(sc, "CDE", "B");
-    stop(sc, "AB");
+    stop_nodes(sc, "AB");
     advance(sc, LAYOUT_CLEANUP);
     start(sc, "AB");
     script_do(sc, HISTORY_READ, "AFG");
@@ -319,7 +319,7 @@ static void staying_node_missed_a_deletion(struct script *sc)
 {
     script_do(sc, HISTORY_SET, "ABC");
     script_do(sc, HISTORY_DELETE, "BC");
-    stop(sc, "A");
+    stop_nodes(sc, "A");
     change(sc, "ADE", 3, LAYOUT_CLEANUP);
     start(sc, "A");
     script_do(sc, HISTORY_READ, "AD");
@@ -359,7 +359,7 @@ static void node_sleeps_through_two_changes(struct script *sc)
     char readers[] = {'A', sleeper[0], sleeper[0] == 'B' ? 'C' : 'B', '\0'};
 
     script_do(sc, HISTORY_SET, "ABCD");
-    stop(sc, sleeper);
+    stop_nodes(sc, sleeper);
     change(sc, "ABCD", 3, LAYOUT_CLEANUP);
     script_do(sc, HISTORY_DELETE, "ABCD");
     held_phase = LAYOUT_STABLE;
@@ -383,7 +383,7 @@ static void new_owner_loses_its_disk_and_layout(struct script *sc)
     change(sc, "DEF", 3, LAYOUT_JOINING);
     script_rule(sc, (struct rule){.from = "F", .kinds = KIND(KEYS), .fate = SIM_HOLD});
     advance(sc, LAYOUT_MOVING);
-    stop(sc, "F");
+    stop_nodes(sc, "F");
     advance(sc, LAYOUT_CLEANUP);
     start(sc, "F");
     deaf = script_rule(sc, (struct rule){.to = "D", .fate = SIM_RESET});
@@ -400,7 +400,7 @@ static void slow_node_joins_beside_a_dead_one(struct script *sc)
 {
     struct rule *mute = script_rule(sc, (struct rule){.from = "D", .fate = SIM_RESET});
 
-    stop(sc, "A");
+    stop_nodes(sc, "A");
     change(sc, "ABD", 3, LAYOUT_JOINING);
     held_phase = LAYOUT_CLEANUP;
     sim_run(sc->sim, 10 * SECOND_US);
@@ -427,7 +427,7 @@ static void abort_after_the_new_nodes_died(struct script *sc)
 {
     change(sc, "DEF", 3, LAYOUT_MOVING);
     script_do(sc, HISTORY_SET, "ABDE");
-    stop(sc, "DEF");
+    stop_nodes(sc, "DEF");
     abort_change(sc);
     script_do(sc, HISTORY_READ, "BC");
 }
