@@ -39,7 +39,7 @@ test_env = {
 long_tests = ['applications', 'backup', 'clients', 'disasters', 'disk', 'displaced', 'explore', 'feed',
   'fourth_upgrade', 'interrupt', 'links', 'memory', 'nemesis', 'power', 'replace_nodes', 'second_upgrade',
   'shared_locks', 'slow_clients', 'snapshot_commands', 'store', 'store_blocks', 'store_damage', 'store_faults',
-  'third_upgrade', 'upgrade']
+  'slow_links', 'third_upgrade', 'upgrade']
 # Meson's timeouts only catch hangs.
 defaults = {'env': test_env, 'workdir': meson.project_source_root(), 'depends': preloads}
 

@@ -11,8 +11,8 @@ import time
 import restarts
 from contract import Kind
 from kvctl import kvctl
-from kvtest import Threads, meanwhile, wait_until
-from testbed import CLIENT, NODES
+from kvtest import Threads, eq, meanwhile, wait_until
+from networked import CLIENT, NODES
 
 # The mounts have the default timeout of 5 s and the default lock lease of 15 s.
 SHORT_S = 7
@@ -22,6 +22,8 @@ CRASH_PAUSES_S = 0, 0.1, 0.3, 1, 7  # some hit the applications' recovery, and s
 REVIVE_INTERVAL_S = 0.1
 MAJORITY = 1, 2
 SIGNAL_INTERVAL_S = 0.02
+SLOW_LINK_MBIT = 20
+BULK_BYTES = 20 << 20  # more than the slow link carries within the timeout
 FREE_WHEN_FULL = 24 << 20  # less than a node's reserve
 
 
@@ -71,6 +73,24 @@ def locks_taken(scenario):
         if paths:
             Threads(len(paths), take).join()  # waits for the lease to end
         yield
+
+
+@contextlib.contextmanager
+def slow_link(scenario):
+    """The applications share the mount's link with a large copy."""
+    def copy(_):
+        with open(scenario.mount.path / "bulk", "wb") as file:
+            file.write(data)
+            file.flush()
+            os.fsync(file)
+
+    data = os.urandom(BULK_BYTES)
+    scenario.cluster.machines.limit(CLIENT, SLOW_LINK_MBIT)
+    copying = Threads(1, copy)
+    yield
+    copying.join()
+    scenario.cluster.machines.unlimit(CLIENT)
+    eq(scenario.cluster.http("GET", "/kv/bulk").body, data)
 
 
 def wait_refused(scenario, fill=lambda: None):
@@ -165,6 +185,7 @@ EVENTS = {
     **{f"{name}_short": Event(outage, Kind.OUTAGE) for name, outage in OUTAGES.items()},
     **{f"{name}_long": Event(outage, Kind.OUTAGE, LONG_S) for name, outage in OUTAGES.items()},
     "locks_taken": Event(locks_taken, Kind.LOCKS_TAKEN),
+    "slow_link": Event(slow_link, Kind.HARMLESS),
     "full_quota": Event(full_quota, Kind.NO_SPACE),
     "full_disks": Event(full_disks, Kind.NO_SPACE),
     "signals": Event(handled_signals, Kind.HARMLESS),

@@ -6,6 +6,7 @@ ends. Without root or ip(8), Machines() raises NoMachines. Loopback() then stand
 and cannot be cut off.
 """
 import ctypes
+import dataclasses
 import fcntl
 import os
 import pathlib
@@ -22,9 +23,18 @@ TAP_FLAGS = 0x0002 | 0x1000 | 0x4000  # IFF_TAP, IFF_NO_PI, IFF_VNET_HDR
 TAP_OFFLOADS = 0x01 | 0x02  # TUN_F_CSUM, TUN_F_TSO4: large frames keep the wire cheap
 NET = "10.77.0."
 HUB_ADDRESS = NET + "1"
+QUEUE_MS = 50  # of a limited link
+BURST_KIB = 72  # at least. tbf stalls for good if a lower rate makes its burst smaller than a queued frame
 NOBODY = "02:00:00:00:00:01"  # a hardware address that no machine has
 
 _libc = ctypes.CDLL(None, use_errno=True)
+
+
+@dataclasses.dataclass(frozen=True)
+class Wire:
+    """What a machine's link does to packets, in each direction."""
+    delay_s: float = 0
+    loss: float = 0  # the share that it drops
 
 
 class NoMachines(Exception):
@@ -87,7 +97,7 @@ class Machine:
         """Words to put before a command so that it runs on this machine, and is killed when this program ends."""
         return ["nsenter", f"--net={self.net}", "setpriv", "--pdeathsig", "KILL"]
 
-    def open_tap(self, name):
+    def open_tap(self, name, offloads):
         """Returns the descriptor of a new TAP device of this machine."""
         with open("/proc/thread-self/ns/net", "rb") as home:
             enter_net(self.net)
@@ -96,7 +106,7 @@ class Machine:
             finally:
                 enter_net(f"/proc/self/fd/{home.fileno()}")
         fcntl.ioctl(fd, TUNSETIFF, struct.pack("16sH22x", name.encode(), TAP_FLAGS))
-        fcntl.ioctl(fd, TUNSETOFFLOAD, TAP_OFFLOADS)
+        fcntl.ioctl(fd, TUNSETOFFLOAD, offloads)
         return fd
 
     def ip(self, *lines):
@@ -110,12 +120,12 @@ class Machine:
 class Machines:
     """One machine for each name. The calling thread moves to the hub, which reaches all of them.
 
-    distances: by name, the seconds that a machine's packets take in each direction."""
+    wires: by name, the Wire of each machine whose link delays or loses packets."""
 
     apart = True
 
-    def __init__(self, names, distances):
-        self.distances, self.wires = distances, []
+    def __init__(self, names, wires):
+        self.wires, self.carriers = wires, []
         missing = [tool for tool in ("ip", "nsenter", "setpriv") if shutil.which(tool) is None]
         if missing:
             raise NoMachines(f"not installed: {', '.join(missing)}")
@@ -136,7 +146,7 @@ class Machines:
                     "link set lo up")
         for i, m in enumerate(self.all.values()):
             m.port = f"p{i}"
-            if m.name in self.distances:
+            if m.name in self.wires:
                 self._lay_wire(m)
             else:
                 self.hub.ip(f"link add {m.port} type veth peer name eth0 netns {m.net}")
@@ -144,12 +154,38 @@ class Machines:
             m.ip("link set lo up", f"addr add {m.address}/24 dev eth0", "link set eth0 up")
 
     def _lay_wire(self, m):
-        ends = [self.hub.open_tap(m.port), m.open_tap("eth0")]
+        wire = self.wires[m.name]
+        offloads = 0 if wire.loss else TAP_OFFLOADS  # a large frame stands for many packets
+        ends = [self.hub.open_tap(m.port, offloads), m.open_tap("eth0", offloads)]
         program = pathlib.Path(__file__).with_name("long_wire.py")
-        self.wires.append(subprocess.Popen(
-            [*self.hub.prefix(), sys.executable, program, str(self.distances[m.name]), *map(str, ends)], pass_fds=ends))
+        self.carriers.append(subprocess.Popen(
+            [*self.hub.prefix(), sys.executable, program, *map(str, [wire.delay_s, wire.loss, *ends])], pass_fds=ends))
         for fd in ends:
             os.close(fd)
+
+    def close(self):
+        for carrier in self.carriers:
+            carrier.kill()
+            carrier.wait()
+        for machine in self.hub, *self.all.values():
+            os.close(machine.fd)
+
+    def _qdisc(self, name, verb, *settings):
+        for machine, device in (self.hub, self.all[name].port), (self.all[name], "eth0"):
+            subprocess.run([*machine.prefix(), "tc", "qdisc", verb, "dev", device, "root", *settings], check=True)
+
+    def limit(self, name, mbit):
+        """Sets the rate of a machine's link, in each direction."""
+        self._qdisc(name, "replace", "tbf", "rate", f"{mbit}mbit", "burst", f"{BURST_KIB + mbit}kb",
+                    "latency", f"{QUEUE_MS}ms")
+
+    def unlimit(self, name):
+        self._qdisc(name, "delete")
+
+    def bytes_carried(self, name):
+        """Returns the bytes that a machine has sent and received. The calling thread must be on the hub."""
+        rows = map(str.split, pathlib.Path("/proc/thread-self/net/dev").read_text().splitlines())
+        return next(int(row[1]) + int(row[9]) for row in rows if row[0] == f"{self.all[name].port}:")
 
     def unplug(self, name):
         self.hub.ip(f"link set {self.all[name].port} down")
@@ -184,10 +220,10 @@ class Loopback:
         return self.Here()
 
 
-def machines(names, distances=None):
+def machines(names, wires=None):
     """Returns (Machines, None), or (Loopback, why there are no machines)."""
     try:
-        return Machines(names, distances or {}), None
+        return Machines(names, wires or {}), None
     except NoMachines as e:
         return Loopback(), str(e)
 

@@ -38,7 +38,7 @@ from large_files import FIRST_VERSION, OVERWRITTEN, RENAMED, SHARED, shared_size
 from linear import Op
 from lockers import Lockers
 from lone_writer import LoneWriter
-from machines import machines
+from machines import Wire, machines
 from nemesis import CHANGES, FAULTS, LOSSES, OF_MACHINES, Nemesis
 from photographer import BANK, Photographer
 from quotas import by_prefix, set_quota
@@ -343,7 +343,7 @@ def served_with_one_away(run):
 with Claims() as t, contextlib.ExitStack() as stack:
     rng = random.Random(SEED)
     n = int(os.environ.get("NEMESIS_NODES", rng.choice((3, 3, 4, 5))))
-    net, why_not = machines(World.machine_names(n, N_CLIENTS), {f"node-{n}": DISTANCE_S} if DISTANCE_S else {})
+    net, why_not = machines(World.machine_names(n, N_CLIENTS), {f"node-{n}": Wire(DISTANCE_S)} if DISTANCE_S else {})
     kinds = wanted_faults(net.apart)
     print(f"# seed {SEED}: {n} nodes; {' '.join(kinds)}" + (f"; on one machine: {why_not}" if why_not else ""), flush=True)
     judge = Judge()
