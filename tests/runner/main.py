@@ -1,6 +1,7 @@
 """main.py - what tests/run.sh runs: builds, runs the tests that meson lists for each phase of the plan, and reports."""
 import argparse
 import contextlib
+import math
 import os
 import random
 import shlex
@@ -14,7 +15,7 @@ from builds import PLAIN, ROOT
 from pool import Job, Pool
 from report import Report
 
-SOAK_ROUND_S = 20 * 60
+SEEDED_PHASE_S = 5 * 60  # at most, in one round of the soak
 
 
 class BuildFailed(Exception):
@@ -77,45 +78,55 @@ class Runner:
         except BuildFailed as failure:
             self.report.fail(what, str(failure))
 
-    def run_together(self, phases):
-        """Runs their tests in one pool. All builds come first: beside a compiler, tests with short timeouts fail."""
+    def run_together(self, phases, share_s=lambda: math.inf):
+        """Runs their tests in one pool. All builds come first: beside a compiler, tests with short timeouts fail.
+
+        share_s: returns the time for the tests. With a limit their order is random, so that none always starves."""
         jobs, built = [], []
         for phase in phases:
             with self.reporting(f"the build for {phase.label}"):
                 jobs += [self.job(phase, test) for test in self.prepare(phase)]
                 built.append(phase)
+        end = time.monotonic() + share_s()
+        jobs.sort(key=lambda job: -job.priority if end == math.inf else random.random())
         with Pool(ROOT, jobs, *min(phase.jobs for phase in phases)) as pool:
             while not pool.is_done():
                 for result in pool.step():
                     self.report.add(result)
+                if time.monotonic() > end and (left_out := pool.stop_early()):
+                    names = " ".join(sorted(job.label for job in left_out))
+                    self.report.skip(f"{len(left_out)} of {len(jobs)} tests, for lack of time: {names}")
         for phase in built:
             if phase.after:
                 with self.reporting(f"the report of {phase.label}"):
                     print(self.must(phase.after), end="", flush=True)
 
     def run_in_turn(self, phases, end):
-        """Begins no phase after the end."""
-        for phase in phases:
+        """Each phase gets an equal share of the time that is left once it is built. Builds can use up the time of
+        the last phases, so the order is random."""
+        for i, phase in enumerate(random.sample(phases, len(phases))):
             if time.monotonic() > end:
-                self.report.skip(f"{phase.label}: the time is over")
-            else:
+                self.report.skip(f"the whole phase {phase.label}, for lack of time")
+            elif phase.is_self_timed:
                 self.run_together([phase])
+            else:
+                self.run_together([phase], lambda: (end - time.monotonic()) / (len(phases) - i))
 
     def soak(self, minutes):
-        """Fresh seeds get half of the time, and whatever the rest leaves. Without a limit, one round."""
-        def fresh_round(seconds):
+        """Runs every phase once. Further rounds of fresh seeds use the time that is left."""
+        def run_round(make_phases):
             """Returns False if the filter leaves nothing of it."""
-            seed = random.SystemRandom().randrange(1, 1 << 30)
-            if phases := list(filter(self.is_selected, plan.fresh_seeds(seed, int(seconds)))):
+            seed = random.randrange(1, 1 << 30)
+            if n_phases := sum(bool(self.is_selected(phase)) for phase in make_phases(seed, SEEDED_PHASE_S)):
                 print(f"Seed {seed}", flush=True)
-                self.run_in_turn(phases, end)
-            return bool(phases)
+                seconds = int(min(SEEDED_PHASE_S, (end - time.monotonic()) / n_phases))
+                self.run_in_turn(list(filter(self.is_selected, make_phases(seed, seconds))), end)
+            return n_phases > 0
 
-        end = time.monotonic() + (minutes * 60 if minutes else float("inf"))
-        has_seeds = fresh_round(minutes * 30 if minutes else SOAK_ROUND_S)
-        self.run_in_turn(list(filter(self.is_selected, plan.once())), end)
-        while minutes and has_seeds and not self.report.failures and (left := end - time.monotonic()) > 0:
-            fresh_round(min(left, SOAK_ROUND_S))
+        end = time.monotonic() + (minutes * 60 or math.inf)
+        run_round(plan.soak)
+        while minutes and not self.report.failures and time.monotonic() < end and run_round(plan.fresh_seeds):
+            pass
 
 
 def processes_and_mounts():
@@ -133,7 +144,7 @@ def parse_arguments():
     mode.add_argument("--rest", action="store_true", help="only what --full adds to the default")
     mode.add_argument("--both", action="store_true", help="on the plain build and under sanitizers, and fuzzing")
     mode.add_argument("--soak", nargs="?", const=0, type=float, metavar="MINUTES",
-                      help="fresh seeds, long runs, sanitizers and platforms; all of them, or as many as fit")
+                      help="fresh seeds, long runs, sanitizers and platforms; with MINUTES, each gets a share")
     mode.add_argument("--platform", choices=plan.PLATFORMS, help="the mount suite and the explorer there")
     parser.add_argument("filter", nargs="?", default="", metavar="FILTER",
                         help="only tests whose name contains this; without an option, any test on the plain build")

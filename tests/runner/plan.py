@@ -8,6 +8,7 @@ SEEDS = ("SEED", "KVFS_SIM_SEED", "FUZZ_SEED", "NEMESIS_SEED", "BANK_SEED", "REN
          "KVTEST_SEED")
 FIXED_SEEDS = {name: 1 for name in SEEDS if name != "KVFS_SIM_SEED"}  # each simulation has a first seed of its own
 EXPLORER, FAULT_RUN, ANALYZER, APPS = "explore/test_explore.py", "mount/test_nemesis.py", "lint/analyzer", "apps/*"
+SLOW_LINKS = "mount/test_slow_links.py"
 WITHOUT_SOAK = "-m 'not soak'"
 SCRIPTS = "node/*", "mount/*", "s3/*", EXPLORER
 # Each builds a release. --full has the data of all releases, and the rolling upgrade from the last.
@@ -46,7 +47,7 @@ FOR_THREE_NODES = mount_tests("""clocks control expiring_files faults feed gatew
 FOR_ONE_WRITER = mount_tests("basic builds git hard_names http_dates programs sqlite")
 # Concurrent work in nodes and mounts, without time limits that ThreadSanitizer's slowdown would break.
 THREADED = (*tests_of("node", "kv key_operations snapshots tokens usage"), *tests_of("s3", "multipart"),
-            *mount_tests("basic files hard_links locks writeback writebehind"))
+            *mount_tests("basic files hard_links locks space writeback writebehind"))
 # Where kernels differ. Under emulation the whole suite would take hours.
 KERNEL_SOAK = (EXPLORER, *mount_tests("identity coherence late_news hard_links open_flags locks acl restart watchdog"))
 
@@ -64,6 +65,7 @@ class Phase:
     wrapper: tuple = ()  # words before each test
     before: tuple = ()  # a command that is part of the build
     after: tuple = ()  # a command that prints a report
+    is_self_timed: bool = False  # its variables limit its time, and it checks its results at the end
 
     def select(self, tests, text):
         def matches(test, patterns):
@@ -80,7 +82,8 @@ def with_variables(**variables):
 def on_platform(name, patterns=MOUNT_SUITE, **variables):
     if name.startswith("debian-"):
         return Phase(name, in_chroot(name.removeprefix("debian-")),
-                     (*patterns, "s3/*", "node/test_protocol_abuse.py"), ("s3/test_clients.py",))
+                     (*patterns, "s3/*", "node/test_protocol_abuse.py"), ("s3/test_clients.py",),
+                     with_variables(PYTEST_ADDOPTS=WITHOUT_SOAK))
     if name.startswith("linux-"):
         return Phase(name, PLAIN, patterns, variables=with_variables(EXPLORE_SEQUENCES=3), jobs=(2, 2), slowdown=10,
                      wrapper=(f"{ROOT}/tests/platform/kernel.sh", name.removeprefix("linux-")))
@@ -88,7 +91,7 @@ def on_platform(name, patterns=MOUNT_SUITE, **variables):
         return Phase(name, PLAIN, tests_of("package", "deploy systemd"), variables={"KVTEST_DEPLOY": 1}, jobs=(1, 1))
     if name == "writebehind":
         patterns = FOR_ONE_WRITER
-    excluded = FAULT_RUN, *(FOR_THREE_NODES if name == "six-nodes" else ())
+    excluded = FAULT_RUN, SLOW_LINKS, *(FOR_THREE_NODES if name == "six-nodes" else ())
     return Phase(name, PLAIN, patterns, excluded, with_variables(KVTEST_PLATFORM=name, **variables))
 
 
@@ -122,16 +125,17 @@ def plain():
 
 
 def both():
-    return [*plain(), Phase("asan", ASAN, ("unit/*", "sim/*", *SCRIPTS), ON_REQUEST), Phase("fuzz", FUZZ, ("*",))]
+    return [*plain(), Phase("asan", ASAN, ("unit/*", "sim/*", *SCRIPTS), ON_REQUEST, slowdown=2),
+            Phase("fuzz", FUZZ, ("*",))]
 
 
 def fresh_seeds(seed, seconds):
-    """A round of about so many seconds, of which the simulation takes what it takes."""
+    """A round in which each self-timed phase takes up to about so many seconds."""
     seeds = dict.fromkeys(SEEDS, seed)
-    share = max(20, seconds // 4)
+    share = max(20, seconds)
     seeded = ("unit/test_power", "node/test_disk.py", "node/test_linear.py", "node/test_listing_pages.py",
               *mount_tests("bank random rename_crash hard_names writebehind_lifecycle"))
-    return [
+    self_timed = [
         *(Phase(f"explore-{platform}", PLAIN, (EXPLORER,), slowdown=1 + share / 600,
                 variables={"SEED": seed + 10_000 * i, "EXPLORE_SECONDS": share // 2, "KVTEST_PLATFORM": platform})
           for i, platform in enumerate(("host", "container"))),
@@ -144,21 +148,27 @@ def fresh_seeds(seed, seconds):
         Phase("faults", PLAIN, (FAULT_RUN,), slowdown=1 + share / 450,
               variables={**seeds, "NEMESIS_SECONDS": share, "NEMESIS_PAUSE_MS": 150}),
         Phase("fuzz", FUZZ, ("*",), variables={**seeds, "FUZZ_SECONDS": max(2, share // 15)}, jobs=(2, 2)),
+    ]
+    return [
+        *(dataclasses.replace(phase, is_self_timed=True) for phase in self_timed),
         Phase("seeded", PLAIN, ("sim/*", *seeded), slowdown=3,
               variables={**seeds, "KVFS_SIM_FULL": 1, "WRITEBEHIND_KILLS": 100}),
     ]
 
 
-def once():
-    """The part of the soak that is the same each time."""
+def soak(seed, seconds):
+    """The first round of the soak: fresh seeds, and the phases that run only once."""
     coverage = f"{ROOT}/tests/runner/coverage.sh", str(CLANG.path)
     return [
+        *fresh_seeds(seed, seconds),
         *(on_platform(name) for name in PLATFORMS if not name.startswith("linux-")),
-        Phase("asan", ASAN, ("sim/*", *SCRIPTS), variables=with_variables(NEMESIS_SECONDS=100, NEMESIS_PAUSE_MS=150)),
+        Phase("asan", ASAN, ("sim/*", *SCRIPTS), slowdown=2,
+              variables=with_variables(NEMESIS_SECONDS=100, NEMESIS_PAUSE_MS=150)),
         Phase("plain", PLAIN, SOAK_ONLY),
-        Phase("apps", PLAIN, (APPS,), slowdown=10),
+        Phase("apps", PLAIN, (APPS,), variables={"APPS_ORDER_SEED": seed}, slowdown=10),
+        Phase("links", PLAIN, (SLOW_LINKS,), slowdown=3),
         Phase("tsan", TSAN, THREADED, jobs=(1, 3), slowdown=3, wrapper=(f"{ROOT}/tests/runner/tsan.sh",)),
-        Phase("clang", CLANG, ("unit/*", "sim/*", *SCRIPTS), wrapper=(*coverage, "run"), before=(*coverage, "reset"),
-              after=(*coverage, "report")),
+        Phase("clang", CLANG, ("unit/*", "sim/*", *SCRIPTS), slowdown=2, wrapper=(*coverage, "run"),
+              before=(*coverage, "reset"), after=(*coverage, "report")),
         *(on_platform(name, KERNEL_SOAK) for name in PLATFORMS if name.startswith("linux-")),
     ]

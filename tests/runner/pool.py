@@ -30,11 +30,13 @@ class Result:
     error: str  # empty if it exited as passed or skipped
     seconds: float
     cpu_seconds: float  # with all processes that it has waited for
+    stopped_at: int = None  # if the pool's time ended before the job: the length of its output until then
 
 
 class Run:
     def __init__(self, job, directory):
         self.job, self.began, self.ended_at = job, time.monotonic(), None
+        self.stopped_at = None
         job.log.parent.mkdir(parents=True, exist_ok=True)
         with open(job.log, "wb") as log:
             self.child = subprocess.Popen(job.command, cwd=directory, stdin=subprocess.DEVNULL, stdout=log, stderr=log,
@@ -43,6 +45,12 @@ class Run:
     def end(self):
         self.ended_at = self.ended_at or time.monotonic()
         self.send(signal.SIGTERM)
+
+    def stop_early(self):
+        """Ends it without blaming it."""
+        if self.ended_at is None:
+            self.stopped_at = len(self.job.log.read_text(errors="replace"))
+            self.end()
 
     def send(self, number):
         with contextlib.suppress(ProcessLookupError):
@@ -61,7 +69,7 @@ class Run:
         code = self.child.returncode = os.waitstatus_to_exitcode(status)
         error = "timed out" if self.ended_at else "" if code in (0, EXIT_SKIPPED) else f"exit status {code}"
         return Result(self.job, self.job.log.read_text(errors="replace"), error, now - self.began,
-                      usage.ru_utime + usage.ru_stime)
+                      usage.ru_utime + usage.ru_stime, self.stopped_at)
 
 
 def idle_seconds():
@@ -72,11 +80,11 @@ def idle_seconds():
 
 
 class Pool(contextlib.AbstractContextManager):
-    """Runs `least` jobs at a time, and up to `most`. Leaving the `with` block ends those that still run."""
+    """Runs `least` jobs at a time, and up to `most`, in order. Leaving the `with` block ends those that run."""
 
     def __init__(self, directory, jobs, least, most):
         self.directory, self.least, self.most, self.running = directory, least, most, []
-        self.waiting = sorted(jobs, key=lambda job: -job.priority)
+        self.waiting = list(jobs)
         self.begin_sample()
 
     def __exit__(self, *_):
@@ -87,6 +95,13 @@ class Pool(contextlib.AbstractContextManager):
 
     def is_done(self):
         return not self.waiting and not self.running
+
+    def stop_early(self):
+        """Ends the running jobs, whose results step() still returns. Returns the jobs that have not started."""
+        for run in self.running:
+            run.stop_early()
+        left_out, self.waiting = self.waiting, []
+        return left_out
 
     def step(self):
         """Starts what there is room for, waits a moment, and returns the results of the jobs that have ended."""

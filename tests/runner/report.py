@@ -22,7 +22,11 @@ def cases(result):
     passed = PASSED.findall(result.output)
     failed = list(dict.fromkeys(FAILED.findall(result.output)))
     skipped = list(dict.fromkeys(SKIPPED.findall(result.output)))
-    if not failed and result.error:
+    if result.stopped_at is not None:
+        # A script's case may fail because its nodes were stopped. pytest reports earlier failures only at its end.
+        failed = [case for case in failed if f"not ok {case}" not in result.output[result.stopped_at:]]
+        skipped.append("unfinished when its phase's time was over")
+    elif not failed and result.error:
         failed.append(result.error)
     if not (passed or failed or skipped):
         failed.append("reported no result")
