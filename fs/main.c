@@ -9,17 +9,15 @@
  *   vfs/          file system operations and .kvfs/; no FUSE types
  *   lock/         flock and fcntl locks
  *   ops/          FUSE handlers and kernel notifications
- *   restart/      hand-over and recovery, for the option restart
- *   ./            start-up and shutdown
+ *   process/      start-up, restarts and shutdown; see its README.md
  *
- * Threads: main (waits for the end of the session), libfuse's workers (run the handlers,
+ * Threads: main (waits for the end of the session), those of pump.h (run the handlers,
  * max_threads at most), the cluster's I/O threads, "kvfs-disk" (writes large answers to temporary
  * files), "signals" (caller.c), "notify" (ops_notify.c), and the one that waits for signals
  * (shutdown.h). "kvfs-lock" and "kv-unlock" finish lock calls, and "tracker" threads follow
  * others' changes. "kv-credentials" reloads the CAs and the token, and "resolver" threads look up
  * host names. The option metrics adds libmicrohttpd's (exporter.h), and writebehind "tree-lock".
- * "kv-join" is that of joining.h. watchdog.h starts a process. With the option restart this process
- * is only the supervisor, and a worker has those threads, with pump.h in place of libfuse's.
+ * "kv-join" is that of joining.h. With the option restart, all of them are in the worker.
  */
 #include <errno.h>
 #include <malloc.h>
@@ -36,12 +34,11 @@
 #include "common/io/spool.h"
 #include "common/proto/version.h"
 #include "fs/base/mountpoint.h"
-#include "fs/daemon.h"
-#include "fs/server.h"
-#include "fs/session.h"
-#include "fs/supervisor.h"
-#include "fs/watchdog.h"
-#include "fs/worker.h"
+#include "fs/base/reload.h"
+#include "fs/process/daemonize.h"
+#include "fs/process/standalone.h"
+#include "fs/process/supervisor.h"
+#include "fs/process/worker.h"
 
 #define EXIT_USAGE 1 /* exit codes of mount(8) */
 #define EXIT_FAIL 32
@@ -106,48 +103,6 @@ static int set_tmpdir(void)
     return code;
 }
 
-/* Called on a worker thread when the kernel has sent INIT. */
-static void on_ready(void *arg)
-{
-    struct program *p = arg;
-
-    daemon_announce(p->ready_fd, p->cfg->path, p->opts.mountpoint);
-}
-
-static int mount_server(struct server *s, struct err *why)
-{
-    int err = server_open(s, why);
-
-    if (err == 0)
-        err = server_explain(joining_prepare(&s->joining, s->feeding.client), why);
-    if (err == 0)
-        err = join_now(&s->joining, why);
-    if (err == 0)
-        err = server_export_metrics(s, why);
-    if (err == 0)
-        err = server_prepare(s, why);
-    return err < 0 ? err : session_mount(s->session, s->opts, &s->mount.device, why);
-}
-
-/* Without the option restart, one process mounts and serves. */
-static int serve_alone(struct program *p, struct err *why)
-{
-    struct server s = {
-        .opts = &p->opts, .cfg = p->cfg, .mount = {.on_ready = on_ready, .callback_arg = p}};
-    int err = mount_server(&s, why);
-    pid_t watchdog = err == 0 ? watchdog_start(s.mount.device) : 0;
-
-    if (err == 0)
-        err = server_start(&s, s.mount.device, why);
-    if (err == 0 && (err = session_loop(s.session, s.mount.max_threads)) < 0)
-        err_set(why, err, "serving: %s", strerror(-err));
-    if (server_stop(&s, END_MOUNT, why) < 0)
-        err = -EIO;
-    server_close(&s, END_MOUNT);
-    watchdog_stop(watchdog);
-    return err < 0 ? err : 0;
-}
-
 static int run(struct program *p)
 {
     struct err why = {0};
@@ -161,7 +116,7 @@ static int run(struct program *p)
     else if (p->opts.restart)
         result = supervise(&p->opts, p->cfg, p->ready_fd, &why);
     else
-        result = serve_alone(p, &why);
+        result = standalone_run(&p->opts, p->cfg, p->ready_fd, &why);
     if (result < 0)
         return why.msg[0] != 0 ? fail(why.msg, "") : EXIT_FAIL;
     return result;

@@ -17,7 +17,7 @@ LAYERS = {
     "node": ["store", "store/disk", "store/redis", "replica/durable", "replica/tables", "replica",
              "repair", "upkeep", "http", "routes",
              "s3/protocol", "s3/core", "s3/ops", "s3", ""],
-    "fs": ["base", "space", "cache", "core", "file", "vfs", "lock", "ops", "restart", ""],
+    "fs": ["base", "space", "cache", "core", "file", "vfs", "lock", "ops", "process", ""],
     "ctl": ["archive", "base", "status", "watch", "backup", "snapshot", "usage", "ring", "security", ""],
 }
 

@@ -32,7 +32,7 @@ claim "only hash.c includes xxhash" "$(only_in 'xxhash' 'common/base/hash\.c')"
 claim "only xml_read.c includes expat" "$(only_in 'expat' 'node/s3/protocol/xml_read\.c')"
 claim "libarchive is private to ctl/archive" "$(only_in 'archive' 'ctl/archive/[a-z_]+\.c')"
 claim "microhttpd is private to node/http and the mount's exporter" \
-    "$(only_in 'microhttpd|MHD_' 'fs/exporter\.c|node/http/([a-z_]+\.c|(exchange|tls)\.h)|tests/.*')"
+    "$(only_in 'microhttpd|MHD_' 'fs/base/exporter\.c|node/http/([a-z_]+\.c|(exchange|tls)\.h)|tests/.*')"
 claim "exchange.h and tls.h are private to node/http" "$(only_in 'node/http/(exchange|tls)' 'node/http/([a-z_]+\.c|tls\.h)')"
 claim "only redis_link.c includes hiredis" "$(only_in 'hiredis' 'node/store/redis/redis_link\.c')"
 claim "rocksdb is private to node/store/disk" "$(only_in 'rocksdb/' 'node/store/disk/[a-z_]+\.c')"

@@ -18,6 +18,7 @@
 
 struct callers {
     struct outage_policy policy;
+    atomic_uint max_threads;
     _Atomic uint64_t crowded_us; /* when a path walk last came while n_in_dirs was not 0 */
     pthread_mutex_t lock; /* guards all below; taken before the locks of what ends a wait */
     pthread_cond_t changed;
@@ -213,13 +214,19 @@ void callers_free(struct callers *c)
 void callers_set_policy(struct callers *c, struct outage_policy policy)
 {
     c->policy = policy;
+    c->max_threads = policy.max_threads;
+}
+
+void callers_set_max_threads(struct callers *c, unsigned max_threads)
+{
+    c->max_threads = max_threads;
 }
 
 /* If every thread waited through an outage, none would read the kernel's reports of signals. */
 static void take_thread_locked(struct caller *who)
 {
     struct callers *c = who->callers;
-    unsigned max = c->policy.max_threads;
+    unsigned max = c->max_threads;
 
     who->has_thread = true;
     if (++c->n_threads + min_u64((max + 3) / 4, SPARE_THREADS_MAX) > max)

@@ -64,6 +64,8 @@ struct outage_policy {
     unsigned max_threads;
 };
 void callers_set_policy(struct callers *c, struct outage_policy policy); /* before the first call */
+/* Replaces the policy's max_threads. Any thread, under any lock. */
+void callers_set_max_threads(struct callers *c, unsigned max_threads);
 
 void caller_begin(struct callers *c, enum fs_call call, uid_t uid, gid_t gid, pid_t pid,
                   struct caller *who);

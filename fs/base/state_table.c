@@ -72,9 +72,9 @@ static struct slot *slot_at(const struct state_table *t, uint64_t offset)
     return (void *)((uint8_t *)t->header + offset);
 }
 
-static uint64_t checksum_of(const struct slot *s, unsigned type)
+static uint64_t checksum_of(struct span record, unsigned type)
 {
-    return hash_xxh3(span_of(s->data, s->len)) + type;
+    return hash_xxh3(record) + type;
 }
 
 static bool grow_locked(struct state_table *t)
@@ -155,7 +155,7 @@ static void put_locked(struct state_table *t, struct state_slot *slot, enum stat
     s->len = (uint32_t)record->len;
     if (record->len > 0)
         memcpy(s->data, record->data, record->len);
-    s->checksum = checksum_of(s, type);
+    s->checksum = checksum_of(buf_span(record), type);
     t->header->replaced = slot->offset;
     t->header->replacement = offset;
     s->type = (uint16_t)type;
@@ -199,7 +199,7 @@ static bool is_intact(const struct state_table *t, uint64_t offset)
         return false;
     return s->type == STATE_FREE ||
            (s->type < N_STATE_TYPES && s->len <= class_size(s->size_class) - sizeof(*s) &&
-            s->checksum == checksum_of(s, s->type));
+            s->checksum == checksum_of(span_of(s->data, s->len), s->type));
 }
 
 static int index_slots(struct state_table *t)
@@ -257,6 +257,26 @@ int state_table_load(struct state_table *t, struct err *why)
     t->first_id = (t->header->generation++ << IDS_PER_WORKER_BITS) + 1;
     t->state = TABLE_LOADED;
     return 0;
+}
+
+/* A slot never changes its size, so the walk is safe during changes. */
+int state_table_peek(const struct state_table *t, enum state_type type, struct buf *out)
+{
+    uint64_t at = UNIT;
+    struct slot s;
+
+    for (;; at += class_size(s.size_class)) {
+        if (pread(t->fd, &s, sizeof(s), (off_t)at) != sizeof(s) || s.size_class >= N_CLASSES)
+            return -EBADMSG;
+        if (s.type == type && s.len < class_size(s.size_class))
+            break;
+    }
+    if (buf_reserve(out, s.len) == NULL)
+        return -ENOMEM;
+    if (pread(t->fd, out->data, s.len, (off_t)(at + sizeof(s))) != (ssize_t)s.len)
+        return -EBADMSG;
+    out->len = s.len;
+    return s.checksum == checksum_of(buf_span(out), type) ? 0 : -EBADMSG;
 }
 
 /* Each record is copied, since restoring one may move the mapping. */

@@ -45,6 +45,8 @@ struct state_table;
 
 /* Borrows a memory file, which another worker may still use. -EPROTO: it has a later version. */
 int state_table_open(int fd, struct state_table **out, struct err *why);
+/* Reads a record that is never replaced, even while another worker uses the table. Or -EBADMSG. */
+int state_table_peek(const struct state_table *t, enum state_type type, struct buf *out);
 /* Takes the table over, once no other worker uses it. -EBADMSG: it is damaged or incomplete. */
 int state_table_load(struct state_table *t, struct err *why);
 /* Ignores all further changes. False, without sealing: an earlier change has failed. */

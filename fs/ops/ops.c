@@ -414,9 +414,6 @@ const struct fuse_lowlevel_ops ops_table = {
     .setxattr = on_setxattr,
     .removexattr = on_removexattr,
     .create = on_create,
-#if HAVE_LIBFUSE_3_17
-    .tmpfile = on_tmpfile,
-#endif
     .open = on_open,
     .read = on_read,
     .write = on_write,

@@ -11,7 +11,7 @@
 #include "fs/vfs/fs.h"
 
 #define TMPFILE_NAME "/" /* what the kernel calls a file from O_TMPFILE */
-#define IDLE_THREADS_MAX 10u
+#define REQUEST_LEN_MAX (FILE_WRITE_MAX + 4096U) /* the largest write, with its headers */
 #define WAKE_SIGNAL SIGUSR1 /* only interrupts a wait */
 #define HAVE_LIBFUSE_3_17 (FUSE_VERSION >= FUSE_MAKE_VERSION(3, 17))
 
@@ -20,7 +20,7 @@ struct mount {
     struct fs *fs;
     struct control *control;
     struct open_table *opened;
-    struct pump *pump;   /* NULL without the option restart */
+    struct pump *pump;
     struct locks *locks; /* NULL: the kernel keeps them, see local_lock */
     struct callers *callers;
     struct metrics *metrics;
@@ -29,15 +29,13 @@ struct mount {
     dev_t device;                /* set once it is mounted */
     double attr_timeout_s;       /* for attributes known to hold, see fs_attrs_hold() */
     unsigned max_threads;        /* threads that serve calls */
-    void (*on_ready)(void *arg); /* called at INIT, unless NULL: the mount answers from now on */
+    struct kernel_ops kernel;    /* the notifications that INIT allows */
     int (*on_reload)(void *arg, bool begins, struct reload_status *out); /* of a worker */
     void *callback_arg;
     bool checks_permissions;
     bool noacl;           /* see on_getxattr() */
     bool write_behind;
     bool sync;            /* mounted with -o sync */
-    bool parallel_dirops; /* the kernel supports it, see ops_init.c */
-    atomic_bool greeted;
 };
 
 extern const struct fuse_lowlevel_ops ops_table;
@@ -77,10 +75,9 @@ static inline struct snapfs *snapfs_of(fuse_req_t req)
 
 /* ops_init.c */
 void on_init(void *userdata, struct fuse_conn_info *conn);
-/* Call it after mounting and before the loop. */
-int ops_init_io(struct fuse_session *session, int fd);
-void ops_adapt_request(void *request, size_t len); /* for one that libfuse has not read itself */
-void session_unblock_wake_signal(void);            /* in the calling thread */
+/* A session begins with one of these, while no other thread uses its descriptor. 0 or -errno. */
+int ops_answer_init(struct fuse_session *session, struct buf *request); /* reads it first */
+int ops_replay_init(struct fuse_session *session, struct buf *request); /* sends nothing */
 
 /* ops_notify.c: revokes what the kernel has cached. The steps of its life, in order: */
 struct notifier;
@@ -101,7 +98,6 @@ bool notifier_can_isolate(void);
 /* ops_file.c */
 void on_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode,
                struct fuse_file_info *fi);
-void on_tmpfile(fuse_req_t req, fuse_ino_t parent, mode_t mode, struct fuse_file_info *fi);
 void on_open(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi);
 void on_read(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off, struct fuse_file_info *fi);
 void on_write(fuse_req_t req, fuse_ino_t ino, const char *data, size_t size, off_t off,

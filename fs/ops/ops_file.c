@@ -72,11 +72,6 @@ void on_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode,
     }
 }
 
-void on_tmpfile(fuse_req_t req, fuse_ino_t parent, mode_t mode, struct fuse_file_info *fi)
-{
-    on_create(req, parent, TMPFILE_NAME, mode, fi);
-}
-
 static int open_control(struct mount *m, struct caller *who, fuse_ino_t ino,
                         struct fuse_file_info *fi)
 {

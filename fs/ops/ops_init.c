@@ -1,10 +1,34 @@
 /* ops_init.c - the beginning of a session: what the kernel and the mount agree on. */
-#include "fs/ops/pump.h"
+#include "fs/ops/ops.h"
 
+#include <fcntl.h>
 #include <linux/fuse.h>
-#include <stdatomic.h>
-#include <sys/uio.h>
+#include <string.h>
 #include <unistd.h>
+
+#include "common/base/minmax.h"
+
+/*
+ * Flags that libfuse 3.14 cannot pass on. They are added to its answer, whatever its version.
+ *
+ * PARALLEL_DIROPS: otherwise a lookup that waits for a dead node blocks its whole directory.
+ * HANDLE_KILLPRIV_V2: the mount clears set-user-ID bits itself (attr_drop_privileges()), so the
+ * kernel need not ask for security.capability before each write.
+ * DIRECT_IO_ALLOW_MMAP (Linux 6.6): a handle that bypasses the page cache may still be mapped.
+ */
+#define ADDED_FLAGS (FUSE_PARALLEL_DIROPS | FUSE_HANDLE_KILLPRIV_V2 | FUSE_INIT_EXT)
+#define ADDED_FLAGS2 (1U << 4) /* DIRECT_IO_ALLOW_MMAP, which older headers lack */
+
+struct init_request {
+    struct fuse_in_header head;
+    struct fuse_init_in body;
+};
+
+struct init_answer {
+    struct fuse_out_header head;
+    struct fuse_init_out body;
+    char later_fields[256];
+};
 
 void on_init(void *userdata, struct fuse_conn_info *conn)
 {
@@ -23,7 +47,7 @@ void on_init(void *userdata, struct fuse_conn_info *conn)
      * not ask for the attributes before each read. No ASYNC_DIO: the pieces of one append would
      * overtake each other. No READDIRPLUS_AUTO: every listing has the attributes anyway, so it may
      * as well return them. No HANDLE_KILLPRIV: that is the old way to leave set-user-ID bits to the
-     * mount; for the new one see below.
+     * mount; for the new one see above.
      */
     conn->want &= ~(unsigned)(FUSE_CAP_AUTO_INVAL_DATA | FUSE_CAP_HANDLE_KILLPRIV |
                               FUSE_CAP_READDIRPLUS_AUTO | FUSE_CAP_ASYNC_DIO);
@@ -32,88 +56,71 @@ void on_init(void *userdata, struct fuse_conn_info *conn)
                                    (m->checks_permissions ? FUSE_CAP_POSIX_ACL : 0));
     if (m->locks == NULL)
         conn->want &= ~(unsigned)(FUSE_CAP_POSIX_LOCKS | FUSE_CAP_FLOCK_LOCKS);
-#if HAVE_LIBFUSE_3_17
-    conn->want |= conn->capable & (FUSE_CAP_PARALLEL_DIROPS | FUSE_CAP_HANDLE_KILLPRIV_V2 |
-                                   FUSE_CAP_DIRECT_IO_ALLOW_MMAP);
-#else
-    m->parallel_dirops = conn->capable & FUSE_CAP_PARALLEL_DIROPS;
+#ifdef FUSE_CAP_OVER_IO_URING /* its requests would bypass the pump */
+    conn->want &= ~(unsigned)FUSE_CAP_OVER_IO_URING;
 #endif
-    kernel_set_ops(fs_inodes(m->fs), notifier_ops(m->notifier, conn));
-    if (m->on_ready != NULL)
-        m->on_ready(m->callback_arg);
+    m->kernel = notifier_ops(m->notifier, conn);
 }
 
-void session_unblock_wake_signal(void)
+/* Has libfuse serve a request while `sink` stands in for the session's descriptor. */
+static int serve_into(struct fuse_session *session, struct buf *request, int sink)
 {
-    sigset_t wake;
+    int fd = fuse_session_fd(session), saved = fcntl(fd, F_DUPFD_CLOEXEC, 0), err;
 
-    sigemptyset(&wake);
-    sigaddset(&wake, WAKE_SIGNAL);
-    pthread_sigmask(SIG_UNBLOCK, &wake, NULL);
-}
-
-/* --- what libfuse forgets --------------------------------------------------------------------- */
-
-/*
- * libfuse 3.14 defines FUSE_CAP_PARALLEL_DIROPS but does not pass it on. The kernel then allows
- * only one lookup at a time in a directory, and one that waits for a dead node holds up all others.
- * So set the flag here, in the first answer of the session, which is the one to INIT.
- *
- * libfuse does not know FUSE_HANDLE_KILLPRIV_V2 at all. With it, it is up to the mount to clear a
- * program's set-user-ID bit after a write, truncate or chown. The mount does so in any case
- * (attr_drop_privileges()), because the kernel never did for files that it does not cache. In
- * return the kernel stops asking for security.capability before each write, which was every other
- * request of a program that writes. A kernel that does not know the flag ignores it.
- *
- * Nor does libfuse know the flag that allows a file to be mapped although some handles bypass its
- * pages (those that append). The kernel keeps the two in step.
- */
-#define ALLOW_MMAP (1u << 4) /* FUSE_DIRECT_IO_ALLOW_MMAP, in flags2: Linux 6.6 */
-
-static ssize_t write_answer(int fd, struct iovec *iov, int count, void *userdata)
-{
-    const struct fuse_out_header *head = iov[0].iov_base;
-    struct mount *m = userdata;
-
-    if (head->unique != 0 /* not a notification */ && m->parallel_dirops &&
-        !atomic_exchange(&m->greeted, true) && count == 2 &&
-        iov[1].iov_len >= offsetof(struct fuse_init_out, max_background)) {
-        struct fuse_init_out *hello = iov[1].iov_base;
-
-        hello->flags |= FUSE_PARALLEL_DIROPS | FUSE_HANDLE_KILLPRIV_V2;
-        if (iov[1].iov_len >= offsetof(struct fuse_init_out, unused)) {
-            hello->flags |= FUSE_INIT_EXT;
-            hello->flags2 |= ALLOW_MMAP;
-        }
+    if (saved < 0)
+        return -errno;
+    err = dup3(sink, fd, O_CLOEXEC) < 0 ? -errno : 0;
+    if (err == 0) {
+        fuse_session_process_buf(session,
+                                 &(struct fuse_buf){.mem = request->data, .size = request->len});
+        err = dup3(saved, fd, O_CLOEXEC) < 0 ? -errno : 0;
     }
-    /* A hand-over has stopped the wait for a lock, see lock_request_end(). */
-    if (head->error == -ENOTCONN && m->pump != NULL && pump_requeue(m->pump, head->unique))
-        return head->len;
-    return writev(fd, iov, count);
+    close(saved);
+    return err;
 }
 
-/* Nor does it know FUSE_TMPFILE (Linux 6.1), which is a CREATE of TMPFILE_NAME in all but name. */
-void ops_adapt_request(void *request, size_t len)
+static int capture_answer(struct fuse_session *session, struct buf *request,
+                          struct init_answer *out)
 {
-    struct fuse_in_header *head = request;
+    int ends[2], err;
+    ssize_t len;
 
-    if (len >= sizeof(*head) && head->opcode == FUSE_TMPFILE)
-        head->opcode = FUSE_CREATE;
+    if (pipe2(ends, O_CLOEXEC | O_NONBLOCK) < 0)
+        return -errno;
+    err = serve_into(session, request, ends[1]);
+    len = read(ends[0], out, sizeof(*out));
+    close(ends[0]);
+    close(ends[1]);
+    if (err < 0)
+        return err;
+    return len > 0 && (size_t)len == out->head.len ? out->head.error : -EPROTO;
 }
 
-static ssize_t read_request(int fd, void *buf, size_t len, void *userdata)
+int ops_replay_init(struct fuse_session *session, struct buf *request)
 {
-    ssize_t n = read(fd, buf, len);
+    struct init_answer unused = {0};
 
-    (void)userdata;
-    if (n > 0)
-        ops_adapt_request(buf, (size_t)n);
-    return n;
+    return capture_answer(session, request, &unused);
 }
 
-int ops_init_io(struct fuse_session *session, int fd)
+int ops_answer_init(struct fuse_session *session, struct buf *request)
 {
-    static const struct fuse_custom_io io = {.writev = write_answer, .read = read_request};
+    struct init_request offer = {0};
+    struct init_answer answer = {0};
+    int fd = fuse_session_fd(session), err;
+    ssize_t len;
 
-    return fuse_session_custom_io(session, &io, fd);
+    if (buf_reserve(request, REQUEST_LEN_MAX) == NULL)
+        return -ENOMEM;
+    len = TEMP_FAILURE_RETRY(read(fd, request->data, REQUEST_LEN_MAX));
+    if (len < 0)
+        return -errno;
+    request->len = (size_t)len;
+    memcpy(&offer, request->data, min_u64(request->len, sizeof(offer)));
+    err = capture_answer(session, request, &answer);
+    if (err < 0)
+        return err;
+    answer.body.flags |= offer.body.flags & ADDED_FLAGS;
+    answer.body.flags2 |= offer.body.flags2 & ADDED_FLAGS2;
+    return write(fd, &answer, answer.head.len) < 0 ? -errno : 0;
 }

@@ -1,5 +1,5 @@
 /* ops_lock.c - the handlers of flock and fcntl locks. */
-#include "fs/ops/ops.h"
+#include "fs/ops/pump.h"
 
 #include <fcntl.h>
 #include <stdlib.h>
@@ -9,6 +9,7 @@
 struct pending_lock {
     struct lock_call call;
     fuse_req_t req;
+    struct logged_request *logged;
 };
 
 static struct lock lock_of(const struct fuse_file_info *fi, const struct flock *fl)
@@ -43,8 +44,15 @@ static int lock_request_end(fuse_req_t req, struct caller *who, int err)
 static void on_acquired(struct lock_call *call, int err)
 {
     struct pending_lock *p = container_of(call, struct pending_lock, call);
+    struct pump *pump = mount_of(p->req)->pump;
+    int code = lock_request_end(p->req, &call->who, err);
 
-    fuse_reply_err(p->req, lock_request_end(p->req, &call->who, err));
+    if (code == ENOTCONN && pump_requeue(pump, p->logged)) { /* a hand-over has stopped the wait */
+        fuse_reply_none(p->req);
+    } else {
+        fuse_reply_err(p->req, code);
+        pump_finish(pump, p->logged);
+    }
     free(p);
 }
 
@@ -61,7 +69,10 @@ static void acquire(fuse_req_t req, struct handle *h, struct lock lock, bool wai
 {
     struct pending_lock *p = calloc(1, sizeof(*p));
 
-    if (p == NULL) {
+    if (p != NULL)
+        p->logged = pump_defer(mount_of(req)->pump);
+    if (p == NULL || p->logged == NULL) {
+        free(p);
         fuse_reply_err(req, ENOLCK);
         return;
     }

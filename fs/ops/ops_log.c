@@ -8,7 +8,6 @@
 
 #define CELLS_MAX 65536U /* one for each thread, and for each call that waits for a lock */
 #define INTERRUPT_BIT 1U /* in the id of the interrupt that belongs to a request */
-#define LENT_CHECKS 2U   /* for each cell that is taken */
 
 struct log_file {
     _Atomic uint64_t n_cells; /* that were ever used */
@@ -60,11 +59,6 @@ struct logged_request *request_log_take(struct request_log *log)
 {
     struct logged_request *r;
 
-    for (unsigned i = 0; i < LENT_CHECKS && !list_empty(&log->lent); i++) {
-        r = logged_at(log->lent.next);
-        list_remove(&r->link);
-        list_insert(is_pending(log, r->cell) ? &log->lent : &log->unused, &r->link);
-    }
     if (!list_empty(&log->unused)) {
         r = logged_at(log->unused.prev);
         list_remove(&r->link);
@@ -74,19 +68,25 @@ struct logged_request *request_log_take(struct request_log *log)
                                           : NULL;
 }
 
-int request_log_open(struct request_log *log, int log_fd, int fuse_fd, struct list *pending)
+int request_log_open(struct request_log *log, int log_fd)
 {
+    int flags = log_fd >= 0 ? MAP_SHARED : MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE;
     void *mapping;
 
-    *log = (struct request_log){.fuse_fd = fuse_fd};
+    *log = (struct request_log){.fuse_fd = -1};
     list_init(&log->unused);
-    list_init(&log->lent);
-    if (ftruncate(log_fd, sizeof(*log->file)) < 0)
+    if (log_fd >= 0 && ftruncate(log_fd, sizeof(*log->file)) < 0)
         return -errno;
-    mapping = mmap(NULL, sizeof(*log->file), PROT_READ | PROT_WRITE, MAP_SHARED, log_fd, 0);
+    mapping = mmap(NULL, sizeof(*log->file), PROT_READ | PROT_WRITE, flags, log_fd, 0);
     if (mapping == MAP_FAILED)
         return -errno;
     log->file = mapping;
+    return 0;
+}
+
+int request_log_load(struct request_log *log, int fuse_fd, struct list *pending)
+{
+    log->fuse_fd = fuse_fd;
     if (log->file->n_cells > CELLS_MAX)
         return -EBADMSG;
     for (size_t i = 0; i < log->file->n_cells; i++) {
@@ -99,18 +99,12 @@ int request_log_open(struct request_log *log, int log_fd, int fuse_fd, struct li
     return 0;
 }
 
-static void free_all(struct list *requests)
+void request_log_close(struct request_log *log)
 {
-    for (struct list *l = requests->next, *next; l != requests; l = next) {
+    for (struct list *l = log->unused.next, *next; l != &log->unused; l = next) {
         next = l->next;
         free(logged_at(l));
     }
-}
-
-void request_log_close(struct request_log *log)
-{
-    free_all(&log->unused);
-    free_all(&log->lent);
     if (log->file != NULL)
         (void)munmap(log->file, sizeof(*log->file));
 }

@@ -31,7 +31,6 @@ struct request_log {
     int fuse_fd;
     struct log_file *file;
     struct list unused;
-    struct list lent; /* requests that may be answered after their handlers have returned */
 };
 
 static inline struct logged_request *logged_at(struct list *link)
@@ -39,9 +38,11 @@ static inline struct logged_request *logged_at(struct list *link)
     return container_of(link, struct logged_request, link);
 }
 
-/* Maps the file, and moves its unanswered requests to *pending. Close *log even after an error. */
-int request_log_open(struct request_log *log, int log_fd, int fuse_fd, struct list *pending);
-void request_log_close(struct request_log *log); /* frees those on its two lists */
+/* Maps the file, or private memory if log_fd is -1. Close *log even after an error. */
+int request_log_open(struct request_log *log, int log_fd);
+/* Takes the cells over, once no other worker uses them. Unanswered requests go to *pending. */
+int request_log_load(struct request_log *log, int fuse_fd, struct list *pending);
+void request_log_close(struct request_log *log); /* all cells must have been given back */
 /* Returns an unused cell, on no list. NULL: there is none. */
 struct logged_request *request_log_take(struct request_log *log);
 void request_log_give_back(struct request_log *log, struct logged_request *r);

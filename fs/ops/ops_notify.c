@@ -5,14 +5,16 @@
  * a thread does that, and another one revokes attributes, which must not wait behind it. FUSE has
  * no notification of a rename, so a third thread visits the new path of a directory. A fourth asks
  * the kernel to prune inodes (budget.h). None of this may be under way once requests are no longer
- * served: see notifier_leave(), and watchdog.h for a mount that is killed.
+ * served: see notifier_leave(), and connection.h for a mount that is killed.
  */
 #include "fs/ops/ops.h"
 
+#include <fcntl.h>
 #include <limits.h>
 #include <linux/fuse.h>
 #include <sched.h>
 #include <stdlib.h>
+#include <sys/ioctl.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
@@ -183,18 +185,31 @@ static void send_prunes(struct notifier *n, struct notice *notice)
     }
 }
 
-/*
- * Gives the thread a descriptor table of its own. If kvfs is killed while the thread waits for a
- * directory, the workers' descriptors then close, which ends the request of whoever holds that.
- */
-static void keep_only(int fd)
+/* Gives the thread a descriptor table of its own, with only this one. False: that is denied. */
+static bool keep_only(int fd)
 {
     if (close_range((unsigned)fd + 1, UINT_MAX, CLOSE_RANGE_UNSHARE) < 0 &&
         unshare(CLONE_FILES) < 0)
-        return;
+        return false;
     for (int i = 0; i < fd; i++)
-        (void)syscall(SYS_close, i); /* ThreadSanitizer's close() assumes one shared table */
+        (void)syscall(SYS_close, i); /* ThreadSanitizer's wrappers assume one shared table */
     closefrom(fd + 1);
+    return true;
+}
+
+/*
+ * Leaves the thread only a clone of the FUSE descriptor. If kvfs is killed while the thread waits
+ * for a directory, the original then closes, which ends the request that holds the directory.
+ */
+static void keep_only_clone(int fd)
+{
+    long clone = keep_only(fd) ? syscall(SYS_openat, AT_FDCWD, "/dev/fuse", O_RDWR) : -1;
+
+    if (clone < 0)
+        return;
+    if (syscall(SYS_ioctl, clone, FUSE_DEV_IOC_CLONE, &fd) == 0)
+        (void)syscall(SYS_dup3, clone, fd, 0);
+    (void)syscall(SYS_close, clone);
 }
 
 bool notifier_can_isolate(void)
@@ -230,7 +245,7 @@ static void *run_lane(void *arg)
 
     lane->tid = gettid();
     if (lane != &n->lanes[ATTRS])
-        keep_only(fuse_session_fd(n->session));
+        keep_only_clone(fuse_session_fd(n->session));
     pthread_mutex_lock(&n->lock);
     while (n->state != NOTIFIER_LEAVES) {
         struct notice *notice;
@@ -312,7 +327,7 @@ static void *send_pages_isolated(void *arg)
 {
     const struct page_notice *p = arg;
 
-    keep_only(fuse_session_fd(p->session));
+    (void)keep_only(fuse_session_fd(p->session));
     send_pages(p);
     return NULL;
 }
@@ -325,7 +340,7 @@ static void notify_pages(struct notifier *n, struct page_notice p)
     if (!enter_kernel(n))
         return;
     p.session = n->session;
-    if (n->mount->pump != NULL && p.from != PAGES_NONE &&
+    if (n->mount->fs->state != NULL && p.from != PAGES_NONE &&
         pthread_create(&thread, NULL, send_pages_isolated, &p) == 0)
         pthread_join(thread, NULL);
     else
@@ -404,7 +419,7 @@ static void guard_crashes(const struct notifier *n)
 
 int notifier_start(struct notifier *n)
 {
-    if (n->mount->pump != NULL)
+    if (n->mount->fs->state != NULL)
         guard_crashes(n);
     for (; n->n_started < N_LANES; n->n_started++) {
         struct lane *lane = &n->lanes[n->n_started];

@@ -9,7 +9,7 @@
 
 #include "common/base/minmax.h"
 
-#define BUFFER_LEN (FILE_WRITE_MAX + 4096U) /* the largest write, with its headers */
+#define IDLE_THREADS_MAX 10U
 #define STOP_STEP_US 1000U
 
 struct pump_thread {
@@ -18,7 +18,7 @@ struct pump_thread {
     pthread_t id;
     enum { THREAD_WAITS, THREAD_READS, THREAD_SERVES } state;
     struct logged_request *logged; /* into which it reads */
-    _Alignas(8) char buffer[BUFFER_LEN];
+    _Alignas(8) char buffer[REQUEST_LEN_MAX];
 };
 
 struct pump {
@@ -36,41 +36,35 @@ struct pump {
     int err; /* of a read */
 };
 
-static _Thread_local _Atomic uint64_t *own_progress;
+static _Thread_local struct pump_thread *own_thread;
 
 static int start_thread_locked(struct pump *p);
 
 /* --- one thread --- */
 
-_Atomic uint64_t *pump_progress(void)
+/* If a limit such as TasksMax refuses the thread, calls must leave some of the others free. */
+static void grow_locked(struct pump *p)
 {
-    return own_progress;
+    bool has_grown = start_thread_locked(p) == 0;
+
+    callers_set_max_threads(p->mount->callers, has_grown ? p->mount->max_threads : p->n_threads);
 }
 
-static bool is_lock_request(const struct fuse_in_header *head)
-{
-    return head->opcode == FUSE_SETLK || head->opcode == FUSE_SETLKW;
-}
-
-static void process(struct pump *p, void *request, size_t len)
-{
-    ops_adapt_request(request, len);
-    fuse_session_process_buf(p->session, &(struct fuse_buf){.mem = request, .size = len});
-}
-
-/* The buffer has the rest of the request. Unlocks. */
-static void serve_locked(struct pump_thread *t, struct request_cell *cell)
+/* The cell has the beginning of the request, and the buffer has the rest. Unlocks meanwhile. */
+static void serve_locked(struct pump_thread *t)
 {
     struct pump *p = t->pump;
-    size_t len = cell->head.len;
+    struct fuse_in_header *head = (void *)t->buffer;
+    size_t len = t->logged->cell->head.len;
 
-    memcpy(t->buffer, cell, min_u64(len, CELL_REQUEST_LEN));
-    own_progress = &cell->progress;
     t->state = THREAD_SERVES;
     if (++p->n_serving == p->n_threads && p->n_threads < p->mount->max_threads)
-        (void)start_thread_locked(p); /* otherwise requests wait for one that is free */
+        grow_locked(p);
     pthread_mutex_unlock(&p->lock);
-    process(p, t->buffer, len);
+    memcpy(t->buffer, t->logged->cell, min_u64(len, CELL_REQUEST_LEN));
+    if (head->opcode == FUSE_TMPFILE) /* libfuse 3.14 lacks it; it is a CREATE of TMPFILE_NAME */
+        head->opcode = FUSE_CREATE;
+    fuse_session_process_buf(p->session, &(struct fuse_buf){.mem = t->buffer, .size = len});
     pthread_mutex_lock(&p->lock);
     p->n_serving--;
     t->state = THREAD_WAITS;
@@ -79,24 +73,12 @@ static void serve_locked(struct pump_thread *t, struct request_cell *cell)
 static void repeat_locked(struct pump_thread *t)
 {
     struct pump *p = t->pump;
-    struct logged_request *r = logged_at(p->backlog.next);
 
-    list_remove(&r->link);
-    list_insert(&p->log.lent, &r->link);
-    request_log_renew_interrupt(&p->log, r->cell);
-    serve_locked(t, r->cell);
-}
-
-/* A call waits for a lock without a thread, so it keeps its cell. False: there is no other. */
-static bool lend_cell_locked(struct pump_thread *t)
-{
-    struct logged_request *spare = request_log_take(&t->pump->log);
-
-    if (spare == NULL)
-        return false;
-    list_insert(&t->pump->log.lent, &t->logged->link);
-    t->logged = spare;
-    return true;
+    request_log_give_back(&p->log, t->logged);
+    t->logged = logged_at(p->backlog.next);
+    list_remove(&t->logged->link);
+    request_log_renew_interrupt(&p->log, t->logged->cell);
+    serve_locked(t);
 }
 
 static void read_and_serve_locked(struct pump_thread *t)
@@ -104,7 +86,7 @@ static void read_and_serve_locked(struct pump_thread *t)
     struct pump *p = t->pump;
     struct request_cell *cell = t->logged->cell;
     struct iovec parts[] = {{cell, CELL_REQUEST_LEN},
-                            {t->buffer + CELL_REQUEST_LEN, BUFFER_LEN - CELL_REQUEST_LEN}};
+                            {t->buffer + CELL_REQUEST_LEN, REQUEST_LEN_MAX - CELL_REQUEST_LEN}};
     int err;
 
     cell->progress = 0;
@@ -113,10 +95,8 @@ static void read_and_serve_locked(struct pump_thread *t)
     err = readv(p->log.fuse_fd, parts, 2) < 0 ? -errno : 0;
     pthread_mutex_lock(&p->lock);
     t->state = THREAD_WAITS;
-    if (err == 0 && is_lock_request(&cell->head) && !lend_cell_locked(t)) {
-        request_log_fail(&p->log, cell, ENOLCK);
-    } else if (err == 0) {
-        serve_locked(t, cell);
+    if (err == 0) {
+        serve_locked(t);
     } else if (err != -EINTR && err != -EAGAIN && err != -ENOENT) {
         p->err = err == -ENODEV ? p->err : err; /* that is an unmount */
         p->state = PUMP_STOPS;
@@ -128,8 +108,12 @@ static void *run_thread(void *arg)
 {
     struct pump_thread *t = arg;
     struct pump *p = t->pump;
+    sigset_t wake;
 
-    session_unblock_wake_signal();
+    own_thread = t;
+    sigemptyset(&wake);
+    sigaddset(&wake, WAKE_SIGNAL);
+    pthread_sigmask(SIG_UNBLOCK, &wake, NULL);
     pthread_mutex_lock(&p->lock);
     while (p->state != PUMP_STOPS) {
         if (p->state == PUMP_PAUSED)
@@ -212,33 +196,51 @@ void pump_resume(struct pump *p)
     pthread_mutex_unlock(&p->lock);
 }
 
-bool pump_requeue(struct pump *p, uint64_t unique)
+/* --- for handlers --- */
+
+_Atomic uint64_t *pump_progress(void)
 {
-    struct list *l;
+    return &own_thread->logged->cell->progress;
+}
+
+struct logged_request *pump_defer(struct pump *p)
+{
+    struct logged_request *deferred = own_thread->logged, *spare;
+
+    pthread_mutex_lock(&p->lock);
+    spare = request_log_take(&p->log);
+    pthread_mutex_unlock(&p->lock);
+    if (spare == NULL)
+        return NULL;
+    own_thread->logged = spare;
+    return deferred;
+}
+
+void pump_finish(struct pump *p, struct logged_request *r)
+{
+    pthread_mutex_lock(&p->lock);
+    request_log_give_back(&p->log, r);
+    pthread_mutex_unlock(&p->lock);
+}
+
+bool pump_requeue(struct pump *p, struct logged_request *r)
+{
     bool is_requeued;
 
     pthread_mutex_lock(&p->lock);
-    l = p->log.lent.next;
-    while (l != &p->log.lent && logged_at(l)->cell->head.unique != unique)
-        l = l->next;
     /* Unless the pump is paused, its threads are all reading or busy. */
-    is_requeued =
-        l != &p->log.lent && is_lock_request(&logged_at(l)->cell->head) &&
-        (p->state == PUMP_PAUSED || (p->state == PUMP_RUNS && start_thread_locked(p) == 0));
-    if (is_requeued) {
-        list_remove(l);
-        list_insert(&p->backlog, l);
-    }
+    is_requeued = p->state == PUMP_PAUSED || (p->state == PUMP_RUNS && start_thread_locked(p) == 0);
+    if (is_requeued)
+        list_insert(&p->backlog, &r->link);
     pthread_mutex_unlock(&p->lock);
     return is_requeued;
 }
 
 /* --- lifetime --- */
 
-int pump_new(struct mount *m, struct fuse_session *session, int fuse_fd, int log_fd)
+int pump_new(struct mount *m, struct fuse_session *session, int log_fd)
 {
     struct pump *p = malloc(sizeof(*p));
-    int err;
 
     if (p == NULL)
         return -ENOMEM;
@@ -249,40 +251,12 @@ int pump_new(struct mount *m, struct fuse_session *session, int fuse_fd, int log
     list_init(&p->backlog);
     list_init(&p->threads);
     m->pump = p;
-    err = request_log_open(&p->log, log_fd, fuse_fd, &p->backlog);
-    return err < 0 ? err : ops_init_io(session, fuse_fd);
+    return request_log_open(&p->log, log_fd);
 }
 
-static int read_init(struct pump *p, struct buf *init)
+int pump_connect(struct pump *p)
 {
-    struct state_slot slot = {0};
-    struct buf record = {0};
-    ssize_t len;
-
-    if (buf_reserve(init, BUFFER_LEN) == NULL)
-        return -ENOMEM;
-    len = TEMP_FAILURE_RETRY(read(p->log.fuse_fd, init->data, BUFFER_LEN));
-    if (len < 0)
-        return -errno;
-    init->len = (size_t)len;
-    buf_add_span(&record, buf_span(init));
-    state_put(p->mount->fs->state, &slot, STATE_INIT, &record);
-    return 0;
-}
-
-/* The kernel ignores the second answer to a request. */
-int pump_greet(struct pump *p)
-{
-    struct state_slot slot = {0};
-    struct buf init = {0};
-    int err = state_restore_one(p->mount->fs->state, STATE_INIT, &slot, &init);
-
-    if (err == 0 && slot.offset == 0)
-        err = read_init(p, &init);
-    if (err == 0)
-        process(p, init.data, init.len);
-    buf_fini(&init);
-    return err == 0 && pump_has_exited(p) ? -EPROTO : err;
+    return request_log_load(&p->log, fuse_session_fd(p->session), &p->backlog);
 }
 
 void pump_sift(struct pump *p, bool (*may_repeat)(struct mount *m, struct request_cell *request))
@@ -298,11 +272,16 @@ void pump_sift(struct pump *p, bool (*may_repeat)(struct mount *m, struct reques
     }
 }
 
+static void on_wake(int sig)
+{
+    (void)sig; /* its only purpose is to interrupt a read */
+}
+
 int pump_run(struct pump *p)
 {
     int err;
 
-    session_unblock_wake_signal();
+    sigaction(WAKE_SIGNAL, &(struct sigaction){.sa_handler = on_wake}, NULL); /* no SA_RESTART */
     pthread_mutex_lock(&p->lock);
     err = start_thread_locked(p);
     pthread_mutex_unlock(&p->lock);

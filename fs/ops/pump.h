@@ -1,5 +1,5 @@
 /*
- * pump.h - the threads that read and serve a worker's requests. Unlike libfuse's loop, they log
+ * pump.h - the threads that read and serve a mount's requests. Unlike libfuse's loop, they log
  * each request (ops_log.h), repeat those of the previous worker, and can pause without losing one.
  */
 #ifndef KVFS_FS_OPS_PUMP_H
@@ -10,26 +10,33 @@
 
 /* The steps of its life, in order, on the main thread. 0 or -errno. */
 
-/* Connects the session to a mounted descriptor, and sets m->pump. Borrows all arguments. */
-int pump_new(struct mount *m, struct fuse_session *session, int fuse_fd, int log_fd);
-/* Serves the kernel's INIT: that of the state table, or else the one that it waits for now. */
-int pump_greet(struct pump *p);
+/* Sets m->pump. Borrows all arguments. log_fd: -1 if no other process will take over. */
+int pump_new(struct mount *m, struct fuse_session *session, int log_fd);
+/* Inherits the unanswered requests. Call it once only this process reads from the kernel. */
+int pump_connect(struct pump *p);
 /* Fails with EIO each inherited request that may_repeat() rejects. The others are served first. */
 void pump_sift(struct pump *p, bool (*may_repeat)(struct mount *m, struct request_cell *request));
-/* Blocks until the session has exited, which it checks on any signal, and its calls have ended. */
+/* Blocks until the session has exited and its handlers have returned. */
 int pump_run(struct pump *p);
 void pump_free(struct pump *p); /* accepts NULL */
 
 /* The rest is for any thread, and does not block. */
 
-/* Returns caller.progress for the request that this thread serves; NULL without a pump. */
+/* Returns caller.progress for the request that this thread serves. */
 _Atomic uint64_t *pump_progress(void);
 /* Reads no more requests. True once no handler runs; call it repeatedly until then. */
 bool pump_pause(struct pump *p);
 void pump_resume(struct pump *p);
 void pump_exit(struct pump *p); /* ends the session and pump_run() */
 bool pump_has_exited(const struct pump *p);
-/* Leaves a lock request unanswered, to be repeated by this worker or the next. False: it cannot. */
-bool pump_requeue(struct pump *p, uint64_t unique);
+
+/*
+ * Keeps the request that this thread serves in the log after its handler has returned. NULL: there
+ * is no room. Pass the result to pump_finish() after the reply, or else to pump_requeue().
+ */
+struct logged_request *pump_defer(struct pump *p);
+void pump_finish(struct pump *p, struct logged_request *r);
+/* Has this worker or the next repeat the request. False: it cannot, so the caller must reply. */
+bool pump_requeue(struct pump *p, struct logged_request *r);
 
 #endif

@@ -9,7 +9,7 @@
 #include <string.h>
 
 #include "fs/base/subtree.h"
-#include "fs/options.h"
+#include "fs/process/options.h"
 #include "tests/fuzz/fuzz.h"
 
 static void claim_subdir(struct span root, struct span name)

@@ -26,7 +26,7 @@ def refused(code, text, *args):
 
 
 def servers(path):
-    """Processes that serve the mount at path, without their children (fs/ops/revisit.h, fs/watchdog.h)."""
+    """Processes that serve the mount at path, without their children (fs/ops/revisit.h, fs/process/connection.h)."""
     found = []
     for p in pathlib.Path("/proc").iterdir():
         with contextlib.suppress(OSError):

@@ -1,6 +1,6 @@
 /* options.h - the command line of kvfs, which mount(8) uses too. */
-#ifndef KVFS_FS_OPTIONS_H
-#define KVFS_FS_OPTIONS_H
+#ifndef KVFS_FS_PROCESS_OPTIONS_H
+#define KVFS_FS_PROCESS_OPTIONS_H
 
 #include <stdbool.h>
 #include <stdint.h>

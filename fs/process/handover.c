@@ -4,7 +4,7 @@
  * A call under way may wait for the kernel, which in turn waits for a request that is no longer
  * read. So each pause is short, and the mount serves again before the next attempt.
  */
-#include "fs/restart/handover.h"
+#include "fs/process/handover.h"
 
 #include "fs/cache/saved_inodes.h"
 #include "fs/core/dirtime.h"

@@ -1,6 +1,7 @@
 /* worker.c - a worker's side of the channel. While it serves, a thread of its own listens there. */
-#include "fs/worker.h"
+#include "fs/process/worker.h"
 
+#include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/prctl.h>
@@ -10,14 +11,15 @@
 #include "common/base/log.h"
 #include "common/proto/version.h"
 #include "common/ring/config.h"
-#include "fs/daemon.h"
-#include "fs/restart/channel.h"
-#include "fs/restart/handover.h"
-#include "fs/restart/takeover.h"
-#include "fs/server.h"
+#include "fs/process/daemonize.h"
+#include "fs/process/channel.h"
+#include "fs/process/handover.h"
+#include "common/base/process.h"
+#include "fs/process/server.h"
+
+#define SETTINGS_RETRY_MS 200
 
 struct worker {
-    enum worker_role role;
     struct config *cfg;
     struct server server;
     pthread_t listener;
@@ -92,85 +94,73 @@ static void *listen_to_supervisor(void *arg)
 
 /* --- starting --- */
 
-static int load_state(struct server *s, struct err *why)
-{
-    int err = state_table_load(s->state, why);
-
-    return err < 0 ? err : server_explain(joining_prepare(&s->joining, s->feeding.client), why);
-}
-
-static int join_first(struct server *s, struct err *why)
-{
-    int err = load_state(s, why);
-
-    if (err == 0)
-        err = join_now(&s->joining, why);
-    return err < 0 ? err : server_export_metrics(s, why);
-}
-
-/* Does all that is possible while another worker serves, so that a reload fails early. */
-static int get_ready(struct worker *w, struct err *why)
+static int load_settings(struct worker *w, struct err *why)
 {
     struct server *s = &w->server;
-    int err = config_load(s->opts->config, &w->cfg, why);
+    int err;
 
+    config_free(w->cfg);
+    w->cfg = NULL;
+    err = config_load(s->opts->config, &w->cfg, why);
     s->cfg = w->cfg;
     if (err == 0)
         err = config_check_client(w->cfg, why);
-    if (err == 0)
-        err = state_table_open(WORKER_FD_STATE, &s->state, why);
-    if (err == 0)
-        err = server_open(s, why);
-    if (err == 0 && w->role == WORKER_FIRST)
-        err = join_first(s, why);
-    if (err == 0 && w->role == WORKER_RELOADED)
-        err = joining_check(&s->joining, why);
-    return err < 0 ? err : server_prepare(s, why);
+    return err < 0 ? err : server_load_credentials(s, why);
 }
 
-/* The mount matters more than its metrics, if another program has taken their port. */
-static int join_again(struct server *s, struct err *why)
+/*
+ * The previous worker ignored a broken cluster.json, CA or token file, so its crash must not end
+ * the mount. Calls wait until the file is fixed. -EINTR: the mount is to stop.
+ */
+static int await_settings(struct worker *w, struct err *why)
 {
-    if (server_export_metrics(s, why) < 0)
-        log_event(LOG_LEVEL_ERROR, "no-metrics", "reason=%s", log_text(why->msg));
-    return server_explain(join_later(&s->joining), why);
+    struct pollfd supervisor = {.fd = WORKER_FD_CHANNEL};
+    struct err logged = {0};
+
+    while (load_settings(w, why) < 0) {
+        if (strcmp(why->msg, logged.msg) != 0)
+            log_event(LOG_LEVEL_ERROR, "waiting-for-config",
+                      "mountpoint=%s reason=%s effect=\"calls wait until the file is fixed\"",
+                      log_text(w->server.opts->mountpoint), log_text(why->msg));
+        logged = *why;
+        if (poll(&supervisor, 1, SETTINGS_RETRY_MS) > 0 || process_is_told_to_stop())
+            return -EINTR;
+    }
+    return 0;
 }
 
-static int take_connection(struct worker *w, struct err *why)
+static int await_connection(struct server *s, struct err *why)
 {
-    struct server *s = &w->server;
     struct channel_message m = {.type = CHANNEL_READY,
                                 .is_read_only = cluster_is_read_only(s->cluster),
-                                .cluster_id = w->cfg->cluster_id};
-    int err;
+                                .cluster_id = s->cfg->cluster_id};
 
     channel_send(WORKER_FD_CHANNEL, &m, -1);
     if (!channel_receive(WORKER_FD_CHANNEL, &m) || m.type != CHANNEL_SERVE)
         return err_set(why, -ECANCELED, "the supervisor has no use for this worker");
-    err = w->role != WORKER_FIRST ? load_state(s, why) : 0;
-    if (err == 0)
-        err = server_explain(pump_new(&s->mount, s->session, WORKER_FD_FUSE, WORKER_FD_REQUESTS),
-                             why);
-    if (err == 0)
-        err = server_explain(pump_greet(s->mount.pump), why);
-    if (err == 0)
-        err = take_over(&s->mount, why);
-    if (err == 0 && w->role != WORKER_FIRST)
-        err = join_again(s, why);
-    return err < 0 ? err : server_start(s, (dev_t)m.device, why);
+    s->connection.device = (dev_t)m.device;
+    return 0;
 }
 
 static int start(struct worker *w, struct err *why)
 {
-    int err = get_ready(w, why);
+    struct server *s = &w->server;
+    int err = s->role == WORKER_RESTARTED ? await_settings(w, why) : load_settings(w, why);
 
     if (err == 0)
-        err = take_connection(w, why);
+        err = state_table_open(WORKER_FD_STATE, &s->state, why);
+    if (err == 0)
+        err = server_prepare(s, why);
+    if (err == 0)
+        err = await_connection(s, why);
+    if (err == 0)
+        err = server_start(s, why);
     if (err < 0)
         return err;
-    w->server.mount.on_reload = on_reload_request;
-    w->server.mount.callback_arg = w;
-    return server_explain(-pthread_create(&w->listener, NULL, listen_to_supervisor, w), why);
+    s->mount.on_reload = on_reload_request;
+    s->mount.callback_arg = w;
+    err = -pthread_create(&w->listener, NULL, listen_to_supervisor, w);
+    return err < 0 ? err_set(why, err, "cannot start a thread: %s", strerror(-err)) : 0;
 }
 
 /* --- serving --- */
@@ -182,26 +172,28 @@ static int serve(struct worker *w, struct err *why)
 
     if (!s->opts->foreground)
         daemon_detach();
-    if (w->role != WORKER_FIRST)
-        log_event(LOG_LEVEL_INFO, w->role == WORKER_RELOADED ? "reloaded" : "recovered",
+    if (s->role != WORKER_FIRST)
+        log_event(LOG_LEVEL_INFO, s->role == WORKER_RELOADED ? "reloaded" : "recovered",
                   "mountpoint=%s version=" KVFS_VERSION, log_text(s->opts->mountpoint));
     channel_say(WORKER_FD_CHANNEL, CHANNEL_SERVING, "");
-    err = pump_run(s->mount.pump);
+    err = server_run(s, why);
     channel_stop_receiving(WORKER_FD_CHANNEL);
     pthread_join(w->listener, NULL);
     stop_err = server_stop(s, w->end, why);
     if (w->end == END_MOUNT)
         channel_say(WORKER_FD_CHANNEL, CHANNEL_STOPPED, "");
-    return err < 0 ? err_set(why, err, "serving: %s", strerror(-err)) : stop_err;
+    return err < 0 ? err : stop_err;
 }
 
 /* What a successor has restored belongs to the mount, which another worker may yet serve. */
-static void give_up(struct worker *w, struct err *why)
+static void give_up(struct worker *w, int err, struct err *why)
 {
-    channel_say(WORKER_FD_CHANNEL, CHANNEL_FAILED, why->msg);
+    bool is_stopped = err == -EINTR && w->server.role == WORKER_RESTARTED;
+
+    channel_say(WORKER_FD_CHANNEL, is_stopped ? CHANNEL_STOPPED : CHANNEL_FAILED, why->msg);
     if (w->server.state != NULL)
         (void)state_table_seal(w->server.state);
-    w->end = w->role == WORKER_FIRST ? END_MOUNT : END_HAND_OVER;
+    w->end = w->server.role == WORKER_FIRST ? END_MOUNT : END_HAND_OVER;
     (void)server_stop(&w->server, w->end, why);
     why->msg[0] = '\0';
 }
@@ -216,15 +208,15 @@ int worker_run(struct options *opts, struct err *why)
     if (!channel_receive(WORKER_FD_CHANNEL, &m) || m.type != CHANNEL_START)
         return err_set(why, -EINVAL, "--worker is only for the supervisor of the option restart");
     (void)prctl(PR_SET_NAME, "kvfs");
-    w.role = m.role;
+    w.server.role = m.role;
     w.reload.restarts = m.restarts;
-    if (w.role != WORKER_FIRST && !opts->foreground)
+    if (w.server.role != WORKER_FIRST && !opts->foreground)
         log_to_syslog();
     err = m.text[0] != '\0' ? options_set_token_file(opts, m.text, why) : 0;
     if (err == 0)
         err = start(&w, why);
     if (err < 0)
-        give_up(&w, why);
+        give_up(&w, err, why);
     else
         err = serve(&w, why);
     server_close(&w.server, w.end);

@@ -1,5 +1,5 @@
 /* options.c - the command line of kvfs, which mount(8) uses too. */
-#include "fs/options.h"
+#include "fs/process/options.h"
 
 #include <errno.h>
 #include <getopt.h>

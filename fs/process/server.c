@@ -1,24 +1,23 @@
 /* server.c - builds the parts of a serving process from its options, and takes them down. */
-#include "fs/server.h"
+#include "fs/process/server.h"
 
-#include <sys/resource.h>
+#include <assert.h>
 
 #include "common/base/log.h"
 #include "common/io/spool.h"
 #include "common/transport/transport_http.h"
 #include "fs/base/mountpoint.h"
-#include "fs/exporter.h"
+#include "fs/base/exporter.h"
 #include "fs/ops/pump.h"
-#include "fs/session.h"
-#include "fs/shutdown.h"
+#include "fs/process/takeover.h"
+#include "fs/process/shutdown.h"
 #include "fs/vfs/tracker.h"
 
 #define N_WORKERS 2U
-#define NOFILE_KEPT 192U /* descriptors for connections and files; threads get the rest */
 
 /* --- the cluster --- */
 
-static int open_credentials(struct server *s, struct err *why)
+int server_load_credentials(struct server *s, struct err *why)
 {
     struct credentials_opts opts = {.cfg = s->cfg, .token_file = s->opts->token_file};
     const char *at = s->opts->mountpoint;
@@ -58,6 +57,7 @@ static void stop_guests(void *feeding, void (*idle)(void *arg), void *idle_arg)
 static int open_cluster(struct server *s, struct err *why)
 {
     struct cluster_opts opts = {.cfg = s->cfg,
+                                .credentials = s->credentials,
                                 .workers = s->workers,
                                 .timeout_ms = s->opts->timeout_ms,
                                 .hard_ms = s->opts->hard_ms,
@@ -66,35 +66,12 @@ static int open_cluster(struct server *s, struct err *why)
                                 .guest_start = feeding_guest_start,
                                 .guest_stop = stop_guests,
                                 .arg = &s->feeding};
-    int err =
-        transport_http_setup() < 0 ? err_set(why, -ENOMEM, "no memory") : open_credentials(s, why);
+    int err = cluster_open(&opts, &s->cluster, why);
 
-    if (err < 0)
-        return err;
-    opts.credentials = s->credentials;
-    err = cluster_open(&opts, &s->cluster, why);
     return err < 0 ? err_wrap(why, err, "%s", s->opts->config) : 0;
 }
 
 /* --- the file system --- */
-
-/* Returns how many threads may serve calls, after process_raise_nofile(). Each has a descriptor of
- * its own, though most threads only exist once they are needed. */
-static unsigned threads_max(unsigned wanted)
-{
-    struct rlimit lim;
-    rlim_t most;
-
-    wanted += wanted == 1; /* one may be waiting for the kernel, which needs another */
-    if (getrlimit(RLIMIT_NOFILE, &lim) != 0 || lim.rlim_cur >= wanted + NOFILE_KEPT)
-        return wanted;
-    most = lim.rlim_cur > (rlim_t)2 * NOFILE_KEPT ? lim.rlim_cur - NOFILE_KEPT : lim.rlim_cur / 2;
-    log_event(LOG_LEVEL_WARN, "few-descriptors",
-              "limit=%llu effect=\"%u calls may wait for nodes at a time\" remedy=\"a limit "
-              "(RLIMIT_NOFILE) of at least %u\"",
-              (unsigned long long)lim.rlim_cur, (unsigned)most, wanted + NOFILE_KEPT);
-    return (unsigned)most;
-}
 
 static uint32_t choose_lease_ms(const struct options *o)
 {
@@ -172,7 +149,8 @@ static int make_core(struct server *s)
         .nocto = s->opts->nocto,
         .write_behind = s->opts->writebehind,
         .checks_permissions = s->opts->default_permissions,
-        .max_threads = threads_max(s->opts->max_threads),
+        /* One thread may be waiting for the kernel, which needs another. */
+        .max_threads = s->opts->max_threads > 1 ? s->opts->max_threads : 2,
         .max_names = s->opts->max_names,
         .hard_ms = s->opts->hard_ms,
         .writeback = {.delay_ms = choose_delay_ms(s->opts),
@@ -210,25 +188,27 @@ static int make_core(struct server *s)
     return 0;
 }
 
-/* --- starting --- */
+/* --- preparing --- */
 
-int server_explain(int err, struct err *why)
+static int explain(int err, struct err *why)
 {
     return err < 0 ? err_set(why, err, "starting: %s", strerror(-err)) : 0;
 }
 
-int server_open(struct server *s, struct err *why)
+static int open_components(struct server *s, struct err *why)
 {
-    int err = server_explain(workers_new(N_WORKERS, "kvfs-disk", &s->workers), why);
+    int err =
+        transport_http_setup() < 0 ? -ENOMEM : workers_new(N_WORKERS, "kvfs-disk", &s->workers);
 
+    if (err < 0)
+        return explain(err, why);
     s->joining = (struct joining){.opts = s->opts, .mount = &s->mount};
     spool_set_workers(s->workers);
-    if (err == 0)
-        err = open_cluster(s, why);
-    return err < 0 ? err : server_explain(make_core(s), why);
+    err = open_cluster(s, why);
+    return err < 0 ? err : explain(make_core(s), why);
 }
 
-int server_export_metrics(struct server *s, struct err *why)
+static int export_metrics(struct server *s, struct err *why)
 {
     const struct options *o = s->opts;
     struct exporter_source source = {control_metrics, s->mount.control};
@@ -239,35 +219,134 @@ int server_export_metrics(struct server *s, struct err *why)
     return err < 0 ? err_wrap(why, err, "option metrics") : 0;
 }
 
-int server_prepare(struct server *s, struct err *why)
+static int load_state(struct server *s, struct err *why)
 {
-    struct mount *m = &s->mount;
-    int err = session_new(s->opts, cluster_is_read_only(s->cluster), m, &s->session, why);
+    int err = s->state != NULL ? state_table_load(s->state, why) : 0;
 
-    if (err < 0)
-        return err;
-    m->notifier = notifier_new(s->session, m);
-    err = m->notifier != NULL ? tracker_start(m->fs, m->callers, &s->tracker) : -ENOMEM;
-    if (err == 0)
-        (void)tracker_pause(s->tracker);
-    return server_explain(err, why);
+    return err < 0 ? err : explain(joining_prepare(&s->joining, s->feeding.client), why);
 }
 
-int server_start(struct server *s, dev_t device, struct err *why)
+static int join_first(struct server *s, struct err *why)
+{
+    int err = load_state(s, why);
+
+    if (err == 0)
+        err = join_now(&s->joining, why);
+    return err < 0 ? err : export_metrics(s, why);
+}
+
+static int open_session(struct server *s, struct err *why)
+{
+    struct connection *c = &s->connection;
+    struct mount *m = &s->mount;
+    bool is_worker = s->state != NULL;
+    int err = connection_open(c, s->opts, cluster_is_read_only(s->cluster), m, why);
+
+    if (err == 0 && is_worker)
+        err = connection_attach(c, WORKER_FD_FUSE, why);
+    if (err < 0)
+        return err;
+    m->notifier = notifier_new(c->session, m);
+    err = m->notifier != NULL ? tracker_start(m->fs, m->callers, &s->tracker) : -ENOMEM;
+    if (err < 0)
+        return explain(err, why);
+    (void)tracker_pause(s->tracker);
+    return explain(pump_new(m, c->session, is_worker ? WORKER_FD_REQUESTS : -1), why);
+}
+
+static int replay_init(struct server *s, struct err *why)
+{
+    struct buf request = {0};
+    int err = state_table_peek(s->state, STATE_INIT, &request);
+
+    if (err == 0)
+        err = ops_replay_init(s->connection.session, &request);
+    buf_fini(&request);
+    return err < 0 ? err_set(why, err, "cannot resume the FUSE session: %s", strerror(-err)) : 0;
+}
+
+int server_prepare(struct server *s, struct err *why)
+{
+    int err;
+
+    assert(s->phase == SERVER_NEW && s->credentials != NULL);
+    err = open_components(s, why);
+    if (err == 0 && s->role == WORKER_FIRST)
+        err = join_first(s, why);
+    if (err == 0 && s->role == WORKER_RELOADED)
+        err = joining_check(&s->joining, why);
+    if (err == 0)
+        err = open_session(s, why);
+    if (err == 0 && s->role != WORKER_FIRST)
+        err = replay_init(s, why);
+    if (err == 0)
+        s->phase = SERVER_PREPARED;
+    return err;
+}
+
+/* --- serving --- */
+
+static int answer_init(struct server *s, struct err *why)
+{
+    struct buf request = {0};
+    int err = ops_answer_init(s->connection.session, &request);
+
+    if (err == 0)
+        state_put(s->state, &(struct state_slot){0}, STATE_INIT, &request);
+    buf_fini(&request);
+    return err < 0 ? err_set(why, err, "cannot begin the FUSE session: %s", strerror(-err)) : 0;
+}
+
+/* The mount matters more than its metrics, if another program has taken their port. */
+static int join_again(struct server *s, struct err *why)
+{
+    if (export_metrics(s, why) < 0)
+        log_event(LOG_LEVEL_ERROR, "no-metrics", "reason=%s", log_text(why->msg));
+    return explain(join_later(&s->joining), why);
+}
+
+static int start_threads(struct server *s)
+{
+    struct mount *m = &s->mount;
+    int err = shutdown_watch(s->opts, m, &s->shutdown);
+
+    if (err == 0)
+        err = notifier_start(m->notifier);
+    if (err < 0)
+        return err;
+    tracker_resume(s->tracker);
+    if (s->opts->attr_timeout_s > 0) /* from now on, what was read can be cached */
+        feeding_begin(&s->feeding, s->cluster, fs_inodes(m->fs));
+    s->phase = SERVER_STARTED;
+    return 0;
+}
+
+int server_start(struct server *s, struct err *why)
 {
     struct mount *m = &s->mount;
     int err;
 
-    m->device = m->fs->device = device;
-    err = shutdown_watch(s->opts, m, s->session, &s->shutdown);
-    if (err == 0)
-        err = notifier_start(m->notifier);
+    assert(s->phase == SERVER_PREPARED);
+    err = s->role == WORKER_FIRST ? answer_init(s, why) : load_state(s, why);
     if (err < 0)
-        return server_explain(err, why);
-    tracker_resume(s->tracker);
-    if (s->opts->attr_timeout_s > 0) /* from now on, what was read can be cached */
-        feeding_begin(&s->feeding, s->cluster, fs_inodes(m->fs));
-    return 0;
+        return err;
+    m->device = m->fs->device = s->connection.device;
+    kernel_set_ops(fs_inodes(m->fs), m->kernel);
+    err = explain(pump_connect(m->pump), why);
+    if (err == 0 && s->state != NULL)
+        err = take_over(m, why);
+    if (err == 0 && s->role != WORKER_FIRST)
+        err = join_again(s, why);
+    return err < 0 ? err : explain(start_threads(s), why);
+}
+
+int server_run(struct server *s, struct err *why)
+{
+    int err;
+
+    assert(s->phase == SERVER_STARTED);
+    err = pump_run(s->mount.pump);
+    return err < 0 ? err_set(why, err, "serving: %s", strerror(-err)) : 0;
 }
 
 /* --- stopping --- */
@@ -276,6 +355,7 @@ int server_stop(struct server *s, enum server_end end, struct err *why)
 {
     bool is_complete;
 
+    s->phase = SERVER_STOPPED;
     joining_stop(&s->joining);
     tracker_stop(s->tracker);
     if (s->shutdown == NULL)
@@ -298,8 +378,8 @@ void server_close(struct server *s, enum server_end end)
 {
     struct mount *m = &s->mount;
 
-    if (s->session != NULL)
-        session_end(s->session, s->state == NULL ? s->opts->mountpoint : NULL, m->device);
+    assert(s->phase == SERVER_STOPPED);
+    connection_close(&s->connection);
     if (end == END_MOUNT)
         tree_lock_release(s->joining.tree_lock);
     else

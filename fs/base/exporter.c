@@ -1,5 +1,5 @@
 /* exporter.c - serves a mount's metrics to Prometheus. */
-#include "fs/exporter.h"
+#include "fs/base/exporter.h"
 
 #include <errno.h>
 #include <microhttpd.h>

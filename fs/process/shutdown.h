@@ -8,18 +8,17 @@
  *
  * The functions are for the main thread, which must have blocked the signals.
  */
-#ifndef KVFS_FS_SHUTDOWN_H
-#define KVFS_FS_SHUTDOWN_H
+#ifndef KVFS_FS_PROCESS_SHUTDOWN_H
+#define KVFS_FS_PROCESS_SHUTDOWN_H
 
 #include "fs/ops/ops.h"
-#include "fs/options.h"
+#include "fs/process/options.h"
 
 struct shutdown;
 
 /* Starts to wait for signals. Borrows the arguments until shutdown_finish(). 0 or -errno. */
-int shutdown_watch(const struct options *opts, struct mount *m, struct fuse_session *session,
-                   struct shutdown **out);
-/* Call when the session's loop has ended. Blocks for step 3, and frees s. False: data was lost. */
+int shutdown_watch(const struct options *opts, struct mount *m, struct shutdown **out);
+/* Call when pump_run() has returned. Blocks for step 3, and frees s. False: data was lost. */
 bool shutdown_finish(struct shutdown *s);
 
 #endif

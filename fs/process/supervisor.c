@@ -1,5 +1,5 @@
 /* supervisor.c - one loop over signals, the present worker, and the candidate of a reload. */
-#include "fs/supervisor.h"
+#include "fs/process/supervisor.h"
 
 #include <fcntl.h>
 #include <poll.h>
@@ -16,11 +16,9 @@
 #include "common/base/process.h"
 #include "common/io/spool.h"
 #include "fs/base/mountpoint.h"
-#include "fs/daemon.h"
-#include "fs/restart/channel.h"
-#include "fs/restart/spawn.h"
-#include "fs/session.h"
-#include "fs/watchdog.h"
+#include "fs/process/daemonize.h"
+#include "fs/process/channel.h"
+#include "fs/process/connection.h"
 
 #define FAULTS_MAX 3U /* workers that fail by themselves, each soon after the last */
 #define FAULT_PERIOD_US 10000000U
@@ -53,9 +51,8 @@ struct supervisor {
     const struct config *cfg;
     char *program_path;
     int program; /* that has last served */
-    int state_fd, requests_fd, signal_fd, abort_fd, ready_fd;
-    struct fuse_session *session; /* NULL until it has mounted */
-    dev_t device;
+    int state_fd, requests_fd, signal_fd, ready_fd;
+    struct connection connection;
 
     struct child worker, candidate;
     pid_t serving_pid;    /* of the last worker that has served, which may be reaped late */
@@ -108,7 +105,7 @@ static int start_child(struct supervisor *s, struct child *c, enum worker_role r
     c->program = args.program = role == WORKER_RESTARTED
                                     ? fcntl(s->program, F_DUPFD_CLOEXEC, 0)
                                     : open(s->program_path, O_PATH | O_CLOEXEC);
-    c->pid = c->program >= 0 ? spawn_worker(&args, &c->socket) : -errno;
+    c->pid = c->program >= 0 ? channel_spawn_worker(&args, &c->socket) : -errno;
     if (c->pid < 0)
         return err_set(&c->failure, c->pid, "%s", strerror(-c->pid));
     c->state = CHILD_STARTING;
@@ -130,10 +127,10 @@ static int start_worker(struct supervisor *s, enum worker_role role)
 
 static void let_serve(struct supervisor *s)
 {
-    struct channel_message serve = {.type = CHANNEL_SERVE, .device = s->device};
+    struct channel_message serve = {.type = CHANNEL_SERVE, .device = s->connection.device};
 
     s->worker.state = CHILD_RESTORING;
-    channel_send(s->worker.socket, &serve, fuse_session_fd(s->session));
+    channel_send(s->worker.socket, &serve, fuse_session_fd(s->connection.session));
 }
 
 static int check_cluster(const struct supervisor *s, uint64_t cluster_id, struct err *why)
@@ -226,11 +223,9 @@ static int on_ready(struct supervisor *s, const struct channel_message *m)
     int err = check_cluster(s, m->cluster_id, s->why);
 
     if (err == 0 && s->worker.role == WORKER_FIRST) {
-        err = session_new(s->opts, m->is_read_only, NULL, &s->session, s->why);
+        err = connection_open(&s->connection, s->opts, m->is_read_only, NULL, s->why);
         if (err == 0)
-            err = session_mount(s->session, s->opts, &s->device, s->why);
-        if (err == 0)
-            s->abort_fd = watchdog_open_abort(s->device);
+            err = connection_mount(&s->connection, s->opts, s->why);
     }
     if (err == 0)
         let_serve(s);
@@ -346,14 +341,12 @@ static int handle_next_event(struct supervisor *s)
     return 0;
 }
 
-/* The mount point stays covered, so that programs get errors rather than write below it. */
 static void abandon_mount(struct supervisor *s)
 {
     log_event(LOG_LEVEL_ERROR, "mount-aborted",
               "mountpoint=%s reason=%s remedy=\"unmount it and mount it again\"",
               log_text(s->opts->mountpoint), log_text(s->why->msg));
-    if (s->abort_fd >= 0)
-        (void)!write(s->abort_fd, "1", 1);
+    connection_abort(&s->connection);
 }
 
 static int run(struct supervisor *s)
@@ -372,8 +365,7 @@ static int run(struct supervisor *s)
     w->socket = -1;
     if (w->pid > 0 && !is_abandoned)
         (void)waitpid(w->pid, &w->status, 0);
-    if (s->session != NULL)
-        session_end(s->session, is_abandoned ? NULL : s->opts->mountpoint, s->device);
+    connection_close(&s->connection);
     if (err == 0 && !WIFEXITED(w->status))
         return err_set(s->why, -EIO, "the worker has crashed while it stopped");
     return err < 0 ? err : WEXITSTATUS(w->status);
@@ -435,7 +427,6 @@ int supervise(const struct options *opts, const struct config *cfg, int ready_fd
     struct supervisor s = {.opts = opts,
                            .cfg = cfg,
                            .program = -1,
-                           .abort_fd = -1,
                            .ready_fd = ready_fd,
                            .worker = NO_CHILD,
                            .candidate = NO_CHILD,
@@ -445,7 +436,6 @@ int supervise(const struct options *opts, const struct config *cfg, int ready_fd
     result = result < 0 ? err_wrap(why, result, "option restart") : run(&s);
     dismiss(&s.worker);
     close_fd(s.program);
-    close_fd(s.abort_fd);
     close_fd(s.signal_fd);
     close_fd(s.state_fd);
     close_fd(s.requests_fd);

@@ -1,5 +1,5 @@
 /* takeover.c - the order of restoring, and the rules for what a crash has interrupted. */
-#include "fs/restart/takeover.h"
+#include "fs/process/takeover.h"
 
 #include "fs/cache/saved_inodes.h"
 #include "fs/file/saved_files.h"

@@ -3,11 +3,11 @@
  * connection and the memory files, and runs one worker after another. It serves no request, and
  * reads neither file (docs/internals/restart.md).
  */
-#ifndef KVFS_FS_SUPERVISOR_H
-#define KVFS_FS_SUPERVISOR_H
+#ifndef KVFS_FS_PROCESS_SUPERVISOR_H
+#define KVFS_FS_PROCESS_SUPERVISOR_H
 
 #include "common/ring/config.h"
-#include "fs/options.h"
+#include "fs/process/options.h"
 
 /*
  * Mounts, and blocks until the mount has ended. Call it with blocked signals and no other thread.

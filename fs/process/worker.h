@@ -1,8 +1,8 @@
-/* worker.h - kvfs --worker: serves a mount for a supervisor (supervisor.h, restart/channel.h). */
-#ifndef KVFS_FS_WORKER_H
-#define KVFS_FS_WORKER_H
+/* worker.h - kvfs --worker: serves a mount for a supervisor (supervisor.h, channel.h). */
+#ifndef KVFS_FS_PROCESS_WORKER_H
+#define KVFS_FS_PROCESS_WORKER_H
 
-#include "fs/options.h"
+#include "fs/process/options.h"
 
 /*
  * Blocks until the mount has ended or is handed over. Call it with blocked signals. Returns 0 or

@@ -1,5 +1,5 @@
-/* daemon.c - goes into the background once the mount works. */
-#include "fs/daemon.h"
+/* daemonize.c - goes into the background once the mount works. */
+#include "fs/process/daemonize.h"
 
 #include <errno.h>
 #include <fcntl.h>

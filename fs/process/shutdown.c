@@ -1,5 +1,5 @@
 /* shutdown.c - the main thread stores what is left, while another watches signals and the time. */
-#include "fs/shutdown.h"
+#include "fs/process/shutdown.h"
 
 #include <signal.h>
 #include <stdlib.h>
@@ -7,6 +7,7 @@
 #include "common/base/log.h"
 #include "common/base/minmax.h"
 #include "common/base/process.h"
+#include "fs/ops/pump.h"
 
 #define CALLS_LIMIT_US 5000000u
 #define STALL_LIMIT_MS 10000u
@@ -19,8 +20,7 @@ enum phase { PHASE_SERVING, PHASE_FLUSHING, PHASE_DONE };
 struct shutdown {
     const struct options *opts;
     struct mount *mount;
-    struct fuse_session *session;
-    pthread_t main_thread, watcher;
+    pthread_t watcher;
     _Atomic enum phase phase;
     struct caller flusher; /* valid from PHASE_FLUSHING on */
     uint64_t n_losses;     /* when the signal came; UINT64_MAX: none did */
@@ -61,8 +61,7 @@ static void *write_back_mappings(void *arg)
 
 /*
  * The write-back has a thread of its own, because the kernel may make it wait for calls that have
- * to be stopped. libfuse's loop checks its exit flag only when a signal interrupts the main thread.
- * That signal may come a moment too early, so it is repeated.
+ * to be stopped.
  */
 static void end_session(struct shutdown *s)
 {
@@ -75,10 +74,9 @@ static void end_session(struct shutdown *s)
     while (s->phase == PHASE_SERVING) {
         writes_back = writes_back && pthread_tryjoin_np(writer, NULL) != 0;
         if (!writes_back && notifier_leave(s->mount->notifier))
-            fuse_session_exit(s->session);
+            pump_exit(s->mount->pump);
         if (clock_now_us() >= until_us)
             callers_stop_others(s->mount->callers, &s->flusher);
-        pthread_kill(s->main_thread, WAKE_SIGNAL);
         (void)poll_signal();
     }
     if (writes_back)
@@ -134,25 +132,14 @@ static void *watch(void *arg)
 
 /* --- the main thread --- */
 
-static void on_wake(int sig)
-{
-    (void)sig; /* its only purpose is to interrupt a wait */
-}
-
-int shutdown_watch(const struct options *opts, struct mount *m, struct fuse_session *session,
-                   struct shutdown **out)
+int shutdown_watch(const struct options *opts, struct mount *m, struct shutdown **out)
 {
     struct shutdown *s = malloc(sizeof(*s));
     int err;
 
     if (s == NULL)
         return -ENOMEM;
-    *s = (struct shutdown){.opts = opts,
-                           .mount = m,
-                           .session = session,
-                           .main_thread = pthread_self(),
-                           .n_losses = UINT64_MAX};
-    sigaction(WAKE_SIGNAL, &(struct sigaction){.sa_handler = on_wake}, NULL); /* no SA_RESTART */
+    *s = (struct shutdown){.opts = opts, .mount = m, .n_losses = UINT64_MAX};
     err = -pthread_create(&s->watcher, NULL, watch, s);
     if (err < 0)
         free(s);

@@ -5,10 +5,11 @@
  * runs as `kvfs --worker`, with the descriptors below. Only threads that die at once may hold its
  * socket: the end of that tells the supervisor that the worker neither runs nor reads any more.
  */
-#ifndef KVFS_FS_RESTART_CHANNEL_H
-#define KVFS_FS_RESTART_CHANNEL_H
+#ifndef KVFS_FS_PROCESS_CHANNEL_H
+#define KVFS_FS_PROCESS_CHANNEL_H
 
 #include <stdbool.h>
+#include <sys/types.h>
 
 #include "fs/base/reload.h"
 
@@ -52,5 +53,17 @@ void channel_say(int socket, enum channel_type type, const char *text);
 /* Blocks. False: the peer has gone. A descriptor that comes along becomes WORKER_FD_FUSE. */
 bool channel_receive(int socket, struct channel_message *out);
 void channel_stop_receiving(int socket); /* ends that wait, as if the peer had gone */
+
+struct spawn_args { /* all borrowed */
+    int program;    /* a descriptor, which outlasts the file's replacement */
+    const char *const *argv;
+    int state_fd, requests_fd;
+};
+
+/*
+ * Returns the pid or -errno, and in *socket the channel, which the caller closes. If the program
+ * cannot be executed, CHANNEL_FAILED says why. The caller must have only one thread.
+ */
+pid_t channel_spawn_worker(const struct spawn_args *args, int *socket);
 
 #endif

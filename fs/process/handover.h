@@ -1,6 +1,6 @@
 /* handover.h - a worker ends so that the next one can continue without a failed call. */
-#ifndef KVFS_FS_RESTART_HANDOVER_H
-#define KVFS_FS_RESTART_HANDOVER_H
+#ifndef KVFS_FS_PROCESS_HANDOVER_H
+#define KVFS_FS_PROCESS_HANDOVER_H
 
 #include "fs/ops/pump.h"
 #include "fs/vfs/tracker.h"

@@ -1,5 +1,5 @@
 /* joining.c - the steps of joining, and the task that repeats them until they succeed. */
-#include "fs/joining.h"
+#include "fs/process/joining.h"
 
 #include "common/base/log.h"
 #include "common/base/process.h"

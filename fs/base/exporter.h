@@ -1,6 +1,6 @@
 /* exporter.h - serves a mount's metrics to Prometheus, for the option metrics=HOST:PORT. */
-#ifndef KVFS_FS_EXPORTER_H
-#define KVFS_FS_EXPORTER_H
+#ifndef KVFS_FS_BASE_EXPORTER_H
+#define KVFS_FS_BASE_EXPORTER_H
 
 #include "common/base/buf.h"
 #include "common/base/err.h"

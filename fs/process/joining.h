@@ -3,13 +3,13 @@
  * tree, and the root's attributes. A mount that cannot wait for that joins in the background, and
  * holds its calls back meanwhile (start_gate.h). For the main thread.
  */
-#ifndef KVFS_FS_JOINING_H
-#define KVFS_FS_JOINING_H
+#ifndef KVFS_FS_PROCESS_JOINING_H
+#define KVFS_FS_PROCESS_JOINING_H
 
 #include "common/base/bg_task.h"
 #include "common/cluster/tree_lock.h"
 #include "fs/ops/ops.h"
-#include "fs/options.h"
+#include "fs/process/options.h"
 
 /* The caller sets the first two, which are borrowed, and zeroes the rest. */
 struct joining {

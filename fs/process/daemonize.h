@@ -1,6 +1,6 @@
-/* daemon.h - goes into the background once the mount works. */
-#ifndef KVFS_FS_DAEMON_H
-#define KVFS_FS_DAEMON_H
+/* daemonize.h - goes into the background once the mount works. */
+#ifndef KVFS_FS_PROCESS_DAEMONIZE_H
+#define KVFS_FS_PROCESS_DAEMONIZE_H
 
 /*
  * Forks. Call it before any thread exists. Only the child returns, with *ready_fd. The parent

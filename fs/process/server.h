@@ -1,0 +1,61 @@
+/*
+ * server.h - the states of a process that serves requests, and the components that it owns.
+ * standalone.c and worker.c drive it; README.md in this folder shows how.
+ *
+ * For the main thread, with blocked signals. Errors are -errno, with *why.
+ */
+#ifndef KVFS_FS_PROCESS_SERVER_H
+#define KVFS_FS_PROCESS_SERVER_H
+
+#include "fs/cache/feeding.h"
+#include "fs/process/channel.h"
+#include "fs/process/connection.h"
+#include "fs/process/joining.h"
+
+enum server_phase {
+    SERVER_NEW,
+    SERVER_PREPARED, /* it lacks only the kernel's connection, and has not touched the mount */
+    SERVER_STARTED,
+    SERVER_STOPPED,
+};
+
+enum server_end {
+    END_MOUNT,     /* flush, and release all locks */
+    END_HAND_OVER, /* all of that stays for the next worker */
+};
+
+/* The caller sets the first part, which is borrowed, and zeroes the rest. */
+struct server {
+    struct options *opts;
+    const struct config *cfg;
+    enum worker_role role;     /* WORKER_FIRST in a standalone process too */
+    struct state_table *state; /* NULL except in a worker, as is restarts */
+    const struct restarts *restarts;
+
+    enum server_phase phase;
+    struct credentials *credentials;
+    struct workers *workers; /* for work that waits long for the disk */
+    struct cluster *cluster;
+    struct feeding feeding;
+    void (*guest_idle)(void *arg); /* see stop_guests() */
+    void *guest_idle_arg;
+    struct mount mount;
+    struct joining joining;
+    struct exporter *exporter; /* NULL without the option metrics */
+    struct connection connection;
+    struct tracker *tracker;
+    struct shutdown *shutdown;
+};
+
+/* The steps of its life, in order. The last two must follow even after an error. */
+
+int server_load_credentials(struct server *s, struct err *why); /* may be retried */
+/* Does all that needs no connection, so that a mount or a reload fails early. Blocks. */
+int server_prepare(struct server *s, struct err *why);
+/* Call it once the connection is mounted, and no other process reads from it. */
+int server_start(struct server *s, struct err *why);
+int server_run(struct server *s, struct err *why); /* until an unmount, a signal or a hand-over */
+int server_stop(struct server *s, enum server_end end, struct err *why); /* -EIO: data was lost */
+void server_close(struct server *s, enum server_end end); /* unmounts, unless it is a worker */
+
+#endif

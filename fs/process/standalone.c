@@ -1,0 +1,30 @@
+/* standalone.c - takes a server through its states, and mounts in between. */
+#include "fs/process/standalone.h"
+
+#include "fs/process/daemonize.h"
+#include "fs/process/server.h"
+
+int standalone_run(struct options *opts, const struct config *cfg, int ready_fd, struct err *why)
+{
+    struct server s = {.opts = opts, .cfg = cfg, .role = WORKER_FIRST};
+    int err = server_load_credentials(&s, why);
+    pid_t watchdog = 0;
+
+    if (err == 0)
+        err = server_prepare(&s, why);
+    if (err == 0)
+        err = connection_mount(&s.connection, opts, why);
+    if (err == 0) {
+        watchdog = connection_start_watchdog(&s.connection);
+        err = server_start(&s, why);
+    }
+    if (err == 0) {
+        daemon_announce(ready_fd, cfg->path, opts->mountpoint);
+        err = server_run(&s, why);
+    }
+    if (server_stop(&s, END_MOUNT, why) < 0)
+        err = -EIO;
+    server_close(&s, END_MOUNT);
+    connection_stop_watchdog(watchdog);
+    return err;
+}
