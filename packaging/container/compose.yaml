@@ -8,20 +8,27 @@ x-environment: &environment
   KVFS_S3_ACCESS_KEY: ${KVFS_S3_ACCESS_KEY:-}
   KVFS_S3_SECRET_KEY: ${KVFS_S3_SECRET_KEY:-}
 
-x-node: &node
+x-kvfs: &kvfs
   image: localhost/kvfs
   restart: unless-stopped
+  # Docker forwards the name of a stopped node to this server, which does not exist. The host's could answer with
+  # another machine of that name, which would then be sent a token.
+  dns: [127.0.0.1]
+
+x-node: &node
+  <<: *kvfs
   cap_drop: [ALL]
   stop_grace_period: 30s
 
 services:
   node1:
     <<: *node
+    build: {context: ../.., dockerfile: packaging/container/Containerfile}
     environment:
       <<: *environment
       KVFS_ID: node1
     ports: ["127.0.0.1:8081:8081", "127.0.0.1:9081:9081"]
-    volumes: ["node1:/var/lib/kvfs", "config:/var/lib/kvfs/config"]
+    volumes: ["node1:/var/lib/kvfs", "config:/var/lib/kvfs/config", "client:/var/lib/kvfs/client"]
 
   node2:
     <<: *node
@@ -29,7 +36,7 @@ services:
       <<: *environment
       KVFS_ID: node2
     ports: ["127.0.0.1:8082:8081", "127.0.0.1:9082:9081"]
-    volumes: ["node2:/var/lib/kvfs", "config:/var/lib/kvfs/config"]
+    volumes: ["node2:/var/lib/kvfs", "config:/var/lib/kvfs/config", "client:/var/lib/kvfs/client"]
 
   node3:
     <<: *node
@@ -37,19 +44,18 @@ services:
       <<: *environment
       KVFS_ID: node3
     ports: ["127.0.0.1:8083:8081", "127.0.0.1:9083:9081"]
-    volumes: ["node3:/var/lib/kvfs", "config:/var/lib/kvfs/config"]
+    volumes: ["node3:/var/lib/kvfs", "config:/var/lib/kvfs/config", "client:/var/lib/kvfs/client"]
 
   mount:
+    <<: *kvfs
     profiles: [mount]
-    image: localhost/kvfs
     command: [mount, -o, "${KVFS_MOUNT_OPTIONS:-hard,overwrite=follow}"]
-    restart: unless-stopped
     user: "0:0"
     devices: [/dev/fuse]
     cap_add: [SYS_ADMIN]
     security_opt: [apparmor=unconfined] # the default profile forbids mounting
     volumes:
-      - config:/var/lib/kvfs/config:ro
+      - client:/var/lib/kvfs/config:ro
       - ${KVFS_SHARED:-/srv/kvfs}:/shared:rshared
     # The mount stops before the nodes, and gets the time to flush its data to them.
     stop_grace_period: 15m
@@ -59,6 +65,7 @@ services:
       node3: {condition: service_healthy}
 
 volumes:
+  client: # cluster.json, and a token without admin rights
   config:
   node1:
   node2:

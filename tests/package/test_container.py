@@ -95,6 +95,12 @@ def test_replacing_every_node_and_killing_the_mount_loses_nothing(host):
     assert host.sh("docker exec app cat /shared/kv/greeting").split() == ["hello", "node1", "node2", "node3"]
 
 
+def test_the_mount_has_no_admin_rights(host):
+    start_cluster(host)
+    assert compose(host, "exec -T mount ls /etc/kvfs/").split() == ["cluster.json", "mount.token"]
+    assert compose(host, "exec -T mount sh -c 'kvctl token create mine; echo $?'") == "4"
+
+
 def test_stopping_the_mount_flushes_write_behind_and_open_files(host):
     credentials = start_cluster(host, "writebehind")
     mount = compose(host, "ps -q mount")
