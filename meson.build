@@ -53,6 +53,9 @@ if get_option('tests') or get_option('fuzz')
 endif
 if get_option('tests')
   cmocka = dependency('cmocka', version: '>=1.1.5')
+  if cmocka.version().version_compare('>=2') # cmocka 1 lacks the replacements for what this deprecates
+    cmocka = declare_dependency(dependencies: cmocka, compile_args: '-DCMOCKA_DISABLE_DEPRECATION_WARNINGS')
+  endif
   subdir('tests')
 endif
 # Without coverage, the fuzz targets still run their corpus under the sanitizers.

@@ -685,7 +685,7 @@ void *exchange_on_uri(void *cls, const char *uri, struct MHD_Connection *connect
         MHD_get_connection_info(connection, MHD_CONNECTION_INFO_SOCKET_CONTEXT);
     size_t len = uri == NULL ? 0 : strlen(uri);
     struct exchange *x = calloc(1, sizeof(*x) + len + 1);
-    char *query = uri == NULL ? NULL : strchr(uri, '?');
+    char *query = uri == NULL ? NULL : strchr((char *)(uintptr_t)uri, '?');
 
     if (x != NULL && len > 0)
         memcpy(x->target, uri, len);
