@@ -7,7 +7,7 @@ import enum
 MODES = {
     "default": (),
     "hard": ("hard",),
-    "follow": ("hard", "overwrite=follow"),
+    "recommended": ("hard", "restart", "overwrite=follow"),  # by the manual, for services
     "behind": ("writebehind",),
     "behind_hard": ("writebehind", "hard"),
 }

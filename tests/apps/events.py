@@ -19,6 +19,7 @@ SHORT_S = 7
 LONG_S = float(os.environ.get("APPS_OUTAGE_SECONDS", 20))
 N_RESTARTS = int(os.environ.get("APPS_RESTARTS", 10))
 CRASH_PAUSES_S = 0, 0.1, 0.3, 1, 7  # some hit the applications' recovery, and some outlast the lock lease
+UNFLUSHED_S = 0.5  # the work between a barrier and the next crash
 REVIVE_INTERVAL_S = 0.1
 MAJORITY = 1, 2
 SIGNAL_INTERVAL_S = 0.02
@@ -159,16 +160,24 @@ def reloads(scenario, times=N_RESTARTS):
 @contextlib.contextmanager
 def crashes(scenario):
     """Where recovery is ruled out, an operator mounts again."""
+    def work_for(seconds):
+        for _ in range(round(seconds / REVIVE_INTERVAL_S)):
+            time.sleep(REVIVE_INTERVAL_S)
+            for worker in scenario.workers.values():
+                worker.revive()
+
     mount = scenario.mount
+    scenario.flush()
     for pause_s in random.Random(1).choices(CRASH_PAUSES_S, k=N_RESTARTS):
         if not restarts.crash(mount):
             assert "writebehind" in mount.options, mount.log()[-500:]
             mount.kill9()
             mount.start()
-        for _ in range(round(pause_s / REVIVE_INTERVAL_S)):
-            time.sleep(REVIVE_INTERVAL_S)
-            for worker in scenario.workers.values():
-                worker.revive()
+        scenario.note_crash()
+        if pause_s > UNFLUSHED_S:
+            work_for(pause_s - UNFLUSHED_S)
+            scenario.flush()
+        work_for(min(pause_s, UNFLUSHED_S))
     yield
 
 

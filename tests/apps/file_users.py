@@ -82,6 +82,11 @@ class Git(Application):
     def prepare(cls, template):
         run("git", "init", "--template=", template)
 
+    def start(self):
+        """git tells its user to remove the lock files of a command that has failed."""
+        for lock in (self.directory / ".git").glob("**/*.lock"):
+            lock.unlink()
+
     def write(self, n):
         self.path_of(n).write_text(record(n))
         self.git("add", str(n))

@@ -2,8 +2,10 @@
 
 They write before, during and after the event. Then they stop, the mount ends, and each one checks its data through a
 new mount, which can show only what the cluster has."""
+import collections
 import contextlib
 import os
+import re
 import time
 
 import contract
@@ -17,6 +19,7 @@ OPTIONS = os.environ.get("APPS_OPTIONS")  # replace those of the mode, whose con
 LIMIT_S = 120  # for each phase; it only catches hangs
 N_RECORDS = 3  # that each application writes in each phase before and after the event
 WRITE_BACK_BEFORE_END_S = 4
+CALL_ERRORS = re.compile(r'^kvfs_call_errors_total{call="(.*)",error="(.*)"} (\d+)$', re.M)
 
 
 class Scenario:
@@ -27,6 +30,9 @@ class Scenario:
         self.workers = {}  # by the application's class
         self.stuck = {}  # by worker: what it failed to do in time
         self.barrier_error = self.exit_code = None
+        self.call_errors = None  # from the event's start until all have recovered: counts by (call, error)
+        self.n_flushed = {}  # by worker: the records that had ended before the last barrier
+        self.unflushed_in_crash = collections.defaultdict(set)  # by worker: numbers of records
 
     def close(self):
         for worker in self.workers.values():
@@ -38,6 +44,16 @@ class Scenario:
     def may_see_errors(self, worker):
         return contract.may_see_errors(worker.application, self.mode, self.event.kind)
 
+    def flush(self):
+        """A barrier may fail, to report an earlier crash. It then promises nothing."""
+        n_ended = {worker: worker.n_begun.value - 1 for worker in self.workers.values()}
+        if failure(barrier, self.root) is None:
+            self.n_flushed = n_ended
+
+    def note_crash(self):
+        for worker in self.workers.values():
+            self.unflushed_in_crash[worker].update(range(self.n_flushed[worker], worker.n_begun.value))
+
     def run(self, templates):
         """templates: by the application's class, the directory that its prepare() has filled."""
         self._start(templates)
@@ -47,12 +63,18 @@ class Scenario:
             self._warm_up()
             libc.syncfs(root_fd)
             self._warm_up()
+            errors_before = self._count_call_errors()
             self._go_through_event(root_fd)
         finally:
             os.close(root_fd)
         self._wait_for_recovery()
+        self.call_errors = self._count_call_errors() - errors_before
         self._stop()
         self._check()
+
+    def _count_call_errors(self):
+        found = CALL_ERRORS.findall((self.mount.path / ".kvfs/metrics").read_text())
+        return collections.Counter({(call, error): int(count) for call, error, count in found})
 
     def _wait_for_each(self, what, condition):
         """Waits until the condition holds for every worker, and notes those for which it does not."""
@@ -69,8 +91,8 @@ class Scenario:
             scratch = self.cluster.dir / kind.name
             scratch.mkdir()
             os.chown(scratch, template.stat().st_uid, -1)
-            self.workers[kind] = Worker(kind(self.root / kind.name, scratch), self.cluster.dir,
-                                        restarts_after_errors=self.event.kind is contract.Kind.CRASH)
+            self.workers[kind] = Worker(kind(self.root / kind.name, scratch), self.cluster.dir)
+            self.workers[kind].restarts_after_errors.value = self.event.kind is contract.Kind.CRASH
             self.workers[kind].start_writing(template)
         self._wait_for_each("start", lambda worker: worker.paused.value)
 
@@ -101,15 +123,16 @@ class Scenario:
         self.mount.wait_alive(*self.cluster.nodes())
 
     def _wait_for_recovery(self):
+        """Each application must store new records. The test judges the errors that it sees on the way."""
         def has_recovered(worker):
-            n_done, n_attempts = before[worker]
-            may_fail = self.may_see_errors(worker) or worker.reported("error")  # the test judges the errors
-            if may_fail and not worker.application.survives_errors:
-                return worker.n_attempts() >= n_attempts + N_RECORDS or not worker.is_running()
-            return len(worker.reported("done")) >= n_done + N_RECORDS
+            if worker.restarts_after_errors.value:
+                worker.revive()
+            return len(worker.reported("done")) >= goals[worker]
 
-        before = {worker: (len(worker.reported("done")), worker.n_attempts()) for worker in self.workers.values()}
+        goals = {worker: len(worker.reported("done")) + N_RECORDS for worker in self.workers.values()}
         for worker in self.workers.values():
+            if not worker.application.survives_errors:
+                worker.restarts_after_errors.value = True
             worker.pausing.value = False
         self._wait_for_each("continue after the event", has_recovered)
 

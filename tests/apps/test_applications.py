@@ -4,13 +4,14 @@ Cases are named MODE-EVENT-APPLICATION. The selected applications of one mode an
 
     pytest tests/apps -m "not soak"                  # the slice that CI runs
     pytest tests/apps -k "default-full_quota and shell"
-    APPS_OUTAGE_SECONDS=900 pytest tests/apps -k follow-frozen_long"""
+    APPS_OUTAGE_SECONDS=900 pytest tests/apps -k hard-frozen_long"""
 import contextlib
 import dataclasses
 import functools
 import importlib.util
 import os
 import pathlib
+import random
 import re
 import shutil
 import tempfile
@@ -32,8 +33,13 @@ pytestmark = pytest.mark.root
 
 APPLICATIONS = (Postgres, MariaDb, Redis, Nginx, Sqlite, SqliteWal, IdleSqliteWal, Lmdb, MappedLmdb, IdleLmdb, Ext4,
                 Git, Service, ShellJob, ShellOverwrite, ShellReplace, ShellLog, ShellLocked)
-CI_SLICE = "default-frozen_long", "default-full_quota", "default-signals", "follow-dropped_long", "behind-full_disks"
+CI_SLICE = ("default-frozen_long", "default-signals", "recommended-dropped_long", "recommended-full_quota",
+            "behind-full_disks")
 SCENARIOS = [f"{mode}-{event}" for mode in contract.MODES for event in EVENTS]
+if seed := os.environ.get("APPS_ORDER_SEED"):  # a soak may have time for only the first few
+    random.Random(seed).shuffle(SCENARIOS)
+NO_SPACE_ERRORS = {"EDQUOT", "ENOSPC"}
+ORDINARY_ERRORS = {"ENOENT", "EEXIST", "ENOTEMPTY", "ENODATA", "EAGAIN"}  # answers that a healthy disk gives too
 # Servers also fail in background work, of which their clients hear nothing.
 LOGGED_ERROR = re.compile(r"^.*(?:PANIC|Interrupted system call|Input/output error|Host is down|Stale file).*", re.M)
 
@@ -83,7 +89,7 @@ def scenario(request, template_of):
 def is_excused(scenario, application, n):
     """A loss needs a reason that the contract allows here, and the mount must have logged it for that file."""
     if not application.syncs and contract.may_lose_unsynced(scenario.mode, scenario.event.kind):
-        return True
+        return n in scenario.unflushed_in_crash[scenario.workers[type(application)]]
     return any(contract.is_logged(reason, scenario.key_of(application.path_of(n)), scenario.mount.log())
                for reason in contract.allowed_discards(application, scenario.event.kind))
 
@@ -116,12 +122,26 @@ def test_mount_ends_with_everything_stored(scenario):
     assert scenario.exit_code == 0
 
 
+def test_a_lack_of_space_has_its_own_errors(scenario):
+    """It asks the mount, since applications translate errors: SQLite calls EDQUOT an I/O error."""
+    errors = {error for _, error in scenario.call_errors} - ORDINARY_ERRORS
+    if scenario.event.kind is contract.Kind.NO_SPACE:
+        assert errors <= NO_SPACE_ERRORS, scenario.call_errors
+    else:
+        assert not errors & NO_SPACE_ERRORS, scenario.call_errors
+
+
+def test_the_recommended_mode_is_that_of_the_manual():
+    row = f"(#services-and-databases) | `allow_other,{','.join(contract.MODES['recommended'])}` |"
+    assert row in (kvtest.ROOT / "docs/guide/mount-options.md").read_text()
+
+
 @pytest.mark.soak
 def test_busy_databases_go_through_100_reloads(template_of):
     kvtest.need_fuse()
     busy = [kind for kind in (BusySqliteWal, Volume, Pgbench) if not missing_for(kind)]
     event = dataclasses.replace(EVENTS["worker_reloads"], happen=functools.partial(reloads, times=100))
-    with Testbed() as cluster, contextlib.closing(Scenario(cluster, "follow", event)) as finished:
+    with Testbed() as cluster, contextlib.closing(Scenario(cluster, "recommended", event)) as finished:
         finished.run({kind: template_of(kind) for kind in busy})
         for kind in BusySqliteWal, Volume, Pgbench:
             test_survives(finished, kind)

@@ -18,9 +18,9 @@ PAUSED_POLL_S = 0.1
 class Worker:
     """The child appends what happens to a local file, which stays readable if the child hangs or dies."""
 
-    def __init__(self, application, directory, restarts_after_errors):
+    def __init__(self, application, directory):
         self.application, self.process = application, None
-        self.restarts_after_errors = restarts_after_errors
+        self.restarts_after_errors = FORK.RawValue("b")
         self.log_path, self.report_path = (directory / f"{application.name}.{end}" for end in ("out", "report"))
         self.report_path.touch()
         self.pausing, self.paused, self.stopping = (FORK.RawValue("b") for _ in range(3))
@@ -109,7 +109,7 @@ class Worker:
         except Exception as error:
             self._report("error", f"record {n} at {time.strftime('%T', time.gmtime())}: {error!r}")
             time.sleep(PAUSE_AFTER_ERROR_S)
-            if self.restarts_after_errors:
+            if self.restarts_after_errors.value:
                 self._restart()
         else:
             self._report("done", n)
