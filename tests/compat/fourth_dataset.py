@@ -74,13 +74,17 @@ def abandon_batch(c, mount_with, tree):
     return c.http("HEAD", f"/kv/{tree}/deleted").status == 200
 
 
-def populate(c):
-    """Returns a description, and an archive of `kvctl backup`. The nodes have stopped then."""
+def populate(c, killed=()):
+    """Returns a description, and an archive of `kvctl backup`. The nodes have stopped then.
+
+    killed: those that do not stop cleanly. From the fifth release on, their logs end in preallocated zeros."""
     expected = fill(c)
     with c.old_kvctl():
         backup = lzma.compress(kvctl(c, "backup", "-").stdout)
     assert abandon_batch(c, c.old_mount, "behind"), "the mount finished its batch; try again"
-    eq(c.stop(), [0, 0, 0])
+    for i in killed:
+        c.kill9(i)
+    eq(set(c.stop()), {0})
     return expected, backup
 
 

@@ -30,10 +30,10 @@ def first(build):
             archive.save(c, release.FIRST, store, expected)
 
 
-def with_backup(commit, data, build):
+def with_backup(commit, data, build, **how):
     for store in release.SECURED_CLUSTERS:
         with data.open_cluster(store, build) as c:
-            expected, backup = data.populate(c)
+            expected, backup = data.populate(c, **how)
             archive.save(c, commit, store, expected)
             if store == "rocksdb":
                 archive.backup_path(commit).write_bytes(backup)
@@ -41,7 +41,8 @@ def with_backup(commit, data, build):
 
 makers = {release.FIRST: first, release.SECOND: functools.partial(with_backup, release.SECOND, second_dataset),
           release.THIRD: functools.partial(with_backup, release.THIRD, third_dataset),
-          release.FOURTH: functools.partial(with_backup, release.FOURTH, fourth_dataset)}
+          release.FOURTH: functools.partial(with_backup, release.FOURTH, fourth_dataset),
+          release.FIFTH: functools.partial(with_backup, release.FIFTH, fourth_dataset, killed=(1, 2))}
 if len(sys.argv) != 2 or sys.argv[1] not in makers:
     sys.exit(f"usage: make_fixtures.py {' | '.join(makers)}")
 makers[sys.argv[1]](release.build(sys.argv[1]))

@@ -19,9 +19,10 @@ FIRST = "3a04dd6"  # 0.1.0: format 1 only, and no kvctl
 SECOND = "e692939"
 THIRD = "097bd39a"
 FOURTH = "eb010172"
+FIFTH = "c595497b"
 PROGRAMS = ["node/kvnode", "fs/kvfs", "ctl/kvctl"]
 BUILD_VARIABLES = {FIRST: "KVFS_RELEASE_BUILD", SECOND: "KVFS_SECOND_RELEASE_BUILD", THIRD: "KVFS_THIRD_RELEASE_BUILD",
-                   FOURTH: "KVFS_FOURTH_RELEASE_BUILD"}
+                   FOURTH: "KVFS_FOURTH_RELEASE_BUILD", FIFTH: "KVFS_FIFTH_RELEASE_BUILD"}
 
 
 def run(*command):
@@ -140,4 +141,4 @@ SECURED_CLUSTERS = {"rocksdb": Secured, "redis": SecuredRedis}
 
 if __name__ == "__main__":  # the runner builds the latest release before any test starts
     with contextlib.suppress(Skip):
-        build(FOURTH)
+        build(FIFTH)

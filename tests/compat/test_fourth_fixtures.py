@@ -1,4 +1,4 @@
-"""The stores and the backup that the fourth release wrote (make_fixtures.py) open whole."""
+"""The stores and the backups that the fourth and fifth releases wrote (make_fixtures.py) open whole."""
 import lzma
 
 import pytest
@@ -15,15 +15,20 @@ from users import failure
 pytestmark = pytest.mark.root  # to see trusted.* attributes
 
 
+@pytest.fixture(scope="module", params=[release.FOURTH, release.FIFTH])
+def commit(request):
+    return request.param
+
+
 @pytest.fixture(scope="module", params=release.SECURED_CLUSTERS)
-def expected(request):
-    return {**archive.description(release.FOURTH, request.param), "store": request.param}
+def expected(request, commit):
+    return {**archive.description(commit, request.param), "store": request.param}
 
 
 @pytest.fixture(scope="module")
-def restored(expected):
+def restored(commit, expected):
     with fourth_dataset.open_cluster(expected["store"]) as c:
-        archive.restore(c, release.FOURTH, expected["store"])
+        archive.restore(c, commit, expected["store"])
         c.adopt_tokens(expected["tokens"])
         c.start(1)  # alone, it cannot replay anything
         assert c.replica(1, "behind/deleted")[0] == 200, "the fixture's batch is applied already; write it again"
@@ -54,10 +59,10 @@ def test_the_quota_is_counted_and_enforced(restored, expected):
         (mount.path / key).write_bytes(bytes(50))
 
 
-def test_the_backup_restores_keys_files_and_cors_rules(make_cluster):
-    c, described = make_cluster(OpenS3, store="memory"), archive.description(release.FOURTH, "rocksdb")
+def test_the_backup_restores_keys_files_and_cors_rules(make_cluster, commit):
+    c, described = make_cluster(OpenS3, store="memory"), archive.description(commit, "rocksdb")
     backup = c.dir / "backup.tar"
-    backup.write_bytes(lzma.decompress(archive.backup_path(release.FOURTH).read_bytes()))
+    backup.write_bytes(lzma.decompress(archive.backup_path(commit).read_bytes()))
     kvctl(None, "verify", backup)
     kvctl(c, "restore", backup)
     for want in described["keys"].values():

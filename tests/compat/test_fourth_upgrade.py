@@ -1,4 +1,4 @@
-"""The fourth release's nodes and mounts work beside new ones, through a rolling restart under load."""
+"""Nodes and mounts of the fourth and fifth releases work beside new ones, through a rolling restart under load."""
 import pytest
 
 import fourth_dataset
@@ -11,9 +11,9 @@ from users import failure
 pytestmark = pytest.mark.root
 
 
-@pytest.fixture(scope="module")
-def old_build():
-    return release.build(release.FOURTH)
+@pytest.fixture(scope="module", params=[pytest.param(release.FOURTH, marks=pytest.mark.soak), release.FIFTH])
+def old_build(request):
+    return release.build(request.param)
 
 
 def test_rolling_restart(make_cluster, old_build):
@@ -43,7 +43,7 @@ def test_rolling_restart(make_cluster, old_build):
 
 
 def test_going_back_after_a_clean_stop(make_cluster, old_build):
-    """The release takes zeros in any log but the last for damage. The values fill more than one write buffer."""
+    """The fourth release takes zeros in any log but the last for damage. The values fill several write buffers."""
     c = make_cluster(release.Mixed, old_build=old_build, start=False)
     values = {f"/kv/{i}": i.to_bytes(4, "big") * 3000 for i in range(2000)}
     c.upgraded.update(c.nodes())

@@ -12,7 +12,7 @@ SLOW_LINKS = "mount/test_slow_links.py"
 WITHOUT_SOAK = "-m 'not soak'"
 SCRIPTS = "node/*", "mount/*", "s3/*", EXPLORER
 # Each builds a release. --full has the data of all releases, and the rolling upgrade from the last.
-LATEST_UPGRADE = "compat/test_fourth_upgrade.py"
+LATEST_UPGRADE = "compat/test_fourth_upgrade.py", "compat/test_reload.py"
 OLDER_UPGRADES = "compat/test_upgrade.py", "compat/test_second_upgrade.py", "compat/test_third_upgrade.py"
 ON_REQUEST = ANALYZER, "node/test_power_cut.py", "package/test_container.py"
 SOAK_ONLY = *ON_REQUEST, *OLDER_UPGRADES
@@ -106,10 +106,10 @@ def default():
 def rest():
     """What --full adds. A test that is named nowhere runs here on the plain build, so no new one is left out."""
     return [
-        Phase("plain", PLAIN, ("*",), (*DEFAULT, LATEST_UPGRADE, *SOAK_ONLY),
+        Phase("plain", PLAIN, ("*",), (*DEFAULT, *LATEST_UPGRADE, *SOAK_ONLY),
               with_variables(NEMESIS_SECONDS=40, NEMESIS_PAUSE_MS=150, EXPLORE_SEQUENCES=6,
                              PYTEST_ADDOPTS=WITHOUT_SOAK)),
-        Phase("upgrade", PLAIN, (LATEST_UPGRADE,),
+        Phase("upgrade", PLAIN, LATEST_UPGRADE, variables=with_variables(PYTEST_ADDOPTS=WITHOUT_SOAK),
               before=("env", "PYTHONPATH=tests/lib", "python3", "tests/compat/release.py")),
         Phase("behind", PLAIN, (EXPLORER,), variables=with_variables(EXPLORE_MODE="behind", EXPLORE_SEQUENCES=4)),
         Phase("hard", PLAIN, (EXPLORER,), variables=with_variables(EXPLORE_MODE="hard", EXPLORE_SEQUENCES=2)),
@@ -164,7 +164,7 @@ def soak(seed, seconds):
         *(on_platform(name) for name in PLATFORMS if not name.startswith("linux-")),
         Phase("asan", ASAN, ("sim/*", *SCRIPTS), slowdown=2,
               variables=with_variables(NEMESIS_SECONDS=100, NEMESIS_PAUSE_MS=150)),
-        Phase("plain", PLAIN, SOAK_ONLY),
+        Phase("plain", PLAIN, (*SOAK_ONLY, *LATEST_UPGRADE)),
         Phase("apps", PLAIN, (APPS,), variables={"APPS_ORDER_SEED": seed}, slowdown=10),
         Phase("links", PLAIN, (SLOW_LINKS,), slowdown=3),
         Phase("tsan", TSAN, THREADED, jobs=(1, 3), slowdown=3, wrapper=(f"{ROOT}/tests/runner/tsan.sh",)),
