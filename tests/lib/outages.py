@@ -7,8 +7,9 @@ from kvtest import soon
 
 
 @contextlib.contextmanager
-def outage(cluster):
-    frozen = list(cluster.nodes())[1:]
+def outage(cluster, nodes=None):
+    """Freezes these nodes, or all but the first."""
+    frozen = nodes or list(cluster.nodes())[1:]
     for node in frozen:
         cluster.sigstop(node)
     try:

@@ -4,6 +4,7 @@ Each case runs on this platform, and with kvfs in a pid namespace, where it lear
 import contextlib
 import ctypes
 import fcntl
+import json
 import mmap
 import os
 import pathlib
@@ -11,7 +12,6 @@ import socket
 import stat
 import subprocess
 import sys
-import threading
 import time
 import unittest.mock
 
@@ -20,6 +20,7 @@ sys.path[:0] = [str(pathlib.Path(__file__).resolve().parents[1] / name) for name
 import platforms  # noqa: E402
 from kvctl import kvctl  # noqa: E402
 from kvtest import Claims, Cluster, Mount, Threads, eq, meanwhile, need_root, soon, wait_feed  # noqa: E402
+from outages import outage  # noqa: E402
 from ports import free_ports
 from renames import EXCHANGE, NOREPLACE, renameat2  # noqa: E402
 from rig import Proxy  # noqa: E402
@@ -58,6 +59,18 @@ def mode(st):
 def mount_on(place, relay, name):
     with unittest.mock.patch.object(platforms, "NAME", place):
         return Mount(relay.config_path, c.dir / f"{name}-{place}", OPTIONS)
+
+
+def stalled(m, for_ms, call):
+    """Returns call(), for which the nodes are frozen until it has waited so long in the mount, or needs none."""
+    def has_waited():
+        calls = json.loads((m.parent / ".kvfs/status").read_text())["calls"]
+        return any(entry["call"] != "none" and entry["for_ms"] >= for_ms for entry in calls)
+
+    with outage(c, c.nodes()):
+        caller = Threads(1, lambda _: call())
+        soon(lambda: not caller.running() or has_waited(), True)
+    return caller.join()[0]
 
 
 def stale_names(claim, m, n):
@@ -113,10 +126,7 @@ def stale_names(claim, m, n):
         eq((m / "slow").read_bytes(), b"old")
         with open(m / "slow", "rb"):
             replace(n / "slow", b"new")
-            for i in c.nodes():
-                c.sigstop(i)
-            threading.Timer(1.5, lambda: [c.sigcont(i) for i in c.nodes()]).start()
-            eq((m / "slow").read_bytes(), b"new")
+            eq(stalled(m, 1500, (m / "slow").read_bytes), b"new")
         wait_feed(m.parent, c.n)
 
     for i, slow in enumerate(("lookup", "chmod")):
@@ -125,10 +135,7 @@ def stale_names(claim, m, n):
             first.write_bytes(b"v")
             with open(first, "rb") as f:
                 os.link(first, twin)
-                for node in c.nodes():
-                    c.sigstop(node)
-                threading.Timer(0.8, lambda: [c.sigcont(node) for node in c.nodes()]).start()
-                Threads(1, lambda _, i=i: os.fchmod(f.fileno(), 0o640) if i else twin.stat()).join(30)
+                stalled(m, 800, lambda i=i: os.fchmod(f.fileno(), 0o640) if i else twin.stat())
                 twin.chmod(0o600)
                 os.fchmod(f.fileno(), 0o604)
                 eq(mode(twin.stat()), 0o604)

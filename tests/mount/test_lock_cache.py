@@ -57,6 +57,16 @@ def check_freshness(cluster, mount, turn, fault=lambda: None):
     assert (mount.path / "dir" / changed).read_bytes() == b"changed"
 
 
+def check_freshness_until_kept(cluster, mount, first_turn, n_turns):
+    """A lock drops the cache if the machine stalls for 50 ms. Every turn must pass, and one must have kept it."""
+    before = n_keeps(mount)
+    for n_done, turn in enumerate(range(first_turn, N_FILES // 6), 1):
+        check_freshness(cluster, mount, turn)
+        if n_done >= n_turns and n_keeps(mount) > before:
+            return
+    pytest.fail("no lock kept the cache")
+
+
 @MODES
 def test_a_lock_keeps_the_cache(cluster, make_mount, options):
     def cost():
@@ -85,10 +95,11 @@ def test_a_lock_shows_changes_when_the_feed_is_late(cluster, stack, monkeypatch,
     proxy = stack.enter_context(rig.Proxy(cluster, free_ports()))
     mount = stack.enter_context(Mount(proxy.config_path, cluster.dir / "late", options))
     wait_feed(mount.path, cluster.n)
-    for turn in range(5):
-        check_freshness(cluster, mount, turn)
     if delay_s < 0.05:
-        assert n_keeps(mount) > 0
+        check_freshness_until_kept(cluster, mount, first_turn=0, n_turns=5)
+    else:
+        for turn in range(5):
+            check_freshness(cluster, mount, turn)
 
 
 @pytest.mark.parametrize("fault", ["kill9", "sigstop"])
@@ -99,7 +110,4 @@ def test_a_lock_shows_changes_when_a_node_fails(cluster, make_mount, stack, faul
         stack.callback(cluster.sigcont, 2)
     check_freshness(cluster, mount, 0, lambda: getattr(cluster, fault)(2))
     wait_feed(mount.path, cluster.n - 1)
-    before = n_keeps(mount)
-    for turn in 1, 2, 3:
-        check_freshness(cluster, mount, turn)
-    assert n_keeps(mount) > before
+    check_freshness_until_kept(cluster, mount, first_turn=1, n_turns=3)

@@ -2,13 +2,13 @@
 import contextlib
 import os
 import signal
-import time
 from urllib.parse import quote
 
 import pytest
 
 from elastic import join, run
 from kvctl import kvctl
+from kvtest import soon
 from secured import SecuredCluster
 from watching import LIMIT_S, Watch, start_watch
 
@@ -74,8 +74,11 @@ def test_odd_keys_stay_on_their_line_and_a_closed_pipe_ends_the_watch(cluster):
 
 def test_a_dead_node_is_no_gap_and_copied_keys_are_no_changes(cluster, make_watch):
     put(cluster, *(f"in/old{i}" for i in range(30)))
+    before = {i: cluster.metric(i, "kvfs_watchers") for i in cluster.nodes()}
     watch = make_watch(cluster, "in/")
-    time.sleep(OVERLAP_S)
+    soon(lambda: all(cluster.metric(i, "kvfs_watchers") > n for i, n in before.items()), True)
+    while not watch.events or watch.events[-1]["at"] - watch.events[0]["at"] < OVERLAP_S:
+        watch.wait_for(*put(cluster, f"in/overlap{len(watch.events)}"))
     watch.events.clear()
     cluster.kill9(3)
     watch.wait_for(*put(cluster, "in/a"))
