@@ -220,7 +220,7 @@ static uint32_t flags_of_kind(enum message_kind kind)
     case MSG_REAP:
         return MSG_DROPS;
     case MSG_STAGE:
-        return MSG_RESTORE | MSG_FIRST | MSG_EXEMPT;
+        return MSG_RESTORE | MSG_FIRST | MSG_EXEMPT | MSG_FROM;
     case MSG_DROP:
     case MSG_FETCH:
     case MSG_HOLD:
@@ -286,6 +286,9 @@ static bool message_is_well_formed(const struct message *m)
         return key_check_stored(m->key) == 0 &&
                (!ballot_is_none(m->ballot) || (m->flags & MSG_RESTORE));
     case MSG_STAGE:
+        if ((m->flags & MSG_FROM) && (m->length > 0 || key_check_stored(m->source_key) < 0 ||
+                                      !refs_are_well_formed(m->refs, BLOCK_FETCH_MAX)))
+            return false;
         return key_check_stored(m->key) == 0 && m->length <= BLOCK_LIST_LEN_MAX;
     case MSG_FETCH:
         return key_check_stored(m->key) == 0 && refs_are_well_formed(m->refs, BLOCK_FETCH_MAX);
@@ -364,6 +367,26 @@ static void get_usage_fields(struct cursor *c, struct message *m)
     m->start_after = cursor_bytes16(c);
 }
 
+static void add_stage_fields(struct buf *out, const struct message *m)
+{
+    buf_u32(out, (uint32_t)m->length);
+    if (m->flags & MSG_FROM) {
+        buf_u32(out, m->node);
+        buf_bytes16(out, m->source_key);
+        buf_bytes32(out, m->refs);
+    }
+}
+
+static void get_stage_fields(struct cursor *c, struct message *m)
+{
+    m->length = cursor_u32(c);
+    if (m->flags & MSG_FROM) {
+        m->node = cursor_u32(c);
+        m->source_key = cursor_bytes16(c);
+        m->refs = cursor_bytes32(c);
+    }
+}
+
 static void add_message_fields(struct buf *out, const struct message *m)
 {
     buf_u8(out, (uint8_t)m->kind);
@@ -387,7 +410,7 @@ static void add_message_fields(struct buf *out, const struct message *m)
             buf_u32(out, (uint32_t)m->length);
         break;
     case MSG_STAGE:
-        buf_u32(out, (uint32_t)m->length);
+        add_stage_fields(out, m);
         break;
     case MSG_FETCH:
     case MSG_HOLD:
@@ -477,7 +500,7 @@ static void get_message_fields(struct cursor *c, struct message *m)
             m->length = cursor_u32(c);
         break;
     case MSG_STAGE:
-        m->length = cursor_u32(c);
+        get_stage_fields(c, m);
         break;
     case MSG_FETCH:
     case MSG_HOLD:

@@ -94,6 +94,11 @@ enum message_flags {
      * prefix, and report ENTRY_DAMAGED for it. Only after KNOWN_BOUNDED_WALKS.
      */
     MSG_BOUNDED_WALK = 1 << 22,
+    /*
+     * STAGE: no blocks follow. The receiver pulls the data blocks `refs` from `node`, a replica of
+     * source_key, and responds with -ENOLINK's status if it cannot. Only after KNOWN_PULLS.
+     */
+    MSG_FROM = 1 << 23,
     /* HELLO: send watchers all changes up to KNOWN_FEED now. Only to a node that has sent that. */
     MSG_FLUSH_FEED = 1 << 26,
 };
@@ -169,6 +174,8 @@ enum node_state {
 #define KNOWN_DISK_ROOM (KNOWN_WHOLE - 10)
 /* HELLO, in frame 3: the node supports MSG_BOUNDED_WALK. */
 #define KNOWN_BOUNDED_WALKS (KNOWN_WHOLE - 12)
+/* HELLO, in frame 3: the node supports MSG_FROM. */
+#define KNOWN_PULLS (KNOWN_WHOLE - 13)
 /* HELLO, in frame 3: the change_stamp() of the last change that the node has stored. */
 #define KNOWN_FEED (KNOWN_WHOLE - 16)
 #define CHANGE_STAMP_BITS 44U
@@ -215,14 +222,15 @@ struct message {
      * STAGE, and ACCEPT of a tree: length bytes of a block list follow, children before parents.
      */
     uint64_t offset, length;
-    struct span refs; /* FETCH, HOLD: see block_ref_at() */
+    struct span refs; /* FETCH, HOLD, MSG_FROM: see block_ref_at() */
+    struct span source_key; /* MSG_FROM */
     struct span tombstones; /* REAP: see tombstone_list_next() */
     /* LIST, KEYS: only keys after this one; empty: from the start */
     struct span start_after;
     uint32_t limit; /* LIST, KEYS: entries at most */
     /*
      * HELLO: the sender's index in the ring, or MESSAGE_NODE_NONE. DIGEST, KEYS: the node that the
-     * keys are shared with, usually the sender.
+     * keys are shared with, usually the sender. MSG_FROM: the source.
      */
     uint32_t node;
     uint64_t incarnation; /* HELLO of a node: its incarnation; of a mount: session_tag.h */

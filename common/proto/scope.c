@@ -133,7 +133,9 @@ bool scope_allows_message(const struct scope *s, const struct message *m)
         return is_lock_register(m->key) || scope_allows_key(s, ROLE_READ_WRITE, m->key);
     case MSG_ACCEPT:
         return allows_accept(s, m->key, &m->record);
-    case MSG_STAGE:
+    case MSG_STAGE: /* a pull gets no more than a FETCH with this token would */
+        if ((m->flags & MSG_FROM) && !scope_allows_key(s, ROLE_READ_ONLY, m->source_key))
+            return false;
         return scope_allows_key(s, ROLE_READ_WRITE, m->key);
     case MSG_FETCH:
     case MSG_HOLD:

@@ -35,6 +35,7 @@ static const struct row {
     {EINVAL, 415, "Unsupported Media Type"},
     {ERANGE, 416, "Range Not Satisfiable"},
     {EREMCHG, 421, "Misdirected Request"},
+    {ENOLINK, 424, "Failed Dependency"}, /* see MSG_FROM */
     {EPROTOTYPE, 426, "Upgrade Required"},
     {EINVAL, 431, "Request Header Fields Too Large"},
     {EIO, 500, "Internal Server Error"},

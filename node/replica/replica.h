@@ -403,6 +403,13 @@ void replica_restrict(struct replica_request *rq, const struct scope *scope);
 const struct message *replica_to_settle(const struct replica_request *rq);
 void replica_end_settled(struct replica_request *rq, int err, const struct record *rec,
                          struct reply *out);
+/*
+ * True for a valid STAGE with MSG_FROM. The caller then sends *fetch, which borrows from rq, to the
+ * node fetch->node, and passes the outcome to replica_pulled() before replica_end().
+ */
+bool replica_to_pull(const struct replica_request *rq, struct message *fetch);
+/* References the block list of the response, unless err < 0. Never blocks. */
+void replica_pulled(struct replica_request *rq, int err, struct value list);
 /* Like replica_feed(), but takes only bytes of the head, and never blocks. Returns the others. */
 struct span replica_feed_head(struct replica_request *rq, struct span part);
 /* True once the head shows a large flat value: replica_feed() then blocks on the disk. */

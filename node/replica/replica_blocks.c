@@ -70,12 +70,50 @@ int replica_answer_chunk(struct replica_request *rq, uint64_t offset, struct ans
     return err < 0 ? fail_read(rq, err) : 0;
 }
 
+bool replica_to_pull(const struct replica_request *rq, struct message *fetch)
+{
+    const struct message *m = &rq->m;
+
+    if (rq->err < 0 || !rq->decoded || !(m->flags & MSG_FROM))
+        return false;
+    *fetch =
+        (struct message){.kind = MSG_FETCH, .key = m->source_key, .refs = m->refs, .node = m->node};
+    return true;
+}
+
+void replica_pulled(struct replica_request *rq, int err, struct value list)
+{
+    if (err < 0)
+        (void)request_fail(rq, -ENOLINK, "cannot pull blocks from %s: %s",
+                           rq->layout->nodes[rq->m.node].id, strerror(-err));
+    else
+        rq->pulled = value_ref(list);
+}
+
+/* True if the list has exactly the blocks that the request names. */
+static bool has_pulled_all(const struct replica_request *rq)
+{
+    struct block_list list;
+    struct block b;
+
+    if (block_list_open(request_body(rq), &list) < 0 || list.n != block_n_refs(rq->m.refs))
+        return false;
+    for (unsigned i = 0; block_list_next(&list, &b); i++)
+        if (!block_ref_eq(b.ref, block_ref_at(rq->m.refs, i)))
+            return false;
+    return true;
+}
+
 int replica_stage(struct replica_request *rq, struct reply *out)
 {
-    int err = admission_check_stage(rq) < 0 ? rq->err : staging_store(rq, BLOCK_HOLE);
-    struct answer a = {.kind = rq->lacks_blocks ? ANS_NEED_VALUE : ANS_ACCEPTED};
+    struct answer a = {0};
 
-    return err < 0 ? err : replica_answer(rq, rq->m.key, &a, out);
+    if ((rq->m.flags & MSG_FROM) && !has_pulled_all(rq))
+        return request_fail(rq, -ENOLINK, "the source lacks some of the blocks");
+    if (admission_check_stage(rq) < 0 || staging_store(rq, BLOCK_HOLE) < 0)
+        return rq->err;
+    a.kind = rq->lacks_blocks ? ANS_NEED_VALUE : ANS_ACCEPTED;
+    return replica_answer(rq, rq->m.key, &a, out);
 }
 
 int replica_fetch(struct replica_request *rq, struct reply *out)

@@ -114,6 +114,7 @@ struct replica_request {
     /* The answer was clear before the value came; its bytes are discarded. */
     bool settled;
     struct blob *value;
+    struct value pulled; /* MSG_FROM: the source's block list, in place of value */
     struct store_file *file;
     struct hash_stream *hash; /* with file: of the chunk that is arriving */
     uint64_t value_got;
@@ -131,7 +132,7 @@ struct replica_request {
 /* Returns the inline value or the block list. */
 static inline struct span request_body(const struct replica_request *rq)
 {
-    return rq->value != NULL ? span_of(rq->value->data, rq->value->len) : (struct span){0};
+    return rq->value != NULL ? span_of(rq->value->data, rq->value->len) : value_span(rq->pulled);
 }
 
 /* Records the request's first failure. Returns rq->err. */

@@ -177,6 +177,9 @@ static int check_head(struct replica_request *rq)
         return rq->err;
     if (m->kind == MSG_ACCEPT && check_accept(rq) < 0)
         return rq->err;
+    if ((m->flags & MSG_FROM) &&
+        (m->node == rq->r->opts.self || !layout_is_member(rq->layout, m->node)))
+        return request_fail(rq, -ENOLINK, "the source %" PRIu32 " is no other member", m->node);
     if (value_len != value_expected(m))
         return request_fail(rq, -EINVAL,
                             "%" PRIu64 " bytes follow the head where %" PRIu64 " belong", value_len,
@@ -194,6 +197,8 @@ uint64_t replica_memory_needed(const struct replica_request *rq)
 {
     if (rq->err < 0 || !rq->decoded)
         return 0;
+    if (rq->m.flags & MSG_FROM)
+        return (uint64_t)block_n_refs(rq->m.refs) * BLOCK_LEN_MAX;
     if (has_block_list(&rq->m))
         return rq->m.length > FEW_BLOCKS_LEN ? rq->m.length : 0;
     return rq->deferred_len;
@@ -443,6 +448,7 @@ void replica_abort(struct replica_request *rq)
     hash_stream_free(rq->hash);
     reply_fini(&rq->reply);
     blob_unref(rq->value);
+    value_fini(&rq->pulled);
     buf_fini(&rq->head);
     free(rq);
 }

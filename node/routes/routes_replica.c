@@ -2,7 +2,7 @@
  * routes_replica.c - this node's part of the protocol over HTTP: POST /replica for nodes and
  * mounts, GET /replica/{key} for people.
  *
- * Only a READ with MSG_SETTLE waits for other nodes. Small accesses run on the server's thread.
+ * Only MSG_SETTLE and MSG_FROM wait for other nodes. Small accesses run on the server's thread.
  * Large values are written by the workers as they arrive (relay.h), and read by them as they are
  * sent. A long block list is gathered in memory, and a worker stores or loads it in one step.
  */
@@ -35,6 +35,8 @@ struct raw {
     struct loop_job reading;    /* ends a request that takes long */
     uint64_t taken;             /* from the budget */
     struct read_args settle;
+    struct message fetch; /* of a STAGE with MSG_FROM, as is the next */
+    struct ask_args pull;
     bool is_batch; /* the body goes into `batch`, and rq stays unused */
     struct buf batch;
 };
@@ -305,6 +307,33 @@ static void raw_settle(struct raw *w)
         on_settled(w, &res);
 }
 
+static void raw_end_on_worker(struct raw *w)
+{
+    w->reading.fn = on_reading;
+    workers_post(w->task.service->workers, &w->reading);
+}
+
+static void on_pulled(void *arg, struct ask_result *res)
+{
+    struct raw *w = arg;
+
+    replica_pulled(w->rq, res->err, res->value);
+    raw_end_on_worker(w);
+}
+
+/* If the source is known to be out of reach, the client learns that at once. */
+static void raw_pull(struct raw *w)
+{
+    struct cluster *cluster = w->task.service->cluster;
+    int err = -EHOSTDOWN;
+
+    w->pull = (struct ask_args){.node = w->fetch.node, .m = &w->fetch};
+    if (health_up(cluster_health(cluster), w->pull.node))
+        err = cluster_ask_async(cluster, &w->pull, on_pulled, w);
+    if (err < 0)
+        on_pulled(w, &(struct ask_result){.err = err});
+}
+
 static void raw_end(struct task *t)
 {
     struct raw *w = container_of(t, struct raw, task);
@@ -316,13 +345,14 @@ static void raw_end(struct task *t)
         relay_end(w->relay);
     } else if (replica_to_settle(w->rq) != NULL) {
         raw_settle(w);
+    } else if (replica_to_pull(w->rq, &w->fetch)) {
+        raw_pull(w);
     } else if (replica_ask(w->rq, &reply)) {
         w->rq = NULL;
         send_reply(t, &reply);
     } else {
         raw_charge(w);
-        w->reading.fn = on_reading;
-        workers_post(t->service->workers, &w->reading);
+        raw_end_on_worker(w);
     }
 }
 

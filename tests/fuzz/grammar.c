@@ -22,7 +22,7 @@ static const struct {
     {MSG_DIGEST, 0, KEY_NONE},
     {MSG_KEYS, 0, KEY_NONE},
     {MSG_DROP, 0, KEY_ONE},
-    {MSG_STAGE, MSG_RESTORE, KEY_ONE},
+    {MSG_STAGE, MSG_RESTORE | MSG_FROM, KEY_ONE},
     {MSG_FETCH, 0, KEY_ONE},
     {MSG_HOLD, MSG_RESTORE, KEY_ONE},
     {MSG_REAP, MSG_DROPS, KEY_NONE},
@@ -245,13 +245,15 @@ static struct span pick_key_of(struct input *in, enum key_rule rule)
 
 static void add_block_fields(struct input *in, struct made *made, struct message *m)
 {
-    if (m->kind == MSG_STAGE)
+    if (m->flags & MSG_FROM)
+        m->source_key = m->key;
+    else if (m->kind == MSG_STAGE)
         pick_blocks(in, &made->value);
     if (m->kind == MSG_STAGE || record_is_tree(&m->record)) {
-        m->flags &= MSG_RESTORE;
+        m->flags &= MSG_RESTORE | MSG_FROM;
         m->length = made->value.len;
     }
-    if (m->kind == MSG_FETCH || m->kind == MSG_HOLD) {
+    if (m->kind == MSG_FETCH || m->kind == MSG_HOLD || (m->flags & MSG_FROM)) {
         for (unsigned n = input_pick(in, GRAMMAR_BLOCKS); n > 0; n--)
             block_ref_encode(&made->bytes, pick_ref(in));
         m->refs = buf_span(&made->bytes);
@@ -266,7 +268,7 @@ void grammar_request(struct input *in, uint64_t ring, struct made *made, struct 
     m.flags = input_u8(in);
     m.frame = m.flags >> 5 == 7 ? FRAME_1 : m.flags >> 5 == 3 ? FRAME_2 : FRAME_3;
     m.cluster = m.flags >> 7 ? GRAMMAR_CLUSTER + (m.flags >> 6 & 1) : 0;
-    m.flags |= how & 128 ? MSG_PROMISE | MSG_DROPS : 0;
+    m.flags |= how & 128 ? MSG_PROMISE | MSG_DROPS | MSG_FROM : 0;
     m.flags &= requests[kind].flags;
     m.key = pick_key_of(in, requests[kind].key);
     m.ballot = grammar_ballot(in);

@@ -713,11 +713,68 @@ static void the_scrub_resumes_within_a_tree_and_skips_its_holes(void **state)
     buf_fini(&pos);
 }
 
+/* --- pulls ------------------------------------------------------------------------------------ */
+
+/* Has the replica pull `wanted`, and the source respond with n blocks. Returns the HTTP status. */
+static unsigned pull(const struct scope *scope, uint32_t source, struct block_ref wanted,
+                     const struct block *response, unsigned n)
+{
+    struct message m = rig_message(rig, MSG_STAGE, "a/k"), fetch;
+    struct buf head = {0}, list = {0};
+    struct replica_request *rq;
+    struct reply reply;
+    struct value bytes;
+    unsigned status;
+
+    m.flags = MSG_FROM;
+    m.length = 0;
+    m.node = source;
+    m.source_key = span_str("b/k");
+    m.refs = span_of(&wanted, sizeof(wanted));
+    message_encode(&head, &m);
+    block_list_encode(&list, response, n);
+    assert_int_equal(value_copy(buf_span(&list), &bytes), 0);
+    assert_int_equal(replica_begin(rig->r, head.len, &rq), 0);
+    replica_restrict(rq, scope);
+    (void)replica_feed(rq, buf_span(&head));
+    if (replica_to_pull(rq, &fetch)) {
+        assert_int_equal(replica_memory_needed(rq), BLOCK_LEN_MAX);
+        assert_true(fetch.node == source && span_eq(fetch.key, m.source_key));
+        replica_pulled(rq, 0, bytes);
+    }
+    replica_end(rq, &reply);
+    status = reply.status;
+    reply_fini(&reply);
+    value_fini(&bytes);
+    buf_fini(&head);
+    buf_fini(&list);
+    return status;
+}
+
+static void a_pull_stores_only_the_named_blocks_from_a_permitted_source(void **state)
+{
+    struct block wanted = make_block(0, "wanted", 6), other = make_block(0, "other", 5);
+    struct block damaged = {.ref = wanted.ref, .bytes = other.bytes};
+    struct scope only_a = {.role = ROLE_READ_WRITE, .prefix = "a/", .prefix_len = 2};
+
+    (void)state;
+    assert_int_equal(pull(NULL, 0, wanted.ref, &wanted, 1), 424); /* itself */
+    assert_int_equal(pull(NULL, 3, wanted.ref, &wanted, 1), 424); /* no member */
+    assert_int_equal(pull(NULL, 1, wanted.ref, &wanted, 0), 424);
+    assert_int_equal(pull(NULL, 1, wanted.ref, &other, 1), 424);
+    assert_int_equal(pull(NULL, 1, wanted.ref, &damaged, 1), 400);
+    assert_int_equal(pull(&only_a, 1, wanted.ref, &wanted, 1), 403);
+    assert_int_equal(replica_block_stats(rig->r)->n_stored, 0);
+    assert_int_equal(pull(NULL, 1, wanted.ref, &wanted, 1), 200);
+    assert_int_equal(replica_block_stats(rig->r)->n_stored, 1);
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        TEST(a_pull_stores_only_the_named_blocks_from_a_permitted_source),
         TEST(nothing_is_stored_before_its_children),
         TEST(a_block_damaged_in_transit_is_refused),
         TEST(a_refused_accept_leaves_its_blocks_for_the_next),

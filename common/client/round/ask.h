@@ -19,7 +19,7 @@ struct ask_result {
     int err;
     struct err why;
     const struct answer *answer; /* NULL if none came; borrowed until done() returns, as are: */
-    struct value value;          /* READ: verified bytes of the record in the answer */
+    struct value value;          /* all behind its head; for a READ, verified bytes of the value */
     struct span entries;         /* LIST, KEYS: for entry_next(); FETCH: for block_list_open() */
 };
 typedef void ask_done_fn(void *arg, struct ask_result *res);

@@ -35,7 +35,7 @@ static void on_asked(struct round *r, struct leg *leg)
         round_explain(r, &res.why);
     else if (leg->ans.kind == ANS_LIST || leg->ans.kind == ANS_KEYS || leg->asked == MSG_FETCH)
         res.entries = value_span(leg->value);
-    else
+    if (res.err == 0)
         res.value = leg->value;
     ask_finish(a, &res);
 }
