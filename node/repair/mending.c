@@ -34,6 +34,7 @@ struct job {
     bool told_again; /* while being healed: perhaps of the old damage, perhaps not */
     unsigned tries;
     uint64_t due_us; /* of a heal that failed: when to try again */
+    uint64_t began_us;
     uint64_t above;
     struct op *op;
     struct tree_repair *tree; /* under way in place of op */
@@ -175,11 +176,14 @@ static void mending_next(struct mending *m)
     work_end(work);
 }
 
-/* Charges the bytes that a job has moved beyond those that it was planned with. */
+/* A job that has moved more than a small value is followed by a rest. */
 static void job_charge(const struct job *j, uint64_t n_bytes)
 {
-    if (n_bytes > j->size)
-        j->mending->part->pace->next_us += (n_bytes - j->size) * 1000000 / REPAIR_BYTES_PER_S;
+    struct pace *pace = j->mending->part->pace;
+    uint64_t now = repair_now_us(j->mending->part);
+
+    if (n_bytes > BLOCK_LEN_MAX)
+        pace->next_us = max_u64(pace->next_us, now + repair_rest_us(now - j->began_us));
 }
 
 static void on_mended(void *arg, struct mend_result *res)
@@ -389,7 +393,8 @@ static void mending_pump(struct mending *m)
             repair_timer_set(part, &m->timer, now + HEAL_AGAIN_MIN_US);
             return;
         }
-        pace_take(part->pace, now, j->size);
+        pace_take(part->pace, now);
+        j->began_us = now;
         list_move(&m->active, &j->link);
         m->large = j->size > REPAIR_LARGE;
         m->n_active++;

@@ -2,6 +2,7 @@
 #ifndef KVFS_NODE_REPAIR_REPAIR_IMPL_H
 #define KVFS_NODE_REPAIR_REPAIR_IMPL_H
 
+#include "common/base/minmax.h"
 #include "common/client/names/parents.h"
 #include "node/repair/repair.h"
 
@@ -11,7 +12,6 @@
  * of what it is without any repair.
  */
 #define REPAIR_KEYS_PER_S 500u
-#define REPAIR_BYTES_PER_S (16u << 20)
 #define REPAIR_PARALLEL 4u
 #define REPAIR_LARGE (1u << 20) /* values over this travel alone */
 
@@ -50,16 +50,21 @@ struct pace {
 
 #define PACE_SLACK_US 10000u /* lateness of timers that may be made up for */
 
-/* Charges for a key that is touched now, and for `size` bytes that travel. */
-static inline void pace_take(struct pace *p, uint64_t now_us, uint64_t size)
+/* Charges for a key that is touched now. */
+static inline void pace_take(struct pace *p, uint64_t now_us)
 {
-    uint64_t cost = size * 1000000 / REPAIR_BYTES_PER_S;
-
-    if (cost < 1000000 / REPAIR_KEYS_PER_S)
-        cost = 1000000 / REPAIR_KEYS_PER_S;
     if (p->next_us + PACE_SLACK_US < now_us)
         p->next_us = now_us - PACE_SLACK_US;
-    p->next_us += cost;
+    p->next_us += 1000000 / REPAIR_KEYS_PER_S;
+}
+
+/*
+ * Returns the pause after copying for so long, which leaves clients two thirds of any link or disk.
+ * It is bounded, because a copy may have spent its time waiting for a node.
+ */
+static inline uint64_t repair_rest_us(uint64_t worked_us)
+{
+    return min_u64(2 * worked_us, UINT64_C(1000) * REPAIR_TIMEOUT_MS);
 }
 
 /* A node, by its last probe. */
@@ -156,7 +161,7 @@ static inline bool repair_is_behind(const struct repair_part *p, const struct en
            parents_keep_tombstone(p->opts->client, repair_layout(p), other->key);
 }
 
-/* Returns the timeout of an operation that moves so many bytes. */
+/* Returns the timeout of an operation that stores a flat value: no progress extends an ACCEPT. */
 static inline uint32_t repair_timeout_ms(uint64_t size)
 {
     return REPAIR_TIMEOUT_MS + (uint32_t)(size >> 20) * 1000;

@@ -1,4 +1,4 @@
-/* throttle.c - a window and a leaky bucket. */
+/* throttle.c - a window, and a leaky bucket of bytes or of time. */
 #include "node/repair/throttle.h"
 
 #include "common/base/minmax.h"
@@ -8,8 +8,8 @@
 /* Under a rate, a window holds this fraction of a second: more than a busy node takes for a key. */
 #define WINDOWS_PER_S 4U
 #define RECORD_COST 256U
-#define YIELD_BYTES_PER_S (16U << 20)
-#define YIELD_KEYS_PER_S 2000U
+/* A client's request may wait behind a whole window, so a share uses only this fraction of it. */
+#define SHARE_WINDOW_PARTS 4U
 
 void throttle_init(struct throttle *t, const struct repair_part *part, const struct layout *layout)
 {
@@ -28,10 +28,10 @@ static bool any_is_busy(const struct throttle *t)
 
 void throttle_update(struct throttle *t)
 {
-    bool yields = t->layout->copy_rate == 0 && any_is_busy(t);
-
-    t->rate = yields ? YIELD_BYTES_PER_S : t->layout->copy_rate;
-    t->key_cost = yields ? YIELD_BYTES_PER_S / YIELD_KEYS_PER_S : RECORD_COST;
+    if (t->layout->copy_rate > 0)
+        t->mode = THROTTLE_RATE;
+    else
+        t->mode = any_is_busy(t) ? THROTTLE_SHARE : THROTTLE_OFF;
 }
 
 bool throttle_is_ahead(const struct throttle *t)
@@ -39,25 +39,46 @@ bool throttle_is_ahead(const struct throttle *t)
     return t->next_us > repair_now_us(t->part);
 }
 
-bool throttle_has_room(const struct throttle *t, uint64_t size)
+static bool mode_has_room(const struct throttle *t, uint64_t size)
 {
-    const struct window *w = &t->window;
-    bool exceeds_rate =
-        t->rate > 0 && w->n_bytes + size + w->n * t->key_cost > t->rate / WINDOWS_PER_S;
+    uint64_t n_keys = t->window.n, n_bytes = t->window.n_bytes + size;
 
-    return w->n == 0 || (!throttle_is_ahead(t) && !exceeds_rate && window_has_room(w, size));
+    if (t->mode == THROTTLE_SHARE)
+        return n_keys < WINDOW_KEYS / SHARE_WINDOW_PARTS &&
+               n_bytes <= WINDOW_BYTES / SHARE_WINDOW_PARTS;
+    return t->mode == THROTTLE_OFF ||
+           n_bytes + n_keys * RECORD_COST <= t->layout->copy_rate / WINDOWS_PER_S;
 }
 
-static uint64_t charge(struct throttle *t, uint64_t n_bytes)
+bool throttle_has_room(const struct throttle *t, uint64_t size)
+{
+    return t->window.n == 0 ||
+           (!throttle_is_ahead(t) && mode_has_room(t, size) && window_has_room(&t->window, size));
+}
+
+static void charge_bytes(struct throttle *t, uint64_t n_bytes)
 {
     uint64_t now = repair_now_us(t->part);
 
-    if (t->rate == 0)
-        return t->next_us;
+    if (t->mode != THROTTLE_RATE)
+        return;
     if (t->next_us + PACE_SLACK_US < now)
         t->next_us = now - PACE_SLACK_US;
-    t->next_us += n_bytes * 1000000 / t->rate;
-    return t->next_us;
+    t->next_us += n_bytes * 1000000 / t->layout->copy_rate;
+}
+
+/* Call when a piece of work has ended. One that ends during a rest was work all the same. */
+static void charge_time(struct throttle *t)
+{
+    uint64_t now = repair_now_us(t->part);
+
+    if (t->mode == THROTTLE_SHARE) {
+        if (now > t->next_us) /* the last rest is over */
+            t->resumed_us = max_u64(t->resumed_us, t->next_us);
+        t->next_us = now + repair_rest_us(now - t->resumed_us);
+    } else {
+        t->resumed_us = now;
+    }
 }
 
 void throttle_begin_key(struct throttle *t, uint64_t size)
@@ -65,7 +86,9 @@ void throttle_begin_key(struct throttle *t, uint64_t size)
     uint64_t first = min_u64(size, CHUNK_SIZE);
 
     t->prepaid += first;
-    (void)charge(t, t->key_cost + first);
+    charge_bytes(t, RECORD_COST + first);
+    if (t->window.n == 1)
+        t->resumed_us = repair_now_us(t->part);
 }
 
 uint64_t throttle_charge(struct throttle *t, uint64_t n_bytes)
@@ -73,7 +96,10 @@ uint64_t throttle_charge(struct throttle *t, uint64_t n_bytes)
     uint64_t paid = min_u64(t->prepaid, n_bytes);
 
     t->prepaid -= paid;
-    return charge(t, n_bytes - paid);
+    charge_bytes(t, n_bytes - paid);
+    if (n_bytes > INLINE_VALUE_MAX) /* less is charged when its key ends */
+        charge_time(t);
+    return t->next_us;
 }
 
 void throttle_end_key(struct throttle *t)
@@ -81,6 +107,7 @@ void throttle_end_key(struct throttle *t)
     uint64_t unused = t->prepaid - min_u64(t->prepaid, t->window.n_bytes);
 
     t->prepaid -= unused;
-    if (t->rate > 0)
-        t->next_us -= min_u64(t->next_us, unused * 1000000 / t->rate);
+    charge_time(t);
+    if (t->mode == THROTTLE_RATE)
+        t->next_us -= min_u64(t->next_us, unused * 1000000 / t->layout->copy_rate);
 }

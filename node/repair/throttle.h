@@ -5,21 +5,26 @@
 #include "common/base/window.h"
 #include "node/repair/repair_impl.h"
 
+enum throttle_mode {
+    THROTTLE_OFF,
+    THROTTLE_RATE,  /* the layout has a copy_rate */
+    THROTTLE_SHARE, /* otherwise, while a node is busy with clients: see repair_rest_us() */
+};
+
 struct throttle {
     const struct repair_part *part; /* borrowed */
     const struct layout *layout;    /* that of part->peers */
-    uint64_t rate;                  /* bytes a second; 0: unlimited */
-    uint64_t key_cost;              /* the bytes that a key counts as, besides its value */
-    uint64_t next_us;               /* nothing more may begin before this */
-    uint64_t prepaid;               /* bytes that were charged, and have not arrived */
-    struct window window;           /* of the keys in flight */
+    enum throttle_mode mode;
+    uint64_t resumed_us;  /* when the present stretch of work began */
+    uint64_t next_us;     /* nothing more may begin before this */
+    uint64_t prepaid;     /* bytes that were charged, and have not arrived */
+    struct window window; /* of the keys in flight */
 };
 
 /* *t is zeroed. */
 void throttle_init(struct throttle *t, const struct repair_part *part, const struct layout *layout);
-/* Takes the layout's copy_rate, or else a low rate while any node is busy with clients. */
-void throttle_update(struct throttle *t);
-bool throttle_is_ahead(const struct throttle *t); /* of its rate, until next_us */
+void throttle_update(struct throttle *t);         /* chooses the mode */
+bool throttle_is_ahead(const struct throttle *t); /* of its pace, until next_us */
 /* True if a key of this size may enter the window. The first always may. */
 bool throttle_has_room(const struct throttle *t, uint64_t size);
 /* Charges a key's first bytes as it begins, or all that fit in the window would begin at once. */

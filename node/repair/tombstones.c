@@ -238,7 +238,7 @@ static void tombstones_pump(struct tombstones *t)
             candidate_free(c);
             continue;
         }
-        pace_take(part->pace, now, 0);
+        pace_take(part->pace, now);
         list_move(&t->active, &c->link);
         t->n_active++;
         work_begin(part->work);
