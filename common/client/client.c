@@ -19,6 +19,7 @@ static const struct round_hooks round_hooks = {
     .delivery_begin = delivery_begin,
     .delivery_continues = delivery_continues,
     .delivery_is_deferred = delivery_is_deferred,
+    .delivery_moved = delivery_moved,
     .delivery_detach = delivery_detach,
     .delivery_free = delivery_free,
     .tree_unpack_chunk = tree_unpack_chunk,
@@ -72,6 +73,7 @@ int client_new(const struct client_opts *opts, struct client **out)
                          .registers = &layers->registers};
     list_init(&c->waiting);
     list_init(&c->background);
+    pacer_init(&c->pacer);
 
     layers->blocks = (struct blocks){.hooks = &block_hooks, .renewer = renewer_new(c)};
     deliveries_init(&layers->blocks.deliveries, c);
@@ -102,6 +104,7 @@ void client_stop_background(struct client *c)
     renewer_stop(c->blocks->renewer);
     deliveries_stop(c);
     background_stop(c);
+    pacer_stop(c);
 }
 
 void client_free(struct client *c)

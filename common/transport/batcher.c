@@ -35,6 +35,7 @@ struct queue {
 /* A caller's call, while it is in a queue or a request. */
 struct member {
     struct queue *queue;
+    struct request *request; /* NULL while it is queued */
     struct call *call;
     struct list link;
     struct timer deadline;
@@ -114,6 +115,7 @@ static struct call *member_release(struct member *m)
     list_remove(&m->link);
     timer_clear(&m->queue->batcher->base, &m->deadline);
     free(m);
+    c->carrier = NULL;
     return c;
 }
 
@@ -135,7 +137,32 @@ static void member_respond(struct member *m, struct span response)
 
 static void on_deadline(struct timer *t)
 {
-    member_end(container_of(t, struct member, deadline), -ETIMEDOUT, NULL);
+    struct member *m = container_of(t, struct member, deadline);
+    struct transport *own = &m->queue->batcher->base;
+
+    if (m->call->deadline_us > transport_now_us(own))
+        timer_set(own, t, m->call->deadline_us);
+    else
+        member_end(m, -ETIMEDOUT, NULL);
+}
+
+/* A member makes progress with its request, which must last as long. */
+static uint64_t member_poll(struct call *c)
+{
+    struct request *rq = ((struct member *)c->priv)->request;
+
+    if (rq == NULL)
+        return 0;
+    rq->call.deadline_us = max_u64(rq->call.deadline_us, c->deadline_us);
+    return call_poll(&rq->call);
+}
+
+static void member_cancel(struct call *c)
+{
+    struct request *rq = ((struct member *)c->priv)->request;
+
+    if (rq != NULL && rq->n_sent == 1)
+        call_cancel(&rq->call);
 }
 
 static void schedule_flush(struct queue *q)
@@ -153,6 +180,7 @@ static void member_enqueue(struct member *m)
         q->awaited = !m->call->spare;
         schedule_flush(q);
     }
+    m->request = NULL;
     list_move(&q->members, &m->link);
 }
 
@@ -244,6 +272,7 @@ static bool request_add(struct request *rq, struct member *m)
     rq->call.deadline_us = max_u64(rq->call.deadline_us, c->deadline_us);
     rq->call.fresh_us = max_u64(rq->call.fresh_us, c->fresh_us);
     rq->awaited |= !c->spare;
+    m->request = rq;
     m->index = rq->n_sent++;
     list_move(&rq->members, &m->link);
     return true;
@@ -382,6 +411,8 @@ static bool try_enqueue(struct batcher *b, struct call *c, const struct message 
         m->has_value = !(msg->flags & MSG_SAME_VALUE);
     }
     list_init(&m->link);
+    c->carrier = &b->base;
+    c->priv = m;
     timer_set(&b->base, &m->deadline, c->deadline_us);
     member_enqueue(m);
     return true;
@@ -403,6 +434,8 @@ int batcher_new(const struct batcher_opts *opts, struct transport **out)
 {
     static const struct transport_ops ops = {
         .send = batcher_send,
+        .poll = member_poll,
+        .cancel = member_cancel,
         .stream_open = stream_open,
         .stream_close = stream_close,
         .timer_set = timer_set,

@@ -5,10 +5,12 @@
 #include "common/transport/curl_loop.h"
 
 #include <errno.h>
+#include <linux/sockios.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/epoll.h>
+#include <sys/ioctl.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -23,9 +25,13 @@ enum { VERIFY_NOT_REACHED = 1, VERIFY_NOT_YET_VALID = 9, VERIFY_EXPIRED = 10 };
 static int on_socket(CURL *easy, curl_socket_t fd, int what, void *arg, void *per_socket)
 {
     struct curl_loop *c = arg;
+    void *transfer = NULL;
 
-    (void)easy;
     (void)per_socket;
+    if (what != CURL_POLL_REMOVE)
+        curl_easy_getinfo(easy, CURLINFO_PRIVATE, &transfer);
+    if (transfer != NULL) /* curl has handles of its own, too */
+        ((struct transfer *)transfer)->fd = fd;
     sockets_want(&c->sockets, fd,
                  (what & CURL_POLL_IN ? EPOLLIN : 0) | (what & CURL_POLL_OUT ? EPOLLOUT : 0));
     return 0;
@@ -249,6 +255,27 @@ CURLcode curl_loop_resolve(CURL *easy, struct transfer *t, const struct origin *
     t->addresses = list;
     t->generation = found.generation;
     return curl_easy_setopt(easy, CURLOPT_RESOLVE, list);
+}
+
+uint64_t curl_loop_n_acknowledged(CURL *easy, const struct transfer *t)
+{
+    curl_off_t n_written = 0;
+    int n_buffered;
+
+    curl_easy_getinfo(easy, CURLINFO_SIZE_UPLOAD_T, &n_written);
+    if (t->fd < 0 || ioctl(t->fd, SIOCOUTQ, &n_buffered) < 0 || n_written < n_buffered)
+        return 0;
+    return (uint64_t)(n_written - n_buffered);
+}
+
+bool curl_is_remote(CURL *easy)
+{
+    char *own = NULL, *peer = NULL;
+
+    curl_easy_getinfo(easy, CURLINFO_LOCAL_IP, &own);
+    curl_easy_getinfo(easy, CURLINFO_PRIMARY_IP, &peer);
+    return own != NULL && peer != NULL && strcmp(own, peer) != 0 && strncmp(peer, "127.", 4) != 0 &&
+           strcmp(peer, "::1") != 0;
 }
 
 /*

@@ -34,6 +34,7 @@ struct transfer {
     void (*ended)(struct transfer *t, CURLcode code);
     struct curl_loop *curl; /* set by curl_loop_prepare() */
     int open_err; /* why there was no socket, -EMFILE, ...; its owner clears it before each start */
+    int fd;       /* the socket that it waits for, or -1; its owner resets it likewise */
     struct curl_slist *addresses; /* for CURLOPT_RESOLVE */
     uint64_t generation;          /* of these addresses */
     const struct credential_set *credentials; /* that the handle was last set up with */
@@ -69,6 +70,10 @@ int curl_tls_error(CURL *easy, CURLcode code);
  */
 CURLcode curl_loop_resolve(CURL *easy, struct transfer *t, const struct origin *origin,
                            uint64_t fresh_us);
+/* Returns how many bytes of a running transfer's request the peer's kernel has acknowledged. */
+uint64_t curl_loop_n_acknowledged(CURL *easy, const struct transfer *t);
+/* True if the handle's last connection led to another machine. */
+bool curl_is_remote(CURL *easy);
 /* Maps the result of a transfer to 0 or -errno. own: why its write callback failed, else 0. */
 int curl_loop_error(CURL *easy, const struct transfer *t, CURLcode code, int own);
 

@@ -18,6 +18,7 @@
 #include "common/io/timer_heap.h"
 
 #define CALL_SPARE_US 10000u /* how long a spare call may wait to share a request and a sync */
+#define CALL_LARGE_LEN (16u << 10) /* a shorter request shows no progress: see call_poll() */
 
 struct transport;
 
@@ -33,13 +34,14 @@ struct call {
     bool bulk;               /* much data may travel, either way: no other call waits for it */
     bool spare;              /* nobody is expected to wait for it: see batcher.h */
     uint64_t wanted;         /* bytes of a value that the answer may bring; 0: not known */
-    uint64_t deadline_us;    /* clock->mono_us; the call then ends with -ETIMEDOUT */
+    uint64_t deadline_us;    /* clock->mono_us; it then ends with -ETIMEDOUT. See call_poll() */
     uint64_t fresh_us;       /* likewise: no older connection may be used; 0: any may */
     /*
      * Called exactly once. If err is 0, answer holds the whole body of the node's answer, whatever
      * the HTTP status, and done() owns that reference. Otherwise answer is NULL, and err is one of
-     * those that transport_err_of_node() names, -ECANCELED (the transport is closing, or a spare
-     * call was superseded), -EACCES (status 401), or a lack of resources in this process.
+     * those that transport_err_of_node() names, -ECANCELED (by call_cancel(), the transport is
+     * closing, or a spare call was superseded), -EACCES (status 401), or a lack of resources in
+     * this process.
      */
     void (*done)(struct call *c, int err, struct blob *answer);
     /*
@@ -55,7 +57,10 @@ struct call {
     uint64_t begun_us;
     void (*begun)(struct call *c); /* optional: that wait has ended; must not use the transport */
 
-    struct list link; /* the transport's, as is priv */
+    bool is_remote; /* set by a transport that knows that the answer came from another machine */
+
+    struct transport *carrier; /* set by a transport that can poll and cancel the call */
+    struct list link;          /* the transport's, as is priv */
     void *priv;
 };
 
@@ -75,6 +80,8 @@ struct stream {
 
 struct transport_ops {
     void (*send)(struct transport *t, struct call *c);
+    uint64_t (*poll)(struct call *c); /* these two only for the call's carrier */
+    void (*cancel)(struct call *c);
     /* 0, or -ENOMEM: not open, and ended() will not come. Only connecting has a time limit. */
     int (*stream_open)(struct transport *t, struct stream *s);
     /* No callback comes afterwards. Harmless after ended(). */
@@ -88,6 +95,23 @@ struct transport {
     const struct transport_ops *ops;
     struct clock *clock;
 };
+
+/*
+ * Returns how many bytes of a call under way have crossed the link: those of a large request that
+ * the other machine has acknowledged, and those of the answer. 0 if the transport cannot tell. A
+ * caller that polls regularly may raise deadline_us.
+ */
+static inline uint64_t call_poll(struct call *c)
+{
+    return c->carrier != NULL ? c->carrier->ops->poll(c) : 0;
+}
+
+/* Asks for a call under way to end soon. The node may carry it out all the same. */
+static inline void call_cancel(struct call *c)
+{
+    if (c->carrier != NULL)
+        c->carrier->ops->cancel(c);
+}
 
 /*
  * True if the error of a call is about the node, or the way to it. All others (no memory, no

@@ -80,6 +80,7 @@ struct request {
     struct gather *gather; /* of an answer too large for memory */
     bool full, paused;     /* the gather has no room; curl was told so */
     int err;               /* why our own callback stopped the transfer */
+    uint64_t n_received;   /* bytes of the answer */
     bool again;            /* it was restarted on a fresh connection */
 };
 
@@ -146,6 +147,7 @@ static size_t on_write(char *data, size_t size, size_t n, void *arg)
     }
     curl_easy_getinfo(hd->easy, CURLINFO_CONTENT_LENGTH_DOWNLOAD_T, &announced);
     rq->err = 0;
+    rq->n_received += part.len;
     if (rq->gather == NULL && rq->payload.answer == NULL && announced > MEMORY_BLOB_MAX &&
         (uint64_t)announced <= rq->payload.answer_len_max && rq->http->workers != NULL)
         rq->err = gather_begin(rq, (size_t)announced);
@@ -241,6 +243,7 @@ static int handle_load(struct handle *hd, struct request *rq)
 
     hd->rq = rq;
     hd->transfer.open_err = 0;
+    hd->transfer.fd = -1;
     if (size < SMALL_BODY_MAX && size == c->head.len) {
         bytes = c->head.data;
     } else if (size < SMALL_BODY_MAX) {
@@ -275,6 +278,7 @@ static void handle_rest(struct handle *hd, struct peer *p)
 
 static void fail_soon(struct http *h, struct call *c, int err)
 {
+    c->carrier = NULL;
     c->priv = (void *)(intptr_t)err;
     list_insert(&h->failed, &c->link);
     loop_timer_set(&h->curl.loop, &h->failed_timer, 0);
@@ -357,6 +361,7 @@ static void request_end(struct request *rq, int err)
     struct blob *answer = NULL;
 
     list_remove(&c->link);
+    c->carrier = NULL;
     request_release(rq);
     if (transport_err_of_node(err))
         rq->peer->failed_us = transport_now_us(&h->base);
@@ -370,7 +375,17 @@ static void request_end(struct request *rq, int err)
 
 static void on_deadline(struct timer *t)
 {
-    request_end(container_of(t, struct request, deadline), -ETIMEDOUT);
+    struct request *rq = container_of(t, struct request, deadline);
+
+    if (rq->call->deadline_us > transport_now_us(&rq->http->base))
+        loop_timer_set(&rq->http->curl.loop, t, rq->call->deadline_us);
+    else
+        request_end(rq, -ETIMEDOUT);
+}
+
+static void on_cancelled(struct timer *t)
+{
+    request_end(container_of(t, struct request, deadline), -ECANCELED);
 }
 
 /*
@@ -404,6 +419,7 @@ static void on_transfer(struct transfer *t, CURLcode code)
 
     if (request_begin_again(rq, err))
         return;
+    rq->call->is_remote = err == 0 && curl_is_remote(hd->easy);
     if (err == 0 && rq->gather != NULL) {
         request_release(rq);
         start_waiting(rq->http, rq->lane);
@@ -584,6 +600,7 @@ static void http_send(struct transport *t, struct call *c)
     };
     rq->deadline.fire = on_deadline;
     loop_timer_set(&h->curl.loop, &rq->deadline, c->deadline_us);
+    c->carrier = t;
     c->priv = rq;
     if (rq->lane->n_running < rq->lane->n_max) {
         c->begun_us = 0;
@@ -592,6 +609,24 @@ static void http_send(struct transport *t, struct call *c)
         c->begun_us = UINT64_MAX;
         list_insert(&rq->lane->waiting, &c->link);
     }
+}
+
+static uint64_t http_poll(struct call *c)
+{
+    const struct request *rq = c->priv;
+    const struct handle *hd = rq->handle;
+
+    if (hd == NULL || c->head.len + c->body.len + c->blocks.len < CALL_LARGE_LEN)
+        return rq->n_received;
+    return rq->n_received + curl_loop_n_acknowledged(hd->easy, &hd->transfer);
+}
+
+static void http_cancel(struct call *c)
+{
+    struct request *rq = c->priv;
+
+    rq->deadline.fire = on_cancelled;
+    loop_timer_set(&rq->http->curl.loop, &rq->deadline, 0);
 }
 
 static int http_stream_open(struct transport *t, struct stream *s)
@@ -620,6 +655,8 @@ static void http_timer_clear(struct transport *t, struct timer *timer)
 
 static const struct transport_ops http_ops = {
     .send = http_send,
+    .poll = http_poll,
+    .cancel = http_cancel,
     .stream_open = http_stream_open,
     .stream_close = http_stream_close,
     .timer_set = http_timer_set,

@@ -90,7 +90,8 @@ static bool makes_progress(struct fs *fs, uint64_t *n_stored)
     uint64_t before = *n_stored;
     struct err why;
 
-    *n_stored = behind.n_batches + writeback_n_commits(fs->writeback);
+    *n_stored = behind.n_batches + writeback_n_commits(fs->writeback) +
+                scheduler_n_done(health_scheduler(cluster_health(fs->cluster)));
     return *n_stored != before ||
            (behind.age_us > 0 && behind.err == 0 && cluster_wait_ready(fs->cluster, 0, &why) == 0);
 }

@@ -17,8 +17,6 @@
 #include <string.h>
 
 #define FIRST_CAP (64u << 10) /* of a body of unknown length; doubles up to a whole part */
-/* A stage may queue behind all other bodies in memory, and gets time for them at this rate. */
-#define BYTES_PER_MS_MIN (10u << 10)
 
 enum upload_state {
     RECEIVING,
@@ -119,7 +117,7 @@ static struct stage *stage_new_locked(struct upload *u, size_t first, size_t n)
 {
     struct extent *run = extents_of(u) + first;
     struct stage *s = malloc(sizeof(*s));
-    uint64_t size = n * run->length, backlog = atomic_load(&u->opts.memory->used);
+    uint64_t size = n * run->length;
 
     if (s == NULL) {
         u->err = -ENOMEM;
@@ -131,7 +129,6 @@ static struct stage *stage_new_locked(struct upload *u, size_t first, size_t n)
         .key = buf_span(&u->key),
         .patch = {.size = size, .extents = s->sources, .n_extents = n},
         .is_first = first == 0 && n == 1,
-        .timeout_ms = TIMEOUT_DEFAULT_MS + (uint32_t)(backlog / BYTES_PER_MS_MIN),
     };
     for (size_t i = 0; i < n; i++) {
         s->sources[i] = run[i];

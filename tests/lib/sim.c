@@ -204,6 +204,7 @@ int sim_new(const struct sim_opts *opts, struct sim **out)
     s->opts = *opts;
     s->net = opts->net;
     list_init(&s->buried);
+    list_init(&s->transits);
     s->rng.state = rng_mix(opts->seed + 1);
     err = make_ring(s);
     if (err < 0) {

@@ -9,6 +9,7 @@
  *
  *   sim.c        events and time; making and freeing a cluster
  *   sim_net.c    client processes, and the packets between them and the nodes
+ *   sim_wire.c   the bandwidth of each machine's link
  *   sim_disk.c   what a node stores, and how it is lost
  *   sim_node.c   nodes: a replica with its repair, which come and go over a disk that stays
  *   sim_layout.c the layouts that were chosen, and what each process knows of them
@@ -58,6 +59,30 @@ struct sim_net {
     unsigned straggle, lose_drop;
 };
 
+struct sim_direction {
+    uint64_t n_bytes; /* that have crossed it */
+    uint64_t budget;  /* these two are for one tick */
+    unsigned n_sharing;
+};
+
+/* A machine's link to the switch. A test may change its rate at any time. */
+struct sim_link {
+    unsigned mbit; /* per second, in each direction */
+    struct sim_direction up, down;
+};
+
+/* A packet on its way from one link to another. */
+struct sim_transit {
+    struct sim_link *from, *to;
+    const uint64_t *blocked_until_us[2];     /* it stands still before either time */
+    void (*crossed)(struct sim_transit *t); /* must not end other transits */
+    struct list link;                        /* in sim.transits; removing it ends the transit */
+    uint64_t n_left;
+    bool is_sharing;
+};
+
+void sim_transit_begin(struct sim *s, struct sim_transit *t, uint64_t n_bytes);
+
 /* Rules that are broken on purpose, to show that the tests notice. */
 struct sim_lies {
     bool forget_floor; /* a node's floor does not survive a restart */
@@ -103,6 +128,7 @@ struct sim_opts {
     enum sim_format format;
     uint64_t lease_us; /* of blocks; 0: what clients expect */
     struct sim_net net;
+    unsigned link_mbit; /* of each machine, with repair; 0: all processes are on one machine */
     struct sim_lies lies;
     uint64_t clocks_apart_us; /* of wall clocks; 0: up to a day */
     bool clients_probe_all;   /* not only nodes that are down: idle clients learn layouts */
@@ -153,6 +179,8 @@ struct sim {
     struct sim_opts opts;
     struct sim_net net; /* as it is now */
     struct sim_tap *tap; /* or NULL */
+    struct list transits;
+    struct timer wire_tick;
     struct rng rng;
     uint64_t now_us;
     uint64_t trace;         /* hash of all events */
@@ -249,6 +277,7 @@ struct sim_client {
     uint64_t proposer;
     struct sim_clock clock;
     struct sim_view view; /* in a client process only; a node has its own */
+    struct sim_link wire; /* likewise */
     struct health *health;
     struct reservations *reservations; /* NULL on half of the seeds: it writes in two rounds */
     struct client *client;
@@ -332,6 +361,7 @@ struct sim_node {
     bool reverted;            /* and it has not been reopened as such yet */
     enum store_origin origin; /* for its next start */
     uint64_t n_bytes_received;
+    struct sim_link wire;
     struct timer restart, trapped, upgrade, collect;
     /* with sim_opts.repair, while it is up: */
     struct sim_client *agent;
@@ -379,7 +409,10 @@ bool sim_node_recovering(const struct sim_node *n); /* or has yet to begin that,
  */
 int sim_node_serve(struct sim_node *n, const struct sim_client *from, struct span request,
                    struct blob **out);
-/* For a tap, in place of that: the answer of a node whose disk is full. */
+/* Begins to serve a STAGE with MSG_FROM; done() gets the outcome, and the answer. False: other. */
+typedef void sim_served_fn(void *arg, int err, struct blob *answer);
+bool sim_node_pull(struct sim_node *n, struct span request, sim_served_fn *done, void *arg);
+/* For a tap, in place of sim_node_serve(): the answer of a node whose disk is full. */
 int sim_answer_disk_full(struct blob **out);
 
 /* --- lies (sim_lies.c) ----------------------------------------------------------------------- */

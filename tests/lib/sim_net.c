@@ -11,6 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/base/minmax.h"
 #include "common/transport/batcher.h"
 
 struct flight {
@@ -20,7 +21,9 @@ struct flight {
     struct blob *request;
     struct timer deadline;
     struct list link; /* in from->flights while call is set */
-    unsigned refs;    /* one for the call, one for each packet */
+    unsigned refs;    /* one for the call, one for each packet and pull */
+    struct packet *on_wire; /* or NULL */
+    uint64_t n_crossed;     /* bytes of its earlier packets */
 };
 
 struct packet {
@@ -30,7 +33,11 @@ struct packet {
     bool is_answer;
     int err; /* of an answer without bytes */
     struct blob *bytes;
+    struct sim_transit transit;
+    uint64_t delay_us; /* once it has crossed the links */
 };
+
+static void packet_free(struct packet *p);
 
 static void flight_unref(struct flight *f)
 {
@@ -48,14 +55,28 @@ static void flight_end(struct flight *f, int err, struct blob *answer)
     f->call = NULL;
     list_remove(&f->link);
     sim_timer_clear(f->from->sim, &f->deadline);
+    if (f->on_wire != NULL) /* the connection is closed */
+        packet_free(f->on_wire);
     call->priv = NULL;
+    call->carrier = NULL;
     flight_unref(f);
     call->done(call, err, answer);
 }
 
 static void on_deadline(struct timer *t)
 {
-    flight_end(container_of(t, struct flight, deadline), -ETIMEDOUT, NULL);
+    struct flight *f = container_of(t, struct flight, deadline);
+    uint64_t due_us = f->call->deadline_us - f->from->clock.mono_base;
+
+    if (due_us > f->from->sim->now_us)
+        sim_timer_set(f->from->sim, t, due_us, f->from);
+    else
+        flight_end(f, -ETIMEDOUT, NULL);
+}
+
+static void on_cancelled(struct timer *t)
+{
+    flight_end(container_of(t, struct flight, deadline), -ECANCELED, NULL);
 }
 
 /* --- packets --------------------------------------------------------------------------------- */
@@ -64,6 +85,10 @@ static void on_arrival(struct timer *t);
 
 static void packet_free(struct packet *p)
 {
+    if (p->flight->on_wire == p) {
+        list_remove(&p->transit.link);
+        p->flight->on_wire = NULL;
+    }
     list_remove(&p->link);
     sim_timer_clear(p->flight->from->sim, &p->arrive);
     blob_unref(p->bytes);
@@ -89,6 +114,46 @@ static enum sim_fate ask_tap(const struct flight *f, bool is_answer)
     return tap->route(tap, f->from, f->node, &m, is_answer);
 }
 
+static bool uses_links(const struct flight *f)
+{
+    return f->from->sim->opts.link_mbit > 0 && !is_local(f);
+}
+
+/* As over HTTP, a small request shows no progress. */
+static uint64_t visible_len(const struct packet *p)
+{
+    return p->is_answer || p->bytes->len >= CALL_LARGE_LEN ? p->bytes->len : 0;
+}
+
+static void on_crossed(struct sim_transit *t)
+{
+    struct packet *p = container_of(t, struct packet, transit);
+    struct sim *s = p->flight->from->sim;
+
+    p->flight->on_wire = NULL;
+    p->flight->n_crossed += visible_len(p);
+    sim_timer_set(s, &p->arrive, s->now_us + p->delay_us, NULL);
+}
+
+static void packet_transmit(struct packet *p, uint64_t delay_us)
+{
+    struct flight *f = p->flight;
+    struct sim_client *cl = f->from;
+    struct sim_node *node = &cl->sim->nodes[f->node];
+    struct sim_link *own = cl->node == SIM_NO_NODE ? &cl->wire : &cl->sim->nodes[cl->node].wire;
+
+    f->on_wire = p;
+    p->delay_us = delay_us;
+    p->transit = (struct sim_transit){
+        .from = p->is_answer ? &node->wire : own,
+        .to = p->is_answer ? own : &node->wire,
+        .blocked_until_us = {&node->thaw_us, (p->is_answer ? cl->cut_from : cl->cut_to) + f->node},
+        .crossed = on_crossed,
+    };
+    /* A refused connection carries nothing. */
+    sim_transit_begin(cl->sim, &p->transit, node->replica != NULL ? p->bytes->len : 0);
+}
+
 static void packet_route(struct packet *p, enum sim_fate fate, uint64_t delay_us)
 {
     struct sim_client *cl = p->flight->from;
@@ -101,6 +166,9 @@ static void packet_route(struct packet *p, enum sim_fate fate, uint64_t delay_us
     }
     if (fate == SIM_HOLD)
         cl->n_held++;
+    else if (uses_links(p->flight) && p->bytes != NULL && p->flight->call != NULL &&
+             p->flight->on_wire == NULL)
+        packet_transmit(p, delay_us);
     else
         sim_timer_set(cl->sim, &p->arrive, cl->sim->now_us + delay_us, NULL);
 }
@@ -177,6 +245,26 @@ static void post(struct flight *f, bool is_answer, int err, struct blob *bytes)
         packet_send(f, is_answer, err, bytes, true);
 }
 
+static void on_pull_served(void *flight, int err, struct blob *answer)
+{
+    struct flight *f = flight;
+
+    if (f->call != NULL)
+        post(f, true, err, answer);
+    blob_unref(answer);
+    flight_unref(f);
+}
+
+static bool begin_pull(struct flight *f, struct sim_node *node, struct span request)
+{
+    bool pulls;
+
+    f->refs++;
+    pulls = node->replica != NULL && sim_node_pull(node, request, on_pull_served, f);
+    f->refs -= !pulls;
+    return pulls;
+}
+
 static void arrive_at_node(struct packet *p)
 {
     struct flight *f = p->flight;
@@ -186,7 +274,7 @@ static void arrive_at_node(struct packet *p)
     struct blob *answer = NULL;
     int err;
 
-    if (f->from->cut_to[f->node] > s->now_us)
+    if (f->from->cut_to[f->node] > s->now_us || (uses_links(f) && begin_pull(f, node, request)))
         return;
     if (node->replica == NULL)
         err = -ECONNREFUSED;
@@ -257,10 +345,28 @@ static void net_send(struct transport *t, struct call *call)
     f->refs = 1;
     f->deadline.fire = on_deadline;
     call->priv = f;
+    call->carrier = t;
+    call->is_remote = uses_links(f);
     list_insert(&cl->flights, &f->link);
     sim_timer_set(cl->sim, &f->deadline, sim_deadline, cl);
     if (!cl->killed)
         post(f, false, 0, bytes);
+}
+
+static uint64_t net_poll(struct call *call)
+{
+    const struct flight *f = call->priv;
+    uint64_t len = f->on_wire != NULL ? visible_len(f->on_wire) : 0;
+
+    return f->n_crossed + (len > 0 ? len - min_u64(len, f->on_wire->transit.n_left) : 0);
+}
+
+static void net_cancel(struct call *call)
+{
+    struct flight *f = call->priv;
+
+    f->deadline.fire = on_cancelled;
+    sim_timer_set(f->from->sim, &f->deadline, 0, f->from);
 }
 
 static void net_timer_set(struct transport *t, struct timer *timer, uint64_t due_us)
@@ -278,7 +384,12 @@ static void net_timer_clear(struct transport *t, struct timer *timer)
 }
 
 static const struct transport_ops net_ops = {
-    .send = net_send, .timer_set = net_timer_set, .timer_clear = net_timer_clear};
+    .send = net_send,
+    .poll = net_poll,
+    .cancel = net_cancel,
+    .timer_set = net_timer_set,
+    .timer_clear = net_timer_clear,
+};
 
 /* --- client processes ------------------------------------------------------------------------ */
 
@@ -313,6 +424,7 @@ static struct sim_client *process_new(struct sim *s, unsigned node, uint32_t tim
 
     cl->sim = s;
     cl->node = node;
+    cl->wire.mbit = s->opts.link_mbit;
     list_init(&cl->flights);
     list_init(&cl->packets);
     cl->cut_to = sim_alloc(2 * s->n_nodes_max * sizeof *cl->cut_to);

@@ -358,6 +358,7 @@ void sim_node_init(struct sim_node *n, struct sim *s, unsigned index)
 {
     n->sim = s;
     n->index = index;
+    n->wire.mbit = s->opts.link_mbit;
     n->restart.fire = on_restart;
     n->trapped.fire = on_trapped;
     n->upgrade.fire = on_upgrade;
@@ -648,6 +649,55 @@ int sim_node_serve(struct sim_node *n, const struct sim_client *from, struct spa
     if (err == 0)
         *out = answer;
     return err;
+}
+
+struct pull {
+    struct sim_node *node;
+    struct replica_request *rq;
+    sim_served_fn *done;
+    void *arg;
+};
+
+static void on_pulled(void *arg, struct ask_result *res)
+{
+    struct pull *p = arg;
+    struct reply reply = REPLY_NONE;
+    struct blob *answer = NULL;
+    int err = -ECONNRESET;
+
+    if (p->node->agent->killed) {
+        replica_abort(p->rq);
+    } else {
+        replica_pulled(p->rq, res->err, res->value);
+        replica_end(p->rq, &reply);
+        err = read_reply(p->node, &reply, &answer);
+    }
+    reply_fini(&reply);
+    p->done(p->arg, err, answer);
+    free(p);
+}
+
+bool sim_node_pull(struct sim_node *n, struct span request, sim_served_fn *done, void *arg)
+{
+    struct replica_request *rq;
+    struct message m;
+    struct pull *p;
+    size_t head_len;
+
+    if (message_decode(request, &m, &head_len) < 0 || !(m.flags & MSG_FROM) ||
+        replica_begin(n->replica, request.len, &rq) < 0)
+        return false;
+    (void)replica_feed(rq, request);
+    if (!replica_to_pull(rq, &m)) {
+        replica_abort(rq);
+        return false;
+    }
+    p = sim_alloc(sizeof *p);
+    *p = (struct pull){n, rq, done, arg};
+    if (!health_up(n->agent->health, m.node) ||
+        !client_ask(n->agent->client, &(struct ask_args){.node = m.node, .m = &m}, on_pulled, p))
+        on_pulled(p, &(struct ask_result){.err = -EHOSTDOWN});
+    return true;
 }
 
 int sim_answer_disk_full(struct blob **out)

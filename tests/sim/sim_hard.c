@@ -64,6 +64,8 @@ static enum sim_fate check_deadline(struct sim_tap *tap, const struct sim_client
     d->n_until_outage -= d->n_until_outage > 0;
     if (m->kind == MSG_PREPARE)
         d->prepares[d->n_prepares++ % PREPARES_MAX] = (struct prepare){m->ballot, now_us};
+    if (m->kind == MSG_STAGE) /* late blocks are harmless */
+        return SIM_DELIVER;
     /* A repair repeats an old ballot, which some replica has stored already. */
     if (m->kind == MSG_ACCEPT &&
         ballot_cmp(m->record.version, newest_stored(from->sim, m->key)) > 0)

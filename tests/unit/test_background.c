@@ -131,7 +131,7 @@ static void a_replica_has_time_to_store_a_large_value_before_it_is_mended(void *
         state(f, i, i < 2 ? &large : &older);
     assert_int_equal(f->n_done, 1);
     assert_no_mending(f);
-    hand_run_until(&f->h, f->h.now_us + 2000000);
+    hand_run_until(&f->h, f->h.now_us + 6400000); /* what its writer's ACCEPT is allowed */
     assert_int_equal(f->h.n_calls, 6); /* only now the mend begins */
     buf_fini(&sums);
 }

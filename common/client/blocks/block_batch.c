@@ -78,15 +78,19 @@ static struct value bytes_of(const struct block_batch *b, const struct block *bl
     return (struct value){piece->blob, block->bytes.data, block->bytes.len};
 }
 
+int block_batch_add_from(struct block_batch *b, const struct block_batch *from, unsigned i)
+{
+    const struct block *block = &from->blocks[i];
+
+    return block_batch_add(b, block->ref, block->origin, bytes_of(from, block));
+}
+
 int block_batch_add_all(struct block_batch *b, const struct block_batch *from)
 {
     int err = 0;
 
-    for (unsigned i = 0; i < from->n && err == 0; i++) {
-        const struct block *block = &from->blocks[i];
-
-        err = block_batch_add(b, block->ref, block->origin, bytes_of(from, block));
-    }
+    for (unsigned i = 0; i < from->n && err == 0; i++)
+        err = block_batch_add_from(b, from, i);
     return err;
 }
 
@@ -124,12 +128,9 @@ int block_batch_merge(const struct block_batch *earlier, const struct block_batc
         for (unsigned k = i + 1; k < earlier->n && !needed[i]; k++)
             needed[i] = needed[k] && is_parent(&earlier->blocks[k], ref);
     }
-    for (unsigned i = 0; i < earlier->n && err == 0; i++) {
-        const struct block *b = &earlier->blocks[i];
-
+    for (unsigned i = 0; i < earlier->n && err == 0; i++)
         if (needed[i])
-            err = block_batch_add(out, b->ref, b->origin, bytes_of(earlier, b));
-    }
+            err = block_batch_add_from(out, earlier, i);
     for (unsigned i = 0; i < later->n && err == 0; i++) {
         const struct block *b = &later->blocks[i];
 

@@ -19,7 +19,8 @@ int block_batch_add(struct block_batch *b, struct block_ref ref, struct block_re
 int block_batch_encode(const struct block_batch *b, struct rope *out);
 /* Appends the references that lead out of the batch: what a replica needs first. 0 or -ENOMEM. */
 int block_batch_dependencies(const struct block_batch *b, struct buf *refs);
-/* Appends all blocks of `from`, referencing their bytes. 0 or -ENOMEM. */
+/* These append one block of `from`, or all, referencing their bytes. 0 or -ENOMEM. */
+int block_batch_add_from(struct block_batch *b, const struct block_batch *from, unsigned i);
 int block_batch_add_all(struct block_batch *b, const struct block_batch *from);
 /*
  * Fills the empty *out with what a replica that lacks both batches needs in order to have `root`:

@@ -2,17 +2,17 @@
  * block_load.c - fetches blocks from whichever replicas have them.
  *
  * It asks one replica at a time, for what is still missing: the next one when that lacks a block,
- * fails or is slow. A pass tries the replicas of each donor. Another pass follows, after a pause,
- * while a replica that did not respond may change the outcome.
+ * fails, stalls, or is much slower than the others. A pass tries the replicas of each donor.
+ * Another pass follows, after a pause, while a replica that did not respond may change the outcome.
+ * On a slow link, the blocks come in parts, each with passes of its own.
  *
  * The migration leaves behind trees that no record names. So once the ring has changed, a pass ends
  * with the other nodes.
  */
+#include "common/base/minmax.h"
 #include "common/client/blocks/blocks_impl.h"
+#include "common/client/round/bandwidth.h"
 #include "common/proto/key_class.h"
-
-/* Time for the bytes of a response is added to a node's usual latency at this rate. */
-#define HEDGE_BYTES_PER_US 16u
 
 struct load {
     struct job job;
@@ -21,6 +21,7 @@ struct load {
     unsigned lacking;
     uint64_t turn;
     struct lineup to;
+    unsigned n_deferred; /* of the pool's missing blocks, the last so many are for later parts */
     unsigned n_passes;
     /* of this pass: */
     struct cursor donors_left;
@@ -51,17 +52,29 @@ int donors_of_overlay(struct buf *donors, const struct overlay *l, struct span k
     return donors->err;
 }
 
-static struct span missing_refs(const struct load *l)
-{
-    return span_of(l->pool->missing, l->pool->n_missing * sizeof(struct block_ref));
-}
-
 static void ask_next(struct load *l, struct round *r)
 {
-    struct message m = {.kind = MSG_FETCH, .refs = missing_refs(l)};
+    size_t n = l->pool->n_missing - l->n_deferred;
+    struct message m = {.kind = MSG_FETCH,
+                        .refs = span_of(l->pool->missing, n * sizeof(struct block_ref))};
 
     round_send(r, round_next(r), &m);
-    op_wake_at(&l->job.op, round_hedge_us(r) + block_refs_len_max(m.refs) / HEDGE_BYTES_PER_US);
+    op_wake_at(&l->job.op, round_hedge_us(r));
+}
+
+static void begin_pass(struct load *l)
+{
+    l->job.op.layout = client_layout(l->job.op.c);
+    l->donors_left = cursor_of(l->donors);
+    l->node_ahead = l->elsewhere = l->damaged = l->silent = l->no_majority = false;
+}
+
+static void begin_next_part(struct load *l)
+{
+    l->n_deferred = 0;
+    begin_pass(l);
+    op_renew(&l->job.op);
+    (void)op_restart(&l->job.op);
 }
 
 static void end_pass(struct load *l)
@@ -75,9 +88,7 @@ static void end_pass(struct load *l)
     } else if (final && !l->damaged && !l->no_majority) {
         job_finish(&l->job, err_set(why, -ESTALE, "the replicas no longer have this value"));
     } else {
-        op->layout = client_layout(op->c);
-        l->donors_left = cursor_of(l->donors);
-        l->node_ahead = l->elsewhere = l->damaged = l->silent = l->no_majority = false;
+        begin_pass(l);
         op_wake_at(op, transport_now_us(op->c->opts.transport) + op_backoff_us(op, l->n_passes++));
     }
 }
@@ -124,9 +135,20 @@ static bool is_decided(const struct load *l, const struct round *r)
            ((has_heard_quorum(l, r) && !l->damaged) || tally_count(&r->tally, VOTE_FAILED) > 0);
 }
 
+/* True if another replica would be done sooner, although it has to start from the beginning. */
+static bool is_lagging(const struct load *l, const struct round *r)
+{
+    const struct leg *leg = &r->legs[round_next(r) - 1];
+
+    return leg->pacing.mode == PACING_SCHEDULED && leg->pacing.n_moved < leg->n_bytes / 2 &&
+           bandwidth_is_slow(r->c, leg->node, FLOW_DOWNLOAD, &l->to) &&
+           bandwidth_of(r->c, leg[1].node, FLOW_DOWNLOAD).has_room &&
+           !bandwidth_is_slow(r->c, leg[1].node, FLOW_DOWNLOAD, &l->to);
+}
+
 static void continue_round(struct load *l, struct round *r)
 {
-    if (round_next(r) < r->n && !round_is_coming(r))
+    if (round_next(r) < r->n && (!round_is_coming(r) || is_lagging(l, r)))
         ask_next(l, r);
     else if (round_next(r) == r->n && (round_pending(r) == 0 || is_decided(l, r)))
         end_round(l, r);
@@ -147,6 +169,8 @@ static void on_blocks(struct round *r, struct leg *leg)
         job_finish(&l->job, 0);
     else if (err == -ENOMEM)
         job_finish(&l->job, err);
+    else if (l->pool->n_missing <= l->n_deferred)
+        begin_next_part(l);
     else
         continue_round(l, r);
 }
@@ -154,21 +178,27 @@ static void on_blocks(struct round *r, struct leg *leg)
 static void begin_round(struct load *l, struct span key)
 {
     struct op *op = &l->job.op;
-    unsigned n = 0;
+    unsigned n_missing = l->pool->n_missing;
 
     if (lineup_replicas(&l->to, op->layout, key, op->c->opts.health) < 0) {
         job_finish(&l->job, -ENOMEM);
         return;
     }
+    lineup_remove(&l->to, l->lacking);
+    bandwidth_demote_slow(op->c, FLOW_DOWNLOAD, &l->to);
     lineup_take_turn(&l->to, op->layout, key, l->turn);
-    if (l->elsewhere)
+    if (l->elsewhere) {
         lineup_add_others(&l->to, op->layout, layout_is_member);
-    for (unsigned i = l->elsewhere ? l->to.n_replicas : 0; i < l->to.n; i++)
-        if (l->to.nodes[i] != l->lacking)
-            l->to.nodes[n++] = l->to.nodes[i];
-    if (n == 0)
+        lineup_remove(&l->to, l->lacking);
+        while (l->to.n_replicas > 0)
+            lineup_remove(&l->to, l->to.nodes[0]);
+    }
+    if (l->to.n > 0 && l->n_deferred == 0)
+        l->n_deferred =
+            n_missing - min_u64(n_missing, bandwidth_n_blocks(op->c, *l->to.nodes, FLOW_DOWNLOAD));
+    if (l->to.n == 0)
         job_yield(&l->job);
-    else if (round_new(op, key, l->to.nodes, n, n, 1, on_blocks) != NULL)
+    else if (round_new(op, key, l->to.nodes, l->to.n, l->to.n, 1, on_blocks) != NULL)
         ask_next(l, op->round);
     else
         job_finish(&l->job, -ENOMEM);

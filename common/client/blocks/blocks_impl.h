@@ -32,6 +32,7 @@ struct blocks {
     const struct block_hooks *hooks;
     struct deliveries deliveries;
     struct renewer *renewer;
+    unsigned n_relayed; /* STAGEs, so that their sources take turns */
 };
 
 /* --- block_load.c ----------------------------------------------------------------------------- */
@@ -69,9 +70,12 @@ struct built_tree {
     struct pinned *pinned;
     struct block_batch unsent; /* all new blocks if they are few; otherwise they are staged */
 };
-/* Builds the tree of an overlay for a write. The caller finishes *out, also after an error. */
-struct op *stage_for_write(struct op *parent, const struct overlay *l, struct built_tree *out,
-                           op_done_fn *done, void *arg);
+/*
+ * Builds the tree of an overlay for a write. stages_all: leaves no block unsent. The caller
+ * finishes *out, also after an error.
+ */
+struct op *stage_for_write(struct op *parent, const struct overlay *l, bool stages_all,
+                           struct built_tree *out, op_done_fn *done, void *arg);
 
 /* --- flatten.c -------------------------------------------------------------------------------- */
 

@@ -7,14 +7,12 @@
 
 #include "common/client/blocks/blocks_impl.h"
 #include "common/client/blocks/lease.h"
+#include "common/client/blocks/stage.h"
 #include "common/client/blocks/tree_builder.h"
 #include "common/io/spool.h"
 
-/* New blocks of up to this many bytes travel with their ACCEPT, which saves a round and a sync. */
-#define UNSENT_LEN_MAX (CHUNK_SIZE + 4 * BLOCK_LEN_MAX)
 /* The data of a batch up to this length is cached: the same places tend to be patched again. */
 #define CACHED_LEN_MAX ((size_t)8 * BLOCK_LEN_MAX)
-#define THROTTLE_POLL_US 2000u
 
 struct staging {
     struct job job;
@@ -26,30 +24,8 @@ struct staging {
     struct built_tree *out;
     struct lineup to;
     const struct layout *first_layout;
-    /* while the builder's batch is being stored: */
-    bool storing;
-    uint64_t since_us;
-    unsigned tries;
+    bool storing; /* the child is storing the builder's batch */
 };
-
-/* --- storing a batch -------------------------------------------------------------------------- */
-
-static void send_batch(struct round *r, unsigned leg)
-{
-    const struct staging *s = container_of(r->op, struct staging, job.op);
-    struct message m = {.kind = MSG_STAGE};
-
-    if (s->is_first && health_get(client_health(r->c), r->legs[leg].node).reports_room)
-        m.flags = MSG_FIRST;
-    round_send(r, leg, &m);
-}
-
-/* Sends to the replicas that were left out, all or as many as a quorum takes. */
-static void top_up(struct round *r, bool all)
-{
-    while ((all || tally_is_short(&r->tally)) && round_next(r) < r->n)
-        send_batch(r, round_next(r));
-}
 
 static int batch_stored(struct staging *s)
 {
@@ -62,7 +38,7 @@ static int batch_stored(struct staging *s)
     for (size_t i = 0; i < sent->n; i++)
         spool_pass(sent->pieces[i], 0, sent->pieces[i].len);
     block_batch_fini(&s->builder.batch);
-    s->storing = s->may_keep = false;
+    s->storing = s->may_keep = s->is_first = false;
     tree_builder_orphans(&s->builder, &refs);
     lease.roots = buf_span(&refs);
     block_lease_free(s->orphans);
@@ -70,64 +46,6 @@ static int batch_stored(struct staging *s)
     buf_fini(&refs);
     return s->orphans != NULL ? 0 : -ENOMEM;
 }
-
-static void on_stage_answer(struct round *r, struct leg *leg)
-{
-    struct staging *s = container_of(r->op, struct staging, job.op);
-    struct op *op = r->op;
-    uint64_t now = transport_now_us(op->c->opts.transport);
-    int err;
-
-    (void)leg;
-    top_up(r, false);
-    if (tally_state(&r->tally) == TALLY_WAIT)
-        return;
-    if (tally_state(&r->tally) == TALLY_MET) {
-        s->is_first = false;
-        err = batch_stored(s);
-    } else {
-        round_explain(r, &s->job.why);
-        err = round_over_quota(r) != NULL ? -EDQUOT : delivery_lost_blocks(r);
-        if (err == 0)
-            err = round_verdict(r);
-    }
-    round_drop(op);
-    if (err == 0)
-        job_yield(&s->job);
-    else if (err == -EHOSTDOWN)
-        op_wake_at(op, now + op_backoff_us(op, s->tries++));
-    else
-        job_finish(&s->job, err);
-}
-
-static void store_batch(struct staging *s)
-{
-    struct op *op = &s->job.op;
-    struct client *c = op->c;
-    struct round *r;
-
-    if (op_line_up(op, &s->to) < 0) {
-        job_finish(&s->job, -ENOMEM);
-        return;
-    }
-    if (delivery_should_throttle(c, s->to.nodes, s->to.n_fit, s->since_us)) {
-        op_wake_at(op, transport_now_us(c->opts.transport) + THROTTLE_POLL_US);
-        return;
-    }
-    r = round_of_quorum(op, &s->to, on_stage_answer);
-    if (r == NULL || delivery_attach(r, &s->builder.batch, BLOCK_HOLE, buf_span(&s->donors)) < 0) {
-        job_finish(&s->job, -ENOMEM);
-        return;
-    }
-    r->adds_usage = !op->exempt;
-    for (unsigned i = 0; i < s->to.n_fit; i++)
-        if (!delivery_is_congested(c, s->to.nodes[i]))
-            send_batch(r, i);
-    top_up(r, !client_quorum_is_fit(c, buf_span(&op->key)));
-    op_wake_at(op, round_slow_us(r));
-}
-
-/* --- building --------------------------------------------------------------------------------- */
 
 static void cache_batch(struct tree_cache *cache, const struct block_batch *batch)
 {
@@ -178,21 +96,31 @@ static int deliver(struct staging *s)
     return err;
 }
 
+static bool fits_accept(struct staging *s)
+{
+    return s->may_keep && op_line_up(&s->job.op, &s->to) == 0 &&
+           s->builder.batch.bytes.len <= stage_plan(s->job.op.c, &s->to).accept_len;
+}
+
 static void flush(struct staging *s, bool last)
 {
     const struct block_batch *batch = &s->builder.batch;
+    struct stage_blocks blocks = {batch, buf_span(&s->donors), s->is_first};
     struct op *op = &s->job.op;
 
     cache_batch(op->c->opts.cache, batch);
-    if (last && (batch->n == 0 || (s->may_keep && batch->bytes.len <= UNSENT_LEN_MAX))) {
+    if (last && (batch->n == 0 || fits_accept(s))) {
         job_finish(&s->job, deliver(s));
         return;
     }
     op_progress(op, last ? batch->bytes.len : BLOCK_LIST_LEN_MAX);
     s->storing = batch->n > 0;
-    s->since_us = transport_now_us(op->c->opts.transport);
-    s->tries = 0;
-    job_yield(&s->job);
+    if (s->storing) {
+        op->layout = client_layout(op->c);
+        job_await(&s->job, stage_batch(&s->job, &blocks));
+    } else {
+        job_yield(&s->job);
+    }
 }
 
 static void build(struct staging *s)
@@ -215,12 +143,12 @@ static void staging_step(struct job *job)
 {
     struct staging *s = container_of(job, struct staging, job);
 
-    if (job->op.round != NULL)
-        top_up(job->op.round, true); /* those that were asked are slow */
-    else if (s->storing)
-        store_batch(s);
-    else
+    if (!s->storing)
         build(s);
+    else if (batch_stored(s) < 0)
+        job_finish(job, -ENOMEM);
+    else
+        job_yield(job);
 }
 
 static void staging_finish(struct job *job, int err)
@@ -275,10 +203,10 @@ static struct op *staging_start(struct op *parent, const struct overlay *l, enum
     return &s->job.op;
 }
 
-struct op *stage_for_write(struct op *parent, const struct overlay *l, struct built_tree *out,
-                           op_done_fn *done, void *arg)
+struct op *stage_for_write(struct op *parent, const struct overlay *l, bool stages_all,
+                           struct built_tree *out, op_done_fn *done, void *arg)
 {
-    return staging_start(parent, l, FOR_WRITE, out, done, arg);
+    return staging_start(parent, l, stages_all ? FOR_LATER_STAGE : FOR_WRITE, out, done, arg);
 }
 
 /* --- client_stage() --------------------------------------------------------------------------- */

@@ -8,10 +8,14 @@
  *   load     a group of those, from the other replicas
  *   descend  a new frame deals with the children of the group
  *   store    STAGE sends the group, now that the node has its children
+ *
+ * A remote node pulls data blocks from another replica instead, so they do not cross the client's
+ * link twice. If that fails, they are loaded and stored.
  */
 #include "common/base/minmax.h"
 #include "common/client/blocks/blocks_impl.h"
 #include "common/client/blocks/lease.h"
+#include "common/client/round/bandwidth.h"
 
 /* The children of a group fit one HOLD. */
 #define GROUP_INDEX_BLOCKS_MAX (BLOCK_REFS_MAX / BLOCK_FANOUT)
@@ -31,6 +35,9 @@ struct transfer {
     bool restore;
     struct buf donors;
     struct block_pool pool;
+    struct lineup sources;
+    unsigned n_pulling;      /* blocks that the STAGE under way names */
+    unsigned n_failed_pulls; /* of the next blocks; each one had another source */
     struct frame frames[BLOCK_LEVEL_MAX + 1];
     unsigned depth; /* frames in use */
     uint64_t (*on_sent)(void *arg, uint64_t n_bytes);
@@ -98,17 +105,24 @@ static void on_answer(struct round *r, struct leg *leg)
     uint64_t now_us = transport_now_us(r->c->opts.transport), resume_us = now_us;
     int err = 0;
 
-    if (leg->err < 0 || leg->ans.kind == ANS_NEED_VALUE) {
+    if (t->n_pulling > 0) /* a pull shows no progress until it ends */
+        op_credit(r->op, leg->sent_us, now_us);
+    if (t->n_pulling > 0 && leg->err < 0 && round_verdict(r) != -ENOSPC) {
+        t->n_failed_pulls++;
+    } else if (leg->err < 0 || leg->ans.kind == ANS_NEED_VALUE) {
         round_explain(r, &t->job.why);
         err = round_verdict(r);
     } else if (leg->asked == MSG_HOLD) {
         err = probed(t, leg->ans.states);
     } else {
         block_batch_fini(&top(t)->group);
+        top(t)->n_grouped += t->n_pulling;
+        t->n_failed_pulls = 0;
         if (t->on_sent != NULL)
-            resume_us = max_u64(now_us, t->on_sent(t->arg, r->blocks.len));
+            resume_us = max_u64(now_us, t->on_sent(t->arg, leg->n_bytes));
         r->op->deadline_us += resume_us - now_us;
     }
+    t->n_pulling = 0;
     round_drop(r->op);
     if (err < 0)
         job_finish(&t->job, err);
@@ -129,9 +143,38 @@ static int request(struct transfer *t, struct message m)
     r = round_new(op, buf_span(&op->key), &t->node, 1, 1, 1, on_answer);
     if (r == NULL || block_batch_encode(&top(t)->group, &r->blocks) < 0)
         return -ENOMEM;
-    m.flags = t->restore ? MSG_RESTORE : 0;
+    m.flags |= t->restore ? MSG_RESTORE : 0;
     round_send(r, 0, &m);
     return 0;
+}
+
+/* True if the node should pull the frame's next absent blocks, by the message *out. */
+static bool plan_pull(struct transfer *t, const struct frame *f, struct message *out)
+{
+    struct client *c = t->job.op.c;
+    struct health_info info = health_get(c->opts.health, t->node);
+    struct cursor donors = cursor_of(buf_span(&t->donors));
+    struct span donor = cursor_bytes16(&donors), absent = buf_span(&f->absent);
+    unsigned n = 0, n_max = bandwidth_n_blocks(c, t->node, FLOW_PULL);
+
+    while (n < n_max && f->n_grouped + n < block_n_refs(absent) &&
+           block_ref_at(absent, f->n_grouped + n).level == 0)
+        n++;
+    if (n == 0 || !info.is_remote || !info.pulls ||
+        lineup_replicas(&t->sources, client_layout(c), donor, c->opts.health) < 0)
+        return false;
+    lineup_remove(&t->sources, t->node);
+    bandwidth_demote_slow(c, FLOW_PULL, &t->sources);
+    if (t->n_failed_pulls >= t->sources.n_fit)
+        return false;
+    t->n_pulling = n;
+    *out = (struct message){.kind = MSG_STAGE,
+                            .flags = MSG_FROM,
+                            .node = t->sources.nodes[t->n_failed_pulls],
+                            .source_key = donor,
+                            .refs = span_of(absent.data + f->n_grouped * sizeof(struct block_ref),
+                                            n * sizeof(struct block_ref))};
+    return true;
 }
 
 /* Makes a group of the next absent blocks. -EAGAIN: they must be loaded first. */
@@ -181,9 +224,12 @@ static void transfer_step(struct job *job)
 
     while (err == 0 && t->depth > 0 && job->op.round == NULL) {
         struct frame *f = top(t);
+        struct message pull;
 
         if (f->group.n > 0)
             err = request(t, (struct message){.kind = MSG_STAGE});
+        else if (plan_pull(t, f, &pull))
+            err = request(t, pull);
         else if (f->n_grouped < block_n_refs(buf_span(&f->absent)))
             err = descend(t, f);
         else if (next_probe(f).len > 0)
@@ -205,6 +251,7 @@ static void transfer_finish(struct job *job, int err)
     while (t->depth > 0)
         pop(t);
     block_pool_clear(&t->pool);
+    lineup_fini(&t->sources);
     buf_fini(&t->donors);
     t->done(t->arg, &res);
 }

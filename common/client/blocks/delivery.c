@@ -25,6 +25,7 @@
 #define UNTHROTTLED_US 5000000u
 /* Without a pause, each write would fetch blocks for a node that has no space for them. */
 #define FULL_PAUSE_US 5000000u
+#define DIRECT_AFTER_STALL_US 5000000u
 /* Larger patches gain little by merging. */
 #define HELD_LEN_MAX (128u << 10)
 #define MERGED_LEN_MAX (512u << 10)
@@ -210,17 +211,15 @@ static uint64_t due_us(struct delivery *d)
     return due;
 }
 
-/* A message never outlives the deadline of its operation: dropping tombstones relies on that. */
+/* An ACCEPT keeps its deadline: fencing and the dropping of tombstones rely on that. */
 static void transmit(struct delivery *d, enum state next)
 {
     struct round *r = d->leg->round;
 
-    if (r->op != NULL && !op_is_hard(r->op)) /* a hard op begins a new try instead */
-        r->deadline_us = r->op->deadline_us;
     TRANSITION(transitions, d->state, next);
-    if (transport_now_us(r->c->opts.transport) >= r->deadline_us)
+    if (d->leg->asked == MSG_ACCEPT && transport_now_us(r->c->opts.transport) >= r->deadline_us)
         leave_to_repair(d);
-    else if (leg_retransmit(d->leg) < 0)
+    else if (leg_retransmit(d->leg, 0) < 0)
         fail(d, -ENOMEM);
 }
 
@@ -371,7 +370,6 @@ static void merge_previous(struct delivery *d)
         return;
     }
     d->leg->blocks = &d->merged_body;
-    d->leg->n_bytes = d->merged_body.len;
     d->held_until_us = before->held_until_us;
     fail(before, -ECANCELED);
 }
@@ -397,16 +395,49 @@ void delivery_begin(struct leg *leg)
     leg_transmit(leg);
 }
 
+/* Sends the blocks of a pull that has failed. False: the leg ends as it is. */
+static bool upload_instead(struct leg *leg)
+{
+    struct round *r = leg->round;
+    uint64_t now_us = transport_now_us(r->c->opts.transport);
+    bool has_stalled = r->op != NULL && (leg->err == -ECANCELED || leg->err == -ETIMEDOUT);
+    /* A node that has just been downgraded takes MSG_FROM for damage. */
+    bool is_refused = leg->err == -ENOLINK || leg->err == -EINVAL;
+
+    if (r->c->stopped || is_abandoned(r) || !(has_stalled || is_refused))
+        return false;
+    if (has_stalled) {
+        r->c->blocks->deliveries.direct_until_us = now_us + DIRECT_AFTER_STALL_US;
+        op_credit(r->op, leg->pacing.moved_us, now_us);
+    }
+    return leg_retransmit(leg, MSG_FROM) == 0;
+}
+
+/* Operations whose messages queue behind the leg make progress with it. */
+void delivery_moved(struct leg *leg, uint64_t from_us, uint64_t to_us)
+{
+    const struct list *all = &leg->round->c->blocks->deliveries.all;
+    const struct delivery *d = delivery_of(leg);
+
+    for (struct list *at = d->link.next; at != all; at = at->next)
+        if (is_waiting(delivery_at(at)) && same_lane(delivery_at(at), d))
+            op_credit(delivery_at(at)->leg->round->op, from_us, to_us);
+}
+
 bool delivery_continues(struct leg *leg)
 {
     struct delivery *d = delivery_of(leg);
     bool lacking = leg->err == 0 && leg->ans.kind == ANS_NEED_VALUE;
 
+    if (pacing_is_pull(&leg->pacing) && upload_instead(leg))
+        return true;
     if (lacking && d->state == SENT && !is_abandoned(leg->round)) {
         TRANSITION(transitions, d->state, LACKING);
         reschedule(leg->round->c);
         return true;
     }
+    if (pacing_is_pull(&leg->pacing) && leg->err == 0 && is_late(d))
+        delivery_moved(leg, leg->sent_us, transport_now_us(leg->round->c->opts.transport));
     if (lacking)
         leg->err = -ENODATA;
     if (leg->err == -ETIMEDOUT && is_stored(leg->round))

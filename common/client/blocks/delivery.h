@@ -7,6 +7,8 @@
  * the key queue behind it, since each builds on the blocks of those before. So a slow replica gets
  * each block once, and one that was away catches up with a file that never stops changing.
  *
+ * A replica that fails to pull the blocks of a STAGE (MSG_FROM) is sent them.
+ *
  * Small ACCEPTs that queue for a replica merge into the last of them, which then takes one sync,
  * and leaves out the blocks that were replaced meanwhile. In a rapid series of patches, those to a
  * replica beyond the quorum (call.spare) wait up to CALL_SPARE_US for that.
@@ -30,6 +32,7 @@ struct deliveries {
     struct timer timer;
     uint64_t series_until_us;      /* a spare patch before then is part of a series */
     uint64_t unthrottled_until_us; /* see delivery_should_throttle() */
+    uint64_t direct_until_us;      /* a pull has stalled: no STAGE is relayed before then */
     unsigned full_node;            /* gets no background transfers ... */
     uint64_t full_until_us;        /* ... until then */
 };
@@ -59,6 +62,7 @@ void deliveries_stop(struct client *c);
 void delivery_begin(struct leg *leg);
 bool delivery_continues(struct leg *leg);
 bool delivery_is_deferred(const struct leg *leg);
+void delivery_moved(struct leg *leg, uint64_t from_us, uint64_t to_us);
 void delivery_detach(struct round *r);
 void delivery_free(struct round *r);
 

@@ -180,7 +180,7 @@ static void copy_step(struct job *job)
         job_await(job, client_read(job->op.c, &read, on_read, cp));
     } else if (cp->phase == BUILDING) {
         cp->phase = STORING;
-        job_await(job, stage_for_write(&job->op, &cp->overlay, &cp->tree, job_resume, job));
+        job_await(job, stage_for_write(&job->op, &cp->overlay, false, &cp->tree, job_resume, job));
     } else if (job->op.round == NULL) {
         store(cp);
     } else {

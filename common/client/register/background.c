@@ -110,7 +110,7 @@ void background_mend(struct client *c, struct span key, uint64_t size)
     if (m->key.err != 0)
         mending_free(m);
     else
-        t->ops->timer_set(t, &m->delay, now + MEND_DELAY_US + size / STORED_BYTES_PER_US);
+        t->ops->timer_set(t, &m->delay, now + MEND_DELAY_US + flat_allowance_us(size));
 }
 
 /* --- check ------------------------------------------------------------------------------------ */

@@ -43,6 +43,7 @@ struct mend_op {
     struct value value;     /* its bytes, once they were needed */
 
     unsigned n_asks, n_settles;
+    uint64_t asked_us; /* when the round began from which top is known */
     bool unprivileged;
     bool restores; /* top is sent with MSG_RESTORE */
     bool tried_damaged;
@@ -198,6 +199,7 @@ static void mend_settle(struct mend_op *m)
                                .timeout_ms = op_left_ms(&m->op)};
 
     m->n_settles++;
+    m->asked_us = transport_now_us(m->op.c->opts.transport);
     m->sub = client_settle(m->op.c, &args, on_settled, m);
     if (m->sub == NULL)
         mend_finish(m, -ENOMEM);
@@ -228,7 +230,8 @@ static bool is_behind(const struct mend_op *m, unsigned i)
 
 static void mend_brought(struct mend_op *m, const struct round *r)
 {
-    bool expired = m->restores && transport_now_us(r->c->opts.transport) >= r->restore_until_us;
+    bool expired = transport_now_us(r->c->opts.transport) >= r->deadline_us &&
+                   tally_count(&r->tally, VOTE_YES) < r->n;
     unsigned leg = 0;
 
     if (tally_count(&r->tally, VOTE_YES) < r->n)
@@ -250,11 +253,11 @@ static void mend_brought(struct mend_op *m, const struct round *r)
         }
         leg++;
     }
-    m->tried_damaged = true;
+    m->tried_damaged |= !expired;
     op_wake_at(&m->op, UINT64_MAX);
     round_drop(&m->op);
-    if (expired && mend_count(m, HOLDS_REFUSED) > 0 && m->n_asks < ASK_TRIES_MAX)
-        mend_ask(m); /* the blocks are there now, so the next RESTORE is in time */
+    if (expired && m->n_asks < ASK_TRIES_MAX)
+        mend_ask(m); /* the blocks are there now, so the next ACCEPT is in time */
     else
         mend_next(m);
 }
@@ -284,6 +287,7 @@ static void mend_bring(struct mend_op *m)
         mend_finish(m, -ENOMEM);
         return;
     }
+    r->deadline_us = op_message_deadline_us(&m->op, m->asked_us);
     for (unsigned i = 0; i < m->to.n; i++) {
         accept.flags = m->restores && m->holds[i] != HOLDS_DAMAGED ? MSG_RESTORE : 0;
         if (is_behind(m, i))
@@ -299,7 +303,9 @@ static void on_fetched(void *arg, struct read_result *got)
     struct mend_op *m = arg;
 
     m->sub = NULL;
-    if (m->ending == 0 && got->err == 0) {
+    if (m->ending == 0 && got->err == 0 && op_try_has_expired(&m->op, m->asked_us)) {
+        mend_finish(m, err_set(&m->res.why, -EHOSTDOWN, "the value arrived too late to be stored"));
+    } else if (m->ending == 0 && got->err == 0) {
         m->value = got->value;
         got->value = (struct value){0};
         mend_bring(m);
@@ -324,6 +330,8 @@ static void mend_fetch(struct mend_op *m)
     m->sub = read_begin(m->op.c, &args, on_fetched, m);
     if (m->sub == NULL)
         mend_finish(m, -ENOMEM);
+    else
+        m->sub->parent = &m->op;
 }
 
 /* --- ask -------------------------------------------------------------------------------------- */
@@ -426,6 +434,7 @@ static void mend_ask(struct mend_op *m)
     struct round *r = NULL;
 
     m->n_asks++;
+    m->asked_us = transport_now_us(m->op.c->opts.transport);
     m->op.layout = client_layout(m->op.c);
     free(m->holds);
     m->holds = calloc(layout_replicas_max(m->op.layout), sizeof *m->holds);

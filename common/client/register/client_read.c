@@ -33,6 +33,7 @@
  */
 #define READ_ALL_FIRST MEMORY_BLOB_MAX
 #define NO_ROOM_TRIES 3u
+#define LAST_MOMENT_MS 10u /* a try with no more time fails for that, which would hide the cause */
 
 static void read_try(struct read_op *rd);
 static void on_read_answer(struct round *r, struct leg *leg);
@@ -174,8 +175,9 @@ void read_retry(struct read_op *rd)
     bool asking, damaged = false;
 
     if (rd->op.round != NULL) {
-        round_explain(rd->op.round, &rd->res.why);
         err = round_verdict(rd->op.round);
+        if (err != -EHOSTDOWN || rd->res.why.msg[0] == '\0' || op_left_ms(&rd->op) > LAST_MOMENT_MS)
+            round_explain(rd->op.round, &rd->res.why);
         asking = rd->op.round->on_answer == on_read_answer;
         damaged = asking && round_found_damage(rd->op.round);
         if (err == -EHOSTDOWN && asking && rd->peek)
@@ -255,6 +257,8 @@ static void read_fetch(struct read_op *rd, uint64_t offset, uint64_t length,
     rd->sub = read_begin(rd->op.c, &args, on_fetched, rd);
     if (rd->sub == NULL)
         read_finish(rd, -ENOMEM);
+    else
+        rd->sub->parent = &rd->op;
 }
 
 static void on_tree_fetched(void *arg, int err, const struct err *why)
@@ -469,7 +473,7 @@ static bool read_leave_to_writer(struct read_op *rd)
 {
     struct op *op = &rd->op;
     uint64_t now = transport_now_us(op->c->opts.transport), size = rd->res.rec.rec.size;
-    uint64_t most = size / STORED_BYTES_PER_US;
+    uint64_t most = flat_allowance_us(size);
 
     if (size <= MEMORY_BLOB_MAX)
         return false;

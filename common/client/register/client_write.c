@@ -243,7 +243,7 @@ void write_pause(struct write_op *w, uint64_t us)
 
 /*
  * True if replicas may still be receiving a large value: to give the try up would waste that. Those
- * that are down, or slower than large values are planned for, do not count.
+ * that are down, or have stalled, do not count.
  */
 static bool is_arriving(const struct write_op *w)
 {

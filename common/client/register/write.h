@@ -80,6 +80,7 @@ struct write_setbacks {
     uint64_t wasted_us;  /* by attempts that lost after their PREPARE ... */
     uint64_t longest_us; /* ... and by the longest of them */
     enum damage_policy damage;
+    bool must_stage;  /* an ACCEPT with blocks has missed its deadline */
     unsigned n_lost;  /* attempts that needed bytes which are gone ... */
     uint64_t lost_on; /* ... and record_value_id() of cur in the last one */
     uint64_t avoid;   /* id of a write whose holders the next PREPARE does without; or 0 */
@@ -207,6 +208,8 @@ void write_value(struct write_op *w);
 int write_value_attach(struct write_op *w, struct round *r);
 /* Tries again or ends the write: no replica has bytes that it needs. err: -ESTALE or -EBADMSG. */
 void write_value_lost(struct write_op *w, int err);
+/* Tries again, and this time stages the blocks that travelled with the ACCEPT. */
+void write_value_restage(struct write_op *w);
 int write_value_pinned(struct write_op *w); /* sets res.pinned; 0 or -ENOMEM */
 void write_value_fini(struct write_op *w);
 

@@ -140,6 +140,14 @@ static void settle_over_quota(struct write_op *w)
     write_pause(w, 0);
 }
 
+static bool has_timed_out_with_blocks(const struct round *r)
+{
+    for (unsigned i = 0; r->blocks.len > 0 && i < r->n; i++)
+        if (r->legs[i].ended && r->legs[i].err == -ETIMEDOUT)
+            return true;
+    return false;
+}
+
 void write_accept_lost(struct write_op *w)
 {
     /*
@@ -152,6 +160,8 @@ void write_accept_lost(struct write_op *w)
         write_fetch(w, w->at.ballot);
     else if (delivery_lost_blocks(w->op.round) < 0)
         write_value_lost(w, delivery_lost_blocks(w->op.round));
+    else if (has_timed_out_with_blocks(w->op.round))
+        write_value_restage(w);
     else
         write_retry(w);
 }
@@ -249,10 +259,7 @@ void write_accept(struct write_op *w)
     r->adds_usage = adds_usage(w);
     r->late_version = w->at.ballot;
     r->on_late = write_note_refusal;
-    r->deadline_us = op_message_deadline_us(op, w->at.began_us);
-    if (w->at.began_us >
-        w->at.prepared_us) /* dropping tombstones counts on a timeout from the PREPARE */
-        r->deadline_us -= w->at.began_us - w->at.prepared_us;
+    r->deadline_us = op_message_deadline_us(op, w->at.prepared_us);
     for (unsigned i = 0; i < w->to.n; i++) {
         w->reports[i].state = REPORT_FAILED;
         w->reports[i].err = -EHOSTDOWN; /* until it is pending, or responds */

@@ -247,4 +247,6 @@ void write_fetch(struct write_op *w, struct ballot pin)
     w->sub = read_begin(w->op.c, &args, on_fetched, w);
     if (w->sub == NULL)
         write_finish(w, -ENOMEM);
+    else
+        w->sub->parent = &w->op;
 }

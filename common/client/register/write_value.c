@@ -57,6 +57,13 @@ void write_value_lost(struct write_op *w, int err)
                                 err == -ESTALE ? "has expired" : "is damaged on every replica"));
 }
 
+void write_value_restage(struct write_op *w)
+{
+    new_value_discard(&w->next);
+    w->setbacks.must_stage = true;
+    write_retry(w);
+}
+
 static void accept_draft(struct write_op *w)
 {
     const struct draft *d = &w->at.draft;
@@ -86,6 +93,18 @@ static void accept_new_value(struct write_op *w)
     accept_draft(w);
 }
 
+/* After a long build, a new PREPARE gives the ACCEPT its whole time. It reuses the value. */
+static void accept_built_value(struct write_op *w)
+{
+    uint64_t spent_us = transport_now_us(w->op.c->opts.transport) - w->at.prepared_us;
+
+    w->next.complete = true;
+    if (spent_us > w->op.timeout_us / 2 && w->n_builds == 1)
+        write_pause(w, 0);
+    else
+        accept_new_value(w);
+}
+
 static void on_built(void *arg, int err, const struct err *why)
 {
     struct write_op *w = arg;
@@ -96,7 +115,7 @@ static void on_built(void *arg, int err, const struct err *why)
     if (w->ending != 0)
         write_finish(w, w->ending);
     else if (err == 0)
-        accept_new_value(w);
+        accept_built_value(w);
     else if (err == -ESTALE || err == -EBADMSG)
         write_value_lost(w, err);
     else
@@ -165,7 +184,8 @@ static int build_new_value(struct write_op *w)
     else if (v->format1)
         w->sub = format1_expand(&w->op, &flat, on_built, w);
     else
-        w->sub = stage_for_write(&w->op, &v->reduced, &v->tree, on_built, w);
+        w->sub =
+            stage_for_write(&w->op, &v->reduced, w->setbacks.must_stage, &v->tree, on_built, w);
     return w->sub != NULL ? 0 : -ENOMEM;
 }
 

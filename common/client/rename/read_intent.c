@@ -6,9 +6,11 @@
 #include "common/client/rename/intent.h"
 #include "common/client/round/delegate.h"
 
-/* A rename that stays pending for this long, plus the time to copy its value, is rolled back. */
+/*
+ * A rename that stays pending for this long is rolled back. If it was only slow, it tries again,
+ * and finds the blocks that it has copied.
+ */
 #define ABANDONED_US 2000000u
-#define COPY_BYTES_PER_US 8u
 #define HOPS_MAX 256u
 
 void read_again(struct read_op *rd)
@@ -99,7 +101,7 @@ bool read_resolve_intent(struct read_op *rd)
         ask_target(rd, intent.to);
         return false;
     }
-    if (moved || age_us > ABANDONED_US + rd->res.rec.rec.size / COPY_BYTES_PER_US)
+    if (moved || age_us > ABANDONED_US + flat_allowance_us(record_flat_size(&rd->res.rec.rec)))
         intent_clear_soon(rd->op.c, intent, CLEARS_IF_IDLE);
     rd->res.followed &= moved; /* the feed reports the commit under the other key */
     if (record_resolve(&rd->res.rec, moved) == 0)

@@ -9,6 +9,8 @@
 #define LATENCY_SHARE 8u /* a new sample weighs 1/8 */
 #define HEDGE_FACTOR 4u
 #define SLOW_FACTOR 8u
+/* A full link drops packets: time for the pause between probes, and two retransmissions. */
+#define FULL_LINK_GRACE_US 1500000u
 
 struct row {
     struct health_info info;
@@ -20,6 +22,7 @@ struct table {
     const struct layout *layout; /* the one that rows is indexed by */
     struct row *rows;
     struct row spare; /* stands in for a number that has no row */
+    uint64_t link_used_us; /* the last progress of a transfer with any remote node */
 };
 
 struct health {
@@ -27,6 +30,7 @@ struct health {
     struct table *table;        /* a pointer, so that a const health can be read */
     struct cluster_time *time;
     struct roster_cache *rosters;
+    struct scheduler *scheduler;
     health_changed_fn *changed; /* set before h is shared */
     void *changed_arg;
     _Atomic uint64_t n_quorum_failures;
@@ -78,9 +82,11 @@ int health_new(struct membership *membership, struct health **out)
     struct table *t = calloc(1, sizeof(*t));
     struct cluster_time *time = cluster_time_new();
     struct roster_cache *rosters = roster_cache_new();
+    struct scheduler *scheduler = scheduler_new();
 
-    if (h == NULL || t == NULL || time == NULL || rosters == NULL ||
+    if (h == NULL || t == NULL || time == NULL || rosters == NULL || scheduler == NULL ||
         table_follow(t, membership_layout(membership)) < 0) {
+        scheduler_free(scheduler);
         roster_cache_free(rosters);
         cluster_time_free(time);
         free(t);
@@ -92,6 +98,7 @@ int health_new(struct membership *membership, struct health **out)
     h->table = t;
     h->time = time;
     h->rosters = rosters;
+    h->scheduler = scheduler;
     *out = h;
     return 0;
 }
@@ -105,6 +112,7 @@ void health_free(struct health *h)
     free(h->table);
     cluster_time_free(h->time);
     roster_cache_free(h->rosters);
+    scheduler_free(h->scheduler);
     free(h);
 }
 
@@ -126,6 +134,11 @@ struct cluster_time *health_time(const struct health *h)
 struct roster_cache *health_rosters(const struct health *h)
 {
     return h->rosters;
+}
+
+struct scheduler *health_scheduler(const struct health *h)
+{
+    return h->scheduler;
 }
 
 void health_watch(struct health *h, health_changed_fn *changed, void *arg)
@@ -187,13 +200,22 @@ static uint64_t slow_after_us(const struct health_info *n)
     return wait < HEALTH_SLOW_MIN_US ? HEALTH_SLOW_MIN_US : wait;
 }
 
+/* One call that hangs does not make the node dead, if it answers others. */
+static bool has_answered_lately(const struct table *t, const struct health_info *n, uint64_t now_us)
+{
+    uint64_t wait = slow_after_us(n);
+
+    if (t->link_used_us != 0 && now_us < t->link_used_us + wait)
+        wait += FULL_LINK_GRACE_US;
+    return n->seen_us != 0 && now_us < n->seen_us + wait;
+}
+
 static void went_down(struct health *h, unsigned node, uint64_t now_us, int err)
 {
     struct health_info *n = &lock_row(h, node)->info;
     bool changed = false;
 
-    /* One call that hangs does not make the node dead, if it answers others. */
-    if (err == -ETIMEDOUT && n->seen_us != 0 && now_us < n->seen_us + slow_after_us(n))
+    if (err == -ETIMEDOUT && has_answered_lately(h->table, n, now_us))
         goto out;
     changed = set_locked(n, false, n->ailing, now_us);
     n->last_err = err;
@@ -211,6 +233,22 @@ out:
 void health_failed(struct health *h, unsigned node, uint64_t now_us, int err)
 {
     went_down(h, node, now_us, err);
+}
+
+void health_note_progress(struct health *h, unsigned node, uint64_t now_us)
+{
+    struct health_info *n = &lock_row(h, node)->info;
+
+    n->moved_us = now_us;
+    if (n->is_remote)
+        h->table->link_used_us = now_us;
+    unlock(h);
+}
+
+void health_note_remote(struct health *h, unsigned node, bool is_remote)
+{
+    lock_row(h, node)->info.is_remote = is_remote;
+    unlock(h);
 }
 
 void health_slow(struct health *h, unsigned node, uint64_t now_us)
@@ -246,6 +284,7 @@ void health_note_room(struct health *h, unsigned node, uint64_t now_us, const st
         n->disk_room = n->reports_room ? kib << 10 : a->disk_free;
         n->disk_room_us = now_us;
         n->bounds_walks = answer_find_known(a, KNOWN_BOUNDED_WALKS, &(uint64_t){0});
+        n->pulls = answer_find_known(a, KNOWN_PULLS, &(uint64_t){0});
     } else {
         n->disk_room = n->disk_room > n_sent ? n->disk_room - n_sent : 0;
     }

@@ -12,6 +12,7 @@
 #include "common/base/buf.h"
 #include "common/client/round/cluster_time.h"
 #include "common/client/round/roster.h"
+#include "common/client/round/scheduler.h"
 #include "common/proto/message.h"
 #include "common/ring/membership.h"
 
@@ -49,6 +50,9 @@ struct health_info {
     bool bounds_walks;     /* it supports MSG_BOUNDED_WALK */
     bool reports_room;     /* by KNOWN_DISK_ROOM, so it supports MSG_RECLAIM and MSG_FIRST */
     bool flushes_feed;     /* it sends KNOWN_FEED, so it supports MSG_FLUSH_FEED */
+    bool pulls;            /* it supports MSG_FROM */
+    bool is_remote;        /* it is known to be on another machine */
+    uint64_t moved_us;     /* monotonic: the last progress of a transfer to or from it */
 };
 
 /*
@@ -59,8 +63,9 @@ int health_new(struct membership *membership, struct health **out);
 void health_free(struct health *h);
 struct membership *health_membership(const struct health *h);
 const struct layout *health_layout(const struct health *h); /* the newest */
-struct cluster_time *health_time(const struct health *h);   /* borrowed, as is the next */
+struct cluster_time *health_time(const struct health *h);   /* borrowed, as are the next two */
 struct roster_cache *health_rosters(const struct health *h);
+struct scheduler *health_scheduler(const struct health *h);
 
 /* What a node says about itself, as text. */
 struct health_about {
@@ -93,6 +98,9 @@ void health_answered(struct health *h, unsigned node, uint64_t now_us, uint64_t 
  * answers. A timeout is ignored while the node answers other calls: see health_slow_us().
  */
 void health_failed(struct health *h, unsigned node, uint64_t now_us, int err);
+/* Notes that a transfer is moving. Its link may be full, which excuses a late answer. */
+void health_note_progress(struct health *h, unsigned node, uint64_t now_us);
+void health_note_remote(struct health *h, unsigned node, bool is_remote);
 /* Notes that a call has waited for health_slow_us(): the same as a timeout. */
 void health_slow(struct health *h, unsigned node, uint64_t now_us);
 /* Notes an answer that it cannot serve: it is recovering (503), or its disk fails (500). */

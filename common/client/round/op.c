@@ -17,7 +17,6 @@
 /* In a large cluster a node may not be asked for longer than this, which is no silence. */
 #define UNHEARD_MAX_US 2000000u
 #define CHECK_EVERY_US 250000u
-#define BYTES_PER_SECOND_PLANNED (10u << 20)
 
 const struct client_opts *client_options(const struct client *c)
 {
@@ -223,11 +222,6 @@ static uint64_t patience_us(const struct op *op, uint64_t now)
     return op->limit_us > silent + PATIENCE_MIN_US ? op->limit_us - silent : PATIENCE_MIN_US;
 }
 
-static uint64_t transfer_us(uint64_t size)
-{
-    return size * 1000000u / BYTES_PER_SECOND_PLANNED;
-}
-
 int op_init(struct op *op, struct client *c, struct span key, enum op_scope scope,
             uint32_t timeout_ms, uint64_t size)
 {
@@ -240,7 +234,8 @@ int op_init(struct op *op, struct client *c, struct span key, enum op_scope scop
     op->limit_us = op->timeout_us = timeout_us;
     if (c->opts.hard_ms != 0)
         op->timeout_us = min_u64(timeout_us, 1000ull * c->opts.timeout_ms);
-    op->transfer_us = transfer_us(size);
+    op->began_us = now;
+    op->allowance_us = flat_allowance_us(size);
     op->wake_us = UINT64_MAX;
     op->timer.fire = on_op_timer;
     buf_add_span(&op->key, key);
@@ -248,7 +243,7 @@ int op_init(struct op *op, struct client *c, struct span key, enum op_scope scop
         return -ENOMEM;
     timeout_us = patience_us(op, now);
     op->check_us = size > 0 ? now + timeout_us : UINT64_MAX;
-    op->deadline_us = now + timeout_us + op->transfer_us;
+    op->deadline_us = now + timeout_us + op->allowance_us;
     c->n_ops++;
     op_rearm(op);
     return 0;
@@ -310,44 +305,52 @@ uint32_t op_left_ms(const struct op *op)
     return op->deadline_us > now ? (uint32_t)((op->deadline_us - now) / 1000 + 1) : 1;
 }
 
-void op_add_bytes(struct op *op, uint64_t size)
+/* Beyond its first deadline, an op goes on only while what it needs is reachable. */
+static void extend(struct op *op, uint64_t by_us)
 {
-    if (size == 0)
+    if (by_us == 0 || op->deadline_us == UINT64_MAX)
         return;
-    if (op->check_us == UINT64_MAX)
-        op->check_us = op->deadline_us;
-    op->deadline_us += transfer_us(size);
-    op->transfer_us += transfer_us(size);
+    op->check_us = min_u64(op->check_us, op->deadline_us);
+    op->deadline_us += by_us;
     op_rearm(op);
 }
 
-static void restart_timeouts(struct op *op, uint64_t size)
+void op_add_bytes(struct op *op, uint64_t size)
+{
+    op->allowance_us += flat_allowance_us(size);
+    extend(op, flat_allowance_us(size));
+}
+
+void op_credit(struct op *op, uint64_t from_us, uint64_t to_us)
+{
+    for (; op != NULL; op = op->parent) {
+        uint64_t since_us = max_u64(from_us, max_u64(op->began_us, op->credited_us));
+
+        if (op->firm_deadline || since_us >= to_us)
+            continue;
+        op->credited_us = to_us;
+        extend(op, to_us - since_us);
+    }
+}
+
+void op_renew(struct op *op)
 {
     uint64_t now = transport_now_us(op->c->opts.transport);
 
     for (; op != NULL; op = op->parent) {
-        uint64_t check_us = now + patience_us(op, now);
-        uint64_t deadline_us = check_us + transfer_us(size);
+        uint64_t deadline_us = now + patience_us(op, now);
 
-        op->transfer_us = max_u64(op->transfer_us, transfer_us(size));
         if (op->firm_deadline || deadline_us <= op->deadline_us)
             continue;
-        op->deadline_us = deadline_us;
-        if (check_us < op->check_us)
-            op->check_us = check_us;
-        op_rearm(op);
+        op->credited_us = now;
+        extend(op, deadline_us - op->deadline_us);
     }
 }
 
 void op_progress(struct op *op, uint64_t size)
 {
     if (size >= CHUNK_SIZE / 2)
-        restart_timeouts(op, size);
-}
-
-void op_renew(struct op *op)
-{
-    restart_timeouts(op, 0);
+        op_renew(op);
 }
 
 uint32_t op_timeout_ms(const struct op *op)
@@ -357,15 +360,12 @@ uint32_t op_timeout_ms(const struct op *op)
 
 uint64_t op_message_deadline_us(const struct op *op, uint64_t since_us)
 {
-    if (!op_is_hard(op))
-        return op->deadline_us;
-    return min_u64(op->deadline_us, since_us + op->timeout_us + op->transfer_us);
+    return min_u64(op->deadline_us, since_us + op->timeout_us + op->allowance_us);
 }
 
 bool op_try_has_expired(const struct op *op, uint64_t since_us)
 {
-    return op_is_hard(op) &&
-           transport_now_us(op->c->opts.transport) >= op_message_deadline_us(op, since_us);
+    return transport_now_us(op->c->opts.transport) >= op_message_deadline_us(op, since_us);
 }
 
 void op_fail_soon(struct op *op, int err)

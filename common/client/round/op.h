@@ -19,19 +19,22 @@
 
 #include "common/base/list.h"
 #include "common/client/round/core.h"
+#include "common/client/round/pacing.h"
 #include "common/client/round/placement.h"
 #include "common/proto/quorum.h"
 
 struct leg;
 struct round;
 
-/* What rounds need of blocks/, and their only way up. The first five are for a shipment. */
+/* What rounds need of blocks/, and their only way up. The first six are for a shipment. */
 struct round_hooks {
     void (*delivery_begin)(struct leg *leg); /* transmits the leg, now or later */
     /* Called with each outcome of a call. True: the leg goes on. */
     bool (*delivery_continues)(struct leg *leg);
     /* True if the leg has begun and not ended, but its call is not under way. */
     bool (*delivery_is_deferred)(const struct leg *leg);
+    /* Called when a leg that no op waits for has made progress during this time. */
+    void (*delivery_moved)(struct leg *leg, uint64_t from_us, uint64_t to_us);
     /* Called when the round's op stops listening. May end legs, without any callback. */
     void (*delivery_detach)(struct round *r);
     void (*delivery_free)(struct round *r);
@@ -49,6 +52,7 @@ struct client {
     bool at_once;             /* see op_end_now() */
     struct list waiting;      /* legs under way, sorted by when each counts as slow */
     struct timer slow_timer;
+    struct pacer pacer;
     bool stopped;           /* no work begins in the background any more */
     struct list background; /* jobs that nobody waits for (job.h) */
     const struct round_hooks *hooks;
@@ -79,18 +83,19 @@ struct op {
     struct client *c;
     struct buf key;
     const struct layout *layout; /* of the present try */
-    uint64_t deadline_us;
+    uint64_t began_us, deadline_us;
+    uint64_t credited_us; /* the end of the last period of op_credit() */
     /*
-     * Large values extend the deadline beyond the timeout. From check_us on, the op checks now and
+     * Transfers extend the deadline beyond the timeout. From check_us on, the op checks now and
      * then whether what it needs is still reachable; UINT64_MAX: the deadline was not extended.
      */
     uint64_t check_us;
     uint64_t limit_us;    /* how long what it needs may be out of reach */
     uint64_t timeout_us;  /* of one try; less than limit_us only if the op is hard (core.h) */
-    uint64_t transfer_us; /* what a try of a hard op gets on top of that, for its bytes */
+    uint64_t allowance_us; /* what a try gets on top of that, for a flat value */
     enum op_scope scope;
-    struct op *parent;  /* the op that waits for this one, for op_progress(); or NULL */
-    bool firm_deadline; /* op_progress() leaves it alone */
+    struct op *parent;  /* the op that waits for this one, and shares its progress; or NULL */
+    bool firm_deadline; /* no progress extends it */
     bool exempt;        /* as in write_args; its child jobs are too */
     bool uses_reserve;  /* its writes, and those of its descendants, have MSG_EXEMPT */
     uint64_t n_sent;    /* bytes of values and blocks, including those of its descendants */
@@ -107,8 +112,8 @@ struct op {
 };
 
 /*
- * Initialises the common part, and copies key. timeout_ms 0: the client's own; size: bytes that
- * will travel, which extend the deadline. Returns 0 or -ENOMEM.
+ * Initialises the common part, and copies key. timeout_ms 0: the client's own; size: bytes of
+ * a flat value, which extend the deadline. Returns 0 or -ENOMEM.
  */
 int op_init(struct op *op, struct client *c, struct span key, enum op_scope scope,
             uint32_t timeout_ms, uint64_t size);
@@ -128,7 +133,7 @@ uint32_t op_left_ms(const struct op *op);
 void op_end_now(struct op *op); /* NULL is allowed */
 /* Ends the op with err, from the loop. */
 void op_fail_soon(struct op *op, int err);
-/* Extends the deadline: more bytes are to travel than the op began with. */
+/* Extends the deadline: more bytes of a flat value are to travel than the op began with. */
 void op_add_bytes(struct op *op, uint64_t size);
 /*
  * Notes that one of possibly many steps begins, which moves `size` bytes. If it is a large one, the
@@ -137,17 +142,18 @@ void op_add_bytes(struct op *op, uint64_t size);
 void op_progress(struct op *op, uint64_t size);
 /* Restarts the timeouts of the op and its ancestors, after a step that will not be repeated. */
 void op_renew(struct op *op);
+/*
+ * Does not count a period of progress against the op and its ancestors. Unlike op_renew(), it keeps
+ * counting the pauses between tries, so a transfer that is always refused ends. NULL is allowed.
+ */
+void op_credit(struct op *op, uint64_t from_us, uint64_t to_us);
 uint32_t op_timeout_ms(const struct op *op); /* its limit, for an operation that it starts */
-static inline bool op_is_hard(const struct op *op)
-{
-    return op->timeout_us < op->limit_us;
-}
 /*
  * Returns the deadline of messages that rest on what the op has learned since since_us. Dropping
  * tombstones and revoking locks both rely on no ACCEPT arriving later than that.
  */
 uint64_t op_message_deadline_us(const struct op *op, uint64_t since_us);
-/* True if a hard op has outlasted that deadline, and must begin a new try before any ACCEPT. */
+/* True if the op has outlasted that deadline, and must begin a new try before any ACCEPT. */
 bool op_try_has_expired(const struct op *op, uint64_t since_us);
 /* Returns a pause before the next try, after `tries` earlier ones: random, growing, bounded. */
 uint64_t op_backoff_us(struct op *op, unsigned tries);
@@ -183,6 +189,7 @@ struct leg {
     struct value value; /* verified bytes that followed the head; borrows from body or chunk */
     struct value chunk; /* of a tree, unpacked from its blocks */
     uint64_t n_bytes;   /* expected to travel, either way */
+    struct leg_pacing pacing;
     /* when the last bytes of its answer arrived; 0: none did, or the transport does not tell */
     uint64_t came_us;
     /* of a large value on its way: how many bytes are verified, and the length at which to go on */
@@ -201,8 +208,8 @@ struct round {
     uint64_t late_size;
     struct buf key;
     const struct layout *layout;
-    uint64_t deadline_us;
-    uint64_t restore_until_us; /* a later ACCEPT loses MSG_RESTORE, or it could undo a DROP */
+    uint64_t deadline_us; /* progress raises it, except that of an ACCEPT */
+    uint64_t timeout_us, op_began_us; /* of its op */
     unsigned in_flight;
     struct tally tally; /* of the first n_votes legs */
     unsigned n_votes, n;
@@ -244,15 +251,19 @@ const struct leg *round_newest(const struct round *r);
 void round_send(struct round *r, unsigned i, struct message *m);
 /* For delivery.c: starts the call; the same with fresh deadlines (0, -ENOMEM); ends the leg. */
 void leg_transmit(struct leg *leg);
-int leg_retransmit(struct leg *leg);
+int leg_retransmit(struct leg *leg, uint32_t without_flags);
 void leg_fail(struct leg *leg, int err);
+/* For pacing.c: sends a call that has waited; ends it unsent; notes its progress. */
+void leg_admit(struct leg *leg);
+void leg_withdraw(struct leg *leg, int err);
+void leg_postpone_slow(struct leg *leg, uint64_t moved_us);
 /* Counts leg i as a yes without asking it: it said so in an earlier round, in that incarnation. */
 void round_agreed(struct round *r, unsigned i, uint64_t incarnation);
 /* Returns when to ask another node as well, going by the usual latencies of those already asked. */
 uint64_t round_hedge_us(const struct round *r);
 /*
- * True if all answers under way are arriving right now, and none is slower than large ones are
- * planned for. Asking another node for the same would only take bandwidth from them.
+ * True if all answers under way may be large, and none has stalled. Asking another node for the
+ * same would only take bandwidth from them.
  */
 bool round_is_coming(const struct round *r);
 /* Wakes the round's op at that time, if another leg is left to ask. */
@@ -303,9 +314,12 @@ bool round_found_damage(const struct round *r);
 bool round_verdict_awaited(const struct round *r);
 
 /*
- * Bytes of a large value that a replica stores in a microsecond. A replica that lacks a version
- * which others have may be just about to finish storing it.
+ * Returns by how much a flat value extends the deadline of its ACCEPT. It cannot be staged, and the
+ * deadline must not depend on progress, so this is a limit of the protocol: a second per 10 MiB.
  */
-#define STORED_BYTES_PER_US 50u
+static inline uint64_t flat_allowance_us(uint64_t size)
+{
+    return size * 1000000u / (10u << 20);
+}
 
 #endif

@@ -102,6 +102,20 @@ void lineup_take_turn(struct lineup *u, const struct layout *l, struct span key,
         move_forward(u, i, 0);
 }
 
+void lineup_remove(struct lineup *u, unsigned node)
+{
+    unsigned i = 0;
+
+    while (i < u->n && u->nodes[i] != node)
+        i++;
+    if (i == u->n)
+        return;
+    u->n--;
+    u->n_replicas -= i < u->n_replicas;
+    u->n_fit -= i < u->n_fit;
+    memmove(u->nodes + i, u->nodes + i + 1, (u->n - i) * sizeof(node));
+}
+
 void lineup_add_others(struct lineup *u, const struct layout *l,
                        bool (*test)(const struct layout *l, unsigned node))
 {

@@ -43,6 +43,7 @@ int lineup_replicas(struct lineup *u, const struct layout *l, struct span key,
 void lineup_prefer(struct lineup *u, const struct layout *l, struct span key, const char *id);
 /* The same for the replica whose turn it is; successive turns go round the fit ones. */
 void lineup_take_turn(struct lineup *u, const struct layout *l, struct span key, uint64_t turn);
+void lineup_remove(struct lineup *u, unsigned node); /* if it is there */
 /* Appends the other nodes that pass the test. */
 void lineup_add_others(struct lineup *u, const struct layout *l,
                        bool (*test)(const struct layout *l, unsigned node));

@@ -10,16 +10,15 @@
 #include <string.h>
 
 #include "common/base/minmax.h"
+#include "common/client/round/bandwidth.h"
 #include "common/io/spool.h"
 #include "common/proto/status.h"
 #include "common/ring/membership.h"
 
 /* A call that carries this much says nothing about a node's usual latency. */
 #define LARGE_CALL (64u << 10)
-/* The slowest network that large values are planned for, in bytes per microsecond. */
-#define SLOWEST_BYTES_PER_US 8u
-/* What a value of unknown size is planned as, if all of it is wanted. */
-#define READ_ALL_PLANNED (64u << 20)
+/* Nodes drop what is late. Blocks are immutable, so a late STAGE is harmless. */
+#define STAGE_BUDGET_MS 3600000u
 
 /* Connecting, and a HELLO, have a second: hardly more than this. */
 #define SHORT_CALL_US 900000u
@@ -59,8 +58,9 @@ struct round *round_new(struct op *op, struct span key, const unsigned *nodes, u
     r->op = op;
     r->on_answer = on_answer;
     r->layout = op->layout;
-    r->deadline_us = r->restore_until_us =
-        op_message_deadline_us(op, transport_now_us(op->c->opts.transport));
+    r->deadline_us = op_message_deadline_us(op, transport_now_us(op->c->opts.transport));
+    r->timeout_us = op->timeout_us;
+    r->op_began_us = op->began_us;
     r->n = n;
     r->n_votes = n_votes;
     for (unsigned i = 0; i < n; i++) {
@@ -180,7 +180,8 @@ static void on_slow(struct timer *timer)
         if (leg->slow_us > now) {
             slow_watch(leg);
         } else {
-            health_slow(c->opts.health, leg->node, now);
+            if (!pacing_is_pull(&leg->pacing)) /* its source may be to blame */
+                health_slow(c->opts.health, leg->node, now);
             (void)round_abandon_if_outdated(leg->round); /* the node may be gone for good */
         }
     }
@@ -201,6 +202,25 @@ static void slow_watch(struct leg *leg)
         slow_rearm(c);
 }
 
+static void slow_unwatch(struct leg *leg)
+{
+    struct client *c = leg->round->c;
+    bool was_first = c->waiting.next == &leg->waiting;
+
+    list_remove(&leg->waiting);
+    if (was_first)
+        slow_rearm(c);
+}
+
+void leg_postpone_slow(struct leg *leg, uint64_t moved_us)
+{
+    slow_unwatch(leg);
+    leg->slow_us =
+        moved_us + health_slow_us(leg->round->c->opts.health, leg->node) + leg->pacing.grace_us;
+    if (leg->pacing.state != PACING_WAITING)
+        slow_watch(leg);
+}
+
 /* --- sending and receiving -------------------------------------------------------------------- */
 
 /* Where every node holds every key, a response about one key names them all as well. */
@@ -218,33 +238,42 @@ static void name_roster(struct leg *leg, struct message *m)
     m->roster = roster_digest(leg->roster);
 }
 
+/* Blocks rest on no earlier round, so their time begins when they are sent. */
+static uint64_t leg_deadline_us(const struct leg *leg, uint64_t now)
+{
+    const struct round *r = leg->round;
+
+    if (leg->asked == MSG_STAGE || leg->asked == MSG_FETCH)
+        return now + r->timeout_us;
+    return max_u64(r->deadline_us, now + 1);
+}
+
+static uint32_t budget_ms(const struct leg *leg, uint64_t now)
+{
+    if (leg->asked == MSG_STAGE)
+        return STAGE_BUDGET_MS;
+    return (uint32_t)min_u64((leg_deadline_us(leg, now) - now + 999) / 1000, UINT32_MAX);
+}
+
 /* Completes m for the leg's node, as of now, and makes it the leg's head. 0, -ENOMEM, -EFBIG. */
 static int leg_encode(struct leg *leg, struct message *m)
 {
     struct round *r = leg->round;
     struct client *c = r->c;
     uint64_t now = transport_now_us(c->opts.transport);
-    uint64_t deadline_us = r->deadline_us, left_ms;
     struct buf head = {0}; /* m may borrow from the old one */
 
-    if (m->kind == MSG_ACCEPT && (m->flags & MSG_RESTORE)) {
-        if (now >= r->restore_until_us)
-            m->flags &= ~(uint32_t)MSG_RESTORE;
-        else if (r->restore_until_us < deadline_us)
-            deadline_us = r->restore_until_us;
-    }
-    left_ms = deadline_us > now ? (deadline_us - now + 999) / 1000 : 1;
     /* probes notice that a node was updated */
     m->frame = m->kind == MSG_HELLO ? FRAME_3 : health_get(c->opts.health, leg->node).frame;
     m->format = (uint8_t)max_u64(m->format, health_format(c->opts.health));
     m->cluster = health_cluster(c->opts.health);
     m->ring = ring_fingerprint(r->layout->ring);
     m->epoch = r->layout->epoch;
-    m->budget_ms = left_ms > UINT32_MAX ? UINT32_MAX : (uint32_t)left_ms;
-    m->deadline_ms = health_node_deadline_ms(c->opts.health, leg->node, now, left_ms);
+    m->budget_ms = budget_ms(leg, now);
+    m->deadline_ms = health_node_deadline_ms(c->opts.health, leg->node, now, m->budget_ms);
     m->key = buf_span(&r->key);
     if (m->kind == MSG_STAGE || m->kind == MSG_ACCEPT) {
-        m->length = r->body.len + leg->blocks->len;
+        m->length = m->flags & MSG_FROM ? 0 : r->body.len + leg->blocks->len;
         for (const struct op *op = r->op; op != NULL; op = op->parent)
             m->flags |= op->uses_reserve ? MSG_EXEMPT : 0;
     }
@@ -257,44 +286,83 @@ static int leg_encode(struct leg *leg, struct message *m)
     return head.err;
 }
 
+/* Returns how many bytes the leg asks its node to store. */
+static uint64_t leg_stored_len(const struct leg *leg)
+{
+    return leg->asked == MSG_STAGE || leg->asked == MSG_ACCEPT ? leg->n_bytes : 0;
+}
+
+static void leg_dispatch(struct leg *leg)
+{
+    struct transport *t = leg->round->c->opts.transport;
+
+    leg->call.head = buf_span(&leg->head);
+    t->ops->send(t, &leg->call);
+}
+
+/* Sends the leg's call, or leaves it to wait for the scheduler. */
+static void leg_submit(struct leg *leg, uint64_t now)
+{
+    bool is_admitted = pacing_begin(leg);
+
+    leg->sent_us = now;
+    leg->call.begun_us = 0;
+    leg_postpone_slow(leg, now);
+    if (is_admitted)
+        leg_dispatch(leg);
+}
+
 void leg_transmit(struct leg *leg)
 {
     struct round *r = leg->round;
     struct client *c = r->c;
     uint64_t now = transport_now_us(c->opts.transport);
 
-    leg->sent_us = now;
-    leg->slow_us =
-        now + health_slow_us(c->opts.health, leg->node) + leg->n_bytes / SLOWEST_BYTES_PER_US;
     leg->call.node = leg->node;
-    leg->call.head = buf_span(&leg->head);
     leg->call.body = r->body;
-    leg->call.blocks = *leg->blocks;
-    leg->call.bulk = leg->n_bytes > CHUNK_SIZE;
-    leg->call.deadline_us = r->deadline_us > now ? r->deadline_us : now + 1;
+    leg->call.blocks = pacing_is_pull(&leg->pacing) ? (struct rope){0} : *leg->blocks;
+    leg->call.bulk = leg->n_bytes > CHUNK_SIZE || (leg->pacing.mode == PACING_SCHEDULED &&
+                                                   leg->n_bytes >= SCHEDULER_WINDOW_MIN);
+    leg->call.deadline_us = leg_deadline_us(leg, now);
     /* A name may lead to the right node by now, but only a new connection looks it up. */
     leg->call.fresh_us = health_get(c->opts.health, leg->node).strange_us;
     leg->call.done = leg_done;
     leg->call.arrived = leg_arrived;
     for (struct op *op = r->op; op != NULL; op = op->parent)
-        op->n_sent += r->body.len + r->blocks.len;
+        op->n_sent += leg_stored_len(leg);
     if (leg->asked != MSG_HELLO)
         health_sent(c->opts.health, leg->node);
-    slow_watch(leg);
-    c->opts.transport->ops->send(c->opts.transport, &leg->call);
+    leg_submit(leg, now);
 }
 
-int leg_retransmit(struct leg *leg)
+int leg_retransmit(struct leg *leg, uint32_t without_flags)
 {
     struct message m;
     size_t head_len;
     int err = message_decode(buf_span(&leg->head), &m, &head_len);
 
-    if (err == 0)
-        err = leg_encode(leg, &m);
+    if (err < 0)
+        return err;
+    m.flags &= ~without_flags;
+    pacing_plan(leg, &m);
+    err = leg_encode(leg, &m);
     if (err == 0)
         leg_transmit(leg);
     return err;
+}
+
+void leg_admit(struct leg *leg)
+{
+    struct message m;
+    size_t head_len;
+
+    if (message_decode(buf_span(&leg->head), &m, &head_len) < 0 || leg_encode(leg, &m) < 0) {
+        leg_withdraw(leg, -ENOMEM);
+        return;
+    }
+    leg->sent_us = transport_now_us(leg->round->c->opts.transport);
+    leg_postpone_slow(leg, leg->sent_us);
+    leg_dispatch(leg);
 }
 
 void round_send(struct round *r, unsigned i, struct message *m)
@@ -314,11 +382,7 @@ void round_send(struct round *r, unsigned i, struct message *m)
         op_fail_soon(r->op, leg->err);
         return;
     }
-    leg->n_bytes = r->body.len + r->blocks.len;
-    if (m->kind == MSG_READ && (m->flags & MSG_WANT_VALUE))
-        leg->n_bytes += m->length == READ_ALL ? READ_ALL_PLANNED : m->length;
-    if (m->kind == MSG_FETCH)
-        leg->n_bytes += block_refs_len_max(m->refs);
+    pacing_plan(leg, m);
     leg->call.wanted = m->kind == MSG_READ && m->length != READ_ALL ? m->length : 0;
     r->in_flight++;
     if (r->shipment != NULL)
@@ -568,6 +632,8 @@ static void leg_count(struct round *r, struct leg *leg)
  */
 static bool timeout_tells(const struct leg *leg, uint64_t now)
 {
+    if (pacing_is_pull(&leg->pacing))
+        return false;
     return now >= leg->slow_us || (!leg->call.bulk && now >= leg->sent_us + SHORT_CALL_US);
 }
 
@@ -575,7 +641,7 @@ static void leg_tell_health(struct leg *leg, size_t answer_len)
 {
     struct client *c = leg->round->c;
     uint64_t now = transport_now_us(c->opts.transport);
-    bool large = leg->call.body.len + leg->call.blocks.len + answer_len > LARGE_CALL;
+    bool large = leg_stored_len(leg) + answer_len > LARGE_CALL;
     uint64_t departure, serial;
 
     leg_begun(leg, now);
@@ -584,8 +650,7 @@ static void leg_tell_health(struct leg *leg, size_t answer_len)
     if (leg->err == 0 && answer_find_known(&leg->ans, KNOWN_QUOTAS, &serial))
         health_note_quotas(c->opts.health, serial);
     if (leg->err == 0)
-        health_note_room(c->opts.health, leg->node, now, &leg->ans,
-                         leg->call.body.len + leg->call.blocks.len);
+        health_note_room(c->opts.health, leg->node, now, &leg->ans, leg_stored_len(leg));
     if (leg->body != NULL) {
         /* First what it says of itself: a node that recovers must not seem well for a moment. */
         if (leg->err == 0 && leg->ans.kind == ANS_HELLO) {
@@ -593,6 +658,7 @@ static void leg_tell_health(struct leg *leg, size_t answer_len)
                          leg->ans.n_keys, leg->ans.recovering == NODE_RECOVERING);
             health_store(c->opts.health, leg->node, now, leg->ans.n_bytes, leg->ans.store,
                          leg->ans.ailment);
+            health_note_remote(c->opts.health, leg->node, leg->call.is_remote);
             cluster_time_note(health_time(c->opts.health), c->opts.transport->clock,
                               client_layout(c), leg->node,
                               (struct clock_sample){leg->ans.wall_us, leg->sent_us, now});
@@ -663,7 +729,7 @@ static bool leg_resend(struct leg *leg)
         message_decode(buf_span(&leg->head), &m, &head_len) < 0 || !amend(leg, &m))
         return false;
     name_roster(leg, &m);
-    m.budget_ms = (uint32_t)((leg->call.deadline_us - now + 999) / 1000);
+    m.budget_ms = budget_ms(leg, now);
     message_encode(&head, &m);
     if (head.err != 0) {
         buf_fini(&head);
@@ -672,10 +738,7 @@ static bool leg_resend(struct leg *leg)
     buf_fini(&leg->head);
     leg->head = head;
     leg_reopen(leg);
-    leg->call.head = buf_span(&leg->head);
-    leg->call.begun_us = now;
-    slow_watch(leg);
-    t->ops->send(t, &leg->call);
+    leg_submit(leg, now);
     return true;
 }
 
@@ -706,19 +769,34 @@ static bool leg_pause(struct leg *leg)
     return true;
 }
 
+/* Ends a leg whose call has an outcome, unless it is going to be sent again. */
+static void leg_conclude(struct leg *leg)
+{
+    const struct round *r = leg->round;
+
+    if (leg_pause(leg) || (r->shipment != NULL && r->c->hooks->delivery_continues(leg)))
+        leg_reopen(leg);
+    else
+        leg_end(leg);
+}
+
+void leg_withdraw(struct leg *leg, int err)
+{
+    leg->ended = true;
+    leg->err = err;
+    pacing_end(leg, 0);
+    leg_conclude(leg);
+}
+
 static void leg_done(struct call *call, int err, struct blob *answer)
 {
     struct leg *leg = container_of(call, struct leg, call);
     struct round *r = leg->round;
 
-    if (r->c->waiting.next == &leg->waiting) {
-        list_remove(&leg->waiting);
-        slow_rearm(r->c);
-    } else {
-        list_remove(&leg->waiting);
-    }
+    slow_unwatch(leg);
     leg->ended = true;
     leg->err = err < 0 ? err : leg_decode(leg, answer);
+    pacing_end(leg, answer != NULL ? answer->len : 0);
     if (leg_resend(leg)) {
         blob_unref(answer);
         return;
@@ -727,10 +805,7 @@ static void leg_done(struct call *call, int err, struct blob *answer)
     blob_unref(answer);
     if (leg->err == 0) /* even if nobody listens any more */
         client_saw(r->c, leg->ans.kind == ANS_REFUSE ? leg->ans.ballot : leg->ans.record.version);
-    if (leg_pause(leg) || (r->shipment != NULL && r->c->hooks->delivery_continues(leg)))
-        leg_reopen(leg);
-    else
-        leg_end(leg);
+    leg_conclude(leg);
 }
 
 void leg_fail(struct leg *leg, int err)
@@ -813,17 +888,30 @@ uint64_t round_hedge_us(const struct round *r)
     return transport_now_us(r->c->opts.transport) + wait;
 }
 
+/* Returns when a leg counts as stalled: once it has been silent for twice its expected time. */
+static uint64_t leg_stalled_us(const struct leg *leg)
+{
+    const struct client *c = leg->round->c;
+    struct health_info info = health_get(c->opts.health, leg->node);
+    uint64_t wait = info.is_remote ? 2 * info.latency_us : 0;
+    bool is_large = leg->came_us != 0 || leg->pacing.state == PACING_WAITING ||
+                    (leg->asked == MSG_FETCH && leg->pacing.mode == PACING_SCHEDULED);
+
+    if (is_large || leg->asked == MSG_FETCH)
+        wait += min_u64(leg->n_bytes, BLOCK_LIST_LEN_MAX) * 2000000 /
+                bandwidth_of(c, leg->node, FLOW_DOWNLOAD).rate;
+    if (is_large)
+        wait = max_u64(wait, HEALTH_HEDGE_MAX_US);
+    return min_u64(leg->slow_us, max_u64(leg->came_us, leg->pacing.moved_us) + wait);
+}
+
 bool round_is_coming(const struct round *r)
 {
     uint64_t now = transport_now_us(r->c->opts.transport);
 
-    for (unsigned i = 0; i < r->n; i++) {
-        const struct leg *leg = &r->legs[i];
-
-        if (leg->sent && !leg->ended &&
-            (leg->came_us == 0 || now >= leg->came_us + HEALTH_HEDGE_MAX_US || now >= leg->slow_us))
+    for (const struct leg *leg = r->legs; leg < r->legs + r->n; leg++)
+        if (leg->sent && !leg->ended && now >= leg_stalled_us(leg))
             return false;
-    }
     return r->in_flight > 0;
 }
 
