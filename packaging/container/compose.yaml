@@ -3,6 +3,9 @@
 
 x-environment: &environment
   KVFS_NODES: node1 node2 node3
+  # The engine forwards the name of a stopped node to the host's DNS server. With a reserved domain and no search
+  # domains, that cannot lead to another machine, which would be sent a token.
+  KVFS_DOMAIN: kvfs.invalid
   # Those that you leave unset are generated, and printed once.
   KVFS_ADMIN_TOKEN: ${KVFS_ADMIN_TOKEN:-}
   KVFS_S3_ACCESS_KEY: ${KVFS_S3_ACCESS_KEY:-}
@@ -11,9 +14,7 @@ x-environment: &environment
 x-kvfs: &kvfs
   image: localhost/kvfs
   restart: unless-stopped
-  # Docker forwards the name of a stopped node to this server, which does not exist. The host's could answer with
-  # another machine of that name, which would then be sent a token.
-  dns: [127.0.0.1]
+  dns_search: .
 
 x-node: &node
   <<: *kvfs
@@ -27,6 +28,7 @@ services:
     environment:
       <<: *environment
       KVFS_ID: node1
+    networks: {default: {aliases: [node1.kvfs.invalid]}}
     ports: ["127.0.0.1:8081:8081", "127.0.0.1:9081:9081"]
     volumes: ["node1:/var/lib/kvfs", "config:/var/lib/kvfs/config", "client:/var/lib/kvfs/client"]
 
@@ -35,6 +37,7 @@ services:
     environment:
       <<: *environment
       KVFS_ID: node2
+    networks: {default: {aliases: [node2.kvfs.invalid]}}
     ports: ["127.0.0.1:8082:8081", "127.0.0.1:9082:9081"]
     volumes: ["node2:/var/lib/kvfs", "config:/var/lib/kvfs/config", "client:/var/lib/kvfs/client"]
 
@@ -43,6 +46,7 @@ services:
     environment:
       <<: *environment
       KVFS_ID: node3
+    networks: {default: {aliases: [node3.kvfs.invalid]}}
     ports: ["127.0.0.1:8083:8081", "127.0.0.1:9083:9081"]
     volumes: ["node3:/var/lib/kvfs", "config:/var/lib/kvfs/config", "client:/var/lib/kvfs/client"]
 

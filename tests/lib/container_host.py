@@ -2,6 +2,7 @@
 import contextlib
 import os
 import platform
+import shutil
 import subprocess
 
 from kvtest import ROOT, wait_until
@@ -59,6 +60,7 @@ class ContainerHost(contextlib.ExitStack):
         for name, text in FILES.items():
             (directory / name).write_text(text.format(dir=directory, images=IMAGES, base=BASE))
         (directory / "docker").chmod(0o755)
+        (directory / "aws").symlink_to(shutil.which("aws"))  # deps.sh accepts one that is not Debian's
         subprocess.run(["git", "clone", "--quiet", ROOT, self.clone], check=True)
 
     def sh(self, script, timeout=300):

@@ -95,8 +95,9 @@ def test_replacing_every_node_and_killing_the_mount_loses_nothing(host):
     assert host.sh("docker exec app cat /shared/kv/greeting").split() == ["hello", "node1", "node2", "node3"]
 
 
-def test_the_mount_has_no_admin_rights(host):
+def test_the_mount_has_no_admin_rights_and_asks_only_for_reserved_names(host):
     start_cluster(host)
+    assert compose(host, "exec -T mount cat /etc/kvfs/cluster.json").count(".kvfs.invalid:8081") == 3
     assert compose(host, "exec -T mount ls /etc/kvfs/").split() == ["cluster.json", "mount.token"]
     assert compose(host, "exec -T mount sh -c 'kvctl token create mine; echo $?'") == "4"
 
