@@ -17,6 +17,7 @@
 
 #include "common/base/list.h"
 #include "common/cluster/cluster.h"
+#include "fs/base/errors.h"
 #include "fs/base/lineage.h"
 #include "fs/base/metrics.h"
 

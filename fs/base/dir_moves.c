@@ -103,7 +103,7 @@ int dir_moves_enter(struct dir_moves *d, uint64_t n_ended, struct dir_use *a, st
 
     pthread_mutex_lock(&d->lock);
     if (d->n_ended != n_ended)
-        err = -EAGAIN;
+        err = LOOK_AGAIN;
     else if (has_locked(d, a->prefix, false) || (b != NULL && has_locked(d, b->prefix, false)))
         err = -EBUSY;
     if (err == 0)

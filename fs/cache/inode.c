@@ -497,7 +497,7 @@ static int remember_locked(struct inode_table *t, struct span key, struct found 
 int inode_remember(struct inode_table *t, struct span key, const struct found *found,
                    const struct cache_mark *mark, struct inode **out)
 {
-    int err = -EAGAIN;
+    int err = LOOK_AGAIN;
 
     pthread_mutex_lock(&t->lock);
     if (is_created(found) ||

@@ -12,7 +12,7 @@ int marker_peek(struct fs *fs, struct caller *who, struct span key, struct recor
     *out = res.rec;
     res.rec = (struct record_copy){0};
     read_result_fini(&res);
-    return err == -EAGAIN ? -EHOSTDOWN : err;
+    return err;
 }
 
 /* A marker that stays the same through a wait is left over from a move that was withdrawn. */
@@ -32,7 +32,7 @@ int marker_read(struct fs *fs, struct caller *who, struct span key, struct recor
         if (err == 0 && ballot_cmp(out->rec.version, awaited) != 0)
             cache_invalidate(fs->inodes, key); /* the feed may be behind */
     }
-    return err == -EAGAIN ? -EHOSTDOWN : err;
+    return err;
 }
 
 int marker_check_listed(struct fs *fs, struct caller *who, const struct entry *e)
@@ -41,7 +41,7 @@ int marker_check_listed(struct fs *fs, struct caller *who, const struct entry *e
     int err = marker_read(fs, who, e->key, &marker);
 
     if (err == 0 && ballot_cmp(marker.rec.version, e->version) != 0)
-        err = -EAGAIN;
+        err = LOOK_AGAIN;
     record_copy_fini(&marker);
     return err;
 }

@@ -11,7 +11,7 @@
 int marker_peek(struct fs *fs, struct caller *who, struct span key, struct record_copy *out);
 /* The same, once no move leads from or to it. */
 int marker_read(struct fs *fs, struct caller *who, struct span key, struct record_copy *out);
-/* For a listed marker whose attributes may be those of a move. -EAGAIN: it has changed. */
+/* For a listed marker whose attributes may be those of a move. LOOK_AGAIN: it has changed. */
 int marker_check_listed(struct fs *fs, struct caller *who, const struct entry *e);
 /* Waits for the moves of the directories above a key. */
 int marker_await_ancestors(struct fs *fs, struct caller *who, struct span key);

@@ -55,9 +55,9 @@ bool fs_may_enter_again(struct fs *fs, struct caller *who, uint64_t n_ended, int
 {
     if (*err == -EBUSY)
         dir_moves_wait_step(&fs->moves, n_ended);
-    if ((*err == -EBUSY || *err == -EAGAIN) && caller_stopped(who))
+    if ((*err == -EBUSY || *err == LOOK_AGAIN) && caller_stopped(who))
         *err = -EINTR;
-    return *err == -EBUSY || *err == -EAGAIN;
+    return *err == -EBUSY || *err == LOOK_AGAIN;
 }
 
 int names_resolve(struct fs *fs, struct caller *who, uint64_t parent, const char *text,
@@ -176,12 +176,10 @@ static int find_both(struct fs *fs, struct caller *who, const struct read_args *
     do {
         read_result_fini(&res);
         err = core_read(fs, who, args, &res);
-        if (err == -EAGAIN)
-            err = -EHOSTDOWN;
         if (err == 0 && res.has_child && res.child.key.len == key.len + 1 && !res.child.no_xattrs &&
             !res.lone)
             err = marker_check_listed(fs, who, &res.child);
-    } while (err == -EAGAIN);
+    } while (err == LOOK_AGAIN);
     if (err < 0)
         goto out;
     if (more != NULL)

@@ -93,18 +93,18 @@ static bool awaits_commit_locked(const struct file *f)
            (f->n_batches > 0 && commit_has_sealed_locked(f, f->batches[0]));
 }
 
-/* -EAGAIN: read again. */
+/* LOOK_AGAIN: read again. */
 static int advance_locked(struct file *f, const struct base *next, enum advance how)
 {
     struct found now = inode_attrs(f->fs->inodes, f->entry.inode);
     const struct found *found = &next->found;
 
     if (found->key_serial != now.key_serial)
-        return -EAGAIN;
+        return LOOK_AGAIN;
     if (!file_in_use_locked(f)) {
         /* Later opens may have to share this version, so it must be as new as their lookups. */
         if (found_is_newer(&now, found) && now.meta.generation != found->meta.generation)
-            return -EAGAIN;
+            return LOOK_AGAIN;
     } else if (!found_is_newer(found, &f->base.found) || awaits_commit_locked(f)) {
         if (f->base.pinned == NULL && has_same_bytes(found, &f->base.found))
             base_set_pinned_locked(f, next->pinned);
@@ -154,7 +154,7 @@ int base_refresh_locked(struct caller *who, struct file *f, enum reach reach, st
                         enum advance how)
 {
     uint64_t prefetch_max = CHUNK_SIZE;
-    int err = -EAGAIN;
+    int err = LOOK_AGAIN;
 
     args.want_value |= file_users_locked(f).n_readers > 0;
     /* A conflict copy needs the old bytes, even if nobody reads. A lease keeps a large file's. */
@@ -162,7 +162,7 @@ int base_refresh_locked(struct caller *who, struct file *f, enum reach reach, st
         args.want_value = true;
         prefetch_max = INLINE_VALUE_MAX;
     }
-    for (unsigned i = 0; err == -EAGAIN && i < REFRESH_TRIES_MAX; i++) {
+    for (unsigned i = 0; err == LOOK_AGAIN && i < REFRESH_TRIES_MAX; i++) {
         unsigned n_holds = f->n_holds;
         struct base next = {0};
 
@@ -173,10 +173,10 @@ int base_refresh_locked(struct caller *who, struct file *f, enum reach reach, st
         if (err == 0 && (f->state == FILE_HELD || found_is_newer(&next.found, &f->base.found)))
             err = file_wait_idle_locked(who, f);
         if (err == 0)
-            err = n_holds != f->n_holds ? -EAGAIN : advance_locked(f, &next, how);
+            err = n_holds != f->n_holds ? LOOK_AGAIN : advance_locked(f, &next, how);
         pinned_unref(next.pinned);
     }
-    return err == -EAGAIN ? -ESTALE : err;
+    return err == LOOK_AGAIN ? -ESTALE : err;
 }
 
 bool base_take_prefetched_locked(struct caller *who, struct file *f)

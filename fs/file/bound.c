@@ -115,7 +115,7 @@ static bool is_bound_to(struct fs *fs, struct inode *in, const struct found *fou
     return found->source == SOURCE_WRITE || found_is_same_file(&file, found);
 }
 
-/* 0: it is the inode's file. -ENOENT: that is gone. -EAGAIN: look again, by the inode's state. */
+/* 0: it is the inode's file. -ENOENT: that is gone. LOOK_AGAIN: look again, by the inode's state. */
 static int take_in(struct fs *fs, struct inode *in, struct sighting *s)
 {
     bool same = is_bound_to(fs, in, &s->found);
@@ -140,7 +140,7 @@ static int take_in(struct fs *fs, struct inode *in, struct sighting *s)
         inode_set_state(fs->inodes, in, INODE_STALE);
         return -ENOENT;
     }
-    return result == UPDATE_DONE || result == UPDATE_OLDER ? 0 : -EAGAIN;
+    return result == UPDATE_DONE || result == UPDATE_OLDER ? 0 : LOOK_AGAIN;
 }
 
 /* --- reading --- */
@@ -180,15 +180,13 @@ static int try_read(struct fs *fs, struct caller *who, struct inode *in, enum ro
     s.mark = cache_mark(fs->inodes, s.key, s.key);
     if (err == 0)
         err = core_read(fs, who, &args, res);
-    if (err == -EAGAIN)
-        err = -EHOSTDOWN;
     if (err == 0) {
         s.moved_to = buf_span(res->home.len > 0 ? &res->home : &res->moved_to);
         s.xattrs = res->rec.rec.attrs;
         s.found = found_of_record(&fs->defaults, &res->rec.rec, INODE_FILE,
                                   found_source_of(res->followed, res->lone));
         if (!is_bound_to(fs, in, &s.found) && waited_for_own_change(fs, who, in, n_moves_ended))
-            err = -EAGAIN;
+            err = LOOK_AGAIN;
         else
             err = caller_stopped(who) ? -EINTR : take_in(fs, in, &s);
         *found = s.found;
@@ -200,10 +198,10 @@ static int try_read(struct fs *fs, struct caller *who, struct inode *in, enum ro
 int bound_read(struct fs *fs, struct caller *who, struct inode *in, enum reach reach,
                struct read_args args, struct read_result *res, struct found *found)
 {
-    int err = -EAGAIN;
+    int err = LOOK_AGAIN;
 
     *found = (struct found){0};
-    for (unsigned i = 0; err == -EAGAIN && i < TRIES_MAX; i++) {
+    for (unsigned i = 0; err == LOOK_AGAIN && i < TRIES_MAX; i++) {
         enum route route;
 
         read_result_fini(res);
@@ -212,7 +210,7 @@ int bound_read(struct fs *fs, struct caller *who, struct inode *in, enum reach r
         if (err == 0)
             err = try_read(fs, who, in, route, args, res, found);
     }
-    return err == -EAGAIN ? -ESTALE : err;
+    return err == LOOK_AGAIN ? -ESTALE : err;
 }
 
 /* --- writing --- */
@@ -324,12 +322,11 @@ static int try_write(struct fs *fs, struct caller *who, struct inode *in, enum r
         s = sight(&w, &res, route);
         if (err == OTHER_FILE) {
             err = take_in(fs, in, &s);
-            err = err == 0 ? -EAGAIN : err;
+            err = err == 0 ? LOOK_AGAIN : err;
         } else if (err == BOUND_DIVERTED) {
-            err = -EAGAIN;
+            err = LOOK_AGAIN;
         } else if (err < 0) {
             who->why = res.why;
-            err = err == -EAGAIN ? -EHOSTDOWN : err;
         } else if (s.found.source == SOURCE_WRITE && s.found.meta.mode != 0) {
             (void)take_in(fs, in, &s);
         }
@@ -342,14 +339,14 @@ static int try_write(struct fs *fs, struct caller *who, struct inode *in, enum r
 int bound_write(struct fs *fs, struct caller *who, struct inode *in, enum reach reach,
                 const struct write_args *args)
 {
-    int err = -EAGAIN;
+    int err = LOOK_AGAIN;
 
-    for (unsigned i = 0; err == -EAGAIN && i < TRIES_MAX; i++) {
+    for (unsigned i = 0; err == LOOK_AGAIN && i < TRIES_MAX; i++) {
         enum route route;
 
         err = find_route(fs, who, in, reach, &route);
         if (err == 0)
             err = try_write(fs, who, in, route, args);
     }
-    return err == -EAGAIN ? -ESTALE : err;
+    return err == LOOK_AGAIN ? -ESTALE : err;
 }

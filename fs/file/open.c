@@ -36,7 +36,7 @@ static int revalidate_locked(struct fs *fs, struct caller *who, struct handle *h
     err = refresh_locked(fs, who, h);
     if (err == -ENOENT && (file_in_use_locked(f) || base_is_kept_locked(f)))
         return 0;
-    return err == -EHOSTDOWN && file_is_local_locked(f) ? 0 : err;
+    return error_is_outage(err) && file_is_local_locked(f) ? 0 : err;
 }
 
 /* Identifies the access ACL, as far as the list is at hand. 0: it is not; 1: there is none. */

@@ -54,17 +54,8 @@ static int errno_for_kernel(int err)
     case EPROTO:
     case EREMCHG:
         return EIO;
-    case EAGAIN: /* overloaded or recovering */
-    case ECANCELED:
-    case ETIMEDOUT:
-    case ECONNREFUSED:
-    case ECONNRESET:
-    case EHOSTUNREACH:
-    case ENONET:
-    case ENOTUNIQ:
-        return EHOSTDOWN;
     default:
-        return -err;
+        return error_is_outage(err) || err == LOOK_AGAIN ? EHOSTDOWN : -err;
     }
 }
 

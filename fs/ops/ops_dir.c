@@ -145,7 +145,7 @@ static int fill_dir(struct caller *who, struct opened *dir, uint64_t off, struct
 
         if (got <= 0 || !dirent_fits(b, &e))
             return got < 0 && b->len == 0 ? got : 0;
-        err = b->plus && !e.dots ? opened_remember(dir, who, off, &entry) : -EAGAIN;
+        err = b->plus && !e.dots ? opened_remember(dir, who, off, &entry) : LOOK_AGAIN;
         dirent_add(b, &e, err == 0 ? &entry : NULL);
     }
 }

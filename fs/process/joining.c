@@ -53,7 +53,7 @@ static int load_root(struct joining *j, struct err *why)
     if (err == -EACCES)
         return err_set(why, err, "option subdir must lie within the token's prefix: %s",
                        who.why.msg);
-    if (err < 0 && err != -EHOSTDOWN)
+    if (err < 0 && !error_is_outage(err))
         return err_set(why, err, "reading the root directory: %s", who.why.msg);
     return 0;
 }
@@ -75,11 +75,6 @@ int joining_check(struct joining *j, struct err *why)
 }
 
 /* --- in the background --- */
-
-static bool is_outage(int err)
-{
-    return err == -EHOSTDOWN || err == -EAGAIN || err == -ETIMEDOUT;
-}
 
 static void open_gate(struct joining *j)
 {
@@ -104,7 +99,7 @@ static void log_failure(struct joining *j, int err, const struct err *why)
     if (err == j->logged_err)
         return;
     j->logged_err = err;
-    if (is_outage(err))
+    if (error_is_outage(err))
         log_event(LOG_LEVEL_WARN, "waiting-for-quorum", "mountpoint=%s reason=%s",
                   log_text(j->opts->mountpoint), log_text(why->msg));
     else
@@ -126,9 +121,9 @@ static int try_joining(void *arg, struct bg_step *step)
     }
     if (!*step->stop) {
         log_failure(j, err, &why);
-        start_gate_set(&j->mount->fs->gate, is_outage(err) ? GATE_WAITING : GATE_REFUSED);
+        start_gate_set(&j->mount->fs->gate, error_is_outage(err) ? GATE_WAITING : GATE_REFUSED);
     }
-    step->pause_us = is_outage(err) ? RETRY_US : RETRY_REFUSED_US;
+    step->pause_us = error_is_outage(err) ? RETRY_US : RETRY_REFUSED_US;
     return BG_WORKING;
 }
 
@@ -148,7 +143,7 @@ int join_now(struct joining *j, struct err *why)
 {
     int err = join(j, j->opts->timeout_ms, why);
 
-    if (!is_outage(err) || j->opts->hard_ms == 0)
+    if (!error_is_outage(err) || j->opts->hard_ms == 0)
         return err;
     log_failure(j, err, why);
     return join_later(j);

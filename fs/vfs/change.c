@@ -29,7 +29,7 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
     if (!live && !dir)
         return -ENOENT;
     if (dir && marker_check(next->key, cur, dir_number(c->fs, c->in)) < 0)
-        return -EAGAIN;
+        return LOOK_AGAIN;
     if (live && c->uid != 0 && c->uid != m.uid &&
         (m.mode != c->checked.mode || m.uid != c->checked.uid || m.gid != c->checked.gid))
         return -ESTALE;
@@ -49,7 +49,7 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
     return err < 0 ? err : c->xattrs.err;
 }
 
-/* -EAGAIN: the directory has left its key, or is about to. */
+/* LOOK_AGAIN: the directory has left its key, or is about to. */
 static int change_marker(struct changing *c, struct caller *who, struct write_args *args)
 {
     struct fs *fs = c->fs;
@@ -125,14 +125,14 @@ int change_store(struct fs *fs, struct caller *who, struct inode *in, enum reach
         return root_change(fs, who, in, change->attrs, change->edit, change->ctx);
     if (in->id == INODE_ROOT) {
         err = change_entered(&c, who, reach);
-        return err == -EAGAIN ? -EBUSY : err;
+        return err == LOOK_AGAIN ? -EBUSY : err;
     }
     /* Without a number to check, the edit would bring a removed directory back. */
     may_be_gone = inode_is_gone(in) ||
                   (inode_recall(fs->inodes, in, VALID_CACHED, 0, &found) != ATTRS_VALID &&
                    found.meta.ino == 0);
-    err = may_be_gone ? -EAGAIN : change_entered(&c, who, reach);
-    while (err == -EAGAIN) {
+    err = may_be_gone ? LOOK_AGAIN : change_entered(&c, who, reach);
+    while (err == LOOK_AGAIN) {
         err = place_refresh(fs, who, in, reach);
         if (err == 0)
             err = change_entered(&c, who, reach);

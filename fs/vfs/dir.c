@@ -304,7 +304,7 @@ static void take_mark(struct dir_handle *d, const struct cache_mark *page, bool 
 }
 
 /*
- * The target of a move is there beside its source, and has no number yet. -EAGAIN: the page had
+ * The target of a move is there beside its source, and has no number yet. LOOK_AGAIN: the page had
  * one, and that move has ended.
  */
 static int await_arrivals(struct fs *fs, struct caller *who, const struct list_result *page)
@@ -317,12 +317,12 @@ static int await_arrivals(struct fs *fs, struct caller *who, const struct list_r
         if (e.prefix_len == e.key.len && e.rdev == 0 && !e.no_xattrs && !(e.flags & ENTRY_DAMAGED))
             err = marker_check_listed(fs, who, &e);
     }
-    if (err == -EAGAIN)
+    if (err == LOOK_AGAIN)
         cache_invalidate(fs->inodes, e.key);
     return err;
 }
 
-/* -EAGAIN: the page may show a part of a move. */
+/* LOOK_AGAIN: the page may show a part of a move. */
 static int list_page(struct fs *fs, struct caller *who, struct dir_handle *d,
                      struct list_result *page, struct cache_mark *mark)
 {
@@ -338,7 +338,7 @@ static int list_page(struct fs *fs, struct caller *who, struct dir_handle *d,
     err = core_list_dir(fs, who, &args, page, mark);
     dir_moves_leave(&fs->moves, &use);
     if (err < 0)
-        return err == -EAGAIN ? -EHOSTDOWN : err;
+        return err;
     err = place_recheck(fs, who, d->in, args.prefix, REACH_HANDLE);
     return err < 0 ? err : await_arrivals(fs, who, page);
 }
@@ -355,7 +355,7 @@ static int fetch_page(struct fs *fs, struct caller *who, struct dir_handle *d)
         list_result_fini(&page);
         page = (struct list_result){0};
         err = list_page(fs, who, d, &page, &mark);
-    } while (err == -EAGAIN);
+    } while (err == LOOK_AGAIN);
     if (err == 0) {
         take_mark(d, &mark, d->position.len == 0);
         err = d->broken = take_page(fs, d, &page);
@@ -603,7 +603,7 @@ static int read_locked(struct fs *fs, struct caller *who, struct dir_handle *d, 
         if (d->complete)
             return 0;
         if (!may_wait)
-            return -EAGAIN;
+            return LOOK_AGAIN;
         drop_passed(d, MIN(i, d->n));
         err = fetch_page(fs, who, d);
         if (err < 0)
@@ -698,9 +698,9 @@ int fs_readdir_remember(struct fs *fs, struct caller *who, struct dir_handle *d,
     pthread_mutex_lock(&d->lock);
     assert(d->last < d->n);
     e = attrs_of(d, d->last);
-    err = e != NULL ? entry_key(d, d->last, &key) : -EAGAIN;
+    err = e != NULL ? entry_key(d, d->last, &key) : LOOK_AGAIN;
     if (err == 0 && !deserves_inode(fs, d, buf_span(&key), e->found.kind))
-        err = -EAGAIN;
+        err = LOOK_AGAIN;
     if (err == 0 && buf_reserve(&d->vouched, sizeof(struct vouched)) == NULL)
         err = -ENOMEM;
     if (err == 0)
@@ -711,7 +711,7 @@ int fs_readdir_remember(struct fs *fs, struct caller *who, struct dir_handle *d,
     if (err == 0 && (open != NULL || needs_lookup(fs, buf_span(&key), &e->found) ||
                      cache_has_changed(fs->inodes, &mark) ||
                      (mark.epoch != 0 && !cache_mark_holds(fs->inodes, &mark))))
-        err = -EAGAIN;
+        err = LOOK_AGAIN;
     if (err == 0)
         err = fs_entry_of(fs, who, buf_span(&key), &e->found, &terms, out);
     if (err == 0)

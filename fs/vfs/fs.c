@@ -74,7 +74,7 @@ int fs_load_root(struct fs *fs, struct caller *who)
     if (err == 0)
         err = root_load(fs, who, 0);
     err = caller_result(who, err);
-    if (err == -EHOSTDOWN)
+    if (error_is_outage(err))
         fs_restrict_root(fs);
     return err;
 }

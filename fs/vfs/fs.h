@@ -57,7 +57,7 @@ struct fs_opts {
 int fs_new(const struct fs_opts *opts, struct fs **out);
 /*
  * Reads the root's attributes before mounting. Blocks. -ENOENT: subdir is not a directory.
- * -EHOSTDOWN: the root admits only the mount's own user until they can be read.
+ * In an outage, the root admits only the mount's own user until they can be read.
  */
 int fs_load_root(struct fs *fs, struct caller *who);
 void fs_restrict_root(struct fs *fs); /* as after that error, without asking */
@@ -152,11 +152,11 @@ struct fs_dirent {
 int fs_opendir(struct fs *fs, struct caller *who, uint64_t id, struct dir_handle **out);
 /* The same for a directory that the kernel has open already. Does not block. */
 int fs_reopendir(struct fs *fs, pid_t opener, uint64_t id, struct dir_handle **out);
-/* Returns 1 and the entry at off, or 0 at the end. !may_wait: -EAGAIN if it would have to wait for
+/* Returns 1 and the entry at off, or 0 at the end. !may_wait: LOOK_AGAIN if it would have to wait for
  * the cluster. */
 int fs_readdir(struct fs *fs, struct caller *who, struct dir_handle *d, uint64_t off, bool may_wait,
                struct fs_dirent *out);
-/* For readdirplus: counts the entry last read as a lookup by the kernel. -EAGAIN: it may have
+/* For readdirplus: counts the entry last read as a lookup by the kernel. LOOK_AGAIN: it may have
  * changed since it was listed, so the kernel is to look it up. */
 int fs_readdir_remember(struct fs *fs, struct caller *who, struct dir_handle *d,
                         struct fs_entry *out);

@@ -335,17 +335,15 @@ static int store_new(struct fs *fs, struct caller *who, struct file *f)
         err = file_flush(fs, who, f);
     if (err == 0 && k.entered && in->state == INODE_LINKED)
         err = place_confirm(fs, who, buf_span(&k.key), inode_attrs(fs->inodes, in).version);
-    else if (err == -EAGAIN)
-        err = -EHOSTDOWN;
     if (err == -ENOENT)
         inode_set_state(fs->inodes, in, INODE_STALE);
-    if (err == -EAGAIN)
+    if (err == LOOK_AGAIN)
         buf_add_span(&key, buf_span(&k.key));
     key_leave(fs, &k);
     if (key.len > 0)
         place_follow(fs, who, buf_span(&key));
     buf_fini(&key);
-    return err == -EAGAIN ? 0 : err == -ENOENT ? -ESTALE : err;
+    return err == LOOK_AGAIN ? 0 : err == -ENOENT ? -ESTALE : err;
 }
 
 static bool is_new_in(struct fs *fs, struct file *f, struct span prefix)

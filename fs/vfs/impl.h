@@ -84,7 +84,7 @@ struct entry_terms {
     bool is_fresh;                 /* a quorum has just found it */
 };
 /* Fills *out, the reply for a file or directory that was found under a key, and counts it as a
- * lookup by the kernel. -EAGAIN: as inode_remember(). (lookup.c, like the next) */
+ * lookup by the kernel. LOOK_AGAIN: as inode_remember(). (lookup.c, like the next) */
 int fs_entry_of(struct fs *fs, struct caller *who, struct span key, const struct found *found,
                 const struct entry_terms *terms, struct fs_entry *out);
 /*

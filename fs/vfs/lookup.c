@@ -106,7 +106,7 @@ static bool is_at_risk(struct fs *fs, const struct caller *who, struct span key)
     return is;
 }
 
-/* -EAGAIN: the directory has left its key. */
+/* LOOK_AGAIN: the directory has left its key. */
 static int find_stored(struct fs *fs, struct caller *who, const struct name *n,
                        struct lookup_result *r, struct finding *more)
 {
@@ -125,8 +125,8 @@ static int find_stored(struct fs *fs, struct caller *who, const struct name *n,
     /* On other rings that would take a second round, which only changes are worth. */
     if ((err == 0 || err == -ENOENT) && r->found.source != SOURCE_ONE && !more->was_cached &&
         ring_is_full(cluster_layout(fs->cluster)->ring) &&
-        place_prove(fs, who, buf_span(&n->prefix), who->begun_us) == -EAGAIN)
-        return -EAGAIN;
+        place_prove(fs, who, buf_span(&n->prefix), who->begun_us) == LOOK_AGAIN)
+        return LOOK_AGAIN;
     return err;
 }
 
@@ -188,7 +188,7 @@ static bool may_rename_onto_itself(struct fs *fs, const struct caller *who, stru
            (call == SYSCALL_UNKNOWN && !kernel_may_be_retrying(fs->inodes, who));
 }
 
-/* -EAGAIN: correct *outdated if it is set, then look up again. outdated may be NULL. */
+/* LOOK_AGAIN: correct *outdated if it is set, then look up again. outdated may be NULL. */
 static int look_up(struct fs *fs, struct caller *who, const struct name *n, struct inode **outdated,
                    struct fs_entry *out)
 {
@@ -209,7 +209,7 @@ static int look_up(struct fs *fs, struct caller *who, const struct name *n, stru
     key = more.read.home.len > 0 ? buf_span(&more.read.home) : name;
     if ((err == 0 || err == -ENOENT) && outdated != NULL && r.found.source != SOURCE_ONE &&
         !r.is_recalled && (*outdated = find_outdated(fs, n, key, &r.found)) != NULL)
-        err = -EAGAIN;
+        err = LOOK_AGAIN;
     if (err == 0 && r.found.kind == INODE_DIR && may_rename_onto_itself(fs, who, name))
         err = -ESTALE;
     if (err == 0 && r.found.group != 0)
@@ -258,8 +258,8 @@ static int look_up_in_place(struct fs *fs, struct caller *who, struct inode *dir
             n_outdated++;
             inode_put(fs->inodes, outdated);
         }
-    } while (err == -EAGAIN && !caller_stopped(who));
-    return err == -EAGAIN ? -EINTR : err;
+    } while (err == LOOK_AGAIN && !caller_stopped(who));
+    return err == LOOK_AGAIN ? -EINTR : err;
 }
 
 /*

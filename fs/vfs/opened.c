@@ -277,7 +277,7 @@ int opened_readdir(struct opened *o, struct caller *who, uint64_t off, bool may_
 int opened_remember(struct opened *o, struct caller *who, uint64_t off, struct fs_entry *out)
 {
     if (o->listing != LISTING_LIVE || o->kind == OPENED_CONTROL_DIR)
-        return -EAGAIN;
+        return LOOK_AGAIN;
     return o->kind == OPENED_DIR ? fs_readdir_remember(o->table->fs, who, o->dir, out)
                                  : snapfs_readdir_remember(snapfs_of(o), o->snapshot_dir, off, out);
 }

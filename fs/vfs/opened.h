@@ -37,7 +37,7 @@ int opened_read_control(struct opened *o, struct caller *who, uint64_t off, size
 /* As fs_readdir(). -ESTALE: a crash has lost the listing, which must start again at offset 0. */
 int opened_readdir(struct opened *o, struct caller *who, uint64_t off, bool may_wait,
                    struct fs_dirent *out);
-/* Counts the entry that was just read at `off` as a lookup. -EAGAIN: the kernel must look it up. */
+/* Counts the entry that was just read at `off` as a lookup. LOOK_AGAIN: the kernel must look it up. */
 int opened_remember(struct opened *o, struct caller *who, uint64_t off, struct fs_entry *out);
 
 /* Saves the listings and texts, while no call is under way. -EBUSY: see who->why. */

@@ -165,7 +165,7 @@ static int quiesce(struct search *s, bool ends)
     return err;
 }
 
-/* If its ACL is not known, only the owner keeps any rights. -EAGAIN: its parent comes first. */
+/* If its ACL is not known, only the owner keeps any rights. LOOK_AGAIN: its parent comes first. */
 static int give_back(struct search *s)
 {
     struct meta meta = inode_attrs(s->fs->inodes, s->dir).meta;
@@ -174,7 +174,7 @@ static int give_back(struct search *s)
     int err;
 
     if (!has_stayed(s->fs, s->who, parent_of(buf_span(&s->key)), clock_now_us()))
-        return -EAGAIN;
+        return LOOK_AGAIN;
     if (inode_kept_xattrs(s->fs->inodes, s->dir, &xattrs) == 0)
         marker.attrs = buf_span(&xattrs);
     else
@@ -257,7 +257,7 @@ static int apply(struct search *s)
 
 /* --- searching -------------------------------------------------------------------------------- */
 
-/* Sets moved_to if the forwards lead to the directory. -EAGAIN: it is back under its key. */
+/* Sets moved_to if the forwards lead to the directory. LOOK_AGAIN: it is back under its key. */
 static int follow_forwards(struct search *s)
 {
     struct record_copy marker = {0};
@@ -269,7 +269,7 @@ static int follow_forwards(struct search *s)
         buf_set(&at, to);
         err = at.err < 0 ? at.err : marker_read(s->fs, s->who, buf_span(&at), &marker);
         if (err == 0 && record_is_live(&marker.rec) && marker.rec.rdev == s->number) {
-            err = span_eq(buf_span(&at), buf_span(&s->key)) ? -EAGAIN : 0;
+            err = span_eq(buf_span(&at), buf_span(&s->key)) ? LOOK_AGAIN : 0;
             s->moved_to = at;
             at = (struct buf){0};
             break;
@@ -304,7 +304,7 @@ static int locate_ancestor(struct search *s)
     return err;
 }
 
-/* 0: the inode is up to date. -EAGAIN: look again. -ENOENT: nothing is below its path just now. */
+/* 0: the inode is up to date. LOOK_AGAIN: look again. -ENOENT: nothing is below its path just now. */
 static int search(struct search *s)
 {
     struct fs *fs = s->fs;
@@ -315,11 +315,12 @@ static int search(struct search *s)
     if (err < 0 && err != -ENOENT)
         return err;
     if (err == 0 && (s->number == 0 || s->found.meta.ino == s->number))
-        return inode_update(fs->inodes, s->dir, key, &s->found, &mark) == UPDATE_VOID ? -EAGAIN : 0;
+        return inode_update(fs->inodes, s->dir, key, &s->found, &mark) == UPDATE_VOID ? LOOK_AGAIN
+                                                                                      : 0;
     if (s->found.source == SOURCE_ONE)
         return 0; /* a single replica decides nothing */
     if (fs_has_moved(fs, s->who, s->dir, s->n_moves_ended))
-        return -EAGAIN;
+        return LOOK_AGAIN;
     err = locate_ancestor(s);
     if (err == 0 && is_unchanged(s)) {
         if (s->number == 0 && ballot_is_none(inode_newest(fs->inodes, s->dir))) {
@@ -330,14 +331,14 @@ static int search(struct search *s)
         if (err == 0)
             err = apply(s);
     }
-    return err < 0 ? err : -EAGAIN;
+    return err < 0 ? err : LOOK_AGAIN;
 }
 
 static int locate(struct fs *fs, struct caller *who, struct inode *dir, enum telling telling)
 {
-    int err = -EAGAIN;
+    int err = LOOK_AGAIN;
 
-    while (err == -EAGAIN && !inode_is_gone(dir)) {
+    while (err == LOOK_AGAIN && !inode_is_gone(dir)) {
         struct search s = {fs, who, dir, telling, .n_moves_ended = dir_moves_ended(&fs->moves)};
 
         s.number = inode_attrs(fs->inodes, dir).meta.ino;
@@ -347,7 +348,7 @@ static int locate(struct fs *fs, struct caller *who, struct inode *dir, enum tel
         buf_fini(&s.key);
         buf_fini(&s.moved_to);
     }
-    return err == -EAGAIN ? 0 : err;
+    return err == LOOK_AGAIN ? 0 : err;
 }
 
 int place_correct(struct fs *fs, struct caller *who, struct inode *dir)
@@ -444,7 +445,7 @@ int place_recheck(struct fs *fs, struct caller *who, struct inode *dir, struct s
 {
     int err = locate_anchor(fs, who, prefix, 0);
 
-    return err < 0 ? err : judge(fs, who, dir, prefix, reach, -EAGAIN);
+    return err < 0 ? err : judge(fs, who, dir, prefix, reach, LOOK_AGAIN);
 }
 
 /* The directory that vouches for a key, and what its marker was found to be. */
@@ -512,7 +513,7 @@ int place_prove(struct fs *fs, struct caller *who, struct span prefix, uint64_t 
     bool settled = placed ? dir->proven_us >= since_us : !cache_is_live(fs->inodes);
 
     inode_put(fs->inodes, dir);
-    return settled || has_stayed(fs, who, prefix, since_us) ? 0 : -EAGAIN;
+    return settled || has_stayed(fs, who, prefix, since_us) ? 0 : LOOK_AGAIN;
 }
 
 /* The key is one that this call has created and not acknowledged yet. Any other version stays. */
@@ -541,7 +542,7 @@ static int withdraw_edit(void *ctx, const struct record *cur, struct value cur_v
 }
 
 /*
- * Deletes a key whose directory has no marker. -EAGAIN: it stays, since others have written it, or
+ * Deletes a key whose directory has no marker. LOOK_AGAIN: it stays, since others have written it, or
  * rmdir has met it and put the marker back. If rmdir does that later, it looks again and finds no
  * key.
  */
@@ -556,7 +557,7 @@ static int withdraw(struct fs *fs, struct caller *who, struct span key, struct b
     if (err == 0)
         err = core_write(fs, who, &toggle, &res);
     if (err == -EEXIST)
-        err = -EAGAIN;
+        err = LOOK_AGAIN;
     w.version = write_version(&res);
     write_result_fini(&res);
     if (err == 0)
@@ -567,13 +568,13 @@ static int withdraw(struct fs *fs, struct caller *who, struct span key, struct b
         err = core_write(fs, who, &toggle, &res);
     write_result_fini(&res);
     read_result_fini(&w.taken);
-    return err == 0 ? -EAGAIN : err == -EEXIST ? -ENOENT : err;
+    return err == 0 ? LOOK_AGAIN : err == -EEXIST ? -ENOENT : err;
 }
 
 int place_confirm(struct fs *fs, struct caller *who, struct span key, struct ballot version)
 {
     struct anchor a = {.dir = inode_anchor(fs->inodes, parent_of(key))};
-    int err = anchor_holds(fs, who, &a, since_write_us(fs, who)) ? 0 : -EAGAIN;
+    int err = anchor_holds(fs, who, &a, since_write_us(fs, who)) ? 0 : LOOK_AGAIN;
     struct span to;
 
     if (err < 0 && !record_is_live(&a.marker.rec) && !ballot_is_none(version) &&

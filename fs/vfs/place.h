@@ -23,7 +23,7 @@ int place_check(struct fs *fs, struct caller *who, struct inode *dir, enum reach
 /* The same, but asks the cluster in any case, and so refreshes the attributes. */
 int place_refresh(struct fs *fs, struct caller *who, struct inode *dir, enum reach reach);
 /*
- * Call after a name under `prefix` was missing, or a page was listed. -EAGAIN or -ESTALE: the
+ * Call after a name under `prefix` was missing, or a page was listed. LOOK_AGAIN or -ESTALE: the
  * directory had left, so that result means nothing.
  */
 int place_recheck(struct fs *fs, struct caller *who, struct inode *dir, struct span prefix,
@@ -34,13 +34,13 @@ bool place_may_be_replaced(struct fs *fs, const struct caller *who, struct inode
 
 /*
  * The feed's silence proves nothing. This checks that the directory with this prefix was in its
- * place at some moment after since_us, by the responses since then or else by a read. -EAGAIN: it
+ * place at some moment after since_us, by the responses since then or else by a read. LOOK_AGAIN: it
  * was not, and the next place_check() finds out more.
  */
 int place_prove(struct fs *fs, struct caller *who, struct span prefix, uint64_t since_us);
 /*
  * Call after creating this version of a key, while still in its directory. 0: it is in the right
- * place. -EAGAIN: call place_follow() after leaving. -ENOENT: the directory is removed, and so is
+ * place. LOOK_AGAIN: call place_follow() after leaving. -ENOENT: the directory is removed, and so is
  * the key now.
  */
 int place_confirm(struct fs *fs, struct caller *who, struct span key, struct ballot version);

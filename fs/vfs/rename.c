@@ -87,7 +87,7 @@ static int rename_key(struct fs *fs, struct caller *who, struct renaming *r)
     if (err == 0 && res.same_file)
         err = -EALREADY;
     write_result_fini(&res);
-    return err == -EAGAIN ? -EHOSTDOWN : err;
+    return err;
 }
 
 /* An exchange is never deferred, so it is left to the replicas' own check. */
@@ -412,8 +412,8 @@ int fs_rename(struct fs *fs, struct caller *who, uint64_t parent, const char *te
             err = resume(fs, who, &from, &to, interrupted) > 0 ? 0 : FILE_CRASHED;
         if (err >= 0)
             break;
-        err = leave_both(fs, who, &from, &to, err == -EAGAIN ? -EHOSTDOWN : err);
-    } while (err == -EAGAIN);
+        err = leave_both(fs, who, &from, &to, err);
+    } while (err == LOOK_AGAIN);
     if (err < 0)
         return err;
     dirtime_touch(fs, from.dir);

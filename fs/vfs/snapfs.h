@@ -45,7 +45,7 @@ struct snapfs_dir;
 int snapfs_opendir(struct snapfs *s, struct caller *who, uint64_t id, struct snapfs_dir **out);
 /* Returns false at the end. The name is borrowed from d. */
 bool snapfs_readdir(const struct snapfs_dir *d, uint64_t off, struct fs_dirent *out);
-/* Counts the entry at off as a lookup. -EAGAIN: the kernel is to look it up. */
+/* Counts the entry at off as a lookup. LOOK_AGAIN: the kernel is to look it up. */
 int snapfs_readdir_remember(struct snapfs *s, const struct snapfs_dir *d, uint64_t off,
                             struct fs_entry *out);
 void snapfs_releasedir(struct snapfs_dir *d);

@@ -197,7 +197,7 @@ int snapfs_readdir_remember(struct snapfs *s, const struct snapfs_dir *d, uint64
     int err;
 
     if (row == NULL || !row->has_attributes)
-        return -EAGAIN;
+        return LOOK_AGAIN;
     err =
         snapfs_key(s, &key, buf_span(&d->item.key), name_of(d, row), row->found.kind == INODE_DIR);
     if (err == 0)

@@ -88,9 +88,7 @@ static int make_named(struct fs *fs, struct caller *who, const struct name *n,
     }
     if (err == 0 && made->source == SOURCE_WRITE)
         err = place_confirm(fs, who, key, made->version);
-    else if (err == -EAGAIN)
-        err = -EHOSTDOWN;
-    *unconfirmed = err == -EAGAIN;
+    *unconfirmed = err == LOOK_AGAIN;
     if (err < 0 && !*unconfirmed)
         return err;
     dirtime_touch(fs, n->dir);
@@ -137,7 +135,7 @@ int fs_make(struct fs *fs, struct caller *who, uint64_t parent, const char *text
     else
         err = name_leave(fs, who, &n, REACH_NAME, err);
     buf_fini(&xattrs);
-    return err == -EAGAIN ? -ESTALE : err;
+    return err == LOOK_AGAIN ? -ESTALE : err;
 }
 
 int fs_mknod(struct fs *fs, struct caller *who, uint64_t parent, const char *name, uint32_t mode,
@@ -339,7 +337,7 @@ static int judge_first_key(void *ctx, const struct entry *e)
 
 /*
  * Deletes the marker of a directory that was found empty. If somebody has made something in it
- * since, the directory still exists through its keys, and gets its marker back: -EAGAIN, or the
+ * since, the directory still exists through its keys, and gets its marker back: LOOK_AGAIN, or the
  * error that kept us from finding out. But if there is a new marker, ours is gone, and somebody
  * has made a new directory: it is theirs.
  */
@@ -357,7 +355,7 @@ static int remove_dir(struct fs *fs, struct caller *who, struct span prefix, uin
         } else { /* also if it cannot be known */
             int given = marker_give_back(fs, who, prefix, &marker.rec);
 
-            err = err < 0 ? err : given < 0 ? given : -EAGAIN;
+            err = err < 0 ? err : given < 0 ? given : LOOK_AGAIN;
         }
     }
     record_copy_fini(&marker);
@@ -381,7 +379,7 @@ static int rmdir_entered(struct fs *fs, struct caller *who, const struct name *n
             fs_prepare_unlinks(fs, n->dir, text);
             err = remove_dir(fs, who, prefix, in != NULL ? dir_number(fs, in) : 0);
         }
-    } while (err == -EAGAIN);
+    } while (err == LOOK_AGAIN);
     if (err == 0)
         inode_set_state(fs->inodes, in, INODE_UNLINKED);
     inode_put(fs->inodes, in);
@@ -405,8 +403,8 @@ static int remove_name(struct fs *fs, struct caller *who, uint64_t parent, const
         err = remove(fs, who, &n, text);
         if (err == 0)
             dirtime_touch(fs, n.dir);
-        err = name_leave(fs, who, &n, REACH_NAME, err == -EAGAIN ? -EHOSTDOWN : err);
-    } while (err == -EAGAIN);
+        err = name_leave(fs, who, &n, REACH_NAME, err);
+    } while (err == LOOK_AGAIN);
     return err;
 }
 

@@ -155,13 +155,13 @@ static void what_was_looked_up_before_a_rename_is_looked_up_again(void **state)
     struct inode *in;
 
     assert_int_equal(inode_move(t, NULL, span_str("x"), span_str("y")), 0);
-    assert_int_equal(inode_remember(t, span_str("x"), &a_file, &mark, &in), -EAGAIN);
-    assert_int_equal(inode_remember(t, span_str("y"), &a_file, &mark, &in), -EAGAIN);
+    assert_int_equal(inode_remember(t, span_str("x"), &a_file, &mark, &in), LOOK_AGAIN);
+    assert_int_equal(inode_remember(t, span_str("y"), &a_file, &mark, &in), LOOK_AGAIN);
     /* Other names need not be, or lookups would never end while many files are renamed. */
     assert_int_equal(inode_remember(t, span_str("z"), &a_file, &mark, &in), 0);
     inode_put(t, in);
     move_tree(t, look_up(t, "d/", &a_dir), "d/", "e/");
-    assert_int_equal(inode_remember(t, span_str("z"), &a_file, &mark, &in), -EAGAIN);
+    assert_int_equal(inode_remember(t, span_str("z"), &a_file, &mark, &in), LOOK_AGAIN);
 }
 
 static void another_type_under_the_same_key_is_another_inode(void **state)
