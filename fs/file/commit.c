@@ -11,10 +11,9 @@
 
 #include "common/proto/attrs/acl.h"
 
-/* Results of the edit: */
+/* Results of the edit, besides OVERWRITTEN: */
 #define NOTHING_TO_DO (-EALREADY)
 #define NAME_IS_TAKEN (-EEXIST)
-#define OVERWRITTEN (-EOWNERDEAD)
 
 /* While COMMITTING, this and the batch's `resume` and `drafted` belong to the cluster's thread. */
 struct commit {
@@ -164,26 +163,17 @@ static void succeed_locked(struct commit *c, const struct write_result *res, str
         now->meta.value_id = 0;
     }
     if (has_obsolete_rest_locked(c, &now->meta))
-        failure_discard_locked(f, 1, file_n_queued_locked(f) - 1, LOSS_FILE_REPLACED, -ESTALE);
+        failure_on_replaced_locked(f);
     if (c->write.state == INODE_NEW && !list_empty(&f->handles))
         f->ino_alias = c->write.file.meta.ino;
     f->committed_serial = c->batch->serial;
     f->fresh = false;
-    f->failure.err = 0;
-    f->failure.reported = false;
+    failure_clear_locked(f);
     count_usage_locked(c, &now->meta);
     file_drop_batches_locked(f->fs, f, 0, 1);
     base_set_locked(f, now, known ? res->pinned : NULL, exact && !c->merges);
     if (!exact || c->merges)
         inode_track(f->fs->inodes, f->entry.inode);
-}
-
-static void fail_locked(struct file *f, enum commit_cause cause, int err, const struct err *why)
-{
-    f->failure.err = err;
-    f->failure.overwritten = false;
-    f->failure.why = *why;
-    f->failure.n_flushes += cause == COMMIT_FLUSH;
 }
 
 /* Ends the commit and frees it. The caller inherits its reference to the file. */
@@ -227,8 +217,8 @@ static void on_written(void *arg, struct write_result *res)
     if (err == 0)
         succeed_locked(c, &result, &now);
     else
-        fail_locked(f, c->cause, err, &res->why);
-    f->failure.overwritten = res->err == OVERWRITTEN;
+        failure_note_locked(
+            f, c->cause, err == -ESTALE && res->err == OVERWRITTEN ? OVERWRITTEN : err, &res->why);
     finish_locked(c);
     pthread_mutex_unlock(&f->lock);
     file_put(f->fs, f);
@@ -267,7 +257,7 @@ void commit_resume_locked(struct file *f, int err, const struct err *why)
         pthread_mutex_lock(&f->lock);
     }
     if (err < 0) {
-        fail_locked(f, c->cause, err, why);
+        failure_note_locked(f, c->cause, err, why);
         finish_locked(c);
         file_put(f->fs, f); /* the caller has another reference */
     }
@@ -290,7 +280,7 @@ void commit_start_locked(struct fs *fs, struct file *f, enum commit_cause cause,
     int err;
 
     if (c == NULL) {
-        fail_locked(f, cause, -ENOMEM, &no_reason);
+        failure_note_locked(f, cause, -ENOMEM, &no_reason);
         return;
     }
     *c = (struct commit){.file = file_ref(fs, f),

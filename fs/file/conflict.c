@@ -161,7 +161,7 @@ int conflict_copy_locked(struct caller *who, struct file *f)
     if (err == 0) {
         if (f->n_batches > 0)
             write_resume_fini(&f->batches[0]->resume);
-        f->failure = (struct failure){.n_flushes = f->failure.n_flushes};
+        failure_clear_locked(f);
         failure_tell_handles_locked(f, -ESTALE, 0, false);
         cluster_note_conflict(f->fs->cluster, buf_span(&r.key), buf_span(&r.copy_key));
     } else if ((err == -ESTALE || err == -EBADMSG) && r.patch.size > 0) {

@@ -2,7 +2,7 @@
  * failure.c - what becomes of dirty data that a commit could not store.
  *
  * Data that a write has accepted stays in its file and is retried: while a writer has the file
- * open, and after that in the mount's queue. It is discarded only by failure_discard_locked(), and
+ * open, and after that in the mount's queue. It is discarded only as the table below says, and
  * only for a cause in losses.h.
  *
  * A discard is reported as Linux reports a failed write-back. Each open handle reports it once. If
@@ -11,6 +11,61 @@
 #include "fs/file/internal.h"
 
 #include <assert.h>
+#include <stdlib.h>
+
+/* DELAYED: a retry may succeed. REJECTED: none can. FENCED: the data's lock is lost. */
+enum event {
+    COMMIT_DELAYED,
+    COMMIT_REJECTED,
+    COMMIT_FENCED,
+    CLOSE_DELAYED,
+    CLOSE_REJECTED,
+    UNLOCK_FAILED,
+    FILE_REPLACED,
+    N_EVENTS
+};
+
+/* Who is responsible for the dirty batches. The queued ones are always the oldest. */
+enum custody { WRITER, WRITER_AND_QUEUE, QUEUE, NOBODY, N_CUSTODIES };
+
+enum outcome {
+    KEEP,
+    ENQUEUE, /* all but a failed overwrite, if the queue has room; the rest is dropped */
+    DROP_UNQUEUED,
+    DROP_QUEUED,
+    DROP_OLDEST,
+    DROP_GUARDED, /* the batches that were written under a lock */
+};
+
+/* clang-format off */
+static const enum outcome outcomes[N_EVENTS][N_CUSTODIES] = {
+    /*                   WRITER        WRITER_AND_QUEUE  QUEUE          NOBODY */
+    [COMMIT_DELAYED]  = {KEEP,         KEEP,             ENQUEUE,       ENQUEUE},
+    [COMMIT_REJECTED] = {KEEP,         DROP_QUEUED,      DROP_QUEUED,   DROP_UNQUEUED},
+    [COMMIT_FENCED]   = {DROP_OLDEST,  DROP_OLDEST,      DROP_OLDEST,   DROP_OLDEST},
+    [CLOSE_DELAYED]   = {KEEP,         KEEP,             ENQUEUE,       ENQUEUE},
+    [CLOSE_REJECTED]  = {KEEP,         KEEP,             DROP_UNQUEUED, DROP_UNQUEUED},
+    [UNLOCK_FAILED]   = {DROP_GUARDED, DROP_GUARDED,     DROP_GUARDED,  DROP_GUARDED},
+    [FILE_REPLACED]   = {KEEP,         DROP_QUEUED,      DROP_QUEUED,   KEEP},
+};
+/* clang-format on */
+
+/* Who has received the error since the last write. */
+enum audience {
+    TOLD_NOBODY,
+    TOLD_MOUNT,   /* a flush whose result does not tell a program about its data */
+    TOLD_PROGRAM, /* a close, fsync, unlock or truncation */
+};
+
+struct failure {
+    int err; /* 0: none, and then the next three do not count */
+    struct err why;
+    bool overwritten; /* the -ESTALE stands for OVERWRITTEN */
+    enum audience told;
+    unsigned n_flushes;
+};
+
+/* --- classes of errors --- */
 
 /* True if no retry can store the data. */
 static bool is_final(int err)
@@ -24,13 +79,74 @@ bool failure_is_temporary(int err)
     return err < 0 && !is_final(err) && err != -EACCES && err != -EROFS;
 }
 
-enum loss_cause failure_cause_locked(const struct file *f, int err)
+static enum loss_cause cause_locked(const struct file *f, int err)
 {
     if (err == -ENOLCK)
         return LOSS_LOCK_REVOKED;
-    return err == -ESTALE && (inode_is_gone(f->entry.inode) || f->failure.overwritten)
+    return err == -ESTALE && (inode_is_gone(f->entry.inode) || f->failure->overwritten)
                ? LOSS_FILE_REPLACED
                : LOSS_UNSTORABLE;
+}
+
+/* --- the latest failure --- */
+
+struct failure *failure_new(void)
+{
+    return calloc(1, sizeof(struct failure));
+}
+
+void failure_free(struct failure *failure)
+{
+    free(failure);
+}
+
+int failure_error_locked(const struct file *f)
+{
+    return f->failure->err;
+}
+
+int failure_flush_error_locked(const struct file *f)
+{
+    return f->failure->told != TOLD_NOBODY ? f->failure->err : 0;
+}
+
+unsigned failure_n_flushes_locked(const struct file *f)
+{
+    return f->failure->n_flushes;
+}
+
+void failure_note_locked(struct file *f, enum commit_cause cause, int err, const struct err *why)
+{
+    assert(err < 0);
+    f->failure->err = err == OVERWRITTEN ? -ESTALE : err;
+    f->failure->overwritten = err == OVERWRITTEN;
+    f->failure->why = *why;
+    f->failure->n_flushes += cause == COMMIT_FLUSH;
+}
+
+void failure_note_write_locked(struct file *f)
+{
+    f->failure->told = TOLD_NOBODY;
+}
+
+void failure_clear_locked(struct file *f)
+{
+    *f->failure = (struct failure){.n_flushes = f->failure->n_flushes};
+}
+
+static enum audience audience_of(enum fs_call call)
+{
+    if (call == CALL_FLUSH || call == CALL_FSYNC || call == CALL_LOCK || call == CALL_SETATTR)
+        return TOLD_PROGRAM;
+    return TOLD_MOUNT;
+}
+
+int failure_report_locked(struct caller *who, struct file *f, uint64_t serial)
+{
+    assert(f->failure->err < 0);
+    f->failure->told = serial == f->last_serial ? audience_of(who->call) : TOLD_NOBODY;
+    who->why = f->failure->why;
+    return f->failure->err;
 }
 
 /* --- discarding --- */
@@ -57,28 +173,19 @@ static void record_locked(struct file *f, struct loss loss)
 
     (void)inode_last_key(f->fs->inodes, f->entry.inode, &key);
     loss.key = buf_span(&key);
-    if (loss.reason == NULL && f->failure.err == loss.err)
-        loss.reason = f->failure.why.msg;
+    if (loss.reason == NULL && f->failure->err == loss.err)
+        loss.reason = f->failure->why.msg;
     losses_record(&f->fs->losses, &loss);
     buf_fini(&key);
 }
 
-static bool has_reached_program(const struct failure *failure)
-{
-    enum fs_call by = failure->reported_by;
-
-    return failure->reported &&
-           (by == CALL_FLUSH || by == CALL_FSYNC || by == CALL_LOCK || by == CALL_SETATTR);
-}
-
-void failure_discard_locked(struct file *f, unsigned first, unsigned n, enum loss_cause cause,
-                            int err)
+/* Drops n batches from index `first` on, none of which is being committed. */
+static void discard_locked(struct file *f, unsigned first, unsigned n, enum loss_cause cause,
+                           int err)
 {
     struct inode *in = f->entry.inode;
-    bool is_reported = has_reached_program(&f->failure);
+    bool is_reported = f->failure->told == TOLD_PROGRAM;
 
-    if (n == 0)
-        return;
     assert(first + n <= f->n_batches && (first > 0 || f->commit == NULL));
     for (unsigned i = first; i < first + n; i++) {
         const struct batch *b = f->batches[i];
@@ -97,7 +204,7 @@ void failure_discard_locked(struct file *f, unsigned first, unsigned n, enum los
     file_save_locked(f);
 }
 
-void failure_crash_locked(struct file *f)
+void failure_on_crash_locked(struct file *f)
 {
     struct inode *in = f->entry.inode;
 
@@ -125,11 +232,10 @@ void file_lose_pages(const struct caller *who, struct file *f, int err)
         return;
     pthread_mutex_lock(&f->lock);
     failure_tell_handles_locked(f, err, who->term, true);
-    record_locked(f,
-                  (struct loss){.cause = err == -EINTR ? LOSS_EXIT : failure_cause_locked(f, err),
-                                .err = err,
-                                .reason = "mapped pages could not be written back",
-                                .file = file_st_ino_locked(f)});
+    record_locked(f, (struct loss){.cause = err == -EINTR ? LOSS_EXIT : cause_locked(f, err),
+                                   .err = err,
+                                   .reason = "mapped pages could not be written back",
+                                   .file = file_st_ino_locked(f)});
     pthread_mutex_unlock(&f->lock);
 }
 
@@ -138,8 +244,8 @@ void file_lose_at_exit(struct file *f)
     struct loss loss = {.cause = LOSS_EXIT, .err = -EINTR, .reason = "there was no time left"};
 
     pthread_mutex_lock(&f->lock);
-    if (f->failure.err < 0)
-        loss = (struct loss){.cause = LOSS_EXIT, .err = f->failure.err};
+    if (f->failure->err < 0)
+        loss = (struct loss){.cause = LOSS_EXIT, .err = f->failure->err};
     if (f->n_batches > 0 && f->entry.inode->state != INODE_UNLINKED)
         record_locked(f, loss);
     pthread_mutex_unlock(&f->lock);
@@ -178,7 +284,8 @@ static unsigned find_replace_locked(const struct file *f, unsigned n)
     return n > 0 ? n - 1 : 0;
 }
 
-bool failure_queue_locked(struct file *f)
+/* Queues all that precedes a failed overwrite. False: the queue has no room. */
+static bool enqueue_locked(struct file *f)
 {
     unsigned n = 0, replace;
 
@@ -194,20 +301,56 @@ bool failure_queue_locked(struct file *f)
     return true;
 }
 
-void failure_abandon_locked(struct file *f, int err)
+static enum custody custody_locked(const struct file *f)
 {
-    enum loss_cause cause = LOSS_OVERWRITE_FAILED;
-    unsigned n;
+    bool has_queued = file_n_queued_locked(f) > 0;
 
-    if (is_final(err))
-        cause = failure_cause_locked(f, err);
-    else if (!failure_queue_locked(f))
-        cause = LOSS_QUEUE_FULL;
-    n = file_n_queued_locked(f);
-    if (n == 0 && f->commit != NULL)
-        n = 1; /* that batch is decided when its commit has ended */
-    failure_discard_locked(f, n, f->n_batches - n, cause, err);
+    if (file_users_locked(f).n_writers > 0)
+        return has_queued ? WRITER_AND_QUEUE : WRITER;
+    return has_queued ? QUEUE : NOBODY;
+}
+
+/* Spares a batch that is being committed, which is decided when that has ended. */
+static void discard_range_locked(struct file *f, unsigned from, unsigned to, enum loss_cause cause,
+                                 int err)
+{
+    if (from == 0 && f->commit != NULL)
+        from = 1;
+    if (from < to)
+        discard_locked(f, from, to - from, cause, err);
+}
+
+/* Carries out the table's outcome, and returns it. */
+static enum outcome decide_locked(struct file *f, enum event event, int err)
+{
+    enum outcome outcome = outcomes[event][custody_locked(f)];
+    enum loss_cause cause = event == FILE_REPLACED ? LOSS_FILE_REPLACED : cause_locked(f, err);
+
+    switch (outcome) {
+    case KEEP:
+        return outcome;
+    case ENQUEUE:
+        cause = enqueue_locked(f) ? LOSS_OVERWRITE_FAILED : LOSS_QUEUE_FULL;
+        /* fall through */
+    case DROP_UNQUEUED:
+        discard_range_locked(f, file_n_queued_locked(f), f->n_batches, cause, err);
+        break;
+    case DROP_QUEUED:
+        discard_range_locked(f, 0, file_n_queued_locked(f), cause, err);
+        break;
+    case DROP_OLDEST:
+        discard_locked(f, 0, 1, cause, err);
+        break;
+    case DROP_GUARDED:
+        for (unsigned i = f->n_batches; i-- > 0;) {
+            if (f->batches[i]->term != 0)
+                discard_locked(f, i, 1, failure_is_temporary(err) ? LOSS_UNLOCK_FAILED : cause,
+                               err);
+        }
+        break;
+    }
     writeback_update_locked(f->fs, f);
+    return outcome;
 }
 
 /*
@@ -217,39 +360,64 @@ void failure_abandon_locked(struct file *f, int err)
 static bool may_skip_to_locked(const struct file *f, const struct batch *b, enum commit_cause cause)
 {
     bool is_queued = f->batches[0]->policy == BATCH_QUEUED;
-    int err = f->failure.err;
+    int err = f->failure->err;
 
     if (err == -ENOLCK || (is_queued && is_final(err))) /* they are lost in any case */
-        return f->failure.overwritten && b->policy != BATCH_QUEUED;
+        return f->failure->overwritten && b->policy != BATCH_QUEUED;
     if (is_queued && b->policy == BATCH_WITHHELD)
         return cause == COMMIT_FLUSH && err == -ENOSPC && batch_is_blank(b) && b->write_err == 0;
     return cause != COMMIT_FLUSH;
 }
 
-bool failure_handle_locked(struct file *f, enum commit_cause cause)
+static enum event commit_event(int err)
+{
+    if (err == -ENOLCK)
+        return COMMIT_FENCED;
+    return is_final(err) ? COMMIT_REJECTED : COMMIT_DELAYED;
+}
+
+bool failure_on_commit_locked(struct file *f, enum commit_cause cause)
 {
     unsigned n_queued = file_n_queued_locked(f), replace = find_replace_locked(f, f->n_batches);
-    int err = f->failure.err;
+    int err = f->failure->err;
+    enum outcome outcome;
 
     assert(err < 0 && f->commit == NULL);
     if (err == BOUND_DIVERTED || conflict_needs_copy_locked(f)) { /* the data goes to the copy */
-        f->failure.err = 0;
+        failure_clear_locked(f);
         return false;
     }
     if (replace > 0 && may_skip_to_locked(f, f->batches[replace], cause)) {
         file_supersede_locked(f, 0, replace);
-        f->failure.err = 0;
-        f->failure.reported = false;
+        failure_clear_locked(f);
         return false;
     }
-    if (err == -ENOLCK || (n_queued > 0 && is_final(err))) {
-        failure_discard_locked(f, 0, err == -ENOLCK ? 1 : n_queued, failure_cause_locked(f, err),
-                               err);
-        if (n_queued > 0 && f->n_batches > 0) /* a later writer's flush goes on */
-            f->failure = (struct failure){.n_flushes = f->failure.n_flushes};
-        return false;
-    }
-    if (file_users_locked(f).n_writers == 0)
-        failure_abandon_locked(f, err);
-    return true;
+    outcome = decide_locked(f, commit_event(err), err);
+    if (outcome != DROP_OLDEST && outcome != DROP_QUEUED)
+        return true;
+    if (n_queued > 0 && f->n_batches > 0) /* a later writer's flush goes on */
+        failure_clear_locked(f);
+    return false;
+}
+
+void failure_on_last_close_locked(struct file *f, int err)
+{
+    (void)decide_locked(f, is_final(err) ? CLOSE_REJECTED : CLOSE_DELAYED, err);
+}
+
+void failure_on_unlock_locked(struct file *f, int err)
+{
+    (void)decide_locked(f, UNLOCK_FAILED, err);
+}
+
+void failure_on_replaced_locked(struct file *f)
+{
+    (void)decide_locked(f, FILE_REPLACED, -ESTALE);
+}
+
+/* A close returns before its RELEASE has queued the data. */
+void failure_on_overwrite_locked(struct file *f)
+{
+    if (f->n_batches > 0 && failure_is_temporary(failure_flush_error_locked(f)))
+        (void)enqueue_locked(f);
 }

@@ -10,6 +10,11 @@ static struct file *file_new(struct fs *fs)
 
     if (f == NULL)
         return NULL;
+    f->failure = failure_new();
+    if (f->failure == NULL) {
+        free(f);
+        return NULL;
+    }
     f->fs = fs;
     list_init(&f->entry.link);
     list_init(&f->handles);
@@ -30,6 +35,7 @@ static void file_free(struct fs *fs, struct file *f)
     pthread_cond_destroy(&f->changed);
     pthread_mutex_destroy(&f->lock);
     pthread_mutex_destroy(&f->sync_lock);
+    failure_free(f->failure);
     free(f);
 }
 
@@ -197,7 +203,7 @@ struct file_status file_status(struct file *f)
     s.queued = s.dirty && f->batches[0]->policy == BATCH_QUEUED;
     s.n_readers = file_users_locked(f).n_readers;
     s.n_writers = file_users_locked(f).n_writers;
-    s.last_err = s.dirty ? f->failure.err : 0;
+    s.last_err = s.dirty ? failure_error_locked(f) : 0;
     s.meta = file_meta_locked(f);
     s.st_ino = file_st_ino_locked(f);
     pthread_mutex_unlock(&f->lock);

@@ -47,16 +47,12 @@ bool file_has_dirty_pages(struct file *f)
 
 int file_discard_guarded(struct caller *who, struct file *f, int why)
 {
-    enum loss_cause cause;
     int err;
 
     pthread_mutex_lock(&f->lock);
-    cause = failure_is_temporary(why) ? LOSS_UNLOCK_FAILED : failure_cause_locked(f, why);
     err = file_wait_idle_locked(who, f);
-    for (unsigned i = f->n_batches; err == 0 && i-- > 0;) {
-        if (f->batches[i]->term != 0)
-            failure_discard_locked(f, i, 1, cause, why);
-    }
+    if (err == 0)
+        failure_on_unlock_locked(f, why);
     pthread_mutex_unlock(&f->lock);
     return err;
 }

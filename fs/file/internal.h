@@ -4,6 +4,7 @@
 
 #include "fs/core/core.h"
 #include "fs/file/batch.h"
+#include "fs/file/failure.h"
 #include "fs/file/file.h"
 #include "fs/file/writeback.h"
 
@@ -31,16 +32,6 @@ struct base {
     struct pinned *pinned; /* referenced; NULL: empty, or not needed so far */
 };
 
-/* The latest failed commit. */
-struct failure {
-    int err; /* 0: a commit has succeeded since */
-    struct err why;
-    bool overwritten; /* -ESTALE is because another client has overwritten the file */
-    bool reported;    /* a flush has failed, and nothing was written since */
-    enum fs_call reported_by;
-    unsigned n_flushes; /* failed commits that a flush had started */
-};
-
 /* What a crash would lose, by rising severity. */
 enum saved_data { DATA_STORED, DATA_DIRTY, DATA_QUEUED };
 
@@ -66,7 +57,7 @@ struct file {
     uint64_t last_serial, committed_serial;
     struct list stages;
     struct commit *commit; /* while DRAINING or COMMITTING */
-    struct failure failure;
+    struct failure *failure;
     struct space_hold room; /* room.c */
 
     struct state_slot saved; /* saved_files.c, as are the next three */
@@ -184,10 +175,9 @@ int stages_error_locked(const struct file *f, struct err *why);
 void stages_cancel_locked(struct file *f, const struct batch *b);
 
 /* commit.c */
-enum commit_cause { COMMIT_BACKGROUND, COMMIT_FLUSH };
 /*
- * Starts to commit the oldest batch of an idle file; it is dropped on success, and f->failure is
- * set otherwise. call: that it is for, or CALL_NONE. timeout_ms 0: the cluster's. Unlocks.
+ * Starts to commit the oldest batch of an idle file; it is dropped on success, and a failure is
+ * noted otherwise. call: that it is for, or CALL_NONE. timeout_ms 0: the cluster's. Unlocks.
  */
 void commit_start_locked(struct fs *fs, struct file *f, enum commit_cause cause, enum fs_call call,
                          uint32_t timeout_ms);
@@ -217,21 +207,6 @@ void handle_save_locked(struct handle *h);
 /* Notes the caller's locks in the top batch, which it has just changed. */
 void guard_batch_locked(const struct caller *who, struct file *f);
 
-/* failure.c */
-void failure_tell_handles_locked(struct file *f, int err, uint64_t term, bool of_open_writers);
-/* Drops n batches from index `first` on, none of which is being committed, and reports the loss. */
-void failure_discard_locked(struct file *f, unsigned first, unsigned n, enum loss_cause cause,
-                            int err);
-enum loss_cause failure_cause_locked(const struct file *f, int err); /* err is not temporary */
-/* Fails the file for good, because a crash has lost its data or the lock that guarded that. */
-void failure_crash_locked(struct file *f);
-/* Call when a commit has failed. False: its batch is gone, so the next commit need not wait. */
-bool failure_handle_locked(struct file *f, enum commit_cause cause);
-/* Queues all that precedes a failed overwrite. False: the queue has no room. */
-bool failure_queue_locked(struct file *f);
-/* Queues or discards what the last writer could not store because of err. */
-void failure_abandon_locked(struct file *f, int err);
-
 /* writeback.c */
 /* Call after any change of the batches: updates the budget, the timer and the queue. */
 void writeback_update_locked(struct fs *fs, struct file *f);
@@ -246,7 +221,7 @@ void writeback_start_locked(struct fs *fs, struct file *f);
 void writeback_begin_write_locked(const struct caller *who, struct file *f);
 void writeback_end_write_locked(const struct caller *who, struct file *f, bool may_continue);
 bool writeback_awaits_piece_locked(const struct file *f);
-/* Call when a commit has ended, with f->failure up to date. */
+/* Call when a commit has ended, and its failure has been noted or cleared. */
 void writeback_ended_locked(struct fs *fs, struct file *f, enum commit_cause cause,
                             uint64_t took_us);
 /* Adds the file to the queue, or updates its share. False: there is no room. */

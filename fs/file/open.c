@@ -25,9 +25,11 @@ static int revalidate_locked(struct fs *fs, struct caller *who, struct handle *h
     struct file *f = h->file;
     int err = 0;
 
-    /* Data whose flush has failed may yet be discarded, so nobody new may see it unstored. */
-    if (f->n_batches > 0 && f->failure.reported && f->failure.err == -EHOSTDOWN &&
-        !h->mode.truncate)
+    /*
+     * In an outage, another client may have replaced the file, so unstored data is not shown. With
+     * full disks the mount would know of that, and users must be able to copy their data elsewhere.
+     */
+    if (f->n_batches > 0 && error_is_outage(failure_flush_error_locked(f)) && !h->mode.truncate)
         err = file_flush_locked(fs, who, f);
     if (err == 0 || err == -ESTALE)
         err = file_wait_unheld_locked(who, f);
@@ -144,8 +146,7 @@ int file_publish(struct fs *fs, struct caller *who, struct file *f)
     err = file_flush_locked(fs, who, f);
     if (err < 0 && f->fresh && !commit_has_sealed_locked(f, f->batches[0])) {
         inode_set_state(fs->inodes, f->entry.inode, INODE_UNLINKED);
-        f->failure.err = 0;
-        f->failure.reported = false;
+        failure_clear_locked(f);
     }
     pthread_mutex_unlock(&f->lock);
     return err == -ESTALE ? -EEXIST : err;
@@ -186,10 +187,10 @@ int file_close(struct fs *fs, struct caller *who, struct handle *h)
     state_drop(fs->state, &h->saved);
     if (list_empty(&f->handles))
         f->ino_alias = 0;
-    if (is_last_locked(h))
-        err = f->failure.reported ? f->failure.err : file_flush_locked(fs, who, f);
+    if (is_last_locked(h) && (err = failure_flush_error_locked(f)) == 0)
+        err = file_flush_locked(fs, who, f);
     if (err < 0 && is_last_locked(h))
-        failure_abandon_locked(f, err);
+        failure_on_last_close_locked(f, err);
     else if (h->mode.write && file_users_locked(f).n_writers > 0)
         pass_to_appenders_locked(fs, f);
     if (list_empty(&f->handles))

@@ -323,7 +323,7 @@ static int decode_file_locked(struct restoring *r, struct file *f, struct cursor
     if (fatal_err < 0) {
         f->fatal_err = fatal_err;
     } else if (data != DATA_STORED) {
-        failure_crash_locked(f);
+        failure_on_crash_locked(f);
     } else if (r->after == AFTER_CRASH && inode_is_gone(f->entry.inode)) {
         f->fatal_err = -ESTALE;
     } else if (r->after == AFTER_HAND_OVER) {
@@ -371,7 +371,7 @@ int files_restore(struct fs *fs, enum succession after)
 void file_fail(struct file *f)
 {
     pthread_mutex_lock(&f->lock);
-    failure_crash_locked(f);
+    failure_on_crash_locked(f);
     pthread_mutex_unlock(&f->lock);
 }
 

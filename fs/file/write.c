@@ -48,7 +48,7 @@ static void changed_locked(struct fs *fs, const struct caller *who, struct file 
     attr_change_add(&f->batches[f->n_batches - 1]->attrs, &ch);
     f->batches[f->n_batches - 1]->is_bare_truncate = false;
     guard_batch_locked(who, f);
-    f->failure.reported = false;
+    failure_note_write_locked(f);
     writeback_update_locked(fs, f);
 }
 
@@ -57,10 +57,8 @@ static void changed_locked(struct fs *fs, const struct caller *who, struct file 
 static void push_locked(struct file *f, struct batch *b)
 {
     assert(f->n_batches < BATCHES_MAX);
-    if (f->n_batches == 0) {
-        f->failure.err = 0;
-        f->failure.reported = false;
-    }
+    if (f->n_batches == 0)
+        failure_clear_locked(f);
     b->serial = ++f->last_serial;
     f->batches[f->n_batches++] = b;
 }
@@ -112,9 +110,7 @@ static unsigned keep_old_contents_locked(struct file *f)
 {
     if (inode_is_gone(f->entry.inode))
         return 0;
-    /* A close returns before its RELEASE has queued the data. */
-    if (f->n_batches > 0 && f->failure.reported && failure_is_temporary(f->failure.err))
-        (void)failure_queue_locked(f);
+    failure_on_overwrite_locked(f);
     return MIN(file_n_queued_locked(f), BATCHES_MAX - 1);
 }
 
@@ -183,7 +179,8 @@ static int throttle_locked(struct fs *fs, struct caller *who, struct file *f)
     int err = 0;
 
     /* Only scattered writes leave this much unstaged. They wait for the previous commit. */
-    if (b != NULL && b->room_len == 0 && b->unstaged.memory >= STAGE_LEN && f->failure.err == 0) {
+    if (b != NULL && b->room_len == 0 && b->unstaged.memory >= STAGE_LEN &&
+        failure_error_locked(f) == 0) {
         err = file_wait_idle_locked(who, f);
         writeback_start_locked(fs, f);
     }
@@ -283,7 +280,7 @@ int file_write_pages(struct fs *fs, struct caller *who, struct file *f, uint64_t
     (void)file_order(fs, who, f->entry.inode); /* the kernel keeps no order among pages either */
     pthread_mutex_lock(&f->lock);
     if (has_fenced_mapping_locked(f))
-        failure_crash_locked(f);
+        failure_on_crash_locked(f);
     do {
         err = throttle_locked(fs, who, f);
         if (err == 0 || writeback_has_room_for_pages(fs->writeback))

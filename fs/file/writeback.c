@@ -113,7 +113,7 @@ static void arm(struct writeback *wb)
 static bool wants_timer_locked(const struct file *f)
 {
     return f->n_batches > 0 && f->batches[0]->policy != BATCH_WITHHELD &&
-           (f->failure.err != -ESTALE || f->batches[0]->policy == BATCH_QUEUED);
+           (failure_error_locked(f) != -ESTALE || f->batches[0]->policy == BATCH_QUEUED);
 }
 
 static bool is_withheld_locked(const struct file *f)
@@ -238,13 +238,13 @@ void writeback_ended_locked(struct fs *fs, struct file *f, enum commit_cause cau
 {
     struct writeback *wb = fs->writeback;
     bool flush = cause == COMMIT_FLUSH;
-    int err = f->failure.err;
+    int err = failure_error_locked(f);
 
     if (err == 0) {
         /* In format 1 each commit rewrites the whole value. */
         f->wb.rest_tick = flush ? 0 : wb->now + REST_FACTOR * took_us / 1000 / wb->tick_ms;
         wb->n_commits++;
-    } else if (failure_handle_locked(f, cause)) {
+    } else if (failure_on_commit_locked(f, cause)) {
         bool refused = err == -ENOSPC || err == -EDQUOT || !failure_is_temporary(err);
 
         f->wb.rest_tick = wb->now + (refused ? RETRY_REFUSED_MS : RETRY_MS) / wb->tick_ms;
@@ -304,7 +304,7 @@ static void visit(struct writeback *wb, struct file *f)
         arm(wb);
     } else if (inode_is_gone(in)) {
         if (f->state == FILE_IDLE && in->state == INODE_STALE)
-            failure_discard_locked(f, 0, file_n_queued_locked(f), LOSS_FILE_REPLACED, -ESTALE);
+            failure_on_replaced_locked(f);
         else if (f->wb.queued_memory > 0 && in->state == INODE_UNLINKED)
             dequeue(wb, f);
     } else if (wants_timer_locked(f)) {
@@ -391,19 +391,15 @@ int file_flush_oldest_locked(struct fs *fs, struct caller *who, struct file *f, 
 {
     uint64_t serial = n < f->n_batches ? f->batches[n - 1]->serial : f->last_serial;
     uint64_t begun_us = clock_now_us();
-    unsigned n_flushes = f->failure.n_flushes;
+    unsigned n_flushes = failure_n_flushes_locked(f);
     struct inode *in = f->entry.inode;
     int err = 0;
 
     who->why.msg[0] = 0;
     while (err == 0) {
         /* Concurrent flushes share a failure, or they would time out one after another. */
-        if (f->failure.n_flushes != n_flushes && f->failure.err < 0) {
-            f->failure.reported = f->last_serial == serial;
-            f->failure.reported_by = who->call;
-            who->why = f->failure.why;
-            return f->failure.err;
-        }
+        if (failure_n_flushes_locked(f) != n_flushes && failure_error_locked(f) < 0)
+            return failure_report_locked(who, f, serial);
         /* A later truncation may have dropped the awaited batches, and then stands in for them. */
         if (f->n_batches == 0 || f->committed_serial >= serial)
             break;
@@ -416,8 +412,9 @@ int file_flush_oldest_locked(struct fs *fs, struct caller *who, struct file *f, 
         else if (waited_for_move_locked(fs, who, f))
             err = caller_stopped(who) ? -EINTR : 0;
         else
-            commit_start_locked(fs, f, COMMIT_FLUSH, who->call,
-                                f->failure.err < 0 ? timeout_left_ms(fs->writeback, begun_us) : 0);
+            commit_start_locked(
+                fs, f, COMMIT_FLUSH, who->call,
+                failure_error_locked(f) < 0 ? timeout_left_ms(fs->writeback, begun_us) : 0);
     }
     if (f->n_batches == 0)
         f->fresh = false;
