@@ -90,6 +90,13 @@ static int take_locked(struct losses *l, uint64_t file, int only)
     return 0;
 }
 
+/* Write-behind never defers such data, so its loss concerns only the descriptors of its file. */
+static bool concerns_only_file(enum loss_cause cause)
+{
+    return cause == LOSS_LOCK_REVOKED || cause == LOSS_UNLOCK_FAILED ||
+           cause == LOSS_OVERWRITE_FAILED;
+}
+
 void losses_record(struct losses *l, const struct loss *loss)
 {
     struct unreported u = {loss->file, loss->err};
@@ -100,6 +107,7 @@ void losses_record(struct losses *l, const struct loss *loss)
               log_text(loss->reason != NULL ? loss->reason : ""), cause_names[loss->cause]);
     pthread_mutex_lock(&l->lock);
     l->n++;
+    l->n_reported[READER_BARRIER] += concerns_only_file(loss->cause);
     if (loss->file != 0) {
         (void)take_locked(l, loss->file, 0);
         if (l->unreported.len == UNREPORTED_MAX * sizeof(u))

@@ -21,7 +21,7 @@ enum loss_cause {
     LOSS_CRASH, /* of the previous worker */
 };
 
-/* The calls that each report the losses since they last did. */
+/* Each reports the losses since it last did. A barrier omits those of locks and failed calls. */
 enum loss_reader { READER_BARRIER, READER_SYNC, N_LOSS_READERS };
 
 struct loss {

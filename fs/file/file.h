@@ -249,7 +249,7 @@ void file_lose_at_exit(struct file *f);
 
 /* Call before any change, holding no file. changed: the inode whose data it changes, or NULL. */
 int file_order(struct fs *fs, struct caller *who, const struct inode *changed);
-/* Stores all changes of the mount. Errors as keycache_barrier(); any discard is a loss. */
+/* Stores all changes of the mount. Errors as keycache_barrier(); -EIO also after a discard. */
 int fs_barrier(struct fs *fs, struct caller *who, enum barrier_kind kind);
 /*
  * For kvfs --sync, in either mode: stores all but unfinished atomic overwrites. It reports the

@@ -33,9 +33,7 @@ def may_see_errors(application, mode, kind):
         return False
     if kind in (Kind.NO_SPACE, Kind.CRASH) or "hard" not in MODES[mode]:
         return True
-    # With write-behind, the next barrier of any program reports what was discarded with a lock.
-    makes_barriers = application.syncs and "writebehind" in MODES[mode]
-    return kind is Kind.LOCKS_TAKEN and (application.lock_file is not None or makes_barriers)
+    return kind is Kind.LOCKS_TAKEN and application.lock_file is not None
 
 
 def allowed_discards(application, kind):
