@@ -205,6 +205,7 @@ struct room_request {
  * -EDQUOT or -ENOSPC. After a refused write, an atomic overwrite is not committed.
  */
 int file_check_room(struct fs *fs, struct caller *who, struct file *f, struct room_request r);
+space_settle_fn files_settle_room; /* arg is the struct fs */
 /* Keeps an atomic overwrite from being committed, until a later write reaches this offset. */
 void file_note_failed_write(struct file *f, uint64_t end, int err);
 

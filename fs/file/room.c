@@ -82,34 +82,56 @@ static int check_growth(struct caller *who, struct file *f, struct span key, str
     return space_check_quotas(f->fs->space, who, &change);
 }
 
-/*
- * In a sparse file, growth_locked() assumes that each write fills a hole. Before that refuses a
- * write, this looks up the holes, and commits the earlier writes to learn what they have added.
- */
-static int recheck_sparse(struct caller *who, struct file *f, struct span key,
-                          struct room_request r)
+/* In such a file, growth_locked() has to assume that each write fills a hole. */
+static bool is_sparse_locked(const struct file *f)
 {
-    uint64_t hole;
-    int err = file_seek(f->fs, who, f, r.offset, true, &hole);
-
-    if (err == 0 && hole >= r.offset + r.length)
-        return 0;
-    if (err < 0 && err != -ENXIO)
-        return err;
-    pthread_mutex_lock(&f->lock);
-    err = file_is_local_locked(f) ? -EDQUOT : file_flush_locked(f->fs, who, f);
-    pthread_mutex_unlock(&f->lock);
-    return err < 0 ? err : check_growth(who, f, key, r);
+    return f->base.found.meta.hole_len > 0 || file_meta_locked(f).hole_len > 0;
 }
 
-static bool is_sparse(struct file *f)
+/*
+ * Commits the file to learn what its writes have really added. A flush could wait for a file or a
+ * directory that the caller holds, so this uses background commits, which skip those. Unlocks.
+ */
+static bool settle_locked(struct caller *who, struct file *f)
 {
-    bool has_holes;
+    uint64_t before = f->committed_serial, wanted = f->last_serial;
+
+    while (f->committed_serial < wanted && failure_error_locked(f) == 0) {
+        writeback_start_locked(f->fs, f);
+        if (f->commit == NULL || file_wait_locked(who, f) < 0)
+            break;
+    }
+    return f->committed_serial > before;
+}
+
+bool files_settle_room(void *arg, struct caller *who)
+{
+    struct file_list all = file_list(arg, NULL);
+    bool has_settled = false;
+
+    for (struct file *f; (f = file_next(&all)) != NULL;) {
+        pthread_mutex_lock(&f->lock);
+        if (f->room.usage.dirty.bytes > 0 && is_sparse_locked(f))
+            has_settled |= settle_locked(who, f);
+        pthread_mutex_unlock(&f->lock);
+    }
+    return has_settled;
+}
+
+/* Returns 0 if a refused write touches no hole after all, and so needs no room. */
+static int recheck_sparse(struct caller *who, struct file *f, struct room_request r)
+{
+    uint64_t hole = 0;
+    bool is_sparse;
+    int err;
 
     pthread_mutex_lock(&f->lock);
-    has_holes = f->base.found.meta.hole_len > 0 || file_meta_locked(f).hole_len > 0;
+    is_sparse = is_sparse_locked(f);
     pthread_mutex_unlock(&f->lock);
-    return has_holes;
+    err = is_sparse ? file_seek(f->fs, who, f, r.offset, true, &hole) : 0;
+    if (err < 0 && err != -ENXIO)
+        return err;
+    return hole >= r.offset + r.length ? 0 : -EDQUOT;
 }
 
 int file_check_room(struct fs *fs, struct caller *who, struct file *f, struct room_request r)
@@ -124,8 +146,8 @@ int file_check_room(struct fs *fs, struct caller *who, struct file *f, struct ro
     err = inode_last_key(fs->inodes, f->entry.inode, &key);
     if (err == 0)
         err = check_growth(who, f, buf_span(&key), r);
-    if (err == -EDQUOT && is_sparse(f))
-        err = recheck_sparse(who, f, buf_span(&key), r);
+    if (err == -EDQUOT)
+        err = recheck_sparse(who, f, r);
     if (err == 0)
         err = space_check_disks(fs->space, who, buf_span(&key), r.disk_len);
     buf_fini(&key);

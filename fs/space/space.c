@@ -21,6 +21,8 @@
 #define NEAR_BYTES (INT64_C(64) << 20)
 #define NEAR_KEYS 1000
 
+#define SETTLINGS_MAX 8U /* for one change, while other threads keep writing */
+
 #define DISK_MARGIN (UINT64_C(1) << 20) /* for records and other writers: the mount refuses first */
 #define JOURNAL_MARGIN (UINT64_C(8) << 20) /* a write-behind batch is briefly stored twice */
 #define BLOCK_SIZE 4096U
@@ -37,6 +39,8 @@ struct refresh {
 struct space {
     struct cluster *cluster;
     struct span subdir;
+    space_settle_fn *settle;
+    void *settle_arg;
     uint64_t disk_margin, disk_max_age_us;
     _Atomic uint64_t unsent_bytes; /* of all holds */
 
@@ -51,7 +55,8 @@ struct space {
     uint64_t tried_us, tried_serial; /* of the last refresh, even if it failed */
 };
 
-struct space *space_new(struct cluster *cluster, struct span subdir, bool write_behind)
+struct space *space_new(struct cluster *cluster, struct span subdir, bool write_behind,
+                        space_settle_fn *settle, void *settle_arg)
 {
     struct space *s = calloc(1, sizeof(*s));
 
@@ -59,6 +64,8 @@ struct space *space_new(struct cluster *cluster, struct span subdir, bool write_
         return NULL;
     s->cluster = cluster;
     s->subdir = subdir;
+    s->settle = settle;
+    s->settle_arg = settle_arg;
     s->disk_margin = DISK_MARGIN + (write_behind ? JOURNAL_MARGIN : 0);
     s->disk_max_age_us = write_behind ? BEHIND_STALE_US : STALE_US;
     s->background_args = (struct run_args){cluster_query_quotas, &s->background.query};
@@ -285,8 +292,16 @@ static enum fit find_fit(struct space *s, struct caller *who, const struct usage
 int space_check_quotas(struct space *s, struct caller *who, const struct usage_change *change)
 {
     bool grows = change->amount.bytes > 0 || change->amount.keys > 0;
+    enum fit fit = grows ? find_fit(s, who, change) : FIT_EASILY;
 
-    return grows && find_fit(s, who, change) == FIT_NOT ? -EDQUOT : 0;
+    for (unsigned i = 0; fit == FIT_NOT && i < SETTLINGS_MAX; i++) {
+        bool has_settled = s->settle(s->settle_arg, who);
+
+        fit = fit_by_estimate(s, change, &who->why); /* another thread may have settled */
+        if (!has_settled)
+            break;
+    }
+    return fit == FIT_NOT ? -EDQUOT : 0;
 }
 
 int space_check_name(struct space *s, struct caller *who, const struct usage_change *change)

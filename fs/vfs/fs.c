@@ -46,7 +46,7 @@ int fs_new(const struct fs_opts *opts, struct fs **out)
     fs->walks = walks_new();
     fs->read_cache = read_cache_new(opts->cluster);
     fs->writeback = writeback_new(fs, &opts->writeback);
-    fs->space = space_new(opts->cluster, fs->subdir, fs->write_behind);
+    fs->space = space_new(opts->cluster, fs->subdir, fs->write_behind, files_settle_room, fs);
     if (fs->walks == NULL || fs->read_cache == NULL || fs->writeback == NULL || fs->space == NULL)
         err = -ENOMEM;
     if (err < 0)
