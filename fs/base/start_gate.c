@@ -24,17 +24,24 @@ void start_gate_set(struct start_gate *g, enum gate_state state)
     pthread_mutex_unlock(&g->lock);
 }
 
-int start_gate_pass(struct start_gate *g, struct caller *who, enum gate_purpose purpose)
+enum gate_state start_gate_await(struct start_gate *g, struct caller *who, uint32_t limit_ms)
 {
     enum gate_state state = g->state;
 
     if (state == GATE_WAITING) {
         pthread_mutex_lock(&g->lock);
         while ((state = g->state) == GATE_WAITING && !caller_stopped(who) &&
-               caller_age_us(who) < g->limit_ms * UINT64_C(1000))
+               caller_age_us(who) < limit_ms * UINT64_C(1000))
             caller_wait_step(&g->changed, &g->lock);
         pthread_mutex_unlock(&g->lock);
     }
+    return state;
+}
+
+int start_gate_pass(struct start_gate *g, struct caller *who, enum gate_purpose purpose)
+{
+    enum gate_state state = start_gate_await(g, who, g->limit_ms);
+
     if (state == GATE_WAITING)
         return caller_stopped(who) ? -EINTR : err_set(&who->why, -EHOSTDOWN, "no quorum so far");
     if (state == GATE_REFUSED)

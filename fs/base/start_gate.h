@@ -26,6 +26,9 @@ void start_gate_init(struct start_gate *g, uint32_t limit_ms); /* it is open */
 void start_gate_fini(struct start_gate *g);
 void start_gate_set(struct start_gate *g, enum gate_state state);
 
+/* Blocks while the gate is waiting, until the call is so old. Returns the state. */
+enum gate_state start_gate_await(struct start_gate *g, struct caller *who, uint32_t limit_ms);
+
 enum gate_purpose { TO_READ, TO_CHANGE };
 /* Blocks while the gate is waiting. 0, -EHOSTDOWN, -EINTR, -EROFS, or -EIO if it is refused. */
 int start_gate_pass(struct start_gate *g, struct caller *who, enum gate_purpose purpose);

@@ -13,7 +13,7 @@
 #include "common/base/buf.h"
 #include "common/base/err.h"
 
-/* Raise it with any change of a type or an encoding, and keep reading the earlier versions. */
+/* Raise it if an earlier release would misread a record, and keep reading the earlier versions. */
 #define STATE_TABLE_VERSION 1U
 
 enum state_type {
@@ -30,6 +30,7 @@ enum state_type {
     STATE_HANDLE,
     STATE_OPENED, /* an open directory, or an open file in .kvfs */
     STATE_HOLDER,
+    STATE_RECOVERY, /* one is under way; only the program that wrote this can find it */
     N_STATE_TYPES
 };
 

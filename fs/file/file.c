@@ -186,6 +186,11 @@ static bool is_fresh_locked(const struct file *f)
     return f->fresh && f->n_batches > 0;
 }
 
+bool file_is_nameless_locked(const struct file *f)
+{
+    return is_fresh_locked(f) && f->creator.tmpfile && f->entry.inode->state == INODE_UNLINKED;
+}
+
 struct file_status file_status(struct file *f)
 {
     struct file_status s = {0};
@@ -199,7 +204,7 @@ struct file_status file_status(struct file *f)
     s.refused = s.dirty && f->batches[f->n_batches - 1]->write_err < 0;
     s.pending = f->entry.inode->state == INODE_NEW;
     s.fresh = is_fresh_locked(f);
-    s.nameless = s.fresh && f->creator.tmpfile && f->entry.inode->state == INODE_UNLINKED;
+    s.nameless = file_is_nameless_locked(f);
     s.queued = s.dirty && f->batches[0]->policy == BATCH_QUEUED;
     s.n_readers = file_users_locked(f).n_readers;
     s.n_writers = file_users_locked(f).n_writers;

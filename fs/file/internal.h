@@ -100,6 +100,7 @@ struct file *file_ref(struct fs *fs, struct file *f);
 bool file_in_use_locked(const struct file *f);
 /* True if the view owes nothing to the cluster: the file is pending, or being overwritten. */
 bool file_is_local_locked(const struct file *f);
+bool file_is_nameless_locked(const struct file *f); /* from O_TMPFILE, and not linked yet */
 uint64_t file_size_locked(const struct file *f);
 struct meta file_meta_locked(const struct file *f);
 /*

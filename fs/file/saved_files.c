@@ -32,6 +32,31 @@ static unsigned flags_of(const struct handle *h)
            (unsigned)h->is_mapping_fenced * HANDLE_MAPPING_FENCED;
 }
 
+/*
+ * What a file from O_TMPFILE needs in order to get a name. It ends the records of its handles,
+ * where version 0.4.0 ignores it, and continues with a deleted file.
+ */
+static void encode_nameless_locked(struct buf *out, const struct file *f)
+{
+    struct attr_change attrs = {0};
+    struct buf xattrs = {0};
+
+    for (unsigned i = 0; i < f->n_batches; i++)
+        attr_change_add(&attrs, &f->batches[i]->attrs);
+    buf_u64(out, f->batches[0]->term);
+    buf_u32(out, attrs.set);
+    buf_u32(out, attrs.mode);
+    buf_u32(out, attrs.uid);
+    buf_u32(out, attrs.gid);
+    buf_u64(out, (uint64_t)attrs.mtime_ns);
+    buf_u64(out, (uint64_t)attrs.atime_ns);
+    buf_u64(out, (uint64_t)attrs.ctime_ns);
+    if (inode_kept_xattrs(f->fs->inodes, f->entry.inode, &xattrs) == -ENOMEM)
+        out->err = -ENOMEM;
+    buf_bytes32(out, buf_span(&xattrs));
+    buf_fini(&xattrs);
+}
+
 void handle_save_locked(struct handle *h)
 {
     struct state_table *state = h->file->fs->state;
@@ -47,6 +72,8 @@ void handle_save_locked(struct handle *h)
     buf_u64(&record, h->lock_id);
     buf_u64(&record, h->lost_term);
     buf_u16(&record, (uint16_t)-h->loss.err);
+    if (file_is_nameless_locked(h->file))
+        encode_nameless_locked(&record, h->file);
     state_put(state, &h->saved, STATE_HANDLE, &record);
 }
 
@@ -115,6 +142,8 @@ static bool needs_contents_locked(const struct file *f)
     struct inode *in = f->entry.inode;
     struct found now = inode_attrs(f->fs->inodes, in);
 
+    if (f->fatal_err == 0 && file_is_nameless_locked(f))
+        return true;
     if (f->fatal_err < 0 || (file_users_locked(f).n_readers == 0 && f->kept_tick == 0) ||
         !(base_is_loaded(&f->base) || file_is_local_locked(f)))
         return false;
@@ -126,10 +155,9 @@ static bool needs_contents_locked(const struct file *f)
 static const char *find_obstacle_locked(const struct file *f, uint64_t *contents_len)
 {
     if (needs_contents_locked(f) && (*contents_len += file_size_locked(f)) > CONTENTS_MAX)
-        return "is open but was deleted or replaced, and such files exceed 64 MiB";
+        return "is open but was deleted, replaced or never named, and such files exceed 64 MiB";
     if (f->entry.inode->state == INODE_UNLINKED)
-        return f->fresh && f->creator.tmpfile ? "was opened with O_TMPFILE and has no name yet"
-                                              : NULL;
+        return NULL;
     for (unsigned i = 0; i < f->n_batches; i++) {
         if (f->batches[i]->policy == BATCH_WITHHELD)
             return "is being overwritten, and has not been synced or closed";
@@ -282,9 +310,30 @@ static void decode_handle(struct cursor *c, struct handle *h)
     h->is_mapping_fenced = flags & HANDLE_MAPPING_FENCED;
 }
 
+static int decode_nameless(struct cursor *c, struct file *f)
+{
+    struct batch *b = file_push_batch_locked(f, BATCH_PATCH);
+
+    if (b == NULL)
+        return -ENOMEM;
+    b->term = cursor_u64(c);
+    b->attrs.set = cursor_u32(c);
+    b->attrs.mode = cursor_u32(c);
+    b->attrs.uid = cursor_u32(c);
+    b->attrs.gid = cursor_u32(c);
+    b->attrs.mtime_ns = (int64_t)cursor_u64(c);
+    b->attrs.atime_ns = (int64_t)cursor_u64(c);
+    b->attrs.ctime_ns = (int64_t)cursor_u64(c);
+    inode_keep_xattrs(f->fs->inodes, f->entry.inode, NULL, cursor_bytes32(c));
+    f->fresh = true;
+    f->creator.tmpfile = true;
+    return file_is_nameless_locked(f) ? 0 : -EBADMSG;
+}
+
 static int restore_handle(void *arg, struct state_slot slot, struct cursor *record)
 {
-    struct fs *fs = arg;
+    const struct restoring *r = arg;
+    struct fs *fs = r->fs;
     struct handle *h = calloc(1, sizeof(*h));
     int err = h != NULL ? get_file(fs, cursor_u64(record), &h->file) : -ENOMEM;
 
@@ -296,7 +345,22 @@ static int restore_handle(void *arg, struct state_slot slot, struct cursor *reco
     decode_handle(record, h);
     list_insert(&h->file->handles, &h->file_link);
     list_insert(&fs->open_files, &h->link);
+    if (r->after == AFTER_HAND_OVER && cursor_left(record) > 0 && h->file->n_batches == 0)
+        return decode_nameless(record, h->file);
     return 0;
+}
+
+/* The contents become dirty data again, which a link commits. */
+static int restore_nameless_locked(struct file *f, struct span contents)
+{
+    uint64_t offset = 0;
+    int err = 0;
+
+    f->base.found = inode_attrs(f->fs->inodes, f->entry.inode);
+    while (err == 0 && contents.len > 0)
+        err = batch_write(f->batches[0], &offset, &contents);
+    writeback_update_locked(f->fs, f);
+    return err;
 }
 
 static int restore_contents_locked(struct file *f, struct span contents)
@@ -319,7 +383,10 @@ static int decode_file_locked(struct restoring *r, struct file *f, struct cursor
     f->lacks_name = cursor_u8(c) != 0;
     f->ino_alias = cursor_u64(c);
     f->base.found = found_decode(c);
-    r->has_lost_queued |= data == DATA_QUEUED;
+    if (data == DATA_QUEUED) {
+        r->has_lost_queued = true;
+        (void)state_table_seal(f->fs->state); /* if this worker dies, the next must see it too */
+    }
     if (fatal_err < 0) {
         f->fatal_err = fatal_err;
     } else if (data != DATA_STORED) {
@@ -327,7 +394,9 @@ static int decode_file_locked(struct restoring *r, struct file *f, struct cursor
     } else if (r->after == AFTER_CRASH && inode_is_gone(f->entry.inode)) {
         f->fatal_err = -ESTALE;
     } else if (r->after == AFTER_HAND_OVER) {
-        if (cursor_left(c) > 0 && cursor_left(c) == f->base.found.meta.size)
+        if (file_is_nameless_locked(f))
+            err = restore_nameless_locked(f, cursor_bytes(c, cursor_left(c)));
+        else if (cursor_left(c) > 0 && cursor_left(c) == f->base.found.meta.size)
             err = restore_contents_locked(f, cursor_bytes(c, cursor_left(c)));
         if (is_kept)
             writeback_keep_locked(f->fs, f);
@@ -361,7 +430,7 @@ static int restore_file(void *arg, struct state_slot slot, struct cursor *record
 int files_restore(struct fs *fs, enum succession after)
 {
     struct restoring r = {.fs = fs, .after = after};
-    int err = state_restore(fs->state, STATE_HANDLE, restore_handle, fs);
+    int err = state_restore(fs->state, STATE_HANDLE, restore_handle, &r);
 
     if (err == 0)
         err = state_restore(fs->state, STATE_FILE, restore_file, &r);

@@ -39,8 +39,9 @@ enum child_state {
 struct child {
     enum child_state state;
     enum worker_role role;
-    pid_t pid; /* 0 once it is reaped, with this status: */
-    int status;
+    pid_t pid;
+    bool is_reaped;
+    int status; /* once it is reaped */
     int socket, program;
     struct err failure;
 };
@@ -55,7 +56,7 @@ struct supervisor {
     struct connection connection;
 
     struct child worker, candidate;
-    pid_t serving_pid;    /* of the last worker that has served, which may be reaped late */
+    pid_t crashed_pid;    /* of a worker that was replaced before it could be reaped */
     uint64_t deadline_us; /* of the candidate's start, or of the worker's exit; 0: none */
     struct restarts restarts;
     unsigned n_faults;
@@ -74,7 +75,7 @@ static void close_fd(int fd)
 
 static void signal_child(const struct child *c, int sig)
 {
-    if (c->pid > 0)
+    if (c->pid > 0 && !c->is_reaped)
         (void)kill(c->pid, sig);
 }
 
@@ -122,6 +123,8 @@ static int start_worker(struct supervisor *s, enum worker_role role)
 {
     int err = start_child(s, &s->worker, role);
 
+    if (s->stop_signal != 0) /* so that it does not wait for its configuration */
+        signal_child(&s->worker, s->stop_signal);
     return err < 0 ? err_set(s->why, err, "%s: %s", s->program_path, s->worker.failure.msg) : 0;
 }
 
@@ -180,23 +183,31 @@ static void hear_candidate(struct supervisor *s)
 
 /* --- the worker --- */
 
-/* True if there were too many. */
-static bool count_fault(struct supervisor *s)
+/* Fails if there were too many. SIGKILL comes from outside, and says nothing about the next try. */
+static int count_fault(struct supervisor *s, pid_t pid, int status)
 {
+    if (WIFSIGNALED(status))
+        log_event(LOG_LEVEL_WARN, "worker-killed", "pid=%d signal=%s", pid,
+                  log_text(strsignal(WTERMSIG(status))));
+    if (WIFSIGNALED(status) && WTERMSIG(status) == SIGKILL)
+        return 0;
     s->n_faults = clock_now_us() < s->fault_us + FAULT_PERIOD_US ? s->n_faults + 1 : 1;
     s->fault_us = clock_now_us();
-    return s->n_faults >= FAULTS_MAX;
+    if (s->n_faults < FAULTS_MAX)
+        return 0;
+    return err_set(s->why, -ENOTRECOVERABLE, "%u workers in a row have crashed", FAULTS_MAX);
 }
 
 static int restart_worker(struct supervisor *s)
 {
     const struct child *w = &s->worker;
-    /* A recovery that has begun may have erased the evidence of a loss. */
-    bool is_final =
-        w->role == WORKER_FIRST || (w->role == WORKER_RESTARTED && w->state == CHILD_RESTORING);
 
-    if (w->state < CHILD_SERVING && (is_final || count_fault(s)))
+    if (w->role == WORKER_FIRST && w->state < CHILD_SERVING)
         return err_set(s->why, -ENOTRECOVERABLE, "%s", w->failure.msg);
+    if (!w->is_reaped)
+        s->crashed_pid = w->pid;
+    else if (count_fault(s, w->pid, w->status) < 0)
+        return -ENOTRECOVERABLE;
     log_event(LOG_LEVEL_ERROR, "worker-crashed", "mountpoint=%s reason=%s effect=restarting",
               log_text(s->opts->mountpoint),
               log_text(w->state < CHILD_SERVING ? w->failure.msg : "it has ended unexpectedly"));
@@ -237,7 +248,6 @@ static void on_serving(struct supervisor *s)
     struct child *w = &s->worker;
 
     w->state = CHILD_SERVING;
-    s->serving_pid = w->pid;
     close_fd(s->program);
     s->program = w->program;
     w->program = -1;
@@ -261,6 +271,8 @@ static int hear_worker(struct supervisor *s)
         on_serving(s);
         break;
     case CHANNEL_FAILED:
+        if (s->worker.role == WORKER_RESTARTED && s->worker.state == CHILD_RESTORING)
+            return err_set(s->why, -ENOTRECOVERABLE, "%s", m.text); /* so would the next one */
         err_set(&s->worker.failure, 0, "%s", m.text);
         break;
     case CHANNEL_WANTS_RELOAD:
@@ -284,7 +296,6 @@ static int hear_worker(struct supervisor *s)
 
 /* --- the loop --- */
 
-/* SIGKILL comes from outside, so it says nothing about the next worker's chances. */
 static int reap_children(struct supervisor *s)
 {
     int status, err = 0;
@@ -293,17 +304,19 @@ static int reap_children(struct supervisor *s)
         struct child *c = pid == s->worker.pid ? &s->worker : &s->candidate;
 
         if (c->pid == pid) {
-            c->pid = 0;
+            c->is_reaped = true;
             c->status = status;
+        } else if (pid == s->crashed_pid) {
+            err = count_fault(s, pid, status);
         }
-        if (!WIFSIGNALED(status) || pid != s->serving_pid)
-            continue;
-        log_event(LOG_LEVEL_WARN, "worker-killed", "pid=%d signal=%s", pid,
-                  log_text(strsignal(WTERMSIG(status))));
-        if (WTERMSIG(status) != SIGKILL && count_fault(s))
-            err = err_set(s->why, -ENOTRECOVERABLE, "%u workers in a row have crashed", FAULTS_MAX);
     }
     return err;
+}
+
+static void stop_worker(struct supervisor *s, int sig)
+{
+    s->stop_signal = sig;
+    signal_child(&s->worker, sig);
 }
 
 static int hear_signal(struct supervisor *s)
@@ -314,30 +327,41 @@ static int hear_signal(struct supervisor *s)
         return 0;
     if (info.ssi_signo == SIGCHLD)
         return reap_children(s);
-    s->stop_signal = (int)info.ssi_signo;
-    signal_child(&s->worker, s->stop_signal);
+    stop_worker(s, (int)info.ssi_signo);
     return 0;
+}
+
+/* A restarted worker may wait for its configuration, and cannot see an unmount meanwhile. */
+static int unattended_connection(const struct supervisor *s)
+{
+    bool is_waiting = s->worker.role == WORKER_RESTARTED && s->worker.state == CHILD_STARTING;
+
+    return is_waiting && s->stop_signal == 0 ? fuse_session_fd(s->connection.session) : -1;
 }
 
 static int handle_next_event(struct supervisor *s)
 {
     struct pollfd sources[] = {{.fd = s->signal_fd, .events = POLLIN},
                                {.fd = s->worker.socket, .events = POLLIN},
-                               {.fd = s->candidate.socket, .events = POLLIN}};
+                               {.fd = s->candidate.socket, .events = POLLIN},
+                               {.fd = unattended_connection(s)}};
     uint64_t now_us = clock_now_us();
 
     if (s->deadline_us != 0 && now_us >= s->deadline_us) {
         signal_child(s->worker.state == CHILD_HANDED_OVER ? &s->worker : &s->candidate, SIGKILL);
         s->deadline_us = 0;
     }
-    if (poll(sources, 3, s->deadline_us != 0 ? (int)((s->deadline_us - now_us) / 1000) + 1 : -1) <=
+    if (poll(sources, 4, s->deadline_us != 0 ? (int)((s->deadline_us - now_us) / 1000) + 1 : -1) <=
         0)
         return 0;
     if (sources[0].revents != 0)
         return hear_signal(s);
     if (sources[1].revents != 0)
         return hear_worker(s);
-    hear_candidate(s);
+    if (sources[2].revents != 0)
+        hear_candidate(s);
+    else
+        stop_worker(s, SIGTERM);
     return 0;
 }
 
@@ -363,7 +387,7 @@ static int run(struct supervisor *s)
     dismiss(&s->candidate);
     close_fd(w->socket);
     w->socket = -1;
-    if (w->pid > 0 && !is_abandoned)
+    if (w->pid > 0 && !w->is_reaped && !is_abandoned)
         (void)waitpid(w->pid, &w->status, 0);
     connection_close(&s->connection);
     if (err == 0 && !WIFEXITED(w->status))

@@ -108,14 +108,34 @@ static int restore_objects(struct mount *m, enum succession after, struct span e
     return err;
 }
 
-/* *has_lost: the crash has cost an open file its data. */
-static int restore(struct mount *m, bool *has_lost)
+/* Outlasts a worker that is killed while it recovers, and has already recorded some losses. */
+struct recovery {
+    struct state_slot saved;
+    uint64_t n_earlier_losses;
+};
+
+static int begin_recovery(struct fs *fs, struct recovery *r)
+{
+    struct buf record = {0};
+    int err = state_restore_one(fs->state, STATE_RECOVERY, &r->saved, &record);
+    struct cursor inherited = cursor_of(buf_span(&record));
+
+    if (r->saved.offset != 0) {
+        r->n_earlier_losses = cursor_u64(&inherited);
+    } else {
+        buf_u64(&record, r->n_earlier_losses);
+        state_put(fs->state, &r->saved, STATE_RECOVERY, &record);
+    }
+    buf_fini(&record);
+    return err;
+}
+
+static int restore(struct mount *m, struct recovery *recovery)
 {
     struct fs *fs = m->fs;
     struct state_slot hand_over = {0};
     struct buf record = {0};
     int err = losses_restore(&fs->losses, fs->state);
-    uint64_t n_losses = fs->losses.n;
     enum succession after;
 
     if (err == 0)
@@ -124,10 +144,12 @@ static int restore(struct mount *m, bool *has_lost)
         err = state_restore_one(fs->state, STATE_HAND_OVER, &hand_over, &record);
     after = hand_over.offset != 0 ? AFTER_HAND_OVER : AFTER_CRASH;
     state_drop(fs->state, &hand_over);
+    recovery->n_earlier_losses = fs->losses.n;
+    if (err == 0 && after == AFTER_CRASH)
+        err = begin_recovery(fs, recovery);
     if (err == 0)
         err = restore_objects(m, after, buf_span(&record));
     buf_fini(&record);
-    *has_lost = fs->losses.n > n_losses;
     return err;
 }
 
@@ -141,8 +163,9 @@ static void track_open_files(struct fs *fs)
 
 int take_over(struct mount *m, struct err *why)
 {
-    bool has_lost;
-    int err = restore(m, &has_lost);
+    struct recovery recovery = {0};
+    int err = restore(m, &recovery);
+    bool has_lost = m->fs->losses.n > recovery.n_earlier_losses;
 
     if (err == -ENOTRECOVERABLE)
         return err_set(why, err, "closed files had not been stored yet");
@@ -153,6 +176,7 @@ int take_over(struct mount *m, struct err *why)
     /* The kernel would keep the file's locks with the old inode, and grant them for the new one. */
     if (m->locks == NULL && has_lost)
         return err_set(why, -ENOTRECOVERABLE, "a file has lost data on a mount with local_lock");
+    state_drop(m->fs->state, &recovery.saved);
     inodes_finish_restore(fs_inodes(m->fs));
     track_open_files(m->fs);
     return 0;

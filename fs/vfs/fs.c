@@ -9,6 +9,8 @@
 #include "fs/core/dirtime.h"
 #include "fs/core/root.h"
 
+#define STATFS_JOIN_MS 2000u /* a new worker knows no disk yet, but df must not hang */
+
 int fs_new(const struct fs_opts *opts, struct fs **out)
 {
     struct meta root = meta_of_implicit_dir(&opts->defaults, attr_now_ns());
@@ -145,6 +147,7 @@ void fs_statfs(struct fs *fs, struct caller *who, uint64_t id, struct statvfs *o
     struct buf key = {0};
     bool has_key = in != NULL && inode_last_key(fs->inodes, in, &key) == 0;
 
+    (void)start_gate_await(&fs->gate, who, STATFS_JOIN_MS);
     space_statfs(fs->space, who, has_key ? buf_span(&key) : fs->subdir, out);
     out->f_namemax = FILE_NAME_LEN_MAX;
     inode_put(fs->inodes, in);
