@@ -222,6 +222,8 @@ static void on_getattr(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi
         err = control_getattr(mount_of(req)->control, ino, &st);
     else
         err = fs_getattr(mount_of(req)->fs, &who, ino, handle_of(req, fi), &st);
+    if (err == 0 && control_has(ino) && st.st_size == 0)
+        st.st_size = (off_t)opened_text_len(mount_of(req)->opened, ino);
     reply_attr(req, &who, err, ino, &st, true);
 }
 

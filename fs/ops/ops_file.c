@@ -75,9 +75,14 @@ void on_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode,
 static int open_control(struct mount *m, struct caller *who, fuse_ino_t ino,
                         struct fuse_file_info *fi)
 {
+    int err = opened_add_control(m->opened, who, ino, fi->flags, &fi->fh);
+    size_t text_len = err == 0 ? opened_text_len(m->opened, ino) : 0;
+
     fi->keep_cache = snapfs_has(ino);
-    fi->direct_io = !snapfs_has(ino); /* the kernel does not know the size of a text */
-    return opened_add_control(m->opened, who, ino, fi->flags, &fi->fh);
+    fi->direct_io = !snapfs_has(ino);
+    if (text_len > 0) /* splice stops at the kernel's size, even with direct_io */
+        m->kernel.extend(m->kernel.arg, ino, text_len, '\n');
+    return err;
 }
 
 void on_open(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)

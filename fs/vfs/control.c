@@ -26,7 +26,11 @@
  * All ids have the highest bit set. If the next bit is set too, the rest is an enum fixed. Unless
  * it is one of snapfs.h, any other is an id in an inode table of our own, where a file is a key
  * that somebody asked for, and a directory is a prefix of such keys. Its root is replicas/.
+ *
+ * splice and sendfile read the kernel's pages of an inode, up to its size. So each lookup of a file
+ * that changes all the time gets an inode of its own, by a serial number above the enum.
  */
+#define FIXED_LEN 8u
 #define ID_BIT (1ull << 63)
 #define FIXED_BIT (1ull << 62)
 
@@ -67,6 +71,7 @@ struct control {
     unsigned next_wish;
     struct inode_table *keys; /* below replicas/ */
     struct snapfs *snapshots;
+    _Atomic uint64_t serial;  /* starts from the clock, and so beyond an earlier worker's */
     int64_t since_ns;         /* when the mount began */
     struct span subdir;       /* of the mount */
 };
@@ -87,6 +92,7 @@ int control_new(const struct control_opts *opts, struct control **out)
     pthread_mutex_init(&c->lock, NULL);
     c->since_ns = attr_now_ns();
     c->opts.source.since_us = clock_now_us();
+    c->serial = clock_now_us();
     c->subdir = fs->subdir;
     *out = c;
     return 0;
@@ -136,7 +142,7 @@ static int find_item(struct control *c, uint64_t id, struct item *out)
 
     *out = (struct item){.fixed_id = (id & FIXED_BIT) != 0};
     if (out->fixed_id) {
-        out->fixed = (enum fixed)(id & ~(ID_BIT | FIXED_BIT));
+        out->fixed = (enum fixed)(id % (1u << FIXED_LEN));
         out->dir = out->fixed == FIXED_TOP;
         return (unsigned)out->fixed < N_FIXED ? 0 : -ESTALE;
     }
@@ -196,7 +202,7 @@ static uint64_t ino_of(const struct item *it)
 }
 
 /* A file that changes all the time is shown with size 0, as in /proc: a program that believed any
- * other size might read too little. */
+ * other size might read too little. Once it is open, opened_text_len() has its size. */
 static int stat_item(struct control *c, const struct item *it, struct stat *out)
 {
     const struct attr_defaults *d = &c->opts.source.fs->defaults;
@@ -262,9 +268,15 @@ static int entry_of(struct control *c, uint64_t id, struct fs_entry *out)
 
 static int lookup_fixed(struct control *c, const char *name, struct fs_entry *out)
 {
-    for (unsigned i = FIXED_TOP + 1; i < N_FIXED; i++)
-        if (strcmp(name, fixed_names[i]) == 0)
-            return entry_of(c, ID_BIT | FIXED_BIT | i, out);
+    for (unsigned i = FIXED_TOP + 1; i < N_FIXED; i++) {
+        uint64_t id = ID_BIT | FIXED_BIT | i;
+
+        if (strcmp(name, fixed_names[i]) != 0)
+            continue;
+        if (changes_always(&(struct item){.fixed_id = true, .fixed = i}))
+            id |= c->serial++ << FIXED_LEN;
+        return entry_of(c, id, out);
+    }
     if (strcmp(name, SNAPSHOTS) == 0)
         return entry_of(c, SNAPFS_TOP, out);
     return strcmp(name, REPLICAS) == 0 ? entry_of(c, REPLICAS_ID, out) : -ENOENT;

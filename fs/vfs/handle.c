@@ -121,6 +121,7 @@ int fs_read(struct fs *fs, struct caller *who, struct handle *h, uint64_t off, s
             struct value *out)
 {
     kernel_fills_pages(fs->inodes, file_inode(h->file));
+    reopen_note_read(fs, h);
     if (fs->is_stopping && h->mode.write) /* nothing would write these pages back any more */
         return -ENOTCONN;
     return file_read(fs, who, h, off, len, out);

@@ -29,6 +29,7 @@ enum listing_state {
 struct opened {
     struct open_table *table;
     struct hash_link link;
+    struct list text_link;
     uint64_t id, ino;
     enum opened_kind kind;
     union {
@@ -47,8 +48,9 @@ struct open_table {
     struct fs *fs;
     struct control *control;
     _Atomic uint64_t next_id;
-    pthread_mutex_t lock; /* guards by_id; innermost */
+    pthread_mutex_t lock; /* guards all below; innermost */
     struct hash_table by_id;
+    struct list texts; /* oldest first */
 };
 
 static struct opened *opened_at(struct hash_link *link)
@@ -116,6 +118,8 @@ static int finish_open(struct opened *o, int err)
     save(o, (struct span){0});
     pthread_mutex_lock(&t->lock);
     hash_table_add(&t->by_id, &o->link, o->id);
+    if (o->kind == OPENED_TEXT)
+        list_insert(&t->texts, &o->text_link);
     pthread_mutex_unlock(&t->lock);
     return 0;
 }
@@ -193,6 +197,8 @@ void opened_remove(struct opened *o)
         return;
     pthread_mutex_lock(&o->table->lock);
     hash_table_remove(&o->table->by_id, &o->link);
+    if (o->kind == OPENED_TEXT)
+        list_remove(&o->text_link);
     pthread_mutex_unlock(&o->table->lock);
     state_drop(o->table->fs->state, &o->saved);
     opened_free(o);
@@ -225,6 +231,20 @@ int opened_snapshot_file(struct opened *o, struct caller *who, struct snapfs_fil
     }
     *out = o->snapshot_file;
     return 0;
+}
+
+size_t opened_text_len(struct open_table *t, uint64_t ino)
+{
+    size_t len = 0;
+
+    pthread_mutex_lock(&t->lock);
+    for (struct list *l = t->texts.prev; l != &t->texts && len == 0; l = l->prev) {
+        const struct opened *o = container_of(l, struct opened, text_link);
+
+        len = o->ino == ino ? o->text.len : 0;
+    }
+    pthread_mutex_unlock(&t->lock);
+    return len;
 }
 
 int opened_read_control(struct opened *o, struct caller *who, uint64_t off, size_t len,
@@ -393,6 +413,7 @@ struct open_table *open_table_new(struct fs *fs, struct control *control)
     if (t != NULL) {
         *t = (struct open_table){.fs = fs, .control = control, .next_id = 1};
         pthread_mutex_init(&t->lock, NULL);
+        list_init(&t->texts);
     }
     return t;
 }

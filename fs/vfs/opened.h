@@ -37,6 +37,8 @@ int opened_read_control(struct opened *o, struct caller *who, uint64_t off, size
 /* As fs_readdir(). -ESTALE: a crash has lost the listing, which must start again at offset 0. */
 int opened_readdir(struct opened *o, struct caller *who, uint64_t off, bool may_wait,
                    struct fs_dirent *out);
+/* Returns the length of the latest text that is open on this inode of .kvfs, or 0. */
+size_t opened_text_len(struct open_table *t, uint64_t ino);
 /* Counts the entry that was just read at `off` as a lookup. LOOK_AGAIN: the kernel must look it up. */
 int opened_remember(struct opened *o, struct caller *who, uint64_t off, struct fs_entry *out);
 

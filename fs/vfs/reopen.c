@@ -50,6 +50,7 @@ int reopen_if_pinned(struct fs *fs, struct caller *who, struct inode *in, int fl
                      struct handle **h)
 {
     struct handle *old = *h;
+    struct meta view;
     int err;
 
     /* An overwrite since this call's own lookup is concurrent, so either version is right. */
@@ -60,9 +61,31 @@ int reopen_if_pinned(struct fs *fs, struct caller *who, struct inode *in, int fl
         err = file_catch_up(fs, who, old->file, true);
     else
         err = will_be_mapped(fs, old->file, flags) ? 0 : open_current(fs, who, in, flags, h);
+    if (*h != old) {
+        kernel_pages_changed(fs->inodes, in, 0);
+        if (file_sync_kernel(fs, who, old->file, SYNC_PAGES, &view) == SYNC_POSTPONED)
+            inode_track(fs->inodes, in);
+    }
     if (err < 0 || *h != old)
         (void)fs_release(fs, who, old);
     return err;
+}
+
+void reopen_note_read(struct fs *fs, const struct handle *h)
+{
+    struct inode *in = file_inode(h->file);
+    bool is_reopened = false;
+
+    if (!file_is_pinned(h->file))
+        return;
+    pthread_mutex_lock(&fs->open_lock);
+    for (struct list *l = fs->open_files.next; l != &fs->open_files; l = l->next)
+        is_reopened |= handle_at(l)->reopened_id == in->id;
+    pthread_mutex_unlock(&fs->open_lock);
+    if (is_reopened) {
+        kernel_pages_changed(fs->inodes, in, 0);
+        inode_track(fs->inodes, in);
+    }
 }
 
 /* --- attributes --- */

@@ -4,9 +4,11 @@
  * Normally such an open is refused, and the kernel's next lookup gets a new inode. But a bind mount
  * or /proc/PID/fd leads to the old inode without a lookup, and its pages belong to the earlier
  * readers. So the new handle gets an inode that the kernel does not know, and bypasses the pages.
- * It can be read, but not mapped.
  *
- * `in` is always the kernel's inode. All functions may block.
+ * Mappings, splice and sendfile use the pages even so. The old version's pages are dropped
+ * while such a handle is open, and its requests to fill them fail with -ESTALE.
+ *
+ * `in` is always the kernel's inode. Functions that take a caller may block.
  */
 #ifndef KVFS_FS_VFS_REOPEN_H
 #define KVFS_FS_VFS_REOPEN_H
@@ -16,6 +18,8 @@
 /* Call after an open. May replace *h by a handle of the current version; an error releases it. */
 int reopen_if_pinned(struct fs *fs, struct caller *who, struct inode *in, int flags,
                      struct handle **h);
+/* Call for each read, which may bring pages of the pinned version back. Does not block. */
+void reopen_note_read(struct fs *fs, const struct handle *h);
 /* Gets the attributes for a GETATTR that is not about the pinned version. False: it is. */
 bool reopen_attrs(struct fs *fs, struct caller *who, struct inode *in, struct handle *h,
                   struct meta *out);
