@@ -70,7 +70,7 @@ static void log_change_locked(struct cluster *c, unsigned node, const struct hea
     struct sign *sign = &c->signs[node];
 
     sign->logged_down = !health_alive(info);
-    sign->logged_wrong_address = info->last_err == -ENOTUNIQ;
+    sign->logged_err = info->last_err;
     if (!sign->logged_down)
         log_event(LOG_LEVEL_INFO, "node-up", "node=%s addr=%s after_ms=%llu", id,
                   node_of(c, node)->addr,
@@ -137,13 +137,20 @@ static void explain_probe(const struct cluster *c, const struct hello_result *re
     make_printable(why);
 }
 
+/* Waiting does not cure these, so they are logged even for a node that was down already. */
+static bool is_misconfiguration(int err)
+{
+    return err == -ENOTUNIQ || err == -EMEDIUMTYPE || err == -EKEYEXPIRED || err == -EKEYREJECTED ||
+           err == -ENOTNAM || err == -ENOPROTOOPT || err == -EPROTOTYPE;
+}
+
 static void note_probe_locked(struct cluster *c, unsigned node, const struct hello_result *res,
                               const struct err *why)
 {
     struct sign *sign = &c->signs[node];
     struct health_info info = health_get(c->health, node);
 
-    if (info.last_err == -ENOTUNIQ && !sign->logged_wrong_address) /* it was down already */
+    if (!info.up && is_misconfiguration(info.last_err) && info.last_err != sign->logged_err)
         log_change_locked(c, node, &info);
     if (res->err == -EBADE && (!sign->ring_differs || strcmp(why->msg, sign->why.msg) != 0))
         log_event(LOG_LEVEL_ERROR, "ring-differs", "node=%s addr=%s reason=%s", quoted_id(c, node),

@@ -55,7 +55,7 @@ struct sign {
     bool answers;
     bool ring_differs;
     bool logged_down;
-    bool logged_wrong_address; /* as the reason for that */
+    int logged_err;        /* as the reason for that */
     uint64_t went_down_us; /* monotonic */
 };
 

@@ -1,6 +1,7 @@
 """test_tls_rotation.py - an open cluster is secured and its CA replaced while a mount keeps writing."""
 import json
 import pathlib
+import re
 import socket
 import subprocess
 import sys
@@ -8,7 +9,7 @@ import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvctl import kvctl  # noqa: E402
-from kvtest import KVFS, Claims, eq, meanwhile, read_all, request, soon, wait_until  # noqa: E402
+from kvtest import KVFS, Claims, Mount, eq, meanwhile, read_all, request, soon, wait_until  # noqa: E402
 from secured import SecuredCluster  # noqa: E402
 
 
@@ -83,3 +84,11 @@ with Claims() as t, SecuredCluster(3, fsync="never", start=False) as c:
         wait_until(lambda: all(c.metric(i, "kvfs_watchers") > 0 for i in c.nodes()), 30, "it watches all nodes")
         c.http("PUT", "/kv/other", b"1")
         soon((m.path / "other").exists, True)
+
+    with t.claim("a mount with the old CA logs why it rejects a node that was down before"):
+        (c.dir / "stale.json").write_text(json.dumps({**c.config, "tls": {"ca_file": "old.pem"}}))
+        c.stop(1)
+        with Mount(c.dir / "stale.json", c.dir / "stale", ["hard", "timeout=1"]) as stale:
+            soon(lambda: "Connection refused" in stale.log(), True)
+            c.start(1)
+            wait_until(lambda: re.search("node-down node=node-1 .*is not trusted", stale.log()), 30, "it is logged")
