@@ -6,7 +6,8 @@ import subprocess
 
 import pytest
 
-from kvtest import KVFS, ROOT, is_mounted, need_fuse, wait_until
+from kvtest import KVFS, ROOT, is_mounted, need_fuse, wait_feed, wait_until
+from outages import outage
 
 SOURCES = ROOT / "packaging/systemd"
 LIMIT_S = 30
@@ -78,6 +79,35 @@ def test_a_busy_mount_is_unmounted_only_if_it_is_dead(mount):
         assert not is_mounted(mount.path)
     finally:
         os.close(fd)
+
+
+@pytest.mark.root
+def test_a_lazy_unmount_does_not_wait_for_the_cluster(cluster, make_mount):
+    mount = make_mount("hard", "writebehind", "writeback=600")
+    wait_feed(mount.path, 3)
+    (mount.path / "f").write_text("late")
+    with outage(cluster):
+        subprocess.run([ROOT / "packaging/umount.fuse.kvfs", mount.path, "-l"], check=True, timeout=LIMIT_S)
+        assert not is_mounted(mount.path)
+    assert mount.proc.wait(LIMIT_S) == 0
+    assert cluster.http("GET", "/kv/f").body == b"late"
+
+
+def test_the_drain_finds_a_mount_outside_its_unit(make_mount):
+    drained, other = make_mount("restart"), make_mount()
+    unit = subprocess.check_output(["systemd-escape", "--path", "--suffix=mount", drained.path], text=True).strip()
+    subprocess.run([SOURCES / "kvfs-drain", unit], check=True, timeout=LIMIT_S)
+    assert (is_mounted(drained.path), is_mounted(other.path)) == (False, True)
+    assert drained.proc.wait(LIMIT_S) == 0
+
+
+@pytest.mark.root
+def test_the_generator_warns_in_the_kernels_log(tmp_path):
+    (tmp_path / "fstab").write_text("/c.json /mnt/kv fuse.kvfs defaults 0 0\n")
+    script = 'mount -t tmpfs dev /dev && touch /dev/kmsg && "$0" "$1" && cat /dev/kmsg'
+    logged = subprocess.check_output(["unshare", "--mount", "sh", "-c", script, SOURCES / "kvfs-generator", tmp_path],
+                                     env={**os.environ, "SYSTEMD_FSTAB": tmp_path / "fstab", "SYSTEMD_SCOPE": "system"})
+    assert logged == b"<28>kvfs-generator: mnt-kv.mount needs the option _netdev\n"
 
 
 @pytest.mark.parametrize("journal, prefix", [("log", "<6>"), (".", r"\d{4}-\S+Z ")])
