@@ -169,20 +169,33 @@ static int fail_sync(const char *path, int err)
     return EXIT_FAIL;
 }
 
+static int sync_mount(const char *path)
+{
+    struct withheld_files withheld;
+    int err = mountpoint_sync(path, SYNC_ALWAYS);
+
+    if (err < 0)
+        return fail_sync(path, err);
+    mountpoint_list_withheld(path, &withheld);
+    if (withheld.n > 0)
+        fprintf(stderr, "kvfs: %s: warning: overwrites that await fsync or close (%llu): %s\n",
+                path, (unsigned long long)withheld.n, withheld.names);
+    return 0;
+}
+
 static int sync_or_reload(const struct options *o)
 {
     char *path = realpath(o->mountpoint, NULL);
     struct err why = {0};
-    int code = 0, err;
+    int code = 0;
 
     if (path == NULL)
         code = fail(o->mountpoint, strerror(errno));
     else if (!is_mounted(path))
         code = fail(path, "no kvfs is mounted here");
-    else if (o->command == COMMAND_SYNC && (err = mountpoint_sync(path, SYNC_ALWAYS)) < 0)
-        code = fail_sync(path, err);
-    else if (o->command == COMMAND_RELOAD &&
-             err_wrap(&why, reload_mount(path, &why), "not reloaded") < 0)
+    else if (o->command == COMMAND_SYNC)
+        code = sync_mount(path);
+    else if (err_wrap(&why, reload_mount(path, &why), "not reloaded") < 0)
         code = fail(path, why.msg);
     free(path);
     return code;

@@ -60,7 +60,7 @@ bool dir_moves_has(struct dir_moves *d, struct span key);
 uint64_t dir_moves_ended(struct dir_moves *d);
 /*
  * Enters both directories, or neither; b may be NULL. The caller has set their prefixes, which are
- * borrowed, and read n_ended before them. LOOK_AGAIN: a directory has moved since, so they may be old.
+ * borrowed, and read n_ended before them. LOOK_AGAIN: a directory has moved since.
  * -EBUSY: one of the two is being moved. Never blocks.
  */
 int dir_moves_enter(struct dir_moves *d, uint64_t n_ended, struct dir_use *a, struct dir_use *b);

@@ -5,6 +5,8 @@
 #include <fcntl.h>
 #include <libgen.h>
 #include <linux/openat2.h>
+#include <limits.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mount.h>
@@ -95,4 +97,19 @@ int mountpoint_sync(const char *path, enum sync_when when)
         err = sync_directory(root, ".", SYNC_IF_WRITE_BEHIND);
     close(root);
     return err;
+}
+
+void mountpoint_list_withheld(const char *path, struct withheld_files *out)
+{
+    char name[PATH_MAX + sizeof("/" KEY_CONTROL)];
+    int control;
+
+    *out = (struct withheld_files){0};
+    (void)snprintf(name, sizeof(name), "%s/" KEY_CONTROL, path);
+    control = open(name, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (control < 0)
+        return;
+    (void)ioctl(control, LIST_WITHHELD, out);
+    out->names[sizeof(out->names) - 1] = '\0';
+    close(control);
 }

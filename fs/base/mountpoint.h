@@ -3,6 +3,8 @@
 #define KVFS_FS_BASE_MOUNTPOINT_H
 
 #include <stdbool.h>
+#include <stdint.h>
+#include <sys/ioctl.h>
 #include <sys/types.h>
 
 /* With drop_privileges, mount.fuse3 has mounted already, and passes only the descriptor. */
@@ -19,5 +21,14 @@ void mountpoint_visit(const char *path, dev_t device, char *directory);
 enum sync_when { SYNC_ALWAYS, SYNC_IF_WRITE_BEHIND };
 /* Has the kvfs at path run fs_sync(), and returns its result. -EPERM: it may not be entered. */
 int mountpoint_sync(const char *path, enum sync_when when);
+
+/* The unfinished atomic overwrites, which a sync omits. Other releases use this layout too. */
+struct withheld_files {
+    uint64_t n;
+    char names[4088]; /* quoted and separated by spaces, as many as fit */
+};
+#define LIST_WITHHELD _IOR('k', 0xe2, struct withheld_files) /* an ioctl of .kvfs */
+/* Asks the kvfs at path. If that cannot tell, out->n is 0. */
+void mountpoint_list_withheld(const char *path, struct withheld_files *out);
 
 #endif

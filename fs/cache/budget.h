@@ -27,26 +27,26 @@ struct inode_table;
 
 enum budget_queue {
     QUEUE_LISTED,  /* no request has used the inode since a listing created it */
-    QUEUE_USED,    /* by the time of the last request */
-    QUEUE_OFFERED, /* for pruning; these do not count against the budget */
+    QUEUE_USED,    /* ordered by the time of their last request */
+    QUEUE_OFFERED, /* offered to the kernel for pruning; not counted against the budget */
     N_QUEUES,
 };
 
-/* An inode's part. The table's lock guards this and the next. */
+/* An inode's place in the budget. The inode table's lock guards it. */
 struct budget_entry {
     struct list link;
     uint64_t since_us; /* when it was listed or offered; monotonic */
     enum budget_queue queue;
-    uint32_t period; /* in which it has last added to the credit */
+    uint32_t period; /* budget.period when the inode last earned a credit */
 };
 
-/* The table's part. */
+/* The budget of an inode table, guarded by the same lock. */
 struct budget {
     size_t max;
     struct list queues[N_QUEUES]; /* oldest first */
     size_t lengths[N_QUEUES];
     bool is_pruning;  /* budget_take_victims() is due now, and has not yet returned 0 */
-    uint64_t wake_us; /* when it is due again; UINT64_MAX: it is not */
+    uint64_t wake_us; /* when the next pruning is due; UINT64_MAX: never */
     uint64_t n_offered;
     uint32_t credit, period; /* see budget_spend_credit(), each call of which ends a period */
 };

@@ -151,7 +151,7 @@ void inode_put(struct inode_table *t, struct inode *in); /* accepts NULL */
 /*
  * Updates the inode that has this name (or home), or else makes one, and counts a lookup by the
  * kernel. A file that was just created always gets a new one. *out has a reference. -ENOMEM.
- * LOOK_AGAIN: look again, since this mount has renamed the key, or any directory, after the mark.
+ * LOOK_AGAIN: this mount has renamed the key, or any directory, after the mark.
  */
 int inode_remember(struct inode_table *t, struct span key, const struct found *found,
                    const struct cache_mark *mark, struct inode **out);

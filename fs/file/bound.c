@@ -115,7 +115,7 @@ static bool is_bound_to(struct fs *fs, struct inode *in, const struct found *fou
     return found->source == SOURCE_WRITE || found_is_same_file(&file, found);
 }
 
-/* 0: it is the inode's file. -ENOENT: that is gone. LOOK_AGAIN: look again, by the inode's state. */
+/* 0: it is the inode's file. -ENOENT: that is gone. LOOK_AGAIN: by the inode's new state. */
 static int take_in(struct fs *fs, struct inode *in, struct sighting *s)
 {
     bool same = is_bound_to(fs, in, &s->found);

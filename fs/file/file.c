@@ -206,6 +206,7 @@ struct file_status file_status(struct file *f)
     s.fresh = is_fresh_locked(f);
     s.nameless = file_is_nameless_locked(f);
     s.queued = s.dirty && f->batches[0]->policy == BATCH_QUEUED;
+    s.withheld = s.dirty && f->batches[f->n_batches - 1]->policy == BATCH_WITHHELD;
     s.n_readers = file_users_locked(f).n_readers;
     s.n_writers = file_users_locked(f).n_writers;
     s.last_err = s.dirty ? failure_error_locked(f) : 0;

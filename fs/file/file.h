@@ -91,6 +91,7 @@ struct file_status {
     bool fresh;    /* created here, and its attributes go with the next commit */
     bool nameless; /* from O_TMPFILE, and not linked yet */
     bool queued;   /* its last close failed, and it is being retried */
+    bool withheld; /* an atomic overwrite is unfinished */
     unsigned n_readers, n_writers;
     int last_err;     /* of the latest commit of what is dirty */
     struct meta meta; /* of the view */

@@ -43,7 +43,7 @@ struct file {
     pthread_mutex_t lock;   /* guards all below, and the private part of the handles */
     pthread_cond_t changed; /* the state has changed, or a stage has ended */
     enum file_state state;
-    unsigned n_holds; /* that have ended */
+    unsigned n_holds; /* counts the holds that have ended */
     struct list handles;
     struct base base;
 

@@ -16,11 +16,14 @@
 struct target {
     struct barrier *barrier;
     unsigned node;
-    uint64_t followed_us; /* as in health_info, when it was asked */
+    uint64_t followed_us; /* health_info.followed_us at the time of the request */
     uint64_t stamp;       /* KNOWN_FEED of its response */
 };
 
-/* The guest thread writes it until it posts `responded`. The caller may give up before that. */
+/*
+ * The cluster's guest thread fills in the targets, and then posts `responded`. The caller may time
+ * out before that, so each of the two holds a reference.
+ */
 struct barrier {
     struct loop_job start;
     struct client *client;

@@ -8,6 +8,7 @@
 #include "common/base/log.h"
 #include "common/proto/attrs/acl.h"
 #include "fs/base/inspect.h"
+#include "fs/base/mountpoint.h"
 
 /* An entry reply may make an inode known to the kernel just after the notification that it has
  * changed. So limit how long the kernel believes such attributes. */
@@ -142,24 +143,41 @@ static void on_statfs(fuse_req_t req, fuse_ino_t ino)
     fuse_reply_statfs(req, &st);
 }
 
-static void on_ioctl(fuse_req_t req, fuse_ino_t ino, unsigned cmd, void *arg,
-                     struct fuse_file_info *fi, unsigned flags, const void *in, size_t in_len,
-                     size_t out_len)
+static void reply_reload(fuse_req_t req, bool begins)
 {
     struct mount *m = mount_of(req);
     uid_t uid = fuse_req_ctx(req)->uid;
     struct reload_status status;
     int err = -ENOSYS;
 
-    (void)arg, (void)fi, (void)flags, (void)in, (void)in_len, (void)out_len;
-    if (m->on_reload != NULL && control_is_top(ino) && (cmd == RELOAD_BEGIN || cmd == RELOAD_POLL))
-        err = uid == 0 || uid == geteuid()
-                  ? m->on_reload(m->callback_arg, cmd == RELOAD_BEGIN, &status)
-                  : -EPERM;
+    if (m->on_reload != NULL)
+        err = uid == 0 || uid == geteuid() ? m->on_reload(m->callback_arg, begins, &status)
+                                           : -EPERM;
     if (err < 0)
         fuse_reply_err(req, -err);
     else
         fuse_reply_ioctl(req, 0, &status, sizeof(status));
+}
+
+static void reply_withheld(fuse_req_t req)
+{
+    struct withheld_files files;
+
+    report_withheld(mount_of(req)->fs, &files);
+    fuse_reply_ioctl(req, 0, &files, sizeof(files));
+}
+
+static void on_ioctl(fuse_req_t req, fuse_ino_t ino, unsigned cmd, void *arg,
+                     struct fuse_file_info *fi, unsigned flags, const void *in, size_t in_len,
+                     size_t out_len)
+{
+    (void)arg, (void)fi, (void)flags, (void)in, (void)in_len, (void)out_len;
+    if (control_is_top(ino) && (cmd == RELOAD_BEGIN || cmd == RELOAD_POLL))
+        reply_reload(req, cmd == RELOAD_BEGIN);
+    else if (control_is_top(ino) && cmd == LIST_WITHHELD)
+        reply_withheld(req);
+    else
+        fuse_reply_err(req, ENOSYS);
 }
 
 /* --- inodes ----------------------------------------------------------------------------------- */

@@ -17,7 +17,7 @@ struct pump_thread {
     struct pump *pump;
     pthread_t id;
     enum { THREAD_WAITS, THREAD_READS, THREAD_SERVES } state;
-    struct logged_request *logged; /* into which it reads */
+    struct logged_request *logged; /* the cell that it reads into, or serves */
     _Alignas(8) char buffer[REQUEST_LEN_MAX];
 };
 
@@ -159,7 +159,7 @@ static int start_thread_locked(struct pump *p)
 
 /* --- pausing --- */
 
-/* Returns how many there were. A signal that comes just before the read has no effect. */
+/* Returns the number of readers. Call it again: a signal just before the read has no effect. */
 static unsigned interrupt_readers_locked(struct pump *p)
 {
     unsigned n = 0;

@@ -33,10 +33,10 @@ enum channel_type {
     /* To the supervisor: */
     CHANNEL_READY, /* cluster_id, is_read_only */
     CHANNEL_SERVING,
-    CHANNEL_FAILED, /* instead of those two; text: why */
+    CHANNEL_FAILED, /* instead of READY or SERVING; text: why */
     CHANNEL_WANTS_RELOAD,
     CHANNEL_HANDED_OVER,
-    CHANNEL_STOPPED, /* in order, after a signal or an unmount */
+    CHANNEL_STOPPED, /* the worker has shut down, after a signal or an unmount */
 };
 
 struct channel_message {

@@ -11,7 +11,7 @@
 #include "fs/ops/ops.h"
 #include "fs/process/options.h"
 
-/* The caller sets the first two, which are borrowed, and zeroes the rest. */
+/* The caller sets opts and mount, which are borrowed, and zeroes the rest. */
 struct joining {
     const struct options *opts;
     struct mount *mount;
@@ -23,7 +23,10 @@ struct joining {
     int logged_err;
 };
 
-/* Call first, once the state table is loaded. guest: the client of the guest thread. Or -errno. */
+/*
+ * Creates the tree lock of a write-behind mount, which will use `guest`, the client of the
+ * cluster's guest thread. Call it after loading the state table. Returns 0 or -errno.
+ */
 int joining_prepare(struct joining *j, struct client *guest);
 /* Blocks, for the mount's timeout if there is no quorum. A hard mount then joins later. */
 int join_now(struct joining *j, struct err *why);

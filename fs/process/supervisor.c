@@ -51,7 +51,7 @@ struct supervisor {
     const struct options *opts;
     const struct config *cfg;
     char *program_path;
-    int program; /* that has last served */
+    int program; /* descriptor of the executable that has last served */
     int state_fd, requests_fd, signal_fd, ready_fd;
     struct connection connection;
 
@@ -79,7 +79,7 @@ static void signal_child(const struct child *c, int sig)
         (void)kill(c->pid, sig);
 }
 
-/* A worker that still runs exits when it notices that. */
+/* Closes the channel. A worker that still runs then exits. */
 static void dismiss(struct child *c)
 {
     close_fd(c->socket);
@@ -272,7 +272,7 @@ static int hear_worker(struct supervisor *s)
         break;
     case CHANNEL_FAILED:
         if (s->worker.role == WORKER_RESTARTED && s->worker.state == CHILD_RESTORING)
-            return err_set(s->why, -ENOTRECOVERABLE, "%s", m.text); /* so would the next one */
+            return err_set(s->why, -ENOTRECOVERABLE, "%s", m.text); /* a retry would fail too */
         err_set(&s->worker.failure, 0, "%s", m.text);
         break;
     case CHANNEL_WANTS_RELOAD:

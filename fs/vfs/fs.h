@@ -152,8 +152,8 @@ struct fs_dirent {
 int fs_opendir(struct fs *fs, struct caller *who, uint64_t id, struct dir_handle **out);
 /* The same for a directory that the kernel has open already. Does not block. */
 int fs_reopendir(struct fs *fs, pid_t opener, uint64_t id, struct dir_handle **out);
-/* Returns 1 and the entry at off, or 0 at the end. !may_wait: LOOK_AGAIN if it would have to wait for
- * the cluster. */
+/* Returns 1 and the entry at off, or 0 at the end. !may_wait: LOOK_AGAIN if it would have to wait
+ * for the cluster. */
 int fs_readdir(struct fs *fs, struct caller *who, struct dir_handle *d, uint64_t off, bool may_wait,
                struct fs_dirent *out);
 /* For readdirplus: counts the entry last read as a lookup by the kernel. LOOK_AGAIN: it may have

@@ -39,7 +39,7 @@ int opened_readdir(struct opened *o, struct caller *who, uint64_t off, bool may_
                    struct fs_dirent *out);
 /* Returns the length of the latest text that is open on this inode of .kvfs, or 0. */
 size_t opened_text_len(struct open_table *t, uint64_t ino);
-/* Counts the entry that was just read at `off` as a lookup. LOOK_AGAIN: the kernel must look it up. */
+/* Counts the entry just read at `off` as a lookup. LOOK_AGAIN: the kernel must look it up. */
 int opened_remember(struct opened *o, struct caller *who, uint64_t off, struct fs_entry *out);
 
 /* Saves the listings and texts, while no call is under way. -EBUSY: see who->why. */

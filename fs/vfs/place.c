@@ -304,7 +304,7 @@ static int locate_ancestor(struct search *s)
     return err;
 }
 
-/* 0: the inode is up to date. LOOK_AGAIN: look again. -ENOENT: nothing is below its path just now. */
+/* 0: the inode is up to date. -ENOENT: nothing is below its path just now. Or LOOK_AGAIN. */
 static int search(struct search *s)
 {
     struct fs *fs = s->fs;
@@ -542,9 +542,9 @@ static int withdraw_edit(void *ctx, const struct record *cur, struct value cur_v
 }
 
 /*
- * Deletes a key whose directory has no marker. LOOK_AGAIN: it stays, since others have written it, or
- * rmdir has met it and put the marker back. If rmdir does that later, it looks again and finds no
- * key.
+ * Deletes a key whose directory has no marker. LOOK_AGAIN: it stays, since others have written it,
+ * or rmdir has met it and put the marker back. If rmdir does that later, it looks again and finds
+ * no key.
  */
 static int withdraw(struct fs *fs, struct caller *who, struct span key, struct ballot version,
                     struct anchor *a)

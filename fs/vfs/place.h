@@ -34,14 +34,14 @@ bool place_may_be_replaced(struct fs *fs, const struct caller *who, struct inode
 
 /*
  * The feed's silence proves nothing. This checks that the directory with this prefix was in its
- * place at some moment after since_us, by the responses since then or else by a read. LOOK_AGAIN: it
- * was not, and the next place_check() finds out more.
+ * place at some moment after since_us, by the responses since then or else by a read. LOOK_AGAIN:
+ * it was not, and the next place_check() finds out more.
  */
 int place_prove(struct fs *fs, struct caller *who, struct span prefix, uint64_t since_us);
 /*
  * Call after creating this version of a key, while still in its directory. 0: it is in the right
- * place. LOOK_AGAIN: call place_follow() after leaving. -ENOENT: the directory is removed, and so is
- * the key now.
+ * place. LOOK_AGAIN: call place_follow() after leaving. -ENOENT: the directory is removed, and so
+ * is the key now.
  */
 int place_confirm(struct fs *fs, struct caller *who, struct span key, struct ballot version);
 /* Takes along what this mount has named in a directory while that left. Ignores errors. */

@@ -1,9 +1,11 @@
 /* report.c - what a mount reports on itself, as text, for the directory .kvfs. */
 #include "fs/vfs/report.h"
 
+#include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 
+#include "common/base/log.h"
 #include "common/base/prometheus.h"
 #include "common/cluster/cache_report.h"
 #include "common/cluster/peers.h"
@@ -47,6 +49,27 @@ struct file_usage report_files(struct fs *fs, struct json *dirty)
         buf_fini(&key);
     }
     return u;
+}
+
+void report_withheld(struct fs *fs, struct withheld_files *out)
+{
+    struct file_list all = file_list(fs, &(struct span){0});
+
+    *out = (struct withheld_files){0};
+    for (struct file *f; (f = file_next(&all)) != NULL;) {
+        size_t len = strlen(out->names);
+        struct buf key = {0};
+
+        if (file_status(f).withheld && inode_key(fs->inodes, file_inode(f), &key) == 0) {
+            struct span name = buf_span(&key);
+
+            (void)key_subject(name, &name); /* a linked file goes by a name that it has had */
+            (void)snprintf(out->names + len, sizeof(out->names) - len, "%s%s", len > 0 ? " " : "",
+                           log_quote(name.data, name.len));
+            out->n++;
+        }
+        buf_fini(&key);
+    }
 }
 
 static void add_files(struct json *j, struct fs *fs)

@@ -4,6 +4,7 @@
 
 #include "common/base/json.h"
 #include "fs/base/reload.h"
+#include "fs/base/mountpoint.h"
 #include "fs/vfs/fs.h"
 
 struct report_source { /* all borrowed */
@@ -25,5 +26,7 @@ struct file_usage report_files(struct fs *fs, struct json *dirty);
 void report_status(const struct report_source *src, struct buf *out);
 /* Appends the counters and gauges in the Prometheus text format. */
 void report_metrics(const struct report_source *src, struct buf *out);
+
+void report_withheld(struct fs *fs, struct withheld_files *out);
 
 #endif

@@ -1,27 +1,56 @@
 /* fuzz_state_table.c - a table with any records and some damage, and the decoders of records. */
+#include <fcntl.h>
 #include <sys/mman.h>
 #include <unistd.h>
 
 #include "common/lock/table.h"
 #include "fs/cache/saved_inodes.h"
+#include "fs/file/saved_files.h"
+#include "fs/vfs/fs.h"
+#include "tests/lib/fake_cluster.h"
 #include "fs/vfs/saved_listing.h"
 #include "tests/fuzz/fuzz.h"
 
-static void fill(int fd, struct input *in)
+/* Leaves valid records of a named and a nameless file, so that others can refer to their inodes. */
+static struct fs *open_files(struct cluster *cluster, struct state_table *t)
+{
+    struct caller who = {0};
+    struct fs *fs;
+
+    CLAIM(fs_new(&(struct fs_opts){.cluster = cluster, .state = t}, &fs) == 0);
+    CLAIM(inodes_restore(fs->inodes, t, STATE_INODE, AFTER_CRASH) == 0);
+    for (uint64_t id = 1; id <= 2; id++) {
+        struct fs_entry entry;
+        struct handle *h;
+
+        CLAIM(fs_create(fs, &who, INODE_ROOT, id == 1 ? "f" : NULL, 0644, O_RDWR, &entry, &h) == 0);
+        h->id = id;
+        handle_save(h);
+    }
+    return fs;
+}
+
+static void fill(struct cluster *cluster, int fd, struct input *in)
 {
     size_t damage_at = input_u16(in);
     struct span damage = input_bytes(in, input_pick(in, 9));
     struct state_slot slots[4] = {{0}};
     struct state_table *t;
+    struct fs *fs;
 
     CLAIM(state_table_open(fd, &t, NULL) == 0 && state_table_load(t, NULL) == 0);
+    fs = open_files(cluster, t);
     for (unsigned n = input_pick(in, 8); n > 0; n--) {
         enum state_type type = 1 + input_pick(in, N_STATE_TYPES - 1);
         struct buf record = {0};
 
+        if (type == STATE_FILE || type == STATE_HANDLE)
+            buf_u64(&record, input_pick(in, 5)); /* the inode */
         buf_add_span(&record, input_bytes(in, input_u8(in)));
         state_put(t, &slots[input_pick(in, 4)], type, &record);
     }
+    CLAIM(state_table_seal(t));
+    fs_free(fs);
     state_table_close(t);
     CLAIM(damage.len == 0 || pwrite(fd, damage.data, damage.len, (off_t)(damage_at % 2048)) > 0);
 }
@@ -53,21 +82,19 @@ static int restore_locks(void *arg, struct state_slot slot, struct cursor *recor
     return err;
 }
 
-static void restore(struct state_table *t, enum succession after)
+static void restore(struct cluster *cluster, struct state_table *t, enum succession after)
 {
-    struct inode_table *inodes;
-    struct losses losses;
+    struct fs *fs;
 
-    CLAIM(inode_table_new((struct span){0}, &(struct meta){0}, &inodes) == 0);
-    if (inodes_restore(inodes, t, STATE_INODE, after) == 0) {
-        inodes_finish_restore(inodes);
-        inodes_save_all(inodes);
+    CLAIM(fs_new(&(struct fs_opts){.cluster = cluster, .state = t}, &fs) == 0);
+    if (losses_restore(&fs->losses, t) == 0)
+        (void)losses_take(&fs->losses, 0);
+    if (inodes_restore(fs->inodes, t, STATE_INODE, after) == 0 && files_restore(fs, after) == 0) {
+        inodes_finish_restore(fs->inodes);
+        inodes_save_all(fs->inodes);
+        (void)files_check_hand_over(fs, &(struct err){0});
     }
-    inode_table_free(inodes);
-    losses_init(&losses);
-    if (losses_restore(&losses, t) == 0)
-        (void)losses_take(&losses, 0);
-    losses_fini(&losses);
+    fs_free(fs);
     (void)state_restore(t, STATE_OPENED, restore_listing, t);
     (void)state_restore(t, STATE_HOLDER, restore_locks, t);
 }
@@ -77,12 +104,14 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct input in = {data, size};
     enum succession after = input_pick(&in, 2);
     struct state_table *t = NULL;
+    struct cluster *cluster = fake_cluster_new(1 << 20);
     int fd = memfd_create("state", 0);
 
-    fill(fd, &in);
+    fill(cluster, fd, &in);
     if (state_table_open(fd, &t, NULL) == 0 && state_table_load(t, NULL) == 0)
-        restore(t, after);
+        restore(cluster, t, after);
     state_table_close(t);
+    fake_cluster_free(cluster);
     close(fd);
     return 0;
 }

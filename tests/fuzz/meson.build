@@ -10,7 +10,8 @@ foreach entry : run_command(discover, 'fuzz/fuzz_*.c', check: true).stdout().spl
   foreach i : range(2, fields.length())
     link_args += '-Wl,--wrap=' + fields[i]
   endforeach
-  program = executable(name, name + '.c', link_with: fuzz_lib, link_args: link_args,
+  fakes = fields[1] == 'fs' ? ['../lib/fake_cluster.c', '../lib/fake_pinned.c'] : []
+  program = executable(name, name + '.c', fakes, link_with: fuzz_lib, link_args: link_args,
     c_args: '-fsanitize=fuzzer-no-link',
     dependencies: fields[1] == 'fs' ? [fs_core, node_core] : [node_core, ctl_core])
   fuzz_targets += program

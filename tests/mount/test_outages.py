@@ -10,7 +10,7 @@ import subprocess
 import pytest
 
 import platforms
-from kvtest import not_on, soon, wait_feed, wait_until
+from kvtest import KVFS, not_on, soon, wait_feed, wait_until
 from outages import await_calls, error_of, opened, outage, proceed, program
 from quotas import set_quota
 
@@ -238,6 +238,36 @@ def test_after_a_revocation_a_guarded_file_fails_until_the_unlock(make_mount, st
     fcntl.flock(lock, fcntl.LOCK_UN)
     fcntl.flock(lock, fcntl.LOCK_EX)
     assert os.pread(data.fileno(), 3, 0) == b"old"
+
+
+def test_with_write_behind_a_lost_lock_fails_only_its_own_file(make_mount, stack):
+    m, n = make_mount(TIMEOUT, LEASE, "writebehind", "writeback=600"), make_mount()
+    locked = opened(stack, m.path / "locked", "wb")
+    fcntl.flock(locked, fcntl.LOCK_EX)
+    locked.write(b"lost")
+    m.sigstop()
+    try:
+        with open(n.path / "locked") as theirs:
+            fcntl.flock(theirs, fcntl.LOCK_EX)
+    finally:
+        m.sigcont()
+    m.wait_alive(1, 2, 3)
+    assert error_of(os.fsync, locked) == errno.EIO
+    assert "cause=lock-revoked" in m.log()
+    stack.callback(os.close, directory := os.open(m.path, os.O_RDONLY))
+    assert error_of(os.fsync, directory) == 0
+    assert subprocess.call([KVFS, "--sync", m.path]) == 32
+
+
+def test_sync_names_the_overwrites_that_it_leaves(mount, stack):
+    def warnings():
+        return subprocess.run([KVFS, "--sync", mount.path], capture_output=True, text=True, check=True).stderr
+
+    (mount.path / "f").write_text("old")
+    writer = program(stack, mount, "f = open('f', 'wb', 0); f.write(b'new')", "f.close()")
+    assert warnings().endswith("overwrites that await fsync or close (1): f\n")
+    writer.communicate(b"\n")
+    assert warnings() == ""
 
 
 def test_sigterm_stores_mapped_pages(cluster, mount, stack):

@@ -1,5 +1,7 @@
 """What open and newly opened files show after another client has overwritten them."""
+import errno
 import os
+import shutil
 import subprocess
 
 import pytest
@@ -48,3 +50,24 @@ def test_a_bind_mount_opens_the_new_version_beside_a_reader_of_the_old(cluster, 
         assert (tmp_path / "copy").read_bytes() == new
         assert reader.read() == OLD[4:]
     assert bound.read_bytes() == new
+
+
+@pytest.mark.root
+def test_sendfile_through_a_bind_mount_gives_the_new_version_or_an_error(cluster, bound, tmp_path, new):
+    def is_right(source):
+        with open(tmp_path / "sent", "wb") as out:
+            try:
+                os.sendfile(out.fileno(), source.fileno(), 0, 1 << 20)
+            except OSError as e:
+                return e.errno == errno.ESTALE
+        return (tmp_path / "sent").read_bytes() == new
+
+    with open(bound, "rb", buffering=0) as reader:
+        assert reader.read(4) == b"old "
+        cluster.http("PUT", "/kv/f", new)
+        with open(bound, "rb", buffering=0) as later:
+            assert is_right(later)
+            assert shutil.copyfile(bound, tmp_path / "copy").read_bytes() == new
+            assert reader.read(4) == b"old "
+            soon(lambda: is_right(later), True)
+        assert reader.read() == OLD[8:]

@@ -1,4 +1,4 @@
-"""The FUSE features that libfuse 3.14 lacks, in each way of running a mount."""
+"""FUSE features that need care from the request loop or its handlers, in each way of running a mount."""
 import mmap
 import os
 import re
@@ -64,3 +64,14 @@ def test_a_file_can_be_created_without_a_name(mount):
         f.write(b"nameless")
         assert os.pread(f.fileno(), 100, 0) == b"nameless"
         assert os.listdir(mount.path) == []
+
+
+def test_each_open_control_file_can_be_spliced(mount, stack, tmp_path):
+    files = [opened(stack, mount.path / ".kvfs" / name, "rb") for name in 2 * ["status", "metrics", "locks", "version"]]
+    os.fstat(files[0].fileno())
+    os.stat(files[0].name)
+    for f in files:
+        with open(tmp_path / "sent", "wb") as out:
+            while os.sendfile(out.fileno(), f.fileno(), None, 1 << 20):
+                pass
+        assert (tmp_path / "sent").read_bytes() == os.pread(f.fileno(), 1 << 20, 0) != b""

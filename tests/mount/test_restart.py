@@ -167,6 +167,47 @@ def test_the_name_of_a_new_file_outlasts_a_crash(cluster, mount, stack):
     assert (mount.path / "unsynced").stat().st_mode == mode
 
 
+def crash_with_a_typo(mount):
+    """Returns the correct configuration."""
+    correct = mount.config_path.read_text()
+    mount.config_path.write_text(correct + ",")
+    os.kill(worker_of(mount), signal.SIGKILL)
+    wait_until(lambda: "waiting-for-config" in mount.log(), LIMIT_S, "the new worker waits")
+    return correct
+
+
+def test_calls_wait_for_a_broken_configuration_and_sigkill_never_counts(mount, stack):
+    (mount.path / "f").write_text("old")
+    reader = program(stack, mount, "", "print(open('f').read())")
+    correct = crash_with_a_typo(mount)
+    proceed(reader)
+    for n in range(2, 6):
+        os.kill(worker_of(mount), signal.SIGKILL)
+        soon(lambda: mount.log().count("waiting-for-config"), n)
+    mount.config_path.write_text(correct)
+    assert reader.stdout.readline() == b"old\n"
+
+
+@pytest.mark.parametrize("end", ["signal", "unmount"])
+def test_a_mount_that_waits_for_its_configuration_can_be_ended(mount, end):
+    crash_with_a_typo(mount)
+    if end == "signal":
+        mount.proc.terminate()
+    else:
+        subprocess.run(["fusermount3", "-uz", mount.path], check=True, timeout=LIMIT_S)
+    assert mount.proc.wait(LIMIT_S) == 32
+    assert not kvtest.is_mounted(mount.path)
+
+
+def test_df_waits_for_a_new_worker_to_join(cluster, mount, stack):
+    df = program(stack, mount, "", "print(os.statvfs('.').f_bavail)")
+    with outage(cluster):
+        assert crash(mount)
+        proceed(df)
+        await_calls(mount, 1, 0)
+    assert int(df.stdout.readline()) > 0
+
+
 # --- what a crash loses ---
 
 def test_a_file_with_unstored_data_fails_for_good(mount, stack):
@@ -295,6 +336,26 @@ def test_a_reload_hands_over_locks_dirty_data_and_mappings(cluster, make_mount, 
     assert holder.stdout.readline() == b"\n"
     assert not is_locked(other.path / "f")
     assert stored(cluster, "f") == b"ab" + bytes(2 * PAGE - 3) + b"\1"
+
+
+@pytest.mark.parametrize("data, options", [(b"", ()), (LARGE * 2, ()), (b"small", ("writebehind",))],
+                         ids=["empty", "large", "writebehind"])
+def test_a_file_without_a_name_can_be_linked_after_a_reload(cluster, make_mount, stack, data, options):
+    mount = make_mount("restart", *options)
+    f = opened(stack, os.open(mount.path, os.O_TMPFILE | os.O_WRONLY, 0o600), "wb")
+    f.write(data)
+    os.fchmod(f.fileno(), 0o640)
+    os.setxattr(f.fileno(), "user.a", b"kept")
+    reload(mount)
+    f.write(data[:3])
+    os.utime(f.fileno(), (1, 2))
+    reload(mount)
+    assert os.listdir(mount.path) == []
+    subprocess.run(["ln", "-L", "/proc/self/fd/0", mount.path / "f"], stdin=f, check=True)
+    os.fsync(f.fileno())
+    assert stored(cluster, "f") == data + data[:3]
+    seen = make_mount().path / "f"
+    assert (seen.stat().st_mode & 0o777, seen.stat().st_mtime, os.getxattr(seen, "user.a")) == (0o640, 2, b"kept")
 
 
 def test_a_reload_stores_accepted_data_at_a_full_quota(cluster, mount, stack):

@@ -204,3 +204,17 @@ class TestFullDisks:
         for _ in range(12):  # more than fits, unless the nodes collect the replaced values in time
             (team / "again").write_bytes(os.urandom(4 * MIB))
             barrier(team)
+
+
+@pytest.mark.parametrize("root", ["writeback=600", "writebehind,writeback=600"], indirect=True)
+def test_rewriting_a_sparse_file_leaves_room_for_others(cluster, team):
+    (team / "image").write_bytes(4 * PIECE)
+    os.truncate(team / "image", 100 * MIB)
+    limit(cluster, team, f"--bytes={6 * MIB}")
+    with open(team / "image", "r+b", 0) as image, open(team / "log", "ab", 0) as log:
+        for i in range(12):
+            os.pwrite(image.fileno(), PIECE, i % 4 * MIB)
+            log.write(b"line\n")
+        with refused():
+            for i in range(4):
+                os.pwrite(image.fileno(), PIECE, (10 + i) * MIB)

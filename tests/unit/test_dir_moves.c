@@ -378,7 +378,7 @@ static void who_moves_a_directory_that_is_in_use_can_be_stopped(void **state)
     assert_int_equal(dir_moves_begin(&w->a.fs->moves, &who, &move, span_str("d/")), -EINTR);
     caller_end(&who);
     dir_moves_leave(&w->a.fs->moves, &use);
-    assert_int_equal(dir_moves_enter(&w->a.fs->moves, 0, &use, NULL), LOOK_AGAIN); /* a move ended */
+    assert_int_equal(dir_moves_enter(&w->a.fs->moves, 0, &use, NULL), LOOK_AGAIN); /* one ended */
     assert_int_equal(dir_moves_enter(&w->a.fs->moves, 1, &use, NULL), 0);
     dir_moves_leave(&w->a.fs->moves, &use);
 }
