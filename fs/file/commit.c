@@ -268,6 +268,8 @@ static enum deferral deferral_locked(const struct file *f, enum fs_call call)
 {
     bool is_large = (call == CALL_NONE || call == CALL_FLUSH) && file_size_locked(f) > CHUNK_SIZE;
 
+    if (f->fs->write_behind && room_needs_exact_commit_locked(f))
+        return DEFER_NEVER;
     return call == CALL_FSYNC || is_large ? DEFER_IF_BEHIND : DEFER_ALWAYS;
 }
 

@@ -160,6 +160,8 @@ int file_empty_locked(struct fs *fs, const struct caller *who, struct file *f);
 /* room.c */
 /* Holds room for the dirty data. Call when the batches, the base or the inode's state change. */
 void room_update_locked(struct file *f);
+/* True if write-behind must not defer the next commit, since it would overestimate the usage. */
+bool room_needs_exact_commit_locked(const struct file *f);
 /* Notes the result of a write that ends at this offset, for batch.write_err. */
 void room_note_write_locked(struct file *f, uint64_t end, int err);
 

@@ -88,6 +88,12 @@ static bool is_sparse_locked(const struct file *f)
     return f->base.found.meta.hole_len > 0 || file_meta_locked(f).hole_len > 0;
 }
 
+bool room_needs_exact_commit_locked(const struct file *f)
+{
+    return f->batches[0]->kind == BATCH_PATCH && f->base.found.meta.hole_len > 0 &&
+           f->room.key.len > 0 && space_is_near_quota(f->fs->space, buf_span(&f->room.key));
+}
+
 /*
  * Commits the file to learn what its writes have really added. A flush could wait for a file or a
  * directory that the caller holds, so this uses background commits, which skip those. Unlocks.

@@ -89,6 +89,10 @@ static uint64_t of_fullest_set(const struct health *h, enum measure what)
             set[k] = by_node[ring_set(ring, i)[k]];
         least = min_u64(least, of_majority(set, n_replicas));
     }
+    if (least == UNKNOWN) { /* no majority has responded so far, so go by those that have */
+        for (unsigned i = 0; i < n_nodes; i++)
+            least = min_u64(least, by_node[i].bytes);
+    }
     free(by_node);
     return least != UNKNOWN ? least : 0;
 }

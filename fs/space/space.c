@@ -311,6 +311,13 @@ int space_check_name(struct space *s, struct caller *who, const struct usage_cha
     return err < 0 ? err : space_check_disks(s, who, change->key, 0);
 }
 
+bool space_is_near_quota(struct space *s, struct span key)
+{
+    struct err ignored;
+
+    return fit_by_estimate(s, &(struct usage_change){.key = key}, &ignored) >= FIT_NEAR_LIMIT;
+}
+
 bool space_enters_quota(struct space *s, struct caller *who, struct span from, struct span to)
 {
     return find_fit(s, who, &(struct usage_change){.key = to, .from = from}) != FIT_NO_QUOTA;

@@ -42,6 +42,8 @@ int space_check_disks(struct space *s, struct caller *who, struct span key, uint
 int space_check_quotas(struct space *s, struct caller *who, const struct usage_change *change);
 /* Runs both checks for a call that adds a name. */
 int space_check_name(struct space *s, struct caller *who, const struct usage_change *change);
+/* True if a quota that encloses the key is nearly full, by the present estimate. */
+bool space_is_near_quota(struct space *s, struct span key);
 /* True if some quota encloses `to` but not `from`. */
 bool space_enters_quota(struct space *s, struct caller *who, struct span from, struct span to);
 /* Fills in the blocks and inodes: those of the disks, or of the key's fullest quota. */

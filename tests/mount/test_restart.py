@@ -199,13 +199,10 @@ def test_a_mount_that_waits_for_its_configuration_can_be_ended(mount, end):
     assert not kvtest.is_mounted(mount.path)
 
 
-def test_df_waits_for_a_new_worker_to_join(cluster, mount, stack):
-    df = program(stack, mount, "", "print(os.statvfs('.').f_bavail)")
+def test_df_shows_space_before_a_new_worker_has_joined(cluster, mount):
     with outage(cluster):
         assert crash(mount)
-        proceed(df)
-        await_calls(mount, 1, 0)
-    assert int(df.stdout.readline()) > 0
+        assert os.statvfs(mount.path).f_bavail > 0
 
 
 # --- what a crash loses ---
