@@ -30,8 +30,9 @@ static struct fs *open_files(struct cluster *cluster, struct state_table *t)
     return fs;
 }
 
-static void fill(struct cluster *cluster, int fd, struct input *in)
+static void fill(int fd, struct input *in)
 {
+    struct cluster *cluster = fake_cluster_new(1 << 20);
     size_t damage_at = input_u16(in);
     struct span damage = input_bytes(in, input_pick(in, 9));
     struct state_slot slots[4] = {{0}};
@@ -51,6 +52,7 @@ static void fill(struct cluster *cluster, int fd, struct input *in)
     }
     CLAIM(state_table_seal(t));
     fs_free(fs);
+    fake_cluster_free(cluster);
     state_table_close(t);
     CLAIM(damage.len == 0 || pwrite(fd, damage.data, damage.len, (off_t)(damage_at % 2048)) > 0);
 }
@@ -82,8 +84,9 @@ static int restore_locks(void *arg, struct state_slot slot, struct cursor *recor
     return err;
 }
 
-static void restore(struct cluster *cluster, struct state_table *t, enum succession after)
+static void restore(struct state_table *t, enum succession after)
 {
+    struct cluster *cluster = fake_cluster_new(1 << 20);
     struct fs *fs;
 
     CLAIM(fs_new(&(struct fs_opts){.cluster = cluster, .state = t}, &fs) == 0);
@@ -95,6 +98,7 @@ static void restore(struct cluster *cluster, struct state_table *t, enum success
         (void)files_check_hand_over(fs, &(struct err){0});
     }
     fs_free(fs);
+    fake_cluster_free(cluster);
     (void)state_restore(t, STATE_OPENED, restore_listing, t);
     (void)state_restore(t, STATE_HOLDER, restore_locks, t);
 }
@@ -104,14 +108,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct input in = {data, size};
     enum succession after = input_pick(&in, 2);
     struct state_table *t = NULL;
-    struct cluster *cluster = fake_cluster_new(1 << 20);
     int fd = memfd_create("state", 0);
 
-    fill(cluster, fd, &in);
+    fill(fd, &in);
     if (state_table_open(fd, &t, NULL) == 0 && state_table_load(t, NULL) == 0)
-        restore(cluster, t, after);
+        restore(t, after);
     state_table_close(t);
-    fake_cluster_free(cluster);
     close(fd);
     return 0;
 }

@@ -49,7 +49,8 @@ FOR_ONE_WRITER = mount_tests("basic builds git hard_names http_dates programs sq
 THREADED = (*tests_of("node", "kv key_operations snapshots tokens usage"), *tests_of("s3", "multipart"),
             *mount_tests("basic files hard_links locks space writeback writebehind"))
 # Where kernels differ. Under emulation the whole suite would take hours.
-KERNEL_SOAK = (EXPLORER, *mount_tests("identity coherence late_news hard_links open_flags locks acl restart watchdog"))
+KERNEL_SOAK = (EXPLORER, *mount_tests("identity coherence late_news hard_links open_flags locks acl restart watchdog"),
+               *mount_tests("overwritten request_loop"))
 
 
 @dataclasses.dataclass(frozen=True)
