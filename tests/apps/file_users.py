@@ -52,6 +52,8 @@ class Ext4(Application):
         run("mkfs.ext4", "-q", "-b", "4096", "-E", "lazy_itable_init=0", template / "image", "32M")
 
     def start(self):
+        with open(f"/proc/{os.getppid()}/ns/mnt", "rb") as host:  # an earlier start's namespace may have a dead mount
+            assert platforms.libc.setns(host.fileno(), platforms.CLONE_NEWNS) == 0
         platforms.unshare(platforms.CLONE_NEWNS)  # the loop device is then released even if the worker is killed
         run("mount", "-o", "loop,errors=remount-ro", self.directory / "image", self.scratch)
 

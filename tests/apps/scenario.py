@@ -123,11 +123,12 @@ class Scenario:
         self.mount.wait_alive(*self.cluster.nodes())
 
     def _wait_for_recovery(self):
-        """Each application must store new records. The test judges the errors that it sees on the way."""
+        """Each application must store new records, and then pauses as in the warm-up. The test judges its errors."""
         def has_recovered(worker):
             if worker.restarts_after_errors.value:
                 worker.revive()
-            return len(worker.reported("done")) >= goals[worker]
+            worker.pausing.value = len(worker.reported("done")) >= goals[worker]
+            return worker.pausing.value
 
         goals = {worker: len(worker.reported("done")) + N_RECORDS for worker in self.workers.values()}
         for worker in self.workers.values():
