@@ -103,7 +103,13 @@ int backing_open(struct backing *b, const struct options *opts, backing_waits_fn
     b->replaces = opts->store == STORE_KIND_ROCKSDB && set_aside_before(b->dir);
     if (ret == 0 && fresh)
         log_event(LOG_LEVEL_INFO, "new-data-directory", "dir=%s", log_text(backing_name(b)));
-    if (ret == 0 && b->distrusted)
+    if (ret == 0 && opts->store == STORE_KIND_ROCKSDB)
+        b->doubt = store_rocksdb_doubt(b->store);
+    if (b->doubt != NULL)
+        log_event(LOG_LEVEL_WARN, "log-doubtful",
+                  "dir=%s reason=%s effect=\"the last writes may be lost; all others are kept\"",
+                  log_text(b->dir), log_text(b->doubt));
+    else if (ret == 0 && b->distrusted)
         log_event(LOG_LEVEL_WARN, "power-loss",
                   "dir=%s effect=\"recent writes may be lost; recovering from peers\"",
                   log_text(backing_name(b)));

@@ -13,6 +13,7 @@ struct backing {
     struct redis_url redis;
     struct store *store; /* the caller closes it */
     bool distrusted;     /* it may have lost its last acknowledged writes; see store.h */
+    const char *doubt;   /* the flaw in its log that is the reason for that, or NULL */
     bool replaces;       /* it took the place of a damaged one */
 };
 

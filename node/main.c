@@ -6,6 +6,7 @@
  *   store/disk/   RocksDB and value files
  *   store/redis/  the Redis store
  *   replica/      the CASPaxos acceptor, over its durable/ state and its tables/; no sockets
+ *   salvage/      merges damaged stores into a new one
  *   repair/       anti-entropy, recovery and ring changes, on one event loop
  *   upkeep/       background tasks that block on the store: scrub, expiry, tombstones, snapshots
  *   http/         the HTTP server; the only user of libmicrohttpd
@@ -61,6 +62,7 @@
 #include "node/routes/new_bytes.h"
 #include "node/routes/service.h"
 #include "node/s3_port.h"
+#include "node/salvage/salvage.h"
 #include "node/separation.h"
 #include "node/store/placement.h"
 #include "node/store/set_aside.h"
@@ -73,7 +75,7 @@
 #define WATCHERS_SHARE 4u /* 1/4 of the connections may watch changes */
 #define BODY_MEMORY (256ull << 20)
 #define N_WORKERS 8u      /* how many large values are written or synced at a time */
-/* Set for a restart by the node itself: --accept-data-loss and --reinstate no longer apply. */
+/* Set for a restart by the node itself: the options for a single start no longer apply. */
 #define LOSS_SPENT_ENV "KVNODE_DATA_LOSS_SPENT"
 
 /* All parts, in the order in which they start. */
@@ -217,6 +219,30 @@ static int open_backing(struct node *n, struct err *err)
     return r;
 }
 
+/*
+ * No peer can restore what the only copy may have lost, so its operator must decide. Tells clients
+ * that until the node is stopped.
+ */
+static int refuse_doubtful_copy(struct node *n, struct err *err)
+{
+    sigset_t signals;
+    int sig;
+
+    if (n->backing.doubt == NULL || !has_only_copy(n) || n->opts.accept_data_loss)
+        return 0;
+    err_set(err, 0,
+            "%s, and no other node has its data. Restart it once with --accept-data-loss, which "
+            "loses only the writes after that point",
+            n->backing.doubt);
+    log_event(LOG_LEVEL_ERROR, "recovery-waits", "for=%s", log_text(err->msg));
+    on_store_waits(n, err->msg);
+    process_stop_signals(&signals);
+    (void)sigwait(&signals, &sig);
+    lobby_close(n->lobby);
+    n->lobby = NULL;
+    return -ECANCELED;
+}
+
 /* Notes whether the node may start over with a new store, as this one's contents make no sense. */
 static void note_damaged(struct node *n, int ret, struct err *err)
 {
@@ -309,6 +335,7 @@ static int open_replica(struct node *n, struct err *err)
         .clock = s->clock,
         .accept_data_loss = n->opts.accept_data_loss,
         .reinstate = n->opts.reinstate,
+        .has_quarantined = n->backing.replaces,
         .tombstone_age_us = n->opts.tombstone_age_s * 1000000,
         .scrub_period_us = n->opts.scrub_period_s * 1000000,
     };
@@ -522,6 +549,15 @@ static int services_start(struct node *n, struct err *err)
     return r;
 }
 
+static int salvage(const struct node *n, struct err *err)
+{
+    struct salvage_opts opts = {n->cfg, n->backing.store, n->backing.dir, n->opts.salvage_dirs,
+                                n->opts.n_salvage_dirs};
+
+    (void)process_raise_nofile(); /* each source keeps its tables open */
+    return salvage_run(&opts, err);
+}
+
 /* A used store may know a better address than the given one, whose error therefore waits. */
 static int open_store(struct node *n, struct err *err)
 {
@@ -536,12 +572,16 @@ static int open_store(struct node *n, struct err *err)
     r = n->opts.separate ? separation_apply(n->backing.store, n->cfg, err) : 0;
     if (r != 0)
         return err_wrap(err, r, "--separate");
+    r = n->opts.salvage ? salvage(n, err) : 0;
+    if (r != 0)
+        return err_wrap(err, r, "--salvage");
     r = enrollment_init(&n->enrollment, &n->opts, n->cfg, &n->backing, err);
     note_damaged(n, r, err);
     if (r != 0)
         return r;
     (void)enrollment_check_addresses(&n->enrollment, FORMER_AGREE);
-    return open_own_address(n, err);
+    r = open_own_address(n, err);
+    return r == 0 ? refuse_doubtful_copy(n, err) : r;
 }
 
 static int node_start(struct node *n, struct err *err)
@@ -808,7 +848,7 @@ int main(int argc, char **argv)
     if (code >= 0)
         return code;
     if (getenv(LOSS_SPENT_ENV) != NULL)
-        n.opts.accept_data_loss = n.opts.reinstate = false;
+        n.opts.accept_data_loss = n.opts.reinstate = n.opts.salvage = false;
     (void)pthread_setname_np(pthread_self(), "kvnode"); /* after an exec the name would be "exe" */
     /*
      * When glibc frees its first large block, it raises its thresholds and from then on keeps

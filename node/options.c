@@ -78,7 +78,9 @@ static const char usage[] =
     "  --reinstate             Accept a data directory that the cluster considers out\n"
     "                          of date. Deleted keys may reappear.\n"
     "  --separate              Make a copied data directory part of a new cluster,\n"
-    "                          with the configuration's cluster_id and addresses.\n";
+    "                          with the configuration's cluster_id and addresses.\n"
+    "  --salvage DIR...        Copy what is readable in these quarantined stores into\n"
+    "                          a new cluster of one node, for 'kvctl backup'.\n";
 
 enum {
     OPT_CONFIG = 256,
@@ -94,6 +96,7 @@ enum {
     OPT_ACCEPT_DATA_LOSS,
     OPT_REINSTATE,
     OPT_SEPARATE,
+    OPT_SALVAGE,
     OPT_LISTEN,
     OPT_JOIN,
     OPT_FORMAT,
@@ -121,6 +124,7 @@ static const struct option long_options[] = {
     {"accept-data-loss", no_argument, NULL, OPT_ACCEPT_DATA_LOSS},
     {"reinstate", no_argument, NULL, OPT_REINSTATE},
     {"separate", no_argument, NULL, OPT_SEPARATE},
+    {"salvage", no_argument, NULL, OPT_SALVAGE},
     {"listen", required_argument, NULL, OPT_LISTEN},
     {"join", required_argument, NULL, OPT_JOIN},
     {"block-lease", required_argument, NULL, OPT_BLOCK_LEASE},
@@ -254,6 +258,9 @@ static int take_option(int opt, struct options *o)
     case OPT_SEPARATE:
         o->separate = true;
         return -1;
+    case OPT_SALVAGE:
+        o->salvage = true;
+        return -1;
     case OPT_LISTEN:
         o->listen = optarg;
         return -1;
@@ -308,7 +315,13 @@ int options_parse(int argc, char **argv, struct options *out)
         if (code >= 0)
             return code;
     }
-    if (optind < argc)
+    o.salvage_dirs = (const char *const *)argv + optind;
+    o.n_salvage_dirs = (unsigned)(argc - optind);
+    if (o.salvage && o.n_salvage_dirs == 0)
+        return complain("--salvage needs the directories to read");
+    if (o.salvage && (o.gateway != NULL || o.join != NULL || o.store != STORE_KIND_ROCKSDB))
+        return complain("--salvage excludes --gateway, --join and other stores than rocksdb");
+    if (!o.salvage && optind < argc)
         return complain("unexpected argument %s", argv[optind]);
     if (o.id == NULL && o.gateway == NULL)
         return complain("which node is this? --id ID, or --gateway HOST:PORT");

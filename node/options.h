@@ -24,7 +24,9 @@ struct options {
     enum store_fsync fsync;
     unsigned format; /* of a new cluster; 0: not given */
     bool forward;
-    bool accept_data_loss, reinstate, separate;
+    bool accept_data_loss, reinstate, separate, salvage;
+    const char *const *salvage_dirs;
+    unsigned n_salvage_dirs;
     uint64_t tombstone_age_s, scrub_period_s;
     uint64_t block_lease_s; /* 0: the default */
 };

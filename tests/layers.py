@@ -14,7 +14,7 @@ LAYERS = {
     "common": ["base", "proto", "proto/attrs", "proto/snapshot", "proto/usage",
                "ring", "io", "transport",
                *CLIENT, "client", "lock", "keycache", "cluster"],
-    "node": ["store", "store/disk", "store/redis", "replica/durable", "replica/tables", "replica",
+    "node": ["store", "store/disk", "store/redis", "replica/durable", "replica/tables", "replica", "salvage",
              "repair", "upkeep", "http", "routes",
              "s3/protocol", "s3/core", "s3/ops", "s3", ""],
     "fs": ["base", "space", "cache", "core", "file", "vfs", "lock", "ops", "process", ""],

@@ -34,9 +34,10 @@ static const struct advice by_state[] = {
     [STATE_UP] = {"up", NULL},
 };
 static const struct advice no_quorum = {
-    "no_quorum", "Bring back the nodes that are not up. If their data is gone for good, run 'kvctl "
-                 "backup --without-quorum', then start empty ones with --accept-data-loss: see "
-                 "docs/operations/disasters.md."};
+    "no_quorum",
+    "Bring back the nodes that are not up. If their data is gone for good, and not just "
+    "quarantined, run 'kvctl backup --without-quorum', then start empty ones with "
+    "--accept-data-loss: see docs/operations/disasters.md."};
 static const struct advice displaced = {
     "displaced",
     "If the machines have moved, 'kvctl node move' all of them. If they are a copy, "

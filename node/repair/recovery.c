@@ -97,6 +97,21 @@ static void set_text(char *out, size_t cap, const struct buf *text)
     out[len] = '\0';
 }
 
+static const char *advice(const struct repair_opts *opts)
+{
+    if (replica_was_reverted(opts->replica))
+        return "; this store was reverted: if theirs were too, see --reinstate";
+    if (opts->accept_data_loss)
+        return "";
+    if (replica_has_earlier_data(opts->replica))
+        return "; this store may lack its last writes: if theirs do too, --accept-data-loss loses "
+               "only those";
+    if (opts->has_quarantined)
+        return "; this store was quarantined: if theirs were too, see --salvage";
+    return "; see --accept-data-loss if a disk is lost, or --listen if a node runs but is bound to "
+           "another address, such as loopback";
+}
+
 /* Names the nodes that it waits for, and why: in /status, and in the log once per change. */
 static void tell_waiting(struct recovery *rc)
 {
@@ -109,11 +124,8 @@ static void tell_waiting(struct recovery *rc)
             buf_addf(&text, "%s%s: %s", text.len > 0 ? "; " : "", repair_node_name(rc->part, i),
                      census_explain(&rc->census, i));
     }
-    if (text.len > 0 && replica_was_reverted(opts_of(rc)->replica))
-        buf_addf(&text, "; this store was reverted: if theirs were too, see --reinstate");
-    else if (text.len > 0 && !opts_of(rc)->accept_data_loss)
-        buf_addf(&text, "; see --accept-data-loss if a disk is lost, or --listen if a node runs "
-                        "but is bound to another address, such as loopback");
+    if (text.len > 0)
+        buf_add_str(&text, advice(opts_of(rc)));
     set_text(rc->waits_for, sizeof(rc->waits_for), &text);
     buf_fini(&text);
     if (repair_now_us(rc->part) >= rc->waits_since_us + TELL_AFTER_US && rc->waits_for[0] != '\0' &&

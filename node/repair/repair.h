@@ -30,6 +30,7 @@ struct repair_opts {
     uint64_t tombstone_age_us; /* 0: a day */
     /* More than a minority lost their disks: go on without the records that only they had. */
     bool accept_data_loss;
+    bool has_quarantined; /* an earlier store of this node may still be salvaged */
     bool reinstate; /* recover on this store although a newer one has superseded it */
     bool joins;     /* the cluster is known to exist: never found a new one */
 };

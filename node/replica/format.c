@@ -90,6 +90,14 @@ int format_replace_cluster(struct store *s, uint64_t cluster)
     return err < 0 ? err : write_state(s, state);
 }
 
+int format_assign(struct store *s, uint64_t cluster)
+{
+    const uint8_t number = FORMAT_NEWEST;
+    int err = s->ops->state_put(s, STATE_FORMAT, span_of(&number, 1));
+
+    return err < 0 ? err : write_state(s, (struct state){.cluster = cluster, .number = number});
+}
+
 /* In the reverse order of format_describe(), which thus never reports a state in between. */
 static void publish(struct format *f, struct state state)
 {

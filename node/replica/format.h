@@ -28,9 +28,10 @@ int format_open(const struct replica_opts *opts, const struct layout *first, str
                 struct err *err);
 void format_close(struct format *f); /* NULL is allowed */
 
-/* These two are for a store that is not open as a format. *out: 0 if it is in format 1. */
+/* These three are for a store that is not open as a format. *out: 0 if it is in format 1. */
 int format_read_cluster(struct store *s, uint64_t *out);
 int format_replace_cluster(struct store *s, uint64_t cluster); /* of a store that has an id */
+int format_assign(struct store *s, uint64_t cluster);          /* and the newest format */
 
 uint64_t format_cluster(const struct format *f); /* the id; 0: in format 1 */
 unsigned format_number(const struct format *f);  /* 1 while undecided */

@@ -230,6 +230,13 @@ bool replica_outdated(const struct replica *r, uint64_t whole)
     return incarnations_outdated(r->incarnations, whole);
 }
 
+bool replica_has_earlier_data(const struct replica *r)
+{
+    uint64_t of_data = incarnations_of_data(r->incarnations);
+
+    return of_data != 0 && of_data < replica_incarnation(r);
+}
+
 int replica_renew(struct replica *r, uint64_t than)
 {
     atomic_store(&r->announcing, false);

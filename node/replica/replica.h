@@ -199,6 +199,8 @@ int replica_announce(struct replica *r);
  * know; see incarnations_outdated().
  */
 bool replica_outdated(const struct replica *r, uint64_t whole);
+/* True if the store has kept the data of an earlier incarnation, and has not announced since. */
+bool replica_has_earlier_data(const struct replica *r);
 /* Stops voting, or recovering: another life of this node, with a newer store, is whole. */
 void replica_supersede(struct replica *r);
 /*

@@ -8,6 +8,7 @@
 #include <fcntl.h>
 #include <fts.h>
 #include <libgen.h>
+#include <limits.h>
 #include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -114,7 +115,7 @@ int data_dir_read(int dir_fd, const char *name, char *text, size_t cap)
 }
 
 /* The text is written under another name first. */
-static int replace_file(int dir_fd, const char *name, const char *text)
+static int replace_file(int dir_fd, const char *name, struct span bytes)
 {
     char temporary[64];
     int fd, err;
@@ -123,7 +124,7 @@ static int replace_file(int dir_fd, const char *name, const char *text)
     fd = openat(dir_fd, temporary, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
     if (fd < 0)
         return -errno;
-    err = store_write_all(fd, span_str(text));
+    err = store_write_all(fd, bytes);
     if (err == 0 && fsync(fd) < 0)
         err = -errno;
     close(fd);
@@ -136,14 +137,45 @@ static int replace_file(int dir_fd, const char *name, const char *text)
  * Threads take turns, since a name has one temporary file. A temporary name per call would need no
  * lock, but each crash would leave a file behind. The directory's lock keeps other processes out.
  */
-int data_dir_write(int dir_fd, const char *name, const char *text)
+int data_dir_save(int dir_fd, const char *name, struct span bytes)
 {
     static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
     int err;
 
     pthread_mutex_lock(&lock);
-    err = replace_file(dir_fd, name, text);
+    err = replace_file(dir_fd, name, bytes);
     pthread_mutex_unlock(&lock);
+    return err;
+}
+
+int data_dir_write(int dir_fd, const char *name, const char *text)
+{
+    return data_dir_save(dir_fd, name, span_str(text));
+}
+
+int data_dir_load(const char *dir, const char *name, struct buf *out)
+{
+    char path[PATH_MAX];
+    struct stat st = {0};
+    int fd, err;
+
+    if (snprintf(path, sizeof(path), "%s/%s", dir, name) >= (int)sizeof(path))
+        return -ENAMETOOLONG;
+    fd = open(path, O_RDONLY | O_CLOEXEC);
+    if (fd < 0)
+        return -errno;
+    err = fstat(fd, &st) < 0 ? -errno : 0;
+    while (err == 0 && out->len < (size_t)st.st_size) {
+        size_t left = (size_t)st.st_size - out->len;
+        uint8_t *to = buf_reserve(out, left);
+        ssize_t n = to == NULL ? 0 : read(fd, to, left);
+
+        if (n > 0)
+            out->len += (size_t)n;
+        else
+            err = to == NULL ? -ENOMEM : n < 0 ? -errno : -EIO;
+    }
+    close(fd);
     return err;
 }
 
@@ -263,4 +295,20 @@ bool data_dir_is_bound(const char *dir)
     if (fd >= 0)
         close(fd);
     return bound;
+}
+
+bool data_dir_is_locked(const char *dir)
+{
+    int dir_fd = data_dir_fd(dir), fd;
+    bool locked;
+
+    if (dir_fd < 0)
+        return false;
+    fd = openat(dir_fd, LOCK_NAME, O_RDONLY | O_CLOEXEC);
+    close(dir_fd);
+    if (fd < 0)
+        return false;
+    locked = flock(fd, LOCK_SH | LOCK_NB) < 0 && errno == EWOULDBLOCK;
+    close(fd);
+    return locked;
 }

@@ -8,6 +8,7 @@
 #include <stdbool.h>
 #include <stddef.h>
 
+#include "common/base/buf.h"
 #include "common/base/err.h"
 
 /*
@@ -18,6 +19,7 @@
  */
 int data_dir_open(const char *dir, const char *node_id, int *lock_fd, struct err *err);
 bool data_dir_is_bound(const char *dir); /* true if some node has opened it before */
+bool data_dir_is_locked(const char *dir); /* true if some node has it open */
 
 /* Returns a descriptor of the directory, which the caller closes, or -errno. */
 int data_dir_fd(const char *dir);
@@ -28,6 +30,9 @@ int data_dir_read(int dir_fd, const char *name, char *text, size_t cap);
  * new one, never a part. Any thread: concurrent calls wait for each other. 0 or -errno.
  */
 int data_dir_write(int dir_fd, const char *name, const char *text);
+int data_dir_save(int dir_fd, const char *name, struct span bytes); /* the same for any bytes */
+/* Reads all of dir/name into the empty `out`. 0 or -errno. */
+int data_dir_load(const char *dir, const char *name, struct buf *out);
 /* True if `path` is known not to lead to the open file fd: it was deleted, moved or replaced. */
 bool data_dir_is_removed(int fd, const char *path);
 /* Creates, syncs and removes a small file in dir. 0 or -errno. */

@@ -23,7 +23,7 @@
 #define NAME_LEN 32 /* with its NUL, and room to spare */
 
 /* What a store consists of. The lock and the node's id stay. */
-static const char *const parts[] = {"db", "values", "in-use", "high-water"};
+static const char *const parts[] = {"db", "values", "in-use", "in-doubt", "high-water"};
 
 /* Counts the stores that were set aside, and finds when the last one was. */
 static int look_back(const char *dir, unsigned *n, time_t *last, struct err *err)
@@ -190,6 +190,20 @@ bool set_aside_before(const char *dir)
     time_t last = 0;
 
     return look_back(dir, &n, &last, &err) == 0 && n > 0;
+}
+
+int set_aside_refuse(const char *dir, struct err *err)
+{
+    struct buf reason = {0};
+    bool has_reason = data_dir_load(dir, REASON_NAME, &reason) == 0;
+
+    buf_fini(&reason);
+    if (!has_reason)
+        return 0;
+    return err_set(err, -EINVAL,
+                   "%s is a quarantined store, which must not serve again because deleted keys "
+                   "could return; see --salvage",
+                   dir);
 }
 
 int set_aside_noted(const char *dir, struct err *err)

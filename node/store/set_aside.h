@@ -40,6 +40,8 @@ bool set_aside_has_copies(const char *dir); /* true only if it was marked so */
 int set_aside_note(const char *dir, const char *why, struct err *err);
 /* Moves the store in dir aside, if there is a note. The caller holds the lock of dir. */
 int set_aside_noted(const char *dir, struct err *err);
+/* -EINVAL if dir is itself a store that was set aside. */
+int set_aside_refuse(const char *dir, struct err *err);
 /* True if a store was set aside in dir, and is still there. */
 bool set_aside_before(const char *dir);
 

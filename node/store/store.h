@@ -113,7 +113,7 @@ struct store_ops {
      */
     int (*expiries_list)(struct store *s, struct span after, struct span before, unsigned cap,
                          struct buf *out);
-    /* Removes a row that is left of a record which was damaged when it was replaced. No sync. */
+    /* Removes a row that is left of a record which was damaged when it was replaced. */
     int (*expiries_drop)(struct store *s, struct span row);
 
     /*

@@ -268,6 +268,7 @@ static int guest_start(void *arg, struct client *client, struct transport *trans
         .tombstone_age_us = up->opts.tombstone_age_us,
         .accept_data_loss = up->opts.accept_data_loss,
         .reinstate = up->opts.reinstate,
+        .has_quarantined = up->opts.has_quarantined,
         .joins = up->opts.cfg->cluster_id != 0,
     };
 

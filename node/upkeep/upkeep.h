@@ -17,7 +17,7 @@ struct upkeep_opts {
     const struct config *cfg; /* borrowed */
     unsigned self;
     struct clock *clock; /* borrowed */
-    bool accept_data_loss, reinstate;
+    bool accept_data_loss, reinstate, has_quarantined;
     uint64_t tombstone_age_us, scrub_period_us;
 };
 

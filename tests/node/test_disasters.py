@@ -83,7 +83,7 @@ class Site(SecuredCluster):
             self.wait_logged(i, "listening")
 
     def shell(self, i, lines):
-        path = f"{pathlib.Path(KVCTL).parent}:{os.environ['PATH']}"
+        path = f"{pathlib.Path(KVCTL).parent}:{pathlib.Path(KVNODE).parent}:{os.environ['PATH']}"
         env = {**os.environ, "PATH": path, "SITE": str(self.dir), "MACHINE": f"node-{i}", "no_proxy": "*"}
         done = subprocess.run(["bash", "-ec", STAND_INS + self.translate("\n".join(lines), i)], env=env, timeout=120,
                               cwd=self.root(i), stdin=subprocess.DEVNULL, capture_output=True, text=True)
@@ -218,6 +218,34 @@ def machines_gone(heading):
         eq(subprocess.check_output(["tar", "-xOf", c.root(1) / "var/backups/salvage.tar", "k"]), b"first")
 
 
+def doubtful_logs(heading):
+    with site() as c:
+        c.expect(b"first")
+        for i in 2, 3:
+            c.kill9(i)
+            with open(max(c.data_dir(i).glob("db/*.log")), "ab") as log:
+                log.write(bytes(512) + b"the end of a write whose first sector is lost")
+        c.start(2, 3, wait=False)
+        c.wait_logged(2, "recovery-waits")
+        c.follow(heading)
+        c.expect(b"first")
+
+
+def quarantined(heading):
+    with site() as c:
+        c.stop()
+        stores = c.root(1) / "var/backups/stores"
+        stores.mkdir()
+        c.data_dir(1).rename(stores / "kv1")
+        for i in 2, 3:
+            (c.data_dir(i) / "db/CURRENT").unlink()
+            c.systemctl(i, "start")
+            c.stop(i)
+            next(c.data_dir(i).glob("damaged-*")).rename(stores / f"kv{i}")
+        c.follow(heading)
+        eq(subprocess.check_output(["tar", "-xOf", c.root(1) / "var/backups/salvage.tar", "k"]), b"first")
+
+
 def wrong_clock(heading):
     with site() as c:
         c.clocks.set("node-2", 100 * 86400)
@@ -280,6 +308,8 @@ DISASTERS = {
     "The machines have new addresses": new_addresses,
     "The data directories are a copy": a_copy,
     "Most machines are gone for good": machines_gone,
+    "Most logs are in doubt": doubtful_logs,
+    "Most stores are quarantined": quarantined,
     "A wrong clock": wrong_clock,
     "Full disks": full_disks,
     "An uneven ring": uneven_ring,

@@ -157,7 +157,7 @@ def spent_option(t):
             wait_until(lambda: "recovery-waits" in c.log(1).rpartition("store-set-aside")[2], 30, "it says what it waits for")
             log = c.log(1).rsplit("--- start", 1)[-1]
             assert "needless-option option=--accept-data-loss" in log, log
-            assert "node-3: Connection refused; see --accept-data-loss" in log, log
+            assert "node-3: Connection refused; this store was quarantined" in log, log
             c.start(3)
             eq(c.http("GET", "/kv/late").body, b"only 1 and 3 have this")
 

@@ -17,6 +17,7 @@
 #include <cmocka.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <glob.h>
 #include <inttypes.h>
 #include <libgen.h>
 #include <pthread.h>
@@ -30,7 +31,11 @@
 
 #include "common/base/hash.h"
 #include "common/base/limits.h"
+#include "common/proto/crc.h"
+#include "common/proto/record.h"
+#include "node/store/data_dir.h"
 #include "node/store/disk/store_open.h"
+#include "node/store/expiry_row.h"
 #include "node/store/store.h"
 #include "tests/lib/power.h"
 #include "tests/lib/store_blocks.h"
@@ -39,6 +44,10 @@
 #define N_THREADS 2u
 #define N_KEYS 6u /* of each thread */
 #define N_LIVES 3u
+#define LOG_HEADER_LEN 7u
+#define LOG_RECORD_LEN 40u
+#define SECTOR_LEN 512u
+#define EXPIRY_KEY 998u /* acknowledges that the rows of expiries up to this time are dropped */
 #define FLOOR_KEY 999u
 #define STAGED_KEY 1000u /* plus a key: acknowledges that the blocks of a version are synced */
 /* 2.5 seconds of paced writes. A busy machine makes fewer in that time, never more. */
@@ -75,10 +84,28 @@ static size_t size_of(uint32_t key, uint32_t version)
     return r % 5 == 0 ? 0 : r % (r % 3 == 0 ? 20000 : 300);
 }
 
+/* Writes a valid record of a RocksDB log, of LOG_RECORD_LEN bytes. */
+static void make_log_record(uint8_t *out)
+{
+    uint32_t crc;
+
+    memcpy(out + 4, (uint8_t[]){LOG_RECORD_LEN - LOG_HEADER_LEN, 0, 1}, 3);
+    crc = (uint32_t)crc_add(CRC_32C, 0, span_of(out + 6, LOG_RECORD_LEN - 6));
+    crc = htole32((crc >> 15 | crc << 17) + 0xa282ead8u);
+    memcpy(out, &crc, sizeof(crc));
+}
+
+/* A third of the values are logs themselves, and a third are mostly zeros. */
 static void fill(uint8_t *out, uint32_t key, uint32_t version)
 {
-    for (size_t i = 0; i < size_of(key, version); i++)
+    size_t len = size_of(key, version);
+
+    for (size_t i = 0; i < len; i++)
         out[i] = (uint8_t)(hash_fmix64((uint64_t)key << 32 | version) + i * 31);
+    for (size_t at = 0; version % 3 == 1 && at + LOG_RECORD_LEN <= len; at += LOG_RECORD_LEN)
+        make_log_record(out + at);
+    if (version % 3 == 2)
+        memset(out + len / 4, 0, len - len / 4);
 }
 
 /* The first key of each thread has blocks as well, as a tree does. */
@@ -183,6 +210,24 @@ static void collect_blocks(const struct worker *w, uint32_t key, uint32_t versio
     free(b);
 }
 
+/* Leaves a stale row in the index of expiries, and drops it. */
+static void drop_expiry(const struct worker *w, uint32_t time)
+{
+    struct record rec = {.version = {1, 1}, .seq = 1, .generation = 1, .expires_ns = time};
+    struct buf record = {0}, row = {0};
+    struct span key = span_str("expiring");
+
+    record_encode(&record, key, &rec);
+    expiry_row_add(&row, time, key);
+    if (expiry_of_stored(key, buf_span(&record)) != time ||
+        put_bytes(w->store, key, buf_span(&record), (struct span){0}) < 0 ||
+        w->store->ops->expiries_drop(w->store, buf_span(&row)) < 0)
+        abort();
+    acknowledge(w, EXPIRY_KEY, time);
+    buf_fini(&record);
+    buf_fini(&row);
+}
+
 static void *work_thread(void *arg)
 {
     struct worker *w = arg;
@@ -205,6 +250,8 @@ static void *work_thread(void *arg)
                 abort();
             acknowledge(w, FLOOR_KEY, floor);
         }
+        if (w->number == 1 && w->n > 0)
+            drop_expiry(w, ++w->versions[N_KEYS]);
         if (w->n == 0) { /* it runs for a fixed time, and must not write too much */
             const struct timespec pause = {.tv_nsec = 4000000};
 
@@ -247,8 +294,8 @@ static int work(const char *top, enum store_fsync mode, unsigned n)
     return 0; /* the last time, the process ends without closing the store */
 }
 
-/* Runs this program as the store at work, with the shim preloaded. */
-static void record_work(struct fixture *f, unsigned n)
+/* Runs this program in a role, with the shim preloaded. */
+static void record(struct fixture *f, const char *role, unsigned n)
 {
     char self[300] = "", shim[320], mode[12], count[12];
     int status;
@@ -264,13 +311,18 @@ static void record_work(struct fixture *f, unsigned n)
         (void)setenv("LD_PRELOAD", shim, 1);
         (void)setenv("DISK_DIR", f->top, 1);
         (void)setenv("DISK_TRACE", f->trace, 1);
-        (void)execl("/proc/self/exe", "test_power", WORK, f->top, mode, count, (char *)NULL);
+        (void)execl("/proc/self/exe", "test_power", role, f->top, mode, count, (char *)NULL);
         _exit(127);
     }
     assert_int_equal(waitpid(pid, &status, 0), pid);
     assert_true(WIFEXITED(status));
     assert_int_equal(WEXITSTATUS(status), 0);
     f->power = power_load(f->trace);
+}
+
+static void record_work(struct fixture *f, unsigned n)
+{
+    record(f, WORK, n);
     assert_true(power_n(f->power) > 200);
 }
 
@@ -361,6 +413,19 @@ static void check_blocks(struct store *s, uint32_t key, uint32_t staged, struct 
     }
 }
 
+static unsigned count_expiries(struct store *s, uint32_t until)
+{
+    struct buf end = {0}, rows = {0};
+    int n;
+
+    expiry_row_add(&end, (int64_t)until + 1, (struct span){0});
+    n = s->ops->expiries_list(s, (struct span){0}, buf_span(&end), 1, &rows);
+    assert_true(n >= 0);
+    buf_fini(&end);
+    buf_fini(&rows);
+    return (unsigned)n;
+}
+
 /* The store's mark names the present boot of the machine. Makes it look like an earlier one. */
 static void other_boot(struct fixture *f)
 {
@@ -398,6 +463,9 @@ static void cut_and_look(struct fixture *f, size_t at, enum power_mode mode, str
         judge(key, look(s, key), acks, n, after);
     for (uint32_t key = 0; key < N_THREADS * N_KEYS; key += N_KEYS)
         check_blocks(s, key, newest_ack(acks, n, STAGED_KEY + key), after);
+    after->n_lost += count_expiries(s, newest_ack(acks, n, EXPIRY_KEY));
+    if (f->mode == STORE_FSYNC_ALWAYS && mode != POWER_MIX)
+        assert_false(distrusted); /* only a hole leaves a doubt */
     if ((!distrusted || f->mode == STORE_FSYNC_ALWAYS) && !fresh)
         assert_int_equal(after->n_lost + after->n_damaged, 0); /* a trusted store is whole */
     if (s->ops->state_get(s, "floor", &floor) == 0)
@@ -477,6 +545,121 @@ static void with_fsync_never_old_versions_may_return_but_no_invented_ones(void *
     (void)cut_often(f, 24);
 }
 
+/* --- a flaw in the last record, and a second cut during the recovery ------------------- */
+
+#define RECOVER "--recover"
+#define RECOVERY_CUTS 12u
+
+enum flaw { CUT_SHORT, ZEROED_END, FLIPPED_LENGTH, FLIPPED_BIT, LOST_SECTOR, LOST_HEADER, N_FLAWS };
+
+static bool is_doubtful(enum flaw flaw)
+{
+    return flaw >= FLIPPED_LENGTH;
+}
+
+/* last: where the log's last record begins. */
+static void apply_flaw(struct buf *log, size_t last, enum flaw flaw)
+{
+    size_t sector = (last / SECTOR_LEN + 2) * SECTOR_LEN;
+
+    if (flaw == CUT_SHORT)
+        log->len = sector;
+    else if (flaw == ZEROED_END)
+        memset(log->data + sector, 0, log->len - sector);
+    else if (flaw == FLIPPED_LENGTH)
+        log->data[last + 5] ^= 0x10;
+    else if (flaw == FLIPPED_BIT)
+        log->data[sector] ^= 1;
+    else if (flaw == LOST_SECTOR)
+        memset(log->data + sector, 0, SECTOR_LEN);
+    else
+        memset(log->data + last, 0, sector - last);
+}
+
+/* Stores keys, spoils one further write, and opens the store again. */
+static int recover(const char *top, enum flaw flaw)
+{
+    const enum store_fsync mode = STORE_FSYNC_ALWAYS;
+    uint8_t value[100 * LOG_RECORD_LEN] = {0};
+    struct buf mark = {0}, log = {0};
+    bool fresh, distrusted;
+    struct store *s;
+    struct stat st;
+    struct err err;
+    glob_t logs;
+    char dir[80];
+
+    snprintf(dir, sizeof(dir), "%s/data", top);
+    for (size_t at = 0; at < sizeof(value) / 2; at += LOG_RECORD_LEN)
+        make_log_record(value + at);
+    assert_int_equal(store_rocksdb_open(dir, "node-1", mode, &s, &fresh, &distrusted, &err), 0);
+    for (uint32_t key = 0; key < N_KEYS; key++)
+        assert_int_equal(put(s, key, 1), 0);
+    assert_true(chdir(dir) == 0 && chdir("db") == 0 && glob("*.log", 0, NULL, &logs) == 0);
+    assert_int_equal(stat(logs.gl_pathv[0], &st), 0);
+    assert_int_equal(data_dir_load(dir, "high-water", &mark), 0);
+    assert_int_equal(put_bytes(s, span_str("last"), span_str("r"), span_of(value, sizeof(value))),
+                     0);
+    s->ops->close(s);
+    assert_int_equal(data_dir_load(".", logs.gl_pathv[0], &log), 0);
+    apply_flaw(&log, (size_t)st.st_size, flaw);
+    assert_int_equal(data_dir_save(data_dir_fd("."), logs.gl_pathv[0], buf_span(&log)), 0);
+    assert_int_equal(data_dir_save(data_dir_fd(dir), "high-water", buf_span(&mark)), 0);
+    assert_int_equal(data_dir_write(data_dir_fd(top), "spoiled", "x"), 0);
+    return store_rocksdb_open(dir, "node-1", mode, &s, &fresh, &distrusted, &err) < 0;
+}
+
+/* Returns the number of calls before the recovery. */
+static size_t find_recovery(const struct power *p)
+{
+    size_t at = 0, len = 0;
+
+    while (len == 0) {
+        assert_true(++at < power_n(p));
+        free(power_written(p, at, "spoiled.new", &len));
+    }
+    return at;
+}
+
+static void cut_recovery(struct fixture *f, size_t at, enum flaw flaw)
+{
+    struct rng rng = {at};
+    bool fresh, distrusted;
+    struct store *s;
+    struct err err;
+    char dir[100];
+
+    power_cut(f->power, at, (enum power_mode)rng_below(&rng, POWER_N_MODES), &rng, f->cut);
+    snprintf(dir, sizeof(dir), "%s/data", f->cut);
+    if (store_rocksdb_open(dir, "node-1", f->mode, &s, &fresh, &distrusted, &err) < 0)
+        fail_msg("%s", err.msg);
+    if (fresh || distrusted != is_doubtful(flaw))
+        fail_msg("flaw %u, cut at %zu: fresh %d, distrusted %d", flaw, at, fresh, distrusted);
+    for (uint32_t key = 0; key < N_KEYS; key++)
+        assert_int_equal(look(s, key), 1);
+    s->ops->close(s);
+    remove_tree(f->cut);
+}
+
+static void a_cut_during_recovery_changes_neither_the_keys_nor_the_verdict(void **state)
+{
+    struct fixture *f = *state;
+
+    for (enum flaw flaw = 0; flaw < N_FLAWS; flaw++) {
+        size_t first, step;
+
+        record(f, RECOVER, flaw);
+        first = find_recovery(f->power);
+        step = getenv("POWER_CUTS") != NULL ? 1 : (power_n(f->power) - first) / RECOVERY_CUTS;
+        for (size_t at = first + flaw % step; at <= power_n(f->power); at += step)
+            cut_recovery(f, at, flaw);
+        power_free(f->power);
+        f->power = NULL;
+        remove_tree(f->top);
+        assert_true(mkdir(f->top, 0700) == 0 && unlink(f->trace) == 0);
+    }
+}
+
 #define CUT "--cut"
 
 /* For scripts: --cut TRACE US MODE SEED DIR makes DIR as a power loss at that time may leave it. */
@@ -503,11 +686,15 @@ int main(int argc, char **argv)
             with_fsync_everysec_about_a_second_is_lost_and_nothing_is_damaged, setup, teardown),
         cmocka_unit_test_setup_teardown(
             with_fsync_never_old_versions_may_return_but_no_invented_ones, setup, teardown),
+        cmocka_unit_test_setup_teardown(
+            a_cut_during_recovery_changes_neither_the_keys_nor_the_verdict, setup, teardown),
     };
 
     if (argc == 5 && strcmp(argv[1], WORK) == 0)
         _exit(work(argv[2], (enum store_fsync)strtoul(argv[3], NULL, 10),
                    (unsigned)strtoul(argv[4], NULL, 10)));
+    if (argc == 5 && strcmp(argv[1], RECOVER) == 0)
+        _exit(recover(argv[2], (unsigned)strtoul(argv[4], NULL, 10)));
     if (argc == 7 && strcmp(argv[1], CUT) == 0)
         return cut_for_script(argv + 2);
     return cmocka_run_group_tests_name("power", tests, NULL, NULL);

@@ -5,7 +5,7 @@
 
 #include <cmocka.h>
 
-#include "node/s3/protocol/crc.h"
+#include "common/proto/crc.h"
 #include "node/s3/protocol/signature.h"
 
 #define SECRET "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY"

@@ -1010,7 +1010,7 @@ static void spoil_record(struct fixture *f, const char *key)
 
     close_store(&f->s);
     snprintf(path, sizeof(path), "%s/db", f->dir);
-    assert_int_equal(rocks_open(path, false, &broken, &rocks, &err), 0);
+    assert_int_equal(rocks_open(path, ROCKS_REPLAY_STRICT, &broken, &rocks, &err), 0);
     batch = rocks_batch_new(rocks);
     rocks_batch_put(batch, ROCKS_META, span_str(key), span_of("", 1), (struct span){0});
     assert_int_equal(rocks_write(batch, true), 0);

@@ -14,14 +14,12 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
-#include <linux/magic.h>
 #include <sched.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mount.h>
 #include <sys/stat.h>
-#include <sys/vfs.h>
 #include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
@@ -444,29 +442,35 @@ static void make_hole(struct fixture *f, off_t from_end)
     open_store(f);
 }
 
-static void a_log_torn_in_its_last_record_loses_that_alone(void **state)
+static void a_hole_in_the_last_record_loses_that_alone_and_leaves_a_doubt(void **state)
 {
     struct fixture *f = *state;
 
     make_hole(f, 1800);
     assert_false(f->fresh);
-    assert_false(f->distrusted);
+    assert_true(f->distrusted);
     assert_int_equal(look(f->s, 5), 1);
     assert_int_equal(look(f->s, 12), 1);
-    assert_int_equal(look(f->s, 26), 0); /* not acknowledged, or it would have been synced */
+    assert_int_equal(look(f->s, 26), 0);
     assert_int_equal(put(f->s, 26), 0);
     close_store(&f->s);
     open_store(f);
     assert_int_equal(look(f->s, 26), 1);
+    assert_true(f->distrusted);
+    assert_int_equal(store_rocksdb_trust(f->s), 0);
+    close_store(&f->s);
+    open_store(f);
+    assert_false(f->distrusted);
 }
 
-static void a_hole_before_the_last_record_is_damage(void **state)
+static void a_hole_before_the_last_record_keeps_what_precedes_it(void **state)
 {
     struct fixture *f = *state;
 
     make_hole(f, 5500);
-    assert_true(f->fresh);
-    assert_int_equal(names(f, "damaged-", NULL, 0), 1);
+    assert_true(f->distrusted);
+    assert_int_equal(look(f->s, 5), 1);
+    assert_int_equal(names(f, "doubtful-", NULL, 0), 1);
 }
 
 static void note_log(const char *path, void *arg)
@@ -485,27 +489,10 @@ static off_t find_log(const struct fixture *f, char path[PATH_MAX])
     return st.st_size;
 }
 
-static void small_writes_do_not_extend_the_log(void **state)
-{
-    struct fixture *f = *state;
-    char log[PATH_MAX] = "";
-    struct statfs fs;
-    off_t len;
-
-    assert_int_equal(statfs(f->top, &fs), 0);
-    if (fs.f_type != TMPFS_MAGIC || (uint64_t)fs.f_bavail * (uint64_t)fs.f_frsize < 1u << 30)
-        skip();
-    open_store(f);
-    len = find_log(f, log);
-    for (unsigned i = 0; i < N_KEYS; i++)
-        assert_int_equal(put(f->s, i), 0);
-    assert_int_equal(find_log(f, log), len);
-}
-
 /*
- * Leaves a log as a power loss does, with zeros behind it and no high-water mark. Its last record
- * reaches from the first block of 32 KiB into the second, and is cut at cut_at, unless that is 0.
- * Its value ends in zeros.
+ * Leaves a log of 0.4.0 after a power loss, with zeros behind it and no high-water mark. Its last
+ * record reaches from the first block of 32 KiB into the second, and is cut at cut_at, unless that
+ * is 0. Its value ends in zeros.
  */
 static void lose_power_in_long_record(struct fixture *f, off_t cut_at, char log[PATH_MAX])
 {
@@ -527,13 +514,14 @@ static void lose_power_in_long_record(struct fixture *f, off_t cut_at, char log[
 
 static void a_record_that_ends_in_the_unused_zeros_is_torn(void **state)
 {
-    static const off_t cuts[] = {8192, 32767, 32768, 32771, 36864};
+    static const off_t cuts[] = {0, 8192, 32767, 32768, 32771, 36864};
     struct fixture *f = *state;
     char log[PATH_MAX] = "";
 
     for (size_t i = 0; i < sizeof(cuts) / sizeof(cuts[0]); i++) {
         lose_power_in_long_record(f, cuts[i], log);
         open_store(f);
+        assert_false(f->distrusted);
         assert_int_equal(look(f->s, 5), 1);
         close_store(&f->s);
         remove_tree(f->dir);
@@ -542,13 +530,19 @@ static void a_record_that_ends_in_the_unused_zeros_is_torn(void **state)
 
 static void the_unused_zeros_do_not_excuse_a_damaged_last_record(void **state)
 {
+    static const off_t flips[] = {20000, 32768 + 4, 32768 + 5, 32768 + 6, 36000};
     struct fixture *f = *state;
     char log[PATH_MAX] = "";
 
-    lose_power_in_long_record(f, 0, log);
-    flip_byte(log, 36000);
-    open_store(f);
-    assert_int_equal(names(f, "damaged-", NULL, 0), 1);
+    for (size_t i = 0; i < sizeof(flips) / sizeof(flips[0]); i++) {
+        lose_power_in_long_record(f, 0, log);
+        flip_byte(log, flips[i]);
+        open_store(f);
+        assert_true(f->distrusted);
+        assert_int_equal(look(f->s, 5), 1);
+        close_store(&f->s);
+        remove_tree(f->dir);
+    }
 }
 
 /* --- flipped bytes --------------------------------------------------------------------- */
@@ -800,9 +794,8 @@ int main(int argc, char **argv)
         CLAIM(a_fourth_damaged_store_is_refused_and_not_set_aside),
         CLAIM(missing_database_files_are_damage_and_not_a_new_store),
         CLAIM(a_directory_without_a_valid_node_id_is_refused),
-        CLAIM(a_log_torn_in_its_last_record_loses_that_alone),
-        CLAIM(a_hole_before_the_last_record_is_damage),
-        CLAIM(small_writes_do_not_extend_the_log),
+        CLAIM(a_hole_in_the_last_record_loses_that_alone_and_leaves_a_doubt),
+        CLAIM(a_hole_before_the_last_record_keeps_what_precedes_it),
         CLAIM(a_record_that_ends_in_the_unused_zeros_is_torn),
         CLAIM(the_unused_zeros_do_not_excuse_a_damaged_last_record),
         CLAIM(no_flipped_byte_shows_other_bytes_or_ends_the_process),

@@ -7,7 +7,7 @@
 
 #include "common/base/base64.h"
 #include "common/base/text.h"
-#include "node/s3/protocol/crc.h"
+#include "common/proto/crc.h"
 
 static const struct {
     struct algorithm_info info;

@@ -2,7 +2,7 @@
  * block_queue.h - blocks that were put without a sync, and wait in memory for the next write.
  *
  * They join that write's batch, so a small patch and its record cost one log record and one sync.
- * Writing them to the log unsynced would not do: high_water.h and wal_tail.h rely on each log
+ * Writing them to the log unsynced would not do: high_water.h and wal_check.h rely on each log
  * record being synced before the next begins.
  *
  * The queue also serialises all changes of blocks in the database: one thread at a time is its

@@ -78,17 +78,30 @@ int disk_expiries_list(struct store *base, struct span after, struct span before
     return n;
 }
 
+static int delete_row(struct disk *s, struct span name)
+{
+    struct rocks_batch *batch = rocks_batch_new(s->rocks);
+    int err;
+
+    if (batch == NULL)
+        return -ENOMEM;
+    rocks_batch_delete(batch, ROCKS_STATE, name);
+    err = disk_write(s, batch);
+    rocks_batch_free(batch);
+    return err;
+}
+
+/* Most stale rows have gone with their record since they were listed, and need no sync. */
 int disk_expiries_drop(struct store *base, struct span row)
 {
+    struct disk *s = disk_of(base);
     struct buf name = name_of_row(row);
-    struct rocks_batch *batch = name.err == 0 ? rocks_batch_new(disk_of(base)->rocks) : NULL;
-    int err = -ENOMEM;
+    struct rocks_slice found = ROCKS_SLICE_NONE;
+    int err = name.err < 0 ? name.err : rocks_get(s->rocks, ROCKS_STATE, buf_span(&name), &found);
 
-    if (batch != NULL) {
-        rocks_batch_delete(batch, ROCKS_STATE, buf_span(&name));
-        err = rocks_write(batch, false);
-    }
-    rocks_batch_free(batch);
+    if (err == 0 && found.bytes.data != NULL)
+        err = delete_row(s, buf_span(&name));
+    rocks_slice_fini(&found);
     buf_fini(&name);
     return err;
 }

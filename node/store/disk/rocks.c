@@ -18,9 +18,9 @@
 #include <sys/statvfs.h>
 
 #include "common/base/log.h"
+#include "common/base/minmax.h"
+#include "node/store/disk/wal_check.h"
 #include "node/store/disk/wal_files.h"
-#include "node/store/disk/wal_fill.h"
-#include "node/store/disk/wal_tail.h"
 
 /*
  * An idle node should stay below 64 MiB of memory. A busy one adds two buffers per family and the
@@ -61,7 +61,6 @@ struct rocks {
     rocksdb_writeoptions_t *write_options[2][2]; /* [synced][may wait] */
     rocks_may_wait_fn *may_wait;                 /* NULL: it may */
     void *may_wait_arg;
-    struct wal_fill *fill; /* NULL if the database is read-only */
     atomic_bool *broken;
     atomic_int last_err;       /* logged already */
     _Atomic uint64_t full_log; /* number of the last log that met the end of the disk */
@@ -187,6 +186,15 @@ static int end_write(struct rocks *r, char *text)
 
 /* --- opening and closing --------------------------------------------------------------- */
 
+/* For options that have no setter in the C API. */
+static void set_by_name(rocksdb_options_t *o, const char *setting)
+{
+    char *text = NULL;
+
+    rocksdb_get_options_from_string(o, setting, o, &text);
+    assert(text == NULL);
+}
+
 /* Index and filter blocks are in the cache, so memory does not grow with the number of keys. */
 static rocksdb_block_based_table_options_t *make_table_options(rocksdb_cache_t *cache)
 {
@@ -204,11 +212,7 @@ static rocksdb_options_t *make_family_options(rocksdb_block_based_table_options_
                                               enum rocks_family family)
 {
     rocksdb_options_t *o = rocksdb_options_create();
-    char *text = NULL;
 
-    /* Detects the loss of a log between two others. The C API has no setter for it. */
-    rocksdb_get_options_from_string(o, "track_and_verify_wals_in_manifest=true", o, &text);
-    assert(text == NULL);
     /* Lookups of new keys and blocks then skip the search of the memtable. */
     rocksdb_options_set_memtable_prefix_bloom_size_ratio(o, 0.01);
     rocksdb_options_set_memtable_whole_key_filtering(o, 1);
@@ -228,21 +232,20 @@ static rocksdb_options_t *make_family_options(rocksdb_block_based_table_options_
     return o;
 }
 
-static void set_database_options(rocksdb_options_t *o, bool forgive)
+static void set_database_options(rocksdb_options_t *o, enum rocks_replay replay)
 {
+    static const int recovery_modes[] = {
+        [ROCKS_REPLAY_STRICT] = rocksdb_tolerate_corrupted_tail_records_recovery,
+        [ROCKS_REPLAY_PREFIX] = rocksdb_point_in_time_recovery,
+        [ROCKS_REPLAY_SALVAGE] = rocksdb_skip_any_corrupted_records_recovery,
+    };
+
     rocksdb_options_set_create_if_missing(o, 1);
     rocksdb_options_set_create_missing_column_families(o, 1);
-    rocksdb_options_set_paranoid_checks(o, 1);
-    /*
-     * A crash may cut short the last record of the log. That was never acknowledged, and is
-     * dropped.
-     *
-     * Damage anywhere else may hide acknowledged writes. Point-in-time recovery, the default, would
-     * go on without them. It is better not to start, and to be repaired by the other replicas.
-     */
-    rocksdb_options_set_wal_recovery_mode(
-        o, forgive ? rocksdb_point_in_time_recovery
-                   : rocksdb_tolerate_corrupted_tail_records_recovery);
+    rocksdb_options_set_paranoid_checks(o, replay != ROCKS_REPLAY_SALVAGE);
+    rocksdb_options_set_wal_recovery_mode(o, recovery_modes[replay]);
+    if (replay != ROCKS_REPLAY_SALVAGE) /* detects the loss of a log between two others */
+        set_by_name(o, "track_and_verify_wals_in_manifest=true");
     rocksdb_options_set_max_total_wal_size(o, WAL_LEN_MAX);
     rocksdb_options_set_max_open_files(o, OPEN_FILES_MAX);
     rocksdb_options_set_max_background_jobs(o, 3);
@@ -293,24 +296,23 @@ static rocksdb_cache_t *make_cache(void)
  */
 static void fit_to_disk(rocksdb_options_t *o, const char *path)
 {
-    char *copy = strdup(path), *text = NULL;
+    char *copy = strdup(path);
     struct statvfs fs;
 
     if (copy != NULL && (statvfs(path, &fs) == 0 || statvfs(dirname(copy), &fs) == 0) &&
         (uint64_t)fs.f_blocks * fs.f_frsize < PREALLOCATING_DISK_MIN)
-        rocksdb_get_options_from_string(o, "allow_fallocate=false", o, &text);
-    rocksdb_free(text);
+        set_by_name(o, "allow_fallocate=false");
     free(copy);
 }
 
-static void make_all_options(struct rocks *r, const char *path, bool forgive)
+static void make_all_options(struct rocks *r, const char *path, enum rocks_replay replay)
 {
     r->cache = make_cache();
     r->table_options = make_table_options(r->cache);
     for (unsigned i = 0; i < ROCKS_N_FAMILIES; i++)
         r->options[i] = make_family_options(r->table_options, (enum rocks_family)i);
     /* The options of the first family are the database's, too. */
-    set_database_options(r->options[ROCKS_STATE], forgive);
+    set_database_options(r->options[ROCKS_STATE], replay);
     fit_to_disk(r->options[ROCKS_STATE], path);
     r->read_options = rocksdb_readoptions_create();
     for (unsigned i = 0; i < 4; i++) {
@@ -379,8 +381,8 @@ static struct rocks_position position(struct rocks *r, bool write_failed)
                                    .write_failed = write_failed};
 }
 
-static int open_database(const char *path, bool forgive, bool read_only, struct rocks **out,
-                         struct err *err)
+static int open_database(const char *path, enum rocks_replay replay, bool read_only,
+                         struct rocks **out, struct err *err)
 {
     const rocksdb_options_t *const *options;
     struct rocks *r;
@@ -394,7 +396,7 @@ static int open_database(const char *path, bool forgive, bool read_only, struct 
         return err_set(err, -ENOMEM, "no memory");
     pthread_mutex_init(&r->lock, NULL);
     set_background_threads();
-    make_all_options(r, path, forgive);
+    make_all_options(r, path, replay);
     options = (const rocksdb_options_t *const *)r->options;
     if (read_only)
         r->db = rocksdb_open_for_read_only_column_families(options[ROCKS_STATE], path,
@@ -414,18 +416,16 @@ static int open_database(const char *path, bool forgive, bool read_only, struct 
     return 0;
 }
 
-int rocks_open(const char *path, bool forgive, atomic_bool *broken, struct rocks **out,
+int rocks_open(const char *path, enum rocks_replay replay, atomic_bool *broken, struct rocks **out,
                struct err *err)
 {
     struct rocks *r = NULL;
-    int ret = open_database(path, forgive, false, &r, err);
+    int ret = open_database(path, replay, false, &r, err);
 
     if (ret == 0)
         ret = find_log(path, UINT64_MAX, &r->first_log, err);
     if (ret == 0)
         ret = manifest_fingerprint(path, UINT64_MAX, &r->manifest, err);
-    if (ret == 0 && (r->fill = wal_fill_new(path)) == NULL)
-        ret = err_set(err, -ENOMEM, "no memory");
     if (ret < 0) {
         rocks_close(r);
         return ret;
@@ -435,13 +435,40 @@ int rocks_open(const char *path, bool forgive, atomic_bool *broken, struct rocks
     return 0;
 }
 
+int rocks_open_read_only(const char *path, enum rocks_replay replay, struct rocks **out,
+                         struct err *err)
+{
+    return open_database(path, replay, true, out, err);
+}
+
+int rocks_repair(const char *path, struct err *err)
+{
+    rocksdb_options_t *o = rocksdb_options_create();
+    struct rocks *r = NULL;
+    char *text = NULL;
+    int ret = 0;
+
+    set_database_options(o, ROCKS_REPLAY_SALVAGE);
+    if (!rocks_is_missing(path))
+        rocksdb_repair_db(o, path, &text);
+    if (text != NULL)
+        ret = err_set(err, errno_of_text(text), "%s: %s", path, text);
+    rocksdb_free(text);
+    rocksdb_options_destroy(o);
+    if (ret == 0) /* creates the families that have no table */
+        ret = open_database(path, ROCKS_REPLAY_SALVAGE, false, &r, err);
+    rocks_close(r);
+    return ret;
+}
+
 /*
- * Point-in-time recovery stops at the first flaw in any log, so the sequence number shows whether
- * the logs are complete. It does not show tables that the MANIFEST has forgotten. If they were
- * written by opening, its fingerprint differs; if by a flush before `reached`, flushed_logs has
- * gone back; if by a later one, the log that they replaced is missing.
+ * The sequence number shows whether the logs have lost their end; wal_check() finds gaps before it.
+ * Neither shows tables that the MANIFEST has forgotten. If they were written by opening, its
+ * fingerprint differs; if by a flush before `reached`, flushed_logs has gone back; if by a later
+ * one, the log that they replaced is missing.
  */
-int rocks_verify(const char *path, struct rocks_position reached, struct err *err)
+int rocks_verify(const char *path, struct rocks_position reached, uint64_t *oldest_log,
+                 struct err *err)
 {
     struct rocks_position found;
     struct rocks *r = NULL;
@@ -449,7 +476,9 @@ int rocks_verify(const char *path, struct rocks_position reached, struct err *er
     int ret = find_log(path, reached.oldest_log, &log, err);
 
     if (ret == 0)
-        ret = open_database(path, !reached.write_failed, true, &r, err);
+        ret = rocks_open_read_only(path, ROCKS_REPLAY_STRICT, &r, err);
+    if (ret == -EBADMSG)
+        ret = rocks_open_read_only(path, ROCKS_REPLAY_PREFIX, &r, err);
     if (ret < 0)
         return ret;
     found = position(r, false);
@@ -468,6 +497,7 @@ int rocks_verify(const char *path, struct rocks_position reached, struct err *er
         (found.manifest.number == reached.manifest.number &&
          found.manifest.hash != reached.manifest.hash))
         return err_set(err, -EBADMSG, "%s: Corruption: the MANIFEST has lost its end", path);
+    *oldest_log = max_u64(found.flushed_logs, reached.oldest_log);
     return 0;
 }
 
@@ -481,7 +511,6 @@ void rocks_close(struct rocks *r)
             rocksdb_column_family_handle_destroy(r->families[i]);
         rocksdb_close(r->db);
     }
-    wal_fill_free(r->fill);
     rocksdb_readoptions_destroy(r->read_options);
     for (unsigned i = 0; i < 4; i++)
         rocksdb_writeoptions_destroy(r->write_options[i / 2][i % 2]);
@@ -761,14 +790,9 @@ void rocks_on_stall(struct rocks *r, rocks_may_wait_fn *fn, void *arg)
 static char *write_batch(struct rocks_batch *b, bool sync, bool may_wait)
 {
     struct rocks *r = b->rocks;
-    enum wal_write done = sync ? WAL_SYNCED : WAL_UNSYNCED;
     char *text = NULL;
-    size_t len;
 
-    (void)rocksdb_writebatch_data(b->batch, &len);
-    wal_fill_begin_write(r->fill);
     rocksdb_write(r->db, r->write_options[sync][may_wait], b->batch, &text);
-    wal_fill_end_write(r->fill, len, text != NULL ? WAL_FAILED : done);
     return text;
 }
 

@@ -23,23 +23,35 @@ struct rocks;
 struct rocks_batch;
 struct rocks_iter;
 
+/* What opening does about flaws in the logs. */
+enum rocks_replay {
+    ROCKS_REPLAY_STRICT,  /* refuses them, unless a log seems to end within a record */
+    ROCKS_REPLAY_PREFIX,  /* stops at the first */
+    ROCKS_REPLAY_SALVAGE, /* skips them, and accepts that files are missing */
+};
+
 /* True if there is no database in the directory `path`, or no such directory. */
 bool rocks_is_missing(const char *path);
 /*
  * Opens or creates the database in the directory `path`. -EBADMSG: it is there and damaged.
- * forgive: accepts a damaged log up to the damage, instead of refusing it. *broken must outlive the
- * database; it is set when a write or sync fails, here or elsewhere on the same disk.
+ * *broken must outlive the database; it is set when a write or sync fails, here or elsewhere on the
+ * same disk.
  */
-int rocks_open(const char *path, bool forgive, atomic_bool *broken, struct rocks **out,
+int rocks_open(const char *path, enum rocks_replay replay, atomic_bool *broken, struct rocks **out,
                struct err *err);
 void rocks_close(struct rocks *r);
+/* Opens a database that the caller only reads. Changes no file. */
+int rocks_open_read_only(const char *path, enum rocks_replay replay, struct rocks **out,
+                         struct err *err);
+/* Makes a database of the intact tables in `path`, which has no other files. Reads all of them. */
+int rocks_repair(const char *path, struct err *err);
 
 /* How far a database has come. */
 struct rocks_position {
     uint64_t sequence;     /* of the last write */
     uint64_t flushed_logs; /* by the MANIFEST, all logs below this number are in tables */
     uint64_t oldest_log;   /* number of the oldest log file that is not */
-    bool write_failed;     /* so a log other than the newest may end in a partial record */
+    bool write_failed;     /* only versions up to 0.4.0 read this */
 
     struct manifest_prefix manifest; /* as opening wrote it */
 };
@@ -47,9 +59,10 @@ struct rocks_position {
 /*
  * Checks that the closed database in `path` still holds every write up to `reached`; -EBADMSG if
  * not. Replays the logs but changes nothing, whereas rocks_open() would delete the tables that a
- * damaged MANIFEST no longer names.
+ * damaged MANIFEST no longer names. Sets *oldest_log to the first log that opening will replay.
  */
-int rocks_verify(const char *path, struct rocks_position reached, struct err *err);
+int rocks_verify(const char *path, struct rocks_position reached, uint64_t *oldest_log,
+                 struct err *err);
 /* Registers fn, which rocks_write() calls before it returns. Only before the first write. */
 typedef void rocks_write_fn(void *arg, struct rocks_position reached);
 void rocks_on_write(struct rocks *r, rocks_write_fn *fn, void *arg);

@@ -53,6 +53,7 @@ struct disk {
     atomic_int probed;     /* result of the last probe */
     atomic_bool worked;    /* a probe has succeeded since the store was opened */
     atomic_uint n_refused; /* tends in a row that found that reopening would help */
+    struct err doubt;      /* why it was in doubt when it was opened, or empty */
     pthread_mutex_t denied_lock;
     struct err denied; /* denied_lock; names a file that this process may not use, or is empty */
 
@@ -83,6 +84,8 @@ int disk_write(struct disk *s, struct rocks_batch *batch);
  * failed, and after a crash the record would count. Else nobody knows, until the next start.
  */
 void disk_doubt_file(struct disk *s, struct store_file *file, int err);
+/* Allocates a store of which no part is open yet. 0 or -ENOMEM. */
+int disk_new(const char *dir, enum store_fsync mode, struct disk **out);
 void disk_close(struct store *base);
 /* Returns DIR/name, which the caller frees, or NULL without memory. */
 char *disk_path(const struct disk *s, const char *name);

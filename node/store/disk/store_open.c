@@ -6,6 +6,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -15,8 +16,8 @@
 #include "node/store/data_dir.h"
 #include "node/store/disk/blocks.h"
 #include "node/store/disk/boot_mark.h"
+#include "node/store/disk/doubt.h"
 #include "node/store/disk/store_disk.h"
-#include "node/store/disk/wal_tail.h"
 #include "node/store/set_aside.h"
 
 void disk_close(struct store *base)
@@ -141,23 +142,6 @@ char *disk_path(const struct disk *s, const char *name)
 }
 
 /*
- * forgive: as in rocks_open(). A log that was only torn by a power loss does not count as damaged.
- */
-static int open_database(struct disk *s, const char *path, bool forgive, struct err *err)
-{
-    int ret = rocks_open(path, forgive, &s->broken, &s->rocks, err);
-    bool torn = false;
-
-    if (ret != -EBADMSG || forgive || wal_tail_check(path, &torn) < 0 || !torn)
-        return ret;
-    log_event(LOG_LEVEL_WARN, "log-torn",
-              "dir=%s effect=\"its last write, which was not "
-              "acknowledged, is dropped\"",
-              log_text(path));
-    return rocks_open(path, true, &s->broken, &s->rocks, err);
-}
-
-/*
  * RocksDB makes its directory and files readable for everybody, and the data directory around them
  * may be open as well: a mount point, say. An error here shows when the database is opened.
  */
@@ -182,29 +166,74 @@ static int check_database(const struct disk *s, const char *db, struct err *err)
                    db, s->dir);
 }
 
-/*
- * -EBADMSG if the database holds less than it acknowledged. A new database, or one that is known to
- * have lost unsynced writes (lossy), recovers from its peers anyway, and starts a new mark.
- */
-static int check_high_water(struct disk *s, const char *db, bool lossy, struct err *err)
+/* Leaves *out as it is if there is no valid mark. is_void: starts a new one. */
+static int open_high_water(struct disk *s, bool is_void, struct rocks_position *out,
+                           struct err *err)
 {
-    struct rocks_position reached;
     int ret = high_water_open(s->dir, &s->high_water);
 
-    if (ret == 0 && (lossy || rocks_is_missing(db)))
-        ret = high_water_clear(s->high_water);
     if (ret == 0)
-        ret = high_water_read(s->high_water, &reached);
-    if (ret == 0 && wal_tail_find_gap(db, reached.oldest_log) == -EBADMSG)
-        return err_set(err, -EBADMSG, "%s: part of a write-ahead log is zeroed", db);
-    if (ret == 0)
-        return rocks_verify(db, reached, err);
+        ret = is_void ? high_water_clear(s->high_water) : high_water_read(s->high_water, out);
     if (ret == -EBADMSG)
         log_event(LOG_LEVEL_WARN, "high-water-corrupt",
                   "dir=%s effect=\"this start cannot check for lost writes\"", log_text(s->dir));
-    else if (ret != -ENODATA)
+    else if (ret < 0 && ret != -ENODATA)
         return err_set(err, ret, "%s/" HIGH_WATER_NAME ": %s", s->dir, strerror(-ret));
     return 0;
+}
+
+/* -EBADMSG if the database holds less than `reached`. Otherwise reports on what lies beyond. */
+static int check_logs(const char *db, struct rocks_position reached, struct wal_report *out,
+                      struct err *err)
+{
+    uint64_t oldest_log = 0;
+    int ret = rocks_verify(db, reached, &oldest_log, err);
+
+    if (ret < 0 && reached.sequence > 0) /* without a mark, its creation may be unfinished */
+        return ret;
+    ret = wal_check(db, oldest_log, out);
+    if (ret < 0)
+        return err_set(err, ret, "%s: cannot read the logs: %s", db, strerror(-ret));
+    if (out->verdict == WAL_DOUBTFUL && out->next_write != 0 && out->next_write <= reached.sequence)
+        return err_set(err, -EBADMSG, "%s: Corruption: log %" PRIu64 " lacks acknowledged writes",
+                       db, out->log);
+    return 0;
+}
+
+static int note_flaw(struct disk *s, const char *db, const struct wal_report *logs, struct err *err)
+{
+    int ret = logs->verdict == WAL_DOUBTFUL ? doubt_raise(s->dir, db, logs) : 0;
+
+    if (ret < 0)
+        return err_set(err, ret, "%s: cannot save a doubtful log: %s", s->dir, strerror(-ret));
+    if (logs->verdict == WAL_TORN)
+        log_event(LOG_LEVEL_WARN, "log-torn",
+                  "dir=%s effect=\"its last write, which was not acknowledged, is dropped\"",
+                  log_text(db));
+    return 0;
+}
+
+/* lossy: a power loss may have taken unsynced writes, so holes in the logs are expected. */
+static int open_database(struct disk *s, const char *db, bool lossy, struct err *err)
+{
+    bool recovers_anyway = lossy || rocks_is_missing(db);
+    struct rocks_position reached = {0};
+    struct wal_report logs = {.verdict = WAL_INTACT};
+    int ret = open_high_water(s, recovers_anyway, &reached, err);
+
+    if (ret == 0 && !recovers_anyway)
+        ret = check_logs(db, reached, &logs, err);
+    if (ret == 0)
+        ret = note_flaw(s, db, &logs, err);
+    if (ret < 0)
+        return ret;
+    make_private(db);
+    /* Only a strict replay accepts tables that are newer than a record cut short by a full disk. */
+    ret = rocks_open(db, lossy ? ROCKS_REPLAY_PREFIX : ROCKS_REPLAY_STRICT, &s->broken, &s->rocks,
+                     err);
+    if (ret == -EBADMSG && logs.verdict != WAL_INTACT)
+        ret = rocks_open(db, ROCKS_REPLAY_PREFIX, &s->broken, &s->rocks, err);
+    return ret;
 }
 
 static void on_write(void *arg, struct rocks_position reached)
@@ -212,7 +241,7 @@ static void on_write(void *arg, struct rocks_position reached)
     high_water_advance(arg, reached);
 }
 
-static int open_parts(struct disk *s, bool forgive, bool *fresh, struct err *err)
+static int open_parts(struct disk *s, bool lossy, bool *fresh, struct err *err)
 {
     char *db = disk_path(s, "db"), *values = disk_path(s, "values");
     int ret;
@@ -230,11 +259,7 @@ static int open_parts(struct disk *s, bool forgive, bool *fresh, struct err *err
     if (ret == 0)
         ret = check_database(s, db, err);
     if (ret == 0)
-        ret = check_high_water(s, db, forgive, err);
-    if (ret == 0) {
-        make_private(db);
-        ret = open_database(s, db, forgive, err);
-    }
+        ret = open_database(s, db, lossy, err);
     if (ret == 0) {
         rocks_on_write(s->rocks, on_write, s->high_water);
         ret = data_dir_sync(s->dir, err);
@@ -249,7 +274,7 @@ out:
     return ret;
 }
 
-static int disk_new(const char *dir, enum store_fsync mode, struct disk **out)
+int disk_new(const char *dir, enum store_fsync mode, struct disk **out)
 {
     struct disk *s = calloc(1, sizeof(*s));
 
@@ -297,12 +322,12 @@ static int explain(int ret, struct err *err)
 /*
  * Opens the store. If it is damaged, sets it aside and opens a new one in its place, but only once.
  */
-static int open_or_set_aside(struct disk *s, bool forgive, bool *fresh, struct err *err)
+static int open_or_set_aside(struct disk *s, bool lossy, bool *fresh, struct err *err)
 {
     int ret = set_aside_noted(s->dir, err);
 
     if (ret == 0)
-        ret = open_parts(s, forgive, fresh, err);
+        ret = open_parts(s, lossy, fresh, err);
     if (ret != -EBADMSG)
         return explain(ret, err);
     close_parts(s);
@@ -325,7 +350,17 @@ static int set_mark(struct disk *s)
 
 int store_rocksdb_trust(struct store *base)
 {
-    return set_mark(disk_of(base));
+    struct disk *s = disk_of(base);
+    int err = doubt_clear(s->dir);
+
+    return err < 0 ? err : set_mark(s);
+}
+
+const char *store_rocksdb_doubt(struct store *base)
+{
+    const struct disk *s = disk_of(base);
+
+    return s->doubt.msg[0] != '\0' ? s->doubt.msg : NULL;
 }
 
 int store_rocksdb_condemn(const char *dir, const char *why, struct err *err)
@@ -380,6 +415,9 @@ static int open_locked(struct disk *s, bool *fresh, bool *distrusted, struct err
             return ret;
         ret = boot_mark_check(s->dir, distrusted); /* the mark may have been set aside, too */
     }
+    if (ret == 0)
+        ret = doubt_read(s->dir, &s->doubt);
+    *distrusted |= store_rocksdb_doubt(&s->base) != NULL;
     if (ret == 0 && !*distrusted)
         ret = set_mark(s);
     if (ret < 0)
@@ -389,7 +427,8 @@ static int open_locked(struct disk *s, bool *fresh, bool *distrusted, struct err
     rocks_on_stall(s->rocks, may_wait, s);
     reserve_tend(s->reserve); /* only now: under a quota, opening may have needed its space */
     disk_tend_room(s);
-    sweep_orphans(s);
+    if (store_rocksdb_doubt(&s->base) == NULL)
+        sweep_orphans(s);
     ret = flusher_start(s->rocks, s->values, &s->flusher);
     if (ret == 0)
         ret = compactor_start(s->rocks, s->reserve, &s->compactor);
@@ -405,7 +444,9 @@ int store_rocksdb_open(const char *dir, const char *node_id, enum store_fsync mo
 
     if (ret < 0)
         return err_set(err, ret, "no memory");
-    ret = data_dir_open(dir, node_id, &s->lock_fd, err);
+    ret = set_aside_refuse(dir, err);
+    if (ret == 0)
+        ret = data_dir_open(dir, node_id, &s->lock_fd, err);
     if (ret == 0)
         ret = open_locked(s, &is_new, &is_lossy, err);
     if (ret < 0) {

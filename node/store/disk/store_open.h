@@ -13,11 +13,13 @@
  * stays where it is; err says why. Any other failure (rights, space, the device) changes nothing.
  *
  * *fresh: the store is new. *distrusted: it may have lost its last acknowledged writes in a power
- * loss, under an fsync mode that allows it. Every later start reports that again until
- * store_rocksdb_trust() is called.
+ * loss, under an fsync mode that allows it, or to a flaw in its log. Every later start reports that
+ * again until store_rocksdb_trust() is called.
  */
 int store_rocksdb_open(const char *dir, const char *node_id, enum store_fsync mode,
                        struct store **out, bool *fresh, bool *distrusted, struct err *err);
+/* Describes the flaw in the log for which the store was distrusted, or returns NULL. */
+const char *store_rocksdb_doubt(struct store *s);
 /*
  * Clears *distrusted for later starts, durably. Call it once the replica has recorded durably that
  * it must recover.

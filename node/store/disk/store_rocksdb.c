@@ -6,6 +6,7 @@
  *   DIR/node-id       whose data this is         data_dir.c
  *   DIR/reserve       room for deletes           reserve.c
  *   DIR/in-use        not stopped in good order  boot_mark.c
+ *   DIR/in-doubt      the log had a flaw         doubt.c
  *   DIR/high-water    what db must hold          high_water.c
  *   DIR/damaged*      damaged stores, set aside  set_aside.c
  *   DIR/values/XX/ID  large values, packs        value_file.c

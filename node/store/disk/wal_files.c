@@ -1,18 +1,16 @@
-/* wal_files.c - lists, opens and reads the write-ahead logs in the directory of a database. */
+/* wal_files.c - lists, reads and copies the write-ahead logs in the directory of a database. */
 #include "node/store/disk/wal_files.h"
 
 #include <dirent.h>
 #include <errno.h>
-#include <fcntl.h>
 #include <inttypes.h>
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
-#include <unistd.h>
 
 #include "common/base/minmax.h"
+#include "node/store/data_dir.h"
 
 int wal_files_list(const char *db, struct buf *out)
 {
@@ -51,35 +49,33 @@ int wal_files_find(const char *db, uint64_t limit, uint64_t *out)
     return err;
 }
 
-int wal_files_open(const char *db, uint64_t number, int flags)
-{
-    char path[PATH_MAX];
-    int fd;
-
-    if (snprintf(path, sizeof(path), "%s/%06" PRIu64 ".log", db, number) >= (int)sizeof(path))
-        return -ENAMETOOLONG;
-    fd = open(path, flags | O_CLOEXEC);
-    return fd < 0 ? -errno : fd;
-}
-
 int wal_files_read(const char *db, uint64_t number, struct buf *out)
 {
-    struct stat st = {0};
-    int fd = wal_files_open(db, number, O_RDONLY), err;
+    char name[NAME_MAX];
 
-    if (fd < 0)
-        return fd;
-    err = fstat(fd, &st) < 0 ? -errno : 0;
-    while (err == 0 && out->len < (size_t)st.st_size) {
-        size_t left = (size_t)st.st_size - out->len;
-        uint8_t *to = buf_reserve(out, left);
-        ssize_t n = to == NULL ? 0 : read(fd, to, left);
+    (void)snprintf(name, sizeof(name), "%06" PRIu64 ".log", number);
+    return data_dir_load(db, name, out);
+}
 
-        if (n > 0)
-            out->len += (size_t)n;
-        else
-            err = to == NULL ? -ENOMEM : n < 0 ? -errno : -EIO;
+int wal_files_copy(const char *db, uint64_t first, int dir_fd, const char *prefix)
+{
+    struct buf numbers = {0};
+    int err = wal_files_list(db, &numbers);
+
+    for (size_t at = 0; err == 0 && at < numbers.len; at += sizeof(uint64_t)) {
+        struct buf log = {0};
+        char name[NAME_MAX];
+        uint64_t number;
+
+        memcpy(&number, numbers.data + at, sizeof(number));
+        if (number < first)
+            continue;
+        (void)snprintf(name, sizeof(name), "%s%06" PRIu64 ".log", prefix, number);
+        err = wal_files_read(db, number, &log);
+        if (err == 0)
+            err = data_dir_save(dir_fd, name, buf_span(&log));
+        buf_fini(&log);
     }
-    close(fd);
+    buf_fini(&numbers);
     return err;
 }

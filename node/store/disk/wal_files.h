@@ -7,15 +7,13 @@
 
 #include "common/base/buf.h"
 
-#define WAL_HEADER_LEN 7u /* of each fragment of a record */
-
 /* Appends the numbers of the logs to the empty `out`, ascending, as u64 in host order. */
 int wal_files_list(const char *db, struct buf *out);
 /* Finds the newest log whose number is at most `limit`. *out is 0 if there is none. */
 int wal_files_find(const char *db, uint64_t limit, uint64_t *out);
-/* Returns a descriptor, which the caller closes. flags: those of open(2). */
-int wal_files_open(const char *db, uint64_t number, int flags);
 /* Reads a whole log into the empty `out`. */
 int wal_files_read(const char *db, uint64_t number, struct buf *out);
+/* Durably copies the logs from number `first` on to a directory, with a prefix to their names. */
+int wal_files_copy(const char *db, uint64_t first, int dir_fd, const char *prefix);
 
 #endif

@@ -1,5 +1,5 @@
 /* crc.c - slicing-by-8, and joining by arithmetic on polynomials over GF(2), both as in zlib. */
-#include "node/s3/protocol/crc.h"
+#include "common/proto/crc.h"
 
 #include <endian.h>
 #include <pthread.h>

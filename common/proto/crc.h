@@ -1,9 +1,9 @@
 /*
- * crc.h - the three CRCs of S3. Pure. Debian 12 has no library for CRC-64/NVME, and the code for
- * one reflected CRC serves all.
+ * crc.h - the three CRCs of S3, one of which RocksDB's logs use too. Pure. Debian 12 has no library
+ * for CRC-64/NVME, and the code for one reflected CRC serves all.
  */
-#ifndef KVFS_NODE_S3_PROTOCOL_CRC_H
-#define KVFS_NODE_S3_PROTOCOL_CRC_H
+#ifndef KVFS_COMMON_PROTO_CRC_H
+#define KVFS_COMMON_PROTO_CRC_H
 
 #include "common/base/buf.h"
 

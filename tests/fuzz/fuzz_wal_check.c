@@ -1,14 +1,14 @@
 /*
- * fuzz_wal_tail.c - logs of consecutive writes are neither torn nor have a gap, however many zeros
- * follow them. Zeros in place of a write are a gap. Any other bytes get a verdict too.
+ * fuzz_wal_check.c - logs of consecutive writes are intact, however many zeros follow them. A cut
+ * never makes the last one doubtful; a flipped bit or a zeroed write always does. Any other bytes
+ * get a verdict too.
  *
  * Input: the records and zeros of two logs, then edits of each.
  */
-#include <errno.h>
 #include <string.h>
 #include <unistd.h>
 
-#include "node/store/disk/wal_tail.h"
+#include "node/store/disk/wal_check.h"
 #include "tests/fuzz/grammar.h"
 
 #define N_LOGS 2u
@@ -35,6 +35,7 @@ static void add_record(struct buf *log, uint64_t *sequence, unsigned n_writes)
     buf_u32(&typed, n_writes);
     for (unsigned i = 0; i < n_writes; i++)
         buf_u32(&typed, i);
+    buf_add_str(&typed, WAL_RECORD_END);
     buf_u32(log, masked_crc32c(buf_span(&typed)));
     buf_u16(log, (uint16_t)(typed.len - 1));
     buf_add_span(log, buf_span(&typed));
@@ -42,11 +43,10 @@ static void add_record(struct buf *log, uint64_t *sequence, unsigned n_writes)
     *sequence += n_writes;
 }
 
-/* Returns the result of wal_tail_find_gap(). */
-static int judge(const struct buf logs[N_LOGS], bool *torn)
+static enum wal_verdict judge(const struct buf logs[N_LOGS])
 {
     char dir[] = "/dev/shm/kvfs-fuzz-XXXXXX", paths[N_LOGS][PATH_LEN];
-    int err;
+    struct wal_report report;
 
     CLAIM(mkdtemp(dir) != NULL);
     for (unsigned i = 0; i < N_LOGS; i++) {
@@ -58,10 +58,9 @@ static int judge(const struct buf logs[N_LOGS], bool *torn)
         CLAIM(logs[i].len == 0 || fwrite(logs[i].data, logs[i].len, 1, file) == 1);
         CLAIM(fclose(file) == 0);
     }
-    CLAIM(wal_tail_check(dir, torn) == 0);
-    err = wal_tail_find_gap(dir, 0);
+    CLAIM(wal_check(dir, 0, &report) == 0);
     CLAIM(unlink(paths[0]) == 0 && unlink(paths[1]) == 0 && rmdir(dir) == 0);
-    return err;
+    return report.verdict;
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
@@ -70,24 +69,30 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct buf logs[N_LOGS] = {0};
     size_t last_at[N_LOGS] = {0};
     uint64_t sequence = 1;
-    bool torn = true;
-    int err;
+    size_t used = 0, at;
+    uint8_t bit;
 
     for (unsigned i = 0; i < N_LOGS; i++) {
         for (unsigned n = input_u8(&in) % 8u + 1; n > 0; n--) {
             last_at[i] = logs[i].len;
             add_record(&logs[i], &sequence, input_u8(&in) + 1u);
         }
+        used = logs[i].len;
         for (unsigned n = input_u8(&in) * 3u; n > 0; n--)
             buf_u8(&logs[i], 0);
     }
-    CLAIM(judge(logs, &torn) == 0 && !torn);
+    CLAIM(judge(logs) == WAL_INTACT);
+    at = (last_at[1] + input_u8(&in)) % used;
+    bit = (uint8_t)(1u << input_u8(&in) % 8u);
+    CLAIM(judge((struct buf[]){logs[0], {.data = logs[1].data, .len = at}}) != WAL_DOUBTFUL);
+    logs[1].data[at] ^= bit;
+    CLAIM(judge(logs) == WAL_DOUBTFUL);
+    logs[1].data[at] ^= bit;
     memset(logs[0].data + last_at[0], 0, logs[0].len - last_at[0]);
-    CLAIM(judge(logs, &torn) == -EBADMSG);
+    CLAIM(judge(logs) == WAL_DOUBTFUL);
     for (unsigned i = 0; i < N_LOGS; i++)
         grammar_edit(&in, &logs[i]);
-    err = judge(logs, &torn);
-    CLAIM(err == 0 || err == -EBADMSG);
+    (void)judge(logs);
     for (unsigned i = 0; i < N_LOGS; i++)
         buf_fini(&logs[i]);
     return 0;

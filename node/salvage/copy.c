@@ -1,0 +1,106 @@
+/* copy.c - copies inline values, value files and trees of blocks. */
+#include "node/salvage/copy.h"
+
+#include <errno.h>
+#include <stdlib.h>
+
+#include "common/base/limits.h"
+#include "common/base/minmax.h"
+#include "common/proto/record.h"
+
+/* to: room for BLOCK_LEN_MAX bytes, which *out borrows. */
+static int read_block(const struct copier *c, struct block_ref ref, uint8_t *to, struct block *out)
+{
+    for (unsigned i = 0; i < c->n_sources; i++) {
+        struct store *s = c->sources[i];
+        int len = -ENOENT;
+
+        if (s->ops->blocks_get(s, &ref, 1, to, &len) < 0 || len < 0)
+            continue;
+        *out = (struct block){.ref = ref, .bytes = span_of(to, (size_t)len)};
+        if (block_verify(ref, out->bytes) == 0)
+            return 0;
+    }
+    return -EBADMSG;
+}
+
+/* Children go first, so a block that the target has needs no further look. */
+static int copy_trees(const struct copier *c, struct span refs)
+{
+    uint8_t *bytes = malloc((size_t)block_n_refs(refs) * BLOCK_LEN_MAX);
+    struct store *target = c->target;
+    struct block blocks[BLOCK_FANOUT];
+    unsigned n = 0;
+    int err = bytes != NULL ? 0 : -ENOMEM;
+
+    for (unsigned i = 0; err == 0 && i < block_n_refs(refs); i++) {
+        struct block_ref ref = block_ref_at(refs, i);
+        bool is_there = block_is_hole(ref);
+
+        if (!is_there)
+            err = target->ops->blocks_has(target, &ref, 1, &is_there);
+        if (err < 0 || is_there)
+            continue;
+        err = read_block(c, ref, bytes + (size_t)n * BLOCK_LEN_MAX, &blocks[n]);
+        if (err == 0 && ref.level > 0)
+            err = copy_trees(c, blocks[n].bytes);
+        n++;
+    }
+    if (err == 0 && n > 0)
+        err = target->ops->blocks_put(target, blocks, n, false);
+    free(bytes);
+    return err;
+}
+
+/* The caller aborts *out after an error. */
+static int copy_file(struct store *target, const struct record *rec, struct store_reader *from,
+                     struct store_file **out)
+{
+    uint8_t *chunk = malloc(CHUNK_SIZE);
+    int err = chunk != NULL ? target->ops->file_begin(target, rec->size, out) : -ENOMEM;
+
+    for (uint64_t at = 0; err == 0 && at < rec->size; at += CHUNK_SIZE) {
+        struct span part = span_of(chunk, min_u64(rec->size - at, CHUNK_SIZE));
+
+        if (from->ops->read(from, chunk, part.len, at) < 0 || record_verify(rec, at, part) < 0)
+            err = -EBADMSG;
+        else
+            err = target->ops->file_write(*out, part);
+    }
+    free(chunk);
+    return err < 0 ? err : target->ops->file_finish(*out);
+}
+
+static int copy_item(const struct copier *c, struct span key, const struct store_item *item)
+{
+    struct span record = buf_span(&item->record), value = value_span(item->value);
+    struct store_file *file = NULL;
+    struct record rec;
+    int err = 0;
+
+    if (record_decode(record, key, &rec) < 0)
+        return -EBADMSG;
+    if (record_is_tree(&rec))
+        err = copy_trees(c, span_of(&rec.root, sizeof(rec.root)));
+    else if (item->large != NULL)
+        err = copy_file(c->target, &rec, item->large, &file);
+    else if (value.len != rec.size || (value.len > 0 && record_verify(&rec, 0, value) < 0))
+        err = -EBADMSG;
+    if (err == 0)
+        err = c->target->ops->put(c->target, key, record, value, file, false);
+    if (err < 0)
+        c->target->ops->file_abort(file);
+    return err;
+}
+
+int copy_key(const struct copier *c, struct store *from, struct span key)
+{
+    struct store_item item = STORE_ITEM_NONE;
+    int err = from->ops->get(from, key, true, &item);
+
+    if (err < 0)
+        return err == -ENOMEM ? err : -EBADMSG;
+    err = copy_item(c, key, &item);
+    store_item_fini(&item);
+    return err;
+}

@@ -1,0 +1,34 @@
+/*
+ * wal_check.h - tells whether RocksDB's logs may have lost an acknowledged write.
+ *
+ * The library cannot: it takes a damaged length for the end of a log, and zeros for unused space.
+ * Nor can the high-water mark, which after a power loss may lack the last seconds.
+ *
+ * One write is one record, and is synced before it is acknowledged and before the next begins. So a
+ * last record whose end never reached the disk was not acknowledged. Any other flaw may come from a
+ * power loss or from damage, and the bytes cannot tell which: values contain zeros, and even logs.
+ */
+#ifndef KVFS_NODE_STORE_DISK_WAL_CHECK_H
+#define KVFS_NODE_STORE_DISK_WAL_CHECK_H
+
+#include <stdint.h>
+
+/* Ends each record since 0.4.0, so that a complete one never ends in zeros. */
+#define WAL_RECORD_END "\xff"
+
+enum wal_verdict {
+    WAL_INTACT,
+    WAL_TORN,     /* only a write that was never acknowledged is incomplete */
+    WAL_DOUBTFUL, /* acknowledged writes may be missing */
+};
+
+struct wal_report {
+    enum wal_verdict verdict;
+    uint64_t log, offset; /* where the flaw begins, if there is one */
+    uint64_t next_write;  /* the sequence number after the intact writes; 0: there are none */
+};
+
+/* Reads the logs numbered `oldest` or higher in the directory db. Blocks. 0 or -errno. */
+int wal_check(const char *db, uint64_t oldest, struct wal_report *out);
+
+#endif
