@@ -103,8 +103,10 @@ int backing_open(struct backing *b, const struct options *opts, backing_waits_fn
     b->replaces = opts->store == STORE_KIND_ROCKSDB && set_aside_before(b->dir);
     if (ret == 0 && fresh)
         log_event(LOG_LEVEL_INFO, "new-data-directory", "dir=%s", log_text(backing_name(b)));
-    if (ret == 0 && opts->store == STORE_KIND_ROCKSDB)
+    if (ret == 0 && opts->store == STORE_KIND_ROCKSDB) {
+        store_rocksdb_tune(b->store, opts->cache_len, opts->spin_down);
         b->doubt = store_rocksdb_doubt(b->store);
+    }
     if (b->doubt != NULL)
         log_event(LOG_LEVEL_WARN, "log-doubtful",
                   "dir=%s reason=%s effect=\"the last writes may be lost; all others are kept\"",

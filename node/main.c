@@ -333,6 +333,8 @@ static int open_replica(struct node *n, struct err *err)
         .cfg = n->cfg,
         .self = s->self,
         .clock = s->clock,
+        .store = s->store,
+        .spins_down = n->opts.spin_down,
         .accept_data_loss = n->opts.accept_data_loss,
         .reinstate = n->opts.reinstate,
         .has_quarantined = n->backing.replaces,

@@ -7,11 +7,13 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/base/quantity.h"
 #include "common/base/text.h"
 #include "common/proto/version.h"
 #include "common/ring/address.h"
 
 #define SECONDS_MAX 315360000u /* ten years */
+#define CACHE_LEN_MIN (8 << 20)
 
 static const char usage[] =
     "usage: kvnode --id ID [OPTION...]\n"
@@ -61,6 +63,9 @@ static const char usage[] =
     "                          (default: $" REDIS_PASSWORD_ENV ").\n"
     "  --fsync MODE            When to sync writes to disk (default: always). With\n"
     "                          everysec or never, a power loss can lose writes.\n"
+    "  --cache-size SIZE       Memory for RocksDB's cache (default: 32M).\n"
+    "  --spin-down             Leave an idle disk alone, so that it can sleep. A disk\n"
+    "                          that fails is then noticed only when it is used.\n"
     "  --scrub-period SECONDS  Verify all stored data once in this period\n"
     "                          (default: 604800, one week).\n"
     "  --tombstone-age SECONDS\n"
@@ -89,6 +94,8 @@ enum {
     OPT_STORE,
     OPT_REDIS_PASSWORD_FILE,
     OPT_FSYNC,
+    OPT_CACHE_SIZE,
+    OPT_SPIN_DOWN,
     OPT_GATEWAY,
     OPT_NO_FORWARD,
     OPT_SCRUB_PERIOD,
@@ -136,6 +143,9 @@ static const struct option long_options[] = {
     {"tls-cert", required_argument, NULL, OPT_TLS_CERT},
     {"tls-key", required_argument, NULL, OPT_TLS_KEY},
     {"t", required_argument, NULL, OPT_TOMBSTONE_AGE}, /* likewise */
+    {"cache-size", required_argument, NULL, OPT_CACHE_SIZE},
+    {"c", required_argument, NULL, OPT_CONFIG}, /* likewise */
+    {"spin-down", no_argument, NULL, OPT_SPIN_DOWN},
     {"help", no_argument, NULL, OPT_HELP},
     {"version", no_argument, NULL, OPT_VERSION},
     {NULL, 0, NULL, 0},
@@ -195,6 +205,16 @@ static int take_seconds(const char *name, const char *arg, uint64_t *out)
     return -1;
 }
 
+static int take_cache_size(const char *arg, uint64_t *out)
+{
+    int64_t len;
+
+    if (quantity_parse(arg, QUANTITY_BYTES, &len) < 0 || len < CACHE_LEN_MIN)
+        return complain("--cache-size %s: it is a size of at least 8M, such as 256M or 1G", arg);
+    *out = (uint64_t)len;
+    return -1;
+}
+
 static int take_domain(const char *arg, const char **out)
 {
     struct err err;
@@ -239,6 +259,11 @@ static int take_option(int opt, struct options *o)
         return -1;
     case OPT_FSYNC:
         return take_fsync(optarg, o);
+    case OPT_CACHE_SIZE:
+        return take_cache_size(optarg, &o->cache_len);
+    case OPT_SPIN_DOWN:
+        o->spin_down = true;
+        return -1;
     case OPT_GATEWAY:
         o->gateway = optarg;
         return -1;
@@ -340,6 +365,8 @@ int options_parse(int argc, char **argv, struct options *out)
         return complain("a gateway and --store memory keep nothing to --separate");
     if (o.reinstate && o.store == STORE_KIND_MEMORY)
         return complain("--store memory keeps nothing to --reinstate");
+    if ((o.cache_len != 0 || o.spin_down) && (o.gateway != NULL || o.store != STORE_KIND_ROCKSDB))
+        return complain("--cache-size and --spin-down are for nodes with --store rocksdb");
     if (o.redis_password_file != NULL && o.store != STORE_KIND_REDIS)
         return complain("--redis-password-file is for --store redis://HOST:PORT/DB");
     if (o.s3 != NULL && !o.forward)

@@ -84,11 +84,7 @@ __attribute__((format(printf, 4, 5))) static void add(struct buf *problems, stru
     buf_add(problems, &p, sizeof(p));
 }
 
-struct duration_text {
-    char text[48];
-};
-
-static struct duration_text duration(double seconds)
+struct duration_text diagnosis_duration(double seconds)
 {
     struct duration_text d;
 
@@ -139,7 +135,7 @@ static void check_schedule(struct buf *problems, const struct node_report *repor
             overdue_s = r->snapshot_overdue_s;
     if (overdue_s > SNAPSHOT_WARNING_S)
         add(problems, snapshot_overdue, NULL, "a scheduled snapshot has been due for %s",
-            duration((double)overdue_s).text);
+            diagnosis_duration((double)overdue_s).text);
 }
 
 static void check_quotas(struct buf *problems, const struct node_report *reports, unsigned n)
@@ -172,7 +168,8 @@ static void check_node(struct buf *problems, const char *id, const struct node_r
             days_left > 0 ? "s" : "");
     if (fabs(r->clock_skew_s) * 1e6 >= CLOCK_SKEW_WARNING_US)
         add(problems, clock_skew, id, "its clock is %s %s the majority of the nodes",
-            duration(fabs(r->clock_skew_s)).text, r->clock_skew_s > 0 ? "ahead of" : "behind");
+            diagnosis_duration(fabs(r->clock_skew_s)).text,
+            r->clock_skew_s > 0 ? "ahead of" : "behind");
     if (r->exposed)
         add(problems, exposed, id, "it listens beyond loopback without authentication");
 }

@@ -25,4 +25,9 @@ int diagnosis_init(struct diagnosis *d, const struct layout *l, const struct nod
 void diagnosis_fini(struct diagnosis *d);
 const char *diagnosis_state_name(enum health_state state);
 
+struct duration_text {
+    char text[48];
+};
+struct duration_text diagnosis_duration(double seconds); /* "3 hours" */
+
 #endif

@@ -59,6 +59,19 @@ static void print_snapshots(const struct layout *l, const struct node_report *re
                     n == 1 ? " holds" : "s hold", quantity_size(n_bytes).text);
 }
 
+static void print_scrub(const struct layout *l, const struct node_report *reports)
+{
+    const struct node_report *oldest = NULL;
+
+    for (const struct node_report *r = reports; r < reports + l->n_nodes; r++)
+        if (r->scrub != SCRUB_UNKNOWN && (oldest == NULL || r->scrub_age_s > oldest->scrub_age_s))
+            oldest = r;
+    if (oldest != NULL)
+        output_line("Oldest scrub: %s %s %s ago.", l->nodes[oldest - reports].id,
+                    oldest->scrub == SCRUB_FIRST ? "began its first pass" : "completed a pass",
+                    diagnosis_duration((double)oldest->scrub_age_s).text);
+}
+
 static int print_text(const struct layout *l, const struct node_report *reports,
                       const struct diagnosis *d, bool all_tasks)
 {
@@ -71,6 +84,7 @@ static int print_text(const struct layout *l, const struct node_report *reports,
     putchar('\n');
     if (rc == 0)
         rc = tasks_print(l, reports, all_tasks);
+    print_scrub(l, reports);
     print_snapshots(l, reports);
     if (l->phase != LAYOUT_STABLE)
         output_line("The ring is changing: see 'kvctl ring status'.");
@@ -108,6 +122,8 @@ static void put_details(struct json *j, const struct node_report *r)
     field_number(j, "snapshot_bytes", r->snapshot_bytes);
     field_number(j, "behind", r->behind);
     field_number(j, "damaged", r->damaged);
+    if (r->scrub != SCRUB_UNKNOWN)
+        field_number(j, "scrub_age_s", r->scrub_age_s);
     field_double(j, "clock_skew_s", r->clock_skew_s);
     if (r->certificate_expires > 0)
         peers_json_wall(j, "certificate_expires", (uint64_t)r->certificate_expires * 1000000);

@@ -78,6 +78,14 @@ static void read_quotas(const json_t *quotas, struct node_report *r)
     }
 }
 
+static void read_scrub(const json_t *scrub, struct node_report *r)
+{
+    if (json_object_get(scrub, "age_s") == NULL)
+        return;
+    r->scrub = json_object_get(scrub, "last") != NULL ? SCRUB_COMPLETED : SCRUB_FIRST;
+    r->scrub_age_s = number(scrub, "age_s");
+}
+
 static void read_details(const json_t *status, const json_t *self, struct node_report *r)
 {
     const json_t *repair = json_object_get(status, "repair");
@@ -95,6 +103,7 @@ static void read_details(const json_t *status, const json_t *self, struct node_r
     r->disk_total = number(self, "disk_total");
     r->behind = number(repair, "behind");
     r->damaged = number(repair, "damaged");
+    read_scrub(json_object_get(repair, "scrub"), r);
     r->n_snapshots = number(snapshots, "count");
     r->snapshot_bytes = number(snapshots, "held_bytes");
     r->snapshot_overdue_s = number(snapshots, "overdue_s");

@@ -33,6 +33,8 @@ struct node_report {
     uint64_t keys, bytes, disk_free, disk_total; /* disk_total 0: not known */
     uint64_t disk_room;                          /* of disk_free: what it would still admit */
     uint64_t behind, damaged;
+    enum { SCRUB_UNKNOWN, SCRUB_FIRST, SCRUB_COMPLETED } scrub;
+    uint64_t scrub_age_s; /* since its last full pass, or since the first began */
     uint64_t n_snapshots, snapshot_bytes, snapshot_overdue_s;
     size_t n_full_quotas;       /* at QUOTA_WARNING_PERCENT or more ... */
     struct err full_quotas;     /* ... and as many of them as fit, for people */

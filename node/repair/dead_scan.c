@@ -10,9 +10,11 @@
 
 #include "common/base/minmax.h"
 #include "node/repair/key_merge.h"
+#include "node/replica/tables/walk_cost.h"
 
 #define PAGE_KEYS 4096u
-#define DELETES_MIN 128u /* fewer hardly slow a listing down, and wait PAUSE_MAX_US */
+#define KEYS_PER_DELETE 1024u /* that are worth walking over */
+#define DELETES_MIN 128u      /* fewer hardly slow a listing down, and wait PAUSE_MAX_US */
 /* The pause after a pass grows with the keys that it walked in vain, which bounds its CPU share. */
 #define PAUSE_US 1000000u
 #define PAUSE_PER_LISTED_US 20u
@@ -280,6 +282,16 @@ static bool has_only_own_keys(struct replica *replica, const struct layout *layo
            (layout->phase == LAYOUT_CLEANUP && replica_reported(replica, layout->epoch, &progress));
 }
 
+/* The deletions that a failed pass has left justify the next one too. */
+static bool is_worthwhile(const struct dead_scan *s, uint64_t now)
+{
+    uint64_t n_new = dead_ranges_n_deletes(s->ranges) - s->n_deletes;
+
+    return s->next_deletes == s->n_deletes ||
+           walk_is_due(replica_walk_cost(s->part->opts->replica),
+                       walk_cost(n_new * KEYS_PER_DELETE, 0), s->due_us, now);
+}
+
 static bool is_due(const struct dead_scan *s, const struct layout *layout)
 {
     struct replica *replica = s->part->opts->replica;
@@ -291,7 +303,7 @@ static bool is_due(const struct dead_scan *s, const struct layout *layout)
     /* Clients of format 1 cannot ask for what was skipped. */
     return replica_cluster(replica) != 0 && has_only_own_keys(replica, layout) && digests != NULL &&
            digests_n_keys(digests, KEY_TOMBSTONE) >= DELETES_MIN && now >= s->due_us &&
-           dead_ranges_n_deletes(s->ranges) >= needed;
+           dead_ranges_n_deletes(s->ranges) >= needed && is_worthwhile(s, now);
 }
 
 void dead_scan_poll(struct dead_scan *s)

@@ -1,7 +1,8 @@
 /*
  * collector.c - incremental mark-and-sweep, concurrent with requests (see leases.h).
  *
- *   IDLE      until a lease ends that may have been the last reference to a block
+ *   IDLE      until a lease ends that may have been the last reference to a block, and in a
+ *             large store until the walk is worth its cost (walk_cost.h)
  *   MARK      marks the root of every record
  *   SWEEP     lists the stored blocks, level by level from the top. A marked index block marks its
  *             children; an unmarked block is dropped. Parents go before their children, so every
@@ -24,6 +25,7 @@
 #include "node/replica/replica_impl.h"
 #include "node/replica/scan.h"
 #include "node/replica/stored_tree.h"
+#include "node/replica/tables/walk_cost.h"
 
 #define BATCH_MAX 1024u        /* records or blocks of one step */
 #define TICK_US 500000u        /* between two looks at the leases */
@@ -33,6 +35,8 @@
 #define LOW_SPACE (256u << 20) /* less free space than this is low, */
 #define LOW_SPACE_FRACTION 16u /* if it is also less than this part of the disk */
 #define RECLAIM_MAX_US 1000000u
+#define PROMPT_TRIES 3u
+#define SHORT_ROOM_FACTOR 2u /* times the garbage that may wait for a cycle */
 
 enum phase { IDLE, MARK, SWEEP, COMPACT };
 
@@ -52,6 +56,9 @@ struct collector {
     pthread_mutex_t lock; /* held for a step; protects all below */
     enum phase phase;
     uint64_t next_tick_us, next_cycle_us;
+    uint64_t walked_us;     /* when the last cycle ended; 0: the next need not be justified */
+    uint64_t justified_us;  /* by then the garbage that justifies a cycle has no leases; 0: none */
+    int64_t surplus_seen;   /* the part of surplus() that justifies no further cycle */
     uint64_t busy_us;       /* spent on this cycle */
     struct buf last_key;    /* MARK */
     struct block_ref after; /* SWEEP: the level, and the position in it */
@@ -62,6 +69,7 @@ struct collector {
     struct id_map expected[BLOCK_LEVEL_MAX + 1];
     struct id_map damaged_owners; /* the next MARK reports their keys */
     int last_err;
+    unsigned n_failures; /* cycles in a row */
 };
 
 /* Marks blocks. owner 0: no record is known to reach them. */
@@ -88,6 +96,9 @@ static void end_cycle(struct collector *c, int err)
 {
     if (err < 0 && err != c->last_err)
         log_event(LOG_LEVEL_WARN, "collection-postponed", "reason=%s", log_text(explain(err)));
+    /* It takes a second cycle to name the keys of damaged blocks, and a third to collect. */
+    c->n_failures = err < 0 ? c->n_failures + 1 : 0;
+    c->walked_us = err < 0 && c->n_failures < PROMPT_TRIES ? 0 : replica_now_us(c->r);
     c->last_err = err;
     atomic_fetch_add(err < 0 ? &c->r->blocks.n_failed_cycles : &c->r->blocks.n_cycles, 1);
     leases_end_cycle(c->r->leases);
@@ -228,6 +239,47 @@ static bool is_resting(const struct collector *c, uint64_t at_us)
     return at_us < c->next_cycle_us || cuts_hold_blocks(c->r->cuts);
 }
 
+/*
+ * Returns the bytes stored, less the growth of what records name. Deletions, patches and failed
+ * uploads raise it, and renames do not. Copies and snapshots lower it by as much as they may keep.
+ */
+static int64_t surplus(const struct collector *c)
+{
+    return (int64_t)c->r->blocks.bytes_stored - c->r->blocks.bytes_named;
+}
+
+/* If this returns true, a cycle must follow. */
+static bool decide_to_walk(struct collector *c, uint64_t now_us)
+{
+    struct store_stats stats = {0};
+    int64_t garbage = surplus(c) - c->surplus_seen;
+    uint64_t cost, enough;
+
+    (void)c->store->ops->stats(c->store, &stats); /* a store that cannot tell counts as small */
+    cost = walk_cost(stats.n_keys, stats.n_bytes);
+    enough = WALK_BYTES_GAIN * cost;
+    if (c->justified_us != 0 && now_us >= c->justified_us) {
+        c->justified_us = 0;
+        return true;
+    }
+    if (walk_is_due(cost, 0, c->walked_us, now_us) ||
+        stats.disk_room < LOW_SPACE + SHORT_ROOM_FACTOR * enough) {
+        c->surplus_seen += garbage < 0 ? garbage : 0; /* other garbage may still have a lease */
+        return true;
+    }
+    if (c->justified_us == 0 && garbage >= (int64_t)enough) {
+        c->justified_us = now_us + c->r->opts.lease_us + TICK_US;
+        c->surplus_seen += garbage;
+    }
+    return false;
+}
+
+static bool may_begin(struct collector *c, uint64_t now_us)
+{
+    return collector_disk_is_full(c) ||
+           (!is_resting(c, now_us) && leases_want_cycle(c->r->leases) && decide_to_walk(c, now_us));
+}
+
 /* Returns false if there is nothing to do now. */
 static bool step_locked(struct collector *c)
 {
@@ -236,8 +288,7 @@ static bool step_locked(struct collector *c)
 
     switch (c->phase) {
     case IDLE:
-        if ((is_resting(c, start_us) && !collector_disk_is_full(c)) ||
-            !leases_begin_cycle(c->r->leases))
+        if (!may_begin(c, start_us) || !leases_begin_cycle(c->r->leases))
             return false;
         ret = begin_cycle(c);
         break;

@@ -159,12 +159,18 @@ static void count_in(struct digests *d, struct span key, const struct record *fr
         digests_tally(d, state_of(from), state_of(to));
 }
 
+static int64_t tree_len(const struct record *rec)
+{
+    return record_is_tree(rec) ? (int64_t)(rec->size - block_hole_len(rec->root, rec->size)) : 0;
+}
+
 /* Counts a change from what `before` holds to `to`. The slot is locked. */
 static void count_locked(struct replica *r, struct span key, const struct present *before,
                          const struct record *to)
 {
     const struct record *from = &before->rec;
 
+    atomic_fetch_add(&r->blocks.bytes_named, tree_len(to) - tree_len(from));
     quotas_note_change(r->quotas, replica_layout(r)->ring, key, from, to);
     if (r->fresh == NULL && !atomic_load(&r->indexed))
         return;

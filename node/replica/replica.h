@@ -306,6 +306,8 @@ bool replica_is_certain(const struct replica *r);
 uint64_t replica_n_damaged(const struct replica *r);
 /* Returns roughly how many bytes the store has now; 0: it cannot tell. */
 uint64_t replica_n_bytes(const struct replica *r);
+/* Estimates what a walk over all records reads (walk_cost.h). Never blocks; 0: not counted yet. */
+uint64_t replica_walk_cost(const struct replica *r);
 
 /*
  * True if the key was reported for a bad or missing block, and its record is not known to be
@@ -335,6 +337,7 @@ size_t replica_n_leases(struct replica *r); /* of trees: staged, replaced, erase
 struct block_stats {
     _Atomic uint64_t n_stored, bytes_stored, bytes_served;
     _Atomic uint64_t n_collected, n_cycles, n_failed_cycles;
+    _Atomic int64_t bytes_named; /* the growth of the trees that records name, shared or not */
 };
 const struct block_stats *replica_block_stats(const struct replica *r);
 void replica_write_metrics(struct replica *r, struct buf *out); /* those, for Prometheus */

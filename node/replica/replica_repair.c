@@ -12,6 +12,7 @@
 #include "node/replica/replica_impl.h"
 #include "node/replica/scan.h"
 #include "node/replica/stored_tree.h"
+#include "node/replica/tables/walk_cost.h"
 
 #define WALK_STEP 1024u /* keys between two checks of the stop flag */
 #define READ_STEP (64u << 10)
@@ -86,6 +87,15 @@ bool replica_index_needed(const struct replica *r)
 const struct digests *replica_digests(const struct replica *r)
 {
     return atomic_load(&r->indexed) ? r->digests : NULL;
+}
+
+uint64_t replica_walk_cost(const struct replica *r)
+{
+    const struct digests *d = replica_digests(r);
+
+    if (d == NULL)
+        return 0;
+    return walk_cost(digests_n_keys(d, KEY_LIVE) + digests_n_keys(d, KEY_TOMBSTONE), 0);
 }
 
 static bool is_stopped(const _Atomic bool *stop)

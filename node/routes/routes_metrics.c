@@ -79,6 +79,11 @@ static void write_repair(struct upkeep *upkeep, struct buf *out)
                  p.bytes_copied);
     prom_counter(out, "kvfs_repair_failures_total", "Repairs that failed and will be retried.",
                  p.n_failed);
+    prom_gauge(out, "kvfs_scrub_age_seconds",
+               "Time since the last full scrub ended, or else since the first began.",
+               (double)scrub.age_us / 1e6);
+    prom_gauge(out, "kvfs_scrub_period_seconds", "The time that a scrub should take.",
+               (double)scrub.period_us / 1e6);
 }
 
 static void write_snapshots(struct snapshot_tasks_report r, struct buf *out)

@@ -79,6 +79,7 @@ static void add_repair(struct json *j, struct service *s, bool hide_keys)
     field_number(j, "keys", scrub.n_keys);
     field_number(j, "bytes", scrub.n_bytes);
     field_number(j, "damaged", scrub.n_damaged);
+    field_number(j, "age_s", scrub.age_us / 1000000);
     if (scrub.last_us != 0)
         peers_json_wall(j, "last", scrub.last_us);
     json_end(j, '}');

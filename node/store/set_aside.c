@@ -23,7 +23,7 @@
 #define NAME_LEN 32 /* with its NUL, and room to spare */
 
 /* What a store consists of. The lock and the node's id stay. */
-static const char *const parts[] = {"db", "values", "in-use", "in-doubt", "high-water"};
+static const char *const parts[] = {"db", "values", "in-use", "in-doubt", "high-water", "swept"};
 
 /* Counts the stores that were set aside, and finds when the last one was. */
 static int look_back(const char *dir, unsigned *n, time_t *last, struct err *err)

@@ -194,6 +194,12 @@ struct store_ops {
      */
     void (*tend)(struct store *s);
     /*
+     * Takes a step towards removing what a crash has left. Returns 1 if there is more to do, 0, or
+     * -errno, after which the step may be repeated. -EAGAIN: only removals are left, and the caller
+     * forbids them or the store is distrusted. One thread at a time. NULL: it needs no such calls.
+     */
+    int (*sweep)(struct store *s, bool may_remove);
+    /*
      * -EBADMSG once the store as a whole, not just one record, was found damaged, and ever after;
      * else 0. why, which may be NULL, says how.
      */

@@ -19,6 +19,7 @@
 #include "common/client/keys/reap.h"
 #include "common/proto/rename_note.h"
 #include "node/repair/tombstones.h"
+#include "node/replica/tables/walk_cost.h"
 
 #define PER_DIGEST 8u /* tombstones */
 #define PASSES_PER_AGE 4u
@@ -29,6 +30,7 @@
 #define REST_IF_BUSY 3u
 #define REST_IF_FEW 9u /* for step 1, if it has mostly walked over live keys */
 #define FEW 64u
+#define KEYS_PER_TOMBSTONE 64u /* that are worth walking over */
 
 struct range {
     struct list link;
@@ -46,6 +48,7 @@ struct reaper {
     struct buf pos;      /* of the pass; empty: none is under way */
     uint64_t pass_us;    /* the next one begins no sooner */
     uint64_t find_us;    /* nor does its next range */
+    uint64_t walked_us;  /* when the last one began */
     struct list resting; /* ranges, by due_us */
 
     /* The tombstones of the range in hand: */
@@ -160,6 +163,20 @@ static void let_rest(struct reaper *r, struct buf *after, uint64_t old_counter, 
         range_free(range);
 }
 
+/* Returns false if this pass is left out, because a large store has few tombstones. */
+static bool begin_pass(struct reaper *r)
+{
+    const struct digests *digests = replica_digests(r->opts.replica);
+    uint64_t n = digests != NULL ? digests_n_keys(digests, KEY_TOMBSTONE) : 0, now = now_us(r);
+
+    r->pass_us = now + r->opts.age_us / PASSES_PER_AGE;
+    if (!walk_is_due(replica_walk_cost(r->opts.replica), walk_cost(n * KEYS_PER_TOMBSTONE, 0),
+                     r->walked_us, now))
+        return false;
+    r->walked_us = now;
+    return true;
+}
+
 static int find_range(struct reaper *r)
 {
     const struct layout *layout = replica_layout(r->opts.replica);
@@ -169,8 +186,8 @@ static int find_range(struct reaper *r)
     size_t n_held = 0;
     int err;
 
-    if (r->pos.len == 0)
-        r->pass_us = now_us(r) + r->opts.age_us / PASSES_PER_AGE;
+    if (r->pos.len == 0 && !begin_pass(r))
+        return 0;
     buf_add_span(&after, buf_span(&r->pos));
     err = replica_sweep(r->opts.replica, &r->pos, old_counter, on_found, r);
     if (err == 0)

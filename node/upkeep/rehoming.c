@@ -3,6 +3,7 @@
 
 #include "common/base/minmax.h"
 #include "common/proto/links.h"
+#include "node/replica/tables/walk_cost.h"
 
 #define PASS_PAUSE_US 1000000U
 #define REST_FACTOR 32U /* work that moves no file is followed by a pause so many times as long */
@@ -57,9 +58,12 @@ int rehoming_step(struct rehoming *r, struct bg_step *step)
     if (!quotas_exist(quotas) || !replica_votes(r->replica))
         return BG_IDLE;
     if (r->pos.len == 0) {
-        if (!quotas_take_crossing(quotas) && !r->needs_pass)
+        bool is_due = walk_is_due(replica_walk_cost(r->replica), 0, r->walked_us, clock_now_us());
+
+        if (!quotas_take_crossing(quotas) && !(r->needs_pass && is_due))
             return BG_IDLE;
         r->needs_pass = false;
+        r->walked_us = clock_now_us();
     }
     err = handle_page(r, step);
     r->needs_pass |= err < 0;

@@ -4,6 +4,7 @@
  *
  * A home does not know the names of its aliases, so the nodes of the aliases poll. The task passes
  * over the store, at a small duty cycle, only while this node has an alias that crosses a quota.
+ * Without a new such alias, a large store gets one pass a day.
  */
 #ifndef KVFS_NODE_UPKEEP_REHOMING_H
 #define KVFS_NODE_UPKEEP_REHOMING_H
@@ -19,6 +20,7 @@ struct rehoming {
     struct waiter *waiter; /* interrupts a step */
     struct buf pos;        /* of the pass under way; empty: there is none */
     bool needs_pass;       /* the last one has left an alias in place */
+    uint64_t walked_us;    /* when that one began */
 };
 
 /* Handles the next part of the store, and blocks meanwhile. Wake the task after each recount. */

@@ -12,10 +12,57 @@
 #define SIZE_GUESS (1ull << 40)
 #define AGAIN_US 10000000u  /* after an error */
 #define FIRST_PASS_REST 50u /* times the duration of a step, as far as the period allows */
+#define SAVES_PER_PERIOD 16u
+#define SAVE_EVERY_MAX_US 60000000u
+/* u64 first_us, last_us, size and pass_bytes; then the position. Versions up to 0.4.0 ignore it. */
+#define STATE_SCRUB "scrub"
 
 static uint64_t mono_us(const struct scrub *s)
 {
     return s->opts.clock->mono_us(s->opts.clock);
+}
+
+static uint64_t wall_us(const struct scrub *s)
+{
+    return s->opts.clock->wall_us(s->opts.clock);
+}
+
+void scrub_load(struct scrub *s)
+{
+    struct buf state = {0};
+    struct cursor c;
+
+    (void)s->opts.store->ops->state_get(s->opts.store, STATE_SCRUB, &state);
+    c = cursor_of(buf_span(&state));
+    s->first_us = state.len > 0 ? cursor_u64(&c) : wall_us(s);
+    s->last_us = cursor_u64(&c);
+    s->size = cursor_u64(&c);
+    s->pass_bytes = cursor_u64(&c);
+    if (c.err == 0)
+        buf_set(&s->pos, cursor_bytes(&c, cursor_left(&c)));
+    s->saved_us = mono_us(s);
+    buf_fini(&state);
+}
+
+static void save(struct scrub *s)
+{
+    struct buf state = {0};
+
+    buf_u64(&state, s->first_us);
+    buf_u64(&state, s->last_us);
+    buf_u64(&state, s->size);
+    buf_u64(&state, s->pass_bytes);
+    buf_add_span(&state, buf_span(&s->pos));
+    if (state.err == 0)
+        (void)s->opts.store->ops->state_put(s->opts.store, STATE_SCRUB, buf_span(&state));
+    s->saved_us = mono_us(s);
+    buf_fini(&state);
+}
+
+void scrub_save(struct scrub *s)
+{
+    if (s->pos.len > 0)
+        save(s);
 }
 
 /* Logs only the first of several errors in a row. */
@@ -48,7 +95,7 @@ static int count_digests(struct scrub *s, struct bg_step *step)
  */
 static uint64_t pause_us(const struct scrub *s, uint64_t n_bytes, uint64_t size)
 {
-    uint64_t period = s->opts.period_us, end = s->begun_us + period, now = mono_us(s);
+    uint64_t period = s->opts.period_us, end = s->due_us, now = mono_us(s);
     uint64_t most = now < end ? end - now : period;
     double us = (double)period * (double)n_bytes /
                 (double)max_u64(size, replica_n_bytes(s->opts.replica));
@@ -62,20 +109,44 @@ static uint64_t pause_us(const struct scrub *s, uint64_t n_bytes, uint64_t size)
  */
 static uint64_t first_pause_us(const struct scrub *s, uint64_t n_bytes, uint64_t step_us)
 {
-    uint64_t in_time_us = pause_us(s, n_bytes, max_u64(s->pass_bytes, STEP_BYTES)) / 2;
+    uint64_t size = max_u64(max_u64(s->size, s->pass_bytes), STEP_BYTES);
+    uint64_t in_time_us = pause_us(s, n_bytes, size) / 2;
 
-    return max_u64(pause_us(s, n_bytes, SIZE_GUESS),
+    return max_u64(pause_us(s, n_bytes, max_u64(size, SIZE_GUESS)),
                    min_u64(FIRST_PASS_REST * step_us, in_time_us));
+}
+
+/* On a slow disk, the step itself takes much of the time that its bytes may. */
+static uint64_t rest_us(const struct scrub *s, uint64_t n_bytes, uint64_t step_us)
+{
+    uint64_t us = s->n_passes > 0 ? pause_us(s, n_bytes, s->size)
+                                  : first_pause_us(s, n_bytes, step_us);
+
+    us = max_u64(us - min_u64(us, step_us), min_u64(us, step_us));
+    return s->opts.in_bursts && !replica_is_busy(s->opts.replica) ? min_u64(us, step_us) : us;
+}
+
+/* In bursts, a pass begins one period after the last has ended, whatever restarts lie between. */
+static uint64_t sleep_us(const struct scrub *s)
+{
+    uint64_t age_us = wall_us(s) - s->last_us;
+
+    if (!s->opts.in_bursts || s->pos.len > 0 || s->last_us == 0)
+        return 0;
+    return s->opts.period_us - min_u64(age_us, s->opts.period_us);
 }
 
 static int verify(struct scrub *s, struct bg_step *step)
 {
     struct scrub_result res = {0};
-    uint64_t old = s->opts.old_counter(s->opts.arg), now = mono_us(s), end_us;
+    uint64_t old = s->opts.old_counter(s->opts.arg), now = mono_us(s);
     int err;
 
+    step->pause_us = sleep_us(s);
+    if (step->pause_us > 0)
+        return BG_IDLE;
     if (s->pos.len == 0)
-        s->begun_us = now;
+        s->due_us = now + s->opts.period_us;
     err = replica_scrub(s->opts.replica, &s->pos, STEP_BYTES, old, s->opts.on_tombstone,
                         s->opts.arg, step->stop, &res);
     if (err < 0)
@@ -87,17 +158,18 @@ static int verify(struct scrub *s, struct bg_step *step)
     s->n_keys += res.n_keys;
     step->n_done = s->n_keys;
     if (!res.done) {
-        step->pause_us = s->size > 0 ? pause_us(s, res.n_bytes, s->size)
-                                     : first_pause_us(s, res.n_bytes, mono_us(s) - now);
+        step->pause_us = rest_us(s, res.n_bytes, mono_us(s) - now);
+        if (now - s->saved_us >= min_u64(s->opts.period_us / SAVES_PER_PERIOD, SAVE_EVERY_MAX_US))
+            save(s);
         return BG_WORKING;
     }
-    s->last_us = s->opts.clock->wall_us(s->opts.clock);
+    s->last_us = wall_us(s);
     s->n_passes++;
     s->size = max_u64(s->pass_bytes, STEP_BYTES);
     s->pass_bytes = 0;
     buf_clear(&s->pos);
-    end_us = s->begun_us + s->opts.period_us;
-    step->pause_us = end_us - min_u64(mono_us(s), end_us);
+    save(s);
+    step->pause_us = s->due_us - min_u64(mono_us(s), s->due_us);
     return BG_IDLE;
 }
 
@@ -109,8 +181,17 @@ int scrub_step(struct scrub *s, struct bg_step *step)
 struct scrub_progress scrub_progress(const struct scrub *s)
 {
     uint64_t n_passes = s->n_passes; /* first, so that the other counts include these passes */
+    uint64_t last_us = s->last_us, now = wall_us(s);
 
-    return (struct scrub_progress){n_passes, s->last_us, s->n_keys, s->n_bytes, s->n_damaged};
+    return (struct scrub_progress){
+        .n_passes = n_passes,
+        .last_us = last_us,
+        .n_keys = s->n_keys,
+        .n_bytes = s->n_bytes,
+        .n_damaged = s->n_damaged,
+        .age_us = now - min_u64(now, last_us != 0 ? last_us : s->first_us),
+        .period_us = s->opts.period_us,
+    };
 }
 
 void scrub_fini(struct scrub *s)

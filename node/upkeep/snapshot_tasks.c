@@ -14,6 +14,7 @@
 #include "common/cluster/cluster_cut.h"
 #include "common/proto/snapshot/tiers.h"
 #include "node/replica/snapshot_keys.h"
+#include "node/replica/tables/walk_cost.h"
 
 #define LOOK_US 1000000u     /* at this node's own copy of the catalog */
 #define REFRESH_US 10000000u /* of the catalog, from a quorum */
@@ -38,6 +39,10 @@ struct snapshot_tasks {
     struct buf erased_to;
     struct space_survey survey;
     uint64_t survey_busy_us;
+    struct {
+        uint64_t last_number, n_snapshots;
+        int64_t bytes_named;
+    } surveyed; /* as the last survey began */
 
     /* The scheduler's: */
     struct tier_name tried;      /* by this node or another, and not seen complete yet */
@@ -150,6 +155,26 @@ static bool is_surveying(const struct snapshot_tasks *st)
     return st->survey.pos.len > 0 || st->survey.phase != SPACE_OF_LIVE;
 }
 
+/* A large store is measured again once its snapshots, or many of its bytes, have changed. */
+static bool begin_survey(struct snapshot_tasks *st, uint64_t now)
+{
+    struct replica *r = st->opts.replica;
+    int64_t bytes_named = replica_block_stats(r)->bytes_named;
+    uint64_t change = (uint64_t)llabs(bytes_named - st->surveyed.bytes_named);
+
+    if (now < st->survey_us)
+        return false;
+    if (st->catalog.n > 0 && st->catalog.n == st->surveyed.n_snapshots &&
+        st->catalog.last_number == st->surveyed.last_number &&
+        !walk_is_due(replica_walk_cost(r) + walk_cost(0, replica_n_bytes(r)),
+                     change / WALK_BYTES_GAIN, st->survey_us, now))
+        return false;
+    st->surveyed.last_number = is_creating(&st->catalog) ? 0 : st->catalog.last_number;
+    st->surveyed.n_snapshots = st->catalog.n;
+    st->surveyed.bytes_named = bytes_named;
+    return true;
+}
+
 int snapshot_tasks_maintain(struct snapshot_tasks *st, struct waiter *w, struct bg_step *step)
 {
     uint64_t start_us;
@@ -167,7 +192,7 @@ int snapshot_tasks_maintain(struct snapshot_tasks *st, struct waiter *w, struct 
         step->n_done += st->erasing ? (uint64_t)ret : 0;
         step->pause_us = now_us(st) - start_us;
     } else {
-        if (start_us >= st->survey_us)
+        if (is_surveying(st) || begin_survey(st, start_us))
             ret = survey(st);
         if (is_surveying(st))
             step->pause_us = STEP_REST * (now_us(st) - start_us);

@@ -26,6 +26,8 @@
 /* A journal's replicas begin in turn, since concurrent replays would spoil each other's writes. */
 #define REPLAY_STAGGER_US 250000u
 #define REPLAY_TURNS 4u
+#define SWEEP_RETRY_US 1000000u
+#define SWEEP_BUSY_REST 4u /* times the duration of a step */
 
 enum {
     SCRUB,
@@ -41,6 +43,7 @@ enum {
     COLLECT,
     QUOTAS,
     LINKS,
+    SWEEP,
     N_TASKS
 };
 
@@ -424,6 +427,24 @@ static int rehome(void *up, struct bg_step *step)
     return rehoming_step(&((struct upkeep *)up)->rehoming, step);
 }
 
+/* A store that recovers may have lost the records of files that are the last copy. */
+static int sweep(void *arg, struct bg_step *step)
+{
+    struct upkeep *up = arg;
+    struct store *s = up->opts.store;
+    uint64_t start_us = clock_now_us();
+    int more = s->ops->sweep != NULL ? s->ops->sweep(s, replica_votes(up->replica)) : 0;
+
+    if (more <= 0) {
+        step->pause_us = more == 0 ? BG_UNTIL_WOKEN : SWEEP_RETRY_US;
+        return more == -EAGAIN ? BG_WORKING : more;
+    }
+    step->n_done++;
+    if (replica_is_busy(up->replica))
+        step->pause_us = SWEEP_BUSY_REST * (clock_now_us() - start_us);
+    return BG_WORKING;
+}
+
 /* A task whose steps also have other work to do in time does not back off. */
 static const struct bg_type types[N_TASKS] = {
     [SCRUB] = {"scrub", "keys", verify, .backoff_max_us = BACKOFF_MAX_US},
@@ -439,6 +460,7 @@ static const struct bg_type types[N_TASKS] = {
     [COLLECT] = {"collect", "blocks", .step = collect},
     [QUOTAS] = {"quotas", "sums", .step = follow_quotas},
     [LINKS] = {"links", "files", .step = rehome},
+    [SWEEP] = {"sweep", "steps", .step = sweep},
 };
 
 /* --- life ------------------------------------------------------------------------------------- */
@@ -484,11 +506,14 @@ int upkeep_start(struct upkeep *up, struct cluster *cluster)
         .replica = up->replica,
         .clock = up->opts.clock,
         .period_us = up->opts.scrub_period_us,
+        .store = up->opts.store,
+        .in_bursts = up->opts.spins_down,
         .on_indexed = on_indexed,
         .old_counter = old_counter,
         .on_tombstone = on_maybe_dead,
         .arg = up,
     };
+    scrub_load(&up->scrub);
     up->redating = (struct redating){up->replica, cluster, .waiter = up->waiters[REDATE]};
     up->rehoming = (struct rehoming){up->replica, cluster, .waiter = up->waiters[LINKS]};
     up->quota_sync.opts = (struct quota_sync_opts){
@@ -513,6 +538,7 @@ void upkeep_stop(struct upkeep *up)
     }
     for (unsigned i = 0; i < N_TASKS; i++)
         bg_task_stop(&up->tasks[i]);
+    scrub_save(&up->scrub);
     /* Peers may have told this node their marks since the last step. */
     (void)replica_save_marks(up->replica, &(bool){false}, &(struct bg_step){0});
 }

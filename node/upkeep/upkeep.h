@@ -17,6 +17,8 @@ struct upkeep_opts {
     const struct config *cfg; /* borrowed */
     unsigned self;
     struct clock *clock; /* borrowed */
+    struct store *store; /* borrowed */
+    bool spins_down;
     bool accept_data_loss, reinstate, has_quarantined;
     uint64_t tombstone_age_us, scrub_period_us;
 };

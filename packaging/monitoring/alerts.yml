@@ -70,6 +70,12 @@ groups:
         annotations:
           summary: Corrupt keys are not being repaired. Check the node's disk and the other replicas.
 
+      - alert: KvfsScrubOverdue
+        expr: kvfs_scrub_age_seconds > 3 * kvfs_scrub_period_seconds
+        labels: {severity: warning}
+        annotations:
+          summary: No full scrub has ended for three periods. Check the task scrub, or raise --scrub-period if the disk is too slow.
+
       - alert: KvfsSnapshotOverdue
         expr: max by (job) (kvfs_snapshot_overdue_seconds) > 1800
         labels: {severity: warning}

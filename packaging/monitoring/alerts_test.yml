@@ -178,6 +178,20 @@ tests:
             exp_annotations:
               summary: A scheduled snapshot is 30 minutes late. The nodes log the reason as snapshot-failed.
 
+  - name: a scrub does not finish
+    interval: 1m
+    input_series:
+      - {series: 'kvfs_scrub_age_seconds{job="kvfs", instance="a"}', values: 0+60x40}
+      - {series: 'kvfs_scrub_period_seconds{job="kvfs", instance="a"}', values: 600x40}
+    alert_rule_test:
+      - {alertname: KvfsScrubOverdue, eval_time: 30m, exp_alerts: []}
+      - alertname: KvfsScrubOverdue
+        eval_time: 31m
+        exp_alerts:
+          - exp_labels: {job: kvfs, instance: a, severity: warning}
+            exp_annotations:
+              summary: No full scrub has ended for three periods. Check the task scrub, or raise --scrub-period if the disk is too slow.
+
   - name: a quota fills up
     interval: 1m
     input_series:

@@ -38,6 +38,16 @@ static inline void close_store(struct store **s)
     *s = NULL;
 }
 
+/* Sweeps as a node does after its start. Returns 0, or the error of the last step. */
+static inline int sweep_store(struct store *s)
+{
+    int more = s->ops->sweep != NULL;
+
+    while (more > 0)
+        more = s->ops->sweep(s, true);
+    return more;
+}
+
 /* Returns len bytes that depend only on the seed. The caller frees them with span_free(). */
 static inline struct span bytes_of(uint64_t seed, size_t len)
 {

@@ -458,6 +458,7 @@ static void cut_and_look(struct fixture *f, size_t at, enum power_mode mode, str
     snprintf(dir, sizeof(dir), "%s/data", f->cut);
     if (store_rocksdb_open(dir, "node-1", f->mode, &s, &fresh, &distrusted, &err) < 0)
         fail_msg("%s", err.msg);
+    assert_true(sweep_store(s) == 0 || distrusted);
     after->n_set_aside += fresh && n > 0;
     for (uint32_t key = 0; key < N_THREADS * N_KEYS; key++)
         judge(key, look(s, key), acks, n, after);

@@ -10,6 +10,7 @@
 
 #include "common/proto/session_tag.h"
 #include "node/replica/tables/retained.h"
+#include "node/replica/tables/walk_cost.h"
 #include "tests/lib/replica_rig.h"
 
 #define LEASE_US (BLOCK_LEASE_MS * UINT64_C(1000))
@@ -362,6 +363,86 @@ static void a_full_disk_gives_up_deleted_values_at_once_but_not_staged_ones(void
     assert_true(hold(deleted.root) && hold(staged.root));
     assert_int_equal(stage(next.blocks, N_BLOCKS), ANS_ACCEPTED);
     assert_int_equal(n_stored(&staged), N_BLOCKS);
+}
+
+static void a_full_disk_gives_up_the_pieces_of_a_deleted_value(void **state)
+{
+    struct tree piece, pending, next;
+    struct block root;
+
+    (void)state;
+    make_tree(&piece);
+    series = block_series_of(3, 4);
+    make_tree(&pending);
+    series = block_series_of(5, 6);
+    root = make_block(2, piece.top, sizeof(piece.top));
+    assert_int_equal(stage(piece.blocks, N_BLOCKS), ANS_ACCEPTED);
+    assert_int_equal(stage(pending.blocks, N_BLOCKS), ANS_ACCEPTED);
+    assert_int_equal(accept_root("k", root.ref, &root, 1), ANS_ACCEPTED);
+    delete_key("k");
+    hooked_ops.blocks_put = put_if_room;
+    make_tree(&next);
+    assert_int_equal(stage(next.blocks, N_BLOCKS), ANS_ACCEPTED);
+    assert_int_equal(n_stored(&piece), 0);
+    assert_int_equal(n_stored(&pending), N_BLOCKS);
+}
+
+static uint64_t large_room;
+
+static int large(struct store *s, struct store_stats *out)
+{
+    (void)s;
+    *out = (struct store_stats){large_room, 1ull << 40, 1, large_room, 16ull << 30};
+    return 0;
+}
+
+static void delete_in_large_store(struct tree *t)
+{
+    large_room = 1ull << 39;
+    write_tree("k", t);
+    delete_key("k");
+    for (unsigned i = 0; i < 3; i++)
+        collect_after(2 * LEASE_US);
+    assert_int_equal(n_stored(t), N_BLOCKS);
+}
+
+/* Stages and abandons 256 MiB, as far as the replica's counters can tell. */
+static void make_much_garbage(void)
+{
+    static const uint8_t bytes[BLOCK_LEN_MAX] = {1};
+    struct block b = make_block(0, bytes, sizeof(bytes));
+    struct message m = rig_message(rig, MSG_STAGE, "k");
+    struct buf list = {0};
+
+    block_list_encode(&list, &b, 1);
+    m.length = list.len;
+    for (unsigned i = 0; i < (256u << 20) / BLOCK_LEN_MAX; i++)
+        rig_send_in_pieces(rig, &m, buf_span(&list), list.len, &got);
+    buf_fini(&list);
+}
+
+static void a_large_store_is_walked_daily_or_for_space_or_for_much_garbage(void **state)
+{
+    struct tree t;
+
+    (void)state;
+    hooked_ops.stats = large;
+    collect_after(LEASE_US);
+    delete_in_large_store(&t);
+    collect_after(WALK_REST_MAX_US);
+    assert_int_equal(n_stored(&t), 0);
+
+    delete_in_large_store(&t);
+    large_room = 300u << 20;
+    collect_after(0);
+    assert_int_equal(n_stored(&t), 0);
+
+    delete_in_large_store(&t);
+    make_much_garbage();
+    collect_after(0);
+    collect_after(2 * LEASE_US);
+    assert_int_equal(n_stored(&t), 0);
+    delete_in_large_store(&t);
 }
 
 static int nearly_full(struct store *s, struct store_stats *out)
@@ -785,6 +866,8 @@ int main(void)
         TEST(a_restart_leaves_time_to_renew_leases),
         TEST(no_cycle_runs_without_garbage),
         TEST(a_full_disk_gives_up_deleted_values_at_once_but_not_staged_ones),
+        TEST(a_full_disk_gives_up_the_pieces_of_a_deleted_value),
+        TEST(a_large_store_is_walked_daily_or_for_space_or_for_much_garbage),
         TEST(low_space_gives_up_only_deleted_values_that_nobody_holds),
         TEST(a_replaced_flat_value_stays_while_it_is_read),
         TEST(a_mount_that_wakes_keeps_what_it_renews_and_frees_the_rest),

@@ -37,9 +37,11 @@ static void begin(struct scrub *s, struct rig *f, struct clock *clock, uint64_t 
     *s = (struct scrub){.opts = {.replica = f->r,
                                  .clock = clock,
                                  .period_us = period_us,
+                                 .store = f->store,
                                  .on_indexed = on_indexed,
                                  .old_counter = no_old_counter,
                                  .on_tombstone = on_tombstone}};
+    scrub_load(s);
     assert_int_equal(scrub_step(s, &(struct bg_step){0}), BG_WORKING);
 }
 
@@ -119,9 +121,65 @@ static void the_first_pass_takes_a_small_part_of_the_time_even_if_its_bytes_are_
     got_fini(&g);
 }
 
+static void put_values(struct rig *f, char n)
+{
+    struct span value = rig_pattern(1 << 20);
+    struct got g = {0};
+
+    for (char key[] = "a"; key[0] < 'a' + n; key[0]++)
+        assert_int_equal(rig_accept_in_pieces(f, key, 10, value, 1 << 20, &g), ANS_ACCEPTED);
+    rig_span_free(value);
+    got_fini(&g);
+}
+
+static void a_pass_survives_stops_and_crashes_and_so_does_its_date(void **state)
+{
+    struct rig *f = *state;
+    uint64_t last_us = 0;
+    struct scrub s;
+
+    put_values(f, 4);
+    for (unsigned life = 0; life < 4; life++) {
+        bool crashes = life % 2 == 1;
+
+        begin(&s, f, &f->clock, SHORT_US);
+        f->now_us += crashes ? SHORT_US : 0;
+        (void)pause_after_step(&s);
+        assert_int_equal(scrub_progress(&s).n_passes, life == 3);
+        last_us = scrub_progress(&s).last_us;
+        if (!crashes)
+            scrub_save(&s);
+        scrub_fini(&s);
+    }
+    begin(&s, f, &f->clock, SHORT_US);
+    assert_true(last_us != 0 && scrub_progress(&s).last_us == last_us);
+    scrub_fini(&s);
+}
+
+static void in_bursts_the_disk_rests_between_passes_also_after_a_restart(void **state)
+{
+    struct rig *f = *state;
+    struct scrub s;
+
+    put_values(f, 2);
+    for (unsigned life = 0; life < 2; life++) {
+        begin(&s, f, &f->clock, (uint64_t)PAUSE_US << 20);
+        s.opts.in_bursts = true;
+        if (life == 0)
+            assert_int_equal(pause_after_step(&s), 0);
+        assert_int_equal(pause_after_step(&s), s.opts.period_us);
+        assert_int_equal(scrub_progress(&s).n_keys, life == 0 ? 2 : 0);
+        scrub_fini(&s);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(a_pass_survives_stops_and_crashes_and_so_does_its_date,
+                                        rig_setup, rig_teardown),
+        cmocka_unit_test_setup_teardown(
+            in_bursts_the_disk_rests_between_passes_also_after_a_restart, rig_setup, rig_teardown),
         cmocka_unit_test_setup_teardown(
             the_pause_after_a_large_value_is_as_long_as_for_small_ones_of_that_size, rig_setup,
             rig_teardown),

@@ -74,6 +74,7 @@ static void open_store(struct fixture *f)
                                  &err);
     if (ret < 0)
         fail_msg("%s", err.msg);
+    (void)sweep_store(f->s);
 }
 
 static void start_redis(struct fixture *f)
@@ -790,26 +791,6 @@ static void replaced_and_given_up_values_leave_no_file(void **state)
     span_free(large);
 }
 
-static void orphaned_files_are_swept_and_named_ones_stay(void **state)
-{
-    struct fixture *f = *state;
-    struct span large = bytes_of(1, INLINE_VALUE_MAX + 1);
-    char path[100];
-    int fd;
-
-    put(f->s, "a", "r", large);
-    close_store(&f->s);
-    snprintf(path, sizeof(path), "%s/values/34/0123456789abcd34", f->dir);
-    fd = open(path, O_CREAT | O_WRONLY, 0600);
-    assert_true(fd >= 0);
-    close(fd);
-    assert_int_equal(n_value_files(f), 2);
-    open_store(f);
-    assert_int_equal(n_value_files(f), 1);
-    assert_holds(f->s, "a", "r", large);
-    span_free(large);
-}
-
 #define PUTTER "--put-until-killed"
 
 /*
@@ -1354,7 +1335,6 @@ int main(int argc, char **argv)
         IN_DIR(a_directory_is_made_with_its_parents),
         IN_DIR(data_is_private_in_a_directory_that_is_not),
         IN_DIR(replaced_and_given_up_values_leave_no_file),
-        IN_DIR(orphaned_files_are_swept_and_named_ones_stay),
         IN_DIR(everything_acknowledged_survives_kill_9),
         IN_DIR(a_flipped_bit_in_a_table_is_an_error_and_no_other_bytes),
         IN_DIR(a_log_cut_short_loses_only_what_was_not_whole),

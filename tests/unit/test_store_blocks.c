@@ -51,6 +51,7 @@ static void reopen(struct fixture *f)
              ? store_redis_open(&opts, &f->s, &fresh, &distrusted, &err)
              : store_rocksdb_open(f->dir, "n", mode, &f->s, &fresh, &distrusted, &err)) < 0)
         fail_msg("%s", err.msg);
+    assert_int_equal(sweep_store(f->s), 0);
 }
 
 static const char *path_of(struct fixture *f, const char *name)

@@ -61,6 +61,7 @@ static void open_at(struct fixture *f, const char *name)
 
     if (store_rocksdb_open(path_of(name), "node-1", f->mode, &f->s, &fresh, &distrusted, &err) < 0)
         fail_msg("%s", err.msg);
+    assert_int_equal(sweep_store(f->s), 0);
 }
 
 static int setup_mode(void **state, enum store_fsync mode)
@@ -391,6 +392,7 @@ static void the_size_counts_large_values_although_a_directory_cannot_be_read(voi
     assert_int_equal(put_large(f, "a", "r", 'a'), 0);
     assert_int_equal(put_large(f, "b", "r", 'b'), 0);
     close_store(&f->s);
+    assert_int_equal(unlink(path_of("data/swept")), 0);
     fault("open values/00 13\n"); /* the first directory, with one of the two at most */
     open_at(f, "data");
     no_fault();

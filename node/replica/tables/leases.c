@@ -7,6 +7,7 @@
 
 #include "common/base/hash.h"
 #include "common/base/id_map.h"
+#include "node/replica/tables/pieces.h"
 
 #define LEASES_MAX (1u << 20)
 #define RUN_MASK UINT64_C(63) /* the bits of a block id that select a bit in a word of marks */
@@ -28,6 +29,7 @@ struct leases {
     pthread_mutex_t lock; /* protects all below */
     struct id_map table;
     size_t n_leases;
+    struct pieces pieces;
     struct list pins;
     uint64_t grace_end_us; /* until then, clients may have leases that are not in the table */
     uint64_t garbage_us;   /* from then on there may be garbage */
@@ -71,6 +73,7 @@ void leases_free(struct leases *l)
     if (l == NULL)
         return;
     id_map_fini(&l->table);
+    pieces_fini(&l->pieces);
     id_map_fini(&l->marks);
     pthread_mutex_destroy(&l->lock);
     free(l);
@@ -157,21 +160,37 @@ static void commit_locked(struct leases *l, struct block_ref ref)
 
     if (id_map_get(&l->table, id) & LEASE_STAGED) {
         (void)id_map_set(&l->table, id, 0);
+        pieces_remove(&l->pieces, id);
         l->n_leases--;
     }
+}
+
+/* Its writer may still read it, or try again, so only a full disk ends the lease early. */
+static void release_piece_locked(void *arg, uint64_t id)
+{
+    struct leases *l = arg;
+    uint64_t lease = id_map_get(&l->table, id);
+
+    if (lease & LEASE_STAGED)
+        (void)id_map_set(&l->table, id, (lease ^ LEASE_STAGED) | LEASE_HELD);
 }
 
 void leases_stage(struct leases *l, const struct block *blocks, unsigned n)
 {
     pthread_mutex_lock(&l->lock);
+    pieces_adopt(&l->pieces, blocks, n);
     for (const struct block *b = blocks; b < blocks + n; b++) {
         grant_locked(l, b->ref, LEASE_STAGED | LEASE_SOLE, 0);
         for (unsigned i = 0; b->ref.level > 0 && i < block_n_refs(b->bytes); i++)
             commit_locked(l, block_ref_at(b->bytes, i));
     }
     for (const struct block *b = blocks; b < blocks + n; b++) {
-        if (id_map_get(&l->table, block_id(b->ref)) != 0)
-            sessions_note_use(l->sessions, block_id(b->ref));
+        uint64_t id = block_id(b->ref);
+
+        if (id_map_get(&l->table, id) == 0)
+            continue;
+        sessions_note_use(l->sessions, id);
+        pieces_add(&l->pieces, id, b->ref);
     }
     pthread_mutex_unlock(&l->lock);
 }
@@ -181,6 +200,7 @@ void leases_commit(struct leases *l, struct block_ref root)
     sessions_note_use(l->sessions, block_id(root));
     pthread_mutex_lock(&l->lock);
     commit_locked(l, root);
+    pieces_commit(&l->pieces, root, release_piece_locked, l);
     pthread_mutex_unlock(&l->lock);
 }
 
@@ -237,6 +257,7 @@ void leases_expire(struct leases *l, enum disk_pressure pressure)
         if (lease & LEASE_SOLE)
             l->garbage_us = 0;
         l->table.slots[i].value = 0;
+        pieces_remove(&l->pieces, l->table.slots[i].id);
         l->n_leases--;
     }
     if (l->n_leases < l->table.n_used / 4)
@@ -260,13 +281,29 @@ static void begin_cycle_locked(struct leases *l)
         mark_pin_locked(l, container_of(at, struct pin, link));
 }
 
-bool leases_begin_cycle(struct leases *l)
+static bool want_cycle_locked(const struct leases *l)
 {
     uint64_t now = now_us(l);
+
+    return now >= l->garbage_us && now >= l->grace_end_us;
+}
+
+bool leases_want_cycle(struct leases *l)
+{
     bool due;
 
     pthread_mutex_lock(&l->lock);
-    due = now >= l->garbage_us && now >= l->grace_end_us;
+    due = want_cycle_locked(l);
+    pthread_mutex_unlock(&l->lock);
+    return due;
+}
+
+bool leases_begin_cycle(struct leases *l)
+{
+    bool due;
+
+    pthread_mutex_lock(&l->lock);
+    due = want_cycle_locked(l);
     if (due)
         begin_cycle_locked(l);
     pthread_mutex_unlock(&l->lock);

@@ -43,7 +43,7 @@ void leases_unpin(struct leases *l, struct pin *pin);
 
 /* Leases new blocks, children first. The lease of a parent replaces those of staged children. */
 void leases_stage(struct leases *l, const struct block *blocks, unsigned n);
-/* A record names this root now: ends its lease if it was staged. */
+/* A record names this root now: neither it nor its pieces (pieces.h) count as staged any more. */
 void leases_commit(struct leases *l, struct block_ref root);
 /* Leases a root that a record no longer names. */
 void leases_retire(struct leases *l, struct block_ref root);
@@ -63,6 +63,7 @@ enum disk_pressure {
 };
 
 void leases_expire(struct leases *l, enum disk_pressure pressure);
+bool leases_want_cycle(struct leases *l); /* there may be garbage */
 /* Marks what is leased or pinned, now and until the cycle ends. False: no cycle is due. */
 bool leases_begin_cycle(struct leases *l);
 void leases_end_cycle(struct leases *l);

@@ -27,22 +27,6 @@ struct pack {
     struct buf live; /* struct value_extent */
 };
 
-int disk_list_packs(struct disk *s, struct buf *out)
-{
-    struct row_key keys[STEP_ROWS], after = row_first(ROW_PACK);
-    int n;
-
-    while ((n = row_list(s->rocks, after, keys, STEP_ROWS)) > 0) {
-        for (int i = 0; i < n; i++) {
-            uint64_t id = row_pack(keys[i]);
-
-            buf_add(out, &id, sizeof(id));
-        }
-        after = keys[n - 1];
-    }
-    return n < 0 ? n : out->err;
-}
-
 static int find_live(struct disk *s, struct pack *p)
 {
     struct rocks_slice refs = ROCKS_SLICE_NONE;

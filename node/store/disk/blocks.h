@@ -32,7 +32,5 @@ int disk_blocks_compact(struct store *base);
 int disk_write_after_blocks(struct disk *s, struct rocks_batch *batch);
 /* Writes the queued blocks, if there are any. Fails as disk_write() does. */
 int disk_blocks_flush(struct disk *s);
-/* Appends the ids of all packs, as u64 in host order. Blocks. 0 or -errno. */
-int disk_list_packs(struct disk *s, struct buf *out);
 
 #endif

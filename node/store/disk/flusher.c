@@ -28,9 +28,11 @@ struct flusher {
 };
 
 /* Without memory a file stays until the next start sweeps it. */
-static void add_ids(struct buf *to, struct span ids)
+static void add_ids(struct flusher *f, struct buf *to, struct span ids)
 {
     buf_add_span(to, ids);
+    if (to->err < 0)
+        value_dir_request_sweep(f->values);
     to->err = 0;
 }
 
@@ -60,7 +62,7 @@ static int sync_locked(struct flusher *f)
     f->failed = err < 0;
     if (err < 0)
         set_dirty_locked(f);
-    add_ids(err < 0 ? &f->unsettled : &f->settled, buf_span(&ids));
+    add_ids(f, err < 0 ? &f->unsettled : &f->settled, buf_span(&ids));
     buf_fini(&ids);
     return err;
 }
@@ -134,6 +136,8 @@ void flusher_stop(struct flusher *f)
     f->hurried = true;
     while (f->settled.len > 0)
         (void)flush(f, &(struct bg_step){0});
+    if (f->unsettled.len > 0)
+        value_dir_request_sweep(f->values);
     buf_fini(&f->settled);
     buf_fini(&f->unsettled);
     pthread_cond_destroy(&f->rests);
@@ -154,7 +158,7 @@ void flusher_remove(struct flusher *f, uint64_t id, bool settled)
 
     buf_u64(&bytes, id);
     pthread_mutex_lock(&f->lock);
-    add_ids(settled ? &f->settled : &f->unsettled, buf_span(&bytes));
+    add_ids(f, settled ? &f->settled : &f->unsettled, buf_span(&bytes));
     if (settled)
         bg_task_wake(&f->task);
     else

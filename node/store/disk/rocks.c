@@ -29,7 +29,7 @@
 #define META_BUFFER_LEN (8u << 20)
 #define DATA_BUFFER_LEN (16u << 20)
 #define CACHE_LEN (32u << 20)
-/* A shard must hold several whole indexes and filters, of up to 1 MiB each. The default is 64. */
+/* A shard must hold several of the 1 MiB indexes and filters that versions up to 0.4.0 wrote. */
 #define CACHE_SHARD_BITS 1
 #define WAL_LEN_MAX (64u << 20)
 #define PREALLOCATING_DISK_MIN (512u << 20)
@@ -195,7 +195,10 @@ static void set_by_name(rocksdb_options_t *o, const char *setting)
     assert(text == NULL);
 }
 
-/* Index and filter blocks are in the cache, so memory does not grow with the number of keys. */
+/*
+ * Indexes and filters are in the cache, so memory does not grow with the number of keys. They are
+ * partitioned, so a miss loads 4 KiB of each.
+ */
 static rocksdb_block_based_table_options_t *make_table_options(rocksdb_cache_t *cache)
 {
     rocksdb_block_based_table_options_t *t = rocksdb_block_based_options_create();
@@ -203,6 +206,9 @@ static rocksdb_block_based_table_options_t *make_table_options(rocksdb_cache_t *
     rocksdb_block_based_options_set_block_cache(t, cache);
     rocksdb_block_based_options_set_filter_policy(t, rocksdb_filterpolicy_create_bloom_full(10));
     rocksdb_block_based_options_set_format_version(t, 5);
+    rocksdb_block_based_options_set_index_type(
+        t, rocksdb_block_based_table_index_type_two_level_index_search);
+    rocksdb_block_based_options_set_partition_filters(t, 1);
     rocksdb_block_based_options_set_cache_index_and_filter_blocks(t, 1);
     rocksdb_block_based_options_set_pin_l0_filter_and_index_blocks_in_cache(t, 1);
     return t;
@@ -368,13 +374,23 @@ static int find_log(const char *path, uint64_t limit, uint64_t *out, struct err 
     return ret < 0 ? err_set(err, ret, "%s: %s", path, strerror(-ret)) : 0;
 }
 
+void rocks_resize_cache(struct rocks *r, uint64_t len)
+{
+    rocksdb_cache_set_capacity(r->cache, len);
+}
+
+uint64_t rocks_sequence(struct rocks *r)
+{
+    return rocksdb_get_latest_sequence_number(r->db);
+}
+
 static struct rocks_position position(struct rocks *r, bool write_failed)
 {
     uint64_t log = 0;
 
     /* Until the first flush this is only a lower bound, and not the number of a file. */
     (void)rocksdb_property_int(r->db, "rocksdb.min-log-number-to-keep", &log);
-    return (struct rocks_position){.sequence = rocksdb_get_latest_sequence_number(r->db),
+    return (struct rocks_position){.sequence = rocks_sequence(r),
                                    .oldest_log = log > r->first_log ? log : r->first_log,
                                    .flushed_logs = log,
                                    .manifest = r->manifest,

@@ -46,6 +46,9 @@ int rocks_open_read_only(const char *path, enum rocks_replay replay, struct rock
 /* Makes a database of the intact tables in `path`, which has no other files. Reads all of them. */
 int rocks_repair(const char *path, struct err *err);
 
+void rocks_resize_cache(struct rocks *r, uint64_t len);
+uint64_t rocks_sequence(struct rocks *r); /* the number of the last write */
+
 /* How far a database has come. */
 struct rocks_position {
     uint64_t sequence;     /* of the last write */

@@ -12,6 +12,7 @@
 #include "node/store/disk/high_water.h"
 #include "node/store/disk/reserve.h"
 #include "node/store/disk/rocks.h"
+#include "node/store/disk/sweeper.h"
 #include "node/store/disk/value_file.h"
 #include "node/store/store.h"
 
@@ -44,6 +45,7 @@ struct disk {
     struct reserve *reserve;
     struct flusher *flusher;
     struct compactor *compactor;
+    struct sweeper *sweeper;
     /* A write or sync failed, in the database or in a value file: all later ones fail as well. */
     atomic_bool broken;
     atomic_bool has_waste; /* deleted inline values still take space on the disk */
@@ -56,6 +58,10 @@ struct disk {
     struct err doubt;      /* why it was in doubt when it was opened, or empty */
     pthread_mutex_t denied_lock;
     struct err denied; /* denied_lock; names a file that this process may not use, or is empty */
+
+    bool spins_down;                /* a probe writes nothing while nothing else is written */
+    _Atomic uint64_t n_writes;      /* to the database, failed ones included */
+    _Atomic uint64_t probed_writes; /* those that the last successful probe has covered */
 
     struct block_queue *queue;
     bool has_block_format;           /* it is known to be stored; for the writer of the queue */

@@ -1,7 +1,4 @@
-/*
- * store_open.c - opens and closes the store on disk. A damaged one is set aside, and what a crash
- * left is removed.
- */
+/* store_open.c - opens and closes the store on disk. A damaged one is set aside. */
 #include "node/store/disk/store_open.h"
 
 #include <errno.h>
@@ -34,6 +31,9 @@ void disk_close(struct store *base)
     if (s->rocks != NULL && s->mode != STORE_FSYNC_ALWAYS)
         err = rocks_sync(s->rocks);
     all_synced = s->trusted && err == 0 && !atomic_load(&s->broken);
+    if (all_synced)
+        sweeper_save(s->sweeper);
+    sweeper_free(s->sweeper);
     rocks_close(s->rocks);
     high_water_close(s->high_water);
     value_dir_close(s->values);
@@ -78,56 +78,6 @@ static int check_format(struct disk *s, bool *fresh, struct err *err)
         err_set(err, ret, "%s: cannot read or write its format: %s", s->dir, strerror(-ret));
     buf_fini(&text);
     return ret;
-}
-
-/* Collects the ids of all files that a record names and of all packs, as u64 in host order. */
-static int named_files(struct disk *s, struct buf *out)
-{
-    struct rocks_iter *it = rocks_iter_new(s->rocks, ROCKS_META);
-    int err = it != NULL ? 0 : -ENOMEM;
-
-    if (it == NULL)
-        return err;
-    for (rocks_iter_seek(it, (struct span){0}); err == 0 && rocks_iter_valid(it);
-         rocks_iter_next(it)) {
-        struct span record;
-        struct where w;
-
-        err = where_decode(rocks_iter_value(it), &w, &record);
-        if (err == 0 && w.place == PLACE_FILE)
-            buf_add(out, &w.id, sizeof(w.id));
-        if (err == 0)
-            err = out->err;
-    }
-    if (err == 0)
-        err = rocks_iter_err(it);
-    rocks_iter_free(it);
-    return err < 0 ? err : disk_list_packs(s, out);
-}
-
-/*
- * Removes the value files that no record names yet, or any more, which a crash leaves behind. If
- * the records cannot all be read, every file stays.
- */
-static void sweep_orphans(struct disk *s)
-{
-    struct buf ids = {0};
-    int n = value_dir_used(s->values);
-
-    if (n > 0) {
-        n = named_files(s, &ids);
-        if (n == 0)
-            n = value_dir_sweep(s->values, (uint64_t *)(void *)ids.data,
-                                ids.len / sizeof(uint64_t));
-        else
-            (void)value_dir_count(s->values);
-    }
-    if (n < 0)
-        log_event(LOG_LEVEL_WARN, "sweep-skipped", "dir=%s error=%s", log_text(s->dir),
-                  strerror(-n));
-    else if (n > 0)
-        log_event(LOG_LEVEL_INFO, "swept", "dir=%s files=%d", log_text(s->dir), n);
-    buf_fini(&ids);
 }
 
 char *disk_path(const struct disk *s, const char *name)
@@ -233,12 +183,18 @@ static int open_database(struct disk *s, const char *db, bool lossy, struct err 
                      err);
     if (ret == -EBADMSG && logs.verdict != WAL_INTACT)
         ret = rocks_open(db, ROCKS_REPLAY_PREFIX, &s->broken, &s->rocks, err);
+    if (ret == 0 &&
+        sweeper_new(s, reached.sequence > 0 && logs.verdict == WAL_INTACT, &s->sweeper) < 0)
+        return err_set(err, -ENOMEM, "no memory");
     return ret;
 }
 
 static void on_write(void *arg, struct rocks_position reached)
 {
-    high_water_advance(arg, reached);
+    struct disk *s = arg;
+
+    high_water_advance(s->high_water, reached);
+    atomic_fetch_add(&s->n_writes, 1);
 }
 
 static int open_parts(struct disk *s, bool lossy, bool *fresh, struct err *err)
@@ -261,7 +217,7 @@ static int open_parts(struct disk *s, bool lossy, bool *fresh, struct err *err)
     if (ret == 0)
         ret = open_database(s, db, lossy, err);
     if (ret == 0) {
-        rocks_on_write(s->rocks, on_write, s->high_water);
+        rocks_on_write(s->rocks, on_write, s);
         ret = data_dir_sync(s->dir, err);
     }
     if (ret == 0)
@@ -299,9 +255,11 @@ int disk_new(const char *dir, enum store_fsync mode, struct disk **out)
 
 static void close_parts(struct disk *s)
 {
+    sweeper_free(s->sweeper);
     rocks_close(s->rocks);
     high_water_close(s->high_water);
     value_dir_close(s->values);
+    s->sweeper = NULL;
     s->rocks = NULL;
     s->high_water = NULL;
     s->values = NULL;
@@ -354,6 +312,15 @@ int store_rocksdb_trust(struct store *base)
     int err = doubt_clear(s->dir);
 
     return err < 0 ? err : set_mark(s);
+}
+
+void store_rocksdb_tune(struct store *base, uint64_t cache_len, bool spins_down)
+{
+    struct disk *s = disk_of(base);
+
+    if (cache_len != 0)
+        rocks_resize_cache(s->rocks, cache_len);
+    s->spins_down = spins_down;
 }
 
 const char *store_rocksdb_doubt(struct store *base)
@@ -427,8 +394,6 @@ static int open_locked(struct disk *s, bool *fresh, bool *distrusted, struct err
     rocks_on_stall(s->rocks, may_wait, s);
     reserve_tend(s->reserve); /* only now: under a quota, opening may have needed its space */
     disk_tend_room(s);
-    if (store_rocksdb_doubt(&s->base) == NULL)
-        sweep_orphans(s);
     ret = flusher_start(s->rocks, s->values, &s->flusher);
     if (ret == 0)
         ret = compactor_start(s->rocks, s->reserve, &s->compactor);

@@ -6,8 +6,8 @@
 
 /*
  * Opens or creates DIR (mode 0700) and locks it against a second process (-EBUSY). A new directory
- * is bound to node_id; one that is bound to another node is refused (-EINVAL). Removes value files
- * that no record names, which a crash leaves behind.
+ * is bound to node_id; one that is bound to another node is refused (-EINVAL). Replays the logs,
+ * but walks over neither the records nor the value files: sweep() does that.
  *
  * A damaged store is quarantined (set_aside.h) and replaced. -EBADMSG: it is damaged but
  * stays where it is; err says why. Any other failure (rights, space, the device) changes nothing.
@@ -18,6 +18,11 @@
  */
 int store_rocksdb_open(const char *dir, const char *node_id, enum store_fsync mode,
                        struct store **out, bool *fresh, bool *distrusted, struct err *err);
+/*
+ * Call before other threads use the store. cache_len: bytes for parts of tables; 0: the default.
+ * spins_down: probe() leaves the disk alone while nothing else is written.
+ */
+void store_rocksdb_tune(struct store *s, uint64_t cache_len, bool spins_down);
 /* Describes the flaw in the log for which the store was distrusted, or returns NULL. */
 const char *store_rocksdb_doubt(struct store *s);
 /*

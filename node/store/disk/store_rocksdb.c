@@ -8,6 +8,7 @@
  *   DIR/in-use        not stopped in good order  boot_mark.c
  *   DIR/in-doubt      the log had a flaw         doubt.c
  *   DIR/high-water    what db must hold          high_water.c
+ *   DIR/swept         no orphans are left        sweeper.c
  *   DIR/damaged*      damaged stores, set aside  set_aside.c
  *   DIR/values/XX/ID  large values, packs        value_file.c
  *   DIR/db            RocksDB, three families:   rocks.c
@@ -132,6 +133,8 @@ static int get_occupant(struct disk *s, struct span key, struct occupant *out)
     struct where where = {0};
     int err = get_row(s, key, &row, &where, &record);
 
+    if (err == -EBADMSG)
+        value_dir_request_sweep(s->values);
     *out = err < 0 ? OCCUPANT_UNKNOWN : occupant_of(key, where, record);
     rocks_slice_fini(&row);
     return err;
@@ -710,6 +713,8 @@ static int probe_values(const struct disk *s)
     char *path = disk_path(s, "values");
     int err = path == NULL || value_dir_is_at(s->values, path) ? 0 : -ENOENT;
 
+    if (err < 0)
+        value_dir_request_sweep(s->values);
     if (err < 0 && atomic_load(&s->probed) != err)
         log_event(LOG_LEVEL_ERROR, "values-gone",
                   "dir=%s effect=\"the node restarts, and repairs large values from its peers\"",
@@ -722,10 +727,10 @@ static int probe_values(const struct disk *s)
 static int probe_access(struct disk *s)
 {
     struct err denied = {0};
-    int err = data_dir_check_access(s->dir, "db", &denied);
+    int err = atomic_load(&s->worked) ? 0 : data_dir_check_access(s->dir, "db", &denied);
 
     if (err == 0)
-        err = data_dir_check_access(s->dir, "values", &denied);
+        err = sweeper_access(s->sweeper, &denied);
     pthread_mutex_lock(&s->denied_lock);
     s->denied = denied;
     pthread_mutex_unlock(&s->denied_lock);
@@ -741,6 +746,22 @@ static void disk_explain(struct store *base, struct err *out)
     pthread_mutex_unlock(&s->denied_lock);
 }
 
+static int probe_writing(struct disk *s)
+{
+    uint64_t n_writes = atomic_load(&s->n_writes);
+    int err;
+
+    if (s->spins_down && n_writes == atomic_load(&s->probed_writes) &&
+        atomic_load(&s->probed) == 0 && !atomic_load(&s->broken))
+        return 0;
+    err = disk_state_put(&s->base, "probe", span_str("ok"));
+    if (err == 0)
+        err = high_water_sync(s->high_water);
+    if (err == 0)
+        atomic_store(&s->probed_writes, n_writes + 1);
+    return err;
+}
+
 static int disk_probe(struct store *base)
 {
     struct disk *s = disk_of(base);
@@ -752,11 +773,9 @@ static int disk_probe(struct store *base)
                   "dir=%s effect=\"writes are refused, as the next start would not find them\"",
                   log_text(s->dir));
     }
-    err = disk_state_put(base, "probe", span_str("ok"));
-    if (err == 0 && !atomic_load(&s->worked))
-        err = probe_access(s);
+    err = probe_writing(s);
     if (err == 0)
-        err = high_water_sync(s->high_water);
+        err = probe_access(s);
     if (err == 0)
         err = probe_values(s);
     atomic_store(&s->probed, err);
@@ -854,6 +873,7 @@ const struct store_ops disk_ops = {
     .probe = disk_probe,
     .explain = disk_explain,
     .tend = disk_tend,
+    .sweep = disk_sweep,
     .damage = disk_damage,
     .stuck = disk_stuck,
     .close = disk_close,

@@ -15,11 +15,11 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "common/base/minmax.h"
 #include "node/store/data_dir.h"
 #include "node/store/store.h"
 
-#define N_DIRS 256u
+#define N_DIRS VALUE_DIR_PARTS
+#define SURVEY_TRIES 8u
 #define PAGE_LEN 4096u
 #define NAME_LEN 20 /* "xx/", 16 hex digits, NUL */
 /* Writeback starts each time this much has been written, so that the final sync is short. */
@@ -29,8 +29,11 @@ struct value_dir {
     int fd;
     bool sync;
     atomic_bool *broken;
+    uint64_t first_id; /* of this process */
     _Atomic uint64_t next_id;
-    _Atomic uint64_t size; /* of the kept files */
+    /* Of the kept files: those of this process, and by part those of earlier ones. */
+    _Atomic uint64_t size, inherited[N_DIRS];
+    atomic_bool needs_sweep;
 };
 
 struct store_file {
@@ -84,7 +87,7 @@ int value_dir_open(const char *path, bool sync, atomic_bool *broken, struct valu
         value_dir_close(d);
         return err_set(err, ret, "%s: %s", path, strerror(-ret));
     }
-    d->next_id = base;
+    d->next_id = d->first_id = base;
     *out = d;
     return 0;
 }
@@ -125,11 +128,23 @@ int value_dir_read(struct value_dir *d, uint64_t id)
     return fd < 0 ? -errno : fd;
 }
 
+static bool is_own(const struct value_dir *d, uint64_t id)
+{
+    return id - d->first_id < atomic_load(&d->next_id) - d->first_id; /* ids may wrap around */
+}
+
+static void subtract_size(struct value_dir *d, uint64_t id, uint64_t size)
+{
+    atomic_fetch_sub(is_own(d, id) ? &d->size : &d->inherited[id % N_DIRS], size);
+}
+
 uint64_t value_dir_size(const struct value_dir *d)
 {
-    int64_t size = (int64_t)atomic_load(&d->size);
+    uint64_t size = atomic_load(&d->size);
 
-    return size > 0 ? (uint64_t)size : 0; /* files that could not be counted may be removed */
+    for (unsigned i = 0; i < N_DIRS; i++)
+        size += atomic_load(&d->inherited[i]);
+    return (int64_t)size > 0 ? size : 0; /* files that are not counted yet may be removed */
 }
 
 /* Returns the size without holes. st_blocks would also depend on compression and on timing. */
@@ -159,7 +174,7 @@ static uint64_t file_size(const struct value_dir *d, const char *name)
     return size;
 }
 
-/* kept: its size is counted in d->size. */
+/* kept: its size is counted. */
 static void remove_file(struct value_dir *d, uint64_t id, bool kept)
 {
     char name[NAME_LEN];
@@ -167,8 +182,10 @@ static void remove_file(struct value_dir *d, uint64_t id, bool kept)
 
     file_name(id, name);
     size = kept ? file_size(d, name) : 0;
-    if (unlinkat(d->fd, name, 0) == 0) /* a file that stays is swept at the next start */
-        atomic_fetch_sub(&d->size, size);
+    if (unlinkat(d->fd, name, 0) == 0)
+        subtract_size(d, id, size);
+    else
+        value_dir_request_sweep(d);
 }
 
 void value_dir_remove(struct value_dir *d, uint64_t id)
@@ -213,7 +230,7 @@ int value_dir_punch(struct value_dir *d, uint64_t id, struct value_extent *keep,
             from = keep[i].offset + keep[i].len;
         }
         punch(fd, from, (uint64_t)st.st_size);
-        atomic_fetch_sub(&d->size, before - data_size(fd));
+        subtract_size(d, id, before - data_size(fd));
     }
     close(fd);
     return 0;
@@ -272,52 +289,58 @@ int value_dir_used(struct value_dir *d)
     return found ? 1 : err;
 }
 
-/*
- * Counts or removes every file. ids are sorted; keep_all: they do not matter. A part of the
- * directory that cannot be read is an error, but must not keep the rest from being counted: later
- * removals subtract from the sum.
- */
-static int sweep(struct value_dir *d, const uint64_t *ids, size_t n_ids, bool keep_all)
+void value_dir_assume_size(struct value_dir *d, uint64_t size)
 {
-    int n = 0, err = 0;
+    for (unsigned i = 0; i < N_DIRS; i++)
+        atomic_store(&d->inherited[i], (size + i) / N_DIRS);
+}
 
-    for (unsigned i = 0; i < N_DIRS; i++) {
-        DIR *dir = open_part(d, i);
-        const struct dirent *e;
+static int list_inherited(struct value_dir *d, unsigned part, struct buf *ids, uint64_t *size)
+{
+    DIR *dir = open_part(d, part);
+    const struct dirent *e;
+    int err;
+
+    if (dir == NULL)
+        return -errno;
+    buf_clear(ids);
+    for (errno = 0; (e = readdir(dir)) != NULL; errno = 0) {
+        char name[NAME_LEN];
         uint64_t id;
 
-        if (dir == NULL) {
-            err = -errno;
+        if (!parse_name(e->d_name, &id) || is_own(d, id))
             continue;
-        }
-        while ((e = readdir(dir)) != NULL) {
-            char name[NAME_LEN];
-
-            if (!parse_name(e->d_name, &id))
-                continue;
-            if (keep_all || (n_ids > 0 && bsearch(&id, ids, n_ids, sizeof(id), u64_cmp) != NULL)) {
-                file_name(id, name);
-                atomic_fetch_add(&d->size, file_size(d, name));
-            } else {
-                remove_file(d, id, false);
-                n++;
-            }
-        }
-        closedir(dir);
+        file_name(id, name);
+        *size += file_size(d, name);
+        buf_add(ids, &id, sizeof(id));
     }
-    return err < 0 ? err : n;
+    err = errno != 0 ? -errno : ids->err;
+    closedir(dir);
+    return err;
 }
 
-int value_dir_sweep(struct value_dir *d, uint64_t *ids, size_t n_ids)
+/* A file that shrinks or goes meanwhile spoils the sum. The next try finds the inodes cached. */
+int value_dir_survey(struct value_dir *d, unsigned part, struct buf *out)
 {
-    if (n_ids > 0)
-        qsort(ids, n_ids, sizeof(ids[0]), u64_cmp);
-    return sweep(d, ids, n_ids, false);
+    for (unsigned i = 0; i < SURVEY_TRIES; i++) {
+        uint64_t before = atomic_load(&d->inherited[part]), size = 0;
+        int err = list_inherited(d, part, out, &size);
+
+        if (err < 0 || atomic_exchange(&d->inherited[part], size) == before)
+            return err;
+    }
+    value_dir_request_sweep(d);
+    return 0;
 }
 
-int value_dir_count(struct value_dir *d)
+void value_dir_request_sweep(struct value_dir *d)
 {
-    return sweep(d, NULL, 0, true);
+    atomic_store(&d->needs_sweep, true);
+}
+
+bool value_dir_needs_sweep(const struct value_dir *d)
+{
+    return atomic_load(&d->needs_sweep);
 }
 
 /* --- a file on its way in -------------------------------------------------------------- */
@@ -421,6 +444,7 @@ void value_file_keep(struct store_file *f)
 void value_file_leave(struct store_file *f)
 {
     f->left = true;
+    value_dir_request_sweep(f->dir);
     atomic_fetch_add(&f->dir->size, f->size);
 }
 

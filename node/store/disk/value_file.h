@@ -2,7 +2,7 @@
  * value_file.h - values too large for the database: one file each, DIR/XX/ID. No id is used twice.
  *
  * A file has its final name from the start, but it counts only while the database names its id.
- * Before that, and once the database has forgotten it, it is an orphan; the sweep at the next start
+ * Before that, and once the database has forgotten it, it is an orphan; the sweep (sweeper.h)
  * removes those that a crash left. So no rename is needed, only the right order: file and directory
  * are synced before the database names the id, and the file is removed after the database has
  * durably forgotten it.
@@ -15,6 +15,8 @@
 
 #include "common/base/buf.h"
 #include "common/base/err.h"
+
+#define VALUE_DIR_PARTS 256u /* the directories XX */
 
 struct value_dir;
 struct store_file; /* one that is being written, see store.h */
@@ -52,13 +54,16 @@ int value_dir_punch(struct value_dir *d, uint64_t id, struct value_extent *keep,
 
 /* Returns 1 if there is any value file, 0 if there is none, or -errno: perhaps there is one. */
 int value_dir_used(struct value_dir *d);
+/* Sets the size of the files of earlier processes, until value_dir_survey() has measured them. */
+void value_dir_assume_size(struct value_dir *d, uint64_t size);
 /*
- * Removes every file whose id is not among ids, which this sorts, and counts the size of the
- * others. Returns how many it removed, or -errno.
+ * Measures the files of earlier processes in one part, and puts their ids into `out`, as u64 in
+ * host order. Never includes an id that this process has issued. Blocks. 0 or -errno.
  */
-int value_dir_sweep(struct value_dir *d, uint64_t *ids, size_t n_ids);
-/* As value_dir_sweep() where nobody knows which files are named: removes none, counts all. */
-int value_dir_count(struct value_dir *d);
+int value_dir_survey(struct value_dir *d, unsigned part, struct buf *out);
+/* Notes that this process may leave an orphan or a wrong size behind. Any thread. */
+void value_dir_request_sweep(struct value_dir *d);
+bool value_dir_needs_sweep(const struct value_dir *d);
 
 /* Creates a file and reserves its space, so that a full disk shows here (-ENOSPC). */
 int value_file_begin(struct value_dir *d, uint64_t size, struct store_file **out);
