@@ -8,8 +8,10 @@
 #include "common/base/log.h"
 #include "common/base/process.h"
 #include "common/io/spool.h"
+#include "node/salvage/salvage.h"
 #include "node/store/data_dir.h"
 #include "node/store/disk/store_open.h"
+#include "node/store/disk/wreck.h"
 #include "node/store/redis/store_redis.h"
 #include "node/store/set_aside.h"
 
@@ -126,6 +128,20 @@ void backing_fini(struct backing *b)
 const char *backing_name(const struct backing *b)
 {
     return b->redis.host != NULL ? b->redis.shown : b->dir;
+}
+
+int backing_salvage(struct backing *b, const struct config *cfg, struct err *err)
+{
+    struct salvage_opts opts = {.cfg = cfg,
+                                .target = b->store,
+                                .target_dir = b->dir,
+                                .dirs = b->opts->salvage_dirs,
+                                .n_dirs = b->opts->n_salvage_dirs,
+                                .open = wreck_open,
+                                .views_max = WRECK_VIEWS_MAX};
+
+    (void)process_raise_nofile(); /* each source keeps its tables open */
+    return salvage_run(&opts, err);
 }
 
 int backing_trust(struct backing *b)

@@ -5,6 +5,7 @@
 #ifndef KVFS_NODE_BACKING_H
 #define KVFS_NODE_BACKING_H
 
+#include "common/ring/config.h"
 #include "node/options.h"
 
 struct backing {
@@ -32,6 +33,8 @@ int backing_open(struct backing *b, const struct options *opts, backing_waits_fn
 void backing_fini(struct backing *b);              /* after the store was closed; {0} is allowed */
 const char *backing_name(const struct backing *b); /* for people: where the data is */
 
+/* Fills the store from the directories of --salvage; see salvage_run(). */
+int backing_salvage(struct backing *b, const struct config *cfg, struct err *err);
 /* Clears distrusted for later starts, durably; see store_rocksdb_trust(). */
 int backing_trust(struct backing *b);
 /*

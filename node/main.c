@@ -62,7 +62,6 @@
 #include "node/routes/new_bytes.h"
 #include "node/routes/service.h"
 #include "node/s3_port.h"
-#include "node/salvage/salvage.h"
 #include "node/separation.h"
 #include "node/store/placement.h"
 #include "node/store/set_aside.h"
@@ -551,15 +550,6 @@ static int services_start(struct node *n, struct err *err)
     return r;
 }
 
-static int salvage(const struct node *n, struct err *err)
-{
-    struct salvage_opts opts = {n->cfg, n->backing.store, n->backing.dir, n->opts.salvage_dirs,
-                                n->opts.n_salvage_dirs};
-
-    (void)process_raise_nofile(); /* each source keeps its tables open */
-    return salvage_run(&opts, err);
-}
-
 /* A used store may know a better address than the given one, whose error therefore waits. */
 static int open_store(struct node *n, struct err *err)
 {
@@ -574,7 +564,7 @@ static int open_store(struct node *n, struct err *err)
     r = n->opts.separate ? separation_apply(n->backing.store, n->cfg, err) : 0;
     if (r != 0)
         return err_wrap(err, r, "--separate");
-    r = n->opts.salvage ? salvage(n, err) : 0;
+    r = n->opts.salvage ? backing_salvage(&n->backing, n->cfg, err) : 0;
     if (r != 0)
         return err_wrap(err, r, "--salvage");
     r = enrollment_init(&n->enrollment, &n->opts, n->cfg, &n->backing, err);

@@ -16,7 +16,6 @@
 #include "node/replica/format.h"
 #include "node/salvage/copy.h"
 #include "node/salvage/skip.h"
-#include "node/store/disk/wreck.h"
 #include "node/store/placement.h"
 
 #define STATE_SALVAGE "salvage"
@@ -187,7 +186,7 @@ static int merge_all(struct salvage *s, struct err *err)
 static int open_source(struct salvage *s, const char *dir, struct err *err)
 {
     struct store **views = s->copier.sources + s->copier.n_sources;
-    int n = wreck_open(dir, s->scratch, views, err);
+    int n = s->opts->open(dir, s->scratch, views, err);
     uint64_t cluster = 0;
 
     if (n < 0)
@@ -217,7 +216,7 @@ int salvage_run(const struct salvage_opts *opts, struct err *err)
         return ret;
     if (snprintf(s.scratch, PATH_MAX, "%s/salvage-scratch", opts->target_dir) >= PATH_MAX)
         return err_set(err, -ENAMETOOLONG, "the name of the data directory is too long");
-    s.copier.sources = calloc(opts->n_dirs, WRECK_VIEWS_MAX * sizeof(struct store *));
+    s.copier.sources = calloc(opts->n_dirs, opts->views_max * sizeof(struct store *));
     if (s.copier.sources == NULL)
         return err_set(err, -ENOMEM, "no memory");
     for (unsigned i = 0; ret == 0 && i < opts->n_dirs; i++)

@@ -16,6 +16,9 @@ struct salvage_opts {
     const char *target_dir;
     const char *const *dirs; /* these are not changed */
     unsigned n_dirs;
+    /* Opens up to views_max stores that show what is readable of dir, as wreck_open() does. */
+    int (*open)(const char *dir, const char *scratch, struct store **views, struct err *err);
+    unsigned views_max;
 };
 
 /*
