@@ -36,6 +36,7 @@ class Sizes:
     quiet_s: int
     keys: tuple[int, ...]
     pgbench_scale: int
+    store_gib: tuple[int, int]
     delay_ms: float = 0  # added to the round trip between clients and servers
     rate_mbit: int = 0  # of each machine's link; 0 is unlimited
 

@@ -52,6 +52,8 @@ def usage(t):
             ("--id a --data=", "--data"),
             ("--id a --tombstone-age 0", "--tombstone-age 0"),
             ("--id a --tombstone-age -1", "seconds"),
+            ("--id a --cache-size 32", "at least 8M"),
+            ("--id a --store memory --spin-down", "--store rocksdb"),
             ("--id a --scrub-period 1h", "--scrub-period 1h"),
             ("--id a --scrub-period 99999999999999999999", "seconds"),
             ("--gateway h:1 --accept-data-loss", "--accept-data-loss"),

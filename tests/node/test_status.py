@@ -65,6 +65,12 @@ with Claims() as t, Cluster(base_port=BASE, fsync="never") as c:
         assert ["cleanup", "node-2", "idle", "0", "keys", "-"] in task_lines("--tasks")
         assert not any(words[:1] == ["cleanup"] for words in task_lines())
 
+    with t.claim("kvctl and the metrics show the age of the last full scrub"):
+        soon(lambda: ["last" in c.repair(i)["scrub"] for i in c.nodes()], [True] * c.n)
+        assert "completed a pass" in kvctl(c, "status").stdout.decode()
+        age_s = json.loads(kvctl(c, "--json", "status").stdout)["nodes"][0]["scrub_age_s"]
+        assert age_s <= c.metric(1, "kvfs_scrub_age_seconds") < c.metric(1, "kvfs_scrub_period_seconds")
+
     with t.claim("a failing task says why, and its last error stays after it has recovered"):
         config = c.config_path.read_text()
         c.config_path.write_text("{")
