@@ -200,7 +200,8 @@ struct file_status file_status(struct file *f)
     pthread_mutex_lock(&f->lock);
     s.in_use = file_in_use_locked(f);
     s.dirty = f->n_batches > 0;
-    s.blank = s.dirty && batch_is_blank(f->batches[f->n_batches - 1]);
+    s.blank = s.dirty && batch_is_blank(f->batches[f->n_batches - 1]) &&
+              (f->fresh || file_is_local_locked(f));
     s.refused = s.dirty && f->batches[f->n_batches - 1]->write_err < 0;
     s.pending = f->entry.inode->state == INODE_NEW;
     s.fresh = is_fresh_locked(f);
