@@ -36,7 +36,8 @@ mkdir -p "$work/initrd/root"
 cp -r "$image/modules" "$(command -v busybox)" "$work/initrd/"
 {
     export -p
-    printf 'export TMPDIR=/run/tmp PYTHONDONTWRITEBYTECODE=1\ncd %q && ' "$PWD"
+    # The guest writes to a terminal. With pytest's colours, the runner would find no result in the output.
+    printf 'export PY_COLORS=0 TMPDIR=/run/tmp PYTHONDONTWRITEBYTECODE=1\ncd %q && ' "$PWD"
     printf '%q ' "$@"
 } >"$work/initrd/command"
 cat >"$work/initrd/init" <<'INIT'
