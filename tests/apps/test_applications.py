@@ -126,7 +126,11 @@ def test_a_lack_of_space_has_its_own_errors(scenario):
     """It asks the mount, since applications translate errors: SQLite calls EDQUOT an I/O error."""
     errors = {error for _, error in scenario.call_errors} - ORDINARY_ERRORS
     if scenario.event.kind is contract.Kind.NO_SPACE:
-        assert errors <= NO_SPACE_ERRORS, scenario.call_errors
+        # A server that is killed for its restart leaves interrupted calls, whose result no program may see.
+        assert errors - {"EINTR"} <= NO_SPACE_ERRORS, scenario.call_errors
+        for worker in scenario.workers.values():
+            seen = worker.report_path.read_text() + worker.log_path.read_text(errors="replace")
+            assert "Interrupted system call" not in seen, worker.application.name
     else:
         assert not errors & NO_SPACE_ERRORS, scenario.call_errors
 
