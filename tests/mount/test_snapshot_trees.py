@@ -133,6 +133,8 @@ def undoing(t, c, live, saved):
     with t.claim("cp -a and rsync replace live files with their earlier selves"):
         for command in (["cp", "-a"], ["rsync", "-aHAX"]):
             (project / "large").write_bytes(b"mistake")
+            # On any file system, cp 9.7 leaves an inherited ACL on a file that it creates anew.
+            run("setfacl", "--remove-default", project / "shared")
             run(*command, saved / "one/project", live)
             expect_tree(project, want)
     kvctl(c, "snapshot", "create", "three")
