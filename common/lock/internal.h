@@ -25,12 +25,8 @@
 #include "common/lock/lease_value.h"
 #include "common/lock/manager.h"
 
-/* Periods in ticks. A tick is a fifteenth of the lease time: a second by default. */
-#define LEASE_TICKS 15u
-#define RENEW_TICKS 2u
-#define USABLE_TICKS 9u  /* the rest is for writes under way, and for differences in clock rate */
-#define REVOKE_TICKS 14u /* counted from when a renewal is seen, up to a tick after it */
-#define CACHE_TICKS 5u   /* until an unused register is given up */
+/* Further periods in ticks (lease_value.h). */
+#define CACHE_TICKS 5u /* until an unused register is given up */
 #define SWEEP_TICKS 60u
 
 /* After so many recalls a non-blocking request joins the queue, which prevents delegations. */
@@ -83,7 +79,8 @@ struct own_lease {
     enum { LEASE_ABSENT, LEASE_CREATING, LEASE_HELD, LEASE_DELETING } state;
     uint64_t id;
     bool wanted;
-    int err; /* of the last write */
+    bool is_kept; /* see lock_manager_keep_lease() */
+    int err;      /* of the last write */
     uint64_t sent_us, due_us;
     struct buf chains; /* to be stored in it; see deadlock.c */
     bool outdated;     /* they have changed since the last write began */
@@ -134,7 +131,7 @@ static inline uint32_t manager_timeout_ms(const struct lock_manager *m)
 
 static inline uint64_t ticks_us(const struct lock_manager *m, unsigned n)
 {
-    return (uint64_t)m->opts.lease_ms * 1000 * n / LEASE_TICKS;
+    return lease_ticks_us(m->opts.lease_ms, n);
 }
 
 /* True in format 1, where locks do not leave the mount. */
@@ -210,6 +207,10 @@ uint64_t peers_revocation(struct lock_manager *m, uint64_t lease);
 struct span peers_chains(struct lock_manager *m, uint64_t lease);
 /* True if the lease seems to be that of a crashed process of this mount: see opts.lease_tag. */
 bool peers_is_predecessor(struct lock_manager *m, uint64_t lease);
+/* True if a watched lease is known to exist, and to have been written since then. 0: ever. */
+bool peers_is_alive(struct lock_manager *m, uint64_t lease, uint64_t since_us);
+int peers_last_error(struct lock_manager *m,
+                     uint64_t lease); /* of the last operation on that lease */
 void peers_free(struct lock_manager *m);
 
 /* sweep.c */

@@ -98,18 +98,27 @@ static uint64_t new_id(struct lock_manager *m)
     return id | 1;
 }
 
+void lock_manager_keep_lease(struct lock_manager *m)
+{
+    pthread_mutex_lock(&m->mutex);
+    m->lease.is_kept = true;
+    actor_wake(&m->lease.actor);
+    pthread_mutex_unlock(&m->mutex);
+}
+
 void own_lease_step(struct actor *a)
 {
     struct lock_manager *m = a->m;
     struct own_lease *lease = &m->lease;
     struct write_args args = {.edit = edit, .ctx = m, .timeout_ms = manager_timeout_ms(m)};
+    bool is_kept = lease->is_kept && m->state == MANAGER_RUNNING;
     struct lock_key key;
 
-    if (m->n_registers == 0)
-        lease->wanted = false;
+    if (is_kept || m->n_registers == 0)
+        lease->wanted = is_kept;
     if (lease->state == LEASE_ABSENT && !lease->wanted)
         return;
-    if (lease->state == LEASE_HELD && m->n_registers == 0) {
+    if (lease->state == LEASE_HELD && m->n_registers == 0 && !is_kept) {
         lease->state = LEASE_DELETING;
         m->opts.fence->until_us = NEVER;
     } else if (manager_now_us(m) < lease->due_us && !lease->outdated) {

@@ -7,6 +7,17 @@
 
 #include "common/base/buf.h"
 
+/* Periods in ticks. A tick is a fifteenth of the lease time: a second by default. */
+#define LEASE_TICKS 15U
+#define RENEW_TICKS 2U
+#define USABLE_TICKS 9U  /* the rest is for writes under way, and for differences in clock rate */
+#define REVOKE_TICKS 14U /* counted from when a renewal is seen, up to a tick after it */
+
+static inline uint64_t lease_ticks_us(uint32_t lease_ms, unsigned n)
+{
+    return (uint64_t)lease_ms * 1000 * n / LEASE_TICKS;
+}
+
 #define WAIT_CHAINS_MAX 4000U /* keeps the value within INLINE_VALUE_MAX */
 
 struct lease_value {

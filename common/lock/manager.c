@@ -163,6 +163,8 @@ void lock_manager_drain(struct lock_manager *m)
 {
     pthread_mutex_lock(&m->mutex);
     m->state = MANAGER_DRAINING;
+    if (m->lease.is_kept)
+        actor_wake(&m->lease.actor);
     manager_end_term(m);
     for (struct lock_register *r = NULL; (r = register_next(m, r)) != NULL;) {
         while (!list_empty(&r->requests))

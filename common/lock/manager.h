@@ -68,10 +68,11 @@ struct lock_request {
     } state;
     enum verdict { VERDICT_NONE, VERDICT_GRANT, VERDICT_CONFLICT, VERDICT_RECALL } verdict;
     uint64_t deadline_us;
-    uint64_t limit_us;   /* the deadline is extended up to this while a quorum is missing */
-    unsigned n_recalls;  /* delegations that it has waited for */
-    uint64_t delegation; /* identifies the last of them */
-    uint64_t search;     /* the last search for deadlocks that met it */
+    uint64_t limit_us;    /* the deadline is extended up to this while a quorum is missing */
+    unsigned n_recalls;   /* delegations that it has waited for */
+    uint64_t delegation;  /* identifies the last of them */
+    uint64_t recalled_us; /* when it met that one */
+    uint64_t search;      /* the last search for deadlocks that met it */
     struct lock_request *next_unexplored; /* in that search */
 };
 
@@ -97,6 +98,12 @@ int lock_submit(struct lock_manager *m, struct lock_request *rq);
  * Any thread.
  */
 void lock_cancel(struct lock_manager *m, struct lock_request *rq);
+
+/*
+ * For an exclusive mount, whose successor revokes its lease: holds one even without locks, and
+ * reports no conflict with a lease before it has read that. Any thread.
+ */
+void lock_manager_keep_lease(struct lock_manager *m);
 
 /* True if the lease of a conflicting lock was renewed while requests met it. Any thread. */
 bool lock_manager_saw_renewal(struct lock_manager *m, uint64_t lease);

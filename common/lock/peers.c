@@ -20,6 +20,8 @@ struct peer {
     uint64_t read_us;   /* when the last operation ended */
     uint64_t asked_us;  /* when it was last of interest */
     uint64_t urgent_us; /* when it last blocked a request; 0: it has been renewed well after */
+    uint64_t alive_us;  /* it was renewed after this */
+    int err;            /* of the last operation */
     uint64_t revocation;
     bool renewed;
     struct buf chains;
@@ -60,6 +62,9 @@ static void on_read(void *arg, struct read_result *res)
     struct lease_value value = lease_value_decode(value_span(res->value));
 
     actor_resume(&p->actor);
+    if (res->err == 0 && p->seq != 0 && res->rec.rec.seq != p->seq)
+        p->alive_us = p->read_us;
+    p->err = res->err;
     p->read_us = manager_now_us(p->actor.m);
     buf_set(&p->chains, value.chains);
     if (res->err < 0) {
@@ -93,6 +98,7 @@ static void on_revoked(void *arg, struct write_result *res)
 
     actor_resume(&p->actor);
     p->seq = 0;
+    p->err = res->err == -ECANCELED ? 0 : res->err;
     if (res->err == 0)
         note_revoked(p);
     actor_yield(&p->actor);
@@ -176,6 +182,20 @@ bool peers_is_predecessor(struct lock_manager *m, uint64_t lease)
     const struct peer *p = find(m, lease);
 
     return tag != 0 && (lease ^ tag) >> LEASE_TAG_SHIFT == 0 && (p == NULL || !p->renewed);
+}
+
+bool peers_is_alive(struct lock_manager *m, uint64_t lease, uint64_t since_us)
+{
+    const struct peer *p = find(m, lease);
+
+    return p != NULL && p->revocation == 0 && p->seq != 0 && p->alive_us >= since_us;
+}
+
+int peers_last_error(struct lock_manager *m, uint64_t lease)
+{
+    const struct peer *p = find(m, lease);
+
+    return p != NULL ? p->err : 0;
 }
 
 struct span peers_chains(struct lock_manager *m, uint64_t lease)

@@ -48,24 +48,37 @@ static int grant(struct lock_register *r, struct lock_request *rq)
 }
 
 /*
- * Handles rq->conflict. Returns -EAGAIN, or -EINPROGRESS if the request goes on waiting. A program
- * like LMDB takes -EAGAIN as proof that another process keeps their shared memory valid, so a lock
- * that a crash has left on this machine must not cause it.
+ * True if rq->conflict may be all that is left of a dead mount. A program like LMDB takes -EAGAIN as
+ * proof that another process keeps their shared memory valid, so the request waits for certainty.
  */
+static bool is_in_doubt(struct lock_register *r, const struct lock_request *rq)
+{
+    struct lock_manager *m = r->actor.m;
+    uint64_t lease = rq->conflict.lease;
+
+    if (lease == 0 || rq->key.len == 0) /* the latter would never revoke the lease */
+        return false;
+    if (peers_is_predecessor(m, lease))
+        return true;
+    if (lease == r->seen.delegate && !(rq->lock.flags & LOCK_FLOCK))
+        return !peers_is_alive(m, lease, rq->recalled_us);
+    return peers_revocation(m, lease) != 0 || (m->lease.is_kept && !peers_is_alive(m, lease, 0));
+}
+
+/* Handles rq->conflict. Returns -EAGAIN, or -EINPROGRESS if the request goes on waiting. */
 static int block(struct lock_register *r, struct lock_request *rq, bool recalling)
 {
     uint64_t wait_us = recalling ? RECALL_WAIT_US : CLOSING_WAIT_US;
 
     if (recalling && rq->delegation != r->seen.delegation) { /* the last delegate did respond */
         rq->delegation = r->seen.delegation;
+        rq->recalled_us = manager_now_us(r->actor.m);
         rq->deadline_us = NEVER;
         r->dirty |= ++rq->n_recalls == RECALLS_MAX;
     }
     if (rq->op == LOCK_OP_WAIT)
         rq->deadline_us = NEVER;
-    else if (peers_is_predecessor(r->actor.m, rq->conflict.lease))
-        rq->deadline_us = manager_now_us(r->actor.m) + ticks_us(r->actor.m, LEASE_TICKS);
-    else if (recalling || (rq->conflict.flags & LOCK_CLOSING))
+    else if (recalling || (rq->conflict.flags & LOCK_CLOSING) || is_in_doubt(r, rq))
         rq->deadline_us = min_u64(rq->deadline_us, manager_now_us(r->actor.m) + wait_us);
     else
         return -EAGAIN;
@@ -105,16 +118,20 @@ void requests_conclude(struct lock_register *r)
     }
 }
 
-/* -EINPROGRESS: a quorum is missing, and the request of a hard client goes on waiting. */
+/* -EINPROGRESS: it goes on waiting for a conflict in doubt, or on a hard client for a quorum. */
 static int expire(struct lock_register *r, struct lock_request *rq)
 {
-    const struct lock_manager *m = r->actor.m;
+    struct lock_manager *m = r->actor.m;
     int err = r->err != 0 ? r->err : m->lease.err;
 
     if (rq->state == REQUEST_APPLIED)
         return 0;
-    if (rq->state == REQUEST_BLOCKED && !peers_is_predecessor(r->actor.m, rq->conflict.lease))
+    if (rq->state == REQUEST_BLOCKED && !is_in_doubt(r, rq))
         return -EAGAIN;
+    if (rq->state == REQUEST_BLOCKED && err == 0 && peers_last_error(m, rq->conflict.lease) == 0) {
+        rq->deadline_us = manager_now_us(m) + RETRY_US;
+        return -EINPROGRESS;
+    }
     if (err == 0 || err == -EAGAIN)
         err = -EHOSTDOWN;
     if (err == -EHOSTDOWN && manager_now_us(m) < rq->limit_us) {

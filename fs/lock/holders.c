@@ -281,6 +281,7 @@ int locks_check(struct locks *ls, const struct handle *h)
 static void guard_locked(struct locks *ls, struct caller *who, const struct handle *h)
 {
     struct lineage lineage = lineage_of(&ls->lineages, who->pid);
+    bool appends = who->call == CALL_WRITE && h != NULL && h->append_now;
 
     for (struct list *l = ls->holders.next; l != &ls->holders; l = l->next) {
         const struct holder *o = holder_at(l);
@@ -291,7 +292,7 @@ static void guard_locked(struct locks *ls, struct caller *who, const struct hand
             continue;
         who->lineage = lineage;
         /* Appends destroy nothing, and a program that has lost its lock can still log that. */
-        if ((locked || h == NULL || !h->append_now) && (who->term == 0 || o->is.term < who->term))
+        if ((locked || !appends) && (who->term == 0 || o->is.term < who->term))
             who->term = o->is.term;
     }
 }
