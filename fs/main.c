@@ -40,8 +40,6 @@
 #include "fs/process/supervisor.h"
 #include "fs/process/worker.h"
 
-#define EXIT_USAGE 1 /* exit codes of mount(8) */
-#define EXIT_FAIL 32
 #define ARENAS_MAX 2
 
 struct program {
@@ -117,6 +115,8 @@ static int run(struct program *p)
         result = supervise(&p->opts, p->cfg, p->ready_fd, &why);
     else
         result = standalone_run(&p->opts, p->cfg, p->ready_fd, &why);
+    if (result == -EINTR && p->opts.exclusive == EXCLUSIVE_WAIT) /* a standby was stopped */
+        return 0;
     if (result < 0)
         return why.msg[0] != 0 ? fail(why.msg, "") : EXIT_FAIL;
     return result;

@@ -383,6 +383,8 @@ static int io_init(struct io *io, struct cluster *c)
         .outcomes = c->outcomes,
         .known_dirs = c->known_dirs,
         .reservations = c->reservations,
+        .fence = c->fence,
+        .seals = c->seals,
         .thrifty = true,
         .secure_random = random_u64,
         .flat_size_max = c->opts.cfg->flat_size_max,
@@ -510,7 +512,12 @@ static int cluster_init(struct cluster *c, unsigned n_threads)
     c->outcomes = outcomes_new();
     c->known_dirs = known_dirs_new();
     c->reservations = reservations_new(CONTENDED_US);
-    if (c->cache == NULL || c->outcomes == NULL || c->known_dirs == NULL || c->reservations == NULL)
+    if (c->opts.is_exclusive) {
+        c->fence = client_fence_new();
+        c->seals = seals_new(SEALS_BYTES_DEFAULT);
+    }
+    if (c->cache == NULL || c->outcomes == NULL || c->known_dirs == NULL ||
+        c->reservations == NULL || (c->opts.is_exclusive && (c->fence == NULL || c->seals == NULL)))
         return -ENOMEM;
     if (c->opts.membership == NULL) {
         if (membership_new(c->opts.cfg->layout, &c->own_membership) < 0)
@@ -681,6 +688,8 @@ void cluster_close(struct cluster *c)
     outcomes_free(c->outcomes);
     known_dirs_free(c->known_dirs);
     reservations_free(c->reservations);
+    client_fence_free(c->fence);
+    seals_free(c->seals);
     pthread_cond_destroy(&c->ready_changed);
     pthread_mutex_destroy(&c->ready_lock);
     free(c->signs);
@@ -695,6 +704,11 @@ uint64_t cluster_n_http_requests(struct cluster *c)
     for (unsigned i = 0; i < c->n_ios; i++)
         n += batcher_n_requests(c->ios[i].batcher);
     return n;
+}
+
+struct client_fence *cluster_fence(struct cluster *c)
+{
+    return c->fence;
 }
 
 struct health *cluster_health(struct cluster *c)

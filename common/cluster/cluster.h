@@ -29,6 +29,7 @@ struct cluster_opts {
     uint32_t timeout_ms, hard_ms; /* as in client_opts */
     uint32_t self; /* node index of this process, or MESSAGE_NODE_NONE */
     bool may_sleep; /* a mount: nodes keep its snapshots while it is suspended or cut off */
+    bool is_exclusive; /* a mount that seals keys, and writes only while cluster_fence() is valid */
     /* Where a node reaches itself, as behind NAT; NULL: at its address in the layout. */
     const char *self_addr;
     const char *self_name; /* the HOST:PORT that its certificate is for; NULL: the layout's */
@@ -58,6 +59,7 @@ int cluster_open(const struct cluster_opts *opts, struct cluster **out, struct e
 void cluster_stop(struct cluster *c);
 void cluster_close(struct cluster *c); /* stops it first; no other thread may call any more */
 struct health *cluster_health(struct cluster *c);
+struct client_fence *cluster_fence(struct cluster *c); /* borrowed; NULL without is_exclusive */
 /* Returns the HTTP requests sent to nodes, without probes and streams. */
 uint64_t cluster_n_http_requests(struct cluster *c);
 /* True if the nodes allow this process's token only to read. Known after cluster_wait_ready(). */

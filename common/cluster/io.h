@@ -22,6 +22,8 @@
 
 #include "common/client/keys/propose.h"
 #include "common/client/register/reservations.h"
+#include "common/client/register/seals.h"
+#include "common/client/round/client_fence.h"
 #include "common/client/names/known_dirs.h"
 #include "common/client/rename/outcomes.h"
 #include "common/client/round/prober.h"
@@ -68,6 +70,8 @@ struct cluster {
     struct outcomes *outcomes;
     struct known_dirs *known_dirs;
     struct reservations *reservations;
+    struct client_fence *fence; /* NULL without is_exclusive, as is seals */
+    struct seals *seals;
     struct prober *prober; /* on ios[0], as is the guest */
     _Atomic unsigned next_io;
     struct keycache *keycache; /* or NULL */

@@ -27,7 +27,10 @@ static const struct key_rules classes[] = {
     [KEY_PART] = {PREFIX("\0part/"), true, KEY_WRITERS_NONE, .feed = KEY_FEED_NEVER,
                   .expires = true},
     [KEY_CATALOG] = {PREFIX("\0snapshots"), false, KEY_WRITERS_NONE, .feed = KEY_FEED_AT_ONCE},
-    [KEY_JOURNAL] = {PREFIX("\0journal/"), false, KEY_WRITERS_OF_SUBJECT, .feed = KEY_FEED_NEVER},
+    [KEY_JOURNAL] = {PREFIX("\0journal/"), false, KEY_WRITERS_OF_SUBJECT, .feed = KEY_FEED_NEVER,
+                     .of_tree = true},
+    [KEY_TENANCY] = {PREFIX("\0tenancy/"), false, KEY_WRITERS_OF_SUBJECT, .feed = KEY_FEED_NEVER,
+                     .of_tree = true},
     [KEY_SYSTEM] = {PREFIX("\0"), false, KEY_WRITERS_NONE, .feed = KEY_FEED_AT_ONCE},
 };
 
@@ -109,11 +112,19 @@ void key_of_journal(struct buf *out, struct span tree)
     buf_add_str(out, "batch");
 }
 
-struct span key_journal_tree(struct span key)
+void key_of_tenancy(struct buf *out, struct span tree)
 {
-    size_t start = classes[KEY_JOURNAL].prefix.len;
+    buf_add_span(out, classes[KEY_TENANCY].prefix);
+    buf_add_span(out, tree);
+    buf_add_str(out, "holder");
+}
 
-    assert(key_class_of(key) == KEY_JOURNAL);
+struct span key_tree(struct span key)
+{
+    const struct key_rules *rules = key_rules(key_class_of(key));
+    size_t start = rules->prefix.len;
+
+    assert(rules->of_tree);
     while (key.data[key.len - 1] != '/')
         key.len--;
     return span_of(key.data + start, key.len - start);

@@ -26,6 +26,7 @@ enum key_class {
     KEY_PART, /* derived: an S3 multipart upload, or one of its parts (node/s3/core/multipart.h) */
     KEY_CATALOG, /* the list of snapshots, which every token may read */
     KEY_JOURNAL, /* the batch of a write-behind mount that is being stored (journal.h) */
+    KEY_TENANCY, /* the exclusive mount that holds a tree (tenancy.h) */
     KEY_SYSTEM,  /* any other internal key, such as the layout and the tokens */
 };
 
@@ -48,6 +49,7 @@ struct key_rules {
     enum key_writers writers;
     enum key_feed feed;
     bool expires; /* nodes delete its keys at their expires_ns; other classes only carry that */
+    bool of_tree; /* it is about all keys of key_tree(), and takes the same rights */
 };
 
 static inline bool key_is_internal(struct span key)
@@ -73,8 +75,11 @@ void key_derive(struct buf *out, enum key_class class, uint64_t number, struct s
 
 /* Appends the key of a tree's journal. It does not end in '/', or it would pass for a marker. */
 void key_of_journal(struct buf *out, struct span tree);
-/* Returns the tree of a key or prefix of that class: the rest of it, up to the last '/'. */
-struct span key_journal_tree(struct span key);
+/* The same for its tenancy. */
+#define TENANCY_TREE_LEN_MAX 4000U
+void key_of_tenancy(struct buf *out, struct span tree);
+/* Returns the tree of a key or prefix of those classes: the rest of it, up to the last '/'. */
+struct span key_tree(struct span key);
 
 /* Like key_check(), but also accepts internal keys, of up to STORED_KEY_LEN_MAX bytes. */
 int key_check_stored(struct span key);

@@ -39,8 +39,11 @@ bool scope_allows_key(const struct scope *s, enum role needed, struct span key)
 
     if (key_class_of(key) == KEY_CATALOG && needed == ROLE_READ_ONLY)
         return s->role != ROLE_NONE;
-    if (key_class_of(key) == KEY_JOURNAL) /* it has, and nodes write, any key of its tree */
-        key = key_journal_tree(key);
+    if (key_class_of(key) == KEY_TENANCY && needed == ROLE_READ_ONLY &&
+        span_has_prefix(scope_prefix(s), key_tree(key))) /* its holder has the token's keys too */
+        return s->role != ROLE_NONE;
+    if (key_rules(key_class_of(key))->of_tree)
+        key = key_tree(key);
     if (!key_subject(key, &subject) ||
         (needed > ROLE_READ_ONLY && key_rules(key_class_of(key))->writers == KEY_WRITERS_NONE))
         return s->role == ROLE_ADMIN;
@@ -51,6 +54,8 @@ bool scope_allows_list(const struct scope *s, struct span prefix)
 {
     if (key_rules(key_class_of(prefix))->writers == KEY_WRITERS_ALL)
         return s->role != ROLE_NONE && s->prefix_len == 0;
+    if (key_rules(key_class_of(prefix))->of_tree)
+        prefix = key_tree(prefix);
     return scope_allows_key(s, ROLE_READ_ONLY, prefix);
 }
 

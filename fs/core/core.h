@@ -183,6 +183,17 @@ int name_find(struct fs *fs, struct caller *who, const struct name *n, enum read
  */
 int name_find_in_successor(struct fs *fs, struct caller *who, uint64_t parent, const char *text,
                            bool *has_inode);
+
+static inline bool core_is_exclusive(const struct fs *fs)
+{
+    return cluster_fence(fs->cluster) != NULL;
+}
+
+/*
+ * Call before a free name is given to a file. On an exclusive mount it makes sure that no late mkdir
+ * of the predecessor will hide that. -EEXIST: one has just arrived.
+ */
+int name_seal(struct fs *fs, struct caller *who, const struct name *n);
 /* The same as name_find(), from a majority, before a write. */
 int name_prepare(struct fs *fs, struct caller *who, const struct name *n, struct found *out);
 

@@ -325,6 +325,21 @@ int name_find_in_successor(struct fs *fs, struct caller *who, uint64_t parent, c
     return err;
 }
 
+int name_seal(struct fs *fs, struct caller *who, const struct name *n)
+{
+    struct read_args args = {.key = buf_span(&n->subdir), .seals_absent_marker = true};
+    struct read_result res = {0};
+    int err;
+
+    if (!core_is_exclusive(fs) || !key_is_marker(args.key))
+        return 0;
+    err = core_read(fs, who, &args, &res);
+    if (err == 0 && record_is_live(&res.rec.rec))
+        err = -EEXIST;
+    read_result_fini(&res);
+    return err;
+}
+
 int name_prepare(struct fs *fs, struct caller *who, const struct name *n, struct found *out)
 {
     struct read_args args = {

@@ -239,9 +239,9 @@ void file_lose_pages(const struct caller *who, struct file *f, int err)
     pthread_mutex_unlock(&f->lock);
 }
 
-void file_lose_at_exit(struct file *f)
+void file_lose_at_exit(struct file *f, int err, const char *reason)
 {
-    struct loss loss = {.cause = LOSS_EXIT, .err = -EINTR, .reason = "there was no time left"};
+    struct loss loss = {.cause = LOSS_EXIT, .err = err, .reason = reason};
 
     pthread_mutex_lock(&f->lock);
     if (f->failure->err < 0)

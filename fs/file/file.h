@@ -245,7 +245,7 @@ int file_take_loss(struct handle *h, enum loss_report by);
 /* Records that mapped pages, which the kernel does not write back twice, are lost. */
 void file_lose_pages(const struct caller *who, struct file *f, int err);
 /* Records the file's dirty data as lost, if it has any. */
-void file_lose_at_exit(struct file *f);
+void file_lose_at_exit(struct file *f, int err, const char *reason);
 
 /* --- the order of changes, mainly for write-behind (order.c) --- */
 

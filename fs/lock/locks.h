@@ -62,6 +62,7 @@ int locks_on_last_close(struct locks *ls, struct caller *who, struct handle *h);
 void locks_guard(struct locks *ls, struct caller *who, const struct handle *h);
 /* -ENOLCK: a lock is lost that was taken through h, or whose data in that file was discarded. */
 int locks_check(struct locks *ls, const struct handle *h);
+struct lock_manager *locks_manager(struct locks *ls); /* borrowed; NULL if ls is */
 /* Appends the text of .kvfs/locks. Blocks for a few seconds at most. */
 void locks_report(void *locks, struct buf *out);
 /* True if done() has returned for every call of locks_acquire(). */

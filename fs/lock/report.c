@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "common/base/json.h"
+#include "common/cluster/tenancies.h"
 #include "common/cluster/tree_lock.h"
 #include "common/lock/condense.h"
 #include "common/lock/keys.h"
@@ -74,18 +75,50 @@ static void add_lock(void *arg, struct span key, const struct lock *l)
     buf_fini(&path);
 }
 
+static int add_tree(void *arg, struct span tree, const struct stored_tenancy *found)
+{
+    struct json *j = arg;
+    struct buf path = {0};
+
+    buf_u8(&path, '/');
+    buf_add_span(&path, tree);
+    json_begin(j, '{');
+    json_field_key(j, "subdir", buf_span(&path));
+    field_text(j, "state", tenancy_state_name(found->tenancy.state));
+    field_text(j, "host", found->tenancy.host);
+    field_number(j, "pid", found->tenancy.pid);
+    json_end(j, '}');
+    buf_fini(&path);
+    return 0;
+}
+
+/* False: some may be missing. Nodes before 0.5 deny the request, and the option too. */
+static bool add_trees(struct locks *ls, struct json *j)
+{
+    struct tenancies io = {.cluster = ls->fs->cluster, .timeout_ms = LIST_TIMEOUT_MS};
+    int err;
+
+    field_begin(j, "trees", '[');
+    err = tenancies_visit(&io, ls->fs->subdir, add_tree, j);
+    json_end(j, ']');
+    return err == 0 || err == -EACCES;
+}
+
 void locks_report(void *locks, struct buf *out)
 {
     struct locks *ls = locks;
     struct listing listing = {.json.out = out};
     struct json *j = &listing.json;
     bool shared = ls != NULL && health_format(cluster_health(ls->fs->cluster)) >= 2;
+    bool is_complete = shared ? read_registers(ls) : ls != NULL;
 
     json_begin(j, '{');
     field_text(j, "scope", shared ? "cluster" : "mount");
-    if (shared)
+    if (shared) {
         field_number(j, "lease_ms", ls->opts.lease_ms);
-    field_flag(j, "complete", shared ? read_registers(ls) : ls != NULL);
+        is_complete &= add_trees(ls, j);
+    }
+    field_flag(j, "complete", is_complete);
     field_begin(j, "locks", '[');
     if (ls != NULL) {
         listing.subdir = ls->fs->subdir;

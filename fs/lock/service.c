@@ -72,6 +72,11 @@ int locks_new(const struct locks_opts *opts, struct locks **out)
     return err;
 }
 
+struct lock_manager *locks_manager(struct locks *ls)
+{
+    return ls != NULL ? ls->manager : NULL;
+}
+
 void locks_drain(struct locks *ls)
 {
     uint64_t until_us = clock_now_us() + DRAIN_US;

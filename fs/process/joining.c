@@ -4,6 +4,7 @@
 #include "common/base/log.h"
 #include "common/base/process.h"
 #include "fs/file/saved_files.h"
+#include "fs/process/eviction.h"
 
 #define QUORUM_STEP_MS 250U
 #define RETRY_US 100000U
@@ -27,13 +28,16 @@ static int lock_tree(struct joining *j, struct err *why)
 {
     int err;
 
-    if (j->tree_lock == NULL || j->has_tree)
+    if ((j->tree_lock == NULL && j->tenant == NULL) || j->has_tree)
         return 0;
-    err = cluster_is_read_only(j->mount->fs->cluster)
-              ? err_set(why, -EROFS, "the token may only read")
-              : tree_lock_take(j->tree_lock, why);
+    if (cluster_is_read_only(j->mount->fs->cluster))
+        err = err_set(why, -EROFS, "the token may only read");
+    else
+        err = j->tenant != NULL ? tenant_take(j->tenant, why) : tree_lock_take(j->tree_lock, why);
     j->has_tree = err == 0;
-    return err < 0 ? err_wrap(why, err, "option writebehind") : 0;
+    if (err < 0)
+        return err_wrap(why, err, "option %s", j->tenant != NULL ? "exclusive" : "writebehind");
+    return 0;
 }
 
 /* In a cluster that is partly available, the root may be among the missing keys. */
@@ -143,7 +147,11 @@ int join_now(struct joining *j, struct err *why)
 {
     int err = join(j, j->opts->timeout_ms, why);
 
-    if (!error_is_outage(err) || j->opts->hard_ms == 0)
+    while (error_is_outage(err) && j->opts->exclusive == EXCLUSIVE_WAIT) {
+        log_failure(j, err, why);
+        err = process_is_told_to_stop() ? -EINTR : join(j, QUORUM_STEP_MS, why);
+    }
+    if (!error_is_outage(err) || j->opts->hard_ms == 0 || j->tenant != NULL)
         return err;
     log_failure(j, err, why);
     return join_later(j);
@@ -169,6 +177,30 @@ static int restore_lease(void *arg, struct state_slot slot, struct cursor *recor
     return 0;
 }
 
+static void on_tree_lost(void *mount)
+{
+    evict(mount);
+}
+
+static int make_tenant(struct joining *j, uint64_t inherited_id)
+{
+    struct tenant_opts opts = {.cluster = j->mount->fs->cluster,
+                               .locks = locks_manager(j->mount->locks),
+                               .tree = j->mount->fs->subdir,
+                               .lease_ms = j->opts->lock_lease_ms,
+                               .timeout_ms = j->opts->timeout_ms,
+                               .is_standby = j->opts->exclusive == EXCLUSIVE_WAIT,
+                               .inherited_id = inherited_id,
+                               .is_interrupted = process_is_told_to_stop,
+                               .lost = on_tree_lost,
+                               .arg = j->mount};
+    int err = tenant_new(&opts, &j->tenant);
+
+    if (err == 0)
+        save_lease(j, tenant_id(j->tenant));
+    return err;
+}
+
 int joining_prepare(struct joining *j, struct client *guest)
 {
     struct fs *fs = j->mount->fs;
@@ -182,6 +214,8 @@ int joining_prepare(struct joining *j, struct client *guest)
     int err =
         fs->state != NULL ? state_restore(fs->state, STATE_TREE_LEASE, restore_lease, &opts) : 0;
 
+    if (err == 0 && j->opts->exclusive != EXCLUSIVE_NO)
+        return make_tenant(j, opts.inherited_lease);
     return err == 0 && fs->write_behind ? tree_lock_new(&opts, &j->tree_lock) : err;
 }
 

@@ -7,6 +7,7 @@
 #define KVFS_FS_PROCESS_JOINING_H
 
 #include "common/base/bg_task.h"
+#include "common/cluster/tenant.h"
 #include "common/cluster/tree_lock.h"
 #include "fs/ops/ops.h"
 #include "fs/process/options.h"
@@ -17,6 +18,7 @@ struct joining {
     struct mount *mount;
 
     struct tree_lock *tree_lock; /* NULL without writebehind; the caller stops and frees it */
+    struct tenant *tenant;       /* likewise without exclusive */
     bool has_tree;
     struct state_slot saved_lease;
     struct bg_task task;
@@ -24,11 +26,14 @@ struct joining {
 };
 
 /*
- * Creates the tree lock of a write-behind mount, which will use `guest`, the client of the
- * cluster's guest thread. Call it after loading the state table. Returns 0 or -errno.
+ * Creates the tenant, or the tree lock, which will use `guest`, the client of the cluster's guest
+ * thread. Call it after loading the state table. Returns 0 or -errno.
  */
 int joining_prepare(struct joining *j, struct client *guest);
-/* Blocks, for the mount's timeout if there is no quorum. A hard mount then joins later. */
+/*
+ * Blocks, for the mount's timeout if there is no quorum. A hard mount then joins later, unless it is
+ * exclusive. A standby blocks until it has its tree, or a signal comes: -EINTR.
+ */
 int join_now(struct joining *j, struct err *why);
 int join_later(struct joining *j);    /* 0 or -errno */
 void joining_stop(struct joining *j); /* waits for the attempt under way */

@@ -108,12 +108,16 @@ static const char *const usage[] = {
     "  -o lock_lease=SECONDS   Let other mounts take over this mount's locks once it\n"
     "                          has been unreachable for this long (default: 3 x\n"
     "                          timeout, at least 15).\n"
-    "  -o local_lock           Apply flock and fcntl locks within this mount only.\n",
+    "  -o local_lock           Apply flock and fcntl locks within this mount only.\n"
+    "  -o exclusive[=wait]     Be the only exclusive mount of the directory tree, for\n"
+    "                          a service that fails over. The mount ends if another\n"
+    "                          takes over. wait: stand by until the tree is free.\n",
 
     "\n"
     "Exit codes:\n"
     "  1   The command line is invalid.\n"
-    "  32  Mounting failed, or some changes could not be flushed at shutdown.\n",
+    "  32  Mounting failed, some changes could not be flushed at shutdown, or an\n"
+    "      exclusive mount has lost its tree.\n",
 };
 
 void options_print_usage(void)
@@ -191,6 +195,14 @@ static int set_overwrite(struct options *o, const char *value, struct err *err)
     return err_set(err, -EINVAL, "option overwrite: '%s' is not atomic, inplace or follow", value);
 }
 
+static int set_exclusive(struct options *o, const char *value, struct err *err)
+{
+    if (*value != 0 && strcmp(value, "wait") != 0)
+        return err_set(err, -EINVAL, "option exclusive: '%s' is not wait", value);
+    o->exclusive = *value != 0 ? EXCLUSIVE_WAIT : EXCLUSIVE_OR_FAIL;
+    return 0;
+}
+
 static int set_subdir(struct options *o, const char *value, struct err *err)
 {
     buf_clear(&o->subdir);
@@ -226,7 +238,7 @@ static int set_metrics(struct options *o, const char *value, struct err *err)
 /* clang-format off */
 enum option_kind {
     OPT_UID, OPT_GID, OPT_UMASK, OPT_MAX_THREADS, OPT_ATTR_TIMEOUT, OPT_TIMEOUT, OPT_WRITEBACK,
-    OPT_HARD, OPT_LOCK_LEASE, OPT_OVERWRITE, OPT_READ, OPT_METRICS, OPT_MAX_NAMES,
+    OPT_HARD, OPT_LOCK_LEASE, OPT_OVERWRITE, OPT_READ, OPT_METRICS, OPT_MAX_NAMES, OPT_EXCLUSIVE,
     OPT_IGNORED_VALUE,
     OPT_SUBDIR, OPT_TOKEN_FILE, OPT_KERNEL_VALUE, /* these need a value, and the rest take none */
     OPT_ALLOW_OTHER, OPT_KERNEL, OPT_TOGGLE, OPT_IGNORED, N_KINDS
@@ -235,7 +247,7 @@ enum option_kind {
 /* The names of each kind, separated by spaces. */
 static const char *const option_names[N_KINDS] = {
     "uid", "gid", "umask", "max_threads", "attr_timeout", "timeout", "writeback",
-    "hard", "lock_lease", "overwrite", "read", "metrics", "max_names",
+    "hard", "lock_lease", "overwrite", "read", "metrics", "max_names", "exclusive",
     "user_id group_id", /* mount(8) reads these in /proc/self/mountinfo, for a remount */
     "subdir", "token_file", "fsname context fscontext defcontext rootcontext",
     [OPT_ALLOW_OTHER] = "allow_other",
@@ -321,6 +333,8 @@ static int set_value(struct options *o, enum option_kind kind, const char *name,
         return set_overwrite(o, value, err);
     case OPT_READ:
         return parse_choice(name, value, "quorum", "one", &o->read_one, err);
+    case OPT_EXCLUSIVE:
+        return set_exclusive(o, value, err);
     case OPT_METRICS:
         return set_metrics(o, value, err);
     case OPT_SUBDIR:
@@ -434,13 +448,38 @@ static int parse_list(struct options *o, char *list, struct err *err)
     return 0;
 }
 
+struct contrary_option {
+    bool is_set;
+    const char *name, *why; /* name NULL: the end of the list */
+};
+
+static int refuse_contrary(const char *name, const struct contrary_option *c, struct err *err)
+{
+    for (; c->name != NULL; c++) {
+        if (c->is_set)
+            return err_set(err, -EINVAL, "option %s cannot be combined with %s: %s", name, c->name,
+                           c->why);
+    }
+    return 0;
+}
+
+static int check_exclusive(const struct options *o, struct err *err)
+{
+    const struct contrary_option contrary[] = {
+        {o->writebehind, "writebehind", "a batch could be replayed after the takeover"},
+        {o->nocto, "nocto", "its cache could answer for names that the last holder still changes"},
+        {o->read_one, "read=one", "one replica may hold a late write of the last holder"},
+        {o->flags & MS_RDONLY, "ro", "readers need not hold the tree"},
+        {0},
+    };
+
+    return refuse_contrary("exclusive", contrary, err);
+}
+
 /* Refuses what writebehind contradicts, and sets what it implies. */
 static int apply_writebehind(struct options *o, struct err *err)
 {
-    const struct {
-        bool is_set;
-        const char *name, *why;
-    } contrary[] = {
+    const struct contrary_option contrary[] = {
         {o->attr_timeout_s == 0, "attr_timeout=0", "it needs the change feed and the caches"},
         {o->read_one, "read=one", "its changes rest on what it has read"},
         {o->asks_cto, "cto", "close does not store a file, and open trusts the cache"},
@@ -448,13 +487,11 @@ static int apply_writebehind(struct options *o, struct err *err)
         {o->flags & MS_RDONLY, "ro", "there is nothing to write; nocto caches as much"},
         {o->flags & MS_SYNCHRONOUS, "sync", "each write would wait for the cluster"},
         {o->dirsync, "dirsync", "each change of a name would wait for the cluster"},
+        {0},
     };
 
-    for (size_t i = 0; i < sizeof(contrary) / sizeof(contrary[0]); i++) {
-        if (contrary[i].is_set)
-            return err_set(err, -EINVAL, "option writebehind cannot be combined with %s: %s",
-                           contrary[i].name, contrary[i].why);
-    }
+    if (refuse_contrary("writebehind", contrary, err) < 0)
+        return -EINVAL;
     o->nocto = true;
     if (o->overwrite == OVERWRITE_ATOMIC)
         o->overwrite = OVERWRITE_IN_PLACE;
@@ -541,6 +578,8 @@ int options_parse(int argc, char **argv, struct options *out, struct err *err)
         return err_set(err, -EINVAL,
                        argc - optind < 2 ? "CONFIG and MOUNTPOINT are needed"
                                          : "too many arguments");
+    if (out->exclusive != EXCLUSIVE_NO && !out->remount && check_exclusive(out, err) < 0)
+        return -EINVAL;
     if (out->writebehind && !out->remount && apply_writebehind(out, err) < 0)
         return -EINVAL;
     if (out->hard_ms != 0 && out->hard_ms < out->timeout_ms)

@@ -10,8 +10,13 @@
 #include "common/base/err.h"
 #include "fs/file/writeback.h"
 
+#define EXIT_USAGE 1 /* exit codes of mount(8) */
+#define EXIT_FAIL 32
+
 /* For --sync and --reload, only the mountpoint counts. */
 enum command { COMMAND_MOUNT, COMMAND_SYNC, COMMAND_RELOAD, COMMAND_WORKER };
+
+enum exclusivity { EXCLUSIVE_NO, EXCLUSIVE_OR_FAIL, EXCLUSIVE_WAIT };
 
 struct options {
     const char *config, *mountpoint; /* borrowed from argv */
@@ -23,6 +28,7 @@ struct options {
     uint32_t timeout_ms, writeback_ms, lock_lease_ms;
     uint32_t hard_ms; /* 0: calls fail after timeout_ms */
     enum overwrite_mode overwrite;
+    enum exclusivity exclusive;
     bool local_lock, nocto, noacl, default_permissions;
     unsigned max_threads, max_names;
     bool read_one, remount, restart;

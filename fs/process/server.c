@@ -63,6 +63,7 @@ static int open_cluster(struct server *s, struct err *why)
                                 .hard_ms = s->opts->hard_ms,
                                 .self = MESSAGE_NODE_NONE,
                                 .may_sleep = true,
+                                .is_exclusive = s->opts->exclusive != EXCLUSIVE_NO,
                                 .guest_start = feeding_guest_start,
                                 .guest_stop = stop_guests,
                                 .arg = &s->feeding};
@@ -79,7 +80,7 @@ static uint32_t choose_lease_ms(const struct options *o)
 
     if (o->lock_lease_ms == 0)
         return safe_ms > LOCK_LEASE_DEFAULT_MS ? safe_ms : LOCK_LEASE_DEFAULT_MS;
-    if (o->lock_lease_ms < safe_ms && !o->local_lock)
+    if (o->lock_lease_ms < safe_ms && !o->local_lock && o->exclusive == EXCLUSIVE_NO)
         log_event(LOG_LEVEL_WARN, "short-lock-lease",
                   "effect=\"a delayed write may be stored after its lock is lost\" "
                   "remedy=\"lock_lease=%g or more, or a lower timeout\"",
@@ -361,8 +362,10 @@ int server_stop(struct server *s, enum server_end end, struct err *why)
     if (s->shutdown == NULL)
         return 0;
     notifier_stop(s->mount.notifier);
-    if (end == END_MOUNT)
+    if (end == END_MOUNT) {
         tree_lock_close(s->joining.tree_lock);
+        tenant_close(s->joining.tenant);
+    }
     is_complete = shutdown_finish(s->shutdown);
     if (end == END_MOUNT) {
         locks_drain(s->mount.locks);
@@ -380,10 +383,13 @@ void server_close(struct server *s, enum server_end end)
 
     assert(s->phase == SERVER_STOPPED);
     connection_close(&s->connection);
-    if (end == END_MOUNT)
+    if (end == END_MOUNT) {
         tree_lock_release(s->joining.tree_lock);
-    else
+        tenant_release(s->joining.tenant);
+    } else {
         tree_lock_leave(s->joining.tree_lock);
+    }
+    tenant_free(s->joining.tenant);
     exporter_close(s->exporter);
     if (s->workers != NULL)
         workers_hurry(s->workers);

@@ -170,7 +170,7 @@ bool shutdown_finish(struct shutdown *s)
     enter(s, PHASE_DONE);
     pthread_join(s->watcher, NULL);
     caller_end(&s->flusher);
-    fs_report_unstored(fs);
+    fs_report_unstored(fs, -EINTR, "there was no time left");
     is_complete = err == 0 && fs->losses.n == min_u64(n_losses, s->n_losses);
     free(s);
     return is_complete;

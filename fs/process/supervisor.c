@@ -204,6 +204,8 @@ static int restart_worker(struct supervisor *s)
 
     if (w->role == WORKER_FIRST && w->state < CHILD_SERVING)
         return err_set(s->why, -ENOTRECOVERABLE, "%s", w->failure.msg);
+    if (s->opts->exclusive != EXCLUSIVE_NO) /* its service must not go on without what was lost */
+        return err_set(s->why, -ENOTRECOVERABLE, "the worker of an exclusive mount has ended");
     if (!w->is_reaped)
         s->crashed_pid = w->pid;
     else if (count_fault(s, w->pid, w->status) < 0)

@@ -188,7 +188,8 @@ static int serve(struct worker *w, struct err *why)
 /* What a successor has restored belongs to the mount, which another worker may yet serve. */
 static void give_up(struct worker *w, int err, struct err *why)
 {
-    bool is_stopped = err == -EINTR && w->server.role == WORKER_RESTARTED;
+    bool is_stopped = err == -EINTR && (w->server.role == WORKER_RESTARTED ||
+                                        w->server.opts->exclusive == EXCLUSIVE_WAIT);
 
     channel_say(WORKER_FD_CHANNEL, is_stopped ? CHANNEL_STOPPED : CHANNEL_FAILED, why->msg);
     if (w->server.state != NULL)

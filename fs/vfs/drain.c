@@ -50,7 +50,7 @@ static void record_unstored(void *arg, struct span key)
     losses_record(&u->fs->losses, &loss);
 }
 
-void fs_report_unstored(struct fs *fs)
+void fs_report_unstored(struct fs *fs, int err, const char *reason)
 {
     struct keycache_status behind = cluster_cache_status(fs->cluster, NULL, NULL);
     struct file_list all = file_list(fs, NULL);
@@ -61,7 +61,7 @@ void fs_report_unstored(struct fs *fs)
                                      .err = all.err,
                                      .reason = "no memory for the list of open files"});
     for (struct file *f; (f = file_next(&all)) != NULL;)
-        file_lose_at_exit(f);
+        file_lose_at_exit(f, err, reason);
     if (behind.n_keys > 0)
         cluster_each_unstored(fs->cluster, record_unstored, &(struct unstored){fs, &behind});
 }

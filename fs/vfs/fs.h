@@ -139,7 +139,8 @@ int fs_release(struct fs *fs, struct caller *who, struct handle *h);
 void fs_write_back_mappings(struct fs *fs, struct caller *who);
 /* Stores all dirty files and directory times. The error is temporary if that of any file is. */
 int fs_flush_all(struct fs *fs, struct caller *who);
-void fs_report_unstored(struct fs *fs); /* records all that is still dirty as lost */
+/* Records all that is still dirty as lost: for this reason, unless a commit of it has failed. */
+void fs_report_unstored(struct fs *fs, int err, const char *reason);
 
 /* Reading a directory. A read at offset 0 lists it afresh. Until the next one each entry keeps its
  * offset, even if others come and go, so that seekdir() works. */

@@ -133,10 +133,10 @@ static int find_stored(struct fs *fs, struct caller *who, const struct name *n,
 int fs_take_free_name(struct fs *fs, struct caller *who, const struct name *n,
                       struct lookup_result *out)
 {
-    int err;
+    int err = name_seal(fs, who, n);
 
-    if (walks_take_lookup(fs->walks, buf_span(&n->file), out))
-        return 0;
+    if (err < 0 || walks_take_lookup(fs->walks, buf_span(&n->file), out))
+        return err;
     *out = (struct lookup_result){.mark = name_mark(fs, n), .found.arrival = ARRIVAL_UNKNOWN};
     if (!fs->nocto)
         return 0;

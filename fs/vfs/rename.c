@@ -305,7 +305,10 @@ static int rename_found(struct fs *fs, struct caller *who, const struct name *fr
 {
     struct found target = {0};
     int there = find_target(fs, who, to, flags, &target);
+    int err = there == -ENOENT ? name_seal(fs, who, to) : 0;
 
+    if (err < 0)
+        return err;
     note_progress(who, NOT_RESUMABLE);
     *replaces = there == 0 && flags == 0 ? found_file_id(&target) : 0;
     if (there < 0 && (there != -ENOENT || (flags & RENAME_EXCHANGE)))

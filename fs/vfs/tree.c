@@ -29,11 +29,12 @@ int fs_inherit(struct fs *fs, struct caller *who, struct inode *dir, struct meta
 
 /*
  * True if the first commit may create the file, which saves a write. If another user could create
- * the name too, the open has to decide who owns it.
+ * the name too, the open has to decide who owns it. The successor of an exclusive mount must find
+ * its names in the order in which they were made, as after the crash of a journaling file system.
  */
-static bool may_defer(const struct caller *who, struct meta dir)
+static bool may_defer(const struct fs *fs, const struct caller *who, struct meta dir)
 {
-    return dir.uid == who->uid && !(dir.mode & (S_IWGRP | S_IWOTH));
+    return !core_is_exclusive(fs) && dir.uid == who->uid && !(dir.mode & (S_IWGRP | S_IWOTH));
 }
 
 static int create_if_room(struct fs *fs, struct caller *who, struct span key,
@@ -54,7 +55,7 @@ static int create_if_room(struct fs *fs, struct caller *who, struct span key,
 static int create_or_open(struct fs *fs, struct caller *who, struct inode *dir, struct span key,
                           const struct contents *contents, struct found *made)
 {
-    if (!may_defer(who, inode_attrs(fs->inodes, dir).meta)) {
+    if (!may_defer(fs, who, inode_attrs(fs->inodes, dir).meta)) {
         int err = create_if_room(fs, who, key, contents, made);
 
         if (err != -EEXIST || !kernel_may_be_retrying(fs->inodes, who) ||

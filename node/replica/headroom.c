@@ -53,7 +53,7 @@ bool headroom_may_use_reserve(const struct replica_request *rq, uint64_t len)
 
     if (store_key_is_essential(rq->m.key))
         return true;
-    if (kind != KEY_LOCK && kind != KEY_LEASE && !(rq->m.flags & MSG_EXEMPT))
+    if (kind != KEY_LOCK && kind != KEY_LEASE && kind != KEY_TENANCY && !(rq->m.flags & MSG_EXEMPT))
         return false;
     return s->ops->reserve_lends == NULL || s->ops->reserve_lends(s, rq->m.key, len);
 }

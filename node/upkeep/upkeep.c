@@ -371,7 +371,7 @@ static struct op *start_replay(struct client *c, void *key, op_done_fn *done, vo
 static int replay_journal(void *arg, struct span key, struct err *why)
 {
     struct upkeep *up = arg;
-    struct span tree = key_journal_tree(key);
+    struct span tree = key_tree(key);
     int err = cluster_run(up->cluster, start_replay, &key, up->waiters[JOURNALS], why);
 
     if (err < 0 && err != -EINTR)

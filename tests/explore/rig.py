@@ -30,6 +30,7 @@ ROOMY = "--bytes=1T", "--keys=1G"  # the limits of the quotas on all keys and on
 WRITE_BEHIND = {mode: ["writebehind", f"writeback={age_s}", "lock_lease=3", "attr_timeout=0.3"]
                 for mode, age_s in (("behind", 600), ("behind-eager", 0.005), ("restart-behind", 600))}
 RESTARTING = {mode: ["restart", "lock_lease=3"] for mode in ("restart", "restart-behind")}
+EXCLUSIVE = {"exclusive": ["exclusive", "lock_lease=3"]}
 
 
 class Nodes(ServesS3, TokenCluster):
@@ -93,7 +94,7 @@ class Rig(contextlib.ExitStack):
         self.mounts = {
             "M": self.enter_context(Mount(self.proxy.config_path, c.dir / "M",
                                           [*options, *WRITE_BEHIND.get(self.mode, ()),
-                                           *RESTARTING.get(self.mode, ())])),
+                                           *RESTARTING.get(self.mode, ()), *EXCLUSIVE.get(self.mode, ())])),
             "N": c.mount("N", options),
             "T": c.mount("T", [*common, f"subdir={TEAM}", f"token_file={c.file('team')}"]),
         }

@@ -35,6 +35,7 @@ ON_FILES = "read", "overwrite", "append", "write", "rename", "link", "unlink", "
 MAIN_STEPS = {
     "turns": (*ON_FILES, "http_put", "s3_put", "restore_snapshot"),
     "race": ON_FILES,
+    "exclusive": (*ON_FILES, "take_over"),
     "hard": ("follow_overwrite", *steps_hard.IN_OUTAGE),
     **dict.fromkeys(WRITE_BEHIND, (*ON_FILES, "barrier", "crash")),
     **dict.fromkeys(RESTARTING, ("link", "lock", "reload", "crash_worker")),
@@ -133,6 +134,7 @@ class Search:
         function, drawn = {
             "turns": (self.take_turns, sequences(common + evicting)),
             "restart": (self.take_turns, sequences(common + racing)),
+            "exclusive": (self.take_turns, sequences(common + racing + [STEPS["take_over"]])),
             "hard": (self.take_turns, sequences(common + hard + evicting)),
             **dict.fromkeys(WRITE_BEHIND, (self.take_turns, sequences(common + behind + racing * 3))),
             "race": (self.race, strategies.one_of(strategies.tuples(*[sequences(s)] * 2) for s in (racing, gentle))),

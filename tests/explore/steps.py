@@ -33,22 +33,24 @@ class Step:
     hard: bool
     restart: bool
     evicts: bool
+    exclusive: bool
 
     @property
     def is_common(self):
-        return not (self.behind or self.hard or self.restart or self.evicts)
+        return not (self.behind or self.hard or self.restart or self.evicts or self.exclusive)
 
 
 def step(weight=1, races=False, opens=False, destroys=False, behind=False, hard=False, restart=False, evicts=False,
-         **arguments):
+         exclusive=False, **arguments):
     """Registers function(x, **arguments), where x is the run.
 
     races: the concurrent mode uses it too. opens: it begins by opening a file. destroys: it may overwrite bytes.
-    behind: only the write-behind modes use it. hard, restart: only the modes with that option do.
+    behind: only the write-behind modes use it. hard, restart, exclusive: only the modes with that option do.
     evicts: only the modes that end in "+evict" do."""
     def register(function):
         name = function.__name__
-        STEPS[name] = Step(name, function, arguments, weight, races, opens, destroys, behind, hard, restart, evicts)
+        STEPS[name] = Step(name, function, arguments, weight, races, opens, destroys, behind, hard, restart, evicts,
+                           exclusive)
         return function
     return register
 

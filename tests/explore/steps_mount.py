@@ -366,6 +366,13 @@ def kill(x, mount):
     kill_and_restart(x, mount)
 
 
+@step(6, exclusive=True)
+def take_over(x):
+    """M's successor has sealed no key yet."""
+    x.store_all()
+    kill_and_restart(x, "M")
+
+
 INTERRUPTED = {"rename": os.rename, "exchange": lambda a, b: renameat2(a, b, EXCHANGE),
                "link": lambda a, b: os.link(a, b, follow_symlinks=False)}
 

@@ -1,5 +1,5 @@
 /*
- * fuzz_lock_table.c - a lock table, key or lease that is accepted encodes to the same bytes, and
+ * fuzz_lock_table.c - a lock table, key, lease or tenancy that is accepted encodes to the same bytes, and
  * such a table can be changed and condensed, however its entries overlap.
  */
 #include "tests/fuzz/fuzz.h"
@@ -8,6 +8,7 @@
 #include "common/lock/keys.h"
 #include "common/lock/lease_value.h"
 #include "common/lock/table.h"
+#include "common/lock/tenancy.h"
 
 static void claim_changes(struct lock_table *t)
 {
@@ -37,6 +38,18 @@ static void claim_lease(struct span input)
     buf_fini(&again);
 }
 
+static void claim_tenancy(struct span input)
+{
+    struct buf again = {0};
+    struct tenancy t;
+
+    if (tenancy_decode(input, &t) < 0)
+        return;
+    tenancy_encode(&again, &t);
+    CLAIM(span_has_prefix(input, buf_span(&again)) && tenancy_state_name(t.state) != NULL);
+    buf_fini(&again);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     struct span input = span_of(data, size);
@@ -46,6 +59,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     uint64_t id;
 
     claim_lease(input);
+    claim_tenancy(input);
     if (lock_key_parse(LOCK_TABLE_PREFIX, input, &id) > 0)
         CLAIM(span_has_prefix(lock_key_make(LOCK_TABLE_PREFIX, id, &room), input));
     if (size > 0 && lock_table_decode(input, &t) == 0) {

@@ -630,6 +630,10 @@ class Mount:
         self.close()
 
     def start(self):
+        self.spawn()
+        self.wait_mounted()
+
+    def spawn(self):
         need_fuse()
         args = [*self.prefix, KVFS, str(self.config_path), str(self.path), "-f"]
         if self.options:
@@ -638,12 +642,13 @@ class Mount:
             self.proc = platforms.start_mount(args, self.config_path, self.path, stdout=log, stderr=log,
                                               stdin=subprocess.DEVNULL)
 
+    def wait_mounted(self, limit_s=START_LIMIT_S):
         def mounted():
             if self.proc.poll() is not None:
                 raise AssertionError(f"kvfs ended with {self.proc.returncode}: {self.log()[-600:]}")
             return is_mounted(self.path)
 
-        wait_until(mounted, START_LIMIT_S, f"{self.path} is mounted")
+        wait_until(mounted, limit_s, f"{self.path} is mounted")
 
     def log(self):
         return self.log_path.read_text(errors="replace")
@@ -660,6 +665,9 @@ class Mount:
     def stop(self, limit_s=STOP_LIMIT_S):
         """Sends SIGTERM, waits, and returns the exit code."""
         self.proc.terminate()
+        return self.wait_ended(limit_s)
+
+    def wait_ended(self, limit_s):
         code = self.proc.wait(limit_s)
         self.proc = None
         return code

@@ -1,4 +1,4 @@
-"""networked.py - a cluster whose three nodes and one client each have a machine and a link of their own. Needs root."""
+"""networked.py - a cluster whose three nodes and clients each have a machine and a link of their own. Needs root."""
 import contextlib
 
 from kvtest import Cluster, Mount
@@ -11,10 +11,10 @@ CLIENT = "client"
 class NetworkedCluster(Cluster):
     """Until close(), the calling thread is on the machines' hub. wires: as for Machines."""
 
-    def __init__(self, wires=None, **how):
+    def __init__(self, wires=None, clients=(CLIENT,), **how):
         self.cleanup = contextlib.ExitStack()
         home = self.cleanup.enter_context(open("/proc/thread-self/ns/net", "rb"))
-        self.machines = Machines([*NODES, CLIENT], wires or {})
+        self.machines = Machines([*NODES, *clients], wires or {})
         self.cleanup.callback(self.machines.close)
         self.cleanup.callback(enter_net, f"/proc/self/fd/{home.fileno()}")
         super().__init__(len(NODES), hosts={i: self.machines[name].address for i, name in enumerate(NODES, 1)}, **how)

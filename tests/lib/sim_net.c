@@ -416,10 +416,9 @@ static void on_probe(struct timer *t)
     sim_timer_set(cl->sim, t, cl->sim->now_us + HEALTH_PROBE_US, cl);
 }
 
-static struct sim_client *process_new(struct sim *s, unsigned node, uint32_t timeout_ms)
+static struct sim_client *process_new(struct sim *s, unsigned node, struct client_opts opts)
 {
     struct sim_client *cl = sim_alloc(sizeof *cl);
-    struct client_opts opts = {.transport = &cl->transport, .timeout_ms = timeout_ms};
     int err;
 
     cl->sim = s;
@@ -437,9 +436,10 @@ static struct sim_client *process_new(struct sim *s, unsigned node, uint32_t tim
                      &cl->health);
     assert(err == 0);
     if (node == SIM_NO_NODE && s->opts.message_timeout_ms != 0) {
-        opts.hard_ms = timeout_ms;
+        opts.hard_ms = opts.timeout_ms;
         opts.timeout_ms = s->opts.message_timeout_ms;
     }
+    opts.transport = &cl->transport;
     opts.health = cl->health;
     opts.seed = rng_next(&s->rng);
     opts.proposer = cl->proposer = (rng_next(&s->rng) & ~BALLOT_STEP_MAX) | (BALLOT_STEP_MAX + 1);
@@ -459,7 +459,14 @@ static struct sim_client *process_new(struct sim *s, unsigned node, uint32_t tim
 
 struct sim_client *sim_client_start(struct sim *s, uint32_t timeout_ms)
 {
-    struct sim_client *cl = process_new(s, SIM_NO_NODE, timeout_ms);
+    return sim_client_start_exclusive(s, timeout_ms, NULL, NULL);
+}
+
+struct sim_client *sim_client_start_exclusive(struct sim *s, uint32_t timeout_ms,
+                                              struct client_fence *fence, struct seals *seals)
+{
+    struct client_opts opts = {.timeout_ms = timeout_ms, .fence = fence, .seals = seals};
+    struct sim_client *cl = process_new(s, SIM_NO_NODE, opts);
 
     cl->index = s->n_clients++;
     s->clients = realloc(s->clients, s->n_clients * sizeof(struct sim_client *));
@@ -472,7 +479,7 @@ struct sim_client *sim_client_start(struct sim *s, uint32_t timeout_ms)
 
 struct sim_client *sim_client_of_node(struct sim *s, unsigned node, uint32_t timeout_ms)
 {
-    struct sim_client *cl = process_new(s, node, timeout_ms);
+    struct sim_client *cl = process_new(s, node, (struct client_opts){.timeout_ms = timeout_ms});
 
     cl->index = UINT_MAX - node; /* unlike that of any client process */
     cl->clock.wall_base = s->nodes[node].clock.wall_base;

@@ -67,7 +67,7 @@ static void on_read(void *arg, struct read_result *res)
 
     if (res->err == 0 && record_is_live(&res->rec.rec)) {
         r->set.id = res->rec.rec.rdev;
-        r->set.tree = key_journal_tree(buf_span(&r->job.op.key));
+        r->set.tree = key_tree(buf_span(&r->job.op.key));
         r->stored = pinned_ref(res->pinned);
         want(r, STEP_TRAILER, size - length, length);
     } else if (res->err == 0) {

@@ -197,7 +197,7 @@ static void list_settle_next(struct list_op *l)
                                      .as_keys = l->as_keys,
                                      .probes = true};
 
-            item->sub = client_list(l->op.c, &args, on_prefix_settled, item);
+            item->sub = listing_begin(l->op.c, &args, on_prefix_settled, item);
         } else {
             struct read_args args = {.key = buf_span(&item->bytes),
                                      .timeout_ms = op_left_ms(&l->op),
@@ -562,8 +562,8 @@ static bool list_outdated(struct op *op)
     return !container_of(op, struct list_op, op)->merging && op_restart(op);
 }
 
-struct op *client_list(struct client *c, const struct list_args *args, list_done_fn *done,
-                       void *arg)
+struct op *listing_begin(struct client *c, const struct list_args *args, list_done_fn *done,
+                         void *arg)
 {
     struct list_op *l = calloc(1, sizeof *l);
 

@@ -69,6 +69,10 @@ struct list_op {
     struct list_result res;
 };
 
+/* As client_list(), but seals no key (list_seal.c). */
+struct op *listing_begin(struct client *c, const struct list_args *args, list_done_fn *done,
+                      void *arg);
+
 /* --- list_merge.c: merging the nodes' answers ------------------------------------------------- */
 
 /* Returns the name that an entry stands for: its key or its common prefix. */

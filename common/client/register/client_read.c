@@ -386,7 +386,7 @@ static void read_settle_by_write(struct read_op *rd)
 {
     struct write_args args = {.key = buf_span(&rd->op.key),
                               .edit = edit_nothing,
-                              .raw = true,
+                              .raw = rd->raw || !rd->seals, /* sealing decides a rename */
                               .out_of_turn = rd->raw, /* a write may be waiting for this read */
                               .timeout_ms = op_left_ms(&rd->op)};
 
@@ -607,7 +607,9 @@ static void read_decide(struct read_op *rd, struct round *r)
         rd->res.value = value_ref(with_value->value);
         rd->res.value_offset = with_value->ans.value_offset;
     }
-    if (round_is_settled(r, rd->res.rec.rec.version)) {
+    if (!read_finish_seal(rd, r)) {
+        read_settle_by_write(rd);
+    } else if (round_is_settled(r, rd->res.rec.rec.version)) {
         read_reserve(rd, r);
         read_settled(rd);
     } else if (rd->apart) { /* perhaps nobody has the bytes that it takes to mend the others */
@@ -731,7 +733,8 @@ static void on_read_answer(struct round *r, struct leg *leg)
 
     (void)leg;
     if (read_is_met(rd, r)) {
-        if (!(rd->n_no_room > 0 ? read_seek_agreement(rd, r) : read_ask_rest(rd, r)))
+        if (!read_awaits_promises(rd, r) &&
+            !(rd->n_no_room > 0 ? read_seek_agreement(rd, r) : read_ask_rest(rd, r)))
             read_decide(rd, r);
     } else if (!read_top_up(rd, r) && !round_verdict_awaited(r)) {
         read_retry(rd);
@@ -775,6 +778,7 @@ static void read_try(struct read_op *rd)
     }
     r->whole_ring = rd->peek;
     read_prepare(rd);
+    read_begin_seal(rd, r);
     (void)read_top_up(rd, r);
     read_hedge_later(rd, r);
 }
@@ -825,8 +829,9 @@ struct op *read_begin(struct client *c, const struct read_args *args, read_done_
     struct read_op *rd = calloc(1, sizeof *rd);
     bool pinned = !ballot_is_none(args->pin);
     uint64_t known = args->length != READ_ALL ? args->length : 0;
-    bool one = args->from != READ_MAJORITY && !pinned &&
-               (args->from == READ_ONE || !client_quorum_is_fit(c, args->key)),
+    /* A single replica may hold what a seal has overruled. */
+    enum read_from from = pinned || c->opts.seals != NULL ? READ_MAJORITY : args->from;
+    bool one = from != READ_MAJORITY && (from == READ_ONE || !client_quorum_is_fit(c, args->key)),
          alone = one || pinned;
 
     if (rd == NULL)
@@ -853,7 +858,7 @@ struct op *read_begin(struct client *c, const struct read_args *args, read_done_
     rd->alias.args.key = (struct span){0};
     rd->pin = args->pin;
     rd->pin_value = args->pin_value;
-    rd->from = pinned ? READ_MAJORITY : args->from;
+    rd->from = from;
     rd->at_least = args->at_least;
     rd->done = done;
     rd->arg = arg;

@@ -380,7 +380,8 @@ static void write_wake(struct op *op)
     switch (w->phase) {
     case WRITE_WAITING:
         w->turn.waiting = false;
-        write_try(w);
+        if (!w->setbacks.met_fence || write_pass_fence(w))
+            write_try(w);
         break;
     case WRITE_PREPARED:
         write_judge(w);

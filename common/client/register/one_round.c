@@ -35,6 +35,7 @@ void read_prepare(struct read_op *rd)
 
     rd->prepare = false; /* a retry only reads */
     rd->ballot = BALLOT_NONE;
+    rd->prepared_us = 0;
     if (table == NULL || turns_has(&c->registers->turns, key))
         return;
     rd->prepared_us = now_of(c);
@@ -47,7 +48,7 @@ void read_reserve(struct read_op *rd, const struct round *r)
 {
     struct headcount promised = {0};
 
-    if (ballot_cmp(rd->ballot, rd->res.rec.rec.version) <= 0)
+    if (rd->prepared_us == 0 || ballot_cmp(rd->ballot, rd->res.rec.rec.version) <= 0)
         return;
     for (unsigned i = 0; i < r->n_votes; i++)
         if (tally_of(&r->tally, i) == VOTE_YES && r->legs[i].ans.promised)

@@ -55,7 +55,8 @@ struct read_op {
     uint64_t lost_value; /* record_value_id() of a tree whose blocks were gone */
     bool prepare;         /* read_args.prepare, until the first try */
     struct ballot ballot; /* that this try asks the replicas to promise; or none */
-    uint64_t prepared_us;
+    uint64_t prepared_us; /* 0: the ballot is not for a reservation */
+    bool seals;           /* this try does (read_seal.c) */
     bool raw;
     struct ballot unreceipted; /* an intent whose target had no receipt before this try */
     uint64_t file;
@@ -79,6 +80,14 @@ void read_retry(struct read_op *rd);
 void read_prepare(struct read_op *rd); /* sets the ballot of a try */
 /* Reserves the key if a quorum has promised. res.rec is the newest in the round, and settled. */
 void read_reserve(struct read_op *rd, const struct round *r);
+
+/* --- read_seal.c: the first read of a key on an exclusive mount ------------------------------- */
+
+void read_begin_seal(struct read_op *rd, struct round *r); /* after read_prepare() */
+/* True if the read goes on waiting for the replicas beyond a majority. */
+bool read_awaits_promises(struct read_op *rd, const struct round *r);
+/* Call once res.rec is the newest record. False: a WRITE must settle the key. */
+bool read_finish_seal(struct read_op *rd, const struct round *r);
 
 /* --- read_pinned.c: a version that is known --------------------------------------------------- */
 

@@ -6,6 +6,7 @@
 #include <errno.h>
 #include <string.h>
 
+#include "common/client/register/seals.h"
 #include "common/proto/attrs/marker.h"
 
 bool read_leg_counts(const struct round *r, unsigned i)
@@ -132,7 +133,7 @@ int read_note_children(struct read_op *rd, const struct round *r)
         first = e;
         confirmed = e->flags == 0 && !key_is_vestige(e->key, e->mode) && child_confirmed(r, leg);
     }
-    if (confirmed)
+    if (confirmed && seals_cover_entry(rd->op.c->opts.seals, first, rd->tried_us))
         return read_set_child(rd, first);
     /* child_key stays empty: read_peek() lets a listing decide */
     rd->res.has_child = any && !children_are_dead(r);

@@ -69,7 +69,8 @@ struct read_args {
     /* For HTTP and S3: the vestige of a marker is a tombstone (names/vestige.h). Not with peek. */
     bool as_keys;
     enum caching caching;
-    bool accepts_patched; /* that cache may answer with a pinned_of_patch() and no bytes */
+    bool accepts_patched;     /* that cache may answer with a pinned_of_patch() and no bytes */
+    bool seals_absent_marker; /* on an exclusive mount, even if that takes a tombstone */
     /* For the client's own reads: */
     bool relies;    /* see message_relies(); not with want_value */
     uint64_t group; /* find the home of this group, at the key or else at its internal key */

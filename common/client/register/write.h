@@ -80,6 +80,7 @@ struct write_setbacks {
     uint64_t wasted_us;  /* by attempts that lost after their PREPARE ... */
     uint64_t longest_us; /* ... and by the longest of them */
     enum damage_policy damage;
+    bool met_fence;   /* it was overdue; further PREPAREs would only hinder the tree's next holder */
     bool must_stage;  /* an ACCEPT with blocks has missed its deadline */
     unsigned n_lost;  /* attempts that needed bytes which are gone ... */
     uint64_t lost_on; /* ... and record_value_id() of cur in the last one */
@@ -179,6 +180,8 @@ void write_prepare_others(struct write_op *w);
 
 /* Decides what the attempt stores, if anything, and goes on with that. */
 void write_judge(struct write_op *w);
+/* Gives the attempt up, because a lease is overdue. Another follows after a pause. */
+void write_await_lease(struct write_op *w);
 /* Ends a write whose earlier attempts cannot be traced any more. */
 void write_finish_hidden(struct write_op *w);
 /* Returns the draft that an edit starts from. It borrows all three. */
@@ -220,7 +223,9 @@ void write_value_fini(struct write_op *w);
  * those are no majority. Fetches its value first if damage may keep too many from keeping theirs.
  */
 void write_accept(struct write_op *w);
-/* Sends it also to the replicas that were not asked yet. */
+/* False: the client's fence is not valid, and the write has ended or paused. */
+bool write_pass_fence(struct write_op *w);
+/* Sends the draft also to the replicas that were not asked yet. */
 void write_accept_others(struct write_op *w);
 /* Goes on after a majority for this ballot has become impossible. */
 void write_accept_lost(struct write_op *w);

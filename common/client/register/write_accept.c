@@ -8,7 +8,10 @@
 #include <errno.h>
 
 #include "common/base/minmax.h"
+#include "common/client/register/seals.h"
+#include "common/client/round/client_fence.h"
 #include "common/proto/attrs/marker.h"
+#include "common/proto/key_class.h"
 #include "common/proto/usage/usage.h"
 
 static struct report *report_of(struct write_op *w, unsigned node)
@@ -86,9 +89,39 @@ static void write_linger(struct write_op *w, struct round *r)
     }
 }
 
+/* Settling changes no more than any reader may, and leases must be renewed while overdue. */
+static bool is_fenced(const struct write_op *w)
+{
+    enum key_class class = key_class_of(buf_span(&w->op.key));
+
+    return (w->at.purpose == FOR_WRITE || w->at.purpose == FOR_DONE_BEFORE) &&
+           class != KEY_TENANCY && class != KEY_LEASE;
+}
+
+bool write_pass_fence(struct write_op *w)
+{
+    const struct client_opts *opts = &w->op.c->opts;
+    enum fence_state state = FENCE_VALID;
+
+    if (opts->fence != NULL && is_fenced(w))
+        state = client_fence_state(opts->fence, transport_now_us(opts->transport));
+    w->setbacks.met_fence = state == FENCE_OVERDUE;
+    if (state == FENCE_OVERDUE)
+        write_await_lease(w);
+    else if (state == FENCE_ENDED)
+        write_finish(w, err_set(&w->res.why, -ENOLCK, "the mount no longer holds its tree"));
+    return state == FENCE_VALID;
+}
+
 /* Called when a majority has stored it. */
 static void write_accepted(struct write_op *w, struct round *r)
 {
+    const struct client_opts *opts = &w->op.c->opts;
+
+    if (w->phase != WRITE_STORED && !write_pass_fence(w))
+        return;
+    seals_add(opts->seals, buf_span(&w->op.key), &w->at.draft.rec,
+              transport_now_us(opts->transport));
     above(&w->op)->write_intent_chosen(w);
     if (w->phase != WRITE_STORED)
         write_reserve_next(w);
@@ -231,7 +264,7 @@ void write_accept(struct write_op *w)
     uint64_t flat_size = record_flat_size(&w->at.draft.rec);
     struct round *r;
 
-    if (!above(&w->op)->write_has_parents(w))
+    if (!write_pass_fence(w) || !above(&w->op)->write_has_parents(w))
         return;
     if (write_omits_value(w) && w->setbacks.damage == DAMAGE_TOLERATED) {
         /* too few replicas may be able to keep theirs */

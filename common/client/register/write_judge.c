@@ -3,6 +3,7 @@
  * earlier attempt was applied, fetches the bytes that are needed, and calls the edit.
  */
 #include "common/client/register/expiry.h"
+#include "common/client/register/seals.h"
 #include "common/client/register/write.h"
 #include "common/proto/attrs/marker.h"
 
@@ -111,6 +112,7 @@ static int check_format(struct write_op *w)
 static void fail_condition(struct write_op *w, int err)
 {
     bool unsent = w->trace->fate == FATE_UNSENT;
+    bool is_sealed = seals_cover(w->op.c->opts.seals, buf_span(&w->op.key), w->at.prepared_us);
 
     w->at.condition = err;
     if (err == WRITE_WITHDRAWN && unsent) {
@@ -118,11 +120,18 @@ static void fail_condition(struct write_op *w, int err)
         write_finish(w, err);
     } else if (w->at.agreed && w->at.reserved) { /* cur may be older than the write */
         write_try(w);
-    } else if (w->at.agreed && unsent) { /* otherwise a minority may hold something newer */
+    } else if (w->at.agreed && unsent && is_sealed) { /* else a minority may hold something newer */
         write_finish_with(w, err, &w->at.cur.rec);
     } else {
         draft_settle(w, FOR_CONDITION);
     }
+}
+
+void write_await_lease(struct write_op *w)
+{
+    err_set(&w->res.why, 0, "the lock lease could not be renewed");
+    round_drop(&w->op);
+    write_pause(w, op_backoff_us(&w->op, w->setbacks.n_pauses++));
 }
 
 static void judge_settling(struct write_op *w)
@@ -164,8 +173,7 @@ void write_judge(struct write_op *w)
     err = w->args.edit(w->args.ctx, cur, w->args.want_value ? w->at.cur_value : (struct value){0},
                        &w->at.draft);
     if (err == EDIT_AWAITS_LEASE) {
-        err_set(&w->res.why, 0, "the lock lease could not be renewed");
-        write_pause(w, op_backoff_us(&w->op, w->setbacks.n_pauses++));
+        write_await_lease(w);
         return;
     }
     if (err >= 0)

@@ -18,9 +18,11 @@
 #include "common/transport/transport.h"
 
 struct client;
+struct client_fence;
 struct known_dirs;
 struct outcomes;
 struct reservations;
+struct seals;
 struct tree_cache;
 
 struct client_opts {
@@ -44,6 +46,9 @@ struct client_opts {
     uint32_t hard_ms;
     bool thrifty;        /* every write is: see write_args */
     const char *self_id; /* of the node in this process, which is asked first; or NULL */
+    /* Of an exclusive mount; borrowed. NULL in any other process. */
+    struct client_fence *fence;
+    struct seals *seals;
 };
 
 const struct client_opts *client_options(const struct client *c); /* borrowed */

@@ -1,0 +1,36 @@
+/*
+ * client_fence.h - lets the clients of a process write only while it holds a lease
+ * (docs/internals/exclusive.md). Any thread; nothing blocks.
+ *
+ * A paused virtual machine's clock may stand still, so the lease is also timed on each node's clock.
+ */
+#ifndef KVFS_COMMON_CLIENT_ROUND_CLIENT_FENCE_H
+#define KVFS_COMMON_CLIENT_ROUND_CLIENT_FENCE_H
+
+#include <stdint.h>
+
+struct client_fence;
+
+enum fence_state {
+    FENCE_OVERDUE, /* writes wait for a renewal; a new fence starts here */
+    FENCE_VALID,
+    FENCE_ENDED, /* writes fail with -ENOLCK, for good */
+};
+
+struct client_fence *client_fence_new(void);    /* NULL: out of memory */
+void client_fence_free(struct client_fence *f); /* accepts NULL */
+
+enum fence_state client_fence_state(struct client_fence *f, uint64_t now_us);
+
+/* These enclose a renewal, one at a time. If it succeeds, the lease counts from its beginning. */
+void client_fence_begin_renewal(struct client_fence *f, uint64_t now_us);
+void client_fence_renewed(struct client_fence *f, uint64_t usable_us);
+void client_fence_end(struct client_fence *f);
+
+/* A response: the node's monotonic clock, and the times of the exchange on the process's own. */
+struct clock_reading {
+    uint64_t node_us, sent_us, received_us;
+};
+void client_fence_note_clock(struct client_fence *f, unsigned node, struct clock_reading reading);
+
+#endif

@@ -1,0 +1,37 @@
+/*
+ * tenancies.h - reads and writes the tenancies of trees. A tree is empty, or ends in '/'.
+ * Every call blocks, and returns 0 or -errno with t->why.
+ */
+#ifndef KVFS_COMMON_CLUSTER_TENANCIES_H
+#define KVFS_COMMON_CLUSTER_TENANCIES_H
+
+#include "common/cluster/cluster.h"
+#include "common/lock/tenancy.h"
+
+/* One thread's access to them. */
+struct tenancies {
+    struct cluster *cluster; /* borrowed, as is waiter, which may be NULL */
+    struct waiter *waiter;
+    uint32_t timeout_ms; /* of each request */
+    struct err why;
+};
+
+struct stored_tenancy {
+    struct tenancy tenancy;
+    uint64_t seq; /* changes with each renewal */
+};
+
+/* -ENOENT: the tree has none. */
+int tenancies_read(struct tenancies *t, struct span tree, struct stored_tenancy *out);
+/* Visits those of the tree, and of all above and below it. Stops at a result other than 0. */
+typedef int tenancy_visit_fn(void *arg, struct span tree, const struct stored_tenancy *found);
+int tenancies_visit(struct tenancies *t, struct span tree, tenancy_visit_fn *visit, void *arg);
+
+/* Atomic changes. -ESTALE: the tree belongs to another mount, or `own` has been revoked. */
+int tenancies_begin(struct tenancies *t, struct span tree, const struct tenancy *own);
+int tenancies_renew(struct tenancies *t, struct span tree, const struct tenancy *own);
+int tenancies_release(struct tenancies *t, struct span tree, const struct tenancy *own);
+/* Ends another mount's tenancy, and its file locks. -ESTALE: it has changed since it was read. */
+int tenancies_revoke(struct tenancies *t, struct span tree, const struct stored_tenancy *read);
+
+#endif

@@ -1,0 +1,195 @@
+"""test_exclusive.py - one exclusive mount holds a tree, and one that has lost it can change nothing."""
+import contextlib
+import errno
+import fcntl
+import json
+import os
+import subprocess
+import time
+
+import pytest
+
+import restarts
+from kvctl import kvctl
+from kvtest import KVFS, Threads, is_frozen, is_mounted, wait_until
+from outages import error_of, opened, outage, proceed, program
+from quotas import set_quota
+from standby import LIMIT_S, stand_by
+from tokens import TokenCluster
+
+LEASE_S = 5
+OPTIONS = "hard", f"lock_lease={LEASE_S}"
+TRY_LOCK = fcntl.LOCK_EX | fcntl.LOCK_NB
+
+
+@pytest.fixture
+def holder(make_mount):
+    return make_mount("exclusive", *OPTIONS)
+
+
+@contextlib.contextmanager
+def frozen(mount):
+    mount.sigstop()
+    try:
+        wait_until(lambda: is_frozen(mount.proc.pid), LIMIT_S, "the mount is frozen")
+        yield
+    finally:
+        mount.sigcont()
+
+
+def refusal(cluster, options):
+    (cluster.dir / "refused").mkdir(exist_ok=True)
+    done = subprocess.run([KVFS, cluster.config_path, cluster.dir / "refused", "-f", "-o", options],
+                          capture_output=True, text=True, timeout=LIMIT_S, check=False)
+    return done.returncode, done.stderr
+
+
+def trees(mount):
+    return {tree["subdir"]: tree["pid"] for tree in json.loads((mount.path / ".kvfs/locks").read_text())["trees"]}
+
+
+def test_contrary_options_are_refused(cluster):
+    for option in "writebehind", "nocto", "ro", "read=one":
+        code, message = refusal(cluster, f"exclusive,{option}")
+        assert code == 1 and f"exclusive cannot be combined with {option}" in message
+    assert "'yes' is not wait" in refusal(cluster, "exclusive=yes")[1]
+
+
+def test_overlapping_mounts_are_refused_with_the_holders_name(cluster, mount, make_mount):
+    for directory in "a/b/c", "a/bb":
+        (mount.path / directory).mkdir(parents=True)
+    pid = make_mount("exclusive", "subdir=a/b").status()["pid"]
+    for options in "exclusive", "exclusive,subdir=a/b", "exclusive,subdir=a/b/c":
+        code, message = refusal(cluster, options)
+        assert code == 32 and f"process {pid} on " in message and "exclusive mount of /a/b/" in message
+    sibling = make_mount("exclusive", "subdir=a/bb")
+    assert trees(mount) == {"/a/b/": pid, "/a/bb/": sibling.status()["pid"]}
+
+
+def test_one_of_several_standbys_gets_the_tree_at_an_unmount(cluster, make_mount, stack):
+    first = make_mount("exclusive", "lock_lease=3600", "writeback=600")
+    (first.path / "a/b").mkdir(parents=True)
+    waiting = [stand_by(cluster, f"standby{i}", options)
+               for i, options in enumerate([[], ["subdir=a"], ["subdir=a", "restart"], ["subdir=a/b"]])]
+    opened(stack, first.path / "unflushed", "wb").write(b"kept")
+    assert first.stop() == 0
+    while waiting:
+        active, = wait_until(lambda: [m for m in waiting if is_mounted(m.path)], LIMIT_S, "a standby mounts")
+        assert cluster.http("GET", "/kv/unflushed").body == b"kept"
+        (active.path / "f").write_text("mine")
+        waiting.remove(active)
+        assert not any(is_mounted(m.path) for m in waiting)
+        assert active.stop() == 0
+
+
+@pytest.mark.parametrize("options", [[], ["restart"]], ids=["standalone", "restart"])
+def test_a_standby_stops_cleanly(cluster, holder, options):
+    assert stand_by(cluster, "standby", options).stop() == 0
+    (holder.path / "f").write_text("still mine")
+
+
+def test_the_loser_changes_nothing_and_ends(cluster, make_mount, stack):
+    old = make_mount("exclusive", "writeback=600", *OPTIONS)
+    changes = {"append": "f.write(b'OLD'); os.fsync(f)", "truncate": "f.truncate(0); os.fsync(f)",
+               "map": "pages[:3] = b'OLD'; pages.flush()", "unlink": "os.unlink(f.name)",
+               "rename": "os.rename(f.name, 'moved')", "unflushed": "f.close()"}
+    for name in changes:
+        (old.path / name).write_text("old")
+    before = {"map": "pages = mmap.mmap(f.fileno(), 3); pages[0]", "unflushed": "f.write(b'OLD')"}
+    programs = [program(stack, old, f"f = open('{name}', '{'r+b' if name in before else 'ab'}', 0)\n"
+                                    + before.get(name, ""), change) for name, change in changes.items()]
+    new = stand_by(cluster, "standby", OPTIONS)
+    with frozen(old):
+        proceed(*programs[:-1])
+        new.wait_mounted(LIMIT_S)
+        for name in changes:
+            with open(new.path / name, "r+") as file:
+                file.write("new")
+    assert old.wait_ended(LIMIT_S) == 32
+    proceed(programs[-1])
+    assert all(p.wait(LIMIT_S) != 0 for p in programs)
+    assert error_of(os.mkdir, old.path / "d") == errno.ENOTCONN
+    assert "tree-lost" in old.log() and "key=unflushed" in old.log()
+    assert {path.name: path.read_text() for path in new.path.iterdir()} == dict.fromkeys(changes, "new")
+
+
+def test_the_successor_finds_everything_although_a_node_died_too(cluster, holder, stack):
+    (holder.path / "d").mkdir()
+    for i in range(50):
+        (holder.path / f"d/{i}").write_text(str(i))
+    os.link(holder.path / "d/0", holder.path / "link")
+    kvctl(cluster, "snapshot", "create", "before")
+    program(stack, holder, "f = open('d/1'); fcntl.flock(f, fcntl.LOCK_EX)", "")
+    with cluster.mount("bystander") as bystander, open(bystander.path / "d/1") as file:
+        assert error_of(fcntl.flock, file, TRY_LOCK) == errno.EAGAIN  # now the lock is published
+    new = stand_by(cluster, "standby", OPTIONS)
+    cluster.kill9(1)
+    holder.kill9()
+    new.wait_mounted(LIMIT_S)
+    fcntl.flock(opened(stack, new.path / "d/1"), TRY_LOCK)
+    assert (new.path / "link").stat().st_nlink == 2
+    (new.path / "d").rename(new.path / "e")
+    (new.path / "link").write_text("changed")
+    cluster.start(1)
+    assert {p.name: p.read_text() for p in (new.path / "e").iterdir()} == {
+        **{str(i): str(i) for i in range(50)}, "0": "changed"}
+    assert cluster.http("GET", "/kv/link?snapshot=before").body == b"0"
+
+
+def test_a_name_is_stored_before_the_next_call(cluster, make_mount, stack):
+    opened(stack, make_mount("exclusive", "writeback=600").path / "log", "ab")
+    assert cluster.http("GET", "/kv/log").status == 200
+
+
+def test_a_full_quota_does_not_prevent_a_takeover(cluster, holder):
+    (holder.path / "f").write_text("full")
+    set_quota(cluster, "/", "--bytes=1", "--keys=1")
+    new = stand_by(cluster, "standby", OPTIONS)
+    cluster.kill9(1)
+    holder.kill9()
+    new.wait_mounted(LIMIT_S)
+    assert (new.path / "f").read_text() == "full"
+    wait_until(lambda: error_of(os.mkdir, new.path / str(time.time_ns())) == errno.EDQUOT, LIMIT_S, "the quota holds")
+
+
+def test_an_outage_causes_no_failover(cluster, holder):
+    standby = stand_by(cluster, "standby", OPTIONS)
+    with outage(cluster):
+        writer = Threads(1, lambda _: (holder.path / "f").write_text("waited"))
+        time.sleep(2 * LEASE_S)
+    writer.join()
+    assert trees(holder) == {"/": holder.status()["pid"]} and not is_mounted(standby.path)
+    holder.stop()
+    standby.wait_mounted(LIMIT_S)
+    assert (standby.path / "f").read_text() == "waited"
+
+
+def test_a_reload_keeps_the_tree_and_a_crash_ends_the_mount(cluster, make_mount, stack):
+    old = make_mount("exclusive", "restart", *OPTIONS)
+    new = stand_by(cluster, "standby", OPTIONS)
+    file = opened(stack, old.path / "f", "ab")
+    for _ in range(3):
+        restarts.reload(old)
+        fcntl.flock(file, TRY_LOCK)
+        file.write(b"x")
+        os.fsync(file)
+    assert not is_mounted(new.path)
+    assert not restarts.crash(old) and old.wait_ended(LIMIT_S) == 32
+    new.wait_mounted(LIMIT_S)
+    fcntl.flock(opened(stack, new.path / "f"), TRY_LOCK)
+    assert (new.path / "f").read_text() == "xxx"
+
+
+def test_only_a_token_that_may_write_the_tree_can_take_it(make_cluster):
+    cluster = make_cluster(TokenCluster)
+    cluster.start()
+    cluster.call("admin", "PUT", "/kv/a/b/f", b"")
+    cluster.create("team", "--prefix", "a/b/")
+    cluster.create("reader", "--role", "read-only")
+    team = ["exclusive", "subdir=a/b", f"token_file={cluster.file('team')}", *OPTIONS]
+    assert "may only read" in refusal(cluster, f"exclusive,token_file={cluster.file('reader')}")[1]
+    cluster.mount("whole", ["exclusive", *OPTIONS]).kill9()
+    assert "which has expired" in refusal(cluster, ",".join(team))[1]
+    assert cluster.mount("whole", ["exclusive"]).stop() == 0
+    cluster.mount("team", team).kill9()
+    assert list(trees(cluster.mount("team", team))) == ["/a/b/"]
