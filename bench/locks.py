@@ -14,10 +14,15 @@ from trial import REPEATS_MAX, Trial
 QUEUEING_S = 0.03  # for a waiter to enter the queue
 
 
-def mount_again(t: Trial, name: str, *options: str) -> Path:
+def spawn_again(t: Trial, name: str, *options: str) -> Path:
     path, command = t.box.mkdir(name), t.box.daemons["mount"].args
     assert isinstance(command, list)
     t.box.spawn(name, *(path if word == str(t.box.mount) else word for word in command), *options)
+    return path
+
+
+def mount_again(t: Trial, name: str, *options: str) -> Path:
+    path = spawn_again(t, name, *options)
     t.box.wait_for(name, path.is_mount)
     return path
 

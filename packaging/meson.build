@@ -13,12 +13,12 @@ endforeach
 
 helperdir = get_option('prefix') / get_option('libexecdir') / 'kvfs'
 install_data('systemd/kvfs-drain', 'systemd/kvfs-monitor', install_mode: 'rwxr-xr-x', install_dir: helperdir)
-foreach unit : ['kvnode@.service', 'kvfs-drain@.service', 'kvfs-monitor@.service']
+foreach unit : ['kvnode@.service', 'kvfs-drain@.service', 'kvfs-exclusive@.service', 'kvfs-monitor@.service']
   configure_file(input: 'systemd' / unit + '.in', output: unit,
     configuration: {'bindir': get_option('prefix') / get_option('bindir'), 'helperdir': helperdir},
     install_dir: get_option('unitdir'))
 endforeach
-install_data('systemd/kvnode.target', install_dir: get_option('unitdir'))
+install_data('systemd/kvnode.target', 'systemd/kvfs-standby@.service', install_dir: get_option('unitdir'))
 install_data('systemd/kvfs-generator', install_mode: 'rwxr-xr-x',
   install_dir: import('fs').parent(get_option('unitdir')) / 'system-generators')
 install_data('systemd/sysusers.conf', rename: 'kvfs.conf', install_dir: 'lib/sysusers.d')

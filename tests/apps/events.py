@@ -12,7 +12,7 @@ import restarts
 from contract import Kind
 from kvctl import kvctl
 from kvtest import Threads, eq, meanwhile, wait_until
-from networked import CLIENT, NODES
+from networked import CLIENT
 
 # The mounts have the default timeout of 5 s and the default lock lease of 15 s.
 SHORT_S = 7
@@ -46,7 +46,7 @@ def killed_nodes(scenario):
 
 @contextlib.contextmanager
 def isolated(scenario, names):
-    pairs = [pair for pair in itertools.permutations([*NODES, CLIENT], 2) if set(pair) & set(names)]
+    pairs = [pair for pair in itertools.permutations(scenario.cluster.machines.all, 2) if set(pair) & set(names)]
     scenario.cluster.machines.lose(pairs)
     yield
     scenario.cluster.machines.restore(pairs)

@@ -8,8 +8,8 @@ DISK_SIZE = "1g"
 class Testbed(NetworkedCluster):
     __test__ = False
 
-    def __init__(self):
-        super().__init__()
+    def __init__(self, **how):
+        super().__init__(**how)
         self.dir.chmod(0o755)  # PostgreSQL does not run as root
 
     def command(self, i, extra=()):

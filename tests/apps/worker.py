@@ -51,7 +51,10 @@ class Worker:
         """A failed read of a mapped page kills the process with SIGBUS."""
         if not self.is_running():
             self._report("error", f"it ended with {self.process.exitcode}")
-            self._fork(self._write, "error")
+            self.resume_writing()
+
+    def resume_writing(self):
+        self._fork(self._write, "error")
 
     def start_checking(self):
         self._fork(self._check, "wrong")

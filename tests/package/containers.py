@@ -88,7 +88,8 @@ class Container(contextlib.ExitStack):
             self.process = subprocess.Popen(
                 ["unshare", "--mount", "sh", "-ec", enter + 'mount -t tmpfs tmpfs /run; exec "$@"', "-",
                  "setpriv", "--pdeathsig", "TERM", "systemd-nspawn", "--boot", "--register=no", "--keep-unit",
-                 "--link-journal=no", "--resolv-conf=off", f"--directory={self.root}", f"--machine={self.machine.name}",
+                 "--link-journal=no", "--resolv-conf=off", "--timezone=off",
+                 f"--directory={self.root}", f"--machine={self.machine.name}",
                  f"--network-namespace-path={self.machine.net}", "--capability=CAP_NET_ADMIN"],
                 stdin=subprocess.DEVNULL, stdout=console, stderr=console)
         self.init = wait_until(self._find_init, LIMIT_S, "systemd starts")

@@ -89,7 +89,7 @@ def on_platform(name, patterns=MOUNT_SUITE, **variables):
         return Phase(name, PLAIN, patterns, variables=with_variables(EXPLORE_SEQUENCES=3), jobs=(2, 2), slowdown=10,
                      wrapper=(f"{ROOT}/tests/platform/kernel.sh", name.removeprefix("linux-")))
     if name == "systemd":  # one at a time, because they share the package and the image
-        return Phase(name, PLAIN, tests_of("package", "deploy systemd"), variables={"KVTEST_DEPLOY": 1}, jobs=(1, 1))
+        return Phase(name, PLAIN, tests_of("package", "deploy failover_guide systemd"), variables={"KVTEST_DEPLOY": 1}, jobs=(1, 1))
     if name == "writebehind":
         patterns = FOR_ONE_WRITER
     excluded = FAULT_RUN, SLOW_LINKS, *(FOR_THREE_NODES if name == "six-nodes" else ())
@@ -115,6 +115,7 @@ def rest():
         Phase("behind", PLAIN, (EXPLORER,), variables=with_variables(EXPLORE_MODE="behind", EXPLORE_SEQUENCES=4)),
         Phase("hard", PLAIN, (EXPLORER,), variables=with_variables(EXPLORE_MODE="hard", EXPLORE_SEQUENCES=2)),
         Phase("restart", PLAIN, (EXPLORER,), variables=with_variables(EXPLORE_MODE="restart", EXPLORE_SEQUENCES=2)),
+        Phase("exclusive", PLAIN, (EXPLORER,), variables=with_variables(EXPLORE_MODE="exclusive", EXPLORE_SEQUENCES=2)),
         Phase("evict", PLAIN, (EXPLORER,), variables=with_variables(EXPLORE_MODE="turns+evict", EXPLORE_SEQUENCES=2)),
         on_platform("container", IN_CONTAINER, SEED=2, EXPLORE_SEQUENCES=3),
         Phase("asan", ASAN_UNIT, ("unit/*", "fuzz/*"), variables=with_variables(FUZZ_RUNS=2000)),
@@ -142,7 +143,7 @@ def fresh_seeds(seed, seconds):
           for i, platform in enumerate(("host", "container"))),
         Phase("explore-options", PLAIN, (EXPLORER,), slowdown=1 + share / 600,
               variables={"SEED": seed, "EXPLORE_SECONDS": share // 2, "EXPLORE_SEQUENCES": 20,
-                         "EXPLORE_MODE": "behind behind-eager hard restart restart-behind"}),
+                         "EXPLORE_MODE": "behind behind-eager hard restart restart-behind exclusive"}),
         Phase("explore-evict", PLAIN, (EXPLORER,), slowdown=1 + share / 600,
               variables={"SEED": seed, "EXPLORE_SECONDS": share // 4, "EXPLORE_SEQUENCES": 10,
                          "EXPLORE_MODE": "turns+evict race+evict behind+evict restart+evict"}),

@@ -1,0 +1,148 @@
+"""test_failover.py - real applications move to a standby, while those on the old exclusive mount keep running."""
+import contextlib
+import itertools
+import os
+import signal
+
+import pytest
+
+import contract
+import events
+import kvtest
+import platforms
+from application import record, run
+from embedded import Lmdb, MappedLmdb, Sqlite, SqliteWal
+from file_users import Ext4, Git, Service
+from kvtest import wait_until
+from networked import CLIENT
+from restarts import worker_of
+from servers import MariaDb, Nginx, Postgres, Redis
+from standby import stand_by
+from test_applications import missing_for, tail, template_of  # noqa: F401
+from testbed import Testbed
+from worker import Worker
+
+pytestmark = pytest.mark.root
+
+MACHINES = CLIENT, "standby"
+OPTIONS = "allow_other", *contract.MODES["recommended"], "lock_lease=6"
+LIMIT_S = 180  # for each phase; it only catches hangs
+N_RECORDS = 3  # that each application writes in each phase
+NUMBERS_PER_TERM = 100_000
+
+
+class RemotePostgres(Postgres):
+    def start(self):
+        """These machines share their processes. A real one would not see the old server, and replace the file."""
+        (self.directory / "postmaster.pid").unlink(missing_ok=True)
+        super().start()
+
+
+class RemoteExt4(Ext4):
+    def start(self):
+        """They share their loop devices too, and `mount -o loop` would wait for that of a frozen mount."""
+        platforms.unshare(platforms.CLONE_NEWNS)
+        device = run("losetup", "--find", "--show", self.directory / "image").strip()
+        try:
+            run("mount", "-t", "ext4", "-o", "errors=remount-ro", device, self.scratch)
+        finally:
+            run("losetup", "--detach", device)  # takes effect at the unmount
+
+
+# Shell jobs are left out: they ignore errors from close, so they acknowledge nothing.
+APPLICATIONS = RemotePostgres, MariaDb, Redis, Nginx, Sqlite, SqliteWal, Lmdb, MappedLmdb, RemoteExt4, Git, Service
+
+
+class Term:
+    """One mount, and the applications that run on it."""
+
+    def __init__(self, cluster, mount, number, templates):
+        self.cluster, self.mount, self.machine = cluster, mount, MACHINES[number % 2]
+        self.workers = []
+        local = cluster.dir / f"term-{number}"
+        for kind, template in templates.items():
+            (local / kind.name).mkdir(parents=True)
+            os.chown(local / kind.name, template.stat().st_uid, -1)
+            self.workers.append(Worker(kind(mount.path / kind.name, local / kind.name), local))
+            self.workers[-1].n_begun.value = number * NUMBERS_PER_TERM
+
+    def wait_for_records(self):
+        for worker, n_before in [(worker, worker.n_attempts()) for worker in self.workers]:
+            wait_until(lambda: worker.n_attempts() >= n_before + N_RECORDS or not worker.is_running(), LIMIT_S,
+                       f"{worker.application.name} writes", interval_s=0.2)
+            assert worker.is_running() and not worker.reported("error") + worker.reported("wrong"), describe(worker)
+
+    def kill(self):
+        for worker in self.workers:
+            worker.kill()
+
+
+def describe(worker):
+    return "\n".join([str(worker.log_path), *worker.reported("error")[:3], *worker.reported("wrong")[:3],
+                      tail(worker.log_path.read_text(errors="replace"))])
+
+
+@contextlib.contextmanager
+def killed(term):
+    os.kill(worker_of(term.mount), signal.SIGKILL)
+    yield
+
+
+@contextlib.contextmanager
+def frozen(term):
+    pid = worker_of(term.mount)
+    os.kill(pid, signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        os.kill(pid, signal.SIGCONT)
+
+
+def cut_off(term):
+    return events.isolated(term, [term.machine])
+
+
+def check_records(checker, writers):
+    checker.process.join(LIMIT_S)
+    assert checker.reported("stored"), describe(checker)
+    stored = set(checker.reported("stored")[0])
+    done = [n for writer in writers for n in writer.reported("done")]
+    print(f"{checker.application.name}: {len(done)} records were done")
+    assert [n for n in done if record(n) not in stored] == [], f"{checker.application.name} has lost records"
+
+
+@pytest.mark.parametrize("n_failovers", [3, pytest.param(30, marks=pytest.mark.soak)])
+def test_nothing_that_either_side_acknowledged_is_lost(template_of, n_failovers):  # noqa: F811
+    def begin_term(mount, start):
+        mount.wait_mounted(LIMIT_S)
+        terms.append(Term(cluster, mount, len(terms), templates))
+        stack.callback(terms[-1].kill)
+        for worker in terms[-1].workers:
+            start(worker)
+        return terms[-1]
+
+    def next_standby():
+        return stand_by(cluster, f"mnt{len(terms)}", OPTIONS, cluster.machines[MACHINES[len(terms) % 2]].prefix())
+
+    kvtest.need_fuse()
+    templates = {kind: template_of(kind) for kind in APPLICATIONS if not missing_for(kind)}
+    terms = []
+    with Testbed(clients=MACHINES) as cluster, contextlib.ExitStack() as stack:
+        first = cluster.mount_on_client([*OPTIONS, "exclusive"])
+        run("cp", "-a", "--sparse=always", *templates.values(), first.path)
+        active = begin_term(first, Worker.resume_writing)
+        active.wait_for_records()
+        for failure in itertools.islice(itertools.cycle([cut_off, frozen, killed]), n_failovers):
+            old, standby = active, next_standby()
+            with failure(old):
+                active = begin_term(standby, Worker.resume_writing)
+                active.wait_for_records()
+            assert old.mount.wait_ended(LIMIT_S) == 32
+            active.wait_for_records()
+            old.kill()
+        standby = next_standby()
+        with killed(active):
+            active.kill()
+            begin_term(standby, Worker.start_checking)
+        for *writers, checker in zip(*(term.workers for term in terms)):
+            check_records(checker, writers)
