@@ -1,4 +1,5 @@
 """test_slow_disk.py - a node whose disk is slow with large values still answers small requests."""
+import contextlib
 import http.client
 import os
 import sys
@@ -6,11 +7,12 @@ import sys
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from disks import ShimCluster  # noqa: E402
-from kvtest import Claims, Threads, connect, eq, wait_until  # noqa: E402
+from kvtest import Claims, Gateway, Threads, connect, eq, wait_until  # noqa: E402
 
 FILE = 300_000  # bytes of a value that is stored in a file of its own
 STAGED = 9 << 20  # bytes of a value that is staged in several batches
 N_CONNECTIONS = 24  # so that each of a node's threads has some
+N_GATEWAYS = 4  # a process holds its further uploads back while one hangs, so it takes several to occupy the node
 
 
 class Held:
@@ -73,6 +75,10 @@ def put(c, i, size):
     return c.http("PUT", f"/kv/large-{i}", body(i, size), timeout=60).status
 
 
+def put_from_many(c, i, size):
+    return put(gateways[i] if i < N_GATEWAYS else c, i, size)
+
+
 def whole(c, i, size):
     a = c.http("GET", f"/kv/large-{i}", timeout=60)
     eq((a.status, a.body == body(i, size)), (200, True), f"large-{i}, of {len(a.body)} bytes")
@@ -90,7 +96,7 @@ def check(c, held, size):
 def syncs(t, c):
     before = n_values(c)
     with t.claim("small requests are answered while the disk is slow to sync large values"), \
-            Held(c, "sync values/", lambda i: put(c, i, FILE), 24) as held:
+            Held(c, "sync values/", lambda i: put_from_many(c, i, FILE), 24) as held:
         wait_until(lambda: n_values(c) - before >= 4, 20, "large values are being synced")
         small_ones(c, "syncs")
     with t.claim("what was acknowledged after slow syncs is stored, and other values can be written again"):
@@ -100,7 +106,7 @@ def syncs(t, c):
 def writes(t, c):
     before = n_values(c)
     with t.claim("small requests are answered while the disk is slow to write large values"), \
-            Held(c, "write values/", lambda i: put(c, i, 3 * FILE), 24) as held:
+            Held(c, "write values/", lambda i: put_from_many(c, i, 3 * FILE), 24) as held:
         wait_until(lambda: n_values(c) - before >= 4, 20, "large values are being written")
         small_ones(c, "writes")
     with t.claim("what was acknowledged after slow writes is stored, and other values can be written again"):
@@ -110,7 +116,7 @@ def writes(t, c):
 def bodies(t, c):
     before = n_values(c)
     with t.claim("small requests are answered while the disk is slow to take uploads too large for memory"), \
-            Held(c, "write values/", lambda i: put(c, i, STAGED), 10) as held:
+            Held(c, "write values/", lambda i: put_from_many(c, i, STAGED), 10) as held:
         wait_until(lambda: n_values(c) - before >= 4, 20, "the uploads arrive")
         small_ones(c, "bodies")
     with t.claim("what was acknowledged of these uploads is stored, and others work again"):
@@ -164,9 +170,12 @@ def stop(t, c):
 
 with Claims() as t, ShimCluster(n=1, rf=1) as c:
     c.start(extra=["--block-lease", "600"])  # no file is collected while files are counted
-    syncs(t, c)
-    writes(t, c)
-    bodies(t, c)
+    with contextlib.ExitStack() as stack:
+        gateways = [stack.enter_context(Gateway(c.config_path, c.port(2 + i), c.dir / f"gateway-{i}.log")).wait_ready()
+                    for i in range(N_GATEWAYS)]
+        syncs(t, c)
+        writes(t, c)
+        bodies(t, c)
     reads(t, c)
     appends(t, c)
     stop(t, c)
