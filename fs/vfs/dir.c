@@ -550,10 +550,41 @@ bool fs_steady_dir_times(struct fs *fs, pid_t thread, struct inode *dir, struct 
     return late;
 }
 
+static bool is_pending_in(struct fs *fs, struct file *f, struct span prefix)
+{
+    struct buf key = {0};
+    bool is_there = file_status(f).pending && inode_key(fs->inodes, file_inode(f), &key) == 0 &&
+                    span_eq(key_parent(buf_span(&key)), prefix);
+
+    buf_fini(&key);
+    return is_there;
+}
+
+/* Stores the files that their first commit is to create. A refusal is left to their own writers. */
+static int store_pending(struct fs *fs, struct caller *who, struct span prefix)
+{
+    struct file_list all = file_list(fs, &prefix);
+    int err = all.err;
+
+    for (struct file *f; (f = file_next(&all)) != NULL;) {
+        int flushed = err == 0 && is_pending_in(fs, f, prefix) ? file_flush(fs, who, f) : 0;
+
+        if (flushed == -EINTR || error_is_outage(flushed))
+            err = flushed;
+    }
+    return err;
+}
+
 int fs_fsyncdir(struct fs *fs, struct caller *who, struct dir_handle *d)
 {
-    int err = dirtime_store(fs, who, d->in);
+    struct buf prefix = {0};
+    int err = 0;
 
+    if (!fs->write_behind && inode_key(fs->inodes, d->in, &prefix) == 0)
+        err = store_pending(fs, who, buf_span(&prefix));
+    buf_fini(&prefix);
+    if (err == 0)
+        err = dirtime_store(fs, who, d->in);
     return err < 0 ? err : fs_barrier(fs, who, BARRIER_REPORTS);
 }
 

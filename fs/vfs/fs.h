@@ -162,8 +162,8 @@ int fs_readdir(struct fs *fs, struct caller *who, struct dir_handle *d, uint64_t
 int fs_readdir_remember(struct fs *fs, struct caller *who, struct dir_handle *d,
                         struct fs_entry *out);
 void fs_releasedir(struct fs *fs, struct dir_handle *d);
-/* Stores the times of the directory. Its names need no fsync: a call that makes or removes one
- * returns when that is stored. 0, even if the cluster does not answer, or -EINTR. */
+/* Stores the directory's times, and its new files that no commit has created yet. Only the latter
+ * can fail for an outage. */
 int fs_fsyncdir(struct fs *fs, struct caller *who, struct dir_handle *d);
 
 /* Extended attributes and ACLs. Errors: -ENODATA, -EOPNOTSUPP (an unknown namespace, or nothing

@@ -14,6 +14,7 @@
 #include <cmocka.h>
 
 #include "common/base/log.h"
+#include "fs/core/dirtime.h"
 #include "fs/vfs/place.h"
 
 #define ROOT 1u
@@ -213,14 +214,13 @@ static void close_it(void *arg)
     mounted_close(&c->w->a, c->h);
 }
 
+/* The last step of the directory's fsync, whose first would store the new file. */
 static int sync_dir(struct world *w)
 {
-    struct dir_handle *d;
-    int err = fs_opendir(w->a.fs, &w->a.root, dir, &d);
+    struct inode *in = inode_get(fs_inodes(w->a.fs), dir);
+    int err = dirtime_store(w->a.fs, &w->a.root, in);
 
-    if (err == 0)
-        err = fs_fsyncdir(w->a.fs, &w->a.root, d);
-    fs_releasedir(w->a.fs, d);
+    inode_put(fs_inodes(w->a.fs), in);
     return err;
 }
 
