@@ -1,6 +1,6 @@
 /*
  * tenant.h - takes the tree of an exclusive mount, and renews its lease on a thread of its own
- * (docs/internals/exclusive.md). It controls the cluster's fence. One caller at a time, unless noted.
+ * (docs/internals/exclusive.md). It controls the cluster's fence. One caller at a time.
  */
 #ifndef KVFS_COMMON_CLUSTER_TENANT_H
 #define KVFS_COMMON_CLUSTER_TENANT_H

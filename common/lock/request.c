@@ -48,8 +48,8 @@ static int grant(struct lock_register *r, struct lock_request *rq)
 }
 
 /*
- * True if rq->conflict may be all that is left of a dead mount. A program like LMDB takes -EAGAIN as
- * proof that another process keeps their shared memory valid, so the request waits for certainty.
+ * True if rq->conflict may be all that is left of a dead mount. A program like LMDB takes -EAGAIN
+ * as proof that another process keeps their shared memory valid, so the request waits to be sure.
  */
 static bool is_in_doubt(struct lock_register *r, const struct lock_request *rq)
 {

@@ -24,7 +24,7 @@ struct fs {
     struct listings *listings; /* NULL with nocto: the key cache has them */
     struct dirtimes *dirtimes;
     struct attr_defaults defaults;
-    bool read_one, read_only, nocto, write_behind, checks_permissions; /* see fs_opts */
+    bool read_one, read_only, nocto, write_behind, exclusive, checks_permissions; /* see fs_opts */
     unsigned max_threads;
     uint32_t hard_ms; /* see fs_opts */
     atomic_uint n_syncing;     /* threads that wait for the kernel, see show.c */
@@ -183,15 +183,9 @@ int name_find(struct fs *fs, struct caller *who, const struct name *n, enum read
  */
 int name_find_in_successor(struct fs *fs, struct caller *who, uint64_t parent, const char *text,
                            bool *has_inode);
-
-static inline bool core_is_exclusive(const struct fs *fs)
-{
-    return cluster_fence(fs->cluster) != NULL;
-}
-
 /*
- * Call before a free name is given to a file. On an exclusive mount it makes sure that no late mkdir
- * of the predecessor will hide that. -EEXIST: one has just arrived.
+ * Call before a free name is given to a file. On an exclusive mount it makes sure that no late
+ * mkdir of the predecessor will hide that. -EEXIST: one has just arrived.
  */
 int name_seal(struct fs *fs, struct caller *who, const struct name *n);
 /* The same as name_find(), from a majority, before a write. */

@@ -331,7 +331,7 @@ int name_seal(struct fs *fs, struct caller *who, const struct name *n)
     struct read_result res = {0};
     int err;
 
-    if (!core_is_exclusive(fs) || !key_is_marker(args.key))
+    if (!fs->exclusive || !key_is_marker(args.key))
         return 0;
     err = core_read(fs, who, &args, &res);
     if (err == 0 && record_is_live(&res.rec.rec))

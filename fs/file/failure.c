@@ -331,7 +331,7 @@ static enum outcome decide_locked(struct file *f, enum event event, int err)
         return outcome;
     case ENQUEUE:
         cause = enqueue_locked(f) ? LOSS_OVERWRITE_FAILED : LOSS_QUEUE_FULL;
-        /* fall through */
+        __attribute__((fallthrough));
     case DROP_UNQUEUED:
         discard_range_locked(f, file_n_queued_locked(f), f->n_batches, cause, err);
         break;

@@ -31,8 +31,8 @@ struct joining {
  */
 int joining_prepare(struct joining *j, struct client *guest);
 /*
- * Blocks, for the mount's timeout if there is no quorum. A hard mount then joins later, unless it is
- * exclusive. A standby blocks until it has its tree, or a signal comes: -EINTR.
+ * Blocks, for the mount's timeout if there is no quorum. A hard mount then joins later, unless it
+ * is exclusive. A standby blocks until it has its tree, or a signal comes: -EINTR.
  */
 int join_now(struct joining *j, struct err *why);
 int join_later(struct joining *j);    /* 0 or -errno */

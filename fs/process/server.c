@@ -148,6 +148,7 @@ static int make_core(struct server *s)
         .read_only = s->opts->flags & MS_RDONLY,
         .state = s->state,
         .nocto = s->opts->nocto,
+        .exclusive = s->opts->exclusive != EXCLUSIVE_NO,
         .write_behind = s->opts->writebehind,
         .checks_permissions = s->opts->default_permissions,
         /* One thread may be waiting for the kernel, which needs another. */

@@ -27,6 +27,7 @@ int fs_new(const struct fs_opts *opts, struct fs **out)
                       .write_behind = opts->write_behind,
                       .state = opts->state,
                       .nocto = opts->nocto,
+                      .exclusive = opts->exclusive,
                       .hard_ms = opts->hard_ms,
                       .checks_permissions = opts->checks_permissions,
                       .max_threads = opts->max_threads != 0 ? opts->max_threads : UINT_MAX,

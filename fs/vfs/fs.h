@@ -45,6 +45,7 @@ struct fs_opts {
      */
     bool read_one;
     bool read_only;
+    bool exclusive; /* the cluster was opened with is_exclusive */
     bool nocto; /* opens for reading, and lookups of absent names, trust the change feed */
     bool write_behind;       /* changes return before they are stored (docs/guide/writebehind.md) */
     bool checks_permissions; /* the kernel does, by default_permissions */

@@ -34,7 +34,7 @@ int fs_inherit(struct fs *fs, struct caller *who, struct inode *dir, struct meta
  */
 static bool may_defer(const struct fs *fs, const struct caller *who, struct meta dir)
 {
-    return !core_is_exclusive(fs) && dir.uid == who->uid && !(dir.mode & (S_IWGRP | S_IWOTH));
+    return !fs->exclusive && dir.uid == who->uid && !(dir.mode & (S_IWGRP | S_IWOTH));
 }
 
 static int create_if_room(struct fs *fs, struct caller *who, struct span key,

@@ -70,7 +70,8 @@ class Term:
         for worker, n_before in [(worker, worker.n_attempts()) for worker in self.workers]:
             wait_until(lambda: worker.n_attempts() >= n_before + N_RECORDS or not worker.is_running(), LIMIT_S,
                        f"{worker.application.name} writes", interval_s=0.2)
-            assert worker.is_running() and not worker.reported("error") + worker.reported("wrong"), describe(worker)
+            assert worker.is_running() and not worker.reported("error") + worker.reported("wrong"), \
+                f"{describe(worker)}\n{tail(self.mount.log())}"
 
     def kill(self):
         for worker in self.workers:

@@ -1,6 +1,6 @@
 /*
- * fuzz_lock_table.c - a lock table, key, lease or tenancy that is accepted encodes to the same bytes, and
- * such a table can be changed and condensed, however its entries overlap.
+ * fuzz_lock_table.c - a lock table, key, lease or tenancy that is accepted encodes to the same
+ * bytes, and such a table can be changed and condensed, however its entries overlap.
  */
 #include "tests/fuzz/fuzz.h"
 

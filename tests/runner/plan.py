@@ -89,7 +89,8 @@ def on_platform(name, patterns=MOUNT_SUITE, **variables):
         return Phase(name, PLAIN, patterns, variables=with_variables(EXPLORE_SEQUENCES=3), jobs=(2, 2), slowdown=10,
                      wrapper=(f"{ROOT}/tests/platform/kernel.sh", name.removeprefix("linux-")))
     if name == "systemd":  # one at a time, because they share the package and the image
-        return Phase(name, PLAIN, tests_of("package", "deploy failover_guide systemd"), variables={"KVTEST_DEPLOY": 1}, jobs=(1, 1))
+        return Phase(name, PLAIN, tests_of("package", "deploy failover_guide systemd"),
+                     variables={"KVTEST_DEPLOY": 1}, jobs=(1, 1))
     if name == "writebehind":
         patterns = FOR_ONE_WRITER
     excluded = FAULT_RUN, SLOW_LINKS, *(FOR_THREE_NODES if name == "six-nodes" else ())

@@ -1,7 +1,7 @@
 /*
- * sim_exclusive.c - a takeover while the old mount writes, deletes and renames keys. Its ACCEPTs reach
- * some nodes, and the others only after the successor has looked. The old mount keeps trying, in some
- * runs after a pause that has stopped its clock. The checkers:
+ * sim_exclusive.c - a takeover while the old mount writes, deletes and renames keys. Its ACCEPTs
+ * reach some nodes, and the others only after the successor has looked. The old mount keeps trying,
+ * in some runs after a pause that has stopped its clock. The checkers:
  *
  *   stability   a key stays as the successor first saw it, by a read, a listing or a failed write
  *   silence     the old mount acknowledges no change that it began after the takeover

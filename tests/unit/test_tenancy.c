@@ -1,4 +1,4 @@
-/* test_tenancy.c - the parts of an exclusive mount: who may take a tree, the fence, and the seals. */
+/* test_tenancy.c - exclusive mounts: who may take a tree, the fence, and the seals. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -80,8 +80,8 @@ static void seals_are_bounded_and_keep_the_keys_in_use(void **state)
     struct seals *s = seals_new(1000);
 
     (void)state;
-    for (uint8_t key = 'A'; key <= 'z'; key++) {
-        seals_add(s, span_of(&key, 1), &(struct record){0}, 10);
+    for (int key = 'A'; key <= 'z'; key++) {
+        seals_add(s, span_of(&(uint8_t){(uint8_t)key}, 1), &(struct record){0}, 10);
         assert_true(seals_cover(s, span_str("A"), 10));
     }
     assert_false(seals_cover(s, span_str("A"), 9));

@@ -60,17 +60,17 @@ struct read_args {
     uint32_t timeout_ms;    /* 0: the client's */
     bool raw;               /* return the record as stored, even with an intent or an alias */
     bool resolve;           /* first finish the renames that the record names */
-    /* If not 0, follow the forwards of the file with this record_file_id(). Not with peek. */
-    uint64_t file;
     /* A hint: this process is about to write the key, which can then take one round. */
     bool prepare;
+    /* If not 0, follow the forwards of the file with this record_file_id(). Not with peek. */
+    uint64_t file;
     /* For a node that reads on a token's behalf: -EACCES if a home is beyond it. Borrowed. */
     const struct scope *scope;
     /* For HTTP and S3: the vestige of a marker is a tombstone (names/vestige.h). Not with peek. */
     bool as_keys;
-    enum caching caching;
-    bool accepts_patched;     /* that cache may answer with a pinned_of_patch() and no bytes */
+    bool accepts_patched;     /* a key cache may answer with a pinned_of_patch() and no bytes */
     bool seals_absent_marker; /* on an exclusive mount, even if that takes a tombstone */
+    enum caching caching;
     /* For the client's own reads: */
     bool relies;    /* see message_relies(); not with want_value */
     uint64_t group; /* find the home of this group, at the key or else at its internal key */

@@ -1,6 +1,6 @@
 /*
- * seals.h - the keys that an exclusive mount has *sealed*: nothing that its predecessor has sent can
- * change them any more (docs/internals/exclusive.md). Any thread; nothing blocks.
+ * seals.h - the keys that an exclusive mount has *sealed*: nothing that its predecessor has sent
+ * can change them any more (docs/internals/exclusive.md). Any thread; nothing blocks.
  *
  * The set is exact and bounded. A key that it forgets is only sealed again.
  */

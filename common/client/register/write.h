@@ -80,7 +80,7 @@ struct write_setbacks {
     uint64_t wasted_us;  /* by attempts that lost after their PREPARE ... */
     uint64_t longest_us; /* ... and by the longest of them */
     enum damage_policy damage;
-    bool met_fence;   /* it was overdue; further PREPAREs would only hinder the tree's next holder */
+    bool met_fence;   /* it was overdue; further PREPAREs would hinder the tree's next holder */
     bool must_stage;  /* an ACCEPT with blocks has missed its deadline */
     unsigned n_lost;  /* attempts that needed bytes which are gone ... */
     uint64_t lost_on; /* ... and record_value_id() of cur in the last one */

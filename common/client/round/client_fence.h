@@ -2,7 +2,7 @@
  * client_fence.h - lets the clients of a process write only while it holds a lease
  * (docs/internals/exclusive.md). Any thread; nothing blocks.
  *
- * A paused virtual machine's clock may stand still, so the lease is also timed on each node's clock.
+ * A paused virtual machine's clock may stand still, so the nodes' clocks time the lease too.
  */
 #ifndef KVFS_COMMON_CLIENT_ROUND_CLIENT_FENCE_H
 #define KVFS_COMMON_CLIENT_ROUND_CLIENT_FENCE_H

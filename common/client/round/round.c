@@ -651,8 +651,9 @@ static void leg_tell_health(struct leg *leg, size_t answer_len)
     if (leg->err == 0 && answer_find_known(&leg->ans, KNOWN_QUOTAS, &serial))
         health_note_quotas(c->opts.health, serial);
     if (leg->err == 0 && c->opts.fence != NULL)
-        client_fence_note_clock(c->opts.fence, leg->node,
-                                (struct clock_reading){leg->ans.clock_ms * 1000, leg->sent_us, now});
+        client_fence_note_clock(
+            c->opts.fence, leg->node,
+            (struct clock_reading){leg->ans.clock_ms * 1000, leg->sent_us, now});
     if (leg->err == 0)
         health_note_room(c->opts.health, leg->node, now, &leg->ans, leg_stored_len(leg));
     if (leg->body != NULL) {
