@@ -105,7 +105,8 @@ static void on_answer(struct round *r, struct leg *leg)
     uint64_t now_us = transport_now_us(r->c->opts.transport), resume_us = now_us;
     int err = 0;
 
-    if (t->n_pulling > 0) /* a pull shows no progress until it ends */
+    /* Neither a pull nor a slow disk shows progress before the response. */
+    if (t->n_pulling > 0 || (leg->asked == MSG_STAGE && leg->err == 0))
         op_credit(r->op, leg->sent_us, now_us);
     if (t->n_pulling > 0 && leg->err < 0 && round_verdict(r) != -ENOSPC) {
         t->n_failed_pulls++;
