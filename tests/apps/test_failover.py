@@ -29,6 +29,7 @@ OPTIONS = "allow_other", *contract.MODES["recommended"], "lock_lease=6"
 LIMIT_S = 180  # for each phase; it only catches hangs
 N_RECORDS = 3  # that each application writes in each phase
 NUMBERS_PER_TERM = 100_000
+DISK_SIZE = "3g"  # each term writes about 35 MB
 
 
 class RemotePostgres(Postgres):
@@ -129,6 +130,8 @@ def test_nothing_that_either_side_acknowledged_is_lost(template_of, n_failovers)
     templates = {kind: template_of(kind) for kind in APPLICATIONS if not missing_for(kind)}
     terms = []
     with Testbed(clients=MACHINES) as cluster, contextlib.ExitStack() as stack:
+        for i in cluster.nodes():
+            cluster.resize_disk(i, DISK_SIZE)
         first = cluster.mount_on_client([*OPTIONS, "exclusive"])
         run("cp", "-a", "--sparse=always", *templates.values(), first.path)
         active = begin_term(first, Worker.resume_writing)

@@ -229,7 +229,8 @@ static void assert_small_write_is_prompt(void)
     bool is_done = false;
 
     assert_non_null(client_write(user->client, &args, on_renewed, &is_done));
-    RUN_UNTIL(is_done);
+    while (!is_done)
+        sim_step(sim);
     assert_in_range(sim->now_us - began_us, 0, TIMEOUT_US / 4);
 }
 

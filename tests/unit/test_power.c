@@ -213,7 +213,7 @@ static void collect_blocks(const struct worker *w, uint32_t key, uint32_t versio
 /* Leaves a stale row in the index of expiries, and drops it. */
 static void drop_expiry(const struct worker *w, uint32_t time)
 {
-    struct record rec = {.version = {1, 1}, .seq = 1, .generation = 1, .expires_ns = time};
+    struct record rec = {.version = {1, 1, 0}, .seq = 1, .generation = 1, .expires_ns = time};
     struct buf record = {0}, row = {0};
     struct span key = span_str("expiring");
 
