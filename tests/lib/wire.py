@@ -60,8 +60,10 @@ def journal(files):
 
 
 def message(ring, kind, key=b"", flag=None, node=NONE, ahead_s=0, value=b"", notes=b"", tree=False, cluster=0,
-            form=0, links=b"", counter=None, question=0, rdev=0):
-    """ahead_s: how far the ballot leads the clock. value: of an ACCEPT, or the one block of a STAGE."""
+            form=0, links=b"", counter=None, question=0, rdev=0, source=b""):
+    """ahead_s: how far the ballot leads the clock. value: of an ACCEPT, or the one block of a STAGE.
+
+    With the flag FROM, that block is pulled from `node`, as one of the key `source`."""
     counter = counter or int((time.time() + ahead_s) * 1e6)
     ballot = struct.pack("<IQQ", 0, counter, 7)
     body = struct.pack("<I", 1) + block_ref(value) + sized(value) if kind == "STAGE" else value
@@ -84,6 +86,8 @@ def message(ring, kind, key=b"", flag=None, node=NONE, ahead_s=0, value=b"", not
         "USAGE": struct.pack("<BQIHH", question, 0, 0, 0, 0),
         "REAP": sized(sized(b"team/gone", "H") + ballot),
     }[kind]
+    if flag == "FROM":
+        fields, body = struct.pack("<II", 0, node) + sized(source, "H") + sized(block_ref(value)), b""
     head = struct.pack("<QIBIQIQ", cluster, 0, KINDS.index(kind) + 1, FLAGS[flag] if flag else 0, ring, 30000, 0)
     head += sized(key, "H") + fields + bytes(8 * (flag == "ROSTER"))
     head = b"KVM" + bytes([3 + 16 * form]) + struct.pack("<I", len(head) + 16) + head

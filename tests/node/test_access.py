@@ -96,6 +96,9 @@ MESSAGES = [
     *((kind, b"team/m", {"flag": "RESTORE"}, ADMINS) for kind in ("ACCEPT", "FETCH", "HOLD")),
     ("STAGE", b"team/m", {"flag": "RESTORE", "value": b"x"}, ADMINS),
     ("STAGE", b"team/m", {"flag": "FIRST", "value": b"x"}, TEAM_WRITERS),
+    *(("STAGE", key, {"flag": "FROM", "node": 1, "source": source, "value": b"absent"}, who)
+      for key, source, who in [(b"team/m", b"team/a", TEAM_WRITERS), (b"team/m", b"other", WRITERS),
+                               (b"other", b"team/a", WRITERS), (b"team/m", TABLE, ADMINS)]),
     ("ACCEPT", b"team/m", {"notes": wire.note("intent", b"team/n")}, TEAM_WRITERS),
     ("ACCEPT", b"team/m", {"notes": wire.note("intent", b"other")}, WRITERS),
     ("ACCEPT", LOCK, {"notes": wire.note("intent", b"team/n")}, ADMINS),
@@ -181,6 +184,8 @@ with Claims() as t, TokenCluster(base_port=BASE, store="memory") as c:
     with t.claim("so do replica messages"):
         for kind, key, fields, allowed in MESSAGES:
             absent = {404: 200} if kind in ("RESUME", "VIEW") else {}  # no cut is open
+            if fields.get("flag") == "FROM":
+                absent = {424: 200}  # the source has no such block
 
             def status_for(name):
                 status = c.send(name, kind, key, **fields).status
