@@ -64,6 +64,8 @@ with Claims() as t, Cluster() as c:
 
     (mnt / "there").write_bytes(b"before")
     opened = os.open(mnt / "quick", os.O_RDWR)
+    # A first lookup needs the root's lock, and would queue behind an invalidation that waits for cat's lookup.
+    control = os.open(patient / ".kvfs", os.O_PATH)
     c.kill9(1)
     c.sigstop(2)  # from now on calls wait for up to 5 s, and later ones fail at once
 
@@ -73,6 +75,7 @@ with Claims() as t, Cluster() as c:
         wait_until(lambda: p.pid in [x["pid"] for x in json.loads((patient / ".kvfs/status").read_text())["calls"]], 30, "cat waits")
         p.send_signal(signal.SIGINT)
         eq(p.wait(LIMIT_S), -signal.SIGINT)
+    os.close(control)
 
     program = ("import ctypes, os, signal, sys\n"
                "signal.signal(signal.SIGALRM, lambda *_: None)\n"
