@@ -1,6 +1,6 @@
 """Random I/O within one large file, as databases and disk images do it, measured with fio."""
+import itertools
 import json
-import zlib
 
 from sandbox import run
 from trial import Trial
@@ -9,6 +9,7 @@ from trial import Trial
 # Without verify_fatal, fio exits with 0 after a bad checksum in the middle of a request.
 CHECKSUMS = ("--verify=crc32c", "--verify_interval=4k", "--verify_fatal=1", "--verify_state_save=0")
 JOBS = {1: "1 job", 8: "8 jobs"}
+SEEDS = itertools.count(1)  # or a run would revisit the pages of the one before
 
 
 def file_mib(t: Trial) -> int:
@@ -18,10 +19,9 @@ def file_mib(t: Trial) -> int:
 def rate(t: Trial, pattern: str, *options: str) -> float:
     """Returns operations a second. fio first drops the file from the mount's page cache."""
     direction = pattern.removeprefix("rand")
-    seed = zlib.crc32(repr(options).encode())  # or a row would revisit the pages of the one before
     report = t.box.dir / "fio.json"
     run("fio", "--name=job", "--filename=data", f"--size={file_mib(t)}M", "--fallocate=none",
-        f"--rw={pattern}", f"--randseed={seed}", *CHECKSUMS, f"--do_verify={int(direction == 'read')}",
+        f"--rw={pattern}", f"--randseed={next(SEEDS)}", *CHECKSUMS, f"--do_verify={int(direction == 'read')}",
         "--group_reporting", "--output-format=json", f"--output={report}", *options, cwd=t.box.mount)
     text = report.read_text()  # warnings may precede the JSON
     return float(json.loads(text[text.index("{"):])["jobs"][0][direction]["iops"])
@@ -29,7 +29,8 @@ def rate(t: Trial, pattern: str, *options: str) -> float:
 
 def record_rate(t: Trial, row: str, pattern: str, *options: str) -> None:
     time_box = "--time_based", f"--runtime={round(2000 * t.sizes.seconds)}ms"
-    t.record(row, "ops/s", rate(t, pattern, *options, *time_box))
+    for _ in range(t.sizes.slices):
+        t.record(row, "ops/s", rate(t, pattern, *options, *time_box))
 
 
 def create_file(t: Trial) -> float:

@@ -1,4 +1,4 @@
-"""Measures kvfs, older commits and the installed peers in turns, and prints a Markdown table."""
+"""Measures kvfs, older commits and the installed peers in turns, and prints a Markdown table for each group."""
 import argparse
 import os
 import re
@@ -10,13 +10,14 @@ import time
 from dataclasses import replace
 from pathlib import Path
 
-from report import Results, markdown
+from report import legend, table
 from sandbox import UNSHARE, Failure, run
 from systems import PEERS, Feature, System, kvfs
-from trial import Outcome, launch
-from workloads import FULL, GROUPS, SHORT
+from turns import Outcome, run_in_turns
+from workloads import FULL, GROUPS, PAIRED, SHORT
 
 ROOT = Path(__file__).resolve().parent.parent
+PAIRED_ROUNDS = 4  # even, so that each of two systems goes first equally often
 KVFS_NAME = re.compile(r"kvfs(?P<secured>-secured)?(?:@(?P<commit>[^+]+))?(?P<options>(?:\+[^+]+)*)")
 
 
@@ -44,6 +45,8 @@ def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="bench/run.sh", description=__doc__)
     add = parser.add_argument
     add("--short", action="store_true", help="small sizes and one round")
+    add("--paired", action="store_true",
+        help="keep the systems running, alternate short slices between them, and print the quartiles of each ratio")
     add("--systems", default="kvfs,peers", metavar="LIST",
         help=f"of kvfs[-secured][@COMMIT][+MOUNT_OPTION], {', '.join(PEERS)}, and peers for all "
         "that are installed; ratios refer to the first (default: %(default)s)")
@@ -120,20 +123,30 @@ def select_systems(names: list[str], prebuilt: list[str]) -> dict[str, System]:
 def measure(name: str, systems: dict[str, System], args: argparse.Namespace,
             shared: Path) -> dict[str, list[Outcome]]:
     """Runs the rounds of one group. Each round starts one system further on."""
-    group, sizes = GROUPS[name], SHORT if args.short else FULL
+    group = GROUPS[name]
+    sizes, rounds = (PAIRED, PAIRED_ROUNDS) if args.paired else (FULL, group.rounds)
+    if args.short:
+        sizes, rounds = replace(SHORT, slices=sizes.slices), 1
     sizes = replace(sizes, seconds=args.seconds or sizes.seconds, delay_ms=args.delay, rate_mbit=args.rate)
     outcomes: dict[str, list[Outcome]] = {system: [] for system in systems}
     order = [system for system in systems if group.needs in systems[system].features]
-    for n in range(args.rounds or (1 if args.short else group.rounds)):
-        for system in order:
-            began = time.monotonic()
-            outcome = launch(systems[system], group, sizes, shared,
-                             args.timeout or group.timeout_s)
-            outcomes[system].append(outcome)
-            log(f"{name}, round {n + 1}, {system}: {'; '.join(outcome.errors) or 'done'} "
-                f"({time.monotonic() - began:.0f} s)")
+    for n in range(args.rounds or rounds):
+        for together in [order] if args.paired else [[system] for system in order]:
+            began, timeout_s = time.monotonic(), (args.timeout or group.timeout_s) * len(together)
+            ended = run_in_turns([systems[system] for system in together], group, sizes, shared, timeout_s)
+            for system, outcome in zip(together, ended):
+                outcomes[system].append(outcome)
+                log(f"{name}, round {n + 1}, {system}: {'; '.join(outcome.errors) or 'done'} "
+                    f"({time.monotonic() - began:.0f} s)")
         order = order[1:] + order[:1]
     return outcomes
+
+
+def describe_run(directory: Path, load: float) -> str:
+    memory_gib = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") / (1 << 30)
+    return (f"`{shlex.join(['bench/run.sh', *sys.argv[1:]])}` on {len(os.sched_getaffinity(0))} "
+            f"cores, {memory_gib:.0f} GiB, Linux {os.uname().release.split('-')[0]}, "
+            f"{run('df', '--output=fstype', directory).split()[-1]}; load average {load:.1f} before.")
 
 
 def main() -> None:
@@ -147,12 +160,9 @@ def main() -> None:
             run("cc", "-O2", "-D_GNU_SOURCE", "-I.", "-pthread", "-o", shared / program,
                 f"bench/{program}.c", "bench/load.c", "bench/sign.c", "-lgnutls", "-lcurl",
                 "-lmicrohttpd", cwd=ROOT)
-        results: Results = {name: measure(name, systems, args, shared) for name in args.groups}
-    memory_gib = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") / (1 << 30)
-    print(f"`{shlex.join(['bench/run.sh', *sys.argv[1:]])}` on {len(os.sched_getaffinity(0))} "
-          f"cores, {memory_gib:.0f} GiB, Linux {os.uname().release.split('-')[0]}, "
-          f"{run('df', '--output=fstype', args.dir).split()[-1]}; load average {load:.1f} before.")
-    print(*markdown(systems, results), sep="\n")
+        print(describe_run(args.dir, load), *legend(systems, paired=args.paired), sep="\n", flush=True)
+        for name in args.groups:
+            print("", *table(name, measure(name, systems, args, shared), paired=args.paired), sep="\n", flush=True)
 
 
 if __name__ == "__main__":

@@ -54,7 +54,7 @@ def measure_and_check(t: Trial, data: Path) -> None:
     os.environ.update(PGHOST="127.0.0.1", PGUSER="postgres", PGDATABASE="postgres")
     start_server(t, data)
     t.time("pgbench -i", lambda _: run(program("pgbench"), "-i", "--scale", t.sizes.pgbench_scale), 1)
-    committed = sum(pgbench(t, clients) for clients in CLIENTS)
+    committed = sum(pgbench(t, clients) for clients in CLIENTS for _ in range(t.sizes.slices))
     stop_server(t)
 
     start_server(t, data)  # with empty buffers, so that the checks read the files

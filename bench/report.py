@@ -1,11 +1,12 @@
 """Formats the outcomes of a run as Markdown."""
 from collections.abc import Iterator
-from statistics import median
+from statistics import median, quantiles
 
-from systems import System
-from trial import SHARE_OF_LINK, Outcome, Row
+from systems import WRITE_BEHIND, System
+from trial import SHARE_OF_LINK, Row
+from turns import Figures, Outcome
 
-Results = dict[str, dict[str, list[Outcome]]]  # by group, system and round
+QUARTILES_MIN = 4  # pairs
 
 
 def number(value: float) -> str:
@@ -16,14 +17,31 @@ def ratio(value: float) -> str:
     return number(value) if value >= 0.1 else f"{value:.2g}"
 
 
-def median_of(row: Row, rounds: list[dict[Row, float]]) -> float | None:
+def median_of(row: Row, rounds: list[Figures]) -> float | None:
     """Returns None unless every round has the row."""
-    values = [figures[row] for figures in rounds if row in figures]
-    return median(values) if values and len(values) == len(rounds) else None
+    if not rounds or not all(row in figures for figures in rounds):
+        return None
+    return median(value for figures in rounds for value in figures[row])
 
 
-def cell(row: Row, rounds: list[Outcome], baseline: list[Outcome]) -> str:
-    """A system's median, that without the barrier, and how many times better the baseline's median is."""
+def advantage(row: Row, base: float, value: float) -> float:
+    """How many times better base is."""
+    more_is_better = row[1].endswith("/s") or row[1] == SHARE_OF_LINK
+    return base / value if more_is_better else value / base
+
+
+def paired_advantage(row: Row, baseline: list[Outcome], rounds: list[Outcome]) -> str:
+    """The median over the pairs of neighbouring slices, and its quartiles."""
+    ratios = [advantage(row, base, value) for first, other in zip(baseline, rounds)
+              for base, value in zip(first.figures[row], other.figures[row]) if base and value]
+    if len(ratios) < QUARTILES_MIN:
+        return "too few pairs"
+    low, middle, high = quantiles(ratios, method="inclusive")
+    return f"{ratio(middle)}x, {ratio(low)}-{ratio(high)}"
+
+
+def cell(row: Row, rounds: list[Outcome], baseline: list[Outcome], *, paired: bool) -> str:
+    """A system's median, that without the barrier, and how many times better the baseline is."""
     value, base = (median_of(row, [outcome.figures for outcome in outcomes]) for outcomes in (rounds, baseline))
     if value is None:
         return "failed" if any(outcome.errors for outcome in rounds) else "n/a"
@@ -32,38 +50,35 @@ def cell(row: Row, rounds: list[Outcome], baseline: list[Outcome]) -> str:
         text += f" [{number(before_barrier)}]"
     if rounds is baseline or not base or not value:
         return text
-    more_is_better = row[1].endswith("/s") or row[1] == SHARE_OF_LINK
-    return f"{text} ({ratio(base / value if more_is_better else value / base)}x)"
+    if paired:
+        return f"{text} ({paired_advantage(row, baseline, rounds)})"
+    return f"{text} ({ratio(advantage(row, base, value))}x)"
 
 
 def table_row(*cells: str) -> str:
     return f"| {' | '.join(cells)} |"
 
 
-def markdown(systems: dict[str, System], results: Results) -> Iterator[str]:
-    first = next(iter(systems))
-    yield f"Medians. In parentheses: how many times better {first} is; below 1 it loses."
-    if any(outcome.before_barrier for by_system in results.values()
-           for rounds in by_system.values() for outcome in rounds):
+def legend(systems: dict[str, System], *, paired: bool) -> Iterator[str]:
+    yield f"Medians. In parentheses: how many times better {next(iter(systems))} is; below 1 it loses."
+    if paired:
+        yield "That ratio is the median over pairs of slices, followed by its quartiles."
+    if any(WRITE_BEHIND in name for name in systems):
         yield "With `writebehind`, a row that writes ends with a barrier. In square brackets: the figure without it."
     yield ""
-    yield table_row("work", "unit", *systems)
-    yield table_row("---", "---", *("---:" for _ in systems))
-    failures = []
-    for group, by_system in results.items():
-        errors = {name: [error for outcome in rounds for error in outcome.errors]
-                  for name, rounds in by_system.items()}
-        failures += [f"- {name}, {group}: {' '.join(error.split())}"
-                     for name in systems for error in dict.fromkeys(errors[name])]
-        yield table_row(f"**{group}** (rounds: {max(map(len, by_system.values()))})", "",
-                        *("see failures" if errors[name] else "" for name in systems))
-        for row in dict.fromkeys(row for rounds in by_system.values()
-                                 for outcome in rounds for row in outcome.figures):
-            yield table_row(*row, *(cell(row, by_system[s], by_system[first]) for s in systems))
-    yield ""
     for name, system in systems.items():
-        yield (f"- **{name}** {system.version()}. Replicates {system.replicates}. "
-               f"Syncs {system.syncs}.")
-    if failures:
+        yield f"- **{name}** {system.version()}. Replicates {system.replicates}. Syncs {system.syncs}."
+
+
+def table(group: str, by_system: dict[str, list[Outcome]], *, paired: bool) -> Iterator[str]:
+    """One group's table, and its failures. The first system is the baseline."""
+    baseline = next(iter(by_system.values()))
+    yield table_row("work", "unit", *by_system)
+    yield table_row("---", "---", *("---:" for _ in by_system))
+    yield table_row(f"**{group}** (rounds: {max(map(len, by_system.values()))})", "", *("" for _ in by_system))
+    for row in dict.fromkeys(row for rounds in by_system.values() for outcome in rounds for row in outcome.figures):
+        yield table_row(*row, *(cell(row, rounds, baseline, paired=paired) for rounds in by_system.values()))
+    if failures := dict.fromkeys(f"- {name}: {' '.join(error.split())}" for name, rounds in by_system.items()
+                                 for outcome in rounds for error in outcome.errors):
         yield "\nFailures:\n"
         yield from failures

@@ -1,20 +1,19 @@
 """A trial: one workload group on one freshly started system, in a sandbox."""
+import itertools
 import json
 import os
 import pickle
 import statistics
-import subprocess
 import sys
-import tempfile
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from pathlib import Path
 
 from network import round_trip_ms, separate_clients, separate_servers
-from sandbox import UNSHARE, Sandbox, run, stop
-from systems import NODES, Feature, System
+from sandbox import Sandbox, run
+from systems import NODES, Feature
 
 UNLIMITED_S = 86_400
 REPEATS_MAX = 50
@@ -37,6 +36,7 @@ class Sizes:
     keys: tuple[int, ...]
     pgbench_scale: int
     store_gib: tuple[int, int]
+    slices: int = 1  # how often a trial measures each row that can be repeated
     delay_ms: float = 0  # added to the round trip between clients and servers
     rate_mbit: int = 0  # of each machine's link; 0 is unlimited
 
@@ -52,11 +52,9 @@ class Load:
     max_ms: float
 
 
-@dataclass
-class Outcome:
-    figures: dict[Row, float] = field(default_factory=dict)
-    before_barrier: dict[Row, float] = field(default_factory=dict)  # for rows that end with one
-    errors: list[str] = field(default_factory=list)
+def await_turn() -> None:
+    """See turns.py."""
+    sys.stdin.buffer.readline()
 
 
 @dataclass(frozen=True)
@@ -67,8 +65,9 @@ class Trial:
     shared: Path  # the load generators, and input files that all trials use
 
     def record(self, row: str, unit: str, value: float, before_barrier: float | None = None) -> None:
-        """Reports a figure. More is better if the unit ends in /s or is SHARE_OF_LINK, and worse otherwise."""
+        """Reports a figure, and ends the turn. More is better only if the unit ends in /s or is SHARE_OF_LINK."""
         print(json.dumps([row, unit, value, before_barrier if self.box.writes_behind else None]), flush=True)
+        await_turn()
 
     def barrier(self) -> float:
         """Has a write-behind mount store all its changes. Returns the seconds that this took."""
@@ -84,20 +83,22 @@ class Trial:
 
     def time(self, row: str, action: Callable[[int], object], repeats: int = REPEATS_MAX, *,
              writes: bool = False, until_return: bool = False) -> None:
-        """Records the median time of action(0), action(1) ... within the time box.
+        """Records the median time of action(0), action(1) ... within the time box, for each slice if repeats > 1.
 
         writes: a barrier follows, and the actions share its time. until_return: a second row leaves that out."""
+        numbers = itertools.count()
         with reporting_failure(row):
-            took: list[float] = []
-            while len(took) < repeats and sum(took) < self.sizes.seconds:
-                began = time.perf_counter()
-                action(len(took))
-                took.append(time.perf_counter() - began)
-            barrier_ms = self.barrier() * 1000 / len(took) if writes else 0
-            median_ms = statistics.median(took) * 1000
-            self.record(row, "ms", median_ms + barrier_ms, median_ms if writes else None)
-            if until_return:
-                self.record(f"{row}, until it returns", "ms", median_ms)
+            for _ in range(self.sizes.slices if repeats > 1 else 1):
+                took: list[float] = []
+                while len(took) < repeats and sum(took) < self.sizes.seconds:
+                    began = time.perf_counter()
+                    action(next(numbers))
+                    took.append(time.perf_counter() - began)
+                barrier_ms = self.barrier() * 1000 / len(took) if writes else 0
+                median_ms = statistics.median(took) * 1000
+                self.record(row, "ms", median_ms + barrier_ms, median_ms if writes else None)
+                if until_return:
+                    self.record(f"{row}, until it returns", "ms", median_ms)
 
     def shell(self, row: str, command: str, *, writes: bool, until_return: bool = False) -> None:
         """Times one run of a command in the mount."""
@@ -148,37 +149,9 @@ def reporting_failure(what: str) -> Iterator[None]:
         print(json.dumps(f"{what}: {error}"), flush=True)
 
 
-def launch(system: System, group: Group, sizes: Sizes, shared: Path, timeout_s: int) -> Outcome:
-    """Runs a trial in a child process. Figures from before a failure or timeout are kept."""
-    outcome = Outcome()
-    with tempfile.TemporaryDirectory(dir=shared) as home, tempfile.TemporaryFile() as output:
-        # A bare environment keeps the user's proxies, ssh agent and git settings out.
-        env = {"PATH": os.environ["PATH"], "HOME": home, "TMPDIR": home}
-        child = subprocess.Popen([*UNSHARE, sys.executable, __file__], cwd=home, env=env,
-                                 stdin=subprocess.PIPE, stdout=output)
-        try:
-            child.communicate(pickle.dumps((system, group, sizes, shared)), timeout_s)
-            if child.returncode != 0:
-                outcome.errors.append(f"the sandbox exited with {child.returncode}")
-        except subprocess.TimeoutExpired:
-            outcome.errors.append(f"timed out after {timeout_s} s")
-        finally:
-            stop(child)
-        output.seek(0)
-        lines = output.readlines()
-    for message in map(json.loads, lines):
-        if isinstance(message, str):
-            outcome.errors.append(message)
-        else:
-            row, unit, value, before_barrier = message
-            outcome.figures[row, unit] = value
-            if before_barrier is not None:
-                outcome.before_barrier[row, unit] = before_barrier
-    return outcome
-
-
 def main() -> None:
     system, group, sizes, shared = pickle.load(sys.stdin.buffer)
+    await_turn()
     with reporting_failure("start"):
         box = Sandbox()
         trial = Trial(box, sizes, shared)
