@@ -59,6 +59,18 @@ void sockets_want(struct sockets *s, int fd, uint32_t events)
     state->watched = events;
 }
 
+void sockets_set_owner(struct sockets *s, int fd, void *owner)
+{
+    s->states[fd].owner = owner;
+}
+
+void *sockets_owner(struct sockets *s, int fd)
+{
+    const struct socket_state *state = find(s, fd);
+
+    return state != NULL ? state->owner : NULL;
+}
+
 bool sockets_expected(struct sockets *s, int fd)
 {
     struct socket_state *state = find(s, fd);

@@ -18,6 +18,7 @@
 struct socket_state {
     bool announced;
     uint32_t wanted, watched; /* EPOLLIN, EPOLLOUT: what its user waits for; what epoll watches */
+    void *owner;              /* for its user; NULL at first */
 };
 
 /* {0} with a loop is empty. */
@@ -34,6 +35,9 @@ int sockets_opened(struct sockets *s, int fd);
 void sockets_closed(struct sockets *s, int fd);
 /* events: EPOLLIN, EPOLLOUT, 0 */
 void sockets_want(struct sockets *s, int fd, uint32_t events);
+/* fd must have been announced. Closing it resets the owner. */
+void sockets_set_owner(struct sockets *s, int fd, void *owner);
+void *sockets_owner(struct sockets *s, int fd); /* NULL: none */
 /* After an event: true if somebody waits for it. */
 bool sockets_expected(struct sockets *s, int fd);
 

@@ -28,6 +28,8 @@ static int on_socket(CURL *easy, curl_socket_t fd, int what, void *arg, void *pe
     void *transfer = NULL;
 
     (void)per_socket;
+    if (sockets_owner(&c->sockets, fd) != NULL)
+        return 0;
     if (what != CURL_POLL_REMOVE)
         curl_easy_getinfo(easy, CURLINFO_PRIVATE, &transfer);
     if (transfer != NULL) /* curl has handles of its own, too */
@@ -114,8 +116,13 @@ static void on_curl_timer(struct timer *t)
 static void on_event(void *arg, int fd, uint32_t events)
 {
     struct curl_loop *c = arg;
+    struct transfer *owner = sockets_owner(&c->sockets, fd);
     int ready = 0;
 
+    if (owner != NULL) {
+        owner->ready(owner);
+        return;
+    }
     if (!sockets_expected(&c->sockets, fd))
         return;
     /* An error wakes both directions; curl finds and names it by its own read or write. */
@@ -257,15 +264,35 @@ CURLcode curl_loop_resolve(CURL *easy, struct transfer *t, const struct origin *
     return curl_easy_setopt(easy, CURLOPT_RESOLVE, list);
 }
 
-uint64_t curl_loop_n_acknowledged(CURL *easy, const struct transfer *t)
+bool curl_loop_claim_socket(CURL *easy, struct transfer *t)
 {
-    curl_off_t n_written = 0;
+    curl_socket_t fd = CURL_SOCKET_BAD;
+
+    curl_easy_getinfo(easy, CURLINFO_ACTIVESOCKET, &fd);
+    if (fd == CURL_SOCKET_BAD)
+        return false;
+    t->fd = fd;
+    sockets_set_owner(&t->curl->sockets, fd, t);
+    return true;
+}
+
+void curl_loop_release_socket(struct transfer *t)
+{
+    struct sockets *sockets = &t->curl->sockets;
+
+    if (sockets_owner(sockets, t->fd) != t) /* curl has closed it */
+        return;
+    sockets_set_owner(sockets, t->fd, NULL);
+    sockets_want(sockets, t->fd, 0);
+}
+
+uint64_t transfer_n_acknowledged(const struct transfer *t, uint64_t n_written)
+{
     int n_buffered;
 
-    curl_easy_getinfo(easy, CURLINFO_SIZE_UPLOAD_T, &n_written);
-    if (t->fd < 0 || ioctl(t->fd, SIOCOUTQ, &n_buffered) < 0 || n_written < n_buffered)
+    if (t->fd < 0 || ioctl(t->fd, SIOCOUTQ, &n_buffered) < 0 || n_written < (uint64_t)n_buffered)
         return 0;
-    return (uint64_t)(n_written - n_buffered);
+    return n_written - (uint64_t)n_buffered;
 }
 
 bool curl_is_remote(CURL *easy)
@@ -310,6 +337,13 @@ int curl_tls_error(CURL *easy, CURLcode code)
     return result <= VERIFY_NOT_REACHED ? -ENOTNAM : -EKEYREJECTED;
 }
 
+int curl_status_error(long status)
+{
+    if (status == 401)
+        return -EACCES;
+    return status == 426 ? -EPROTOTYPE : 0;
+}
+
 int curl_loop_error(CURL *easy, const struct transfer *t, CURLcode code, int own)
 {
     int tls = curl_tls_error(easy, code);
@@ -319,10 +353,8 @@ int curl_loop_error(CURL *easy, const struct transfer *t, CURLcode code, int own
         return tls;
     /* These refusals come before the node reads the body, so sending it may have failed, too. */
     curl_easy_getinfo(easy, CURLINFO_RESPONSE_CODE, &status);
-    if (status == 401)
-        return -EACCES;
-    if (status == 426)
-        return -EPROTOTYPE;
+    if (curl_status_error(status) < 0)
+        return curl_status_error(status);
     switch (code) {
     case CURLE_OK:
         return 0;

@@ -32,6 +32,7 @@ struct curl_loop {
 /* The owner of an easy handle. ended() is called on the loop when the transfer has ended. */
 struct transfer {
     void (*ended)(struct transfer *t, CURLcode code);
+    void (*ready)(struct transfer *t); /* see curl_loop_claim_socket() */
     struct curl_loop *curl; /* set by curl_loop_prepare() */
     int open_err; /* why there was no socket, -EMFILE, ...; its owner clears it before each start */
     int fd;       /* the socket that it waits for, or -1; its owner resets it likewise */
@@ -70,10 +71,18 @@ int curl_tls_error(CURL *easy, CURLcode code);
  */
 CURLcode curl_loop_resolve(CURL *easy, struct transfer *t, const struct origin *origin,
                            uint64_t fresh_us);
-/* Returns how many bytes of a running transfer's request the peer's kernel has acknowledged. */
-uint64_t curl_loop_n_acknowledged(CURL *easy, const struct transfer *t);
+/*
+ * After a transfer with CURLOPT_CONNECT_ONLY: sets t->fd, and from now on calls t->ready() for the
+ * events that sockets_want() asks for. False if curl has closed the connection already.
+ */
+bool curl_loop_claim_socket(CURL *easy, struct transfer *t);
+void curl_loop_release_socket(struct transfer *t); /* before its handle is removed */
+/* Returns how many of the last n_written bytes the peer's kernel has acknowledged. */
+uint64_t transfer_n_acknowledged(const struct transfer *t, uint64_t n_written);
 /* True if the handle's last connection led to another machine. */
 bool curl_is_remote(CURL *easy);
+/* Returns the error of a call that an HTTP status stands for, or 0. */
+int curl_status_error(long status);
 /* Maps the result of a transfer to 0 or -errno. own: why its write callback failed, else 0. */
 int curl_loop_error(CURL *easy, const struct transfer *t, CURLcode code, int own);
 

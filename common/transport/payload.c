@@ -53,7 +53,7 @@ size_t payload_read(struct payload *x, void *out, size_t room)
 
 int payload_seek(struct payload *x, uint64_t pos)
 {
-    if (pos > x->head.len + x->body.len + x->blocks.len)
+    if (pos > payload_len(x))
         return -EINVAL;
     x->sent = pos;
     return 0;

@@ -17,6 +17,12 @@ struct payload {
     size_t answer_len;       /* bytes received so far */
 };
 
+/* Returns the length of the request. */
+static inline uint64_t payload_len(const struct payload *x)
+{
+    return x->head.len + x->body.len + x->blocks.len;
+}
+
 /* Copies the next bytes to send, at most `room` of them. Returns how many. */
 size_t payload_read(struct payload *x, void *out, size_t room);
 /* Continues sending from position pos. 0, or -EINVAL if the request is shorter. */

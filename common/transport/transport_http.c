@@ -2,9 +2,9 @@
  * transport_http.c - the transport over libcurl: one multi handle on a loop.
  *
  * Each call gets a request, which ends in done() whatever happens. The request is first `waiting`
- * for one of its peer's connections, then `running` on an easy handle. A call that cannot even
- * begin is `failed`, and ends in the next turn of the loop, because done() must not come from
- * inside send().
+ * for a place in one of its peer's lanes, then `running`: on a channel if it is small, and else as
+ * a transfer on an easy handle. A call that cannot even begin is `failed`, and ends in the next
+ * turn of the loop, because done() must not come from inside send().
  *
  * The design keeps the cost per request low: each peer keeps easy handles with all options set, so
  * that a request sets only its body; deadlines are timers of our own, not curl's; and a
@@ -22,8 +22,10 @@
 #include <unistd.h>
 
 #include "common/base/limits.h"
+#include "common/base/minmax.h"
 #include "common/io/gather.h"
 #include "common/transport/curl_loop.h"
+#include "common/transport/http_channel.h"
 #include "common/transport/payload.h"
 #include "common/transport/streams.h"
 
@@ -32,7 +34,6 @@
 #define BULK_CONNECTIONS_MAX 16u
 #define PEER_CONNECTIONS_MAX (SMALL_CONNECTIONS_MAX + BULK_CONNECTIONS_MAX + 1)
 #define SMALL_BODY_MAX (64u << 10) /* curl sends smaller bodies in one piece with the HTTP head */
-#define SMALL_BODY_KEEP_MAX (8u << 10) /* memory that an idle handle may keep */
 #define RECEIVE_BUFFER_SIZE (128L << 10)
 #define SEND_BUFFER_SIZE (256L << 10)
 #define ENTRY_LEN_MAX (STORED_KEY_LEN_MAX + 256u)
@@ -56,6 +57,7 @@ struct peer {
     uint64_t addr_hash;
     struct origin origin;
     struct list idle; /* handles, the most recently used first */
+    struct channel_pool channels;
     struct lane small, bulk;
     uint64_t failed_us; /* when a call last failed: the node may have a new address */
 };
@@ -66,15 +68,23 @@ struct handle {
     struct list link;
     CURL *easy;
     struct request *rq; /* NULL while idle */
-    struct buf small;   /* the body of a small request */
+};
+
+enum request_state {
+    REQUEST_WAITING,
+    REQUEST_ON_CHANNEL, /* this and the next hold a place in the lane */
+    REQUEST_IN_TRANSFER,
+    REQUEST_RELEASED, /* its answer may still be on its way to the disk */
 };
 
 struct request {
+    enum request_state state;
     struct http *http;
     struct peer *peer;
     struct lane *lane;
     struct call *call;
-    struct handle *handle; /* while running */
+    struct channel_request on_channel;
+    struct handle *handle; /* of its transfer */
     struct timer deadline;
     struct payload payload;
     struct gather *gather; /* of an answer too large for memory */
@@ -134,6 +144,12 @@ static int on_seek(void *arg, curl_off_t offset, int origin)
 
 static int gather_begin(struct request *rq, size_t len);
 
+static void report_arrival(struct request *rq)
+{
+    if (rq->call->arrived != NULL)
+        rq->call->arrived(rq->call, rq->payload.answer, rq->payload.answer_len);
+}
+
 static size_t on_write(char *data, size_t size, size_t n, void *arg)
 {
     struct handle *hd = arg;
@@ -160,8 +176,7 @@ static size_t on_write(char *data, size_t size, size_t n, void *arg)
         rq->err = payload_write(&rq->payload, part, announced);
     if (rq->err < 0)
         return 0;
-    if (rq->call->arrived != NULL)
-        rq->call->arrived(rq->call, rq->payload.answer, rq->payload.answer_len);
+    report_arrival(rq);
     return part.len;
 }
 
@@ -174,7 +189,6 @@ static void handle_free(struct handle *hd)
     if (hd->easy != NULL)
         curl_easy_cleanup(hd->easy);
     transfer_fini(&hd->transfer);
-    buf_fini(&hd->small);
     free(hd);
 }
 
@@ -232,33 +246,30 @@ static CURLcode set_age(const struct handle *hd, struct http *h, uint64_t fresh_
     return curl_easy_setopt(hd->easy, CURLOPT_MAXLIFETIME_CONN, age_s);
 }
 
+/* Returns since when the node may have had a new address. */
+static uint64_t suspect_us(const struct request *rq)
+{
+    return max_u64(rq->call->fresh_us, rq->peer->failed_us);
+}
+
 /* Sets the body, and else only what may differ between requests. 0 or -ENOMEM. */
 static int handle_load(struct handle *hd, struct request *rq)
 {
     struct call *c = rq->call;
-    uint64_t size = c->head.len + c->body.len + c->blocks.len;
+    uint64_t size = payload_len(&rq->payload);
     const void *bytes = NULL; /* NULL: on_read() supplies them */
-    uint64_t suspect_us = c->fresh_us > rq->peer->failed_us ? c->fresh_us : rq->peer->failed_us;
     CURLcode code;
 
     hd->rq = rq;
     hd->transfer.open_err = 0;
     hd->transfer.fd = -1;
-    if (size < SMALL_BODY_MAX && size == c->head.len) {
+    rq->payload.sent = 0;
+    if (size < SMALL_BODY_MAX && size == c->head.len)
         bytes = c->head.data;
-    } else if (size < SMALL_BODY_MAX) {
-        buf_set(&hd->small, c->head);
-        buf_add_span(&hd->small, value_span(c->body));
-        for (size_t i = 0; i < c->blocks.n; i++)
-            buf_add_span(&hd->small, value_span(c->blocks.pieces[i]));
-        if (hd->small.err != 0)
-            return -ENOMEM;
-        bytes = hd->small.data;
-    }
     code = curl_easy_setopt(hd->easy, CURLOPT_POSTFIELDS, bytes);
     code |= curl_easy_setopt(hd->easy, CURLOPT_POSTFIELDSIZE_LARGE, (curl_off_t)size);
     code |= curl_loop_target(hd->easy, &hd->transfer, &rq->peer->origin, "/replica");
-    code |= curl_loop_resolve(hd->easy, &hd->transfer, &rq->peer->origin, suspect_us);
+    code |= curl_loop_resolve(hd->easy, &hd->transfer, &rq->peer->origin, suspect_us(rq));
     if (c->fresh_us != 0)
         code |= set_age(hd, rq->http, c->fresh_us);
     return code == CURLE_OK ? 0 : -ENOMEM;
@@ -269,8 +280,6 @@ static void handle_rest(struct handle *hd, struct peer *p)
     if (hd->rq->again)
         curl_easy_setopt(hd->easy, CURLOPT_FRESH_CONNECT, 0L);
     hd->rq = NULL;
-    if (hd->small.cap > SMALL_BODY_KEEP_MAX)
-        buf_fini(&hd->small);
     list_insert(p->idle.next, &hd->link);
 }
 
@@ -292,12 +301,11 @@ static void request_free(struct request *rq)
     free(rq);
 }
 
-/* Starts the request on an idle handle, or on a new one. */
-static void request_start(struct request *rq)
+/* Starts the request on an idle handle, or on a new one. 0 or -ENOMEM. */
+static int start_transfer(struct request *rq)
 {
     struct peer *p = rq->peer;
     struct http *h = rq->http;
-    struct call *c = rq->call;
     struct handle *hd;
     int err = -ENOMEM;
 
@@ -314,11 +322,63 @@ static void request_start(struct request *rq)
     if (err < 0) {
         if (hd != NULL)
             handle_rest(hd, p);
+        return err;
+    }
+    rq->handle = hd;
+    rq->state = REQUEST_IN_TRANSFER;
+    return 0;
+}
+
+static void request_end(struct request *rq, int err);
+
+static void on_channel_progress(struct channel_request *on_channel)
+{
+    struct request *rq = container_of(on_channel, struct request, on_channel);
+
+    rq->n_received = rq->payload.answer_len;
+    report_arrival(rq);
+}
+
+static void on_channel_ended(struct channel_request *on_channel, int err)
+{
+    struct request *rq = container_of(on_channel, struct request, on_channel);
+
+    if (err == -EAGAIN && (err = start_transfer(rq)) == 0)
+        return;
+    rq->call->is_remote = err == 0 && on_channel->is_remote;
+    request_end(rq, err);
+}
+
+static int start_on_channel(struct request *rq)
+{
+    rq->state = REQUEST_ON_CHANNEL;
+    rq->on_channel = (struct channel_request){
+        .payload = &rq->payload,
+        .fresh_us = rq->call->fresh_us,
+        .resolve_us = suspect_us(rq),
+        .progress = on_channel_progress,
+        .ended = on_channel_ended,
+    };
+    return channel_request_send(&rq->peer->channels, &rq->on_channel);
+}
+
+static bool fits_channel(const struct request *rq)
+{
+    return !rq->call->bulk && !rq->peer->channels.is_disabled &&
+           max_u64(payload_len(&rq->payload), rq->call->wanted) <= CHANNEL_MESSAGE_MAX;
+}
+
+static void request_start(struct request *rq)
+{
+    struct http *h = rq->http;
+    struct call *c = rq->call;
+    int err = fits_channel(rq) ? start_on_channel(rq) : start_transfer(rq);
+
+    if (err < 0) {
         request_free(rq);
         fail_soon(h, c, err);
         return;
     }
-    rq->handle = hd;
     rq->lane->n_running++;
     list_insert(&h->running, &c->link);
 }
@@ -339,20 +399,25 @@ static void start_waiting(struct http *h, struct lane *lane)
 /* The exchange is over: frees its connection for other requests. */
 static void request_release(struct request *rq)
 {
-    struct handle *hd = rq->handle;
-
-    if (hd == NULL)
+    switch (rq->state) {
+    case REQUEST_WAITING:
+    case REQUEST_RELEASED:
         return;
-    rq->handle = NULL;
-    curl_multi_remove_handle(rq->http->curl.multi, hd->easy);
-    handle_rest(hd, rq->peer);
+    case REQUEST_ON_CHANNEL:
+        if (rq->on_channel.channel != NULL)
+            channel_request_abort(&rq->on_channel);
+        break;
+    case REQUEST_IN_TRANSFER:
+        curl_multi_remove_handle(rq->http->curl.multi, rq->handle->easy);
+        handle_rest(rq->handle, rq->peer);
+        rq->handle = NULL;
+        break;
+    }
+    rq->state = REQUEST_RELEASED;
     rq->lane->n_running--;
 }
 
-/*
- * Ends the request and its call. Curl keeps the connection if the exchange was complete, and closes
- * it otherwise.
- */
+/* Ends the request and its call. The connection is kept only if the exchange was complete. */
 static void request_end(struct request *rq, int err)
 {
     struct call *c = rq->call;
@@ -502,6 +567,7 @@ static struct peer *peer_new(struct http *h, unsigned node, struct member at)
     p->http = h;
     p->addr_hash = at.addr_hash;
     list_init(&p->idle);
+    channel_pool_init(&p->channels, &h->curl, &p->origin);
     lane_init(&p->small, SMALL_CONNECTIONS_MAX);
     lane_init(&p->bulk, BULK_CONNECTIONS_MAX);
     p->older = h->newest_peer;
@@ -611,14 +677,23 @@ static void http_send(struct transport *t, struct call *c)
     }
 }
 
+static uint64_t n_acknowledged(const struct request *rq)
+{
+    curl_off_t n_written = 0;
+
+    if (rq->state == REQUEST_ON_CHANNEL)
+        return channel_request_n_acknowledged(&rq->on_channel);
+    if (rq->state != REQUEST_IN_TRANSFER)
+        return 0;
+    curl_easy_getinfo(rq->handle->easy, CURLINFO_SIZE_UPLOAD_T, &n_written);
+    return transfer_n_acknowledged(&rq->handle->transfer, (uint64_t)n_written);
+}
+
 static uint64_t http_poll(struct call *c)
 {
     const struct request *rq = c->priv;
-    const struct handle *hd = rq->handle;
 
-    if (hd == NULL || c->head.len + c->body.len + c->blocks.len < CALL_LARGE_LEN)
-        return rq->n_received;
-    return rq->n_received + curl_loop_n_acknowledged(hd->easy, &hd->transfer);
+    return rq->n_received + (payload_len(&rq->payload) < CALL_LARGE_LEN ? 0 : n_acknowledged(rq));
 }
 
 static void http_cancel(struct call *c)
@@ -758,6 +833,7 @@ static void peer_fini(struct peer *p)
         list_remove(&hd->link);
         handle_free(hd);
     }
+    channel_pool_fini(&p->channels);
     origin_fini(&p->origin);
 }
 

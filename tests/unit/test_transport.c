@@ -18,6 +18,7 @@
 
 #include <cmocka.h>
 
+#include "common/transport/http_channel.h"
 #include "common/transport/transport_http.h"
 #include "tests/lib/rng.h"
 #include "tests/lib/tiny_http.h"
@@ -61,6 +62,8 @@ static bool answer(void *arg, struct tiny_conn *c)
         return tiny_send_answer(c, "404 Not Found", body);
     if (is(c, "redirect"))
         return tiny_send_answer(c, "301 Moved\r\nLocation: http://127.0.0.1:1/replica", body);
+    if (is(c, "raw ")) /* the rest is the response */
+        return tiny_send(c, span_of(body.data + 4, body.len - 4));
     if (is(c, "empty"))
         return tiny_send_answer(c, "200 OK", span_str(""));
     if (is(c, "chunked"))
@@ -142,6 +145,20 @@ int __wrap_getaddrinfo(const char *name, const char *service, const struct addri
 
     numeric.ai_flags |= AI_NUMERICHOST;
     return __real_getaddrinfo(name, service, &numeric, out);
+}
+
+static _Atomic int send_buffer_size; /* of new sockets; 0: the default */
+
+int __real_socket(int domain, int type, int protocol);
+int __wrap_socket(int domain, int type, int protocol);
+
+int __wrap_socket(int domain, int type, int protocol)
+{
+    int fd = __real_socket(domain, type, protocol), size = send_buffer_size;
+
+    if (fd >= 0 && size > 0 && setsockopt(fd, SOL_SOCKET, SO_SNDBUF, &size, sizeof(size)) < 0)
+        abort();
+    return fd;
 }
 
 static int setup(void **state)
@@ -442,6 +459,87 @@ static void a_call_that_meets_a_closing_connection_is_sent_again_however_often(v
         assert_int_equal(call_node(w, NODE_SERVER, buf_span(&w->large), span_str(""),
                                    buf_span(&w->large), 20000000),
                          0);
+}
+
+static void a_bad_response_fails_only_its_own_call(void **state)
+{
+    static const struct {
+        const char *request;
+        int err;
+    } cases[] = {
+        {"raw HTTP/1.1 2000 OK\r\nContent-Length: 1\r\n\r\nx", -EPROTO},
+        {"raw HTTP/1.1 200 OK\r\nContent-Length: -1\r\n\r\nx", -EPROTO},
+        {"raw HTTP/1.1 200 OK\r\nContent-Length : 1\r\n\r\nx", -EPROTO},
+        {"raw HTTP/1.1 200 OK\r\nContent-Length: 1\r\nContent-Length: 2\r\n\r\nxy", -EPROTO},
+        {"raw HTTP/1.1 401 Unauthorized\r\nContent-Length: 1\r\n\r\nx", -EACCES},
+        {"huge", -EFBIG},
+        {"cut", -ECONNRESET},
+    };
+    struct world *w = *state;
+
+    for (size_t i = 0; i < sizeof(cases) / sizeof(*cases); i++) {
+        struct request beside;
+
+        begin(w, &beside, NODE_SERVER, span_str("echo beside"), span_str(""), 10000000);
+        assert_int_equal(call_text(w, cases[i].request, ""), cases[i].err);
+        end(&beside);
+        assert_int_equal(beside.err, 0);
+        blob_unref(beside.answer);
+        assert_echo(w, "echo after");
+    }
+}
+
+static void a_channel_is_closed_after_surplus_bytes_or_on_request(void **state)
+{
+    static const char *const requests[] = {
+        "raw HTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\nxHTTP/1.1 200 OK\r\n",
+        "raw HTTP/1.1 200 OK\r\nconnection: te, Close\r\ncontent-length:1\r\n\r\nx",
+        "raw HTTP/1.0 200 OK\nContent-Length: 1\n\nx",
+    };
+    struct world *w = *state;
+
+    for (size_t i = 0; i < sizeof(requests) / sizeof(*requests); i++) {
+        assert_int_equal(call_text(w, requests[i], "x"), 0);
+        tiny_wait(&w->srv.closed);
+        assert_echo(w, "echo after");
+    }
+}
+
+static void only_the_first_response_without_a_length_costs_a_second_request(void **state)
+{
+    struct world *w = *state;
+
+    for (unsigned i = 0; i < 10; i++)
+        assert_int_equal(call_text(w, "chunked", "chunked"), 0);
+    assert_int_equal(tiny_http_connections(&w->srv), 2);
+}
+
+static void no_channel_is_older_than_a_call_allows(void **state)
+{
+    struct world *w = *state;
+    struct request rq = {.w = w, .job.fn = send_job};
+
+    assert_echo(w, "echo before");
+    rq.call = (struct call){.head = span_str("echo"), .fresh_us = now_us(), .done = on_done};
+    rq.call.deadline_us = now_us() + 10000000;
+    assert_int_equal(sem_init(&rq.ended, 0, 0), 0);
+    transport_http_post(w->t, &rq.job);
+    end(&rq);
+    assert_int_equal(rq.err, 0);
+    blob_unref(rq.answer);
+    assert_int_equal(tiny_http_connections(&w->srv), 2);
+}
+
+static void a_channel_resumes_a_request_that_overflows_the_socket(void **state)
+{
+    struct world *w = *state;
+    struct span request = span_of(w->large.data, CHANNEL_MESSAGE_MAX);
+
+    send_buffer_size = 16 << 10;
+    for (unsigned i = 0; i < 3; i++)
+        assert_int_equal(call_node(w, NODE_SERVER, request, span_str(""), request, 20000000), 0);
+    send_buffer_size = 0;
+    assert_int_equal(tiny_http_connections(&w->srv), 1);
 }
 
 static void calls_at_once_use_a_bounded_number_of_connections(void **state)
@@ -828,6 +926,17 @@ int main(void)
                                         setup_running, teardown),
         cmocka_unit_test_setup_teardown(
             a_call_that_meets_a_closing_connection_is_sent_again_however_often, setup_running,
+            teardown),
+        cmocka_unit_test_setup_teardown(a_bad_response_fails_only_its_own_call, setup_running,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(a_channel_is_closed_after_surplus_bytes_or_on_request,
+                                        setup_running, teardown),
+        cmocka_unit_test_setup_teardown(no_channel_is_older_than_a_call_allows, setup_running,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(a_channel_resumes_a_request_that_overflows_the_socket,
+                                        setup_running, teardown),
+        cmocka_unit_test_setup_teardown(
+            only_the_first_response_without_a_length_costs_a_second_request, setup_running,
             teardown),
         cmocka_unit_test_setup_teardown(calls_at_once_use_a_bounded_number_of_connections,
                                         setup_running, teardown),
