@@ -55,6 +55,7 @@ CASES = {
     "5mbit": Case(5, 1, 6),
     "5mbit-8-hard": Case(5, 8, 1, ("hard",)),
     "5mbit-behind-far-lossy": Case(5, 1, 5, ("writebehind",), Wire(FAR.delay_s, LOSSY.loss)),
+    "5mbit-8-exclusive": Case(5, 8, 1, ("hard", "exclusive")),
     "20mbit-8": Case(20, 8, 2),
     "20mbit-hard-lossy": Case(20, 1, 20, ("hard",), LOSSY),
     "20mbit-8-behind-tls": Case(20, 8, 3, ("writebehind",), kind=SecuredNetworkedCluster),
