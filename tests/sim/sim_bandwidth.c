@@ -91,7 +91,7 @@ static void start(struct sim_opts opts, unsigned n, uint64_t total_len)
     sim_run(sim, 3 * SECOND_US);
 }
 
-static void stop(void)
+static void tear_down(void)
 {
     for (unsigned i = 0; i < n_files; i++) {
         pinned_unref(files[i].bytes);
@@ -325,7 +325,7 @@ static void check_both_directions(unsigned mbit, unsigned n, enum condition cond
     assert_replicated_within(us);
     user->wire.mbit = mbit;
     assert_cost(run_copies(fetch_ahead, midway), us, 115);
-    stop();
+    tear_down();
 }
 
 static void copies_fill_any_link_and_cross_it_once(void **state)
@@ -352,7 +352,7 @@ static void any_number_of_replicas_costs_one_upload(void **state)
         start(opts, 2, 24 * MIB);
         assert_cost(run_copies(stage_ahead, NULL), 2 * link_us(total_len(), 100), 105);
         assert_replicated_within(2 * SECOND_US);
-        stop();
+        tear_down();
     }
 }
 
@@ -362,7 +362,7 @@ static void many_small_values_queue_instead_of_expiring_together(void **state)
     for (uint64_t len = 60000; len <= 120000; len *= 2) { /* flat, and trees */
         start(options(5), FILES_MAX / 2, FILES_MAX / 2 * len);
         assert_cost(run_copies(stage_ahead, NULL), 4 * link_us(total_len(), 5), 380);
-        stop();
+        tear_down();
     }
 }
 
@@ -379,7 +379,7 @@ static void a_slow_replica_slows_nobody_and_catches_up(void **state)
         assert_replicated_within(2 * link_us(total_len(), 20));
         assert_in_range(user->wire.up.n_bytes + user->wire.down.n_bytes, 0, total_len() * 6 / 5);
         assert_cost(run_copies(fetch_ahead, NULL), link_us(total_len(), 70), 115);
-        stop();
+        tear_down();
     }
 }
 
@@ -399,7 +399,7 @@ static void a_node_behind_a_slow_link_catches_up_or_recovers(void **state)
         sim_node_start(node);
         assert_replicated_within(link_us(total_len(), 5) * 3 / 2);
         assert_in_range(node->wire.down.n_bytes, total_len(), total_len() * 115 / 100);
-        stop();
+        tear_down();
     }
 }
 
@@ -423,7 +423,7 @@ static void a_recovery_beside_clients_takes_a_share_of_any_link(void **state)
             began_us = node->wire.down.n_bytes < MIB ? sim->now_us : began_us;
         }
         assert_in_range(sim->now_us - began_us, 3 * alone_us / 2, 4 * alone_us);
-        stop();
+        tear_down();
     }
 }
 
@@ -440,7 +440,7 @@ static void nodes_that_cannot_reach_each_other_get_uploads(void **state)
     start(options(20), 1, 16 * MIB);
     assert_cost(run_copies(stage_ahead, separate_nodes), 3 * link_us(total_len(), 20), 260);
     assert_replicated_within(4 * TIMEOUT_US);
-    stop();
+    tear_down();
 }
 
 static void slow_down_nodes(void)
@@ -454,7 +454,7 @@ static void a_copy_survives_when_the_nodes_links_slow_down(void **state)
     (void)state;
     start(options(50), 1, 24 * MIB);
     assert_cost(run_copies(stage_ahead, slow_down_nodes), link_us(total_len(), 5), 250);
-    stop();
+    tear_down();
 }
 
 static unsigned n_stages_left;
@@ -490,7 +490,7 @@ static void the_source_may_die_or_freeze_after_any_message(void **state)
         assert_int_equal(failure, 0);
         (void)run_copies(fetch_ahead, NULL);
         sim_run(sim, 4 * TIMEOUT_US);
-        stop();
+        tear_down();
     } while (++n, victim != NULL);
     assert_true(n > 40);
 }
@@ -516,7 +516,7 @@ static void a_lost_majority_fails_a_transfer_within_the_timeout(void **state)
         assert_int_equal(failure, -EHOSTDOWN);
         assert_in_range(sim->now_us - lost_us, 0, TIMEOUT_US + HEALTH_PROBE_US);
         sim_run(sim, 4 * TIMEOUT_US);
-        stop();
+        tear_down();
     }
 }
 
@@ -552,7 +552,7 @@ static void the_ring_may_change_during_a_copy(void **state)
     assert_replicated_within(3 * link_us(total_len(), 20));
     (void)run_copies(fetch_ahead, NULL);
     layout_free(next_layout);
-    stop();
+    tear_down();
 }
 
 /* --- the deadline of an ACCEPT ---------------------------------------------------------------- */
@@ -592,7 +592,7 @@ static void an_accept_keeps_its_deadline_and_is_retried_with_staged_blocks(void 
     assert_cost(run_copies(stage_ahead, NULL), TIMEOUT_US + 2 * link_us(MIB, 1), 250);
     assert_int_equal(n_accepts_with_blocks, 3);
     assert_int_equal(n_bare_accepts, 3);
-    stop();
+    tear_down();
 }
 
 static int make_noise(void **state)
