@@ -72,7 +72,9 @@ def full_disk(t):
             free, needed = re.search(rf"disk-full dir={c.data_dir(1)} free=(\d+) needed=(\d+) ", c.log(1)).groups()
             assert 0 < int(free) < int(needed) < 320 << 20, (free, needed)
         with t.claim("it still reads and deletes when other files have taken the last byte of the disk"):
+            c.sigstop(1)  # or its probe may release the reserve, and the filler take that too
             fill(c.inside(1, "filler"))
+            c.sigcont(1)
             for i in range(1, 500):
                 slowest = max(slowest, delete(c, i, 20))
             for i in (0, 300):
