@@ -48,6 +48,7 @@ ctl_lib = static_library('kvctlcore',
   'usage/du.c',
   'usage/quota.c',
   'status/tasks.c',
+  'watch/mount_path.c',
   'watch/tracker.c',
   'watch/watch.c',
   dependencies: [common, libarchive])

@@ -63,6 +63,7 @@ _kvctl() {
     case $prev in
     --config | --token-file) _filedir; return ;;
     --snapshot) _kvctl_offer_snapshots "$1"; return ;;
+    --settle) return ;;
     --role) _kvfs_offer 'admin read-write read-only'; return ;;
     esac
 

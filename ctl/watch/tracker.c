@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 
 #include "common/base/clock.h"
 #include "common/base/hash.h"
@@ -31,7 +32,8 @@ struct tracked {
     struct awaited name; /* of the key's own record */
     struct awaited file; /* of the record that holds its file, if that has hard links */
     uint64_t group;      /* of that file, or 0 */
-    uint64_t state;      /* as last reported */
+    uint64_t state;      /* as last confirmed */
+    uint64_t settled_us; /* when that state may be reported; 0: it is not held back */
     uint64_t due_us, give_up_us;
     size_t key_len;
     uint8_t key[];
@@ -44,16 +46,15 @@ struct key_read {
 };
 
 struct tracker {
-    struct cluster *cluster;
-    struct span prefix;
-    tracker_report_fn *report;
-    void *arg;
+    struct tracker_opts opts;
     struct hash_table keys, groups;
     /* Each key is in one of these, oldest first, except while it is read. */
-    struct list fresh, retried, idle;
+    struct list fresh, retried, settling, idle;
     size_t n_bytes;
     bool knows_links; /* every key of the prefix that has hard links is in the table */
     bool has_missed;
+    struct list_result scan; /* its last page; `more` is set while a scan is under way */
+    uint64_t batch_us;       /* when the current reads began */
     struct window window;
     struct key_read reads[N_READS];
 };
@@ -124,16 +125,16 @@ static struct tracked *track(struct tracker *t, struct span key)
     return k;
 }
 
-struct tracker *tracker_new(struct cluster *c, struct span prefix, tracker_report_fn *report,
-                            void *arg)
+struct tracker *tracker_new(struct tracker_opts opts)
 {
     struct tracker *t = malloc(sizeof(*t));
 
     if (t == NULL)
         return NULL;
-    *t = (struct tracker){.cluster = c, .prefix = prefix, .report = report, .arg = arg};
+    *t = (struct tracker){.opts = opts};
     list_init(&t->fresh);
     list_init(&t->retried);
+    list_init(&t->settling);
     list_init(&t->idle);
     window_init(&t->window, NULL, N_READS, 0);
     return t;
@@ -143,7 +144,9 @@ void tracker_free(struct tracker *t)
 {
     list_splice(&t->idle, &t->fresh);
     list_splice(&t->idle, &t->retried);
+    list_splice(&t->idle, &t->settling);
     (void)shrink(t, 0);
+    list_result_fini(&t->scan);
     free(t);
 }
 
@@ -158,6 +161,8 @@ void tracker_note_gap(struct tracker *t)
     for (struct hash_link *at = NULL; (at = hash_table_next(&t->keys, at)) != NULL;)
         container_of(at, struct tracked, by_key)->state = STATE_UNKNOWN;
     t->knows_links = t->has_missed = false;
+    list_result_fini(&t->scan);
+    t->scan = (struct list_result){.more = t->opts.scans};
 }
 
 /* --- notifications ---------------------------------------------------------------------------- */
@@ -203,7 +208,7 @@ static void track_links(struct tracker *t, struct span entries)
 /* A file does not record its names, so only a listing finds those that predate the watch. */
 static void find_links(struct tracker *t)
 {
-    struct list_args args = {.prefix = t->prefix, .limit = LIST_LIMIT_MAX, .may_pause = true};
+    struct list_args args = {.prefix = t->opts.prefix, .limit = LIST_LIMIT_MAX, .may_pause = true};
     struct list_result page = {.more = true};
 
     t->knows_links = true;
@@ -211,7 +216,7 @@ static void find_links(struct tracker *t)
         struct list_result next = {0};
 
         args.start_after = buf_span(&page.next);
-        if (cluster_list(t->cluster, &args, NULL, &next) == 0)
+        if (cluster_list(t->opts.cluster, &args, NULL, &next) == 0)
             track_links(t, buf_span(&next.entries));
         else
             t->knows_links = false;
@@ -233,6 +238,40 @@ void tracker_note_link(struct tracker *t, uint64_t group, struct ballot version)
     }
 }
 
+/* An entry has the version of its file, which is the key's own unless that has hard links. */
+static void await_entries(struct tracker *t, struct span entries)
+{
+    struct cursor c = cursor_of(entries);
+    struct tracked *k;
+    struct entry e;
+
+    track_links(t, entries);
+    while (entry_next(&c, &e) == 1)
+        if (!(e.flags & ENTRY_DAMAGED) && (k = track(t, e.key)) != NULL)
+            await(t, k, &k->file, e.version);
+}
+
+void tracker_scan(struct tracker *t)
+{
+    struct list_args args = {.prefix = t->opts.prefix,
+                             .start_after = buf_span(&t->scan.next),
+                             .limit = LIST_LIMIT_DEFAULT,
+                             .may_pause = true,
+                             .as_keys = true};
+    struct list_result page = {0};
+
+    /* A scan must not fill the table, because that would cause the next gap. */
+    if (!t->scan.more || !shrink(t, BYTES_MAX / 2))
+        return;
+    if (cluster_list(t->opts.cluster, &args, NULL, &page) < 0) {
+        list_result_fini(&page);
+        return;
+    }
+    await_entries(t, buf_span(&page.entries));
+    list_result_fini(&t->scan);
+    t->scan = page;
+}
+
 /* --- confirming ------------------------------------------------------------------------------- */
 
 /* True if a quorum's version confirms at least one of those awaited. */
@@ -245,16 +284,41 @@ static bool confirm(struct awaited *a, struct ballot version)
     return true;
 }
 
+static void hold_back(const struct tracker *t, struct tracked *k)
+{
+    k->settled_us = clock_now_us() + t->opts.settle_us;
+}
+
+static void report_if_settled(struct tracker *t, struct tracked *k, const struct record *rec)
+{
+    uint64_t state = hash_fmix64(record_generation(rec)) ^ record_value_id(rec);
+
+    if (key_is_marker(key_of(k)) || (rec->mode != 0 && !S_ISREG(rec->mode))) {
+        k->settled_us = 0;
+    } else if (state != k->state) {
+        hold_back(t, k);
+    } else if (k->settled_us != 0 && k->settled_us <= t->batch_us) {
+        k->settled_us = 0;
+        t->opts.report(t->opts.arg, key_of(k), rec);
+    }
+    k->state = state;
+}
+
 static void report(struct tracker *t, struct tracked *k, const struct record *rec)
 {
     struct record shown = key_is_vestige(key_of(k), rec->mode) ? record_tombstone(rec) : *rec;
     uint64_t state;
 
+    if (t->opts.settle_us > 0 && record_is_live(&shown)) {
+        report_if_settled(t, k, &shown);
+        return;
+    }
+    k->settled_us = 0;
     if (key_is_marker(key_of(k))) /* mounts touch a directory whenever its entries change */
         shown.mtime_ns = shown.ctime_ns = 0;
     state = record_is_live(&shown) ? record_state_id(&shown) : STATE_DELETED;
     if (state != k->state)
-        t->report(t->arg, key_of(k), &shown);
+        t->opts.report(t->opts.arg, key_of(k), &shown);
     k->state = state;
 }
 
@@ -267,7 +331,7 @@ static void take_records(struct tracker *t, struct tracked *k, const struct reco
     changed |= confirm(&k->file, file->version);
     changed |= k->group != 0 && k->group != file->links.group;
     set_group(t, k, file->links.group);
-    if (changed)
+    if (changed || k->settled_us != 0)
         report(t, k, file);
 }
 
@@ -283,7 +347,7 @@ static void take_stored(struct tracker *t, struct tracked *k, const struct recor
         return;
     }
     /* The source of a rename stays pending until that is decided. */
-    if (cluster_read(t->cluster, &args, NULL, &res) == 0 &&
+    if (cluster_read(t->opts.cluster, &args, NULL, &res) == 0 &&
         !(is_leaving && record_is_live(&res.rec.rec)))
         take_records(t, k, stored, &res.rec.rec);
     else if (res.err == -EACCES && !is_leaving) /* a link to a file beyond the token's prefix */
@@ -304,7 +368,7 @@ static void start_reads(struct tracker *t, struct list *queue, unsigned n_max)
 {
     struct tracked *k;
 
-    while (t->window.n < n_max && (k = oldest(queue)) != NULL && k->due_us <= clock_now_us()) {
+    while (t->window.n < n_max && (k = oldest(queue)) != NULL && k->due_us <= t->batch_us) {
         struct window_slot *slot = window_enter(&t->window, k, 0);
         struct key_read *r = &t->reads[slot->index];
         int rc;
@@ -312,9 +376,23 @@ static void start_reads(struct tracker *t, struct list *queue, unsigned n_max)
         list_remove(&k->link);
         r->slot = slot;
         r->args = (struct read_args){.key = key_of(k), .raw = true, .timeout_ms = READ_TIMEOUT_MS};
-        rc = cluster_read_async(t->cluster, &r->args, on_read, r);
+        rc = cluster_read_async(t->opts.cluster, &r->args, on_read, r);
         if (rc < 0)
             on_read(r, &(struct read_result){.err = rc});
+    }
+}
+
+static void requeue(struct tracker *t, struct tracked *k)
+{
+    /* The read failed. An outage stalls the writer too, so it does not count as quiet time. */
+    if (k->settled_us != 0 && k->settled_us <= t->batch_us)
+        hold_back(t, k);
+    if (is_pending(k)) {
+        k->due_us = clock_now_us() + RETRY_US;
+        list_insert(&t->retried, &k->link);
+    } else {
+        k->due_us = k->settled_us;
+        list_insert(k->settled_us != 0 ? &t->settling : &t->idle, &k->link);
     }
 }
 
@@ -330,15 +408,16 @@ static void finish_read(struct tracker *t)
         k->name = k->file = (struct awaited){0};
         t->has_missed = true;
     }
-    k->due_us = clock_now_us() + RETRY_US;
-    list_insert(is_pending(k) ? &t->retried : &t->idle, &k->link);
+    requeue(t, k);
 }
 
 bool tracker_confirm(struct tracker *t)
 {
     bool is_busy;
 
+    t->batch_us = clock_now_us();
     start_reads(t, &t->retried, N_READS / 2);
+    start_reads(t, &t->settling, N_READS * 3 / 4);
     start_reads(t, &t->fresh, N_READS);
     is_busy = t->window.n >= N_READS / 2;
     while (t->window.n > 0)

@@ -5,6 +5,9 @@
  * quorum read returns that version or a later one. The key is then reported, unless its state is
  * the one reported last. That drops the other replicas' notifications, and the steps of renames.
  *
+ * With a settle time, the state is only a file's contents. A new state is held back until a read
+ * that begins at least that much later returns it again.
+ *
  * All calls are for one thread, which is not an I/O thread.
  */
 #ifndef KVFS_CTL_WATCH_TRACKER_H
@@ -17,9 +20,17 @@ struct tracker;
 /* rec is not live if the key was deleted. Both are borrowed. */
 typedef void tracker_report_fn(void *arg, struct span key, const struct record *rec);
 
+struct tracker_opts {
+    struct cluster *cluster;
+    struct span prefix;
+    uint64_t settle_us; /* 0: report every change at once */
+    bool scans;         /* after a gap, report the existing keys too */
+    tracker_report_fn *report;
+    void *arg;
+};
+
 /* Borrows the cluster and the prefix. NULL: out of memory. */
-struct tracker *tracker_new(struct cluster *c, struct span prefix, tracker_report_fn *report,
-                            void *arg);
+struct tracker *tracker_new(struct tracker_opts opts);
 void tracker_free(struct tracker *t);
 
 void tracker_note_key(struct tracker *t, struct span key, struct ballot version);
@@ -32,5 +43,7 @@ bool tracker_confirm(struct tracker *t);
 bool tracker_has_missed(const struct tracker *t);
 /* Clears that, and forgets what was reported: the reader of a gap reads the keys anew. */
 void tracker_note_gap(struct tracker *t);
+/* Lists the next page of the scan that follows a gap, if any, and if there is room. Blocks. */
+void tracker_scan(struct tracker *t);
 
 #endif

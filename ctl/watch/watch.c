@@ -13,9 +13,11 @@
 #include "common/proto/scope.h"
 #include "ctl/base/connection.h"
 #include "ctl/base/output.h"
+#include "ctl/watch/mount_path.h"
 #include "ctl/watch/tracker.h"
 
 #define INBOX_LEN_MAX (32u << 20)
+#define SETTLE_S_MAX 86400u
 #define POLL_MS 25
 #define OUTAGE_CHECK_US 2000000u
 #define OUTAGE_PROBE_MS 500u
@@ -38,6 +40,7 @@ enum phase { PHASE_STARTING, PHASE_WATCHING, PHASE_OUTAGE };
 struct watch {
     struct ctl *ctl;
     struct span prefix;
+    unsigned settle_s;
     struct buf query;
     struct feed *feed;
     pthread_mutex_t lock;
@@ -130,6 +133,12 @@ static void stop_feed(void *arg, void (*idle)(void *idle_arg), void *idle_arg)
 
 /* --- output ----------------------------------------------------------------------------------- */
 
+struct event {
+    const char *kind;
+    struct span key, path; /* a gap has neither, and only --paths gives a path */
+    const struct record *rec;
+};
+
 /* Escapes what `read` would split or trim, and control codes. `printf %b` reverses it. */
 static void add_escaped(struct buf *out, struct span key)
 {
@@ -148,30 +157,32 @@ static void add_escaped(struct buf *out, struct span key)
     }
 }
 
-static void add_json(struct buf *out, const char *kind, struct span key, const struct record *rec)
+static void add_json(struct buf *out, const struct event *e)
 {
     struct json j = {.out = out};
 
     json_begin(&j, '{');
-    field_text(&j, "kind", kind);
-    if (key.len > 0)
-        json_field_key(&j, "key", key);
-    if (record_is_live(rec) && !record_is_alias(rec))
-        field_number(&j, "size", rec->size);
+    field_text(&j, "kind", e->kind);
+    if (e->key.len > 0)
+        json_field_key(&j, "key", e->key);
+    if (e->path.len > 0)
+        json_field_key(&j, "path", e->path);
+    if (e->rec != NULL && record_is_live(e->rec) && !record_is_alias(e->rec))
+        field_number(&j, "size", e->rec->size);
     json_end(&j, '}');
 }
 
-static void print_event(struct watch *w, const char *kind, struct span key,
-                        const struct record *rec)
+static void print_event(struct watch *w, const struct event *e)
 {
+    struct span name = e->path.len > 0 ? e->path : e->key;
     bool is_raw = ctl_option(w->ctl, "null") != NULL;
     struct buf line = {0};
 
     if (w->ctl->json) {
-        add_json(&line, kind, key, rec);
+        add_json(&line, e);
     } else {
-        buf_addf(&line, "%s%s", kind, key.len > 0 ? " " : "");
-        (is_raw ? buf_add_span : add_escaped)(&line, key);
+        buf_addf(&line, "%s%s", e->kind, name.len > 0 ? " " : "");
+        (is_raw ? buf_add_span : add_escaped)(&line, name);
     }
     buf_u8(&line, is_raw ? '\0' : '\n');
     if (line.err < 0)
@@ -183,7 +194,17 @@ static void print_event(struct watch *w, const char *kind, struct span key,
 
 static void on_confirmed(void *arg, struct span key, const struct record *rec)
 {
-    print_event(arg, record_is_live(rec) ? "put" : "delete", key, rec);
+    struct event e = {.kind = record_is_live(rec) ? "put" : "delete", .key = key, .rec = rec};
+    struct watch *w = arg;
+    struct buf path = {0};
+    int rc = ctl_option(w->ctl, "paths") != NULL ? mount_path(w->ctl->cluster, key, &path) : 0;
+
+    e.path = buf_span(&path);
+    if (rc == 0)
+        print_event(w, &e);
+    else
+        w->owes_gap = true;
+    buf_fini(&path);
 }
 
 /* --- the main thread -------------------------------------------------------------------------- */
@@ -218,10 +239,11 @@ static void while_live(struct watch *w)
     w->phase = PHASE_WATCHING;
     w->check_us = clock_now_us() + OUTAGE_CHECK_US;
     if (w->owes_gap || tracker_has_missed(w->tracker)) {
-        print_event(w, "gap", (struct span){0}, &(struct record){0});
+        print_event(w, &(struct event){.kind = "gap"});
         tracker_note_gap(w->tracker);
         w->owes_gap = false;
     }
+    tracker_scan(w->tracker);
 }
 
 /* An outage may end, but a revoked token stays so. */
@@ -243,10 +265,16 @@ static int while_down(struct watch *w, struct err *err)
 
 static int follow(struct watch *w, struct err *err)
 {
+    struct tracker_opts opts = {.cluster = w->ctl->cluster,
+                                .prefix = w->prefix,
+                                .settle_us = w->settle_s * UINT64_C(1000000),
+                                .scans = ctl_option(w->ctl, "scan") != NULL,
+                                .report = on_confirmed,
+                                .arg = w};
     struct pollfd reader_gone = {.fd = STDOUT_FILENO};
     int rc = 0;
 
-    w->tracker = tracker_new(w->ctl->cluster, w->prefix, on_confirmed, w);
+    w->tracker = tracker_new(opts);
     if (w->tracker == NULL)
         return -ENOMEM;
     w->check_us = clock_now_us() + OUTAGE_CHECK_US;
@@ -284,10 +312,13 @@ static int run(struct ctl *ctl, struct err *err)
     struct watch w = {.ctl = ctl,
                       .prefix = span_str(strcmp(prefix, "/") != 0 ? prefix : ""),
                       .lock = PTHREAD_MUTEX_INITIALIZER,
-                      .owes_gap = ctl_option(ctl, "initial-gap") != NULL};
+                      .owes_gap = ctl_option(ctl, "initial-gap") != NULL ||
+                                  ctl_option(ctl, "scan") != NULL};
     struct cluster_opts opts = {.guest_start = start_feed, .guest_stop = stop_feed, .arg = &w};
     int rc;
 
+    if (ctl_option_number(ctl, "settle", SETTLE_S_MAX, &w.settle_s, err) != EXIT_OK)
+        return EXIT_USAGE;
     if (w.prefix.len > KEY_LEN_MAX)
         return err_set(err, EXIT_USAGE, "a prefix has at most %u bytes", KEY_LEN_MAX);
     if (span_has_prefix(w.prefix, span_str("/")))
@@ -317,7 +348,12 @@ const struct command watch_command = {
     .example = "incoming/",
     .n_operands_max = 1,
     .options = {{"null", NULL, "End each line with a NUL byte, and do not escape keys (also -0)."},
-                {"initial-gap", NULL, "Print 'gap' as soon as the watch has begun."}},
+                {"initial-gap", NULL, "Print 'gap' as soon as the watch has begun."},
+                {"scan", NULL, "Report the existing keys too, at the start and after each gap."},
+                {"paths", NULL, "Print the paths that a mount shows. Keys are not safe as paths."},
+                {"settle", "SECONDS",
+                 "Print 'put' only for new contents of regular files, once they have not changed "
+                 "for this long."}},
     .letters = "0",
     .run = run,
 };

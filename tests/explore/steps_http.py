@@ -52,9 +52,9 @@ def http_put(x, token, key, data, ttl):
     set_expiry(x, key, answer)
 
 
-@step(key=OBJECT, data=DATA)
-def watched_put(x, key, data):
-    with contextlib.closing(Watch(x.rig.cluster)) as watch:
+@step(key=OBJECT, data=DATA, option=Choice("--initial-gap", "--scan", "--paths", "--settle=1"))
+def watched_put(x, key, data, option):
+    with contextlib.closing(Watch(x.rig.cluster, option)) as watch:
         http_put(x, "admin", key, data, None)
         wait_until(lambda: f"put {key}" in watch.lines(), LIMIT_S, f"kvctl watch reports {key}")
 

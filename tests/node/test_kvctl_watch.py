@@ -1,14 +1,17 @@
 """test_kvctl_watch.py - kvctl watch prints each confirmed change once, and says when it may have missed some."""
 import contextlib
 import os
+import re
 import signal
+import subprocess
+import time
 from urllib.parse import quote
 
 import pytest
 
 from elastic import join, run
-from kvctl import kvctl
-from kvtest import soon
+from kvctl import KVCTL, kvctl
+from kvtest import ROOT, soon, wait_until
 from secured import SecuredCluster
 from watching import LIMIT_S, Watch, start_watch
 
@@ -70,6 +73,70 @@ def test_odd_keys_stay_on_their_line_and_a_closed_pipe_ends_the_watch(cluster):
             put(cluster, key)
             assert proc.stdout.read(len(output)) == output
         assert proc.returncode == 0
+
+
+def test_paths_are_those_of_a_mount(cluster, mount, make_watch):
+    keys = "in/../../x", "in//y", "/z", "in/%2E", ".kvfs/status", "in/" + "n" * 300, "in/a/b", "in/a"
+    watch = make_watch(cluster, "--paths")
+    for key in keys:
+        cluster.http("PUT", f"/kv/{quote(key)}", key.encode())
+    watch.wait_for(*(f"put {key}" for key in keys))
+    paths = {event.get("key"): event.get("path") for event in watch.events}
+    assert [(mount.path / paths[key]).read_text() for key in keys] == list(keys)
+
+
+def test_the_manuals_loop_is_right_for_any_name(cluster):
+    names = {b"../../a.pdf": b"%2E%2E/%2E%2E/a.pdf", b" b\n\\*\xff.pdf": b" b\n\\*\xff.pdf", b"z.pdf": b"z.pdf"}
+    put(cluster, *(b"incoming/" + name for name in (*names, b"c.pdf ", b"d.pdf/", b"y\xc3")))
+    loop = re.search(r"^    kvctl watch .*?^    done", (ROOT / "docs/operations/kvctl.md").read_text(), re.M | re.S)[0]
+    output = cluster.dir / "converted"
+    output.touch()
+    script = f"""kvctl() {{ {KVCTL} --config {cluster.config_path} "$@"; }}
+                 pdftotext() {{ printf '%s\\0' "$1" >>{output}; }}
+                 {loop}"""
+    with subprocess.Popen(["bash", "-c", script], env={**os.environ, "LC_ALL": "C.UTF-8"},
+                          start_new_session=True) as shell:
+        try:
+            wait_until(lambda: len(set(output.read_bytes().split(b"\0"))) > len(names), LIMIT_S, "the loop runs")
+        finally:
+            os.killpg(shell.pid, signal.SIGKILL)
+    assert set(output.read_bytes().split(b"\0")[:-1]) == {b"/mnt/kv/incoming/" + path for path in names.values()}
+
+
+def test_settle_reports_only_quiet_new_contents(cluster, mount, make_watch):
+    (mount.path / "in").mkdir()
+    watch = make_watch(cluster, "--settle=1", "in/")
+    began = {0: time.monotonic()}  # the time before the file got each size
+    with open(mount.path / "in/a", "wb", buffering=0) as file:
+        for size in range(1, 11):
+            began[size] = time.monotonic()
+            file.write(b"x")
+            os.fsync(file.fileno())
+            time.sleep(0.15)
+    wait_until(lambda: any(event.get("size") == 10 for event in watch.events), LIMIT_S, "the whole file is reported")
+    assert all(event["at"] >= began[event["size"]] + 1 for event in watch.events if event["kind"] == "put")
+    watch.events.clear()
+    (mount.path / "in/a").chmod(0o600)
+    (mount.path / "in/link").symlink_to("a")
+    (mount.path / "in/directory").mkdir()
+    watch.wait_for(*put(cluster, "in/end"))
+    assert watch.lines() == ["put in/end"] or "gap" in watch.lines()
+    (mount.path / "in/a").rename(mount.path / "in/b")
+    watch.wait_for("delete in/a", "put in/b")
+
+
+def test_a_scan_reports_existing_keys_and_those_of_a_gap(cluster, mount, make_watch):
+    lines = put(cluster, "outside", *(f"in/{i}" for i in range(1010)))[1:]  # more than a page
+    os.link(mount.path / "outside", mount.path / "in/link")
+    watch = make_watch(cluster, "--scan", "--settle=1", "in/")
+    watch.wait_for("gap", "put in/link", *lines)
+    watch.proc.send_signal(signal.SIGSTOP)
+    for key in "in/missed", "in/pending":
+        cluster.kill9()
+        cluster.start()
+        put(cluster, key)
+    watch.proc.send_signal(signal.SIGCONT)
+    watch.wait_for("put in/missed", "put in/pending")
 
 
 def test_a_dead_node_is_no_gap_and_copied_keys_are_no_changes(cluster, make_watch):
