@@ -170,6 +170,20 @@ static int prepare(struct change *c, struct err *err)
     return rc < 0 ? rc : check_addresses(c, err);
 }
 
+static int check_reachability(const struct change *c, struct err *err)
+{
+    for (unsigned i = c->base->n_nodes; i < c->next->n_nodes; i++) {
+        const struct member *m = hosts_find_unreachable(c->next, i);
+
+        if (m != NULL)
+            return err_set(err, -EINVAL,
+                           "%s cannot reach %s at the loopback address %s; first run "
+                           "'kvctl node move %s=HOST:PORT' and 'kvctl config --write'",
+                           c->next->nodes[i].id, m->id, m->addr, m->id);
+    }
+    return 0;
+}
+
 static int check_outcome(const struct change *c, struct err *err)
 {
     const char *problem = "there would be no quorum afterwards";
@@ -177,6 +191,8 @@ static int check_outcome(const struct change *c, struct err *err)
 
     if (rc == 0)
         rc = check_quorum(&c->planned, c->next->target, problem, err);
+    if (rc == 0)
+        rc = check_reachability(c, err);
     return rc == 0 && moves_data(c) ? plan_check_space(&c->plan, err) : rc;
 }
 

@@ -2,7 +2,10 @@
 #include "ctl/status/hosts.h"
 
 #include <arpa/inet.h>
+#include <errno.h>
+#include <netdb.h>
 #include <strings.h>
+#include <unistd.h>
 
 #include "common/ring/address.h"
 
@@ -21,6 +24,34 @@ static bool is_loopback(const char *host)
 bool hosts_are_same(const char *a, const char *b)
 {
     return address_hash(a, 0) == address_hash(b, 0) || (is_loopback(a) && is_loopback(b));
+}
+
+/* True if the host resolves, and none of its addresses belongs to this machine. */
+static bool is_remote(const char *host)
+{
+    struct addrinfo hints = {.ai_socktype = SOCK_STREAM}, *found;
+    bool remote = true;
+
+    if (getaddrinfo(host, NULL, &hints, &found) != 0)
+        return false;
+    for (const struct addrinfo *a = found; a != NULL && remote; a = a->ai_next) {
+        int fd = socket(a->ai_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
+
+        if (fd >= 0) {
+            remote = bind(fd, a->ai_addr, a->ai_addrlen) < 0 && errno == EADDRNOTAVAIL;
+            close(fd);
+        }
+    }
+    freeaddrinfo(found);
+    return remote;
+}
+
+const struct member *hosts_find_unreachable(const struct layout *l, unsigned node)
+{
+    for (unsigned i = 0; i < l->n_nodes; i++)
+        if (layout_is_member(l, i) && is_loopback(l->nodes[i].host))
+            return is_remote(l->nodes[node].host) ? &l->nodes[i] : NULL;
+    return NULL;
 }
 
 static bool needs_several(const struct ring *ring, const bool *on_host)

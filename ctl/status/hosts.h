@@ -19,5 +19,10 @@ bool hosts_are_same(const char *a, const char *b);
  * has no such risk, because nobody expects it to survive that host.
  */
 bool hosts_find_risk(const struct layout *l, struct err *why);
+/*
+ * Returns a member whose loopback address the given node cannot reach, or NULL. It assumes that
+ * such members run on this machine. Unlike the functions above, it blocks on the resolver.
+ */
+const struct member *hosts_find_unreachable(const struct layout *l, unsigned node);
 
 #endif
