@@ -6,6 +6,7 @@ x-environment: &environment
   # The engine forwards the name of a stopped node to the host's DNS server. With a reserved domain and no search
   # domains, that cannot lead to another machine, which would be sent a token.
   KVFS_DOMAIN: kvfs.invalid
+  KVFS_BUCKETS: ${KVFS_BUCKETS:-}
   # Those that you leave unset are generated, and printed once.
   KVFS_ADMIN_TOKEN: ${KVFS_ADMIN_TOKEN:-}
   KVFS_S3_ACCESS_KEY: ${KVFS_S3_ACCESS_KEY:-}
@@ -56,7 +57,7 @@ services:
     command: [mount, -o, "${KVFS_MOUNT_OPTIONS:-hard,overwrite=follow}"]
     user: "0:0"
     devices: [/dev/fuse]
-    cap_add: [SYS_ADMIN]
+    cap_add: [SYS_ADMIN, LINUX_IMMUTABLE]
     security_opt: [apparmor=unconfined] # the default profile forbids mounting
     volumes:
       - client:/var/lib/kvfs/config:ro

@@ -9,6 +9,7 @@ from kvtest import ROOT, wait_until
 
 IMAGES = ROOT / "build-images"
 BASE = "localhost/debian"
+COMPOSE = os.environ.get("KVTEST_COMPOSE", "docker-compose")
 FILES = {
     "containers.conf": """[containers]
 default_ulimits = ["nofile=4096:4096", "nproc=4096:4096"]
@@ -56,11 +57,12 @@ class ContainerHost(contextlib.ExitStack):
         self.env = {"PATH": f"{directory}:/usr/sbin:/usr/bin", "HOME": directory, "LANG": "C.UTF-8",
                     "CONTAINERS_CONF": directory / "containers.conf", "COMPOSE_HTTP_TIMEOUT": "300",
                     "CONTAINERS_STORAGE_CONF": directory / "storage.conf", "DOCKER_HOST": f"unix://{directory}/socket",
-                    "AWS_EC2_METADATA_DISABLED": "true", "DISABLE_HC_SYSTEMD": "true"}
+                    "AWS_EC2_METADATA_DISABLED": "true", "DISABLE_HC_SYSTEMD": "true", "OTEL_SDK_DISABLED": "true"}
         for name, text in FILES.items():
             (directory / name).write_text(text.format(dir=directory, images=IMAGES, base=BASE))
         (directory / "docker").chmod(0o755)
         (directory / "aws").symlink_to(shutil.which("aws"))  # deps.sh accepts one that is not Debian's
+        (directory / "docker-compose").symlink_to(os.path.abspath(shutil.which(COMPOSE)))
         subprocess.run(["git", "clone", "--quiet", ROOT, self.clone], check=True)
 
     def sh(self, script, timeout=300):
@@ -93,3 +95,5 @@ class ContainerHost(contextlib.ExitStack):
 
     def reset(self):
         self.sh("podman rm --all --force --time 5; podman volume rm --all")
+        self.sh("""while umount --lazy /srv/kvfs/kv 2>/dev/null; do :; done
+                   chattr -f -i /srv/kvfs/kv || true; rm -rf /srv/*""")

@@ -4,7 +4,7 @@ import re
 from kvtest import ROOT
 
 
-def shell_blocks(page, heading):
-    """Returns the `sh` blocks of one section of a page in docs/."""
+def shell_blocks(page, heading, language="sh"):
+    """Returns the code blocks of one section of a page in docs/."""
     section = (ROOT / "docs" / page).read_text().split(f"\n## {heading}\n")[1].split("\n## ")[0]
-    return re.findall(r"^```sh\n(.*?)^```", section, re.M | re.S)
+    return re.findall(rf"^```{language}\n(.*?)^```", section, re.M | re.S)

@@ -1,9 +1,10 @@
 """test_container.py - builds the image from a clone of HEAD, and follows docs/operations/containers.md."""
+import json
 import shutil
 
 import pytest
 
-from container_host import ContainerHost
+from container_host import COMPOSE, ContainerHost
 from kvtest import need_fuse, unavailable
 from manual import shell_blocks
 
@@ -20,7 +21,7 @@ def steps(heading):
 @pytest.fixture(scope="module")
 def engine(tmp_path_factory):
     need_fuse()
-    for program in "podman", "runc", "docker-compose", "mmdebstrap", "aws":
+    for program in "podman", "runc", COMPOSE, "mmdebstrap", "aws":
         if not shutil.which(program):
             unavailable(program)
     with ContainerHost(tmp_path_factory.mktemp("c")) as host:
@@ -64,6 +65,66 @@ def test_credentials_come_from_the_environment_or_a_file(host):
     assert token not in log and secret not in log
 
 
+def start_node(host, arguments):
+    """Replaces the single node, and returns the credentials that it prints."""
+    host.sh(f"docker rm --force --ignore kvfs; docker run -d --name kvfs -p 127.0.0.1:9081:9081 {arguments}")
+    return host.sh(f"{AWAIT_NODE} >&2; docker logs kvfs | sed -n /^export/p")
+
+
+def buckets(host, credentials):
+    return host.sh(f"{credentials}\n{AWS} s3 ls").split()[2::3]
+
+
+def test_another_user_and_port_work(host):
+    credentials = start_node(host, "--user 1000:1000 -v kvfs:/var/lib/kvfs -e KVFS_BUCKETS=box localhost/kvfs "
+                                   "--listen=0.0.0.0:7000")
+    assert buckets(host, credentials) == ["box"]
+    assert "localhost:7000" in host.sh("docker exec kvfs kvctl status")
+    assert host.sh("docker exec kvfs stat -c %a /etc/kvfs/admin.token /var/lib/kvfs/data").split() == ["600", "700"]
+
+
+def test_a_new_list_adds_buckets_and_hides_no_file(host):
+    assert "'a/b' is not" in host.sh("! docker run --rm -e KVFS_BUCKETS=one,a/b localhost/kvfs 2>&1")
+    credentials = start_node(host, "-v kvfs:/var/lib/kvfs -e KVFS_BUCKETS=one,two localhost/kvfs")
+    host.sh(f"""{credentials}
+        docker exec kvfs curl -sf -H "Authorization: Bearer $KVFS_ADMIN_TOKEN" -X PUT -d x localhost:8081/kv/file
+        docker exec kvfs kvctl token revoke admin""")
+    start_node(host, "-v kvfs:/var/lib/kvfs -e 'KVFS_BUCKETS=two three' localhost/kvfs")
+    assert buckets(host, credentials) == ["one", "three", "two"]
+    host.sh("""docker rm --force kvfs
+               docker run -d --name kvfs -v kvfs:/var/lib/kvfs -e KVFS_BUCKETS=file localhost/kvfs
+               until docker logs kvfs 2>&1 | grep 'would hide'; do sleep 1; done
+               ! docker exec kvfs kvfs-container health""")
+
+
+def test_a_new_configuration_revokes_no_stored_credentials(host):
+    host.sh("install -d -o 10001 /srv/data")
+    arguments = "-v /srv/data:/var/lib/kvfs/data -v /var/lib/kvfs/client -e KVFS_BUCKETS=box localhost/kvfs"
+    credentials = start_node(host, arguments)
+    token = host.sh("docker exec kvfs cat /var/lib/kvfs/client/mount.token")
+    assert "AWS" not in start_node(host, arguments)
+    assert buckets(host, credentials) == ["box"]
+    host.sh(f"docker exec kvfs curl -sf -H 'Authorization: Bearer {token}' localhost:8081/kv/box/")
+
+
+def test_the_single_node_grows(host):
+    host.sh("".join(steps("One node") + steps("Grow the single node")))
+    assert host.sh("""docker stop kvfs >&2
+        docker exec node2 curl -sf -H "Authorization: Bearer $(docker exec node2 cat /etc/kvfs/admin.token)" \
+            localhost:8081/kv/notes/today""") == "hello"
+
+
+def test_a_node_that_could_not_join_is_refused(host):
+    assert "needs the cluster's" in host.sh("! docker run --rm localhost/kvfs --join new:8081 2>&1")
+    host.sh("docker network create pair")
+    shared = "--network pair -v config:/var/lib/kvfs/config"
+    start_node(host, f"{shared} localhost/kvfs")
+    assert "kvctl node move node1=" in host.sh(f"""
+        docker run -d --name new {shared} -e KVFS_ID=new localhost/kvfs --join new:8081
+        until docker logs new 2>&1 | grep -q waiting-to-join; do sleep 1; done
+        ! docker exec kvfs kvctl node add new=new:8081 2>&1""")
+
+
 def compose(host, arguments):
     return host.sh(f"cd packaging/container; docker compose --profile mount {arguments}")
 
@@ -93,6 +154,40 @@ def test_replacing_every_node_and_killing_the_mount_loses_nothing(host):
     compose(host, "up -d mount")
     compose(host, "exec -T mount sh -c 'until kvfs-container health; do sleep 1; done'")
     assert host.sh("docker exec app cat /shared/kv/greeting").split() == ["hello", "node1", "node2", "node3"]
+
+
+WRITER = """i=0
+while sleep 0.01; do
+    i=$((i + 1))
+    mkdir -p /shared/kv && echo $i | dd of=/shared/kv/$i conv=fsync status=none && echo $i
+done 2>/dev/null"""
+
+
+@pytest.mark.parametrize("immutable", [True, False])
+def test_the_manuals_app_follows_the_mount_and_never_writes_to_the_host(host, immutable):
+    text = (host.clone / "packaging/container/compose.yaml").read_text()
+    app = shell_blocks("operations/containers.md", "A shared mount", "yaml")[0].replace("IMAGE", "localhost/kvfs")
+    app += f"    user: '0'\n    command: [sh, -c, {json.dumps(WRITER.replace('$', '$$'))}]\n"
+    text = text.replace("services:\n", f"services:\n{app}")
+    if not immutable:
+        text = text.replace(", LINUX_IMMUTABLE", "")
+    (host.clone / "packaging/container/app.yaml").write_text(text)
+    host.sh("mkdir -p /srv/kvfs/kv; echo hidden >/srv/kvfs/kv/old")
+    compose(host, "-f app.yaml up -d")
+    app, mount = (compose(host, f"-f app.yaml ps -q {service}") for service in ("app", "mount"))
+    assert host.sh("cat /srv/kvfs/kv.local-*/old; rm -r /srv/kvfs/kv.local-*") == "hidden"
+    assert ("cannot make" not in host.sh(f"docker logs {mount} 2>&1")) == immutable
+    assert "another container" in host.sh(
+        "! docker run --rm --user 0 --device /dev/fuse --cap-add SYS_ADMIN "
+        "--mount type=bind,src=/srv/kvfs,dst=/shared,bind-nonrecursive localhost/kvfs mount 2>&1")
+    host.sh(f"docker exec {app} mkdir /shared/kv/first")
+    for end in "kill", "stop":
+        host.sh(f"docker {end} {mount}; docker wait {mount}; ! mkdir /srv/kvfs/kv/bare")
+        host.sh(f"""docker start {mount}; until docker exec {mount} kvfs-container health; do sleep 1; done
+                    docker exec {app} mkdir /shared/kv/{end}""")
+    written = host.sh(f"docker stop {app} >&2; docker logs {app}").split()
+    assert written and {"first", "kill", "stop", *written} <= set(host.sh("ls /srv/kvfs/kv").split())
+    assert host.sh("ls /srv/kvfs") == "kv"
 
 
 def test_the_mount_has_no_admin_rights_and_asks_only_for_reserved_names(host):
