@@ -61,6 +61,7 @@
 #include "node/routes/lobby.h"
 #include "node/routes/new_bytes.h"
 #include "node/routes/service.h"
+#include "node/routes/tickets.h"
 #include "node/s3_port.h"
 #include "node/separation.h"
 #include "node/store/placement.h"
@@ -146,6 +147,10 @@ static int load_config(struct node *n, struct err *err)
         return r;
     if (n->cfg->auth.enabled && n->cfg->auth.node_token_file == NULL)
         return err_set(err, -EINVAL, "%s: auth.node_token_file is missing", n->opts.config);
+    if (n->opts.n_public_scopes > 0 && !n->cfg->auth.enabled)
+        return err_set(err, -EINVAL,
+                       "--public needs a cluster with tokens: %s has no \"auth\", so anyone can "
+                       "already read and write all keys", n->opts.config);
     return n->opts.gateway != NULL ? config_check_client(n->cfg, err) : 0;
 }
 
@@ -453,6 +458,12 @@ static int open_access(struct node *n, struct err *err)
 
     warn_if_exposed(s, buf_span(&n->endpoint.bound));
     warn_if_exposed(s, buf_span(&n->s3.bound));
+    for (unsigned i = 0; i < s->n_public_scopes; i++)
+        log_event(LOG_LEVEL_INFO, "public-files", "prefix=%s",
+                  log_quote(s->public_scopes[i].prefix, s->public_scopes[i].prefix_len));
+    s->tickets = tickets_new(s->clock);
+    if (s->tickets == NULL)
+        return err_set(err, -ENOMEM, "no memory for download tickets");
     return n->cfg->auth.enabled ? keyring_open(s->cluster, s->store, &s->keyring, err) : 0;
 }
 
@@ -519,6 +530,8 @@ static int services_start(struct node *n, struct err *err)
         .self = n->opts.gateway != NULL ? MESSAGE_NODE_NONE : n->enrollment.self,
         .store = n->backing.store,
         .forward = n->opts.forward,
+        .public_scopes = n->opts.public_scopes,
+        .n_public_scopes = n->opts.n_public_scopes,
         .displaced = n->enrollment.displaced,
     };
     s->started_us = s->clock->mono_us(s->clock);
@@ -605,6 +618,7 @@ static void services_stop(struct node *n)
     watchers_free(s->watchers);
     keyring_close(s->keyring);
     cluster_close(s->cluster);
+    tickets_free(s->tickets);
     workers_free(s->workers);
     spool_set_workers(NULL);
     upkeep_free(s->upkeep);

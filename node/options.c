@@ -43,6 +43,8 @@ static const char usage[] =
     "                          the configuration).\n"
     "  --no-forward            Respond with status 421 to requests for keys that this\n"
     "                          node does not store.\n"
+    "  --public PREFIX         Let anyone download the files below PREFIX, such as\n"
+    "                          downloads/, over HTTP and S3. May be repeated.\n"
     "\n"
     "S3:\n"
     "  --s3 HOST:PORT          Also serve the S3 API at this address.\n"
@@ -98,6 +100,7 @@ enum {
     OPT_SPIN_DOWN,
     OPT_GATEWAY,
     OPT_NO_FORWARD,
+    OPT_PUBLIC,
     OPT_SCRUB_PERIOD,
     OPT_TOMBSTONE_AGE,
     OPT_ACCEPT_DATA_LOSS,
@@ -126,6 +129,7 @@ static const struct option long_options[] = {
     {"fsync", required_argument, NULL, OPT_FSYNC},
     {"gateway", required_argument, NULL, OPT_GATEWAY},
     {"no-forward", no_argument, NULL, OPT_NO_FORWARD},
+    {"public", required_argument, NULL, OPT_PUBLIC},
     {"scrub-period", required_argument, NULL, OPT_SCRUB_PERIOD},
     {"tombstone-age", required_argument, NULL, OPT_TOMBSTONE_AGE},
     {"accept-data-loss", no_argument, NULL, OPT_ACCEPT_DATA_LOSS},
@@ -227,6 +231,20 @@ static int take_domain(const char *arg, const char **out)
     return -1;
 }
 
+static int take_public(const char *arg, struct options *o)
+{
+    struct span prefix = span_str(arg);
+
+    if (arg[0] == '/' || arg[prefix.len - 1] != '/')
+        return complain("--public %s: the prefix must end in / and not begin with it, "
+                        "as in downloads/", arg);
+    if (o->n_public_scopes == PUBLIC_SCOPES_MAX)
+        return complain("--public may be given at most %u times", PUBLIC_SCOPES_MAX);
+    if (scope_init(&o->public_scopes[o->n_public_scopes++], ROLE_READ_ONLY, prefix) < 0)
+        return complain("--public %s: a prefix has at most %u bytes", arg, SCOPE_PREFIX_MAX);
+    return -1;
+}
+
 static int take_address(const char *name, const char *arg, const char **out)
 {
     struct err err;
@@ -270,6 +288,8 @@ static int take_option(int opt, struct options *o)
     case OPT_NO_FORWARD:
         o->forward = false;
         return -1;
+    case OPT_PUBLIC:
+        return take_public(optarg, o);
     case OPT_SCRUB_PERIOD:
         return take_seconds("scrub-period", optarg, &o->scrub_period_s);
     case OPT_TOMBSTONE_AGE:

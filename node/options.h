@@ -4,8 +4,11 @@
 
 #include <stdbool.h>
 
+#include "common/proto/scope.h"
 #include "node/store/redis/redis_url.h"
 #include "node/store/store.h"
+
+#define PUBLIC_SCOPES_MAX 32U
 
 enum store_kind { STORE_KIND_ROCKSDB, STORE_KIND_MEMORY, STORE_KIND_REDIS };
 
@@ -18,6 +21,8 @@ struct options {
     const char *s3;                    /* a valid HOST:PORT, or NULL */
     const char *s3_domain;             /* a valid host name, or NULL */
     uint64_t s3_upload_ttl_s;
+    struct scope public_scopes[PUBLIC_SCOPES_MAX]; /* read-only; each prefix ends in '/' */
+    unsigned n_public_scopes;
     enum store_kind store;
     const char *redis;               /* STORE_KIND_REDIS: its URL, already validated */
     const char *redis_password_file; /* NULL: not given */

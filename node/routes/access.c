@@ -1,4 +1,4 @@
-/* access.c - bearer authentication (RFC 6750), and GET /token. */
+/* access.c - bearer authentication (RFC 6750), tickets, public files, and GET /token. */
 #include "node/routes/access.h"
 
 #include <stdlib.h>
@@ -6,7 +6,9 @@
 #include <strings.h>
 
 #include "common/base/log.h"
+#include "common/proto/keypath.h"
 #include "node/routes/routes.h"
+#include "node/routes/tickets.h"
 
 #define SCHEME "Bearer "
 
@@ -94,10 +96,50 @@ static bool admit_token(struct service *s, struct exchange *x, enum access acces
     return admission == ADMISSION_GRANTED;
 }
 
+/* A ticket has the current rights of its token. An unknown one has none, and cannot be redeemed. */
+static bool admit_ticket(struct service *s, struct exchange *x, struct span id, struct grant *grant)
+{
+    if (tickets_peek(s->tickets, id, grant) && grant->has_token)
+        return admit_token(s, x, ACCESS_TICKET, grant);
+    return true;
+}
+
+bool access_grant_public(const struct service *s, const struct exchange *x, struct span key,
+                         struct scope *scope)
+{
+    bool is_public = false;
+
+    if (!request_is_read(x) || key.len == 0 || key.data[key.len - 1] == '/')
+        return false;
+    for (unsigned i = 0; i < s->n_public_scopes; i++) {
+        struct span prefix = scope_prefix(&s->public_scopes[i]);
+
+        if (!span_has_prefix(key, prefix))
+            continue;
+        is_public = true;
+        /* Of nested prefixes the shortest counts, since it allows the most hard links. */
+        if (!scope_allows_key(scope, ROLE_READ_ONLY, prefix))
+            *scope = s->public_scopes[i];
+    }
+    return is_public;
+}
+
+/* Any query needs a token: snapshot=NAME and read=one can return what has been deleted. */
+static bool admit_public(const struct service *s, const struct exchange *x, struct span path,
+                         struct scope *scope)
+{
+    struct buf key = {0};
+    bool is_public = s->n_public_scopes > 0 && exchange_query(x).len == 0 &&
+                     key_from_url(&key, path) == 0 && key.err == 0 &&
+                     access_grant_public(s, x, buf_span(&key), scope);
+
+    buf_fini(&key);
+    return is_public;
+}
+
 static bool check_key(struct exchange *x, const struct scope *scope, struct span path)
 {
-    const char *method = exchange_method(x);
-    bool reads = strcmp(method, "GET") == 0 || strcmp(method, "HEAD") == 0, allowed;
+    bool reads = request_is_read(x), allowed;
     struct buf key = {0};
 
     if (!take_key(x, path, &key))
@@ -115,8 +157,14 @@ bool access_check(struct service *s, struct exchange *x, enum access access, str
     *out = (struct grant){0};
     if (access == ACCESS_PUBLIC)
         return true;
+    if (access == ACCESS_TICKET)
+        return admit_ticket(s, x, rest, out);
     out->has_token = s->keyring != NULL && hash_bearer(x, out->hash);
-    if (!(out->has_token ? admit_token(s, x, access, out) : admit_anonymous(s, x, out)))
+    if (out->has_token && !admit_token(s, x, access, out))
+        return false;
+    if (access == ACCESS_VALUE && admit_public(s, x, rest, &out->scope))
+        return true;
+    if (!out->has_token && !admit_anonymous(s, x, out))
         return false;
     if (out->scope.role == ROLE_ADMIN)
         return true;
@@ -124,7 +172,7 @@ bool access_check(struct service *s, struct exchange *x, enum access access, str
         access_deny(x, &out->scope);
         return false;
     }
-    return access != ACCESS_KEY || check_key(x, &out->scope, rest);
+    return (access != ACCESS_KEY && access != ACCESS_VALUE) || check_key(x, &out->scope, rest);
 }
 
 bool access_is_revoked(struct service *s, const struct grant *grant)

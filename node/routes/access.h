@@ -10,6 +10,8 @@ struct service;
 enum access {
     ACCESS_ADMIN,
     ACCESS_KEY,     /* the rest of the path is a key in scope; read-only allows GET and HEAD */
+    ACCESS_VALUE,   /* the same, but anyone may read a public file */
+    ACCESS_TICKET,  /* the rest of the path is a ticket, which the route must redeem */
     ACCESS_SCOPED,  /* any token; the route's task checks its grant */
     ACCESS_MONITOR, /* any token */
     ACCESS_PUBLIC,
@@ -33,6 +35,13 @@ enum admission access_admit(struct service *s, struct exchange *x, enum token_st
                             bool has_waited);
 /* Counts a request without a token. True if it has all rights, false if none. */
 bool access_admit_anonymous(struct service *s);
+/*
+ * If x is a GET or HEAD and the key is a public file, makes *scope cover the public prefix, and
+ * returns true. That scope would also allow listings and snapshots, so the caller must know that x
+ * asks only for the key's current value.
+ */
+bool access_grant_public(const struct service *s, const struct exchange *x, struct span key,
+                         struct scope *scope);
 /* For responses that stay open. */
 bool access_is_revoked(struct service *s, const struct grant *grant);
 /* Replies 403, naming the scope. */

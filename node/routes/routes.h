@@ -17,6 +17,8 @@ struct task *kv_transfer_begin(struct service *s, struct exchange *x, struct buf
 route_begin_fn list_begin, delete_prefix_begin;
 /* routes_snapshots.c: /snapshots */
 route_begin_fn snapshots_begin;
+/* routes_tickets.c: /tickets, /download/{ticket} */
+route_begin_fn tickets_begin, tickets_begin_download;
 /* routes_usage.c: /usage, /quotas */
 route_begin_fn usage_begin, quotas_begin;
 /* routes_replica.c: POST /replica, GET /replica/{key} */
@@ -38,10 +40,9 @@ route_begin_fn metrics_begin;
 /* routes_page.c: /, /page/{file}, /openapi.json */
 route_begin_fn page_begin_index, page_begin, page_begin_openapi;
 
-/*
- * Decodes the key in a path and checks that this node serves it: with --no-forward it must store
- * the key. Returns false if it has replied: 400, 414, 421, or 503 if out of memory.
- */
+/* With --no-forward this node must store the key. Returns false if it has replied 421. */
+bool kv_check_served(struct service *s, struct exchange *x, struct span key);
+/* take_key(), and then kv_check_served(). Returns false if it has replied. */
 bool kv_take_key(struct service *s, struct exchange *x, struct span path, struct buf *key);
 /* Copies the condition headers. Returns false if it has replied 400 or 503. */
 bool kv_take_conditions(struct exchange *x, struct conditions *out);
@@ -90,5 +91,9 @@ void snapshot_choice_resolve(struct snapshot_choice *c, struct task *t,
                              void (*then)(struct task *t));
 /* Replaces a user's key or prefix by the chosen snapshot's. 0 or -ENOMEM. */
 int snapshot_choice_apply(const struct snapshot_choice *c, struct buf *key);
+
+/* Begins a read whose value a browser saves and never shows. Returns NULL if it has replied. */
+struct task *kv_attachment_begin(struct service *s, struct exchange *x, struct span key,
+                                 const struct snapshot_choice *snapshot);
 
 #endif

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/base/text.h"
 #include "common/proto/status.h"
 #include "node/http/query.h"
 #include "node/routes/download.h"
@@ -18,6 +19,7 @@ struct kv_get {
     struct snapshot_choice snapshot;
     struct conditions cond;
     struct download download;
+    bool is_attachment;
 };
 
 /* --- shared with writes ----------------------------------------------------------------------- */
@@ -54,14 +56,21 @@ void reply_failed(struct exchange *x, int err, const char *prefix, const struct 
                   err == -EBADE ? "; restore cluster.json, and change the ring with kvctl" : "");
 }
 
+bool kv_check_served(struct service *s, struct exchange *x, struct span key)
+{
+    if (s->forward || s->self == MESSAGE_NODE_NONE ||
+        layout_is_replica(cluster_layout(s->cluster), key, s->self))
+        return true;
+    reply_owners(s, x, 421, key);
+    return false;
+}
+
 bool kv_take_key(struct service *s, struct exchange *x, struct span path, struct buf *key)
 {
     if (!take_key(x, path, key))
         return false;
-    if (s->forward || s->self == MESSAGE_NODE_NONE ||
-        layout_is_replica(cluster_layout(s->cluster), buf_span(key), s->self))
+    if (kv_check_served(s, x, buf_span(key)))
         return true;
-    reply_owners(s, x, 421, buf_span(key));
     buf_fini(key);
     return false;
 }
@@ -151,6 +160,27 @@ static void add_type(struct response *r, const struct record *rec)
         response_header(r, "Content-Type", "application/octet-stream");
 }
 
+/* Names the file after the last part of the key (RFC 6266). A byte that is not UTF-8 becomes _. */
+static void add_attachment(struct response *r, struct span key)
+{
+    const uint8_t *slash = memrchr(key.data, '/', key.len);
+    struct span name = text_from(key, slash == NULL ? 0 : (size_t)(slash - key.data) + 1);
+    struct buf value = {0};
+
+    buf_add_str(&value, "attachment; filename*=UTF-8''");
+    while (name.len > 0) {
+        size_t len = utf8_char_len(name);
+
+        text_uri_encode(&value, len > 0 ? span_of(name.data, len) : span_str("_"), SLASHES_ENCODED);
+        name = text_from(name, len > 0 ? len : 1);
+    }
+    response_header_span(r, "Content-Disposition",
+                         value.err == 0 ? buf_span(&value) : span_str("attachment"));
+    response_header(r, "Content-Type", "application/octet-stream");
+    response_header(r, "Cache-Control", "no-store");
+    buf_fini(&value);
+}
+
 static void add_version(struct kv_get *g, struct response *r, const struct record *rec)
 {
     kv_add_version(g->task.service, r, rec);
@@ -171,7 +201,10 @@ static const struct range *accept_record(struct download *d, const struct record
     add_version(g, r, rec);
     r->status = conditions_read(&g->cond, rec);
     if (r->status == 0) {
-        add_type(r, rec);
+        if (g->is_attachment)
+            add_attachment(r, buf_span(&g->key));
+        else
+            add_type(r, rec);
         return conditions_range(&g->cond, rec) ? &d->range : &whole;
     }
     if (r->status == 304) /* announced, not sent: caches take it for the size of their copy */
@@ -247,29 +280,18 @@ static bool take_query(struct exchange *x, enum read_from *out, struct snapshot_
     return err == 0;
 }
 
-struct task *kv_begin(struct service *s, struct exchange *x, struct span rest)
+/* Takes the key. */
+static struct task *get_begin(struct service *s, struct exchange *x, struct buf key,
+                              const struct snapshot_choice *snapshot, enum read_from from)
 {
-    const char *method = exchange_method(x);
-    struct snapshot_choice snapshot = {0};
-    enum read_from from;
-    struct buf key = {0};
-    struct kv_get *g;
+    struct kv_get *g = task_new(sizeof(*g), &get_ops, s, x);
 
-    if (strcmp(method, "PUT") == 0 || strcmp(method, "DELETE") == 0 || strcmp(method, "POST") == 0)
-        return kv_write_begin(s, x, rest);
-    if (strcmp(method, "GET") != 0 && strcmp(method, "HEAD") != 0) {
-        reply_not_allowed(x, "GET, HEAD, PUT, DELETE, POST");
-        return NULL;
-    }
-    if (!take_query(x, &from, &snapshot) || !kv_take_key(s, x, rest, &key))
-        return NULL;
-    g = task_new(sizeof(*g), &get_ops, s, x);
     if (g == NULL) {
         buf_fini(&key);
         return NULL;
     }
     g->key = key;
-    g->snapshot = snapshot;
+    g->snapshot = *snapshot;
     (void)kv_take_conditions(x, &g->cond);
     g->download = (struct download){
         .ops = &download_ops,
@@ -283,4 +305,39 @@ struct task *kv_begin(struct service *s, struct exchange *x, struct span rest)
         .range = download_range(x),
     };
     return &g->task;
+}
+
+struct task *kv_begin(struct service *s, struct exchange *x, struct span rest)
+{
+    const char *method = exchange_method(x);
+    struct snapshot_choice snapshot = {0};
+    enum read_from from;
+    struct buf key = {0};
+
+    if (strcmp(method, "PUT") == 0 || strcmp(method, "DELETE") == 0 || strcmp(method, "POST") == 0)
+        return kv_write_begin(s, x, rest);
+    if (strcmp(method, "GET") != 0 && strcmp(method, "HEAD") != 0) {
+        reply_not_allowed(x, "GET, HEAD, PUT, DELETE, POST");
+        return NULL;
+    }
+    if (!take_query(x, &from, &snapshot) || !kv_take_key(s, x, rest, &key))
+        return NULL;
+    return get_begin(s, x, key, &snapshot, from);
+}
+
+struct task *kv_attachment_begin(struct service *s, struct exchange *x, struct span key,
+                                 const struct snapshot_choice *snapshot)
+{
+    struct buf own = {0};
+    struct task *t;
+
+    buf_add_span(&own, key);
+    if (own.err < 0) {
+        reply_problem(x, 503, "out of memory");
+        return NULL;
+    }
+    t = get_begin(s, x, own, snapshot, READ_MAJORITY);
+    if (t != NULL)
+        container_of(t, struct kv_get, task)->is_attachment = true;
+    return t;
 }

@@ -27,11 +27,13 @@ struct route_entry {
 };
 
 static const struct route_entry routes[] = {
-    {"/kv/", ROUTE_KV, false, ACCESS_KEY, kv_begin},
+    {"/kv/", ROUTE_KV, false, ACCESS_VALUE, kv_begin},
     {"/replica", ROUTE_REPLICA, true, ACCESS_SCOPED, replica_begin_raw},
     {"/kv", ROUTE_LIST, false, ACCESS_SCOPED, list_begin},
     {"/replicas/", ROUTE_REPLICAS, true, ACCESS_KEY, replicas_begin},
     {"/replica/", ROUTE_REPLICA, true, ACCESS_KEY, replica_begin_peek},
+    {"/tickets", ROUTE_KV, false, ACCESS_SCOPED, tickets_begin},
+    {"/download/", ROUTE_KV, false, ACCESS_TICKET, tickets_begin_download},
     {"/snapshots", ROUTE_LIST, false, ACCESS_SCOPED, snapshots_begin},
     {"/usage", ROUTE_STATUS, false, ACCESS_SCOPED, usage_begin},
     {"/quotas", ROUTE_STATUS, false, ACCESS_SCOPED, quotas_begin},
@@ -95,6 +97,11 @@ struct span request_host(const struct exchange *x)
     const char *header = exchange_header(x, "Host");
 
     return authority.data != NULL || header == NULL ? authority : span_str(header);
+}
+
+bool request_is_read(const struct exchange *x)
+{
+    return strcmp(exchange_method(x), "GET") == 0 || strcmp(exchange_method(x), "HEAD") == 0;
 }
 
 static const struct route_entry *find_route(struct span path, struct span *rest)
@@ -328,7 +335,7 @@ void reply_not_allowed(struct exchange *x, const char *allow)
 
 bool only_get(struct exchange *x)
 {
-    if (strcmp(exchange_method(x), "GET") == 0 || strcmp(exchange_method(x), "HEAD") == 0)
+    if (request_is_read(x))
         return true;
     reply_not_allowed(x, "GET, HEAD");
     return false;

@@ -29,7 +29,10 @@ struct service {
     struct workers *workers; /* for long disk accesses */
     struct metrics *metrics;
     struct keyring *keyring;      /* NULL: cluster.json has no "auth" */
-    _Atomic uint64_t n_anonymous; /* requests without a token, public routes aside */
+    _Atomic uint64_t n_anonymous; /* requests without a token, public routes and files aside */
+    const struct scope *public_scopes; /* of --public */
+    unsigned n_public_scopes;
+    struct tickets *tickets;
     const char *name; /* the node's id or the gateway's address */
     const char *addr;
     struct store *store; /* NULL in a gateway, like the next */
@@ -80,6 +83,7 @@ bool service_take_room(struct service *s, struct exchange *x, uint64_t len, uint
 struct span request_path(const struct exchange *x);
 /* Returns the HOST[:PORT] of such a target, or else of the Host header; may be empty. */
 struct span request_host(const struct exchange *x);
+bool request_is_read(const struct exchange *x); /* GET or HEAD */
 /* True for a write that a browser sends on behalf of a page from another origin. */
 bool is_cross_origin_write(const struct exchange *x);
 

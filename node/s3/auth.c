@@ -1,6 +1,8 @@
 /* auth.c - checks a signature against the token table. */
 #include "node/s3/auth.h"
 
+#include "node/s3/ops/operations.h"
+
 static int64_t now_s(const struct s3_request *rq)
 {
     return (int64_t)(cluster_now(rq->service->cluster).now_us / 1000000);
@@ -15,6 +17,20 @@ static enum s3_code admit_anonymous(struct s3_request *rq, struct err *why)
     /* Rules let a page use their bucket, but not copy from others. */
     if (is_cross_origin_write(rq->x) && scope_init(&rq->scope, ROLE_READ_WRITE, rq->name.dir) < 0)
         return err_set(why, S3_ACCESS_DENIED, "the bucket's name is too long for CORS");
+    return S3_OK;
+}
+
+static bool grant_public(struct s3_request *rq)
+{
+    return rq->service->n_public_scopes > 0 && operation_is_plain_read(rq) &&
+           access_grant_public(rq->service, rq->x, rq->name.key, &rq->scope);
+}
+
+static enum s3_code admit_unsigned(struct s3_request *rq, struct err *why)
+{
+    if (!grant_public(rq))
+        return admit_anonymous(rq, why);
+    buf_clear(&rq->suspect); /* checking the host name would tell anyone which buckets exist */
     return S3_OK;
 }
 
@@ -101,8 +117,10 @@ static enum s3_code admit_signed(struct s3_request *rq, const struct signature *
                      rq->awaited_tokens);
     rq->awaited_tokens = true;
     *deferred = admission == ADMISSION_DEFERRED;
-    if (admission == ADMISSION_GRANTED && secret[0] != '\0')
+    if (admission == ADMISSION_GRANTED && secret[0] != '\0') {
+        (void)grant_public(rq); /* credentials never allow less than their absence */
         return verify(rq, s, secret, why);
+    }
     if (admission == ADMISSION_UNVERIFIABLE)
         return err_set(why, S3_SERVICE_UNAVAILABLE, "the token table cannot be read");
     return err_set(why, S3_INVALID_ACCESS_KEY_ID, "the access key is unknown or revoked");
@@ -118,7 +136,7 @@ bool s3_authenticate(struct s3_request *rq)
     if (rq->service->keyring == NULL)
         code = admit_unchecked(rq, &why);
     else if ((code = parse(rq, &s, &why)) == S3_OK)
-        code = s.place == SIGNATURE_ABSENT ? admit_anonymous(rq, &why)
+        code = s.place == SIGNATURE_ABSENT ? admit_unsigned(rq, &why)
                                            : admit_signed(rq, &s, &deferred, &why);
     if (code != S3_OK && !deferred)
         s3_fail(rq, code, "%s", why.msg);

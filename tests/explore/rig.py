@@ -17,7 +17,7 @@ from tokens import TokenCluster
 PORT = free_ports()
 PROXY_PORT = PORT + 20
 FEED_DELAY_S = 0.1
-TEAM = "team/"  # the prefix of the token "team"
+TEAM = "team/"  # the prefix of the token "team", and of the public files
 BUCKETS = (TEAM, "pub/")
 EVICTING = "+evict"  # ends the name of any mode, whose mounts then get MAX_NAMES
 MAX_NAMES = 100  # the least that a mount accepts
@@ -77,7 +77,7 @@ class Rig(contextlib.ExitStack):
             raise
 
     def start(self):
-        c = self.cluster = self.enter_context(Nodes(base_port=PORT, fsync="never"))
+        c = self.cluster = self.enter_context(Nodes(base_port=PORT, fsync="never", args=["--public", TEAM]))
         c.dir.chmod(0o755)
         c.start()
         c.create("team", "--prefix", TEAM)

@@ -119,6 +119,32 @@ def expire(x, key):
         x.oracle.delete(name)
 
 
+def outcome(answer):
+    return answer.body if answer.status == 200 else answer.status
+
+
+@step(key=Key("file", "symlink", None))
+def public_read(x, key):
+    """Anyone gets what the token for the public prefix gets, which the checks compare with the oracle."""
+    x.will_access(key)
+    want = outcome(x.rig.http("GET", key, token="team"))
+    require(Invariant.ACCESS, "unsigned GET over S3", key, outcome(x.rig.s3.send("GET", f"/{quote(key)}")), want)
+    require(Invariant.ACCESS, "GET without a token", key, outcome(x.rig.http("GET", key, token="nobody")),
+            want if key.startswith(TEAM) else 401)
+
+
+@step(token=TOKEN, key=Key("file", None), query=Pick(lambda x: ["", *(f"snapshot={s.name}" for s in x.snapshots)]))
+def download_by_ticket(x, token, key, query):
+    """A ticket gets what its token gets, once."""
+    x.will_access(key)
+    answer = x.rig.cluster.call(token, "POST", f"/tickets?key={quote(key)}&{query}".rstrip("&"))
+    if answer.status == 200:
+        path = f"/download/{answer.json()['ticket']}"
+        answer = x.rig.cluster.http("GET", path)
+        require(Invariant.ACCESS, "status of a used ticket", key, x.rig.cluster.http("GET", path).status, 404)
+    require(Invariant.AGREE, "GET by ticket", key, outcome(answer), outcome(x.rig.http("GET", key, query, token=token)))
+
+
 # --- S3 ---
 
 

@@ -564,10 +564,10 @@ class Cluster:
 class Gateway:
     """A kvnode --gateway on the given port, for the cluster of a cluster.json."""
 
-    def __init__(self, config_path, port, log_path):
+    def __init__(self, config_path, port, log_path, extra=()):
         self.port, self.log_path = port, pathlib.Path(log_path)
         with open(self.log_path, "wb") as log:
-            args = [KVNODE, "--config", str(config_path), "--gateway", f"localhost:{port}"]
+            args = [KVNODE, "--config", str(config_path), "--gateway", f"localhost:{port}", *extra]
             self.proc = subprocess.Popen(args, stdout=log, stderr=log, stdin=subprocess.DEVNULL)
 
     def __enter__(self):

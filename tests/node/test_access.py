@@ -8,11 +8,12 @@ sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 import wire  # noqa: E402
 from kvctl import kvctl  # noqa: E402
-from kvtest import ROOT, Claims, Gateway, connect, eq, soon  # noqa: E402
+from kvtest import ROOT, Claims, Gateway, connect, eq, request, soon  # noqa: E402
 from ports import free_ports
 from tokens import TokenCluster, bearer, new_token  # noqa: E402
 
 BASE = free_ports()
+PUBLIC = ["--public", "pub/"]
 CREATED = {
     "second-admin": ["--role", "admin"],
     "writer": [],
@@ -69,11 +70,26 @@ REQUESTS = [
     ("GET /kv?prefix_base64=AA%3D%3D", ADMINS),  # all internal keys
     ("GET /replicas/team/a", VALID),
     ("GET /replicas/team2", READERS),
+    ("POST /tickets?key=team/a", VALID),
+    ("POST /tickets?key=team2", READERS),
+    ("GET /download/TICKET", ANYONE),
+    ("GET /kv/pub/a", VALID | {"nobody"}),
+    ("HEAD /kv/pub/a", VALID | {"nobody"}),
+    ("GET /kv/pub/a?read=one", READERS),
+    ("GET /kv?prefix=pub/", READERS),
+    ("GET /usage?prefix=pub/", READERS),
+    ("GET /replicas/pub/a", READERS),
+    ("POST /tickets?key=pub/a", READERS),
+    ("POST /kv/team/b?copy_from=pub/a", WRITERS),
+    ("PUT /kv/pub/b", WRITERS),
+    ("DELETE /kv/pub/b", WRITERS),
 ]
 NODE_REQUESTS = [
     ("GET /replica/team/a", VALID),
     ("GET /replica/team2", READERS),
+    ("GET /replica/pub/a", READERS),
     ("GET /watch", VALID),
+    ("GET /watch?prefix=pub/", READERS),
     ("GET /watch?prefix=team/", VALID),
     ("GET /watch?prefix=team", READERS),
     ("GET /watch?prefix_base64=AGxvY2sv", VALID),
@@ -89,7 +105,7 @@ WRITES = [("PREPARE", {}), ("ACCEPT", {}), ("ACCEPT", {"flag": "SAME_VALUE"}), (
           ("ACCEPT", {"flag": "EXEMPT"})]
 MESSAGES = [
     *((kind, key, {"flag": flag}, who) for kind, flag in READS
-      for key, who in [(b"team/a", VALID), (b"team", READERS), (TABLE, ADMINS)]),
+      for key, who in [(b"team/a", VALID), (b"team", READERS), (b"pub/a", READERS), (TABLE, ADMINS)]),
     *((kind, key, fields, who) for kind, fields in WRITES
       for key, who in [(b"team/m", TEAM_WRITERS), (b"team", WRITERS), (b"\0other", ADMINS)]),
     *((kind, key, {}, VALID) for kind in ("READ", "PREPARE", "ACCEPT") for key in (LOCK, LEASE)),
@@ -143,6 +159,9 @@ def status_of(port, name, line):
     method, path = line.split()
     if method == "DELETE":
         c.call("node", "PUT", path, b"")
+    if path.endswith("TICKET"):
+        issued = request(port, "POST", "/tickets?key=team2", headers=bearer(c.tokens["reader"]))
+        path = path.replace("TICKET", issued.json()["ticket"])
     with contextlib.closing(connect(port)) as conn:
         conn.request(method, path, headers=bearer(c.tokens[name]))
         return conn.getresponse().status
@@ -157,7 +176,7 @@ def check(row, allowed, status_for):
 
 ROUTES = set(re.findall(r'\{"(/[^"]*)",', (ROOT / "node/routes/service.c").read_text()))
 
-with Claims() as t, TokenCluster(base_port=BASE, store="memory") as c:
+with Claims() as t, TokenCluster(base_port=BASE, store="memory", args=PUBLIC) as c:
     with t.claim("the table has every route, message kind and flag"):
         eq({route_of(line) for line, _ in REQUESTS + NODE_REQUESTS} | {"/replica"}, ROUTES)
         eq({kind for kind, *_ in MESSAGES}, set(wire.KINDS))
@@ -167,7 +186,7 @@ with Claims() as t, TokenCluster(base_port=BASE, store="memory") as c:
     for name, options in CREATED.items():
         c.create(name, *options)
     c.tokens.update({"unknown": new_token(), "stored-hash": c.config["auth"]["admin_sha256"]})
-    for key in ("team/a", "team2"):
+    for key in ("team/a", "team2", "pub/a"):
         eq(c.call("revoked", "PUT", f"/kv/{key}", b"x").status // 100, 2)
         soon(lambda: c.call("node", "GET", f"/replica/{key}").status, 200)
     kvctl(c, "token", "revoke", "revoked")
@@ -176,7 +195,7 @@ with Claims() as t, TokenCluster(base_port=BASE, store="memory") as c:
         for line, allowed in REQUESTS + NODE_REQUESTS:
             check(line, allowed, lambda name: status_of(c.port(1), name, line))
 
-    with t.claim("so do a gateway's"), Gateway(c.config_path, BASE + 9, c.dir / "gateway.log") as gateway:
+    with t.claim("so do a gateway's"), Gateway(c.config_path, BASE + 9, c.dir / "gateway.log", PUBLIC) as gateway:
         gateway.wait_ready()
         for line, allowed in REQUESTS:
             check(line, allowed, lambda name: status_of(gateway.port, name, line))

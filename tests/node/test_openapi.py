@@ -14,7 +14,7 @@ from tokens import TokenCluster, bearer  # noqa: E402
 BASE = free_ports()
 ROUTES = pathlib.Path(__file__).resolve().parents[2] / "node/routes"
 METHODS = ["GET", "HEAD", "PUT", "POST", "DELETE", "PATCH"]
-EXAMPLES = {"key": "k", "id": "node-1", "file": "style.css"}
+EXAMPLES = {"key": "k", "id": "node-1", "file": "style.css", "ticket": "0" * 64}
 TYPES = {"object": dict, "array": list, "string": str, "integer": int, "boolean": bool, "null": type(None)}
 
 
@@ -110,6 +110,7 @@ with Claims() as t, TokenCluster(base_port=BASE, store="memory") as c:
         for query in "?append&ttl=1000", "?copy_from=dir/a", "?move_from=none":
             check_response("POST", "/kv/{key}", query)
         check_response("PUT", "/kv/{key}", "?ttl=1000")
+        check_response("POST", "/tickets", "?key=k")
         check_response("GET", "/kv", "?delimiter=/&limit=1")
         for path, method, _ in operations():
             if (method, path) != ("POST", "/kv/{key}"):

@@ -108,13 +108,33 @@ static bool knows_header(const struct field *f)
     return f->value[0] == '\0' || algorithm_find(span_str(f->name)) != ALGORITHM_NONE;
 }
 
+static const struct s3_operation *find_operation(const struct s3_request *rq)
+{
+    for (size_t i = 0; i < sizeof(operations) / sizeof(operations[0]); i++)
+        if (matches(operations[i], rq))
+            return operations[i];
+    return NULL;
+}
+
+bool operation_is_plain_read(const struct s3_request *rq)
+{
+    const struct s3_operation *op = find_operation(rq);
+
+    if (op != &op_get_object && op != &op_head_object)
+        return false;
+    for (size_t i = 0; i < fields_count(&rq->query); i++) {
+        const char *name = fields_at(&rq->query, i)->name;
+
+        if (text_lists(OBJECT_SUBRESOURCES, ' ', name) || text_lists(op->params, ' ', name))
+            return false;
+    }
+    return true;
+}
+
 enum s3_code operation_choose(struct s3_request *rq, struct err *why)
 {
-    const struct s3_operation *op = NULL;
+    const struct s3_operation *op = find_operation(rq);
 
-    for (size_t i = 0; i < sizeof(operations) / sizeof(operations[0]) && op == NULL; i++)
-        if (matches(operations[i], rq))
-            op = operations[i];
     if (op == NULL)
         return err_set(why, S3_NOT_IMPLEMENTED, "this %s request" NOT_IMPLEMENTED_TEXT,
                        exchange_method(rq->x));

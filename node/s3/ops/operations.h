@@ -6,6 +6,8 @@
 
 /* Sets rq->op. Whatever the operation would not honour is S3_NOT_IMPLEMENTED. */
 enum s3_code operation_choose(struct s3_request *rq, struct err *why);
+/* True for GetObject and HeadObject without a subresource, part, version or response-*. */
+bool operation_is_plain_read(const struct s3_request *rq);
 /* The same check of the fields of a form. */
 enum s3_code operation_check_form(const struct fields *form, struct err *why);
 
