@@ -67,7 +67,7 @@ export function hasStatus(error, status) {
 
 /** @param {unknown} error */
 export function explain(error) {
-  return error instanceof HttpError ? error.message : "no response";
+  return error instanceof Error ? error.message : String(error);
 }
 
 /** Returns the token of this browser tab, or "". */
@@ -81,22 +81,48 @@ export function setToken(token) {
 }
 
 /**
- * Fetches JSON. Rejects with an HttpError if the status is not 2xx.
- * @param {string} path relative, so that the page also works below a proxy's prefix
+ * @typedef {object} Options
+ * @property {Record<string, string>} [headers]
+ * @property {Blob} [body] streamed, so it may be of any size
+ * @property {(bytesSent: number) => void} [onProgress]
+ * @property {AbortSignal} [signal]
+ * @property {number} [timeoutMs] by default only the node's time limits apply
  */
-export async function get(path, timeoutMs = 10000) {
-  const abort = new AbortController();
-  const timer = setTimeout(() => abort.abort(), timeoutMs);
-  try {
-    const response = await fetch(path, {
-      headers: getToken() ? { Authorization: `Bearer ${getToken()}` } : {},
-      cache: "no-store",
-      signal: abort.signal,
-    });
-    if (response.ok) return await response.json();
-    const problem = await response.json().catch(() => ({}));
-    throw new HttpError(response.status, problem.detail || `HTTP ${response.status}`);
-  } finally {
-    clearTimeout(timer);
-  }
+
+/**
+ * Resolves to the response's JSON, if it has any. Rejects with an HttpError if the status is not
+ * 2xx. Uses XMLHttpRequest because fetch() reports no progress of uploads.
+ * @param {string} method
+ * @param {string} path relative, so that the page also works below a proxy's prefix
+ * @param {Options} options
+ * @returns {Promise<any>}
+ */
+export async function request(method, path, options = {}) {
+  const { headers = {}, body, onProgress, signal, timeoutMs = 0 } = options;
+  if (signal && signal.aborted) throw new Error("cancelled");
+  const xhr = new XMLHttpRequest();
+  const abort = () => xhr.abort();
+  xhr.open(method, path);
+  xhr.responseType = "json";
+  xhr.timeout = timeoutMs;
+  xhr.setRequestHeader("Cache-Control", "no-cache, no-store");
+  if (getToken()) xhr.setRequestHeader("Authorization", `Bearer ${getToken()}`);
+  for (const [name, value] of Object.entries(headers)) xhr.setRequestHeader(name, value);
+  if (onProgress) xhr.upload.onprogress = ({ loaded }) => onProgress(loaded);
+
+  if (signal) signal.addEventListener("abort", abort);
+  await new Promise((resolve) => {
+    xhr.onloadend = resolve;
+    xhr.send(body);
+  });
+  if (signal) signal.removeEventListener("abort", abort);
+
+  if (xhr.status === 0) throw new Error("no response");
+  if (xhr.status < 300) return xhr.response;
+  throw new HttpError(xhr.status, (xhr.response || {}).detail || `HTTP ${xhr.status}`);
+}
+
+/** @param {string} path */
+export function get(path, timeoutMs = 10000) {
+  return request("GET", path, { timeoutMs });
 }

@@ -16,6 +16,13 @@ function builder(namespace) {
 export const html = builder("http://www.w3.org/1999/xhtml");
 export const svg = builder("http://www.w3.org/2000/svg");
 
+/** @param {Record<string, string>} attrs @param {Child} label @param {() => unknown} action */
+export function button(attrs, label, action) {
+  const element = html("button", { type: "button", ...attrs }, label);
+  element.addEventListener("click", action);
+  return element;
+}
+
 /** @param {string} id */
 export function byId(id) {
   return /** @type {HTMLElement} */ (document.getElementById(id));

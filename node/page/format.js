@@ -48,6 +48,12 @@ export function date(rfc3339) {
 /** @param {string} text @returns {Bytes} */
 export const bytesOf = (text) => String.fromCharCode(...new TextEncoder().encode(text));
 
+/**
+ * Reads a key that JSON has as either NAME or NAME_base64.
+ * @param {string} [text] @param {string} [base64] @returns {Bytes}
+ */
+export const bytesOfField = (text = "", base64 = "") => base64 ? atob(base64) : bytesOf(text);
+
 /** @param {string} c */
 const hex = (c) => Number(c.codePointAt(0)).toString(16).padStart(2, "0");
 

@@ -156,8 +156,7 @@ async function fetchCluster(last) {
 }
 
 async function startKeyBrowser() {
-  const scope = getToken() ? await get("token") : {};
-  const browser = new KeyBrowser(nodeIds, scope);
+  const browser = new KeyBrowser(nodeIds, await get("token"));
   browser.start();
   startSnapshots((name) => browser.showSnapshot(name));
   startUsage();

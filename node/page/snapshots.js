@@ -12,7 +12,7 @@ import * as format from "./format.js";
 const POLL_MS = 3000;
 
 /** @param {Snapshot} snapshot */
-function row({ name, prefix = "", prefix_base64: base64, taken, keys, bytes }) {
+function row({ name, prefix, prefix_base64: base64, taken, keys, bytes }) {
   return html("tr", {},
     html("th", { scope: "row" },
       taken ? html("button", { class: "link", value: name }, name) : name),
@@ -21,7 +21,7 @@ function row({ name, prefix = "", prefix_base64: base64, taken, keys, bytes }) {
       : `${format.count(keys, "key")}, ${format.bytes(bytes)}`),
     html("td", { "data-label": "Taken" }, taken ? format.date(taken) : "being created"),
     html("td", { "data-label": "Prefix" },
-      html("bdi", {}, format.key(base64 ? atob(base64) : format.bytesOf(prefix)) || "all keys")));
+      html("bdi", {}, format.key(format.bytesOfField(prefix, base64)) || "all keys")));
 }
 
 /** @param {Catalog} catalog */

@@ -14,8 +14,8 @@ const DIRECTORIES_MAX = 10;
 const WARNING_PERCENT = 90;
 
 /** @param {Usage} usage */
-function nameOf({ prefix = "", prefix_base64: base64 }) {
-  return format.key(base64 ? atob(base64) : format.bytesOf(prefix)) || "all keys";
+function nameOf({ prefix, prefix_base64: base64 }) {
+  return format.key(format.bytesOfField(prefix, base64)) || "all keys";
 }
 
 /** @param {Usage} usage @param {string} size @param {string} keys @param {Element} share */

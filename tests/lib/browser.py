@@ -11,7 +11,7 @@ import tempfile
 from kvtest import Skip, request, soon, wait_until
 
 LIMIT_S = 60
-TAB, ENTER = "\ue004", "\ue007"
+TAB, ENTER, ESCAPE = "\ue004", "\ue007", "\ue00c"
 FLAGS = ["--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking",
          "--disable-component-update", "--disable-sync", "--disable-dev-shm-usage", "--hide-scrollbars",
          "--no-proxy-server", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE localhost, EXCLUDE 127.0.0.1"]
@@ -84,6 +84,32 @@ class Browser:
 
     def paste(self, text):
         self.devtools("Input.insertText", text=text)
+
+    def click(self, *labels):
+        """Waits for a visible button with each label or text in turn, and activates it."""
+        script = """[...(document.querySelector('dialog[open]') || document).querySelectorAll('button')].some(e =>
+            e.checkVisibility() && (e.ariaLabel || e.innerText) === arguments[0] && (e.click(), true))"""
+        for label in labels:
+            wait_until(lambda: self.eval(script, label), LIMIT_S, f"a button {label!r}")
+
+    def choose(self, selector, *paths):
+        """Selects files in an <input type=file>."""
+        element, = self.command("/element", using="css selector", value=selector).values()
+        self.command(f"/element/{element}/value", text="\n".join(map(str, paths)))
+
+    def drop(self, selector, *paths):
+        """Drags files or directories from the desktop onto an element."""
+        box = self.eval("(e => (e.scrollIntoView(), e.getBoundingClientRect()))(document.querySelector(arguments[0]))",
+                        selector)
+        for kind in "dragEnter", "dragOver", "drop":
+            self.devtools("Input.dispatchDragEvent", type=kind, x=box["x"] + 10, y=box["y"] + 10,
+                          data={"items": [], "files": list(map(str, paths)), "dragOperationsMask": 1})
+
+    def limit_upload(self, bytes_per_s):
+        """-1 removes the limit."""
+        self.devtools("Network.enable")
+        self.devtools("Network.emulateNetworkConditions", offline=False, latency=0, downloadThroughput=-1,
+                      uploadThroughput=bytes_per_s)
 
     def emulate(self, width, height, scheme):
         self.devtools("Emulation.setDeviceMetricsOverride", width=width, height=height, deviceScaleFactor=1,

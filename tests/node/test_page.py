@@ -46,7 +46,7 @@ def check_keys(c):
         page.expect("#keys tr:nth-child(4) .node", [replica["id"] for replica in replicas])
 
     with t.claim("the keyboard opens a folder, returns, searches and loads more"):
-        page.press(TAB * 5 + ENTER)
+        page.press(TAB * 8 + ENTER)
         page.expect(NAMES, ["inside"])
         page.press(TAB + ENTER)
         page.expect("#crumbs button", ["All"])
@@ -116,13 +116,13 @@ def check_snapshots(c):
         page.expect("#snapshots button", ["part", "all"])
         page.expect("#snapshots bdi", ["<b>/", "all keys"])
         submit("#snapshots button")
-        page.expect("#keys-title", ["Keys in part"])
+        page.expect("#keys-title", ["Files in part"])
         page.expect(NAMES, ["<b>/"])
         submit("#keys button")
         page.expect(NAMES, ["gone"])
         screenshot("snapshots")
         submit("#present")
-        page.expect("#keys-note", ["No keys here."])
+        page.expect("#keys-note", ["No files here."])
 
     with t.claim("a scheduled snapshot that any node finds over 30 minutes late is one warning"):
         script = "import('/page/health.js').then(m => [...m.scheduleProblems(arguments[0])].length)"

@@ -1,0 +1,101 @@
+// files.js - operations on files and folders. A folder is a prefix that ends in "/".
+import { hasStatus, request } from "./api.js";
+import { html } from "./dom.js";
+import * as format from "./format.js";
+
+/**
+ * @typedef {import("./format.js").Bytes} Bytes
+ * @typedef {{key?: string, key_base64?: string, size?: number, mtime?: string}} Entry
+ * @typedef {{keys: Entry[], prefixes?: string[], prefixes_base64?: string[],
+ *   cursor: string | null}} Listing
+ */
+
+/** @param {Entry} entry */
+export const keyOf = (entry) => format.bytesOfField(entry.key, entry.key_base64);
+
+/**
+ * False for the keys that cannot be in a URL's path: browsers resolve even %2E%2E. Within longer
+ * keys such parts are safe, because the slashes are encoded too.
+ * @param {Bytes} key
+ */
+export const fitsInPath = (key) => key !== "." && key !== "..";
+
+/** @param {Bytes} key */
+const pathOf = (key) => `kv/${format.percentEncode(key)}`;
+
+/** @param {Record<string, Bytes>} params empty ones are left out */
+function query(params) {
+  return Object.entries(params).filter(([, value]) => value)
+    .map(([name, value]) => `${name}=${format.percentEncode(value)}`).join("&");
+}
+
+/** @param {Record<string, Bytes>} params @returns {Promise<Listing>} */
+export function list(params) {
+  return request("GET", `kv?${query(params)}`);
+}
+
+/** @param {Bytes} prefix @returns {Promise<Entry | undefined>} */
+async function firstEntry(prefix, snapshot = "", cursor = "") {
+  const page = await list({ prefix, snapshot, cursor, limit: "1" });
+  return page.keys[0] || (page.cursor ? firstEntry(prefix, snapshot, page.cursor) : undefined);
+}
+
+/**
+ * Resolves to the key's entry, if it exists. Unlike HEAD, a listing has the file's own mtime.
+ * @param {Bytes} key
+ */
+export async function stat(key, snapshot = "") {
+  const entry = await firstEntry(key, snapshot);
+  return entry && keyOf(entry) === key ? entry : undefined;
+}
+
+/**
+ * Hands the file to the browser, which streams it to disk.
+ * @param {Bytes} key @param {string} snapshot "": the current version
+ */
+export async function download(key, snapshot) {
+  const { ticket } = await request("POST", `tickets?${query({ key, snapshot })}`);
+  /** @type {HTMLElement} */ (html("a", { href: `download/${ticket}`, download: "" })).click();
+}
+
+/**
+ * Refuses the name of a folder, which would hide the file in a mount.
+ * @param {Bytes} key @param {boolean} mayReplace @param {import("./api.js").Options} options
+ */
+export async function storeFile(key, mayReplace, options) {
+  if (await firstEntry(`${key}/`)) throw new Error(`${format.key(key)} is a folder`);
+  try {
+    await request("PUT", pathOf(key),
+      { ...options, headers: mayReplace ? {} : { "If-None-Match": "*" } });
+  } catch (error) {
+    if (!hasStatus(error, 412)) throw error;
+    throw new Error(`someone else has created ${format.key(key)} in the meantime`);
+  }
+}
+
+/**
+ * Leaves an existing folder as it is, and refuses the name of a file.
+ * @param {Bytes} folder
+ */
+export async function createFolder(folder) {
+  const name = folder.slice(0, -1);
+  if (await firstEntry(folder)) return;
+  if (await stat(name)) throw new Error(`${format.key(name)} is a file`);
+  await request("PUT", pathOf(folder));
+}
+
+/** @param {Bytes} key */
+export async function deleteFile(key) {
+  await request("DELETE", pathOf(key));
+}
+
+/** @param {Bytes} folder @param {(nDeleted: number) => void} onProgress */
+export async function deleteFolder(folder, onProgress) {
+  let [cursor, nDeleted] = ["", 0];
+  do {
+    const page = await request("DELETE", `kv?${query({ prefix: folder, cursor })}`);
+    nDeleted += page.deleted;
+    onProgress(nDeleted);
+    cursor = page.cursor;
+  } while (cursor);
+}

@@ -1,0 +1,220 @@
+"""test_page_files.py - files in the status page, in headless Chromium."""
+import contextlib
+import filecmp
+import os
+from urllib.parse import quote
+
+import pytest
+
+from browser import ENTER, ESCAPE, LIMIT_S, chromium
+from kvctl import kvctl
+from kvtest import soon, wait_until
+from ports import free_ports
+from quotas import set_quota
+from secured import SecuredCluster
+
+NAMES, MIB = "#keys th", 1 << 20
+LARGE_MIB = 64
+
+
+class Files(SecuredCluster):
+    def put(self, key, value=b"value", headers=None):
+        assert self.http("PUT", f"/kv/{quote(key)}", value, headers).status in (200, 201)
+
+    def get(self, key):
+        return self.http("GET", f"/kv/{quote(key)}").body
+
+    def keys(self):
+        return [entry["key"] for entry in self.http("GET", "/kv").json()["keys"]]
+
+
+@pytest.fixture(scope="module")
+def browser():
+    with chromium(free_ports()) as started:
+        started.emulate(1200, 1400, "light")
+        yield started
+
+
+@pytest.fixture
+def cluster(make_cluster):
+    return make_cluster(Files)
+
+
+@pytest.fixture
+def page(browser, cluster):
+    browser.open(cluster.url(1))
+    yield browser
+    browser.limit_upload(-1)
+    browser.eval("sessionStorage.clear()")
+    browser.open("about:blank")
+    assert browser.errors() == []
+
+
+@pytest.fixture
+def download(page, tmp_path_factory):
+    """download(name) clicks that button, and returns the file that the browser saves."""
+    def save(name):
+        folder = tmp_path_factory.mktemp("downloads")
+        page.devtools("Browser.setDownloadBehavior", behavior="allow", downloadPath=str(folder))
+        page.click(f"Download {name}")
+        soon(lambda: [f.suffix == ".crdownload" or "chromium" in f.name for f in folder.iterdir()], [False], LIMIT_S)
+        return next(folder.iterdir())
+
+    return save
+
+
+def sign_in(page, cluster, *options):
+    page.expect("main h2", ["This cluster requires a token"])
+    page.paste(kvctl(cluster, "token", "create", "visitor", *options).stdout.decode().strip())
+    page.press(ENTER)
+    page.expect("#keys-title", ["Files"])
+
+
+def local(path, data=b"new"):
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_bytes(data)
+    return path
+
+
+def expect_within(page, selector, text):
+    soon(lambda: [text in shown or shown for shown in page.texts(selector)], [True], LIMIT_S)
+
+
+def test_a_large_file_with_progress_on_a_slow_link(page, cluster, download, tmp_path):
+    large = local(tmp_path / "large.bin", os.urandom(LARGE_MIB * MIB))
+    sign_in(page, cluster)
+    page.limit_upload(MIB // 4)
+    page.drop("#keys-card", large)
+    page.expect("#uploads bdi", ["large.bin"])
+    wait_until(lambda: 0 < page.eval("document.querySelector('#uploads progress').value") < 1, LIMIT_S, "progress")
+    page.click("Cancel")
+    page.limit_upload(-1)
+    page.drop("#keys-card", local(tmp_path / "next"))
+    page.expect(NAMES, ["next"])
+
+    page.drop("#keys-card", large)
+    page.expect(NAMES, ["large.bin", "next"])
+    assert page.texts("#uploads li") == []
+    saved = download("large.bin")
+    assert saved.name == "large.bin" and filecmp.cmp(saved, large, shallow=False)
+    saved.unlink()
+    large.unlink()
+
+
+def test_stored_html_is_saved_and_never_runs(page, cluster, download):
+    markup, name = b"<script>document.title = sessionStorage.ran = 'ran'</script>", "<img src=x>.html"
+    cluster.put(name, markup, {"Content-Type": "text/html"})
+    sign_in(page, cluster)
+    assert download(name).read_bytes() == markup
+    ticket = cluster.http("POST", f"/tickets?key={quote(name)}").json()["ticket"]
+    page.open(cluster.url(1, f"/download/{ticket}"))
+    page.click(f"Delete {name}")
+    page.expect("dialog h2", [f"Delete {name}?"])
+    assert page.eval("[location.pathname, Object.keys(sessionStorage)]") == ["/", ["kvfs-token"]]
+    assert page.devtools("Storage.getCookies")["cookies"] == []
+
+
+def test_dots_in_a_key_reach_no_other_key(page, cluster, download, tmp_path):
+    for key in "..", "a", "d/..", "d/../a":
+        cluster.put(key, key.encode())
+    sign_in(page, cluster)
+    assert download("..").read_bytes() == b".."
+    assert page.texts("[aria-label='Delete ..']") == []
+    page.click("d/")
+    page.click("../")
+    assert download("a").read_bytes() == b"d/../a"
+    page.click("Delete a", "Delete")
+    page.expect("#keys-note", ["No files here."])
+    page.drop("#keys-card", local(tmp_path / "é +%?#"))
+    page.expect(NAMES, ["é +%?#"])
+    assert cluster.keys() == ["..", "a", "d/..", "d/../é +%?#"]
+    page.click("d/", "Delete ../", "Delete")
+    page.expect(NAMES, [".."])
+    page.click("Delete ..", "Delete")
+    soon(cluster.keys, ["..", "a"])
+
+
+def test_folders_are_created_uploaded_and_deleted(page, cluster, tmp_path):
+    cluster.put("team/tree2")
+    sign_in(page, cluster, "--prefix", "team/")
+    page.click("New folder")
+    page.press(".." + ENTER + "new" + ENTER)  # the dialog refuses ".."
+    page.expect(NAMES, ["..new/", "tree2"])
+    page.click("New folder")
+    page.press("tree2" + ENTER)
+    page.expect("#keys-error", ["Cannot create the folder: team/tree2 is a file"])
+
+    names = [f"tree/sub/{i:03}" for i in range(101)]  # Chromium reads 100 entries at a time
+    for name in names:
+        local(tmp_path / name)
+    (tmp_path / "tree/empty").mkdir()
+    page.drop("#keys-card", local(tmp_path / "..new"), tmp_path / "tree")
+    soon(lambda: page.texts(NAMES), ["..new/", "tree/", "tree2"], 3 * LIMIT_S)
+    page.expect("#uploads .error", ["Upload failed: team/..new is a folder"])
+    page.click("Delete tree2", "Cancel")
+    for key in ESCAPE, ENTER:
+        page.click("Delete tree2")
+        page.press(key)
+        page.expect("dialog", [])
+    assert cluster.keys() == [f"team/{k}" for k in ("..new/", "tree/", "tree/empty/", "tree/sub/", *names, "tree2")]
+
+    with contextlib.closing(cluster.connect()) as connection:
+        for i in range(900):  # a request deletes at most 1,000 keys
+            assert cluster.http("PUT", f"/kv/team/tree/{i}", b"", conn=connection).status == 201
+    page.click("Delete tree/", "Delete")
+    page.expect(NAMES, ["..new/", "tree2"])
+    assert cluster.keys() == ["team/..new/", "team/tree2"]
+
+
+def test_replaced_files_and_their_versions(page, cluster, download, tmp_path):
+    cluster.put("b2")
+    kvctl(cluster, "snapshot", "create", "without")
+    for key in "abcd":
+        cluster.put(key, b"old")
+    kvctl(cluster, "snapshot", "create", "monday")
+    sign_in(page, cluster)
+    page.choose("#picker", *(local(tmp_path / name) for name in "abcde"))
+    for name, choice in ("a", "Skip"), ("b", "Replace"), ("c", "Replace all"):
+        page.expect("dialog h2", [f"Replace {name}?"])
+        page.click(choice)
+    page.expect(NAMES, ["a", "b", "b2", "c", "d", "e"])
+    assert [cluster.get(key) for key in "abcde"] == [b"old", *[b"new"] * 4]
+
+    page.click("Versions b")
+    page.expect("dialog p", ["This file is in 1 snapshot."])
+    assert [download(name).read_bytes() for name in ("Current version", "monday")] == [b"new", b"old"]
+    page.click("Close", "monday")
+    saved = download("c")
+    assert (saved.name, saved.read_bytes()) == ("c", b"old")
+    assert page.texts("#write-tools, #drop-hint, .delete") == []
+
+
+def test_a_read_only_token_is_offered_no_changes(page, cluster, download, tmp_path):
+    cluster.put("team/a")
+    cluster.put("team/d/a")
+    sign_in(page, cluster, "--role", "read-only", "--prefix", "team/")
+    page.expect("#keys-card button", ["team/", "List", "d/", "Download", "Versions"])
+    page.drop("#keys-card", local(tmp_path / "b"))
+    assert download("a").read_bytes() == b"value"
+    assert page.texts("#uploads li, #drop-hint") == []
+    page.click("Versions a")
+    kvctl(cluster, "token", "revoke", "visitor")
+    page.expect("h2", ["This cluster requires a token"])
+
+
+def test_a_full_quota_and_an_outage_are_reported(page, cluster, download, tmp_path):
+    cluster.put("team/a", os.urandom(2 * MIB))
+    set_quota(cluster, "team/", "--bytes", "1M")
+    sign_in(page, cluster, "--prefix", "team/")
+    page.drop("#keys-card", local(tmp_path / "b", os.urandom(16 * MIB)))
+    expect_within(page, "#uploads .error", "quota")
+    page.click("Dismiss")
+    assert download("a").stat().st_size == 2 * MIB
+
+    cluster.kill9(2, 3)
+    page.click("Download a")
+    expect_within(page, "#keys-error", "Cannot download team/a: ")
+    page.drop("#keys-card", tmp_path / "b")
+    expect_within(page, "#uploads .error", "Upload failed: ")
+    page.click("Delete a", "Delete")
+    expect_within(page, "#keys-error", "Cannot delete team/a: nothing was stored")
