@@ -11,6 +11,8 @@
 #include "common/base/minmax.h"
 
 #define SLOW_STOP_US 2000000U
+#define FAILURE_GRACE_US 10000000U
+#define OUTAGE_GRACE_US 120000000U /* no quorum or no space, which are reported by other means */
 
 /* Guards the list and all tasks. It is innermost, and never held during a step. */
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
@@ -29,12 +31,20 @@ static void pause_locked(struct bg_task *t, uint64_t us)
     t->woken = false;
 }
 
-static void record_locked(struct bg_status *s, const struct bg_step *step, int result)
+static void record_locked(struct bg_task *t, const struct bg_step *step, int result)
 {
+    bool is_outage = result == -EHOSTDOWN || result == -ENOSPC;
+    uint64_t grace_us = is_outage ? OUTAGE_GRACE_US : FAILURE_GRACE_US;
+    uint64_t now_us = clock_awake_us();
+    struct bg_status *s = &t->status;
+
     s->n_done = step->n_done;
     s->pause_us = step->pause_us;
     if (result == BG_UNCHANGED || result == -EINTR)
         return;
+    if (s->state != BG_FAILING)
+        t->failing_since_us = now_us;
+    s->keeps_failing = result < 0 && now_us - t->failing_since_us >= grace_us;
     s->state = result < 0 ? BG_FAILING : (enum bg_state)result;
     if (result >= 0)
         return;
@@ -66,7 +76,7 @@ static void *run(void *arg)
         }
         pthread_mutex_lock(&lock);
         t->begun_us = 0;
-        record_locked(&t->status, &step, result);
+        record_locked(t, &step, result);
     }
     t->life = BG_THREAD_ENDED;
     pthread_cond_broadcast(&t->changed);

@@ -48,6 +48,7 @@ struct bg_status {
     int err;           /* the last failure, even if later steps have succeeded; 0: none */
     struct err why;
     uint64_t failed_us; /* when, by the wall clock */
+    bool keeps_failing; /* its steps have failed without a break for long enough to be a problem */
 };
 
 /* {0} is a task that has not started. The fields are private. */
@@ -60,6 +61,7 @@ struct bg_task {
     _Atomic bool stop;
     bool woken;
     uint64_t begun_us; /* of the step under way; 0: there is none */
+    uint64_t failing_since_us;
     struct bg_status status;
 };
 

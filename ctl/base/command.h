@@ -34,6 +34,7 @@ struct command {
     unsigned n_operands_min, n_operands_max;
     struct command_option options[COMMAND_OPTIONS_MAX];
     char letters[COMMAND_OPTIONS_MAX + 1]; /* short forms of the first options, which are flags */
+    bool only_inspects; /* it reads the nodes' state, so the machine's own token may stand in */
     /*
      * Returns an exit code or -errno, and main() prints *err unless that is EXIT_OK or *err is
      * empty. -EHOSTDOWN becomes EXIT_UNAVAILABLE, and -EACCES EXIT_DENIED.
@@ -62,6 +63,7 @@ struct ctl {
 
     /* NULL until connection.h opens them */
     struct config *cfg;
+    char *mount_token_file;
     struct membership *membership;
     struct credentials *credentials;
     struct workers *workers;

@@ -1,6 +1,9 @@
 /* connection.c - opens cluster.json and the cluster client, and calls the HTTP API. */
 #include "ctl/base/connection.h"
 
+#include <stdlib.h>
+#include <unistd.h>
+
 #include "common/base/json.h"
 #include "common/base/process.h"
 #include "common/io/spool.h"
@@ -9,6 +12,35 @@
 
 #define N_WORKERS 2u
 #define OPERATION_TIMEOUT_MS 15000u /* long work should outlast a brief outage */
+
+static bool is_readable(const char *path)
+{
+    return path != NULL && access(path, R_OK) == 0;
+}
+
+/*
+ * cluster.json names the admin token, which most machines do not have. Sets *out if another token
+ * must stand in. The node's has admin rights, so no command changes anything with it unasked.
+ */
+static int find_token(struct ctl *ctl, const char **out, struct err *err)
+{
+    const struct config_auth *auth = &ctl->cfg->auth;
+    int code;
+
+    if (auth->token_file == NULL || is_readable(auth->token_file))
+        return 0;
+    code = errno;
+    if (ctl->command->only_inspects) {
+        ctl->mount_token_file = config_resolve_path(ctl->cfg->path, MOUNT_TOKEN_FILE);
+        *out = is_readable(auth->node_token_file) ? auth->node_token_file : ctl->mount_token_file;
+        if (is_readable(*out))
+            return 0;
+    }
+    return err_set(err, -code,
+                   "token file %s: %s; pass a token with --token-file, or run kvctl in the "
+                   "directory that 'kvctl init' created",
+                   auth->token_file, strerror(code));
+}
 
 int ctl_load_config(struct ctl *ctl, struct err *err)
 {
@@ -24,6 +56,8 @@ int ctl_load_config(struct ctl *ctl, struct err *err)
         rc = membership_new(ctl->cfg->layout, &ctl->membership);
     if (rc == 0)
         membership_pin(ctl->membership, ctl->cfg->cluster_id);
+    if (rc == 0 && opts.token_file == NULL)
+        rc = find_token(ctl, &opts.token_file, err);
     opts.cfg = ctl->cfg;
     return rc < 0 ? rc : credentials_open(&opts, &ctl->credentials, err);
 }
@@ -77,6 +111,7 @@ void ctl_close(struct ctl *ctl)
     workers_free(ctl->workers);
     spool_set_workers(NULL);
     credentials_close(ctl->credentials);
+    free(ctl->mount_token_file);
     membership_free(ctl->membership);
     buf_fini(&ctl->silent);
     config_free(ctl->cfg);

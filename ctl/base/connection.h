@@ -7,6 +7,8 @@
 #include "common/transport/http_request.h"
 #include "ctl/base/command.h"
 
+#define MOUNT_TOKEN_FILE "mount.token" /* beside the cluster.json of a machine that mounts */
+
 /* Sets ctl->cfg, unless it is set. */
 int ctl_load_config(struct ctl *ctl, struct err *err);
 /* Returns the layout of cluster.json, or the newest heard of; valid until ctl_close(). */

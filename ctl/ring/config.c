@@ -33,6 +33,7 @@ static int run(struct ctl *ctl, struct err *err)
 
 const struct command config_command = {
     .name = "config",
+    .only_inspects = true,
     .summary = "Print an up-to-date cluster.json.",
     .details = "The nodes and ring settings come from the cluster, and all other settings are "
                "kept. At least one node in the existing file must be running.",

@@ -126,6 +126,7 @@ const struct command ring_set_command = {
 
 const struct command ring_status_command = {
     .name = "ring status",
+    .only_inspects = true,
     .summary = "Show the ring and the progress of a change.",
     .options = {{"wait", NULL, "Wait until the current change has finished."}},
     .run = run_status,

@@ -56,6 +56,8 @@ static const struct advice quota_full = {
     "quota_full", "Delete data there, or raise the limit: see 'kvctl quota list'."};
 static const struct advice certificate = {
     "certificate", "Renew it with 'kvctl cert', and copy the new files to the node."};
+static const struct advice task_failing = {
+    "task_failing", "Correct the cause before you restart the node. The task retries by itself."};
 static const struct advice clock_skew = {
     "clock_skew", "Correct its clock, and keep all clocks synchronized with NTP."};
 static const struct advice exposed = {"exposed",
@@ -174,6 +176,14 @@ static void check_node(struct buf *problems, const char *id, const struct node_r
         add(problems, exposed, id, "it listens beyond loopback without authentication");
 }
 
+static void check_tasks(struct buf *problems, const char *id, const struct node_report *r)
+{
+    for (size_t i = 0; i < r->n_tasks; i++)
+        if (r->tasks[i].keeps_failing)
+            add(problems, task_failing, id, "its task '%s' keeps failing: %s", r->tasks[i].name,
+                r->tasks[i].error.msg);
+}
+
 static void check_links(struct buf *problems, const struct layout *l,
                         const struct node_report *reports, unsigned node)
 {
@@ -264,6 +274,8 @@ int diagnosis_init(struct diagnosis *d, const struct layout *l, const struct nod
             continue;
         d->may_stop_any &= d->may_stop[i];
         check_node(&problems, l->nodes[i].id, &reports[i], now);
+        if (d->available && reports[i].state == STATE_UP) /* or else they fail as a consequence */
+            check_tasks(&problems, l->nodes[i].id, &reports[i]);
         check_links(&problems, l, reports, i);
     }
     check_versions(&problems, reports, l->n_nodes);

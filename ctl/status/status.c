@@ -208,6 +208,7 @@ static int run(struct ctl *ctl, struct err *err)
 
 const struct command status_command = {
     .name = "status",
+    .only_inspects = true,
     .summary = "Show the nodes and any problems.",
     .details = "The output also says whether a node can safely be stopped. The exit code is 0 if "
                "all is well, 5 if there are problems, and 3 if there is no quorum.",

@@ -62,6 +62,7 @@ static void read_tasks(const json_t *tasks, struct node_report *r)
         err_set(&t->error, 0, "%s", text(task, "last_error"));
         t->done = number(task, "done");
         t->step_s = number(task, "step_s");
+        t->keeps_failing = flag(task, "keeps_failing");
     }
 }
 

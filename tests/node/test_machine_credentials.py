@@ -1,0 +1,42 @@
+"""test_machine_credentials.py - kvctl on machines whose tokens or keys are missing."""
+import json
+import shutil
+import subprocess
+
+import pytest
+
+from kvctl import KVCTL, kvctl
+from kvtest import soon
+from secured import SecuredCluster
+
+
+@pytest.fixture
+def cluster(make_cluster):
+    return make_cluster(SecuredCluster, n=1)
+
+
+def problems(cluster):
+    done = subprocess.run([KVCTL, "--json", "status"], cwd=cluster.dir, capture_output=True, check=False)
+    return [problem["kind"] for problem in json.loads(done.stdout)["problems"]]
+
+
+def test_a_key_that_stays_unusable_is_a_problem(cluster):
+    key = cluster.dir / "node-1.key"
+    moved = key.rename(cluster.dir / "moved")
+    soon(lambda: problems(cluster), ["task_failing"], 60)
+    assert f"'credentials' keeps failing: {key}: No such file" in kvctl(cluster, "status", code=5, text=True).stdout
+    moved.rename(key)
+    soon(lambda: problems(cluster), [])
+
+
+@pytest.mark.parametrize("token", ["node.token", "mount.token"])
+def test_a_machines_token_stands_in_only_to_inspect(cluster, tmp_path, token):
+    (cluster.dir / "mount.token").write_bytes(kvctl(cluster, "token", "create", "mount").stdout)
+    for name in "cluster.json", "ca.pem":
+        shutil.copy(cluster.dir / name, tmp_path)
+    assert b"--token-file" in kvctl(None, "status", cwd=tmp_path, code=1).stderr
+    shutil.copy(cluster.dir / token, tmp_path)
+    for command in "status", "config --write", "ring status":
+        kvctl(None, *command.split(), cwd=tmp_path)
+    assert b"--token-file" in kvctl(None, "token", "revoke", "mount", cwd=tmp_path, code=1).stderr
+    assert b"absent" in kvctl(None, "status", "--token-file", "absent", cwd=tmp_path, code=1).stderr
