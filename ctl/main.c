@@ -10,6 +10,7 @@
  *   usage/      du and quotas
  *   ring/       turns operands into a change, shows its plan, proposes it, follows the transition
  *   security/   the CA, certificates and tokens
+ *   deploy/     bundles a machine's files; install checks them, plans its changes, and applies them
  */
 #include <errno.h>
 #include <locale.h>
@@ -22,7 +23,7 @@
 #include "ctl/base/connection.h"
 #include "ctl/base/output.h"
 
-extern const struct command init_command, cert_command;
+extern const struct command init_command, cert_command, bundle_command, install_command;
 extern const struct command status_command, upgrade_command, watch_command;
 extern const struct command backup_command, restore_command, verify_command;
 extern const struct command token_create_command, token_list_command, token_revoke_command;
@@ -35,7 +36,8 @@ extern const struct command du_command, quota_set_command, quota_list_command, q
 
 static const struct command_group groups[] = {
     {"Cluster",
-     {&init_command, &status_command, &watch_command, &config_command, &upgrade_command}},
+     {&init_command, &bundle_command, &install_command, &status_command, &watch_command,
+      &config_command, &upgrade_command}},
     {"Nodes and key placement",
      {&node_add_command, &node_remove_command, &node_move_command, &node_set_command,
       &ring_set_command, &ring_status_command, &ring_abort_command}},

@@ -62,6 +62,7 @@ _kvctl() {
     _init_completion -s || return
     case $prev in
     --config | --token-file) _filedir; return ;;
+    --mount) _filedir -d; return ;;
     --snapshot) _kvctl_offer_snapshots "$1"; return ;;
     --settle) return ;;
     --role) _kvfs_offer 'admin read-write read-only'; return ;;
@@ -78,6 +79,8 @@ _kvctl() {
         _kvfs_offer_options "$1" "${command[@]}"
     elif [[ -n $rest ]]; then
         _kvfs_offer "$(cut -d' ' -f1 <<<"$rest" | sort -u)"
+    elif [[ ${command[*]} == bundle ]]; then
+        _kvfs_offer "$(grep -soE '"id": ?"[A-Za-z0-9._-]+' cluster.json | cut -d'"' -f4)"
     elif [[ ${command[*]} == 'ring set' ]]; then
         _kvfs_offer 'replication_factor= virtual_nodes= hash= copy_rate='
         compopt -o nospace

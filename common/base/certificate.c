@@ -8,36 +8,45 @@
 
 #define PEM_LEN_MAX (1U << 20)
 
-/* The caller frees out->data, also after a failure. */
-static int read_pem(const char *path, gnutls_datum_t *out, struct err *err)
+/* The caller finishes *out, also after a failure. */
+static int read_pem(const char *path, struct buf *out, struct err *err)
 {
     FILE *file = fopen(path, "re");
     int ret = -ENOMEM;
 
     if (file == NULL)
         return err_set(err, -errno, "%s: %s", path, strerror(errno));
-    out->data = malloc(PEM_LEN_MAX + 1);
-    if (out->data != NULL) {
-        out->size = (unsigned)fread(out->data, 1, PEM_LEN_MAX + 1, file);
+    if (buf_reserve(out, PEM_LEN_MAX + 1) != NULL) {
+        out->len = fread(out->data, 1, PEM_LEN_MAX + 1, file);
         ret = ferror(file) ? -errno : 0;
     }
     (void)fclose(file);
-    if (out->size > PEM_LEN_MAX)
+    if (out->len > PEM_LEN_MAX)
         ret = -EFBIG;
     return ret < 0 ? err_set(err, ret, "%s: %s", path, strerror(-ret)) : 0;
 }
 
+int certificates_parse(const char *path, const struct buf *pem, struct certificates *out,
+                       struct err *err)
+{
+    const gnutls_datum_t text = {pem->data, (unsigned)pem->len};
+    struct certificates c = {0};
+
+    if (pem->len == 0 ||
+        gnutls_x509_crt_list_import2(&c.list, &c.n, &text, GNUTLS_X509_FMT_PEM, 0) < 0)
+        return err_set(err, -EINVAL, "%s: expected certificates in PEM format", path);
+    *out = c;
+    return 0;
+}
+
 int certificates_load(const char *path, struct certificates *out, struct err *err)
 {
-    struct certificates c = {0};
-    gnutls_datum_t pem = {0};
+    struct buf pem = {0};
     int ret = read_pem(path, &pem, err);
 
-    if (ret == 0 && gnutls_x509_crt_list_import2(&c.list, &c.n, &pem, GNUTLS_X509_FMT_PEM, 0) < 0)
-        ret = err_set(err, -EINVAL, "%s: expected certificates in PEM format", path);
     if (ret == 0)
-        *out = c;
-    free(pem.data);
+        ret = certificates_parse(path, &pem, out, err);
+    buf_fini(&pem);
     return ret;
 }
 
@@ -61,20 +70,29 @@ void certificate_export(gnutls_x509_crt_t certificate, struct buf *out)
     gnutls_free(pem.data);
 }
 
+int certificate_key_parse(const char *path, const struct buf *pem, gnutls_x509_privkey_t *out,
+                          struct err *err)
+{
+    const gnutls_datum_t text = {pem->data, (unsigned)pem->len};
+    gnutls_x509_privkey_t key = NULL;
+
+    if (pem->len == 0 || gnutls_x509_privkey_init(&key) < 0 ||
+        gnutls_x509_privkey_import2(key, &text, GNUTLS_X509_FMT_PEM, NULL, 0) < 0) {
+        gnutls_x509_privkey_deinit(key);
+        return err_set(err, -EINVAL, "%s: expected an unencrypted private key in PEM format", path);
+    }
+    *out = key;
+    return 0;
+}
+
 int certificate_key_load(const char *path, gnutls_x509_privkey_t *out, struct err *err)
 {
-    gnutls_x509_privkey_t key = NULL;
-    gnutls_datum_t pem = {0};
+    struct buf pem = {0};
     int ret = read_pem(path, &pem, err);
 
-    if (ret == 0 && (gnutls_x509_privkey_init(&key) < 0 ||
-                     gnutls_x509_privkey_import2(key, &pem, GNUTLS_X509_FMT_PEM, NULL, 0) < 0))
-        ret = err_set(err, -EINVAL, "%s: expected an unencrypted private key in PEM format", path);
     if (ret == 0)
-        *out = key;
-    else
-        gnutls_x509_privkey_deinit(key);
-    free(pem.data);
+        ret = certificate_key_parse(path, &pem, out, err);
+    buf_fini(&pem);
     return ret;
 }
 
@@ -206,6 +224,17 @@ static int identity_new(const struct certificates *chain, gnutls_x509_privkey_t 
     return 0;
 }
 
+int identity_verify(const struct certificates *chain, gnutls_x509_privkey_t key,
+                    const char *key_file, const struct certificates *cas, const char *host,
+                    struct err *err)
+{
+    if (!certificate_has_key(chain->list[0], key))
+        return err_set(err, -EINVAL, "the first certificate does not match the key %s", key_file);
+    if (check_dates(chain->list[0], err) < 0)
+        return -EINVAL;
+    return host != NULL ? check_trust(chain, cas, host, err) : 0;
+}
+
 int identity_load(const char *cert_file, const char *key_file, const struct certificates *cas,
                   const char *host, struct identity **out, struct err *err)
 {
@@ -218,12 +247,7 @@ int identity_load(const char *cert_file, const char *key_file, const struct cert
     ret = certificate_key_load(key_file, &key, err);
     if (ret < 0)
         goto out;
-    if (!certificate_has_key(chain.list[0], key))
-        ret = err_set(err, -EINVAL, "the first certificate does not match the key %s", key_file);
-    if (ret == 0)
-        ret = check_dates(chain.list[0], err);
-    if (ret == 0 && host != NULL)
-        ret = check_trust(&chain, cas, host, err);
+    ret = identity_verify(&chain, key, key_file, cas, host, err);
     if (ret == 0)
         ret = identity_new(&chain, key, earliest_expiry(&chain, cas), out, err);
     if (ret < 0)

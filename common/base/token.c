@@ -78,8 +78,9 @@ static bool is_token(struct span s)
     return s.len >= TOKEN_LEN_MIN && s.len <= TOKEN_LEN_MAX;
 }
 
-static bool is_token_list(struct span text)
+bool token_file_is_valid(struct span text)
 {
+    bool fits = text.len <= FILE_LEN_MAX;
     struct span line = token_next_line(&text);
 
     do {
@@ -87,7 +88,7 @@ static bool is_token_list(struct span text)
             return false;
         line = token_next_line(&text);
     } while (line.len > 0);
-    return true;
+    return fits;
 }
 
 int token_file_read(const char *path, struct buf *out, struct err *err)
@@ -101,7 +102,7 @@ int token_file_read(const char *path, struct buf *out, struct err *err)
         (void)fclose(file);
     if (ret < 0)
         return err_set(err, ret, "token file %s: %s", path, strerror(-ret));
-    if (len > FILE_LEN_MAX || !is_token_list(span_of(text, len)))
+    if (!token_file_is_valid(span_of(text, len)))
         return err_set(err, -EINVAL,
                        "token file %s: expected one token of %u to %u characters per line", path,
                        TOKEN_LEN_MIN, TOKEN_LEN_MAX);

@@ -23,6 +23,8 @@ int token_hash(struct span token, uint8_t out[TOKEN_HASH_LEN]);
  * Blocks on the disk. 0 or -errno; err names the file and never quotes it.
  */
 int token_file_read(const char *path, struct buf *out, struct err *err);
+/* True if token_file_read() would accept this text. */
+bool token_file_is_valid(struct span text);
 /* Takes the next non-empty line from *text, without its line end. Empty: there is none. */
 struct span token_next_line(struct span *text);
 

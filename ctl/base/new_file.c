@@ -1,4 +1,4 @@
-/* new_file.c - stages and publishes small files. */
+/* new_file.c - reads, stages and publishes small files. */
 #include "ctl/base/new_file.h"
 
 #include <errno.h>
@@ -10,6 +10,8 @@
 #include <unistd.h>
 
 #include "common/ring/config.h"
+
+#define TEXT_LEN_MAX (16U << 20)
 
 static int fail(const char *path, int code, struct err *err)
 {
@@ -28,12 +30,42 @@ int new_file_init(struct new_file *f, const char *beside, const char *name, cons
     return f->path != NULL ? 0 : fail(name, errno, err);
 }
 
+int text_file_read_fd(int fd, const char *name, struct buf *out, struct err *err)
+{
+    char piece[4096];
+    ssize_t n;
+
+    while ((n = read(fd, piece, sizeof(piece))) > 0) {
+        if (memchr(piece, '\0', (size_t)n) != NULL)
+            return err_set(err, -EINVAL, "%s is not text", name);
+        buf_add(out, piece, (size_t)n);
+        if (out->err < 0 || out->len > TEXT_LEN_MAX)
+            return fail(name, out->err < 0 ? ENOMEM : EFBIG, err);
+    }
+    return n < 0 ? fail(name, errno, err) : 0;
+}
+
+int text_file_read(const char *path, int flags, struct buf *out, struct err *err)
+{
+    int fd = open(path, O_RDONLY | O_CLOEXEC | flags), rc;
+
+    if (fd < 0)
+        return fail(path, errno, err);
+    rc = text_file_read_fd(fd, path, out, err);
+    close(fd);
+    return rc;
+}
+
 static bool fill(int fd, const struct new_file *f)
 {
     mode_t mode = f->secret ? 0600 : 0644;
     struct stat old;
 
-    if (stat(f->path, &old) == 0) { /* the node's user must be able to read a renewed key */
+    if (f->mode != 0) {
+        if (fchown(fd, (uid_t)-1, f->group) < 0)
+            return false;
+        mode = f->mode;
+    } else if (stat(f->path, &old) == 0) { /* the node's user must be able to read a renewed key */
         if (fchown(fd, old.st_uid, old.st_gid) < 0)
             return false;
         mode = old.st_mode & 0777;

@@ -8,6 +8,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "common/ring/address.h"
+
 #define DAY_S 86400
 #define NAME_LEN_MAX 64U /* of a name in an X.509 subject */
 #define KEY_ID_LEN 20U
@@ -52,7 +54,52 @@ static bool set_name(gnutls_x509_crt_t crt, const char *oid, const char *name)
     return gnutls_x509_crt_set_dn_by_oid(crt, oid, 0, name, (unsigned)strlen(name)) == 0;
 }
 
-static bool add_host(gnutls_x509_crt_t crt, const char *host)
+/* GnuTLS cannot list the alternative names of a certificate that is still being made. */
+struct alt_names {
+    gnutls_x509_crt_t crt;
+    struct buf added; /* the type and bytes of each */
+};
+
+/* Skips a name that is there already, so that renewals do not grow a certificate. */
+static bool add_alt_name(struct alt_names *names, gnutls_x509_subject_alt_name_t type,
+                         struct span name)
+{
+    for (struct cursor c = cursor_of(buf_span(&names->added)); cursor_left(&c) > 0;) {
+        bool is_same_type = cursor_u32(&c) == type;
+
+        if (span_eq(cursor_bytes16(&c), name) && is_same_type)
+            return true;
+    }
+    buf_u32(&names->added, type);
+    buf_bytes16(&names->added, name);
+    return names->added.err == 0 &&
+           gnutls_x509_crt_set_subject_alt_name(names->crt, type, name.data, (unsigned)name.len,
+                                                GNUTLS_FSAN_APPEND) == 0;
+}
+
+static bool copy_hosts(struct alt_names *names, gnutls_x509_crt_t from)
+{
+    for (unsigned i = 0;; i++) {
+        uint8_t name[ADDRESS_LEN_MAX];
+        size_t len = sizeof(name);
+        int type = gnutls_x509_crt_get_subject_alt_name(from, i, name, &len, NULL);
+
+        if (type < 0)
+            return type == GNUTLS_E_REQUESTED_DATA_NOT_AVAILABLE;
+        if ((type == GNUTLS_SAN_DNSNAME || type == GNUTLS_SAN_IPADDRESS) &&
+            !add_alt_name(names, (gnutls_x509_subject_alt_name_t)type, span_of(name, len)))
+            return false;
+    }
+}
+
+/* A strict client may refuse a whole certificate for one malformed name. */
+static bool is_host_name(const char *name)
+{
+    return config_check_host(name, NULL) == 0 && strstr(name, "..") == NULL &&
+           isalnum((unsigned char)name[strlen(name) - 1]);
+}
+
+static bool add_host(struct alt_names *names, const char *host)
 {
     char bare[INET6_ADDRSTRLEN];
     uint8_t ip[16];
@@ -60,10 +107,8 @@ static bool add_host(gnutls_x509_crt_t crt, const char *host)
 
     (void)snprintf(bare, sizeof(bare), "%.*s", (int)strcspn(host, "%"), host); /* without a zone */
     if (inet_pton(v6 ? AF_INET6 : AF_INET, bare, ip) == 1)
-        return gnutls_x509_crt_set_subject_alt_name(crt, GNUTLS_SAN_IPADDRESS, ip, v6 ? 16 : 4,
-                                                    GNUTLS_FSAN_APPEND) == 0;
-    return gnutls_x509_crt_set_subject_alt_name(crt, GNUTLS_SAN_DNSNAME, host,
-                                                (unsigned)strlen(host), GNUTLS_FSAN_APPEND) == 0;
+        return add_alt_name(names, GNUTLS_SAN_IPADDRESS, span_of(ip, v6 ? 16 : 4));
+    return add_alt_name(names, GNUTLS_SAN_DNSNAME, span_str(host));
 }
 
 static bool sign(gnutls_x509_crt_t crt, const struct key_pair *ca)
@@ -115,9 +160,15 @@ static bool issue(const struct key_pair *ca, const struct subject *subject, stru
 {
     bool ok = generate(out, subject->days);
     gnutls_x509_crt_t crt = out->certificate;
+    struct alt_names names = {.crt = crt};
 
     for (unsigned i = 0; ok && i < subject->n_hosts; i++)
-        ok = add_host(crt, subject->hosts[i]);
+        ok = add_host(&names, subject->hosts[i]);
+    if (ok && is_host_name(subject->name))
+        ok = add_host(&names, subject->name);
+    if (ok && subject->previous != NULL)
+        ok = copy_hosts(&names, subject->previous);
+    buf_fini(&names.added);
     /* No common name: some clients would accept it as one more host name. */
     return ok && set_name(crt, GNUTLS_OID_X520_ORGANIZATIONAL_UNIT_NAME, subject->name) &&
            gnutls_x509_crt_set_basic_constraints(crt, 0, -1) == 0 &&

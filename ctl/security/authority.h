@@ -14,9 +14,10 @@ struct key_pair {
 };
 
 struct subject {
-    const char *name;
+    const char *name;         /* also counts as a host, if it is fit for one */
     const char *const *hosts; /* DNS names and IP addresses */
     unsigned n_hosts, days;
+    gnutls_x509_crt_t previous; /* unless NULL, its hosts are kept */
 };
 
 /* All return 0 or -errno. The caller finishes *out, which starts as {0}, in either case. */

@@ -37,7 +37,7 @@ static int read_subject(const struct ctl *ctl, const char *hosts[HOSTS_MAX], str
 {
     int node = layout_find(ctl_layout(ctl), ctl->operands[0]);
 
-    *out = (struct subject){ctl->operands[0], hosts, 0, CERTIFICATE_DAYS};
+    *out = (struct subject){ctl->operands[0], hosts, .days = CERTIFICATE_DAYS};
     if (authority_check_name(out->name, err) < 0)
         return EXIT_USAGE;
     if (node >= 0)
@@ -165,9 +165,9 @@ const struct command cert_command = {
     .operands = "[NAME [HOST...]]",
     .summary = "Issue or renew a certificate, or replace the CA.",
     .details = "Writes NAME.pem and NAME.key beside cluster.json, signed with the ca.key there. "
-               "NAME is a node's id, or 'gateway'. The certificate is valid for the node's host "
-               "and for each HOST, which is a name or an IP address. A node that has not been "
-               "added yet needs a HOST.",
+               "NAME is a node's id, or 'gateway'. The certificate is valid for NAME, for the "
+               "node's host and for each HOST, which is a name or an IP address. A node that has "
+               "not been added yet needs a HOST.",
     .example = "kv4 10.0.0.4",
     .n_operands_max = HOSTS_MAX,
     .options = {{"days", "N", "Days until the certificate expires (default: 825)."},

@@ -143,7 +143,7 @@ static int make_certificates(const struct config *cfg, struct new_file *files, s
         key_pair_export(&ca, &files[CA_CERT].text, &files[CA_KEY].text);
     for (unsigned i = 0; i < cfg->n_nodes && rc == 0; i++) {
         struct subject subject = {cfg->nodes[i].id, &cfg->layout->nodes[i].host, 1,
-                                  CERTIFICATE_DAYS};
+                                  .days = CERTIFICATE_DAYS};
 
         rc = authority_issue(&ca, &subject, files[CONFIG].path, &files[N_SHARED + 2 * i], err);
     }
@@ -205,7 +205,7 @@ static int print_table(const struct config *cfg, const char *dir)
     static const char *const headings[] = {"MACHINE", "FILES", NULL};
     struct table t;
 
-    output_line("Created the cluster's files in %s. Copy them to one directory per machine:", dir);
+    output_line("Created the cluster's files in %s. Each machine needs these:", dir);
     putchar('\n');
     table_init(&t, headings);
     for (unsigned i = 0; i < cfg->n_nodes; i++) {
@@ -220,7 +220,8 @@ static int print_table(const struct config *cfg, const char *dir)
     table_cell(&t, "cluster.json ca.pem ca.key admin.token");
     if (table_print(&t) < 0)
         return -ENOMEM;
-    puts("\nKeep the .key and .token files secret.");
+    puts("\nKeep the .key and .token files secret. To set up a machine, run in that directory:");
+    output_line("  kvctl bundle %s | ssh %s kvctl install", cfg->nodes[0].id, cfg->nodes[0].host);
     return 0;
 }
 

@@ -1,11 +1,12 @@
 /* token.c - kvctl token create, list and revoke: each is one operation on the token table. */
+#include "ctl/security/token.h"
+
 #include <errno.h>
 #include <poll.h>
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
 
-#include "common/cluster/token_table.h"
 #include "ctl/base/connection.h"
 #include "ctl/base/output.h"
 
@@ -107,9 +108,10 @@ static int edit_table(void *ctx, const struct record *cur, struct value value, s
     return err;
 }
 
-static int change_table(struct ctl *ctl, const struct token_row *added, struct err *err)
+static int change_table(struct ctl *ctl, const char *name, const struct token_row *added,
+                        struct err *err)
 {
-    struct change c = {.name = ctl->operands[0], .added = added};
+    struct change c = {.name = name, .added = added};
     struct write_args args = {
         .key = TOKEN_TABLE_KEY, .edit = edit_table, .ctx = &c, .want_value = true};
     struct write_result res = {0};
@@ -142,6 +144,11 @@ static int change_table(struct ctl *ctl, const struct token_row *added, struct e
                     c.name);
     write_result_fini(&res);
     return ret;
+}
+
+int tokens_add(struct ctl *ctl, const struct token_row *row, struct err *err)
+{
+    return change_table(ctl, row->name, row, err);
 }
 
 /* Does not quote the operand, which may be a secret given by mistake. */
@@ -245,7 +252,7 @@ static int run_create(struct ctl *ctl, struct err *err)
         return ret;
     if (ret < 0)
         return err_set(err, -EIO, "GnuTLS cannot generate a token");
-    ret = change_table(ctl, &row, err);
+    ret = tokens_add(ctl, &row, err);
     if (ret < 0)
         return ret;
     if (!ctl->cfg->auth.enabled || ctl->cfg->auth.allow_anonymous)
@@ -284,7 +291,7 @@ static int run_revoke(struct ctl *ctl, struct err *err)
     int ret = check_name(ctl, err);
 
     if (ret == EXIT_OK)
-        ret = change_table(ctl, NULL, err);
+        ret = change_table(ctl, ctl->operands[0], NULL, err);
     if (ret != EXIT_OK)
         return ret;
     (void)poll(NULL, 0, TOKEN_TABLE_FRESH_MS); /* until the cached tables have expired */
@@ -376,21 +383,31 @@ static int print_tokens(const struct ctl *ctl, struct token_table *tokens)
     return output_json(stdout, &j);
 }
 
-static int run_list(struct ctl *ctl, struct err *err)
+int tokens_read(struct ctl *ctl, struct token_table *out, struct err *err)
 {
     struct read_args args = {.key = TOKEN_TABLE_KEY, .want_value = true, .length = READ_ALL};
     struct read_result res = {0};
-    struct token_table tokens = {0};
     int ret = ctl_connect(ctl, err);
 
     if (ret < 0)
         return ret;
     ret = cluster_read(ctl->cluster, &args, NULL, &res);
     if (ret == 0)
-        ret = token_table_decode(value_span(res.value), &tokens);
-    ret = ret < 0 ? explain(err, ret, &res.why) : print_tokens(ctl, &tokens);
-    token_table_fini(&tokens);
+        ret = token_table_decode(value_span(res.value), out);
+    if (ret < 0)
+        (void)explain(err, ret, &res.why);
     read_result_fini(&res);
+    return ret;
+}
+
+static int run_list(struct ctl *ctl, struct err *err)
+{
+    struct token_table tokens = {0};
+    int ret = tokens_read(ctl, &tokens, err);
+
+    if (ret == 0)
+        ret = print_tokens(ctl, &tokens);
+    token_table_fini(&tokens);
     return ret;
 }
 

@@ -124,6 +124,11 @@ static const struct {
     {                                                                                              \
         target, s, sizeof(s) - 1                                                                   \
     }
+    TEXT("bundle", "{\"kvfs_bundle\":1,\"name\":\"a\",\"addr\":\"h:1\",\"files\":{"
+                   "\"cluster.json\":\"{}\",\"ca.pem\":\"c\",\"node.token\":\"n\",\"a.pem\":\"p\","
+                   "\"a.key\":\"k\",\"mount.token\":\"m\"}}"),
+    TEXT("bundle", "{\"kvfs_bundle\":1,\"name\":\"web\",\"files\":{\"ca.pem\":\"c\","
+                   "\"cluster.json\":\"{}\"}}"),
     TEXT("names", "\0a/b//c/../.x%\xff y+?"),
     TEXT("names", "\0/"),
     TEXT("names", "\0%00key/%2500+/%2E/dir/"),

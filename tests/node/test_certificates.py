@@ -164,7 +164,7 @@ with Claims() as t, SecuredCluster(1, store="memory", start=False) as c:
         (c.dir / "node-1.key").chmod(0o640)
         kvctl(c, "cert", "node-1", "alias.example", "--days", "3")
         wait_until(lambda: served(c) != before, 30, "it serves the new one")
-        eq(served(c)["subjectAltName"], (("DNS", "localhost"), ("DNS", "alias.example")))
+        eq(served(c)["subjectAltName"], (("DNS", "localhost"), ("DNS", "alias.example"), ("DNS", "node-1")))
         eq((c.dir / "node-1.key").stat().st_mode & 0o777, 0o640)
 
     with t.claim("status and metrics show when the certificate expires"):

@@ -1,4 +1,4 @@
-"""deployment.py - the Debian package, and three machines that are set up by the commands of deploy.md."""
+"""deployment.py - the Debian package, and machines that are set up by the commands of deploy.md."""
 import contextlib
 import os
 import pathlib
@@ -40,31 +40,44 @@ def image_for(package):
     return image
 
 
-def follow(heading, machines):
-    """Runs each sh block of the section on the machines that its first line names."""
+def blocks_of(heading):
+    """Returns (where, script) for each sh block of the section."""
     section, = (s for s in PAGE.split("\n## ") if s.startswith(heading))
     blocks = re.findall(r"```sh\n# on (.*?)\n(.*?)```", section, re.S)
     assert 0 < len(blocks) == section.count("```sh"), heading
+    return blocks
+
+
+def execute(blocks, machines):
+    """Runs each block on the machines that its first line names: in ~/cluster, once a machine has that."""
     for where, script in blocks:
         chosen = list(machines.values()) if where == "every machine" else [machines[where]]
-        in_parallel(lambda machine: machine.sh(script), chosen)
+        in_parallel(lambda machine: machine.sh("[ ! -d cluster ] || cd cluster\n" + script), chosen)
+
+
+def follow(heading, machines):
+    execute(blocks_of(heading), machines)
+
+
+MOUNT_CLIENT, MOUNT_NODES = blocks_of("4.")
+START_NODES = [*blocks_of("2."), *blocks_of("3.")]
 
 
 @contextlib.contextmanager
-def deployment(network, image, package, work, steps=("1.", "2.", "3.", "4.", "5.")):
+def deployment(network, image, package, work, blocks=(*START_NODES, MOUNT_NODES), addresses=ADDRESSES):
+    """Boots the machines, installs the package on them, and executes the blocks."""
     with contextlib.ExitStack() as stack:
-        machines = {name: stack.enter_context(Container(network[name], image, work / name)) for name in ADDRESSES}
+        machines = {name: stack.enter_context(Container(network[name], image, work / name)) for name in addresses}
         for name, machine in machines.items():
             # As Debian's installer writes it, a machine's own name is a loopback address.
-            hosts = {"localhost": "127.0.0.1", **ADDRESSES, name: "127.0.1.1"}
+            hosts = {"localhost": "127.0.0.1", **addresses, name: "127.0.1.1"}
             (machine.root / "etc/hosts").write_text("".join(f"{ip} {host}\n" for host, ip in hosts.items()))
             (machine.root / "etc/network/interfaces").write_text(
-                f"auto eth0\niface eth0 inet static\n    address {ADDRESSES[name]}/24\n")
+                f"auto eth0\niface eth0 inet static\n    address {addresses[name]}/24\n")
             shutil.copy(package, machine.root / "root")
         in_parallel(Container.boot, machines.values())
         try:
-            for step in steps:
-                follow(step, machines)
+            execute([*blocks_of("1."), *blocks], machines)
             yield machines
         except Exception:
             print(machines["kv1"].sh("journalctl -n 40 | sed 's/^/# /'"))

@@ -1,4 +1,4 @@
-"""test_deploy.py - builds the Debian package, and follows docs/operations/deploy.md on three fresh machines.
+"""test_deploy.py - builds the Debian package, and follows docs/operations/deploy.md on fresh machines.
 
 KVTEST_DEPLOY=1 builds a clone of HEAD; KVTEST_DEPLOY=FILE.deb uses that package. See docs/internals/testing.md.
 """
@@ -6,6 +6,7 @@ import json
 import os
 import pathlib
 import random
+import re
 import shutil
 import sys
 import tempfile
@@ -13,10 +14,13 @@ import tempfile
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from containers import download, run
-from deployment import ADDRESSES, deployment, follow, get_package, image_for
+from deployment import (ADDRESSES, MOUNT_CLIENT, MOUNT_NODES, START_NODES, blocks_of, deployment, execute, follow,
+                        get_package, image_for)
 from kvtest import EXIT_SKIPPED, ROOT, Claims, eq, need_root, soon
 from machines import Machines
 
+ALL_ADDRESSES = {**ADDRESSES, "kv4": "10.0.0.4", "web1": "10.0.0.10"}
+FIRST_DAY = [*START_NODES, MOUNT_CLIENT]
 BACKUP = "var/backups/kvfs.tar"
 # Covers names, contents, owners, modes, modification times and extended attributes.
 DIGEST = "tar -c --sort=name --xattrs --pax-option=delete=atime,delete=ctime -C {} tree | sha256sum"
@@ -36,6 +40,54 @@ def make_tree(tree):
 
 def prometheus(machine, path):
     return json.loads(machine.sh(f"curl -sf --retry 9 --retry-connrefused 127.0.0.1:9090/api/v1/{path}"))["data"]
+
+
+def count_commands(blocks):
+    """Each line must be one command or pipeline, typed on one machine."""
+    assert all(where == "kv1" and not re.search(r"[;&$`]|\|\|", script) for where, script in blocks), blocks
+    return sum(len(script.splitlines()) for _, script in blocks)
+
+
+def states(machine):
+    return [node["state"] for node in json.loads(machine.sh("kvctl --json status || true"))["nodes"]]
+
+
+def check_first_day(t, web1):
+    with t.claim("three secured nodes and a mounted client take five commands"):
+        eq(count_commands(FIRST_DAY), 5)
+        eq(web1.sh("findmnt -no FSTYPE /mnt/kv; echo hello >/mnt/kv/first; sync /mnt/kv/first"), "fuse.kvfs\n")
+        soon(lambda: states(web1), ["up"] * 3)
+    with t.claim("a client has no credentials of a node, and reaches a node by its id"):
+        eq(web1.sh("ls /etc/kvfs").split(), ["ca.pem", "cluster.json", "mount.token"])
+        eq(web1.sh("""cd /etc/kvfs
+                      curl -f --cacert ca.pem --oauth2-bearer $(cat mount.token) https://kv2:8081/kv/first"""),
+           "hello\n")
+
+
+def check_growth(t, machines, digest):
+    kv1, kv4, web1 = machines["kv1"], machines["kv4"], machines["web1"]
+    with t.claim("repeating a client's line changes nothing"):
+        eq(kv1.sh("cd cluster; " + MOUNT_CLIENT[1]), "This machine is up to date.\n")
+    with t.claim("adding a node takes two commands"):
+        eq(count_commands(blocks_of("Add a machine")), 2)
+        follow("Add a machine", machines)
+        kv4.sh("systemctl restart kvnode@kv4")
+        soon(lambda: states(web1), ["up"] * 4)
+        eq(web1.sh(DIGEST.format("/mnt/kv")), digest)
+    with t.claim("renewing its certificate takes one, and no restart"):
+        eq(count_commands(blocks_of("Renew")), 1)
+        kept = "systemctl show -P MainPID kvnode@kv4; cat /etc/kvfs/mount.token"
+        before, old = kv4.sh(kept), kv4.sh("cat /etc/kvfs/kv4.pem")
+        follow("Renew", machines)
+        new = kv4.sh("cat /etc/kvfs/kv4.pem")
+        assert new != old
+        soon(lambda: new in web1.sh("curl -so /dev/null -w '%{certs}' --cacert /etc/kvfs/ca.pem https://kv4:8081/"),
+             True)
+        eq(kv4.sh(kept), before)
+    with t.claim("the same line replaces a machine that has lost everything"):
+        kv4.sh("systemctl disable --now kvnode@kv4; rm -r /etc/kvfs /var/lib/kvfs")
+        follow("Renew", machines)
+        soon(lambda: states(web1), ["up"] * 4, 120)
 
 
 def check_security(t, kv2):
@@ -90,10 +142,12 @@ with Claims() as t, tempfile.TemporaryDirectory() as tmp:
     need_root()
     image = image_for(package)
     download(image, ["--no-install-recommends", "prometheus"])
-    network = Machines(ADDRESSES, {})
+    network = Machines(ALL_ADDRESSES, {})
 
-    with deployment(network, image, package, work) as machines:
-        kv1, kv2, kv3 = machines.values()
+    with deployment(network, image, package, work, FIRST_DAY, ALL_ADDRESSES) as machines:
+        kv1, kv2, kv3, _, web1 = machines.values()
+        check_first_day(t, web1)
+        execute([MOUNT_NODES, *blocks_of("5.")], machines)
         check_security(t, kv2)
         make_tree(kv2.root / "root/tree")
         digest = kv2.sh(DIGEST.format("/root"))
@@ -104,6 +158,7 @@ with Claims() as t, tempfile.TemporaryDirectory() as tmp:
             soon(lambda: [s["value"][1] for s in prometheus(kv1, "query?query=kvfs_store_healthy")["result"]],
                  ["1"] * 3, 120)
             assert "kvfs" in [group["name"] for group in prometheus(kv1, "rules")["groups"]]
+        check_growth(t, machines, digest)
         follow("6.", machines)
         with t.claim("only root can read the backup"):
             eq((kv1.root / BACKUP).stat().st_mode & 0o077, 0)

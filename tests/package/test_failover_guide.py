@@ -65,8 +65,7 @@ def deployed(tmp_path_factory):
     image = image_for(package)
     download(image, ["postgresql"])
     network = Machines(ADDRESSES, {})
-    with deployment(network, image, package, tmp_path_factory.mktemp("machines"),
-                    steps=("1.", "2.", "3.", "4.")) as machines:
+    with deployment(network, image, package, tmp_path_factory.mktemp("machines")) as machines:
         pair = Pair(network, machines)
         pair.follow("Create the tree")
         pair.follow("Bind the service")

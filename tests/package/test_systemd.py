@@ -43,7 +43,7 @@ WantedBy=multi-user.target
 
 
 def add_mount(machine, path, options):
-    """Copies the fstab line of deploy.md, with these options in place of hard,restart."""
+    """Copies the fstab line of kvctl install, with these options in place of hard,restart."""
     machine.sh(f"""line=$(sed -n 's|/mnt/kv |{path} |; T; s|hard,restart|{options}|p' /etc/fstab)
                    echo "$line" >>/etc/fstab; systemctl daemon-reload; systemctl start {path}""")
 
@@ -70,8 +70,7 @@ def deployed(tmp_path_factory):
         pytest.skip("needs KVTEST_DEPLOY=1")
     package = get_package()
     image = image_for(package)
-    with deployment(Machines(ADDRESSES, {}), image, package, tmp_path_factory.mktemp("machines"),
-                    steps=("1.", "2.", "3.", "4.")) as machines:
+    with deployment(Machines(ADDRESSES, {}), image, package, tmp_path_factory.mktemp("machines")) as machines:
         for name, machine in machines.items():
             machine.sh(f"mkdir /mnt/kv/{name}")
             add_mount(machine, "/mnt/wb", f"hard,restart,writebehind,subdir={name}")

@@ -1,0 +1,246 @@
+/* install.c - kvctl install: checks a bundle against this machine, and sets the machine up. */
+#include <grp.h>
+#include <unistd.h>
+
+#include "ctl/base/connection.h"
+#include "ctl/base/output.h"
+#include "ctl/deploy/bundle_format.h"
+#include "ctl/deploy/mount_point.h"
+#include "ctl/deploy/paths.h"
+
+#define NODE_GROUP "kvfs"
+#define OTHER_CLUSTER_ADVICE "If this is the right machine, first move " INSTALL_DIR " away"
+
+static const mode_t modes[N_BUNDLE_FILES] = {
+    [BUNDLE_CA] = 0644,  [BUNDLE_NODE_TOKEN] = 0640,  [BUNDLE_CERTIFICATE] = 0644,
+    [BUNDLE_KEY] = 0640, [BUNDLE_MOUNT_TOKEN] = 0600, [BUNDLE_CONFIG] = 0644,
+};
+
+static int read_bundle(struct bundle *b, struct err *err)
+{
+    struct buf text = {0};
+    int rc = text_file_read_fd(STDIN_FILENO, "standard input", &text, err);
+
+    if (rc == 0)
+        rc = bundle_decode(buf_span(&text), b, err);
+    if (rc == 0)
+        rc = bundle_check(b, err);
+    buf_fini(&text);
+    if (rc < 0)
+        err_wrap(err, rc, "invalid bundle");
+    return rc;
+}
+
+/* --- what is installed ------------------------------------------------------------------------ */
+
+static bool have_common_ca(const struct certificates *a, const struct certificates *b)
+{
+    for (unsigned i = 0; i < a->n; i++)
+        for (unsigned k = 0; k < b->n; k++)
+            if (gnutls_x509_crt_equals(a->list[i], b->list[k]))
+                return true;
+    return false;
+}
+
+static int check_cas(const struct bundle *b, const char *path, struct err *err)
+{
+    struct certificates cas = {0};
+    struct buf text = {0};
+    struct stat st;
+    int rc = path_read(path, &text, &st, err);
+
+    if (rc == 0)
+        rc = certificates_parse(path, &text, &cas, err);
+    if (rc == 0 && !have_common_ca(&cas, &b->cas))
+        rc = err_set(err, -EINVAL, "the bundle shares no CA with %s. " OTHER_CLUSTER_ADVICE, path);
+    certificates_fini(&cas);
+    buf_fini(&text);
+    return rc;
+}
+
+/* A copy of a cluster has the original's CA, but another id. */
+static int check_config(const struct bundle *b, const struct config *installed, struct err *err)
+{
+    uint64_t id = b->cfg->cluster_id;
+
+    if (installed->tls.ca_file == NULL)
+        return err_set(err, -EINVAL, "%s names no CA. " OTHER_CLUSTER_ADVICE, installed->path);
+    if (id != 0 && installed->cluster_id != 0 && id != installed->cluster_id)
+        return err_set(err, -EINVAL, "%s has another cluster_id. " OTHER_CLUSTER_ADVICE,
+                       installed->path);
+    return check_cas(b, installed->tls.ca_file, err);
+}
+
+/* If cluster.json is missing or damaged, ca.pem decides. A new machine has neither. */
+static int check_same_cluster(const struct bundle *b, struct err *err)
+{
+    struct config *installed = NULL;
+    struct buf text = {0};
+    struct stat st;
+    int rc = path_read(b->cfg->path, &text, &st, err);
+    bool has_config = rc != -ENOENT;
+
+    if (rc == 0 && text.len > 0 &&
+        config_parse(b->cfg->path, buf_span(&text), &installed, NULL) == 0)
+        rc = check_config(b, installed, err);
+    else if (rc == 0 || !has_config)
+        rc = check_cas(b, b->cfg->tls.ca_file, err);
+    config_free(installed);
+    buf_fini(&text);
+    return rc == -ENOENT && !has_config ? 0 : rc;
+}
+
+/* --- the plan --------------------------------------------------------------------------------- */
+
+/* Whoever else could write there could swap a file for a symlink after it has been checked. */
+static int plan_directory(struct setup *s, struct err *err)
+{
+    int fd = path_open_directory(INSTALL_DIR, MISSING_FAILS, err), rc = 0;
+    struct stat st;
+
+    if (fd < 0)
+        return fd == -ENOENT ? setup_add(s, SETUP_MKDIR, INSTALL_DIR) : fd;
+    if (fstat(fd, &st) < 0)
+        rc = path_error(INSTALL_DIR, err);
+    else if (st.st_uid != 0 || (st.st_mode & (S_IWGRP | S_IWOTH)))
+        rc = err_set(err, -EPERM, INSTALL_DIR " must be writable only by root");
+    close(fd);
+    return rc;
+}
+
+/* Only --mount replaces a mount's token, so that a renewal cannot widen a mount's rights. */
+static int choose_mount_token(struct bundle *b, bool mounts, struct err *err)
+{
+    struct stat st;
+    bool is_installed = lstat(INSTALL_DIR "/" MOUNT_TOKEN_FILE, &st) == 0;
+
+    if (!mounts && is_installed)
+        buf_clear(&b->files[BUNDLE_MOUNT_TOKEN]);
+    if (mounts && !is_installed && b->files[BUNDLE_MOUNT_TOKEN].len == 0)
+        return err_set(err, -ENOKEY,
+                       "the bundle has no token for a mount. In a new cluster, first install all "
+                       "nodes without --mount");
+    return 0;
+}
+
+static int plan_files(struct setup *s, const struct bundle *b, struct err *err)
+{
+    const struct group *group = getgrnam(NODE_GROUP);
+    char path[PATH_MAX];
+    int rc = 0;
+
+    if (group == NULL)
+        return err_set(err, -ENOENT, "there is no group " NODE_GROUP "; run systemd-sysusers");
+    for (enum bundle_file file = 0; file < N_BUNDLE_FILES && rc == 0; file++) {
+        gid_t gid = modes[file] & S_IRGRP ? group->gr_gid : 0;
+
+        (void)snprintf(path, sizeof(path), INSTALL_DIR "/%s", bundle_file_name(b, file).text);
+        if (b->files[file].len > 0)
+            rc = setup_add_file(s, path, &b->files[file], modes[file], gid, err);
+    }
+    return rc;
+}
+
+static bool joins(const struct bundle *b)
+{
+    return b->addr != NULL && config_find(b->cfg, b->name) < 0;
+}
+
+/* kvnode@.service reads ID.join. *has_moved: the node waits to join at another address. */
+static int plan_join(struct setup *s, const struct bundle *b, bool *has_moved, struct err *err)
+{
+    struct buf old = {0}, text = {0};
+    char path[PATH_MAX];
+    struct stat st;
+    int rc;
+
+    (void)snprintf(path, sizeof(path), INSTALL_DIR "/%s.join", b->name);
+    rc = path_read(path, &old, &st, err);
+    if (joins(b)) {
+        buf_addf(&text, "KVNODE_JOIN=--join %s\n", b->addr);
+        *has_moved = rc == 0 && !span_eq(buf_span(&old), buf_span(&text));
+        rc = setup_add_file(s, path, &text, 0644, 0, err);
+    } else if (rc == 0) {
+        rc = setup_add(s, SETUP_REMOVE, path);
+    }
+    buf_fini(&text);
+    buf_fini(&old);
+    return rc == -ENOENT ? 0 : rc;
+}
+
+/* A member is never restarted: that could cost the quorum, and it reloads its credentials. */
+static int plan_node(struct setup *s, const struct bundle *b, struct err *err)
+{
+    char unit[NAME_MAX];
+    bool has_moved = false;
+    int rc = plan_join(s, b, &has_moved, err);
+
+    (void)snprintf(unit, sizeof(unit), "kvnode@%s.service", b->name);
+    if (rc == 0 && !systemctl("is-enabled", unit))
+        rc = setup_add(s, SETUP_ENABLE, unit);
+    if (rc == 0 && (has_moved || !systemctl("is-active", unit)))
+        rc = setup_add(s, has_moved ? SETUP_RESTART : SETUP_START, unit);
+    return rc;
+}
+
+/* mount_point is empty without --mount. */
+static int plan(struct setup *s, struct bundle *b, const char *mount_point, struct err *err)
+{
+    bool mounts = mount_point[0] != '\0';
+    int rc;
+
+    if (geteuid() != 0)
+        return err_set(err, -EACCES, "install must run as root");
+    if ((mounts || b->addr != NULL) && !systemctl("cat", "kvnode.target"))
+        return err_set(err, -ENOENT, "install needs systemd, and the units of the kvfs package");
+    rc = plan_directory(s, err);
+    if (rc == 0)
+        rc = check_same_cluster(b, err);
+    if (rc == 0)
+        rc = choose_mount_token(b, mounts, err);
+    if (rc == 0)
+        rc = plan_files(s, b, err);
+    if (rc == 0 && b->addr != NULL)
+        rc = plan_node(s, b, err);
+    return rc == 0 && mounts ? mount_point_plan(s, mount_point, err) : rc;
+}
+
+static int run(struct ctl *ctl, struct err *err)
+{
+    bool dry_run = ctl_option(ctl, "dry-run") != NULL;
+    const char *given = ctl_option(ctl, "mount");
+    char mount_point[PATH_MAX] = "";
+    struct setup setup = {0};
+    struct bundle b = {0};
+    int rc;
+
+    if (given != NULL && mount_point_parse(given, mount_point, err) < 0)
+        return err_wrap(err, EXIT_USAGE, "--mount");
+    if (isatty(STDIN_FILENO))
+        return err_set(err, EXIT_USAGE, "install reads the output of 'kvctl bundle' from a pipe");
+    umask(022); /* the node and the mount's users must be able to enter new directories */
+    rc = read_bundle(&b, err);
+    if (rc == 0)
+        rc = plan(&setup, &b, mount_point, err);
+    if (rc == 0)
+        rc = setup_run(&setup, dry_run, ctl->json, err);
+    else
+        err_wrap(err, rc, "nothing was changed");
+    if (rc == 0 && joins(&b) && !dry_run && !ctl->json)
+        output_line("To add this node to the cluster, run 'kvctl node add %s=%s'.", b.name, b.addr);
+    setup_fini(&setup);
+    bundle_fini(&b);
+    return rc;
+}
+
+const struct command install_command = {
+    .name = "install",
+    .summary = "Set up this machine from a bundle.",
+    .details = "Reads the output of 'kvctl bundle' from standard input, puts its files into "
+               "/etc/kvfs, and enables and starts its node. It prints each change, and never "
+               "touches stored data. A bundle of another cluster is refused.",
+    .example = "--mount /mnt/kv < web1.bundle",
+    .options = {{"mount", "DIR", "Also mount the cluster on DIR, now and at every boot."},
+                {"dry-run", NULL, "Print the changes without making them."}},
+    .run = run,
+};

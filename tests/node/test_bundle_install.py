@@ -1,0 +1,226 @@
+"""test_bundle_install.py - kvctl install, in a mount namespace with its own /etc and a stand-in for systemctl.
+
+package/test_deploy.py runs it under systemd."""
+import json
+import os
+import subprocess
+
+import pytest
+
+from kvctl import KVCTL, kvctl
+from kvtest import ROOT
+from secured import SecuredCluster
+
+pytestmark = pytest.mark.root
+
+GID = 4242
+TOKEN = "kvfs_" + "7" * 64 + "\n"
+# Each file in units/ records a command.
+SYSTEMCTL = """#!/bin/sh
+shift 2
+[ ! -e "broken-$1" ] || exit 1
+case $1 in
+cat) ;;
+is-enabled) [ -e "units/enable $2" ] ;;
+is-active) [ -e "units/start $2" ] ;;
+*) : >"units/$1 ${2##*/}" ;;
+esac
+"""
+
+
+class Machine:
+    def __init__(self, root):
+        self.root, self.etc, self.mount_point = root, root / "etc/kvfs", root / "mnt/kv"
+        self.sh(f"""mkdir etc mnt units; echo kvfs:x:{GID}: >etc/group; printf '# no newline' >etc/fstab
+                    echo 'PRUNEFS="nfs"' >etc/updatedb.conf; install /dev/null systemctl""")
+        (root / "systemctl").write_text(SYSTEMCTL)
+
+    def sh(self, script):
+        subprocess.run(["sh", "-ec", script], cwd=self.root, check=True, umask=0o022)
+
+    def install(self, bundle, *options, code=0, before=":", prefix=()):
+        """bundle: a document, its text, or a descriptor. before: a command to run in the namespace."""
+        text = json.dumps(bundle) if isinstance(bundle, dict) else bundle
+        done = subprocess.run(
+            ["unshare", "--mount", "sh", "-ec", f'{before}; mount --rbind etc /etc; PATH=$PWD:$PATH exec "$@"', "-",
+             *prefix, KVCTL, "install", *options], **{"stdin" if isinstance(text, int) else "input": text},
+            cwd=self.root, capture_output=True, text=True, umask=0o077, timeout=60, check=False)
+        output = done.stdout + done.stderr
+        assert done.returncode == code, output
+        assert "kvfs_" not in output and "-----" not in output
+        return output
+
+    def state(self):
+        return {path: (path.lstat().st_ctime_ns, path.is_file() and path.read_bytes()) for path in self.root.rglob("*")}
+
+    def refuses(self, bundle, *options, code=1, **how):
+        before = self.state()
+        output = self.install(bundle, *options, code=code, **how)
+        assert self.state() == before
+        return output
+
+
+@pytest.fixture
+def machine(tmp_path):
+    yield Machine(tmp_path.resolve())
+    subprocess.run(["chattr", "-Rf", "-i", tmp_path / "mnt"], check=False)
+
+
+@pytest.fixture
+def cluster(make_cluster):
+    return make_cluster(SecuredCluster, n=1, start=False)
+
+
+def make_bundle(cluster, name="node-1"):
+    return json.loads(kvctl(cluster, "bundle", name).stdout)
+
+
+def with_files(bundle, files):
+    return {**bundle, "files": {name: text for name, text in (bundle["files"] | files).items() if text is not None}}
+
+
+def with_config(bundle, **fields):
+    return with_files(bundle, {"cluster.json": json.dumps(json.loads(bundle["files"]["cluster.json"]) | fields)})
+
+
+@pytest.fixture
+def bundle(cluster):
+    return with_files(make_bundle(cluster), {"mount.token": TOKEN})
+
+
+def test_a_node_is_set_up_as_the_dry_run_says(machine, bundle):
+    planned = machine.refuses(bundle, "--dry-run", code=0).replace("would ", "")
+    changes = json.loads(machine.refuses(bundle, "--dry-run", "--json", code=0))["changes"]
+    assert machine.install(bundle) == planned == "".join(f"{c['action']} {c['target']}\n" for c in changes)
+    assert {path.name: path.read_text() for path in machine.etc.iterdir()} == bundle["files"]
+    for name, access in {".": (0o755, 0), "node.token": (0o640, GID), "node-1.key": (0o640, GID),
+                         "mount.token": (0o600, 0), "cluster.json": (0o644, GID)}.items():
+        found = (machine.etc / name).stat()
+        assert (found.st_mode & 0o777, found.st_gid) == access, name
+    assert sorted(os.listdir(machine.root / "units")) == ["enable kvnode@node-1.service", "start kvnode@node-1.service"]
+    assert "up to date" in machine.refuses(bundle, code=0)
+
+
+def test_a_repeat_renews_and_repairs(machine, cluster, bundle):
+    machine.install(bundle)
+    machine.sh("cd etc/kvfs; chmod 600 node.token; echo damaged >cluster.json")
+    assert machine.install(make_bundle(cluster)).splitlines() == [
+        f"write /etc/kvfs/{name}" for name in ("node.token", "node-1.pem", "node-1.key", "cluster.json")]
+
+
+def test_a_repeat_finishes_after_a_failure(machine, bundle):
+    machine.sh("touch broken-start")
+    assert "journalctl -u kvnode@node-1" in machine.install(bundle, code=1)
+    machine.sh("rm broken-start")
+    assert machine.install(bundle) == "start kvnode@node-1.service\n"
+
+
+def test_a_failed_write_replaces_no_file(machine, cluster, bundle):
+    machine.install(bundle)
+    renewed = with_files(make_bundle(cluster), {"cluster.json": bundle["files"]["cluster.json"] + " " * 9000})
+    assert "too large" in machine.install(renewed, code=1, before="ulimit -f 8")
+    assert {path.name: path.read_text() for path in machine.etc.iterdir()} == bundle["files"]
+
+
+def test_a_new_node_joins_until_it_is_a_member(machine, cluster):
+    assert "kvctl node add new=localhost:1" in machine.install(make_bundle(cluster, "new=localhost:1"))
+    moved = make_bundle(cluster, "new=localhost:2")
+    assert "restart kvnode@new" in machine.install(moved)
+    assert (machine.etc / "new.join").read_text() == "KVNODE_JOIN=--join localhost:2\n"
+    assert "start" not in machine.install(with_config(moved, nodes=[{"id": "new", "addr": "localhost:2"}]))
+    assert not (machine.etc / "new.join").exists()
+
+
+def test_a_mount_gets_the_manuals_line_once(machine, bundle):
+    path, fstab = machine.root / "mnt/new/a b", machine.root / "etc/fstab"
+    machine.refuses(bundle, "--mount", path, "--dry-run", code=0)
+    output = machine.install(bundle, "--mount", f"/{path}/")
+    assert path.is_dir() and os.access(path, os.W_OK) == ("cannot make" in output)
+    assert (machine.root / "units/start a b").exists()
+    comment, line = fstab.read_text().splitlines()
+    assert comment == "# no newline"
+    assert line.replace(f"{path.parent}/a\\040b", "/mnt/kv") in (ROOT / "docs/operations/kvctl.md").read_text()
+    fstab.write_text(edited := line.replace("hard", "ro"))
+    machine.install(bundle, "--mount", path)
+    assert fstab.read_text() == edited
+    assert (machine.root / "etc/updatedb.conf").read_text() == 'PRUNEFS="fuse.kvfs nfs"\n'
+
+
+def test_only_mount_needs_and_replaces_the_token(machine, bundle):
+    without, other = (with_files(bundle, {"mount.token": token}) for token in (None, TOKEN.replace("7", "8")))
+    assert "no token" in machine.refuses(without, "--mount", machine.mount_point)
+    machine.install(bundle)
+    assert "mount.token" not in machine.install(other) + machine.install(without, "--mount", machine.mount_point)
+    assert "mount.token" in machine.install(other, "--mount", machine.mount_point)
+
+
+def test_the_ca_can_be_replaced_in_steps(machine, cluster, bundle):
+    machine.install(bundle)
+    for step in "--new-ca", "node-1", "--retire-ca --force":
+        kvctl(cluster, "cert", *step.split())
+        machine.install(make_bundle(cluster))
+    assert "shares no CA" in machine.refuses(bundle)
+
+
+def test_another_cluster_is_refused(machine, make_cluster, cluster, bundle):
+    foreign = make_bundle(make_cluster(SecuredCluster, n=1, start=False))
+    machine.install(with_config(bundle, cluster_id="1" * 16))
+    assert "another cluster_id" in machine.refuses(with_config(bundle, cluster_id="2" * 16))
+    assert "shares no CA" in machine.refuses(foreign)
+    machine.sh("cd etc/kvfs; mv ca.pem own.pem")
+    assert "ca.pem: No such file" in machine.refuses(foreign)
+    machine.sh("sed -i s/ca.pem/own.pem/ etc/kvfs/cluster.json")
+    assert "shares no CA" in machine.refuses(foreign)
+    machine.sh("cd etc/kvfs; mv own.pem ca.pem; rm cluster.json")
+    assert "shares no CA" in machine.refuses(foreign)
+    (machine.etc / "cluster.json").write_text(json.dumps({"nodes": cluster.config["nodes"], "replication_factor": 1}))
+    assert "names no CA" in machine.refuses(bundle)
+
+
+def test_an_invalid_bundle_is_refused(machine, cluster, bundle):
+    text = json.dumps(bundle)
+    cases = [
+        ("", "empty"), ("\0", "not text"), (" " * (17 << 20), "too large"), (text * 2, "damaged"),
+        *((text[:n], "truncated") for n in (1, text.index(TOKEN[:9]) + 9, len(text) // 2, -2, -1)),
+        ({}, "not the output"), (bundle | {"more": 1}, "not the output"), (bundle | {"kvfs_bundle": 2}, "newer"),
+        *((bundle | {"name": name}, "a name has") for name in ("", "../x", "-x", "a b", "x" * 65)),
+        (bundle | {"name": "ca"}, "reserved"),
+        (bundle | {"addr": "a b:1"}, "no letter"), (bundle | {"addr": "other:1"}, "not valid for the host"),
+        ({name: value for name, value in bundle.items() if name != "addr"}, "unexpected file"),
+        *((with_files(bundle, {name: "x"}), "unexpected file") for name in ("../x", "ca.key", "node-1.env", "b.pem")),
+        *((with_files(bundle, {name: None}), f"{name} is missing") for name in {*bundle["files"]} - {"mount.token"}),
+        *((with_files(bundle, {name: "x"}), name) for name in bundle["files"]),
+        (with_files(bundle, {"node-1.key": make_bundle(cluster)["files"]["node-1.key"]}), "does not match"),
+        (with_files(bundle, {"mount.token": cluster.admin_token}), "admin token"),
+        (with_config(bundle, tls={"ca_file": "../x"}), "must name"),
+    ]
+    for bad, message in cases:
+        assert message in machine.refuses(bad)
+
+
+@pytest.mark.parametrize("script, message", [
+    *((f"mv {path} moved; ln -s $PWD/moved {path}", "symlink")
+      for path in ("etc/kvfs", "etc/fstab", "etc/updatedb.conf", "mnt", "mnt/kv")),
+    *((f"ln -s $PWD/absent etc/kvfs/{name}", "is a symlink")
+      for name in ("ca.pem", "cluster.json", "node-1.key", "node-1.join", "mount.token")),
+    ("mkfifo etc/kvfs/node.token", "not a regular file"),
+    ("chmod g+w etc/kvfs", "only by root"),
+    ("chown 1 etc/kvfs", "only by root"),
+    (": >etc/group", "no group kvfs"),
+    ("touch broken-cat", "needs systemd"),
+    ("touch mnt/kv/file", "not empty"),
+    ("echo none $PWD/mnt/kv/ ext4 defaults >etc/fstab", "another file system"),
+])
+def test_an_unfit_machine_is_refused(machine, bundle, script, message):
+    machine.sh("mkdir etc/kvfs mnt/kv; " + script)
+    assert message in machine.refuses(bundle, "--mount", machine.mount_point)
+
+
+def test_wrong_use_is_refused(machine, bundle):
+    for path in "", "kv", "/", "/mnt/../kv", "/mnt/a\nb", "/mnt/*", "/etc", "/var/lib/kvfs/a", "/a" * 3000:
+        assert "--mount: " in machine.refuses(bundle, "--dry-run", "--mount", path, code=2)
+    assert ": tmpfs" in machine.refuses(bundle, "--mount", machine.root / "mnt", before="mount -t tmpfs none mnt")
+    assert "as root" in machine.refuses(bundle, code=4, prefix=["unshare", "--user"])
+    master, terminal = os.openpty()
+    with open(master), open(terminal):
+        assert "from a pipe" in machine.refuses(terminal, code=2)
