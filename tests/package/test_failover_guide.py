@@ -73,6 +73,8 @@ def deployed(tmp_path_factory):
         if serves(pair.other):
             pair.expect_takeover()
         yield pair
+        for machine in pair.other, pair.active:  # PostgreSQL can stop only while there is a quorum
+            machine.power_off()
 
 
 @pytest.fixture
