@@ -24,8 +24,8 @@ claim "the modules of common that do no I/O include only each other" \
     "$(including 'common/' "$(grep -E "^$pure\.[ch]$" <<<"$sources")" | grep -vE "\"$pure\.h\"")"
 
 claim "only curl_loop.h includes curl" "$(only_in 'curl/' 'common/transport/curl_loop\.h')"
-claim "curl_loop.h and streams.h are private to common/transport" \
-    "$(only_in 'common/transport/(curl_loop|streams)\.h' 'common/transport/([a-z_]+\.c|streams\.h)')"
+claim "curl_loop.h, http_channel.h and streams.h are private to common/transport" \
+    "$(only_in 'common/transport/(curl_loop|http_channel|streams)\.h' 'common/transport/([a-z_]+\.c|(http_channel|streams)\.h)')"
 claim "only config*.c, json.c, policy.c, kvctl and tests include jansson" \
     "$(only_in 'jansson' 'common/(ring/config[a-z_]*|base/json)\.c|node/s3/protocol/policy\.c|ctl/[a-z_/]+\.c|tests/.*')"
 claim "only hash.c includes xxhash" "$(only_in 'xxhash' 'common/base/hash\.c')"

@@ -18,7 +18,6 @@
 
 #include <cmocka.h>
 
-#include "common/transport/http_channel.h"
 #include "common/transport/transport_http.h"
 #include "tests/lib/rng.h"
 #include "tests/lib/tiny_http.h"
@@ -533,7 +532,7 @@ static void no_channel_is_older_than_a_call_allows(void **state)
 static void a_channel_resumes_a_request_that_overflows_the_socket(void **state)
 {
     struct world *w = *state;
-    struct span request = span_of(w->large.data, CHANNEL_MESSAGE_MAX);
+    struct span request = span_of(w->large.data, 128u << 10); /* the most that a channel takes */
 
     send_buffer_size = 16 << 10;
     for (unsigned i = 0; i < 3; i++)
