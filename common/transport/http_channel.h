@@ -11,7 +11,7 @@
 #include "common/transport/curl_loop.h"
 #include "common/transport/payload.h"
 
-#define CHANNEL_MESSAGE_MAX (128U << 10)
+#define CHANNEL_REQUEST_MAX (128U << 10)
 
 struct channel;
 

@@ -362,10 +362,11 @@ static int start_on_channel(struct request *rq)
     return channel_request_send(&rq->peer->channels, &rq->on_channel);
 }
 
+/* Ignores `wanted`, which is only a limit: the open of a small file asks for much more. */
 static bool fits_channel(const struct request *rq)
 {
     return !rq->call->bulk && !rq->peer->channels.is_disabled &&
-           max_u64(payload_len(&rq->payload), rq->call->wanted) <= CHANNEL_MESSAGE_MAX;
+           payload_len(&rq->payload) <= CHANNEL_REQUEST_MAX;
 }
 
 static void request_start(struct request *rq)

@@ -513,20 +513,32 @@ static void only_the_first_response_without_a_length_costs_a_second_request(void
     assert_int_equal(tiny_http_connections(&w->srv), 2);
 }
 
-static void no_channel_is_older_than_a_call_allows(void **state)
+/* Makes an ordinary call, and then one with these settings. */
+static unsigned n_connections_after(struct world *w, struct call settings)
 {
-    struct world *w = *state;
-    struct request rq = {.w = w, .job.fn = send_job};
+    struct request rq = {.w = w, .job.fn = send_job, .call = settings};
 
     assert_echo(w, "echo before");
-    rq.call = (struct call){.head = span_str("echo"), .fresh_us = now_us(), .done = on_done};
+    rq.call.head = span_str("echo");
+    rq.call.done = on_done;
     rq.call.deadline_us = now_us() + 10000000;
     assert_int_equal(sem_init(&rq.ended, 0, 0), 0);
     transport_http_post(w->t, &rq.job);
     end(&rq);
     assert_int_equal(rq.err, 0);
     blob_unref(rq.answer);
-    assert_int_equal(tiny_http_connections(&w->srv), 2);
+    return tiny_http_connections(&w->srv);
+}
+
+static void no_channel_is_older_than_a_call_allows(void **state)
+{
+    assert_echo(*state, "echo first");
+    assert_int_equal(n_connections_after(*state, (struct call){.fresh_us = now_us()}), 2);
+}
+
+static void a_read_with_a_large_limit_uses_the_channel(void **state)
+{
+    assert_int_equal(n_connections_after(*state, (struct call){.wanted = 1U << 20}), 1);
 }
 
 static void a_channel_resumes_a_request_that_overflows_the_socket(void **state)
@@ -931,6 +943,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(a_channel_is_closed_after_surplus_bytes_or_on_request,
                                         setup_running, teardown),
         cmocka_unit_test_setup_teardown(no_channel_is_older_than_a_call_allows, setup_running,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(a_read_with_a_large_limit_uses_the_channel, setup_running,
                                         teardown),
         cmocka_unit_test_setup_teardown(a_channel_resumes_a_request_that_overflows_the_socket,
                                         setup_running, teardown),
