@@ -92,11 +92,11 @@ static int load_config(struct credentials *c, struct err *err)
     ret = config_load(path, &cfg, err);
     if (ret < 0)
         return ret;
-    c->config = now;
     if (!is_same_cluster(latest_config(c), cfg)) {
         config_free(cfg);
         return err_set(err, -EINVAL, "%s now describes another cluster", path);
     }
+    c->config = now;
     config_free(c->reloaded);
     c->reloaded = cfg;
     return 0;

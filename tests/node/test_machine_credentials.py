@@ -15,8 +15,8 @@ def cluster(make_cluster):
     return make_cluster(SecuredCluster, n=1)
 
 
-def problems(cluster):
-    done = subprocess.run([KVCTL, "--json", "status"], cwd=cluster.dir, capture_output=True, check=False)
+def problems(cluster, *options):
+    done = subprocess.run([KVCTL, *options, "--json", "status"], cwd=cluster.dir, capture_output=True, check=False)
     return [problem["kind"] for problem in json.loads(done.stdout)["problems"]]
 
 
@@ -26,6 +26,14 @@ def test_a_key_that_stays_unusable_is_a_problem(cluster):
     soon(lambda: problems(cluster), ["task_failing"], 60)
     assert f"'credentials' keeps failing: {key}: No such file" in kvctl(cluster, "status", code=5, text=True).stdout
     moved.rename(key)
+    soon(lambda: problems(cluster), [])
+
+
+def test_the_file_of_another_cluster_is_a_problem(cluster):
+    original = shutil.copy(cluster.config_path, cluster.dir / "original.json")
+    cluster.configure(nodes=[{"id": "stranger", "addr": f"127.0.0.1:{cluster.port(1) + 1}"}])
+    soon(lambda: problems(cluster, "--config", original), ["task_failing"], 60)
+    shutil.copy(original, cluster.config_path)
     soon(lambda: problems(cluster), [])
 
 
