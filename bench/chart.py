@@ -1,20 +1,22 @@
-"""Draws the first results table of a Markdown file as SVG: python3 chart.py <README.md >chart.svg."""
+"""Draws the main results in a Markdown file as SVG: python3 chart.py <README.md >chart.svg."""
 import sys
 from collections.abc import Iterable, Iterator
 from html import escape
-from itertools import dropwhile, takewhile
 
-ROWS = ("create, 1 thread", "overwrite, 1 thread", "create, 8 threads", "first read, 8 threads",
-        "read again, 1 thread", "untar", "git add", "rm -r", "mv of",
-        "pgbench -N", "8 KiB random write + fdatasync, 1 ",
-        "PUT, 1 ", "PUT, 8 ", "PUT, 64 ", "GET, 1 ", "GET, 8 ", "GET, 64 ")
+ROWS = ("create, 1 thread", "create, 8 threads", "read again, 1 thread", "untar", "git add", "rm -r",
+        "pgbench -N, 1 ", "8 KiB random write + fdatasync, 1 ", "stream write", "mv of", "PUT, 8 ", "GET, 8 ")
 COLUMNS, PANEL_WIDTH, LINE, NAME_WIDTH, BAR_WIDTH = 3, 300, 17, 112, 128
 
 
-def read_table(lines: Iterable[str]) -> list[list[str]]:
-    rest = dropwhile(lambda line: not line.startswith("| work | unit |"), lines)
-    return [[cell.strip() for cell in line.split("|")[1:-1]]
-            for line in takewhile(lambda line: line.startswith("|"), rest)]
+def read_rows(lines: Iterable[str]) -> Iterator[tuple[list[str], list[str]]]:
+    """Yields each row of results, after its table's header."""
+    header: list[str] = []
+    for line in lines:
+        cells = [cell.strip() for cell in line.split("|")[1:-1]]
+        if not cells or cells[:2] == ["work", "unit"]:
+            header = cells
+        elif header:
+            yield header, cells
 
 
 def panel(header: list[str], row: list[str]) -> Iterator[str]:
@@ -31,10 +33,11 @@ def panel(header: list[str], row: list[str]) -> Iterator[str]:
 
 
 def main() -> None:
-    table = read_table(sys.stdin)
-    panels = [list(panel(table[0], row)) for name in ROWS for row in table if row[0].startswith(name)]
+    rows = list(read_rows(sys.stdin))
+    matches = [[(header, row) for header, row in rows if row[0].startswith(name)] for name in ROWS]
+    panels = [list(panel(*found[0])) for found in matches if found]
     if not panels:
-        sys.exit("chart: the input has no results of the groups small, tree, commits or http")
+        sys.exit("chart: the input has no results of the groups small, tree, commits, streams or http")
     y, body = 3 * LINE, []
     for start in range(0, len(panels), COLUMNS):
         line = panels[start:start + COLUMNS]
@@ -44,7 +47,7 @@ def main() -> None:
     print(f'<svg xmlns="http://www.w3.org/2000/svg" width="{COLUMNS * PANEL_WIDTH + 12}" '
           f'height="{y - LINE}" font-family="sans-serif" font-size="12">',
           '<rect width="100%" height="100%" fill="white"/>',
-          '<text x="12" y="20">ops/s: longer is better. ms: shorter is better.</text>',
+          '<text x="12" y="20">ops/s and %: longer is better. ms: shorter is better.</text>',
           *body, "</svg>", sep="\n")
 
 
