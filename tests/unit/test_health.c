@@ -129,6 +129,23 @@ static void one_call_that_hangs_does_not_take_down_a_node_that_answers_others(vo
     assert_false(health_up(w->h, 2));
 }
 
+static void a_high_latency_does_not_hide_an_outage(void **state)
+{
+    struct world *w = *state;
+
+    for (unsigned node = 1; node <= 2; node++) {
+        answered(w, node, 1000000, 900000);
+        health_slow(w->h, node, 2500000);
+        assert_true(health_up(w->h, node));
+    }
+    health_note_progress(w->h, 2, 4000000);
+    health_slow(w->h, 1, 4500000);
+    health_slow(w->h, 2, 4500000);
+    assert_false(health_up(w->h, 1));
+    assert_int_equal(health_get(w->h, 1).missed_us, 2500000);
+    assert_true(health_up(w->h, 2));
+}
+
 static void each_change_is_reported_once(void **state)
 {
     struct world *w = *state;
@@ -392,6 +409,7 @@ int main(void)
         T(a_slow_node_is_down_as_if_it_had_timed_out),
         T(one_call_that_hangs_does_not_take_down_a_node_that_answers_others),
         T(the_cluster_id_is_that_of_most_nodes_unless_pinned),
+        T(a_high_latency_does_not_hide_an_outage),
         T(each_change_is_reported_once),
         T(what_hello_tells_is_kept_per_node),
         T(a_node_whose_store_fails_is_up_and_not_alive),

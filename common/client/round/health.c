@@ -11,6 +11,8 @@
 #define SLOW_FACTOR 8u
 /* A full link drops packets: time for the pause between probes, and two retransmissions. */
 #define FULL_LINK_GRACE_US 1500000u
+/* A full link inflates a node's latency, which must not hide an outage for a whole timeout. */
+#define MISSED_MAX_US 2000000u
 
 struct row {
     struct health_info info;
@@ -176,6 +178,7 @@ void health_answered(struct health *h, unsigned node, uint64_t now_us, uint64_t 
     if (n->since_us == 0)
         n->since_us = now_us;
     n->seen_us = now_us;
+    n->missed_us = 0;
     n->last_err = 0;
     h->n_new_stores += n->incarnation != 0 && n->incarnation != incarnation;
     n->incarnation = incarnation;
@@ -215,7 +218,10 @@ static void went_down(struct health *h, unsigned node, uint64_t now_us, int err)
     struct health_info *n = &lock_row(h, node)->info;
     bool changed = false;
 
-    if (err == -ETIMEDOUT && has_answered_lately(h->table, n, now_us))
+    if (n->missed_us == 0)
+        n->missed_us = now_us;
+    if (err == -ETIMEDOUT && now_us < n->missed_us + MISSED_MAX_US &&
+        has_answered_lately(h->table, n, now_us))
         goto out;
     changed = set_locked(n, false, n->ailing, now_us);
     n->last_err = err;
@@ -240,6 +246,8 @@ void health_note_progress(struct health *h, unsigned node, uint64_t now_us)
     struct health_info *n = &lock_row(h, node)->info;
 
     n->moved_us = now_us;
+    if (n->up) /* its answers may be queued behind these bytes */
+        n->missed_us = 0;
     if (n->is_remote)
         h->table->link_used_us = now_us;
     unlock(h);

@@ -22,6 +22,7 @@ struct health_info {
     bool up;
     uint64_t since_us;         /* monotonic: last change of health_alive(), or first answer */
     uint64_t seen_us;          /* monotonic: the last answer; 0: never */
+    uint64_t missed_us;        /* monotonic: the first failed or late call since then; 0: none */
     uint64_t latency_us;       /* smoothed time of small calls (EWMA) */
     int last_err;              /* -errno if the last call failed, else 0 */
     uint64_t strange_us;       /* monotonic: another node last answered in its place; 0: never */

@@ -152,8 +152,8 @@ static uint64_t silent_us(const struct client *c, struct span key, enum op_scope
         /* silent since its last answer; a node never heard from, since it was first missed */
         uint64_t from = info.seen_us != 0 ? info.seen_us : info.since_us;
 
-        if (info.since_us > from + UNHEARD_MAX_US)
-            from = info.since_us - UNHEARD_MAX_US;
+        if (info.missed_us > from + UNHEARD_MAX_US)
+            from = info.missed_us - UNHEARD_MAX_US;
         up[i] = true;
         since[i] = info.up || from > now ? now : from;
     }
