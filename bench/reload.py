@@ -41,7 +41,7 @@ def reload(t: Trial) -> None:
     for entry in os.scandir(t.box.mount):
         entry.stat()
     metrics = (t.box.mount / ".kvfs/metrics").read_text()
-    assert float(metrics.split("\nkvfs_inodes ")[1].split()[0]) >= n_files, "the kernel has dropped inodes"
+    assert float(metrics.split("\nkvfs_inodes ")[1].split()[0]) >= n_files, "inodes were evicted; raise max_names"
     t.record(f"longest call in a reload, {n_files:,} inodes", "ms",
              longest_call_ms(file, lambda: run(kvfs, "--reload", t.box.mount)))
     t.record(f"longest call in a crash, {n_files:,} inodes", "ms",
