@@ -75,7 +75,12 @@ static void charge_time(struct throttle *t)
     if (t->mode == THROTTLE_SHARE) {
         if (now > t->next_us) /* the last rest is over */
             t->resumed_us = max_u64(t->resumed_us, t->next_us);
-        t->next_us = now + repair_rest_us(now - t->resumed_us);
+        /* If a transfer's pause counted as work, two of them would triple each other's rests. */
+        if (t->paused_until_us != 0 && now >= t->paused_until_us) {
+            t->resumed_us = max_u64(t->resumed_us, t->paused_until_us);
+            t->paused_until_us = 0;
+        }
+        t->next_us = max_u64(t->next_us, now + repair_rest_us(now - t->resumed_us));
     } else {
         t->resumed_us = now;
     }
@@ -99,6 +104,8 @@ uint64_t throttle_charge(struct throttle *t, uint64_t n_bytes)
     charge_bytes(t, n_bytes - paid);
     if (n_bytes > INLINE_VALUE_MAX) /* less is charged when its key ends */
         charge_time(t);
+    if (t->mode == THROTTLE_SHARE && t->paused_until_us == 0 && throttle_is_ahead(t))
+        t->paused_until_us = t->next_us;
     return t->next_us;
 }
 

@@ -15,10 +15,11 @@ struct throttle {
     const struct repair_part *part; /* borrowed */
     const struct layout *layout;    /* that of part->peers */
     enum throttle_mode mode;
-    uint64_t resumed_us;  /* when the present stretch of work began */
-    uint64_t next_us;     /* nothing more may begin before this */
-    uint64_t prepaid;     /* bytes that were charged, and have not arrived */
-    struct window window; /* of the keys in flight */
+    uint64_t resumed_us;      /* when the present stretch of work began */
+    uint64_t next_us;         /* nothing more may begin before this */
+    uint64_t paused_until_us; /* the first paused transfer resumes then; 0: there is none */
+    uint64_t prepaid;         /* bytes that were charged, and have not arrived */
+    struct window window;     /* of the keys in flight */
 };
 
 /* *t is zeroed. */
