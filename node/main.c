@@ -605,6 +605,8 @@ static void services_stop(struct node *n)
     struct service *s = &n->service;
 
     watchers_stop(s->watchers);
+    if (s->replica != NULL)
+        turn_queues_stop(replica_turns(s->replica));
     if (n->server != NULL)
         server_drain(n->server, DRAIN_S - s3_port_drain(&n->s3, DRAIN_S));
     upkeep_stop(s->upkeep);

@@ -214,6 +214,7 @@ static uint32_t flags_of_kind(enum message_kind kind)
     case MSG_PAUSE:
     case MSG_RESUME:
     case MSG_USAGE:
+    case MSG_TURN:
         return 0;
     case MSG_VIEW:
         return MSG_UNSETTLED;
@@ -302,6 +303,9 @@ static bool message_is_well_formed(const struct message *m)
                !((m->flags & MSG_SAME_VALUE) && ballot_is_none(m->pin));
     case MSG_READ:
         return key_check_stored(m->key) == 0;
+    case MSG_TURN:
+        return key_check_stored(m->key) == 0 && m->turn.action <= TURN_COMPLETE &&
+               m->turn.length_ms <= TURN_LENGTH_MS_MAX && m->turn.wait_ms <= TURN_WAIT_MS_MAX;
     case MSG_REAP:
         return m->key.len == 0 && tombstones_are_well_formed(m->tombstones);
     case MSG_PAUSE:
@@ -365,6 +369,24 @@ static void get_usage_fields(struct cursor *c, struct message *m)
     m->depth = cursor_u32(c);
     m->earlier = cursor_bytes16(c);
     m->start_after = cursor_bytes16(c);
+}
+
+static void add_turn_fields(struct buf *out, const struct message *m)
+{
+    buf_u8(out, (uint8_t)m->turn.action);
+    buf_u64(out, m->turn.id);
+    buf_u32(out, m->turn.length_ms);
+    buf_u32(out, m->turn.wait_ms);
+    add_head_ballot(out, m->ballot, m->frame);
+}
+
+static void get_turn_fields(struct cursor *c, struct message *m)
+{
+    m->turn.action = (enum turn_action)cursor_u8(c);
+    m->turn.id = cursor_u64(c);
+    m->turn.length_ms = cursor_u32(c);
+    m->turn.wait_ms = cursor_u32(c);
+    m->ballot = get_head_ballot(c, m->frame);
 }
 
 static void add_stage_fields(struct buf *out, const struct message *m)
@@ -461,6 +483,9 @@ static void add_message_fields(struct buf *out, const struct message *m)
     case MSG_USAGE:
         add_usage_fields(out, m);
         break;
+    case MSG_TURN:
+        add_turn_fields(out, m);
+        break;
     }
 }
 
@@ -551,6 +576,9 @@ static void get_message_fields(struct cursor *c, struct message *m)
     case MSG_USAGE:
         get_usage_fields(c, m);
         break;
+    case MSG_TURN:
+        get_turn_fields(c, m);
+        break;
     }
 }
 
@@ -586,7 +614,7 @@ int message_decode(struct span bytes, struct message *out, size_t *head_len)
 static bool answer_is_well_formed(const struct answer *a)
 {
     if (a->known.len != (size_t)KNOWN_LEN * a->n_known || a->kind < ANS_PROMISE ||
-        a->kind > ANS_USAGE || a->states.len > BLOCK_REFS_MAX)
+        a->kind > ANS_TURN || a->states.len > BLOCK_REFS_MAX || a->turn.status > TURN_NOT_QUEUED)
         return false;
     for (size_t i = 0; i < a->states.len; i++)
         if (a->states.data[i] > BLOCK_DAMAGED)
@@ -753,6 +781,12 @@ void answer_encode(struct buf *out, struct span key, const struct answer *a)
         buf_bytes16(out, a->next);
         buf_u8(out, a->counted);
         break;
+    case ANS_TURN:
+        buf_u8(out, (uint8_t)a->turn.status);
+        buf_u32(out, a->turn.idle_ms);
+        buf_u32(out, a->turn.n_urgent);
+        add_head_ballot(out, a->ballot, a->frame);
+        break;
     }
     frame_end(out, start);
 }
@@ -817,6 +851,12 @@ static void get_answer_fields(struct cursor *c, struct span key, struct answer *
         a->more = get_bool(c);
         a->next = cursor_bytes16(c);
         a->counted = get_bool(c);
+        break;
+    case ANS_TURN:
+        a->turn.status = (enum turn_status)cursor_u8(c);
+        a->turn.idle_ms = cursor_u32(c);
+        a->turn.n_urgent = cursor_u32(c);
+        a->ballot = get_head_ballot(c, a->frame);
         break;
     }
 }

@@ -49,6 +49,7 @@ enum message_kind {
     MSG_VIEW,   /* cut, key = prefix, start_after, limit: return records of the view */
     MSG_REAP,   /* tombstones: tell which are here; with MSG_DROPS, do a DROP of each */
     MSG_USAGE,  /* question, key = prefix, and the fields that the question names */
+    MSG_TURN,   /* key, turn; ballot: the last that the write used. Only after KNOWN_TURNS */
 };
 
 enum message_flags {
@@ -108,6 +109,32 @@ enum usage_question {
     USAGE_OF_QUOTAS,      /* serial, earlier: this node's share of each */
     USAGE_OF_DIRECTORIES, /* depth, earlier, start_after: a page of its share of the prefix */
 };
+
+/* Turns order the writers of a contended key (docs/internals/registers.md, Contention). */
+enum turn_action {
+    TURN_TAKE,        /* join the key's queue, or keep the place in it */
+    TURN_TAKE_URGENT, /* the same, ahead of all that are not urgent */
+    TURN_GIVE_BACK,   /* leave the queue */
+    TURN_COMPLETE,    /* the same, after a quorum has decided the write */
+};
+
+struct turn_request {
+    enum turn_action action;
+    uint64_t id;        /* random; identifies the place in the queue */
+    uint32_t length_ms; /* after which the turn expires */
+    uint32_t wait_ms;   /* for how long the node may hold the request */
+};
+
+enum turn_status { TURN_WAITING, TURN_GRANTED, TURN_NOT_QUEUED };
+
+struct turn_response {
+    enum turn_status status;
+    uint32_t idle_ms;  /* since the queue's last TURN_COMPLETE; UINT32_MAX: there was none */
+    uint32_t n_urgent; /* urgent places that are waiting */
+};
+
+#define TURN_LENGTH_MS_MAX 2000u
+#define TURN_WAIT_MS_MAX 1000u
 
 #define CUT_PAUSE_MS 250u   /* after which a node resumes by itself */
 #define CUT_LEASE_MS 30000u /* of a view */
@@ -178,6 +205,10 @@ enum node_state {
 #define KNOWN_PULLS (KNOWN_WHOLE - 13)
 /* HELLO, in frame 3: the change_stamp() of the last change that the node has stored. */
 #define KNOWN_FEED (KNOWN_WHOLE - 16)
+/* HELLO and REFUSE, in frame 3: the node supports MSG_TURN. */
+#define KNOWN_TURNS (KNOWN_WHOLE - 18)
+/* STATE, PROMISE, REFUSE, ACCEPTED and TURN, in frame 3: writers wait here for the key. */
+#define KNOWN_QUEUE (KNOWN_WHOLE - 19)
 #define CHANGE_STAMP_BITS 44U
 
 /* A position in a node's change feed, shortened to fit a pair. */
@@ -247,6 +278,7 @@ struct message {
     uint64_t serial;     /* USAGE: of the newest table of quotas that the sender knows */
     uint32_t depth;      /* USAGE: levels of directories */
     struct span earlier; /* USAGE: a bitmap of nodes, whose replica sets are left out */
+    struct turn_request turn;
 };
 
 /* True for a READ whose result is cached for RELIANCE_US. Older nodes would refuse a new flag. */
@@ -270,6 +302,7 @@ enum answer_kind {
     ANS_LAYOUT,     /* to a request of an earlier epoch, which was not carried out: layout */
     ANS_VIEW,       /* view; for VIEW, rows follow the head (view_page.h): n_entries, more, next */
     ANS_USAGE,      /* a usage_table.h follows the head: counted, more, next */
+    ANS_TURN,       /* turn; ballot: the highest that earlier turns have used */
 };
 
 enum block_state { BLOCK_ABSENT, BLOCK_PRESENT, BLOCK_DAMAGED };
@@ -332,7 +365,7 @@ struct answer {
     uint64_t incarnation; /* of the node that answers */
     uint32_t n_known;     /* pairs in known: what it knows of other nodes */
     struct span known;    /* n_known pairs: u32 node index, u64 incarnation; see answer_known() */
-    struct ballot ballot; /* REFUSE */
+    struct ballot ballot; /* REFUSE, TURN */
     struct record record; /* PROMISE, STATE */
     /*
      * The value follows the head, from value_offset (a multiple of CHUNK_SIZE) on. Of a tree: a
@@ -368,6 +401,7 @@ struct answer {
     bool busy;           /* HELLO: clients are using the node, so bulk copies should yield */
     bool phase_done;     /* HELLO: the node has done its part in this epoch */
     struct phase_progress progress; /* HELLO */
+    struct turn_response turn;
 };
 
 /* Returns the format of the node that answered. */

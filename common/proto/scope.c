@@ -135,6 +135,7 @@ bool scope_allows_message(const struct scope *s, const struct message *m)
             return scope_allows_key(s, ROLE_READ_WRITE, m->key);
         return is_lock_register(m->key) || scope_allows_key(s, ROLE_READ_ONLY, m->key);
     case MSG_PREPARE:
+    case MSG_TURN:
         return is_lock_register(m->key) || scope_allows_key(s, ROLE_READ_WRITE, m->key);
     case MSG_ACCEPT:
         return allows_accept(s, m->key, &m->record);

@@ -47,6 +47,7 @@ static const struct row {
     {ENFILE, 503, "Service Unavailable"},
     {ENOMEM, 503, "Service Unavailable"},
     {EINTR, 503, "Service Unavailable"}, /* stopping */
+    {EUSERS, 503, "Service Unavailable"}, /* too many writers of one key */
     {ENOSPC, 507, "Insufficient Storage"},
     {EDQUOT, 507, "Insufficient Storage"},
     {EIO, 304, "Not Modified"}, /* our own programs never ask for it */

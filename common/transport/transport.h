@@ -33,6 +33,7 @@ struct call {
     struct rope blocks;      /* bytes behind those; borrowed */
     bool bulk;               /* much data may travel, either way: no other call waits for it */
     bool spare;              /* nobody is expected to wait for it: see batcher.h */
+    bool held;               /* the node may hold it for long: no other call waits for it */
     uint64_t wanted;         /* bytes of a value that the answer may bring; 0: not known */
     uint64_t deadline_us;    /* clock->mono_us; it then ends with -ETIMEDOUT. See call_poll() */
     uint64_t fresh_us;       /* likewise: no older connection may be used; 0: any may */

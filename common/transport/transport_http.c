@@ -32,7 +32,9 @@
 /* Connections of one loop to one node; further calls wait. */
 #define SMALL_CONNECTIONS_MAX 32u
 #define BULK_CONNECTIONS_MAX 16u
-#define PEER_CONNECTIONS_MAX (SMALL_CONNECTIONS_MAX + BULK_CONNECTIONS_MAX + 1)
+#define HELD_CONNECTIONS_MAX 32u
+#define PEER_CONNECTIONS_MAX                                                                       \
+    (SMALL_CONNECTIONS_MAX + BULK_CONNECTIONS_MAX + HELD_CONNECTIONS_MAX + 1)
 #define SMALL_BODY_MAX (64u << 10) /* curl sends smaller bodies in one piece with the HTTP head */
 #define RECEIVE_BUFFER_SIZE (128L << 10)
 #define SEND_BUFFER_SIZE (256L << 10)
@@ -44,7 +46,7 @@ struct http;
 
 static void on_transfer(struct transfer *t, CURLcode code);
 
-/* Bulk calls have connections of their own: no other call ever waits for a large value. */
+/* Bulk and held calls have connections of their own, so that no other call waits for them. */
 struct lane {
     unsigned n_running, n_max;
     struct list waiting; /* calls, the oldest first */
@@ -58,7 +60,7 @@ struct peer {
     struct origin origin;
     struct list idle; /* handles, the most recently used first */
     struct channel_pool channels;
-    struct lane small, bulk;
+    struct lane small, bulk, held;
     uint64_t failed_us; /* when a call last failed: the node may have a new address */
 };
 
@@ -571,6 +573,7 @@ static struct peer *peer_new(struct http *h, unsigned node, struct member at)
     channel_pool_init(&p->channels, &h->curl, &p->origin);
     lane_init(&p->small, SMALL_CONNECTIONS_MAX);
     lane_init(&p->bulk, BULK_CONNECTIONS_MAX);
+    lane_init(&p->held, HELD_CONNECTIONS_MAX);
     p->older = h->newest_peer;
     h->newest_peer = p;
     return p;
@@ -657,7 +660,7 @@ static void http_send(struct transport *t, struct call *c)
     }
     rq->http = h;
     rq->peer = peer;
-    rq->lane = c->bulk ? &rq->peer->bulk : &rq->peer->small;
+    rq->lane = c->bulk ? &peer->bulk : c->held ? &peer->held : &peer->small;
     rq->call = c;
     rq->payload = (struct payload){
         .head = c->head,
@@ -853,6 +856,7 @@ void transport_http_free(struct transport *t)
         for (struct peer *p = h->newest_peer; p != NULL; p = p->older) {
             end_all(&p->small.waiting);
             end_all(&p->bulk.waiting);
+            end_all(&p->held.waiting);
         }
         end_failed(h);
         streams_fini(&h->streams);

@@ -55,6 +55,8 @@ static int errno_for_kernel(int err)
     case EPROTO:
     case EREMCHG:
         return EIO;
+    case EUSERS: /* too many writers of one key */
+        return EBUSY;
     default:
         return error_is_outage(err) || err == LOOK_AGAIN ? EHOSTDOWN : -err;
     }

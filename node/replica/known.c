@@ -125,6 +125,20 @@ static void add_reliance(struct naming *n, struct span key)
         add_pair(n, KNOWN_RELIANCE, left_us);
 }
 
+static bool reports_queue(enum answer_kind kind)
+{
+    return kind == ANS_STATE || kind == ANS_PROMISE || kind == ANS_REFUSE || kind == ANS_ACCEPTED ||
+           kind == ANS_TURN;
+}
+
+static void add_turns(struct naming *n, struct span key, enum answer_kind kind)
+{
+    if (kind == ANS_HELLO || kind == ANS_REFUSE)
+        add_pair(n, KNOWN_TURNS, 1);
+    if (reports_queue(kind) && turn_queues_has_waiters(n->r->turns, key))
+        add_pair(n, KNOWN_QUEUE, 1);
+}
+
 static int publish(const struct naming *n, struct answer *a)
 {
     a->known = buf_span(n->pairs);
@@ -151,8 +165,10 @@ int known_fill(const struct replica_request *rq, struct span key, struct answer 
         offer_roster(&n, a->incarnation, m->roster);
     if (is_hello && a->frame != FRAME_1)
         add_hello_facts(&n, m->node);
-    if (a->frame == FRAME_3)
+    if (a->frame == FRAME_3) {
         add_departure(&n, a->kind);
+        add_turns(&n, m->key, a->kind);
+    }
     if (a->frame == FRAME_3 && a->kind == ANS_ACCEPTED)
         add_reliance(&n, key);
     if (a->frame == FRAME_3 && is_hello) {

@@ -84,6 +84,8 @@ int replica_open(const struct replica_opts *opts, struct replica **out, struct e
         ret = quotas_new(opts->self, &r->quotas);
     if (ret == 0)
         ret = cuts_new(r, &r->cuts);
+    if (ret == 0)
+        ret = turn_queues_new(opts->clock, &r->turns);
     if (ret < 0)
         err_set(err, ret, "no memory for the replica");
     if (ret == 0)
@@ -115,6 +117,7 @@ void replica_close(struct replica *r)
         return;
     if (r->opts.membership != NULL)
         membership_set_check(r->opts.membership, NULL, NULL);
+    turn_queues_free(r->turns);
     cuts_free(r->cuts);
     quotas_free(r->quotas);
     promises_close(r->promises);
@@ -591,6 +594,8 @@ int replica_perform(struct replica_request *rq, struct reply *out)
         return replica_reap(rq, out);
     case MSG_USAGE:
         return replica_usage(rq, out);
+    case MSG_TURN:
+        return replica_turn(rq, out);
     }
     return request_fail(rq, -EINVAL, "unknown kind of request");
 }

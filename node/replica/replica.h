@@ -21,6 +21,7 @@
 #include "node/replica/tables/dead_ranges.h"
 #include "node/replica/tables/digests.h"
 #include "node/replica/tables/quotas.h"
+#include "node/replica/tables/turn_queues.h"
 #include "node/store/store.h"
 #include "node/store/watch.h"
 
@@ -327,6 +328,11 @@ void replica_abandon_tree(struct replica *r, struct span key, struct block_ref r
 struct quotas *replica_quotas(struct replica *r);
 uint64_t replica_n_over_quota(const struct replica *r); /* refused requests */
 
+/* --- turns --------------------------------------------------------------------------- */
+
+/* Valid until replica_close(). The owner of the replica calls turn_queues_expire(). */
+struct turn_queues *replica_turns(struct replica *r);
+
 /* --- collection ---------------------------------------------------------------------- */
 
 /* Expires leases, and does a short step of collecting unreferenced blocks. Blocks on the disk. */
@@ -415,6 +421,12 @@ void replica_end_settled(struct replica_request *rq, int err, const struct recor
 bool replica_to_pull(const struct replica_request *rq, struct message *fetch);
 /* References the block list of the response, unless err < 0. Never blocks. */
 void replica_pulled(struct replica_request *rq, int err, struct value list);
+/*
+ * Call before replica_end(), which otherwise answers a TURN without waiting. True: the request is
+ * a TURN that waits in its queue. ready(arg) then follows within TURN_WAIT_MS_MAX, on any thread
+ * and perhaps before this returns, and must end or abort the request. Never blocks.
+ */
+bool replica_hold_turn(struct replica_request *rq, void (*ready)(void *arg), void *arg);
 /* Like replica_feed(), but takes only bytes of the head, and never blocks. Returns the others. */
 struct span replica_feed_head(struct replica_request *rq, struct span part);
 /* True once the head shows a large flat value: replica_feed() then blocks on the disk. */

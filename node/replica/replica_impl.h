@@ -57,6 +57,7 @@ struct replica {
     struct damage *damage;
     struct dead_ranges *dead;
     struct cuts *cuts;
+    struct turn_queues *turns;
     struct quotas *quotas;
     _Atomic uint64_t n_over_quota;
     _Atomic int64_t earliest_expiry_ns; /* see expiries_take_earliest(); 0: none */
@@ -121,6 +122,8 @@ struct replica_request {
     struct cursor sums; /* of the chunks still to come */
     bool lacks_blocks;  /* see staging_store() */
     bool over_quota;    /* err is not the disk's own -EDQUOT */
+
+    struct turn_ask turn; /* of a TURN; turn.key is set once the queues have seen it */
 
     bool in_batch;         /* its response must be in memory */
     bool may_defer;        /* in replica_ask() */
@@ -218,6 +221,7 @@ int known_fill(const struct replica_request *rq, struct span key, struct answer 
 int replica_prepare(struct replica_request *rq, struct reply *out);
 int replica_read(struct replica_request *rq, struct reply *out);
 int replica_drop(struct replica_request *rq, struct reply *out);
+int replica_turn(struct replica_request *rq, struct reply *out);
 struct present;
 /*
  * Puts the value's bytes behind the answer: `length` of them from offset on, widened to whole

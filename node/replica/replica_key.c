@@ -1,5 +1,5 @@
 /*
- * replica_key.c - what a node answers about one key: PREPARE, READ and DROP. With
+ * replica_key.c - what a node answers about one key: PREPARE, READ, DROP and TURN. With
  * replica_accept.c, the heart of its part of docs/internals/registers.md.
  *
  * A key whose record or value is damaged is refused to everything except an ACCEPT that may be
@@ -190,7 +190,8 @@ static bool may_promise(struct replica_request *rq)
     return (rq->m.flags & MSG_PROMISE) && b.epoch == rq->m.epoch &&
            b.counter <= BALLOT_COUNTER_MAX && b.proposer != BALLOT_PROPOSER_MAX &&
            (rq->scope == NULL || scope_allows_message(rq->scope, &prepare)) &&
-           layout_is_replica(rq->layout, rq->m.key, rq->r->opts.self);
+           layout_is_replica(rq->layout, rq->m.key, rq->r->opts.self) &&
+           !turn_queues_has_waiters(rq->r->turns, rq->m.key);
 }
 
 /* Call before loading the record. A deferred request promises its ballot twice. */
@@ -322,4 +323,48 @@ int replica_drop(struct replica_request *rq, struct reply *out)
 
     promises_unlock(r->promises, slot);
     return err < 0 ? err : replica_answer(rq, rq->m.key, &a, out);
+}
+
+/* --- TURN ---------------------------------------------------------------------------- */
+
+struct turn_queues *replica_turns(struct replica *r)
+{
+    return r->turns;
+}
+
+/* Tokens with the same rights share one limit. */
+static uint64_t account_of(const struct scope *scope)
+{
+    if (scope == NULL || scope->role == ROLE_ADMIN)
+        return TURN_ACCOUNT_UNLIMITED;
+    return (hash_xxh3(scope_prefix(scope)) + 2 * (uint64_t)scope->role) | 1;
+}
+
+/* Returns true if the request is held. Another thread may then free it at any time. */
+static bool submit(struct replica_request *rq, void (*ready)(void *arg), void *arg)
+{
+    rq->turn = (struct turn_ask){.key = rq->m.key,
+                                 .request = rq->m.turn,
+                                 .used = rq->m.ballot,
+                                 .account = account_of(rq->scope),
+                                 .ready = ready,
+                                 .arg = arg};
+    return turn_queues_submit(rq->r->turns, &rq->turn);
+}
+
+bool replica_hold_turn(struct replica_request *rq, void (*ready)(void *arg), void *arg)
+{
+    return rq->err == 0 && rq->m.kind == MSG_TURN && request_finish_value(rq) == 0 &&
+           submit(rq, ready, arg);
+}
+
+int replica_turn(struct replica_request *rq, struct reply *out)
+{
+    struct answer a = {.kind = ANS_TURN};
+
+    if (rq->turn.key.len == 0)
+        (void)submit(rq, NULL, NULL);
+    a.turn = rq->turn.response;
+    a.ballot = rq->turn.highest;
+    return replica_answer(rq, rq->m.key, &a, out);
 }

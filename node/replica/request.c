@@ -153,7 +153,7 @@ static int check_head(struct replica_request *rq)
 {
     const struct message *m = &rq->m;
     bool of_key = m->kind == MSG_PREPARE || m->kind == MSG_ACCEPT || m->kind == MSG_READ ||
-                  m->kind == MSG_DROP || is_block_request(m);
+                  m->kind == MSG_DROP || m->kind == MSG_TURN || is_block_request(m);
     uint64_t value_len = rq->total - rq->head_len;
 
     if (guard_check_head(rq) < 0 || check_displaced(rq) < 0 || epoch_admit(rq) < 0 ||

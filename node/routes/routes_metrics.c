@@ -26,6 +26,20 @@ static void write_store(struct service *s, struct buf *out)
                (double)st.disk_total);
 }
 
+static void write_turn_metrics(struct replica *r, struct buf *out)
+{
+    struct turn_counts turns = turn_queues_counts(replica_turns(r));
+
+    prom_gauge(out, "kvfs_queued_writers", "Writers that hold or wait for a turn at a key.",
+               turns.n_places);
+    prom_counter(out, "kvfs_turns_total", "Turns granted to writers of contended keys.",
+                 turns.n_granted);
+    prom_counter(out, "kvfs_turns_expired_total", "Turns that their holders did not give back.",
+                 turns.n_expired);
+    prom_counter(out, "kvfs_turns_declined_total", "Writers for whom the queues had no room.",
+                 turns.n_declined);
+}
+
 static void write_replica(struct replica *replica, struct buf *out)
 {
     const struct digests *digests = replica_digests(replica);
@@ -41,6 +55,7 @@ static void write_replica(struct replica *replica, struct buf *out)
                    (double)digests_n_keys(digests, KEY_TOMBSTONE));
     }
     replica_write_metrics(replica, out);
+    write_turn_metrics(replica, out);
 }
 
 static void write_layout(struct service *s, struct buf *out)

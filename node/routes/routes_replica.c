@@ -2,7 +2,8 @@
  * routes_replica.c - this node's part of the protocol over HTTP: POST /replica for nodes and
  * mounts, GET /replica/{key} for people.
  *
- * Only MSG_SETTLE and MSG_FROM wait for other nodes. Small accesses run on the server's thread.
+ * Only MSG_SETTLE and MSG_FROM wait for other nodes, and MSG_TURN for other clients; none of them
+ * holds a thread meanwhile. Small accesses run on the server's thread.
  * Large values are written by the workers as they arrive (relay.h), and read by them as they are
  * sent. A long block list is gathered in memory, and a worker stores or loads it in one step.
  */
@@ -334,6 +335,16 @@ static void raw_pull(struct raw *w)
         on_pulled(w, &(struct ask_result){.err = err});
 }
 
+static void on_turn_ready(void *arg)
+{
+    struct raw *w = arg;
+    struct reply reply;
+
+    replica_end(w->rq, &reply);
+    w->rq = NULL;
+    send_reply(&w->task, &reply);
+}
+
 static void raw_end(struct task *t)
 {
     struct raw *w = container_of(t, struct raw, task);
@@ -347,6 +358,8 @@ static void raw_end(struct task *t)
         raw_settle(w);
     } else if (replica_to_pull(w->rq, &w->fetch)) {
         raw_pull(w);
+    } else if (replica_hold_turn(w->rq, on_turn_ready, w)) {
+        return;
     } else if (replica_ask(w->rq, &reply)) {
         w->rq = NULL;
         send_reply(t, &reply);

@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "common/base/log.h"
+#include "common/base/minmax.h"
 #include "common/client/journal/journal.h"
 #include "common/proto/key_class.h"
 #include "node/upkeep/cleanup.h"
@@ -44,6 +45,7 @@ enum {
     QUOTAS,
     LINKS,
     SWEEP,
+    TURNS,
     N_TASKS
 };
 
@@ -445,6 +447,22 @@ static int sweep(void *arg, struct bg_step *step)
     return BG_WORKING;
 }
 
+static int expire_turns(void *arg, struct bg_step *step)
+{
+    struct upkeep *up = arg;
+    struct turn_queues *queues = replica_turns(up->replica);
+    uint64_t due_us = turn_queues_expire(queues), now_us = up->opts.clock->mono_us(up->opts.clock);
+
+    step->n_done = turn_queues_counts(queues).n_expired;
+    step->pause_us = due_us == UINT64_MAX ? BG_UNTIL_WOKEN : due_us - min_u64(due_us, now_us);
+    return BG_IDLE;
+}
+
+static void on_earlier_turn(void *arg)
+{
+    bg_task_wake(&((struct upkeep *)arg)->tasks[TURNS]);
+}
+
 /* A task whose steps also have other work to do in time does not back off. */
 static const struct bg_type types[N_TASKS] = {
     [SCRUB] = {"scrub", "keys", verify, .backoff_max_us = BACKOFF_MAX_US},
@@ -461,6 +479,7 @@ static const struct bg_type types[N_TASKS] = {
     [QUOTAS] = {"quotas", "sums", .step = follow_quotas},
     [LINKS] = {"links", "files", .step = rehome},
     [SWEEP] = {"sweep", "steps", .step = sweep},
+    [TURNS] = {"turns", "turns", .step = expire_turns},
 };
 
 /* --- life ------------------------------------------------------------------------------------- */
@@ -521,6 +540,7 @@ int upkeep_start(struct upkeep *up, struct cluster *cluster)
     up->snapshot_tasks = snapshot_tasks_new(&snapshot_opts);
     up->reaper = reaper_new(&reaping);
     up->cluster = cluster;
+    turn_queues_on_earlier(replica_turns(up->replica), on_earlier_turn, up);
     err = up->snapshot_tasks == NULL || up->reaper == NULL ? -ENOMEM : 0;
     for (unsigned i = 0; i < N_TASKS && err == 0; i++)
         err = bg_task_start(&up->tasks[i], &types[i], up);

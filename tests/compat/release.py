@@ -20,9 +20,11 @@ SECOND = "e692939"
 THIRD = "097bd39a"
 FOURTH = "eb010172"
 FIFTH = "c595497b"
+SIXTH = "130bbe2e"
 PROGRAMS = ["node/kvnode", "fs/kvfs", "ctl/kvctl"]
 BUILD_VARIABLES = {FIRST: "KVFS_RELEASE_BUILD", SECOND: "KVFS_SECOND_RELEASE_BUILD", THIRD: "KVFS_THIRD_RELEASE_BUILD",
-                   FOURTH: "KVFS_FOURTH_RELEASE_BUILD", FIFTH: "KVFS_FIFTH_RELEASE_BUILD"}
+                   FOURTH: "KVFS_FOURTH_RELEASE_BUILD", FIFTH: "KVFS_FIFTH_RELEASE_BUILD",
+                   SIXTH: "KVFS_SIXTH_RELEASE_BUILD"}
 
 
 def run(*command):
@@ -139,6 +141,7 @@ class SecuredRedis(Secured, RedisCluster):
 CLUSTERS = {"rocksdb": Mixed, "redis": MixedRedis}
 SECURED_CLUSTERS = {"rocksdb": Secured, "redis": SecuredRedis}
 
-if __name__ == "__main__":  # the runner builds the latest release before any test starts
+if __name__ == "__main__":  # the runner builds the latest releases before any test starts
     with contextlib.suppress(Skip):
         build(FIFTH)
+        build(SIXTH)

@@ -18,6 +18,7 @@ from steps import (ANY, DATA, DIR, FILE, FILE_OR_NEW, NAME, NEW, OPEN_FLAGS, USE
                    handles, step)
 
 HANDLES_MAX = 8
+MANY_APPENDS = 12
 FILE_OR_DIR = Key("file", "dir")
 DESCRIPTOR = handles("file")
 MODE = Choice("600", "666", "644", "700", "777", "4777", "2777", "1777")
@@ -72,6 +73,14 @@ def overwrite(x, who, key, data):
 def append(x, who, key, data):
     x.will_access(key)
     x.appended(x.call(who, writer(data, os.O_APPEND), key)[0], data)
+
+
+@step(races=True, opens=True, who=WHO, key=FILE)
+def append_many(x, who, key):
+    """In the concurrent mode, long enough for the mounts to take turns."""
+    x.will_access(key)
+    for line in [x.new_tag() for _ in range(MANY_APPENDS)]:
+        x.appended(x.call(who, writer(line, os.O_APPEND), key)[0], line)
 
 
 @step(2, races=True, opens=True, destroys=True, who=WHO, key=FILE, data=DATA, keeping_time=Choice(False, True))

@@ -580,6 +580,7 @@ static void claim_answer(struct world *w, const struct message *m, struct span v
     case MSG_RESUME:
     case MSG_VIEW:
     case MSG_USAGE:
+    case MSG_TURN:
         abort(); /* see is_of_model() */
     }
     buf_fini(&unknown.bytes);

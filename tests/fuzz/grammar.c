@@ -26,6 +26,7 @@ static const struct {
     {MSG_FETCH, 0, KEY_ONE},
     {MSG_HOLD, MSG_RESTORE, KEY_ONE},
     {MSG_REAP, MSG_DROPS, KEY_NONE},
+    {MSG_TURN, 0, KEY_ONE},
 };
 
 static const struct {
@@ -300,6 +301,8 @@ void grammar_request(struct input *in, uint64_t ring, struct made *made, struct 
         grammar_record(in, m.ballot, made, &m.record);
     if (m.kind == MSG_REAP)
         m.tombstones = pick_tombstones(in, made);
+    if (m.kind == MSG_TURN)
+        m.turn = (struct turn_request){how % (TURN_COMPLETE + 1), m.node, m.limit, how};
     add_block_fields(in, made, &m);
     if ((m.flags & MSG_SAME_VALUE) && ballot_is_none(m.pin))
         m.pin = grammar_ballot(in);

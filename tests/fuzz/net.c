@@ -173,6 +173,8 @@ static enum answer_kind fitting(enum message_kind kind)
         return ANS_VIEW;
     case MSG_USAGE:
         return ANS_USAGE;
+    case MSG_TURN:
+        return ANS_TURN;
     }
     return ANS_ERROR;
 }

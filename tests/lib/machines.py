@@ -21,6 +21,7 @@ MS_REC, MS_PRIVATE = 0x4000, 1 << 18
 TUNSETIFF, TUNSETOFFLOAD = 0x400454CA, 0x400454D0
 TAP_FLAGS = 0x0002 | 0x1000 | 0x4000  # IFF_TAP, IFF_NO_PI, IFF_VNET_HDR
 TAP_OFFLOADS = 0x01 | 0x02  # TUN_F_CSUM, TUN_F_TSO4: large frames keep the wire cheap
+TAP_QUEUE_FRAMES = 20000  # holds a burst of 50 mounts, so that a wire loses only what its `loss` says
 NET = "10.77.0."
 HUB_ADDRESS = NET + "1"
 QUEUE_MS = 50  # of a limited link
@@ -157,6 +158,8 @@ class Machines:
         wire = self.wires[m.name]
         offloads = 0 if wire.loss else TAP_OFFLOADS  # a large frame stands for many packets
         ends = [self.hub.open_tap(m.port, offloads), m.open_tap("eth0", offloads)]
+        self.hub.ip(f"link set {m.port} txqueuelen {TAP_QUEUE_FRAMES}")
+        m.ip(f"link set eth0 txqueuelen {TAP_QUEUE_FRAMES}")
         program = pathlib.Path(__file__).with_name("long_wire.py")
         self.carriers.append(subprocess.Popen(
             [*self.hub.prefix(), sys.executable, program, *map(str, [wire.delay_s, wire.loss, *ends])], pass_fds=ends))

@@ -140,6 +140,7 @@ struct sim_opts {
     bool expiry;       /* with repair: they also expire keys */
     bool may_batch;    /* a third of the seeds then batch messages, unless lies need them singly */
     bool new_cluster;  /* with repair: starts with new nodes that have yet to find each other */
+    bool as_shipped;   /* clients are thrifty and reserve as real ones do, whatever the seed */
     uint64_t scrub_us; /* how often a node scrubs */
     uint64_t tombstone_age_us;
     uint32_t repair_timeout_ms; /* of the client in a node */
@@ -205,6 +206,7 @@ struct sim {
     struct repair_progress repaired; /* by node processes that have ended */
     unsigned n_superseded;           /* superseded ones among these */
     unsigned n_blocks_dropped;       /* on all disks */
+    uint64_t turn_completed_us;      /* when a node last heard of a completed turn */
     uint64_t full_until_us;          /* until then a node may revoke leases for lack of space */
 };
 
@@ -281,6 +283,9 @@ struct sim_client {
     struct health *health;
     struct reservations *reservations; /* NULL on half of the seeds: it writes in two rounds */
     struct client *client;
+    uint64_t distance_us;        /* added to the delay of each of its packets */
+    uint64_t queued_us;          /* when a node last answered it that it has a place in a queue */
+    uint64_t wrote_us;           /* when one of its writes was last decided */
     uint64_t thaw_us;            /* frozen until then, in the sim's time */
     bool was_frozen, killed;     /* killed: it sends and receives nothing more */
     uint64_t *cut_to, *cut_from; /* by node: nothing gets through until then */
@@ -365,7 +370,7 @@ struct sim_node {
     enum store_origin origin; /* for its next start */
     uint64_t n_bytes_received;
     struct sim_link wire;
-    struct timer restart, trapped, upgrade, collect;
+    struct timer restart, trapped, upgrade, collect, turns_timer;
     /* with sim_opts.repair, while it is up: */
     struct sim_client *agent;
     struct prober *prober;
@@ -415,6 +420,8 @@ int sim_node_serve(struct sim_node *n, const struct sim_client *from, struct spa
 /* Begins to serve a STAGE with MSG_FROM; done() gets the outcome, and the answer. False: other. */
 typedef void sim_served_fn(void *arg, int err, struct blob *answer);
 bool sim_node_pull(struct sim_node *n, struct span request, sim_served_fn *done, void *arg);
+/* The same for a TURN, which the node may hold. done() may come from inside. */
+bool sim_node_turn(struct sim_node *n, struct span request, sim_served_fn *done, void *arg);
 /* For a tap, in place of sim_node_serve(): the answer of a node whose disk is full. */
 int sim_answer_disk_full(struct blob **out);
 

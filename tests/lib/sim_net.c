@@ -21,7 +21,7 @@ struct flight {
     struct blob *request;
     struct timer deadline;
     struct list link; /* in from->flights while call is set */
-    unsigned refs;    /* one for the call, one for each packet and pull */
+    unsigned refs;    /* one for the call, one for each packet and held request */
     struct packet *on_wire; /* or NULL */
     uint64_t n_crossed;     /* bytes of its earlier packets */
 };
@@ -188,7 +188,7 @@ static void packet_send(struct flight *f, bool is_answer, int err, struct blob *
     struct sim *s = f->from->sim;
     struct packet *p = sim_alloc(sizeof *p);
     bool local = is_local(f);
-    uint64_t delay = rng_between(&s->rng, 20, local ? 60 : s->net.delay_us);
+    uint64_t delay = rng_between(&s->rng, 20, local ? 60 : s->net.delay_us) + f->from->distance_us;
 
     if (late || (!local && rng_chance(&s->rng, s->net.linger)))
         delay += rng_below(&s->rng, s->net.linger_us + 1);
@@ -233,36 +233,53 @@ static bool is_picked_out(struct flight *f, const struct blob *bytes, bool *lost
     return *lost;
 }
 
+static bool completes_turn(const struct blob *request)
+{
+    struct message m;
+    size_t head_len;
+
+    return message_decode(span_of(request->data, request->len), &m, &head_len) == 0 &&
+           m.kind == MSG_TURN && m.turn.action == TURN_COMPLETE;
+}
+
 /* Sends bytes one way through the network. If they are NULL, the client gets err instead. */
 static void post(struct flight *f, bool is_answer, int err, struct blob *bytes)
 {
     struct sim *s = f->from->sim;
     bool lost = false, late = !is_answer && is_picked_out(f, bytes, &lost);
 
+    if (!is_answer && completes_turn(bytes)) /* also for a write that the workload does not see */
+        f->from->wrote_us = s->now_us;
     if (!lost && (is_local(f) || !rng_chance(&s->rng, s->net.lose)))
         packet_send(f, is_answer, err, bytes, late);
     if (!is_answer && !lost && !is_local(f) && rng_chance(&s->rng, s->net.duplicate))
         packet_send(f, is_answer, err, bytes, true);
 }
 
-static void on_pull_served(void *flight, int err, struct blob *answer)
+static void on_served(void *flight, int err, struct blob *answer)
 {
     struct flight *f = flight;
 
+    if (answer != NULL)
+        sim_trace_exchange(&f->from->sim->nodes[f->node], f->from,
+                           span_of(f->request->data, f->request->len), answer);
     if (f->call != NULL)
         post(f, true, err, answer);
     blob_unref(answer);
     flight_unref(f);
 }
 
-static bool begin_pull(struct flight *f, struct sim_node *node, struct span request)
+/* True if the request is one that the node may answer later. */
+static bool begin_serving(struct flight *f, struct sim_node *node, struct span request)
 {
-    bool pulls;
+    bool has_begun;
 
     f->refs++;
-    pulls = node->replica != NULL && sim_node_pull(node, request, on_pull_served, f);
-    f->refs -= !pulls;
-    return pulls;
+    has_begun = node->replica != NULL &&
+                (sim_node_turn(node, request, on_served, f) ||
+                 (uses_links(f) && sim_node_pull(node, request, on_served, f)));
+    f->refs -= !has_begun;
+    return has_begun;
 }
 
 static void arrive_at_node(struct packet *p)
@@ -274,7 +291,7 @@ static void arrive_at_node(struct packet *p)
     struct blob *answer = NULL;
     int err;
 
-    if (f->from->cut_to[f->node] > s->now_us || (uses_links(f) && begin_pull(f, node, request)))
+    if (f->from->cut_to[f->node] > s->now_us || begin_serving(f, node, request))
         return;
     if (node->replica == NULL)
         err = -ECONNREFUSED;
@@ -293,12 +310,23 @@ static void arrive_at_node(struct packet *p)
     blob_unref(answer);
 }
 
+static bool has_place(const struct blob *answer)
+{
+    struct answer a;
+    size_t head_len;
+    int err = answer_decode(span_of(answer->data, answer->len), (struct span){0}, &a, &head_len);
+
+    return err == 0 && a.kind == ANS_TURN && a.turn.status != TURN_NOT_QUEUED;
+}
+
 static void arrive_at_client(struct packet *p)
 {
     struct flight *f = p->flight;
 
     if (f->call == NULL || f->from->cut_from[f->node] > f->from->sim->now_us)
         return;
+    if (p->bytes != NULL && has_place(p->bytes))
+        f->from->queued_us = f->from->sim->now_us;
     flight_end(f, p->err, p->bytes != NULL ? blob_ref(p->bytes) : NULL);
 }
 
@@ -443,9 +471,10 @@ static struct sim_client *process_new(struct sim *s, unsigned node, struct clien
     opts.health = cl->health;
     opts.seed = rng_next(&s->rng);
     opts.proposer = cl->proposer = (rng_next(&s->rng) & ~BALLOT_STEP_MAX) | (BALLOT_STEP_MAX + 1);
-    opts.thrifty = s->opts.seed & 2;
-    if (opts.thrifty)
-        opts.reservations = cl->reservations = reservations_new(0); /* also among rivals */
+    opts.thrifty = (s->opts.seed & 2) || s->opts.as_shipped;
+    if (opts.thrifty) /* unless as shipped, also among rivals */
+        opts.reservations = cl->reservations =
+            reservations_new(s->opts.as_shipped ? CONTENDED_US : 0);
     if (s->opts.may_batch && rng_mix(s->opts.seed) % 3 == 0 &&
         !sim_lies_need_messages(&s->opts.lies)) {
         err = batcher_new(&(struct batcher_opts){.inner = &cl->transport}, &cl->batcher);

@@ -138,6 +138,27 @@ static void on_collect(struct timer *t)
     sim_timer_set(n->sim, t, n->sim->now_us + step.pause_us, n->agent);
 }
 
+static void on_turns_due(struct timer *t)
+{
+    struct sim_node *n = container_of(t, struct sim_node, turns_timer);
+    uint64_t due_us, now_us = n->clock.clock.mono_us(&n->clock.clock);
+
+    if (n->thaw_us > n->sim->now_us) {
+        sim_timer_set(n->sim, t, n->thaw_us, NULL);
+        return;
+    }
+    due_us = turn_queues_expire(replica_turns(n->replica));
+    if (due_us != UINT64_MAX)
+        sim_timer_set(n->sim, t, n->sim->now_us + ((due_us - now_us) << n->clock.slow), NULL);
+}
+
+static void on_earlier_turn(void *arg)
+{
+    struct sim_node *n = arg;
+
+    sim_timer_set(n->sim, &n->turns_timer, n->sim->now_us, NULL);
+}
+
 static void on_cleanup(struct timer *t)
 {
     struct sim_node *n = container_of(t, struct sim_node, cleanup_timer);
@@ -363,6 +384,7 @@ void sim_node_init(struct sim_node *n, struct sim *s, unsigned index)
     n->trapped.fire = on_trapped;
     n->upgrade.fire = on_upgrade;
     n->collect.fire = on_collect;
+    n->turns_timer.fire = on_turns_due;
     n->index_timer.fire = on_index;
     n->scrub_timer.fire = on_scrub;
     n->damage_timer.fire = on_damage_timer;
@@ -391,6 +413,7 @@ static void process_end(struct sim_node *n)
     if (n->agent != NULL)
         agent_end(n);
     n->replica = NULL;
+    sim_timer_clear(n->sim, &n->turns_timer);
     replica_close(r);
     sim_view_fini(&n->view);
     sim_trace(n, "stops");
@@ -468,6 +491,7 @@ void sim_node_start(struct sim_node *n)
         fprintf(stderr, "sim: node %u does not start: %s\n", n->index, why.msg);
         abort();
     }
+    turn_queues_on_earlier(replica_turns(n->replica), on_earlier_turn, n);
     if (n->sim->opts.repair)
         agent_start(n);
     if (format != SIM_FORMAT_1)
@@ -651,7 +675,8 @@ int sim_node_serve(struct sim_node *n, const struct sim_client *from, struct spa
     return err;
 }
 
-struct pull {
+/* A request that is answered later. */
+struct deferred {
     struct sim_node *node;
     struct replica_request *rq;
     sim_served_fn *done;
@@ -660,7 +685,7 @@ struct pull {
 
 static void on_pulled(void *arg, struct ask_result *res)
 {
-    struct pull *p = arg;
+    struct deferred *p = arg;
     struct reply reply = REPLY_NONE;
     struct blob *answer = NULL;
     int err = -ECONNRESET;
@@ -681,7 +706,7 @@ bool sim_node_pull(struct sim_node *n, struct span request, sim_served_fn *done,
 {
     struct replica_request *rq;
     struct message m;
-    struct pull *p;
+    struct deferred *p;
     size_t head_len;
 
     if (message_decode(request, &m, &head_len) < 0 || !(m.flags & MSG_FROM) ||
@@ -693,10 +718,48 @@ bool sim_node_pull(struct sim_node *n, struct span request, sim_served_fn *done,
         return false;
     }
     p = sim_alloc(sizeof *p);
-    *p = (struct pull){n, rq, done, arg};
+    *p = (struct deferred){n, rq, done, arg};
     if (!health_up(n->agent->health, m.node) ||
         !client_ask(n->agent->client, &(struct ask_args){.node = m.node, .m = &m}, on_pulled, p))
         on_pulled(p, &(struct ask_result){.err = -EHOSTDOWN});
+    return true;
+}
+
+static void on_turn_ready(void *arg)
+{
+    struct deferred *d = arg;
+    struct reply reply = REPLY_NONE;
+    struct blob *answer = NULL;
+    int err = -ECONNRESET;
+
+    if (d->node->replica == NULL) { /* its process is ending */
+        replica_abort(d->rq);
+    } else {
+        replica_end(d->rq, &reply);
+        err = read_reply(d->node, &reply, &answer);
+    }
+    reply_fini(&reply);
+    d->done(d->arg, err, answer);
+    free(d);
+}
+
+bool sim_node_turn(struct sim_node *n, struct span request, sim_served_fn *done, void *arg)
+{
+    struct replica_request *rq;
+    struct deferred *d;
+    struct message m;
+    size_t head_len;
+
+    if (message_decode(request, &m, &head_len) < 0 || m.kind != MSG_TURN ||
+        replica_begin(n->replica, request.len, &rq) < 0)
+        return false;
+    (void)replica_feed(rq, request);
+    if (m.turn.action == TURN_COMPLETE)
+        n->sim->turn_completed_us = n->sim->now_us;
+    d = sim_alloc(sizeof *d);
+    *d = (struct deferred){n, rq, done, arg};
+    if (!replica_hold_turn(rq, on_turn_ready, d))
+        on_turn_ready(d);
     return true;
 }
 

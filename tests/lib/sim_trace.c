@@ -83,14 +83,16 @@ static void print_text(struct span text)
 
 static void print_answer(const struct answer *a)
 {
-    static const char *const kinds[] = {"",           "PROMISE", "REFUSE", "ACCEPTED", "STATE",
-                                        "NEED_VALUE", "LIST",    "HELLO",  "ERROR",    "DIGEST",
-                                        "KEYS",       "BLOCKS",  "LAYOUT", "VIEW"};
+    static const char *const kinds[] = {
+        "",      "PROMISE", "REFUSE", "ACCEPTED", "STATE",  "NEED_VALUE", "LIST",  "HELLO",
+        "ERROR", "DIGEST",  "KEYS",   "BLOCKS",   "LAYOUT", "VIEW",       "USAGE", "TURN"};
 
     printf(" -> %s e%u", kinds[a->kind], a->epoch);
     print_ballot(a->ballot);
     print_record(&a->record);
     print_text(a->text);
+    if (a->kind == ANS_TURN)
+        printf("status=%u", a->turn.status);
     if (a->kind == ANS_HELLO)
         printf("state=%u done=%d", a->recovering, a->phase_done);
 }
@@ -98,9 +100,9 @@ static void print_answer(const struct answer *a)
 void sim_trace_exchange(const struct sim_node *n, const struct sim_client *from,
                         struct span request, const struct blob *answer)
 {
-    static const char *const kinds[] = {"",      "PREPARE", "ACCEPT", "READ",   "LIST",
-                                        "HELLO", "DIGEST",  "KEYS",   "DROP",   "STAGE",
-                                        "FETCH", "HOLD",    "PAUSE",  "RESUME", "VIEW"};
+    static const char *const kinds[] = {"",       "PREPARE", "ACCEPT", "READ",  "LIST",  "HELLO",
+                                        "DIGEST", "KEYS",    "DROP",   "STAGE", "FETCH", "HOLD",
+                                        "PAUSE",  "RESUME",  "VIEW",   "REAP",  "USAGE", "TURN"};
     bool of_node = from->node != SIM_NO_NODE;
     struct message m;
     struct answer a;

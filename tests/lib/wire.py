@@ -71,7 +71,7 @@ def message(ring, kind, key=b"", flag=None, node=NONE, ahead_s=0, value=b"", not
     fields = {
         "PREPARE": ballot + bytes(8) + bytes(4 * (flag == "GRACE")),
         "ACCEPT": ballot * (flag == "SAME_VALUE") + sized(stored) + bytes(4 * tree),
-        "READ": bytes(len(ballot) + 16) + ballot * (flag == "PROMISE"),
+        "READ": bytes(len(ballot) + 16) + ballot * (flag == "PROMISE") + bytes(16 * (flag == "CONDITIONAL")),
         "LIST": struct.pack("<HI", 0, 100),
         "HELLO": struct.pack("<IQB", node, 0, 0) + sized(b"") + bytes(8 * (flag == "MARK")),
         "DIGEST": struct.pack("<IIQ", 1, NONE, 0),
@@ -85,6 +85,7 @@ def message(ring, kind, key=b"", flag=None, node=NONE, ahead_s=0, value=b"", not
         "VIEW": struct.pack("<QHI", 2, 0, 100),
         "USAGE": struct.pack("<BQIHH", question, 0, 0, 0, 0),
         "REAP": sized(sized(b"team/gone", "H") + ballot),
+        "TURN": struct.pack("<BQII", 0, 1, 100, 0) + ballot,
     }[kind]
     if flag == "FROM":
         fields, body = struct.pack("<II", 0, node) + sized(source, "H") + sized(block_ref(value)), b""

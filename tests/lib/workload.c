@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/base/minmax.h"
 #include "common/client/format1/format1.h"
 
 #define OVERDUE_US 1000u /* an operation may end this long after its timeout */
@@ -196,11 +197,23 @@ static void note_version(struct workload_actor *a, const struct record *r)
     a->met[a->key] = (struct met){true, r->version, mark_of(r)};
 }
 
+/* The timeout counts from the start, or from the last write that the operation has waited for. */
+static uint64_t timeout_start_us(const struct workload_actor *a)
+{
+    const struct sim *s = a->w->sim;
+    uint64_t since_us = max_u64(a->started_us, a->cl->wrote_us);
+    /* The news may be late, and a node whose clock stands still takes all news for fresh. */
+    uint64_t news_us = s->turn_completed_us + s->opts.net.delay_us + s->opts.net.linger_us;
+
+    return max_u64(since_us,
+                   s->opts.slow_nodes ? a->cl->queued_us : min_u64(a->cl->queued_us, news_us));
+}
+
 static void op_ended(struct workload_actor *a, enum history_outcome outcome, const struct record *r,
                      const char *why)
 {
     struct sim *s = a->w->sim;
-    uint64_t took_us = s->now_us - a->started_us;
+    uint64_t took_us = s->now_us - timeout_start_us(a);
 
     if (a->orphan) { /* nobody is left to hear the answer */
         a->w->n_running--;
@@ -210,6 +223,8 @@ static void op_ended(struct workload_actor *a, enum history_outcome outcome, con
     history_end(a->op, outcome, s->now_us);
     if (outcome == HISTORY_OK || outcome == HISTORY_FAILED)
         note_version(a, r);
+    if (a->op->kind != HISTORY_READ && (outcome == HISTORY_OK || outcome == HISTORY_FAILED))
+        a->cl->wrote_us = s->now_us;
     if (a->op->kind != HISTORY_READ)
         a->w->n_outcomes[outcome]++;
     else if (outcome == HISTORY_OK)

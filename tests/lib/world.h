@@ -14,11 +14,11 @@
 struct world_node {
     struct store *store;
     struct replica *replica;
-    bool dead;                       /* refuses connections */
-    uint64_t delay_us;               /* of every call; one that would miss its deadline times out */
-    uint64_t blocks_us;              /* further delay of a call with blocks */
-    unsigned n_calls[MSG_USAGE + 1]; /* by kind */
-    uint64_t n_bytes;                /* of values and blocks sent to it */
+    bool dead;                      /* refuses connections */
+    uint64_t delay_us;              /* of every call; one that would miss its deadline times out */
+    uint64_t blocks_us;             /* further delay of a call with blocks */
+    unsigned n_calls[MSG_TURN + 1]; /* by kind */
+    uint64_t n_bytes;               /* of values and blocks sent to it */
 };
 
 struct world {

@@ -99,16 +99,16 @@ NODE_REQUESTS = [
 READS = [("READ", None), ("READ", "WANT_VALUE"), ("READ", "PEEK"), ("READ", "RECORD_ONLY"), ("READ", "SETTLE"),
          ("READ", "RESOLVE"), ("READ", "PROMISE"), ("READ", "LOOKUP"), ("LIST", "ROSTER"),
          ("LIST", None), ("LIST", "DELIMITER"), ("LIST", "BOUNDED_WALK"),
-         ("LIST", "NO_SKIP"), ("FETCH", None), ("HOLD", None)]
+         ("READ", "CONDITIONAL"), ("LIST", "NO_SKIP"), ("FETCH", None), ("HOLD", None)]
 WRITES = [("PREPARE", {}), ("ACCEPT", {}), ("ACCEPT", {"flag": "SAME_VALUE"}), ("ACCEPT", {"tree": True}),
           ("PREPARE", {"flag": "GRACE"}), ("READ", {"flag": "PARENTS"}), ("STAGE", {"value": b"x"}),
-          ("ACCEPT", {"flag": "EXEMPT"})]
+          ("ACCEPT", {"flag": "EXEMPT"}), ("TURN", {})]
 MESSAGES = [
     *((kind, key, {"flag": flag}, who) for kind, flag in READS
       for key, who in [(b"team/a", VALID), (b"team", READERS), (b"pub/a", READERS), (TABLE, ADMINS)]),
     *((kind, key, fields, who) for kind, fields in WRITES
       for key, who in [(b"team/m", TEAM_WRITERS), (b"team", WRITERS), (b"\0other", ADMINS)]),
-    *((kind, key, {}, VALID) for kind in ("READ", "PREPARE", "ACCEPT") for key in (LOCK, LEASE)),
+    *((kind, key, {}, VALID) for kind in ("READ", "PREPARE", "ACCEPT", "TURN") for key in (LOCK, LEASE)),
     *((kind, b"team/m", {"flag": "RESTORE"}, ADMINS) for kind in ("ACCEPT", "FETCH", "HOLD")),
     ("STAGE", b"team/m", {"flag": "RESTORE", "value": b"x"}, ADMINS),
     ("STAGE", b"team/m", {"flag": "FIRST", "value": b"x"}, TEAM_WRITERS),

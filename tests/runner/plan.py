@@ -12,7 +12,7 @@ SLOW_LINKS = "mount/test_slow_links.py"
 WITHOUT_SOAK = "-m 'not soak'"
 SCRIPTS = "node/*", "mount/*", "s3/*", EXPLORER
 # Each builds a release. --full has the data of all releases, and the rolling upgrade from the last.
-LATEST_UPGRADE = "compat/test_fourth_upgrade.py", "compat/test_reload.py"
+LATEST_UPGRADE = "compat/test_fourth_upgrade.py", "compat/test_reload.py", "compat/test_contention.py"
 OLDER_UPGRADES = "compat/test_upgrade.py", "compat/test_second_upgrade.py", "compat/test_third_upgrade.py"
 ON_REQUEST = ANALYZER, "node/test_power_cut.py", "package/test_container.py"
 SOAK_ONLY = *ON_REQUEST, *OLDER_UPGRADES

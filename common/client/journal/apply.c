@@ -144,6 +144,7 @@ struct op *task_write(struct task *t, struct write_args args, write_done_fn *don
 
     args.ctx = t;
     args.exempt = args.thrifty = true;
+    args.unqueued = is_journaled(t->a->how); /* it rests on a recent read of the journal */
     op = write_begin(t->a->job.op.c, &args, done, slot);
     if (op != NULL)
         op->uses_reserve = t->a->job.op.uses_reserve;

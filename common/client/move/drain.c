@@ -222,7 +222,8 @@ static int heartbeat_edit(void *ctx, const struct record *cur, struct value cur_
 static void check_claim(struct drain *d)
 {
     struct read_args read = {.key = d->args->from};
-    struct write_args write = {.key = d->args->from, .edit = heartbeat_edit, .ctx = d};
+    struct write_args write = {
+        .key = d->args->from, .edit = heartbeat_edit, .ctx = d, .unqueued = true};
 
     if (is_heartbeat_due(d)) {
         d->heartbeat_us = now_us(d);

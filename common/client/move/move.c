@@ -298,6 +298,7 @@ static struct op *write_marker(struct move *m)
                               .ctx = m,
                               .exempt = m->args.exempt,
                               .thrifty = true,
+                              .unqueued = true,
                               .reserve = m->step <= STEP_COMMIT};
 
     return client_write(m->job.op.c, &args, on_written, m);

@@ -33,6 +33,7 @@
  */
 #define READ_ALL_FIRST MEMORY_BLOB_MAX
 #define NO_ROOM_TRIES 3u
+#define REREADS_MAX 2u
 #define LAST_MOMENT_MS 10u /* a try with no more time fails for that, which would hide the cause */
 
 static void read_try(struct read_op *rd);
@@ -59,11 +60,19 @@ static void read_repair(struct read_op *rd, struct ballot version, uint64_t size
 {
     struct span key = buf_span(&rd->op.key);
 
+    if (rd->met_queue) /* the next write reaches them all */
+        return;
     if (rd->mend)
         background_mend(rd->op.c, key, size);
     else if (rd->n_left > 0 && !op_is_outdated(&rd->op) &&
              ballot_is_none(rd->ballot)) /* otherwise a write is about to reach them all */
         background_check(rd->op.c, key, version, size, rd->left, rd->n_left);
+}
+
+/* True if writers queue for the key, so that replicas which differ are in the middle of a write. */
+static bool is_contended(const struct read_op *rd)
+{
+    return rd->met_queue || key_is_queued(&rd->op);
 }
 
 static bool wants_bytes(const struct read_op *rd)
@@ -359,6 +368,7 @@ static int edit_nothing(void *ctx, const struct record *cur, struct value cur_va
 static void on_nothing_written(void *arg, struct write_result *res)
 {
     struct read_op *rd = arg;
+    struct value bytes = write_cur_value(rd->sub);
 
     rd->sub = NULL;
     if (res->err != -ECANCELED)
@@ -375,6 +385,8 @@ static void on_nothing_written(void *arg, struct write_result *res)
     rd->res.rec = res->rec;
     res->rec = (struct record_copy){0};
     value_fini(&rd->res.value); /* of the superseded version */
+    rd->res.value = value_ref(bytes);
+    rd->res.value_offset = 0;
     read_settled(rd);
 }
 
@@ -386,6 +398,8 @@ static void read_settle_by_write(struct read_op *rd)
 {
     struct write_args args = {.key = buf_span(&rd->op.key),
                               .edit = edit_nothing,
+                              /* the next writer would replace a small value before a fetch */
+                              .patches = rd->want_pinned && is_contended(rd),
                               .raw = rd->raw || !rd->seals, /* sealing decides a rename */
                               .out_of_turn = rd->raw, /* a write may be waiting for this read */
                               .timeout_ms = op_left_ms(&rd->op)};
@@ -398,6 +412,15 @@ static void read_settle_by_write(struct read_op *rd)
         read_finish(rd, -ENOMEM);
     else
         rd->sub->parent = &rd->op;
+}
+
+/* A write that is under way settles the key sooner than one of ours, which must wait its turn. */
+static void read_refused(struct read_op *rd)
+{
+    if (is_contended(rd) && rd->n_rereads++ < REREADS_MAX)
+        (void)op_restart(&rd->op);
+    else
+        read_settle_by_write(rd);
 }
 
 static void on_delegated(void *arg, int err, const struct err *why)
@@ -448,6 +471,7 @@ static void on_mended(struct round *r, struct leg *leg)
     const struct tally *t = &r->tally;
     enum tally_state state = tally_state(t);
 
+    rd->met_queue |= key_note_queue(leg);
     if (leg->err == -EACCES) {
         read_settle_by_node(rd);
         return;
@@ -458,7 +482,7 @@ static void on_mended(struct round *r, struct leg *leg)
     if (state == TALLY_MET)
         read_settled(rd);
     else if (tally_count(t, VOTE_NO) > 0 || delivery_lost_blocks(r) < 0)
-        read_settle_by_write(rd);
+        read_refused(rd);
     else if (state == TALLY_WAIT && read_repair_rest(rd, r))
         op_wake_at(&rd->op, round_slow_us(r));
     else
@@ -588,7 +612,10 @@ static void read_decide(struct read_op *rd, struct round *r)
     const struct leg *top = round_newest(r), *with_value = NULL;
     int err;
 
-    if (rd->apart || rd->n_no_room > 0)
+    /* Among writers it saves a mend. A promise, however, binds the reader to the newest record. */
+    if (rd->apart || rd->n_no_room > 0 ||
+        (ballot_is_none(rd->ballot) && !round_is_settled(r, top->ans.record.version) &&
+         is_contended(rd)))
         top = read_agreed(r, top);
     op_wake_at(&rd->op, UINT64_MAX); /* no more hedging */
     with_value = read_sort_answers(rd, r, top->ans.record.version);
@@ -731,7 +758,7 @@ static void on_read_answer(struct round *r, struct leg *leg)
 {
     struct read_op *rd = container_of(r->op, struct read_op, op);
 
-    (void)leg;
+    rd->met_queue |= key_note_queue(leg);
     if (read_is_met(rd, r)) {
         if (!read_awaits_promises(rd, r) &&
             !(rd->n_no_room > 0 ? read_seek_agreement(rd, r) : read_ask_rest(rd, r)))

@@ -47,7 +47,7 @@ void settle_stored(struct write_op *w)
         if (record_copy(&w->at.draft.rec, &w->res.rec) < 0)
             w->res.rec = (struct record_copy){0};
         w->res.existed = record_is_live(&w->at.draft.rec);
-        write_turn_over(w);
+        write_turn_over(w, false); /* it is no progress of the writers */
     }
     if (settle_waits(w))
         return;

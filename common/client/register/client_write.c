@@ -18,7 +18,7 @@
  *
  * A refusal (another client's ballot is higher) leads to the next try, after a random pause.
  *
- * Writes of one key take turns: turns.h. The first try may skip its PREPARE: one_round.c.
+ * Writes of one key take turns: write_turn.c. The first try may skip its PREPARE: one_round.c.
  */
 #include "common/client/register/write.h"
 
@@ -34,7 +34,8 @@
 #define LARGE_PAUSE 4u /* the pause is at most this many times as long as the try took */
 
 static const unsigned transitions[] = {
-    [WRITE_WAITING] = TO(WRITE_PREPARING) | TO(WRITE_PREPARED),
+    [WRITE_WAITING] = TO(WRITE_QUEUED) | TO(WRITE_PREPARING) | TO(WRITE_PREPARED),
+    [WRITE_QUEUED] = TO(WRITE_WAITING),
     [WRITE_PREPARING] = TO(WRITE_PREPARED) | TO(WRITE_WAITING),
     [WRITE_PREPARED] = TO(WRITE_DRAFTING),
     [WRITE_DRAFTING] = TO(WRITE_ACCEPTING) | TO(WRITE_WAITING) | TO(WRITE_PREPARING),
@@ -65,19 +66,9 @@ void write_result_take(struct write_result *to, struct write_result *from)
     *from = (struct write_result){0};
 }
 
-void write_turn_over(struct write_op *w)
-{
-    struct client *c = w->op.c;
-    struct turn *next = turns_leave(&c->registers->turns, &w->turn);
-
-    if (next != NULL)
-        op_wake_at(&container_of(next, struct write_op, turn)->op,
-                   transport_now_us(c->opts.transport));
-}
-
 void write_finish(struct write_op *w, int err)
 {
-    write_turn_over(w);
+    write_turn_over(w, err == 0 || err == WRITE_WITHDRAWN);
     if (err == 0)
         w->trace->fate = FATE_APPLIED;
     w->res.err = err;
@@ -122,7 +113,13 @@ void write_finish_with(struct write_op *w, int err, const struct record *rec)
     if (record_copy(rec, &w->res.rec) < 0)
         err = -ENOMEM; /* an empty record would mean that there is none */
     w->trace->fate = FATE_UNSENT; /* a majority holds something newer */
+    write_turn_over(w, true);
     write_finish(w, err);
+}
+
+struct value write_cur_value(struct op *write)
+{
+    return container_of(write, struct write_op, op)->at.cur_value;
 }
 
 void write_finish_unknown(struct write_op *w)
@@ -140,7 +137,7 @@ static void write_end(struct op *op, int err)
         write_finish(w, 0);
         return;
     }
-    if (op->round != NULL)
+    if (op->round != NULL && (w->phase != WRITE_QUEUED || w->res.why.msg[0] == '\0'))
         round_explain(op->round, &w->res.why);
     if (err == -ETIMEDOUT)
         err = -EHOSTDOWN;
@@ -203,7 +200,7 @@ void write_retry(struct write_op *w)
     struct op *op = &w->op;
     int err = -EHOSTDOWN;
     uint64_t now = transport_now_us(op->c->opts.transport);
-    bool gone = false, damaged = false, yields = false;
+    bool gone = false, damaged = false, yields = false, queues = write_queues_after_loss(w);
 
     if (op->round != NULL) {
         round_explain(op->round, &w->res.why);
@@ -232,7 +229,12 @@ void write_retry(struct write_op *w)
         write_finish(w, err);
         return;
     }
-    write_pause(w, yields ? op_backoff_us(op, w->setbacks.n_pauses++) : write_pause_us(w, gone));
+    if (queues && !gone)
+        write_pause(w, 0);
+    else if (yields)
+        write_pause(w, op_backoff_us(op, w->setbacks.n_pauses++));
+    else
+        write_pause(w, write_pause_us(w, gone));
 }
 
 void write_pause(struct write_op *w, uint64_t us)
@@ -287,8 +289,7 @@ void write_plan(struct write_op *w, uint64_t size)
     w->planned = size;
 }
 
-/* Takes the newest layout for a try. 0 or -ENOMEM. */
-static int write_line_up(struct write_op *w)
+int write_line_up(struct write_op *w)
 {
     struct op *op = &w->op;
     struct span key = buf_span(&op->key);
@@ -323,17 +324,13 @@ static bool attempt_renew(struct write_op *w)
     return ballot_is_none(lost.ballot);
 }
 
-void write_try(struct write_op *w)
+void write_attempt(struct write_op *w)
 {
     struct op *op = &w->op;
     bool first;
 
-    if (write_line_up(w) < 0) {
-        op_fail_soon(op, -ENOMEM);
-        return;
-    }
     lineup_prefer(&w->to, op->layout, buf_span(&op->key), op->c->opts.self_id);
-    first = attempt_renew(w) && w->trace->fate == FATE_UNSENT;
+    first = attempt_renew(w) && w->trace->fate == FATE_UNSENT && w->queue.state == QUEUE_OUTSIDE;
     if (!write_take_reservation(w, first)) {
         write_prepare(w);
         return;
@@ -341,6 +338,14 @@ void write_try(struct write_op *w)
     w->at.n_asked = w->to.n_fit;
     write_enter(w, WRITE_PREPARED);
     op_wake_at(op, w->args.ahead ? UINT64_MAX : w->at.began_us);
+}
+
+void write_try(struct write_op *w)
+{
+    if (write_line_up(w) < 0)
+        op_fail_soon(&w->op, -ENOMEM);
+    else
+        write_attempt(w);
 }
 
 static bool write_outdated(struct op *op)
@@ -379,9 +384,11 @@ static void write_wake(struct op *op)
 
     switch (w->phase) {
     case WRITE_WAITING:
-        w->turn.waiting = false;
         if (!w->setbacks.met_fence || write_pass_fence(w))
-            write_try(w);
+            write_try_in_turn(w);
+        break;
+    case WRITE_QUEUED:
+        write_turn_is_late(w);
         break;
     case WRITE_PREPARED:
         write_judge(w);
@@ -413,25 +420,10 @@ void write_proceed(struct op *op, uint64_t since_us)
         op_wake_at(op, now);
 }
 
-/*
- * Waits for its turn for half of its timeout at most: the write before it may be stuck. Does not
- * wait if too few replicas are up: the write will fail, and must tell which ones did not answer.
- */
 void write_start(struct write_op *w)
 {
-    struct op *op = &w->op;
-    struct span key = buf_span(&op->key);
-    uint64_t now = transport_now_us(op->c->opts.transport), left = op->deadline_us - now;
-    bool enough = client_quorum_is_fit(op->c, key);
-
-    if (w->args.out_of_turn)
-        list_init(&w->turn.link);
-    else
-        turns_join(&op->c->registers->turns, &w->turn, key, enough);
-    if (w->turn.waiting)
-        op_wake_at(op, now + (left < op->timeout_us ? left : op->timeout_us) / 2);
-    else
-        write_try(w);
+    if (!write_join_turns(w))
+        write_try_in_turn(w);
 }
 
 struct write_op *write_new(struct client *c, struct span key, uint32_t timeout_ms, uint64_t size,

@@ -57,6 +57,13 @@ static inline const struct register_hooks *above(const struct op *op)
     return op->c->registers->hooks;
 }
 
+/*
+ * Whether writers queue for a key, as far as this process knows (write_turn.c). The first takes a
+ * response about the key, and returns true if that reports a queue.
+ */
+bool key_note_queue(const struct leg *leg);
+bool key_is_queued(const struct op *op);
+
 void fetch_flat(struct fetch *f); /* one of the block_hooks (read_pinned.c) */
 
 #endif

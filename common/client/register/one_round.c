@@ -121,6 +121,7 @@ void write_note_refusal(struct round *r, struct leg *leg)
 {
     struct reservations *table = r->c->opts.reservations;
 
+    (void)key_note_queue(leg);
     /* Our own later write may overtake this one at a slow replica. */
     if (table != NULL && leg->err == 0 && leg->ans.kind == ANS_REFUSE &&
         ballot_owner(leg->ans.ballot) != ballot_owner(r->late_version) &&

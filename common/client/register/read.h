@@ -45,6 +45,8 @@ struct read_op {
     unsigned n_no_room; /* tries in which full disks kept the newest record from a majority */
     unsigned *left; /* replicas that the read did not need to ask */
     unsigned n_left;
+    bool met_queue;     /* a response has reported one */
+    unsigned n_rereads; /* tries that were given up for a write under way */
     bool mend; /* one that it did ask is stale or damaged */
     /*
      * until when a large value that is still being stored is left to its writer; 0: none was met

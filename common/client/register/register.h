@@ -211,6 +211,7 @@ struct write_args {
     bool ahead;           /* stop once it is prepared, until write_proceed() */
     bool raw;             /* leave a pending intent in place, and take aliases as they are */
     bool out_of_turn;     /* take no part in turns.h */
+    bool unqueued;        /* others time it out, so it never waits at the key's arbiter */
     bool inherited;       /* a new marker with its parent's rights: no reader relies on less */
     bool one_try;         /* fail instead of retrying */
     bool thrifty;         /* send the first PREPARE to a majority; to the others only in need */
@@ -238,7 +239,7 @@ enum write_record {
 struct write_result {
     /*
      * 0, edit's error, -EHOSTDOWN, -ENOSPC, -EDQUOT, -EFBIG, -ESTALE, -EBADMSG, -EBADE, -EINTR,
-     * -ENOMEM
+     * -ENOMEM, -EUSERS (other writers of the key have kept it waiting too long)
      */
     int err;
     /* err < 0: nothing was stored, nor ever will be. Otherwise it may still take effect, once */
@@ -263,6 +264,8 @@ typedef void write_done_fn(void *arg, struct write_result *res);
 /* Starts a WRITE under args->key only, with no search if an earlier one is hidden. */
 struct op *write_begin(struct client *c, const struct write_args *args, write_done_fn *done,
                        void *arg);
+/* For the done() of a write whose condition failed: the bytes of res->rec, or none. Borrowed. */
+struct value write_cur_value(struct op *write);
 void write_result_fini(struct write_result *r);
 /* Moves a result out of a done() into *to, which is finished first. The reports are dropped. */
 void write_result_take(struct write_result *to, struct write_result *from);

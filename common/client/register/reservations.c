@@ -12,7 +12,7 @@
 struct key_entry {
     struct hash_link link;
     struct list by_age;
-    uint64_t last_id, stored_us, contended_until_us;
+    uint64_t last_id, stored_us, contended_until_us, queued_until_us;
     struct reservation reservation;
     size_t key_len;
     uint8_t key[];
@@ -207,6 +207,30 @@ void reservations_note_rival(struct reservations *t, struct span key, uint64_t n
     if (e != NULL)
         e->contended_until_us = now_us + t->contended_us;
     leave(t);
+}
+
+void reservations_note_queue(struct reservations *t, struct span key, bool has_queue,
+                             uint64_t now_us)
+{
+    struct key_entry *e = enter(t, key);
+
+    if (e != NULL && has_queue)
+        e->queued_until_us = e->contended_until_us = now_us + t->contended_us;
+    else if (e != NULL)
+        e->queued_until_us = 0;
+    leave(t);
+}
+
+bool reservations_has_queue(struct reservations *t, struct span key, uint64_t now_us)
+{
+    const struct key_entry *e;
+    bool has_queue;
+
+    pthread_mutex_lock(&t->lock);
+    e = find(t, key);
+    has_queue = e != NULL && now_us < e->queued_until_us;
+    pthread_mutex_unlock(&t->lock);
+    return has_queue;
 }
 
 struct reservation_counts reservations_count(struct reservations *t, struct reservation_counts add)

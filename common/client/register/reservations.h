@@ -64,6 +64,10 @@ void reservations_note_read(struct reservations *t, struct span key, struct ball
 void reservations_note_stored(struct reservations *t, struct span key, uint64_t id,
                               uint64_t now_us);
 void reservations_note_rival(struct reservations *t, struct span key, uint64_t now_us);
+/* Notes whether writers queue for the key. A queue suspends reservations, as a rival does. */
+void reservations_note_queue(struct reservations *t, struct span key, bool has_queue,
+                             uint64_t now_us);
+bool reservations_has_queue(struct reservations *t, struct span key, uint64_t now_us);
 /* Adds to the counts, and returns their totals. */
 struct reservation_counts reservations_count(struct reservations *t, struct reservation_counts add);
 

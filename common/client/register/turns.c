@@ -40,6 +40,24 @@ void turns_join(struct turns *ts, struct turn *t, struct span key, bool willing)
     list_insert(bucket_of(ts, key), &t->link);
 }
 
+bool turns_is_first(struct turns *ts, const struct turn *t)
+{
+    return first_of(ts, t->key) == t;
+}
+
+void turns_note_progress(struct turns *ts, const struct turn *t, uint64_t when_us)
+{
+    struct turn *first = list_empty(&t->link) ? NULL : first_of(ts, t->key);
+
+    if (first != NULL && first->progress_us < when_us)
+        first->progress_us = when_us;
+}
+
+uint64_t turns_progress_us(struct turns *ts, const struct turn *t)
+{
+    return first_of(ts, t->key)->progress_us;
+}
+
 struct turn *turns_leave(struct turns *ts, struct turn *t)
 {
     struct turn *next;
@@ -48,5 +66,7 @@ struct turn *turns_leave(struct turns *ts, struct turn *t)
         return NULL;
     list_remove(&t->link);
     next = first_of(ts, t->key);
+    if (next != NULL && next->progress_us < t->progress_us)
+        next->progress_us = t->progress_us;
     return next != NULL && next->waiting ? next : NULL;
 }

@@ -20,6 +20,7 @@ struct turn {
     struct list link;
     struct span key; /* borrowed until turns_leave() */
     bool waiting;    /* its owner clears this when it begins */
+    uint64_t progress_us; /* of the key's first turn: when a write ahead of it last completed */
 };
 
 void turns_init(struct turns *ts);
@@ -29,6 +30,10 @@ void turns_init(struct turns *ts);
  */
 void turns_join(struct turns *ts, struct turn *t, struct span key, bool willing);
 bool turns_has(struct turns *ts, struct span key); /* a write of it is under way */
+bool turns_is_first(struct turns *ts, const struct turn *t);
+/* Note and return when a write of t's key last completed. A turn that has left notes nothing. */
+void turns_note_progress(struct turns *ts, const struct turn *t, uint64_t when_us);
+uint64_t turns_progress_us(struct turns *ts, const struct turn *t);
 /* Leaves the queue. Returns the next turn if that is waiting, else NULL. May be called twice. */
 struct turn *turns_leave(struct turns *ts, struct turn *t);
 

@@ -10,7 +10,8 @@
 
 /* client_write.c has the transitions. A lost attempt leads back to WAITING. */
 enum write_phase {
-    WRITE_WAITING,   /* for its turn, or for the end of a pause; the next wake begins an attempt */
+    WRITE_WAITING,   /* for this client's earlier writes, or for the end of a pause */
+    WRITE_QUEUED,    /* for the arbiter's response */
     WRITE_PREPARING, /* the first round */
     WRITE_PREPARED,  /* the attempt has its ballot and cur; the next wake goes on with them */
     WRITE_DRAFTING,  /* between the rounds, possibly waiting for `sub` */
@@ -88,6 +89,27 @@ struct write_setbacks {
     struct err over_quota; /* unless empty, the write ends with this once the key is settled */
 };
 
+enum queue_state {
+    QUEUE_OUTSIDE,
+    QUEUE_WAITING,
+    QUEUE_HOLDING,   /* it was granted a turn, which may have expired */
+    QUEUE_BYPASSING, /* the queue has failed it, so the next attempt does without a turn */
+};
+
+/* The write's place in the queue of its key's arbiter, and its wait there and in the client. */
+struct write_queue {
+    enum queue_state state;
+    unsigned n_losses; /* attempts that another proposer has outbid */
+    unsigned arbiter;  /* these four: while it waits or holds */
+    uint64_t id;
+    bool is_urgent;
+    uint64_t asked_us;
+    uint64_t until_us;    /* when its turn expires */
+    bool is_crowded;      /* many urgent writes were waiting when that began */
+    uint64_t progress_us; /* of the writes ahead; the start of the wait, if that is later */
+    uint64_t waited_us;   /* in all, without the stalls */
+};
+
 /* What a new file inherits (inherit.h). */
 struct write_heritage {
     bool is_known;
@@ -107,6 +129,7 @@ struct write_op {
     struct write_trace own_trace;
     struct write_setbacks setbacks;
     struct turn turn; /* held until the outcome is clear; nothing was sent while it waits */
+    struct write_queue queue;
     uint64_t last_id; /* of this process's previous write of the key; 0: not known */
 
     struct ballot at_most; /* as in settle_args */
@@ -152,8 +175,6 @@ struct write_op *write_new(struct client *c, struct span key, uint32_t timeout_m
 void write_start(struct write_op *w);
 /* Lets a write that began ahead at since_us go on, with as much time left as it had then. */
 void write_proceed(struct op *op, uint64_t since_us);
-/* Ends the write's turn: its outcome is clear, and the next write of the key may begin. */
-void write_turn_over(struct write_op *w);
 void write_finish(struct write_op *w, int err);
 /* Takes the result of w->sub. False: that failed or the write was ending, and it has ended. */
 bool write_end_sub(struct write_op *w, int err, const struct err *why);
@@ -163,11 +184,31 @@ void write_finish_with(struct write_op *w, int err, const struct record *rec);
 void write_finish_unknown(struct write_op *w);
 /* Starts another try after a pause, or ends the write if no retry can cure what went wrong. */
 void write_retry(struct write_op *w);
-void write_try(struct write_op *w); /* begins an attempt at once */
+int write_line_up(struct write_op *w); /* takes the newest layout; 0 or -ENOMEM */
+void write_attempt(struct write_op *w); /* begins one at once, in that layout */
+void write_try(struct write_op *w);     /* both */
 void write_pause(struct write_op *w, uint64_t us); /* begins one after this time */
 void write_hedge_later(struct write_op *w);
 /* Makes sure the deadline allows for `size` bytes in all. The timeout alone covers a few MiB. */
 void write_plan(struct write_op *w, uint64_t size);
+
+/* --- write_turn.c: waiting for other writes of the key ---------------------------------------- */
+
+/* Call once, at the start. True: the write waits for earlier ones, and will be woken. */
+bool write_join_turns(struct write_op *w);
+/* Begins an attempt, unless the write must wait for a turn. It may end instead. */
+void write_try_in_turn(struct write_op *w);
+void write_turn_is_late(struct write_op *w); /* call when woken in WRITE_QUEUED */
+/* Call with the round of a lost attempt. True: a turn takes the place of a pause. */
+bool write_queues_after_loss(struct write_op *w);
+/* Call with each response to a PREPARE. True: the attempt was given up for a turn. */
+bool write_defers_to_queue(struct write_op *w, const struct leg *leg);
+/* Call when earlier attempts were found not to be applied. True: this one was given up, too. */
+bool write_yields_to_urgent(struct write_op *w);
+/* Call before waiting for anything else than the key's replicas. */
+void write_give_turn_back(struct write_op *w);
+/* Lets the next write of the key begin. is_complete: a quorum has decided this one. */
+void write_turn_over(struct write_op *w, bool is_complete);
 
 /* --- write_prepare.c: the first round --------------------------------------------------------- */
 

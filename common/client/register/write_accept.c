@@ -85,7 +85,7 @@ static void write_linger(struct write_op *w, struct round *r)
         w->outwaits_readers = readers_us > 0;
         op_wake_at(&w->op,
                    transport_now_us(w->op.c->opts.transport) + max_u64(reports_us, readers_us));
-        write_turn_over(w);
+        write_turn_over(w, true);
     }
 }
 
@@ -199,10 +199,13 @@ void write_accept_lost(struct write_op *w)
         write_retry(w);
 }
 
-/* True if the next ACCEPT goes beyond the quorum, or clears a rename in the background. */
+/*
+ * True if the next ACCEPT goes beyond the quorum, or clears a rename in the background. In a turn
+ * none does: the next writer and the readers would find that replica behind.
+ */
 static bool is_spare(const struct write_op *w, const struct round *r)
 {
-    if (w->args.report_wait_ms > 0 || write_is_settling(w))
+    if (w->args.report_wait_ms > 0 || write_is_settling(w) || w->queue.state == QUEUE_HOLDING)
         return false;
     return w->args.one_try || !tally_is_short(&r->tally);
 }

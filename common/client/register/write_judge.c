@@ -131,6 +131,7 @@ void write_await_lease(struct write_op *w)
 {
     err_set(&w->res.why, 0, "the lock lease could not be renewed");
     round_drop(&w->op);
+    write_give_turn_back(w);
     write_pause(w, op_backoff_us(&w->op, w->setbacks.n_pauses++));
 }
 
@@ -156,7 +157,7 @@ void write_judge(struct write_op *w)
         judge_settling(w);
         return;
     }
-    if (w->trace->fate == FATE_IN_DOUBT && !may_go_on(w))
+    if (w->trace->fate == FATE_IN_DOUBT && (!may_go_on(w) || write_yields_to_urgent(w)))
         return;
     if (w->setbacks.over_quota.msg[0] != '\0') {
         w->at.condition = -EDQUOT;

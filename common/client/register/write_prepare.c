@@ -90,6 +90,8 @@ static void on_prepare_answer(struct round *r, struct leg *leg)
 {
     struct write_op *w = container_of(r->op, struct write_op, op);
 
+    if (write_defers_to_queue(w, leg))
+        return;
     /* Any majority will do, also one without the replicas whose newer value cannot be read. */
     if (w->setbacks.avoid != 0 && leg->err == 0 &&
         record_is_recent(&leg->ans.record, w->setbacks.avoid))

@@ -86,6 +86,7 @@ static void ask_target(struct write_op *w, struct span target, bool fence)
                                .out_of_turn = true,
                                .timeout_ms = read.timeout_ms};
 
+    write_give_turn_back(w);
     w->sub = fence ? write_begin(w->op.c, &write, on_fenced, w)
                    : read_begin(w->op.c, &read, on_probed, w);
     if (w->sub == NULL)

@@ -4,8 +4,8 @@
  * Single-threaded: everything runs on the transport's loop. The same code runs over HTTP and over
  * the tests' in-memory network; all randomness comes from opts.seed. Operations copy their key.
  * Each operation calls done() exactly once, never from inside the call that started it, and within
- * its timeout plus the time in which its transfers progress. Requests that are still under way (to
- * replicas that the quorum did not need) end on their own.
+ * its timeout plus the time in which its transfers, or the writes ahead of it, progress. Requests
+ * that are still under way (to replicas that the quorum did not need) end on their own.
  */
 #ifndef KVFS_COMMON_CLIENT_ROUND_CORE_H
 #define KVFS_COMMON_CLIENT_ROUND_CORE_H

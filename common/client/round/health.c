@@ -497,6 +497,8 @@ void health_note_frame(struct health *h, unsigned node, const struct answer *a)
     struct health_info *n = &lock_row(h, node)->info;
 
     n->frame = a->status == STATUS_FRAME_TOO_OLD ? FRAME_3 : a->frame;
+    if (a->kind == ANS_HELLO || a->kind == ANS_REFUSE)
+        n->has_turns = answer_find_known(a, KNOWN_TURNS, &(uint64_t){0});
     note_epoch(n, a);
     /* A store never loses its id, so an answer without it was sent before the upgrade. */
     if (a->cluster != 0 || n->cluster == 0 || a->incarnation != n->cluster_incarnation) {

@@ -52,6 +52,7 @@ struct health_info {
     bool reports_room;     /* by KNOWN_DISK_ROOM, so it supports MSG_RECLAIM and MSG_FIRST */
     bool flushes_feed;     /* it sends KNOWN_FEED, so it supports MSG_FLUSH_FEED */
     bool pulls;            /* it supports MSG_FROM */
+    bool has_turns;        /* it supports MSG_TURN */
     bool is_remote;        /* it is known to be on another machine */
     uint64_t moved_us;     /* monotonic: the last progress of a transfer to or from it */
 };

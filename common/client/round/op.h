@@ -249,6 +249,8 @@ const struct leg *round_newest(const struct round *r);
  * memory for the message the op ends with -ENOMEM, from the loop.
  */
 void round_send(struct round *r, unsigned i, struct message *m);
+/* Sends m to one node and ignores the outcome. The op goes on listening to its round, if any. */
+void op_notify(struct op *op, unsigned node, struct message *m);
 /* For delivery.c: starts the call; the same with fresh deadlines (0, -ENOMEM); ends the leg. */
 void leg_transmit(struct leg *leg);
 int leg_retransmit(struct leg *leg, uint32_t without_flags);

@@ -385,11 +385,27 @@ void round_send(struct round *r, unsigned i, struct message *m)
     }
     pacing_plan(leg, m);
     leg->call.wanted = m->kind == MSG_READ && m->length != READ_ALL ? m->length : 0;
+    leg->call.held = m->turn.wait_ms > 0;
+    leg->pacing.grace_us += 1000ull * m->turn.wait_ms;
     r->in_flight++;
     if (r->shipment != NULL)
         r->c->hooks->delivery_begin(leg);
     else
         leg_transmit(leg);
+}
+
+void op_notify(struct op *op, unsigned node, struct message *m)
+{
+    struct round *present = op->round, *r;
+
+    op->round = NULL;
+    r = round_new(op, buf_span(&op->key), &node, 1, 1, 1, NULL);
+    if (r != NULL) {
+        r->deadline_us = transport_now_us(op->c->opts.transport) + op->timeout_us;
+        round_send(r, 0, m);
+        round_drop(op);
+    }
+    op->round = present;
 }
 
 void round_agreed(struct round *r, unsigned i, uint64_t incarnation)
@@ -433,6 +449,8 @@ static bool answers(enum answer_kind kind, enum message_kind asked)
         return kind == ANS_VIEW;
     case MSG_USAGE:
         return kind == ANS_USAGE;
+    case MSG_TURN:
+        return kind == ANS_TURN;
     }
     return false;
 }
@@ -642,7 +660,7 @@ static void leg_tell_health(struct leg *leg, size_t answer_len)
 {
     struct client *c = leg->round->c;
     uint64_t now = transport_now_us(c->opts.transport);
-    bool large = leg_stored_len(leg) + answer_len > LARGE_CALL;
+    bool large = leg_stored_len(leg) + answer_len > LARGE_CALL || leg->call.held;
     uint64_t departure, serial;
 
     leg_begun(leg, now);
@@ -650,7 +668,7 @@ static void leg_tell_health(struct leg *leg, size_t answer_len)
         health_note_departure(c->opts.health, leg->node, leg->sent_us, departure);
     if (leg->err == 0 && answer_find_known(&leg->ans, KNOWN_QUOTAS, &serial))
         health_note_quotas(c->opts.health, serial);
-    if (leg->err == 0 && c->opts.fence != NULL)
+    if (leg->err == 0 && c->opts.fence != NULL && !leg->call.held)
         client_fence_note_clock(
             c->opts.fence, leg->node,
             (struct clock_reading){leg->ans.clock_ms * 1000, leg->sent_us, now});
@@ -809,7 +827,7 @@ static void leg_done(struct call *call, int err, struct blob *answer)
     leg_tell_health(leg, answer != NULL ? answer->len : 0);
     blob_unref(answer);
     if (leg->err == 0) /* even if nobody listens any more */
-        client_saw(r->c, leg->ans.kind == ANS_REFUSE ? leg->ans.ballot : leg->ans.record.version);
+        client_saw(r->c, ballot_max(leg->ans.ballot, leg->ans.record.version));
     leg_conclude(leg);
 }
 

@@ -90,6 +90,7 @@ enum s3_code s3_code_of_errno(int err, struct err *why)
         return S3_NOT_IMPLEMENTED;
     case EAGAIN:
     case EBUSY:
+    case EUSERS:
     case ENOMEM:
         return S3_SLOW_DOWN;
     case EBADMSG:
