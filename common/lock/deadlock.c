@@ -43,12 +43,12 @@ static void meet_ticket(struct search *s, uint64_t ticket)
         lease_chains_add(s->chains, (struct wait_chain){s->origin->lock.ticket, ticket});
 }
 
-static void meet_remote(struct search *s, const struct lock *waiter)
+static void meet_remote(struct search *s, uint64_t file, const struct lock *waiter)
 {
     struct cursor chains;
     struct wait_chain chain;
 
-    peers_watch(s->m, waiter->lease, true);
+    peers_watch(s->m, waiter->lease, file, true);
     chains = cursor_of(peers_chains(s->m, waiter->lease));
     if (waiter->ticket != s->origin->lock.ticket) /* another mount may have the same number */
         meet_ticket(s, waiter->ticket);
@@ -72,7 +72,7 @@ static void meet_waiters_of(struct search *s, struct lock_register *r, const str
         const struct lock *l = &r->seen.locks[i];
 
         if (l->ticket != 0 && l->lease != s->m->lease.id && lock_conflicts(held, l))
-            meet_remote(s, l);
+            meet_remote(s, r->file, l);
     }
     if (!s->m->feed_live) { /* nothing else would show new waiters */
         r->stale = true;

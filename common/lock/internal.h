@@ -32,6 +32,8 @@
 /* After so many recalls a non-blocking request joins the queue, which prevents delegations. */
 #define RECALLS_MAX 6u
 
+#define LOCK_CONTENDED_US 1000000u /* how long another mount's interest prevents a delegation */
+
 #define LEASE_TAG_SHIFT 44u /* the bits of a lease id below its tag are random */
 #define RETRY_US 100000u
 #define BUCKET_BITS 10u
@@ -59,6 +61,9 @@ struct lock_register {
     struct lock_table seen; /* as last read or written */
     struct ballot version;  /* of that */
     struct ballot reported; /* by the feed since; none: nothing */
+    unsigned n_reported;    /* versions, of which the first came ... */
+    uint64_t reported_us;   /* ... at this time */
+    unsigned n_ahead;       /* waiters that must each write before any request can be granted */
     uint64_t planned_term;  /* of the write under way */
 
     bool delegated;             /* requests are decided from `held` alone */
@@ -140,6 +145,17 @@ static inline bool manager_is_local(const struct lock_manager *m)
     return health_format(client_health(m->opts.client)) < 2;
 }
 
+/* True if no change of the register concerns this mount. Its `seen` may then be out of date. */
+static inline bool register_is_idle(const struct lock_register *r)
+{
+    return r->held.n == 0 && list_empty(&r->requests) && !r->delegated;
+}
+
+static inline bool register_has_changed(const struct lock_register *r)
+{
+    return ballot_cmp(r->reported, r->version) > 0;
+}
+
 static inline struct lock_request *request_at(struct list *link)
 {
     return container_of(link, struct lock_request, link);
@@ -157,7 +173,8 @@ void actor_resume(struct actor *a);
 void actor_yield(struct actor *a);
 
 /* manager.c */
-struct lock_register *register_get(struct lock_manager *m, uint64_t file); /* NULL: no memory */
+struct lock_register *register_get(struct lock_manager *m, uint64_t file);  /* NULL: no memory */
+struct lock_register *register_find(struct lock_manager *m, uint64_t file); /* or NULL */
 void register_free(struct lock_register *r);
 /* Iterates over all registers, starting from NULL. */
 struct lock_register *register_next(struct lock_manager *m, struct lock_register *r);
@@ -170,6 +187,8 @@ void request_finish(struct lock_request *rq, int err);
 void request_withdraw(struct lock_register *r, struct lock_request *rq, int err);
 /* Acts on the verdicts of a plan that the register now agrees with. */
 void requests_conclude(struct lock_register *r);
+/* Restarts the requests' timeouts. An operation that succeeded met no outage, however slow. */
+void requests_renew(struct lock_register *r);
 /* Decides what can be decided here, and ends overdue requests. Returns the next deadline. */
 uint64_t requests_serve(struct lock_register *r);
 
@@ -199,8 +218,13 @@ uint64_t own_lease_id(const struct lock_manager *m); /* 0: there is none */
 bool own_lease_is_usable(const struct lock_manager *m);
 
 /* peers.c */
-/* Watches a lease until it is renewed, or else revokes it. If not urgent, that takes far longer. */
-void peers_watch(struct lock_manager *m, uint64_t lease, bool urgent);
+/*
+ * Watches a lease until it is renewed or has left the file's register, or else revokes it. If not
+ * urgent, that takes far longer. file 0: the lease was not found in a register.
+ */
+void peers_watch(struct lock_manager *m, uint64_t lease, uint64_t file, bool urgent);
+/* True if a watched lease has missed a renewal, or is revoked. */
+bool peers_is_overdue(struct lock_manager *m, uint64_t lease);
 /* Returns m->serial as of when the lease was found revoked, or 0. */
 uint64_t peers_revocation(struct lock_manager *m, uint64_t lease);
 /* Returns the encoded chains of a watched lease, as last read. Borrowed. */

@@ -17,21 +17,29 @@ static struct lock_register *register_at(struct list *link)
     return container_of(link, struct lock_register, bucket_link);
 }
 
-struct lock_register *register_get(struct lock_manager *m, uint64_t file)
+struct lock_register *register_find(struct lock_manager *m, uint64_t file)
 {
     struct list *bucket = bucket_of(m, file);
-    struct lock_register *r;
 
     for (struct list *l = bucket->next; l != bucket; l = l->next) {
         if (register_at(l)->file == file)
             return register_at(l);
     }
+    return NULL;
+}
+
+struct lock_register *register_get(struct lock_manager *m, uint64_t file)
+{
+    struct lock_register *r = register_find(m, file);
+
+    if (r != NULL)
+        return r;
     r = malloc(sizeof(*r));
     if (r == NULL)
         return NULL;
     *r = (struct lock_register){.file = file, .epoch = ++m->serial, .used_us = manager_now_us(m)};
     list_init(&r->requests);
-    list_insert(bucket, &r->bucket_link);
+    list_insert(bucket_of(m, file), &r->bucket_link);
     actor_init(&r->actor, m, register_step);
     actor_wake(&r->actor);
     if (m->n_registers++ == 0)
@@ -82,6 +90,8 @@ void lock_manager_visit(struct lock_manager *m, lock_visit_fn *visit, void *arg)
 {
     pthread_mutex_lock(&m->mutex);
     for (struct lock_register *r = NULL; (r = register_next(m, r)) != NULL;) {
+        if (register_is_idle(r) && register_has_changed(r))
+            continue;
         for (size_t i = 0; i < r->held.n; i++)
             visit(arg, buf_span(&r->key), &r->held.locks[i]);
         for (size_t i = 0; i < r->seen.n; i++) {
@@ -98,6 +108,20 @@ void lock_manager_visit(struct lock_manager *m, lock_visit_fn *visit, void *arg)
 
 /* --- the change feed --- */
 
+static void note_reported(struct lock_register *r, struct ballot version)
+{
+    uint64_t now_us = manager_now_us(r->actor.m);
+
+    if (ballot_cmp(version, ballot_max(r->version, r->reported)) <= 0)
+        return;
+    r->reported = version;
+    if (r->n_reported++ == 0)
+        r->reported_us = now_us;
+    if (register_is_idle(r) && r->actor.op == NULL)
+        r->contended_until_us = now_us + LOCK_CONTENDED_US;
+    actor_wake(&r->actor);
+}
+
 void lock_manager_changed(void *arg, struct span key, struct ballot version, enum feed_kind kind)
 {
     struct lock_manager *m = arg;
@@ -112,10 +136,8 @@ void lock_manager_changed(void *arg, struct span key, struct ballot version, enu
     for (struct list *l = bucket->next; l != bucket; l = l->next) {
         struct lock_register *r = register_at(l);
 
-        if ((r->file ^ file) >> (64 - n_bits) == 0 && ballot_cmp(version, r->version) > 0) {
-            r->reported = ballot_max(r->reported, version);
-            actor_wake(&r->actor);
-        }
+        if ((r->file ^ file) >> (64 - n_bits) == 0)
+            note_reported(r, version);
     }
     pthread_mutex_unlock(&m->mutex);
 }

@@ -14,6 +14,7 @@ struct peer {
     struct actor actor;
     struct list link;
     uint64_t lease;
+    uint64_t file;      /* in whose register it was last of interest; 0: none */
     uint64_t seq;       /* of its record; 0: not known */
     uint64_t since_us;  /* when that was first read */
     uint64_t lease_us;  /* as its holder has chosen */
@@ -23,7 +24,7 @@ struct peer {
     uint64_t alive_us;  /* it was renewed after this */
     int err;            /* of the last operation */
     uint64_t revocation;
-    bool renewed;
+    bool renewed, overdue;
     struct buf chains;
 };
 
@@ -56,6 +57,16 @@ static void note_revoked(struct peer *p)
     }
 }
 
+/* The mounts that wait behind an overdue one begin to watch all that are ahead of them. */
+static void note_overdue(struct peer *p)
+{
+    p->overdue = true;
+    for (struct lock_register *r = NULL; (r = register_next(p->actor.m, r)) != NULL;) {
+        r->stale |= !r->delegated && !list_empty(&r->requests);
+        actor_wake(&r->actor);
+    }
+}
+
 static void on_read(void *arg, struct read_result *res)
 {
     struct peer *p = arg;
@@ -73,11 +84,14 @@ static void on_read(void *arg, struct read_result *res)
         note_revoked(p);
     } else if (res->rec.rec.seq != p->seq) {
         p->renewed = p->seq != 0;
+        p->overdue = false;
         p->seq = res->rec.rec.seq;
         p->since_us = p->read_us;
         p->lease_us = value.lease_ms * UINT64_C(1000);
         if (p->renewed && p->since_us > p->urgent_us + ticks_us(p->actor.m, LEASE_TICKS))
             p->urgent_us = 0;
+    } else if (!p->overdue && p->read_us > p->since_us + ticks_us(p->actor.m, RENEW_TICKS + 1)) {
+        note_overdue(p);
     }
     actor_yield(&p->actor);
 }
@@ -104,6 +118,27 @@ static void on_revoked(void *arg, struct write_result *res)
     actor_yield(&p->actor);
 }
 
+/* True if the lease has given up its entries, in the file that led to it and in all others. */
+static bool has_left(const struct peer *p)
+{
+    struct lock_manager *m = p->actor.m;
+
+    if (p->file == 0 || register_find(m, p->file) == NULL)
+        return false;
+    for (struct lock_register *r = NULL; (r = register_next(m, r)) != NULL;) {
+        if (lock_table_names(&r->seen, p->lease))
+            return false;
+    }
+    return true;
+}
+
+static bool is_forgotten(const struct peer *p, uint64_t forget_us)
+{
+    if (p->revocation != 0)
+        return manager_now_us(p->actor.m) >= forget_us;
+    return (p->renewed && p->since_us >= forget_us) || has_left(p);
+}
+
 static void peer_step(struct actor *a)
 {
     struct peer *p = container_of(a, struct peer, actor);
@@ -116,7 +151,7 @@ static void peer_step(struct actor *a)
     uint64_t revoke_us =
         p->seq == 0 ? NEVER : p->since_us + patience * p->lease_us * REVOKE_TICKS / LEASE_TICKS;
 
-    if (p->revocation != 0 ? now_us >= forget_us : p->renewed && p->since_us >= forget_us) {
+    if (is_forgotten(p, forget_us)) {
         peer_free(p);
     } else if (p->revocation != 0) {
         actor_sleep(a, forget_us);
@@ -137,7 +172,7 @@ static void peer_step(struct actor *a)
     }
 }
 
-void peers_watch(struct lock_manager *m, uint64_t lease, bool urgent)
+void peers_watch(struct lock_manager *m, uint64_t lease, uint64_t file, bool urgent)
 {
     struct peer *p = find(m, lease);
 
@@ -151,10 +186,18 @@ void peers_watch(struct lock_manager *m, uint64_t lease, bool urgent)
         actor_wake(&p->actor);
     }
     p->asked_us = manager_now_us(m);
+    p->file = file != 0 ? file : p->file;
     if (urgent && p->urgent_us == 0)
         actor_wake(&p->actor);
     if (urgent)
         p->urgent_us = p->asked_us;
+}
+
+bool peers_is_overdue(struct lock_manager *m, uint64_t lease)
+{
+    const struct peer *p = find(m, lease);
+
+    return p != NULL && (p->overdue || p->revocation != 0);
 }
 
 uint64_t peers_revocation(struct lock_manager *m, uint64_t lease)

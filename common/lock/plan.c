@@ -7,7 +7,9 @@
  */
 #include "common/lock/internal.h"
 
-#define CONTENDED_US 1000000u /* how long another mount's interest prevents a delegation */
+#include <limits.h>
+
+#define FRONT_WAITERS 2u /* so many at the head of a queue watch the holders' leases */
 
 struct plan {
     struct lock_register *r;
@@ -15,6 +17,8 @@ struct plan {
     struct lock_table *t;
     uint64_t self; /* this mount's lease */
     bool changed;
+    bool is_sweep;    /* this mount has no part in the register, and only looks for dead mounts */
+    unsigned n_ahead; /* the least of any request */
     bool begins_turn; /* it grants a first lock to a program that polls for byte ranges */
 };
 
@@ -33,8 +37,9 @@ static bool is_fenced(struct plan *p, uint64_t lease)
     uint64_t revocation = peers_revocation(p->m, lease);
 
     if (revocation == 0) {
-        p->r->contended_until_us = manager_now_us(p->m) + CONTENDED_US;
-        peers_watch(p->m, lease, false);
+        p->r->contended_until_us = manager_now_us(p->m) + LOCK_CONTENDED_US;
+        if (p->is_sweep)
+            peers_watch(p->m, lease, p->r->file, false);
         return false;
     }
     if (revocation > p->r->settled) {
@@ -60,7 +65,7 @@ static void prune(struct plan *p)
     struct lock_table *t = p->t;
 
     if (t->recalled && t->delegate == p->self)
-        p->r->contended_until_us = manager_now_us(p->m) + CONTENDED_US;
+        p->r->contended_until_us = manager_now_us(p->m) + LOCK_CONTENDED_US;
     if (t->delegate != 0 && (t->delegate == p->self || is_fenced(p, t->delegate))) {
         p->changed |= t->recalled;
         t->delegate = 0;
@@ -101,10 +106,60 @@ static size_t count_waiters(const struct lock_table *t)
     return n;
 }
 
+/* The waiters ahead of a request that ask for the very same exclusive lock, and so get it first. */
+struct waiters_ahead {
+    unsigned n;
+    uint64_t last; /* its lease */
+};
+
+static struct waiters_ahead waiters_ahead_of(const struct plan *p, const struct lock_request *rq,
+                                             const struct lock *wanted)
+{
+    struct waiters_ahead ahead = {0};
+    size_t place = find_waiter(p->t, wanted);
+
+    if (rq->op != LOCK_OP_WAIT || wanted->type != LOCK_EXCLUSIVE || p->r->held.n > 0)
+        return ahead;
+    for (const struct lock *l = p->t->locks; l < p->t->locks + place; l++) {
+        if (l->ticket != 0 && l->lease != p->self && l->type == LOCK_EXCLUSIVE &&
+            l->start == wanted->start && l->end == wanted->end && lock_conflicts(l, wanted))
+            ahead = (struct waiters_ahead){ahead.n + 1, l->lease};
+    }
+    return ahead;
+}
+
+/*
+ * Watches the leases that a request waits for. In a long queue each waiter watches only the one
+ * ahead, which does the same. Once one is overdue, all are watched: they may have died together.
+ */
+static void watch_blockers(struct plan *p, const struct lock_request *rq, const struct lock *wanted,
+                           struct waiters_ahead ahead)
+{
+    uint64_t file = p->r->file;
+    bool urgent = rq->key.len > 0, is_at_front = ahead.n < FRONT_WAITERS;
+    bool watches_all =
+        peers_is_overdue(p->m, ahead.last) || peers_is_overdue(p->m, rq->conflict.lease);
+
+    if (ahead.n > 0)
+        peers_watch(p->m, ahead.last, file, urgent);
+    if (!is_at_front && !watches_all)
+        return;
+    if (rq->conflict.lease != 0)
+        peers_watch(p->m, rq->conflict.lease, file, urgent);
+    for (size_t i = 0; i < p->t->n; i++) {
+        const struct lock *l = &p->t->locks[i];
+
+        if (l->lease != p->self && lock_conflicts(l, wanted) && (l->ticket == 0 || watches_all))
+            peers_watch(p->m, l->lease, file, urgent);
+    }
+}
+
 static enum verdict judge(struct plan *p, struct lock_request *rq, const struct lock *wanted)
 {
     const struct lock *blocker = lock_table_blocker(p->t, wanted);
+    struct waiters_ahead ahead = waiters_ahead_of(p, rq, wanted);
 
+    p->n_ahead = (unsigned)min_u64(p->n_ahead, ahead.n);
     if (p->t->delegate != 0) {
         p->changed |= !p->t->recalled;
         p->t->recalled = true;
@@ -117,13 +172,7 @@ static enum verdict judge(struct plan *p, struct lock_request *rq, const struct 
     }
     if (rq->conflict.lease == p->self)
         rq->conflict.lease = 0;
-    else
-        peers_watch(p->m, rq->conflict.lease, rq->key.len > 0);
-    /* Several mounts that block a request may have died together. */
-    for (size_t i = 0; i < p->t->n; i++) {
-        if (p->t->locks[i].lease != p->self && lock_conflicts(&p->t->locks[i], wanted))
-            peers_watch(p->m, p->t->locks[i].lease, rq->key.len > 0);
-    }
+    watch_blockers(p, rq, wanted, ahead);
     return p->t->delegate != 0 || p->r->unsettled ? VERDICT_RECALL : VERDICT_CONFLICT;
 }
 
@@ -199,7 +248,12 @@ static bool may_delegate(const struct plan *p)
 
 int plan_table(struct lock_register *r, struct lock_table *t)
 {
-    struct plan p = {.r = r, .m = r->actor.m, .t = t, .self = own_lease_id(r->actor.m)};
+    struct plan p = {.r = r,
+                     .m = r->actor.m,
+                     .t = t,
+                     .self = own_lease_id(r->actor.m),
+                     .is_sweep = register_is_idle(r),
+                     .n_ahead = UINT_MAX};
     int err = requeue_granted(&p);
 
     prune(&p);
@@ -217,6 +271,7 @@ int plan_table(struct lock_register *r, struct lock_table *t)
         if (takes_part(&p, rq))
             err = plan_request(&p, rq);
     }
+    r->n_ahead = p.n_ahead != UINT_MAX ? p.n_ahead : 0;
     if (may_delegate(&p)) {
         t->delegate = p.self;
         t->delegation = p.self + ++p.m->serial;

@@ -10,8 +10,9 @@
  */
 #include "common/lock/internal.h"
 
-#define POLL_US 250000u /* without a live change feed */
-#define TURN_WRITES 30u /* the length of a turn, in writes, within these bounds: */
+#define POLL_US 250000u       /* without a live change feed */
+#define READ_DELAY_US 100000u /* after a change, for each waiter ahead */
+#define TURN_WRITES 30u       /* the length of a turn, in writes, within these bounds: */
 #define TURN_MIN_US 50000u
 #define TURN_MAX_US 1000000u
 #define YIELD_WRITES 2u
@@ -23,6 +24,8 @@ static struct lock_register *resume(void *arg, int err)
 
     actor_resume(&r->actor);
     r->err = err;
+    if (err == 0)
+        requests_renew(r);
     return r;
 }
 
@@ -44,6 +47,7 @@ static void catch_up(struct lock_register *r)
 {
     r->stale = false;
     r->reported = BALLOT_NONE;
+    r->n_reported = 0;
     for (struct list *l = r->requests.next; l != &r->requests; l = l->next) {
         if (request_at(l)->state == REQUEST_NEW)
             request_at(l)->state = REQUEST_ASKED;
@@ -222,21 +226,36 @@ static bool needs_lease(struct lock_register *r)
     return r->held.n > 0 || own_lease_id(r->actor.m) != 0;
 }
 
+/*
+ * If every waiter read every version, a hand-over would cost a read for each of them. So a waiter
+ * lets as many versions pass as there are waiters ahead. The feed may skip some, hence the timer.
+ */
+static uint64_t change_due_us(const struct lock_register *r)
+{
+    if (!register_has_changed(r) || register_is_idle(r))
+        return NEVER;
+    if (r->held.n > 0 || r->delegated || r->n_reported >= r->n_ahead)
+        return 0;
+    return r->reported_us + (uint64_t)r->n_ahead * READ_DELAY_US;
+}
+
 static uint64_t read_due_us(struct lock_register *r)
 {
     const struct lock_manager *m = r->actor.m;
     bool has_requests = !list_empty(&r->requests);
+    uint64_t due_us = change_due_us(r);
 
     for (struct list *l = r->requests.next; l != &r->requests; l = l->next) {
         if (request_at(l)->state == REQUEST_NEW)
             return 0;
     }
-    if (r->stale || ballot_cmp(r->reported, r->version) > 0)
+    if (r->stale)
         return 0;
     if (!m->feed_live && (has_requests || r->delegated))
-        return r->seen_us + POLL_US;
-    /* A waiter keeps the holder's lease under watch. */
-    return has_requests && !r->delegated ? r->seen_us + ticks_us(m, CACHE_TICKS) : NEVER;
+        due_us = min_u64(due_us, r->seen_us + POLL_US + (uint64_t)r->n_ahead * READ_DELAY_US);
+    if (has_requests && !r->delegated) /* a waiter keeps the leases ahead of it under watch */
+        due_us = min_u64(due_us, r->seen_us + ticks_us(m, CACHE_TICKS));
+    return due_us;
 }
 
 /* Starts the operation that is due. Otherwise returns when one will be. */

@@ -118,6 +118,18 @@ void requests_conclude(struct lock_register *r)
     }
 }
 
+void requests_renew(struct lock_register *r)
+{
+    uint64_t due_us = manager_now_us(r->actor.m) + manager_timeout_ms(r->actor.m) * UINT64_C(1000);
+
+    for (struct list *l = r->requests.next; l != &r->requests; l = l->next) {
+        struct lock_request *rq = request_at(l);
+
+        if (rq->state != REQUEST_BLOCKED)
+            rq->deadline_us = max_u64(rq->deadline_us, due_us);
+    }
+}
+
 /* -EINPROGRESS: it goes on waiting for a conflict in doubt, or on a hard client for a quorum. */
 static int expire(struct lock_register *r, struct lock_request *rq)
 {

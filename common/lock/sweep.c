@@ -11,13 +11,25 @@ static struct span prefix_of(const struct sweep *s)
     return s->kind == SWEEP_TABLES ? LOCK_TABLE_PREFIX : LOCK_LEASE_PREFIX;
 }
 
+/*
+ * True for a key written within a lease time, which a later sweep may inspect. Otherwise each mount
+ * would read the lease of every other. A wrong clock only costs reads, or delays the cleanup.
+ */
+static bool is_fresh(const struct lock_manager *m, const struct entry *e)
+{
+    uint64_t now_us = client_time(m->opts.client).now_us;
+    uint64_t written_us = ballot_time_us(e->version.counter);
+
+    return max_u64(now_us, written_us) - min_u64(now_us, written_us) < ticks_us(m, LEASE_TICKS);
+}
+
 static void inspect(struct lock_manager *m, uint64_t id)
 {
     struct lock_register *r;
 
     if (m->sweep.kind == SWEEP_LEASES) {
         if (id != own_lease_id(m))
-            peers_watch(m, id, false);
+            peers_watch(m, id, 0, false);
         return;
     }
     r = register_get(m, id);
@@ -35,7 +47,7 @@ static void on_listed(void *arg, struct list_result *res)
 
     actor_resume(&s->actor);
     while (res->err == 0 && entry_next(&entries, &e) > 0) {
-        if (lock_key_parse(prefix_of(s), e.key, &id) == 64)
+        if (lock_key_parse(prefix_of(s), e.key, &id) == 64 && !is_fresh(m, &e))
             inspect(m, id);
     }
     buf_clear(&s->after[s->kind]);

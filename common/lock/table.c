@@ -116,6 +116,15 @@ int lock_table_set(struct lock_table *t, const struct lock *l)
 
 /* --- queries --- */
 
+bool lock_table_names(const struct lock_table *t, uint64_t lease)
+{
+    for (size_t i = 0; i < t->n; i++) {
+        if (t->locks[i].lease == lease)
+            return true;
+    }
+    return t->delegate == lease;
+}
+
 enum lock_type lock_table_strongest(const struct lock_table *t, const struct lock *l)
 {
     enum lock_type type = LOCK_NONE;

@@ -47,6 +47,8 @@ int lock_table_append(struct lock_table *t, const struct lock *l);
 int lock_table_set(struct lock_table *t, const struct lock *l);
 void lock_table_remove(struct lock_table *t, size_t index);
 
+/* True if the lease is the delegate, or has an entry. */
+bool lock_table_names(const struct lock_table *t, uint64_t lease);
 /* Returns the strongest type that l's owner holds anywhere in l's range. */
 enum lock_type lock_table_strongest(const struct lock_table *t, const struct lock *l);
 /* True if l's owner holds all of the range at least as strongly as l asks. */
