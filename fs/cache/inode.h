@@ -65,16 +65,30 @@ enum inode_state {
     INODE_UNLINKED, /* this mount has: changes stay here, as on a local disk */
 };
 
+/* What the next round does with a directory's time that is not stored. */
+enum dirtime_step {
+    DIRTIME_BEGIN,   /* writes it; in a shared directory, reads the marker instead */
+    DIRTIME_COMPARE, /* reads the marker again, to see whether another mount has advanced it */
+    DIRTIME_WRITE,   /* writes it, since no other mount has */
+};
+
 /* When this mount last made or removed a name in a directory, and whether that time is stored.
  * Belongs to dirtime.c, and is guarded by its lock. */
 struct dirtime {
     int64_t changed_ns;      /* 0: never, or the mtime was set since */
     int64_t seen_ns;         /* the directory's mtime as last seen before that */
-    int64_t sent_ns;         /* the last time that a write took along: others may have seen it */
+    int64_t sent_ns;         /* changed_ns when the last read or write of the marker began */
+    int64_t shown_ns;        /* the highest mtime that was shown in place of the record's */
     struct ballot stored_in; /* the record has the time since this version; none: not yet */
     bool kept_here;          /* not to be stored: the directory has no record */
     bool queued, storing;
-    struct list link; /* while queued */
+    enum dirtime_step step : 8;
+    uint32_t wait_ms; /* while queued: the time until its round, from when the timer was set */
+    struct {
+        int64_t changed_ns; /* when the read began */
+        int64_t mtime_ns;   /* that it found */
+    } last_read;            /* for DIRTIME_COMPARE */
+    struct list link;       /* while queued */
 };
 
 enum inode_index { BY_ID, BY_KEY, BY_NUMBER, N_INDEXES };
@@ -94,6 +108,7 @@ struct inode {
     _Atomic uint64_t searched_us, proven_us; /* its last lookup began; it was in its place */
     _Atomic uint64_t checked_us;             /* of a shared file: its stray name led to it */
     atomic_bool is_tracked;                  /* it waits for the tracker */
+    atomic_bool is_shared;                   /* others have changed the directory: see dirtime.h */
     atomic_uint n_diversions;                /* by inode_divert() */
     uint64_t number;             /* by which it is indexed; 0: it is not */
     uint8_t *key;

@@ -91,6 +91,8 @@ static bool change_dir_locked(struct inode_table *t, const struct change *c, str
     bool marked = dir != NULL && (dir->attrs.found.facts & FOUND_MARKER);
 
     count_locked(t, c, prefix);
+    if (dir != NULL && c->author == AUTHOR_OTHER)
+        dir->is_shared = true;
     if (dir == NULL || prefix.len == c->key.len)
         return true;
     if (marked && attrs_are_cached_locked(t, dir))

@@ -4,12 +4,20 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/base/clock.h"
+#include "common/base/hash.h"
 #include "common/base/log.h"
+#include "common/base/minmax.h"
 #include "fs/core/marker.h"
 
 #define STORING_MAX 16u
 #define RETRY_MS 5000u    /* while some cannot be stored */
 #define LAST_TRY_MS 3000u /* for each store when the mount ends */
+#define N_SLOTS 8u        /* see compare_wait_ms() */
+#define SLOT_READS 4u     /* a slot is as long as so many reads, which is enough for a write */
+#define SLOT_MIN_MS (DIRTIME_MS / 2 / N_SLOTS)
+#define SLOT_MAX_MS 500u
+#define ROUND_MIN_MS (SLOT_MIN_MS / 2) /* between rounds, each of which visits all that wait */
 
 struct dirtimes {
     struct fs *fs;
@@ -19,14 +27,15 @@ struct dirtimes {
     struct list going;        /* in this round, not begun yet */
     unsigned n_storing;       /* under way */
     struct delayed_job round; /* the next one */
-    bool armed;
-    bool failing;      /* a store of this round or the last has failed, and was logged */
-    unsigned n_failed; /* in this round */
-    bool ending;       /* the mount ends: there is no next round */
-    unsigned n_lost;   /* times that could not be stored then */
+    uint32_t armed_ms;        /* the delay with which it was posted; 0: it is not */
+    bool failing;             /* a store of this round or the last has failed, and was logged */
+    unsigned n_failed;        /* in this round */
+    unsigned n_syncs;         /* calls of dirtimes_sync() under way */
+    bool ending;              /* the mount ends: there is no next round */
+    unsigned n_lost;          /* times that could not be stored then */
 };
 
-/* A store under way. */
+/* A store under way: one write or one read of the marker. */
 struct storing {
     struct fs *fs;
     struct inode *in; /* referenced */
@@ -34,6 +43,9 @@ struct storing {
     struct cache_mark mark; /* from before it began */
     struct write_args args;
     struct dirtime_joined joined;
+    struct read_args read;
+    int64_t changed_ns; /* the directory's, when it began */
+    uint64_t begun_us;
 };
 
 static void store_next(struct dirtimes *d);
@@ -45,29 +57,50 @@ static bool is_pending(const struct dirtime *t)
     return t->changed_ns != 0 && ballot_is_none(t->stored_in) && !t->kept_here;
 }
 
+static void arm_locked(struct dirtimes *d, uint32_t wait_ms)
+{
+    d->armed_ms =
+        d->failing ? RETRY_MS : (uint32_t)min_u64(max_u64(wait_ms, ROUND_MIN_MS), DIRTIME_MS);
+    if (!cluster_post_after(d->fs->cluster, &d->round, d->armed_ms))
+        d->armed_ms = 0;
+}
+
 static void on_round(struct delayed_job *job)
 {
     struct dirtimes *d = container_of(job, struct dirtimes, round);
+    uint32_t next_ms = UINT32_MAX;
 
     pthread_mutex_lock(&d->lock);
-    d->armed = false;
-    list_splice(&d->going, &d->waiting);
+    for (struct list *l = d->waiting.next, *next; l != &d->waiting; l = next) {
+        struct dirtime *t = container_of(l, struct dirtime, link);
+
+        next = l->next;
+        if (t->wait_ms > d->armed_ms) {
+            t->wait_ms -= d->armed_ms;
+            next_ms = t->wait_ms < next_ms ? t->wait_ms : next_ms;
+        } else {
+            list_remove(l);
+            list_insert(&d->going, l);
+        }
+    }
+    d->armed_ms = 0;
+    if (!list_empty(&d->waiting))
+        arm_locked(d, next_ms);
     pthread_mutex_unlock(&d->lock);
     store_next(d);
 }
 
-static void queue_locked(struct dirtimes *d, struct inode *in)
+/* wait_ms: the time until its round, from when the timer was set. */
+static void queue_locked(struct dirtimes *d, struct inode *in, uint32_t wait_ms)
 {
     if (in->time.queued || d->ending)
         return;
     in->time.queued = true;
+    in->time.wait_ms = wait_ms;
     inode_ref(d->fs->inodes, in);
     list_insert(&d->waiting, &in->time.link);
-    if (!d->armed) {
-        d->round.fn = on_round;
-        d->armed =
-            cluster_post_after(d->fs->cluster, &d->round, d->failing ? RETRY_MS : DIRTIME_MS);
-    }
+    if (d->armed_ms == 0)
+        arm_locked(d, wait_ms);
 }
 
 static void touch_locked(struct dirtimes *d, struct inode *in, const struct meta *seen,
@@ -75,13 +108,18 @@ static void touch_locked(struct dirtimes *d, struct inode *in, const struct meta
 {
     struct dirtime *t = &in->time;
 
-    if (!is_pending(t))
+    if (!is_pending(t)) {
         t->seen_ns = seen->mtime_ns;
+        t->shown_ns = 0;
+        t->step = DIRTIME_BEGIN;
+        t->wait_ms = DIRTIME_MS; /* it may still be queued */
+        in->is_shared = false;
+    }
     t->changed_ns = now_ns > t->changed_ns ? now_ns : t->changed_ns + 1;
     t->stored_in = BALLOT_NONE;
     t->kept_here = in->id == INODE_ROOT && d->fs->subdir.len == 0;
     if (!t->storing && !t->kept_here)
-        queue_locked(d, in);
+        queue_locked(d, in, DIRTIME_MS);
 }
 
 void dirtime_touch(struct fs *fs, struct inode *in)
@@ -117,12 +155,13 @@ void dirtime_appeared(struct fs *fs, struct span key)
 
 void dirtime_show(struct fs *fs, struct inode *in, struct ballot version, struct meta *m)
 {
-    const struct dirtime *t = &in->time;
+    struct dirtime *t = &in->time;
 
     pthread_mutex_lock(&fs->dirtimes->lock);
     if (t->changed_ns != 0 &&
-        (ballot_is_none(t->stored_in) || ballot_cmp(version, t->stored_in) < 0))
-        (void)meta_touch(m, t->seen_ns, t->changed_ns);
+        (ballot_is_none(t->stored_in) || ballot_cmp(version, t->stored_in) < 0) &&
+        meta_touch(m, t->seen_ns, t->changed_ns) && m->mtime_ns > t->shown_ns)
+        t->shown_ns = m->mtime_ns;
     pthread_mutex_unlock(&fs->dirtimes->lock);
 }
 
@@ -209,7 +248,7 @@ static int storing_begin(struct fs *fs, struct inode *in, struct storing *s)
 {
     int err;
 
-    *s = (struct storing){.fs = fs, .in = in};
+    *s = (struct storing){.fs = fs, .in = in, .begun_us = clock_now_us()};
     err = inode_key(fs->inodes, in, &s->key);
     if (err == 0 && !key_is_marker(buf_span(&s->key)))
         err = -ENOENT;
@@ -219,6 +258,7 @@ static int storing_begin(struct fs *fs, struct inode *in, struct storing *s)
     pthread_mutex_lock(&fs->dirtimes->lock);
     if (fs->dirtimes->ending)
         s->args.timeout_ms = LAST_TRY_MS;
+    s->changed_ns = in->time.changed_ns;
     pthread_mutex_unlock(&fs->dirtimes->lock);
     return err;
 }
@@ -281,26 +321,41 @@ static void finish(struct storing *s, const struct write_result *res)
 
 /* --- in the background ------------------------------------------------------------------------ */
 
-static void end_storing(struct storing *s, const struct write_result *res)
+/* Ends a store, and drops its reference. DIRTIME_WRITE stays in this round. */
+static void leave_locked(struct dirtimes *d, struct inode *in, uint32_t wait_ms)
 {
-    struct dirtimes *d = s->fs->dirtimes;
-    struct inode *in = s->in;
-
-    if (s->args.key.len > 0) /* not the root, or a removed directory */
-        core_wrote(s->fs, s->args.key, res);
-    finish(s, res);
-    pthread_mutex_lock(&d->lock);
     in->time.storing = false;
     d->n_storing--;
-    if (is_pending(&in->time))
-        queue_locked(d, in);
+    if (is_pending(&in->time) && in->time.step == DIRTIME_WRITE) {
+        in->time.queued = true;
+        list_insert(&d->going, &inode_ref(d->fs->inodes, in)->time.link);
+    } else if (is_pending(&in->time)) {
+        queue_locked(d, in, wait_ms);
+    }
     if (d->n_storing == 0 && list_empty(&d->going)) {
         d->failing = d->n_failed > 0;
         d->n_failed = 0;
     }
     pthread_cond_broadcast(&d->changed);
-    pthread_mutex_unlock(&d->lock);
     inode_put(d->fs->inodes, in);
+}
+
+static void end_storing(struct storing *s, const struct write_result *res)
+{
+    struct dirtimes *d = s->fs->dirtimes;
+    struct dirtime *t = &s->in->time;
+
+    if (s->args.key.len > 0) /* not the root, or a removed directory */
+        core_wrote(s->fs, s->args.key, res);
+    finish(s, res);
+    pthread_mutex_lock(&d->lock);
+    /* When the mount ends, no later round stores what has changed during this write. */
+    if (d->ending && (res->err == 0 || res->err == -EALREADY) && t->changed_ns != s->changed_ns)
+        t->step = DIRTIME_WRITE;
+    else
+        t->step = DIRTIME_BEGIN;
+    leave_locked(d, s->in, DIRTIME_MS);
+    pthread_mutex_unlock(&d->lock);
 }
 
 static void on_stored(void *arg, struct write_result *res)
@@ -313,14 +368,94 @@ static void on_stored(void *arg, struct write_result *res)
     store_next(d);
 }
 
+/* True if somebody waits for the times, so that none is left to another mount. */
+static bool is_urgent_locked(const struct dirtimes *d)
+{
+    return d->ending || d->n_syncs > 0;
+}
+
+/* Notes what a read has found in the directory's marker. False: this mount has to write. */
+static bool compare_locked(const struct storing *s, struct ballot version, int64_t mtime_ns)
+{
+    struct dirtime *t = &s->in->time;
+
+    if (t->step == DIRTIME_COMPARE) {
+        if (mtime_ns <= t->last_read.mtime_ns || mtime_ns < t->last_read.changed_ns)
+            return false;
+        if (is_pending(t) && t->changed_ns == t->last_read.changed_ns) {
+            if (mtime_ns < t->shown_ns) /* the time would go back on this mount */
+                return false;
+            t->stored_in = version;
+        }
+    }
+    t->step = DIRTIME_COMPARE;
+    t->last_read.changed_ns = s->changed_ns;
+    t->last_read.mtime_ns = mtime_ns;
+    return true;
+}
+
+/*
+ * Returns a random time until the next read. Half of the mounts choose the last slot, a quarter the
+ * one before, and so on. However many they are, the first slot in use then has one or two, and the
+ * others find their write.
+ */
+static uint32_t compare_wait_ms(uint64_t read_us)
+{
+    uint64_t slot_ms = min_u64(max_u64(SLOT_READS * read_us / 1000, SLOT_MIN_MS), SLOT_MAX_MS);
+    uint64_t bits = hash_fmix64((uint64_t)attr_now_ns());
+    unsigned slot = N_SLOTS - 1;
+
+    for (; slot > 0 && (bits & 1) != 0; bits >>= 1)
+        slot--;
+    return (uint32_t)(DIRTIME_MS / 2 + slot * slot_ms + (bits >> 1) % slot_ms);
+}
+
+/* Errors, and markers that are not in their place, are left to the write. */
+static void on_read(void *arg, struct read_result *res)
+{
+    struct storing *s = (struct storing *)arg;
+    struct dirtimes *d = s->fs->dirtimes;
+    const struct record *marker = &res->rec.rec;
+    bool may_wait = res->err == 0 && record_is_live(marker) && is_there(s) &&
+                    marker_check(s->read.key, marker, dir_number(s->fs, s->in)) == 0;
+
+    pthread_mutex_lock(&d->lock);
+    if (!may_wait || !compare_locked(s, marker->version, marker->mtime_ns) || is_urgent_locked(d))
+        s->in->time.step = DIRTIME_WRITE;
+    leave_locked(d, s->in, d->armed_ms + compare_wait_ms(clock_now_us() - s->begun_us));
+    pthread_mutex_unlock(&d->lock);
+    buf_fini(&s->key);
+    free(s);
+    store_next(d);
+}
+
+/* With write-behind a change may reach the cluster after the read, which then proves nothing. */
+static bool chooses_to_read(struct dirtimes *d, const struct storing *s)
+{
+    struct dirtime *t = &s->in->time;
+    bool is_shared = atomic_exchange(&s->in->is_shared, false), reads;
+
+    pthread_mutex_lock(&d->lock);
+    reads = !is_urgent_locked(d) && !d->fs->write_behind &&
+            (t->step == DIRTIME_COMPARE || (t->step == DIRTIME_BEGIN && is_shared));
+    if (reads)
+        t->sent_ns = t->changed_ns;
+    pthread_mutex_unlock(&d->lock);
+    return reads;
+}
+
 static void store_one(struct dirtimes *d, struct inode *in)
 {
     struct storing *s = (struct storing *)calloc(1, sizeof(*s));
     struct storing none = {.fs = d->fs, .in = in};
     int err = s != NULL ? storing_begin(d->fs, in, s) : -ENOMEM;
 
-    if (err == 0)
+    if (err == 0 && chooses_to_read(d, s)) {
+        s->read = (struct read_args){.key = s->args.key, .raw = true, .caching = CACHE_NEVER};
+        err = cluster_read_async(d->fs->cluster, &s->read, on_read, s);
+    } else if (err == 0) {
         err = cluster_write_async(d->fs->cluster, &s->args, on_stored, s);
+    }
     if (err < 0) {
         end_storing(s != NULL ? s : &none, &(struct write_result){.err = err, .certain = true});
         free(s);
@@ -408,9 +543,17 @@ static bool run_round(struct dirtimes *d, struct caller *who)
 
 int dirtimes_sync(struct fs *fs, struct caller *who)
 {
+    struct dirtimes *d = fs->dirtimes;
+
+    pthread_mutex_lock(&d->lock);
+    d->n_syncs++;
+    pthread_mutex_unlock(&d->lock);
     /* A directory that changed during its last store is queued again only when that store ends. */
-    if (run_round(fs->dirtimes, who))
-        (void)run_round(fs->dirtimes, who);
+    if (run_round(d, who))
+        (void)run_round(d, who);
+    pthread_mutex_lock(&d->lock);
+    d->n_syncs--;
+    pthread_mutex_unlock(&d->lock);
     return caller_stopped(who) ? -EINTR : 0;
 }
 
@@ -442,7 +585,7 @@ void dirtimes_store_all(struct fs *fs, struct caller *who)
     if (!caller_stopped(who))
         store_next(d);
     pthread_mutex_lock(&d->lock);
-    while (d->n_storing > 0 && !caller_stopped(who))
+    while ((d->n_storing > 0 || (!list_empty(&d->going) && !d->failing)) && !caller_stopped(who))
         caller_wait_step(&d->changed, &d->lock);
     d->n_lost += d->n_storing + drop_locked(d, &d->going);
     if (d->n_lost > 0)
@@ -458,6 +601,7 @@ int dirtimes_new(struct fs *fs, struct dirtimes **out)
     if (d == NULL)
         return -ENOMEM;
     d->fs = fs;
+    d->round.fn = on_round;
     list_init(&d->waiting);
     list_init(&d->going);
     pthread_mutex_init(&d->lock, NULL);

@@ -12,6 +12,13 @@
  * (meta_touch()). Any other write of the marker takes the time along. A directory without a marker
  * (the root, or one that exists only through keys) has its time in this mount alone.
  *
+ * Mounts that change one directory at the same time would all write its marker, and each write
+ * makes all others read it. So if the feed reports other clients' changes there, a round only reads
+ * the marker, and a later round reads it again. If the mtime has advanced in between, that write
+ * followed every change from before the first read, and stands for them unless their time is later.
+ * Otherwise the mount writes. The feed alone cannot show that order, since it may be late. fsync,
+ * kvfs --sync and the end of the mount always write.
+ *
  * Not for handlers. `in` is always the inode of a directory, referenced.
  */
 #ifndef KVFS_FS_CORE_DIRTIME_H

@@ -71,12 +71,13 @@ static struct attr_change time_of(int64_t mtime_ns)
     return (struct attr_change){.set = CHANGE_MTIME, .mtime_ns = mtime_ns};
 }
 
-/* Runs the delayed stores. Returns how many requests they made. */
+/* Runs the delayed stores, of the first round that has any. Returns how many requests they made. */
 static unsigned cost_of_round(struct world *w)
 {
     unsigned before = fake_cluster_n_calls(w->cluster);
 
-    (void)fake_cluster_run_delayed(w->cluster);
+    while (fake_cluster_run_delayed(w->cluster) && fake_cluster_n_calls(w->cluster) == before)
+        continue;
     return fake_cluster_n_calls(w->cluster) - before;
 }
 
@@ -490,6 +491,220 @@ static void a_time_that_is_set_while_it_is_stored_stays(void **state)
     assert_true(mtime_of(&w->a, "d") == 5 && mtime_of(&w->b, "d") == 5);
 }
 
+/* --- directories that several mounts change --------------------------------------------------- */
+
+/* The feed reports another client's file in d. */
+static void report_sharing(struct mounted *m)
+{
+    cache_on_change(fs_inodes(m->fs), span_str("d/other"),
+                    (struct ballot){.counter = 1, .proposer = UINT32_MAX}, FEED_PUT);
+}
+
+/* Mount b changes d, and stores the time at once. Returns that time. */
+static int64_t advance_by_b(struct world *w, const char *name)
+{
+    make_in(&w->b, look(&w->b, ROOT, "d").id, name);
+    assert_int_equal(dirtimes_sync(w->b.fs, &w->b.root), 0);
+    return mtime_of(&w->b, "d");
+}
+
+static struct ballot marker_version(struct world *w)
+{
+    struct read_result res = {0};
+    struct ballot version;
+
+    assert_int_equal(
+        cluster_read(w->cluster, &(struct read_args){.key = span_str("d/")}, NULL, &res), 0);
+    version = res.rec.rec.version;
+    read_result_fini(&res);
+    return version;
+}
+
+/* Runs the delayed stores. True if they have written the marker of d. */
+static bool round_writes(struct world *w)
+{
+    struct ballot before = marker_version(w);
+
+    (void)cost_of_round(w);
+    return ballot_cmp(marker_version(w), before) != 0;
+}
+
+/* Mount a changes d while that is shared, and its first round only reads. */
+static void change_shared(struct world *w, const char *name)
+{
+    make_in(&w->a, dir, name);
+    report_sharing(&w->a);
+    assert_false(round_writes(w));
+}
+
+static void a_later_write_of_another_mount_stands_for_this_one(void **state)
+{
+    struct world *w = *state;
+    int64_t stored;
+
+    change_shared(w, "1");
+    stored = advance_by_b(w, "b");
+    assert_false(round_writes(w));
+    assert_int_equal(cost_of_round(w), 0);
+    assert_true(mtime_of(&w->a, "d") == stored);
+    make_in(&w->a, dir, "2"); /* alone again */
+    assert_int_equal(cost_of_round(w), 1);
+    assert_true(mtime_of(&w->b, "d") > stored);
+}
+
+static void a_busy_mount_reads_once_a_round_while_others_write(void **state)
+{
+    struct world *w = *state;
+    int64_t stored = 0;
+
+    change_shared(w, "first");
+    for (char name[] = "a1"; name[1] <= '5'; name[1]++) {
+        make_in(&w->a, dir, name);
+        stored = advance_by_b(w, name + 1);
+        assert_int_equal(cost_of_round(w), 1);
+        assert_true(mtime_of(&w->b, "d") == stored);
+    }
+    assert_true(round_writes(w)); /* nothing has followed the last read */
+    assert_true(mtime_of(&w->b, "d") > stored);
+}
+
+/* Its time is high enough, but with a fast clock that would also be so if it had come first. */
+static void a_write_before_the_first_read_stands_for_nothing(void **state)
+{
+    struct world *w = *state;
+    int64_t stored;
+
+    make_in(&w->a, dir, "1");
+    stored = advance_by_b(w, "b");
+    report_sharing(&w->a);
+    assert_false(round_writes(w));
+    assert_true(round_writes(w));
+    assert_true(mtime_of(&w->b, "d") > stored);
+}
+
+static void a_write_of_an_earlier_time_stands_for_nothing(void **state)
+{
+    struct world *w = *state;
+    int64_t before;
+
+    make_in(&w->b, look(&w->b, ROOT, "d").id, "early");
+    report_sharing(&w->b);
+    change_shared(w, "1");
+    assert_int_equal(dirtimes_sync(w->b.fs, &w->b.root), 0);
+    before = mtime_of(&w->b, "d");
+    assert_true(round_writes(w));
+    assert_true(mtime_of(&w->b, "d") > before);
+}
+
+static void a_time_that_was_shown_does_not_go_back(void **state)
+{
+    struct world *w = *state;
+    int64_t shown;
+
+    change_shared(w, "1");
+    (void)advance_by_b(w, "b");
+    shown = mtime_of(&w->a, "d");
+    (void)cost_of_round(w);
+    assert_true(mtime_of(&w->a, "d") >= shown);
+    assert_true(mtime_of(&w->b, "d") >= shown);
+}
+
+static void a_file_that_appears_after_the_first_read_needs_a_later_write(void **state)
+{
+    struct world *w = *state;
+    struct fs_entry e;
+    struct handle *h;
+    int64_t stored;
+
+    assert_int_equal(fs_create(w->a.fs, &w->a.root, dir, "f", 0644, O_WRONLY | O_CREAT, &e, &h), 0);
+    report_sharing(&w->a);
+    assert_false(round_writes(w));
+    stored = advance_by_b(w, "b");
+    mounted_close(&w->a, h); /* only now others see f */
+    (void)cost_of_round(w);
+    (void)cost_of_round(w);
+    assert_true(mtime_of(&w->b, "d") > stored);
+}
+
+static void sync_all(void *arg)
+{
+    struct world *w = arg;
+
+    assert_int_equal(dirtimes_sync(w->a.fs, &w->a.root), 0);
+}
+
+static void sync_one(void *arg)
+{
+    assert_int_equal(sync_dir(arg), 0);
+}
+
+static void end_mount(void *arg)
+{
+    struct world *w = arg;
+
+    assert_int_equal(fs_flush_all(w->a.fs, &w->a.root), 0);
+}
+
+static void syncs_and_the_end_of_the_mount_do_not_wait_for_others(void **state)
+{
+    void (*const stores[])(void *) = {sync_all, sync_one, end_mount};
+    struct world *w = *state;
+
+    for (unsigned i = 0; i < 2 * sizeof(stores) / sizeof(stores[0]); i++) {
+        char name[] = {(char)('a' + i), 0};
+        int64_t before = mtime_of(&w->b, "d");
+        unsigned n_calls;
+
+        make_in(&w->a, dir, name);
+        report_sharing(&w->a);
+        if (i % 2 == 1)
+            assert_false(round_writes(w));
+        n_calls = fake_cluster_n_calls(w->cluster);
+        stores[i / 2](w);
+        assert_int_equal(fake_cluster_n_calls(w->cluster), n_calls + 1);
+        assert_true(mtime_of(&w->b, "d") > before);
+        assert_int_equal(cost_of_round(w), 0);
+    }
+}
+
+static void what_changes_during_the_last_write_is_stored_before_the_mount_ends(void **state)
+{
+    struct world *w = *state;
+    int64_t here;
+
+    make_in(&w->a, dir, "1");
+    fake_cluster_meanwhile(w->cluster, make_more, w);
+    end_mount(w);
+    here = mtime_of(&w->a, "d");
+    assert_true(mtime_of(&w->b, "d") == here);
+}
+
+static void a_failed_read_leaves_the_time_to_a_write(void **state)
+{
+    struct world *w = *state;
+    int64_t before = mtime_of(&w->b, "d");
+
+    make_in(&w->a, dir, "1");
+    report_sharing(&w->a);
+    fake_cluster_fail(w->cluster, 0, -EHOSTDOWN, false, false);
+    assert_int_equal(cost_of_round(w), 2);
+    assert_true(mtime_of(&w->b, "d") > before);
+}
+
+static void a_write_in_a_new_directory_of_the_name_stands_for_nothing(void **state)
+{
+    struct world *w = *state;
+    int64_t before = mtime_of(&w->b, "d");
+
+    change_shared(w, "1");
+    assert_int_equal(fs_rename(w->b.fs, &w->b.root, ROOT, "d", ROOT, "e", false), 0);
+    (void)make_dir(&w->b, ROOT, "d");
+    (void)cost_of_round(w);
+    track(&w->a, dir);
+    (void)cost_of_round(w);
+    assert_true(mtime_of(&w->b, "e") > before);
+}
+
 int main(void)
 {
 #define TEST(name) cmocka_unit_test_setup_teardown(name, fixture, mounts_teardown)
@@ -510,6 +725,16 @@ int main(void)
         TEST(what_changes_while_it_is_stored_is_stored_later),
         TEST(a_store_that_others_replace_at_once_is_looked_at_again),
         TEST(a_time_that_is_set_while_it_is_stored_stays),
+        TEST(a_later_write_of_another_mount_stands_for_this_one),
+        TEST(a_busy_mount_reads_once_a_round_while_others_write),
+        TEST(a_write_before_the_first_read_stands_for_nothing),
+        TEST(a_write_of_an_earlier_time_stands_for_nothing),
+        TEST(a_time_that_was_shown_does_not_go_back),
+        TEST(a_file_that_appears_after_the_first_read_needs_a_later_write),
+        TEST(syncs_and_the_end_of_the_mount_do_not_wait_for_others),
+        TEST(what_changes_during_the_last_write_is_stored_before_the_mount_ends),
+        TEST(a_failed_read_leaves_the_time_to_a_write),
+        TEST(a_write_in_a_new_directory_of_the_name_stands_for_nothing),
     };
 
     log_open("test_dirtime", LOG_LEVEL_ERROR);
