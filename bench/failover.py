@@ -2,7 +2,6 @@
 import signal
 import time
 
-from locks import spawn_again
 from trial import Trial
 
 POLL_S = 0.01
@@ -11,7 +10,7 @@ OPTIONS = "-o", "exclusive=wait,hard"
 
 def failover(t: Trial) -> None:
     def time_takeover(holder: str, standby: str, ending: signal.Signals) -> float:
-        path = spawn_again(t, standby, *OPTIONS)
+        path = t.box.spawn_mount(standby, *OPTIONS)
         t.box.wait_for(standby, lambda: "waiting-for-tree" in (t.box.dir / f"{standby}.log").read_text())
         with t.box.daemons.pop(holder) as process:
             began = time.perf_counter()
@@ -20,6 +19,6 @@ def failover(t: Trial) -> None:
                 time.sleep(POLL_S)
             return time.perf_counter() - began
 
-    t.box.wait_for("first", spawn_again(t, "first", *OPTIONS).is_mount)
+    t.box.wait_for("first", t.box.spawn_mount("first", *OPTIONS).is_mount)
     t.record("takeover after a clean stop", "s", time_takeover("first", "second", signal.SIGTERM))
     t.record("takeover after SIGKILL", "s", time_takeover("second", "third", signal.SIGKILL))

@@ -14,19 +14,6 @@ from trial import REPEATS_MAX, Trial
 QUEUEING_S = 0.03  # for a waiter to enter the queue
 
 
-def spawn_again(t: Trial, name: str, *options: str) -> Path:
-    path, command = t.box.mkdir(name), t.box.daemons["mount"].args
-    assert isinstance(command, list)
-    t.box.spawn(name, *(path if word == str(t.box.mount) else word for word in command), *options)
-    return path
-
-
-def mount_again(t: Trial, name: str, *options: str) -> Path:
-    path = spawn_again(t, name, *options)
-    t.box.wait_for(name, path.is_mount)
-    return path
-
-
 def hand_over(t: Trial, other: Path) -> None:
     def take(file: BinaryIO) -> float:
         flock(file, LOCK_EX)
@@ -67,5 +54,5 @@ def transactions(t: Trial, local: Path) -> None:
 
 
 def locks(t: Trial) -> None:
-    transactions(t, mount_again(t, "local", "-o", "local_lock"))
-    hand_over(t, mount_again(t, "other"))
+    transactions(t, t.box.add_mount("local", "-o", "local_lock"))
+    hand_over(t, t.box.add_mount("other"))

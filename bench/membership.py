@@ -12,7 +12,6 @@ from functools import partial
 from pathlib import Path
 from threading import Event
 
-from locks import mount_again
 from sandbox import Failure, run
 from systems import NODES, fetch
 from trial import Trial
@@ -140,7 +139,7 @@ def membership(t: Trial) -> None:
     for n in range(max(t.sizes.large_mib)):
         (t.box.mount / f"large-{n}").write_bytes(os.urandom(MIB))
     start_spares(t)
-    clients = [*map(http_client, "ab"), *map(mount_client, (t.box.mount, mount_again(t, "other")))]
+    clients = [*map(http_client, "ab"), *map(mount_client, (t.box.mount, t.box.add_mount("other")))]
     run("sync", "--file-system", t.box.dir)
     with under_load(clients) as normal:
         time.sleep(10 * t.sizes.seconds)

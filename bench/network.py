@@ -23,7 +23,7 @@ def start_machine(box: Sandbox, link: str, address: str, *command: object) -> Ma
     box.spawn(link, *command)
     namespace = Path(f"/proc/{box.daemons[link].pid}/ns/net")
     box.wait_for(f"the namespace of {link}", lambda: not namespace.samefile("/proc/self/ns/net"))
-    return Machine(address, ("nsenter", f"--net={namespace}"), link)
+    return Machine(address, namespace, link)
 
 
 def bring_up(machine: Machine, mtu: int) -> None:

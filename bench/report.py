@@ -1,9 +1,10 @@
 """Formats the outcomes of a run as Markdown."""
 from collections.abc import Iterator
+from math import isnan, nan
 from statistics import median, quantiles
 
 from systems import WRITE_BEHIND, System
-from trial import SHARE_OF_LINK, Row
+from trial import COUNT, SHARE_OF_LINK, Row
 from turns import Figures, Outcome
 
 QUARTILES_MIN = 4  # pairs
@@ -13,15 +14,22 @@ def number(value: float) -> str:
     return f"{value:,.{0 if value >= 100 else 1 if value >= 10 else 2}f}"
 
 
+def counted(n: int, noun: str) -> str:
+    return f"{n:,} {noun}{'' if n == 1 else 's'}"
+
+
 def ratio(value: float) -> str:
     return number(value) if value >= 0.1 else f"{value:.2g}"
 
 
-def median_of(row: Row, rounds: list[Figures]) -> float | None:
-    """Returns None unless every round has the row."""
+def summary(row: Row, rounds: list[Figures]) -> float | None:
+    """The median, or the sum of a count. Returns None unless every round has the row, and NaN if one failed."""
     if not rounds or not all(row in figures for figures in rounds):
         return None
-    return median(value for figures in rounds for value in figures[row])
+    values = [value for figures in rounds for value in figures[row]]
+    if any(map(isnan, values)):
+        return nan
+    return sum(values) if row[1] == COUNT else median(values)
 
 
 def advantage(row: Row, base: float, value: float) -> float:
@@ -42,13 +50,17 @@ def paired_advantage(row: Row, baseline: list[Outcome], rounds: list[Outcome]) -
 
 def cell(row: Row, rounds: list[Outcome], baseline: list[Outcome], *, paired: bool) -> str:
     """A system's median, that without the barrier, and how many times better the baseline is."""
-    value, base = (median_of(row, [outcome.figures for outcome in outcomes]) for outcomes in (rounds, baseline))
+    value, base = (summary(row, [outcome.figures for outcome in outcomes]) for outcomes in (rounds, baseline))
     if value is None:
         return "failed" if any(outcome.errors for outcome in rounds) else "n/a"
+    if isnan(value):
+        return "failed"
+    if row[1] == COUNT:
+        return f"{value:,.0f}"
     text = number(value)
-    if before_barrier := median_of(row, [outcome.before_barrier for outcome in rounds]):
+    if before_barrier := summary(row, [outcome.before_barrier for outcome in rounds]):
         text += f" [{number(before_barrier)}]"
-    if rounds is baseline or not base or not value:
+    if rounds is baseline or not base or not value or isnan(base):
         return text
     if paired:
         return f"{text} ({paired_advantage(row, baseline, rounds)})"
@@ -79,6 +91,6 @@ def table(group: str, by_system: dict[str, list[Outcome]], *, paired: bool) -> I
     for row in dict.fromkeys(row for rounds in by_system.values() for outcome in rounds for row in outcome.figures):
         yield table_row(*row, *(cell(row, rounds, baseline, paired=paired) for rounds in by_system.values()))
     if failures := dict.fromkeys(f"- {name}: {' '.join(error.split())}" for name, rounds in by_system.items()
-                                 for outcome in rounds for error in outcome.errors):
+                                 for outcome in rounds for error in outcome.errors + outcome.notes):
         yield "\nFailures:\n"
         yield from failures

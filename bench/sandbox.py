@@ -3,12 +3,13 @@
 They reach no network, their ports collide with nothing, and when the first process ends the
 kernel removes all the others and their mounts.
 """
+import ctypes
 import os
 import shutil
 import signal
 import subprocess
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -19,8 +20,11 @@ if os.geteuid() != 0:
 
 # A second address of the loopback interface: MooseFS refuses a master in 127.0.0.0/8.
 HOST = "10.99.0.1"
-MOUNT_CACHE = "cache"  # the directory for a mount that caches on disk
+MOUNT_CACHE = "cache"  # the directory for mounts that cache on disk
 START_TIMEOUT_S = 45
+CLONE_NEWNET = 0x40000000
+
+MountCommand = Callable[[Path], Sequence[object]]  # mounts at that path, and stays in the foreground
 
 
 class Failure(Exception):
@@ -54,8 +58,20 @@ def stop(unshare: subprocess.Popen[bytes]) -> None:
 class Machine:
     """Where a client or a server runs; see network.py."""
     address: str
-    enter: tuple[str, ...] = ()  # runs a command in its network namespace
+    namespace: Path | None = None  # of its network; None: that of the sandbox
     link: str = "lo"  # the name of the device at either end
+
+    @property
+    def enter(self) -> tuple[str, ...]:
+        """Runs a command on it."""
+        return ("nsenter", f"--net={self.namespace}") if self.namespace else ()
+
+    def join(self) -> None:
+        """Moves the calling process to it."""
+        if self.namespace:
+            with open(self.namespace) as file:
+                if ctypes.CDLL(None).setns(file.fileno(), CLONE_NEWNET) != 0:
+                    raise Failure(f"cannot enter {self.namespace}")
 
 
 class Sandbox:
@@ -68,6 +84,8 @@ class Sandbox:
         self.mount = self.mkdir("mnt")
         self.daemons: dict[str, subprocess.Popen[bytes]] = {}
         self.endpoint: tuple[str, int] | None = None  # kvbench's protocol and port
+        self.ports: list[int] = []  # of all servers that speak that protocol
+        self.mount_command: MountCommand | None = None
         self.start_s3: Callable[[], None] | None = None  # serves the bucket "bench"
         self.client = Machine(HOST)
         self.servers: dict[int, Machine] = {}
@@ -97,20 +115,33 @@ class Sandbox:
             self.daemons[name] = subprocess.Popen(
                 [str(word) for word in command], stdin=subprocess.DEVNULL, stdout=log, stderr=log)
 
-    def spawn_mount(self, *command: object) -> None:
-        self.spawn("mount", *self.client.enter, *command)
+    def start_mount(self, command: MountCommand) -> None:
+        """Mounts the system at self.mount. Further mounts use the same command."""
+        self.mount_command = command
+        self.spawn("mount", *self.client.enter, *command(self.mount))
         self.wait_for("the mount", self.mount.is_mount)
+
+    def spawn_mount(self, name: str, *options: str) -> Path:
+        """Starts a further mount, without waiting for it. Its daemon and its directory have that name."""
+        assert self.mount_command
+        path = self.mkdir(name)
+        self.spawn(name, *self.client.enter, *self.mount_command(path), *options)
+        return path
+
+    def add_mount(self, name: str, *options: str) -> Path:
+        path = self.spawn_mount(name, *options)
+        self.wait_for(name, path.is_mount)
+        return path
 
     def remount(self) -> None:
         """Replaces the mount with one that has cached nothing."""
         daemon = self.daemons.pop("mount")
-        assert isinstance(daemon.args, list)
+        assert self.mount_command
         run("umount", self.mount)
         daemon.kill()
         daemon.wait()
         shutil.rmtree(self.mkdir(MOUNT_CACHE))
-        self.spawn("mount", *daemon.args)
-        self.wait_for("the mount", self.mount.is_mount)
+        self.start_mount(self.mount_command)
 
     def wait_for(self, what: str, ready: Callable[[], object],
                  limit_s: float = START_TIMEOUT_S) -> None:

@@ -100,7 +100,7 @@ def random_reads(node: Node) -> None:
 
     box, rng = node.t.box, random.Random(1)
     node.start()
-    box.spawn_mount(node.build / "fs/kvfs", node.config, box.mount, "-f")
+    box.start_mount(lambda path: (node.build / "fs/kvfs", node.config, path, "-f"))
     for _ in "warm up", "measure":
         before = overhead()
         for _read in range(N_READS):

@@ -18,6 +18,7 @@ from systems import NODES, Feature
 UNLIMITED_S = 86_400
 REPEATS_MAX = 50
 SHARE_OF_LINK = "% of link"
+COUNT = "count"  # the unit of rows that count what went wrong: they are summed, since a median would hide it
 READING = ("read", "stat")  # the operations of fsbench that change nothing
 
 Row = tuple[str, str]  # the work, and its unit
@@ -65,9 +66,15 @@ class Trial:
     shared: Path  # the load generators, and input files that all trials use
 
     def record(self, row: str, unit: str, value: float, before_barrier: float | None = None) -> None:
-        """Reports a figure, and ends the turn. More is better only if the unit ends in /s or is SHARE_OF_LINK."""
+        """Reports a figure, and ends the turn. More is better only if the unit ends in /s or is SHARE_OF_LINK.
+
+        A value of NaN shows as failed."""
         print(json.dumps([row, unit, value, before_barrier if self.box.writes_behind else None]), flush=True)
         await_turn()
+
+    def note(self, text: str) -> None:
+        """Adds a line to the failures below the table, for something that a row has counted."""
+        print(json.dumps({"note": text}), flush=True)
 
     def barrier(self) -> float:
         """Has a write-behind mount store all its changes. Returns the seconds that this took."""
@@ -136,7 +143,7 @@ class Group:
     rounds: int = 1
     timeout_s: int = 180
     default: bool = True
-    delayable: bool = False  # whether its only clients are the one mount and the load generators
+    delayable: bool = False  # whether all its clients run on the clients' machine
     needs_rate: bool = False
 
 

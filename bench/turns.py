@@ -24,6 +24,7 @@ class Outcome:
     figures: Figures = field(default_factory=dict)
     before_barrier: Figures = field(default_factory=dict)  # for rows that end with one
     errors: list[str] = field(default_factory=list)
+    notes: list[str] = field(default_factory=list)
 
 
 @dataclass
@@ -43,6 +44,9 @@ class Child:
         for message in map(json.loads, self.process.stdout):
             if isinstance(message, str):
                 self.outcome.errors.append(message)
+                continue
+            if isinstance(message, dict):
+                self.outcome.notes.append(message["note"])
                 continue
             row, unit, value, before_barrier = message
             self.outcome.figures.setdefault((row, unit), []).append(value)
