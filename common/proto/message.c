@@ -204,7 +204,7 @@ static uint32_t flags_of_kind(enum message_kind kind)
         return MSG_SAME_VALUE | MSG_RESTORE | MSG_EXEMPT;
     case MSG_READ:
         return MSG_WANT_VALUE | MSG_PEEK | MSG_RECORD_ONLY | MSG_SETTLE | MSG_RESOLVE |
-               MSG_PROMISE | MSG_PARENTS | MSG_LOOKUP | MSG_BOUNDED_WALK;
+               MSG_PROMISE | MSG_PARENTS | MSG_LOOKUP | MSG_BOUNDED_WALK | MSG_CONDITIONAL;
     case MSG_LIST:
         return MSG_DELIMITER | MSG_NO_SKIP | MSG_BOUNDED_WALK;
     case MSG_HELLO:
@@ -371,6 +371,32 @@ static void get_usage_fields(struct cursor *c, struct message *m)
     m->start_after = cursor_bytes16(c);
 }
 
+static void add_read_fields(struct buf *out, const struct message *m)
+{
+    add_head_ballot(out, m->pin, m->frame);
+    buf_u64(out, m->offset);
+    buf_u64(out, m->length);
+    if (m->flags & MSG_PROMISE)
+        add_head_ballot(out, m->ballot, m->frame);
+    if (m->flags & MSG_CONDITIONAL) {
+        buf_u64(out, m->held_value);
+        buf_u64(out, m->value_len_max);
+    }
+}
+
+static void get_read_fields(struct cursor *c, struct message *m)
+{
+    m->pin = get_head_ballot(c, m->frame);
+    m->offset = cursor_u64(c);
+    m->length = cursor_u64(c);
+    if (m->flags & MSG_PROMISE)
+        m->ballot = get_head_ballot(c, m->frame);
+    if (m->flags & MSG_CONDITIONAL) {
+        m->held_value = cursor_u64(c);
+        m->value_len_max = cursor_u64(c);
+    }
+}
+
 static void add_turn_fields(struct buf *out, const struct message *m)
 {
     buf_u8(out, (uint8_t)m->turn.action);
@@ -439,11 +465,7 @@ static void add_message_fields(struct buf *out, const struct message *m)
         buf_bytes32(out, m->refs);
         break;
     case MSG_READ:
-        add_head_ballot(out, m->pin, m->frame);
-        buf_u64(out, m->offset);
-        buf_u64(out, m->length);
-        if (m->flags & MSG_PROMISE)
-            add_head_ballot(out, m->ballot, m->frame);
+        add_read_fields(out, m);
         break;
     case MSG_PAUSE:
     case MSG_RESUME:
@@ -532,11 +554,7 @@ static void get_message_fields(struct cursor *c, struct message *m)
         m->refs = cursor_bytes32(c);
         break;
     case MSG_READ:
-        m->pin = get_head_ballot(c, m->frame);
-        m->offset = cursor_u64(c);
-        m->length = cursor_u64(c);
-        if (m->flags & MSG_PROMISE)
-            m->ballot = get_head_ballot(c, m->frame);
+        get_read_fields(c, m);
         break;
     case MSG_PAUSE:
     case MSG_RESUME:

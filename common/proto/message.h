@@ -102,6 +102,8 @@ enum message_flags {
     MSG_FROM = 1 << 23,
     /* HELLO: send watchers all changes up to KNOWN_FEED now. Only to a node that has sent that. */
     MSG_FLUSH_FEED = 1 << 26,
+    /* READ: leave out a value as held_value and value_len_max say. Only after KNOWN_CONDITIONS. */
+    MSG_CONDITIONAL = 1 << 27,
 };
 
 enum usage_question {
@@ -205,6 +207,8 @@ enum node_state {
 #define KNOWN_PULLS (KNOWN_WHOLE - 13)
 /* HELLO, in frame 3: the change_stamp() of the last change that the node has stored. */
 #define KNOWN_FEED (KNOWN_WHOLE - 16)
+/* HELLO, in frame 3: the node supports MSG_CONDITIONAL. */
+#define KNOWN_CONDITIONS (KNOWN_WHOLE - 17)
 /* HELLO and REFUSE, in frame 3: the node supports MSG_TURN. */
 #define KNOWN_TURNS (KNOWN_WHOLE - 18)
 /* STATE, PROMISE, REFUSE, ACCEPTED and TURN, in frame 3: writers wait here for the key. */
@@ -253,6 +257,8 @@ struct message {
      * STAGE, and ACCEPT of a tree: length bytes of a block list follow, children before parents.
      */
     uint64_t offset, length;
+    uint64_t held_value;    /* MSG_CONDITIONAL: send no value with this record_value_id(); or 0 */
+    uint64_t value_len_max; /* MSG_CONDITIONAL: send no value rather than more bytes of it */
     struct span refs; /* FETCH, HOLD, MSG_FROM: see block_ref_at() */
     struct span source_key; /* MSG_FROM */
     struct span tombstones; /* REAP: see tombstone_list_next() */

@@ -175,6 +175,7 @@ int known_fill(const struct replica_request *rq, struct span key, struct answer 
         add_pair(&n, KNOWN_BOUNDED_WALKS, 1);
         add_pair(&n, KNOWN_JOURNALS, 1);
         add_pair(&n, KNOWN_PULLS, 1);
+        add_pair(&n, KNOWN_CONDITIONS, 1);
         add_pair(&n, KNOWN_DISK_ROOM, a->disk_room >> 10);
         add_feed_position(&n, m->flags & MSG_FLUSH_FEED);
     }

@@ -8,6 +8,7 @@
 #include <errno.h>
 #include <string.h>
 
+#include "common/base/minmax.h"
 #include "node/replica/present.h"
 #include "node/replica/replica_impl.h"
 #include "node/replica/scan.h"
@@ -55,9 +56,25 @@ struct wanted {
     uint64_t offset, length;
 };
 
+/* Returns the length of the whole chunks that answer a READ. A tree gives one at most. */
+static uint64_t chunks_len(const struct message *m, const struct record *rec)
+{
+    uint64_t offset = min_u64(m->offset, rec->size), from = offset - offset % CHUNK_SIZE;
+    uint64_t end = offset + min_u64(record_is_tree(rec) ? 1 : m->length, rec->size - offset);
+
+    return min_u64(record_n_chunks(end) * (uint64_t)CHUNK_SIZE, rec->size) - from;
+}
+
+static bool is_declined(const struct message *m, const struct record *rec)
+{
+    return (m->flags & MSG_CONDITIONAL) &&
+           (chunks_len(m, rec) > m->value_len_max ||
+            (m->held_value != 0 && m->held_value == record_value_id(rec)));
+}
+
 static struct wanted wanted_of(const struct message *m, const struct record *rec)
 {
-    if (!(m->flags & MSG_WANT_VALUE) || !record_is_live(rec))
+    if (!(m->flags & MSG_WANT_VALUE) || !record_is_live(rec) || is_declined(m, rec))
         return (struct wanted){0};
     if (m->kind == MSG_PREPARE)
         return (struct wanted){rec->size <= m->length, 0, UINT64_MAX};

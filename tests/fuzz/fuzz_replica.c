@@ -639,7 +639,7 @@ static bool is_of_model(struct world *w, struct span bytes)
         if (model_of(w, key) == NULL)
             return false;
     if ((m.kind >= MSG_STAGE && m.kind != MSG_REAP) || record_is_tree(&m.record) ||
-        (m.flags & (MSG_UPGRADE | MSG_GRACE | MSG_LOOKUP | MSG_ROSTER)) ||
+        (m.flags & (MSG_UPGRADE | MSG_GRACE | MSG_LOOKUP | MSG_ROSTER | MSG_CONDITIONAL)) ||
         (m.kind == MSG_DROP && (m.flags & MSG_RESTORE)))
         return false;
     if (model_of(w, m.key) != NULL)

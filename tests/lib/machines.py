@@ -177,10 +177,10 @@ class Machines:
         for machine, device in (self.hub, self.all[name].port), (self.all[name], "eth0"):
             subprocess.run([*machine.prefix(), "tc", "qdisc", verb, "dev", device, "root", *settings], check=True)
 
-    def limit(self, name, mbit):
+    def limit(self, name, mbit, queue_ms=QUEUE_MS):
         """Sets the rate of a machine's link, in each direction."""
         self._qdisc(name, "replace", "tbf", "rate", f"{mbit}mbit", "burst", f"{BURST_KIB + mbit}kb",
-                    "latency", f"{QUEUE_MS}ms")
+                    "latency", f"{queue_ms}ms")
 
     def unlimit(self, name):
         self._qdisc(name, "delete")

@@ -6,6 +6,7 @@ import dataclasses
 import errno
 import fcntl
 import filecmp
+import itertools
 import os
 import subprocess
 import time
@@ -183,6 +184,38 @@ def test_an_outage_fails_a_transfer_within_the_timeout(cluster, stack, direction
     for node in (1, 2) if direction == "write" else (1, 2, 3):  # one replica can serve a file that is open
         getattr(cluster, fault)(node)
     assert transfer.join(TIMEOUT_S + SLACK_S) == [errno.EHOSTDOWN]
+
+
+@pytest.mark.parametrize("mbit, queue_ms", [(20, 500), pytest.param(5, 2000, marks=soak)])
+def test_files_that_open_fetches_cross_the_link_once(cluster, mbit, queue_ms):
+    values = [os.urandom(MIB) for _ in range(8)]
+    for i, data in enumerate(values):
+        put(cluster, str(i), data)
+    mount = cluster.mount_on_client()
+    kvtest.wait_feed(mount.path, len(NODES))
+    cluster.machines.limit(CLIENT, mbit, queue_ms)
+    before = cluster.machines.bytes_carried(CLIENT)
+    readers = Threads(len(values), lambda i: (mount.path / str(i)).read_bytes() == values[i])
+    assert readers.join(LIMIT_S) == [True] * len(values)
+    assert cluster.machines.bytes_carried(CLIENT) - before < 1.25 * len(values) * MIB
+
+
+def test_values_come_from_the_near_replicas(make_cluster):
+    def is_far_first(key):
+        return cluster.http("GET", f"/replicas/{key}").json()["replicas"][0]["id"] == "node-3"
+
+    cluster = make_cluster(NetworkedCluster, wires={"node-3": FAR})
+    mount = cluster.mount_on_client()
+    data = os.urandom(60_000)
+    keys = list(itertools.islice(filter(is_far_first, (f"{i}-file" for i in itertools.count())), 30))
+    for key in keys:
+        put(cluster, key, data)
+    wait_until(lambda: all(cluster.http("HEAD", f"/replica/{key}", node=3).status == 200 for key in keys), LIMIT_S,
+               "node-3 has all keys")
+    before = cluster.machines.bytes_carried("node-3")
+    for key in keys:
+        kvtest.eq((mount.path / key).read_bytes(), data)
+    assert cluster.machines.bytes_carried("node-3") - before < len(keys) * len(data) / 3
 
 
 @pytest.mark.parametrize("disk", ["kept", pytest.param("wiped", marks=soak)])

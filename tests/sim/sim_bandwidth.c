@@ -12,6 +12,7 @@
 
 #include "common/base/minmax.h"
 #include "common/client/keys/propose.h"
+#include "common/client/round/meter.h"
 #include "tests/lib/schedule.h"
 
 #define SECOND_US UINT64_C(1000000)
@@ -356,6 +357,51 @@ static void any_number_of_replicas_costs_one_upload(void **state)
     }
 }
 
+static void on_read(void *file, struct read_result *res)
+{
+    const struct file *f = file;
+
+    failure = res->err < 0 ? res->err : failure;
+    assert_true(res->err < 0 ||
+                span_eq(value_span(res->value), span_of(noise.data + (f - files), file_len)));
+    n_pending--;
+}
+
+/* As an open or a GET does it, before the size is known. */
+static void read_first_chunk(struct file *f)
+{
+    struct read_args args = {.key = f->key, .want_value = true, .length = CHUNK_SIZE};
+
+    assert_non_null(client_read(user->client, &args, on_read, f));
+}
+
+static uint64_t n_scheduled(void)
+{
+    return scheduler_n_done(health_scheduler(user->health));
+}
+
+static void large_reads_go_through_the_scheduler_unless_the_link_has_room(void **state)
+{
+    uint64_t before;
+
+    (void)state;
+    start(options(1000), 8, 8 * MIB);
+    (void)run_copies(stage_ahead, NULL);
+    assert_replicated_within(SECOND_US);
+    user->wire.mbit = 5;
+    before = n_scheduled();
+    assert_cost(run_copies(read_first_chunk, NULL), link_us(total_len(), 5) * 5 / 4, 110);
+    assert_in_range(n_scheduled() - before, total_len(), total_len() * 11 / 10);
+
+    user->wire.mbit = 1000;
+    sim_run(sim, METER_EXPIRY_US);
+    (void)run_copies(read_first_chunk, NULL); /* measures the link */
+    before = n_scheduled();
+    (void)run_copies(read_first_chunk, NULL);
+    assert_int_equal(n_scheduled(), before);
+    tear_down();
+}
+
 static void many_small_values_queue_instead_of_expiring_together(void **state)
 {
     (void)state;
@@ -628,6 +674,7 @@ int main(void)
         cmocka_unit_test(a_lost_majority_fails_a_transfer_within_the_timeout),
         cmocka_unit_test(the_ring_may_change_during_a_copy),
         cmocka_unit_test(an_accept_keeps_its_deadline_and_is_retried_with_staged_blocks),
+        cmocka_unit_test(large_reads_go_through_the_scheduler_unless_the_link_has_room),
     };
 
     return cmocka_run_group_tests(tests, make_noise, free_noise);

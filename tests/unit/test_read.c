@@ -14,6 +14,7 @@
 #include <string.h>
 
 #include "common/base/limits.h"
+#include "common/client/round/op.h"
 #include "common/proto/status.h"
 #include "tests/lib/hand.h"
 
@@ -871,6 +872,228 @@ static void a_read_that_needed_a_third_needs_it_followed_as_well(void **state)
     assert_false(f->followed);
 }
 
+/* --- who sends the value ---------------------------------------------------------------------- */
+
+static unsigned replica_at(const struct fixture *f, unsigned place)
+{
+    return ring_replicas(f->h.cfg->ring, span_str("k"))[place];
+}
+
+static void announce_conditions(struct fixture *f, unsigned place)
+{
+    struct answer hello = {.kind = ANS_HELLO, .n_known = 1};
+    struct buf known = {0};
+
+    answer_add_known(&known, KNOWN_CONDITIONS, 1);
+    hello.known = buf_span(&known);
+    health_note_room(f->h.health, replica_at(f, place), f->h.now_us, &hello, 0);
+    health_note_remote(f->h.health, replica_at(f, place), true);
+    buf_fini(&known);
+}
+
+/* Lets the time of two hedges pass, in which the answer of a call keeps arriving. */
+static void keep_arriving(struct fixture *f, unsigned i)
+{
+    struct blob *come = blob_new(CHUNK_SIZE);
+
+    assert_non_null(come);
+    for (unsigned k = 1; k <= 5; k++) {
+        f->h.calls[i]->arrived(f->h.calls[i], come, k * 1000);
+        hand_run_until(&f->h, f->h.now_us + HEALTH_HEDGE_MAX_US / 2);
+    }
+    blob_unref(come);
+}
+
+/* The second replica is late, so the third has answered in its place. */
+static struct op *read_up_to_arriving_value(struct fixture *f, const struct record *rec)
+{
+    struct op *op = read_value(f);
+
+    keep_arriving(f, 0);
+    assert_int_equal(f->h.n_calls, 3);
+    assert_int_equal(hand_message(&f->h, 2).flags, 0);
+    hand_state(&f->h, 2, rec, 0);
+    hand_state(&f->h, 1, rec, 0);
+    keep_arriving(f, 0);
+    assert_int_equal(f->h.n_calls, 3);
+    return op;
+}
+
+static void a_late_record_does_not_make_the_value_travel_twice(void **state)
+{
+    struct fixture *f = *state;
+    struct buf sums = {0};
+    struct record rec = valued(&sums);
+    struct op *op = read_up_to_arriving_value(f, &rec);
+
+    hand_answer_value(&f->h, 0, (struct answer){.kind = ANS_STATE, .record = rec},
+                      span_str("value"));
+    assert_true(f->n_done == 1 && f->err == 0 && f->got_value);
+    give_up(f, op);
+    buf_fini(&sums);
+}
+
+static void a_value_that_stops_arriving_is_asked_for_again(void **state)
+{
+    struct fixture *f = *state;
+    struct buf sums = {0};
+    struct record rec = valued(&sums);
+    struct op *op = read_up_to_arriving_value(f, &rec);
+
+    hand_run_until(&f->h, f->h.now_us + 2 * HEALTH_HEDGE_MAX_US);
+    assert_true(f->h.n_calls > 3 && (hand_message(&f->h, 3).flags & MSG_WANT_VALUE));
+    give_up(f, op);
+    buf_fini(&sums);
+}
+
+static void a_pinned_read_asks_no_third_replica_while_the_second_sends(void **state)
+{
+    struct fixture *f = *state;
+    struct read_args args = {
+        .key = span_str("k"), .want_value = true, .length = CHUNK_SIZE, .pin = newer.version};
+    struct op *op = client_read(f->h.client, &args, on_read, f);
+
+    hand_run_until(&f->h, f->h.now_us + HEALTH_HEDGE_MAX_US + 1);
+    assert_int_equal(f->h.n_calls, 2);
+    keep_arriving(f, 1);
+    assert_int_equal(f->h.n_calls, 2);
+    give_up(f, op);
+}
+
+static void only_a_node_that_supports_conditions_gets_them(void **state)
+{
+    struct fixture *f = *state;
+    struct op *ops[3];
+
+    for (unsigned i = 0; i < 3; i++) {
+        struct read_args args = {.key = span_str("k"), .want_value = true, .length = CHUNK_SIZE};
+
+        if (i == 1)
+            announce_conditions(f, 0);
+        if (i == 2) { /* it has been restarted, perhaps as an older program */
+            health_failed(f->h.health, replica_at(f, 0), f->h.now_us, -ECONNRESET);
+            health_answered(f->h.health, replica_at(f, 0), f->h.now_us, 100, false, 0, 0);
+        }
+        ops[i] = client_read(f->h.client, &args, on_read, f);
+        assert_int_equal(hand_message(&f->h, 2 * i).flags,
+                         MSG_WANT_VALUE | (i == 1 ? MSG_CONDITIONAL : 0));
+    }
+    for (unsigned i = 0; i < 3; i++)
+        op_end_now(ops[i]);
+}
+
+static void reads_share_the_window_and_never_wait_for_it(void **state)
+{
+    struct fixture *f = *state;
+    struct read_args args = {.key = span_str("k"), .want_value = true, .length = CHUNK_SIZE};
+    struct op *second, *third;
+
+    announce_conditions(f, 0);
+    assert_non_null(client_read(f->h.client, &args, on_read, f));
+    second = client_read(f->h.client, &args, on_read, f);
+    assert_int_equal(hand_message(&f->h, 0).value_len_max, SCHEDULER_WINDOW_MIN);
+    assert_int_equal(hand_message(&f->h, 2).value_len_max, INLINE_VALUE_MAX);
+    hand_state(&f->h, 0, &newer, 0);
+    third = client_read(f->h.client, &args, on_read, f);
+    assert_int_equal(hand_message(&f->h, 4).value_len_max, SCHEDULER_WINDOW_MIN);
+    hand_state(&f->h, 1, &newer, 0);
+    op_end_now(second);
+    op_end_now(third);
+}
+
+/* --- near and far replicas -------------------------------------------------------------------- */
+
+static void answer_probes(struct fixture *f, unsigned n, const uint64_t latency_us[3])
+{
+    for (unsigned i = 0; i < n; i++) {
+        hand_run_until(&f->h, f->h.now_us + HEALTH_PROBE_US);
+        for (unsigned place = 0; place < 3; place++)
+            health_answered(f->h.health, replica_at(f, place), f->h.now_us, latency_us[place],
+                            false, 0, 0);
+    }
+}
+
+static void make_remote(struct fixture *f)
+{
+    for (unsigned place = 0; place < 3; place++)
+        health_note_remote(f->h.health, replica_at(f, place), true);
+}
+
+/* Returns the places in the ring of the replicas that a read asks, as digits from 1. */
+static unsigned places_asked(struct fixture *f, enum read_from from)
+{
+    struct read_args args = {.key = span_str("k"), .from = from};
+    unsigned first = f->h.n_calls, digits = 0;
+
+    op_end_now(client_read(f->h.client, &args, on_read, f));
+    for (unsigned i = first; i < f->h.n_calls; i++) {
+        digits = 10 * digits + 1 + hand_place(&f->h, i);
+        hand_fail(&f->h, i, -ECANCELED);
+    }
+    return digits;
+}
+
+static void a_far_replica_is_asked_last_until_a_probe_finds_it_near(void **state)
+{
+    struct fixture *f = *state;
+
+    make_remote(f);
+    answer_probes(f, 1, (uint64_t[]){30000, 900, 200});
+    assert_int_equal(places_asked(f, READ_MAJORITY), 12); /* it may have been the handshake */
+    answer_probes(f, 2, (uint64_t[]){30000, 900, 200});
+    assert_int_equal(places_asked(f, READ_MAJORITY), 23);
+    assert_int_equal(places_asked(f, READ_ONE), 2);
+    answer_probes(f, 1, (uint64_t[]){1500, 900, 200});
+    assert_int_equal(places_asked(f, READ_MAJORITY), 12);
+    answer_probes(f, 6, (uint64_t[]){80000, 30000, 200});
+    assert_int_equal(places_asked(f, READ_MAJORITY), 32);
+    answer_probes(f, 6, (uint64_t[]){40000, 35000, 30000});
+    assert_int_equal(places_asked(f, READ_MAJORITY), 12);
+}
+
+static void load_does_not_reorder_replicas(void **state)
+{
+    struct fixture *f = *state;
+
+    answer_probes(f, 10, (uint64_t[]){15000, 100, 100}); /* all on this machine */
+    assert_int_equal(places_asked(f, READ_MAJORITY), 12);
+    answer_probes(f, 1, (uint64_t[]){100, 100, 100});
+    make_remote(f);
+    for (unsigned i = 0; i < 30; i++) {
+        answer_probes(f, 1, (uint64_t[]){i % 3 == 2 ? 300 : 200000, 100, 100});
+        assert_int_equal(places_asked(f, READ_MAJORITY), 12);
+    }
+}
+
+static int edit_empty(void *ctx, const struct record *cur, struct value value, struct draft *next)
+{
+    (void)ctx, (void)cur, (void)value, (void)next;
+    return 0;
+}
+
+static void on_written(void *arg, struct write_result *res)
+{
+    (void)arg, (void)res;
+}
+
+/* A spare ACCEPT may be held back, so the write would wait for that or for the far replica. */
+static void the_accept_to_a_far_replica_is_the_spare_one(void **state)
+{
+    struct fixture *f = *state;
+    struct write_args args = {.key = span_str("k"), .edit = edit_empty};
+    struct op *op;
+
+    make_remote(f);
+    answer_probes(f, 3, (uint64_t[]){30000, 200, 200});
+    op = write_begin(f->h.client, &args, on_written, f);
+    for (unsigned place = 1; place < 3; place++)
+        hand_say(&f->h, hand_find(&f->h, MSG_PREPARE, replica_at(f, place)), ANS_PROMISE);
+    for (unsigned place = 0; place < 3; place++)
+        assert_int_equal(f->h.calls[hand_find(&f->h, MSG_ACCEPT, replica_at(f, place))]->spare,
+                         place == 0);
+    op_end_now(op);
+}
+
 int main(void)
 {
     static const struct CMUnitTest tests[] = {
@@ -946,6 +1169,22 @@ int main(void)
             hand_teardown),
         cmocka_unit_test_setup_teardown(a_read_that_needed_a_third_needs_it_followed_as_well, setup,
                                         hand_teardown),
+        cmocka_unit_test_setup_teardown(
+            a_late_record_does_not_make_the_value_travel_twice, setup, hand_teardown),
+        cmocka_unit_test_setup_teardown(
+            a_value_that_stops_arriving_is_asked_for_again, setup, hand_teardown),
+        cmocka_unit_test_setup_teardown(
+            a_pinned_read_asks_no_third_replica_while_the_second_sends, setup, hand_teardown),
+        cmocka_unit_test_setup_teardown(
+            only_a_node_that_supports_conditions_gets_them, setup, hand_teardown),
+        cmocka_unit_test_setup_teardown(
+            reads_share_the_window_and_never_wait_for_it, setup, hand_teardown),
+        cmocka_unit_test_setup_teardown(
+            a_far_replica_is_asked_last_until_a_probe_finds_it_near, setup, hand_teardown),
+        cmocka_unit_test_setup_teardown(
+            load_does_not_reorder_replicas, setup, hand_teardown),
+        cmocka_unit_test_setup_teardown(
+            the_accept_to_a_far_replica_is_the_spare_one, setup, hand_teardown),
     };
 
     return cmocka_run_group_tests_name("read", tests, NULL, NULL);

@@ -768,7 +768,8 @@ static void every_answer_names_the_incarnations_of_the_others(void **state)
 
     rig_hello(f, MESSAGE_NODE_NONE, 0, &g);
     assert_int_equal(g.a.kind, ANS_HELLO);
-    assert_int_equal(g.a.n_known, 5);
+    assert_int_equal(g.a.n_known, 6);
+    assert_true(answer_find_known(&g.a, KNOWN_CONDITIONS, &(uint64_t){0}));
     assert_true(answer_find_known(&g.a, KNOWN_TURNS, &(uint64_t){0}));
     assert_true(answer_find_known(&g.a, KNOWN_PULLS, &(uint64_t){0}));
     assert_true(answer_find_known(&g.a, KNOWN_BOUNDED_WALKS, &(uint64_t){0}));
@@ -776,7 +777,7 @@ static void every_answer_names_the_incarnations_of_the_others(void **state)
     assert_true(answer_find_known(&g.a, KNOWN_DISK_ROOM, &(uint64_t){0}));
     rig_hello(f, 2, 500, &g);
     rig_hello(f, 2, 400, &g);         /* older: ignored */
-    assert_int_equal(g.a.n_known, 8); /* also the newest, the newest whole one, and its mark */
+    assert_int_equal(g.a.n_known, 9); /* also the newest, the newest whole one, and its mark */
     rig_restart(f);
     assert_true(replica_incarnation(f->r) == own);
     assert_int_equal(rig_prepare(f, "k", 1000, &g), ANS_PROMISE);
@@ -1044,6 +1045,43 @@ static void replica_peek_reads_this_nodes_own_copy(void **state)
 
 #define TEST(name) cmocka_unit_test_setup_teardown(name, rig_setup, rig_teardown)
 
+static void a_conditional_read_leaves_out_a_value_that_is_held_or_too_long(void **state)
+{
+    struct rig *f = *state;
+    struct span value = rig_pattern(CHUNK_SIZE + 100);
+    struct message m = rig_message(f, MSG_READ, "k");
+    struct got g = {0};
+    uint64_t id;
+
+    assert_int_equal(rig_accept_in_pieces(f, "k", 10, value, CHUNK_SIZE, &g), ANS_ACCEPTED);
+    assert_int_equal(rig_read_value(f, "k", &g), ANS_STATE);
+    id = record_value_id(&g.a.record);
+
+    const struct {
+        uint64_t offset, length, held_value, value_len_max, sent;
+    } cases[] = {
+        {0, value.len, 0, value.len, value.len}, {0, value.len, id + 1, value.len, value.len},
+        {0, value.len, id, value.len, 0},        {0, value.len, 0, value.len - 1, 0},
+        {5, 1, 0, CHUNK_SIZE, CHUNK_SIZE},      {5, 1, 0, CHUNK_SIZE - 1, 0},
+        {CHUNK_SIZE, value.len, 0, 100, 100},    {CHUNK_SIZE - 1, 2, 0, CHUNK_SIZE, 0},
+    };
+
+    m.flags = MSG_WANT_VALUE | MSG_CONDITIONAL;
+    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+        m.offset = cases[i].offset;
+        m.length = cases[i].length;
+        m.held_value = cases[i].held_value;
+        m.value_len_max = cases[i].value_len_max;
+        rig_send(f, &m, (struct span){0}, &g);
+        assert_int_equal(g.a.kind, ANS_STATE);
+        assert_int_equal(g.a.record.size, value.len);
+        assert_int_equal(g.a.has_value, cases[i].sent > 0);
+        assert_int_equal(g.value.len, cases[i].sent);
+    }
+    got_fini(&g);
+    rig_span_free(value);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -1088,6 +1126,9 @@ int main(void)
         TEST(peek_finds_the_first_live_key_below_or_tells_of_the_dead),
         TEST(each_deletion_in_a_dead_group_changes_its_digest),
         TEST(replica_peek_reads_this_nodes_own_copy),
+        cmocka_unit_test_setup_teardown(
+            a_conditional_read_leaves_out_a_value_that_is_held_or_too_long, rig_setup,
+            rig_teardown),
     };
 
     return cmocka_run_group_tests_name("replica", tests, NULL, NULL);

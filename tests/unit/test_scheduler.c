@@ -149,6 +149,23 @@ static void a_failure_is_no_progress(void **state)
     assert_int_equal(scheduler_n_done(scheduler), 0);
 }
 
+static void loans_take_only_what_tickets_and_other_loans_leave(void **state)
+{
+    uint64_t rest;
+
+    (void)state;
+    assert_int_equal(scheduler_lend(scheduler, 0, LEN, 1000, now_us), 1000);
+    scheduler_repay(scheduler, 0, 1000);
+    complete_after(enter(0, FLOW_DOWNLOAD, 1), SECOND_US * 2 / 5);
+    assert_int_equal(scheduler_lend(scheduler, 0, LEN, 1000, now_us), LEN);
+    assert_int_equal(enter(0, FLOW_DOWNLOAD, 1)->state, TICKET_ADMITTED);
+    rest = scheduler_lend(scheduler, 0, LEN, 1000, now_us);
+    assert_in_range(rest, LEN * 49 / 100, LEN / 2);
+    assert_int_equal(scheduler_lend(scheduler, 0, LEN, 1000, now_us), 0);
+    scheduler_repay(scheduler, 0, rest);
+    assert_int_equal(scheduler_lend(scheduler, 0, LEN, 1000, now_us), rest);
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
 int main(void)
@@ -162,6 +179,7 @@ int main(void)
         TEST(the_commit_of_the_oldest_operation_goes_first),
         TEST(progress_counts_only_for_the_messages_behind),
         TEST(a_failure_is_no_progress),
+        TEST(loans_take_only_what_tickets_and_other_loans_leave),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

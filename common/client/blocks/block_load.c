@@ -185,6 +185,7 @@ static void begin_round(struct load *l, struct span key)
         return;
     }
     lineup_remove(&l->to, l->lacking);
+    lineup_nearest_first(&l->to, op->layout, key, op->c->opts.health);
     bandwidth_demote_slow(op->c, FLOW_DOWNLOAD, &l->to);
     lineup_take_turn(&l->to, op->layout, key, l->turn);
     if (l->elsewhere) {

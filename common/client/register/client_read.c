@@ -2,7 +2,7 @@
  * client_read.c - READ (docs/internals/registers.md): before the reader gets an answer, a majority
  * has named the newest version, or was brought up to it.
  *
- *   ask      a majority of the replicas: the first for the value, the others for the record alone.
+ *   ask      the nearest majority: the first replica for the value, the others for the record.
  *            One that fails or is slow is replaced by the next. With `peek`, also as many other
  *            nodes as it takes to have a majority of every replica set.
  *   rest     if they differ: the other replicas, which may make up a majority with those that hold
@@ -12,7 +12,8 @@
  *            stale replicas. It is only the original message, arriving late. If one refuses it
  *            (there is a newer ballot), a WRITE that changes nothing follows. If one cannot store
  *            it, the replicas that have not answered take its place.
- *   fetch    the value, pinned to that version, if it did not come along.
+ *   fetch    the value, pinned to that version, if it did not come along. A replica leaves out one
+ *            that the link has no room for, so that it goes through the scheduler.
  *
  * A read with a pin is only the last of these: any replica that holds the version will do, for a
  * version never changes (read_pinned.c). A read that takes one replica's word is in read_one.c.
@@ -336,14 +337,16 @@ static bool value_at_hand(const struct read_op *rd)
 void read_settled(struct read_op *rd)
 {
     const struct record *rec = &rd->res.rec.rec;
+    bool is_held;
 
     if (!above(&rd->op)->read_resolve_intent(rd) || above(&rd->op)->read_follow_forward(rd) ||
         above(&rd->op)->read_seek_home(rd))
         return;
-    if (rd->want_pinned && rec->size <= INLINE_VALUE_MAX &&
+    is_held = rd->held_value != 0 && rd->held_value == record_value_id(rec);
+    if (!is_held && rd->want_pinned && rec->size <= INLINE_VALUE_MAX &&
         rd->res.value.len < record_flat_size(rec)) {
         read_fetch(rd, 0, rec->size, read_peek); /* no lease keeps a small value */
-    } else if (!wants_bytes(rd) || value_at_hand(rd)) {
+    } else if (is_held || !wants_bytes(rd) || value_at_hand(rd)) {
         read_peek(rd);
     } else if (record_is_tree(rec)) {
         read_fetch_tree(rd);
@@ -674,9 +677,10 @@ void read_send(struct read_op *rd, struct round *r, unsigned i, bool hurry)
     if (rd->apart && i < r->n_votes) {
         m.flags |= MSG_RECORD_ONLY;
     } else if (rd->want_value && i < r->n_votes && !coming) {
-        m.flags |= MSG_WANT_VALUE;
+        m.flags |= MSG_WANT_VALUE | (ballot_is_none(rd->pin) ? MSG_CONDITIONAL : 0);
         m.offset = rd->offset;
         m.length = rd->first_length;
+        m.held_value = rd->held_value;
         rd->value_leg = i;
     }
     if (r->on_answer == on_read_answer && i < r->n_votes && !ballot_is_none(rd->ballot)) {
@@ -690,6 +694,15 @@ void read_send(struct read_op *rd, struct round *r, unsigned i, bool hurry)
     if (rd->in_lookup)
         m.flags |= MSG_LOOKUP | (i == 0 && !rd->apart ? MSG_WANT_VALUE : 0);
     round_send(r, i, &m);
+}
+
+void read_hedge(struct read_op *rd, struct round *r)
+{
+    bool value_is_coming = rd->want_value && leg_is_coming(&r->legs[rd->value_leg]);
+
+    /* A further record alone helps only a read that needs a majority. */
+    if (!round_is_coming(r) && (!value_is_coming || r->on_answer == on_read_answer))
+        read_send(rd, r, round_next(r), !value_is_coming);
 }
 
 /* Asks as many more nodes as the round needs to succeed despite failed ones. False: too few. */
@@ -748,6 +761,23 @@ static bool read_seek_agreement(struct read_op *rd, struct round *r)
     return round_awaits(r);
 }
 
+/* True if the read goes on waiting for a value that is arriving, instead of fetching it anew. */
+static bool read_awaits_value(struct read_op *rd, const struct round *r)
+{
+    bool is_arriving = false;
+
+    for (unsigned i = 0; rd->want_value && i < r->n_votes; i++) {
+        const struct leg *leg = &r->legs[i];
+
+        if (leg->ended && leg_brought_newest(r, leg))
+            return false;
+        is_arriving |= leg->came_us != 0 && leg_is_coming(leg);
+    }
+    if (is_arriving)
+        op_wake_at(&rd->op, round_hedge_us(r));
+    return is_arriving;
+}
+
 /* True if enough have answered to decide. */
 static bool read_is_met(struct read_op *rd, const struct round *r)
 {
@@ -761,7 +791,8 @@ static void on_read_answer(struct round *r, struct leg *leg)
     rd->met_queue |= key_note_queue(leg);
     if (read_is_met(rd, r)) {
         if (!read_awaits_promises(rd, r) &&
-            !(rd->n_no_room > 0 ? read_seek_agreement(rd, r) : read_ask_rest(rd, r)))
+            !(rd->n_no_room > 0 ? read_seek_agreement(rd, r) : read_ask_rest(rd, r)) &&
+            !read_awaits_value(rd, r))
             read_decide(rd, r);
     } else if (!read_top_up(rd, r) && !round_verdict_awaited(r)) {
         read_retry(rd);
@@ -776,6 +807,7 @@ static struct round *read_line_up(struct read_op *rd)
 
     if (op_line_up(op, to) < 0)
         return NULL;
+    lineup_nearest_first(to, op->layout, buf_span(&op->key), op->c->opts.health);
     lineup_prefer(to, op->layout, buf_span(&op->key), op->c->opts.self_id);
     if (rd->peek)
         lineup_add_others(to, op->layout, layout_has_keys);
@@ -820,12 +852,12 @@ static void read_wake(struct op *op)
     if (r == NULL) {
         read_try(rd);
     } else if (r->on_answer == on_read_answer && read_is_met(rd, r)) {
-        read_decide(rd, r);
+        if (!read_awaits_value(rd, r))
+            read_decide(rd, r);
     } else if (rd->from == READ_ONE_IN_NEED && !client_quorum_is_fit(op->c, buf_span(&op->key))) {
         read_one(rd);
     } else if (r->on_answer != on_mended && round_next(r) < r->n) {
-        if (!round_is_coming(r))
-            read_send(rd, r, round_next(r), true);
+        read_hedge(rd, r);
         read_hedge_later(rd, r);
     } else if (round_has_time(r)) {
         if (r->shipment != NULL) /* another replica may lack far less of the tree */
@@ -885,6 +917,8 @@ struct op *read_begin(struct client *c, const struct read_args *args, read_done_
     rd->alias.args.key = (struct span){0};
     rd->pin = args->pin;
     rd->pin_value = args->pin_value;
+    if (args->held_value != 0 && !pinned && !format1_in_use(c)) /* it has no leases */
+        rd->held_value = args->held_value;
     rd->from = from;
     rd->at_least = args->at_least;
     rd->done = done;

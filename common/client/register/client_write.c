@@ -329,6 +329,7 @@ void write_attempt(struct write_op *w)
     struct op *op = &w->op;
     bool first;
 
+    lineup_nearest_first(&w->to, op->layout, buf_span(&op->key), op->c->opts.health);
     lineup_prefer(&w->to, op->layout, buf_span(&op->key), op->c->opts.self_id);
     first = attempt_renew(w) && w->trace->fate == FATE_UNSENT && w->queue.state == QUEUE_OUTSIDE;
     if (!write_take_reservation(w, first)) {

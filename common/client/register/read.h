@@ -26,7 +26,7 @@ struct read_op {
     uint64_t offset, length;
     uint64_t first_length; /* how much to ask for before the size is known */
     struct ballot pin, at_least;
-    uint64_t pin_value;
+    uint64_t pin_value, held_value;
     enum read_from from;
     read_done_fn *done;
     void *arg;
@@ -72,6 +72,8 @@ void read_finish(struct read_op *rd, int err);
 
 /* Asks leg i. hurry: the replica last asked for the value is slow. */
 void read_send(struct read_op *rd, struct round *r, unsigned i, bool hurry);
+/* Asks the next leg, of which there must be one, if a leg under way has stalled. */
+void read_hedge(struct read_op *rd, struct round *r);
 /* Ends the read with res.rec, once the missing part of its value is fetched. */
 void read_settled(struct read_op *rd);
 /* Tries again, perhaps after a pause, or ends the read if that is pointless. */

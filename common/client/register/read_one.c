@@ -2,7 +2,7 @@
  * read_one.c - the READ (client_read.c) that takes one replica's word. It is cheap, and possible
  * while a majority is out of reach; but its answer may be old, or may never have been settled.
  *
- *   ask      the first replica in ring order that is up and whole; the next one, if that has
+ *   ask      the nearest replica that is up and whole; the next one, if that has
  *            nothing (or only an older version than the caller knows), fails, or is slow. Replicas
  *            whose store does not work come last: they may still be able to read.
  *   peek     asks all nodes that are up what is below the key, since a replica of the key need not
@@ -41,6 +41,7 @@ static void ask_majority(struct read_op *rd)
         .want_value = rd->want_pinned,
         .offset = rd->offset,
         .length = rd->length,
+        .held_value = rd->held_value,
         .peek = rd->peek,
         .raw = rd->raw,
         .file = rd->file,
@@ -191,8 +192,7 @@ bool read_one_wake(struct read_op *rd)
         return false;
     next = round_next(r);
     if (next < r->n) {
-        if (!round_is_coming(r))
-            read_send(rd, r, next, true);
+        read_hedge(rd, r);
         read_hedge_later(rd, r);
     } else if (take_any(rd, r)) { /* with peek: without the slow ones */
         return true;
@@ -213,7 +213,7 @@ static bool is_ailing(const struct client *c, unsigned node)
 }
 
 /*
- * Narrows the lineup to the nodes to ask. First the key's replicas in ring order, with those whose
+ * Narrows the lineup to the nodes to ask. First the key's replicas, nearest first, with those whose
  * store does not work at the end; during a migration only the old ones. With peek, which waits for
  * all, the ailing are left out unless there are no others, and all other fit nodes follow.
  */
@@ -237,6 +237,7 @@ static void narrow(struct read_op *rd)
             to->nodes[to->n++] = replicas[i];
     }
     to->n_replicas = to->n;
+    lineup_nearest_first(to, rd->op.layout, key, c->opts.health);
     for (unsigned i = 0; rd->peek && i < rd->op.layout->n_nodes; i++)
         if (layout_has_keys(rd->op.layout, i) && !ring_is_replica(ring, key, i) &&
             health_fit(c->opts.health, i))

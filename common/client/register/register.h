@@ -25,7 +25,7 @@ struct scope;
  */
 enum read_from {
     READ_MAJORITY,
-    READ_ONE,         /* the first in ring order that is up and whole */
+    READ_ONE,         /* the nearest that is up and whole */
     READ_ONE_IN_NEED, /* the same, but only while a majority is out of reach */
 };
 
@@ -55,6 +55,12 @@ struct read_args {
      */
     struct ballot pin;
     uint64_t pin_value;
+    /*
+     * Without a pin: the record_value_id() of bytes that the caller has, or 0. If the key still has
+     * that value, the result may lack its bytes; its pinned value is then not retained if it is
+     * small. Ignored in format 1.
+     */
+    uint64_t held_value;
     enum read_from from;    /* ignored with a pin */
     struct ballot at_least; /* a single replica with an older version counts as having none */
     uint32_t timeout_ms;    /* 0: the client's */

@@ -6,6 +6,8 @@
 #include <stdatomic.h>
 #include <stdlib.h>
 
+#include "common/base/minmax.h"
+
 #define LATENCY_SHARE 8u /* a new sample weighs 1/8 */
 #define HEDGE_FACTOR 4u
 #define SLOW_FACTOR 8u
@@ -13,9 +15,21 @@
 #define FULL_LINK_GRACE_US 1500000u
 /* A full link inflates a node's latency, which must not hide an outage for a whole timeout. */
 #define MISSED_MAX_US 2000000u
+/* The least latency is taken over two periods. Each lasts this long, and has this many calls. */
+#define PERIOD_MIN_US 1000000u
+#define PERIOD_CALLS_MIN 3u
+/* A node on this machine may wait this long for a processor. Beyond it, the address is a tunnel. */
+#define LOCAL_NOISE_US 20000u
+
+struct least_latency {
+    uint64_t previous_us; /* in the last complete period; 0: there was none */
+    uint64_t present_us, began_us;
+    uint64_t n_calls; /* in the present period */
+};
 
 struct row {
     struct health_info info;
+    struct least_latency least;
     struct health_about about;
 };
 
@@ -168,10 +182,22 @@ static void announce(struct health *h, unsigned node)
         h->changed(h->changed_arg, node);
 }
 
+static void note_latency(struct least_latency *l, uint64_t now_us, uint64_t latency_us)
+{
+    if (l->n_calls >= PERIOD_CALLS_MIN && now_us >= l->began_us + PERIOD_MIN_US)
+        *l = (struct least_latency){.previous_us = max_u64(l->present_us, 1)};
+    if (l->n_calls++ == 0) {
+        l->began_us = now_us;
+        l->present_us = latency_us;
+    }
+    l->present_us = min_u64(l->present_us, latency_us);
+}
+
 void health_answered(struct health *h, unsigned node, uint64_t now_us, uint64_t latency_us,
                      bool large, uint64_t node_clock_ms, uint64_t incarnation)
 {
-    struct health_info *n = &lock_row(h, node)->info;
+    struct row *row = lock_row(h, node);
+    struct health_info *n = &row->info;
     bool changed;
 
     changed = set_locked(n, true, n->ailing, now_us);
@@ -185,6 +211,7 @@ void health_answered(struct health *h, unsigned node, uint64_t now_us, uint64_t 
     if (!large) { /* a large answer may have taken long to arrive: its clock is that of its head */
         n->node_clock_ms = node_clock_ms;
         n->node_clock_at_us = now_us;
+        note_latency(&row->least, now_us, latency_us);
     }
     if (!large && n->latency_us == 0)
         n->latency_us = latency_us == 0 ? 1 : latency_us; /* 0 stands for not measured */
@@ -228,8 +255,10 @@ static void went_down(struct health *h, unsigned node, uint64_t now_us, int err)
     if (err == -ENOTUNIQ)
         n->strange_us = now_us;
     /* Its process is gone. A new one may count time differently, and take all messages for late. */
-    if (err == -ECONNREFUSED || err == -ECONNRESET)
+    if (err == -ECONNREFUSED || err == -ECONNRESET) {
         n->node_clock_ms = 0;
+        n->takes_conditions = false; /* it may also be an older program */
+    }
 out:
     unlock(h);
     if (changed)
@@ -293,6 +322,7 @@ void health_note_room(struct health *h, unsigned node, uint64_t now_us, const st
         n->disk_room_us = now_us;
         n->bounds_walks = answer_find_known(a, KNOWN_BOUNDED_WALKS, &(uint64_t){0});
         n->pulls = answer_find_known(a, KNOWN_PULLS, &(uint64_t){0});
+        n->takes_conditions = answer_find_known(a, KNOWN_CONDITIONS, &(uint64_t){0});
     } else {
         n->disk_room = n->disk_room > n_sent ? n->disk_room - n_sent : 0;
     }
@@ -559,6 +589,22 @@ uint64_t health_hedge_us(const struct health *h, unsigned node)
     if (usual == 0 || wait > HEALTH_HEDGE_MAX_US) /* 0: never measured, has to connect first */
         return HEALTH_HEDGE_MAX_US;
     return wait < HEALTH_HEDGE_MIN_US ? HEALTH_HEDGE_MIN_US : wait;
+}
+
+uint64_t health_distance_us(const struct health *h, unsigned node)
+{
+    const struct row *row = lock_row(h, node);
+    const struct least_latency *l = &row->least;
+    uint64_t us = 0;
+
+    if (l->previous_us != 0)
+        us = min_u64(l->previous_us, l->present_us);
+    else if (l->n_calls >= PERIOD_CALLS_MIN) /* the first one also has to connect */
+        us = l->present_us;
+    if (!row->info.is_remote)
+        us -= min_u64(us, LOCAL_NOISE_US);
+    unlock(h);
+    return us;
 }
 
 uint64_t health_slow_us(const struct health *h, unsigned node)

@@ -52,6 +52,7 @@ struct health_info {
     bool reports_room;     /* by KNOWN_DISK_ROOM, so it supports MSG_RECLAIM and MSG_FIRST */
     bool flushes_feed;     /* it sends KNOWN_FEED, so it supports MSG_FLUSH_FEED */
     bool pulls;            /* it supports MSG_FROM */
+    bool takes_conditions; /* it supports MSG_CONDITIONAL */
     bool has_turns;        /* it supports MSG_TURN */
     bool is_remote;        /* it is known to be on another machine */
     uint64_t moved_us;     /* monotonic: the last progress of a transfer to or from it */
@@ -168,6 +169,11 @@ struct health_about health_get_about(const struct health *h, unsigned node);
  * latency, between HEALTH_HEDGE_MIN_US and HEALTH_HEDGE_MAX_US.
  */
 uint64_t health_hedge_us(const struct health *h, unsigned node);
+/*
+ * Returns how far away the node is: the least time of its calls in the last few seconds, which load
+ * and syncs hardly raise. 0 until it has answered several, and as a rule on this machine.
+ */
+uint64_t health_distance_us(const struct health *h, unsigned node);
 /* Returns how long a call to the node may take before it counts as slow. */
 uint64_t health_slow_us(const struct health *h, unsigned node);
 /*

@@ -268,6 +268,7 @@ uint64_t round_hedge_us(const struct round *r);
  * same would only take bandwidth from them.
  */
 bool round_is_coming(const struct round *r);
+bool leg_is_coming(const struct leg *leg); /* it is under way, and has not stalled */
 /* Wakes the round's op at that time, if another leg is left to ask. */
 void round_hedge_later(struct round *r);
 /* Stops listening: op->round is NULL afterwards. The round frees itself after its last answer. */

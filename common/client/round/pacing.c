@@ -44,7 +44,7 @@ static enum pacing_mode mode_of(const struct leg *leg, const struct message *m)
         return is_small ? PACING_NONE : PACING_SCHEDULED;
     case MSG_FETCH: /* a program waits for each single block */
         return leg->n_bytes > INLINE_VALUE_MAX ? PACING_SCHEDULED : PACING_FOLLOWED;
-    case MSG_READ: /* without a pin the size is a guess, and most values are small */
+    case MSG_READ: /* without a pin the size is a guess: see pacing_limit_value() */
         if (!ballot_is_none(m->pin))
             return is_small ? PACING_FOLLOWED : PACING_SCHEDULED;
         return is_small ? PACING_NONE : PACING_FOLLOWED;
@@ -62,6 +62,23 @@ static enum flow_kind flow_of(const struct message *m)
     if (m->kind == MSG_STAGE)
         return m->flags & MSG_FROM ? FLOW_PULL : FLOW_UPLOAD;
     return m->kind == MSG_ACCEPT ? FLOW_COMMIT : FLOW_DOWNLOAD;
+}
+
+void pacing_limit_value(struct leg *leg, struct message *m)
+{
+    struct health_info info = health_get(leg->round->c->opts.health, leg->node);
+    uint64_t initial_window = info.is_remote ? SCHEDULER_WINDOW_MIN : UINT64_MAX;
+    uint64_t len = record_n_chunks(m->offset % CHUNK_SIZE + min_u64(m->length, READ_ALL_PLANNED)) *
+                   (uint64_t)CHUNK_SIZE;
+
+    assert(m->kind == MSG_READ && leg->pacing.n_lent == 0);
+    if (!info.takes_conditions) {
+        m->flags &= ~(uint32_t)MSG_CONDITIONAL;
+        return;
+    }
+    leg->pacing.n_lent =
+        scheduler_lend(scheduler_of(leg), leg->node, len, initial_window, now_of(leg));
+    m->value_len_max = max_u64(leg->pacing.n_lent, INLINE_VALUE_MAX);
 }
 
 void pacing_plan(struct leg *leg, const struct message *m)
@@ -124,6 +141,8 @@ void pacing_end(struct leg *leg, size_t answer_len)
     struct transport *t = c->opts.transport;
     uint64_t n_done = p->ticket.kind == FLOW_DOWNLOAD ? answer_len : leg->n_bytes;
 
+    scheduler_repay(scheduler_of(leg), leg->node, p->n_lent);
+    p->n_lent = 0;
     if (p->state == PACING_IDLE)
         return;
     scheduler_leave(scheduler_of(leg), &p->ticket, now_of(leg), leg->err == 0 ? n_done : 0);

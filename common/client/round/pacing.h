@@ -29,6 +29,7 @@ struct leg_pacing {
     enum pacing_state state;
     struct list link; /* in pacer.legs, unless idle */
     struct ticket ticket;
+    uint64_t n_lent;   /* by the scheduler, for the value of a conditional READ */
     unsigned source;   /* of a FLOW_PULL */
     uint64_t n_moved;  /* bytes that have crossed the link */
     uint64_t moved_us; /* its last progress, or its start */
@@ -47,6 +48,11 @@ void pacer_init(struct pacer *p);
 /* Sends what waits: only calls may outlive a stopped client's loop. */
 void pacer_stop(struct client *c);
 
+/*
+ * Limits the value of a READ with MSG_CONDITIONAL to what the scheduler can lend, but never a small
+ * value. Clears the flag if the node does not support it. pacing_end() repays the loan.
+ */
+void pacing_limit_value(struct leg *leg, struct message *m);
 /* Classifies an idle leg by the message that it is about to send, and sets its n_bytes. */
 void pacing_plan(struct leg *leg, const struct message *m);
 /* True: send the leg's call now. Otherwise leg_admit() or leg_withdraw() follows from the loop. */

@@ -5,6 +5,10 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/base/minmax.h"
+
+#define NEAR_MARGIN_US 2000U
+
 struct headcount placement_weight(const struct layout *l, struct span key, unsigned node)
 {
     return (struct headcount){ring_is_replica(l->ring, key, node),
@@ -85,6 +89,32 @@ int lineup_replicas(struct lineup *u, const struct layout *l, struct span key,
         if (h == NULL || health_fit(h, u->nodes[i]))
             move_forward(u, i, u->n_fit++);
     return 0;
+}
+
+static bool is_about_as_near(uint64_t distance_us, uint64_t least_us)
+{
+    return distance_us <= least_us + least_us / 2 + NEAR_MARGIN_US;
+}
+
+void lineup_nearest_first(struct lineup *u, const struct layout *l, struct span key,
+                          const struct health *h)
+{
+    uint64_t distance_us[LAYOUT_NODES_MAX]; /* by node */
+    unsigned n = 0;
+
+    /* During a migration, a replica of the new ring alone may not have the key yet. */
+    for (; n < u->n_fit && (l->next == NULL || ring_is_replica(l->ring, key, u->nodes[n])); n++)
+        distance_us[u->nodes[n]] = health_distance_us(h, u->nodes[n]);
+    for (unsigned place = 0; place + 1 < n; place++) {
+        uint64_t least_us = UINT64_MAX;
+        unsigned first = place;
+
+        for (unsigned i = place; i < n; i++)
+            least_us = min_u64(least_us, distance_us[u->nodes[i]]);
+        while (!is_about_as_near(distance_us[u->nodes[first]], least_us))
+            first++;
+        move_forward(u, first, place);
+    }
 }
 
 void lineup_prefer(struct lineup *u, const struct layout *l, struct span key, const char *id)

@@ -39,6 +39,12 @@ struct lineup {
 /* Lists the key's replicas, each group in ring order. h NULL: all are fit. 0 or -ENOMEM. */
 int lineup_replicas(struct lineup *u, const struct layout *l, struct span key,
                     const struct health *h);
+/*
+ * Sorts the fit replicas of the old ring by health_distance_us(). Those that are about equally near
+ * keep their order, so that clients agree on it: repair and the nodes' page caches rely on that.
+ */
+void lineup_nearest_first(struct lineup *u, const struct layout *l, struct span key,
+                          const struct health *h);
 /* Moves a node to the front if it is a fit replica in the old ring. id NULL: none. */
 void lineup_prefer(struct lineup *u, const struct layout *l, struct span key, const char *id);
 /* The same for the replica whose turn it is; successive turns go round the fit ones. */

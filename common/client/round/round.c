@@ -375,9 +375,12 @@ void round_send(struct round *r, unsigned i, struct message *m)
     if (i < r->n_votes)
         tally_ask(&r->tally, i);
     leg->asked = m->kind;
+    if (m->flags & MSG_CONDITIONAL)
+        pacing_limit_value(leg, m);
     leg->err = leg_encode(leg, m);
     if (leg->err != 0) { /* what there is of it would be taken for a malformed message */
         leg->ended = true;
+        pacing_end(leg, 0);
         if (i < r->n_votes)
             tally_vote(&r->tally, i, VOTE_FAILED, 0);
         op_fail_soon(r->op, leg->err);
@@ -928,12 +931,16 @@ static uint64_t leg_stalled_us(const struct leg *leg)
     return min_u64(leg->slow_us, max_u64(leg->came_us, leg->pacing.moved_us) + wait);
 }
 
+bool leg_is_coming(const struct leg *leg)
+{
+    return leg->sent && !leg->ended &&
+           transport_now_us(leg->round->c->opts.transport) < leg_stalled_us(leg);
+}
+
 bool round_is_coming(const struct round *r)
 {
-    uint64_t now = transport_now_us(r->c->opts.transport);
-
     for (const struct leg *leg = r->legs; leg < r->legs + r->n; leg++)
-        if (leg->sent && !leg->ended && now >= leg_stalled_us(leg))
+        if (leg->sent && !leg->ended && !leg_is_coming(leg))
             return false;
     return r->in_flight > 0;
 }

@@ -23,6 +23,7 @@ struct path {
     struct flow flows[N_FLOW_KINDS];
     struct meter uplink; /* unlike the flows' meters, it leaves out the node's disk */
     uint64_t rtt_us;
+    _Atomic uint64_t n_lent; /* bytes of the downloads' window; repaid without the lock */
 };
 
 struct scheduler {
@@ -47,12 +48,25 @@ static struct path *path_new(void)
     return p;
 }
 
+/* Returns NULL if out of memory. */
+static struct path *path_get_locked(struct scheduler *s, unsigned node)
+{
+    assert(node < LAYOUT_NODES_MAX);
+    if (s->paths[node] == NULL)
+        s->paths[node] = path_new();
+    return s->paths[node];
+}
+
 /* --- admission -------------------------------------------------------------------------------- */
+
+static uint64_t window_of(uint64_t rate, uint64_t horizon_us)
+{
+    return max_u64(SCHEDULER_WINDOW_MIN, rate / 1000 * (horizon_us / 1000));
+}
 
 static bool is_within(const struct meter *m, uint64_t horizon_us, uint64_t now_us)
 {
-    return m->pending < SCHEDULER_WINDOW_MIN ||
-           m->pending < meter_rate(m, now_us) / 1000 * (horizon_us / 1000);
+    return m->pending < window_of(meter_rate(m, now_us), horizon_us);
 }
 
 static bool has_room(const struct path *p, enum flow_kind kind, uint64_t now_us)
@@ -125,18 +139,47 @@ void scheduler_enter(struct scheduler *s, struct ticket *t, uint64_t now_us)
 {
     struct path *p;
 
-    assert(t->state == TICKET_UNUSED && t->node < LAYOUT_NODES_MAX);
+    assert(t->state == TICKET_UNUSED);
     t->moved_us = now_us;
     pthread_mutex_lock(&s->lock);
-    if (s->paths[t->node] == NULL)
-        s->paths[t->node] = path_new();
-    p = s->paths[t->node];
+    p = path_get_locked(s, t->node);
     if (p != NULL) {
         p->rtt_us = t->rtt_us;
         enqueue(&p->flows[t->kind], t);
         admit_queued(p, t->kind, now_us);
     }
     pthread_mutex_unlock(&s->lock);
+}
+
+/* --- loans ------------------------------------------------------------------------------------ */
+
+uint64_t scheduler_lend(struct scheduler *s, unsigned node, uint64_t n_bytes,
+                        uint64_t initial_window, uint64_t now_us)
+{
+    uint64_t n_lent = 0;
+    struct path *p;
+
+    pthread_mutex_lock(&s->lock);
+    p = path_get_locked(s, node);
+    if (p != NULL) {
+        const struct flow *f = &p->flows[FLOW_DOWNLOAD];
+        uint64_t rate = meter_rate(&f->meter, now_us);
+        uint64_t window = rate > 0 ? window_of(rate, SCHEDULER_HORIZON_US) : initial_window;
+        uint64_t n_used = f->n_queued + f->meter.pending + p->n_lent;
+
+        n_lent = min_u64(n_bytes, window - min_u64(window, n_used));
+        p->n_lent += n_lent;
+    }
+    pthread_mutex_unlock(&s->lock);
+    return n_lent;
+}
+
+void scheduler_repay(struct scheduler *s, unsigned node, uint64_t n_bytes)
+{
+    if (n_bytes == 0)
+        return;
+    assert(s->paths[node]->n_lent >= n_bytes);
+    s->paths[node]->n_lent -= n_bytes;
 }
 
 /* --- progress --------------------------------------------------------------------------------- */

@@ -69,6 +69,16 @@ uint64_t scheduler_poll(struct scheduler *s, struct ticket *t, uint64_t now_us, 
 /* Makes a ticket unused, if it is not. n_done: all bytes that it has moved, or 0 if it failed. */
 void scheduler_leave(struct scheduler *s, struct ticket *t, uint64_t now_us, uint64_t n_done);
 
+/*
+ * Lends up to n_bytes of the unused window of a node's downloads, for a response of unknown size.
+ * Returns how many; the caller repays them when the response has ended. A loan delays no ticket,
+ * and is not measured: most such responses are short, and would make the link look slow.
+ * initial_window: what to assume of a flow that has not been measured.
+ */
+uint64_t scheduler_lend(struct scheduler *s, unsigned node, uint64_t n_bytes,
+                        uint64_t initial_window, uint64_t now_us);
+void scheduler_repay(struct scheduler *s, unsigned node, uint64_t n_bytes);
+
 struct flow_status scheduler_status(struct scheduler *s, unsigned node, enum flow_kind kind,
                                     uint64_t now_us);
 /* Returns the bytes of all messages that have succeeded. */
