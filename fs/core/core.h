@@ -33,6 +33,7 @@ struct fs {
     dev_t device; /* st_dev of the mount, set before the first request; 0: not known */
     uint64_t max_value_size;
     struct read_cache *read_cache;
+    struct small_values *small_values;
     struct writeback *writeback;
     struct space *space;
     struct fence fence;

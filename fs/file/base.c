@@ -1,6 +1,8 @@
 /* base.c - the version that an open file rests on, and when it advances to a newer one. */
 #include "fs/file/internal.h"
 
+#include "fs/file/small_values.h"
+
 #define REFRESH_TRIES_MAX 16u
 #define PREFETCH_MEMORY_MAX ((size_t)32 << 20) /* in the bases of all open files */
 
@@ -127,25 +129,49 @@ static struct pinned *pinned_of(const struct read_result *res)
     return whole ? pinned_of_value(res->value) : pinned_ref(res->pinned);
 }
 
+/* Returns the id of a large value whose pages the kernel has, or 0. A lease can keep the rest. */
+static uint64_t value_in_kernel(struct fs *fs, struct inode *in, const struct found *known)
+{
+    struct kernel_state k = kernel_state(fs->inodes, in);
+    bool has_it = k.has_pages && k.stale_from > 0 && k.content_id == found_content_id(known);
+
+    return has_it ? known->meta.value_id : 0;
+}
+
 static int read_base(struct fs *fs, struct caller *who, struct inode *in, enum reach reach,
                      struct read_args args, uint64_t prefetch_max, struct base *out)
 {
+    struct found known = inode_attrs(fs->inodes, in);
+    const struct meta *m = &out->found.meta;
+    struct small_value cached = {0};
     struct read_result res = {0};
+    bool is_cached;
     int err;
 
-    /* A small file is fetched whole, which saves its reads a round trip. */
-    if (args.want_value && inode_attrs(fs->inodes, in).meta.size <= prefetch_max &&
-        fs->base_memory < PREFETCH_MEMORY_MAX)
+    /* A small file is fetched whole unless it is here already, which saves its reads a round. */
+    if (args.want_value && known.meta.size <= prefetch_max &&
+        fs->base_memory < PREFETCH_MEMORY_MAX) {
         args.length = CHUNK_SIZE;
+        if (known.meta.size <= INLINE_VALUE_MAX)
+            cached = small_values_get(fs->small_values, in->id);
+        args.held_value =
+            known.meta.size <= INLINE_VALUE_MAX ? cached.id : value_in_kernel(fs, in, &known);
+    }
     args.accepts_patched = fs->base_memory < PREFETCH_MEMORY_MAX;
     err = bound_read(fs, who, in, reach, args, &res, &out->found);
-    if (err == 0 && args.want_value && args.length == 0 && out->found.meta.size <= CHUNK_SIZE &&
+    is_cached = err == 0 && cached.id != 0 && cached.id == m->value_id &&
+                pinned_size(cached.bytes) == m->size;
+    if (err == 0 && !is_cached && args.want_value && res.value.len == 0 && m->size <= CHUNK_SIZE &&
         !pinned_is_retained(res.pinned)) {
         args.length = CHUNK_SIZE; /* only a copy here will outlive this version */
+        args.held_value = 0;
         err = bound_read(fs, who, in, reach, args, &res, &out->found);
     }
     if (err == 0)
-        out->pinned = pinned_of(&res);
+        out->pinned = is_cached ? pinned_ref(cached.bytes) : pinned_of(&res);
+    if (err == 0 && !is_cached && !res.cached)
+        small_values_put(fs->small_values, in->id, (struct small_value){m->value_id, out->pinned});
+    pinned_unref(cached.bytes);
     read_result_fini(&res);
     return err;
 }

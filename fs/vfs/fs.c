@@ -8,6 +8,7 @@
 #include "common/base/limits.h"
 #include "fs/core/dirtime.h"
 #include "fs/core/root.h"
+#include "fs/file/small_values.h"
 
 #define STATFS_JOIN_MS 2000u /* a new worker knows no disk yet, but df must not hang */
 
@@ -48,9 +49,11 @@ int fs_new(const struct fs_opts *opts, struct fs **out)
         err = dirtimes_new(fs, &fs->dirtimes);
     fs->walks = walks_new();
     fs->read_cache = read_cache_new(opts->cluster);
+    fs->small_values = small_values_new();
     fs->writeback = writeback_new(fs, &opts->writeback);
     fs->space = space_new(opts->cluster, fs->subdir, fs->write_behind, files_settle_room, fs);
-    if (fs->walks == NULL || fs->read_cache == NULL || fs->writeback == NULL || fs->space == NULL)
+    if (fs->walks == NULL || fs->read_cache == NULL || fs->small_values == NULL ||
+        fs->writeback == NULL || fs->space == NULL)
         err = -ENOMEM;
     if (err < 0)
         fs_free(fs);
@@ -90,6 +93,7 @@ void fs_free(struct fs *fs)
     fs_close_dirs(fs);
     writeback_free(fs->writeback);
     read_cache_free(fs->read_cache);
+    small_values_free(fs->small_values);
     dirtimes_free(fs->dirtimes);
     listings_free(fs->listings);
     walks_free(fs->walks);
