@@ -25,6 +25,7 @@
 #define UNTHROTTLED_US 5000000u
 /* Without a pause, each write would fetch blocks for a node that has no space for them. */
 #define FULL_PAUSE_US 5000000u
+#define ROOM_TO_RESUME (UINT64_C(2) * BLOCK_FETCH_MAX * BLOCK_LEN_MAX)
 #define DIRECT_AFTER_STALL_US 5000000u
 /* Larger patches gain little by merging. */
 #define HELD_LEN_MAX (128u << 10)
@@ -125,6 +126,42 @@ static struct backlog backlog_of(struct client *c, unsigned node)
         }
     }
     return b;
+}
+
+/* --- full nodes ------------------------------------------------------------------------------- */
+
+static struct refusal *refusal_of(const struct delivery *d)
+{
+    return &d->leg->round->c->blocks->deliveries.refusals[d->leg->node % REFUSALS_MAX];
+}
+
+static bool has_refused(const struct delivery *d)
+{
+    return refusal_of(d)->at_us != 0 && refusal_of(d)->node == d->leg->node;
+}
+
+/* True if a transfer would only be refused again. A write that needs the node always tries. */
+static bool awaits_room(const struct delivery *d, uint64_t now_us)
+{
+    const struct round *r = d->leg->round;
+    struct health_info info;
+
+    if (!has_refused(d) || now_us >= refusal_of(d)->at_us + FULL_PAUSE_US)
+        return false;
+    info = health_get(r->c->opts.health, d->leg->node);
+    return is_stored(r) || (r->blocks.len == 0 && info.disk_room < ROOM_TO_RESUME);
+}
+
+/* The node has stored blocks of the transfer, which is therefore progress of its operation. */
+static uint64_t on_blocks_stored(void *arg, uint64_t n_bytes)
+{
+    struct delivery *d = arg;
+
+    (void)n_bytes;
+    if (has_refused(d))
+        refusal_of(d)->at_us = 0;
+    d->transfer->parent = d->leg->round->op;
+    return 0;
 }
 
 /* --- the queue -------------------------------------------------------------------------------- */
@@ -232,10 +269,8 @@ static void on_transferred(void *arg, struct transfer_result *res)
         return; /* stopped */
     TRANSITION(transitions, d->state, RESENT);
     reschedule(c);
-    if (res->err == -ENOSPC) {
-        c->blocks->deliveries.full_node = d->leg->node;
-        c->blocks->deliveries.full_until_us = transport_now_us(c->opts.transport) + FULL_PAUSE_US;
-    }
+    if (res->err == -ENOSPC)
+        *refusal_of(d) = (struct refusal){d->leg->node, transport_now_us(c->opts.transport)};
     if (res->err < 0)
         fail(d, res->err);
     else
@@ -247,6 +282,7 @@ static void start_transfer(struct delivery *d)
     struct round *r = d->leg->round;
     struct transfer_args args = {.key = buf_span(&r->key),
                                  .node = d->leg->node,
+                                 .on_sent = on_blocks_stored,
                                  .timeout_ms = r->op != NULL ? op_timeout_ms(r->op) : 0};
 
     d->transfer = transfer_start(r->c, &args, buf_span(&r->shipment->dependencies),
@@ -255,7 +291,8 @@ static void start_transfer(struct delivery *d)
         fail(d, -ENOMEM);
         return;
     }
-    d->transfer->parent = r->op;
+    /* Otherwise each refused try would renew the deadline, and the operation would never end. */
+    d->transfer->parent = has_refused(d) ? NULL : r->op;
     TRANSITION(transitions, d->state, TRANSFERRING);
 }
 
@@ -278,8 +315,7 @@ static void on_timer(struct timer *timer)
             fail(d, -EHOSTDOWN);
         else if (d->state == QUEUED)
             transmit(d, SENT);
-        else if (d->leg->node == c->blocks->deliveries.full_node &&
-                 now < c->blocks->deliveries.full_until_us && is_stored(d->leg->round))
+        else if (awaits_room(d, now))
             fail(d, -ENOSPC);
         else
             start_transfer(d);

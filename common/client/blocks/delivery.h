@@ -25,6 +25,14 @@ struct client;
 struct leg;
 struct round;
 
+/* A node has had no space for a transfer, and has stored none since. */
+struct refusal {
+    unsigned node;
+    uint64_t at_us; /* 0: the entry is free */
+};
+
+#define REFUSALS_MAX 8U /* by node number, modulo this */
+
 /* Of one client. */
 struct deliveries {
     struct client *c;
@@ -33,8 +41,7 @@ struct deliveries {
     uint64_t series_until_us;      /* a spare patch before then is part of a series */
     uint64_t unthrottled_until_us; /* see delivery_should_throttle() */
     uint64_t direct_until_us;      /* a pull has stalled: no STAGE is relayed before then */
-    unsigned full_node;            /* gets no background transfers ... */
-    uint64_t full_until_us;        /* ... until then */
+    struct refusal refusals[REFUSALS_MAX];
 };
 
 /*

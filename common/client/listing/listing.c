@@ -128,6 +128,8 @@ static void item_settled(struct item *item, int err, const struct err *why)
         return;
     }
     if (l->ending != 0) {
+        if (err < 0 && l->res.why.msg[0] == '\0') /* it tells what the listing was waiting for */
+            l->res.why = *why;
         if (l->n_subs == 0)
             list_finish(l, l->ending);
         return;
