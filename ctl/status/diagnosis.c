@@ -11,6 +11,7 @@
 #include "common/ring/balance.h"
 #include "ctl/base/output.h"
 #include "ctl/status/hosts.h"
+#include "ctl/status/spare.h"
 
 #define MINUTE_S 60
 #define HOUR_S 3600
@@ -46,6 +47,12 @@ static const struct advice partition = {
     "partition", "If this lasts, check the network, certificates and node token of both."};
 static const struct advice damaged = {
     "damaged", "Check its disk. If the count does not fall, restore the keys that its log names."};
+static const struct advice missing_copies = {
+    "missing_copies",
+    "Free space on its disk if that is full. Otherwise check its log, and that large packets reach "
+    "it (MTU). Repair resumes by itself."};
+static const struct advice incomparable = {
+    "incomparable", "Check the logs of both, and that large packets pass between them (MTU)."};
 static const struct advice low_space = {"low_space", "Add space or delete data."};
 static const struct advice held_space = {
     "low_space", "Add space, or delete snapshots ('kvctl snapshot list'): deleting files frees "
@@ -196,6 +203,24 @@ static void check_links(struct buf *problems, const struct layout *l,
     }
 }
 
+static void check_copies(struct buf *problems, const struct layout *l,
+                         const struct node_report *reports, unsigned node)
+{
+    const struct node_report *r = &reports[node];
+
+    if (r->state != STATE_UP)
+        return;
+    if (r->missing > 0)
+        add(problems, missing_copies, l->nodes[node].id,
+            "copies are missing: it lacks about %" PRIu64 " key%s, and could not copy %s",
+            r->missing, r->missing > 1 ? "s" : "", r->missing > 1 ? "them" : "it");
+    for (unsigned peer = 0; peer < l->n_nodes; peer++)
+        if (reports[peer].state == STATE_UP && r->copies[peer].state == COMPARED_FAILING)
+            add(problems, incomparable, l->nodes[node].id,
+                "copies may be missing: its keys differ from those of %s, and listing them fails",
+                l->nodes[peer].id);
+}
+
 static void check_versions(struct buf *problems, const struct node_report *reports, unsigned n)
 {
     const char *version = NULL;
@@ -230,27 +255,6 @@ static int check_balance(struct buf *problems, const struct layout *l)
     return 0;
 }
 
-/* True if every other node that is up reaches a quorum without this one. voting: scratch space. */
-static bool may_stop(const struct layout *l, const struct node_report *reports, unsigned node,
-                     bool *voting)
-{
-    bool any_left = false;
-
-    for (unsigned observer = 0; observer < l->n_nodes; observer++) {
-        if (observer == node || reports[observer].state != STATE_UP)
-            continue;
-        for (unsigned i = 0; i < l->n_nodes; i++)
-            voting[i] = i != node && reports[i].state == STATE_UP &&
-                        reports[observer].peer_errors[i].msg[0] == '\0';
-        /* A key that is corrupt there may have its last quorum with this node. */
-        if (!layout_covered(l, voting) ||
-            (reports[observer].damaged > 0 && layout_shares(l, observer, node)))
-            return false;
-        any_left = true;
-    }
-    return any_left;
-}
-
 int diagnosis_init(struct diagnosis *d, const struct layout *l, const struct node_report *reports,
                    time_t now)
 {
@@ -259,7 +263,7 @@ int diagnosis_init(struct diagnosis *d, const struct layout *l, const struct nod
     struct err risk;
 
     *d = (struct diagnosis){.may_stop = calloc(l->n_nodes, sizeof(bool)), .may_stop_any = true};
-    if (voting == NULL || d->may_stop == NULL) {
+    if (voting == NULL || d->may_stop == NULL || spare_find(l, reports, d->may_stop) < 0) {
         free(voting);
         return -ENOMEM;
     }
@@ -269,7 +273,6 @@ int diagnosis_init(struct diagnosis *d, const struct layout *l, const struct nod
     if (!d->available)
         add(&problems, no_quorum, NULL, "no quorum: some or all keys cannot be read or written");
     for (unsigned i = 0; i < l->n_nodes; i++) {
-        d->may_stop[i] = may_stop(l, reports, i, voting);
         if (!ring_has(l->ring, i) && (l->target == NULL || !ring_has(l->target, i)))
             continue;
         d->may_stop_any &= d->may_stop[i];
@@ -277,6 +280,7 @@ int diagnosis_init(struct diagnosis *d, const struct layout *l, const struct nod
         if (d->available && reports[i].state == STATE_UP) /* or else they fail as a consequence */
             check_tasks(&problems, l->nodes[i].id, &reports[i]);
         check_links(&problems, l, reports, i);
+        check_copies(&problems, l, reports, i);
     }
     check_versions(&problems, reports, l->n_nodes);
     check_schedule(&problems, reports, l->n_nodes);

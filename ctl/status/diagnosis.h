@@ -13,7 +13,7 @@ struct problem {
 
 struct diagnosis {
     bool available; /* every key has a quorum */
-    bool *may_stop; /* by node: it stays so without that one */
+    bool *may_stop; /* by node: see spare.h */
     bool may_stop_any;
     struct problem *problems;
     size_t n_problems;

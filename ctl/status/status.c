@@ -1,11 +1,15 @@
 /* status.c - kvctl status: prints the survey of the nodes, and its diagnosis. */
 #include <inttypes.h>
 
+#include "common/base/minmax.h"
 #include "common/base/quantity.h"
 #include "common/cluster/peers.h"
 #include "ctl/base/output.h"
 #include "ctl/status/diagnosis.h"
+#include "ctl/status/spare.h"
 #include "ctl/status/tasks.h"
+
+#define SECOND_LOOK_NS 250000000L
 
 /* --- text ------------------------------------------------------------------------------------- */
 
@@ -20,7 +24,7 @@ static void add_details(struct table *t, const struct node_report *r)
     table_cell(t, "%" PRIu64, r->keys);
     table_cell(t, "%s", quantity_size(r->bytes).text);
     table_cell(t, "%s", r->disk_total > 0 ? quantity_size(r->disk_room).text : "-");
-    table_cell(t, "%" PRIu64, r->behind + r->damaged);
+    table_cell(t, "%" PRIu64, max_u64(r->behind, r->missing) + r->damaged);
     table_cell(t, "%s", expires);
 }
 
@@ -72,6 +76,19 @@ static void print_scrub(const struct layout *l, const struct node_report *report
                     diagnosis_duration((double)oldest->scrub_age_s).text);
 }
 
+/* Says what the copies have to do with it, if not every node may be stopped. */
+static void print_copies(const struct layout *l, const struct node_report *reports)
+{
+    unsigned pair[2];
+
+    for (unsigned i = 0; i < l->n_nodes; i++)
+        if (reports[i].state == STATE_UP && reports[i].disk_full)
+            output_line("%s has just refused data: its disk is full.", l->nodes[i].id);
+    if (spare_find_unequal(l, reports, pair))
+        output_line("%s and %s are not known to hold the same keys yet.", l->nodes[pair[0]].id,
+                    l->nodes[pair[1]].id);
+}
+
 static int print_text(const struct layout *l, const struct node_report *reports,
                       const struct diagnosis *d, bool all_tasks)
 {
@@ -88,6 +105,8 @@ static int print_text(const struct layout *l, const struct node_report *reports,
     print_snapshots(l, reports);
     if (l->phase != LAYOUT_STABLE)
         output_line("The ring is changing: see 'kvctl ring status'.");
+    if (!d->may_stop_any)
+        print_copies(l, reports);
     if (d->may_stop_any)
         output_line("Any one node may be stopped.");
     else if (spare.len > 0)
@@ -121,6 +140,7 @@ static void put_details(struct json *j, const struct node_report *r)
     field_number(j, "disk_total", r->disk_total);
     field_number(j, "snapshot_bytes", r->snapshot_bytes);
     field_number(j, "behind", r->behind);
+    field_number(j, "missing", r->missing);
     field_number(j, "damaged", r->damaged);
     if (r->scrub != SCRUB_UNKNOWN)
         field_number(j, "scrub_age_s", r->scrub_age_s);
@@ -189,12 +209,28 @@ static int report(const struct ctl *ctl, const struct node_report *reports,
     return d->available ? EXIT_ATTENTION : EXIT_UNAVAILABLE;
 }
 
+static int look_again(struct ctl *ctl, struct survey *s, struct err *err)
+{
+    struct survey earlier = *s;
+    int rc;
+
+    *s = (struct survey){0};
+    (void)nanosleep(&(struct timespec){.tv_nsec = SECOND_LOOK_NS}, NULL);
+    rc = survey_take(ctl, s, err);
+    if (rc == 0)
+        spare_note_flux(&earlier, s);
+    survey_fini(&earlier);
+    return rc;
+}
+
 static int run(struct ctl *ctl, struct err *err)
 {
     struct survey s = {0};
     struct diagnosis d = {0};
     int rc = survey_take(ctl, &s, err);
 
+    if (rc == 0 && spare_needs_second_look(&s))
+        rc = look_again(ctl, &s, err);
     if (rc == 0) {
         survey_count_snapshots(ctl, &s);
         rc = diagnosis_init(&d, s.layout, s.reports, time(NULL));

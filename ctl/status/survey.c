@@ -104,6 +104,8 @@ static void read_details(const json_t *status, const json_t *self, struct node_r
     r->disk_total = number(self, "disk_total");
     r->behind = number(repair, "behind");
     r->damaged = number(repair, "damaged");
+    r->missing = number(repair, "missing");
+    r->disk_full = flag(repair, "disk_full");
     read_scrub(json_object_get(repair, "scrub"), r);
     r->n_snapshots = number(snapshots, "count");
     r->snapshot_bytes = number(snapshots, "held_bytes");
@@ -149,6 +151,22 @@ static void read_phase(const json_t *self, struct node_report *r)
     r->progress.bytes_done = number(progress, "bytes_done");
 }
 
+/* is_current: the node's digests are of the survey's layout. */
+static void read_copies(const json_t *copies, bool is_current, struct copies_report *c)
+{
+    const char *state = text(copies, "state");
+
+    if (copies == NULL)
+        return;
+    c->state = strcmp(state, "complete") == 0  ? COMPARED_COMPLETE
+               : strcmp(state, "missing") == 0 ? COMPARED_MISSING
+               : strcmp(state, "failing") == 0 ? COMPARED_FAILING
+                                               : COMPARED_NOT_YET;
+    c->has_digest = is_current && json_object_get(copies, "digest") != NULL;
+    c->digest = strtoull(text(copies, "digest"), NULL, 16);
+    c->difference = strtoull(text(copies, "difference"), NULL, 16);
+}
+
 static enum health_state read_waiting(const json_t *status, const char *addr, struct node_report *r)
 {
     if (strcmp(text(status, "addr"), addr) != 0)
@@ -189,8 +207,12 @@ static enum health_state read_status(const struct query *q, const json_t *status
     read_details(status, self, r);
     if (r->epoch == l->epoch)
         read_phase(self, r);
-    for (unsigned i = 0; i < l->n_nodes; i++)
-        (void)read_state(find_node(status, l->nodes[i].id), &r->peer_errors[i]);
+    for (unsigned i = 0; i < l->n_nodes; i++) {
+        const json_t *peer = find_node(status, l->nodes[i].id);
+
+        (void)read_state(peer, &r->peer_errors[i]);
+        read_copies(json_object_get(peer, "copies"), r->installed_epoch == l->epoch, &r->copies[i]);
+    }
     state = read_state(self, &r->why);
     if (state == STATE_RECOVERING)
         err_set(&r->why, 0, "%" PRIu64 " of %" PRIu64 " keys copied%s%s",
@@ -275,7 +297,8 @@ int survey_planned(struct ctl *ctl, const struct layout *l, struct survey *s)
             continue;
         *q = (struct query){ctl, l, n_asked, .report = &s->reports[n_asked]};
         q->report->peer_errors = calloc(n, sizeof(struct err));
-        if (q->report->peer_errors == NULL)
+        q->report->copies = calloc(n, sizeof(struct copies_report));
+        if (q->report->peer_errors == NULL || q->report->copies == NULL)
             break;
         q->has_thread = pthread_create(&q->thread, NULL, ask, q) == 0;
         if (!q->has_thread)
@@ -385,6 +408,7 @@ void survey_fini(struct survey *s)
 {
     for (unsigned i = 0; s->reports != NULL && i < s->layout->n_nodes; i++) {
         free(s->reports[i].peer_errors);
+        free(s->reports[i].copies);
         free(s->reports[i].tasks);
     }
     free(s->reports);

@@ -25,6 +25,21 @@ struct task_report {
     struct err error; /* the last; may be empty */
 };
 
+/* What a node says about its copies of the keys that it shares with one peer. */
+struct copies_report {
+    enum {
+        COMPARED_UNREPORTED, /* by a release that does not tell */
+        COMPARED_NOT_YET,
+        COMPARED_COMPLETE,
+        COMPARED_MISSING,
+        COMPARED_FAILING,
+    } state;
+    bool has_digest;
+    uint64_t digest;
+    uint64_t difference; /* COMPLETE: of the two digests, when that comparison began */
+    bool is_in_flux;     /* the difference changes, so writes are under way: see spare.h */
+};
+
 struct node_report {
     enum health_state state;
     struct err why; /* unless it is up */
@@ -33,7 +48,8 @@ struct node_report {
     uint64_t format, max_format;
     uint64_t keys, bytes, disk_free, disk_total; /* disk_total 0: not known */
     uint64_t disk_room;                          /* of disk_free: what it would still admit */
-    uint64_t behind, damaged;
+    uint64_t behind, damaged, missing;
+    bool disk_full; /* it has just refused data */
     enum { SCRUB_UNKNOWN, SCRUB_FIRST, SCRUB_COMPLETED } scrub;
     uint64_t scrub_age_s; /* since its last full pass, or since the first began */
     uint64_t n_snapshots, snapshot_bytes, snapshot_overdue_s;
@@ -48,8 +64,9 @@ struct node_report {
     uint64_t epoch, installed_epoch;
     bool phase_done; /* in the survey's epoch, as is the progress */
     struct phase_progress progress;
-    struct err obstacle;     /* to its part of a move; may be empty */
-    struct err *peer_errors; /* by node; empty if this node can count on that one */
+    struct err obstacle;          /* to its part of a move; may be empty */
+    struct err *peer_errors;      /* by node; empty if this node can count on that one */
+    struct copies_report *copies; /* by node */
     struct task_report *tasks;
     size_t n_tasks;
 };

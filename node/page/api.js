@@ -14,6 +14,7 @@
  * @property {number} [disk_total]
  * @property {string} [membership]
  * @property {string} [zone]
+ * @property {{state: string, needed: boolean}} [copies] only in another node's status
  * @property {boolean} [phase_done]
  * @property {{keys_done: number, bytes_done: number}} [progress]
  */
@@ -21,7 +22,7 @@
 /**
  * @typedef {{recovering: boolean, keys_found: number, keys_recovered: number, waits_for: string,
  *   behind: number, damaged: number, mended: number, healed: number,
- *   move_waits_for?: string}} Repair
+ *   missing?: number, move_waits_for?: string}} Repair
  * @typedef {{name: string, state: string, done: number, unit: string, step_s: number,
  *   last_error?: string, last_error_at?: string}} Task
  * @typedef {{errors: number, buckets: number[]}} Counters

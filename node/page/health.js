@@ -44,6 +44,26 @@ export function* peerProblems(peer) {
 }
 
 /**
+ * Returns the problem of a node that lacks copies, or cannot tell whether it does.
+ * @param {Status} own
+ * @returns {Problem[]}
+ */
+export function copyProblems({ node, nodes = [], repair }) {
+  const missing = repair && repair.missing;
+  const failing = nodes.filter(({ copies }) => copies && copies.state === "failing");
+  if (!missing && failing.length === 0) return [];
+  /** @param {Peer[]} peers */
+  const names = (peers) => peers.map(({ id }) => id).join(", ");
+  const needed = nodes.filter(({ copies }) => copies && copies.needed);
+  const label = missing
+    ? `${node} lacks copies of about ${format.count(missing, "key")}`
+    : `${node} cannot compare its copies with ${names(failing)}`;
+  const detail = (needed.length > 0 ? `Do not stop ${names(needed)}. ` : "") +
+    "Check its disk and network. kvctl status says which nodes may be stopped.";
+  return [{ level: "warn", label, detail }];
+}
+
+/**
  * Yields the problems that a process reports.
  * @param {Status} own
  * @returns {Iterable<Problem>}
@@ -106,10 +126,15 @@ export function* ringProblems(uneven) {
   yield { level: "warn", label: "The ring is uneven", detail };
 }
 
-/** @param {Peer[]} peers @param {boolean} hasQuorum @returns {State} */
-export function verdict(peers, hasQuorum) {
+/**
+ * @param {Peer[]} peers
+ * @param {boolean} hasQuorum
+ * @param {boolean} hasAllCopies
+ * @returns {State}
+ */
+export function verdict(peers, hasQuorum, hasAllCopies) {
   if (!hasQuorum) return { level: "bad", label: "No quorum" };
-  return peers.every((peer) => stateOf(peer).level === "good")
+  return hasAllCopies && peers.every((peer) => stateOf(peer).level === "good")
     ? { level: "good", label: "All nodes healthy" }
     : { level: "warn", label: "Degraded, still serving" };
 }

@@ -5,7 +5,7 @@
 import { explain, get, getToken, hasStatus, setToken } from "./api.js";
 import { byId, html, inputById, onSubmit, update } from "./dom.js";
 import {
-  ownProblems, peerProblems, ringProblems, scheduleProblems, stateOf, verdict,
+  copyProblems, ownProblems, peerProblems, ringProblems, scheduleProblems, stateOf, verdict,
 } from "./health.js";
 import { KeyBrowser } from "./keys.js";
 import { renderMove } from "./move.js";
@@ -98,8 +98,10 @@ function renderDashboard({ status, samples }, states) {
 /** @param {Cluster} cluster */
 function render(cluster) {
   const peers = cluster.status.nodes;
-  renderSummary(verdict(peers, cluster.hasQuorum), [
+  const lacking = [...histories.values()].flatMap(([status]) => copyProblems(status));
+  renderSummary(verdict(peers, cluster.hasQuorum, lacking.length === 0), [
     ...peers.flatMap((peer) => [...peerProblems(peer)]),
+    ...lacking,
     ...[...histories.values()].flatMap(([status]) => [...ownProblems(status)]),
     ...scheduleProblems([...histories.values()].map(([status]) => status)),
     ...ringProblems(cluster.uneven),

@@ -48,8 +48,9 @@ function repairCell([{ repair }]) {
     return [text, bar("Recovery", done, found, "warn")];
   }
   const backlog = repair.behind + repair.damaged;
+  const queued = backlog > 0 ? `${format.count(backlog, "key")} queued` : "No backlog";
   return [
-    backlog > 0 ? `${format.count(backlog, "key")} queued` : "No backlog",
+    repair.missing ? `${format.count(repair.missing, "key")} missing` : queued,
     note(`${format.number(repair.mended + repair.healed)} repaired`),
   ];
 }

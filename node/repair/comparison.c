@@ -9,6 +9,8 @@
  *   keys      The keys of the buckets that differ, from both nodes, side by side. While clients
  *             keep either node busy, a pause follows each page.
  *   pull      If this node is behind, it pulls those buckets from the replicas of such keys.
+ *   mend      It waits for the keys that the pull has left to mending. What this node lacks after
+ *             that is missing (copies.h).
  *
  * A peer that is down, recovering or not ready yet is quietly tried again.
  */
@@ -34,7 +36,7 @@
 
 _Static_assert(DIGEST_GROUPS == 64 && DIGEST_BUCKETS == 64 * 64, "a group is one word of bits");
 
-enum step { IDLE, ROOT, GROUPS, PAUSE, KEYS, PULL, CLOSED };
+enum step { IDLE, ROOT, GROUPS, PAUSE, KEYS, PULL, MEND, CLOSED };
 
 static const unsigned transitions[] = {
     [IDLE] = TO(ROOT) | TO(CLOSED),
@@ -42,7 +44,8 @@ static const unsigned transitions[] = {
     [GROUPS] = TO(PAUSE) | TO(KEYS) | TO(IDLE) | TO(CLOSED),
     [PAUSE] = TO(GROUPS) | TO(IDLE) | TO(CLOSED),
     [KEYS] = TO(PULL) | TO(IDLE) | TO(CLOSED),
-    [PULL] = TO(IDLE) | TO(CLOSED),
+    [PULL] = TO(MEND) | TO(IDLE) | TO(CLOSED),
+    [MEND] = TO(IDLE) | TO(CLOSED),
     [CLOSED] = 0,
 };
 
@@ -58,6 +61,7 @@ struct comparison {
     /* Comparisons in a row that failed; that found nothing mended since the one before. */
     unsigned n_failed, n_in_vain;
     uint64_t mended; /* keys mended in all, when the last comparison ended */
+    uint64_t rested_us; /* when the rest after its walk over the keys ends */
 
     uint64_t groups;                       /* still to be asked about, a bit each */
     unsigned group;                        /* being asked about now */
@@ -69,7 +73,9 @@ struct comparison {
     uint64_t n_behind;                   /* keys that this node must pull */
     uint8_t buckets[DIGEST_BUCKETS / 8]; /* `differ`, as in a message */
     struct pull *pull;
+    uint64_t missed; /* n_missed of struct copy_totals, when the pull began */
 
+    uint64_t n_refusals, difference; /* as in struct peer_copies */
     uint64_t same_us;
     bool sources[]; /* by node: a replica of a key that this node must pull */
 };
@@ -113,10 +119,45 @@ static uint64_t rest_after_walk_us(const struct comparison *c)
     return (digests_n_keys(d, KEY_LIVE) + digests_n_keys(d, KEY_TOMBSTONE)) * REST_PER_KEY_US;
 }
 
+static struct peer_copies *copies_of(const struct comparison *c)
+{
+    return &c->part->peers[c->opts.peer].copies;
+}
+
+static uint64_t n_missed(const struct comparison *c)
+{
+    return c->step >= PULL ? c->part->copied->n_missed - c->missed : 0;
+}
+
+/* Ends the longer rest that follows comparisons in vain. */
+static void comparison_resume(struct comparison *c)
+{
+    c->n_in_vain = 0;
+    if (c->step == IDLE && copies_of(c)->state == COPIES_MISSING)
+        repair_timer_set(c->part, &c->timer, max_u64(repair_now_us(c->part), c->rested_us));
+}
+
+static void note_outcome(struct comparison *c)
+{
+    bool was_missing = copies_of(c)->state == COPIES_MISSING;
+
+    if (n_missed(c) > 0) {
+        copies_note_missing(copies_of(c), n_missed(c));
+        return;
+    }
+    copies_note_complete(copies_of(c), c->n_refusals, c->difference);
+    /* What was missing of other peers has probably arrived too. */
+    for (unsigned i = 0; was_missing && i < c->opts.layout->n_nodes; i++)
+        if (c->part->peers[i].comparison != NULL)
+            comparison_resume(c->part->peers[i].comparison);
+}
+
 static void comparison_done(struct comparison *c)
 {
     uint64_t mended = c->opts.n_mended(c->opts.arg), rest_us;
 
+    note_outcome(c);
+    c->rested_us = repair_now_us(c->part) + rest_after_walk_us(c);
     c->n_failed = 0;
     c->n_in_vain = c->step >= KEYS && mended == c->mended ? c->n_in_vain + 1 : 0;
     c->mended = mended;
@@ -127,6 +168,13 @@ static void comparison_done(struct comparison *c)
         rest_us = max_u64(rest_us, rest_after_walk_us(c));
     c->hurry = false;
     comparison_rest(c, rest_us);
+    c->part->changed(c->part->arg);
+}
+
+static void comparison_cannot_list(struct comparison *c)
+{
+    copies_note_failure(copies_of(c));
+    comparison_fail(c);
     c->part->changed(c->part->arg);
 }
 
@@ -142,11 +190,10 @@ static void comparison_same(struct comparison *c)
 
 static void stop_pulling(struct comparison *c)
 {
-    if (c->pull == NULL)
-        return;
     pull_close(c->pull);
     c->pull = NULL;
-    c->opts.all->pulling = NULL;
+    if (c->opts.all->pulling == c)
+        c->opts.all->pulling = NULL;
 }
 
 static bool is_source(void *arg, unsigned node)
@@ -158,8 +205,12 @@ static bool is_source(void *arg, unsigned node)
 
 static void on_pulled(void *arg)
 {
-    stop_pulling(arg);
-    comparison_done(arg);
+    struct comparison *c = arg;
+
+    pull_close(c->pull);
+    c->pull = NULL;
+    TRANSITION(transitions, c->step, MEND);
+    comparison_go_on(c);
 }
 
 /* Goes on without a third node. Keys that then lack a majority are mended. */
@@ -174,14 +225,14 @@ static void on_interrupted(void *arg, unsigned node, const struct err *why)
         return;
     }
     stop_pulling(c);
-    comparison_fail(c);
+    comparison_cannot_list(c);
 }
 
 static bool on_undecided(void *arg, struct span key, uint64_t size)
 {
     struct comparison *c = arg;
 
-    return c->opts.found(c->opts.arg, key, size);
+    return c->opts.found(c->opts.arg, key, size, true);
 }
 
 static void comparison_pull(struct comparison *c)
@@ -205,6 +256,7 @@ static void comparison_pull(struct comparison *c)
     }
     TRANSITION(transitions, c->step, PULL);
     c->opts.all->pulling = c;
+    c->missed = c->part->copied->n_missed;
     pull_from(c->pull, is_source);
 }
 
@@ -267,7 +319,7 @@ static bool comparison_take(struct comparison *c, const struct merged_key *k)
     if (repair_is_behind(c->part, theirs, own) && peer_catches_up(c))
         return true;
     return c->opts.found(c->opts.arg, k->key,
-                         max_u64(repair_planned_size(own), repair_planned_size(theirs)));
+                         max_u64(repair_planned_size(own), repair_planned_size(theirs)), false);
 }
 
 static void comparison_pump(struct comparison *c)
@@ -291,7 +343,7 @@ static void comparison_pump(struct comparison *c)
     else if (r == 0)
         comparison_done(c);
     else
-        comparison_fail(c);
+        comparison_cannot_list(c);
 }
 
 /* One missed write costs a walk over all keys, and an overloaded node misses some all the time. */
@@ -309,10 +361,14 @@ static void on_merge_ready(void *arg)
 
 void comparison_go_on(struct comparison *c)
 {
-    if (c->pull != NULL)
+    if (c->pull != NULL) {
         pull_wake(c->pull);
-    else if (c->has_next)
+    } else if (c->has_next) {
         comparison_pump(c);
+    } else if (c->step == MEND && c->part->copied->n_awaited == 0) {
+        stop_pulling(c);
+        comparison_done(c);
+    }
 }
 
 static void comparison_keys(struct comparison *c)
@@ -395,6 +451,8 @@ static void on_digest(void *arg, struct ask_result *res)
     if (res->err == 0 && !res->answer->same && res->answer->n_digests == DIGEST_GROUPS) {
         digests_get(d, c->opts.peer, c->step == ROOT ? MESSAGE_GROUP_NONE : c->group, own);
         bits = differing_bits(own, res->answer);
+        for (uint32_t i = 0; c->step == ROOT && i < DIGEST_GROUPS; i++)
+            c->difference ^= own[i] ^ answer_digest(res->answer, i);
     }
     if (res->err < 0) {
         comparison_fail(c);
@@ -457,6 +515,8 @@ static void comparison_begin(struct comparison *c)
         return;
     }
     c->second = false;
+    c->n_refusals = replica_n_refusals(c->part->opts->replica);
+    c->difference = 0;
     memset(c->differ, 0, sizeof(c->differ));
     TRANSITION(transitions, c->step, ROOT);
     comparison_ask(c, MESSAGE_GROUP_NONE, digests_root(d, c->opts.peer));
@@ -538,6 +598,12 @@ void comparison_close(struct comparison *c)
 uint64_t comparison_n_behind(const struct comparison *c)
 {
     return c->n_behind - min_u64(c->n_behind, c->opts.all->pulled.copied.keys_done);
+}
+
+void comparison_note_missed(struct comparison *c)
+{
+    if (n_missed(c) > copies_of(c)->n_missing)
+        copies_note_missing(copies_of(c), n_missed(c));
 }
 
 uint64_t comparison_same_us(const struct comparison *c)

@@ -25,8 +25,8 @@ struct comparison_opts {
     const struct layout *layout;
     struct comparisons *all;
     unsigned peer;
-    /* A key must be mended. False: there is no room; it comes again after comparison_go_on(). */
-    bool (*found)(void *arg, struct span key, uint64_t size);
+    /* As mending_add(). False: there is no room; the key comes again after comparison_go_on(). */
+    bool (*found)(void *arg, struct span key, uint64_t size, bool is_lacking);
     /* Returns how many keys were mended since the start: does anything come of what is found? */
     uint64_t (*n_mended)(void *arg);
     void *arg;
@@ -42,11 +42,13 @@ void comparison_close(struct comparison *c); /* cancels and frees it; NULL is al
 void comparison_hurry(struct comparison *c);
 /* Gives one that has not begun its turn at the usual pace. */
 void comparison_schedule(struct comparison *c);
-/* found() has room again. */
+/* found() has room again, or the keys that this node lacked have been mended. */
 void comparison_go_on(struct comparison *c);
 
 /* Of the comparison that is pulling: about how many keys are left. */
 uint64_t comparison_n_behind(const struct comparison *c);
+/* Of that one, too: enters its first failures in the peer's copies, without waiting for its end. */
+void comparison_note_missed(struct comparison *c);
 uint64_t comparison_same_us(const struct comparison *c); /* wall clock: last found the same; 0 */
 
 #endif

@@ -31,6 +31,7 @@ struct job {
     struct buf key;
     uint64_t size;
     bool heals;
+    bool is_awaited; /* see mending_add() */
     bool told_again; /* while being healed: perhaps of the old damage, perhaps not */
     unsigned tries;
     uint64_t due_us; /* of a heal that failed: when to try again */
@@ -70,6 +71,8 @@ static void job_free(struct job *j)
         m->n_heals--;
     else
         m->n_mends--;
+    if (j->is_awaited)
+        m->part->copied->n_awaited--;
     list_remove(&j->link);
     buf_fini(&j->key);
     free(j);
@@ -95,12 +98,13 @@ static struct job *mending_find(const struct mending *m, struct span key, bool h
     return j == NULL && heals ? list_find(&m->resting, key, true) : j;
 }
 
-static void mending_push(struct mending *m, struct span key, uint64_t size, bool heals)
+/* Returns the job of a mend, which ends only from the loop; NULL for a heal, or without memory. */
+static struct job *mending_push(struct mending *m, struct span key, uint64_t size, bool heals)
 {
     struct job *j = calloc(1, sizeof(*j));
 
     if (j == NULL)
-        return;
+        return NULL;
     j->mending = m;
     j->size = size;
     j->heals = heals;
@@ -113,23 +117,31 @@ static void mending_push(struct mending *m, struct span key, uint64_t size, bool
         m->n_mends++;
     if (j->key.err != 0) {
         job_free(j);
-        return;
+        return NULL;
     }
     /* A key that cannot be served goes before those that are only behind. */
     list_insert(heals ? m->waiting.next : &m->waiting, &j->link);
     mending_pump(m);
     m->part->changed(m->part->arg);
+    return heals ? NULL : j;
 }
 
-bool mending_add(struct mending *m, struct span key, uint64_t size)
+bool mending_add(struct mending *m, struct span key, uint64_t size, bool is_lacking)
 {
-    if (mending_find(m, key, false) != NULL)
-        return true;
-    if (m->n_mends >= MENDS_MAX) {
+    struct job *j = mending_find(m, key, false);
+
+    if (j == NULL && m->n_mends >= MENDS_MAX) {
         m->wants_room = true;
         return false;
     }
-    mending_push(m, key, size, false); /* out of memory: a later comparison finds it */
+    if (j == NULL)
+        j = mending_push(m, key, size, false);
+    if (j == NULL) { /* out of memory: a later comparison finds it */
+        m->part->copied->n_missed += is_lacking;
+    } else if (is_lacking && !j->is_awaited) {
+        j->is_awaited = true;
+        m->part->copied->n_awaited++;
+    }
     return true;
 }
 
@@ -186,10 +198,18 @@ static void job_charge(const struct job *j, uint64_t n_bytes)
         pace->next_us = max_u64(pace->next_us, now + repair_rest_us(now - j->began_us));
 }
 
+/* -EAGAIN: the key is being written, and its writer brings it here. */
+static bool is_still_lacking(const struct mending *m, const struct mend_result *res)
+{
+    return res->err < 0 && res->err != -EAGAIN &&
+           ring_set_has(res->behind, res->n_behind, m->part->opts->self);
+}
+
 static void on_mended(void *arg, struct mend_result *res)
 {
     struct job *j = arg;
     struct mending *m = j->mending;
+    bool is_last_awaited = j->is_awaited && m->part->copied->n_awaited == 1;
 
     job_leave(j);
     job_charge(j, res->n_bytes);
@@ -199,7 +219,10 @@ static void on_mended(void *arg, struct mend_result *res)
         m->counts.n_failed++;
     if (res->err == 0 && res->old_tombstone && !m->part->work->stopped)
         m->opts.on_old_tombstone(m->opts.arg, buf_span(&j->key), res->version);
+    m->part->copied->n_missed += j->is_awaited && is_still_lacking(m, res);
     job_free(j);
+    if (is_last_awaited && !m->part->work->stopped)
+        m->opts.on_room(m->opts.arg);
     mending_next(m);
 }
 

@@ -11,7 +11,7 @@ struct mending;
 
 struct mending_opts {
     const struct repair_part *part;
-    /* Called when there is room again after mending_add() had none. */
+    /* Called when there is room again after mending_add() had none, or n_awaited falls to 0. */
     void (*on_room)(void *arg);
     /* Each replica of the key holds this old tombstone, or nothing. */
     void (*on_old_tombstone)(void *arg, struct span key, struct ballot version);
@@ -27,9 +27,10 @@ void mending_begin(struct mending *m);
 /*
  * Queues a key whose replicas differ. size: of its value, as far as is known. Returns false if
  * there is no room, and true if the key is in the queue already. What fails is not tried again: a
- * later comparison finds it.
+ * later comparison finds it. is_lacking: this node is behind, so the key counts in n_awaited of
+ * struct copy_totals, and then in n_missed unless it arrives.
  */
-bool mending_add(struct mending *m, struct span key, uint64_t size);
+bool mending_add(struct mending *m, struct span key, uint64_t size, bool is_lacking);
 /* Queues a key that is damaged on this node. Tried again until it is healed. */
 void mending_heal(struct mending *m, struct span key);
 

@@ -112,6 +112,8 @@ static void on_rescued(void *arg, struct rescue *r)
     p->opts.counts->copied.keys_done++;
     if (rescue_gave_up(r) && p->opts.purpose == COPY_CATCH_UP) {
         p->opts.part->copied->n_failed++;
+        /* -ESTALE: the key is being written, and its writer brings it here. */
+        p->opts.part->copied->n_missed += rescue_error(r) != -ESTALE;
     } else if (rescue_gave_up(r)) {
         p->opts.counts->n_lost++;
         log_key(LOG_LEVEL_ERROR, "key-lost", r);

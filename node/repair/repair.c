@@ -59,6 +59,8 @@ struct repair {
 
     pthread_mutex_t lock;
     struct repair_progress progress; /* lock; for other threads */
+    struct peer_copies *copies;      /* lock; likewise, by node */
+    unsigned n_copies;               /* lock */
 };
 
 /* --- progress --------------------------------------------------------------------------------- */
@@ -75,6 +77,18 @@ static uint64_t all_same_us(const struct repair *rp)
             least = comparison_same_us(c);
     }
     return least == UINT64_MAX ? 0 : least;
+}
+
+static void publish_copies_locked(struct repair *rp)
+{
+    for (unsigned i = 0; i < rp->n_copies; i++) {
+        const struct repair_peer *peer = &rp->part.peers[i];
+
+        rp->copies[i] = peer->whole ? peer->copies : (struct peer_copies){0};
+        rp->progress.n_failing += rp->copies[i].state == COPIES_FAILING;
+    }
+    if (rp->layout != NULL)
+        rp->progress.n_missing = copies_n_missing(rp->copies, rp->n_copies, rp->layout->ring);
 }
 
 static void publish(void *arg)
@@ -96,10 +110,13 @@ static void publish(void *arg)
     recovery_progress(rp->recovery, &p);
     if (rp->migration != NULL)
         migration_report(rp->migration, &p);
-    if (rp->comparisons.pulling != NULL)
+    if (rp->comparisons.pulling != NULL) {
         p.n_behind += comparison_n_behind(rp->comparisons.pulling);
+        comparison_note_missed(rp->comparisons.pulling);
+    }
     pthread_mutex_lock(&rp->lock);
     rp->progress = p;
+    publish_copies_locked(rp);
     pthread_mutex_unlock(&rp->lock);
 }
 
@@ -108,6 +125,37 @@ void repair_get_progress(struct repair *rp, struct repair_progress *out)
     pthread_mutex_lock(&rp->lock);
     *out = rp->progress;
     pthread_mutex_unlock(&rp->lock);
+}
+
+struct peer_copies repair_get_copies(struct repair *rp, unsigned peer)
+{
+    struct peer_copies c = {0};
+
+    pthread_mutex_lock(&rp->lock);
+    if (peer < rp->n_copies)
+        c = rp->copies[peer];
+    pthread_mutex_unlock(&rp->lock);
+    if (replica_n_refusals(rp->opts.replica) != c.n_refusals)
+        copies_doubt(&c);
+    return c;
+}
+
+bool *repair_find_needed(struct repair *rp, const struct layout *l)
+{
+    struct repair_progress p;
+    bool *needed, *voting;
+
+    repair_get_progress(rp, &p);
+    if (p.n_missing == 0 && p.n_failing == 0)
+        return NULL;
+    needed = calloc(2 * (size_t)l->n_nodes, sizeof(*needed));
+    if (needed == NULL)
+        return NULL;
+    voting = needed + l->n_nodes;
+    for (unsigned i = 0; i < l->n_nodes; i++)
+        voting[i] = health_fit(client_health(rp->opts.client), i);
+    copies_find_needed(l->ring, rp->opts.self, voting, needed);
+    return needed;
 }
 
 void repair_hide_keys(struct repair_progress *p)
@@ -182,11 +230,11 @@ static void on_old_tombstone(void *arg, struct span key, struct ballot version)
     tombstones_add(rp->tombstones, key, version);
 }
 
-static bool on_difference(void *arg, struct span key, uint64_t size)
+static bool on_difference(void *arg, struct span key, uint64_t size, bool is_lacking)
 {
     struct repair *rp = arg;
 
-    return mending_add(rp->mending, key, size);
+    return mending_add(rp->mending, key, size, is_lacking);
 }
 
 static uint64_t count_mended(void *arg)
@@ -227,6 +275,8 @@ static int make_comparisons(struct repair *rp)
     for (opts.peer = 0; opts.peer < rp->n_peers && err == 0; opts.peer++) {
         if (opts.peer != rp->opts.self && layout_shares(rp->layout, rp->opts.self, opts.peer))
             err = comparison_new(&opts, &rp->part.peers[opts.peer].comparison);
+        else
+            rp->part.peers[opts.peer].copies = (struct peer_copies){0};
     }
     return err;
 }
@@ -265,13 +315,16 @@ static int follow_layout(struct repair *rp)
 {
     const struct layout *l = repair_layout(&rp->part);
     struct repair_peer *peers;
+    struct peer_copies *copies;
 
     if (l == rp->layout)
         return 0;
     end_epoch(rp);
     peers = calloc(l->n_nodes, sizeof(*peers));
-    if (peers == NULL || recovery_set_layout(rp->recovery, l) < 0) {
+    copies = calloc(l->n_nodes, sizeof(*copies));
+    if (peers == NULL || copies == NULL || recovery_set_layout(rp->recovery, l) < 0) {
         free(peers);
+        free(copies);
         return -ENOMEM;
     }
     for (unsigned i = 0; i < l->n_nodes; i++) {
@@ -284,6 +337,12 @@ static int follow_layout(struct repair *rp)
     rp->part.peers = peers;
     rp->n_peers = l->n_nodes;
     rp->layout = l;
+    pthread_mutex_lock(&rp->lock);
+    free(rp->copies);
+    rp->copies = copies;
+    rp->n_copies = l->n_nodes;
+    pthread_mutex_unlock(&rp->lock);
+    publish(rp);
     return 0;
 }
 
@@ -304,6 +363,10 @@ static void note_peer(struct repair *rp, struct repair_peer *p, const struct hel
 
     p->whole = res->err == 0 && res->answer.recovering != NODE_RECOVERING;
     p->busy = p->whole && res->answer.busy;
+    if (p->whole != was_whole) {
+        copies_doubt(&p->copies);
+        publish(rp);
+    }
     if (!p->whole)
         return;
     if (p->comparison != NULL && (!was_whole || p->incarnation != res->answer.incarnation))
@@ -445,6 +508,7 @@ void repair_free(struct repair *rp)
         return;
     assert(rp->work.n == 0);
     free(rp->part.peers);
+    free(rp->copies);
     tombstones_free(rp->tombstones);
     dead_scan_free(rp->dead_scan);
     parent_scan_free(rp->parent_scan);

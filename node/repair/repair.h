@@ -11,6 +11,7 @@
 #define KVFS_NODE_REPAIR_REPAIR_H
 
 #include "common/client/client.h"
+#include "node/repair/copies.h"
 #include "node/replica/replica.h"
 
 struct repair;
@@ -75,11 +76,20 @@ struct repair_progress {
     uint64_t keys_copied, bytes_copied; /* to this node in bulk, since the start */
     uint64_t n_compared;      /* completed comparisons with peers */
     uint64_t n_behind;        /* keys that differ, waiting to be mended or being mended */
+    uint64_t n_missing;       /* keys that this node lacks and could not copy; an estimate */
+    unsigned n_failing;       /* peers in the state COPIES_FAILING */
     uint64_t n_mended, n_healed, n_dropped; /* since the start */
     uint64_t n_failed;                      /* attempts that failed; they will be repeated */
     uint64_t last_same_us; /* wall clock: each peer was found the same since; 0: not yet */
 };
 void repair_get_progress(struct repair *rp, struct repair_progress *out);
+/* Unknown for a peer that does not vote, or shares no keys with this node. Any thread. */
+struct peer_copies repair_get_copies(struct repair *rp, unsigned peer);
+/*
+ * If this node lacks copies, or cannot compare them, returns by node number of l which peers must
+ * keep running for that reason; otherwise, or without memory, NULL. Caller frees. Any thread.
+ */
+bool *repair_find_needed(struct repair *rp, const struct layout *l);
 /* Leaves no name of a key in the texts, for a caller that may not list all keys. */
 void repair_hide_keys(struct repair_progress *p);
 

@@ -74,6 +74,7 @@ struct repair_peer {
     uint32_t epoch;
     uint64_t incarnation, voted_us;
     struct comparison *comparison; /* NULL: none in this layout */
+    struct peer_copies copies;     /* outlasts a move, during which nothing is compared */
 };
 
 /* What pulls have stored on this node. */
@@ -81,6 +82,8 @@ struct copy_totals {
     uint64_t n_keys, n_bytes;
     uint64_t n_caught_up; /* of n_keys */
     uint64_t n_failed;    /* keys that catching up has left for later */
+    uint64_t n_missed;    /* keys that this node still lacked after catching up or mending */
+    unsigned n_awaited;   /* keys that it lacks, and that are queued for mending now */
 };
 
 /* What each part is given. All borrowed. */

@@ -50,6 +50,7 @@ struct rescue {
     bool with_value; /* fetch the value, too, whatever its size */
     unsigned tries;
     struct err why; /* the last try failed */
+    int err;        /* with this */
     struct search search;
     bool stopped, stored, gave_up;
     uint64_t fetched_us; /* when the record was asked for */
@@ -97,6 +98,7 @@ static void rescue_rest(struct rescue *r)
 /* A try failed with err. why: what is known of it beyond that; may be NULL. */
 static void rescue_fail(struct rescue *r, int err, const struct err *why)
 {
+    r->err = err;
     if (why != NULL && why->msg[0] != '\0')
         r->why = *why;
     else
@@ -643,6 +645,11 @@ struct span rescue_key(const struct rescue *r)
 const char *rescue_why(const struct rescue *r)
 {
     return r->why.msg;
+}
+
+int rescue_error(const struct rescue *r)
+{
+    return r->err;
 }
 
 unsigned rescue_tries(const struct rescue *r)

@@ -68,6 +68,7 @@ void rescue_stop(struct rescue *r); /* cancels; done() is called soon, perhaps f
 
 struct span rescue_key(const struct rescue *r);
 const char *rescue_why(const struct rescue *r); /* the last try failed */
+int rescue_error(const struct rescue *r);       /* of that try; 0: none has failed */
 unsigned rescue_tries(const struct rescue *r);  /* that have failed */
 bool rescue_stored(const struct rescue *r);     /* this node has accepted the record */
 bool rescue_gave_up(const struct rescue *r);    /* in a recovery: the key is lost */

@@ -51,7 +51,7 @@ struct collector {
     struct replica *r;
     struct store *store;
     unsigned batch;
-    _Atomic uint64_t full_until_us;
+    _Atomic uint64_t full_until_us, n_refusals;
 
     pthread_mutex_t lock; /* held for a step; protects all below */
     enum phase phase;
@@ -313,11 +313,22 @@ static bool step_locked(struct collector *c)
 void collector_note_full(struct collector *c)
 {
     atomic_store(&c->full_until_us, replica_now_us(c->r) + FULL_US);
+    atomic_fetch_add(&c->n_refusals, 1);
 }
 
 bool collector_disk_is_full(const struct collector *c)
 {
     return replica_now_us(c->r) < atomic_load(&c->full_until_us);
+}
+
+bool replica_is_full(const struct replica *r)
+{
+    return collector_disk_is_full(r->collector);
+}
+
+uint64_t replica_n_refusals(const struct replica *r)
+{
+    return atomic_load(&r->collector->n_refusals);
 }
 
 static enum disk_pressure disk_pressure(struct collector *c)

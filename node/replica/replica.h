@@ -437,6 +437,9 @@ bool replica_streams(const struct replica_request *rq);
  */
 uint64_t replica_memory_needed(const struct replica_request *rq);
 bool replica_is_busy(const struct replica *r); /* with clients; background work should give way */
+/* Whether the store has refused data for lack of space: in the last 10 s; and how often. */
+bool replica_is_full(const struct replica *r);
+uint64_t replica_n_refusals(const struct replica *r);
 void replica_refuse_busy(struct replica_request *rq); /* that memory is lacking: answers 503 */
 void replica_abort(struct replica_request *rq);
 

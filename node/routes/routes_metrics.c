@@ -86,6 +86,11 @@ static void write_repair(struct upkeep *upkeep, struct buf *out)
                (double)p.n_done);
     prom_gauge(out, "kvfs_repair_behind_keys", "Stale keys that this node has queued for repair.",
                (double)p.n_behind);
+    prom_gauge(out, "kvfs_missing_keys",
+               "Keys that this node lacks and could not copy from its peers (an estimate).",
+               (double)p.n_missing);
+    prom_gauge(out, "kvfs_incomparable_peers",
+               "Peers whose keys differ from this node's, and cannot be listed.", p.n_failing);
     prom_counter(out, "kvfs_repaired_keys_total", "Stale or corrupt keys repaired.",
                  p.n_mended + p.n_healed);
     prom_counter(out, "kvfs_repair_copied_keys_total",
@@ -99,6 +104,23 @@ static void write_repair(struct upkeep *upkeep, struct buf *out)
                (double)scrub.age_us / 1e6);
     prom_gauge(out, "kvfs_scrub_period_seconds", "The time that a scrub should take.",
                (double)scrub.period_us / 1e6);
+}
+
+static void write_needed(struct service *s, struct buf *out)
+{
+    const struct layout *l = cluster_layout(s->cluster);
+    bool *needed = repair_find_needed(upkeep_repair(s->upkeep), l);
+
+    prom_head(out, "kvfs_peer_needed", "gauge",
+              "Whether the peer must keep running because this node lacks copies.");
+    for (unsigned i = 0; i < l->n_nodes; i++) {
+        if (i == s->self || !layout_is_member(l, i))
+            continue;
+        buf_add_str(out, "kvfs_peer_needed{node=\"");
+        prom_label(out, l->nodes[i].id);
+        buf_addf(out, "\"} %d\n", needed != NULL && needed[i]);
+    }
+    free(needed);
 }
 
 static void write_snapshots(struct snapshot_tasks_report r, struct buf *out)
@@ -205,6 +227,7 @@ static void send_metrics(struct task *t)
     if (s->replica != NULL) {
         write_replica(s->replica, out);
         write_repair(s->upkeep, out);
+        write_needed(s, out);
         write_expiry(upkeep_expirer(s->upkeep), cluster_now(s->cluster), out);
         write_snapshots(upkeep_snapshots(s->upkeep), out);
         write_quotas(s->replica, scope_prefix(&t->grant.scope), out);

@@ -67,6 +67,8 @@ static void add_repair(struct json *j, struct service *s, bool hide_keys)
     field_text(j, "move_waits_for", p.move_waits_for);
     field_number(j, "compared", p.n_compared);
     field_number(j, "behind", p.n_behind);
+    field_number(j, "missing", p.n_missing);
+    field_flag(j, "disk_full", replica_is_full(s->replica));
     field_number(j, "mended", p.n_mended);
     field_number(j, "healed", p.n_healed);
     field_number(j, "failed", p.n_failed);
@@ -163,6 +165,43 @@ static void add_member(struct json *j, struct service *s, const struct layout *l
     json_end(j, '}');
 }
 
+static void add_copies(struct json *j, struct service *s, unsigned peer, bool is_needed)
+{
+    const struct digests *digests = replica_digests(s->replica);
+    struct peer_copies copies = repair_get_copies(upkeep_repair(s->upkeep), peer);
+
+    field_begin(j, "copies", '{');
+    field_text(j, "state", copies_state_name(copies.state));
+    if (digests != NULL)
+        peers_json_hex(j, "digest", digests_root(digests, peer));
+    if (copies.state == COPIES_COMPLETE)
+        peers_json_hex(j, "difference", copies.difference);
+    field_flag(j, "needed", is_needed);
+    json_end(j, '}');
+}
+
+static void add_nodes(struct json *j, struct service *s, const struct layout *l)
+{
+    bool *needed = s->upkeep != NULL ? repair_find_needed(upkeep_repair(s->upkeep), l) : NULL;
+
+    field_begin(j, "nodes", '[');
+    for (unsigned i = 0; i < l->n_nodes; i++) {
+        if (!layout_is_member(l, i))
+            continue;
+        json_begin(j, '{');
+        add_member(j, s, l, i);
+        if (i == s->self)
+            add_self(j, s);
+        else
+            peers_json_state(j, s->cluster, i);
+        if (i != s->self && s->upkeep != NULL)
+            add_copies(j, s, i, needed != NULL && needed[i]);
+        json_end(j, '}');
+    }
+    json_end(j, ']');
+    free(needed);
+}
+
 /* Adds what only this process knows about itself. */
 static void add_process(struct json *j, struct service *s)
 {
@@ -205,19 +244,7 @@ static void send_status(struct task *t)
     struct json j = {.out = &text};
 
     json_begin(&j, '{');
-    field_begin(&j, "nodes", '[');
-    for (unsigned i = 0; i < l->n_nodes; i++) {
-        if (!layout_is_member(l, i))
-            continue;
-        json_begin(&j, '{');
-        add_member(&j, s, l, i);
-        if (i == s->self)
-            add_self(&j, s);
-        else
-            peers_json_state(&j, s->cluster, i);
-        json_end(&j, '}');
-    }
-    json_end(&j, ']');
+    add_nodes(&j, s, l);
     peers_json_ring(&j, l);
     peers_json_format(&j, health_format(cluster_health(s->cluster)),
                       health_cluster(cluster_health(s->cluster)));

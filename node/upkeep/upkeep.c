@@ -594,6 +594,11 @@ void upkeep_get(struct upkeep *up, struct repair_progress *repair, struct scrub_
     *scrub = scrub_progress(&up->scrub);
 }
 
+struct repair *upkeep_repair(struct upkeep *up)
+{
+    return up->repair;
+}
+
 const struct expirer *upkeep_expirer(const struct upkeep *up)
 {
     return &up->expirer;

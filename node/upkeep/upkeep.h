@@ -42,6 +42,7 @@ void upkeep_free(struct upkeep *up);
 
 /* Any thread, while the cluster is open. */
 void upkeep_get(struct upkeep *up, struct repair_progress *repair, struct scrub_progress *scrub);
+struct repair *upkeep_repair(struct upkeep *up); /* for its calls that allow any thread */
 struct snapshot_tasks_report upkeep_snapshots(struct upkeep *up);
 struct snapshot_tasks *upkeep_snapshot_tasks(struct upkeep *up); /* NULL before upkeep_start() */
 const struct expirer *upkeep_expirer(const struct upkeep *up);   /* for its counters */

@@ -63,6 +63,20 @@ groups:
         annotations:
           summary: Stale copies have been queued for 30 minutes. Look for a full or slow disk.
 
+      - alert: KvfsCopiesMissing
+        expr: kvfs_missing_keys > 0 or kvfs_incomparable_peers > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: A node lacks copies and cannot get them. Check its disk and network, and run kvctl status before stopping any node.
+
+      - alert: KvfsNodeNeeded
+        expr: max by (job, node) (kvfs_peer_needed) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Do not stop this node. Another lacks copies, so some keys cannot be read without it.
+
       - alert: KvfsDamagedKeys
         expr: kvfs_damaged_keys > 0
         for: 10m

@@ -178,6 +178,32 @@ tests:
             exp_annotations:
               summary: A scheduled snapshot is 30 minutes late. The nodes log the reason as snapshot-failed.
 
+  - name: one node lacks copies, and another cannot compare them
+    interval: 1m
+    input_series:
+      - {series: 'kvfs_missing_keys{job="kvfs", instance="a"}', values: 0 9x30}
+      - {series: 'kvfs_incomparable_peers{job="kvfs", instance="a"}', values: 0x31}
+      - {series: 'kvfs_missing_keys{job="kvfs", instance="b"}', values: 0x31}
+      - {series: 'kvfs_incomparable_peers{job="kvfs", instance="b"}', values: 0 1x30}
+      - {series: 'kvfs_peer_needed{job="kvfs", instance="a", node="node-3"}', values: 0 1x30}
+    alert_rule_test:
+      - {alertname: KvfsCopiesMissing, eval_time: 5m, exp_alerts: []}
+      - {alertname: KvfsNodeNeeded, eval_time: 5m, exp_alerts: []}
+      - alertname: KvfsCopiesMissing
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: {job: kvfs, instance: a, severity: critical}
+            exp_annotations: &missing
+              summary: A node lacks copies and cannot get them. Check its disk and network, and run kvctl status before stopping any node.
+          - exp_labels: {job: kvfs, instance: b, severity: critical}
+            exp_annotations: *missing
+      - alertname: KvfsNodeNeeded
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: {job: kvfs, node: node-3, severity: warning}
+            exp_annotations:
+              summary: Do not stop this node. Another lacks copies, so some keys cannot be read without it.
+
   - name: a scrub does not finish
     interval: 1m
     input_series:

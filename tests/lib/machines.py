@@ -185,6 +185,11 @@ class Machines:
     def unlimit(self, name):
         self._qdisc(name, "delete")
 
+    def drop_large_packets(self, name):
+        """Silently drops what is sent to a machine in packets of over 1,000 bytes, as a path with a smaller MTU does."""
+        subprocess.run([*self.hub.prefix(), "tc", "qdisc", "replace", "dev", self.all[name].port, "root", "tbf",
+                        "rate", "10gbit", "burst", "1000", "limit", "1mb"], check=True)
+
     def bytes_carried(self, name):
         """Returns the bytes that a machine has sent and received. The calling thread must be on the hub."""
         rows = map(str.split, pathlib.Path("/proc/thread-self/net/dev").read_text().splitlines())

@@ -52,6 +52,10 @@ def as_older_node(**disk):
     return lambda s: (s["nodes"][0].pop("disk_room"), s["nodes"][0].update(disk))
 
 
+def with_copies(**fields):
+    return lambda s: [node["copies"].update(fields) for node in s["nodes"][1:]]
+
+
 # A change to the status of node 1, the problem that it is, and the nodes that may then stop.
 FAULTS = [
     (expiring(60), None, [1, 2, 3]),
@@ -62,6 +66,14 @@ FAULTS = [
     (as_older_node(disk_free=1 << 20, disk_total=1 << 30), "node-1 low_space", [1, 2, 3]),
     (as_older_node(disk_free=1 << 29, disk_total=1 << 30), None, [1, 2, 3]),
     (lambda s: s["repair"].update(damaged=2), "node-1 damaged", [1]),
+    (lambda s: s["repair"].update(disk_full=True), None, [1]),
+    (with_copies(state="unknown"), None, [1, 2, 3]),
+    (with_copies(digest="1"), None, [1]),
+    (with_copies(digest="1", state="unknown"), None, [1]),
+    (lambda s: (with_copies(digest="1", state="missing")(s), s["repair"].update(missing=3)),
+     "node-1 missing_copies", [1]),
+    (lambda s: s["nodes"][1]["copies"].update(digest="1", state="failing"), "node-1 incomparable", [1, 2]),
+    (lambda s: [node.pop("copies") for node in s["nodes"][1:]], None, [1, 2, 3]),
     (lambda s: s["nodes"][0].update(recovering=True), "node-1 recovering", [1]),
     (lambda s: s["nodes"][0].update(alive=False), "node-1 unhealthy", [1]),
     (lambda s: s["nodes"][1].update(alive=False), "node-1 partition", [1, 2]),
@@ -93,6 +105,8 @@ with Claims() as t, Cluster(base_port=BASE_PORT, store="memory", args=["--format
         eq(c.http("GET", "/status").json()["format"], 3)
         eq(json.loads(kvctl(c, "--json", "upgrade").stdout)["format"], 3)
         soon(lambda: diagnosis(c), (0, [], [1, 2, 3]))
+    soon(lambda: [node["copies"]["state"] for i in c.nodes()
+                  for node in c.http("GET", "/status", node=i).json()["nodes"] if "copies" in node], ["complete"] * 6)
     healthy = {i: c.http("GET", "/status", node=i).body for i in c.nodes()}
 
     with t.claim("with one node down, no other may stop"):

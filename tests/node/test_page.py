@@ -88,6 +88,13 @@ def check_figures(c):
         eq(labels, ["n is low on space", "n has a wrong clock", "n is open without authentication",
                     "n has 2 corrupt keys"])
 
+    with t.claim("missing copies are a warning that names the nodes which must keep running"):
+        peers = [{"id": "a", "copies": {"needed": True}}, {"id": "b", "copies": {"state": "failing"}}]
+        shown = page.eval("import('/page/health.js').then(m => arguments[0].flatMap(m.copyProblems))",
+                          [{"node": "n", "nodes": peers, "repair": {"missing": n}} for n in (9, 0)] + [{"node": "old"}])
+        eq([p["label"] for p in shown], ["n lacks copies of about 9 keys", "n cannot compare its copies with b"])
+        assert shown[0]["detail"].startswith("Do not stop a. "), shown
+
     with t.claim("each node's background tasks are listed, a failing one first, and its error stays text"):
         scrubs = {f"scrub\nnode-{i}" for i in c.nodes()}
         wait_until(lambda: scrubs <= set(page.texts("#tasks th")), LIMIT_S, "the tasks")

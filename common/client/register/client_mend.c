@@ -107,6 +107,10 @@ static void mend_finish(struct mend_op *m, int err)
     m->res.n_empty = mend_count(m, HOLDS_NOTHING);
     m->res.old_tombstone = err == 0 && is_old_tombstone(m) && m->op.layout->phase == LAYOUT_STABLE;
     m->res.layout = m->op.layout;
+    for (unsigned i = 0; i < m->to.n; i++)
+        if (m->holds[i] != HOLDS_NEWEST)
+            m->to.nodes[m->res.n_behind++] = m->to.nodes[i];
+    m->res.behind = m->to.nodes;
     m->done(m->arg, &m->res);
     op_fini(&m->op);
     record_copy_fini(&m->top);

@@ -320,6 +320,8 @@ struct mend_result {
     unsigned n_empty;   /* replicas that hold nothing, because the tombstone is old */
     bool old_tombstone; /* each replica holds this tombstone or nothing, and the layout is stable */
     const struct layout *layout; /* in which all this was found */
+    const unsigned *behind;      /* replicas that may still lack `version`; valid during done() */
+    unsigned n_behind;
 };
 typedef void mend_done_fn(void *arg, struct mend_result *res);
 struct op *client_mend(struct client *c, const struct mend_args *args, mend_done_fn *done,

@@ -1,0 +1,166 @@
+/* spare.c - decides which nodes may be stopped, from the links and the copies that exist. */
+#include "ctl/status/spare.h"
+
+#include <stdlib.h>
+
+/* --- pairs of nodes --------------------------------------------------------------------------- */
+
+static bool are_up(const struct node_report *reports, unsigned a, unsigned b)
+{
+    return reports[a].state == STATE_UP && reports[b].state == STATE_UP;
+}
+
+static bool have_digests(const struct node_report *reports, unsigned a, unsigned b)
+{
+    return reports[a].copies[b].has_digest && reports[b].copies[a].has_digest;
+}
+
+/* A write that has reached both nodes leaves this unchanged. */
+static uint64_t difference(const struct node_report *reports, unsigned a, unsigned b)
+{
+    return reports[a].copies[b].digest ^ reports[b].copies[a].digest;
+}
+
+/* True if the digests show that a holds all that b holds. */
+static bool is_proven(const struct node_report *reports, unsigned a, unsigned b)
+{
+    const struct copies_report *c = &reports[a].copies[b];
+    uint64_t now = difference(reports, a, b);
+
+    return have_digests(reports, a, b) &&
+           (now == 0 || (c->state == COMPARED_COMPLETE && now == c->difference));
+}
+
+/* Where digests cannot tell, a's last comparison decides. */
+static bool holds_all(const struct node_report *reports, unsigned a, unsigned b)
+{
+    const struct copies_report *c = &reports[a].copies[b];
+
+    if (c->state == COMPARED_UNREPORTED || is_proven(reports, a, b))
+        return true;
+    return c->state == COMPARED_COMPLETE && reports[a].missing == 0 &&
+           (c->is_in_flux || reports[b].copies[a].state == COMPARED_UNREPORTED);
+}
+
+static bool hold_same(const struct node_report *reports, unsigned a, unsigned b)
+{
+    return holds_all(reports, a, b) && holds_all(reports, b, a);
+}
+
+bool spare_find_unequal(const struct layout *l, const struct node_report *reports, unsigned pair[2])
+{
+    for (unsigned a = 0; a < l->n_nodes; a++) {
+        for (unsigned b = a + 1; b < l->n_nodes; b++) {
+            if (are_up(reports, a, b) && layout_shares(l, a, b) && !hold_same(reports, a, b)) {
+                pair[0] = a;
+                pair[1] = b;
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+bool spare_needs_second_look(const struct survey *s)
+{
+    for (unsigned a = 0; a < s->layout->n_nodes; a++)
+        for (unsigned b = 0; b < s->layout->n_nodes; b++)
+            if (are_up(s->reports, a, b) && have_digests(s->reports, a, b) &&
+                s->reports[a].copies[b].state == COMPARED_COMPLETE && !is_proven(s->reports, a, b))
+                return true;
+    return false;
+}
+
+void spare_note_flux(const struct survey *earlier, struct survey *later)
+{
+    const struct node_report *before = earlier->reports;
+    struct node_report *now = later->reports;
+
+    if (earlier->layout != later->layout)
+        return;
+    for (unsigned a = 0; a < later->layout->n_nodes; a++)
+        for (unsigned b = 0; b < later->layout->n_nodes; b++)
+            if (are_up(before, a, b) && are_up(now, a, b) && have_digests(before, a, b) &&
+                have_digests(now, a, b))
+                now[a].copies[b].is_in_flux = difference(before, a, b) != difference(now, a, b);
+}
+
+/* --- replica sets ----------------------------------------------------------------------------- */
+
+struct trial {
+    const struct node_report *reports;
+    const struct ring *ring;
+    bool is_compared; /* false for the target of a move, whose copies are still being made */
+};
+
+/* A node that has just refused data will miss the next write too. */
+static bool counts(const struct trial *t, unsigned node, unsigned stopped)
+{
+    return node != stopped && t->reports[node].state == STATE_UP && !t->reports[node].disk_full;
+}
+
+/* True if a majority of the set holds the same without the node `stopped`. */
+static bool has_equal_majority(const struct trial *t, const unsigned *set, unsigned stopped)
+{
+    unsigned n = ring_n_replicas(t->ring);
+
+    for (unsigned i = 0; i < n; i++) {
+        unsigned n_same = 1;
+
+        if (!counts(t, set[i], stopped))
+            continue;
+        for (unsigned k = 0; k < n; k++)
+            n_same += k != i && counts(t, set[k], stopped) &&
+                      (!t->is_compared || hold_same(t->reports, set[i], set[k]));
+        if (n_same >= ring_majority(t->ring))
+            return true;
+    }
+    return false;
+}
+
+/* Clears may_stop for the nodes whose copies some replica set needs. */
+static void check_copies(const struct trial *t, bool *may_stop)
+{
+    for (uint32_t s = 0; t->ring != NULL && s < ring_n_sets(t->ring); s++) {
+        const unsigned *set = ring_set(t->ring, s);
+
+        for (unsigned i = 0; i < ring_n_replicas(t->ring); i++)
+            if (may_stop[set[i]] && t->reports[set[i]].state == STATE_UP)
+                may_stop[set[i]] = has_equal_majority(t, set, set[i]);
+    }
+}
+
+/* True if every other node that is up reaches a quorum without this one. voting: scratch space. */
+static bool leaves_quorum(const struct layout *l, const struct node_report *reports, unsigned node,
+                          bool *voting)
+{
+    bool any_left = false;
+
+    for (unsigned observer = 0; observer < l->n_nodes; observer++) {
+        if (observer == node || reports[observer].state != STATE_UP)
+            continue;
+        for (unsigned i = 0; i < l->n_nodes; i++)
+            voting[i] = i != node && reports[i].state == STATE_UP &&
+                        reports[observer].peer_errors[i].msg[0] == '\0';
+        /* A key that is corrupt there may have its last quorum with this node. */
+        if (!layout_covered(l, voting) ||
+            (reports[observer].damaged > 0 && layout_shares(l, observer, node)))
+            return false;
+        any_left = true;
+    }
+    return any_left;
+}
+
+int spare_find(const struct layout *l, const struct node_report *reports, bool *may_stop)
+{
+    bool *voting = calloc(l->n_nodes, sizeof(bool));
+
+    if (voting == NULL)
+        return -ENOMEM;
+    for (unsigned i = 0; i < l->n_nodes; i++)
+        may_stop[i] = leaves_quorum(l, reports, i, voting);
+    free(voting);
+    check_copies(&(struct trial){reports, l->ring, true}, may_stop);
+    check_copies(&(struct trial){reports, l->next, false}, may_stop);
+    return 0;
+}

@@ -1,0 +1,23 @@
+/*
+ * spare.h - which nodes a cluster can spare: each key must keep a majority of replicas that reach
+ * each other and hold the same (docs/internals/repair.md, Missing copies). No I/O.
+ */
+#ifndef KVFS_CTL_STATUS_SPARE_H
+#define KVFS_CTL_STATUS_SPARE_H
+
+#include "ctl/status/survey.h"
+
+/* Fills may_stop, by node number. 0 or -ENOMEM. */
+int spare_find(const struct layout *l, const struct node_report *reports, bool *may_stop);
+/* Finds two nodes that are up, but not known to hold the same. False: there are none. */
+bool spare_find_unequal(const struct layout *l, const struct node_report *reports,
+                        unsigned pair[2]);
+
+/*
+ * A write under way makes two digests differ just as a missed write does. If this returns true,
+ * take a later survey, and pass both to spare_note_flux(), which tells them apart.
+ */
+bool spare_needs_second_look(const struct survey *s);
+void spare_note_flux(const struct survey *earlier, struct survey *later);
+
+#endif

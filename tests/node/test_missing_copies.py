@@ -1,0 +1,109 @@
+"""Nodes that cannot store their copies: what status says about it, and what clients see."""
+import json
+import os
+import re
+import subprocess
+
+import pytest
+
+import kvtest
+from disks import ShimCluster
+from kvctl import KVCTL
+from kvtest import soon, wait_until
+from networked import NetworkedCluster
+
+VALUES = {"d/small": os.urandom(5000), "d/large": os.urandom(2 << 20)}
+
+
+def status(cluster):
+    done = subprocess.run([KVCTL, "status", "--json", "--config", cluster.config_path], capture_output=True, timeout=60,
+                          check=False)
+    return json.loads(done.stdout)
+
+
+def may_stop(cluster):
+    return [i for i, node in enumerate(status(cluster)["nodes"], 1) if node["may_stop"]]
+
+
+def lacking(cluster):
+    return {p["node"] for p in status(cluster)["problems"] if p["kind"] in ("missing_copies", "incomparable")}
+
+
+def fill(cluster, *nodes):
+    for i in nodes:
+        cluster.fault(i, "room reserve 28\n")
+
+
+def store(cluster, values, node=1):
+    for key, value in values.items():
+        assert cluster.http("PUT", f"/kv/{key}", value, node=node).status // 100 == 2
+
+
+def assert_readable(cluster, values, node):
+    for key, value in values.items():
+        assert cluster.http("GET", f"/kv/{key}", node=node).body == value, key
+
+
+@pytest.fixture
+def cluster(make_cluster):
+    made = make_cluster(ShimCluster, n=3)
+    made.start()
+    return made
+
+
+def test_status_follows_a_node_that_fills_and_empties(cluster):
+    soon(lambda: may_stop(cluster), [1, 2, 3])
+    fill(cluster, 3)
+    store(cluster, VALUES)
+    assert set(may_stop(cluster)) <= {3}
+    soon(lambda: [node["missing"] for node in status(cluster)["nodes"]], [0, 0, len(VALUES)])
+    assert (may_stop(cluster), lacking(cluster)) == ([3], {"node-3"})
+    assert cluster.metric(3, "kvfs_missing_keys") == len(VALUES)
+    metrics = cluster.http("GET", "/metrics", node=3).body.decode().splitlines()
+    assert [line for line in metrics if line.startswith("kvfs_peer_needed")] == [
+        f'kvfs_peer_needed{{node="node-{i}"}} 1' for i in (1, 2)]
+    cluster.no_fault(3)
+    soon(lambda: (may_stop(cluster), lacking(cluster)), ([1, 2, 3], set()), 60)
+    fill(cluster, 3)  # so that no read can repair
+    cluster.stop(1)
+    assert_readable(cluster, VALUES, 2)
+
+
+def test_a_call_that_needs_the_full_node_fails_and_names_it(cluster):
+    fill(cluster, 3)
+    store(cluster, VALUES)
+    cluster.stop(1)
+    paths = [*(f"/kv/{key}" for key in VALUES), "/kv?prefix=d/"]
+    for response in kvtest.together(*(lambda p=p: cluster.http("GET", p, node=2, timeout=60) for p in paths)):
+        assert response.status == 503
+        assert re.search("node-3: [^;]*No space left", response.json()["detail"])
+
+
+def test_a_mount_logs_the_full_node(cluster, make_mount):
+    fill(cluster, 3)
+    store(cluster, VALUES)
+    cluster.stop(1)
+    mount = make_mount("timeout=1")
+    with pytest.raises(OSError, match="Host is down"):
+        (mount.path / "d/large").read_bytes()
+    assert re.search("warn failed .*node-3: [^;]*No space left", mount.log())
+
+
+def test_nodes_may_stop_while_clients_write_all_the_time(cluster):
+    with kvtest.meanwhile(4, lambda i, _: store(cluster, {f"k{i}": os.urandom(100)})):
+        cluster.stop(3)
+        store(cluster, VALUES)
+        cluster.start(3)
+        soon(lambda: may_stop(cluster), [1, 2, 3])
+        assert [cluster.replica(3, key)[2] for key in VALUES] == list(VALUES.values())
+
+
+@pytest.mark.root
+def test_a_node_that_gets_no_large_packets_is_no_copy(make_cluster):
+    cluster = make_cluster(NetworkedCluster)
+    soon(lambda: may_stop(cluster), [1, 2, 3])
+    cluster.machines.drop_large_packets("node-3")
+    store(cluster, VALUES)
+    assert set(may_stop(cluster)) <= {3}
+    wait_until(lambda: "node-3" in lacking(cluster), 90, "status reports node-3", 0.5)
+    soon(lambda: may_stop(cluster), [3])
