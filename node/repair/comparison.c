@@ -129,8 +129,7 @@ static uint64_t n_missed(const struct comparison *c)
     return c->step >= PULL ? c->part->copied->n_missed - c->missed : 0;
 }
 
-/* Ends the longer rest that follows comparisons in vain. */
-static void comparison_resume(struct comparison *c)
+void comparison_resume(struct comparison *c)
 {
     c->n_in_vain = 0;
     if (c->step == IDLE && copies_of(c)->state == COPIES_MISSING)

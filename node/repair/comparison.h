@@ -42,6 +42,8 @@ void comparison_close(struct comparison *c); /* cancels and frees it; NULL is al
 void comparison_hurry(struct comparison *c);
 /* Gives one that has not begun its turn at the usual pace. */
 void comparison_schedule(struct comparison *c);
+/* Keys that were missing may come now: ends the longer rest that follows comparisons in vain. */
+void comparison_resume(struct comparison *c);
 /* found() has room again, or the keys that this node lacked have been mended. */
 void comparison_go_on(struct comparison *c);
 

@@ -130,6 +130,7 @@ static int start_rescue(struct pull *p, const struct key_plan *plan)
         .purpose = p->opts.purpose,
         .key = p->next.key,
         .plan = plan->rescue,
+        .n_new_bytes = plan->n_new_bytes,
         .suspect = plan->suspect,
         .census = p->opts.census,
         .again = on_failed,
@@ -217,6 +218,10 @@ static int take_key(struct pull *p)
     plan = pull_plan(&p->opts, &listed);
     if (plan.action == KEY_COPY)
         return start_rescue(p, &plan);
+    if (plan.action == KEY_UNDECIDED && !room_suffices(p->opts.part->room, plan.n_new_bytes)) {
+        p->opts.part->copied->n_missed++;
+        return 0;
+    }
     if (plan.action == KEY_UNDECIDED)
         return p->opts.on_undecided(p->opts.arg, listed.key, plan.rescue.size) ? 0 : -EAGAIN;
     p->opts.counts->n_kept++;

@@ -6,6 +6,7 @@
 
 #include "common/base/minmax.h"
 #include "common/ring/move.h"
+#include "node/replica/headroom.h"
 
 #define NO_SOURCE UINT32_MAX
 
@@ -64,6 +65,24 @@ static unsigned chosen_source(const struct pull_opts *o, const struct listed_key
     return NO_SOURCE;
 }
 
+static uint64_t data_len(const struct entry *e)
+{
+    return e->size - min_u64(e->hole_len, e->size);
+}
+
+/* A value that was only patched shares most of its blocks with this node's version. */
+static uint64_t room_needed(const struct listed_key *k, const struct entry *e)
+{
+    const struct entry *own = &k->entries[k->n_peers];
+    uint64_t len = data_len(e);
+
+    if (headroom_favors(k->key))
+        return 0;
+    if (!entry_may_be_tree(e) || e->generation != own->generation)
+        return len;
+    return max_u64(len - min_u64(len, data_len(own)), min_u64(len, BLOCK_LEN_MAX));
+}
+
 static struct key_plan copy(const struct listed_key *k, unsigned source, enum rescue_way way)
 {
     const struct entry *e = &k->entries[source];
@@ -71,7 +90,8 @@ static struct key_plan copy(const struct listed_key *k, unsigned source, enum re
     return (struct key_plan){
         .action = KEY_COPY,
         .rescue = {way, k->sources[source].node, e->version, repair_planned_size(e)},
-        .n_bytes = e->size - min_u64(e->hole_len, e->size),
+        .n_bytes = data_len(e),
+        .n_new_bytes = room_needed(k, e),
     };
 }
 
@@ -196,7 +216,8 @@ static struct key_plan plan_catch_up(const struct pull_opts *o, const struct lis
     for (unsigned i = 0; i < k->n_peers; i++)
         if (k->sources[i].node == o->peer && repair_is_behind(o->part, own, &k->entries[i]))
             return (struct key_plan){.action = KEY_UNDECIDED,
-                                     .rescue.size = repair_planned_size(&k->entries[i])};
+                                     .rescue.size = repair_planned_size(&k->entries[i]),
+                                     .n_new_bytes = room_needed(k, &k->entries[i])};
     return keep;
 }
 

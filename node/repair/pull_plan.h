@@ -21,6 +21,7 @@ struct key_plan {
     enum key_action action;
     struct rescue_plan rescue;
     uint64_t n_bytes;            /* of the value, without holes */
+    uint64_t n_new_bytes;        /* as in rescue_opts */
     const struct entry *suspect; /* as in rescue_opts; borrowed from the listed key */
 };
 

@@ -5,6 +5,7 @@
  *   migration.[ch]    its part of a move; driver.[ch]: from one layout to the next
  *   comparison.[ch]   one for each peer, except during a move
  *   pull.[ch]         the bulk copy of those three; rescue.[ch]: one key of it
+ *   room.[ch]         whether this node's disk has room for that key
  *   mending.[ch]      keys that differ, and those that are damaged here
  *   tree_repair.[ch]  the blocks of one value, for a rescue or a heal
  *   tombstones.[ch]   old ones that may be dropped; dead_scan.[ch]: those that listings skip
@@ -48,6 +49,7 @@ struct repair {
     struct dead_scan *dead_scan;
     struct parent_scan *parent_scan;
     struct copy_totals copied;
+    struct room room;
     const struct layout *first_compared; /* in which comparisons began after the start */
 
     /* These belong to one layout, as do the comparisons in part.peers. */
@@ -378,6 +380,20 @@ static void note_peer(struct repair *rp, struct repair_peer *p, const struct hel
     p->voted_us = repair_now_us(&rp->part);
 }
 
+/* Takes this node's response to its own probe. */
+static void note_room(struct repair *rp, const struct answer *a)
+{
+    uint64_t kib;
+    bool is_known = a->disk_total > 0 && answer_find_known(a, KNOWN_DISK_ROOM, &kib);
+
+    room_report(&rp->room, is_known ? kib << 10 : ROOM_UNLIMITED);
+    if (!room_has_returned(&rp->room, repair_now_us(&rp->part)))
+        return;
+    for (unsigned i = 0; i < rp->n_peers; i++)
+        if (rp->part.peers[i].comparison != NULL)
+            comparison_resume(rp->part.peers[i].comparison);
+}
+
 void repair_on_hello(struct repair *rp, unsigned node, const struct hello_result *res)
 {
     if (rp->work.stopped || follow_layout(rp) < 0 || node >= rp->n_peers ||
@@ -385,6 +401,8 @@ void repair_on_hello(struct repair *rp, unsigned node, const struct hello_result
         return;
     era_follow_time(rp->opts.replica, client_time(rp->opts.client));
     note_peer(rp, &rp->part.peers[node], res);
+    if (node == rp->opts.self && res->err == 0)
+        note_room(rp, &res->answer);
     recovery_on_hello(rp->recovery, node, res);
     update_epoch(rp);
 }
@@ -459,6 +477,8 @@ int repair_new(const struct repair_opts *opts, struct repair **out)
     rp->part = (struct repair_part){
         .opts = &rp->opts, .work = &rp->work, .pace = &rp->pace, .changed = publish, .arg = rp};
     rp->part.copied = &rp->copied;
+    rp->room = ROOM_INIT;
+    rp->part.room = &rp->room;
     err = make_parts(rp);
     if (err < 0) {
         repair_free(rp);

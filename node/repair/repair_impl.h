@@ -5,6 +5,7 @@
 #include "common/base/minmax.h"
 #include "common/client/names/parents.h"
 #include "node/repair/repair.h"
+#include "node/repair/room.h"
 
 /*
  * The pace of repair key by key; for bulk copies see throttle.h. Measured on a busy cluster of
@@ -95,6 +96,7 @@ struct repair_part {
     void *arg;
     struct repair_peer *peers; /* by node; moves when the layout changes */
     struct copy_totals *copied;
+    struct room *room;
 };
 
 static inline const struct layout *repair_layout(const struct repair_part *p)

@@ -2,6 +2,7 @@
  * rescue.c - brings one key from the others to this node.
  *
  *   fetch   READ of one replica, or a READ that the others settle.
+ *           The bytes of a value wait until this node has room for them (room.h).
  *   discard A reverted store first drops its own record, if that is above the fetched one.
  *   store   ACCEPT with RESTORE to this node itself, which stores it whatever it has promised. A
  *           large value may be here already: it is fetched only once this node
@@ -51,6 +52,8 @@ struct rescue {
     unsigned tries;
     struct err why; /* the last try failed */
     int err;        /* with this */
+    bool lacked_room; /* on this node, so the plan was not to blame */
+    struct room_grant grant;
     struct search search;
     bool stopped, stored, gave_up;
     uint64_t fetched_us; /* when the record was asked for */
@@ -69,11 +72,17 @@ static void rescue_fetch(struct rescue *r);
 static void rescue_search(struct rescue *r);
 static void rescue_store(struct rescue *r);
 
+static void release_room(struct rescue *r, enum room_outcome outcome)
+{
+    room_release(r->part->room, &r->grant, outcome, repair_now_us(r->part));
+}
+
 /* Call this last: the work may be over, and all be freed. */
 static void rescue_end(struct rescue *r)
 {
     struct work *work = r->part->work;
 
+    release_room(r, r->stored ? ROOM_USED : ROOM_UNUSED);
     r->opts.done(r->opts.arg, r);
     assert(r->op == NULL);
     record_copy_fini(&r->rec);
@@ -85,7 +94,8 @@ static void rescue_end(struct rescue *r)
 
 static void rescue_rest(struct rescue *r)
 {
-    if (r->stopped || (r->opts.purpose == COPY_CATCH_UP && r->tries > 0)) {
+    release_room(r, ROOM_UNUSED);
+    if (r->stopped || (r->opts.purpose == COPY_CATCH_UP && (r->tries > 0 || r->lacked_room))) {
         r->gave_up = !r->stopped;
         rescue_end(r);
         return;
@@ -106,9 +116,33 @@ static void rescue_fail(struct rescue *r, int err, const struct err *why)
     rescue_rest(r);
 }
 
+/* A request to this node itself has failed. */
+static void rescue_fail_here(struct rescue *r, int err, const struct err *why)
+{
+    r->lacked_room = err == -ENOSPC;
+    if (r->lacked_room)
+        release_room(r, ROOM_REFUSED);
+    rescue_fail(r, err, why);
+}
+
+static void on_denied(struct timer *t);
+
+/* Call before the value's bytes are fetched. False: the try fails, from the loop. */
+static bool claim_room(struct rescue *r)
+{
+    uint64_t now_us = repair_now_us(r->part);
+
+    if (r->opts.n_new_bytes == 0 || r->grant.len > 0 ||
+        room_take(r->part->room, r->opts.n_new_bytes, now_us, &r->grant))
+        return true;
+    r->timer.fire = on_denied;
+    repair_timer_set(r->part, &r->timer, now_us);
+    return false;
+}
+
 static void rescue_try(struct rescue *r)
 {
-    r->transferred = false;
+    r->transferred = r->lacked_room = false;
     if (r->plan.way == RESCUE_NOBODY)
         rescue_rest(r);
     else if (r->plan.way == RESCUE_SEARCH || r->plan.way == RESCUE_FENCE)
@@ -120,9 +154,20 @@ static void rescue_try(struct rescue *r)
 static void on_rested(struct timer *t)
 {
     struct rescue *r = container_of(t, struct rescue, timer);
+    struct rescue_plan plan = r->plan;
 
-    r->opts.again(r->opts.arg, r, r->tries, &r->plan);
+    r->opts.again(r->opts.arg, r, r->tries, r->lacked_room ? &plan : &r->plan);
     rescue_try(r);
+}
+
+static void on_denied(struct timer *t)
+{
+    struct rescue *r = container_of(t, struct rescue, timer);
+    struct err why;
+
+    r->timer.fire = on_rested;
+    err_set(&why, 0, "%s: %s", repair_node_name(r->part, r->part->opts->self), strerror(ENOSPC));
+    rescue_fail_here(r, -ENOSPC, &why);
 }
 
 static void rescue_await(struct rescue *r, struct op *op)
@@ -255,7 +300,7 @@ static void on_transferred(void *arg, struct transfer_result *res)
         r->gave_up = true;
         rescue_end(r);
     } else {
-        rescue_fail(r, res->err, &res->why);
+        rescue_fail_here(r, res->err, &res->why);
     }
 }
 
@@ -270,10 +315,10 @@ static void rescue_transfer(struct rescue *r)
         .timeout_ms = REPAIR_TIMEOUT_MS,
     };
 
-    if (!r->transferred)
-        rescue_await(r, client_transfer(r->part->opts->client, &args, on_transferred, r));
-    else
+    if (r->transferred)
         rescue_fail(r, -ESTALE, NULL);
+    else if (claim_room(r))
+        rescue_await(r, client_transfer(r->part->opts->client, &args, on_transferred, r));
 }
 
 /* --- storing ---------------------------------------------------------------------------------- */
@@ -298,7 +343,7 @@ static void on_stored(void *arg, struct ask_result *res)
     if (r->stopped) {
         rescue_end(r);
     } else if (res->err < 0) {
-        rescue_fail(r, res->err, &res->why);
+        rescue_fail_here(r, res->err, &res->why);
     } else if (res->answer->kind == ANS_NEED_VALUE && record_is_tree(&r->rec.rec)) {
         rescue_transfer(r);
     } else if (res->answer->kind == ANS_NEED_VALUE && !value_is_here(r)) {
@@ -480,6 +525,8 @@ static void ask_all(struct rescue *r)
 
 static void rescue_fetch(struct rescue *r)
 {
+    if (r->with_value && !claim_room(r))
+        return;
     r->fetched_us = repair_now_us(r->part);
     if (r->plan.way == RESCUE_SETTLE)
         ask_all(r);

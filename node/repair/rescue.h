@@ -48,6 +48,7 @@ struct rescue_opts {
     enum copy_purpose purpose;
     struct span key; /* copied */
     struct rescue_plan plan;
+    uint64_t n_new_bytes; /* the room that its value is expected to take; 0: wait for none */
     const struct entry *suspect; /* this node's, to be dropped unless the others have it; or NULL */
     const struct census *census; /* borrowed: which of the others count in a recovery */
     /* Called after try number `tries` has failed: changes *plan for the next one. */

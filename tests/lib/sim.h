@@ -324,6 +324,8 @@ void sim_disk_free(struct sim_disk *d);
 /* For a process that starts. Borrowed. */
 struct store *sim_disk_open(struct sim_disk *d);
 void sim_disk_leave(struct sim_disk *d); /* the process has ended: it writes nothing more */
+void sim_disk_set_full(struct sim_disk *d, bool full);
+bool sim_disk_full(const struct sim_disk *d);
 bool sim_disk_dead(const struct sim_disk *d);
 /* True if a put failed, and the store must be reopened before the next one. */
 bool sim_disk_broken(const struct sim_disk *d);

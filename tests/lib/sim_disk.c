@@ -4,6 +4,7 @@
  *
  *   a put fails          for lack of space; or together with all later ones until the next start,
  *                        and then it may turn out to be stored all the same
+ *   a full disk          refuses values, blocks and new live keys, until it is emptied
  *   a crash in a write   done, not done, or torn: nobody was told that it was done
  *   a power loss         the newest of the writes that were not synced are gone
  *   damage               a bit has flipped or a block is gone, and nobody is told
@@ -36,6 +37,7 @@ struct sim_disk {
     struct store *inner;
     struct sim *sim;
     bool broken; /* a put failed: so do all until the next start */
+    bool full;
     bool dead;   /* no process uses it: what is left of the last one cannot write */
     /*
      * The put that failed but is on the disk all the same. Nobody sees it before the next start, as
@@ -269,6 +271,17 @@ static int put_in_trap(struct sim_disk *d, struct span key, struct span record, 
     return done ? d->inner->ops->put(d->inner, key, record, value, file, keep) : -EIO;
 }
 
+/* As the store on disk decides it. Large values are refused at their beginning. */
+static bool takes_room(struct sim_disk *d, struct span key, struct span record, struct span value)
+{
+    struct record rec;
+
+    if (store_key_is_essential(key))
+        return false;
+    return value.len > 0 || (ballot_is_none(sim_disk_version(d, key)) &&
+                             record_decode(record, key, &rec) == 0 && record_is_live(&rec));
+}
+
 static int disk_put(struct store *s, struct span key, struct span record, struct span value,
                     struct store_file *file, bool keep)
 {
@@ -282,7 +295,7 @@ static int disk_put(struct store *s, struct span key, struct span record, struct
         d->inner->ops->file_abort(file);
         return 0;
     }
-    if (fate < opts->fail_put / 2)
+    if (fate < opts->fail_put / 2 || (d->full && takes_room(d, key, record, value)))
         return refuse_as_full(d);
     if (fate < opts->fail_put) {
         d->broken = true;
@@ -361,8 +374,11 @@ static void change_block(struct sim_disk *d, struct block_ref ref, struct span b
 static int disk_blocks_put(struct store *s, const struct block *blocks, unsigned n, bool sync)
 {
     struct sim_disk *d = disk_of(s);
-    int err = draw_blocks_result(d, &n);
+    int err;
 
+    if (d->full && n > 0)
+        return refuse_as_full(d);
+    err = draw_blocks_result(d, &n);
     for (unsigned i = 0; i < n; i++)
         change_block(d, blocks[i].ref, blocks[i].bytes);
     if (err == 0 && sync && d->sim->opts.sync_us == 0)
@@ -425,6 +441,8 @@ static int disk_file_begin(struct store *s, uint64_t size, struct store_file **o
 {
     struct store *inner = disk_of(s)->inner;
 
+    if (disk_of(s)->full)
+        return refuse_as_full(disk_of(s));
     return inner->ops->file_begin(inner, size, out);
 }
 
@@ -460,6 +478,8 @@ static int disk_stats(struct store *s, struct store_stats *out)
         d->has_stats = true;
     }
     *out = d->stats;
+    if (d->full)
+        out->disk_room = 0;
     return 0;
 }
 
@@ -719,6 +739,16 @@ void sim_disk_trap(struct sim_disk *d, struct timer *t, bool tears)
 bool sim_disk_trap_tears(const struct sim_disk *d)
 {
     return d->trap != NULL && d->trap_tears;
+}
+
+void sim_disk_set_full(struct sim_disk *d, bool full)
+{
+    d->full = full;
+}
+
+bool sim_disk_full(const struct sim_disk *d)
+{
+    return d->full;
 }
 
 bool sim_disk_dead(const struct sim_disk *d)
