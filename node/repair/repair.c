@@ -5,6 +5,7 @@
  *   migration.[ch]    its part of a move; driver.[ch]: from one layout to the next
  *   comparison.[ch]   one for each peer, except during a move
  *   pull.[ch]         the bulk copy of those three; rescue.[ch]: one key of it
+ *   handover.[ch]     whether a migration can do without a key that full disks hold up
  *   room.[ch]         whether this node's disk has room for that key
  *   mending.[ch]      keys that differ, and those that are damaged here
  *   tree_repair.[ch]  the blocks of one value, for a rescue or a heal

@@ -12,6 +12,8 @@
  *   inspect A voting node did not store the record. What it holds instead is overwritten under a
  *           fresh ballot if it is damaged, if it is older (in format 1 a promise stops RESTORE), or
  *           if a migration finds an unchosen write of an earlier epoch.
+ *   hand over  A migration has failed for lack of room. It ends all the same if the new ring has
+ *           the key (handover.h). Otherwise the newest record goes to the replicas that have room.
  *   search  Only with accept_data_loss, for a key that does not come: asks each of the others for
  *           its version. If too few answer for a READ to settle the key, the newest is fetched, or
  *           the key is given up.
@@ -23,6 +25,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "node/repair/handover.h"
 #include "node/repair/tree_repair.h"
 
 #define AGAIN_MIN_US 100000u
@@ -60,6 +63,7 @@ struct rescue {
     struct timer timer;
     struct op *op;
     struct tree_repair *verifying; /* under way in place of op */
+    struct handover *handover;     /* likewise */
     bool transferred;              /* in this try */
     struct record_copy rec;
     struct value value;
@@ -105,6 +109,32 @@ static void rescue_rest(struct rescue *r)
                          repair_backoff_us(r->tries++, AGAIN_MIN_US, AGAIN_MAX_US));
 }
 
+static void on_spread(void *arg, struct mend_result *res)
+{
+    struct rescue *r = arg;
+
+    (void)res; /* full replicas make it fail; the next handover shows what it has achieved */
+    r->op = NULL;
+    rescue_rest(r);
+}
+
+static void on_handover(void *arg, bool is_safe)
+{
+    struct rescue *r = arg;
+    struct mend_args args = {.key = buf_span(&r->key),
+                             .timeout_ms = repair_timeout_ms(r->plan.size)};
+
+    r->handover = NULL;
+    if (is_safe) {
+        rescue_end(r);
+        return;
+    }
+    if (!r->stopped && !r->lacked_room)
+        r->op = client_mend(r->part->opts->client, &args, on_spread, r);
+    if (r->op == NULL)
+        rescue_rest(r);
+}
+
 /* A try failed with err. why: what is known of it beyond that; may be NULL. */
 static void rescue_fail(struct rescue *r, int err, const struct err *why)
 {
@@ -113,7 +143,10 @@ static void rescue_fail(struct rescue *r, int err, const struct err *why)
         r->why = *why;
     else
         err_set(&r->why, err, "%s", strerror(-err));
-    rescue_rest(r);
+    if (err == -ENOSPC && r->opts.purpose == COPY_MIGRATION && !r->stopped)
+        r->handover = handover_check(r->part, r->opts.layout, buf_span(&r->key), on_handover, r);
+    if (r->handover == NULL)
+        rescue_rest(r);
 }
 
 /* A request to this node itself has failed. */
@@ -674,6 +707,10 @@ void rescue_stop(struct rescue *r)
     r->stopped = true;
     if (r->verifying != NULL) {
         tree_repair_cancel(r->verifying);
+        return;
+    }
+    if (r->handover != NULL) {
+        handover_cancel(r->handover);
         return;
     }
     if (r->op != NULL) {

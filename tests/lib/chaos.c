@@ -268,6 +268,8 @@ static void do_node_fault(struct chaos *c, enum chaos_fault fault, struct sim_no
         damage(c, node);
     else if (fault == CHAOS_REVERT)
         revert(c, node);
+    else if (fault == CHAOS_FILL)
+        sim_disk_set_full(node->disk, !sim_disk_full(node->disk));
 }
 
 static void do_fault(struct chaos *c, enum chaos_fault fault)
@@ -343,6 +345,7 @@ void chaos_end(struct chaos *c)
         sim_node_freeze(n, 0);
         sim_clock_mend(&n->clock);
         sim_disk_trap(n->disk, NULL, false);
+        sim_disk_set_full(n->disk, false);
         if (sim_disk_broken(n->disk))
             sim_node_crash(n, 0);
         sim_node_start(n);

@@ -26,6 +26,7 @@ enum chaos_fault {
     CHAOS_ALL = 2047,
     /* Copies a node's disk, or puts it back once peers can tell. That takes seconds of writes. */
     CHAOS_REVERT = 2048,
+    CHAOS_FILL = 4096, /* a disk becomes full, or has room again */
 };
 
 #define CHAOS_ANY_NODE UINT_MAX

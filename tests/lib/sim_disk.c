@@ -763,6 +763,7 @@ bool sim_disk_broken(const struct sim_disk *d)
 
 void sim_disk_wipe(struct sim_disk *d)
 {
+    d->full = false;
     buf_clear(&d->lost);
     d->hides = false;
     copy_fini(&d->hidden);

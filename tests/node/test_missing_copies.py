@@ -8,6 +8,7 @@ import pytest
 
 import kvtest
 from disks import ShimCluster
+from elastic import join, run
 from kvctl import KVCTL
 from kvtest import soon, wait_until
 from networked import NetworkedCluster
@@ -87,6 +88,27 @@ def test_a_mount_logs_the_full_node(cluster, make_mount):
     with pytest.raises(OSError, match="Host is down"):
         (mount.path / "d/large").read_bytes()
     assert re.search("warn failed .*node-3: [^;]*No space left", mount.log())
+
+
+def test_a_node_can_be_added_when_every_disk_is_full_and_lacks_other_keys(make_cluster):
+    cluster = make_cluster(ShimCluster, n=3, config={"hash": "fnv1a-mix"})
+    cluster.start()
+    values = {}
+    for i in cluster.nodes():  # too quickly for the others to catch up
+        fill(cluster, i)
+        more = {f"{i}/{k}": os.urandom(size) for k, size in enumerate([5000, 200_000] * 4)}
+        store(cluster, more)
+        values |= more
+        cluster.no_fault(i)
+    fill(cluster, 1, 2, 3)
+    refused = [f"refused/{k}" for k in range(8)]
+    for k, key in enumerate(refused):
+        cluster.no_fault(k % 3 + 1)
+        assert cluster.http("PUT", f"/kv/{key}", b"x" * 5000).status == 507
+        fill(cluster, k % 3 + 1)
+    assert any(cluster.replica(i, key)[0] == 404 for key in values for i in cluster.nodes())
+    run(cluster, "node", "add", *join(cluster, 4))
+    assert_readable(cluster, values, 4)
 
 
 def test_nodes_may_stop_while_clients_write_all_the_time(cluster):

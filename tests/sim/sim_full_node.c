@@ -2,12 +2,14 @@
  * sim_full_node.c - nodes whose disks are full lack copies. Repair waits for room, and neither a
  * change of the ring nor the recovery of another node waits for them.
  */
+#include <inttypes.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 
 #include <cmocka.h>
 
+#include "common/client/keys/propose.h"
 #include "tests/lib/batch.h"
 #include "tests/lib/script.h"
 
@@ -84,11 +86,138 @@ static void repair_waits_for_room_and_resumes(void **state)
     wait_for_room(LARGE_LEN);
 }
 
-int main(void)
+/* --- changes of the ring ---------------------------------------------------------------------- */
+
+static void on_proposed(void *arg, int err, const struct err *why)
+{
+    (void)why;
+    assert_int_equal(err, 0);
+    *(bool *)arg = true;
+}
+
+/* leaver: a node that goes, or SIM_NO_NODE. Returns false if the change does not end. */
+static bool add_node(struct sim *s, unsigned leaver)
+{
+    uint64_t limit_us = s->now_us + 300 * SECOND_US;
+    unsigned node = s->opts.n_nodes;
+    struct sim_change change = {0};
+    struct layout *next;
+    bool is_proposed = false;
+
+    sim_change_node(&change, NODE_ADD, node);
+    if (leaver != SIM_NO_NODE)
+        sim_change_node(&change, NODE_REMOVE, leaver);
+    next = sim_change_apply(s, &change);
+    assert_non_null(next);
+    assert_non_null(
+        client_propose(sim_client_start(s, 1000)->client, next, on_proposed, &is_proposed));
+    while (s->now_us < limit_us && !(is_proposed && s->layout->phase == LAYOUT_STABLE))
+        sim_run(s, SECOND_US);
+    layout_free(next);
+    return s->layout->phase == LAYOUT_STABLE && ring_has(s->layout->ring, node);
+}
+
+static void set_all_full(struct sim *s, bool full)
+{
+    for (unsigned i = 0; i < s->opts.n_nodes; i++)
+        sim_disk_set_full(s->nodes[i].disk, full);
+}
+
+/* Disks fill and empty faster than repair can follow, so the replicas differ in every way. */
+static void grow_full_cluster(uint64_t seed)
+{
+    unsigned factor = seed % 4 == 0 ? 2 : 3, n_broken;
+    struct sim_opts sim_opts = {.seed = seed,
+                                .n_nodes = 3 + (seed % 5 == 0),
+                                .replication_factor = factor,
+                                .least_factor = factor,
+                                .net = {.delay_us = 300},
+                                .clocks_apart_us = 1000,
+                                .clients_probe_all = true,
+                                .repair = true,
+                                .scrub_us = UINT64_MAX / 2,
+                                .repair_timeout_ms = 1000};
+    struct workload_opts workload_opts = {.n_clients = 2,
+                                          .n_actors = 2,
+                                          .n_keys = 12,
+                                          .n_ops = 25,
+                                          .kinds = WORKLOAD_ALL_KINDS,
+                                          .timeout_ms = 1000,
+                                          .think_us = 5000,
+                                          .padding = seed % 3 == 0 ? INLINE_VALUE_MAX + 1 : 0};
+    struct chaos chaos = {.faults = CHAOS_FILL, .gap_us = 5000, .only_node = CHAOS_ANY_NODE};
+    struct workload w;
+
+    assert_int_equal(sim_new(&sim_opts, &chaos.sim), 0);
+    workload_start(&w, chaos.sim, &workload_opts);
+    chaos_start(&chaos);
+    workload_finish(&w);
+    chaos_end(&chaos);
+    set_all_full(chaos.sim, true);
+    if (!add_node(chaos.sim, SIM_NO_NODE))
+        workload_complain(&w, "the change does not end");
+    set_all_full(chaos.sim, false);
+    workload_read_all(&w);
+    if (!workload_judge(&w, stderr, &n_broken))
+        fail_msg("repeat it with KVFS_SIM_SEED=%" PRIu64 " KVFS_SIM_COUNT=1", seed);
+    sim_free(chaos.sim);
+    workload_fini(&w);
+}
+
+static void a_node_can_be_added_while_all_disks_are_full(void **state)
+{
+    (void)state;
+    for (unsigned i = 0; i < schedule_count(100); i++)
+        grow_full_cluster(schedule_first_seed(1) + i);
+}
+
+/* No READ can settle the key, and only the node that leaves has the newest record. */
+static void a_large_value_moves_although_all_old_replicas_differ(void **state)
+{
+    struct script sc;
+
+    (void)state;
+    script_init(&sc, (struct sim_opts){.n_nodes = 3});
+    sc.workload.opts.padding = LARGE_LEN;
+    sim_disk_set_full(script_node(&sc, 'A')->disk, true);
+    script_do(&sc, HISTORY_SET, "BC");
+    script_abandon(&sc, script_prepare(&sc, HISTORY_SET, "BC"), "C");
+    set_all_full(sc.sim, true);
+    assert_true(add_node(sc.sim, 2));
+    set_all_full(sc.sim, false);
+    script_do(&sc, HISTORY_READ, "AD");
+    assert_true(script_fini(&sc, stderr));
+}
+
+static void changes_lose_nothing_while_disks_fill_and_empty(void **state)
+{
+    static const unsigned factors[] = {3, 3, 2, 5};
+
+    (void)state;
+    for (unsigned i = 0; i < schedule_count(100); i++) {
+        struct schedule sc = {.seed = schedule_first_seed(1) + i,
+                              .faults = CHAOS_FILL | CHAOS_CRASH_NODE | CHAOS_WIPE | CHAOS_CUT,
+                              .shape = SHAPE_LATE,
+                              .repair = true};
+        struct schedule_result result;
+
+        sc.n_nodes = sc.replication_factor = factors[sc.seed % 4];
+        sc.least_factor = sc.n_nodes == 5 ? 3 : sc.n_nodes;
+        schedule_run(&sc, stderr, &result);
+        assert_true(result.good);
+    }
+}
+
+int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(repair_waits_for_room_and_resumes),
+        cmocka_unit_test(a_node_can_be_added_while_all_disks_are_full),
+        cmocka_unit_test(a_large_value_moves_although_all_old_replicas_differ),
+        cmocka_unit_test(changes_lose_nothing_while_disks_fill_and_empty),
     };
 
+    if (argc > 1)
+        cmocka_set_test_filter(argv[1]);
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
