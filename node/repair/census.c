@@ -48,6 +48,7 @@ uint64_t census_known_as(const struct census *c, const struct answer *a, uint32_
 void census_hear(struct census *c, unsigned node, const struct answer *a, uint64_t own)
 {
     struct peer_status *z = &c->peers[node];
+    bool was_whole = census_is_whole(c, node);
 
     z->asked = true;
     z->err = 0;
@@ -58,6 +59,8 @@ void census_hear(struct census *c, unsigned node, const struct answer *a, uint64
     z->n_keys = a->n_keys;
     if (z->heard && a->floor > c->floor)
         c->floor = a->floor;
+    if (z->heard && !was_whole && a->floor > c->first_floor)
+        c->first_floor = a->floor;
 }
 
 void census_failed(struct census *c, unsigned node, int err)

@@ -22,6 +22,8 @@ struct census {
     struct peer_status *peers;
     bool announcing; /* the others are asked to store that this life will vote */
     uint64_t floor;  /* the highest that others reported */
+    /* The same, until each of them counted: above all that an earlier life helped to prepare. */
+    uint64_t first_floor;
 };
 
 /* Begins a census that is {0}, or moves it to a new layout, in which all are asked anew. */

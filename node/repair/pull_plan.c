@@ -1,6 +1,7 @@
 /*
  * pull_plan.c - RESTORE ignores promises, so only a chosen version may be copied: one that a
  * majority of the key's replicas names. During a move these are the replicas in the old ring.
+ * Only a recovery behind a fence may copy the newest version instead.
  */
 #include "node/repair/pull_plan.h"
 
@@ -122,6 +123,33 @@ static enum rescue_way recovery_way(const struct pull_opts *o, struct span key, 
     return quorum_needs_self(o, o->layout->next, key) ? RESCUE_FENCE : RESCUE_SETTLE;
 }
 
+/* A fence takes every other replica. */
+static bool can_fence(const struct pull_opts *o, struct span key)
+{
+    const struct ring *ring = o->layout->ring;
+    unsigned first, n_others = ring_n_replicas(ring) - ring_is_replica(ring, key, o->census->self);
+
+    return n_others >= ring_majority(ring) &&
+           census_count_whole(o->census, key, &first) == n_others;
+}
+
+/* True if a READ could not settle the key, by what the peers that lack `top` report. */
+static bool peer_lacks_room(const struct pull_opts *o, const struct listed_key *k,
+                            const struct entry *top)
+{
+    for (unsigned i = 0; i < k->n_peers; i++) {
+        unsigned node = k->sources[i].node;
+        struct health_info peer;
+
+        if (!is_newer(top, &k->entries[i]) || !layout_is_replica(o->layout, k->key, node))
+            continue;
+        peer = health_get(client_health(o->part->opts->client), node);
+        if (o->part->peers[node].full || (peer.disk_total > 0 && peer.disk_room <= data_len(top)))
+            return true;
+    }
+    return false;
+}
+
 /* True if this node's record may be one that the cluster has overwritten or deleted since. */
 static bool is_suspect(const struct pull_opts *o, const struct listed_key *k)
 {
@@ -168,6 +196,8 @@ static struct key_plan plan_copy(const struct pull_opts *o, const struct listed_
     plan = copy(k, best, RESCUE_NEWEST);
     if (count_replicas(ring, k, k->n_peers, NULL) >= needed)
         plan.rescue.way = recovery_way(o, k->key, &plan.rescue.source);
+    if (plan.rescue.way == RESCUE_SETTLE && can_fence(o, k->key) && peer_lacks_room(o, k, top))
+        plan.rescue.way = RESCUE_FENCE;
     return plan;
 }
 
@@ -233,6 +263,8 @@ void pull_plan_retry(const struct pull_opts *o, struct span key, unsigned tries,
 {
     if (o->purpose != COPY_RECOVERY)
         plan->way = RESCUE_SETTLE;
+    else if (plan->way == RESCUE_SETTLE && can_fence(o, key)) /* a peer may be unable to store */
+        plan->way = RESCUE_FENCE;
     else if (tries >= STUCK_TRIES && o->part->opts->accept_data_loss)
         plan->way = RESCUE_SEARCH;
     else

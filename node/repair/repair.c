@@ -366,6 +366,7 @@ static void note_peer(struct repair *rp, struct repair_peer *p, const struct hel
 
     p->whole = res->err == 0 && res->answer.recovering != NODE_RECOVERING;
     p->busy = p->whole && res->answer.busy;
+    p->full = p->whole && answer_find_known(&res->answer, KNOWN_DISK_FULL, &(uint64_t){0});
     if (p->whole != was_whole) {
         copies_doubt(&p->copies);
         publish(rp);

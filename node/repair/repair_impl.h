@@ -71,6 +71,7 @@ static inline uint64_t repair_rest_us(uint64_t worked_us)
 /* A node, by its last probe. */
 struct repair_peer {
     bool busy;  /* with clients */
+    bool full;  /* it has just refused data */
     bool whole; /* it answered, and votes. The next three are from when it last did: */
     uint32_t epoch;
     uint64_t incarnation, voted_us;

@@ -17,6 +17,7 @@
  *   search  Only with accept_data_loss, for a key that does not come: asks each of the others for
  *           its version. If too few answer for a READ to settle the key, the newest is fetched, or
  *           the key is given up.
+ *   fence   A search whose requests are PREPAREs, and which must hear every other replica.
  */
 #include "node/repair/rescue.h"
 
@@ -36,6 +37,7 @@
 struct search {
     unsigned next;   /* of the key's replicas: the next to be asked */
     unsigned n_told, n_told_next; /* named their version: of the ring, and of the next one */
+    bool is_fence;   /* it is for RESCUE_FENCE */
     bool fenced;     /* the next one has refused the fence */
     bool must_wait;  /* a node did not answer that may yet do so */
     struct ballot newest;
@@ -287,7 +289,7 @@ static void rescue_inspect(struct rescue *r)
 /* True if a search has heard all that may still answer, and found no newer record. */
 static bool is_last_resort(const struct rescue *r)
 {
-    return r->part->opts->accept_data_loss && !r->search.must_wait &&
+    return r->part->opts->accept_data_loss && !r->search.is_fence && !r->search.must_wait &&
            ballot_cmp(r->search.newest, r->rec.rec.version) == 0;
 }
 
@@ -592,7 +594,7 @@ static void search_end(struct rescue *r)
     const struct layout *l = r->opts.layout;
     const struct search *s = &r->search;
 
-    if (s->n_told >= ring_majority(l->ring) &&
+    if (!s->is_fence && s->n_told >= ring_majority(l->ring) &&
         (l->next == NULL || s->n_told_next >= ring_majority(l->next))) {
         r->plan.way = RESCUE_SETTLE;
         rescue_fetch(r);
@@ -611,6 +613,15 @@ static void search_end(struct rescue *r)
 
 static void search_next(struct rescue *r);
 
+/*
+ * Whatever the lost store helped to prepare is below this. It does not follow the floors, which it
+ * raises itself.
+ */
+static struct ballot fence_ballot(const struct rescue *r)
+{
+    return (struct ballot){r->opts.census->first_floor + 1, 1, r->opts.layout->epoch};
+}
+
 static void on_told(void *arg, struct ask_result *res)
 {
     struct rescue *r = arg;
@@ -625,6 +636,10 @@ static void on_told(void *arg, struct ask_result *res)
     if (res->err < 0) {
         r->why = res->why;
         s->must_wait |= r->plan.way == RESCUE_FENCE || may_yet_answer(r, res->err);
+    } else if (res->answer->kind == ANS_REFUSE &&
+               ballot_cmp(res->answer->ballot, fence_ballot(r)) < 0) {
+        err_set(&r->why, 0, "%s waits for a write", repair_node_name(r->part, r->plan.source));
+        s->must_wait = true; /* the grace period of the very write that is to be refused */
     } else if (res->answer->kind == ANS_REFUSE) {
         s->fenced = true; /* by an earlier promise; its record takes a READ */
         s->next--;
@@ -657,9 +672,8 @@ static void search_next(struct rescue *r)
         return;
     }
     if (r->plan.way == RESCUE_FENCE && !s->fenced) {
-        /* Whatever the lost store helped to prepare is below the floor. */
         m.kind = MSG_PREPARE;
-        m.ballot = (struct ballot){r->opts.census->floor + 1, 1, r->opts.layout->epoch};
+        m.ballot = fence_ballot(r);
     }
     s->fenced = false;
     args.node = r->plan.source = r->replicas[s->next++];
@@ -668,7 +682,7 @@ static void search_next(struct rescue *r)
 
 static void rescue_search(struct rescue *r)
 {
-    r->search = (struct search){0};
+    r->search = (struct search){.is_fence = r->plan.way == RESCUE_FENCE};
     r->n_replicas = layout_replicas(r->opts.layout, rescue_key(r), r->replicas);
     search_next(r);
 }

@@ -26,8 +26,9 @@ enum rescue_way {
      */
     RESCUE_SEARCH,
     /*
-     * No quorum does without this node. Makes every other replica refuse the writes that are still
-     * in flight, so that nothing newer can appear, and takes the newest.
+     * No quorum does without this node, or the others have no room to agree. Makes every other
+     * replica refuse the writes that are still in flight, so that nothing newer can appear, and
+     * takes the newest.
      */
     RESCUE_FENCE,
     RESCUE_NOBODY, /* nobody can be asked now: plan again after a pause */

@@ -111,6 +111,16 @@ def test_a_node_can_be_added_when_every_disk_is_full_and_lacks_other_keys(make_c
     assert_readable(cluster, values, 4)
 
 
+def test_a_node_recovers_beside_a_full_one(cluster):
+    fill(cluster, 3)
+    store(cluster, VALUES)
+    cluster.stop(1)
+    cluster.wipe(1)
+    cluster.start(1)
+    assert [cluster.replica(1, key)[2] for key in VALUES] == list(VALUES.values())
+    assert_readable(cluster, VALUES, 1)
+
+
 def test_nodes_may_stop_while_clients_write_all_the_time(cluster):
     with kvtest.meanwhile(4, lambda i, _: store(cluster, {f"k{i}": os.urandom(100)})):
         cluster.stop(3)

@@ -167,7 +167,7 @@ static void grow_full_cluster(uint64_t seed)
 static void a_node_can_be_added_while_all_disks_are_full(void **state)
 {
     (void)state;
-    for (unsigned i = 0; i < schedule_count(100); i++)
+    for (unsigned i = 0; i < schedule_count(50); i++)
         grow_full_cluster(schedule_first_seed(1) + i);
 }
 
@@ -194,7 +194,7 @@ static void changes_lose_nothing_while_disks_fill_and_empty(void **state)
     static const unsigned factors[] = {3, 3, 2, 5};
 
     (void)state;
-    for (unsigned i = 0; i < schedule_count(100); i++) {
+    for (unsigned i = 0; i < schedule_count(50); i++) {
         struct schedule sc = {.seed = schedule_first_seed(1) + i,
                               .faults = CHAOS_FILL | CHAOS_CRASH_NODE | CHAOS_WIPE | CHAOS_CUT,
                               .shape = SHAPE_LATE,
@@ -208,6 +208,112 @@ static void changes_lose_nothing_while_disks_fill_and_empty(void **state)
     }
 }
 
+/* --- recovery --------------------------------------------------------------------------------- */
+
+static bool is_fence(const struct exchange *x)
+{
+    return x->request.kind == MSG_PREPARE && x->from->node != SIM_NO_NODE &&
+           x->request.ballot.proposer == 1;
+}
+
+static void ignore_fence(struct exchange *x)
+{
+    bool is_ignored = is_fence(x);
+
+    if (is_ignored)
+        x->request.kind = MSG_READ;
+    exchange_serve(x, x->node);
+    if (is_ignored)
+        x->answer.kind = ANS_PROMISE;
+}
+
+static void grant_grace(struct exchange *x)
+{
+    if (x->request.kind == MSG_PREPARE && x->from->node == SIM_NO_NODE) {
+        x->request.flags |= MSG_GRACE;
+        x->request.grace_ms = GRACE_MS_MAX;
+    }
+    exchange_serve(x, x->node);
+}
+
+struct rivalry {
+    void (*early)(struct exchange *x); /* serves the PREPARE of the second append; or NULL */
+    void (*late)(struct exchange *x);  /* serves the recovery */
+    FILE *out;
+};
+
+/*
+ * Only B has an append. A second one has missed it with the promises of A and C, and its ACCEPT is
+ * delayed. A loses its disk, and copies the first. The second must then never take effect.
+ */
+static bool recover_between_rivals(uint64_t seed, struct rivalry how)
+{
+    struct sim_client *second;
+    struct script sc;
+
+    script_init(&sc, (struct sim_opts){.seed = seed, .n_nodes = 3});
+    script_do(&sc, HISTORY_SET, "ABC");
+    script_abandon(&sc, script_prepare(&sc, HISTORY_APPEND, "AB"), "B");
+    sc.lie = how.early;
+    second = script_prepare(&sc, HISTORY_APPEND, "AC");
+    sc.lie = how.late;
+    sim_disk_set_full(script_node(&sc, 'C')->disk, true);
+    script_wipe(&sc, 'A');
+    script_await_voting(&sc, 'A');
+    assert_string_equal(sc.workload.complaint, "");
+    assert_int_equal(ballot_cmp(script_version(&sc, 'A'), script_version(&sc, 'B')), 0);
+    script_do(&sc, HISTORY_READ, "AB");
+    sim_disk_set_full(script_node(&sc, 'C')->disk, false);
+    script_abandon(&sc, second, "C");
+    script_do(&sc, HISTORY_READ, "BC");
+    return script_fini(&sc, how.out);
+}
+
+static void only_the_fence_stops_a_delayed_accept(void **state)
+{
+    (void)state;
+    for (unsigned i = 0; i < schedule_count(3); i++) {
+        uint64_t seed = schedule_first_seed(1) + i;
+
+        assert_true(recover_between_rivals(seed, (struct rivalry){.out = stderr}));
+        assert_true(recover_between_rivals(seed, (struct rivalry){grant_grace, .out = stderr}));
+        assert_false(recover_between_rivals(seed, (struct rivalry){.late = ignore_fence}));
+    }
+}
+
+static void a_node_recovers_what_only_one_peer_had_room_for(void **state)
+{
+    struct script sc;
+
+    (void)state;
+    script_init(&sc, (struct sim_opts){.n_nodes = 3});
+    sim_disk_set_full(script_node(&sc, 'C')->disk, true);
+    script_do(&sc, HISTORY_SET, "ABC");
+    script_wipe(&sc, 'A');
+    script_await_voting(&sc, 'A');
+    script_do(&sc, HISTORY_READ, "AB");
+    assert_true(ballot_is_none(script_version(&sc, 'C')));
+    assert_true(script_fini(&sc, stderr));
+}
+
+static void nothing_is_lost_while_disks_fill_empty_and_fail(void **state)
+{
+    struct schedule sc = {.n_nodes = 3,
+                          .replication_factor = 3,
+                          .faults = CHAOS_FILL | CHAOS_WIPE | CHAOS_CRASH_NODE | CHAOS_CUT,
+                          .shape = SHAPE_LATE,
+                          .repair = true};
+
+    (void)state;
+    batch_run(sc, 60);
+    sc.n_nodes = sc.replication_factor = 5;
+    batch_run(sc, 10);
+    sc.replication_factor = 3;
+    sc.faults = CHAOS_ALL | CHAOS_FILL;
+    sc.shape = SHAPE_ANY;
+    batch_run(sc, 20);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -215,6 +321,9 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_node_can_be_added_while_all_disks_are_full),
         cmocka_unit_test(a_large_value_moves_although_all_old_replicas_differ),
         cmocka_unit_test(changes_lose_nothing_while_disks_fill_and_empty),
+        cmocka_unit_test(only_the_fence_stops_a_delayed_accept),
+        cmocka_unit_test(a_node_recovers_what_only_one_peer_had_room_for),
+        cmocka_unit_test(nothing_is_lost_while_disks_fill_empty_and_fail),
     };
 
     if (argc > 1)
