@@ -11,10 +11,12 @@ import time
 from elastic import numbers, status
 from kvtest import START_LIMIT_S, eq, request, wait_until
 from reshaping import Operator
+from sparing import Sparing
 from world import GATE
 
 WHOLE_LIMIT_S = 300  # for a node that lost data to recover while nothing disturbs it
 P_CHANGE = 0.6  # that a change of the ring begins before a fault, unless one is under way
+P_SPARE = 0.25  # that kvctl status is put to the test after a fault; during a full disk it always is
 FLIPS_MAX = 4
 FLIPPED = os.environ.get("NEMESIS_FLIPPED", "values/**/*,db/*.sst,db/*.log,db/MANIFEST*").split(",")  # in a data directory
 
@@ -185,6 +187,20 @@ class Clock(Fault):
         return "clock " + ", ".join(f"{n} {off / 3600:+.1f} h" for n, off in sorted(self.jumps.items()))
 
 
+class Fill(Fault):
+    """A node's disk is full, and then has room again."""
+
+    def pick(self):
+        self.i = self.rng.choice(self.world.nodes())
+        self.parts = {"disk", self.world.name(self.i)}
+
+    def start(self):
+        self.world.set_full(self.i, True)
+
+    def heal(self):
+        self.world.set_full(self.i, False)
+
+
 class _Loss(Fault):
     """A node loses data. No other one does until it has recovered, so a majority of each key's replicas is intact."""
 
@@ -300,8 +316,8 @@ def flip(file, rng):
     return f"{file.name}[{offset} of {size}]"
 
 
-FAULTS = {f.__name__.lower(): f for f in (Kill, Restart, Freeze, Mount, Unplug, Oneway, Partial, Clock, Wipe, Flip,
-                                          Revert)}
+FAULTS = {f.__name__.lower(): f for f in (Kill, Restart, Freeze, Mount, Unplug, Oneway, Partial, Clock, Fill, Wipe,
+                                          Flip, Revert)}
 CHANGES = {"change": 2, "abort": 1}  # of the ring, with their odds: they go on during the faults that follow
 LOSSES = {"wipe", "flip", "revert"}  # only if nodes can repair themselves
 OF_MACHINES = {"unplug", "oneway", "partial"}  # only if each has a machine of its own
@@ -314,6 +330,7 @@ class Nemesis:
         self.world, self.clients, self.rng, self.kinds, self.events = world, clients, rng, [k for k in kinds if k in FAULTS], events
         self.changes = [k for k in kinds for _ in range(CHANGES.get(k, 0))]
         self.operator = Operator(world, clients, rng, self.note)
+        self.sparing = Sparing(world, self.operator, rng, self.note)
         self.durations = (0.1, 0.5, 1, 1, 2, 3) if brief else (0.1, 0.1, 0.5, 1, 1, 2, 3, 8)
         self.deck, self.counts = [], collections.Counter()
         self.pause = threading.Event()  # never set
@@ -370,6 +387,8 @@ class Nemesis:
                 self.pause.wait(self.rng.choice((0, 0.1, 0.5)))
                 self.operator.abort()
             self.pause.wait(self.rng.choice(self.durations) * self.rng.uniform(0.5, 1))
+            if len(faults) == 1 and isinstance(faults[0], Fill):
+                self.spare(full=faults[0].i)
         finally:
             # Mounts come last: they start only if they reach enough nodes.
             for f in sorted(healed, key=lambda f: isinstance(f, Mount)):
@@ -377,8 +396,16 @@ class Nemesis:
                 f.heal()
         self.spans.append((began, time.monotonic(), faults, self.lost))
         self.wait_healed()
+        if self.rng.random() < P_SPARE:
+            self.spare()
         self.operator.poll()
         self.pause.wait(self.rng.uniform(0, 0.5))
+
+    def spare(self, **how):
+        """No status can know of flipped bits before the scrub has found them."""
+        if self.lost is None or self.says_whole():
+            self.sparing.check(**how)
+            self.wait_healed()
 
     # --- recovery ---
 

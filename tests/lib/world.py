@@ -2,7 +2,8 @@
 processes can be disturbed (nemesis.py)."""
 import subprocess
 
-from clocks import WallClocks
+from clocks import WALL_CLOCK, WallClocks
+from disks import SHIM
 from elastic import address, numbers
 from kvtest import KVNODE, START_LIMIT_S, Cluster, Mount, request, wait_until
 
@@ -67,12 +68,18 @@ class World(Cluster):
     def s3_port(self, i):
         return self.port(i) + S3_OFFSET
 
+    def set_full(self, i, is_full):
+        """Takes effect at once (disk_shim.c)."""
+        (self.dir / f"fault-{i}").write_text("room reserve 28\n" if is_full else "")
+
     def command(self, i, extra=()):
         s3 = ["--s3", f"{self.host(i)}:{self.s3_port(i)}"]
         prefix = self.machines[self.machine_of(i)].prefix() + self.clocks.prefix(self.name(i))
         if i != GATE:
             join = [] if i in numbers(self.config["nodes"]) else ["--join", address(self, i)]
-            return prefix + super().command(i, [*extra, *join, *s3])
+            disk = ["env", f"LD_PRELOAD={WALL_CLOCK} {SHIM}", f"DISK_DIR={self.data_dir(i)}",
+                    f"DISK_FAULT={self.dir / f'fault-{i}'}"]
+            return prefix + disk + super().command(i, [*extra, *join, *s3])
         return [*prefix, KVNODE, "--config", str(self.config_path), "--gateway", f"{self.host(GATE)}:{self.port(GATE)}",
                 *s3]
 

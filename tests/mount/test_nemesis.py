@@ -3,8 +3,8 @@ fail. What the clients saw must be linearizable, and in the end all replicas mus
 
     NEMESIS_SECONDS=3600   how long (default: 12)
     NEMESIS_SEED=7         repeats the choices of clients and faults (not the timing)
-    NEMESIS_FAULTS=a,b     only these faults, of: kill restart freeze mount unplug oneway partial clock wipe flip
-                           revert; and beside one of those: change abort (of the ring)
+    NEMESIS_FAULTS=a,b     only these faults, of: kill restart freeze mount unplug oneway partial clock fill wipe
+                           flip revert; and beside one of those: change abort (of the ring)
     NEMESIS_NODES=5        how many nodes at first (default: 3 to 5, at random)
     NEMESIS_CLIENTS=3      how many client machines
     NEMESIS_DISTANCE_MS=0  how far one node is from all other machines, in each direction (default: 15)
@@ -194,6 +194,9 @@ class Run:
             while time.monotonic() < end and not self.judge.bad and not self.clients.errors:
                 self.nemesis.once()
             self.nemesis.operator.poll(wait=True)
+            if not self.nemesis.sparing.n_stopped:
+                self.nemesis.wait_whole()
+                self.nemesis.spare(wait=True)
             wait_until(lambda: self.photographer.kept and self.clients.tellers.committed(), 4 * CALLS_LIMIT_S,
                        "a snapshot is taken, and a transfer committed")
             wait_until(lambda: self.expirer.kept and self.expirer.expiring and self.uploader.objects, CALLS_LIMIT_S,
@@ -393,6 +396,9 @@ with Claims() as t, contextlib.ExitStack() as stack:
     print(f"# faults: {dict(run.nemesis.counts)}; served with one node away: {served}; "
           f"whole again after {[round(s, 1) for s in run.nemesis.recoveries]} s", flush=True)
     print(f"# changes of the ring: {dict(sorted(run.nemesis.operator.counts.items()))}", flush=True)
+    with t.claim("every key could be read without each node that kvctl status allowed to stop"):
+        print(f"# stopped: {run.nemesis.sparing.n_stopped}; none allowed: {run.nemesis.sparing.n_refused}", flush=True)
+        assert run.nemesis.sparing.n_stopped
     with t.claim("faults happened, and every kind of client had successful operations"):
         eq({who for who, _, out in run.counts if out == "ok"}, {who for who, _, _ in run.counts})
         assert run.successes and run.nemesis.counts
