@@ -490,26 +490,59 @@ static off_t find_log(const struct fixture *f, char path[PATH_MAX])
 }
 
 /*
- * Leaves a log of 0.4.0 after a power loss, with zeros behind it and no high-water mark. Its last
- * record reaches from the first block of 32 KiB into the second, and is cut at cut_at, unless that
- * is 0. Its value ends in zeros.
+ * Leaves a log without a high-water mark, and returns its length. Its last record reaches from the
+ * first block of 32 KiB into the second. Its value ends in zeros.
  */
-static void lose_power_in_long_record(struct fixture *f, off_t cut_at, char log[PATH_MAX])
+static off_t write_long_record(struct fixture *f, enum store_fsync mode, char log[PATH_MAX])
 {
     static uint8_t value[40000];
     char mark[100];
 
     memset(value, 'v', sizeof(value) - 16);
+    f->mode = mode;
     open_store(f);
     assert_int_equal(put(f->s, 5), 0);
     assert_int_equal(put_bytes(f->s, span_str("k"), span_str("r"), span_of(value, sizeof(value))),
                      0);
     close_store(&f->s);
-    assert_true(find_log(f, log) > cut_at);
-    assert_true(cut_at == 0 || truncate(log, cut_at) == 0);
-    assert_int_equal(truncate(log, 1 << 20), 0);
+    f->mode = STORE_FSYNC_ALWAYS;
     snprintf(mark, sizeof(mark), "%s/high-water", f->dir);
     assert_int_equal(truncate(mark, 0), 0);
+    return find_log(f, log);
+}
+
+/*
+ * Leaves a log of 0.4.0 after a power loss, with zeros behind it. It is cut at cut_at, unless that
+ * is 0. Without fsync, records end as that version's did.
+ */
+static void lose_power_in_long_record(struct fixture *f, off_t cut_at, char log[PATH_MAX])
+{
+    assert_true(write_long_record(f, STORE_FSYNC_NEVER, log) > cut_at);
+    assert_true(cut_at == 0 || truncate(log, cut_at) == 0);
+    assert_int_equal(truncate(log, 1 << 20), 0);
+}
+
+static void zeros_beyond_the_known_end_of_a_synced_record_raise_doubt(void **state)
+{
+    static const struct {
+        off_t zeros_from, beyond;
+        bool is_doubtful;
+    } tails[] = {{36864, 1, true},  {32768 + 7, 4096, true},  {36864, 0, false},
+                 {36864, -1, false}, {32768 + 6, 4096, false}, {8192, 4096, false}};
+    struct fixture *f = *state;
+    char log[PATH_MAX] = "";
+
+    for (size_t i = 0; i < sizeof(tails) / sizeof(tails[0]); i++) {
+        off_t len = write_long_record(f, STORE_FSYNC_ALWAYS, log);
+
+        assert_int_equal(truncate(log, tails[i].zeros_from), 0);
+        assert_int_equal(truncate(log, len + tails[i].beyond), 0);
+        open_store(f);
+        assert_int_equal(f->distrusted, tails[i].is_doubtful);
+        assert_int_equal(look(f->s, 5), 1);
+        close_store(&f->s);
+        remove_tree(f->dir);
+    }
 }
 
 static void a_record_that_ends_in_the_unused_zeros_is_torn(void **state)
@@ -797,6 +830,7 @@ int main(int argc, char **argv)
         CLAIM(a_hole_in_the_last_record_loses_that_alone_and_leaves_a_doubt),
         CLAIM(a_hole_before_the_last_record_keeps_what_precedes_it),
         CLAIM(a_record_that_ends_in_the_unused_zeros_is_torn),
+        CLAIM(zeros_beyond_the_known_end_of_a_synced_record_raise_doubt),
         CLAIM(the_unused_zeros_do_not_excuse_a_damaged_last_record),
         CLAIM(no_flipped_byte_shows_other_bytes_or_ends_the_process),
         CLAIM(only_a_power_loss_without_fsync_always_makes_a_store_distrusted),

@@ -66,6 +66,7 @@ struct rocks {
     _Atomic uint64_t full_log; /* number of the last log that met the end of the disk */
     atomic_int refusal;        /* the error of every write until the database is reopened, or 0 */
     uint64_t first_log;        /* number of the log that opening began */
+    bool always_syncs;         /* see rocks_promise_sync() */
     rocks_write_fn *on_write;  /* may be NULL */
     void *on_write_arg;
     struct manifest_prefix manifest; /* as opening wrote it */
@@ -790,6 +791,11 @@ void rocks_batch_delete(struct rocks_batch *b, enum rocks_family family, struct 
                                  key.len);
 }
 
+void rocks_promise_sync(struct rocks *r)
+{
+    r->always_syncs = true;
+}
+
 void rocks_on_write(struct rocks *r, rocks_write_fn *fn, void *arg)
 {
     r->on_write = fn;
@@ -816,14 +822,16 @@ int rocks_write(struct rocks_batch *b, bool sync)
 {
     static const char stalled[] = "Result incomplete";
     struct rocks *r = b->rocks;
+    const char *end = r->always_syncs ? WAL_SYNCED_END : WAL_RECORD_END;
     char *text = NULL;
 
+    assert(sync || !r->always_syncs);
     if (atomic_load(r->broken))
         return -EIO;
     if (rocks_must_reopen(r))
         return atomic_load(&r->refusal);
     /* Only the log gets these bytes. */
-    rocksdb_writebatch_put_log_data(b->batch, WAL_RECORD_END, strlen(WAL_RECORD_END));
+    rocksdb_writebatch_put_log_data(b->batch, end, strlen(end));
     text = write_batch(b, sync, false);
     if (text != NULL && strncmp(text, stalled, sizeof(stalled) - 1) == 0) {
         rocksdb_free(text);

@@ -66,6 +66,11 @@ struct rocks_position {
  */
 int rocks_verify(const char *path, struct rocks_position reached, uint64_t *oldest_log,
                  struct err *err);
+/*
+ * Promises that every rocks_write() will sync, which the logs then record for wal_check(). Only
+ * before the first write.
+ */
+void rocks_promise_sync(struct rocks *r);
 /* Registers fn, which rocks_write() calls before it returns. Only before the first write. */
 typedef void rocks_write_fn(void *arg, struct rocks_position reached);
 void rocks_on_write(struct rocks *r, rocks_write_fn *fn, void *arg);

@@ -217,6 +217,8 @@ static int open_parts(struct disk *s, bool lossy, bool *fresh, struct err *err)
     if (ret == 0)
         ret = open_database(s, db, lossy, err);
     if (ret == 0) {
+        if (s->mode == STORE_FSYNC_ALWAYS)
+            rocks_promise_sync(s->rocks);
         rocks_on_write(s->rocks, on_write, s);
         ret = data_dir_sync(s->dir, err);
     }

@@ -20,6 +20,7 @@
 #define BLOCK_LEN 32768u
 #define HEADER_LEN 7u
 #define BATCH_HEAD_LEN 12u
+#define BATCH_TAIL_LEN (sizeof(WAL_SYNCED_END) - 1)
 #define EMPTY_LOG_LEN (HEADER_LEN + BATCH_HEAD_LEN) /* recovery begins a log with an empty batch */
 
 enum fragment_type { TYPE_FULL = 1, TYPE_FIRST, TYPE_MIDDLE, TYPE_LAST };
@@ -30,6 +31,13 @@ struct fragment {
     uint32_t checksum;
     bool is_last;      /* of its record */
     bool is_plausible; /* RocksDB could have written this header here */
+};
+
+/* What zeros at the end of a log may be. */
+enum zeros {
+    ZEROS_DATA,       /* a complete record may end in them */
+    ZEROS_PADDING,    /* padding, or any number of unsynced records */
+    ZEROS_ONE_RECORD, /* the rest of the only unsynced record */
 };
 
 /* What the intact records have shown so far. */
@@ -88,18 +96,28 @@ static bool matches_shorter(struct span log, struct fragment f)
     return false;
 }
 
+/*
+ * True if f ends its record, and the file goes on. A lost sector that took a part of the length
+ * also took the checksum before it, and such a header does not show where the record ends.
+ */
+static bool has_successor(struct span log, struct fragment f)
+{
+    return f.is_last && f.checksum != 0 && f.end < log.len;
+}
+
 /* --- records ---------------------------------------------------------------------------------- */
 
 struct batch {
     size_t len, end;
     uint64_t sequence;
     uint32_t n_writes;
+    bool is_synced; /* it ends with WAL_SYNCED_END */
 };
 
 /* False unless an intact record begins at `at`. */
 static bool read_batch(struct span log, size_t at, struct batch *out)
 {
-    uint8_t head[BATCH_HEAD_LEN] = {0};
+    uint8_t head[BATCH_HEAD_LEN] = {0}, tail[BATCH_TAIL_LEN] = {0};
     struct cursor c = cursor_of(span_of(head, sizeof(head)));
     struct fragment f = {.end = at};
     size_t len = 0;
@@ -110,20 +128,25 @@ static bool read_batch(struct span log, size_t at, struct batch *out)
             return false;
         if (len < sizeof(head))
             memcpy(head + len, log.data + f.body, min_u64(f.end - f.body, sizeof(head) - len));
+        for (size_t i = f.end - min_u64(f.end - f.body, sizeof(tail)); i < f.end; i++) {
+            memmove(tail, tail + 1, sizeof(tail) - 1);
+            tail[sizeof(tail) - 1] = log.data[i];
+        }
         len += f.end - f.body;
     }
     *out = (struct batch){.len = len, .end = f.end, .sequence = cursor_u64(&c)};
     out->n_writes = cursor_u32(&c);
+    out->is_synced = memcmp(tail, WAL_SYNCED_END, sizeof(tail)) == 0;
     return len >= sizeof(head);
 }
 
 /* Classifies what follows the last intact record, which ends at `at`. */
-static enum wal_verdict classify_tail(struct span log, size_t at, bool has_markers)
+static enum wal_verdict classify_tail(struct span log, size_t at, enum zeros zeros)
 {
     struct fragment f = {.end = at};
     size_t written = log.len;
 
-    while (has_markers && written > at && log.data[written - 1] == 0)
+    while (zeros != ZEROS_DATA && written > at && log.data[written - 1] == 0)
         written--;
     if (written == at)
         return WAL_INTACT;
@@ -131,7 +154,7 @@ static enum wal_verdict classify_tail(struct span log, size_t at, bool has_marke
         f = fragment_at(log, f.end, f.end == at);
         if (f.body > written)
             return WAL_TORN;
-        if (!f.is_plausible)
+        if (!f.is_plausible || (zeros == ZEROS_ONE_RECORD && has_successor(log, f)))
             return WAL_DOUBTFUL;
         if (f.end > written)
             return matches_shorter(log, f) ? WAL_DOUBTFUL : WAL_TORN;
@@ -151,9 +174,10 @@ static bool continues(const struct wal_report *earlier, uint64_t sequence)
 static void check_log(struct walk *w, uint64_t number, struct span log)
 {
     struct wal_report *r = &w->report;
+    size_t at = 0, n_records = 0, n_synced = 0;
     enum wal_verdict tail;
+    enum zeros zeros;
     struct batch b;
-    size_t at = 0;
 
     for (; read_batch(log, at, &b); at = b.end) {
         if (b.len == BATCH_HEAD_LEN)
@@ -163,12 +187,18 @@ static void check_log(struct walk *w, uint64_t number, struct span log)
             return;
         }
         r->next_write = b.sequence + b.n_writes;
+        n_records++;
+        n_synced += b.is_synced;
         if (log.data[b.end - 1] != (uint8_t)WAL_RECORD_END[0])
             w->markers = MARKERS_ABSENT;
         else if (w->markers == MARKERS_UNKNOWN)
             w->markers = MARKERS_PRESENT;
     }
-    tail = classify_tail(log, at, w->markers == MARKERS_PRESENT);
+    if (w->markers != MARKERS_PRESENT)
+        zeros = ZEROS_DATA;
+    else
+        zeros = n_records > 0 && n_synced == n_records ? ZEROS_ONE_RECORD : ZEROS_PADDING;
+    tail = classify_tail(log, at, zeros);
     if (tail != WAL_INTACT || r->verdict == WAL_INTACT)
         *r = (struct wal_report){tail, number, at, r->next_write};
 }

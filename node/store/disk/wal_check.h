@@ -7,6 +7,10 @@
  * One write is one record, and is synced before it is acknowledged and before the next begins. So a
  * last record whose end never reached the disk was not acknowledged. Any other flaw may come from a
  * power loss or from damage, and the bytes cannot tell which: values contain zeros, and even logs.
+ *
+ * A file's length may reach the disk before its data, on all replicas at once, so zeros at the end
+ * of a log count as an unfinished write. The exception is a file that provably extends beyond the
+ * flawed record: a later write had begun, so that record had been synced.
  */
 #ifndef KVFS_NODE_STORE_DISK_WAL_CHECK_H
 #define KVFS_NODE_STORE_DISK_WAL_CHECK_H
@@ -15,6 +19,12 @@
 
 /* Ends each record since 0.4.0, so that a complete one never ends in zeros. */
 #define WAL_RECORD_END "\xff"
+/*
+ * Replaces it in a log that is never padded, and whose every record is synced before the next. The
+ * mark is in the log itself, so it cannot apply to one that another version or --fsync mode wrote.
+ * RocksDB puts the length, 1, before a plain WAL_RECORD_END, so the two cannot be confused.
+ */
+#define WAL_SYNCED_END "S" WAL_RECORD_END
 
 enum wal_verdict {
     WAL_INTACT,
