@@ -137,8 +137,7 @@ int backing_salvage(struct backing *b, const struct config *cfg, struct err *err
                                 .target_dir = b->dir,
                                 .dirs = b->opts->salvage_dirs,
                                 .n_dirs = b->opts->n_salvage_dirs,
-                                .open = wreck_open,
-                                .views_max = WRECK_VIEWS_MAX};
+                                .open = wreck_open};
 
     (void)process_raise_nofile(); /* each source keeps its tables open */
     return salvage_run(&opts, err);

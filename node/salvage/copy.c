@@ -93,14 +93,29 @@ static int copy_item(const struct copier *c, struct span key, const struct store
     return err;
 }
 
-int copy_key(const struct copier *c, struct store *from, struct span key)
+/* err: the result of reading the item, which this releases. */
+static int copy_if_current(const struct copier *c, struct span key, struct span record,
+                           struct store_item *item, int err)
 {
-    struct store_item item = STORE_ITEM_NONE;
-    int err = from->ops->get(from, key, true, &item);
-
-    if (err < 0)
-        return err == -ENOMEM ? err : -EBADMSG;
-    err = copy_item(c, key, &item);
-    store_item_fini(&item);
+    if (err == 0 && span_eq(buf_span(&item->record), record))
+        err = copy_item(c, key, item);
+    else if (err != -ENOMEM)
+        err = -EBADMSG;
+    store_item_fini(item);
     return err;
+}
+
+/*
+ * get() needs fewer tables, but stops at the first row that it meets, and in a rebuilt database
+ * that may be an outdated one. A view compares all rows of the key.
+ */
+int copy_key(const struct copier *c, struct store *from, struct store_iter *view, struct span key,
+             struct span record)
+{
+    struct store_item found = STORE_ITEM_NONE, newest = STORE_ITEM_NONE;
+    int err = copy_if_current(c, key, record, &found, from->ops->get(from, key, true, &found));
+
+    if (err != -EBADMSG)
+        return err;
+    return copy_if_current(c, key, record, &newest, from->ops->view_get(from, view, key, &newest));
 }

@@ -11,9 +11,11 @@ struct copier {
 };
 
 /*
- * Replaces the target's key by the one in `from`. Blocks. 0; -EBADMSG: it cannot be read whole, and
- * the target keeps its record; -ENOMEM; or the target's error.
+ * Replaces the target's key by `record`, which an iterator of `from` has found, and its value.
+ * Moves `view`, a view of `from`. Blocks. 0; -EBADMSG: the value cannot be read whole, and the
+ * target keeps its record; -ENOMEM; or the target's error.
  */
-int copy_key(const struct copier *c, struct store *from, struct span key);
+int copy_key(const struct copier *c, struct store *from, struct store_iter *view, struct span key,
+             struct span record);
 
 #endif

@@ -25,11 +25,20 @@
 
 struct salvage {
     const struct salvage_opts *opts;
+    struct remains *remains; /* one for each of opts->dirs */
     struct copier copier;
     char scratch[PATH_MAX];
     uint64_t cluster;    /* of the sources; 0: unknown */
     struct buf failures; /* for each copy that failed: struct ballot, and the key as bytes16 */
     uint64_t n_walked, n_copied, n_gaps;
+};
+
+/* One store of a directory's remains, while it is merged. */
+struct source {
+    const char *dir;
+    struct store *store;
+    struct store *arbiter; /* a key that it reads as absent is deleted; or NULL */
+    struct store_iter *it, *view;
 };
 
 /* --- the new cluster -------------------------------------------------------------------------- */
@@ -85,19 +94,31 @@ static struct ballot stored_version(struct store *s, struct span key)
     return version;
 }
 
+/* A record that does not decode has no version, and may have been the newest. */
 static bool supersedes(struct ballot stored, struct ballot version)
 {
-    return !ballot_is_none(stored) && ballot_cmp(stored, version) >= 0;
+    return !ballot_is_none(stored) && !ballot_is_none(version) && ballot_cmp(stored, version) >= 0;
 }
 
-static int merge_key(struct salvage *s, struct store *from, struct span key, struct span record)
+static bool is_absent(struct store *s, struct span key)
+{
+    struct store_item item = STORE_ITEM_NONE;
+    bool absent = s->ops->get(s, key, false, &item) == 0 && item.record.len == 0;
+
+    store_item_fini(&item);
+    return absent;
+}
+
+static int merge_key(struct salvage *s, const struct source *src, struct span key,
+                     struct span record)
 {
     struct ballot version = version_of(key, record), stored = stored_version(s->opts->target, key);
     int err;
 
-    if (span_eq(key, LAYOUT_KEY) || span_eq(key, TOKEN_TABLE_KEY) || supersedes(stored, version))
+    if (span_eq(key, LAYOUT_KEY) || span_eq(key, TOKEN_TABLE_KEY) || supersedes(stored, version) ||
+        (src->arbiter != NULL && is_absent(src->arbiter, key)))
         return 0;
-    err = copy_key(&s->copier, from, key);
+    err = copy_key(&s->copier, src->store, src->view, key, record);
     s->n_copied += err == 0 && ballot_is_none(stored);
     if (err != -EBADMSG)
         return err;
@@ -107,41 +128,61 @@ static int merge_key(struct salvage *s, struct store *from, struct span key, str
 }
 
 /* Returns whether the iterator is at a key, after it has skipped any damage behind `last`. */
-static bool reach_key(struct salvage *s, struct store *from, struct store_iter *it,
-                      struct span last)
+static bool reach_key(struct salvage *s, const struct source *src, struct span last)
 {
+    const struct store_ops *ops = src->store->ops;
     struct span next = span_str("");
 
-    if (from->ops->iter_err(it) == 0)
-        return from->ops->iter_valid(it);
-    if (skip_unreadable(from, it, last) && from->ops->iter_valid(it))
-        next = from->ops->iter_key(it);
+    if (ops->iter_err(src->it) == 0)
+        return ops->iter_valid(src->it);
+    if (skip_unreadable(src->store, src->it, last) && ops->iter_valid(src->it))
+        next = ops->iter_key(src->it);
     s->n_gaps++;
-    log_event(LOG_LEVEL_WARN, "salvage-gap", "after=%s before=%s", log_quote(last.data, last.len),
-              log_quote(next.data, next.len));
+    log_event(LOG_LEVEL_WARN, "salvage-gap", "after=%s before=%s dir=%s",
+              log_quote(last.data, last.len), log_quote(next.data, next.len), log_text(src->dir));
     return next.len > 0;
 }
 
-static int merge_source(struct salvage *s, struct store *from)
+static int merge_source(struct salvage *s, struct source src)
 {
-    struct store_iter *it;
+    const struct store_ops *ops = src.store->ops;
     struct buf key = {0};
-    int err = from->ops->iter_new(from, &it);
+    int err = ops->iter_new(src.store, &src.it);
 
-    if (err < 0)
-        return err;
-    from->ops->iter_seek(it, (struct span){0});
-    while (err == 0 && reach_key(s, from, it, buf_span(&key))) {
-        err = process_is_told_to_stop() ? -ECANCELED : buf_set(&key, from->ops->iter_key(it));
+    if (err == 0)
+        err = ops->view_new(src.store, &src.view);
+    if (err == 0)
+        ops->iter_seek(src.it, (struct span){0});
+    while (err == 0 && reach_key(s, &src, buf_span(&key))) {
+        err = process_is_told_to_stop() ? -ECANCELED : buf_set(&key, ops->iter_key(src.it));
         if (err == 0)
-            err = merge_key(s, from, buf_span(&key), from->ops->iter_record(it));
-        from->ops->iter_next(it);
+            err = merge_key(s, &src, buf_span(&key), ops->iter_record(src.it));
+        ops->iter_next(src.it);
         if (++s->n_walked % TEND_KEYS == 0) /* or its estimate of the space in use only grows */
             s->opts->target->ops->tend(s->opts->target);
     }
-    from->ops->iter_free(it);
+    ops->iter_free(src.view);
+    ops->iter_free(src.it);
     buf_fini(&key);
     return err;
+}
+
+static int merge_remains(struct salvage *s, const char *dir, const struct remains *r)
+{
+    struct source listed = {.dir = dir, .store = r->listed};
+    struct source intact = {.dir = dir, .store = r->intact};
+    int err = 0;
+
+    if (r->gap.msg[0] != '\0') {
+        s->n_gaps++;
+        log_event(LOG_LEVEL_WARN, "salvage-gap", "dir=%s reason=%s", log_text(dir),
+                  log_text(r->gap.msg));
+    }
+    if (r->listed != NULL)
+        err = merge_source(s, listed);
+    if (r->lists_all) /* `intact` lacks the deletions in the readable part of a corrupt table */
+        intact.arbiter = r->listed;
+    return err == 0 && r->intact != NULL ? merge_source(s, intact) : err;
 }
 
 /* A failed copy is no loss if another source has supplied the key. */
@@ -172,8 +213,8 @@ static int merge_all(struct salvage *s, struct err *err)
 {
     int ret = found_cluster(s->opts);
 
-    for (unsigned i = 0; ret == 0 && i < s->copier.n_sources; i++)
-        ret = merge_source(s, s->copier.sources[i]);
+    for (unsigned i = 0; ret == 0 && i < s->opts->n_dirs; i++)
+        ret = merge_remains(s, s->opts->dirs[i], &s->remains[i]);
     if (ret < 0)
         return err_set(err, ret, "%s is incomplete: %s; the same command continues it",
                        s->opts->target_dir, strerror(-ret));
@@ -183,16 +224,26 @@ static int merge_all(struct salvage *s, struct err *err)
 
 /* --- the sources ------------------------------------------------------------------------------ */
 
-static int open_source(struct salvage *s, const char *dir, struct err *err)
+/* Accepts NULL. Sets *cluster, if that is still 0 and the store's id is readable. */
+static void add_source(struct salvage *s, struct store *store, uint64_t *cluster)
 {
-    struct store **views = s->copier.sources + s->copier.n_sources;
-    int n = s->opts->open(dir, s->scratch, views, err);
+    if (store == NULL)
+        return;
+    s->copier.sources[s->copier.n_sources++] = store;
+    if (*cluster == 0 && format_read_cluster(store, cluster) < 0)
+        *cluster = 0;
+}
+
+static int open_remains(struct salvage *s, const char *dir, struct remains *r, struct err *err)
+{
+    int ret = s->opts->open(dir, s->scratch, r, err);
     uint64_t cluster = 0;
 
-    if (n < 0)
-        return n;
-    s->copier.n_sources += (unsigned)n;
-    if (format_read_cluster(views[0], &cluster) < 0 || cluster == 0)
+    if (ret < 0)
+        return ret;
+    add_source(s, r->listed, &cluster);
+    add_source(s, r->intact, &cluster);
+    if (cluster == 0)
         return 0;
     if (s->cluster != 0 && cluster != s->cluster)
         return err_set(err, -EMEDIUMTYPE, "%s belongs to another cluster than those before it",
@@ -216,17 +267,19 @@ int salvage_run(const struct salvage_opts *opts, struct err *err)
         return ret;
     if (snprintf(s.scratch, PATH_MAX, "%s/salvage-scratch", opts->target_dir) >= PATH_MAX)
         return err_set(err, -ENAMETOOLONG, "the name of the data directory is too long");
-    s.copier.sources = calloc(opts->n_dirs, opts->views_max * sizeof(struct store *));
-    if (s.copier.sources == NULL)
-        return err_set(err, -ENOMEM, "no memory");
+    s.copier.sources = calloc(opts->n_dirs, REMAINS_STORES_MAX * sizeof(struct store *));
+    s.remains = calloc(opts->n_dirs, sizeof(*s.remains));
+    if (s.copier.sources == NULL || s.remains == NULL)
+        ret = err_set(err, -ENOMEM, "no memory");
     for (unsigned i = 0; ret == 0 && i < opts->n_dirs; i++)
-        ret = open_source(&s, opts->dirs[i], err);
+        ret = open_remains(&s, opts->dirs[i], &s.remains[i], err);
     if (ret == 0)
         ret = merge_all(&s, err);
     for (unsigned i = 0; i < s.copier.n_sources; i++)
         s.copier.sources[i]->ops->close(s.copier.sources[i]);
     (void)nftw(s.scratch, remove_entry, 4, FTW_DEPTH | FTW_PHYS);
     free(s.copier.sources);
+    free(s.remains);
     buf_fini(&s.failures);
     return ret;
 }

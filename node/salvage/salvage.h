@@ -8,7 +8,7 @@
 #define KVFS_NODE_SALVAGE_SALVAGE_H
 
 #include "common/ring/config.h"
-#include "node/store/store.h"
+#include "node/store/remains.h"
 
 struct salvage_opts {
     const struct config *cfg;
@@ -16,9 +16,8 @@ struct salvage_opts {
     const char *target_dir;
     const char *const *dirs; /* these are not changed */
     unsigned n_dirs;
-    /* Opens up to views_max stores that show what is readable of dir, as wreck_open() does. */
-    int (*open)(const char *dir, const char *scratch, struct store **views, struct err *err);
-    unsigned views_max;
+    /* Opens what is readable of dir, as wreck_open() does. */
+    int (*open)(const char *dir, const char *scratch, struct remains *out, struct err *err);
 };
 
 /*

@@ -1,6 +1,8 @@
 """test_quarantine.py - kvnode --salvage exports what is readable of quarantined stores."""
 import os
 import random
+import re
+import shutil
 import subprocess
 import tarfile
 
@@ -37,6 +39,8 @@ def export(make_cluster):
         new = make_cluster(n=1, rf=1, args=["--salvage", *map(str, dirs)])
         kvctl(new, "backup", new.dir / "all.tar")
         assert contents(dirs) == before
+        new.stop()
+        shutil.rmtree(new.data_dir(1))
         with tarfile.open(new.dir / "all.tar") as tar:
             return {member.name: tar.extractfile(member).read() for member in tar if not member.isdir()}, new.log(1)
     return export
@@ -84,19 +88,132 @@ def test_the_stores_of_a_quarantined_cluster_complete_each_other(make_cluster, e
     assert refused.returncode == 1 and b"must not serve again" in refused.stderr
 
 
-@pytest.mark.parametrize("pattern, damage, lost", [
-    ("db/MANIFEST-*", os.unlink, []),
-    ("db/MANIFEST-*", lambda path: os.truncate(path, path.stat().st_size // 2), []),
-    ("db/*.log", os.unlink, ["recent"]),
-    ("values/*/*", lambda path: flip(path, 0.5), ["large"]),
+def tables(top, family):
+    return [path for path in sorted(top.glob("db/*.sst")) if family_of(path) == family]
+
+
+def family_of(table):
+    """Reads the property column.family.name, whose key shares all but `name` with the one before it."""
+    return re.search(rb"name(default|meta|data)", table.read_bytes())[1].decode()
+
+
+def restart(cluster):
+    """Moves the log's writes to tables."""
+    cluster.stop()
+    cluster.start()
+
+
+def cut(path):
+    os.truncate(path, path.stat().st_size // 2)
+
+
+def zero(path):
+    path.write_bytes(bytes(path.stat().st_size))
+
+
+def reports_gap(log):
+    return int(re.search(r"salvaged .* gaps=(\d+)", log)[1]) > 0 and "salvage-gap" in log
+
+
+@pytest.mark.parametrize("damage, scope", [
+    (cut, "newest"),
+    *(pytest.param(damage, "all", marks=pytest.mark.soak) for damage in (os.unlink, cut, zero)),
 ])
-def test_a_damaged_file_costs_only_its_own_keys(stopped, export, pattern, damage, lost):
-    top, values = stopped
-    for path in top.glob(pattern):
+def test_each_damaged_file_costs_only_its_own_keys_and_is_reported(make_cluster, export, damage, scope):
+    cluster = make_cluster(n=1, rf=1)
+    top = cluster.data_dir(1)
+    old = put(cluster, {f"key-{i:02}": b"old %d" % i for i in range(20)} | {"large": LARGE[:300000]})
+    restart(cluster)
+    new = put(cluster, {"a": b"first", "key-07": b"changed", "z": b"last"})
+    restart(cluster)
+    recent = put(cluster, {"key-08": b"changed", "recent": b"in the log"})
+    cluster.stop()
+    values = old | new | recent
+    owned = {max(top.glob("db/*.log")): recent, tables(top, "default")[0]: ["large"]}
+    owned |= {path: ["large"] for path in top.glob("values/*/*")}
+    for family in "meta", "data":
+        owned |= dict(zip(tables(top, family), (old.keys() - new.keys() - recent.keys(), new), strict=True))
+    (top / "reserve").unlink(missing_ok=True)  # large, and holds nothing
+    every = [path for path in sorted(top.rglob("*")) if path.is_file() and path.stat().st_size > 0]
+    newest = [tables(top, "meta")[-1], tables(top, "data")[-1], *top.glob("db/*.log"), *top.glob("db/MANIFEST-*")]
+
+    for path in every if scope == "all" else newest:
+        saved = path.read_bytes()
         damage(path)
+        files, log = export(top)
+        path.write_bytes(saved)
+        wrong = {key for key in values if files.get(key) != values[key]}
+        assert files.keys() <= values.keys() and wrong <= set(owned.get(path, [])), path
+        assert all(files[key] == old[key] for key in wrong & files.keys()), path
+        named = set(re.findall(r"key-(?:lost|outdated) key=(\S+)", log))
+        assert named <= wrong and (named == wrong or reports_gap(log)), path
+        if path.suffix not in (".sst", ".log") and not path.name.startswith(("MANIFEST", "high-water")):
+            assert not reports_gap(log), path
+
+
+@pytest.mark.parametrize("damage", [os.unlink, zero])
+def test_a_lost_log_is_a_gap(stopped, export, damage):
+    top, values = stopped
+    damage(max(top.glob("db/*.log")))
     files, log = export(top)
-    assert files == {key: value for key, value in values.items() if key not in lost}
-    assert ("key-lost key=large" in log) == ("large" in lost)
+    del values["recent"]
+    assert files == values and reports_gap(log)
+
+
+def test_a_corrupt_value_is_named(stopped, export):
+    top, values = stopped
+    for path in top.glob("values/*/*"):
+        flip(path, 0.5)
+    files, log = export(top)
+    del values["large"]
+    assert files == values and "key-lost key=large" in log
+
+
+@pytest.mark.parametrize("family", ["meta", "data"])
+def test_the_log_applies_to_a_family_without_tables(stopped, export, family):
+    top, _ = stopped
+    for path in *tables(top, family), *top.glob("db/MANIFEST-*"):
+        path.unlink()
+    files, log = export(top)
+    assert files["recent"] == b"in the log" and reports_gap(log)
+
+
+def test_tables_with_interleaved_sequence_numbers_are_read(stopped, export):
+    """A compaction's output interleaves with its input."""
+    top, values = stopped
+    table, = tables(top, "meta")
+    shutil.copy(table, top / "db/000100.sst")
+    next(top.glob("db/MANIFEST-*")).unlink()
+    assert export(top)[0] == values
+
+
+def test_a_rebuilt_manifest_may_span_blocks(make_cluster, export):
+    cluster = make_cluster(n=1, rf=1)
+    top = cluster.data_dir(1)
+    values = put(cluster, {"/".join([letter * 200] * 15): b"long" for letter in "az"})
+    restart(cluster)
+    cluster.stop()
+    table, = tables(top, "meta")
+    for number in range(100, 112):  # each takes 6 KB to describe
+        shutil.copy(table, top / f"db/{number:06}.sst")
+    next(top.glob("db/MANIFEST-*")).unlink()
+    assert export(top)[0] == values
+
+
+def test_an_outdated_row_does_not_hide_the_newest(make_cluster, export):
+    """Without a MANIFEST, an obsolete log is replayed, and a lookup meets its rows first."""
+    cluster = make_cluster(n=1, rf=1)
+    top = cluster.data_dir(1)
+    put(cluster, {"key": b"old"})
+    log = max(top.glob("db/*.log"))
+    obsolete = log.read_bytes()
+    restart(cluster)
+    values = put(cluster, {"key": b"new"})
+    restart(cluster)
+    cluster.stop()
+    log.write_bytes(obsolete)
+    next(top.glob("db/MANIFEST-*")).unlink()
+    assert export(top)[0] == values
 
 
 def test_the_keys_behind_a_corrupt_part_of_a_table_are_found(stopped, export):
@@ -105,6 +222,20 @@ def test_the_keys_behind_a_corrupt_part_of_a_table_are_found(stopped, export):
     files, log = export(top)
     assert files.items() < values.items() and len(files) > len(values) - 50
     assert "salvage-gap after=key-0" in log
+
+
+def test_a_deletion_in_the_readable_part_of_a_corrupt_table_holds(make_cluster, export):
+    cluster = make_cluster(n=1, rf=1, args=["--tombstone-age", "1"])
+    put(cluster, {"removed": b""})  # only a record, so no deletion in another table hides it
+    restart(cluster)
+    assert cluster.http("DELETE", "/kv/removed").status == 204
+    put(cluster, {f"key-{i:04}": b"%d" % i for i in range(400)})
+    wait_until(lambda: b"\nkvfs_tombstones 0\n" in cluster.http("GET", "/metrics").body, 60, "the tombstone is dropped")
+    restart(cluster)
+    cluster.stop()
+    flip(tables(cluster.data_dir(1), "meta")[-1], 0.3)
+    files, log = export(cluster.data_dir(1))
+    assert "removed" not in files and "salvage-corrupt-table" in log
 
 
 def test_a_store_in_format_1_is_exported(make_cluster, export):

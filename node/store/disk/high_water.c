@@ -64,10 +64,10 @@ void high_water_close(struct high_water *h)
     free(h);
 }
 
-int high_water_read(struct high_water *h, struct rocks_position *out)
+static int read_mark(int fd, struct rocks_position *out)
 {
     uint8_t bytes[MARK_LEN];
-    ssize_t n = pread(h->fd, bytes, sizeof(bytes), 0);
+    ssize_t n = pread(fd, bytes, sizeof(bytes), 0);
     struct rocks_position p;
     struct cursor c;
 
@@ -85,6 +85,25 @@ int high_water_read(struct high_water *h, struct rocks_position *out)
         return -EBADMSG;
     *out = p;
     return 0;
+}
+
+int high_water_read(struct high_water *h, struct rocks_position *out)
+{
+    return read_mark(h->fd, out);
+}
+
+int high_water_peek(const char *dir, struct rocks_position *out)
+{
+    int dir_fd = data_dir_fd(dir), fd, err;
+
+    if (dir_fd < 0)
+        return dir_fd;
+    fd = openat(dir_fd, HIGH_WATER_NAME, O_RDONLY | O_CLOEXEC);
+    err = fd < 0 ? -errno : read_mark(fd, out);
+    if (fd >= 0)
+        close(fd);
+    close(dir_fd);
+    return err;
 }
 
 int high_water_clear(struct high_water *h)

@@ -26,6 +26,8 @@ void high_water_close(struct high_water *h); /* syncs; accepts NULL */
 
 /* 0; -ENODATA: there is no mark yet; -EBADMSG: it is corrupt; or the error of the read. */
 int high_water_read(struct high_water *h, struct rocks_position *out);
+/* The same for a store that must not be changed. -ENOENT: it has no such file. */
+int high_water_peek(const char *dir, struct rocks_position *out);
 /* Durably forgets the mark. Only before the first high_water_advance(). 0 or -errno. */
 int high_water_clear(struct high_water *h);
 /* Writes the mark, unless a later one is there. high_water_sync() reports failures. Any thread. */

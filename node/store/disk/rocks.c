@@ -49,7 +49,7 @@
 #define DELETES_MANY 300
 #define INFO_LOG_SILENT 5 /* all but the headers; the C API has no name for it */
 
-static const char *const family_names[ROCKS_N_FAMILIES] = {"default", "meta", "data"};
+const char *const rocks_family_names[ROCKS_N_FAMILIES] = {"default", "meta", "data"};
 
 struct rocks {
     rocksdb_t *db;
@@ -417,11 +417,11 @@ static int open_database(const char *path, enum rocks_replay replay, bool read_o
     options = (const rocksdb_options_t *const *)r->options;
     if (read_only)
         r->db = rocksdb_open_for_read_only_column_families(options[ROCKS_STATE], path,
-                                                           ROCKS_N_FAMILIES, family_names, options,
-                                                           r->families, 0, &text);
+                                                           ROCKS_N_FAMILIES, rocks_family_names,
+                                                           options, r->families, 0, &text);
     else
         r->db = rocksdb_open_column_families(options[ROCKS_STATE], path, ROCKS_N_FAMILIES,
-                                             family_names, options, r->families, &text);
+                                             rocks_family_names, options, r->families, &text);
     if (text != NULL) {
         r->db = NULL;
         ret = err_set(err, errno_of_text(text), "%s: %s", path, text);
@@ -461,20 +461,15 @@ int rocks_open_read_only(const char *path, enum rocks_replay replay, struct rock
 int rocks_repair(const char *path, struct err *err)
 {
     rocksdb_options_t *o = rocksdb_options_create();
-    struct rocks *r = NULL;
     char *text = NULL;
     int ret = 0;
 
     set_database_options(o, ROCKS_REPLAY_SALVAGE);
-    if (!rocks_is_missing(path))
-        rocksdb_repair_db(o, path, &text);
+    rocksdb_repair_db(o, path, &text);
     if (text != NULL)
         ret = err_set(err, errno_of_text(text), "%s: %s", path, text);
     rocksdb_free(text);
     rocksdb_options_destroy(o);
-    if (ret == 0) /* creates the families that have no table */
-        ret = open_database(path, ROCKS_REPLAY_SALVAGE, false, &r, err);
-    rocks_close(r);
     return ret;
 }
 

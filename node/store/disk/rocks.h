@@ -19,6 +19,9 @@
 
 enum rocks_family { ROCKS_STATE, ROCKS_META, ROCKS_DATA, ROCKS_N_FAMILIES };
 
+/* By enum rocks_family, which is also the id that logs and tables use. */
+extern const char *const rocks_family_names[ROCKS_N_FAMILIES];
+
 struct rocks;
 struct rocks_batch;
 struct rocks_iter;
@@ -43,7 +46,7 @@ void rocks_close(struct rocks *r);
 /* Opens a database that the caller only reads. Changes no file. */
 int rocks_open_read_only(const char *path, enum rocks_replay replay, struct rocks **out,
                          struct err *err);
-/* Makes a database of the intact tables in `path`, which has no other files. Reads all of them. */
+/* Writes a MANIFEST of the intact tables in `path`, which has no other files. Reads them all. */
 int rocks_repair(const char *path, struct err *err);
 
 void rocks_resize_cache(struct rocks *r, uint64_t len);

@@ -14,6 +14,7 @@
 #include "node/store/disk/rocks.h"
 #include "node/store/disk/sweeper.h"
 #include "node/store/disk/value_file.h"
+#include "node/store/disk/wal_check.h"
 #include "node/store/store.h"
 
 /*
@@ -90,6 +91,9 @@ int disk_write(struct disk *s, struct rocks_batch *batch);
  * failed, and after a crash the record would count. Else nobody knows, until the next start.
  */
 void disk_doubt_file(struct disk *s, struct store_file *file, int err);
+/* -EBADMSG if the closed db holds less than `reached`. Otherwise reports on what lies beyond. */
+int disk_check_logs(const char *db, struct rocks_position reached, struct wal_report *out,
+                    struct err *err);
 /* Allocates a store of which no part is open yet. 0 or -ENOMEM. */
 int disk_new(const char *dir, enum store_fsync mode, struct disk **out);
 void disk_close(struct store *base);

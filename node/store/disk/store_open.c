@@ -132,9 +132,8 @@ static int open_high_water(struct disk *s, bool is_void, struct rocks_position *
     return 0;
 }
 
-/* -EBADMSG if the database holds less than `reached`. Otherwise reports on what lies beyond. */
-static int check_logs(const char *db, struct rocks_position reached, struct wal_report *out,
-                      struct err *err)
+int disk_check_logs(const char *db, struct rocks_position reached, struct wal_report *out,
+                    struct err *err)
 {
     uint64_t oldest_log = 0;
     int ret = rocks_verify(db, reached, &oldest_log, err);
@@ -172,7 +171,7 @@ static int open_database(struct disk *s, const char *db, bool lossy, struct err 
     int ret = open_high_water(s, recovers_anyway, &reached, err);
 
     if (ret == 0 && !recovers_anyway)
-        ret = check_logs(db, reached, &logs, err);
+        ret = disk_check_logs(db, reached, &logs, err);
     if (ret == 0)
         ret = note_flaw(s, db, &logs, err);
     if (ret < 0)

@@ -577,7 +577,8 @@ static int disk_view_new(struct store *base, struct store_iter **out)
         return -ENOMEM;
     }
     view->flusher = s->flusher;
-    flusher_hold(view->flusher);
+    if (view->flusher != NULL) /* a wreck has none */
+        flusher_hold(view->flusher);
     *out = view;
     return 0;
 }

@@ -1,11 +1,6 @@
 /*
  * wal_check.c - follows the lengths of a log's records up to the first flaw, and classifies that.
  *
- * A log consists of blocks of 32 KiB, and these of fragments of records. No fragment crosses the
- * end of a block; if there is no room for a header, the end stays empty.
- *
- *   u32 checksum (crc32c of type and bytes, masked), u16 length, u8 type, bytes
- *
  * A record is a batch of writes. It begins with the u64 sequence number of the first, and their u32
  * count. Version 0.4.0 kept up to 1 MiB of zeros behind the last record.
  */
@@ -15,15 +10,12 @@
 
 #include "common/proto/crc.h"
 #include "common/base/minmax.h"
+#include "node/store/disk/log_format.h"
 #include "node/store/disk/wal_files.h"
 
-#define BLOCK_LEN 32768u
-#define HEADER_LEN 7u
 #define BATCH_HEAD_LEN 12u
 #define BATCH_TAIL_LEN (sizeof(WAL_SYNCED_END) - 1)
 #define EMPTY_LOG_LEN (HEADER_LEN + BATCH_HEAD_LEN) /* recovery begins a log with an empty batch */
-
-enum fragment_type { TYPE_FULL = 1, TYPE_FIRST, TYPE_MIDDLE, TYPE_LAST };
 
 /* A fragment as its header describes it. The offsets may lie beyond the end of the log. */
 struct fragment {
@@ -70,17 +62,13 @@ static struct fragment fragment_at(struct span log, size_t at, bool is_first)
     return f;
 }
 
-static uint32_t masked(uint64_t crc)
-{
-    return (uint32_t)(crc >> 15 | crc << 17) + 0xa282ead8u;
-}
-
 static bool is_intact(struct span log, struct fragment f)
 {
     size_t type_at = f.body - 1;
 
     return f.is_plausible && f.end <= log.len &&
-           masked(crc_add(CRC_32C, 0, span_of(log.data + type_at, f.end - type_at))) == f.checksum;
+           crc_masked(crc_add(CRC_32C, 0, span_of(log.data + type_at, f.end - type_at))) ==
+               f.checksum;
 }
 
 /* True if the fragment is complete and only its length is wrong. */
@@ -90,7 +78,7 @@ static bool matches_shorter(struct span log, struct fragment f)
 
     for (size_t at = f.body - 1; at < min_u64(f.end - 1, log.len); at++) {
         crc = crc_add(CRC_32C, crc, span_of(log.data + at, 1));
-        if (masked(crc) == f.checksum)
+        if (crc_masked(crc) == f.checksum)
             return true;
     }
     return false;

@@ -60,10 +60,11 @@ int wal_files_read(const char *db, uint64_t number, struct buf *out)
 int wal_files_copy(const char *db, uint64_t first, int dir_fd, const char *prefix)
 {
     struct buf numbers = {0};
-    int err = wal_files_list(db, &numbers);
+    int err = wal_files_list(db, &numbers), read_err = 0;
 
     for (size_t at = 0; err == 0 && at < numbers.len; at += sizeof(uint64_t)) {
         struct buf log = {0};
+        int ret;
         char name[NAME_MAX];
         uint64_t number;
 
@@ -71,11 +72,13 @@ int wal_files_copy(const char *db, uint64_t first, int dir_fd, const char *prefi
         if (number < first)
             continue;
         (void)snprintf(name, sizeof(name), "%s%06" PRIu64 ".log", prefix, number);
-        err = wal_files_read(db, number, &log);
-        if (err == 0)
+        ret = wal_files_read(db, number, &log);
+        if (ret == 0)
             err = data_dir_save(dir_fd, name, buf_span(&log));
+        else
+            read_err = ret;
         buf_fini(&log);
     }
     buf_fini(&numbers);
-    return err;
+    return err < 0 ? err : read_err;
 }

@@ -13,7 +13,10 @@ int wal_files_list(const char *db, struct buf *out);
 int wal_files_find(const char *db, uint64_t limit, uint64_t *out);
 /* Reads a whole log into the empty `out`. */
 int wal_files_read(const char *db, uint64_t number, struct buf *out);
-/* Durably copies the logs from number `first` on to a directory, with a prefix to their names. */
+/*
+ * Durably copies the logs from number `first` on to a directory, with a prefix to their names. If
+ * one cannot be read, copies the others before it fails.
+ */
 int wal_files_copy(const char *db, uint64_t first, int dir_fd, const char *prefix);
 
 #endif

@@ -14,14 +14,18 @@
 
 #include "common/base/log.h"
 #include "node/store/data_dir.h"
+#include "node/store/disk/doubt.h"
 #include "node/store/disk/store_disk.h"
+#include "node/store/disk/table_list.h"
 #include "node/store/disk/wal_files.h"
 
+/* The damaged store's files, and what has been found in them. */
 struct wreck {
+    char dir[PATH_MAX];
     char db[PATH_MAX + 8], values[PATH_MAX + 8];
     struct dirent **files; /* of db, in the order of their numbers */
     int n_files;
-    bool has_unlisted_tables; /* the MANIFEST does not name them */
+    struct remains found;
 };
 
 /* Fills s->dir, which is also open as s->db_fd, and opens it as s->rocks. */
@@ -63,14 +67,55 @@ static int copy_manifest(const struct wreck *w, int to)
     return err < 0 ? err : data_dir_write(to, "CURRENT", current);
 }
 
-/* prefix: of the logs' numbers. The tables are of use even if a log cannot be read. */
-static void copy_logs(const struct wreck *w, int to, const char *prefix)
+/* Keeps the first reason. */
+static void note_gap(struct wreck *w, const char *why)
 {
-    int err = wal_files_copy(w->db, 0, to, prefix);
+    if (w->found.gap.msg[0] == '\0')
+        (void)err_set(&w->found.gap, 0, "%s", why);
+}
 
-    if (err < 0)
-        log_event(LOG_LEVEL_WARN, "salvage-skips-logs", "dir=%s error=%s", log_text(w->db),
-                  log_text(strerror(-err)));
+/* The tables are of use even if a log cannot be read. */
+static void copy_logs(struct wreck *w, int to)
+{
+    int err = wal_files_copy(w->db, 0, to, "");
+
+    if (err == 0)
+        return;
+    note_gap(w, "a log cannot be read");
+    log_event(LOG_LEVEL_WARN, "salvage-skips-logs", "dir=%s error=%s", log_text(w->db),
+              log_text(strerror(-err)));
+}
+
+/* --- by the MANIFEST -------------------------------------------------------------------------- */
+
+/* The scratch directory will be gone when the text is read, and stands for the store's "db". */
+static const char *without_scratch(char *text, const char *scratch)
+{
+    size_t len = strlen(scratch);
+
+    for (char *at = text; (at = strstr(at, scratch)) != NULL; at += 2) {
+        at[0] = 'd';
+        at[1] = 'b';
+        memmove(at + 2, at + len, strlen(at + len) + 1);
+    }
+    return text;
+}
+
+/* A replay skips what is missing without an error, so this makes the checks of a node's start. */
+static void find_lost_writes(struct wreck *w, const char *copy)
+{
+    struct wal_report logs = {.verdict = WAL_INTACT};
+    struct rocks_position reached = {0};
+    struct err why;
+
+    if (doubt_read(w->dir, &why) == 0)
+        note_gap(w, why.msg);
+    if (high_water_peek(w->dir, &reached) < 0)
+        note_gap(w, HIGH_WATER_NAME " is missing or corrupt, so lost writes cannot be detected");
+    else if (disk_check_logs(copy, reached, &logs, &why) < 0)
+        note_gap(w, without_scratch(why.msg, copy));
+    else if (logs.verdict == WAL_DOUBTFUL)
+        note_gap(w, "a log is corrupt or incomplete");
 }
 
 static int build_from_manifest(struct wreck *w, struct disk *s, struct err *err)
@@ -79,24 +124,69 @@ static int build_from_manifest(struct wreck *w, struct disk *s, struct err *err)
 
     if (ret < 0)
         return err_set(err, ret, "cannot copy the MANIFEST: %s", strerror(-ret));
-    copy_logs(w, s->db_fd, "");
+    copy_logs(w, s->db_fd);
+    find_lost_writes(w, s->dir);
     ret = rocks_open(s->dir, ROCKS_REPLAY_SALVAGE, &s->broken, &s->rocks, err);
-    for (int i = 0; i < w->n_files; i++) /* opening has removed the links to such tables */
+    w->found.lists_all = true;
+    for (int i = 0; i < w->n_files; i++) /* opening has removed the links to unlisted tables */
         if (matches(w, i, "*.sst") && faccessat(s->db_fd, w->files[i]->d_name, F_OK, 0) < 0)
-            w->has_unlisted_tables = true;
+            w->found.lists_all = false;
     return ret;
 }
 
-/* RocksDB's repair would drop the log records of any family that has no table yet. */
+/* An unreadable part of one table also hides the rows of intact tables in its range of keys. */
+static bool is_readable(struct store *s)
+{
+    int err = 0;
+
+    for (unsigned family = 0; err == 0 && family < ROCKS_N_FAMILIES; family++) {
+        struct rocks_iter *it = rocks_iter_new(disk_of(s)->rocks, (enum rocks_family)family);
+
+        if (it == NULL)
+            return false;
+        for (rocks_iter_seek(it, span_str("")); rocks_iter_valid(it); rocks_iter_next(it))
+            continue;
+        err = rocks_iter_err(it);
+        rocks_iter_free(it);
+    }
+    return err == 0;
+}
+
+/* --- from the intact tables ------------------------------------------------------------------- */
+
+/* Adds the table to `tables`, unless it is corrupt. */
+static int add_table(const struct wreck *w, const char *name, const char *scratch,
+                     struct table_list *tables, struct err *err)
+{
+    char path[sizeof(w->db) + NAME_MAX + 1];
+    int ret;
+
+    (void)snprintf(path, sizeof(path), "%s/%s", w->db, name);
+    ret = table_list_add(tables, path, scratch, err);
+    if (ret != -EBADMSG)
+        return ret;
+    log_event(LOG_LEVEL_WARN, "salvage-corrupt-table", "file=%s", log_text(path));
+    return 0;
+}
+
 static int build_from_tables(struct wreck *w, struct disk *s, struct err *err)
 {
-    int ret = rocks_repair(s->dir, err);
+    struct table_list tables = {0};
+    int ret = 0;
 
+    for (int i = 0; ret == 0 && i < w->n_files; i++)
+        if (matches(w, i, "*.sst"))
+            ret = add_table(w, w->files[i]->d_name, s->dir, &tables, err);
+    if (ret == 0)
+        ret = table_list_save(&tables, s->db_fd, err);
+    table_list_fini(&tables);
     if (ret < 0)
         return ret;
-    copy_logs(w, s->db_fd, "1"); /* numbered above the new MANIFEST's, so that they are replayed */
+    copy_logs(w, s->db_fd);
     return rocks_open_read_only(s->dir, ROCKS_REPLAY_SALVAGE, &s->rocks, err);
 }
+
+/* --- opening ---------------------------------------------------------------------------------- */
 
 static int open_view(struct wreck *w, const char *scratch, build_fn *build, struct store **out,
                      struct err *err)
@@ -125,29 +215,34 @@ static int open_view(struct wreck *w, const char *scratch, build_fn *build, stru
     return ret;
 }
 
-int wreck_open(const char *dir, const char *scratch, struct store *out[WRECK_VIEWS_MAX],
-               struct err *err)
+int wreck_open(const char *dir, const char *scratch, struct remains *out, struct err *err)
 {
-    char absolute[PATH_MAX];
     struct wreck w = {0};
-    int n = 0;
+    struct remains *found = &w.found;
 
-    if (realpath(dir, absolute) == NULL)
+    if (realpath(dir, w.dir) == NULL)
         return err_set(err, -errno, "%s: %s", dir, strerror(errno));
     if (data_dir_is_locked(dir))
         return err_set(err, -EBUSY, "%s: in use by a kvnode; stop that first", dir);
     if (mkdir(scratch, 0700) < 0 && errno != EEXIST)
         return err_set(err, -errno, "%s: %s", scratch, strerror(errno));
-    (void)snprintf(w.db, sizeof(w.db), "%s/db", absolute);
-    (void)snprintf(w.values, sizeof(w.values), "%s/values", absolute);
+    (void)snprintf(w.db, sizeof(w.db), "%s/db", w.dir);
+    (void)snprintf(w.values, sizeof(w.values), "%s/values", w.dir);
     w.n_files = scandir(w.db, &w.files, NULL, versionsort);
     if (w.n_files < 0)
         return err_set(err, -errno, "%s: %s", w.db, strerror(errno));
-    n += open_view(&w, scratch, build_from_manifest, &out[n], err) == 0;
-    if (n == 0 || w.has_unlisted_tables)
-        n += open_view(&w, scratch, build_from_tables, &out[n], err) == 0;
+    if (open_view(&w, scratch, build_from_manifest, &found->listed, err) < 0) {
+        found->lists_all = false;
+        note_gap(&w, "the MANIFEST is missing or corrupt, so lost tables cannot be detected");
+    }
+    if ((!found->lists_all || !is_readable(found->listed)) &&
+        open_view(&w, scratch, build_from_tables, &found->intact, err) < 0)
+        note_gap(&w, "the intact tables cannot be opened");
     for (int i = 0; i < w.n_files; i++)
         free(w.files[i]);
     free(w.files);
-    return n > 0 ? n : err_wrap(err, -EBADMSG, "nothing in %s is readable; leave it out", dir);
+    if (found->listed == NULL && found->intact == NULL)
+        return err_wrap(err, -EBADMSG, "nothing in %s is readable; leave it out", dir);
+    *out = *found;
+    return 0;
 }

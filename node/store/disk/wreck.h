@@ -6,16 +6,13 @@
 #ifndef KVFS_NODE_STORE_DISK_WRECK_H
 #define KVFS_NODE_STORE_DISK_WRECK_H
 
-#include "node/store/store.h"
-
-#define WRECK_VIEWS_MAX 2u
+#include "node/store/remains.h"
 
 /*
- * Opens one view of dir by its MANIFEST. If that fails or leaves out tables, opens one of all
- * intact tables as well. The caller only reads the views, closes them, and then removes `scratch`,
- * which this creates. Blocks. Returns the number of views; -EBADMSG if none opens; or -errno.
+ * Opens at least one of the two stores. The caller only reads them, closes them, and then
+ * removes `scratch`, which this creates. In `intact`, get() may find an older row than iterators
+ * and views do. Blocks, and reads all tables. 0; -EBADMSG if nothing opens; or -errno.
  */
-int wreck_open(const char *dir, const char *scratch, struct store *out[WRECK_VIEWS_MAX],
-               struct err *err);
+int wreck_open(const char *dir, const char *scratch, struct remains *out, struct err *err);
 
 #endif
