@@ -306,14 +306,13 @@ static int node_cmp(const void *a, const void *b)
     return *x < *y ? -1 : *x > *y;
 }
 
-/* Names each node's zone by the lowest node in it. */
-static void number_zones(const struct ring *r, unsigned *zones)
+unsigned ring_zone(const struct ring *r, unsigned node)
 {
-    for (unsigned i = 0; i < r->spec.n_nodes; i++) {
-        zones[i] = r->nodes[i].zone != NULL ? 0 : i;
-        while (!span_eq(text_of(r->nodes[zones[i]].zone), text_of(r->nodes[i].zone)))
-            zones[i]++;
-    }
+    unsigned lowest = r->nodes[node].zone != NULL ? 0 : node;
+
+    while (!span_eq(text_of(r->nodes[lowest].zone), text_of(r->nodes[node].zone)))
+        lowest++;
+    return lowest;
 }
 
 /* Picks from all nodes in ring order the first of each zone, then the second of each, and so on. */
@@ -347,7 +346,8 @@ static int build_lists(struct ring *r)
     zones = sorted + r->spec.n_nodes;
     seen = zones + r->spec.n_nodes;
     list = r->zoned ? seen + r->spec.n_nodes : order;
-    number_zones(r, zones);
+    for (unsigned i = 0; i < r->spec.n_nodes; i++)
+        zones[i] = ring_zone(r, i);
     for (uint32_t i = r->n_points; i-- > 0;)
         list_move_to_front(order, &n_order, cap, r->points[i].node);
     assert(n_order == cap);

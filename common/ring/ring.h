@@ -61,6 +61,8 @@ unsigned ring_majority(const struct ring *r);  /* ring_n_replicas / 2 + 1 */
 unsigned ring_n_nodes(const struct ring *r);   /* its highest number + 1 */
 unsigned ring_n_members(const struct ring *r); /* the numbers that it has */
 bool ring_is_full(const struct ring *r);       /* each of them holds every key */
+/* Names the zone of a node below ring_n_nodes() by the lowest node in it. */
+unsigned ring_zone(const struct ring *r, unsigned node);
 unsigned ring_n_points(const struct ring *r);
 uint64_t ring_point(const struct ring *r, unsigned i); /* its position */
 

@@ -15,8 +15,9 @@
 
 struct change {
     struct ctl *ctl;
-    struct layout_change *wanted; /* NULL: an abort */
-    const struct layout *base;    /* from which next was derived */
+    struct layout_change *wanted;  /* NULL: an abort */
+    const struct derivation *from; /* may be NULL */
+    const struct layout *base;     /* from which next was derived */
     struct layout *next;
     struct survey now, planned; /* of the cluster's layout, and of next */
     struct plan plan;           /* if the change moves data */
@@ -36,6 +37,16 @@ static bool changes_address(const struct change *c, unsigned node)
 {
     return layout_is_member(c->base, node) && layout_is_member(c->next, node) &&
            strcmp(c->base->nodes[node].addr, c->next->nodes[node].addr) != 0;
+}
+
+static bool same_ring(const struct ring *a, const struct ring *b)
+{
+    return a == NULL || b == NULL ? a == b : ring_fingerprint(a) == ring_fingerprint(b);
+}
+
+static int refuse_outdated(struct err *err)
+{
+    return err_set(err, -EBUSY, "the ring has changed meanwhile; see 'kvctl ring status'");
 }
 
 static int derive(const struct change *c, const struct layout *from, struct layout **out,
@@ -157,6 +168,8 @@ static int prepare(struct change *c, struct err *err)
     if (rc < 0)
         return rc;
     c->base = c->now.layout;
+    if (c->from != NULL && !same_ring(c->from->ring, c->base->ring))
+        return refuse_outdated(err);
     rc = check_quorum(&c->now, c->base->ring, "no quorum", err);
     if (rc < 0)
         return rc;
@@ -263,11 +276,6 @@ static int print_plan(const struct change *c)
 
 /* --- carrying it out -------------------------------------------------------------------------- */
 
-static bool same_ring(const struct ring *a, const struct ring *b)
-{
-    return a == NULL || b == NULL ? a == b : ring_fingerprint(a) == ring_fingerprint(b);
-}
-
 /* The nodes may advance the phase meanwhile. The plan holds as long as the rings stay the same. */
 static int propose(const struct change *c, struct err *err)
 {
@@ -281,7 +289,7 @@ static int propose(const struct change *c, struct err *err)
         l = cluster_layout(cluster);
         if (l->n_nodes != c->base->n_nodes || !same_ring(l->ring, c->base->ring) ||
             !same_ring(l->target, c->base->target))
-            return err_set(err, -EBUSY, "the ring has changed meanwhile; see 'kvctl ring status'");
+            return refuse_outdated(err);
         rc = derive(c, l, &next, err);
         if (rc < 0)
             return rc;
@@ -367,6 +375,8 @@ static int print_json(const struct change *c)
     struct json j = {.out = &(struct buf){0}};
 
     json_begin(&j, '{');
+    if (c->from != NULL)
+        c->from->put_json(c->from->arg, &j);
     if (moves_data(c))
         plan_json(&c->plan, &j);
     transition_json(&c->now, has_option(c, "dry-run") ? c->base : c->next, &j);
@@ -376,7 +386,13 @@ static int print_json(const struct change *c)
 
 int change_run(struct ctl *ctl, struct layout_change *wanted, struct err *err)
 {
-    struct change c = {.ctl = ctl, .wanted = wanted};
+    return change_run_derived(ctl, wanted, NULL, err);
+}
+
+int change_run_derived(struct ctl *ctl, struct layout_change *wanted, const struct derivation *from,
+                       struct err *err)
+{
+    struct change c = {.ctl = ctl, .wanted = wanted, .from = from};
     bool dry_run = has_option(&c, "dry-run");
     int rc = prepare(&c, err);
     struct err risk;

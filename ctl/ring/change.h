@@ -2,6 +2,7 @@
 #ifndef KVFS_CTL_RING_CHANGE_H
 #define KVFS_CTL_RING_CHANGE_H
 
+#include "common/base/json.h"
 #include "common/ring/layout_change.h"
 #include "ctl/base/command.h"
 
@@ -18,5 +19,15 @@
  * If wanted is NULL, it aborts the change that is under way.
  */
 int change_run(struct ctl *ctl, struct layout_change *wanted, struct err *err);
+
+/* What a command has computed its change from. */
+struct derivation {
+    const struct ring *ring; /* the change fails with -EBUSY unless this is still the cluster's */
+    void (*put_json)(const void *arg, struct json *j); /* adds members to the output */
+    const void *arg;
+};
+
+int change_run_derived(struct ctl *ctl, struct layout_change *wanted, const struct derivation *from,
+                       struct err *err);
 
 #endif

@@ -70,6 +70,7 @@ static const struct advice clock_skew = {
 static const struct advice exposed = {"exposed",
                                       "Turn on TLS and tokens: see docs/operations/security.md."};
 static const struct advice shared_host = {"shared_host", SHARED_HOST_ADVICE};
+static const struct advice missed_weight = {"missed_weight", BALANCE_ADVICE};
 static const struct advice mixed_versions = {"mixed_versions",
                                              "Update the older nodes, one at a time."};
 static const struct advice old_format = {
@@ -255,6 +256,19 @@ static int check_balance(struct buf *problems, const struct layout *l)
     return 0;
 }
 
+static int check_disks(struct buf *problems, struct disks *disks, const struct layout *l,
+                       const struct node_report *reports)
+{
+    struct err why;
+    int ret = disks_init(disks, l, reports, &why);
+
+    if (ret == 0)
+        ret = disks_find_missed_weight(disks, &why);
+    if (ret > 0)
+        add(problems, missed_weight, NULL, "the ring is uneven: %s", why.msg);
+    return ret == -ENOMEM ? ret : 0;
+}
+
 int diagnosis_init(struct diagnosis *d, const struct layout *l, const struct node_report *reports,
                    time_t now)
 {
@@ -287,7 +301,7 @@ int diagnosis_init(struct diagnosis *d, const struct layout *l, const struct nod
     check_quotas(&problems, reports, l->n_nodes);
     if (hosts_find_risk(l, &risk))
         add(&problems, shared_host, NULL, "%s", risk.msg);
-    if (check_balance(&problems, l) < 0)
+    if (check_balance(&problems, l) < 0 || check_disks(&problems, &d->disks, l, reports) < 0)
         problems.err = -ENOMEM;
     free(voting);
     d->problems = (void *)problems.data;
@@ -297,6 +311,7 @@ int diagnosis_init(struct diagnosis *d, const struct layout *l, const struct nod
 
 void diagnosis_fini(struct diagnosis *d)
 {
+    disks_fini(&d->disks);
     free(d->may_stop);
     free(d->problems);
 }

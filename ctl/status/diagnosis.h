@@ -2,6 +2,7 @@
 #ifndef KVFS_CTL_STATUS_DIAGNOSIS_H
 #define KVFS_CTL_STATUS_DIAGNOSIS_H
 
+#include "ctl/status/disks.h"
 #include "ctl/status/survey.h"
 
 struct problem {
@@ -15,6 +16,7 @@ struct diagnosis {
     bool available; /* every key has a quorum */
     bool *may_stop; /* by node: see spare.h */
     bool may_stop_any;
+    struct disks disks;
     struct problem *problems;
     size_t n_problems;
 };

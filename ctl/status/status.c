@@ -103,6 +103,8 @@ static int print_text(const struct layout *l, const struct node_report *reports,
         rc = tasks_print(l, reports, all_tasks);
     print_scrub(l, reports);
     print_snapshots(l, reports);
+    disks_print_gain(&d->disks);
+    disks_print_unusable(&d->disks);
     if (l->phase != LAYOUT_STABLE)
         output_line("The ring is changing: see 'kvctl ring status'.");
     if (!d->may_stop_any)
@@ -182,6 +184,7 @@ static int print_json(const struct layout *l, const struct node_report *reports,
         json_end(&j, '}');
     }
     json_end(&j, ']');
+    disks_json(&d->disks, NULL, &j);
     field_begin(&j, "problems", '[');
     for (size_t i = 0; i < d->n_problems; i++)
         put_problem(&j, &d->problems[i]);

@@ -38,7 +38,9 @@ class ShimCluster(Cluster):
 
 
 class SmallDiskCluster(Cluster):
-    """Each node's data is on a small disk that only the node sees, and that disappears when it ends."""
+    """Each node's data is on a small disk that only the node sees, and that disappears when it ends.
+
+    size: in MiB; a list gives one for each node."""
 
     def __init__(self, size, **kw):
         self.size = size
@@ -46,7 +48,8 @@ class SmallDiskCluster(Cluster):
 
     def command(self, i, extra=()):
         self.data_dir(i).mkdir(exist_ok=True)
-        mount = f'mount -t tmpfs -o size={self.size}m none "$0" && exec "$@"'
+        size = self.size[i - 1] if isinstance(self.size, list) else self.size
+        mount = f'mount -t tmpfs -o size={size}m none "$0" && exec "$@"'
         return ["unshare", "--mount", "sh", "-c", mount, str(self.data_dir(i)), *super().command(i, extra)]
 
     def inside(self, i, name):
