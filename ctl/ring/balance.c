@@ -5,6 +5,7 @@
 #include "ctl/ring/change.h"
 #include "ctl/ring/transition.h"
 #include "ctl/status/disks.h"
+#include "ctl/status/zones.h"
 
 #define ENOUGH 0.99   /* of the possible capacity */
 #define GAIN_MIN 1.02 /* less is not worth moving keys */
@@ -94,6 +95,7 @@ static int print_unchanged_json(const struct balance *b)
 
     json_begin(&j, '{');
     put_capacity(b, &j);
+    zones_json(b->survey.layout, NULL, &j);
     transition_json(&b->survey, b->survey.layout, &j);
     json_end(&j, '}');
     return output_json(stdout, &j);

@@ -8,6 +8,7 @@
 #include "common/ring/displacement.h"
 #include "ctl/ring/transition.h"
 #include "ctl/status/hosts.h"
+#include "ctl/status/zones.h"
 
 #define ANNOUNCE_TIMEOUT_MS 2000u
 #define RESUME_LIMIT_US 15000000u
@@ -269,6 +270,8 @@ static int print_plan(const struct change *c)
         rc = plan_print(&c->plan);
     else
         output_line("This copies no data.");
+    if (rc == 0)
+        rc = zones_print(c->next, NULL);
     putchar('\n');
     fflush(stdout);
     return rc;
@@ -379,6 +382,7 @@ static int print_json(const struct change *c)
         c->from->put_json(c->from->arg, &j);
     if (moves_data(c))
         plan_json(&c->plan, &j);
+    zones_json(c->next, NULL, &j);
     transition_json(&c->now, has_option(c, "dry-run") ? c->base : c->next, &j);
     json_end(&j, '}');
     return output_json(stdout, &j);

@@ -7,6 +7,7 @@
 #include "ctl/ring/change.h"
 #include "ctl/ring/transition.h"
 #include "ctl/status/diagnosis.h"
+#include "ctl/status/zones.h"
 
 static void print_ring(const char *title, const struct ring *ring)
 {
@@ -53,6 +54,8 @@ static int print_text(const struct survey *s, const struct layout *first)
         print_ring("Target:", l->target);
     if (l->copy_rate > 0)
         output_line("Each node copies at most %s/s.", quantity_size(l->copy_rate).text);
+    if (rc == 0)
+        rc = zones_print(l, NULL);
     transition_print(s, first);
     return rc;
 }
@@ -62,6 +65,7 @@ static int print_json(const struct survey *s, const struct layout *first)
     struct json j = {.out = &(struct buf){0}};
 
     json_begin(&j, '{');
+    zones_json(s->layout, NULL, &j);
     transition_json(s, first, &j);
     json_end(&j, '}');
     return output_json(stdout, &j);

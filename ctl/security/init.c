@@ -15,6 +15,7 @@
 #include "ctl/base/output.h"
 #include "ctl/security/authority.h"
 #include "ctl/status/hosts.h"
+#include "ctl/status/zones.h"
 
 #define REPLICATION_FACTOR_DEFAULT 3U
 
@@ -196,6 +197,7 @@ static int print_json(const struct config *cfg, const struct new_file *files)
     json_end(&j, '}');
     add_machine(&j, "clients", files, NULL, 0);
     add_machine(&j, "administrator", files, (unsigned[]){CA_KEY, ADMIN_TOKEN}, 2);
+    zones_json(cfg->layout, NULL, &j);
     json_end(&j, '}');
     return output_json(stdout, &j);
 }
@@ -218,7 +220,7 @@ static int print_table(const struct config *cfg, const char *dir)
     table_cell(&t, "cluster.json ca.pem, and a token from 'kvctl token create'");
     table_cell(&t, "administrator");
     table_cell(&t, "cluster.json ca.pem ca.key admin.token");
-    if (table_print(&t) < 0)
+    if (table_print(&t) < 0 || zones_print(cfg->layout, NULL) < 0)
         return -ENOMEM;
     puts("\nKeep the .key and .token files secret. To set up a machine, run in that directory:");
     output_line("  kvctl bundle %s | ssh %s kvctl install", cfg->nodes[0].id, cfg->nodes[0].host);

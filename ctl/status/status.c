@@ -8,6 +8,7 @@
 #include "ctl/status/diagnosis.h"
 #include "ctl/status/spare.h"
 #include "ctl/status/tasks.h"
+#include "ctl/status/zones.h"
 
 #define SECOND_LOOK_NS 250000000L
 
@@ -105,6 +106,8 @@ static int print_text(const struct layout *l, const struct node_report *reports,
     print_snapshots(l, reports);
     disks_print_gain(&d->disks);
     disks_print_unusable(&d->disks);
+    if (rc == 0)
+        rc = zones_print(l, reports);
     if (l->phase != LAYOUT_STABLE)
         output_line("The ring is changing: see 'kvctl ring status'.");
     if (!d->may_stop_any)
@@ -184,6 +187,7 @@ static int print_json(const struct layout *l, const struct node_report *reports,
         json_end(&j, '}');
     }
     json_end(&j, ']');
+    zones_json(l, reports, &j);
     disks_json(&d->disks, NULL, &j);
     field_begin(&j, "problems", '[');
     for (size_t i = 0; i < d->n_problems; i++)
