@@ -387,11 +387,12 @@ static struct op *begin_stage(struct task *task)
 
 static struct op *begin_list(struct task *task)
 {
+    const struct list_args *args = task->args;
     struct io *io = task->io;
 
-    if (io->c->keycache != NULL)
-        return keycache_list(io->c->keycache, io->client, task->args, on_list, task);
-    return client_list(io->client, task->args, on_list, task);
+    if (io->c->keycache != NULL && !args->without_quorum)
+        return keycache_list(io->c->keycache, io->client, args, on_list, task);
+    return client_list(io->client, args, on_list, task);
 }
 
 static struct op *begin_move(struct task *task)

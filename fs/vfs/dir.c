@@ -8,6 +8,9 @@
  * names can stand between the two ("a-b", "a.c"), and so can the end of a page. So a file is *held*
  * back until the listing has passed its name with a '/', and is then either shown or hidden. The
  * held files form a stack, since each of their keys is the beginning of the next.
+ *
+ * With read=one, a listing that finds no quorum goes on with the names that the live nodes have,
+ * and ends with the error instead of the end of the directory.
  */
 #include "fs/vfs/impl.h"
 
@@ -81,6 +84,7 @@ struct dir_handle {
     struct buf position; /* start_after of the next page */
     bool started, complete;
     int broken;  /* a page was read only in part: the error until the next start */
+    struct err *no_quorum; /* why, if the listing has gone on without one; else NULL */
     bool exists; /* it has a marker, or needs none, so it may be empty */
 };
 
@@ -334,13 +338,35 @@ static int list_page(struct fs *fs, struct caller *who, struct dir_handle *d,
         return err;
     args = core_page_args(buf_span(&d->prefix));
     args.start_after = buf_span(&d->position);
+    args.without_quorum = d->no_quorum != NULL;
     d->read_us = clock_now_us();
     err = core_list_dir(fs, who, &args, page, mark);
     dir_moves_leave(&fs->moves, &use);
     if (err < 0)
         return err;
     err = place_recheck(fs, who, d->in, args.prefix, REACH_HANDLE);
-    return err < 0 ? err : await_arrivals(fs, who, page);
+    return err < 0 || args.without_quorum ? err : await_arrivals(fs, who, page);
+}
+
+/* Returns LOOK_AGAIN if the listing may go on without a quorum after this error. */
+static int give_up_quorum(struct fs *fs, const struct caller *who, struct dir_handle *d, int err)
+{
+    if (err != -EHOSTDOWN || !fs->read_one || d->no_quorum != NULL)
+        return err;
+    d->no_quorum = malloc(sizeof(*d->no_quorum));
+    if (d->no_quorum == NULL)
+        return err;
+    *d->no_quorum = who->why;
+    return LOOK_AGAIN;
+}
+
+/* What a reader gets after the last entry. */
+static int end_of_listing(struct caller *who, const struct dir_handle *d)
+{
+    if (d->no_quorum == NULL)
+        return 0;
+    who->why = *d->no_quorum;
+    return -EHOSTDOWN;
 }
 
 static int fetch_page(struct fs *fs, struct caller *who, struct dir_handle *d)
@@ -354,13 +380,13 @@ static int fetch_page(struct fs *fs, struct caller *who, struct dir_handle *d)
     do {
         list_result_fini(&page);
         page = (struct list_result){0};
-        err = list_page(fs, who, d, &page, &mark);
+        err = give_up_quorum(fs, who, d, list_page(fs, who, d, &page, &mark));
     } while (err == LOOK_AGAIN);
     if (err == 0) {
         take_mark(d, &mark, d->position.len == 0);
         err = d->broken = take_page(fs, d, &page);
     }
-    if (err == 0 && d->complete && d->n == 0 && !d->exists) {
+    if (err == 0 && d->complete && d->n == 0 && !d->exists && d->no_quorum == NULL) {
         d->started = false; /* the next call starts again */
         err = -ENOENT;
     }
@@ -438,6 +464,8 @@ static int start(struct fs *fs, struct caller *who, struct dir_handle *d)
     d->n = d->first_attrs = d->n_pending = d->n_unlinked = d->n_prepared = 0;
     d->piece = d->last = SIZE_MAX;
     d->broken = 0;
+    free(d->no_quorum);
+    d->no_quorum = NULL;
     d->exists = d->in->id == INODE_ROOT;
     buf_clear(&d->attrs);
     buf_clear(&d->held);
@@ -510,6 +538,7 @@ void fs_releasedir(struct fs *fs, struct dir_handle *d)
     buf_fini(&d->held);
     buf_fini(&d->held_key);
     free(d->entries);
+    free(d->no_quorum);
     buf_fini(&d->attrs);
     buf_fini(&d->vouched);
     buf_fini(&d->names);
@@ -632,7 +661,7 @@ static int read_locked(struct fs *fs, struct caller *who, struct dir_handle *d, 
         if (i < d->n && d->entries[i].state == SHOWN)
             break;
         if (d->complete)
-            return 0;
+            return end_of_listing(who, d);
         if (!may_wait)
             return LOOK_AGAIN;
         drop_passed(d, MIN(i, d->n));
@@ -729,7 +758,7 @@ int fs_readdir_remember(struct fs *fs, struct caller *who, struct dir_handle *d,
     pthread_mutex_lock(&d->lock);
     assert(d->last < d->n);
     e = attrs_of(d, d->last);
-    err = e != NULL ? entry_key(d, d->last, &key) : LOOK_AGAIN;
+    err = e != NULL && d->no_quorum == NULL ? entry_key(d, d->last, &key) : LOOK_AGAIN;
     if (err == 0 && !deserves_inode(fs, d, buf_span(&key), e->found.kind))
         err = LOOK_AGAIN;
     if (err == 0 && buf_reserve(&d->vouched, sizeof(struct vouched)) == NULL)

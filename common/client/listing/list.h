@@ -22,6 +22,11 @@ struct list_args {
     /* For the client's own listings: it asks only whether the prefix is a directory. */
     bool probes;
     bool accepts_cached; /* a mount's key cache may answer, even without write-behind */
+    /*
+     * Takes the newest that the responding nodes have, be that one node. Names may be missing or
+     * deleted, and attributes outdated or absent, so the result must not be cached or acted on.
+     */
+    bool without_quorum;
 };
 
 struct list_result {

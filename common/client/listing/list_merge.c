@@ -69,6 +69,10 @@ static enum item_state judge_key(const struct list_op *l, struct span name,
     if (top == NULL)
         return ITEM_GONE; /* held only by nodes that are not its replicas */
     *out = top;
+    if (l->without_quorum) /* a READ could not settle it */
+        return (top->flags & (RECORD_TOMBSTONE | ENTRY_DAMAGED)) || key_is_vestige(name, top->mode)
+                   ? ITEM_GONE
+                   : ITEM_SHOW;
     if (!is_confirmed(l, top) || (top->flags & (ENTRY_DAMAGED | ENTRY_INTENT)))
         return ITEM_DOUBTFUL;
     if (key_is_vestige(name, top->mode))

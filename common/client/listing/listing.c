@@ -10,6 +10,8 @@
  * many names are doubtful, a node is stale: the pages of the remaining nodes then decide them in
  * one round trip.
  *
+ * A listing without_quorum asks all nodes instead, merges what comes, and settles no key.
+ *
  *   ask -> page (merge into items, in order) -> settle the doubtful items, several at once -> emit;
  *   again, until the limit is met, the page has become long, or it has taken long (may_pause).
  */
@@ -197,7 +199,8 @@ static void list_settle_next(struct list_op *l)
                                      .timeout_ms = op_left_ms(&l->op),
                                      .scope = l->scope,
                                      .as_keys = l->as_keys,
-                                     .probes = true};
+                                     .probes = true,
+                                     .without_quorum = l->without_quorum};
 
             item->sub = listing_begin(l->op.c, &args, on_prefix_settled, item);
         } else {
@@ -435,7 +438,7 @@ static void list_decide(struct list_op *l, struct round *r)
         return;
     }
     if (l->n_doubtful > 0 && l->n_settled + l->n_doubtful > SETTLE_PARALLEL_MAX &&
-        list_ask_rest(l, r)) {
+        !l->without_quorum && list_ask_rest(l, r)) {
         items_clear(l);
         op_wake_at(&l->op, round_slow_us(r));
         return;
@@ -448,6 +451,18 @@ static void list_decide(struct list_op *l, struct round *r)
     l->merging = true;
     op_wake_at(&l->op, UINT64_MAX);
     list_settle_next(l);
+}
+
+/* without_quorum: no further response is worth waiting for. */
+static void list_decide_by_any(struct list_op *l, struct round *r)
+{
+    for (unsigned i = 0; i < r->n; i++) {
+        if (leg_lists(r, i)) {
+            list_decide(l, r);
+            return;
+        }
+    }
+    list_end(&l->op, -EHOSTDOWN);
 }
 
 /*
@@ -470,12 +485,16 @@ static void on_list_answer(struct round *r, struct leg *leg)
         return;
     if (leg->err == 0 && !page_is_sound(l, leg))
         leg->err = -EPROTO; /* another node is asked instead */
-    if (list_covered(l, r, false))
+    if (l->without_quorum) {
+        if (!round_awaits(r))
+            list_decide_by_any(l, r);
+    } else if (list_covered(l, r, false)) {
         list_decide(l, r);
-    else if (list_top_up(l, r))
+    } else if (list_top_up(l, r)) {
         list_hedge_after(r, leg);
-    else
+    } else {
         list_retry(l);
+    }
 }
 
 /* Moves the fit replicas of the prefix to the front, in the order in which a write asks them. */
@@ -525,6 +544,16 @@ static int list_line_up(struct list_op *l)
     return 0;
 }
 
+/* without_quorum: the nodes that are up get half of the time, and prefixes the rest. */
+static void list_ask_all(struct list_op *l, struct round *r)
+{
+    uint64_t wait_us = min_u64(l->op.timeout_us, op_left_ms(&l->op) * 1000ULL) / 2;
+
+    for (unsigned i = 0; i < r->n; i++)
+        list_send(l, r, i);
+    op_wake_at(&l->op, transport_now_us(r->c->opts.transport) + (round_awaits(r) ? wait_us : 0));
+}
+
 static void list_ask(struct list_op *l)
 {
     struct op *op = &l->op;
@@ -540,6 +569,10 @@ static void list_ask(struct list_op *l)
     }
     r->whole_ring = true;
     l->merging = false;
+    if (l->without_quorum) {
+        list_ask_all(l, r);
+        return;
+    }
     (void)list_top_up(l, r); /* never false: all nodes together cover the ring */
     op_wake_at(op, round_slow_us(r)); /* without one of these, the others cover nothing */
 }
@@ -551,6 +584,8 @@ static void list_wake(struct op *op)
 
     if (r == NULL) {
         list_ask(l);
+    } else if (!l->merging && l->without_quorum) {
+        list_decide_by_any(l, r);
     } else if (!l->merging && list_covered(l, r, false)) {
         list_decide(l, r);
     } else if (!l->merging && round_next(r) < r->n) {
@@ -567,6 +602,7 @@ static bool list_outdated(struct op *op)
 struct op *listing_begin(struct client *c, const struct list_args *args, list_done_fn *done,
                          void *arg)
 {
+    enum op_scope scope = args->without_quorum ? OP_OF_NODE : OP_OF_RING;
     struct list_op *l = calloc(1, sizeof *l);
 
     assert(args->limit >= 1 && args->limit <= LIST_LIMIT_MAX);
@@ -575,7 +611,7 @@ struct op *listing_begin(struct client *c, const struct list_args *args, list_do
     l->items = calloc(args->limit + 1 + PAGE_DOUBTFUL_MAX, sizeof *l->items);
     buf_add_span(&l->after, args->start_after);
     if (l->items == NULL || l->after.err != 0 ||
-        op_init(&l->op, c, args->prefix, OP_OF_RING, args->timeout_ms, 0) < 0) {
+        op_init(&l->op, c, args->prefix, scope, args->timeout_ms, 0) < 0) {
         free(l->items);
         buf_fini(&l->after);
         free(l);
@@ -586,12 +622,13 @@ struct op *listing_begin(struct client *c, const struct list_args *args, list_do
     l->marker_first = args->marker_first;
     l->as_keys = args->as_keys;
     l->probes = args->probes;
+    l->without_quorum = args->without_quorum;
     l->scope = args->scope;
     l->limit = args->limit;
     l->ask = args->limit + 1;
     l->done = done;
     l->arg = arg;
-    l->res.followed = true;
+    l->res.followed = !args->without_quorum;
     l->op.on_end = list_end;
     l->op.on_wake = list_wake;
     l->op.on_outdated = list_outdated;
