@@ -54,13 +54,16 @@ int reopen_if_pinned(struct fs *fs, struct caller *who, struct inode *in, int fl
     int err;
 
     /* An overwrite since this call's own lookup is concurrent, so either version is right. */
-    if (inode_is_gone(in) || !file_is_pinned(old->file) ||
-        kernel_has_looked_up(fs->inodes, who, in))
+    if (!file_is_pinned(old->file) || kernel_has_looked_up(fs->inodes, who, in))
         return 0;
-    if (old->mode.write) /* a writer takes the readers along, as its first write would */
+    if (!old->mode.write && will_be_mapped(fs, old->file, flags))
+        return 0;
+    if (inode_is_gone(in)) /* its last version went with its name */
+        err = -ESTALE;
+    else if (old->mode.write) /* a writer takes the readers along, as its first write would */
         err = file_catch_up(fs, who, old->file, true);
     else
-        err = will_be_mapped(fs, old->file, flags) ? 0 : open_current(fs, who, in, flags, h);
+        err = open_current(fs, who, in, flags, h);
     if (*h != old) {
         kernel_pages_changed(fs->inodes, in, 0);
         if (file_sync_kernel(fs, who, old->file, SYNC_PAGES, &view) == SYNC_POSTPONED)

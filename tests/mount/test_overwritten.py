@@ -53,6 +53,19 @@ def test_a_bind_mount_opens_the_new_version_beside_a_reader_of_the_old(cluster, 
 
 
 @pytest.mark.root
+def test_a_bind_mount_of_a_deleted_file_does_not_open_an_overwritten_version(cluster, mount, bound):
+    with open(bound, "rb", buffering=0) as reader:
+        assert reader.read(4) == b"old "
+        cluster.http("PUT", "/kv/f", b"new")
+        assert (mount.path / "f").read_bytes() == b"new"
+        (mount.path / "f").unlink()
+        with pytest.raises(OSError) as refusal:
+            bound.read_bytes()
+        assert refusal.value.errno == errno.ESTALE
+        assert reader.read() == OLD[4:]
+
+
+@pytest.mark.root
 def test_sendfile_through_a_bind_mount_gives_the_new_version_or_an_error(cluster, bound, tmp_path, new):
     def is_right(source):
         with open(tmp_path / "sent", "wb") as out:
