@@ -307,6 +307,9 @@ with Claims() as t, Cluster(fsync="never", config={"max_value_size": MAX}) as c:
             c.sigstop(1)
             c.sigstop(2)
             try:
+                # Until the mount has noticed the outage, a one-round write may reach node 3 and take effect later.
+                wait_until(lambda: [n["id"] for n in m.status()["nodes"] if n["alive"]] == ["node-3"], 30,
+                           "the mount notices the outage")
                 fails(errno.EHOSTDOWN, os.fsync, fd)
                 fails(errno.EHOSTDOWN, os.close, os.dup(fd))
             finally:
