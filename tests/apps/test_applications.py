@@ -11,7 +11,6 @@ import functools
 import importlib.util
 import os
 import pathlib
-import random
 import re
 import shutil
 import tempfile
@@ -36,8 +35,6 @@ APPLICATIONS = (Postgres, MariaDb, Redis, Nginx, Sqlite, SqliteWal, IdleSqliteWa
 CI_SLICE = ("default-frozen_long", "default-signals", "recommended-dropped_long", "recommended-full_quota",
             "behind-full_disks")
 SCENARIOS = [f"{mode}-{event}" for mode in contract.MODES for event in EVENTS]
-if seed := os.environ.get("APPS_ORDER_SEED"):  # a soak may have time for only the first few
-    random.Random(seed).shuffle(SCENARIOS)
 NO_SPACE_ERRORS = {"EDQUOT", "ENOSPC"}
 ORDINARY_ERRORS = {"ENOENT", "EEXIST", "ENOTEMPTY", "ENODATA", "EAGAIN"}  # answers that a healthy disk gives too
 # Servers also fail in background work, of which their clients hear nothing.

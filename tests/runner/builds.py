@@ -22,6 +22,10 @@ class Build:
     def path(self):
         return ROOT / (self.seen_at or self.directory)
 
+    @property
+    def is_sanitized(self):
+        return any(option.startswith("-Db_sanitize=") for option in self.options)
+
     def setup_command(self):
         """Reconfiguring finds new tests. Gold links the many programs in half the time."""
         again = ["--reconfigure"] if (self.path / "build.ninja").exists() else []
@@ -43,14 +47,14 @@ class Build:
 
 PLAIN = Build("build", ("-Dtests=true",))
 ASAN = Build("build-asan", ("-Dtests=true", "-Doptimization=1", *SANITIZED), ("CC=clang",))
-# Optimizing the instrumented code takes longer than it saves the unit tests.
-ASAN_UNIT = Build("build-asan-unit", ("-Dtests=true", "-Doptimization=0", *SANITIZED), ("CC=clang",))
 TSAN = Build("build-tsan", ("-Dtests=true", "-Doptimization=1", "-Db_sanitize=thread", "-Db_lundef=false"),
              ("CC=clang",))
-# Optimized as a release is. Its counters live in a mapped file, so a process that a test kills still counts.
-COVERAGE = "-fprofile-instr-generate -fcoverage-mapping -mllvm -runtime-counter-relocation"
-CLANG = Build("build-clang", ("-Dtests=true", f"-Dc_args={COVERAGE}", "-Dc_link_args=-fprofile-instr-generate"),
-              ("CC=clang", "LLVM_PROFILE_FILE=/dev/null"))  # meson runs programs during its setup
+# With the sanitizers, so that one long run serves both. The counters live in a mapped file, so a process that a test
+# kills still counts.
+COUNTERS = "-fprofile-instr-generate -fcoverage-mapping -mllvm -runtime-counter-relocation"
+COVERAGE = Build("build-coverage", (*ASAN.options, f"-Dc_args={COUNTERS}", "-Dc_link_args=-fprofile-instr-generate"),
+                 ("CC=clang", "LLVM_PROFILE_FILE=/dev/null"))  # meson runs programs during its setup
+CLANG = Build("build-clang", ("-Dtests=true",), ("CC=clang",))
 FUZZ = Build("build-fuzz", ("-Dtests=false", "-Dfuzz=true", "-Doptimization=1", *SANITIZED), ("CC=clang",))
 
 

@@ -2,7 +2,7 @@
 import dataclasses
 import fnmatch
 
-from builds import ASAN, ASAN_UNIT, CLANG, FUZZ, PLAIN, ROOT, TSAN, Build, in_chroot
+from builds import ASAN, CLANG, COVERAGE, FUZZ, PLAIN, ROOT, TSAN, Build, in_chroot
 
 SEEDS = ("SEED", "KVFS_SIM_SEED", "FUZZ_SEED", "NEMESIS_SEED", "BANK_SEED", "RENAME_SEED", "DISK_SEED", "POWER_SEED",
          "KVTEST_SEED")
@@ -28,15 +28,15 @@ def mount_tests(names):
 
 
 # A few seconds each. They need only the packages of `deps.sh test`, and pass on a busy machine.
-SHORT = (
+SHORT_SCRIPTS = (
     *tests_of("node", """batches block_repair certificates hidden_keys http_clients join journals key_operations keys kv
                       kvctl listen openapi quorum reinstate shared_hosts snapshots tls tokens usage"""),
     *mount_tests("""acl basic expiring_files failed_writes files hard_links hard_names http_dates listxattr locks meta
                  mount_options open_flags pid_namespace restored_attributes scopes snapshot_trees
                  stale_config overwritten tutorial writebehind writebehind_cuts"""),
     *tests_of("s3", "client_quirks doors multipart objects signatures"),
-    *tests_of("compat", "expansion fixtures"),
 )
+SHORT = *SHORT_SCRIPTS, *tests_of("compat", "expansion fixtures")
 DEFAULT = "unit/*", "sim/*", *SHORT
 # Where the mount would like to know its callers.
 IN_CONTAINER = (EXPLORER, *mount_tests("identity coherence hard_links append writeback failed_writes locks acl"))
@@ -45,9 +45,11 @@ FOR_THREE_NODES = mount_tests("""clocks control expiring_files faults feed gatew
                               read_one restart scopes sequential shared_locks sleep two_mounts writeback""")
 # They work on one mount, and expect nothing of the cluster that write-behind gives up.
 FOR_ONE_WRITER = mount_tests("basic builds git hard_names http_dates programs sqlite")
-# Concurrent work in nodes and mounts, without time limits that ThreadSanitizer's slowdown would break.
-THREADED = (*tests_of("node", "kv key_operations snapshots tokens usage"), *tests_of("s3", "multipart"),
-            *mount_tests("basic files hard_links locks space writeback writebehind"))
+# Where threads hand work to each other: requests, locks, write-behind, exclusive mounts, reloads and large transfers.
+THREADED = (*tests_of("node", "big key_operations"), *tests_of("s3", "multipart"),
+            *mount_tests("basic exclusive locks patches restart writebehind"))
+# It requires that no read is hedged, and TSan makes the nodes too slow for that.
+NOT_UNDER_TSAN = mount_tests("sequential")
 # Where kernels differ. Under emulation the whole suite would take hours.
 KERNEL_SOAK = (EXPLORER, *mount_tests("identity coherence late_news hard_links open_flags locks acl restart watchdog"),
                *mount_tests("overwritten request_loop"))
@@ -65,8 +67,7 @@ class Phase:
     slowdown: float = 1  # multiplies the time limits
     wrapper: tuple = ()  # words before each test
     before: tuple = ()  # a command that is part of the build
-    after: tuple = ()  # a command that prints a report
-    is_self_timed: bool = False  # its variables limit its time, and it checks its results at the end
+    after: tuple = ()  # a command that prints a report, once the soak has run all tests of the phase
 
     def select(self, tests, text):
         def matches(test, patterns):
@@ -78,6 +79,13 @@ class Phase:
 
 def with_variables(**variables):
     return {**FIXED_SEEDS, **variables}
+
+
+def sanitized(label, build, patterns, excluded=(), **variables):
+    """Fewer tests run at a time, because each needs several times the processor."""
+    variables = with_variables(NEMESIS_SECONDS=40, NEMESIS_PAUSE_MS=150, EXPLORE_SEQUENCES=6,
+                               PYTEST_ADDOPTS=WITHOUT_SOAK) | variables
+    return Phase(label, build, patterns, (*ON_REQUEST, *excluded), variables, jobs=(2, 6), slowdown=2)
 
 
 def on_platform(name, patterns=MOUNT_SUITE, **variables):
@@ -119,7 +127,8 @@ def rest():
         Phase("exclusive", PLAIN, (EXPLORER,), variables=with_variables(EXPLORE_MODE="exclusive", EXPLORE_SEQUENCES=2)),
         Phase("evict", PLAIN, (EXPLORER,), variables=with_variables(EXPLORE_MODE="turns+evict", EXPLORE_SEQUENCES=2)),
         on_platform("container", IN_CONTAINER, SEED=2, EXPLORE_SEQUENCES=3),
-        Phase("asan", ASAN_UNIT, ("unit/*", "fuzz/*"), variables=with_variables(FUZZ_RUNS=2000)),
+        sanitized("asan", ASAN, ("unit/*", "fuzz/*", *SHORT_SCRIPTS, FAULT_RUN), FUZZ_RUNS=2000),
+        sanitized("tsan", TSAN, THREADED),
     ]
 
 
@@ -128,17 +137,16 @@ def plain():
 
 
 def both():
-    return [*plain(), Phase("asan", ASAN, ("unit/*", "sim/*", *SCRIPTS), ON_REQUEST, slowdown=2),
-            Phase("fuzz", FUZZ, ("*",))]
+    return [*plain(), sanitized("asan", ASAN, ("unit/*", "sim/*", *SCRIPTS)), Phase("fuzz", FUZZ, ("*",))]
 
 
 def fresh_seeds(seed, seconds):
-    """A round in which each self-timed phase takes up to about so many seconds."""
+    """A round in which the explorer, the fault run and the fuzzers take up to about so many seconds a phase."""
     seeds = dict.fromkeys(SEEDS, seed)
     share = max(20, seconds)
     seeded = ("unit/test_power", "node/test_disk.py", "node/test_linear.py", "node/test_listing_pages.py",
               *mount_tests("bank random rename_crash hard_names writebehind_lifecycle"))
-    self_timed = [
+    return [
         *(Phase(f"explore-{platform}", PLAIN, (EXPLORER,), slowdown=1 + share / 600,
                 variables={"SEED": seed + 10_000 * i, "EXPLORE_SECONDS": share // 2, "KVTEST_PLATFORM": platform})
           for i, platform in enumerate(("host", "container"))),
@@ -151,27 +159,34 @@ def fresh_seeds(seed, seconds):
         Phase("faults", PLAIN, (FAULT_RUN,), slowdown=1 + share / 450,
               variables={**seeds, "NEMESIS_SECONDS": share, "NEMESIS_PAUSE_MS": 150}),
         Phase("fuzz", FUZZ, ("*",), variables={**seeds, "FUZZ_SECONDS": max(2, share // 15)}, jobs=(2, 2)),
-    ]
-    return [
-        *(dataclasses.replace(phase, is_self_timed=True) for phase in self_timed),
         Phase("seeded", PLAIN, ("sim/*", *seeded), slowdown=3,
               variables={**seeds, "KVFS_SIM_FULL": 1, "WRITEBEHIND_KILLS": 100}),
     ]
 
 
-def soak(seed, seconds):
-    """The first round of the soak: fresh seeds, and the phases that run only once."""
-    coverage = f"{ROOT}/tests/runner/coverage.sh", str(CLANG.path)
+def applications():
+    """A phase for each mode, because the soak cannot stop within a test, and all of them take over an hour."""
+    modes = {mode: f"[{mode}-" for mode in ("default", "hard", "recommended", "behind", "behind_hard")}
     return [
+        *(Phase(f"apps-{mode}", PLAIN, ("apps/test_applications.py",), slowdown=3,
+                variables={"PYTEST_ADDOPTS": f"-k '{cases}'"}) for mode, cases in modes.items()),
+        Phase("apps", PLAIN, (APPS,), slowdown=3,
+              variables={"PYTEST_ADDOPTS": f"-k 'not ({' or '.join(modes.values())})'"}),
+    ]
+
+
+def soak(seed, seconds, directory):
+    """What the soak runs once for a commit, in this order. directory: for what a phase keeps between runs."""
+    coverage = f"{ROOT}/tests/runner/coverage.sh", str(COVERAGE.path), str(directory / "coverage")
+    return [
+        dataclasses.replace(sanitized("asan", COVERAGE, ("unit/*", "sim/*", *SCRIPTS), NEMESIS_SECONDS=100),
+                            wrapper=(*coverage, "run"), before=(*coverage, "prepare"), after=(*coverage, "report")),
+        sanitized("tsan", TSAN, SCRIPTS, NOT_UNDER_TSAN),
         *fresh_seeds(seed, seconds),
-        *(on_platform(name) for name in PLATFORMS if not name.startswith("linux-")),
-        Phase("asan", ASAN, ("sim/*", *SCRIPTS), slowdown=2,
-              variables=with_variables(NEMESIS_SECONDS=100, NEMESIS_PAUSE_MS=150)),
         Phase("plain", PLAIN, (*SOAK_ONLY, *LATEST_UPGRADE)),
-        Phase("apps", PLAIN, (APPS,), variables={"APPS_ORDER_SEED": seed}, slowdown=10),
+        *applications(),
         Phase("links", PLAIN, (SLOW_LINKS,), slowdown=3),
-        Phase("tsan", TSAN, THREADED, jobs=(1, 3), slowdown=3, wrapper=(f"{ROOT}/tests/runner/tsan.sh",)),
-        Phase("clang", CLANG, ("unit/*", "sim/*", *SCRIPTS), slowdown=2, wrapper=(*coverage, "run"),
-              before=(*coverage, "reset"), after=(*coverage, "report")),
+        Phase("clang", CLANG, ("unit/*", "sim/*", *SHORT)),
+        *(on_platform(name) for name in PLATFORMS if not name.startswith("linux-")),
         *(on_platform(name, KERNEL_SOAK) for name in PLATFORMS if name.startswith("linux-")),
     ]

@@ -1,16 +1,20 @@
 """pool.py - runs tests side by side. Most of them often wait, so more are started while a processor is idle."""
 import contextlib
 import dataclasses
+import math
 import os
 import pathlib
 import signal
 import subprocess
 import time
 
+import sanitizers
+
 SAMPLE_S = 1
 IDLE_CORES_MIN = 0.4  # for one more test
 KILL_AFTER_S = 30  # a script that is told to end first stops its nodes and mounts
 EXIT_SKIPPED = 77
+TIMED_OUT = "timed out"
 
 
 @dataclasses.dataclass
@@ -30,27 +34,21 @@ class Result:
     error: str  # empty if it exited as passed or skipped
     seconds: float
     cpu_seconds: float  # with all processes that it has waited for
-    stopped_at: int = None  # if the pool's time ended before the job: the length of its output until then
+    reports: list  # of sanitizers, from any of its processes
 
 
 class Run:
     def __init__(self, job, directory):
         self.job, self.began, self.ended_at = job, time.monotonic(), None
-        self.stopped_at = None
+        self.reports = sanitizers.Reports()
         job.log.parent.mkdir(parents=True, exist_ok=True)
         with open(job.log, "wb") as log:
             self.child = subprocess.Popen(job.command, cwd=directory, stdin=subprocess.DEVNULL, stdout=log, stderr=log,
-                                          start_new_session=True)
+                                          env={**os.environ, **self.reports.variables()}, start_new_session=True)
 
     def end(self):
         self.ended_at = self.ended_at or time.monotonic()
         self.send(signal.SIGTERM)
-
-    def stop_early(self):
-        """Ends it without blaming it."""
-        if self.ended_at is None:
-            self.stopped_at = len(self.job.log.read_text(errors="replace"))
-            self.end()
 
     def send(self, number):
         with contextlib.suppress(ProcessLookupError):
@@ -67,9 +65,12 @@ class Run:
                 self.send(signal.SIGKILL)
             return None
         code = self.child.returncode = os.waitstatus_to_exitcode(status)
-        error = "timed out" if self.ended_at else "" if code in (0, EXIT_SKIPPED) else f"exit status {code}"
-        return Result(self.job, self.job.log.read_text(errors="replace"), error, now - self.began,
-                      usage.ru_utime + usage.ru_stime, self.stopped_at)
+        error = "" if code in (0, EXIT_SKIPPED) else f"exit status {code}"
+        output, reports = self.job.log.read_text(errors="replace"), self.reports.take()
+        with open(self.job.log, "a") as log:
+            log.writelines(reports)
+        return Result(self.job, output, TIMED_OUT if self.ended_at else error, now - self.began,
+                      usage.ru_utime + usage.ru_stime, reports)
 
 
 def idle_seconds():
@@ -79,36 +80,37 @@ def idle_seconds():
     return sum(int(row[4]) for row in rows if row[0] in ours) / os.sysconf("SC_CLK_TCK")
 
 
-class Pool(contextlib.AbstractContextManager):
-    """Runs `least` jobs at a time, and up to `most`, in order. Leaving the `with` block ends those that run."""
+class Pool:
+    """Runs `least` jobs at a time, and up to `most`, in order. on_result(result) is called for each that ends."""
 
-    def __init__(self, directory, jobs, least, most):
-        self.directory, self.least, self.most, self.running = directory, least, most, []
-        self.waiting = list(jobs)
+    def __init__(self, directory, least, most, on_result):
+        self.directory, self.least, self.most, self.on_result = directory, least, most, on_result
+        self.running = []
         self.begin_sample()
 
-    def __exit__(self, *_):
+    def run(self, jobs, start_before=math.inf):
+        """Starts jobs until that monotonic time. Each runs until it ends or reaches its own limit."""
+        waiting = list(jobs)
+        try:
+            while waiting or self.running:
+                if time.monotonic() >= start_before:
+                    waiting.clear()
+                while waiting and self.has_room():
+                    self.running.append(Run(waiting.pop(0), self.directory))
+                    self.begin_sample()
+                for result in self.collect():
+                    self.on_result(result)
+        finally:
+            self.abandon()
+
+    def abandon(self):
+        """Ends the jobs that an interruption has left running. Only a sanitizer's report counts against them."""
         for run in self.running:
             run.end()
         while self.running:
-            self.collect()
-
-    def is_done(self):
-        return not self.waiting and not self.running
-
-    def stop_early(self):
-        """Ends the running jobs, whose results step() still returns. Returns the jobs that have not started."""
-        for run in self.running:
-            run.stop_early()
-        left_out, self.waiting = self.waiting, []
-        return left_out
-
-    def step(self):
-        """Starts what there is room for, waits a moment, and returns the results of the jobs that have ended."""
-        while self.waiting and self.has_room():
-            self.running.append(Run(self.waiting.pop(0), self.directory))
-            self.begin_sample()
-        return self.collect()
+            for result in self.collect():
+                if result.reports:
+                    self.on_result(dataclasses.replace(result, output="", error=""))
 
     def begin_sample(self):
         self.sample = time.monotonic(), idle_seconds()

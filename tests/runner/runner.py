@@ -1,0 +1,92 @@
+"""runner.py - builds for the phases of the plan, and runs the tests that meson lists for them."""
+import contextlib
+import itertools
+import math
+import os
+import shlex
+import subprocess
+
+import sanitizers
+from builds import PLAIN, ROOT
+from pool import Job, Pool
+from report import Report
+
+
+class BuildFailed(Exception):
+    pass
+
+
+def must(command):
+    """Returns the output of a build step."""
+    with subprocess.Popen(command, cwd=ROOT, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
+                          stderr=subprocess.STDOUT, errors="replace") as child:
+        try:
+            output, _ = child.communicate()
+        finally:
+            child.terminate()
+    if child.returncode != 0:
+        raise BuildFailed(output)
+    return output
+
+
+class Runner:
+    """text: only tests whose label contains it are selected. tier: the option of run.sh that repeats a test."""
+
+    def __init__(self, text, tier):
+        self.text, self.tier, self.report, self.tests = text, tier, Report(), {}
+
+    def tests_of(self, build):
+        if build not in self.tests:
+            must(build.setup_command())
+            self.tests[build] = build.tests()
+        return self.tests[build]
+
+    def select(self, phase):
+        """Returns the phase's tests. A chroot has the same ones as this system, and takes minutes to make."""
+        return phase.select(self.tests_of(PLAIN if phase.build.prefix else phase.build), self.text)
+
+    def prepare(self, phase, tests):
+        """Builds the tests, and returns their jobs, the longest first. A failed build is reported, and has none."""
+        with self.reporting(f"the build for {phase.label}"):
+            if tests:
+                self.report.progress(f"building for {phase.label}")
+                entries = self.tests_of(phase.build)
+                must(phase.build.compile_command(tests))
+                if phase.before:
+                    must(phase.before)
+                return longest_first(self.job(phase, test, entries[test]) for test in tests)
+        return []
+
+    def job(self, phase, test, entry):
+        build, label = phase.build, f"{phase.label}/{test}"
+        variables = [f"{name}={os.environ.get(name, value)}" for name, value in phase.variables.items()]
+        fixed = [f"{name}={value}" for name, value in entry["env"].items() if name not in sanitizers.OPTIONS]
+        # A shell ignores SIGINT in what it starts in the background, and the tests would inherit that.
+        command = [*build.prefix, "env", "--default-signal", *variables, *fixed, *phase.wrapper, *entry["cmd"]]
+        if build.is_sanitized:  # meson would not collect the reports
+            repeat = ["env", *variables, "tests/run.sh", label, self.tier]
+        else:
+            repeat = [*build.prefix, "env", *variables, "meson", "test", "-C", build.directory, "--no-rebuild",
+                      "--timeout-multiplier", f"{phase.slowdown:g}",
+                      *(["--wrapper", shlex.join(phase.wrapper)] if phase.wrapper else []), "-v", entry["name"]]
+        return Job(label, command, shlex.join(repeat), build.path / "test-logs" / f"{label}.log", entry["priority"],
+                   entry["timeout"] * phase.slowdown or math.inf)
+
+    @contextlib.contextmanager
+    def reporting(self, what):
+        try:
+            yield
+        except BuildFailed as failure:
+            self.report.fail(what, str(failure))
+
+    def run(self, phases):
+        """Consecutive phases that allow as many tests at a time share a pool.
+
+        All builds come first: beside a compiler, tests with short timeouts fail."""
+        built = [(phase.jobs, self.prepare(phase, self.select(phase))) for phase in phases]
+        for (least, most), group in itertools.groupby(built, lambda pair: pair[0]):
+            Pool(ROOT, least, most, self.report.add).run(longest_first(job for _, jobs in group for job in jobs))
+
+
+def longest_first(jobs):
+    return sorted(jobs, key=lambda job: -job.priority)

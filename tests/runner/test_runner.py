@@ -1,0 +1,183 @@
+"""test_runner.py - a hang and a sanitizer's report fail a run, and the soak continues where it has stopped."""
+import dataclasses
+import shutil
+import subprocess
+import sys
+import time
+
+import pytest
+
+import kvtest
+import soak
+from pool import Job, Pool
+from report import Report
+
+# Each fault comes before "ready". The process then waits, as a node does until its test kills it.
+PLANTED = r"""
+#include <limits.h>
+#include <pthread.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+static int shared, order;
+
+static void *count(void *unused)
+{
+    shared++;
+    __atomic_store_n(&order, 1, __ATOMIC_RELAXED); /* which does not order the accesses to `shared` */
+    return unused;
+}
+
+int main(int argc, char **argv)
+{
+    char *volatile freed = malloc(1);
+    pthread_t thread;
+
+    free(freed);
+    if (strcmp(argv[1], "use-after-free") == 0)
+        *freed = 1;
+    if (strcmp(argv[1], "overflow") == 0)
+        shared = INT_MAX - 1 + argc;
+    if (strcmp(argv[1], "race") == 0 && pthread_create(&thread, NULL, count, NULL) == 0) {
+        while (__atomic_load_n(&order, __ATOMIC_RELAXED) == 0)
+            usleep(1000);
+        shared++;
+    }
+    puts("ready");
+    fflush(stdout);
+    pause();
+}
+"""
+# Like most tests, it neither reads its node's log nor checks how the node has ended.
+CARELESS_TEST = """
+import subprocess, sys
+node = subprocess.Popen(sys.argv[1:], stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
+node.stdout.readline()
+node.kill()
+print("ok it works")
+"""
+
+
+def job(directory, label, command, limit_s=300):
+    return Job(label, command, "", directory / f"{label}.log", 0, limit_s)
+
+
+def run(directory, command, limit_s=300):
+    report = Report()
+    Pool(directory, 1, 1, report.add).run([job(directory, "test", command, limit_s)])
+    return report
+
+
+def planted_node(directory, sanitizers, fault):
+    if not shutil.which("clang"):
+        kvtest.unavailable("clang")
+    subprocess.run(["clang", "-x", "c", "-", f"-fsanitize={sanitizers}", "-o", directory / "node"], input=PLANTED,
+                   text=True, check=True)
+    return [sys.executable, "-c", CARELESS_TEST, directory / "node", fault]
+
+
+@pytest.mark.parametrize("sanitizers, fault, finding", [("address,undefined", "use-after-free", "heap-use-after-free"),
+                                                        ("address,undefined", "overflow", "undefined-behavior"),
+                                                        ("thread", "race", "data race")])
+def test_a_report_fails_a_test_that_has_passed(tmp_path, sanitizers, fault, finding):
+    report = run(tmp_path, planted_node(tmp_path, sanitizers, fault))
+    assert report.n_passed == 1
+    assert len(report.failures) == 1 and finding in report.failures[0]
+    assert finding in (tmp_path / "test.log").read_text()
+    assert report.finish() == 1
+
+
+@pytest.mark.parametrize("sanitizers", ["address,undefined", "thread"])
+def test_a_killed_process_without_a_report_is_no_failure(tmp_path, sanitizers):
+    assert run(tmp_path, planted_node(tmp_path, sanitizers, "none")).finish() == 0
+
+
+def test_an_unfinished_report_is_a_failure(tmp_path):
+    report = run(tmp_path, ["sh", "-c", 'echo "==1==ERROR: Addr" >"${ASAN_OPTIONS##*log_path=}.1"; echo ok it works'])
+    assert "an unfinished sanitizer report: 1 ERROR: Addr" in report.failures[0]
+
+
+def test_a_hang_is_a_failure_even_if_the_test_then_exits_as_passed(tmp_path):
+    report = run(tmp_path, ["sh", "-c", "trap 'exit 0' TERM; echo ok it works; sleep 300"], limit_s=0.5)
+    assert "test: timed out" in report.failures[0]
+    assert report.finish() == 1
+
+
+@dataclasses.dataclass
+class ShellPhase:
+    label: str
+    scripts: dict
+    jobs: tuple = (1, 1)
+    after: tuple = ()
+
+
+class ShellRunner:
+    """Stands in for the builds: its tests are shell commands, which note in `ran` that they have started."""
+
+    def __init__(self, directory):
+        self.directory, self.report = directory, Report()
+
+    @staticmethod
+    def select(phase):
+        return list(phase.scripts)
+
+    def prepare(self, phase, tests):
+        return [job(self.directory, f"{phase.label}/{test}",
+                    ["sh", "-c", f"cd '{self.directory}'; echo {test} >>ran; {phase.scripts[test]}"]) for test in tests]
+
+
+def run_soak(directory, phases, minutes=0):
+    """Returns the tests that it has started, its exit status and its seed."""
+    (directory / "ran").write_text("")
+    runner, record = ShellRunner(directory), soak.Record(directory / "record")
+    one = soak.Soak(runner, record, lambda *_: phases, lambda *_: [])
+    one.run(minutes)
+    status = runner.report.finish(is_anything_due=not one.is_complete())
+    return (directory / "ran").read_text().split(), status, record.seed
+
+
+def test_the_soak_lets_a_test_finish_names_the_rest_and_continues(tmp_path, monkeypatch, capsys):
+    real_time = time.monotonic
+    monkeypatch.setattr(time, "monotonic", lambda: real_time() + 120 * (tmp_path / "late").exists())
+    phases = [ShellPhase("one", {"a": "touch late; sleep 0.3; echo ok a", "b": "echo ok b"}),
+              ShellPhase("two", {"c": "echo ok c", "d": "echo '# skipped: d'"})]
+
+    ran, status, seed = run_soak(tmp_path, phases, minutes=1)
+    assert (ran, status) == (["a"], 0)
+    assert ("one: 1 of 2 files passed\n  not run yet: b\n"
+            "two: 0 of 2 files passed\n  not run yet: all\n") in capsys.readouterr().out
+
+    assert run_soak(tmp_path, phases) == (["b", "c", "d"], 0, seed)
+    assert "one: 2 of 2 files passed\ntwo: 1 of 2 files passed\n  skipped: d\n" in capsys.readouterr().out
+    assert run_soak(tmp_path, phases) == ([], 0, seed)
+
+
+def test_the_soak_repeats_a_failure_last_and_remembers_it(tmp_path, capsys):
+    flaky = ShellPhase("one", {"a": "test -e fixed && echo ok a", "b": "echo ok b"})
+    assert run_soak(tmp_path, [flaky])[:2] == (["a", "b"], 1)
+    assert "  failed: a\n" in capsys.readouterr().out
+    assert run_soak(tmp_path, [flaky, ShellPhase("two", {"c": "echo ok c"})])[:2] == (["c", "a"], 1)
+
+    (tmp_path / "fixed").touch()
+    assert run_soak(tmp_path, [flaky])[:2] == (["a"], 0)
+    assert "  passed after a failure: a\n" in capsys.readouterr().out
+
+
+def test_every_change_of_the_sources_has_its_own_record(tmp_path):
+    def commit():
+        for words in ["add", "."], ["-c", "user.name=test", "-c", "user.email=test@example.org", "commit", "-m", "x"]:
+            subprocess.run(["git", *words], cwd=tmp_path, check=True, capture_output=True)
+
+    subprocess.run(["git", "init", tmp_path], check=True, capture_output=True)
+    source = tmp_path / "a.c"
+    source.write_text("1")
+    commit()
+    ids = []
+    for change in (lambda: None, lambda: source.write_text("2"), lambda: source.write_text("3"),
+                   lambda: (tmp_path / "new.c").write_text("1"), lambda: (tmp_path / "new.c").write_text("2"), commit):
+        change()
+        ids.append(soak.working_tree_id(tmp_path))
+        assert soak.working_tree_id(tmp_path) == ids[-1]
+    assert len(set(ids)) == len(ids)
