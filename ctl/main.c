@@ -22,34 +22,7 @@
 #include "ctl/base/command.h"
 #include "ctl/base/connection.h"
 #include "ctl/base/output.h"
-
-extern const struct command init_command, cert_command, bundle_command, install_command;
-extern const struct command status_command, upgrade_command, watch_command;
-extern const struct command backup_command, restore_command, verify_command;
-extern const struct command token_create_command, token_list_command, token_revoke_command;
-extern const struct command node_add_command, node_remove_command, node_move_command;
-extern const struct command node_set_command, config_command, ring_balance_command;
-extern const struct command ring_set_command, ring_status_command, ring_abort_command;
-extern const struct command snapshot_create_command, snapshot_list_command, snapshot_delete_command;
-extern const struct command snapshot_restore_command, snapshot_schedule_command;
-extern const struct command du_command, quota_set_command, quota_list_command, quota_remove_command;
-
-static const struct command_group groups[] = {
-    {"Cluster",
-     {&init_command, &bundle_command, &install_command, &status_command, &watch_command,
-      &config_command, &upgrade_command}},
-    {"Nodes and key placement",
-     {&node_add_command, &node_remove_command, &node_move_command, &node_set_command,
-      &ring_set_command, &ring_balance_command, &ring_status_command, &ring_abort_command}},
-    {"Security",
-     {&cert_command, &token_create_command, &token_list_command, &token_revoke_command}},
-    {"Space", {&du_command, &quota_set_command, &quota_list_command, &quota_remove_command}},
-    {"Snapshots",
-     {&snapshot_create_command, &snapshot_list_command, &snapshot_delete_command,
-      &snapshot_restore_command, &snapshot_schedule_command}},
-    {"Backups", {&backup_command, &restore_command, &verify_command}},
-    {0},
-};
+#include "ctl/commands.h"
 
 static int exit_code_of(int result)
 {
@@ -73,7 +46,7 @@ int main(int argc, char **argv)
     signal(SIGPIPE, SIG_IGN);
     signal(SIGXFSZ, SIG_IGN);
 
-    result = command_parse(groups, argc, argv, &ctl, &err);
+    result = command_parse(kvctl_commands, argc, argv, &ctl, &err);
     if (result == EXIT_OK && ctl.command != NULL)
         result = ctl.command->run(&ctl, &err);
     ctl_close(&ctl);

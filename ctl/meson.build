@@ -62,6 +62,7 @@ ctl_lib = static_library('kvctlcore',
   'watch/mount_path.c',
   'watch/tracker.c',
   'watch/watch.c',
+  'commands.c',
   dependencies: [common, libarchive])
 ctl_core = declare_dependency(link_with: ctl_lib, dependencies: [common, libarchive])
 

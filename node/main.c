@@ -852,7 +852,7 @@ int main(int argc, char **argv)
 
     setlinebuf(stderr); /* one write per message, or log lines of other threads split it */
     log_open_std();
-    code = options_parse(argc, argv, &n.opts);
+    code = node_options_read(argc, argv, &n.opts);
     if (code >= 0)
         return code;
     if (getenv(LOSS_SPENT_ENV) != NULL)

@@ -210,6 +210,7 @@ node_lib = static_library('kvnodecore',
   's3/body.c',
   's3/handler.c',
   's3/post.c',
+  'options.c',
   page_files,
   dependencies: [common, expat, hiredis, microhttpd, rocksdb])
 node_core = declare_dependency(link_with: node_lib, dependencies: [common, expat, hiredis, microhttpd, rocksdb])
@@ -218,7 +219,7 @@ node_core = declare_dependency(link_with: node_lib, dependencies: [common, expat
 # jemalloc's operator new but libc's malloc_usable_size(), and crashes.
 libstdcxx = '-Wl,--push-state,--no-as-needed,-l:libstdc++.so.6,--pop-state'
 
-kvnode = executable('kvnode', 'address.c', 'backing.c', 'endpoint.c', 'enrollment.c', 'main.c', 'options.c',
+kvnode = executable('kvnode', 'address.c', 'backing.c', 'endpoint.c', 'enrollment.c', 'main.c',
   's3_port.c', 'separation.c',
   '../common/io/epoll_guard.c', # not in a library, where a sanitizer's epoll_wait() would displace it
   link_args: libstdcxx, dependencies: node_core, install: true)

@@ -1,402 +1,375 @@
 /* options.c - kvnode's command line. */
 #include "node/options.h"
 
-#include <getopt.h>
-#include <stdarg.h>
+#include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "common/base/quantity.h"
 #include "common/base/text.h"
+#include "common/cli/help.h"
+#include "common/cli/parser.h"
 #include "common/proto/version.h"
 #include "common/ring/address.h"
 
 #define SECONDS_MAX 315360000u /* ten years */
 #define CACHE_LEN_MIN (8 << 20)
 
-static const char usage[] =
-    "usage: kvnode --id ID [OPTION...]\n"
-    "       kvnode --gateway HOST:PORT [OPTION...]\n"
-    "\n"
-    "Runs a storage node of a kvfs cluster, or a gateway, which serves clients but\n"
-    "stores no data. Options can also be written with one dash.\n"
-    "\n"
-    "Example:\n"
-    "  kvnode --config /etc/kvfs/cluster.json --id kv1 --data /var/lib/kvfs/kv1\n"
-    "\n"
-    "General:\n"
-    "  --id ID                 Run the node that has this id in the configuration.\n"
-    "  --gateway HOST:PORT     Run a gateway at this address.\n"
-    "  --config FILE           The cluster's configuration (default: cluster.json).\n"
-    "  --join HOST:PORT        Start a new, empty node at this address, and wait for\n"
-    "                          'kvctl node add'.\n"
-    "  --help                  Print this help.\n"
-    "  --version               Print the version.\n"
-    "\n"
-    "Network:\n"
-    "  --listen HOST:PORT      Address to bind, such as 0.0.0.0:8081 (default: the\n"
-    "                          node's address in the configuration).\n"
-    "  --tls-cert FILE         Certificate chain (default: ID.pem or gateway.pem,\n"
-    "                          beside the configuration).\n"
-    "  --tls-key FILE          Private key (default: ID.key or gateway.key, beside\n"
-    "                          the configuration).\n"
-    "  --no-forward            Respond with status 421 to requests for keys that this\n"
-    "                          node does not store.\n"
-    "  --public PREFIX         Let anyone download the files below PREFIX, such as\n"
-    "                          downloads/, over HTTP and S3. May be repeated.\n"
-    "\n"
-    "S3:\n"
-    "  --s3 HOST:PORT          Also serve the S3 API at this address.\n"
-    "  --s3-domain NAME        Accept host names of the form BUCKET.NAME.\n"
-    "  --s3-upload-ttl SECONDS\n"
-    "                          Delete unfinished multipart uploads after this time\n"
-    "                          (default: 604800, one week).\n"
-    "\n"
-    "Storage:\n"
-    "  --data DIR              Data directory (default: data-ID).\n"
-    "  --store STORE           Where to keep the data (default: rocksdb).\n"
-    "                          rocksdb: in the data directory.\n"
-    "                          memory: in memory, until the node stops.\n"
-    "                          redis://[USER@]HOST:PORT/DB: in a Redis server that\n"
-    "                          only this node uses.\n"
-    "  --redis-password-file FILE\n"
-    "                          Read the Redis password from the first line of FILE\n"
-    "                          (default: $" REDIS_PASSWORD_ENV ").\n"
-    "  --fsync MODE            When to sync writes to disk (default: always). With\n"
-    "                          everysec or never, a power loss can lose writes.\n"
-    "  --cache-size SIZE       Memory for RocksDB's cache (default: 32M).\n"
-    "  --spin-down             Leave an idle disk alone, so that it can sleep. A disk\n"
-    "                          that fails is then noticed only when it is used.\n"
-    "  --scrub-period SECONDS  Verify all stored data once in this period\n"
-    "                          (default: 604800, one week).\n"
-    "  --tombstone-age SECONDS\n"
-    "                          How long to remember that a key was deleted; must far\n"
-    "                          exceed any network delay (default: 86400, one day).\n"
-    "  --block-lease SECONDS   How long to keep data blocks that no file refers to\n"
-    "                          (default: 60). Lower it only in tests, because open\n"
-    "                          files and uploads may lose data.\n"
-    "  --format N              Storage format of a new cluster (default: 3). Clients\n"
-    "                          of version 0.2.0 need 2, and those of 0.1.0 need 1.\n"
-    "\n"
-    "Disaster recovery (pass these for a single start only):\n"
-    "  --accept-data-loss      Finish recovery without the unavailable nodes. Data\n"
-    "                          stored only on them is lost.\n"
-    "  --reinstate             Accept a data directory that the cluster considers out\n"
-    "                          of date. Deleted keys may reappear.\n"
-    "  --separate              Make a copied data directory part of a new cluster,\n"
-    "                          with the configuration's cluster_id and addresses.\n"
-    "  --salvage DIR...        Copy what is readable in these quarantined stores into\n"
-    "                          a new cluster of one node, for 'kvctl backup'.\n";
+#define refuse(err, ...) err_set(err, -EINVAL, __VA_ARGS__)
 
-enum {
-    OPT_CONFIG = 256,
-    OPT_ID,
-    OPT_DATA,
-    OPT_STORE,
-    OPT_REDIS_PASSWORD_FILE,
-    OPT_FSYNC,
-    OPT_CACHE_SIZE,
-    OPT_SPIN_DOWN,
-    OPT_GATEWAY,
-    OPT_NO_FORWARD,
-    OPT_PUBLIC,
-    OPT_SCRUB_PERIOD,
-    OPT_TOMBSTONE_AGE,
-    OPT_ACCEPT_DATA_LOSS,
-    OPT_REINSTATE,
-    OPT_SEPARATE,
-    OPT_SALVAGE,
-    OPT_LISTEN,
-    OPT_JOIN,
-    OPT_FORMAT,
-    OPT_BLOCK_LEASE,
-    OPT_S3,
-    OPT_S3_DOMAIN,
-    OPT_S3_UPLOAD_TTL,
-    OPT_TLS_CERT,
-    OPT_TLS_KEY,
-    OPT_HELP,
-    OPT_VERSION
-};
+/* --- values ----------------------------------------------------------------------------------- */
 
-static const struct option long_options[] = {
-    {"config", required_argument, NULL, OPT_CONFIG},
-    {"id", required_argument, NULL, OPT_ID},
-    {"data", required_argument, NULL, OPT_DATA},
-    {"store", required_argument, NULL, OPT_STORE},
-    {"redis-password-file", required_argument, NULL, OPT_REDIS_PASSWORD_FILE},
-    {"fsync", required_argument, NULL, OPT_FSYNC},
-    {"gateway", required_argument, NULL, OPT_GATEWAY},
-    {"no-forward", no_argument, NULL, OPT_NO_FORWARD},
-    {"public", required_argument, NULL, OPT_PUBLIC},
-    {"scrub-period", required_argument, NULL, OPT_SCRUB_PERIOD},
-    {"tombstone-age", required_argument, NULL, OPT_TOMBSTONE_AGE},
-    {"accept-data-loss", no_argument, NULL, OPT_ACCEPT_DATA_LOSS},
-    {"reinstate", no_argument, NULL, OPT_REINSTATE},
-    {"separate", no_argument, NULL, OPT_SEPARATE},
-    {"salvage", no_argument, NULL, OPT_SALVAGE},
-    {"listen", required_argument, NULL, OPT_LISTEN},
-    {"join", required_argument, NULL, OPT_JOIN},
-    {"block-lease", required_argument, NULL, OPT_BLOCK_LEASE},
-    {"format", required_argument, NULL, OPT_FORMAT},
-    {"f", required_argument, NULL, OPT_FSYNC}, /* an abbreviation that --format must not break */
-    {"s3", required_argument, NULL, OPT_S3},
-    {"s3-domain", required_argument, NULL, OPT_S3_DOMAIN},
-    {"s3-upload-ttl", required_argument, NULL, OPT_S3_UPLOAD_TTL},
-    {"tls-cert", required_argument, NULL, OPT_TLS_CERT},
-    {"tls-key", required_argument, NULL, OPT_TLS_KEY},
-    {"t", required_argument, NULL, OPT_TOMBSTONE_AGE}, /* likewise */
-    {"cache-size", required_argument, NULL, OPT_CACHE_SIZE},
-    {"c", required_argument, NULL, OPT_CONFIG}, /* likewise */
-    {"spin-down", no_argument, NULL, OPT_SPIN_DOWN},
-    {"help", no_argument, NULL, OPT_HELP},
-    {"version", no_argument, NULL, OPT_VERSION},
-    {NULL, 0, NULL, 0},
-};
-
-static int __attribute__((format(printf, 1, 2))) complain(const char *fmt, ...)
+static int set_store(const struct cli_arg *arg, void *settings, struct err *err)
 {
-    va_list ap;
-
-    fputs("kvnode: ", stderr);
-    va_start(ap, fmt);
-    vfprintf(stderr, fmt, ap);
-    va_end(ap);
-    fputs(" (see --help)\n", stderr);
-    return 2;
-}
-
-static int take_store(const char *arg, struct options *o)
-{
+    struct options *o = settings;
     struct redis_url url;
-    struct err err;
 
     o->store = STORE_KIND_ROCKSDB;
-    if (strcmp(arg, "rocksdb") == 0)
-        return -1;
+    if (strcmp(arg->value, "rocksdb") == 0)
+        return 0;
     o->store = STORE_KIND_MEMORY;
-    if (strcmp(arg, "memory") == 0)
-        return -1;
+    if (strcmp(arg->value, "memory") == 0)
+        return 0;
     o->store = STORE_KIND_REDIS;
-    if (strncmp(arg, "redis", 5) != 0)
-        return complain("--store %s: it is rocksdb, memory, or redis://HOST:PORT/DB", arg);
-    if (redis_url_parse(arg, &url, &err) < 0)
-        return complain("--store: %s", err.msg); /* do not print arg: it may hold a password */
+    if (strncmp(arg->value, "redis", 5) != 0)
+        return refuse(err, "--store %.200s: it is rocksdb, memory, or redis://HOST:PORT/DB",
+                      arg->value);
+    if (redis_url_parse(arg->value, &url, err) < 0)
+        return err_wrap(err, -EINVAL, "--store"); /* without the value: it may hold a password */
     redis_url_fini(&url);
-    o->redis = arg;
-    return -1;
+    o->redis = arg->value;
+    return 0;
 }
 
-static int take_fsync(const char *arg, struct options *o)
+static int set_fsync(const struct cli_arg *arg, void *settings, struct err *err)
 {
+    struct options *o = settings;
+
     for (unsigned i = 0; store_fsync_names[i] != NULL; i++) {
-        if (strcmp(arg, store_fsync_names[i]) == 0) {
+        if (strcmp(arg->value, store_fsync_names[i]) == 0) {
             o->fsync = (enum store_fsync)i;
-            return -1;
+            return 0;
         }
     }
-    return complain("--fsync %s: it is always, everysec or never", arg);
+    return refuse(err, "--fsync %.200s: it is always, everysec or never", arg->value);
 }
 
-static int take_seconds(const char *name, const char *arg, uint64_t *out)
+static int set_seconds(const struct cli_arg *arg, void *settings, struct err *err)
 {
     uint64_t s;
 
-    if (!text_number(span_str(arg), SECONDS_MAX, &s) || s < 1)
-        return complain("--%s %s: it is a number of seconds, 1 to %u", name, arg, SECONDS_MAX);
-    *out = s;
-    return -1;
+    if (!text_number(span_str(arg->value), SECONDS_MAX, &s) || s < 1)
+        return refuse(err, "--%s %.200s: it is a number of seconds, 1 to %u", arg->name, arg->value,
+                      SECONDS_MAX);
+    *(uint64_t *)cli_field(arg, settings) = s;
+    return 0;
 }
 
-static int take_cache_size(const char *arg, uint64_t *out)
+static int set_cache_size(const struct cli_arg *arg, void *settings, struct err *err)
 {
+    struct options *o = settings;
     int64_t len;
 
-    if (quantity_parse(arg, QUANTITY_BYTES, &len) < 0 || len < CACHE_LEN_MIN)
-        return complain("--cache-size %s: it is a size of at least 8M, such as 256M or 1G", arg);
-    *out = (uint64_t)len;
-    return -1;
+    if (quantity_parse(arg->value, QUANTITY_BYTES, &len) < 0 || len < CACHE_LEN_MIN)
+        return refuse(err, "--cache-size %.200s: it is a size of at least 8M, such as 256M or 1G",
+                      arg->value);
+    o->cache_len = (uint64_t)len;
+    return 0;
 }
 
-static int take_domain(const char *arg, const char **out)
+static int set_format(const struct cli_arg *arg, void *settings, struct err *err)
 {
-    struct err err;
+    struct options *o = settings;
 
-    if (arg[0] == '.' || strchr(arg, ':') != NULL || config_check_host(arg, &err) != 0)
-        return complain("--s3-domain %s: it is a host name, such as s3.example.org", arg);
-    if (*out != NULL)
-        return complain("--s3-domain may be given only once");
-    *out = arg;
-    return -1;
+    if (strlen(arg->value) != 1 || strchr("123", arg->value[0]) == NULL)
+        return refuse(err, "--format %.200s: it is 1, 2 or 3", arg->value);
+    o->format = (unsigned)(arg->value[0] - '0');
+    return 0;
 }
 
-static int take_public(const char *arg, struct options *o)
+static int set_domain(const struct cli_arg *arg, void *settings, struct err *err)
 {
-    struct span prefix = span_str(arg);
+    struct options *o = settings;
+    const char *name = arg->value;
 
-    if (arg[0] == '/' || arg[prefix.len - 1] != '/')
-        return complain("--public %s: the prefix must end in / and not begin with it, "
-                        "as in downloads/", arg);
+    if (name[0] == '.' || strchr(name, ':') != NULL || config_check_host(name, err) != 0)
+        return refuse(err, "--s3-domain %.200s: it is a host name, such as s3.example.org", name);
+    if (o->s3_domain != NULL)
+        return refuse(err, "--s3-domain may be given only once");
+    o->s3_domain = name;
+    return 0;
+}
+
+static int add_public(const struct cli_arg *arg, void *settings, struct err *err)
+{
+    struct options *o = settings;
+    struct span prefix = span_str(arg->value);
+
+    if (prefix.data[0] == '/' || prefix.data[prefix.len - 1] != '/')
+        return refuse(err,
+                      "--public %.200s: the prefix must end in / and not begin with it, "
+                      "as in downloads/",
+                      arg->value);
     if (o->n_public_scopes == PUBLIC_SCOPES_MAX)
-        return complain("--public may be given at most %u times", PUBLIC_SCOPES_MAX);
+        return refuse(err, "--public may be given at most %u times", PUBLIC_SCOPES_MAX);
     if (scope_init(&o->public_scopes[o->n_public_scopes++], ROLE_READ_ONLY, prefix) < 0)
-        return complain("--public %s: a prefix has at most %u bytes", arg, SCOPE_PREFIX_MAX);
-    return -1;
+        return refuse(err, "--public %.200s: a prefix has at most %u bytes", arg->value,
+                      SCOPE_PREFIX_MAX);
+    return 0;
 }
 
-static int take_address(const char *name, const char *arg, const char **out)
+static int set_address(const struct cli_arg *arg, void *settings, struct err *err)
 {
-    struct err err;
     uint16_t port;
     char *host;
 
-    if (config_split_addr(arg, &host, &port, &err) < 0)
-        return complain("--%s %s: %s", name, arg, err.msg);
+    if (config_split_addr(arg->value, &host, &port, err) < 0)
+        return err_wrap(err, -EINVAL, "--%s %.200s", arg->name, arg->value);
     free(host);
-    *out = arg;
-    return -1;
+    return cli_set_text(arg, settings, err);
 }
 
-static int take_option(int opt, struct options *o)
+static int set_no_forward(const struct cli_arg *arg, void *settings, struct err *err)
 {
-    switch (opt) {
-    case OPT_CONFIG:
-        o->config = optarg;
-        return -1;
-    case OPT_ID:
-        o->id = optarg;
-        return -1;
-    case OPT_DATA:
-        o->data = optarg;
-        return -1;
-    case OPT_STORE:
-        return take_store(optarg, o);
-    case OPT_REDIS_PASSWORD_FILE:
-        o->redis_password_file = optarg;
-        return -1;
-    case OPT_FSYNC:
-        return take_fsync(optarg, o);
-    case OPT_CACHE_SIZE:
-        return take_cache_size(optarg, &o->cache_len);
-    case OPT_SPIN_DOWN:
-        o->spin_down = true;
-        return -1;
-    case OPT_GATEWAY:
-        o->gateway = optarg;
-        return -1;
-    case OPT_NO_FORWARD:
-        o->forward = false;
-        return -1;
-    case OPT_PUBLIC:
-        return take_public(optarg, o);
-    case OPT_SCRUB_PERIOD:
-        return take_seconds("scrub-period", optarg, &o->scrub_period_s);
-    case OPT_TOMBSTONE_AGE:
-        return take_seconds("tombstone-age", optarg, &o->tombstone_age_s);
-    case OPT_ACCEPT_DATA_LOSS:
-        o->accept_data_loss = true;
-        return -1;
-    case OPT_REINSTATE:
-        o->reinstate = true;
-        return -1;
-    case OPT_SEPARATE:
-        o->separate = true;
-        return -1;
-    case OPT_SALVAGE:
-        o->salvage = true;
-        return -1;
-    case OPT_LISTEN:
-        o->listen = optarg;
-        return -1;
-    case OPT_JOIN:
-        return take_address("join", optarg, &o->join);
-    case OPT_S3:
-        return take_address("s3", optarg, &o->s3);
-    case OPT_S3_DOMAIN:
-        return take_domain(optarg, &o->s3_domain);
-    case OPT_S3_UPLOAD_TTL:
-        return take_seconds("s3-upload-ttl", optarg, &o->s3_upload_ttl_s);
-    case OPT_BLOCK_LEASE:
-        return take_seconds("block-lease", optarg, &o->block_lease_s);
-    case OPT_FORMAT:
-        if (strlen(optarg) != 1 || strchr("123", optarg[0]) == NULL)
-            return complain("--format %s: it is 1, 2 or 3", optarg);
-        o->format = (unsigned)(optarg[0] - '0');
-        return -1;
-    case OPT_TLS_CERT:
-        o->tls_cert = optarg;
-        return -1;
-    case OPT_TLS_KEY:
-        o->tls_key = optarg;
-        return -1;
-    case OPT_HELP:
-        fputs(usage, stdout);
-        return 0;
-    case OPT_VERSION:
-        puts("kvnode " KVFS_VERSION);
-        return 0;
-    default: /* getopt has printed the error */
+    (void)arg;
+    (void)err;
+    ((struct options *)settings)->forward = false;
+    return 0;
+}
+
+/* --- the table -------------------------------------------------------------------------------- */
+
+#define FLAG(member) .set = cli_set_true, .field = CLI_FIELD(struct options, member, bool)
+#define TEXT(member) .set = cli_set_text, .field = CLI_FIELD(struct options, member, const char *)
+#define ADDRESS(member) .set = set_address, .field = CLI_FIELD(struct options, member, const char *)
+#define SECONDS(member) .set = set_seconds, .field = CLI_FIELD(struct options, member, uint64_t)
+
+enum { NOT_FOR_GATEWAYS = 1, NEEDS_S3 = 2 }; /* an option's bits */
+
+static const struct cli_option general[] = {
+    {.name = "id", .value = "ID", TEXT(id),
+     .help = "Run the node that has this id in the configuration.",
+     .details = "With `--join`, the id is a new one."},
+    {.name = "gateway", .value = "HOST:PORT", TEXT(gateway),
+     .help = "Run a gateway at this address."},
+    {.name = "config", .abbreviation = "c", .value = "FILE", TEXT(config), .preset = "cluster.json",
+     .help = "The cluster's configuration file."},
+    {.name = "join", .value = "HOST:PORT", ADDRESS(join),
+     .help = "Start a new, empty node at this address, and wait for "
+             "['kvctl node add'](resizing.md#adding-nodes).",
+     .details = "Later starts may keep or omit the option. The node needs it again only if it "
+                "loses its disk."},
+    {.name = "help", FLAG(help), .help = "Print the help."},
+    {.name = "version", FLAG(version), .help = "Print the version."},
+    {0},
+};
+
+static const struct cli_option network[] = {
+    {.name = "listen", .value = "HOST:PORT", TEXT(listen),
+     .fallback = "the node's `addr` in the configuration",
+     .help = "Bind this address, such as `0.0.0.0:8081`.",
+     .details = "Use it in a container or behind NAT."},
+    {.name = "tls-cert", .value = "FILE", TEXT(tls_cert),
+     .fallback = "`ID.pem` or `gateway.pem`, beside the configuration",
+     .help = "The [certificate chain](tls.md#your-own-certificates).",
+     .details = "It is reloaded when it changes."},
+    {.name = "tls-key", .value = "FILE", TEXT(tls_key),
+     .fallback = "`ID.key` or `gateway.key`, beside the configuration",
+     .help = "The private key.",
+     .details = "It is reloaded when it changes."},
+    {.name = "no-forward", .set = set_no_forward, .bits = NOT_FOR_GATEWAYS,
+     .help = "Respond with status 421 to requests for keys that this node does not store."},
+    {.name = "public", .value = "PREFIX", .set = add_public,
+     .help = "Let [anyone download the files](../guide/browser.md#public-files) below PREFIX, such "
+             "as `downloads/`, over HTTP and S3. May be repeated.",
+     .details = "The prefix ends in `/`. This allows GET and HEAD of the current files, whatever "
+                "their modes; listings, snapshots and writes still need a token. Needs `auth` in "
+                "cluster.json."},
+    {0},
+};
+
+static const struct cli_option s3[] = {
+    {.name = "s3", .value = "HOST:PORT", ADDRESS(s3),
+     .help = "Also serve the [S3 API](../guide/s3.md) at this address.",
+     .details = "It uses the same certificate and tokens. A bucket is a top-level directory. "
+                "Cannot be combined with `--no-forward`."},
+    {.name = "s3-domain", .value = "NAME", .set = set_domain, .bits = NEEDS_S3,
+     .help = "Accept requests that [name the bucket in the host]"
+             "(../guide/s3.md#buckets-in-the-host-name), as `BUCKET.NAME`."},
+    {.name = "s3-upload-ttl", .value = "SECONDS", SECONDS(s3_upload_ttl_s), .bits = NEEDS_S3,
+     .preset = "604800", .fallback = "`604800`, one week",
+     .help = "Delete unfinished multipart uploads after this time.",
+     .details = "It applies to the uploads that begin at this process."},
+    {0},
+};
+
+static const struct cli_option storage[] = {
+    {.name = "data", .value = "DIR", TEXT(data), .bits = NOT_FOR_GATEWAYS, .fallback = "`data-ID`",
+     .help = "The node's [data directory](operating.md#the-data-directory).",
+     .details = "To replace a lost disk, use an empty directory rather than a backup or disk "
+                "snapshot: the node then copies its data from the other nodes."},
+    {.name = "store", .value = "STORE", .set = set_store, .bits = NOT_FOR_GATEWAYS,
+     .preset = "rocksdb", .choices = "rocksdb memory",
+     .help = "Where to keep the data. `rocksdb`: in the data directory. `memory`: in memory, until "
+             "the node stops. [`redis://[USER@]HOST:PORT/DB`](redis.md): in a Redis server that "
+             "only this node uses."},
+    {.name = "redis-password-file", .value = "FILE", TEXT(redis_password_file),
+     .fallback = "the password in `$" REDIS_PASSWORD_ENV "`",
+     .help = "Read the [Redis password](redis.md#user-and-password) from the first line of FILE."},
+    {.name = "fsync", .abbreviation = "f", .value = "MODE", .set = set_fsync,
+     .bits = NOT_FOR_GATEWAYS, .preset = "always", .choices = "always everysec never",
+     .help = "When to sync writes to disk. With `everysec` or `never`, a "
+             "[power loss](operating.md#power-loss) can lose recent, acknowledged writes."},
+    {.name = "cache-size", .value = "SIZE", .set = set_cache_size, .fallback = "`32M`",
+     .help = "[Memory](hardware.md#memory-and-index) for RocksDB's cache; at least `8M`."},
+    {.name = "spin-down", FLAG(spin_down),
+     .help = "Leave an idle disk alone, so that it [can sleep](hardware.md#letting-disks-sleep). "
+             "A disk that fails is then noticed only when it is used."},
+    {.name = "scrub-period", .value = "SECONDS", SECONDS(scrub_period_s), .bits = NOT_FOR_GATEWAYS,
+     .preset = "604800", .fallback = "`604800`, one week",
+     .help = "Verify the checksums of all stored data once in this period."},
+    {.name = "tombstone-age", .abbreviation = "t", .value = "SECONDS", SECONDS(tombstone_age_s),
+     .bits = NOT_FOR_GATEWAYS, .preset = "86400", .fallback = "`86400`, one day",
+     .help = "How long to keep the record that a key was deleted. It must far exceed any network "
+             "delay or clock error.",
+     .details = "The record of a deleted directory may stay forever."},
+    {.name = "block-lease", .value = "SECONDS", SECONDS(block_lease_s), .bits = NOT_FOR_GATEWAYS,
+     .fallback = "`60`",
+     .help = "How long to keep data blocks that no file refers to. Lower it only in tests, because "
+             "open files and uploads may lose data."},
+    {.name = "format", .value = "N", .set = set_format, .bits = NOT_FOR_GATEWAYS,
+     .fallback = "`3`", .choices = "1 2 3",
+     .help = "The [storage format](upgrading.md#founding-a-cluster-in-an-old-format) of a new "
+             "cluster. Clients of version 0.2.0 need 2, and those of 0.1.0 need 1."},
+    {0},
+};
+
+static const struct cli_option recovery[] = {
+    {.name = "accept-data-loss", FLAG(accept_data_loss), .bits = NOT_FOR_GATEWAYS,
+     .help = "Finish recovery without the unavailable nodes. Data stored only on them is lost, "
+             "including acknowledged writes.",
+     .details = "Use it when [most machines are permanently lost]"
+                "(disasters.md#most-machines-are-gone-for-good), or "
+                "[most logs are in doubt](disasters.md#most-logs-are-in-doubt)."},
+    {.name = "reinstate", FLAG(reinstate),
+     .help = "Accept a data directory that the cluster considers out of date. Deleted keys may "
+             "reappear.",
+     .details = "Use it when you have [restored all nodes from disk snapshots]"
+                "(disasters.md#all-nodes-go-back-to-snapshots), or [started them on the wrong "
+                "directories](disasters.md#nodes-started-on-the-wrong-directories)."},
+    {.name = "separate", FLAG(separate),
+     .help = "Make a [copied data directory](disasters.md#the-data-directories-are-a-copy) part of "
+             "a new, independent cluster, with the configuration's `cluster_id` and addresses."},
+    {.name = "salvage", .operands = "DIR...", FLAG(salvage),
+     .help = "Copy what is readable in these quarantined stores into a new cluster of one node, "
+             "and serve that for 'kvctl backup'.",
+     .details = "Use it when [most stores are quarantined]"
+                "(disasters.md#most-stores-are-quarantined)."},
+    {0},
+};
+
+const struct cli_section kvnode_options[] = {
+    {"General", CLI_DASHED, general},
+    {"Network", CLI_DASHED, network},
+    {"S3", CLI_DASHED, s3},
+    {"Storage", CLI_DASHED, storage},
+    {"Disaster recovery (pass these for a single start only)", CLI_DASHED, recovery},
+    {0},
+};
+
+/* --- the command line ------------------------------------------------------------------------- */
+
+static int check_combination(const struct options *o, struct err *err)
+{
+    if (o->salvage && o->n_salvage_dirs == 0)
+        return refuse(err, "--salvage needs the directories to read");
+    if (o->salvage && (o->gateway != NULL || o->join != NULL || o->store != STORE_KIND_ROCKSDB))
+        return refuse(err, "--salvage excludes --gateway, --join and other stores than rocksdb");
+    if (!o->salvage && o->n_salvage_dirs > 0)
+        return refuse(err, "unexpected argument %s", o->salvage_dirs[0]);
+    if (o->id == NULL && o->gateway == NULL)
+        return refuse(err, "which node is this? --id ID, or --gateway HOST:PORT");
+    if (o->id != NULL && o->gateway != NULL)
+        return refuse(err, "--id and --gateway exclude each other");
+    if (o->join != NULL && (o->gateway != NULL || o->format == 1))
+        return refuse(err, "--join excludes --gateway and --format 1");
+    if (o->gateway != NULL && o->reinstate)
+        return refuse(err, "a gateway keeps nothing to --reinstate");
+    if (o->separate && (o->gateway != NULL || o->store == STORE_KIND_MEMORY))
+        return refuse(err, "a gateway and --store memory keep nothing to --separate");
+    if (o->reinstate && o->store == STORE_KIND_MEMORY)
+        return refuse(err, "--store memory keeps nothing to --reinstate");
+    if ((o->cache_len != 0 || o->spin_down) &&
+        (o->gateway != NULL || o->store != STORE_KIND_ROCKSDB))
+        return refuse(err, "--cache-size and --spin-down are for nodes with --store rocksdb");
+    if (o->redis_password_file != NULL && o->store != STORE_KIND_REDIS)
+        return refuse(err, "--redis-password-file is for --store redis://HOST:PORT/DB");
+    if (o->s3 != NULL && !o->forward)
+        return refuse(err, "--s3 and --no-forward exclude each other");
+    return 0;
+}
+
+int node_options_parse(int argc, char **argv, struct options *out, struct err *err)
+{
+    const char *not_for_gateways = NULL, *needs_s3 = NULL; /* given options with those bits */
+    struct cli_parser parser;
+    enum cli_result result;
+    struct cli_arg arg;
+
+    *out = (struct options){.forward = true};
+    cli_apply_presets(kvnode_options, out);
+    cli_parser_init(&parser, kvnode_options, CLI_ONE_DASH, argc, argv);
+    while ((result = cli_parser_next(&parser, &arg)) == CLI_FOUND) {
+        if (arg.value != NULL && arg.value[0] == '\0')
+            return refuse(err, "--%s: the value is empty", arg.name);
+        if (arg.option->set(&arg, out, err) < 0)
+            return -EINVAL;
+        if (out->help || out->version)
+            return 0;
+        if (arg.option->bits & NOT_FOR_GATEWAYS)
+            not_for_gateways = arg.name;
+        if (arg.option->bits & NEEDS_S3)
+            needs_s3 = arg.name;
+    }
+    if (result != CLI_END)
+        return refuse(err, "%s", ""); /* getopt has printed the reason */
+    out->salvage_dirs = (const char *const *)argv + parser.first_operand;
+    out->n_salvage_dirs = (unsigned)(argc - parser.first_operand);
+    if (check_combination(out, err) < 0)
+        return -EINVAL;
+    if (not_for_gateways != NULL && out->gateway != NULL)
+        return refuse(err, "a gateway has no --%s", not_for_gateways);
+    if (needs_s3 != NULL && out->s3 == NULL)
+        return refuse(err, "--%s is for --s3", needs_s3);
+    return 0;
+}
+
+static void print_help(void)
+{
+    puts("usage: kvnode --id ID [OPTION...]\n"
+         "       kvnode --gateway HOST:PORT [OPTION...]\n"
+         "\n"
+         "Runs a storage node of a kvfs cluster, or a gateway, which serves clients but\n"
+         "stores no data. Options can also be written with one dash.\n"
+         "\n"
+         "Example:\n"
+         "  kvnode --config /etc/kvfs/cluster.json --id kv1 --data /var/lib/kvfs/kv1");
+    help_print_table(kvnode_options);
+}
+
+int node_options_read(int argc, char **argv, struct options *out)
+{
+    struct err err;
+
+    if (node_options_parse(argc, argv, out, &err) < 0) {
+        if (err.msg[0] != '\0')
+            fprintf(stderr, "kvnode: %s (see --help)\n", err.msg);
         return 2;
     }
-}
-
-int options_parse(int argc, char **argv, struct options *out)
-{
-    struct options o = {.config = "cluster.json",
-                        .fsync = STORE_FSYNC_ALWAYS,
-                        .forward = true,
-                        .tombstone_age_s = 86400,
-                        .scrub_period_s = 604800};
-    bool stores = false; /* an option that only makes sense with a store was given */
-    int opt, code, index = 0;
-
-    while ((opt = getopt_long_only(argc, argv, "", long_options, &index)) != -1) {
-        if (optarg != NULL && optarg[0] == '\0')
-            return complain("--%s: the value is empty", long_options[index].name);
-        stores |= opt == OPT_STORE || opt == OPT_FSYNC || opt == OPT_SCRUB_PERIOD ||
-                  opt == OPT_TOMBSTONE_AGE || opt == OPT_ACCEPT_DATA_LOSS;
-        code = take_option(opt, &o);
-        if (code >= 0)
-            return code;
-    }
-    o.salvage_dirs = (const char *const *)argv + optind;
-    o.n_salvage_dirs = (unsigned)(argc - optind);
-    if (o.salvage && o.n_salvage_dirs == 0)
-        return complain("--salvage needs the directories to read");
-    if (o.salvage && (o.gateway != NULL || o.join != NULL || o.store != STORE_KIND_ROCKSDB))
-        return complain("--salvage excludes --gateway, --join and other stores than rocksdb");
-    if (!o.salvage && optind < argc)
-        return complain("unexpected argument %s", argv[optind]);
-    if (o.id == NULL && o.gateway == NULL)
-        return complain("which node is this? --id ID, or --gateway HOST:PORT");
-    if (o.id != NULL && o.gateway != NULL)
-        return complain("--id and --gateway exclude each other");
-    if (o.gateway != NULL && (o.data != NULL || stores || !o.forward))
-        return complain("a gateway has no --data, --store, --fsync, --no-forward, --scrub-period, "
-                        "--tombstone-age and --accept-data-loss");
-    if (o.gateway != NULL && (o.format != 0 || o.block_lease_s != 0))
-        return complain("a gateway has no --format and --block-lease");
-    if (o.join != NULL && (o.gateway != NULL || o.format == 1))
-        return complain("--join excludes --gateway and --format 1");
-    if (o.gateway != NULL && o.reinstate)
-        return complain("a gateway keeps nothing to --reinstate");
-    if (o.separate && (o.gateway != NULL || o.store == STORE_KIND_MEMORY))
-        return complain("a gateway and --store memory keep nothing to --separate");
-    if (o.reinstate && o.store == STORE_KIND_MEMORY)
-        return complain("--store memory keeps nothing to --reinstate");
-    if ((o.cache_len != 0 || o.spin_down) && (o.gateway != NULL || o.store != STORE_KIND_ROCKSDB))
-        return complain("--cache-size and --spin-down are for nodes with --store rocksdb");
-    if (o.redis_password_file != NULL && o.store != STORE_KIND_REDIS)
-        return complain("--redis-password-file is for --store redis://HOST:PORT/DB");
-    if (o.s3 != NULL && !o.forward)
-        return complain("--s3 and --no-forward exclude each other");
-    if (o.s3_upload_ttl_s != 0 && o.s3 == NULL)
-        return complain("--s3-upload-ttl is for --s3");
-    if (o.s3_domain != NULL && o.s3 == NULL)
-        return complain("--s3-domain is for --s3");
-    if (o.s3_upload_ttl_s == 0)
-        o.s3_upload_ttl_s = 604800;
-    *out = o;
-    return -1;
+    if (out->help)
+        print_help();
+    else if (out->version)
+        puts("kvnode " KVFS_VERSION);
+    return out->help || out->version ? 0 : -1;
 }

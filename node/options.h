@@ -4,6 +4,7 @@
 
 #include <stdbool.h>
 
+#include "common/cli/option.h"
 #include "common/proto/scope.h"
 #include "node/store/redis/redis_url.h"
 #include "node/store/store.h"
@@ -13,6 +14,7 @@
 enum store_kind { STORE_KIND_ROCKSDB, STORE_KIND_MEMORY, STORE_KIND_REDIS };
 
 struct options {
+    bool help, version;                /* then the other fields do not count */
     const char *config, *id, *gateway; /* id or gateway, not both */
     const char *data;                  /* NULL: "data-" and the id */
     const char *listen;                /* NULL: the node's address in the cluster */
@@ -38,11 +40,17 @@ struct options {
     bool spin_down;
 };
 
+extern const struct cli_section kvnode_options[];
+
 /*
- * Parses the command line. Returns -1 if the program should go on with *out, which borrows from
- * argv. Otherwise returns the exit code: 0 after --help or --version, 2 after a usage error, which
- * has been printed.
+ * Fills in *out, which borrows from argv. Returns 0, or -EINVAL with the reason in err. That is
+ * empty if getopt has printed the reason.
  */
-int options_parse(int argc, char **argv, struct options *out);
+int node_options_parse(int argc, char **argv, struct options *out, struct err *err);
+/*
+ * The same for main(). Returns -1 if the program should go on. Otherwise returns the exit code: 0
+ * after --help or --version, 2 after a usage error, which has been printed.
+ */
+int node_options_read(int argc, char **argv, struct options *out);
 
 #endif

@@ -1,15 +1,30 @@
 datadir = get_option('datadir')
 
-install_man('man/kvctl.1', 'man/kvfs.1', 'man/kvnode.1', 'man/umount.fuse.kvfs.8')
+install_man('man/umount.fuse.kvfs.8')
 
 # umount(8) looks only in /sbin, which is /usr/sbin on most systems.
 install_data('umount.fuse.kvfs', install_mode: 'rwxr-xr-x', install_dir: get_option('sbindir'))
 
-completions = datadir / 'bash-completion/completions'
-install_data('completion.sh', rename: 'kvfs', install_dir: completions)
-foreach program : ['kvctl', 'kvnode']
-  install_symlink(program, pointing_to: 'kvfs', install_dir: completions)
-endforeach
+# The man pages, the completion and the manual's reference come from the programs' tables of options.
+fill_reference = executable('fill-reference', 'reference/completion.c', 'reference/describe.c', 'reference/main.c',
+  'reference/man.c', 'reference/markdown.c', dependencies: [ctl_core, fs_core, node_core])
+reference_files = []
+if meson.can_run_host_binaries()
+  foreach page : ['kvctl.1', 'kvfs.1', 'kvnode.1']
+    reference_files += custom_target(page, input: 'man' / page + '.in', output: page,
+      command: [fill_reference, '@INPUT@'], capture: true, install: true, install_dir: get_option('mandir') / 'man1')
+  endforeach
+  completions = datadir / 'bash-completion/completions'
+  reference_files += custom_target('completion', input: 'completion.sh', output: 'kvfs',
+    command: [fill_reference, '@INPUT@'], capture: true, install: true, install_dir: completions)
+  foreach program : ['kvctl', 'kvnode']
+    install_symlink(program, pointing_to: 'kvfs', install_dir: completions)
+  endforeach
+  run_target('reference',
+    command: [fill_reference, '--update', files('../docs/operations/configuration.md', '../docs/operations/kvctl.md')])
+else
+  warning('A cross build needs an exe_wrapper to generate the man pages and the completion.')
+endif
 
 helperdir = get_option('prefix') / get_option('libexecdir') / 'kvfs'
 install_data('systemd/kvfs-drain', 'systemd/kvfs-monitor', install_mode: 'rwxr-xr-x', install_dir: helperdir)

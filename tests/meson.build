@@ -66,7 +66,8 @@ endforeach
 # tests/runner/plan.py says which of these each tier runs, and on which build.
 alias_target('unit', test_programs['unit'], preloads)
 alias_target('sim', test_programs['sim'])
-alias_target('programs', kvnode, kvfs, kvctl, preloads, test_programs['tools'])
+packaged = sanitized ? [] : reference_files # for the suite `package`; building them runs a program
+alias_target('programs', kvnode, kvfs, kvctl, preloads, packaged, test_programs['tools'])
 
 python = find_program('python3')
 # Debian's pytest-3 runs with Debian's Python, which sees the packages that deps.sh installs.
@@ -74,7 +75,7 @@ pytest = find_program('pytest-3', 'pytest', required: false)
 pytest_command = (pytest.found() ? [pytest.full_path()] : ['python3', '-m', 'pytest']) + ['-rpsxfE']
 env = find_program('env')
 scripts = run_command(discover, '*/test_*.py', check: true)
-defaults += {'depends': [kvnode, kvfs, kvctl, preloads]}
+defaults += {'depends': [kvnode, kvfs, kvctl, preloads, packaged]}
 foreach entry : scripts.stdout().split()
   script = entry.split(',')[0]
   name = paths.stem(script).substring(5)

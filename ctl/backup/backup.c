@@ -382,13 +382,27 @@ const struct command backup_command = {
     .operands = "FILE|-",
     .summary = "Save the keys to a tar archive.",
     .details = "The archive contains all keys as they were at one instant, and the cluster stays "
-               "in use. Without --prefix, it also has the quotas and the snapshot schedule. "
+               "in use. Without `--prefix`, it also has the quotas and the snapshot schedule. "
                "An existing FILE is replaced only by a complete archive.",
     .example = "--prefix team/ team.tar",
+    .manual = "#backup",
+    .notes = "Tokens are not saved.",
     .n_operands_min = 1,
     .n_operands_max = 1,
-    .options = {{"prefix", "PREFIX", "Include only keys that begin with PREFIX."},
-                {"snapshot", "NAME", "Save this snapshot instead of the current keys."},
-                {"without-quorum", NULL, "Save the surviving nodes' data, even if stale."}},
+    .options = {{.name = "prefix",
+                 .value = "PREFIX",
+                 .help = "Include only keys that begin with PREFIX.",
+                 .details = "The owner, mode and ACLs of parent directories are saved too if the "
+                            "token may read them, but do not count as keys."},
+                {.name = "snapshot",
+                 .value = "NAME",
+                 .choices = "@snapshots",
+                 .help = "Save this [snapshot](../guide/snapshots.md) instead of the current keys.",
+                 .details = "The backup fails if the snapshot is deleted while it runs."},
+                {.name = "without-quorum",
+                 .help = "Save the data of the [surviving nodes]"
+                         "(disasters.md#most-machines-are-gone-for-good), even if it is stale.",
+                 .details = "kvctl names the keys that they cannot read. The JSON output has "
+                            "`may_be_stale` and `skipped`."}},
     .run = run,
 };

@@ -596,10 +596,13 @@ const struct command restore_command = {
                "read. Each key is restored completely or not at all, and no key is deleted. "
                "A new cluster also gets the quotas and the snapshot schedule of a full backup.",
     .example = "--overwrite team.tar",
+    .manual = "#restore",
     .n_operands_min = 1,
     .n_operands_max = 1,
-    .options = {{"prefix", "PREFIX", "Include only keys that begin with PREFIX."},
-                {"overwrite", NULL, "Replace existing keys instead of skipping them."}},
+    .options = {{.name = "prefix",
+                 .value = "PREFIX",
+                 .help = "Include only keys that begin with PREFIX."},
+                {.name = "overwrite", .help = "Replace existing keys instead of skipping them."}},
     .run = run_restore,
 };
 

@@ -3,7 +3,6 @@
 
 #include <assert.h>
 #include <errno.h>
-#include <getopt.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -13,34 +12,38 @@
 #include "common/base/limits.h"
 #include "common/base/nearest.h"
 #include "common/base/text.h"
+#include "common/cli/help.h"
+#include "common/cli/parser.h"
 #include "common/proto/version.h"
 #include "ctl/base/output.h"
 
-#define HELP_WIDTH 80
-#define HELP_INDENT 29  /* the column of the descriptions */
-#define OPTION_BASE 256 /* getopt_long() returns this plus the option's index */
-
 enum { OPT_CONFIG, OPT_TOKEN_FILE, OPT_JSON, OPT_HELP, OPT_VERSION, N_GLOBALS };
 
-static const struct command_option globals[N_GLOBALS] = {
-    [OPT_CONFIG] = {"config", "FILE",
-                    "The cluster's configuration (default: cluster.json in this directory, or else "
-                    "in /etc/kvfs)."},
-    [OPT_TOKEN_FILE] =
-        {"token-file", "FILE",
-         "Read the access token from this file (default: auth.token_file in the configuration)."},
-    [OPT_JSON] = {"json", NULL, "Print JSON instead of text."},
-    [OPT_HELP] = {"help", NULL, "Print this help, or the help of COMMAND."},
-    [OPT_VERSION] = {"version", NULL, "Print the version."},
+static const struct cli_option globals[N_GLOBALS + 1] = {
+    [OPT_CONFIG] = {.name = "config",
+                    .value = "FILE",
+                    .fallback = "`cluster.json` in the current directory, or else in `/etc/kvfs`",
+                    .help = "The cluster's configuration."},
+    [OPT_TOKEN_FILE] = {.name = "token-file",
+                        .value = "FILE",
+                        .fallback = "`auth.token_file` in the configuration",
+                        .help = "Read the access token from this file.",
+                        .details = "Where the default cannot be read, `status`, `config` and `ring "
+                                   "status` use the node's token or `mount.token`."},
+    [OPT_JSON] = {.name = "json", .help = "Print JSON instead of text."},
+    [OPT_HELP] = {.name = "help", .letter = 'h', .help = "Print the help of kvctl, or of COMMAND."},
+    [OPT_VERSION] = {.name = "version", .help = "Print the version."},
 };
 
-static unsigned n_options(const struct command *command)
-{
-    unsigned n = 0;
+const struct cli_section kvctl_options[] = {{"Options", CLI_DASHED, globals}, {0}};
 
-    while (command != NULL && n < COMMAND_OPTIONS_MAX && command->options[n].name != NULL)
-        n++;
-    return n;
+/* Returns the position of the option with this name, or -1. */
+static int find_option(const struct cli_option *options, const char *name)
+{
+    for (int i = 0; !cli_is_end(&options[i]); i++)
+        if (strcmp(options[i].name, name) == 0)
+            return i;
+    return -1;
 }
 
 int ctl_option_number(const struct ctl *ctl, const char *name, unsigned max, unsigned *out,
@@ -59,11 +62,9 @@ int ctl_option_number(const struct ctl *ctl, const char *name, unsigned max, uns
 
 const char *ctl_option(const struct ctl *ctl, const char *name)
 {
-    unsigned i = 0, n = n_options(ctl->command);
+    int i = find_option(ctl->command->options, name);
 
-    while (i < n && strcmp(ctl->command->options[i].name, name) != 0)
-        i++;
-    assert(i < n);
+    assert(i >= 0);
     return ctl->values[i];
 }
 
@@ -94,37 +95,6 @@ int ctl_confirm(const struct ctl *ctl, struct err *err)
     return err_set(err, -ECANCELED, "nothing was changed");
 }
 
-/* Prints a paragraph whose lines begin at this column, where the cursor must already be. */
-static void print_wrapped(const char *text, int column)
-{
-    size_t width = (size_t)(HELP_WIDTH - column);
-    const char *space;
-
-    while (strlen(text) > width && (space = memrchr(text, ' ', width + 1)) != NULL) {
-        printf("%.*s\n%*s", (int)(space - text), text, column, "");
-        text = space + 1;
-    }
-    puts(text);
-}
-
-static void print_item(const char *dashes, const char *name, const char *value, const char *help)
-{
-    int width = printf("  %s%s %s", dashes, name, value != NULL ? value : "");
-
-    if (width + 2 > HELP_INDENT) {
-        putchar('\n');
-        width = 0;
-    }
-    printf("%*s", HELP_INDENT - width, "");
-    print_wrapped(help, HELP_INDENT);
-}
-
-static void print_options(const struct command_option *options, unsigned n)
-{
-    for (unsigned i = 0; i < n; i++)
-        print_item("--", options[i].name, options[i].value, options[i].help);
-}
-
 static void print_help(const struct command_group *groups)
 {
     puts("Usage: kvctl [OPTION...] COMMAND\n\nAdministers a kvfs cluster.\n\n"
@@ -132,10 +102,9 @@ static void print_help(const struct command_group *groups)
     for (; groups->title != NULL; groups++) {
         printf("\n%s:\n", groups->title);
         for (const struct command *const *at = groups->commands; *at != NULL; at++)
-            print_item("", (*at)->name, (*at)->operands, (*at)->summary);
+            help_print_item((*at)->name, (*at)->operands, (*at)->summary);
     }
-    puts("\nOptions:");
-    print_options(globals, N_GLOBALS);
+    help_print_table(kvctl_options);
     puts("\nExit codes: 0 success, 1 failure, 2 invalid usage, 3 cluster unavailable,\n"
          "4 access denied, 5 finished with problems.");
 }
@@ -146,57 +115,46 @@ static void print_command_help(const struct command *command)
            command->operands != NULL ? command->operands : "", command->summary);
     if (command->details != NULL) {
         putchar('\n');
-        print_wrapped(command->details, 0);
+        help_print_paragraph(command->details);
     }
     if (command->example != NULL)
         printf("\nExample:\n  $ kvctl %s %s\n", command->name, command->example);
     puts("\nOptions:");
-    print_options(command->options, n_options(command));
-    print_options(globals, OPT_HELP);
+    for (const struct cli_option *o = command->options; !cli_is_end(o); o++)
+        help_print_option(o, CLI_DASHED);
+    for (unsigned i = 0; i < OPT_HELP; i++)
+        help_print_option(&globals[i], CLI_DASHED);
 }
 
-/* Takes a result of getopt_long(). Negative: it is no option. */
-static int option_index(const struct command *command, int found)
-{
-    for (int i = 0; command != NULL && command->letters[i] != '\0'; i++)
-        if (command->letters[i] == found)
-            return N_GLOBALS + i;
-    return found == 'h' ? OPT_HELP : found - OPTION_BASE;
-}
-
-/* Leaves optind at the first operand. Until the command is known, options end there. */
+/* Sets ctl->operands too. Until the command is known, options end at the first operand. */
 static int parse_options(int argc, char **argv, struct ctl *ctl, const char *given[N_GLOBALS],
                          struct err *err)
 {
-    struct option known[N_GLOBALS + COMMAND_OPTIONS_MAX + 1] = {0};
     const struct command *command = ctl->command;
-    char letters[sizeof("+:h") + COMMAND_OPTIONS_MAX] = "+:h";
-    int found;
+    struct cli_section table[] = {kvctl_options[0], {0}, {0}};
+    struct cli_parser parser;
+    enum cli_result result;
+    struct cli_arg arg;
 
-    for (unsigned i = 0; i < N_GLOBALS + n_options(command); i++) {
-        const struct command_option *o =
-            i < N_GLOBALS ? &globals[i] : &command->options[i - N_GLOBALS];
-
-        known[i] = (struct option){o->name, o->value != NULL, NULL, OPTION_BASE + (int)i};
+    if (command != NULL) {
+        assert(cli_is_end(&command->options[COMMAND_OPTIONS_MAX]));
+        table[1] = (struct cli_section){command->name, CLI_DASHED, command->options};
     }
-    if (command != NULL)
-        snprintf(letters, sizeof(letters), ":h%s", command->letters);
-    optind = 0;
-    while ((found = getopt_long(argc, argv, letters, known, NULL)) != -1) {
-        int i = option_index(command, found);
-        const char **value;
+    cli_parser_init(&parser, table, command != NULL ? CLI_GNU : CLI_LEADING, argc, argv);
+    while ((result = cli_parser_next(&parser, &arg)) == CLI_FOUND) {
+        int own = command != NULL ? find_option(command->options, arg.name) : -1;
+        const char **value = own >= 0 ? &ctl->values[own] : &given[arg.option - globals];
 
-        if (found == ':')
-            return err_set(err, EXIT_USAGE, "%s needs a value", argv[optind - 1]);
-        if (i < 0 && optopt != 0 && optopt < OPTION_BASE)
-            return err_set(err, EXIT_USAGE, "unknown option -%c", optopt);
-        if (i < 0)
-            return err_set(err, EXIT_USAGE, "unknown option %s", argv[optind - 1]);
-        value = i < N_GLOBALS ? &given[i] : &ctl->values[i - N_GLOBALS];
-        if (*value != NULL && optarg != NULL)
-            return err_set(err, EXIT_USAGE, "--%s is given twice", known[i].name);
-        *value = optarg != NULL ? optarg : "";
+        if (*value != NULL && arg.value != NULL)
+            return err_set(err, EXIT_USAGE, "--%s is given twice", arg.name);
+        *value = arg.value != NULL ? arg.value : "";
     }
+    if (result == CLI_NO_VALUE)
+        return err_set(err, EXIT_USAGE, "%s needs a value", parser.culprit);
+    if (result == CLI_UNKNOWN)
+        return err_set(err, EXIT_USAGE, "unknown option %s", parser.culprit);
+    ctl->operands = argv + parser.first_operand;
+    ctl->n_operands = (unsigned)(argc - parser.first_operand);
     return EXIT_OK;
 }
 
@@ -251,9 +209,9 @@ int command_parse(const struct command_group *groups, int argc, char **argv, str
 
     if (parse_options(argc, argv, ctl, given, err) != EXIT_OK)
         return EXIT_USAGE;
-    if (optind < argc) {
-        int n_words = find_command(groups, argv + optind, ctl, err);
-        int last_word = optind + (n_words == 2);
+    if (ctl->n_operands > 0) {
+        int n_words = find_command(groups, ctl->operands, ctl, err);
+        int last_word = (int)(ctl->operands - argv) + (n_words == 2);
 
         argc -= last_word;
         argv += last_word;
@@ -273,8 +231,6 @@ int command_parse(const struct command_group *groups, int argc, char **argv, str
     }
     if (ctl->command == NULL)
         return err_set(err, EXIT_USAGE, "no command given");
-    ctl->operands = argv + optind;
-    ctl->n_operands = (unsigned)(argc - optind);
     ctl->config_path = given[OPT_CONFIG] != NULL ? given[OPT_CONFIG] : default_config();
     ctl->token_file = given[OPT_TOKEN_FILE];
     ctl->json = given[OPT_JSON] != NULL;

@@ -6,6 +6,7 @@
 
 #include "common/base/buf.h"
 #include "common/base/err.h"
+#include "common/cli/option.h"
 
 enum exit_code {
     EXIT_OK,
@@ -18,22 +19,18 @@ enum exit_code {
 
 #define COMMAND_OPTIONS_MAX 8u
 
-struct command_option {
-    const char *name;  /* without the dashes */
-    const char *value; /* its placeholder in the help; NULL: the option is a flag */
-    const char *help;
-};
-
 struct ctl;
 
 struct command {
     const char *name; /* one word or two: "token create" */
-    /* For the help, which wraps the text. All but the summary may be NULL. */
+    /* For the help and the reference, as in a cli_option. All but the summary may be NULL. */
     const char *operands, *summary, *details;
     const char *example; /* the arguments that follow the name */
+    const char *notes;   /* follows the details in the man page */
+    const char *manual;  /* where the manual explains it: a link from docs/operations/kvctl.md */
+    const char *choices; /* what completion offers as operands; NULL: files */
     unsigned n_operands_min, n_operands_max;
-    struct command_option options[COMMAND_OPTIONS_MAX];
-    char letters[COMMAND_OPTIONS_MAX + 1]; /* short forms of the first options, which are flags */
+    struct cli_option options[COMMAND_OPTIONS_MAX + 1]; /* without set(): see ctl_option() */
     bool only_inspects; /* it reads the nodes' state, so the machine's own token may stand in */
     /*
      * Returns an exit code or -errno, and main() prints *err unless that is EXIT_OK or *err is
@@ -49,6 +46,9 @@ struct command_group {
     const char *title;
     const struct command *commands[COMMAND_GROUP_MAX + 1]; /* ends with NULL */
 };
+
+/* The options that every command takes. */
+extern const struct cli_section kvctl_options[];
 
 /* One invocation. The strings are those of argv. */
 struct ctl {

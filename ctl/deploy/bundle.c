@@ -270,6 +270,9 @@ const struct command bundle_command = {
                "runs, each machine gets the token mount-NAME, which later bundles keep. A bundle "
                "is secret, but never contains ca.key or the admin token.",
     .example = "kv2 | ssh kv2 kvctl install",
+    .manual = "#bundle-and-install",
+    .choices = "@nodes",
+    .notes = "The bundle goes to standard output.",
     .n_operands_min = 1,
     .n_operands_max = 1,
     .run = run,

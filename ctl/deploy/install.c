@@ -240,7 +240,12 @@ const struct command install_command = {
                "/etc/kvfs, and enables and starts its node. It prints each change, and never "
                "touches stored data. A bundle of another cluster is refused.",
     .example = "--mount /mnt/kv < web1.bundle",
-    .options = {{"mount", "DIR", "Also mount the cluster on DIR, now and at every boot."},
-                {"dry-run", NULL, "Print the changes without making them."}},
+    .manual = "#bundle-and-install",
+    .notes = "A truncated bundle changes nothing either.",
+    .options = {{.name = "mount",
+                 .value = "DIR",
+                 .help = "Also mount the cluster on DIR, now and at every boot.",
+                 .details = "This makes DIR immutable, and adds it to `/etc/fstab`."},
+                {.name = "dry-run", .help = "Print the changes without making them."}},
     .run = run,
 };

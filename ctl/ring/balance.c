@@ -145,6 +145,7 @@ const struct command ring_balance_command = {
     .summary = "Fit the nodes' weights to their disks.",
     .details = "Chooses the weights with which the cluster stores the most before its first disk "
                "is full, and moves keys accordingly. All nodes must be running.",
+    .manual = "resizing.md",
     .options = {CHANGE_OPTIONS},
     .run = run,
 };

@@ -8,10 +8,11 @@
 
 /* clang-format off */
 #define CHANGE_OPTIONS \
-    {"dry-run", NULL, "Show the plan, and change nothing."}, \
-    {"yes", NULL, "Do not ask for confirmation."}, \
-    {"no-wait", NULL, "Do not wait for the change to finish."}, \
-    {"force", NULL, "Proceed even if the data would not fit or no quorum would remain."}
+    {.name = "dry-run", .help = "Show the plan, and change nothing."}, \
+    {.name = "yes", .help = "Do not ask for confirmation."}, \
+    {.name = "no-wait", .help = "Do not wait for the change to finish."}, \
+    {.name = "force", \
+     .help = "Proceed even if the data would not fit or no quorum would remain."}
 /* clang-format on */
 
 /*

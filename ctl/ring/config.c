@@ -38,6 +38,6 @@ const struct command config_command = {
     .details = "The nodes and ring settings come from the cluster, and all other settings are "
                "kept. At least one node in the existing file must be running.",
     .example = "--write",
-    .options = {{"write", NULL, "Replace the file instead of printing it."}},
+    .options = {{.name = "write", .help = "Replace the file instead of printing it."}},
     .run = run,
 };

@@ -58,9 +58,11 @@ const struct command node_add_command = {
     .details = "Each new node must be running, empty and waiting to join; see "
                "kvnode(1). " OPERAND_NODE_HELP,
     .example = "kv4=10.0.0.4:8081",
+    .manual = "resizing.md",
+    .notes = "Start a new node with 'kvnode --join'.",
     .n_operands_min = 1,
     .n_operands_max = UINT_MAX,
-    .options = {CHANGE_OPTIONS, {"replication-factor", "N", FACTOR_HELP}},
+    .options = {CHANGE_OPTIONS, {.name = "replication-factor", .value = "N", .help = FACTOR_HELP}},
     .run = run_add,
 };
 
@@ -71,9 +73,10 @@ const struct command node_remove_command = {
     .details = "Their keys are copied to the remaining nodes. Do not stop a node until this "
                "command says that it may be switched off.",
     .example = "kv4",
+    .manual = "resizing.md",
     .n_operands_min = 1,
     .n_operands_max = UINT_MAX,
-    .options = {CHANGE_OPTIONS, {"replication-factor", "N", FACTOR_HELP}},
+    .options = {CHANGE_OPTIONS, {.name = "replication-factor", .value = "N", .help = FACTOR_HELP}},
     .run = run_remove,
 };
 
@@ -85,6 +88,7 @@ const struct command node_move_command = {
                "most nodes already have new addresses, put those into cluster.json, "
                "restart the nodes, and pass all new addresses to a single 'node move'.",
     .example = "kv2=10.0.1.2:8081",
+    .manual = "resizing.md",
     .n_operands_min = 1,
     .n_operands_max = UINT_MAX,
     .options = {CHANGE_OPTIONS},
@@ -97,6 +101,7 @@ const struct command node_set_command = {
     .summary = "Change the zone or weight of nodes.",
     .details = "An empty value, as in 'zone=', removes the node's zone.",
     .example = "kv1,zone=east,weight=2 kv2,zone=west",
+    .manual = "resizing.md",
     .n_operands_min = 1,
     .n_operands_max = UINT_MAX,
     .options = {CHANGE_OPTIONS},

@@ -122,6 +122,8 @@ const struct command ring_set_command = {
                "the bytes per second that each node copies in a ring change or a recovery. It "
                "takes a number with K, M or G, or 'default', and can be set while keys move.",
     .example = "copy_rate=50M",
+    .manual = "resizing.md",
+    .choices = "replication_factor= virtual_nodes= hash= copy_rate=",
     .n_operands_min = 1,
     .n_operands_max = UINT_MAX,
     .options = {CHANGE_OPTIONS},
@@ -132,7 +134,8 @@ const struct command ring_status_command = {
     .name = "ring status",
     .only_inspects = true,
     .summary = "Show the ring and the progress of a change.",
-    .options = {{"wait", NULL, "Wait until the current change has finished."}},
+    .manual = "resizing.md",
+    .options = {{.name = "wait", .help = "Wait until the current change has finished."}},
     .run = run_status,
 };
 
@@ -141,6 +144,7 @@ const struct command ring_abort_command = {
     .summary = "Cancel a change and return to the old ring.",
     .details = "You can cancel a change until all keys are copied. This needs only a quorum of "
                "the old ring.",
+    .manual = "resizing.md",
     .options = {CHANGE_OPTIONS},
     .run = run_abort,
 };

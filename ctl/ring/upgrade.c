@@ -59,5 +59,6 @@ const struct command upgrade_command = {
     .summary = "Switch the cluster to the newest storage format.",
     .details = "Update every node, gateway and mount first, because older programs will stop "
                "working. The upgrade rewrites no data, is safe to repeat, and cannot be undone.",
+    .manual = "upgrading.md",
     .run = run,
 };

@@ -169,10 +169,14 @@ const struct command cert_command = {
                "node's host and for each HOST, which is a name or an IP address. A node that has "
                "not been added yet needs a HOST.",
     .example = "kv4 10.0.0.4",
+    .manual = "tls.md",
     .n_operands_max = HOSTS_MAX,
-    .options = {{"days", "N", "Days until the certificate expires (default: 825)."},
-                {"new-ca", NULL, "Add a new CA to ca.pem, and replace ca.key."},
-                {"retire-ca", NULL, "Remove old CAs from ca.pem if no node needs them."},
-                {"force", NULL, "With --retire-ca, do not check the nodes."}},
+    .options = {{.name = "days",
+                 .value = "N",
+                 .fallback = "`825`",
+                 .help = "Days until the certificate expires."},
+                {.name = "new-ca", .help = "Add a new CA to ca.pem, and replace ca.key."},
+                {.name = "retire-ca", .help = "Remove old CAs from ca.pem if no node needs them."},
+                {.name = "force", .help = "With `--retire-ca`, do not check the nodes."}},
     .run = run,
 };

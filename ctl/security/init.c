@@ -261,10 +261,12 @@ const struct command init_command = {
                "machine needs. Existing files are never overwritten. " OPERAND_NODE_HELP
                " By default, nodes that share one of several hosts get one zone.",
     .example = "cluster kv1=10.0.0.1:8081 kv2=10.0.0.2:8081 kv3=10.0.0.3:8081",
+    .manual = "tls.md",
     .n_operands_min = 2,
     .n_operands_max = UINT_MAX,
-    .options =
-        {{"replication-factor", "N",
-          "Number of copies of each key (default: 3, or the number of nodes if that is lower)."}},
+    .options = {{.name = "replication-factor",
+                 .value = "N",
+                 .fallback = "3, or the number of nodes if that is lower",
+                 .help = "Number of copies of each key."}},
     .run = run,
 };

@@ -272,15 +272,24 @@ const struct command token_create_command = {
     .operands = "NAME",
     .summary = "Create an access token and print it.",
     .details = "Save the token, because it cannot be shown again. The cluster stores only its "
-               "hash, except that with --s3 it stores the secret itself.",
+               "hash, except that with `--s3` it stores the secret itself.",
     .example = "team --prefix team/ > team.token",
+    .manual = "security.md",
     .n_operands_min = 1,
     .n_operands_max = 1,
-    .options = {{"role", "ROLE", "One of admin, read-write and read-only (default: read-write)."},
-                {"prefix", "PREFIX", "Allow access only to keys that begin with PREFIX."},
-                {"s3", NULL, "Create an S3 access key and secret instead."},
-                {"from-env", NULL,
-                 "With --s3, take them from $AWS_ACCESS_KEY_ID and $AWS_SECRET_ACCESS_KEY."}},
+    .options =
+        {{.name = "role",
+          .value = "ROLE",
+          .fallback = "`read-write`",
+          .choices = "admin read-write read-only",
+          .help = "One of `admin`, `read-write` and `read-only`."},
+         {.name = "prefix",
+          .value = "PREFIX",
+          .help = "Allow access only to keys that begin with PREFIX."},
+         {.name = "s3", .help = "Create an S3 access key and secret instead."},
+         {.name = "from-env",
+          .help =
+              "With `--s3`, take them from `$AWS_ACCESS_KEY_ID` and `$AWS_SECRET_ACCESS_KEY`."}},
     .run = run_create,
 };
 
@@ -308,6 +317,7 @@ const struct command token_revoke_command = {
     .details = "When this command returns, every node and gateway that can reach a quorum refuses "
                "the token.",
     .example = "team",
+    .manual = "security.md",
     .n_operands_min = 1,
     .n_operands_max = 1,
     .run = run_revoke,
@@ -414,5 +424,6 @@ static int run_list(struct ctl *ctl, struct err *err)
 const struct command token_list_command = {
     .name = "token list",
     .summary = "List the names, roles and prefixes of tokens.",
+    .manual = "security.md",
     .run = run_list,
 };

@@ -90,9 +90,12 @@ const struct command snapshot_create_command = {
     .summary = "Take a snapshot of the keys.",
     .details = "The cluster stays in use. Mounts show the snapshot in .kvfs/snapshots/NAME.",
     .example = "before-cleanup",
+    .manual = "../guide/snapshots.md",
     .n_operands_min = 1,
     .n_operands_max = 1,
-    .options = {{"prefix", "PREFIX", "Include only keys that begin with PREFIX."}},
+    .options = {{.name = "prefix",
+                 .value = "PREFIX",
+                 .help = "Include only keys that begin with PREFIX."}},
     .run = run_create,
 };
 
@@ -138,6 +141,8 @@ const struct command snapshot_delete_command = {
     .summary = "Delete a snapshot.",
     .details = "The nodes free its space in the background.",
     .example = "before-cleanup",
+    .manual = "../guide/snapshots.md",
+    .choices = "@snapshots",
     .n_operands_min = 1,
     .n_operands_max = 1,
     .run = run_delete,
@@ -212,6 +217,8 @@ const struct command snapshot_schedule_command = {
                "each tier, and delete older ones. If you omit a tier, its existing snapshots are "
                "kept.",
     .example = "hourly=24 daily=7",
+    .manual = "../guide/snapshots.md",
+    .choices = "hourly= daily= weekly= off",
     .n_operands_max = N_TIERS - 1,
     .run = run_schedule,
 };

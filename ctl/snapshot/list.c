@@ -182,5 +182,6 @@ const struct command snapshot_list_command = {
     .details = "SIZE is the total size of the snapshot's files. FREES estimates the space that "
                "deleting only this snapshot would free, without replication; the nodes measure it "
                "in the background. 'kvctl status' shows the space used by all snapshots.",
+    .manual = "../guide/snapshots.md",
     .run = run,
 };

@@ -193,10 +193,14 @@ const struct command snapshot_restore_command = {
                "asks for confirmation. Keys change one by one, so first stop the programs that "
                "use them.",
     .example = "before-cleanup --prefix team/",
+    .manual = "../guide/snapshots.md",
+    .choices = "@snapshots",
     .n_operands_min = 1,
     .n_operands_max = 1,
-    .options = {{"prefix", "PREFIX", "Include only keys that begin with PREFIX."},
-                {"dry-run", NULL, "Show the plan, and change nothing."},
-                {"yes", NULL, "Do not ask for confirmation."}},
+    .options = {{.name = "prefix",
+                 .value = "PREFIX",
+                 .help = "Include only keys that begin with PREFIX."},
+                {.name = "dry-run", .help = "Show the plan, and change nothing."},
+                {.name = "yes", .help = "Do not ask for confirmation."}},
     .run = run,
 };

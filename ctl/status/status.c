@@ -255,6 +255,9 @@ const struct command status_command = {
     .summary = "Show the nodes and any problems.",
     .details = "The output also says whether a node can safely be stopped. The exit code is 0 if "
                "all is well, 5 if there are problems, and 3 if there is no quorum.",
-    .options = {{"tasks", NULL, "Also list idle background tasks."}},
+    .manual = "#status",
+    .notes = "Each problem comes with its next step. Background tasks are listed if they are "
+             "running or have failed.",
+    .options = {{.name = "tasks", .help = "Also list idle background tasks."}},
     .run = run,
 };

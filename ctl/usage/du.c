@@ -63,8 +63,16 @@ const struct command du_command = {
     .details = "Sizes exclude replication and holes, and a file with hard links counts once. For "
                "the space used by snapshots, see 'kvctl snapshot list'.",
     .example = "team/ --depth 2",
+    .manual = "../guide/quotas.md",
+    .notes = "It shows bytes and keys, and lists the largest directories first.",
     .n_operands_max = 1,
-    .options = {{"depth", "N", "Show N levels of directories (default: 1)."},
-                {"limit", "N", "Show the N largest directories (default: 1000)."}},
+    .options = {{.name = "depth",
+                 .value = "N",
+                 .fallback = "`1`",
+                 .help = "Show N levels of directories."},
+                {.name = "limit",
+                 .value = "N",
+                 .fallback = "`1000`",
+                 .help = "Show the N largest directories."}},
     .run = run,
 };

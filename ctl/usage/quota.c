@@ -207,10 +207,11 @@ const struct command quota_set_command = {
                "removes a limit, and a limit that you omit stays unchanged. About two seconds of "
                "writes, or the rename of a directory, can exceed a quota.",
     .example = "team/ --bytes 20G --keys 1M",
+    .manual = "../guide/quotas.md",
     .n_operands_min = 1,
     .n_operands_max = UINT_MAX,
-    .options = {{"bytes", "SIZE", "Maximum size of the data."},
-                {"keys", "N", "Maximum number of files and directories."}},
+    .options = {{.name = "bytes", .value = "SIZE", .help = "Maximum size of the data."},
+                {.name = "keys", .value = "N", .help = "Maximum number of files and directories."}},
     .run = run_set,
 };
 
@@ -255,6 +256,7 @@ const struct command quota_remove_command = {
     .operands = "PREFIX...",
     .summary = "Remove quotas.",
     .example = "team/",
+    .manual = "../guide/quotas.md",
     .n_operands_min = 1,
     .n_operands_max = UINT_MAX,
     .run = run_remove,
@@ -319,5 +321,6 @@ static int run_list(struct ctl *ctl, struct err *err)
 const struct command quota_list_command = {
     .name = "quota list",
     .summary = "Show each quota's limits and usage.",
+    .manual = "../guide/quotas.md",
     .run = run_list,
 };

@@ -346,14 +346,30 @@ const struct command watch_command = {
                "changes of one key may be merged. The line 'gap' means that changes may have been "
                "missed, so read the keys again. Unusual bytes of a key are written as \\xNN.",
     .example = "incoming/",
+    .manual = "#watch",
+    .notes = "Only a rename by the writer proves that a file is complete.",
     .n_operands_max = 1,
-    .options = {{"null", NULL, "End each line with a NUL byte, and do not escape keys (also -0)."},
-                {"initial-gap", NULL, "Print 'gap' as soon as the watch has begun."},
-                {"scan", NULL, "Report the existing keys too, at the start and after each gap."},
-                {"paths", NULL, "Print the paths that a mount shows. Keys are not safe as paths."},
-                {"settle", "SECONDS",
-                 "Print 'put' only for new contents of regular files, once they have not changed "
-                 "for this long."}},
-    .letters = "0",
+    .options =
+        {{.name = "null",
+          .letter = '0',
+          .help = "End each line with a NUL byte, and do not escape keys."},
+         {.name = "initial-gap", .help = "Print 'gap' as soon as the watch has begun."},
+         {.name = "scan",
+          .help = "Report the existing keys too, at the start and after each gap.",
+          .details = "The first line is 'gap', and each 'gap' is followed by a 'put' for every "
+                     "existing key."},
+         {.name = "paths",
+          .help = "Print the [paths that a mount shows]"
+                  "(../guide/mount.md#keys-and-file-names). Keys are not safe as paths.",
+          .details =
+              "A key may have `..` in it. The paths are those in a mount of the whole cluster. "
+              "JSON "
+              "gets `path` or `path_base64` beside the key. This costs one listing for each line."},
+         {.name = "settle",
+          .value = "SECONDS",
+          .help = "Print 'put' only for new contents of regular files, once they have not changed "
+                  "for this long.",
+          .details = "Deletions are printed at once. A change of attributes counts only if kvctl "
+                     "does not remember the file's contents."}},
     .run = run,
 };

@@ -2,212 +2,144 @@
 #include "fs/process/options.h"
 
 #include <errno.h>
-#include <getopt.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
 #include "common/base/limits.h"
-#include "common/base/nearest.h"
+#include "common/cli/help.h"
+#include "common/cli/parser.h"
 #include "common/ring/config.h"
 #include "fs/cache/budget.h"
 #include "fs/base/subtree.h"
 
-#define ATTR_TIMEOUT_DEFAULT_S 1.0
-#define MAX_THREADS_DEFAULT 1024u
-#define MAX_THREADS_LIMIT 16384u
-#define TIMEOUT_LIMIT_MS 600000u
-#define HARD_DEFAULT_MS 3600000u
+#define HARD_DEFAULT_S "3600"
 #define HARD_LIMIT_S 21600 /* a retried write must end long before tombstones are dropped */
-#define OPTION_NAME_MAX 64u
-
-/* In sections, since C11 guarantees only 4,095 bytes for a string. Lines fit 80 columns. */
-static const char *const usage[] = {
-    "usage: kvfs CONFIG MOUNTPOINT [-o OPTION,...] [-f] [-d]\n"
-    "       kvfs --sync MOUNTPOINT\n"
-    "       kvfs --reload MOUNTPOINT\n"
-    "\n"
-    "Mounts a kvfs cluster as a directory. CONFIG is the cluster's cluster.json.\n"
-    "A file's path is its key, and its contents are the value.\n"
-    "\n"
-    "Example:\n"
-    "  kvfs /etc/kvfs/cluster.json /mnt/kv -o allow_other\n"
-    "\n"
-    "General:\n"
-    "  -f                      Stay in the foreground and log to stderr.\n"
-    "  -d                      Like -f, and also log every call that fails with\n"
-    "                          EHOSTDOWN, EIO or ENOMEM.\n"
-    "  -o subdir=PATH          Mount only this directory, which must exist.\n"
-    "  -o ro                   Mount read-only.\n"
-    "  -o remount              Change ro, rw, suid, dev or exec on an existing mount.\n"
-    "  -o fsname=NAME          Source name that mount and df show (default: CONFIG).\n"
-    "  -o metrics=HOST:PORT    Serve Prometheus metrics at this address, without TLS\n"
-    "                          or authentication.\n"
-    "  --sync                  Flush the changes of an existing mount. Exit with 32\n"
-    "                          if that fails, or if any were lost or had conflicts.\n"
-    "                          Mapped pages and unfinished atomic overwrites are not\n"
-    "                          flushed; the overwrites are named in a warning.\n"
-    "  -o restart              Keep the mount and its open files when kvfs crashes,\n"
-    "                          and allow --reload.\n"
-    "  --reload                Switch an existing mount to the installed version of\n"
-    "                          kvfs, without a failed call. Exit with 32 if something\n"
-    "                          cannot be handed over; the mount then keeps working.\n"
-    "  -h, --help              Print this help.\n"
-    "  -V, --version           Print the version.\n",
-
-    "\n"
-    "Access:\n"
-    "  -o token_file=FILE      Read the access token from FILE\n"
-    "                          (default: auth.token_file in CONFIG).\n"
-    "  -o allow_other          Let all users use the mount, and enforce permissions.\n"
-    "  -o allow_root           Let root use the mount as well as the mounting user.\n"
-    "  -o default_permissions  Enforce file modes and ACLs.\n"
-    "  -o uid=N,gid=N,umask=N  Owner, group and umask of keys stored without them, as\n"
-    "                          over HTTP (default: the mounting user, mode 0644).\n"
-    "  -o noacl                Report ACLs and security labels as unsupported on\n"
-    "                          files that have none, which speeds up ls.\n",
-
-    "\n"
-    "Writing:\n"
-    "  -o writeback=SECONDS    Flush written data within this time (default: 1).\n"
-    "  -o overwrite=atomic|inplace|follow\n"
-    "                          When other clients see a file that is truncated and\n"
-    "                          rewritten (default: atomic).\n"
-    "                          atomic: all at once, at the first fsync or close.\n"
-    "                          inplace: while it is being written.\n"
-    "                          follow: like inplace, and files that are open here\n"
-    "                          show other clients' overwrites, as on a local disk.\n"
-    "  -o writebehind          Return from changes at once and flush them in order,\n"
-    "                          in the background. Use it only if this mount is the\n"
-    "                          only writer of its directory tree.\n",
-
-    "\n"
-    "Caching:\n"
-    "  -o nocto                Open cached files without asking the nodes. Changes by\n"
-    "                          other clients may appear up to a second late.\n"
-    "  -o attr_timeout=SECONDS\n"
-    "                          Kernel cache timeout for directory attributes\n"
-    "                          (default: 1). 0 also disables the mount's metadata\n"
-    "                          cache.\n"
-    "  -o max_names=N          Number of files and directories that stay cached, at\n"
-    "                          about 1 KiB each (default: 100000). Only Linux 6.18\n"
-    "                          and later enforce it.\n"
-    "  -o read=quorum|one      Read from a majority of replicas, or from one, which\n"
-    "                          is cheaper but may return old data (default: quorum).\n",
-
-    "\n"
-    "Outages and locks:\n"
-    "  -o timeout=SECONDS      Fail a call if a majority of replicas does not respond\n"
-    "                          within this time (default: 5).\n"
-    "  -o hard[=SECONDS]       Make calls wait through an outage instead of failing,\n"
-    "                          for up to this long (default: 3600). Use it for\n"
-    "                          services and databases.\n"
-    "  -o max_threads=N        Number of calls that can wait for the cluster at the\n"
-    "                          same time (default: 1024).\n"
-    "  -o lock_lease=SECONDS   Let other mounts take over this mount's locks once it\n"
-    "                          has been unreachable for this long (default: 3 x\n"
-    "                          timeout, at least 15).\n"
-    "  -o local_lock           Apply flock and fcntl locks within this mount only.\n"
-    "  -o exclusive[=wait]     Be the only exclusive mount of the directory tree, for\n"
-    "                          a service that fails over. The mount ends if another\n"
-    "                          takes over. wait: stand by until the tree is free.\n",
-
-    "\n"
-    "Exit codes:\n"
-    "  1   The command line is invalid.\n"
-    "  32  Mounting failed, some changes could not be flushed at shutdown, or an\n"
-    "      exclusive mount has lost its tree.\n",
-};
-
-void options_print_usage(void)
-{
-    for (size_t i = 0; i < sizeof(usage) / sizeof(usage[0]); i++)
-        fputs(usage[i], stdout);
-}
 
 /* --- values ----------------------------------------------------------------------------------- */
 
-static int parse_u32(const char *name, const char *value, int base, uint32_t min, uint32_t max,
-                     uint32_t *out, struct err *err)
+static int parse_u32(const struct cli_arg *arg, int base, uint32_t min, uint32_t max, uint32_t *out,
+                     struct err *err)
 {
     unsigned long long n;
     char *end;
 
     errno = 0;
-    n = strtoull(value, &end, base);
-    if (*value < '0' || *value > '9' || *end != 0 || errno != 0 || n < min ||
-        n > max)
+    n = strtoull(arg->value, &end, base);
+    if (*arg->value < '0' || *arg->value > '9' || *end != 0 || errno != 0 || n < min || n > max)
         return err_set(err, -EINVAL,
                        base == 8 ? "option %s: '%s' is not an octal number from %o to %o"
                                  : "option %s: '%s' is not a number from %u to %u",
-                       name, value, min, max);
+                       arg->name, arg->value, min, max);
     *out = (uint32_t)n;
     return 0;
 }
 
-/* Parses a number of seconds, which may have a fraction. */
-static int parse_seconds(const char *name, const char *value, double max, double *out,
-                         struct err *err)
+static int set_number(const struct cli_arg *arg, void *settings, struct err *err)
 {
-    char *end;
-    double n = strtod(value, &end);
+    return parse_u32(arg, 10, (uint32_t)arg->option->min, (uint32_t)arg->option->max,
+                     cli_field(arg, settings), err);
+}
 
-    if (*value < '0' || *value > '9' || *end != 0 || !(n >= 0 && n <= max))
-        return err_set(err, -EINVAL, "option %s: '%s' is not a number of seconds from 0 to %g",
-                       name, value, max);
+static int set_id(const struct cli_arg *arg, void *settings, struct err *err)
+{
+    return parse_u32(arg, 10, 0, UINT32_MAX - 1, cli_field(arg, settings), err);
+}
+
+static int set_umask(const struct cli_arg *arg, void *settings, struct err *err)
+{
+    return parse_u32(arg, 8, 0, 0777, &((struct options *)settings)->umask, err);
+}
+
+/* Parses a number of seconds, which may have a fraction. */
+static int parse_seconds(const struct cli_arg *arg, double *out, struct err *err)
+{
+    const struct cli_option *option = arg->option;
+    char *end;
+    double n = strtod(arg->value, &end);
+
+    if (*arg->value < '0' || *arg->value > '9' || *end != 0 ||
+        !(n >= option->min && n <= option->max))
+        return err_set(err, -EINVAL, "option %s: '%s' is not a number of seconds from %g to %g",
+                       arg->name, arg->value, option->min, option->max);
     *out = n;
     return 0;
 }
 
-static int parse_choice(const char *name, const char *value, const char *off, const char *on,
-                        bool *out, struct err *err)
+static int set_seconds(const struct cli_arg *arg, void *settings, struct err *err)
 {
-    *out = strcmp(value, on) == 0;
-    if (*out || strcmp(value, off) == 0)
-        return 0;
-    return err_set(err, -EINVAL, "option %s: '%s' is neither %s nor %s", name, value, off, on);
+    return parse_seconds(arg, cli_field(arg, settings), err);
 }
 
-static int parse_ms(const char *name, const char *value, double max_s, uint32_t *out,
-                    struct err *err)
+/* Stores at least 1 ms, because 0 stands for an option that was not given. */
+static int set_ms(const struct cli_arg *arg, void *settings, struct err *err)
 {
+    uint32_t *ms = cli_field(arg, settings);
     double s = 0;
-    int code = parse_seconds(name, value, max_s, &s, err);
 
-    *out = (uint32_t)(s * 1000);
-    return code;
+    if (parse_seconds(arg, &s, err) < 0)
+        return -EINVAL;
+    *ms = (uint32_t)(s * 1000);
+    *ms += *ms == 0;
+    return 0;
 }
 
-static int set_overwrite(struct options *o, const char *value, struct err *err)
+static int set_hard(const struct cli_arg *arg, void *settings, struct err *err)
+{
+    struct cli_arg with_value = *arg;
+
+    if (arg->value == NULL)
+        with_value.value = HARD_DEFAULT_S;
+    return set_ms(&with_value, settings, err);
+}
+
+static int set_read(const struct cli_arg *arg, void *settings, struct err *err)
+{
+    struct options *o = settings;
+
+    o->read_one = strcmp(arg->value, "one") == 0;
+    if (o->read_one || strcmp(arg->value, "quorum") == 0)
+        return 0;
+    return err_set(err, -EINVAL, "option read: '%s' is neither quorum nor one", arg->value);
+}
+
+static int set_overwrite(const struct cli_arg *arg, void *settings, struct err *err)
 {
     static const char *const names[] = {[OVERWRITE_ATOMIC] = "atomic",
                                         [OVERWRITE_IN_PLACE] = "inplace",
                                         [OVERWRITE_FOLLOW] = "follow"};
+    struct options *o = settings;
 
     for (enum overwrite_mode mode = 0; mode < sizeof(names) / sizeof(names[0]); mode++) {
-        if (strcmp(value, names[mode]) == 0) {
+        if (strcmp(arg->value, names[mode]) == 0) {
             o->overwrite = mode;
             o->asks_atomic = mode == OVERWRITE_ATOMIC;
             return 0;
         }
     }
-    return err_set(err, -EINVAL, "option overwrite: '%s' is not atomic, inplace or follow", value);
+    return err_set(err, -EINVAL, "option overwrite: '%s' is not atomic, inplace or follow",
+                   arg->value);
 }
 
-static int set_exclusive(struct options *o, const char *value, struct err *err)
+static int set_exclusive(const struct cli_arg *arg, void *settings, struct err *err)
 {
-    if (*value != 0 && strcmp(value, "wait") != 0)
-        return err_set(err, -EINVAL, "option exclusive: '%s' is not wait", value);
-    o->exclusive = *value != 0 ? EXCLUSIVE_WAIT : EXCLUSIVE_OR_FAIL;
+    struct options *o = settings;
+    bool has_value = arg->value != NULL && *arg->value != 0;
+
+    if (has_value && strcmp(arg->value, "wait") != 0)
+        return err_set(err, -EINVAL, "option exclusive: '%s' is not wait", arg->value);
+    o->exclusive = has_value ? EXCLUSIVE_WAIT : EXCLUSIVE_OR_FAIL;
     return 0;
 }
 
-static int set_subdir(struct options *o, const char *value, struct err *err)
+static int set_subdir(const struct cli_arg *arg, void *settings, struct err *err)
 {
+    struct options *o = settings;
+
     buf_clear(&o->subdir);
-    if (subtree_parse(&o->subdir, value) < 0)
-        return err_set(err, -EINVAL, "option subdir: '%.100s' is not a directory path", value);
+    if (subtree_parse(&o->subdir, arg->value) < 0)
+        return err_set(err, -EINVAL, "option subdir: '%.100s' is not a directory path", arg->value);
     return 0;
 }
 
@@ -220,67 +152,59 @@ int options_set_token_file(struct options *o, const char *value, struct err *err
     return 0;
 }
 
-static int set_metrics(struct options *o, const char *value, struct err *err)
+static int set_token_file(const struct cli_arg *arg, void *settings, struct err *err)
 {
+    return options_set_token_file(settings, arg->value, err);
+}
+
+static int set_metrics(const struct cli_arg *arg, void *settings, struct err *err)
+{
+    struct options *o = settings;
     char *host;
 
-    if (*value == 0)
-        return err_set(err, -EINVAL, "option metrics needs a value: HOST:PORT");
-    if (config_split_addr(value, &host, &o->metrics_port, err) < 0)
+    if (config_split_addr(arg->value, &host, &o->metrics_port, err) < 0)
         return err_wrap(err, -EINVAL, "option metrics");
     free(o->metrics_host);
     o->metrics_host = host;
     return 0;
 }
 
-/* --- the table -------------------------------------------------------------------------------- */
+/* --- switches --------------------------------------------------------------------------------- */
 
-/* clang-format off */
-enum option_kind {
-    OPT_UID, OPT_GID, OPT_UMASK, OPT_MAX_THREADS, OPT_ATTR_TIMEOUT, OPT_TIMEOUT, OPT_WRITEBACK,
-    OPT_HARD, OPT_LOCK_LEASE, OPT_OVERWRITE, OPT_READ, OPT_METRICS, OPT_MAX_NAMES, OPT_EXCLUSIVE,
-    OPT_IGNORED_VALUE,
-    OPT_SUBDIR, OPT_TOKEN_FILE, OPT_KERNEL_VALUE, /* these need a value, and the rest take none */
-    OPT_ALLOW_OTHER, OPT_KERNEL, OPT_TOGGLE, OPT_IGNORED, N_KINDS
-};
-
-/* The names of each kind, separated by spaces. */
-static const char *const option_names[N_KINDS] = {
-    "uid", "gid", "umask", "max_threads", "attr_timeout", "timeout", "writeback",
-    "hard", "lock_lease", "overwrite", "read", "metrics", "max_names", "exclusive",
-    "user_id group_id", /* mount(8) reads these in /proc/self/mountinfo, for a remount */
-    "subdir", "token_file", "fsname context fscontext defcontext rootcontext",
-    [OPT_ALLOW_OTHER] = "allow_other",
-    [OPT_KERNEL] = "default_permissions ro rw suid nosuid dev nodev exec noexec dirsync "
-                   "auto_unmount allow_root",
-    [OPT_TOGGLE] = "cto nocto local_lock nolocal_lock remount atime noatime sync async symfollow "
-                   "nosymfollow writebehind acl noacl restart",
-    /* mount(8)'s own, and those that describe how things are anyway */
-    [OPT_IGNORED] = "auto noauto user nouser users owner group _netdev nofail defaults relatime "
-                    "norelatime strictatime nostrictatime lazytime nolazytime iversion noiversion "
-                    "nomand diratime nodiratime loud silent",
-};
-/* clang-format on */
-
-/* Returns the kind, or -EINVAL. */
-static int find_option(const char *name, struct err *err)
+/* A switch's other name is its opposite. Of the two, the later one counts. */
+static bool is_on(const struct cli_arg *arg)
 {
-    char word[OPTION_NAME_MAX + 1], nearest[sizeof(word)] = "";
-    size_t best = SIZE_MAX;
-    int n;
-
-    for (int kind = 0; kind < N_KINDS; kind++) {
-        for (const char *at = option_names[kind]; sscanf(at, "%64s%n", word, &n) == 1; at += n) {
-            if (strcmp(word, name) == 0)
-                return kind;
-            if (nearest_distance(name, word) < best) {
-                best = nearest_distance(name, word);
-                memcpy(nearest, word, sizeof(word));
-            }
-        }
-    }
-    return err_set(err, -EINVAL, "unknown option '%s', did you mean '%s'?", name, nearest);
+    return strcmp(arg->name, arg->option->name) == 0;
 }
+
+static int set_switch(const struct cli_arg *arg, void *settings, struct err *err)
+{
+    (void)err;
+    *(bool *)cli_field(arg, settings) = is_on(arg);
+    return 0;
+}
+
+static int set_nocto(const struct cli_arg *arg, void *settings, struct err *err)
+{
+    struct options *o = settings;
+
+    (void)err;
+    o->nocto = is_on(arg);
+    o->asks_cto = !o->nocto;
+    return 0;
+}
+
+/* The option's bits are a flag of mount(2). */
+static int set_mount_flag(const struct cli_arg *arg, void *settings, struct err *err)
+{
+    struct options *o = settings;
+
+    (void)err;
+    o->flags = is_on(arg) ? o->flags | arg->option->bits : o->flags & ~arg->option->bits;
+    return 0;
+}
+
+/* --- options for libfuse and the kernel ------------------------------------------------------- */
 
 void options_add_escaped(struct buf *list, const char *name, const char *value)
 {
@@ -293,131 +217,96 @@ void options_add_escaped(struct buf *list, const char *name, const char *value)
     buf_u8(list, ',');
 }
 
-static int set_value(struct options *o, enum option_kind kind, const char *name, const char *value,
-                     struct err *err)
+static int pass_on(const struct cli_arg *arg, void *settings, struct err *err)
 {
-    int code = 0;
+    struct options *o = settings;
 
-    switch (kind) {
-    case OPT_UID:
-    case OPT_GID:
-        return parse_u32(name, value, 10, 0, UINT32_MAX - 1, kind == OPT_UID ? &o->uid : &o->gid,
-                         err);
-    case OPT_UMASK:
-        return parse_u32(name, value, 8, 0, 0777, &o->umask, err);
-    case OPT_MAX_NAMES:
-        return parse_u32(name, value, 10, BUDGET_MIN_INODES, INT32_MAX, &o->max_names, err);
-    case OPT_MAX_THREADS:
-        return parse_u32(name, value, 10, 1, MAX_THREADS_LIMIT, &o->max_threads, err);
-    case OPT_ATTR_TIMEOUT:
-        return parse_seconds(name, value, 86400, &o->attr_timeout_s, err);
-    case OPT_TIMEOUT:
-        code = parse_ms(name, value, TIMEOUT_LIMIT_MS / 1000.0, &o->timeout_ms, err);
-        if (code == 0 && o->timeout_ms == 0)
-            return err_set(err, -EINVAL, "option timeout: no call can be answered in %s s", value);
-        return code;
-    case OPT_WRITEBACK:
-        code = parse_ms(name, value, 86400, &o->writeback_ms, err);
-        o->writeback_ms += o->writeback_ms == 0;
-        return code;
-    case OPT_HARD:
-        code = parse_ms(name, value, HARD_LIMIT_S, &o->hard_ms, err);
-        o->hard_ms += o->hard_ms == 0; /* options_parse() compares it with the timeout */
-        return code;
-    case OPT_LOCK_LEASE:
-        code = parse_ms(name, value, 3600, &o->lock_lease_ms, err);
-        if (code == 0 && o->lock_lease_ms < 1000)
-            return err_set(err, -EINVAL, "option lock_lease: must be at least 1 second");
-        return code;
-    case OPT_OVERWRITE:
-        return set_overwrite(o, value, err);
-    case OPT_READ:
-        return parse_choice(name, value, "quorum", "one", &o->read_one, err);
-    case OPT_EXCLUSIVE:
-        return set_exclusive(o, value, err);
-    case OPT_METRICS:
-        return set_metrics(o, value, err);
-    case OPT_SUBDIR:
-        return set_subdir(o, value, err);
-    case OPT_TOKEN_FILE:
-        return options_set_token_file(o, value, err);
-    default:
-        /* Like mount(8), drop SELinux labels without SELinux, whose kernel refuses them. */
-        if (kind == OPT_KERNEL_VALUE &&
-            (strstr(name, "context") == NULL || access("/sys/fs/selinux/enforce", F_OK) == 0))
-            options_add_escaped(&o->fuse, name, value);
-        return 0;
-    }
+    (void)err;
+    if (arg->value != NULL)
+        options_add_escaped(&o->fuse, arg->name, arg->value);
+    else
+        buf_addf(&o->fuse, "%s,", arg->name);
+    return 0;
 }
 
-/* Of two opposite options, the later one counts. */
-static void set_toggle(bool *flag, const char *name, const char *on, const char *off)
+static int pass_switch(const struct cli_arg *arg, void *settings, struct err *err)
 {
-    if (strcmp(name, on) == 0 || strcmp(name, off) == 0)
-        *flag = strcmp(name, on) == 0;
+    set_switch(arg, settings, err);
+    return pass_on(arg, settings, err);
 }
 
-static void set_flag(unsigned long *flags, const char *name)
+static int pass_mount_flag(const struct cli_arg *arg, void *settings, struct err *err)
 {
-    static const struct {
-        unsigned long flag;
-        const char *on, *off;
-    } known[] = {{MS_RDONLY, "ro", "rw"},
-                 {MS_NOSUID, "nosuid", "suid"},
-                 {MS_NODEV, "nodev", "dev"},
-                 {MS_NOEXEC, "noexec", "exec"},
-                 {MS_SYNCHRONOUS, "sync", "async"},
-                 {MS_NOATIME, "noatime", "atime"},
-                 {MS_NOSYMFOLLOW, "nosymfollow", "symfollow"}};
+    set_mount_flag(arg, settings, err);
+    return pass_on(arg, settings, err);
+}
 
-    for (size_t i = 0; i < sizeof(known) / sizeof(known[0]); i++) {
-        if (strcmp(name, known[i].on) == 0)
-            *flags |= known[i].flag;
-        else if (strcmp(name, known[i].off) == 0)
-            *flags &= ~known[i].flag;
-    }
+/* Like mount(8), drops SELinux labels without SELinux, whose kernel refuses them. */
+static int pass_label(const struct cli_arg *arg, void *settings, struct err *err)
+{
+    return access("/sys/fs/selinux/enforce", F_OK) == 0 ? pass_on(arg, settings, err) : 0;
+}
+
+/* Others are let in only to files whose modes allow it. */
+static int pass_allow_other(const struct cli_arg *arg, void *settings, struct err *err)
+{
+    struct options *o = settings;
+
+    pass_on(arg, settings, err);
+    o->default_permissions = true;
+    buf_add_str(&o->fuse, "default_permissions,");
+    return 0;
+}
+
+static int ignore(const struct cli_arg *arg, void *settings, struct err *err)
+{
+    (void)arg;
+    (void)settings;
+    (void)err;
+    return 0;
+}
+
+/* --- flags ------------------------------------------------------------------------------------ */
+
+static int set_debug(const struct cli_arg *arg, void *settings, struct err *err)
+{
+    struct options *o = settings;
+
+    (void)arg;
+    (void)err;
+    o->debug = o->foreground = true;
+    return 0;
+}
+
+/* The option's bits are the command. */
+static int set_command(const struct cli_arg *arg, void *settings, struct err *err)
+{
+    (void)err;
+    ((struct options *)settings)->command = (enum command)arg->option->bits;
+    return 0;
 }
 
 /* Parses one option, NAME or NAME=VALUE. Modifies the text. */
 static int parse_option(struct options *o, char *text, struct err *err)
 {
     char *value = strchr(text, '=');
-    int kind;
+    const struct cli_option *option;
+    struct cli_arg arg;
 
     /* Notes in fstab for other programs. */
     if (strncmp(text, "x-", 2) == 0 || strncmp(text, "comment=", 8) == 0)
         return 0;
     if (value != NULL)
         *value++ = 0;
-    if (strlen(text) > OPTION_NAME_MAX)
-        return err_set(err, -EINVAL, "unknown option '%.40s...'", text);
-    kind = find_option(text, err);
-    if (kind < 0)
-        return kind;
-    if (kind >= OPT_SUBDIR && kind <= OPT_KERNEL_VALUE && (value == NULL || *value == 0))
-        return err_set(err, -EINVAL, "option %s needs a value", text);
-    if (kind == OPT_HARD && value == NULL) {
-        o->hard_ms = HARD_DEFAULT_MS;
-        return 0;
-    }
-    if (kind <= OPT_KERNEL_VALUE)
-        return set_value(o, (enum option_kind)kind, text, value != NULL ? value : "", err);
-    if (value != NULL)
+    if (cli_find_listed(kvfs_options, text, &arg, err) < 0)
+        return -EINVAL;
+    option = arg.option;
+    if (option->value == NULL && value != NULL)
         return err_set(err, -EINVAL, "option %s takes no value", text);
-    set_toggle(&o->local_lock, text, "local_lock", "nolocal_lock");
-    set_toggle(&o->nocto, text, "nocto", "cto");
-    set_toggle(&o->noacl, text, "noacl", "acl");
-    set_toggle(&o->asks_cto, text, "cto", "nocto");
-    o->writebehind |= strcmp(text, "writebehind") == 0;
-    o->restart |= strcmp(text, "restart") == 0;
-    o->dirsync |= strcmp(text, "dirsync") == 0;
-    /* Others are let in only to files whose modes allow it. */
-    o->default_permissions |= kind == OPT_ALLOW_OTHER || strcmp(text, "default_permissions") == 0;
-    o->remount |= strcmp(text, "remount") == 0;
-    set_flag(&o->flags, text);
-    if (kind <= OPT_KERNEL)
-        buf_addf(&o->fuse, kind == OPT_ALLOW_OTHER ? "%s,default_permissions," : "%s,", text);
-    return 0;
+    if (option->value != NULL && !option->is_value_optional && (value == NULL || *value == 0))
+        return err_set(err, -EINVAL, "option %s needs a value: %s", text, option->value);
+    arg.value = value;
+    return option->set(&arg, o, err);
 }
 
 /* Cuts the first option off *list. As for mount(8), a comma between double quotes is text. */
@@ -436,17 +325,249 @@ static char *next_option(char **list)
     return text;
 }
 
-static int parse_list(struct options *o, char *list, struct err *err)
+static int set_list(const struct cli_arg *arg, void *settings, struct err *err)
 {
-    while (*list != 0) {
-        char *text = next_option(&list);
-        int code = *text != 0 ? parse_option(o, text, err) : 0;
+    struct options *o = settings;
+    char *copy = strdup(arg->value), *list = copy;
+    int code = 0;
 
-        if (code < 0)
-            return code;
+    if (copy == NULL)
+        return err_set(err, -ENOMEM, "out of memory");
+    buf_addf(&o->given, "%s,", arg->value);
+    while (code == 0 && *list != 0) {
+        char *text = next_option(&list);
+
+        code = *text != 0 ? parse_option(o, text, err) : 0;
     }
-    return 0;
+    free(copy);
+    return code;
 }
+
+/* --- the table -------------------------------------------------------------------------------- */
+
+#define BOOL(member) .field = CLI_FIELD(struct options, member, bool)
+#define U32(member) .field = CLI_FIELD(struct options, member, uint32_t)
+
+static const struct cli_option flags[] = {
+    {.letter = 'o', .value = "OPTION,...", .set = set_list,
+     .help = "Set the mount options below.",
+     .details = "The generic options of mount(8) are accepted too, and unknown ones are refused."},
+    {.letter = 'f', .set = cli_set_true, BOOL(foreground),
+     .help = "Stay in the foreground and log to stderr."},
+    {.letter = 'd', .set = set_debug,
+     .help = "Like `-f`, and also log every call that fails with `EHOSTDOWN`, `EIO` or `ENOMEM`."},
+    {.name = "sync", .operands = "MOUNTPOINT", .set = set_command, .bits = COMMAND_SYNC,
+     .help = "[Flush the changes](../guide/writebehind.md#barriers) of an existing mount. Exit "
+             "with 32 if that fails, or if any were lost or had conflicts since the last `--sync`. "
+             "Mapped pages and unfinished atomic overwrites are not flushed; the overwrites are "
+             "named in a warning."},
+    {.name = "reload", .operands = "MOUNTPOINT", .set = set_command, .bits = COMMAND_RELOAD,
+     .help = "[Switch an existing mount](../guide/restart.md#upgrading) to the installed version "
+             "of kvfs, without a failed call. Exit with 32 if something cannot be handed over; the "
+             "mount then keeps working.",
+     .details = "The mount needs the option `restart`."},
+    {.name = "help", .letter = 'h', .set = cli_set_true, BOOL(help), .help = "Print the help."},
+    {.name = "version", .letter = 'V', .set = cli_set_true, BOOL(version),
+     .help = "Print the version."},
+    {.name = "worker", .set = set_command, .bits = COMMAND_WORKER, .visibility = CLI_HIDDEN},
+    /* mount(8)'s flags: no mtab entry, sloppy, verbose */
+    {.letter = 'n', .set = ignore, .visibility = CLI_HIDDEN},
+    {.letter = 's', .set = ignore, .visibility = CLI_HIDDEN},
+    {.letter = 'v', .set = ignore, .visibility = CLI_HIDDEN},
+    {0},
+};
+
+static const struct cli_option general[] = {
+    {.name = "subdir", .value = "PATH", .set = set_subdir, .fallback = "the root",
+     .help = "Mount only this directory, which must exist.",
+     .details = "To restrict a client's access, use a [token](security.md) as well."},
+    {.name = "ro", .also = "rw", .set = pass_mount_flag, .bits = MS_RDONLY,
+     .help = "Mount read-only.",
+     .fallback = "`rw`"},
+    {.name = "remount", .set = set_switch, BOOL(remount),
+     .help = "Change `ro`, `rw`, `suid`, `dev` or `exec` on an existing mount.",
+     .details = "To change any other option, unmount and mount again."},
+    {.name = "restart", .set = set_switch, BOOL(restart),
+     .help = "Keep the mount and its open files [when kvfs crashes](../guide/restart.md), and "
+             "allow `--reload`.",
+     .details = "Whatever has lost data or a lock in a crash fails with `EIO`."},
+    {.name = "fsname", .value = "NAME", .set = pass_on, .fallback = "the path of `CONFIG`",
+     .help = "The source name that `mount` and `df` show."},
+    {.name = "metrics", .value = "HOST:PORT", .set = set_metrics,
+     .help = "Serve [Prometheus metrics](monitoring.md#prometheus) at this address, without TLS or "
+             "authentication."},
+    {.name = "lazytime", .also = "nostrictatime iversion", .set = ignore,
+     .visibility = CLI_REFERENCE,
+     .help = "Accepted, but have no effect."},
+    {.name = "noexec", .also = "exec", .set = pass_mount_flag, .bits = MS_NOEXEC,
+     .visibility = CLI_HIDDEN},
+    {.name = "noatime", .also = "atime", .set = set_mount_flag, .bits = MS_NOATIME,
+     .visibility = CLI_HIDDEN},
+    {.name = "auto_unmount", .set = pass_on, .visibility = CLI_HIDDEN},
+    /* mount(8) reads these in /proc/self/mountinfo, for a remount. */
+    {.name = "user_id", .also = "group_id", .value = "N", .is_value_optional = true, .set = ignore,
+     .visibility = CLI_HIDDEN},
+    /* mount(8)'s own, and those that describe how things are anyway */
+    {.name = "auto", .set = ignore, .visibility = CLI_HIDDEN,
+     .also = "noauto user nouser users owner group _netdev nofail defaults relatime norelatime "
+             "strictatime nolazytime noiversion nomand diratime nodiratime loud silent"},
+    {0},
+};
+
+static const struct cli_option permissions[] = {
+    {.name = "token_file", .value = "FILE", .set = set_token_file,
+     .fallback = "`auth.token_file` in `CONFIG`",
+     .help = "Read the [access token](security.md) from this file."},
+    {.name = "allow_other", .set = pass_allow_other,
+     .help = "Let all users use the mount. Implies `default_permissions`.",
+     .details = "Users other than root need `user_allow_other` in `/etc/fuse.conf` to set it."},
+    {.name = "allow_root", .set = pass_on,
+     .help = "Let root use the mount as well as the mounting user."},
+    {.name = "default_permissions", .set = pass_switch, BOOL(default_permissions),
+     .help = "Enforce file modes and ACLs."},
+    {.name = "uid", .value = "N", .set = set_id, U32(uid), .fallback = "the mounting user",
+     .help = "The owner of keys that were stored without one, as over HTTP."},
+    {.name = "gid", .value = "N", .set = set_id, U32(gid), .fallback = "the mounting user's group",
+     .help = "The group of keys that were stored without one."},
+    {.name = "umask", .value = "N", .set = set_umask, .preset = "022",
+     .fallback = "`022`, which gives mode 0644",
+     .help = "The umask of keys that were stored without a mode."},
+    {.name = "noacl", .also = "acl", .set = set_switch, BOOL(noacl),
+     .help = "Report ACLs and security labels as unsupported on files that have none, which speeds "
+             "up long listings by `ls`.",
+     .details = "Existing ones are still shown, copied and inherited. Cannot be combined with "
+                "`default_permissions`.",
+     .fallback = "`acl`"},
+    {.name = "nosuid", .also = "suid", .set = pass_mount_flag, .bits = MS_NOSUID,
+     .visibility = CLI_REFERENCE, .fallback = "`nosuid`, except through mount(8)",
+     .help = "Ignore set-user-ID bits. Always pass `nosuid` to mount(8), which otherwise enables "
+             "them."},
+    {.name = "nodev", .also = "dev", .set = pass_mount_flag, .bits = MS_NODEV,
+     .visibility = CLI_REFERENCE, .fallback = "`nodev`, except through mount(8)",
+     .help = "Do not open devices. Always pass `nodev` to mount(8), which otherwise enables them."},
+    {.name = "nosymfollow", .also = "symfollow", .set = set_mount_flag, .bits = MS_NOSYMFOLLOW,
+     .help = "Do not follow symlinks.",
+     .details = "Needs libfuse 3.17, or root and Linux 5.14.",
+     .fallback = "`symfollow`"},
+    {.name = "context", .also = "fscontext defcontext rootcontext", .value = "LABEL",
+     .set = pass_label, .visibility = CLI_REFERENCE,
+     .help = "SELinux labels, which are ignored without SELinux. Quote a label that contains "
+             "commas."},
+    {0},
+};
+
+static const struct cli_option writing[] = {
+    {.name = "writeback", .value = "SECONDS", .set = set_ms, U32(writeback_ms), .max = 86400,
+     .fallback = "`1`",
+     .help = "Flush written data to the cluster within this time, in the background."},
+    {.name = "sync", .also = "async", .set = set_mount_flag, .bits = MS_SYNCHRONOUS,
+     .help = "Flush each write before it returns.",
+     .fallback = "`async`"},
+    {.name = "dirsync", .set = pass_switch, BOOL(dirsync), .visibility = CLI_HIDDEN},
+    {.name = "overwrite", .value = "atomic|inplace|follow", .set = set_overwrite,
+     .fallback = "`atomic`",
+     .help = "When other clients see a file that is [truncated and rewritten]"
+             "(../guide/mount.md#overwriting-a-file). `atomic`: all at once, at the first fsync or "
+             "close. `inplace`: while it is being written. `follow`: like `inplace`, and [files "
+             "that are open here](../guide/mount.md#open-files) show other clients' overwrites, as "
+             "on a local disk."},
+    {.name = "writebehind", .set = set_switch, BOOL(writebehind),
+     .help = "Return from changes at once, and [flush them in order](../guide/writebehind.md) in "
+             "the background. Use it only if this mount is the only writer of its directory tree.",
+     .details = "Changes are flushed in batches, within about `writeback` seconds. `close` flushes "
+                "nothing; `fsync` of any file or directory waits for all earlier changes. A crash "
+                "loses the latest changes, but keeps all changes up to some point in time. Implies "
+                "`nocto` and `overwrite=inplace`. A second such mount of an overlapping tree is "
+                "refused."},
+    {0},
+};
+
+_Static_assert(BUDGET_DEFAULT_INODES == 100000, "the preset of max_names");
+_Static_assert(TIMEOUT_DEFAULT_MS == 5000, "the preset of timeout");
+
+static const struct cli_option caching[] = {
+    {.name = "nocto", .also = "cto", .set = set_nocto,
+     .help = "Open cached files for reading, and report nonexistent names, [without asking the "
+             "nodes](../guide/caching.md#nocto). Changes by other clients may appear up to a "
+             "second late.",
+     .fallback = "`cto`, close-to-open consistency"},
+    {.name = "attr_timeout", .value = "SECONDS", .set = set_seconds,
+     .field = CLI_FIELD(struct options, attr_timeout_s, double), .max = 86400, .preset = "1",
+     .help = "Kernel cache timeout for directory attributes. 0 also disables the mount's "
+             "[metadata cache](../guide/caching.md).",
+     .details = "With `writebehind` it also applies to file attributes, which may then be this "
+                "old."},
+    {.name = "max_names", .value = "N", .set = set_number, U32(max_names),
+     .min = BUDGET_MIN_INODES, .max = INT32_MAX, .preset = "100000",
+     .help = "The number of files and directories that [stay cached](../guide/caching.md#memory), "
+             "at about 1 KiB each. Only Linux 6.18 and later enforce it."},
+    {.name = "read", .value = "quorum|one", .set = set_read, .preset = "quorum",
+     .help = "Read from a majority of the replicas, or from [only one]"
+             "(../guide/mount.md#reading-from-one-replica), which is cheaper but may return old "
+             "data."},
+    {0},
+};
+
+static const struct cli_option outages[] = {
+    {.name = "timeout", .value = "SECONDS", .set = set_ms, U32(timeout_ms),
+     .min = 0.001, .max = 600, .preset = "5",
+     .help = "Fail a call if a majority of the replicas does not respond within this time."},
+    {.name = "hard", .value = "SECONDS", .is_value_optional = true, .set = set_hard, U32(hard_ms),
+     .max = HARD_LIMIT_S, .fallback = "off; `" HARD_DEFAULT_S "` without a value",
+     .help = "Make calls [wait through an outage](../guide/outages.md) instead of failing, for up "
+             "to this long. Use it for services and databases.",
+     .details = "Only a fatal signal ends a waiting call. The value is at least `timeout`."},
+    {.name = "max_threads", .value = "N", .set = set_number, U32(max_threads),
+     .min = 1, .max = 16384, .preset = "1024",
+     .help = "The number of calls that can wait for the cluster at the same time."},
+    {.name = "lock_lease", .value = "SECONDS", .set = set_ms, U32(lock_lease_ms),
+     .min = 1, .max = 3600, .fallback = "3 x `timeout`, at least 15",
+     .help = "Let other mounts take over this mount's [locks](../guide/locks.md#failures) once it "
+             "has been unreachable for this long."},
+    {.name = "local_lock", .also = "nolocal_lock", .set = set_switch, BOOL(local_lock),
+     .help = "Apply flock and fcntl locks within this mount only.",
+     .fallback = "`nolocal_lock`"},
+    {.name = "exclusive", .value = "wait", .is_value_optional = true, .set = set_exclusive,
+     .help = "Be the only exclusive mount of the directory tree, for [a service that fails over]"
+             "(../guide/failover.md). The mount ends if another takes over. With `wait`, stand by "
+             "until the tree is free.",
+     .details = "Without `wait`, a second such mount of an overlapping tree is refused. A standby "
+                "takes over once the holder has been unreachable for `lock_lease`; the old holder "
+                "can then change nothing. The systemd units `kvfs-exclusive@` and `kvfs-standby@` "
+                "run such a mount."},
+    {0},
+};
+
+const struct cli_section kvfs_options[] = {
+    {"Flags", CLI_DASHED, flags},
+    {"General options", CLI_LISTED, general},
+    {"Access", CLI_LISTED, permissions},
+    {"Writing", CLI_LISTED, writing},
+    {"Caching", CLI_LISTED, caching},
+    {"Outages and locks", CLI_LISTED, outages},
+    {0},
+};
+
+void options_print_usage(void)
+{
+    puts("usage: kvfs CONFIG MOUNTPOINT [-o OPTION,...] [-f] [-d]\n"
+         "       kvfs --sync MOUNTPOINT\n"
+         "       kvfs --reload MOUNTPOINT\n"
+         "\n"
+         "Mounts a kvfs cluster as a directory. CONFIG is the cluster's cluster.json.\n"
+         "A file's path is its key, and its contents are the value.\n"
+         "\n"
+         "Example:\n"
+         "  kvfs /etc/kvfs/cluster.json /mnt/kv -o allow_other");
+    help_print_table(kvfs_options);
+    puts("\n"
+         "Exit codes:\n"
+         "  1   The command line is invalid.\n"
+         "  32  Mounting failed, some changes could not be flushed at shutdown, or an\n"
+         "      exclusive mount has lost its tree.");
+}
+
+/* --- combinations ----------------------------------------------------------------------------- */
 
 struct contrary_option {
     bool is_set;
@@ -500,83 +621,47 @@ static int apply_writebehind(struct options *o, struct err *err)
 
 /* --- the command line ------------------------------------------------------------------------- */
 
+/* Returns the index of the first operand, or -errno. */
 static int parse_flags(int argc, char **argv, struct options *o, struct err *err)
 {
-    static const struct option names[] = {{"help", no_argument, NULL, 'h'},
-                                          {"version", no_argument, NULL, 'V'},
-                                          {"sync", no_argument, NULL, 'S'},
-                                          {"reload", no_argument, NULL, 'R'},
-                                          {"worker", no_argument, NULL, 'W'},
-                                          {NULL, 0, NULL, 0}};
-    int c, code = 0;
+    struct cli_parser parser;
+    enum cli_result result;
+    struct cli_arg arg;
 
-    opterr = 0;
-    while (code == 0 && (c = getopt_long(argc, argv, ":o:fdhVnsv", names, NULL)) != -1) {
-        switch (c) {
-        case 'o':
-            buf_addf(&o->given, "%s,", optarg);
-            code = parse_list(o, optarg, err);
-            break;
-        case 'd':
-            o->debug = o->foreground = true;
-            break;
-        case 'f':
-            o->foreground = true;
-            break;
-        case 'h':
-            o->help = true;
-            break;
-        case 'S':
-            o->command = COMMAND_SYNC;
-            break;
-        case 'R':
-            o->command = COMMAND_RELOAD;
-            break;
-        case 'W':
-            o->command = COMMAND_WORKER;
-            break;
-        case 'V':
-            o->version = true;
-            break;
-        case 'n': /* mount(8)'s flags: no mtab entry, sloppy, verbose */
-        case 's':
-        case 'v':
-            break;
-        case ':':
-            code = err_set(err, -EINVAL, "-%c needs an argument", optopt);
-            break;
-        default:
-            code = optopt != 0 ? err_set(err, -EINVAL, "unknown flag -%c", optopt)
-                               : err_set(err, -EINVAL, "unknown flag %s", argv[optind - 1]);
-        }
+    cli_parser_init(&parser, kvfs_options, CLI_GNU, argc, argv);
+    while ((result = cli_parser_next(&parser, &arg)) == CLI_FOUND) {
+        int code = arg.option->set(&arg, o, err);
+
+        if (code < 0)
+            return code;
     }
-    return code;
+    if (result == CLI_NO_VALUE)
+        return err_set(err, -EINVAL, "%s needs an argument", parser.culprit);
+    if (result == CLI_UNKNOWN)
+        return err_set(err, -EINVAL, "unknown flag %s", parser.culprit);
+    return parser.first_operand;
 }
 
 int options_parse(int argc, char **argv, struct options *out, struct err *err)
 {
-    int code;
+    int first;
 
-    *out = (struct options){.uid = getuid(),
-                            .gid = getgid(),
-                            .umask = 022,
-                            .flags = MS_NOSUID | MS_NODEV,
-                            .attr_timeout_s = ATTR_TIMEOUT_DEFAULT_S,
-                            .timeout_ms = TIMEOUT_DEFAULT_MS,
-                            .max_names = BUDGET_DEFAULT_INODES,
-                            .max_threads = MAX_THREADS_DEFAULT};
-    code = parse_flags(argc, argv, out, err);
-    if (code < 0 || out->help || out->version)
-        return code;
+    *out = (struct options){.uid = getuid(), .gid = getgid(), .flags = MS_NOSUID | MS_NODEV};
+    cli_apply_presets(kvfs_options, out);
+    first = parse_flags(argc, argv, out, err);
+    if (first < 0)
+        return first;
+    if (out->help || out->version)
+        return 0;
     if (out->command == COMMAND_SYNC || out->command == COMMAND_RELOAD) {
         const char *flag = out->command == COMMAND_SYNC ? "--sync" : "--reload";
 
-        out->mountpoint = argv[optind];
-        return argc - optind == 1 ? 0 : err_set(err, -EINVAL, "%s needs one MOUNTPOINT", flag);
+        out->mountpoint = argv[first];
+        return argc - first == 1 ? 0 : err_set(err, -EINVAL, "%s needs one MOUNTPOINT", flag);
     }
-    if (argc - optind != 2)
+    if (argc - first != 2)
         return err_set(err, -EINVAL,
-                       argc - optind < 2 ? "CONFIG and MOUNTPOINT are needed"
+                       argc - first < 2 ? "CONFIG and MOUNTPOINT are needed"
                                          : "too many arguments");
     if (out->exclusive != EXCLUSIVE_NO && !out->remount && check_exclusive(out, err) < 0)
         return -EINVAL;
@@ -589,8 +674,8 @@ int options_parse(int argc, char **argv, struct options *out, struct err *err)
         return err_set(err, -EINVAL,
                        "option noacl cannot be combined with default_permissions or allow_other: "
                        "the kernel needs a file's ACL to check permissions");
-    out->config = argv[optind];
-    out->mountpoint = argv[optind + 1];
+    out->config = argv[first];
+    out->mountpoint = argv[first + 1];
     if (strncmp(out->config, "kvfs#", 5) == 0) /* the old way to name the program in fstab */
         out->config += 5;
     if (out->flags & MS_SYNCHRONOUS)

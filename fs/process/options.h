@@ -8,6 +8,7 @@
 
 #include "common/base/buf.h"
 #include "common/base/err.h"
+#include "common/cli/option.h"
 #include "fs/file/writeback.h"
 
 #define EXIT_USAGE 1 /* exit codes of mount(8) */
@@ -42,6 +43,8 @@ struct options {
     struct buf fuse; /* options to pass on to the kernel, each followed by a comma */
     struct buf given; /* all lists of options as one string, for a worker */
 };
+
+extern const struct cli_section kvfs_options[];
 
 /* Returns 0, or -EINVAL with the reason in err. The caller finishes *out in either case. */
 int options_parse(int argc, char **argv, struct options *out, struct err *err);

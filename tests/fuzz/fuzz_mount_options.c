@@ -5,7 +5,6 @@
  * Input: the options, NUL, a file name.
  */
 #include <errno.h>
-#include <getopt.h>
 #include <string.h>
 
 #include "fs/base/subtree.h"
@@ -38,7 +37,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 
     CLAIM(list != NULL);
     (void)input_bytes(&name, strlen(list) + 1);
-    optind = 0; /* restarts getopt */
     err = options_parse(5, argv, &o, &why);
     CLAIM(err == 0 || (err == -EINVAL && why.msg[0] != '\0'));
     if (err == 0) {

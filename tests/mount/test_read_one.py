@@ -41,7 +41,8 @@ def refused_options(t, c):
     with t.claim("any value of read= but quorum and one is refused, with a message that names it"):
         for value in ("two", "", "ONE"):
             r = subprocess.run([KVFS, c.config_path, c.dir, "-o", f"read={value}"], capture_output=True, text=True, check=False)
-            eq((r.returncode, f"'{value}' is neither quorum nor one" in r.stderr), (1, True), r.stderr)
+            message = f"'{value}' is neither quorum nor one" if value else "option read needs a value: quorum|one"
+            eq((r.returncode, message in r.stderr), (1, True), r.stderr)
 
 
 def keeps(mount, name):

@@ -35,7 +35,7 @@ def usage(command):
 
 
 def flags(text):
-    return set(re.findall(r"(?<![\w-])--?[a-zA-Z][\w-]*", text))
+    return set(re.findall(r"(?<![\w-])--?[a-zA-Z0-9][\w-]*", text))
 
 
 def complete(line):
@@ -72,7 +72,7 @@ with Claims() as t, tempfile.TemporaryDirectory() as tmp:
             eq(complete(f"{program} -") ^ flags(usage(program)), set())
 
     with t.claim("the man page and completion have every mount option"):
-        options = set(re.findall(r"(?:^|,)(\w+=?)", ",".join(re.findall(r"^ +-o (\S+)", usage("kvfs"), re.M))))
+        options = set(re.findall(r"(?:^|,)(\w+=?)", ",".join(re.findall(r"^ +-o ([a-z]\S*)", usage("kvfs"), re.M))))
         assert {"ro", "umask="} < options, options
         eq(options - set(re.findall(r"\w+=?", " ".join(man_entries("kvfs")))), set())
         eq(options ^ complete("kvfs a b -o "), set())
@@ -90,6 +90,13 @@ with Claims() as t, tempfile.TemporaryDirectory() as tmp:
             before, last = f"kvctl {command}".rsplit(" ", 1)
             assert last in complete(before + " "), command
 
+    with t.claim("the manual's tables of options are current; `ninja -C build reference` regenerates them"):
+        pages = [page for page in ROOT.glob("docs/**/*.md") if "<!-- generated: " in page.read_text()]
+        assert {"configuration.md", "kvctl.md"} <= {page.name for page in pages}, pages
+        for page in pages:
+            current = run(pathlib.Path(KVNODE).parents[1] / "packaging/fill-reference", page)
+            assert current == page.read_text(), f"{page.name} is stale"
+
     with t.claim("every help text fits 80 columns"):
         for command in PROGRAMS + [f"kvctl {command}" for command in commands]:
             eq([line for line in usage(command).splitlines() if len(line) > 80], [], command)
@@ -98,6 +105,9 @@ with Claims() as t, tempfile.TemporaryDirectory() as tmp:
         for line, want in {"kvnode --fsync e": "everysec", "kvnode --store=m": "memory",
                            "kvfs -o ro,subd": "ro,subdir=", "kvfs -o uid=1,gi": "1,gid=", "kvfs -o ro,read=o": "one",
                            "kvctl --config status --json token cr": "create",
+                           "kvctl token create a --role=ad": "admin", "kvctl ring set ha": "hash=",
+                           "kvfs -o exclusive=": "wait", f"kvfs -o token_file={prefix}/bi": f"{prefix}/bin",
+                           f"kvnode --data {prefix}/bi": f"{prefix}/bin",
                            f"kvctl backup {prefix}/bi": f"{prefix}/bin"}.items():
             eq(complete(line), {want}, line)
 
