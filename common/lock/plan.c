@@ -120,7 +120,9 @@ static struct waiters_ahead waiters_ahead_of(const struct plan *p, const struct 
 
     if (rq->op != LOCK_OP_WAIT || wanted->type != LOCK_EXCLUSIVE || p->r->held.n > 0)
         return ahead;
-    for (const struct lock *l = p->t->locks; l < p->t->locks + place; l++) {
+    for (size_t i = 0; i < place; i++) {
+        const struct lock *l = &p->t->locks[i];
+
         if (l->ticket != 0 && l->lease != p->self && l->type == LOCK_EXCLUSIVE &&
             l->start == wanted->start && l->end == wanted->end && lock_conflicts(l, wanted))
             ahead = (struct waiters_ahead){ahead.n + 1, l->lease};
