@@ -2,7 +2,8 @@
 # discover.sh PATTERN... - lists the files under tests/ that match, for meson, which has no globs.
 # Prints "PATH,KIND[,SYMBOL...]" for each. The symbols are those that it defines as __wrap_SYMBOL.
 #   preload   interposes on libc with RTLD_NEXT
-#   fs        uses the mount's code, and so the in-memory cluster
+#   testbed   runs clients and replicas in one process (lib/testbed.h)
+#   fs        uses the mount's code without that
 #   pytest    has test functions; any other Python test is a script
 #   node      anything else
 set -eu
@@ -16,7 +17,8 @@ done | xargs -r awk '
     function flush() { if (file != "") print file "," kind symbols }
     FNR == 1 { flush(); file = FILENAME; kind = "node"; symbols = "" }
     /RTLD_NEXT/ && file ~ /^lib\// { kind = "preload" }
-    /^#include "(fs\/|tests\/lib\/(mounts|fake_cluster)\.h)/ { kind = "fs" }
+    /^#include "fs\// && kind != "testbed" { kind = "fs" }
+    /^#include "tests\/lib\/(mounts|testbed[a-z_]*)\.h/ { kind = "testbed" }
     /^(def test_|class Test)/ { kind = "pytest" }
     /^[a-z]/ && match($0, /__wrap_[A-Za-z0-9_]+/) {
         symbol = substr($0, RSTART + 7, RLENGTH - 7)

@@ -2,10 +2,12 @@
 # `meson setup --reconfigure BUILDDIR`.
 
 preloads = []
-lib_sources = {'node': [], 'fs': []}
+lib_sources = {'node': [], 'testbed': []}
+testbed_link_args = []
 foreach entry : run_command(discover, 'lib/*.c', check: true).stdout().split()
-  source = entry.split(',')[0]
-  kind = entry.split(',')[1]
+  fields = entry.split(',')
+  source = fields[0]
+  kind = fields[1]
   if kind == 'preload'
     # Not instrumented: these libraries are called before the sanitizers have started.
     name = paths.stem(source)
@@ -14,14 +16,18 @@ foreach entry : run_command(discover, 'lib/*.c', check: true).stdout().split()
   else
     lib_sources += {kind: lib_sources[kind] + [source]}
   endif
+  foreach i : range(2, kind == 'testbed' ? fields.length() : 2)
+    testbed_link_args += '-Wl,--wrap=' + fields[i]
+  endforeach
 endforeach
 
 test_deps = {
   'node': declare_dependency(dependencies: [node_core, ctl_core, cmocka],
     link_with: static_library('kvtest', lib_sources['node'], dependencies: [node_core, cmocka])),
-  # Linked whole, so that the in-memory cluster replaces common/cluster/.
-  'fs': declare_dependency(dependencies: [fs_core, cmocka],
-    link_whole: static_library('kvmounts', lib_sources['fs'], dependencies: [fs_core, cmocka])),
+  'fs': declare_dependency(dependencies: [fs_core, cmocka]),
+  # Linked whole, because the libraries after it call its __wrap_ functions.
+  'testbed': declare_dependency(dependencies: [fs_core, node_core, cmocka], link_args: testbed_link_args,
+    link_whole: static_library('kvtestbed', lib_sources['testbed'], dependencies: [fs_core, node_core, cmocka])),
 }
 
 sanitized = get_option('b_sanitize') != 'none'

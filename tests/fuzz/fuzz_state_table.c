@@ -7,12 +7,22 @@
 #include "fs/cache/saved_inodes.h"
 #include "fs/file/saved_files.h"
 #include "fs/vfs/fs.h"
-#include "tests/lib/fake_cluster.h"
 #include "fs/vfs/saved_listing.h"
 #include "tests/fuzz/fuzz.h"
+#include "tests/lib/testbed.h"
+
+/* One cluster serves all inputs, and is empty whenever a mount begins. */
+static struct testbed *bed;
+static struct cluster *cluster;
+
+static void close_fs(struct fs *fs)
+{
+    testbed_drop_delayed(bed);
+    fs_free(fs);
+}
 
 /* Leaves valid records of a named and a nameless file, so that others can refer to their inodes. */
-static struct fs *open_files(struct cluster *cluster, struct state_table *t)
+static struct fs *open_files(struct state_table *t)
 {
     struct caller who = {0};
     struct fs *fs;
@@ -32,7 +42,6 @@ static struct fs *open_files(struct cluster *cluster, struct state_table *t)
 
 static void fill(int fd, struct input *in)
 {
-    struct cluster *cluster = fake_cluster_new(1 << 20);
     size_t damage_at = input_u16(in);
     struct span damage = input_bytes(in, input_pick(in, 9));
     struct state_slot slots[4] = {{0}};
@@ -40,7 +49,7 @@ static void fill(int fd, struct input *in)
     struct fs *fs;
 
     CLAIM(state_table_open(fd, &t, NULL) == 0 && state_table_load(t, NULL) == 0);
-    fs = open_files(cluster, t);
+    fs = open_files(t);
     for (unsigned n = input_pick(in, 8); n > 0; n--) {
         enum state_type type = 1 + input_pick(in, N_STATE_TYPES - 1);
         struct buf record = {0};
@@ -51,8 +60,8 @@ static void fill(int fd, struct input *in)
         state_put(t, &slots[input_pick(in, 4)], type, &record);
     }
     CLAIM(state_table_seal(t));
-    fs_free(fs);
-    fake_cluster_free(cluster);
+    close_fs(fs);
+    testbed_delete(bed, "f");
     state_table_close(t);
     CLAIM(damage.len == 0 || pwrite(fd, damage.data, damage.len, (off_t)(damage_at % 2048)) > 0);
 }
@@ -86,7 +95,6 @@ static int restore_locks(void *arg, struct state_slot slot, struct cursor *recor
 
 static void restore(struct state_table *t, enum succession after)
 {
-    struct cluster *cluster = fake_cluster_new(1 << 20);
     struct fs *fs;
 
     CLAIM(fs_new(&(struct fs_opts){.cluster = cluster, .state = t}, &fs) == 0);
@@ -97,8 +105,7 @@ static void restore(struct state_table *t, enum succession after)
         inodes_save_all(fs->inodes);
         (void)files_check_hand_over(fs, &(struct err){0});
     }
-    fs_free(fs);
-    fake_cluster_free(cluster);
+    close_fs(fs);
     (void)state_restore(t, STATE_OPENED, restore_listing, t);
     (void)state_restore(t, STATE_HOLDER, restore_locks, t);
 }
@@ -110,6 +117,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct state_table *t = NULL;
     int fd = memfd_create("state", 0);
 
+    if (bed == NULL) {
+        bed = testbed_new(FORMAT_NEWEST, 1, 1 << 20);
+        cluster = testbed_connect(bed);
+    }
     fill(fd, &in);
     if (state_table_open(fd, &t, NULL) == 0 && state_table_load(t, NULL) == 0)
         restore(t, after);

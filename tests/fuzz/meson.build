@@ -3,17 +3,27 @@ fuzz_lib = static_library('kvfuzz', 'grammar.c', 'net.c', 'sums.c', '../lib/sim_
   '../lib/sparse.c', dependencies: node_core)
 fuzz_targets = [executable('make_seeds', 'make_seeds.c', link_with: fuzz_lib, dependencies: node_core)]
 
+testbed_sources = []
+testbed_wraps = []
+foreach entry : run_command(discover, 'lib/testbed*.c', check: true).stdout().split()
+  fields = entry.split(',')
+  testbed_sources += '..' / fields[0]
+  foreach i : range(2, fields.length())
+    testbed_wraps += '-Wl,--wrap=' + fields[i]
+  endforeach
+endforeach
+
 foreach entry : run_command(discover, 'fuzz/fuzz_*.c', check: true).stdout().split()
   fields = entry.split(',')
+  has_testbed = fields[1] == 'testbed'
   name = paths.stem(fields[0])
-  link_args = ['-fsanitize=fuzzer']
+  link_args = ['-fsanitize=fuzzer'] + (has_testbed ? testbed_wraps : [])
   foreach i : range(2, fields.length())
     link_args += '-Wl,--wrap=' + fields[i]
   endforeach
-  fakes = fields[1] == 'fs' ? ['../lib/fake_cluster.c', '../lib/fake_pinned.c'] : []
-  program = executable(name, name + '.c', fakes, link_with: fuzz_lib, link_args: link_args,
-    c_args: '-fsanitize=fuzzer-no-link',
-    dependencies: fields[1] == 'fs' ? [fs_core, node_core] : [node_core, ctl_core])
+  program = executable(name, name + '.c', has_testbed ? testbed_sources : [], link_with: fuzz_lib,
+    link_args: link_args, c_args: '-fsanitize=fuzzer-no-link',
+    dependencies: fields[1] == 'node' ? [node_core, ctl_core] : [fs_core, node_core])
   fuzz_targets += program
   # No timeout: libFuzzer limits both the run and each input.
   test(name, bash, args: [files('run'), meson.project_build_root(), name.substring(5)],

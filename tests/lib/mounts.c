@@ -1,4 +1,4 @@
-/* mounts.c - two mounts of one cluster in memory, without a kernel. */
+/* mounts.c - two mounts of one testbed, without a kernel. */
 #include "tests/lib/mounts.h"
 
 #include <errno.h>
@@ -10,26 +10,73 @@
 
 #include <cmocka.h>
 
-#define MOMENT_NS 20000000
+#include "fs/cache/feeding.h"
 
-static void mount_one(struct world *w, struct mounted *m)
+#define POLL_NS 20000
+#define BEHIND_DELAY_MS 60000u /* so that only barriers store the changes */
+
+static void mount_one(struct world *w, struct mounted *m, bool write_behind)
 {
-    struct fs_opts opts = {.cluster = w->cluster, .defaults.umask = 022};
+    struct fs_opts opts = {.cluster = testbed_connect(w->bed),
+                           .defaults.umask = 022,
+                           .nocto = write_behind,
+                           .write_behind = write_behind,
+                           .writeback.timeout_ms = TESTBED_TIMEOUT_MS};
 
+    m->cluster = opts.cluster;
     assert_int_equal(fs_new(&opts, &m->fs), 0);
     caller_begin(w->callers, CALL_NONE, 0, 0, 0, &m->root);
     caller_begin(w->callers, CALL_NONE, 10, 20, 0, &m->user);
 }
 
-int mounts_setup(void **state)
+static struct world *world_new(unsigned format, unsigned n_nodes, bool write_behind)
 {
     struct world *w = calloc(1, sizeof(*w));
 
     assert_non_null(w);
-    w->cluster = fake_cluster_new(MOUNTS_VALUE_MAX);
+    w->bed = testbed_new(format, n_nodes, MOUNTS_VALUE_MAX);
     assert_int_equal(callers_new(&w->callers), 0);
-    mount_one(w, &w->a);
-    mount_one(w, &w->b);
+    mount_one(w, &w->a, write_behind);
+    mount_one(w, &w->b, false);
+    return w;
+}
+
+int mounts_setup(void **state)
+{
+    *state = world_new(FORMAT_NEWEST, TESTBED_NODES_MAX, false);
+    return 0;
+}
+
+int mounts_setup_one_node(void **state)
+{
+    *state = world_new(FORMAT_NEWEST, 1, false);
+    return 0;
+}
+
+int mounts_setup_format_1(void **state)
+{
+    *state = world_new(1, TESTBED_NODES_MAX, false);
+    return 0;
+}
+
+int mounts_setup_write_behind(void **state)
+{
+    struct world *w = world_new(FORMAT_NEWEST, TESTBED_NODES_MAX, true);
+    struct keycache_opts opts = {.write_behind = true,
+                                 .delay_ms = BEHIND_DELAY_MS,
+                                 .clean_bytes_max = KEYCACHE_CLEAN_BYTES_MAX,
+                                 .changed = cache_on_change,
+                                 .diverged = feeding_on_diverged,
+                                 .arg = fs_inodes(w->a.fs),
+                                 .setback = file_on_setback,
+                                 .identified = file_on_identified,
+                                 .unstored = file_on_unstored,
+                                 .files_arg = w->a.fs};
+
+    assert_int_equal(cluster_start_keycache(w->a.cluster, opts), 0);
+    testbed_follow(w->bed);
+    keycache_note_live(cluster_keycache(w->a.cluster), true);
+    cache_on_live(fs_inodes(w->a.fs), true);
     *state = w;
     return 0;
 }
@@ -45,10 +92,11 @@ int mounts_teardown(void **state)
 {
     struct world *w = *state;
 
+    testbed_stop(w->bed);
     unmount_one(&w->a);
     unmount_one(&w->b);
     callers_free(w->callers);
-    fake_cluster_free(w->cluster);
+    testbed_free(w->bed);
     free(w);
     return 0;
 }
@@ -110,15 +158,47 @@ void mounted_put(struct mounted *m, const char *name, const char *text)
     mounted_close(m, h);
 }
 
+/* --- threads that wait in the core --- */
+
+struct waiting {
+    struct list link;
+    pthread_t thread;
+};
+
+static pthread_mutex_t waiting_lock = PTHREAD_MUTEX_INITIALIZER;
+static struct list all_waiting = {&all_waiting, &all_waiting};
+
+__typeof__(caller_wait_step) __real_caller_wait_step, __wrap_caller_wait_step;
+void __wrap_caller_wait_step(pthread_cond_t *cond, pthread_mutex_t *lock)
+{
+    struct waiting me = {.thread = pthread_self()};
+
+    pthread_mutex_lock(&waiting_lock);
+    list_insert(&all_waiting, &me.link);
+    pthread_mutex_unlock(&waiting_lock);
+    __real_caller_wait_step(cond, lock);
+    pthread_mutex_lock(&waiting_lock);
+    list_remove(&me.link);
+    pthread_mutex_unlock(&waiting_lock);
+}
+
+static bool is_waiting(pthread_t thread)
+{
+    bool is = false;
+
+    pthread_mutex_lock(&waiting_lock);
+    for (struct list *l = all_waiting.next; l != &all_waiting; l = l->next)
+        is |= pthread_equal(container_of(l, struct waiting, link)->thread, thread) != 0;
+    pthread_mutex_unlock(&waiting_lock);
+    return is;
+}
+
 bool ended_early(pthread_t thread)
 {
-    struct timespec until;
-
-    (void)clock_gettime(CLOCK_REALTIME, &until);
-    until.tv_nsec += MOMENT_NS;
-    if (until.tv_nsec >= 1000000000) {
-        until.tv_nsec -= 1000000000;
-        until.tv_sec++;
+    while (pthread_tryjoin_np(thread, NULL) != 0) {
+        if (is_waiting(thread))
+            return false;
+        (void)nanosleep(&(struct timespec){.tv_nsec = POLL_NS}, NULL);
     }
-    return pthread_timedjoin_np(thread, NULL, &until) == 0;
+    return true;
 }

@@ -1,27 +1,31 @@
-/* mounts.h - cmocka's state: two mounts, a and b, of one cluster in memory, without a kernel. */
+/* mounts.h - cmocka's state: two mounts, a and b, of one testbed, without a kernel. */
 #ifndef KVFS_TESTS_LIB_MOUNTS_H
 #define KVFS_TESTS_LIB_MOUNTS_H
 
 #include <pthread.h>
 
 #include "fs/vfs/fs.h"
-#include "tests/lib/fake_cluster.h"
+#include "tests/lib/testbed.h"
 
 #define MOUNTS_VALUE_MAX (16u << 20)
 
 struct mounted {
+    struct cluster *cluster;
     struct fs *fs;
     struct caller root, user;
 };
 
 struct world {
-    struct cluster *cluster;
+    struct testbed *bed;
     struct callers *callers;
     struct mounted a, b;
 };
 
 /* *state is a struct world. */
-int mounts_setup(void **state);
+int mounts_setup(void **state); /* three nodes, in format 3 */
+int mounts_setup_one_node(void **state); /* quicker, for much data or many repetitions */
+int mounts_setup_format_1(void **state);
+int mounts_setup_write_behind(void **state); /* which only mount a has */
 int mounts_teardown(void **state);
 
 /*
@@ -39,8 +43,8 @@ void mounted_close(struct mounted *m, struct handle *h);
 void mounted_put(struct mounted *m, const char *name, const char *text);
 
 /*
- * Gives a thread that should be waiting a moment in which it could wrongly go on. True: it has
- * ended, and is joined.
+ * Lets a thread go as far as it can. True: it has ended, and is joined. False: it waits in the core
+ * for another call.
  */
 bool ended_early(pthread_t thread);
 

@@ -12,10 +12,10 @@
 #include <cmocka.h>
 
 #include "common/proto/version.h"
-#include "tests/lib/fake_cluster.h"
+#include "tests/lib/testbed.h"
 
 struct world {
-    struct cluster *cluster;
+    struct testbed *bed;
     struct callers *callers;
     struct metrics *metrics;
     struct fs *fs;
@@ -31,10 +31,10 @@ static struct world *world_new(void)
     struct control_opts opts;
 
     assert_non_null(w);
-    w->cluster = fake_cluster_new(1 << 20);
+    w->bed = testbed_new(FORMAT_NEWEST, TESTBED_NODES_MAX, 1 << 20);
     w->metrics = metrics_new();
     assert_int_equal(callers_new(&w->callers), 0);
-    assert_int_equal(fs_new(&(struct fs_opts){.cluster = w->cluster}, &w->fs), 0);
+    assert_int_equal(fs_new(&(struct fs_opts){.cluster = testbed_connect(w->bed)}, &w->fs), 0);
     opts = (struct control_opts){.source = {w->fs, w->callers, w->metrics, .mountpoint = "/mnt"}};
     assert_int_equal(control_new(&opts, &w->control), 0);
     caller_begin(w->callers, CALL_OPEN, 10, 20, 0, &w->who);
@@ -43,12 +43,13 @@ static struct world *world_new(void)
 
 static void world_free(struct world *w)
 {
+    testbed_stop(w->bed);
     caller_end(&w->who);
     control_free(w->control);
     fs_free(w->fs);
     callers_free(w->callers);
     metrics_free(w->metrics);
-    fake_cluster_free(w->cluster);
+    testbed_free(w->bed);
     free(w);
 }
 
@@ -151,10 +152,10 @@ static void files_that_are_not_stored_are_shown(void **state)
     assert_text_has(w, "status",
                     "\"dirty\":[{\"key\":\"f\",\"size\":5}],\"n_dirty\":1,\"dirty_bytes\":5");
     assert_text_has(w, "metrics", "kvfs_dirty_bytes 5\n");
-    fake_cluster_fail(w->cluster, 0, -EHOSTDOWN, true, false);
+    testbed_fail(w->bed, (struct fault){.err = -EHOSTDOWN});
     assert_int_equal(fs_flush(w->fs, &w->who, h), -EHOSTDOWN);
     assert_text_has(w, "status", "\"last_error\":\"Host is down\"");
-    fake_cluster_heal(w->cluster);
+    testbed_heal(w->bed);
     assert_int_equal(fs_flush(w->fs, &w->who, h), 0);
     assert_text_has(w, "status", "\"dirty\":[],\"n_dirty\":0,\"dirty_bytes\":0,\"n_open\":1");
     fs_release(w->fs, &w->who, h);
@@ -167,8 +168,8 @@ static void replicas_takes_the_paths_of_files_and_keys_that_were_never_stored(vo
     struct fs_entry e;
 
     (void)state;
-    fake_cluster_put(w->cluster, "a/b", "1");
-    fake_cluster_put(w->cluster, "x//y", "1");
+    testbed_put(w->bed, "a/b", "1");
+    testbed_put(w->bed, "x//y", "1");
     assert_text_has(w, "replicas/user:42", "{\"key\":\"user:42\",\"replicas\":[{\"id\":");
     assert_text_has(w, "replicas/a/b", "{\"key\":\"a/b\",");
     assert_text_has(w, "replicas/a/%00key", "{\"key\":\"a\",");
@@ -186,21 +187,13 @@ static void what_does_not_need_the_cluster_does_not_ask_it(void **state)
 {
     static const char *const paths[] = {"version", "status", "metrics", "config"};
     struct world *w = world_new();
-    unsigned n_calls = fake_cluster_n_calls(w->cluster);
+    unsigned n_calls = testbed_n_calls(w->bed);
 
     (void)state;
     for (unsigned i = 0; i < sizeof(paths) / sizeof(paths[0]); i++)
         free(text_of(w, paths[i]));
-    assert_int_equal(fake_cluster_n_calls(w->cluster), n_calls);
+    assert_int_equal(testbed_n_calls(w->bed), n_calls);
     world_free(w);
-}
-
-static uint64_t stopped_us;
-
-static uint64_t stopped_clock(struct clock *c)
-{
-    (void)c;
-    return stopped_us;
 }
 
 /* While the cluster is down, nobody knows whether c is a key or the directory of c/d. It is shown
@@ -209,12 +202,9 @@ static void a_name_that_may_be_a_key_or_a_directory_serves_as_either(void **stat
 {
     struct world *w = world_new();
     struct fs_entry c, d, again;
-    const struct clock real = *clock_real();
 
     (void)state;
-    stopped_us = real.mono_us(clock_real());
-    clock_real()->mono_us = stopped_clock;
-    fake_cluster_fail(w->cluster, 0, -EHOSTDOWN, true, false);
+    testbed_fail(w->bed, (struct fault){.err = -EHOSTDOWN});
     assert_int_equal(find(w, "replicas/c/d", &d), 0);
     assert_int_equal(control_opendir(w->control, &w->who, d.id, O_RDONLY), -ESTALE);
     assert_text_has(w, "replicas/c/d", "{\"key\":\"c/d\",");
@@ -222,14 +212,16 @@ static void a_name_that_may_be_a_key_or_a_directory_serves_as_either(void **stat
     assert_true(S_ISDIR(c.st.st_mode));
     assert_int_equal(control_opendir(w->control, &w->who, c.id, O_RDONLY), -ESTALE);
     assert_text_has(w, "replicas/c", "{\"key\":\"c\",");
-    stopped_us += 1000000;
+    testbed_pass_time(w->bed, 1000000);
     assert_int_equal(find(w, "replicas/c", &c), 0);
     assert_true(S_ISDIR(c.st.st_mode));
-    *clock_real() = real;
 
-    fake_cluster_heal(w->cluster);
-    fake_cluster_put(w->cluster, "c/d", "1");
+    testbed_heal(w->bed);
+    testbed_put(w->bed, "c/d", "1");
     assert_int_equal(find(w, "replicas/c", &again), 0); /* now it is known to be a directory */
+    assert_true(S_ISDIR(again.st.st_mode));
+    assert_int_equal(control_opendir(w->control, &w->who, again.id, O_RDONLY), -ESTALE);
+    assert_int_equal(find(w, "replicas/c", &again), 0); /* also on the kernel's second try */
     assert_true(S_ISDIR(again.st.st_mode));
     assert_int_equal(control_opendir(w->control, &w->who, again.id, O_RDONLY), 0);
     assert_int_equal(find(w, "replicas", &again), 0);

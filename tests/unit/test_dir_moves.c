@@ -1,6 +1,6 @@
 /*
  * test_dir_moves.c - calls that work in a directory while the same mount moves it, key by key. Most
- * tests repeat the move, and start the other call before the first, second, ... request of it.
+ * tests repeat the move, and start the other call before ever later rounds of it.
  */
 #include "tests/lib/mounts.h"
 
@@ -15,11 +15,11 @@
 
 #include <cmocka.h>
 
-#include "common/base/log.h"
 #include "fs/vfs/impl.h"
 
 #define ROOT 1u
 #define FIRST_LINE_MAX 256u
+#define ROUNDS_STRIDE 6u /* after the first rounds; each step of a move takes several */
 
 /* A call in the directory d while that moves to e, on its own thread. */
 struct worker {
@@ -54,7 +54,7 @@ static void begin_work(void *arg)
 
 static void put(struct world *w, const char *key)
 {
-    fake_cluster_put(w->cluster, key, "v");
+    testbed_put(w->bed, key, "v");
 }
 
 static uint64_t look(struct world *w, uint64_t parent, const char *name)
@@ -67,10 +67,10 @@ static uint64_t look(struct world *w, uint64_t parent, const char *name)
 
 static bool is_there(struct world *w, const char *key)
 {
-    return fake_cluster_get(w->cluster, key, NULL);
+    return testbed_get(w->bed, key, NULL);
 }
 
-/* Moves d to e, and starts the work before the n-th request of that. False: there were fewer. */
+/* Moves d to e, and starts the work before the n-th round of that. False: there were fewer. */
 static bool move_while(struct world *w, unsigned n, int (*work)(struct worker *k), struct worker *k)
 {
     *k = (struct worker){.w = w, .work = work};
@@ -81,28 +81,30 @@ static bool move_while(struct world *w, unsigned n, int (*work)(struct worker *k
     k->d = look(w, ROOT, "d");
     k->sub = look(w, k->d, "sub");
     caller_begin(w->callers, CALL_NONE, 0, 0, 0, &k->who);
-    fake_cluster_before(w->cluster, n, begin_work, k);
+    testbed_before_round(w->bed, n, begin_work, k);
     assert_int_equal(fs_rename(w->a.fs, &w->a.root, ROOT, "d", ROOT, "e", false), 0);
-    fake_cluster_before(w->cluster, 0, NULL, NULL);
+    (void)testbed_cancel_before_round(w->bed);
     if (k->began && !k->joined)
         assert_int_equal(pthread_join(k->thread, NULL), 0);
     caller_end(&k->who);
     return k->began;
 }
 
-/* Repeats the move with the work starting at each of its requests in turn; checks each outcome. */
-static void sweep(int (*work)(struct worker *k), void (*check)(struct world *w, struct worker *k))
+/* Repeats the move with the work starting ever later; checks each outcome. */
+static void sweep_in(int (*setup)(void **state), int (*work)(struct worker *k),
+                     void (*check)(struct world *w, struct worker *k))
 {
     struct worker k;
     bool began = true;
 
-    for (unsigned n = 0; began; n++) {
+    for (unsigned n = 0; began; n += n < 2 ? 1 : ROUNDS_STRIDE) {
         void *state = NULL;
         struct world *w;
 
-        assert_int_equal(mounts_setup(&state), 0);
+        assert_int_equal(setup(&state), 0);
         w = state;
         began = move_while(w, n, work, &k);
+        assert_true(began || n > ROUNDS_STRIDE);
         if (began) {
             check(w, &k);
             assert_false(is_there(w, "d/"));
@@ -110,6 +112,11 @@ static void sweep(int (*work)(struct worker *k), void (*check)(struct world *w, 
         }
         assert_int_equal(mounts_teardown(&state), 0);
     }
+}
+
+static void sweep(int (*work)(struct worker *k), void (*check)(struct world *w, struct worker *k))
+{
+    sweep_in(mounts_setup_one_node, work, check);
 }
 
 /* --- creating --------------------------------------------------------------------------------- */
@@ -148,7 +155,7 @@ static void is_in_e(struct world *w, struct worker *k)
     assert_int_equal(k->err, 0);
     assert_true(is_there(w, "e/new/") || is_there(w, "e/new") || is_there(w, "e/sub/new/") ||
                 is_there(w, "e/sub/new"));
-    assert_int_equal(fake_cluster_n_live(w->cluster), 6);
+    assert_int_equal(testbed_n_live(w->bed), 6);
 }
 
 static void what_is_made_in_a_directory_that_moves_moves_along(void **state)
@@ -172,7 +179,7 @@ static void g_is_gone(struct world *w, struct worker *k)
 {
     assert_int_equal(k->err, 0);
     assert_false(is_there(w, "e/g"));
-    assert_int_equal(fake_cluster_n_live(w->cluster), 4);
+    assert_int_equal(testbed_n_live(w->bed), 4);
 }
 
 static int remove_dir(struct worker *k)
@@ -186,7 +193,7 @@ static void sub_is_gone(struct world *w, struct worker *k)
 {
     assert_int_equal(k->err, 0);
     assert_false(is_there(w, "e/sub/"));
-    assert_int_equal(fake_cluster_n_live(w->cluster), 3);
+    assert_int_equal(testbed_n_live(w->bed), 3);
 }
 
 static int rename_within(struct worker *k)
@@ -199,7 +206,7 @@ static void f_is_new(struct world *w, struct worker *k)
     assert_int_equal(k->err, 0);
     assert_true(is_there(w, "e/sub/new"));
     assert_false(is_there(w, "e/f"));
-    assert_int_equal(fake_cluster_n_live(w->cluster), 5);
+    assert_int_equal(testbed_n_live(w->bed), 5);
 }
 
 static int rename_into(struct worker *k)
@@ -218,7 +225,7 @@ static void sub_is_new(struct world *w, struct worker *k)
     assert_int_equal(k->err, 0);
     assert_true(is_there(w, "e/new/x"));
     assert_false(is_there(w, "e/sub/"));
-    assert_int_equal(fake_cluster_n_live(w->cluster), 5);
+    assert_int_equal(testbed_n_live(w->bed), 5);
 }
 
 static void what_is_removed_or_moved_in_a_directory_that_moves_is_found(void **state)
@@ -253,7 +260,7 @@ static int look_at_all(struct worker *k)
 static void all_was_there(struct world *w, struct worker *k)
 {
     assert_int_equal(k->err, 0);
-    assert_int_equal(fake_cluster_n_live(w->cluster), 5);
+    assert_int_equal(testbed_n_live(w->bed), 5);
 }
 
 static int list(struct worker *k)
@@ -323,10 +330,26 @@ static int get_attr(struct worker *k)
     return err == -ENODATA ? 0 : err;
 }
 
-/* Tries again after ESTALE, as the kernel does. */
+/* With O_CREAT. Looks the name up first, and tries again after ESTALE, as the kernel does. */
 static int open_there(struct worker *k)
 {
-    struct handle *h;
+    struct handle *h = NULL;
+    int err = -ESTALE;
+
+    for (int i = 0; i < 2 && err == -ESTALE; i++) {
+        struct fs_entry e;
+
+        err = fs_lookup(k->w->a.fs, &k->who, k->d, "g", &e);
+        if (err == 0)
+            err = fs_open(k->w->a.fs, &k->who, e.id, O_CREAT | O_RDWR, &h);
+    }
+    return err < 0 ? err : fs_release(k->w->a.fs, &k->who, h);
+}
+
+/* Without a lookup. From format 2 on, a file that a move has brought does not count as the same. */
+static int create_there(struct worker *k)
+{
+    struct handle *h = NULL;
     int err = -ESTALE;
 
     for (int i = 0; i < 2 && err == -ESTALE; i++)
@@ -342,6 +365,7 @@ static void a_directory_that_moves_is_seen_whole_and_can_be_changed(void **state
     sweep(list, all_was_listed);
     sweep(get_attr, all_was_there);
     sweep(open_there, all_was_there);
+    sweep_in(mounts_setup_format_1, create_there, all_was_there);
     sweep(change_mode, modes_are_changed);
     sweep(set_attr, attr_is_set);
 }
@@ -436,6 +460,5 @@ int main(void)
             mounts_teardown),
     };
 
-    log_open("test_dir_moves", LOG_LEVEL_ERROR);
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

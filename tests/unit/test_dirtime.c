@@ -13,7 +13,6 @@
 
 #include <cmocka.h>
 
-#include "common/base/log.h"
 #include "fs/core/dirtime.h"
 #include "fs/vfs/place.h"
 
@@ -74,23 +73,28 @@ static struct attr_change time_of(int64_t mtime_ns)
 /* Runs the delayed stores, of the first round that has any. Returns how many requests they made. */
 static unsigned cost_of_round(struct world *w)
 {
-    unsigned before = fake_cluster_n_calls(w->cluster);
+    unsigned before = testbed_n_calls(w->bed);
 
-    while (fake_cluster_run_delayed(w->cluster) && fake_cluster_n_calls(w->cluster) == before)
+    while (testbed_run_delayed(w->bed) && testbed_n_calls(w->bed) == before)
         continue;
-    return fake_cluster_n_calls(w->cluster) - before;
+    return testbed_n_calls(w->bed) - before;
 }
 
 /* Two mounts, and a directory d whose time is stored. */
-static int fixture(void **state)
+static int fixture_from(int (*setup)(void **state), void **state)
 {
     struct world *w;
 
-    mounts_setup(state);
+    setup(state);
     w = *state;
     dir = make_dir(&w->a, ROOT, "d");
-    (void)fake_cluster_run_delayed(w->cluster);
+    (void)testbed_run_delayed(w->bed);
     return 0;
+}
+
+static int fixture(void **state)
+{
+    return fixture_from(mounts_setup, state);
 }
 
 /* --- when they are stored --------------------------------------------------------------------- */
@@ -158,19 +162,19 @@ static void what_could_not_be_stored_is_tried_again(void **state)
 
     make_in(&w->a, dir, "1");
     assert_int_equal(fs_opendir(w->a.fs, &w->a.root, dir, &h), 0);
-    fake_cluster_fail(w->cluster, 0, -EHOSTDOWN, true, false);
+    testbed_fail(w->bed, (struct fault){.err = -EHOSTDOWN});
     assert_int_equal(cost_of_round(w), 1);
     assert_int_equal(cost_of_round(w), 1);
     assert_int_equal(fs_fsyncdir(w->a.fs, &w->a.root, h), 0); /* a failure costs only the time */
     fs_releasedir(w->a.fs, h);
-    fake_cluster_heal(w->cluster);
+    testbed_heal(w->bed);
     assert_true(mtime_of(&w->b, "d") == before);
     assert_int_equal(cost_of_round(w), 1);
     assert_true(mtime_of(&w->b, "d") > before);
     make_in(&w->a, dir, "2");
-    fake_cluster_fail(w->cluster, 0, -EHOSTDOWN, true, false);
+    testbed_fail(w->bed, (struct fault){.err = -EHOSTDOWN});
     fs_flush_all(w->a.fs, &w->a.root); /* the end of the mount is the last try */
-    fake_cluster_heal(w->cluster);
+    testbed_heal(w->bed);
     assert_int_equal(cost_of_round(w), 0);
 }
 
@@ -251,7 +255,7 @@ static void a_file_that_appears_while_the_time_is_being_stored_moves_it_again(vo
         assert_int_equal(
             fs_create(w->a.fs, &w->a.root, dir, name, 0644, O_WRONLY | O_CREAT, &e, &c.h), 0);
         made = mtime_of(&w->a, "d");
-        fake_cluster_meanwhile(w->cluster, close_it, &c);
+        testbed_after_write(w->bed, close_it, &c);
         assert_int_equal(stores[i](w), 0);
         assert_int_equal(cost_of_round(w), 1);
         assert_true(mtime_of(&w->b, "d") > made);
@@ -277,7 +281,7 @@ static void a_directory_that_was_removed_does_not_come_back(void **state)
     assert_int_equal(fs_unlink(w->a.fs, &w->a.root, dir, "x"), 0);
     assert_int_equal(fs_rmdir(w->b.fs, &w->b.root, ROOT, "d"), 0); /* by another mount */
     assert_int_equal(cost_of_round(w), 1);
-    assert_false(fake_cluster_get(w->cluster, "d/", NULL));
+    assert_false(testbed_get(w->bed, "d/", NULL));
     track(&w->a, dir);
     assert_int_equal(cost_of_round(w), 0);
     dir = make_dir(&w->a, ROOT, "e");
@@ -285,8 +289,8 @@ static void a_directory_that_was_removed_does_not_come_back(void **state)
     assert_int_equal(fs_unlink(w->a.fs, &w->a.root, dir, "x"), 0);
     assert_int_equal(fs_rmdir(w->a.fs, &w->a.root, ROOT, "e"), 0); /* by the same one */
     assert_int_equal(cost_of_round(w), 0);
-    assert_false(fake_cluster_run_delayed(w->cluster));
-    assert_false(fake_cluster_get(w->cluster, "e/", NULL));
+    assert_false(testbed_run_delayed(w->bed));
+    assert_false(testbed_get(w->bed, "e/", NULL));
 }
 
 static void the_time_follows_a_directory_that_another_mount_moves(void **state)
@@ -309,15 +313,15 @@ static void run_round(void *arg)
 {
     struct world *w = arg;
 
-    (void)fake_cluster_run_delayed(w->cluster);
+    (void)testbed_run_delayed(w->bed);
 }
 
-/* Moves d to e, and runs the delayed stores before the n-th request of the move, and after it.
- * False: the move made no more than n requests. */
+/* Moves d to e, and runs the delayed stores before the n-th round of the move, and after it.
+ * False: the move took no more than n rounds. */
 static bool move_it(struct world *w, unsigned n)
 {
     uint64_t sub = make_dir(&w->a, dir, "sub");
-    unsigned n_calls;
+    bool has_run;
     int64_t here[2];
 
     (void)cost_of_round(w);
@@ -325,19 +329,17 @@ static bool move_it(struct world *w, unsigned n)
     make_in(&w->a, sub, "x");
     here[0] = mtime_of(&w->a, "d");
     here[1] = ns_of(look(&w->a, dir, "sub").st.st_mtim);
-    fake_cluster_before(w->cluster, n, run_round, w);
-    n_calls = fake_cluster_n_calls(w->cluster);
+    testbed_before_round(w->bed, n, run_round, w);
     assert_int_equal(fs_rename(w->a.fs, &w->a.root, ROOT, "d", ROOT, "e", false), 0);
-    n_calls = fake_cluster_n_calls(w->cluster) - n_calls;
-    fake_cluster_before(w->cluster, 0, NULL, NULL);
+    has_run = !testbed_cancel_before_round(w->bed);
     (void)cost_of_round(w);
     (void)cost_of_round(w);
     assert_int_equal(cost_of_round(w), 0);
-    assert_false(fake_cluster_get(w->cluster, "d/", NULL));
-    assert_false(fake_cluster_get(w->cluster, "d/sub/", NULL));
+    assert_false(testbed_get(w->bed, "d/", NULL));
+    assert_false(testbed_get(w->bed, "d/sub/", NULL));
     assert_true(mtime_of(&w->b, "e") == here[0]);
     assert_true(ns_of(look(&w->b, look(&w->b, ROOT, "e").id, "sub").st.st_mtim) == here[1]);
-    return n < n_calls;
+    return has_run;
 }
 
 static void what_moves_takes_its_time_along(void **state)
@@ -349,7 +351,7 @@ static void what_moves_takes_its_time_along(void **state)
         void *w;
 
         mounts_teardown(state);
-        fixture(&w);
+        fixture_from(mounts_setup_one_node, &w);
         *state = w;
         more = move_it(w, n++);
     }
@@ -361,13 +363,13 @@ static void a_directory_of_keys_alone_gets_no_record(void **state)
     struct world *w = *state;
     uint64_t k;
 
-    fake_cluster_put(w->cluster, "k/1", "");
+    testbed_put(w->bed, "k/1", "");
     k = look(&w->a, ROOT, "k").id;
     make_in(&w->a, k, "2");
     assert_int_equal(cost_of_round(w), 1);
     assert_int_equal(cost_of_round(w), 0);
-    assert_false(fake_cluster_get(w->cluster, "k/", NULL));
-    assert_false(fake_cluster_run_delayed(w->cluster));
+    assert_false(testbed_get(w->bed, "k/", NULL));
+    assert_false(testbed_run_delayed(w->bed));
     assert_true(mtime_of(&w->a, "k") > 0); /* this mount shows it */
 }
 
@@ -402,9 +404,9 @@ static void a_time_whose_setting_failed_is_not_lost(void **state)
     struct stat st;
 
     make_in(&w->a, dir, "1");
-    fake_cluster_fail(w->cluster, 0, -EHOSTDOWN, true, false);
+    testbed_fail(w->bed, (struct fault){.err = -EHOSTDOWN});
     assert_int_equal(fs_setattr(w->a.fs, &w->a.root, dir, NULL, &ch, KEEP, &st), -EHOSTDOWN);
-    fake_cluster_heal(w->cluster);
+    testbed_heal(w->bed);
     assert_int_equal(cost_of_round(w), 1);
     assert_true(mtime_of(&w->b, "d") > before);
 }
@@ -450,7 +452,7 @@ static void what_changes_while_it_is_stored_is_stored_later(void **state)
     int64_t here;
 
     make_in(&w->a, dir, "1");
-    fake_cluster_meanwhile(w->cluster, make_more, w);
+    testbed_after_write(w->bed, make_more, w);
     assert_int_equal(cost_of_round(w), 4); /* the store; "more", between two checks of its place */
     here = mtime_of(&w->a, "d");
     assert_true(mtime_of(&w->b, "d") < here);
@@ -465,12 +467,12 @@ static void a_store_that_others_replace_at_once_is_looked_at_again(void **state)
 
     make_in(&w->a, dir, "1");
     here = mtime_of(&w->a, "d");
-    fake_cluster_supersede(w->cluster, "");
+    testbed_supersede(w->bed, "");
     assert_int_equal(cost_of_round(w), 1);
     assert_true(mtime_of(&w->b, "d") != here);
     assert_int_equal(cost_of_round(w), 1);
     assert_true(mtime_of(&w->b, "d") == here);
-    assert_false(fake_cluster_run_delayed(w->cluster));
+    assert_false(testbed_run_delayed(w->bed));
 }
 
 static void set_it(void *arg)
@@ -485,7 +487,7 @@ static void a_time_that_is_set_while_it_is_stored_stays(void **state)
     struct world *w = *state;
 
     make_in(&w->a, dir, "1");
-    fake_cluster_meanwhile(w->cluster, set_it, w);
+    testbed_after_write(w->bed, set_it, w);
     (void)cost_of_round(w);
     (void)cost_of_round(w);
     assert_true(mtime_of(&w->a, "d") == 5 && mtime_of(&w->b, "d") == 5);
@@ -514,7 +516,7 @@ static struct ballot marker_version(struct world *w)
     struct ballot version;
 
     assert_int_equal(
-        cluster_read(w->cluster, &(struct read_args){.key = span_str("d/")}, NULL, &res), 0);
+        cluster_read(w->b.cluster, &(struct read_args){.key = span_str("d/")}, NULL, &res), 0);
     version = res.rec.rec.version;
     read_result_fini(&res);
     return version;
@@ -659,9 +661,9 @@ static void syncs_and_the_end_of_the_mount_do_not_wait_for_others(void **state)
         report_sharing(&w->a);
         if (i % 2 == 1)
             assert_false(round_writes(w));
-        n_calls = fake_cluster_n_calls(w->cluster);
+        n_calls = testbed_n_calls(w->bed);
         stores[i / 2](w);
-        assert_int_equal(fake_cluster_n_calls(w->cluster), n_calls + 1);
+        assert_int_equal(testbed_n_calls(w->bed), n_calls + 1);
         assert_true(mtime_of(&w->b, "d") > before);
         assert_int_equal(cost_of_round(w), 0);
     }
@@ -673,7 +675,7 @@ static void what_changes_during_the_last_write_is_stored_before_the_mount_ends(v
     int64_t here;
 
     make_in(&w->a, dir, "1");
-    fake_cluster_meanwhile(w->cluster, make_more, w);
+    testbed_after_write(w->bed, make_more, w);
     end_mount(w);
     here = mtime_of(&w->a, "d");
     assert_true(mtime_of(&w->b, "d") == here);
@@ -686,7 +688,7 @@ static void a_failed_read_leaves_the_time_to_a_write(void **state)
 
     make_in(&w->a, dir, "1");
     report_sharing(&w->a);
-    fake_cluster_fail(w->cluster, 0, -EHOSTDOWN, false, false);
+    testbed_fail(w->bed, (struct fault){.err = -EHOSTDOWN, .once = true});
     assert_int_equal(cost_of_round(w), 2);
     assert_true(mtime_of(&w->b, "d") > before);
 }
@@ -737,6 +739,5 @@ int main(void)
         TEST(a_write_in_a_new_directory_of_the_name_stands_for_nothing),
     };
 
-    log_open("test_dirtime", LOG_LEVEL_ERROR);
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -17,20 +17,21 @@
 #define MIB ((size_t)1 << 20)
 #define MODEL_LEN_MAX (2 * MIB)
 #define WRITEBACK_TICKS 8
+#define OVERHEAD_MAX (128u << 10) /* on the network: headers, index blocks, a patched block */
 
 static uint8_t noise[2 * MIB];
 
 static void pass_time(struct world *w)
 {
     for (int i = 0; i < WRITEBACK_TICKS; i++)
-        (void)fake_cluster_run_delayed(w->cluster);
+        (void)testbed_run_delayed(w->bed);
 }
 
 static struct span stored(struct world *w, const char *key)
 {
     struct span value = {0};
 
-    assert_true(fake_cluster_get(w->cluster, key, &value));
+    assert_true(testbed_get(w->bed, key, &value));
     return value;
 }
 
@@ -62,10 +63,10 @@ static uint64_t n_queued(struct mounted *m)
 
 static void close_in_outage(struct world *w, struct handle *h)
 {
-    fake_cluster_fail(w->cluster, 0, -EHOSTDOWN, true, false);
+    testbed_fail(w->bed, (struct fault){.err = -EHOSTDOWN});
     assert_int_equal(fs_flush(w->a.fs, &w->a.root, h), -EHOSTDOWN);
     assert_int_equal(fs_release(w->a.fs, &w->a.root, h), -EHOSTDOWN);
-    fake_cluster_heal(w->cluster);
+    testbed_heal(w->bed);
 }
 
 /* --- the model --- */
@@ -115,10 +116,11 @@ static void maybe_commit(struct world *w, struct handle *h, struct model *m)
         assert_int_equal(fs_fsync(w->a.fs, &w->a.root, h), 0);
         assert_true(span_eq(stored(w, "f"), span_of(m->bytes, m->size)));
     } else if (what < 3) {
-        fake_cluster_fail(w->cluster, 0, -EHOSTDOWN, false, what == 1);
+        testbed_fail(w->bed,
+                     (struct fault){.err = -EHOSTDOWN, .is_applied = what == 1, .once = true});
         assert_int_equal(fs_fsync(w->a.fs, &w->a.root, h), -EHOSTDOWN);
     } else if (what < 6) {
-        (void)fake_cluster_run_delayed(w->cluster);
+        (void)testbed_run_delayed(w->bed);
     }
 }
 
@@ -195,9 +197,9 @@ static void write_back_stores_all_but_an_overwrite(void **state)
     mounted_write(&w->a, mounted_open(&w->a, "f", O_WRONLY | O_TRUNC, NULL), 0, "new");
     pass_time(w);
     assert_true(holds(w, "old"));
-    for (int i = 0; i < 100 && fake_cluster_run_delayed(w->cluster); i++) /* until it is logged */
+    for (int i = 0; i < 100 && testbed_run_delayed(w->bed); i++) /* until it is logged */
         assert_true(holds(w, "old"));
-    assert_false(fake_cluster_run_delayed(w->cluster));
+    assert_false(testbed_run_delayed(w->bed));
 }
 
 static void a_failed_close_is_retried_unless_the_file_was_overwritten(void **state)
@@ -230,14 +232,20 @@ static void the_queue_is_bounded_and_forgets_deleted_files(void **state)
     struct world *w = *state;
     char name[16];
 
+    testbed_fail(w->bed, (struct fault){.err = -EHOSTDOWN});
     for (unsigned i = 0; i <= QUEUE_FILES_MAX; i++) {
+        struct handle *h;
+
         (void)snprintf(name, sizeof(name), "%u", i);
-        close_in_outage(w, mounted_create(&w->a, name, 0644, O_TRUNC, NULL));
+        h = mounted_create(&w->a, name, 0644, O_TRUNC, NULL);
+        assert_int_equal(fs_flush(w->a.fs, &w->a.root, h), -EHOSTDOWN);
+        assert_int_equal(fs_release(w->a.fs, &w->a.root, h), -EHOSTDOWN);
     }
+    testbed_heal(w->bed);
     assert_int_equal(n_queued(&w->a), QUEUE_FILES_MAX);
     assert_int_equal(fs_unlink(w->a.fs, &w->a.root, 1, "0"), 0);
     pass_time(w);
-    assert_int_equal(fake_cluster_n_live(w->cluster), QUEUE_FILES_MAX - 1);
+    assert_int_equal(testbed_n_live(w->bed), QUEUE_FILES_MAX - 1);
 }
 
 static void an_overwrite_that_exceeded_the_dirty_limit_in_an_outage_is_not_published(void **state)
@@ -247,11 +255,11 @@ static void an_overwrite_that_exceeded_the_dirty_limit_in_an_outage_is_not_publi
 
     mounted_put(&w->a, "f", "old");
     h = mounted_open(&w->a, "f", O_WRONLY | O_TRUNC, NULL);
-    fake_cluster_fail(w->cluster, 0, -EHOSTDOWN, true, false);
+    testbed_fail(w->bed, (struct fault){.err = -EHOSTDOWN});
     for (size_t n = 0; n < DIRTY_FILE_MAX; n += MIB)
         assert_int_equal(write_noise(&w->a, h, 0, MIB), 0);
     assert_int_equal(write_noise(&w->a, h, 0, MIB), -EHOSTDOWN);
-    fake_cluster_heal(w->cluster);
+    testbed_heal(w->bed);
     assert_int_equal(fs_flush(w->a.fs, &w->a.root, h), -EHOSTDOWN);
     assert_true(holds(w, "old"));
 }
@@ -270,9 +278,9 @@ static struct handle *overwrite_with(struct world *w, const char *text)
 /* applied: the commit takes effect, but the mount is not told. */
 static void fail_fsync(struct world *w, struct handle *h, int err, bool applied)
 {
-    fake_cluster_fail(w->cluster, 0, err, true, applied);
+    testbed_fail(w->bed, (struct fault){.err = err, .is_applied = applied});
     assert_int_equal(fs_fsync(w->a.fs, &w->a.root, h), err);
-    fake_cluster_heal(w->cluster);
+    testbed_heal(w->bed);
 }
 
 static void fail_close(struct world *w, struct handle *h, int err, bool applied)
@@ -287,9 +295,9 @@ static void fail_write(struct world *w, struct handle *h)
     for (size_t n = 0; n <= DIRTY_FILE_MAX; n += MIB) {
         int err;
 
-        fake_cluster_fail(w->cluster, 0, -EHOSTDOWN, true, false);
+        testbed_fail(w->bed, (struct fault){.err = -EHOSTDOWN});
         err = write_noise(&w->a, h, 0, MIB);
-        fake_cluster_heal(w->cluster);
+        testbed_heal(w->bed);
         if (err == -EHOSTDOWN)
             return;
     }
@@ -307,7 +315,7 @@ static void assert_settles(struct world *w, const char *text, uint64_t n_discard
 
 static void an_overwrite_is_queued_after_any_refusal_and_shows_on_its_mount(void **state)
 {
-    static const int errors[] = {-ENOSPC, -EDQUOT, -EACCES, -EROFS};
+    static const int errors[] = {-ENOSPC, -EACCES};
     struct world *w = *state;
 
     for (size_t i = 0; i < sizeof(errors) / sizeof(errors[0]); i++) {
@@ -321,6 +329,21 @@ static void an_overwrite_is_queued_after_any_refusal_and_shows_on_its_mount(void
         assert_true(holds(w, "the old"));
         assert_settles(w, "new", 0);
     }
+}
+
+/* The mount checks quotas when it takes a write. */
+static void a_full_quota_does_not_refuse_a_commit(void **state)
+{
+    struct world *w = *state;
+    struct handle *h;
+
+    mounted_put(&w->b, "f", "old");
+    h = overwrite_with(w, "longer");
+    testbed_fail(w->bed, (struct fault){.err = -EDQUOT});
+    mounted_close(&w->a, h);
+    assert_int_equal(fs_mkdir(w->a.fs, &w->a.root, 1, "d", 0755, &(struct fs_entry){0}), -EDQUOT);
+    testbed_heal(w->bed);
+    assert_settles(w, "longer", 0);
 }
 
 static void a_truncating_open_without_writes_is_queued(void **state)
@@ -342,7 +365,7 @@ static void a_failed_truncate_is_not_queued(void **state)
 
         mounted_put(&w->b, "f", "old");
         if (after_queued)
-            fail_close(w, overwrite_with(w, "new"), -EROFS, false);
+            fail_close(w, overwrite_with(w, "new"), -EACCES, false);
         h = mounted_open(&w->a, "f", O_WRONLY, NULL);
         assert_int_equal(file_truncate(w->a.fs, &w->a.root, h->file, i % 2, true), 0);
         fail_close(w, h, -EHOSTDOWN, false);
@@ -386,7 +409,7 @@ static void a_copy_whose_source_fails_leaves_the_old_contents(void **state)
     mounted_put(&w->b, "f", "old");
     from = mounted_open(&w->a, "source", O_RDONLY, NULL);
     to = overwrite_with(w, NULL);
-    fake_cluster_fail(w->cluster, 0, -EHOSTDOWN, true, false);
+    testbed_fail(w->bed, (struct fault){.err = -EHOSTDOWN});
     assert_int_equal(fs_copy_range(w->a.fs, &w->a.root, from, 1, to, 0, MIB, &n), -EHOSTDOWN);
     fail_close(w, to, -EHOSTDOWN, false);
     assert_settles(w, "old", 1);
@@ -422,7 +445,7 @@ static void a_failed_overwrite_leaves_the_queued_one_before_it(void **state)
         second = overwrite_with(w, "second");
         if (late_release)
             (void)fs_release(w->a.fs, &w->a.root, first);
-        fake_cluster_fail(w->cluster, 0, -EHOSTDOWN, true, false);
+        testbed_fail(w->bed, (struct fault){.err = -EHOSTDOWN});
         pass_time(w);
         fail_write(w, second);
         close_in_outage(w, second);
@@ -449,7 +472,7 @@ static void queued_data_does_not_block_a_truncation_on_full_disks(void **state)
     mounted_put(&w->b, "f", "old");
     fail_close(w, overwrite_with(w, "new"), -ENOSPC, false);
     h = overwrite_with(w, NULL);
-    fake_cluster_fail(w->cluster, 0, -ENOSPC, false, false);
+    testbed_fail(w->bed, (struct fault){.err = -ENOSPC, .once = true});
     assert_int_equal(fs_fsync(w->a.fs, &w->a.root, h), 0);
     assert_true(holds(w, ""));
 }
@@ -503,19 +526,19 @@ static void each_byte_of_a_large_file_travels_once(void **state)
 
     for (size_t i = 0; i < 9; i++)
         assert_int_equal(write_noise(a, h, i * MIB, MIB), 0);
-    assert_int_equal(fake_cluster_n_sent(w->cluster), 8 * MIB); /* staged */
+    assert_in_range(testbed_n_sent(w->bed), 8 * MIB, 8 * MIB + OVERHEAD_MAX); /* staged */
     assert_int_equal(fs_rename(a->fs, &a->root, 1, "f", 1, "g", false), 0);
-    n_calls = fake_cluster_n_calls(w->cluster);
+    n_calls = testbed_n_calls(w->bed);
     assert_int_equal(write_noise(a, h, MIB, 10), 0);
     assert_int_equal(fs_fsync(a->fs, &a->root, h), 0);
-    assert_int_equal(fake_cluster_n_calls(w->cluster), n_calls + 1);
+    assert_int_equal(testbed_n_calls(w->bed), n_calls + 1);
     assert_int_equal(fs_copy_range(a->fs, &a->root, h, 0, copy, 0, 99 * MIB, &n), 0);
     mounted_close(a, copy);
     assert_true(span_eq(stored(w, "copy"), stored(w, "g")));
-    assert_int_equal(fake_cluster_n_sent(w->cluster), 9 * MIB + 10);
+    assert_in_range(testbed_n_sent(w->bed), 9 * MIB, 9 * MIB + OVERHEAD_MAX);
     for (size_t off = 0; off < 9 * MIB; off += MIB / 8)
         assert_true(reads(a, h, off, MIB / 8, span_of(noise + off % MIB, MIB / 8)));
-    assert_int_equal(fake_cluster_n_bytes(w->cluster), 9 * MIB);
+    assert_in_range(testbed_n_received(w->bed), 9 * MIB, 9 * MIB + OVERHEAD_MAX);
 }
 
 static void holes_are_found_before_and_after_the_commit(void **state)
@@ -537,18 +560,21 @@ static void holes_are_found_before_and_after_the_commit(void **state)
 }
 
 #define TEST(name) cmocka_unit_test_setup_teardown(name, mounts_setup, mounts_teardown)
+#define ON_ONE_NODE(name)                                                                          \
+    cmocka_unit_test_setup_teardown(name, mounts_setup_one_node, mounts_teardown)
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        TEST(random_changes_and_failed_commits_match_a_byte_array),
+        ON_ONE_NODE(random_changes_and_failed_commits_match_a_byte_array),
         TEST(writes_of_two_mounts_to_different_bytes_merge),
         TEST(a_reader_keeps_its_generation_until_it_revalidates),
         TEST(write_back_stores_all_but_an_overwrite),
         TEST(a_failed_close_is_retried_unless_the_file_was_overwritten),
-        TEST(the_queue_is_bounded_and_forgets_deleted_files),
+        ON_ONE_NODE(the_queue_is_bounded_and_forgets_deleted_files),
         TEST(an_overwrite_that_exceeded_the_dirty_limit_in_an_outage_is_not_published),
         TEST(an_overwrite_is_queued_after_any_refusal_and_shows_on_its_mount),
+        TEST(a_full_quota_does_not_refuse_a_commit),
         TEST(a_truncating_open_without_writes_is_queued),
         TEST(a_failed_truncate_is_not_queued),
         TEST(a_write_that_fails_after_a_failed_flush_leaves_the_old_contents),

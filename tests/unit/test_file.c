@@ -1,6 +1,6 @@
 /*
  * test_file.c - an open file, while another mount, another thread or a failing cluster interferes.
- * Two mounts, a and b, of one cluster in memory.
+ * Two mounts, a and b, of one testbed.
  */
 #include "tests/lib/mounts.h"
 
@@ -18,6 +18,8 @@
 #include "fs/vfs/impl.h"
 
 #define LARGE (5u << 20) /* too large to be fetched whole by an open */
+/* An outage after more rounds than the calls may take. It ends a loop that would be endless. */
+#define ENDLESS_LOOP ((struct fault){.err = -EHOSTDOWN, .after_rounds = 40})
 
 /* --- helpers ---------------------------------------------------------------------------------- */
 
@@ -25,7 +27,7 @@ static void assert_holds(struct world *w, const char *name, const char *want)
 {
     struct span value;
 
-    assert_int_equal(fake_cluster_get(w->cluster, name, &value), want != NULL);
+    assert_int_equal(testbed_get(w->bed, name, &value), want != NULL);
     assert_true(want == NULL || span_eq(value, span_str(want)));
 }
 
@@ -106,7 +108,7 @@ static void a_truncate_by_path_cuts_what_is_stored_also_where_an_older_one_is_op
 }
 
 struct busy_writer {
-    struct cluster *c;
+    struct testbed *bed;
     unsigned n_left;
 };
 
@@ -114,18 +116,18 @@ static void store_again(void *arg)
 {
     struct busy_writer *b = arg;
 
-    fake_cluster_put(b->c, "f", "2222");
+    testbed_put(b->bed, "f", "2222");
     if (--b->n_left > 0)
-        fake_cluster_before(b->c, 1, store_again, b);
+        testbed_before_call(b->bed, 1, store_again, b);
 }
 
 static void a_truncate_by_path_ends_though_others_store_before_each_of_its_calls(void **state)
 {
     struct world *w = *state;
-    struct busy_writer others = {.c = w->cluster, .n_left = 100};
+    struct busy_writer others = {.bed = w->bed, .n_left = 100};
 
     mounted_put(&w->a, "f", "1111");
-    fake_cluster_before(w->cluster, 0, store_again, &others);
+    testbed_before_call(w->bed, 0, store_again, &others);
     assert_int_equal(cut(&w->b, "f", 2), 0);
     assert_true(others.n_left > 80);
     assert_holds(w, "f", "22");
@@ -180,9 +182,9 @@ static void a_read_at_the_end_of_a_renamed_file_does_not_ask_the_cluster(void **
     mounted_put(&w->a, "f", "1111");
     h = mounted_open(&w->a, "f", O_RDONLY, NULL);
     assert_int_equal(rename_it(&w->a, "f", "g"), 0);
-    before = fake_cluster_n_calls(w->cluster);
+    before = testbed_n_calls(w->bed);
     assert_reads(&w->a, h, "1111");
-    assert_int_equal(fake_cluster_n_calls(w->cluster), before);
+    assert_int_equal(testbed_n_calls(w->bed), before);
     mounted_close(&w->a, h);
 }
 
@@ -247,7 +249,7 @@ a_large_file_that_is_read_opens_again_at_once_after_all_but_its_bytes_changed(vo
     void (*const changes[])(struct mounted *, uint64_t) = {change_mode, change_xattr, change_name};
     struct world *w = *state;
 
-    fake_cluster_follow(w->cluster);
+    testbed_follow(w->bed);
     cache_on_live(fs_inodes(w->a.fs), true);
     put_large(&w->b, "f", '1');
     for (unsigned i = 0; i < 3; i++) {
@@ -258,9 +260,9 @@ a_large_file_that_is_read_opens_again_at_once_after_all_but_its_bytes_changed(vo
         h = mounted_open(&w->a, "f", O_RDONLY, &id);
         assert_int_equal(read_at(&w->a, h, 0, &byte), 0);
         changes[i](&w->a, id);
-        fake_cluster_fail(w->cluster, 20, -EHOSTDOWN, true, false); /* ends an endless loop */
+        testbed_fail(w->bed, ENDLESS_LOOP);
         again = mounted_open(&w->a, i < 2 ? "f" : "g", O_RDONLY, NULL);
-        fake_cluster_heal(w->cluster);
+        testbed_heal(w->bed);
         assert_int_equal(kernel_state(fs_inodes(w->a.fs), file_inode(h->file)).n_changes, 0);
         mounted_close(&w->a, again);
         mounted_close(&w->a, h);
@@ -273,7 +275,7 @@ static void what_is_read_from_the_kernels_pages_is_not_continued_with_another_ve
     struct handle *h;
     char byte = 0;
 
-    fake_cluster_follow(w->cluster);
+    testbed_follow(w->bed);
     cache_on_live(fs_inodes(w->a.fs), true);
     put_large(&w->b, "f", '1');
     h = mounted_open(&w->a, "f", O_RDONLY, NULL);
@@ -356,7 +358,7 @@ static void who_was_replaced_at_once_shows_what_replaced_it(void **state)
         kept = mounted_open(&w->a, "f", O_RDONLY, NULL);
         h = mounted_open(&w->a, "f", append ? O_WRONLY | O_APPEND : O_RDWR, NULL);
         mounted_write(&w->a, h, 0, "mine");
-        fake_cluster_supersede(w->cluster, "theirs!");
+        testbed_supersede(w->bed, "theirs!");
         mounted_close(&w->a, h);
         assert_opens_with(&w->a, "f", "theirs!");
         h = mounted_open(&w->a, "f", O_RDWR, NULL);
@@ -375,7 +377,7 @@ static void who_was_deleted_at_once_does_not_come_back(void **state)
     mounted_put(&w->a, "f", "0");
     h = mounted_open(&w->a, "f", O_RDWR, NULL);
     mounted_write(&w->a, h, 0, "mine");
-    fake_cluster_supersede(w->cluster, NULL);
+    testbed_supersede(w->bed, NULL);
     assert_int_equal(fs_fsync(w->a.fs, &w->a.root, h), 0);
     assert_int_equal(read_at(&w->a, h, 0, &(char){0}), -ESTALE); /* no snapshot came back */
     mounted_write(&w->a, h, 0, "more");
@@ -389,10 +391,10 @@ static void what_was_made_here_and_deleted_at_once_does_not_come_back(void **sta
     struct world *w = *state;
     struct handle *h;
 
-    fake_cluster_supersede(w->cluster, NULL);
+    testbed_supersede(w->bed, NULL);
     mounted_close(&w->a, mounted_create(&w->a, "f", 0644, O_EXCL, NULL));
     assert_holds(w, "f", NULL);
-    fake_cluster_supersede(w->cluster, NULL);
+    testbed_supersede(w->bed, NULL);
     h = mounted_create(&w->a, "g", 0644, O_EXCL, NULL);
     mounted_write(&w->a, h, 0, "mine");
     assert_int_equal(fs_flush(w->a.fs, &w->a.root, h), -ESTALE);
@@ -405,12 +407,12 @@ static void what_was_made_here_and_written_by_others_at_once_is_theirs(void **st
     struct world *w = *state;
     struct handle *h;
 
-    fake_cluster_supersede(w->cluster, "theirs");
+    testbed_supersede(w->bed, "theirs");
     h = mounted_create(&w->a, "f", 0644, O_EXCL, NULL);
     mounted_close(&w->a, h);
     assert_holds(w, "f", "theirs");
     assert_opens_with(&w->a, "f", "theirs");
-    fake_cluster_supersede(w->cluster, "theirs");
+    testbed_supersede(w->bed, "theirs");
     h = mounted_create(&w->a, "g", 0644, O_EXCL, NULL);
     mounted_write(&w->a, h, 0, "mine");
     mounted_close(&w->a, h);
@@ -425,16 +427,16 @@ static void an_append_still_under_way_when_its_view_is_given_up_does_no_harm(voi
     mounted_put(&w->a, "f", "0");
     h = mounted_open(&w->a, "f", O_WRONLY | O_APPEND, NULL);
     mounted_write(&w->a, h, 0, "1");
-    fake_cluster_fail(w->cluster, 0, -EHOSTDOWN, true, false);
+    testbed_fail(w->bed, (struct fault){.err = -EHOSTDOWN});
     assert_int_equal(fs_fsync(w->a.fs, &w->a.root, h), -EHOSTDOWN);
-    fake_cluster_heal(w->cluster);
-    fake_cluster_hold(w->cluster);
+    testbed_heal(w->bed);
+    testbed_hold(w->bed);
     caller_stop(&w->a.root); /* as when the process is killed */
     assert_int_equal(fs_flush(w->a.fs, &w->a.root, h), -EINTR);
     (void)fs_release(w->a.fs, &w->a.root, h);
     caller_end(&w->a.root);
     caller_begin(w->callers, CALL_NONE, 0, 0, 0, &w->a.root);
-    fake_cluster_deliver(w->cluster);
+    testbed_deliver(w->bed);
     other = mounted_open(&w->a, "f", O_RDWR | O_APPEND, NULL);
     mounted_write(&w->a, other, 0, "2");
     mounted_close(&w->a, other);
@@ -458,8 +460,8 @@ static void an_append_of_unknown_outcome_merged_into_the_view_spoils_no_later_on
     mounted_put(&w->a, "f", "base");
     h = mounted_open(&w->a, "f", O_RDWR | O_APPEND, NULL);
     mounted_write(&w->a, h, 0, "tail");
-    fake_cluster_fail(w->cluster, 0, -EHOSTDOWN, false, true);
-    fake_cluster_meanwhile(w->cluster, write_behind_tail, w);
+    testbed_fail(w->bed, (struct fault){.err = -EHOSTDOWN, .is_applied = true, .once = true});
+    testbed_after_write(w->bed, write_behind_tail, w);
     assert_int_equal(fs_fsync(w->a.fs, &w->a.root, h), -EHOSTDOWN);
     assert_int_equal(fs_fsync(w->a.fs, &w->a.root, h), 0);
     assert_holds(w, "f", "basetail!");
@@ -478,7 +480,8 @@ static void an_append_of_unknown_outcome_is_known_by_its_id_and_not_by_its_bytes
         mounted_put(&w->a, "f", "-");
         h = mounted_open(&w->a, "f", O_WRONLY | O_APPEND, NULL);
         mounted_write(&w->a, h, 0, "tick");
-        fake_cluster_fail(w->cluster, 0, -EHOSTDOWN, false, applied);
+        testbed_fail(w->bed,
+                     (struct fault){.err = -EHOSTDOWN, .is_applied = applied, .once = true});
         assert_int_equal(fs_fsync(w->a.fs, &w->a.root, h), -EHOSTDOWN);
         other = mounted_open(&w->b, "f", O_WRONLY | O_APPEND, NULL);
         mounted_write(&w->b, other, 0, "tick");
@@ -496,7 +499,7 @@ static void a_file_deleted_after_an_append_of_unknown_outcome_does_not_come_back
     mounted_put(&w->a, "f", "0");
     h = mounted_open(&w->a, "f", O_WRONLY | O_APPEND, NULL);
     mounted_write(&w->a, h, 0, "1");
-    fake_cluster_fail(w->cluster, 0, -EHOSTDOWN, false, true);
+    testbed_fail(w->bed, (struct fault){.err = -EHOSTDOWN, .is_applied = true, .once = true});
     assert_int_equal(fs_fsync(w->a.fs, &w->a.root, h), -EHOSTDOWN);
     assert_holds(w, "f", "01");
     assert_int_equal(fs_unlink(w->b.fs, &w->b.root, 1, "f"), 0);
@@ -516,7 +519,7 @@ static void an_append_of_unknown_outcome_is_found_behind_many_later_ones(void **
     mounted_put(&w->a, "f", "-");
     h = mounted_open(&w->a, "f", O_WRONLY | O_APPEND, NULL);
     mounted_write(&w->a, h, 0, "mine");
-    fake_cluster_fail(w->cluster, 0, -EHOSTDOWN, false, true);
+    testbed_fail(w->bed, (struct fault){.err = -EHOSTDOWN, .is_applied = true, .once = true});
     assert_int_equal(fs_fsync(w->a.fs, &w->a.root, h), -EHOSTDOWN);
     other = mounted_open(&w->b, "f", O_WRONLY | O_APPEND, NULL);
     for (unsigned i = 0; i < 2 * RECENT_MAX; i++) {
@@ -524,8 +527,9 @@ static void an_append_of_unknown_outcome_is_found_behind_many_later_ones(void **
         assert_int_equal(fs_fsync(w->b.fs, &w->b.root, other), 0);
     }
     mounted_close(&w->b, other);
+    testbed_hide_writes(w->bed, "f");
     mounted_close(&w->a, h);
-    assert_true(fake_cluster_get(w->cluster, "f", &value));
+    assert_true(testbed_get(w->bed, "f", &value));
     assert_int_equal(value.len, sizeof("-mine") - 1 + 2 * RECENT_MAX);
 }
 
@@ -535,11 +539,11 @@ static void a_queued_append_of_unknown_outcome_is_not_repeated_in_a_replacement(
     struct handle *h = mounted_create(&w->a, "f", 0644, O_APPEND, NULL);
 
     mounted_write(&w->a, h, 0, "mine");
-    fake_cluster_fail(w->cluster, 0, -EHOSTDOWN, false, true);
+    testbed_fail(w->bed, (struct fault){.err = -EHOSTDOWN, .is_applied = true, .once = true});
     assert_int_equal(fs_release(w->a.fs, &w->a.root, h), -EHOSTDOWN);
     assert_holds(w, "f", "mine");
-    for (unsigned i = 0; i < 2 * RECENT_MAX; i++)
-        mounted_put(&w->b, "f", "other");
+    mounted_put(&w->b, "f", "other");
+    testbed_hide_writes(w->bed, "f");
     assert_int_equal(fs_flush_all(w->a.fs, &w->a.root), -ESTALE);
     assert_holds(w, "f", "other");
 }
@@ -550,7 +554,7 @@ static void an_open_that_races_with_a_local_rename_gets_no_outdated_version(void
     struct handle *reader, *late;
     uint64_t id;
 
-    fake_cluster_follow(w->cluster);
+    testbed_follow(w->bed);
     cache_on_live(fs_inodes(w->a.fs), true);
     mounted_put(&w->a, "f", "outdated");
     mounted_put(&w->a, "g", "next");
@@ -596,7 +600,7 @@ a_new_file_is_no_longer_new_once_it_is_stored_though_it_was_written_meanwhile(vo
 
         mounted_write(&w->a, h, 0, "new");
         if (overlaps) {
-            fake_cluster_meanwhile(w->cluster, write_more, &o);
+            testbed_after_write(w->bed, write_more, &o);
             assert_int_equal(fs_fsync(w->a.fs, &w->a.root, h), 0);
         }
         assert_int_equal(fs_lookup(w->b.fs, &w->b.root, 1, "f", &e), 0);
@@ -619,7 +623,7 @@ a_new_file_that_is_deleted_once_it_is_stored_does_not_come_back(void **state)
         struct on_handle o = {&w->a, h};
 
         mounted_write(&w->a, h, 0, "new");
-        fake_cluster_meanwhile(w->cluster, anew ? write_anew : write_more, &o);
+        testbed_after_write(w->bed, anew ? write_anew : write_more, &o);
         assert_int_equal(fs_fsync(w->a.fs, &w->a.root, h), 0);
         assert_int_equal(fs_unlink(w->b.fs, &w->b.root, 1, "f"), 0);
         assert_int_equal(fs_flush(w->a.fs, &w->a.root, h), -ESTALE);
@@ -652,7 +656,7 @@ static void what_is_stored_in_a_directory_that_moves_waits_for_its_new_name(void
     assert_int_equal(dir_moves_begin(&w->a.fs->moves, &w->a.root, &move, span_str("d/")), 0);
     assert_int_equal(pthread_create(&thread, NULL, close_in_thread, &c), 0);
     assert_false(ended_early(thread));
-    fake_cluster_move(w->cluster, "d/", "n/");
+    testbed_rename(w->bed, "d/", "n/");
     in = inode_get(w->a.fs->inodes, dir.id);
     assert_int_equal(
         inode_move_tree(w->a.fs->inodes, in, span_str("d/"), span_str("n/"), MOVED_HERE), 0);
@@ -689,11 +693,11 @@ static void who_creates_a_file_second_can_write_to_it_and_open_it_again(void **s
         mounted_put(&w->b, "f", "theirs");
         assert_int_equal(fs_fsync(w->a.fs, &w->a.root, h), 0);
         mounted_write(&w->a, h, 0, "T");
-        fake_cluster_fail(w->cluster, 20, -EHOSTDOWN, true, false); /* ends an endless loop */
+        testbed_fail(w->bed, ENDLESS_LOOP);
         assert_opens_with(&w->a, "f", append ? "theirsT" : "Theirs");
         mounted_write(&w->a, h, 1, "H");
         assert_int_equal(cut(&w->a, "f", 6), 0);
-        fake_cluster_heal(w->cluster);
+        testbed_heal(w->bed);
         mounted_close(&w->a, h);
         assert_holds(w, "f", append ? "theirs" : "THeirs");
         assert_int_equal(fs_lookup(w->b.fs, &w->b.root, 1, "f", &e), 0);
@@ -724,10 +728,10 @@ static void what_could_not_be_stored_is_seen_by_nobody_before_it_is(void **state
     mounted_put(&w->a, "f", "old ");
     h = mounted_open(&w->a, "f", O_WRONLY | O_APPEND, &id);
     mounted_write(&w->a, h, 0, "new");
-    fake_cluster_fail(w->cluster, 0, -EHOSTDOWN, true, false);
+    testbed_fail(w->bed, (struct fault){.err = -EHOSTDOWN});
     assert_int_equal(fs_flush(w->a.fs, &w->a.root, h), -EHOSTDOWN);
     assert_int_equal(fs_open(w->a.fs, &w->a.user, id, O_RDONLY, &other), -EHOSTDOWN);
-    fake_cluster_heal(w->cluster);
+    testbed_heal(w->bed);
     assert_int_equal(fs_open(w->a.fs, &w->a.user, id, O_RDONLY, &other), 0);
     assert_reads(&w->a, other, "old new");
     (void)fs_release(w->a.fs, &w->a.root, h);
@@ -750,11 +754,11 @@ what_could_not_be_stored_is_gone_once_its_writer_is_though_others_still_read(voi
         h = mounted_open(&w->a, "f", O_RDWR, NULL);
         mounted_write(&w->a, h, 0, "lost");
         if (errors[i] == -EBADMSG)
-            fake_cluster_fail(w->cluster, 0, -EBADMSG, true, false);
+            testbed_fail(w->bed, (struct fault){.err = -EBADMSG});
         else
             assert_int_equal(fs_unlink(w->b.fs, &w->b.root, 1, "f"), 0);
         assert_int_equal(fs_flush(w->a.fs, &w->a.root, h), errors[i]);
-        fake_cluster_heal(w->cluster);
+        testbed_heal(w->bed);
         assert_int_equal(fs_release(w->a.fs, &w->a.root, h), errors[i]);
         if (errors[i] == -ESTALE)
             mounted_put(&w->b, "f", "new");
@@ -775,9 +779,9 @@ static void a_file_created_by_a_reader_is_stored_by_its_close(void **state)
     struct handle *h;
 
     assert_int_equal(fs_create(w->a.fs, &w->a.root, 1, "f", 0644, O_RDONLY | O_CREAT, &e, &h), 0);
-    fake_cluster_fail(w->cluster, 0, -EHOSTDOWN, true, false);
+    testbed_fail(w->bed, (struct fault){.err = -EHOSTDOWN});
     assert_int_equal(fs_flush(w->a.fs, &w->a.root, h), -EHOSTDOWN);
-    fake_cluster_heal(w->cluster);
+    testbed_heal(w->bed);
     assert_int_equal(fs_flush(w->a.fs, &w->a.root, h), 0);
     assert_holds(w, "f", "");
     assert_int_equal(fs_release(w->a.fs, &w->a.root, h), 0);
@@ -802,8 +806,8 @@ static void pages_written_back_after_the_close_are_stored_though_others_still_re
 /* A rename in format 1 leaves no forward. */
 static void rotate_by_copy(struct world *w)
 {
-    fake_cluster_put(w->cluster, "f.1", "old");
-    fake_cluster_delete(w->cluster, "f");
+    testbed_put(w->bed, "f.1", "old");
+    testbed_delete(w->bed, "f");
 }
 
 static void
@@ -823,7 +827,7 @@ what_is_written_to_a_file_whose_name_another_mount_gave_away_is_not_taken_for_st
         if (how == 0) {
             mounted_close(&w->a, mounted_create(&w->a, "f", 0644, O_EXCL, NULL));
         } else if (how == 1) {
-            fake_cluster_link(w->cluster, "f", "f.1");
+            testbed_symlink(w->bed, "f", "f.1");
             assert_int_equal(fs_lookup(w->a.fs, &w->a.root, 1, "f", &e), 0);
         } else {
             mounted_put(&w->a, "g", "another");
@@ -846,10 +850,10 @@ static void an_append_that_meets_full_disks_is_stored_once_there_is_room(void **
     mounted_put(&w->a, "f", "old");
     h = mounted_open(&w->a, "f", O_WRONLY | O_APPEND, NULL);
     mounted_write(&w->a, h, 0, " kept");
-    fake_cluster_fail(w->cluster, 0, -ENOSPC, true, false);
+    testbed_fail(w->bed, (struct fault){.err = -ENOSPC});
     assert_int_equal(fs_flush(w->a.fs, &w->a.root, h), -ENOSPC);
     assert_int_equal(fs_release(w->a.fs, &w->a.root, h), -ENOSPC);
-    fake_cluster_heal(w->cluster);
+    testbed_heal(w->bed);
     assert_int_equal(fs_flush_all(w->a.fs, &w->a.root), 0);
     h = mounted_open(&w->b, "f", O_RDONLY, NULL);
     assert_reads(&w->b, h, "old kept");
@@ -866,9 +870,9 @@ static void a_reader_keeps_its_version_though_an_append_here_could_not_be_stored
     assert_reads(&w->a, reader, "old");
     h = mounted_open(&w->a, "f", O_WRONLY | O_APPEND, NULL);
     mounted_write(&w->a, h, 0, "lost");
-    fake_cluster_fail(w->cluster, 0, -EBADMSG, true, false);
+    testbed_fail(w->bed, (struct fault){.err = -EBADMSG});
     assert_int_equal(fs_flush(w->a.fs, &w->a.root, h), -EBADMSG);
-    fake_cluster_heal(w->cluster);
+    testbed_heal(w->bed);
     assert_int_equal(fs_release(w->a.fs, &w->a.root, h), -EBADMSG);
     mounted_put(&w->b, "f", "another");
     assert_reads(&w->a, reader, "old");
@@ -886,9 +890,9 @@ static void what_was_read_before_a_failed_store_is_not_continued_with_another_ve
     assert_int_equal(read_at(&w->a, reader, 0, &byte), 0);
     h = mounted_open(&w->a, "f", O_RDWR, NULL);
     mounted_write(&w->a, h, 0, "lost");
-    fake_cluster_fail(w->cluster, 0, -EBADMSG, true, false);
+    testbed_fail(w->bed, (struct fault){.err = -EBADMSG});
     assert_int_equal(fs_flush(w->a.fs, &w->a.root, h), -EBADMSG);
-    fake_cluster_heal(w->cluster);
+    testbed_heal(w->bed);
     assert_int_equal(fs_release(w->a.fs, &w->a.root, h), -EBADMSG);
     mounted_put(&w->b, "f", "another");
     assert_reads(&w->a, reader, "old");
@@ -919,7 +923,7 @@ static void who_cannot_read_changes_the_newest_version_whatever_pages_the_kernel
     struct handle *h;
     char byte = 0;
 
-    fake_cluster_follow(w->cluster);
+    testbed_follow(w->bed);
     cache_on_live(fs_inodes(w->a.fs), true);
     put_large(&w->b, "f", '1');
     h = mounted_open(&w->a, "f", O_RDONLY, NULL);
@@ -929,7 +933,7 @@ static void who_cannot_read_changes_the_newest_version_whatever_pages_the_kernel
     put_large(&w->b, "f", '2');
     mounted_write(&w->a, h, 0, "x");
     mounted_close(&w->a, h);
-    assert_true(fake_cluster_get(w->cluster, "f", &value));
+    assert_true(testbed_get(w->bed, "f", &value));
     assert_int_equal(value.data[1], '2');
 }
 
@@ -952,7 +956,7 @@ static void a_file_that_a_link_replaces_here_is_closed_without_an_error(void **s
     h = mounted_open(&w->a, "f", O_WRONLY | O_APPEND, NULL);
     mounted_write(&w->a, h, 0, "new");
     assert_int_equal(fs_symlink(w->a.fs, &w->a.root, "target", 1, "s", &e), 0);
-    fake_cluster_meanwhile(w->cluster, look_up_f, &w->a);
+    testbed_after_write(w->bed, look_up_f, &w->a);
     assert_int_equal(rename_it(&w->a, "s", "f"), 0);
     mounted_close(&w->a, h);
 }
@@ -973,10 +977,10 @@ static void nothing_of_a_new_file_that_was_given_up_gets_into_anothers(void **st
     mounted_write(&w->a, h, 0, "lost");
     in = inode_get(w->a.fs->inodes, id);
     assert_int_equal(file_get(w->a.fs, in, &f), 0);
-    fake_cluster_fail(w->cluster, 0, -EHOSTDOWN, true, false);
+    testbed_fail(w->bed, (struct fault){.err = -EHOSTDOWN});
     assert_int_equal(fs_flush(w->a.fs, &w->a.root, h), -EHOSTDOWN);
     assert_int_equal(fs_release(w->a.fs, &w->a.root, h), -EHOSTDOWN);
-    fake_cluster_heal(w->cluster);
+    testbed_heal(w->bed);
     mounted_put(&w->b, "f", "theirs");
     h = mounted_open(&w->a, "f", O_RDWR, NULL);
     mounted_write(&w->a, h, 0, "T");
@@ -1045,13 +1049,13 @@ static void a_file_that_is_opened_while_it_is_truncated_by_path_can_be_changed(v
     unsigned n_calls;
 
     mounted_put(&w->a, "f", "1111");
-    n_calls = fake_cluster_n_calls(w->cluster);
+    n_calls = testbed_n_calls(w->bed);
     assert_int_equal(cut(&w->a, "f", 2), 0);
-    n_calls = fake_cluster_n_calls(w->cluster) - n_calls;
+    n_calls = testbed_n_calls(w->bed) - n_calls;
     for (unsigned n = 0; n < n_calls; n++) {
         mounted_put(&w->a, "f", "1111");
         mounted_close(&w->a, mounted_open(&w->a, "f", O_RDONLY, &o.id));
-        fake_cluster_before(w->cluster, n, begin_to_open, &o);
+        testbed_before_call(w->bed, n, begin_to_open, &o);
         assert_int_equal(cut(&w->a, "f", 2), 0);
         if (!o.joined)
             assert_int_equal(pthread_join(o.thread, NULL), 0);
@@ -1071,7 +1075,7 @@ static void a_time_that_is_set_while_a_file_is_stored_stays(void **state)
     mounted_write(&w->a, h, 0, "old");
     assert_int_equal(fs_fsync(w->a.fs, &w->a.root, h), 0);
     mounted_write(&w->a, h, 0, "new");
-    fake_cluster_before(w->cluster, 0, begin_to_set_time, &t);
+    testbed_before_call(w->bed, 0, begin_to_set_time, &t);
     assert_int_equal(fs_fsync(w->a.fs, &w->a.root, h), 0);
     if (!t.joined)
         assert_int_equal(pthread_join(t.thread, NULL), 0);
@@ -1129,14 +1133,14 @@ static void what_is_written_in_a_directory_that_moves_is_stored(void **state)
     struct fs_entry dir, f;
     struct handle *reader, *h;
 
-    fake_cluster_put(w->cluster, "e/", "");
-    fake_cluster_put(w->cluster, "e/f", "before");
-    fake_cluster_put(w->cluster, "d/", "");
-    fake_cluster_put(w->cluster, "d/f", "old");
+    testbed_put(w->bed, "e/", "");
+    testbed_put(w->bed, "e/f", "before");
+    testbed_put(w->bed, "d/", "");
+    testbed_put(w->bed, "d/f", "old");
     assert_int_equal(fs_lookup(w->a.fs, &w->a.root, 1, "e", &dir), 0);
     assert_int_equal(fs_lookup(w->a.fs, &w->a.root, dir.id, "f", &f), 0);
     assert_int_equal(fs_open(w->a.fs, &w->a.root, f.id, O_RDONLY, &reader), 0);
-    fake_cluster_delete(w->cluster, "e/f");
+    testbed_delete(w->bed, "e/f");
     assert_int_equal(fs_lookup(w->a.fs, &w->a.root, 1, "d", &dir), 0);
     assert_int_equal(fs_lookup(w->a.fs, &w->a.root, dir.id, "f", &f), 0);
     assert_int_equal(fs_open(w->a.fs, &w->a.root, f.id, O_WRONLY, &h), 0);
@@ -1171,9 +1175,9 @@ static void a_rmdir_that_cannot_look_again_leaves_the_directory(void **state)
         int err;
 
         assert_int_equal(fs_mkdir(w->a.fs, &w->a.root, 1, "d", 0700, &e), 0);
-        fake_cluster_fail(w->cluster, n, -EHOSTDOWN, false, false);
+        testbed_fail(w->bed, (struct fault){.err = -EHOSTDOWN, .after_rounds = n, .once = true});
         err = fs_rmdir(w->a.fs, &w->a.root, 1, "d");
-        fake_cluster_heal(w->cluster);
+        testbed_heal(w->bed);
         if (err == 0)
             return;
         assert_int_equal(fs_lookup(w->b.fs, &w->b.root, 1, "d", &e), 0);
@@ -1184,6 +1188,9 @@ static void a_rmdir_that_cannot_look_again_leaves_the_directory(void **state)
 }
 
 #define TEST(name) cmocka_unit_test_setup_teardown(name, mounts_setup, mounts_teardown)
+#define ON_ONE_NODE(name)                                                                          \
+    cmocka_unit_test_setup_teardown(name, mounts_setup_one_node, mounts_teardown)
+#define IN_FORMAT_1(name) {#name "_in_format_1", name, mounts_setup_format_1, mounts_teardown, NULL}
 
 int main(int argc, char **argv)
 {
@@ -1191,12 +1198,12 @@ int main(int argc, char **argv)
         TEST(a_truncate_by_path_cuts_what_is_stored_also_where_an_older_one_is_open),
         TEST(a_truncate_by_path_ends_though_others_store_before_each_of_its_calls),
         TEST(the_kernel_learns_the_size_of_what_others_stored_after_a_truncating_open),
-        TEST(a_name_can_go_while_an_old_large_version_of_it_is_being_read),
+        ON_ONE_NODE(a_name_can_go_while_an_old_large_version_of_it_is_being_read),
         TEST(a_read_at_the_end_of_a_renamed_file_does_not_ask_the_cluster),
         TEST(a_large_file_is_read_on_under_its_new_name),
-        TEST(a_read_within_a_chunk_of_a_large_file_copies_nothing),
+        ON_ONE_NODE(a_read_within_a_chunk_of_a_large_file_copies_nothing),
         TEST(a_large_file_that_is_read_opens_again_at_once_after_all_but_its_bytes_changed),
-        TEST(what_is_read_from_the_kernels_pages_is_not_continued_with_another_version),
+        ON_ONE_NODE(what_is_read_from_the_kernels_pages_is_not_continued_with_another_version),
         TEST(what_was_renamed_here_and_is_deleted_elsewhere_does_not_come_back),
         TEST(a_file_created_anew_is_stored_though_the_old_one_had_been_edited),
         TEST(no_replace_goes_by_what_is_stored),
@@ -1230,11 +1237,16 @@ int main(int argc, char **argv)
         TEST(a_reader_keeps_its_version_though_an_append_here_could_not_be_stored),
         TEST(what_was_read_before_a_failed_store_is_not_continued_with_another_version),
         TEST(a_reader_hears_nothing_of_what_a_writer_could_not_store),
-        TEST(who_cannot_read_changes_the_newest_version_whatever_pages_the_kernel_has),
+        ON_ONE_NODE(who_cannot_read_changes_the_newest_version_whatever_pages_the_kernel_has),
         TEST(a_file_that_a_link_replaces_here_is_closed_without_an_error),
         TEST(what_is_written_in_a_directory_that_moves_is_stored),
         TEST(a_hole_of_any_length_is_punched_up_to_the_end_of_the_file),
         TEST(a_rmdir_that_cannot_look_again_leaves_the_directory),
+        IN_FORMAT_1(a_truncate_by_path_cuts_what_is_stored_also_where_an_older_one_is_open),
+        IN_FORMAT_1(a_large_file_is_read_on_under_its_new_name),
+        IN_FORMAT_1(what_was_renamed_here_and_is_deleted_elsewhere_does_not_come_back),
+        IN_FORMAT_1(an_append_of_unknown_outcome_is_known_by_its_id_and_not_by_its_bytes),
+        IN_FORMAT_1(who_creates_a_file_second_can_write_to_it_and_open_it_again),
     };
 
     if (argc > 1)

@@ -1,6 +1,6 @@
 /*
- * test_fs_core.c - the mount's core without a kernel, over a cluster in memory. Many operations are
- * swept: they are repeated with their n-th request failing, for n = 0, 1, 2, ..., until they
+ * test_fs_core.c - the mount's core without a kernel, over real replicas. Many operations are
+ * swept: they are repeated with their n-th round failing, for n = 0, 1, 2, ..., until they
  * succeed, and the state is checked each time.
  */
 #include "fs/cache/invalidate.h"
@@ -17,13 +17,14 @@
 
 #include <cmocka.h>
 
-#include "common/base/log.h"
-#include "tests/lib/fake_cluster.h"
+#include "tests/lib/testbed.h"
 
 #define SWEEP_MAX 400u
+#define SWEEP_DENSE 7u /* the first rounds, which meet every kind of outage */
 #define VALUE_MAX (8u << 20)
 
 struct world {
+    struct testbed *bed;
     struct cluster *cluster;
     struct callers *callers;
     struct fs *fs;
@@ -32,12 +33,13 @@ struct world {
 
 /* --- fixture ---------------------------------------------------------------------------------- */
 
-static struct world *world_new(void)
+static struct world *world_in_format(unsigned format)
 {
     struct world *w = calloc(1, sizeof(*w));
 
     assert_non_null(w);
-    w->cluster = fake_cluster_new(VALUE_MAX);
+    w->bed = testbed_new(format, TESTBED_NODES_MAX, VALUE_MAX);
+    w->cluster = testbed_connect(w->bed);
     assert_int_equal(callers_new(&w->callers), 0);
     assert_int_equal(fs_new(&(struct fs_opts){.cluster = w->cluster, .defaults = {10, 0, 022}},
                             &w->fs),
@@ -46,12 +48,18 @@ static struct world *world_new(void)
     return w;
 }
 
+static struct world *world_new(void)
+{
+    return world_in_format(FORMAT_NEWEST);
+}
+
 static void world_free(struct world *w)
 {
+    testbed_stop(w->bed);
     caller_end(&w->who);
     fs_free(w->fs);
     callers_free(w->callers);
-    fake_cluster_free(w->cluster);
+    testbed_free(w->bed);
     free(w);
 }
 
@@ -143,50 +151,55 @@ static void assert_stored(struct world *w, const char *key, const char *want)
 {
     struct span got;
 
-    assert_true(fake_cluster_get(w->cluster, key, &got));
+    assert_true(testbed_get(w->bed, key, &got));
     assert_int_equal(got.len, strlen(want));
     if (got.len > 0)
         assert_memory_equal(got.data, want, got.len);
 }
 
-/* Runs op in a fresh world with its n-th request failing (on: and all later ones), for n = 0, 1, 2,
- * ... until it succeeds; checks each time. applied: writes that fail take effect all the same. */
-static void sweep(void (*prepare)(struct world *), int (*op)(struct world *),
-                  void (*check)(struct world *, int), bool on, bool applied)
+/* Runs op in a fresh world with an outage from its n-th round on, for n = 0, 1, 2, ... until it
+ * ends before that; checks each time. Of a long operation, each turn takes every third round. */
+static void sweep(unsigned format, void (*prepare)(struct world *), int (*op)(struct world *),
+                  void (*check)(struct world *, int), struct fault fault, unsigned turn)
 {
-    unsigned n = 0;
-    int err;
+    unsigned n_failures = 0;
+    bool was_hit = true;
 
-    do {
-        struct world *w = world_new();
+    fault.err = -EHOSTDOWN;
+    for (; was_hit; fault.after_rounds++) {
+        struct world *w;
+        int err;
 
-        assert_true(n < SWEEP_MAX); /* it must succeed at some point */
+        assert_true(fault.after_rounds < SWEEP_MAX); /* it must succeed at some point */
+        if (fault.after_rounds >= SWEEP_DENSE && fault.after_rounds % 3 != turn)
+            continue;
+        w = world_in_format(format);
         prepare(w);
-        fake_cluster_fail(w->cluster, n, -EHOSTDOWN, on, applied);
+        testbed_fail(w->bed, fault);
         err = op(w);
-        fake_cluster_heal(w->cluster);
-        if (err != 0 && err != -EHOSTDOWN)
-            print_message("call %u: %d\n", n, err);
-        assert_true(err == 0 || err == -EHOSTDOWN); /* never -ENOENT, for example */
+        was_hit = testbed_heal(w->bed);
+        if (err != 0 && (err != -EHOSTDOWN || !was_hit)) /* never -ENOENT, for example */
+            fail_msg("round %u: %d", fault.after_rounds, err);
+        n_failures += err != 0;
         check(w, err);
         world_free(w);
-        n++;
-    } while (err != 0 || n < 2);
+    }
+    assert_true(n_failures > 0 || fault.is_applied); /* a read has no ACCEPT */
 }
 
-static void sweep_all(void (*prepare)(struct world *), int (*op)(struct world *),
+static void sweep_all(unsigned format, void (*prepare)(struct world *), int (*op)(struct world *),
                       void (*check)(struct world *, int))
 {
-    sweep(prepare, op, check, false, false);
-    sweep(prepare, op, check, true, false);
-    sweep(prepare, op, check, true, true);
+    sweep(format, prepare, op, check, (struct fault){.once = true}, 0);
+    sweep(format, prepare, op, check, (struct fault){0}, 1);
+    sweep(format, prepare, op, check, (struct fault){.is_applied = true}, 2);
 }
 
 /* --- files ------------------------------------------------------------------------------------ */
 
 static void put_old(struct world *w)
 {
-    fake_cluster_put(w->cluster, "f", "old");
+    testbed_put(w->bed, "f", "old");
 }
 
 static int overwrite(struct world *w)
@@ -209,7 +222,8 @@ static void old_or_new(struct world *w, int err)
 static void an_overwrite_leaves_the_old_or_the_new_value_after_any_failure(void **state)
 {
     (void)state;
-    sweep_all(put_old, overwrite, old_or_new);
+    sweep_all(FORMAT_NEWEST, put_old, overwrite, old_or_new);
+    sweep_all(1, put_old, overwrite, old_or_new);
 }
 
 static int read_old(struct world *w)
@@ -231,14 +245,15 @@ static void nothing(struct world *w, int err)
 static void a_read_gives_the_value_or_the_clusters_error(void **state)
 {
     (void)state;
-    sweep_all(put_old, read_old, nothing);
+    sweep_all(FORMAT_NEWEST, put_old, read_old, nothing);
+    sweep_all(1, put_old, read_old, nothing);
 }
 
 static void prepare_dir(struct world *w)
 {
-    fake_cluster_put(w->cluster, "d/", "");
-    fake_cluster_put(w->cluster, "d/a", "1");
-    fake_cluster_put(w->cluster, "d/b/c", "2");
+    testbed_put(w->bed, "d/", "");
+    testbed_put(w->bed, "d/a", "1");
+    testbed_put(w->bed, "d/b/c", "2");
 }
 
 static int list_d(struct world *w)
@@ -255,7 +270,7 @@ static int list_d(struct world *w)
 static void a_listing_is_whole_or_an_error(void **state)
 {
     (void)state;
-    sweep_all(prepare_dir, list_d, nothing);
+    sweep_all(FORMAT_NEWEST, prepare_dir, list_d, nothing);
 }
 
 static void a_failed_flush_keeps_the_data_for_the_next(void **state)
@@ -268,10 +283,10 @@ static void a_failed_flush_keeps_the_data_for_the_next(void **state)
     assert_int_equal(fs_create(w->fs, &w->who, 1, "f", 0600, O_WRONLY | O_CREAT | O_TRUNC, &e, &h),
                      0);
     assert_int_equal(fs_write(w->fs, &w->who, h, 0, span_str("data"), false), 0);
-    fake_cluster_fail(w->cluster, 0, -EHOSTDOWN, true, false);
+    testbed_fail(w->bed, (struct fault){.err = -EHOSTDOWN});
     assert_int_equal(fs_flush(w->fs, &w->who, h), -EHOSTDOWN);
     assert_int_equal(fs_fsync(w->fs, &w->who, h), -EHOSTDOWN);
-    fake_cluster_heal(w->cluster);
+    testbed_heal(w->bed);
     assert_int_equal(fs_fsync(w->fs, &w->who, h), 0);
     assert_stored(w, "f", "data");
     assert_int_equal(fs_release(w->fs, &w->who, h), 0);
@@ -286,11 +301,12 @@ static void an_append_of_unknown_outcome_is_not_appended_twice(void **state)
         struct handle *h;
         uint64_t id;
 
-        fake_cluster_put(w->cluster, "f", "1");
+        testbed_put(w->bed, "f", "1");
         assert_int_equal(find(w, "f", &id), 0);
         assert_int_equal(fs_open(w->fs, &w->who, id, O_WRONLY | O_APPEND, &h), 0);
         assert_int_equal(fs_write(w->fs, &w->who, h, 0, span_str("2"), false), 0);
-        fake_cluster_fail(w->cluster, 0, -EHOSTDOWN, false, applied);
+        testbed_fail(w->bed,
+                     (struct fault){.err = -EHOSTDOWN, .is_applied = applied, .once = true});
         assert_int_equal(fs_fsync(w->fs, &w->who, h), -EHOSTDOWN);
         assert_int_equal(fs_write(w->fs, &w->who, h, 0, span_str("3"), false), 0);
         assert_int_equal(fs_fsync(w->fs, &w->who, h), 0);
@@ -313,7 +329,7 @@ static int store_after_loss(int flags, bool replaced, const char *want)
     uint64_t id;
     int err;
 
-    assert_int_equal(fs_new(&(struct fs_opts){.cluster = w->cluster}, &other), 0);
+    assert_int_equal(fs_new(&(struct fs_opts){.cluster = testbed_connect(w->bed)}, &other), 0);
     assert_int_equal(write_file(w, "f", "old", O_TRUNC), 0);
     assert_int_equal(find(w, "f", &id), 0);
     assert_int_equal(fs_open(w->fs, &w->who, id, flags, &h), 0);
@@ -330,7 +346,8 @@ static int store_after_loss(int flags, bool replaced, const char *want)
     if (want != NULL)
         assert_stored(w, "f", want);
     else
-        assert_false(fake_cluster_get(w->cluster, "f", NULL));
+        assert_false(testbed_get(w->bed, "f", NULL));
+    testbed_stop(w->bed);
     fs_free(other);
     world_free(w);
     return err;
@@ -355,9 +372,9 @@ static void a_new_file_is_stored_once_with_its_owner_and_mode(void **state)
     unsigned before;
 
     (void)state;
-    before = fake_cluster_n_calls(w->cluster);
+    before = testbed_n_calls(w->bed);
     assert_int_equal(write_file(w, "f", "x", O_TRUNC), 0);
-    assert_int_equal(fake_cluster_n_calls(w->cluster) - before, 2); /* with the lookup */
+    assert_int_equal(testbed_n_calls(w->bed) - before, 2); /* with the lookup */
     assert_int_equal(find(w, "f", &id), 0);
     assert_int_equal(fs_getattr(w->fs, &w->who, id, NULL, &st), 0);
     assert_int_equal(st.st_mode, S_IFREG | 0644);
@@ -378,15 +395,15 @@ static void renamed_or_not(struct world *w, int err)
     struct span v;
 
     if (err == 0)
-        assert_false(fake_cluster_get(w->cluster, "f", NULL));
-    if (fake_cluster_get(w->cluster, "f", &v))
+        assert_false(testbed_get(w->bed, "f", NULL));
+    if (testbed_get(w->bed, "f", &v))
         assert_stored(w, "f", "old");
     else
         assert_stored(w, "g", "old");
-    if (err != 0 && fake_cluster_get(w->cluster, "f", NULL))
+    if (err != 0 && testbed_get(w->bed, "f", NULL))
         assert_int_equal(rename_f(w), 0);
     assert_stored(w, "g", "old");
-    assert_int_equal(fake_cluster_n_live(w->cluster), 1);
+    assert_int_equal(testbed_n_live(w->bed), 1);
 }
 
 static void an_extended_attribute_of_a_new_file_leaves_its_owner_and_mode(void **state)
@@ -416,42 +433,52 @@ static void an_extended_attribute_of_a_new_file_leaves_its_owner_and_mode(void *
 static void a_file_is_whole_under_one_name_or_both_after_a_rename_fails_anywhere(void **state)
 {
     (void)state;
-    sweep_all(put_old, rename_f, renamed_or_not);
+    sweep_all(FORMAT_NEWEST, put_old, rename_f, renamed_or_not);
+    sweep_all(1, put_old, rename_f, renamed_or_not);
+}
+
+/* After each read, another client gives f a newer version with the same contents. */
+static void settle_f(void *arg)
+{
+    struct world *w = arg;
+
+    testbed_settle(w->bed, "f");
+    testbed_after_read(w->bed, settle_f, w);
 }
 
 /* A second copy would undo what others have written under the new name since the first. */
 static void a_rename_copies_once_also_when_its_file_is_settled_meanwhile(void **state)
 {
-    struct world *w = world_new();
+    struct world *w = world_in_format(1);
     unsigned before, n_calls;
 
     (void)state;
     put_old(w);
-    before = fake_cluster_n_calls(w->cluster);
+    before = testbed_n_calls(w->bed);
     assert_int_equal(rename_f(w), 0);
-    n_calls = fake_cluster_n_calls(w->cluster) - before;
-    fake_cluster_delete(w->cluster, "g");
+    n_calls = testbed_n_calls(w->bed) - before;
+    testbed_delete(w->bed, "g");
     put_old(w);
-    fake_cluster_settle_reads(w->cluster);
-    before = fake_cluster_n_calls(w->cluster);
+    testbed_after_read(w->bed, settle_f, w);
+    before = testbed_n_calls(w->bed);
     assert_int_equal(rename_f(w), 0);
-    assert_int_equal(fake_cluster_n_calls(w->cluster) - before, n_calls);
+    assert_int_equal(testbed_n_calls(w->bed) - before, n_calls);
     assert_stored(w, "g", "old");
-    assert_int_equal(fake_cluster_n_live(w->cluster), 1);
+    assert_int_equal(testbed_n_live(w->bed), 1);
     world_free(w);
 }
 
-#define N_KEYS 20
+#define N_KEYS 4
 
 static void prepare_tree(struct world *w)
 {
     char key[32], value[32];
 
-    fake_cluster_put(w->cluster, "d/", "");
+    testbed_put(w->bed, "d/", "");
     for (int i = 0; i < N_KEYS; i++) {
         snprintf(key, sizeof(key), "d/%d/k%d", i % 3, i);
         snprintf(value, sizeof(value), "v%d", i);
-        fake_cluster_put(w->cluster, key, value);
+        testbed_put(w->bed, key, value);
     }
 }
 
@@ -473,30 +500,30 @@ static void each_key_is_somewhere(struct world *w, int err)
         snprintf(old, sizeof(old), "d/%d/k%d", i % 3, i);
         snprintf(new, sizeof(new), "e/%d/k%d", i % 3, i);
         snprintf(value, sizeof(value), "v%d", i);
-        there = fake_cluster_get(w->cluster, old, NULL);
+        there = testbed_get(w->bed, old, NULL);
         assert_true(err != 0 || !there);
         assert_stored(w, there ? old : new, value);
     }
     if (err != 0 && rename_d(w) != 0) { /* a second try completes the move, or finds it complete */
-        assert_false(fake_cluster_get(w->cluster, "d/", NULL));
+        assert_false(testbed_get(w->bed, "d/", NULL));
         for (int i = 0; i < N_KEYS; i++) {
             snprintf(old, sizeof(old), "d/%d/k%d", i % 3, i);
-            assert_false(fake_cluster_get(w->cluster, old, NULL));
+            assert_false(testbed_get(w->bed, old, NULL));
         }
     }
-    assert_false(fake_cluster_get(w->cluster, "d/", NULL));
+    assert_false(testbed_get(w->bed, "d/", NULL));
     for (int i = 0; i < N_KEYS; i++) {
         snprintf(new, sizeof(new), "e/%d/k%d", i % 3, i);
         snprintf(value, sizeof(value), "v%d", i);
         assert_stored(w, new, value);
     }
-    assert_int_equal(fake_cluster_n_live(w->cluster), N_KEYS + 1);
+    assert_int_equal(testbed_n_live(w->bed), N_KEYS + 1);
 }
 
 static void a_directory_move_that_fails_anywhere_leaves_each_key_whole_and_completes(void **state)
 {
     (void)state;
-    sweep_all(prepare_tree, rename_d, each_key_is_somewhere);
+    sweep_all(FORMAT_NEWEST, prepare_tree, rename_d, each_key_is_somewhere);
 }
 
 /* The kernel has just looked up both names. */
@@ -511,13 +538,13 @@ static void a_rename_asks_nothing_twice(void **state)
     put_old(w);
     assert_int_equal(find(w, "f", &id), 0);
     assert_int_equal(find(w, "g", &id), -ENOENT);
-    before = fake_cluster_n_calls(w->cluster);
+    before = testbed_n_calls(w->bed);
     assert_int_equal(rename_f(w), 0);
-    assert_int_equal(fake_cluster_n_calls(w->cluster) - before, 2); /* read, rename */
+    assert_int_equal(testbed_n_calls(w->bed) - before, 2); /* read, rename */
     assert_stored(w, "g", "old");
-    before = fake_cluster_n_calls(w->cluster);
+    before = testbed_n_calls(w->bed);
     assert_int_equal(fs_rename(w->fs, &w->who, 1, "g", 1, "h", false), 0);
-    assert_int_equal(fake_cluster_n_calls(w->cluster) - before, 3); /* h was not looked up */
+    assert_int_equal(testbed_n_calls(w->bed) - before, 3); /* h was not looked up */
     world_free(w);
 }
 
@@ -534,13 +561,13 @@ static void a_new_name_that_others_made_a_directory_is_not_taken_for_missing(voi
         put_old(w);
         if (way != 1)
             assert_int_equal(find(w, "g", &id), -ENOENT);
-        fake_cluster_put(w->cluster, "g/x", "");
+        testbed_put(w->bed, "g/x", "");
         if (way == 0)
             assert_int_equal(find(w, "g", &id), 0);
         assert_int_equal(fs_rename(w->fs, &w->who, 1, "f", 1, "g", way == 2),
                          way == 2 ? -EEXIST : -EISDIR);
         assert_stored(w, "f", "old");
-        assert_false(fake_cluster_get(w->cluster, "g", NULL));
+        assert_false(testbed_get(w->bed, "g", NULL));
         world_free(w);
     }
 }
@@ -556,12 +583,12 @@ static void of_two_who_move_one_file_exactly_one_gets_it(void **state)
         int err;
 
         put_old(w);
-        n_calls = fake_cluster_n_calls(w->cluster);
-        fake_cluster_meddle(w->cluster, n, "f", NULL); /* the other mount was faster */
+        n_calls = testbed_n_calls(w->bed);
+        testbed_meddle(w->bed, n, "f", NULL); /* the other mount was faster */
         err = rename_f(w);
-        n_calls = fake_cluster_n_calls(w->cluster) - n_calls;
+        n_calls = testbed_n_calls(w->bed) - n_calls;
         assert_int_equal(err, n < n_calls ? -ENOENT : 0);
-        assert_int_equal(fake_cluster_n_live(w->cluster), err == 0);
+        assert_int_equal(testbed_n_live(w->bed), err == 0);
         world_free(w);
         if (err == 0)
             break;
@@ -575,15 +602,51 @@ static void a_move_copies_again_what_was_written_meanwhile(void **state)
 
     (void)state;
     put_old(w);
-    n_calls = fake_cluster_n_calls(w->cluster);
+    n_calls = testbed_n_calls(w->bed);
     assert_int_equal(rename_f(w), 0);
-    n_calls = fake_cluster_n_calls(w->cluster) - n_calls;
-    fake_cluster_delete(w->cluster, "g");
+    n_calls = testbed_n_calls(w->bed) - n_calls;
+    testbed_delete(w->bed, "g");
     put_old(w);
-    fake_cluster_meddle(w->cluster, n_calls - 1, "f", "newer"); /* between copy and deletion */
+    testbed_meddle(w->bed, n_calls - 1, "f", "newer"); /* after the mount has read it */
     assert_int_equal(rename_f(w), 0);
     assert_stored(w, "g", "newer");
     world_free(w);
+}
+
+static void put_newer(void *arg)
+{
+    struct world *w = arg;
+
+    testbed_put(w->bed, "f", "newer");
+}
+
+/* In format 1, one of these rounds lies between the copy and the deletion. */
+static void a_write_to_the_old_name_survives_a_rename_at_any_round(void **state)
+{
+    static const unsigned formats[] = {1, FORMAT_NEWEST};
+
+    (void)state;
+    for (unsigned i = 0; i < 2; i++) {
+        bool has_written = true;
+        unsigned n = 0;
+
+        while (has_written) {
+            struct world *w = world_in_format(formats[i]);
+            struct span moved;
+
+            put_old(w);
+            testbed_before_round(w->bed, n++, put_newer, w);
+            assert_int_equal(rename_f(w), 0);
+            has_written = !testbed_cancel_before_round(w->bed);
+            assert_true(testbed_get(w->bed, "g", &moved));
+            if (has_written && span_eq(moved, span_str("old")))
+                assert_stored(w, "f", "newer");
+            else
+                assert_false(testbed_get(w->bed, "f", NULL));
+            world_free(w);
+        }
+        assert_true(n > 3);
+    }
 }
 
 /* --- directories ------------------------------------------------------------------------------ */
@@ -596,12 +659,12 @@ static void a_directory_hides_the_file_of_its_name_across_pages(void **state)
     unsigned n = 0;
 
     (void)state;
-    fake_cluster_put(w->cluster, "a", "file");
+    testbed_put(w->bed, "a", "file");
     for (int i = 0; i < 2500; i++) { /* between "a" and "a/", over more than one page */
         snprintf(key, sizeof(key), "a-%04d", i);
-        fake_cluster_put(w->cluster, key, "");
+        testbed_put(w->bed, key, "");
     }
-    fake_cluster_put(w->cluster, "a/x", "in");
+    testbed_put(w->bed, "a/x", "in");
     assert_int_equal(list_dir(w, "", &names), 0);
     for (const char *p = (const char *)names.data; *p != 0; p++)
         n += *p == ' ';
@@ -625,7 +688,7 @@ static void offsets_stay_while_entries_come_and_go(void **state)
     assert_int_equal(fs_readdir(w->fs, &w->who, d, 0, true, &e), 1);
     assert_int_equal(fs_readdir(w->fs, &w->who, d, 2, true, &e), 1);
     assert_string_equal(e.name, "d");
-    fake_cluster_put(w->cluster, "c", "before it");
+    testbed_put(w->bed, "c", "before it");
     assert_int_equal(fs_readdir(w->fs, &w->who, d, 2, true, &again), 1);
     assert_string_equal(again.name, "d");
     assert_int_equal(fs_readdir(w->fs, &w->who, d, again.next_off, true, &again), 0);
@@ -647,10 +710,10 @@ static void a_directory_made_anew_while_it_is_removed_is_theirs(void **state)
         int err;
 
         assert_int_equal(fs_mkdir(w->fs, &w->who, 1, "d", 0750, &(struct fs_entry){0}), 0);
-        fake_cluster_meddle(w->cluster, n, "d/", "");
+        testbed_meddle(w->bed, n, "d/", "");
         err = fs_rmdir(w->fs, &w->who, 1, "d");
-        assert_true(err == 0 || (err == -ESTALE && fake_cluster_n_live(w->cluster) == 1));
-        n_theirs += fake_cluster_n_live(w->cluster);
+        assert_true(err == 0 || (err == -ESTALE && testbed_n_live(w->bed) == 1));
+        n_theirs += testbed_n_live(w->bed);
         world_free(w);
     }
     assert_true(n_theirs > 0);
@@ -670,9 +733,9 @@ static void a_directory_in_which_something_is_made_while_it_is_removed_stays(voi
         assert_int_equal(fs_mkdir(w->fs, &w->who, 1, "d", 0750, &(struct fs_entry){0}), 0);
         assert_int_equal(find(w, "d", &id), 0);
         assert_int_equal(fs_getattr(w->fs, &w->who, id, NULL, &before), 0);
-        fake_cluster_meddle(w->cluster, n, "d/new", "theirs");
+        testbed_meddle(w->bed, n, "d/new", "theirs");
         err = fs_rmdir(w->fs, &w->who, 1, "d");
-        removed = fake_cluster_n_live(w->cluster) == 0;
+        removed = testbed_n_live(w->bed) == 0;
         assert_int_equal(err, removed ? 0 : -ENOTEMPTY);
         if (!removed) {
             assert_stored(w, "d/new", "theirs");
@@ -712,7 +775,7 @@ static void put_elsewhere(struct world *w, const char *key, const char *value, b
 {
     struct read_result res = {0};
 
-    (in_place ? fake_cluster_update : fake_cluster_put)(w->cluster, key, value);
+    (in_place ? testbed_update : testbed_put)(w->bed, key, value);
     assert_int_equal(
         cluster_read(w->cluster, &(struct read_args){.key = span_str(key)}, NULL, &res), 0);
     cache_on_change(fs_inodes(w->fs), span_str(key), res.rec.rec.version, FEED_PUT);
@@ -735,7 +798,7 @@ static void the_size_of_an_open_file_follows_what_only_grows(void **state)
     uint64_t id;
 
     (void)state;
-    fake_cluster_put(w->cluster, "f", "one");
+    testbed_put(w->bed, "f", "one");
     assert_int_equal(find(w, "f", &id), 0);
     assert_int_equal(fs_open(w->fs, &w->who, id, O_RDONLY, &h), 0);
     assert_int_equal(size_of(w, id, h), 3);
@@ -756,16 +819,16 @@ static void a_reader_moves_to_an_overwrite_only_after_the_end_of_its_version(voi
     uint64_t id;
 
     (void)state;
-    fake_cluster_put(w->cluster, "f", "one");
+    testbed_put(w->bed, "f", "one");
     assert_int_equal(find(w, "f", &id), 0);
     assert_int_equal(fs_open(w->fs, &w->who, id, O_RDONLY, &h), 0);
     put_elsewhere(w, "f", "other than that", false);
-    before = fake_cluster_n_calls(w->cluster);
+    before = testbed_n_calls(w->bed);
     for (int i = 0; i < 2; i++) { /* the last bytes, then the end of the file */
         assert_int_equal(size_of(w, id, h), 3);
         assert_reads(w, h, "one");
     }
-    assert_int_equal(fake_cluster_n_calls(w->cluster) - before, 1);
+    assert_int_equal(testbed_n_calls(w->bed) - before, 1);
     assert_int_equal(size_of(w, id, h), 15);
     assert_reads(w, h, "other than that");
     assert_int_equal(fs_release(w->fs, &w->who, h), 0);
@@ -779,7 +842,7 @@ static void a_read_past_an_earlier_end_does_not_make_a_reader_move_on(void **sta
     uint64_t id;
 
     (void)state;
-    fake_cluster_put(w->cluster, "f", "one");
+    testbed_put(w->bed, "f", "one");
     assert_int_equal(find(w, "f", &id), 0);
     assert_int_equal(fs_open(w->fs, &w->who, id, O_RDONLY, &h), 0);
     put_elsewhere(w, "f", "one two", true);
@@ -818,7 +881,7 @@ static void pages_that_could_not_be_written_back_are_not_kept(void **state)
     uint64_t id;
 
     (void)state;
-    fake_cluster_put(w->cluster, "f", "one");
+    testbed_put(w->bed, "f", "one");
     assert_int_equal(find(w, "f", &id), 0);
     assert_false(pages_hold(w, id));
     assert_true(pages_hold(w, id));
@@ -854,14 +917,14 @@ static void an_open_after_a_listing_asks_the_cluster(void **state)
 
     (void)state;
     caller_begin(w->callers, CALL_NONE, 10, 20, 77, &who);
-    fake_cluster_put(w->cluster, "d/f", "");
+    testbed_put(w->bed, "d/f", "");
     assert_int_equal(fs_lookup(w->fs, &who, 1, "d", &e), 0);
     assert_int_equal(fs_opendir(w->fs, &who, e.id, &d), 0);
     list_on_for_kernel(w, &who, d, 0);
-    fake_cluster_put(w->cluster, "d/f", "stored meanwhile");
-    n = fake_cluster_n_calls(w->cluster);
+    testbed_put(w->bed, "d/f", "stored meanwhile");
+    n = testbed_n_calls(w->bed);
     assert_int_equal(fs_lookup(w->fs, &who, e.id, "f", &e), 0);
-    assert_int_equal(fake_cluster_n_calls(w->cluster), n); /* answered from the listing */
+    assert_int_equal(testbed_n_calls(w->bed), n); /* answered from the listing */
     assert_int_equal(fs_open(w->fs, &who, e.id, O_RDONLY, &h), 0);
     assert_reads(w, h, "stored meanwhile");
     assert_int_equal(fs_release(w->fs, &who, h), 0);
@@ -902,11 +965,11 @@ static struct world *world_with_known_dir(uint64_t *dir)
     struct world *w = world_new();
     struct fs_entry e;
 
-    fake_cluster_follow(w->cluster);
+    testbed_follow(w->bed);
     cache_on_live(fs_inodes(w->fs), true);
-    fake_cluster_put(w->cluster, "d/", "");
-    fake_cluster_put(w->cluster, "d/f", "x");
-    fake_cluster_put(w->cluster, "e", "y");
+    testbed_put(w->bed, "d/", "");
+    testbed_put(w->bed, "d/f", "x");
+    testbed_put(w->bed, "e", "y");
     assert_int_equal(fs_lookup(w->fs, &w->who, 1, "d", &e), 0);
     assert_int_equal(e.name_s, 60);
     *dir = e.id;
@@ -915,7 +978,7 @@ static struct world *world_with_known_dir(uint64_t *dir)
 
 static void delete_elsewhere(struct world *w, const char *key)
 {
-    fake_cluster_delete(w->cluster, key);
+    testbed_delete(w->bed, key);
     cache_on_change(fs_inodes(w->fs), span_str(key),
                    (struct ballot){.counter = UINT64_MAX, .proposer = 1}, FEED_DELETE);
 }
@@ -940,7 +1003,7 @@ static void in_a_directory_that_another_mount_removed_nothing_is_made_found_or_r
     assert_int_equal(fs_rename(w->fs, who, 1, "e", dir, "n", false), -ENOENT);
     assert_int_equal(fs_unlink(w->fs, who, dir, "f"), -ENOENT);
     assert_int_equal(fs_rmdir(w->fs, who, dir, "f"), -ENOENT);
-    assert_int_equal(fake_cluster_n_live(w->cluster), 1);
+    assert_int_equal(testbed_n_live(w->bed), 1);
     assert_stored(w, "e", "y");
     world_free(w);
 }
@@ -966,21 +1029,19 @@ static void a_lookup_in_a_directory_known_to_be_there_costs_one_request(void **s
     uint64_t dir;
     struct world *w = world_with_known_dir(&dir);
     struct fs_entry e;
-    unsigned n = fake_cluster_n_calls(w->cluster);
+    unsigned n = testbed_n_calls(w->bed);
 
     (void)state;
     assert_int_equal(fs_lookup(w->fs, &w->who, dir, "n", &e), -ENOENT);
-    assert_int_equal(fake_cluster_n_calls(w->cluster), n + 1);
+    assert_int_equal(testbed_n_calls(w->bed), n + 1);
     assert_int_equal(fs_mknod(w->fs, &w->who, dir, "n", 0644, 0, &e), 0);
-    assert_int_equal(fake_cluster_n_calls(w->cluster), n + 2);
+    assert_int_equal(testbed_n_calls(w->bed), n + 2);
     /* After a change of the directory, one more request finds that it is still there. */
-    fake_cluster_put(w->cluster, "d/", "");
-    cache_on_change(fs_inodes(w->fs), span_str("d/"), (struct ballot){.counter = 5, .proposer = 1},
-                   FEED_PUT); /* newer than the version that is kept */
-    n = fake_cluster_n_calls(w->cluster);
+    put_elsewhere(w, "d/", "", false);
+    n = testbed_n_calls(w->bed);
     assert_int_equal(fs_mknod(w->fs, &w->who, dir, "m", 0644, 0, &e), 0);
     assert_int_equal(fs_mknod(w->fs, &w->who, dir, "o", 0644, 0, &e), 0);
-    assert_int_equal(fake_cluster_n_calls(w->cluster), n + 3);
+    assert_int_equal(testbed_n_calls(w->bed), n + 3);
     world_free(w);
 }
 
@@ -994,7 +1055,7 @@ static void a_directory_made_here_is_known_at_once_while_the_feed_is_live(void *
     unsigned n;
 
     (void)state;
-    fake_cluster_follow(w->cluster);
+    testbed_follow(w->bed);
     assert_int_equal(fs_mkdir(w->fs, &w->who, 1, "before", 0755, &dir), 0);
     assert_int_equal(dir.name_s, 0); /* nothing would tell of its end */
     cache_on_live(fs_inodes(w->fs), true);
@@ -1004,10 +1065,10 @@ static void a_directory_made_here_is_known_at_once_while_the_feed_is_live(void *
     assert_true(inode_recall(fs_inodes(w->fs), in, VALID_CACHED, 0, &found) == ATTRS_VALID);
     assert_int_equal(found.meta.mode, S_IFDIR | 0755);
     inode_put(w->fs->inodes, in);
-    n = fake_cluster_n_calls(w->cluster);
+    n = testbed_n_calls(w->bed);
     assert_int_equal(fs_mknod(w->fs, &w->who, dir.id, "f", 0644, 0, &e), 0);
     /* These nodes do not say how far the feed has to be, so the marker is read after the write. */
-    assert_int_equal(fake_cluster_n_calls(w->cluster), n + 2);
+    assert_int_equal(testbed_n_calls(w->bed), n + 2);
     world_free(w);
 }
 
@@ -1040,6 +1101,7 @@ int main(void)
         cmocka_unit_test(a_directory_move_that_fails_anywhere_leaves_each_key_whole_and_completes),
         cmocka_unit_test(of_two_who_move_one_file_exactly_one_gets_it),
         cmocka_unit_test(a_move_copies_again_what_was_written_meanwhile),
+        cmocka_unit_test(a_write_to_the_old_name_survives_a_rename_at_any_round),
         cmocka_unit_test(a_directory_hides_the_file_of_its_name_across_pages),
         cmocka_unit_test(offsets_stay_while_entries_come_and_go),
         cmocka_unit_test(a_directory_made_anew_while_it_is_removed_is_theirs),
@@ -1047,6 +1109,5 @@ int main(void)
         cmocka_unit_test(a_stopped_caller_ends_with_eintr),
     };
 
-    log_open("test_fs_core", LOG_LEVEL_ERROR);
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

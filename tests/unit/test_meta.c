@@ -1,6 +1,6 @@
 /*
  * test_meta.c - file attributes in the core of the mount: which changes hold when a file is stored,
- * and whose attributes it gets if two mounts create it. Uses two mounts of one cluster in memory.
+ * and whose attributes it gets if two mounts create it. Uses two mounts of one testbed.
  */
 #include "tests/lib/mounts.h"
 
@@ -62,7 +62,7 @@ static void assert_holds(struct world *w, const char *want)
 {
     struct span value;
 
-    assert_true(fake_cluster_get(w->cluster, "f", &value));
+    assert_true(testbed_get(w->bed, "f", &value));
     assert_true(span_eq(value, span_str(want)));
 }
 
@@ -103,7 +103,7 @@ static void a_listing_from_before_a_chgrp_does_not_decide_the_group_of_new_files
     struct fs_entry dir, e;
     struct dir_handle *d;
 
-    fake_cluster_follow(w->cluster);
+    testbed_follow(w->bed);
     cache_on_live(fs_inodes(m->fs), true);
     assert_int_equal(fs_mkdir(m->fs, &m->root, 1, "dir", 0755, &dir), 0);
     assert_int_equal(fs_opendir(m->fs, &m->root, 1, &d), 0);
@@ -240,7 +240,7 @@ static void a_chmod_during_the_first_store_is_not_lost(void **state)
         } else if (what != NOTHING) {
             put(&w->a, &w->a.root, chmod.h, "ours");
         }
-        fake_cluster_meanwhile(w->cluster, begin_chmod, &chmod);
+        testbed_after_write(w->bed, begin_chmod, &chmod);
         assert_int_equal(fs_fsync(w->a.fs, &w->a.root, chmod.h), 0);
         if (!chmod.joined)
             assert_int_equal(pthread_join(chmod.thread, NULL), 0);
@@ -276,7 +276,7 @@ static void an_extended_attribute_set_during_a_store_is_known_to_the_open_file(v
     stored(w, 0644);
     set.h = open_it(&w->a, O_RDWR | O_APPEND, &set.id);
     put(&w->a, &w->a.root, set.h, " and more");
-    fake_cluster_meanwhile(w->cluster, begin_attribute, &set);
+    testbed_after_write(w->bed, begin_attribute, &set);
     assert_int_equal(fs_fsync(w->a.fs, &w->a.root, set.h), 0);
     if (!set.joined)
         assert_int_equal(pthread_join(set.thread, NULL), 0);

@@ -1,7 +1,7 @@
 /*
  * test_moving.c - files are opened, read, written or removed while the same mount renames them or
  * moves their directory. Most tests run again and again, and interfere before the first, second,
- * ... call to the cluster that the rename makes.
+ * ... round that the rename takes.
  */
 #include "tests/lib/mounts.h"
 
@@ -14,12 +14,12 @@
 
 #include <cmocka.h>
 
-#include "common/base/log.h"
 #include "fs/file/file.h"
 #include "fs/vfs/impl.h"
 
 #define ROOT 1u
 #define LARGE (3u << 20) /* too large to be fetched whole when it is opened */
+#define ROUNDS_STRIDE 3u /* each step of a directory move takes several rounds */
 
 /* A thread that opens a file of mount a. */
 struct opener {
@@ -35,15 +35,16 @@ struct opener {
 
 /* --- helpers ---------------------------------------------------------------------------------- */
 
-static void put_large(struct world *w, const char *name, char fill)
+/* Mount b makes the file f, which is a hole but for its last byte. */
+static void put_large(struct world *w, uint64_t dir)
 {
-    char *text = malloc(LARGE + 1);
+    struct mounted *b = &w->b;
+    struct fs_entry e;
+    struct handle *h;
 
-    assert_non_null(text);
-    memset(text, fill, LARGE);
-    text[LARGE] = 0;
-    fake_cluster_put(w->cluster, name, text);
-    free(text);
+    assert_int_equal(fs_create(b->fs, &b->root, dir, "f", 0644, O_WRONLY | O_CREAT, &e, &h), 0);
+    mounted_write(b, h, LARGE - 1, "1");
+    mounted_close(b, h);
 }
 
 static uint64_t look(struct world *w, uint64_t parent, const char *name)
@@ -95,7 +96,7 @@ static int move_dir(struct world *w)
 /* --- opened meanwhile ------------------------------------------------------------------------- */
 
 /*
- * Opens f before the n-th call that a rename makes to the cluster. False: there is none. *n_opened
+ * Opens f before the n-th round of a rename. False: there is none. *n_opened
  * counts the opens that succeed.
  */
 static bool open_while_renamed(unsigned n, unsigned *n_opened)
@@ -106,12 +107,12 @@ static bool open_while_renamed(unsigned n, unsigned *n_opened)
 
     assert_int_equal(mounts_setup(&state), 0);
     o.w = state;
-    put_large(o.w, "f", '1');
+    put_large(o.w, ROOT);
     o.id = look(o.w, ROOT, "f");
     caller_begin(o.w->callers, CALL_NONE, 0, 0, 0, &o.who);
-    fake_cluster_before(o.w->cluster, n, begin_to_open, &o);
+    testbed_before_round(o.w->bed, n, begin_to_open, &o);
     assert_int_equal(rename_it(o.w), 0);
-    fake_cluster_before(o.w->cluster, 0, NULL, NULL);
+    (void)testbed_cancel_before_round(o.w->bed);
     if (o.began && !o.joined)
         assert_int_equal(pthread_join(o.thread, NULL), 0);
     if (o.began && o.err == 0) {
@@ -142,7 +143,7 @@ static void rename_and_rewrite(void *arg)
     struct world *w = arg;
 
     assert_int_equal(rename_it(w), 0);
-    fake_cluster_put(w->cluster, "g", "new");
+    mounted_put(&w->b, "g", "new");
 }
 
 static void what_an_open_read_before_a_rename_is_not_kept_after_it(void **state)
@@ -153,17 +154,16 @@ static void what_an_open_read_before_a_rename_is_not_kept_after_it(void **state)
 
     assert_int_equal(mounts_setup(state), 0);
     w = *state;
-    put_large(w, "f", '1');
+    put_large(w, ROOT);
     id = look(w, ROOT, "f");
-    fake_cluster_after_read(w->cluster, rename_and_rewrite, w);
+    testbed_after_read(w->bed, rename_and_rewrite, w);
     assert_int_equal(fs_open(w->a.fs, &w->a.user, id, O_RDONLY, &h), 0);
     assert_int_equal(file_status(h->file).meta.size, 3);
     assert_int_equal(mounts_teardown(state), 0);
 }
 
 /*
- * Opens d/f before the n-th call of the move, and reads it when the k-th write after that is
- * stored, but before the move hears of it.
+ * Opens d/f before the n-th round of the move, and reads it before the k-th round after that.
  */
 struct reader {
     struct opener o;
@@ -185,10 +185,6 @@ static void begin_to_read(void *arg)
 {
     struct reader *r = arg;
 
-    if (r->k-- > 0) {
-        fake_cluster_meanwhile(r->o.w->cluster, begin_to_read, r);
-        return;
-    }
     r->began = true;
     assert_int_equal(pthread_create(&r->thread, NULL, read_in_thread, r), 0);
     r->joined = ended_early(r->thread);
@@ -200,25 +196,25 @@ static void open_and_read_on(void *arg)
 
     begin_to_open(&r->o);
     if (r->o.joined && r->o.err == 0)
-        fake_cluster_meanwhile(r->o.w->cluster, begin_to_read, r);
+        testbed_before_round(r->o.w->bed, r->k, begin_to_read, r);
 }
 
-/* False: the move has no n-th call. *read: there was a k-th write. */
+/* False: the move has no n-th round. *read: it has a k-th after that. */
 static bool read_while_dir_moves(unsigned n, unsigned k, bool *read)
 {
     struct reader r = {.k = k};
+    struct fs_entry dir;
     void *state = NULL;
 
-    assert_int_equal(mounts_setup(&state), 0);
+    assert_int_equal(mounts_setup_one_node(&state), 0);
     r.o.w = state;
-    fake_cluster_put(r.o.w->cluster, "d/", "");
-    put_large(r.o.w, "d/f", '1');
+    assert_int_equal(fs_mkdir(r.o.w->b.fs, &r.o.w->b.root, ROOT, "d", 0755, &dir), 0);
+    put_large(r.o.w, dir.id);
     r.o.id = look(r.o.w, look(r.o.w, ROOT, "d"), "f");
     caller_begin(r.o.w->callers, CALL_NONE, 0, 0, 0, &r.o.who);
-    fake_cluster_before(r.o.w->cluster, n, open_and_read_on, &r);
+    testbed_before_round(r.o.w->bed, n, open_and_read_on, &r);
     assert_int_equal(move_dir(r.o.w), 0);
-    fake_cluster_before(r.o.w->cluster, 0, NULL, NULL);
-    fake_cluster_meanwhile(r.o.w->cluster, NULL, NULL);
+    (void)testbed_cancel_before_round(r.o.w->bed);
     if (r.o.began && !r.o.joined)
         assert_int_equal(pthread_join(r.o.thread, NULL), 0);
     if (r.began && !r.joined)
@@ -239,10 +235,10 @@ static void a_large_file_that_is_opened_while_its_directory_moves_is_read_to_its
     bool more = true;
 
     (void)state;
-    for (unsigned n = 0; more; n++) {
+    for (unsigned n = 0; more; n += ROUNDS_STRIDE) {
         bool read = true;
 
-        for (unsigned k = 0; read; k++) {
+        for (unsigned k = 0; read; k += ROUNDS_STRIDE) {
             more = read_while_dir_moves(n, k, &read);
             n_read += read;
         }
@@ -255,15 +251,15 @@ static void writes_to_a_file_deleted_elsewhere_fail_though_its_directory_moved(v
     struct world *w = *state;
     struct handle *h;
 
-    fake_cluster_put(w->cluster, "d/", "");
-    fake_cluster_put(w->cluster, "d/g", "g");
+    testbed_put(w->bed, "d/", "");
+    testbed_put(w->bed, "d/g", "g");
     assert_int_equal(fs_open(w->a.fs, &w->a.root, look(w, look(w, ROOT, "d"), "g"), O_RDWR, &h), 0);
     mounted_write(&w->a, h, 0, "lost");
-    fake_cluster_delete(w->cluster, "d/g");
+    testbed_delete(w->bed, "d/g");
     assert_int_equal(move_dir(w), 0);
     assert_int_equal(fs_flush(w->a.fs, &w->a.root, h), -ESTALE);
     assert_int_equal(fs_release(w->a.fs, &w->a.root, h), -ESTALE);
-    assert_false(fake_cluster_get(w->cluster, "e/g", NULL));
+    assert_false(testbed_get(w->bed, "e/g", NULL));
 }
 
 #define TEST(name) cmocka_unit_test_setup_teardown(name, mounts_setup, mounts_teardown)
@@ -277,6 +273,5 @@ int main(void)
         TEST(writes_to_a_file_deleted_elsewhere_fail_though_its_directory_moved),
     };
 
-    log_open("test_moving", LOG_LEVEL_ERROR);
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,6 +1,6 @@
 /*
  * test_names.c - names and attributes in the core of the mount, while the files and directories
- * behind them are created, removed or replaced. Uses a cluster in memory.
+ * behind them are created, removed or replaced.
  */
 #include "tests/lib/mounts.h"
 
@@ -13,6 +13,7 @@
 
 #include <cmocka.h>
 
+#include "common/proto/block.h"
 #include "common/proto/keypath.h"
 
 /* --- helpers ---------------------------------------------------------------------------------- */
@@ -24,13 +25,13 @@ static int look(struct mounted *m, uint64_t dir, const char *name, struct fs_ent
 
 static bool is_stored(struct world *w, const char *key)
 {
-    return fake_cluster_get(w->cluster, key, NULL);
+    return testbed_get(w->bed, key, NULL);
 }
 
 /* Lets mount a follow the change feed: it may keep what it reads, and the kernel may keep names. */
 static void follow_changes(struct world *w)
 {
-    fake_cluster_follow(w->cluster);
+    testbed_follow(w->bed);
     cache_on_live(fs_inodes(w->a.fs), true);
 }
 
@@ -43,7 +44,7 @@ static void hear(struct world *w, const char *key, enum feed_kind kind)
 
 static void delete_elsewhere(struct world *w, const char *key)
 {
-    fake_cluster_delete(w->cluster, key);
+    testbed_delete(w->bed, key);
     hear(w, key, FEED_DELETE);
 }
 
@@ -73,8 +74,8 @@ static void removing_the_directory_of_a_piece_leaves_the_file_with_its_bytes(voi
     struct piece p = piece_new();
     struct fs_entry dir, e;
 
-    fake_cluster_put(w->cluster, p.file, "a file");
-    fake_cluster_put(w->cluster, p.key, "long");
+    testbed_put(w->bed, p.file, "a file");
+    testbed_put(w->bed, p.key, "long");
     assert_int_equal(look(&w->a, 1, p.dir, &dir), 0);
     assert_int_equal(fs_rmdir(w->a.fs, &w->a.root, 1, p.dir), -ENOTEMPTY);
     assert_int_equal(fs_unlink(w->a.fs, &w->a.root, dir.id, p.key + KEY_PIECE_LEN), 0);
@@ -90,15 +91,15 @@ static void a_piece_is_a_directory_only_if_a_long_name_is_in_it(void **state)
     char key[FILE_NAME_LEN_MAX + 1];
     struct fs_entry e;
 
-    fake_cluster_put(w->cluster, p.file, "");
+    testbed_put(w->bed, p.file, "");
     for (unsigned i = 0; i < 100; i++) { /* more than one page */
         snprintf(key, sizeof(key), "%s %u", p.file, i);
-        fake_cluster_put(w->cluster, key, "");
+        testbed_put(w->bed, key, "");
     }
     snprintf(key, sizeof(key), "%s/below", p.file);
-    fake_cluster_put(w->cluster, key, "");
+    testbed_put(w->bed, key, "");
     assert_int_equal(look(&w->a, 1, p.dir, &e), -ENOENT);
-    fake_cluster_put(w->cluster, p.key, "long");
+    testbed_put(w->bed, p.key, "long");
     assert_int_equal(look(&w->a, 1, p.dir, &e), 0);
 }
 
@@ -109,8 +110,8 @@ static void a_piece_has_no_attributes_of_the_file_with_its_bytes(void **state)
     struct buf value = {0};
     struct fs_entry e;
 
-    fake_cluster_put(w->cluster, p.file, "a file");
-    fake_cluster_put(w->cluster, p.key, "long");
+    testbed_put(w->bed, p.file, "a file");
+    testbed_put(w->bed, p.key, "long");
     assert_int_equal(look(&w->a, 1, p.file, &e), 0);
     assert_int_equal(fs_setxattr(w->a.fs, &w->a.root, e.id, "user.x", span_str("y"), 0), 0);
     assert_int_equal(look(&w->a, 1, p.dir, &e), 0);
@@ -168,11 +169,11 @@ static void the_attributes_of_a_file_that_is_swapped_can_be_read_at_any_moment(v
 /* Returns the attributes of a file or directory, and checks that this takes no request. */
 static struct stat stat_without_request(struct world *w, uint64_t id)
 {
-    unsigned n = fake_cluster_n_calls(w->cluster);
+    unsigned n = testbed_n_calls(w->bed);
     struct stat st;
 
     assert_int_equal(fs_getattr(w->a.fs, &w->a.root, id, NULL, &st), 0);
-    assert_int_equal(fake_cluster_n_calls(w->cluster), n);
+    assert_int_equal(testbed_n_calls(w->bed), n);
     return st;
 }
 
@@ -182,8 +183,8 @@ static void after_setting_an_extended_attribute_a_stat_needs_no_request(void **s
     struct fs_entry f, d;
 
     follow_changes(w);
-    fake_cluster_put(w->cluster, "f", "a file");
-    fake_cluster_put(w->cluster, "d/", "");
+    testbed_put(w->bed, "f", "a file");
+    testbed_put(w->bed, "d/", "");
     assert_int_equal(look(&w->a, 1, "f", &f), 0);
     assert_int_equal(look(&w->a, 1, "d", &d), 0);
     assert_int_equal(fs_setxattr(w->a.fs, &w->a.root, f.id, "user.x", span_str("y"), 0), 0);
@@ -203,7 +204,7 @@ static int cut(struct mounted *m, uint64_t id, uint64_t size)
     return err;
 }
 
-static void a_truncate_by_path_fetches_nothing(void **state)
+static void a_truncate_by_path_fetches_only_the_block_that_it_cuts(void **state)
 {
     struct world *w = *state;
     char *large = test_malloc(4 * CHUNK_SIZE + 1);
@@ -213,15 +214,15 @@ static void a_truncate_by_path_fetches_nothing(void **state)
 
     memset(large, 'x', 4 * CHUNK_SIZE);
     large[4 * CHUNK_SIZE] = 0;
-    fake_cluster_put(w->cluster, "f", large);
+    testbed_put(w->bed, "f", large);
     assert_int_equal(look(&w->a, 1, "f", &e), 0);
-    n = fake_cluster_n_bytes(w->cluster);
+    n = testbed_n_received(w->bed);
     assert_int_equal(cut(&w->a, e.id, 3), 0);
-    assert_int_equal(fake_cluster_n_bytes(w->cluster) - n, 0);
-    assert_true(fake_cluster_get(w->cluster, "f", &value));
+    assert_in_range(testbed_n_received(w->bed) - n, BLOCK_LEN_MAX, BLOCK_LEN_MAX + 8192);
+    assert_true(testbed_get(w->bed, "f", &value));
     assert_true(span_eq(value, span_str("xxx")));
     assert_int_equal(cut(&w->a, e.id, 5), 0);
-    assert_true(fake_cluster_get(w->cluster, "f", &value));
+    assert_true(testbed_get(w->bed, "f", &value));
     assert_true(span_eq(value, span_of("xxx\0\0", 5)));
     test_free(large);
 }
@@ -233,11 +234,11 @@ static void a_truncate_by_path_cuts_what_was_written_last(void **state)
     struct span value;
 
     for (unsigned n = 0; n < 2; n++) {
-        fake_cluster_put(w->cluster, "f", "old value");
+        testbed_put(w->bed, "f", "old value");
         assert_int_equal(look(&w->a, 1, "f", &e), 0);
-        fake_cluster_meddle(w->cluster, n, "f", "new value");
+        testbed_meddle(w->bed, n, "f", "new value");
         assert_int_equal(cut(&w->a, e.id, 3), 0);
-        assert_true(fake_cluster_get(w->cluster, "f", &value));
+        assert_true(testbed_get(w->bed, "f", &value));
         assert_true(span_eq(value, span_str("new")));
     }
 }
@@ -246,7 +247,7 @@ static void link_f(void *arg)
 {
     struct world *w = arg;
 
-    fake_cluster_link(w->cluster, "f", "target");
+    testbed_symlink(w->bed, "f", "target");
 }
 
 static void a_truncate_by_path_leaves_a_symlink_alone_that_has_replaced_the_file(void **state)
@@ -257,11 +258,11 @@ static void a_truncate_by_path_leaves_a_symlink_alone_that_has_replaced_the_file
     struct span value;
 
     for (unsigned i = 0; i < 3; i++) {
-        fake_cluster_put(w->cluster, "f", "a file");
+        testbed_put(w->bed, "f", "a file");
         assert_int_equal(look(&w->a, 1, "f", &e), 0);
-        fake_cluster_before(w->cluster, 0, link_f, w);
+        testbed_before_call(w->bed, 0, link_f, w);
         assert_int_equal(cut(&w->a, e.id, sizes[i]), -ESTALE);
-        assert_true(fake_cluster_get(w->cluster, "f", &value));
+        assert_true(testbed_get(w->bed, "f", &value));
         assert_true(span_eq(value, span_str("target")));
     }
 }
@@ -288,7 +289,7 @@ static void attributes_are_not_those_of_a_symlink_that_has_replaced_the_file(voi
     struct buf names = {0};
 
     follow_changes(w);
-    fake_cluster_put(w->cluster, "f", "a file");
+    testbed_put(w->bed, "f", "a file");
     assert_int_equal(look(&w->a, 1, "f", &file), 0);
     link_f(w);
     assert_looked_up_again(&w->a, file.id);
@@ -305,9 +306,9 @@ static void a_file_that_was_removed_elsewhere_has_no_attributes_but_is_missing(v
     struct fs_entry e;
 
     follow_changes(w);
-    fake_cluster_put(w->cluster, "f", "a file");
+    testbed_put(w->bed, "f", "a file");
     assert_int_equal(look(&w->a, 1, "f", &e), 0);
-    fake_cluster_delete(w->cluster, "f");
+    testbed_delete(w->bed, "f");
     assert_looked_up_again(&w->a, e.id);
 }
 
@@ -319,7 +320,7 @@ static void in_a_removed_directory_whose_key_begins_with_a_slash_there_is_nothin
     struct fs_entry root, dir, e;
 
     follow_changes(w);
-    fake_cluster_put(w->cluster, "/d/", "");
+    testbed_put(w->bed, "/d/", "");
     assert_int_equal(look(&w->a, 1, "%00", &root), 0);
     assert_int_equal(look(&w->a, root.id, "d", &dir), 0);
     delete_elsewhere(w, "/d/");
@@ -368,7 +369,7 @@ int main(void)
         TEST(a_symlink_that_is_swapped_can_be_read_at_any_moment),
         TEST(the_attributes_of_a_file_that_is_swapped_can_be_read_at_any_moment),
         TEST(after_setting_an_extended_attribute_a_stat_needs_no_request),
-        TEST(a_truncate_by_path_fetches_nothing),
+        TEST(a_truncate_by_path_fetches_only_the_block_that_it_cuts),
         TEST(a_truncate_by_path_cuts_what_was_written_last),
         TEST(a_truncate_by_path_leaves_a_symlink_alone_that_has_replaced_the_file),
         TEST(attributes_are_not_those_of_a_symlink_that_has_replaced_the_file),

@@ -35,12 +35,12 @@ static int setup(void **state)
 
     (void)mounts_setup(state);
     w = *state;
-    fake_cluster_follow(w->cluster);
+    testbed_follow(w->bed);
     cache_on_live(fs_inodes(w->a.fs), true);
     assert_int_equal(fs_mkdir(w->a.fs, &w->a.root, INODE_ROOT, "d", 0755, &e), 0);
     dir = e.id;
-    fake_cluster_put(w->cluster, "d/old", "1");
-    fake_cluster_put(w->cluster, "d/sub/f", "1");
+    testbed_put(w->bed, "d/old", "1");
+    testbed_put(w->bed, "d/sub/f", "1");
     assert_int_equal(fs_lookup(w->a.fs, &w->a.root, dir, "old", &e), 0);
     file = e.id;
     assert_int_equal(n_listed(&w->a), 2);
@@ -51,7 +51,7 @@ static void lookups_that_agree_keep_the_listing(void **state)
 {
     struct world *w = *state;
 
-    fake_cluster_put(w->cluster, "d/new", "");
+    testbed_put(w->bed, "d/new", "");
     assert_int_equal(look_up(&w->a, "old"), 0);
     assert_int_equal(look_up(&w->a, "sub"), 0);
     assert_int_equal(look_up(&w->a, "other"), -ENOENT);
@@ -62,13 +62,13 @@ static void listings_follow_lookups(void **state)
 {
     struct world *w = *state;
 
-    fake_cluster_put(w->cluster, "d/new", "");
+    testbed_put(w->bed, "d/new", "");
     assert_int_equal(look_up(&w->a, "new"), 0);
     assert_int_equal(n_listed(&w->a), 3);
-    fake_cluster_put(w->cluster, "d/tree/f", "");
+    testbed_put(w->bed, "d/tree/f", "");
     assert_int_equal(look_up(&w->a, "tree"), 0);
     assert_int_equal(n_listed(&w->a), 4);
-    fake_cluster_delete(w->cluster, "d/sub/f");
+    testbed_delete(w->bed, "d/sub/f");
     assert_int_equal(look_up(&w->a, "sub"), -ENOENT);
     assert_int_equal(n_listed(&w->a), 3);
 }
@@ -78,14 +78,14 @@ static void listings_follow_failed_changes(void **state)
     struct world *w = *state;
     struct mounted *m = &w->a;
 
-    fake_cluster_put(w->cluster, "d/new", "");
+    testbed_put(w->bed, "d/new", "");
     assert_int_equal(fs_rmdir(m->fs, &m->root, INODE_ROOT, "d"), -ENOTEMPTY);
     assert_int_equal(n_listed(m), 3);
-    fake_cluster_put(w->cluster, "d/taken", "");
+    testbed_put(w->bed, "d/taken", "");
     assert_int_equal(fs_symlink(m->fs, &m->root, "x", dir, "taken", &(struct fs_entry){0}),
                      -EEXIST);
     assert_int_equal(n_listed(m), 4);
-    fake_cluster_delete(w->cluster, "d/old");
+    testbed_delete(w->bed, "d/old");
     assert_int_equal(fs_unlink(m->fs, &m->root, dir, "old"), -ESTALE); /* the kernel looks again */
     assert_int_equal(n_listed(m), 3);
 }
@@ -97,7 +97,7 @@ static void stat_and_listings_follow_a_failed_open(void **state)
     struct handle *h;
     struct stat st;
 
-    fake_cluster_delete(w->cluster, "d/old");
+    testbed_delete(w->bed, "d/old");
     assert_int_equal(fs_open(m->fs, &m->root, file, O_RDONLY, &h), -ESTALE);
     assert_int_equal(fs_getattr(m->fs, &m->root, file, NULL, &st), -ESTALE);
     assert_int_equal(n_listed(m), 1);
@@ -107,7 +107,7 @@ static void invalidation_for_a_lock_drops_listings(void **state)
 {
     struct world *w = *state;
 
-    fake_cluster_put(w->cluster, "d/new", "");
+    testbed_put(w->bed, "d/new", "");
     cache_invalidate_all(fs_inodes(w->a.fs));
     assert_int_equal(n_listed(&w->a), 3);
 }
