@@ -1,0 +1,180 @@
+/* test_fs_barrier.c - barriers of a mount with write-behind (mount a), and how they fail. */
+#include "tests/lib/mounts.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <setjmp.h>
+#include <stdarg.h>
+
+#include <cmocka.h>
+
+#define SWEEP_MAX 100u
+#define RETRY_US 10000000u /* by then a failed batch was tried again */
+
+static int barrier(struct world *w)
+{
+    return fs_barrier(w->a.fs, &w->a.root, BARRIER_REPORTS);
+}
+
+static bool holds(struct world *w, const char *key, const char *want)
+{
+    struct span value;
+
+    return testbed_get(w->bed, key, &value) && span_eq(value, span_str(want));
+}
+
+static void put_two(struct world *w)
+{
+    mounted_put(&w->a, "f", "1");
+    mounted_put(&w->a, "g", "2");
+    assert_int_equal(testbed_n_live(w->bed), 0);
+}
+
+static void assert_both_get_stored(struct world *w)
+{
+    testbed_pass_time(w->bed, RETRY_US);
+    assert_int_equal(barrier(w), 0);
+    assert_true(holds(w, "f", "1") && holds(w, "g", "2"));
+    assert_int_equal(testbed_n_live(w->bed), 2);
+}
+
+static void a_barrier_stores_closed_and_open_files(void **state)
+{
+    struct world *w = *state;
+    struct handle *h;
+
+    put_two(w);
+    h = mounted_create(&w->a, "open", 0644, 0, NULL);
+    mounted_write(&w->a, h, 0, "3");
+    assert_int_equal(barrier(w), 0);
+    assert_true(holds(w, "f", "1") && holds(w, "g", "2") && holds(w, "open", "3"));
+    mounted_close(&w->a, h);
+}
+
+static void a_barrier_reports_what_keeps_the_changes_back_and_loses_none(void **state)
+{
+    static const int errors[] = {-EHOSTDOWN, -ENOSPC, -EACCES};
+
+    for (size_t i = 0; i < sizeof(errors) / sizeof(errors[0]); i++) {
+        struct world *w = *state;
+
+        put_two(w);
+        testbed_fail(w->bed, (struct fault){.err = errors[i]});
+        assert_int_equal(barrier(w), errors[i]);
+        assert_int_equal(fs_sync(w->a.fs, &w->a.root), errors[i]);
+        assert_int_equal(testbed_n_live(w->bed), 0);
+        assert_true(testbed_heal(w->bed));
+        assert_both_get_stored(w);
+        assert_int_equal(mounts_teardown(state), 0);
+        assert_int_equal(mounts_setup_write_behind(state), 0);
+    }
+}
+
+static void an_fsync_fails_while_an_earlier_change_cannot_be_stored(void **state)
+{
+    struct world *w = *state;
+    struct handle *h;
+
+    mounted_put(&w->a, "f", "1");
+    h = mounted_create(&w->a, "g", 0644, 0, NULL);
+    mounted_write(&w->a, h, 0, "2");
+    testbed_fail(w->bed, (struct fault){.err = -EHOSTDOWN});
+    assert_int_equal(fs_fsync(w->a.fs, &w->a.root, h), -EHOSTDOWN);
+    assert_true(testbed_heal(w->bed));
+    assert_both_get_stored(w);
+    mounted_close(&w->a, h);
+}
+
+/* Also if the write at which the outage begins is stored, and the mount does not hear of it. */
+static void a_barrier_that_fails_anywhere_is_completed_without_a_conflict(void **state)
+{
+    unsigned n_failures = 0;
+
+    for (unsigned i = 0; i < 2; i++) {
+        struct fault fault = {.err = -EHOSTDOWN, .is_applied = i == 1};
+
+        for (bool was_hit = true; was_hit; fault.after_rounds++) {
+            struct world *w = *state;
+            int err;
+
+            assert_true(fault.after_rounds < SWEEP_MAX);
+            put_two(w);
+            testbed_fail(w->bed, fault);
+            err = barrier(w);
+            assert_true(err == -EHOSTDOWN ||
+                        (err == 0 && holds(w, "f", "1") && holds(w, "g", "2")));
+            n_failures += err < 0;
+            was_hit = testbed_heal(w->bed);
+            assert_both_get_stored(w);
+            assert_int_equal(mounts_teardown(state), 0);
+            assert_int_equal(mounts_setup_write_behind(state), 0);
+        }
+    }
+    assert_true(n_failures > 2);
+}
+
+static void a_conflict_fails_one_barrier_and_one_sync(void **state)
+{
+    struct world *w = *state;
+
+    mounted_put(&w->a, "f", "mine");
+    mounted_put(&w->b, "f", "theirs");
+    assert_int_equal(fs_barrier(w->a.fs, &w->a.root, BARRIER_DRAINS), 0);
+    assert_int_equal(barrier(w), -ESTALE);
+    assert_int_equal(barrier(w), 0);
+    assert_int_equal(fs_sync(w->a.fs, &w->a.root), -ESTALE);
+    assert_int_equal(fs_sync(w->a.fs, &w->a.root), 0);
+    assert_true(holds(w, "f", "theirs"));
+    assert_int_equal(testbed_n_live(w->bed), 2); /* with the conflict copy */
+}
+
+static void a_stopped_caller_leaves_the_changes_to_the_next_barrier(void **state)
+{
+    struct world *w = *state;
+
+    put_two(w);
+    caller_stop(&w->a.user);
+    assert_int_equal(fs_barrier(w->a.fs, &w->a.user, BARRIER_REPORTS), -EINTR);
+    assert_both_get_stored(w);
+}
+
+/* As when an exclusive mount has lost the lock of its tree. */
+static void an_overwrite_that_the_cache_refuses_is_queued_and_shows_on_its_mount(void **state)
+{
+    struct world *w = *state;
+    struct value seen = {0};
+    struct handle *h;
+
+    mounted_put(&w->b, "f", "the old");
+    h = mounted_overwrite(&w->a, "f");
+    mounted_write(&w->a, h, 0, "new");
+    keycache_refuse_changes(cluster_keycache(w->a.cluster), -EROFS, "lost");
+    assert_int_equal(fs_fsync(w->a.fs, &w->a.root, h), -EROFS);
+    assert_int_equal(fs_release(w->a.fs, &w->a.root, h), -EROFS);
+    h = mounted_open(&w->a, "f", O_RDONLY, NULL);
+    assert_int_equal(fs_read(w->a.fs, &w->a.root, h, 0, 100, &seen), 0);
+    assert_true(span_eq(value_span(seen), span_str("new")));
+    value_fini(&seen);
+    mounted_close(&w->a, h);
+    assert_true(holds(w, "f", "the old"));
+    keycache_refuse_changes(cluster_keycache(w->a.cluster), 0, "");
+    assert_int_equal(barrier(w), 0);
+    assert_true(holds(w, "f", "new"));
+}
+
+#define TEST(name) cmocka_unit_test_setup_teardown(name, mounts_setup_write_behind, mounts_teardown)
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        TEST(a_barrier_stores_closed_and_open_files),
+        TEST(a_barrier_reports_what_keeps_the_changes_back_and_loses_none),
+        TEST(an_fsync_fails_while_an_earlier_change_cannot_be_stored),
+        TEST(a_barrier_that_fails_anywhere_is_completed_without_a_conflict),
+        TEST(a_conflict_fails_one_barrier_and_one_sync),
+        TEST(a_stopped_caller_leaves_the_changes_to_the_next_barrier),
+        TEST(an_overwrite_that_the_cache_refuses_is_queued_and_shows_on_its_mount),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

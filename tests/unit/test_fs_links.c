@@ -1,0 +1,216 @@
+/* test_fs_links.c - hard links in the core of the mount, between two mounts and in outages. */
+#include "tests/lib/mounts.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <setjmp.h>
+#include <stdarg.h>
+
+#include <cmocka.h>
+
+#define ROOT 1u
+#define SWEEP_MAX 100u
+
+/* Returns the attributes behind a name; all zero if there is no such name. */
+static struct fs_entry look(struct mounted *m, const char *name)
+{
+    struct fs_entry e = {0};
+    int err = fs_lookup(m->fs, &m->root, ROOT, name, &e);
+
+    assert_true(err == 0 || err == -ENOENT);
+    return e;
+}
+
+static int link_to(struct mounted *m, uint64_t id, const char *name)
+{
+    return fs_link(m->fs, &m->root, id, ROOT, name, &(struct fs_entry){0});
+}
+
+static void assert_holds(struct world *w, const char *key, const char *want)
+{
+    struct span value;
+
+    assert_true(testbed_get(w->bed, key, &value));
+    assert_true(span_eq(value, span_str(want)));
+}
+
+/* Makes f and g, two names of one file. */
+static void put_linked(struct world *w)
+{
+    mounted_put(&w->a, "f", "old");
+    assert_int_equal(link_to(&w->a, look(&w->a, "f").id, "g"), 0);
+}
+
+static void both_names_are_one_file_on_another_mount(void **state)
+{
+    struct world *w = *state;
+    struct fs_entry f, g;
+
+    put_linked(w);
+    f = look(&w->b, "f");
+    g = look(&w->b, "g");
+    assert_int_equal(f.id, g.id);
+    assert_int_equal(g.st.st_ino, look(&w->a, "f").st.st_ino);
+    assert_int_equal(g.st.st_nlink, 2);
+    mounted_put(&w->b, "g", "new");
+    assert_holds(w, "f", "new");
+    assert_int_equal(link_to(&w->b, f.id, "g"), -EEXIST);
+    assert_int_equal(look(&w->a, "f").st.st_nlink, 2);
+}
+
+static void a_link_stores_the_unflushed_writes_first(void **state)
+{
+    struct world *w = *state;
+    uint64_t id;
+    struct handle *h = mounted_create(&w->a, "f", 0644, 0, &id);
+
+    mounted_write(&w->a, h, 0, "dirty");
+    assert_int_equal(link_to(&w->a, id, "g"), 0);
+    assert_holds(w, "g", "dirty");
+    mounted_close(&w->a, h);
+}
+
+static void writes_follow_a_file_whose_first_name_another_mount_removes(void **state)
+{
+    struct world *w = *state;
+    struct handle *h;
+
+    mounted_put(&w->a, "f", "old");
+    h = mounted_open(&w->a, "f", O_WRONLY | O_APPEND, NULL);
+    mounted_write(&w->a, h, 0, "+");
+    assert_int_equal(link_to(&w->b, look(&w->b, "f").id, "g"), 0);
+    assert_int_equal(fs_unlink(w->b.fs, &w->b.root, ROOT, "f"), 0);
+    assert_int_equal(fs_fsync(w->a.fs, &w->a.root, h), 0);
+    assert_holds(w, "g", "old+");
+    assert_false(testbed_get(w->bed, "f", NULL));
+    assert_int_equal(fs_unlink(w->b.fs, &w->b.root, ROOT, "g"), 0);
+    mounted_write(&w->a, h, 0, "lost");
+    assert_int_equal(fs_flush(w->a.fs, &w->a.root, h), -ESTALE);
+    assert_int_equal(fs_release(w->a.fs, &w->a.root, h), -ESTALE);
+    assert_int_equal(testbed_n_live(w->bed), 0);
+}
+
+static void a_rename_over_one_name_leaves_the_file_to_the_other(void **state)
+{
+    struct world *w = *state;
+
+    put_linked(w);
+    mounted_put(&w->b, "h", "new");
+    assert_int_equal(fs_rename(w->b.fs, &w->b.root, ROOT, "h", ROOT, "f", 0), 0);
+    assert_holds(w, "f", "new");
+    assert_holds(w, "g", "old");
+    assert_int_equal(look(&w->a, "g").st.st_nlink, 1);
+}
+
+static void a_file_that_another_mount_has_replaced_gets_no_link(void **state)
+{
+    struct world *w = *state;
+    uint64_t id;
+
+    mounted_put(&w->a, "f", "old");
+    id = look(&w->a, "f").id;
+    assert_int_equal(fs_unlink(w->b.fs, &w->b.root, ROOT, "f"), 0);
+    mounted_put(&w->b, "f", "another");
+    assert_int_equal(link_to(&w->a, id, "g"), -ENOENT);
+    assert_false(testbed_get(w->bed, "g", NULL));
+    assert_int_equal(look(&w->b, "f").st.st_nlink, 1);
+}
+
+static int add_h(struct world *w, uint64_t id)
+{
+    return link_to(&w->a, id, "h");
+}
+
+static int remove_f(struct world *w, uint64_t id)
+{
+    (void)id;
+    return fs_unlink(w->a.fs, &w->a.root, ROOT, "f");
+}
+
+/* Returns how many of the names f, g and h exist. Each must show that count, and the contents. */
+static unsigned count_names(struct world *w)
+{
+    static const char *const names[] = {"f", "g", "h"};
+    unsigned n = 0;
+
+    for (unsigned i = 0; i < 3; i++)
+        n += look(&w->b, names[i]).id != 0;
+    for (unsigned i = 0; i < 3; i++) {
+        struct fs_entry e = look(&w->b, names[i]);
+
+        if (e.id == 0)
+            continue;
+        assert_int_equal(e.st.st_nlink, n);
+        assert_holds(w, names[i], "old");
+    }
+    return n;
+}
+
+/* Runs op with an outage from its first, second, ... round on. It leaves n_after names. */
+static void sweep(void **state, int (*op)(struct world *w, uint64_t id), unsigned n_after)
+{
+    unsigned n_failures = 0;
+
+    for (unsigned i = 0; i < 2; i++) {
+        struct fault fault = {.err = -EHOSTDOWN, .is_applied = i == 1};
+
+        for (bool was_hit = true; was_hit; fault.after_rounds++) {
+            struct world *w = *state;
+            unsigned n_names;
+            uint64_t id;
+            int err;
+
+            assert_true(fault.after_rounds < SWEEP_MAX);
+            put_linked(w);
+            id = look(&w->a, "f").id;
+            testbed_fail(w->bed, fault);
+            err = op(w, id);
+            was_hit = testbed_heal(w->bed);
+            n_names = count_names(w);
+            assert_true(err == 0 || (err == -EHOSTDOWN && was_hit));
+            assert_true(n_names == n_after || (err < 0 && n_names == 2));
+            n_failures += err < 0;
+            assert_int_equal(mounts_teardown(state), 0);
+            assert_int_equal(mounts_setup(state), 0);
+        }
+    }
+    assert_true(n_failures > 2);
+}
+
+static void the_link_count_is_the_number_of_names_after_a_link_fails_anywhere(void **state)
+{
+    sweep(state, add_h, 3);
+}
+
+static void the_link_count_is_the_number_of_names_after_an_unlink_fails_anywhere(void **state)
+{
+    sweep(state, remove_f, 1);
+}
+
+static void format_1_refuses_a_link(void **state)
+{
+    struct world *w = *state;
+
+    mounted_put(&w->a, "f", "old");
+    assert_int_equal(link_to(&w->a, look(&w->a, "f").id, "g"), -EPERM);
+    assert_int_equal(testbed_n_live(w->bed), 1);
+}
+
+#define TEST(name) cmocka_unit_test_setup_teardown(name, mounts_setup, mounts_teardown)
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        TEST(both_names_are_one_file_on_another_mount),
+        TEST(a_link_stores_the_unflushed_writes_first),
+        TEST(writes_follow_a_file_whose_first_name_another_mount_removes),
+        TEST(a_rename_over_one_name_leaves_the_file_to_the_other),
+        TEST(a_file_that_another_mount_has_replaced_gets_no_link),
+        TEST(the_link_count_is_the_number_of_names_after_a_link_fails_anywhere),
+        TEST(the_link_count_is_the_number_of_names_after_an_unlink_fails_anywhere),
+        cmocka_unit_test_setup_teardown(format_1_refuses_a_link, mounts_setup_format_1,
+                                        mounts_teardown),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
