@@ -1247,6 +1247,7 @@ int main(int argc, char **argv)
         IN_FORMAT_1(what_was_renamed_here_and_is_deleted_elsewhere_does_not_come_back),
         IN_FORMAT_1(an_append_of_unknown_outcome_is_known_by_its_id_and_not_by_its_bytes),
         IN_FORMAT_1(who_creates_a_file_second_can_write_to_it_and_open_it_again),
+        IN_FORMAT_1(what_is_written_in_a_directory_that_moves_is_stored),
     };
 
     if (argc > 1)
