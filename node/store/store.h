@@ -99,6 +99,8 @@ struct store_ops {
     void (*put_essential)(struct store *s, struct store_put *put);
     /* True if that space can spare len bytes for the key. NULL: it has no limit of its own. */
     bool (*reserve_lends)(struct store *s, struct span key, uint64_t len);
+    /* Optional. True while any write would release the last reserve: postpone routine writes. */
+    bool (*reserve_is_at_stake)(struct store *s);
     /* Removes a key and its record altogether. */
     int (*drop)(struct store *s, struct span key);
     /* Drops up to STORE_DROP_MAX distinct keys with one sync. NULL: see store_drop_many(). */

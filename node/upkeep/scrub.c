@@ -46,15 +46,18 @@ void scrub_load(struct scrub *s)
 
 static void save(struct scrub *s)
 {
+    struct store *store = s->opts.store;
     struct buf state = {0};
 
+    if (store->ops->reserve_is_at_stake != NULL && store->ops->reserve_is_at_stake(store))
+        return;
     buf_u64(&state, s->first_us);
     buf_u64(&state, s->last_us);
     buf_u64(&state, s->size);
     buf_u64(&state, s->pass_bytes);
     buf_add_span(&state, buf_span(&s->pos));
     if (state.err == 0)
-        (void)s->opts.store->ops->state_put(s->opts.store, STATE_SCRUB, buf_span(&state));
+        (void)store->ops->state_put(store, STATE_SCRUB, buf_span(&state));
     s->saved_us = mono_us(s);
     buf_fini(&state);
 }

@@ -45,6 +45,16 @@ def health(c):
     return None
 
 
+def keep_full_for_a_probe(c):
+    """Takes all space that comes free, until the node has begun and ended a probe on the full disk."""
+    def n_probes():
+        fill(c.inside(1, "filler"))
+        return next(task["done"] for task in c.http("GET", "/status").json()["tasks"] if task["name"] == "store-watch")
+
+    before = n_probes()
+    wait_until(lambda: n_probes() >= before + 2, 60, "two probes end", interval_s=0.1)
+
+
 def delete(c, i, limit):
     """Repeats a DELETE until it succeeds. Returns how long that took: RocksDB may notice free space seconds late."""
     def deleted():
@@ -72,9 +82,8 @@ def full_disk(t):
             free, needed = re.search(rf"disk-full dir={c.data_dir(1)} free=(\d+) needed=(\d+) ", c.log(1)).groups()
             assert 0 < int(free) < int(needed) < 320 << 20, (free, needed)
         with t.claim("it still reads and deletes when other files have taken the last byte of the disk"):
-            c.sigstop(1)  # or its probe may release the reserve, and the filler take that too
-            fill(c.inside(1, "filler"))
-            c.sigcont(1)
+            keep_full_for_a_probe(c)
+            assert c.inside(1, "reserve").stat().st_size > 1 << 20, "the reserve was released, and the filler took it"
             for i in range(1, 500):
                 slowest = max(slowest, delete(c, i, 20))
             for i in (0, 300):

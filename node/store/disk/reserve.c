@@ -107,10 +107,23 @@ static void give_up(struct reserve *r)
     pthread_mutex_unlock(&r->lock);
 }
 
+bool reserve_is_at_stake(const struct reserve *r)
+{
+    return atomic_load(&r->held_len) > 0 && room(r) < r->size / 2;
+}
+
 void reserve_yield(struct reserve *r)
 {
-    if (atomic_load(&r->held_len) > 0 && room(r) < r->size / 2)
+    if (reserve_is_at_stake(r))
         give_up(r);
+}
+
+int reserve_probe(struct reserve *r)
+{
+    if (pwrite(r->fd, "ok", 2, 0) >= 0 && fdatasync(r->fd) == 0)
+        return 0;
+    /* A copy-on-write file system needs room even to overwrite, but it has responded. */
+    return errno == ENOSPC || errno == EDQUOT ? 0 : -errno;
 }
 
 bool reserve_has_spare(const struct reserve *r, uint64_t len)

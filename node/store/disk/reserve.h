@@ -6,7 +6,8 @@
  * What needs more room than before is refused unless the reserve stays free, and beside it what
  * compaction needs: without compaction no delete would ever give space back. Other programs may
  * still fill the disk to its last byte, so a file, DIR/reserve, holds as much again. It is emptied
- * when the rest runs out, and filled again when there is room.
+ * when a write needs it, and filled again when there is room. A program that is still writing would
+ * take the released space too, so the node's routine writes wait instead (reserve_is_at_stake()).
  */
 #ifndef KVFS_NODE_STORE_DISK_RESERVE_H
 #define KVFS_NODE_STORE_DISK_RESERVE_H
@@ -61,6 +62,10 @@ bool reserve_is_full(struct reserve *r);
  * nearly full.
  */
 void reserve_yield(struct reserve *r);
+/* Returns whether reserve_yield() would give up the file's space now. Any thread. */
+bool reserve_is_at_stake(const struct reserve *r);
+/* Tests the disk by overwriting the file's first bytes. Blocks for a sync; returns 0 or -errno. */
+int reserve_probe(struct reserve *r);
 /* Call from time to time: fills the file again once there is room. Writes 8 MiB at most. */
 void reserve_tend(struct reserve *r);
 

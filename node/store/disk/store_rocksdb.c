@@ -633,19 +633,30 @@ int disk_state_get(struct store *base, const char *name, struct buf *out)
     return out->err;
 }
 
-int disk_state_put(struct store *base, const char *name, struct span value)
+static int write_state(struct disk *s, const char *name, struct span value)
 {
-    struct disk *s = disk_of(base);
     struct rocks_batch *batch = rocks_batch_new(s->rocks);
     int err;
 
     if (batch == NULL)
         return -ENOMEM;
-    reserve_yield(s->reserve);
     rocks_batch_put(batch, ROCKS_STATE, span_str(name), value, (struct span){0});
     err = rocks_write(batch, true);
     rocks_batch_free(batch);
     return err;
+}
+
+int disk_state_put(struct store *base, const char *name, struct span value)
+{
+    struct disk *s = disk_of(base);
+
+    reserve_yield(s->reserve);
+    return write_state(s, name, value);
+}
+
+static bool disk_reserve_is_at_stake(struct store *base)
+{
+    return reserve_is_at_stake(disk_of(base)->reserve);
 }
 
 static int disk_stats(struct store *base, struct store_stats *out)
@@ -683,9 +694,9 @@ void disk_tend_room(struct disk *s)
     if (rocks_rewrite_room(s->rocks, &room) == 0)
         reserve_for_rewriting(s->reserve, room);
     may = reserve_lets_rewrite(s->reserve, s->rewriting);
-    if (may == s->rewriting)
+    /* Changing the option writes to the disk. It can wait: only new writes start a compaction. */
+    if (may == s->rewriting || reserve_is_at_stake(s->reserve))
         return;
-    reserve_yield(s->reserve);
     rocks_let_rewrite(s->rocks, may);
     s->rewriting = may;
     if (may == s->rest_told) {
@@ -750,12 +761,17 @@ static void disk_explain(struct store *base, struct err *out)
 static int probe_writing(struct disk *s)
 {
     uint64_t n_writes = atomic_load(&s->n_writes);
+    bool is_healthy =
+        atomic_load(&s->probed) == 0 && !atomic_load(&s->broken) && !rocks_must_reopen(s->rocks);
     int err;
 
-    if (s->spins_down && n_writes == atomic_load(&s->probed_writes) &&
-        atomic_load(&s->probed) == 0 && !atomic_load(&s->broken))
+    if (is_healthy && s->spins_down && n_writes == atomic_load(&s->probed_writes))
         return 0;
-    err = disk_state_put(&s->base, "probe", span_str("ok"));
+    if (is_healthy && reserve_is_at_stake(s->reserve))
+        return reserve_probe(s->reserve);
+    if (!is_healthy)
+        reserve_yield(s->reserve); /* no request reaches a failed store to release it */
+    err = write_state(s, "probe", span_str("ok"));
     if (err == 0)
         err = high_water_sync(s->high_water);
     if (err == 0)
@@ -813,8 +829,8 @@ static void disk_tend(struct store *base)
     disk_tend_room(s);
     reserve_tend(s->reserve);
     (void)disk_blocks_flush(s); /* they stay queued, and the next put reports the error */
-    if (reserve_is_full(s->reserve) && s->rewriting && atomic_exchange(&s->has_waste, false) &&
-        !rocks_give_back(s->rocks, ROCKS_DATA))
+    if (reserve_is_full(s->reserve) && s->rewriting && !reserve_is_at_stake(s->reserve) &&
+        atomic_exchange(&s->has_waste, false) && !rocks_give_back(s->rocks, ROCKS_DATA))
         atomic_store(&s->has_waste, true);
     if (reopening_helps(s))
         atomic_fetch_add(&s->n_refused, 1);
@@ -841,6 +857,7 @@ const struct store_ops disk_ops = {
     .put = disk_put,
     .put_essential = disk_put_essential,
     .reserve_lends = disk_reserve_lends,
+    .reserve_is_at_stake = disk_reserve_is_at_stake,
     .put_many = disk_put_many,
     .drop = disk_drop,
     .drop_many = disk_drop_many,
