@@ -2,9 +2,11 @@
 
 No reservation expires there, no request is hedged, and nothing is written in the background. Such a mount's
 ballots fall behind the present, so what it is to change must be stored before it starts."""
+import contextlib
+import ctypes
 import itertools
+import mmap
 import pathlib
-import struct
 import time
 
 from kvtest import KVNODE, Mount, eq, wait_feed, wait_until
@@ -13,24 +15,41 @@ SLOW_CLOCK = pathlib.Path(KVNODE).resolve().parents[1] / "tests/libslow_clock.so
 NOTICE_NS = 200_000_000
 
 
-class TimelessMount(Mount):
-    def __init__(self, cluster, name, options=()):
-        self.clock = cluster.dir / f"{name}.clock"
-        self.clock.write_bytes(bytes(8))
-        super().__init__(cluster.config_path, cluster.dir / name, options,
-                         prefix=["env", f"LD_PRELOAD={SLOW_CLOCK}", f"KVTEST_SLOW_CLOCK={self.clock}"])
+class PausableMount(Mount):
+    """A mount whose clock the test can stop. config_path: replaces that of the cluster, which closes the mount."""
+
+    def __init__(self, cluster, name, options=(), config_path=None):
+        clock = cluster.dir / f"{name}.clock"
+        clock.write_bytes(bytes(8))
+        with open(clock, "r+b") as f:
+            self.stop_ns = ctypes.c_int64.from_buffer(mmap.mmap(f.fileno(), 0))  # changes in one store
+        super().__init__(config_path or cluster.config_path, cluster.dir / name, options,
+                         prefix=["env", f"LD_PRELOAD={SLOW_CLOCK}", f"KVTEST_SLOW_CLOCK={clock}"])
         cluster.mounts.append(self)
-        wait_feed(self.path, len(cluster.procs))
-        self.stop_clock()
 
     def stop_clock(self):
         """Not near the end of a second, since reservations end with it."""
         start_ns = time.monotonic_ns() + NOTICE_NS
         if (time.time_ns() + NOTICE_NS) % 10 ** 9 > 0.9e9:
             start_ns += NOTICE_NS
-        with open(self.clock, "r+b") as f:
-            f.write(struct.pack("q", start_ns))
+        self.stop_ns.value = start_ns
         wait_until(lambda: time.monotonic_ns() > start_ns, 10, "the clock stops")
+
+    @contextlib.contextmanager
+    def clock_stopped(self):
+        """No deadline of the mount passes within the block. Its clock then jumps to the true time."""
+        self.stop_clock()
+        try:
+            yield
+        finally:
+            self.stop_ns.value = 0
+
+
+class TimelessMount(PausableMount):
+    def __init__(self, cluster, name, options=()):
+        super().__init__(cluster, name, options)
+        wait_feed(self.path, len(cluster.procs))
+        self.stop_clock()
 
     def close(self):
         """A shutdown needs timers."""

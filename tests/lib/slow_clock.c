@@ -1,12 +1,14 @@
 /*
  * slow_clock.c - a library to preload (LD_PRELOAD), which all but stops a process's clocks, and so
  * all its timers. The file that KVTEST_SLOW_CLOCK names holds an int64: the time of CLOCK_MONOTONIC
- * at which that begins, in nanoseconds, or 0. It may be set once, to a time in the future.
+ * at which that begins, in nanoseconds, or 0. It may be set to a time in the future, and back to 0,
+ * at which the clocks jump to the true time.
  */
 #include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <pthread.h>
+#include <semaphore.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -22,6 +24,7 @@ static const int64_t *start_ns;
 static int (*true_gettime)(clockid_t, struct timespec *);
 static int (*true_clockwait)(pthread_cond_t *, pthread_mutex_t *, clockid_t,
                              const struct timespec *);
+static int (*true_sem_clockwait)(sem_t *, clockid_t, const struct timespec *);
 
 __attribute__((constructor)) static void attach(void)
 {
@@ -30,6 +33,7 @@ __attribute__((constructor)) static void attach(void)
 
     *(void **)&true_gettime = dlsym(RTLD_NEXT, "clock_gettime");
     *(void **)&true_clockwait = dlsym(RTLD_NEXT, "pthread_cond_clockwait");
+    *(void **)&true_sem_clockwait = dlsym(RTLD_NEXT, "sem_clockwait");
     start_ns = mmap(NULL, sizeof(*start_ns), PROT_READ, MAP_SHARED, fd, 0);
     if (start_ns == MAP_FAILED) {
         fprintf(stderr, "slow_clock: KVTEST_SLOW_CLOCK names no file that can be mapped\n");
@@ -95,4 +99,16 @@ int pthread_cond_clockwait(pthread_cond_t *cond, pthread_mutex_t *lock, clockid_
     int err = true_clockwait(cond, lock, id, &until);
 
     return err == ETIMEDOUT && slow_ns(id) < to_ns(due) ? 0 : err;
+}
+
+int sem_clockwait(sem_t *sem, clockid_t id, const struct timespec *due)
+{
+    int ret;
+
+    do {
+        struct timespec until = from_ns(true_ns(id) + to_ns(due) - slow_ns(id));
+
+        ret = true_sem_clockwait(sem, id, &until);
+    } while (ret < 0 && errno == ETIMEDOUT && slow_ns(id) < to_ns(due));
+    return ret;
 }

@@ -1,12 +1,15 @@
 """A lock keeps the metadata cache, and still shows all that other clients completed before it."""
+import contextlib
 import fcntl
+import itertools
 import os
 import pathlib
 import sys
 
 import pytest
 
-from kvtest import Mount, metric, requests_sent, wait_feed, with_steady_feed
+from costs import PausableMount
+from kvtest import metric, requests_sent, soon, wait_feed, with_steady_feed
 from ports import free_ports
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "explore"))
@@ -41,43 +44,46 @@ def n_keeps(mount):
     return metric((mount.path / ".kvfs/metrics").read_text(), "kvfs_lock_cache_keeps_total")
 
 
-def check_freshness(cluster, mount, turn, fault=lambda: None):
+def check_freshness(cluster, mount, turn, fault=lambda: None, clock=contextlib.nullcontext):
     changed, removed, added = str(2 * turn), str(2 * turn + 1), f"new-{turn}"
     expected = {**sizes(mount), changed: 7, added: 3}
     del expected[removed]
     assert (mount.path / "dir" / changed).read_bytes() == b"x"
     assert not (mount.path / "dir" / added).exists()
     fault()
-    change(cluster, "DELETE", f"dir/{removed}")
-    change(cluster, "PUT", f"dir/{added}", b"new")
-    change(cluster, "PUT", f"dir/{changed}", b"changed")
-    lock(mount)
+    with clock():
+        change(cluster, "DELETE", f"dir/{removed}")
+        change(cluster, "PUT", f"dir/{added}", b"new")
+        change(cluster, "PUT", f"dir/{changed}", b"changed")
+        lock(mount)
     assert (mount.path / "dir" / changed).stat().st_size == 7
     assert sizes(mount) == expected
     assert (mount.path / "dir" / changed).read_bytes() == b"changed"
 
 
-def check_freshness_until_kept(cluster, mount, first_turn, n_turns):
-    """A lock drops the cache if the machine stalls for 50 ms. Every turn must pass, and one must have kept it."""
-    before = n_keeps(mount)
-    for n_done, turn in enumerate(range(first_turn, N_FILES // 6), 1):
-        check_freshness(cluster, mount, turn)
-        if n_done >= n_turns and n_keeps(mount) > before:
-            return
-    pytest.fail("no lock kept the cache")
+def check_fresh_and_kept(cluster, mount, n_followed, first_turn, n_turns):
+    """A lock gives up on the feed after 50 ms of the mount's clock, so that stands still until the lock is granted."""
+    def n_kept_in_a_turn():
+        before = n_keeps(mount)
+        check_freshness(cluster, mount, next(turns), clock=mount.clock_stopped)
+        return n_keeps(mount) - before
+
+    turns = itertools.count(first_turn)
+    assert [with_steady_feed(mount.path, n_followed, n_kept_in_a_turn) for _ in range(n_turns)] == [1] * n_turns
 
 
 @MODES
-def test_a_lock_keeps_the_cache(cluster, make_mount, options):
+def test_a_lock_keeps_the_cache(cluster, options):
     def cost():
         names = sizes(mount)
-        lock(mount)
+        with mount.clock_stopped():
+            lock(mount)
         before = requests_sent(mount.path)
         for name in names:
             os.stat(mount.path / "dir" / name)
         return requests_sent(mount.path) - before
 
-    mount = make_mount(*options)
+    mount = PausableMount(cluster, "mnt", options)
     assert with_steady_feed(mount.path, cluster.n, cost) < N_FILES / 3
 
 
@@ -93,21 +99,22 @@ def test_locks_do_not_wait_for_the_feed_when_little_is_cached(cluster, mount):
 def test_a_lock_shows_changes_when_the_feed_is_late(cluster, stack, monkeypatch, options, delay_s):
     monkeypatch.setattr(rig, "FEED_DELAY_S", delay_s)
     proxy = stack.enter_context(rig.Proxy(cluster, free_ports()))
-    mount = stack.enter_context(Mount(proxy.config_path, cluster.dir / "late", options))
+    mount = stack.enter_context(PausableMount(cluster, "late", options, proxy.config_path))
     wait_feed(mount.path, cluster.n)
     if delay_s < 0.05:
-        check_freshness_until_kept(cluster, mount, first_turn=0, n_turns=5)
+        check_fresh_and_kept(cluster, mount, cluster.n, first_turn=0, n_turns=5)
     else:
         for turn in range(5):
             check_freshness(cluster, mount, turn)
 
 
 @pytest.mark.parametrize("fault", ["kill9", "sigstop"])
-def test_a_lock_shows_changes_when_a_node_fails(cluster, make_mount, stack, fault):
-    mount = make_mount("nocto")
+def test_a_lock_shows_changes_when_a_node_fails(cluster, stack, fault):
+    mount = PausableMount(cluster, "mnt", ["nocto"])
     wait_feed(mount.path, cluster.n)
     if fault == "sigstop":
         stack.callback(cluster.sigcont, 2)
     check_freshness(cluster, mount, 0, lambda: getattr(cluster, fault)(2))
-    wait_feed(mount.path, cluster.n - 1)
-    check_freshness_until_kept(cluster, mount, first_turn=1, n_turns=3)
+    # While its clock stands still, the mount could not give up on a request to that node.
+    soon(lambda: [node["id"] for node in mount.status()["nodes"] if not node["alive"]], ["node-2"], 60)
+    check_fresh_and_kept(cluster, mount, cluster.n - 1, first_turn=1, n_turns=3)
