@@ -51,6 +51,11 @@ def missing_for(application):
     return [need for need in application.needs if not is_installed(need)]
 
 
+def need(application):
+    if missing := missing_for(application):
+        kvtest.unavailable(f"{', '.join(missing)}, for {application.name}")
+
+
 def tail(text):
     return "\n".join(line[:300] for line in text.splitlines()[-15:])
 
@@ -93,8 +98,7 @@ def is_excused(scenario, application, n):
 
 @pytest.mark.parametrize("application", APPLICATIONS, ids=lambda application: application.name)
 def test_survives(scenario, application):
-    if missing := missing_for(application):
-        pytest.skip(f"{application.name} needs {', '.join(missing)}")
+    need(application)
     worker = scenario.workers[application]
     done, errors, wrong = map(worker.reported, ("done", "error", "wrong"))
     output = worker.log_path.read_text(errors="replace")

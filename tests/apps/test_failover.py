@@ -18,7 +18,7 @@ from networked import CLIENT
 from restarts import worker_of
 from servers import MariaDb, Nginx, Postgres, Redis
 from standby import stand_by
-from test_applications import missing_for, tail, template_of  # noqa: F401
+from test_applications import missing_for, need, tail, template_of  # noqa: F401
 from testbed import Testbed
 from worker import Worker
 
@@ -111,6 +111,12 @@ def check_records(checker, writers):
     done = [n for writer in writers for n in writer.reported("done")]
     print(f"{checker.application.name}: {len(done)} records were done")
     assert [n for n in done if record(n) not in stored] == [], f"{checker.application.name} has lost records"
+
+
+@pytest.mark.parametrize("application", APPLICATIONS, ids=lambda application: application.name)
+def test_the_application_takes_part(application):
+    """The failovers run with the applications that are installed. This reports each of the others."""
+    need(application)
 
 
 @pytest.mark.parametrize("n_failovers", [3, pytest.param(30, marks=pytest.mark.soak)])
