@@ -1,6 +1,7 @@
 #!/bin/bash
 # lint.sh [--no-analyzer] [FILE...] - runs the linters on these files, or on the whole tree, except for the files
-# in tests/lint-exempt.txt. Needs neither git nor a build. clang's static analyzer takes nine tenths of the time.
+# in tests/lint-exempt.txt; it names each FILE that is exempt. Needs neither git nor a build. clang's static
+# analyzer takes nine tenths of the time.
 set -u
 # One process per file: the analyzer's va_list check carries state from file to file.
 files_per_process=1 checks=
@@ -18,6 +19,9 @@ else
         -o -name __pycache__ \) -prune -o -type f -printf '%P\n' | sort)
 fi
 cd "$top" || exit 2
+if [ $# -gt 0 ]; then
+    grep -xFf tests/lint-exempt.txt <<<"$files" | sed 's|.*|# skipped: &: not checked, as it is in tests/lint-exempt.txt|'
+fi
 
 c=() shell=() python=() typed=() js=()
 while read -r file; do
