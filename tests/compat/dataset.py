@@ -1,10 +1,17 @@
-"""One of each kind of data that the release can store, and descriptions of it that can be compared as JSON."""
+"""The keys and files that every release can store, descriptions of them as JSON, and the base of all data sets."""
+import contextlib
 import errno
+import fcntl
 import hashlib
+import lzma
 import os
+import pathlib
 import stat
+import tempfile
 from urllib.parse import quote
 
+import mixed
+from kvctl import kvctl
 from kvtest import eq
 
 MIB = 1 << 20
@@ -143,3 +150,70 @@ def check_keys(c, expected, node=1):
 
 def check_files(mount, expected):
     compare(describe_files(mount), expected["files"])
+
+
+def back_up(c):
+    """Returns a compressed archive of the release's `kvctl backup`."""
+    with c.old_kvctl():
+        return lzma.compress(kvctl(c, "backup", "-").stdout)
+
+
+@contextlib.contextmanager
+def fixed_ports(base):
+    """A stored layout has the nodes' addresses, so concurrent runs take turns. base: None for a store without one."""
+    with contextlib.ExitStack() as stack:
+        if base:
+            path = pathlib.Path(tempfile.gettempdir()) / f"kvfs-{os.geteuid()}-ports-{base}.lock"
+            fcntl.flock(stack.enter_context(open(path, "w")), fcntl.LOCK_EX)
+        yield
+
+
+class DataSet:
+    """What a release stores, and how to check it. A subclass adds what a later release can store.
+
+    `c` is a mixed.Mixed cluster, and `expected` the description of the data as the release showed it."""
+    needs_root = False
+    port = None  # of the fixtures
+    clusters = mixed.CLUSTERS  # of the fixtures, by store
+    upgrade_clusters = {"rocksdb": mixed.Mixed}
+
+    def cluster_options(self, store):
+        return {}
+
+    @contextlib.contextmanager
+    def fixture_cluster(self, store, old_build=None):
+        """Yields a cluster that has not started."""
+        options = {"base_port": self.port, "start": False, **self.cluster_options(store)}
+        with fixed_ports(self.port), self.clusters[store](old_build, **options) as c:
+            yield c
+
+    def fill(self, c):
+        """Starts the cluster, and fills it with the release's programs. Returns the description."""
+        c.start()
+        populate(c)
+        delete_keys(c)
+        return describe(c)
+
+    def make_fixture(self, c):
+        """As fill(), but adds what only a stop leaves behind, and stops. Also returns back_up(), or None."""
+        raise NotImplementedError
+
+    def check(self, c, mount, expected):
+        """Reads what fill() wrote, and changes nothing."""
+        check_keys(c, expected)
+        check_files(mount, expected)
+
+    def check_fixture(self, c, expected):
+        """Starts a cluster on the stores of make_fixture(), and checks and changes their data."""
+        raise NotImplementedError
+
+    def check_backup(self, c, mount, expected):
+        """c: an s3.OpenS3 to which the backup was restored. The description has no ETags."""
+        check_keys(c, expected)
+        check_files(mount, expected)
+
+    def work_together(self, c, old, new, expected):
+        """Uses an old and a new mount at each stage of a rolling upgrade."""
+
+    def finish_upgrade(self, c, old, expected):
+        """Completes on the upgraded nodes what fill() began."""

@@ -1,10 +1,13 @@
 """Clients that check every result while a cluster is being upgraded."""
+import contextlib
 import os
 import threading
 
 from dataset import MIB, pattern
 from kvtest import Threads, eq, wait_until
+from lockers import Lockers
 
+LARGE = pattern(9 * MIB)
 SIZES = (100, 70_000, 0, MIB + 1)
 
 
@@ -83,7 +86,7 @@ class Load:
             eq(c.http("GET", f"/kv/{name}/log").body, b"".join(b"%d;" % n for n in range(done)), name)
 
 
-def roll(c, old, new, before_stop=lambda c, i: None):
+def roll(c, old, new, before_stop):
     """Upgrades the nodes in turn. While node 2 is down, every quorum has one node of each version."""
     serving = [2, 3]
     with Load({
@@ -95,9 +98,34 @@ def roll(c, old, new, before_stop=lambda c, i: None):
         for i in c.nodes():
             serving[:] = [k for k in c.nodes() if k != i]
             load.advance()
-            before_stop(c, i)
+            before_stop()
             eq(c.stop(i), [0])
             load.advance()
             c.start_upgraded(i)
         load.advance()
     load.check_logs(c)
+
+
+def roll_with_an_open_file(c, old, new, before_stop):
+    """For format 1, which has no locks and keeps no deleted file."""
+    with open(old.path / "open", "wb", buffering=0) as f:
+        f.write(b"before ")
+        roll(c, old, new, before_stop)
+        f.write(b"after")
+    eq(c.http("GET", "/kv/open").body, b"before after")
+
+
+def roll_with_open_files(c, old, new, before_stop):
+    """No operation fails during a rolling restart, locks exclude, and open files stay usable."""
+    (old.path / "counter").write_text("0")
+    (old.path / "deleted").write_bytes(LARGE)
+    with open(old.path / "open", "wb", buffering=0) as writer, open(old.path / "deleted", "rb") as reader, \
+            contextlib.closing(Lockers([mount.path / "counter" for mount in (old, new)])) as lockers:
+        writer.write(LARGE)
+        os.unlink(new.path / "deleted")
+        roll(c, old, new, before_stop)
+        writer.write(b"after")
+        assert reader.read() == LARGE
+        lockers.stop()
+        assert lockers.values() and not lockers.violations()
+    assert c.http("GET", "/kv/open").body == LARGE + b"after"

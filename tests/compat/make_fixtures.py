@@ -1,48 +1,30 @@
-"""make_fixtures.py COMMIT - writes a release's fixtures with its programs.
+"""make_fixtures.py COMMIT - writes a release's fixtures with its programs. It needs root.
 
-Run it after a change to what the data sets write or describe."""
-import functools
+Run it for a new release. The fixtures of earlier ones stay as they are."""
 import pathlib
+import socket
 import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 import archive
-import dataset
-import fourth_dataset
-import release
-import second_dataset
-import third_dataset
-from kvtest import eq
+import platforms
+from release import RELEASES
 
+CLONE_NEWUTS = 0x4000000
 
-def first(build):
-    for store, cluster in release.CLUSTERS.items():
-        with cluster(build, base_port=27100) as c:
-            dataset.populate(c)
-            eq(c.stop(), [0, 0, 0])
-            # The restart moves RocksDB's records into tables; the tombstones go to its write-ahead log.
-            # Node 3 misses the deletes, so only those tombstones keep its values from coming back.
-            c.start(1, 2)
-            dataset.delete_keys(c)
-            expected = dataset.describe(c)
-            eq(c.stop(), [0, 0])
-            archive.save(c, release.FIRST, store, expected)
-
-
-def with_backup(commit, data, build, **how):
-    for store in release.SECURED_CLUSTERS:
-        with data.open_cluster(store, build) as c:
-            expected, backup = data.populate(c, **how)
-            archive.save(c, commit, store, expected)
-            if store == "rocksdb":
-                archive.backup_path(commit).write_bytes(backup)
-
-
-makers = {release.FIRST: first, release.SECOND: functools.partial(with_backup, release.SECOND, second_dataset),
-          release.THIRD: functools.partial(with_backup, release.THIRD, third_dataset),
-          release.FOURTH: functools.partial(with_backup, release.FOURTH, fourth_dataset),
-          release.FIFTH: functools.partial(with_backup, release.FIFTH, fourth_dataset, killed=(1, 2))}
-if len(sys.argv) != 2 or sys.argv[1] not in makers:
-    sys.exit(f"usage: make_fixtures.py {' | '.join(makers)}")
-makers[sys.argv[1]](release.build(sys.argv[1]))
+releases = {release.commit: release for release in RELEASES}
+if len(sys.argv) != 2 or sys.argv[1] not in releases:
+    sys.exit(f"usage: make_fixtures.py {' | '.join(releases)}")
+release = releases[sys.argv[1]]
+platforms.unshare(CLONE_NEWUTS)
+socket.sethostname("fixture")  # locks, tenancies and RocksDB's tables record it
+for store in release.data.clusters:
+    with release.data.fixture_cluster(store, release.build()) as c:
+        expected, backup = release.data.make_fixture(c)
+        archive.save(c, release.commit, store)
+        archive.describe(release.commit, store, expected)
+        if backup and store == "rocksdb":
+            archive.backup_path(release.commit).write_bytes(backup)
+for extra in release.extras:
+    extra.write(release)

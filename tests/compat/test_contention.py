@@ -1,24 +1,25 @@
-"""Mounts and nodes of 0.5.0, which have no turns, share a log and a lock with new ones through a rolling upgrade."""
+"""Old mounts and nodes share a log and a lock with new ones through a rolling upgrade. 0.5.0 has no turns."""
 import pytest
 
-import release
+import mixed
 import sharing
+from cases import with_programs_of
 
 N_OLD, N_NEW, N_LINES = 2, 4, 5
 
 
 @pytest.fixture
-def cluster(make_cluster):
-    return make_cluster(release.Mixed, old_build=release.build(release.SIXTH))
+def cluster(make_cluster, release):
+    return make_cluster(mixed.Mixed, old_build=release.build())
 
 
+@with_programs_of(lambda release: release.is_at_least("0.5.0"))
 def test_old_and_new_share_a_log_and_a_lock(cluster, make_mount):
     mounts = [make_mount() for _ in range(N_NEW)] + [cluster.old_mount(f"old{i}") for i in range(N_OLD)]
     top = mounts[0].path
     for n_upgraded in range(cluster.n + 1):
         if n_upgraded > 0:
-            cluster.stop(n_upgraded)
-            cluster.start_upgraded(n_upgraded)
+            cluster.upgrade_node(n_upgraded)
             for mount in mounts:
                 mount.wait_alive(*cluster.nodes())
         log, counter = f"log{n_upgraded}", f"counter{n_upgraded}"

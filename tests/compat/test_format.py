@@ -7,7 +7,7 @@ sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 import wire
 from kvtest import Claims, Cluster, Gateway, eq, soon, together
-from release import formats, own_status, upgrade, wait_format, wait_logged
+from mixed import formats, own_status, upgrade, wait_format, wait_logged
 
 PORT = 27160
 FORMAT_1 = ["--format", "1"]

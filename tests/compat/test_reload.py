@@ -1,45 +1,70 @@
-"""A mount that 0.4.0 started is upgraded by `kvfs --reload`. Its supervisor stays, and serves the new workers."""
+"""A mount that a release started is upgraded by `kvfs --reload`. Its supervisor stays, and serves the new workers."""
+import base64
 import errno
 import fcntl
 import mmap
 import os
+import pathlib
 import shutil
+import signal
+import struct
 import subprocess
 
 import pytest
 
 import kvtest
-import release
 import restarts
+import wire
+from cases import with_programs_of
+from data_tenancies import Tenancies, describe_trees
 from outages import await_calls, error_of, opened, proceed, program
+from standby import stand_by
 
 LARGE = os.urandom(3 << 20)
 N_ENTRIES = 20
+TENANCY = b"\0tenancy/holder"  # of the root; see docs/internals/exclusive.md
+RELOADABLE = with_programs_of(lambda release: release.is_at_least("0.4.0"))
 
 
 def version_of(path):
     return subprocess.check_output([path, "--version"], text=True).split()[1]
 
 
+@pytest.fixture
+def make_old_mount(release, cluster, make_mount, monkeypatch):
+    """The new program is installed at the path of each mount already."""
+    def make(*options):
+        installed = cluster.dir / "kvfs"
+        shutil.copy(release.build() / "fs/kvfs", installed)
+        with monkeypatch.context() as patch:
+            patch.setattr(kvtest, "KVFS", str(installed))
+            mount = make_mount("restart", "writeback=3600", *options)
+        assert mount.status()["version"] == release.name
+        installed.unlink()
+        shutil.copy(kvtest.KVFS, installed)
+        return mount
+
+    return make
+
+
 @pytest.fixture(params=["hard,overwrite=follow", "writebehind"])
-def old_mount(request, cluster, make_mount, monkeypatch):
-    """The new program is installed at its path already."""
-    installed = cluster.dir / "kvfs"
-    shutil.copy(release.build(release.FIFTH) / "fs/kvfs", installed)
-    with monkeypatch.context() as patch:
-        patch.setattr(kvtest, "KVFS", str(installed))
-        mount = make_mount("restart", "writeback=3600", request.param)
-    installed.unlink()
-    shutil.copy(kvtest.KVFS, installed)
-    return mount
+def old_mount(request, make_old_mount):
+    return make_old_mount(request.param)
+
+
+def runs_new_program(mount):
+    """The version does not tell: until the next release, the new program reports that of the latest."""
+    return pathlib.Path(f"/proc/{restarts.worker_of(mount)}/exe").samefile(mount.path.parent / "kvfs")
 
 
 def upgrade(mount):
-    assert mount.status()["version"] == "0.4.0"
+    assert not runs_new_program(mount)
     restarts.reload(mount)
+    kvtest.soon(lambda: runs_new_program(mount), True)
     assert mount.status()["version"] == version_of(kvtest.KVFS)
 
 
+@RELOADABLE
 def test_open_files_mappings_and_listings_continue(cluster, old_mount, stack):
     top = old_mount.path
     (top / "dir").mkdir()
@@ -69,6 +94,7 @@ def test_open_files_mappings_and_listings_continue(cluster, old_mount, stack):
     kvtest.eq(cluster.http("GET", "/kv/mapped").body, b"old;new" + LARGE[7:])
 
 
+@RELOADABLE
 def test_a_lock_stays_held_and_its_waiter_gets_it_next(old_mount, make_mount, stack):
     holder = opened(stack, old_mount.path / "lock", "ab")
     os.fsync(holder)
@@ -85,6 +111,7 @@ def test_a_lock_stays_held_and_its_waiter_gets_it_next(old_mount, make_mount, st
     assert waiter.wait(restarts.LIMIT_S) == 0
 
 
+@RELOADABLE
 def test_the_old_supervisor_replaces_and_stops_new_workers(cluster, old_mount, stack):
     log = opened(stack, old_mount.path / "log", "ab")
     upgrade(old_mount)
@@ -96,3 +123,56 @@ def test_the_old_supervisor_replaces_and_stops_new_workers(cluster, old_mount, s
     assert old_mount.status()["version"] == version_of(kvtest.KVFS)
     assert old_mount.stop() == 0
     assert not kvtest.is_mounted(old_mount.path)
+
+
+def tenancy_ids(cluster):
+    """Returns the ids in the replicas' copies of the tenancy. A mount that takes the tree anew draws another."""
+    status = cluster.http("GET", "/status").json()
+    read = wire.message(int(status["ring"]["fingerprint"], 16), "READ", TENANCY, "WANT_VALUE", length=1024,
+                        cluster=int(status["cluster_id"], 16), form=3)
+    responses = [cluster.http("POST", "/replica", read, node=i).body for i in cluster.nodes()]
+    values = [response[struct.unpack_from("<I", response, 4)[0]:] for response in responses]
+    return {struct.unpack_from("<Q", value, 1)[0] for value in values if value}
+
+
+def tenancy_version(cluster):
+    entry, = cluster.http("GET", f"/kv?prefix_base64={base64.urlsafe_b64encode(TENANCY).decode()}").json()["keys"]
+    return entry["version"]
+
+
+@with_programs_of(lambda release: release.has(Tenancies))
+def test_an_exclusive_mount_keeps_its_tree_and_its_fence(cluster, make_old_mount, stack):
+    old = make_old_mount("exclusive", "hard", "lock_lease=5")
+    changes = {"append": "f.write(b'OLD'); os.fsync(f)", "unlink": "os.unlink(f.name)"}
+    for name in changes:
+        (old.path / name).write_text("old")
+    programs = [program(stack, old, f"f = open('{name}', 'ab', 0)", change) for name, change in changes.items()]
+    log = opened(stack, old.path / "log", "ab")
+    fcntl.flock(log, fcntl.LOCK_EX)
+    log.write(b"old;")
+    held, = tenancy_ids(cluster)
+
+    upgrade(old)
+    log.write(b"new")
+    os.fsync(log)
+    assert cluster.http("GET", "/kv/log").body == b"old;new"
+    version = tenancy_version(cluster)
+    kvtest.wait_until(lambda: tenancy_version(cluster) != version, restarts.LIMIT_S, "the new worker renews")
+    assert tenancy_ids(cluster) == {held}
+    assert [(tree["subdir"], tree["state"]) for tree in describe_trees(old)] == [("/", "held")]
+    standby = stand_by(cluster, "standby", [])
+
+    worker = restarts.worker_of(old)
+    os.kill(worker, signal.SIGSTOP)
+    try:
+        kvtest.wait_until(lambda: kvtest.is_frozen(worker), restarts.LIMIT_S, "the worker is frozen")
+        proceed(*programs)
+        standby.wait_mounted(restarts.LIMIT_S)
+        for name in changes:
+            (standby.path / name).write_text("new")
+        fcntl.flock(opened(stack, standby.path / "log"), fcntl.LOCK_EX | fcntl.LOCK_NB)
+    finally:
+        os.kill(worker, signal.SIGCONT)
+    assert old.wait_ended(restarts.LIMIT_S) == 32 and "tree-lost" in old.log()
+    assert all(p.wait(restarts.LIMIT_S) != 0 for p in programs)
+    assert [cluster.http("GET", f"/kv/{name}").body for name in changes] == [b"new"] * len(changes)

@@ -60,8 +60,8 @@ def journal(files):
 
 
 def message(ring, kind, key=b"", flag=None, node=NONE, ahead_s=0, value=b"", notes=b"", tree=False, cluster=0,
-            form=0, links=b"", counter=None, question=0, rdev=0, source=b""):
-    """ahead_s: how far the ballot leads the clock. value: of an ACCEPT, or the one block of a STAGE.
+            form=0, links=b"", counter=None, question=0, rdev=0, source=b"", length=0):
+    """ahead_s: how far the ballot leads the clock. value: of an ACCEPT, or the one block of a STAGE. length: of a READ.
 
     With the flag FROM, that block is pulled from `node`, as one of the key `source`."""
     counter = counter or int((time.time() + ahead_s) * 1e6)
@@ -71,7 +71,8 @@ def message(ring, kind, key=b"", flag=None, node=NONE, ahead_s=0, value=b"", not
     fields = {
         "PREPARE": ballot + bytes(8) + bytes(4 * (flag == "GRACE")),
         "ACCEPT": ballot * (flag == "SAME_VALUE") + sized(stored) + bytes(4 * tree),
-        "READ": bytes(len(ballot) + 16) + ballot * (flag == "PROMISE") + bytes(16 * (flag == "CONDITIONAL")),
+        "READ": bytes(len(ballot)) + struct.pack("<QQ", 0, length) + ballot * (flag == "PROMISE")
+        + bytes(16 * (flag == "CONDITIONAL")),
         "LIST": struct.pack("<HI", 0, 100),
         "HELLO": struct.pack("<IQB", node, 0, 0) + sized(b"") + bytes(8 * (flag == "MARK")),
         "DIGEST": struct.pack("<IIQ", 1, NONE, 0),

@@ -1,47 +1,10 @@
 """test_doubtful_logs.py - a node whose last log record may have been acknowledged keeps its data, and does not vote."""
-import contextlib
-import http.client
 import struct
 
 import pytest
 
+from doubtful_logs import KEYS, assert_only_the_tail_is_lost, damage_last_write, fill, health
 from kvtest import wait_until
-
-KEYS = [f"key-{i}" for i in range(20)]
-
-
-def health(cluster, node):
-    with contextlib.suppress(OSError, http.client.HTTPException):
-        return cluster.http("GET", "/health", node=node).body.decode()
-    return ""
-
-
-def fill(cluster):
-    for key in KEYS:
-        assert cluster.http("PUT", f"/kv/{key}", b"old").status == 201
-    cluster.wait_same(KEYS, 30, "all nodes have the keys")
-
-
-def damage_last_write(cluster, *nodes):
-    """Overwrites the first key, cuts the power, which sets the high-water mark back, and flips a bit of that write."""
-    marks = {i: (cluster.data_dir(i) / "high-water").read_bytes() for i in nodes}
-    logs = {i: max(cluster.data_dir(i).glob("db/*.log")) for i in nodes}
-    assert cluster.http("PUT", f"/kv/{KEYS[0]}", b"new-value" + bytes(1024)).status == 200
-    wait_until(lambda: all(b"new-value" in log.read_bytes() for log in logs.values()), 30, "the nodes store it")
-    cluster.kill9()
-    for i, log in logs.items():
-        (cluster.data_dir(i) / "high-water").write_bytes(marks[i])
-        log.write_bytes(log.read_bytes().replace(b"new-value", b"new-valud"))
-
-
-def assert_only_the_tail_is_lost(cluster):
-    cluster.start(extra=["--accept-data-loss"])
-    assert [cluster.http("GET", f"/kv/{key}").body for key in KEYS] == [b"old"] * len(KEYS)
-    for i in cluster.nodes():
-        assert b"new-valud" in next(cluster.data_dir(i).glob("doubtful-*.log")).read_bytes()
-        assert not list(cluster.data_dir(i).glob("damaged*"))
-    cluster.stop()
-    cluster.start()
 
 
 def test_one_node_recovers_the_write_before_it_votes(make_cluster):

@@ -12,10 +12,10 @@ SLOW_LINKS = "mount/test_slow_links.py"
 WITHOUT_SOAK = "-m 'not soak'"
 SCRIPTS = "node/*", "mount/*", "s3/*", EXPLORER
 # Each builds a release. --full has the data of all releases, and the rolling upgrade from the last.
-LATEST_UPGRADE = "compat/test_fourth_upgrade.py", "compat/test_reload.py", "compat/test_contention.py"
-OLDER_UPGRADES = "compat/test_upgrade.py", "compat/test_second_upgrade.py", "compat/test_third_upgrade.py"
-ON_REQUEST = ANALYZER, "node/test_power_cut.py", "package/test_container.py"
-SOAK_ONLY = *ON_REQUEST, *OLDER_UPGRADES
+UPGRADES = "compat/test_upgrade.py", "compat/test_reload.py", "compat/test_contention.py"
+OLD_RELEASES = "compat/test_old_releases.py"
+BUILD_RELEASE = "env", "PYTHONPATH=tests/lib", "python3", "tests/compat/release.py"
+ON_REQUEST = ANALYZER, OLD_RELEASES, "node/test_power_cut.py", "package/test_container.py"
 MOUNT_SUITE = "mount/*", EXPLORER
 
 
@@ -36,7 +36,7 @@ SHORT_SCRIPTS = (
                  stale_config overwritten tutorial writebehind writebehind_cuts"""),
     *tests_of("s3", "client_quirks doors multipart objects signatures"),
 )
-SHORT = *SHORT_SCRIPTS, *tests_of("compat", "expansion fixtures")
+SHORT = *SHORT_SCRIPTS, *tests_of("compat", "expansion format1_fixtures")
 DEFAULT = "unit/*", "sim/*", *SHORT
 # Where the mount would like to know its callers.
 IN_CONTAINER = (EXPLORER, *mount_tests("identity coherence hard_links append writeback failed_writes locks acl"))
@@ -116,11 +116,10 @@ def default():
 def rest():
     """What --full adds. A test that is named nowhere runs here on the plain build, so no new one is left out."""
     return [
-        Phase("plain", PLAIN, ("*",), (*DEFAULT, *LATEST_UPGRADE, *SOAK_ONLY),
+        Phase("plain", PLAIN, ("*",), (*DEFAULT, *UPGRADES, *ON_REQUEST),
               with_variables(NEMESIS_SECONDS=40, NEMESIS_PAUSE_MS=150, EXPLORE_SEQUENCES=6,
                              PYTEST_ADDOPTS=WITHOUT_SOAK)),
-        Phase("upgrade", PLAIN, LATEST_UPGRADE, variables=with_variables(PYTEST_ADDOPTS=WITHOUT_SOAK),
-              before=("env", "PYTHONPATH=tests/lib", "python3", "tests/compat/release.py")),
+        Phase("upgrade", PLAIN, UPGRADES, variables=with_variables(PYTEST_ADDOPTS=WITHOUT_SOAK), before=BUILD_RELEASE),
         Phase("behind", PLAIN, (EXPLORER,), variables=with_variables(EXPLORE_MODE="behind", EXPLORE_SEQUENCES=4)),
         Phase("hard", PLAIN, (EXPLORER,), variables=with_variables(EXPLORE_MODE="hard", EXPLORE_SEQUENCES=2)),
         Phase("restart", PLAIN, (EXPLORER,), variables=with_variables(EXPLORE_MODE="restart", EXPLORE_SEQUENCES=2)),
@@ -183,7 +182,8 @@ def soak(seed, seconds, directory):
                             wrapper=(*coverage, "run"), before=(*coverage, "prepare"), after=(*coverage, "report")),
         sanitized("tsan", TSAN, SCRIPTS, NOT_UNDER_TSAN),
         *fresh_seeds(seed, seconds),
-        Phase("plain", PLAIN, (*SOAK_ONLY, *LATEST_UPGRADE)),
+        Phase("plain", PLAIN, ON_REQUEST, (OLD_RELEASES,)),
+        Phase("upgrade", PLAIN, (*UPGRADES, OLD_RELEASES), slowdown=2, before=(*BUILD_RELEASE, "--all")),
         *applications(),
         Phase("links", PLAIN, (SLOW_LINKS,), slowdown=3),
         Phase("clang", CLANG, ("unit/*", "sim/*", *SHORT)),

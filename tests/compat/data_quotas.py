@@ -1,16 +1,14 @@
-"""What the fourth release can store beyond third_dataset.py: quotas, CORS rules and a write-behind journal."""
+"""What 0.4 can store beyond data_links.py: quotas, CORS rules and a write-behind journal."""
 import json
-import lzma
 import os
 
 import dataset
-import third_dataset
+from data_links import Links
 from kvctl import kvctl
 from kvtest import Threads, eq, soon, wait_until
 from users import failure
 from writebehind import barrier
 
-PORT = 32300  # the stored layout has the nodes' addresses
 QUOTA = "limited/"
 ORIGIN = "https://app.example.org"
 CORS_RULE = {"AllowedOrigin": ORIGIN, "AllowedMethod": "PUT"}
@@ -21,25 +19,61 @@ AFTER_BATCH = {**CREATED, "appended": b"before;after", "patched": b"patch" + BEF
                "new-name": b"renamed"}
 
 
-def open_cluster(store, old_build=None, base_port=PORT):
-    return third_dataset.open_cluster(store, old_build, base_port)
+class Quotas(Links):
+    port = 32300
+
+    def fill(self, c):
+        expected = super().fill(c)
+        s3 = c.s3(expected["credentials"])
+        s3.store("web")
+        eq(s3.allow_origins("web", CORS_RULE).status, 200)
+        eq(c.http("PUT", f"/kv/{QUOTA}used", bytes(900)).status, 201)
+        with c.old_kvctl():
+            kvctl(c, "quota", "set", QUOTA, "--bytes=1000", "--keys=10")
+            soon(lambda: describe_quotas(c)[QUOTA]["bytes"], 900)
+            return {**expected, "quotas": describe_quotas(c)}
+
+    def interrupt(self, c, expected):
+        assert abandon_batch(c, c.old_mount, "behind"), "the mount finished its batch; try again"
+
+    def start_fixture(self, c):
+        c.start(1)  # alone, it cannot replay anything
+        assert c.replica(1, "behind/deleted")[0] == 200, "the fixture's batch is applied already; write it again"
+        c.start(2, 3)
+
+    def resume(self, c, mount, expected):
+        check_batch(c, "behind")
+        check_cors(c.s3(expected["credentials"]))
+        check_quotas(c, expected)
+        eq(c.http("PUT", f"/kv/{QUOTA}more", bytes(200)).status, 507)
+        eq(failure((mount.path / QUOTA / "more").write_bytes, bytes(200)), "EDQUOT")
+        (mount.path / QUOTA / "more").write_bytes(bytes(50))
+
+    def check_backup(self, c, mount, expected):
+        super().check_backup(c, mount, expected)
+        check_cors(c.s3())
+
+    def work_together(self, c, old, new, expected):
+        super().work_together(c, old, new, expected)
+        check_quotas(c, expected)
+        for i in c.nodes():
+            check_cors(c.s3(expected["credentials"], i))
+            wait_until(lambda: b"kvfs_quota_limit_bytes{" in c.http("GET", "/metrics", node=i).body, 30,
+                       f"node-{i} has loaded the quota")
+        for mount in old, new:
+            eq(failure((mount.path / QUOTA / "used").write_bytes, bytes(2000)), "EDQUOT")
+
+
+class KilledNodes(Quotas):
+    """Two nodes do not stop cleanly. In 0.4.0 their logs end in preallocated zeros."""
+
+    def interrupt(self, c, expected):
+        super().interrupt(c, expected)
+        c.kill9(1, 2)
 
 
 def describe_quotas(c):
     return {row["prefix"]: row for row in json.loads(kvctl(c, "--json", "quota", "list").stdout)["quotas"]}
-
-
-def fill(c):
-    """Starts the cluster, and fills it with the release's programs. Returns a description."""
-    expected = third_dataset.fill(c)
-    s3 = c.s3(expected["credentials"])
-    s3.store("web")
-    eq(s3.allow_origins("web", CORS_RULE).status, 200)
-    eq(c.http("PUT", f"/kv/{QUOTA}used", bytes(900)).status, 201)
-    with c.old_kvctl():
-        kvctl(c, "quota", "set", QUOTA, "--bytes=1000", "--keys=10")
-        soon(lambda: describe_quotas(c)[QUOTA]["bytes"], 900)
-        return {**expected, "quotas": describe_quotas(c)}
 
 
 def change_tree(c, mount_with, tree):
@@ -72,20 +106,6 @@ def abandon_batch(c, mount_with, tree):
     mount.kill9()
     flushing.join()
     return c.http("HEAD", f"/kv/{tree}/deleted").status == 200
-
-
-def populate(c, killed=()):
-    """Returns a description, and an archive of `kvctl backup`. The nodes have stopped then.
-
-    killed: those that do not stop cleanly. From the fifth release on, their logs end in preallocated zeros."""
-    expected = fill(c)
-    with c.old_kvctl():
-        backup = lzma.compress(kvctl(c, "backup", "-").stdout)
-    assert abandon_batch(c, c.old_mount, "behind"), "the mount finished its batch; try again"
-    for i in killed:
-        c.kill9(i)
-    eq(set(c.stop()), {0})
-    return expected, backup
 
 
 def check_batch(c, tree):

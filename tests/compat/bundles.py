@@ -1,0 +1,35 @@
+"""The output of a release's `kvctl bundle`, for a node and for a client: fixtures/COMMIT-bundles.json."""
+import json
+import os
+import time
+
+import archive
+import mixed
+from clocks import WallClocks
+from install_target import Machine
+from kvctl import kvctl
+from kvtest import eq
+from secured import SecuredCluster
+
+NAMES = "node-1", "client"
+
+
+class WithTls(mixed.Mixed, SecuredCluster):
+    pass
+
+
+def write(release):
+    with mixed.kvctl_of(release.build()), WithTls(release.build(), n=1) as c:
+        texts = {name: kvctl(c, "bundle", name, text=True).stdout for name in NAMES}
+    archive.describe(release.commit, "bundles", {"written": int(time.time()), "texts": texts})
+
+
+def check(release, name, directory):
+    """Installs the bundle on the day after it was written, since its certificates expire."""
+    stored, machine, clocks = archive.description(release.commit, "bundles"), Machine(directory), WallClocks(directory)
+    clocks.set("machine", stored["written"] + 86400 - time.time())
+    machine.install(stored["texts"][name], prefix=clocks.prefix("machine"))
+    bundle = json.loads(stored["texts"][name])
+    eq({path.name: path.read_text() for path in machine.etc.iterdir()}, bundle["files"])
+    units = [f"{verb} kvnode@{name}.service" for verb in ("enable", "start")] if "addr" in bundle else []
+    eq(sorted(os.listdir(directory / "units")), units)
