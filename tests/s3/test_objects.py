@@ -136,6 +136,25 @@ def objects(t, c, s3):
         fails(s3.put_chunks("data/sum", [b"x"], tamper=lambda body: b"1\r\ny\r\n" + body), 400, "IncompleteBody")
         eq(s3.get("data/sum").body, NINE)
 
+    with t.claim("an upload that is short, misframed or without a usable checksum leaves the object as it was"):
+        whole, checksum = b"3\r\nnew\r\n0\r\n", f"x-amz-checksum-crc32:{crc32(b'new')}\r\n".encode()
+        length, trailer = "x-amz-decoded-content-length", {"x-amz-trailer": "x-amz-checksum-crc32"}
+        for body, headers, code, reason in (
+                (whole, {length: "4"}, "IncompleteBody", "3 of its 4 bytes"),
+                (whole, {length: "three"}, "InvalidArgument", "is no number"),
+                (b"new\r\n", {length: "3"}, "InvalidRequest", "not a hex number"),
+                (b"2\r\nnew\r\n0\r\n", {length: "2"}, "InvalidRequest", "longer than its size"),
+                (b"3;" + b"x" * 300 + whole[1:], {length: "3"}, "InvalidRequest", "line is too long"),
+                (whole, trailer, "InvalidRequest", "not as x-amz-trailer announced"),
+                (whole + checksum * 2, trailer, "InvalidRequest", "only one checksum"),
+                (whole + b"x-amz-checksum-crc32:?\r\n", trailer, "BadDigest", "is not valid"),
+                (b"new", {"x-amz-checksum-crc32": "?"}, "BadDigest", "is not valid"),
+                (b"new", {"x-amz-content-sha256": "0" * 63}, "InvalidArgument", "is not supported")):
+            assert reason in fails(s3.send("PUT", "/data/sum", body, headers), 400, code), reason
+            eq(s3.get("data/sum").body, NINE, reason)
+        eq(s3.send("PUT", "/data/unsigned", whole + checksum, {length: "3", **trailer}).status, 200)
+        eq(s3.get("data/unsigned").body, b"new")
+
     with t.claim("a copy shares the blocks and keeps the ETag; metadata is kept or replaced"):
         s3.store("data/from", large, {"x-amz-meta-a": "1", "Content-Type": "text/plain"})
         c.wait_same(["data/from"], 30, "all replicas have the source")
