@@ -1,6 +1,7 @@
 """test_browsers.py - CORS rules and POST forms, by hand and from a page of another origin in Chromium."""
 import contextlib
 import http.server
+import json
 import os
 import pathlib
 import sys
@@ -11,7 +12,7 @@ from browser import chromium  # noqa: E402
 from kvctl import kvctl  # noqa: E402
 from kvtest import Claims, eq, soon  # noqa: E402
 from ports import free_ports
-from s3 import MIB, OpenS3, SecuredS3, crc32, fails, md5_etag, texts  # noqa: E402
+from s3 import MIB, OpenS3, SecuredS3, b64, crc32, fails, md5_etag, texts  # noqa: E402
 
 BASE = free_ports()
 PAGE_PORT, DRIVER_PORT = BASE + 18, BASE + 19
@@ -129,6 +130,29 @@ def forms(t, c, s3):
         fails(post({**key, "acl": "public-read"}, {"acl": "public-read"}), 501, "NotImplemented")
         fails(post({**key, "x-amz-checksum-crc32": crc32(b"other")}), 400, "BadDigest")
         eq((s3.keys("web"), post({"key": "up/own/a"}, client=scoped).status), (before, 204))
+
+    with t.claim("a condition with eq allows only its value, and sizes may be strings"):
+        exact = ["eq", "$key", "up/exact"], ["content-length-range", "1", "4"]
+        for name in "up/exact2", "up/exac", "up/Exact":
+            fails(post({"key": name}, *exact), 403, "AccessDenied")
+        fails(post({"key": "up/exact"}, *exact, data=b"large"), 400, "EntityTooLarge")
+        eq(post({"key": "up/exact"}, *exact).status, 204)
+
+    with t.claim("a policy that is unsigned, unreadable or without an expiration allows nothing"):
+        def post_policy(text):
+            policy = b64(text.encode())
+            return s3.post("web", {**key, "AWSAccessKeyId": s3.access_key, "policy": policy,
+                                   "signature": s3.sign_v2(policy)})
+
+        valid = {"expiration": "2999-01-01T00:00:00Z", "conditions": UPLOADS}
+        for text in (json.dumps(valid)[:-1], json.dumps({"conditions": UPLOADS}),
+                     json.dumps({**valid, "expiration": "2999-01-01"}), json.dumps({**valid, "conditions": {}}),
+                     *(json.dumps({**valid, "conditions": [*UPLOADS, condition]})
+                       for condition in ({"key": 1}, ["eq", "$key"], {"key": "up/a", "acl": "private"}))):
+            fails(post_policy(text), 400, "InvalidPolicyDocument")
+        fails(s3.post("web", {**key, **signed, "x-amz-signature": ""}), 400, "InvalidArgument")
+        fails(s3.get("web/up/no"), 404, "NoSuchKey")
+        eq([post_policy(json.dumps(valid)).status, s3.call("DELETE", "web/up/no").status], [204, 204])
 
     with t.claim("a malformed form, or one past a limit, is refused and stores nothing"):
         for refused, code in ((post({}), "InvalidArgument"), (post({**key, "KEY": "b"}), "InvalidArgument"),

@@ -3,6 +3,7 @@ import contextlib
 import email.utils
 import os
 import pathlib
+import re
 import subprocess
 import sys
 import time
@@ -49,6 +50,36 @@ def signatures(t, c, s3):
             fails(s3.put_chunks("team/forged", chunks, trailer, tamper), 403, "SignatureDoesNotMatch")
         eq(s3.get("team/chunks").body, b"".join(chunks))
         fails(s3.get("team/forged"), 404, "NoSuchKey")
+
+    with t.claim("a chunk without a signature is refused"):
+        refused = s3.put_chunks("team/chunks", [b"new"], tamper=lambda _: b"3\r\nnew\r\n0\r\n\r\n")
+        assert "no signature" in fails(refused, 400, "InvalidRequest")
+        eq(s3.get("team/chunks").body, b"".join(chunks))
+
+    with t.claim("a signature with a missing or malformed part deletes nothing"):
+        s3.store("team/kept", b"kept")
+        target, headers, signer = s3.sign("DELETE", "team/kept", {}, "UNSIGNED-PAYLOAD", {})
+        for pattern, other, reason in ((r"Signature=\w+", "Signature=", "64 hex digits"),
+                                       (r".$", "", "64 hex digits"),
+                                       (r"SignedHeaders=\S+", "", "SignedHeaders is missing"),
+                                       ("/s3/", "/sts/", "Credential must be"),
+                                       (s3.access_key, "K" * 129, "Credential must be"),
+                                       (signer.scope[:9], "20200101/", "not that of the request")):
+            changed = {**headers, "authorization": re.sub(pattern, other, headers["authorization"])}
+            assert reason in fails(s3.send("DELETE", target, None, changed), 400, "AuthorizationHeaderMalformed")
+        url, url_v2 = s3.presign("DELETE", "team/kept"), s3.presign_v2("DELETE", "team/kept")
+        for path, more, status, code in (
+                (target, {**headers, "x-amz-date": "today"}, 403, "AccessDenied"),
+                (target, {**headers, "authorization": "Bearer " + s3.secret}, 400, "InvalidRequest"),
+                (url, headers, 400, "InvalidArgument"),
+                (url.replace("HMAC", "ECDSA"), {}, 400, "InvalidRequest"),
+                (url.replace("Date=", "Date=x"), {}, 400, "AuthorizationQueryParametersError"),
+                (url.partition("&X-Amz-Signature")[0], {}, 400, "AuthorizationQueryParametersError"),
+                (url_v2.partition("&Signature")[0], {}, 403, "SignatureDoesNotMatch"),
+                (url_v2.replace("Expires=", "Expires=x"), {}, 403, "AccessDenied")):
+            fails(s3.send("DELETE", path, None, more), status, code)
+        eq(s3.get("team/kept").body, b"kept")
+        eq(s3.send("DELETE", target, None, headers).status, 204)
 
     with t.claim("a presigned URL allows its one request, until it expires"):
         eq(s3.send("PUT", s3.presign("PUT", "team/shared"), b"hello").status, 200)
