@@ -8,6 +8,7 @@ import tarfile
 
 import pytest
 
+from doubtful_logs import KEYS, damage_last_write, fill
 from elastic import run
 from kvctl import kvctl
 from kvtest import wait_until
@@ -158,6 +159,39 @@ def test_a_lost_log_is_a_gap(stopped, export, damage):
     files, log = export(top)
     del values["recent"]
     assert files == values and reports_gap(log)
+
+
+def test_a_log_that_is_lost_with_the_high_water_mark_is_a_gap(stopped, export):
+    top, values = stopped
+    for path in max(top.glob("db/*.log")), top / "high-water":
+        path.unlink()
+    files, log = export(top)
+    del values["recent"]
+    assert files == values and reports_gap(log) and "lost writes cannot be detected" in log
+
+
+def test_a_corrupt_write_beyond_the_high_water_mark_is_a_gap(make_cluster, export):
+    cluster = make_cluster(n=1, rf=1, fsync="always")
+    fill(cluster)
+    damage_last_write(cluster, 1)
+    files, log = export(cluster.data_dir(1))
+    assert files == dict.fromkeys(KEYS, b"old") and reports_gap(log) and "corrupt or incomplete" in log
+
+
+def test_a_table_that_the_manifest_omits_is_exported(make_cluster, export):
+    """An outdated MANIFEST reads the newer keys as absent, which must not count as their deletion."""
+    cluster = make_cluster(n=1, rf=1)
+    top = cluster.data_dir(1)
+    values = put(cluster, {"first": b"1"})
+    restart(cluster)
+    cluster.stop()
+    outdated = next(top.glob("db/MANIFEST-*")).read_bytes()
+    cluster.start()
+    values |= put(cluster, {"second": b"2"})
+    restart(cluster)
+    cluster.stop()
+    next(top.glob("db/MANIFEST-*")).write_bytes(outdated)
+    assert export(top)[0] == values
 
 
 def test_a_corrupt_value_is_named(stopped, export):
