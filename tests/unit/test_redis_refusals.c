@@ -260,6 +260,43 @@ static void without_memory_values_are_refused_and_deletes_succeed(void **state)
     free(attributes);
 }
 
+/* A revocation, or the change of the ring that brings room, is such a put. */
+static void without_memory_an_essential_put_succeeds(void **state)
+{
+    struct redis_fixture *f = *state;
+    struct store_put p = {span_str("k"), span_str("newer"), span_str("revoked"), .err = -ENOSPC};
+    struct store_item item = STORE_ITEM_NONE;
+
+    open_store(f);
+    assert_int_equal(put(f->s, "k", "older", "valid"), 0);
+    redis_do(f, "CONFIG", "SET", "maxmemory", "1");
+    assert_int_equal(put(f->s, "k", "newer", "revoked"), -ENOSPC);
+    f->s->ops->put_essential(f->s, &p);
+    assert_int_equal(p.err, 0);
+    assert_int_equal(put(f->s, "other", "record", "v"), -ENOSPC);
+    close_store(&f->s);
+    open_store(f);
+    assert_int_equal(f->s->ops->get(f->s, p.key, true, &item), 0);
+    assert_true(span_eq(buf_span(&item.record), p.record));
+    assert_true(span_eq(value_span(item.value), p.value));
+    store_item_fini(&item);
+}
+
+static void the_data_of_a_newer_kvnode_is_refused_and_kept(void **state)
+{
+    struct redis_fixture *f = *state;
+
+    open_store(f);
+    assert_int_equal(put(f->s, "k", "r", "v"), 0);
+    close_store(&f->s);
+    redis_do(f, "HINCRBY", "kvfs:owner", "format", "100");
+    assert_int_equal(try_open(f), -EPROTO);
+    assert_non_null(strstr(f->why.msg, "newer kvnode"));
+    redis_do(f, "HINCRBY", "kvfs:owner", "format", "-100");
+    open_store(f);
+    assert_int_equal(get(f->s, "k"), 0);
+}
+
 static void a_setting_that_can_lose_writes_is_refused_when_it_is_made_later(void **state)
 {
     struct redis_fixture *f = *state;
@@ -555,6 +592,8 @@ int main(void)
         SYNCED(a_setting_that_can_lose_writes_is_refused_when_it_is_made_later),
         SYNCED(a_log_does_not_count_before_its_first_rewrite_has_ended),
         CLAIM(without_memory_values_are_refused_and_deletes_succeed),
+        CLAIM(without_memory_an_essential_put_succeeds),
+        CLAIM(the_data_of_a_newer_kvnode_is_refused_and_kept),
         CLAIM(a_redis_whose_disk_fails_refuses_changes_but_can_be_read),
         CLAIM(a_redis_that_becomes_a_replica_refuses_changes_meanwhile),
         CLAIM(a_redis_that_loads_its_data_is_waited_for),
