@@ -118,6 +118,25 @@ def a_copy(t, original, copy):
         eq([c.http("GET", "/kv/k").body for c in (original, copy)], [b"original", b"copy"])
 
 
+def without_an_id(t):
+    with t.claim("with --separate an empty store starts, and waits for its cluster"), \
+            Cluster(1, rf=1, config={"cluster_id": NEW_ID}, args=["--separate"]) as c:
+        eq(c.http("GET", "/health").json()["state"], "waiting")
+
+    with t.claim("--separate refuses a store in format 1, which then serves as before"), \
+            Cluster(1, rf=1, args=["--format", "1"]) as c:
+        eq(c.http("PUT", "/kv/k", b"v").status, 201)
+        c.stop()
+        c.args = []
+        write_file(c, c.config, cluster_id=NEW_ID)
+        c.start(1, wait=False, extra=["--separate"])
+        wait_until(lambda: "a copy is separate as it is" in c.log(1), 30, "the node refuses")
+        eq(c.procs.pop(1).wait(60), 1)
+        write_file(c, c.config, cluster_id=None)
+        c.start()
+        eq(c.http("GET", "/kv/k").body, b"v")
+
+
 def relocate(c, config, hosts):
     c.stop()
     c.hosts = hosts
@@ -174,5 +193,6 @@ def new_addresses(t, c):
 with Claims() as t:
     with Cluster(3, BASE) as original, Cluster(4, BASE + 10, start=False) as copy:
         a_copy(t, original, copy)
+    without_an_id(t)
     with SecuredCluster(3, BASE) as c:
         new_addresses(t, c)
