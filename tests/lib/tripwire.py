@@ -37,9 +37,9 @@ class Tripwire:
         self.tripped.clear()
 
     @contextlib.contextmanager
-    def holding(self, word):
+    def holding(self, word, reads_too=False):
         """Holds back the writes that contain these bytes until the block ends. Yields an event that the first sets."""
-        self.hold = _, held, released = word, threading.Event(), threading.Event()
+        self.hold = _, held, released, _ = word, threading.Event(), threading.Event(), reads_too
         try:
             yield held
         finally:
@@ -57,7 +57,7 @@ class Tripwire:
             self.feed_flows.set()
 
     def _wait_if_held(self, data):
-        if (hold := self.hold) and RECORD_MAGIC in data and hold[0] in data:
+        if (hold := self.hold) and (hold[3] or RECORD_MAGIC in data) and hold[0] in data:
             hold[1].set()
             hold[2].wait()
 
@@ -69,7 +69,11 @@ class Tripwire:
         with contextlib.suppress(OSError):
             while True:
                 client = listener.accept()[0]
-                node = socket.create_connection(("localhost", port))
+                try:
+                    node = socket.create_connection(("localhost", port))
+                except ConnectionError:  # the node may be restarting
+                    client.close()
+                    continue
                 for s in client, node:
                     s.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
                 state = threading.Event(), threading.Event()
