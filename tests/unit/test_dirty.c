@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <limits.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -12,6 +13,7 @@
 
 #include "common/base/hash.h"
 #include "fs/core/core.h"
+#include "fs/file/internal.h"
 #include "fs/vfs/report.h"
 
 #define MIB ((size_t)1 << 20)
@@ -541,6 +543,49 @@ static void each_byte_of_a_large_file_travels_once(void **state)
     assert_in_range(testbed_n_received(w->bed), 9 * MIB, 9 * MIB + OVERHEAD_MAX);
 }
 
+/* A long write folds its staged values into one now and then, so that few leases need renewing. */
+static void folding_stages_keeps_the_newest_bytes_and_sends_none_again(void **state)
+{
+    struct world *w = *state;
+    struct mounted *a = &w->a;
+    struct handle *h = mounted_create(a, "f", 0644, 0, NULL);
+    const struct extents *map;
+    struct span all;
+
+    for (size_t i = 0; i < 8; i++)
+        assert_int_equal(write_noise(a, h, i * MIB, MIB), 0);
+    h->file->batches[0]->n_stages = UINT_MAX; /* the next stage folds, without a GiB of writes */
+    for (size_t i = 2; i < 6; i++)            /* over a half of each of the two stages */
+        assert_int_equal(fs_write(a->fs, &a->root, h, i * MIB, span_of(noise + i, MIB), false), 0);
+    map = &h->file->batches[0]->extents;
+    for (size_t i = 0; i < map->n; i++)
+        assert_ptr_equal(map->at[i].source, map->at[0].source);
+    mounted_close(a, h);
+    assert_in_range(testbed_n_sent(w->bed), 0, 12 * MIB + OVERHEAD_MAX);
+    all = stored(w, "f");
+    assert_int_equal(all.len, 8 * MIB);
+    for (size_t i = 0; i < 8; i++)
+        assert_memory_equal(all.data + i * MIB, noise + (i >= 2 && i < 6 ? i : 0), MIB);
+}
+
+/* Format 1 keeps a large value only under its key, so the unlink must copy it first. */
+static void a_large_file_stays_readable_after_its_unlink_in_format_1(void **state)
+{
+    struct world *w = *state;
+    struct handle *h = mounted_create(&w->b, "f", 0644, 0, NULL);
+
+    assert_int_equal(write_noise(&w->b, h, 0, sizeof(noise)), 0);
+    mounted_close(&w->b, h);
+    h = mounted_open(&w->a, "f", O_RDONLY, NULL);
+    assert_int_equal(fs_unlink(w->a.fs, &w->a.root, 1, "f"), 0);
+    assert_false(testbed_get(w->bed, "f", NULL));
+    mounted_put(&w->b, "f", "another file");
+    for (size_t off = 0; off < sizeof(noise); off += MIB)
+        assert_true(reads(&w->a, h, off, MIB, span_of(noise + off, MIB)));
+    mounted_close(&w->a, h);
+    assert_true(holds(w, "another file"));
+}
+
 static void holes_are_found_before_and_after_the_commit(void **state)
 {
     struct mounted *a = &((struct world *)*state)->a;
@@ -587,6 +632,9 @@ int main(void)
         TEST(the_rest_of_a_queued_overwrite_follows_unless_the_file_was_overwritten),
         TEST(the_rest_of_a_queued_overwrite_follows_after_a_touch),
         TEST(each_byte_of_a_large_file_travels_once),
+        ON_ONE_NODE(folding_stages_keeps_the_newest_bytes_and_sends_none_again),
+        cmocka_unit_test_setup_teardown(a_large_file_stays_readable_after_its_unlink_in_format_1,
+                                        mounts_setup_format_1, mounts_teardown),
         TEST(holes_are_found_before_and_after_the_commit),
     };
 
