@@ -15,6 +15,8 @@
 
 #include "common/proto/block.h"
 #include "common/proto/keypath.h"
+#include "fs/core/core.h"
+#include "fs/core/marker.h"
 
 /* --- helpers ---------------------------------------------------------------------------------- */
 
@@ -358,6 +360,144 @@ static void a_directory_made_anew_is_listed_though_it_was_missed_in_between(void
     fs_releasedir(m->fs, d);
 }
 
+/* --- directories that are removed while they get a key ---------------------------------------- */
+
+static int to_tombstone(void *ctx, const struct record *cur, struct value cur_value,
+                        struct draft *next)
+{
+    (void)ctx, (void)cur, (void)cur_value;
+    next->rec.flags = RECORD_TOMBSTONE;
+    return 0;
+}
+
+/* Makes d for the user alone, and leaves only the vestige of its marker. */
+static void leave_a_vestige(struct world *w)
+{
+    struct write_args as_http = {.key = span_str("d/"), .edit = to_tombstone, .as_keys = true};
+    struct write_result res = {0};
+
+    assert_int_equal(fs_mkdir(w->b.fs, &w->b.user, 1, "d", 0700, &(struct fs_entry){0}), 0);
+    testbed_put(w->bed, "d/old", "");
+    assert_int_equal(cluster_write(w->b.cluster, &as_http, NULL, &res), 0);
+    write_result_fini(&res);
+    testbed_delete(w->bed, "d/old");
+}
+
+static void put_secret(void *bed)
+{
+    testbed_put(bed, "d/secret", "private");
+}
+
+/* With one node the last listing is one round. A key that comes after it makes a new directory. */
+static void a_directory_that_gets_a_key_while_its_vestige_is_deleted_stays_private(void **state)
+{
+    for (unsigned n = 0;; n++) {
+        struct world *w = *state;
+        struct read_args marker = {.key = span_str("d/")};
+        struct read_result res = {0};
+        struct fs_entry e;
+
+        leave_a_vestige(w);
+        testbed_before_round(w->bed, n, put_secret, w->bed);
+        assert_int_equal(cluster_read(w->a.cluster, &marker, NULL, &res), 0);
+        read_result_fini(&res);
+        if (testbed_cancel_before_round(w->bed)) {
+            assert_true(n >= 4); /* it has read, listed, deleted and listed again */
+            assert_int_equal(look(&w->a, 1, "d", &e), -ENOENT);
+            return;
+        }
+        assert_int_equal(look(&w->a, 1, "d", &e), 0);
+        assert_int_equal(e.st.st_mode, S_IFDIR | 0700);
+        assert_int_equal(e.st.st_uid, w->b.user.uid);
+        assert_int_equal(mounts_teardown(state), 0);
+        assert_int_equal(mounts_setup_one_node(state), 0);
+    }
+}
+
+/* The steps of an rmdir of d on mount b, between the writes of mount a. */
+struct removal {
+    struct world *w;
+    struct record_copy marker;
+    bool has_given_back;
+};
+
+static void give_marker_back(void *arg)
+{
+    struct removal *r = arg;
+    struct mounted *b = &r->w->b;
+
+    assert_false(is_stored(r->w, "d/new")); /* mount a has withdrawn it */
+    assert_int_equal(marker_give_back(b->fs, &b->root, span_str("d/"), &r->marker.rec), 0);
+    r->has_given_back = true;
+}
+
+static void take_marker(void *arg)
+{
+    struct removal *r = arg;
+
+    assert_int_equal(marker_peek(r->w->b.fs, &r->w->b.root, span_str("d/"), &r->marker), 0);
+    testbed_delete(r->w->bed, "d/");
+    testbed_after_write(r->w->bed, give_marker_back, r);
+}
+
+static void a_withdrawn_key_is_stored_again_if_rmdir_has_seen_it_and_failed(void **state)
+{
+    struct world *w = *state;
+    struct removal r = {.w = w};
+    struct fs_entry dir, e;
+    struct span value;
+
+    assert_int_equal(fs_mkdir(w->a.fs, &w->a.root, 1, "d", 0777, &dir), 0);
+    testbed_after_write(w->bed, take_marker, &r);
+    assert_int_equal(fs_symlink(w->a.fs, &w->a.user, "target", dir.id, "new", &e), 0);
+    assert_true(r.has_given_back);
+    record_copy_fini(&r.marker);
+    assert_true(testbed_get(w->bed, "d/new", &value));
+    assert_true(span_eq(value, span_str("target")));
+    assert_int_equal(look(&w->b, 1, "d", &dir), 0);
+    assert_int_equal(look(&w->b, dir.id, "new", &e), 0);
+    assert_true(S_ISLNK(e.st.st_mode));
+    assert_int_equal(e.st.st_uid, w->a.user.uid);
+}
+
+static void take_marker_and_overwrite(void *bed)
+{
+    testbed_delete(bed, "d/");
+    testbed_put(bed, "d/new", "theirs");
+}
+
+static void a_key_that_another_client_has_overwritten_is_not_withdrawn(void **state)
+{
+    struct world *w = *state;
+    struct fs_entry dir, e;
+    struct span value;
+
+    assert_int_equal(fs_mkdir(w->a.fs, &w->a.root, 1, "d", 0777, &dir), 0);
+    testbed_after_write(w->bed, take_marker_and_overwrite, w->bed);
+    assert_int_equal(fs_symlink(w->a.fs, &w->a.root, "target", dir.id, "new", &e), 0);
+    assert_true(testbed_get(w->bed, "d/new", &value));
+    assert_true(span_eq(value, span_str("theirs")));
+}
+
+/* --- sticky directories ----------------------------------------------------------------------- */
+
+/* The kernel has allowed the unlink, by the owner of the file that had the name before. */
+static void in_a_sticky_directory_a_user_cannot_delete_what_has_replaced_their_file(void **state)
+{
+    struct world *w = *state;
+    struct mounted *a = &w->a, *b = &w->b;
+    struct fs_entry here, there, e;
+
+    a->fs->checks_permissions = true;
+    assert_int_equal(fs_mkdir(a->fs, &a->root, 1, "tmp", 01777, &here), 0);
+    assert_int_equal(fs_mknod(a->fs, &a->user, here.id, "f", S_IFREG | 0644, 0, &e), 0);
+    assert_int_equal(look(b, 1, "tmp", &there), 0);
+    assert_int_equal(fs_unlink(b->fs, &b->root, there.id, "f"), 0);
+    assert_int_equal(fs_mknod(b->fs, &b->root, there.id, "f", S_IFREG | 0644, 0, &e), 0);
+    assert_int_equal(fs_unlink(a->fs, &a->user, here.id, "f"), -EPERM);
+    assert_true(is_stored(w, "tmp/f"));
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, mounts_setup, mounts_teardown)
 
 int main(void)
@@ -376,6 +516,12 @@ int main(void)
         TEST(a_file_that_was_removed_elsewhere_has_no_attributes_but_is_missing),
         TEST(in_a_removed_directory_whose_key_begins_with_a_slash_there_is_nothing),
         TEST(a_directory_made_anew_is_listed_though_it_was_missed_in_between),
+        cmocka_unit_test_setup_teardown(
+            a_directory_that_gets_a_key_while_its_vestige_is_deleted_stays_private,
+            mounts_setup_one_node, mounts_teardown),
+        TEST(a_withdrawn_key_is_stored_again_if_rmdir_has_seen_it_and_failed),
+        TEST(a_key_that_another_client_has_overwritten_is_not_withdrawn),
+        TEST(in_a_sticky_directory_a_user_cannot_delete_what_has_replaced_their_file),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
