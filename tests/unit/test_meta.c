@@ -4,13 +4,19 @@
  */
 #include "tests/lib/mounts.h"
 
+#include <endian.h>
+#include <errno.h>
 #include <fcntl.h>
+#include <linux/posix_acl.h>
+#include <linux/posix_acl_xattr.h>
 #include <pthread.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdlib.h>
 
 #include <cmocka.h>
+
+#include "fs/core/core.h"
 
 #define OLD_NS 1000
 #define KEEP UINT64_MAX /* fs_setattr() leaves the size alone */
@@ -285,6 +291,67 @@ static void an_extended_attribute_set_during_a_store_is_known_to_the_open_file(v
     mounted_close(&w->a, set.h);
 }
 
+/* Sets an ACL by which everybody may do everything, except mount a's user, who may do `perm`. */
+static void set_acl(struct mounted *m, struct caller *who, uint64_t id, uint16_t perm)
+{
+    const struct {
+        struct posix_acl_xattr_header head;
+        struct posix_acl_xattr_entry entries[5];
+    } acl = {{htole32(POSIX_ACL_XATTR_VERSION)},
+             {{htole16(ACL_USER_OBJ), htole16(7), UINT32_MAX},
+              {htole16(ACL_USER), htole16(perm), htole32(m->user.uid)},
+              {htole16(ACL_GROUP_OBJ), htole16(7), UINT32_MAX},
+              {htole16(ACL_MASK), htole16(7), UINT32_MAX},
+              {htole16(ACL_OTHER), htole16(7), UINT32_MAX}}};
+
+    assert_int_equal(
+        fs_setxattr(m->fs, who, id, "system.posix_acl_access", span_of(&acl, sizeof(acl)), 0), 0);
+}
+
+/* Otherwise the owner could let anybody run the file with a group that is not the owner's. */
+static void an_acl_from_an_owner_outside_the_group_clears_setgid(void **state)
+{
+    struct world *w = *state;
+    struct mounted *a = &w->a;
+    struct attr_change ch = {
+        .set = CHANGE_UID | CHANGE_GID | CHANGE_MODE, .uid = a->user.uid, .mode = 02700};
+    uint64_t id;
+
+    mounted_close(a, create(a, 0600, 0, &id));
+    for (unsigned is_outside = 0; is_outside < 2; is_outside++) {
+        ch.gid = a->user.gid + is_outside;
+        change(a, id, NULL, ch);
+        assert_int_equal(look(&w->b).st_mode, S_IFREG | 02700);
+        set_acl(a, &a->user, id, 7);
+        assert_int_equal(look(&w->b).st_mode, S_IFREG | (is_outside ? 0777 : 02777));
+    }
+}
+
+/* The kernel has checked only that the user may create the file. */
+static void the_second_creator_does_not_write_to_a_file_whose_acl_denies_that(void **state)
+{
+    struct world *w = *state;
+    struct mounted *a = &w->a, *b = &w->b;
+    struct handle *mine, *theirs;
+    struct fs_entry e;
+    struct span value;
+
+    a->fs->checks_permissions = true;
+    /* In the user's own directory, only the first commit stores the name. */
+    assert_int_equal(fs_mkdir(a->fs, &a->user, 1, "home", 0755, &e), 0);
+    assert_int_equal(fs_create(a->fs, &a->user, e.id, "f", 0644, O_RDWR | O_CREAT, &e, &mine), 0);
+    assert_int_equal(fs_lookup(b->fs, &b->root, 1, "home", &e), 0);
+    assert_int_equal(fs_create(b->fs, &b->root, e.id, "f", 0600, O_RDWR | O_CREAT, &e, &theirs), 0);
+    put(b, &b->root, theirs, "theirs");
+    mounted_close(b, theirs);
+    set_acl(b, &b->root, e.id, 0);
+    put(a, &a->user, mine, "MINE");
+    assert_int_equal(fs_fsync(a->fs, &a->user, mine), -ESTALE);
+    (void)fs_release(a->fs, &a->user, mine);
+    assert_true(testbed_get(w->bed, "home/f", &value));
+    assert_true(span_eq(value, span_str("theirs")));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -309,6 +376,11 @@ int main(void)
                                         mounts_teardown),
         cmocka_unit_test_setup_teardown(
             an_extended_attribute_set_during_a_store_is_known_to_the_open_file, mounts_setup,
+            mounts_teardown),
+        cmocka_unit_test_setup_teardown(an_acl_from_an_owner_outside_the_group_clears_setgid,
+                                        mounts_setup, mounts_teardown),
+        cmocka_unit_test_setup_teardown(
+            the_second_creator_does_not_write_to_a_file_whose_acl_denies_that, mounts_setup,
             mounts_teardown),
     };
 
