@@ -5,6 +5,8 @@
 #include <fcntl.h>
 #include <setjmp.h>
 #include <stdarg.h>
+#include <stdio.h>
+#include <string.h>
 
 #include <cmocka.h>
 
@@ -162,6 +164,44 @@ static void an_overwrite_that_the_cache_refuses_is_queued_and_shows_on_its_mount
     assert_true(holds(w, "f", "new"));
 }
 
+/* Makes a file with a key of KEY_LEN_MAX - 1 bytes below d. *rest: its key, without the "d". */
+static void make_deep_file(struct mounted *m, struct buf *rest)
+{
+    char name[201] = {0};
+    struct fs_entry e;
+
+    memset(name, 'n', sizeof(name) - 1);
+    assert_int_equal(fs_mkdir(m->fs, &m->root, 1, "d", 0755, &e), 0);
+    buf_u8(rest, '/');
+    while (rest->len + sizeof(name) < KEY_LEN_MAX - 2) {
+        assert_int_equal(fs_mkdir(m->fs, &m->root, e.id, name, 0755, &e), 0);
+        buf_add_span(rest, span_str(name));
+        buf_u8(rest, '/');
+    }
+    name[KEY_LEN_MAX - 2 - rest->len] = '\0';
+    assert_int_equal(fs_symlink(m->fs, &m->root, "deep", e.id, name, &e), 0);
+    buf_add_span(rest, span_str(name));
+}
+
+/* A rename that has returned cannot be refused later, when the cluster meets the key. */
+static void a_directory_rename_is_deferred_only_if_all_keys_below_it_fit(void **state)
+{
+    struct world *w = *state;
+    struct mounted *a = &w->a;
+    char key[KEY_LEN_MAX + 1];
+    struct buf rest = {0};
+
+    make_deep_file(a, &rest);
+    snprintf(key, sizeof(key), "dd%.*s", (int)rest.len, (const char *)rest.data);
+    buf_fini(&rest);
+    assert_int_equal(fs_rename(a->fs, &a->root, 1, "d", 1, "dd", 0), 0);
+    assert_false(testbed_get(w->bed, "dd/", NULL));
+    assert_int_equal(fs_rename(a->fs, &a->root, 1, "dd", 1, "ddd", 0), -ENAMETOOLONG);
+    assert_int_equal(barrier(w), 0);
+    assert_true(holds(w, key, "deep"));
+    assert_false(testbed_get(w->bed, "ddd/", NULL));
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, mounts_setup_write_behind, mounts_teardown)
 
 int main(void)
@@ -174,6 +214,7 @@ int main(void)
         TEST(a_conflict_fails_one_barrier_and_one_sync),
         TEST(a_stopped_caller_leaves_the_changes_to_the_next_barrier),
         TEST(an_overwrite_that_the_cache_refuses_is_queued_and_shows_on_its_mount),
+        TEST(a_directory_rename_is_deferred_only_if_all_keys_below_it_fit),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
