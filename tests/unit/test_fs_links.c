@@ -8,6 +8,8 @@
 
 #include <cmocka.h>
 
+#include "fs/lock/internal.h"
+
 #define ROOT 1u
 #define SWEEP_MAX 100u
 
@@ -196,6 +198,56 @@ static void format_1_refuses_a_link(void **state)
     assert_int_equal(testbed_n_live(w->bed), 1);
 }
 
+static int to_old_value(void *ctx, const struct record *cur, struct value cur_value,
+                        struct draft *next)
+{
+    (void)ctx, (void)cur, (void)cur_value;
+    return value_copy(span_str("old"), &next->value);
+}
+
+/* Stores a key without an inode number, as older nodes do. */
+static void put_unnumbered(struct world *w, const char *key)
+{
+    struct write_args args = {.key = span_str(key), .edit = to_old_value, .raw = true};
+    struct write_result res = {0};
+
+    assert_int_equal(cluster_write(w->b.cluster, &args, NULL, &res), 0);
+    assert_int_equal(res.rec.rec.rdev, 0);
+    write_result_fini(&res);
+}
+
+/* Locks exclude each other if they have the same id. */
+static uint64_t lock_id_of(struct mounted *m, const char *name)
+{
+    struct locks none_held = {.fs = m->fs, .mutex = PTHREAD_MUTEX_INITIALIZER};
+    struct handle *h = mounted_open(m, name, O_RDONLY, NULL);
+    uint64_t id;
+
+    list_init(&none_held.holders);
+    assert_int_equal(lock_identify(&none_held, &m->root, h, &id), 0);
+    mounted_close(m, h);
+    return id;
+}
+
+static void a_file_without_a_number_has_the_same_locks_under_every_name(void **state)
+{
+    struct world *w = *state;
+    uint64_t id;
+
+    put_unnumbered(w, "f");
+    put_unnumbered(w, "other");
+    id = lock_id_of(&w->a, "f");
+    assert_int_not_equal(lock_id_of(&w->a, "other"), id);
+    assert_int_equal(lock_id_of(&w->b, "f"), id);
+    assert_int_equal(fs_rename(w->b.fs, &w->b.root, ROOT, "f", ROOT, "g", 0), 0);
+    assert_int_equal(lock_id_of(&w->a, "g"), id);
+    mounted_put(&w->b, "g", "new");
+    assert_int_equal(lock_id_of(&w->a, "g"), id);
+    assert_int_equal(link_to(&w->b, look(&w->b, "g").id, "h"), 0);
+    assert_int_equal(lock_id_of(&w->a, "h"), id);
+    assert_holds(w, "h", "new");
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, mounts_setup, mounts_teardown)
 
 int main(void)
@@ -208,6 +260,7 @@ int main(void)
         TEST(a_file_that_another_mount_has_replaced_gets_no_link),
         TEST(the_link_count_is_the_number_of_names_after_a_link_fails_anywhere),
         TEST(the_link_count_is_the_number_of_names_after_an_unlink_fails_anywhere),
+        TEST(a_file_without_a_number_has_the_same_locks_under_every_name),
         cmocka_unit_test_setup_teardown(format_1_refuses_a_link, mounts_setup_format_1,
                                         mounts_teardown),
     };
