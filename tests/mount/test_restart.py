@@ -224,6 +224,27 @@ def test_a_file_with_unstored_data_fails_for_good(mount, stack):
     assert error_of(writer.close) == errno.EIO
 
 
+def test_a_page_whose_write_back_a_crash_has_cut_short_is_reported_lost(cluster, make_mount, stack):
+    """A worker that has not joined its cluster holds the request back, so the file has no dirty data yet."""
+    def has_left_the_kernel():
+        return any(c["call"] == "write" for c in mount.status()["calls"]) or "not_stored key=f " in mount.log()
+
+    mount = make_mount("restart", "hard", NO_WRITEBACK)
+    (mount.path / "f").write_bytes(bytes(PAGE))
+    writer = program(stack, mount, "f = open('f', 'r+b', 0); pages = mmap.mmap(f.fileno(), 0); pages[0] = 1",
+                     "try: pages.flush()\nexcept OSError as e: print(e.errno, flush=True); input()")
+    with outage(cluster):
+        assert crash(mount)
+        proceed(writer)
+        wait_until(has_left_the_kernel, LIMIT_S, "the page is written back")
+        assert crash(mount)
+    assert int(writer.stdout.readline()) == errno.EIO
+    again = opened(stack, mount.path / "f")
+    assert again.read() == stored(cluster, "f") == bytes(PAGE)
+    assert error_of(os.fsync, again.fileno()) == errno.EIO
+    assert mount.log().count("not_stored key=f ") == 1
+
+
 def test_a_program_cannot_rename_a_partial_file_into_place(mount, stack):
     kvtest.wait_feed(mount.path, 3)
     (mount.path / "config").write_text("good")
@@ -375,6 +396,29 @@ def test_a_reload_does_not_publish_half_an_overwrite(cluster, mount, stack):
     assert writer.wait(LIMIT_S) == 0
     reload(mount)
     assert stored(cluster, "f") == b"new"
+
+
+def test_a_mount_serves_and_follows_changes_after_an_abandoned_reload(cluster, make_mount, stack):
+    """The conflict shows only when the reload stores the changes, for which it has paused the mount."""
+    mount = make_mount("restart", "writebehind", "attr_timeout=3600", NO_WRITEBACK)
+    cluster.http("PUT", "/kv/d/", b"")
+    kvtest.wait_feed(mount.path, 3)
+    worker = worker_of(mount)
+    (mount.path / "f").write_text("mine")
+    cluster.http("PUT", "/kv/f", b"theirs")
+    writer = program(stack, mount, "", "with open('g', 'w') as f: f.write('after')")
+    assert "write conflicts" in refusal(mount)
+    assert worker_of(mount) == worker
+    proceed(writer)
+    assert writer.wait(LIMIT_S) == 0
+    # The kernel keeps what it gets for this call until it is notified.
+    subprocess.run(["stat", "--cached=never", mount.path / "d"], check=True, stdout=subprocess.DEVNULL)
+    assert (mount.path / "d").stat().st_mode & 0o777 != 0o700
+    (make_mount().path / "d").chmod(0o700)
+    soon(lambda: (mount.path / "d").stat().st_mode & 0o777, 0o700)
+    assert subprocess.run([KVFS, "--sync", mount.path], check=False, timeout=LIMIT_S).returncode == 32
+    assert stored(cluster, "g") == b"after"
+    reload(mount)
 
 
 def test_a_reload_runs_the_installed_program_and_a_crash_the_last_good_one(cluster, make_mount, monkeypatch):
