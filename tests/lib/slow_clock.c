@@ -13,6 +13,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/mman.h>
+#include <sys/syscall.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -83,8 +84,9 @@ static int64_t slow_ns(clockid_t id)
 
 int clock_gettime(clockid_t id, struct timespec *ts)
 {
-    if (true_gettime == NULL)
-        attach(); /* the constructor of another library asks */
+    /* TSan's allocator asks before the constructor has run, and would deadlock in attach(). */
+    if (start_ns == NULL)
+        return (int)syscall(SYS_clock_gettime, id, ts);
     if (id != CLOCK_MONOTONIC && id != CLOCK_BOOTTIME && id != CLOCK_REALTIME)
         return true_gettime(id, ts);
     *ts = from_ns(slow_ns(id));
