@@ -10,10 +10,10 @@ build=(gcc libc6-dev meson ninja-build pkg-config curl fuse3 libfuse3-dev libcur
        libgnutls28-dev libarchive-dev libexpat1-dev libmicrohttpd-dev librocksdb-dev libxxhash-dev procps util-linux mount)
 test=(libcmocka-dev python3 python3-pytest acl libcap2-bin openssl redis-server rsync xz-utils)
 scripts=(python3-hypothesis python3-boto3 git iproute2 ed make patch sqlite3 vim-tiny openssh-client)
-full=(clang libclang-rt-dev clang-format clang-tidy shellcheck flake8 mypy eslint node-typescript chromium chromium-driver
+full=(clang libclang-rt-dev llvm clang-format clang-tidy shellcheck flake8 mypy eslint node-typescript chromium chromium-driver
       bash-completion man-db systemd awscli rclone restic prometheus
       postgresql mariadb-server-core nginx e2fsprogs python3-lmdb python3-psycopg2 python3-pymysql python3-redis)
-soak=(llvm mmdebstrap debian-archive-keyring qemu-system-x86 busybox-static cpio kmod xfsprogs
+soak=(mmdebstrap debian-archive-keyring qemu-system-x86 busybox-static cpio kmod xfsprogs
       podman runc netavark aardvark-dns iptables docker-compose build-essential debhelper lintian systemd-container)
 services=(redis-server prometheus postgresql nginx) # that these packages start; the tests run their own
 programs=(cc meson ninja pkg-config curl fusermount3 pgrep pidwait findmnt)
