@@ -41,9 +41,10 @@ class Runner:
             self.tests[build] = build.tests()
         return self.tests[build]
 
-    def select(self, phase):
+    def select(self, phase, is_filtered=True):
         """Returns the phase's tests. A chroot has the same ones as this system, and takes minutes to make."""
-        return phase.select(self.tests_of(PLAIN if phase.build.prefix else phase.build), self.text)
+        tests = self.tests_of(PLAIN if phase.build.prefix else phase.build)
+        return phase.select(tests, self.text if is_filtered else "")
 
     def prepare(self, phase, tests):
         """Builds the tests, and returns their jobs, the longest first. A failed build is reported, and has none."""

@@ -108,8 +108,8 @@ class Soak:
 
     def summarize(self):
         """Prints the record, with earlier runs, and names each test that has not passed."""
-        for phase, tests in self.selected:
-            if phase.after and not self.having(None, phase, tests):
+        for phase, _ in self.selected:
+            if phase.after and not self.having(None, phase, self.runner.select(phase, is_filtered=False)):
                 with self.runner.reporting(f"the report of {phase.label}"):
                     print(must(phase.after), end="", flush=True)
         print(f"Record {self.record.directory.name}:")
