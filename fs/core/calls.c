@@ -34,11 +34,26 @@ static int keep_reason(struct caller *who, int err, const struct err *why)
     return err;
 }
 
+/* True if the file's only name is in the tree, but its home is left at a deleted one outside. */
+static bool is_stranded(const struct fs *fs, struct span key, const struct read_result *res)
+{
+    return res->rec.rec.links.role == LINK_INTERNAL_HOME && record_n_links(&res->rec.rec) == 1 &&
+           res->home.len > 0 && core_is_beyond_tree(fs, buf_span(&res->home)) &&
+           !core_is_beyond_tree(fs, key) && res->moved_to.len == 0;
+}
+
 int core_read(struct fs *fs, struct caller *who, const struct read_args *args,
               struct read_result *out)
 {
     int err = cluster_read(fs->cluster, args, who->waiter, out);
 
+    if (err == 0 && is_stranded(fs, args->key, out)) {
+        struct read_args resolving = *args;
+
+        resolving.resolve = true; /* moves the file to its name, where this mount may change it */
+        read_result_fini(out);
+        err = cluster_read(fs->cluster, &resolving, who->waiter, out);
+    }
     stale_check_read(fs, args, out);
     return keep_reason(who, err, &out->why);
 }
@@ -121,6 +136,17 @@ int core_await_lease(struct fs *fs, struct caller *who)
     return err;
 }
 
+bool core_is_beyond_tree(const struct fs *fs, struct span key)
+{
+    return fs->exclusive && !span_has_prefix(key_placed_as(key), fs->subdir);
+}
+
+static int refuse_beyond_tree(struct caller *who, struct write_result *out)
+{
+    *out = (struct write_result){.err = -ESTALE, .certain = true};
+    return err_set(&who->why, out->err, BEYOND_TREE);
+}
+
 /* A change that fails if the caller's locks are lost. */
 struct fenced {
     struct fs *fs;
@@ -153,6 +179,8 @@ int core_write(struct fs *fs, struct caller *who, const struct write_args *args,
 {
     struct write_args checked = *args;
 
+    if (core_is_beyond_tree(fs, args->key))
+        return refuse_beyond_tree(who, out);
     checked.edit = fenced_edit;
     checked.ctx = &(struct fenced){fs, who, .write = args};
     checked.deferral = core_deferral(who->term);
@@ -183,6 +211,8 @@ int core_rename(struct fs *fs, struct caller *who, const struct rename_args *arg
 {
     struct rename_args checked = *args;
 
+    if (core_is_beyond_tree(fs, args->from) || core_is_beyond_tree(fs, args->to))
+        return refuse_beyond_tree(who, out);
     checked.check = fenced_claim;
     checked.edit = fenced_commit;
     checked.ctx = &(struct fenced){fs, who, .rename = args};
@@ -201,6 +231,8 @@ int core_link(struct fs *fs, struct caller *who, const struct link_args *args,
 
     if (err < 0)
         return err;
+    if (core_is_beyond_tree(fs, args->from) || core_is_beyond_tree(fs, args->to))
+        return refuse_beyond_tree(who, out);
     checked.deferral = core_deferral(who->term);
     (void)cluster_link(fs->cluster, &checked, who->waiter, out);
     cache_invalidate(fs->inodes, args->from);
@@ -226,6 +258,8 @@ int core_move(struct fs *fs, struct caller *who, struct move_args *args)
     struct err why = {0};
     int err;
 
+    if (core_is_beyond_tree(fs, args->from) || core_is_beyond_tree(fs, args->to))
+        return err_set(&who->why, -ESTALE, BEYOND_TREE);
     args->may_commit = check_fence;
     args->wrote = on_moved;
     args->ctx = &(struct fenced){fs, who, .move = args};

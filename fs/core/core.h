@@ -66,6 +66,13 @@ static inline enum read_from fs_attrs_from(struct fs *fs)
     return fs_from(fs, cache_is_live(fs->inodes) ? READ_ONE_IN_NEED : READ_ONE);
 }
 
+/*
+ * True if an exclusive mount must not change the key, because another mount may hold it. Forwards
+ * and hard links lead to such keys. The change then fails with -ESTALE and this reason.
+ */
+bool core_is_beyond_tree(const struct fs *fs, struct span key);
+#define BEYOND_TREE "the file is outside the tree of this exclusive mount"
+
 /* Returns -ESTALE for a call on this inode, upon which the kernel walks its path again. */
 static inline int core_refuse(struct fs *fs, const struct caller *who, struct inode *in)
 {

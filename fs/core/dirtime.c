@@ -231,7 +231,7 @@ static int time_edit(void *ctx, const struct record *cur, struct value cur_value
     (void)cur_value;
     if (marker_check(next->key, cur, dir_number(s->fs, s->in)) < 0)
         return -ESTALE;
-    if (!record_is_live(cur))
+    if (!record_is_live(cur) || core_is_beyond_tree(s->fs, next->key))
         return -ENOENT;
     m = meta_of_record(&s->fs->defaults, cur, true);
     if (!dirtime_join(s->fs, s->in, cur->version, &m, &s->joined))

@@ -229,6 +229,8 @@ static int checked_edit(void *ctx, const struct record *cur, struct value cur_va
         return BOUND_DIVERTED;
     if (!creates && !found_is_same_file(&w->file, &found))
         return OTHER_FILE;
+    if (core_is_beyond_tree(w->fs, next->key))
+        return -ESTALE;
     return w->edit(w->ctx, cur, cur_value, next);
 }
 

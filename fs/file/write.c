@@ -13,10 +13,23 @@ static bool too_large(const struct fs *fs, uint64_t off, uint64_t len)
     return off > fs->max_value_size || len > fs->max_value_size - off;
 }
 
+/* The commit would refuse the change too, but shells ignore errors from close. */
+static int check_tree(struct fs *fs, struct caller *who, struct inode *in)
+{
+    struct buf key = {0};
+    bool is_beyond =
+        inode_key(fs->inodes, in, &key) == 0 && core_is_beyond_tree(fs, buf_span(&key));
+
+    buf_fini(&key);
+    return is_beyond ? err_set(&who->why, -ESTALE, BEYOND_TREE) : 0;
+}
+
 int file_begin_change(struct fs *fs, struct caller *who, struct file *f)
 {
     int err = f->fatal_err < 0 ? f->fatal_err : core_await_lease(fs, who);
 
+    if (err == 0 && fs->exclusive)
+        err = check_tree(fs, who, f->entry.inode);
     return err < 0 ? err : file_order(fs, who, f->entry.inode);
 }
 
