@@ -501,6 +501,18 @@ static unsigned threads_default(void)
     return n < (long)THREADS_DEFAULT_MAX ? (unsigned)n : THREADS_DEFAULT_MAX;
 }
 
+static int make_unfenced_client(struct cluster *c)
+{
+    struct client_opts opts = *client_options(c->ios[0].client);
+    int err = io_draw_identity(&opts);
+
+    opts.fence = NULL;
+    opts.seals = NULL;
+    opts.reservations = NULL;
+    opts.hard_ms = 0; /* a standby must notice signals, and an unmount must end */
+    return err < 0 ? err : client_new(&opts, &c->unfenced);
+}
+
 /* Sets up everything but the threads. After a failure c is left for cluster_close(). */
 static int cluster_init(struct cluster *c, unsigned n_threads)
 {
@@ -536,6 +548,8 @@ static int cluster_init(struct cluster *c, unsigned n_threads)
     cluster_time_watch(health_time(c->health), on_clock_skew, NULL);
     for (unsigned i = 0; i < n_threads && err == 0; i++)
         err = io_init(&c->ios[i], c);
+    if (err == 0 && c->opts.is_exclusive)
+        err = make_unfenced_client(c);
     if (err == 0)
         err = prober_start(c);
     return err < 0 ? err : guest_start(c);
@@ -589,6 +603,8 @@ static void io_drain(struct loop_job *job)
         keycache_stop(c->keycache);
         client_stop_background(c->storer);
     }
+    if (io == &c->ios[0] && c->unfenced != NULL)
+        client_stop_background(c->unfenced);
     client_stop_background(io->client);
     batcher_stop(io->batcher);
     if (io == &c->ios[0])
@@ -643,8 +659,10 @@ static void io_fini(struct io *io)
     local_replica_free(io->local);
     transport_http_free(io->transport);
     client_free(io->client);
-    if (io == &io->c->ios[0])
+    if (io == &io->c->ios[0]) {
         client_free(io->c->storer);
+        client_free(io->c->unfenced);
+    }
     batcher_free(io->batcher);
     pthread_mutex_destroy(&io->lock);
 }
@@ -704,6 +722,11 @@ uint64_t cluster_n_http_requests(struct cluster *c)
     for (unsigned i = 0; i < c->n_ios; i++)
         n += batcher_n_requests(c->ios[i].batcher);
     return n;
+}
+
+struct client *cluster_unfenced_client(struct cluster *c)
+{
+    return c->unfenced != NULL ? c->unfenced : c->ios[0].client;
 }
 
 struct client_fence *cluster_fence(struct cluster *c)

@@ -60,6 +60,11 @@ void cluster_stop(struct cluster *c);
 void cluster_close(struct cluster *c); /* stops it first; no other thread may call any more */
 struct health *cluster_health(struct cluster *c);
 struct client_fence *cluster_fence(struct cluster *c); /* borrowed; NULL without is_exclusive */
+/*
+ * Returns a client without fence and seals, for the work that passes a tree from one mount to the
+ * next. Borrowed; for the guest's thread, on which cluster_run() starts its operation too.
+ */
+struct client *cluster_unfenced_client(struct cluster *c);
 /* Returns the HTTP requests sent to nodes, without probes and streams. */
 uint64_t cluster_n_http_requests(struct cluster *c);
 /* True if the nodes allow this process's token only to read. Known after cluster_wait_ready(). */

@@ -72,6 +72,7 @@ struct cluster {
     struct reservations *reservations;
     struct client_fence *fence; /* NULL without is_exclusive, as is seals */
     struct seals *seals;
+    struct client *unfenced; /* likewise; see cluster_unfenced_client() */
     struct prober *prober; /* on ios[0], as is the guest */
     _Atomic unsigned next_io;
     struct keycache *keycache; /* or NULL */

@@ -2,7 +2,10 @@
 #include "common/cluster/tenancies.h"
 
 #include <errno.h>
+#include <string.h>
+#include <sys/random.h>
 
+#include "common/client/journal/journal.h"
 #include "common/lock/keys.h"
 
 /* --- reading --- */
@@ -86,9 +89,10 @@ int tenancies_visit(struct tenancies *t, struct span tree, tenancy_visit_fn *vis
 /* --- writing --- */
 
 struct change {
-    enum { CHANGE_BEGIN, CHANGE_RENEW, CHANGE_REVOKE, CHANGE_DELETE } kind;
+    enum { CHANGE_BEGIN, CHANGE_RENEW, CHANGE_EVICT, CHANGE_REVOKE, CHANGE_DELETE } kind;
     struct tenancy tenancy;
-    uint64_t seq; /* of CHANGE_REVOKE */
+    uint64_t seq;    /* of CHANGE_REVOKE */
+    uint64_t new_id; /* of CHANGE_EVICT */
 };
 
 static bool is_allowed(const struct change *c, const struct record *cur, struct span value)
@@ -116,6 +120,7 @@ static int edit_change(void *ctx, const struct record *cur, struct value cur_val
                        struct draft *next)
 {
     const struct change *c = ctx;
+    struct tenancy tenancy = c->tenancy;
     struct buf value = {0};
     int err;
 
@@ -123,7 +128,12 @@ static int edit_change(void *ctx, const struct record *cur, struct value cur_val
         return -ESTALE;
     if (c->kind == CHANGE_DELETE)
         return edit_delete(NULL, cur, cur_value, next);
-    tenancy_encode(&value, &c->tenancy);
+    if (c->kind == CHANGE_EVICT) { /* the holder may have named new leases since it was read */
+        (void)tenancy_decode(value_span(cur_value), &tenancy);
+        tenancy.id = c->new_id;
+        tenancy.state = TENANCY_CLOSING;
+    }
+    tenancy_encode(&value, &tenancy);
     err = value.err < 0 ? value.err : value_copy(buf_span(&value), &next->value);
     buf_fini(&value);
     return err;
@@ -153,6 +163,46 @@ static int apply(struct tenancies *t, struct span tree, struct change change)
     return err;
 }
 
+/* --- what a tenancy names --- */
+
+static int edit_renew_lease(void *ctx, const struct record *cur, struct value cur_value,
+                            struct draft *next)
+{
+    (void)ctx, (void)cur_value;
+    next->same_value = true;
+    return record_is_live(cur) ? 0 : -ESTALE;
+}
+
+static int write_lease(struct tenancies *t, uint64_t lease, edit_fn *edit)
+{
+    struct lock_key room;
+
+    return lease == 0 ? 0
+                      : write_key(t, lock_key_make(LOCK_LEASE_PREFIX, lease, &room), edit, NULL);
+}
+
+struct settling {
+    struct client *client;
+    struct span tree;
+};
+
+static struct op *start_settling(struct client *c, void *ctx, op_done_fn *done, void *arg)
+{
+    const struct settling *s = ctx;
+
+    (void)c;
+    return journal_settle(s->client, s->tree, done, arg);
+}
+
+static int settle_journal(struct tenancies *t, struct span tree)
+{
+    struct settling s = {cluster_unfenced_client(t->cluster), tree};
+
+    return cluster_run(t->cluster, start_settling, &s, t->waiter, &t->why);
+}
+
+/* --- the life of a tenancy --- */
+
 int tenancies_begin(struct tenancies *t, struct span tree, const struct tenancy *own)
 {
     return apply(t, tree, (struct change){.kind = CHANGE_BEGIN, .tenancy = *own});
@@ -160,26 +210,46 @@ int tenancies_begin(struct tenancies *t, struct span tree, const struct tenancy 
 
 int tenancies_renew(struct tenancies *t, struct span tree, const struct tenancy *own)
 {
-    return apply(t, tree, (struct change){.kind = CHANGE_RENEW, .tenancy = *own});
+    int err = apply(t, tree, (struct change){.kind = CHANGE_RENEW, .tenancy = *own});
+
+    return err < 0 ? err : write_lease(t, own->tree_lease, edit_renew_lease);
 }
 
+/* The record is deleted last, so that the next mount can finish these steps. */
 int tenancies_release(struct tenancies *t, struct span tree, const struct tenancy *own)
 {
-    return apply(t, tree, (struct change){.kind = CHANGE_DELETE, .tenancy = *own});
+    int err = own->tree_lease != 0 ? settle_journal(t, tree) : 0;
+
+    if (err == 0)
+        err = write_lease(t, own->tree_lease, edit_delete);
+    return err < 0 ? err : apply(t, tree, (struct change){.kind = CHANGE_DELETE, .tenancy = *own});
 }
 
-/* The record stays until the file locks are gone, so that the next mount can finish this. */
 int tenancies_revoke(struct tenancies *t, struct span tree, const struct stored_tenancy *read)
 {
-    struct tenancy revoked = read->tenancy;
-    struct lock_key room;
+    struct change change = {.kind = CHANGE_REVOKE, .tenancy = read->tenancy, .seq = read->seq};
     int err = 0;
 
-    revoked.state = TENANCY_REVOKED;
+    change.tenancy.state = TENANCY_REVOKED;
     if (read->tenancy.state != TENANCY_REVOKED)
-        err = apply(t, tree, (struct change){CHANGE_REVOKE, revoked, read->seq});
-    if (err == 0 && revoked.lock_lease != 0)
-        err = write_key(t, lock_key_make(LOCK_LEASE_PREFIX, revoked.lock_lease, &room), edit_delete,
-                        NULL);
-    return err < 0 ? err : tenancies_release(t, tree, &revoked);
+        err = apply(t, tree, change);
+    if (err == 0)
+        err = write_lease(t, change.tenancy.lock_lease, edit_delete);
+    return err < 0 ? err : tenancies_release(t, tree, &change.tenancy);
+}
+
+/* Standbys release a revoked tenancy at once, although its holder may be cut off and writing. */
+int tenancies_evict(struct tenancies *t, struct span tree, struct tenancy *holder)
+{
+    struct change change = {.kind = CHANGE_EVICT, .tenancy = *holder};
+    int err;
+
+    if (holder->state == TENANCY_REVOKED)
+        return 0;
+    if (getentropy(&change.new_id, sizeof(change.new_id)) < 0)
+        return err_set(&t->why, -EIO, "cannot draw a random id: %s", strerror(errno));
+    err = apply(t, tree, change);
+    if (err == 0)
+        holder->id = change.new_id;
+    return err;
 }

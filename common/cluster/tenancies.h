@@ -27,11 +27,19 @@ int tenancies_read(struct tenancies *t, struct span tree, struct stored_tenancy 
 typedef int tenancy_visit_fn(void *arg, struct span tree, const struct stored_tenancy *found);
 int tenancies_visit(struct tenancies *t, struct span tree, tenancy_visit_fn *visit, void *arg);
 
-/* Atomic changes. -ESTALE: the tree belongs to another mount, or `own` has been revoked. */
+/* For a holder. -ESTALE: the tree belongs to another mount, or `own` has been revoked. */
 int tenancies_begin(struct tenancies *t, struct span tree, const struct tenancy *own);
+/* Also renews the lease of the tree lock. -ESTALE if that has been revoked. */
 int tenancies_renew(struct tenancies *t, struct span tree, const struct tenancy *own);
+/* With write-behind, also settles the journal and ends the tree lock. End the fence first. */
 int tenancies_release(struct tenancies *t, struct span tree, const struct tenancy *own);
-/* Ends another mount's tenancy, and its file locks. -ESTALE: it has changed since it was read. */
+
+/* Releases an expired tenancy, and ends its file locks. -ESTALE: it has changed since `read`. */
 int tenancies_revoke(struct tenancies *t, struct span tree, const struct stored_tenancy *read);
+/*
+ * Gives a tenancy a new id, also in *holder, so that its mount cannot renew it. It then expires as
+ * usual. -ESTALE: the tree has another holder, or none.
+ */
+int tenancies_evict(struct tenancies *t, struct span tree, struct tenancy *holder);
 
 #endif

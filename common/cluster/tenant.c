@@ -20,6 +20,7 @@
 #define WATCH_US 200000U  /* between two reads of the holder's tenancy */
 #define CHECK_US 50000U   /* between two looks at the fence */
 #define GRACE_US 1000000U /* for a holder that was just unmounted to say that it is closing */
+#define LEASE_POLL_US 2000U
 #define RELEASE_MS 2000U
 
 struct tenant {
@@ -187,20 +188,27 @@ static int outlast(struct tenant *t, struct rival *r)
 
 /* --- taking --- */
 
-/* The tenancy must name the lease of the file locks before the first of them is taken. */
-static int await_lock_lease(struct tenant *t)
+static int await_lease(struct tenant *t, struct lock_manager *m, uint64_t *lease)
 {
     uint64_t until_us = clock_now_us() + t->opts.timeout_ms * UINT64_C(1000);
     int err = 0;
 
-    if (t->opts.locks == NULL)
+    if (m == NULL)
         return 0;
-    lock_manager_keep_lease(t->opts.locks);
-    while (err == 0 && lock_manager_lease(t->opts.locks) == 0)
+    lock_manager_keep_lease(m);
+    while (err == 0 && *lease == 0 && (*lease = lock_manager_lease(m)) == 0)
         err = clock_now_us() < until_us
-                  ? pause_for(t, CHECK_US)
+                  ? pause_for(t, LEASE_POLL_US)
                   : err_set(&t->io.why, -EHOSTDOWN, "the lock lease could not be stored");
     return err;
+}
+
+/* The tenancy must name each lease before the first lock is taken under it. */
+static int await_leases(struct tenant *t)
+{
+    int err = await_lease(t, t->opts.locks, &t->own.lock_lease);
+
+    return err < 0 ? err : await_lease(t, t->opts.tree_locks, &t->own.tree_lease);
 }
 
 /* -ESTALE: another mount was in the way, and may be no longer. */
@@ -209,11 +217,12 @@ static int take_free_tree(struct tenant *t, struct rival *r)
     int err;
 
     t->due_us = clock_now_us();
+    t->own.lock_lease = t->own.tree_lease = 0; /* those of an earlier attempt may be revoked */
     err = tenancies_begin(&t->io, t->opts.tree, &t->own);
     if (err == 0)
         err = find_rival(t, r);
     if (err == 0)
-        err = await_lock_lease(t);
+        err = await_leases(t);
     if (err != -EBUSY)
         return err < 0 ? err : renew(t);
     err = tenancies_release(&t->io, t->opts.tree, &t->own);
@@ -240,7 +249,7 @@ static int take(struct tenant *t)
 
 static int resume(struct tenant *t)
 {
-    int err = await_lock_lease(t);
+    int err = await_leases(t);
 
     return err < 0 ? err : renew_or_lose(t);
 }
@@ -279,6 +288,8 @@ int tenant_new(const struct tenant_opts *opts, struct tenant **out)
     t->io = (struct tenancies){.cluster = opts->cluster, .timeout_ms = opts->timeout_ms};
     t->own = (struct tenancy){
         .id = opts->inherited_id, .lease_ms = opts->lease_ms, .pid = (uint32_t)getpid()};
+    if (opts->tree_locks != NULL) /* an inherited lease, before its manager can replace it */
+        t->own.tree_lease = lock_manager_lease(opts->tree_locks);
     (void)gethostname(t->own.host, sizeof(t->own.host));
     if (t->own.id == 0 && getentropy(&t->own.id, sizeof(t->own.id)) < 0)
         err = -errno;

@@ -11,9 +11,10 @@
 struct tenant;
 
 struct tenant_opts {
-    struct cluster *cluster;    /* with is_exclusive; borrowed, as are locks and tree */
-    struct lock_manager *locks; /* whose locks end with the tenancy; may be NULL */
-    struct span tree;           /* empty, or it ends in '/' */
+    struct cluster *cluster;         /* with is_exclusive; borrowed, as are the next three */
+    struct lock_manager *locks;      /* whose locks end with the tenancy; may be NULL */
+    struct lock_manager *tree_locks; /* with write-behind: losing its lease loses the tree */
+    struct span tree;                /* empty, or it ends in '/' */
     uint32_t lease_ms, timeout_ms;
     bool is_standby;              /* it waits for a holder that is alive */
     uint64_t inherited_id;        /* tenant_id() of the mount's previous worker; 0: none */
@@ -33,7 +34,7 @@ int tenant_take(struct tenant *t, struct err *why);
 uint64_t tenant_id(const struct tenant *t);
 /* Tells successors to wait rather than give up. Does not block. */
 void tenant_close(struct tenant *t);
-/* Ends the fence, and frees the tree for a successor. Waits briefly. */
+/* Ends the fence, and frees the tree for a successor. Waits briefly, or for a replay. */
 void tenant_release(struct tenant *t);
 /* Leaves a tree that was not released to the next worker. Call it before cluster_close(). */
 void tenant_free(struct tenant *t);

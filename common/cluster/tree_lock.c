@@ -9,6 +9,7 @@
 #include "common/base/hash.h"
 #include "common/base/log.h"
 #include "common/client/journal/journal.h"
+#include "common/lock/keys.h"
 #include "common/lock/manager.h"
 
 #define PAUSE_US 100000U  /* between two tries, and two checks of the lease */
@@ -144,7 +145,8 @@ static struct op *start_recovery(struct client *c, void *ctx, op_done_fn *done, 
 {
     const struct tree_lock *tl = ctx;
 
-    return journal_recover(c, tl->opts.tree, done, arg);
+    (void)c;
+    return journal_recover(cluster_unfenced_client(tl->opts.cluster), tl->opts.tree, done, arg);
 }
 
 static int take(struct tree_lock *tl, struct err *why)
@@ -197,7 +199,7 @@ int tree_lock_take(struct tree_lock *tl, struct err *why)
 
     if (err == 0)
         err = take(tl, why);
-    if (err < 0)
+    if (err < 0 || cluster_fence(tl->opts.cluster) != NULL)
         return err;
     tl->has_keeper = true;
     err = -pthread_create(&tl->keeper, NULL, keep, tl);
@@ -226,8 +228,10 @@ static void wake(void *arg)
 int tree_lock_new(const struct tree_lock_opts *opts, struct tree_lock **out)
 {
     struct span tree = opts->tree;
-    struct lock_manager_opts manager = {
-        .client = opts->client, .lease_ms = opts->lease_ms, .never_delegates = true, .wake = wake};
+    struct lock_manager_opts manager = {.client = cluster_unfenced_client(opts->cluster),
+                                        .lease_ms = opts->lease_ms,
+                                        .never_delegates = true,
+                                        .wake = wake};
     struct tree_lock *tl;
     size_t n_levels = 1;
     int err;
@@ -257,6 +261,11 @@ int tree_lock_new(const struct tree_lock_opts *opts, struct tree_lock **out)
     else
         *out = tl;
     return err;
+}
+
+struct lock_manager *tree_lock_manager(struct tree_lock *tl)
+{
+    return tl->manager;
 }
 
 static void on_closing_published(struct lock_request *rq, int err)
@@ -320,4 +329,73 @@ void tree_lock_free(struct tree_lock *tl)
     lock_manager_free(tl->manager);
     waiter_free(tl->waiter);
     free(tl);
+}
+
+/* --- other mounts' locks --- */
+
+struct survey {
+    struct cluster *cluster;
+    struct span tree;
+    uint32_t timeout_ms;
+    tree_lock_visit_fn *visit;
+    void *arg;
+};
+
+/* -ENOENT: there is no such table or lease. Finish *out in any case. */
+static int read_by_id(const struct survey *s, struct span class, uint64_t id,
+                      struct read_result *out)
+{
+    struct lock_key room;
+    struct read_args args = {.key = lock_key_make(class, id, &room),
+                             .want_value = true,
+                             .length = READ_ALL,
+                             .timeout_ms = s->timeout_ms,
+                             .caching = CACHE_NEVER};
+    int err = cluster_read(s->cluster, &args, NULL, out);
+
+    return err < 0 || record_is_live(&out->rec.rec) ? err : -ENOENT;
+}
+
+/* A lock stays in its table for a while after its lease was revoked. */
+static int visit_if_leased(const struct survey *s, struct span prefix, const struct lock *l)
+{
+    struct read_result lease = {0};
+    int err = read_by_id(s, LOCK_LEASE_PREFIX, l->lease, &lease);
+
+    read_result_fini(&lease);
+    if (err < 0)
+        return err == -ENOENT ? 0 : err;
+    return s->visit(s->arg, prefix, l);
+}
+
+static int visit_level(const struct survey *s, struct span prefix)
+{
+    struct read_result res = {0};
+    struct lock_table table = {0};
+    int err = read_by_id(s, LOCK_TABLE_PREFIX, hash_xxh3(prefix), &res);
+
+    if (err == 0)
+        err = lock_table_decode(value_span(res.value), &table);
+    for (size_t i = 0; err == 0 && i < table.n; i++) {
+        const struct lock *l = &table.locks[i];
+
+        if (l->ticket == 0 && (l->type == LOCK_EXCLUSIVE || prefix.len == s->tree.len))
+            err = visit_if_leased(s, prefix, l);
+    }
+    lock_table_fini(&table);
+    read_result_fini(&res);
+    return err == -ENOENT ? 0 : err;
+}
+
+int tree_locks_visit(struct cluster *c, struct span tree, uint32_t timeout_ms,
+                     tree_lock_visit_fn *visit, void *arg)
+{
+    struct survey s = {c, tree, timeout_ms, visit, arg};
+    int err = visit_level(&s, tree);
+
+    while (err == 0 && tree.len > 0) {
+        tree = key_parent(tree);
+        err = visit_level(&s, tree);
+    }
+    return err;
 }

@@ -7,6 +7,7 @@
 
 #include "common/base/minmax.h"
 #include "common/base/transition.h"
+#include "common/client/register/seals.h"
 #include "common/client/round/job.h"
 
 #define LOADS_MAX 3U /* two keys, and a value; more would not be cached either */
@@ -64,6 +65,7 @@ struct keycall {
     void *arg;
 
     unsigned n_loads;
+    struct buf marker; /* that must be sealed before it passes; or empty */
     uint64_t serial;
     uint64_t begun; /* its pass, see load_begin() */
     struct list waiting, passing;
@@ -207,6 +209,44 @@ static struct op *start_load(struct keycall *call, struct need need)
     return load_key(kc, call->job.op.c, &read, on_key_loaded, call);
 }
 
+/* --- sealing --- */
+
+/*
+ * On an exclusive mount, the previous holder's last mkdir could still arrive and hide a new file. A
+ * batch prevents that by sealing the marker of the name, and so must a creation that passes.
+ */
+static void plan_seal(struct keycall *call)
+{
+    struct span key = call->keys[1];
+    enum knowledge known;
+    const struct trie_node *n = trie_find(call->kc, key, &known);
+    const struct record *rec = node_record(n, known);
+
+    if (rec == NULL || record_is_live(rec) || key_is_marker(key) || key.len >= KEY_LEN_MAX)
+        return;
+    buf_add_span(&call->marker, key);
+    buf_u8(&call->marker, '/');
+    if (call->marker.err == 0 &&
+        seals_cover(call->job.op.c->opts.seals, buf_span(&call->marker), UINT64_MAX))
+        buf_fini(&call->marker);
+}
+
+static void on_sealed(void *arg, struct read_result *res)
+{
+    struct keycall *call = arg;
+
+    buf_fini(&call->marker);
+    job_resume(call, res->err == 0 && record_is_live(&res->rec.rec) ? -EEXIST : res->err,
+               &res->why);
+}
+
+static struct op *start_seal(struct keycall *call)
+{
+    struct read_args args = {.key = buf_span(&call->marker), .seals_absent_marker = true};
+
+    return call->marker.err < 0 ? NULL : load_key(call->kc, call->job.op.c, &args, on_sealed, call);
+}
+
 /* --- passing --- */
 
 static void on_read(void *arg, struct read_result *res)
@@ -278,6 +318,8 @@ static struct op *start_pass(struct keycall *call)
     struct keycache *kc = call->kc;
     struct client *c = call->job.op.c;
 
+    if (call->marker.len > 0 || call->marker.err < 0)
+        return start_seal(call);
     switch (call->kind) {
     case CALL_READ:
         if (view_may_answer(kc, &call->args.read))
@@ -372,6 +414,8 @@ static void begin_pass(struct keycall *call)
 
     TRANSITION(phases, call->phase, CALL_DRAINING);
     call->serial = is_ordered ? kc->last_serial : 0;
+    if (is_change(call) && call->job.op.c->opts.seals != NULL)
+        plan_seal(call);
     if (is_ordered && call->kind != CALL_LIST && call->kind != CALL_BARRIER)
         list_insert(&kc->passing, &call->passing);
 }
@@ -423,6 +467,7 @@ static void call_finish(struct job *job, int err)
     list_remove(&call->waiting);
     list_remove(&call->passing);
     pthread_mutex_unlock(&call->kc->lock);
+    buf_fini(&call->marker);
     if (call->kind == CALL_READ) {
         if (!has_result)
             call->res.read = (struct read_result){.err = err, .why = job->why};
@@ -465,13 +510,18 @@ static struct op *call_start(struct keycache *kc, struct client *c, const struct
     return &call->job.op;
 }
 
+/* The renewal of a lease must not wait for batches, which may be waiting for that renewal. */
+static bool bypasses_cache(enum call_kind kind, struct span key)
+{
+    return key_is_internal(key) && (kind <= CALL_LIST || key_class_of(key) != KEY_HOME);
+}
+
 /* Defines keycache_NAME(). Its keys are the fields `first` and `second` of the arguments. */
 #define CALL(name, call_kind, result, first, second)                                               \
     struct op *keycache_##name(struct keycache *kc, struct client *c,                              \
                                const struct name##_args *args, result##_done_fn *done, void *arg)  \
     {                                                                                              \
-        if (key_is_internal(args->first) && key_is_internal(args->second) &&                       \
-            (call_kind) <= CALL_LIST)                                                              \
+        if (bypasses_cache(call_kind, args->first))                                                \
             return client_##name(c, args, done, arg);                                              \
         return call_start(kc, c,                                                                   \
                           &(struct keycall){.kind = (call_kind),                                   \

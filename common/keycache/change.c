@@ -375,7 +375,6 @@ static struct dir_rename *dir_rename_new(const struct move_args *args, uint64_t 
     m->args = (struct move_args){.from = buf_span(&m->from),
                                  .to = buf_span(&m->to),
                                  .number = number,
-                                 .noreplace = true,
                                  .exempt = true,
                                  .ctime_ns = args->ctime_ns};
     return m;
@@ -410,6 +409,8 @@ struct need change_move(struct keycache *kc, const struct move_args *args)
         dir_rename_free(m);
         return NEED(CLUSTER);
     }
+    /* The target is not sealed, so the previous holder's last mkdir may still turn up there. */
+    m->args.noreplace = client_options(kc->opts.client)->seals == NULL;
     trie_move(kc, from.next.node, to.next.node);
     /* The move stores this time too, so it may be lost here. */
     marker.ctime_ns = args->ctime_ns;

@@ -354,6 +354,8 @@ void outcome_prepare(struct keycache *kc, struct change *c, struct mutation *m);
 void outcome_take(struct keycache *kc, struct change *c, const struct mutation *m);
 /* Without the mutex: tells the mount if the outcome differs from what the cache has shown. */
 void outcome_report(struct keycache *kc, const struct change *c, const struct mutation *m);
+/* Logs and counts a conflict. The second also fails the next barrier: our change has given way. */
+void conflicts_list(struct keycache *kc, struct span key, struct span copy_key);
 void conflicts_add(struct keycache *kc, struct span key, struct span copy_key);
 void conflicts_each(const struct keycache *kc, conflict_fn *visit, void *arg);
 void conflicts_fini(struct keycache *kc);

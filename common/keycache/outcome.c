@@ -38,14 +38,12 @@ static void conflict_free(struct kept_conflict *k)
     free(k);
 }
 
-void conflicts_add(struct keycache *kc, struct span key, struct span copy_key)
+void conflicts_list(struct keycache *kc, struct span key, struct span copy_key)
 {
     struct kept_conflict *k = calloc(1, sizeof(*k));
 
     log_event(LOG_LEVEL_WARN, "write-conflict", "key=%s copy=%s", log_quote(key.data, key.len),
               log_quote(copy_key.data, copy_key.len));
-    if (kc->unreported == 0)
-        kc->unreported = -ESTALE;
     if (kc->status.n_conflicts++ >= KEYCACHE_CONFLICTS_KEPT && !list_empty(&kc->conflicts))
         conflict_free(container_of(kc->conflicts.next, struct kept_conflict, link));
     if (k == NULL)
@@ -54,6 +52,13 @@ void conflicts_add(struct keycache *kc, struct span key, struct span copy_key)
     buf_add_span(&k->copy_key, copy_key);
     k->time_us = client_time(kc->opts.client).now_us;
     list_insert(&kc->conflicts, &k->link);
+}
+
+void conflicts_add(struct keycache *kc, struct span key, struct span copy_key)
+{
+    conflicts_list(kc, key, copy_key);
+    if (kc->unreported == 0)
+        kc->unreported = -ESTALE;
 }
 
 void keycache_note_conflict(struct keycache *kc, struct span key, struct span copy_key)

@@ -69,6 +69,18 @@ static void on_applied(void *ctx)
     calls_resume(kc, 0, NULL);
 }
 
+/* The feed does not report the rename, since the cache's own client has made it. */
+static void on_displaced(void *ctx, struct span key, struct span copy_key)
+{
+    struct keycache *kc = ctx;
+
+    pthread_mutex_lock(&kc->lock);
+    conflicts_list(kc, key, copy_key);
+    trie_doubt_all(kc, (struct span){0});
+    trie_unlock(kc);
+    kc->opts.diverged(kc->opts.arg);
+}
+
 static void on_stored(void *arg, int err, const struct err *why)
 {
     struct keycache *kc = arg;
@@ -170,6 +182,7 @@ static int describe_batch(struct keycache *kc, struct change_batch *b)
                                         .follows_uncleared = kc->is_uncleared,
                                         .follows_loss = b->serial <= kc->loss_serial,
                                         .applied = on_applied,
+                                        .displaced = on_displaced,
                                         .ctx = kc};
     for (struct list *l = b->changes.next; l != &b->changes; l = l->next)
         outcome_prepare(kc, container_of(l, struct change, link), m++);

@@ -12,6 +12,8 @@ void tenancy_encode(struct buf *out, const struct tenancy *t)
     buf_u32(out, t->lease_ms);
     buf_u32(out, t->pid);
     buf_bytes16(out, span_str(t->host));
+    if (t->tree_lease != 0)
+        buf_u64(out, t->tree_lease);
 }
 
 int tenancy_decode(struct span bytes, struct tenancy *out)
@@ -25,6 +27,8 @@ int tenancy_decode(struct span bytes, struct tenancy *out)
     out->lease_ms = cursor_u32(&c);
     out->pid = cursor_u32(&c);
     host = cursor_bytes16(&c);
+    if (cursor_left(&c) >= sizeof(out->tree_lease))
+        out->tree_lease = cursor_u64(&c);
     if (c.err < 0 || out->state > TENANCY_REVOKED || host.len > LOCK_HOST_LEN_MAX)
         return -EBADMSG;
     if (host.len > 0)

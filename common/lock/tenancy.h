@@ -9,14 +9,15 @@
 
 enum tenancy_state {
     TENANCY_HELD,
-    TENANCY_CLOSING, /* the mount is flushing, and releases the tree afterwards */
-    TENANCY_REVOKED, /* it has lost the tree, but its file locks may be left */
+    TENANCY_CLOSING, /* the mount is flushing, or was evicted; the tree will soon be free */
+    TENANCY_REVOKED, /* it has lost the tree, but its locks and its journal may be left */
 };
 
 struct tenancy {
     enum tenancy_state state;
     uint64_t id;         /* random; it lasts across reloads */
     uint64_t lock_lease; /* that of the mount's file locks; 0: none */
+    uint64_t tree_lease; /* that of its tree lock; 0: it has no write-behind */
     uint32_t lease_ms;
     uint32_t pid; /* for display, as is host */
     char host[LOCK_HOST_LEN_MAX + 1];

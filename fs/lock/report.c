@@ -75,20 +75,38 @@ static void add_lock(void *arg, struct span key, const struct lock *l)
     buf_fini(&path);
 }
 
-static int add_tree(void *arg, struct span tree, const struct stored_tenancy *found)
+static void field_tree(struct json *j, const char *name, struct span tree)
 {
-    struct json *j = arg;
     struct buf path = {0};
 
     buf_u8(&path, '/');
     buf_add_span(&path, tree);
+    json_field_key(j, name, buf_span(&path));
+    buf_fini(&path);
+}
+
+static int add_tree(void *arg, struct span tree, const struct stored_tenancy *found)
+{
+    struct json *j = arg;
+
     json_begin(j, '{');
-    json_field_key(j, "subdir", buf_span(&path));
+    field_tree(j, "subdir", tree);
     field_text(j, "state", tenancy_state_name(found->tenancy.state));
     field_text(j, "host", found->tenancy.host);
     field_number(j, "pid", found->tenancy.pid);
     json_end(j, '}');
-    buf_fini(&path);
+    return 0;
+}
+
+static int add_tree_lock(void *arg, struct span prefix, const struct lock *holder)
+{
+    struct json *j = arg;
+
+    json_begin(j, '{');
+    field_tree(j, holder->type == LOCK_EXCLUSIVE ? "subdir" : "below", prefix);
+    field_text(j, "host", holder->host);
+    field_number(j, "pid", holder->pid);
+    json_end(j, '}');
     return 0;
 }
 
@@ -101,7 +119,11 @@ static bool add_trees(struct locks *ls, struct json *j)
     field_begin(j, "trees", '[');
     err = tenancies_visit(&io, ls->fs->subdir, add_tree, j);
     json_end(j, ']');
-    return err == 0 || err == -EACCES;
+    field_begin(j, "write_behind", '[');
+    if (err == 0 || err == -EACCES)
+        err = tree_locks_visit(ls->fs->cluster, ls->fs->subdir, LIST_TIMEOUT_MS, add_tree_lock, j);
+    json_end(j, ']');
+    return err == 0;
 }
 
 void locks_report(void *locks, struct buf *out)

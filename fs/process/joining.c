@@ -3,10 +3,12 @@
 
 #include "common/base/log.h"
 #include "common/base/process.h"
+#include "common/cluster/tenancies.h"
 #include "fs/file/saved_files.h"
 #include "fs/process/eviction.h"
 
 #define QUORUM_STEP_MS 250U
+#define OVERLAP_CHECK_MS 1000U
 #define RETRY_US 100000U
 #define RETRY_REFUSED_US 2000000U
 
@@ -24,19 +26,54 @@ static int await_quorum(struct joining *j, uint32_t timeout_ms, struct err *why)
     return err < 0 ? err_wrap(why, err, "%s", j->opts->config) : 0;
 }
 
+static int warn_of_mount(const char *option, const char *host, uint32_t pid)
+{
+    log_event(LOG_LEVEL_WARN, "tree-shared",
+              "with=%s host=%s pid=%u effect=\"neither mount keeps the other from writing\"",
+              option, log_text(host), pid);
+    return 0;
+}
+
+static int warn_of_tenancy(void *arg, struct span tree, const struct stored_tenancy *found)
+{
+    (void)arg, (void)tree;
+    return warn_of_mount("exclusive", found->tenancy.host, found->tenancy.pid);
+}
+
+static int warn_of_tree_lock(void *arg, struct span prefix, const struct lock *holder)
+{
+    (void)arg, (void)prefix;
+    return warn_of_mount("writebehind", holder->host, holder->pid);
+}
+
+/* A mount with only one of the two options does not exclude mounts with only the other. */
+static void warn_of_overlaps(const struct joining *j)
+{
+    const struct fs *fs = j->mount->fs;
+    struct tenancies io = {.cluster = fs->cluster, .timeout_ms = OVERLAP_CHECK_MS};
+
+    if (j->tenant == NULL)
+        (void)tenancies_visit(&io, fs->subdir, warn_of_tenancy, NULL);
+    if (j->tree_lock == NULL)
+        (void)tree_locks_visit(fs->cluster, fs->subdir, OVERLAP_CHECK_MS, warn_of_tree_lock, NULL);
+}
+
 static int lock_tree(struct joining *j, struct err *why)
 {
     int err;
 
-    if ((j->tree_lock == NULL && j->tenant == NULL) || j->has_tree)
+    if ((j->tree_lock == NULL && j->tenant == NULL) || j->taken == TAKEN_ALL)
         return 0;
     if (cluster_is_read_only(j->mount->fs->cluster))
-        err = err_set(why, -EROFS, "the token may only read");
-    else
-        err = j->tenant != NULL ? tenant_take(j->tenant, why) : tree_lock_take(j->tree_lock, why);
-    j->has_tree = err == 0;
-    if (err < 0)
-        return err_wrap(why, err, "option %s", j->tenant != NULL ? "exclusive" : "writebehind");
+        return err_set(why, -EROFS, "option %s: the token may only read",
+                       j->tenant != NULL ? "exclusive" : "writebehind");
+    if (j->tenant != NULL && j->taken == TAKEN_NOTHING && (err = tenant_take(j->tenant, why)) < 0)
+        return err_wrap(why, err, "option exclusive");
+    j->taken = TAKEN_TENANCY;
+    if (j->tree_lock != NULL && (err = tree_lock_take(j->tree_lock, why)) < 0)
+        return err_wrap(why, err, "option writebehind");
+    j->taken = TAKEN_ALL;
+    warn_of_overlaps(j);
     return 0;
 }
 
@@ -159,21 +196,34 @@ int join_now(struct joining *j, struct err *why)
 
 /* --- lifetime --- */
 
-static void save_lease(void *arg, uint64_t lease)
+/* What the previous worker has saved. The record has a u64 for each of the mount's two options. */
+struct saved_leases {
+    struct joining *joining;
+    uint64_t tenancy_id, tree_lease;
+};
+
+static void save_leases(void *arg, uint64_t tree_lease)
 {
     struct joining *j = arg;
     struct buf record = {0};
 
-    buf_u64(&record, lease);
+    if (j->tenant != NULL)
+        buf_u64(&record, tenant_id(j->tenant));
+    if (j->tree_lock != NULL)
+        buf_u64(&record, tree_lease);
     state_put(j->mount->fs->state, &j->saved_lease, STATE_TREE_LEASE, &record);
 }
 
-static int restore_lease(void *arg, struct state_slot slot, struct cursor *record)
+static int restore_leases(void *arg, struct state_slot slot, struct cursor *record)
 {
-    struct tree_lock_opts *opts = arg;
+    struct saved_leases *saved = arg;
+    struct joining *j = saved->joining;
 
-    ((struct joining *)opts->arg)->saved_lease = slot;
-    opts->inherited_lease = cursor_u64(record);
+    j->saved_lease = slot;
+    if (j->opts->exclusive != EXCLUSIVE_NO)
+        saved->tenancy_id = cursor_u64(record);
+    if (j->opts->writebehind)
+        saved->tree_lease = cursor_u64(record);
     return 0;
 }
 
@@ -194,29 +244,38 @@ static int make_tenant(struct joining *j, uint64_t inherited_id)
                                .is_interrupted = process_is_told_to_stop,
                                .lost = on_tree_lost,
                                .arg = j->mount};
-    int err = tenant_new(&opts, &j->tenant);
 
-    if (err == 0)
-        save_lease(j, tenant_id(j->tenant));
-    return err;
+    if (j->tree_lock != NULL)
+        opts.tree_locks = tree_lock_manager(j->tree_lock);
+    return tenant_new(&opts, &j->tenant);
 }
 
-int joining_prepare(struct joining *j, struct client *guest)
+static int make_tree_lock(struct joining *j, uint64_t inherited_lease)
 {
-    struct fs *fs = j->mount->fs;
-    struct tree_lock_opts opts = {.cluster = fs->cluster,
-                                  .client = guest,
-                                  .tree = fs->subdir,
+    struct tree_lock_opts opts = {.cluster = j->mount->fs->cluster,
+                                  .tree = j->mount->fs->subdir,
                                   .lease_ms = j->opts->lock_lease_ms,
                                   .is_interrupted = process_is_told_to_stop,
-                                  .taken = save_lease,
+                                  .inherited_lease = inherited_lease,
+                                  .taken = save_leases,
                                   .arg = j};
-    int err =
-        fs->state != NULL ? state_restore(fs->state, STATE_TREE_LEASE, restore_lease, &opts) : 0;
 
+    return tree_lock_new(&opts, &j->tree_lock);
+}
+
+int joining_prepare(struct joining *j)
+{
+    struct state_table *state = j->mount->fs->state;
+    struct saved_leases saved = {.joining = j};
+    int err = state != NULL ? state_restore(state, STATE_TREE_LEASE, restore_leases, &saved) : 0;
+
+    if (err == 0 && j->opts->writebehind)
+        err = make_tree_lock(j, saved.tree_lease);
     if (err == 0 && j->opts->exclusive != EXCLUSIVE_NO)
-        return make_tenant(j, opts.inherited_lease);
-    return err == 0 && fs->write_behind ? tree_lock_new(&opts, &j->tree_lock) : err;
+        err = make_tenant(j, saved.tenancy_id);
+    if (err == 0 && j->tenant != NULL)
+        save_leases(j, saved.tree_lease);
+    return err;
 }
 
 void joining_stop(struct joining *j)

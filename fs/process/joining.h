@@ -19,17 +19,14 @@ struct joining {
 
     struct tree_lock *tree_lock; /* NULL without writebehind; the caller stops and frees it */
     struct tenant *tenant;       /* likewise without exclusive */
-    bool has_tree;
+    enum { TAKEN_NOTHING, TAKEN_TENANCY, TAKEN_ALL } taken; /* the tenancy comes first */
     struct state_slot saved_lease;
     struct bg_task task;
     int logged_err;
 };
 
-/*
- * Creates the tenant, or the tree lock, which will use `guest`, the client of the cluster's guest
- * thread. Call it after loading the state table. Returns 0 or -errno.
- */
-int joining_prepare(struct joining *j, struct client *guest);
+/* Creates the tenant and the tree lock. Call it after loading the state table. 0 or -errno. */
+int joining_prepare(struct joining *j);
 /*
  * Blocks, for the mount's timeout if there is no quorum. A hard mount then joins later, unless it
  * is exclusive. A standby blocks until it has its tree, or a signal comes: -EINTR.

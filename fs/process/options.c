@@ -533,8 +533,8 @@ static const struct cli_option outages[] = {
              "until the tree is free.",
      .details = "Without `wait`, a second such mount of an overlapping tree is refused. A standby "
                 "takes over once the holder has been unreachable for `lock_lease`; the old holder "
-                "can then change nothing. The systemd units `kvfs-exclusive@` and `kvfs-standby@` "
-                "run such a mount."},
+                "can then change nothing. It can be combined with `writebehind`. The systemd units "
+                "`kvfs-exclusive@` and `kvfs-standby@` run such a mount."},
     {0},
 };
 
@@ -587,8 +587,8 @@ static int refuse_contrary(const char *name, const struct contrary_option *c, st
 static int check_exclusive(const struct options *o, struct err *err)
 {
     const struct contrary_option contrary[] = {
-        {o->writebehind, "writebehind", "a batch could be replayed after the takeover"},
-        {o->nocto, "nocto", "its cache could answer for names that the last holder still changes"},
+        {o->nocto && !o->writebehind, "nocto",
+         "its cache could answer for names that the last holder still changes"},
         {o->read_one, "read=one", "one replica may hold a late write of the last holder"},
         {o->flags & MS_RDONLY, "ro", "readers need not hold the tree"},
         {0},

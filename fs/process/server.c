@@ -225,7 +225,7 @@ static int load_state(struct server *s, struct err *why)
 {
     int err = s->state != NULL ? state_table_load(s->state, why) : 0;
 
-    return err < 0 ? err : explain(joining_prepare(&s->joining, s->feeding.client), why);
+    return err < 0 ? err : explain(joining_prepare(&s->joining), why);
 }
 
 static int join_first(struct server *s, struct err *why)
@@ -385,8 +385,8 @@ void server_close(struct server *s, enum server_end end)
     assert(s->phase == SERVER_STOPPED);
     connection_close(&s->connection);
     if (end == END_MOUNT) {
+        tenant_release(s->joining.tenant); /* or it would take the lock's release for a loss */
         tree_lock_release(s->joining.tree_lock);
-        tenant_release(s->joining.tenant);
     } else {
         tree_lock_leave(s->joining.tree_lock);
     }

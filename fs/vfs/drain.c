@@ -35,17 +35,14 @@ int fs_flush_all(struct fs *fs, struct caller *who)
 
 struct unstored {
     struct fs *fs;
-    const struct keycache_status *status;
+    int err;
+    const char *reason;
 };
 
 static void record_unstored(void *arg, struct span key)
 {
     const struct unstored *u = arg;
-    bool has_failed = u->status->err < 0;
-    struct loss loss = {.key = key,
-                        .cause = LOSS_EXIT,
-                        .err = has_failed ? u->status->err : -EINTR,
-                        .reason = has_failed ? u->status->why.msg : "there was no time left"};
+    struct loss loss = {.key = key, .cause = LOSS_EXIT, .err = u->err, .reason = u->reason};
 
     losses_record(&u->fs->losses, &loss);
 }
@@ -62,6 +59,10 @@ void fs_report_unstored(struct fs *fs, int err, const char *reason)
                                      .reason = "no memory for the list of open files"});
     for (struct file *f; (f = file_next(&all)) != NULL;)
         file_lose_at_exit(f, err, reason);
+    if (behind.err < 0) {
+        err = behind.err;
+        reason = behind.why.msg;
+    }
     if (behind.n_keys > 0)
-        cluster_each_unstored(fs->cluster, record_unstored, &(struct unstored){fs, &behind});
+        cluster_each_unstored(fs->cluster, record_unstored, &(struct unstored){fs, err, reason});
 }

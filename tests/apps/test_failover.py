@@ -21,6 +21,7 @@ from standby import stand_by
 from test_applications import missing_for, need, tail, template_of  # noqa: F401
 from testbed import Testbed
 from worker import Worker
+from writebehind import barrier
 
 pytestmark = pytest.mark.root
 
@@ -59,7 +60,7 @@ class Term:
 
     def __init__(self, cluster, mount, number, templates):
         self.cluster, self.mount, self.machine = cluster, mount, MACHINES[number % 2]
-        self.workers = []
+        self.workers, self.n_flushed = [], {}
         local = cluster.dir / f"term-{number}"
         for kind, template in templates.items():
             (local / kind.name).mkdir(parents=True)
@@ -73,6 +74,11 @@ class Term:
                        f"{worker.application.name} writes", interval_s=0.2)
             assert worker.is_running() and not worker.reported("error") + worker.reported("wrong"), \
                 f"{describe(worker)}\n{tail(self.mount.log())}"
+
+    def flush(self):
+        """With write-behind, this confirms the records of the applications that do not sync."""
+        self.n_flushed = {worker: len(worker.reported("done")) for worker in self.workers}
+        barrier(self.mount.path)
 
     def kill(self):
         for worker in self.workers:
@@ -104,11 +110,19 @@ def cut_off(term):
     return events.isolated(term, [term.machine])
 
 
-def check_records(checker, writers):
+def check_prefixes(mount):
+    """These applications make a file for each record, and never sync. No term's files may have a gap."""
+    for kind in Git, Nginx:
+        found = {int(path.name) for path in (mount.path / kind.name).glob("[0-9]*")}
+        assert [n for n in found if n % NUMBERS_PER_TERM > 0 and n - 1 not in found] == [], f"{kind.name} has a gap"
+
+
+def check_records(checker, writers, n_flushed):
+    """n_flushed: by writer, for those whose later records may be lost."""
     checker.process.join(LIMIT_S)
     assert checker.reported("stored"), describe(checker)
     stored = set(checker.reported("stored")[0])
-    done = [n for writer in writers for n in writer.reported("done")]
+    done = [n for writer in writers for n in writer.reported("done")[:n_flushed.get(writer)]]
     print(f"{checker.application.name}: {len(done)} records were done")
     assert [n for n in done if record(n) not in stored] == [], f"{checker.application.name} has lost records"
 
@@ -120,9 +134,11 @@ def test_the_application_takes_part(application):
 
 
 @pytest.mark.parametrize("n_failovers", [3, pytest.param(30, marks=pytest.mark.soak)])
-def test_nothing_that_either_side_acknowledged_is_lost(template_of, n_failovers):  # noqa: F811
+@pytest.mark.parametrize("mode", [(), ("writebehind",)], ids=["exclusive", "writebehind"])
+def test_nothing_that_either_side_acknowledged_is_lost(template_of, mode, n_failovers):  # noqa: F811
     def begin_term(mount, start):
         mount.wait_mounted(LIMIT_S)
+        check_prefixes(mount)
         terms.append(Term(cluster, mount, len(terms), templates))
         stack.callback(terms[-1].kill)
         for worker in terms[-1].workers:
@@ -130,19 +146,20 @@ def test_nothing_that_either_side_acknowledged_is_lost(template_of, n_failovers)
         return terms[-1]
 
     def next_standby():
-        return stand_by(cluster, f"mnt{len(terms)}", OPTIONS, cluster.machines[MACHINES[len(terms) % 2]].prefix())
+        return stand_by(cluster, f"mnt{len(terms)}", options, cluster.machines[MACHINES[len(terms) % 2]].prefix())
 
     kvtest.need_fuse()
     templates = {kind: template_of(kind) for kind in APPLICATIONS if not missing_for(kind)}
-    terms = []
+    terms, options = [], [*OPTIONS, *mode]
     with Testbed(clients=MACHINES) as cluster, contextlib.ExitStack() as stack:
         for i in cluster.nodes():
             cluster.resize_disk(i, DISK_SIZE)
-        first = cluster.mount_on_client([*OPTIONS, "exclusive"])
+        first = cluster.mount_on_client([*options, "exclusive"])
         run("cp", "-a", "--sparse=always", *templates.values(), first.path)
         active = begin_term(first, Worker.resume_writing)
         active.wait_for_records()
         for failure in itertools.islice(itertools.cycle([cut_off, frozen, killed]), n_failovers):
+            active.flush()
             old, standby = active, next_standby()
             with failure(old):
                 active = begin_term(standby, Worker.resume_writing)
@@ -150,9 +167,12 @@ def test_nothing_that_either_side_acknowledged_is_lost(template_of, n_failovers)
             assert old.mount.wait_ended(LIMIT_S) == 32
             active.wait_for_records()
             old.kill()
+        active.flush()
         standby = next_standby()
         with killed(active):
             active.kill()
             begin_term(standby, Worker.start_checking)
+        n_flushed = {worker: n for term in terms for worker, n in term.n_flushed.items()
+                     if mode and not worker.application.syncs}
         for *writers, checker in zip(*(term.workers for term in terms)):
-            check_records(checker, writers)
+            check_records(checker, writers, n_flushed)

@@ -28,9 +28,10 @@ HARD = ["hard", "overwrite=follow", f"timeout={HARD_TIMEOUT_S}", "lock_lease=90"
 ROOMY = "--bytes=1T", "--keys=1G"  # the limits of the quotas on all keys and on TEAM
 # M's further options, by mode. In "behind" no batch is sealed by age, so they are the same on any machine.
 WRITE_BEHIND = {mode: ["writebehind", f"writeback={age_s}", "lock_lease=3", "attr_timeout=0.3"]
-                for mode, age_s in (("behind", 600), ("behind-eager", 0.005), ("restart-behind", 600))}
+                for mode, age_s in (("behind", 600), ("behind-eager", 0.005), ("restart-behind", 600),
+                                    ("exclusive-behind", 600))}
 RESTARTING = {mode: ["restart", "lock_lease=3"] for mode in ("restart", "restart-behind")}
-EXCLUSIVE = {"exclusive": ["exclusive", "lock_lease=3"]}
+EXCLUSIVE = {mode: ["exclusive", "lock_lease=3"] for mode in ("exclusive", "exclusive-behind")}
 
 
 class Nodes(ServesS3, TokenCluster):

@@ -40,10 +40,16 @@ static void on_diverged(void *arg)
 
 void behind_start(struct behind *b, struct sim *s, struct keycache_opts opts, uint32_t timeout_ms)
 {
+    behind_start_in(b, sim_client_start(s, timeout_ms), opts);
+}
+
+void behind_start_in(struct behind *b, struct sim_client *process, struct keycache_opts opts)
+{
+    struct sim *s = process->sim;
     struct client_opts storer;
     int err;
 
-    *b = (struct behind){.process = sim_client_start(s, timeout_ms), .wake.fire = on_wake};
+    *b = (struct behind){.process = process, .wake.fire = on_wake};
     list_init(&b->reports);
     storer = *client_options(b->process->client);
     storer.seed = rng_next(&s->rng);

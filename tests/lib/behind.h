@@ -21,6 +21,8 @@ struct behind {
 
 /* Takes tree, delay_ms and clean_bytes_max from opts. */
 void behind_start(struct behind *b, struct sim *s, struct keycache_opts opts, uint32_t timeout_ms);
+/* The same in a process that exists, such as one of sim_client_start_exclusive(). */
+void behind_start_in(struct behind *b, struct sim_client *process, struct keycache_opts opts);
 /* Ends the process, whose calls must have ended. What it has sent still arrives. */
 void behind_kill(struct behind *b);
 /* Call for each record that a node stores. */

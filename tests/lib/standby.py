@@ -1,5 +1,8 @@
-"""standby.py - exclusive mounts that wait for their tree."""
-from kvtest import Mount, is_mounted, wait_until
+"""standby.py - exclusive mounts that wait for their tree, lose it, or are refused."""
+import contextlib
+import subprocess
+
+from kvtest import KVFS, Mount, is_frozen, is_mounted, wait_until
 
 LIMIT_S = 60
 
@@ -12,3 +15,20 @@ def stand_by(cluster, name, options, prefix=()):
     wait_until(lambda: "waiting-for-tree" in mount.log(), LIMIT_S, f"{name} stands by")
     assert not is_mounted(mount.path)
     return mount
+
+
+@contextlib.contextmanager
+def frozen(mount):
+    mount.sigstop()
+    try:
+        wait_until(lambda: is_frozen(mount.proc.pid), LIMIT_S, "the mount is frozen")
+        yield
+    finally:
+        mount.sigcont()
+
+
+def refusal(cluster, options):
+    (cluster.dir / "refused").mkdir(exist_ok=True)
+    done = subprocess.run([KVFS, cluster.config_path, cluster.dir / "refused", "-f", "-o", options],
+                          capture_output=True, text=True, timeout=LIMIT_S, check=False)
+    return done.returncode, done.stderr

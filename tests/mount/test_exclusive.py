@@ -1,20 +1,18 @@
 """test_exclusive.py - one exclusive mount holds a tree, and one that has lost it can change nothing."""
-import contextlib
 import errno
 import fcntl
 import json
 import os
-import subprocess
 import time
 
 import pytest
 
 import restarts
 from kvctl import kvctl
-from kvtest import KVFS, Threads, is_frozen, is_mounted, wait_until
+from kvtest import Threads, is_mounted, wait_until
 from outages import error_of, opened, outage, proceed, program
 from quotas import set_quota
-from standby import LIMIT_S, stand_by
+from standby import LIMIT_S, frozen, refusal, stand_by
 from tokens import TokenCluster
 
 LEASE_S = 5
@@ -27,29 +25,12 @@ def holder(make_mount):
     return make_mount("exclusive", *OPTIONS)
 
 
-@contextlib.contextmanager
-def frozen(mount):
-    mount.sigstop()
-    try:
-        wait_until(lambda: is_frozen(mount.proc.pid), LIMIT_S, "the mount is frozen")
-        yield
-    finally:
-        mount.sigcont()
-
-
-def refusal(cluster, options):
-    (cluster.dir / "refused").mkdir(exist_ok=True)
-    done = subprocess.run([KVFS, cluster.config_path, cluster.dir / "refused", "-f", "-o", options],
-                          capture_output=True, text=True, timeout=LIMIT_S, check=False)
-    return done.returncode, done.stderr
-
-
 def trees(mount):
     return {tree["subdir"]: tree["pid"] for tree in json.loads((mount.path / ".kvfs/locks").read_text())["trees"]}
 
 
 def test_contrary_options_are_refused(cluster):
-    for option in "writebehind", "nocto", "ro", "read=one":
+    for option in "nocto", "ro", "read=one":
         code, message = refusal(cluster, f"exclusive,{option}")
         assert code == 1 and f"exclusive cannot be combined with {option}" in message
     assert "'yes' is not wait" in refusal(cluster, "exclusive=yes")[1]

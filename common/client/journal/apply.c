@@ -143,7 +143,7 @@ struct op *task_write(struct task *t, struct write_args args, write_done_fn *don
     struct op *op;
 
     args.ctx = t;
-    args.exempt = args.thrifty = true;
+    args.exempt = args.thrifty = args.fences_condition = true;
     args.unqueued = is_journaled(t->a->how); /* it rests on a recent read of the journal */
     op = write_begin(t->a->job.op.c, &args, done, slot);
     if (op != NULL)

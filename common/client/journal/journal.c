@@ -11,10 +11,20 @@
 #include "common/proto/key_class.h"
 #include "common/proto/roots.h"
 
-enum step { STEP_REBASE, STEP_PLAN, STEP_COMMIT, STEP_APPLY, STEP_SALVAGE, STEP_CLEAR, STEP_DONE };
+enum step {
+    STEP_VACATE,
+    STEP_REBASE,
+    STEP_PLAN,
+    STEP_COMMIT,
+    STEP_APPLY,
+    STEP_SALVAGE,
+    STEP_CLEAR,
+    STEP_DONE,
+};
 
 /* The steps of one call of journal_store(). It plans again only with fewer mutations. */
 static const unsigned steps[] = {
+    [STEP_VACATE] = TO(STEP_REBASE),
     [STEP_REBASE] = TO(STEP_PLAN),
     [STEP_PLAN] = TO(STEP_COMMIT) | TO(STEP_APPLY),
     [STEP_COMMIT] = TO(STEP_APPLY) | TO(STEP_SALVAGE),
@@ -181,9 +191,13 @@ static void storing_step(struct job *job)
     int err;
 
     switch (s->step) {
-    case STEP_REBASE: /* a batch that has been born may be committed, and must not change */
+    case STEP_VACATE:
+        TRANSITION(steps, s->step, STEP_REBASE);
+        job_await(job, journal_vacate(job, b));
+        break;
+    case STEP_REBASE:
         TRANSITION(steps, s->step, STEP_PLAN);
-        if (b->n > 1 && ballot_is_none(b->born))
+        if (b->n > 1)
             job_await(job, journal_rebase(job, b));
         else
             job_yield(job);
@@ -250,5 +264,9 @@ struct op *journal_store(struct client *c, struct journal_batch *batch, op_done_
                                            : SINGLE_AGAIN;
     if (batch->phase >= JOURNAL_APPLIED) /* its owner may have freed the mutations */
         s->step = STEP_CLEAR;
+    else if (!ballot_is_none(batch->born)) /* it may be committed, and must not change */
+        s->step = STEP_PLAN;
+    else
+        s->step = c->opts.seals != NULL ? STEP_VACATE : STEP_REBASE;
     return &s->job.op;
 }

@@ -6,7 +6,8 @@
  * The normal path (journal.c):
  *
  *   1. Rebase. If the batch renames stored files, read their old keys and take along what other
- *      clients have changed there (rebase.c).
+ *      clients have changed there (rebase.c). An exclusive mount first makes sure that the new
+ *      names are free (vacate.c).
  *   2. Commit. Write the whole batch to the *journal* of its tree, an internal key (codec.c). From
  *      now on it takes effect, whoever dies. A batch of one mutation skips steps 2 and 4.
  *   3. Apply. Write each key, on the condition that it still has the expected state (apply.c).
@@ -88,7 +89,7 @@ struct mutation {
     struct buf copy_key;
     struct record_copy theirs; /* if it was superseded, or after a conflict: what the key has */
 
-    /* Private. Once a rename is rebased, `before`, `after` and `patch` may point here. */
+    /* Private. Once it is rebased, `before`, `after` and `patch` may point here. */
     struct rebased *rebased;
 };
 void mutation_fini(struct mutation *m);
@@ -125,6 +126,8 @@ struct journal_batch {
     bool follows_loss; /* it was made before an earlier batch lost data: withdraw its deletions */
     /* Called once no mutation is pending, before the journal is cleared. May be NULL. */
     void (*applied)(void *ctx);
+    /* For a client with seals: another writer's file or directory was renamed out of the way. */
+    void (*displaced)(void *ctx, struct span key, struct span copy_key);
     void *ctx;
 
     enum journal_phase phase; /* the journal's, as is the rest; zero at first */
@@ -146,8 +149,11 @@ struct op *journal_store(struct client *c, struct journal_batch *batch, op_done_
  */
 struct op *journal_replay(struct client *c, struct span key, op_done_fn *done, void *arg);
 
+/* Replays the tree's journal, and makes sure that no commit which was sent earlier can follow. */
+struct op *journal_settle(struct client *c, struct span tree, op_done_fn *done, void *arg);
+
 /*
- * Replays the journals of this tree, and those of the trees above and below. Those that the token
+ * Settles the journals of this tree, and those of the trees above and below. Those that the token
  * may not write are left to the nodes. Call it before the first batch.
  */
 struct op *journal_recover(struct client *c, struct span tree, op_done_fn *done, void *arg);

@@ -59,6 +59,14 @@ static bool make_rebased(struct mutation *m)
     return m->rebased != NULL;
 }
 
+int mutation_set_base(struct mutation *m, const struct record *base)
+{
+    if (!make_rebased(m) || record_replace(&m->rebased->before, base) < 0)
+        return -ENOMEM;
+    m->before = &m->rebased->before.rec;
+    return 0;
+}
+
 static int take_merge(struct mutation *source, struct mutation *target, struct merge *mg,
                       const struct read_result *res)
 {
@@ -70,11 +78,9 @@ static int take_merge(struct mutation *source, struct mutation *target, struct m
         mg->rec.sums = theirs->sums;
         mg->rec.root = theirs->root;
     }
-    if (!make_rebased(source) || !make_rebased(target) ||
-        record_replace(&target->rebased->after, &mg->rec) < 0 ||
-        record_replace(&source->rebased->before, theirs) < 0)
+    if (!make_rebased(target) || record_replace(&target->rebased->after, &mg->rec) < 0 ||
+        mutation_set_base(source, theirs) < 0)
         return -ENOMEM;
-    source->before = &source->rebased->before.rec;
     target->after = &target->rebased->after.rec;
     target->merged = mg->taken > target->merged ? mg->taken : target->merged;
     if (mg->taken == MERGED_DATA) {

@@ -112,6 +112,7 @@ static void parse(struct replay *r)
         want(r, STEP_TABLE, offset, length);
         job_yield(&r->job);
     } else {
+        client_saw(r->job.op.c, r->set.born); /* its writes must be newer: see redo_judge() */
         TRANSITION(transitions, r->step, STEP_APPLY);
         job_yield(&r->job);
     }
@@ -166,108 +167,5 @@ struct op *journal_replay(struct client *c, struct span key, op_done_fn *done, v
                                          replay_finish};
     struct replay *r = job_new_untimed(&type, c, key, done, arg);
 
-    return r != NULL ? &r->job.op : NULL;
-}
-
-/* --- all that overlap a tree ------------------------------------------------------------------ */
-
-struct recovery {
-    struct job job;  /* its key is the prefix of the journals in the tree */
-    struct buf keys; /* that are to be replayed, each as by buf_bytes16() */
-    size_t done_len; /* of them */
-    struct span key; /* the last of those */
-    bool listed;
-    struct buf after;
-};
-
-static void on_listed(void *arg, struct list_result *res)
-{
-    struct recovery *r = arg;
-    struct entry e;
-    int err = res->err < 0 ? res->err : buf_set(&r->after, buf_span(&res->next));
-
-    for (struct cursor c = cursor_of(buf_span(&res->entries)); entry_next(&c, &e) == 1;)
-        buf_bytes16(&r->keys, e.key);
-    r->listed = !res->more;
-    job_resume(r, err, &res->why);
-}
-
-static void on_replayed(void *arg, int err, const struct err *why)
-{
-    job_resume(arg, err == -EILSEQ ? 0 : err, why);
-}
-
-/* A dead writer's commit may be on a minority, or on its way. It must not turn up after ours. */
-static int fence_edit(void *ctx, const struct record *cur, struct value cur_value,
-                      struct draft *next)
-{
-    (void)ctx, (void)cur_value;
-    next->rec.flags = RECORD_TOMBSTONE;
-    return record_is_live(cur) ? -EBUSY : 0;
-}
-
-static void on_fenced(void *arg, struct write_result *res)
-{
-    struct recovery *r = arg;
-
-    /* -ENOSPC: the fence has met a commit on a minority, and could not settle it. */
-    if ((res->err == -EBUSY || res->err == -ENOSPC) && !r->job.ending) {
-        r->job.child = NULL;
-        job_await(&r->job, journal_replay(r->job.op.c, r->key, on_replayed, r));
-    } else {
-        job_resume(r, res->err == -EACCES ? 0 : res->err, &res->why);
-    }
-}
-
-static void recovery_step(struct job *job)
-{
-    struct recovery *r = (struct recovery *)job;
-    struct list_args list = {.prefix = buf_span(&job->op.key),
-                             .start_after = buf_span(&r->after),
-                             .limit = LIST_LIMIT_DEFAULT};
-    struct cursor left = cursor_of(buf_span(&r->keys));
-
-    (void)cursor_bytes(&left, r->done_len);
-    if (r->keys.err == 0 && cursor_left(&left) > 0) {
-        struct write_args fence = {.key = cursor_bytes16(&left), .edit = fence_edit};
-
-        r->key = fence.key;
-        r->done_len = r->keys.len - cursor_left(&left);
-        job_await(job, write_begin(job->op.c, &fence, on_fenced, r));
-    } else if (r->keys.err == 0 && !r->listed) {
-        job_await(job, client_list(job->op.c, &list, on_listed, r));
-    } else {
-        job_finish(job, r->keys.err);
-    }
-}
-
-static void recovery_finish(struct job *job, int err)
-{
-    struct recovery *r = (struct recovery *)job;
-
-    (void)err;
-    buf_fini(&r->keys);
-    buf_fini(&r->after);
-}
-
-struct op *journal_recover(struct client *c, struct span tree, op_done_fn *done, void *arg)
-{
-    static const struct job_type type = {sizeof(struct recovery), OP_OF_NODE, recovery_step,
-                                         recovery_finish};
-    struct buf key = {0};
-    struct recovery *r;
-
-    buf_add_span(&key, key_rules(KEY_JOURNAL)->prefix);
-    buf_add_span(&key, tree);
-    r = key.err == 0 ? job_new_untimed(&type, c, buf_span(&key), done, arg) : NULL;
-    for (bool more = r != NULL; more; tree = key_parent(tree)) {
-        more = tree.len > 0;
-        buf_clear(&key);
-        key_of_journal(&key, tree);
-        buf_bytes16(&r->keys, buf_span(&key));
-        if (key.err < 0)
-            r->keys.err = key.err;
-    }
-    buf_fini(&key);
     return r != NULL ? &r->job.op : NULL;
 }

@@ -222,6 +222,8 @@ struct write_args {
     bool one_try;         /* fail instead of retrying */
     bool thrifty;         /* send the first PREPARE to a majority; to the others only in need */
     bool transient;       /* likewise the first ACCEPT: a deletion follows, which goes to all */
+    /* A failed condition may count as success, so only the holder of the tree may learn of it. */
+    bool fences_condition;
 };
 
 enum report_state { REPORT_PENDING, REPORT_OK, REPORT_FAILED };

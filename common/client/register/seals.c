@@ -16,6 +16,7 @@ struct seal {
     struct list by_use;
     uint64_t since_us;
     struct ballot version; /* that the key had then */
+    bool was_absent;       /* then, or after a later write */
     size_t key_len;
     uint8_t key[];
 };
@@ -66,7 +67,7 @@ bool seals_apply_to(const struct seals *s, struct span key)
     return s != NULL && (key_class_of(key) == KEY_USER || key_class_of(key) == KEY_HOME);
 }
 
-static const struct seal *use_locked(struct seals *s, struct span key)
+static struct seal *use_locked(struct seals *s, struct span key)
 {
     uint64_t hash = hash_xxh3(key);
 
@@ -89,15 +90,17 @@ void seals_add(struct seals *s, struct span key, const struct record *rec, uint6
     if (!seals_apply_to(s, key) || record_intent(rec, &intent))
         return;
     pthread_mutex_lock(&s->lock);
-    seal = use_locked(s, key) == NULL ? malloc(sizeof(*seal) + key.len) : NULL;
-    if (seal != NULL) {
+    seal = use_locked(s, key);
+    if (seal == NULL && (seal = malloc(sizeof(*seal) + key.len)) != NULL) {
         *seal = (struct seal){.since_us = now_us, .version = rec->version, .key_len = key.len};
         memcpy(seal->key, key.data, key.len);
         hash_table_add(&s->by_key, &seal->by_key, hash_xxh3(key));
         list_insert(&s->by_use, &seal->by_use);
         s->n_bytes += sizeof(*seal) + key.len;
-        shrink_locked(s, s->bytes_max);
     }
+    if (seal != NULL && !record_is_live(rec))
+        seal->was_absent = true;
+    shrink_locked(s, s->bytes_max);
     pthread_mutex_unlock(&s->lock);
 }
 
@@ -120,6 +123,20 @@ static bool covers(struct seals *s, struct span key, uint64_t sent_us, const str
 bool seals_cover(struct seals *s, struct span key, uint64_t sent_us)
 {
     return covers(s, key, sent_us, NULL);
+}
+
+bool seals_found_absent(struct seals *s, struct span key)
+{
+    const struct seal *seal;
+    bool was_absent;
+
+    if (!seals_apply_to(s, key))
+        return true;
+    pthread_mutex_lock(&s->lock);
+    seal = use_locked(s, key);
+    was_absent = seal != NULL && seal->was_absent;
+    pthread_mutex_unlock(&s->lock);
+    return was_absent;
 }
 
 bool seals_cover_entry(struct seals *s, const struct entry *e, uint64_t sent_us)

@@ -28,5 +28,7 @@ void seals_add(struct seals *s, struct span key, const struct record *rec, uint6
 /* True if the result of a request that was sent at that time may be used. */
 bool seals_cover(struct seals *s, struct span key, uint64_t sent_us);
 bool seals_cover_entry(struct seals *s, const struct entry *e, uint64_t sent_us);
+/* True if the key was absent when it was sealed, or later. No late creation can occupy it. */
+bool seals_found_absent(struct seals *s, struct span key);
 
 #endif

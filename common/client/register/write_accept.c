@@ -94,6 +94,8 @@ static bool is_fenced(const struct write_op *w)
 {
     enum key_class class = key_class_of(buf_span(&w->op.key));
 
+    if (w->at.purpose == FOR_CONDITION)
+        return w->args.fences_condition;
     return (w->at.purpose == FOR_WRITE || w->at.purpose == FOR_DONE_BEFORE) &&
            class != KEY_TENANCY && class != KEY_LEASE;
 }

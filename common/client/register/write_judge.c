@@ -121,7 +121,9 @@ static void fail_condition(struct write_op *w, int err)
     } else if (w->at.agreed && w->at.reserved) { /* cur may be older than the write */
         write_try(w);
     } else if (w->at.agreed && unsent && is_sealed) { /* else a minority may hold something newer */
-        write_finish_with(w, err, &w->at.cur.rec);
+        w->at.purpose = FOR_CONDITION;
+        if (write_pass_fence(w))
+            write_finish_with(w, err, &w->at.cur.rec);
     } else {
         draft_settle(w, FOR_CONDITION);
     }
