@@ -18,7 +18,8 @@ LAYERS = {
              "repair", "upkeep", "http", "routes",
              "s3/protocol", "s3/core", "s3/ops", "s3", ""],
     "fs": ["base", "space", "cache", "core", "file", "vfs", "lock", "ops", "process", ""],
-    "ctl": ["archive", "base", "status", "watch", "backup", "snapshot", "usage", "ring", "security", "deploy", ""],
+    "ctl": ["archive", "base", "status", "watch", "backup", "snapshot", "usage", "tree", "ring", "security", "deploy",
+            ""],
 }
 
 
