@@ -729,6 +729,11 @@ struct client *cluster_unfenced_client(struct cluster *c)
     return c->unfenced != NULL ? c->unfenced : c->ios[0].client;
 }
 
+bool cluster_is_name_sealed(struct cluster *c, struct span key)
+{
+    return seals_found_name_absent(c->seals, key);
+}
+
 struct client_fence *cluster_fence(struct cluster *c)
 {
     return c->fence;

@@ -65,6 +65,8 @@ struct client_fence *cluster_fence(struct cluster *c); /* borrowed; NULL without
  * next. Borrowed; for the guest's thread, on which cluster_run() starts its operation too.
  */
 struct client *cluster_unfenced_client(struct cluster *c);
+/* True if no late creation by an earlier holder of the tree can take or hide this file's name. */
+bool cluster_is_name_sealed(struct cluster *c, struct span key);
 /* Returns the HTTP requests sent to nodes, without probes and streams. */
 uint64_t cluster_n_http_requests(struct cluster *c);
 /* True if the nodes allow this process's token only to read. Known after cluster_wait_ready(). */

@@ -222,7 +222,8 @@ static void plan_seal(struct keycall *call)
     const struct trie_node *n = trie_find(call->kc, key, &known);
     const struct record *rec = node_record(n, known);
 
-    if (rec == NULL || record_is_live(rec) || key_is_marker(key) || key.len >= KEY_LEN_MAX)
+    if (rec == NULL || record_is_live(rec) || key_is_marker(key) || key.len >= KEY_LEN_MAX ||
+        seals_found_name_absent(call->job.op.c->opts.seals, key))
         return;
     buf_add_span(&call->marker, key);
     buf_u8(&call->marker, '/');

@@ -31,10 +31,14 @@ int fs_inherit(struct fs *fs, struct caller *who, struct inode *dir, struct meta
  * True if the first commit may create the file, which saves a write. If another user could create
  * the name too, the open has to decide who owns it. The successor of an exclusive mount must find
  * its names in the order in which they were made, as after the crash of a journaling file system.
+ * Write-behind keeps that order, but a first commit would join a predecessor's late file.
  */
-static bool may_defer(const struct fs *fs, const struct caller *who, struct meta dir)
+static bool may_defer(const struct fs *fs, const struct caller *who, struct meta dir,
+                      struct span key)
 {
-    return !fs->exclusive && dir.uid == who->uid && !(dir.mode & (S_IWGRP | S_IWOTH));
+    if (fs->exclusive && !(fs->write_behind && cluster_is_name_sealed(fs->cluster, key)))
+        return false;
+    return dir.uid == who->uid && !(dir.mode & (S_IWGRP | S_IWOTH));
 }
 
 static int create_if_room(struct fs *fs, struct caller *who, struct span key,
@@ -55,7 +59,7 @@ static int create_if_room(struct fs *fs, struct caller *who, struct span key,
 static int create_or_open(struct fs *fs, struct caller *who, struct inode *dir, struct span key,
                           const struct contents *contents, struct found *made)
 {
-    if (!may_defer(fs, who, inode_attrs(fs->inodes, dir).meta)) {
+    if (!may_defer(fs, who, inode_attrs(fs->inodes, dir).meta, key)) {
         int err = create_if_room(fs, who, key, contents, made);
 
         if (err != -EEXIST || !kernel_may_be_retrying(fs->inodes, who) ||

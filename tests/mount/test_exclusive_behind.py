@@ -33,12 +33,12 @@ def holder(make_mount):
 
 
 @pytest.fixture
-def cached(holder):
+def cached(cluster, make_mount):
     """A directory that the holder knows to be empty, without having sealed any name in it."""
-    (holder.path / "d").mkdir()
-    barrier(holder.path)
-    assert os.listdir(holder.path / "d") == []
-    return holder.path / "d"
+    cluster.http("PUT", "/kv/d/", b"")
+    directory = deferring(make_mount("exclusive", *BEHIND)).path / "d"
+    assert os.listdir(directory) == []
+    return directory
 
 
 @pytest.mark.parametrize("options", [BEHIND, PLAIN], ids=["writebehind", "plain"])
@@ -92,14 +92,14 @@ def test_mounts_with_one_option_each_may_overlap_and_say_so(cluster, make_mount)
 
 
 @pytest.mark.parametrize("key", ["f", "f/"], ids=["file", "directory"])
-def test_a_late_creation_gives_way_and_is_kept(cluster, holder, cached, key):
+def test_a_late_creation_gives_way_and_is_kept(cluster, cached, key):
     (cached / "f").write_text("mine")
     cluster.http("PUT", f"/kv/d/{key}", b"late" if key == "f" else b"")
     barrier(cached)
     assert (cached / "f").read_bytes() == cluster.http("GET", "/kv/d/f").body == b"mine"
     copy, = cached.glob("f.conflict-*")
     assert copy.read_text() == "late" if key == "f" else copy.is_dir()
-    assert [conflict["key"] for conflict in unstored(holder)["conflicts"]] == [f"d/{key}"]
+    assert [conflict["key"] for conflict in unstored(cluster.mounts[0])["conflicts"]] == [f"d/{key}"]
 
 
 def test_a_late_mkdir_does_not_open_a_private_directory(cached, make_mount):

@@ -44,6 +44,7 @@ static enum part {
     SEALS,
     SEALS_OF_NEW_KEYS,
     SEALS_OF_MARKERS,
+    SEARCH_FOR_TOMBSTONES,
     CONDITIONS_OF_REPLAY,
     IDS_OF_REPLAY,
     N_PARTS,
@@ -73,6 +74,7 @@ struct run {
 static struct run *current;
 
 /* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
+__typeof__(client_list) __real_client_list, __wrap_client_list;
 __typeof__(present_put_end) __real_present_put_end, __wrap_present_put_end;
 __typeof__(redo_judge) __real_redo_judge, __wrap_redo_judge;
 __typeof__(seals_found_absent) __real_seals_found_absent, __wrap_seals_found_absent;
@@ -103,6 +105,15 @@ bool __wrap_seals_found_absent(struct seals *s, struct span key)
 {
     return removed == (key_is_marker(key) ? SEALS_OF_MARKERS : SEALS_OF_NEW_KEYS) ||
            __real_seals_found_absent(s, key);
+}
+
+struct op *__wrap_client_list(struct client *c, const struct list_args *args, list_done_fn *done,
+                              void *arg)
+{
+    struct list_args changed = *args;
+
+    changed.seeks_any_record &= removed != SEARCH_FOR_TOMBSTONES;
+    return __real_client_list(c, &changed, done, arg);
 }
 
 struct op *__wrap_write_begin(struct client *c, const struct write_args *args, write_done_fn *done,
@@ -174,18 +185,26 @@ static void on_written(void *result, struct write_result *res)
     *(int *)result = res->err;
 }
 
+static void put(struct run *r, struct behind *b, struct span key, int64_t stamp)
+{
+    struct write_args args = {.key = key, .edit = edit_stamp, .ctx = &stamp};
+
+    assert_int_equal(
+        await(r, keycache_write(b->cache, b->process->client, &args, on_written, &r->call)), 0);
+}
+
+static int barrier(struct run *r, struct behind *b)
+{
+    return await(r, keycache_barrier(b->cache, b->process->client, on_done, &r->call));
+}
+
 /* Creates, replaces or deletes the file or directory of a name, in the cache and in *state. */
 static void change(struct run *r, struct behind *b, struct state *state, unsigned k)
 {
-    struct write_args args = {.edit = edit_stamp};
-
     if (state->stamps[namesake(k)] != 0)
         k = namesake(k);
     state->stamps[k] = state->stamps[k] != 0 && draw(r, 2) == 0 ? 0 : ++r->stamp;
-    args.key = key_of(k);
-    args.ctx = &state->stamps[k];
-    assert_int_equal(
-        await(r, keycache_write(b->cache, b->process->client, &args, on_written, &r->call)), 0);
+    put(r, b, key_of(k), state->stamps[k]);
 }
 
 static void on_listed(void *arg, struct list_result *res)
@@ -298,6 +317,10 @@ static void take_over(struct run *r, struct sim_client *process)
     mount_and_list(r, &r->new, process, root);
     r->first = r->expected = r->found;
     take_keys(r);
+    if (draw(r, 2) == 0) { /* the directory has had no marker, but it is not new */
+        put(r, &r->new, TREE, ++r->stamp);
+        assert_int_equal(barrier(r, &r->new), 0);
+    }
 }
 
 static void deliver_late(struct run *r, unsigned node)
@@ -314,9 +337,8 @@ static void store_new_batch(struct run *r, unsigned n_nodes)
             change(r, &r->new, &r->expected, k + (draw(r, 8) == 0));
     for (unsigned node = 0; node < n_nodes; node++)
         deliver_late(r, node);
-    require(
-        r, await(r, keycache_barrier(r->new.cache, r->new.process->client, on_done, &r->call)) == 0,
-        "a barrier of the successor has failed");
+    sim_run(r->sim, n_nodes > 0 ? draw(r, QUIET_US) : 0);
+    require(r, barrier(r, &r->new) == 0, "a barrier of the successor has failed");
     for (unsigned k = 0; k < N_KEYS; k += 2) /* a new file takes the directory's key too */
         r->is_taken[namesake(k)] |= r->expected.stamps[k] != 0 && r->first.stamps[k] == 0;
     take_keys(r);
@@ -358,6 +380,10 @@ static void play(struct run *r, struct sim_client *successor)
     /* Enough batches push the ids of the old mount's writes out of the records. */
     unsigned n_early = draw(r, 6) == 0 ? 2 * RECENT_MAX : draw(r, 3);
 
+    put(r, &r->old, span_str("t/first"), ++r->stamp); /* so that the directory has existed */
+    assert_int_equal(barrier(r, &r->old), 0);
+    put(r, &r->old, span_str("t/first"), 0);
+    assert_int_equal(barrier(r, &r->old), 0);
     fail_old_mount(r);
     if (draw(r, 3) == 0)
         sim_node_crash(companion, TIMEOUT_MS * UINT64_C(1000));

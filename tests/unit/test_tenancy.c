@@ -90,12 +90,32 @@ static void seals_are_bounded_and_keep_the_keys_in_use(void **state)
     seals_free(s);
 }
 
+static void a_name_is_free_if_both_its_keys_were_absent_or_its_directory_is_new(void **state)
+{
+    const struct record absent = {0}, live = {.version = {.counter = 1, .proposer = 1}};
+    struct seals *s = seals_new(SEALS_BYTES_DEFAULT);
+
+    (void)state;
+    seals_add(s, span_str("d"), &absent, 10);
+    seals_add(s, span_str("d/"), &live, 10);
+    assert_false(seals_found_name_absent(s, span_str("d")));
+    seals_add(s, span_str("d/"), &absent, 20);
+    assert_true(seals_found_name_absent(s, span_str("d")));
+    assert_false(seals_found_name_absent(s, span_str("d/e/f")));
+    seals_add_new_directory(s, span_str("d/"));
+    seals_add(s, span_str("d/"), &live, 30);
+    assert_true(seals_found_name_absent(s, span_str("d/e/f")));
+    assert_false(seals_found_name_absent(s, span_str("dd/f")));
+    seals_free(s);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_tenancy_takes_the_rights_of_its_whole_tree),
         cmocka_unit_test(every_clock_can_end_the_lease),
         cmocka_unit_test(seals_are_bounded_and_keep_the_keys_in_use),
+        cmocka_unit_test(a_name_is_free_if_both_its_keys_were_absent_or_its_directory_is_new),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -8,14 +8,23 @@
  *
  * What this uncovers may also be an ordinary client's acknowledged write. It is therefore not
  * overwritten, but renamed to a conflict copy. Two directories of one name become one.
+ *
+ * Names in a *new directory* need no seals: one at and below which nothing was ever written. A
+ * mount creates keys only in a directory that exists, which leaves at least a tombstone.
  */
 #include <assert.h>
 
 #include "common/base/hash.h"
 #include "common/client/journal/steps.h"
+#include "common/client/listing/list.h"
 #include "common/client/move/move.h"
 #include "common/client/register/seals.h"
 #include "common/proto/attrs/marker.h"
+
+#define SEARCH_TIMEOUT_MS 1000U
+
+/* Directories come first, because a new one saves the checks below it. */
+enum pass { PASS_DIRECTORIES, PASS_FILES, PASS_MARKERS_OF_FILES, PASS_DONE };
 
 /* One key that must be free: the mutation's own, or the marker of its name. */
 struct check {
@@ -30,7 +39,8 @@ struct check {
 struct vacating {
     struct job job;
     struct journal_batch *batch;
-    size_t next; /* twice the index of a mutation, plus 1 for its marker */
+    enum pass pass;
+    size_t next; /* mutation */
     int err;     /* the first failure */
     struct window window;
     struct check checks[WINDOW_SIZE_MAX]; /* by slot */
@@ -95,6 +105,40 @@ static struct op *displace(struct vacating *v, struct check *c, struct window_sl
     return client_rename(v->job.op.c, &c->rename, on_renamed, slot);
 }
 
+/* --- a new directory --- */
+
+/* After a failure the names in the directory are sealed one by one. */
+static void on_searched(void *arg, struct list_result *res)
+{
+    struct window_slot *slot = arg;
+    const struct vacating *v = slot->window->owner;
+    const struct check *c = slot->item;
+
+    if (res->err == 0 && !res->more)
+        seals_add_new_directory(v->job.op.c->opts.seals, buf_span(&c->key));
+    job_slot_ended(slot);
+}
+
+static struct op *search_below(struct vacating *v, struct span marker, struct window_slot *slot)
+{
+    struct list_args args = {.prefix = marker,
+                             .start_after = marker,
+                             .limit = 1,
+                             .timeout_ms = SEARCH_TIMEOUT_MS,
+                             .seeks_any_record = true};
+
+    return client_list(v->job.op.c, &args, on_searched, slot);
+}
+
+/* --- sealing --- */
+
+static void await_in_slot(struct window_slot *slot, struct op *op)
+{
+    slot->op = op;
+    if (op == NULL)
+        end_check(slot, -ENOMEM, &(struct err){"no memory"});
+}
+
 /* True if the batch deals with the record itself, as when a file replaces a directory. */
 static bool is_expected(const struct journal_batch *b, struct span key)
 {
@@ -111,19 +155,32 @@ static void on_sealed(void *arg, struct read_result *res)
     struct check *c = slot->item;
     const struct record *found = &res->rec.rec;
     struct span key = buf_span(&c->key);
+    bool may_go_on = res->err == 0 && !v->job.ending;
+    bool is_occupied =
+        record_is_live(found) && !marker_is_moving(key, found) && !is_expected(v->batch, key);
+    bool is_unwritten = !record_is_live(found) && found->n_recent == 0;
+    bool is_directory = key_is_marker(c->mutation->key);
 
-    if (res->err < 0 || !record_is_live(found) || v->job.ending || marker_is_moving(key, found) ||
-        is_expected(v->batch, key))
-        end_check(slot, res->err, &res->why);
-    else if (key_is_marker(c->mutation->key))
+    if (may_go_on && is_directory && is_unwritten)
+        await_in_slot(slot, search_below(v, key, slot));
+    else if (may_go_on && is_directory && is_occupied)
         end_check(slot, mutation_set_base(c->mutation, found), &res->why);
-    else if ((slot->op = displace(v, c, slot)) == NULL)
-        end_check(slot, -ENOMEM, &res->why);
+    else if (may_go_on && is_occupied)
+        await_in_slot(slot, displace(v, c, slot));
+    else
+        end_check(slot, res->err, &res->why);
 }
 
-/* --- the job --- */
+/* A lookup may have sealed a marker, but has not found out whether its directory is new. */
+static bool is_checked(const struct vacating *v, struct span key)
+{
+    struct seals *seals = v->job.op.c->opts.seals;
 
-static int start_check(struct vacating *v, struct mutation *m, bool of_marker)
+    return v->pass == PASS_DIRECTORIES ? seals_is_in_new_directory(seals, key)
+                                       : seals_found_absent(seals, key);
+}
+
+static int start_check(struct vacating *v, struct mutation *m)
 {
     struct window_slot *slot = window_enter(&v->window, NULL, 0);
     struct check *c = &v->checks[slot->index];
@@ -132,35 +189,46 @@ static int start_check(struct vacating *v, struct mutation *m, bool of_marker)
     slot->item = c;
     c->mutation = m;
     buf_set(&c->key, m->key);
-    if (of_marker)
+    if (v->pass == PASS_MARKERS_OF_FILES)
         buf_u8(&c->key, '/');
     args.key = buf_span(&c->key);
-    if (c->key.err < 0 || seals_found_absent(v->job.op.c->opts.seals, args.key)) {
+    if (c->key.err < 0 || is_checked(v, args.key)) {
         window_leave(slot);
         return c->key.err;
     }
     return window_begun(slot, client_read(v->job.op.c, &args, on_sealed, slot));
 }
 
-static bool needs_check(const struct mutation *m, bool of_marker)
+/* --- the job --- */
+
+static bool needs_check(const struct mutation *m, enum pass pass)
 {
-    if (record_is_live(m->before) || m->outcome != MUTATION_PENDING)
+    if (record_is_live(m->before) || m->outcome != MUTATION_PENDING ||
+        key_is_marker(m->key) != (pass == PASS_DIRECTORIES))
         return false;
-    return !of_marker ||
-           (record_is_live(m->after) && !key_is_marker(m->key) && m->key.len < KEY_LEN_MAX);
+    return pass != PASS_MARKERS_OF_FILES || (record_is_live(m->after) && m->key.len < KEY_LEN_MAX);
+}
+
+/* Returns the next mutation whose check may start now, or NULL. */
+static struct mutation *next_mutation(struct vacating *v)
+{
+    for (; v->pass != PASS_DONE; v->pass++, v->next = 0) {
+        while (v->next < v->batch->n)
+            if (needs_check(&v->batch->mutations[v->next++], v->pass))
+                return &v->batch->mutations[v->next - 1];
+        if (v->pass == PASS_DIRECTORIES && v->window.n > 0)
+            break;
+    }
+    return NULL;
 }
 
 static void vacating_step(struct job *job)
 {
     struct vacating *v = (struct vacating *)job;
+    struct mutation *m;
 
-    for (; v->err == 0 && v->next < 2 * v->batch->n && window_has_room(&v->window, 0); v->next++) {
-        struct mutation *m = &v->batch->mutations[v->next / 2];
-        bool of_marker = v->next % 2 == 1;
-
-        if (needs_check(m, of_marker))
-            v->err = start_check(v, m, of_marker);
-    }
+    while (v->err == 0 && window_has_room(&v->window, 0) && (m = next_mutation(v)) != NULL)
+        v->err = start_check(v, m);
     if (v->window.n == 0)
         job_finish(job, v->err);
 }

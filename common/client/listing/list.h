@@ -27,6 +27,8 @@ struct list_args {
      * deleted, and attributes outdated or absent, so the result must not be cached or acted on.
      */
     bool without_quorum;
+    /* Lists nothing. `more` tells whether there is any record, even a tombstone. From format 2. */
+    bool seeks_any_record;
 };
 
 struct list_result {

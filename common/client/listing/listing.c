@@ -361,7 +361,7 @@ static void list_send(struct list_op *l, struct round *r, unsigned i)
     struct message m = {
         .kind = MSG_LIST,
         .flags = (l->delimiter ? MSG_DELIMITER | MSG_BOUNDED_WALK : 0) |
-                 (l->n_full_pages > 0 ? MSG_NO_SKIP : 0),
+                 (l->n_full_pages > 0 || l->seeks_any_record ? MSG_NO_SKIP : 0),
         .start_after = buf_span(&l->after),
         .limit = l->ask > LIST_LIMIT_MAX ? LIST_LIMIT_MAX : l->ask,
     };
@@ -433,7 +433,9 @@ static void list_decide(struct list_op *l, struct round *r)
     struct buf spare = l->after;
     int err = list_page(l, r);
 
-    if (err < 0) {
+    for (unsigned i = 0; l->seeks_any_record && i < r->n; i++)
+        l->res.more |= leg_lists(r, i) && r->legs[i].ans.n_entries > 0;
+    if (err < 0 || l->seeks_any_record) {
         list_finish(l, err);
         return;
     }
@@ -623,6 +625,7 @@ struct op *listing_begin(struct client *c, const struct list_args *args, list_do
     l->as_keys = args->as_keys;
     l->probes = args->probes;
     l->without_quorum = args->without_quorum;
+    l->seeks_any_record = args->seeks_any_record;
     l->scope = args->scope;
     l->limit = args->limit;
     l->ask = args->limit + 1;

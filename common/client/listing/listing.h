@@ -41,7 +41,7 @@ struct list_op {
     struct buf after; /* names up to here are done with */
     uint64_t pause_us; /* no page is asked for after this; UINT64_MAX: args.may_pause is not set */
     bool delimiter;
-    bool marker_first, as_keys, probes, without_quorum; /* see list_args */
+    bool marker_first, as_keys, probes, without_quorum, seeks_any_record; /* see list_args */
     const struct scope *scope;
     unsigned limit;
     unsigned ask; /* how many names to ask for at a time */

@@ -11,12 +11,19 @@
 #include "common/proto/key_class.h"
 #include "common/proto/rename_note.h"
 
+/* What a predecessor can have left under a key. It only moves down this list. */
+enum finding {
+    FOUND_RECORD,
+    FOUND_NOTHING,       /* the key was absent when it was sealed, or after a later write */
+    FOUND_NOTHING_BELOW, /* and so were all keys below it */
+};
+
 struct seal {
     struct hash_link by_key;
     struct list by_use;
     uint64_t since_us;
     struct ballot version; /* that the key had then */
-    bool was_absent;       /* then, or after a later write */
+    enum finding finding;
     size_t key_len;
     uint8_t key[];
 };
@@ -98,8 +105,8 @@ void seals_add(struct seals *s, struct span key, const struct record *rec, uint6
         list_insert(&s->by_use, &seal->by_use);
         s->n_bytes += sizeof(*seal) + key.len;
     }
-    if (seal != NULL && !record_is_live(rec))
-        seal->was_absent = true;
+    if (seal != NULL && seal->finding == FOUND_RECORD && !record_is_live(rec))
+        seal->finding = FOUND_NOTHING;
     shrink_locked(s, s->bytes_max);
     pthread_mutex_unlock(&s->lock);
 }
@@ -125,23 +132,62 @@ bool seals_cover(struct seals *s, struct span key, uint64_t sent_us)
     return covers(s, key, sent_us, NULL);
 }
 
-bool seals_found_absent(struct seals *s, struct span key)
-{
-    const struct seal *seal;
-    bool was_absent;
-
-    if (!seals_apply_to(s, key))
-        return true;
-    pthread_mutex_lock(&s->lock);
-    seal = use_locked(s, key);
-    was_absent = seal != NULL && seal->was_absent;
-    pthread_mutex_unlock(&s->lock);
-    return was_absent;
-}
-
 bool seals_cover_entry(struct seals *s, const struct entry *e, uint64_t sent_us)
 {
     if (e->home.len > 0)
         return seals_cover(s, e->key, sent_us) && seals_cover(s, e->home, sent_us);
     return covers(s, e->key, sent_us, &e->version);
+}
+
+/* --- absence --- */
+
+void seals_add_new_directory(struct seals *s, struct span marker)
+{
+    struct seal *seal;
+
+    if (s == NULL)
+        return;
+    pthread_mutex_lock(&s->lock);
+    seal = use_locked(s, marker);
+    if (seal != NULL)
+        seal->finding = FOUND_NOTHING_BELOW;
+    pthread_mutex_unlock(&s->lock);
+}
+
+static enum finding finding_of(struct seals *s, struct span key)
+{
+    const struct seal *seal;
+    enum finding finding;
+
+    if (!seals_apply_to(s, key))
+        return FOUND_NOTHING_BELOW;
+    pthread_mutex_lock(&s->lock);
+    seal = use_locked(s, key);
+    finding = seal != NULL ? seal->finding : FOUND_RECORD;
+    pthread_mutex_unlock(&s->lock);
+    return finding;
+}
+
+bool seals_is_in_new_directory(struct seals *s, struct span key)
+{
+    while ((key = key_parent(key)).len > 0)
+        if (finding_of(s, key) == FOUND_NOTHING_BELOW)
+            return true;
+    return false;
+}
+
+bool seals_found_absent(struct seals *s, struct span key)
+{
+    return finding_of(s, key) != FOUND_RECORD || seals_is_in_new_directory(s, key);
+}
+
+bool seals_found_name_absent(struct seals *s, struct span key)
+{
+    uint8_t marker[KEY_LEN_MAX];
+
+    if (key.len >= KEY_LEN_MAX) /* no directory can have the name */
+        return seals_found_absent(s, key);
+    memcpy(marker, key.data, key.len);
+    marker[key.len] = '/';
+    return seals_found_absent(s, key) && seals_found_absent(s, span_of(marker, key.len + 1));
 }

@@ -28,7 +28,16 @@ void seals_add(struct seals *s, struct span key, const struct record *rec, uint6
 /* True if the result of a request that was sent at that time may be used. */
 bool seals_cover(struct seals *s, struct span key, uint64_t sent_us);
 bool seals_cover_entry(struct seals *s, const struct entry *e, uint64_t sent_us);
-/* True if the key was absent when it was sealed, or later. No late creation can occupy it. */
+
+/* Notes that no predecessor can have sent anything below this marker, which is sealed. */
+void seals_add_new_directory(struct seals *s, struct span marker);
+bool seals_is_in_new_directory(struct seals *s, struct span key);
+/*
+ * True if no late creation can occupy the key: it was absent when it was sealed or later, or it is
+ * below a new directory.
+ */
 bool seals_found_absent(struct seals *s, struct span key);
+/* The same for a file's key and for the marker of its name, which would hide the file. */
+bool seals_found_name_absent(struct seals *s, struct span key);
 
 #endif
