@@ -94,6 +94,17 @@ static void *listen_to_supervisor(void *arg)
 
 /* --- starting --- */
 
+/*
+ * Nobody reads the channel while a worker waits for its cluster or its tree, but those waits end at
+ * a stop signal. The supervisor has only one thread, so the signal comes only when it dies.
+ */
+static void stop_with_supervisor(void)
+{
+    (void)prctl(PR_SET_PDEATHSIG, SIGTERM);
+    if (poll(&(struct pollfd){.fd = WORKER_FD_CHANNEL}, 1, 0) > 0) /* it is dead already */
+        (void)kill(getpid(), SIGTERM);
+}
+
 static int load_settings(struct worker *w, struct err *why)
 {
     struct server *s = &w->server;
@@ -135,6 +146,7 @@ static int await_connection(struct server *s, struct err *why)
                                 .is_read_only = cluster_is_read_only(s->cluster),
                                 .cluster_id = s->cfg->cluster_id};
 
+    (void)prctl(PR_SET_PDEATHSIG, 0); /* from here on, the channel reports the supervisor's death */
     channel_send(WORKER_FD_CHANNEL, &m, -1);
     if (!channel_receive(WORKER_FD_CHANNEL, &m) || m.type != CHANNEL_SERVE)
         return err_set(why, -ECANCELED, "the supervisor has no use for this worker");
@@ -209,6 +221,7 @@ int worker_run(struct options *opts, struct err *why)
     if (!channel_receive(WORKER_FD_CHANNEL, &m) || m.type != CHANNEL_START)
         return err_set(why, -EINVAL, "--worker is only for the supervisor of the option restart");
     (void)prctl(PR_SET_NAME, "kvfs");
+    stop_with_supervisor();
     w.server.role = m.role;
     w.reload.restarts = m.restarts;
     if (w.server.role != WORKER_FIRST && !opts->foreground)
