@@ -8,6 +8,7 @@
 #include "common/base/minmax.h"
 #include "common/base/process.h"
 #include "fs/ops/pump.h"
+#include "fs/process/detachment.h"
 
 #define CALLS_LIMIT_US 5000000u
 #define STALL_LIMIT_MS 10000u
@@ -61,13 +62,14 @@ static void *write_back_mappings(void *arg)
 
 /*
  * The write-back has a thread of its own, because the kernel may make it wait for calls that have
- * to be stopped.
+ * to be stopped. Returns true if a stop signal came meanwhile.
  */
-static void end_session(struct shutdown *s)
+static bool end_session(struct shutdown *s)
 {
     uint64_t until_us = clock_now_us() + CALLS_LIMIT_US;
     pthread_t writer;
     bool writes_back = pthread_create(&writer, NULL, write_back_mappings, s->mount) == 0;
+    bool signalled = false;
 
     if (!writes_back)
         (void)write_back_mappings(s->mount);
@@ -77,10 +79,11 @@ static void end_session(struct shutdown *s)
             pump_exit(s->mount->pump);
         if (clock_now_us() >= until_us)
             callers_stop_others(s->mount->callers, &s->flusher);
-        (void)poll_signal();
+        signalled |= poll_signal();
     }
     if (writes_back)
         pthread_join(writer, NULL);
+    return signalled;
 }
 
 /* One batch, such as a directory's move, may take any time. So a quorum and no error count too. */
@@ -116,16 +119,29 @@ static void limit_flush(struct shutdown *s, bool signalled)
     }
 }
 
+/* Waits for a stop signal, an unmount or a detachment. True if it was a signal. */
+static bool await_end(struct shutdown *s)
+{
+    struct detachment d;
+    bool may_detach = s->opts->exclusive != EXCLUSIVE_NO && detachment_init(&d, s->mount);
+    const struct timespec period = {.tv_sec = DETACHMENT_PERIOD_S};
+    bool signalled = false;
+
+    while (!signalled && s->phase == PHASE_SERVING && !(may_detach && detachment_is_final(&d)))
+        signalled = await_signal(may_detach ? &period : NULL);
+    if (may_detach)
+        detachment_fini(&d);
+    return signalled;
+}
+
 static void *watch(void *arg)
 {
     struct shutdown *s = arg;
-    bool signalled = false;
+    bool signalled = await_end(s);
 
-    while (!signalled && s->phase == PHASE_SERVING)
-        signalled = await_signal(NULL);
-    if (signalled) {
+    if (signalled || s->phase == PHASE_SERVING) {
         s->n_losses = s->mount->fs->losses.n;
-        end_session(s);
+        signalled |= end_session(s);
     }
     limit_flush(s, signalled);
     return NULL;

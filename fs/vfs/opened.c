@@ -204,6 +204,16 @@ void opened_remove(struct opened *o)
     opened_free(o);
 }
 
+uint64_t open_table_idle_mark(struct open_table *t)
+{
+    uint64_t mark;
+
+    pthread_mutex_lock(&t->lock);
+    mark = hash_table_next(&t->by_id, NULL) == NULL ? t->next_id : 0;
+    pthread_mutex_unlock(&t->lock);
+    return mark;
+}
+
 /* --- reading --- */
 
 struct handle *opened_handle(const struct opened *o)

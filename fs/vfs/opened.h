@@ -16,6 +16,8 @@ struct opened;
 /* Borrows both. NULL: out of memory. */
 struct open_table *open_table_new(struct fs *fs, struct control *control);
 void open_table_free(struct open_table *t); /* accepts NULL; fs_free() closes the handles */
+/* Returns 0 while anything is open, and otherwise a number that changes with each open. */
+uint64_t open_table_idle_mark(struct open_table *t);
 
 /* Enters a handle, which stays the caller's, and sets its id. 0 or -ENOMEM. */
 int opened_add_handle(struct open_table *t, struct handle *h);
