@@ -27,8 +27,10 @@ else
 endif
 
 helperdir = get_option('prefix') / get_option('libexecdir') / 'kvfs'
-install_data('systemd/kvfs-drain', 'systemd/kvfs-monitor', install_mode: 'rwxr-xr-x', install_dir: helperdir)
-foreach unit : ['kvnode@.service', 'kvfs-drain@.service', 'kvfs-exclusive@.service', 'kvfs-monitor@.service']
+install_data('systemd/kvfs-drain', 'systemd/kvfs-exclusive', 'systemd/kvfs-monitor', install_mode: 'rwxr-xr-x',
+  install_dir: helperdir)
+foreach unit : ['kvnode@.service', 'kvfs-drain@.service', 'kvfs-exclusive@.service', 'kvfs-failover@.service',
+                'kvfs-monitor@.service']
   configure_file(input: 'systemd' / unit + '.in', output: unit,
     configuration: {'bindir': get_option('prefix') / get_option('bindir'), 'helperdir': helperdir},
     install_dir: get_option('unitdir'))
