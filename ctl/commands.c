@@ -2,6 +2,7 @@
 #include "ctl/commands.h"
 
 extern const struct command init_command, cert_command, bundle_command, install_command;
+extern const struct command failover_enable_command, failover_disable_command;
 extern const struct command status_command, upgrade_command, watch_command;
 extern const struct command backup_command, restore_command, verify_command;
 extern const struct command token_create_command, token_list_command, token_revoke_command;
@@ -28,5 +29,6 @@ const struct command_group kvctl_commands[] = {
      {&snapshot_create_command, &snapshot_list_command, &snapshot_delete_command,
       &snapshot_restore_command, &snapshot_schedule_command}},
     {"Backups", {&backup_command, &restore_command, &verify_command}},
+    {"Failover", {&failover_enable_command, &failover_disable_command}},
     {0},
 };

@@ -11,6 +11,7 @@
  *   ring/       turns operands into a change, shows its plan, proposes it, follows the transition
  *   security/   the CA, certificates and tokens
  *   deploy/     bundles a machine's files; install checks them, plans its changes, and applies them
+ *   failover/   finds the units of a service, and binds them to an exclusive mount
  */
 #include <errno.h>
 #include <locale.h>

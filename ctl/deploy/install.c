@@ -7,6 +7,7 @@
 #include "ctl/deploy/bundle_format.h"
 #include "ctl/deploy/mount_point.h"
 #include "ctl/deploy/paths.h"
+#include "ctl/deploy/program.h"
 
 #define NODE_GROUP "kvfs"
 #define OTHER_CLUSTER_ADVICE "If this is the right machine, first move " INSTALL_DIR " away"

@@ -181,3 +181,19 @@ int mount_point_plan(struct setup *s, const char *path, struct err *err)
         rc = setup_add(s, SETUP_RELOAD, "systemd");
     return rc == 0 && !is_mounted ? setup_add(s, SETUP_START, path) : rc;
 }
+
+int mount_point_plan_directory(struct setup *s, const char *path, struct err *err)
+{
+    static const char *const tables[] = {"/proc/self/mounts", FSTAB};
+
+    for (size_t i = 0; i < sizeof(tables) / sizeof(tables[0]); i++) {
+        bool found = false;
+        int rc = find_mount(tables[i], path, &found, err);
+
+        if (rc < 0 && rc != -ENOENT)
+            return rc;
+        if (found)
+            return err_set(err, -EBUSY, "%s has another mount on %s", tables[i], path);
+    }
+    return plan_directory(s, path, err);
+}

@@ -1,30 +1,30 @@
 /* setup.c - plans, prints and makes changes to files and systemd units. */
 #include "ctl/deploy/setup.h"
 
-#include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <libgen.h>
+#include <limits.h>
 #include <linux/fs.h>
-#include <spawn.h>
 #include <string.h>
 #include <sys/ioctl.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
 #include "ctl/base/output.h"
 #include "ctl/deploy/paths.h"
+#include "ctl/deploy/program.h"
 
 static const char *const verbs[] = {
-    [SETUP_MKDIR] = "create",  [SETUP_PROTECT] = "protect", [SETUP_WRITE] = "write",
-    [SETUP_REMOVE] = "remove", [SETUP_RELOAD] = "reload",   [SETUP_ENABLE] = "enable",
-    [SETUP_START] = "start",   [SETUP_RESTART] = "restart",
+    [SETUP_MKDIR] = "create",  [SETUP_PROTECT] = "protect", [SETUP_UNPROTECT] = "unprotect",
+    [SETUP_WRITE] = "write",   [SETUP_REMOVE] = "remove",   [SETUP_REMOVE_DROP_IN] = "remove",
+    [SETUP_RELOAD] = "reload", [SETUP_ENABLE] = "enable",   [SETUP_DISABLE] = "disable",
+    [SETUP_START] = "start",   [SETUP_STOP] = "stop",       [SETUP_RESTART] = "restart",
 };
 
 int setup_add(struct setup *s, enum setup_action action, const char *target)
 {
-    char *copy = strdup(target);
+    char *copy = s->n_steps < SETUP_STEPS_MAX ? strdup(target) : NULL;
 
-    assert(s->n_steps < SETUP_STEPS_MAX);
     if (copy == NULL)
         return -ENOMEM;
     s->actions[s->n_steps] = action;
@@ -53,23 +53,9 @@ int setup_add_file(struct setup *s, const char *path, const struct buf *text, mo
     return buf_set(&file->text, buf_span(text));
 }
 
-bool systemctl(const char *verb, const char *unit)
+bool setup_is_empty(const struct setup *s)
 {
-    union {
-        const char *words[6];
-        char *argv[6]; /* posix_spawnp() does not change them */
-    } command = {{"systemctl", "--quiet", "--", verb, unit, NULL}};
-    posix_spawn_file_actions_t files;
-    int status = -1;
-    pid_t pid;
-
-    if (posix_spawn_file_actions_init(&files) != 0)
-        return false;
-    if (posix_spawn_file_actions_addopen(&files, STDOUT_FILENO, "/dev/null", O_WRONLY, 0) == 0 &&
-        posix_spawnp(&pid, command.words[0], &files, NULL, command.argv, environ) == 0)
-        (void)waitpid(pid, &status, 0);
-    posix_spawn_file_actions_destroy(&files);
-    return status == 0;
+    return s->n_steps == 0;
 }
 
 static int create_directory(const char *path, struct err *err)
@@ -98,6 +84,30 @@ static int protect_directory(const char *path, struct err *err)
     return 0;
 }
 
+static int unprotect_directory(const char *path, struct err *err)
+{
+    int fd = path_open_directory(path, MISSING_FAILS, err), flags = 0, rc = 0;
+
+    if (fd < 0)
+        return fd == -ENOENT ? 0 : fd;
+    if (ioctl(fd, FS_IOC_GETFLAGS, &flags) == 0 && (flags & FS_IMMUTABLE_FL) &&
+        ioctl(fd, FS_IOC_SETFLAGS, &(int){flags & ~FS_IMMUTABLE_FL}) < 0)
+        rc = path_error(path, err);
+    close(fd);
+    return rc;
+}
+
+static int remove_drop_in(const char *path, struct err *err)
+{
+    char copy[PATH_MAX];
+
+    if (unlink(path) < 0)
+        return path_error(path, err);
+    (void)snprintf(copy, sizeof(copy), "%s", path);
+    (void)rmdir(dirname(copy));
+    return 0;
+}
+
 /* Stages the writes that follow too, so that a full disk cannot part a certificate from its key. */
 static int write_file(struct setup *s, unsigned step, struct err *err)
 {
@@ -117,14 +127,20 @@ static int take_step(struct setup *s, unsigned step, struct err *err)
         return create_directory(target, err);
     case SETUP_PROTECT:
         return protect_directory(target, err);
+    case SETUP_UNPROTECT:
+        return unprotect_directory(target, err);
     case SETUP_WRITE:
         return write_file(s, step, err);
     case SETUP_REMOVE:
         return unlink(target) == 0 ? 0 : path_error(target, err);
+    case SETUP_REMOVE_DROP_IN:
+        return remove_drop_in(target, err);
     case SETUP_RELOAD:
         return systemctl("daemon-reload", NULL) ? 0 : err_set(err, -EIO, "cannot reload systemd");
     case SETUP_ENABLE:
+    case SETUP_DISABLE:
     case SETUP_START:
+    case SETUP_STOP:
     case SETUP_RESTART:
         break;
     }
