@@ -114,7 +114,7 @@ static int start_feed(void *arg, struct client *client, struct transport *transp
                              .missed = on_missed,
                              .linked = on_linked,
                              .arg = w,
-                             .skips_repairs = true};
+                             .only_writes = true};
 
     buf_add_str(&w->query, "prefix=");
     for (size_t i = 0; i < min_u64(w->prefix.len, SCOPE_PREFIX_MAX); i++)

@@ -180,6 +180,26 @@ static bool is_bare_parent(const struct message *m)
 }
 
 /*
+ * Only the replica can tell that settling changes nothing. It may also complete a write that has
+ * reached a minority, and the replicas that lacked that write must then report it.
+ */
+static enum change_cause cause_of(const struct accept *a)
+{
+    const struct record *old = &a->before.rec, *rec = &a->rq->m.record;
+    bool is_same;
+
+    if (a->rq->m.flags & MSG_RESTORE)
+        return CAUSE_REPAIR;
+    if (a->before.state != PRESENT_WHOLE || record_is_live(old) != record_is_live(rec))
+        return CAUSE_WRITE;
+    if (record_is_live(rec)) /* two attempts of one write may have drafted different records */
+        is_same = record_same_write(old, rec) && record_state_id(old) == record_state_id(rec);
+    else
+        is_same = record_same_write(old, rec) || rec->seq == 0; /* 0: it was never written */
+    return is_same ? CAUSE_SETTLE : CAUSE_WRITE;
+}
+
+/*
  * Reports the change under the key's lock, and so in the order of the versions. A failed put is
  * reported too, since it may be on disk.
  */
@@ -200,7 +220,7 @@ static void put_end_locked(struct accept *a)
         changes_add(r->opts.changes, (struct change){.key = m->key,
                                                      .version = m->record.version,
                                                      .deleted = deletes_key(m),
-                                                     .repair = m->flags & MSG_RESTORE,
+                                                     .cause = cause_of(a),
                                                      .departs = departs,
                                                      .group = group});
     if (r->opts.on_work != NULL && (key_is_marker(m->key) || key_class_of(m->key) == KEY_JOURNAL))

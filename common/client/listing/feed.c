@@ -377,7 +377,8 @@ static int take_line(struct follow *fl, struct span line)
     }
     if (position.counter != fl->position.counter || position.proposer < fl->position.proposer)
         return -EBADMSG;
-    if (fl->feed->opts.skips_repairs && is_text(&m[CAUSE], "repair")) {
+    if (fl->feed->opts.only_writes &&
+        (is_text(&m[CAUSE], "repair") || is_text(&m[CAUSE], "settle"))) {
         fl->position = position;
         return 0;
     }

@@ -61,7 +61,7 @@ struct feed_opts {
     void (*missed)(void *arg);
     void (*linked)(void *arg, uint64_t group, struct ballot version);
     void *arg;
-    bool skips_repairs; /* do not report what repair and migration copy */
+    bool only_writes; /* do not report what repair, migration or settling stores again */
     /* A filter such as "prefix=a"; borrowed. Nothing may be cached by such a feed. NULL: none. */
     const char *query;
 };

@@ -18,7 +18,7 @@
 #include "common/proto/attrs/marker.h"
 #include "common/proto/keypath.h"
 
-/* number, version, deleted, repair, group, length of the key */
+/* number, version, deleted, cause, group, length of the key */
 #define CHANGE_HEAD_LEN (8u + 20u + 1u + 1u + 8u + 2u)
 #define CHANGE_LEN_MAX (CHANGE_HEAD_LEN + STORED_KEY_LEN_MAX)
 
@@ -136,7 +136,7 @@ static void add_locked(struct changes *c, struct change change)
     buf_u64(&b, change.version.proposer);
     buf_u32(&b, change.version.epoch);
     buf_u8(&b, change.deleted);
-    buf_u8(&b, change.repair);
+    buf_u8(&b, (uint8_t)change.cause);
     buf_u64(&b, change.group);
     buf_u16(&b, (uint16_t)key.len);
     assert(b.data == head && b.len == sizeof(head));
@@ -240,7 +240,7 @@ bool changes_next(struct cursor *from, struct change *out)
     out->version.proposer = cursor_u64(from);
     out->version.epoch = cursor_u32(from);
     out->deleted = cursor_u8(from);
-    out->repair = cursor_u8(from);
+    out->cause = cursor_u8(from);
     out->group = cursor_u64(from);
     out->key = cursor_bytes16(from);
     assert(from->err == 0);

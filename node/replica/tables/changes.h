@@ -16,11 +16,17 @@
 
 struct changes;
 
+enum change_cause {
+    CAUSE_WRITE,
+    CAUSE_REPAIR, /* a copy of a version that other replicas had stored before */
+    CAUSE_SETTLE, /* a new version of the state that this replica already had */
+};
+
 struct change {
     uint64_t number;
     struct ballot version;
     bool deleted;
-    bool repair;     /* a copy of a version that other replicas had stored before */
+    enum change_cause cause;
     bool departs;    /* it is a marker that is deleted or moving; only for changes_add() */
     uint64_t group;  /* of a file with several names (links.h); otherwise 0 */
     struct span key; /* empty: the layout of version.epoch was installed */
