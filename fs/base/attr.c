@@ -207,7 +207,7 @@ bool meta_permits(const struct meta *m, uint32_t uid, uint32_t gid, int wanted)
 {
     unsigned shift = uid == m->uid ? 6 : gid == m->gid ? 3 : 0;
 
-    return uid == 0 || (m->mode >> shift & (unsigned)wanted) == (unsigned)wanted;
+    return (m->mode >> shift & (unsigned)wanted) == (unsigned)wanted;
 }
 
 /*

@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <signal.h>
 #include <stdlib.h>
+#include <unistd.h>
 
 #include "common/base/clock.h"
 #include "common/base/minmax.h"
@@ -351,8 +352,20 @@ size_t callers_list(struct callers *c, struct call_info *out, size_t max)
     return n;
 }
 
+uid_t caller_host_uid(const struct caller *who)
+{
+    return who->is_mapped ? inspect_fsuid(who->pid) : who->uid;
+}
+
+bool caller_owns_mount(const struct caller *who)
+{
+    uid_t uid = caller_host_uid(who);
+
+    return uid == 0 || uid == geteuid();
+}
+
 bool caller_may_set_gid(const struct caller *who, gid_t group)
 {
-    return caller_keeps_privileges(who) || who->gid == group ||
-           inspect_is_in_group(who->pid, group);
+    return caller_keeps_privileges(who) ||
+           (!who->is_mapped && (who->gid == group || inspect_is_in_group(who->pid, group)));
 }

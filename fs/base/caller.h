@@ -21,6 +21,9 @@
 #include "fs/base/lineage.h"
 #include "fs/base/metrics.h"
 
+#define UID_UNKNOWN ((uid_t)-1)
+#define GID_UNKNOWN ((gid_t)-1)
+
 struct callers; /* all calls under way, a pool of waiters, and the thread that watches */
 
 enum caller_state {
@@ -32,8 +35,13 @@ enum caller_state {
 struct caller {
     enum fs_call call;
     uint64_t begun_us; /* monotonic */
+    /*
+     * With allow_idmap every caller is_mapped. Its ids are then the owner of what the call creates,
+     * or else unknown, and 0 implies no privileges. Only then does the kernel report keeps_setid.
+     */
     uid_t uid;
     gid_t gid;
+    bool is_mapped, keeps_setid;
     mode_t umask;
     pid_t pid;             /* the calling thread; 0: none, or outside our pid namespace */
     struct waiter *waiter; /* NULL: cannot be interrupted */
@@ -108,13 +116,26 @@ int caller_result(const struct caller *who, int err);
 /* Waits on the condition, so briefly that a loop around it soon notices a signal or a stop. */
 void caller_wait_step(pthread_cond_t *cond, pthread_mutex_t *lock);
 
+static inline bool caller_has_ids(const struct caller *who)
+{
+    return who->uid != UID_UNKNOWN && who->gid != GID_UNKNOWN;
+}
+/* True if the caller is known to be exempt from permissions. */
+static inline bool caller_is_root(const struct caller *who)
+{
+    return who->uid == 0 && !who->is_mapped;
+}
+/* Returns its user on this machine, or UID_UNKNOWN. Files may have other ids. May read /proc. */
+uid_t caller_host_uid(const struct caller *who);
+/* True if that is root or the mounting user, who can read the mount's token anyway. */
+bool caller_owns_mount(const struct caller *who);
 /* True if the caller may have a set-group-ID bit on a file of this group. May read /proc. */
 bool caller_may_set_gid(const struct caller *who, gid_t group);
-/* True if a write by this caller leaves a program its set-user-ID bit. The kernel only tells the
- * user, so root stands for CAP_FSETID, and for the kernel itself when it writes pages back. */
+/* True if a write by this caller leaves a program its set-user-ID bit. Root stands for CAP_FSETID,
+ * and for the kernel itself when it writes pages back. */
 static inline bool caller_keeps_privileges(const struct caller *who)
 {
-    return who->uid == 0;
+    return caller_is_root(who) || who->keeps_setid;
 }
 
 #endif

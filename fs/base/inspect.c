@@ -192,6 +192,18 @@ void inspect_parentage(pid_t thread, pid_t *process, pid_t *parent)
     free(text);
 }
 
+uid_t inspect_fsuid(pid_t thread)
+{
+    char *text = read_status(thread), *at = text != NULL ? strstr(text, "\nUid:") : NULL;
+    uid_t uid;
+
+    for (unsigned i = 0; i < 4 && at != NULL; i++) /* it follows the real, effective and saved id */
+        at = strchr(at + 1, '\t');
+    uid = at != NULL && isdigit((uint8_t)at[1]) ? (uid_t)strtoul(at, NULL, 10) : (uid_t)-1;
+    free(text);
+    return uid;
+}
+
 bool inspect_is_in_group(pid_t thread, gid_t group)
 {
     char *text = read_status(thread), *at = text != NULL ? strstr(text, "\nGroups:") : NULL;

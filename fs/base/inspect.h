@@ -28,6 +28,8 @@ uint64_t inspect_n_faults(pid_t process);
 
 /* Finds a thread's process and the parent of that. Leaves both alone if it cannot. */
 void inspect_parentage(pid_t thread, pid_t *process, pid_t *parent);
+/* Returns the user as whom the thread accesses files, in our user namespace; -1: unknown. */
+uid_t inspect_fsuid(pid_t thread);
 /* True if the thread is known to have this supplementary group. */
 bool inspect_is_in_group(pid_t thread, gid_t group);
 /* True if the thread is known to run a program of this name. */

@@ -105,6 +105,14 @@ void walks_looked_up(struct walks *w, const struct caller *who, struct span key,
     }
 }
 
+uid_t walks_owner(struct walks *w, struct span key)
+{
+    struct meta found = lock_lookup(w, key)->result.found.meta;
+
+    pthread_mutex_unlock(&w->lock);
+    return found.mode != 0 ? found.uid : UID_UNKNOWN;
+}
+
 bool walks_take_lookup(struct walks *w, struct span key, struct lookup_result *out)
 {
     struct last_lookup *l = lock_lookup(w, key);

@@ -36,6 +36,8 @@ void walks_looked_up(struct walks *w, const struct caller *who, struct span key,
                      const struct lookup_result *r);
 /* Takes the result of the last one, once. False: it is not known. */
 bool walks_take_lookup(struct walks *w, struct span key, struct lookup_result *out);
+/* Returns the owner of the file that the last one has found, or UID_UNKNOWN. */
+uid_t walks_owner(struct walks *w, struct span key);
 
 /* Keeps a reference to the whole contents, unless they are empty or the thread is not opening. */
 void walks_prefetched(struct walks *w, const struct caller *who, const struct found *found,

@@ -56,7 +56,7 @@ static bool may_join(const struct commit *c, const struct found *theirs, struct 
 
     if (!S_ISREG(theirs->meta.mode) || renamed_over || by->tmpfile)
         return false;
-    if (!c->file->fs->checks_permissions || by->uid == 0)
+    if (!c->file->fs->checks_permissions || by->is_root)
         return true;
     if (theirs->meta.uid != by->uid && xattr_find(xattrs, ACL_ACCESS_ATTR, NULL))
         return false; /* the mode does not tell */

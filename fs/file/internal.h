@@ -21,6 +21,7 @@ enum file_state {
 /* Who has created the file here, for the case that another mount stores that name first. */
 struct creator {
     uint32_t uid, gid;
+    bool is_root;
     int access;       /* R_OK, W_OK */
     uint64_t arrival; /* as in struct found */
     bool tmpfile;     /* it was created without a name, and joins no other file */

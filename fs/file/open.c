@@ -54,6 +54,18 @@ static uint64_t acl_id(struct fs *fs, struct inode *in)
     return id;
 }
 
+/* True if access is allowed whichever groups the caller is in, and whoever an unknown one is. */
+static bool surely_permits(const struct meta *m, bool may_have_acl, const struct caller *who,
+                           int wanted)
+{
+    unsigned by_everyone = (unsigned)wanted * (S_IXUSR | S_IXGRP | S_IXOTH);
+
+    if (who->is_mapped)
+        return !may_have_acl && (m->mode & by_everyone) == by_everyone;
+    return (who->uid == m->uid || !may_have_acl) && meta_permits(m, who->uid, m->gid, wanted) &&
+           meta_permits(m, who->uid, who->gid, wanted);
+}
+
 /* Refuses an open that the kernel has allowed by a mode, owner or ACL that has changed since. */
 static int check_permissions(struct fs *fs, struct caller *who, const struct handle *h,
                              uint64_t old_acl)
@@ -64,18 +76,16 @@ static int check_permissions(struct fs *fs, struct caller *who, const struct han
     uint64_t acl = acl_id(fs, in);
     bool changed =
         kernel_has_other_permissions(fs->inodes, in, &m) || (old_acl != 0 && acl != old_acl);
-    /* Whichever groups the caller is in. A second refusal would reach the program. */
-    bool is_sure = (who->uid == m.uid || acl == 1) && meta_permits(&m, who->uid, m.gid, wanted) &&
-                   meta_permits(&m, who->uid, who->gid, wanted);
 
-    return changed && !is_sure ? core_refuse(fs, who, in) : 0;
+    /* A second refusal would reach the program. */
+    return changed && !surely_permits(&m, acl != 1, who, wanted) ? core_refuse(fs, who, in) : 0;
 }
 
 int file_open(struct fs *fs, struct caller *who, struct handle *h)
 {
     struct file *f = h->file;
     struct inode *in = f->entry.inode;
-    bool checks = fs->checks_permissions && who->uid != 0;
+    bool checks = fs->checks_permissions && !caller_is_root(who);
     uint64_t acl = checks ? acl_id(fs, in) : 0;
     int err = f->fatal_err < 0 ? core_refuse(fs, who, in) : 0;
 
@@ -118,6 +128,7 @@ int file_create(struct fs *fs, const struct caller *who, struct handle *h, uint6
     f->fresh = true;
     f->creator = (struct creator){.uid = who->uid,
                                   .gid = who->gid,
+                                  .is_root = caller_is_root(who),
                                   .access = (h->mode.read ? R_OK : 0) | (h->mode.write ? W_OK : 0),
                                   .arrival = arrival,
                                   .tmpfile = tmpfile};

@@ -3,12 +3,12 @@
 #include "fs/ops/ops.h"
 
 #include <string.h>
-#include <unistd.h>
 
 #include "common/base/log.h"
 #include "common/proto/attrs/acl.h"
 #include "fs/base/inspect.h"
 #include "fs/base/mountpoint.h"
+#include "fs/ops/pump.h"
 
 /* An entry reply may make an inode known to the kernel just after the notification that it has
  * changed. So limit how long the kernel believes such attributes. */
@@ -38,6 +38,8 @@ void request_begin(fuse_req_t req, enum fs_call call, struct caller *who)
 
     caller_begin(mount_of(req)->callers, call, ctx->uid, ctx->gid, ctx->pid, who);
     who->umask = ctx->umask;
+    who->is_mapped = mount_of(req)->idmap == IDMAP_ON;
+    who->keeps_setid = who->is_mapped && idmap_keeps_setid(pump_request());
     fuse_req_interrupt_func(req, on_interrupt, who);
     if (changes_by_name(call))
         locks_guard(mount_of(req)->locks, who, NULL);
@@ -154,13 +156,13 @@ static void on_statfs(fuse_req_t req, fuse_ino_t ino)
 static void reply_reload(fuse_req_t req, bool begins)
 {
     struct mount *m = mount_of(req);
-    uid_t uid = fuse_req_ctx(req)->uid;
+    const struct fuse_ctx *ctx = fuse_req_ctx(req);
+    struct caller who = {.uid = ctx->uid, .pid = ctx->pid, .is_mapped = m->idmap == IDMAP_ON};
     struct reload_status status;
     int err = -ENOSYS;
 
     if (m->on_reload != NULL)
-        err = uid == 0 || uid == geteuid() ? m->on_reload(m->callback_arg, begins, &status)
-                                           : -EPERM;
+        err = caller_owns_mount(&who) ? m->on_reload(m->callback_arg, begins, &status) : -EPERM;
     if (err < 0)
         fuse_reply_err(req, -err);
     else

@@ -33,6 +33,7 @@ struct mount {
     int (*on_reload)(void *arg, bool begins, struct reload_status *out); /* of a worker */
     void *callback_arg;
     bool checks_permissions;
+    enum { IDMAP_OFF, IDMAP_WANTED, IDMAP_ON } idmap; /* INIT turns it on, if the kernel can */
     bool noacl;           /* see on_getxattr() */
     bool write_behind;
     bool sync;            /* mounted with -o sync */
@@ -75,9 +76,12 @@ static inline struct snapfs *snapfs_of(fuse_req_t req)
 
 /* ops_init.c */
 void on_init(void *userdata, struct fuse_conn_info *conn);
-/* A session begins with one of these, while no other thread uses its descriptor. 0 or -errno. */
-int ops_answer_init(struct fuse_session *session, struct buf *request); /* reads it first */
-int ops_replay_init(struct fuse_session *session, struct buf *request); /* sends nothing */
+/*
+ * A session begins with one of these, while no other thread uses its descriptor. The first reads
+ * the request and replies; the second sends nothing. 0 or -errno.
+ */
+int ops_answer_init(struct mount *m, struct fuse_session *session, struct buf *request);
+int ops_replay_init(struct mount *m, struct fuse_session *session, struct buf *request);
 
 /* ops_notify.c: revokes what the kernel has cached. The steps of its life, in order: */
 struct notifier;

@@ -81,7 +81,7 @@ void on_rename(fuse_req_t req, fuse_ino_t parent, const char *name, fuse_ino_t n
 
     request_begin(req, CALL_RENAME, &p.who);
     p.who.answer_early = answer_rename;
-    p.who.progress = pump_progress();
+    p.who.progress = &pump_request()->progress;
     err = fs_rename(mount_of(req)->fs, &p.who, parent, name, new_parent, new_name, flags);
     if (p.req != NULL)
         reply_status(req, &p.who, err);

@@ -6,6 +6,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "common/base/log.h"
 #include "common/base/minmax.h"
 
 /*
@@ -18,6 +19,13 @@
  */
 #define ADDED_FLAGS (FUSE_PARALLEL_DIROPS | FUSE_HANDLE_KILLPRIV_V2 | FUSE_INIT_EXT)
 #define ADDED_FLAGS2 (1U << 4) /* DIRECT_IO_ALLOW_MMAP, which older headers lack */
+
+/*
+ * ALLOW_IDMAP (Linux 6.12) hides the ids of all callers, even on the mount itself, so it takes an
+ * option. SETXATTR_EXT then tells whether setting an ACL clears the set-group-ID bit.
+ */
+#define IDMAP_FLAGS FUSE_SETXATTR_EXT
+#define IDMAP_FLAGS2 (1U << 8)
 
 struct init_request {
     struct fuse_in_header head;
@@ -96,16 +104,28 @@ static int capture_answer(struct fuse_session *session, struct buf *request,
     return len > 0 && (size_t)len == out->head.len ? out->head.error : -EPROTO;
 }
 
-int ops_replay_init(struct fuse_session *session, struct buf *request)
+/* Returns the kernel's offer. All workers of a mount have the same options, and decide alike. */
+static struct fuse_init_in take_offer(struct mount *m, const struct buf *request)
+{
+    struct init_request offer = {0};
+
+    memcpy(&offer, request->data, min_u64(request->len, sizeof(offer)));
+    if (m->idmap == IDMAP_WANTED && (offer.body.flags2 & IDMAP_FLAGS2))
+        m->idmap = IDMAP_ON;
+    return offer.body;
+}
+
+int ops_replay_init(struct mount *m, struct fuse_session *session, struct buf *request)
 {
     struct init_answer unused = {0};
 
+    (void)take_offer(m, request);
     return capture_answer(session, request, &unused);
 }
 
-int ops_answer_init(struct fuse_session *session, struct buf *request)
+int ops_answer_init(struct mount *m, struct fuse_session *session, struct buf *request)
 {
-    struct init_request offer = {0};
+    struct fuse_init_in offer;
     struct init_answer answer = {0};
     int fd = fuse_session_fd(session), err;
     ssize_t len;
@@ -116,11 +136,17 @@ int ops_answer_init(struct fuse_session *session, struct buf *request)
     if (len < 0)
         return -errno;
     request->len = (size_t)len;
-    memcpy(&offer, request->data, min_u64(request->len, sizeof(offer)));
+    offer = take_offer(m, request);
     err = capture_answer(session, request, &answer);
     if (err < 0)
         return err;
-    answer.body.flags |= offer.body.flags & ADDED_FLAGS;
-    answer.body.flags2 |= offer.body.flags2 & ADDED_FLAGS2;
+    answer.body.flags |= offer.flags & ADDED_FLAGS;
+    answer.body.flags2 |= offer.flags2 & ADDED_FLAGS2;
+    if (m->idmap == IDMAP_ON) {
+        answer.body.flags |= IDMAP_FLAGS;
+        answer.body.flags2 |= IDMAP_FLAGS2;
+    } else if (m->idmap == IDMAP_WANTED) {
+        log_event(LOG_LEVEL_WARN, "no-idmap", "reason=\"allow_idmap needs Linux 6.12\"");
+    }
     return write(fd, &answer, answer.head.len) < 0 ? -errno : 0;
 }

@@ -64,7 +64,9 @@ static void serve_locked(struct pump_thread *t)
     memcpy(t->buffer, t->logged->cell, min_u64(len, CELL_REQUEST_LEN));
     if (head->opcode == FUSE_TMPFILE) /* libfuse 3.14 lacks it; it is a CREATE of TMPFILE_NAME */
         head->opcode = FUSE_CREATE;
-    fuse_session_process_buf(p->session, &(struct fuse_buf){.mem = t->buffer, .size = len});
+    if (head->opcode == FUSE_SETXATTR && p->mount->idmap == IDMAP_ON)
+        idmap_shorten_setxattr(head);
+    fuse_session_process_buf(p->session, &(struct fuse_buf){.mem = t->buffer, .size = head->len});
     pthread_mutex_lock(&p->lock);
     p->n_serving--;
     t->state = THREAD_WAITS;
@@ -198,9 +200,9 @@ void pump_resume(struct pump *p)
 
 /* --- for handlers --- */
 
-_Atomic uint64_t *pump_progress(void)
+struct request_cell *pump_request(void)
 {
-    return &own_thread->logged->cell->progress;
+    return own_thread->logged->cell;
 }
 
 struct logged_request *pump_defer(struct pump *p)

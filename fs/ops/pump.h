@@ -22,8 +22,8 @@ void pump_free(struct pump *p); /* accepts NULL */
 
 /* The rest is for any thread, and does not block. */
 
-/* Returns caller.progress for the request that this thread serves. */
-_Atomic uint64_t *pump_progress(void);
+/* Returns the beginning of the request that this thread serves, as the kernel has sent it. */
+struct request_cell *pump_request(void);
 /* Reads no more requests. True once no handler runs; call it repeatedly until then. */
 bool pump_pause(struct pump *p);
 void pump_resume(struct pump *p);
@@ -38,5 +38,12 @@ struct logged_request *pump_defer(struct pump *p);
 void pump_finish(struct pump *p, struct logged_request *r);
 /* Has this worker or the next repeat the request. False: it cannot, so the caller must reply. */
 bool pump_requeue(struct pump *p, struct logged_request *r);
+
+/* ops_idmap.c; only for IDMAP_ON. */
+
+/* True if the kernel has found that this request leaves a file its set-ID bits. */
+bool idmap_keeps_setid(const struct request_cell *request);
+/* Rewrites a whole SETXATTR in place, to the older form that libfuse expects. */
+void idmap_shorten_setxattr(struct fuse_in_header *request);
 
 #endif

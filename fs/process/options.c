@@ -421,8 +421,12 @@ static const struct cli_option permissions[] = {
     {.name = "allow_other", .set = pass_allow_other,
      .help = "Let all users use the mount. Implies `default_permissions`.",
      .details = "Users other than root need `user_allow_other` in `/etc/fuse.conf` to set it."},
-    {.name = "allow_root", .set = pass_on,
+    {.name = "allow_root", .set = pass_switch, BOOL(allow_root),
      .help = "Let root use the mount as well as the mounting user."},
+    {.name = "allow_idmap", .set = set_switch, BOOL(allow_idmap),
+     .help = "Allow [ID-mapped mounts](../guide/mount.md#id-mapped-mounts), for containers with "
+             "user namespaces.",
+     .details = "Needs Linux 6.12, and `allow_other` or `default_permissions`."},
     {.name = "default_permissions", .set = pass_switch, BOOL(default_permissions),
      .help = "Enforce file modes and ACLs."},
     {.name = "uid", .value = "N", .set = set_id, U32(uid), .fallback = "the mounting user",
@@ -674,6 +678,10 @@ int options_parse(int argc, char **argv, struct options *out, struct err *err)
         return err_set(err, -EINVAL,
                        "option noacl cannot be combined with default_permissions or allow_other: "
                        "the kernel needs a file's ACL to check permissions");
+    if (out->allow_idmap && (!out->default_permissions || out->allow_root) && !out->remount)
+        return err_set(err, -EINVAL,
+                       "option allow_idmap needs allow_other or default_permissions, and excludes "
+                       "allow_root: only the kernel can check a mapped user's permissions");
     out->config = argv[first];
     out->mountpoint = argv[first + 1];
     if (strncmp(out->config, "kvfs#", 5) == 0) /* the old way to name the program in fstab */

@@ -30,7 +30,7 @@ struct options {
     uint32_t hard_ms; /* 0: calls fail after timeout_ms */
     enum overwrite_mode overwrite;
     enum exclusivity exclusive;
-    bool local_lock, nocto, noacl, default_permissions;
+    bool local_lock, nocto, noacl, default_permissions, allow_root, allow_idmap;
     unsigned max_threads, max_names;
     bool read_one, remount, restart;
     bool writebehind;                    /* implies nocto, and overwrites in place */

@@ -184,6 +184,7 @@ static int make_core(struct server *s)
     s->mount.attr_timeout_s = s->opts->attr_timeout_s;
     s->mount.max_threads = opts.max_threads;
     s->mount.checks_permissions = opts.checks_permissions;
+    s->mount.idmap = s->opts->allow_idmap ? IDMAP_WANTED : IDMAP_OFF;
     s->mount.noacl = s->opts->noacl;
     s->mount.write_behind = s->opts->writebehind;
     s->mount.sync = s->opts->flags & MS_SYNCHRONOUS;
@@ -262,7 +263,7 @@ static int replay_init(struct server *s, struct err *why)
     int err = state_table_peek(s->state, STATE_INIT, &request);
 
     if (err == 0)
-        err = ops_replay_init(s->connection.session, &request);
+        err = ops_replay_init(&s->mount, s->connection.session, &request);
     buf_fini(&request);
     return err < 0 ? err_set(why, err, "cannot resume the FUSE session: %s", strerror(-err)) : 0;
 }
@@ -291,7 +292,7 @@ int server_prepare(struct server *s, struct err *why)
 static int answer_init(struct server *s, struct err *why)
 {
     struct buf request = {0};
-    int err = ops_answer_init(s->connection.session, &request);
+    int err = ops_answer_init(&s->mount, s->connection.session, &request);
 
     if (err == 0)
         state_put(s->state, &(struct state_slot){0}, STATE_INIT, &request);

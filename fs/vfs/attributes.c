@@ -10,6 +10,8 @@
 #include "fs/vfs/place.h"
 #include "fs/vfs/reopen.h"
 
+#define UNKNOWN_JOIN_MS 2000U
+
 /* --- showing --- */
 
 static struct file *file_in_use(struct fs *fs, struct inode *in)
@@ -83,6 +85,20 @@ bool fs_attrs_hold(struct fs *fs, uint64_t id, const struct stat *st)
     return holds;
 }
 
+/*
+ * Until the mount has joined, other users would be denied access to the root. But systemd, mount
+ * and .kvfs must not have to wait for an outage, and an unknown caller may be either.
+ */
+static int await_root_rights(struct fs *fs, struct caller *who)
+{
+    if (fs->gate.state == GATE_OPEN || caller_owns_mount(who))
+        return 0;
+    if (caller_host_uid(who) != UID_UNKNOWN)
+        return start_gate_pass(&fs->gate, who, TO_READ);
+    (void)start_gate_await(&fs->gate, who, UNKNOWN_JOIN_MS);
+    return 0;
+}
+
 /* Brings the inode's record up to date, as far as stat needs. h: as for fs_getattr(). */
 static int revalidate(struct fs *fs, struct caller *who, struct inode *in, struct handle *h)
 {
@@ -93,16 +109,14 @@ static int revalidate(struct fs *fs, struct caller *who, struct inode *in, struc
     int err = 0;
 
     /* If the kernel denies an open by these attributes, no request follows to correct them. */
-    if (fs->checks_permissions && h == NULL && who->uid != 0 && who->uid != found.meta.uid &&
+    if (fs->checks_permissions && h == NULL && !caller_is_root(who) && who->uid != found.meta.uid &&
         !(found.meta.mode & (S_IRWXG | S_IRWXO)))
         inode_invalidate(fs->inodes, in, VALID_CACHED);
     if (f != NULL) {
         err = file_revalidate(fs, who, f, h != NULL ? REACH_HANDLE : REACH_EITHER, h);
         file_put(fs, f);
     } else if (in->id == INODE_ROOT) {
-        /* Other users would be denied access. systemd, mount and .kvfs must not have to wait. */
-        if (who->uid != 0 && who->uid != geteuid())
-            err = start_gate_pass(&fs->gate, who, TO_READ);
+        err = await_root_rights(fs, who);
         root_refresh(fs, who, in);
     } else if (inode_recall(fs->inodes, in, VALID_CACHED | VALID_NEXT_CALL, who->pid, &found) ==
                ATTRS_VALID) {

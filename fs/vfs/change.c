@@ -10,11 +10,28 @@ struct changing {
     struct fs *fs;
     struct inode *in;
     const struct record_change *change;
-    uid_t uid;                  /* of a caller whose rights depend on the attributes; else 0 */
+    const struct caller *user;  /* whose rights depend on the attributes; else NULL */
     struct meta checked;        /* by which the kernel has allowed the change */
+    struct meta unflushed;      /* the same with the changes that wait in the open file */
     struct dirtime_joined time; /* that the last try took along */
     struct buf xattrs;
 };
+
+/* True if whoever may make the change to a file with one set of attributes may with the other. */
+static bool gives_same_rights(const struct changing *c, const struct meta *a, const struct meta *b)
+{
+    const struct attr_change *attrs = c->change->attrs;
+    bool is_for_owner = attrs != NULL && (attrs->set & (CHANGE_MODE | CHANGE_UID | CHANGE_GID));
+    bool has_same_mode = ((a->mode ^ b->mode) & ~(uint32_t)(S_ISUID | S_ISGID)) == 0;
+
+    return a->uid == b->uid && a->gid == b->gid && (has_same_mode || is_for_owner);
+}
+
+static bool is_still_allowed(const struct changing *c, const struct meta *now)
+{
+    return c->user == NULL || (!c->user->is_mapped && c->user->uid == now->uid) ||
+           gives_same_rights(c, &c->checked, now) || gives_same_rights(c, &c->unflushed, now);
+}
 
 static int edit(void *ctx, const struct record *cur, struct value cur_value, struct draft *next)
 {
@@ -30,8 +47,7 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
         return -ENOENT;
     if (dir && marker_check(next->key, cur, dir_number(c->fs, c->in)) < 0)
         return LOOK_AGAIN;
-    if (live && c->uid != 0 && c->uid != m.uid &&
-        (m.mode != c->checked.mode || m.uid != c->checked.uid || m.gid != c->checked.gid))
+    if (live && !is_still_allowed(c, &m))
         return -ESTALE;
     next->same_value = live;
     if (dir)
@@ -75,7 +91,9 @@ static int change_file(struct changing *c, struct caller *who, enum reach reach,
         return err;
     if (kernel_may_be_retrying(c->fs->inodes, who) &&
         kernel_is_contended(c->fs->inodes, args->key, 0))
-        c->uid = 0; /* the second try has brought fresh attributes, and there is no third */
+        c->user = NULL; /* the second try has brought fresh attributes, and there is no third */
+    if (file_status(f).in_use)
+        c->unflushed = file_status(f).meta;
     err = file_hold(who, f); /* a commit under way would bring back the old attributes */
     if (err == 0) {
         err = bound_write(c->fs, who, c->in, reach, args);
@@ -83,7 +101,7 @@ static int change_file(struct changing *c, struct caller *who, enum reach reach,
             file_attrs_changed(f, c->change->attrs);
         file_unhold(f);
     }
-    if (err == -ESTALE && c->uid != 0) {
+    if (err == -ESTALE && c->user != NULL) {
         inode_invalidate(c->fs->inodes, c->in, VALID_CACHED);
         err = core_refuse(c->fs, who, c->in);
     }
@@ -110,11 +128,14 @@ static int change_entered(struct changing *c, struct caller *who, enum reach rea
 int change_store(struct fs *fs, struct caller *who, struct inode *in, enum reach reach,
                  const struct record_change *change)
 {
+    bool checks = fs->checks_permissions && reach != REACH_HANDLE && !caller_is_root(who);
+    struct meta known = inode_attrs(fs->inodes, in).meta;
     struct changing c = {.fs = fs,
                          .in = in,
                          .change = change,
-                         .uid = fs->checks_permissions && reach != REACH_HANDLE ? who->uid : 0,
-                         .checked = inode_attrs(fs->inodes, in).meta};
+                         .user = checks ? who : NULL,
+                         .checked = known,
+                         .unflushed = known};
     struct found found;
     bool may_be_gone;
     int err;

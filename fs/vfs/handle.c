@@ -92,11 +92,13 @@ int fs_create(struct fs *fs, struct caller *who, uint64_t parent, const char *te
         .kind = INODE_FILE,
         .meta = meta_new(S_IFREG | (mode & 07777u), 0, who->uid, who->gid, attr_now_ns())};
     struct inode *in = NULL;
-    int err = text == NULL ? fs_make_nameless(fs, who, parent, &made, &in)
-                           : fs_make(fs, who, parent, text,
-                                     flags & O_EXCL ? CREATE_EXCLUSIVE : CREATE_OR_OPEN,
-                                     span_of(NULL, 0), &made, entry);
+    int err;
 
+    if (text == NULL) /* the kernel refuses an owner without a mapping only for a name */
+        err = caller_has_ids(who) ? fs_make_nameless(fs, who, parent, &made, &in) : -EOVERFLOW;
+    else
+        err = fs_make(fs, who, parent, text, flags & O_EXCL ? CREATE_EXCLUSIVE : CREATE_OR_OPEN,
+                      span_of(NULL, 0), &made, entry);
     if (err < 0)
         return err;
     if (text == NULL) {

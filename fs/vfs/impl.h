@@ -95,8 +95,6 @@ int fs_check_listed_dir(struct fs *fs, struct caller *who, uint64_t id);
 /* The same after place_prove(), for a call that makes, moves or removes a name in it. */
 int fs_check_dir(struct fs *fs, struct caller *who, uint64_t id);
 int fs_check_dir_for(struct fs *fs, struct caller *who, uint64_t id, const char *new_name);
-/* True if the caller may remove only its own files from dir, which is sticky. (tree.c) */
-bool fs_is_guarded_dir(struct fs *fs, const struct caller *who, struct inode *dir);
 /* Returns the inode of f, unless that is NULL or known to stand for another file. (rename.c) */
 struct inode *fs_inode_if(struct fs *fs, struct file *f, const struct found *file);
 /* So that the moving record has what is seen here. If the name is another file's, that moves. */

@@ -12,16 +12,16 @@
 #include "fs/core/dirtime.h"
 #include "fs/core/marker.h"
 #include "fs/vfs/place.h"
+#include "fs/vfs/sticky.h"
 
 /* --- the key ---------------------------------------------------------------------------------- */
 
 struct renaming {
     struct fs *fs;
-    const struct caller *who;
     struct span from, to;
     unsigned flags;
-    bool guards_source, guards_target; /* only the caller's own file may lose that name */
-    struct usage expected_growth;      /* of a quota that the file enters */
+    struct sticky_guard source_guard, target_guard;
+    struct usage expected_growth; /* of a quota that the file enters */
 
     /* Of the last try: */
     struct found moved, replaced; /* mode 0: nothing was */
@@ -34,7 +34,7 @@ static int check_source(void *ctx, const struct record *source)
     struct renaming *r = ctx;
 
     r->moved = found_of_record(&r->fs->defaults, source, INODE_FILE, SOURCE_QUORUM);
-    return r->guards_source && r->moved.meta.uid != r->who->uid ? -EPERM : 0;
+    return sticky_check(r->source_guard, &r->moved.meta);
 }
 
 static int edit_target(void *ctx, const struct record *source, const struct record *target,
@@ -49,7 +49,7 @@ static int edit_target(void *ctx, const struct record *source, const struct reco
     r->replaced = found_of_record(&r->fs->defaults, target, INODE_FILE, SOURCE_QUORUM);
     if (r->flags & RENAME_NOREPLACE)
         return -EEXIST;
-    return r->guards_target && r->replaced.meta.uid != r->who->uid ? -EPERM : 0;
+    return sticky_check(r->target_guard, &r->replaced.meta);
 }
 
 struct meta fs_whiteout(const struct caller *who)
@@ -219,12 +219,11 @@ static int rename_file(struct fs *fs, struct caller *who, const struct name *fro
                        const struct meta *target)
 {
     struct renaming r = {.fs = fs,
-                         .who = who,
                          .from = buf_span(&from->file),
                          .to = buf_span(&to->file),
                          .flags = flags,
-                         .guards_source = fs_is_guarded_dir(fs, who, from->dir),
-                         .guards_target = fs_is_guarded_dir(fs, who, to->dir)};
+                         .source_guard = sticky_guard_of(fs, who, from),
+                         .target_guard = sticky_guard_of(fs, who, to)};
     struct file *moved = NULL, *replaced = NULL;
     int err;
 
@@ -258,7 +257,7 @@ static int rename_file(struct fs *fs, struct caller *who, const struct name *fro
         walks_renamed(fs->walks, who, moved != NULL ? file_inode(moved)->id : 0);
     fs_unhold(fs, moved);
     fs_unhold(fs, replaced);
-    return err;
+    return sticky_result(r.source_guard, sticky_result(r.target_guard, err));
 }
 
 /* --- either ----------------------------------------------------------------------------------- */
@@ -399,6 +398,8 @@ int fs_rename(struct fs *fs, struct caller *who, uint64_t parent, const char *te
         ((flags & (RENAME_EXCHANGE | RENAME_WHITEOUT)) &&
          !core_has_format_3(fs, "RENAME_EXCHANGE and RENAME_WHITEOUT")))
         return -EINVAL;
+    if ((flags & RENAME_WHITEOUT) && !caller_has_ids(who))
+        return -EOVERFLOW;
     do {
         err = fs_check_dir(fs, who, parent);
         if (err == 0 && new_parent != parent)

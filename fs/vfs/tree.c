@@ -7,6 +7,7 @@
 #include "fs/core/dirtime.h"
 #include "fs/core/marker.h"
 #include "fs/vfs/place.h"
+#include "fs/vfs/sticky.h"
 
 /* --- making ----------------------------------------------------------------------------------- */
 
@@ -230,17 +231,10 @@ void fs_unhold(struct fs *fs, struct file *f)
     file_put(fs, f);
 }
 
-bool fs_is_guarded_dir(struct fs *fs, const struct caller *who, struct inode *dir)
-{
-    struct meta m = inode_attrs(fs->inodes, dir).meta;
-
-    return fs->checks_permissions && (m.mode & S_ISVTX) && who->uid != 0 && who->uid != m.uid;
-}
-
 struct unlinking {
     struct fs *fs;
-    const struct caller *owner; /* that the file must have; NULL: any */
-    struct found file;          /* as of the last try */
+    struct sticky_guard guard;
+    struct found file; /* as of the last try */
 };
 
 static int unlink_edit(void *ctx, const struct record *cur, struct value cur_value,
@@ -249,7 +243,7 @@ static int unlink_edit(void *ctx, const struct record *cur, struct value cur_val
     struct unlinking *u = ctx;
 
     u->file = found_of_record(&u->fs->defaults, cur, INODE_FILE, SOURCE_QUORUM);
-    if (record_is_live(cur) && u->owner != NULL && u->file.meta.uid != u->owner->uid)
+    if (record_is_live(cur) && sticky_check(u->guard, &u->file.meta) < 0)
         return -EPERM;
     return deletion_edit(NULL, cur, cur_value, next);
 }
@@ -263,7 +257,7 @@ static void note_unlinked(struct fs *fs, struct span key, const struct found *fi
 /* Deletes a name, whichever file has it, and tells the inode of a shared one. */
 static int unlink_key(struct fs *fs, struct caller *who, const struct name *n)
 {
-    struct unlinking u = {.fs = fs, .owner = fs_is_guarded_dir(fs, who, n->dir) ? who : NULL};
+    struct unlinking u = {.fs = fs, .guard = sticky_guard_of(fs, who, n)};
     struct write_args args = {.key = buf_span(&n->file), .edit = unlink_edit, .ctx = &u};
     struct write_result res = {0};
     int err = core_write(fs, who, &args, &res);
@@ -273,7 +267,7 @@ static int unlink_key(struct fs *fs, struct caller *who, const struct name *n)
         inode_relinked(fs->inodes, &u.file, res.n_links_left);
     }
     write_result_fini(&res);
-    return err;
+    return sticky_result(u.guard, err);
 }
 
 /*

@@ -244,7 +244,7 @@ int xattr_show_names(struct span list, const struct caller *who, struct buf *out
     while ((err = attr_next(list, &pos, &kind, &name, &value)) > 0) {
         enum xattr_space space = kind == ATTR_XATTR ? space_of(name) : SPACE_NONE;
 
-        if (space != SPACE_NONE && (space != SPACE_TRUSTED || who->uid == 0)) {
+        if (space != SPACE_NONE && (space != SPACE_TRUSTED || caller_host_uid(who) == 0)) {
             buf_add_span(out, name);
             buf_u8(out, 0);
         }
