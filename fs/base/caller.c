@@ -29,7 +29,7 @@ struct callers {
     struct list watched; /* those with a deadline, or a signal that has not ended them */
     struct waiter *pool[POOL_MAX];
     unsigned n_pool;
-    bool stop;
+    bool stop, sleeps; /* the thread is to end; it waits without a time limit */
     pthread_t thread;
 };
 
@@ -92,7 +92,8 @@ static void watch_locked(struct caller *who)
 {
     if (list_empty(&who->watched) && !caller_stopped(who)) {
         list_insert(&who->callers->watched, &who->watched);
-        pthread_cond_signal(&who->callers->changed);
+        if (who->callers->sleeps)
+            pthread_cond_signal(&who->callers->changed);
     }
 }
 
@@ -108,21 +109,23 @@ void caller_signalled(struct caller *who)
     pthread_mutex_unlock(&who->callers->lock);
 }
 
-static void limit_locked(struct caller *who)
+static void limit_locked(struct caller *who, uint32_t limit_ms)
 {
-    const struct outage_policy *policy = &who->callers->policy;
+    who->deadline_us = who->begun_us + limit_ms * UINT64_C(1000);
+    watch_locked(who);
+}
 
-    if (policy->hard) {
-        who->deadline_us = who->begun_us + policy->timeout_ms * UINT64_C(1000);
-        watch_locked(who);
-    }
+void caller_limit_outage(struct caller *who, uint32_t limit_ms)
+{
+    pthread_mutex_lock(&who->callers->lock);
+    limit_locked(who, limit_ms);
+    pthread_mutex_unlock(&who->callers->lock);
 }
 
 void caller_limit_to_timeout(struct caller *who)
 {
-    pthread_mutex_lock(&who->callers->lock);
-    limit_locked(who);
-    pthread_mutex_unlock(&who->callers->lock);
+    if (who->callers->policy.hard)
+        caller_limit_outage(who, who->callers->policy.timeout_ms);
 }
 
 void caller_leave_thread(struct caller *who, void (*on_stop)(struct caller *who))
@@ -153,10 +156,12 @@ static void *watch(void *arg)
     pthread_mutex_lock(&c->lock);
     while (!c->stop) {
         if (list_empty(&c->watched)) {
+            c->sleeps = true;
             pthread_cond_wait(&c->changed, &c->lock);
-            continue;
+            c->sleeps = false;
         }
-        caller_wait_step(&c->changed, &c->lock);
+        if (!c->stop)
+            caller_wait_step(&c->changed, &c->lock);
         for (struct list *l = c->watched.next, *next; l != &c->watched; l = next) {
             struct caller *who = container_of(l, struct caller, watched);
 
@@ -230,8 +235,8 @@ static void take_thread_locked(struct caller *who)
     unsigned max = c->max_threads;
 
     who->has_thread = true;
-    if (++c->n_threads + min_u64((max + 3) / 4, SPARE_THREADS_MAX) > max)
-        limit_locked(who);
+    if (++c->n_threads + min_u64((max + 3) / 4, SPARE_THREADS_MAX) > max && c->policy.hard)
+        limit_locked(who, c->policy.timeout_ms);
 }
 
 static bool holds_dir(const struct caller *who)

@@ -29,7 +29,7 @@ struct callers; /* all calls under way, a pool of waiters, and the thread that w
 enum caller_state {
     CALLER_RUNS,
     CALLER_INTERRUPTED, /* by a signal, or by the mount's shutdown */
-    CALLER_TIMED_OUT,   /* see caller_limit_to_timeout() */
+    CALLER_TIMED_OUT,   /* see caller_limit_outage() */
 };
 
 struct caller {
@@ -84,6 +84,8 @@ uint64_t caller_age_us(const struct caller *who); /* since caller_begin() */
 void caller_signalled(struct caller *who);
 /* Ends the caller's present wait and any later one. */
 void caller_stop(struct caller *who);
+/* Stops the caller as soon as it is so old and the cluster lacks a quorum. */
+void caller_limit_outage(struct caller *who, uint32_t limit_ms);
 /* Even on a hard mount, stops the caller once it has lacked a quorum for the mount's timeout. */
 void caller_limit_to_timeout(struct caller *who);
 /*

@@ -11,6 +11,7 @@
 #include "fs/vfs/reopen.h"
 
 #define UNKNOWN_JOIN_MS 2000U
+#define DIR_OUTAGE_MS 500U
 
 /* --- showing --- */
 
@@ -99,6 +100,21 @@ static int await_root_rights(struct fs *fs, struct caller *who)
     return 0;
 }
 
+/*
+ * Any directory may be the root of a bind mount, which systemd and container runtimes must be able
+ * to stat in an outage. Other users wait if the kernel may decide their access by the result.
+ */
+static int revalidate_dir(struct fs *fs, struct caller *who, struct inode *dir)
+{
+    bool accepts_old = !fs->checks_permissions || caller_owns_mount(who);
+    int err;
+
+    if (accepts_old)
+        caller_limit_outage(who, DIR_OUTAGE_MS);
+    err = place_refresh(fs, who, dir, REACH_EITHER);
+    return accepts_old && error_is_outage(caller_result(who, err)) ? 0 : err;
+}
+
 /* Brings the inode's record up to date, as far as stat needs. h: as for fs_getattr(). */
 static int revalidate(struct fs *fs, struct caller *who, struct inode *in, struct handle *h)
 {
@@ -125,7 +141,7 @@ static int revalidate(struct fs *fs, struct caller *who, struct inode *in, struc
         err = bound_read(fs, who, in, REACH_EITHER, args, &res, &found);
         read_result_fini(&res);
     } else {
-        err = place_refresh(fs, who, in, REACH_EITHER);
+        err = revalidate_dir(fs, who, in);
     }
     return err == -ENOENT ? 0 : err; /* it is gone, and shows its last attributes */
 }
