@@ -161,6 +161,7 @@ struct keycache {
     /* change.c */
     uint64_t n_revisions;
     struct list moves; /* oldest first */
+    bool is_abandoned; /* see keycache_abandon() */
     int refusal;
     struct err refusal_why;
 

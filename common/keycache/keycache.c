@@ -46,7 +46,16 @@ bool keycache_covers(const struct keycache *kc, struct span key)
 void keycache_refuse_changes(struct keycache *kc, int err, const char *why)
 {
     pthread_mutex_lock(&kc->lock);
-    kc->refusal = err_set(&kc->refusal_why, err, "%s", err < 0 ? why : "");
+    if (!kc->is_abandoned)
+        kc->refusal = err_set(&kc->refusal_why, err, "%s", err < 0 ? why : "");
+    pthread_mutex_unlock(&kc->lock);
+}
+
+void keycache_abandon(struct keycache *kc)
+{
+    pthread_mutex_lock(&kc->lock);
+    kc->is_abandoned = true;
+    kc->refusal = err_set(&kc->refusal_why, -ESTALE, "the mount's directory was removed");
     pthread_mutex_unlock(&kc->lock);
 }
 

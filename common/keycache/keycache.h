@@ -114,6 +114,8 @@ void keycache_note_conflict(struct keycache *kc, struct span key, struct span co
 void keycache_acknowledge(struct keycache *kc);
 /* Makes further changes fail with err, until it is called with 0. Any thread. */
 void keycache_refuse_changes(struct keycache *kc, int err, const char *why);
+/* Makes them fail with -ESTALE for ever, and drops each unsent one as SETBACK_LOST. Any thread. */
+void keycache_abandon(struct keycache *kc);
 
 /* --- status; any thread --- */
 

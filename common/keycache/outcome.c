@@ -110,7 +110,8 @@ void outcome_prepare(struct keycache *kc, struct change *c, struct mutation *m)
     m->after = &c->sent;
     m->patch = (struct patch){c->keep, c->sent.size, c->extents.at, c->extents.n};
     m->delta = &c->delta;
-    m->outcome = c->destination == TO_NOWHERE ? MUTATION_LOST : MUTATION_PENDING;
+    m->outcome =
+        c->destination == TO_NOWHERE || kc->is_abandoned ? MUTATION_LOST : MUTATION_PENDING;
     client_saw(kc->opts.client, c->sent.version);
 }
 

@@ -299,9 +299,10 @@ bool inode_is_placed(struct inode_table *t, struct inode *dir, pid_t thread)
     bool placed;
 
     pthread_mutex_lock(&t->lock);
-    placed = dir->number != 0 && ((t->epoch != 0 && a->place_epoch == t->epoch) ||
-                                  (thread != 0 && thread == a->thread && a->unplaced < a->updated &&
-                                   clock_now_us() < a->until_us));
+    placed = (dir->number != 0 || dir == t->root) &&
+             ((t->epoch != 0 && a->place_epoch == t->epoch) ||
+              (thread != 0 && thread == a->thread && a->unplaced < a->updated &&
+               clock_now_us() < a->until_us));
     pthread_mutex_unlock(&t->lock);
     return placed;
 }

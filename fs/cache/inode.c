@@ -334,7 +334,9 @@ struct inode *inode_anchor(struct inode_table *t, struct span key)
     pthread_mutex_lock(&t->lock);
     for (; key.len > t->root->key_len && (in == NULL || in->number == 0); key.len--)
         in = key_is_marker(key) ? table_find_locked(t, key, INODE_DIR) : NULL;
-    return ref_and_unlock(t, in != NULL && in->number != 0 ? in : NULL);
+    if (in == NULL || in->number == 0)
+        in = root_is_bound(t->root_bond) ? t->root : NULL;
+    return ref_and_unlock(t, in);
 }
 
 struct inode *inode_outdated_dir(struct inode_table *t, struct span prefix,

@@ -9,8 +9,8 @@
  *           for the root). A rename changes it.
  *   st_ino  the number that programs see, see attr.h.
  *
- * An inode stands for its file or directory, whatever becomes of the name. Only the root, and a
- * directory without a number, stand for their paths. Any thread may call; nothing here blocks.
+ * An inode stands for its file or directory, whatever becomes of the name. Only a directory without
+ * a number stands for its path; for the root, see root_bond.h. Any thread may call; nothing blocks.
  */
 #ifndef KVFS_FS_CACHE_INODE_H
 #define KVFS_FS_CACHE_INODE_H
@@ -26,6 +26,7 @@
 #include "fs/cache/budget.h"
 #include "fs/cache/kernel.h"
 #include "fs/cache/kernel_names.h"
+#include "fs/cache/root_bond.h"
 
 struct file;
 
@@ -149,7 +150,7 @@ struct inode *inode_find(struct inode_table *t, struct span key, enum inode_kind
 struct inode *inode_peek(struct inode_table *t, uint64_t id);
 /* The file with this record_file_id() that has, or last had, this key. */
 struct inode *inode_find_numbered(struct inode_table *t, struct span key, uint64_t file);
-/* The nearest directory with a number whose prefix begins the key, other than the root. */
+/* The nearest directory with a number whose prefix begins the key, or else a root that is bound. */
 struct inode *inode_anchor(struct inode_table *t, struct span key);
 /*
  * A directory that must have moved or gone if `found` is what has this prefix: one with another

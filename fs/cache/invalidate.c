@@ -98,7 +98,9 @@ static bool change_dir_locked(struct inode_table *t, const struct change *c, str
     if (marked && attrs_are_cached_locked(t, dir))
         return false;
     invalidate_locked(t, c, dir);
-    if (c->deleted && !marked)
+    if (c->deleted && !marked && dir == t->root) /* that may have been its last key */
+        attrs_unplace_locked(t, dir);
+    else if (c->deleted && !marked)
         doubt_name_locked(t, c, dir, NAME_MAY_BE_WRONG);
     return true;
 }
@@ -214,10 +216,12 @@ void cache_invalidate_all(struct inode_table *t)
         t->listener.changed_all(t->listener.arg);
 }
 
-/* The open files have missed the changes since the last feed. */
+/* The root and the open files have missed the changes since the last feed. */
 static void begin_epoch_locked(struct inode_table *t)
 {
     t->epoch = ++t->last_epoch;
+    if (root_is_bound(t->root_bond))
+        attrs_track_locked(t, t->root);
     for (struct list *l = t->files.next; l != &t->files; l = l->next)
         attrs_track_locked(t, container_of(l, struct file_entry, link)->inode);
 }

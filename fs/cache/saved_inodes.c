@@ -39,21 +39,47 @@ static struct kernel_state decode_kernel_state(struct cursor *c)
     return k;
 }
 
+static void encode_locked(struct buf *out, const struct inode *in)
+{
+    (void)buf_reserve(out, RECORD_LEN_USUAL + in->key_len);
+    buf_u64(out, in->id);
+    buf_u8(out, (uint8_t)in->state);
+    buf_bytes32(out, key_of(in));
+    found_encode(out, &in->attrs.found);
+    buf_u64(out, in->nlookup);
+    encode_kernel_state(out, &in->kernel);
+    kernel_encode_name_locked(out, in);
+}
+
 void table_save_locked(struct inode_table *t, struct inode *in)
 {
     struct buf record = {0};
 
     if (t->state == NULL || in == t->root || (in->nlookup == 0 && in->refs == 0))
         return;
-    (void)buf_reserve(&record, RECORD_LEN_USUAL + in->key_len);
-    buf_u64(&record, in->id);
-    buf_u8(&record, (uint8_t)in->state);
-    buf_bytes32(&record, key_of(in));
-    found_encode(&record, &in->attrs.found);
-    buf_u64(&record, in->nlookup);
-    encode_kernel_state(&record, &in->kernel);
-    kernel_encode_name_locked(&record, in);
+    encode_locked(&record, in);
     state_put(t->state, &in->saved, t->state_type, &record);
+}
+
+/*
+ * The bond follows the record of a forgotten inode with the root's key. Workers up to 0.5.0 drop
+ * that, whereas they would refuse a new type of record, or the root's id.
+ */
+void table_save_root_locked(struct inode_table *t)
+{
+    struct inode carrier = {.state = INODE_STALE,
+                            .key = t->root->key,
+                            .key_len = t->root->key_len,
+                            .attrs.found.kind = INODE_DIR};
+    struct buf record = {0};
+
+    if (t->state == NULL || t->root_bond.state == ROOT_UNSEEN)
+        return;
+    carrier.id = t->next_id++;
+    encode_locked(&record, &carrier);
+    buf_u8(&record, (uint8_t)t->root_bond.state);
+    buf_u64(&record, t->root_bond.number);
+    state_put(t->state, &t->root->saved, t->state_type, &record);
 }
 
 void inodes_save_all(struct inode_table *t)
@@ -69,6 +95,7 @@ void inodes_save_all(struct inode_table *t)
 struct restoring {
     struct inode_table *table;
     enum succession after;
+    struct root_bond root_bond;
 };
 
 /* After a crash, the kernel may have any size and any pages. */
@@ -82,15 +109,29 @@ static struct kernel_state unknown_kernel_state(const struct meta *m)
                                  .has_pages = true};
 }
 
+/* Takes the rest of an inode's record, which the root's has. */
+static int restore_bond_locked(struct restoring *r, struct inode *carrier, struct cursor *rest)
+{
+    unsigned state = cursor_u8(rest);
+
+    if (state > ROOT_REMOVED)
+        return -EBADMSG;
+    r->root_bond = (struct root_bond){state, cursor_u64(rest)};
+    r->table->root->saved = carrier->saved;
+    carrier->saved = (struct state_slot){0};
+    return 0;
+}
+
 static int restore_locked(void *arg, struct state_slot slot, struct cursor *record)
 {
-    const struct restoring *r = arg;
+    struct restoring *r = arg;
     struct inode_table *t = r->table;
     uint64_t id = cursor_u64(record);
     unsigned state = cursor_u8(record);
     struct span key = cursor_bytes32(record);
     struct found found = found_decode(record);
     struct inode *in;
+    int err;
 
     if (id == 0 || id >= t->next_id || table_get_locked(t, id) != NULL || state > INODE_UNLINKED)
         return -EBADMSG;
@@ -108,19 +149,28 @@ static int restore_locked(void *arg, struct state_slot slot, struct cursor *reco
     in->kernel.has_attrs = in->kind == INODE_DIR;
     if (in->kernel.granted_us != 0)
         list_insert(&t->granted, &in->grant_link);
-    return kernel_decode_name_locked(t, in, record, r->after);
+    err = kernel_decode_name_locked(t, in, record, r->after);
+    if (err == 0 && cursor_left(record) > 0 && key.len > 0 && span_eq(key, key_of(t->root)))
+        err = restore_bond_locked(r, in, record);
+    return err;
 }
 
 int inodes_restore(struct inode_table *t, struct state_table *state, enum state_type type,
                    enum succession after)
 {
+    struct restoring r = {t, after, root_bond(t)};
     int err;
 
     pthread_mutex_lock(&t->lock);
+    /* A worker up to 0.5.0 saves no bond, and its root stands for its path. */
+    if (after == AFTER_HAND_OVER && t->root->key_len > 0 && r.root_bond.state == ROOT_UNSEEN)
+        r.root_bond.state = ROOT_PATH;
     t->state = state;
     t->state_type = type;
     t->next_id = max_u64(t->next_id, state_table_first_id(state));
-    err = state_restore(state, type, restore_locked, &(struct restoring){t, after});
+    err = state_restore(state, type, restore_locked, &r);
+    if (err == 0)
+        root_bind_locked(t, r.root_bond);
     for (struct inode *in = NULL; err == 0 && (in = table_each_locked(t, in)) != NULL;) {
         if (in->state == INODE_NEW) /* it may or may not have been stored */
             table_set_state_locked(t, in, INODE_DISPLACED);

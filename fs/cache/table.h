@@ -37,6 +37,7 @@ struct inode_table {
     struct budget budget;
     uint64_t next_id;
     struct inode *root;
+    struct root_bond root_bond;
     struct list files; /* struct file, the open ones */
 
     struct state_table *state; /* NULL: inodes are not saved */
@@ -104,7 +105,11 @@ void budget_remove_locked(struct inode_table *t, struct inode *in);
 void budget_note_use_locked(struct inode_table *t, struct inode *in);
 void budget_note_listed_locked(struct inode_table *t, struct inode *in);
 
+/* root_bond.c */
+void root_bind_locked(struct inode_table *t, struct root_bond bond);
+
 /* saved_inodes.c */
+void table_save_root_locked(struct inode_table *t); /* after a change of its bond */
 /* Call after a change of the inode's key, state, attributes, stray name or lookup count. */
 void table_save_locked(struct inode_table *t, struct inode *in);
 

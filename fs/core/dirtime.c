@@ -229,7 +229,7 @@ static int time_edit(void *ctx, const struct record *cur, struct value cur_value
     struct meta m;
 
     (void)cur_value;
-    if (marker_check(next->key, cur, dir_number(s->fs, s->in)) < 0)
+    if (dir_check_marker(s->fs, s->in, next->key, cur) < 0)
         return -ESTALE;
     if (!record_is_live(cur) || core_is_beyond_tree(s->fs, next->key))
         return -ENOENT;
@@ -417,7 +417,7 @@ static void on_read(void *arg, struct read_result *res)
     struct dirtimes *d = s->fs->dirtimes;
     const struct record *marker = &res->rec.rec;
     bool may_wait = res->err == 0 && record_is_live(marker) && is_there(s) &&
-                    marker_check(s->read.key, marker, dir_number(s->fs, s->in)) == 0;
+                    dir_check_marker(s->fs, s->in, s->read.key, marker) == 0;
 
     pthread_mutex_lock(&d->lock);
     if (!may_wait || !compare_locked(s, marker->version, marker->mtime_ns) || is_urgent_locked(d))

@@ -1,6 +1,8 @@
 /* marker.c - reads and changes the markers of directories. */
 #include "fs/core/marker.h"
 
+#include "fs/core/subdir.h"
+
 /* --- reading ---------------------------------------------------------------------------------- */
 
 int marker_peek(struct fs *fs, struct caller *who, struct span key, struct record_copy *out)
@@ -130,7 +132,28 @@ int marker_give_back(struct fs *fs, struct caller *who, struct span key, struct 
 
 uint64_t dir_number(struct fs *fs, struct inode *dir)
 {
-    return dir->id != INODE_ROOT ? inode_attrs(fs->inodes, dir).meta.ino : 0;
+    return dir->id != INODE_ROOT ? inode_attrs(fs->inodes, dir).meta.ino
+                                 : root_bond(fs->inodes).number;
+}
+
+int dir_check_marker(struct fs *fs, struct inode *dir, struct span key, const struct record *marker)
+{
+    if (dir->id == INODE_ROOT && subdir_is_contradicted(fs, marker))
+        return -ESTALE;
+    return marker_check(key, marker, dir_number(fs, dir));
+}
+
+struct record dir_last_marker(struct fs *fs, struct inode *dir, struct buf *xattrs)
+{
+    struct meta meta = inode_attrs(fs->inodes, dir).meta;
+    struct record marker = {0};
+
+    if (inode_kept_xattrs(fs->inodes, dir, xattrs) == 0)
+        marker.attrs = buf_span(xattrs);
+    else
+        meta.mode &= ~(uint32_t)(S_IRWXG | S_IRWXO);
+    meta_to_record(&meta, &marker);
+    return marker;
 }
 
 void dir_stored(struct fs *fs, struct inode *dir, struct span prefix,
@@ -140,6 +163,8 @@ void dir_stored(struct fs *fs, struct inode *dir, struct span prefix,
         found_of_record(&fs->defaults, &res->rec.rec, INODE_DIR,
                         res->rec_is == WRITE_SUPERSEDED ? SOURCE_QUORUM : SOURCE_WRITE);
 
+    if (dir->id == INODE_ROOT && !res->provisional)
+        subdir_note_marker(fs, &res->rec.rec);
     if (record_is_live(&res->rec.rec) &&
         inode_update(fs->inodes, dir, prefix, &found, mark) == UPDATE_DONE)
         inode_keep_xattrs(fs->inodes, dir, &found, res->rec.rec.attrs);
@@ -169,10 +194,12 @@ int dir_keep(struct fs *fs, struct caller *who, struct inode *dir)
 {
     struct found made = {.kind = INODE_DIR, .facts = FOUND_MARKER};
     unsigned facts = inode_attrs(fs->inodes, dir).facts;
+    bool is_bound = dir_number(fs, dir) != 0 ||
+                    (dir->id == INODE_ROOT && root_bond(fs->inodes).state >= ROOT_MARKED);
     struct buf prefix = {0};
     int err;
 
-    if (!(facts & FOUND_VESTIGE) && ((facts & FOUND_MARKER) || dir_number(fs, dir) != 0))
+    if (!(facts & FOUND_VESTIGE) && ((facts & FOUND_MARKER) || is_bound))
         return 0;
     err = inode_key(fs->inodes, dir, &prefix);
     if (err == 0 && (facts & FOUND_VESTIGE)) {

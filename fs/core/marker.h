@@ -27,8 +27,16 @@ int marker_take(struct fs *fs, struct caller *who, struct span key, uint64_t num
 /* Stores its attributes again, unless there is a new marker. */
 int marker_give_back(struct fs *fs, struct caller *who, struct span key, struct record *taken);
 
-/* Returns the number that marker_check() expects for an inode. The root stands for its path. */
+/* Returns the number that marker_check() expects for an inode. */
 uint64_t dir_number(struct fs *fs, struct inode *dir);
+/* marker_check() with that number. A root may need its marker even if that has none. */
+int dir_check_marker(struct fs *fs, struct inode *dir, struct span key,
+                     const struct record *marker);
+/*
+ * Returns a marker with the directory's last known attributes, which borrows from the caller's
+ * *xattrs. If its ACL is not known, only the owner keeps any rights.
+ */
+struct record dir_last_marker(struct fs *fs, struct inode *dir, struct buf *xattrs);
 /* Updates a directory's inode after its marker was written under the mark. */
 void dir_stored(struct fs *fs, struct inode *dir, struct span prefix,
                 const struct write_result *res, const struct cache_mark *mark);

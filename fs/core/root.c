@@ -2,6 +2,7 @@
 #include "fs/core/root.h"
 
 #include "common/proto/attrs/acl.h"
+#include "fs/core/subdir.h"
 
 #define REFRESH_TIMEOUT_MS 500u
 #define BACKOFF_US 2000000u /* after a failed refresh */
@@ -37,13 +38,15 @@ static struct attr_change permissions_of(const struct meta *m, int64_t ctime_ns)
                                 .ctime_ns = ctime_ns};
 }
 
-/* Caches a response. One that was overtaken brings its stale mark along, and so is read again. */
-static void install(struct fs *fs, const struct read_result *res, const struct cache_mark *mark)
+/* A response that was overtaken brings its stale mark along, and so is read again. */
+void root_install(struct fs *fs, const struct read_result *res, const struct cache_mark *mark)
 {
     struct inode *root = inode_get(fs->inodes, INODE_ROOT);
     enum found_source source = found_source_of(res->followed, false);
     struct found found = found_of_record(&fs->defaults, &res->rec.rec, INODE_DIR, source);
 
+    if (!res->cached)
+        subdir_note_marker(fs, &res->rec.rec);
     pthread_mutex_lock(&fs->root_lock);
     if (fs->subdir.len == 0 || !record_is_live(&res->rec.rec)) { /* the times stay as they are */
         struct meta stored = meta_of(fs, &res->rec.rec);
@@ -54,7 +57,9 @@ static void install(struct fs *fs, const struct read_result *res, const struct c
         ch = permissions_of(&stored, found.meta.ctime_ns);
         meta_apply(&found.meta, &ch);
     }
-    if (inode_update(fs->inodes, root, fs->subdir, &found, mark) == UPDATE_DONE)
+    if (subdir_is_contradicted(fs, &res->rec.rec))
+        inode_doubt_place(fs->inodes, root);
+    else if (inode_update(fs->inodes, root, fs->subdir, &found, mark) == UPDATE_DONE)
         inode_keep_xattrs(fs->inodes, root, &found, xattrs_of(fs, &res->rec.rec));
     fs->root_mark = res->followed ? *mark : (struct cache_mark){0};
     pthread_mutex_unlock(&fs->root_lock);
@@ -70,7 +75,7 @@ int root_load(struct fs *fs, struct caller *who, uint32_t timeout_ms)
     int err = core_read(fs, who, &args, &res);
 
     if (err == 0)
-        install(fs, &res, &mark);
+        root_install(fs, &res, &mark);
     read_result_fini(&res);
     return err;
 }
@@ -85,7 +90,7 @@ void root_refresh(struct fs *fs, struct caller *who, struct inode *root)
     due = inode_recall(fs->inodes, root, VALID_CACHED, 0, &found) != ATTRS_VALID &&
           !cache_mark_holds(fs->inodes, &fs->root_mark) && clock_now_us() >= fs->root_retry_us;
     pthread_mutex_unlock(&fs->root_lock);
-    err = due ? root_load(fs, who, REFRESH_TIMEOUT_MS) : 0;
+    err = due && !inode_is_gone(root) ? root_load(fs, who, REFRESH_TIMEOUT_MS) : 0;
     if (err < 0 && err != -EINTR) {
         pthread_mutex_lock(&fs->root_lock);
         fs->root_retry_us = clock_now_us() + BACKOFF_US;

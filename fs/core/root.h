@@ -15,6 +15,8 @@
 
 /* True if a live record with this key, mode and size holds the top directory's attributes. */
 bool root_is_record(struct span key, uint32_t mode, uint64_t size);
+/* Caches a read of the root's record, unless that is no longer this root's. Never blocks. */
+void root_install(struct fs *fs, const struct read_result *res, const struct cache_mark *mark);
 /* Reads the attributes from a quorum. Blocks; timeout_ms 0 is the mount's timeout. 0 or -errno. */
 int root_load(struct fs *fs, struct caller *who, uint32_t timeout_ms);
 /* Updates the attributes of `root`. Blocks briefly at most, and without a quorum keeps the last

@@ -220,7 +220,8 @@ static int checked_edit(void *ctx, const struct record *cur, struct value cur_va
 {
     const struct bound_write *w = ctx;
     struct found found = found_of_record(&w->fs->defaults, cur, INODE_FILE, SOURCE_QUORUM);
-    bool creates = w->state == INODE_NEW && span_eq(next->key, w->args.key);
+    bool creates =
+        w->state == INODE_NEW && span_eq(next->key, w->args.key) && !root_is_removed(w->fs->inodes);
     int err = core_fence(w->fs, w->term);
 
     if (err < 0)

@@ -54,6 +54,10 @@ void file_on_setback(void *arg, const struct setback *s)
 
         loss.reason = s->file != 0 ? "its blocks have expired or are corrupt"
                                    : "not deleted, because an earlier file was lost";
+        if (root_is_removed(fs->inodes)) {
+            loss.cause = LOSS_FILE_REPLACED;
+            loss.reason = "the mount's directory was removed";
+        }
         losses_record(&fs->losses, &loss);
         inode_set_state(fs->inodes, in, INODE_STALE); /* it shows a version that never will be */
     }
@@ -84,7 +88,8 @@ static bool lacks_base_locked(const struct file *f)
 bool conflict_needs_copy_locked(const struct file *f)
 {
     return f->fs->write_behind && f->entry.inode->state == INODE_STALE && f->n_batches > 0 &&
-           f->batches[0]->term == 0 && may_continue_locked(f, lacks_base_locked(f));
+           f->batches[0]->term == 0 && !root_is_removed(f->fs->inodes) &&
+           may_continue_locked(f, lacks_base_locked(f));
 }
 
 /* The copy begins as the file's base. Ordinary commits then add the dirty data. */

@@ -454,7 +454,7 @@ static int create_if_lost(struct fs *fs, struct caller *who, struct file *f)
     made = f->base.found;                /* that of a failed file is constant */
     if (!(made.facts & FOUND_NO_XATTRS)) /* an ACL is lost, which may have denied access */
         made.meta.mode &= ~(uint32_t)(S_IRWXG | S_IRWXO);
-    if (inode_last_key(fs->inodes, f->entry.inode, &key) == 0)
+    if (!root_is_removed(fs->inodes) && inode_last_key(fs->inodes, f->entry.inode, &key) == 0)
         (void)key_create(fs, who, buf_span(&key), &(struct contents){0}, &made);
     buf_fini(&key);
     pthread_mutex_lock(&f->lock);

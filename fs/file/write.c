@@ -24,12 +24,21 @@ static int check_tree(struct fs *fs, struct caller *who, struct inode *in)
     return is_beyond ? err_set(&who->why, -ESTALE, BEYOND_TREE) : 0;
 }
 
+/* Without write-behind, a stored file may have moved along with the root, and is followed. */
+static bool is_lost_with_root(struct fs *fs, enum inode_state state)
+{
+    return root_is_removed(fs->inodes) && state != INODE_UNLINKED &&
+           (fs->write_behind || state == INODE_NEW || state == INODE_STALE);
+}
+
 int file_begin_change(struct fs *fs, struct caller *who, struct file *f)
 {
     int err = f->fatal_err < 0 ? f->fatal_err : core_await_lease(fs, who);
 
     if (err == 0 && fs->exclusive)
         err = check_tree(fs, who, f->entry.inode);
+    if (err == 0 && is_lost_with_root(fs, f->entry.inode->state))
+        err = -ESTALE;
     return err < 0 ? err : file_order(fs, who, f->entry.inode);
 }
 

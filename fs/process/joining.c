@@ -112,7 +112,9 @@ int joining_check(struct joining *j, struct err *why)
 {
     int err = cluster_wait_ready(j->mount->fs->cluster, j->opts->timeout_ms, why);
 
-    return err < 0 ? err : load_root(j, why);
+    if (err == 0)
+        err = load_root(j, why);
+    return err == -ENOENT ? 0 : err; /* a mount outlives its directory, see fs/core/subdir.h */
 }
 
 /* --- in the background --- */

@@ -380,7 +380,8 @@ static const struct cli_option flags[] = {
 static const struct cli_option general[] = {
     {.name = "subdir", .value = "PATH", .set = set_subdir, .fallback = "the root",
      .help = "Mount only this directory, which must exist.",
-     .details = "To restrict a client's access, use a [token](security.md) as well."},
+     .details = "It [must stay in place](../guide/mount.md#if-the-mounted-directory-is-removed). "
+                "To restrict a client's access, use a [token](security.md) as well."},
     {.name = "ro", .also = "rw", .set = pass_mount_flag, .bits = MS_RDONLY,
      .help = "Mount read-only.",
      .fallback = "`rw`"},

@@ -45,7 +45,7 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
     (void)cur_value;
     if (!live && !dir)
         return -ENOENT;
-    if (dir && marker_check(next->key, cur, dir_number(c->fs, c->in)) < 0)
+    if (dir && dir_check_marker(c->fs, c->in, next->key, cur) < 0)
         return LOOK_AGAIN;
     if (live && !is_still_allowed(c, &m))
         return -ESTALE;
@@ -125,6 +125,17 @@ static int change_entered(struct changing *c, struct caller *who, enum reach rea
     return err;
 }
 
+static int change_subdir(struct changing *c, struct caller *who, enum reach reach)
+{
+    int err = place_check(c->fs, who, c->in, reach);
+
+    if (err == 0)
+        err = change_entered(c, who, reach);
+    if (err == LOOK_AGAIN && (err = place_refresh(c->fs, who, c->in, reach)) == 0)
+        err = change_entered(c, who, reach);
+    return err == LOOK_AGAIN ? -EBUSY : err;
+}
+
 int change_store(struct fs *fs, struct caller *who, struct inode *in, enum reach reach,
                  const struct record_change *change)
 {
@@ -144,10 +155,8 @@ int change_store(struct fs *fs, struct caller *who, struct inode *in, enum reach
         return change_entered(&c, who, reach);
     if (root_is_top(fs, in))
         return root_change(fs, who, in, change->attrs, change->edit, change->ctx);
-    if (in->id == INODE_ROOT) {
-        err = change_entered(&c, who, reach);
-        return err == LOOK_AGAIN ? -EBUSY : err;
-    }
+    if (in->id == INODE_ROOT)
+        return change_subdir(&c, who, reach);
     /* Without a number to check, the edit would bring a removed directory back. */
     may_be_gone = inode_is_gone(in) ||
                   (inode_recall(fs->inodes, in, VALID_CACHED, 0, &found) != ATTRS_VALID &&

@@ -523,7 +523,7 @@ int fs_reopendir(struct fs *fs, pid_t opener, uint64_t id, struct dir_handle **o
 
 int fs_opendir(struct fs *fs, struct caller *who, uint64_t id, struct dir_handle **out)
 {
-    int err = fs_check_listed_dir(fs, who, id);
+    int err = id != INODE_ROOT ? fs_check_listed_dir(fs, who, id) : 0; /* it opens in an outage */
 
     /* One that is gone lists as empty. */
     return err == 0 || err == -ENOENT ? fs_reopendir(fs, who->pid, id, out) : err;

@@ -8,6 +8,7 @@
 #include "common/base/limits.h"
 #include "fs/core/dirtime.h"
 #include "fs/core/root.h"
+#include "fs/core/subdir.h"
 #include "fs/file/small_values.h"
 
 #define STATFS_JOIN_MS 2000u /* a new worker knows no disk yet, but df must not hang */
@@ -72,10 +73,24 @@ void fs_restrict_root(struct fs *fs)
     inode_put(fs->inodes, root);
 }
 
+/* The directory must exist only when the mount first sees it. */
+static int find_subdir(struct fs *fs, struct caller *who)
+{
+    struct root_bond bond = root_bond(fs->inodes);
+    struct found found;
+    int err;
+
+    if (bond.state != ROOT_UNSEEN)
+        return subdir_check(fs, who);
+    err = key_find_dir(fs, who, fs->subdir, READ_MAJORITY, &found);
+    if (err == 0)
+        (void)root_rebind(fs->inodes, bond, (struct root_bond){.state = ROOT_PATH});
+    return err;
+}
+
 int fs_load_root(struct fs *fs, struct caller *who)
 {
-    struct found found;
-    int err = fs->subdir.len > 0 ? key_find_dir(fs, who, fs->subdir, READ_MAJORITY, &found) : 0;
+    int err = fs->subdir.len > 0 ? find_subdir(fs, who) : 0;
 
     if (err == 0)
         err = root_load(fs, who, 0);

@@ -4,6 +4,7 @@
 #include "fs/base/inspect.h"
 #include "fs/core/marker.h"
 #include "fs/core/root.h"
+#include "fs/core/subdir.h"
 #include "fs/vfs/place.h"
 
 /* Outdated inodes per lookup: one by name, one by number. A restored copy stays outdated. */
@@ -106,6 +107,14 @@ static bool is_at_risk(struct fs *fs, const struct caller *who, struct span key)
     return is;
 }
 
+/* Returns the result of a lookup in the root, or LOOK_AGAIN if that is removed. */
+static int confirm_root(struct fs *fs, struct caller *who, int result)
+{
+    int err = result == 0 || result == -ENOENT ? subdir_check(fs, who) : 0;
+
+    return err < 0 ? err : root_is_removed(fs->inodes) ? LOOK_AGAIN : result;
+}
+
 /* LOOK_AGAIN: the directory has left its key. */
 static int find_stored(struct fs *fs, struct caller *who, const struct name *n,
                        struct lookup_result *r, struct finding *more)
@@ -122,6 +131,9 @@ static int find_stored(struct fs *fs, struct caller *who, const struct name *n,
         err = name_find(fs, who, n, from, &r->found, more);
     }
     r->is_recalled = more->was_cached && !fs->write_behind;
+    /* In an outage, write-behind must still find the files that it has not flushed. */
+    if (n->dir->id == INODE_ROOT && (!more->was_cached || cache_is_live(fs->inodes)))
+        err = confirm_root(fs, who, err);
     /* On other rings that would take a second round, which only changes are worth. */
     if ((err == 0 || err == -ENOENT) && r->found.source != SOURCE_ONE && !more->was_cached &&
         ring_is_full(cluster_layout(fs->cluster)->ring) &&

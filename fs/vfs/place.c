@@ -6,6 +6,7 @@
 #include "common/proto/rename_note.h"
 #include "fs/base/inspect.h"
 #include "fs/core/marker.h"
+#include "fs/core/subdir.h"
 
 #define HOPS_MAX 64U /* ends the search if forwards form a cycle */
 
@@ -165,21 +166,16 @@ static int quiesce(struct search *s, bool ends)
     return err;
 }
 
-/* If its ACL is not known, only the owner keeps any rights. LOOK_AGAIN: its parent comes first. */
+/* LOOK_AGAIN: its parent comes first. */
 static int give_back(struct search *s)
 {
-    struct meta meta = inode_attrs(s->fs->inodes, s->dir).meta;
-    struct record marker = {0};
+    struct record marker;
     struct buf xattrs = {0};
     int err;
 
     if (!has_stayed(s->fs, s->who, parent_of(buf_span(&s->key)), clock_now_us()))
         return LOOK_AGAIN;
-    if (inode_kept_xattrs(s->fs->inodes, s->dir, &xattrs) == 0)
-        marker.attrs = buf_span(&xattrs);
-    else
-        meta.mode &= ~(uint32_t)(S_IRWXG | S_IRWXO);
-    meta_to_record(&meta, &marker);
+    marker = dir_last_marker(s->fs, s->dir, &xattrs);
     marker.rdev = s->stray != 0 ? record_renumbered(&marker, s->stray) : marker.rdev;
     err = marker_give_back(s->fs, s->who, buf_span(&s->key), &marker);
     buf_fini(&xattrs);
@@ -290,8 +286,10 @@ static int locate(struct fs *fs, struct caller *who, struct inode *dir, enum tel
 static int locate_ancestor(struct search *s)
 {
     struct inode_table *t = s->fs->inodes;
-    int err = 0;
+    int err = subdir_check(s->fs, s->who);
 
+    if (root_is_removed(t)) /* the inode may be newer than that removal */
+        inode_set_state(t, s->dir, INODE_STALE);
     for (size_t len = s->fs->subdir.len + 1; len < s->key.len && err == 0 && is_unchanged(s);
          len++) {
         struct span prefix = span_of(s->key.data, len);
@@ -338,6 +336,8 @@ static int locate(struct fs *fs, struct caller *who, struct inode *dir, enum tel
 {
     int err = LOOK_AGAIN;
 
+    if (dir->id == INODE_ROOT)
+        return subdir_check(fs, who);
     while (err == LOOK_AGAIN && !inode_is_gone(dir)) {
         struct search s = {fs, who, dir, telling, .n_moves_ended = dir_moves_ended(&fs->moves)};
 
@@ -356,9 +356,29 @@ int place_correct(struct fs *fs, struct caller *who, struct inode *dir)
     return locate(fs, who, dir, TELL_BY_REPLY);
 }
 
+/* Waits for the last writes below a removed root. After an error, the next feed tries again. */
+static void leave_root(struct fs *fs, struct caller *who)
+{
+    struct search s = {.fs = fs, .who = who};
+    struct dir_move move;
+    int err = buf_set(&s.key, fs->subdir);
+
+    if (fs->write_behind) /* the thread that has found the removal may not be that far */
+        keycache_abandon(cluster_keycache(fs->cluster));
+    if (err == 0 && (err = dir_moves_begin(&fs->moves, who, &move, fs->subdir)) == 0) {
+        err = quiesce(&s, true);
+        dir_moves_end(&fs->moves, &move);
+    }
+    if (err == 0 && cluster_barrier(fs->cluster, BARRIER_DRAINS, who->waiter, &who->why) == 0)
+        (void)subdir_shelter(fs, who);
+    buf_fini(&s.key);
+}
+
 void place_track(struct fs *fs, struct caller *who, struct inode *dir)
 {
-    if (dir->id != INODE_ROOT && !inode_is_placed(fs->inodes, dir, 0))
+    if (dir->id == INODE_ROOT && inode_is_gone(dir))
+        leave_root(fs, who);
+    else if (!inode_is_placed(fs->inodes, dir, 0))
         (void)locate(fs, who, dir, TELL_BY_NOTICE);
 }
 
@@ -407,14 +427,27 @@ static int judge(struct fs *fs, struct caller *who, struct inode *dir, struct sp
 
 enum doubt { TRUST_CACHE, ASK_CLUSTER };
 
+/* A lookup checks the root afterwards, and only if it has needed the cluster itself. */
+static int check_root(struct fs *fs, struct caller *who, enum reach reach, enum doubt doubt)
+{
+    int err;
+
+    if (doubt == ASK_CLUSTER)
+        cache_invalidate(fs->inodes, fs->subdir);
+    err = reach != REACH_HANDLE ? subdir_check(fs, who) : 0;
+    return root_is_removed(fs->inodes) ? -ENOENT : err;
+}
+
 static int check(struct fs *fs, struct caller *who, struct inode *dir, enum reach reach,
                  enum doubt doubt)
 {
     struct buf key = {0};
     int err;
 
-    if (dir->id == INODE_ROOT || (doubt == TRUST_CACHE && dir->misled_us <= who->begun_us &&
-                                  inode_is_placed(fs->inodes, dir, who->pid)))
+    if (dir->id == INODE_ROOT || root_is_removed(fs->inodes))
+        return check_root(fs, who, reach, doubt);
+    if (doubt == TRUST_CACHE && dir->misled_us <= who->begun_us &&
+        inode_is_placed(fs->inodes, dir, who->pid))
         return 0;
     err = inode_last_key(fs->inodes, dir, &key);
     if (err == 0 && !inode_is_gone(dir))
@@ -472,7 +505,7 @@ static bool anchor_holds(struct fs *fs, struct caller *who, struct anchor *a, ui
         return true;
     if (marker_peek(fs, who, prefix, &a->marker) < 0)
         return true;
-    if (marker_check(prefix, &a->marker.rec, dir_number(fs, a->dir)) == 0) {
+    if (dir_check_marker(fs, a->dir, prefix, &a->marker.rec) == 0) {
         a->dir->proven_us = asked_us;
         return true;
     }

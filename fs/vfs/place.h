@@ -5,6 +5,7 @@
  * that marker, the directory is in its place, and so is all below it (common/client/move/drain.c).
  * Otherwise a call asks the cluster, waits for a move that is under way, and follows the forwards.
  * A directory without a number stands for its path below the nearest one that has a number.
+ * The root of a subdir= mount is checked at the same points, by fs/core/subdir.h.
  *
  * The kernel may still have the old name, and must not reach the moved directory by it. So that
  * name is revoked before the inode moves, and the call that found out is refused with -ESTALE: the

@@ -10,9 +10,9 @@ import checks
 import platforms
 import tree
 from findings import Finding, Invariant, SequenceOver, StepOver, require
-from kvtest import Threads, metric
+from kvtest import Mount, Threads, metric
 from renames import EXCHANGE, NOREPLACE, renameat2
-from rig import BALLAST, N_BALLAST
+from rig import BALLAST, N_BALLAST, OPTIONS
 from run import attempt, once_open, tally
 from steps import (ANY, DATA, DIR, FILE, FILE_OR_NEW, NAME, NEW, OPEN_FLAGS, USER, USERS, WHO, Choice, Key, Who,
                    handles, step)
@@ -147,6 +147,19 @@ def mkdir(x, who, key, mode):
 def remove_tree(x, who, key):
     for name in reversed(x.oracle.below(f"{key}/")):
         x.call(who, os.rmdir if x.oracle.kind(name) == "dir" else os.unlink, name)
+
+
+@step(0.5, who=WHO, key=DIR)
+def remove_mounted_tree(x, who, key):
+    """A mount of the directory itself must not bring it back."""
+    x.store_all()
+    if x.rig.http("GET", f"{key}/").status != 200:
+        raise StepOver
+    with Mount(x.rig.cluster.config_path, x.rig.cluster.dir / "S", [*OPTIONS, f"subdir={key}"]) as inner:
+        remove_tree(x, who, key)
+        x.store_all()
+        require(Invariant.RESULT, "mkdir in a removed root", key, attempt("root", os.mkdir, inner.path / "a")[0],
+                "ENOENT")
 
 
 @step(races=True, who=WHO, key=DIR)

@@ -2,24 +2,20 @@
 import errno
 import fcntl
 import os
-import pathlib
 import stat
 import struct
 import subprocess
-import sys
 
 import pytest
 
 import kvtest
 import platforms
 import restarts
+import rig
 from bind_mounts import SHIFT, bound
 from outages import error_of, opened
 from ports import free_ports
 from users import ALICE, BOB, acting_as, failure
-
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "explore"))
-import rig  # noqa: E402
 
 pytestmark = [pytest.mark.root, pytest.mark.skipif(platforms.KERNEL < (6, 12), reason="needs Linux 6.12")]
 OPTIONS = "allow_other", "allow_idmap", "timeout=30"

@@ -5,8 +5,8 @@ import pytest
 
 import restarts
 from bind_mounts import bound
-from kvtest import Threads, soon, wait_feed
-from outages import await_calls, outage
+from kvtest import Threads, metric, soon, wait_feed
+from outages import outage
 from users import ALICE, as_file_user, failure
 
 pytestmark = pytest.mark.root
@@ -20,7 +20,7 @@ def bind_volume(cluster, mount, stack):
 
 
 def await_empty_cache(mount):
-    soon(lambda: mount.status()["feed"]["live"], False)
+    soon(lambda: metric((mount.path / ".kvfs/metrics").read_text(), "kvfs_feed_live"), 0)
 
 
 def mode_of(path):
@@ -58,6 +58,6 @@ def test_old_attributes_decide_no_users_access(cluster, make_mount, stack):
     make_mount().path.joinpath("volume").chmod(0o755)
     with outage(cluster):
         reader = Threads(1, read_as_alice)
-        await_calls(mount, 1, 0)
+        soon(lambda: any(call["call"] == "getattr" for call in mount.status()["calls"]), True)
         assert [mode_of(volume) for _ in range(2)] == [0o700] * 2
     assert reader.join() == ["ENOENT"]

@@ -12,7 +12,7 @@ SLOW_LINKS = "mount/test_slow_links.py"
 WITHOUT_SOAK = "-m 'not soak'"
 SCRIPTS = "node/*", "mount/*", "s3/*", EXPLORER
 # Each builds a release. --full has the data of all releases, and the rolling upgrade from the last.
-UPGRADES = "compat/test_upgrade.py", "compat/test_reload.py", "compat/test_contention.py"
+UPGRADES = "compat/test_upgrade.py", "compat/test_reload*.py", "compat/test_contention.py"
 OLD_RELEASES = "compat/test_old_releases.py"
 BUILD_RELEASE = "env", "PYTHONPATH=tests/lib", "python3", "tests/compat/release.py"
 ON_REQUEST = ANALYZER, OLD_RELEASES, "node/test_power_cut.py", "package/test_container.py"

@@ -1,0 +1,65 @@
+/* root_bond.c - changes the bond of the root, and ends the directories below a removed one. */
+#include "fs/cache/table.h"
+
+struct root_bond root_bond(struct inode_table *t)
+{
+    struct root_bond bond;
+
+    pthread_mutex_lock(&t->lock);
+    bond = t->root_bond;
+    pthread_mutex_unlock(&t->lock);
+    return bond;
+}
+
+bool root_is_removed(struct inode_table *t)
+{
+    return inode_is_gone(t->root);
+}
+
+/* The names come first, because a name can only be revoked while its directory is known. */
+static void end_directories_locked(struct inode_table *t)
+{
+    for (struct inode *in = NULL; (in = table_each_locked(t, in)) != NULL;) {
+        kernel_revoke_attrs_locked(t, in);
+        kernel_revoke_name_locked(t, in, NAME_IS_WRONG);
+    }
+    for (struct inode *in = NULL; (in = table_each_locked(t, in)) != NULL;) {
+        if (in->kind == INODE_DIR)
+            table_set_state_locked(t, in, INODE_STALE);
+    }
+}
+
+void root_bind_locked(struct inode_table *t, struct root_bond bond)
+{
+    t->root_bond = bond;
+    table_save_root_locked(t);
+    if (bond.state >= ROOT_EXPOSED && !root_is_removed(t)) {
+        end_directories_locked(t);
+        attrs_track_locked(t, t->root);
+    }
+}
+
+static bool is_same_bond(struct root_bond a, struct root_bond b)
+{
+    return a.state == b.state && a.number == b.number;
+}
+
+bool root_rebind(struct inode_table *t, struct root_bond old, struct root_bond bond)
+{
+    bool is_current;
+
+    pthread_mutex_lock(&t->lock);
+    is_current = is_same_bond(t->root_bond, old);
+    if (is_current && !is_same_bond(old, bond))
+        root_bind_locked(t, bond);
+    pthread_mutex_unlock(&t->lock);
+    return is_current;
+}
+
+void root_vouch(struct inode_table *t, const struct cache_mark *mark)
+{
+    pthread_mutex_lock(&t->lock);
+    if (t->root->attrs.unplaced <= mark->clock)
+        t->root->attrs.place_epoch = mark->epoch;
+    pthread_mutex_unlock(&t->lock);
+}

@@ -1,0 +1,180 @@
+"""A subdir= mount whose directory is removed or renamed acts like a bind mount of a deleted directory."""
+import os
+import shutil
+import signal
+import stat
+import subprocess
+
+import pytest
+
+import restarts
+import rig
+from kvtest import KVFS, Mount, is_frozen, soon, wait_feed
+from outages import opened
+from ports import free_ports
+from users import failure
+
+OPTIONS = "subdir=volumes/app", "timeout=30"
+REMOVALS = {"rm": lambda cluster, volume: shutil.rmtree(volume),
+            "mv": lambda cluster, volume: volume.rename(volume.with_name("moved")),
+            "mv-parent": lambda cluster, volume: volume.parent.rename(volume.parent.with_name("moved")),
+            "http": lambda cluster, volume: [cluster.http("DELETE", f"/kv/{key}") for key in keys(cluster)]}
+
+
+@pytest.fixture
+def whole(make_mount):
+    return make_mount("timeout=30", "attr_timeout=0").path
+
+
+@pytest.fixture
+def volume(whole):
+    (made := whole / "volumes/app").mkdir(0o700, parents=True)
+    (made / "dir").mkdir()
+    (made / "file").write_text("old")
+    return made
+
+
+def keys(cluster):
+    return [entry["key"] for entry in cluster.http("GET", "/kv?prefix=volumes/app/").json()["keys"]]
+
+
+def sync(mount):
+    return subprocess.run([KVFS, "--sync", mount.path], capture_output=True, check=False).returncode
+
+
+def await_removal(mount):
+    soon(lambda: (failure(os.listdir, mount.path), "subdir-removed" in mount.log())[1], True)
+
+
+def assert_creates_nothing(mount):
+    new = mount.path / "new"
+    calls = new.touch, new.mkdir, lambda: new.symlink_to("file"), lambda: os.mkfifo(new), (mount.path / "dir/new").touch
+    assert [failure(call) for call in calls] == ["ENOENT"] * len(calls)
+    mount.path.chmod(0o777)
+    assert os.listdir(mount.path) == []
+    assert (mount.path / ".kvfs/version").read_text()
+    sync(mount)
+
+
+@pytest.mark.parametrize("mode, removal", [
+    *(("rw", removal) for removal in REMOVALS), ("attr_timeout=0", "rm"), ("writebehind", "mv"),
+    ("writebehind", "http"), ("exclusive", "rm"), ("exclusive", "mv")])
+def test_the_directory_stays_removed_and_its_successor_untouched(cluster, volume, make_mount, mode, removal):
+    mount = make_mount(*OPTIONS, mode)
+    assert sorted(os.listdir(mount.path)) == ["dir", "file"]
+    REMOVALS[removal](cluster, volume)
+    await_removal(mount)
+    assert_creates_nothing(mount)
+    assert keys(cluster) == []
+
+    soon(volume.exists, False)
+    volume.mkdir(0o750, parents=True)
+    (volume / "secret").touch()
+    assert_creates_nothing(mount)
+    assert not (mount.path / "secret").exists()
+    assert (os.listdir(volume), stat.S_IMODE(volume.stat().st_mode)) == (["secret"], 0o750)
+
+
+@pytest.mark.parametrize("removal", ["rm", "mv"])
+def test_a_call_finds_out_before_the_feed_does(cluster, volume, stack, removal):
+    proxy = stack.enter_context(rig.Proxy(cluster, free_ports()))
+    mount = stack.enter_context(Mount(proxy.config_path, cluster.dir / "late", OPTIONS))
+    wait_feed(mount.path, cluster.n)
+    assert (mount.path / "file").read_text() == "old"
+    REMOVALS[removal](cluster, volume)
+    assert_creates_nothing(mount)
+    assert keys(cluster) == []
+
+
+@pytest.mark.parametrize("mode", ["rw", "writebehind"])
+def test_unflushed_changes_are_dropped_and_reported(cluster, whole, make_mount, stack, mode):
+    (volume := whole / "volumes/app").mkdir(parents=True)
+    mount = make_mount(*OPTIONS, mode, "writeback=3600")
+    wait_feed(mount.path, cluster.n)
+    (mount.path / "closed").write_text("new")
+    (mount.path / "made").mkdir()
+    files = [opened(stack, mount.path / name, "ab") for name in ("first", "second")]
+    for f in files:
+        f.write(b"new")
+    shutil.rmtree(volume)
+    soon(lambda: "subdir-removed" in mount.log(), True)
+    assert failure(files[-1].write, b"more") == "ESTALE"
+    assert all(failure(os.fsync, f) in ("ESTALE", "EIO") for f in files)
+    stack.close()
+    soon(lambda: "not_stored" in mount.log(), True)
+    assert sync(mount) == 32
+    mount.stop()
+    assert keys(cluster) == []
+
+
+def test_a_write_that_arrives_late_gets_the_old_rights(cluster, volume, make_mount):
+    mount = make_mount(*OPTIONS)
+    mount.sigstop()
+    soon(lambda: is_frozen(mount.proc.pid), True)
+    shutil.rmtree(volume)
+    cluster.http("PUT", "/kv/volumes/app/late", b"x")
+    mount.sigcont()
+    soon(lambda: stat.S_IMODE(volume.stat().st_mode), 0o700)
+    assert_creates_nothing(mount)
+    cluster.http("DELETE", "/kv/volumes/app/late")
+    soon(volume.exists, False)
+
+
+@pytest.mark.parametrize("mode", ["rw", "writebehind", "exclusive"])
+def test_new_workers_remember_the_directory_and_its_removal(cluster, volume, make_mount, mode):
+    mount = make_mount(*OPTIONS, mode, "restart")
+    replacements = [restarts.crash] * (mode != "exclusive") + [restarts.reload]  # a crash ends an exclusive mount
+    for replace_worker in replacements:
+        assert replace_worker(mount)
+        assert (mount.path / "file").read_text() == "old"
+    moved = REMOVALS["mv"](cluster, volume)
+    await_removal(mount)
+    assert restarts.reload(mount)
+    moved.rename(volume)
+    for replace_worker in replacements:
+        assert replace_worker(mount)
+        assert_creates_nothing(mount)
+
+
+def test_a_new_worker_detects_a_replacement_that_the_dead_one_has_missed(cluster, volume, make_mount, stack):
+    mount = make_mount(*OPTIONS, "restart", "writeback=3600")
+    opened(stack, mount.path / "unflushed", "wb").write(b"new")
+    os.kill(worker := restarts.worker_of(mount), signal.SIGSTOP)
+    try:
+        soon(lambda: is_frozen(worker), True)
+        shutil.rmtree(volume)
+        volume.mkdir()
+    finally:
+        assert restarts.crash(mount)
+    assert_creates_nothing(mount)
+    assert keys(cluster) == ["volumes/app/"]
+
+
+@pytest.mark.parametrize("made_by", ["mkdir", "http", "chmod"])
+def test_a_directory_outlives_the_key_of_its_marker_until_it_is_empty(cluster, whole, make_mount, made_by):
+    if made_by == "mkdir":
+        (whole / "volumes/app").mkdir(parents=True)
+    elif made_by == "http":
+        cluster.http("PUT", "/kv/volumes/app/", b"")
+    cluster.http("PUT", "/kv/volumes/app/file", b"x")
+    mount = make_mount(*OPTIONS)
+    if made_by == "chmod":
+        mount.path.chmod(0o700)
+    cluster.http("DELETE", "/kv/volumes/app/")
+    (mount.path / "second").write_text("x")
+    assert sorted(os.listdir(mount.path)) == ["file", "second"]
+    assert sync(mount) == 0
+    REMOVALS["http"](cluster, None)
+    await_removal(mount)
+    assert_creates_nothing(mount)
+    assert keys(cluster) == []
+
+
+def test_a_directory_without_a_marker_comes_back(cluster, make_mount):
+    cluster.http("PUT", "/kv/volumes/app/file", b"x")
+    mount = make_mount(*OPTIONS, "restart")
+    cluster.http("DELETE", "/kv/volumes/app/file")
+    soon(lambda: os.listdir(mount.path), [])
+    assert restarts.reload(mount) and restarts.crash(mount)
+    (mount.path / "new").write_text("x")
+    assert keys(cluster) == ["volumes/app/new"]
