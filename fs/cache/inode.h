@@ -107,6 +107,7 @@ struct inode {
     /* Monotonic times, of a directory. When such a move last made a cached name wrong: */
     _Atomic uint64_t misled_us;
     _Atomic uint64_t searched_us, proven_us; /* its last lookup began; it was in its place */
+    _Atomic uint64_t shown_old_us;           /* stat got its old attributes, in an outage */
     _Atomic uint64_t checked_us;             /* of a shared file: its stray name led to it */
     atomic_bool is_tracked;                  /* it waits for the tracker */
     atomic_bool is_shared;                   /* others have changed the directory: see dirtime.h */

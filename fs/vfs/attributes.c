@@ -100,19 +100,33 @@ static int await_root_rights(struct fs *fs, struct caller *who)
     return 0;
 }
 
+/* The kernel ignores a reply that another has overtaken, and would decide by the old rights. */
+static int await_dir_rights(struct fs *fs, struct caller *who, struct inode *dir)
+{
+    struct meta old = inode_attrs(fs->inodes, dir).meta;
+    int err = place_refresh(fs, who, dir, REACH_EITHER);
+    struct meta now = inode_attrs(fs->inodes, dir).meta;
+    bool has_changed = now.mode != old.mode || now.uid != old.uid || now.gid != old.gid;
+
+    return err == 0 && has_changed && dir->shown_old_us >= who->begun_us ? -ESTALE : err;
+}
+
 /*
  * Any directory may be the root of a bind mount, which systemd and container runtimes must be able
  * to stat in an outage. Other users wait if the kernel may decide their access by the result.
  */
 static int revalidate_dir(struct fs *fs, struct caller *who, struct inode *dir)
 {
-    bool accepts_old = !fs->checks_permissions || caller_owns_mount(who);
     int err;
 
-    if (accepts_old)
-        caller_limit_outage(who, DIR_OUTAGE_MS);
+    if (fs->checks_permissions && !caller_owns_mount(who))
+        return await_dir_rights(fs, who, dir);
+    caller_limit_outage(who, DIR_OUTAGE_MS);
     err = place_refresh(fs, who, dir, REACH_EITHER);
-    return accepts_old && error_is_outage(caller_result(who, err)) ? 0 : err;
+    if (!error_is_outage(caller_result(who, err)))
+        return err;
+    dir->shown_old_us = clock_now_us();
+    return 0;
 }
 
 /* Brings the inode's record up to date, as far as stat needs. h: as for fs_getattr(). */

@@ -53,11 +53,11 @@ def test_old_attributes_decide_no_users_access(cluster, make_mount, stack):
             return failure((volume / "file").read_text)
 
     mount = make_mount("hard", "allow_other", "attr_timeout=0")
-    (mount.path / "volume").mkdir(0o700)
+    (mount.path / "volume").mkdir(0o711)
     volume = stack.enter_context(bound(mount.path / "volume"))
-    make_mount().path.joinpath("volume").chmod(0o755)
+    (make_mount("hard").path / "volume").chmod(0o700)
     with outage(cluster):
         reader = Threads(1, read_as_alice)
         soon(lambda: any(call["call"] == "getattr" for call in mount.status()["calls"]), True)
-        assert [mode_of(volume) for _ in range(2)] == [0o700] * 2
-    assert reader.join() == ["ENOENT"]
+        assert [mode_of(volume) for _ in range(2)] == [0o711] * 2
+    assert reader.join() == ["EACCES"]
