@@ -5,16 +5,22 @@ reports to a file, in a directory that belongs to the test."""
 import pathlib
 import re
 import shutil
+import subprocess
 import tempfile
 
 SUPPRESSIONS = pathlib.Path(__file__).with_name("tsan.supp")
+# TSan replaces %b with the program's name. kvnode.tsan turns symbols off, because TSan looks them up before it
+# suppresses a report about RocksDB, and the node would stall for a second or more while llvm-symbolizer starts.
+PROGRAM_OPTIONS = pathlib.Path(__file__).with_name("%b.tsan")
 OPTIONS = {
     "ASAN_OPTIONS": "abort_on_error=1:detect_leaks=1:quarantine_size_mb=32",
     "UBSAN_OPTIONS": "print_stacktrace=1",  # the program goes on, so that one finding does not hide the next
     # The deadlock detector aborts a thread that holds more than 64 locks, as a node does that takes all its key locks.
-    "TSAN_OPTIONS": f"detect_deadlocks=0:exitcode=0:suppressions='{SUPPRESSIONS}'",
+    "TSAN_OPTIONS": f"detect_deadlocks=0:exitcode=0:suppressions='{SUPPRESSIONS}':"
+                    f"include_if_exists='{PROGRAM_OPTIONS}'",
 }
 SUMMARY = re.compile(r"^SUMMARY: (.*)", re.M)
+BARE_ADDRESS = re.compile(r"^( +#\d+|SUMMARY: ThreadSanitizer: [^(\n]*) \((/.*)\+(0x[0-9a-f]+)\).*", re.M)
 
 
 class Reports:
@@ -30,7 +36,18 @@ class Reports:
         """Returns the text of each report, and removes the directory."""
         texts = [path.read_text(errors="replace") for path in sorted(self.directory.iterdir())]
         shutil.rmtree(self.directory)
-        return texts
+        return [symbolized(text) for text in texts]
+
+
+def symbolized(report):
+    """Adds the function and source line to each frame and summary that has only a program and an offset."""
+    queries = "".join(f'"{program}" {offset}\n' for _, program, offset in BARE_ADDRESS.findall(report))
+    if not queries or not shutil.which("llvm-symbolizer"):
+        return report
+    found = subprocess.run(["llvm-symbolizer", "--pretty-print"], input=queries, capture_output=True, errors="replace",
+                           check=False)
+    places = (place.replace("\n", "") for place in found.stdout.split("\n\n"))
+    return BARE_ADDRESS.sub(lambda line: f"{line[1]} {next(places, '??')} ({line[2]}+{line[3]})", report)
 
 
 def summaries(report):

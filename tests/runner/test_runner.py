@@ -11,6 +11,7 @@ import kvtest
 import soak
 from pool import Job, Pool
 from report import Report
+from sanitizers import OPTIONS
 
 # Each fault comes before "ready". The process then waits, as a node does until its test kills it.
 PLANTED = r"""
@@ -70,12 +71,12 @@ def run(directory, command, limit_s=300):
     return report
 
 
-def planted_node(directory, sanitizers, fault):
+def planted_node(directory, sanitizers, fault, name="node"):
     if not shutil.which("clang"):
         kvtest.unavailable("clang")
-    subprocess.run(["clang", "-x", "c", "-", f"-fsanitize={sanitizers}", "-o", directory / "node"], input=PLANTED,
+    subprocess.run(["clang", "-x", "c", "-", f"-fsanitize={sanitizers}", "-o", directory / name], input=PLANTED,
                    text=True, check=True)
-    return [sys.executable, "-c", CARELESS_TEST, directory / "node", fault]
+    return [sys.executable, "-c", CARELESS_TEST, directory / name, fault]
 
 
 @pytest.mark.parametrize("sanitizers, fault, finding", [("address,undefined", "use-after-free", "heap-use-after-free"),
@@ -92,6 +93,18 @@ def test_a_report_fails_a_test_that_has_passed(tmp_path, sanitizers, fault, find
 @pytest.mark.parametrize("sanitizers", ["address,undefined", "thread"])
 def test_a_killed_process_without_a_report_is_no_failure(tmp_path, sanitizers):
     assert run(tmp_path, planted_node(tmp_path, sanitizers, "none")).finish() == 0
+
+
+def test_a_node_under_tsan_starts_no_symbolizer_and_its_report_names_functions(tmp_path, monkeypatch):
+    symbolizer = tmp_path / "llvm-symbolizer"
+    symbolizer.write_text(f'#!/bin/sh\ntouch "{tmp_path}/started"\nexec llvm-symbolizer "$@"\n')
+    symbolizer.chmod(0o755)
+    monkeypatch.setitem(OPTIONS, "TSAN_OPTIONS", f"{OPTIONS['TSAN_OPTIONS']}:external_symbolizer_path='{symbolizer}'")
+    for name, starts_symbolizer in ("kvnode", False), ("kvfs", True):
+        report = run(tmp_path, planted_node(tmp_path, "thread", "race", name))
+        assert (tmp_path / "started").exists() == starts_symbolizer
+        assert "data race" in report.failures[0] and " main" in report.failures[0]
+        assert "#0 count " in (tmp_path / "test.log").read_text()
 
 
 def test_an_unfinished_report_is_a_failure(tmp_path):
