@@ -37,6 +37,10 @@ FUSE_DEVICE = os.makedev(10, 229)
 START_LIMIT_S = 30
 STOP_LIMIT_S = 20
 LOCK_LIMIT_S = 200
+# A mount's timeout, for a test that waits for it to pass. Healthy calls must still fit into it, and a sanitizer makes
+# them several times slower.
+SHORT_TIMEOUT_S = 4 if os.environ.get("KVFS_TEST_SANITIZED") else 1
+SHORT_TIMEOUT = f"timeout={SHORT_TIMEOUT_S}"
 EXIT_SKIPPED = 77  # meson's convention
 
 

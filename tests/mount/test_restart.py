@@ -12,14 +12,14 @@ import pytest
 
 import kvtest
 from kvctl import kvctl
-from kvtest import KVFS, metric, soon, wait_until
+from kvtest import KVFS, SHORT_TIMEOUT, SHORT_TIMEOUT_S, metric, soon, wait_until
 from outages import await_calls, error_of, opened, outage, proceed, program
 from restarts import LIMIT_S, crash, reload, try_reload, worker_of
 
 PAGE = mmap.PAGESIZE
 LARGE = os.urandom(3 << 20)
 NO_WRITEBACK = "writeback=3600"
-SHORT_LEASE = "timeout=1", "lock_lease=3"
+SHORT_LEASE = SHORT_TIMEOUT, f"lock_lease={3 * SHORT_TIMEOUT_S}"
 either_way = pytest.mark.parametrize("replace_worker", [crash, reload])
 
 
@@ -316,7 +316,7 @@ def test_no_recovery_after_write_behind_has_lost_changes(make_mount):
 
 
 def test_no_recovery_after_a_closed_file_has_lost_data(cluster, make_mount, stack):
-    mount = make_mount("restart", "timeout=1")
+    mount = make_mount("restart", SHORT_TIMEOUT)
     f = opened(stack, mount.path / "f", "xb")
     with outage(cluster):
         f.write(b"queued")

@@ -10,7 +10,7 @@ import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvctl import kvctl
-from kvtest import KVFS, Claims, eq, meanwhile, soon, wait_feed, wait_until, with_steady_feed
+from kvtest import KVFS, SHORT_TIMEOUT, Claims, eq, meanwhile, soon, wait_feed, wait_until, with_steady_feed
 from tokens import TokenCluster
 from users import failure
 from writebehind import barrier, contents, gauge, unstored
@@ -297,7 +297,7 @@ def conflicts():
 
 def faults():
     with t.claim("without a quorum barriers and changes fail, and what was accepted is stored later"), \
-            mount("outage", "writeback=600", "timeout=1") as cut_off:
+            mount("outage", "writeback=600", SHORT_TIMEOUT) as cut_off:
         for name in "ab":
             (cut_off.path / name).write_bytes(b"v")
         fd = os.open(cut_off.path, os.O_RDONLY)

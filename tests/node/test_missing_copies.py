@@ -84,7 +84,7 @@ def test_a_mount_logs_the_full_node(cluster, make_mount):
     fill(cluster, 3)
     store(cluster, VALUES)
     cluster.stop(1)
-    mount = make_mount("timeout=1")
+    mount = make_mount(kvtest.SHORT_TIMEOUT)
     with pytest.raises(OSError, match="Host is down"):
         (mount.path / "d/large").read_bytes()
     assert re.search("warn failed .*node-3: [^;]*No space left", mount.log())
