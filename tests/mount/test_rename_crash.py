@@ -22,7 +22,9 @@ def contents():
 def keys_below(c, prefix):
     keys, after = [], ""
     while True:
-        page = c.http("GET", f"/kv?prefix={prefix}&limit=1000&start_after={after}").json()
+        response = c.http("GET", f"/kv?prefix={prefix}&limit=1000&start_after={after}")
+        assert response.status == 200, response.body
+        page = response.json()
         keys += [k["key"] for k in page["keys"]]
         if not page.get("next"):
             return keys

@@ -561,6 +561,48 @@ static void a_listing_times_out_only_when_it_stops_advancing(void **state_)
     hand_run_out(&f->h);
 }
 
+/* Each key is deleted on one of the two nodes that list it, and a READ takes 0.6 timeouts. */
+static void settle_slowly(struct fixture *f, unsigned n_keys, unsigned n_waves)
+{
+    struct list_args args = {.limit = n_keys};
+    unsigned next = 3;
+
+    assert_non_null(client_list(f->h.client, &args, on_list, f));
+    for (unsigned i = 0; i < 2; i++) {
+        struct buf entries = {0};
+
+        for (unsigned k = 0; k < n_keys; k++)
+            add(&entries, (char[]){(char)('A' + k), '\0'}, 0, i == 0 ? &live : &tombstone);
+        answer(f, i, &entries, n_keys);
+    }
+    answer_nothing(f, 2);
+    for (unsigned wave = 1; wave <= n_waves; wave++) {
+        hand_run_until(&f->h, HAND_START_US + wave * 600ULL * TIMEOUT_MS);
+        assert_false(f->done);
+        for (unsigned end = f->h.n_calls; next < end; next++)
+            state(f, next, &tombstone);
+    }
+}
+
+static void a_listing_lasts_while_it_settles_keys(void **state_)
+{
+    struct fixture *f = *state_;
+
+    settle_slowly(f, 48, 3);
+    assert_true(f->done);
+    assert_int_equal(f->err, 0);
+}
+
+static void a_listing_fails_one_timeout_after_its_last_settled_key(void **state_)
+{
+    struct fixture *f = *state_;
+
+    settle_slowly(f, 48, 2);
+    hand_run_until(&f->h, HAND_START_US + 2210ULL * TIMEOUT_MS);
+    assert_true(f->done);
+    assert_int_equal(f->err, -EHOSTDOWN);
+}
+
 static void on_looked_up(void *arg, struct read_result *res)
 {
     struct fixture *f = arg;
@@ -668,6 +710,8 @@ int main(void)
         TEST(a_listing_that_meets_deleted_keys_asks_for_more_at_a_time),
         TEST(a_page_that_may_pause_ends_with_what_it_has_when_half_of_the_time_is_over),
         TEST(a_listing_times_out_only_when_it_stops_advancing),
+        TEST(a_listing_lasts_while_it_settles_keys),
+        TEST(a_listing_fails_one_timeout_after_its_last_settled_key),
         TEST(a_lookup_lasts_while_its_listing_advances_and_can_be_interrupted),
         TEST(a_node_that_recovers_is_asked_last_and_one_that_fails_is_replaced),
     };

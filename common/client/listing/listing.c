@@ -136,6 +136,12 @@ static void item_settled(struct item *item, int err, const struct err *why)
             list_finish(l, l->ending);
         return;
     }
+    /*
+     * A page may have hundreds of doubtful names, so each one counts as progress. Damaged keys and
+     * listings without a quorum do not, because they also settle by timing out.
+     */
+    if (!item->damaged && !l->without_quorum)
+        op_renew(&l->op);
     list_settle_next(l);
 }
 
