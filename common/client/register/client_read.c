@@ -35,7 +35,6 @@
 #define READ_ALL_FIRST MEMORY_BLOB_MAX
 #define NO_ROOM_TRIES 3u
 #define REREADS_MAX 2u
-#define LAST_MOMENT_MS 10u /* a try with no more time fails for that, which would hide the cause */
 
 static void read_try(struct read_op *rd);
 static void on_read_answer(struct round *r, struct leg *leg);
@@ -186,8 +185,7 @@ void read_retry(struct read_op *rd)
 
     if (rd->op.round != NULL) {
         err = round_verdict(rd->op.round);
-        if (err != -EHOSTDOWN || rd->res.why.msg[0] == '\0' || op_left_ms(&rd->op) > LAST_MOMENT_MS)
-            round_explain(rd->op.round, &rd->res.why);
+        round_explain(rd->op.round, &rd->res.why);
         asking = rd->op.round->on_answer == on_read_answer;
         damaged = asking && round_found_damage(rd->op.round);
         if (err == -EHOSTDOWN && asking && rd->peek)
@@ -226,11 +224,11 @@ static void on_fetched(void *arg, struct read_result *got)
     struct read_op *rd = arg;
     int err = got->err;
 
-    rd->sub = NULL;
     if (err == 0 && !record_same_value(&got->rec.rec, &rd->res.rec.rec))
         err = err_set(&got->why, -EBADMSG, "replicas have different values under one version");
     if (err < 0)
-        rd->res.why = got->why;
+        op_explain_child(&rd->op, rd->sub, err, &got->why, &rd->res.why);
+    rd->sub = NULL;
     if (rd->ending != 0) {
         read_finish(rd, rd->ending);
         return;
@@ -373,9 +371,9 @@ static void on_nothing_written(void *arg, struct write_result *res)
     struct read_op *rd = arg;
     struct value bytes = write_cur_value(rd->sub);
 
-    rd->sub = NULL;
     if (res->err != -ECANCELED)
-        rd->res.why = res->why;
+        op_explain_child(&rd->op, rd->sub, res->err, &res->why, &rd->res.why);
+    rd->sub = NULL;
     if (rd->ending != 0) {
         read_finish(rd, rd->ending);
         return;

@@ -204,11 +204,11 @@ static void on_fetched(void *arg, struct read_result *got)
     struct write_op *w = arg;
     int err = got->err;
 
-    w->sub = NULL;
     if (err == 0 && !record_same_value(&got->rec.rec, &w->at.cur.rec))
         err = err_set(&got->why, -EBADMSG, "replicas have different values under one version");
     if (err < 0)
-        w->res.why = got->why;
+        op_explain_child(&w->op, w->sub, err, &got->why, &w->res.why);
+    w->sub = NULL;
     if (w->ending != 0 || (w->phase == WRITE_STORED && err < 0)) {
         write_finish(w, w->phase == WRITE_STORED ? 0 : w->ending);
         return;

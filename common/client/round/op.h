@@ -292,8 +292,12 @@ bool round_has_time(const struct round *r);
 /*
  * Describes the state of the round: "2 of 3 replicas needed, 1 answered; node-2: Connection
  * refused". A round over the whole ring names and describes the replica set furthest from a quorum.
+ * A reason that *why already holds stays if the round only lacked time.
  */
 void round_explain(const struct round *r, struct err *why);
+/* Copies the reason for which op's child has failed with err, by the same rule. */
+void op_explain_child(const struct op *op, const struct op *child, int err,
+                      const struct err *reason, struct err *why);
 /*
  * Returns the error that best explains why the round failed. That is one which no retry can cure,
  * if such errors alone make a majority impossible (-ENOSPC, -EBADE, -EFBIG, -EINVAL,

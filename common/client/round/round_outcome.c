@@ -136,6 +136,31 @@ static struct set_state explain_worst_set(const struct round *r, struct buf *tex
     return worst;
 }
 
+/* Retries go on until the deadline, so the last one may time out on healthy nodes. */
+static bool is_short_try(uint64_t begun_us, uint64_t deadline_us, uint64_t timeout_us)
+{
+    return deadline_us < begun_us + timeout_us / 4;
+}
+
+static bool lacked_time(const struct round *r)
+{
+    for (const struct leg *leg = r->legs; leg < r->legs + r->n; leg++) {
+        if (leg->sent && (!leg->ended || leg->err == -ETIMEDOUT) &&
+            is_short_try(leg->sent_us, r->deadline_us, r->timeout_us))
+            return round_verdict(r) == -EHOSTDOWN;
+    }
+    return false;
+}
+
+void op_explain_child(const struct op *op, const struct op *child, int err,
+                      const struct err *reason, struct err *why)
+{
+    bool has_timed_out = err == -EHOSTDOWN || err == -EINTR; /* op cancels it at the deadline */
+
+    if (why->msg[0] == '\0' || !has_timed_out || !is_short_try(0, child->limit_us, op->timeout_us))
+        *why = *reason;
+}
+
 void round_explain(const struct round *r, struct err *why)
 {
     const struct leg *refused = round_over_quota(r);
@@ -146,6 +171,8 @@ void round_explain(const struct round *r, struct err *why)
         err_set(why, 0, "%.*s", (int)refused->ans.text.len, (const char *)refused->ans.text.data);
         return;
     }
+    if (why->msg[0] != '\0' && lacked_time(r))
+        return;
     if (r->whole_ring && !placement_is_full(r->layout))
         set = explain_worst_set(r, &text);
     else if (r->tally.need.next > 0)

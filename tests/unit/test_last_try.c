@@ -1,0 +1,139 @@
+/*
+ * test_last_try.c - an operation retries until its deadline, so its last try may have too little
+ * time. The error must still say why the earlier tries failed. The test plays the nodes.
+ */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+#include <errno.h>
+#include <string.h>
+
+#include "tests/lib/hand.h"
+
+#define TIMEOUT_MS 5000U
+#define LATE_MS 4000U /* leaves time for a retry after the longest pause */
+#define EARLY_MS 100U
+#define KEY span_str("k")
+
+struct fixture {
+    struct hand h;
+    int err;
+    struct err why;
+};
+
+static int setup(void **state)
+{
+    return hand_setup(state, sizeof(struct fixture), 3, 3, TIMEOUT_MS);
+}
+
+static void note_result(struct fixture *f, int err, const struct err *why)
+{
+    f->err = err;
+    f->why = *why;
+}
+
+static void on_read(void *arg, struct read_result *res)
+{
+    note_result(arg, res->err, &res->why);
+}
+
+static void on_written(void *arg, struct write_result *res)
+{
+    note_result(arg, res->err, &res->why);
+}
+
+static void on_listed(void *arg, struct list_result *res)
+{
+    note_result(arg, res->err, &res->why);
+}
+
+static int edit(void *ctx, const struct record *cur, struct value cur_value, struct draft *next)
+{
+    (void)ctx, (void)cur, (void)cur_value, (void)next;
+    return 0;
+}
+
+static void start_write(struct fixture *f)
+{
+    struct write_args args = {.key = KEY, .edit = edit};
+
+    assert_non_null(client_write(f->h.client, &args, on_written, f));
+}
+
+/* All nodes report an error at that time. Returns the first call of the next try. */
+static unsigned fail_first_try(struct fixture *f, unsigned at_ms)
+{
+    struct answer error = {.kind = ANS_ERROR, .status = 503, .text = span_str("shutting down")};
+    unsigned i = 0;
+
+    hand_run_until(&f->h, HAND_START_US + at_ms * 1000ULL);
+    for (; i < f->h.n_calls; i++)
+        hand_answer(&f->h, i, error, 5);
+    while (f->h.n_calls == i) {
+        assert_int_equal(f->err, 0);
+        hand_run_until(&f->h, f->h.now_us + 1000);
+    }
+    return i;
+}
+
+static void assert_fails_with(struct fixture *f, const char *reason)
+{
+    hand_run_out(&f->h);
+    assert_int_equal(f->err, -EHOSTDOWN);
+    if (strstr(f->why.msg, reason) == NULL)
+        fail_msg("\"%s\" lacks \"%s\"", f->why.msg, reason);
+}
+
+static void a_write_reports_the_earlier_error(void **state)
+{
+    start_write(*state);
+    (void)fail_first_try(*state, LATE_MS);
+    assert_fails_with(*state, "shutting down");
+}
+
+static void a_listing_reports_the_earlier_error(void **state)
+{
+    struct fixture *f = *state;
+
+    assert_non_null(client_list(f->h.client, &(struct list_args){.limit = 1}, on_listed, f));
+    (void)fail_first_try(f, LATE_MS);
+    assert_fails_with(f, "shutting down");
+}
+
+static void a_read_that_fetches_a_value_to_repair_reports_the_earlier_error(void **state)
+{
+    struct fixture *f = *state;
+    struct record newer = {.version = {10, 7, 0}, .seq = 1, .size = 3};
+    const uint64_t sum = 0;
+    unsigned first;
+
+    newer.sums = span_of(&sum, sizeof(sum));
+    assert_non_null(client_read(f->h.client, &(struct read_args){.key = KEY}, on_read, f));
+    first = fail_first_try(f, LATE_MS);
+    hand_answer(&f->h, first, (struct answer){.kind = ANS_STATE, .record = newer}, 5);
+    hand_say(&f->h, first + 1, ANS_STATE);
+    assert_fails_with(f, "shutting down");
+}
+
+static void a_try_that_had_enough_time_reports_the_silent_nodes(void **state)
+{
+    start_write(*state);
+    (void)fail_first_try(*state, EARLY_MS);
+    assert_fails_with(*state, "no answer yet");
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+#define TEST(name) cmocka_unit_test_setup_teardown(name, setup, hand_teardown)
+        TEST(a_write_reports_the_earlier_error),
+        TEST(a_listing_reports_the_earlier_error),
+        TEST(a_read_that_fetches_a_value_to_repair_reports_the_earlier_error),
+        TEST(a_try_that_had_enough_time_reports_the_silent_nodes),
+    };
+
+    return cmocka_run_group_tests_name("last_try", tests, NULL, NULL);
+}
