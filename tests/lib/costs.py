@@ -9,23 +9,21 @@ import mmap
 import pathlib
 import time
 
-from kvtest import KVNODE, Mount, eq, wait_feed, wait_until
+from kvtest import KVNODE, Cluster, Mount, eq, wait_feed, wait_until
 
 SLOW_CLOCK = pathlib.Path(KVNODE).resolve().parents[1] / "tests/libslow_clock.so"
 NOTICE_NS = 200_000_000
 
 
-class PausableMount(Mount):
-    """A mount whose clock the test can stop. config_path: replaces that of the cluster, which closes the mount."""
+class Pausable:
+    """Processes whose clock the test can stop."""
 
-    def __init__(self, cluster, name, options=(), config_path=None):
-        clock = cluster.dir / f"{name}.clock"
+    def make_clock(self, clock):
+        """Returns the words to put before their commands."""
         clock.write_bytes(bytes(8))
         with open(clock, "r+b") as f:
             self.stop_ns = ctypes.c_int64.from_buffer(mmap.mmap(f.fileno(), 0))  # changes in one store
-        super().__init__(config_path or cluster.config_path, cluster.dir / name, options,
-                         prefix=["env", f"LD_PRELOAD={SLOW_CLOCK}", f"KVTEST_SLOW_CLOCK={clock}"])
-        cluster.mounts.append(self)
+        return ["env", f"LD_PRELOAD={SLOW_CLOCK}", f"KVTEST_SLOW_CLOCK={clock}"]
 
     def stop_clock(self):
         """Not near the end of a second, since reservations end with it."""
@@ -37,12 +35,32 @@ class PausableMount(Mount):
 
     @contextlib.contextmanager
     def clock_stopped(self):
-        """No deadline of the mount passes within the block. Its clock then jumps to the true time."""
+        """No deadline of the processes passes within the block. Their clock then jumps to the true time."""
         self.stop_clock()
         try:
             yield
         finally:
             self.stop_ns.value = 0
+
+
+class PausableCluster(Pausable, Cluster):
+    """Its nodes do not start by themselves."""
+
+    def __init__(self, **arguments):
+        super().__init__(start=False, **arguments)
+        self.prefix = self.make_clock(self.dir / "nodes.clock")
+
+    def command(self, i, extra=()):
+        return [*self.prefix, *super().command(i, extra)]
+
+
+class PausableMount(Pausable, Mount):
+    """config_path: replaces that of the cluster, which closes the mount."""
+
+    def __init__(self, cluster, name, options=(), config_path=None):
+        super().__init__(config_path or cluster.config_path, cluster.dir / name, options,
+                         prefix=self.make_clock(cluster.dir / f"{name}.clock"))
+        cluster.mounts.append(self)
 
 
 class TimelessMount(PausableMount):

@@ -10,8 +10,8 @@ import statistics
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from costs import TimelessMount, check_costs, check_waste, costs_of
-from kvtest import Claims, Cluster, eq, metric, requests_sent, soon, wait_feed
+from costs import PausableCluster, TimelessMount, check_costs, check_waste, costs_of
+from kvtest import Claims, eq, metric, requests_sent, soon, wait_feed
 
 NAMES = [f"f{i:02}" for i in range(40)]
 DIRECTORIES = "d", "plain", "tar", "calls", "unlink", "rmdir", "git", "save"
@@ -147,7 +147,8 @@ def count_nocto(nocto):
     with t.claim("with nocto, reading what the mount has written costs no request"):
         check_costs(each(requests_sent, nocto / "written", read), (40, 0))
 
-    with t.claim("with nocto, a walk through 200 files takes fewer than 20 rounds"):
+    # A node declines the rest of a batch after 20 ms, and the mount then sends each of those messages alone.
+    with t.claim("with nocto, a walk through 200 files takes fewer than 20 rounds"), c.clock_stopped():
         before = rounds_sent(nocto)
         eq({path.name: path.read_bytes() for path in (nocto / "walk").iterdir()}, WALKED)
         assert 0 < (rounds := rounds_sent(nocto) - before) < 20, rounds  # the scheduler may split a batch
@@ -157,7 +158,8 @@ def count_nocto(nocto):
             check_costs(each(requests_sent, nocto / "rmdir", pathlib.Path.exists), (40, messages))
 
 
-with Claims() as t, Cluster(n=1, rf=1, fsync="never") as c:
+with Claims() as t, PausableCluster(n=1, rf=1, fsync="never") as c:
+    c.start()
     a, nocto = mounted("a"), mounted("nocto", "nocto")
     for directory in DIRECTORIES:
         (a / directory).mkdir(0o755)
