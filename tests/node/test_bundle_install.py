@@ -75,7 +75,8 @@ def test_a_repeat_finishes_after_a_failure(machine, bundle):
 def test_a_failed_write_replaces_no_file(machine, cluster, bundle):
     machine.install(bundle)
     renewed = with_files(make_bundle(cluster), {"cluster.json": bundle["files"]["cluster.json"] + " " * 9000})
-    assert "too large" in machine.install(renewed, code=1, before="ulimit -f 8")
+    # If TMPDIR exists, TSan writes and maps a larger file there, and would get SIGBUS from the part that is cut off.
+    assert "too large" in machine.install(renewed, code=1, before="ulimit -f 8; export TMPDIR=/nowhere")
     assert {path.name: path.read_text() for path in machine.etc.iterdir()} == bundle["files"]
 
 
