@@ -26,6 +26,7 @@ from secured import SecuredCluster  # noqa: E402
 BASE_PORT = free_ports()
 MIB = 1 << 20
 BLOCK = 32 << 10
+LIMIT_PER_PARENT_S = 0.03
 rng = random.Random(1)
 ODD_KEYS = [
     b"\xff\xfe", b"caf\xc3\xa9", b"cafe\xcc\x81", b"..", b"../up", b".", b"a//b", b"/leading", b"/", b"new\nline",
@@ -41,7 +42,9 @@ def url(key):
 
 
 def put(cluster, key, value, headers=None):
-    assert cluster.http("PUT", url(key), value, headers).status in (200, 201), key
+    """The node reads each directory above a new key in turn, and some of ODD_KEYS have thousands."""
+    limit_s = 15 + LIMIT_PER_PARENT_S * os.fsencode(key).count(b"/")
+    assert cluster.http("PUT", url(key), value, headers, timeout=limit_s).status in (200, 201), key
 
 
 def get(cluster, key):
