@@ -1,12 +1,13 @@
 """test_sequential.py - what a long read asks of each replica.
 
-A busy machine makes the mount ask a second replica, which only adds bytes, so the best of several reads counts."""
+The mount's clock stands still during a read, because on a busy machine it would ask a second replica."""
 import os
 import pathlib
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from kvtest import Claims, Cluster, eq, soon, wait_until
+from costs import PausableMount
+from kvtest import Claims, Cluster, eq, wait_feed, wait_until
 
 MIB = 1 << 20
 WANT = os.urandom(24 * MIB)
@@ -18,7 +19,8 @@ def served(nodes):
 
 def read_shares(nodes):
     """Reads the file past the kernel's cache. Returns the MiB that each node served, in ascending order."""
-    with open(m / "large", "rb") as f:
+    wait_feed(m, len(nodes))
+    with open(m / "large", "rb") as f, mount.clock_stopped():
         os.posix_fadvise(f.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
         before = served(nodes)
         eq(f.read() == WANT, True)
@@ -26,14 +28,16 @@ def read_shares(nodes):
 
 
 with Claims() as t, Cluster(fsync="never") as c:
-    m = c.mount("m").path
+    mount = PausableMount(c, "m")
+    m = mount.path
     (m / "large").write_bytes(WANT)
     wait_until(lambda: all(c.http("HEAD", "/replica/large", node=i).headers["Content-Length"] == str(len(WANT))
                            for i in c.nodes()), 60, "all replicas have the file")
 
     with t.claim("a long read fetches each byte once, a third from each replica"):
-        soon(lambda: read_shares([1, 2, 3]), [8, 8, 8])
+        eq(read_shares([1, 2, 3]), [8, 8, 8])
 
     with t.claim("the others share the part of a replica that is down"):
         c.stop(3)
-        soon(lambda: read_shares([1, 2]), [12, 12])
+        wait_until(lambda: sum(node["alive"] for node in mount.status()["nodes"]) == 2, 60, "the mount notices")
+        eq(read_shares([1, 2]), [12, 12])

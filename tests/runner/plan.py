@@ -48,8 +48,6 @@ FOR_ONE_WRITER = mount_tests("basic builds git hard_names http_dates programs sq
 # Where threads hand work to each other: requests, locks, write-behind, exclusive mounts, reloads and large transfers.
 THREADED = (*tests_of("node", "big key_operations"), *tests_of("s3", "multipart"),
             *mount_tests("basic exclusive locks patches restart writebehind"))
-# It requires that no read is hedged, and TSan makes the nodes too slow for that.
-NOT_UNDER_TSAN = mount_tests("sequential")
 # Where kernels differ. Under emulation the whole suite would take hours.
 KERNEL_SOAK = (EXPLORER, *mount_tests("identity coherence late_news hard_links open_flags locks acl restart watchdog"),
                *mount_tests("overwritten request_loop"))
@@ -181,7 +179,7 @@ def soak(seed, seconds, directory):
     return [
         dataclasses.replace(sanitized("asan", COVERAGE, ("unit/*", "sim/*", *SCRIPTS), NEMESIS_SECONDS=100),
                             wrapper=(*coverage, "run"), before=(*coverage, "prepare"), after=(*coverage, "report")),
-        sanitized("tsan", TSAN, SCRIPTS, NOT_UNDER_TSAN),
+        sanitized("tsan", TSAN, SCRIPTS),
         *fresh_seeds(seed, seconds),
         Phase("plain", PLAIN, ON_REQUEST, (OLD_RELEASES,)),
         Phase("upgrade", PLAIN, (*UPGRADES, OLD_RELEASES), slowdown=2, before=(*BUILD_RELEASE, "--all")),
