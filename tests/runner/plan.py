@@ -46,7 +46,8 @@ FOR_THREE_NODES = mount_tests("""clocks control expiring_files faults feed gatew
 # They work on one mount, and expect nothing of the cluster that write-behind gives up.
 FOR_ONE_WRITER = mount_tests("basic builds git hard_names http_dates programs sqlite")
 # Where threads hand work to each other: requests, locks, write-behind, exclusive mounts, reloads and large transfers.
-THREADED = (*tests_of("node", "big key_operations"), *tests_of("s3", "multipart"),
+# The transfers are those of multipart and patches. node/test_big.py would nearly double the slice's processor time.
+THREADED = (*tests_of("node", "key_operations"), *tests_of("s3", "multipart"),
             *mount_tests("basic exclusive locks patches restart writebehind"))
 # Where kernels differ. Under emulation the whole suite would take hours.
 KERNEL_SOAK = (EXPLORER, *mount_tests("identity coherence late_news hard_links open_flags locks acl restart watchdog"),
