@@ -58,7 +58,7 @@ def assert_creates_nothing(mount):
 
 @pytest.mark.parametrize("mode, removal", [
     *(("rw", removal) for removal in REMOVALS), ("attr_timeout=0", "rm"), ("writebehind", "mv"),
-    ("writebehind", "http"), ("exclusive", "rm"), ("exclusive", "mv")])
+    ("writebehind", "http"), ("exclusive", "rm"), ("exclusive", "mv"), ("exclusive,writebehind", "rm")])
 def test_the_directory_stays_removed_and_its_successor_untouched(cluster, volume, make_mount, mode, removal):
     mount = make_mount(*OPTIONS, mode)
     assert sorted(os.listdir(mount.path)) == ["dir", "file"]
