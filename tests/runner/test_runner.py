@@ -22,7 +22,8 @@ PLANTED = r"""
 #include <string.h>
 #include <unistd.h>
 
-static int shared, order;
+/* TSan remembers four accesses to each 8 bytes, so those to a neighbour could displace the racing one. */
+static _Alignas(8) int shared, order;
 
 static void *count(void *unused)
 {
