@@ -62,6 +62,7 @@ CASES = {
     "20mbit-8-behind-tls": Case(20, 8, 3, ("writebehind",), kind=SecuredNetworkedCluster),
     "100mbit-8-far": Case(100, 8, 12, wire=FAR),
     "100mbit-tls-drop": Case(100, 1, 16, kind=SecuredNetworkedCluster, later_mbit=10),
+    "5mbit-exclusive-behind": Case(5, 8, 1, ("exclusive", "writebehind")),
     "100mbit-8-behind-drop": Case(100, 8, 3, ("writebehind",), later_mbit=10),
     "1000mbit-behind": Case(1000, 1, 256, ("writebehind",)),
     "1000mbit-8-hard-drop": Case(1000, 8, 24, ("hard",), later_mbit=100),

@@ -19,7 +19,7 @@ PIECE = os.urandom(MIB)
 default_mode_only = pytest.mark.parametrize("root", ["rw"], indirect=True)
 
 
-@pytest.fixture(params=["rw", "writebehind"])
+@pytest.fixture(params=["rw", "writebehind", "exclusive,writebehind"])
 def root(request, make_mount):
     return make_mount(request.param).path
 
