@@ -79,8 +79,10 @@ void conflicts_each(const struct keycache *kc, conflict_fn *visit, void *arg)
 
 void conflicts_fini(struct keycache *kc)
 {
-    while (!list_empty(&kc->conflicts))
-        conflict_free(container_of(kc->conflicts.next, struct kept_conflict, link));
+    for (struct list *l = kc->conflicts.next, *next; l != &kc->conflicts; l = next) {
+        next = l->next;
+        conflict_free(container_of(l, struct kept_conflict, link));
+    }
 }
 
 /* --- before the journal --- */
