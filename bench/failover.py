@@ -5,12 +5,12 @@ import time
 from trial import Trial
 
 POLL_S = 0.01
-OPTIONS = "-o", "exclusive=wait,hard"
+MODES = "exclusive", "exclusive,writebehind"
 
 
-def failover(t: Trial) -> None:
+def fail_over_twice(t: Trial, mode: str) -> None:
     def time_takeover(holder: str, standby: str, ending: signal.Signals) -> float:
-        path = t.box.spawn_mount(standby, *OPTIONS)
+        path = t.box.spawn_mount(standby, *options)
         t.box.wait_for(standby, lambda: "waiting-for-tree" in (t.box.dir / f"{standby}.log").read_text())
         with t.box.daemons.pop(holder) as process:
             began = time.perf_counter()
@@ -19,6 +19,15 @@ def failover(t: Trial) -> None:
                 time.sleep(POLL_S)
             return time.perf_counter() - began
 
-    t.box.wait_for("first", t.box.spawn_mount("first", *OPTIONS).is_mount)
-    t.record("takeover after a clean stop", "s", time_takeover("first", "second", signal.SIGTERM))
-    t.record("takeover after SIGKILL", "s", time_takeover("second", "third", signal.SIGKILL))
+    tree = mode.replace(",", "-")
+    options = "-o", f"{mode},exclusive=wait,hard,subdir={tree}"
+    first, second, third = (f"{tree}-{n}" for n in range(3))
+    (t.box.mount / tree).mkdir()
+    t.box.wait_for(first, t.box.spawn_mount(first, *options).is_mount)
+    t.record(f"takeover after a clean stop, {mode}", "s", time_takeover(first, second, signal.SIGTERM))
+    t.record(f"takeover after SIGKILL, {mode}", "s", time_takeover(second, third, signal.SIGKILL))
+
+
+def failover(t: Trial) -> None:
+    for mode in MODES:
+        fail_over_twice(t, mode)
