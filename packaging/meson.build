@@ -7,12 +7,14 @@ install_data('umount.fuse.kvfs', install_mode: 'rwxr-xr-x', install_dir: get_opt
 
 # The man pages, the completion and the manual's reference come from the programs' tables of options.
 fill_reference = executable('fill-reference', 'reference/completion.c', 'reference/describe.c', 'reference/main.c',
-  'reference/man.c', 'reference/markdown.c', dependencies: [ctl_core, fs_core, node_core])
+  'reference/man.c', 'reference/markdown.c', c_args: have_csi ? ['-DHAVE_CSI'] : [],
+  dependencies: [csi_core, ctl_core, fs_core, node_core])
 reference_files = []
 if meson.can_run_host_binaries()
-  foreach page : ['kvctl.1', 'kvfs.1', 'kvnode.1']
+  foreach page : ['kvctl.1', 'kvfs.1', 'kvnode.1'] + (have_csi ? ['kvfs-csi-plugin.8', 'kvfs-csi-provisioner.8'] : [])
     reference_files += custom_target(page, input: 'man' / page + '.in', output: page,
-      command: [fill_reference, '@INPUT@'], capture: true, install: true, install_dir: get_option('mandir') / 'man1')
+      command: [fill_reference, '@INPUT@'], capture: true, install: true,
+      install_dir: get_option('mandir') / 'man' + page.split('.')[1])
   endforeach
   completions = datadir / 'bash-completion/completions'
   reference_files += custom_target('completion', input: 'completion.sh', output: 'kvfs',
@@ -30,7 +32,7 @@ helperdir = get_option('prefix') / get_option('libexecdir') / 'kvfs'
 install_data('systemd/kvfs-drain', 'systemd/kvfs-exclusive', 'systemd/kvfs-monitor', install_mode: 'rwxr-xr-x',
   install_dir: helperdir)
 foreach unit : ['kvnode@.service', 'kvfs-drain@.service', 'kvfs-exclusive@.service', 'kvfs-failover@.service',
-                'kvfs-monitor@.service']
+                'kvfs-monitor@.service'] + (have_csi ? ['kvfs-csi-plugin.service', 'kvfs-csi-provisioner.service'] : [])
   configure_file(input: 'systemd' / unit + '.in', output: unit,
     configuration: {'bindir': get_option('prefix') / get_option('bindir'), 'helperdir': helperdir},
     install_dir: get_option('unitdir'))
@@ -40,6 +42,12 @@ install_data('systemd/kvfs-generator', install_mode: 'rwxr-xr-x',
   install_dir: import('fs').parent(get_option('unitdir')) / 'system-generators')
 install_data('systemd/sysusers.conf', rename: 'kvfs.conf', install_dir: 'lib/sysusers.d')
 install_data('systemd/mnt-kv.mount', install_dir: datadir / 'doc/kvfs/examples')
+
+if have_csi
+  install_data('kubernetes/kvfs.yaml', install_dir: datadir / 'kvfs/kubernetes')
+  install_data('systemd/kvfs-csi-enable-provisioner', install_mode: 'rwxr-xr-x', install_dir: get_option('sbindir'))
+  install_man('man/kvfs-csi-enable-provisioner.8')
+endif
 
 install_subdir('monitoring', exclude_files: 'alerts_test.yml', install_dir: datadir / 'kvfs')
 install_subdir('../docs', strip_directory: true, install_dir: datadir / 'doc/kvfs')

@@ -19,6 +19,9 @@
 
 /* The headers that declare these cannot be combined, because each has a struct options. */
 extern const struct cli_section kvnode_options[], kvfs_options[];
+extern const struct cli_section csi_plugin_options[], csi_provisioner_options[];
+
+#define NOT_BUILT 1 /* from add_subject(): this build lacks the program, so its text is kept */
 
 static const struct command *find_command(const char *name)
 {
@@ -48,6 +51,15 @@ static int add_subject(struct buf *out, const struct format *format, const char 
         format->add_table(out, subject, kvfs_options);
     else if (strcmp(subject, "kvnode") == 0)
         format->add_table(out, subject, kvnode_options);
+#ifdef HAVE_CSI
+    else if (strcmp(subject, "kvfs-csi-plugin") == 0)
+        format->add_table(out, subject, csi_plugin_options);
+    else if (strcmp(subject, "kvfs-csi-provisioner") == 0)
+        format->add_table(out, subject, csi_provisioner_options);
+#else
+    else if (span_has_prefix(span_str(subject), span_str("kvfs-csi-")))
+        return NOT_BUILT;
+#endif
     else
         return err_set(err, -EINVAL, "unknown subject '%s'", subject);
     return 0;
@@ -58,13 +70,16 @@ static int replace_region(struct buf *out, const struct format *format, struct s
                           struct span *rest, struct err *err)
 {
     struct span tail = text_from(line, strlen(format->marker));
-    struct span words = text_trim(text_until(&tail, '-')); /* up to "-->" */
+    const uint8_t *end = memmem(tail.data, tail.len, "-->", strlen("-->"));
+    struct span words = text_trim(end ? span_of(tail.data, (size_t)(end - tail.data)) : tail);
     char subject[64];
+    int code;
 
     snprintf(subject, sizeof(subject), "%.*s", (int)words.len, (const char *)words.data);
-    if (add_subject(out, format, subject, err) < 0)
-        return -EINVAL;
-    if (format->end == NULL)
+    code = add_subject(out, format, subject, err);
+    if (code < 0)
+        return code;
+    if (code == NOT_BUILT || format->end == NULL)
         return 0;
     while (rest->len > 0 && !span_has_prefix(*rest, span_str(format->marker))) {
         if (span_eq(text_until(rest, '\n'), span_str(format->end))) {

@@ -8,7 +8,7 @@ import tempfile
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
-from kvtest import KVNODE, ROOT, Claims, Cluster, eq, need_root
+from kvtest import KVNODE, ROOT, Claims, Cluster, eq, need_root, unavailable
 from ports import free_ports
 
 BASE = free_ports()
@@ -46,7 +46,7 @@ def complete(line):
 
 def man_entries(program):
     """Returns the headings of a page's entries, so that a mention in passing does not count."""
-    source = (prefix / f"share/man/man1/{program}.1").read_text()
+    source = next(prefix.glob(f"share/man/man?/{program}.?")).read_text()
     return re.findall(r"^\.TP\n(.*)", re.sub(r"\\f.|\\", "", source), re.M)
 
 
@@ -70,6 +70,18 @@ with Claims() as t, tempfile.TemporaryDirectory() as tmp:
             assert "SYNOPSIS" in run("man", "--warnings", program)
             eq(flags(" ".join(e for e in man_entries(program) if e.startswith("-"))) ^ flags(usage(program)), set())
             eq(complete(f"{program} -") ^ flags(usage(program)), set())
+
+    for program in "kvfs-csi-plugin", "kvfs-csi-provisioner":
+        with t.claim(f"{program}: it comes with its unit, the manifest, and a man page with the flags of --help"):
+            if not (pathlib.Path(KVNODE).parents[1] / "csi" / program).exists():
+                unavailable("a build with -Dcsi=enabled")
+            eq(run(prefix / "bin" / program, "--version").split(), [program, version])
+            unit = next(stage.rglob(f"{program}.service")).read_text()
+            assert f"ExecStart=/{prefix.relative_to(stage)}/bin/{program} " in unit
+            assert (prefix / "share/kvfs/kubernetes/kvfs.yaml").is_file()
+            assert "SYNOPSIS" in run("man", "--warnings", program)
+            eq(flags(" ".join(e for e in man_entries(program) if e.startswith("-"))), flags(usage(program)))
+            eq([line for line in usage(program).splitlines() if len(line) > 80], [])
 
     with t.claim("the man page and completion have every mount option"):
         options = set(re.findall(r"(?:^|,)(\w+=?)", ",".join(re.findall(r"^ +-o ([a-z]\S*)", usage("kvfs"), re.M))))

@@ -1,0 +1,14 @@
+/* event.h - reports what happened to an object, in the log and to `kubectl describe`. */
+#ifndef KVFS_CSI_KUBE_EVENT_H
+#define KVFS_CSI_KUBE_EVENT_H
+
+#include "csi/kube/api.h"
+
+/*
+ * err: 0 for a success, else the -errno of a warning. A repetition with the same reason and err
+ * updates the earlier event, also one of another process. Blocks. A failure is only logged.
+ */
+void kube_report(struct kube *k, const json_t *object, const char *reason, int err,
+                 const char *message);
+
+#endif

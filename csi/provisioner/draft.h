@@ -1,0 +1,13 @@
+/* draft.h - builds a claim's PersistentVolume. Pure. The caller owns it; NULL: out of memory. */
+#ifndef KVFS_CSI_PROVISIONER_DRAFT_H
+#define KVFS_CSI_PROVISIONER_DRAFT_H
+
+#include "csi/kube/object.h"
+#include "csi/provisioner/directory.h"
+
+/* The claim and the class have passed claim_check(). */
+json_t *draft_volume(const struct directory *dir, const json_t *claim, const json_t *class);
+/* For a claim that no longer wants one. Kubernetes releases it, and then it is deleted as usual. */
+json_t *draft_abandoned_volume(const struct directory *dir, const json_t *claim);
+
+#endif

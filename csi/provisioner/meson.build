@@ -1,0 +1,17 @@
+provisioner_sources = files(
+  '../kube/api.c',
+  '../kube/event.c',
+  '../kube/object.c',
+  '../kube/resource.c',
+  '../kube/watch.c',
+  'claim_pass.c',
+  'controller.c',
+  'directory.c',
+  'draft.c',
+  'holders.c',
+  'options.c',
+  'queue.c',
+  'rules.c',
+  'size.c',
+  'volume_pass.c',
+)

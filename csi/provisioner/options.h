@@ -1,0 +1,19 @@
+/* options.h - the provisioner's command line. */
+#ifndef KVFS_CSI_PROVISIONER_OPTIONS_H
+#define KVFS_CSI_PROVISIONER_OPTIONS_H
+
+#include "common/cli/option.h"
+
+/* The strings borrow from argv. */
+struct provisioner_options {
+    const char *config, *token_file, *prefix;
+    const char *server, *kube_ca_file, *kube_token_file;
+    bool help, version;
+};
+
+extern const struct cli_section csi_provisioner_options[];
+
+/* Returns -1 if the program should run. Otherwise it has printed, and returns the exit status. */
+int provisioner_options_read(int argc, char **argv, struct provisioner_options *out);
+
+#endif

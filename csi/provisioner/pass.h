@@ -1,0 +1,29 @@
+/*
+ * pass.h - one attempt to give a claim or a volume what it needs. A pass starts from the current
+ * object, and may end at any step (docs/internals/csi-provisioner.md).
+ *
+ * Passes block. They return 0; -ESTALE or -EINPROGRESS if another pass should follow at once; or
+ * another error, which becomes an event.
+ */
+#ifndef KVFS_CSI_PROVISIONER_PASS_H
+#define KVFS_CSI_PROVISIONER_PASS_H
+
+#include "csi/kube/resource.h"
+#include "csi/provisioner/directory.h"
+
+struct pass {
+    struct kube *kube; /* borrowed, as are the next two */
+    struct cluster *cluster;
+    const char *prefix;
+    json_t *object;      /* owned; each change replaces it */
+    const char *failure; /* the reason of the event for an error; the pass sets it */
+    struct err why;
+};
+
+int claim_pass(struct pass *p);
+int volume_pass(struct pass *p);
+
+/* Finds a dynamic volume's directory. -EINVAL: it was made under another prefix. Does not block. */
+int volume_directory(struct pass *p, const json_t *volume, struct directory *out);
+
+#endif

@@ -1,0 +1,169 @@
+/*
+ * volume_pass.c - deletes released volumes. No other code of the driver decides to delete data.
+ *
+ * After the checks, the order is: the volume becomes terminating, then the files, the marker, the
+ * quota and the finalizer go. The first step fails if the volume has changed since the checks, and
+ * keeps Kubernetes from offering it to a claim. The marker, as proof, outlasts the files.
+ */
+#include "csi/provisioner/pass.h"
+
+#include <errno.h>
+#include <string.h>
+
+#include "common/base/log.h"
+#include "csi/kube/event.h"
+#include "csi/kube/watch.h"
+#include "csi/provisioner/holders.h"
+#include "csi/provisioner/rules.h"
+#include "csi/provisioner/size.h"
+
+#define MUST_RETAIN (-5075) /* from a check: waiting will not make the deletion safe */
+
+int volume_directory(struct pass *p, const json_t *volume, struct directory *out)
+{
+    const char *recorded = kube_annotation(volume, DIRECTORY_ANNOTATION);
+    int err = directory_init(out, p->cluster, p->prefix, kube_name_of(volume).name, &p->why);
+
+    if (err == 0 && strcmp(recorded, out->key) != 0)
+        return err_set(&p->why, -EINVAL,
+                       "the provisioner has --prefix %s, but the volume's directory is '%s'",
+                       p->prefix, recorded);
+    return err;
+}
+
+/* --- checks --- */
+
+/* The phase Released comes from a controller's cache, so the claim is read too. */
+static int check_claim(struct pass *p, const struct directory *dir)
+{
+    const json_t *reference = kube_member(p->object, "spec.claimRef");
+    struct kube_name name = {kube_text(reference, "namespace"), kube_text(reference, "name")};
+    struct err why = {{0}};
+    json_t *claim = NULL;
+    int err;
+
+    if (!volume_has_first_claim(p->object))
+        return err_set(&p->why, MUST_RETAIN, "it was made for another claim");
+    err = kube_get(p->kube, KUBE_CLAIM, name, &claim, &why);
+    if (err < 0)
+        return err == -ENOENT ? 0 : err_set(&p->why, err, "%s", why.msg);
+    if (kube_is(claim, "spec.volumeName", dir->handle) ||
+        (kube_is(claim, "spec.volumeName", "") &&
+         kube_is(claim, "metadata.uid", kube_text(reference, "uid"))))
+        err = err_set(&p->why, -EBUSY, "the claim %s/%s still exists", name.space, name.name);
+    json_decref(claim);
+    return err;
+}
+
+static int check_other_volume(void *arg, const json_t *other)
+{
+    struct pass *p = arg;
+    const char *handle = kube_name_of(p->object).name;
+
+    if (kube_is(other, "spec.csi.driver", CSI_DRIVER_NAME) &&
+        kube_is(other, "spec.csi.volumeHandle", handle) && !kube_is(other, "metadata.name", handle))
+        return err_set(&p->why, MUST_RETAIN, "the volume %s uses it too", kube_name_of(other).name);
+    return 0;
+}
+
+static int check_other_volumes(struct pass *p)
+{
+    struct kube_watch all = {.kind = KUBE_VOLUME, .visit = check_other_volume, .arg = p};
+    int err = kube_list(p->kube, &all, &p->why);
+
+    kube_watch_fini(&all);
+    return err;
+}
+
+static bool is_confirmed(const json_t *volume)
+{
+    return strcmp(kube_annotation(volume, STATE_ANNOTATION), STATE_CONFIRMED) == 0;
+}
+
+static int check_directory(struct pass *p, const struct directory *dir, struct directory_state *out)
+{
+    int err = directory_inspect(dir, out, &p->why);
+
+    if (err == 0 && out->owner == DIRECTORY_FOREIGN)
+        return err_set(&p->why, MUST_RETAIN, "the driver did not make it for this claim");
+    if (err == 0 && out->has_entries && !is_confirmed(p->object))
+        return err_set(&p->why, MUST_RETAIN, "it has files, but this volume was never confirmed");
+    return err;
+}
+
+/* --- actions --- */
+
+static int remove_finalizer(struct pass *p)
+{
+    return kube_remove_finalizer(p->kube, KUBE_VOLUME, &p->object, VOLUME_FINALIZER, &p->why);
+}
+
+/* The policy records the decision, so the data stays even when the reason has gone. */
+static int retain(struct pass *p, const struct directory *dir)
+{
+    int err = kube_patch(p->kube, KUBE_VOLUME, &p->object,
+                         json_pack("{s:{s:s}}", "spec", "persistentVolumeReclaimPolicy", "Retain"),
+                         &p->why);
+
+    if (err == 0) {
+        err_wrap(&p->why, 0, "the directory %s is kept, and the policy is now Retain", dir->key);
+        kube_report(p->kube, p->object, "VolumeRetained", -EPERM, p->why.msg);
+    }
+    return err;
+}
+
+static int delete_volume(struct pass *p, const struct directory *dir, bool has_entries)
+{
+    /* Repeated for a terminating volume, since its policy may have changed during the checks. */
+    int err = kube_delete(p->kube, KUBE_VOLUME, &p->object, &p->why);
+
+    if (err == 0 && has_entries)
+        err = directory_empty(dir, &p->why);
+    if (err == 0)
+        err = directory_remove(dir, &p->why);
+    if (err == 0)
+        err = size_remove(dir, &p->why);
+    if (err == 0)
+        err = remove_finalizer(p);
+    if (err == 0)
+        log_event(LOG_LEVEL_INFO, "VolumeDeleted", "directory=%s", dir->key);
+    return err;
+}
+
+static int reclaim(struct pass *p)
+{
+    struct directory_state seen = {0};
+    struct directory dir;
+    int err = volume_directory(p, p->object, &dir);
+
+    if (err < 0)
+        return err;
+    err = check_claim(p, &dir);
+    if (err == 0)
+        err = check_other_volumes(p);
+    if (err == 0)
+        err = check_directory(p, &dir, &seen);
+    if (err == 0)
+        err = holders_revoke_dead(&dir, &p->why);
+    if (err == 0) /* again, since a holder or its journal may have added files */
+        err = check_directory(p, &dir, &seen);
+    if (err == 0)
+        err = delete_volume(p, &dir, seen.has_entries);
+    return err == MUST_RETAIN ? retain(p, &dir) : err;
+}
+
+int volume_pass(struct pass *p)
+{
+    switch (volume_need(p->object)) {
+    case VOLUME_NEEDS_FINALIZER:
+        return kube_add_finalizer(p->kube, KUBE_VOLUME, &p->object, VOLUME_FINALIZER, &p->why);
+    case VOLUME_NEEDS_NO_FINALIZER:
+        return remove_finalizer(p);
+    case VOLUME_NEEDS_RECLAIMING:
+        p->failure = "VolumeFailedDelete";
+        return reclaim(p);
+    case VOLUME_NEEDS_NOTHING:
+        break;
+    }
+    return 0;
+}

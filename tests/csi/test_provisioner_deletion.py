@@ -1,0 +1,154 @@
+"""test_provisioner_deletion.py - what the provisioner deletes, and all that it must keep."""
+import json
+import os
+
+import pytest
+
+from fake_kube import CLAIMS, VOLUMES, Refusal
+from kvctl import kvctl
+from kvtest import soon
+from provisioning import MIB, RETAIN, Site, until
+
+
+@pytest.fixture
+def site(cluster):
+    with Site(cluster) as made:
+        made.start()
+        yield made
+
+
+@pytest.fixture
+def claim(site):
+    return site.claim().bound().put()
+
+
+def test_a_whole_tree_is_deleted_and_nothing_beside_it(site, claim, make_mount):
+    neighbour = site.claim().bound().put()
+    mount = make_mount(f"subdir={claim.directory}", "exclusive", "writebehind")
+    mount.path.chmod(0o2770)
+    (mount.path / "a/b/c/empty").mkdir(parents=True)
+    for i in range(1100):  # more than a page
+        (mount.path / f"a/b/{i}").touch()
+    os.link(mount.path / "a/b/0", mount.path / "link")
+    (mount.path / "out").symlink_to(f"../{neighbour.handle}")
+    assert mount.stop(120) == 0
+    claim.put("file/hidden").delete().gone()
+    assert neighbour.keys() == ["", "file"]
+    assert os.listdir(make_mount().path / "volumes") == [neighbour.handle]
+
+
+def test_a_holder_keeps_the_volume_until_it_dies(claim, cluster, make_mount):
+    mount = make_mount(f"subdir={claim.directory}", "exclusive", "writebehind", "lock_lease=6")
+    claim.delete().events("VolumeFailedDelete", "is still mounted by process")
+    assert (mount.path / "file").read_text() == "data"
+    mount.kill9()
+    claim.gone()
+    assert json.loads(kvctl(cluster, "--json", "tree", "list").stdout) == {"trees": []}
+
+
+def test_retain_keeps_data_and_quota_unless_it_is_changed(site):
+    site.add_class("keep", reclaimPolicy="Retain")
+    kept, changed = (site.claim(of="keep").bound().put().delete() for _ in range(2))
+    changed.kept()
+    site.kube.delete(VOLUMES, kept.handle)
+    site.kube.patch(VOLUMES, changed.handle, {"spec": {"persistentVolumeReclaimPolicy": "Delete"}})
+    changed.gone()
+    until(kept.is_gone, "the retained volume's object is gone")
+    assert (kept.keys(), kept.quota()) == (["", "file"], MIB)
+
+
+def test_retain_at_the_last_moment(site, claim):
+    with site.holding("delete", VOLUMES) as reached:
+        claim.delete()
+        reached()
+        site.kube.patch(VOLUMES, claim.handle, RETAIN)
+    claim.kept()
+
+
+def test_a_volume_that_is_deleted_first_waits_for_its_claim(site, claim):
+    site.kube.delete(VOLUMES, claim.handle)
+    claim.kept()
+    claim.delete().gone()
+
+
+def test_a_new_claim_of_the_same_name_gets_a_new_volume(site, claim):
+    with site.kube.changed:
+        new = site.claim(metadata={"name": claim.delete().name})
+    new.bound().put()
+    soon(claim.keys, [])
+    new.kept()
+
+
+def test_a_pre_existing_volume_is_left_alone(site):
+    claim = site.claim(of="", metadata={"annotations": None}).put()
+    site.add_volume(claim.handle, claim.handle, claimRef=claim.reference)
+    claim.bound().resize("2Mi").events("VolumeResizeFailed", "pre-existing")
+    site.kube.patch(VOLUMES, claim.handle, {"spec": {"capacity": {"storage": "2Mi"}}})
+    soon(claim.capacity, "2Mi")
+    claim.delete().kept()
+    assert claim.quota() is None
+    assert {verb for verb, _, name in site.kube.requests if name == claim.handle} == {"get"}
+
+
+def test_a_directory_that_another_volume_names_is_kept(site, claim):
+    for name in "abcd":  # so that it is not on the first page
+        site.add_volume(name, name)
+    site.add_volume("shared", claim.handle)
+    claim.delete().events("VolumeRetained", "the volume shared uses it too")
+    site.kube.delete(VOLUMES, "shared")
+    site.kube.delete(VOLUMES, claim.handle)
+    claim.kept()
+
+
+def test_a_volume_that_passed_to_another_claim_is_kept(site, claim):
+    heir = site.claim(metadata={"annotations": None})
+    site.kube.patch(VOLUMES, claim.handle, {"spec": {"claimRef": heir.reference}})
+    claim.delete()
+    heir.bound().delete()
+    claim.events("VolumeRetained", "made for another claim")
+    claim.kept()
+
+
+def test_a_directory_that_was_replaced_is_kept(claim, make_mount):
+    root = make_mount().path / claim.directory
+    root.rename(root.with_name("moved"))
+    root.mkdir()
+    claim.put().delete().events("VolumeRetained", "did not make it")
+    claim.kept()
+
+
+def test_a_volume_from_a_backup_is_still_the_drivers(claim, cluster):
+    kvctl(cluster, "backup", cluster.dir / "backup.tar")
+    cluster.http("DELETE", f"/kv?prefix={claim.directory}")
+    assert claim.keys() == []
+    kvctl(cluster, "restore", cluster.dir / "backup.tar")
+    assert claim.keys() == ["", "file"]
+    claim.delete().gone()
+
+
+def test_only_kubernetes_itself_can_say_that_a_claim_is_gone(site, claim):
+    site.kube.is_controlling = False
+    site.kube.patch(VOLUMES, claim.handle, {"status": {"phase": "Released"}})
+    claim.events("VolumeFailedDelete", "still exists")
+    for response, words in [((404, b"a proxy"), "status 404"), ((404, Refusal(404, "NotFound").status), "NotFound"),
+                            ((200, b"{}"), "lacks metadata")]:
+        site.kube.intercept = lambda *request, response=response: request == ("get", CLAIMS, claim.name) and response
+        site.kube.patch(VOLUMES, claim.handle, {"metadata": {"annotations": {"retry": words}}})
+        claim.events("VolumeFailedDelete", words)
+    assert claim.keys() == ["", "file"]
+
+
+def test_nothing_is_deleted_when_kubernetes_loses_its_objects(site, claim):
+    site.stop()
+    with site.kube.changed:
+        site.kube.objects.update({CLAIMS: {}, VOLUMES: {}})
+    site.start()
+    claim.kept()
+
+
+def test_a_provisioner_with_another_prefix_leaves_the_volume(site, claim):
+    site.stop()
+    site.start("--prefix", "other/")
+    claim.delete().events("VolumeFailedDelete", "--prefix other/")
+    site.start()
+    claim.gone()
