@@ -204,13 +204,25 @@ static int identify(const struct ctl *ctl, const struct node_change *machine, st
 static int add_mount_token(struct ctl *ctl, const struct survey *s, struct bundle *b,
                            struct err *err)
 {
-    int rc = mount_token_get(ctl, b->name, has_quorum(s), &b->files[BUNDLE_MOUNT_TOKEN], err);
+    int rc = mount_token_get(ctl, MOUNT_TOKEN_CLUSTER, b->name, has_quorum(s),
+                             &b->files[BUNDLE_MOUNT_TOKEN], err);
 
     if (rc < 0 && b->addr == NULL)
         return err_wrap(err, rc, "client %s", b->name);
     if (rc < 0 && rc != -EHOSTDOWN)
         output_warn("the bundle has no token for a mount: %s", err->msg);
     return 0;
+}
+
+/* Only this token tells kvctl install to start the plugin, so the bundle must not lack it. */
+static int add_csi_token(struct ctl *ctl, const struct survey *s, struct bundle *b, struct err *err)
+{
+    struct buf *token = &b->files[BUNDLE_CSI_TOKEN];
+    int rc = mount_token_get(ctl, MOUNT_TOKEN_VOLUMES, b->name, has_quorum(s), token, err);
+
+    if (rc == 0 && token->len == 0)
+        rc = err_set(err, -ENOKEY, "copy its " INSTALL_DIR "/csi.token to csi-%s.token", b->name);
+    return rc < 0 ? err_wrap(err, rc, "worker %s", b->name) : 0;
 }
 
 static int collect(struct ctl *ctl, const struct node_change *machine, struct bundle *b,
@@ -232,7 +244,9 @@ static int collect(struct ctl *ctl, const struct node_change *machine, struct bu
         rc = add_certificates(cfg->tls.ca_file, &b->files[BUNDLE_CA], err);
     if (rc == 0 && b->addr != NULL)
         rc = add_node_files(cfg, b, err);
-    if (rc == 0)
+    if (rc == 0 && ctl_option(ctl, "csi") != NULL)
+        rc = add_csi_token(ctl, &s, b, err);
+    else if (rc == 0)
         rc = add_mount_token(ctl, &s, b, err);
     survey_fini(&s);
     return rc < 0 ? rc : bundle_check(b, err);
@@ -275,5 +289,10 @@ const struct command bundle_command = {
     .notes = "The bundle goes to standard output.",
     .n_operands_min = 1,
     .n_operands_max = 1,
+    .options =
+        {{.name = "csi",
+          .help = "Set the machine up as a Kubernetes worker.",
+          .details =
+              "Instead of mount-NAME, it gets the token csi-NAME, which reaches only `volumes/`."}},
     .run = run,
 };

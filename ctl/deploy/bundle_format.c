@@ -25,6 +25,7 @@ static const struct {
     [BUNDLE_CERTIFICATE] = {".pem", FOR_NODES, false},
     [BUNDLE_KEY] = {".key", FOR_NODES, false},
     [BUNDLE_MOUNT_TOKEN] = {MOUNT_TOKEN_FILE, OPTIONAL, true},
+    [BUNDLE_CSI_TOKEN] = {"csi.token", OPTIONAL, true},
     [BUNDLE_CONFIG] = {"cluster.json", FOR_ALL, false},
 };
 

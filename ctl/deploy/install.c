@@ -10,11 +10,13 @@
 #include "ctl/deploy/program.h"
 
 #define NODE_GROUP "kvfs"
+#define CSI_UNIT "kvfs-csi-plugin.service"
 #define OTHER_CLUSTER_ADVICE "If this is the right machine, first move " INSTALL_DIR " away"
 
 static const mode_t modes[N_BUNDLE_FILES] = {
-    [BUNDLE_CA] = 0644,  [BUNDLE_NODE_TOKEN] = 0640,  [BUNDLE_CERTIFICATE] = 0644,
-    [BUNDLE_KEY] = 0640, [BUNDLE_MOUNT_TOKEN] = 0600, [BUNDLE_CONFIG] = 0644,
+    [BUNDLE_CA] = 0644,     [BUNDLE_NODE_TOKEN] = 0640,  [BUNDLE_CERTIFICATE] = 0644,
+    [BUNDLE_KEY] = 0640,    [BUNDLE_MOUNT_TOKEN] = 0600, [BUNDLE_CSI_TOKEN] = 0600,
+    [BUNDLE_CONFIG] = 0644,
 };
 
 static int read_bundle(struct bundle *b, struct err *err)
@@ -117,6 +119,8 @@ static int choose_mount_token(struct bundle *b, bool mounts, struct err *err)
 
     if (!mounts && is_installed)
         buf_clear(&b->files[BUNDLE_MOUNT_TOKEN]);
+    if (mounts && !is_installed && b->files[BUNDLE_CSI_TOKEN].len > 0)
+        return err_set(err, -ENOKEY, "--mount needs a bundle that was made without --csi");
     if (mounts && !is_installed && b->files[BUNDLE_MOUNT_TOKEN].len == 0)
         return err_set(err, -ENOKEY,
                        "the bundle has no token for a mount. In a new cluster, first install all "
@@ -184,6 +188,20 @@ static int plan_node(struct setup *s, const struct bundle *b, struct err *err)
     return rc;
 }
 
+/* A restart makes the plugin use the files that have changed, and disturbs no pod. */
+static int plan_csi_plugin(struct setup *s, struct err *err)
+{
+    bool has_changes = !setup_is_empty(s);
+
+    if (!systemctl("cat", CSI_UNIT))
+        return err_set(err, -ENOENT, "a Kubernetes worker needs systemd, and the package kvfs-csi");
+    if (!systemctl("is-enabled", CSI_UNIT) && setup_add(s, SETUP_ENABLE, CSI_UNIT) < 0)
+        return -ENOMEM;
+    if (!systemctl("is-active", CSI_UNIT))
+        return setup_add(s, SETUP_START, CSI_UNIT);
+    return has_changes ? setup_add(s, SETUP_RESTART, CSI_UNIT) : 0;
+}
+
 /* mount_point is empty without --mount. */
 static int plan(struct setup *s, struct bundle *b, const char *mount_point, struct err *err)
 {
@@ -203,6 +221,8 @@ static int plan(struct setup *s, struct bundle *b, const char *mount_point, stru
         rc = plan_files(s, b, err);
     if (rc == 0 && b->addr != NULL)
         rc = plan_node(s, b, err);
+    if (rc == 0 && b->files[BUNDLE_CSI_TOKEN].len > 0)
+        rc = plan_csi_plugin(s, err);
     return rc == 0 && mounts ? mount_point_plan(s, mount_point, err) : rc;
 }
 

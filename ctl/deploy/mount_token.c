@@ -8,6 +8,13 @@
 #include "ctl/base/output.h"
 #include "ctl/security/token.h"
 
+static const struct {
+    const char *name, *prefix;
+} kinds[] = {
+    [MOUNT_TOKEN_CLUSTER] = {"mount", ""},
+    [MOUNT_TOKEN_VOLUMES] = {"csi", "volumes/"},
+};
+
 /* The file is staged first, so that a full disk does not leave a token that nobody has. */
 static int create(struct ctl *ctl, struct token_row *row, struct new_file *file, struct err *err)
 {
@@ -56,17 +63,20 @@ static int check_saved(struct ctl *ctl, const struct new_file *file, struct err 
     return rc;
 }
 
-int mount_token_get(struct ctl *ctl, const char *machine, bool has_quorum, struct buf *out,
-                    struct err *err)
+int mount_token_get(struct ctl *ctl, enum mount_token_kind kind, const char *machine,
+                    bool has_quorum, struct buf *out, struct err *err)
 {
-    struct token_row row = {.scope.role = ROLE_READ_WRITE, .created_s = (uint64_t)time(NULL)};
+    struct token_row row = {.created_s = (uint64_t)time(NULL)};
     struct new_file file = {.secret = true};
     int rc;
 
-    if (snprintf(row.name, sizeof(row.name), "mount-%s", machine) >= (int)sizeof(row.name))
-        return err_set(err, -ENAMETOOLONG, "the token name mount-%s has over %u characters",
-                       machine, TOKEN_NAME_MAX);
-    rc = new_file_init(&file, ctl->cfg->path, row.name, ".token", err);
+    if (snprintf(row.name, sizeof(row.name), "%s-%s", kinds[kind].name, machine) >=
+        (int)sizeof(row.name))
+        return err_set(err, -ENAMETOOLONG, "the token name %s-%s has over %u characters",
+                       kinds[kind].name, machine, TOKEN_NAME_MAX);
+    rc = scope_init(&row.scope, ROLE_READ_WRITE, span_str(kinds[kind].prefix));
+    if (rc == 0)
+        rc = new_file_init(&file, ctl->cfg->path, row.name, ".token", err);
     if (rc < 0)
         return rc;
     rc = token_file_read(file.path, &file.text, err);

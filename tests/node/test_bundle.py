@@ -123,3 +123,13 @@ def test_other_refusals(stopped):
         assert b"secrets" in kvctl(stopped, "bundle", "node-1", stdout=terminal, code=2).stderr
     stopped.configure(tls=None)
     assert "needs TLS" in refusal(stopped, "node-1")
+
+
+def test_a_kubernetes_worker_reaches_only_the_volumes(cluster):
+    got = json.loads(kvctl(cluster, "bundle", "w1", "--csi").stdout)["files"]
+    assert sorted(got) == ["ca.pem", "cluster.json", "csi.token"]
+    assert cluster.http("PUT", "/kv/volumes/k", b"v", token=got["csi.token"].strip()).status // 100 == 2
+    assert cluster.http("PUT", "/kv/volumes2", b"v", token=got["csi.token"].strip()).status == 403
+    assert json.loads(kvctl(cluster, "bundle", "w1", "--csi").stdout)["files"] == got
+    (cluster.dir / "csi-w1.token").unlink()
+    assert "kvctl token revoke csi-w1" in refusal(cluster, "w1", "--csi")

@@ -182,3 +182,17 @@ def test_wrong_use_is_refused(machine, bundle):
     master, terminal = os.openpty()
     with open(master), open(terminal):
         assert "from a pipe" in machine.refuses(terminal, code=2)
+
+
+def test_a_kubernetes_worker_runs_the_plugin(machine, bundle):
+    files = {name: bundle["files"][name] for name in ("ca.pem", "cluster.json")}
+    worker = {"kvfs_bundle": 1, "name": "w1", "files": {**files, "csi.token": TOKEN}}
+    machine.sh("touch broken-cat")
+    assert "the package kvfs-csi" in machine.refuses(worker)
+    machine.sh("rm broken-cat")
+    assert "without --csi" in machine.refuses(worker, "--mount", machine.mount_point)
+    assert machine.install(worker).endswith("enable kvfs-csi-plugin.service\nstart kvfs-csi-plugin.service\n")
+    assert (machine.etc / "csi.token").stat().st_mode & 0o777 == 0o600
+    assert "up to date" in machine.refuses(worker, code=0)
+    assert machine.install(with_files(worker, {"csi.token": TOKEN.replace("7", "8")})).splitlines() == [
+        "write /etc/kvfs/csi.token", "restart kvfs-csi-plugin.service"]
