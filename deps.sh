@@ -8,7 +8,8 @@ set -eu
 
 build=(gcc libc6-dev meson ninja-build pkg-config curl fuse3 libfuse3-dev libcurl4-openssl-dev libhiredis-dev libjansson-dev
        libgnutls28-dev libarchive-dev libexpat1-dev libmicrohttpd-dev librocksdb-dev libxxhash-dev procps util-linux mount)
-test=(libcmocka-dev python3 python3-pytest acl libcap2-bin openssl redis-server rsync xz-utils)
+test=(libcmocka-dev python3 python3-pytest acl libcap2-bin openssl redis-server rsync xz-utils
+      libnghttp2-dev libprotobuf-c-dev protobuf-c-compiler protobuf-compiler python3-grpcio python3-protobuf)
 scripts=(python3-hypothesis python3-boto3 git iproute2 ed make patch sqlite3 vim-tiny openssh-client)
 full=(clang libclang-rt-dev llvm clang-format clang-tidy shellcheck flake8 mypy eslint node-typescript chromium chromium-driver
       bash-completion man-db systemd awscli rclone restic prometheus

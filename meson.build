@@ -39,11 +39,21 @@ rocksdb_pc = dependency('rocksdb', method: 'pkg-config', required: false)
 if rocksdb_pc.found() and rocksdb_pc.version().version_compare('<7.8')
   error('RocksDB 7.8 or later is required, found ' + rocksdb_pc.version())
 endif
+# Only the Kubernetes driver needs these.
+nghttp2 = dependency('libnghttp2', version: '>=1.52', required: get_option('csi'))
+protobuf_c = dependency('libprotobuf-c', version: '>=1.4', required: get_option('csi'))
+protoc = find_program('protoc-c', required: get_option('csi'))
+have_csi = nghttp2.found() and protobuf_c.found() and protoc.found()
 
 subdir('common')
 subdir('node')
 subdir('fs')
 subdir('ctl')
+csi_core = declare_dependency()
+csi_programs = []
+if have_csi
+  subdir('csi')
+endif
 subdir('packaging')
 
 if get_option('tests') or get_option('fuzz')

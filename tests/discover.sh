@@ -4,6 +4,7 @@
 #   preload   interposes on libc with RTLD_NEXT
 #   testbed   runs clients and replicas in one process (lib/testbed.h)
 #   fs        uses the mount's code without that
+#   csi       uses the Kubernetes driver's code
 #   pytest    has test functions; any other Python test is a script
 #   node      anything else
 set -eu
@@ -19,6 +20,7 @@ done | xargs -r awk '
     /RTLD_NEXT/ && file ~ /^lib\// { kind = "preload" }
     /^#include "fs\// && kind != "testbed" { kind = "fs" }
     /^#include "tests\/lib\/(mounts|testbed[a-z_]*)\.h/ { kind = "testbed" }
+    /^#include "csi\// { kind = "csi" }
     /^(def test_|class Test)/ { kind = "pytest" }
     /^[a-z]/ && match($0, /__wrap_[A-Za-z0-9_]+/) {
         symbol = substr($0, RSTART + 7, RLENGTH - 7)

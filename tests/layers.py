@@ -20,6 +20,7 @@ LAYERS = {
     "fs": ["base", "space", "cache", "core", "file", "vfs", "lock", "ops", "process", ""],
     "ctl": ["archive", "base", "status", "watch", "backup", "snapshot", "usage", "tree", "ring", "security", "deploy",
             "failover", ""],
+    "csi": ["base", "grpc", "kube", "plugin", "provisioner"],
 }
 
 
@@ -41,6 +42,8 @@ def may_use(user, used):
         return used_top == "common"
     if (top, folder) == ("node", "http"):
         return used_folder == folder
+    if top == "csi":  # its two programs share only base
+        return used_folder in (folder, "base", {"plugin": "grpc", "provisioner": "kube"}.get(folder))
     if used_folder.startswith("store/"):  # only start-up chooses a backend
         return folder in (used_folder, "")
     return LAYERS[top].index(used_folder) <= LAYERS[top].index(folder)
@@ -57,7 +60,8 @@ def bad_symbols(sources, build):
     """Finds what includes do not show: a function declared in a low header but defined higher up."""
     objects = {os.path.relpath(build / command["file"], ROOT): command["output"]
                for command in json.loads((build / "compile_commands.json").read_text())}
-    source_of = {objects[source]: source for source in sources if source.endswith(".c")}
+    source_of = {objects[source]: source for source in sources
+                 if source.endswith(".c") and (source in objects or not source.startswith("csi/"))}  # csi/ is optional
     definitions, uses = {}, []
     for line in subprocess.check_output(["nm", "-AgP", *source_of], cwd=build, text=True).splitlines():
         path, symbol, kind = line.split()[:3]

@@ -38,15 +38,18 @@ while read -r file; do
 done < <(grep -vxFf tests/lint-exempt.txt <<<"$files")
 
 run_linter() {
-    local flags i status=0
+    local flags generated i status=0
     case $1 in
     clang-format) "$@" --dry-run --Werror ;;
     clang-tidy)
         read -ra flags < <(pkg-config --cflags fuse3 hiredis libcurl libmicrohttpd)
-        flags+=(-xc -std=gnu11 -I. -D_GNU_SOURCE -D_FILE_OFFSET_BITS=64)
+        generated=$(mktemp -d)
+        protoc-c --c_out="$generated" csi/plugin/*.proto || status=1
+        flags+=(-isystem "$generated" -xc -std=gnu11 -I. -D_GNU_SOURCE -D_FILE_OFFSET_BITS=64)
         for ((i = 2; i <= $#; i += files_per_process)); do
             clang-tidy --quiet --checks="$checks" "${@:i:files_per_process}" -- "${flags[@]}" || status=1
         done
+        rm -r "$generated"
         return $status
         ;;
     shellcheck) "$@" --external-sources --source-path=SCRIPTDIR ;;

@@ -25,6 +25,7 @@ test_deps = {
   'node': declare_dependency(dependencies: [node_core, ctl_core, cmocka],
     link_with: static_library('kvtest', lib_sources['node'], dependencies: [node_core, cmocka])),
   'fs': declare_dependency(dependencies: [fs_core, cmocka]),
+  'csi': declare_dependency(dependencies: [csi_core, cmocka]),
   # Linked whole, because the libraries after it call its __wrap_ functions.
   'testbed': declare_dependency(dependencies: [fs_core, node_core, cmocka], link_args: testbed_link_args,
     link_whole: static_library('kvtestbed', lib_sources['testbed'], dependencies: [fs_core, node_core, cmocka])),
@@ -52,6 +53,9 @@ defaults = {'env': test_env, 'workdir': meson.project_source_root(), 'depends': 
 test_programs = {'sim': [], 'unit': [], 'tools': []}
 foreach entry : run_command(discover, 'sim/*.c', 'unit/test_*.c', check: true).stdout().split()
   fields = entry.split(',')
+  if fields[1] == 'csi' and not have_csi
+    continue
+  endif
   name = paths.stem(fields[0])
   suite = paths.parent(fields[0])
   link_args = suite == 'sim' ? ['-Wl,--wrap=log_event'] : [] # defined in lib/sim_trace.c
@@ -73,7 +77,7 @@ endforeach
 alias_target('unit', test_programs['unit'], preloads)
 alias_target('sim', test_programs['sim'])
 packaged = sanitized ? [] : reference_files # for the suite `package`; building them runs a program
-alias_target('programs', kvnode, kvfs, kvctl, preloads, packaged, test_programs['tools'])
+alias_target('programs', kvnode, kvfs, kvctl, csi_programs, preloads, packaged, test_programs['tools'])
 
 python = find_program('python3')
 # Debian's pytest-3 runs with Debian's Python, which sees the packages that deps.sh installs.
@@ -81,11 +85,14 @@ pytest = find_program('pytest-3', 'pytest', required: false)
 pytest_command = (pytest.found() ? [pytest.full_path()] : ['python3', '-m', 'pytest']) + ['-rpsxfE']
 env = find_program('env')
 scripts = run_command(discover, '*/test_*.py', check: true)
-defaults += {'depends': [kvnode, kvfs, kvctl, preloads, packaged]}
+defaults += {'depends': [kvnode, kvfs, kvctl, csi_programs, preloads, packaged]}
 foreach entry : scripts.stdout().split()
   script = entry.split(',')[0]
   name = paths.stem(script).substring(5)
   suite = paths.parent(script)
+  if suite == 'csi' and not have_csi
+    continue
+  endif
   how = {
     'suite': suite,
     'priority': name in long_tests ? 3 : 2,

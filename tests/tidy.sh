@@ -14,8 +14,8 @@ claim() {
         echo "ok $1"
     fi
 }
-sources=$(find common node fs ctl tests -name '*.[ch]' | sort)
-product=$(grep -E '^(common|node|fs|ctl)/' <<<"$sources")
+sources=$(find common node fs ctl csi tests -name '*.[ch]' | sort)
+product=$(grep -E '^(common|node|fs|ctl|csi)/' <<<"$sources")
 including() { grep -nE "^#include [<\"]$1" $2 /dev/null; } # PATTERN FILES: the lines that include it
 only_in() { including "$1" "$sources" | grep -vE "^($2):"; } # PATTERN FILES-THAT-MAY: the same lines in all other files
 
@@ -23,11 +23,12 @@ pure='common/(proto/[a-z_/]+|base/(hash|base64|nearest|buf|date|err|list|limits|
 claim "the modules of common that do no I/O include only each other" \
     "$(including 'common/' "$(grep -E "^$pure\.[ch]$" <<<"$sources")" | grep -vE "\"$pure\.h\"")"
 
-claim "only curl_loop.h includes curl" "$(only_in 'curl/' 'common/transport/curl_loop\.h')"
+claim "only curl_loop.h and csi/kube include curl" "$(only_in 'curl/' 'common/transport/curl_loop\.h|csi/kube/[a-z_]+\.c')"
 claim "curl_loop.h, http_channel.h and streams.h are private to common/transport" \
     "$(only_in 'common/transport/(curl_loop|http_channel|streams)\.h' 'common/transport/([a-z_]+\.c|(http_channel|streams)\.h)')"
-claim "only config*.c, json.c, policy.c, kvctl and tests include jansson" \
-    "$(only_in 'jansson' 'common/(ring/config[a-z_]*|base/json)\.c|node/s3/protocol/policy\.c|ctl/[a-z_/]+\.c|tests/.*')"
+claim "only config*.c, json.c, policy.c, kvctl, the provisioner and tests include jansson" \
+    "$(only_in 'jansson' 'common/(ring/config[a-z_]*|base/json)\.c|node/s3/protocol/policy\.c|ctl/[a-z_/]+\.c|csi/(kube|provisioner)/[a-z_]+\.[ch]|tests/.*')"
+claim "only session.c includes nghttp2" "$(only_in 'nghttp2' 'csi/grpc/session\.c')"
 claim "only hash.c includes xxhash" "$(only_in 'xxhash' 'common/base/hash\.c')"
 claim "only xml_read.c includes expat" "$(only_in 'expat' 'node/s3/protocol/xml_read\.c')"
 claim "libarchive is private to ctl/archive" "$(only_in 'archive' 'ctl/archive/[a-z_]+\.c')"
@@ -60,6 +61,6 @@ claim "no product function is longer than 80 lines" "$(awk '
     /^\{/ { start = FNR }
     /^\}/ { if (start && FNR - start > 80) print FILENAME ":" start ": " FNR - start; start = 0 }' $product)"
 claim "no folder of the product has more than 45 files" \
-    "$(find common node fs ctl -type f -printf '%h\n' | sort | uniq -c | awk '$1 > 45 { print $2 ": " $1 }')"
+    "$(find common node fs ctl csi -type f -printf '%h\n' | sort | uniq -c | awk '$1 > 45 { print $2 ": " $1 }')"
 claim "no trailing white space" "$(grep -nE '[[:space:]]+$' $sources)"
 [ $failures -eq 0 ]

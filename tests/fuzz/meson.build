@@ -15,6 +15,9 @@ endforeach
 
 foreach entry : run_command(discover, 'fuzz/fuzz_*.c', check: true).stdout().split()
   fields = entry.split(',')
+  if fields[1] == 'csi' and not have_csi
+    continue
+  endif
   has_testbed = fields[1] == 'testbed'
   name = paths.stem(fields[0])
   link_args = ['-fsanitize=fuzzer'] + (has_testbed ? testbed_wraps : [])
@@ -23,7 +26,7 @@ foreach entry : run_command(discover, 'fuzz/fuzz_*.c', check: true).stdout().spl
   endforeach
   program = executable(name, name + '.c', has_testbed ? testbed_sources : [], link_with: fuzz_lib,
     link_args: link_args, c_args: '-fsanitize=fuzzer-no-link',
-    dependencies: fields[1] == 'node' ? [node_core, ctl_core] : [fs_core, node_core])
+    dependencies: {'node': [node_core, ctl_core], 'csi': [csi_core]}.get(fields[1], [fs_core, node_core]))
   fuzz_targets += program
   # No timeout: libFuzzer limits both the run and each input.
   test(name, bash, args: [files('run'), meson.project_build_root(), name.substring(5)],

@@ -1,0 +1,106 @@
+/* volume.c - accepts only listed characters and names, so that no later step needs quoting. */
+#include "csi/base/volume.h"
+
+#include <errno.h>
+#include <string.h>
+
+#include "common/base/log.h"
+#include "common/base/text.h"
+
+#define DIGITS "0123456789"
+#define ALNUM "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ" DIGITS
+#define NAME_RULE "letters, digits, '.', '_' and '-', beginning with a letter or a digit"
+#define SHOWN_LEN_MAX 48u
+
+/* None of these names a file, opens a port, grants a privilege or weakens the fencing. */
+static const char plain_options[] =
+    "ro noexec nosuid nodev noatime nosymfollow sync nocto local_lock allow_idmap hard "
+    "overwrite=atomic overwrite=inplace overwrite=follow";
+static const char numeric_options[] =
+    "uid gid umask writeback attr_timeout max_names max_threads timeout hard lock_lease";
+
+static const char *shown(const char *text)
+{
+    return log_quote(text, strnlen(text, SHOWN_LEN_MAX));
+}
+
+static size_t name_len(const char *text)
+{
+    return strspn(text, ALNUM) > 0 ? strspn(text, ALNUM "._-") : 0;
+}
+
+int volume_check_handle(const char *handle, struct err *why)
+{
+    size_t len = name_len(handle);
+
+    if (len == 0 || len > VOLUME_HANDLE_LEN_MAX || handle[len] != '\0')
+        return err_set(why, -EINVAL, "volume handle %s: it must be 1 to %u " NAME_RULE,
+                       shown(handle), VOLUME_HANDLE_LEN_MAX);
+    return 0;
+}
+
+int volume_check_prefix(const char *prefix, struct err *why)
+{
+    const char *rest = prefix;
+
+    if (strlen(prefix) > VOLUME_PREFIX_LEN_MAX)
+        return err_set(why, -EINVAL, "prefix %s: it is longer than %u bytes", shown(prefix),
+                       VOLUME_PREFIX_LEN_MAX);
+    do {
+        size_t len = name_len(rest);
+
+        if (len == 0 || rest[len] != '/')
+            return err_set(why, -EINVAL,
+                           "prefix %s: each name must end in '/', and consist of " NAME_RULE,
+                           shown(prefix));
+        rest += len + 1;
+    } while (*rest != '\0');
+    return 0;
+}
+
+static bool is_listed(const char *list, struct span word)
+{
+    for (struct span rest = span_str(list); rest.len > 0;) {
+        if (span_eq(text_until(&rest, ' '), word))
+            return true;
+    }
+    return false;
+}
+
+static bool is_decimal(const char *text)
+{
+    size_t len = strspn(text, DIGITS);
+
+    if (len > 0 && text[len] == '.')
+        len += 1 + strspn(text + len + 1, DIGITS);
+    return len > 0 && text[len] == '\0';
+}
+
+int volume_check_mount_option(const char *option, struct err *why)
+{
+    size_t len = strcspn(option, "=");
+
+    if (strlen(option) > VOLUME_OPTION_LEN_MAX)
+        return err_set(why, -EINVAL, "mount option %s: it is longer than %u bytes", shown(option),
+                       VOLUME_OPTION_LEN_MAX);
+    if (is_listed(plain_options, span_str(option)))
+        return 0;
+    if (!is_listed(numeric_options, span_of(option, len)))
+        return err_set(why, -EINVAL,
+                       "mount option %s is not allowed; these are: %s; and with a number: %s",
+                       shown(option), plain_options, numeric_options);
+    if (option[len] != '=' || !is_decimal(option + len + 1))
+        return err_set(why, -EINVAL, "mount option %s: the value must be a number", shown(option));
+    return 0;
+}
+
+int volume_check_parameter(const char *name, const char *value, struct err *why)
+{
+    if (strcmp(name, VOLUME_WRITE_BEHIND) != 0)
+        return err_set(why, -EINVAL, "unknown parameter %s; the only one is " VOLUME_WRITE_BEHIND,
+                       shown(name));
+    if (strcmp(value, "true") != 0 && strcmp(value, "false") != 0)
+        return err_set(why, -EINVAL, "parameter %s: %s is neither \"true\" nor \"false\"", name,
+                       shown(value));
+    return 0;
+}

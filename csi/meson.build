@@ -1,0 +1,11 @@
+subdir('plugin')
+subdir('provisioner')
+
+csi_deps = [common, nghttp2, protobuf_c, csi_messages]
+csi_lib = static_library('kvcsi', 'base/volume.c', 'grpc/server.c', 'grpc/session.c',
+  plugin_sources, provisioner_sources, dependencies: csi_deps)
+csi_core = declare_dependency(link_with: csi_lib, dependencies: csi_deps)
+
+foreach name : ['plugin', 'provisioner']
+  csi_programs += executable('kvfs-csi-' + name, name / 'main.c', dependencies: csi_core, install: true)
+endforeach

@@ -1,0 +1,27 @@
+generated = custom_target('csi-messages', input: 'messages.proto', output: ['messages.pb-c.c', 'messages.pb-c.h'],
+  command: [protoc, '--proto_path=' + meson.project_source_root(), '--c_out=' + meson.project_build_root(),
+    meson.current_source_dir() / 'messages.proto'])
+# The generated code casts const away, so it is compiled without our warnings.
+csi_messages = declare_dependency(sources: generated[1],
+  link_with: static_library('kvcsimessages', generated, c_args: '-w', include_directories: root,
+    dependencies: protobuf_c))
+
+plugin_sources = files(
+  'child.c',
+  'containers.c',
+  'fs_group.c',
+  'keeper.c',
+  'launcher.c',
+  'mount_table.c',
+  'mounting.c',
+  'node.c',
+  'options.c',
+  'paths.c',
+  'probe.c',
+  'record.c',
+  'recovery.c',
+  'request.c',
+  'services.c',
+  'staging.c',
+  'volumes.c',
+)

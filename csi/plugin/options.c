@@ -1,0 +1,119 @@
+/* options.c - kvfs-csi-plugin's command line. */
+#include "csi/plugin/options.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "common/base/text.h"
+#include "common/cli/help.h"
+#include "common/cli/parser.h"
+#include "common/proto/version.h"
+#include "csi/base/volume.h"
+
+#define TIMEOUT_MAX_S 100u /* the kubelet gives up after two minutes */
+
+static int set_launcher(const struct cli_arg *arg, void *settings, struct err *why)
+{
+    struct plugin_options *o = settings;
+
+    if (strcmp(arg->value, "systemd") == 0)
+        o->launcher = LAUNCHER_SYSTEMD;
+    else if (strcmp(arg->value, "process") == 0)
+        o->launcher = LAUNCHER_PROCESS;
+    else
+        return err_set(why, -EINVAL, "--launcher %s: it must be systemd or process", arg->value);
+    return 0;
+}
+
+static int set_timeout(const struct cli_arg *arg, void *settings, struct err *why)
+{
+    struct plugin_options *o = settings;
+
+    if (!text_number(span_str(arg->value), TIMEOUT_MAX_S, &o->timeout_s) || o->timeout_s == 0)
+        return err_set(why, -EINVAL, "--timeout %s: it must be 1 to %u", arg->value, TIMEOUT_MAX_S);
+    return 0;
+}
+
+#define TEXT(member)                                                                               \
+    .set = cli_set_text, .field = CLI_FIELD(struct plugin_options, member, const char *)
+#define FLAG(member) .set = cli_set_true, .field = CLI_FIELD(struct plugin_options, member, bool)
+
+/* clang-format off */
+static const struct cli_option general[] = {
+    {.name = "config", .value = "FILE", TEXT(config), .preset = "/etc/kvfs/cluster.json",
+     .help = "The cluster's configuration."},
+    {.name = "token-file", .value = "FILE", TEXT(token_file),
+     .fallback = "`" PLUGIN_TOKEN_FILE "`, if it exists",
+     .help = "The access token of the mounts, which should reach only the prefix."},
+    {.name = "prefix", .value = "PREFIX", TEXT(prefix), .preset = VOLUME_PREFIX_DEFAULT,
+     .help = "The directory that holds the volumes. It must be the same as the provisioner's."},
+    {.name = "kubelet-dir", .value = "DIR", TEXT(kubelet_dir), .preset = "/var/lib/kubelet",
+     .help = "The kubelet's root directory."},
+    {.name = "node-name", .value = "NAME", TEXT(node_name), .fallback = "the host name",
+     .help = "The id that the plugin reports for this worker."},
+    {.name = "timeout", .value = "SECONDS", .set = set_timeout, .preset = "25",
+     .min = 1, .max = TIMEOUT_MAX_S,
+     .help = "Fail a call of the kubelet after this time.",
+     .details = "Mounting and flushing continue, and the kubelet calls again."},
+    {.name = "kvfs", .value = "FILE", TEXT(kvfs), .fallback = "`kvfs` beside this program",
+     .help = "The program that mounts."},
+    {.name = "launcher", .value = "systemd|process", .set = set_launcher,
+     .fallback = "`systemd`, if it is running",
+     .help = "Run each mount as a systemd unit, or as a detached process."},
+    {.name = "run-dir", .value = "DIR", TEXT(run_dir), .preset = "/run/kvfs-csi",
+     .help = "Where running mounts are recorded. It must outlive the plugin."},
+    {.name = "keep", .value = "HANDLE", TEXT(keep), .visibility = CLI_HIDDEN,
+     .help = "Run the mount of one volume."},
+    {.name = "help", .letter = 'h', FLAG(help), .help = "Print the help."},
+    {.name = "version", FLAG(version), .help = "Print the version."},
+    {0},
+};
+/* clang-format on */
+
+const struct cli_section csi_plugin_options[] = {{"Options", CLI_DASHED, general}, {0}};
+
+static int parse(int argc, char **argv, struct plugin_options *out, struct err *why)
+{
+    struct cli_parser parser;
+    enum cli_result result;
+    struct cli_arg arg;
+
+    *out = (struct plugin_options){0};
+    cli_apply_presets(csi_plugin_options, out);
+    cli_parser_init(&parser, csi_plugin_options, CLI_GNU, argc, argv);
+    while ((result = cli_parser_next(&parser, &arg)) == CLI_FOUND) {
+        if (arg.value != NULL && arg.value[0] == '\0')
+            return err_set(why, -EINVAL, "--%s: the value is empty", arg.name);
+        if (arg.option->set(&arg, out, why) < 0)
+            return -EINVAL;
+    }
+    if (result == CLI_UNKNOWN)
+        return err_set(why, -EINVAL, "unknown option %s", parser.culprit);
+    if (result == CLI_NO_VALUE)
+        return err_set(why, -EINVAL, "%s needs a value", parser.culprit);
+    if (parser.first_operand < argc)
+        return err_set(why, -EINVAL, "unexpected argument %s", argv[parser.first_operand]);
+    if (out->keep != NULL && volume_check_handle(out->keep, why) < 0)
+        return -EINVAL;
+    return volume_check_prefix(out->prefix, why);
+}
+
+int plugin_options_read(int argc, char **argv, struct plugin_options *out)
+{
+    struct err why;
+
+    if (parse(argc, argv, out, &why) < 0) {
+        fprintf(stderr, PLUGIN_PROGRAM ": %s (see --help)\n", why.msg);
+        return 2;
+    }
+    if (out->help) {
+        puts("usage: " PLUGIN_PROGRAM " [OPTION...]\n\n"
+             "Mounts kvfs volumes for the pods of a Kubernetes worker. Run it as root, on the\n"
+             "host. Stopping it leaves the volumes mounted.");
+        help_print_table(csi_plugin_options);
+    } else if (out->version) {
+        puts(PLUGIN_PROGRAM " " KVFS_VERSION);
+    }
+    return out->help || out->version ? 0 : -1;
+}

@@ -1,0 +1,12 @@
+/* probe.h - asks a volume's mount whether it works, and how full it is. */
+#ifndef KVFS_CSI_PLUGIN_PROBE_H
+#define KVFS_CSI_PLUGIN_PROBE_H
+
+#include <sys/statfs.h>
+
+#include "csi/plugin/volumes.h"
+
+/* v must be mounted. Blocks for a few seconds at most. 0, or -ETIMEDOUT or -EIO with *why. */
+int probe_volume(const struct volume *v, struct statfs *out, struct err *why);
+
+#endif

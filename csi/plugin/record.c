@@ -1,0 +1,169 @@
+/* record.c - each file has one field in each line. Readers ignore further lines. */
+#include "csi/plugin/record.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <stdio.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "common/base/text.h"
+
+#define FILE_CAP 4096
+
+_Static_assert(sizeof(struct mount_spec) < FILE_CAP, "a spec fits into its file");
+
+void record_locate(struct volume_record *r, const char *run_dir, const char *handle)
+{
+    (void)snprintf(r->dir, sizeof(r->dir), "%s/%s", run_dir, handle);
+}
+
+static char *path_of(const struct volume_record *r, const char *name, char out[PATH_MAX])
+{
+    (void)snprintf(out, PATH_MAX, "%s/%s", r->dir, name);
+    return out;
+}
+
+static int save(const struct volume_record *r, const char *name, const char *text)
+{
+    char path[PATH_MAX], draft[PATH_MAX];
+    int fd, err = 0;
+
+    (void)snprintf(draft, sizeof(draft), "%s/%s.new", r->dir, name);
+    fd = open(draft, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
+    if (fd < 0)
+        return -errno;
+    if (dprintf(fd, "%s", text) < 0 || rename(draft, path_of(r, name, path)) < 0)
+        err = -errno;
+    close(fd);
+    return err;
+}
+
+static int load(const struct volume_record *r, const char *name, char room[FILE_CAP],
+                struct span *out)
+{
+    char path[PATH_MAX];
+    int fd = open(path_of(r, name, path), O_RDONLY | O_CLOEXEC);
+    ssize_t len;
+
+    if (fd < 0)
+        return -errno;
+    len = read(fd, room, FILE_CAP);
+    close(fd);
+    if (len < 0)
+        return -EIO;
+    *out = span_of(room, (size_t)len);
+    return 0;
+}
+
+static void take_line(struct span *rest, char *out, size_t cap)
+{
+    struct span line = text_until(rest, '\n');
+
+    (void)snprintf(out, cap, "%.*s", (int)line.len, line.len > 0 ? (const char *)line.data : "");
+}
+
+int record_save_spec(const struct volume_record *r, const struct mount_spec *spec)
+{
+    char text[FILE_CAP];
+
+    if (mkdir(r->dir, 0700) < 0 && errno != EEXIST)
+        return -errno;
+    (void)snprintf(text, sizeof(text), "%d\n%s\n%s\n", (int)spec->sharing, spec->staging,
+                   spec->options);
+    return save(r, "spec", text);
+}
+
+int record_load_spec(const struct volume_record *r, struct mount_spec *out)
+{
+    char room[FILE_CAP];
+    struct span rest = {0};
+    uint64_t sharing;
+    int err = load(r, "spec", room, &rest);
+
+    if (err < 0)
+        return err;
+    if (!text_number(text_until(&rest, '\n'), SHARING_EXCLUSIVE, &sharing))
+        return -EBADMSG;
+    out->sharing = (enum sharing)sharing;
+    take_line(&rest, out->staging, sizeof(out->staging));
+    take_line(&rest, out->options, sizeof(out->options));
+    return 0;
+}
+
+int record_save_status(const struct volume_record *r, const struct keeper_status *status)
+{
+    char text[FILE_CAP];
+
+    (void)snprintf(text, sizeof(text), "%d\n%s\n", (int)status->phase, status->complaint.msg);
+    return save(r, "status", text);
+}
+
+static int find_keeper(const struct volume_record *r, pid_t *out)
+{
+    struct flock lock = {.l_type = F_WRLCK};
+    char path[PATH_MAX];
+    int err, fd = open(path_of(r, "lock", path), O_RDONLY | O_CLOEXEC);
+
+    if (fd < 0)
+        return errno == ENOENT ? 0 : -errno;
+    err = fcntl(fd, F_GETLK, &lock) < 0 ? -errno : 0;
+    close(fd);
+    if (err < 0 || lock.l_type == F_UNLCK)
+        return err;
+    *out = lock.l_pid;
+    return lock.l_pid > 0 ? 0 : -ESRCH; /* it runs in another pid namespace */
+}
+
+/* The lock is read first, so that the status of a keeper that has ended is its last. */
+int record_load_status(const struct volume_record *r, struct keeper_status *out)
+{
+    char room[FILE_CAP];
+    struct span rest = {0};
+    uint64_t phase;
+    int err;
+
+    *out = (struct keeper_status){.phase = KEEPER_ABSENT};
+    err = find_keeper(r, &out->pid);
+    if (err == 0)
+        err = load(r, "status", room, &rest);
+    if (err < 0)
+        return err == -ENOENT ? 0 : err;
+    if (!text_number(text_until(&rest, '\n'), KEEPER_FAILED, &phase))
+        return -EBADMSG;
+    out->phase = (enum keeper_phase)phase;
+    take_line(&rest, out->complaint.msg, sizeof(out->complaint.msg));
+    return 0;
+}
+
+void record_clear_status(const struct volume_record *r)
+{
+    char path[PATH_MAX];
+
+    (void)unlink(path_of(r, "status", path));
+}
+
+int record_lock(const struct volume_record *r)
+{
+    char path[PATH_MAX];
+    int fd = open(path_of(r, "lock", path), O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
+
+    if (fd < 0)
+        return -errno;
+    if (fcntl(fd, F_SETLK, &(struct flock){.l_type = F_WRLCK}) == 0)
+        return 0;
+    close(fd);
+    return -EAGAIN;
+}
+
+void record_remove(const struct volume_record *r)
+{
+    static const char *const names[] = {"spec",       "spec.new",           "status",
+                                        "status.new", RECORD_NOTIFY_SOCKET, "lock"};
+    char path[PATH_MAX];
+
+    for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++)
+        (void)unlink(path_of(r, names[i], path));
+    (void)rmdir(r->dir);
+}

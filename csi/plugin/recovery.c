@@ -1,0 +1,117 @@
+/*
+ * recovery.c - ends the containers of a dead mount, mounts again, and replaces the bind mounts.
+ *
+ * A container that was being created meanwhile may have got the dead mount or a guard. So the check
+ * is repeated for about two minutes, the kubelet's limit for that, at growing intervals. The plugin
+ * cannot know what its predecessor had finished, so it does the same after its own start.
+ */
+#include "csi/plugin/recovery.h"
+
+#include <dirent.h>
+
+#include "common/base/clock.h"
+#include "common/base/log.h"
+#include "csi/plugin/containers.h"
+#include "csi/plugin/mounting.h"
+#include "csi/plugin/staging.h"
+
+#define RETRY_US 3000000u
+#define CHECKS_MAX 256u
+
+/* The kubelet fails on a dead subPath mount, but replaces one that merely shows another file. */
+static int retire_subpaths(const struct volume *v, struct err *why)
+{
+    int err = 0;
+
+    for (size_t i = 0; err == 0 && i < v->mounts.n; i++) {
+        const struct mount_entry *m = &v->mounts.entries[i];
+
+        if (!volume_owns(v, m) || m->role != ROLE_VOLUME || m->device == v->device ||
+            !path_is(&v->plugin->paths, PATH_SUBPATH, m->path))
+            continue;
+        err = mounting_detach(m->path, v->deadline_us, why);
+        if (err == 0)
+            err = mounting_guard(m->path, ROLE_GUARD_RO, v->handle, why);
+    }
+    return err;
+}
+
+static int rebind(const struct volume *v, struct err *why)
+{
+    int err = retire_subpaths(v, why);
+
+    for (const struct mount_entry *m = NULL; err == 0 && (m = volume_next_target(v, m)) != NULL;) {
+        const struct mount_entry *top = mount_table_find(&v->mounts, m->path);
+
+        if (!volume_owns(v, top) || top->device == v->device)
+            continue;
+        err = staging_bind(v, m->path, m->role, why);
+        if (err == 0)
+            log_event(LOG_LEVEL_INFO, "recovered", "volume=%s target=%s", v->handle, m->path);
+    }
+    return err < 0 ? err : containers_kill_stale(v, why);
+}
+
+/* Without a pod, a new mount could only take the tree from a worker that needs it. */
+static int restart(struct volume *v, struct err *why)
+{
+    int err;
+
+    v->memory->retry_us = clock_now_us() + RETRY_US;
+    if (volume_next_target(v, NULL) == NULL)
+        return 0;
+    log_event(LOG_LEVEL_WARN, "mount-ended", "volume=%s reason=%s effect=\"mounts again\"",
+              v->handle, log_text(v->keeper.complaint.msg));
+    err = staging_start(v, why);
+    return err < 0 ? err : retire_subpaths(v, why);
+}
+
+/* Reads no mount table, so that idle volumes cost little. */
+static bool is_due(struct volume *v)
+{
+    unsigned n;
+
+    if (record_load_status(&v->record, &v->keeper) < 0 || v->keeper.pid == 0)
+        return clock_now_us() >= v->memory->retry_us;
+    if (v->keeper.phase != KEEPER_MOUNTED || v->memory->n_checks >= CHECKS_MAX)
+        return false;
+    n = ++v->memory->n_checks;
+    return (n & (n - 1)) == 0;
+}
+
+static void advance(struct volume *v)
+{
+    struct err why;
+    int err = volume_refresh(v, &why);
+
+    if (err == 0 && v->state == VOLUME_DOWN)
+        err = restart(v, &why);
+    else if (err == 0 && v->state == VOLUME_MOUNTED)
+        err = rebind(v, &why);
+    if (err < 0) {
+        log_event(LOG_LEVEL_ERROR, "recovery-failed", "volume=%s reason=%s", v->handle,
+                  log_text(why.msg));
+        v->memory->n_checks = 0;
+        v->memory->retry_us = clock_now_us() + RETRY_US;
+    }
+}
+
+void recovery_step(struct plugin *p)
+{
+    DIR *records = opendir(p->paths.run_dir);
+    const struct dirent *entry;
+
+    if (records == NULL)
+        return;
+    while ((entry = readdir(records)) != NULL) {
+        struct volume v;
+
+        if (volume_check_handle(entry->d_name, NULL) < 0)
+            continue;
+        volume_init(&v, p, entry->d_name);
+        if (volume_lock(&v, 0, NULL) == 0 && is_due(&v))
+            advance(&v);
+        volume_fini(&v);
+    }
+    closedir(records);
+}

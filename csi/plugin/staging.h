@@ -1,0 +1,22 @@
+/*
+ * staging.h - starts and ends a volume's one kvfs mount, and binds it to targets.
+ *
+ * The volume must be locked, refreshed and staged. Each function returns 0, or -errno with *why.
+ * After -ETIMEDOUT the mount goes on starting or ending, and the next call finds the result.
+ */
+#ifndef KVFS_CSI_PLUGIN_STAGING_H
+#define KVFS_CSI_PLUGIN_STAGING_H
+
+#include "csi/plugin/volumes.h"
+
+/* For VOLUME_DOWN: ends the users of the dead mount, and starts a new one without awaiting it. */
+int staging_start(struct volume *v, struct err *why);
+/* Blocks until VOLUME_MOUNTED, and starts the mount once if need be. -EBUSY: kvfs has failed. */
+int staging_mount(struct volume *v, struct err *why);
+/* For VOLUME_MOUNTED: binds the mount over a guard, in place of a dead one. */
+int staging_bind(const struct volume *v, const char *target, enum mount_role guard,
+                 struct err *why);
+/* Unmounts, blocks until kvfs has flushed and exited, and removes the record. */
+int staging_end(struct volume *v, struct err *why);
+
+#endif
