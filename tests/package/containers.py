@@ -6,6 +6,7 @@ import pathlib
 import platform
 import shlex
 import shutil
+import signal
 import subprocess
 
 from kvtest import ROOT, wait_until
@@ -54,6 +55,9 @@ def download(image, dependencies):
 class Container(contextlib.ExitStack):
     """Runs in the network of a machines.Machine, on an overlay of the image that is deleted at the end."""
 
+    before_boot = ":"  # a command for the mount namespace in which systemd-nspawn runs
+    nspawn_options = ()
+
     def __init__(self, machine, image, directory):
         super().__init__()
         self.machine, self.dir, self.root = machine, directory, directory / "root"
@@ -86,9 +90,10 @@ class Container(contextlib.ExitStack):
         self.machine.ip("addr flush dev eth0", "link set eth0 down")  # ifupdown brings it up, and down at shutdown
         with open(self.dir / "console", "w") as console:
             self.process = subprocess.Popen(
-                ["unshare", "--mount", "sh", "-ec", enter + 'mount -t tmpfs tmpfs /run; exec "$@"', "-",
+                ["unshare", "--mount", "sh", "-ec",
+                 f'{enter}{self.before_boot}; mount -t tmpfs tmpfs /run; exec "$@"', "-",
                  "setpriv", "--pdeathsig", "TERM", "systemd-nspawn", "--boot", "--register=no", "--keep-unit",
-                 "--link-journal=no", "--resolv-conf=off", "--timezone=off",
+                 "--link-journal=no", "--resolv-conf=off", "--timezone=off", *self.nspawn_options,
                  f"--directory={self.root}", f"--machine={self.machine.name}",
                  f"--network-namespace-path={self.machine.net}", "--capability=CAP_NET_ADMIN"],
                 stdin=subprocess.DEVNULL, stdout=console, stderr=console)
@@ -108,6 +113,11 @@ class Container(contextlib.ExitStack):
         for cgroup in self.cgroups():
             for path, _, _ in os.walk(cgroup, topdown=False):
                 os.rmdir(path)
+
+    def cut_power(self):
+        """Kills every process at once. Unplug the machine first, or its peers see the connections close."""
+        os.kill(int(self.init), signal.SIGKILL)
+        self.power_off()
 
     def sh(self, script):
         """Runs a script as root, in /root, and returns its output."""

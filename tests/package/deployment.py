@@ -30,8 +30,13 @@ def get_package():
         with tempfile.TemporaryDirectory(dir=package.parent) as work:
             run("git", "clone", ROOT, f"{work}/kvfs")
             run("sh", "-c", re.search(r".*dpkg-buildpackage.*", PAGE)[0], cwd=f"{work}/kvfs", timeout=3600)
+            next(pathlib.Path(work).glob("kvfs-csi_*.deb")).rename(csi_package(package))
             next(pathlib.Path(work).glob("kvfs_*.deb")).rename(package)
     return package
+
+
+def csi_package(package):
+    return package.with_name(package.name.replace("kvfs_", "kvfs-csi_", 1))
 
 
 def image_for(package):
@@ -64,10 +69,10 @@ START_NODES = [*blocks_of("2."), *blocks_of("3.")]
 
 
 @contextlib.contextmanager
-def deployment(network, image, package, work, blocks=(*START_NODES, MOUNT_NODES), addresses=ADDRESSES):
+def deployment(network, image, package, work, blocks=(*START_NODES, MOUNT_NODES), addresses=ADDRESSES, kind=Container):
     """Boots the machines, installs the package on them, and executes the blocks."""
     with contextlib.ExitStack() as stack:
-        machines = {name: stack.enter_context(Container(network[name], image, work / name)) for name in addresses}
+        machines = {name: stack.enter_context(kind(network[name], image, work / name)) for name in addresses}
         for name, machine in machines.items():
             # As Debian's installer writes it, a machine's own name is a loopback address.
             hosts = {"localhost": "127.0.0.1", **addresses, name: "127.0.1.1"}

@@ -98,14 +98,16 @@ def on_platform(name, patterns=MOUNT_SUITE, **variables):
     if name == "systemd":  # one at a time, because they share the package and the image
         return Phase(name, PLAIN, tests_of("package", "deploy failover_guide systemd"),
                      variables={"KVTEST_DEPLOY": 1}, jobs=(1, 1))
+    if name == "kubernetes":
+        return Phase(name, PLAIN, tests_of("package", "kubernetes"), variables={"KVTEST_DEPLOY": 1}, jobs=(1, 1))
     if name == "writebehind":
         patterns = FOR_ONE_WRITER
     excluded = FAULT_RUN, SLOW_LINKS, *(FOR_THREE_NODES if name == "six-nodes" else ())
     return Phase(name, PLAIN, patterns, excluded, with_variables(KVTEST_PLATFORM=name, **variables))
 
 
-PLATFORMS = ("container", "user", "six-nodes", "writebehind", "systemd", "debian-13", "debian-unstable", "linux-6.1",
-             "linux-6.12")
+PLATFORMS = ("container", "user", "six-nodes", "writebehind", "systemd", "kubernetes", "debian-13", "debian-unstable",
+             "linux-6.1", "linux-6.12")
 
 
 def default():
