@@ -19,6 +19,7 @@
 #include "csi/plugin/record.h"
 
 #define BASE_OPTIONS "allow_other,hard,restart,overwrite=follow,nosuid,nodev"
+#define RESAVE_MS 10000
 
 /* The descriptors stay open until the process ends. */
 struct keeper {
@@ -125,8 +126,7 @@ static void read_notification(struct keeper *k)
     if (read(k->notify_fd, text, sizeof(text) - 1) <= 0 || strcmp(text, "READY=1") != 0)
         return;
     k->status = (struct keeper_status){.phase = KEEPER_MOUNTED};
-    if (record_save_status(&k->record, &k->status) < 0)
-        (void)kill(k->kvfs, SIGTERM); /* or the plugin would wait for this mount forever */
+    (void)record_save_status(&k->record, &k->status);
 }
 
 static int await_kvfs(struct keeper *k)
@@ -138,7 +138,9 @@ static int await_kvfs(struct keeper *k)
     int status = 0;
 
     while (waitpid(k->kvfs, &status, WNOHANG) == 0) {
-        (void)poll(events, 3, -1);
+        /* A restarted plugin clears the status if it has just missed this keeper's start. */
+        if (poll(events, 3, RESAVE_MS) == 0)
+            (void)record_save_status(&k->record, &k->status);
         relay_log(k);
         read_notification(k);
         if (read(k->signal_fd, &info, sizeof(info)) > 0 && info.ssi_signo != SIGCHLD)

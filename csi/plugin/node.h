@@ -12,7 +12,7 @@
 struct volume_stats {
     bool is_abnormal;
     struct err condition;
-    struct statfs usage; /* zero if abnormal */
+    struct statfs usage; /* zero if the mount has not responded */
 };
 
 /* Stages, unstages, publishes or unpublishes. */

@@ -6,7 +6,10 @@
 
 #include "csi/plugin/volumes.h"
 
-/* v must be mounted. Blocks for a few seconds at most. 0, or -ETIMEDOUT or -EIO with *why. */
+/*
+ * v must be mounted. Blocks for a few seconds at most. 0, or -errno with *why; -ETIMEDOUT in an
+ * outage. Even then, *out is written if the mount has responded.
+ */
 int probe_volume(const struct volume *v, struct statfs *out, struct err *why);
 
 #endif

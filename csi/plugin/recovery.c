@@ -73,6 +73,8 @@ static bool is_due(struct volume *v)
 
     if (record_load_status(&v->record, &v->keeper) < 0 || v->keeper.pid == 0)
         return clock_now_us() >= v->memory->retry_us;
+    /* The pause follows only a failed attempt. A mount that has worked is replaced at once. */
+    v->memory->retry_us = v->keeper.phase == KEEPER_MOUNTED ? 0 : clock_now_us() + RETRY_US;
     if (v->keeper.phase != KEEPER_MOUNTED || v->memory->n_checks >= CHECKS_MAX)
         return false;
     n = ++v->memory->n_checks;

@@ -63,23 +63,32 @@ int staging_bind(const struct volume *v, const char *target, enum mount_role gua
     return err;
 }
 
-/* A signal would limit the final flush to seconds, so only a mount without data gets one. */
-int staging_end(struct volume *v, struct err *why)
+static int await_exit(struct volume *v, struct err *why)
 {
-    bool was_serving = v->state == VOLUME_MOUNTED || v->state == VOLUME_ENDING;
     int err;
 
-    fs_group_cancel(v);
-    if (v->state == VOLUME_STARTING)
-        (void)kill(v->keeper.pid, SIGTERM);
-    err = mounting_remove_point(v->spec.staging, v->deadline_us, why);
-    while (err == 0) {
-        err = volume_refresh(v, why);
-        if (err < 0 || v->keeper.pid == 0)
-            break;
+    while ((err = volume_refresh(v, why)) == 0 && v->keeper.pid != 0) {
         if (!pause_before(v->deadline_us))
             return volume_explain(v, -ETIMEDOUT, why);
     }
+    return err;
+}
+
+/* A signal would limit the final flush to seconds, so only a mount without data gets one. */
+int staging_end(struct volume *v, struct err *why)
+{
+    bool was_serving = v->keeper.pid != 0 && v->keeper.phase == KEEPER_MOUNTED;
+    int err = 0;
+
+    fs_group_cancel(v);
+    if (v->state == VOLUME_STARTING) {
+        (void)kill(v->keeper.pid, SIGTERM);
+        err = await_exit(v, why);
+    }
+    if (err == 0)
+        err = mounting_remove_point(v->spec.staging, v->deadline_us, why);
+    if (err == 0)
+        err = await_exit(v, why);
     if (err < 0)
         return err;
     record_remove(&v->record);
