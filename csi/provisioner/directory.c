@@ -12,8 +12,8 @@
 #include "common/proto/attrs/attr_list.h"
 #include "common/proto/attrs/marker.h"
 
-/* Mounts hide this attribute, so a pod can neither remove nor forge it. */
-#define HANDLE_ATTR "kvfs.volume"
+/* Backups keep a trusted attribute, and only a privileged pod can change one. */
+#define HANDLE_ATTR "trusted.kvfs.volume"
 /* A pod may run as any user. The prefix keeps out the users of a mount of the whole cluster. */
 #define VOLUME_MODE 0777U
 #define PREFIX_MODE 0700U

@@ -43,7 +43,7 @@ def test_any_pod_may_write_its_volume_but_other_users_cannot_reach_it(site, make
     claim = site.claim().bound()
     root = make_mount().path / claim.directory
     assert (root.stat().st_mode, root.parent.stat().st_mode) == (0o40777, 0o40700)
-    assert "kvfs.volume" not in os.listxattr(root)
+    assert os.listxattr(root) == (["trusted.kvfs.volume"] if os.geteuid() == 0 else [])
 
 
 def test_claims_on_several_pages_get_their_sizes(site):
@@ -184,8 +184,9 @@ def test_watches_recover(site):
               ("watch", CLAIMS): [(200, b'{"type": "ADD')], ("watch", VOLUMES): [(200, b" " * (17 * MIB))]}
     site.kube.intercept = lambda verb, resource, _: (faults.get((verb, resource)) or [None]).pop()
     site.start()
+    until(lambda: all(words in site.log() for words in ("status 503", "not a JSON object", "exceeds 16 MiB")),
+          "each fault is logged")
     site.catch_up()
-    assert all(words in site.log() for words in ("status 503", "not a JSON object", "exceeds 16 MiB"))
     with site.kube.changed:
         missed = site.claim()
         site.kube.oldest = len(site.kube.history)

@@ -22,7 +22,7 @@ def claim(site):
     return site.claim().bound().put()
 
 
-def test_a_whole_tree_is_deleted_and_nothing_beside_it(site, claim, make_mount):
+def test_a_whole_tree_is_deleted_and_nothing_beside_it(site, claim, cluster, make_mount):
     neighbour = site.claim().bound().put()
     mount = make_mount(f"subdir={claim.directory}", "exclusive", "writebehind")
     mount.path.chmod(0o2770)
@@ -32,13 +32,20 @@ def test_a_whole_tree_is_deleted_and_nothing_beside_it(site, claim, make_mount):
     os.link(mount.path / "a/b/0", mount.path / "link")
     (mount.path / "out").symlink_to(f"../{neighbour.handle}")
     assert mount.stop(120) == 0
+
+    def markers():  # as the replicas store them, since listings hide vestiges
+        return [path for path in ("", "a/", "a/b/")
+                if sum(cluster.replica(i, claim.directory + path)[0] == 200 for i in cluster.nodes()) >= 2]
+
+    assert len(markers()) == 3
     claim.put("file/hidden").delete().gone()
+    assert markers() == []
     assert neighbour.keys() == ["", "file"]
     assert os.listdir(make_mount().path / "volumes") == [neighbour.handle]
 
 
 def test_a_holder_keeps_the_volume_until_it_dies(claim, cluster, make_mount):
-    mount = make_mount(f"subdir={claim.directory}", "exclusive", "writebehind", "lock_lease=6")
+    mount = make_mount(f"subdir={claim.directory}", "exclusive", "writebehind", "lock_lease=10")
     claim.delete().events("VolumeFailedDelete", "is still mounted by process")
     assert (mount.path / "file").read_text() == "data"
     mount.kill9()
@@ -119,9 +126,9 @@ def test_a_directory_that_was_replaced_is_kept(claim, make_mount):
 
 def test_a_volume_from_a_backup_is_still_the_drivers(claim, cluster):
     kvctl(cluster, "backup", cluster.dir / "backup.tar")
-    cluster.http("DELETE", f"/kv?prefix={claim.directory}")
+    cluster.http("DELETE", "/kv?prefix=volumes/")
     assert claim.keys() == []
-    kvctl(cluster, "restore", cluster.dir / "backup.tar")
+    kvctl(cluster, "restore", "--overwrite", cluster.dir / "backup.tar")
     assert claim.keys() == ["", "file"]
     claim.delete().gone()
 
