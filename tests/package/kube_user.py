@@ -4,7 +4,6 @@ import re
 import shlex
 
 from deployment import in_parallel
-from kube_machines import WORKERS
 from kvtest import wait_until
 from manual import shell_blocks
 from pod_image import TOOLS_IMAGE
@@ -21,7 +20,6 @@ class User:
 
     def __init__(self, network, machines):
         self.network, self.machines = network, machines
-        self.workers = [machines[name] for name in WORKERS]
 
     def sh(self, script):
         return self.machines["kv1"].sh(f"cd cluster\n{script}").strip()

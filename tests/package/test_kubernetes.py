@@ -78,8 +78,8 @@ class Database:
         self.worker = user.machines[self.name]
         self.log = self.worker.root / "root/committed"
         self.log.write_text("")
-        self.worker.sh("""systemd-run -p StandardOutput=append:/root/committed nsenter -mpt $(pgrep -ox postgres) \\
-            env PATH=/usr/bin:""" + str(POSTGRES.parent) + """ sh -c \\
+        self.worker.sh(f"""systemd-run -p StandardOutput=append:/root/committed -E PATH=/usr/bin:{POSTGRES.parent} \\
+            nsenter --mount --pid --target $(pgrep -ox postgres) sh -c \\
             'while psql -U postgres -XAtqc "insert into t default values returning n" 2>&-; do sleep 0.1; done'""")
         self.expect_progress()
 
@@ -140,13 +140,35 @@ def test_two_workers_share_fill_and_expand_a_volume(user):
 
 
 def test_fs_group_and_sub_path_work_without_a_second_walk(user):
-    context = {"runAsUser": 1000, "runAsGroup": 1000, "fsGroup": 2000, "fsGroupChangePolicy": "OnRootMismatch"}
+    context = {"runAsUser": 1000, "runAsGroup": 1000, "fsGroup": 2000}
     user.claim("owned")
     user.start("a", "w1", "owned", mount={"subPath": "part"}, securityContext=context)
     user.inside("a", "umask 077; echo hello >/owned/f")
     user.delete("pod/a")
     user.start("b", "w2", "owned", securityContext=context)
     assert user.inside("b", "cd /owned/part; cat f; stat -c %u:%g:%a f") == "hello\n1000:2000:600"
+
+
+def test_a_storage_class_chooses_the_mount_options(user):
+    user.storage_class("direct", parameters={"writeBehind": "false"}, mountOptions=["lock_lease=30"],
+                       volumeBindingMode="WaitForFirstConsumer")
+    user.claim("direct", "ReadWriteOncePod", storageClassName="direct")
+    user.start("a", "w1", "direct")
+    trees = user.sh("kvctl tree list")
+    assert re.search(f"{user.volume_of('direct')}/ .* 30 s +no", trees)
+    assert re.search(f"{user.volume_of('data-db-0')}/ .* 15 s +yes", trees)
+
+
+def test_a_spare_provisioner_takes_over(user):
+    enable = "ssh w2 kvfs-csi-enable-provisioner 2>&1"
+    assert "expected an admin token" in user.sh(f"! {enable}")
+    assert "not a token" in user.sh(f"! echo two words | {enable}")
+    user.sh(f"kvctl token create spare --role admin | {enable}; systemctl stop kvfs-csi-provisioner")
+    try:
+        user.claim("spare")
+        user.volume_of("spare")
+    finally:
+        user.sh("kvfs-csi-enable-provisioner; ssh w2 systemctl disable --now kvfs-csi-provisioner")
 
 
 def test_an_existing_directory_is_read_only_and_stays(user):
@@ -185,6 +207,18 @@ def test_refusals_are_events_that_name_the_cause(user):
                         "pod/held": r"\bw1\b"}.items():
         user.expect_event(name, cause)
         assert user.get(name, ".status.phase") == "Pending"
+
+
+def test_a_claim_waits_at_the_limit_of_quotas(user):
+    user.expect("[[ $(kubectl get pv -o name | wc -l) == 1 ]]")  # no deletion may free a quota later
+    others = f"other{{{user.sh('kvctl quota list').count('volumes/')}..999}}/"
+    user.sh(f"kvctl quota set {others} --bytes 1M")
+    try:
+        user.claim("late")
+        user.expect_event("pvc/late", "limit of 1,000 quotas")
+    finally:
+        user.sh(f"kvctl quota remove {others}")
+    user.volume_of("late")
 
 
 def test_a_volume_is_expanded_and_rolled_back(user):
@@ -234,6 +268,17 @@ def test_postgres_survives_a_crash_of_its_mount(user, db):
     db.check_rows()
 
 
+@pytest.mark.parametrize("mode", ["ReadWriteOnce", "ReadWriteMany"])
+def test_a_sub_path_returns_after_its_mount_is_killed(user, mode):
+    user.claim("data", mode)
+    user.start("a", "w1", "data", mount={"subPath": "part"})
+    user.inside("a", "echo hello >/data/f; sync /data/f")
+    volume = user.volume_of("data")
+    user.machines["w1"].sh(f"systemctl kill -s KILL kvfs-volume-{volume}")
+    user.expect("kubectl exec a -- sh -ec 'echo again >>/data/f; sync /data/f'")
+    assert user.sh(f"cat /mnt/kv/volumes/{volume}/part/f") == "hello\nagain"
+
+
 def test_postgres_survives_a_reboot(user, db):
     with timed("a worker's shutdown"):
         db.worker.power_off()
@@ -244,11 +289,12 @@ def test_postgres_survives_a_reboot(user, db):
 
 def test_restarts_and_upgrades_disturb_no_pod(user, db):
     def replaced_programs():
-        return db.worker.sh("find /proc/[0-9]*/exe -lname '*/kvfs* (deleted)' -printf '%l\n' || true")
+        return db.worker.sh("find /proc/[0-9]*/exe -lname '*/kvfs (deleted)' -printf '%l\n' || true")
 
     db.worker.sh("systemctl restart kvfs-csi-plugin kubelet")
     in_parallel(lambda name: user.machines[name].sh("dpkg -i kvfs*.deb"), ["kv1", "w1", "w2"])
-    assert set(replaced_programs().splitlines()) == {"/usr/bin/kvfs (deleted)"}
+    for machine, unit in (db.worker, "kvfs-csi-plugin"), (user.machines["kv1"], "kvfs-csi-provisioner"):
+        assert machine.sh(f"readlink /proc/$(systemctl show -P MainPID {unit})/exe") == f"/usr/bin/{unit}\n"
     before = replaced_programs()
     user.follow("Upgrade")
     expect(lambda: len(replaced_programs()) < len(before), "the mount runs the new program")
@@ -325,7 +371,7 @@ def test_thirty_volumes_come_and_go(user):
         user.claim(claim)
     user.start("a", name, *claims)
     assert len(worker.sh(LIST_MOUNTS).split()) == len(claims)
-    memory = worker.sh("for pid in $(pgrep ^kvfs); do grep ^Pss: /proc/$pid/smaps_rollup || true; done")
+    memory = worker.sh("find /proc/[0-9]*/exe -lname '*/kvfs*' -execdir grep ^Pss: smaps_rollup ';' || true")
     connections = worker.sh("ss -Ht state established dport 8081").splitlines()
     report(f"30 idle volumes: {sum(map(int, memory.split()[1::3])) // 1024} MiB, {len(connections)} connections")
     user.delete("pod/a")
