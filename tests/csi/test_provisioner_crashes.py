@@ -120,7 +120,22 @@ def test_two_provisioners_share_the_work(site):
     soon(lambda: len(site.kube.all(VOLUMES)), 4)
 
 
-def test_a_paused_provisioner_brings_back_no_directory_or_quota(site):
+def overtake(site, claim):
+    """Another provisioner makes and deletes the claim's volume. Returns the length of the history after that."""
+    site.start()
+    claim.bound().delete().gone()
+    with site.running.pop() as second:
+        second.kill()
+    return len(site.kube.history)
+
+
+def assert_nothing_returns(site, claim, since):
+    site.catch_up()
+    assert (claim.keys(), claim.quota()) == ([], None)
+    assert claim.handle not in [change["object"]["metadata"]["name"] for _, change in site.kube.history[since:]]
+
+
+def test_a_paused_provisioner_brings_back_no_quota(site):
     paused, resumed = threading.Event(), threading.Event()
     claim = site.claim(metadata={"finalizers": ["kvfs/provisioning"]})
 
@@ -135,15 +150,19 @@ def test_a_paused_provisioner_brings_back_no_directory_or_quota(site):
     site.kube.intercept = delay_response
     site.start()
     until(paused.is_set, "the first provisioner is about to write to kvfs")
-    site.start()
-    claim.bound().delete().gone()
-    with site.running.pop() as second:
-        second.kill()
-    before = len(site.kube.history)
+    since = overtake(site, claim)
     resumed.set()
-    site.catch_up()
-    assert (claim.keys(), claim.quota()) == ([], None)
-    assert claim.handle not in [change["object"]["metadata"]["name"] for _, change in site.kube.history[before:]]
+    assert_nothing_returns(site, claim, since)
+
+
+def test_a_paused_provisioner_brings_back_no_directory(site):
+    claim = site.claim()
+    with contextlib.closing(Tripwire(site.cluster)) as wire:
+        with wire.holding(b"trusted.kvfs.volume") as held:
+            site.start("--config", wire.config_path)
+            until(held.is_set, "the first provisioner writes the marker")
+            since = overtake(site, claim)
+        assert_nothing_returns(site, claim, since)
 
 
 def test_a_paused_provisioner_cannot_undo_retain(site):
