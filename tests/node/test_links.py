@@ -138,14 +138,8 @@ with Claims() as t:
                     line = next(line for line in changes if line["version"] == version)
                 eq((line["link_id"], line["kind"], line.get("key")), (link_id, "put", None))
 
-        with t.claim("a prefix token uses the links within its prefix"):
-            kvctl(c, "--token-file", c.file("team"), "restore", "-",
-                  input=tar_of_links((b"v", "team/a", "team/b", "team/c")))
-            eq(call("DELETE", "team/b", token="team").status, 204)
-            eq(call("PUT", "team/a", b"w", token="team").status, 200)
-            eq(call("GET", "team/c", token="team").body, b"w")
-
-        with t.claim("it learns nothing of a file beyond its prefix, and cannot change it"):
+        # This is the first use of team/, so that the watcher sees no background write of an earlier case.
+        with t.claim("a prefix token learns nothing of a file beyond its prefix, and cannot change it"):
             make((b"secret", "other/a", "other/hidden", "team/window"))
             with watching("team/", "team") as changes:
                 eq(call("POST", "other/a?append", b"!").status, 200)
@@ -163,7 +157,14 @@ with Claims() as t:
             assert b"team/window" in said and b"beyond" in said, said
             eq(call("GET", "other/a").body, b"secret!")
 
-        with t.claim("it cannot store an alias of such a file, and one with a wrong id leads nowhere"):
+        with t.claim("it uses the links within its prefix"):
+            kvctl(c, "--token-file", c.file("team"), "restore", "-",
+                  input=tar_of_links((b"v", "team/a", "team/b", "team/c")))
+            eq(call("DELETE", "team/b", token="team").status, 204)
+            eq(call("PUT", "team/a", b"w", token="team").status, 200)
+            eq(call("GET", "team/c", token="team").body, b"w")
+
+        with t.claim("it cannot store an alias of a file beyond it, and one with a wrong id leads nowhere"):
             group = int(listed("other/")["other/a"]["link_id"], 16)
             for home in b"other/hidden", b"\0home/%016x/other/hidden" % group:
                 eq(c.send("team", "ACCEPT", b"team/forged", links=wire.alias(group, home)).status, 403)
