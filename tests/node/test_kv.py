@@ -260,7 +260,8 @@ def appends(t, c):
             def put(n, i=i):
                 return c.http("PUT", f"/kv/hot{i}", b"%d" % n, node=n % 3 + 1).status
 
-            eq(sorted(Threads(50, put).join()), [200] * 49 + [201])
+            statuses = Threads(50, put).join()
+            eq({status: statuses.count(status) for status in statuses}, {200: 49, 201: 1})
 
     with t.claim("of 1000 concurrent appends through 3 nodes, acknowledged ones are there, and none is there twice"):
         done, unknown = [], []
