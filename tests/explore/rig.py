@@ -119,9 +119,9 @@ class Rig(contextlib.ExitStack):
             self.mounts[mount].start()
         wait_feed(self.mounts[mount].path, self.cluster.n)
 
-    def http(self, method, key, query="", body=None, token="admin"):
+    def http(self, method, key, query="", body=None, token="admin", node=1):
         path = f"/kv/{quote(key)}" if key else "/kv"
-        return self.cluster.call(token, method, f"{path}?{query}" if query else path, body)
+        return self.cluster.call(token, method, f"{path}?{query}" if query else path, body, node)
 
     def listing(self, query=""):
         """Returns the entries of all keys, by key."""

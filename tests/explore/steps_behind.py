@@ -60,6 +60,17 @@ def is_state(found, state, before):
         for key, entry in state.items())
 
 
+def complete_last_write(x):
+    """A batch of one key is an ordinary write, which a crash may leave on one replica. It could then take effect
+    between two checks. Each node asks its own replica first, so a read through all of them completes it now."""
+    changed = {key for before, state in zip(x.states, x.states[1:]) for key in before.keys() | state.keys()
+               if tree.differences(before.get(key), state.get(key))}
+    for key in sorted(changed):
+        for node in x.rig.cluster.nodes():
+            x.rig.http("HEAD", key, node=node)
+            x.rig.http("HEAD", f"{key}/", node=node)
+
+
 @step(12, behind=True, after_requests=Choice(*range(12), 15, 20, 40))
 def crash(x, after_requests):
     """M dies in the middle of a barrier, and its successor starts. Any prefix may show, so it is the end."""
@@ -79,6 +90,8 @@ def crash(x, after_requests):
     kill_and_restart(x, "M")
     if caller.join() == ["ok"]:
         x.passed_barrier()
+    else:
+        complete_last_write(x)
     found = checks.reading("a walk", x.tops, tree.walk, checks.place_in(x.rig.observer), x.tops)
     if not any(is_state(found, state, before) for state, before in zip(x.states, [x.states[0], *x.states])):
         raise Finding(Invariant.PREFIX, "the difference from the last state", (), [
