@@ -4,6 +4,7 @@ import concurrent.futures
 import contextlib
 import http.client
 import os
+import pathlib
 import resource
 import select
 import socket
@@ -17,6 +18,8 @@ from ports import free_ports
 
 BASE = free_ports()
 HEAVY = 16 << 20
+# transport_http.c: 32 channels, 32 transfers for requests that outgrow a channel, 16 bulk transfers, and a stream.
+POOL_MAX = 32 + 32 + 16 + 1
 HEAD = b"PUT /kv/slow HTTP/1.1\r\nHost: x\r\n"
 CROWDS = (
     ("silent connections", b""),
@@ -34,17 +37,33 @@ def status_kb(pid, field):
         return next(int(line.split()[1]) for line in f if line.startswith(field + ":"))
 
 
+def descriptors(pid):
+    targets = []
+    for fd in os.listdir(f"/proc/{pid}/fd"):
+        with contextlib.suppress(OSError):
+            targets.append(os.readlink(f"/proc/{pid}/fd/{fd}"))
+    return targets
+
+
+def established():
+    """Returns {socket: (its port, the peer's port)} for the TCP connections that neither end has closed."""
+    rows = [line.split() for table in pathlib.Path("/proc/net").glob("tcp*") for line in table.read_text().splitlines()]
+    return {f"socket:[{row[9]}]": (int(row[1][-4:], 16), int(row[2][-4:], 16)) for row in rows if row[3] == "01"}
+
+
 def holdings(c):
-    """Returns for each node (open sockets, open value files, threads)."""
-    got = {}
-    for i in c.nodes():
-        fds = []
-        for fd in os.listdir(f"/proc/{c.pid(i)}/fd"):
-            with contextlib.suppress(OSError):
-                fds.append(os.readlink(f"/proc/{c.pid(i)}/fd/{fd}"))
-        got[i] = (sum(f.startswith("socket:") for f in fds), sum("/values/" in f for f in fds),
-                  status_kb(c.pid(i), "Threads"))
-    return got
+    """
+    Returns for each node (sockets outside the pools, open value files, threads), and the size of the largest pool. A pool
+    is the connections that one node has opened to another.
+    """
+    ports = established()
+    fds = {i: descriptors(c.pid(i)) for i in c.nodes()}
+    owner = {ports[fd]: i for i in fds for fd in fds[i] if fd in ports}
+    pooled = {end for end in owner if end[::-1] in owner}
+    pools = collections.Counter((owner[end], end[1]) for end in pooled)
+    got = {i: (sum(fd.startswith("socket:") and ports.get(fd) not in pooled for fd in fds[i]),
+               sum("/values/" in fd for fd in fds[i]), status_kb(c.pid(i), "Threads")) for i in fds}
+    return got, max(pools.values(), default=0)
 
 
 def metric(c, name, node=1):
@@ -263,7 +282,7 @@ class Poor(Cluster):
 def few_descriptors(t):
     with Poor(base_port=BASE + 5) as c:
         c.http("PUT", "/kv/others", b"x")
-        before = holdings(c)
+        before, _ = holdings(c)
         for what, data in CROWDS:
             with t.claim(f"with 512 descriptors and 800 {what}, everybody else is still answered"):
                 with others(c) as o, contextlib.ExitStack() as socks:
@@ -288,18 +307,17 @@ def few_descriptors(t):
 
 def nothing_is_left(t, c, before, who):
     with t.claim(f"afterwards {who} have released their sockets, files, threads and memory"):
-        # Each node keeps up to 32 connections to every node, and has as many from each; replicas may still be busy.
-        def left():
-            got = holdings(c)
-            return [(i, got[i]) for i, (socks, files, threads) in before.items()
-                    if got[i][0] > socks + 6 * 32 or got[i][1:3] != (files, threads)
-                    or metric(c, "kvfs_memory_bytes", i) != 0
-                    or metric(c, "kvfs_http_connections", i) > 3 * 32 + 5]
+        def is_released():
+            got, largest_pool = holdings(c)
+            return largest_pool <= POOL_MAX and all(
+                got[i][0] <= sockets and got[i][1:] == (files, threads) and metric(c, "kvfs_memory_bytes", i) == 0
+                for i, (sockets, files, threads) in before.items())
 
         try:
-            wait_until(lambda: not left(), 20, "everything is released")
+            wait_until(is_released, 20, "everything is released")
         finally:
-            print(f"# before {before}, after {holdings(c)} (sockets, files, threads)", flush=True)
+            memory = [metric(c, "kvfs_memory_bytes", i) for i in c.nodes()]
+            print(f"# before {before}, after {holdings(c)}, memory {memory}", flush=True)
 
 
 with Claims() as t:
@@ -308,7 +326,7 @@ with Claims() as t:
     with Cluster(base_port=BASE, config={"max_value_size": HEAVY}) as c:
         for i in c.nodes():
             c.http("PUT", "/kv/others", b"x", node=i)
-        before = holdings(c)
+        before, _ = holdings(c)
         connections(t, c)
         of_mounts(t, c)
         of_busy_mounts(t, c)
