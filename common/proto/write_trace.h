@@ -20,11 +20,17 @@ struct write_trace {
     /* Unless FATE_UNSENT: */
     struct roots roots;   /* of all records that the ACCEPTs replace */
     struct ballot ballot; /* of the last ACCEPT */
-    bool replaces_live;   /* the last ACCEPT replaces a live record */
+    bool replaces_live;   /* of all ACCEPTs alike: see trace_admits() */
 };
 
 /* Returns the generation of a value that the write puts in place of another, in every attempt. */
 uint64_t trace_generation(const struct write_trace *t);
+/*
+ * False if an ACCEPT that replaces cur must wait until the earlier ones can no longer count. A
+ * record does not show which attempt of a write was applied, so all attempts that are in doubt must
+ * agree on whether they create the key.
+ */
+bool trace_admits(const struct write_trace *t, const struct record *cur);
 /* Notes that an ACCEPT which replaces cur goes out. The write is in doubt from then on. */
 void trace_note_sent(struct write_trace *t, const struct record *cur, struct ballot ballot);
 /*

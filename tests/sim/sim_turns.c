@@ -41,6 +41,7 @@ struct scenario {
     uint64_t think_us;
     unsigned n_unqueued; /* writers that never ask for a turn, like released programs */
     bool prepares;       /* a writer reads with a promise first, as open(O_TRUNC) does */
+    unsigned straggle;   /* as in sim_net */
     enum trouble trouble;
 };
 
@@ -64,7 +65,7 @@ struct run {
 
     uint64_t highest; /* count that an operation has returned */
     bool was_returned[WRITES_MAX];
-    unsigned n_written, n_unknown, n_failed, n_killed;
+    unsigned n_written, n_created, n_unknown, n_failed, n_killed;
     int last_err;
     unsigned n_write_messages, n_read_messages;
     uint64_t most_overtaken; /* writes that completed during one operation */
@@ -137,6 +138,7 @@ static void on_written(void *arg, struct write_result *res)
         r->highest = max_u64(r->highest, a->drafted);
     }
     r->n_written += res->err == 0;
+    r->n_created += res->err == 0 && !res->existed;
     r->n_unknown += res->err < 0 && !res->certain;
     end_operation(a, res->err, &res->why);
 }
@@ -273,6 +275,7 @@ static void check_total(struct run *r)
     while (r->n_running > 0)
         sim_step(r->sim);
     assert_in_range(r->highest, r->n_written, r->n_written + r->n_unknown);
+    assert_in_range(r->n_created, r->n_unknown == 0 ? 1 : 0, 1);
 }
 
 /* Returns the finished run, which is valid until the next. */
@@ -281,7 +284,9 @@ static const struct run *run(uint64_t seed, struct scenario scenario)
     struct sim_opts opts = {.seed = seed,
                             .n_nodes = N_NODES,
                             .replication_factor = N_NODES,
-                            .net = {.delay_us = seed % 2 == 0 ? 300 : 2000},
+                            .net = {.delay_us = seed % 2 == 0 ? 300 : 2000,
+                                    .linger_us = 8000,
+                                    .straggle = scenario.straggle},
                             .clocks_apart_us = 20000,
                             .clients_probe_all = true,
                             .as_shipped = true};
@@ -384,6 +389,17 @@ static void many_writers_in_few_processes(void **state)
     check_fair_and_cheap(run(seed, s), 2 * UNSHARED_MESSAGES);
 }
 
+/* One attempt of a write may create the key, and another replace a record that is never chosen. */
+static void exactly_one_writer_learns_that_it_created_the_key(void **state)
+{
+    struct scenario s = {.n_writers = 4, .n_ops = 1, .think_us = 3000, .straggle = 500};
+    uint64_t first = schedule_first_seed(1);
+
+    (void)state;
+    for (uint64_t seed = first; seed < first + schedule_count(10000); seed++)
+        assert_int_equal(run(seed, s)->n_created, 1);
+}
+
 static void writers_without_turns_are_not_starved(void **state)
 {
     struct scenario s = {.n_writers = 30, .n_unqueued = 3, .n_ops = 20, .distance_us = 5000};
@@ -456,6 +472,7 @@ int main(void)
         cmocka_unit_test(writers_that_come_and_go),
         cmocka_unit_test(writers_that_all_begin_with_a_reservation),
         cmocka_unit_test(many_writers_in_few_processes),
+        cmocka_unit_test(exactly_one_writer_learns_that_it_created_the_key),
         cmocka_unit_test(writers_without_turns_are_not_starved),
         cmocka_unit_test(holders_die),
         cmocka_unit_test(the_arbiter_dies_or_freezes),

@@ -29,6 +29,7 @@ enum accept_for {
     FOR_WRITE,       /* the new record */
     FOR_DONE_BEFORE, /* settle cur: it contains an earlier try of this very operation */
     FOR_HIDDEN,      /* settle cur: whether it contains one or not, none may count from now on */
+    FOR_RESTART,     /* settle cur: it contains none, and none may count from now on */
     FOR_CONDITION,   /* settle cur: the condition failed on it */
     FOR_SETTLING,    /* settle cur: nothing else is wanted */
 };

@@ -125,6 +125,12 @@ static void write_accepted(struct write_op *w, struct round *r)
     seals_add(opts->seals, buf_span(&w->op.key), &w->at.draft.rec,
               transport_now_us(opts->transport));
     above(&w->op)->write_intent_chosen(w);
+    if (w->at.purpose == FOR_RESTART) {
+        w->trace->fate = FATE_UNSENT;
+        round_drop(&w->op);
+        write_pause(w, 0);
+        return;
+    }
     if (w->phase != WRITE_STORED)
         write_reserve_next(w);
     if (w->at.purpose == FOR_SETTLING) {

@@ -187,6 +187,10 @@ void write_judge(struct write_op *w)
         fail_condition(w, err);
         return;
     }
+    if (!trace_admits(w->trace, cur)) {
+        draft_settle(w, FOR_RESTART);
+        return;
+    }
     w->at.purpose = FOR_WRITE;
     if (date_draft(w))
         draft_complete(w);
