@@ -379,7 +379,7 @@ static int visit_level(const struct survey *s, struct span prefix)
     for (size_t i = 0; err == 0 && i < table.n; i++) {
         const struct lock *l = &table.locks[i];
 
-        if (l->ticket == 0 && (l->type == LOCK_EXCLUSIVE || prefix.len == s->tree.len))
+        if (l->wait_id == 0 && (l->type == LOCK_EXCLUSIVE || prefix.len == s->tree.len))
             err = visit_if_leased(s, prefix, l);
     }
     lock_table_fini(&table);

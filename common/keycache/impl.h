@@ -10,7 +10,7 @@
  *   2. Run the caller's edit on the record that shows. That makes a *revision* (change.c, value.c).
  *   3. Fold the revision into the key's change in the open batch (batches.c), and return. Reads
  *      and listings see it from now on (view.c).
- *   4. Seal the batch when it is old or full, or somebody waits for it, and hand it to the journal
+ *   4. Once the batch is old, full or awaited, make it immutable and hand it to the journal
  *      (store.c). Batches are stored one at a time, so the cluster has a prefix of the changes.
  *   5. What each change has stored becomes the base of the next one in its chain (outcome.c).
  *

@@ -218,7 +218,7 @@ static void lease_doubted_bases(struct keycache *kc)
     }
 }
 
-/* Seals the oldest batch and returns it, if it is due. */
+/* Makes the oldest batch immutable and returns it, if it is due. */
 static struct change_batch *take_due(struct keycache *kc)
 {
     struct transport *t = transport_of(kc);

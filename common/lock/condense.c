@@ -23,7 +23,7 @@ _Static_assert(HEAD_LEN_MAX + (LOCKS_STORED_MAX + WAITERS_STORED_MAX) * ENTRY_LE
 
 static bool is_mergeable(const struct lock *l, uint64_t lease)
 {
-    return l->lease == lease && l->ticket == 0 && l->type == LOCK_SHARED;
+    return l->lease == lease && l->wait_id == 0 && l->type == LOCK_SHARED;
 }
 
 static int compare_u64(uint64_t a, uint64_t b)

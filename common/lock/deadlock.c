@@ -2,9 +2,9 @@
  * deadlock.c - finds cycles of owners that wait for each other's byte-range locks.
  *
  * A mount sees who waits for its own locks, and nothing further. So for each of its waiters it
- * publishes, in its lease, the tickets of the other mounts' requests that wait for that waiter's
- * owner, directly or not. A request that finds its own ticket behind itself is in a cycle. A ticket
- * is passed on only by waiters with a lower one, so just one request of a cycle fails.
+ * publishes, in its lease, the wait ids of the other mounts' requests that wait for that waiter's
+ * owner, directly or not. A request that finds its own wait id behind itself is in a cycle. A wait
+ * id is passed on only by waiters with a lower one, so just one request of a cycle fails.
  *
  * This is path pushing (Obermarck, 1982). It costs nothing until an owner waits and is waited for.
  */
@@ -36,11 +36,11 @@ static void meet_local(struct search *s, struct lock_request *rq)
     s->unexplored = rq;
 }
 
-static void meet_ticket(struct search *s, uint64_t ticket)
+static void meet_wait_id(struct search *s, uint64_t wait_id)
 {
-    s->is_cycle |= ticket == s->origin->lock.ticket;
-    if (ticket > s->origin->lock.ticket)
-        lease_chains_add(s->chains, (struct wait_chain){s->origin->lock.ticket, ticket});
+    s->is_cycle |= wait_id == s->origin->lock.wait_id;
+    if (wait_id > s->origin->lock.wait_id)
+        lease_chains_add(s->chains, (struct wait_chain){s->origin->lock.wait_id, wait_id});
 }
 
 static void meet_remote(struct search *s, uint64_t file, const struct lock *waiter)
@@ -50,11 +50,11 @@ static void meet_remote(struct search *s, uint64_t file, const struct lock *wait
 
     peers_watch(s->m, waiter->lease, file, true);
     chains = cursor_of(peers_chains(s->m, waiter->lease));
-    if (waiter->ticket != s->origin->lock.ticket) /* another mount may have the same number */
-        meet_ticket(s, waiter->ticket);
+    if (waiter->wait_id != s->origin->lock.wait_id) /* another mount may have the same number */
+        meet_wait_id(s, waiter->wait_id);
     while (lease_chains_next(&chains, &chain)) {
-        if (chain.waiter == waiter->ticket)
-            meet_ticket(s, chain.behind);
+        if (chain.waiter == waiter->wait_id)
+            meet_wait_id(s, chain.behind);
     }
 }
 
@@ -71,7 +71,7 @@ static void meet_waiters_of(struct search *s, struct lock_register *r, const str
     for (size_t i = 0; i < r->seen.n; i++) {
         const struct lock *l = &r->seen.locks[i];
 
-        if (l->ticket != 0 && l->lease != s->m->lease.id && lock_conflicts(held, l))
+        if (l->wait_id != 0 && l->lease != s->m->lease.id && lock_conflicts(held, l))
             meet_remote(s, r->file, l);
     }
     if (!s->m->feed_live) { /* nothing else would show new waiters */

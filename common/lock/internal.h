@@ -113,8 +113,8 @@ struct lock_manager {
     unsigned n_ops;
     void (*idle)(void *arg);
     void *idle_arg;
-    uint64_t serial; /* the source of epochs, and of the numbers of revocations and searches */
-    uint64_t ticket; /* the last one */
+    uint64_t serial;  /* the source of epochs, and of the numbers of revocations and searches */
+    uint64_t wait_id; /* the last one */
     struct own_lease lease;
     struct deadlocks deadlocks;
     struct sweep sweep;

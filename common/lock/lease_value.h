@@ -25,7 +25,7 @@ struct lease_value {
     struct span chains; /* encoded; borrowed */
 };
 
-/* By ticket: the request `behind` waits, directly or not, for a lock of `waiter`'s owner. */
+/* By wait id: the request `behind` waits, directly or not, for a lock of `waiter`'s owner. */
 struct wait_chain {
     uint64_t waiter, behind;
 };

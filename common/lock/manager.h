@@ -47,7 +47,7 @@ struct lock_request {
     uint64_t file; /* the same on all mounts, and uniformly distributed */
     /* Of the file; borrowed during the submission. A test without one revokes no lease. */
     struct span key;
-    struct lock lock; /* the manager fills in lease, ticket and host */
+    struct lock lock; /* the manager fills in lease, wait_id and host */
     bool unsettled;   /* a write to the file has failed, but may yet take effect */
     void (*done)(struct lock_request *rq, int err);
 

@@ -50,10 +50,10 @@ static bool is_fenced(struct plan *p, uint64_t lease)
     return true;
 }
 
-static bool is_waiting(struct lock_register *r, uint64_t ticket)
+static bool is_waiting(struct lock_register *r, uint64_t wait_id)
 {
     for (struct list *l = r->requests.next; l != &r->requests; l = l->next) {
-        if (request_at(l)->lock.ticket == ticket)
+        if (request_at(l)->lock.wait_id == wait_id)
             return true;
     }
     return false;
@@ -74,7 +74,7 @@ static void prune(struct plan *p)
     for (size_t i = t->n; i-- > 0;) {
         const struct lock *l = &t->locks[i];
 
-        if (l->lease == p->self ? !is_waiting(p->r, l->ticket) : is_fenced(p, l->lease))
+        if (l->lease == p->self ? !is_waiting(p->r, l->wait_id) : is_fenced(p, l->lease))
             lock_table_remove(t, i);
     }
 }
@@ -92,7 +92,7 @@ static size_t find_waiter(const struct lock_table *t, const struct lock *l)
 {
     size_t i = 0;
 
-    while (i < t->n && (t->locks[i].lease != l->lease || t->locks[i].ticket != l->ticket))
+    while (i < t->n && (t->locks[i].lease != l->lease || t->locks[i].wait_id != l->wait_id))
         i++;
     return i;
 }
@@ -102,7 +102,7 @@ static size_t count_waiters(const struct lock_table *t)
     size_t n = 0;
 
     for (size_t i = 0; i < t->n; i++)
-        n += t->locks[i].ticket != 0;
+        n += t->locks[i].wait_id != 0;
     return n;
 }
 
@@ -123,7 +123,7 @@ static struct waiters_ahead waiters_ahead_of(const struct plan *p, const struct 
     for (size_t i = 0; i < place; i++) {
         const struct lock *l = &p->t->locks[i];
 
-        if (l->ticket != 0 && l->lease != p->self && l->type == LOCK_EXCLUSIVE &&
+        if (l->wait_id != 0 && l->lease != p->self && l->type == LOCK_EXCLUSIVE &&
             l->start == wanted->start && l->end == wanted->end && lock_conflicts(l, wanted))
             ahead = (struct waiters_ahead){ahead.n + 1, l->lease};
     }
@@ -151,7 +151,7 @@ static void watch_blockers(struct plan *p, const struct lock_request *rq, const 
     for (size_t i = 0; i < p->t->n; i++) {
         const struct lock *l = &p->t->locks[i];
 
-        if (l->lease != p->self && lock_conflicts(l, wanted) && (l->ticket == 0 || watches_all))
+        if (l->lease != p->self && lock_conflicts(l, wanted) && (l->wait_id == 0 || watches_all))
             peers_watch(p->m, l->lease, file, urgent);
     }
 }
@@ -202,7 +202,7 @@ static int plan_request(struct plan *p, struct lock_request *rq)
         lock_table_remove(p->t, place);
     p->changed = true;
     p->begins_turn |= rq->op == LOCK_OP_TRY && !(wanted.flags & LOCK_FLOCK) && p->r->held.n == 0;
-    wanted.ticket = 0;
+    wanted.wait_id = 0;
     /* The request may still fail, so it must not weaken what its owner holds. */
     if (lock_table_strongest(p->t, &wanted) > wanted.type)
         return lock_table_append(p->t, &wanted);

@@ -5,7 +5,7 @@
 
 #include "common/base/hash.h"
 
-#define TICKET_MOUNT_BITS 10U
+#define WAIT_ID_MOUNT_BITS 10U
 
 /* How long a request that must not wait for locks still waits for: */
 #define RECALL_WAIT_US 2000000u /* a delegate to publish its locks */
@@ -202,7 +202,7 @@ static int mark_closing(struct lock_register *r, struct lock_request *rq)
         }
     }
     for (size_t i = 0; i < r->seen.n; i++) {
-        if (r->seen.locks[i].ticket != 0)
+        if (r->seen.locks[i].wait_id != 0)
             return 0; /* the lock will go to a waiter, whom a write would only delay */
     }
     return changed ? publish(r, rq) : 0;
@@ -215,7 +215,8 @@ static bool overfills(struct lock_register *r, const struct lock *l)
     if (l->type == LOCK_NONE || manager_is_local(r->actor.m))
         return false;
     for (size_t i = 0; !r->delegated && i < r->seen.n; i++)
-        n_foreign += r->seen.locks[i].lease != r->actor.m->lease.id && r->seen.locks[i].ticket == 0;
+        n_foreign +=
+            r->seen.locks[i].lease != r->actor.m->lease.id && r->seen.locks[i].wait_id == 0;
     if (n_foreign + r->held.n < LOCKS_STORED_MAX || lock_table_absorbs(&r->held, l) ||
         n_foreign + lock_table_n_stored(&r->held, 0) < LOCKS_STORED_MAX)
         return false;
@@ -259,18 +260,18 @@ static int set_key(struct lock_register *r, struct span key)
 }
 
 /*
- * Tickets follow the wall clock, so that a deadlock fails the latest request, as on Linux. The low
+ * Wait ids follow the wall clock, so that a deadlock fails the latest request, as on Linux. The low
  * bits keep those of different mounts apart.
  */
-static uint64_t next_ticket(struct lock_manager *m)
+static uint64_t next_wait_id(struct lock_manager *m)
 {
     struct clock *clock = m->transport->clock;
     uint64_t mount =
-        hash_fmix64(client_options(m->opts.client)->proposer) >> (64 - TICKET_MOUNT_BITS);
-    uint64_t us = max_u64(clock->wall_us(clock), (m->ticket >> TICKET_MOUNT_BITS) + 1);
+        hash_fmix64(client_options(m->opts.client)->proposer) >> (64 - WAIT_ID_MOUNT_BITS);
+    uint64_t us = max_u64(clock->wall_us(clock), (m->wait_id >> WAIT_ID_MOUNT_BITS) + 1);
 
-    m->ticket = us << TICKET_MOUNT_BITS | mount;
-    return m->ticket;
+    m->wait_id = us << WAIT_ID_MOUNT_BITS | mount;
+    return m->wait_id;
 }
 
 static int submit_locked(struct lock_manager *m, struct lock_request *rq)
@@ -286,7 +287,7 @@ static int submit_locked(struct lock_manager *m, struct lock_request *rq)
     r->used_us = manager_now_us(m);
     r->unsettled |= rq->unsettled;
     rq->lock.lease = 0;
-    rq->lock.ticket = next_ticket(m);
+    rq->lock.wait_id = next_wait_id(m);
     (void)snprintf(rq->lock.host, sizeof(rq->lock.host), "%s", m->opts.host);
     rq->state = REQUEST_NEW;
     rq->verdict = VERDICT_NONE;

@@ -29,7 +29,7 @@ bool lock_same_owner(const struct lock *a, const struct lock *b)
 
 static bool is_held_by(const struct lock *entry, const struct lock *l)
 {
-    return entry->ticket == 0 && lock_same_owner(entry, l);
+    return entry->wait_id == 0 && lock_same_owner(entry, l);
 }
 
 bool lock_conflicts(const struct lock *a, const struct lock *b)
@@ -110,7 +110,7 @@ int lock_table_set(struct lock_table *t, const struct lock *l)
             }
         }
     }
-    merged.ticket = 0;
+    merged.wait_id = 0;
     return l->type != LOCK_NONE ? lock_table_append(t, &merged) : 0;
 }
 
@@ -155,7 +155,7 @@ bool lock_table_covers(const struct lock_table *t, const struct lock *l)
 static const struct lock *find_holder(const struct lock_table *t, const struct lock *l)
 {
     for (size_t i = 0; i < t->n; i++) {
-        if (t->locks[i].ticket == 0 && lock_conflicts(&t->locks[i], l))
+        if (t->locks[i].wait_id == 0 && lock_conflicts(&t->locks[i], l))
             return &t->locks[i];
     }
     return NULL;
@@ -168,9 +168,9 @@ const struct lock *lock_table_blocker(const struct lock_table *t, const struct l
     for (size_t i = 0; blocker == NULL && i < t->n; i++) {
         const struct lock *e = &t->locks[i];
 
-        if (e->ticket == 0)
+        if (e->wait_id == 0)
             continue;
-        if (e->lease == l->lease && e->ticket == l->ticket)
+        if (e->lease == l->lease && e->wait_id == l->wait_id)
             break;
         if (lock_conflicts(e, l) && find_holder(t, e) == NULL)
             blocker = e;
@@ -189,7 +189,7 @@ static void encode_locks(struct buf *out, const struct lock_table *t)
         buf_u64(out, l->owner);
         buf_u64(out, l->start);
         buf_u64(out, l->end);
-        buf_u64(out, l->ticket);
+        buf_u64(out, l->wait_id);
         buf_u8(out, (uint8_t)l->type);
         buf_u8(out, (uint8_t)l->flags);
         buf_u32(out, l->pid);
@@ -222,7 +222,7 @@ static int decode_lock(struct cursor *c, struct lock_table *t)
     l.owner = cursor_u64(c);
     l.start = cursor_u64(c);
     l.end = cursor_u64(c);
-    l.ticket = cursor_u64(c);
+    l.wait_id = cursor_u64(c);
     l.type = cursor_u8(c);
     l.flags = cursor_u8(c);
     l.pid = cursor_u32(c);

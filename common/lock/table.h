@@ -19,7 +19,7 @@ struct lock {
     uint64_t lease;      /* identifies the mount */
     uint64_t owner;      /* unique within the mount */
     uint64_t start, end; /* inclusive */
-    uint64_t ticket;     /* of a waiter, unique within the mount; 0: the lock is held */
+    uint64_t wait_id;    /* of a waiter, unique within the mount; 0: the lock is held */
     enum lock_type type;
     unsigned flags;
     uint32_t pid; /* for display, as is host */

@@ -67,7 +67,7 @@ static bool has_sound_key(const struct note *n)
 
     if (n->kind == NOTE_EFFECT)
         return effect_decode(n->key, &effect);
-    return n->key.len <= STORED_KEY_LEN_MAX && (n->key.len == 0) == (n->kind == NOTE_FENCE);
+    return n->key.len <= STORED_KEY_LEN_MAX && (n->key.len == 0) == (n->kind == NOTE_ABORT);
 }
 
 bool note_next(struct cursor *c, struct note *out)
@@ -106,7 +106,7 @@ bool notes_are_well_formed(struct span notes)
 {
     unsigned room[] = {[NOTE_INTENT] = 1,
                        [NOTE_RECEIPT] = RECEIPTS_MAX,
-                       [NOTE_FENCE] = 1,
+                       [NOTE_ABORT] = 1,
                        [NOTE_FORWARD] = FORWARDS_MAX,
                        [NOTE_EFFECT] = 1};
     struct cursor c = cursor_of(notes);
@@ -173,12 +173,12 @@ bool record_forward(const struct record *r, uint64_t file, struct span *to)
     return false;
 }
 
-struct ballot record_fence(const struct record *r)
+struct ballot record_aborted_up_to(const struct record *r)
 {
     struct cursor c = cursor_of(r->notes);
     struct note n;
 
-    return next_of_kind(&c, NOTE_FENCE, &n) ? n.id : BALLOT_NONE;
+    return next_of_kind(&c, NOTE_ABORT, &n) ? n.id : BALLOT_NONE;
 }
 
 enum rename_outcome record_outcome(const struct record *target, struct ballot id)
@@ -189,7 +189,7 @@ enum rename_outcome record_outcome(const struct record *target, struct ballot id
         if (ballot_cmp(n.id, id) == 0)
             return RENAME_COMMITTED;
     }
-    return ballot_cmp(id, record_fence(target)) <= 0 ? RENAME_ABORTED : RENAME_PENDING;
+    return ballot_cmp(id, record_aborted_up_to(target)) <= 0 ? RENAME_ABORTED : RENAME_PENDING;
 }
 
 /*

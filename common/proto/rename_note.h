@@ -16,7 +16,7 @@
 enum note_kind {
     NOTE_INTENT = 1, /* rename `id` is moving the value to `key` */
     NOTE_RECEIPT,    /* rename `id` has arrived from `key` */
-    NOTE_FENCE,      /* no further rename up to `id` may arrive */
+    NOTE_ABORT,      /* no further rename up to `id` may arrive */
     NOTE_FORWARD,    /* `file` has moved to `key` */
     NOTE_EFFECT,     /* `key` is no key, but the encoded effect of the intent `id` */
 };
@@ -54,7 +54,7 @@ bool record_has_intent(const struct record *r, struct rename_ref ref);
 /* Returns the effect of the intent, which borrows from r. */
 struct effect record_effect(const struct record *r);
 bool record_forward(const struct record *r, uint64_t file, struct span *to);
-struct ballot record_fence(const struct record *r);
+struct ballot record_aborted_up_to(const struct record *r);
 /* Reads a rename's outcome from its target. Valid while the source has the intent. */
 enum rename_outcome record_outcome(const struct record *target, struct ballot id);
 

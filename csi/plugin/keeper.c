@@ -32,7 +32,7 @@ struct keeper {
 };
 
 /* The socket is named through /proc, because the record's own path may be too long for one. */
-static int open_channels(struct keeper *k)
+static int open_event_sources(struct keeper *k)
 {
     struct sockaddr_un address = {.sun_family = AF_UNIX};
     sigset_t signals;
@@ -169,7 +169,7 @@ int keeper_run(const struct plugin_options *o, struct err *why)
         return err_set(why, err, "cannot lock %s: %s", k.record.dir, strerror(-err));
     err = record_load_spec(&k.record, &spec);
     if (err == 0)
-        err = open_channels(&k);
+        err = open_event_sources(&k);
     if (err == 0)
         err = record_save_status(&k.record, &k.status);
     if (err == 0)

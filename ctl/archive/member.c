@@ -137,14 +137,14 @@ int member_decode(struct span text, struct buf *storage, struct tar_member *out)
 }
 
 /* A snapshot keeps a small value as a tree, whose id is not that of the original. */
-static bool seal_is_of(struct span seal, const struct record *rec, struct span head)
+static bool integrity_is_of(struct span integrity, const struct record *rec, struct span head)
 {
-    struct cursor c = cursor_of(seal);
+    struct cursor c = cursor_of(integrity);
     struct buf sums = {0};
     uint64_t id;
     bool same;
 
-    (void)cursor_bytes(&c, seal.len - sizeof(id));
+    (void)cursor_bytes(&c, integrity.len - sizeof(id));
     id = cursor_u64(&c);
     if (id == record_value_id(rec) || head.len != rec->size)
         return id == record_value_id(rec);
@@ -156,14 +156,14 @@ static bool seal_is_of(struct span seal, const struct record *rec, struct span h
 
 void digests_of_record(struct buf *out, const struct record *rec, struct span head)
 {
-    struct span seal, parts;
+    struct span integrity, parts;
 
-    if (!xattr_find(rec->attrs, SEAL_ATTR, &seal) || seal.len < sizeof(uint64_t) ||
-        !seal_is_of(seal, rec, head))
+    if (!xattr_find(rec->attrs, INTEGRITY_ATTR, &integrity) || integrity.len < sizeof(uint64_t) ||
+        !integrity_is_of(integrity, rec, head))
         return;
     if (xattr_find(rec->attrs, PARTS_ATTR, &parts))
         attr_add(out, ATTR_XATTR, span_str(PARTS_ATTR), parts);
-    attr_add(out, ATTR_XATTR, span_str(SEAL_ATTR), seal);
+    attr_add(out, ATTR_XATTR, span_str(INTEGRITY_ATTR), integrity);
 }
 
 int digests_decode(struct span text, struct buf *out)
@@ -179,7 +179,7 @@ int digests_decode(struct span text, struct buf *out)
     more = attr_next(buf_span(out), &pos, &kind, &name, &value);
     if (more == 1 && kind == ATTR_XATTR && span_eq(name, span_str(PARTS_ATTR)))
         more = attr_next(buf_span(out), &pos, &kind, &name, &value);
-    return more == 1 && kind == ATTR_XATTR && span_eq(name, span_str(SEAL_ATTR)) &&
+    return more == 1 && kind == ATTR_XATTR && span_eq(name, span_str(INTEGRITY_ATTR)) &&
                    value.len >= sizeof(uint64_t) && pos == out->len
                ? 0
                : -EBADMSG;

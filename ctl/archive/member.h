@@ -24,7 +24,10 @@ struct tar_member {
     struct record rec;   /* only size, mode, owner, device number, times, expiry and attrs */
     struct span symlink; /* unless empty, this is the value, and the member has no data */
     struct span copy_of; /* of a hard link: the key of an earlier member, which has all the rest */
-    /* What S3 knows of the value: more attributes, of which the last is the seal. May be empty. */
+    /*
+     * What S3 knows of the value: more attributes, of which the last is the integrity attribute.
+     * May be empty.
+     */
     struct span digests;
     bool is_above;        /* a directory that is no part of the backup, but has its keys inside */
     struct span lost;     /* unless empty, names something of the member that a key cannot have */
@@ -42,7 +45,7 @@ int member_decode(struct span text, struct buf *storage, struct tar_member *out)
 
 /*
  * Appends the digests of a record, if they still describe its value. head: as in writer_key. The
- * seal ends with the id that the value has here, which a restore must replace.
+ * integrity attribute ends with the id that the value has here, which a restore must replace.
  */
 void digests_of_record(struct buf *out, const struct record *rec, struct span head);
 /* Decodes the value of DIGESTS_XATTR into *out, which is overwritten. -EBADMSG, -ENOMEM. */

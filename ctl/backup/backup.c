@@ -26,7 +26,7 @@ struct backup {
     struct download to;
     struct source source;
     struct cut_page page;
-    uint64_t n_unreadable; /* skipped by a salvage */
+    uint64_t n_unreadable; /* skipped with --without-quorum */
     struct window window;
     struct key_read reads[N_READS];
 };
@@ -54,7 +54,7 @@ static void start_read(struct backup *b, size_t row)
         on_read(r, &(struct read_result){.err = record_is_alias(rec) ? -EACCES : 0});
         return;
     }
-    if (b->source.kind == SOURCE_SALVAGE && ballot_is_none(rec->version))
+    if (b->source.kind == SOURCE_WITHOUT_QUORUM && ballot_is_none(rec->version))
         rc = -EBADMSG;
     else
         rc = cluster_read_async(b->to.cluster, &r->args, on_read, r);
@@ -141,7 +141,7 @@ static int finish_read(struct backup *b, int rc)
 
     if (rc == 0)
         source_follow_alias(&b->source, name, &r->res);
-    if (rc == 0 && b->source.kind == SOURCE_SALVAGE &&
+    if (rc == 0 && b->source.kind == SOURCE_WITHOUT_QUORUM &&
         (r->res.err == -EBADMSG || r->res.err == -EHOSTDOWN)) {
         output_warn("skipped '%.*s': no remaining node can read it", (int)name.len, name.data);
         b->n_unreadable++;
@@ -232,10 +232,11 @@ static int each_page(struct backup *b, int (*visit)(struct backup *b))
 /* The keys matter more than the settings, so the backup goes on without these if it must. */
 static int save_settings(struct backup *b, struct settings *settings, struct buf *text)
 {
-    enum read_from from = b->source.kind == SOURCE_SALVAGE ? READ_ONE : READ_MAJORITY;
+    enum read_from from = b->source.kind == SOURCE_WITHOUT_QUORUM ? READ_ONE : READ_MAJORITY;
     struct err why = {0};
 
-    if (b->source.kind == SOURCE_SALVAGE) { /* the format is unknown until a node has responded */
+    /* The format is unknown until a node has responded. */
+    if (b->source.kind == SOURCE_WITHOUT_QUORUM) {
         (void)source_next_page(&b->source, b->source.prefix, 1, &b->page, &why);
         cut_page_fini(&b->page);
     }
@@ -286,7 +287,7 @@ static int open_source(struct ctl *ctl, struct source *s, struct span prefix, st
     if (ctl_option(ctl, "snapshot") != NULL)
         return source_open_snapshot(s, ctl, ctl_option(ctl, "snapshot"), prefix, err);
     if (ctl_option(ctl, "without-quorum") != NULL)
-        return source_open_salvage(s, ctl, prefix, err);
+        return source_open_without_quorum(s, ctl, prefix, err);
     return source_open(s, ctl, prefix, err);
 }
 
@@ -312,7 +313,7 @@ static int save_all(struct ctl *ctl, struct backup *b, struct span prefix, struc
 static int report(const struct ctl *ctl, const struct backup *b, FILE *to)
 {
     const struct progress *progress = b->to.progress;
-    bool instant = b->source.kind != SOURCE_LIVE && b->source.kind != SOURCE_SALVAGE;
+    bool instant = b->source.kind != SOURCE_LIVE && b->source.kind != SOURCE_WITHOUT_QUORUM;
     struct json j = {.out = &(struct buf){0}};
 
     if (!ctl->json) {
@@ -324,20 +325,20 @@ static int report(const struct ctl *ctl, const struct backup *b, FILE *to)
     json_begin(&j, '{');
     progress_json(progress, &j);
     field_flag(&j, "one_instant", instant);
-    if (b->source.kind == SOURCE_SALVAGE)
+    if (b->source.kind == SOURCE_WITHOUT_QUORUM)
         field_flag(&j, "may_be_stale", true);
-    if (b->source.kind == SOURCE_SALVAGE || b->n_unreadable > 0)
+    if (b->source.kind == SOURCE_WITHOUT_QUORUM || b->n_unreadable > 0)
         field_number(&j, "skipped", b->n_unreadable);
     json_end(&j, '}');
     return output_json(to, &j);
 }
 
 /* Returns the exit code. */
-static int warn_of_salvage(const struct backup *b, struct err *err)
+static int warn_of_no_quorum(const struct backup *b, struct err *err)
 {
     output_warn("the archive may be stale: without a quorum it may lack acknowledged writes, and "
                 "hold deleted keys or failed writes");
-    if (!salvage_is_complete(b->source.salvage))
+    if (!union_listing_is_complete(b->source.nodes))
         return err_set(err, EXIT_ATTENTION, "keys whose replicas are all gone are missing");
     return EXIT_OK;
 }
@@ -368,10 +369,10 @@ static int run(struct ctl *ctl, struct err *err)
         output_warn("no key begins with '%s'", ctl_option(ctl, "prefix"));
     if (rc == 0)
         rc = report(ctl, &b, destination.is_stdout ? stderr : stdout);
-    if (rc == 0 && b.source.kind == SOURCE_SALVAGE)
-        rc = warn_of_salvage(&b, err);
+    if (rc == 0 && b.source.kind == SOURCE_WITHOUT_QUORUM)
+        rc = warn_of_no_quorum(&b, err);
     if (rc == 0 && b.n_unreadable > 0)
-        rc = err_set(err, b.source.kind == SOURCE_SALVAGE ? EXIT_ATTENTION : EXIT_DENIED,
+        rc = err_set(err, b.source.kind == SOURCE_WITHOUT_QUORUM ? EXIT_ATTENTION : EXIT_DENIED,
                      "unreadable keys skipped: %" PRIu64, b.n_unreadable);
     source_close(&b.source);
     return rc;

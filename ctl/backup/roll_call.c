@@ -186,7 +186,7 @@ static int call_all(struct pass *p)
         struct entry e;
 
         page = (struct list_result){0};
-        rc = salvage_list(p->r->nodes, &args, &page);
+        rc = union_listing_page(p->r->nodes, &args, &page);
         list_result_fini(&previous);
         if (rc < 0)
             err_set(p->err, rc, "cannot list the keys: %s", page.why.msg);

@@ -12,12 +12,12 @@
 #define KVFS_CTL_BACKUP_ROLL_CALL_H
 
 #include "common/base/id_map.h"
-#include "ctl/backup/salvage.h"
+#include "ctl/backup/union_listing.h"
 
 /* The caller sets the first three, which are borrowed. Keys are known by their hashes. */
 struct roll_call {
     struct cluster *cluster;
-    struct salvage *nodes;
+    struct union_listing *nodes;
     struct span prefix;
     struct id_map listed;   /* key: the mark of its entry in the last listing */
     struct id_map saved;    /* file: the key under which it is in the archive */

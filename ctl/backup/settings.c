@@ -11,7 +11,7 @@
 #include "common/proto/snapshot/tiers.h"
 #include "ctl/base/output.h"
 
-#define SALVAGE_TIMEOUT_MS 2000u /* if no replica has a catalog, the read waits for a quorum */
+#define READ_ONE_TIMEOUT_MS 2000u /* if no replica has a catalog, the read waits for a quorum */
 
 void settings_fini(struct settings *s)
 {
@@ -70,7 +70,7 @@ static int read_schedule(struct cluster *c, enum read_from from, struct settings
     int rc;
 
     args.from = from;
-    args.timeout_ms = from == READ_ONE ? SALVAGE_TIMEOUT_MS : 0;
+    args.timeout_ms = from == READ_ONE ? READ_ONE_TIMEOUT_MS : 0;
     (void)cluster_read(c, &args, NULL, &res);
     rc = catalog_of_result(&res, &catalog, why);
     if (rc == 0) {

@@ -17,8 +17,8 @@ int source_open(struct source *s, struct ctl *ctl, struct span prefix, struct er
         return rc < 0 ? err_wrap(err, rc, "cannot list the keys") : 0;
     s->kind = SOURCE_LIVE;
     *err = (struct err){0};
-    rc = salvage_open(ctl, &s->salvage, err);
-    s->roll_call = (struct roll_call){s->cluster, s->salvage, .prefix = prefix};
+    rc = union_listing_open(ctl, &s->nodes, err);
+    s->roll_call = (struct roll_call){s->cluster, s->nodes, .prefix = prefix};
     return rc < 0 ? rc : roll_call_take(&s->roll_call, err);
 }
 
@@ -34,12 +34,13 @@ int source_open_snapshot(struct source *s, struct ctl *ctl, const char *name, st
     return rc;
 }
 
-int source_open_salvage(struct source *s, struct ctl *ctl, struct span prefix, struct err *err)
+int source_open_without_quorum(struct source *s, struct ctl *ctl, struct span prefix,
+                               struct err *err)
 {
     int rc;
 
-    *s = (struct source){.kind = SOURCE_SALVAGE, .prefix = prefix};
-    rc = salvage_open(ctl, &s->salvage, err);
+    *s = (struct source){.kind = SOURCE_WITHOUT_QUORUM, .prefix = prefix};
+    rc = union_listing_open(ctl, &s->nodes, err);
     s->cluster = ctl->cluster;
     return rc;
 }
@@ -49,7 +50,7 @@ void source_close(struct source *s)
     cluster_cut_close(s->cluster, s->cut);
     saved_range_fini(&s->saved);
     roll_call_fini(&s->roll_call);
-    salvage_free(s->salvage);
+    union_listing_free(s->nodes);
     *s = (struct source){0};
 }
 
@@ -84,8 +85,8 @@ static int list_keys(struct source *s, const struct cut_range *range, struct cut
                              .may_pause = true,
                              .limit = range->limit != 0 ? range->limit : LIST_LIMIT_DEFAULT};
     struct list_result listed = {0};
-    int rc = s->kind == SOURCE_SALVAGE ? salvage_list(s->salvage, &args, &listed)
-                                       : cluster_list(s->cluster, &args, NULL, &listed);
+    int rc = s->kind == SOURCE_WITHOUT_QUORUM ? union_listing_page(s->nodes, &args, &listed)
+                                              : cluster_list(s->cluster, &args, NULL, &listed);
 
     if (rc == 0)
         rc = add_entries(&listed, out);
@@ -137,7 +138,7 @@ struct read_args source_read_args(const struct source *s, const struct cut_row *
         .length = min_u64(rec->size + 1, CHUNK_SIZE),
         /* One replica may supply a listed version. A large one may be gone before it is read. */
         .pin = is_live && rec->size > INLINE_VALUE_MAX ? BALLOT_NONE : rec->version,
-        .from = s->kind == SOURCE_SALVAGE ? READ_ONE : READ_MAJORITY,
+        .from = s->kind == SOURCE_WITHOUT_QUORUM ? READ_ONE : READ_MAJORITY,
         .raw = !is_live,
     };
 }
@@ -147,7 +148,7 @@ void source_follow_alias(const struct source *s, struct span key, struct read_re
     struct read_args args = {
         .key = key, .want_value = true, .length = CHUNK_SIZE, .from = READ_ONE};
 
-    if (s->kind != SOURCE_SALVAGE || res->err < 0 || !record_is_alias(&res->rec.rec))
+    if (s->kind != SOURCE_WITHOUT_QUORUM || res->err < 0 || !record_is_alias(&res->rec.rec))
         return;
     read_result_fini(res);
     (void)cluster_read(s->cluster, &args, NULL, res);

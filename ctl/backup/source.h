@@ -4,14 +4,14 @@
 
 #include "common/cluster/cluster_cut.h"
 #include "ctl/backup/roll_call.h"
-#include "ctl/backup/salvage.h"
+#include "ctl/backup/union_listing.h"
 #include "ctl/backup/saved_range.h"
 
 enum source_kind {
     SOURCE_CUT, /* one instant */
     SOURCE_SNAPSHOT,
-    SOURCE_LIVE,    /* each key as it is when it is read: the nodes are too old for a cut */
-    SOURCE_SALVAGE, /* what single nodes have */
+    SOURCE_LIVE,           /* each key as it is when it is read: the nodes are too old for a cut */
+    SOURCE_WITHOUT_QUORUM, /* what single nodes have */
 };
 
 /* Starts as {0}, and is closed even if opening fails. */
@@ -21,7 +21,7 @@ struct source {
     struct span prefix;
     struct cut *cut;
     struct saved_range saved;
-    struct salvage *salvage; /* also of SOURCE_LIVE, whose roll call needs it */
+    struct union_listing *nodes; /* also of SOURCE_LIVE, whose roll call needs it */
     struct roll_call roll_call;
 };
 
@@ -29,7 +29,8 @@ struct source {
 int source_open(struct source *s, struct ctl *ctl, struct span prefix, struct err *err);
 int source_open_snapshot(struct source *s, struct ctl *ctl, const char *name, struct span prefix,
                          struct err *err);
-int source_open_salvage(struct source *s, struct ctl *ctl, struct span prefix, struct err *err);
+int source_open_without_quorum(struct source *s, struct ctl *ctl, struct span prefix,
+                               struct err *err);
 void source_close(struct source *s);
 
 /*

@@ -52,7 +52,7 @@ struct state_table {
     struct buf inherited[N_STATE_TYPES]; /* offsets, until they are restored */
 
     pthread_mutex_t lock; /* guards all below; innermost */
-    enum { TABLE_OPENED, TABLE_LOADED, TABLE_SEALED } state;
+    enum { TABLE_OPENED, TABLE_LOADED, TABLE_READ_ONLY } state;
     struct header *header; /* the mapping, which moves when it grows */
     size_t size;
     uint64_t first_free[N_CLASSES];
@@ -351,14 +351,14 @@ uint64_t state_table_first_id(const struct state_table *t)
     return t->first_id;
 }
 
-bool state_table_seal(struct state_table *t)
+bool state_table_make_read_only(struct state_table *t)
 {
     bool is_complete;
 
     pthread_mutex_lock(&t->lock);
     is_complete = t->header == NULL || !t->header->is_incomplete;
     if (is_complete)
-        t->state = TABLE_SEALED;
+        t->state = TABLE_READ_ONLY;
     pthread_mutex_unlock(&t->lock);
     return is_complete;
 }

@@ -50,8 +50,8 @@ int state_table_open(int fd, struct state_table **out, struct err *why);
 int state_table_peek(const struct state_table *t, enum state_type type, struct buf *out);
 /* Takes the table over, once no other worker uses it. -EBADMSG: it is damaged or incomplete. */
 int state_table_load(struct state_table *t, struct err *why);
-/* Ignores all further changes. False, without sealing: an earlier change has failed. */
-bool state_table_seal(struct state_table *t);
+/* Ignores all further changes. Does nothing and returns false if an earlier change has failed. */
+bool state_table_make_read_only(struct state_table *t);
 void state_table_close(struct state_table *t); /* accepts NULL */
 /* Returns a number from which this worker can count without repeating an earlier worker's ids. */
 uint64_t state_table_first_id(const struct state_table *t);

@@ -92,7 +92,7 @@ bool base_is_pinned_locked(const struct file *f, const struct found *found)
 static bool awaits_commit_locked(const struct file *f)
 {
     return file_is_local_locked(f) ||
-           (f->n_batches > 0 && commit_has_sealed_locked(f, f->batches[0]));
+           (f->n_batches > 0 && commit_made_immutable_locked(f, f->batches[0]));
 }
 
 /* LOOK_AGAIN: read again. */

@@ -2,7 +2,7 @@
  * commit.c - stores a file's oldest batch as a patch to whatever value the file has, so that the
  * changes of several mounts merge. A commit is asynchronous, and outlives an interrupted caller.
  *
- * A commit that fails may still take effect. Its batch then stays sealed, and the next commit
+ * A commit that fails may still take effect. Its batch then stays immutable, and the next commit
  * resumes the write.
  */
 #include "fs/file/internal.h"
@@ -36,7 +36,7 @@ struct commit {
     struct usage usage_before; /* of the record that it has found */
 };
 
-bool commit_has_sealed_locked(const struct file *f, const struct batch *b)
+bool commit_made_immutable_locked(const struct file *f, const struct batch *b)
 {
     return (f->commit != NULL && f->commit->batch == b) || b->policy == BATCH_QUEUED ||
            write_resume_has_begun(&b->resume);
@@ -84,7 +84,7 @@ static int edit_xattrs(struct commit *c, struct span old, bool overwrites, struc
     if (overwrites)
         xattr_remove(&c->xattrs, CAPABILITY_ATTR);
     if (!batch_is_blank(c->batch) || c->batch->kind == BATCH_REPLACE)
-        attrs_drop_seal(&c->xattrs);
+        attrs_drop_integrity(&c->xattrs);
     acl_apply_mode(&c->xattrs, c->batch->drafted.mode);
     next->rec.attrs = buf_span(&c->xattrs);
     return c->xattrs.err;

@@ -238,7 +238,7 @@ int file_change_fresh(struct fs *fs, struct caller *who, struct file *f,
     pthread_mutex_lock(&f->lock);
     err = is_fresh_locked(f) ? file_wait_idle_locked(who, f) : 0;
     *deferred = err == 0 && is_fresh_locked(f) &&
-                !commit_has_sealed_locked(f, f->batches[f->n_batches - 1]);
+                !commit_made_immutable_locked(f, f->batches[f->n_batches - 1]);
     if (*deferred)
         attr_change_add(&f->batches[f->n_batches - 1]->attrs, ch);
     else if (err == 0 && f->entry.inode->state == INODE_NEW)

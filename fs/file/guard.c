@@ -78,7 +78,7 @@ static bool needs_commit_locked(const struct file *f)
 {
     if (f->n_batches == 0)
         return false;
-    return commit_has_sealed_locked(f, f->batches[0]) ||
+    return commit_made_immutable_locked(f, f->batches[0]) ||
            (file_is_local_locked(f) && f->batches[f->n_batches - 1]->kind != BATCH_REPLACE);
 }
 

@@ -14,7 +14,7 @@
 enum file_state {
     FILE_IDLE,
     FILE_HELD,       /* by file_hold() */
-    FILE_DRAINING,   /* the oldest batch is sealed; its commit waits for stages under way */
+    FILE_DRAINING,   /* the oldest batch is immutable; its commit waits for stages under way */
     FILE_COMMITTING, /* the cluster has the request */
 };
 
@@ -188,7 +188,7 @@ void commit_start_locked(struct fs *fs, struct file *f, enum commit_cause cause,
 /* Continues a DRAINING file after a stage of its oldest batch has ended. Unlocks. */
 void commit_resume_locked(struct file *f, int err, const struct err *why);
 /* True if the batch must not change, because it is or may have been committed. */
-bool commit_has_sealed_locked(const struct file *f, const struct batch *b);
+bool commit_made_immutable_locked(const struct file *f, const struct batch *b);
 
 /* conflict.c */
 /* True if another client has replaced or deleted the file, and its dirty data can go to a copy. */

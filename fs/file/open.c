@@ -155,7 +155,7 @@ int file_publish(struct fs *fs, struct caller *who, struct file *f)
     pthread_mutex_lock(&f->lock);
     writeback_update_locked(fs, f);
     err = file_flush_locked(fs, who, f);
-    if (err < 0 && f->fresh && !commit_has_sealed_locked(f, f->batches[0])) {
+    if (err < 0 && f->fresh && !commit_made_immutable_locked(f, f->batches[0])) {
         inode_set_state(fs->inodes, f->entry.inode, INODE_UNLINKED);
         failure_clear_locked(f);
     }

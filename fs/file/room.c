@@ -49,7 +49,7 @@ void room_note_write_locked(struct file *f, uint64_t end, int err)
 {
     struct batch *b = NULL;
 
-    /* It is not the top batch if a failed flush has sealed it. */
+    /* It is not the top batch if a failed flush has made it immutable. */
     for (unsigned i = 0; i < f->n_batches; i++)
         b = f->batches[i]->policy == BATCH_WITHHELD ? f->batches[i] : b;
     if (b == NULL)

@@ -385,7 +385,8 @@ static int decode_file_locked(struct restoring *r, struct file *f, struct cursor
     f->base.found = found_decode(c);
     if (data == DATA_QUEUED) {
         r->has_lost_queued = true;
-        (void)state_table_seal(f->fs->state); /* if this worker dies, the next must see it too */
+        (void)state_table_make_read_only(
+            f->fs->state); /* if this worker dies, the next must see it too */
     }
     if (fatal_err < 0) {
         f->fatal_err = fatal_err;

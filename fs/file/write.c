@@ -99,7 +99,7 @@ static struct batch *top_locked(const struct file *f)
 {
     struct batch *b = f->n_batches > 0 ? f->batches[f->n_batches - 1] : NULL;
 
-    return b != NULL && !commit_has_sealed_locked(f, b) ? b : NULL;
+    return b != NULL && !commit_made_immutable_locked(f, b) ? b : NULL;
 }
 
 /* Finds or adds a batch for a change of this kind. Unlocks. */

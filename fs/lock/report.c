@@ -62,7 +62,7 @@ static void add_lock(void *arg, struct span key, const struct lock *l)
     key_to_path(&path, relative);
     json_begin(j, '{');
     json_field_key(j, "path", buf_span(&path));
-    field_text(j, "state", l->ticket == 0 ? "held" : "waiting");
+    field_text(j, "state", l->wait_id == 0 ? "held" : "waiting");
     field_text(j, "host", l->host);
     field_number(j, "pid", l->pid);
     if (lock_n_holders(l) > 1)

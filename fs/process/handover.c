@@ -83,7 +83,7 @@ static int save_open_objects(struct mount *m, struct err *why)
     return 0;
 }
 
-static int save_and_seal(struct mount *m, struct err *why)
+static int save_final_state(struct mount *m, struct err *why)
 {
     struct state_slot slot = {0};
     struct buf record = {0};
@@ -95,7 +95,7 @@ static int save_and_seal(struct mount *m, struct err *why)
         return err_set(why, -EBUSY, "data that was written under a lock is not stored yet");
     inodes_save_all(fs_inodes(m->fs));
     state_put(m->fs->state, &slot, STATE_HAND_OVER, &record);
-    if (!state_table_seal(m->fs->state))
+    if (!state_table_make_read_only(m->fs->state))
         return err_set(why, -ENOMEM, "the state table is incomplete, because memory ran out");
     (void)notifier_leave(m->notifier);
     return 0;
@@ -108,7 +108,7 @@ static int attempt(struct mount *m, struct tracker *tracker, uint64_t limit_us, 
     if (err == 0)
         err = find_obstacle(m->fs, why);
     if (err == 0)
-        err = save_and_seal(m, why);
+        err = save_final_state(m, why);
     if (err < 0) {
         notifier_resume(m->notifier);
         pump_resume(m->pump);

@@ -6,7 +6,7 @@
 #include "fs/vfs/tracker.h"
 
 /*
- * Pauses the mount, flushes it, and saves and seals its state. Blocks, and tries for a few seconds.
+ * Pauses the mount, flushes it, and saves its final state. Blocks, and tries for a few seconds.
  * On success the worker must exit without releasing anything. Otherwise it serves on, and *why
  * names the obstacle.
  */

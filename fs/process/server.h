@@ -8,7 +8,7 @@
 #define KVFS_FS_PROCESS_SERVER_H
 
 #include "fs/cache/feeding.h"
-#include "fs/process/channel.h"
+#include "fs/process/ipc.h"
 #include "fs/process/connection.h"
 #include "fs/process/joining.h"
 

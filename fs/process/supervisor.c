@@ -17,7 +17,7 @@
 #include "common/io/spool.h"
 #include "fs/base/mountpoint.h"
 #include "fs/process/daemonize.h"
-#include "fs/process/channel.h"
+#include "fs/process/ipc.h"
 #include "fs/process/connection.h"
 
 #define FAULTS_MAX 3U /* workers that fail by themselves, each soon after the last */
@@ -79,7 +79,7 @@ static void signal_child(const struct child *c, int sig)
         (void)kill(c->pid, sig);
 }
 
-/* Closes the channel. A worker that still runs then exits. */
+/* Closes the IPC socket. A worker that still runs then exits. */
 static void dismiss(struct child *c)
 {
     close_fd(c->socket);
@@ -100,13 +100,13 @@ static int start_child(struct supervisor *s, struct child *c, enum worker_role r
                           (const char *)o->given.data,
                           mode,
                           NULL};
-    struct channel_message start = {.type = CHANNEL_START, .role = role, .restarts = s->restarts};
+    struct ipc_message start = {.type = IPC_START, .role = role, .restarts = s->restarts};
     struct spawn_args args = {.argv = argv, .state_fd = s->state_fd, .requests_fd = s->requests_fd};
 
     c->program = args.program = role == WORKER_RESTARTED
                                     ? fcntl(s->program, F_DUPFD_CLOEXEC, 0)
                                     : open(s->program_path, O_PATH | O_CLOEXEC);
-    c->pid = c->program >= 0 ? channel_spawn_worker(&args, &c->socket) : -errno;
+    c->pid = c->program >= 0 ? ipc_spawn_worker(&args, &c->socket) : -errno;
     if (c->pid < 0)
         return err_set(&c->failure, c->pid, "%s", strerror(-c->pid));
     c->state = CHILD_STARTING;
@@ -115,7 +115,7 @@ static int start_child(struct supervisor *s, struct child *c, enum worker_role r
     start.restarts.n_reloads += role == WORKER_RELOADED;
     (void)snprintf(start.text, sizeof(start.text), "%s",
                    o->token_file != NULL ? o->token_file : "");
-    channel_send(c->socket, &start, -1);
+    ipc_send(c->socket, &start, -1);
     return 0;
 }
 
@@ -130,10 +130,10 @@ static int start_worker(struct supervisor *s, enum worker_role role)
 
 static void let_serve(struct supervisor *s)
 {
-    struct channel_message serve = {.type = CHANNEL_SERVE, .device = s->connection.device};
+    struct ipc_message serve = {.type = IPC_SERVE, .device = s->connection.device};
 
     s->worker.state = CHILD_RESTORING;
-    channel_send(s->worker.socket, &serve, fuse_session_fd(s->connection.session));
+    ipc_send(s->worker.socket, &serve, fuse_session_fd(s->connection.session));
 }
 
 static int check_cluster(const struct supervisor *s, uint64_t cluster_id, struct err *why)
@@ -151,7 +151,7 @@ static void drop_candidate(struct supervisor *s)
 
     if (c->state != CHILD_READY) { /* otherwise the worker is handing over already */
         err_wrap(&c->failure, 0, "cannot start %s", s->program_path);
-        channel_say(s->worker.socket, CHANNEL_NO_RELOAD, c->failure.msg);
+        ipc_say(s->worker.socket, IPC_NO_RELOAD, c->failure.msg);
         s->deadline_us = 0;
     }
     dismiss(c);
@@ -167,16 +167,16 @@ static void start_candidate(struct supervisor *s)
 static void hear_candidate(struct supervisor *s)
 {
     struct child *c = &s->candidate;
-    struct channel_message m;
-    bool has_spoken = channel_receive(c->socket, &m);
+    struct ipc_message m;
+    bool has_spoken = ipc_receive(c->socket, &m);
 
-    if (has_spoken && m.type == CHANNEL_READY && check_cluster(s, m.cluster_id, &c->failure) == 0) {
+    if (has_spoken && m.type == IPC_READY && check_cluster(s, m.cluster_id, &c->failure) == 0) {
         c->state = CHILD_READY;
         s->deadline_us = 0;
-        channel_say(s->worker.socket, CHANNEL_HAND_OVER, "");
+        ipc_say(s->worker.socket, IPC_HAND_OVER, "");
         return;
     }
-    if (has_spoken && m.type == CHANNEL_FAILED)
+    if (has_spoken && m.type == IPC_FAILED)
         err_set(&c->failure, 0, "%s", m.text);
     drop_candidate(s);
 }
@@ -231,7 +231,7 @@ static int replace_worker(struct supervisor *s)
     return 0;
 }
 
-static int on_ready(struct supervisor *s, const struct channel_message *m)
+static int on_ready(struct supervisor *s, const struct ipc_message *m)
 {
     int err = check_cluster(s, m->cluster_id, s->why);
 
@@ -262,32 +262,32 @@ static void on_serving(struct supervisor *s)
 
 static int hear_worker(struct supervisor *s)
 {
-    struct channel_message m;
+    struct ipc_message m;
 
-    if (!channel_receive(s->worker.socket, &m))
+    if (!ipc_receive(s->worker.socket, &m))
         return replace_worker(s);
     switch (m.type) {
-    case CHANNEL_READY:
+    case IPC_READY:
         return on_ready(s, &m);
-    case CHANNEL_SERVING:
+    case IPC_SERVING:
         on_serving(s);
         break;
-    case CHANNEL_FAILED:
+    case IPC_FAILED:
         if (s->worker.role == WORKER_RESTARTED && s->worker.state == CHILD_RESTORING)
             return err_set(s->why, -ENOTRECOVERABLE, "%s", m.text); /* a retry would fail too */
         err_set(&s->worker.failure, 0, "%s", m.text);
         break;
-    case CHANNEL_WANTS_RELOAD:
+    case IPC_WANTS_RELOAD:
         start_candidate(s);
         break;
-    case CHANNEL_NO_RELOAD:
+    case IPC_NO_RELOAD:
         dismiss(&s->candidate);
         break;
-    case CHANNEL_HANDED_OVER:
+    case IPC_HANDED_OVER:
         s->worker.state = CHILD_HANDED_OVER;
         s->deadline_us = clock_now_us() + EXIT_LIMIT_MS * UINT64_C(1000);
         break;
-    case CHANNEL_STOPPED:
+    case IPC_STOPPED:
         s->worker.state = CHILD_STOPPED;
         break;
     default: /* of a later release */

@@ -1,4 +1,6 @@
-/* worker.c - a worker's side of the channel. While it serves, a thread of its own listens there. */
+/*
+ * worker.c - a worker's side of the IPC socket. While it serves, a thread of its own listens there.
+ */
 #include "fs/process/worker.h"
 
 #include <poll.h>
@@ -12,7 +14,7 @@
 #include "common/proto/version.h"
 #include "common/ring/config.h"
 #include "fs/process/daemonize.h"
-#include "fs/process/channel.h"
+#include "fs/process/ipc.h"
 #include "fs/process/handover.h"
 #include "common/base/process.h"
 #include "fs/process/server.h"
@@ -41,7 +43,7 @@ static int on_reload_request(void *arg, bool begins, struct reload_status *out)
         err = -EBUSY;
     } else if (begins) {
         w->reload.is_pending = true;
-        channel_say(WORKER_FD_CHANNEL, CHANNEL_WANTS_RELOAD, "");
+        ipc_say(WORKER_FD_IPC, IPC_WANTS_RELOAD, "");
     }
     *out = w->reload;
     pthread_mutex_unlock(&w->lock);
@@ -64,24 +66,24 @@ static void try_hand_over(struct worker *w)
     struct err why = {0};
 
     if (hand_over(&s->mount, s->tracker, &why) < 0) {
-        channel_say(WORKER_FD_CHANNEL, CHANNEL_NO_RELOAD, why.msg);
+        ipc_say(WORKER_FD_IPC, IPC_NO_RELOAD, why.msg);
         refuse_reload(w, why.msg);
         return;
     }
     w->end = END_HAND_OVER;
-    channel_say(WORKER_FD_CHANNEL, CHANNEL_HANDED_OVER, "");
+    ipc_say(WORKER_FD_IPC, IPC_HANDED_OVER, "");
     pump_exit(s->mount.pump);
 }
 
 static void *listen_to_supervisor(void *arg)
 {
     struct worker *w = arg;
-    struct channel_message m;
+    struct ipc_message m;
 
-    while (channel_receive(WORKER_FD_CHANNEL, &m)) {
-        if (m.type == CHANNEL_HAND_OVER)
+    while (ipc_receive(WORKER_FD_IPC, &m)) {
+        if (m.type == IPC_HAND_OVER)
             try_hand_over(w);
-        else if (m.type == CHANNEL_NO_RELOAD)
+        else if (m.type == IPC_NO_RELOAD)
             refuse_reload(w, m.text);
     }
     if (!pump_has_exited(w->server.mount.pump)) {
@@ -95,13 +97,13 @@ static void *listen_to_supervisor(void *arg)
 /* --- starting --- */
 
 /*
- * Nobody reads the channel while a worker waits for its cluster or its tree, but those waits end at
- * a stop signal. The supervisor has only one thread, so the signal comes only when it dies.
+ * Nobody reads the IPC socket while a worker waits for its cluster or its tree, but those waits end
+ * at a stop signal. The supervisor has only one thread, so the signal comes only when it dies.
  */
 static void stop_with_supervisor(void)
 {
     (void)prctl(PR_SET_PDEATHSIG, SIGTERM);
-    if (poll(&(struct pollfd){.fd = WORKER_FD_CHANNEL}, 1, 0) > 0) /* it is dead already */
+    if (poll(&(struct pollfd){.fd = WORKER_FD_IPC}, 1, 0) > 0) /* it is dead already */
         (void)kill(getpid(), SIGTERM);
 }
 
@@ -125,7 +127,7 @@ static int load_settings(struct worker *w, struct err *why)
  */
 static int await_settings(struct worker *w, struct err *why)
 {
-    struct pollfd supervisor = {.fd = WORKER_FD_CHANNEL};
+    struct pollfd supervisor = {.fd = WORKER_FD_IPC};
     struct err logged = {0};
 
     while (load_settings(w, why) < 0) {
@@ -142,13 +144,14 @@ static int await_settings(struct worker *w, struct err *why)
 
 static int await_connection(struct server *s, struct err *why)
 {
-    struct channel_message m = {.type = CHANNEL_READY,
-                                .is_read_only = cluster_is_read_only(s->cluster),
-                                .cluster_id = s->cfg->cluster_id};
+    struct ipc_message m = {.type = IPC_READY,
+                            .is_read_only = cluster_is_read_only(s->cluster),
+                            .cluster_id = s->cfg->cluster_id};
 
-    (void)prctl(PR_SET_PDEATHSIG, 0); /* from here on, the channel reports the supervisor's death */
-    channel_send(WORKER_FD_CHANNEL, &m, -1);
-    if (!channel_receive(WORKER_FD_CHANNEL, &m) || m.type != CHANNEL_SERVE)
+    (void)prctl(PR_SET_PDEATHSIG,
+                0); /* from here on, the IPC socket reports the supervisor's death */
+    ipc_send(WORKER_FD_IPC, &m, -1);
+    if (!ipc_receive(WORKER_FD_IPC, &m) || m.type != IPC_SERVE)
         return err_set(why, -ECANCELED, "the supervisor has no use for this worker");
     s->connection.device = (dev_t)m.device;
     return 0;
@@ -187,13 +190,13 @@ static int serve(struct worker *w, struct err *why)
     if (s->role != WORKER_FIRST)
         log_event(LOG_LEVEL_INFO, s->role == WORKER_RELOADED ? "reloaded" : "recovered",
                   "mountpoint=%s version=" KVFS_VERSION, log_text(s->opts->mountpoint));
-    channel_say(WORKER_FD_CHANNEL, CHANNEL_SERVING, "");
+    ipc_say(WORKER_FD_IPC, IPC_SERVING, "");
     err = server_run(s, why);
-    channel_stop_receiving(WORKER_FD_CHANNEL);
+    ipc_stop_receiving(WORKER_FD_IPC);
     pthread_join(w->listener, NULL);
     stop_err = server_stop(s, w->end, why);
     if (w->end == END_MOUNT)
-        channel_say(WORKER_FD_CHANNEL, CHANNEL_STOPPED, "");
+        ipc_say(WORKER_FD_IPC, IPC_STOPPED, "");
     return err < 0 ? err : stop_err;
 }
 
@@ -203,9 +206,9 @@ static void give_up(struct worker *w, int err, struct err *why)
     bool is_stopped = err == -EINTR && (w->server.role == WORKER_RESTARTED ||
                                         w->server.opts->exclusive == EXCLUSIVE_WAIT);
 
-    channel_say(WORKER_FD_CHANNEL, is_stopped ? CHANNEL_STOPPED : CHANNEL_FAILED, why->msg);
+    ipc_say(WORKER_FD_IPC, is_stopped ? IPC_STOPPED : IPC_FAILED, why->msg);
     if (w->server.state != NULL)
-        (void)state_table_seal(w->server.state);
+        (void)state_table_make_read_only(w->server.state);
     w->end = w->server.role == WORKER_FIRST ? END_MOUNT : END_HAND_OVER;
     (void)server_stop(&w->server, w->end, why);
     why->msg[0] = '\0';
@@ -215,10 +218,10 @@ int worker_run(struct options *opts, struct err *why)
 {
     struct worker w = {.server = {.opts = opts, .restarts = &w.reload.restarts},
                        .lock = PTHREAD_MUTEX_INITIALIZER};
-    struct channel_message m;
+    struct ipc_message m;
     int err;
 
-    if (!channel_receive(WORKER_FD_CHANNEL, &m) || m.type != CHANNEL_START)
+    if (!ipc_receive(WORKER_FD_IPC, &m) || m.type != IPC_START)
         return err_set(why, -EINVAL, "--worker is only for the supervisor of the option restart");
     (void)prctl(PR_SET_NAME, "kvfs");
     stop_with_supervisor();

@@ -1,4 +1,4 @@
-/* worker.h - kvfs --worker: serves a mount for a supervisor (supervisor.h, channel.h). */
+/* worker.h - kvfs --worker: serves a mount for a supervisor (supervisor.h, ipc.h). */
 #ifndef KVFS_FS_PROCESS_WORKER_H
 #define KVFS_FS_PROCESS_WORKER_H
 

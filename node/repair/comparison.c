@@ -8,8 +8,8 @@
  *             count. A peer that has just come back gets no second look: it did miss something.
  *   keys      The keys of the buckets that differ, from both nodes, side by side. While clients
  *             keep either node busy, a pause follows each page.
- *   pull      If this node is behind, it pulls those buckets from the replicas of such keys.
- *   mend      It waits for the keys that the pull has left to mending. What this node lacks after
+ *   copy      If this node is behind, it copies those buckets from the replicas of such keys.
+ *   mend      It waits for the keys that the copy has left to mending. What this node lacks after
  *             that is missing (copies.h).
  *
  * A peer that is down, recovering or not ready yet is quietly tried again.
@@ -36,15 +36,15 @@
 
 _Static_assert(DIGEST_GROUPS == 64 && DIGEST_BUCKETS == 64 * 64, "a group is one word of bits");
 
-enum step { IDLE, ROOT, GROUPS, PAUSE, KEYS, PULL, MEND, CLOSED };
+enum step { IDLE, ROOT, GROUPS, PAUSE, KEYS, COPY, MEND, CLOSED };
 
 static const unsigned transitions[] = {
     [IDLE] = TO(ROOT) | TO(CLOSED),
     [ROOT] = TO(GROUPS) | TO(IDLE) | TO(CLOSED),
     [GROUPS] = TO(PAUSE) | TO(KEYS) | TO(IDLE) | TO(CLOSED),
     [PAUSE] = TO(GROUPS) | TO(IDLE) | TO(CLOSED),
-    [KEYS] = TO(PULL) | TO(IDLE) | TO(CLOSED),
-    [PULL] = TO(MEND) | TO(IDLE) | TO(CLOSED),
+    [KEYS] = TO(COPY) | TO(IDLE) | TO(CLOSED),
+    [COPY] = TO(MEND) | TO(IDLE) | TO(CLOSED),
     [MEND] = TO(IDLE) | TO(CLOSED),
     [CLOSED] = 0,
 };
@@ -70,14 +70,14 @@ struct comparison {
     uint64_t asked_us;      /* when the merge last asked for pages */
     struct merged_key next; /* taken from the merge, but there was no room */
     bool has_next;
-    uint64_t n_behind;                   /* keys that this node must pull */
+    uint64_t n_behind;                   /* keys that this node must copy */
     uint8_t buckets[DIGEST_BUCKETS / 8]; /* `differ`, as in a message */
-    struct pull *pull;
-    uint64_t missed; /* n_missed of struct copy_totals, when the pull began */
+    struct bulk_copy *bulk_copy;
+    uint64_t missed; /* n_missed of struct copy_totals, when the bulk copy began */
 
     uint64_t n_refusals, difference; /* as in struct peer_copies */
     uint64_t same_us;
-    bool sources[]; /* by node: a replica of a key that this node must pull */
+    bool sources[]; /* by node: a replica of a key that this node must copy */
 };
 
 static void comparison_groups(struct comparison *c);
@@ -126,7 +126,7 @@ static struct peer_copies *copies_of(const struct comparison *c)
 
 static uint64_t n_missed(const struct comparison *c)
 {
-    return c->step >= PULL ? c->part->copied->n_missed - c->missed : 0;
+    return c->step >= COPY ? c->part->copied->n_missed - c->missed : 0;
 }
 
 void comparison_resume(struct comparison *c)
@@ -187,12 +187,12 @@ static void comparison_same(struct comparison *c)
 
 /* --- catching up ------------------------------------------------------------------------------ */
 
-static void stop_pulling(struct comparison *c)
+static void stop_copying(struct comparison *c)
 {
-    pull_close(c->pull);
-    c->pull = NULL;
-    if (c->opts.all->pulling == c)
-        c->opts.all->pulling = NULL;
+    bulk_copy_close(c->bulk_copy);
+    c->bulk_copy = NULL;
+    if (c->opts.all->copying == c)
+        c->opts.all->copying = NULL;
 }
 
 static bool is_source(void *arg, unsigned node)
@@ -202,12 +202,12 @@ static bool is_source(void *arg, unsigned node)
     return c->sources[node] && health_fit(client_health(c->part->opts->client), node);
 }
 
-static void on_pulled(void *arg)
+static void on_copied(void *arg)
 {
     struct comparison *c = arg;
 
-    pull_close(c->pull);
-    c->pull = NULL;
+    bulk_copy_close(c->bulk_copy);
+    c->bulk_copy = NULL;
     TRANSITION(transitions, c->step, MEND);
     comparison_go_on(c);
 }
@@ -220,10 +220,10 @@ static void on_interrupted(void *arg, unsigned node, const struct err *why)
     (void)why;
     c->sources[node] = false;
     if (node != c->opts.peer && node != c->part->opts->self) {
-        pull_from(c->pull, is_source);
+        bulk_copy_from(c->bulk_copy, is_source);
         return;
     }
-    stop_pulling(c);
+    stop_copying(c);
     comparison_cannot_list(c);
 }
 
@@ -234,14 +234,14 @@ static bool on_undecided(void *arg, struct span key, uint64_t size)
     return c->opts.found(c->opts.arg, key, size, true);
 }
 
-static void comparison_pull(struct comparison *c)
+static void comparison_copy(struct comparison *c)
 {
-    struct pull_opts opts = {
+    struct bulk_copy_opts opts = {
         .part = c->part,
         .layout = c->opts.layout,
         .purpose = COPY_CATCH_UP,
-        .counts = &c->opts.all->pulled,
-        .on_done = on_pulled,
+        .counts = &c->opts.all->counts,
+        .on_done = on_copied,
         .on_interrupted = on_interrupted,
         .arg = c,
         .buckets = span_of(c->buckets, sizeof(c->buckets)),
@@ -249,14 +249,14 @@ static void comparison_pull(struct comparison *c)
         .on_undecided = on_undecided,
     };
 
-    if (c->opts.all->pulling != NULL || pull_new(&opts, &c->pull) < 0) {
+    if (c->opts.all->copying != NULL || bulk_copy_new(&opts, &c->bulk_copy) < 0) {
         comparison_fail(c);
         return;
     }
-    TRANSITION(transitions, c->step, PULL);
-    c->opts.all->pulling = c;
+    TRANSITION(transitions, c->step, COPY);
+    c->opts.all->copying = c;
     c->missed = c->part->copied->n_missed;
-    pull_from(c->pull, is_source);
+    bulk_copy_from(c->bulk_copy, is_source);
 }
 
 /* --- keys ------------------------------------------------------------------------------------- */
@@ -338,7 +338,7 @@ static void comparison_pump(struct comparison *c)
     }
     merge_close(c);
     if (r == 0 && c->n_behind > 0)
-        comparison_pull(c);
+        comparison_copy(c);
     else if (r == 0)
         comparison_done(c);
     else
@@ -360,12 +360,12 @@ static void on_merge_ready(void *arg)
 
 void comparison_go_on(struct comparison *c)
 {
-    if (c->pull != NULL) {
-        pull_wake(c->pull);
+    if (c->bulk_copy != NULL) {
+        bulk_copy_wake(c->bulk_copy);
     } else if (c->has_next) {
         comparison_pump(c);
     } else if (c->step == MEND && c->part->copied->n_awaited == 0) {
-        stop_pulling(c);
+        stop_copying(c);
         comparison_done(c);
     }
 }
@@ -509,7 +509,7 @@ static void comparison_begin(struct comparison *c)
     const struct digests *d = replica_digests(c->part->opts->replica);
 
     repair_reindex(c->part);
-    if (d == NULL || c->opts.all->pulling != NULL) {
+    if (d == NULL || c->opts.all->copying != NULL) {
         comparison_fail(c);
         return;
     }
@@ -585,7 +585,7 @@ void comparison_close(struct comparison *c)
     if (c == NULL)
         return;
     merge_close(c);
-    stop_pulling(c);
+    stop_copying(c);
     c->opts.all->n--;
     TRANSITION(transitions, c->step, CLOSED);
     if (c->op != NULL)
@@ -596,7 +596,7 @@ void comparison_close(struct comparison *c)
 
 uint64_t comparison_n_behind(const struct comparison *c)
 {
-    return c->n_behind - min_u64(c->n_behind, c->opts.all->pulled.copied.keys_done);
+    return c->n_behind - min_u64(c->n_behind, c->opts.all->counts.copied.keys_done);
 }
 
 void comparison_note_missed(struct comparison *c)

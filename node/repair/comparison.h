@@ -3,12 +3,12 @@
  * share? Digests come first, then the keys of what differs (docs/internals/repair.md,
  * Anti-entropy).
  *
- * Both nodes of a pair compare, and each pulls what it lacks. A comparison belongs to one layout.
+ * Both nodes of a pair compare, and each copies what it lacks. A comparison belongs to one layout.
  */
 #ifndef KVFS_NODE_REPAIR_COMPARISON_H
 #define KVFS_NODE_REPAIR_COMPARISON_H
 
-#include "node/repair/pull.h"
+#include "node/repair/bulk_copy.h"
 
 struct comparison;
 
@@ -16,8 +16,8 @@ struct comparison;
 struct comparisons {
     unsigned n;
     uint64_t n_done;
-    struct comparison *pulling; /* one at a time, or a key would be copied from each peer */
-    struct pull_counts pulled;  /* by that one */
+    struct comparison *copying;     /* one at a time, or a key would be copied from each peer */
+    struct bulk_copy_counts counts; /* by that one */
 };
 
 struct comparison_opts {
@@ -47,7 +47,7 @@ void comparison_resume(struct comparison *c);
 /* found() has room again, or the keys that this node lacked have been mended. */
 void comparison_go_on(struct comparison *c);
 
-/* Of the comparison that is pulling: about how many keys are left. */
+/* Of the comparison that is copying: about how many keys are left. */
 uint64_t comparison_n_behind(const struct comparison *c);
 /* Of that one, too: enters its first failures in the peer's copies, without waiting for its end. */
 void comparison_note_missed(struct comparison *c);

@@ -1,4 +1,4 @@
-/* migration.c - runs one pull from a majority of the old replicas of the keys that move. */
+/* migration.c - runs one bulk copy from a majority of the old replicas of the keys that move. */
 #include "node/repair/migration.h"
 
 #include <errno.h>
@@ -10,7 +10,7 @@
 #include "common/base/log.h"
 #include "common/base/transition.h"
 #include "common/ring/move.h"
-#include "node/repair/pull.h"
+#include "node/repair/bulk_copy.h"
 
 #define RETRY_US 250000U
 
@@ -29,8 +29,8 @@ struct migration {
     struct move *move;
     enum migration_state state;
     struct timer pause;
-    struct pull *pull;
-    struct pull_counts counts;
+    struct bulk_copy *bulk_copy;
+    struct bulk_copy_counts counts;
     struct err interruption; /* the last one */
     uint64_t interrupted_at; /* n_listed() then */
     bool *failed, *usable;   /* by node; both point into flags */
@@ -69,7 +69,7 @@ void migration_poll(struct migration *m)
         memset(m->failed, 0, m->layout->n_nodes * sizeof(*m->failed));
     if (sources_suffice(m)) {
         TRANSITION(transitions, m->state, MIGRATION_COPYING);
-        pull_from(m->pull, is_source);
+        bulk_copy_from(m->bulk_copy, is_source);
     }
     for (unsigned i = 0; i < m->layout->n_nodes && m->state == MIGRATION_WAITING; i++)
         if (!m->usable[i] && move_needs(m->move, i))
@@ -130,25 +130,25 @@ void migration_report(const struct migration *m, struct repair_progress *out)
         if (m->interrupted_at == n_listed(m))
             (void)snprintf(out->move_waits_for, WAITS_FOR_LEN, "%.*s", WAITS_FOR_LEN - 1,
                            m->interruption.msg);
-        pull_explain(m->pull, out->move_waits_for, out->key_failure);
+        bulk_copy_explain(m->bulk_copy, out->move_waits_for, out->key_failure);
     }
 }
 
 int migration_new(const struct repair_part *part, const struct layout *l, struct migration **out)
 {
     struct migration *m = calloc(1, sizeof(*m) + sizeof(m->flags[0]) * l->n_nodes * 2);
-    struct pull_opts pull = {.part = part,
-                             .layout = l,
-                             .purpose = COPY_MIGRATION,
-                             .on_done = on_done,
-                             .on_interrupted = on_interrupted,
-                             .arg = m};
+    struct bulk_copy_opts bulk_copy = {.part = part,
+                                       .layout = l,
+                                       .purpose = COPY_MIGRATION,
+                                       .on_done = on_done,
+                                       .on_interrupted = on_interrupted,
+                                       .arg = m};
 
     if (m == NULL)
         return -ENOMEM;
-    pull.counts = &m->counts;
+    bulk_copy.counts = &m->counts;
     m->move = move_new(l, part->opts->self);
-    if (m->move == NULL || pull_new(&pull, &m->pull) < 0) {
+    if (m->move == NULL || bulk_copy_new(&bulk_copy, &m->bulk_copy) < 0) {
         move_free(m->move);
         free(m);
         return -ENOMEM;
@@ -171,7 +171,7 @@ void migration_close(struct migration *m)
     if (m == NULL)
         return;
     repair_timer_clear(m->part, &m->pause);
-    pull_close(m->pull);
+    bulk_copy_close(m->bulk_copy);
     move_free(m->move);
     free(m);
 }

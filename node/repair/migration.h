@@ -1,5 +1,5 @@
 /*
- * migration.h - this node's part of LAYOUT_MOVING: it pulls the keys that are its own in the next
+ * migration.h - this node's part of LAYOUT_MOVING: it copies the keys that are its own in the next
  * ring. A migration belongs to one epoch.
  */
 #ifndef KVFS_NODE_REPAIR_MIGRATION_H

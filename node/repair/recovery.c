@@ -6,8 +6,8 @@
  *               all of them are as new as this node, there is nothing to recover, and a new cluster
  *               begins. Then the same once more, *announcing*: now the others store that this life
  *               will vote, and tell their floor.
- *   copying     Pulls its keys from those others (pull.h). If one of them fails, back to asking,
- *               and the pull resumes later. A new layout takes a new pull.
+ *   copying     Copies its keys from those others (bulk_copy.h). If one of them fails, back to
+ *               asking, and the copy resumes later. A new layout takes a new copy.
  *   done        The floor is stored, and the node votes.
  *   superseded  It voted, or recovers on what an earlier life left, but has heard that a newer life
  *               has announced. It votes no more.
@@ -33,7 +33,7 @@
 #include "common/base/log.h"
 #include "common/base/transition.h"
 #include "node/repair/census.h"
-#include "node/repair/pull.h"
+#include "node/repair/bulk_copy.h"
 
 #define LOSS_WAIT_US 10000000u /* accept_data_loss: how long others may take to appear */
 #define LOSS_TELL_US 2000000u  /* accept_data_loss: and then to store the announcement */
@@ -62,8 +62,8 @@ struct recovery {
     bool own_known;
     uint64_t own_keys;
 
-    struct pull *pull;
-    struct pull_counts counts;
+    struct bulk_copy *bulk_copy;
+    struct bulk_copy_counts counts;
     uint64_t n_expected;
     char waits_for[WAITS_FOR_LEN], logged[WAITS_FOR_LEN];
     int told_failure; /* the last one logged */
@@ -83,8 +83,8 @@ static uint64_t n_done(const struct recovery *rc)
 
 static void stop_copying(struct recovery *rc)
 {
-    pull_close(rc->pull);
-    rc->pull = NULL;
+    bulk_copy_close(rc->bulk_copy);
+    rc->bulk_copy = NULL;
 }
 
 /* --- for people ------------------------------------------------------------------------------- */
@@ -250,7 +250,7 @@ static uint64_t expect_keys(struct recovery *rc, unsigned *n_sources)
 
 static void recovery_copy(struct recovery *rc)
 {
-    struct pull_opts opts = {
+    struct bulk_copy_opts opts = {
         .part = rc->part,
         .layout = rc->census.layout,
         .purpose = COPY_RECOVERY,
@@ -263,7 +263,7 @@ static void recovery_copy(struct recovery *rc)
     unsigned n_sources;
 
     opts.n_expected = expect_keys(rc, &n_sources);
-    if (rc->pull == NULL && pull_new(&opts, &rc->pull) < 0) {
+    if (rc->bulk_copy == NULL && bulk_copy_new(&opts, &rc->bulk_copy) < 0) {
         tell_failure(rc, "cannot begin to copy", -ENOMEM);
         return;
     }
@@ -273,7 +273,7 @@ static void recovery_copy(struct recovery *rc)
     rc->n_expected = opts.n_expected;
     log_event(LOG_LEVEL_INFO, "recovery-copies", "from=%u keys=%" PRIu64, n_sources,
               rc->n_expected);
-    pull_from(rc->pull, is_source);
+    bulk_copy_from(rc->bulk_copy, is_source);
 }
 
 /* --- asking ----------------------------------------------------------------------------------- */
@@ -374,7 +374,7 @@ static void on_timer(struct timer *t)
     struct recovery *rc = container_of(t, struct recovery, timer);
 
     if (rc->phase == COPYING)
-        pull_wake(rc->pull);
+        bulk_copy_wake(rc->bulk_copy);
     else
         recovery_look(rc);
 }
@@ -497,7 +497,7 @@ void recovery_free(struct recovery *rc)
 {
     if (rc == NULL)
         return;
-    assert(rc->pull == NULL);
+    assert(rc->bulk_copy == NULL);
     census_fini(&rc->census);
     free(rc);
 }
@@ -521,6 +521,6 @@ void recovery_progress(const struct recovery *rc, struct repair_progress *out)
     out->n_done = n_done(rc);
     out->n_found = rc->n_expected > n_begun ? rc->n_expected : n_begun;
     memcpy(out->waits_for, rc->waits_for, sizeof(out->waits_for));
-    if (rc->waits_for[0] == '\0' && rc->pull != NULL)
-        pull_explain(rc->pull, out->waits_for, out->key_failure);
+    if (rc->waits_for[0] == '\0' && rc->bulk_copy != NULL)
+        bulk_copy_explain(rc->bulk_copy, out->waits_for, out->key_failure);
 }

@@ -4,7 +4,7 @@
  *   recovery.[ch]     until this node votes
  *   migration.[ch]    its part of a move; driver.[ch]: from one layout to the next
  *   comparison.[ch]   one for each peer, except during a move
- *   pull.[ch]         the bulk copy of those three; rescue.[ch]: one key of it
+ *   bulk_copy.[ch]    the bulk copy of those three; rescue.[ch]: one key of it
  *   handover.[ch]     whether a migration can do without a key that full disks hold up
  *   room.[ch]         whether this node's disk has room for that key
  *   mending.[ch]      keys that differ, and those that are damaged here
@@ -113,9 +113,9 @@ static void publish(void *arg)
     recovery_progress(rp->recovery, &p);
     if (rp->migration != NULL)
         migration_report(rp->migration, &p);
-    if (rp->comparisons.pulling != NULL) {
-        p.n_behind += comparison_n_behind(rp->comparisons.pulling);
-        comparison_note_missed(rp->comparisons.pulling);
+    if (rp->comparisons.copying != NULL) {
+        p.n_behind += comparison_n_behind(rp->comparisons.copying);
+        comparison_note_missed(rp->comparisons.copying);
     }
     pthread_mutex_lock(&rp->lock);
     rp->progress = p;

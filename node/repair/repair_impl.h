@@ -79,7 +79,7 @@ struct repair_peer {
     struct peer_copies copies;     /* outlasts a move, during which nothing is compared */
 };
 
-/* What pulls have stored on this node. */
+/* What bulk copies have stored on this node. */
 struct copy_totals {
     uint64_t n_keys, n_bytes;
     uint64_t n_caught_up; /* of n_keys */

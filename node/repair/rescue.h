@@ -1,5 +1,5 @@
 /*
- * rescue.h - copies one key of a pull: fetches it from the others and stores it here
+ * rescue.h - copies one key of a bulk copy: fetches it from the others and stores it here
  * (docs/internals/repair.md).
  */
 #ifndef KVFS_NODE_REPAIR_RESCUE_H

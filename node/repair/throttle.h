@@ -1,4 +1,4 @@
-/* throttle.h - how fast a pull may copy, and how much it may have in flight. */
+/* throttle.h - how fast a bulk copy may run, and how much it may have in flight. */
 #ifndef KVFS_NODE_REPAIR_THROTTLE_H
 #define KVFS_NODE_REPAIR_THROTTLE_H
 

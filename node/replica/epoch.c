@@ -1,4 +1,4 @@
-/* epoch.c - installs layouts, and fences off the requests of other epochs. */
+/* epoch.c - installs layouts, and refuses the requests of other epochs. */
 #include "node/replica/epoch.h"
 
 #include <errno.h>
@@ -95,7 +95,7 @@ int replica_install(struct replica *r)
     return err;
 }
 
-/* --- the fence -------------------------------------------------------------------------------- */
+/* --- the epoch check -------------------------------------------------------------------------- */
 
 static int fail_stale(struct replica_request *rq)
 {

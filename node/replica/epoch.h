@@ -1,5 +1,5 @@
 /*
- * epoch.h - the installed layout, and the fence that keeps each request within it. Private to the
+ * epoch.h - the installed layout, and the check that keeps each request within it. Private to the
  * replica. Any thread. Lock order: the membership's, install_lock, the slots of promises.h.
  */
 #ifndef KVFS_NODE_REPLICA_EPOCH_H

@@ -72,11 +72,11 @@ static int drop_locked(struct replica_request *rq, struct reaping *g)
     if (cuts_check_unpaused(rq) < 0 || look(rq, g) < 0)
         return rq->err;
     for (unsigned i = 0; err == 0 && i < g->n; i++) {
-        struct ballot fence = g->versions[i];
+        struct ballot promise = g->versions[i];
 
-        fence.proposer = BALLOT_PROPOSER_MAX;
+        promise.proposer = BALLOT_PROPOSER_MAX;
         if (g->states[i] != TOMBSTONE_OTHER)
-            err = promises_raise(r->promises, promises_slot(g->keys[i]), fence);
+            err = promises_raise(r->promises, promises_slot(g->keys[i]), promise);
         if (g->states[i] == TOMBSTONE_HELD)
             held[n_held++] = g->keys[i];
     }

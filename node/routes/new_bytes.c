@@ -35,7 +35,7 @@ int new_bytes_draft(struct service *s, struct draft *next, struct buf *attrs)
 {
     buf_set(attrs, next->rec.attrs);
     xattr_remove(attrs, CAPABILITY_ATTR);
-    attrs_drop_seal(attrs);
+    attrs_drop_integrity(attrs);
     next->rec.attrs = buf_span(attrs);
     next->rec.mode = attr_drop_privileges(next->rec.mode);
     next->inherits = &s->inheritance;

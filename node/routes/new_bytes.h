@@ -8,8 +8,8 @@ int new_bytes_init(struct service *s); /* 0 or -ENOMEM */
 void new_bytes_fini(struct service *s);
 
 /*
- * For an edit: an existing file loses its privileges and its seal (overwrite.h), and a new one
- * inherits from its directory. next->rec.attrs then borrows from *attrs. 0 or -ENOMEM.
+ * For an edit: an existing file loses its privileges and its integrity attribute (overwrite.h), and
+ * a new one inherits from its directory. next->rec.attrs then borrows from *attrs. 0 or -ENOMEM.
  */
 int new_bytes_draft(struct service *s, struct draft *next, struct buf *attrs);
 

@@ -47,9 +47,9 @@ int kv_draft_replacement(struct service *s, struct draft *next, struct span type
     xattr_remove(attrs, ENCODING_ATTR);
     if (type.len > 0)
         attr_add(attrs, ATTR_CONTENT_TYPE, (struct span){0}, type);
-    if (encoding.len > 0) { /* the seal makes it end with these bytes */
+    if (encoding.len > 0) { /* the integrity attribute makes it end with these bytes */
         attr_add(attrs, ATTR_XATTR, span_str(ENCODING_ATTR), encoding);
-        attr_add(attrs, ATTR_XATTR, span_str(SEAL_ATTR), (struct span){0});
+        attr_add(attrs, ATTR_XATTR, span_str(INTEGRITY_ATTR), (struct span){0});
     }
     next->rec.attrs = buf_span(attrs);
     return attrs->len > ATTRS_LEN_MAX ? -E2BIG : attrs->err;

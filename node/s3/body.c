@@ -83,7 +83,7 @@ void body_begin(struct s3_request *rq)
         .chain = rq->chain,
         .wants_md5 = is_data,
         .ignores_checksum = !is_data && rq->op->body != BODY_XML,
-        .algorithm = is_data ? rq->multipart.seal.checksum.algorithm : ALGORITHM_NONE,
+        .algorithm = is_data ? rq->multipart.integrity.checksum.algorithm : ALGORITHM_NONE,
     };
     struct err why;
     enum s3_code code = content_begin(&rq->content, &opts, &why);

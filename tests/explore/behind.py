@@ -11,8 +11,8 @@ from findings import Finding, Invariant, require
 from run import Run, attempt
 from steps import Who
 
-FENCE = "pub/fence"  # outside of every run's directories
-fence_values = (b"%012d" % n for n in itertools.count())
+SENTINEL = "pub/sentinel"  # outside of every run's directories
+sentinel_values = (b"%012d" % n for n in itertools.count())
 
 
 def sync_directory(path):
@@ -68,14 +68,14 @@ class BehindRun(Run):
         self.states, self.has_looked = [self.oracle.entries], True
 
     def wait_for_feed(self):
-        """M caches the fence, so it sees the next value only after the reports of all earlier changes."""
+        """M caches the sentinel, so it sees the next value only after the reports of all earlier changes."""
         def read():
-            with contextlib.suppress(FileNotFoundError), open(self.rig.place("M", FENCE), "rb") as f:
+            with contextlib.suppress(FileNotFoundError), open(self.rig.place("M", SENTINEL), "rb") as f:
                 return f.read()
 
         read()
-        self.rig.http("PUT", FENCE, body=(value := next(fence_values)))
-        checks.eventually(self, lambda: require(Invariant.LAG, "contents", FENCE, read(), value))
+        self.rig.http("PUT", SENTINEL, body=(value := next(sentinel_values)))
+        checks.eventually(self, lambda: require(Invariant.LAG, "contents", SENTINEL, read(), value))
 
     def end_turn(self):
         if self.states:

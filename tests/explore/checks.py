@@ -10,7 +10,7 @@ import time
 import tree
 from findings import Finding, Invariant, require
 from kvtest import wait_until
-from oracle import EXPIRES, seal_of
+from oracle import EXPIRES, s3_etag_of
 from rig import TEAM
 from s3 import md5_etag
 
@@ -106,7 +106,7 @@ def metadata_describes_bytes(x, key, want, headers):
 
 
 def upload_keeps_metadata(x, key, want, headers):
-    if etag := seal_of(want):
+    if etag := s3_etag_of(want):
         uploaded = {"ETag": etag, **upload_headers(want.data)}
         require(Invariant.DATA, "metadata of an upload", key, {name: headers[name] for name in uploaded}, uploaded)
 

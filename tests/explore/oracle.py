@@ -12,18 +12,18 @@ import tree
 from tree import CAPABILITY, parents
 
 EXPIRES = "trusted.expires"
-SEAL = "trusted.seal"  # the ETag of an S3 upload; it holds while the mtime and bytes are those in SEALED
-SEALED = "trusted.sealed"
+ETAG = "trusted.etag"  # the ETag of an S3 upload; it holds while the mtime and bytes are those in ETAG_BASIS
+ETAG_BASIS = "trusted.etag_basis"
 
 
 def fingerprint(entry):
     return b"%d %d" % (entry.mtime_ns, zlib.crc32(entry.data))
 
 
-def seal_of(entry):
+def s3_etag_of(entry):
     """Returns the ETag that S3 gave to the entry's bytes, or None."""
-    if entry.xattrs.get(SEALED) == fingerprint(entry):
-        return entry.xattrs[SEAL].decode()
+    if entry.xattrs.get(ETAG_BASIS) == fingerprint(entry):
+        return entry.xattrs[ETAG].decode()
     return None
 
 
@@ -73,9 +73,9 @@ class Oracle:
         elif name in os.listxattr(self.place(key), follow_symlinks=False):
             os.removexattr(self.place(key), name, follow_symlinks=False)
 
-    def seal(self, key, etag):
-        self.set_xattr(key, SEAL, etag.encode())
-        self.set_xattr(key, SEALED, fingerprint(tree.describe(self.place(key))))
+    def set_s3_etag(self, key, etag):
+        self.set_xattr(key, ETAG, etag.encode())
+        self.set_xattr(key, ETAG_BASIS, fingerprint(tree.describe(self.place(key))))
 
     # --- HTTP and S3 ---
 
@@ -101,7 +101,7 @@ class Oracle:
             if bits & (dropped := stat.S_ISUID | (stat.S_ISGID if bits & stat.S_IXGRP else 0)):
                 os.fchmod(f.fileno(), bits & ~dropped)
         self.set_xattr(key, CAPABILITY, None)
-        self.set_xattr(key, SEALED, None)
+        self.set_xattr(key, ETAG_BASIS, None)
 
     def move(self, source, target):
         self.make_parents(target)

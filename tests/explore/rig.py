@@ -26,7 +26,7 @@ OPTIONS = ["allow_other", "uid=0", "gid=0", "timeout=30"]
 HARD_TIMEOUT_S = 0.5
 HARD = ["hard", "overwrite=follow", f"timeout={HARD_TIMEOUT_S}", "lock_lease=90"]  # of M and N in the mode "hard"
 ROOMY = "--bytes=1T", "--keys=1G"  # the limits of the quotas on all keys and on TEAM
-# M's further options, by mode. In "behind" no batch is sealed by age, so they are the same on any machine.
+# M's further options, by mode. In "behind" age never ends a batch, so batches are the same on any machine.
 WRITE_BEHIND = {mode: ["writebehind", f"writeback={age_s}", "lock_lease=3", "attr_timeout=0.3"]
                 for mode, age_s in (("behind", 600), ("behind-eager", 0.005), ("restart-behind", 600),
                                     ("exclusive-behind", 600))}

@@ -7,7 +7,7 @@ from urllib.parse import quote
 import checks
 from findings import Finding, Invariant, StepOver, require
 from kvtest import wait_until
-from oracle import EXPIRES, seal_of
+from oracle import EXPIRES, s3_etag_of
 from rig import TEAM
 from s3 import md5_etag
 from steps import DATA, DIR, FILE, OBJECT, Choice, Key, Pick, step
@@ -159,7 +159,7 @@ def store_object(x, key, data, etag, note=None):
     x.oracle.set_xattr(key, NOTE, note)
     x.oracle.set_xattr(key, EXPIRES, None)
     if etag:
-        x.oracle.seal(key, etag)
+        x.oracle.set_s3_etag(key, etag)
 
 
 @step(3, key=OBJECT, data=DATA)
@@ -175,7 +175,7 @@ def s3_copy(x, source, key):
     x.will_overwrite(key)
     succeed(x, x.rig.s3.copy(source, key))
     entry = x.oracle.entries[source]
-    store_object(x, key, entry.data, seal_of(entry), entry.xattrs.get(NOTE))
+    store_object(x, key, entry.data, s3_etag_of(entry), entry.xattrs.get(NOTE))
 
 
 @step(2, key=Key("file", "dir"))

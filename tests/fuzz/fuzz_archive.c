@@ -36,7 +36,7 @@ static void decode_record(struct span fields)
     buf_clear(&text);
     base64_encode(&text, fields);
     if (digests_decode(buf_span(&text), &bytes) == 0)
-        CLAIM(span_eq(buf_span(&bytes), fields) && xattr_find(fields, SEAL_ATTR, NULL));
+        CLAIM(span_eq(buf_span(&bytes), fields) && xattr_find(fields, INTEGRITY_ATTR, NULL));
     buf_clear(&again);
     if (settings_decode(buf_span(&text), &settings) == 0) {
         CLAIM(settings_encode(&again, &settings) == 0);

@@ -34,7 +34,7 @@ static void check_resolved(const struct record *rec, struct span target, bool mo
     CLAIM(record_is_alias(&copy.rec) == (moved && effect == EFFECT_ALIAS));
     CLAIM(notes_count(copy.rec.notes, NOTE_INTENT) == 0);
     CLAIM(notes_count(copy.rec.notes, NOTE_RECEIPT) == notes_count(rec->notes, NOTE_RECEIPT));
-    CLAIM(ballot_cmp(record_fence(&copy.rec), record_fence(rec)) == 0);
+    CLAIM(ballot_cmp(record_aborted_up_to(&copy.rec), record_aborted_up_to(rec)) == 0);
     if (moved && effect == EFFECT_DELETE)
         CLAIM(record_forward(&copy.rec, record_file_id(rec), &to) && span_eq(to, target));
     check_round_trip(&copy.rec);

@@ -125,7 +125,7 @@ static void try_cors(struct span document)
 /* Whatever is stored, the parts lie end to end and make up the object. */
 static void try_table(struct span stored)
 {
-    const struct seal seal = {.checksum.algorithm = ALGORITHM_CRC32, .n_parts = 3};
+    const struct integrity integrity = {.checksum.algorithm = ALGORITHM_CRC32, .n_parts = 3};
     struct record rec = {.size = 12};
     struct part_table table;
     struct buf attrs = {0};
@@ -133,7 +133,7 @@ static void try_table(struct span stored)
 
     CLAIM(xattr_set(&attrs, PARTS_ATTR, stored) == 0);
     rec.attrs = buf_span(&attrs);
-    table = part_table_of(&rec, &seal);
+    table = part_table_of(&rec, &integrity);
     for (unsigned number = 1; number <= table.n; number++) {
         struct part part = part_table_at(&table, number);
 

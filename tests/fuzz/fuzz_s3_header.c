@@ -14,7 +14,7 @@
 #include "node/s3/protocol/metadata.h"
 #include "node/s3/protocol/name.h"
 #include "node/s3/protocol/preconditions.h"
-#include "node/s3/protocol/seal.h"
+#include "node/s3/protocol/integrity.h"
 #include "tests/fuzz/fuzz.h"
 
 static void check_name(const struct s3_name *name)
@@ -75,7 +75,8 @@ static void check_metadata(const struct fields *headers, const struct fields *qu
     const char *name, *value;
 
     if (metadata_from_headers(headers, &attrs, NULL) == S3_OK) {
-        CLAIM(seal_add(&attrs, &(struct seal){0}, 0) != NULL && attrs.len <= ATTRS_LEN_MAX);
+        CLAIM(integrity_add(&attrs, &(struct integrity){0}, 0) != NULL &&
+              attrs.len <= ATTRS_LEN_MAX);
         rec.attrs = buf_span(&attrs);
         metadata_to_headers(&rec, query, &r);
     }

@@ -59,7 +59,7 @@ static void fill(int fd, struct input *in)
         buf_add_span(&record, input_bytes(in, input_u8(in)));
         state_put(t, &slots[input_pick(in, 4)], type, &record);
     }
-    CLAIM(state_table_seal(t));
+    CLAIM(state_table_make_read_only(t));
     close_fs(fs);
     testbed_delete(bed, "f");
     state_table_close(t);

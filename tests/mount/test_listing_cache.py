@@ -44,15 +44,15 @@ def names(directory):
 
 def await_reports(cluster, mount):
     """A cached size changes only by the feed, which reports in order."""
-    fence = mount.path / "fence"
-    size = fence.stat().st_size + 1
-    assert cluster.http("PUT", "/kv/fence", b"x" * size).status < 300
-    soon(lambda: fence.stat().st_size, size)
+    sentinel = mount.path / "sentinel"
+    size = sentinel.stat().st_size + 1
+    assert cluster.http("PUT", "/kv/sentinel", b"x" * size).status < 300
+    soon(lambda: sentinel.stat().st_size, size)
 
 
 @MODES
 def test_subdirectories_without_markers_are_cached_until_their_last_key_goes(cluster, make_mount, mode):
-    change(cluster, "PUT", "fence", "top/deep/a/b/1", "top/deep/a/b/2", "top/flat/1")
+    change(cluster, "PUT", "sentinel", "top/deep/a/b/1", "top/deep/a/b/2", "top/flat/1")
     mount = make_mount(mode)
     top = mount.path / "top"
     for removed, left in ("deep/a/b/1", ["deep", "flat"]), ("deep/a/b/2", ["flat"]):
@@ -98,7 +98,7 @@ def test_a_lookup_of_a_linked_file_leaves_its_listing_cached(cluster, make_mount
 
 @MODES
 def test_a_listing_keeps_a_name_that_was_read_before_its_report(cluster, make_late_mount, mode):
-    change(cluster, "PUT", "fence", *(f"many/{i:05}" for i in range(2500)))
+    change(cluster, "PUT", "sentinel", *(f"many/{i:05}" for i in range(2500)))
     mount = make_late_mount(mode)
     many = mount.path / "many"
     with os.scandir(many) as reader:

@@ -315,7 +315,7 @@ static void turn_clocks_back(uint64_t us)
 /* A series of snapshots makes such keys too. */
 static void a_recovery_ends_although_ascending_keys_come_faster_than_it_copies(void **state)
 {
-    const unsigned n_old = 1500; /* more than a page of the pull's listing */
+    const unsigned n_old = 1500; /* more than a page of the bulk copy's listing */
     uint64_t rate = 100000;
     unsigned n = 0;
 

@@ -24,7 +24,7 @@
 
 static enum fault {
     HONEST,
-    NO_FENCE,            /* rule 1 */
+    NO_EPOCH_CHECK,      /* rule 1 */
     NO_EPOCH_PROMISE,    /* 2 */
     OLD_QUORUM_ONLY,     /* 3 */
     NEW_QUORUM_ONLY,     /* 3 */
@@ -106,7 +106,7 @@ static void falsify_request(struct exchange *x, const struct layout *l)
 {
     struct message *m = &x->request;
 
-    if (fault == NO_FENCE && m->kind == MSG_READ && m->epoch < l->epoch) {
+    if (fault == NO_EPOCH_CHECK && m->kind == MSG_READ && m->epoch < l->epoch) {
         m->epoch = l->epoch;
         m->ring = ring_fingerprint(l->ring);
     } else if (fault == NO_RESTORE) {
@@ -518,7 +518,7 @@ static void a_wiped_sole_founder_rejoins_with_a_slow_clock(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        PLANTED(NO_FENCE, stale_reader, 3, NULL),
+        PLANTED(NO_EPOCH_CHECK, stale_reader, 3, NULL),
         PLANTED(NO_EPOCH_PROMISE, migration_misses_two_rivals, 5, NULL),
         PLANTED(OLD_QUORUM_ONLY, write_behind_the_migration, 3, NULL),
         PLANTED(NEW_QUORUM_ONLY, write_before_an_abort, 3, NULL),

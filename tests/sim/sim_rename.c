@@ -29,7 +29,7 @@ static const char *const names[N_NAMES] = {"a", "b", "c/x", "d/x"};
 
 static enum {
     HONEST,
-    FENCE_IGNORED,
+    ABORT_NOTE_IGNORED,
     RECEIPT_DROPPED_EARLY,
     READS_CLEAR_NOTHING, /* no fault: the scrub has not come to the source yet */
     RECEIPT_UNCONFIRMED, /* in addition */
@@ -41,17 +41,17 @@ __typeof__(outcomes_get) __real_outcomes_get, __wrap_outcomes_get;
 __typeof__(receipts_confirm) __real_receipts_confirm, __wrap_receipts_confirm;
 __typeof__(intent_clear_soon) __real_intent_clear_soon, __wrap_intent_clear_soon;
 
-/* Only whoever stored a fence sees it, so a late renamer writes its target after the rollback. */
+/* Only whoever stored an abort note sees it, so a late renamer publishes after the rollback. */
 enum rename_outcome __wrap_record_outcome(const struct record *target, struct ballot id)
 {
-    static struct ballot fenced;
+    static struct ballot aborted;
     enum rename_outcome outcome = __real_record_outcome(target, id);
 
-    if (planted != FENCE_IGNORED || outcome != RENAME_ABORTED)
+    if (planted != ABORT_NOTE_IGNORED || outcome != RENAME_ABORTED)
         return outcome;
-    if (ballot_cmp(fenced, id) == 0)
+    if (ballot_cmp(aborted, id) == 0)
         return RENAME_PENDING;
-    fenced = id;
+    aborted = id;
     return outcome;
 }
 
@@ -493,12 +493,12 @@ static const char *freeze_renamer(void)
     return run.violation;
 }
 
-static void a_late_renamer_meets_the_fence(void **state)
+static void a_late_renamer_meets_the_abort_note(void **state)
 {
     (void)state;
     planted = HONEST;
     assert_null(freeze_renamer());
-    planted = FENCE_IGNORED;
+    planted = ABORT_NOTE_IGNORED;
     assert_non_null(freeze_renamer());
 }
 
@@ -591,7 +591,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(crossing_renames_and_chains_all_complete),
         cmocka_unit_test(each_file_has_exactly_one_name_after_faults),
         cmocka_unit_test(each_file_has_exactly_one_name_after_changes),
-        cmocka_unit_test(a_late_renamer_meets_the_fence),
+        cmocka_unit_test(a_late_renamer_meets_the_abort_note),
     };
 
     if (argc > 1)

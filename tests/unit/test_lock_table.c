@@ -96,7 +96,7 @@ static void only_an_unblocked_waiter_keeps_others_back(void **state)
     struct lock_table t = {0};
 
     (void)state;
-    waiter.ticket = 1;
+    waiter.wait_id = 1;
     assert_int_equal(lock_table_set(&t, &holder), 0);
     assert_int_equal(lock_table_append(&t, &waiter), 0);
     assert_null(lock_table_blocker(&t, &late));

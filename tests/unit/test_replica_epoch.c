@@ -1,4 +1,4 @@
-/* test_replica_epoch.c - a replica across layouts: the fence, erasing, and its own number. */
+/* test_replica_epoch.c - a replica across layouts: the epoch check, erasing, and its own number. */
 #include <errno.h>
 #include <setjmp.h>
 #include <stdarg.h>

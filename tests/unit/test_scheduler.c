@@ -12,19 +12,19 @@
 
 #define SECOND_US UINT64_C(1000000)
 #define LEN 1000000U
-#define TICKETS_MAX 64U
+#define PERMITS_MAX 64U
 
 static struct scheduler *scheduler;
-static struct ticket tickets[TICKETS_MAX];
-static unsigned n_tickets;
+static struct permit permits[PERMITS_MAX];
+static unsigned n_permits;
 static uint64_t now_us;
 
 static int setup(void **state)
 {
     (void)state;
     scheduler = scheduler_new();
-    memset(tickets, 0, sizeof(tickets));
-    n_tickets = 0;
+    memset(permits, 0, sizeof(permits));
+    n_permits = 0;
     now_us = SECOND_US;
     return scheduler == NULL;
 }
@@ -32,16 +32,16 @@ static int setup(void **state)
 static int teardown(void **state)
 {
     (void)state;
-    for (unsigned i = 0; i < n_tickets; i++)
-        scheduler_leave(scheduler, &tickets[i], now_us, 0);
+    for (unsigned i = 0; i < n_permits; i++)
+        scheduler_leave(scheduler, &permits[i], now_us, 0);
     scheduler_free(scheduler);
     return 0;
 }
 
 /* A lower number also stands for an older operation. */
-static struct ticket *enter(unsigned node, enum flow_kind kind, uint64_t file)
+static struct permit *enter(unsigned node, enum flow_kind kind, uint64_t file)
 {
-    struct ticket *t = &tickets[n_tickets++];
+    struct permit *t = &permits[n_permits++];
 
     t->node = node;
     t->kind = kind;
@@ -51,19 +51,19 @@ static struct ticket *enter(unsigned node, enum flow_kind kind, uint64_t file)
     return t;
 }
 
-static void complete_after(struct ticket *t, uint64_t us)
+static void complete_after(struct permit *t, uint64_t us)
 {
-    assert_int_equal(t->state, TICKET_ADMITTED);
+    assert_int_equal(t->state, PERMIT_ADMITTED);
     now_us += us;
     scheduler_leave(scheduler, t, now_us, LEN);
 }
 
-/* Enters tickets until one has to wait, and returns how many did not. */
+/* Enters permits until one has to wait, and returns how many did not. */
 static unsigned fill_window(enum flow_kind kind)
 {
     unsigned n = 0;
 
-    while (enter(0, kind, 1)->state == TICKET_ADMITTED)
+    while (enter(0, kind, 1)->state == PERMIT_ADMITTED)
         n++;
     return n;
 }
@@ -86,7 +86,7 @@ static void an_old_measurement_is_not_trusted(void **state)
 
 static void a_slow_disk_limits_uploads_on_a_fast_link(void **state)
 {
-    struct ticket *t = enter(0, FLOW_UPLOAD, 1);
+    struct permit *t = enter(0, FLOW_UPLOAD, 1);
 
     (void)state;
     (void)scheduler_poll(scheduler, t, now_us += 1000, LEN);
@@ -98,9 +98,9 @@ static void a_stalled_flow_holds_up_no_other(void **state)
 {
     (void)state;
     assert_int_equal(fill_window(FLOW_UPLOAD), 1);
-    assert_int_equal(enter(1, FLOW_UPLOAD, 1)->state, TICKET_ADMITTED);
-    assert_int_equal(enter(0, FLOW_COMMIT, 1)->state, TICKET_ADMITTED);
-    assert_int_equal(enter(0, FLOW_DOWNLOAD, 1)->state, TICKET_ADMITTED);
+    assert_int_equal(enter(1, FLOW_UPLOAD, 1)->state, PERMIT_ADMITTED);
+    assert_int_equal(enter(0, FLOW_COMMIT, 1)->state, PERMIT_ADMITTED);
+    assert_int_equal(enter(0, FLOW_DOWNLOAD, 1)->state, PERMIT_ADMITTED);
 }
 
 static void files_take_turns(void **state)
@@ -111,7 +111,7 @@ static void files_take_turns(void **state)
     for (unsigned i = 0; i < 6; i++)
         (void)enter(0, FLOW_UPLOAD, files[i]);
     for (unsigned i = 0; i < 6; i++)
-        complete_after(&tickets[order[i]], 4 * SECOND_US);
+        complete_after(&permits[order[i]], 4 * SECOND_US);
 }
 
 static void the_commit_of_the_oldest_operation_goes_first(void **state)
@@ -119,9 +119,9 @@ static void the_commit_of_the_oldest_operation_goes_first(void **state)
     (void)state;
     for (unsigned age = 0; age < 3; age++)
         (void)enter(0, FLOW_COMMIT, 9 - age);
-    complete_after(&tickets[0], 4 * SECOND_US);
-    assert_int_equal(tickets[1].state, TICKET_QUEUED);
-    assert_int_equal(tickets[2].state, TICKET_ADMITTED);
+    complete_after(&permits[0], 4 * SECOND_US);
+    assert_int_equal(permits[1].state, PERMIT_QUEUED);
+    assert_int_equal(permits[2].state, PERMIT_ADMITTED);
 }
 
 static void progress_counts_only_for_the_messages_behind(void **state)
@@ -133,23 +133,23 @@ static void progress_counts_only_for_the_messages_behind(void **state)
     entered_us = now_us;
     assert_int_equal(fill_window(FLOW_DOWNLOAD), 3);
     now_us += SECOND_US;
-    assert_int_equal(scheduler_poll(scheduler, &tickets[4], now_us, 0), entered_us);
-    assert_int_equal(scheduler_poll(scheduler, &tickets[2], now_us, 1), now_us);
-    assert_int_equal(scheduler_poll(scheduler, &tickets[1], now_us, 0), entered_us);
-    assert_int_equal(scheduler_poll(scheduler, &tickets[3], now_us, 0), now_us);
-    assert_int_equal(scheduler_poll(scheduler, &tickets[4], now_us, 0), now_us);
+    assert_int_equal(scheduler_poll(scheduler, &permits[4], now_us, 0), entered_us);
+    assert_int_equal(scheduler_poll(scheduler, &permits[2], now_us, 1), now_us);
+    assert_int_equal(scheduler_poll(scheduler, &permits[1], now_us, 0), entered_us);
+    assert_int_equal(scheduler_poll(scheduler, &permits[3], now_us, 0), now_us);
+    assert_int_equal(scheduler_poll(scheduler, &permits[4], now_us, 0), now_us);
 }
 
 static void a_failure_is_no_progress(void **state)
 {
     (void)state;
     assert_int_equal(fill_window(FLOW_PULL), 1);
-    scheduler_leave(scheduler, &tickets[0], now_us + SECOND_US, 0);
-    assert_int_equal(scheduler_poll(scheduler, &tickets[1], now_us + SECOND_US, 0), now_us);
+    scheduler_leave(scheduler, &permits[0], now_us + SECOND_US, 0);
+    assert_int_equal(scheduler_poll(scheduler, &permits[1], now_us + SECOND_US, 0), now_us);
     assert_int_equal(scheduler_n_done(scheduler), 0);
 }
 
-static void loans_take_only_what_tickets_and_other_loans_leave(void **state)
+static void loans_take_only_what_permits_and_other_loans_leave(void **state)
 {
     uint64_t rest;
 
@@ -158,7 +158,7 @@ static void loans_take_only_what_tickets_and_other_loans_leave(void **state)
     scheduler_repay(scheduler, 0, 1000);
     complete_after(enter(0, FLOW_DOWNLOAD, 1), SECOND_US * 2 / 5);
     assert_int_equal(scheduler_lend(scheduler, 0, LEN, 1000, now_us), LEN);
-    assert_int_equal(enter(0, FLOW_DOWNLOAD, 1)->state, TICKET_ADMITTED);
+    assert_int_equal(enter(0, FLOW_DOWNLOAD, 1)->state, PERMIT_ADMITTED);
     rest = scheduler_lend(scheduler, 0, LEN, 1000, now_us);
     assert_in_range(rest, LEN * 49 / 100, LEN / 2);
     assert_int_equal(scheduler_lend(scheduler, 0, LEN, 1000, now_us), 0);
@@ -179,7 +179,7 @@ int main(void)
         TEST(the_commit_of_the_oldest_operation_goes_first),
         TEST(progress_counts_only_for_the_messages_behind),
         TEST(a_failure_is_no_progress),
-        TEST(loans_take_only_what_tickets_and_other_loans_leave),
+        TEST(loans_take_only_what_permits_and_other_loans_leave),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

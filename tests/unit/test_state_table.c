@@ -129,7 +129,7 @@ static void a_missed_record_rules_out_a_successor(void **state)
     (void)state;
     assert_int_equal(load(fd, &t), 0);
     state_put(t, &(struct state_slot){0}, STATE_FILE, &(struct buf){.err = -ENOMEM});
-    assert_false(state_table_seal(t));
+    assert_false(state_table_make_read_only(t));
     state_table_close(t);
     assert_int_equal(load(fd, &t), -EBADMSG);
     close(fd);

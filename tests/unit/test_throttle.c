@@ -1,4 +1,4 @@
-/* test_throttle.c - the share of the time that a pull gets beside busy clients. */
+/* test_throttle.c - the share of the time that a bulk copy gets beside busy clients. */
 #include "node/repair/throttle.h"
 
 #include <setjmp.h>

@@ -17,7 +17,7 @@ enum step {
     STEP_PLAN,
     STEP_COMMIT,
     STEP_APPLY,
-    STEP_SALVAGE,
+    STEP_FIND_LOST,
     STEP_CLEAR,
     STEP_DONE,
 };
@@ -27,9 +27,9 @@ static const unsigned steps[] = {
     [STEP_VACATE] = TO(STEP_REBASE),
     [STEP_REBASE] = TO(STEP_PLAN),
     [STEP_PLAN] = TO(STEP_COMMIT) | TO(STEP_APPLY),
-    [STEP_COMMIT] = TO(STEP_APPLY) | TO(STEP_SALVAGE),
+    [STEP_COMMIT] = TO(STEP_APPLY) | TO(STEP_FIND_LOST),
     [STEP_APPLY] = TO(STEP_CLEAR) | TO(STEP_PLAN),
-    [STEP_SALVAGE] = TO(STEP_PLAN),
+    [STEP_FIND_LOST] = TO(STEP_PLAN),
     [STEP_CLEAR] = TO(STEP_DONE),
     [STEP_DONE] = 0,
 };
@@ -86,7 +86,7 @@ static void resume(struct storing *s, int err, const struct err *why)
     bool may_use_reserve = s->batch->phase == JOURNAL_COMMITTED || adds_nothing(&s->set);
 
     if (s->step == STEP_COMMIT && (err == -ESTALE || err == -EBADMSG)) {
-        TRANSITION(steps, s->step, STEP_SALVAGE);
+        TRANSITION(steps, s->step, STEP_FIND_LOST);
         err = 0;
     } else if (s->step == STEP_APPLY && err == -ENODATA) {
         TRANSITION(steps, s->step, STEP_PLAN);
@@ -216,9 +216,9 @@ static void storing_step(struct job *job)
         assert(is_journaled(s->how) == (b->phase == JOURNAL_COMMITTED));
         job_await(job, redo_apply(job, &s->set, s->how, on_applied));
         break;
-    case STEP_SALVAGE:
+    case STEP_FIND_LOST:
         TRANSITION(steps, s->step, STEP_PLAN);
-        job_await(job, journal_salvage(job, b));
+        job_await(job, journal_find_lost(job, b));
         break;
     case STEP_CLEAR:
         TRANSITION(steps, s->step, STEP_DONE);

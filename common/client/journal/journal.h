@@ -24,7 +24,7 @@
  *   - The disks are full. A committed batch, or one that adds nothing, continues from the nodes'
  *     reserve. Any other fails with -ENOSPC and can be retried. No quota refuses a batch.
  *   - Staged blocks have expired or are corrupt. The files that need them are dropped, together
- *     with the deletions that may rely on them, and the rest is stored (salvage.c).
+ *     with the deletions that may rely on them, and the rest is stored (lost_files.c).
  */
 #ifndef KVFS_COMMON_CLIENT_JOURNAL_JOURNAL_H
 #define KVFS_COMMON_CLIENT_JOURNAL_JOURNAL_H

@@ -148,7 +148,7 @@ static int merge_attributes(const struct mutation *m, const struct record *their
     limit_privileges(base, ours, we_wrote, out);
     limit_privileges(base, theirs, they_wrote, out);
     if (we_wrote)
-        attrs_drop_seal(&out->attrs);
+        attrs_drop_integrity(&out->attrs);
     acl_apply_mode(&out->attrs, rec->mode);
     rec->attrs = buf_span(&out->attrs);
     return out->attrs.len > ATTRS_LEN_MAX ? -ESTALE : out->attrs.err;

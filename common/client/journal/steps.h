@@ -48,7 +48,7 @@ struct op *journal_vacate(struct job *parent, struct journal_batch *batch);
 /* Updates the renames of an uncommitted batch to what their old keys have now. */
 struct op *journal_rebase(struct job *parent, struct journal_batch *batch);
 /* Marks the pending mutations whose data is gone as MUTATION_LOST. -EIO: there are none. */
-struct op *journal_salvage(struct job *parent, struct journal_batch *batch);
+struct op *journal_find_lost(struct job *parent, struct journal_batch *batch);
 /*
  * Applies the changes that have no outcome yet. done() gets the parent. -ENODATA: it has stopped at
  * one that is now MUTATION_LOST.

@@ -17,7 +17,7 @@
 #define ATTEMPTS_MAX 32u
 
 /* Results of publish_edit() that do not end the transaction. No callback returns them. */
-#define FENCED (-5010)
+#define ABORTED (-5010)
 #define RECEIPTS_FULL (-5011)
 
 enum phase {
@@ -122,7 +122,7 @@ static void claim(struct run *r)
 
     TRANSITION(transitions, r->phase, PHASE_CLAIMING);
     if (r->at == 0)
-        r->id = client_ballot(r->job.op.c, 0); /* fences order ids across epochs */
+        r->id = client_ballot(r->job.op.c, 0); /* abort notes order ids across epochs */
     else
         args.rename = r->id; /* others may be waiting for the earlier sources */
     job_await(&r->job, write_begin(r->job.op.c, &args, on_claimed, r));
@@ -165,8 +165,8 @@ static int publish_edit(void *ctx, const struct record *cur, struct value cur_va
 
     (void)cur_value;
     if (record_outcome(cur, r->id) != RENAME_PENDING) {
-        client_saw(r->job.op.c, record_fence(cur));
-        return FENCED;
+        client_saw(r->job.op.c, record_aborted_up_to(cur));
+        return ABORTED;
     }
     next->rec = r->sources[0].rec.rec;
     err = r->t->publish(r->t->ctx, r->sources, cur, &p);
@@ -192,7 +192,7 @@ static void on_published(void *arg, struct write_result *res)
     r->outcome = err == 0 ? RENAME_COMMITTED : r->target.certain ? RENAME_ABORTED : RENAME_PENDING;
     if (err == RECEIPTS_FULL)
         TRANSITION(transitions, r->phase, PHASE_CONFIRM);
-    else if (err == FENCED || (err == -ESTALE && r->target.certain))
+    else if (err == ABORTED || (err == -ESTALE && r->target.certain))
         TRANSITION(transitions, r->phase, PHASE_BACK_OFF);
     else
         TRANSITION(transitions, r->phase, err == 0 && r->t->in_bulk ? PHASE_CLEAR : PHASE_DONE);

@@ -1,6 +1,6 @@
 /*
  * write_intent.c - a WRITE that finds its key being renamed. It needs the outcome, which it reads
- * from the target; if none comes in time, it forces one by fencing the target. The write then
+ * from the target; if none comes in time, it writes an abort note there. The write then
  * builds on the resolved record, and so removes the intent in passing.
  */
 #include "common/base/minmax.h"
@@ -51,22 +51,22 @@ static void on_probed(void *arg, struct read_result *res)
     on_target(arg, res->err, &res->why, &res->rec.rec);
 }
 
-static void on_fenced(void *arg, struct write_result *res)
+static void on_abort_written(void *arg, struct write_result *res)
 {
     on_target(arg, res->err == -EALREADY ? 0 : res->err, &res->why, &res->rec.rec);
 }
 
-static int fence_edit(void *ctx, const struct record *cur, struct value cur_value,
+static int abort_edit(void *ctx, const struct record *cur, struct value cur_value,
                       struct draft *next)
 {
-    struct note n = {.kind = NOTE_FENCE, .id = intent_of(ctx).id};
+    struct note n = {.kind = NOTE_ABORT, .id = intent_of(ctx).id};
 
     (void)cur_value;
     if (record_outcome(cur, n.id) != RENAME_PENDING)
         return -EALREADY;
     note_add(next->notes, &n);
     for (struct cursor c = cursor_of(cur->notes); note_next(&c, &n);) {
-        if (n.kind != NOTE_FENCE)
+        if (n.kind != NOTE_ABORT)
             note_add(next->notes, &n);
     }
     next->same_value = true;
@@ -75,20 +75,20 @@ static int fence_edit(void *ctx, const struct record *cur, struct value cur_valu
     return next->notes->err;
 }
 
-static void ask_target(struct write_op *w, struct span target, bool fence)
+static void ask_target(struct write_op *w, struct span target, bool aborts)
 {
     struct read_args read = {.key = target, .raw = true, .timeout_ms = op_left_ms(&w->op)};
     /* The write whose turn it is there may be waiting for this key. */
     struct write_args write = {.key = target,
-                               .edit = fence_edit,
+                               .edit = abort_edit,
                                .ctx = w,
                                .raw = true,
                                .out_of_turn = true,
                                .timeout_ms = read.timeout_ms};
 
     write_give_turn_back(w);
-    w->sub = fence ? write_begin(w->op.c, &write, on_fenced, w)
-                   : read_begin(w->op.c, &read, on_probed, w);
+    w->sub = aborts ? write_begin(w->op.c, &write, on_abort_written, w)
+                    : read_begin(w->op.c, &read, on_probed, w);
     if (w->sub == NULL)
         write_finish(w, -ENOMEM);
 }

@@ -88,7 +88,7 @@ void pacing_plan(struct leg *leg, const struct message *m)
     assert(p->state == PACING_IDLE);
     leg->n_bytes = planned_len(leg, m);
     p->mode = mode_of(leg, m);
-    p->ticket.kind = flow_of(m);
+    p->permit.kind = flow_of(m);
     p->source = m->node;
     if (m->kind == MSG_READ || p->mode == PACING_NONE)
         p->grace_us = flat_allowance_us(leg->n_bytes);
@@ -98,10 +98,10 @@ void pacing_plan(struct leg *leg, const struct message *m)
 
 /* --- the start and the end of a leg ----------------------------------------------------------- */
 
-static void take_ticket(struct leg *leg, uint64_t now_us)
+static void request_permit(struct leg *leg, uint64_t now_us)
 {
     const struct round *r = leg->round;
-    struct ticket *t = &leg->pacing.ticket;
+    struct permit *t = &leg->pacing.permit;
 
     t->node = leg->node;
     t->n_bytes = leg->n_bytes;
@@ -123,8 +123,8 @@ bool pacing_begin(struct leg *leg)
     p->n_moved = 0;
     p->moved_us = now_of(leg);
     if (p->mode == PACING_SCHEDULED && !c->stopped)
-        take_ticket(leg, p->moved_us);
-    p->state = p->ticket.state == TICKET_QUEUED ? PACING_WAITING : PACING_SENT;
+        request_permit(leg, p->moved_us);
+    p->state = p->permit.state == PERMIT_QUEUED ? PACING_WAITING : PACING_SENT;
     c->pacer.n_waiting += p->state == PACING_WAITING;
     list_insert(&c->pacer.legs, &p->link);
     if (c->pacer.timer.slot == 0) {
@@ -139,13 +139,13 @@ void pacing_end(struct leg *leg, size_t answer_len)
     struct leg_pacing *p = &leg->pacing;
     struct client *c = leg->round->c;
     struct transport *t = c->opts.transport;
-    uint64_t n_done = p->ticket.kind == FLOW_DOWNLOAD ? answer_len : leg->n_bytes;
+    uint64_t n_done = p->permit.kind == FLOW_DOWNLOAD ? answer_len : leg->n_bytes;
 
     scheduler_repay(scheduler_of(leg), leg->node, p->n_lent);
     p->n_lent = 0;
     if (p->state == PACING_IDLE)
         return;
-    scheduler_leave(scheduler_of(leg), &p->ticket, now_of(leg), leg->err == 0 ? n_done : 0);
+    scheduler_leave(scheduler_of(leg), &p->permit, now_of(leg), leg->err == 0 ? n_done : 0);
     c->pacer.n_waiting -= p->state == PACING_WAITING;
     p->state = PACING_IDLE;
     list_remove(&p->link);
@@ -175,8 +175,8 @@ static uint64_t poll_progress(struct leg *leg, uint64_t now_us)
     p->n_moved += n_more;
     if (n_more > 0)
         health_note_progress(health, leg->node, now_us);
-    if (p->ticket.state != TICKET_UNUSED) {
-        uint64_t moved_us = scheduler_poll(scheduler_of(leg), &p->ticket, now_us, n_more);
+    if (p->permit.state != PERMIT_UNUSED) {
+        uint64_t moved_us = scheduler_poll(scheduler_of(leg), &p->permit, now_us, n_more);
 
         if (leg->call.begun_us != UINT64_MAX || moved_us > p->moved_us)
             return moved_us;
@@ -229,7 +229,7 @@ static bool should_cancel(const struct leg *leg, uint64_t now_us)
 
     if (r->op != NULL)
         return is_stalled_pull(leg, now_us);
-    if (p->ticket.kind == FLOW_DOWNLOAD)
+    if (p->permit.kind == FLOW_DOWNLOAD)
         return p->mode == PACING_SCHEDULED || p->n_moved > INLINE_VALUE_MAX;
     return tally_state(&r->tally) != TALLY_MET &&
            (p->state == PACING_WAITING || leg->asked == MSG_STAGE);
@@ -260,7 +260,7 @@ static void tend(struct leg *leg, uint64_t now_us)
         leg_withdraw(leg, -ECANCELED);
     } else if (has_waited_too_long(leg, now_us)) {
         expire(leg);
-    } else if (leg->pacing.ticket.state == TICKET_ADMITTED) {
+    } else if (leg->pacing.permit.state == PERMIT_ADMITTED) {
         admit(leg);
     }
 }
@@ -282,7 +282,7 @@ static void on_timer(struct timer *timer)
 
         list_move(&c->pacer.legs, due.next);
         if (polls ||
-            (leg->pacing.state == PACING_WAITING && leg->pacing.ticket.state == TICKET_ADMITTED)) {
+            (leg->pacing.state == PACING_WAITING && leg->pacing.permit.state == PERMIT_ADMITTED)) {
             follow(leg, now_us);
             tend(leg, now_us);
         }
@@ -305,7 +305,7 @@ void pacer_stop(struct client *c)
 
         list_move(&c->pacer.legs, &leg->pacing.link);
         if (leg->pacing.state == PACING_WAITING) {
-            scheduler_leave(scheduler_of(leg), &leg->pacing.ticket, now_of(leg), 0);
+            scheduler_leave(scheduler_of(leg), &leg->pacing.permit, now_of(leg), 0);
             admit(leg);
         }
     }

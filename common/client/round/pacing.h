@@ -28,7 +28,7 @@ struct leg_pacing {
     enum pacing_mode mode;
     enum pacing_state state;
     struct list link; /* in pacer.legs, unless idle */
-    struct ticket ticket;
+    struct permit permit;
     uint64_t n_lent;   /* by the scheduler, for the value of a conditional READ */
     unsigned source;   /* of a FLOW_PULL */
     uint64_t n_moved;  /* bytes that have crossed the link */
@@ -62,7 +62,7 @@ void pacing_end(struct leg *leg, size_t answer_len);
 
 static inline bool pacing_is_pull(const struct leg_pacing *p)
 {
-    return p->ticket.kind == FLOW_PULL;
+    return p->permit.kind == FLOW_PULL;
 }
 
 #endif

@@ -12,10 +12,10 @@
 
 struct flow {
     struct meter meter;
-    struct list queued;   /* tickets, in the order in which they will be admitted */
+    struct list queued;   /* permits, in the order in which they will be admitted */
     struct list admitted; /* and were */
     uint64_t n_queued;    /* bytes */
-    uint64_t turn;        /* of the last ticket admitted */
+    uint64_t turn;        /* of the last permit admitted */
     uint64_t moved_us;
 };
 
@@ -27,14 +27,14 @@ struct path {
 };
 
 struct scheduler {
-    pthread_mutex_t lock; /* guards the paths, and the private part of their tickets */
+    pthread_mutex_t lock; /* guards the paths, and the private part of their permits */
     struct path *paths[LAYOUT_NODES_MAX]; /* by node; NULL until used */
     _Atomic uint64_t n_done;
 };
 
-static struct ticket *ticket_at(struct list *link)
+static struct permit *permit_at(struct list *link)
 {
-    return container_of(link, struct ticket, link);
+    return container_of(link, struct permit, link);
 }
 
 static struct path *path_new(void)
@@ -82,7 +82,7 @@ static bool has_room(const struct path *p, enum flow_kind kind, uint64_t now_us)
 }
 
 /* The time of a short request is mostly latency. */
-static bool measures_uplink(const struct ticket *t)
+static bool measures_uplink(const struct permit *t)
 {
     return (t->kind == FLOW_UPLOAD || t->kind == FLOW_COMMIT) &&
            t->n_bytes > 2ULL * INLINE_VALUE_MAX;
@@ -93,7 +93,7 @@ static void admit_queued(struct path *p, enum flow_kind kind, uint64_t now_us)
     struct flow *f = &p->flows[kind];
 
     while (!list_empty(&f->queued) && has_room(p, kind, now_us)) {
-        struct ticket *t = ticket_at(f->queued.next);
+        struct permit *t = permit_at(f->queued.next);
 
         list_move(&f->admitted, &t->link);
         f->n_queued -= t->n_bytes;
@@ -105,41 +105,41 @@ static void admit_queued(struct path *p, enum flow_kind kind, uint64_t now_us)
             t->n_unacknowledged = t->n_bytes;
             meter_begin(&p->uplink, now_us, t->n_bytes);
         }
-        t->state = TICKET_ADMITTED;
+        t->state = PERMIT_ADMITTED;
     }
 }
 
 static uint64_t next_turn(struct flow *f, uint64_t file)
 {
     for (struct list *at = f->queued.prev; at != &f->queued; at = at->prev)
-        if (ticket_at(at)->file == file)
-            return ticket_at(at)->turn + 1;
+        if (permit_at(at)->file == file)
+            return permit_at(at)->turn + 1;
     return f->turn + 1;
 }
 
-static bool precedes(const struct ticket *a, const struct ticket *b)
+static bool precedes(const struct permit *a, const struct permit *b)
 {
     return a->turn != b->turn ? a->turn < b->turn : a->since_us < b->since_us;
 }
 
 /* Commits go by age alone: one that expired in the queue is retried, and must not starve. */
-static void enqueue(struct flow *f, struct ticket *t)
+static void enqueue(struct flow *f, struct permit *t)
 {
     struct list *at = &f->queued;
 
     t->turn = t->kind == FLOW_COMMIT ? 0 : next_turn(f, t->file);
-    while (at->prev != &f->queued && precedes(t, ticket_at(at->prev)))
+    while (at->prev != &f->queued && precedes(t, permit_at(at->prev)))
         at = at->prev;
     list_insert(at, &t->link);
     f->n_queued += t->n_bytes;
-    t->state = TICKET_QUEUED;
+    t->state = PERMIT_QUEUED;
 }
 
-void scheduler_enter(struct scheduler *s, struct ticket *t, uint64_t now_us)
+void scheduler_enter(struct scheduler *s, struct permit *t, uint64_t now_us)
 {
     struct path *p;
 
-    assert(t->state == TICKET_UNUSED);
+    assert(t->state == PERMIT_UNUSED);
     t->moved_us = now_us;
     pthread_mutex_lock(&s->lock);
     p = path_get_locked(s, t->node);
@@ -185,14 +185,14 @@ void scheduler_repay(struct scheduler *s, unsigned node, uint64_t n_bytes)
 /* --- progress --------------------------------------------------------------------------------- */
 
 /* Later messages may be waiting behind this one, in the node. Earlier ones have no such excuse. */
-static void note_progress(struct flow *f, struct ticket *t, uint64_t now_us)
+static void note_progress(struct flow *f, struct permit *t, uint64_t now_us)
 {
     f->moved_us = now_us;
     for (struct list *at = &t->link; at != &f->admitted; at = at->next)
-        ticket_at(at)->moved_us = now_us;
+        permit_at(at)->moved_us = now_us;
 }
 
-/* Takes up to n bytes off a ticket's part of a meter. */
+/* Takes up to n bytes off a permit's part of a meter. */
 static void release(struct meter *m, uint64_t *part, uint64_t n, uint64_t n_moved, uint64_t now_us)
 {
     n = min_u64(n, *part);
@@ -201,13 +201,13 @@ static void release(struct meter *m, uint64_t *part, uint64_t n, uint64_t n_move
     *part -= n;
 }
 
-uint64_t scheduler_poll(struct scheduler *s, struct ticket *t, uint64_t now_us, uint64_t n_more)
+uint64_t scheduler_poll(struct scheduler *s, struct permit *t, uint64_t now_us, uint64_t n_more)
 {
     struct path *p;
     struct flow *f;
     uint64_t moved_us;
 
-    assert(t->state == TICKET_ADMITTED || n_more == 0);
+    assert(t->state == PERMIT_ADMITTED || n_more == 0);
     pthread_mutex_lock(&s->lock);
     p = s->paths[t->node];
     f = &p->flows[t->kind];
@@ -218,22 +218,22 @@ uint64_t scheduler_poll(struct scheduler *s, struct ticket *t, uint64_t now_us, 
             release(&f->meter, &t->n_pending, n_more, n_more, now_us);
         admit_queued(p, t->kind, now_us);
     }
-    moved_us = t->state == TICKET_QUEUED ? max_u64(t->moved_us, f->moved_us) : t->moved_us;
+    moved_us = t->state == PERMIT_QUEUED ? max_u64(t->moved_us, f->moved_us) : t->moved_us;
     pthread_mutex_unlock(&s->lock);
     return moved_us;
 }
 
-void scheduler_leave(struct scheduler *s, struct ticket *t, uint64_t now_us, uint64_t n_done)
+void scheduler_leave(struct scheduler *s, struct permit *t, uint64_t now_us, uint64_t n_done)
 {
     struct path *p;
     struct flow *f;
 
-    if (t->state == TICKET_UNUSED)
+    if (t->state == PERMIT_UNUSED)
         return;
     pthread_mutex_lock(&s->lock);
     p = s->paths[t->node];
     f = &p->flows[t->kind];
-    if (t->state == TICKET_QUEUED) {
+    if (t->state == PERMIT_QUEUED) {
         f->n_queued -= t->n_bytes;
     } else {
         uint64_t n_counted = min_u64(n_done, t->n_bytes - t->n_pending);
@@ -244,7 +244,7 @@ void scheduler_leave(struct scheduler *s, struct ticket *t, uint64_t now_us, uin
         release(&f->meter, &t->n_pending, t->n_bytes, n_done - n_counted, now_us);
     }
     list_remove(&t->link);
-    t->state = TICKET_UNUSED;
+    t->state = PERMIT_UNUSED;
     s->n_done += n_done;
     admit_queued(p, t->kind, now_us);
     pthread_mutex_unlock(&s->lock);

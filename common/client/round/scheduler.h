@@ -6,7 +6,7 @@
  * about SCHEDULER_HORIZON_US of that in flight, but at least one message. Flows that share a link
  * measure their shares of it, so they need no common window, and a stalled node holds up no other.
  *
- * Any thread. No call blocks or calls back: the owner of a ticket polls it.
+ * Any thread. No call blocks or calls back: the owner of a permit polls it.
  */
 #ifndef KVFS_COMMON_CLIENT_ROUND_SCHEDULER_H
 #define KVFS_COMMON_CLIENT_ROUND_SCHEDULER_H
@@ -29,18 +29,18 @@ enum flow_kind {
     N_FLOW_KINDS,
 };
 
-enum ticket_state { TICKET_UNUSED, TICKET_QUEUED, TICKET_ADMITTED };
+enum permit_state { PERMIT_UNUSED, PERMIT_QUEUED, PERMIT_ADMITTED };
 
 /* One message. The owner fills in the first part, and keeps it until scheduler_leave(). */
-struct ticket {
+struct permit {
     unsigned node;
     enum flow_kind kind;
     uint64_t n_bytes;
-    uint64_t file;     /* tickets with different numbers take turns */
+    uint64_t file;     /* permits with different numbers take turns */
     uint64_t since_us; /* within a turn, the oldest goes first */
     uint64_t rtt_us;   /* to the node */
 
-    _Atomic(enum ticket_state) state; /* the owner may read this; the rest is private */
+    _Atomic(enum permit_state) state; /* the owner may read this; the rest is private */
     struct list link;
     uint64_t turn, moved_us;
     uint64_t n_pending, n_unacknowledged; /* its part of the flow's and the uplink's meter */
@@ -57,21 +57,21 @@ struct flow_status {
 struct scheduler;
 
 struct scheduler *scheduler_new(void);    /* NULL: out of memory */
-void scheduler_free(struct scheduler *s); /* all tickets must have left; accepts NULL */
+void scheduler_free(struct scheduler *s); /* all permits must have left; accepts NULL */
 
-/* Queues or admits an unused ticket. Without memory it stays unused, and may go ahead. */
-void scheduler_enter(struct scheduler *s, struct ticket *t, uint64_t now_us);
+/* Queues or admits an unused permit. Without memory it stays unused, and may go ahead. */
+void scheduler_enter(struct scheduler *s, struct permit *t, uint64_t now_us);
 /*
- * Notes that n_more of a ticket's bytes have crossed the link; may be 0. Returns when the ticket or
+ * Notes that n_more of a permit's bytes have crossed the link; may be 0. Returns when the permit or
  * one ahead of it last made progress, or else when it entered.
  */
-uint64_t scheduler_poll(struct scheduler *s, struct ticket *t, uint64_t now_us, uint64_t n_more);
-/* Makes a ticket unused, if it is not. n_done: all bytes that it has moved, or 0 if it failed. */
-void scheduler_leave(struct scheduler *s, struct ticket *t, uint64_t now_us, uint64_t n_done);
+uint64_t scheduler_poll(struct scheduler *s, struct permit *t, uint64_t now_us, uint64_t n_more);
+/* Makes a permit unused, if it is not. n_done: all bytes that it has moved, or 0 if it failed. */
+void scheduler_leave(struct scheduler *s, struct permit *t, uint64_t now_us, uint64_t n_done);
 
 /*
  * Lends up to n_bytes of the unused window of a node's downloads, for a response of unknown size.
- * Returns how many; the caller repays them when the response has ended. A loan delays no ticket,
+ * Returns how many; the caller repays them when the response has ended. A loan delays no permit,
  * and is not measured: most such responses are short, and would make the link look slow.
  * initial_window: what to assume of a flow that has not been measured.
  */

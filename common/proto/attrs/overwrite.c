@@ -1,4 +1,4 @@
-/* overwrite.c - privileges and seals. */
+/* overwrite.c - privileges and integrity attributes. */
 #include "common/proto/attrs/overwrite.h"
 
 #include <sys/stat.h>
@@ -12,21 +12,21 @@ uint32_t attr_drop_privileges(uint32_t mode)
     return mode & ~(uint32_t)S_ISUID;
 }
 
-void attrs_drop_seal(struct buf *attrs)
+void attrs_drop_integrity(struct buf *attrs)
 {
-    if (xattr_remove(attrs, SEAL_ATTR))
+    if (xattr_remove(attrs, INTEGRITY_ATTR))
         xattr_remove(attrs, ENCODING_ATTR);
     xattr_remove(attrs, PARTS_ATTR);
 }
 
-static bool has_outdated_seal(const struct record *rec)
+static bool has_outdated_integrity(const struct record *rec)
 {
-    struct span seal;
+    struct span integrity;
     struct cursor c;
 
-    if (!xattr_find(rec->attrs, SEAL_ATTR, &seal) || seal.len < sizeof(uint64_t))
+    if (!xattr_find(rec->attrs, INTEGRITY_ATTR, &integrity) || integrity.len < sizeof(uint64_t))
         return false;
-    c = cursor_of(span_of(seal.data + seal.len - sizeof(uint64_t), sizeof(uint64_t)));
+    c = cursor_of(span_of(integrity.data + integrity.len - sizeof(uint64_t), sizeof(uint64_t)));
     return cursor_u64(&c) != record_value_id(rec);
 }
 
@@ -34,7 +34,7 @@ struct span record_encoding(const struct record *rec)
 {
     struct span encoding;
 
-    if (!xattr_find(rec->attrs, ENCODING_ATTR, &encoding) || has_outdated_seal(rec))
+    if (!xattr_find(rec->attrs, ENCODING_ATTR, &encoding) || has_outdated_integrity(rec))
         return (struct span){0};
     return encoding;
 }

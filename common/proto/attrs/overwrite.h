@@ -6,7 +6,7 @@
 
 #define CAPABILITY_ATTR "security.capability" /* goes with any change of contents or owner */
 /* Hidden; from S3. Ends with the record_value_id() that it describes, unless it is empty. */
-#define SEAL_ATTR "kvfs.s3"
+#define INTEGRITY_ATTR "kvfs.s3"
 #define PARTS_ATTR "kvfs.s3.parts" /* hidden; the parts of a multipart upload */
 #define ENCODING_ATTR "user.Content-Encoding"
 
@@ -18,10 +18,10 @@
  */
 uint32_t attr_drop_privileges(uint32_t mode);
 /*
- * Removes the seal, and the Content-Encoding that came with it. One that was set on a mount stays,
- * since tar sets attributes before it writes the bytes.
+ * Removes the integrity attribute, and the Content-Encoding that came with it. An encoding that was
+ * set on a mount stays, since tar sets attributes before it writes the bytes.
  */
-void attrs_drop_seal(struct buf *attrs);
+void attrs_drop_integrity(struct buf *attrs);
 /* Returns the record's Content-Encoding. Empty: none, or an older program has changed the bytes. */
 struct span record_encoding(const struct record *rec);
 

@@ -8,13 +8,14 @@
 
 #define CLAIMED_ATTR "kvfs.claimed"
 
-bool claim_is_completed(const struct s3_request *rq, const struct record *object, struct seal *out)
+bool claim_is_completed(const struct s3_request *rq, const struct record *object,
+                        struct integrity *out)
 {
-    struct seal seal;
+    struct integrity integrity;
 
-    if (!seal_of_record(object, &seal) || seal.upload != rq->multipart.id)
+    if (!integrity_of_record(object, &integrity) || integrity.upload != rq->multipart.id)
         return false;
-    *out = seal;
+    *out = integrity;
     return true;
 }
 
@@ -45,18 +46,18 @@ void claim_upload(struct s3_request *rq, s3_step *then)
 
 static void judge_object(struct s3_request *rq)
 {
-    if (claim_is_completed(rq, &rq->written.rec.rec, &rq->object.seal))
+    if (claim_is_completed(rq, &rq->written.rec.rec, &rq->object.integrity))
         multipart_delete_parts(rq, multipart_reply_unknown);
     else
         multipart_delete_parts(rq, rq->multipart.then);
 }
 
-static int edit_fence(void *ctx, const struct record *cur, struct value value, struct draft *next)
+static int edit_rewrite(void *ctx, const struct record *cur, struct value value, struct draft *next)
 {
     struct s3_request *rq = ctx;
 
     (void)value;
-    if (claim_is_completed(rq, cur, &rq->object.seal))
+    if (claim_is_completed(rq, cur, &rq->object.integrity))
         return -EALREADY;
     next->same_value = record_is_live(cur);
     if (!next->same_value)
@@ -64,10 +65,10 @@ static int edit_fence(void *ctx, const struct record *cur, struct value value, s
     return 0;
 }
 
-static void fence_if_claimed(struct s3_request *rq)
+static void rewrite_if_claimed(struct s3_request *rq)
 {
     if (rq->multipart.may_be_claimed)
-        s3_write(rq, rq->name.key, edit_fence, judge_object);
+        s3_write(rq, rq->name.key, edit_rewrite, judge_object);
     else
         multipart_delete_parts(rq, rq->multipart.then);
 }
@@ -89,5 +90,5 @@ void claim_abort(struct s3_request *rq, s3_step *then)
 
     rq->multipart.then = then;
     if (key.len > 0)
-        s3_write(rq, key, edit_abort, fence_if_claimed);
+        s3_write(rq, key, edit_abort, rewrite_if_claimed);
 }

@@ -15,7 +15,8 @@
 void claim_upload(struct s3_request *rq, s3_step *then);
 /* Takes the next step once the upload cannot be completed any more, or replies that it was. */
 void claim_abort(struct s3_request *rq, s3_step *then);
-/* True if the request's upload made this object. Then sets *out to its seal. */
-bool claim_is_completed(const struct s3_request *rq, const struct record *object, struct seal *out);
+/* True if the request's upload made this object. Then sets *out to its integrity attribute. */
+bool claim_is_completed(const struct s3_request *rq, const struct record *object,
+                        struct integrity *out);
 
 #endif

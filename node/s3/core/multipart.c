@@ -117,7 +117,7 @@ enum s3_code multipart_take_part(struct s3_request *rq, struct err *why)
 bool multipart_note_record(struct s3_request *rq)
 {
     rq->multipart.expires_ns = rq->read.rec.rec.expires_ns;
-    return seal_of_record(&rq->read.rec.rec, &rq->multipart.seal);
+    return integrity_of_record(&rq->read.rec.rec, &rq->multipart.integrity);
 }
 
 void multipart_reply_unknown(struct s3_request *rq)
@@ -146,10 +146,11 @@ static bool is_own_part(const struct s3_request *rq, const struct entry *e, stru
     return span_eq(key_placed_as(name), rq->name.key);
 }
 
-void multipart_walk_parts(struct s3_request *rq, uint64_t after, uint64_t limit, bool reads_seals,
-                          s3_step *then)
+void multipart_walk_parts(struct s3_request *rq, uint64_t after, uint64_t limit,
+                          bool reads_integrity, s3_step *then)
 {
-    struct walk_opts opts = {.limit = limit, .keeps = is_own_part, .reads_seals = reads_seals};
+    struct walk_opts opts = {
+        .limit = limit, .keeps = is_own_part, .reads_integrity = reads_integrity};
     size_t base_len = key_rules(KEY_PART)->prefix.len + UPLOAD_ID_LEN;
     struct span key;
 

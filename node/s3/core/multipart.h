@@ -41,8 +41,8 @@ s3_step multipart_reply_unknown;
 /* Reads the upload's record. Takes the next step if it exists, or else replies. */
 void multipart_require(struct s3_request *rq, s3_step *then);
 /* Makes rq->walk of up to `limit` parts with numbers above `after`. */
-void multipart_walk_parts(struct s3_request *rq, uint64_t after, uint64_t limit, bool reads_seals,
-                          s3_step *then);
+void multipart_walk_parts(struct s3_request *rq, uint64_t after, uint64_t limit,
+                          bool reads_integrity, s3_step *then);
 void multipart_delete_parts(struct s3_request *rq, s3_step *then);
 /* Deletes the upload's record, and then its parts. */
 void multipart_discard(struct s3_request *rq, s3_step *then);

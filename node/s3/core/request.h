@@ -14,7 +14,7 @@
 #include "node/s3/protocol/content.h"
 #include "node/s3/protocol/name.h"
 #include "node/s3/protocol/preconditions.h"
-#include "node/s3/protocol/seal.h"
+#include "node/s3/protocol/integrity.h"
 
 struct s3_request;
 typedef void s3_step(struct s3_request *rq);
@@ -55,7 +55,7 @@ struct s3_call {
 struct s3_object {
     struct preconditions conditions;
     struct buf metadata; /* attributes */
-    struct seal seal;
+    struct integrity integrity;
     struct buf parts; /* the table of parts.h; may be empty */
     struct patch patch;
     bool replaces_parts;    /* which a quota has counted already */
@@ -68,8 +68,8 @@ struct s3_multipart {
     uint16_t part;  /* 0: the request is not about one */
     struct buf key; /* of the upload's record or the part's, while that is read or written */
     int64_t expires_ns;
-    struct seal seal;    /* only the algorithm and type of the checksum */
-    bool may_be_claimed; /* claim.h */
+    struct integrity integrity; /* only the algorithm and type of the checksum */
+    bool may_be_claimed;        /* claim.h */
     s3_step *then;
 };
 

@@ -108,8 +108,8 @@ static void fetch_next(struct source *s)
 
     s->fetch.length = min_u64(CHUNK_SIZE - s->fetch.offset % CHUNK_SIZE, s->end - s->fetch.offset);
     if (s->fetch.length == 0) {
-        rq->object.seal =
-            (struct seal){.md5 = hasher_take(&s->md5), .checksum = hasher_take(&s->checksum)};
+        rq->object.integrity =
+            (struct integrity){.md5 = hasher_take(&s->md5), .checksum = hasher_take(&s->checksum)};
         s->then(rq);
         return;
     }

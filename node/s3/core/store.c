@@ -18,8 +18,8 @@ enum s3_code store_take_headers(struct s3_request *rq, struct err *why)
 void store_take_body(struct s3_request *rq)
 {
     rq->object.patch = upload_patch(rq->upload, 0);
-    rq->object.seal =
-        (struct seal){.md5 = rq->content.sums[SUM_MD5], .checksum = rq->content.sums[SUM_CHECKSUM]};
+    rq->object.integrity = (struct integrity){.md5 = rq->content.sums[SUM_MD5],
+                                              .checksum = rq->content.sums[SUM_CHECKSUM]};
 }
 
 /* An object's bytes must not become the target of a symlink, or hide behind a device. */
@@ -45,7 +45,7 @@ int store_draft(struct s3_request *rq, const struct record *cur, struct draft *n
     buf_add_span(&o->attrs, buf_span(&o->metadata));
     if (o->parts.len > 0)
         attr_add(&o->attrs, ATTR_XATTR, span_str(PARTS_ATTR), buf_span(&o->parts));
-    next->value_id = seal_add(&o->attrs, &o->seal, now_ns);
+    next->value_id = integrity_add(&o->attrs, &o->integrity, now_ns);
     next->rec.attrs = buf_span(&o->attrs);
     next->rec.mtime_ns = next->rec.ctime_ns = now_ns;
     next->rec.expires_ns = rq->multipart.part > 0 ? rq->multipart.expires_ns : 0;
@@ -70,7 +70,7 @@ void store_etag(const struct s3_request *rq, char out[ETAG_SIZE])
     static const struct record replaced = {.size = UINT64_MAX}; /* matches no object */
     bool is_ours = rq->written.rec_is != WRITE_SUPERSEDED;
 
-    seal_etag(&rq->object.seal, is_ours ? &rq->written.rec.rec : &replaced, out);
+    integrity_etag(&rq->object.integrity, is_ours ? &rq->written.rec.rec : &replaced, out);
 }
 
 void store_reply(struct s3_request *rq)
@@ -80,7 +80,7 @@ void store_reply(struct s3_request *rq)
 
     store_etag(rq, etag);
     response_header_span(&r, "ETag", span_str(etag));
-    seal_checksum_header(&rq->object.seal, &r);
+    integrity_checksum_header(&rq->object.integrity, &r);
     s3_reply(rq, &r);
 }
 
@@ -93,6 +93,6 @@ void store_reply_copied(struct s3_request *rq, const char *root)
     xml_begin(&r.text, root);
     xml_text(&r.text, "ETag", span_str(etag));
     xml_time(&r.text, "LastModified", rq->written.rec.rec.mtime_ns);
-    seal_checksum_xml(&rq->object.seal, &r.text);
+    integrity_checksum_xml(&rq->object.integrity, &r.text);
     s3_reply_xml(rq, &r, root);
 }

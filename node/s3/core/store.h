@@ -6,7 +6,7 @@
 
 /* Takes the object's conditions and metadata from the headers. */
 enum s3_code store_take_headers(struct s3_request *rq, struct err *why);
-/* Takes its value and seal from the body. */
+/* Takes its value and integrity attribute from the body. */
 void store_take_body(struct s3_request *rq);
 /*
  * For an edit: checks the conditions, and drafts all but the value. The metadata is replaced, and

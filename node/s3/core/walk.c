@@ -1,5 +1,5 @@
 /*
- * walk.c - pages, delimiters and seals of a listing.
+ * walk.c - pages, delimiters and integrity attributes of a listing.
  *
  * The nodes group keys only at '/'. For any other delimiter the keys are listed and grouped here.
  */
@@ -36,7 +36,7 @@ void walk_free(struct walk *w)
     free(w);
 }
 
-/* --- seals ------------------------------------------------------------------------------------ */
+/* --- integrity attributes --------------------------------------------------------------------- */
 
 static void key_if_needed(struct s3_request *rq, size_t i, struct buf *out)
 {
@@ -56,8 +56,8 @@ static int take_record(struct s3_request *rq, size_t i, struct read_result *res)
         item->kind = ITEM_DELETED_SINCE;
     item->size = rec->size;
     item->mtime_ns = rec->mtime_ns;
-    (void)seal_of_record(rec, &item->seal);
-    seal_etag(&item->seal, rec, item->etag);
+    (void)integrity_of_record(rec, &item->integrity);
+    integrity_etag(&item->integrity, rec, item->etag);
     return 0;
 }
 
@@ -113,7 +113,7 @@ static void list_more(struct s3_request *rq);
 
 static void take_page(struct s3_request *rq)
 {
-    static const struct each_ops seals = {.key = key_if_needed, .on_read = take_record};
+    static const struct each_ops integrity = {.key = key_if_needed, .on_read = take_record};
     struct cursor c = cursor_of(buf_span(&rq->listed.entries));
     struct walk *w = rq->walk;
     struct entry e;
@@ -125,8 +125,8 @@ static void take_page(struct s3_request *rq)
         s3_fail_errno(rq, -ENOMEM, NULL);
     else if (!w->truncated && rq->listed.more)
         list_more(rq);
-    else if (w->opts.reads_seals)
-        s3_each(rq, &seals, w->n, w->then);
+    else if (w->opts.reads_integrity)
+        s3_each(rq, &integrity, w->n, w->then);
     else
         w->then(rq);
 }

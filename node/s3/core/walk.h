@@ -14,7 +14,7 @@ struct walk_opts {
     uint64_t limit;
     /* Whether to list a key or common prefix, given in full. NULL: all. */
     bool (*keeps)(const struct s3_request *rq, const struct entry *e, struct span name);
-    bool reads_seals; /* costs a read of each key, except an empty one without attributes */
+    bool reads_integrity; /* costs a read of each key, except an empty one without attributes */
 };
 
 enum item_kind { ITEM_KEY, ITEM_PREFIX, ITEM_DELETED_SINCE };
@@ -26,8 +26,8 @@ struct walk_item {
     /* Of a prefix: those of its first key. */
     uint64_t size;
     int64_t mtime_ns;
-    char etag[ETAG_SIZE]; /* these two with reads_seals */
-    struct seal seal;
+    char etag[ETAG_SIZE]; /* these two with reads_integrity */
+    struct integrity integrity;
 };
 
 struct walk {

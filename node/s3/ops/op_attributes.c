@@ -67,11 +67,12 @@ static enum s3_code check(struct s3_request *rq, struct err *why)
     return S3_OK;
 }
 
-static void add_checksum(struct buf *out, const struct seal *seal)
+static void add_checksum(struct buf *out, const struct integrity *integrity)
 {
     xml_open(out, names[CHECKSUM]);
-    seal_checksum_xml(&(struct seal){.checksum = seal->checksum}, out); /* without "-PARTS" */
-    xml_text(out, "ChecksumType", span_str(seal_checksum_type(seal)));
+    /* This checksum has no "-PARTS" suffix. */
+    integrity_checksum_xml(&(struct integrity){.checksum = integrity->checksum}, out);
+    xml_text(out, "ChecksumType", span_str(integrity_checksum_type(integrity)));
     xml_close(out, names[CHECKSUM]);
 }
 
@@ -91,7 +92,7 @@ static void add_parts(struct buf *out, const struct question *q, const struct pa
         xml_open(out, "Part");
         xml_number(out, "PartNumber", number);
         xml_number(out, "Size", part.size);
-        seal_checksum_xml(&(struct seal){.checksum = part.checksum}, out);
+        integrity_checksum_xml(&(struct integrity){.checksum = part.checksum}, out);
         xml_close(out, "Part");
     }
     xml_close(out, names[OBJECT_PARTS]);
@@ -101,15 +102,15 @@ static void add_attributes(struct buf *out, const struct question *q, const stru
 {
     struct part_table table;
     char etag[ETAG_SIZE];
-    struct seal seal;
+    struct integrity integrity;
 
-    (void)seal_of_record(rec, &seal);
-    seal_etag(&seal, rec, etag);
-    table = part_table_of(rec, &seal);
+    (void)integrity_of_record(rec, &integrity);
+    integrity_etag(&integrity, rec, etag);
+    table = part_table_of(rec, &integrity);
     if (q->wants[ETAG])
         xml_text(out, names[ETAG], text_unquote(span_str(etag)));
-    if (q->wants[CHECKSUM] && seal.checksum.algorithm != ALGORITHM_NONE)
-        add_checksum(out, &seal);
+    if (q->wants[CHECKSUM] && integrity.checksum.algorithm != ALGORITHM_NONE)
+        add_checksum(out, &integrity);
     if (q->wants[OBJECT_PARTS] && table.encoded.len > 0)
         add_parts(out, q, &table);
     if (q->wants[STORAGE_CLASS])

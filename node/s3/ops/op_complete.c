@@ -2,9 +2,10 @@
  * op_complete.c - CompleteMultipartUpload: stages a patch with an extent for each part, and stores
  * that as the object.
  *
- * The slow work, joining the parts, comes first, so that an abort can still win (claim.h).
- * The pinned parts keep their blocks, whatever else happens to the upload meanwhile. The
- * object's seal names the upload, so a client that missed the response can repeat the request.
+ * The slow work, joining the parts, comes first, so that an abort can still win (claim.h). The
+ * pinned parts keep their blocks, whatever else happens to the upload meanwhile. The object's
+ * integrity attribute names the upload, so a client that missed the response can repeat the
+ * request.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -25,7 +26,7 @@
 #define TRIES_MAX 64U /* each is lost to another write of the key */
 
 struct stored_part {
-    struct seal seal; /* {0}: there is no such part */
+    struct integrity integrity; /* {0}: there is no such part */
     struct pinned *value;
 };
 
@@ -49,16 +50,16 @@ static int take_part(struct s3_request *rq, size_t i, struct read_result *res)
 {
     struct stored_part *part = &((struct completion *)rq->state)->parts[i];
 
-    if (res->err == 0 && seal_of_record(&res->rec.rec, &part->seal))
+    if (res->err == 0 && integrity_of_record(&res->rec.rec, &part->integrity))
         part->value = pinned_ref(res->pinned);
     return res->err;
 }
 
-static bool is_as_listed(const struct listed_part *listed, const struct seal *seal)
+static bool is_as_listed(const struct listed_part *listed, const struct integrity *integrity)
 {
-    return listed->md5.algorithm != ALGORITHM_NONE && digest_eq(&listed->md5, &seal->md5) &&
+    return listed->md5.algorithm != ALGORITHM_NONE && digest_eq(&listed->md5, &integrity->md5) &&
            (listed->checksum.algorithm == ALGORITHM_NONE ||
-            digest_eq(&listed->checksum, &seal->checksum));
+            digest_eq(&listed->checksum, &integrity->checksum));
 }
 
 static enum s3_code make_patch(struct completion *c, struct patch *out, struct err *why)
@@ -68,7 +69,7 @@ static enum s3_code make_patch(struct completion *c, struct patch *out, struct e
         const struct listed_part *listed = &c->list.parts[i];
         uint64_t size = pinned_size(c->parts[i].value);
 
-        if (!is_as_listed(listed, &c->parts[i].seal))
+        if (!is_as_listed(listed, &c->parts[i].integrity))
             return err_set(why, S3_INVALID_PART,
                            "part %u is missing, or has another ETag or checksum", listed->number);
         if (size < PART_LEN_MIN && i + 1 < c->list.n)
@@ -81,7 +82,7 @@ static enum s3_code make_patch(struct completion *c, struct patch *out, struct e
     return S3_OK;
 }
 
-/* --- the seal --------------------------------------------------------------------------------- */
+/* --- the integrity attribute ------------------------------------------------------------------ */
 
 /* Returns the checksum in the request's headers, or NULL. */
 static const char *find_promise(const struct fields *headers, enum algorithm *out)
@@ -94,35 +95,37 @@ static const char *find_promise(const struct fields *headers, enum algorithm *ou
 }
 
 /* *s has the algorithm and type of its checksum. */
-static enum s3_code join_digests(const struct completion *c, struct seal *s, struct err *why)
+static enum s3_code join_digests(const struct completion *c, struct integrity *attr,
+                                 struct err *why)
 {
-    enum algorithm algorithm = s->checksum.algorithm;
+    enum algorithm algorithm = attr->checksum.algorithm;
     struct hasher md5 = {0}, composite = {0};
     enum s3_code code = S3_OK;
 
     if (hasher_init(&md5, ALGORITHM_MD5) < 0 || hasher_init(&composite, algorithm) < 0)
         code = s3_no_memory(why);
     for (size_t i = 0; i < c->list.n && code == S3_OK; i++) {
-        const struct seal *part = &c->parts[i].seal;
+        const struct integrity *part = &c->parts[i].integrity;
 
         hasher_add(&md5, digest_span(&part->md5));
         if (algorithm != ALGORITHM_NONE && part->checksum.algorithm != algorithm)
             code = err_set(why, S3_INVALID_REQUEST, "part %u has no %s", c->list.parts[i].number,
                            algorithm_info(algorithm)->name);
-        else if (s->composite)
+        else if (attr->composite)
             hasher_add(&composite, digest_span(&part->checksum));
         else if (algorithm != ALGORITHM_NONE)
-            digest_join(&s->checksum, &part->checksum, pinned_size(c->parts[i].value));
+            digest_join(&attr->checksum, &part->checksum, pinned_size(c->parts[i].value));
     }
-    s->md5 = hasher_take(&md5);
-    if (s->composite)
-        s->checksum = hasher_take(&composite);
+    attr->md5 = hasher_take(&md5);
+    if (attr->composite)
+        attr->checksum = hasher_take(&composite);
     hasher_fini(&md5);
     hasher_fini(&composite);
     return code;
 }
 
-static enum s3_code make_seal(const struct s3_request *rq, struct seal *s, struct err *why)
+static enum s3_code make_integrity(const struct s3_request *rq, struct integrity *attr,
+                                   struct err *why)
 {
     const struct completion *c = rq->state;
     struct digest promised = {0};
@@ -131,17 +134,17 @@ static enum s3_code make_seal(const struct s3_request *rq, struct seal *s, struc
     struct span rest = span_str(text != NULL ? text : "");
     enum s3_code code;
 
-    *s = rq->multipart.seal;
-    s->n_parts = (uint16_t)c->list.n;
-    s->upload = rq->multipart.id;
-    if (s->checksum.algorithm == ALGORITHM_NONE && text != NULL) {
-        s->checksum.algorithm = algorithm;
-        s->composite = !algorithm_is_crc(algorithm) || strchr(text, '-') != NULL;
+    *attr = rq->multipart.integrity;
+    attr->n_parts = (uint16_t)c->list.n;
+    attr->upload = rq->multipart.id;
+    if (attr->checksum.algorithm == ALGORITHM_NONE && text != NULL) {
+        attr->checksum.algorithm = algorithm;
+        attr->composite = !algorithm_is_crc(algorithm) || strchr(text, '-') != NULL;
     }
-    code = join_digests(c, s, why);
+    code = join_digests(c, attr, why);
     if (code == S3_OK && text != NULL &&
         !(digest_parse(algorithm, text_until(&rest, '-'), &promised) &&
-          digest_eq(&promised, &s->checksum)))
+          digest_eq(&promised, &attr->checksum)))
         return err_set(why, S3_BAD_DIGEST, "%s does not match the parts",
                        algorithm_info(algorithm)->header);
     return code;
@@ -169,9 +172,9 @@ static enum s3_code make_table(struct s3_request *rq, struct err *why)
         return s3_no_memory(why);
     for (size_t i = 0; i < c->list.n; i++) {
         parts[i].size = pinned_size(c->parts[i].value);
-        parts[i].checksum = c->parts[i].seal.checksum;
+        parts[i].checksum = c->parts[i].integrity.checksum;
     }
-    part_table_encode(&rq->object.parts, &rq->object.seal, parts);
+    part_table_encode(&rq->object.parts, &rq->object.integrity, parts);
     free(parts);
     return S3_OK;
 }
@@ -180,7 +183,7 @@ static enum s3_code make_table(struct s3_request *rq, struct err *why)
 
 static void reply(struct s3_request *rq)
 {
-    const struct seal *seal = &rq->object.seal;
+    const struct integrity *integrity = &rq->object.integrity;
     struct response r = {0};
     char etag[ETAG_SIZE];
 
@@ -190,9 +193,9 @@ static void reply(struct s3_request *rq)
     xml_text(&r.text, "Bucket", rq->name.bucket);
     xml_text(&r.text, "Key", rq->name.object);
     xml_text(&r.text, "ETag", span_str(etag));
-    seal_checksum_xml(seal, &r.text);
-    if (seal->checksum.algorithm != ALGORITHM_NONE)
-        xml_text(&r.text, "ChecksumType", span_str(seal_checksum_type(seal)));
+    integrity_checksum_xml(integrity, &r.text);
+    if (integrity->checksum.algorithm != ALGORITHM_NONE)
+        xml_text(&r.text, "ChecksumType", span_str(integrity_checksum_type(integrity)));
     s3_reply_xml(rq, &r, "CompleteMultipartUploadResult");
 }
 
@@ -203,7 +206,7 @@ static void discard(struct s3_request *rq)
 
 static void reply_if_completed(struct s3_request *rq)
 {
-    bool completed = claim_is_completed(rq, &rq->read.rec.rec, &rq->object.seal);
+    bool completed = claim_is_completed(rq, &rq->read.rec.rec, &rq->object.integrity);
 
     (completed ? discard : multipart_reply_unknown)(rq);
 }
@@ -231,7 +234,7 @@ static void judge_write(struct s3_request *rq)
 {
     struct completion *c = rq->state;
 
-    if (rq->written.err == 0 || claim_is_completed(rq, &rq->written.rec.rec, &rq->object.seal))
+    if (rq->written.err == 0 || claim_is_completed(rq, &rq->written.rec.rec, &rq->object.integrity))
         discard(rq);
     else if (++c->n_tries == TRIES_MAX)
         s3_fail(rq, S3_SLOW_DOWN, "other writes of the key keep coming first");
@@ -285,7 +288,7 @@ static void judge_object(struct s3_request *rq)
 {
     int err = preconditions_write(&rq->object.conditions, &rq->read.rec.rec);
 
-    if (claim_is_completed(rq, &rq->read.rec.rec, &rq->object.seal))
+    if (claim_is_completed(rq, &rq->read.rec.rec, &rq->object.integrity))
         discard(rq);
     else if (err < 0)
         s3_fail_errno(rq, err, NULL);
@@ -302,7 +305,7 @@ static void judge_parts(struct s3_request *rq)
     if (code == S3_OK)
         code = check_size(rq, o->patch.size, &why);
     if (code == S3_OK)
-        code = make_seal(rq, &o->seal, &why);
+        code = make_integrity(rq, &o->integrity, &why);
     if (code == S3_OK)
         code = make_table(rq, &why);
     if (code == S3_OK)

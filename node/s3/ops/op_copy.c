@@ -1,6 +1,6 @@
 /*
- * op_copy.c - CopyObject: shares the source's blocks and takes over its seal. Only a request for a
- * checksum that the source lacks has to read it.
+ * op_copy.c - CopyObject: shares the source's blocks and takes over its integrity attribute. Only a
+ * request for a checksum that the source lacks has to read it.
  */
 #include <errno.h>
 
@@ -46,11 +46,11 @@ static int edit(void *ctx, const struct record *source, const struct record *tar
     if (err < 0)
         return err;
     if (c->checksum == ALGORITHM_NONE)
-        (void)seal_of_record(source, &o->seal);
+        (void)integrity_of_record(source, &o->integrity);
     else if (!record_same_value(source, &rq->read.rec.rec))
         return -EAGAIN; /* it has changed since it was hashed */
-    o->seal.upload = 0;
-    buf_set(&o->parts, part_table_of(source, &o->seal).encoded);
+    o->integrity.upload = 0;
+    buf_set(&o->parts, part_table_of(source, &o->integrity).encoded);
     if (c->keeps_metadata) {
         buf_clear(&o->metadata);
         metadata_of_record(source, &o->metadata);
@@ -85,14 +85,14 @@ static void copy(struct s3_request *rq)
 static void hash_if_needed(struct s3_request *rq)
 {
     const struct record *rec = &rq->read.rec.rec;
-    struct seal *seal = &rq->object.seal;
+    struct integrity *integrity = &rq->object.integrity;
     struct copy *c = rq->state;
     int err = source_check(&c->source, rec);
 
-    (void)seal_of_record(rec, seal);
+    (void)integrity_of_record(rec, integrity);
     if (err < 0)
         s3_fail_errno(rq, err, NULL);
-    else if (seal->checksum.algorithm == c->checksum && !seal->composite)
+    else if (integrity->checksum.algorithm == c->checksum && !integrity->composite)
         copy(rq);
     else
         source_hash(&c->source, rq, 0, rec->size, c->checksum, copy);

@@ -60,7 +60,7 @@ static void hash_range(struct s3_request *rq)
         e->source = rq->read.pinned;
         (void)range_resolve(&c->range, rec->size, &e->source_offset, &e->length);
         source_hash(&c->source, rq, e->source_offset, e->length,
-                    rq->multipart.seal.checksum.algorithm, write_part);
+                    rq->multipart.integrity.checksum.algorithm, write_part);
     }
 }
 

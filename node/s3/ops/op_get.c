@@ -44,10 +44,10 @@ static bool wants_checksum(const struct s3_request *rq)
 }
 
 /* Returns as accept_record(). */
-static const struct range *accept_part(struct get *g, const struct record *rec, struct seal seal,
-                                       struct response *r)
+static const struct range *accept_part(struct get *g, const struct record *rec,
+                                       struct integrity integrity, struct response *r)
 {
-    const struct part_table table = part_table_of(rec, &seal);
+    const struct part_table table = part_table_of(rec, &integrity);
     struct part part;
 
     if (g->part > table.n) {
@@ -55,10 +55,10 @@ static const struct range *accept_part(struct get *g, const struct record *rec, 
         return NULL;
     }
     part = part_table_at(&table, (unsigned)g->part);
-    if (seal.n_parts > 0 || seal.md5.algorithm == ALGORITHM_NONE)
+    if (integrity.n_parts > 0 || integrity.md5.algorithm == ALGORITHM_NONE)
         response_header(r, "x-amz-mp-parts-count", "%u", table.n);
     if (wants_checksum(g->rq))
-        seal_part_checksum_header(&seal, &part.checksum, r);
+        integrity_part_checksum_header(&integrity, &part.checksum, r);
     if (part.size == 0) { /* no Content-Range can describe it */
         r->status = 200;
         s3_reply(g->rq, r);
@@ -78,7 +78,7 @@ static const struct range *accept_record(struct download *d, const struct record
     const struct preconditions conditions = preconditions_of_target(&rq->headers);
     const char *if_range = fields_get(&rq->headers, "If-Range");
     char etag[ETAG_SIZE];
-    struct seal seal;
+    struct integrity integrity;
 
     if (!record_is_live(rec)) { /* only then may the bucket be absent */
         bucket_reply_absent(rq);
@@ -89,8 +89,8 @@ static const struct range *accept_record(struct download *d, const struct record
         s3_fail_errno(rq, -ECANCELED, NULL);
         return NULL;
     }
-    (void)seal_of_record(rec, &seal);
-    seal_etag(&seal, rec, etag);
+    (void)integrity_of_record(rec, &integrity);
+    integrity_etag(&integrity, rec, etag);
     add_headers(rq, rec, etag, r);
     if (r->status == 304) {
         r->body_len = rec->size; /* announced, not sent */
@@ -98,12 +98,12 @@ static const struct range *accept_record(struct download *d, const struct record
         return NULL;
     }
     if (g->part > 0)
-        return accept_part(g, rec, seal, r);
+        return accept_part(g, rec, integrity, r);
     if (d->range.kind != RANGE_NONE &&
         (if_range == NULL || record_has_etag(rec, span_str(if_range))))
         return &d->range;
     if (wants_checksum(rq))
-        seal_checksum_header(&seal, r);
+        integrity_checksum_header(&integrity, r);
     return &whole;
 }
 

@@ -40,7 +40,7 @@ static enum s3_code check(struct s3_request *rq, struct err *why)
     walk->base = rq->name.dir;
     walk->after =
         l->token.len > 0 ? buf_span(&l->token) : fields_span(&rq->query, position_param(rq));
-    walk->reads_seals = true;
+    walk->reads_integrity = true;
     return listing_take(&l->listing, rq, "max-keys", why);
 }
 

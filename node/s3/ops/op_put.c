@@ -104,7 +104,7 @@ static void reply_to_form(struct s3_request *rq)
         add_post_response(&r, rq, buf_span(&location), etag);
     response_header_span(&r, "Location", buf_span(&location));
     response_header_span(&r, "ETag", span_str(etag));
-    seal_checksum_header(&rq->object.seal, &r);
+    integrity_checksum_header(&rq->object.integrity, &r);
     buf_fini(&location);
     s3_reply(rq, &r);
 }

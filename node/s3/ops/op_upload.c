@@ -15,7 +15,8 @@
 /* --- CreateMultipartUpload -------------------------------------------------------------------- */
 
 /* Only CRCs can be joined to one of the whole object, and S3 has no composite CRC64NVME. */
-static enum s3_code take_checksum(const struct fields *headers, struct seal *out, struct err *why)
+static enum s3_code take_checksum(const struct fields *headers, struct integrity *out,
+                                  struct err *why)
 {
     struct span type = fields_span(headers, "x-amz-checksum-type");
     enum algorithm *algorithm = &out->checksum.algorithm;
@@ -25,7 +26,8 @@ static enum s3_code take_checksum(const struct fields *headers, struct seal *out
         return code;
     out->composite = *algorithm != ALGORITHM_NONE && *algorithm != ALGORITHM_CRC64NVME &&
                      !(algorithm_is_crc(*algorithm) && text_is(type, "FULL_OBJECT"));
-    if (type.len > 0 && (*algorithm == ALGORITHM_NONE || !text_is(type, seal_checksum_type(out))))
+    if (type.len > 0 &&
+        (*algorithm == ALGORITHM_NONE || !text_is(type, integrity_checksum_type(out))))
         return err_set(why, S3_INVALID_REQUEST,
                        "x-amz-checksum-type does not go with x-amz-checksum-algorithm");
     return S3_OK;
@@ -36,7 +38,7 @@ static enum s3_code check_create(struct s3_request *rq, struct err *why)
     enum s3_code code = multipart_take_new(rq, why);
 
     if (code == S3_OK)
-        code = take_checksum(&rq->headers, &rq->object.seal, why);
+        code = take_checksum(&rq->headers, &rq->object.integrity, why);
     return code != S3_OK ? code : metadata_from_headers(&rq->headers, &rq->object.metadata, why);
 }
 
@@ -52,13 +54,13 @@ static int edit_upload(void *ctx, const struct record *cur, struct value value, 
 
 static void reply_created(struct s3_request *rq)
 {
-    const struct seal *seal = &rq->object.seal;
+    const struct integrity *integrity = &rq->object.integrity;
     struct response r = {0};
 
-    if (seal->checksum.algorithm != ALGORITHM_NONE) {
+    if (integrity->checksum.algorithm != ALGORITHM_NONE) {
         response_header(&r, "x-amz-checksum-algorithm", "%s",
-                        algorithm_info(seal->checksum.algorithm)->name);
-        response_header(&r, "x-amz-checksum-type", "%s", seal_checksum_type(seal));
+                        algorithm_info(integrity->checksum.algorithm)->name);
+        response_header(&r, "x-amz-checksum-type", "%s", integrity_checksum_type(integrity));
     }
     xml_begin(&r.text, "InitiateMultipartUploadResult");
     multipart_add_names(rq, &r.text);
@@ -136,13 +138,13 @@ static void add_part(struct buf *out, uint16_t number, const struct walk_item *i
     xml_time(out, "LastModified", item->mtime_ns);
     xml_text(out, "ETag", span_str(item->etag));
     xml_number(out, "Size", item->size);
-    seal_checksum_xml(&item->seal, out);
+    integrity_checksum_xml(&item->integrity, out);
     xml_close(out, "Part");
 }
 
 static void reply_parts(struct s3_request *rq)
 {
-    const struct seal *seal = &rq->multipart.seal;
+    const struct integrity *integrity = &rq->multipart.integrity;
     const struct part_page *p = rq->state;
     const struct walk *w = rq->walk;
     struct response r = {0};
@@ -150,10 +152,10 @@ static void reply_parts(struct s3_request *rq)
     xml_begin(&r.text, "ListPartsResult");
     multipart_add_names(rq, &r.text);
     multipart_add_owners(&r.text);
-    if (seal->checksum.algorithm != ALGORITHM_NONE) {
+    if (integrity->checksum.algorithm != ALGORITHM_NONE) {
         xml_text(&r.text, "ChecksumAlgorithm",
-                 span_str(algorithm_info(seal->checksum.algorithm)->name));
-        xml_text(&r.text, "ChecksumType", span_str(seal_checksum_type(seal)));
+                 span_str(algorithm_info(integrity->checksum.algorithm)->name));
+        xml_text(&r.text, "ChecksumType", span_str(integrity_checksum_type(integrity)));
     }
     xml_number(&r.text, "PartNumberMarker", p->after);
     xml_number(&r.text, "NextPartNumberMarker",

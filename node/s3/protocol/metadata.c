@@ -8,7 +8,7 @@
 
 #include "common/base/text.h"
 #include "common/proto/attrs/attr_list.h"
-#include "node/s3/protocol/seal.h"
+#include "node/s3/protocol/integrity.h"
 
 #define META_PREFIX "x-amz-meta-"
 #define USER_PREFIX "user."
@@ -138,14 +138,14 @@ static bool is_metadata(enum attr_kind kind, struct span name)
 /* Clients keep some about the value, and would trust them after another writer has changed it. */
 static bool still_holds(const struct record *rec, struct span name)
 {
-    struct seal seal;
+    struct integrity integrity;
 
     if (span_eq(name, span_str(ENCODING_ATTR)))
         return record_encoding(rec).len > 0;
     if (text_is(name, "user.md5chksum"))
-        return seal_of_record(rec, &seal);
+        return integrity_of_record(rec, &integrity);
     if (text_is(name, "user.mtime") || text_is(name, "user.s3cmd-attrs"))
-        return seal_of_record(rec, &seal) && seal.mtime_ns == rec->mtime_ns;
+        return integrity_of_record(rec, &integrity) && integrity.mtime_ns == rec->mtime_ns;
     return true;
 }
 
@@ -165,7 +165,7 @@ void metadata_others(const struct record *rec, struct buf *attrs)
     enum attr_kind kind;
 
     for (size_t pos = 0; attr_next(rec->attrs, &pos, &kind, &name, &value) > 0;)
-        if (!is_metadata(kind, name) && !span_has_prefix(name, span_str(SEAL_ATTR)))
+        if (!is_metadata(kind, name) && !span_has_prefix(name, span_str(INTEGRITY_ATTR)))
             attr_add(attrs, kind, name, value);
 }
 

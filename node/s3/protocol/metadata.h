@@ -18,7 +18,7 @@ enum s3_code metadata_from_headers(const struct fields *headers, struct buf *att
                                    struct err *why);
 /* Appends those of the record's attributes that are metadata, and still true of its value. */
 void metadata_of_record(const struct record *rec, struct buf *attrs);
-/* Appends all others but the seal and the table of parts. */
+/* Appends all others but the integrity attribute and the table of parts. */
 void metadata_others(const struct record *rec, struct buf *attrs);
 /* Adds the record's headers, or the response-* parameters of the query in their place. */
 void metadata_to_headers(const struct record *rec, const struct fields *query, struct response *r);

@@ -36,18 +36,18 @@ static struct run take_run(struct cursor *c)
 }
 
 /* The MD5 ties the table to its object: older nodes leave it in place when they replace that. */
-void part_table_encode(struct buf *out, const struct seal *seal, const struct part *parts)
+void part_table_encode(struct buf *out, const struct integrity *integrity, const struct part *parts)
 {
-    enum algorithm algorithm = seal->checksum.algorithm;
+    enum algorithm algorithm = integrity->checksum.algorithm;
     struct run run = {0, parts[0].size};
 
-    if (algorithm_info(algorithm)->len * seal->n_parts > PART_CHECKSUMS_LEN_MAX)
+    if (algorithm_info(algorithm)->len * integrity->n_parts > PART_CHECKSUMS_LEN_MAX)
         algorithm = ALGORITHM_NONE;
-    buf_add_span(out, digest_span(&seal->md5));
+    buf_add_span(out, digest_span(&integrity->md5));
     buf_u8(out, (uint8_t)algorithm);
-    for (unsigned i = 0; i < seal->n_parts && algorithm != ALGORITHM_NONE; i++)
+    for (unsigned i = 0; i < integrity->n_parts && algorithm != ALGORITHM_NONE; i++)
         buf_add_span(out, digest_span(&parts[i].checksum));
-    for (unsigned i = 0; i < seal->n_parts; i++, run.count++) {
+    for (unsigned i = 0; i < integrity->n_parts; i++, run.count++) {
         if (parts[i].size == run.size && run.count < RUN_COUNT_MAX)
             continue;
         add_run(out, run);
@@ -70,21 +70,21 @@ static bool runs_add_up(struct span runs, unsigned n_parts, uint64_t size)
     return c.err == 0 && n == n_parts && total == size;
 }
 
-struct part_table part_table_of(const struct record *rec, const struct seal *seal)
+struct part_table part_table_of(const struct record *rec, const struct integrity *integrity)
 {
-    struct part_table none = {.n = 1, .whole.size = rec->size}, t = {.n = seal->n_parts};
-    struct span md5 = digest_span(&seal->md5);
+    struct part_table none = {.n = 1, .whole.size = rec->size}, t = {.n = integrity->n_parts};
+    struct span md5 = digest_span(&integrity->md5);
     struct cursor c;
 
-    if (!seal->composite)
-        none.whole.checksum = seal->checksum;
+    if (!integrity->composite)
+        none.whole.checksum = integrity->checksum;
     if (t.n == 0 || !xattr_find(rec->attrs, PARTS_ATTR, &t.encoded))
         return none;
     c = cursor_of(t.encoded);
     if (!span_eq(cursor_bytes(&c, md5.len), md5))
         return none;
     t.algorithm = cursor_u8(&c);
-    if (t.algorithm != ALGORITHM_NONE && t.algorithm != seal->checksum.algorithm)
+    if (t.algorithm != ALGORITHM_NONE && t.algorithm != integrity->checksum.algorithm)
         return none;
     t.checksums = cursor_bytes(&c, algorithm_info(t.algorithm)->len * t.n);
     t.runs = cursor_bytes(&c, cursor_left(&c));

@@ -5,7 +5,7 @@
 
 #include "common/base/text.h"
 #include "node/http/conditions.h"
-#include "node/s3/protocol/seal.h"
+#include "node/s3/protocol/integrity.h"
 
 #define NS_PER_S 1000000000
 

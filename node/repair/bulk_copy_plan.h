@@ -1,9 +1,9 @@
-/* pull_plan.h - decides what a pull does about one key. No I/O. */
-#ifndef KVFS_NODE_REPAIR_PULL_PLAN_H
-#define KVFS_NODE_REPAIR_PULL_PLAN_H
+/* bulk_copy_plan.h - decides what a bulk copy does about one key. No I/O. */
+#ifndef KVFS_NODE_REPAIR_BULK_COPY_PLAN_H
+#define KVFS_NODE_REPAIR_BULK_COPY_PLAN_H
 
 #include "node/repair/key_merge.h"
-#include "node/repair/pull.h"
+#include "node/repair/bulk_copy.h"
 
 #define STUCK_TRIES 3U /* failures of one key before it is reported */
 
@@ -25,9 +25,9 @@ struct key_plan {
     const struct entry *suspect; /* as in rescue_opts; borrowed from the listed key */
 };
 
-struct key_plan pull_plan(const struct pull_opts *o, const struct listed_key *k);
+struct key_plan bulk_copy_plan(const struct bulk_copy_opts *o, const struct listed_key *k);
 /* Changes the plan of a key whose rescue has failed so many times. */
-void pull_plan_retry(const struct pull_opts *o, struct span key, unsigned tries,
-                     struct rescue_plan *plan);
+void bulk_copy_plan_retry(const struct bulk_copy_opts *o, struct span key, unsigned tries,
+                          struct rescue_plan *plan);
 
 #endif

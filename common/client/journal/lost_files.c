@@ -1,5 +1,5 @@
 /*
- * salvage.c - takes the files whose data is gone out of a batch, so that the rest can be stored.
+ * lost_files.c - takes the files whose data is gone out of a batch, so that the rest can be stored.
  *
  * The data of a large file waits on the replicas under a lease. That ends if the writer is cut off
  * for long, or if the disks fill up. A failed commit does not say whose blocks it lacked, so this
@@ -9,7 +9,7 @@
 #include "common/client/blocks/blocks.h"
 #include "common/client/journal/steps.h"
 
-struct salvage {
+struct loss_search {
     struct job job;
     struct journal_batch *batch;
     size_t mutation, extent; /* that is being read ... */
@@ -51,7 +51,7 @@ int journal_withdraw(struct journal_batch *batch)
 }
 
 /* Returns the next extent with staged bytes that are not read yet, or NULL. */
-static const struct extent *next_extent(struct salvage *s)
+static const struct extent *next_extent(struct loss_search *s)
 {
     for (; s->mutation < s->batch->n; s->mutation++, s->extent = s->n_read = 0) {
         const struct mutation *m = &s->batch->mutations[s->mutation];
@@ -69,7 +69,7 @@ static const struct extent *next_extent(struct salvage *s)
 
 static void on_fetched(void *arg, struct fetch_result *res)
 {
-    struct salvage *s = arg;
+    struct loss_search *s = arg;
     bool is_lost = res->err == -ESTALE || res->err == -EBADMSG;
 
     s->n_read += FETCH_LEN_MAX;
@@ -79,9 +79,9 @@ static void on_fetched(void *arg, struct fetch_result *res)
     job_resume(s, is_lost ? 0 : res->err, &res->why);
 }
 
-static void salvage_step(struct job *job)
+static void search_step(struct job *job)
 {
-    struct salvage *s = (struct salvage *)job;
+    struct loss_search *s = (struct loss_search *)job;
     const struct extent *e = next_extent(s);
 
     if (e != NULL) {
@@ -97,10 +97,10 @@ static void salvage_step(struct job *job)
     }
 }
 
-struct op *journal_salvage(struct job *parent, struct journal_batch *batch)
+struct op *journal_find_lost(struct job *parent, struct journal_batch *batch)
 {
-    static const struct job_type type = {sizeof(struct salvage), OP_OF_NODE, salvage_step, NULL};
-    struct salvage *s = job_new_untimed(&type, parent->op.c, batch->tree, job_resume, parent);
+    static const struct job_type type = {sizeof(struct loss_search), OP_OF_NODE, search_step, NULL};
+    struct loss_search *s = job_new_untimed(&type, parent->op.c, batch->tree, job_resume, parent);
 
     if (s == NULL)
         return NULL;

@@ -1,5 +1,5 @@
-/* salvage.c - asks each remaining node for a page, and merges them as far as all of them reach. */
-#include "ctl/backup/salvage.h"
+/* union_listing.c - merges a page from each remaining node, as far as all of the pages reach. */
+#include "ctl/backup/union_listing.h"
 
 #include <semaphore.h>
 #include <stdlib.h>
@@ -19,14 +19,14 @@ struct holder {
     struct entry entry; /* the next one to merge */
 };
 
-struct salvage {
+struct union_listing {
     struct cluster *cluster;
     const struct layout *layout;
     sem_t done;
     struct holder sources[]; /* by node */
 };
 
-static unsigned count_sources(const struct salvage *s)
+static unsigned count_sources(const struct union_listing *s)
 {
     unsigned n = 0;
 
@@ -35,7 +35,7 @@ static unsigned count_sources(const struct salvage *s)
     return n;
 }
 
-static int choose_sources(struct ctl *ctl, const struct survey *survey, struct salvage *s,
+static int choose_sources(struct ctl *ctl, const struct survey *survey, struct union_listing *s,
                           struct err *err)
 {
     s->layout = survey->layout;
@@ -54,10 +54,10 @@ static int choose_sources(struct ctl *ctl, const struct survey *survey, struct s
     return ctl_open_cluster(ctl, err);
 }
 
-int salvage_open(struct ctl *ctl, struct salvage **out, struct err *err)
+int union_listing_open(struct ctl *ctl, struct union_listing **out, struct err *err)
 {
     struct survey survey = {0};
-    struct salvage *s = NULL;
+    struct union_listing *s = NULL;
     int rc = survey_require(ctl, &survey, err);
 
     if (rc == 0) {
@@ -75,7 +75,7 @@ int salvage_open(struct ctl *ctl, struct salvage **out, struct err *err)
     return 0;
 }
 
-void salvage_free(struct salvage *s)
+void union_listing_free(struct union_listing *s)
 {
     if (s == NULL)
         return;
@@ -85,7 +85,7 @@ void salvage_free(struct salvage *s)
     free(s);
 }
 
-bool salvage_is_complete(const struct salvage *s)
+bool union_listing_is_complete(const struct union_listing *s)
 {
     const struct ring *ring = s->layout->ring;
 
@@ -113,7 +113,7 @@ static void on_page(void *arg, struct ask_result *res)
     sem_post(src->done);
 }
 
-static int fetch_page(struct salvage *s, unsigned node, const struct list_args *args)
+static int fetch_page(struct union_listing *s, unsigned node, const struct list_args *args)
 {
     struct holder *src = &s->sources[node];
     /* A tombstone that one node skips may hide a value on another. */
@@ -136,7 +136,7 @@ static int fetch_page(struct salvage *s, unsigned node, const struct list_args *
     return src->err;
 }
 
-static int fetch_pages(struct salvage *s, const struct list_args *args, struct err *why)
+static int fetch_pages(struct union_listing *s, const struct list_args *args, struct err *why)
 {
     for (unsigned i = 0; i < s->layout->n_nodes; i++) {
         struct holder *src = &s->sources[i];
@@ -157,7 +157,7 @@ static int fetch_pages(struct salvage *s, const struct list_args *args, struct e
 /* --- merging ---------------------------------------------------------------------------------- */
 
 /* Sets *out to the newest entry of the lowest key. 1; 0 at the end of a page; or -EBADMSG. */
-static int find_lowest(struct salvage *s, struct entry *out, bool *more)
+static int find_lowest(struct union_listing *s, struct entry *out, bool *more)
 {
     bool found = false;
 
@@ -178,7 +178,8 @@ static int find_lowest(struct salvage *s, struct entry *out, bool *more)
     return found;
 }
 
-int salvage_list(struct salvage *s, const struct list_args *args, struct list_result *out)
+int union_listing_page(struct union_listing *s, const struct list_args *args,
+                       struct list_result *out)
 {
     struct entry e;
     int rc = fetch_pages(s, args, &out->why);

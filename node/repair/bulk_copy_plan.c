@@ -1,9 +1,9 @@
 /*
- * pull_plan.c - RESTORE ignores promises, so only a chosen version may be copied: one that a
+ * bulk_copy_plan.c - RESTORE ignores promises, so only a chosen version may be copied: one that a
  * majority of the key's replicas names. During a move these are the replicas in the old ring.
- * Only a recovery behind a fence may copy the newest version instead.
+ * Only a recovery that has sent a fencing PREPARE may copy the newest version instead.
  */
-#include "node/repair/pull_plan.h"
+#include "node/repair/bulk_copy_plan.h"
 
 #include "common/base/minmax.h"
 #include "common/ring/move.h"
@@ -51,7 +51,7 @@ static unsigned newest_source(const struct listed_key *k)
 }
 
 /* Returns a source with a chosen record, or NO_SOURCE. Different nodes prefer different sources. */
-static unsigned chosen_source(const struct pull_opts *o, const struct listed_key *k)
+static unsigned chosen_source(const struct bulk_copy_opts *o, const struct listed_key *k)
 {
     const struct ring *ring = o->layout->ring;
     unsigned n = k->n_peers + 1;
@@ -99,19 +99,22 @@ static struct key_plan copy(const struct listed_key *k, unsigned source, enum re
 /* --- recovery --------------------------------------------------------------------------------- */
 
 /* Returns how many other replicas stand in for a majority while this node does not vote. */
-static unsigned peers_needed(const struct pull_opts *o, const struct ring *ring, struct span key)
+static unsigned peers_needed(const struct bulk_copy_opts *o, const struct ring *ring,
+                             struct span key)
 {
     unsigned n_peers = ring_n_replicas(ring) - ring_is_replica(ring, key, o->part->opts->self);
 
     return (unsigned)min_u64(ring_majority(ring), n_peers);
 }
 
-static bool quorum_needs_self(const struct pull_opts *o, const struct ring *ring, struct span key)
+static bool quorum_needs_self(const struct bulk_copy_opts *o, const struct ring *ring,
+                              struct span key)
 {
     return ring != NULL && peers_needed(o, ring, key) < ring_majority(ring);
 }
 
-static enum rescue_way recovery_way(const struct pull_opts *o, struct span key, unsigned *source)
+static enum rescue_way recovery_way(const struct bulk_copy_opts *o, struct span key,
+                                    unsigned *source)
 {
     unsigned needed = peers_needed(o, o->layout->ring, key);
     unsigned n_voting = census_count_whole(o->census, key, source);
@@ -123,8 +126,8 @@ static enum rescue_way recovery_way(const struct pull_opts *o, struct span key, 
     return quorum_needs_self(o, o->layout->next, key) ? RESCUE_FENCE : RESCUE_SETTLE;
 }
 
-/* A fence takes every other replica. */
-static bool can_fence(const struct pull_opts *o, struct span key)
+/* A fencing PREPARE must reach every other replica. */
+static bool can_fence(const struct bulk_copy_opts *o, struct span key)
 {
     const struct ring *ring = o->layout->ring;
     unsigned first, n_others = ring_n_replicas(ring) - ring_is_replica(ring, key, o->census->self);
@@ -134,7 +137,7 @@ static bool can_fence(const struct pull_opts *o, struct span key)
 }
 
 /* True if a READ could not settle the key, by what the peers that lack `top` report. */
-static bool peer_lacks_room(const struct pull_opts *o, const struct listed_key *k,
+static bool peer_lacks_room(const struct bulk_copy_opts *o, const struct listed_key *k,
                             const struct entry *top)
 {
     for (unsigned i = 0; i < k->n_peers; i++) {
@@ -151,7 +154,7 @@ static bool peer_lacks_room(const struct pull_opts *o, const struct listed_key *
 }
 
 /* True if this node's record may be one that the cluster has overwritten or deleted since. */
-static bool is_suspect(const struct pull_opts *o, const struct listed_key *k)
+static bool is_suspect(const struct bulk_copy_opts *o, const struct listed_key *k)
 {
     const struct repair_opts *opts = o->part->opts;
 
@@ -169,14 +172,15 @@ static bool peers_are_majority(const struct ring *ring, const struct listed_key 
  * A new key that was chosen without this node is left to catching up: if new keys came faster than
  * they are copied, the recovery would never end.
  */
-static bool can_wait(const struct pull_opts *o, const struct listed_key *k, const struct entry *top)
+static bool can_wait(const struct bulk_copy_opts *o, const struct listed_key *k,
+                     const struct entry *top)
 {
     return k->is_new && k->entries[k->n_peers].key.len == 0 &&
            peers_are_majority(o->layout->ring, k, top) &&
            peers_are_majority(o->layout->next, k, top);
 }
 
-static struct key_plan plan_copy(const struct pull_opts *o, const struct listed_key *k)
+static struct key_plan plan_copy(const struct bulk_copy_opts *o, const struct listed_key *k)
 {
     const struct ring *ring = o->layout->ring;
     const struct entry *own = &k->entries[k->n_peers], *top;
@@ -201,7 +205,7 @@ static struct key_plan plan_copy(const struct pull_opts *o, const struct listed_
     return plan;
 }
 
-static struct key_plan plan_recovery(const struct pull_opts *o, const struct listed_key *k)
+static struct key_plan plan_recovery(const struct bulk_copy_opts *o, const struct listed_key *k)
 {
     struct key_plan plan = plan_copy(o, k);
 
@@ -217,7 +221,7 @@ static struct key_plan plan_recovery(const struct pull_opts *o, const struct lis
 
 /* --- voting nodes ----------------------------------------------------------------------------- */
 
-static struct key_plan plan_migration(const struct pull_opts *o, const struct listed_key *k)
+static struct key_plan plan_migration(const struct bulk_copy_opts *o, const struct listed_key *k)
 {
     const struct entry *own = &k->entries[k->n_peers];
     unsigned source;
@@ -236,7 +240,7 @@ static struct key_plan plan_migration(const struct pull_opts *o, const struct li
     return copy(k, source != NO_SOURCE ? source : k->n_peers, RESCUE_SETTLE);
 }
 
-static struct key_plan plan_catch_up(const struct pull_opts *o, const struct listed_key *k)
+static struct key_plan plan_catch_up(const struct bulk_copy_opts *o, const struct listed_key *k)
 {
     const struct entry *own = &k->entries[k->n_peers];
     unsigned source = chosen_source(o, k);
@@ -251,15 +255,15 @@ static struct key_plan plan_catch_up(const struct pull_opts *o, const struct lis
     return keep;
 }
 
-struct key_plan pull_plan(const struct pull_opts *o, const struct listed_key *k)
+struct key_plan bulk_copy_plan(const struct bulk_copy_opts *o, const struct listed_key *k)
 {
     if (o->purpose == COPY_RECOVERY)
         return plan_recovery(o, k);
     return o->purpose == COPY_MIGRATION ? plan_migration(o, k) : plan_catch_up(o, k);
 }
 
-void pull_plan_retry(const struct pull_opts *o, struct span key, unsigned tries,
-                     struct rescue_plan *plan)
+void bulk_copy_plan_retry(const struct bulk_copy_opts *o, struct span key, unsigned tries,
+                          struct rescue_plan *plan)
 {
     if (o->purpose != COPY_RECOVERY)
         plan->way = RESCUE_SETTLE;

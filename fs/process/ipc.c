@@ -1,5 +1,5 @@
-/* channel.c - messages of one size on a SOCK_SEQPACKET socket, and the process at its other end. */
-#include "fs/process/channel.h"
+/* ipc.c - messages of one size on a SOCK_SEQPACKET socket, and the process at its other end. */
+#include "fs/process/ipc.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -14,9 +14,9 @@ union attachment {
     char bytes[CMSG_SPACE(sizeof(int))];
 };
 
-void channel_send(int socket, const struct channel_message *m, int fd)
+void ipc_send(int socket, const struct ipc_message *m, int fd)
 {
-    struct channel_message copy = *m;
+    struct ipc_message copy = *m;
     struct iovec part = {&copy, sizeof(copy)};
     struct msghdr message = {.msg_iov = &part, .msg_iovlen = 1};
     union attachment attached = {.bytes = {0}};
@@ -32,15 +32,15 @@ void channel_send(int socket, const struct channel_message *m, int fd)
     (void)TEMP_FAILURE_RETRY(sendmsg(socket, &message, MSG_NOSIGNAL));
 }
 
-void channel_say(int socket, enum channel_type type, const char *text)
+void ipc_say(int socket, enum ipc_type type, const char *text)
 {
-    struct channel_message m = {.type = type};
+    struct ipc_message m = {.type = type};
 
     (void)snprintf(m.text, sizeof(m.text), "%s", text);
-    channel_send(socket, &m, -1);
+    ipc_send(socket, &m, -1);
 }
 
-bool channel_receive(int socket, struct channel_message *out)
+bool ipc_receive(int socket, struct ipc_message *out)
 {
     struct iovec part = {out, sizeof(*out)};
     union attachment attached = {.bytes = {0}};
@@ -66,7 +66,7 @@ bool channel_receive(int socket, struct channel_message *out)
     return true;
 }
 
-void channel_stop_receiving(int socket)
+void ipc_stop_receiving(int socket)
 {
     (void)shutdown(socket, SHUT_RD);
 }
@@ -91,7 +91,7 @@ static bool arrange(int fds[FD_PROGRAM + 1])
 static _Noreturn void become_worker(const struct spawn_args *args, int socket)
 {
     int fds[] = {[WORKER_FD_FUSE] = args->program,
-                 [WORKER_FD_CHANNEL] = socket,
+                 [WORKER_FD_IPC] = socket,
                  [WORKER_FD_STATE] = args->state_fd,
                  [WORKER_FD_REQUESTS] = args->requests_fd,
                  [FD_PROGRAM] = args->program};
@@ -102,12 +102,12 @@ static _Noreturn void become_worker(const struct spawn_args *args, int socket)
 
     if (chdir("/") == 0 && arrange(fds)) {
         (void)fexecve(FD_PROGRAM, argv.for_exec, environ);
-        channel_say(WORKER_FD_CHANNEL, CHANNEL_FAILED, strerror(errno));
+        ipc_say(WORKER_FD_IPC, IPC_FAILED, strerror(errno));
     }
     _exit(EXIT_FAILURE);
 }
 
-pid_t channel_spawn_worker(const struct spawn_args *args, int *socket)
+pid_t ipc_spawn_worker(const struct spawn_args *args, int *socket)
 {
     int ends[2];
     pid_t pid;
