@@ -11,27 +11,27 @@
 #include "common/proto/key_class.h"
 #include "common/proto/rename_note.h"
 
-/* What a predecessor can have left under a key. It only moves down this list. */
+/* What the tree's previous holder may have left at a key. A finding only moves down this list. */
 enum finding {
     FOUND_RECORD,
     FOUND_NOTHING,       /* the key was absent when it was sealed, or after a later write */
-    FOUND_NOTHING_BELOW, /* and so were all keys below it */
+    FOUND_NOTHING_BELOW, /* the key and all keys below it were absent */
 };
 
 struct seal {
     struct hash_link by_key;
     struct list by_use;
     uint64_t since_us;
-    struct ballot version; /* that the key had then */
+    struct ballot version; /* the key's version when it was sealed */
     enum finding finding;
     size_t key_len;
     uint8_t key[];
 };
 
 struct seals {
-    pthread_mutex_t lock; /* all below */
+    pthread_mutex_t lock; /* guards the fields below */
     struct hash_table by_key;
-    struct list by_use; /* oldest first */
+    struct list by_use; /* least recently used first */
     size_t n_bytes, bytes_max;
 };
 
@@ -111,7 +111,7 @@ void seals_add(struct seals *s, struct span key, const struct record *rec, uint6
     pthread_mutex_unlock(&s->lock);
 }
 
-/* A request from before the seal will do if it has found that version or a later one. */
+/* A request that predates the seal is covered if it found the sealed version or a later one. */
 static bool covers(struct seals *s, struct span key, uint64_t sent_us, const struct ballot *found)
 {
     const struct seal *seal;
@@ -185,7 +185,7 @@ bool seals_found_name_absent(struct seals *s, struct span key)
 {
     uint8_t marker[KEY_LEN_MAX];
 
-    if (key.len >= KEY_LEN_MAX) /* no directory can have the name */
+    if (key.len >= KEY_LEN_MAX) /* the name is too long for a directory's marker */
         return seals_found_absent(s, key);
     memcpy(marker, key.data, key.len);
     marker[key.len] = '/';

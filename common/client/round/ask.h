@@ -4,23 +4,24 @@
 
 #include "common/client/round/core.h"
 
-/* One message to one node, for requests that are not an operation on a key by its replicas. */
+/* For requests that need no agreement among a key's replicas. */
 struct ask_args {
     unsigned node;
     const struct message *m; /* the client fills in ring and deadlines; borrowed during the call */
-    /* of an ACCEPT or STAGE; borrowed during the call (the client references its blob) */
+    /* The body of an ACCEPT or STAGE. Borrowed during the call; the client references its blob. */
     struct value body;
     uint32_t timeout_ms;
-    /* If set, only an answer in this layout will do: -ECHRNG once the node has a newer one. */
+    /* If set, the request is bound to this layout: -ECHRNG if the node has a newer one. */
     const struct layout *layout;
 };
 struct ask_result {
-    /* 0, or what the node's status or the transport says: -EHOSTDOWN, -EBADMSG, -EAGAIN, ... */
+    /* 0, or the node's or the transport's error: -EHOSTDOWN, -EBADMSG, -EAGAIN, ... */
     int err;
     struct err why;
-    const struct answer *answer; /* NULL if none came; borrowed until done() returns, as are: */
-    struct value value;          /* all behind its head; for a READ, verified bytes of the value */
-    struct span entries;         /* LIST, KEYS: for entry_next(); FETCH: for block_list_open() */
+    /* The response, or NULL. This and the fields below are borrowed until done() returns. */
+    const struct answer *answer;
+    struct value value;  /* the response's body; for a READ, verified bytes of the value */
+    struct span entries; /* LIST, KEYS: for entry_next(); FETCH: for block_list_open() */
 };
 typedef void ask_done_fn(void *arg, struct ask_result *res);
 struct op *client_ask(struct client *c, const struct ask_args *args, ask_done_fn *done, void *arg);
@@ -32,18 +33,18 @@ struct get_args {
     uint32_t timeout_ms;
 };
 struct get_result {
-    int err; /* 0 for status 200; else what the status or the transport says */
+    int err; /* 0 for status 200; else the node's or the transport's error */
     struct err why;
-    struct buf body; /* done() may take it, leaving {0} */
+    struct buf body; /* done() may take ownership by leaving {0} here */
 };
 typedef void get_done_fn(void *arg, struct get_result *res);
 struct op *client_get(struct client *c, const struct get_args *args, get_done_fn *done, void *arg);
 
 struct hello_args {
-    unsigned node;        /* to be asked */
+    unsigned node;        /* the receiver */
     uint32_t self;        /* the sender: index in the ring or MESSAGE_NODE_NONE */
-    uint64_t incarnation; /* of self */
-    uint8_t state;        /* of self: enum node_state */
+    uint64_t incarnation; /* the sender's incarnation */
+    uint8_t state;        /* the sender's enum node_state */
     uint32_t timeout_ms;
 };
 struct hello_result {
@@ -51,7 +52,7 @@ struct hello_result {
     struct answer answer; /* kind ANS_HELLO if err is 0; borrowed until done() returns */
 };
 typedef void hello_done_fn(void *arg, struct hello_result *res);
-/* Sends one HELLO and tells health about the outcome. */
+/* Sends one HELLO, and records the outcome in the client's health table. */
 struct op *client_hello(struct client *c, const struct hello_args *args, hello_done_fn *done,
                         void *arg);
 

@@ -4,9 +4,9 @@
 #include "common/base/minmax.h"
 
 #define RATE_UNLIMITED (1ULL << 40)
-/* Equal nodes often get shares of one link that differ twofold. */
+/* Equally fast nodes that share a link often differ in throughput by a factor of two. */
 #define SLOW_FACTOR 3U
-#define MEASURED_MIN_US 200000U /* a shorter delay may be an accident */
+#define MEASURED_MIN_US 200000U /* a shorter measurement may be noise */
 
 static struct flow_status measured(const struct client *c, unsigned node, enum flow_kind kind)
 {

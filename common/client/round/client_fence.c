@@ -1,26 +1,28 @@
-/* client_fence.c - a lease is valid while every known clock is within its usable time. */
+/* client_fence.c - a lease is valid until its usable time has passed on any known clock. */
 #include "common/client/round/client_fence.h"
 
 #include <pthread.h>
 #include <stdbool.h>
 #include <stdlib.h>
 
-/* On a node's clock. {0} contains no reading. */
+/* An interval on a node's clock. {0} is empty. */
 struct period {
     uint64_t from_us, until_us;
 };
 
 struct node_clock {
     struct clock_reading last;
-    struct period before_renewal; /* from the last reading until the renewal began, at least */
-    struct period usable;         /* a reading below it means that the machine has restarted */
+    /* From the last reading to the earliest time at which the renewal can have begun. */
+    struct period before_renewal;
+    /* The lease's usable time. An earlier reading means that the node's machine has restarted. */
+    struct period usable;
 };
 
 struct client_fence {
-    pthread_mutex_t lock; /* all below */
+    pthread_mutex_t lock; /* guards the fields below */
     enum fence_state state;
     uint64_t renewal_us, until_us;
-    struct node_clock *nodes; /* by index */
+    struct node_clock *nodes; /* by node number */
     unsigned n_nodes;
 };
 

@@ -1,5 +1,5 @@
 /*
- * client_fence.h - lets the clients of a process write only while it holds a lease
+ * client_fence.h - lets a process's clients write only while the process holds a lease
  * (docs/internals/exclusive.md). Any thread; nothing blocks.
  *
  * A paused virtual machine's clock may stand still, so the nodes' clocks time the lease too.
@@ -22,12 +22,15 @@ void client_fence_free(struct client_fence *f); /* accepts NULL */
 
 enum fence_state client_fence_state(struct client_fence *f, uint64_t now_us);
 
-/* These enclose a renewal, one at a time. If it succeeds, the lease counts from its beginning. */
+/*
+ * Call the first before a renewal, and the second if the renewal succeeds. The lease then counts
+ * from the first call. Renewals must not overlap.
+ */
 void client_fence_begin_renewal(struct client_fence *f, uint64_t now_us);
 void client_fence_renewed(struct client_fence *f, uint64_t usable_us);
 void client_fence_end(struct client_fence *f);
 
-/* A response: the node's monotonic clock, and the times of the exchange on the process's own. */
+/* A node's monotonic time from a response. sent_us and received_us are on the local clock. */
 struct clock_reading {
     uint64_t node_us, sent_us, received_us;
 };

@@ -1,6 +1,6 @@
 /*
- * cluster_time.c - each node's wall clock is kept as an offset from this process's monotonic clock.
- * A step of the own wall clock therefore changes nothing, and a node that is down keeps its vote.
+ * cluster_time.c - each node's wall clock is kept as an offset from the local monotonic clock. A
+ * jump of the local wall clock therefore changes nothing, and a node that is down keeps its vote.
  */
 #include "common/client/round/cluster_time.h"
 
@@ -11,7 +11,7 @@
 #include "common/base/minmax.h"
 #include "common/proto/ballot.h"
 
-/* The own clock is used while it is this close: it is more exact than one read over a network. */
+/* Up to this skew the local clock is used, since a clock read over a network is less exact. */
 #define OWN_CLOCK_TOLERANCE_US 500000
 
 enum report { REPORT_NONE, REPORT_NO_CLOCK, REPORT_CLOCK };
@@ -29,8 +29,8 @@ struct cluster_time {
     int64_t *sorted; /* scratch space */
     unsigned n_nodes;
     enum time_basis basis;
-    int64_t reached_us, latest_us; /* offsets */
-    bool skewed;                   /* as on_skew() was last told */
+    int64_t reached_us, latest_us; /* offsets from the local monotonic clock */
+    bool skewed;                   /* the state last reported to on_skew() */
 };
 
 struct cluster_time *cluster_time_new(void)
@@ -86,8 +86,9 @@ static bool grow_locked(struct cluster_time *t, unsigned n)
 }
 
 /*
- * The node read its clock at some time during the call. The estimate moves only as far as that
- * demands, so a slow call does not spoil it. At first, the node's clock is assumed to equal ours.
+ * The node read its clock between sent_us and received_us, which bounds the offset. The estimate
+ * moves only as far as these bounds require, so a slow call costs no precision. The first estimate
+ * is the local wall clock.
  */
 static void estimate(struct node_clock *n, struct clock *own, struct clock_sample s)
 {
@@ -109,8 +110,8 @@ static int compare_offsets(const void *a, const void *b)
 }
 
 /*
- * Whichever majority a process has heard, its reached_us is at most the median of all clocks, and
- * its latest_us at least that. So no node takes another process's ballots for too early.
+ * Whichever majority has reported, reached_us is at most the median of all clocks, and latest_us is
+ * at least the median. So no node sees another process's ballots as dated in the future.
  */
 static void elect_locked(struct cluster_time *t, const struct layout *l)
 {
@@ -143,7 +144,7 @@ void cluster_time_note(struct cluster_time *t, struct clock *own, const struct l
     (void)cluster_time_read(t, own); /* an idle process reports its skew too */
 }
 
-/* Returns true if the verdict on the own clock has changed. */
+/* Updates t->skewed, with hysteresis. Returns true if the flag has changed. */
 static bool judge_locked(struct cluster_time *t, int64_t skew_us)
 {
     bool was = t->skewed;

@@ -1,7 +1,8 @@
 /*
  * cluster_time.h - the time that a majority of the nodes' wall clocks have reached. Ballots and
- * HTTP dates use it, so one wrong clock misleads nobody, not even its own process. Safety does not
- * depend on it (docs/internals/registers.md, Clocks). Any thread; no call does I/O.
+ * HTTP dates use this time, so one wrong clock affects no process, not even on its own machine.
+ * Safety does not depend on clocks (docs/internals/registers.md, Clocks). Any thread; no call does
+ * I/O.
  */
 #ifndef KVFS_COMMON_CLIENT_ROUND_CLUSTER_TIME_H
 #define KVFS_COMMON_CLIENT_ROUND_CLUSTER_TIME_H
@@ -16,7 +17,7 @@ struct cluster_time;
 
 enum time_basis {
     TIME_OWN_CLOCK, /* no majority of the nodes has reported its clocks yet */
-    TIME_MIXED,     /* a majority has, but some node runs a version that knows nothing of eras */
+    TIME_MIXED,     /* a majority has reported, but some node's release does not support eras */
     TIME_MAJORITY,
 };
 
@@ -25,10 +26,10 @@ struct time_reading {
     uint64_t now_us;
     uint64_t reached_us; /* a majority of the clocks show at least this; 0 with TIME_OWN_CLOCK */
     uint64_t latest_us;  /* a majority of the clocks show no more than this */
-    int64_t skew_us;     /* the process's own clock, less the time that a majority has reached */
+    int64_t skew_us;     /* the local wall clock minus reached_us */
 };
 
-/* A node's response to HELLO. The other two times are monotonic, and this process's. */
+/* A node's wall time from a HELLO. sent_us and received_us are on the local monotonic clock. */
 struct clock_sample {
     uint64_t wall_us; /* 0: the node does not report its clock */
     uint64_t sent_us, received_us;
@@ -38,13 +39,14 @@ struct cluster_time *cluster_time_new(void); /* NULL: out of memory */
 void cluster_time_free(struct cluster_time *t);
 
 /*
- * Called when a reading finds the own clock wrong, or right again; skew_us is 0 in that case. It
- * runs under the lock of t, which keeps the calls in order.
+ * Called when the local clock becomes skewed, and with skew_us 0 when it is correct again. The
+ * callback runs under the cluster_time's lock, which keeps the calls in order.
  */
 typedef void clock_skew_fn(void *arg, int64_t skew_us);
-void cluster_time_watch(struct cluster_time *t, clock_skew_fn *fn, void *arg); /* before sharing */
+/* Sets that callback. Call this before other threads use t. */
+void cluster_time_watch(struct cluster_time *t, clock_skew_fn *fn, void *arg);
 
-/* The members of l decide. A sample is dropped if memory runs out. */
+/* Records a sample, unless memory runs out. Only the members of l count towards the majority. */
 void cluster_time_note(struct cluster_time *t, struct clock *own, const struct layout *l,
                        unsigned node, struct clock_sample sample);
 struct time_reading cluster_time_read(struct cluster_time *t, struct clock *own);

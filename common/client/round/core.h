@@ -29,24 +29,27 @@ struct client_opts {
     struct transport *transport; /* borrowed, as is health */
     struct health *health;
     uint64_t seed; /* for all randomness: backoff, operation ids */
-    /* unique among all clients, past and future; neither 0 nor BALLOT_PROPOSER_MAX */
+    /* Must be unique among all clients, past and future, and neither 0 nor BALLOT_PROPOSER_MAX. */
     uint64_t proposer;
     uint32_t timeout_ms;                 /* for operations that set none */
     struct tree_cache *cache;            /* borrowed; NULL: the client has one of its own */
     struct outcomes *outcomes;           /* likewise */
     struct known_dirs *known_dirs;       /* likewise */
-    int (*secure_random)(uint64_t *out); /* for block names; NULL: they come from the seed */
-    uint64_t flat_size_max;              /* of a value in format 1; 0: no limit */
-    /* For one-round writes, which need a proposer with step 0. Borrowed; NULL: there are none. */
+    int (*secure_random)(uint64_t *out); /* draws block names; NULL: they come from the seed */
+    uint64_t flat_size_max;              /* the largest value in format 1; 0: no limit */
+    /*
+     * Enables one-round writes, for which the proposer's step (ballot.h) must be 0. Borrowed; may
+     * be NULL.
+     */
     struct reservations *reservations;
     /*
      * If not 0, operations that set no timeout are *hard*: they keep trying for this long, and
      * timeout_ms bounds each of their messages instead.
      */
     uint32_t hard_ms;
-    bool thrifty;        /* every write is: see write_args */
-    const char *self_id; /* of the node in this process, which is asked first; or NULL */
-    /* Of an exclusive mount; borrowed. NULL in any other process. */
+    bool thrifty;        /* sets write_args.thrifty for every write */
+    const char *self_id; /* the node in this process, which is asked first; or NULL */
+    /* An exclusive mount sets these two, which are borrowed. Other processes leave them NULL. */
     struct client_fence *fence;
     struct seals *seals;
 };
@@ -64,7 +67,7 @@ struct health *client_health(const struct client *c);    /* as given in client_o
  * starts one returns NULL only when out of memory; done() is not called then.
  */
 struct op;
-/* Ends it soon with -EINTR. What was sent may still take effect: see write_result.certain. */
+/* Ends the operation soon with -EINTR. A write may still take effect (write_result.certain). */
 void op_cancel(struct op *op); /* NULL is allowed */
 /* The done() of an operation whose result is 0 or an error, which `why` may explain. */
 typedef void op_done_fn(void *arg, int err, const struct err *why);

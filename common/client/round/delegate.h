@@ -1,14 +1,17 @@
-/* delegate.h - has a node finish what others left half done, where our token may not. */
+/*
+ * delegate.h - asks a node to make a write that this client needs, but that its token forbids. Each
+ * function starts a job (job.h) on the key of the operation `parent`.
+ */
 #ifndef KVFS_COMMON_CLIENT_ROUND_DELEGATE_H
 #define KVFS_COMMON_CLIENT_ROUND_DELEGATE_H
 
 #include "common/client/round/job.h"
 
-/* A job that replaces *out by the settled record of the parent's key. */
+/* Has a node settle the key, and replaces *out with the settled record. */
 struct op *delegate_settle(struct op *parent, struct record_copy *out, op_done_fn *done, void *arg);
-/* A job that has a node run notes_resolve() for the parent's key. */
+/* Has a node run notes_resolve() for the key. */
 struct op *delegate_resolve(struct op *parent, op_done_fn *done, void *arg);
-/* A job that has a node run parents_store() for the parent's key. */
+/* Has a node run parents_store() for the key. */
 struct op *delegate_parents(struct op *parent, op_done_fn *done, void *arg);
 
 #endif

@@ -1,9 +1,9 @@
 /*
  * job.h - operations that consist of steps. A job waits for one child at a time, or for a window of
- * operations, and ends those when it ends itself.
+ * concurrent operations. Ending a job ends those operations too.
  *
- * A function that starts a job returns NULL when out of memory. Its arguments are borrowed, and its
- * outputs written, until done(). The job has its parent's key and timeout.
+ * A function that starts a job returns NULL when out of memory. The job borrows the arguments, and
+ * may write the outputs, until done(). A child job has its parent's key and timeout.
  */
 #ifndef KVFS_COMMON_CLIENT_ROUND_JOB_H
 #define KVFS_COMMON_CLIENT_ROUND_JOB_H
@@ -13,7 +13,7 @@
 
 struct job;
 struct job_type {
-    size_t size; /* of a struct whose first member is the job */
+    size_t size; /* the size of the struct whose first member is the job */
     enum op_scope scope;
     /* Called at the start, when woken, and after each successful child. */
     void (*step)(struct job *job);
@@ -25,32 +25,32 @@ struct job {
     struct op op;
     const struct job_type *type;
     struct op *child;
-    struct window *window; /* or NULL; the job is its owner */
-    struct list link;      /* in client.background, if it is there */
+    struct window *window; /* may be NULL; window->owner is this job */
+    struct list link;      /* in client.background, after job_in_background() */
     bool ending;
     struct err why;
     op_done_fn *done; /* may be NULL */
     void *arg;
 };
 
-/* These two return the zeroed struct of the type. Its first step follows from the loop. */
+/* These two return the job's struct, zeroed after its first member. The loop runs step() later. */
 void *job_new(const struct job_type *type, struct client *c, struct span key, uint32_t timeout_ms);
 void *job_new_child(const struct job_type *type, struct op *parent, op_done_fn *done, void *arg);
-/* The same without a deadline, for a job whose children have their own. key may be empty. */
+/* Creates a job without a deadline, whose children have their own. key may be empty. */
 void *job_new_untimed(const struct job_type *type, struct client *c, struct span key,
                       op_done_fn *done, void *arg);
 /* Ends and frees a job that has no child. */
 void job_finish(struct job *job, int err);
-/* Lets the loop serve others before the next step. */
+/* Schedules the next step, so that the loop can run other work first. */
 void job_yield(struct job *job);
 /* Waits for a child, whose done() must lead to job_resume(). NULL ends the job with -ENOMEM. */
 void job_await(struct job *job, struct op *child);
 /*
- * For a new job: drops its deadline, and waits for a child in place of its first step. False: the
- * child is NULL, and the job has ended.
+ * Makes a new job wait for a child before its first step, and removes the job's deadline. If the
+ * child is NULL, ends the job and returns false.
  */
 bool job_begin_with(struct job *job, struct op *child);
-/* An op_done_fn whose arg is the waiting job: it takes its next step, or ends with the error. */
+/* The done() for a child. The waiting job, `arg`, takes its next step or ends with the error. */
 void job_resume(void *arg, int err, const struct err *why);
 /* Vacates a slot of a job's window. The job then takes a step, unless it waits for a child. */
 void job_slot_ended(struct window_slot *slot);

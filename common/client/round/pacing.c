@@ -7,9 +7,9 @@
 #include "common/base/minmax.h"
 #include "common/client/round/op.h"
 
-/* The kernel does not announce acknowledgements, nor does another thread an admission. */
+/* Legs are polled, since no event reports TCP acknowledgements or admissions by other threads. */
 #define POLL_US 10000U
-/* What a value of unknown size is planned as, if all of it is wanted. */
+/* The size that is assumed for a value that is read with READ_ALL. */
 #define READ_ALL_PLANNED (64U << 20)
 
 static struct scheduler *scheduler_of(const struct leg *leg)
@@ -38,13 +38,13 @@ static enum pacing_mode mode_of(const struct leg *leg, const struct message *m)
     bool is_small = leg->n_bytes < CALL_LARGE_LEN; /* such as a lease renewal */
 
     switch (m->kind) {
-    case MSG_ACCEPT: /* a large flat value has its allowance instead */
+    case MSG_ACCEPT: /* a large flat value gets flat_allowance_us() instead */
         return is_small || leg->round->body.len > INLINE_VALUE_MAX ? PACING_NONE : PACING_SCHEDULED;
     case MSG_STAGE:
         return is_small ? PACING_NONE : PACING_SCHEDULED;
-    case MSG_FETCH: /* a program waits for each single block */
+    case MSG_FETCH: /* a single block skips the queue, since a program is waiting */
         return leg->n_bytes > INLINE_VALUE_MAX ? PACING_SCHEDULED : PACING_FOLLOWED;
-    case MSG_READ: /* without a pin the size is a guess: see pacing_limit_value() */
+    case MSG_READ: /* only a pinned value's size is known: see pacing_limit_value() */
         if (!ballot_is_none(m->pin))
             return is_small ? PACING_FOLLOWED : PACING_SCHEDULED;
         return is_small ? PACING_NONE : PACING_FOLLOWED;
@@ -92,7 +92,7 @@ void pacing_plan(struct leg *leg, const struct message *m)
     p->source = m->node;
     if (m->kind == MSG_READ || p->mode == PACING_NONE)
         p->grace_us = flat_allowance_us(leg->n_bytes);
-    else /* the node's disk may have a whole window to get through */
+    else /* a whole window of other messages may be ahead at the node's disk */
         p->grace_us = leg->n_bytes >= SCHEDULER_WINDOW_MIN ? SCHEDULER_HORIZON_US : 0;
 }
 
@@ -164,7 +164,7 @@ static void admit(struct leg *leg)
 
 /* --- polling ---------------------------------------------------------------------------------- */
 
-/* Returns the time of the leg's last progress, which includes that of the queue ahead of it. */
+/* Returns when the leg, or a message ahead of it in the queue, last made progress. */
 static uint64_t poll_progress(struct leg *leg, uint64_t now_us)
 {
     struct leg_pacing *p = &leg->pacing;
@@ -181,12 +181,15 @@ static uint64_t poll_progress(struct leg *leg, uint64_t now_us)
         if (leg->call.begun_us != UINT64_MAX || moved_us > p->moved_us)
             return moved_us;
     }
-    if (leg->call.begun_us == UINT64_MAX) /* it waits for a connection */
+    if (leg->call.begun_us == UINT64_MAX) /* the call is waiting for a connection */
         return health_get(health, leg->node).moved_us;
     return n_more > 0 ? now_us : 0;
 }
 
-/* A write retries an expired ACCEPT with its blocks staged. Without any, it would expire again. */
+/*
+ * True if the leg's progress extends its operation's timeout. An expired ACCEPT is retried with its
+ * blocks staged first. An ACCEPT without blocks cannot shrink, and would only expire again.
+ */
 static bool earns_time(const struct leg *leg)
 {
     return leg->asked != MSG_ACCEPT || leg->pacing.state == PACING_WAITING || leg->blocks->len > 0;
@@ -221,7 +224,7 @@ static bool is_stalled_pull(const struct leg *leg, uint64_t now_us)
             (now_us >= leg->slow_us && !health_up(r->c->opts.health, leg->pacing.source)));
 }
 
-/* Cancelling a call costs its connection, so small ones are left to end. */
+/* Cancelling a call closes its connection, so small calls are left to finish. */
 static bool should_cancel(const struct leg *leg, uint64_t now_us)
 {
     const struct leg_pacing *p = &leg->pacing;
@@ -235,7 +238,7 @@ static bool should_cancel(const struct leg *leg, uint64_t now_us)
            (p->state == PACING_WAITING || leg->asked == MSG_STAGE);
 }
 
-/* An ACCEPT that left the queue just before its deadline would travel in vain. */
+/* An ACCEPT that left the queue just before its deadline would expire on the way. */
 static bool has_waited_too_long(const struct leg *leg, uint64_t now_us)
 {
     uint64_t needed_us = leg->asked == MSG_ACCEPT ? now_us - leg->sent_us : 0;
@@ -243,7 +246,7 @@ static bool has_waited_too_long(const struct leg *leg, uint64_t now_us)
     return now_us + needed_us >= leg->call.deadline_us;
 }
 
-/* If the queue has moved, the write's next try is nearer its head, and so is no mere repetition. */
+/* If the queue has moved, a write's retry will be nearer the head, so its timeout restarts. */
 static void expire(struct leg *leg)
 {
     if (leg->asked == MSG_ACCEPT && leg->round->op != NULL && leg->pacing.moved_us > leg->sent_us)

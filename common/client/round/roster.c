@@ -1,4 +1,4 @@
-/* roster.c - a roster is the pairs of all members, also those of the node that it came from. */
+/* roster.c - a roster holds (node, incarnation) pairs for all members, including its sender. */
 #include "common/client/round/roster.h"
 
 #include <errno.h>
@@ -65,7 +65,7 @@ uint64_t roster_digest(const struct roster *r)
     return r != NULL ? r->digest : 0;
 }
 
-/* Without memory the next response is whole again. */
+/* Caches the response's roster. If memory runs out, the next response just carries it again. */
 static void remember(struct roster_cache *c, unsigned node, const struct answer *a, uint64_t digest)
 {
     struct roster *r = malloc(sizeof(*r) + ((size_t)a->n_known + 2) * sizeof(r->pairs[0]));

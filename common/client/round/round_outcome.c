@@ -1,4 +1,4 @@
-/* round_outcome.c - what the responses of a round amount to, and why it failed. */
+/* round_outcome.c - evaluates the responses of a round, and explains why a round has failed. */
 #include "common/client/round/op.h"
 
 struct headcount round_weight(const struct round *r, unsigned i)
@@ -58,7 +58,7 @@ const struct leg *round_over_quota(const struct round *r)
 
 /* --- explaining failures ---------------------------------------------------------------------- */
 
-/* Returns what the node said, if that is meant for people, else the text of the error. */
+/* Returns the node's error message if that is meant for people, or else a text for leg->err. */
 static struct span leg_reason(const struct leg *leg)
 {
     if (leg->err == -ECHRNG)
@@ -90,7 +90,7 @@ struct set_state {
     const struct ring *ring;
     const unsigned *nodes;
     unsigned n_answered;
-    bool lost; /* so many have failed that the rest are no majority */
+    bool lost; /* so many of the set's nodes have failed that the rest are no majority */
 };
 
 static struct set_state set_state_of(const struct round *r, const struct ring *ring, uint32_t i)
@@ -121,7 +121,7 @@ static void find_worse_set(const struct round *r, const struct ring *ring, struc
     }
 }
 
-/* Names the replica set that is furthest from a quorum, and returns it. */
+/* Returns the replica set that is furthest from a quorum, and describes it in *text. */
 static struct set_state explain_worst_set(const struct round *r, struct buf *text)
 {
     struct set_state worst = set_state_of(r, r->layout->ring, 0);
@@ -155,7 +155,8 @@ static bool lacked_time(const struct round *r)
 void op_explain_child(const struct op *op, const struct op *child, int err,
                       const struct err *reason, struct err *why)
 {
-    bool has_timed_out = err == -EHOSTDOWN || err == -EINTR; /* op cancels it at the deadline */
+    /* -EINTR counts as a timeout, because op cancels its child at the deadline. */
+    bool has_timed_out = err == -EHOSTDOWN || err == -EINTR;
 
     if (why->msg[0] == '\0' || !has_timed_out || !is_short_try(0, child->limit_us, op->timeout_us))
         *why = *reason;
@@ -221,7 +222,7 @@ bool round_verdict_awaited(const struct round *r)
     return r->in_flight > 0;
 }
 
-/* Returns the error of leg i if asking it again cannot cure that, else 0. */
+/* Returns the error of leg i if a retry cannot help, or else 0. */
 static int lasting_err(const struct round *r, unsigned i)
 {
     static const int lasting[] = {-ENOSPC, -EBADE, -EFBIG, -EINVAL, -ENAMETOOLONG, -EACCES};

@@ -13,17 +13,17 @@
 struct flow {
     struct meter meter;
     struct list queued;   /* permits, in the order in which they will be admitted */
-    struct list admitted; /* and were */
+    struct list admitted; /* permits, in the order in which they were admitted */
     uint64_t n_queued;    /* bytes */
-    uint64_t turn;        /* of the last permit admitted */
+    uint64_t turn;        /* the turn of the last permit admitted */
     uint64_t moved_us;
 };
 
 struct path {
     struct flow flows[N_FLOW_KINDS];
-    struct meter uplink; /* unlike the flows' meters, it leaves out the node's disk */
+    struct meter uplink; /* measures the link alone; the flows' meters include the node's disk */
     uint64_t rtt_us;
-    _Atomic uint64_t n_lent; /* bytes of the downloads' window; repaid without the lock */
+    _Atomic uint64_t n_lent; /* bytes lent from the download window; repaid without the lock */
 };
 
 struct scheduler {
@@ -122,7 +122,7 @@ static bool precedes(const struct permit *a, const struct permit *b)
     return a->turn != b->turn ? a->turn < b->turn : a->since_us < b->since_us;
 }
 
-/* Commits go by age alone: one that expired in the queue is retried, and must not starve. */
+/* Commits are ordered by age alone, so that the retry of an expired commit does not starve. */
 static void enqueue(struct flow *f, struct permit *t)
 {
     struct list *at = &f->queued;
@@ -184,7 +184,7 @@ void scheduler_repay(struct scheduler *s, unsigned node, uint64_t n_bytes)
 
 /* --- progress --------------------------------------------------------------------------------- */
 
-/* Later messages may be waiting behind this one, in the node. Earlier ones have no such excuse. */
+/* Progress also counts for later messages, which may be waiting behind this one in the node. */
 static void note_progress(struct flow *f, struct permit *t, uint64_t now_us)
 {
     f->moved_us = now_us;
@@ -192,7 +192,7 @@ static void note_progress(struct flow *f, struct permit *t, uint64_t now_us)
         permit_at(at)->moved_us = now_us;
 }
 
-/* Takes up to n bytes off a permit's part of a meter. */
+/* Ends up to n of the bytes that a permit has pending in a meter, which *part counts. */
 static void release(struct meter *m, uint64_t *part, uint64_t n, uint64_t n_moved, uint64_t now_us)
 {
     n = min_u64(n, *part);
@@ -214,7 +214,7 @@ uint64_t scheduler_poll(struct scheduler *s, struct permit *t, uint64_t now_us, 
     if (n_more > 0) {
         note_progress(f, t, now_us);
         release(&p->uplink, &t->n_unacknowledged, n_more, n_more, now_us);
-        if (t->kind == FLOW_DOWNLOAD) /* the other kinds are done once they are on the disk */
+        if (t->kind == FLOW_DOWNLOAD) /* other flows count bytes once the node has stored them */
             release(&f->meter, &t->n_pending, n_more, n_more, now_us);
         admit_queued(p, t->kind, now_us);
     }
