@@ -7,7 +7,7 @@
 
 /* Adds the member "write_behind", which umount.fuse.kvfs looks for, to an open object. */
 void cache_report_json(struct json *j, struct cluster *c);
-/* All are 0 without a cache. */
+/* Appends the cache's metrics, which are all 0 if the cluster has no key cache. */
 void cache_report_metrics(struct buf *out, struct cluster *c);
 
 #endif

@@ -1,4 +1,7 @@
-/* cluster_catalog.h - the catalog by blocking calls, as in cluster.h. `why` explains an error. */
+/*
+ * cluster_catalog.h - reads and changes the catalog of snapshots. These calls block, as those of
+ * cluster.h do, and `why` explains an error.
+ */
 #ifndef KVFS_COMMON_CLUSTER_CLUSTER_CATALOG_H
 #define KVFS_COMMON_CLUSTER_CLUSTER_CATALOG_H
 
@@ -6,13 +9,13 @@
 #include "common/client/capture/catalog_io.h"
 #include "common/cluster/cluster.h"
 
-/* The caller finishes *out after a success. Before format 3 the catalog is empty. */
+/* On success the caller owns *out. Before format 3 the catalog is empty. */
 int cluster_read_catalog(struct cluster *c, struct waiter *w, struct catalog *out, struct err *why);
-/* An error of the change itself leaves why as it is. */
+/* If `change` itself returns the error, *why is left unchanged. */
 int cluster_change_catalog(struct cluster *c, struct catalog_change change, struct waiter *w,
                            struct err *why);
 
-/* Writes the document of GET /snapshots, as a token with this prefix may see it. */
+/* Writes the document of GET /snapshots, as a token with the prefix `scope` may see it. */
 void catalog_json(struct json *j, const struct catalog *c, struct span scope);
 
 #endif

@@ -1,4 +1,4 @@
-/* cluster_cut.c - runs the operations of a cut on the I/O thread that it belongs to. */
+/* cluster_cut.c - runs a cut's operations on the I/O thread that owns the cut. */
 #include "common/cluster/cluster_cut.h"
 
 struct open_call {

@@ -1,4 +1,4 @@
-/* cluster_cut.h - the calls of cut.h, blocking. Not for I/O threads; `why` explains an error. */
+/* cluster_cut.h - blocking wrappers for cut.h. Not for I/O threads; `why` explains an error. */
 #ifndef KVFS_COMMON_CLUSTER_CLUSTER_CUT_H
 #define KVFS_COMMON_CLUSTER_CLUSTER_CUT_H
 
@@ -13,7 +13,7 @@ int cluster_cut_scan(struct cluster *c, struct cut *cut, const struct cut_range 
                      struct cut_page *out, struct err *why);
 /* Must precede cluster_stop(). Accepts NULL. */
 void cluster_cut_close(struct cluster *c, struct cut *cut);
-/* As in capture.h. */
+/* The blocking form of client_capture() (capture.h). */
 int cluster_capture(struct cluster *c, struct capture_args *args, struct waiter *w,
                     struct err *why);
 

@@ -13,7 +13,7 @@ static void wake(void *arg)
     (void)cluster_post(c, &c->keycache_job);
 }
 
-/* Its ballots tell the cache's own writes from all others. */
+/* The cache stores through a separate client, so that it recognizes its own writes by ballot. */
 static int make_storer(struct cluster *c)
 {
     struct client_opts opts = *client_options(c->ios[0].client);

@@ -1,4 +1,4 @@
-/* tenancies.c - each tenancy is one register, and each change a conditional write of it. */
+/* tenancies.c - each tenancy is one register, which is changed only by conditional writes. */
 #include "common/cluster/tenancies.h"
 
 #include <errno.h>
@@ -91,8 +91,8 @@ int tenancies_visit(struct tenancies *t, struct span tree, tenancy_visit_fn *vis
 struct change {
     enum { CHANGE_BEGIN, CHANGE_RENEW, CHANGE_EVICT, CHANGE_REVOKE, CHANGE_DELETE } kind;
     struct tenancy tenancy;
-    uint64_t seq;    /* of CHANGE_REVOKE */
-    uint64_t new_id; /* of CHANGE_EVICT */
+    uint64_t seq;    /* CHANGE_REVOKE: the seq that the record must still have */
+    uint64_t new_id; /* for CHANGE_EVICT */
 };
 
 static bool is_allowed(const struct change *c, const struct record *cur, struct span value)
@@ -128,7 +128,7 @@ static int edit_change(void *ctx, const struct record *cur, struct value cur_val
         return -ESTALE;
     if (c->kind == CHANGE_DELETE)
         return edit_delete(NULL, cur, cur_value, next);
-    if (c->kind == CHANGE_EVICT) { /* the holder may have named new leases since it was read */
+    if (c->kind == CHANGE_EVICT) { /* the stored tenancy may name newer leases than our copy */
         (void)tenancy_decode(value_span(cur_value), &tenancy);
         tenancy.id = c->new_id;
         tenancy.state = TENANCY_CLOSING;
@@ -163,7 +163,7 @@ static int apply(struct tenancies *t, struct span tree, struct change change)
     return err;
 }
 
-/* --- what a tenancy names --- */
+/* --- a tenancy's leases and journal --- */
 
 static int edit_renew_lease(void *ctx, const struct record *cur, struct value cur_value,
                             struct draft *next)
@@ -238,7 +238,10 @@ int tenancies_revoke(struct tenancies *t, struct span tree, const struct stored_
     return err < 0 ? err : tenancies_release(t, tree, &change.tenancy);
 }
 
-/* Standbys release a revoked tenancy at once, although its holder may be cut off and writing. */
+/*
+ * Eviction must not set TENANCY_REVOKED. Standbys would take over at once, while a holder that is
+ * cut off may still be writing.
+ */
 int tenancies_evict(struct tenancies *t, struct span tree, struct tenancy *holder)
 {
     struct change change = {.kind = CHANGE_EVICT, .tenancy = *holder};

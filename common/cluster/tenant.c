@@ -1,6 +1,6 @@
 /*
- * tenant.c - a mount stores its own tenancy first, and then looks for overlapping ones. Of two that
- * do so together, at least one sees the other, and withdraws.
+ * tenant.c - a mount stores its own tenancy first, and then looks for overlapping ones. If two
+ * mounts do so concurrently, at least one sees the other, and withdraws.
  */
 #include "common/cluster/tenant.h"
 
@@ -18,8 +18,8 @@
 #include "common/proto/key_class.h"
 
 #define WATCH_US 200000U  /* between two reads of the holder's tenancy */
-#define CHECK_US 50000U   /* between two looks at the fence */
-#define GRACE_US 1000000U /* for a holder that was just unmounted to say that it is closing */
+#define CHECK_US 50000U   /* between two checks of the fence */
+#define GRACE_US 1000000U /* time for a holder that was just unmounted to report closing */
 #define LEASE_POLL_US 2000U
 #define RELEASE_MS 2000U
 
@@ -29,10 +29,10 @@ struct tenant {
     _Atomic enum tenancy_state state; /* to be stored with the next renewal */
     struct bg_task keeper;
 
-    /* The keeper's, while that runs: */
+    /* While the keeper task runs, only that task uses these fields: */
     struct tenancies io;
     struct tenancy own;
-    uint64_t due_us; /* of the next renewal; 0: it has never tried to store its tenancy */
+    uint64_t due_us; /* when the next renewal is due; 0: no write of the tenancy was attempted */
 };
 
 /* A mount whose tree overlaps with ours. */
@@ -70,7 +70,7 @@ static bool needs_renewal(const struct tenant *t)
            client_fence_state(t->fence, now_us) == FENCE_OVERDUE;
 }
 
-/* A renewal that succeeds proves that nobody has had the tree meanwhile, however late it comes. */
+/* Even a late renewal, if it succeeds, proves that no other mount has held the tree meanwhile. */
 static int renew_or_lose(struct tenant *t)
 {
     int err = renew(t);
@@ -93,7 +93,7 @@ static int keep(void *arg, struct bg_step *step)
     return err < 0 ? err : BG_IDLE;
 }
 
-/* --- rivals --- */
+/* --- overlapping mounts --- */
 
 static int pause_for(struct tenant *t, uint64_t us)
 {
@@ -113,7 +113,7 @@ static int note_rival(void *arg, struct span tree, const struct stored_tenancy *
     return buf_set(&r->tree, tree) < 0 ? -ENOMEM : -EBUSY;
 }
 
-/* -EBUSY: there is one. */
+/* Returns -EBUSY, and fills *out, if another tenancy overlaps with our tree. */
 static int find_rival(struct tenant *t, struct rival *out)
 {
     return tenancies_visit(&t->io, t->opts.tree, note_rival, out);
@@ -132,8 +132,9 @@ static int name_rival(const struct rival *r, struct err *why)
 }
 
 /*
- * Returns 0 once the rival's lease has expired. Time counts only while the cluster responds, since
- * the rival cannot renew in an outage. -ESTALE: it has gone. -EBUSY: it is alive.
+ * Returns 0 once the other mount's lease has expired, -ESTALE if its tenancy is gone, or -EBUSY if
+ * that mount is alive. Time counts only while the cluster responds, since no mount can renew in an
+ * outage.
  */
 static int await_expiry(struct tenant *t, struct rival *r)
 {
@@ -164,7 +165,7 @@ static int await_expiry(struct tenant *t, struct rival *r)
     return 0;
 }
 
-/* Never returns 0. -ESTALE: the rival has gone. */
+/* Waits for the other tenancy to expire, and revokes it. Success is -ESTALE, so take() retries. */
 static int outlast(struct tenant *t, struct rival *r)
 {
     struct err holder;
@@ -211,13 +212,13 @@ static int await_leases(struct tenant *t)
     return err < 0 ? err : await_lease(t, t->opts.tree_locks, &t->own.tree_lease);
 }
 
-/* -ESTALE: another mount was in the way, and may be no longer. */
+/* Stores our tenancy. -ESTALE: another mount competed for the tree, and the caller should retry. */
 static int take_free_tree(struct tenant *t, struct rival *r)
 {
     int err;
 
     t->due_us = clock_now_us();
-    t->own.lock_lease = t->own.tree_lease = 0; /* those of an earlier attempt may be revoked */
+    t->own.lock_lease = t->own.tree_lease = 0; /* an earlier attempt's leases may be revoked */
     err = tenancies_begin(&t->io, t->opts.tree, &t->own);
     if (err == 0)
         err = find_rival(t, r);
@@ -226,7 +227,7 @@ static int take_free_tree(struct tenant *t, struct rival *r)
     if (err != -EBUSY)
         return err < 0 ? err : renew(t);
     err = tenancies_release(&t->io, t->opts.tree, &t->own);
-    if (err == 0) /* both may have withdrawn */
+    if (err == 0) /* both mounts may have withdrawn, so back off for a random time */
         err = pause_for(t, hash_fmix64(t->own.id ^ clock_now_us()) % WATCH_US);
     return err < 0 ? err : -ESTALE;
 }
@@ -288,7 +289,7 @@ int tenant_new(const struct tenant_opts *opts, struct tenant **out)
     t->io = (struct tenancies){.cluster = opts->cluster, .timeout_ms = opts->timeout_ms};
     t->own = (struct tenancy){
         .id = opts->inherited_id, .lease_ms = opts->lease_ms, .pid = (uint32_t)getpid()};
-    if (opts->tree_locks != NULL) /* an inherited lease, before its manager can replace it */
+    if (opts->tree_locks != NULL) /* record an inherited lease before the manager replaces it */
         t->own.tree_lease = lock_manager_lease(opts->tree_locks);
     (void)gethostname(t->own.host, sizeof(t->own.host));
     if (t->own.id == 0 && getentropy(&t->own.id, sizeof(t->own.id)) < 0)

@@ -1,6 +1,6 @@
 /*
- * tenant.h - takes the tree of an exclusive mount, and renews its lease on a thread of its own
- * (docs/internals/exclusive.md). It controls the cluster's fence. One caller at a time.
+ * tenant.h - takes the tree of an exclusive mount, and renews the lease on a background thread
+ * (docs/internals/exclusive.md). The tenant controls the cluster's fence. One caller at a time.
  */
 #ifndef KVFS_COMMON_CLUSTER_TENANT_H
 #define KVFS_COMMON_CLUSTER_TENANT_H
@@ -11,32 +11,33 @@
 struct tenant;
 
 struct tenant_opts {
-    struct cluster *cluster;         /* with is_exclusive; borrowed, as are the next three */
-    struct lock_manager *locks;      /* whose locks end with the tenancy; may be NULL */
-    struct lock_manager *tree_locks; /* with write-behind: losing its lease loses the tree */
-    struct span tree;                /* empty, or it ends in '/' */
+    struct cluster *cluster;         /* opened with is_exclusive; borrowed, as are the next three */
+    struct lock_manager *locks;      /* the file locks, which end with the tenancy; may be NULL */
+    struct lock_manager *tree_locks; /* for write-behind; the tree is lost with this lease */
+    struct span tree;                /* a prefix that is empty or ends in '/' */
     uint32_t lease_ms, timeout_ms;
-    bool is_standby;              /* it waits for a holder that is alive */
+    bool is_standby;              /* wait for a live holder instead of failing */
     uint64_t inherited_id;        /* tenant_id() of the mount's previous worker; 0: none */
-    bool (*is_interrupted)(void); /* true ends tenant_take() */
-    void (*lost)(void *arg);      /* on any thread but an I/O thread; the fence has ended */
+    bool (*is_interrupted)(void); /* polled by tenant_take(), which gives up on true */
+    /* Called when the tree is lost, after the fence has ended. Never runs on an I/O thread. */
+    void (*lost)(void *arg);
     void *arg;
 };
 
-/* The steps of its life, in order. Those after tenant_id() accept NULL. */
+/* Call these functions in order. Those after tenant_id() accept NULL. */
 
 int tenant_new(const struct tenant_opts *opts, struct tenant **out); /* 0 or -errno */
 /*
- * Blocks until it has the tree. -EBUSY: a holder is alive; -EOPNOTSUPP: format 1; -EACCES; -EINTR;
- * or an error of the cluster, after which it may be called again.
+ * Blocks until the mount holds the tree. -EBUSY: another holder is alive; -EOPNOTSUPP: the cluster
+ * is in format 1; -EACCES; -EINTR; or an error of the cluster, after which the caller may retry.
  */
 int tenant_take(struct tenant *t, struct err *why);
 uint64_t tenant_id(const struct tenant *t);
-/* Tells successors to wait rather than give up. Does not block. */
+/* Marks the tenancy as closing, so that other mounts wait rather than fail. Does not block. */
 void tenant_close(struct tenant *t);
-/* Ends the fence, and frees the tree for a successor. Waits briefly, or for a replay. */
+/* Ends the fence and frees the tree. Blocks briefly, or for as long as a journal's replay takes. */
 void tenant_release(struct tenant *t);
-/* Leaves a tree that was not released to the next worker. Call it before cluster_close(). */
+/* Must precede cluster_close(). An unreleased tenancy remains for the mount's next worker. */
 void tenant_free(struct tenant *t);
 
 #endif

@@ -13,7 +13,7 @@
 
 #define TOKEN_TABLE_KEY span_of("\0tokens", 7)
 #define TOKEN_TABLE_ROWS_MAX 1000U
-/* A node or gateway that can reach a quorum admits no request by an older copy of the table. */
+/* A node or gateway that can reach a quorum uses no copy of the table that is older than this. */
 #define TOKEN_TABLE_FRESH_MS 1000U
 #define TOKEN_NAME_MAX 64U
 
@@ -21,8 +21,8 @@ struct token_row {
     uint8_t hash[TOKEN_HASH_LEN];
     char name[TOKEN_NAME_MAX + 1];
     struct scope scope;
-    uint64_t created_s;           /* since the epoch */
-    char secret[SECRET_KEY_SIZE]; /* of S3 credentials, which need format 3; else empty */
+    uint64_t created_s;           /* Unix time */
+    char secret[SECRET_KEY_SIZE]; /* the S3 secret key, which needs format 3; or empty */
 };
 
 /* {0} is an empty table. */
@@ -33,15 +33,15 @@ struct token_table {
 
 /* True for 1 to TOKEN_NAME_MAX letters, digits and characters of "._-@". */
 bool token_name_is_valid(struct span name);
-/* The encoded table is its rows, in any order. */
+/* Appends one row. An encoded table is a sequence of rows, in any order. */
 void token_row_encode(struct buf *out, const struct token_row *row);
-/* 0, -EBADMSG or -ENOMEM. The caller finishes *out. */
+/* 0, -EBADMSG or -ENOMEM. On success the caller frees *out with token_table_fini(). */
 int token_table_decode(struct span bytes, struct token_table *out);
 void token_table_fini(struct token_table *t);
 /* Returns a borrowed row, or NULL. */
 const struct token_row *token_table_find(const struct token_table *t,
                                          const uint8_t hash[TOKEN_HASH_LEN]);
-/* True if some token would gain a file that moves between these keys, and none would lose it. */
+/* True if this move makes a file readable to some token, and hides it from none. */
 bool token_table_favors(const struct token_table *t, struct span from, struct span to);
 
 #endif

@@ -13,7 +13,7 @@
 #include "common/lock/manager.h"
 
 #define PAUSE_US 100000U  /* between two tries, and two checks of the lease */
-#define GRACE_US 1000000U /* for a holder that was just unmounted to say that it is closing */
+#define GRACE_US 1000000U /* time for a holder that was just unmounted to report closing */
 #define RELEASE_US 2000000U
 #define RELEASE_STEP_NS 1000000
 
@@ -29,7 +29,7 @@ struct tree_lock {
     struct fence fence;
     char host[LOCK_HOST_LEN_MAX + 1];
     struct loop_job run;
-    uint64_t term; /* in which the locks were taken */
+    uint64_t term; /* fence.term when the locks were taken */
 
     struct waiter *waiter;
     pthread_t keeper;
@@ -69,7 +69,7 @@ static void on_decided(struct lock_request *rq, int err)
     sem_post(&a->done);
 }
 
-/* Results as lock_submit(). */
+/* Tries once to lock a level, and waits for the result, which is as for lock_submit(). */
 static int try_level(struct tree_lock *tl, const struct level *l, struct lock *holder)
 {
     struct attempt a = {.rq = request_for(tl, l, LOCK_OP_TRY)};
@@ -108,7 +108,10 @@ static int name_holder(const struct level *l, const struct lock *holder, struct 
     return -EBUSY;
 }
 
-/* A holder is at work if it renews its lease. Otherwise the tries end by revoking that. */
+/*
+ * Fails if the holder renews its lease and is not closing. If the holder is silent, the repeated
+ * tries eventually revoke its lease.
+ */
 static int take_level(struct tree_lock *tl, const struct level *l, struct err *why)
 {
     uint64_t grace_end_us = clock_now_us() + GRACE_US;
@@ -271,7 +274,7 @@ struct lock_manager *tree_lock_manager(struct tree_lock *tl)
 static void on_closing_published(struct lock_request *rq, int err)
 {
     (void)rq;
-    (void)err; /* a successor is then refused, and can try again */
+    (void)err; /* after a failure, a new mount is refused instead of waiting, and can retry */
 }
 
 void tree_lock_close(struct tree_lock *tl)
@@ -341,7 +344,7 @@ struct survey {
     void *arg;
 };
 
-/* -ENOENT: there is no such table or lease. Finish *out in any case. */
+/* -ENOENT: there is no such table or lease. The caller frees *out, even after an error. */
 static int read_by_id(const struct survey *s, struct span class, uint64_t id,
                       struct read_result *out)
 {
