@@ -49,7 +49,7 @@ void connection_abort(struct connection *c)
         (void)!write(c->abort_fd, "1", 1);
 }
 
-/* Only system calls, since the parent has threads. */
+/* The watchdog. It may only make system calls, since it was forked from a threaded process. */
 static _Noreturn void watch(int abort_fd, pid_t parent)
 {
     sigset_t set;
@@ -90,7 +90,7 @@ void connection_stop_watchdog(pid_t child)
 
 /* --- mounting --- */
 
-/* FUSE's own options are the name in /proc/mounts, and what the command line passes on. */
+/* libfuse gets the mount's name for /proc/mounts, and the FUSE options of the command line. */
 int connection_open(struct connection *c, const struct options *opts, bool is_read_only,
                     struct mount *m, struct err *why)
 {
@@ -100,7 +100,7 @@ int connection_open(struct connection *c, const struct options *opts, bool is_re
     int err = -ENOMEM;
 
     c->abort_fd = -1;
-    /* A later fsname= overrides it. */
+    /* The user's own fsname= comes later, and so overrides this default. */
     options_add_escaped(&list, "fsname", source != NULL ? source : opts->config);
     buf_add_span(&list, buf_span(&opts->fuse));
     if ((opts->flags & MS_NOSYMFOLLOW) && HAVE_LIBFUSE_3_17)
@@ -151,9 +151,9 @@ int connection_attach(struct connection *c, int fd, struct err *why)
 }
 
 /*
- * libfuse unmounts by path, where after `umount -l` another file system may be mounted. It only
- * frees its state if the session's descriptor polls as broken, so in that case the descriptor is
- * replaced by a broken pipe, which also closes it.
+ * libfuse unmounts by path, but after `umount -l` another file system may be mounted there. If the
+ * session's descriptor polls as broken, libfuse frees its state without unmounting. So when the
+ * path must not be unmounted, a broken pipe replaces the descriptor, which closes the original.
  */
 void connection_close(struct connection *c)
 {

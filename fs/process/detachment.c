@@ -1,4 +1,4 @@
-/* detachment.c - looks for the mount's device in the mount table, whenever that has changed. */
+/* detachment.c - looks for the mount's device in the mount table whenever the table changes. */
 #include "fs/process/detachment.h"
 
 #include <poll.h>
@@ -26,7 +26,7 @@ static bool has_changed(FILE *table)
     return poll(&(struct pollfd){.fd = fileno(table), .events = POLLPRI}, 1, 0) != 0;
 }
 
-/* A bind mount or a moved mount has the same device. After a read error, nothing is absent. */
+/* Compares devices, so that a bind mount or a moved mount counts too. False after a read error. */
 static bool is_absent(FILE *table, dev_t device)
 {
     char wanted[32], *line = NULL;
@@ -36,7 +36,7 @@ static bool is_absent(FILE *table, dev_t device)
     (void)snprintf(wanted, sizeof(wanted), "%u:%u", major(device), minor(device));
     if (fseek(table, 0, SEEK_SET) < 0)
         return false;
-    while (getline(&line, &cap, table) > 0) { /* to the end, so that stdio buffers no old lines */
+    while (getline(&line, &cap, table) > 0) { /* read to the end, so stdio keeps no stale lines */
         struct span rest = span_str(line);
 
         (void)text_until(&rest, ' '); /* the mount's id */

@@ -2,8 +2,8 @@
  * detachment.h - detects an unmount that the kernel does not report.
  *
  * A FUSE connection lasts until the last copy of its mount is gone. A container that sees the
- * host's files has such a copy, which would keep an exclusive mount's tree from its standbys. So
- * that mount ends once it is gone from its own mount namespace, and no program uses it.
+ * host's files has such a copy, so an exclusive mount would never release its tree to a standby. An
+ * exclusive mount therefore ends once it is unused and gone from its own mount namespace.
  *
  * For one thread. The functions only read /proc.
  */
@@ -20,7 +20,7 @@ enum detachment_state {
     DETACHMENT_UNCHECKED,
     DETACHMENT_MOUNTED,
     DETACHMENT_DETACHED,
-    DETACHMENT_IN_USE, /* it is detached, and a warning says that programs still use it */
+    DETACHMENT_IN_USE, /* detached but still in use; the warning has been logged */
 };
 
 /* The fields are private. */
@@ -34,7 +34,10 @@ struct detachment {
 /* Borrows m. False: the mount's device is unknown or /proc is missing, and *d is unusable. */
 bool detachment_init(struct detachment *d, const struct mount *m);
 void detachment_fini(struct detachment *d);
-/* Call it every period. True if the mount was detached, with nothing open, since the last call. */
+/*
+ * Call every DETACHMENT_PERIOD_S. True if the mount has been detached, with nothing open, ever
+ * since the previous call.
+ */
 bool detachment_is_final(struct detachment *d);
 
 #endif

@@ -1,4 +1,4 @@
-/* eviction.c - nothing can be stored any more, so it ends like a crash, and waits for no call. */
+/* eviction.c - the mount can store nothing more, so the process exits without waiting for calls. */
 #include "fs/process/eviction.h"
 
 #include <unistd.h>

@@ -11,7 +11,7 @@
 #include "fs/file/saved_files.h"
 
 #define LIMIT_US 5000000U
-#define FIRST_PAUSE_US 100000U /* each further attempt may wait so much longer */
+#define FIRST_PAUSE_US 100000U /* the pause grows by this much after each timeout */
 #define LOCK_GRACE_US 10000U   /* for lock requests that are about to be decided */
 #define STEP_US 500U
 #define RETRY_US 5000U
@@ -45,7 +45,7 @@ static int blame_call(struct callers *callers, struct err *why)
                    oldest.pid);
 }
 
-/* Calls that wait for a lock are stopped, and then repeated: see pump_requeue(). */
+/* Waits until the mount is idle. Lock waits are stopped, and repeated later (pump_requeue()). */
 static int quiesce(struct mount *m, struct tracker *tracker, uint64_t limit_us, struct err *why)
 {
     uint64_t begun_us = clock_now_us();

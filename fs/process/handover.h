@@ -6,9 +6,9 @@
 #include "fs/vfs/tracker.h"
 
 /*
- * Pauses the mount, flushes it, and saves its final state. Blocks, and tries for a few seconds.
- * On success the worker must exit without releasing anything. Otherwise it serves on, and *why
- * names the obstacle.
+ * Pauses and flushes the mount, saves its state, and makes the state table read-only. Blocks, and
+ * retries for a few seconds. On success the worker must exit without releasing anything. On failure
+ * the worker keeps serving, and *why names the obstacle.
  */
 int hand_over(struct mount *m, struct tracker *tracker, struct err *why);
 

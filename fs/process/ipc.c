@@ -1,4 +1,4 @@
-/* ipc.c - messages of one size on a SOCK_SEQPACKET socket, and the process at its other end. */
+/* ipc.c - sends fixed-size messages over a SOCK_SEQPACKET socket, and starts workers. */
 #include "fs/process/ipc.h"
 
 #include <errno.h>
@@ -50,7 +50,10 @@ bool ipc_receive(int socket, struct ipc_message *out)
                              .msg_controllen = sizeof(attached)};
     ssize_t len;
 
-    do /* a peer that exits with unread messages resets the socket, ahead of its own last ones */
+    /*
+     * A peer that exits with unread messages causes ECONNRESET, but its own messages still follow.
+     */
+    do
         len = recvmsg(socket, &message, MSG_CMSG_CLOEXEC);
     while (len < 0 && (errno == EINTR || errno == ECONNRESET));
     if (len != sizeof(*out))
@@ -75,7 +78,7 @@ void ipc_stop_receiving(int socket)
 
 #define FD_PROGRAM WORKER_FD_END
 
-/* Gives each descriptor its index as its number, and closes all others but the standard ones. */
+/* Moves each fds[i] to descriptor i, and closes all others but stdin, stdout and stderr. */
 static bool arrange(int fds[FD_PROGRAM + 1])
 {
     for (int i = WORKER_FD_FUSE; i <= FD_PROGRAM; i++)

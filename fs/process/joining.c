@@ -46,7 +46,7 @@ static int warn_of_tree_lock(void *arg, struct span prefix, const struct lock *h
     return warn_of_mount("writebehind", holder->host, holder->pid);
 }
 
-/* A mount with only one of the two options does not exclude mounts with only the other. */
+/* A mount with only `exclusive` and a mount with only `writebehind` do not exclude each other. */
 static void warn_of_overlaps(const struct joining *j)
 {
     const struct fs *fs = j->mount->fs;
@@ -176,7 +176,7 @@ int join_later(struct joining *j)
     struct fs *fs = j->mount->fs;
 
     start_gate_set(&fs->gate, GATE_WAITING);
-    if (fs->write_behind) /* mapped pages are accepted even if their wait at the gate fails */
+    if (fs->write_behind) /* writes of mapped pages proceed even if start_gate_pass() fails */
         keycache_refuse_changes(cluster_keycache(fs->cluster), -EHOSTDOWN,
                                 "the mount has not locked its tree yet");
     return bg_task_start(&j->task, &type, j);
@@ -198,7 +198,10 @@ int join_now(struct joining *j, struct err *why)
 
 /* --- lifetime --- */
 
-/* What the previous worker has saved. The record has a u64 for each of the mount's two options. */
+/*
+ * The previous worker's STATE_TREE_LEASE: a u64 for `exclusive` and one for `writebehind`, each
+ * only if that option is set.
+ */
 struct saved_leases {
     struct joining *joining;
     uint64_t tenancy_id, tree_lease;

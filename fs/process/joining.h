@@ -1,7 +1,7 @@
 /*
- * joining.h - what a mount needs from its cluster before it serves calls: a quorum, the lock of its
- * tree, and the root's attributes. A mount that cannot wait for that joins in the background, and
- * holds its calls back meanwhile (start_gate.h). For the main thread.
+ * joining.h - gets what a mount needs from its cluster before it serves calls: a quorum, the lock
+ * of its tree, and the root's attributes. A mount that cannot wait for these joins in the
+ * background, and delays calls meanwhile (start_gate.h). For the main thread.
  */
 #ifndef KVFS_FS_PROCESS_JOINING_H
 #define KVFS_FS_PROCESS_JOINING_H
@@ -18,23 +18,24 @@ struct joining {
     struct mount *mount;
 
     struct tree_lock *tree_lock; /* NULL without writebehind; the caller stops and frees it */
-    struct tenant *tenant;       /* likewise without exclusive */
-    enum { TAKEN_NOTHING, TAKEN_TENANCY, TAKEN_ALL } taken; /* the tenancy comes first */
+    struct tenant *tenant;       /* NULL without exclusive; the caller stops and frees it */
+    enum { TAKEN_NOTHING, TAKEN_TENANCY, TAKEN_ALL } taken; /* the tenancy precedes the lock */
     struct state_slot saved_lease;
     struct bg_task task;
     int logged_err;
 };
 
-/* Creates the tenant and the tree lock. Call it after loading the state table. 0 or -errno. */
+/* Creates the tenant and the tree lock. The state table must be loaded. 0 or -errno. */
 int joining_prepare(struct joining *j);
 /*
- * Blocks, for the mount's timeout if there is no quorum. A hard mount then joins later, unless it
- * is exclusive. A standby blocks until it has its tree, or a signal comes: -EINTR.
+ * Joins, and waits up to the mount's timeout for a quorum. Without one, a hard mount that is not
+ * exclusive continues in the background. A standby blocks until it holds its tree, or returns
+ * -EINTR after a stop signal.
  */
 int join_now(struct joining *j, struct err *why);
-int join_later(struct joining *j);    /* 0 or -errno */
+int join_later(struct joining *j);    /* joins in the background; 0 or -errno */
 void joining_stop(struct joining *j); /* waits for the attempt under way */
-/* Blocks to find out whether the mount could join, without locking its tree. */
+/* Checks whether the mount could join, without locking its tree. Blocks. */
 int joining_check(struct joining *j, struct err *why);
 
 #endif

@@ -22,7 +22,7 @@ int server_load_credentials(struct server *s, struct err *why)
     struct credentials_opts opts = {.cfg = s->cfg, .token_file = s->opts->token_file};
     const char *at = s->opts->mountpoint;
 
-    /* Otherwise they would be reloaded from the cluster, where any writer could replace them. */
+    /* A file that the mount hides would be reloaded from kvfs, where any writer can replace it. */
     opts.no_reload = mountpoint_covers(at, s->cfg->absolute_path) ||
                      mountpoint_covers(at, s->cfg->tls.ca_file) ||
                      mountpoint_covers(at, s->cfg->auth.token_file) ||
@@ -44,7 +44,7 @@ static void stop_tree_lock(void *arg)
     tree_lock_stop(s->joining.tree_lock, stop_feeding, s);
 }
 
-/* The locks and the change feed share the cluster's guest thread, and stop in that order. */
+/* Stops the file locks, the tree lock and the change feed, which share one I/O thread, in turn. */
 static void stop_guests(void *feeding, void (*idle)(void *arg), void *idle_arg)
 {
     struct server *s = container_of(feeding, struct server, feeding);
@@ -114,7 +114,7 @@ static int make_control(struct server *s)
     return s->mount.opened != NULL ? 0 : -ENOMEM;
 }
 
-/* With write-behind, data waits in its open file and then in a batch. */
+/* With write-behind, data waits in its open file and then in a batch, for half the delay each. */
 static uint32_t choose_delay_ms(const struct options *o)
 {
     uint32_t ms = o->writeback_ms != 0 ? o->writeback_ms : WRITEBACK_DEFAULT_MS;
@@ -151,7 +151,7 @@ static int make_core(struct server *s)
         .exclusive = s->opts->exclusive != EXCLUSIVE_NO,
         .write_behind = s->opts->writebehind,
         .checks_permissions = s->opts->default_permissions,
-        /* One thread may be waiting for the kernel, which needs another. */
+        /* A thread may wait for the kernel, while the kernel waits for a second request. */
         .max_threads = s->opts->max_threads > 1 ? s->opts->max_threads : 2,
         .max_names = s->opts->max_names,
         .hard_ms = s->opts->hard_ms,
@@ -300,7 +300,7 @@ static int answer_init(struct server *s, struct err *why)
     return err < 0 ? err_set(why, err, "cannot begin the FUSE session: %s", strerror(-err)) : 0;
 }
 
-/* The mount matters more than its metrics, if another program has taken their port. */
+/* Another program may have taken the metrics port. The mount then continues without metrics. */
 static int join_again(struct server *s, struct err *why)
 {
     if (export_metrics(s, why) < 0)
@@ -318,7 +318,7 @@ static int start_threads(struct server *s)
     if (err < 0)
         return err;
     tracker_resume(s->tracker);
-    if (s->opts->attr_timeout_s > 0) /* from now on, what was read can be cached */
+    if (s->opts->attr_timeout_s > 0) /* caching depends on the change feed */
         feeding_begin(&s->feeding, s->cluster, fs_inodes(m->fs));
     s->phase = SERVER_STARTED;
     return 0;
@@ -386,7 +386,8 @@ void server_close(struct server *s, enum server_end end)
     assert(s->phase == SERVER_STOPPED);
     connection_close(&s->connection);
     if (end == END_MOUNT) {
-        tenant_release(s->joining.tenant); /* or it would take the lock's release for a loss */
+        /* The tenant stops first, or it would mistake the released lock for a lost tree. */
+        tenant_release(s->joining.tenant);
         tree_lock_release(s->joining.tree_lock);
     } else {
         tree_lock_leave(s->joining.tree_lock);

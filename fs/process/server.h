@@ -1,6 +1,6 @@
 /*
- * server.h - the states of a process that serves requests, and the components that it owns.
- * standalone.c and worker.c drive it; README.md in this folder shows how.
+ * server.h - the states and components of a process that serves requests. standalone.c and worker.c
+ * call these functions; README.md in this folder shows how.
  *
  * For the main thread, with blocked signals. Errors are -errno, with *why.
  */
@@ -14,17 +14,17 @@
 
 enum server_phase {
     SERVER_NEW,
-    SERVER_PREPARED, /* it lacks only the kernel's connection, and has not touched the mount */
+    SERVER_PREPARED, /* the server lacks only the FUSE connection, and has not touched the mount */
     SERVER_STARTED,
     SERVER_STOPPED,
 };
 
 enum server_end {
     END_MOUNT,     /* flush, and release all locks */
-    END_HAND_OVER, /* all of that stays for the next worker */
+    END_HAND_OVER, /* leave the locks and leases to the next worker */
 };
 
-/* The caller sets the first part, which is borrowed, and zeroes the rest. */
+/* The caller sets the fields above `phase`, whose pointers are borrowed, and zeroes the rest. */
 struct server {
     struct options *opts;
     const struct config *cfg;
@@ -34,7 +34,7 @@ struct server {
 
     enum server_phase phase;
     struct credentials *credentials;
-    struct workers *workers; /* for work that waits long for the disk */
+    struct workers *workers; /* threads for slow disk I/O */
     struct cluster *cluster;
     struct feeding feeding;
     void (*guest_idle)(void *arg); /* see stop_guests() */
@@ -47,15 +47,15 @@ struct server {
     struct shutdown *shutdown;
 };
 
-/* The steps of its life, in order. The last two must follow even after an error. */
+/* Call these functions in order. The last two must be called even after an error. */
 
 int server_load_credentials(struct server *s, struct err *why); /* may be retried */
-/* Does all that needs no connection, so that a mount or a reload fails early. Blocks. */
+/* Does every step that needs no FUSE connection, so that a mount or reload fails early. Blocks. */
 int server_prepare(struct server *s, struct err *why);
-/* Call it once the connection is mounted, and no other process reads from it. */
+/* The connection must be mounted, and no other process may be reading requests from it. */
 int server_start(struct server *s, struct err *why);
 int server_run(struct server *s, struct err *why); /* until an unmount, a signal or a hand-over */
 int server_stop(struct server *s, enum server_end end, struct err *why); /* -EIO: data was lost */
-void server_close(struct server *s, enum server_end end); /* unmounts, unless it is a worker */
+void server_close(struct server *s, enum server_end end); /* also unmounts, except in a worker */
 
 #endif

@@ -1,4 +1,4 @@
-/* shutdown.c - the main thread stores what is left, while another watches signals and the time. */
+/* shutdown.c - the main thread flushes, while a watcher thread handles signals and time limits. */
 #include "fs/process/shutdown.h"
 
 #include <signal.h>
@@ -12,7 +12,7 @@
 
 #define CALLS_LIMIT_US 5000000u
 #define STALL_LIMIT_MS 10000u
-#define STALL_TIMEOUTS 2u /* the limit with write-behind */
+#define STALL_TIMEOUTS 2u /* with write-behind, the stall limit is this many mount timeouts */
 #define RETRY_NS 200000000
 #define POLL_NS 20000000
 
@@ -24,7 +24,7 @@ struct shutdown {
     pthread_t watcher;
     _Atomic enum phase phase;
     struct caller flusher; /* valid from PHASE_FLUSHING on */
-    uint64_t n_losses;     /* when the signal came; UINT64_MAX: none did */
+    uint64_t n_losses;     /* fs->losses.n at the signal or detachment; else UINT64_MAX */
 };
 
 /* --- the watcher --- */
@@ -61,8 +61,9 @@ static void *write_back_mappings(void *arg)
 }
 
 /*
- * The write-back has a thread of its own, because the kernel may make it wait for calls that have
- * to be stopped. Returns true if a stop signal came meanwhile.
+ * Writes back mapped pages, and ends the request loop. The write-back needs its own thread, because
+ * it may block in the kernel behind calls that this thread must stop. Returns true if a stop signal
+ * came meanwhile.
  */
 static bool end_session(struct shutdown *s)
 {
@@ -86,7 +87,10 @@ static bool end_session(struct shutdown *s)
     return signalled;
 }
 
-/* One batch, such as a directory's move, may take any time. So a quorum and no error count too. */
+/*
+ * One batch, such as a directory's move, may take arbitrarily long. So a pending batch counts as
+ * progress while it has no error and the cluster has a quorum.
+ */
 static bool makes_progress(struct fs *fs, uint64_t *n_stored)
 {
     struct keycache_status behind = cluster_cache_status(fs->cluster, NULL, NULL);

@@ -3,7 +3,7 @@
  *
  *   1. After a signal, the kernel writes back mapped pages.
  *   2. No more requests are read. After a signal, those under way get five seconds.
- *   3. All that is dirty is stored. This gives up after ten seconds without progress. A hard mount
+ *   3. Dirty data is flushed. The flush gives up after ten seconds without progress. A hard mount
  *      keeps trying for as long as a call would, unless it gets a signal.
  *
  * The functions are for the main thread, which must have blocked the signals.
@@ -16,7 +16,7 @@
 
 struct shutdown;
 
-/* Starts to wait for signals. Borrows the arguments until shutdown_finish(). 0 or -errno. */
+/* Starts the signal-handling thread. Borrows opts and m until shutdown_finish(). 0 or -errno. */
 int shutdown_watch(const struct options *opts, struct mount *m, struct shutdown **out);
 /* Call when pump_run() has returned. Blocks for step 3, and frees s. False: data was lost. */
 bool shutdown_finish(struct shutdown *s);

@@ -1,4 +1,4 @@
-/* standalone.c - takes a server through its states, and mounts in between. */
+/* standalone.c - prepares a server, mounts, and runs the server until the mount ends. */
 #include "fs/process/standalone.h"
 
 #include "fs/process/daemonize.h"

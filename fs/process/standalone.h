@@ -1,4 +1,4 @@
-/* standalone.h - a mount without the option restart, which one process mounts and serves. */
+/* standalone.h - without `-o restart`, a single process mounts and serves requests. */
 #ifndef KVFS_FS_PROCESS_STANDALONE_H
 #define KVFS_FS_PROCESS_STANDALONE_H
 
@@ -6,7 +6,7 @@
 #include "fs/process/options.h"
 
 /*
- * Blocks until the mount has ended. Call it with blocked signals. ready_fd: as for
+ * Blocks until the mount has ended. The caller must have blocked signals. ready_fd is passed to
  * daemon_announce(). Returns 0, or -errno with *why.
  */
 int standalone_run(struct options *opts, const struct config *cfg, int ready_fd, struct err *why);

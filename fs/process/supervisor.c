@@ -1,4 +1,7 @@
-/* supervisor.c - one loop over signals, the present worker, and the candidate of a reload. */
+/*
+ * supervisor.c - one event loop for signals, the current worker, and the *candidate*: the worker
+ * that a reload has started, and that does not serve yet.
+ */
 #include "fs/process/supervisor.h"
 
 #include <fcntl.h>
@@ -20,10 +23,10 @@
 #include "fs/process/ipc.h"
 #include "fs/process/connection.h"
 
-#define FAULTS_MAX 3U /* workers that fail by themselves, each soon after the last */
+#define FAULTS_MAX 3U /* this many crashes in quick succession end the mount */
 #define FAULT_PERIOD_US 10000000U
-#define START_LIMIT_MS 30000U /* for a candidate, beyond the mount's timeout */
-#define EXIT_LIMIT_MS 500U    /* for a worker that has handed over; calls wait meanwhile */
+#define START_LIMIT_MS 30000U /* time for a candidate to start, added to the mount's timeout */
+#define EXIT_LIMIT_MS 500U    /* for a worker to exit after a hand-over; calls wait meanwhile */
 #define OOM_SCORE_ADJ (-900)
 
 enum child_state {
@@ -41,7 +44,7 @@ struct child {
     enum worker_role role;
     pid_t pid;
     bool is_reaped;
-    int status; /* once it is reaped */
+    int status; /* from waitpid(); valid if is_reaped */
     int socket, program;
     struct err failure;
 };
@@ -51,18 +54,18 @@ struct supervisor {
     const struct options *opts;
     const struct config *cfg;
     char *program_path;
-    int program; /* descriptor of the executable that has last served */
+    int program; /* the descriptor of the executable whose worker served last */
     int state_fd, requests_fd, signal_fd, ready_fd;
     struct connection connection;
 
     struct child worker, candidate;
-    pid_t crashed_pid;    /* of a worker that was replaced before it could be reaped */
-    uint64_t deadline_us; /* of the candidate's start, or of the worker's exit; 0: none */
+    pid_t crashed_pid;    /* a worker that was replaced before it could be reaped */
+    uint64_t deadline_us; /* for the candidate's start or the worker's exit; 0: none */
     struct restarts restarts;
     unsigned n_faults;
     uint64_t fault_us;
-    int stop_signal; /* 0: none has come */
-    struct err *why; /* of the error that ends the loop */
+    int stop_signal; /* 0: no stop signal has come */
+    struct err *why; /* explains the error that ends the loop */
 };
 
 /* --- children --- */
@@ -123,7 +126,7 @@ static int start_worker(struct supervisor *s, enum worker_role role)
 {
     int err = start_child(s, &s->worker, role);
 
-    if (s->stop_signal != 0) /* so that it does not wait for its configuration */
+    if (s->stop_signal != 0) /* or the new worker might keep waiting for its configuration */
         signal_child(&s->worker, s->stop_signal);
     return err < 0 ? err_set(s->why, err, "%s: %s", s->program_path, s->worker.failure.msg) : 0;
 }
@@ -183,7 +186,10 @@ static void hear_candidate(struct supervisor *s)
 
 /* --- the worker --- */
 
-/* Fails if there were too many. SIGKILL comes from outside, and says nothing about the next try. */
+/*
+ * Counts a crash, and fails at FAULTS_MAX. SIGKILL does not count: it comes from outside, so the
+ * next worker may well succeed.
+ */
 static int count_fault(struct supervisor *s, pid_t pid, int status)
 {
     if (WIFSIGNALED(status))
@@ -204,7 +210,7 @@ static int restart_worker(struct supervisor *s)
 
     if (w->role == WORKER_FIRST && w->state < CHILD_SERVING)
         return err_set(s->why, -ENOTRECOVERABLE, "%s", w->failure.msg);
-    if (s->opts->exclusive != EXCLUSIVE_NO) /* its service must not go on without what was lost */
+    if (s->opts->exclusive != EXCLUSIVE_NO) /* a service must not continue after losing writes */
         return err_set(s->why, -ENOTRECOVERABLE, "the worker of an exclusive mount has ended");
     if (!w->is_reaped)
         s->crashed_pid = w->pid;
@@ -256,7 +262,7 @@ static void on_serving(struct supervisor *s)
     s->restarts.n_reloads += w->role == WORKER_RELOADED;
     if (w->role == WORKER_FIRST)
         daemon_announce(s->ready_fd, s->cfg->path, s->opts->mountpoint);
-    if (s->stop_signal != 0) /* it may have gone to the previous worker */
+    if (s->stop_signal != 0) /* the signal may have gone to the previous worker */
         signal_child(w, s->stop_signal);
 }
 
@@ -290,7 +296,7 @@ static int hear_worker(struct supervisor *s)
     case IPC_STOPPED:
         s->worker.state = CHILD_STOPPED;
         break;
-    default: /* of a later release */
+    default: /* a message type of a later release */
         break;
     }
     return 0;
@@ -333,7 +339,10 @@ static int hear_signal(struct supervisor *s)
     return 0;
 }
 
-/* A restarted worker may wait for its configuration, and cannot see an unmount meanwhile. */
+/*
+ * Returns the FUSE descriptor to poll for an unmount, or -1. A restarted worker that waits for its
+ * configuration cannot notice an unmount itself.
+ */
 static int unattended_connection(const struct supervisor *s)
 {
     bool is_waiting = s->worker.role == WORKER_RESTARTED && s->worker.state == CHILD_STARTING;
@@ -399,7 +408,7 @@ static int run(struct supervisor *s)
 
 /* --- starting --- */
 
-/* A new worker would wait for the mount that it is about to serve. */
+/* Refuses paths below the mount point: a new worker that opened one would wait for itself. */
 static int check_paths(const struct supervisor *s)
 {
     const char *paths[] = {s->program_path,         s->cfg->absolute_path, s->cfg->tls.ca_file,

@@ -1,4 +1,4 @@
-/* takeover.c - the order of restoring, and the rules for what a crash has interrupted. */
+/* takeover.c - restores the saved state in order, and handles requests that a crash interrupted. */
 #include "fs/process/takeover.h"
 
 #include "fs/cache/saved_inodes.h"
@@ -6,7 +6,7 @@
 
 /* --- unanswered requests --- */
 
-/* Makes calls that come by a cached name look it up again, until the kernel has dropped that. */
+/* Forces a new lookup for calls that use this name, until the kernel drops its cached entry. */
 static void distrust_file(struct mount *m, uint64_t parent, const char *text)
 {
     struct inode_table *inodes = fs_inodes(m->fs);
@@ -22,13 +22,13 @@ static void distrust_file(struct mount *m, uint64_t parent, const char *text)
     name_fini(m->fs, &name);
 }
 
-/* The call may have taken effect, while the kernel still has its entries. */
+/* Invalidates the kernel's entries for an unlink, rmdir or rename that may have taken effect. */
 static void doubt_names(struct mount *m, const struct request_cell *request, size_t args_len)
 {
     const char *name = request->body + args_len, *new_name;
     struct fuse_rename_in args;
 
-    if (request->head.len > CELL_REQUEST_LEN) /* no file has such a name */
+    if (request->head.len > CELL_REQUEST_LEN) /* the name is too long for any file */
         return;
     kernel_revoke_entry(fs_inodes(m->fs), request->head.nodeid, name);
     if (args_len == 0)
@@ -40,7 +40,10 @@ static void doubt_names(struct mount *m, const struct request_cell *request, siz
     distrust_file(m, args.newdir, new_name);
 }
 
-/* Nobody hears of a failed write-back, and the kernel takes those pages for clean. */
+/*
+ * Fails the file if a write-back of its pages was interrupted. No program would see that request's
+ * error, and the kernel considers the pages clean.
+ */
 static void fail_write(struct mount *m, const struct request_cell *request)
 {
     struct fuse_write_in args;
@@ -53,8 +56,9 @@ static void fail_write(struct mount *m, const struct request_cell *request)
 }
 
 /*
- * Programs take a failed stat for a missing file, so these are repeated even if they may cause
- * the crash. An fsync is not, since it may have consumed the report of an earlier loss.
+ * These requests are repeated even though one may have caused the crash, since programs mistake a
+ * failed stat for a missing file. An fsync is not repeated: the first attempt may have consumed the
+ * error of an earlier loss.
  */
 static bool is_repeatable(uint32_t opcode)
 {
@@ -84,7 +88,7 @@ static bool may_repeat_after_crash(struct mount *m, struct request_cell *request
         doubt_names(m, request, sizeof(struct fuse_rename_in));
     else if (opcode == FUSE_RENAME2 && request->progress != 0)
         doubt_names(m, request, sizeof(struct fuse_rename2_in));
-    if (opcode == FUSE_FSYNCDIR) /* only a barrier reports losses */
+    if (opcode == FUSE_FSYNCDIR) /* repeatable unless it is a barrier, which reports losses */
         return !m->write_behind && !control_has(request->head.nodeid);
     return is_repeatable(opcode);
 }
@@ -108,7 +112,10 @@ static int restore_objects(struct mount *m, enum succession after, struct span e
     return err;
 }
 
-/* Outlasts a worker that is killed while it recovers, and has already recorded some losses. */
+/*
+ * The number of losses before a recovery began. It is saved, because a worker may record new losses
+ * and then be killed, and the next worker must still see those as new.
+ */
 struct recovery {
     struct state_slot saved;
     uint64_t n_earlier_losses;
@@ -173,7 +180,10 @@ int take_over(struct mount *m, struct err *why)
         return err_set(why, err, "cannot restore the state table: %s", strerror(-err));
     if (m->write_behind && (has_lost || m->fs->deferred.offset != 0))
         return err_set(why, -ENOTRECOVERABLE, "write-behind had changes that were not stored yet");
-    /* The kernel would keep the file's locks with the old inode, and grant them for the new one. */
+    /*
+     * With local_lock, the kernel would keep a failed file's locks on the old inode, and grant them
+     * again on the new one.
+     */
     if (m->locks == NULL && has_lost)
         return err_set(why, -ENOTRECOVERABLE, "a file has lost data on a mount with local_lock");
     state_drop(m->fs->state, &recovery.saved);

@@ -1,6 +1,4 @@
-/*
- * worker.c - a worker's side of the IPC socket. While it serves, a thread of its own listens there.
- */
+/* worker.c - runs a server for the supervisor, while a listener thread reads the IPC socket. */
 #include "fs/process/worker.h"
 
 #include <poll.h>
@@ -25,10 +23,10 @@ struct worker {
     struct config *cfg;
     struct server server;
     pthread_t listener;
-    enum server_end end; /* belongs to the listener while that runs */
+    enum server_end end; /* only the listener uses this until it is joined */
 
     pthread_mutex_t lock;
-    struct reload_status reload; /* under the lock; its restarts are constant */
+    struct reload_status reload; /* guarded by lock, except for the constant reload.restarts */
 };
 
 /* --- reloading --- */
@@ -97,13 +95,14 @@ static void *listen_to_supervisor(void *arg)
 /* --- starting --- */
 
 /*
- * Nobody reads the IPC socket while a worker waits for its cluster or its tree, but those waits end
- * at a stop signal. The supervisor has only one thread, so the signal comes only when it dies.
+ * Requests SIGTERM for when the supervisor dies. A worker that waits for its cluster or its tree
+ * does not read the IPC socket, but a stop signal ends those waits. PR_SET_PDEATHSIG follows the
+ * parent thread, which is the supervisor's only one.
  */
 static void stop_with_supervisor(void)
 {
     (void)prctl(PR_SET_PDEATHSIG, SIGTERM);
-    if (poll(&(struct pollfd){.fd = WORKER_FD_IPC}, 1, 0) > 0) /* it is dead already */
+    if (poll(&(struct pollfd){.fd = WORKER_FD_IPC}, 1, 0) > 0) /* the supervisor is dead */
         (void)kill(getpid(), SIGTERM);
 }
 
@@ -122,8 +121,8 @@ static int load_settings(struct worker *w, struct err *why)
 }
 
 /*
- * The previous worker ignored a broken cluster.json, CA or token file, so its crash must not end
- * the mount. Calls wait until the file is fixed. -EINTR: the mount is to stop.
+ * A running worker ignores a broken cluster.json, CA or token file, so such a file must not end the
+ * mount after a crash either. Calls wait until the file is fixed. -EINTR: the mount is stopping.
  */
 static int await_settings(struct worker *w, struct err *why)
 {
@@ -148,8 +147,8 @@ static int await_connection(struct server *s, struct err *why)
                             .is_read_only = cluster_is_read_only(s->cluster),
                             .cluster_id = s->cfg->cluster_id};
 
-    (void)prctl(PR_SET_PDEATHSIG,
-                0); /* from here on, the IPC socket reports the supervisor's death */
+    /* From here on, the IPC socket reports the supervisor's death. */
+    (void)prctl(PR_SET_PDEATHSIG, 0);
     ipc_send(WORKER_FD_IPC, &m, -1);
     if (!ipc_receive(WORKER_FD_IPC, &m) || m.type != IPC_SERVE)
         return err_set(why, -ECANCELED, "the supervisor has no use for this worker");
@@ -200,7 +199,10 @@ static int serve(struct worker *w, struct err *why)
     return err < 0 ? err : stop_err;
 }
 
-/* What a successor has restored belongs to the mount, which another worker may yet serve. */
+/*
+ * Stops after a failed start. Only the first worker releases its locks. A later one leaves the
+ * restored state intact, since another worker may yet serve the mount.
+ */
 static void give_up(struct worker *w, int err, struct err *why)
 {
     bool is_stopped = err == -EINTR && (w->server.role == WORKER_RESTARTED ||

@@ -5,8 +5,8 @@
 #include "fs/process/options.h"
 
 /*
- * Blocks until the mount has ended or is handed over. Call it with blocked signals. Returns 0 or
- * -errno. *why is empty if the supervisor has been told the reason.
+ * Blocks until the mount has ended or is handed over. The caller must have blocked signals. Returns
+ * 0 or -errno. *why is empty if the reason was sent to the supervisor.
  */
 int worker_run(struct options *opts, struct err *why);
 
