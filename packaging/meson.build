@@ -22,8 +22,11 @@ if meson.can_run_host_binaries()
   foreach program : ['kvctl', 'kvnode']
     install_symlink(program, pointing_to: 'kvfs', install_dir: completions)
   endforeach
-  run_target('reference',
+  option_tables = run_target('reference-options',
     command: [fill_reference, '--update', files('../docs/operations/configuration.md', '../docs/operations/kvctl.md')])
+  log_events = run_target('reference-log-events',
+    command: ['python3', '-B', files('reference/log_events.py'), '--update', meson.project_source_root()])
+  alias_target('reference', option_tables, log_events)
 else
   warning('A cross build needs an exe_wrapper to generate the man pages and the completion.')
 endif
