@@ -41,7 +41,7 @@ def with_parents(keys):
     return [name for key in keys for name in (key, *parents(key))]
 
 
-@limit("guide/caching.md", "Changes by others usually show within milliseconds, and within a second at worst")
+@limit("guide/mount.md", "Changes by others usually show within milliseconds, and within a second at worst")
 def old_rights_refuse(x, f):
     """The kernel checks permissions by the attributes that it has."""
     return refused(f, *DENIALS) and x.has_old("rights", with_parents(f.keys))
@@ -69,14 +69,14 @@ def old_type_refuses(x, f):
             or refused(f, "ENOENT") and any(old.kind == "symlink" for old in x.old_entries(keys)))
 
 
-@limit("guide/mount.md", "get `ESTALE` from `fsync` and `close` if another client has deleted the file")
+@limit("guide/mount.md", "**deletes or replaces** the file: - Writers get `ESTALE` from `fsync` and `close`")
 def file_is_gone(x, f):
     if x.handle is None:
         return x.races and refused(f, "ESTALE of a writer")
     return refused(f, "ESTALE") and (x.races or x.is_gone(x.handle))
 
 
-@limit("guide/locks.md", "An exclusive lock also guards the holder's changes to other files")
+@limit("guide/mount.md", "An exclusive lock also guards the holder's changes to other files")
 def guarded_file_is_gone(x, f):
     """The unlock reports the write, made under a lock, that another descriptor could not store."""
     return not x.races and refused(f, "ESTALE") and x.step.name in ("unlock", "update_under_lock") and any(
