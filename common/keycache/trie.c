@@ -1,4 +1,9 @@
-/* trie.c - the cached keys as a trie of their components, and how knowledge of them ends. */
+/*
+ * trie.c - the cached keys as a trie of their components, and how knowledge of them ends.
+ *
+ * A directory is complete once it was listed or made here, and a name without a node is then
+ * absent. A report of the feed invalidates its key, and leaves the directory complete.
+ */
 #include "common/keycache/impl.h"
 
 #include <stdlib.h>

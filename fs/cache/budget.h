@@ -8,6 +8,9 @@
  * Inodes that were only listed go first, so that a scan of names does not evict the working set.
  *
  * Any thread may call; nothing here blocks.
+ *
+ * Kernels without FUSE_NOTIFY_PRUNE have no safe substitute: expiring a name frees nothing, and
+ * invalidating it detaches the mounts on it.
  */
 #ifndef KVFS_FS_CACHE_BUDGET_H
 #define KVFS_FS_CACHE_BUDGET_H

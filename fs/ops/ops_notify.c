@@ -6,6 +6,9 @@
  * no notification of a rename, so a third thread visits the new path of a directory. A fourth asks
  * the kernel to prune inodes (budget.h). None of this may be under way once requests are no longer
  * served: see notifier_leave(), and connection.h for a mount that is killed.
+ *
+ * A thread that revokes may wait uninterruptibly for the next worker. It therefore has its own
+ * descriptor table, so that the supervisor sees a dead worker's socket close all the same.
  */
 #include "fs/ops/ops.h"
 

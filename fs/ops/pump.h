@@ -1,6 +1,8 @@
 /*
  * pump.h - the threads that read and serve a mount's requests. Unlike libfuse's loop, they log
  * each request (ops_log.h), repeat those of the previous worker, and can pause without losing one.
+ *
+ * fuse_session_custom_io() is no alternative, because libfuse 3.18.3 disables it.
  */
 #ifndef KVFS_FS_OPS_PUMP_H
 #define KVFS_FS_OPS_PUMP_H

@@ -1,4 +1,9 @@
-/* key_filter.h - a Bloom filter of keys, with one hash function. Not thread-safe. */
+/*
+ * key_filter.h - a Bloom filter of keys, with one hash function. Not thread-safe.
+ *
+ * New keys may arrive faster than a recovery copies them. So it notes the keys of its first listing
+ * here, and leaves a later one to anti-entropy if a majority holds it without this node.
+ */
 #ifndef KVFS_NODE_REPAIR_KEY_FILTER_H
 #define KVFS_NODE_REPAIR_KEY_FILTER_H
 

@@ -1,6 +1,8 @@
 /*
  * era.c - a node begins an era on its own. Its peers see that in its floor, and follow. Clients
  * learn of it when their next ballot is refused.
+ *
+ * A node waits while a peer reports no clock, because that peer would take the era for a date.
  */
 #include "node/replica/era.h"
 

@@ -1,6 +1,15 @@
 """test_explore.py - random steps through all interfaces have the effects that they have on a local disk.
 
-docs/internals/testing.md describes it, and the variables that it reads."""
+Hypothesis draws sequences of steps (steps.py), and shrinks one that fails. checks.py has the invariants. Needs root.
+
+    EXPLORE_MODE       some of: turns race hard behind behind-eager exclusive exclusive-behind restart restart-behind
+                       With +evict, as in behind+evict, the mounts get max_names=100.
+    SEED               the seed of the first batch
+    EXPLORE_SEQUENCES  the least number of sequences in a batch, for each mode
+    EXPLORE_SECONDS    continues with the next seeds for this long
+    EXPLORE_SHRINK_S   the time for shrinking a failure
+    EXPLORE_STEPS      repeats the steps that a failure has printed
+"""
 import contextlib
 import itertools
 import json

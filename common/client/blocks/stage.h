@@ -4,6 +4,10 @@
  *   stage_plan.c     how long messages should be, and whether replicas pull from each other
  *   stage_batch.c    cuts a batch into such messages, and keeps the link busy with them
  *   stage_message.c  brings one message to the replicas
+ *
+ * Staging waits for a replica that lags but makes progress, because sending blocks now is cheaper
+ * than copying them later. A node on the client's machine is never the source of pulls, which would
+ * cross the client's link.
  */
 #ifndef KVFS_COMMON_CLIENT_BLOCKS_STAGE_H
 #define KVFS_COMMON_CLIENT_BLOCKS_STAGE_H

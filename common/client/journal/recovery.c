@@ -3,6 +3,9 @@
  *
  * A dead writer's commit may be on a minority of the replicas, or on its way. So a journal is
  * *settled* only by a write that finds it empty and stores that under a higher ballot.
+ *
+ * An exclusive mount runs this on a client without fence and seals, because a standby has no lease
+ * yet, and another may get the tree.
  */
 #include "common/client/journal/steps.h"
 #include "common/proto/key_class.h"

@@ -1,4 +1,8 @@
-/* background.h - read repair, which never delays or fails an operation. On the client's thread. */
+/*
+ * background.h - read repair, which never delays or fails an operation. On the client's thread.
+ *
+ * A replica that refuses the copy is left to anti-entropy, since settling would change the ETag.
+ */
 #ifndef KVFS_COMMON_CLIENT_REGISTER_BACKGROUND_H
 #define KVFS_COMMON_CLIENT_REGISTER_BACKGROUND_H
 

@@ -3,6 +3,9 @@
  *
  * It asks every replica for a promise. If all give it and have the same record, then none holds a
  * write of the predecessor, and none will accept one. Otherwise a WRITE must settle the key.
+ *
+ * An absent marker "p/" is settled only before "p" is created, because its tombstone may never be
+ * dropped.
  */
 #include "common/client/register/read.h"
 #include "common/client/register/seals.h"

@@ -8,6 +8,11 @@
  *
  * Both orders are advice. While the writes ahead complete, waiting does not count against the
  * timeout. If they stall, or the arbiter fails, the write makes an attempt without a turn.
+ *
+ * If a turn ended when its ACCEPT reached the arbiter, near writers would overtake a distant one at
+ * the other replicas, and push its id out of `recent`. Only writes that a quorum has decided count
+ * as progress, so a live arbiter cannot hide a dead majority. A write prepares after its wait,
+ * because an ACCEPT's deadline counts from the PREPARE.
  */
 #include <assert.h>
 
