@@ -7,12 +7,13 @@
 set -eu
 
 build=(gcc libc6-dev meson ninja-build pkg-config curl fuse3 libfuse3-dev libcurl4-openssl-dev libhiredis-dev libjansson-dev
-       libgnutls28-dev libarchive-dev libexpat1-dev libmicrohttpd-dev librocksdb-dev libxxhash-dev procps util-linux mount)
+       libgnutls28-dev libarchive-dev libexpat1-dev libmicrohttpd-dev librocksdb-dev libxxhash-dev procps util-linux mount
+       lowdown media-types)
 test=(libcmocka-dev python3 python3-pytest acl libcap2-bin openssl redis-server rsync xz-utils
       libnghttp2-dev libprotobuf-c-dev protobuf-c-compiler protobuf-compiler python3-grpcio python3-protobuf)
 scripts=(python3-hypothesis python3-boto3 git iproute2 ed make patch sqlite3 vim-tiny openssh-client)
 full=(clang libclang-rt-dev llvm clang-format clang-tidy shellcheck flake8 mypy eslint node-typescript chromium chromium-driver
-      bash-completion man-db systemd awscli rclone restic prometheus
+      bash-completion man-db systemd awscli rclone restic prometheus mkdocs mkdocs-material cmark-gfm
       postgresql mariadb-server-core nginx e2fsprogs python3-lmdb python3-psycopg2 python3-pymysql python3-redis)
 soak=(mmdebstrap debian-archive-keyring qemu-system-x86 busybox-static cpio kmod xfsprogs
       podman runc netavark aardvark-dns iptables docker-compose build-essential debhelper lintian systemd-container)
@@ -30,7 +31,7 @@ soak) want+=("${soak[@]}") ;&
 full)
     want+=("${scripts[@]}" "${full[@]}")
     programs+=(clang git ip ed make patch sqlite3 vim clang-format clang-tidy shellcheck flake8 mypy eslint tsc man
-               systemd-analyze aws rclone restic ssh-keygen)
+               systemd-analyze aws rclone restic ssh-keygen lowdown mkdocs cmark-gfm)
     ;&
 test)
     want+=("${test[@]}")

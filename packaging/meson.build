@@ -54,3 +54,4 @@ endif
 
 install_subdir('monitoring', exclude_files: 'alerts_test.yml', install_dir: datadir / 'kvfs')
 install_subdir('../docs', strip_directory: true, install_dir: datadir / 'doc/kvfs')
+subdir('manual')

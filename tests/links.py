@@ -1,12 +1,15 @@
-"""links.py - checks the links and anchors of the manual, and the paths of its pages that the source mentions."""
+"""links.py - checks the links and anchors in the manual and in the source, and the tables of contents."""
+import collections
 import functools
+import os
 import pathlib
 import re
 import sys
 
 ROOT = pathlib.Path(__file__).resolve().parents[1]
-SOURCE_DIRS = ["bench", "common", "ctl", "docs", "fs", "node", "packaging", "tests"]
-SOURCE_SUFFIXES = {".c", ".h", ".html", ".js", ".json", ".py", ".sh", ".yml"}
+INDEX = ROOT / "docs/index.md"
+SOURCE_DIRS = ["bench", "common", "csi", "ctl", "docs", "fs", "node", "packaging", "tests"]
+SOURCE_SUFFIXES = {"", ".build", ".c", ".h", ".html", ".in", ".js", ".json", ".py", ".service", ".sh", ".yaml", ".yml"}
 
 
 def prose(page):
@@ -18,7 +21,8 @@ def prose(page):
 def anchors(page):
     """Returns the anchors that GitHub generates for a page's headings."""
     headings = re.findall(r"^#+ (.*)", prose(page), re.M)
-    return {re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-") for heading in headings}
+    uses = collections.Counter(re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-") for heading in headings)
+    return {f"{anchor}-{i}" if i else anchor for anchor, count in uses.items() for i in range(count)}
 
 
 def links(page):
@@ -29,34 +33,36 @@ def links(page):
             yield (page.parent / path).resolve() if path else page, anchor
 
 
-def broken_links(pages):
-    for page in pages:
-        for file, anchor in links(page):
-            if not file.exists():
-                yield f"{page.relative_to(ROOT)}: {file} does not exist"
-            elif anchor and anchor not in anchors(file):
-                yield f"{page.relative_to(ROOT)}: {file.name} has no heading #{anchor}"
+def mentions(source):
+    """Yields (file, anchor) for each page that a source file names, with or without the leading docs/."""
+    pattern = r"\b(?:docs/|(?=guide/|operations/|internals/))([\w/-]+\.md)\b(?:#([\w-]+))?"
+    for path, anchor in re.findall(pattern, source.read_text(errors="replace")):
+        yield ROOT / "docs" / path, anchor
 
 
-def broken_mentions(sources):
+def broken(references, sources):
     for source in sources:
-        for path in re.findall(r"\bdocs/[\w/-]+\.md\b", source.read_text(errors="replace")):
-            if not (ROOT / path).exists():
-                yield f"{source.relative_to(ROOT)}: {path} does not exist"
+        for file, anchor in references(source):
+            if not file.exists():
+                yield f"{source.relative_to(ROOT)}: {file} does not exist"
+            elif anchor and anchor not in anchors(file):
+                yield f"{source.relative_to(ROOT)}: {file.name} has no heading #{anchor}"
 
 
-def unlisted_pages():
-    listed = {file for file, _ in links(ROOT / "README.md")}
+def unlisted_pages(references):
+    listed = {INDEX, *(file for file, _ in references)}
     return [page.relative_to(ROOT) for page in sorted(ROOT.glob("docs/**/*.md")) if page not in listed]
 
 
 def main():
-    files = sorted([*ROOT.iterdir(), *(path for top in SOURCE_DIRS for path in (ROOT / top).rglob("*"))])
+    paths = [*ROOT.iterdir(), *(path for top in SOURCE_DIRS for path in (ROOT / top).rglob("*"))]
+    files = sorted(filter(os.path.isfile, paths))  # Path.is_file() would raise on a dead ./mnt
     checks = {
-        "every link leads to a file and a heading": list(broken_links(f for f in files if f.suffix == ".md")),
-        "every page that the source mentions exists":
-            list(broken_mentions(f for f in files if f.suffix in SOURCE_SUFFIXES)),
-        "the README links to every page": unlisted_pages(),
+        "every link leads to a file and a heading": list(broken(links, (f for f in files if f.suffix == ".md"))),
+        "every page and heading that the source mentions exists":
+            list(broken(mentions, (f for f in files if f.suffix in SOURCE_SUFFIXES))),
+        "docs/index.md links to every page": unlisted_pages(links(INDEX)),
+        "the navigation in mkdocs.yml lists every page": unlisted_pages(mentions(ROOT / "mkdocs.yml")),
     }
     for name, violations in checks.items():
         print(f"{'not ok' if violations else 'ok'} {name}", *violations, sep="\n    ")

@@ -71,6 +71,17 @@ with Claims() as t, tempfile.TemporaryDirectory() as tmp:
             eq(flags(" ".join(e for e in man_entries(program) if e.startswith("-"))) ^ flags(usage(program)), set())
             eq(complete(f"{program} -") ^ flags(usage(program)), set())
 
+    with t.claim("kvfs(7) renders with every heading and all code of the mount's guide, and each man page names it"):
+        shown = run("env", "MANWIDTH=80", "man", "--warnings", "7", "kvfs")
+        guide = re.sub(r"^```.*?^```", "", (ROOT / "docs/guide/mount.md").read_text(), flags=re.M | re.S)
+        wanted = re.findall(r"^##+ (.*)", guide, re.M) + re.findall(r"`(.*?)`", guide)
+        assert "EHOSTDOWN" in wanted, wanted
+        unspaced = re.sub(r"[\s\\]", "", shown.lower())
+        eq([text for text in wanted if re.sub(r"[\s\\`]", "", text.lower()) not in unspaced], [])
+        eq(re.findall(r".*(?:`|\]\(|\*\*|\| ---).*", shown), [], "Markdown in kvfs(7)")
+        eq([page.name for page in prefix.glob("share/man/*/*")
+            if ".BR kvfs (7)" not in page.read_text().partition("SEE ALSO")[2]], ["kvfs.7"])
+
     for program in "kvfs-csi-plugin", "kvfs-csi-provisioner":
         with t.claim(f"{program}: it comes with its unit, the manifest, and a man page with the flags of --help"):
             if not (pathlib.Path(KVNODE).parents[1] / "csi" / program).exists():
