@@ -32,3 +32,18 @@ export async function ask(title, content, choices, style = "") {
   dialog.remove();
   return dialog.returnValue || choices[0];
 }
+
+/**
+ * Resolves to the name of a file or folder, or to "" if the user cancels.
+ * @param {string} title @param {string} verb the label of the button
+ */
+export async function askForName(title, verb, value = "") {
+  const field = /** @type {HTMLInputElement} */ (html("input", {
+    "aria-label": "Name", placeholder: "Name", required: "", autocomplete: "off", value,
+    pattern: String.raw`(?!\.\.?$)[^\/]+`, title: "A name without slashes, other than . and ..",
+  }));
+  const choice = ask(title, [field], ["Cancel", verb], "primary");
+  const dot = value.lastIndexOf(".");
+  field.setSelectionRange(0, dot > 0 ? dot : value.length); // typing keeps the extension
+  return await choice === verb ? field.value : "";
+}

@@ -7,7 +7,7 @@ import * as format from "./format.js";
  * @typedef {import("./format.js").Bytes} Bytes
  * @typedef {{key?: string, key_base64?: string, size?: number, mtime?: string}} Entry
  * @typedef {{keys: Entry[], prefixes?: string[], prefixes_base64?: string[],
- *   cursor: string | null}} Listing
+ *   cursor: string | null}} Page
  */
 
 /** @param {Entry} entry */
@@ -29,7 +29,7 @@ function query(params) {
     .map(([name, value]) => `${name}=${format.percentEncode(value)}`).join("&");
 }
 
-/** @param {Record<string, Bytes>} params @returns {Promise<Listing>} */
+/** @param {Record<string, Bytes>} params @returns {Promise<Page>} */
 export function list(params) {
   return request("GET", `kv?${query(params)}`);
 }
@@ -59,11 +59,30 @@ export async function download(key, snapshot) {
 }
 
 /**
- * Refuses the name of a folder, which would hide the file in a mount.
- * @param {Bytes} key @param {boolean} mayReplace @param {import("./api.js").Options} options
+ * A folder would hide a file of the same name in a mount.
+ * @param {Bytes} key
  */
-export async function storeFile(key, mayReplace, options) {
+async function refuseFolder(key) {
   if (await firstEntry(`${key}/`)) throw new Error(`${format.key(key)} is a folder`);
+}
+
+/**
+ * Never replaces another file.
+ * @param {Bytes} key @param {Bytes} target
+ */
+export async function renameFile(key, target) {
+  await refuseFolder(target);
+  try {
+    await request("POST", `${pathOf(target)}?${query({ move_from: key })}`,
+      { headers: { "If-None-Match": "*" } });
+  } catch (error) {
+    throw hasStatus(error, 412) ? new Error(`${format.key(target)} already exists`) : error;
+  }
+}
+
+/** @param {Bytes} key @param {boolean} mayReplace @param {import("./api.js").Options} options */
+export async function storeFile(key, mayReplace, options) {
+  await refuseFolder(key);
   try {
     await request("PUT", pathOf(key),
       { ...options, headers: mayReplace ? {} : { "If-None-Match": "*" } });
@@ -84,9 +103,16 @@ export async function createFolder(folder) {
   await request("PUT", pathOf(folder));
 }
 
-/** @param {Bytes} key */
+/**
+ * Succeeds also if someone else has deleted the file.
+ * @param {Bytes} key
+ */
 export async function deleteFile(key) {
-  await request("DELETE", pathOf(key));
+  try {
+    await request("DELETE", pathOf(key));
+  } catch (error) {
+    if (!hasStatus(error, 404)) throw error;
+  }
 }
 
 /** @param {Bytes} folder @param {(nDeleted: number) => void} onProgress */

@@ -1,31 +1,38 @@
-// keys.js - browses keys by prefix, and offers the actions that the token allows.
-import { explain, get } from "./api.js";
-import { ask } from "./dialog.js";
-import { button, byId, html, hue, inputById, onSubmit } from "./dom.js";
+// keys.js - the Files view: shows a place, and offers the actions that the token allows.
+import { explain } from "./api.js";
+import { ask, askForName } from "./dialog.js";
+import { button, byId, html, inputById, onSubmit } from "./dom.js";
 import * as files from "./files.js";
 import * as format from "./format.js";
+import { Listing } from "./listing.js";
+import { folderOf, urlOf } from "./places.js";
+import { replicasCell } from "./replicas.js";
+import { Rows } from "./rows.js";
 import { startUploads } from "./uploads.js";
 import { showVersions } from "./versions.js";
 
-/** @typedef {import("./format.js").Bytes} Bytes */
-
-const PAGE_SIZE = 50;
+/**
+ * @typedef {import("./format.js").Bytes} Bytes
+ * @typedef {import("./listing.js").Item} Item
+ * @typedef {import("./places.js").Place} Place
+ */
 
 // Requests may end after a sign-out has removed these from the document.
-const [rows, note, failure, more, crumbs] =
-  ["keys", "keys-note", "keys-error", "more", "crumbs"].map(byId);
+const [card, note, progress, failure, more, crumbs, deleteSelected] = ["keys-card", "keys-note",
+  "keys-progress", "keys-error", "more", "crumbs", "delete-selected"].map(byId);
 
 /**
- * Runs an action of the user, and shows its error.
+ * Runs an action of the user, and shows its error. Resolves to true if it has succeeded.
  * @param {string} what completes "Cannot ..." @param {() => Promise<void>} action
  */
 async function attempt(what, action) {
   failure.textContent = "";
   try {
     await action();
+    return true;
   } catch (error) {
     failure.textContent = `Cannot ${what}: ${explain(error)}`;
-    failure.scrollIntoView({ block: "nearest" });
+    return false;
   }
 }
 
@@ -38,181 +45,235 @@ export class KeyBrowser {
     this.nodeIds = nodeIds;
     this.role = role;
     this.root = format.bytesOfField(prefix, base64);
-    this.prefix = this.root;
-    this.snapshot = ""; // the name of the one that is shown; "": the present
-    this.cursor = "";
+    this.listing = new Listing({ prefix: this.root, snapshot: "" });
     this.generation = 0; // of the latest request; responses to earlier ones are dropped
+    /** @type {Map<string, {count: number, top: number}>} by URL: how the user left each place */
+    this.positions = new Map();
+    this.rows = new Rows((item) => this.cellsOf(item), (count) => {
+      deleteSelected.hidden = count === 0;
+      deleteSelected.textContent = `Delete ${format.count(count, "item")}`;
+    });
+  }
+
+  get place() {
+    return this.listing.place;
+  }
+
+  get url() {
+    return urlOf(this.place.prefix, this.place.snapshot);
   }
 
   start() {
-    onSubmit("search", () => this.open(format.bytesOf(inputById("prefix").value) || this.root));
-    more.addEventListener("click", () => this.loadPage());
-    byId("present").addEventListener("click", () => this.showSnapshot(""));
-    byId("new-folder").addEventListener("click", () => this.askForFolder());
-    startUploads(() => this.mayCreate() ? this.prefix : null, (folder) => {
-      if (this.prefix.startsWith(folder)) this.reload();
+    onSubmit("search", () => {
+      const prefix = folderOf(this.place.prefix) + format.bytesOf(inputById("prefix").value);
+      location.hash = urlOf(prefix, this.place.snapshot);
     });
-    this.open(this.root);
+    byId("snapshot").addEventListener("change", () => {
+      location.hash = urlOf(this.place.prefix, inputById("snapshot").value);
+    });
+    crumbs.addEventListener("click", ({ target }) => {
+      const link = /** @type {Element} */ (target).closest("a");
+      if (link && link.hash === this.url) this.refresh();
+    });
+    more.addEventListener("click", () => this.showMore());
+    deleteSelected.addEventListener("click", () => this.askToDelete(this.rows.selected()));
+    byId("new-folder").addEventListener("click", () => this.askForFolder());
+    startUploads(() => this.mayCreate() ? this.place.prefix : null, (keys) => this.refresh(keys));
   }
 
   mayWrite() {
-    return this.role !== "read-only" && !this.snapshot && this.prefix.startsWith(this.root);
+    const { prefix, snapshot } = this.place;
+    return this.role !== "read-only" && !snapshot && prefix.startsWith(this.root);
   }
 
   /** False also for the results of a search, which are not a folder. */
   mayCreate() {
-    return this.mayWrite() && (this.prefix === "" || this.prefix.endsWith("/"));
+    const { prefix } = this.place;
+    return card.isConnected && !card.hidden && this.mayWrite() && folderOf(prefix) === prefix;
+  }
+
+  /** Hides the view, and remembers the position in it. */
+  leave() {
+    if (card.hidden) return;
+    this.positions.set(this.url, { count: this.listing.items.length, top: scrollY });
+    this.generation++;
+    card.hidden = true;
   }
 
   /**
-   * Stays in the current directory.
-   * @param {string} name
+   * Shows a place, or the token's prefix if the place is above that.
+   * @param {Place} place
    */
-  showSnapshot(name) {
-    this.snapshot = name;
-    byId("keys-title").textContent = name ? `Files in ${name}` : "Files";
-    byId("present").hidden = !name;
-    this.open(this.prefix);
-    crumbs.focus();
+  async open({ prefix, snapshot }) {
+    const previous = this.place.prefix;
+    this.listing =
+      new Listing({ prefix: this.root.startsWith(prefix) ? this.root : prefix, snapshot });
+    history.replaceState(null, "", this.url);
+    card.hidden = false;
+    this.rows.show([]);
+    this.renderTools();
+    if (!card.contains(document.activeElement)) crumbs.focus();
+
+    const { count, top } = this.positions.get(this.url) || { count: 0, top: 0 };
+    if (!await this.load(this.listing.extended(count || 1))) return;
+    scrollTo(0, top);
+    if (document.activeElement === crumbs) this.rows.focus(previous);
   }
 
-  /** @param {Bytes} prefix */
-  open(prefix) {
-    this.prefix = prefix;
+  renderTools() {
+    const { prefix, snapshot } = this.place;
     const links = [this.link(this.root || "All", this.root)];
-    let path = prefix.startsWith(this.root) ? this.root : "";
-    for (const name of prefix.slice(path.length).match(/[^/]*\/|[^/]+/g) || []) {
+    const below = prefix.startsWith(this.root) ? prefix.slice(this.root.length) : "";
+    let path = this.root;
+    for (const name of below.match(/[^/]*\/|[^/]+/g) || []) {
       path += name;
       links.push(this.link(name, path));
     }
     crumbs.replaceChildren(...links);
+    byId("keys-title").textContent = snapshot ? `Files in ${snapshot}` : "Files";
+    inputById("prefix").value = format.key(prefix.slice(folderOf(prefix).length));
     byId("write-tools").hidden = byId("drop-hint").hidden = !this.mayCreate();
+    byId("select-all").hidden = !this.mayWrite();
     failure.textContent = "";
-    rows.replaceChildren();
-    this.reload();
   }
 
-  reload() {
-    this.cursor = "";
-    more.hidden = true;
-    this.loadPage();
-  }
-
-  async loadPage() {
+  /**
+   * Shows a listing once it has arrived. Resolves to false if it has failed or is outdated.
+   * @param {Promise<Listing>} request
+   */
+  async load(request) {
     const generation = ++this.generation;
-    const { prefix, snapshot, cursor } = this;
     note.textContent = "Loading…";
+    more.hidden = true; // it would extend the listing that is being replaced
     try {
-      const listing =
-        await files.list({ prefix, snapshot, cursor, delimiter: "/", limit: String(PAGE_SIZE) });
-      if (generation !== this.generation) return;
-      if (!cursor) rows.replaceChildren();
-      this.append(listing);
+      const listing = await request;
+      if (generation !== this.generation) return false;
+      this.listing = listing;
+      this.rows.show(listing.items);
+      const count = format.count(listing.items.length, "item");
+      if (listing.cursor) note.textContent = `The first ${count}`;
+      else note.textContent = listing.items.length > 0 ? count : "No files here.";
+      return true;
     } catch (error) {
       if (generation === this.generation) {
         note.textContent = `Cannot list the files: ${explain(error)}`;
       }
+      return false;
+    } finally {
+      if (generation === this.generation) more.hidden = !this.listing.cursor;
     }
   }
 
-  /** @param {files.Listing} listing */
-  append({ keys, prefixes = [], prefixes_base64: base64 = [], cursor }) {
-    const folders = [...prefixes.map(format.bytesOf), ...base64.map((text) => atob(text))];
-    // The folder's own marker is shown only if it has a value.
-    const entries = keys.filter((entry) => entry.size !== 0 || !files.keyOf(entry).endsWith("/"));
-    rows.append(
-      ...folders.map((folder) => this.folderRow(folder)),
-      ...entries.map((entry) => this.fileRow(entry)));
-    this.cursor = cursor || "";
-    more.hidden = !cursor;
-    note.textContent = cursor || rows.hasChildNodes() ? "" : "No files here.";
+  async showMore() {
+    const shown = new Set(this.listing.items);
+    if (!await this.load(this.listing.extended(shown.size + 1))) return;
+    const first = this.listing.items.find((item) => !shown.has(item));
+    if (first) this.rows.focus(first.key);
   }
 
   /**
-   * Strips the current directory, except from its own marker.
+   * Lists the place again, at least as far as before.
+   * @param {Bytes[]} created keys to load and highlight, if they are in this place
+   */
+  async refresh(created = []) {
+    const last = created.filter((key) => key.startsWith(this.place.prefix)).sort().pop();
+    await this.load(new Listing(this.place).extended(this.listing.items.length || 1, last));
+    this.rows.highlight(new Set(created));
+  }
+
+  /** @param {string} what @param {Bytes} key @param {() => Promise<void>} action */
+  async create(what, key, action) {
+    const isCreated = await attempt(what, action);
+    await this.refresh(isCreated ? [key] : []);
+    if (isCreated) this.rows.focus(key);
+  }
+
+  async askForFolder() {
+    const { prefix } = this.place;
+    const name = await askForName("New folder", "Create");
+    if (!name) return;
+    const folder = `${prefix}${format.bytesOf(name)}/`;
+    await this.create("create the folder", folder, () => files.createFolder(folder));
+  }
+
+  /** @param {Bytes} key */
+  async askToRename(key) {
+    const old = format.key(this.nameOf(key));
+    const name = await askForName(`Rename ${old}`, "Rename", old);
+    if (!name || name === old) return;
+    const target = folderOf(key) + format.bytesOf(name);
+    await this.create(`rename ${format.key(key)}`, target, () => files.renameFile(key, target));
+  }
+
+  /**
+   * Stops at the first error.
+   * @param {Item[]} items
+   */
+  async askToDelete(items) {
+    const what = items.length > 1 ? format.count(items.length, "item") : format.key(items[0].key);
+    const warning = html("p", {}, items.every(({ file }) => file)
+      ? "This cannot be undone."
+      : "A folder is deleted with everything in it. This cannot be undone.");
+    const choice = await ask(`Delete ${what}?`, [warning], ["Cancel", "Delete"], "danger");
+    if (choice !== "Delete") return;
+    // The button goes away with the selection, whereas a row passes the focus on.
+    if (document.activeElement === deleteSelected) {
+      this.rows.focus(items[0].key, { preventScroll: true });
+    }
+    for (const { key, file } of items) {
+      const name = format.key(key);
+      const remove = () => file ? files.deleteFile(key) : files.deleteFolder(key, (nDeleted) => {
+        progress.textContent = `Deleting ${name}: ${format.count(nDeleted, "key")}…`;
+      });
+      progress.textContent = `Deleting ${name}…`;
+      if (!await attempt(`delete ${name}`, remove)) break;
+    }
+    progress.textContent = "";
+    await this.refresh();
+  }
+
+  /**
+   * Strips the current folder, except from its own marker.
    * @param {Bytes} key
    */
   nameOf(key) {
-    return key.slice(this.prefix.lastIndexOf("/") + 1) || key;
+    return key.slice(folderOf(this.place.prefix).length) || key;
   }
 
   /** @param {Bytes} name @param {Bytes} prefix */
   link(name, prefix) {
-    return button({ class: "link" }, html("bdi", {}, format.key(name)), () => {
-      inputById("prefix").value = "";
-      this.open(prefix);
-      crumbs.focus(); // the button is gone
-    });
+    const href = urlOf(prefix, this.place.snapshot);
+    return html("a", { href }, html("bdi", {}, format.key(name)));
   }
 
-  /** @param {string} label @param {Bytes} key @param {() => unknown} action */
-  action(label, key, action) {
-    const description = `${label} ${format.key(this.nameOf(key))}`;
-    return button({ class: `link ${label.toLowerCase()}`, "aria-label": description },
-      label, action);
-  }
-
-  /** @param {Bytes} key @param {string} warning @param {() => Promise<void>} remove */
-  deleteAction(key, warning, remove) {
-    if (!this.mayWrite() || !files.fitsInPath(key)) return "";
-    const name = format.key(key);
-    return this.action("Delete", key, async () => {
-      const content = [html("p", {}, warning)];
-      if (await ask(`Delete ${name}?`, content, ["Cancel", "Delete"], "danger") === "Delete") {
-        await attempt(`delete ${name}`, remove);
-        this.reload();
-      }
-    });
-  }
-
-  async askForFolder() {
-    const field = /** @type {HTMLInputElement} */ (html("input", {
-      "aria-label": "Name", placeholder: "Name", required: "", autocomplete: "off",
-      pattern: String.raw`(?!\.\.?$)[^\/]+`, title: "A name without slashes, other than . and ..",
-    }));
-    if (await ask("New folder", [field], ["Cancel", "Create"], "primary") === "Create") {
-      const folder = `${this.prefix}${format.bytesOf(field.value)}/`;
-      await attempt("create the folder", () => files.createFolder(folder));
-      this.reload();
+  /** @param {Item} item */
+  cellsOf(item) {
+    const { key, file } = item;
+    const name = format.key(this.nameOf(key));
+    const mayChange = this.mayWrite() && files.fitsInPath(key);
+    /** @param {string} label @param {() => unknown} run */
+    const action = (label, run) => button(
+      { class: `link ${label.toLowerCase()}`, "aria-label": `${label} ${name}` }, label, run);
+    const select = html("td", { class: "select" }, mayChange
+      ? html("input", { type: "checkbox", class: "box", "aria-label": `Select ${name}` })
+      : "");
+    const remove = mayChange ? action("Delete", () => this.askToDelete([item])) : "";
+    if (!file) {
+      return [select, html("th", { colspan: 4 }, this.link(this.nameOf(key), key)),
+        html("td", { class: "actions" }, remove)];
     }
-  }
-
-  /** @param {Bytes} folder */
-  folderRow(folder) {
-    const remove = () => files.deleteFolder(folder, (nDeleted) => {
-      note.textContent = `Deleted ${format.count(nDeleted, "key")}…`;
-    });
-    return html("tr", {},
-      html("th", { colspan: 4 }, this.link(this.nameOf(folder), folder)),
-      html("td", { class: "actions" }, this.deleteAction(folder,
-        "This deletes the folder and everything in it, and cannot be undone.", remove)));
-  }
-
-  /** @param {files.Entry} entry */
-  fileRow(entry) {
-    const [key, { size, mtime }] = [files.keyOf(entry), entry];
-    const replicas = html("td", {});
-    this.replicasOf(key).then(
-      (content) => replicas.append(...content),
-      (error) => replicas.append(explain(error)));
-    return html("tr", {},
-      html("th", { scope: "row" }, html("bdi", {}, format.key(this.nameOf(key)))),
-      html("td", {}, size === undefined ? "corrupt" : format.bytes(size)),
-      html("td", {}, mtime ? format.date(mtime) : ""),
-      replicas,
+    return [
+      select,
+      html("th", { scope: "row" }, html("bdi", {}, name)),
+      html("td", {}, file.size === undefined ? "corrupt" : format.bytes(file.size)),
+      html("td", {}, file.mtime ? format.date(file.mtime) : ""),
+      replicasCell(key, this.nodeIds),
       html("td", { class: "actions" },
-        this.action("Download", key, () =>
-          attempt(`download ${format.key(key)}`, () => files.download(key, this.snapshot))),
-        this.action("Versions", key, () => showVersions(key)),
-        this.deleteAction(key, "This cannot be undone.", () => files.deleteFile(key))));
-  }
-
-  /** @param {Bytes} key */
-  async replicasOf(key) {
-    if (!files.fitsInPath(key)) return [format.UNKNOWN];
-    /** @type {{replicas: {id: string}[]}} */
-    const { replicas } = await get(`replicas/${format.percentEncode(key)}`);
-    return replicas.map(({ id }) =>
-      html("span", { class: `node ${hue(this.nodeIds.indexOf(id))}` }, id));
+        action("Download", () =>
+          attempt(`download ${format.key(key)}`, () => files.download(key, this.place.snapshot))),
+        action("Versions", () => showVersions(key)),
+        mayChange && !key.endsWith("/") ? action("Rename", () => this.askToRename(key)) : "",
+        remove),
+    ];
   }
 }

@@ -10,11 +10,11 @@ import {
 import { KeyBrowser } from "./keys.js";
 import { renderMove } from "./move.js";
 import { badge, renderNodes } from "./nodes.js";
+import { placeOf } from "./places.js";
 import { renderRing } from "./ring.js";
-import { startSnapshots } from "./snapshots.js";
 import { renderTasks } from "./tasks.js";
 import { renderTraffic } from "./traffic.js";
-import { startUsage } from "./usage.js";
+import { startViews } from "./views.js";
 
 /** @typedef {import("./api.js").Status} Status */
 /** @typedef {import("./health.js").State} State */
@@ -78,7 +78,7 @@ async function refreshHistories(status) {
 
 /** @param {State} state @param {import("./health.js").Problem[]} problems */
 function renderSummary(state, problems) {
-  document.title = `${state.label} · kvfs`;
+  if (!placeOf(location.hash)) document.title = `${state.label} · kvfs`;
   update(byId("verdict"), badge(state));
   update(byId("problems"), ...problems.map(({ level, label, detail }) =>
     html("li", { class: level }, html("strong", {}, `${label}.`), ` ${detail}`)));
@@ -92,7 +92,6 @@ function renderDashboard({ status, samples }, states) {
   renderTraffic([...histories.values()]);
   renderNodes(status.nodes, states, histories);
   renderTasks([...histories.values()].map(([newest]) => newest));
-  byId("dashboard").hidden = false;
 }
 
 /** @param {Cluster} cluster */
@@ -130,7 +129,7 @@ function askForToken() {
   update(byId("sign-in-error"), getToken() && "The token is wrong or has been revoked.");
   setToken("");
   byId("dashboard").remove();
-  byId("sign-out").hidden = true;
+  byId("tabs").hidden = byId("sign-out").hidden = true;
   byId("sign-in").hidden = false;
   byId("token").focus();
 }
@@ -157,18 +156,11 @@ async function fetchCluster(last) {
   return { status, hasQuorum, samples, uneven };
 }
 
-async function startKeyBrowser() {
-  const browser = new KeyBrowser(nodeIds, await get("token"));
-  browser.start();
-  startSnapshots((name) => browser.showSnapshot(name));
-  startUsage();
-}
-
 /** @param {Cluster} [last] the result of the last poll that succeeded */
 async function poll(last) {
   try {
     const cluster = await fetchCluster(last);
-    if (!last) await startKeyBrowser();
+    if (!last) startViews(new KeyBrowser(nodeIds, await get("token")));
     await refreshHistories(cluster.status);
     render(cluster);
     setTimeout(poll, POLL_MS, cluster);
@@ -183,6 +175,9 @@ async function poll(last) {
 }
 
 onSubmit("sign-in", () => switchToken(inputById("token").value.trim()));
-byId("sign-out").addEventListener("click", () => switchToken(""));
+byId("sign-out").addEventListener("click", () => {
+  history.replaceState(null, "", location.pathname); // the next token may have another prefix
+  switchToken("");
+});
 byId("sign-out").hidden = !getToken();
 poll();

@@ -1,7 +1,8 @@
-// snapshots.js - lists the snapshots and their schedule.
+// snapshots.js - lists the snapshots and their schedule, and offers them in the Files view.
 import { explain, get } from "./api.js";
-import { byId, html, update } from "./dom.js";
+import { byId, html, inputById, update } from "./dom.js";
 import * as format from "./format.js";
+import { placeOf, urlOf } from "./places.js";
 
 /**
  * @typedef {{name: string, prefix?: string, prefix_base64?: string, taken?: string, keys?: number,
@@ -11,11 +12,14 @@ import * as format from "./format.js";
 
 const POLL_MS = 3000;
 
+/** @type {string[]} of the complete snapshots, newest first */
+let names = [];
+
 /** @param {Snapshot} snapshot */
 function row({ name, prefix, prefix_base64: base64, taken, keys, bytes }) {
   return html("tr", {},
     html("th", { scope: "row" },
-      taken ? html("button", { class: "link", value: name }, name) : name),
+      taken ? html("a", { href: urlOf("", name) }, name) : name),
     html("td", { "data-label": "Size" }, keys === undefined || bytes === undefined
       ? format.UNKNOWN
       : `${format.count(keys, "key")}, ${format.bytes(bytes)}`),
@@ -24,15 +28,26 @@ function row({ name, prefix, prefix_base64: base64, taken, keys, bytes }) {
       html("bdi", {}, format.key(format.bytesOfField(prefix, base64)) || "all keys")));
 }
 
+export function renderSnapshotChoice() {
+  const { snapshot } = placeOf(location.hash) || { snapshot: "" };
+  const choices = [...new Set(["", ...names, snapshot])]; // the URL may name a deleted one
+  const menu = inputById("snapshot");
+  update(menu, ...choices.map((value) => html("option", { value }, value || "Current")));
+  if (menu.value !== snapshot) menu.value = snapshot;
+  menu.hidden = choices.length === 1;
+}
+
 /** @param {Catalog} catalog */
 function render({ snapshots, schedule }) {
   const tiers = Object.entries(schedule).map(([tier, n]) => `${n} ${tier}`);
   byId("snapshots-card").hidden = snapshots.length + tiers.length === 0;
   update(byId("schedule"), tiers.length > 0 ? `keeps ${tiers.join(", ")}` : "no schedule");
   update(byId("snapshots"), ...snapshots.reverse().map(row));
+  names = snapshots.filter(({ taken }) => taken).map(({ name }) => name);
+  renderSnapshotChoice();
 }
 
-async function poll() {
+export async function pollSnapshots() {
   if (!document.getElementById("snapshots")) return; // signed out
   try {
     render(await get("snapshots"));
@@ -40,13 +55,5 @@ async function poll() {
     const note = document.getElementById("schedule");
     if (note) update(note, `may be out of date: ${explain(error)}`);
   }
-  setTimeout(poll, POLL_MS);
-}
-
-/** @param {(name: string) => void} browse called when a snapshot is chosen */
-export function startSnapshots(browse) {
-  byId("snapshots").addEventListener("click", ({ target }) => {
-    if (target instanceof HTMLButtonElement) browse(target.value);
-  });
-  poll();
+  setTimeout(pollSnapshots, POLL_MS);
 }

@@ -1,48 +1,48 @@
 // uploads.js - uploads dropped or chosen files and folders, and shows their progress.
 //
 // Files are sent one at a time, which leaves the browser's other connections to the status polls.
-import { explain } from "./api.js";
+import { explain, hasStatus } from "./api.js";
 import { ask } from "./dialog.js";
-import { button, byId, html, inputById } from "./dom.js";
+import { button, byId, html, update } from "./dom.js";
 import { createFolder, stat, storeFile } from "./files.js";
 import * as format from "./format.js";
+import { acceptDrops, acceptPicks } from "./sources.js";
 
 /**
  * @typedef {import("./format.js").Bytes} Bytes
- * @typedef {File | FileSystemEntry} Source
+ * @typedef {import("./sources.js").Source} Source
  */
 
-const [card, rows, picker] = [byId("keys-card"), byId("uploads"), inputById("picker")];
+const [panel, rows, summary, bar, closeButton] =
+  ["uploads-card", "uploads", "uploads-total", "uploads-bar", "uploads-close"].map(byId);
 
-/**
- * Yields a source and all that is in it. A folder has no `file`, and precedes its contents.
- * @param {Source} source @param {Bytes} folder
- * @returns {AsyncGenerator<{key: Bytes, file?: File}>}
- */
-async function* walk(source, folder) {
-  const key = folder + format.bytesOf(source.name);
-  if (source instanceof File) {
-    yield { key, file: source };
-  } else if (source.isFile) {
-    const entry = /** @type {FileSystemFileEntry} */ (source);
-    yield { key, file: await new Promise((resolve, reject) => entry.file(resolve, reject)) };
-  } else {
-    yield { key: `${key}/` };
-    const reader = /** @type {FileSystemDirectoryEntry} */ (source).createReader();
-    let entries;
-    do {
-      entries = await new Promise((resolve, reject) => reader.readEntries(resolve, reject));
-      for (const entry of entries) yield* walk(entry, `${key}/`);
-    } while (entries.length > 0);
-  }
+/** @type {Set<Upload>} those that wait or run */
+const pending = new Set();
+// bytesDone includes what was skipped, cancelled or has failed, so that the bar reaches its end.
+const NO_TOTAL = { files: 0, filesStored: 0, bytes: 0, bytesDone: 0 };
+let total = { ...NO_TOTAL }; // since the queue was last empty
+
+function renderTotal() {
+  const files = `${format.number(total.filesStored)} of ${format.count(total.files, "file")}`;
+  summary.textContent = pending.size > 0
+    ? `Uploading: ${files}, ${format.bytes(total.bytesDone)} of ${format.bytes(total.bytes)}`
+    : `Uploaded ${files}`;
+  bar.setAttribute("value", String(total.bytesDone / (total.bytes || 1)));
+  bar.hidden = pending.size === 0;
+  update(closeButton, pending.size > 0 ? "Cancel all" : "Dismiss");
+}
+
+function cancelAll() {
+  for (const upload of pending) upload.cancel();
 }
 
 /** What was dropped or chosen at once. */
 class Batch {
-  /** @param {Bytes} folder */
-  constructor(folder) {
+  /** @param {Source[]} sources @param {Bytes} folder */
+  constructor(sources, folder) {
     this.folder = folder;
     this.choice = ""; // the user's latest about an existing file
+    this.uploads = sources.map((source) => new Upload(source, this));
   }
 
   /** @param {Bytes} key */
@@ -50,100 +50,128 @@ class Batch {
     if (!this.choice.endsWith(" all")) {
       this.choice = await ask(`Replace ${format.key(key)}?`,
         [html("p", {}, "A file of this name already exists.")],
-        ["Skip", "Skip all", "Replace all", "Replace"], "danger");
+        ["Skip", "Skip all", "Cancel all", "Replace all", "Replace"], "danger");
     }
+    if (this.choice === "Cancel all") cancelAll();
     return this.choice.startsWith("Replace");
+  }
+
+  /** Resolves to the keys of the sources of which a file was stored. */
+  async run() {
+    for (const upload of this.uploads) await upload.run();
+    return this.uploads.filter(({ hasStored }) => hasStored).map(({ key }) => key);
   }
 }
 
-/** One file, or one folder with its contents. */
+/** The upload of one source. Its row goes away at the end, unless it shows an error. */
 class Upload {
   /** @param {Source} source @param {Batch} batch */
   constructor(source, batch) {
-    const name = format.key(format.bytesOf(source.name));
-    this.source = source;
     this.batch = batch;
-    this.cancel = new AbortController();
+    /** @type {Bytes} */
+    this.key = batch.folder + format.bytesOf(source.name);
+    /** @type {import("./sources.js").Part[]} */
+    this.parts = [];
+    this.bytes = 0;
+    this.bytesDone = 0;
+    this.hasStored = false;
+    this.controller = new AbortController();
+    this.name = html("bdi", {}, format.key(format.bytesOf(source.name)));
     this.status = html("span", { class: "muted" }, "Waiting");
-    this.bar = html("progress", { "aria-label": `Upload of ${name}`, value: 0 });
-    this.button = button({ class: "link" }, "Cancel", () => this.close());
-    this.row = html("li", {}, html("bdi", {}, name), this.status, this.button, this.bar);
+    this.row = html("li", {}, this.name, this.status,
+      button({ class: "link" }, "Cancel", () => this.cancel()));
     rows.append(this.row);
+    pending.add(this);
+    this.counted = this.count(source).catch((error) => this.fail(error));
   }
 
-  close() {
-    this.cancel.abort();
+  get isCancelled() {
+    return this.controller.signal.aborted;
+  }
+
+  /**
+   * Runs at once, so that the total includes the uploads that wait.
+   * @param {Source} source
+   */
+  async count(source) {
+    for await (const part of source.parts) {
+      if (this.isCancelled) return;
+      this.parts.push(part);
+      if (!part.file) continue;
+      this.bytes += part.file.size;
+      total.bytes += part.file.size;
+      total.files++;
+      renderTotal();
+    }
+  }
+
+  /** @param {number} bytesDone */
+  advanceTo(bytesDone) {
+    total.bytesDone += bytesDone - this.bytesDone;
+    this.bytesDone = bytesDone;
+    this.status.textContent = `${format.bytes(bytesDone)} of ${format.bytes(this.bytes)}`;
+    renderTotal();
+  }
+
+  end() {
+    pending.delete(this);
     this.row.remove();
+    this.advanceTo(this.bytes);
   }
 
-  /** Resolves to false if the upload has failed; its row then says why. */
+  cancel() {
+    this.controller.abort();
+    this.end();
+  }
+
+  /** @param {unknown} error */
+  fail(error) {
+    if (this.isCancelled) return;
+    this.row.before(html("li", {}, this.name,
+      html("span", { class: "error", role: "alert" }, `Upload failed: ${explain(error)}`)));
+    // Without space, a quorum or a token, each further file would fail in the same way.
+    const isGeneral = [401, 503, 507].some((status) => hasStatus(error, status));
+    for (const upload of isGeneral ? this.batch.uploads : [this]) upload.cancel();
+  }
+
   async run() {
+    await this.counted;
     try {
-      await this.send();
-      this.status.textContent = "Done";
-      return true;
+      for (const { path, file } of this.parts) {
+        if (this.isCancelled) return;
+        const key = this.batch.folder + format.bytesOf(path);
+        this.name.textContent = format.key(format.bytesOf(path));
+        if (file) await this.send(key, file);
+        else await createFolder(key);
+      }
+      this.end();
     } catch (error) {
-      this.status.replaceWith(
-        html("span", { class: "error", role: "alert" }, `Upload failed: ${explain(error)}`));
-      return false;
-    } finally {
-      this.button.textContent = "Dismiss";
-      this.bar.remove();
+      this.fail(error);
     }
   }
 
-  async send() {
-    const { signal } = this.cancel;
-    const items = [];
-    for await (const item of walk(this.source, this.batch.folder)) {
-      if (signal.aborted) return;
-      items.push(item);
-    }
-    const total = items.reduce((sum, { file }) => sum + (file ? file.size : 0), 0);
-    let done = 0;
-    /** @param {number} sent of the current file */
+  /** @param {Bytes} key @param {File} file */
+  async send(key, file) {
+    const before = this.bytesDone;
+    /** @param {number} sent */
     const onProgress = (sent) => {
-      this.status.textContent = `${format.bytes(done + sent)} of ${format.bytes(total)}`;
-      this.bar.setAttribute("value", String((done + sent) / (total || 1)));
+      if (!this.isCancelled) this.advanceTo(before + sent);
     };
-    for (const { key, file } of items) {
-      if (signal.aborted) return;
-      onProgress(0);
-      if (!file) {
-        await createFolder(key);
-        continue;
-      }
-      const exists = Boolean(await stat(key));
-      if (!exists || await this.batch.confirmReplace(key)) {
-        await storeFile(key, exists, { body: file, onProgress, signal });
-      }
-      done += file.size;
+    onProgress(0);
+    const exists = Boolean(await stat(key));
+    if (this.isCancelled) return;
+    if (!exists || await this.batch.confirmReplace(key)) {
+      await storeFile(key, exists, { body: file, onProgress, signal: this.controller.signal });
+      this.hasStored = true;
+      total.filesStored++;
     }
+    onProgress(file.size);
   }
-}
-
-/** @param {() => boolean} isAllowed @param {(sources: Source[]) => void} onDrop */
-function acceptDrops(isAllowed, onDrop) {
-  // The whole window takes drops. Otherwise a near miss would make the browser open the file.
-  window.addEventListener("dragover", (event) => {
-    if (!event.dataTransfer || !event.dataTransfer.types.includes("Files")) return;
-    event.preventDefault();
-    event.dataTransfer.dropEffect = isAllowed() ? "copy" : "none";
-    card.classList.toggle("dropping", isAllowed());
-  });
-  window.addEventListener("dragleave", () => card.classList.remove("dropping"));
-  window.addEventListener("drop", (event) => {
-    if (!event.dataTransfer || !event.dataTransfer.types.includes("Files")) return;
-    event.preventDefault();
-    card.classList.remove("dropping");
-    onDrop([...event.dataTransfer.items].flatMap(
-      (item) => item.webkitGetAsEntry() || item.getAsFile() || []));
-  });
 }
 
 /**
  * @param {() => Bytes | null} destination the folder that takes uploads now, if any
- * @param {(folder: Bytes) => void} onChange called when the uploads of a batch have ended
+ * @param {(keys: Bytes[]) => void} onChange called with the result of each batch
  */
 export function startUploads(destination, onChange) {
   let queue = Promise.resolve();
@@ -151,24 +179,27 @@ export function startUploads(destination, onChange) {
   const enqueue = (sources) => {
     const folder = destination();
     if (folder === null) return;
-    const batch = new Batch(folder);
-    const uploads = sources.map((source) => new Upload(source, batch));
-    rows.scrollIntoView({ block: "nearest" });
+    if (pending.size === 0) total = { ...NO_TOTAL };
+    const batch = new Batch(sources, folder);
+    panel.hidden = false;
+    renderTotal();
     queue = queue.then(async () => {
-      const finished = [];
-      for (const upload of uploads) if (await upload.run()) finished.push(upload);
-      for (const upload of finished) upload.close();
-      onChange(folder);
+      onChange(await batch.run());
     });
   };
 
   acceptDrops(() => destination() !== null, enqueue);
-  byId("upload").addEventListener("click", () => picker.click());
-  picker.addEventListener("change", () => {
-    enqueue([...picker.files || []]);
-    picker.value = ""; // so that the same file can be chosen again
+  acceptPicks("upload", "picker", enqueue);
+  acceptPicks("upload-folder", "folder-picker", enqueue);
+  closeButton.addEventListener("click", () => {
+    if (pending.size > 0) {
+      cancelAll();
+    } else {
+      rows.replaceChildren();
+      panel.hidden = true;
+    }
   });
   window.addEventListener("beforeunload", (event) => {
-    if (document.querySelector("#uploads progress")) event.preventDefault();
+    if (pending.size > 0 && panel.isConnected) event.preventDefault();
   });
 }

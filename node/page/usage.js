@@ -2,6 +2,7 @@
 import { explain, get } from "./api.js";
 import { byId, html, update } from "./dom.js";
 import * as format from "./format.js";
+import { placeOf, urlOf } from "./places.js";
 
 /**
  * @typedef {{prefix?: string, prefix_base64?: string, bytes: number, keys: number}} Usage
@@ -13,15 +14,20 @@ const COUNT_TIMEOUT_MS = 600e3;
 const DIRECTORIES_MAX = 10;
 const WARNING_PERCENT = 90;
 
+/** @type {Quota[]} fullest first */
+let latestQuotas = [];
+
 /** @param {Usage} usage */
-function nameOf({ prefix, prefix_base64: base64 }) {
-  return format.key(format.bytesOfField(prefix, base64)) || "all keys";
-}
+const prefixOf = (usage) => format.bytesOfField(usage.prefix, usage.prefix_base64);
+
+/** @param {Usage} usage */
+const nameOf = (usage) => format.key(prefixOf(usage)) || "all keys";
 
 /** @param {Usage} usage @param {string} size @param {string} keys @param {Element} share */
 function row(usage, size, keys, share) {
   return html("tr", {},
-    html("th", { scope: "row" }, html("bdi", {}, nameOf(usage))),
+    html("th", { scope: "row" },
+      html("a", { href: urlOf(prefixOf(usage)) }, html("bdi", {}, nameOf(usage)))),
     html("td", { "data-label": "Size" }, size),
     html("td", { "data-label": "Keys" }, keys),
     html("td", { "data-label": "Share" }, share));
@@ -46,6 +52,16 @@ function quotaRow(quota) {
     bar(`Quota of ${nameOf(quota)}`, quota.percent, quota.percent >= 100 ? "bad" : tone));
 }
 
+/** Shows the fullest quota that covers the folder of the Files view. */
+export function renderFolderQuota() {
+  const place = placeOf(location.hash);
+  const quota = place && latestQuotas.find((each) => place.prefix.startsWith(prefixOf(each)));
+  update(byId("keys-quota"), quota
+    ? `Quota of ${nameOf(quota)}: ${ofLimit(quota.bytes, quota.max_bytes, format.bytes)}, ` +
+      `${ofLimit(quota.keys, quota.max_keys, format.number)} keys`
+    : "");
+}
+
 async function pollQuotas() {
   if (!document.getElementById("quotas")) return; // signed out
   try {
@@ -53,7 +69,9 @@ async function pollQuotas() {
     const { quotas, counted } = await get("quotas");
     byId("quotas-card").hidden = quotas.length === 0;
     update(byId("quotas-note"), counted ? "" : "still counting");
-    update(byId("quotas"), ...quotas.sort((a, b) => b.percent - a.percent).map(quotaRow));
+    latestQuotas = quotas.sort((a, b) => b.percent - a.percent);
+    update(byId("quotas"), ...latestQuotas.map(quotaRow));
+    renderFolderQuota();
   } catch (error) {
     const note = document.getElementById("quotas-note");
     if (note) update(note, `may be out of date: ${explain(error)}`);
@@ -77,8 +95,11 @@ async function countDirectories() {
   }
 }
 
+export function countDirectoriesOnce() {
+  if (!byId("usage-note").hasChildNodes()) countDirectories();
+}
+
 export function startUsage() {
   byId("recount").addEventListener("click", countDirectories);
-  countDirectories();
   pollQuotas();
 }

@@ -11,7 +11,7 @@ import tempfile
 from kvtest import Skip, request, soon, wait_until
 
 LIMIT_S = 60
-TAB, ENTER, ESCAPE = "\ue004", "\ue007", "\ue00c"
+TAB, ENTER, ESCAPE, DOWN = "\ue004", "\ue007", "\ue00c", "\ue015"
 FLAGS = ["--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking",
          "--disable-component-update", "--disable-sync", "--disable-dev-shm-usage", "--hide-scrollbars",
          "--no-proxy-server", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE localhost, EXCLUDE 127.0.0.1"]
@@ -86,11 +86,11 @@ class Browser:
         self.devtools("Input.insertText", text=text)
 
     def click(self, *labels):
-        """Waits for a visible button with each label or text in turn, and activates it."""
-        script = """[...(document.querySelector('dialog[open]') || document).querySelectorAll('button')].some(e =>
-            e.checkVisibility() && (e.ariaLabel || e.innerText) === arguments[0] && (e.click(), true))"""
+        """Waits for a visible control with each label or text in turn, and activates it."""
+        script = """[...(document.querySelector('dialog[open]') || document).querySelectorAll('a, button, input')]
+            .some(e => e.checkVisibility() && (e.ariaLabel || e.innerText) === arguments[0] && (e.click(), true))"""
         for label in labels:
-            wait_until(lambda: self.eval(script, label), LIMIT_S, f"a button {label!r}")
+            wait_until(lambda: self.eval(script, label), LIMIT_S, f"a control {label!r}")
 
     def choose(self, selector, *paths):
         """Selects files in an <input type=file>."""

@@ -8,7 +8,7 @@ import urllib.parse
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
-from browser import ENTER, LIMIT_S, TAB, chromium  # noqa: E402
+from browser import DOWN, ENTER, LIMIT_S, TAB, chromium  # noqa: E402
 from elastic import fill, join, run, throttled  # noqa: E402
 from kvctl import kvctl  # noqa: E402
 from kvtest import Claims, Cluster, Gateway, eq, wait_until  # noqa: E402
@@ -38,6 +38,8 @@ def submit(selector, text=""):
 
 def check_keys(c):
     with t.claim("keys named like markup stay text, and odd bytes are escaped"):
+        page.emulate(1200, 950, "light")  # a narrow window omits the replicas
+        page.click("Files")
         page.expect(NAMES, ["a+b %/", "\\xff/", *MARKUP, "é\\u{202e}"])
         eq(page.eval("document.querySelectorAll('main script, main img').length"), 0)
 
@@ -45,17 +47,15 @@ def check_keys(c):
         replicas = c.http("GET", "/replicas/%3Cscript%3E").json()["replicas"]
         page.expect("#keys tr:nth-child(4) .node", [replica["id"] for replica in replicas])
 
-    with t.claim("the keyboard opens a folder, returns, searches and loads more"):
-        page.press(TAB * 8 + ENTER)
+    with t.claim("the keyboard opens a folder, returns and searches"):
+        page.focus("#keys a")
+        page.press(DOWN + ENTER)
         page.expect(NAMES, ["inside"])
         page.press(TAB + ENTER)
-        page.expect("#crumbs button", ["All"])
+        page.expect("#keys :focus", ["\\xff/"])
         submit("#prefix", "a+b %/")
-        page.expect(NAMES, [f"{k:02}" for k in range(50)])
-        submit("#more")
         page.expect(NAMES, [f"{k:02}" for k in range(51)])
-        eq(page.texts("#more"), [])
-        submit("#crumbs button")
+        submit("#status-tab")
 
 
 def check_figures(c):
@@ -120,15 +120,16 @@ def check_snapshots(c):
         run(c, "snapshot", "create", "all")
         run(c, "snapshot", "create", "part", "--prefix=<b>/")
         eq(c.http("DELETE", "/kv/%3Cb%3E/gone").status, 204)
-        page.expect("#snapshots button", ["part", "all"])
+        page.expect("#snapshots a", ["part", "all"])
         page.expect("#snapshots bdi", ["<b>/", "all keys"])
-        submit("#snapshots button")
+        submit("#snapshots a")
         page.expect("#keys-title", ["Files in part"])
         page.expect(NAMES, ["<b>/"])
-        submit("#keys button")
+        submit("#keys a")
         page.expect(NAMES, ["gone"])
         screenshot("snapshots")
-        submit("#present")
+        page.focus("#snapshot")
+        page.press("C")  # Current
         page.expect("#keys-note", ["No files here."])
 
     with t.claim("a scheduled snapshot that any node finds over 30 minutes late is one warning"):
@@ -201,6 +202,7 @@ def check_secured(c):
         token = created.stdout.decode().strip()
         submit("#token", token)
         page.expect(NAMES, ["plan"])
+        page.click("Status")
         page.expect("[data-label='Live keys']", ["2\n0 tombstones"] * 3)
         urls = page.eval("performance.getEntries().map(entry => entry.name)")
         assert c.url(1, "/status") in urls and token not in str(urls), urls

@@ -6,7 +6,7 @@ from urllib.parse import quote
 
 import pytest
 
-from browser import ENTER, ESCAPE, LIMIT_S, chromium
+from browser import ENTER, ESCAPE, LIMIT_S, TAB, chromium
 from kvctl import kvctl
 from kvtest import soon, wait_until
 from ports import free_ports
@@ -42,7 +42,7 @@ def cluster(make_cluster):
 
 @pytest.fixture
 def page(browser, cluster):
-    browser.open(cluster.url(1))
+    browser.open(cluster.url(1, "/#files/"))
     yield browser
     browser.limit_upload(-1)
     browser.eval("sessionStorage.clear()")
@@ -80,13 +80,111 @@ def expect_within(page, selector, text):
     soon(lambda: [text in shown or shown for shown in page.texts(selector)], [True], LIMIT_S)
 
 
+def test_history_and_links_keep_the_folder(page, cluster):
+    odd = "é %41?snapshot=x#/"
+    for key in f"team/a/{odd}file", "team/a/other", "secret/a":
+        cluster.put(key)
+    page.open(cluster.url(1, "/#files/team/a/"))
+    sign_in(page, cluster, "--prefix", "team/")
+    page.click(odd)
+    page.expect(NAMES, ["file"])
+    for step, names in ("refresh", ["file"]), ("back", [odd, "other"]), ("forward", ["file"]):
+        page.command(f"/{step}")
+        page.expect(NAMES, names)
+    page.click("Status")
+    page.expect(NAMES, [])
+    page.click("Files")
+    page.expect(NAMES, ["file"])
+
+    page.open(cluster.url(1, "/#files/secret/%"))
+    expect_within(page, "#keys-note", "token with the prefix team/")
+    page.click("team/", "a/")
+    page.expect(NAMES, [odd, "other"])
+    page.focus("#prefix")
+    page.press("ot" + ENTER)
+    page.expect(NAMES, ["other"])
+    cluster.put("team/a/otter")
+    page.click("ot")  # the link to the current place lists it again
+    page.expect(NAMES, ["other", "otter"])
+
+
+def test_changes_keep_the_place_in_a_long_folder(page, cluster, tmp_path):
+    def top_of(name):
+        return page.eval(f"document.querySelector('[aria-label=\"Delete {name}\"]').getBoundingClientRect().top")
+
+    with contextlib.closing(cluster.connect()) as connection:
+        for i in range(600):
+            assert cluster.http("PUT", f"/kv/{i:03}", b"", conn=connection).status == 201
+    sign_in(page, cluster)
+    page.click("Show more")
+    page.expect("#keys-note", ["600 items"])
+    page.focus("[aria-label='Delete 540']")
+    top = pytest.approx(top_of("540"), abs=2)
+    page.press(ENTER)
+    page.expect("dialog h2", ["Delete 540?"])
+    page.press(TAB + ENTER)
+    page.expect("#keys-note", ["599 items"])
+    assert (page.eval("document.activeElement.ariaLabel"), top_of("541")) == ("Delete 541", top)
+    page.click("Status")
+    page.expect(NAMES, [])
+    page.command("/back")
+    page.expect("#keys-note", ["599 items"])
+    assert top_of("541") == top
+
+    page.command("/refresh")
+    expect_within(page, "#keys-note", "The first ")
+    page.choose("#picker", local(tmp_path / "last"))
+    page.expect("#keys .new th", ["last"])
+
+
+def test_renaming_and_deleting_a_selection(page, cluster):
+    for name in "dir/x", "a.txt", "b.txt", "c", "d":
+        cluster.put(f"team/{name}", name.encode())
+    sign_in(page, cluster, "--prefix", "team/")
+    for old, typed, error in ("a.txt", "b", "b.txt already exists"), ("c", "dir", "dir is a folder"):
+        page.click(f"Rename {old}")
+        page.press(typed + ENTER)
+        page.expect("#keys-error", [f"Cannot rename team/{old}: team/{error}"])
+    page.click("Rename a.txt")
+    page.press("z +" + ENTER)
+    page.expect(NAMES, ["dir/", "b.txt", "c", "d", "z +.txt"])
+    assert cluster.get("team/z +.txt") == b"a.txt"
+
+    page.click("Select dir/")
+    page.eval("document.querySelector('[aria-label=\"Select c\"]')"
+              ".dispatchEvent(new MouseEvent('click', {shiftKey: true, bubbles: true}))")
+    assert cluster.http("DELETE", "/kv/team/b.txt").status == 204
+    page.click("Delete 3 items", "Delete")
+    page.expect(NAMES, ["d", "z +.txt"])
+    page.click("Select all that are shown", "Delete 2 items", "Delete")
+    page.expect("#keys-note", ["No files here."])
+
+
+def test_many_uploads_have_a_total_and_are_cancelled_together(page, cluster, tmp_path):
+    local(tmp_path / "tree/sub/a")
+    sign_in(page, cluster)
+    page.limit_upload(1024)
+    page.choose("#picker", local(tmp_path / "empty", b""), local(tmp_path / "slow", bytes(8 * MIB)),
+                *(local(tmp_path / str(i)) for i in range(297)))
+    page.drop("#keys-card", tmp_path / "tree")
+    expect_within(page, "#uploads-total", "Uploading: 1 of 300 files")
+    expect_within(page, "#uploads-total", " of 8 MiB")
+    page.click("Cancel all")
+    page.expect("#uploads-total, #uploads li", ["Uploaded 1 of 300 files"])
+
+    page.limit_upload(-1)
+    page.choose("#folder-picker", tmp_path / "tree")  # it runs after all earlier uploads
+    page.expect("#uploads-total", ["Uploaded 1 of 1 file"])
+    assert cluster.keys() == ["empty", "tree/", "tree/sub/", "tree/sub/a"]
+
+
 def test_a_large_file_with_progress_on_a_slow_link(page, cluster, download, tmp_path):
     large = local(tmp_path / "large.bin", os.urandom(LARGE_MIB * MIB))
     sign_in(page, cluster)
     page.limit_upload(MIB // 4)
     page.drop("#keys-card", large)
     page.expect("#uploads bdi", ["large.bin"])
-    wait_until(lambda: 0 < page.eval("document.querySelector('#uploads progress').value") < 1, LIMIT_S, "progress")
+    wait_until(lambda: 0 < page.eval("document.querySelector('#uploads-bar').value") < 1, LIMIT_S, "progress")
     page.click("Cancel")
     page.limit_upload(-1)
     page.drop("#keys-card", local(tmp_path / "next"))
@@ -122,6 +220,8 @@ def test_dots_in_a_key_reach_no_other_key(page, cluster, download, tmp_path):
     assert page.texts("[aria-label='Delete ..']") == []
     page.click("d/")
     page.click("../")
+    page.expect(NAMES, ["a"])
+    page.command("/refresh")
     assert download("a").read_bytes() == b"d/../a"
     page.click("Delete a", "Delete")
     page.expect("#keys-note", ["No files here."])
@@ -183,7 +283,9 @@ def test_replaced_files_and_their_versions(page, cluster, download, tmp_path):
     page.click("Versions b")
     page.expect("dialog p", ["This file is in 1 snapshot."])
     assert [download(name).read_bytes() for name in ("Current version", "monday")] == [b"new", b"old"]
-    page.click("Close", "monday")
+    page.click("Close", "Status", "monday")
+    page.expect("#keys-title", ["Files in monday"])
+    page.command("/refresh")
     saved = download("c")
     assert (saved.name, saved.read_bytes()) == ("c", b"old")
     assert page.texts("#write-tools, #drop-hint, .delete") == []
@@ -193,7 +295,7 @@ def test_a_read_only_token_is_offered_no_changes(page, cluster, download, tmp_pa
     cluster.put("team/a")
     cluster.put("team/d/a")
     sign_in(page, cluster, "--role", "read-only", "--prefix", "team/")
-    page.expect("#keys-card button", ["team/", "List", "d/", "Download", "Versions"])
+    page.expect("#keys-card :is(a, button, [type=checkbox])", ["team/", "Find", "d/", "Download", "Versions"])
     page.drop("#keys-card", local(tmp_path / "b"))
     assert download("a").read_bytes() == b"value"
     assert page.texts("#uploads li, #drop-hint") == []
@@ -206,8 +308,10 @@ def test_a_full_quota_and_an_outage_are_reported(page, cluster, download, tmp_pa
     cluster.put("team/a", os.urandom(2 * MIB))
     set_quota(cluster, "team/", "--bytes", "1M")
     sign_in(page, cluster, "--prefix", "team/")
-    page.drop("#keys-card", local(tmp_path / "b", os.urandom(16 * MIB)))
+    page.drop("#keys-card", local(tmp_path / "b", os.urandom(16 * MIB)), local(tmp_path / "c"))
+    page.expect("#uploads-total", ["Uploaded 0 of 2 files"])
     expect_within(page, "#uploads .error", "quota")
+    expect_within(page, "#keys-quota", "Quota of team/: 2 MiB of 1 MiB")
     page.click("Dismiss")
     assert download("a").stat().st_size == 2 * MIB
 
