@@ -461,6 +461,11 @@ static int open_access(struct node *n, struct err *err)
     for (unsigned i = 0; i < s->n_public_scopes; i++)
         log_event(LOG_LEVEL_INFO, "public-files", "prefix=%s",
                   log_quote(s->public_scopes[i].prefix, s->public_scopes[i].prefix_len));
+    if (s->n_public_scopes > 0) {
+        s->media_types = media_types_load(MEDIA_TYPES_PATH);
+        if (s->media_types == NULL)
+            return err_set(err, -ENOMEM, "no memory for " MEDIA_TYPES_PATH);
+    }
     s->tickets = tickets_new(s->clock);
     if (s->tickets == NULL)
         return err_set(err, -ENOMEM, "no memory for download tickets");
@@ -621,6 +626,7 @@ static void services_stop(struct node *n)
     keyring_close(s->keyring);
     cluster_close(s->cluster);
     tickets_free(s->tickets);
+    media_types_free(s->media_types);
     workers_free(s->workers);
     spool_set_workers(NULL);
     upkeep_free(s->upkeep);

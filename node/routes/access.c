@@ -6,7 +6,9 @@
 #include <strings.h>
 
 #include "common/base/log.h"
+#include "common/base/text.h"
 #include "common/proto/keypath.h"
+#include "node/http/visit.h"
 #include "node/routes/routes.h"
 #include "node/routes/tickets.h"
 
@@ -104,13 +106,10 @@ static bool admit_ticket(struct service *s, struct exchange *x, struct span id, 
     return true;
 }
 
-bool access_grant_public(const struct service *s, const struct exchange *x, struct span key,
-                         struct scope *scope)
+static bool cover_public_prefix(const struct service *s, struct span key, struct scope *scope)
 {
     bool is_public = false;
 
-    if (!request_is_read(x) || key.len == 0 || key.data[key.len - 1] == '/')
-        return false;
     for (unsigned i = 0; i < s->n_public_scopes; i++) {
         struct span prefix = scope_prefix(&s->public_scopes[i]);
 
@@ -124,15 +123,61 @@ bool access_grant_public(const struct service *s, const struct exchange *x, stru
     return is_public;
 }
 
-/* Any query needs a token: snapshot=NAME and read=one can return what has been deleted. */
-static bool admit_public(const struct service *s, const struct exchange *x, struct span path,
+bool access_grant_public(const struct service *s, const struct exchange *x, struct span key,
                          struct scope *scope)
 {
-    struct buf key = {0};
-    bool is_public = s->n_public_scopes > 0 && exchange_query(x).len == 0 &&
-                     key_from_url(&key, path) == 0 && key.err == 0 &&
-                     access_grant_public(s, x, buf_span(&key), scope);
+    return request_is_read(x) && key.len > 0 && key.data[key.len - 1] != '/' &&
+           cover_public_prefix(s, key, scope);
+}
 
+bool access_grant_visit(const struct service *s, const struct exchange *x, struct span path,
+                        struct scope *scope)
+{
+    /* With allow_anonymous, clients of the API lack credentials too, and they mean exact keys. */
+    return !s->cfg->auth.allow_anonymous && request_is_read(x) && visit_is_possible(path) &&
+           cover_public_prefix(s, path, scope);
+}
+
+void access_allow_any_origin(struct exchange *x)
+{
+    struct response added = {0};
+
+    response_header(&added, "Access-Control-Allow-Origin", "*");
+    if (added.headers.err == 0)
+        exchange_add_headers(x, &added);
+    response_fini(&added);
+}
+
+/*
+ * snapshot=NAME and read=one can return what has been deleted, so they need a token. A visit
+ * ignores all other parameters, which pages and git add.
+ */
+static bool selects_version(struct span query)
+{
+    while (query.len > 0) {
+        struct span param = text_until(&query, '&'), name = text_until(&param, '=');
+
+        if (text_is(name, "snapshot") || text_is(name, "read"))
+            return true;
+    }
+    return false;
+}
+
+static bool admit_public(const struct service *s, struct exchange *x, struct span path,
+                         struct grant *grant)
+{
+    struct span query = exchange_query(x);
+    struct buf key = {0};
+    bool is_public = false;
+
+    if (s->n_public_scopes > 0 && key_from_url(&key, path) == 0 && key.err == 0) {
+        grant->is_visitor = !grant->has_token && !selects_version(query) &&
+                            access_grant_visit(s, x, buf_span(&key), &grant->scope);
+        is_public = grant->is_visitor ||
+                    (query.len == 0 && access_grant_public(s, x, buf_span(&key), &grant->scope));
+    }
+    if (grant->is_visitor)
+        access_allow_any_origin(x);
     buf_fini(&key);
     return is_public;
 }
@@ -162,7 +207,7 @@ bool access_check(struct service *s, struct exchange *x, enum access access, str
     out->has_token = s->keyring != NULL && hash_bearer(x, out->hash);
     if (out->has_token && !admit_token(s, x, access, out))
         return false;
-    if (access == ACCESS_VALUE && admit_public(s, x, rest, &out->scope))
+    if (access == ACCESS_VALUE && admit_public(s, x, rest, out))
         return true;
     if (!out->has_token && !admit_anonymous(s, x, out))
         return false;

@@ -21,6 +21,7 @@ enum access {
 struct grant {
     struct scope scope;
     bool has_token;
+    bool is_visitor; /* see visit.h */
     uint8_t hash[TOKEN_HASH_LEN];
 };
 
@@ -42,6 +43,17 @@ bool access_admit_anonymous(struct service *s);
  */
 bool access_grant_public(const struct service *s, const struct exchange *x, struct span key,
                          struct scope *scope);
+/*
+ * The same for a request without credentials, whose decoded path may also name a directory. If it
+ * returns true, the caller must respond by download_visit().
+ */
+bool access_grant_visit(const struct service *s, const struct exchange *x, struct span path,
+                        struct scope *scope);
+/*
+ * Lets pages of any origin read the coming response to a visitor. A sandboxed page has no origin,
+ * so it needs this even for its own modules and fonts.
+ */
+void access_allow_any_origin(struct exchange *x);
 /* For responses that stay open. */
 bool access_is_revoked(struct service *s, const struct grant *grant);
 /* Replies 403, naming the scope. */

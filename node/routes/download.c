@@ -11,12 +11,17 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "common/base/text.h"
 #include "node/routes/value_stream.h"
 
 #define TRIES_MAX 3u /* then the read itself brings WHOLE_LEN bytes */
 #define READ_AHEAD_PARTS 4u
 /* Up to this size a response is complete before it is sent, so that any error has a status. */
 #define WHOLE_LEN MEMORY_BLOB_MAX
+/* Never add allow-same-origin: the status page keeps its token in this origin's storage. */
+#define POLICY_PUBLIC                                                                              \
+    "sandbox allow-scripts allow-downloads allow-forms allow-modals allow-popups "                 \
+    "allow-popups-to-escape-sandbox"
 
 static bool is_head(const struct exchange *x)
 {
@@ -152,6 +157,38 @@ static void respond(struct download *d, const struct read_result *res, const str
     }
 }
 
+static void read_visited_key(struct download *d)
+{
+    d->args.key = buf_span(&d->visit.key);
+    d->tries = 0;
+    if (d->visit.key.err < 0)
+        fail(d, -ENOMEM, "out of memory");
+    else
+        download_start(d);
+}
+
+/* The location is relative, so it holds behind a proxy and cannot name another host. */
+static void redirect_to_directory(struct download *d)
+{
+    struct span path = request_path(d->x), query = exchange_query(d->x), name = {0};
+    struct response r = {.status = 302};
+    struct buf location = {0};
+
+    while (path.len > 0)
+        name = text_until(&path, '/');
+    buf_add_str(&location, "./");
+    buf_add_span(&location, name);
+    buf_add_str(&location, query.len > 0 ? "/?" : "/");
+    buf_add_span(&location, query);
+    response_header_span(&r, "Location", buf_span(&location));
+    if (location.err < 0)
+        fail(d, -ENOMEM, "out of memory");
+    else
+        exchange_reply(d->x, &r);
+    response_fini(&r);
+    buf_fini(&location);
+}
+
 static void on_read(void *arg, struct read_result *res)
 {
     struct download *d = arg;
@@ -160,6 +197,14 @@ static void on_read(void *arg, struct read_result *res)
 
     if (res->err != 0) {
         retry_or_fail(d, res->err, &res->why);
+        return;
+    }
+    if (!record_is_live(&res->rec.rec) && visit_next(&d->visit)) {
+        read_visited_key(d);
+        return;
+    }
+    if (record_is_live(&res->rec.rec) && d->visit.state == VISIT_DIRECTORY) {
+        redirect_to_directory(d);
         return;
     }
     range = d->ops->accept(d, &res->rec.rec, &r);
@@ -193,8 +238,31 @@ void download_start(struct download *d)
         d->ops->fail(d, err_set(&why, err, "cannot read: %s", strerror(-err)), &why);
 }
 
+void download_visit(struct download *d)
+{
+    const char *accept = exchange_header(d->x, "Accept");
+    /* Only browsers are redirected. S3 clients tell a directory from a file by the 404. */
+    bool is_browser = accept != NULL && strstr(accept, "text/html") != NULL;
+
+    d->visit = visit_begin(d->args.key, d->args.scope->prefix_len, is_browser);
+    read_visited_key(d);
+}
+
+const char *download_default_type(const struct download *d)
+{
+    if (d->visit.state == VISIT_NONE)
+        return MEDIA_TYPE_DEFAULT;
+    return media_types_find(d->service->media_types, d->args.key);
+}
+
+const char *download_policy(const struct download *d)
+{
+    return d->visit.state == VISIT_NONE ? POLICY_INERT : POLICY_PUBLIC;
+}
+
 void download_fini(struct download *d)
 {
+    buf_fini(&d->visit.key);
     if (d->taken > 0)
         budget_give(&d->service->memory, d->taken);
     value_stream_free(d->stream);

@@ -8,7 +8,10 @@
 #define KVFS_NODE_ROUTES_DOWNLOAD_H
 
 #include "node/http/conditions.h"
+#include "node/http/visit.h"
 #include "node/routes/service.h"
+
+#define POLICY_INERT "sandbox" /* the Content-Security-Policy under which a value cannot run */
 
 struct download;
 
@@ -32,6 +35,7 @@ struct download {
     struct read_args args;
     struct range range; /* as requested */
 
+    struct visit visit;
     unsigned tries;
     uint64_t taken; /* from the budget */
     struct value_stream *stream;
@@ -42,5 +46,11 @@ struct download {
 struct range download_range(const struct exchange *x);
 void download_start(struct download *d); /* ends with a reply */
 void download_fini(struct download *d);  /* once the exchange is gone; also if never started */
+/* Like download_start(), with the path and the scope of access_grant_visit() in `args`. */
+void download_visit(struct download *d);
+
+/* For accept(): the Content-Type of a value that has none stored, and its security policy. */
+const char *download_default_type(const struct download *d);
+const char *download_policy(const struct download *d);
 
 #endif

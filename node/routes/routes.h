@@ -10,6 +10,8 @@
 
 /* routes_kv.c: /kv/{key}; passes writes on to routes_write.c */
 route_begin_fn kv_begin, kv_write_begin;
+/* routes_kv.c: /kv/{key} for a visitor (visit.h); ignores the query */
+route_begin_fn kv_visit_begin;
 /* routes_transfer.c: the copies and moves among those. Takes key and query. */
 struct task *kv_transfer_begin(struct service *s, struct exchange *x, struct buf key,
                                struct write_query query);

@@ -140,16 +140,21 @@ void kv_add_version(struct service *s, struct response *r, const struct record *
         response_header(r, "Last-Modified", "%s", date);
 }
 
-void kv_add_browser_policy(struct response *r)
+static void add_policy(struct response *r, const char *policy)
 {
-    response_header(r, "Content-Security-Policy", "sandbox");
+    response_header(r, "Content-Security-Policy", "%s", policy);
     response_header(r, "X-Content-Type-Options", "nosniff");
     response_header(r, "Cache-Control", "no-cache");
 }
 
+void kv_add_browser_policy(struct response *r)
+{
+    add_policy(r, POLICY_INERT);
+}
+
 /* --- answers ---------------------------------------------------------------------------------- */
 
-static void add_type(struct response *r, const struct record *rec)
+static void add_type(const struct download *d, struct response *r, const struct record *rec)
 {
     struct span type;
 
@@ -157,7 +162,7 @@ static void add_type(struct response *r, const struct record *rec)
         type.len <= TYPE_LEN_MAX)
         response_header(r, "Content-Type", "%.*s", (int)type.len, (const char *)type.data);
     else
-        response_header(r, "Content-Type", "application/octet-stream");
+        response_header(r, "Content-Type", "%s", download_default_type(d));
 }
 
 /* Names the file after the last part of the key (RFC 6266). A byte that is not UTF-8 becomes _. */
@@ -184,7 +189,7 @@ static void add_attachment(struct response *r, struct span key)
 static void add_version(struct kv_get *g, struct response *r, const struct record *rec)
 {
     kv_add_version(g->task.service, r, rec);
-    kv_add_browser_policy(r);
+    add_policy(r, download_policy(&g->download));
 }
 
 static const struct range *accept_record(struct download *d, const struct record *rec,
@@ -204,7 +209,7 @@ static const struct range *accept_record(struct download *d, const struct record
         if (g->is_attachment)
             add_attachment(r, buf_span(&g->key));
         else
-            add_type(r, rec);
+            add_type(d, r, rec);
         return conditions_range(&g->cond, rec) ? &d->range : &whole;
     }
     if (r->status == 304) /* announced, not sent: caches take it for the size of their copy */
@@ -240,7 +245,10 @@ static void read_chosen(struct task *t)
         return;
     }
     g->download.args.key = buf_span(&g->key);
-    download_start(&g->download);
+    if (t->grant.is_visitor)
+        download_visit(&g->download);
+    else
+        download_start(&g->download);
 }
 
 static void get_end(struct task *t)
@@ -323,6 +331,14 @@ struct task *kv_begin(struct service *s, struct exchange *x, struct span rest)
     if (!take_query(x, &from, &snapshot) || !kv_take_key(s, x, rest, &key))
         return NULL;
     return get_begin(s, x, key, &snapshot, from);
+}
+
+struct task *kv_visit_begin(struct service *s, struct exchange *x, struct span rest)
+{
+    static const struct snapshot_choice present;
+    struct buf key = {0};
+
+    return kv_take_key(s, x, rest, &key) ? get_begin(s, x, key, &present, READ_MAJORITY) : NULL;
 }
 
 struct task *kv_attachment_begin(struct service *s, struct exchange *x, struct span key,

@@ -197,7 +197,7 @@ static void on_begin(void *ctx, struct exchange *x)
         reply_problem(x, 503, "this node's disk or store hangs");
         return;
     }
-    t = r->begin(s, x, rest);
+    t = grant.is_visitor ? kv_visit_begin(s, x, rest) : r->begin(s, x, rest);
     if (t != NULL)
         t->grant = grant;
     exchange_set_user(x, t);

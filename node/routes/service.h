@@ -13,6 +13,7 @@
 #include "common/cluster/cluster.h"
 #include "common/io/workers.h"
 #include "node/http/budget.h"
+#include "node/http/media_types.h"
 #include "node/http/server.h"
 #include "node/replica/replica.h"
 #include "node/routes/access.h"
@@ -32,6 +33,7 @@ struct service {
     _Atomic uint64_t n_anonymous; /* requests without a token, public routes and files aside */
     const struct scope *public_scopes; /* of --public */
     unsigned n_public_scopes;
+    struct media_types *media_types; /* NULL without --public */
     struct tickets *tickets;
     const char *name; /* the node's id or the gateway's address */
     const char *addr;

@@ -1,6 +1,7 @@
 /* auth.c - checks a signature against the token table. */
 #include "node/s3/auth.h"
 
+#include "node/http/visit.h"
 #include "node/s3/ops/operations.h"
 
 static int64_t now_s(const struct s3_request *rq)
@@ -28,9 +29,15 @@ static bool grant_public(struct s3_request *rq)
 
 static enum s3_code admit_unsigned(struct s3_request *rq, struct err *why)
 {
-    if (!grant_public(rq))
+    rq->is_visitor = (operation_is_plain_read(rq) || operation_is_plain_bucket_read(rq)) &&
+                     access_grant_visit(rq->service, rq->x, rq->name.key, &rq->scope);
+    if (!rq->is_visitor && !grant_public(rq))
         return admit_anonymous(rq, why);
     buf_clear(&rq->suspect); /* checking the host name would tell anyone which buckets exist */
+    if (rq->is_visitor && !rq->has_cors_rule)
+        access_allow_any_origin(rq->x);
+    if (rq->name.target == TARGET_BUCKET) /* a visitor gets its index, never its listing */
+        return name_set_object(&rq->name, span_str(VISIT_INDEX), why);
     return S3_OK;
 }
 

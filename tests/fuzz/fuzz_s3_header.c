@@ -78,7 +78,7 @@ static void check_metadata(const struct fields *headers, const struct fields *qu
         CLAIM(integrity_add(&attrs, &(struct integrity){0}, 0) != NULL &&
               attrs.len <= ATTRS_LEN_MAX);
         rec.attrs = buf_span(&attrs);
-        metadata_to_headers(&rec, query, &r);
+        metadata_to_headers(&rec, query, "text/plain", &r);
     }
     for (size_t pos = 0; response_next_header(&r, &pos, &name, &value);)
         CLAIM(!strpbrk(name, ": \r\n") && !strpbrk(value, "\r\n") &&

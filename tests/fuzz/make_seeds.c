@@ -230,6 +230,7 @@ static const struct {
     TEXT("command_line", "\0--salvage\0d\0--id=a\0--cache-size=1G\0--format=2"),
     TEXT("command_line", "\1--json\0watch\0-0\0--settle=1\0p/"),
     TEXT("command_line", "\1--config\0c\0token\0create\0t\0--role\0admin"),
+    TEXT("visit", ".//d/../x.c\0# types\ntext/x-c\tc h\n"),
     TEXT("usage", "1.5 GiB"),
     TEXT("usage", "\1\7\0\0\0\0\0\0\0\1\0\0\0\2\0a/\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0"
                   "\11\0\0\0\0\0\0\0\11\0\0\0\0\0\0\0"),

@@ -8,9 +8,10 @@ import pytest
 from kvctl import kvctl
 from kvtest import soon
 from quotas import set_quota
-from s3 import Client, SecuredS3, fails
+from s3 import Client, SecuredS3, fails, texts
 
 ANONYMOUS = "kvfs_anonymous_requests_total"
+BROWSER = {"Accept": "text/html,*/*"}
 
 
 class PublicCluster(SecuredS3):
@@ -20,11 +21,17 @@ class PublicCluster(SecuredS3):
     def unsigned(self, method, target, headers=None, node=1):
         return self.s3(("", ""), node).send(method, f"/{target}", b"" if method in ("PUT", "POST") else None, headers)
 
-    def anyone(self, target, method="GET", headers=None, node=1):
-        """Returns what HTTP and S3 give without credentials: the body, or the status of an error."""
-        responses = (self.http(method, f"/kv/{target}", headers=headers, node=node, token=""),
-                     self.unsigned(method, target, headers, node))
-        return [r.body if r.status < 300 else r.status for r in responses]
+    def visit(self, target, method="GET", headers=None, node=1):
+        """Returns the responses of HTTP and S3 to a request without credentials."""
+        return (self.http(method, f"/kv/{target}", headers=headers, node=node, token=""),
+                self.unsigned(method, target, headers, node))
+
+    def anyone(self, *request, **options):
+        """Returns the body of each response, or else its status."""
+        return [r.body if r.status < 300 else r.status for r in self.visit(*request, **options)]
+
+    def header(self, name, *request, **options):
+        return [r.headers.get(name) for r in self.visit(*request, **options)]
 
 
 @pytest.fixture
@@ -45,25 +52,84 @@ def test_anyone_reads_single_files(cluster):
     assert cluster.anyone("www/a", headers={"Range": "bytes=1-2"}) == [b"ub"] * 2
     assert cluster.anyone("www/a", headers={"If-None-Match": "*"}) == [304] * 2
     assert cluster.anyone("www/absent") == [404] * 2
-    assert cluster.unsigned("GET", "www/a?x-id=GetObject&v=2").body == b"public"
-    for response in cluster.unsigned("GET", "www/a"), cluster.http("GET", "/kv/www/a", token=""):
-        assert response.headers["Content-Security-Policy"] == "sandbox"
+    assert cluster.anyone("www/a?x-id=GetObject&v=2") == [b"public"] * 2
+    for policy in cluster.header("Content-Security-Policy", "www/a"):
+        assert policy.startswith("sandbox ") and "allow-same-origin" not in policy
     cluster.put("www/large", large := os.urandom(9 << 20))
     assert cluster.anyone("www/large") == [large] * 2
     assert cluster.metric(1, ANONYMOUS) == counted
 
 
+def test_a_file_without_a_type_gets_that_of_its_extension(cluster):
+    types = {"a.html": "text/html", "a.min.CSS": "text/css; charset=utf-8", "a.unheard": "application/octet-stream"}
+    if os.path.exists("/etc/mime.types"):
+        types["a.epub"] = "application/epub+zip"
+    for name, expected in types.items():
+        cluster.put(f"www/{name}", b"x")
+        assert cluster.header("Content-Type", f"www/{name}") == [expected] * 2
+    cluster.http("PUT", "/kv/www/a.html", b"x", {"Content-Type": "text/plain"})
+    assert cluster.header("Content-Type", "www/a.html") == ["text/plain"] * 2
+
+
+def test_directories_and_redundant_path_segments(cluster):
+    for key in "www/index.html", "www/d e/index.html", "www/./b", "www/b":
+        cluster.put(key.replace(" ", "%20"), key.encode())
+    for path, key in {"": "index.html", "./?v=1": "index.html", "d%20e/": "d e/index.html",
+                      "/d%20e/././/": "d e/index.html", "./b": "./b", "/b": "b"}.items():
+        assert cluster.anyone(f"www/{path}") == [f"www/{key}".encode()] * 2
+        assert cluster.anyone(f"www/{path}", "HEAD", {"If-None-Match": "*"}) == [304] * 2
+    assert cluster.header("Location", "www/d%20e?v=1", headers=BROWSER) == ["./d%20e/?v=1"] * 2
+    assert cluster.anyone("www/d%20e") == [404] * 2
+    assert cluster.anyone("www/".ljust(4096, "x"), headers=BROWSER) == [404] * 2
+    assert cluster.anyone("www/".ljust(4095, "x") + "/") == [401, 403]
+
+
+def test_a_cors_rule_replaces_the_wildcard(cluster):
+    rule = (b"<CORSConfiguration><CORSRule><AllowedOrigin>https://a.example</AllowedOrigin>"
+            b"<AllowedMethod>GET</AllowedMethod></CORSRule></CORSConfiguration>")
+    assert cluster.s3(cluster.credentials("owner")).put("www", rule, cors="").status == 200
+    for origin, allowed in ("https://a.example", "https://a.example"), ("null", "*"):
+        response = cluster.unsigned("GET", "www/a", {"Origin": origin})
+        assert response.headers.get_all("Access-Control-Allow-Origin") == [allowed]
+
+
+@pytest.mark.parametrize("allow_anonymous", [False, True])
+def test_clients_of_the_api_get_exact_keys_and_inert_values(cluster, allow_anonymous):
+    cluster.put("www/index.html", b"x")
+    token, s3_get = None, cluster.s3(cluster.credentials("reader")).get
+    if allow_anonymous:
+        cluster.configure(auth={**cluster.config["auth"], "allow_anonymous": True})
+        cluster.kill9(1)
+        cluster.start(1)
+        token, s3_get = "", lambda target: cluster.unsigned("GET", target)
+    for response in cluster.http("GET", "/kv/www/index.html", token=token), s3_get("www/index.html"):
+        assert response.headers["Content-Type"] == "application/octet-stream"
+        assert response.headers["Content-Security-Policy"] == "sandbox"
+        assert "Access-Control-Allow-Origin" not in response.headers
+    for path, status in ("", 404), ("./a", 404), ("a?v", 400):
+        assert cluster.http("GET", f"/kv/www/{path}", token=token).status == status
+    assert texts(s3_get("www/"), "Contents/Key") == ["a", "index.html"]
+
+
 def test_nothing_else_opens(cluster):
     for method in "GET", "HEAD":
-        for target in ("", "box", "box/secret", "box/absent", "box/pub", "box/pub/", "box/pub2/a", "box//pub/a",
-                       "private/../www/a", "www", "www/", "www?list-type=2", "www?versions", "www?uploads",
+        for target in ("", "box", "box/secret", "box/absent", "box/", "box/pub", "box/pub2/a", "box//pub/a",
+                       "private/../www/a", "./www/a", "www", "www?list-type=2", "www?versions", "www?uploads",
                        "www?cors", "www?location", "box?prefix=pub/"):
             assert cluster.anyone(target, method) == [401, 403], target
         for query in ("acl", "ACL", "tagging", "attributes", "uploadId=1", "torrent", "partNumber=1", "versionId=null",
                       "response-content-type=text/html", "v=1&Response-Expires=0", "%72esponse-cache-control=x"):
-            assert cluster.anyone(f"www/a?{query}", method) == [401, 403], query
-    for target in "box/pub/../secret", "box/pub/%2E%2E%2Fsecret":
-        assert cluster.anyone(target) == [404] * 2
+            for path in "www/a", "www/":
+                assert cluster.unsigned(method, f"{path}?{query}").status == 403, query
+    for query in "list-type=2", "prefix=", "delimiter=/", "versions", "uploads", "cors", "location":
+        assert cluster.anyone(f"www/?{query}") == [404, 403], query
+    for key in "index.html", "box/index.html":
+        cluster.put(key, b"secret")
+    for path in ("", "./", "../secret", "%2E%2E%2Fsecret", "./../secret", "/../secret", ".././/secret", "..", "../",
+                 "inner/../../secret", "..%5Csecret", "%252E%252E/secret", "/box/secret", "../../private/a"):
+        assert cluster.anyone(f"box/pub/{path}", headers=BROWSER) == [404] * 2, path
+    assert cluster.anyone("www/") == [404] * 2
+    assert cluster.header("Access-Control-Allow-Origin", "box/secret", headers={"Origin": "null"}) == [None] * 2
     for method in "PUT", "DELETE", "POST":
         for target in "www/a", "www/new", "www/a?append", "www/a?uploads", "www?delete":
             assert cluster.anyone(target, method) == [401, 403], (method, target)
@@ -80,7 +146,8 @@ def test_snapshots_stay_private(cluster):
     kvctl(cluster, "snapshot", "create", "old")
     assert cluster.http("DELETE", "/kv/www/a").status == 204
     assert cluster.http("GET", "/kv/www/a?snapshot=old").body == b"public"
-    assert cluster.anyone("www/a?snapshot=old") == [401, 404]
+    assert cluster.anyone("www/a?snapshot=old") == cluster.anyone("www/a?v=1&read=one") == [401, 404]
+    assert cluster.anyone("www/a?%73napshot=old") == [404] * 2
     assert cluster.anyone("%00snap/0000000000000001/www/a") == [401, 400]
 
 
@@ -109,6 +176,9 @@ def test_modes_and_links(cluster, mount):
     os.link(secret, public / "hard")
     assert cluster.anyone("box/pub/hard") == cluster.anyone("box/pub/hard", "HEAD") == [403] * 2
     assert cluster.http("GET", "/kv/box/pub/hard").body == b"secret"
+    os.link(secret, public / "inner/index.html")
+    for path in "./hard", "inner/", "inner":
+        assert cluster.anyone(f"box/pub/{path}", headers=BROWSER) == [403] * 2
     cluster.put("box/gift", b"gift")
     os.link(mount.path / "box/gift", public / "gift")  # a link into a subdirectory hands the file over
     assert cluster.anyone("box/pub/gift") == [b"gift"] * 2

@@ -43,11 +43,11 @@ static void admit(struct s3_request *rq, struct span rules)
     const struct cors_request asked = {.origin = fields_span(&rq->headers, "Origin"),
                                        .method = span_str(exchange_method(rq->x))};
     struct response added = {0};
-    bool allowed = cors_allows(rules, &asked, &added);
 
+    rq->has_cors_rule = cors_allows(rules, &asked, &added);
     exchange_add_headers(rq->x, &added);
     response_fini(&added);
-    if (allowed || !is_cross_origin_write(rq->x))
+    if (rq->has_cors_rule || !is_cross_origin_write(rq->x))
         rq->with_bucket(rq);
     else
         s3_fail(rq, S3_ACCESS_DENIED,

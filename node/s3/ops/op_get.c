@@ -24,7 +24,7 @@ static struct s3_request *request_of(struct download *d)
     return container_of(d, struct get, download)->rq;
 }
 
-static void add_headers(const struct s3_request *rq, const struct record *rec, const char *etag,
+static void add_headers(const struct get *g, const struct record *rec, const char *etag,
                         struct response *r)
 {
     char date[HTTP_DATE_LEN];
@@ -32,10 +32,10 @@ static void add_headers(const struct s3_request *rq, const struct record *rec, c
     http_date(rec->mtime_ns, date);
     response_header_span(r, "ETag", span_str(etag));
     response_header_span(r, "Last-Modified", span_str(date));
-    response_header_span(r, "Content-Security-Policy", span_str("sandbox"));
+    response_header_span(r, "Content-Security-Policy", span_str(download_policy(&g->download)));
     response_header_span(r, "X-Content-Type-Options", span_str("nosniff"));
     response_header_span(r, "Vary", span_str("Origin"));
-    metadata_to_headers(rec, &rq->query, r);
+    metadata_to_headers(rec, &g->rq->query, download_default_type(&g->download), r);
 }
 
 static bool wants_checksum(const struct s3_request *rq)
@@ -91,7 +91,7 @@ static const struct range *accept_record(struct download *d, const struct record
     }
     (void)integrity_of_record(rec, &integrity);
     integrity_etag(&integrity, rec, etag);
-    add_headers(rq, rec, etag, r);
+    add_headers(g, rec, etag, r);
     if (r->status == 304) {
         r->body_len = rec->size; /* announced, not sent */
         s3_reply(rq, r);
@@ -156,7 +156,10 @@ static void run(struct s3_request *rq)
     };
     if (g->part > 1) /* like a suffix, it starts where only the record tells */
         g->download.range.kind = RANGE_SUFFIX;
-    download_start(&g->download);
+    if (rq->is_visitor)
+        download_visit(&g->download);
+    else
+        download_start(&g->download);
 }
 
 static void fini(void *state)

@@ -116,19 +116,32 @@ static const struct s3_operation *find_operation(const struct s3_request *rq)
     return NULL;
 }
 
+static bool has_any_param(const struct s3_request *rq, const char *names)
+{
+    for (size_t i = 0; i < fields_count(&rq->query); i++)
+        if (text_lists(names, ' ', fields_at(&rq->query, i)->name))
+            return true;
+    return false;
+}
+
+static bool has_object_param(const struct s3_request *rq)
+{
+    return has_any_param(rq, OBJECT_SUBRESOURCES) || has_any_param(rq, op_get_object.params);
+}
+
 bool operation_is_plain_read(const struct s3_request *rq)
 {
     const struct s3_operation *op = find_operation(rq);
 
-    if (op != &op_get_object && op != &op_head_object)
-        return false;
-    for (size_t i = 0; i < fields_count(&rq->query); i++) {
-        const char *name = fields_at(&rq->query, i)->name;
+    return (op == &op_get_object || op == &op_head_object) && !has_object_param(rq);
+}
 
-        if (text_lists(OBJECT_SUBRESOURCES, ' ', name) || text_lists(op->params, ' ', name))
-            return false;
-    }
-    return true;
+bool operation_is_plain_bucket_read(const struct s3_request *rq)
+{
+    const struct s3_operation *op = find_operation(rq);
+
+    return (op == &op_list_objects || op == &op_head_bucket) && !has_object_param(rq) &&
+           !has_any_param(rq, op_list_objects.params);
 }
 
 enum s3_code operation_choose(struct s3_request *rq, struct err *why)

@@ -8,6 +8,8 @@
 enum s3_code operation_choose(struct s3_request *rq, struct err *why);
 /* True for GetObject and HeadObject without a subresource, part, version or response-*. */
 bool operation_is_plain_read(const struct s3_request *rq);
+/* True for a GET or HEAD of a bucket without a parameter of a listing, or any of those above. */
+bool operation_is_plain_bucket_read(const struct s3_request *rq);
 /* The same check of the fields of a form. */
 enum s3_code operation_check_form(const struct fields *form, struct err *why);
 

@@ -221,10 +221,11 @@ static void add_meta(struct response *r, struct span attrs)
         response_header(r, "x-amz-missing-meta", "%u", n_missing);
 }
 
-void metadata_to_headers(const struct record *rec, const struct fields *query, struct response *r)
+void metadata_to_headers(const struct record *rec, const struct fields *query,
+                         const char *default_type, struct response *r)
 {
-    static const struct standard_header type = {"Content-Type", NULL, "response-content-type",
-                                                DEFAULT_TYPE};
+    const struct standard_header type = {"Content-Type", NULL, "response-content-type",
+                                         default_type};
     struct buf attrs = {0};
     struct span stored = {0};
 

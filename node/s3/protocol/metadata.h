@@ -21,6 +21,7 @@ void metadata_of_record(const struct record *rec, struct buf *attrs);
 /* Appends all others but the integrity attribute and the table of parts. */
 void metadata_others(const struct record *rec, struct buf *attrs);
 /* Adds the record's headers, or the response-* parameters of the query in their place. */
-void metadata_to_headers(const struct record *rec, const struct fields *query, struct response *r);
+void metadata_to_headers(const struct record *rec, const struct fields *query,
+                         const char *default_type, struct response *r);
 
 #endif

@@ -1,0 +1,174 @@
+"""test_public_clients.py - Chromium, apt, pip and git read what was copied into a public directory, at both ports."""
+import functools
+import hashlib
+import os
+import pathlib
+import shutil
+import subprocess
+import wave
+import zipfile
+
+import pytest
+
+from browser import ENTER, LIMIT_S, chromium
+from kvtest import Skip, soon
+from ports import free_ports
+from s3 import SecuredS3
+
+SITE = {
+    "index.html": """<!doctype html><link rel=stylesheet href=style.css?v=2>
+        <p id=classic></p><p id=module></p><img src=logo.svg><audio src=sound.wav></audio>
+        <a href=a.tar.gz>Archive</a> <a href=next>Next</a>
+        <script src=classic.js></script><script type=module src=main.mjs></script>""",
+    "style.css": "@font-face { font-family: own; src: url(font.ttf) } p { color: rgb(1, 2, 3) }",
+    "classic.js": "classic.textContent = 'é'",
+    "main.mjs": "import { data } from './data.js'; module.textContent = data",
+    "data.js": "export const data = await (await fetch('data.json')).json()",
+    "data.json": '"fetched"',
+    "logo.svg": '<svg xmlns="http://www.w3.org/2000/svg" width="7" height="7"/>',
+    "a.tar.gz": "archive",
+    "next/index.html": "<p>next</p>",
+}
+
+
+@pytest.fixture
+def cluster(make_cluster):
+    return make_cluster(SecuredS3, n=1, args=["--public", "www/"])
+
+
+@pytest.fixture(params=["http", "s3"])
+def url(request, cluster):
+    return cluster.url(1, "/kv/www") if request.param == "http" else f"https://localhost:{cluster.s3_port(1)}/www"
+
+
+@pytest.fixture
+def www(mount):
+    (mount.path / "www").mkdir()
+    return mount.path / "www"
+
+
+@pytest.fixture(scope="module")
+def page():
+    with chromium(free_ports()) as started:
+        yield started
+
+
+def write(folder, files):
+    for name, text in files.items():
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        (folder / name).write_text(text, encoding="utf-8")
+
+
+def run(home, program, *arguments, **env):
+    """The program sees none of the user's settings, such as proxies."""
+    if not shutil.which(program, path=os.defpath):
+        raise Skip(f"needs {program}")
+    subprocess.run([program, *arguments], cwd=home, env={"PATH": os.defpath, "HOME": home, **env},
+                   stdin=subprocess.DEVNULL, timeout=2 * LIMIT_S, check=True)
+
+
+def test_a_site(page, www, url, tmp_path):
+    write(www, SITE)
+    shutil.copyfile(min(pathlib.Path("/usr/share/fonts").rglob("*.[ot]tf")), www / "font.ttf")
+    with wave.open(str(www / "sound.wav"), "wb") as sound:
+        sound.setparams((1, 2, 8000, 0, "NONE", ""))
+        sound.writeframes(bytes(2 * 8000 * 600))
+
+    page.open(f"{url}/?from=mail")
+    page.expect("p", ["é", "fetched"])
+    assert page.colour("p") == [1, 2, 3]
+    assert page.eval("document.images[0].naturalWidth") == 7
+    assert page.eval("document.fonts.load('1em own').then(fonts => fonts.map(font => font.status))") == ["loaded"]
+    page.devtools("Browser.setDownloadBehavior", behavior="allow", downloadPath=str(tmp_path))
+    page.click("Archive")
+    soon(lambda: os.listdir(tmp_path), ["a.tar.gz"], LIMIT_S)
+    page.click("Next")
+    page.expect("p", ["next"])
+    assert page.eval("location.href") == f"{url}/next/"
+
+    player = "document.querySelector('audio, video')"
+    for path in "", "sound.wav":
+        page.open(f"{url}/{path}")
+        soon(lambda: page.eval(f"{player}.duration"), 600, LIMIT_S)
+        assert page.eval(f"new Promise(done => Object.assign({player}, "
+                         "{onseeked: event => done(event.target.currentTime), currentTime: 590}))") >= 590
+
+
+def test_a_page_reaches_neither_the_token_nor_private_data(page, cluster):
+    attempts = """<body><script type=module>
+        const status = (...request) => fetch(...request).then(response => response.status);
+        const framed = url => new Promise(done => document.body.append(Object.assign(
+            document.createElement("iframe"), {src: url, onload: event => done(event.target.contentWindow)})));
+        const results = {};
+        for (const [name, attempt] of Object.entries({
+            public: () => status("index.html"),
+            token: () => sessionStorage.getItem("kvfs-token"),
+            frame: async () => (await framed("/health")).sessionStorage.getItem("kvfs-token"),
+            popup: () => { const popup = open(); try { return popup.sessionStorage.length } finally { popup.close() } },
+            worker: () => navigator.serviceWorker.getRegistrations(),
+            private: () => status("../secret"),
+            listing: () => status("/kv?prefix=www/"),
+            write: () => status("index.html?append", {method: "POST", body: "x"}),
+        })) results[name] = await Promise.resolve().then(attempt).catch(error => error.name);
+        window.results = results;
+        </script>"""
+    for key in "www/index.html", "secret":
+        assert cluster.http("PUT", f"/kv/{key}", attempts.encode()).status == 201
+    page.open(cluster.url(1))
+    page.expect("main h2", ["This cluster requires a token"])
+    page.paste(cluster.admin_token)
+    page.press(ENTER)
+    page.expect("#sign-out", ["Sign out"])
+
+    page.open(cluster.url(1, "/kv/www/"))
+    soon(lambda: page.eval("window.results"), {
+        "public": 200, **dict.fromkeys(["token", "frame", "popup", "worker"], "SecurityError"),
+        **dict.fromkeys(["private", "listing", "write"], "TypeError")}, LIMIT_S)
+    assert cluster.http("GET", "/kv/www/index.html").body == attempts.encode()
+    page.open(cluster.url(1))
+    assert page.eval("sessionStorage.getItem('kvfs-token')") == cluster.admin_token
+
+
+def test_apt(cluster, www, url, tmp_path):
+    def entry(name, path):
+        return (f"Package: {name}\nVersion: 1+b1\nArchitecture: all\nFilename: {path}\n"
+                f"Size: 3\nSHA256: {hashlib.sha256(b'deb').hexdigest()}\n")
+
+    write(www, {"flat/Packages": entry("flat", "./flat_1+b1.deb"), "flat/flat_1+b1.deb": "deb",
+                "dists/stable/main/binary-all/Packages": entry("pooled", "pool/p.deb"), "pool/p.deb": "deb"})
+    write(tmp_path, {
+        "etc/apt/sources.list": f"deb [trusted=yes] {url}/flat ./\ndeb [trusted=yes arch=all] {url} stable main\n",
+        "apt.conf": f'Dir "{tmp_path}"; Dir::State "."; Dir::Cache "."; Dir::State::status "/dev/null";'
+                    f'APT::Sandbox::User root; Acquire::https::CaInfo "{cluster.dir}/ca.pem";\n'})
+    for folder in "etc/apt/apt.conf.d", "etc/apt/preferences.d", "lists/partial":
+        (tmp_path / folder).mkdir(parents=True)
+    for command in ["update"], ["download", "flat", "pooled"]:
+        run(tmp_path, "apt-get", *command, APT_CONFIG=tmp_path / "apt.conf")
+    assert [path.read_text() for path in tmp_path.glob("*.deb")] == ["deb"] * 2
+
+
+def test_pip(cluster, www, url, tmp_path):
+    name = "demo-1-py3-none-any.whl"
+    write(www, {"simple/demo/index.html": f'<!doctype html><a href="../../{name}">{name}</a>'})
+    with zipfile.ZipFile(www / name, "w") as wheel:
+        wheel.writestr("demo.py", "answer = 42")
+        wheel.writestr("demo-1.dist-info/METADATA", "Metadata-Version: 2.1\nName: demo\nVersion: 1\n")
+        wheel.writestr("demo-1.dist-info/WHEEL", "Wheel-Version: 1.0\nRoot-Is-Purelib: true\n")
+        wheel.writestr("demo-1.dist-info/RECORD", "")
+    run(tmp_path, "pip3", "install", "--disable-pip-version-check", "--cert", cluster.dir / "ca.pem",
+        "--index-url", f"{url}/simple", "--target", "installed", "demo", PIP_CONFIG_FILE=os.devnull)
+    assert (tmp_path / "installed/demo.py").read_text() == "answer = 42"
+
+
+def test_git(cluster, www, url, tmp_path):
+    git = functools.partial(run, tmp_path, "git", "-c", "user.name=t", "-c", "user.email=t@example.org",
+                            GIT_CONFIG_NOSYSTEM="1", GIT_SSL_CAINFO=cluster.dir / "ca.pem")
+    git("init", "--template=")
+    for name, then in ("packed", ["repack", "-d"]), ("loose", ["update-server-info"]):
+        write(tmp_path, {name: name})
+        git("add", name)
+        git("commit", "-m", name)
+        git(*then)
+    shutil.copytree(tmp_path / ".git", www / "project.git")
+    git("clone", f"{url}/project.git", "clone")
+    assert sorted(os.listdir(tmp_path / "clone")) == [".git", "loose", "packed"]
