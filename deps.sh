@@ -14,6 +14,7 @@ test=(libcmocka-dev python3 python3-pytest acl libcap2-bin openssl redis-server 
 scripts=(python3-hypothesis python3-boto3 git iproute2 ed make patch sqlite3 vim-tiny openssh-client)
 full=(clang libclang-rt-dev llvm clang-format clang-tidy shellcheck flake8 mypy eslint node-typescript chromium chromium-driver
       bash-completion man-db systemd awscli rclone restic prometheus mkdocs mkdocs-material cmark-gfm
+      python3-pip fonts-dejavu-core
       postgresql mariadb-server-core nginx e2fsprogs python3-lmdb python3-psycopg2 python3-pymysql python3-redis)
 soak=(mmdebstrap debian-archive-keyring qemu-system-x86 busybox-static cpio kmod xfsprogs
       podman runc netavark aardvark-dns iptables docker-compose build-essential debhelper lintian systemd-container)

@@ -20,6 +20,10 @@ static const char built_in[] = "text/html html htm\n"
                                "application/json json\n"
                                "application/pdf pdf\n"
                                "application/wasm wasm\n"
+                               "font/otf otf\n"
+                               "font/ttf ttf\n"
+                               "font/woff woff\n"
+                               "font/woff2 woff2\n"
                                "image/gif gif\n"
                                "image/jpeg jpg jpeg\n"
                                "image/png png\n"
@@ -156,4 +160,15 @@ const char *media_types_find(const struct media_types *t, struct span path)
     while (found > first && compare_extensions(found - 1, found) == 0)
         found--;
     return (const char *)t->types.data + found->type;
+}
+
+bool media_type_is_page_asset(const char *type)
+{
+    static const char *const prefixes[] = {"text/javascript", "application/javascript",
+                                           "application/wasm", "text/css", "font/"};
+
+    for (size_t i = 0; i < sizeof(prefixes) / sizeof(prefixes[0]); i++)
+        if (span_has_prefix(span_str(type), span_str(prefixes[i])))
+            return true;
+    return false;
 }

@@ -20,5 +20,7 @@ struct media_types *media_types_load(const char *path);
 void media_types_free(struct media_types *t); /* NULL is allowed */
 /* Returns the Content-Type for a path, borrowed from t; or MEDIA_TYPE_DEFAULT. Ignores case. */
 const char *media_types_find(const struct media_types *t, struct span path);
+/* True for the type of a script, a style sheet or a font. */
+bool media_type_is_page_asset(const char *type);
 
 #endif

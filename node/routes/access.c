@@ -138,10 +138,12 @@ bool access_grant_visit(const struct service *s, const struct exchange *x, struc
            cover_public_prefix(s, path, scope);
 }
 
-void access_allow_any_origin(struct exchange *x)
+void access_share_page_asset(const struct service *s, struct exchange *x, struct span path)
 {
     struct response added = {0};
 
+    if (!media_type_is_page_asset(media_types_find(s->media_types, path)))
+        return;
     response_header(&added, "Access-Control-Allow-Origin", "*");
     if (added.headers.err == 0)
         exchange_add_headers(x, &added);
@@ -177,7 +179,7 @@ static bool admit_public(const struct service *s, struct exchange *x, struct spa
                     (query.len == 0 && access_grant_public(s, x, buf_span(&key), &grant->scope));
     }
     if (grant->is_visitor)
-        access_allow_any_origin(x);
+        access_share_page_asset(s, x, buf_span(&key));
     buf_fini(&key);
     return is_public;
 }

@@ -50,10 +50,11 @@ bool access_grant_public(const struct service *s, const struct exchange *x, stru
 bool access_grant_visit(const struct service *s, const struct exchange *x, struct span path,
                         struct scope *scope);
 /*
- * Lets pages of any origin read the coming response to a visitor. A sandboxed page has no origin,
- * so it needs this even for its own modules and fonts.
+ * Lets pages of any origin read the coming response to a visitor, if the path names a script, a
+ * style sheet or a font. A sandboxed page has no origin, so it needs this even for its own. Other
+ * files stay closed, or any website could read a private network's files through a visitor.
  */
-void access_allow_any_origin(struct exchange *x);
+void access_share_page_asset(const struct service *s, struct exchange *x, struct span path);
 /* For responses that stay open. */
 bool access_is_revoked(struct service *s, const struct grant *grant);
 /* Replies 403, naming the scope. */

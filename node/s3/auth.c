@@ -35,7 +35,7 @@ static enum s3_code admit_unsigned(struct s3_request *rq, struct err *why)
         return admit_anonymous(rq, why);
     buf_clear(&rq->suspect); /* checking the host name would tell anyone which buckets exist */
     if (rq->is_visitor && !rq->has_cors_rule)
-        access_allow_any_origin(rq->x);
+        access_share_page_asset(rq->service, rq->x, rq->name.key);
     if (rq->name.target == TARGET_BUCKET) /* a visitor gets its index, never its listing */
         return name_set_object(&rq->name, span_str(VISIT_INDEX), why);
     return S3_OK;

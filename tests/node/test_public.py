@@ -84,12 +84,21 @@ def test_directories_and_redundant_path_segments(cluster):
     assert cluster.anyone("www/".ljust(4095, "x") + "/") == [401, 403]
 
 
+def test_other_origins_can_read_only_scripts_styles_and_fonts(cluster):
+    for names, allowed in ("a.js a.mjs a.wasm a.css a.woff2", "*"), ("b a.json a.html a.pdf a.csv a.js.txt", None):
+        for name in names.split():
+            cluster.put(f"www/{name}", b"x")
+            assert cluster.header("Access-Control-Allow-Origin", f"www/{name}",
+                                  headers={"Origin": "null"}) == [allowed] * 2, name
+
+
 def test_a_cors_rule_replaces_the_wildcard(cluster):
+    cluster.put("www/a.js", b"")
     rule = (b"<CORSConfiguration><CORSRule><AllowedOrigin>https://a.example</AllowedOrigin>"
             b"<AllowedMethod>GET</AllowedMethod></CORSRule></CORSConfiguration>")
     assert cluster.s3(cluster.credentials("owner")).put("www", rule, cors="").status == 200
     for origin, allowed in ("https://a.example", "https://a.example"), ("null", "*"):
-        response = cluster.unsigned("GET", "www/a", {"Origin": origin})
+        response = cluster.unsigned("GET", "www/a.js", {"Origin": origin})
         assert response.headers.get_all("Access-Control-Allow-Origin") == [allowed]
 
 
@@ -129,7 +138,7 @@ def test_nothing_else_opens(cluster):
                  "inner/../../secret", "..%5Csecret", "%252E%252E/secret", "/box/secret", "../../private/a"):
         assert cluster.anyone(f"box/pub/{path}", headers=BROWSER) == [404] * 2, path
     assert cluster.anyone("www/") == [404] * 2
-    assert cluster.header("Access-Control-Allow-Origin", "box/secret", headers={"Origin": "null"}) == [None] * 2
+    assert cluster.header("Access-Control-Allow-Origin", "box/own.js", headers={"Origin": "null"}) == [None] * 2
     for method in "PUT", "DELETE", "POST":
         for target in "www/a", "www/new", "www/a?append", "www/a?uploads", "www?delete":
             assert cluster.anyone(target, method) == [401, 403], (method, target)

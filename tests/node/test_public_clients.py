@@ -23,8 +23,7 @@ SITE = {
     "style.css": "@font-face { font-family: own; src: url(font.ttf) } p { color: rgb(1, 2, 3) }",
     "classic.js": "classic.textContent = 'é'",
     "main.mjs": "import { data } from './data.js'; module.textContent = data",
-    "data.js": "export const data = await (await fetch('data.json')).json()",
-    "data.json": '"fetched"',
+    "data.js": "export const data = 'imported'",
     "logo.svg": '<svg xmlns="http://www.w3.org/2000/svg" width="7" height="7"/>',
     "a.tar.gz": "archive",
     "next/index.html": "<p>next</p>",
@@ -75,7 +74,7 @@ def test_a_site(page, www, url, tmp_path):
         sound.writeframes(bytes(2 * 8000 * 600))
 
     page.open(f"{url}/?from=mail")
-    page.expect("p", ["é", "fetched"])
+    page.expect("p", ["é", "imported"])
     assert page.colour("p") == [1, 2, 3]
     assert page.eval("document.images[0].naturalWidth") == 7
     assert page.eval("document.fonts.load('1em own').then(fonts => fonts.map(font => font.status))") == ["loaded"]
@@ -94,6 +93,17 @@ def test_a_site(page, www, url, tmp_path):
                          "{onseeked: event => done(event.target.currentTime), currentTime: 590}))") >= 590
 
 
+def test_a_page_fetches_data_only_under_a_cors_rule(page, cluster, www):
+    write(www, {"index.html": "<p>", "a.json": "7", "b.json": "7"})
+    fetch = "fetch('%s').then(response => response.json(), error => error.name)"
+    page.open(f"https://localhost:{cluster.s3_port(1)}/www/")
+    assert page.eval(fetch % "a.json") == "TypeError"
+    rule = (b"<CORSConfiguration><CORSRule><AllowedOrigin>*</AllowedOrigin>"
+            b"<AllowedMethod>GET</AllowedMethod></CORSRule></CORSConfiguration>")
+    assert cluster.s3(cluster.credentials("owner")).put("www", rule, cors="").status == 200
+    assert page.eval(fetch % "b.json") == 7
+
+
 def test_a_page_reaches_neither_the_token_nor_private_data(page, cluster):
     attempts = """<body><script type=module>
         const status = (...request) => fetch(...request).then(response => response.status);
@@ -101,18 +111,18 @@ def test_a_page_reaches_neither_the_token_nor_private_data(page, cluster):
             document.createElement("iframe"), {src: url, onload: event => done(event.target.contentWindow)})));
         const results = {};
         for (const [name, attempt] of Object.entries({
-            public: () => status("index.html"),
+            public: () => status("a.js"),
             token: () => sessionStorage.getItem("kvfs-token"),
             frame: async () => (await framed("/health")).sessionStorage.getItem("kvfs-token"),
             popup: () => { const popup = open(); try { return popup.sessionStorage.length } finally { popup.close() } },
             worker: () => navigator.serviceWorker.getRegistrations(),
-            private: () => status("../secret"),
+            private: () => status("../secret.js"),
             listing: () => status("/kv?prefix=www/"),
             write: () => status("index.html?append", {method: "POST", body: "x"}),
         })) results[name] = await Promise.resolve().then(attempt).catch(error => error.name);
         window.results = results;
         </script>"""
-    for key in "www/index.html", "secret":
+    for key in "www/index.html", "www/a.js", "secret.js":
         assert cluster.http("PUT", f"/kv/{key}", attempts.encode()).status == 201
     page.open(cluster.url(1))
     page.expect("main h2", ["This cluster requires a token"])
