@@ -22,7 +22,7 @@ from standby import stand_by
 
 LARGE = os.urandom(3 << 20)
 N_ENTRIES = 20
-TENANCY = b"\0tenancy/holder"  # of the root; see docs/internals/exclusive.md
+TENANCY = b"\0tenancy/holder"  # of the root; see docs/internals/formats.md
 RELOADABLE = with_programs_of(lambda release: release.is_at_least("0.4.0"))
 
 

@@ -56,6 +56,7 @@ static void on_abort_written(void *arg, struct write_result *res)
     on_target(arg, res->err == -EALREADY ? 0 : res->err, &res->why, &res->rec.rec);
 }
 
+/* Leaves the target's own intent alone, so that aborting never recurses along a chain. */
 static int abort_edit(void *ctx, const struct record *cur, struct value cur_value,
                       struct draft *next)
 {
