@@ -169,7 +169,7 @@ static void check_node(struct buf *problems, const char *id, const struct node_r
     else if (r->state != STATE_UP)
         add(problems, advice_for_state(r), id, "%s: %s", by_state[r->state].kind, r->why.msg);
     if (r->damaged > 0)
-        add(problems, damaged, id, "corrupt keys that await repair: %" PRIu64, r->damaged);
+        add(problems, damaged, id, "damaged keys that await repair: %" PRIu64, r->damaged);
     check_space(problems, id, r);
     if (r->certificate_expires != 0 && r->certificate_expires <= now)
         add(problems, certificate, id, "its certificate has expired");

@@ -100,7 +100,7 @@ export function* ownProblems(own) {
     yield { level: "warn", label: `${node} holds up the move`, detail: repair.move_waits_for };
   }
   if (repair && repair.damaged > 0) {
-    const label = `${node} has ${format.count(repair.damaged, "corrupt key")}`;
+    const label = `${node} has ${format.count(repair.damaged, "damaged key")}`;
     yield { level: "warn", label, detail: "Repair is automatic, but check its disk." };
   }
 }

@@ -24,7 +24,7 @@ function row({ name, taken }, { size, mtime }, save) {
   const label = name || "Current version";
   return html("tr", {},
     html("th", { scope: "row" }, label, taken ? html("small", {}, format.date(taken)) : ""),
-    html("td", {}, size === undefined ? "corrupt" : format.bytes(size)),
+    html("td", {}, size === undefined ? "damaged" : format.bytes(size)),
     html("td", {}, mtime ? format.date(mtime) : ""),
     html("td", { class: "actions" },
       button({ class: "link", "aria-label": `Download ${label}` }, "Download", save)));

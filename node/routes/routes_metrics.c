@@ -46,7 +46,7 @@ static void write_replica(struct replica *replica, struct buf *out)
 
     prom_gauge(out, "kvfs_recovering", "Whether this node does not vote: recovering or superseded.",
                !replica_votes(replica));
-    prom_gauge(out, "kvfs_damaged_keys", "Keys known to be corrupt on this node.",
+    prom_gauge(out, "kvfs_damaged_keys", "Keys known to be damaged on this node.",
                (double)replica_n_damaged(replica));
     if (digests != NULL) {
         prom_gauge(out, "kvfs_live_keys", "Keys on this node, without tombstones.",
@@ -91,7 +91,7 @@ static void write_repair(struct upkeep *upkeep, struct buf *out)
                (double)p.n_missing);
     prom_gauge(out, "kvfs_incomparable_peers",
                "Peers whose keys differ from this node's, and cannot be listed.", p.n_failing);
-    prom_counter(out, "kvfs_repaired_keys_total", "Stale or corrupt keys repaired.",
+    prom_counter(out, "kvfs_repaired_keys_total", "Stale or damaged keys repaired.",
                  p.n_mended + p.n_healed);
     prom_counter(out, "kvfs_repair_copied_keys_total",
                  "Keys copied here by migration, recovery and catching up.", p.keys_copied);

@@ -80,13 +80,13 @@ def check_figures(c):
         load = page.eval("import('/page/rates.js').then(m => m.measure(arguments[0], ['kv']))", histories)
         eq(load, {"rate": 100, "errors": 2, "p50": 300, "p99": 500})
 
-    with t.claim("little room, a wrong clock, an exposed process and corrupt keys are warnings"):
+    with t.claim("little room, a wrong clock, an exposed process and damaged keys are warnings"):
         disk = {"id": "n", "disk_total": 100, "disk_free": 50, "disk_room": 9}
         labels = page.eval("import('/page/health.js').then(m => [...m.ownProblems(arguments[0])].map(p => p.label))",
                            {"node": "n", "nodes": [disk], "clock_skew_s": -7200, "exposed": True,
                             "repair": {"damaged": 2}})
         eq(labels, ["n is low on space", "n has a wrong clock", "n is open without authentication",
-                    "n has 2 corrupt keys"])
+                    "n has 2 damaged keys"])
 
     with t.claim("missing copies are a warning that names the nodes which must keep running"):
         peers = [{"id": "a", "copies": {"needed": True}}, {"id": "b", "copies": {"state": "failing"}}]

@@ -169,7 +169,7 @@ static int merge_key(struct scan *s, struct source *sources, size_t n, struct sp
         if (!all.damaged && !all.in_transit && !all.differ)
             return 0;
     } else if (!headcount_meets(all.intact, placement_quorum(l, key))) {
-        return err_set(&s->job.why, -EBADMSG, "too many copies of %s are corrupt",
+        return err_set(&s->job.why, -EBADMSG, "too many copies of %s are damaged",
                        log_quote(key.data, key.len));
     }
     if (cut_page_add(s->out, key, &all.newest) == NULL)
