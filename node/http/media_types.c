@@ -172,3 +172,9 @@ bool media_type_is_page_asset(const char *type)
             return true;
     return false;
 }
+
+bool media_type_is_playable(const char *type)
+{
+    return span_has_prefix(span_str(type), span_str("audio/")) ||
+           span_has_prefix(span_str(type), span_str("video/"));
+}

@@ -22,5 +22,7 @@ void media_types_free(struct media_types *t); /* NULL is allowed */
 const char *media_types_find(const struct media_types *t, struct span path);
 /* True for the type of a script, a style sheet or a font. */
 bool media_type_is_page_asset(const char *type);
+/* True for audio and video. */
+bool media_type_is_playable(const char *type);
 
 #endif

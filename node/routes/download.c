@@ -22,6 +22,8 @@
 #define POLICY_PUBLIC                                                                              \
     "sandbox allow-scripts allow-downloads allow-forms allow-modals allow-popups "                 \
     "allow-popups-to-escape-sandbox"
+/* A browser's own player needs the origin to fetch its file. Never add allow-scripts. */
+#define POLICY_PLAYER "sandbox allow-same-origin allow-downloads"
 
 static bool is_head(const struct exchange *x)
 {
@@ -257,7 +259,9 @@ const char *download_default_type(const struct download *d)
 
 const char *download_policy(const struct download *d)
 {
-    return d->visit.state == VISIT_NONE ? POLICY_INERT : POLICY_PUBLIC;
+    if (d->visit.state == VISIT_NONE)
+        return POLICY_INERT;
+    return media_type_is_playable(download_default_type(d)) ? POLICY_PLAYER : POLICY_PUBLIC;
 }
 
 void download_fini(struct download *d)
