@@ -211,6 +211,11 @@ bool replica_votes(const struct replica *r)
            replica_freshness(r) != FRESHNESS_REVERTED;
 }
 
+bool replica_has_other_ring(const struct replica *r)
+{
+    return r->opts.placed_by.len > 0;
+}
+
 enum node_state replica_state(const struct replica *r)
 {
     if (replica_votes(r))

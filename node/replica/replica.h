@@ -189,6 +189,7 @@ bool replica_recovering(const struct replica *r); /* never blocks, nor do the ne
 bool replica_superseded(const struct replica *r);
 /* True if it is not recovering, superseded or reverted: its answers count. */
 bool replica_votes(const struct replica *r);
+bool replica_has_other_ring(const struct replica *r); /* see replica_opts.placed_by */
 enum node_state replica_state(const struct replica *r); /* as HELLO reports it */
 /*
  * Recovering only: from now on its HELLOs announce that it will vote, until replica_renew(). 0, or

@@ -38,7 +38,9 @@ static void add_self(struct json *j, struct service *s)
     field_flag(j, "self", true);
     if (err != 0)
         field_text(j, "last_error", why.msg);
-    field_flag(j, "ring_agrees", !cluster_ring_differs(s->cluster, s->self, &why));
+    field_flag(j, "ring_agrees",
+               !replica_has_other_ring(s->replica) &&
+                   !cluster_ring_differs(s->cluster, s->self, &why));
     peers_json_format(j, replica_format(s->replica), replica_cluster(s->replica));
     field_number(j, "max_format", FORMAT_NEWEST);
     peers_json_hex(j, "incarnation", replica_incarnation(s->replica));
