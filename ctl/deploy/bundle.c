@@ -15,6 +15,7 @@
 
 #define FORMING_LIMIT_US 30000000U
 #define FORMING_POLL_MS 200
+#define TERMINAL_BUFFER_LEN 4096 /* N_TTY_BUF_SIZE in Linux */
 
 /* --- the cluster ------------------------------------------------------------------------------ */
 
@@ -252,6 +253,17 @@ static int collect(struct ctl *ctl, const struct node_change *machine, struct bu
     return rc < 0 ? rc : bundle_check(b, err);
 }
 
+/*
+ * With 'ssh -tt', the remote terminal echoes its input before kvctl install has even started. A
+ * terminal stops taking input once its buffer is full and holds a complete line, so this much white
+ * space keeps the secrets off the screen.
+ */
+static int write_bundle(struct buf *document)
+{
+    printf("\n%*s", TERMINAL_BUFFER_LEN, "");
+    return output_json(stdout, &(struct json){.out = document});
+}
+
 static int run(struct ctl *ctl, struct err *err)
 {
     struct node_change machine;
@@ -269,7 +281,7 @@ static int run(struct ctl *ctl, struct err *err)
     if (rc == 0)
         rc = bundle_encode(&b, &out, err);
     if (rc == 0)
-        rc = output_json(stdout, &(struct json){.out = &out});
+        rc = write_bundle(&out);
     buf_fini(&out);
     bundle_fini(&b);
     return rc;

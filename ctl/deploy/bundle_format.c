@@ -25,7 +25,7 @@ static const struct {
     [BUNDLE_CERTIFICATE] = {".pem", FOR_NODES, false},
     [BUNDLE_KEY] = {".key", FOR_NODES, false},
     [BUNDLE_MOUNT_TOKEN] = {MOUNT_TOKEN_FILE, OPTIONAL, true},
-    [BUNDLE_CSI_TOKEN] = {"csi.token", OPTIONAL, true},
+    [BUNDLE_CSI_TOKEN] = {CSI_TOKEN_FILE, OPTIONAL, true},
     [BUNDLE_CONFIG] = {"cluster.json", FOR_ALL, false},
 };
 
@@ -203,6 +203,8 @@ int bundle_decode(struct span text, struct bundle *out, struct err *err)
     if (text.len == 0)
         return err_set(err, -EINVAL, "it is empty");
     top = json_loadb((const char *)text.data, text.len, JSON_REJECT_DUPLICATES, &why);
+    if (top == NULL && strchr("{\n", text.data[0]) == NULL)
+        return err_set(err, -EINVAL, "it begins with other text, such as a login banner");
     if (top == NULL)
         return err_set(err, -EINVAL, "it is truncated or damaged at byte %d", why.position);
     rc = take_document(top, out, err);

@@ -9,6 +9,7 @@
 #include "common/ring/config.h"
 
 #define INSTALL_DIR "/etc/kvfs"
+#define CSI_TOKEN_FILE "csi.token"
 
 /* In the order of their installation: cluster.json comes after the files that it names. */
 enum bundle_file {

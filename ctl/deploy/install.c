@@ -1,17 +1,21 @@
-/* install.c - kvctl install: checks a bundle against this machine, and sets the machine up. */
+/* install.c - kvctl install: sets this machine up from a bundle, and checks the result. */
 #include <grp.h>
 #include <unistd.h>
 
 #include "ctl/base/connection.h"
 #include "ctl/base/output.h"
 #include "ctl/deploy/bundle_format.h"
+#include "ctl/deploy/mount_check.h"
 #include "ctl/deploy/mount_point.h"
+#include "ctl/deploy/node_check.h"
+#include "ctl/deploy/node_unit.h"
 #include "ctl/deploy/paths.h"
 #include "ctl/deploy/program.h"
 
 #define NODE_GROUP "kvfs"
 #define CSI_UNIT "kvfs-csi-plugin.service"
-#define OTHER_CLUSTER_ADVICE "If this is the right machine, first move " INSTALL_DIR " away"
+#define OTHER_CLUSTER_ADVICE                                                                       \
+    "If this is the right machine, first move " INSTALL_DIR " away; " START_OVER_ADVICE
 
 static const mode_t modes[N_BUNDLE_FILES] = {
     [BUNDLE_CA] = 0644,     [BUNDLE_NODE_TOKEN] = 0640,  [BUNDLE_CERTIFICATE] = 0644,
@@ -146,48 +150,6 @@ static int plan_files(struct setup *s, const struct bundle *b, struct err *err)
     return rc;
 }
 
-static bool joins(const struct bundle *b)
-{
-    return b->addr != NULL && config_find(b->cfg, b->name) < 0;
-}
-
-/* kvnode@.service reads ID.join. *has_moved: the node waits to join at another address. */
-static int plan_join(struct setup *s, const struct bundle *b, bool *has_moved, struct err *err)
-{
-    struct buf old = {0}, text = {0};
-    char path[PATH_MAX];
-    struct stat st;
-    int rc;
-
-    (void)snprintf(path, sizeof(path), INSTALL_DIR "/%s.join", b->name);
-    rc = path_read(path, &old, &st, err);
-    if (joins(b)) {
-        buf_addf(&text, "KVNODE_JOIN=--join %s\n", b->addr);
-        *has_moved = rc == 0 && !span_eq(buf_span(&old), buf_span(&text));
-        rc = setup_add_file(s, path, &text, 0644, 0, err);
-    } else if (rc == 0) {
-        rc = setup_add(s, SETUP_REMOVE, path);
-    }
-    buf_fini(&text);
-    buf_fini(&old);
-    return rc == -ENOENT ? 0 : rc;
-}
-
-/* A member is never restarted: that could cost the quorum, and it reloads its credentials. */
-static int plan_node(struct setup *s, const struct bundle *b, struct err *err)
-{
-    char unit[NAME_MAX];
-    bool has_moved = false;
-    int rc = plan_join(s, b, &has_moved, err);
-
-    (void)snprintf(unit, sizeof(unit), "kvnode@%s.service", b->name);
-    if (rc == 0 && !systemctl("is-enabled", unit))
-        rc = setup_add(s, SETUP_ENABLE, unit);
-    if (rc == 0 && (has_moved || !systemctl("is-active", unit)))
-        rc = setup_add(s, has_moved ? SETUP_RESTART : SETUP_START, unit);
-    return rc;
-}
-
 /* A restart makes the plugin use the files that have changed, and disturbs no pod. */
 static int plan_csi_plugin(struct setup *s, struct err *err)
 {
@@ -203,7 +165,8 @@ static int plan_csi_plugin(struct setup *s, struct err *err)
 }
 
 /* mount_point is empty without --mount. */
-static int plan(struct setup *s, struct bundle *b, const char *mount_point, struct err *err)
+static int plan(struct setup *s, struct bundle *b, const char *mount_point, struct node_unit *node,
+                struct err *err)
 {
     bool mounts = mount_point[0] != '\0';
     int rc;
@@ -217,13 +180,42 @@ static int plan(struct setup *s, struct bundle *b, const char *mount_point, stru
         rc = check_same_cluster(b, err);
     if (rc == 0)
         rc = choose_mount_token(b, mounts, err);
+    if (rc == 0 && b->addr != NULL)
+        rc = node_unit_prepare(s, b, node, err);
     if (rc == 0)
         rc = plan_files(s, b, err);
     if (rc == 0 && b->addr != NULL)
-        rc = plan_node(s, b, err);
+        rc = node_unit_plan(s, b, node, err);
     if (rc == 0 && b->files[BUNDLE_CSI_TOKEN].len > 0)
         rc = plan_csi_plugin(s, err);
     return rc == 0 && mounts ? mount_point_plan(s, mount_point, err) : rc;
+}
+
+/* --- the result ------------------------------------------------------------------------------- */
+
+/* Prints the problem that a check has found, if any. Returns the worse of the two outcomes. */
+static enum outcome report(enum outcome so_far, enum outcome found, const char *context,
+                           const struct err *why)
+{
+    if (found != OUTCOME_WORKS)
+        output_warn("%s%s%s", found == OUTCOME_UNCONFIRMED ? "warning: " : "", context, why->msg);
+    return found > so_far ? found : so_far;
+}
+
+static enum outcome check_result(const struct bundle *b, const char *mount_point,
+                                 const struct node_unit *node)
+{
+    enum outcome worst = OUTCOME_WORKS;
+    struct err why;
+
+    if (b->addr != NULL)
+        worst = report(worst, node_check(b, node->name, &why), "", &why);
+    if (b->files[BUNDLE_CSI_TOKEN].len > 0)
+        worst = report(worst, mount_check_cluster(b->cfg, INSTALL_DIR "/" CSI_TOKEN_FILE, &why),
+                       "pods cannot use volumes: ", &why);
+    if (mount_point[0] != '\0')
+        worst = report(worst, mount_check(b->cfg, mount_point, &why), "", &why);
+    return worst;
 }
 
 static int run(struct ctl *ctl, struct err *err)
@@ -231,23 +223,35 @@ static int run(struct ctl *ctl, struct err *err)
     bool dry_run = ctl_option(ctl, "dry-run") != NULL;
     const char *given = ctl_option(ctl, "mount");
     char mount_point[PATH_MAX] = "";
+    enum outcome outcome = OUTCOME_WORKS;
+    struct node_unit node = {0};
     struct setup setup = {0};
     struct bundle b = {0};
     int rc;
 
     if (given != NULL && mount_point_parse(given, mount_point, err) < 0)
         return err_wrap(err, EXIT_USAGE, "--mount");
+    /* Reading or flushing a terminal would make it echo the secrets; see write_bundle(). */
     if (isatty(STDIN_FILENO))
-        return err_set(err, EXIT_USAGE, "install reads the output of 'kvctl bundle' from a pipe");
+        return err_set(err, EXIT_USAGE,
+                       "install reads the output of 'kvctl bundle' from a pipe, not from a "
+                       "terminal; run ssh without -t");
     umask(022); /* the node and the mount's users must be able to enter new directories */
     rc = read_bundle(&b, err);
     if (rc == 0)
-        rc = plan(&setup, &b, mount_point, err);
+        rc = plan(&setup, &b, mount_point, &node, err);
     if (rc == 0)
         rc = setup_run(&setup, dry_run, ctl->json, err);
     else
         err_wrap(err, rc, "nothing was changed");
-    if (rc == 0 && joins(&b) && !dry_run && !ctl->json)
+    if (rc == 0 && (!dry_run || setup_is_empty(&setup)))
+        outcome = check_result(&b, mount_point, &node);
+    if (outcome == OUTCOME_BROKEN && !dry_run)
+        rc = err_set(err, EXIT_FAILED,
+                     "the bundle is installed, but this machine does not work yet");
+    if (rc == 0 && outcome == OUTCOME_WORKS && !ctl->json)
+        setup_print_if_empty(&setup);
+    if (rc == 0 && node_unit_joins(&b) && !dry_run && !ctl->json)
         output_line("To add this node to the cluster, run 'kvctl node add %s=%s'.", b.name, b.addr);
     setup_fini(&setup);
     bundle_fini(&b);
@@ -259,7 +263,8 @@ const struct command install_command = {
     .summary = "Set up this machine from a bundle.",
     .details = "Reads the output of 'kvctl bundle' from standard input, puts its files into "
                "/etc/kvfs, and enables and starts its node. It prints each change, and never "
-               "touches stored data. A bundle of another cluster is refused.",
+               "touches stored data. A bundle of another cluster or machine is refused. "
+               "Afterwards it checks that the node and the mount work.",
     .example = "--mount /mnt/kv < web1.bundle",
     .manual = "#bundle-and-install",
     .notes = "A truncated bundle changes nothing either.",

@@ -12,6 +12,7 @@
 #include "common/base/text.h"
 #include "ctl/base/connection.h"
 #include "ctl/deploy/bundle_format.h"
+#include "ctl/deploy/mount_check.h"
 #include "ctl/deploy/paths.h"
 
 #define FSTAB "/etc/fstab"
@@ -58,8 +59,10 @@ int mount_point_parse(const char *text, char out[PATH_MAX], struct err *err)
     return 0;
 }
 
+enum entry_type { ENTRY_NONE, ENTRY_AUTOMOUNT, ENTRY_KVFS };
+
 /* Sets *found if the table has kvfs on the path, and refuses any other file system there. */
-static int find_mount(const char *table, const char *path, bool *found, struct err *err)
+static int find_mount(const char *table, const char *path, enum entry_type *found, struct err *err)
 {
     FILE *file = setmntent(table, "r");
     const struct mntent *entry;
@@ -71,8 +74,11 @@ static int find_mount(const char *table, const char *path, bool *found, struct e
     while (rc == 0 && (entry = getmntent(file)) != NULL) {
         if (mount_point_parse(entry->mnt_dir, dir, NULL) < 0 || strcmp(dir, path) != 0)
             continue;
-        *found = true;
-        if (strcmp(entry->mnt_type, TYPE) != 0 && strcmp(entry->mnt_type, "autofs") != 0)
+        if (strcmp(entry->mnt_type, TYPE) == 0)
+            *found = ENTRY_KVFS;
+        else if (strcmp(entry->mnt_type, "autofs") == 0)
+            *found = ENTRY_AUTOMOUNT;
+        else
             rc = err_set(err, -EBUSY, "%s has another file system on %s: %s", table, path,
                          entry->mnt_type);
     }
@@ -123,16 +129,16 @@ static void add_fstab_line(struct buf *text, const char *path)
     buf_add_str(text, " 0 0\n");
 }
 
-/* Keeps a line that is there, because it may have the user's options, and then sets *had_line. */
-static int plan_fstab(struct setup *s, const char *path, bool *had_line, struct err *err)
+/* Keeps a line that is there, because it may have the user's options, and then sets *line. */
+static int plan_fstab(struct setup *s, const char *path, enum entry_type *line, struct err *err)
 {
     struct buf text = {0};
     struct stat st;
     int rc = path_read(FSTAB, &text, &st, err);
 
     if (rc == 0)
-        rc = find_mount(FSTAB, path, had_line, err);
-    if (rc == -ENOENT || (rc == 0 && !*had_line)) {
+        rc = find_mount(FSTAB, path, line, err);
+    if (rc == -ENOENT || (rc == 0 && *line == ENTRY_NONE)) {
         add_fstab_line(&text, path);
         rc = setup_add_file(s, FSTAB, &text, 0, 0, err);
     }
@@ -168,18 +174,20 @@ static int plan_updatedb(struct setup *s, struct err *err)
 
 int mount_point_plan(struct setup *s, const char *path, struct err *err)
 {
-    bool is_mounted = false, had_line = false;
-    int rc = find_mount("/proc/self/mounts", path, &is_mounted, err);
+    enum entry_type mounted = ENTRY_NONE, line = ENTRY_NONE;
+    int rc = find_mount("/proc/self/mounts", path, &mounted, err);
 
-    if (rc == 0 && !is_mounted) /* a mount is never opened, because it may hang in an outage */
+    if (rc == 0 && mounted == ENTRY_NONE) /* opening a mount may hang in an outage */
         rc = plan_directory(s, path, err);
     if (rc == 0)
         rc = plan_updatedb(s, err);
     if (rc == 0)
-        rc = plan_fstab(s, path, &had_line, err);
-    if (rc == 0 && !(is_mounted && had_line))
+        rc = plan_fstab(s, path, &line, err);
+    if (rc == 0 && (mounted == ENTRY_NONE || line == ENTRY_NONE))
         rc = setup_add(s, SETUP_RELOAD, "systemd");
-    return rc == 0 && !is_mounted ? setup_add(s, SETUP_START, path) : rc;
+    if (rc == 0 && mounted == ENTRY_KVFS && mount_check_is_dead(path))
+        return setup_add(s, SETUP_RESTART, path);
+    return rc == 0 && mounted == ENTRY_NONE ? setup_add(s, SETUP_START, path) : rc;
 }
 
 int mount_point_plan_directory(struct setup *s, const char *path, struct err *err)
@@ -187,12 +195,12 @@ int mount_point_plan_directory(struct setup *s, const char *path, struct err *er
     static const char *const tables[] = {"/proc/self/mounts", FSTAB};
 
     for (size_t i = 0; i < sizeof(tables) / sizeof(tables[0]); i++) {
-        bool found = false;
+        enum entry_type found = ENTRY_NONE;
         int rc = find_mount(tables[i], path, &found, err);
 
         if (rc < 0 && rc != -ENOENT)
             return rc;
-        if (found)
+        if (found != ENTRY_NONE)
             return err_set(err, -EBUSY, "%s has another mount on %s", tables[i], path);
     }
     return plan_directory(s, path, err);

@@ -184,9 +184,13 @@ int setup_run(struct setup *s, bool dry_run, bool json, struct err *err)
     }
     if (json && print_json(s, step, dry_run) < 0)
         return -ENOMEM;
-    if (!json && s->n_steps == 0)
-        output_line("This machine is up to date.");
     return rc;
+}
+
+void setup_print_if_empty(const struct setup *s)
+{
+    if (setup_is_empty(s))
+        output_line("This machine is up to date.");
 }
 
 void setup_fini(struct setup *s)

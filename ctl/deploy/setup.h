@@ -39,6 +39,8 @@ int setup_add_file(struct setup *s, const char *path, const struct buf *text, mo
 bool setup_is_empty(const struct setup *s);
 /* Prints each step and, unless it is a dry run, takes it. Stops at the first failure. */
 int setup_run(struct setup *s, bool dry_run, bool json, struct err *err);
+/* Tells the user if there was nothing to change. */
+void setup_print_if_empty(const struct setup *s);
 void setup_fini(struct setup *s);
 
 #endif

@@ -155,6 +155,8 @@ static int run(struct ctl *ctl, const struct mount_options *options, plan_fn *pl
         rc = setup_run(&r.setup, ctl_option(ctl, "dry-run") != NULL, ctl->json, err);
     else
         err_wrap(err, rc, "nothing was changed");
+    if (rc == 0 && !ctl->json)
+        setup_print_if_empty(&r.setup);
     setup_fini(&r.setup);
     unit_fini(&r.mount);
     group_fini(&r.group);

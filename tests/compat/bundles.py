@@ -6,7 +6,7 @@ import time
 import archive
 import mixed
 from clocks import WallClocks
-from install_target import Machine
+from install_target import OWN_NETWORK, Machine
 from kvctl import kvctl
 from kvtest import eq
 from secured import SecuredCluster
@@ -28,7 +28,7 @@ def check(release, name, directory):
     """Installs the bundle on the day after it was written, since its certificates expire."""
     stored, machine, clocks = archive.description(release.commit, "bundles"), Machine(directory), WallClocks(directory)
     clocks.set("machine", stored["written"] + 86400 - time.time())
-    machine.install(stored["texts"][name], prefix=clocks.prefix("machine"))
+    machine.install(stored["texts"][name], prefix=[*OWN_NETWORK, *clocks.prefix("machine")])
     bundle = json.loads(stored["texts"][name])
     eq({path.name: path.read_text() for path in machine.etc.iterdir()}, bundle["files"])
     units = [f"{verb} kvnode@{name}.service" for verb in ("enable", "start")] if "addr" in bundle else []

@@ -1,13 +1,15 @@
 """test_bundle_install.py - kvctl install, in a mount namespace with its own /etc and a stand-in for systemctl.
 
-package/test_deploy.py runs it under systemd."""
+test_install_checks.py adds real nodes and mounts, and package/test_deploy.py runs it under systemd."""
+import contextlib
 import json
 import os
+import socket
 import subprocess
 
 import pytest
 
-from install_target import GID, Machine
+from install_target import GID, OWN_NETWORK, Machine
 from kvctl import kvctl
 from kvtest import ROOT
 from secured import SecuredCluster
@@ -55,7 +57,8 @@ def test_a_node_is_set_up_as_the_dry_run_says(machine, bundle):
         found = (machine.etc / name).stat()
         assert (found.st_mode & 0o777, found.st_gid) == access, name
     assert sorted(os.listdir(machine.root / "units")) == ["enable kvnode@node-1.service", "start kvnode@node-1.service"]
-    assert "up to date" in machine.refuses(bundle, code=0)
+    assert machine.refuses(bundle, code=0) == ""
+    assert "node node-1: it does not respond" in machine.warnings
 
 
 def test_a_repeat_renews_and_repairs(machine, cluster, bundle):
@@ -81,19 +84,20 @@ def test_a_failed_write_replaces_no_file(machine, cluster, bundle):
 
 
 def test_a_new_node_joins_until_it_is_a_member(machine, cluster):
-    assert "kvctl node add new=localhost:1" in machine.install(make_bundle(cluster, "new=localhost:1"))
-    moved = make_bundle(cluster, "new=localhost:2")
+    first, second = (f"localhost:{cluster.port(i)}" for i in (2, 3))
+    assert f"kvctl node add new={first}" in machine.install(make_bundle(cluster, f"new={first}"))
+    moved = make_bundle(cluster, f"new={second}")
     assert "restart kvnode@new" in machine.install(moved)
-    assert (machine.etc / "new.join").read_text() == "KVNODE_JOIN=--join localhost:2\n"
-    assert "start" not in machine.install(with_config(moved, nodes=[{"id": "new", "addr": "localhost:2"}]))
+    assert (machine.etc / "new.join").read_text() == f"KVNODE_JOIN=--join {second}\n"
+    assert "start" not in machine.install(with_config(moved, nodes=[{"id": "new", "addr": second}]))
     assert not (machine.etc / "new.join").exists()
 
 
 def test_a_mount_gets_the_manuals_line_once(machine, bundle):
     path, fstab = machine.root / "mnt/new/a b", machine.root / "etc/fstab"
     machine.refuses(bundle, "--mount", path, "--dry-run", code=0)
-    output = machine.install(bundle, "--mount", f"/{path}/")
-    assert path.is_dir() and os.access(path, os.W_OK) == ("cannot make" in output)
+    machine.install(bundle, "--mount", f"/{path}/")
+    assert path.is_dir() and os.access(path, os.W_OK) == ("cannot make" in machine.warnings)
     assert (machine.root / "units/start a b").exists()
     comment, line = fstab.read_text().splitlines()
     assert comment == "# no newline"
@@ -140,6 +144,7 @@ def test_an_invalid_bundle_is_refused(machine, cluster, bundle):
     cases = [
         ("", "empty"), ("\0", "not text"), (" " * (17 << 20), "too large"), (text * 2, "damaged"),
         *((text[:n], "truncated") for n in (1, text.index(TOKEN[:9]) + 9, len(text) // 2, -2, -1)),
+        ("Welcome!\n" + text, "login banner"),
         ({}, "not the output"), (bundle | {"more": 1}, "not the output"), (bundle | {"kvfs_bundle": 2}, "newer"),
         *((bundle | {"name": name}, "a name has") for name in ("", "../x", "-x", "a b", "x" * 65)),
         (bundle | {"name": "ca"}, "reserved"),
@@ -179,9 +184,44 @@ def test_wrong_use_is_refused(machine, bundle):
         assert "--mount: " in machine.refuses(bundle, "--dry-run", "--mount", path, code=2)
     assert ": tmpfs" in machine.refuses(bundle, "--mount", machine.root / "mnt", before="mount -t tmpfs none mnt")
     assert "as root" in machine.refuses(bundle, code=4, prefix=["unshare", "--user"])
+
+
+def test_a_terminal_is_refused_and_echoes_no_secret(machine, cluster):
+    """As with ssh -tt, the bundle reaches the terminal before install starts."""
     master, terminal = os.openpty()
-    with open(master), open(terminal):
-        assert "from a pipe" in machine.refuses(terminal, code=2)
+    echo = b""
+    with open(master, "r+b", buffering=0) as screen:
+        with open(terminal):
+            kvctl_output = kvctl(cluster, "bundle", "node-1").stdout
+            assert screen.write(kvctl_output) == len(kvctl_output)
+            echo += screen.read(1)
+            assert "from a pipe" in machine.refuses(terminal, code=2)
+        with contextlib.suppress(OSError):  # EIO marks the end
+            while piece := screen.read(4096):
+                echo += piece
+    assert echo.isspace()
+
+
+@pytest.mark.parametrize("nat", [
+    "echo 'KVNODE_OPTIONS=\"--listen 0.0.0.0:8081\"' >>far.env",
+    "echo Environment=KVNODE_OPTIONS=-listen=0.0.0.0:8081 >>properties",
+    "echo NetworkNamespacePath=/run/netns/far >>properties",
+])
+def test_the_wrong_machine_is_refused_unless_it_is_behind_nat(machine, cluster, nat):
+    bundle = make_bundle(cluster, "far=192.0.2.1:8081")
+    machine.sh("""echo "EnvironmentFiles=$PWD/far.env (ignore_errors=yes)" >>properties
+                  echo '# KVNODE_OPTIONS=--listen 0.0.0.0:8081' >far.env
+                  echo KVNODE_OPTIONS=--block-lease 60 >>far.env""")
+    assert "Is this the right machine?" in machine.refuses(bundle, prefix=OWN_NETWORK)
+    machine.sh(nat)
+    assert "start kvnode@far" in machine.install(bundle, prefix=OWN_NETWORK)
+
+
+def test_a_port_in_use_is_refused(machine, cluster, bundle):
+    with socket.create_server(("127.0.0.1", cluster.port(1))):
+        assert "already in use" in machine.refuses(bundle)
+        machine.sh("echo MainPID=7 >properties")  # the node itself, which is still opening its store
+        assert "would start" in machine.refuses(bundle, "--dry-run", code=0)
 
 
 def test_a_kubernetes_worker_runs_the_plugin(machine, bundle):
@@ -193,6 +233,6 @@ def test_a_kubernetes_worker_runs_the_plugin(machine, bundle):
     assert "without --csi" in machine.refuses(worker, "--mount", machine.mount_point)
     assert machine.install(worker).endswith("enable kvfs-csi-plugin.service\nstart kvfs-csi-plugin.service\n")
     assert (machine.etc / "csi.token").stat().st_mode & 0o777 == 0o600
-    assert "up to date" in machine.refuses(worker, code=0)
+    assert machine.refuses(worker, code=0) == ""
     assert machine.install(with_files(worker, {"csi.token": TOKEN.replace("7", "8")})).splitlines() == [
         "write /etc/kvfs/csi.token", "restart kvfs-csi-plugin.service"]

@@ -90,6 +90,23 @@ def check_growth(t, machines, digest):
         soon(lambda: states(web1), ["up"] * 4, 120)
 
 
+def check_mistakes(t, kv1, web1):
+    with t.claim("a node's bundle is refused on another machine, unless the node has --listen there"):
+        line = "cd cluster; kvctl bundle kv2 | kvctl install"
+        assert "Is this the right machine?" in kv1.sh(line + " 2>&1 || [ ! -e /etc/kvfs/kv2.key ]")
+        kv1.sh(f"""echo KVNODE_OPTIONS=--listen 0.0.0.0:8082 >/etc/kvfs/kv2.env
+                   {line} --dry-run; rm /etc/kvfs/kv2.env""")
+    with t.claim("ssh -tt shows nothing of a bundle"):
+        shown = kv1.sh("cd cluster; kvctl bundle kv2 | ssh -tt kv2 kvctl install || [ $? = 2 ]")
+        assert "without -t" in shown and "kvfs_" not in shown and "-----" not in shown
+    with t.claim("repeating a client's line repairs its dead mount"):
+        status = json.loads(web1.sh("cat /mnt/kv/.kvfs/status"))
+        web1.sh(f"""kill -STOP {status['pid']}; kill -KILL {status['restart']['supervisor_pid']} {status['pid']}
+                    while cat /mnt/kv/.kvfs/status; do sleep 0.1; done""")
+        eq(kv1.sh("cd cluster; " + MOUNT_CLIENT[1]), "restart /mnt/kv\n")
+        eq(web1.sh("cat /mnt/kv/first"), "hello\n")
+
+
 def check_security(t, kv2):
     with t.claim("a machine has only its own credentials, and other users cannot read them"):
         eq(kv2.sh("ls /etc/kvfs").split(), "ca.pem cluster.json kv2.key kv2.pem mount.token node.token".split())
@@ -147,6 +164,7 @@ with Claims() as t, tempfile.TemporaryDirectory() as tmp:
     with deployment(network, image, package, work, FIRST_DAY, ALL_ADDRESSES) as machines:
         kv1, kv2, kv3, _, web1 = machines.values()
         check_first_day(t, web1)
+        check_mistakes(t, kv1, web1)
         execute([MOUNT_NODES, *blocks_of("5.")], machines)
         check_security(t, kv2)
         make_tree(kv2.root / "root/tree")
