@@ -82,7 +82,7 @@ groups:
         for: 10m
         labels: {severity: critical}
         annotations:
-          summary: Corrupt keys are not being repaired. Check the node's disk and the other replicas.
+          summary: Damaged keys are not being repaired. Check the node's disk and the other replicas.
 
       - alert: KvfsScrubOverdue
         expr: kvfs_scrub_age_seconds > 3 * kvfs_scrub_period_seconds

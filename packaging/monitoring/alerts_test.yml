@@ -99,7 +99,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: kvfs, severity: critical}
             exp_annotations:
-              summary: Corrupt keys are not being repaired. Check the node's disk and the other replicas.
+              summary: Damaged keys are not being repaired. Check the node's disk and the other replicas.
 
   - interval: 1m
     input_series:
