@@ -89,8 +89,9 @@ def test_a_site(page, www, url, tmp_path):
     for path in "", "sound.wav":
         page.open(f"{url}/{path}")
         soon(lambda: page.eval(f"{player}.duration"), 600, LIMIT_S)
-        assert page.eval(f"new Promise(done => Object.assign({player}, "
-                         "{onseeked: event => done(event.target.currentTime), currentTime: 590}))") >= 590
+        page.eval(f"{player}.currentTime = 590")  # no event handler runs in the browser's own player
+        soon(lambda: page.eval(f"(p => [p.seeking, p.currentTime >= 590, p.error])({player})"),
+             [False, True, None], LIMIT_S)
 
 
 def test_a_page_fetches_data_only_under_a_cors_rule(page, cluster, www):
