@@ -14,7 +14,7 @@
 #include "ctl/deploy/program.h"
 
 /* kvnode also accepts one dash, and abbreviations. A false match only skips a check. */
-static bool mentions_listen(struct span text)
+bool node_unit_mentions_listen(struct span text)
 {
     while (text.len > 0) {
         struct span line = text_trim(text_until(&text, '\n'));
@@ -34,7 +34,7 @@ static bool file_mentions_listen(struct span name)
     bool found;
 
     (void)snprintf(path, sizeof(path), "%.*s", (int)name.len, name.data);
-    found = text_file_read(path, 0, &text, NULL) == 0 && mentions_listen(buf_span(&text));
+    found = text_file_read(path, 0, &text, NULL) == 0 && node_unit_mentions_listen(buf_span(&text));
     buf_fini(&text);
     return found;
 }
@@ -60,7 +60,7 @@ static bool is_exempt_from_binding(const char *unit, int bind_error)
         else if (text_is(name, "NetworkNamespacePath"))
             is_exempt = value.len > 0;
         else
-            is_exempt = mentions_listen(value);
+            is_exempt = node_unit_mentions_listen(value);
     }
     buf_fini(&properties);
     return is_exempt;

@@ -27,5 +27,7 @@ int node_unit_plan(struct setup *s, const struct bundle *b, const struct node_un
                    struct err *err);
 /* True if the bundle is for a node that 'kvctl node add' has yet to add. */
 bool node_unit_joins(const struct bundle *b);
+/* True if a command line or an environment file may give kvnode the option --listen. Pure. */
+bool node_unit_mentions_listen(struct span text);
 
 #endif

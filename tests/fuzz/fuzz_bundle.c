@@ -1,9 +1,10 @@
-/* fuzz_bundle.c - the inputs of kvctl install: a bundle, and a mount point. */
+/* fuzz_bundle.c - the inputs of kvctl install: a bundle, a mount point and a node's options. */
 #include <stdlib.h>
 #include <string.h>
 
 #include "ctl/deploy/bundle_format.h"
 #include "ctl/deploy/mount_point.h"
+#include "ctl/deploy/node_unit.h"
 #include "tests/fuzz/fuzz.h"
 
 static void check_decoded(struct bundle *b)
@@ -36,6 +37,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         check_decoded(&b);
     if (mount_point_parse(text, path, NULL) == 0)
         CLAIM(path[0] == '/' && !strpbrk(path, "\t\n\\") && !strstr(path, "/../"));
+    if (node_unit_mentions_listen(span_of(data, size)))
+        CLAIM(memmem(data, size, "-l", 2) != NULL);
     bundle_fini(&b);
     free(text);
     return 0;
