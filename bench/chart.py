@@ -23,7 +23,7 @@ def panel(header: list[str], row: list[str]) -> Iterator[str]:
     """Yields a title, and a bar for each system that has a figure."""
     figures = {name: cell.split()[0] for name, cell in zip(header[2:], row[2:]) if cell[0].isdigit()}
     values = {name: float(text.replace(",", "")) for name, text in figures.items()}
-    yield f'<text font-weight="bold">{escape(row[0])} ({escape(row[1])})</text>'
+    yield f'<text font-weight="bold">{escape(row[0].removesuffix(", 1 job"))} ({escape(row[1])})</text>'
     for n, (name, value) in enumerate(values.items(), 1):
         y, width = n * LINE, max(1, round(BAR_WIDTH * value / max(values.values())))
         color = "#1f6feb" if name.split("+")[0] == "kvfs" else "#afb8c1"
