@@ -64,6 +64,8 @@ def cost_of_listing(a, b, change):
         sizes = {next(entries).name: None}
         change(a / "many/f010")
         soon(lambda: size(b), size(a), SHOWS_LIMIT_S)
+        # If that stat met a stale name, the mount lets the kernel cache none of this thread's lookups for a moment.
+        soon(lambda: cost(b, (b / "many").stat, 1), 0, SHOWS_LIMIT_S)
         before = requests_sent(b)
         sizes.update((e.name, os.lstat(e.path).st_size) for e in entries if e.name != "f010")
         n = requests_sent(b) - before
