@@ -1,4 +1,4 @@
-/* mount_check.h - checks that a mount works. Functions block for a limited time, even if it hangs. */
+/* mount_check.h - checks that a mount works. Calls block for a limited time, even if it hangs. */
 #ifndef KVFS_CTL_DEPLOY_MOUNT_CHECK_H
 #define KVFS_CTL_DEPLOY_MOUNT_CHECK_H
 

@@ -1,4 +1,4 @@
-/* media_types.h - maps file name extensions to media types. A table is immutable once it is made. */
+/* media_types.h - maps file name extensions to media types. A table is immutable. */
 #ifndef KVFS_NODE_HTTP_MEDIA_TYPES_H
 #define KVFS_NODE_HTTP_MEDIA_TYPES_H
 
