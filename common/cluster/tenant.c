@@ -55,8 +55,10 @@ static int renew(struct tenant *t)
     t->due_us = now_us;
     client_fence_begin_renewal(t->fence, now_us);
     err = tenancies_renew(&t->io, t->opts.tree, &t->own);
-    if (err < 0)
+    if (err < 0) {
+        client_fence_renewal_failed(t->fence, err);
         return err;
+    }
     client_fence_renewed(t->fence, lease_ticks_us(t->own.lease_ms, USABLE_TICKS));
     t->due_us += lease_ticks_us(t->own.lease_ms, RENEW_TICKS);
     return 0;

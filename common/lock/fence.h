@@ -15,9 +15,13 @@
 struct fence {
     _Atomic uint64_t term;     /* counts from 1 */
     _Atomic uint64_t until_us; /* monotonic; UINT64_MAX: the mount has no lease to lose */
+    atomic_bool lacks_space;   /* full disks have refused the last renewal */
 };
 
-/* term 0: under no lock. -ENOLCK: the lock is lost. -EHOSTDOWN: unknown until the next renewal. */
+/*
+ * term 0: under no lock. -ENOLCK: the lock is lost. -EHOSTDOWN: unknown until the next renewal.
+ * -ENOSPC: the same, but full disks refuse that renewal.
+ */
 static inline int fence_check(const struct fence *f, uint64_t term, uint64_t now_us)
 {
     uint64_t until_us = f->until_us; /* read first: it may belong to a later term */
@@ -26,7 +30,9 @@ static inline int fence_check(const struct fence *f, uint64_t term, uint64_t now
         return 0;
     if (term != f->term)
         return -ENOLCK;
-    return now_us < until_us ? 0 : -EHOSTDOWN;
+    if (now_us < until_us)
+        return 0;
+    return f->lacks_space ? -ENOSPC : -EHOSTDOWN;
 }
 
 #endif

@@ -73,6 +73,7 @@ static void on_written(void *arg, struct write_result *res)
 
     actor_resume(&lease->actor);
     lease->err = res->err == -ENOLCK ? 0 : res->err;
+    m->opts.fence->lacks_space = res->err == -ENOSPC;
     lease->due_us = lease->err < 0 ? manager_now_us(m) + RETRY_US : 0;
     if (res->err == 0 && lease->state != LEASE_DELETING) {
         renewed(m);

@@ -88,7 +88,7 @@ static inline int core_refuse(struct fs *fs, const struct caller *who, struct in
 #define NEXT_CALL_US 20000u
 #define LISTED_US 1000000u
 
-/* For the edit of a change that the locks of this term guard: 0, -ENOLCK or EDIT_AWAITS_LEASE. */
+/* For the edit of a change that this term's locks guard: 0, -ENOLCK, -ENOSPC, EDIT_AWAITS_LEASE. */
 static inline int core_fence(const struct fs *fs, uint64_t term)
 {
     int err = term != 0 ? fence_check(&fs->fence, term, clock_now_us()) : 0;
@@ -98,7 +98,7 @@ static inline int core_fence(const struct fs *fs, uint64_t term)
 
 /*
  * Call before accepting a change whose fence is checked later or not at all. Waits while the lease
- * of the caller's locks is overdue. 0, -ENOLCK, -EHOSTDOWN or -EINTR. (calls.c)
+ * of the caller's locks is overdue. 0, -ENOLCK, -ENOSPC, -EHOSTDOWN or -EINTR. (calls.c)
  */
 int core_await_lease(struct fs *fs, struct caller *who);
 

@@ -197,6 +197,7 @@ EVENTS = {
     "slow_link": Event(slow_link, Kind.HARMLESS),
     "full_quota": Event(full_quota, Kind.NO_SPACE),
     "full_disks": Event(full_disks, Kind.NO_SPACE),
+    "full_disks_long": Event(full_disks, Kind.NO_SPACE, LONG_S),
     "signals": Event(handled_signals, Kind.HARMLESS),
     "reload_in_outage": Event(signals_in_outage, Kind.OUTAGE),
     "worker_reloads": Event(reloads, Kind.HARMLESS, 0, ("restart",)),

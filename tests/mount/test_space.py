@@ -2,16 +2,19 @@
 import concurrent.futures
 import contextlib
 import errno
+import fcntl
 import itertools
 import mmap
 import os
+import shutil
 import subprocess
 
 import pytest
 
 from disks import SmallDiskCluster
-from kvtest import soon
+from kvtest import soon, wait_until
 from quotas import set_quota, use
+from users import failure
 from writebehind import barrier
 
 MIB = 1 << 20
@@ -204,6 +207,47 @@ class TestFullDisks:
         for _ in range(12):  # more than fits, unless the nodes collect the replaced values in time
             (team / "again").write_bytes(os.urandom(4 * MIB))
             barrier(team)
+
+
+@pytest.mark.root
+@pytest.mark.parametrize("root", [f"lock_lease=4,{mode}" for mode in ("rw", "writebehind", "hard", "exclusive")],
+                         indirect=True)
+class TestNoSpaceForLeases:
+    """Another program takes most of the nodes' reserve of 32 MiB, whose last half is only for deletions."""
+
+    @pytest.fixture
+    def cluster(self, make_cluster):
+        return make_cluster(SmallDiskCluster, size=256)
+
+    def test_the_holder_gets_enospc_and_continues_later(self, cluster, team, request):
+        def fill_disks():
+            """It is repeated, because each node gives up its reserve file."""
+            for filler in fillers:
+                with open(filler, "ab") as f:
+                    os.posix_fallocate(f.fileno(), f.tell(), max(1, shutil.disk_usage(filler).free - 8 * MIB))
+
+        def change_mode():
+            """It needs no space, so only an overdue lease can fail it."""
+            return failure(os.chmod, team / "other", next(modes))
+
+        fillers = [cluster.inside(i, "filler") for i in cluster.nodes()]
+        modes = itertools.cycle([0o600, 0o644])
+        (team / "other").touch()
+        with open(team / "data", "wb", buffering=0) as data:
+            if "exclusive" not in request.node.callspec.params["root"]:
+                fcntl.flock(data, fcntl.LOCK_EX)
+            data.write(b"stored")
+            os.fsync(data)
+            assert wait_until(lambda: fill_disks() or change_mode(), 60, "the lease is overdue") == "ENOSPC"
+            with refused(errno.ENOSPC):
+                (team / "other").write_bytes(b"refused")
+            assert (team / "data").read_bytes() == b"stored"
+
+            for filler in fillers:
+                filler.unlink()
+            wait_until(lambda: change_mode() is None and available(team), 60, "the lease is renewed")
+            data.write(b", and more")
+        assert stored(cluster, team, "data") == b"stored, and more"
 
 
 @pytest.mark.parametrize("root", ["writeback=600", "writebehind,writeback=600"], indirect=True)

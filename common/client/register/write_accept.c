@@ -110,6 +110,8 @@ bool write_pass_fence(struct write_op *w)
     w->setbacks.met_fence = state == FENCE_OVERDUE;
     if (state == FENCE_OVERDUE)
         write_await_lease(w);
+    else if (state == FENCE_NO_SPACE)
+        write_finish(w, err_set(&w->res.why, -ENOSPC, "no space to renew the tree's lease"));
     else if (state == FENCE_ENDED)
         write_finish(w, err_set(&w->res.why, -ENOLCK, "the mount no longer holds its tree"));
     return state == FENCE_VALID;

@@ -1,6 +1,7 @@
 /* client_fence.c - a lease is valid until its usable time has passed on any known clock. */
 #include "common/client/round/client_fence.h"
 
+#include <errno.h>
 #include <pthread.h>
 #include <stdbool.h>
 #include <stdlib.h>
@@ -19,8 +20,9 @@ struct node_clock {
 };
 
 struct client_fence {
-    pthread_mutex_t lock; /* guards the fields below */
-    enum fence_state state;
+    pthread_mutex_t lock;   /* guards the fields below */
+    enum fence_state state; /* never FENCE_NO_SPACE, which is derived from renewal_err */
+    int renewal_err;        /* of the last renewal that has ended */
     uint64_t renewal_us, until_us;
     struct node_clock *nodes; /* by node number */
     unsigned n_nodes;
@@ -57,7 +59,7 @@ enum fence_state client_fence_state(struct client_fence *f, uint64_t now_us)
     pthread_mutex_lock(&f->lock);
     if (now_us >= f->until_us)
         enter_locked(f, FENCE_OVERDUE);
-    state = f->state;
+    state = f->state == FENCE_OVERDUE && f->renewal_err == -ENOSPC ? FENCE_NO_SPACE : f->state;
     pthread_mutex_unlock(&f->lock);
     return state;
 }
@@ -92,6 +94,7 @@ void client_fence_renewed(struct client_fence *f, uint64_t usable_us)
 {
     pthread_mutex_lock(&f->lock);
     f->until_us = f->renewal_us + usable_us;
+    f->renewal_err = 0;
     enter_locked(f, FENCE_VALID);
     for (unsigned i = 0; i < f->n_nodes; i++) {
         struct node_clock *n = &f->nodes[i];
@@ -101,6 +104,13 @@ void client_fence_renewed(struct client_fence *f, uint64_t usable_us)
             n->usable.until_us += usable_us;
         check_clock_locked(f, n);
     }
+    pthread_mutex_unlock(&f->lock);
+}
+
+void client_fence_renewal_failed(struct client_fence *f, int err)
+{
+    pthread_mutex_lock(&f->lock);
+    f->renewal_err = err;
     pthread_mutex_unlock(&f->lock);
 }
 

@@ -12,7 +12,8 @@
 struct client_fence;
 
 enum fence_state {
-    FENCE_OVERDUE, /* writes wait for a renewal; a new fence starts here */
+    FENCE_OVERDUE,  /* writes wait for a renewal; a new fence starts here */
+    FENCE_NO_SPACE, /* overdue, and full disks refuse the renewal: writes fail with -ENOSPC */
     FENCE_VALID,
     FENCE_ENDED, /* writes fail with -ENOLCK, for good */
 };
@@ -23,11 +24,12 @@ void client_fence_free(struct client_fence *f); /* accepts NULL */
 enum fence_state client_fence_state(struct client_fence *f, uint64_t now_us);
 
 /*
- * Call the first before a renewal, and the second if the renewal succeeds. The lease then counts
- * from the first call. Renewals must not overlap.
+ * Call the first before a renewal, and one of the next two after it. A renewed lease counts from
+ * the first call. Renewals must not overlap.
  */
 void client_fence_begin_renewal(struct client_fence *f, uint64_t now_us);
 void client_fence_renewed(struct client_fence *f, uint64_t usable_us);
+void client_fence_renewal_failed(struct client_fence *f, int err);
 void client_fence_end(struct client_fence *f);
 
 /* A node's monotonic time from a response. sent_us and received_us are on the local clock. */
