@@ -7,6 +7,7 @@ Cases are named MODE-EVENT-APPLICATION. The selected applications of one mode an
     APPS_OUTAGE_SECONDS=900 pytest tests/apps -k hard-frozen_long"""
 import contextlib
 import dataclasses
+import errno
 import functools
 import importlib.util
 import os
@@ -37,6 +38,9 @@ CI_SLICE = ("default-frozen_long", "default-signals", "recommended-dropped_long"
 SCENARIOS = [f"{mode}-{event}" for mode in contract.MODES for event in EVENTS]
 NO_SPACE_ERRORS = {"EDQUOT", "ENOSPC"}
 ORDINARY_ERRORS = {"ENOENT", "EEXIST", "ENOTEMPTY", "ENODATA", "EAGAIN"}  # answers that a healthy disk gives too
+# No program may see these: EINTR ends the calls of a killed server, and ESTALE makes the kernel look a name up again.
+KERNEL_ERRORS = {"EINTR", "ESTALE"}
+FAILED_CALL = re.compile(r" failed (error=.*)")
 # Servers also fail in background work, of which their clients hear nothing.
 LOGGED_ERROR = re.compile(r"^.*(?:PANIC|Interrupted system call|Input/output error|Host is down|Stale file).*", re.M)
 
@@ -127,11 +131,12 @@ def test_a_lack_of_space_has_its_own_errors(scenario):
     """It asks the mount, since applications translate errors: SQLite calls EDQUOT an I/O error."""
     errors = {error for _, error in scenario.call_errors} - ORDINARY_ERRORS
     if scenario.event.kind is contract.Kind.NO_SPACE:
-        # A server that is killed for its restart leaves interrupted calls, whose result no program may see.
-        assert errors - {"EINTR"} <= NO_SPACE_ERRORS, scenario.call_errors
+        others = {pair for pair in scenario.call_errors if pair[1] in errors - NO_SPACE_ERRORS - KERNEL_ERRORS}
+        assert not others, f"{others}: {FAILED_CALL.findall(scenario.mount.log())[:3]}"
         for worker in scenario.workers.values():
             seen = worker.report_path.read_text() + worker.log_path.read_text(errors="replace")
-            assert "Interrupted system call" not in seen, worker.application.name
+            for error in KERNEL_ERRORS:
+                assert os.strerror(getattr(errno, error)) not in seen, worker.application.name
     else:
         assert not errors & NO_SPACE_ERRORS, scenario.call_errors
 

@@ -19,7 +19,7 @@ class Testbed(NetworkedCluster):
         return super().command(i, extra)
 
     def mount_on_client(self, options):
-        return super().mount_on_client(["allow_other", *options])
+        return super().mount_on_client(["allow_other", *options], debug=True)
 
     def resize_disk(self, i, size=DISK_SIZE):
         run("mount", "-o", f"remount,size={size}", self.data_dir(i))

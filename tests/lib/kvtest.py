@@ -614,9 +614,10 @@ class Gateway:
 class Mount:
     """A kvfs in the foreground, so that the test can stop, freeze and kill its process."""
 
-    def __init__(self, config_path, path, options=(), start=True, prefix=()):
+    def __init__(self, config_path, path, options=(), start=True, prefix=(), debug=False):
         self.config_path, self.path, self.options = config_path, pathlib.Path(path), list(options)
         self.prefix = list(prefix)  # words to put before the command
+        self.debug = debug
         self.log_path = pathlib.Path(f"{path}.log")
         self.proc = None
         self.path.mkdir(exist_ok=True)
@@ -639,7 +640,7 @@ class Mount:
 
     def spawn(self):
         need_fuse()
-        args = [*self.prefix, KVFS, str(self.config_path), str(self.path), "-f"]
+        args = [*self.prefix, KVFS, str(self.config_path), str(self.path), "-d" if self.debug else "-f"]
         if self.options:
             args += ["-o", ",".join(self.options)]
         with open(self.log_path, "ab") as log:

@@ -22,8 +22,9 @@ class NetworkedCluster(Cluster):
     def command(self, i, extra=()):
         return self.machines[f"node-{i}"].prefix() + super().command(i, extra)
 
-    def mount_on_client(self, options=(), name="mnt"):
-        self.mounts.append(Mount(self.config_path, self.dir / name, options, prefix=self.machines[CLIENT].prefix()))
+    def mount_on_client(self, options=(), name="mnt", **how):
+        self.mounts.append(Mount(self.config_path, self.dir / name, options, prefix=self.machines[CLIENT].prefix(),
+                                 **how))
         return self.mounts[-1]
 
     def remove(self):
