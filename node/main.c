@@ -134,9 +134,8 @@ static void warn_about(const struct config *cfg)
                   cfg->replication_factor, cfg->n_nodes);
     if (cfg->n_nodes > cfg->replication_factor && worst > IMBALANCE_MAX)
         log_event(LOG_LEVEL_WARN, "ring-unbalanced",
-                  "busiest=\"%.2f times the average\" remedy=\"\\\"hash\\\": \\\"fnv1a-mix\\\" in "
-                  "%s, before there is data\"",
-                  worst, cfg->path);
+                  "busiest=\"%.2f times the average\" remedy=\"kvctl ring set hash=fnv1a-mix\"",
+                  worst);
 }
 
 static int load_config(struct node *n, struct err *err)
