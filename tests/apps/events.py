@@ -5,7 +5,6 @@ import fcntl
 import itertools
 import os
 import random
-import shutil
 import time
 
 import restarts
@@ -117,7 +116,7 @@ def full_disks(scenario):
     def shrink():
         """It is repeated, since a node that runs out of space collects garbage and gives up its reserve file."""
         for i in cluster.nodes():
-            cluster.resize_disk(i, shutil.disk_usage(cluster.data_dir(i)).used + FREE_WHEN_FULL)
+            cluster.shrink_disk(i, FREE_WHEN_FULL)
 
     cluster = scenario.cluster
     wait_refused(scenario, shrink)

@@ -1,4 +1,6 @@
 """testbed.py - three nodes and a client, each on a machine of its own, with disks that a test can fill."""
+import shutil
+
 from application import run
 from networked import NetworkedCluster
 
@@ -23,3 +25,13 @@ class Testbed(NetworkedCluster):
 
     def resize_disk(self, i, size=DISK_SIZE):
         run("mount", "-o", f"remount,size={size}", self.data_dir(i))
+
+    def shrink_disk(self, i, n_free):
+        """Leaves n_free bytes. tmpfs refuses a size that the running node has outgrown since it was measured."""
+        size = shutil.disk_usage(self.data_dir(i)).used + n_free
+        try:
+            self.resize_disk(i, size)
+        except RuntimeError:
+            if shutil.disk_usage(self.data_dir(i)).used <= size:
+                raise
+            self.shrink_disk(i, n_free)
