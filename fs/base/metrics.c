@@ -40,12 +40,12 @@ const char *call_name(enum fs_call call)
     return names[call];
 }
 
-struct metrics *metrics_new(void)
+struct metrics *mount_metrics_new(void)
 {
     return calloc(1, sizeof(struct metrics));
 }
 
-void metrics_free(struct metrics *m)
+void mount_metrics_free(struct metrics *m)
 {
     free(m);
 }
@@ -91,7 +91,7 @@ static void write_failed(struct metrics *m, struct buf *out)
         }
 }
 
-void metrics_write(struct metrics *m, struct buf *out)
+void mount_metrics_write(struct metrics *m, struct buf *out)
 {
     prom_head(out, "kvfs_call_seconds", "histogram",
               "Time from a call of the kernel to its answer.");

@@ -46,14 +46,14 @@ const char *call_name(enum fs_call call);
 
 struct metrics;
 
-struct metrics *metrics_new(void); /* NULL if out of memory */
-void metrics_free(struct metrics *m);
+struct metrics *mount_metrics_new(void); /* NULL if out of memory */
+void mount_metrics_free(struct metrics *m);
 /* Counts an answered call. code: the errno that the caller got, or 0. */
 void metrics_answered(struct metrics *m, enum fs_call call, int code, uint64_t took_us);
 void metrics_read(struct metrics *m, uint64_t n_bytes);
 void metrics_written(struct metrics *m, uint64_t n_bytes);
 
 /* Appends all counters in the Prometheus text format. */
-void metrics_write(struct metrics *m, struct buf *out);
+void mount_metrics_write(struct metrics *m, struct buf *out);
 
 #endif

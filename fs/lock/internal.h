@@ -112,7 +112,7 @@ int release_range(struct locks *ls, struct caller *who, struct file *f, struct l
 int retained_start(struct locks *ls);
 void retained_stop(struct locks *ls); /* stops all callers; may be repeated */
 /* Submits the release once the holding's data, whose flush gave `why`, is stored. 0 or -ENOMEM. */
-int retained_add(struct locks *ls, struct file *f, const struct holding *held,
+int retained_lock_add(struct locks *ls, struct file *f, const struct holding *held,
                  const struct lock_request *release, int why);
 /* True if a release by the request's owner is put off. That owner's later requests must wait. */
 bool retained_has(struct locks *ls, const struct lock_request *rq);

@@ -149,7 +149,7 @@ static int release(struct locks *ls, struct caller *who, struct handle *h,
     rq.lock.type = LOCK_NONE;
     err = holders_remove(ls, held->file, &rq.lock);
     if (err == 0 && (flush.unstored != UNSTORED_NONE || retained_has(ls, &rq)))
-        err = retained_add(ls, h->file, held, &rq, flush.err);
+        err = retained_lock_add(ls, h->file, held, &rq, flush.err);
     else if (err == 0)
         err = release_range(ls, who, h->file, rq);
     return flush.err < 0 ? flush.err : err;

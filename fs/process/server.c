@@ -161,7 +161,7 @@ static int make_core(struct server *s)
         .defaults = {.uid = s->opts->uid, .gid = s->opts->gid, .umask = s->opts->umask}};
     int err = callers_new(&s->mount.callers);
 
-    s->mount.metrics = metrics_new();
+    s->mount.metrics = mount_metrics_new();
     if (s->mount.metrics == NULL)
         err = -ENOMEM;
     if (err == 0)
@@ -379,7 +379,7 @@ int server_stop(struct server *s, enum server_end end, struct err *why)
                    s->opts->mountpoint);
 }
 
-void server_close(struct server *s, enum server_end end)
+void server_fini(struct server *s, enum server_end end)
 {
     struct mount *m = &s->mount;
 
@@ -406,7 +406,7 @@ void server_close(struct server *s, enum server_end end)
     open_table_free(m->opened);
     control_free(m->control);
     callers_free(m->callers);
-    metrics_free(m->metrics);
+    mount_metrics_free(m->metrics);
     fs_free(m->fs);
     workers_free(s->workers);
     spool_set_workers(NULL);

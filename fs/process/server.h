@@ -56,6 +56,6 @@ int server_prepare(struct server *s, struct err *why);
 int server_start(struct server *s, struct err *why);
 int server_run(struct server *s, struct err *why); /* until an unmount, a signal or a hand-over */
 int server_stop(struct server *s, enum server_end end, struct err *why); /* -EIO: data was lost */
-void server_close(struct server *s, enum server_end end); /* also unmounts, except in a worker */
+void server_fini(struct server *s, enum server_end end); /* also unmounts, except in a worker */
 
 #endif

@@ -24,7 +24,7 @@ int standalone_run(struct options *opts, const struct config *cfg, int ready_fd,
     }
     if (server_stop(&s, END_MOUNT, why) < 0)
         err = -EIO;
-    server_close(&s, END_MOUNT);
+    server_fini(&s, END_MOUNT);
     connection_stop_watchdog(watchdog);
     return err;
 }

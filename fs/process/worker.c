@@ -238,7 +238,7 @@ int worker_run(struct options *opts, struct err *why)
         give_up(&w, err, why);
     else
         err = serve(&w, why);
-    server_close(&w.server, w.end);
+    server_fini(&w.server, w.end);
     state_table_close(w.server.state);
     config_free(w.cfg);
     return err;

@@ -164,7 +164,7 @@ void report_metrics(const struct report_source *src, struct buf *out)
     struct inode_table *inodes = src->fs->inodes;
     struct file_usage u = report_files(src->fs, NULL);
 
-    metrics_write(src->metrics, out);
+    mount_metrics_write(src->metrics, out);
     prom_gauge(out, "kvfs_calls_in_flight", "Calls begun and not yet answered.",
                (double)callers_list(src->callers, NULL, 0));
     prom_gauge(out, "kvfs_inodes", "Entries in the inode table.", (double)inode_count(inodes));

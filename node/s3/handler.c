@@ -94,7 +94,7 @@ static void request_free(struct s3_request *rq)
     buf_fini(&rq->suspect);
     fields_fini(&rq->headers);
     fields_fini(&rq->query);
-    name_fini(&rq->name);
+    s3_name_fini(&rq->name);
     free(rq);
 }
 

@@ -26,7 +26,7 @@ static void check_name(const struct s3_name *name)
     CLAIM(name->target != TARGET_OBJECT || name->dir.len + name->object.len == name->key.len);
     text_uri_encode(&url, name->path, SLASHES_KEPT);
     CLAIM(name_parse(buf_span(&url), &again, NULL) == S3_OK && span_eq(again.key, name->key));
-    name_fini(&again);
+    s3_name_fini(&again);
     buf_fini(&url);
 }
 
@@ -43,7 +43,7 @@ static void check_host(struct span authority, struct span path)
         CLAIM(name.bucket.len == bucket.len && span_eq(name.host_bucket, name.bucket));
         CLAIM(name.path.len == 1 + name.object.len && key_check(name.key) == 0);
     }
-    name_fini(&name);
+    s3_name_fini(&name);
 }
 
 /* No input has the right signature, as none knows the secret. */
@@ -125,7 +125,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         check_metadata(&headers, &query);
         check_body_headers(&headers);
     }
-    name_fini(&name);
+    s3_name_fini(&name);
     fields_fini(&query);
     fields_fini(&headers);
     free(text);

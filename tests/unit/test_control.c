@@ -32,7 +32,7 @@ static struct world *world_new(void)
 
     assert_non_null(w);
     w->bed = testbed_new(FORMAT_NEWEST, TESTBED_NODES_MAX, 1 << 20);
-    w->metrics = metrics_new();
+    w->metrics = mount_metrics_new();
     assert_int_equal(callers_new(&w->callers), 0);
     assert_int_equal(fs_new(&(struct fs_opts){.cluster = testbed_connect(w->bed)}, &w->fs), 0);
     opts = (struct control_opts){.source = {w->fs, w->callers, w->metrics, .mountpoint = "/mnt"}};
@@ -48,7 +48,7 @@ static void world_free(struct world *w)
     control_free(w->control);
     fs_free(w->fs);
     callers_free(w->callers);
-    metrics_free(w->metrics);
+    mount_metrics_free(w->metrics);
     testbed_free(w->bed);
     free(w);
 }

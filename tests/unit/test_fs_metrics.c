@@ -17,7 +17,7 @@ static void assert_told(struct buf *text, const char *line)
 
 static void calls_errors_and_bytes_are_told_by_kind(void **state)
 {
-    struct metrics *m = metrics_new();
+    struct metrics *m = mount_metrics_new();
     struct buf text = {0};
 
     (void)state;
@@ -28,7 +28,7 @@ static void calls_errors_and_bytes_are_told_by_kind(void **state)
     metrics_read(m, 10);
     metrics_read(m, 20);
     metrics_written(m, 7);
-    metrics_write(m, &text);
+    mount_metrics_write(m, &text);
     buf_u8(&text, 0);
     assert_int_equal(text.err, 0);
     assert_told(&text, "kvfs_call_seconds_count{call=\"read\"} 2\n");
@@ -39,7 +39,7 @@ static void calls_errors_and_bytes_are_told_by_kind(void **state)
     assert_told(&text, "kvfs_written_bytes_total 7\n");
     assert_null(strstr((const char *)text.data, "call=\"mkdir\"")); /* never called */
     buf_fini(&text);
-    metrics_free(m);
+    mount_metrics_free(m);
 }
 
 static void every_call_has_a_name_of_its_own(void **state)

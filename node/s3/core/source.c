@@ -21,7 +21,7 @@ static enum s3_code parse_allowed(const struct s3_request *rq, struct span path,
 
 static void choose_literal(struct source *s)
 {
-    name_fini(&s->name);
+    s3_name_fini(&s->name);
     s->name = s->literal;
     s->literal = (struct s3_name){0};
 }
@@ -138,6 +138,6 @@ void source_fini(struct source *s)
 {
     hasher_fini(&s->md5);
     hasher_fini(&s->checksum);
-    name_fini(&s->literal);
-    name_fini(&s->name);
+    s3_name_fini(&s->literal);
+    s3_name_fini(&s->name);
 }

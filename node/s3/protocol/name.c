@@ -80,14 +80,14 @@ enum s3_code name_set_object(struct s3_name *name, struct span object, struct er
     buf_u8(&name->own, '/');
     buf_add_span(&name->own, bucket.dir);
     buf_add_span(&name->own, object);
-    name_fini(&bucket);
+    s3_name_fini(&bucket);
     code = split(name, 0, why);
     if (code == S3_OK && is_hosted)
         leave_bucket_to_host(name);
     return code;
 }
 
-void name_fini(struct s3_name *name)
+void s3_name_fini(struct s3_name *name)
 {
     buf_fini(&name->own);
 }

@@ -23,7 +23,7 @@ enum s3_code name_parse_hosted(struct span bucket, struct span path, struct s3_n
                                struct err *why);
 /* Makes a bucket's name that of one of its objects. */
 enum s3_code name_set_object(struct s3_name *name, struct span object, struct err *why);
-void name_fini(struct s3_name *name);
+void s3_name_fini(struct s3_name *name);
 /* True if S3's rules allow a new bucket of this name. A directory may have any. */
 bool bucket_name_is_valid(struct span name);
 
