@@ -92,7 +92,8 @@ fs_lib = static_library('kvfscore',
   dependencies: common)
 fs_core = declare_dependency(link_with: fs_lib, dependencies: common)
 
-kvfs = executable('kvfs',
+# All that needs libfuse or is a whole process. The simulation links it too.
+fs_process_lib = static_library('kvfsprocess',
   'base/exporter.c',
   'ops/ops.c',
   'ops/ops_dir.c',
@@ -116,5 +117,7 @@ kvfs = executable('kvfs',
   'process/supervisor.c',
   'process/takeover.c',
   'process/worker.c',
-  'main.c',
+  dependencies: [fs_core, fuse3.as_system(), microhttpd])
+
+kvfs = executable('kvfs', 'main.c', link_with: fs_process_lib,
   dependencies: [fs_core, fuse3.as_system(), microhttpd], install: true)

@@ -212,7 +212,13 @@ node_lib = static_library('kvnodecore',
   's3/body.c',
   's3/handler.c',
   's3/post.c',
+  'address.c',
+  'backing.c',
+  'endpoint.c',
+  'enrollment.c',
   'options.c',
+  's3_port.c',
+  'separation.c',
   page_files,
   dependencies: [common, expat, hiredis, microhttpd, rocksdb])
 node_core = declare_dependency(link_with: node_lib, dependencies: [common, expat, hiredis, microhttpd, rocksdb])
@@ -221,7 +227,6 @@ node_core = declare_dependency(link_with: node_lib, dependencies: [common, expat
 # jemalloc's operator new but libc's malloc_usable_size(), and crashes.
 libstdcxx = '-Wl,--push-state,--no-as-needed,-l:libstdc++.so.6,--pop-state'
 
-kvnode = executable('kvnode', 'address.c', 'backing.c', 'endpoint.c', 'enrollment.c', 'main.c',
-  's3_port.c', 'separation.c',
+kvnode = executable('kvnode', 'main.c',
   '../common/io/epoll_guard.c', # not in a library, where a sanitizer's epoll_wait() would displace it
   link_args: libstdcxx, dependencies: node_core, install: true)

@@ -73,6 +73,8 @@ foreach entry : run_command(discover, 'sim/*.c', 'unit/test_*.c', check: true).s
   test(name, program, suite: suite, priority: suite == 'sim' ? 1 : priority, timeout: 600, kwargs: defaults)
 endforeach
 
+subdir('whole')
+
 # tests/runner/plan.py says which of these each tier runs, and on which build.
 alias_target('unit', test_programs['unit'], preloads)
 alias_target('sim', test_programs['sim'])

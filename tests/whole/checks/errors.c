@@ -1,0 +1,188 @@
+/* errors.c - the table of errors in docs/guide/mount.md, as conditions. */
+#include "tests/whole/checks/errors.h"
+
+#include <errno.h>
+#include <string.h>
+
+#include "tests/whole/checks/history.h"
+#include "tests/whole/checks/verdict.h"
+#include "tests/whole/faults/faults.h"
+#include "tests/whole/report/tally.h"
+
+#define LEASE_TIMEOUTS 3U       /* the default of lock_lease */
+#define CONTENTION_TIMEOUTS 12U /* after which a writer gets EBUSY */
+#define TIMEOUT_SLACK_US VT_S
+
+static uint64_t timeout_us(void)
+{
+    return world.timeout_s * VT_S;
+}
+
+static uint64_t earlier_by(uint64_t us, uint64_t span_us)
+{
+    return us > span_us ? us - span_us : 0;
+}
+
+bool may_have_lacked_quorum(const struct seat *s, uint64_t since_us)
+{
+    return episode_touches(&world.outage, since_us) || episode_touches(&s->cut_off, since_us);
+}
+
+bool may_have_lost_lease(const struct seat *s, uint64_t since_us)
+{
+    return may_have_lacked_quorum(s, earlier_by(since_us, LEASE_TIMEOUTS * timeout_us()));
+}
+
+/* --- errors --- */
+
+static bool is_any_link_slow(uint64_t since_us)
+{
+    for (const struct seat *s = world.seats; s < world.seats + world.n_seats; s++)
+        if (episode_touches(&s->slow, since_us))
+            return true;
+    return episode_touches(&world.slow_node, since_us);
+}
+
+static bool meets_slow_writer(const struct attempt *a)
+{
+    if (a->session == NULL || a->session->n_long_appends == 0 || !is_any_link_slow(a->since_us))
+        return false;
+    meet_known_bug(BUG_SLOW_WRITER_STARVES);
+    return true;
+}
+
+static bool is_outage(const struct attempt *a)
+{
+    if (a->session != NULL)
+        return may_have_lacked_quorum(a->session->seat, a->since_us);
+    return episode_touches(&world.outage, a->since_us) ||
+           episode_touches(&a->gateway->impaired, a->since_us);
+}
+
+static bool is_lack_of_room(const struct attempt *a)
+{
+    /* Write-behind fails its deletions and barriers too, and all changes depend on earlier ones. */
+    bool may_store =
+        a->effect == STORES || (a->session != NULL && a->session->seat->area->kind != AREA_SHARED);
+
+    if (!episode_touches(&world.full, a->since_us))
+        return false;
+    if (!may_store)
+        meet_known_bug(BUG_FULL_DISKS_FAIL_READS);
+    return true;
+}
+
+/* Nodes free a replaced value early if its lease is short, their disks are full, or they restart. */
+static bool may_have_freed_blocks(const struct attempt *a)
+{
+    return world.block_lease_s != 0 || episode_touches(&world.full, a->since_us) ||
+           episode_touches(&world.outage, a->since_us);
+}
+
+static bool is_explained(const struct attempt *a, int err)
+{
+    const struct session *s = a->session;
+
+    switch (-err) {
+    case EHOSTDOWN:
+        return is_outage(a) || meets_slow_writer(a);
+    case EBUSY:
+        return vt_now() - a->since_us >= CONTENTION_TIMEOUTS * timeout_us() || meets_slow_writer(a);
+    case ENOSPC:
+        return is_lack_of_room(a);
+    case EIO:
+        return (faults_damage_data() && is_outage(a)) ||
+               (s != NULL && (s->n_setbacks > 0 || may_have_lost_lease(s->seat, a->since_us)));
+    case EROFS:
+        return s != NULL && s->has_lost_tree;
+    case ENOTCONN:
+    case EINTR:
+        return s != NULL && (s->state > SESSION_MOUNTED || s->has_lost_tree);
+    default:
+        return (s != NULL && s->n_setbacks > 0) || may_have_freed_blocks(a);
+    }
+}
+
+int vet_error(const struct attempt *a, int err)
+{
+    switch (-err) {
+    case EHOSTDOWN:
+    case EBUSY:
+        REQUIRE(AVAILABLE, is_explained(a, err), "%s fails with %s, although a quorum is in reach",
+                a->what, strerrorname_np(-err));
+        break;
+    case ENOSPC:
+    case EIO:
+    case EROFS:
+    case ENOTCONN:
+    case EINTR:
+        REQUIRE(DOCUMENTED_ERRORS, is_explained(a, err),
+                "%s fails with %s, which no fault explains", a->what, strerrorname_np(-err));
+        break;
+    case ESTALE:
+        if (!is_explained(a, err))
+            return err;
+        break;
+    default:
+        return err;
+    }
+    tally_add(TOPIC_ERROR, strerrorname_np(-err), 1);
+    return EXCUSED;
+}
+
+/* --- durations --- */
+
+void vet_duration(const struct session *s, const char *request, uint64_t sent_us)
+{
+    const struct seat *seat = s->seat;
+    uint64_t took_us = vt_now() - sent_us;
+
+    if (strcmp(request, "SETLKW") == 0 || episode_touches(&seat->paused, sent_us) ||
+        is_any_link_slow(sent_us) || s->state != SESSION_MOUNTED)
+        return;
+    if (!may_have_lacked_quorum(seat, sent_us) && !episode_touches(&world.full, sent_us))
+        REQUIRE(PROGRESS, took_us <= CONTENTION_TIMEOUTS * timeout_us(),
+                "%s on %s takes %.1f s, although a quorum is in reach", request,
+                seat->machine->name, (double)took_us / 1e6);
+    if (seat->mode != MODE_HARD && seat->silenced.depth > 0 && seat->silenced.begun_us <= sent_us)
+        REQUIRE(AVAILABLE, took_us <= timeout_us() + TIMEOUT_SLACK_US,
+                "%s on %s takes %.1f s without a quorum", request, seat->machine->name,
+                (double)took_us / 1e6);
+}
+
+/* --- log events --- */
+
+static struct session *logging_session(void)
+{
+    for (const struct seat *s = world.seats; s <= world.seats + world.n_seats; s++)
+        if (s->session != NULL && s->session->process == vt_process())
+            return s->session;
+    return NULL;
+}
+
+static bool is_one_of(const char *name, const char *names)
+{
+    size_t len = strlen(name);
+
+    for (const char *at = names; (at = strstr(at, name)) != NULL; at += len)
+        if (at[-1] == ' ' && at[len] == ' ')
+            return true;
+    return false;
+}
+
+void vet_event(const char *name)
+{
+    struct session *s = logging_session();
+
+    if (is_one_of(name, " key-lost key-outdated reverted superseded displaced store-damaged "
+                        "ring-changed ring-differs subdir-removed unexpected-transition ") ||
+        (strcmp(name, "damaged") == 0 && !faults_damage_data()))
+        violate(DOCUMENTED_ERRORS, "the event %s is logged, which no fault explains", name);
+    if (s != NULL && is_one_of(name, " tree-lost tree-lock-lost ")) {
+        REQUIRE(FAILOVER, may_have_lost_lease(s->seat, vt_now() - 2 * timeout_us()),
+                "%s loses its tree, although a quorum is in reach", s->seat->machine->name);
+        s->has_lost_tree = true;
+    }
+    if (s != NULL && is_one_of(name, " not_stored write-conflict "))
+        history_note_setback(s);
+}

@@ -1,0 +1,261 @@
+/* history.c - compares what a read returns with the changes that it may and must see. */
+#include "tests/whole/checks/history.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/base/minmax.h"
+
+#define CHANGES_MAX 65536U
+#define MAGIC UINT32_C(0x5346564b)
+
+static struct change *changes[CHANGES_MAX];
+static uint32_t n_changes;
+static uint64_t n_log_checks;
+
+static double seconds(uint64_t us)
+{
+    return us == VT_NEVER ? -1 : (double)us / 1e6;
+}
+
+static const char *name_of(const struct session *s)
+{
+    return s != NULL ? s->seat->machine->name : "HTTP";
+}
+
+/* --- the bytes of a change --- */
+
+static uint64_t word_at(const struct change *c, size_t offset)
+{
+    return offset == 0 ? (uint64_t)c->id << 32 | MAGIC : rng_mix((uint64_t)c->id << 32 | offset);
+}
+
+void change_encode(const struct change *c, struct buf *out)
+{
+    uint8_t *at = buf_reserve(out, c->len + sizeof(uint64_t));
+
+    assert(at != NULL);
+    for (size_t offset = 0; offset < c->len; offset += sizeof(uint64_t)) {
+        uint64_t word = word_at(c, offset);
+
+        memcpy(at + offset, &word, sizeof(word));
+    }
+    out->len += c->len;
+}
+
+/* Returns the change of the object that the bytes begin with, or NULL. */
+static struct change *decode(const void *object, struct span bytes)
+{
+    static struct buf expected;
+    uint64_t head = 0;
+    struct change *c;
+
+    if (bytes.len >= sizeof(head))
+        memcpy(&head, bytes.data, sizeof(head));
+    c = (uint32_t)head == MAGIC && head >> 32 < n_changes ? changes[head >> 32] : NULL;
+    if (c == NULL || c->object != object)
+        return NULL;
+    buf_clear(&expected);
+    change_encode(c, &expected);
+    return span_has_prefix(bytes, buf_span(&expected)) ? c : NULL;
+}
+
+/* --- the life of a change --- */
+
+static struct change *change_new(const void *object, struct change **newest, struct session *by,
+                                 size_t len)
+{
+    struct change *c = malloc(sizeof(*c));
+
+    assert(c != NULL && n_changes < CHANGES_MAX && len >= CHANGE_LEN_MIN);
+    *c = (struct change){.id = n_changes,
+                         .len = len,
+                         .object = object,
+                         .older = *newest,
+                         .by = by,
+                         .n_setbacks = by != NULL ? by->n_setbacks : 0,
+                         .begun_us = vt_now(),
+                         .shown_us = VT_NEVER,
+                         .stored_us = VT_NEVER,
+                         .current_us = vt_now(),
+                         .absent_us = VT_NEVER};
+    return *newest = changes[n_changes++] = c;
+}
+
+static void confirm(struct change *c)
+{
+    const struct area *a = c->by != NULL ? c->by->seat->area : NULL;
+
+    if (a != NULL && a->kind == AREA_EXCLUSIVE)
+        REQUIRE(FAILOVER, a->latest == c->by || c->begun_us < a->latest->mounted_us,
+                "%s confirms change %u, which began after %s had taken %s", name_of(c->by), c->id,
+                name_of(a->latest), a->dir);
+    c->stored_us = min_u64(c->stored_us, vt_now());
+}
+
+void change_keep(struct change *c)
+{
+    if (c->n_setbacks != c->by->n_setbacks)
+        return;
+    c->shown_us = vt_now();
+    list_insert(&c->by->unflushed, &c->link);
+}
+
+void change_acknowledge(struct change *c)
+{
+    if (c->by != NULL && mode_is_write_behind(c->by->seat->mode)) {
+        change_keep(c);
+    } else {
+        c->shown_us = vt_now();
+        confirm(c);
+    }
+}
+
+void history_note_flush(struct session *s, uint64_t begun_us)
+{
+    while (!list_empty(&s->unflushed)) {
+        struct change *c = container_of(s->unflushed.next, struct change, link);
+
+        if (c->shown_us > begun_us)
+            return;
+        list_remove(&c->link);
+        confirm(c);
+    }
+}
+
+void history_note_setback(struct session *s)
+{
+    s->n_setbacks++;
+    s->seat->area->n_setbacks++;
+    while (!list_empty(&s->unflushed)) {
+        struct change *c = container_of(s->unflushed.next, struct change, link);
+
+        list_remove(&c->link);
+        c->shown_us = VT_NEVER;
+    }
+}
+
+/* --- what a read must see, and what it proves --- */
+
+static bool is_own(const struct view *v, const struct change *c)
+{
+    return v->by != NULL && c->by == v->by;
+}
+
+static bool must_see(const struct view *v, const struct change *c)
+{
+    return c->stored_us < v->horizon_us || (is_own(v, c) && c->shown_us < v->begun_us);
+}
+
+/* A mount shows its own changes before the cluster has them. */
+static void note_seen(const struct view *v, struct change *c)
+{
+    if (v->copied_us != 0)
+        REQUIRE(v->guarantee, c->begun_us < v->copied_us, "%s has change %u, which began later",
+                v->key, c->id);
+    else if (!is_own(v, c))
+        c->stored_us = min_u64(c->stored_us, vt_now());
+}
+
+/* --- registers --- */
+
+struct change *register_begin(struct register_model *r, struct session *by, size_t len)
+{
+    r->n_changes++;
+    return change_new(r, &r->newest, by, len);
+}
+
+static bool precedes(const struct change *a, const struct change *b)
+{
+    return a->stored_us < b->current_us ||
+           (a->by != NULL && a->by == b->by && a->shown_us < b->begun_us);
+}
+
+/*
+ * Values are unique, so a history is linearizable unless two changes must each precede the other
+ * (Gibbons and Korach, "Testing shared memories", 1997).
+ */
+const struct change *register_check(const struct register_model *r, const struct view *v,
+                                    struct span bytes)
+{
+    struct change *found = decode(r, bytes);
+
+    REQUIRE(v->copied_us != 0 ? v->guarantee : SAFE_TO_SHARE,
+            found != NULL && found->len == bytes.len,
+            "%s reads %zu bytes of %s that are not one whole change", name_of(v->by), bytes.len,
+            v->key);
+    note_seen(v, found);
+    for (const struct change *c = r->newest; c != NULL; c = c->older)
+        if (c != found && must_see(v, c) && precedes(found, c))
+            violate(v->guarantee,
+                    "%s reads change %u of %s from %.6f on, but change %u had replaced it by %.6f",
+                    name_of(v->by), found->id, v->key, seconds(v->begun_us), c->id,
+                    seconds(min_u64(c->stored_us, c->shown_us)));
+    verdict_count(v->guarantee);
+    if (v->copied_us == 0 && !(is_own(v, found) && found->stored_us == VT_NEVER))
+        found->current_us = max_u64(found->current_us, v->horizon_us);
+    return found;
+}
+
+/* --- logs --- */
+
+struct change *log_begin(struct log_model *l, struct session *by, size_t len)
+{
+    l->len += len;
+    return change_new(l, &l->newest, by, len);
+}
+
+/* Once a successor has looked, a former holder's change must not arrive, unless by write-behind. */
+static void note_absent(const struct view *v, struct change *c)
+{
+    if (v->by != NULL && v->by->seat->mode == MODE_EXCLUSIVE && c->by != NULL &&
+        c->by->seat->area == v->by->seat->area && c->by->mounted_us < v->by->mounted_us)
+        c->absent_us = min_u64(c->absent_us, vt_now());
+}
+
+void log_check(const struct log_model *l, const struct view *v, struct span bytes)
+{
+    const struct change *latest = NULL; /* of those so far, by when they began */
+    uint64_t n_check = ++n_log_checks;
+
+    for (size_t at = 0; at < bytes.len;) {
+        struct change *c = decode(l, span_of(bytes.data + at, bytes.len - at));
+
+        if (c == NULL || c->n_check == n_check)
+            violate(ATOMIC, "%s reads %s at offset %zu of %zu in %s", name_of(v->by),
+                    c == NULL ? "no whole change" : "a change twice", at, bytes.len, v->key);
+        if (latest != NULL && c->stored_us < latest->begun_us)
+            violate(CONSISTENT, "%s reads change %u after the later change %u in %s",
+                    name_of(v->by), c->id, latest->id, v->key);
+        if (c->absent_us < v->begun_us)
+            violate(FAILOVER, "change %u of %s arrives in %s after its successor has read that",
+                    c->id, name_of(c->by), v->key);
+        latest = latest == NULL || c->begun_us > latest->begun_us ? c : latest;
+        c->n_check = n_check;
+        note_seen(v, c);
+        at += c->len;
+    }
+    for (struct change *c = l->newest; c != NULL; c = c->older) {
+        if (c->n_check != n_check && must_see(v, c))
+            violate(v->guarantee, "%s reads %s from %.6f on, without change %u of %s from %.6f",
+                    name_of(v->by), v->key, seconds(v->begun_us), c->id, name_of(c->by),
+                    seconds(min_u64(c->stored_us, c->shown_us)));
+        if (c->n_check != n_check)
+            note_absent(v, c);
+    }
+    verdict_count(ATOMIC);
+    verdict_count(v->guarantee);
+}
+
+/* --- counters --- */
+
+void counter_acknowledge(struct counter_model *c, const char *key, uint64_t value)
+{
+    while (c->is_acknowledged.len <= value)
+        buf_u8(&c->is_acknowledged, false);
+    REQUIRE(ATOMIC, !c->is_acknowledged.data[value], "two writers have raised %s to %llu", key,
+            (unsigned long long)value);
+    c->is_acknowledged.data[value] = true;
+    c->highest = max_u64(c->highest, value);
+}

@@ -1,0 +1,32 @@
+/* internal.h - the kinds of fault, and what they share. Private to this folder. */
+#ifndef KVFS_TESTS_WHOLE_FAULTS_INTERNAL_H
+#define KVFS_TESTS_WHOLE_FAULTS_INTERNAL_H
+
+#include "tests/whole/faults/faults.h"
+#include "tests/whole/world.h"
+
+/* Causes a fault, waits, and ends it. False: it does not fit the state of the world now. */
+typedef bool fault_fn(void);
+
+/* on_nodes.c */
+fault_fn crash_node, restart_node, pause_node, cut_node_power, cut_all_power, wipe_disk, fill_disk,
+    damage_data, set_node_clock;
+/* on_mounts.c */
+fault_fn crash_mount, restart_mount, pause_mount, cut_mount_power, set_mount_clock;
+/* on_network.c */
+fault_fn delay_messages, lose_messages, isolate_node, cut_link, isolate_mount, slow_mount_link,
+    slow_node_link;
+/* on_ring.c */
+fault_fn change_ring;
+
+/* Waits for as long as a fault lasts: from a moment to beyond a lock's lease. */
+void fault_last(void);
+/* Returns an offset for a wrong clock. */
+int64_t fault_draw_skew(void);
+/* Returns a running member that may be impaired now, or NULL. */
+struct node *fault_draw_node(void);
+/* Begin and end a node's episode `impaired` or `full`, and keep world.outage. The second waits. */
+void node_impair(struct episode *e);
+void node_restore(struct episode *e);
+
+#endif

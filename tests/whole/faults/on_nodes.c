@@ -1,0 +1,230 @@
+/* on_nodes.c - faults of the nodes' processes, disks and clocks. */
+#include "tests/whole/faults/internal.h"
+
+#include "tests/whole/machines/disk.h"
+#include "tests/whole/machines/nodes.h"
+#include "tests/whole/report/trace.h"
+
+/* --- processes --- */
+
+static struct node *seize(const char *what)
+{
+    struct node *n = fault_draw_node();
+
+    if (n == NULL)
+        return NULL;
+    trace(TRACE_CALLS, "FAULT: %s %s", n->machine->name, what);
+    n->is_manipulated = true;
+    node_impair(&n->impaired);
+    return n;
+}
+
+/* Other faults may hit the node while it recovers. */
+static bool release(struct node *n)
+{
+    trace(TRACE_CALLS, "FAULT ENDS: %s runs again", n->machine->name);
+    n->is_manipulated = false;
+    node_await_health(n);
+    node_restore(&n->impaired);
+    return true;
+}
+
+static bool start_later(struct node *n)
+{
+    fault_last();
+    node_start(n);
+    return release(n);
+}
+
+bool crash_node(void)
+{
+    struct node *n = seize("is killed");
+
+    if (n != NULL)
+        node_kill(n);
+    return n != NULL && start_later(n);
+}
+
+bool restart_node(void)
+{
+    struct node *n = seize("is stopped");
+
+    if (n != NULL)
+        node_stop(n);
+    return n != NULL && start_later(n);
+}
+
+bool pause_node(void)
+{
+    struct node *n = seize("is paused");
+
+    if (n == NULL)
+        return false;
+    vt_pause(n->process);
+    fault_last();
+    vt_resume(n->process);
+    return release(n);
+}
+
+/* --- power --- */
+
+static void switch_off(struct node *n)
+{
+    net_set_power(n->machine, false);
+    node_kill(n);
+    disk_lose_power(n->disk);
+}
+
+static void boot(struct node *n)
+{
+    n->machine->uptime_offset_us = (int64_t)draw_between(5 * VT_S, 50 * VT_S) - (int64_t)vt_now();
+    net_set_power(n->machine, true);
+    node_start(n);
+}
+
+bool cut_node_power(void)
+{
+    struct node *n = seize("loses its power");
+
+    if (n == NULL)
+        return false;
+    switch_off(n);
+    fault_last();
+    boot(n);
+    return release(n);
+}
+
+static bool is_running(const struct node *n)
+{
+    return n->role == NODE_MEMBER || n->role == NODE_WAITING;
+}
+
+static void set_all_clocks(unsigned nodes, int64_t offset_us)
+{
+    for (unsigned i = 0; i < NODES_MAX; i++)
+        if (nodes & 1U << i)
+            world.nodes[i].machine->wall_offset_us = offset_us;
+}
+
+/* The machines may boot with the same wrong clock, until NTP corrects it. */
+bool cut_all_power(void)
+{
+    int64_t skew_us = chance(600) ? fault_draw_skew() : 0;
+    struct episode *wrong = skew_us > 0 ? &world.clocks_ahead : &world.clocks_behind;
+    unsigned nodes = 0;
+
+    for (const struct node *n = world.nodes; n < world.nodes + NODES_MAX; n++) {
+        if (n->is_manipulated)
+            return false;
+        nodes |= (unsigned)is_running(n) << (n - world.nodes);
+    }
+    trace(TRACE_CALLS, "FAULT: all nodes lose their power, and boot %lld s ahead",
+          (long long)(skew_us / (int64_t)VT_S));
+    episode_begin(&world.outage);
+    for (unsigned i = 0; i < NODES_MAX; i++) {
+        world.nodes[i].is_manipulated = nodes & 1U << i;
+        if (nodes & 1U << i)
+            switch_off(&world.nodes[i]);
+    }
+    world_sleep(draw_scale(20 * VT_MS, 5 * VT_S));
+    episode_begin(wrong);
+    set_all_clocks(nodes, skew_us);
+    for (unsigned i = 0; i < NODES_MAX; i++) {
+        if (nodes & 1U << i) {
+            boot(&world.nodes[i]);
+            world.nodes[i].is_manipulated = false;
+        }
+    }
+    for (unsigned i = 0; i < NODES_MAX; i++)
+        if (nodes & 1U << i)
+            node_await_health(&world.nodes[i]);
+    episode_end(&world.outage);
+    world_sleep(draw_between(VT_S, 20 * VT_S));
+    trace(TRACE_CALLS, "FAULT ENDS: all clocks are right");
+    set_all_clocks(nodes, 0);
+    episode_end(wrong);
+    return true;
+}
+
+/* --- disks --- */
+
+bool wipe_disk(void)
+{
+    static bool is_recovering;
+    struct node *n = is_recovering ? NULL : seize("loses its disk");
+
+    if (n == NULL)
+        return false;
+    is_recovering = true;
+    node_kill(n);
+    n->disk = disk_install(n->machine, world.sync_us);
+    (void)start_later(n);
+    is_recovering = false;
+    return true;
+}
+
+bool fill_disk(void)
+{
+    uint64_t room = chance(500) ? 0 : draw_scale(1024, 4 * world.value_len_max + 1024);
+    struct node *n = fault_draw_node();
+
+    if (n == NULL || n->full.depth > 0)
+        return false;
+    trace(TRACE_CALLS, "FAULT: the disk of %s has %llu bytes left", n->machine->name,
+          (unsigned long long)room);
+    node_impair(&n->full);
+    episode_begin(&world.full);
+    disk_set_room(n->disk, room);
+    world_sleep(draw_scale(VT_S, 40 * VT_S));
+    trace(TRACE_CALLS, "FAULT ENDS: the disk of %s has room", n->machine->name);
+    disk_set_room(n->disk, DISK_ROOM_AMPLE);
+    episode_end(&world.full);
+    node_restore(&n->full);
+    return true;
+}
+
+/* Only one disk is ever damaged. Nobody knows when it is repaired, so it stays impaired. */
+bool damage_data(void)
+{
+    static struct node *victim;
+    struct node *n = victim != NULL ? victim : fault_draw_node();
+
+    if (n == NULL || !disk_damage(n->disk))
+        return false;
+    trace(TRACE_CALLS, "FAULT: a bit flips on the disk of %s", n->machine->name);
+    victim = n;
+    node_impair(&n->impaired);
+    world_sleep(world.duration_us);
+    node_restore(&n->impaired);
+    return true;
+}
+
+/* --- clocks --- */
+
+bool set_node_clock(void)
+{
+    static unsigned n_wrong;
+    struct vt_machine *m = node_draw_member()->machine;
+    bool may_be_majority = n_wrong > 0;
+
+    if (m->wall_offset_us != 0 || (may_be_majority && world.spares_majority))
+        return false;
+    m->wall_offset_us = fault_draw_skew();
+    trace(TRACE_CALLS, "FAULT: the clock of %s is %lld s ahead", m->name,
+          (long long)(m->wall_offset_us / (int64_t)VT_S));
+    n_wrong++;
+    if (may_be_majority) {
+        episode_begin(&world.clocks_ahead);
+        episode_begin(&world.clocks_behind);
+    }
+    fault_last();
+    trace(TRACE_CALLS, "FAULT ENDS: the clock of %s is right", m->name);
+    m->wall_offset_us = 0;
+    if (may_be_majority) {
+        episode_end(&world.clocks_ahead);
+        episode_end(&world.clocks_behind);
+    }
+    vt_sleep(EPISODE_AFTERMATH_US);
+    n_wrong--;
+    return true;
+}

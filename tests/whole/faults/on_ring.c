@@ -1,0 +1,105 @@
+/* on_ring.c - adds and removes nodes as docs/operations/resizing.md says, while all else goes on. */
+#include "tests/whole/faults/internal.h"
+
+#include "tests/whole/checks/verdict.h"
+#include "tests/whole/machines/nodes.h"
+#include "tests/whole/report/tally.h"
+#include "tests/whole/report/trace.h"
+
+#define CHANGES_MAX 3U
+#define POLL_US (500 * VT_MS)
+#define END_LIMIT_US (400 * VT_S) /* after the faults; the cleanup waits up to 300 s for readers */
+
+static unsigned count_members(void)
+{
+    unsigned count = 0;
+
+    for (const struct node *n = world.nodes; n < world.nodes + NODES_MAX; n++)
+        count += n->role == NODE_MEMBER;
+    return count;
+}
+
+static struct node *find_spare(void)
+{
+    for (struct node *n = world.nodes; n < world.nodes + NODES_MAX; n++)
+        if (n->role == NODE_UNUSED || n->role == NODE_WAITING)
+            return n;
+    return NULL;
+}
+
+/* False: kvctl has failed, which leaves open whether the change has begun. */
+static bool propose(void)
+{
+    struct node *spare = find_spare();
+
+    if (count_members() > 3 && chance(450))
+        return kvctl(NULL, "node remove %s --yes --no-wait", node_draw_member()->machine->name) ==
+               0;
+    if (spare == NULL || chance(250))
+        return kvctl(NULL, "ring set virtual_nodes=%u --yes --no-wait",
+                     (unsigned)draw_between(17, 200)) == 0;
+    if (spare->role == NODE_UNUSED)
+        node_prepare(spare);
+    node_await_health(spare);
+    return kvctl(NULL, "node add %s=%s --yes --no-wait", spare->machine->name, spare->addr) == 0;
+}
+
+static bool is_in(const struct layout *l, const struct node *n)
+{
+    return n->machine != NULL && layout_find(l, n->machine->name) >= 0;
+}
+
+/* Faults may hit a new node as soon as the layout has it. The caller frees the result. */
+static struct layout *await_stable_layout(void)
+{
+    for (uint64_t since_us = vt_now();; vt_sleep(POLL_US)) {
+        struct layout *l = nodes_fetch_layout();
+
+        for (struct node *n = world.nodes; l != NULL && n < world.nodes + NODES_MAX; n++)
+            if (n->role == NODE_WAITING && is_in(l, n))
+                n->role = NODE_MEMBER;
+        if (l != NULL && l->phase == LAYOUT_STABLE && kvctl(NULL, "config --write") == 0)
+            return l;
+        if (world.phase == PHASE_FAULTS)
+            since_us = vt_now();
+        REQUIRE(RESIZABLE, vt_now() < since_us + END_LIMIT_US, "the ring change does not end: %s",
+                l != NULL ? layout_phase_name(l->phase) : "no node has a layout");
+        layout_free(l);
+    }
+}
+
+static void retire(struct node *n)
+{
+    n->role = NODE_WAITING; /* so no new fault hits it */
+    while (n->is_manipulated || n->impaired.depth > 0)
+        vt_sleep(POLL_US);
+    trace(TRACE_CALLS, "%s has been removed, and is switched off", n->machine->name);
+    n->role = NODE_RETIRED;
+    episode_begin(&n->impaired);
+    net_set_power(n->machine, false);
+    node_kill(n);
+}
+
+bool change_ring(void)
+{
+    static unsigned n_begun, n_ended;
+    struct layout *l;
+    bool has_begun;
+
+    if (n_begun > n_ended || n_begun == CHANGES_MAX)
+        return false;
+    n_begun++;
+    has_begun = propose();
+    if (has_begun && chance(200)) {
+        world_sleep(draw_scale(VT_MS, 2 * VT_S));
+        tally_add(TOPIC_WORLD, "an aborted ring change",
+                  kvctl(NULL, "ring abort --yes --no-wait") == 0);
+    }
+    l = await_stable_layout();
+    for (struct node *n = world.nodes; n < world.nodes + NODES_MAX; n++)
+        if (n->role == NODE_MEMBER && !is_in(l, n))
+            retire(n);
+    layout_free(l);
+    n_ended++;
+    return has_begun;
+}

@@ -1,0 +1,119 @@
+/* inspect.c - replaces fs/base/inspect.c: answers for simulated tasks what /proc would. */
+#include "fs/base/inspect.h"
+
+#include <assert.h>
+#include <errno.h>
+#include <fcntl.h>
+
+#include "tests/whole/kernel/internal.h"
+
+#define TASKS_MAX 4096U
+#define PID_FIRST 10000
+
+static struct task *tasks[TASKS_MAX];
+static unsigned n_tasks;
+
+void task_init(struct task *t)
+{
+    assert(n_tasks < TASKS_MAX);
+    t->pid = PID_FIRST + (pid_t)n_tasks;
+    list_init(&t->files);
+    tasks[n_tasks++] = t;
+}
+
+/* NULL: the mount cannot see it. */
+static const struct task *task_of(pid_t thread)
+{
+    return thread >= PID_FIRST ? tasks[thread - PID_FIRST] : NULL;
+}
+
+static int has_descriptor(pid_t thread, uint64_t st_ino, uint64_t offset, bool must_write)
+{
+    const struct task *t = task_of(thread);
+
+    if (t == NULL)
+        return -ESRCH;
+    for (struct list *at = t->files.next; at != &t->files; at = at->next) {
+        const struct open_file *f = container_of(at, struct open_file, link);
+
+        if (f->inode->info.ino == st_ino && f->position >= offset &&
+            (!must_write || (f->flags & O_ACCMODE) != O_RDONLY))
+            return 1;
+    }
+    return 0;
+}
+
+bool inspect_may_trace(pid_t thread)
+{
+    return task_of(thread) != NULL;
+}
+
+int inspect_holds_open(pid_t thread, dev_t device, uint64_t st_ino)
+{
+    (void)device;
+    return has_descriptor(thread, st_ino, 0, true);
+}
+
+int inspect_has_reached(pid_t thread, dev_t device, uint64_t st_ino, uint64_t offset)
+{
+    (void)device;
+    return has_descriptor(thread, st_ino, offset, false);
+}
+
+int inspect_has_mapped(pid_t thread, dev_t device, uint64_t st_ino, enum mapping_kind kind)
+{
+    (void)device, (void)st_ino, (void)kind;
+    return task_of(thread) != NULL ? 0 : -ESRCH;
+}
+
+uint64_t inspect_n_faults(pid_t process)
+{
+    return task_of(process) != NULL;
+}
+
+void inspect_parentage(pid_t thread, pid_t *process, pid_t *parent)
+{
+    if (task_of(thread) != NULL) {
+        *process = thread;
+        *parent = 1;
+    }
+}
+
+uid_t inspect_fsuid(pid_t thread)
+{
+    return task_of(thread) != NULL ? 0 : (uid_t)-1;
+}
+
+bool inspect_is_in_group(pid_t thread, gid_t group)
+{
+    (void)thread, (void)group;
+    return false;
+}
+
+bool inspect_is_program(pid_t thread, const char *name)
+{
+    (void)thread, (void)name;
+    return false;
+}
+
+uint64_t inspect_signals(pid_t thread, uint64_t *caught)
+{
+    (void)thread;
+    *caught = 0;
+    return 0;
+}
+
+uint64_t inspect_write_call(pid_t thread)
+{
+    return inspect_syscall(thread) == SYSCALL_WRITE ? task_of(thread)->n_writes + 1 : 0;
+}
+
+enum syscall_class inspect_syscall(pid_t thread)
+{
+    return task_of(thread) != NULL ? task_of(thread)->call : SYSCALL_UNKNOWN;
+}
+
+uint64_t inspect_open_call(pid_t thread)
+{
+    return task_of(thread) != NULL ? task_of(thread)->open_call : 0;
+}

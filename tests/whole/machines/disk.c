@@ -1,0 +1,383 @@
+/* disk.c - wraps the changing calls of a memory store, by the rules of store_rocksdb.c. */
+#include "tests/whole/machines/disk.h"
+
+#include <assert.h>
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/base/limits.h"
+#include "common/proto/key_class.h"
+#include "common/proto/record.h"
+#include "tests/whole/sched/replaces.h"
+
+#define RECORD_SLACK (RECENT_MAX * sizeof(uint64_t)) /* a record may grow by this on a full disk */
+#define RESERVE_LEN (64U << 20)
+#define STATS_AGE_US VT_S
+#define CANDIDATES_MAX 256U
+
+/* A block as it was before a change that is not synced yet. */
+struct undo {
+    struct list link;
+    struct block_ref ref;
+    int len; /* -ENOENT: it was absent */
+    uint8_t bytes[];
+};
+
+struct disk {
+    struct store base;
+    struct store_ops ops;
+    struct store *inner;
+    uint64_t sync_us, room;
+    struct list unsynced; /* the newest last */
+    struct store_stats stats;
+    uint64_t stats_due_us;
+};
+
+static struct disk *disks[VT_MACHINES_MAX];
+
+static struct disk *disk_of(struct store *s)
+{
+    return container_of(s, struct disk, base);
+}
+
+static struct store *inner(struct store *s)
+{
+    return disk_of(s)->inner;
+}
+
+/* --- syncing --- */
+
+static void remember_block(struct disk *d, struct block_ref ref)
+{
+    static uint8_t bytes[BLOCK_LEN_MAX];
+    struct undo *u;
+    int len;
+
+    (void)d->inner->ops->blocks_get(d->inner, &ref, 1, bytes, &len);
+    u = malloc(sizeof(*u) + (len > 0 ? (size_t)len : 0));
+    assert(u != NULL);
+    *u = (struct undo){.ref = ref, .len = len};
+    memcpy(u->bytes, bytes, len > 0 ? (size_t)len : 0);
+    list_insert(&d->unsynced, &u->link);
+}
+
+static void forget_unsynced(struct disk *d)
+{
+    for (struct list *at = d->unsynced.next, *next; at != &d->unsynced; at = next) {
+        next = at->next;
+        free(container_of(at, struct undo, link));
+    }
+    list_init(&d->unsynced);
+}
+
+/* A change applies between two of these, so a crash can lose it, or keep it unacknowledged. */
+static void spend_half_a_sync(const struct disk *d)
+{
+    vt_sleep(rng_between(&vt_rng, d->sync_us / 8, d->sync_us / 2));
+}
+
+static int finish_sync(struct disk *d, int err)
+{
+    forget_unsynced(d);
+    spend_half_a_sync(d);
+    return err;
+}
+
+void disk_lose_power(struct disk *d)
+{
+    struct store *s = d->inner;
+    unsigned stop = rng_chance(&vt_rng, 500) ? 0 : 200; /* per mille, at each change */
+
+    for (struct list *at = d->unsynced.prev; at != &d->unsynced && !rng_chance(&vt_rng, stop);
+         at = at->prev) {
+        const struct undo *u = container_of(at, struct undo, link);
+        struct block old = {u->ref, .bytes = span_of(u->bytes, u->len > 0 ? (size_t)u->len : 0)};
+
+        (void)(u->len < 0 ? s->ops->blocks_drop(s, &u->ref, 1)
+                          : s->ops->blocks_put(s, &old, 1, false));
+    }
+    forget_unsynced(d);
+}
+
+/* --- room --- */
+
+void disk_set_room(struct disk *d, uint64_t len)
+{
+    d->room = len;
+}
+
+static bool take_room(struct disk *d, uint64_t len)
+{
+    if (len > d->room)
+        return false;
+    d->room -= len;
+    return true;
+}
+
+static size_t room_for(struct store *s, const struct store_put *p)
+{
+    struct store_item old = STORE_ITEM_NONE;
+    struct record rec;
+    size_t old_len;
+
+    if (store_key_is_essential(p->key))
+        return 0;
+    if (p->value.len > 0)
+        return p->value.len;
+    (void)s->ops->get(s, p->key, false, &old);
+    old_len = old.record.len;
+    store_item_fini(&old);
+    if (p->file != NULL || (old_len > 0 && p->record.len <= old_len + RECORD_SLACK))
+        return 0;
+    return record_decode(p->record, p->key, &rec) == 0 && !record_is_live(&rec) ? 0 : p->record.len;
+}
+
+static int disk_stats(struct store *s, struct store_stats *out)
+{
+    struct disk *d = disk_of(s);
+
+    if (vt_now() >= d->stats_due_us) { /* the memory store reads /proc for this */
+        d->stats_due_us = vt_now() + STATS_AGE_US;
+        (void)d->inner->ops->stats(d->inner, &d->stats);
+    }
+    *out = d->stats;
+    out->disk_total = 2 * DISK_ROOM_AMPLE;
+    out->disk_room = d->room;
+    out->disk_free = d->room + RESERVE_LEN;
+    return 0;
+}
+
+/* --- changes --- */
+
+static void apply_put(struct store *s, struct store_put *p)
+{
+    p->err = s->ops->put(s, p->key, p->record, p->value, p->file, p->keep);
+}
+
+static void disk_put_many(struct store *s, struct store_put *const *puts, unsigned n)
+{
+    struct disk *d = disk_of(s);
+    bool is_any_stored = false;
+
+    spend_half_a_sync(d);
+    for (unsigned i = 0; i < n; i++) {
+        puts[i]->err = -ENOSPC;
+        if (take_room(d, room_for(d->inner, puts[i])))
+            apply_put(d->inner, puts[i]);
+        is_any_stored |= puts[i]->err == 0;
+    }
+    if (is_any_stored)
+        (void)finish_sync(d, 0);
+}
+
+static int disk_put(struct store *s, struct span key, struct span record, struct span value,
+                    struct store_file *file, bool keep)
+{
+    struct store_put p = {key, record, value, file, keep, 0};
+
+    disk_put_many(s, (struct store_put *[]){&p}, 1);
+    return p.err;
+}
+
+static void disk_put_essential(struct store *s, struct store_put *p)
+{
+    spend_half_a_sync(disk_of(s));
+    apply_put(inner(s), p);
+    (void)finish_sync(disk_of(s), 0);
+}
+
+static int disk_drop(struct store *s, struct span key)
+{
+    spend_half_a_sync(disk_of(s));
+    return finish_sync(disk_of(s), inner(s)->ops->drop(inner(s), key));
+}
+
+static int disk_state_put(struct store *s, const char *name, struct span value)
+{
+    spend_half_a_sync(disk_of(s));
+    return finish_sync(disk_of(s), inner(s)->ops->state_put(inner(s), name, value));
+}
+
+static int disk_blocks_put_essential(struct store *s, const struct block *blocks, unsigned n,
+                                     bool sync)
+{
+    struct disk *d = disk_of(s);
+    int err;
+
+    for (unsigned i = 0; i < n; i++)
+        remember_block(d, blocks[i].ref);
+    err = d->inner->ops->blocks_put(d->inner, blocks, n, sync);
+    if (!sync)
+        return err;
+    spend_half_a_sync(d);
+    return finish_sync(d, err);
+}
+
+static int disk_blocks_put(struct store *s, const struct block *blocks, unsigned n, bool sync)
+{
+    uint64_t len = 0;
+
+    for (unsigned i = 0; i < n; i++)
+        len += blocks[i].bytes.len;
+    return take_room(disk_of(s), len) ? disk_blocks_put_essential(s, blocks, n, sync) : -ENOSPC;
+}
+
+static int disk_blocks_drop(struct store *s, const struct block_ref *refs, unsigned n)
+{
+    for (unsigned i = 0; i < n; i++)
+        remember_block(disk_of(s), refs[i]);
+    return inner(s)->ops->blocks_drop(inner(s), refs, n);
+}
+
+/* --- calls that pass through --- */
+
+static int disk_get(struct store *s, struct span key, bool want_value, struct store_item *out)
+{
+    return inner(s)->ops->get(inner(s), key, want_value, out);
+}
+
+static int disk_expiries_list(struct store *s, struct span after, struct span before, unsigned cap,
+                              struct buf *out)
+{
+    return inner(s)->ops->expiries_list(inner(s), after, before, cap, out);
+}
+
+static int disk_expiries_drop(struct store *s, struct span row)
+{
+    return inner(s)->ops->expiries_drop(inner(s), row);
+}
+
+static int disk_blocks_has(struct store *s, const struct block_ref *refs, unsigned n, bool *has)
+{
+    return inner(s)->ops->blocks_has(inner(s), refs, n, has);
+}
+
+static int disk_blocks_get(struct store *s, const struct block_ref *refs, unsigned n, uint8_t *out,
+                           int *lens)
+{
+    return inner(s)->ops->blocks_get(inner(s), refs, n, out, lens);
+}
+
+static int disk_blocks_list(struct store *s, struct block_ref after, struct block_ref *out,
+                            unsigned cap)
+{
+    return inner(s)->ops->blocks_list(inner(s), after, out, cap);
+}
+
+static int disk_iter_new(struct store *s, struct store_iter **out)
+{
+    return inner(s)->ops->iter_new(inner(s), out);
+}
+
+static int disk_state_get(struct store *s, const char *name, struct buf *out)
+{
+    return inner(s)->ops->state_get(inner(s), name, out);
+}
+
+static void disk_close(struct store *s)
+{
+    (void)s;
+}
+
+/* --- damage --- */
+
+static bool damage_block(struct store *s)
+{
+    static uint8_t bytes[BLOCK_LEN_MAX];
+    struct block_ref refs[CANDIDATES_MAX];
+    int n = s->ops->blocks_list(s, BLOCK_HOLE, refs, CANDIDATES_MAX), len = 0;
+    struct block block = {0};
+
+    if (n > 0) {
+        block.ref = refs[rng_below(&vt_rng, (uint64_t)n)];
+        (void)s->ops->blocks_get(s, &block.ref, 1, bytes, &len);
+    }
+    if (len <= 0)
+        return false;
+    bytes[rng_below(&vt_rng, (uint64_t)len)] ^= 1;
+    block.bytes = span_of(bytes, (size_t)len);
+    return s->ops->blocks_put(s, &block, 1, true) == 0;
+}
+
+static bool damage_key(struct store *s, struct span key)
+{
+    struct store_item item = STORE_ITEM_NONE;
+    struct buf value = {0};
+    bool is_damaged;
+
+    (void)s->ops->get(s, key, true, &item);
+    buf_add_span(&value, value_span(item.value));
+    if (value.len > 0)
+        value.data[rng_below(&vt_rng, value.len)] ^= 1;
+    is_damaged = value.len > 0 &&
+                 s->ops->put(s, key, buf_span(&item.record), buf_span(&value), NULL, false) == 0;
+    buf_fini(&value);
+    store_item_fini(&item);
+    return is_damaged;
+}
+
+bool disk_damage(struct disk *d)
+{
+    const struct store_ops *ops = d->inner->ops;
+    bool is_damaged = rng_chance(&vt_rng, 500) && damage_block(d->inner);
+    struct store_iter *it;
+
+    if (is_damaged || ops->iter_new(d->inner, &it) < 0)
+        return is_damaged;
+    for (ops->iter_seek(it, span_str("\1")); !is_damaged && ops->iter_valid(it); ops->iter_next(it))
+        is_damaged = rng_chance(&vt_rng, 100) && damage_key(d->inner, ops->iter_key(it));
+    ops->iter_free(it);
+    return is_damaged;
+}
+
+/* --- lifetime --- */
+
+REPLACES(store_memory_open);
+int __wrap_store_memory_open(struct store **out)
+{
+    *out = &disks[vt_process()->machine->number]->base;
+    return 0;
+}
+
+struct store *disk_contents(const struct disk *d)
+{
+    return d->inner;
+}
+
+/* The memory store's other calls do not use their store. */
+static void override(struct store_ops *ops)
+{
+    ops->get = disk_get;
+    ops->put = disk_put;
+    ops->put_many = disk_put_many;
+    ops->put_essential = disk_put_essential;
+    ops->drop = disk_drop;
+    ops->expiries_list = disk_expiries_list;
+    ops->expiries_drop = disk_expiries_drop;
+    ops->blocks_put = disk_blocks_put;
+    ops->blocks_put_essential = disk_blocks_put_essential;
+    ops->blocks_drop = disk_blocks_drop;
+    ops->blocks_has = disk_blocks_has;
+    ops->blocks_get = disk_blocks_get;
+    ops->blocks_list = disk_blocks_list;
+    ops->iter_new = ops->view_new = disk_iter_new;
+    ops->state_get = disk_state_get;
+    ops->state_put = disk_state_put;
+    ops->stats = disk_stats;
+    ops->close = disk_close;
+}
+
+struct disk *disk_install(const struct vt_machine *m, uint64_t sync_us)
+{
+    struct disk *d = malloc(sizeof(*d));
+
+    assert(d != NULL);
+    *d = (struct disk){.base.ops = &d->ops, .sync_us = sync_us, .room = DISK_ROOM_AMPLE};
+    if (__real_store_memory_open(&d->inner) < 0)
+        abort();
+    d->ops = *d->inner->ops;
+    override(&d->ops);
+    list_init(&d->unsynced);
+    return disks[m->number] = d;
+}

@@ -1,0 +1,88 @@
+/* appends.c - programs and HTTP clients append to shared logs, and read them. */
+#include "tests/whole/workloads/workload.h"
+
+#define LOGS_MAX 32U
+#define LINE_LEN_MAX 3000U
+#define LONG_LEN (1000U << 10)    /* the kernel may split a longer write */
+#define LOG_LEN_MAX (2500U << 10) /* then the writers begin the next log */
+
+struct logs {
+    struct site site;
+    struct log_model logs[LOGS_MAX];
+    unsigned n_logs; /* the last is in use */
+};
+
+static struct key name_of(const struct logs *l, unsigned i)
+{
+    return key_of("%slog%u", l->site.dir.text, i);
+}
+
+static void set_up(void *model, struct program *p)
+{
+    (void)p;
+    ((struct logs *)model)->n_logs = 1;
+}
+
+/* The first append creates a log, so its absence is like an empty one. */
+static void check_one(struct logs *l, unsigned i, struct program *p)
+{
+    struct key key = name_of(l, i);
+    struct view v = view_begin(p, key.text);
+    int err = read_log(p, key.text, &l->logs[i]);
+
+    if (err == -ENOENT)
+        log_check(&l->logs[i], &v, span_of(NULL, 0));
+    else
+        (void)succeeded(p, err);
+}
+
+static void check(void *model, struct program *p)
+{
+    for (unsigned i = 0; i < ((struct logs *)model)->n_logs; i++)
+        check_one(model, i, p);
+}
+
+static unsigned current_log(struct logs *l)
+{
+    if (l->logs[l->n_logs - 1].len > LOG_LEN_MAX && l->n_logs < LOGS_MAX)
+        l->n_logs++;
+    return l->n_logs - 1;
+}
+
+static size_t draw_len(void)
+{
+    if (world.value_len_max > LONG_LEN / 4 && chance(40))
+        return LONG_LEN;
+    return draw_value_len(chance(50) ? LONG_LEN / 8 : LINE_LEN_MAX);
+}
+
+static void append_or_read(void *model, struct program *p)
+{
+    struct logs *l = model;
+    unsigned i = current_log(l);
+    size_t len = draw_len();
+    struct descriptor d;
+
+    if (chance(l->logs[i].len > LONG_LEN ? 80 : 300)) {
+        check_one(l, i, p);
+    } else if (succeeded(p, do_open(p, name_of(l, i).text, O_WRONLY | O_APPEND | O_CREAT, &d))) {
+        p->session->n_long_appends += len == LONG_LEN;
+        append_and_close(&d, &l->logs[i], len);
+    }
+}
+
+static void post_or_get(void *model, struct program *p)
+{
+    struct logs *l = model;
+    unsigned i = current_log(l);
+
+    if (chance(200))
+        check_one(l, i, p);
+    else
+        (void)succeeded(p, http_store(p, name_of(l, i).text,
+                                      log_begin(&l->logs[i], NULL, draw_value_len(LINE_LEN_MAX)),
+                                      true));
+}
+
+const struct workload appends = {"appends",      ANY_AREA,    sizeof(struct logs), set_up,
+                                 append_or_read, post_or_get, .check = check};

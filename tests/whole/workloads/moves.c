@@ -1,0 +1,188 @@
+/*
+ * moves.c - programs race to rename one log, or the directory that it is in, and append to it
+ * through descriptors that the renames overtake.
+ *
+ * Each rename takes a new name with a higher number, so a scan of the names in that order must meet
+ * the item, however it moves meanwhile.
+ */
+#include <stdio.h>
+
+#include "tests/whole/workloads/workload.h"
+
+#define NAMES_MAX 2048U
+#define N_SIBLINGS 4U /* of the log, in a directory that moves */
+#define LINE_LEN_MAX 20000U
+
+struct moving {
+    struct site site;
+    bool is_directory;
+    struct log_model log;
+    unsigned n_names;
+    unsigned first; /* it has had this name, so it can have no earlier one */
+    /* Write-behind may lose renames, so that holds only for this session. NULL: for all. */
+    const struct session *first_for;
+    const struct session *renamers[NAMES_MAX]; /* who has moved it away from each name */
+};
+
+/* Names alternate between two directories, though not regularly. */
+static struct key name_of(const struct moving *m, unsigned i)
+{
+    return key_of("%s%s/item%u", m->site.dir.text, rng_mix(i) % 2 ? "left" : "right", i);
+}
+
+static struct key log_at(const struct moving *m, unsigned i)
+{
+    return key_of("%s%s", name_of(m, i).text, m->is_directory ? "/log" : "");
+}
+
+static void set_up(struct moving *m, struct program *p)
+{
+    m->n_names = 1;
+    require_success(p, do_mkdir(p, key_of("%sleft", m->site.dir.text).text));
+    require_success(p, do_mkdir(p, key_of("%sright", m->site.dir.text).text));
+    if (m->is_directory)
+        require_success(p, do_mkdir(p, name_of(m, 0).text));
+    for (unsigned i = 0; m->is_directory && i < N_SIBLINGS; i++)
+        require_success(p, create_file(p, key_of("%s/file%u", name_of(m, 0).text, i).text, 0,
+                                       span_str("sibling\n")));
+    require_success(p, create_file(p, log_at(m, 0).text, 0, span_of(NULL, 0)));
+}
+
+static bool is_write_behind(const struct moving *m)
+{
+    return mode_is_write_behind(m->site.area->mode);
+}
+
+/* A cache, or a conflict with a late batch, may hide a name. */
+static bool sees_all(const struct moving *m, const struct program *p)
+{
+    return p->session->seat->mode != MODE_NOCTO && m->site.area->n_setbacks == 0 &&
+           (m->site.area->kind == AREA_SHARED || m->site.area->latest == p->session);
+}
+
+/*
+ * stat may be a second behind, so this opens each name. Returns the number of the one at which the
+ * item was, or a negative one.
+ */
+static int find(struct moving *m, struct program *p)
+{
+    unsigned i = m->first_for == NULL || m->first_for == p->session ? m->first : 0;
+    bool is_complete = true;
+
+    for (; i < m->n_names; i++) {
+        struct descriptor d;
+        int err = do_open(p, log_at(m, i).text, O_RDONLY, &d);
+
+        is_complete &= err != -ESTALE;
+        if (err == -ENOENT || may_be_misled(p, err))
+            continue;
+        if (!succeeded(p, err))
+            return -1;
+        (void)succeeded(p, do_close(&d));
+        if (is_write_behind(m) || i > m->first) {
+            m->first = i;
+            m->first_for = is_write_behind(m) ? p->session : NULL;
+        }
+        return (int)i;
+    }
+    REQUIRE(ATOMIC, !is_complete || !sees_all(m, p), "the item in %s has no name",
+            m->site.dir.text);
+    return -1;
+}
+
+/* It may have moved on since it was found. */
+static bool is_still_there(const struct program *p, int err)
+{
+    return err != -ENOENT && !may_be_misled(p, err) && succeeded(p, err);
+}
+
+static void move(struct moving *m, unsigned from, struct program *p)
+{
+    unsigned to = m->n_names++;
+
+    if (!is_still_there(p, do_rename(p, name_of(m, from).text, name_of(m, to).text,
+                                     chance(300) ? RENAME_NOREPLACE : 0)))
+        return;
+    REQUIRE(ATOMIC,
+            m->renamers[from] == NULL || (is_write_behind(m) && m->renamers[from] != p->session),
+            "two renames of %s succeed", name_of(m, from).text);
+    m->renamers[from] = p->session;
+}
+
+static void append(struct moving *m, unsigned at, struct program *p)
+{
+    struct descriptor d;
+
+    if (!is_still_there(p, do_open(p, log_at(m, at).text, O_WRONLY | O_APPEND, &d)))
+        return;
+    if (chance(500))
+        world_sleep(draw_scale(VT_MS, 2 * VT_S));
+    append_and_close(&d, &m->log, draw_value_len(LINE_LEN_MAX));
+}
+
+static void list(struct moving *m, unsigned at, struct program *p)
+{
+    struct buf names = {0};
+
+    if (is_still_there(p, do_list(p, key_of("%s/", name_of(m, at).text).text, &names)))
+        for (unsigned i = 0; i < N_SIBLINGS && m->site.area->n_setbacks == 0; i++)
+            REQUIRE(ATOMIC, has_name(&names, key_of("file%u", i).text),
+                    "a listing of %s lacks file%u", name_of(m, at).text, i);
+    buf_fini(&names);
+}
+
+static void step(void *model, struct program *p)
+{
+    struct moving *m = model;
+    int at = find(m, p);
+
+    if (at < 0)
+        return;
+    if (chance(300) && m->n_names < NAMES_MAX)
+        move(m, (unsigned)at, p);
+    else if (chance(450))
+        append(m, (unsigned)at, p);
+    else if (m->is_directory && chance(500))
+        list(m, (unsigned)at, p);
+    else
+        (void)is_still_there(p, read_log(p, log_at(m, (unsigned)at).text, &m->log));
+}
+
+static void check_at_end(void *model, struct program *p)
+{
+    struct moving *m = model;
+    unsigned n_found = 0, at = 0;
+    struct buf names = {0};
+
+    require_success(p, do_list(p, key_of("%sleft/", m->site.dir.text).text, &names));
+    require_success(p, do_list(p, key_of("%sright/", m->site.dir.text).text, &names));
+    for (unsigned i = 0; i < m->n_names; i++) {
+        if (has_name(&names, key_of("item%u%s", i, m->is_directory ? "/" : "").text)) {
+            n_found++;
+            at = i;
+        }
+    }
+    buf_fini(&names);
+    if (is_write_behind(m) && m->site.area->n_setbacks > 0)
+        return;
+    REQUIRE(ATOMIC, n_found == 1, "the item in %s has %u names", m->site.dir.text, n_found);
+    require_success(p, read_log(p, log_at(m, at).text, &m->log));
+    if (m->is_directory)
+        list(m, at, p);
+}
+
+static void set_up_file(void *model, struct program *p)
+{
+    set_up(model, p);
+}
+
+static void set_up_directory(void *model, struct program *p)
+{
+    ((struct moving *)model)->is_directory = true;
+    set_up(model, p);
+}
+
+const struct workload file_moves = {"renames",   ANY_AREA, sizeof(struct moving),
+                                    set_up_file, step,     .check_at_end = check_at_end};
+const struct workload directory_moves = {"directory-moves", ANY_AREA, sizeof(struct moving),
+                                         set_up_directory,  step,     .check_at_end = check_at_end};

@@ -1,0 +1,168 @@
+/* workload.c - the table of workloads, and what several of them do alike. */
+#include "tests/whole/workloads/workload.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/base/minmax.h"
+#include "tests/whole/report/tally.h"
+#include "tests/whole/report/trace.h"
+
+#define N_MAIN 9U /* the others run beside these */
+
+static const struct workload *const table[] = {
+    &overwrites, &replacements, &patches, &appends, &file_moves, &directory_moves, &links,
+    &races,      &locks,        &swaps,   &expiry,  &quotas,     &snapshots,       &backups,
+};
+
+#define N_WORKLOADS (sizeof(table) / sizeof(table[0]))
+_Static_assert(N_WORKLOADS <= WORKLOADS_MAX, "each has a model in each area");
+
+static bool runs_in(unsigned i, const struct area *a)
+{
+    return (world.workloads & 1U << i) && (table[i]->areas & a->kind);
+}
+
+static bool is_idle(const struct area *a)
+{
+    for (unsigned i = 0; i < N_MAIN; i++)
+        if (runs_in(i, a))
+            return false;
+    return true;
+}
+
+void workloads_draw(void)
+{
+    for (unsigned i = 0; i < N_WORKLOADS; i++) {
+        tally_add(TOPIC_WORKLOAD, table[i]->name, 0);
+        world.workloads |= (unsigned)chance(table[i] == &appends ? 300 : 130) << i;
+    }
+    for (const struct area *a = world.areas; a < world.areas + world.n_areas; a++)
+        while (is_idle(a))
+            world.workloads |= 1U << draw_between(0, N_MAIN - 1);
+    for (unsigned i = 0; i < N_WORKLOADS; i++)
+        if (world.workloads & 1U << i)
+            trace(TRACE_CALLS, "this world has the workload: %s", table[i]->name);
+}
+
+static void make_directory(struct program *p, struct key dir)
+{
+    dir.text[strlen(dir.text) - 1] = '\0';
+    require_success(p, do_mkdir(p, dir.text));
+}
+
+void workloads_set_up(struct program *p)
+{
+    for (struct area *a = world.areas; a < world.areas + world.n_areas; a++) {
+        make_directory(p, key_of("%s", a->dir));
+        for (unsigned i = 0; i < N_WORKLOADS; i++) {
+            struct site *site = runs_in(i, a) ? calloc(1, table[i]->model_len) : NULL;
+
+            if (site == NULL)
+                continue;
+            *site = (struct site){key_of("%s%s/", a->dir, table[i]->name), a};
+            make_directory(p, site->dir);
+            table[i]->set_up(site, p);
+            a->models[i] = site;
+        }
+    }
+}
+
+bool workloads_use_http(void)
+{
+    for (unsigned i = 0; i < N_WORKLOADS; i++)
+        if (runs_in(i, &world.areas[0]) && table[i]->step_over_http != NULL &&
+            (i >= N_MAIN || chance(400)))
+            return true;
+    return false;
+}
+
+void workloads_step(struct program *p)
+{
+    const struct area *a = p->session != NULL ? p->session->seat->area : &world.areas[0];
+
+    for (;;) {
+        unsigned i = (unsigned)draw_between(0, N_WORKLOADS - 1);
+        const struct workload *w = table[i];
+        void (*step)(void *, struct program *) =
+            p->session != NULL ? w->step_on_mount : w->step_over_http;
+
+        if (a->models[i] == NULL || step == NULL)
+            continue;
+        tally_add(TOPIC_WORKLOAD, w->name, 1);
+        step(a->models[i], p);
+        if (p->session != NULL && mode_is_write_behind(p->session->seat->mode) && chance(100))
+            (void)succeeded(p, do_sync_directory(p, a->dir));
+        return;
+    }
+}
+
+static void check_all(struct program *p, bool is_end)
+{
+    const char *root = p->session != NULL ? p->session->seat->subdir : "";
+
+    for (const struct area *a = world.areas; a < world.areas + world.n_areas; a++) {
+        for (unsigned i = 0; i < N_WORKLOADS && (root[0] == '\0' || root == a->dir); i++) {
+            void (*check)(void *, struct program *) =
+                is_end ? table[i]->check_at_end : table[i]->check;
+
+            p->step_us = vt_now();
+            if (a->models[i] != NULL && check != NULL)
+                check(a->models[i], p);
+        }
+    }
+}
+
+void workloads_check(struct program *p)
+{
+    check_all(p, false);
+}
+
+void workloads_check_at_end(struct program *p)
+{
+    check_all(p, true);
+}
+
+/* --- for workloads --- */
+
+size_t draw_value_len(size_t max)
+{
+    max = min_u64(max, world.value_len_max);
+    return chance(300) ? draw_between(max / 2, max) : draw_scale(CHANGE_LEN_MIN, max);
+}
+
+void require_success(const struct program *p, int err)
+{
+    REQUIRE(PROGRESS, succeeded(p, err), "%s fails, although no fault is left", p->call);
+}
+
+void append_and_close(struct descriptor *d, struct log_model *log, size_t len)
+{
+    struct program *p = d->program;
+    struct change *c = log_begin(log, p->session, len);
+    int err = write_change(d, c, false);
+    bool is_written = succeeded(p, err);
+
+    if (close_with_change(d, c, err) < 0 && is_written && c->shown_us == VT_NEVER)
+        change_keep(c);
+}
+
+int read_log(struct program *p, const char *key, const struct log_model *log)
+{
+    struct view v = view_begin(p, key);
+    struct buf bytes = {0};
+    int err = read_file(p, key, &bytes);
+
+    if (err == 0)
+        log_check(log, &v, buf_span(&bytes));
+    buf_fini(&bytes);
+    return err;
+}
+
+bool has_name(const struct buf *names, const char *name)
+{
+    for (size_t at = 0; at < names->len; at += strlen((const char *)names->data + at) + 1)
+        if (strcmp((const char *)names->data + at, name) == 0)
+            return true;
+    return false;
+}

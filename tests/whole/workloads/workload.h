@@ -1,0 +1,54 @@
+/* workload.h - a way to use some files, together with a model of what they must then hold. */
+#ifndef KVFS_TESTS_WHOLE_WORKLOADS_WORKLOAD_H
+#define KVFS_TESTS_WHOLE_WORKLOADS_WORKLOAD_H
+
+#include "tests/whole/workloads/program.h"
+
+#define ANY_AREA (AREA_SHARED | AREA_PRIVATE | AREA_EXCLUSIVE)
+
+/* Each area that runs a workload has a directory of that name, and a model that begins with this. */
+struct site {
+    struct key dir; /* ends in '/' */
+    const struct area *area;
+};
+
+/* All functions but `set_up` may be NULL. */
+struct workload {
+    const char *name;
+    unsigned areas; /* a set of enum area_kind */
+    size_t model_len;
+    /* Fills in the zeroed model, and creates its files. p is on a mount of a healthy cluster. */
+    void (*set_up)(void *model, struct program *p);
+    void (*step_on_mount)(void *model, struct program *p);
+    void (*step_over_http)(void *model, struct program *p);
+    /* Reads and checks the files: on any mount, over HTTP, or in a copy. */
+    void (*check)(void *model, struct program *p);
+    /* Checks what holds only once all programs and their mounts have ended. p is on a new mount. */
+    void (*check_at_end)(void *model, struct program *p);
+};
+
+extern const struct workload overwrites, replacements, patches, appends, file_moves,
+    directory_moves, links, races, locks, swaps, expiry, quotas, snapshots, backups;
+
+/* Sets world.workloads. */
+void workloads_draw(void);
+void workloads_set_up(struct program *p);
+/* Runs a step of a random workload in the program's area. */
+void workloads_step(struct program *p);
+bool workloads_use_http(void);
+/* Checks all areas that the program reaches. */
+void workloads_check(struct program *p);
+void workloads_check_at_end(struct program *p);
+
+/* For workloads: */
+
+size_t draw_value_len(size_t max); /* up to the world's limit too */
+/* Fails the run after any error, since set-up and the final checks meet no faults. */
+void require_success(const struct program *p, int err);
+/* Appends a change to the log through the descriptor, and closes that. */
+void append_and_close(struct descriptor *d, struct log_model *log, size_t len);
+/* Reads the file, and checks it against the log. Returns the error of the read. */
+int read_log(struct program *p, const char *key, const struct log_model *log);
+bool has_name(const struct buf *names, const char *name); /* in a listing */
+
+#endif

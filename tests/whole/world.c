@@ -1,0 +1,175 @@
+/*
+ * world.c - draws a world. Each has only a few of the workloads and faults: that lets them meet
+ * more often than if every world had all of them.
+ */
+#include "tests/whole/world.h"
+
+#include <stdio.h>
+
+#include "common/base/minmax.h"
+#include "tests/whole/faults/faults.h"
+#include "tests/whole/report/tally.h"
+#include "tests/whole/report/trace.h"
+#include "tests/whole/workloads/workload.h"
+
+#define STANDBYS_MAX 2U
+
+struct world world;
+
+const char *const mode_names[N_MODES] = {"default",     "hard",      "nocto",
+                                         "writebehind", "exclusive", "exclusive,writebehind"};
+
+bool chance(unsigned per_mille)
+{
+    return rng_chance(&vt_rng, per_mille);
+}
+
+uint64_t draw_between(uint64_t low, uint64_t high)
+{
+    return rng_between(&vt_rng, low, high);
+}
+
+uint64_t draw_scale(uint64_t low, uint64_t high)
+{
+    unsigned n_doublings = 0;
+
+    while (low << (n_doublings + 1) < high)
+        n_doublings++;
+    low <<= draw_between(0, n_doublings);
+    return draw_between(low, min_u64(2 * low, high));
+}
+
+/* --- time --- */
+
+void world_enter(enum phase phase)
+{
+    world.phase = phase;
+    vt_wake(&world.phase_waiters);
+}
+
+void world_sleep(uint64_t us)
+{
+    uint64_t until_us = vt_now() + us;
+
+    while (world.phase <= PHASE_FAULTS && vt_wait(&world.phase_waiters, until_us))
+        continue;
+}
+
+void world_sleep_to_beat(uint64_t us)
+{
+    if (chance(700))
+        us += world.beat_us - (vt_now() + us) % world.beat_us + draw_scale(50, 10 * VT_MS);
+    world_sleep(us);
+}
+
+/* --- drawing --- */
+
+static struct area *area_for(enum mode mode)
+{
+    struct area *a;
+
+    if (mode < MODE_WRITEBEHIND)
+        return &world.areas[0];
+    for (a = world.areas + 1; a < world.areas + world.n_areas; a++)
+        if (a->kind == AREA_EXCLUSIVE && a->mode == mode && a->n_seats <= STANDBYS_MAX)
+            return a;
+    *a = (struct area){.kind = mode == MODE_WRITEBEHIND ? AREA_PRIVATE : AREA_EXCLUSIVE,
+                       .mode = mode};
+    (void)snprintf(a->dir, sizeof(a->dir), "%s%u/", a->kind == AREA_PRIVATE ? "own" : "service",
+                   world.n_areas++ % 100);
+    return a;
+}
+
+static void draw_seat(struct seat *s, unsigned modes)
+{
+    char name[16];
+
+    do
+        s->mode = (enum mode)draw_between(0, N_MODES - 1);
+    while (!(modes & 1U << s->mode));
+    (void)snprintf(name, sizeof(name), "mount%u", (unsigned)(s - world.seats));
+    s->machine = vt_machine_new(name);
+    s->area = area_for(s->mode);
+    s->area->n_seats++;
+    s->subdir = s->area->kind != AREA_SHARED || chance(300) ? s->area->dir : "";
+    s->kernel.hides_callers = chance(150);
+    s->kernel.evictions = chance(300) ? 0 : (unsigned)draw_scale(10, 1000);
+    s->kernel.delays = chance(400) ? 0 : (unsigned)draw_scale(10, 300);
+    s->n_programs = (unsigned)draw_between(1, world.n_seats > 8 ? 1 : 3);
+    tally_add(TOPIC_MODE, mode_names[s->mode], 1);
+    tally_add(TOPIC_WORLD, "a mount in a container", s->kernel.hides_callers);
+    trace(TRACE_CALLS, "%s: %s in %s%s, with %u programs", name, mode_names[s->mode], s->area->dir,
+          s->kernel.hides_callers ? ", in a container" : "", s->n_programs);
+}
+
+static void draw_seats(void)
+{
+    unsigned modes = chance(500) ? 1U << MODE_DEFAULT : 0;
+
+    do
+        modes |= 1U << draw_between(0, N_MODES - 1);
+    while (chance(400));
+    world.n_seats = (unsigned)(chance(40) ? draw_between(9, SEATS_MAX) : draw_scale(2, 6));
+    world.n_seats = chance(80) ? 1 : world.n_seats;
+    world.areas[world.n_areas++] = (struct area){"shared/", .kind = AREA_SHARED};
+    for (unsigned i = 0; i < world.n_seats; i++)
+        draw_seat(&world.seats[i], modes);
+    world.seats[world.n_seats] =
+        (struct seat){vt_machine_new("checker"), .area = &world.areas[0], .subdir = ""};
+    tally_add(TOPIC_WORLD, "more than 8 mounts", world.n_seats > 8);
+}
+
+static void draw_pace(void)
+{
+    bool is_long = world.n_seats <= 4 && chance(100);
+    uint64_t n_steps = draw_between(150, 500), n_programs = 1;
+
+    for (unsigned i = 0; i < world.n_seats; i++)
+        n_programs += world.seats[i].n_programs;
+    world.duration_us = (is_long ? draw_between(70, 150) : draw_between(8, 35)) * VT_S;
+    world.think_us = world.duration_us * n_programs / n_steps;
+    world.beat_us = draw_between(world.think_us / 2, 2 * world.think_us);
+    world.fault_gap_us = world.duration_us / draw_scale(2, 24);
+    world.sync_us = draw_scale(100, 20 * VT_MS);
+    world.value_len_max =
+        chance(350) ? draw_scale(100U << 10, 3U << 20) : draw_scale(64, 70U << 10);
+    net_weather.delay_us = draw_scale(100, 20 * VT_MS);
+    tally_add(TOPIC_WORLD, "over a minute of faults", is_long);
+    tally_add(TOPIC_WORLD, "large values", world.value_len_max >= 100U << 10);
+}
+
+/* Short leases and ages let the nodes' background tasks run beside the programs. */
+static void draw_settings(void)
+{
+    bool has_short_leases = chance(300);
+
+    world.has_tokens = chance(200);
+    world.timeout_s = has_short_leases ? 2 : 5;
+    world.block_lease_s = has_short_leases ? (unsigned)draw_between(2, 8) : 0;
+    world.tombstone_age_s = faults_keep_delays_short() && chance(700) ? 12 : 0;
+    world.scrub_period_s = faults_damage_data() || chance(100) ? 15 : 0;
+    tally_add(TOPIC_WORLD, "tokens", world.has_tokens);
+    tally_add(TOPIC_WORLD, "short leases", has_short_leases);
+    tally_add(TOPIC_WORLD, "short-lived tombstones", world.tombstone_age_s != 0);
+}
+
+void world_draw(void)
+{
+    world.operator= vt_machine_new("operator");
+    world.n_founders = chance(500) ? 3 : (unsigned)draw_between(4, FOUNDERS_MAX);
+    world.spares_majority = chance(450);
+    draw_seats();
+    draw_pace();
+    workloads_draw();
+    faults_draw();
+    draw_settings();
+    tally_add(TOPIC_WORLD, "more nodes than replicas", world.n_founders > 3);
+    tally_add(TOPIC_WORLD, "faults on one node at a time", world.spares_majority);
+    trace(TRACE_CALLS,
+          "%u nodes%s; faults for %u s%s; values up to %zu bytes; timeout %u s; delays up to %u "
+          "us; block lease %u s; tombstone age %u s",
+          world.n_founders, world.has_tokens ? " with tokens" : "",
+          (unsigned)(world.duration_us / VT_S), world.spares_majority ? ", on one at a time" : "",
+          world.value_len_max, world.timeout_s, (unsigned)net_weather.delay_us, world.block_lease_s,
+          world.tombstone_age_s);
+}

@@ -1,0 +1,137 @@
+/*
+ * world.h - what a seed has drawn, and the state of its machines. Each seed runs in a process of
+ * its own, so there is one world, and nothing in it is ever freed.
+ */
+#ifndef KVFS_TESTS_WHOLE_WORLD_H
+#define KVFS_TESTS_WHOLE_WORLD_H
+
+#include "tests/whole/checks/episode.h"
+#include "tests/whole/kernel/kernel.h"
+#include "tests/whole/net/net.h"
+
+#define FOUNDERS_MAX 6U
+#define NODES_MAX 8U /* with those that join later */
+#define SEATS_MAX 32U
+#define WORKLOADS_MAX 16U
+#define CONFIG_FILE "cluster.json"
+
+enum mode {
+    MODE_DEFAULT,
+    MODE_HARD,
+    MODE_NOCTO,
+    MODE_WRITEBEHIND,
+    MODE_EXCLUSIVE,
+    MODE_EXCLUSIVE_WRITEBEHIND,
+    N_MODES,
+};
+
+enum area_kind {
+    AREA_SHARED = 1,    /* written by all ordinary mounts, and over HTTP */
+    AREA_PRIVATE = 2,   /* written by one write-behind mount */
+    AREA_EXCLUSIVE = 4, /* held by one exclusive mount at a time */
+};
+
+/* A top-level directory, and the workloads that run in it. */
+struct area {
+    char dir[16]; /* ends in '/' */
+    enum area_kind kind;
+    enum mode mode; /* of its mounts, unless it is shared */
+    unsigned n_seats, n_sessions, n_setbacks;
+    struct session *latest;
+    void *models[WORKLOADS_MAX]; /* by workload; NULL: that one does not run here */
+};
+
+/* A machine that keeps a mount running, and restarts it when it has ended. */
+struct seat {
+    struct vt_machine *machine;
+    enum mode mode;
+    struct area *area;
+    const char *subdir; /* its area's directory, or "" */
+    struct kernel_opts kernel;
+    unsigned n_programs;
+    struct session *session; /* NULL: no kvfs is running */
+    struct episode cut_off;  /* it is paused, or some of its packets are blocked */
+    struct episode silenced; /* all of them are */
+    struct episode paused, slow;
+};
+
+/* One run of kvfs. */
+struct session {
+    struct seat *seat;
+    struct vt_process *process;
+    struct kernel *kernel;
+    enum { SESSION_STARTING, SESSION_MOUNTED, SESSION_STOPPING, SESSION_KILLED } state;
+    uint64_t started_us, mounted_us;
+    unsigned n_setbacks;     /* discards and conflicts that it has logged */
+    unsigned n_long_appends; /* under way, or failed */
+    bool has_lost_tree;
+    struct list unflushed; /* changes, see history.h */
+};
+
+struct node {
+    struct vt_machine *machine;
+    char addr[24];
+    enum { NODE_UNUSED, NODE_WAITING, NODE_MEMBER, NODE_RETIRED } role;
+    bool has_joined_later;
+    struct disk *disk;
+    struct vt_process *process; /* NULL: it is down */
+    struct episode impaired; /* it may not count towards a quorum, unless only for lack of room */
+    struct episode full;
+    bool is_manipulated; /* a fault is stopping, starting or pausing it */
+};
+
+enum phase {
+    PHASE_SETUP,
+    PHASE_FAULTS,
+    PHASE_CALM,    /* faults and programs end */
+    PHASE_UNMOUNT, /* mounts are no longer restarted */
+};
+
+struct world {
+    /* Drawn: */
+    unsigned n_founders, n_seats, n_areas;
+    unsigned workloads, faults; /* sets, by index */
+    bool spares_majority;       /* faults leave all nodes but one alone */
+    uint64_t duration_us;       /* of PHASE_FAULTS */
+    uint64_t beat_us;           /* programs and faults tend to begin on a beat, so that they meet */
+    uint64_t think_us;          /* between a program's steps, on average */
+    uint64_t fault_gap_us;      /* between faults, on average */
+    uint64_t sync_us;
+    size_t value_len_max;
+    unsigned timeout_s;
+    unsigned block_lease_s, tombstone_age_s, scrub_period_s; /* 0: the default */
+    bool has_tokens;
+
+    enum phase phase;
+    struct vt_queue phase_waiters;
+    struct vt_machine *operator; /* runs kvctl and HTTP clients */
+    struct node nodes[NODES_MAX];
+    struct seat seats[SEATS_MAX + 1]; /* the last is for setting up and checking */
+    struct area areas[SEATS_MAX + 1]; /* the first is the shared one */
+    struct episode outage;            /* some keys may lack a quorum */
+    struct episode full, slow_node, clocks_ahead, clocks_behind;
+    unsigned n_faults;    /* running */
+    unsigned n_abandoned; /* sessions that ended without telling the nodes */
+};
+
+extern struct world world;
+extern const char *const mode_names[N_MODES];
+
+void world_draw(void);
+void world_enter(enum phase phase);
+/* Sleeps, but no longer than the faults last. */
+void world_sleep(uint64_t us);
+/* The same, and then mostly until just after the next beat. */
+void world_sleep_to_beat(uint64_t us);
+
+bool chance(unsigned per_mille);
+uint64_t draw_between(uint64_t low, uint64_t high);
+/* Draws each order of magnitude equally often. */
+uint64_t draw_scale(uint64_t low, uint64_t high);
+
+static inline bool mode_is_write_behind(enum mode m)
+{
+    return m == MODE_WRITEBEHIND || m == MODE_EXCLUSIVE_WRITEBEHIND;
+}
+
+#endif
