@@ -2,7 +2,7 @@
 # discover.sh PATTERN... - lists the files under tests/ that match, for meson, which has no globs.
 # Prints "PATH,KIND[,SYMBOL...]" for each. The symbols are those that it defines as __wrap_SYMBOL.
 #   preload   interposes on libc with RTLD_NEXT
-#   testbed   runs clients and replicas in one process (lib/testbed.h)
+#   testbed   runs clients and replicas in one process (lib/testbed/testbed.h)
 #   fs        uses the mount's code without that
 #   csi       uses the Kubernetes driver's code
 #   pytest    has test functions; any other Python test is a script
@@ -19,7 +19,7 @@ done | xargs -r awk '
     FNR == 1 { flush(); file = FILENAME; kind = "node"; symbols = "" }
     /RTLD_NEXT/ && file ~ /^lib\// { kind = "preload" }
     /^#include "fs\// && kind != "testbed" { kind = "fs" }
-    /^#include "tests\/lib\/(mounts|testbed[a-z_]*)\.h/ { kind = "testbed" }
+    /^#include "tests\/lib\/testbed\/(mounts|testbed[a-z_]*)\.h/ { kind = "testbed" }
     /^#include "csi\// { kind = "csi" }
     /^(def test_|class Test)/ { kind = "pytest" }
     /^[a-z]/ && match($0, /__wrap_[A-Za-z0-9_]+/) {

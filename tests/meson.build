@@ -4,7 +4,7 @@
 preloads = []
 lib_sources = {'node': [], 'testbed': []}
 testbed_link_args = []
-foreach entry : run_command(discover, 'lib/*.c', check: true).stdout().split()
+foreach entry : run_command(discover, 'lib/*/*.c', check: true).stdout().split()
   fields = entry.split(',')
   source = fields[0]
   kind = fields[1]
@@ -58,7 +58,7 @@ foreach entry : run_command(discover, 'sim/*.c', 'unit/test_*.c', check: true).s
   endif
   name = paths.stem(fields[0])
   suite = paths.parent(fields[0])
-  link_args = suite == 'sim' ? ['-Wl,--wrap=log_event'] : [] # defined in lib/sim_trace.c
+  link_args = suite == 'sim' ? ['-Wl,--wrap=log_event'] : [] # defined in lib/sim/sim_trace.c
   foreach i : range(2, fields.length())
     link_args += '-Wl,--wrap=' + fields[i]
   endforeach

@@ -7,11 +7,11 @@ import os
 import random
 import time
 
-import restarts
+from failures import restarts
 from contract import Kind
 from kvctl import kvctl
 from kvtest import Threads, eq, meanwhile, wait_until
-from networked import CLIENT
+from clusters.networked import CLIENT
 
 # The mounts have the default timeout of 5 s and the default lock lease of 15 s.
 SHORT_S = 7

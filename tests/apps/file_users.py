@@ -4,7 +4,7 @@ import os
 import platforms
 from application import Application, record, run
 from contract import Discard
-from writebehind import barrier as fsync_directory
+from features.writebehind import barrier as fsync_directory
 
 # It pauses without a child process, whose exit would flush the file.
 PRODUCE = 'produce() { echo; echo -n "${record::1000}"; read -t 0.5 || :; echo "${record:1000}"; }; '

@@ -11,9 +11,9 @@ import time
 import contract
 from kvtest import Threads, wait_until
 from platforms import libc
-from users import failure
+from host.users import failure
 from worker import Worker
-from writebehind import barrier
+from features.writebehind import barrier
 
 OPTIONS = os.environ.get("APPS_OPTIONS")  # replace those of the mode, whose contract still applies
 LIMIT_S = 120  # for each phase; it only catches hangs

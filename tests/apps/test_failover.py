@@ -14,14 +14,14 @@ from application import record, run
 from embedded import Lmdb, MappedLmdb, Sqlite, SqliteWal
 from file_users import Ext4, Git, Service
 from kvtest import wait_until
-from networked import CLIENT
-from restarts import worker_of
+from clusters.networked import CLIENT
+from failures.restarts import worker_of
 from servers import MariaDb, Nginx, Postgres, Redis
-from standby import stand_by
+from features.standby import stand_by
 from test_applications import missing_for, need, tail, template_of  # noqa: F401
 from testbed import Testbed
 from worker import Worker
-from writebehind import barrier
+from features.writebehind import barrier
 
 pytestmark = pytest.mark.root
 

@@ -2,7 +2,7 @@
 import shutil
 
 from application import run
-from networked import NetworkedCluster
+from clusters.networked import NetworkedCluster
 
 DISK_SIZE = "1g"
 

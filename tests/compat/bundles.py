@@ -5,11 +5,11 @@ import time
 
 import archive
 import mixed
-from clocks import WallClocks
-from install_target import OWN_NETWORK, Machine
+from clusters.clocks import WallClocks
+from host.install_target import OWN_NETWORK, Machine
 from kvctl import kvctl
 from kvtest import eq
-from secured import SecuredCluster
+from clusters.secured import SecuredCluster
 
 NAMES = "node-1", "client"
 

@@ -9,9 +9,9 @@ import dataset
 import mixed
 from kvctl import kvctl
 from kvtest import eq, soon
-from renames import EXCHANGE, renameat2
-from s3 import MIB, Client, ServesS3, crc32, md5_etag, texts
-from users import ALICE, BOB
+from host.renames import EXCHANGE, renameat2
+from clusters.s3 import MIB, Client, ServesS3, crc32, md5_etag, texts
+from host.users import ALICE, BOB
 
 TEN_YEARS_S = 315_360_000  # the longest life of an upload; the fixtures must be written again by then
 SNAPSHOT = "before"

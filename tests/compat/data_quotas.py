@@ -6,8 +6,8 @@ import dataset
 from data_links import Links
 from kvctl import kvctl
 from kvtest import Threads, eq, soon, wait_until
-from users import failure
-from writebehind import barrier
+from host.users import failure
+from features.writebehind import barrier
 
 QUOTA = "limited/"
 ORIGIN = "https://app.example.org"

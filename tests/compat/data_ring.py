@@ -5,7 +5,7 @@ import os
 from urllib.parse import quote
 
 import dataset
-import elastic
+from clusters import elastic
 import mixed
 from kvctl import kvctl
 from kvtest import eq, wait_until

@@ -6,8 +6,8 @@ import time
 import archive
 import dataset
 import mixed
-from clocks import WallClocks
-from doubtful_logs import KEYS, assert_only_the_tail_is_lost, damage_last_write, fill, health
+from clusters.clocks import WallClocks
+from failures.doubtful_logs import KEYS, assert_only_the_tail_is_lost, damage_last_write, fill, health
 from kvtest import eq, soon, wait_until
 
 PORT = 32400

@@ -5,7 +5,7 @@ import threading
 
 from dataset import MIB, pattern
 from kvtest import Threads, eq, wait_until
-from lockers import Lockers
+from workloads.lockers import Lockers
 
 LARGE = pattern(9 * MIB)
 SIZES = (100, 70_000, 0, MIB + 1)

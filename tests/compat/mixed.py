@@ -5,9 +5,9 @@ from unittest import mock
 
 import kvctl
 import kvtest
-from kvredis import RedisCluster
+from clusters.kvredis import RedisCluster
 from kvtest import Cluster, Gateway, eq, soon, wait_until
-from tokens import TokenCluster, bearer
+from clusters.tokens import TokenCluster, bearer
 
 
 def upgrade(server, **kw):

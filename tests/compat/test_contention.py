@@ -2,7 +2,7 @@
 import pytest
 
 import mixed
-import sharing
+from workloads import sharing
 from cases import with_programs_of
 
 N_OLD, N_NEW, N_LINES = 2, 4, 5

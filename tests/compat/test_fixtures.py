@@ -8,7 +8,7 @@ import bundles
 import doubts
 from cases import with_data_of
 from kvctl import kvctl
-from s3 import OpenS3
+from clusters.s3 import OpenS3
 
 
 @with_data_of(lambda release: release.format > 1, stores=lambda data: data.clusters)

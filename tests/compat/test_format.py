@@ -5,7 +5,7 @@ import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-import wire
+from features import wire
 from kvtest import Claims, Cluster, Gateway, eq, soon, together
 from mixed import formats, own_status, upgrade, wait_format, wait_logged
 

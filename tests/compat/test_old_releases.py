@@ -10,15 +10,15 @@ import sys
 import pytest
 
 import dataset
-import elastic
+from clusters import elastic
 import mixed
-from backups import check_without_cuts
+from features.backups import check_without_cuts
 from cases import with_programs_of
 from data_quotas import Quotas
 from kvctl import kvctl
 from kvtest import Threads, eq, need_fuse, soon, together, wait_until
 from load import LARGE, Load, file_client, key_client
-from quotas import set_quota
+from features.quotas import set_quota
 
 REFUSAL = "the cluster is in format 3: update this program"
 FORMAT_1 = with_programs_of(lambda release: release.format == 1)

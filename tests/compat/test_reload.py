@@ -13,12 +13,12 @@ import subprocess
 import pytest
 
 import kvtest
-import restarts
-import wire
+from failures import restarts
+from features import wire
 from cases import with_programs_of
 from data_tenancies import Tenancies, describe_trees
-from outages import await_calls, error_of, opened, proceed, program
-from standby import stand_by
+from failures.outages import await_calls, error_of, opened, proceed, program
+from features.standby import stand_by
 
 LARGE = os.urandom(3 << 20)
 N_ENTRIES = 20

@@ -2,10 +2,10 @@
 import shutil
 
 import kvtest
-import restarts
+from failures import restarts
 from cases import with_programs_of
 from test_reload import make_old_mount, upgrade  # noqa: F401 (a fixture)
-from users import failure
+from host.users import failure
 
 WITHOUT_BONDS = with_programs_of(lambda release: release.name in ("0.4.0", "0.5.0"))
 

@@ -14,7 +14,7 @@ import pytest
 from kubelet import LIMIT_S, MANY, ONCE, ONCE_POD, READ_ONLY_MANY, Refused, Volume, Worker, eventually, processes_with
 from kvctl import kvctl
 from kvtest import KVFS, Threads, need_fuse, soon, wait_until
-from tokens import TokenCluster
+from clusters.tokens import TokenCluster
 
 pytestmark = pytest.mark.root
 SHORT_LEASE = "lock_lease=3"

@@ -4,12 +4,12 @@ import subprocess
 
 import pytest
 
-from disks import SmallDiskCluster
+from clusters.disks import SmallDiskCluster
 from fake_kube import CLAIMS, EVENTS, PAGE, RIGHTS, VOLUMES
 from kvctl import kvctl
 from kvtest import soon
 from provisioning import LIMIT_S, MIB, Site, until
-from secured import SecuredCluster
+from clusters.secured import SecuredCluster
 
 FAILED = "ProvisioningFailed"
 

@@ -8,7 +8,7 @@ import pytest
 from fake_kube import CLAIMS, EVENTS, VOLUMES, Refusal
 from kvtest import soon
 from provisioning import MIB, RETAIN, Site, until
-from tripwire import Tripwire
+from failures.tripwire import Tripwire
 
 STEPS_MAX = 60
 

@@ -12,7 +12,7 @@ from findings import Finding, Invariant, require
 from kvtest import wait_until
 from oracle import EXPIRES, s3_etag_of
 from rig import TEAM
-from s3 import md5_etag
+from clusters.s3 import md5_etag
 
 LAG_LIMIT_S = 10  # the manual promises one
 ETAG = re.compile(r'"[^-"]+(-\d{1,5})?"')  # clients take what follows a dash for the number of parts

@@ -10,9 +10,9 @@ from urllib.parse import quote
 from kvctl import kvctl
 from kvtest import Mount, eq, wait_feed
 from ports import free_ports
-from restarts import crash
-from s3 import Client, ServesS3
-from tokens import TokenCluster
+from failures.restarts import crash
+from clusters.s3 import Client, ServesS3
+from clusters.tokens import TokenCluster
 
 PORT = free_ports()
 PROXY_PORT = PORT + 20

@@ -14,7 +14,7 @@ from findings import Finding, Invariant, SequenceOver, StepOver
 from oracle import Oracle
 from rig import BUCKETS, TEAM
 from steps import STEPS, USERS, Who
-from users import as_file_user
+from host.users import as_file_user
 
 tally = collections.Counter()  # of all runs, by (what, name)
 run_numbers = itertools.count(1)

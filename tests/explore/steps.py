@@ -11,7 +11,7 @@ from hypothesis import strategies
 from findings import StepOver
 from rig import TEAM
 from tree import parents
-from users import ALICE, BOB, ROOT
+from host.users import ALICE, BOB, ROOT
 
 NAMES = ("a", "b", "d", "e-shm")  # programs give some endings a meaning, which the mount must not
 DEPTH_MAX = 4

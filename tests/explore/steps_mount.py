@@ -11,7 +11,7 @@ import platforms
 import tree
 from findings import Finding, Invariant, SequenceOver, StepOver, require
 from kvtest import Mount, Threads, metric
-from renames import EXCHANGE, NOREPLACE, renameat2
+from host.renames import EXCHANGE, NOREPLACE, renameat2
 from rig import BALLAST, N_BALLAST, OPTIONS
 from run import attempt, once_open, tally
 from steps import (ANY, DATA, DIR, FILE, FILE_OR_NEW, NAME, NEW, OPEN_FLAGS, USER, USERS, WHO, Choice, Key, Who,

@@ -4,7 +4,7 @@ import os
 
 import checks
 from findings import Invariant, StepOver, require
-from quotas import by_prefix
+from features.quotas import by_prefix
 from rig import ROOMY, TEAM
 from run import attempt
 from steps import DATA, FILE, NEW, WHO, Key, step

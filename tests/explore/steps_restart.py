@@ -2,7 +2,7 @@
 import contextlib
 import os
 
-import restarts
+from failures import restarts
 from findings import Invariant, require
 from kvtest import wait_feed
 from rig import WRITE_BEHIND

@@ -7,7 +7,7 @@
  */
 #include "tests/fuzz/net.h"
 #include "tests/fuzz/sums.h"
-#include "tests/lib/sim_trees.h"
+#include "tests/lib/sim/sim_trees.h"
 
 #define STEPS_MAX 100u
 #define COLLECT_STEPS_MAX 2000u

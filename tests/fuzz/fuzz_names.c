@@ -11,8 +11,8 @@
 
 #include "common/base/limits.h"
 #include "common/proto/keypath.h"
-#include "tests/lib/key_from_path.h"
-#include "tests/lib/key_url.h"
+#include "tests/lib/unit/key_from_path.h"
+#include "tests/lib/unit/key_url.h"
 
 static bool is_marker(struct span key)
 {

@@ -12,7 +12,7 @@
 #include "common/base/base64.h"
 #include "common/proto/keypath.h"
 #include "node/http/query.h"
-#include "tests/lib/key_url.h"
+#include "tests/lib/unit/key_url.h"
 
 enum { PREFIX, PREFIX_BASE64, START_AFTER, START_AFTER_BASE64, CURSOR, DELIMITER, LIMIT, N_PARAMS };
 

@@ -9,7 +9,7 @@
 #include "fs/vfs/fs.h"
 #include "fs/vfs/saved_listing.h"
 #include "tests/fuzz/fuzz.h"
-#include "tests/lib/testbed.h"
+#include "tests/lib/testbed/testbed.h"
 
 /* One cluster serves all inputs, and is empty whenever a mount begins. */
 static struct testbed *bed;

@@ -8,7 +8,7 @@
 #include <errno.h>
 
 #include "tests/fuzz/net.h"
-#include "tests/lib/sparse.h"
+#include "tests/lib/models/sparse.h"
 
 #define STEPS_MAX 8u
 #define REVISIONS_MAX 256u

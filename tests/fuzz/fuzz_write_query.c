@@ -11,7 +11,7 @@
 #include "common/client/keys/expire.h"
 #include "common/proto/keypath.h"
 #include "node/routes/write_query.h"
-#include "tests/lib/key_url.h"
+#include "tests/lib/unit/key_url.h"
 
 static void claim_again(const char *method, const struct write_query *q)
 {

@@ -13,7 +13,7 @@
 #include "common/client/journal/codec.h"
 #include "common/proto/message.h"
 #include "tests/fuzz/grammar.h"
-#include "tests/lib/layouts.h"
+#include "tests/lib/unit/layouts.h"
 
 #define HEX_256 "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef"
 

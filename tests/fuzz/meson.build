@@ -1,11 +1,11 @@
 # Each fuzz_NAME.c is a program with libFuzzer's main(), and a test that runs it for a few seconds.
-fuzz_lib = static_library('kvfuzz', 'grammar.c', 'net.c', 'sums.c', '../lib/sim_trees.c',
-  '../lib/sparse.c', dependencies: node_core)
+fuzz_lib = static_library('kvfuzz', 'grammar.c', 'net.c', 'sums.c', '../lib/sim/sim_trees.c',
+  '../lib/models/sparse.c', dependencies: node_core)
 fuzz_targets = [executable('make_seeds', 'make_seeds.c', link_with: fuzz_lib, dependencies: node_core)]
 
 testbed_sources = []
 testbed_wraps = []
-foreach entry : run_command(discover, 'lib/testbed*.c', check: true).stdout().split()
+foreach entry : run_command(discover, 'lib/testbed/testbed*.c', check: true).stdout().split()
   fields = entry.split(',')
   testbed_sources += '..' / fields[0]
   foreach i : range(2, fields.length())

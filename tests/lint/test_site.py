@@ -8,7 +8,7 @@ import urllib.parse
 
 import pytest
 
-from browser import LIMIT_S, chromium
+from host.browser import LIMIT_S, chromium
 from kvtest import ROOT, unavailable, wait_until
 from ports import free_ports
 

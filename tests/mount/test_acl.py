@@ -8,7 +8,7 @@ import sys
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvtest import KVFS, Claims, Cluster, eq, need_root, soon, wait_feed
 from platform_marks import AS_USER, fails_on
-from users import ALICE, BOB, acting_as, failure
+from host.users import ALICE, BOB, acting_as, failure
 
 
 def run(*words, **how):

@@ -17,11 +17,11 @@ import sys
 import tarfile
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from backups import check_one_instant, files_of, paused_backup, tar_of  # noqa: E402
+from features.backups import check_one_instant, files_of, paused_backup, tar_of  # noqa: E402
 from kvctl import KVCTL, kvctl  # noqa: E402
 from kvtest import Claims, Cluster, eq, soon, wait_until  # noqa: E402
 from ports import free_ports
-from secured import SecuredCluster  # noqa: E402
+from clusters.secured import SecuredCluster  # noqa: E402
 
 BASE_PORT = free_ports()
 MIB = 1 << 20

@@ -12,9 +12,9 @@ import time
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-import bank
+from workloads import bank
 from kvtest import Claims, Cluster, eq, wait_until
-from photographer import BANK, BANK_FOLDER, Photographer
+from faultrun.photographer import BANK, BANK_FOLDER, Photographer
 
 SECONDS = float(os.environ.get("BANK_SECONDS", "0"))
 SEED = int(os.environ.get("BANK_SEED", 1))

@@ -7,10 +7,10 @@ import time
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from clocks import ERA_US, WallClocks  # noqa: E402
+from clusters.clocks import ERA_US, WallClocks  # noqa: E402
 from kvctl import kvctl  # noqa: E402
 from kvtest import Claims, Mount, eq, metric, soon, wait_until  # noqa: E402
-from tokens import TokenCluster, bearer  # noqa: E402
+from clusters.tokens import TokenCluster, bearer  # noqa: E402
 
 HOUR, YEAR = 3600, 365 * 86400
 

@@ -17,7 +17,7 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 import platforms
 from kvtest import Claims, Cluster, Skip, Threads, eq, meanwhile, metric, soon, wait_feed, wait_until
 from platform_marks import CONTAINER, fails_on
-from users import failure
+from host.users import failure
 
 MIB = 1 << 20
 LIMIT_S = 30  # less than the minute after which the kernel drops a name by itself

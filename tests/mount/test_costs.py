@@ -10,7 +10,7 @@ import statistics
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from costs import PausableCluster, TimelessMount, check_costs, check_waste, costs_of
+from clusters.costs import PausableCluster, TimelessMount, check_costs, check_waste, costs_of
 from kvtest import Claims, eq, metric, requests_sent, soon, wait_feed
 
 NAMES = [f"f{i:02}" for i in range(40)]

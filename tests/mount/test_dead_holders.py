@@ -4,7 +4,7 @@ import fcntl
 import os
 
 from kvtest import is_frozen, soon, wait_until
-from outages import error_of, opened, program
+from failures.outages import error_of, opened, program
 
 TRY_LOCK = fcntl.LOCK_EX | fcntl.LOCK_NB
 

@@ -1,8 +1,8 @@
 """test_directory_fsync.py - the fsync of a directory makes the names in it durable."""
 import pytest
 
-from outages import opened
-from writebehind import barrier as fsync_directory
+from failures.outages import opened
+from features.writebehind import barrier as fsync_directory
 
 
 @pytest.mark.parametrize("key", ["log", "d/log"])

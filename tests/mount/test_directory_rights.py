@@ -13,9 +13,9 @@ sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvctl import kvctl  # noqa: E402
 from kvtest import Claims, Mount, Threads, connect, eq, need_root, soon, wait_feed  # noqa: E402
-from s3 import OpenS3, texts  # noqa: E402
-from tripwire import Tripwire  # noqa: E402
-from users import ALICE, BOB, ROOT, acting_as, failure  # noqa: E402
+from clusters.s3 import OpenS3, texts  # noqa: E402
+from failures.tripwire import Tripwire  # noqa: E402
+from host.users import ALICE, BOB, ROOT, acting_as, failure  # noqa: E402
 
 
 def rights(path):

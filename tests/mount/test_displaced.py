@@ -8,11 +8,11 @@ import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from elastic import address, join, refusal, run, status, wait_phase  # noqa: E402
+from clusters.elastic import address, join, refusal, run, status, wait_phase  # noqa: E402
 from kvctl import kvctl  # noqa: E402
 from kvtest import KVFS, Claims, Cluster, Gateway, eq, soon, together, wait_until  # noqa: E402
 from ports import free_ports
-from secured import SecuredCluster  # noqa: E402
+from clusters.secured import SecuredCluster  # noqa: E402
 
 BASE = free_ports()
 NEW_ID = "0123456789abcdef"

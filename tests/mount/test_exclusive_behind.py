@@ -7,14 +7,14 @@ import time
 
 import pytest
 
-import restarts
+from failures import restarts
 from kvctl import kvctl
 from kvtest import Threads, is_mounted, wait_feed, wait_until
-from outages import error_of, opened, outage, proceed, program
-from quotas import set_quota
-from standby import LIMIT_S, frozen, refusal, stand_by
-from tokens import TokenCluster
-from writebehind import barrier, contents, unstored
+from failures.outages import error_of, opened, outage, proceed, program
+from features.quotas import set_quota
+from features.standby import LIMIT_S, frozen, refusal, stand_by
+from clusters.tokens import TokenCluster
+from features.writebehind import barrier, contents, unstored
 
 LEASE_S = 5
 PLAIN = "hard", f"lock_lease={LEASE_S}"

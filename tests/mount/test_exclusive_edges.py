@@ -8,10 +8,10 @@ import pytest
 
 from kvctl import kvctl
 from kvtest import soon
-from outages import error_of, opened
-from standby import LIMIT_S, frozen, stand_by
-from tokens import TokenCluster
-from writebehind import barrier, contents
+from failures.outages import error_of, opened
+from features.standby import LIMIT_S, frozen, stand_by
+from clusters.tokens import TokenCluster
+from features.writebehind import barrier, contents
 
 LEASE_S = 5
 either_mode = pytest.mark.parametrize("mode", [(), ("writebehind",)], ids=["plain", "writebehind"])

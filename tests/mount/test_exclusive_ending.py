@@ -5,9 +5,9 @@ import subprocess
 
 import pytest
 
-import restarts
+from failures import restarts
 from kvtest import is_mounted, wait_until
-from standby import LIMIT_S, stand_by
+from features.standby import LIMIT_S, stand_by
 
 OPTIONS = "exclusive", "hard", "lock_lease=3600", "writeback=600"
 

@@ -9,7 +9,7 @@ import threading
 import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from kvredis import RedisCluster
+from clusters.kvredis import RedisCluster
 from kvtest import KVFS, Claims, Gateway, connect, eq, wait_until
 from ports import free_ports
 

@@ -8,10 +8,10 @@ import stat
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-import linked_files
+from faultrun import linked_files
 from kvtest import Claims, Cluster, eq, meanwhile, need_root, soon, together, wait_feed
-from renames import EXCHANGE, WHITEOUT, renameat2
-from users import failure
+from host.renames import EXCHANGE, WHITEOUT, renameat2
+from host.users import failure
 
 
 def put(name, data=b"data"):

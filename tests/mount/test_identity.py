@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvtest import Claims, Cluster, eq, need_root, soon, wait_feed
 from platform_marks import CONTAINER, fails_on
-from users import ALICE, BOB, acting_as, failure
+from host.users import ALICE, BOB, acting_as, failure
 
 CHANGES = {
     "chmod": lambda file: os.chmod(file, 0o666),

@@ -10,12 +10,12 @@ import pytest
 
 import kvtest
 import platforms
-import restarts
+from failures import restarts
 import rig
-from bind_mounts import SHIFT, bound
-from outages import error_of, opened
+from host.bind_mounts import SHIFT, bound
+from failures.outages import error_of, opened
 from ports import free_ports
-from users import ALICE, BOB, acting_as, failure
+from host.users import ALICE, BOB, acting_as, failure
 
 pytestmark = [pytest.mark.root, pytest.mark.skipif(platforms.KERNEL < (6, 12), reason="needs Linux 6.12")]
 OPTIONS = "allow_other", "allow_idmap", "timeout=30"

@@ -10,13 +10,13 @@ import sys
 import urllib.request
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-import elastic
-from costs import TimelessMount, check_costs, costs_of
+from clusters import elastic
+from clusters.costs import TimelessMount, check_costs, costs_of
 from kvctl import kvctl
 from kvtest import Claims, Cluster, eq, metric, need_fuse, requests_sent, soon, wait_feed
 from platform_marks import CONTAINER, fails_on
 from ports import free_ports
-from tokens import TokenCluster
+from clusters.tokens import TokenCluster
 
 PORT = free_ports()
 MIXED = {"hash": "fnv1a-mix"}

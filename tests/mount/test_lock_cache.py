@@ -8,7 +8,7 @@ import sys
 
 import pytest
 
-from costs import PausableMount
+from clusters.costs import PausableMount
 from kvtest import metric, requests_sent, soon, wait_feed, with_steady_feed
 from ports import free_ports
 

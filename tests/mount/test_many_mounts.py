@@ -4,15 +4,15 @@ import os
 
 import pytest
 
-import sharing
+from workloads import sharing
 from kvctl import kvctl
 from kvtest import Threads, meanwhile, wait_feed, wait_until
-from machines import Wire
-from networked import CLIENT, NetworkedCluster
-from outages import error_of
-from quotas import set_quota
-from s3 import OpenS3
-from tokens import TokenCluster
+from clusters.machines import Wire
+from clusters.networked import CLIENT, NetworkedCluster
+from failures.outages import error_of
+from features.quotas import set_quota
+from clusters.s3 import OpenS3
+from clusters.tokens import TokenCluster
 
 N_LINES = 5
 SOME = 12  # mounts

@@ -11,8 +11,8 @@ sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from kvtest import KVFS, ROOT, Claims, Skip, eq, metric, request, soon  # noqa: E402
 from ports import free_ports
-from quotas import set_quota  # noqa: E402
-from secured import SecuredCluster  # noqa: E402
+from features.quotas import set_quota  # noqa: E402
+from clusters.secured import SecuredCluster  # noqa: E402
 
 PORT = free_ports()
 MONITORING = ROOT / "packaging/monitoring"

@@ -9,9 +9,9 @@ import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvtest import Claims, Cluster, Mount, Threads, eq, meanwhile, need_root, soon, wait_feed, wait_until
-from renames import EXCHANGE, renameat2
-from tripwire import Tripwire
-from users import ALICE, acting_as, failure
+from host.renames import EXCHANGE, renameat2
+from failures.tripwire import Tripwire
+from host.users import ALICE, acting_as, failure
 
 FILES = ["1", "2", "sub/3"]
 

@@ -27,22 +27,22 @@ import time
 sys.dont_write_bytecode = True
 LIB = pathlib.Path(__file__).resolve().parents[1] / "lib"
 sys.path.insert(0, str(LIB))
-import bank
-import linked_files
-import moving_files
-from bystanders import Expirer, Uploader, WatchedWriter
-from clients import tokens_of
-from clocks import ERA_US, LEAD_MAX_S
+from workloads import bank
+from faultrun import linked_files
+from faultrun import moving_files
+from faultrun.bystanders import Expirer, Uploader, WatchedWriter
+from faultrun.clients import tokens_of
+from clusters.clocks import ERA_US, LEAD_MAX_S
 from kvtest import Claims, eq, soon, wait_until
-from large_files import FIRST_VERSION, OVERWRITTEN, RENAMED, SHARED, shared_size, version_bytes, version_of
-from linear import Op
-from lockers import Lockers
-from lone_writer import LoneWriter
-from machines import Wire, machines
-from nemesis import CHANGES, FAULTS, LOSSES, OF_MACHINES, Nemesis
-from photographer import BANK, Photographer
-from quotas import by_prefix, set_quota
-from world import GATE, REPAIRS, World
+from faultrun.large_files import FIRST_VERSION, OVERWRITTEN, RENAMED, SHARED, shared_size, version_bytes, version_of
+from faultrun.linear import Op
+from workloads.lockers import Lockers
+from faultrun.lone_writer import LoneWriter
+from clusters.machines import Wire, machines
+from faultrun.nemesis import CHANGES, FAULTS, LOSSES, OF_MACHINES, Nemesis
+from faultrun.photographer import BANK, Photographer
+from features.quotas import by_prefix, set_quota
+from faultrun.world import GATE, REPAIRS, World
 
 SECONDS = float(os.environ.get("NEMESIS_SECONDS", "12"))
 SEED = int(os.environ.get("NEMESIS_SEED", random.randrange(1 << 30)))
@@ -56,12 +56,16 @@ COUNTER = "beside-counter"
 LARGE_KEYS = {RENAMED, OVERWRITTEN, SHARED}
 
 
+def start_module(name, *wrapper):
+    return subprocess.Popen([*wrapper, sys.executable, "-m", name], env={**os.environ, "PYTHONPATH": str(LIB)},
+                            stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+
+
 class Judge:
     """Runs linear.py, which checks the histories, in a process of its own."""
 
     def __init__(self):
-        self.proc = subprocess.Popen(["nice", "-n", "5", sys.executable, LIB / "linear.py"], stdin=subprocess.PIPE,
-                                     stdout=subprocess.PIPE, text=True)
+        self.proc = start_module("faultrun.linear", "nice", "-n", "5")
         self.lock = threading.Lock()
         self.n_asked, self.n_told, self.bad = 0, 0, []
         self.reader = threading.Thread(target=self.read, daemon=True)
@@ -105,8 +109,7 @@ class Clients:
     def __init__(self, world, judge):
         self.world, self.judge = world, judge
         self.tellers = bank.Tellers(BANK, world.dir / "committed")
-        self.proc = subprocess.Popen([sys.executable, LIB / "clients.py"], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
-                                     text=True)
+        self.proc = start_module("faultrun.clients")
         self.errors, self.rounds, self.drained, self.summary = [], [], set(), None
         self.reader = threading.Thread(target=self.read, daemon=True)
         self.reader.start()

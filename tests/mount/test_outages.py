@@ -11,8 +11,8 @@ import pytest
 
 import platforms
 from kvtest import KVFS, not_on, soon, wait_feed, wait_until
-from outages import await_calls, error_of, opened, outage, proceed, program
-from quotas import set_quota
+from failures.outages import await_calls, error_of, opened, outage, proceed, program
+from features.quotas import set_quota
 
 LIMIT_S = 60
 TIMEOUT = "timeout=1"

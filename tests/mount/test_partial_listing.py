@@ -4,7 +4,7 @@ import os
 
 import pytest
 
-from elastic import owners, status
+from clusters.elastic import owners, status
 from kvtest import soon
 
 

@@ -5,7 +5,7 @@ import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvtest import Claims, Cluster, need_root
-from twins import Twins
+from workloads.twins import Twins
 
 # Each is a claim and a script. bash runs the script in an empty directory of the mount and in a local one. It must print the
 # same and leave the same files. $SRC is a tree outside of both, $OUT an empty directory outside, a new one for each run.

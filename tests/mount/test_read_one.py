@@ -6,7 +6,7 @@ import subprocess
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from elastic import throttled
+from clusters.elastic import throttled
 from kvtest import Claims, Cluster, KVFS, cost, eq, wait_until
 from ports import free_ports
 

@@ -7,12 +7,12 @@ import subprocess
 
 import pytest
 
-import restarts
+from failures import restarts
 import rig
 from kvtest import KVFS, Mount, is_frozen, soon, wait_feed
-from outages import opened
+from failures.outages import opened
 from ports import free_ports
-from users import failure
+from host.users import failure
 
 OPTIONS = "subdir=volumes/app", "timeout=30"
 REMOVALS = {"rm": lambda cluster, volume: shutil.rmtree(volume),

@@ -11,11 +11,11 @@ import tarfile
 import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from elastic import CHANGE_LIMIT_S, fill, join, names, numbers, refusal, run, throttled, wait_phase
+from clusters.elastic import CHANGE_LIMIT_S, fill, join, names, numbers, refusal, run, throttled, wait_phase
 from kvctl import kvctl
 from kvtest import Claims, Gateway, cost, eq, meanwhile, soon, wait_until
 from ports import free_ports
-from secured import SecuredCluster
+from clusters.secured import SecuredCluster
 
 BASE_PORT = free_ports()
 GATEWAY = 9

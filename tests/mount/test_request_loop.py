@@ -7,8 +7,8 @@ import subprocess
 import pytest
 
 from kvtest import KVFS
-from outages import await_calls, opened, outage, proceed, program
-from restarts import LIMIT_S, reload
+from failures.outages import await_calls, opened, outage, proceed, program
+from failures.restarts import LIMIT_S, reload
 
 LINUX = tuple(map(int, re.findall(r"\d+", os.uname().release)[:2]))
 

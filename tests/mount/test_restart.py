@@ -13,8 +13,8 @@ import pytest
 import kvtest
 from kvctl import kvctl
 from kvtest import KVFS, SHORT_TIMEOUT, SHORT_TIMEOUT_S, metric, soon, wait_until
-from outages import await_calls, error_of, opened, outage, proceed, program
-from restarts import LIMIT_S, crash, reload, try_reload, worker_of
+from failures.outages import await_calls, error_of, opened, outage, proceed, program
+from failures.restarts import LIMIT_S, crash, reload, try_reload, worker_of
 
 PAGE = mmap.PAGESIZE
 LARGE = os.urandom(3 << 20)

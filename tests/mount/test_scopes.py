@@ -7,10 +7,10 @@ import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
-import wire  # noqa: E402
+from features import wire  # noqa: E402
 from kvctl import kvctl  # noqa: E402
 from kvtest import KVFS, Claims, cost, eq, soon  # noqa: E402
-from tokens import TokenCluster  # noqa: E402
+from clusters.tokens import TokenCluster  # noqa: E402
 
 
 def error_of(call, *args):

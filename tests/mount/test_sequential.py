@@ -6,7 +6,7 @@ import pathlib
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from costs import PausableMount
+from clusters.costs import PausableMount
 from kvtest import Claims, Cluster, eq, wait_feed, wait_until
 
 MIB = 1 << 20

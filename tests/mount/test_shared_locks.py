@@ -17,9 +17,9 @@ from fcntl import F_RDLCK, F_UNLCK, F_WRLCK, LOCK_EX, LOCK_NB, LOCK_SH, LOCK_UN,
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 import platforms
 from kvtest import Claims, Cluster, Threads, connect, cost, eq, is_frozen, soon, wait_until
-from lockers import Lockers
+from workloads.lockers import Lockers
 from ports import free_ports
-from tokens import TokenCluster
+from clusters.tokens import TokenCluster
 
 PORT = free_ports()
 LIMIT_S = 60

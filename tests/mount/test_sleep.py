@@ -5,7 +5,7 @@ import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvtest import Claims, Cluster, eq, soon, wait_until
-from large_files import version_bytes
+from faultrun.large_files import version_bytes
 from ports import free_ports
 
 PORT = free_ports()

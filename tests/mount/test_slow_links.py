@@ -14,14 +14,14 @@ import time
 import pytest
 
 import kvtest
-import s3
+from clusters import s3
 from kvctl import KVCTL, kvctl
 from kvtest import KVNODE, Threads, meanwhile, wait_until
-from machines import Wire, enter_net
-from networked import CLIENT, NODES, NetworkedCluster
-from outages import error_of
-from quotas import set_quota
-from secured import SecuredCluster
+from clusters.machines import Wire, enter_net
+from clusters.networked import CLIENT, NODES, NetworkedCluster
+from failures.outages import error_of
+from features.quotas import set_quota
+from clusters.secured import SecuredCluster
 
 pytestmark = pytest.mark.root
 soak = pytest.mark.soak

@@ -10,11 +10,11 @@ import urllib.parse
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from backups import MIB, tar_of  # noqa: E402
+from features.backups import MIB, tar_of  # noqa: E402
 from kvctl import kvctl  # noqa: E402
 from kvtest import Claims, cost, eq, need_root, soon, wait_feed  # noqa: E402
-from tokens import TokenCluster  # noqa: E402
-from users import ALICE, BOB, acting_as, failure  # noqa: E402
+from clusters.tokens import TokenCluster  # noqa: E402
+from host.users import ALICE, BOB, acting_as, failure  # noqa: E402
 
 rng = random.Random(1)
 LARGE = rng.randbytes(5 * MIB + 3)

@@ -11,11 +11,11 @@ import subprocess
 
 import pytest
 
-from disks import SmallDiskCluster
+from clusters.disks import SmallDiskCluster
 from kvtest import soon, wait_until
-from quotas import set_quota, use
-from users import failure
-from writebehind import barrier
+from features.quotas import set_quota, use
+from host.users import failure
+from features.writebehind import barrier
 
 MIB = 1 << 20
 PIECE = os.urandom(MIB)

@@ -6,7 +6,7 @@ import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-import elastic  # noqa: E402
+from clusters import elastic  # noqa: E402
 from kvtest import Claims, Cluster, Gateway, connect, eq, soon  # noqa: E402
 from ports import free_ports
 

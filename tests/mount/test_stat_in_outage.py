@@ -3,11 +3,11 @@ import stat
 
 import pytest
 
-import restarts
-from bind_mounts import bound
+from failures import restarts
+from host.bind_mounts import bound
 from kvtest import Threads, metric, soon, wait_feed
-from outages import outage
-from users import ALICE, as_file_user, failure
+from failures.outages import outage
+from host.users import ALICE, as_file_user, failure
 
 pytestmark = pytest.mark.root
 LIMIT_S = 60

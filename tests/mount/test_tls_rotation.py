@@ -10,7 +10,7 @@ import time
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvctl import kvctl  # noqa: E402
 from kvtest import KVFS, Claims, Mount, eq, meanwhile, read_all, request, soon, wait_until  # noqa: E402
-from secured import SecuredCluster  # noqa: E402
+from clusters.secured import SecuredCluster  # noqa: E402
 
 
 def reloading(logs, change):

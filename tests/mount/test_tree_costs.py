@@ -10,7 +10,7 @@ import subprocess
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from costs import TimelessMount, check_costs, check_waste
+from clusters.costs import TimelessMount, check_costs, check_waste
 from kvtest import Claims, Cluster, eq, requests_sent, wait_feed
 
 DIRS = [f"d{i:02}" for i in range(40)]

@@ -7,9 +7,9 @@ import sys
 import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from kvredis import RedisCluster
+from clusters.kvredis import RedisCluster
 from kvtest import Claims, Cluster, Threads, connect, eq, meanwhile, wait_until
-from large_files import version_bytes, version_of
+from faultrun.large_files import version_bytes, version_of
 from platform_marks import BLIND, fails_on
 from ports import free_ports
 

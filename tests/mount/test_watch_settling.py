@@ -2,7 +2,7 @@
 import contextlib
 import os
 
-from watching import Watch
+from features.watching import Watch
 
 NAMES = [f"f{i}" for i in range(20)]
 

@@ -9,7 +9,7 @@ import sys
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 import platforms
 from kvtest import Claims, Cluster, eq, soon, wait_until
-from large_files import version_bytes
+from faultrun.large_files import version_bytes
 
 LIMIT_S = 60
 MIB = 1 << 20

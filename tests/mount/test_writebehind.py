@@ -11,9 +11,9 @@ import sys
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvctl import kvctl
 from kvtest import KVFS, SHORT_TIMEOUT, Claims, eq, meanwhile, soon, wait_feed, wait_until, with_steady_feed
-from tokens import TokenCluster
-from users import failure
-from writebehind import barrier, contents, gauge, unstored
+from clusters.tokens import TokenCluster
+from host.users import failure
+from features.writebehind import barrier, contents, gauge, unstored
 
 LIMIT_S = 30
 MIB = 1 << 20

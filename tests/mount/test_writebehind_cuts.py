@@ -4,11 +4,11 @@ import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from backups import files_of  # noqa: E402
+from features.backups import files_of  # noqa: E402
 from kvctl import kvctl  # noqa: E402
 from kvtest import Claims, eq, meanwhile, need_fuse, wait_until  # noqa: E402
-from tokens import TokenCluster  # noqa: E402
-from writebehind import barrier  # noqa: E402
+from clusters.tokens import TokenCluster  # noqa: E402
+from features.writebehind import barrier  # noqa: E402
 
 N_FILES = 100
 N_CUTS = 3

@@ -11,12 +11,12 @@ import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 import platforms
-from crashes import Git, Rsync, Tar
+from failures.crashes import Git, Rsync, Tar
 from kvtest import (KVFS, ROOT, Claims, Cluster, Mount, eq, is_frozen, is_mounted, need_root, soon, wait_feed,
                     wait_until)
 from ports import free_ports
-from users import failure
-from writebehind import barrier, unstored
+from host.users import failure
+from features.writebehind import barrier, unstored
 
 N_KILLS = int(os.environ.get("WRITEBEHIND_KILLS", 3))
 SEED = int(os.environ.get("SEED", random.randrange(1 << 30)))

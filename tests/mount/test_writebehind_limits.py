@@ -8,11 +8,11 @@ import subprocess
 
 import pytest
 
-from disks import SmallDiskCluster
+from clusters.disks import SmallDiskCluster
 from kvctl import kvctl
 from kvtest import KVFS, ROOT, not_on, soon, wait_feed, wait_until
-from users import failure
-from writebehind import barrier, contents, gauge, unstored
+from host.users import failure
+from features.writebehind import barrier, contents, gauge, unstored
 
 MIB = 1 << 20
 sizes = pytest.mark.parametrize("size", [10, 200_000, 3 * MIB])

@@ -6,11 +6,11 @@ import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
-import wire  # noqa: E402
+from features import wire  # noqa: E402
 from kvctl import kvctl  # noqa: E402
 from kvtest import ROOT, Claims, Gateway, connect, eq, request, soon  # noqa: E402
 from ports import free_ports
-from tokens import TokenCluster, bearer, new_token  # noqa: E402
+from clusters.tokens import TokenCluster, bearer, new_token  # noqa: E402
 
 BASE = free_ports()
 PUBLIC = ["--public", "pub/"]

@@ -6,9 +6,9 @@ import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from backups import tar_of  # noqa: E402
-from disks import SmallDiskCluster  # noqa: E402
-from elastic import owners, refusal, run, status  # noqa: E402
+from features.backups import tar_of  # noqa: E402
+from clusters.disks import SmallDiskCluster  # noqa: E402
+from clusters.elastic import owners, refusal, run, status  # noqa: E402
 from kvctl import kvctl  # noqa: E402
 from kvtest import Claims, Cluster, Skip, eq, soon, wait_until  # noqa: E402
 from ports import free_ports

@@ -4,10 +4,10 @@ import random
 import signal
 import subprocess
 
-from backups import MIB, files_of, tar_of
+from features.backups import MIB, files_of, tar_of
 from kvctl import KVCTL, kvctl
 from kvtest import wait_until
-from tripwire import Tripwire
+from failures.tripwire import Tripwire
 
 
 def test_the_second_attempt_leaves_nothing_of_the_first(make_cluster):

@@ -4,9 +4,9 @@ import subprocess
 
 import pytest
 
-from elastic import run
+from clusters.elastic import run
 from kvctl import kvctl
-from secured import SecuredCluster
+from clusters.secured import SecuredCluster
 
 
 @pytest.fixture

@@ -3,8 +3,8 @@ import json
 
 import pytest
 
-from disks import SmallDiskCluster
-from elastic import check_placement, fill, refusal, run, throttled
+from clusters.disks import SmallDiskCluster
+from clusters.elastic import check_placement, fill, refusal, run, throttled
 from kvctl import kvctl
 
 SUGGESTION = b"'kvctl ring balance'"

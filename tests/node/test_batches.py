@@ -5,11 +5,11 @@ import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
-import wire  # noqa: E402
-from disks import ShimCluster  # noqa: E402
+from features import wire  # noqa: E402
+from clusters.disks import ShimCluster  # noqa: E402
 from kvtest import Claims, eq  # noqa: E402
 from ports import free_ports
-from tokens import TokenCluster  # noqa: E402
+from clusters.tokens import TokenCluster  # noqa: E402
 
 BASE = free_ports()
 MAGIC = b"BKV\1"

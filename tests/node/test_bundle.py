@@ -8,7 +8,7 @@ import pytest
 
 from kvctl import kvctl
 from kvtest import soon
-from secured import SecuredCluster
+from clusters.secured import SecuredCluster
 
 
 @pytest.fixture

@@ -9,10 +9,10 @@ import subprocess
 
 import pytest
 
-from install_target import GID, OWN_NETWORK, Machine
+from host.install_target import GID, OWN_NETWORK, Machine
 from kvctl import kvctl
 from kvtest import ROOT
-from secured import SecuredCluster
+from clusters.secured import SecuredCluster
 
 pytestmark = pytest.mark.root
 

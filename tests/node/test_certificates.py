@@ -13,7 +13,7 @@ import time
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvctl import kvctl  # noqa: E402
 from kvtest import Claims, eq, wait_until  # noqa: E402
-from secured import SecuredCluster  # noqa: E402
+from clusters.secured import SecuredCluster  # noqa: E402
 
 LOCALHOST = "subjectAltName=DNS:localhost"
 CA = "basicConstraints=critical,CA:TRUE"

@@ -14,12 +14,12 @@ import time
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from clocks import WallClocks  # noqa: E402
-from elastic import run  # noqa: E402
+from clusters.clocks import WallClocks  # noqa: E402
+from clusters.elastic import run  # noqa: E402
 from kvctl import KVCTL, kvctl  # noqa: E402
 from kvtest import KVNODE, ROOT, Claims, Skip, eq, soon, wait_until  # noqa: E402
 from ports import free_ports
-from secured import SecuredCluster  # noqa: E402
+from clusters.secured import SecuredCluster  # noqa: E402
 
 PORT = free_ports()
 PAGE = (ROOT / "docs/operations/disasters.md").read_text()

@@ -17,8 +17,8 @@ import time
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
-from disks import BUILD, ShimCluster  # noqa: E402
-from elastic import run  # noqa: E402
+from clusters.disks import BUILD, ShimCluster  # noqa: E402
+from clusters.elastic import run  # noqa: E402
 from kvtest import Claims, Cluster, eq, meanwhile, wait_until  # noqa: E402
 
 POWER = BUILD / "tests/test_power"

@@ -8,10 +8,10 @@ import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from disks import SmallDiskCluster  # noqa: E402
-from elastic import join, run, throttled  # noqa: E402
+from clusters.disks import SmallDiskCluster  # noqa: E402
+from clusters.elastic import join, run, throttled  # noqa: E402
 from kvctl import kvctl  # noqa: E402
-from kvredis import RedisCluster  # noqa: E402
+from clusters.kvredis import RedisCluster  # noqa: E402
 from kvtest import Claims, Cluster, connect, eq, soon, wait_until  # noqa: E402
 from ports import free_ports
 

@@ -3,7 +3,7 @@ import struct
 
 import pytest
 
-from doubtful_logs import KEYS, assert_only_the_tail_is_lost, damage_last_write, fill, health
+from failures.doubtful_logs import KEYS, assert_only_the_tail_is_lost, damage_last_write, fill, health
 from kvtest import wait_until
 
 

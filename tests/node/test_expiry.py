@@ -9,10 +9,10 @@ import time
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-import elastic  # noqa: E402
-from clocks import WallClocks  # noqa: E402
+from clusters import elastic  # noqa: E402
+from clusters.clocks import WallClocks  # noqa: E402
 from kvctl import kvctl  # noqa: E402
-from kvredis import RedisCluster  # noqa: E402
+from clusters.kvredis import RedisCluster  # noqa: E402
 from kvtest import Claims, Cluster, eq, soon, wait_until  # noqa: E402
 from ports import free_ports
 

@@ -11,7 +11,7 @@ import time
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
-from disks import SmallDiskCluster  # noqa: E402
+from clusters.disks import SmallDiskCluster  # noqa: E402
 from kvtest import Claims, Threads, connect, eq, wait_until  # noqa: E402
 
 SIZE = 60_000  # of a value: about the largest that is stored in the database's tables

@@ -4,9 +4,9 @@ import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from elastic import numbers, run  # noqa: E402
+from clusters.elastic import numbers, run  # noqa: E402
 from kvtest import Claims, eq, wait_until  # noqa: E402
-from tokens import TokenCluster  # noqa: E402
+from clusters.tokens import TokenCluster  # noqa: E402
 
 SECRET = "private/salaries"
 PATHS = ["/health", "/ready", "/status", "/status/node-1", "/status/node-2", "/status/node-3", "/ring", "/layout",

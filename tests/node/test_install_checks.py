@@ -5,10 +5,10 @@ import subprocess
 
 import pytest
 
-from install_target import Machine
+from host.install_target import Machine
 from kvctl import kvctl
 from kvtest import Mount, need_fuse, soon, wait_until
-from secured import SecuredCluster
+from clusters.secured import SecuredCluster
 
 pytestmark = pytest.mark.root
 

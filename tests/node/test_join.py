@@ -7,7 +7,7 @@ import subprocess
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from elastic import CHANGE_LIMIT_S, address, check_placement, join, numbers, run, status, wait_phase
+from clusters.elastic import CHANGE_LIMIT_S, address, check_placement, join, numbers, run, status, wait_phase
 from kvctl import kvctl
 from kvtest import Claims, Cluster, eq, soon, wait_until
 from ports import free_ports

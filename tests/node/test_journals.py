@@ -4,9 +4,9 @@ import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-import wire  # noqa: E402
+from features import wire  # noqa: E402
 from kvctl import kvctl  # noqa: E402
-from kvredis import RedisCluster  # noqa: E402
+from clusters.kvredis import RedisCluster  # noqa: E402
 from kvtest import Claims, eq, soon, wait_until  # noqa: E402
 from ports import free_ports
 

@@ -11,7 +11,7 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvctl import kvctl  # noqa: E402
 from kvtest import Claims, Cluster, eq, metric, together, wait_until  # noqa: E402
 from ports import free_ports
-from tokens import TokenCluster, bearer  # noqa: E402
+from clusters.tokens import TokenCluster, bearer  # noqa: E402
 
 BASE = free_ports()
 LARGE = random.Random(1).randbytes(3 << 20)

@@ -9,11 +9,11 @@ from urllib.parse import quote
 
 import pytest
 
-from elastic import join, run
+from clusters.elastic import join, run
 from kvctl import KVCTL, kvctl
 from kvtest import ROOT, soon, wait_until
-from secured import SecuredCluster
-from watching import LIMIT_S, Watch, start_watch
+from clusters.secured import SecuredCluster
+from features.watching import LIMIT_S, Watch, start_watch
 
 OVERLAP_S = 2  # after which the streams of the other nodes cover for a lost one
 

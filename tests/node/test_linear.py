@@ -8,7 +8,7 @@ import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvtest import Claims, eq
-from linear import NEVER, Op, judge
+from faultrun.linear import NEVER, Op, judge
 
 SEED = int(os.environ.get("SEED", 1))
 

@@ -12,12 +12,12 @@ import tarfile
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-import wire  # noqa: E402
-from backups import files_of  # noqa: E402
+from features import wire  # noqa: E402
+from features.backups import files_of  # noqa: E402
 from kvctl import kvctl  # noqa: E402
 from kvtest import Claims, Cluster, eq, wait_until  # noqa: E402
 from ports import free_ports
-from tokens import TokenCluster, bearer  # noqa: E402
+from clusters.tokens import TokenCluster, bearer  # noqa: E402
 
 BASE = free_ports()
 LARGE = random.Random(1).randbytes(3 << 20)

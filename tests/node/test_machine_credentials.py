@@ -7,7 +7,7 @@ import pytest
 
 from kvctl import KVCTL, kvctl
 from kvtest import soon
-from secured import SecuredCluster
+from clusters.secured import SecuredCluster
 
 
 @pytest.fixture

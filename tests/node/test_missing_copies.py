@@ -7,11 +7,11 @@ import subprocess
 import pytest
 
 import kvtest
-from disks import ShimCluster
-from elastic import join, run
+from clusters.disks import ShimCluster
+from clusters.elastic import join, run
 from kvctl import KVCTL
 from kvtest import soon, wait_until
-from networked import NetworkedCluster
+from clusters.networked import NetworkedCluster
 
 VALUES = {"d/small": os.urandom(5000), "d/large": os.urandom(2 << 20)}
 

@@ -9,7 +9,7 @@ sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvtest import Claims, eq  # noqa: E402
 from ports import free_ports
-from tokens import TokenCluster, bearer  # noqa: E402
+from clusters.tokens import TokenCluster, bearer  # noqa: E402
 
 BASE = free_ports()
 ROUTES = pathlib.Path(__file__).resolve().parents[2] / "node/routes"

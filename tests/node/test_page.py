@@ -8,12 +8,12 @@ import urllib.parse
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
-from browser import DOWN, ENTER, LIMIT_S, TAB, chromium  # noqa: E402
-from elastic import fill, join, run, throttled  # noqa: E402
+from host.browser import DOWN, ENTER, LIMIT_S, TAB, chromium  # noqa: E402
+from clusters.elastic import fill, join, run, throttled  # noqa: E402
 from kvctl import kvctl  # noqa: E402
 from kvtest import Claims, Cluster, Gateway, eq, wait_until  # noqa: E402
 from ports import free_ports
-from secured import SecuredCluster  # noqa: E402
+from clusters.secured import SecuredCluster  # noqa: E402
 
 BASE = free_ports()
 NAMES, STATES = "#keys th", "#nodes .state"

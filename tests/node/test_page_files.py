@@ -6,12 +6,12 @@ from urllib.parse import quote
 
 import pytest
 
-from browser import ENTER, ESCAPE, LIMIT_S, TAB, chromium
+from host.browser import ENTER, ESCAPE, LIMIT_S, TAB, chromium
 from kvctl import kvctl
 from kvtest import soon, wait_until
 from ports import free_ports
-from quotas import set_quota
-from secured import SecuredCluster
+from features.quotas import set_quota
+from clusters.secured import SecuredCluster
 
 NAMES, MIB = "#keys th", 1 << 20
 LARGE_MIB = 64

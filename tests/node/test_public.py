@@ -7,8 +7,8 @@ import pytest
 
 from kvctl import kvctl
 from kvtest import soon
-from quotas import set_quota
-from s3 import Client, SecuredS3, fails, texts
+from features.quotas import set_quota
+from clusters.s3 import Client, SecuredS3, fails, texts
 
 ANONYMOUS = "kvfs_anonymous_requests_total"
 BROWSER = {"Accept": "text/html,*/*"}

@@ -10,10 +10,10 @@ import zipfile
 
 import pytest
 
-from browser import ENTER, LIMIT_S, chromium
+from host.browser import ENTER, LIMIT_S, chromium
 from kvtest import Skip, soon
 from ports import free_ports
-from s3 import SecuredS3
+from clusters.s3 import SecuredS3
 
 SITE = {
     "index.html": """<!doctype html><link rel=stylesheet href=style.css?v=2>

@@ -8,8 +8,8 @@ import tarfile
 
 import pytest
 
-from doubtful_logs import KEYS, damage_last_write, fill
-from elastic import run
+from failures.doubtful_logs import KEYS, damage_last_write, fill
+from clusters.elastic import run
 from kvctl import kvctl
 from kvtest import wait_until
 

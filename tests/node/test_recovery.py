@@ -8,7 +8,7 @@ import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
-from elastic import run  # noqa: E402
+from clusters.elastic import run  # noqa: E402
 from kvtest import Claims, Cluster, Threads, connect, eq, meanwhile, request, wait_until  # noqa: E402
 from ports import free_ports
 

@@ -9,8 +9,8 @@ import threading
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
-from backups import check_one_instant  # noqa: E402
-from kvredis import RedisCluster  # noqa: E402
+from features.backups import check_one_instant  # noqa: E402
+from clusters.kvredis import RedisCluster  # noqa: E402
 from kvtest import STOP_LIMIT_S, Claims, Threads, eq, wait_until  # noqa: E402
 from ports import free_ports
 

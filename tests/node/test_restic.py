@@ -9,7 +9,7 @@ import pytest
 
 from kvctl import KVCTL
 from kvtest import unavailable
-from manual import shell_blocks
+from host.manual import shell_blocks
 
 SAVE_ARCHIVE, RESTORE_ARCHIVE, SAVE_FILES, RESTORE_FILES = shell_blocks("operations/kvctl.md", "Incremental backups")
 LARGE = random.Random(1).randbytes(24 << 20)

@@ -7,8 +7,8 @@ import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-import wire  # noqa: E402
-from elastic import check_placement, fill, join, run, status, wait_phase  # noqa: E402
+from features import wire  # noqa: E402
+from clusters.elastic import check_placement, fill, join, run, status, wait_phase  # noqa: E402
 from kvtest import Claims, Cluster, eq, wait_until  # noqa: E402
 from ports import free_ports
 

@@ -10,10 +10,10 @@ import sys
 import threading
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from elastic import (CHANGE_LIMIT_S, address, check_placement, fill, join, numbers, owners, refusal, run, status,
-                     throttled, wait_phase)
+from clusters.elastic import (CHANGE_LIMIT_S, address, check_placement, fill, join, numbers, owners, refusal, run,
+                              status, throttled, wait_phase)
 from kvctl import KVCTL, kvctl
-from kvredis import RedisCluster
+from clusters.kvredis import RedisCluster
 from kvtest import Claims, Cluster, eq, soon, wait_until
 from ports import free_ports
 

@@ -7,7 +7,7 @@ import tarfile
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from elastic import fill, owners  # noqa: E402
+from clusters.elastic import fill, owners  # noqa: E402
 from kvctl import kvctl  # noqa: E402
 from kvtest import Claims, Cluster, eq, together  # noqa: E402
 from ports import free_ports

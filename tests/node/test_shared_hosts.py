@@ -4,7 +4,7 @@ import socket
 
 import pytest
 
-from elastic import join, run
+from clusters.elastic import join, run
 from kvctl import kvctl
 from kvtest import Cluster
 

@@ -11,7 +11,7 @@ import time
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
-from disks import ShimCluster  # noqa: E402
+from clusters.disks import ShimCluster  # noqa: E402
 from kvtest import Claims, Cluster, Skip, Threads, eq, wait_until  # noqa: E402
 from ports import free_ports
 

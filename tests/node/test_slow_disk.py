@@ -6,7 +6,7 @@ import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
-from disks import ShimCluster  # noqa: E402
+from clusters.disks import ShimCluster  # noqa: E402
 from kvtest import Claims, Gateway, Threads, connect, eq, wait_until  # noqa: E402
 
 FILE = 300_000  # bytes of a value that is stored in a file of its own

@@ -10,16 +10,16 @@ import time
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-import wire  # noqa: E402
-from backups import MIB, files_of, paused_backup, tar_of  # noqa: E402
-from clocks import WallClocks  # noqa: E402
-from disks import SmallDiskCluster  # noqa: E402
-from elastic import join, refusal, run, status  # noqa: E402
+from features import wire  # noqa: E402
+from features.backups import MIB, files_of, paused_backup, tar_of  # noqa: E402
+from clusters.clocks import WallClocks  # noqa: E402
+from clusters.disks import SmallDiskCluster  # noqa: E402
+from clusters.elastic import join, refusal, run, status  # noqa: E402
 from kvctl import kvctl  # noqa: E402
-from kvredis import RedisCluster  # noqa: E402
+from clusters.kvredis import RedisCluster  # noqa: E402
 from kvtest import Claims, Cluster, eq, soon, wait_until  # noqa: E402
 from ports import free_ports
-from tokens import TokenCluster  # noqa: E402
+from clusters.tokens import TokenCluster  # noqa: E402
 
 BASE = free_ports()
 rng = random.Random(1)

@@ -7,10 +7,10 @@ import subprocess
 
 import pytest
 
-from disks import ShimCluster
+from clusters.disks import ShimCluster
 from kvctl import kvctl
 from kvtest import KVNODE, Cluster, wait_until
-from secured import SecuredCluster
+from clusters.secured import SecuredCluster
 
 NOBODY = 65534
 

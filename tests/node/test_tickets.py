@@ -6,7 +6,7 @@ from urllib.parse import quote
 import pytest
 
 from kvctl import kvctl
-from tokens import TokenCluster
+from clusters.tokens import TokenCluster
 
 
 @pytest.fixture

@@ -9,7 +9,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../
 from kvctl import kvctl  # noqa: E402
 from kvtest import Claims, Gateway, Threads, connect, eq, meanwhile, need_root, soon  # noqa: E402
 from ports import free_ports
-from tokens import TokenCluster, bearer, new_token  # noqa: E402
+from clusters.tokens import TokenCluster, bearer, new_token  # noqa: E402
 
 BASE = free_ports()
 

@@ -5,11 +5,11 @@ import random
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from elastic import join, owners, refusal, run  # noqa: E402
+from clusters.elastic import join, owners, refusal, run  # noqa: E402
 from kvctl import kvctl  # noqa: E402
-from kvredis import RedisCluster  # noqa: E402
+from clusters.kvredis import RedisCluster  # noqa: E402
 from kvtest import Claims, eq, soon  # noqa: E402
-from quotas import by_prefix, du, set_quota, total, use  # noqa: E402
+from features.quotas import by_prefix, du, set_quota, total, use  # noqa: E402
 
 PREFIXES = "", "a/", "a/in/", "b/"
 sizes, rng = {}, random.Random(1)

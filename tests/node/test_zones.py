@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from elastic import run
+from clusters.elastic import run
 from kvctl import kvctl
 from kvtest import soon
 

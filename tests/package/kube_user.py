@@ -5,7 +5,7 @@ import shlex
 
 from deployment import in_parallel
 from kvtest import wait_until
-from manual import shell_blocks
+from host.manual import shell_blocks
 from pod_image import TOOLS_IMAGE
 
 LIMIT_S = 240

@@ -4,9 +4,9 @@ import shutil
 
 import pytest
 
-from container_host import COMPOSE, ContainerHost
+from host.container_host import COMPOSE, ContainerHost
 from kvtest import need_fuse, unavailable
-from manual import shell_blocks
+from host.manual import shell_blocks
 
 pytestmark = [pytest.mark.root, pytest.mark.soak]
 

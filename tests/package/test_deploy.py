@@ -17,7 +17,7 @@ from containers import download, run
 from deployment import (ADDRESSES, MOUNT_CLIENT, MOUNT_NODES, START_NODES, blocks_of, deployment, execute, follow,
                         get_package, image_for)
 from kvtest import EXIT_SKIPPED, ROOT, Claims, eq, need_root, soon
-from machines import Machines
+from clusters.machines import Machines
 
 ALL_ADDRESSES = {**ADDRESSES, "kv4": "10.0.0.4", "web1": "10.0.0.10"}
 FIRST_DAY = [*START_NODES, MOUNT_CLIENT]

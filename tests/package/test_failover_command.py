@@ -10,7 +10,7 @@ import pytest
 from fake_systemd import FakeSystemd, listed
 from kvctl import KVCTL
 from kvtest import ROOT
-from tokens import TokenCluster
+from clusters.tokens import TokenCluster
 
 pytestmark = pytest.mark.root
 

@@ -10,7 +10,7 @@ import pytest
 from containers import download
 from deployment import ADDRESSES, deployment, get_package, image_for, in_parallel
 from kvtest import ROOT, wait_until
-from machines import Machines
+from clusters.machines import Machines
 
 pytestmark = pytest.mark.root
 

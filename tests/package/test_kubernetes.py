@@ -15,7 +15,7 @@ from containers import download, run
 from deployment import csi_package, get_package, image_for, in_parallel
 from kube_machines import ADDRESSES, NODES, RUNTIME, find_programs, kubernetes
 from kube_user import LIMIT_S, User, expect
-from machines import Machines
+from clusters.machines import Machines
 from pod_image import POSTGRES
 
 pytestmark = pytest.mark.root

@@ -9,7 +9,7 @@ import pytest
 from containers import Container
 from deployment import ADDRESSES, deployment, follow, get_package, image_for, in_parallel
 from kvtest import wait_until
-from machines import Machines
+from clusters.machines import Machines
 
 pytestmark = pytest.mark.root
 

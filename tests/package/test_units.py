@@ -7,7 +7,7 @@ import subprocess
 import pytest
 
 from kvtest import KVFS, ROOT, is_mounted, need_fuse, wait_feed, wait_until
-from outages import outage
+from failures.outages import outage
 
 SOURCES = ROOT / "packaging/systemd"
 LIMIT_S = 30

@@ -1,7 +1,7 @@
 """test_client_quirks.py - requests that Amazon accepts, although they go beyond its API reference."""
 import pytest
 
-from s3 import OpenS3, b64, fails
+from clusters.s3 import OpenS3, b64, fails
 
 
 @pytest.fixture

@@ -8,7 +8,7 @@ import zlib
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvctl import kvctl  # noqa: E402
 from kvtest import Claims, eq, soon, together  # noqa: E402
-from s3 import MIB, OpenS3, b64, crc32, fails, md5_etag, texts  # noqa: E402
+from clusters.s3 import MIB, OpenS3, b64, crc32, fails, md5_etag, texts  # noqa: E402
 
 PARTS = {1: os.urandom(5 * MIB), 7: os.urandom(5 * MIB), 10000: b"the end"}
 WHOLE = b"".join(PARTS.values())

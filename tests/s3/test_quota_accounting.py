@@ -6,8 +6,8 @@ import pytest
 
 from kvctl import kvctl
 from kvtest import soon
-from quotas import set_quota, use
-from s3 import MIB, OpenS3, fails
+from features.quotas import set_quota, use
+from clusters.s3 import MIB, OpenS3, fails
 
 PIECE = os.urandom(MIB)
 

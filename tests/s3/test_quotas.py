@@ -9,9 +9,9 @@ import sys
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvctl import kvctl  # noqa: E402
 from kvtest import Claims, eq, metric, need_fuse, soon  # noqa: E402
-from quotas import by_prefix, du, set_quota, use  # noqa: E402
-from s3 import MIB, Client, ServesS3, fails  # noqa: E402
-from tokens import TokenCluster  # noqa: E402
+from features.quotas import by_prefix, du, set_quota, use  # noqa: E402
+from clusters.s3 import MIB, Client, ServesS3, fails  # noqa: E402
+from clusters.tokens import TokenCluster  # noqa: E402
 
 PIECE = os.urandom(MIB)
 

@@ -10,7 +10,7 @@ import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvtest import Claims, Skip, eq  # noqa: E402
-from s3 import MIB, SecuredS3, enter_own_network  # noqa: E402
+from clusters.s3 import MIB, SecuredS3, enter_own_network  # noqa: E402
 
 HERE = pathlib.Path(__file__).resolve().parent
 PYTHON = os.environ.get("KVTEST_BOTO3", "/usr/bin/python3")

@@ -11,7 +11,7 @@ import time
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvctl import kvctl  # noqa: E402
 from kvtest import KVNODE, Claims, eq, wait_until  # noqa: E402
-from s3 import Client, SecuredS3, crc32, fails, texts  # noqa: E402
+from clusters.s3 import Client, SecuredS3, crc32, fails, texts  # noqa: E402
 
 
 def signatures(t, c, s3):

@@ -7,9 +7,9 @@ import sys
 from urllib.parse import quote
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from disks import ShimCluster  # noqa: E402
+from clusters.disks import ShimCluster  # noqa: E402
 from kvtest import Answer, Claims, connect, eq, read_all, soon  # noqa: E402
-from s3 import MIB, OpenS3, crc32, fails, list_of_parts, texts  # noqa: E402
+from clusters.s3 import MIB, OpenS3, crc32, fails, list_of_parts, texts  # noqa: E402
 
 DECLARATION = b'<?xml version="1.0" encoding="UTF-8"?>'
 PART = os.urandom(5 * MIB + 1)  # so the next part is copied, not shared

@@ -13,7 +13,7 @@
 #include "common/base/minmax.h"
 #include "common/client/keys/propose.h"
 #include "common/client/round/meter.h"
-#include "tests/lib/schedule.h"
+#include "tests/lib/sim/schedule.h"
 
 #define SECOND_US UINT64_C(1000000)
 #define TIMEOUT_US (5 * SECOND_US)

@@ -16,10 +16,10 @@
 
 #include <cmocka.h>
 
-#include "tests/lib/admin.h"
-#include "tests/lib/patch_load.h"
-#include "tests/lib/schedule.h"
-#include "tests/lib/sim_trees.h"
+#include "tests/lib/sim/admin.h"
+#include "tests/lib/sim/patch_load.h"
+#include "tests/lib/sim/schedule.h"
+#include "tests/lib/sim/sim_trees.h"
 
 #define SECOND_US 1000000ull
 #define SETTLE_WITHIN_US (10000ull * BLOCK_LEASE_MS)

@@ -9,7 +9,7 @@
 #include <cmocka.h>
 
 #include "common/client/keys/propose.h"
-#include "tests/lib/sim.h"
+#include "tests/lib/sim/sim.h"
 
 #define SECOND_US UINT64_C(1000000)
 #define HANG_US (300 * SECOND_US)

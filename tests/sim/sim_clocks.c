@@ -11,7 +11,7 @@
 #include <cmocka.h>
 
 #include "node/replica/era.h"
-#include "tests/lib/schedule.h"
+#include "tests/lib/sim/schedule.h"
 
 #define SECOND_US UINT64_C(1000000)
 #define YEAR_US (365 * 86400 * SECOND_US)

@@ -13,9 +13,9 @@
 #include "common/client/capture/capture.h"
 #include "common/client/cut/cut_impl.h"
 #include "node/replica/cuts.h"
-#include "tests/lib/admin.h"
-#include "tests/lib/chronicle.h"
-#include "tests/lib/schedule.h"
+#include "tests/lib/sim/admin.h"
+#include "tests/lib/sim/chronicle.h"
+#include "tests/lib/sim/schedule.h"
 
 #define ALL_KINDS (~0u)
 #define SNAPSHOTS_MAX 8u

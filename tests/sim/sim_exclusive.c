@@ -15,7 +15,7 @@
 #include "common/client/listing/list.h"
 #include "common/client/register/seals.h"
 #include "common/client/round/client_fence.h"
-#include "tests/lib/schedule.h"
+#include "tests/lib/sim/schedule.h"
 
 #define N_KEYS 8U
 #define N_LOOKS 12U

@@ -23,8 +23,8 @@
 #include "common/proto/attrs/marker.h"
 #include "common/proto/key_class.h"
 #include "node/replica/present.h"
-#include "tests/lib/behind.h"
-#include "tests/lib/schedule.h"
+#include "tests/lib/sim/behind.h"
+#include "tests/lib/sim/schedule.h"
 
 #define TREE span_str("t/")
 #define N_KEYS 8U /* a file, and then the directory of the same name */

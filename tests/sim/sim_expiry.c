@@ -12,8 +12,8 @@
 
 #include "common/client/register/write.h"
 #include "node/replica/expiries.h"
-#include "tests/lib/admin.h"
-#include "tests/lib/schedule.h"
+#include "tests/lib/sim/admin.h"
+#include "tests/lib/sim/schedule.h"
 
 #define SECOND_US UINT64_C(1000000)
 #define DAY_US (86400 * SECOND_US)

@@ -15,8 +15,8 @@
 #include <cmocka.h>
 
 #include "node/replica/durable/incarnations.h"
-#include "tests/lib/schedule.h"
-#include "tests/lib/script.h"
+#include "tests/lib/sim/schedule.h"
+#include "tests/lib/sim/script.h"
 
 /* --- what the linker replaces (--wrap) ------------------------------------------------------- */
 

@@ -10,7 +10,7 @@
 
 #include <cmocka.h>
 
-#include "tests/lib/schedule.h"
+#include "tests/lib/sim/schedule.h"
 
 #define FILLS_WITHIN_US 100000U
 #define LINGER_US 20000U

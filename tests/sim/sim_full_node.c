@@ -10,8 +10,8 @@
 #include <cmocka.h>
 
 #include "common/client/keys/propose.h"
-#include "tests/lib/batch.h"
-#include "tests/lib/script.h"
+#include "tests/lib/sim/batch.h"
+#include "tests/lib/sim/script.h"
 
 #define SECOND_US UINT64_C(1000000)
 #define LARGE_LEN (256U << 10)

@@ -9,7 +9,7 @@
 
 #include <cmocka.h>
 
-#include "tests/lib/schedule.h"
+#include "tests/lib/sim/schedule.h"
 
 #define TIMEOUT_MS 500U
 #define HARD_MS 600000U

@@ -12,7 +12,7 @@
 
 #include <cmocka.h>
 
-#include "tests/lib/batch.h"
+#include "tests/lib/sim/batch.h"
 
 static void the_same_seed_gives_the_same_run(void **state)
 {

@@ -16,9 +16,9 @@
 
 #include "common/proto/key_class.h"
 #include "common/proto/rename_note.h"
-#include "tests/lib/admin.h"
-#include "tests/lib/namespace.h"
-#include "tests/lib/schedule.h"
+#include "tests/lib/sim/admin.h"
+#include "tests/lib/models/namespace.h"
+#include "tests/lib/sim/schedule.h"
 
 #define N_ACTORS 4u
 #define N_OPS 14u /* of each actor */

@@ -17,10 +17,10 @@
 
 #include <cmocka.h>
 
-#include "tests/lib/admin.h"
-#include "tests/lib/chaos.h"
-#include "tests/lib/schedule.h"
-#include "tests/lib/workload.h"
+#include "tests/lib/sim/admin.h"
+#include "tests/lib/sim/chaos.h"
+#include "tests/lib/sim/schedule.h"
+#include "tests/lib/sim/workload.h"
 
 static const char *const names[] = {
     "a",     "a-",    "a/",  "a/1", "a/2",        "a//x",    "a0",

@@ -18,9 +18,9 @@
 
 #include "common/lock/keys.h"
 #include "common/lock/manager.h"
-#include "tests/lib/admin.h"
-#include "tests/lib/chaos.h"
-#include "tests/lib/schedule.h"
+#include "tests/lib/sim/admin.h"
+#include "tests/lib/sim/chaos.h"
+#include "tests/lib/sim/schedule.h"
 
 #define N_NODES 3u
 #define N_MOUNTS 3u

@@ -16,7 +16,7 @@
 
 #include <cmocka.h>
 
-#include "tests/lib/schedule.h"
+#include "tests/lib/sim/schedule.h"
 
 #define FAILURES_MAX 20u
 #define ENOUGH_FOR_ALL 1000u /* so many schedules contain every kind of event */

@@ -15,8 +15,8 @@
 #include "common/client/round/placement.h"
 #include "node/repair/census.h"
 #include "node/replica/durable/promises.h"
-#include "tests/lib/schedule.h"
-#include "tests/lib/script.h"
+#include "tests/lib/sim/schedule.h"
+#include "tests/lib/sim/script.h"
 
 #define SECOND_US 1000000ull
 

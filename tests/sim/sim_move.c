@@ -13,8 +13,8 @@
 #include <cmocka.h>
 
 #include "common/client/move/steps.h"
-#include "tests/lib/admin.h"
-#include "tests/lib/schedule.h"
+#include "tests/lib/sim/admin.h"
+#include "tests/lib/sim/schedule.h"
 
 #define N_DIRS 5U
 #define N_ACTORS 3U

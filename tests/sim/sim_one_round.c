@@ -9,7 +9,7 @@
 
 #include <cmocka.h>
 
-#include "tests/lib/schedule.h"
+#include "tests/lib/sim/schedule.h"
 
 #define WITH_RESERVATIONS 2U /* a bit of the sim's seed */
 #define FEWEST_SCHEDULES 30U

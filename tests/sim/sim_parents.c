@@ -17,8 +17,8 @@
 #include "common/client/names/parents.h"
 #include "common/client/register/write.h"
 #include "common/proto/key_class.h"
-#include "tests/lib/admin.h"
-#include "tests/lib/schedule.h"
+#include "tests/lib/sim/admin.h"
+#include "tests/lib/sim/schedule.h"
 
 #define SECOND_US UINT64_C(1000000)
 #define N_CLIENTS 3U

@@ -13,8 +13,8 @@
 #include <cmocka.h>
 
 #include "common/client/rename/intent.h"
-#include "tests/lib/admin.h"
-#include "tests/lib/schedule.h"
+#include "tests/lib/sim/admin.h"
+#include "tests/lib/sim/schedule.h"
 
 #define N_NAMES 4u
 #define N_ACTORS 4u

@@ -15,7 +15,7 @@
 
 #include <cmocka.h>
 
-#include "tests/lib/batch.h"
+#include "tests/lib/sim/batch.h"
 
 #define SECOND_US 1000000u
 

@@ -11,7 +11,7 @@
 #include <cmocka.h>
 
 #include "node/replica/durable/marks.h"
-#include "tests/lib/batch.h"
+#include "tests/lib/sim/batch.h"
 
 #define SECOND_US 1000000ULL
 #define FOREVER_US (1000 * SECOND_US)

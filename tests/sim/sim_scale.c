@@ -14,7 +14,7 @@
 
 #include "common/client/keys/propose.h"
 #include "common/client/listing/feed.h"
-#include "tests/lib/workload.h"
+#include "tests/lib/sim/workload.h"
 
 #define SECOND_US 1000000ull
 #define ALL_ACTIVE_MAX 30u /* in a larger cluster the idle count is that of one node */

@@ -15,7 +15,7 @@
 #include <cmocka.h>
 
 #include "common/base/minmax.h"
-#include "tests/lib/schedule.h"
+#include "tests/lib/sim/schedule.h"
 
 #define KEY span_str("counter")
 #define N_NODES 3U

@@ -26,10 +26,10 @@
 #include "common/proto/roots.h"
 #include "node/replica/present.h"
 #include "node/replica/tables/quotas.h"
-#include "tests/lib/admin.h"
-#include "tests/lib/behind.h"
-#include "tests/lib/schedule.h"
-#include "tests/lib/tree_model.h"
+#include "tests/lib/sim/admin.h"
+#include "tests/lib/sim/behind.h"
+#include "tests/lib/sim/schedule.h"
+#include "tests/lib/models/tree_model.h"
 
 #define CALLS_MAX 150U
 #define VERSIONS_MAX 1024U /* the mount's serials, then the rival's */

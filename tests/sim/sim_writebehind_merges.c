@@ -16,8 +16,8 @@
 
 #include <cmocka.h>
 
-#include "tests/lib/behind.h"
-#include "tests/lib/schedule.h"
+#include "tests/lib/sim/behind.h"
+#include "tests/lib/sim/schedule.h"
 
 #define N_FILES 3U
 #define N_CALLS 200U

@@ -11,7 +11,7 @@
 #include <errno.h>
 #include <stdlib.h>
 
-#include "tests/lib/hand.h"
+#include "tests/lib/unit/hand.h"
 
 #define TIMEOUT_MS 1000u
 #define CHECKS 50u /* the most per second, and in one burst */

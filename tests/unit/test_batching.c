@@ -11,8 +11,8 @@
 #include "common/transport/batcher.h"
 #include "node/replica/batch.h"
 #include "node/replica/tables/load.h"
-#include "tests/lib/hand.h"
-#include "tests/lib/replica_rig.h"
+#include "tests/lib/unit/hand.h"
+#include "tests/lib/unit/replica_rig.h"
 
 #define SENT_MAX 80U
 #define PENDING 1

@@ -7,7 +7,7 @@
 
 #include "node/replica/replica_impl.h"
 #include "node/replica/tables/changes.h"
-#include "tests/lib/replica_rig.h"
+#include "tests/lib/unit/replica_rig.h"
 
 static struct changes *changes;
 

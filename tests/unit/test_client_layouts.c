@@ -12,8 +12,8 @@
 #include "common/client/keys/propose.h"
 #include "common/client/register/reservations.h"
 #include "common/ring/layout_change.h"
-#include "tests/lib/layouts.h"
-#include "tests/lib/world.h"
+#include "tests/lib/unit/layouts.h"
+#include "tests/lib/sim/world.h"
 
 #define N_NODES 6U
 #define LARGE_LEN (CHUNK_SIZE / 2) /* too large for the client to cache */

@@ -7,7 +7,7 @@
 #include <cmocka.h>
 
 #include "common/client/round/op.h"
-#include "tests/lib/sim.h"
+#include "tests/lib/sim/sim.h"
 
 #define SECOND_US INT64_C(1000000)
 #define HOUR_US (3600 * SECOND_US)

@@ -12,7 +12,7 @@
 #include <errno.h>
 #include <stdlib.h>
 
-#include "tests/lib/hand.h"
+#include "tests/lib/unit/hand.h"
 
 struct fixture {
     struct hand h;

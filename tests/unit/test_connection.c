@@ -9,7 +9,7 @@
 
 #include <cmocka.h>
 
-#include "tests/lib/tiny_http.h"
+#include "tests/lib/unit/tiny_http.h"
 
 /* The threads of a replaced client would outlive what ctl_close() frees. */
 static void opening_again_keeps_the_client(void **state)

@@ -6,8 +6,8 @@
 #include <cmocka.h>
 
 #include "common/client/register/reservations.h"
-#include "tests/lib/replica_rig.h"
-#include "tests/lib/world.h"
+#include "tests/lib/unit/replica_rig.h"
+#include "tests/lib/sim/world.h"
 
 #define LARGE_LEN 200000U
 

@@ -12,7 +12,7 @@
 #include <cmocka.h>
 
 #include "common/proto/version.h"
-#include "tests/lib/testbed.h"
+#include "tests/lib/testbed/testbed.h"
 
 struct world {
     struct testbed *bed;

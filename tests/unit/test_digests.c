@@ -8,7 +8,7 @@
 
 #include <cmocka.h>
 
-#include "tests/lib/layouts.h"
+#include "tests/lib/unit/layouts.h"
 
 #define N_NODES 5u
 #define N_KEYS 500u

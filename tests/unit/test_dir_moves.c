@@ -2,7 +2,7 @@
  * test_dir_moves.c - calls that work in a directory while the same mount moves it, key by key. Most
  * tests repeat the move, and start the other call before ever later rounds of it.
  */
-#include "tests/lib/mounts.h"
+#include "tests/lib/testbed/mounts.h"
 
 #include <errno.h>
 #include <fcntl.h>

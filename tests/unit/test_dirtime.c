@@ -2,7 +2,7 @@
  * test_dirtime.c - the times of directories: when they are stored, and that this does no harm. The
  * delayed stores run when the test calls cost_of_round().
  */
-#include "tests/lib/mounts.h"
+#include "tests/lib/testbed/mounts.h"
 
 #include <errno.h>
 #include <fcntl.h>

@@ -1,5 +1,5 @@
 /* test_dirty.c - dirty ranges against a model, and the costs and limits of write-back. */
-#include "tests/lib/mounts.h"
+#include "tests/lib/testbed/mounts.h"
 
 #include <errno.h>
 #include <fcntl.h>

@@ -14,8 +14,8 @@
 #include <cmocka.h>
 
 #include "common/client/round/op.h"
-#include "tests/lib/hand.h"
-#include "tests/lib/layouts.h"
+#include "tests/lib/unit/hand.h"
+#include "tests/lib/unit/layouts.h"
 
 #define N_NODES 3u
 #define LIFE 0xabcu

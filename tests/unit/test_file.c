@@ -2,7 +2,7 @@
  * test_file.c - an open file, while another mount, another thread or a failing cluster interferes.
  * Two mounts, a and b, of one testbed.
  */
-#include "tests/lib/mounts.h"
+#include "tests/lib/testbed/mounts.h"
 
 #include <errno.h>
 #include <fcntl.h>

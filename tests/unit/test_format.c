@@ -7,7 +7,7 @@
 
 #include <cmocka.h>
 
-#include "tests/lib/layouts.h"
+#include "tests/lib/unit/layouts.h"
 
 static void only_an_expected_format_is_taken_from_a_request(void **state)
 {

@@ -1,5 +1,5 @@
 /* test_fs_barrier.c - barriers of a mount with write-behind (mount a), and how they fail. */
-#include "tests/lib/mounts.h"
+#include "tests/lib/testbed/mounts.h"
 
 #include <errno.h>
 #include <fcntl.h>

@@ -17,7 +17,7 @@
 
 #include <cmocka.h>
 
-#include "tests/lib/testbed.h"
+#include "tests/lib/testbed/testbed.h"
 
 #define SWEEP_MAX 400u
 #define SWEEP_DENSE 7u /* the first rounds, which meet every kind of outage */

@@ -1,5 +1,5 @@
 /* test_fs_links.c - hard links in the core of the mount, between two mounts and in outages. */
-#include "tests/lib/mounts.h"
+#include "tests/lib/testbed/mounts.h"
 
 #include <errno.h>
 #include <fcntl.h>

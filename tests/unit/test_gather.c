@@ -17,7 +17,7 @@
 
 #include "common/base/limits.h"
 #include "common/transport/transport_http.h"
-#include "tests/lib/tiny_http.h"
+#include "tests/lib/unit/tiny_http.h"
 
 #define LARGE ((size_t)MEMORY_BLOB_MAX + 3 * CHUNK_SIZE + 17)
 #define PERIOD 65521u /* the bytes of an answer repeat after so many: no power of two */

@@ -15,7 +15,7 @@
 
 #include "common/base/log.h"
 #include "common/transport/transport_http.h"
-#include "tests/lib/live.h"
+#include "tests/lib/testbed/live.h"
 
 /* --- fixture ---------------------------------------------------------------------------------- */
 

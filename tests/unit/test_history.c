@@ -1,5 +1,5 @@
 /* test_history.c - the linearizability checker on histories that are known to be good or bad. */
-#include "tests/lib/history.h"
+#include "tests/lib/models/history.h"
 
 #include <errno.h>
 #include <setjmp.h>

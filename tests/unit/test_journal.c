@@ -18,7 +18,7 @@
 #include "common/proto/rename_note.h"
 #include "common/proto/scope.h"
 #include "node/replica/tables/quotas.h"
-#include "tests/lib/sim.h"
+#include "tests/lib/sim/sim.h"
 
 #define EDITS_MAX 600U
 #define LARGE_LEN 300000U

@@ -12,7 +12,7 @@
 
 #include "common/proto/scope.h"
 #include "common/ring/ring.h"
-#include "tests/lib/layouts.h"
+#include "tests/lib/unit/layouts.h"
 
 #define BYTES(s) span_of(s, sizeof(s) - 1)
 

@@ -11,7 +11,7 @@
 
 #include <cmocka.h>
 
-#include "tests/lib/hand.h"
+#include "tests/lib/unit/hand.h"
 
 struct fixture {
     struct hand h;

@@ -13,8 +13,8 @@
 #include <cmocka.h>
 
 #include "common/base/limits.h"
-#include "tests/lib/key_from_path.h"
-#include "tests/lib/key_url.h"
+#include "tests/lib/unit/key_from_path.h"
+#include "tests/lib/unit/key_url.h"
 #include "tests/lib/rng.h"
 
 #define N_RANDOM 20000u

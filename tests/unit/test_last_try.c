@@ -11,7 +11,7 @@
 #include <errno.h>
 #include <string.h>
 
-#include "tests/lib/hand.h"
+#include "tests/lib/unit/hand.h"
 
 #define TIMEOUT_MS 5000U
 #define LATE_MS 4000U /* leaves time for a retry after the longest pause */

@@ -10,7 +10,7 @@
 
 #include "common/base/hash.h"
 #include "common/ring/config.h"
-#include "tests/lib/layouts.h"
+#include "tests/lib/unit/layouts.h"
 
 #define CLUSTER 0xc1U
 #define N_IDS 8U

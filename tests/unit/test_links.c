@@ -13,7 +13,7 @@
 #include "common/proto/key_class.h"
 #include "common/proto/rename_note.h"
 #include "common/proto/scope.h"
-#include "tests/lib/world.h"
+#include "tests/lib/sim/world.h"
 
 #define KEY span_str("team/a")
 #define GROUP UINT64_C(0x3132333435363738)

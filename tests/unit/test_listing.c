@@ -14,7 +14,7 @@
 #include <string.h>
 
 #include "common/proto/status.h"
-#include "tests/lib/hand.h"
+#include "tests/lib/unit/hand.h"
 
 #define TIMEOUT_MS 1000u
 #define SHOWN_MAX 4u

@@ -13,7 +13,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "tests/lib/world.h"
+#include "tests/lib/sim/world.h"
 
 #define SWEEP_MAX 5000u
 

@@ -2,7 +2,7 @@
  * test_meta.c - file attributes in the core of the mount: which changes hold when a file is stored,
  * and whose attributes it gets if two mounts create it. Uses two mounts of one testbed.
  */
-#include "tests/lib/mounts.h"
+#include "tests/lib/testbed/mounts.h"
 
 #include <endian.h>
 #include <errno.h>

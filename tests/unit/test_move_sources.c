@@ -10,7 +10,7 @@
 #include <cmocka.h>
 
 #include "common/ring/layout_change.h"
-#include "tests/lib/layouts.h"
+#include "tests/lib/unit/layouts.h"
 
 #define N_NODES 30U
 #define N_KEYS 3000U

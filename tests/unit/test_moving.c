@@ -3,7 +3,7 @@
  * moves their directory. Most tests run again and again, and interfere before the first, second,
  * ... round that the rename takes.
  */
-#include "tests/lib/mounts.h"
+#include "tests/lib/testbed/mounts.h"
 
 #include <errno.h>
 #include <fcntl.h>

@@ -2,7 +2,7 @@
  * test_names.c - names and attributes in the core of the mount, while the files and directories
  * behind them are created, removed or replaced.
  */
-#include "tests/lib/mounts.h"
+#include "tests/lib/testbed/mounts.h"
 
 #include <errno.h>
 #include <fcntl.h>

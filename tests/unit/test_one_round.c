@@ -8,7 +8,7 @@
 #include <cmocka.h>
 
 #include "common/client/register/reservations.h"
-#include "tests/lib/world.h"
+#include "tests/lib/sim/world.h"
 
 #define SETTLE_US 1000U
 #define ANY_SIZE UINT64_MAX

@@ -11,7 +11,7 @@
 #include "common/client/round/op.h"
 #include "common/io/spool.h"
 #include "tests/lib/rng.h"
-#include "tests/lib/world.h"
+#include "tests/lib/sim/world.h"
 
 #define MIB (1ull << 20)
 #define SIZE (8 * MIB)

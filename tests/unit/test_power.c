@@ -37,9 +37,9 @@
 #include "node/store/disk/store_open.h"
 #include "node/store/expiry_row.h"
 #include "node/store/store.h"
-#include "tests/lib/power.h"
-#include "tests/lib/store_blocks.h"
-#include "tests/lib/stores.h"
+#include "tests/lib/stores/power.h"
+#include "tests/lib/stores/store_blocks.h"
+#include "tests/lib/stores/stores.h"
 
 #define N_THREADS 2u
 #define N_KEYS 6u /* of each thread */

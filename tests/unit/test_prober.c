@@ -10,8 +10,8 @@
 
 #include <cmocka.h>
 
-#include "tests/lib/hand.h"
-#include "tests/lib/layouts.h"
+#include "tests/lib/unit/hand.h"
+#include "tests/lib/unit/layouts.h"
 
 #define N_NODES 3u
 #define SELF 2u

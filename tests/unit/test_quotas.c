@@ -11,7 +11,7 @@
 
 #include "common/base/quantity.h"
 #include "node/replica/tables/uploads.h"
-#include "tests/lib/replica_rig.h"
+#include "tests/lib/unit/replica_rig.h"
 
 static void sizes_are_parsed_exactly(void **state)
 {

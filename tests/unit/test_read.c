@@ -16,7 +16,7 @@
 #include "common/base/limits.h"
 #include "common/client/round/op.h"
 #include "common/proto/status.h"
-#include "tests/lib/hand.h"
+#include "tests/lib/unit/hand.h"
 
 struct fixture {
     struct hand h;

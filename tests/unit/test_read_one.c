@@ -10,7 +10,7 @@
 #include <stdlib.h>
 
 #include "common/client/register/hooks.h" /* for the number of mends under way */
-#include "tests/lib/hand.h"
+#include "tests/lib/unit/hand.h"
 
 struct fixture {
     struct hand h;

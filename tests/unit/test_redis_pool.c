@@ -25,8 +25,8 @@
 #include "common/base/limits.h"
 #include "node/store/redis/redis_pool.h"
 #include "node/store/redis/store_redis.h"
-#include "tests/lib/redis_server.h"
-#include "tests/lib/stores.h"
+#include "tests/lib/stores/redis_server.h"
+#include "tests/lib/stores/stores.h"
 
 #define TRIES 1000       /* of 20 ms */
 #define WAITS_US 100000u /* a call that does not have to wait has returned by then */

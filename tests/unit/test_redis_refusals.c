@@ -24,8 +24,8 @@
 #include <unistd.h>
 
 #include "node/store/redis/store_redis.h"
-#include "tests/lib/redis_server.h"
-#include "tests/lib/stores.h"
+#include "tests/lib/stores/redis_server.h"
+#include "tests/lib/stores/stores.h"
 
 #define SOON_MS 20000u
 #define LARGE (600u << 10) /* several pieces */

@@ -9,7 +9,7 @@
 
 #include <cmocka.h>
 
-#include "tests/lib/sim.h"
+#include "tests/lib/sim/sim.h"
 
 #define SECOND_US 1000000u
 #define HOUR_US (3600 * 1000000ull)

@@ -19,7 +19,7 @@
 #include "common/base/hash.h"
 #include "common/base/list.h"
 #include "node/replica/durable/promises.h"
-#include "tests/lib/replica_rig.h"
+#include "tests/lib/unit/replica_rig.h"
 
 /* --- promises ------------------------------------------------------------------------ */
 

@@ -10,8 +10,8 @@
 #include "common/client/round/prober.h"
 #include "common/ring/layout_change.h"
 #include "node/upkeep/cleanup.h"
-#include "tests/lib/layouts.h"
-#include "tests/lib/replica_rig.h"
+#include "tests/lib/unit/layouts.h"
+#include "tests/lib/unit/replica_rig.h"
 
 #define CLUSTER 77
 #define N_KEYS 600U

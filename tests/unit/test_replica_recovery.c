@@ -14,7 +14,7 @@
 
 #include "node/replica/durable/incarnations.h"
 #include "node/replica/durable/promises.h"
-#include "tests/lib/replica_rig.h"
+#include "tests/lib/unit/replica_rig.h"
 
 /* --- fixture -------------------------------------------------------------------------- */
 

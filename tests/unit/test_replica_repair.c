@@ -18,7 +18,7 @@
 #include "common/base/hash.h"
 #include "node/replica/durable/promises.h"
 #include "node/replica/tables/damage.h"
-#include "tests/lib/replica_rig.h"
+#include "tests/lib/unit/replica_rig.h"
 #include "tests/lib/rng.h"
 
 /* --- helpers -------------------------------------------------------------------------- */

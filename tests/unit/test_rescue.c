@@ -9,7 +9,7 @@
 #include <stdlib.h>
 
 #include "node/repair/rescue.h"
-#include "tests/lib/hand.h"
+#include "tests/lib/unit/hand.h"
 
 #define SECOND_US 1000000u
 #define STEP_US 100000u

@@ -11,7 +11,7 @@
 #include <cmocka.h>
 
 #include "common/proto/rename_note.h"
-#include "tests/lib/world.h"
+#include "tests/lib/sim/world.h"
 
 #define FILE_ID 7U
 #define STEPS_MAX 100U

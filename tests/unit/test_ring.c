@@ -13,7 +13,7 @@
 #include <cmocka.h>
 
 #include "common/base/hash.h"
-#include "tests/lib/layouts.h"
+#include "tests/lib/unit/layouts.h"
 #include "tests/lib/rng.h"
 
 #define NODES_MAX 1000

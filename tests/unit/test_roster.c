@@ -6,7 +6,7 @@
 
 #include <cmocka.h>
 
-#include "tests/lib/world.h"
+#include "tests/lib/sim/world.h"
 
 #define N_NODES 5U
 

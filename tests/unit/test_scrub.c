@@ -8,7 +8,7 @@
 #include <stdio.h>
 
 #include "node/upkeep/scrub.h"
-#include "tests/lib/replica_rig.h"
+#include "tests/lib/unit/replica_rig.h"
 
 #define PAUSE_US 50000u /* per MiB; at first a store is taken to have 2^20 of them */
 #define SLOW_STEP_US 5000u

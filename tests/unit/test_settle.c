@@ -9,7 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "tests/lib/hand.h"
+#include "tests/lib/unit/hand.h"
 
 #define TIMEOUT_MS 1000u
 #define LARGE (INLINE_VALUE_MAX + 1u)

@@ -6,7 +6,7 @@
 
 #include <cmocka.h>
 
-#include "tests/lib/mounts.h"
+#include "tests/lib/testbed/mounts.h"
 
 static uint64_t dir, file; /* the inodes of d and d/old on mount a */
 

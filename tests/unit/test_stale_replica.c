@@ -15,8 +15,8 @@
 
 #include "node/repair/dead_scan.h"
 #include "node/repair/tombstones.h"
-#include "tests/lib/layouts.h"
-#include "tests/lib/sim.h"
+#include "tests/lib/unit/layouts.h"
+#include "tests/lib/sim/sim.h"
 
 #define SECOND_US UINT64_C(1000000)
 #define TIMEOUT_MS 5000u

@@ -35,8 +35,8 @@
 #include "node/store/disk/store_open.h"
 #include "node/store/redis/store_redis.h"
 #include "node/store/store.h"
-#include "tests/lib/redis_server.h"
-#include "tests/lib/stores.h"
+#include "tests/lib/stores/redis_server.h"
+#include "tests/lib/stores/stores.h"
 
 /* --- fixture --------------------------------------------------------------------------- */
 

@@ -15,10 +15,10 @@
 
 #include "node/store/disk/store_open.h"
 #include "node/store/redis/store_redis.h"
-#include "tests/lib/redis_server.h"
+#include "tests/lib/stores/redis_server.h"
 #include "tests/lib/rng.h"
-#include "tests/lib/store_blocks.h"
-#include "tests/lib/stores.h"
+#include "tests/lib/stores/store_blocks.h"
+#include "tests/lib/stores/stores.h"
 
 #define MIB (1ull << 20)
 

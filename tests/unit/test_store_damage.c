@@ -31,7 +31,7 @@
 #include "node/store/set_aside.h"
 #include "node/store/store.h"
 #include "tests/lib/rng.h"
-#include "tests/lib/stores.h"
+#include "tests/lib/stores/stores.h"
 
 #define N_KEYS 60u
 #define SKIPPED 77

@@ -13,10 +13,10 @@
 #include "node/store/disk/store_open.h"
 #include "node/store/expiry_row.h"
 #include "node/store/redis/store_redis.h"
-#include "tests/lib/redis_server.h"
-#include "tests/lib/replica_rig.h"
+#include "tests/lib/stores/redis_server.h"
+#include "tests/lib/unit/replica_rig.h"
 #include "tests/lib/rng.h"
-#include "tests/lib/stores.h"
+#include "tests/lib/stores/stores.h"
 
 #define N_KEYS 20U
 #define N_TIMES 6

@@ -29,8 +29,8 @@
 #include "common/base/limits.h"
 #include "node/store/disk/store_open.h"
 #include "node/store/store.h"
-#include "tests/lib/store_blocks.h"
-#include "tests/lib/stores.h"
+#include "tests/lib/stores/store_blocks.h"
+#include "tests/lib/stores/stores.h"
 
 #define LARGE (INLINE_VALUE_MAX + 1000u) /* a value that is a file */
 #define LIMIT_MS 30000                   /* for what should happen soon */

@@ -14,8 +14,8 @@
 #include "node/store/data_dir.h"
 #include "node/store/disk/store_disk.h"
 #include "node/store/disk/store_open.h"
-#include "tests/lib/store_blocks.h"
-#include "tests/lib/stores.h"
+#include "tests/lib/stores/store_blocks.h"
+#include "tests/lib/stores/stores.h"
 
 #define ORPHAN "values/34/0123456789abcd34"
 #define N_ROWS 100000u

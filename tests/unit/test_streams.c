@@ -16,7 +16,7 @@
 #include <cmocka.h>
 
 #include "common/transport/transport_http.h"
-#include "tests/lib/tiny_http.h"
+#include "tests/lib/unit/tiny_http.h"
 
 #define LARGE_SIZE (3u << 20)
 

@@ -20,7 +20,7 @@
 
 #include "common/transport/transport_http.h"
 #include "tests/lib/rng.h"
-#include "tests/lib/tiny_http.h"
+#include "tests/lib/unit/tiny_http.h"
 
 #define LARGE_SIZE (5u << 20)
 

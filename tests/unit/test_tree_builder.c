@@ -9,7 +9,7 @@
 #include "common/base/minmax.h"
 #include "common/client/blocks/tree.h"
 #include "common/client/blocks/tree_builder.h"
-#include "tests/lib/sparse.h"
+#include "tests/lib/models/sparse.h"
 
 #define N_SEEDS 40u
 #define N_VERSIONS 16u

@@ -9,8 +9,8 @@
 
 #include "node/repair/mending.h"
 #include "node/repair/rescue.h"
-#include "tests/lib/hand.h"
-#include "tests/lib/replica_rig.h"
+#include "tests/lib/unit/hand.h"
+#include "tests/lib/unit/replica_rig.h"
 
 #define N_NODES 3u
 #define SECOND_US 1000000u

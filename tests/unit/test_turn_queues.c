@@ -5,7 +5,7 @@
 
 #include <cmocka.h>
 
-#include "tests/lib/replica_rig.h"
+#include "tests/lib/unit/replica_rig.h"
 
 #define LENGTH_US 300000U
 #define WAIT_US 1000000U

@@ -12,7 +12,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "tests/lib/hand.h"
+#include "tests/lib/unit/hand.h"
 
 #define START_US HAND_START_US
 #define TIMEOUT_MS 1000u

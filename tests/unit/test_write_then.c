@@ -13,7 +13,7 @@
 
 #include "common/client/format1/format1.h"
 #include "common/proto/status.h"
-#include "tests/lib/hand.h"
+#include "tests/lib/unit/hand.h"
 
 #define TIMEOUT_MS 1000u
 

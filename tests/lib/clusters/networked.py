@@ -1,0 +1,32 @@
+"""networked.py - a cluster whose three nodes and clients each have a machine and a link of their own. Needs root."""
+import contextlib
+
+from kvtest import Cluster, Mount
+from clusters.machines import Machines, enter_net
+
+NODES = "node-1", "node-2", "node-3"
+CLIENT = "client"
+
+
+class NetworkedCluster(Cluster):
+    """Until close(), the calling thread is on the machines' hub. wires: as for Machines."""
+
+    def __init__(self, wires=None, clients=(CLIENT,), **how):
+        self.cleanup = contextlib.ExitStack()
+        home = self.cleanup.enter_context(open("/proc/thread-self/ns/net", "rb"))
+        self.machines = Machines([*NODES, *clients], wires or {})
+        self.cleanup.callback(self.machines.close)
+        self.cleanup.callback(enter_net, f"/proc/self/fd/{home.fileno()}")
+        super().__init__(len(NODES), hosts={i: self.machines[name].address for i, name in enumerate(NODES, 1)}, **how)
+
+    def command(self, i, extra=()):
+        return self.machines[f"node-{i}"].prefix() + super().command(i, extra)
+
+    def mount_on_client(self, options=(), name="mnt", **how):
+        self.mounts.append(Mount(self.config_path, self.dir / name, options, prefix=self.machines[CLIENT].prefix(),
+                                 **how))
+        return self.mounts[-1]
+
+    def remove(self):
+        self.cleanup.close()
+        super().remove()

@@ -1,0 +1,54 @@
+"""tokens.py - a cluster that requires tokens, without TLS."""
+import hashlib
+import secrets
+
+from features import wire
+from kvctl import kvctl
+from kvtest import START_LIMIT_S, Cluster, wait_until
+
+
+def new_token():
+    return "kvfs_" + secrets.token_hex(32)
+
+
+def bearer(token):
+    return {"Authorization": f"Bearer {token}"} if token else {}
+
+
+class TokenCluster(Cluster):
+    """Not started. Each token is in self.tokens[NAME] and in the file NAME.token."""
+
+    def __init__(self, **how):
+        admin = new_token()
+        auth = {"admin_sha256": hashlib.sha256(admin.encode()).hexdigest(),
+                "node_token_file": "node.token", "token_file": "admin.token"}
+        super().__init__(config={"auth": auth}, start=False, **how)
+        self.tokens = {"nobody": None}
+        self.save("admin", admin)
+        self.save("node", new_token())
+
+    def file(self, name):
+        return self.dir / f"{name}.token"
+
+    def save(self, name, *lines):
+        self.tokens[name] = lines[0]
+        self.file("next").write_text("".join(line + "\n" for line in lines))
+        self.file("next").rename(self.file(name))
+
+    def create(self, name, *options):
+        self.save(name, kvctl(self, "token", "create", name, *options).stdout.decode().strip())
+
+    def call(self, name, method, path, body=None, node=1):
+        return self.http(method, path, body, bearer(self.tokens[name]), node)
+
+    def send(self, name, *message, to=1, **fields):
+        return self.call(name, "POST", "/replica", wire.message(self.ring, *message, **fields), to)
+
+    def wait_alive(self):
+        def sees_all(i):
+            status = self.call("node", "GET", "/status", node=i).json()
+            self.ring = int(status["ring"]["fingerprint"], 16)
+            voting = {n["id"] for n in status["nodes"] if n["alive"] and not n["recovering"] and "cluster_id" in n}
+            return {f"node-{k}" for k in self.procs} <= voting
+
+        wait_until(lambda: all(map(sees_all, self.procs)), START_LIMIT_S, "the nodes see each other")

@@ -1,0 +1,204 @@
+/* mounts.c - two mounts of one testbed, without a kernel. */
+#include "tests/lib/testbed/mounts.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stdlib.h>
+#include <time.h>
+
+#include <cmocka.h>
+
+#include "fs/cache/feeding.h"
+
+#define POLL_NS 20000
+#define BEHIND_DELAY_MS 60000u /* so that only barriers store the changes */
+
+static void mount_one(struct world *w, struct mounted *m, bool write_behind)
+{
+    struct fs_opts opts = {.cluster = testbed_connect(w->bed),
+                           .defaults.umask = 022,
+                           .nocto = write_behind,
+                           .write_behind = write_behind,
+                           .writeback.timeout_ms = TESTBED_TIMEOUT_MS};
+
+    m->cluster = opts.cluster;
+    assert_int_equal(fs_new(&opts, &m->fs), 0);
+    caller_begin(w->callers, CALL_NONE, 0, 0, 0, &m->root);
+    caller_begin(w->callers, CALL_NONE, 10, 20, 0, &m->user);
+}
+
+static struct world *world_new(unsigned format, unsigned n_nodes, bool write_behind)
+{
+    struct world *w = calloc(1, sizeof(*w));
+
+    assert_non_null(w);
+    w->bed = testbed_new(format, n_nodes, MOUNTS_VALUE_MAX);
+    assert_int_equal(callers_new(&w->callers), 0);
+    mount_one(w, &w->a, write_behind);
+    mount_one(w, &w->b, false);
+    return w;
+}
+
+int mounts_setup(void **state)
+{
+    *state = world_new(FORMAT_NEWEST, TESTBED_NODES_MAX, false);
+    return 0;
+}
+
+int mounts_setup_one_node(void **state)
+{
+    *state = world_new(FORMAT_NEWEST, 1, false);
+    return 0;
+}
+
+int mounts_setup_format_1(void **state)
+{
+    *state = world_new(1, TESTBED_NODES_MAX, false);
+    return 0;
+}
+
+int mounts_setup_write_behind(void **state)
+{
+    struct world *w = world_new(FORMAT_NEWEST, TESTBED_NODES_MAX, true);
+    struct keycache_opts opts = {.write_behind = true,
+                                 .delay_ms = BEHIND_DELAY_MS,
+                                 .clean_bytes_max = KEYCACHE_CLEAN_BYTES_MAX,
+                                 .changed = cache_on_change,
+                                 .diverged = feeding_on_diverged,
+                                 .arg = fs_inodes(w->a.fs),
+                                 .setback = file_on_setback,
+                                 .identified = file_on_identified,
+                                 .unstored = file_on_unstored,
+                                 .files_arg = w->a.fs};
+
+    assert_int_equal(cluster_start_keycache(w->a.cluster, opts), 0);
+    testbed_follow(w->bed);
+    keycache_note_live(cluster_keycache(w->a.cluster), true);
+    cache_on_live(fs_inodes(w->a.fs), true);
+    *state = w;
+    return 0;
+}
+
+static void unmount_one(struct mounted *m)
+{
+    caller_end(&m->root);
+    caller_end(&m->user);
+    fs_free(m->fs);
+}
+
+int mounts_teardown(void **state)
+{
+    struct world *w = *state;
+
+    testbed_stop(w->bed);
+    unmount_one(&w->a);
+    unmount_one(&w->b);
+    callers_free(w->callers);
+    testbed_free(w->bed);
+    free(w);
+    return 0;
+}
+
+struct handle *mounted_create(struct mounted *m, const char *name, uint32_t mode, int flags,
+                              uint64_t *id)
+{
+    struct fs_entry e;
+    struct handle *h;
+
+    assert_int_equal(fs_create(m->fs, &m->root, 1, name, mode, O_RDWR | O_CREAT | flags, &e, &h),
+                     0);
+    if (id != NULL)
+        *id = e.id;
+    return h;
+}
+
+struct handle *mounted_open(struct mounted *m, const char *name, int flags, uint64_t *id)
+{
+    struct fs_entry e;
+    struct handle *h;
+    int err = -ESTALE;
+
+    for (unsigned i = 0; err == -ESTALE && i < 2; i++) { /* as the kernel does */
+        assert_int_equal(fs_lookup(m->fs, &m->root, 1, name, &e), 0);
+        err = fs_open(m->fs, &m->root, e.id, flags, &h);
+    }
+    assert_int_equal(err, 0);
+    if (id != NULL)
+        *id = e.id;
+    return h;
+}
+
+void mounted_write(struct mounted *m, struct handle *h, uint64_t off, const char *text)
+{
+    assert_int_equal(fs_write(m->fs, &m->root, h, off, span_str(text), false), 0);
+}
+
+void mounted_close(struct mounted *m, struct handle *h)
+{
+    assert_int_equal(fs_flush(m->fs, &m->root, h), 0);
+    assert_int_equal(fs_release(m->fs, &m->root, h), 0);
+}
+
+struct handle *mounted_overwrite(struct mounted *m, const char *name)
+{
+    struct fs_entry e;
+
+    if (fs_lookup(m->fs, &m->root, 1, name, &e) == -ENOENT)
+        return mounted_create(m, name, 0644, O_TRUNC, NULL);
+    return mounted_open(m, name, O_RDWR | O_TRUNC, NULL);
+}
+
+void mounted_put(struct mounted *m, const char *name, const char *text)
+{
+    struct handle *h = mounted_overwrite(m, name);
+
+    mounted_write(m, h, 0, text);
+    mounted_close(m, h);
+}
+
+/* --- threads that wait in the core --- */
+
+struct waiting {
+    struct list link;
+    pthread_t thread;
+};
+
+static pthread_mutex_t waiting_lock = PTHREAD_MUTEX_INITIALIZER;
+static struct list all_waiting = {&all_waiting, &all_waiting};
+
+__typeof__(caller_wait_step) __real_caller_wait_step, __wrap_caller_wait_step;
+void __wrap_caller_wait_step(pthread_cond_t *cond, pthread_mutex_t *lock)
+{
+    struct waiting me = {.thread = pthread_self()};
+
+    pthread_mutex_lock(&waiting_lock);
+    list_insert(&all_waiting, &me.link);
+    pthread_mutex_unlock(&waiting_lock);
+    __real_caller_wait_step(cond, lock);
+    pthread_mutex_lock(&waiting_lock);
+    list_remove(&me.link);
+    pthread_mutex_unlock(&waiting_lock);
+}
+
+static bool is_waiting(pthread_t thread)
+{
+    bool is = false;
+
+    pthread_mutex_lock(&waiting_lock);
+    for (struct list *l = all_waiting.next; l != &all_waiting; l = l->next)
+        is |= pthread_equal(container_of(l, struct waiting, link)->thread, thread) != 0;
+    pthread_mutex_unlock(&waiting_lock);
+    return is;
+}
+
+bool ended_early(pthread_t thread)
+{
+    while (pthread_tryjoin_np(thread, NULL) != 0) {
+        if (is_waiting(thread))
+            return false;
+        (void)nanosleep(&(struct timespec){.tv_nsec = POLL_NS}, NULL);
+    }
+    return true;
+}
