@@ -13,14 +13,15 @@
 #include "common/client/register/reservations.h"
 #include "common/ring/layout_change.h"
 #include "tests/lib/unit/layouts.h"
-#include "tests/lib/sim/world.h"
+#include "tests/lib/sim/sim.h"
 
 #define N_NODES 6U
 #define LARGE_LEN (CHUNK_SIZE / 2) /* too large for the client to cache */
 #define SECOND_US UINT64_C(1000000)
 
 struct fixture {
-    struct world w; /* its client is the admin */
+    struct sim *sim;
+    struct client *admin; /* of the sim */
     char name[16];
     struct span key;
     struct membership *membership; /* of the user, which learns of layouts only from nodes */
@@ -38,7 +39,7 @@ struct fixture {
 
 static bool is_old(const struct fixture *f, unsigned node)
 {
-    return ring_is_replica(f->w.ring, LAYOUT_KEY, node);
+    return ring_is_replica(f->sim->first->ring, LAYOUT_KEY, node);
 }
 
 /* Finds a key with the replicas of LAYOUT_KEY. */
@@ -49,7 +50,7 @@ static void choose_key(struct fixture *f)
         f->key = span_str(f->name);
         n_same = 0;
         for (unsigned place = 0; place < 3; place++)
-            n_same += is_old(f, ring_replicas(f->w.ring, f->key)[place]);
+            n_same += is_old(f, ring_replicas(f->sim->first->ring, f->key)[place]);
     }
 }
 
@@ -59,15 +60,16 @@ static int setup(void **state)
     struct fixture *f = test_calloc(1, sizeof(*f));
     struct client_opts opts = {.seed = 2, .proposer = BALLOT_STEP_MAX + 1, .timeout_ms = 1000};
 
-    world_open(&f->w, N_NODES, 2);
+    f->sim = sim_new_steady(N_NODES, 2);
+    f->admin = f->sim->clients[0]->client;
     choose_key(f);
     for (unsigned i = 0; i < LARGE_LEN; i++)
         bytes[i] = (uint8_t)(i % 251);
     assert_int_equal(value_copy(span_of(bytes, LARGE_LEN), &f->bytes), 0);
-    assert_int_equal(membership_new(f->w.layout, &f->membership), 0);
+    assert_int_equal(membership_new(f->sim->first, &f->membership), 0);
     assert_int_equal(health_new(f->membership, &f->health), 0);
-    health_pin_cluster(f->health, health_cluster(f->w.health));
-    opts.transport = &f->w.transport;
+    health_pin_cluster(f->health, health_cluster(f->sim->clients[0]->health));
+    opts.transport = &f->sim->clients[0]->transport;
     opts.health = f->health;
     opts.reservations = f->reservations = reservations_new(0);
     assert_int_equal(client_new(&opts, &f->user), 0);
@@ -83,12 +85,12 @@ static int teardown(void **state)
     value_fini(&f->value);
     value_fini(&f->bytes);
     client_stop_background(f->user);
-    world_run(&f->w, 20 * SECOND_US);
+    sim_run(f->sim, 20 * SECOND_US);
     client_free(f->user);
     reservations_free(f->reservations);
     health_free(f->health);
     membership_free(f->membership);
-    world_close(&f->w);
+    sim_free(f->sim);
     test_free(f);
     return 0;
 }
@@ -150,8 +152,8 @@ static int await(struct fixture *f, const struct op *op)
 {
     assert_non_null(op);
     for (f->done = false; !f->done;)
-        assert_true(world_step(&f->w));
-    world_run(&f->w, 0);
+        sim_step(f->sim);
+    sim_run(f->sim, 0);
     return f->err;
 }
 
@@ -225,34 +227,34 @@ static struct layout *removal(const struct fixture *f, bool of_old)
     for (unsigned i = 0; i < N_NODES; i++)
         if (is_old(f, i) == of_old)
             nodes[change.n_nodes++] =
-                (struct node_change){.action = NODE_REMOVE, .id = f->w.layout->nodes[i].id};
-    assert_int_equal(layout_begin(f->w.layout, &change, &next, NULL), 0);
+                (struct node_change){.action = NODE_REMOVE, .id = f->sim->first->nodes[i].id};
+    assert_int_equal(layout_begin(f->sim->first, &change, &next, NULL), 0);
     return next;
 }
 
 static void spread(struct fixture *f)
 {
     for (unsigned i = 0; i < N_NODES; i++)
-        assert_int_equal(hello(f, f->w.client, i, NULL), 0);
+        assert_int_equal(hello(f, f->admin, i, NULL), 0);
 }
 
 static void advance_to(struct fixture *f, enum layout_phase phase)
 {
-    while (client_layout(f->w.client)->phase != phase) {
+    while (client_layout(f->admin)->phase != phase) {
         struct layout *next;
 
-        if (layout_advance(client_layout(f->w.client), &next, NULL) == -EALREADY)
+        if (layout_advance(client_layout(f->admin), &next, NULL) == -EALREADY)
             next = removal(f, true);
-        assert_int_equal(propose(f, f->w.client, next), 0);
+        assert_int_equal(propose(f, f->admin, next), 0);
         spread(f);
     }
-    world_reset_counts(&f->w);
+    sim_reset_counts(f->sim);
 }
 
 static void set_dead(struct fixture *f, bool old)
 {
     for (unsigned i = 0; i < N_NODES; i++)
-        f->w.nodes[i].dead = is_old(f, i) == old;
+        f->sim->nodes[i].refuses = is_old(f, i) == old;
 }
 
 /* Ends the change, lets the user notice as a probe would, and switches the old nodes off. */
@@ -260,7 +262,7 @@ static void retire_old_nodes(struct fixture *f)
 {
     advance_to(f, LAYOUT_CLEANUP);
     assert_int_equal(hello(f, f->user, 0, NULL), 0);
-    world_run(&f->w, SECOND_US);
+    sim_run(f->sim, SECOND_US);
     set_dead(f, true);
 }
 
@@ -269,7 +271,7 @@ static unsigned n_accepts(const struct fixture *f)
     unsigned n = 0;
 
     for (unsigned i = 0; i < N_NODES; i++)
-        n += f->w.nodes[i].n_calls[MSG_ACCEPT];
+        n += f->sim->nodes[i].n_calls[MSG_ACCEPT];
     return n;
 }
 
@@ -282,10 +284,10 @@ static void a_stale_reader_follows_at_once_and_copies_nothing(void **state)
 
     assert_int_equal(put(f, 0, 10, NULL), 0);
     advance_to(f, LAYOUT_MOVING);
-    start_us = f->w.now_us;
+    start_us = f->sim->now_us;
     assert_reads(f, 10);
-    assert_int_equal(f->w.now_us - start_us, 2 * f->w.nodes[0].delay_us);
-    world_run(&f->w, SECOND_US);
+    assert_int_equal(f->sim->now_us - start_us, 2 * f->sim->nodes[0].delay_us);
+    sim_run(f->sim, SECOND_US);
     assert_int_equal(n_accepts(f), 0);
 }
 
@@ -293,15 +295,15 @@ static void nodes_that_are_behind_are_asked_again_and_stay_healthy(void **state)
 {
     struct fixture *f = *state;
     struct message m = {.kind = MSG_READ, .key = f->key};
-    struct ask_args args = {.node = ring_replicas(f->w.ring, f->key)[0], .m = &m};
+    struct ask_args args = {.node = ring_replicas(f->sim->first->ring, f->key)[0], .m = &m};
     struct op *op;
 
-    assert_int_equal(propose(f, f->w.client, removal(f, true)), 0);
+    assert_int_equal(propose(f, f->admin, removal(f, true)), 0);
     f->done = false;
-    op = client_ask(f->w.client, &args, on_asked, f);
-    world_run(&f->w, 10000);
+    op = client_ask(f->admin, &args, on_asked, f);
+    sim_run(f->sim, 10000);
     assert_false(f->done);
-    assert_false(health_get(f->w.health, args.node).doubtful);
+    assert_false(health_get(f->sim->clients[0]->health, args.node).doubtful);
     spread(f);
     assert_int_equal(await(f, op), 0);
 }
@@ -311,7 +313,7 @@ static void a_pinned_request_fails_in_a_newer_layout(void **state)
     struct fixture *f = *state;
 
     advance_to(f, LAYOUT_JOINING);
-    assert_int_equal(hello(f, f->user, 0, f->w.layout), -ECHRNG);
+    assert_int_equal(hello(f, f->user, 0, f->sim->first), -ECHRNG);
     assert_int_equal(client_layout(f->user)->epoch, 1);
 }
 
@@ -319,10 +321,10 @@ static void the_second_proposal_loses_and_adopts_the_first(void **state)
 {
     struct fixture *f = *state;
 
-    assert_int_equal(propose(f, f->w.client, removal(f, true)), 0);
+    assert_int_equal(propose(f, f->admin, removal(f, true)), 0);
     assert_int_equal(propose(f, f->user, removal(f, false)), -EBUSY);
     assert_int_equal(ring_fingerprint(client_layout(f->user)->target),
-                     ring_fingerprint(client_layout(f->w.client)->target));
+                     ring_fingerprint(client_layout(f->admin)->target));
 }
 
 static void a_write_needs_both_rings_and_an_abort_only_the_old_one(void **state)
@@ -335,8 +337,8 @@ static void a_write_needs_both_rings_and_an_abort_only_the_old_one(void **state)
     assert_int_equal(put(f, 0, 10, NULL), -EHOSTDOWN);
     set_dead(f, false);
     assert_int_equal(put(f, 0, 10, NULL), -EHOSTDOWN);
-    assert_int_equal(layout_abort(client_layout(f->w.client), &aborted, NULL), 0);
-    assert_int_equal(propose(f, f->w.client, aborted), 0);
+    assert_int_equal(layout_abort(client_layout(f->admin), &aborted, NULL), 0);
+    assert_int_equal(propose(f, f->admin, aborted), 0);
     assert_int_equal(await(f, client_refresh_layout(f->user, on_layout, f)), 0);
     assert_true(client_layout(f->user)->aborted);
 }
@@ -362,10 +364,10 @@ static void repair_keeps_the_version_and_counters_rise_across_epochs(void **stat
     struct ballot before;
 
     assert_int_equal(put(f, 0, LARGE_LEN, NULL), 0);
-    assert_int_equal(await(f, client_settle(f->w.client, &fast_clock, on_written, f)), 0);
+    assert_int_equal(await(f, client_settle(f->admin, &fast_clock, on_written, f)), 0);
     before = f->version;
     advance_to(f, LAYOUT_MOVING);
-    assert_int_equal(await(f, client_mend(f->w.client, &mend, on_mended, f)), 0);
+    assert_int_equal(await(f, client_mend(f->admin, &mend, on_mended, f)), 0);
     assert_int_equal(ballot_cmp(f->version, before), 0);
     retire_old_nodes(f);
     assert_int_equal(put(f, LARGE_LEN, LARGE_LEN, NULL), 0);
@@ -376,7 +378,7 @@ static void repair_keeps_the_version_and_counters_rise_across_epochs(void **stat
 static void check_unmigrated_patch(struct fixture *f, size_t keep, size_t size)
 {
     assert_int_equal(put(f, 0, keep, NULL), 0);
-    world_run(&f->w, SECOND_US);
+    sim_run(f->sim, SECOND_US);
     advance_to(f, LAYOUT_MOVING);
     assert_int_equal(put(f, keep, size, NULL), 0);
     advance_to(f, LAYOUT_CLEANUP);

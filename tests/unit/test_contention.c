@@ -7,7 +7,7 @@
 
 #include "common/client/register/reservations.h"
 #include "tests/lib/unit/replica_rig.h"
-#include "tests/lib/sim/world.h"
+#include "tests/lib/sim/sim.h"
 
 #define LARGE_LEN 200000U
 
@@ -106,32 +106,32 @@ static void start_write(struct writer *w)
 
 static void a_slow_writer_and_a_frequent_one_both_succeed(void **state)
 {
-    static struct world world;
+    struct sim *sim;
     struct writer slow = {.len = LARGE_LEN}, fast = {.len = 1};
     struct client_opts opts;
 
     (void)state;
-    world_open(&world, 3, 2);
+    sim = sim_new_steady(3, 2);
     for (unsigned i = 0; i < 3; i++)
-        world.nodes[i].blocks_us = 200000;
-    slow.client = world.client;
-    opts = *client_options(world.client);
+        sim->nodes[i].blocks_us = 200000;
+    slow.client = sim->clients[0]->client;
+    opts = *client_options(sim->clients[0]->client);
     opts.seed++;
     opts.proposer = BALLOT_STEP_MAX + 1;
     opts.outcomes = NULL;
     opts.reservations = reservations_new(CONTENDED_US);
     assert_int_equal(client_new(&opts, &fast.client), 0);
     for (unsigned i = 0; i < 30; i++) { /* longer than the fast writer's timeout */
-        for (start_write(&slow); slow.busy; world_run(&world, 20000))
+        for (start_write(&slow); slow.busy; sim_run(sim, 20000))
             if (!fast.busy)
                 start_write(&fast);
     }
     client_stop_background(fast.client);
-    world_run(&world, 20000000);
+    sim_run(sim, 20000000);
     assert_false(fast.busy);
     client_free(fast.client);
     reservations_free(opts.reservations);
-    world_close(&world);
+    sim_free(sim);
 }
 
 #define RIG_TEST(test) cmocka_unit_test_setup_teardown(test, rig_setup, rig_teardown)

@@ -13,7 +13,7 @@
 #include "common/proto/key_class.h"
 #include "common/proto/rename_note.h"
 #include "common/proto/scope.h"
-#include "tests/lib/sim/world.h"
+#include "tests/lib/sim/sim.h"
 
 #define KEY span_str("team/a")
 #define GROUP UINT64_C(0x3132333435363738)
@@ -195,11 +195,11 @@ static void on_written(void *arg, struct write_result *res)
     *res = (struct write_result){0};
 }
 
-static int await(struct world *w, struct op *op, struct awaited *call)
+static int await(struct sim *s, struct op *op, struct awaited *call)
 {
     assert_non_null(op);
     for (call->done = false; !call->done;)
-        assert_true(world_step(w));
+        sim_step(s);
     return call->res.err;
 }
 
@@ -211,83 +211,84 @@ static int store_edit(void *ctx, const struct record *cur, struct value cur_valu
     return 0;
 }
 
-static void store(struct world *w, struct span key, struct record r)
+static void store(struct sim *s, struct span key, struct record r)
 {
     struct write_args args = {.key = key, .edit = store_edit, .ctx = &r, .raw = true};
     struct awaited call = {0};
 
-    assert_int_equal(await(w, client_write(w->client, &args, on_written, &call), &call), 0);
+    assert_int_equal(await(s, client_write(s->clients[0]->client, &args, on_written, &call), &call),
+                     0);
     write_result_fini(&call.res);
 }
 
-static int make_link(struct world *w, struct link_args args, struct awaited *call)
+static int make_link(struct sim *s, struct link_args args, struct awaited *call)
 {
-    return await(w, client_link(w->client, &args, on_written, call), call);
+    return await(s, client_link(s->clients[0]->client, &args, on_written, call), call);
 }
 
-static void finish(struct world *w, struct awaited *call)
+static void finish(struct sim *s, struct awaited *call)
 {
     write_result_fini(&call->res);
-    world_run(w, 1000000);
-    world_close(w);
+    sim_run(s, 1000000);
+    sim_free(s);
 }
 
 static void a_file_has_at_most_so_many_names(void **state)
 {
     struct buf ids = {0};
     struct awaited call = {0};
-    struct world w;
+    struct sim *s;
 
     (void)state;
-    world_open(&w, 3, 3);
+    s = sim_new_steady(3, 3);
     for (uint64_t id = 1; id <= LINKS_MAX - 2; id++)
         buf_u64(&ids, id);
-    store(&w, KEY, home_with(buf_span(&ids)));
-    assert_int_equal(make_link(&w, (struct link_args){KEY, .to = span_str("b")}, &call), 0);
+    store(s, KEY, home_with(buf_span(&ids)));
+    assert_int_equal(make_link(s, (struct link_args){KEY, .to = span_str("b")}, &call), 0);
     assert_int_equal(record_n_links(&call.res.rec.rec), LINKS_MAX);
     assert_true(span_eq(buf_span(&call.res.home), KEY));
     assert_true(call.res.rec.rec.ctime_ns != plain.ctime_ns);
-    assert_int_equal(make_link(&w, (struct link_args){KEY, .to = span_str("c")}, &call), -EMLINK);
+    assert_int_equal(make_link(s, (struct link_args){KEY, .to = span_str("c")}, &call), -EMLINK);
     assert_true(call.res.certain);
     buf_fini(&ids);
-    finish(&w, &call);
+    finish(s, &call);
 }
 
 static void a_link_follows_its_file_and_refuses_what_posix_does(void **state)
 {
     struct link_args args = {KEY, span_str("b"), .file = plain.rdev + 1};
     struct awaited call = {0};
-    struct world w;
+    struct sim *s;
 
     (void)state;
-    world_open(&w, 3, 3);
-    store(&w, KEY, plain);
-    store(&w, span_str("dir/"), plain);
-    assert_int_equal(make_link(&w, args, &call), -ENOENT);
-    assert_int_equal(make_link(&w, (struct link_args){KEY, .to = KEY}, &call), -EEXIST);
-    assert_int_equal(make_link(&w, (struct link_args){span_str("dir/"), .to = args.to}, &call),
+    s = sim_new_steady(3, 3);
+    store(s, KEY, plain);
+    store(s, span_str("dir/"), plain);
+    assert_int_equal(make_link(s, args, &call), -ENOENT);
+    assert_int_equal(make_link(s, (struct link_args){KEY, .to = KEY}, &call), -EEXIST);
+    assert_int_equal(make_link(s, (struct link_args){span_str("dir/"), .to = args.to}, &call),
                      -EPERM);
     args.file = plain.rdev;
-    assert_int_equal(make_link(&w, args, &call), 0);
-    store(&w, span_str("c"), (struct record){.flags = RECORD_TOMBSTONE});
+    assert_int_equal(make_link(s, args, &call), 0);
+    store(s, span_str("c"), (struct record){.flags = RECORD_TOMBSTONE});
     args.to = span_str("c");
-    assert_int_equal(make_link(&w, args, &call), 0);
+    assert_int_equal(make_link(s, args, &call), 0);
     assert_int_equal(record_n_links(&call.res.rec.rec), 3);
-    finish(&w, &call);
+    finish(s, &call);
 }
 
 static void a_file_without_a_number_gets_one(void **state)
 {
     struct link_args args = {KEY, span_str("b"), .number = 77};
     struct awaited call = {0};
-    struct world w;
+    struct sim *s;
 
     (void)state;
-    world_open(&w, 3, 3);
-    store(&w, KEY, (struct record){0});
-    assert_int_equal(make_link(&w, args, &call), 0);
+    s = sim_new_steady(3, 3);
+    store(s, KEY, (struct record){0});
+    assert_int_equal(make_link(s, args, &call), 0);
     assert_int_equal(call.res.rec.rec.rdev, 77);
-    finish(&w, &call);
+    finish(s, &call);
 }
 
 static int delete_edit(void *ctx, const struct record *cur, struct value cur_value,
@@ -305,18 +306,19 @@ static void the_longest_key_has_an_internal_home(void **state)
     struct write_args unlink = {.key = longest, .edit = delete_edit};
     struct link_args args = {KEY, .to = longest, .no_tokens = true};
     struct awaited call = {0};
-    struct world w;
+    struct sim *s;
 
     (void)state;
-    world_open(&w, 5, 3);
-    store(&w, KEY, plain);
-    assert_int_equal(make_link(&w, args, &call), 0);
-    assert_int_equal(await(&w, client_write(w.client, &unlink, on_written, &call), &call), 0);
+    s = sim_new_steady(5, 3);
+    store(s, KEY, plain);
+    assert_int_equal(make_link(s, args, &call), 0);
+    assert_int_equal(
+        await(s, client_write(s->clients[0]->client, &unlink, on_written, &call), &call), 0);
     assert_int_equal(call.res.n_links_left, 1);
     assert_int_equal(call.res.home.len, STORED_KEY_LEN_MAX);
-    assert_int_equal(make_link(&w, args, &call), 0);
+    assert_int_equal(make_link(s, args, &call), 0);
     assert_int_equal(key_class_of(buf_span(&call.res.home)), KEY_HOME);
-    finish(&w, &call);
+    finish(s, &call);
 }
 
 static void older_formats_refuse_links_and_name_the_remedy(void **state)
@@ -325,15 +327,15 @@ static void older_formats_refuse_links_and_name_the_remedy(void **state)
     for (unsigned format = 1; format < 3; format++) {
         struct link_args args = {KEY, .to = span_str("b")};
         struct awaited call = {0};
-        struct world w;
+        struct sim *s;
 
-        world_open(&w, 3, format);
-        store(&w, KEY, (struct record){0});
-        assert_int_equal(make_link(&w, args, &call), -EOPNOTSUPP);
+        s = sim_new_steady(3, format);
+        store(s, KEY, (struct record){0});
+        assert_int_equal(make_link(s, args, &call), -EOPNOTSUPP);
         assert_non_null(strstr(call.res.why.msg, "kvctl upgrade"));
-        world_upgrade(&w, 3);
-        assert_int_equal(make_link(&w, args, &call), 0);
-        finish(&w, &call);
+        sim_upgrade_now(s, 3);
+        assert_int_equal(make_link(s, args, &call), 0);
+        finish(s, &call);
     }
 }
 

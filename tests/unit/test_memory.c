@@ -13,7 +13,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "tests/lib/sim/world.h"
+#include "tests/lib/sim/sim.h"
 
 #define SWEEP_MAX 5000u
 
@@ -56,6 +56,25 @@ void *__wrap_calloc(size_t n, size_t size)
 void *__wrap_realloc(void *p, size_t size)
 {
     return fails() ? NULL : __real_realloc(p, size);
+}
+
+/* The simulated network is not under test, and needs its memory. */
+__typeof__(sim_alloc) __wrap_sim_alloc;
+void *__wrap_sim_alloc(size_t size)
+{
+    return __real_calloc(1, size);
+}
+
+__typeof__(sim_blob_new) __real_sim_blob_new, __wrap_sim_blob_new;
+struct blob *__wrap_sim_blob_new(size_t len)
+{
+    unsigned left = until_failure;
+    struct blob *b;
+
+    until_failure = UINT32_MAX;
+    b = __real_sim_blob_new(len);
+    until_failure = left;
+    return b;
 }
 
 /* --- operations ------------------------------------------------------------------------------- */
@@ -109,42 +128,41 @@ static int edit_append(void *ctx, const struct record *cur, struct value cur_val
 }
 
 /* Runs an operation to its end. op NULL: there was no memory to start it. */
-static void finish(struct world *w, const struct op *op, struct outcome *o)
+static void finish(struct sim *s, const struct op *op, struct outcome *o)
 {
     if (op == NULL) {
         assert_int_equal(o->n_done, 0);
         *o = (struct outcome){.n_done = 1, .err = -ENOMEM, .certain = true};
     }
-    while (world_step(w))
-        continue;
+    sim_drain(s);
     assert_int_equal(o->n_done, 1);
 }
 
-static struct outcome append(struct world *w)
+static struct outcome append(struct sim *s)
 {
     struct write_args args = {.key = span_str("k"), .edit = edit_append, .want_value = true};
     struct outcome o = {0};
 
-    finish(w, client_write(w->client, &args, on_written, &o), &o);
+    finish(s, client_write(s->clients[0]->client, &args, on_written, &o), &o);
     return o;
 }
 
-static struct outcome read_value(struct world *w)
+static struct outcome read_value(struct sim *s)
 {
     struct read_args args = {
         .key = span_str("k"), .want_value = true, .length = READ_ALL, .peek = true};
     struct outcome o = {0};
 
-    finish(w, client_read(w->client, &args, on_read, &o), &o);
+    finish(s, client_read(s->clients[0]->client, &args, on_read, &o), &o);
     return o;
 }
 
-static struct outcome list_keys(struct world *w)
+static struct outcome list_keys(struct sim *s)
 {
     struct list_args args = {.limit = 10, .delimiter = true};
     struct outcome o = {0};
 
-    finish(w, client_list(w->client, &args, on_listed, &o), &o);
+    finish(s, client_list(s->clients[0]->client, &args, on_listed, &o), &o);
     return o;
 }
 
@@ -155,35 +173,35 @@ static struct outcome list_keys(struct world *w)
  */
 static bool sweep_once(unsigned n, unsigned failures)
 {
-    struct world w;
+    struct sim *s;
     struct outcome got;
     unsigned least = 0, most = 0;
     bool through;
 
-    world_open(&w, 3, 1);
+    s = sim_new_steady(3, 1);
     until_failure = n;
     n_failures = failures;
     for (unsigned i = 0; i < 3; i++) {
-        got = append(&w);
+        got = append(s);
         assert_int_not_equal(got.err, -EINVAL); /* no node saw half a message */
         least += got.err == 0;
         most += got.err == 0 || !got.certain;
     }
-    got = read_value(&w);
+    got = read_value(s);
     assert_int_not_equal(got.err, -EINVAL);
     assert_true(got.err < 0 || (got.value.len >= least && got.value.len <= most));
     value_fini(&got.value);
-    got = list_keys(&w);
+    got = list_keys(s);
     assert_true(got.err < 0 || got.n_listed <= 1);
     through = n_failures == failures;
     until_failure = UINT32_MAX;
 
-    got = read_value(&w);
+    got = read_value(s);
     assert_int_equal(got.err, 0);
     assert_true(got.value.len >= least && got.value.len <= most);
     assert_memory_equal(got.value.data, "abc", got.value.len);
     value_fini(&got.value);
-    world_close(&w);
+    sim_free(s);
     return through;
 }
 
@@ -233,28 +251,28 @@ static bool sweep_patches_once(unsigned n, struct pinned *byte)
     struct write_args args = {.key = span_str("k"), .edit = edit_stride, .ctx = byte};
     unsigned least = 0, most = 0;
     struct outcome got;
-    struct world w;
+    struct sim *s;
 
-    world_open(&w, 3, 2);
+    s = sim_new_steady(3, 2);
     until_failure = n;
     n_failures = 1;
     for (unsigned i = 0; i < 3; i++) {
         got = (struct outcome){0};
-        w.nodes[i].dead = true;
-        finish(&w, client_write(w.client, &args, on_written, &got), &got);
-        w.nodes[i].dead = false;
+        s->nodes[i].refuses = true;
+        finish(s, client_write(s->clients[0]->client, &args, on_written, &got), &got);
+        s->nodes[i].refuses = false;
         least += got.err == 0;
         most += got.err == 0 || !got.certain;
     }
     until_failure = UINT32_MAX;
-    got = read_value(&w);
+    got = read_value(s);
     assert_int_equal(got.err, 0);
     assert_true(least >= 2);
     assert_in_range(got.value.len, least * STRIDE, most * STRIDE);
     for (size_t at = 0; at < got.value.len; at += STRIDE)
         assert_string_equal((const char *)got.value.data + at, "x");
     value_fini(&got.value);
-    world_close(&w);
+    sim_free(s);
     return n_failures == 1;
 }
 
@@ -302,15 +320,15 @@ static void a_page_of_a_listing_is_whole_or_an_error(void **state)
 {
     static const char *const keys[] = {"key 1", "key 2", "key 3", "key 4"};
     struct list_args args = {.limit = 3};
-    struct world w;
+    struct sim *s;
 
     (void)state;
-    world_open(&w, 3, 1);
+    s = sim_new_steady(3, 1);
     for (unsigned i = 0; i < 4; i++) {
         struct write_args put = {.key = span_str(keys[i]), .edit = edit_make};
         struct outcome o = {0};
 
-        finish(&w, client_write(w.client, &put, on_written, &o), &o);
+        finish(s, client_write(s->clients[0]->client, &put, on_written, &o), &o);
         assert_int_equal(o.err, 0);
     }
     for (unsigned n = 0, left = 0; left == 0; n++) {
@@ -319,12 +337,12 @@ static void a_page_of_a_listing_is_whole_or_an_error(void **state)
         assert_true(n < SWEEP_MAX);
         until_failure = n;
         n_failures = 1;
-        finish(&w, client_list(w.client, &args, on_page, &o), &o);
+        finish(s, client_list(s->clients[0]->client, &args, on_page, &o), &o);
         left = n_failures;
         until_failure = UINT32_MAX;
         assert_true(o.err < 0 || o.n_listed == 3);
     }
-    world_close(&w);
+    sim_free(s);
 }
 
 int main(void)

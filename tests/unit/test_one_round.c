@@ -8,13 +8,14 @@
 #include <cmocka.h>
 
 #include "common/client/register/reservations.h"
-#include "tests/lib/sim/world.h"
+#include "tests/lib/sim/sim.h"
 
 #define SETTLE_US 1000U
 #define ANY_SIZE UINT64_MAX
 
 struct fixture {
-    struct world w;
+    struct sim *sim;
+    struct client *client; /* of the sim */
     struct client *us, *rival;
     bool done;
     int err;
@@ -24,7 +25,7 @@ struct fixture {
 
 static struct client *process_new(struct fixture *f, uint64_t number, const char *self_id)
 {
-    struct client_opts opts = *client_options(f->w.client);
+    struct client_opts opts = *client_options(f->client);
     struct client *c;
 
     opts.seed = number;
@@ -43,7 +44,7 @@ static void process_free(struct fixture *f, struct client *c)
     struct reservations *table = client_options(c)->reservations;
 
     client_stop_background(c);
-    world_run(&f->w, 20000000);
+    sim_run(f->sim, 20000000);
     client_free(c);
     reservations_free(table);
 }
@@ -52,7 +53,8 @@ static int setup_format(void **state, unsigned format)
 {
     struct fixture *f = test_calloc(1, sizeof(*f));
 
-    world_open(&f->w, 3, format);
+    f->sim = sim_new_steady(3, format);
+    f->client = f->sim->clients[0]->client;
     f->us = process_new(f, 1, NULL);
     f->rival = process_new(f, 2, NULL);
     *state = f;
@@ -75,7 +77,7 @@ static int teardown(void **state)
 
     process_free(f, f->us);
     process_free(f, f->rival);
-    world_close(&f->w);
+    sim_free(f->sim);
     test_free(f);
     return 0;
 }
@@ -106,8 +108,8 @@ static int await(struct fixture *f, const struct op *op)
 {
     assert_non_null(op);
     for (f->done = false; !f->done;)
-        assert_true(world_step(&f->w));
-    world_run(&f->w, 0);
+        sim_step(f->sim);
+    sim_run(f->sim, 0);
     return f->err;
 }
 
@@ -131,13 +133,14 @@ static int write_key(struct fixture *f, struct client *c, uint64_t if_size, bool
                               .want_value = true,
                               .reserve = reserve};
 
-    world_reset_counts(&f->w);
+    sim_reset_counts(f->sim);
     return await(f, client_write(c, &args, on_written, f));
 }
 
 static unsigned n_calls(const struct fixture *f, enum message_kind kind)
 {
-    return f->w.nodes[0].n_calls[kind] + f->w.nodes[1].n_calls[kind] + f->w.nodes[2].n_calls[kind];
+    return f->sim->nodes[0].n_calls[kind] + f->sim->nodes[1].n_calls[kind] +
+           f->sim->nodes[2].n_calls[kind];
 }
 
 /* Returns how many PREPAREs it took. */
@@ -160,7 +163,7 @@ static void read_key(struct fixture *f, struct client *c, bool prepare)
 
 static unsigned replica_at(const struct fixture *f, unsigned place)
 {
-    return ring_replicas(f->w.ring, span_str("k"))[place];
+    return ring_replicas(f->sim->ring, span_str("k"))[place];
 }
 
 static void promise(struct fixture *f, unsigned place, uint64_t counter)
@@ -168,7 +171,7 @@ static void promise(struct fixture *f, unsigned place, uint64_t counter)
     struct message m = {.kind = MSG_PREPARE, .key = span_str("k"), .ballot = {counter, 1, 0}};
     struct ask_args args = {.node = replica_at(f, place), .m = &m};
 
-    assert_int_equal(await(f, client_ask(f->w.client, &args, on_asked, f)), 0);
+    assert_int_equal(await(f, client_ask(f->client, &args, on_asked, f)), 0);
 }
 
 /* --- what is saved ---------------------------------------------------------------------------- */
@@ -221,9 +224,9 @@ static void a_rename_after_a_write_prepares_only_its_target(void **state)
     struct rename_args args = {.from = span_str("k"), .to = span_str("to"), .edit = allow_rename};
 
     append(f, f->us);
-    world_reset_counts(&f->w);
+    sim_reset_counts(f->sim);
     assert_int_equal(await(f, client_rename(f->us, &args, on_written, f)), 0);
-    world_run(&f->w, SETTLE_US);
+    sim_run(f->sim, SETTLE_US);
     assert_int_equal(n_calls(f, MSG_PREPARE), 2);
     assert_int_equal(n_calls(f, MSG_ACCEPT), 9);
     read_key(f, f->rival, false);
@@ -234,14 +237,14 @@ static void a_node_asks_itself_first(void **state)
 {
     struct fixture *f = *state;
     unsigned self = replica_at(f, 2);
-    struct client *c = process_new(f, 3, f->w.layout->nodes[self].id);
+    struct client *c = process_new(f, 3, f->sim->first->nodes[self].id);
 
     assert_int_equal(append(f, c), 2);
-    assert_int_equal(f->w.nodes[self].n_calls[MSG_PREPARE], 1);
+    assert_int_equal(f->sim->nodes[self].n_calls[MSG_PREPARE], 1);
     client_stop_background(c);
     read_key(f, c, false);
     assert_int_equal(n_calls(f, MSG_READ), 2);
-    assert_int_equal(f->w.nodes[self].n_calls[MSG_READ], 1);
+    assert_int_equal(f->sim->nodes[self].n_calls[MSG_READ], 1);
     process_free(f, c);
 }
 
@@ -277,12 +280,12 @@ static void write_to_a_minority(struct fixture *f)
     struct op *op = client_write(f->us, &args, on_written, f);
 
     for (unsigned place = 1; place < 3; place++)
-        f->w.nodes[replica_at(f, place)].delay_us = 5000000;
-    world_run(&f->w, SETTLE_US);
+        f->sim->nodes[replica_at(f, place)].delay_us = 5000000;
+    sim_run(f->sim, SETTLE_US);
     op_cancel(op);
     assert_int_equal(await(f, op), -EINTR);
     for (unsigned place = 1; place < 3; place++)
-        f->w.nodes[replica_at(f, place)].delay_us = 100;
+        f->sim->nodes[replica_at(f, place)].delay_us = 100;
 }
 
 static void a_step_is_tried_once(void **state)
@@ -322,8 +325,8 @@ static void a_refused_write_that_a_minority_stored_applies_once(void **state)
     struct fixture *f = *state;
 
     append(f, f->us);
-    promise(f, 1, f->w.now_us);
-    promise(f, 2, f->w.now_us);
+    promise(f, 1, f->sim->now_us);
+    promise(f, 2, f->sim->now_us);
     assert_true(append(f, f->us) > 0);
     assert_int_equal(f->rec.size, 2);
 }
@@ -348,7 +351,7 @@ static void a_contended_key_takes_two_rounds_for_a_while(void **state)
     append(f, f->rival);
     append(f, f->us);
     assert_int_equal(append(f, f->us), 2);
-    world_run(&f->w, CONTENDED_US);
+    sim_run(f->sim, CONTENDED_US);
     append(f, f->us);
     assert_int_equal(append(f, f->us), 0);
 }
@@ -357,7 +360,7 @@ static void a_read_that_a_minority_promised_reserves_nothing(void **state)
 {
     struct fixture *f = *state;
 
-    promise(f, 1, f->w.now_us + SETTLE_US);
+    promise(f, 1, f->sim->now_us + SETTLE_US);
     read_key(f, f->us, true);
     assert_true(append(f, f->us) > 0);
 }
@@ -367,9 +370,9 @@ static void a_reservation_expires_counting_from_its_prepare(void **state)
     struct fixture *f = *state;
 
     append(f, f->us);
-    world_run(&f->w, RESERVATION_US / 2);
+    sim_run(f->sim, RESERVATION_US / 2);
     assert_int_equal(append(f, f->us), 0);
-    world_run(&f->w, RESERVATION_US / 2);
+    sim_run(f->sim, RESERVATION_US / 2);
     assert_int_equal(append(f, f->us), 2);
 }
 
@@ -377,11 +380,11 @@ static void a_version_tells_the_second_of_its_write(void **state)
 {
     struct fixture *f = *state;
 
-    world_run(&f->w, 1000000 - SETTLE_US);
+    sim_run(f->sim, 1000000 - SETTLE_US);
     append(f, f->us);
-    world_run(&f->w, SETTLE_US);
+    sim_run(f->sim, SETTLE_US);
     append(f, f->us);
-    assert_int_equal(f->rec.version.counter / 1000000, f->w.now_us / 1000000);
+    assert_int_equal(f->rec.version.counter / 1000000, f->sim->now_us / 1000000);
 }
 
 static void without_a_quorum_nothing_is_stored(void **state)
@@ -390,8 +393,8 @@ static void without_a_quorum_nothing_is_stored(void **state)
 
     append(f, f->us);
     for (unsigned node = 0; node < 2; node++) {
-        f->w.nodes[node].dead = true;
-        health_failed(f->w.health, node, f->w.now_us, -ECONNREFUSED);
+        f->sim->nodes[node].refuses = true;
+        health_failed(f->sim->clients[0]->health, node, f->sim->now_us, -ECONNREFUSED);
     }
     assert_int_equal(write_key(f, f->us, ANY_SIZE, true), -EHOSTDOWN);
     assert_true(f->certain);

@@ -11,7 +11,7 @@
 #include "common/client/round/op.h"
 #include "common/io/spool.h"
 #include "tests/lib/rng.h"
-#include "tests/lib/sim/world.h"
+#include "tests/lib/sim/sim.h"
 
 #define MIB (1ull << 20)
 #define SIZE (8 * MIB)
@@ -19,7 +19,8 @@
 #define PATCH_BYTES_MAX (40ull << 10) /* a data block and its path */
 
 struct fixture {
-    struct world w;
+    struct sim *sim;
+    struct client *client; /* of the sim */
     struct value bytes;    /* SIZE random ones */
     struct pinned *source; /* of them */
     const char *key;
@@ -42,7 +43,8 @@ static int setup(void **state)
     f->bytes = (struct value){b, b->data, SIZE};
     f->source = pinned_of_value(f->bytes);
     f->key = "k";
-    world_open(&f->w, 3, 2);
+    f->sim = sim_new_steady(3, 2);
+    f->client = f->sim->clients[0]->client;
     *state = f;
     return 0;
 }
@@ -51,7 +53,7 @@ static int teardown(void **state)
 {
     struct fixture *f = *state;
 
-    world_close(&f->w);
+    sim_free(f->sim);
     pinned_unref(f->pinned); /* it outlives its client */
     pinned_unref(f->source);
     value_fini(&f->bytes);
@@ -65,7 +67,7 @@ static int await(struct fixture *f, const struct op *op)
 {
     assert_non_null(op);
     for (f->done = false; !f->done;)
-        assert_true(world_step(&f->w));
+        sim_step(f->sim);
     return f->err;
 }
 
@@ -92,9 +94,9 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
     next->replaces = f->patch.keep == 0;
     if (f->n_rivals > 0) {
         f->n_rivals--;
-        m.ballot = client_ballot(f->w.client, 0);
+        m.ballot = client_ballot(f->client, 0);
         for (unsigned i = 0; i < 3; i++)
-            client_ask(f->w.client, &(struct ask_args){.node = i, .m = &m}, ignore_answer, NULL);
+            client_ask(f->client, &(struct ask_args){.node = i, .m = &m}, ignore_answer, NULL);
     }
     return 0;
 }
@@ -111,7 +113,7 @@ static int write_extent(struct fixture *f, uint64_t keep, uint64_t size, struct 
     int err;
 
     f->patch = (struct patch){keep, size, &e, 1};
-    err = await(f, client_write(f->w.client, &args, on_written, f));
+    err = await(f, client_write(f->client, &args, on_written, f));
     f->patch = (struct patch){0};
     return err;
 }
@@ -119,8 +121,8 @@ static int write_extent(struct fixture *f, uint64_t keep, uint64_t size, struct 
 static void put(struct fixture *f, uint64_t size)
 {
     assert_int_equal(write_extent(f, 0, size, (struct extent){0, size, f->source, 0}), 0);
-    world_run(&f->w, SECOND_US);
-    world_reset_counts(&f->w);
+    sim_run(f->sim, SECOND_US);
+    sim_reset_counts(f->sim);
 }
 
 static void append(struct fixture *f, uint64_t n)
@@ -148,7 +150,7 @@ static void stage(struct fixture *f, uint64_t size)
     struct extent e = {0, size, f->source, 0};
     struct stage_args args = {.key = span_str(f->key), .patch = {0, size, &e, 1}};
 
-    assert_int_equal(await(f, client_stage(f->w.client, &args, on_staged, f)), 0);
+    assert_int_equal(await(f, client_stage(f->client, &args, on_staged, f)), 0);
 }
 
 static void on_read(void *arg, struct read_result *res)
@@ -164,12 +166,12 @@ static void assert_value(struct fixture *f)
 {
     struct read_args args = {.key = span_str(f->key), .want_value = true, .length = READ_ALL};
 
-    await(f, client_read(f->w.client, &args, on_read, f));
+    await(f, client_read(f->client, &args, on_read, f));
 }
 
 static uint64_t writes_behind(struct fixture *f, unsigned node)
 {
-    struct store *store = f->w.nodes[node].store;
+    struct store *store = sim_disk_inside(f->sim->nodes[node].disk);
     struct store_item item = {0};
     struct record rec;
 
@@ -183,9 +185,9 @@ static unsigned n_calls(const struct fixture *f)
 {
     unsigned n = 0;
 
-    for (unsigned i = 0; i < WORLD_NODES_MAX; i++)
+    for (unsigned i = 0; i < f->sim->opts.n_nodes; i++)
         for (unsigned kind = 0; kind <= MSG_HOLD; kind++)
-            n += f->w.nodes[i].n_calls[kind];
+            n += f->sim->nodes[i].n_calls[kind];
     return n;
 }
 
@@ -194,17 +196,17 @@ static void revive(struct fixture *f, unsigned node)
     struct ask_args probe = {.node = node,
                              .m = &(struct message){.kind = MSG_READ, .key = span_str(f->key)}};
 
-    f->w.nodes[node].dead = false;
-    client_ask(f->w.client, &probe, ignore_answer, NULL);
-    world_run(&f->w, SECOND_US);
-    world_reset_counts(&f->w);
+    f->sim->nodes[node].refuses = false;
+    client_ask(f->client, &probe, ignore_answer, NULL);
+    sim_run(f->sim, SECOND_US);
+    sim_reset_counts(f->sim);
 }
 
 static void collect_for(struct fixture *f, unsigned seconds)
 {
     for (unsigned i = 0; i < 30 * seconds; i++) {
-        world_run(&f->w, SECOND_US / 30);
-        (void)replica_collect(f->w.nodes[i % 3].replica, &(struct bg_step){0});
+        sim_run(f->sim, SECOND_US / 30);
+        (void)replica_collect(f->sim->nodes[i % 3].replica, &(struct bg_step){0});
     }
 }
 
@@ -222,9 +224,9 @@ static void appends_take_two_rounds_and_keep_the_generation(void **state)
         generation = f->rec.generation;
         for (unsigned i = 0; i < 10; i++) {
             append(f, 100);
-            world_run(&f->w, 2ull * CALL_SPARE_US); /* so that none are merged */
+            sim_run(f->sim, 2ull * CALL_SPARE_US); /* so that none are merged */
         }
-        world_run(&f->w, SECOND_US);
+        sim_run(f->sim, SECOND_US);
         assert_int_equal(n_calls(f), 10 * 2 * 3);
         assert_int_equal(f->rec.generation, generation);
         assert_int_equal(record_is_tree(&f->rec), k > 0);
@@ -251,8 +253,8 @@ static void a_refused_try_is_not_staged_again(void **state)
 
     f->n_rivals = 2;
     append(f, SIZE);
-    assert_int_equal(f->w.nodes[0].n_calls[MSG_ACCEPT], 3);
-    assert_in_range(f->w.nodes[0].n_bytes, SIZE, SIZE + PATCH_BYTES_MAX);
+    assert_int_equal(f->sim->nodes[0].n_calls[MSG_ACCEPT], 3);
+    assert_in_range(f->sim->nodes[0].n_value_bytes, SIZE, SIZE + PATCH_BYTES_MAX);
     assert_value(f);
 }
 
@@ -262,24 +264,25 @@ static void a_copy_sends_blocks_only_to_other_replicas(void **state)
     static char key[16] = "k";
     unsigned n_shared = 3;
 
-    world_close(&f->w);
-    world_open(&f->w, 6, 2);
+    sim_free(f->sim);
+    f->sim = sim_new_steady(6, 2);
+    f->client = f->sim->clients[0]->client;
     put(f, SIZE);
     for (unsigned i = 0; n_shared != 1; i++) {
         (void)snprintf(key, sizeof(key), "copy%u", i);
         n_shared = 0;
         for (unsigned k = 0; k < 3; k++)
-            n_shared += ring_is_replica(f->w.ring, span_str("k"),
-                                        ring_replicas(f->w.ring, span_str(key))[k]);
+            n_shared += ring_is_replica(f->sim->ring, span_str("k"),
+                                        ring_replicas(f->sim->ring, span_str(key))[k]);
     }
     f->key = key;
     assert_int_equal(write_extent(f, 0, SIZE, (struct extent){0, SIZE, f->pinned, 0}), 0);
-    world_run(&f->w, SECOND_US);
+    sim_run(f->sim, SECOND_US);
     for (unsigned k = 0; k < 3; k++) {
-        unsigned node = ring_replicas(f->w.ring, span_str(key))[k];
-        uint64_t lacked = ring_is_replica(f->w.ring, span_str("k"), node) ? 0 : SIZE;
+        unsigned node = ring_replicas(f->sim->ring, span_str(key))[k];
+        uint64_t lacked = ring_is_replica(f->sim->ring, span_str("k"), node) ? 0 : SIZE;
 
-        assert_in_range(f->w.nodes[node].n_bytes, lacked, lacked + PATCH_BYTES_MAX);
+        assert_in_range(f->sim->nodes[node].n_value_bytes, lacked, lacked + PATCH_BYTES_MAX);
         assert_int_equal(writes_behind(f, node), 0);
     }
     assert_value(f);
@@ -287,18 +290,25 @@ static void a_copy_sends_blocks_only_to_other_replicas(void **state)
 
 /* --- the third replica ------------------------------------------------------------------------ */
 
+/* Among equally quick replicas, the last of a key responds last. */
+static struct sim_node *replica_at(struct fixture *f, unsigned place)
+{
+    return &f->sim->nodes[ring_replicas(f->sim->ring, span_str(f->key))[place]];
+}
+
 static void a_slower_replica_gets_each_block_once(void **state)
 {
     struct fixture *f = *state;
+    struct sim_node *slow = replica_at(f, 2);
 
     put(f, SIZE);
-    f->w.nodes[2].blocks_us = 350;
+    slow->blocks_us = 350;
     for (unsigned i = 0; i < 200; i++)
         rewrite(f, i);
-    world_run(&f->w, SECOND_US);
-    assert_in_range(f->w.nodes[2].n_bytes, 200 * BLOCK_LEN_MAX, f->w.nodes[0].n_bytes);
-    assert_int_equal(f->w.nodes[2].n_calls[MSG_HOLD], 0);
-    assert_int_equal(writes_behind(f, 2), 0);
+    sim_run(f->sim, SECOND_US);
+    assert_in_range(slow->n_value_bytes, 200 * BLOCK_LEN_MAX, replica_at(f, 0)->n_value_bytes);
+    assert_int_equal(slow->n_calls[MSG_HOLD], 0);
+    assert_int_equal(writes_behind(f, slow->index), 0);
 }
 
 /* Returns the node that has received the fewest bytes. */
@@ -307,7 +317,7 @@ static unsigned spare_node(const struct fixture *f)
     unsigned least = 0;
 
     for (unsigned i = 1; i < 3; i++)
-        if (f->w.nodes[i].n_bytes < f->w.nodes[least].n_bytes)
+        if (f->sim->nodes[i].n_value_bytes < f->sim->nodes[least].n_value_bytes)
             least = i;
     return least;
 }
@@ -317,17 +327,17 @@ static void a_series_of_patches_merges_beyond_the_quorum(void **state)
     struct fixture *f = *state;
     unsigned spare;
 
-    f->w.client->opts.thrifty = true;
+    f->client->opts.thrifty = true;
     put(f, SIZE);
     for (unsigned i = 0; i < 200; i++)
         rewrite(f, i % 3);
-    world_run(&f->w, 2ull * CALL_SPARE_US);
+    sim_run(f->sim, 2ull * CALL_SPARE_US);
     spare = spare_node(f);
-    assert_in_range(f->w.nodes[spare].n_calls[MSG_ACCEPT], 2, 20);
-    assert_true(f->w.nodes[spare].n_bytes < 60 * PATCH_BYTES_MAX);
-    assert_int_equal(f->w.nodes[spare].n_calls[MSG_HOLD], 0); /* it never lacked a block */
+    assert_in_range(f->sim->nodes[spare].n_calls[MSG_ACCEPT], 2, 20);
+    assert_true(f->sim->nodes[spare].n_value_bytes < 60 * PATCH_BYTES_MAX);
+    assert_int_equal(f->sim->nodes[spare].n_calls[MSG_HOLD], 0); /* it never lacked a block */
     assert_int_equal(writes_behind(f, spare), 0);
-    f->w.nodes[(spare + 1) % 3].dead = true;
+    f->sim->nodes[(spare + 1) % 3].refuses = true;
     assert_value(f);
 }
 
@@ -338,7 +348,7 @@ static void a_lone_patch_is_not_held_back(void **state)
     put(f, SIZE);
     rewrite(f, 0);
     for (unsigned i = 0; i < 3; i++)
-        assert_int_equal(f->w.nodes[i].n_calls[MSG_ACCEPT], 1);
+        assert_int_equal(f->sim->nodes[i].n_calls[MSG_ACCEPT], 1);
 }
 
 static void a_client_that_stops_sends_what_it_held_back(void **state)
@@ -349,8 +359,8 @@ static void a_client_that_stops_sends_what_it_held_back(void **state)
     for (unsigned i = 0; i < 5; i++)
         rewrite(f, i);
     assert_int_equal(writes_behind(f, spare_node(f)), 4);
-    client_stop_background(f->w.client);
-    world_run(&f->w, CALL_SPARE_US / 2);
+    client_stop_background(f->client);
+    sim_run(f->sim, CALL_SPARE_US / 2);
     assert_int_equal(writes_behind(f, spare_node(f)), 0);
 }
 
@@ -364,7 +374,7 @@ static void a_patch_does_not_send_the_zeros_at_the_end_of_its_block(void **state
     assert_int_equal(value_copy(span_of(page, sizeof(page)), &bytes), 0);
     source = pinned_of_value(bytes);
     assert_int_equal(write_extent(f, 0, SIZE, (struct extent){0, sizeof(page), source, 0}), 0);
-    assert_in_range(f->w.nodes[0].n_bytes, 512, 2048);
+    assert_in_range(f->sim->nodes[0].n_value_bytes, 512, 2048);
     pinned_unref(source);
     value_fini(&bytes);
 }
@@ -372,61 +382,62 @@ static void a_patch_does_not_send_the_zeros_at_the_end_of_its_block(void **state
 static void a_far_slower_replica_skips_versions(void **state)
 {
     struct fixture *f = *state;
+    struct sim_node *slow = replica_at(f, 2);
 
     put(f, SIZE);
-    f->w.nodes[2].blocks_us = 20000;
+    slow->blocks_us = 20000;
     for (unsigned i = 0; i < 500; i++) {
         rewrite(f, i % 8);
-        assert_true(f->w.client->n_rounds < 140);
+        assert_true(f->client->n_rounds < 140);
     }
-    world_run(&f->w, 5 * SECOND_US);
-    assert_true(f->w.nodes[2].n_bytes < f->w.nodes[0].n_bytes / 2);
-    assert_int_equal(writes_behind(f, 2), 0);
+    sim_run(f->sim, 5 * SECOND_US);
+    assert_true(slow->n_value_bytes < replica_at(f, 0)->n_value_bytes / 2);
+    assert_int_equal(writes_behind(f, slow->index), 0);
 }
 
 static void a_replica_catches_up_while_the_file_keeps_changing(void **state)
 {
     struct fixture *f = *state;
 
-    f->w.nodes[2].dead = true;
+    f->sim->nodes[2].refuses = true;
     put(f, SIZE);
     revive(f, 2);
-    f->w.client->opts.thrifty = true; /* as in the programs */
+    f->client->opts.thrifty = true; /* as in the programs */
     for (unsigned i = 0; i < 100; i++) {
         rewrite(f, i);
-        world_run(&f->w, CALL_SPARE_US / 2);
+        sim_run(f->sim, CALL_SPARE_US / 2);
     }
     assert_in_range(writes_behind(f, 2), 0, 1);
-    assert_true(f->w.nodes[2].n_bytes < SIZE + 100 * PATCH_BYTES_MAX);
+    assert_true(f->sim->nodes[2].n_value_bytes < SIZE + 100 * PATCH_BYTES_MAX);
 }
 
 static void a_quorum_waits_beyond_its_timeout_for_a_transfer_that_progresses(void **state)
 {
     struct fixture *f = *state;
 
-    f->w.nodes[2].dead = true;
+    f->sim->nodes[2].refuses = true;
     put(f, SIZE);
     revive(f, 2);
-    f->w.nodes[0].dead = true;
-    f->w.nodes[2].blocks_us = SECOND_US / 4;
+    f->sim->nodes[0].refuses = true;
+    f->sim->nodes[2].blocks_us = SECOND_US / 4;
     rewrite(f, 0);
     assert_int_equal(writes_behind(f, 2), 0);
     revive(f, 0);
-    f->w.nodes[1].dead = true;
+    f->sim->nodes[1].refuses = true;
     assert_value(f); /* a read completes the record that node 0 has missed */
-    assert_in_range(f->w.nodes[0].n_bytes, 1, PATCH_BYTES_MAX);
+    assert_in_range(f->sim->nodes[0].n_value_bytes, 1, PATCH_BYTES_MAX);
 }
 
 static void staging_leaves_a_frozen_replica_behind(void **state)
 {
     struct fixture *f = *state;
-    uint64_t began_us = f->w.now_us;
+    uint64_t began_us = f->sim->now_us;
 
-    f->w.nodes[2].delay_us = 100 * SECOND_US;
+    f->sim->nodes[2].delay_us = 100 * SECOND_US;
     for (unsigned i = 0; i < 7; i++)
         stage(f, SIZE);
-    assert_true(f->w.nodes[2].n_bytes < 40 * MIB);
-    assert_true(f->w.now_us - began_us < SECOND_US / 3); /* simulated time: one pause */
+    assert_true(f->sim->nodes[2].n_value_bytes < 40 * MIB);
+    assert_true(f->sim->now_us - began_us < SECOND_US / 3); /* simulated time: one pause */
 }
 
 /* --- leases and format 1 ---------------------------------------------------------------------- */
@@ -437,11 +448,11 @@ static void staged_blocks_last_while_their_lease_is_renewed(void **state)
 
     stage(f, MIB);
     collect_for(f, 10);
-    assert_int_equal(f->w.nodes[0].n_calls[MSG_HOLD], 0);
+    assert_int_equal(f->sim->nodes[0].n_calls[MSG_HOLD], 0);
     collect_for(f, 200);
     assert_int_equal(write_extent(f, 0, MIB, (struct extent){0, MIB, f->pinned, 0}), 0);
     stage(f, MIB);
-    client_stop_background(f->w.client);
+    client_stop_background(f->client);
     collect_for(f, 200);
     assert_int_equal(write_extent(f, 0, MIB, (struct extent){0, MIB, f->pinned, 0}), -ESTALE);
 }
@@ -459,7 +470,7 @@ static void a_small_pinned_value_always_has_its_bytes(void **state)
     struct value bytes;
 
     put(f, 100);
-    assert_int_equal(await(f, client_read(f->w.client, &args, on_record, f)), 0);
+    assert_int_equal(await(f, client_read(f->client, &args, on_record, f)), 0);
     assert_true(pinned_bytes(f->pinned, &bytes));
     assert_true(span_eq(value_span(bytes), span_of(f->bytes.data, 100)));
 }
@@ -469,8 +480,9 @@ static void format_1_expands_patches_until_the_upgrade(void **state)
     struct fixture *f = *state;
     struct extent byte = {0, 1, f->source, 0};
 
-    world_close(&f->w);
-    world_open(&f->w, 3, 1);
+    sim_free(f->sim);
+    f->sim = sim_new_steady(3, 1);
+    f->client = f->sim->clients[0]->client;
     assert_int_equal(write_extent(f, 0, VALUE_SIZE_LIMIT, byte), -EFBIG);
     stage(f, MIB);
     assert_int_equal(spool_bytes(), MIB);
@@ -482,7 +494,7 @@ static void format_1_expands_patches_until_the_upgrade(void **state)
     assert_int_equal(f->rec.generation, 0);
     assert_false(pinned_is_retained(f->pinned));
     assert_value(f);
-    world_upgrade(&f->w, FORMAT_NEWEST);
+    sim_upgrade_now(f->sim, FORMAT_NEWEST);
     append(f, 100);
     assert_true(record_is_tree(&f->rec));
     assert_value(f);

@@ -11,13 +11,13 @@
 #include <cmocka.h>
 
 #include "common/proto/rename_note.h"
-#include "tests/lib/sim/world.h"
+#include "tests/lib/sim/sim.h"
 
 #define FILE_ID 7U
 #define STEPS_MAX 100U
 #define HIDING (RECENT_MAX + 1) /* writes that displace an operation id */
 
-static struct world world;
+static struct sim *sim;
 
 /* An append of `len` times one letter, in two extents. */
 struct append {
@@ -79,7 +79,7 @@ static struct op *start(struct append *a, const char *key)
         blob_unref(blob);
     }
     a->done = false;
-    op = client_write(world.client, &args, on_written, a);
+    op = client_write(sim->clients[0]->client, &args, on_written, a);
     assert_non_null(op);
     return op;
 }
@@ -87,7 +87,7 @@ static struct op *start(struct append *a, const char *key)
 static int await(struct append *a)
 {
     while (!a->done)
-        assert_true(world_step(&world));
+        sim_step(sim);
     return a->res.err;
 }
 
@@ -119,7 +119,7 @@ static void rename_file(const char *from, const char *to)
     struct rename_args args = {.from = span_str(from), .to = span_str(to), .edit = any_target};
     struct append result = {0};
 
-    assert_non_null(client_rename(world.client, &args, on_written, &result));
+    assert_non_null(client_rename(sim->clients[0]->client, &args, on_written, &result));
     assert_int_equal(await(&result), 0);
     append_fini(&result);
 }
@@ -140,9 +140,9 @@ static size_t count_appended(void)
         .key = span_str("a"), .file = FILE_ID, .want_value = true, .length = READ_ALL};
     size_t n = SIZE_MAX;
 
-    assert_non_null(client_read(world.client, &args, on_read, &n));
+    assert_non_null(client_read(sim->clients[0]->client, &args, on_read, &n));
     while (n == SIZE_MAX)
-        assert_true(world_step(&world));
+        sim_step(sim);
     return n;
 }
 
@@ -164,7 +164,7 @@ static bool cut_and_resume(struct append a, struct meanwhile m, const char *key,
     bool was_cut, in_doubt, applied;
 
     for (unsigned i = 0; i < n_steps && !a.done; i++)
-        world_step(&world);
+        sim_step(sim);
     was_cut = !a.done;
     if (was_cut)
         op_cancel(op);
@@ -204,13 +204,13 @@ static struct tallies sweep(unsigned format, struct append a, struct meanwhile m
 
         for (unsigned n = 0; was_cut; n++) {
             assert_true(n < STEPS_MAX);
-            world_open(&world, 3, format);
+            sim = sim_new_steady(3, format);
             write_other("a", false);
             write_other("a", false);
             for (unsigned i = 0; i < 3; i++) /* if its blocks are slow, other writes overtake it */
-                world.nodes[i].blocks_us = slow * 10000U;
+                sim->nodes[i].blocks_us = slow * 10000U;
             was_cut = cut_and_resume(a, m, key, n, &t);
-            world_close(&world);
+            sim_free(sim);
         }
     }
     return t;

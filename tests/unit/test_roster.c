@@ -6,7 +6,7 @@
 
 #include <cmocka.h>
 
-#include "tests/lib/sim/world.h"
+#include "tests/lib/sim/sim.h"
 
 #define N_NODES 5U
 
@@ -26,55 +26,55 @@ static void on_listed(void *arg, struct ask_result *res)
     seen->ended = true;
 }
 
-static struct seen list(struct world *w, unsigned node)
+static struct seen list(struct sim *s, unsigned node)
 {
     struct message m = {.kind = MSG_LIST, .limit = 1};
     struct seen seen = {0};
 
-    assert_non_null(
-        client_ask(w->client, &(struct ask_args){.node = node, .m = &m}, on_listed, &seen));
+    assert_non_null(client_ask(s->clients[0]->client, &(struct ask_args){.node = node, .m = &m},
+                               on_listed, &seen));
     while (!seen.ended)
-        assert_true(world_step(w));
+        sim_step(s);
     return seen;
 }
 
-static uint64_t incarnation(const struct world *w, unsigned node)
+static uint64_t incarnation(const struct sim *s, unsigned node)
 {
-    return replica_incarnation(w->nodes[node].replica);
+    return replica_incarnation(s->nodes[node].replica);
 }
 
-static void tell(struct world *w, unsigned node, unsigned of, uint64_t number)
+static void tell(struct sim *s, unsigned node, unsigned of, uint64_t number)
 {
     struct answer hello = {.kind = ANS_HELLO, .incarnation = number};
 
-    assert_int_equal(replica_learn(w->nodes[node].replica, of, &hello), 0);
+    assert_int_equal(replica_learn(s->nodes[node].replica, of, &hello), 0);
 }
 
 static void only_what_differs_from_the_roster_travels(void **state)
 {
-    static struct world w;
+    struct sim *s;
     struct seen seen;
 
     (void)state;
-    world_open(&w, N_NODES, 3);
+    s = sim_new_steady(N_NODES, 3);
     for (unsigned i = 0; i < N_NODES * N_NODES; i++)
         if (i / N_NODES != i % N_NODES)
-            tell(&w, i / N_NODES, i % N_NODES, incarnation(&w, i % N_NODES));
+            tell(s, i / N_NODES, i % N_NODES, incarnation(s, i % N_NODES));
     for (unsigned node = 0; node < N_NODES; node++) {
-        seen = list(&w, node);
+        seen = list(s, node);
         assert_int_equal(seen.restored, node > 0);
         for (unsigned i = 0; i < N_NODES; i++)
-            assert_int_equal(seen.named[i], i == node ? 0 : incarnation(&w, i));
+            assert_int_equal(seen.named[i], i == node ? 0 : incarnation(s, i));
     }
 
-    tell(&w, 1, 2, incarnation(&w, 2) + 1);
-    seen = list(&w, 1);
+    tell(s, 1, 2, incarnation(s, 2) + 1);
+    seen = list(s, 1);
     assert_false(seen.restored);
-    assert_int_equal(seen.named[2], incarnation(&w, 2) + 1);
-    assert_true(list(&w, 1).restored);
-    assert_false(list(&w, 2).restored); /* the older store does not fit that roster */
-    assert_int_equal(list(&w, 3).named[2], incarnation(&w, 2));
-    world_close(&w);
+    assert_int_equal(seen.named[2], incarnation(s, 2) + 1);
+    assert_true(list(s, 1).restored);
+    assert_false(list(s, 2).restored); /* the older store does not fit that roster */
+    assert_int_equal(list(s, 3).named[2], incarnation(s, 2));
+    sim_free(s);
 }
 
 int main(void)

@@ -1,4 +1,4 @@
-/* sim.c - events and time: a binary heap by time, ties broken at random. */
+/* sim.c - events and time: a binary heap by time, ties broken at random unless steady. */
 #include "tests/lib/sim/sim.h"
 
 #include <assert.h>
@@ -8,10 +8,13 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/base/log.h"
 #include "tests/lib/unit/layouts.h"
 
 #define DAY_US (24 * 3600 * 1000000ull)
 #define EPOCH_US (20000 * DAY_US) /* some day in 2024 */
+#define STEADY_START_US 1000000u  /* since its clocks show now_us, and 0 often means "never" */
+#define STEADY_TIMEOUT_MS 1000u
 
 struct sim_armed {
     uint64_t due_us, tie;
@@ -25,6 +28,14 @@ void *sim_alloc(size_t size)
 
     assert(p != NULL);
     return p;
+}
+
+struct blob *sim_blob_new(size_t len)
+{
+    struct blob *b = blob_new(len);
+
+    assert(b != NULL);
+    return b;
 }
 
 /* --- the heap -------------------------------------------------------------------------------- */
@@ -72,13 +83,15 @@ void sim_timer_clear(struct sim *s, struct timer *t)
 
 void sim_timer_set(struct sim *s, struct timer *t, uint64_t due_us, struct sim_client *owner)
 {
+    uint64_t tie = s->opts.steady ? s->n_timers_set++ : rng_next(&s->rng);
+
     sim_timer_clear(s, t);
     if (s->n_armed == s->heap_cap) {
-        s->heap_cap = s->heap_cap == 0 ? 256 : 2 * s->heap_cap;
+        s->heap_cap *= 2;
         s->heap = realloc(s->heap, s->heap_cap * sizeof *s->heap);
         assert(s->heap != NULL);
     }
-    heap_place(s, s->n_armed++, (struct sim_armed){due_us, rng_next(&s->rng), t, owner});
+    heap_place(s, s->n_armed++, (struct sim_armed){due_us, tie, t, owner});
 }
 
 void sim_step(struct sim *s)
@@ -107,6 +120,15 @@ void sim_run(struct sim *s, uint64_t for_us)
 
     sim_timer_set(s, &end, s->now_us + for_us, NULL);
     while (end.slot != 0)
+        sim_step(s);
+    while (s->opts.steady && s->n_armed > 0 && s->heap[0].due_us <= s->now_us)
+        sim_step(s);
+}
+
+void sim_drain(struct sim *s)
+{
+    assert(s->opts.steady);
+    while (s->n_armed > 0)
         sim_step(s);
 }
 
@@ -146,6 +168,8 @@ void sim_clock_init(struct sim_clock *c, struct sim *s)
 {
     c->clock = (struct clock){mono_us, wall_us};
     c->sim = s;
+    if (s->opts.steady)
+        return;
     c->mono_base = 1 + rng_below(&s->rng, 30 * DAY_US);
     sim_clock_jump(c);
 }
@@ -203,6 +227,9 @@ int sim_new(const struct sim_opts *opts, struct sim **out)
     s = sim_alloc(sizeof *s);
     s->opts = *opts;
     s->net = opts->net;
+    s->now_us = opts->steady ? STEADY_START_US : 0;
+    s->heap_cap = 256;
+    s->heap = sim_alloc(s->heap_cap * sizeof *s->heap);
     list_init(&s->buried);
     list_init(&s->transits);
     s->rng.state = rng_mix(opts->seed + 1);
@@ -217,10 +244,36 @@ int sim_new(const struct sim_opts *opts, struct sim **out)
         sim_node_init(&s->nodes[i], s, i);
         sim_node_start(&s->nodes[i]);
     }
-    if (!opts->new_cluster)
+    if (!opts->new_cluster && !opts->steady)
         introduce(s);
     *out = s;
     return 0;
+}
+
+struct sim *sim_new_steady(unsigned n_nodes, unsigned format)
+{
+    struct sim_opts opts = {.n_nodes = n_nodes,
+                            .replication_factor = 3,
+                            .virtual_nodes = 8,
+                            .format = SIM_FORMAT_1,
+                            .steady = true};
+    struct sim *s;
+
+    log_open("sim", LOG_LEVEL_WARN);
+    if (sim_new(&opts, &s) < 0)
+        abort();
+    (void)sim_client_start(s, STEADY_TIMEOUT_MS);
+    if (format > 1)
+        sim_upgrade_now(s, format);
+    return s;
+}
+
+void sim_reset_counts(struct sim *s)
+{
+    for (unsigned i = 0; i < s->opts.n_nodes; i++) {
+        memset(s->nodes[i].n_calls, 0, sizeof s->nodes[i].n_calls);
+        s->nodes[i].n_value_bytes = 0;
+    }
 }
 
 void sim_use_key(struct sim *s, struct span key)

@@ -5,7 +5,7 @@
  * There is one queue of events, each with a time in microseconds. sim_step() goes to the next one,
  * and nothing else moves time. Every process (node or client) has its own clocks, which may be
  * hours apart. A message is bytes. It may be lost, delivered twice, or late by more than any
- * timeout.
+ * timeout. A *steady* cluster has none of this chance, for tests that count messages or time them.
  *
  *   sim.c        events and time; making and freeing a cluster
  *   sim_net.c    client processes, and the packets between them and the nodes
@@ -141,6 +141,7 @@ struct sim_opts {
     bool may_batch;    /* a third of the seeds then batch messages, unless lies need them singly */
     bool new_cluster;  /* with repair: starts with new nodes that have yet to find each other */
     bool as_shipped;   /* clients are thrifty and reserve as real ones do, whatever the seed */
+    bool steady;       /* see sim_new_steady() */
     uint64_t scrub_us; /* how often a node scrubs */
     uint64_t tombstone_age_us;
     uint32_t repair_timeout_ms; /* of the client in a node */
@@ -185,6 +186,7 @@ struct sim {
     struct rng rng;
     uint64_t now_us;
     uint64_t trace;         /* hash of all events */
+    uint64_t n_timers_set;
     struct sim_armed *heap; /* the timer of heap[i] has slot i + 1 */
     size_t n_armed, heap_cap;
     struct layout *first;
@@ -220,16 +222,25 @@ void sim_timer_set(struct sim *s, struct timer *t, uint64_t due_us, struct sim_c
 void sim_timer_clear(struct sim *s, struct timer *t);
 
 int sim_new(const struct sim_opts *opts, struct sim **out);
+/*
+ * Returns a cluster with three replicas of each key and one client, clients[0]. All clocks show
+ * now_us, and events of one time run in order. A request takes its node's delay_us, and the
+ * response no time. Nothing happens unless the test begins it: no probes, and no collection.
+ */
+struct sim *sim_new_steady(unsigned n_nodes, unsigned format);
 /* All operations of its clients must have called done(). */
 void sim_free(struct sim *s);
 /* Goes to the next event, which must exist. */
 void sim_step(struct sim *s);
 void sim_run(struct sim *s, uint64_t for_us);
+void sim_drain(struct sim *s); /* runs all events of a steady cluster */
+void sim_reset_counts(struct sim *s); /* n_calls and n_value_bytes of all nodes */
 void sim_clock_init(struct sim_clock *c, struct sim *s);
 /* Sets the wall clock, but not mono, to another time. */
 void sim_clock_jump(struct sim_clock *c);
 void sim_clock_mend(struct sim_clock *c);         /* mono runs at its usual speed again */
 void *sim_alloc(size_t size);                     /* zeroed, never NULL */
+struct blob *sim_blob_new(size_t len);            /* never NULL */
 void sim_use_key(struct sim *s, struct span key); /* copies it */
 
 /* --- layouts (sim_layout.c) ------------------------------------------------------------------ */
@@ -371,6 +382,11 @@ struct sim_node {
     bool reverted;            /* and it has not been reopened as such yet */
     enum store_origin origin; /* for its next start */
     uint64_t n_bytes_received;
+    bool refuses; /* connections, although it is up */
+    /* in a steady cluster: */
+    uint64_t delay_us, blocks_us;   /* of each request; further, of one with blocks */
+    unsigned n_calls[MSG_TURN + 1]; /* requests sent to it, by kind */
+    uint64_t n_value_bytes;         /* of the values and blocks in those */
     struct sim_link wire;
     struct timer restart, trapped, upgrade, collect, turns_timer;
     /* with sim_opts.repair, while it is up: */
@@ -397,7 +413,9 @@ void sim_node_start(struct sim_node *n); /* does nothing if it is up, or dead */
 void sim_node_kill(struct sim_node *n);
 /* The nodes enter format 3 one by one. A fixed layout whose ring is not full gets to format 2. */
 void sim_upgrade_at(struct sim *s, uint64_t at_us);
-/* With SIM_UPGRADE: the same from a random time on. */
+/* All nodes and clients of a steady cluster enter the format at once. */
+void sim_upgrade_now(struct sim *s, unsigned format);
+/* With SIM_UPGRADE: sim_upgrade_at() from a random time on. */
 void sim_upgrade_within(struct sim *s, uint64_t within_us);
 /* Freezes the client in it, too. */
 void sim_node_freeze(struct sim_node *n, uint64_t until_us);

@@ -23,6 +23,7 @@ struct flight {
     struct list link; /* in from->flights while call is set */
     unsigned refs;    /* one for the call, one for each packet and held request */
     struct packet *on_wire; /* or NULL */
+    bool has_blocks;
     uint64_t n_crossed;     /* bytes of its earlier packets */
 };
 
@@ -183,15 +184,26 @@ void sim_client_release(const struct sim_client *cl, unsigned node, enum sim_fat
     }
 }
 
-static void packet_send(struct flight *f, bool is_answer, int err, struct blob *bytes, bool late)
+static uint64_t delay_of(const struct flight *f, bool is_answer, bool late)
 {
     struct sim *s = f->from->sim;
-    struct packet *p = sim_alloc(sizeof *p);
+    const struct sim_node *node = &s->nodes[f->node];
     bool local = is_local(f);
-    uint64_t delay = rng_between(&s->rng, 20, local ? 60 : s->net.delay_us) + f->from->distance_us;
+    uint64_t delay;
 
+    if (s->opts.steady)
+        return is_answer ? 0 : node->delay_us + (f->has_blocks ? node->blocks_us : 0);
+    delay = rng_between(&s->rng, 20, local ? 60 : s->net.delay_us) + f->from->distance_us;
     if (late || (!local && rng_chance(&s->rng, s->net.linger)))
         delay += rng_below(&s->rng, s->net.linger_us + 1);
+    return delay;
+}
+
+static void packet_send(struct flight *f, bool is_answer, int err, struct blob *bytes, bool late)
+{
+    struct packet *p = sim_alloc(sizeof *p);
+    uint64_t delay = delay_of(f, is_answer, late);
+
     p->arrive.fire = on_arrival;
     p->flight = f;
     f->refs++;
@@ -275,7 +287,7 @@ static bool begin_serving(struct flight *f, struct sim_node *node, struct span r
     bool has_begun;
 
     f->refs++;
-    has_begun = node->replica != NULL &&
+    has_begun = node->replica != NULL && !node->refuses &&
                 (sim_node_turn(node, request, on_served, f) ||
                  (uses_links(f) && sim_node_pull(node, request, on_served, f)));
     f->refs -= !has_begun;
@@ -293,7 +305,7 @@ static void arrive_at_node(struct packet *p)
 
     if (f->from->cut_to[f->node] > s->now_us || begin_serving(f, node, request))
         return;
-    if (node->replica == NULL)
+    if (node->replica == NULL || node->refuses)
         err = -ECONNREFUSED;
     else if (s->tap != NULL && s->tap->serve != NULL)
         err = s->tap->serve(s->tap, node, f->from, request, &answer);
@@ -352,15 +364,27 @@ static void on_arrival(struct timer *t)
 
 /* --- the transport --------------------------------------------------------------------------- */
 
+static void count_call(struct sim_node *node, const struct call *call)
+{
+    struct message m;
+    size_t head_len;
+
+    if (message_decode(call->head, &m, &head_len) < 0)
+        abort();
+    node->n_calls[m.kind]++;
+    node->n_value_bytes += call->body.len + call->blocks.len;
+}
+
 static void net_send(struct transport *t, struct call *call)
 {
     struct sim_client *cl = container_of(t, struct sim_client, transport);
     uint64_t sim_deadline = call->deadline_us - cl->clock.mono_base;
     struct flight *f = sim_alloc(sizeof *f);
-    struct blob *bytes = blob_new(call->head.len + call->body.len + call->blocks.len);
+    struct blob *bytes = sim_blob_new(call->head.len + call->body.len + call->blocks.len);
 
-    assert(bytes != NULL && call->node < cl->sim->opts.n_nodes &&
-           call->deadline_us >= cl->clock.mono_base);
+    assert(call->node < cl->sim->opts.n_nodes && call->deadline_us >= cl->clock.mono_base);
+    if (cl->sim->opts.steady)
+        count_call(&cl->sim->nodes[call->node], call);
     memcpy(bytes->data, call->head.data, call->head.len);
     if (call->body.len > 0)
         memcpy(bytes->data + call->head.len, call->body.data, call->body.len);
@@ -370,6 +394,7 @@ static void net_send(struct transport *t, struct call *call)
     f->node = call->node;
     f->call = call;
     f->request = bytes;
+    f->has_blocks = call->blocks.len > 0;
     f->refs = 1;
     f->deadline.fire = on_deadline;
     call->priv = f;
@@ -467,6 +492,7 @@ static struct sim_client *process_new(struct sim *s, unsigned node, struct clien
         opts.hard_ms = opts.timeout_ms;
         opts.timeout_ms = s->opts.message_timeout_ms;
     }
+    opts.flat_size_max = s->opts.steady ? FLAT_SIZE_DEFAULT_MAX : 0;
     opts.transport = &cl->transport;
     opts.health = cl->health;
     opts.seed = rng_next(&s->rng);
@@ -502,7 +528,8 @@ struct sim_client *sim_client_start_exclusive(struct sim *s, uint32_t timeout_ms
     assert(s->clients != NULL);
     s->clients[cl->index] = cl;
     cl->probe.fire = on_probe;
-    sim_timer_set(s, &cl->probe, s->now_us + HEALTH_PROBE_US, cl);
+    if (!s->opts.steady)
+        sim_timer_set(s, &cl->probe, s->now_us + HEALTH_PROBE_US, cl);
     return cl;
 }
 

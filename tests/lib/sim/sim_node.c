@@ -14,6 +14,7 @@
 #define INDEX_WITHIN_US 50000u /* how soon after a start the digests are counted */
 #define ERASE_WITHIN_US 200000u
 #define UPGRADE_STEP_US 20000u
+#define STEADY_DELAY_US 100u
 #define COLLECT_STEP_US 2000u /* the longest that a step of the collector takes */
 
 /* --- what a node does by itself -------------------------------------------------------------- */
@@ -375,11 +376,23 @@ void sim_upgrade_at(struct sim *s, uint64_t at_us)
     }
 }
 
+void sim_upgrade_now(struct sim *s, unsigned format)
+{
+    for (unsigned i = 0; i < s->opts.n_nodes; i++)
+        if (replica_upgrade(s->nodes[i].replica, format, SIM_CLUSTER_ID) < 0)
+            abort();
+    for (unsigned i = 0; i < s->n_clients; i++) {
+        health_pin_cluster(s->clients[i]->health, SIM_CLUSTER_ID);
+        health_note_format(s->clients[i]->health, SIM_CLUSTER_ID, format);
+    }
+}
+
 void sim_node_init(struct sim_node *n, struct sim *s, unsigned index)
 {
     n->sim = s;
     n->index = index;
     n->wire.mbit = s->opts.link_mbit;
+    n->delay_us = STEADY_DELAY_US;
     n->restart.fire = on_restart;
     n->trapped.fire = on_trapped;
     n->upgrade.fire = on_upgrade;
@@ -478,6 +491,10 @@ void sim_node_start(struct sim_node *n)
     if (n->n_starts == 1 && is_trusted(n))
         opts.format = 1; /* a sole node would choose a cluster id of its own */
     opts.store = sim_disk_open(n->disk);
+    if (n->sim->opts.steady) {
+        opts.store = sim_disk_inside(n->disk);
+        opts.format = opts.collect_batch = 0;
+    }
     opts.seed = rng_next(&n->sim->rng);
     n->power_lost = false;
     n->reverted &= n->origin != ORIGIN_REVERTED;
@@ -632,9 +649,10 @@ static int feed(struct sim_node *n, struct span request, struct reply *out)
 static int read_reply(struct sim_node *n, struct reply *reply, struct blob **out)
 {
     uint64_t len = reply_len(reply), pos = 0;
-    struct blob *bytes = blob_new(len);
+    struct blob *bytes = len > 0 ? blob_new(len) : NULL;
 
-    assert(bytes != NULL);
+    if (bytes == NULL) /* the node is out of memory */
+        return -ECONNRESET;
     while (pos < len) {
         int64_t got =
             reply_read(reply, pos, bytes->data + pos, rng_between(&n->sim->rng, 1, len - pos));
