@@ -243,7 +243,8 @@ int main(int argc, char **argv)
 
     prepare(argv[0]);
     for (uint64_t n = 0; seconds != 0 ? cpu_seconds_of_seeds() < seconds : n < count; n++)
-        n_failed += !passes(first + n);
+        if (!passes(first + n) && ++n_failed == setting("KVFS_SIM_STOP", 0))
+            break;
     tally_add(TOPIC_TOTAL, "processor seconds", cpu_seconds_of_seeds());
     if (count > 1 || seconds != 0)
         tally_print(out);

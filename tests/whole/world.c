@@ -122,20 +122,22 @@ static void draw_seats(void)
 static void draw_pace(void)
 {
     bool is_long = world.n_seats <= 4 && chance(100);
+    bool has_large_values = chance(faults_include(SLOWS_TRANSFERS) ? 900 : 250);
     uint64_t n_steps = draw_between(150, 500), n_programs = 1;
 
     for (unsigned i = 0; i < world.n_seats; i++)
         n_programs += world.seats[i].n_programs;
-    world.duration_us = (is_long ? draw_between(70, 150) : draw_between(8, 35)) * VT_S;
+    world.duration_us =
+        (is_long ? draw_between(70, 150) : draw_between(8, world.n_seats > 8 ? 16 : 35)) * VT_S;
     world.think_us = world.duration_us * n_programs / n_steps;
     world.beat_us = draw_between(world.think_us / 2, 2 * world.think_us);
     world.fault_gap_us = world.duration_us / draw_scale(2, 24);
     world.sync_us = draw_scale(100, 20 * VT_MS);
     world.value_len_max =
-        chance(350) ? draw_scale(100U << 10, 3U << 20) : draw_scale(64, 70U << 10);
+        has_large_values ? draw_scale(100U << 10, 3U << 20) : draw_scale(64, 70U << 10);
     net_weather.delay_us = draw_scale(100, 20 * VT_MS);
     tally_add(TOPIC_WORLD, "over a minute of faults", is_long);
-    tally_add(TOPIC_WORLD, "large values", world.value_len_max >= 100U << 10);
+    tally_add(TOPIC_WORLD, "large values", has_large_values);
 }
 
 /* Short leases and ages let the nodes' background tasks run beside the programs. */
@@ -146,8 +148,9 @@ static void draw_settings(void)
     world.has_tokens = chance(200);
     world.timeout_s = has_short_leases ? 2 : 5;
     world.block_lease_s = has_short_leases ? (unsigned)draw_between(2, 8) : 0;
-    world.tombstone_age_s = faults_keep_delays_short() && chance(700) ? 12 : 0;
-    world.scrub_period_s = faults_damage_data() || chance(100) ? 15 : 0;
+    world.tombstone_age_s =
+        world.spares_majority && !faults_include(DELAYS_LONG) && chance(700) ? 12 : 0;
+    world.scrub_period_s = faults_include(DAMAGES_DATA) || chance(100) ? 15 : 0;
     tally_add(TOPIC_WORLD, "tokens", world.has_tokens);
     tally_add(TOPIC_WORLD, "short leases", has_short_leases);
     tally_add(TOPIC_WORLD, "short-lived tombstones", world.tombstone_age_s != 0);
@@ -157,11 +160,11 @@ void world_draw(void)
 {
     world.operator= vt_machine_new("operator");
     world.n_founders = chance(500) ? 3 : (unsigned)draw_between(4, FOUNDERS_MAX);
-    world.spares_majority = chance(450);
+    world.spares_majority = chance(350);
+    faults_draw();
     draw_seats();
     draw_pace();
     workloads_draw();
-    faults_draw();
     draw_settings();
     tally_add(TOPIC_WORLD, "more nodes than replicas", world.n_founders > 3);
     tally_add(TOPIC_WORLD, "faults on one node at a time", world.spares_majority);

@@ -91,7 +91,7 @@ static bool is_explained(const struct attempt *a, int err)
     case ENOSPC:
         return is_lack_of_room(a);
     case EIO:
-        return (faults_damage_data() && is_outage(a)) ||
+        return (faults_include(DAMAGES_DATA) && is_outage(a)) ||
                (s != NULL && (s->n_setbacks > 0 || may_have_lost_lease(s->seat, a->since_us)));
     case EROFS:
         return s != NULL && s->has_lost_tree;
@@ -176,7 +176,7 @@ void vet_event(const char *name)
 
     if (is_one_of(name, " key-lost key-outdated reverted superseded displaced store-damaged "
                         "ring-changed ring-differs subdir-removed unexpected-transition ") ||
-        (strcmp(name, "damaged") == 0 && !faults_damage_data()))
+        (strcmp(name, "damaged") == 0 && !faults_include(DAMAGES_DATA)))
         violate(DOCUMENTED_ERRORS, "the event %s is logged, which no fault explains", name);
     if (s != NULL && is_one_of(name, " tree-lost tree-lock-lost ")) {
         REQUIRE(FAILOVER, may_have_lost_lease(s->seat, vt_now() - 2 * timeout_us()),

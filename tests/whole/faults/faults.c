@@ -5,41 +5,37 @@
 #include "tests/whole/report/tally.h"
 #include "tests/whole/report/trace.h"
 
-enum trait {
-    NEEDS_MAJORITY = 1, /* it affects several nodes, or every link */
-    DELAYS_LONG = 2,    /* it can hold a client's write back, or misdate it, by many seconds */
-    LOSES_COPIES = 4,   /* a world has at most one such kind, or together they could lose data */
-};
-
 static const struct fault {
     const char *name;
     fault_fn *run;
+    unsigned weight; /* how often a world has it */
     unsigned traits;
 } faults[] = {
-    {"late messages", delay_messages, NEEDS_MAJORITY | DELAYS_LONG},
-    {"lost messages", lose_messages, NEEDS_MAJORITY | DELAYS_LONG},
-    {"partition of a node", isolate_node, 0},
-    {"partition of one link", cut_link, 0},
-    {"partition of a mount", isolate_mount, DELAYS_LONG},
-    {"slow link of a mount", slow_mount_link, DELAYS_LONG},
-    {"slow link of a node", slow_node_link, DELAYS_LONG},
-    {"pause of a node", pause_node, 0},
-    {"pause of a mount", pause_mount, DELAYS_LONG},
-    {"crash of a node", crash_node, 0},
-    {"crash of a mount", crash_mount, 0},
-    {"restart of a node", restart_node, 0},
-    {"restart of a mount", restart_mount, 0},
-    {"power cut of a node", cut_node_power, 0},
-    {"power cut of a mount", cut_mount_power, 0},
-    {"power cut of all nodes", cut_all_power, NEEDS_MAJORITY | DELAYS_LONG},
-    {"wiped disk", wipe_disk, LOSES_COPIES},
-    {"damaged data", damage_data, LOSES_COPIES},
-    {"full disk", fill_disk, 0},
-    {"wrong clock of a node", set_node_clock, DELAYS_LONG},
-    {"wrong clock of a mount", set_mount_clock, DELAYS_LONG},
-    {"ring change", change_ring, 0},
+    {"late messages", delay_messages, 4, NEEDS_MAJORITY | DELAYS_LONG},
+    {"lost messages", lose_messages, 5, NEEDS_MAJORITY | DELAYS_LONG},
+    {"partition of a node", isolate_node, 2, 0},
+    {"partition of one link", cut_link, 2, 0},
+    {"partition of a mount", isolate_mount, 2, DELAYS_LONG},
+    {"slow link of a mount", slow_mount_link, 3, DELAYS_LONG | SLOWS_TRANSFERS},
+    {"slow link of a node", slow_node_link, 1, DELAYS_LONG | SLOWS_TRANSFERS},
+    {"pause of a node", pause_node, 2, 0},
+    {"pause of a mount", pause_mount, 2, DELAYS_LONG},
+    {"crash of a node", crash_node, 2, 0},
+    {"crash of a mount", crash_mount, 2, 0},
+    {"restart of a node", restart_node, 1, 0},
+    {"restart of a mount", restart_mount, 1, 0},
+    {"power cut of a node", cut_node_power, 2, 0},
+    {"power cut of a mount", cut_mount_power, 1, 0},
+    {"power cut of all nodes", cut_all_power, 5, NEEDS_MAJORITY | DELAYS_LONG | SKEWS_CLOCKS},
+    {"wiped disk", wipe_disk, 3, LOSES_COPIES},
+    {"damaged data", damage_data, 1, LOSES_COPIES | DAMAGES_DATA},
+    {"full disk", fill_disk, 5, 0},
+    {"wrong clock of a node", set_node_clock, 2, DELAYS_LONG | SKEWS_CLOCKS},
+    {"wrong clock of a mount", set_mount_clock, 1, DELAYS_LONG},
+    {"ring change", change_ring, 4, 0},
 };
 
+#define WEIGHT_MAX 5U
 #define N_FAULTS (sizeof(faults) / sizeof(faults[0]))
 
 /* --- drawing --- */
@@ -49,7 +45,7 @@ static bool is_drawn(unsigned i)
     return world.faults & 1U << i;
 }
 
-static bool is_any_drawn(unsigned traits)
+bool faults_include(unsigned traits)
 {
     for (unsigned i = 0; i < N_FAULTS; i++)
         if (is_drawn(i) && (faults[i].traits & traits))
@@ -61,29 +57,17 @@ void faults_draw(void)
 {
     for (unsigned i = 0; i < N_FAULTS; i++)
         tally_add(TOPIC_FAULT, faults[i].name, 0);
-    for (uint64_t n = chance(50) ? 0 : draw_scale(1, 8); n > 0;) {
+    for (uint64_t n = chance(40) ? 0 : draw_scale(1, 8); n > 0;) {
         unsigned i = (unsigned)draw_between(0, N_FAULTS - 1);
 
-        if ((world.spares_majority && (faults[i].traits & NEEDS_MAJORITY)) ||
-            is_any_drawn(faults[i].traits & LOSES_COPIES))
+        if (draw_between(1, WEIGHT_MAX) > faults[i].weight ||
+            (world.spares_majority && (faults[i].traits & NEEDS_MAJORITY)) ||
+            faults_include(faults[i].traits & LOSES_COPIES))
             continue;
         world.faults |= 1U << i;
         trace(TRACE_CALLS, "this world has the fault: %s", faults[i].name);
         n--;
     }
-}
-
-bool faults_keep_delays_short(void)
-{
-    return world.spares_majority && !is_any_drawn(DELAYS_LONG);
-}
-
-bool faults_damage_data(void)
-{
-    for (unsigned i = 0; i < N_FAULTS; i++)
-        if (is_drawn(i) && faults[i].run == damage_data)
-            return true;
-    return false;
 }
 
 /* --- what the kinds share --- */
@@ -98,9 +82,9 @@ int64_t fault_draw_skew(void)
 {
     int64_t us = (int64_t)draw_scale(VT_S, 30 * 86400 * VT_S);
 
-    if (chance(250)) /* a boot without a battery clock */
+    if (chance(300)) /* a boot without a battery clock */
         return -(int64_t)VT_EPOCH_US;
-    return chance(500) ? us : -us;
+    return chance(400) ? us : -us;
 }
 
 static bool is_affected(const struct node *n)

@@ -4,11 +4,19 @@
 
 #include <stdbool.h>
 
+enum fault_trait {
+    NEEDS_MAJORITY = 1, /* it affects several nodes, or every link */
+    DELAYS_LONG = 2,    /* it can hold a client's write back, or misdate it, by many seconds */
+    LOSES_COPIES = 4,   /* a world has at most one such kind, or together they could lose data */
+    DAMAGES_DATA = 8,
+    SLOWS_TRANSFERS = 16,
+    SKEWS_CLOCKS = 32, /* of the nodes */
+};
+
 /* Sets world.faults. */
 void faults_draw(void);
-/* True if the world has no fault that makes a short --tombstone-age unsafe. */
-bool faults_keep_delays_short(void);
-bool faults_damage_data(void);
+/* True if the world has a fault with any of these traits. */
+bool faults_include(unsigned traits);
 /* Begins faults for world.duration_us. They end in PHASE_CALM, when world.n_faults falls to 0. */
 void faults_run(void);
 

@@ -106,7 +106,7 @@ bool cut_link(void)
 
 static bool slow_down(const struct vt_machine *m, struct episode *slow)
 {
-    unsigned mbit = (unsigned)draw_scale(1, 30);
+    unsigned mbit = (unsigned)draw_scale(1, 16);
 
     if (slow->depth > 0)
         return false;

@@ -109,7 +109,7 @@ static void set_all_clocks(unsigned nodes, int64_t offset_us)
 /* The machines may boot with the same wrong clock, until NTP corrects it. */
 bool cut_all_power(void)
 {
-    int64_t skew_us = chance(600) ? fault_draw_skew() : 0;
+    int64_t skew_us = chance(700) ? fault_draw_skew() : 0;
     struct episode *wrong = skew_us > 0 ? &world.clocks_ahead : &world.clocks_behind;
     unsigned nodes = 0;
 
@@ -163,6 +163,16 @@ bool wipe_disk(void)
     return true;
 }
 
+/* All replicas get the same data, so when one disk is full, the next is often close. */
+static void fill_next_disk(void *unused)
+{
+    (void)unused;
+    world_sleep_to_beat(draw_scale(VT_MS, 3 * VT_S));
+    for (unsigned i = 0; i < NODES_MAX && world.phase == PHASE_FAULTS && !fill_disk(); i++)
+        continue;
+    world.n_faults--;
+}
+
 bool fill_disk(void)
 {
     uint64_t room = chance(500) ? 0 : draw_scale(1024, 4 * world.value_len_max + 1024);
@@ -175,7 +185,11 @@ bool fill_disk(void)
     node_impair(&n->full);
     episode_begin(&world.full);
     disk_set_room(n->disk, room);
-    world_sleep(draw_scale(VT_S, 40 * VT_S));
+    if (chance(750)) {
+        world.n_faults++;
+        vt_spawn("fault", fill_next_disk, NULL);
+    }
+    world_sleep(draw_scale(2 * VT_S, 30 * VT_S));
     trace(TRACE_CALLS, "FAULT ENDS: the disk of %s has room", n->machine->name);
     disk_set_room(n->disk, DISK_ROOM_AMPLE);
     episode_end(&world.full);

@@ -134,7 +134,10 @@ static int send_read(struct open_file *f, uint64_t offset, uint64_t len, struct 
                        (struct kernel_request){FUSE_READ, f->inode, {BYTES_OF(args)}, .data = out});
 }
 
-/* Reads whole pages, up to the size that the kernel knows. A short reply lowers that size. */
+/*
+ * Reads whole pages, up to the size that the kernel knows. A short reply lowers that size. Bytes
+ * beyond it do not count even if it rises meanwhile, since the mount first has such pages dropped.
+ */
 static int read_through_pages(struct open_file *f, size_t len, struct buf *out)
 {
     struct kernel *k = f->task->kernel;
@@ -152,7 +155,7 @@ static int read_through_pages(struct open_file *f, size_t len, struct buf *out)
     if (err == 0 && pages.len < asked && first + pages.len < in->info.size &&
         in->attr_version <= version && in->n_extenders == 0)
         kinode_set_size(k, in, first + pages.len);
-    end = min_u64(min_u64(f->position + len, in->info.size), first + pages.len);
+    end = min_u64(min_u64(end, in->info.size), first + pages.len);
     if (err == 0 && end > f->position)
         buf_add(out, pages.data + (f->position - first), end - f->position);
     buf_fini(&pages);

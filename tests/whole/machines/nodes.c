@@ -13,7 +13,7 @@
 
 #define ADMIN_TOKEN "kvfs_admin_0123456789abcdef0123456789abcdef"
 #define PROBE_TIMEOUT_US VT_S
-#define FETCH_TIMEOUT_US (200 * VT_S) /* the node has limits of its own */
+#define FETCH_TIMEOUT_US (90 * VT_S) /* beyond the node's own limits */
 #define POLL_US (250 * VT_MS)
 #define STOP_LIMIT_US (60 * VT_S)
 #define RECOVERY_LIMIT_US (120 * VT_S) /* after the faults */

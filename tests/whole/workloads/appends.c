@@ -3,13 +3,14 @@
 
 #define LOGS_MAX 32U
 #define LINE_LEN_MAX 3000U
-#define LONG_LEN (1000U << 10)    /* the kernel may split a longer write */
-#define LOG_LEN_MAX (2500U << 10) /* then the writers begin the next log */
+#define LONG_LEN (1000U << 10) /* the kernel may split a longer write */
+#define LOG_LEN_MAX (4U << 20) /* then the writers begin the next log */
 
 struct logs {
     struct site site;
     struct log_model logs[LOGS_MAX];
-    unsigned n_logs; /* the last is in use */
+    unsigned n_logs;    /* the last is in use */
+    unsigned rotations; /* per mille of the steps, which begin a new one early */
 };
 
 static struct key name_of(const struct logs *l, unsigned i)
@@ -19,8 +20,11 @@ static struct key name_of(const struct logs *l, unsigned i)
 
 static void set_up(void *model, struct program *p)
 {
+    struct logs *l = model;
+
     (void)p;
-    ((struct logs *)model)->n_logs = 1;
+    l->n_logs = 1;
+    l->rotations = chance(600) ? 0 : 50;
 }
 
 /* The first append creates a log, so its absence is like an empty one. */
@@ -44,14 +48,14 @@ static void check(void *model, struct program *p)
 
 static unsigned current_log(struct logs *l)
 {
-    if (l->logs[l->n_logs - 1].len > LOG_LEN_MAX && l->n_logs < LOGS_MAX)
+    if ((l->logs[l->n_logs - 1].len > LOG_LEN_MAX || chance(l->rotations)) && l->n_logs < LOGS_MAX)
         l->n_logs++;
     return l->n_logs - 1;
 }
 
 static size_t draw_len(void)
 {
-    if (world.value_len_max > LONG_LEN / 4 && chance(40))
+    if (world.value_len_max > LONG_LEN / 10 && chance(30))
         return LONG_LEN;
     return draw_value_len(chance(50) ? LONG_LEN / 8 : LINE_LEN_MAX);
 }

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "common/base/minmax.h"
+#include "tests/whole/faults/faults.h"
 #include "tests/whole/report/tally.h"
 #include "tests/whole/report/trace.h"
 
@@ -31,11 +32,21 @@ static bool is_idle(const struct area *a)
     return true;
 }
 
+/* Per mille. Some faults matter only beside a workload that they can disturb. */
+static unsigned likelihood_of(const struct workload *w)
+{
+    if (w == &appends)
+        return faults_include(SLOWS_TRANSFERS) ? 600 : 300;
+    if (w == &snapshots || w == &expiry)
+        return faults_include(SKEWS_CLOCKS) ? 500 : 100;
+    return 130;
+}
+
 void workloads_draw(void)
 {
     for (unsigned i = 0; i < N_WORKLOADS; i++) {
         tally_add(TOPIC_WORKLOAD, table[i]->name, 0);
-        world.workloads |= (unsigned)chance(table[i] == &appends ? 300 : 130) << i;
+        world.workloads |= (unsigned)chance(likelihood_of(table[i])) << i;
     }
     for (const struct area *a = world.areas; a < world.areas + world.n_areas; a++)
         while (is_idle(a))
