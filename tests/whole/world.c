@@ -123,7 +123,7 @@ static void draw_pace(void)
 {
     bool is_long = world.n_seats <= 4 && chance(100);
     bool has_large_values = chance(faults_include(SLOWS_TRANSFERS) ? 900 : 250);
-    uint64_t n_steps = draw_between(150, 500), n_programs = 1;
+    uint64_t n_steps = draw_between(300, 800), n_programs = 1;
 
     for (unsigned i = 0; i < world.n_seats; i++)
         n_programs += world.seats[i].n_programs;
@@ -131,7 +131,6 @@ static void draw_pace(void)
         (is_long ? draw_between(70, 150) : draw_between(8, world.n_seats > 8 ? 16 : 35)) * VT_S;
     world.think_us = world.duration_us * n_programs / n_steps;
     world.beat_us = draw_between(world.think_us / 2, 2 * world.think_us);
-    world.fault_gap_us = world.duration_us / draw_scale(2, 24);
     world.sync_us = draw_scale(100, 20 * VT_MS);
     world.value_len_max =
         has_large_values ? draw_scale(100U << 10, 3U << 20) : draw_scale(64, 70U << 10);

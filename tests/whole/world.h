@@ -95,7 +95,6 @@ struct world {
     uint64_t duration_us;       /* of PHASE_FAULTS */
     uint64_t beat_us;           /* programs and faults tend to begin on a beat, so that they meet */
     uint64_t think_us;          /* between a program's steps, on average */
-    uint64_t fault_gap_us;      /* between faults, on average */
     uint64_t sync_us;
     size_t value_len_max;
     unsigned timeout_s;

@@ -1,6 +1,7 @@
 /* faults.c - the table of faults, their schedule, and when they amount to an outage. */
 #include "tests/whole/faults/internal.h"
 
+#include "common/base/minmax.h"
 #include "tests/whole/machines/nodes.h"
 #include "tests/whole/report/tally.h"
 #include "tests/whole/report/trace.h"
@@ -57,7 +58,7 @@ void faults_draw(void)
 {
     for (unsigned i = 0; i < N_FAULTS; i++)
         tally_add(TOPIC_FAULT, faults[i].name, 0);
-    for (uint64_t n = chance(40) ? 0 : draw_scale(1, 8); n > 0;) {
+    for (uint64_t n = chance(40) ? 0 : draw_scale(1, 6); n > 0;) {
         unsigned i = (unsigned)draw_between(0, N_FAULTS - 1);
 
         if (draw_between(1, WEIGHT_MAX) > faults[i].weight ||
@@ -82,7 +83,7 @@ int64_t fault_draw_skew(void)
 {
     int64_t us = (int64_t)draw_scale(VT_S, 30 * 86400 * VT_S);
 
-    if (chance(300)) /* a boot without a battery clock */
+    if (chance(400)) /* a boot without a battery clock */
         return -(int64_t)VT_EPOCH_US;
     return chance(400) ? us : -us;
 }
@@ -149,22 +150,23 @@ static void run_one(void *arg)
     world.n_faults--;
 }
 
+/* Each kind comes early at least once, and then again at its own pace. */
+static void repeat(void *arg)
+{
+    uint64_t gap_us = world.duration_us / draw_scale(1, 16);
+
+    world_sleep_to_beat(draw_between(0, min_u64(gap_us, world.duration_us / 4)));
+    while (world.phase == PHASE_FAULTS) {
+        world.n_faults++;
+        vt_spawn("fault", run_one, arg);
+        world_sleep_to_beat(chance(200) ? 0 : draw_between(0, 2 * gap_us));
+    }
+}
+
 void faults_run(void)
 {
-    uint64_t end_us = vt_now() + world.duration_us;
-
-    for (;;) {
-        uint64_t gap_us = chance(200) ? 0 : draw_between(0, 2 * world.fault_gap_us);
-        uintptr_t i;
-
-        if (world.faults == 0 || vt_now() + gap_us >= end_us)
-            break;
-        world_sleep_to_beat(gap_us);
-        do
-            i = draw_between(0, N_FAULTS - 1);
-        while (!is_drawn((unsigned)i));
-        world.n_faults++;
-        vt_spawn("fault", run_one, (void *)i);
-    }
-    (void)vt_wait(NULL, end_us);
+    for (uintptr_t i = 0; i < N_FAULTS; i++)
+        if (is_drawn((unsigned)i))
+            vt_spawn("faults", repeat, (void *)i);
+    vt_sleep(world.duration_us);
 }

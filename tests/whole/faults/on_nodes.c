@@ -113,6 +113,8 @@ bool cut_all_power(void)
     struct episode *wrong = skew_us > 0 ? &world.clocks_ahead : &world.clocks_behind;
     unsigned nodes = 0;
 
+    if (world.clocks_ahead.depth + world.clocks_behind.depth > 0)
+        return false;
     for (const struct node *n = world.nodes; n < world.nodes + NODES_MAX; n++) {
         if (n->is_manipulated)
             return false;
@@ -139,7 +141,7 @@ bool cut_all_power(void)
         if (nodes & 1U << i)
             node_await_health(&world.nodes[i]);
     episode_end(&world.outage);
-    world_sleep(draw_between(VT_S, 20 * VT_S));
+    world_sleep(draw_between(3 * VT_S, 20 * VT_S));
     trace(TRACE_CALLS, "FAULT ENDS: all clocks are right");
     set_all_clocks(nodes, 0);
     episode_end(wrong);

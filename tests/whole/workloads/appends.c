@@ -1,4 +1,5 @@
 /* appends.c - programs and HTTP clients append to shared logs, and read them. */
+#include "tests/whole/faults/faults.h"
 #include "tests/whole/workloads/workload.h"
 
 #define LOGS_MAX 32U
@@ -55,7 +56,7 @@ static unsigned current_log(struct logs *l)
 
 static size_t draw_len(void)
 {
-    if (world.value_len_max > LONG_LEN / 10 && chance(30))
+    if (world.value_len_max > LONG_LEN / 10 && chance(faults_include(SLOWS_TRANSFERS) ? 60 : 15))
         return LONG_LEN;
     return draw_value_len(chance(50) ? LONG_LEN / 8 : LINE_LEN_MAX);
 }

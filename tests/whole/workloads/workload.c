@@ -12,8 +12,8 @@
 #define N_MAIN 9U /* the others run beside these */
 
 static const struct workload *const table[] = {
-    &overwrites, &replacements, &patches, &appends, &file_moves, &directory_moves, &links,
-    &races,      &locks,        &swaps,   &expiry,  &quotas,     &snapshots,       &backups,
+    &appends, &overwrites, &replacements, &patches, &file_moves, &directory_moves, &links,
+    &races,   &locks,      &swaps,        &expiry,  &quotas,     &snapshots,       &backups,
 };
 
 #define N_WORKLOADS (sizeof(table) / sizeof(table[0]))
@@ -32,25 +32,29 @@ static bool is_idle(const struct area *a)
     return true;
 }
 
-/* Per mille. Some faults matter only beside a workload that they can disturb. */
-static unsigned likelihood_of(const struct workload *w)
+/* Appends depend on the most, since each shifts the others' data. */
+static unsigned draw_main(void)
 {
-    if (w == &appends)
-        return faults_include(SLOWS_TRANSFERS) ? 600 : 300;
-    if (w == &snapshots || w == &expiry)
-        return faults_include(SKEWS_CLOCKS) ? 500 : 100;
-    return 130;
+    bool is_appends = chance(faults_include(SLOWS_TRANSFERS) ? 500 : 150);
+
+    return is_appends ? 0 : (unsigned)draw_between(0, N_MAIN - 1);
 }
 
 void workloads_draw(void)
 {
     for (unsigned i = 0; i < N_WORKLOADS; i++) {
+        bool depends_on_clocks = table[i] == &snapshots || table[i] == &expiry;
+
         tally_add(TOPIC_WORKLOAD, table[i]->name, 0);
-        world.workloads |= (unsigned)chance(likelihood_of(table[i])) << i;
+        if (i >= N_MAIN && chance(depends_on_clocks && faults_include(SKEWS_CLOCKS) ? 500 : 100))
+            world.workloads |= 1U << i;
     }
+    do
+        world.workloads |= 1U << draw_main();
+    while (chance(350));
     for (const struct area *a = world.areas; a < world.areas + world.n_areas; a++)
         while (is_idle(a))
-            world.workloads |= 1U << draw_between(0, N_MAIN - 1);
+            world.workloads |= 1U << draw_main();
     for (unsigned i = 0; i < N_WORKLOADS; i++)
         if (world.workloads & 1U << i)
             trace(TRACE_CALLS, "this world has the workload: %s", table[i]->name);
