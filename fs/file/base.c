@@ -88,15 +88,9 @@ bool base_is_pinned_locked(const struct file *f, const struct found *found)
            have->size > 0 && f->n_batches == 0 && file_users_locked(f).n_plain > 0;
 }
 
-/* True if only a commit can tell how the dirty data relates to a newer version. */
-static bool awaits_commit_locked(const struct file *f)
-{
-    return file_is_local_locked(f) ||
-           (f->n_batches > 0 && commit_made_immutable_locked(f, f->batches[0]));
-}
-
-/* LOOK_AGAIN: read again. */
-static int advance_locked(struct file *f, const struct base *next, enum advance how)
+/* LOOK_AGAIN: read again. may_rebase: the dirty data belongs on top of a newer version. */
+static int advance_locked(struct file *f, const struct base *next, enum advance how,
+                          bool may_rebase)
 {
     struct found now = inode_attrs(f->fs->inodes, f->entry.inode);
     const struct found *found = &next->found;
@@ -107,7 +101,7 @@ static int advance_locked(struct file *f, const struct base *next, enum advance 
         /* Later opens may have to share this version, so it must be as new as their lookups. */
         if (found_is_newer(&now, found) && now.meta.generation != found->meta.generation)
             return LOOK_AGAIN;
-    } else if (!found_is_newer(found, &f->base.found) || awaits_commit_locked(f)) {
+    } else if (!found_is_newer(found, &f->base.found) || file_is_local_locked(f) || !may_rebase) {
         if (f->base.pinned == NULL && has_same_bytes(found, &f->base.found))
             base_set_pinned_locked(f, next->pinned);
         if (f->base.found.source == SOURCE_ONE)
@@ -139,7 +133,8 @@ static uint64_t value_in_kernel(struct fs *fs, struct inode *in, const struct fo
 }
 
 static int read_base(struct fs *fs, struct caller *who, struct inode *in, enum reach reach,
-                     struct read_args args, uint64_t prefetch_max, struct base *out)
+                     struct read_args args, uint64_t prefetch_max, struct base *out,
+                     struct record_copy *rec)
 {
     struct found known = inode_attrs(fs->inodes, in);
     const struct meta *m = &out->found.meta;
@@ -172,14 +167,55 @@ static int read_base(struct fs *fs, struct caller *who, struct inode *in, enum r
     if (err == 0 && !is_cached && !res.cached)
         small_values_put(fs->small_values, in->id, (struct small_value){m->value_id, out->pinned});
     pinned_unref(cached.bytes);
+    *rec = res.rec;
+    res.rec = (struct record_copy){0};
     read_result_fini(&res);
     return err;
+}
+
+/* A later overwrite hides the oldest batch and all versions alike. */
+static bool is_oldest_hidden_locked(const struct file *f)
+{
+    for (unsigned i = 1; i < f->n_batches; i++) {
+        if (f->batches[i]->kind == BATCH_REPLACE)
+            return true;
+    }
+    return false;
+}
+
+/* The outcome of the commit that one refresh has made for a batch. */
+struct retry {
+    uint64_t serial; /* 0: none yet */
+    int err;
+};
+
+/*
+ * Advances to a version that was just read. If the view would otherwise miss other clients' changes,
+ * it first retries a failed commit, once, and then returns LOOK_AGAIN. Unlocks.
+ */
+static int catch_up_locked(struct caller *who, struct file *f, const struct base *next,
+                           const struct record *rec, enum advance how, struct retry *retry)
+{
+    bool may_rebase = !commit_must_decide_locked(f, &next->found, rec);
+
+    if (may_rebase || retry == NULL || !base_is_behind_locked(f, &next->found) ||
+        is_oldest_hidden_locked(f))
+        return advance_locked(f, next, how, may_rebase);
+    if (retry->serial != f->batches[0]->serial) {
+        retry->serial = f->batches[0]->serial;
+        retry->err = file_flush_oldest_locked(f->fs, who, f, 1);
+        return LOOK_AGAIN;
+    }
+    if (failure_is_temporary(retry->err) && !file_is_local_locked(f))
+        return retry->err;
+    return advance_locked(f, next, how, true); /* no commit will store that batch */
 }
 
 int base_refresh_locked(struct caller *who, struct file *f, enum reach reach, struct read_args args,
                         enum advance how)
 {
     uint64_t prefetch_max = CHUNK_SIZE;
+    struct retry retry = {0};
     int err = LOOK_AGAIN;
 
     args.want_value |= file_users_locked(f).n_readers > 0;
@@ -190,16 +226,20 @@ int base_refresh_locked(struct caller *who, struct file *f, enum reach reach, st
     }
     for (unsigned i = 0; err == LOOK_AGAIN && i < REFRESH_TRIES_MAX; i++) {
         unsigned n_holds = f->n_holds;
+        struct record_copy rec = {0};
         struct base next = {0};
 
         pthread_mutex_unlock(&f->lock);
-        err = read_base(f->fs, who, f->entry.inode, reach, args, prefetch_max, &next);
+        err = read_base(f->fs, who, f->entry.inode, reach, args, prefetch_max, &next, &rec);
         pthread_mutex_lock(&f->lock);
         /* What was read may be the effect of this mount's own commit, or be moving just now. */
         if (err == 0 && (f->state == FILE_HELD || found_is_newer(&next.found, &f->base.found)))
             err = file_wait_idle_locked(who, f);
-        if (err == 0)
-            err = n_holds != f->n_holds ? LOOK_AGAIN : advance_locked(f, &next, how);
+        if (err == 0 && n_holds != f->n_holds)
+            err = LOOK_AGAIN;
+        else if (err == 0) /* an open with O_TRUNC, which prepares, shows no version */
+            err = catch_up_locked(who, f, &next, &rec.rec, how, args.prepare ? NULL : &retry);
+        record_copy_fini(&rec);
         pinned_unref(next.pinned);
     }
     return err == LOOK_AGAIN ? -ESTALE : err;
@@ -214,7 +254,8 @@ bool base_take_prefetched_locked(struct caller *who, struct file *f)
     if (inode_is_named(in))
         next.pinned = walks_take_contents(f->fs->walks, who, &next.found);
     advanced = next.pinned != NULL && f->state == FILE_IDLE &&
-               advance_locked(f, &next, ADVANCE_UNLESS_PINNED) == 0;
+               !commit_must_decide_locked(f, &next.found, NULL) &&
+               advance_locked(f, &next, ADVANCE_UNLESS_PINNED, true) == 0;
     pinned_unref(next.pinned);
     return advanced;
 }

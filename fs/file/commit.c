@@ -42,6 +42,26 @@ bool commit_made_immutable_locked(const struct file *f, const struct batch *b)
            write_resume_has_begun(&b->resume);
 }
 
+/* Queued data yields to an overwrite, and a failed commit may have taken effect. */
+bool commit_must_decide_locked(const struct file *f, const struct found *found,
+                               const struct record *rec)
+{
+    const struct batch *b = f->n_batches > 0 ? f->batches[0] : NULL;
+    struct buf key = {0};
+    bool is_absent;
+
+    if (b == NULL || !commit_made_immutable_locked(f, b))
+        return false;
+    if (f->commit != NULL || rec == NULL ||
+        (b->policy == BATCH_QUEUED &&
+         (b->kind == BATCH_REPLACE || found->meta.generation != f->base.found.meta.generation)))
+        return true;
+    is_absent = inode_last_key(f->fs->inodes, f->entry.inode, &key) == 0 &&
+                write_resume_is_absent(&b->resume, buf_span(&key), rec);
+    buf_fini(&key);
+    return !is_absent;
+}
+
 /* --- the edit --- */
 
 /*

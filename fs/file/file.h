@@ -187,6 +187,11 @@ void file_moved(struct fs *fs, struct file *f, struct span key, const struct fil
 /* The caller owns *out, which is short only at the end. -ESTALE: the version has expired. */
 int file_read(struct fs *fs, struct caller *who, struct handle *h, uint64_t off, size_t len,
               struct value *out);
+/*
+ * Commits the appends that a read up to `end` would return. Another client's append would otherwise
+ * move them, and the reader would get some bytes twice and miss others. Gives up after a failure.
+ */
+void file_place_appends(struct fs *fs, struct caller *who, struct file *f, uint64_t end);
 /* Finds the source of a prefix of the range; the caller unrefs it. Length 0: the end of file. */
 int file_map(struct caller *who, struct file *f, uint64_t off, uint64_t len, struct extent *out);
 /* lseek(2) with SEEK_DATA or SEEK_HOLE. -ENXIO: there is none. */

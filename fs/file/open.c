@@ -20,6 +20,23 @@ static int refresh_locked(struct fs *fs, struct caller *who, const struct handle
     return base_refresh_locked(who, f, REACH_OPEN, args, ADVANCE_UNLESS_PINNED);
 }
 
+/* Another client may have created the same name, and closed it. A commit joins the two. Unlocks. */
+static int join_if_created_locked(struct fs *fs, struct caller *who, struct file *f)
+{
+    struct buf key = {0};
+    struct found theirs;
+    int err = inode_last_key(fs->inodes, f->entry.inode, &key);
+
+    pthread_mutex_unlock(&f->lock);
+    if (err == 0)
+        err = key_find_file(fs, who, buf_span(&key), &theirs);
+    pthread_mutex_lock(&f->lock);
+    buf_fini(&key);
+    if (err == -ENOENT || error_is_outage(err))
+        return 0;
+    return err == 0 && f->entry.inode->state == INODE_NEW ? file_flush_locked(fs, who, f) : err;
+}
+
 static int revalidate_locked(struct fs *fs, struct caller *who, struct handle *h)
 {
     struct file *f = h->file;
@@ -33,6 +50,9 @@ static int revalidate_locked(struct fs *fs, struct caller *who, struct handle *h
         err = file_flush_locked(fs, who, f);
     if (err == 0 || err == -ESTALE)
         err = file_wait_unheld_locked(who, f);
+    if (err == 0 && f->entry.inode->state == INODE_NEW && h->mode.read && !h->mode.truncate &&
+        !fs->write_behind)
+        err = join_if_created_locked(fs, who, f);
     if (err < 0 || f->entry.inode->state == INODE_NEW)
         return err;
     err = refresh_locked(fs, who, h);

@@ -112,6 +112,47 @@ int file_read(struct fs *fs, struct caller *who, struct handle *h, uint64_t off,
     return reload_err < 0 ? reload_err : err;
 }
 
+/* Considers the batches up to this serial. An overwrite gives all of its bytes their offsets. */
+static bool has_unplaced_appends_locked(const struct file *f, uint64_t end, uint64_t serial)
+{
+    uint64_t below = f->base.found.meta.size;
+    bool has = false;
+
+    for (unsigned i = 0; i < f->n_batches; i++) {
+        const struct batch *b = f->batches[i];
+
+        if (b->kind == BATCH_REPLACE)
+            return false;
+        has |= b->kind == BATCH_APPEND && b->serial <= serial && !batch_is_blank(b) && end > below;
+        below = batch_size(b, below);
+    }
+    return has;
+}
+
+/* The rest of a long append may have to wait for this read, which has locked its pages. */
+static bool can_commit_locked(const struct file *f)
+{
+    return failure_error_locked(f) == 0 && f->batches[0]->policy != BATCH_WITHHELD &&
+           !inode_is_gone(f->entry.inode) && !writeback_awaits_piece_locked(f);
+}
+
+void file_place_appends(struct fs *fs, struct caller *who, struct file *f, uint64_t end)
+{
+    uint64_t serial;
+    int err = 0;
+
+    pthread_mutex_lock(&f->lock);
+    serial = f->last_serial;
+    while (err == 0 && has_unplaced_appends_locked(f, end, serial) && can_commit_locked(f)) {
+        uint64_t committed = f->committed_serial;
+
+        writeback_start_locked(fs, f);
+        if (f->committed_serial == committed && failure_error_locked(f) == 0)
+            err = file_wait_locked(who, f);
+    }
+    pthread_mutex_unlock(&f->lock);
+}
+
 int file_seek(struct fs *fs, struct caller *who, struct file *f, uint64_t off, bool hole,
               uint64_t *out)
 {

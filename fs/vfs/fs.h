@@ -5,7 +5,7 @@
  * Names become keys (common/proto/keypath.h); keys are read and written through
  * common/cluster/cluster.h. Data that was read is kept while the nodes report changes
  * (invalidate.h), but a lookup or an open asks the cluster all the same. An open file has one view;
- * while that is dirty, programs here see the view, whatever the cluster has.
+ * each open puts its dirty data on top of the cluster's current version.
  *
  * Locks, in the order in which they may be taken:
  *     a directory handle's (dir.c)

@@ -119,9 +119,17 @@ int fs_create(struct fs *fs, struct caller *who, uint64_t parent, const char *te
 
 /* --- using ------------------------------------------------------------------------------------ */
 
+/* A writer expects its appends where it has put them, and write-behind has only one writer. */
+static void prepare_read(struct fs *fs, struct caller *who, const struct handle *h, uint64_t end)
+{
+    if (!h->mode.write && !fs->write_behind)
+        file_place_appends(fs, who, h->file, end);
+}
+
 int fs_read(struct fs *fs, struct caller *who, struct handle *h, uint64_t off, size_t len,
             struct value *out)
 {
+    prepare_read(fs, who, h, off + len);
     kernel_fills_pages(fs->inodes, file_inode(h->file));
     reopen_note_read(fs, h);
     if (fs->is_stopping && h->mode.write) /* nothing would write these pages back any more */
@@ -293,6 +301,7 @@ int fs_copy_range(struct fs *fs, struct caller *who, struct handle *from, uint64
     /* The kernel has cut the range to the size of another version. Programs fall back to read. */
     if (from->reopened_id != 0)
         return -EINVAL;
+    prepare_read(fs, who, from, from_off + len);
     while (got > 0 && n < MIN(len, COPY_MAX)) {
         got = copy_some(fs, who, from, from_off + n, to, to_off + n, len - n);
         n += (uint64_t)MAX(got, 0);
