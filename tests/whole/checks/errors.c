@@ -45,9 +45,11 @@ static bool is_any_link_slow(uint64_t since_us)
 
 static bool meets_slow_writer(const struct attempt *a)
 {
-    if (a->session == NULL || a->session->n_long_appends == 0 || !is_any_link_slow(a->since_us))
+    bool has_long_append = a->session != NULL && a->session->n_long_appends > 0;
+
+    if (!is_any_link_slow(a->since_us) || (a->effect != STORES && !has_long_append))
         return false;
-    meet_known_bug(BUG_SLOW_WRITER_STARVES);
+    meet_known_bug(has_long_append ? BUG_SLOW_APPEND_STARVES : BUG_SLOW_WRITER_FAILS);
     return true;
 }
 

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "common/base/minmax.h"
+#include "tests/whole/checks/errors.h"
 
 #define CHANGES_MAX 65536U
 #define MAGIC UINT32_C(0x5346564b)
@@ -214,11 +215,24 @@ static void note_absent(const struct view *v, struct change *c)
         c->absent_us = min_u64(c->absent_us, vt_now());
 }
 
+/* While a mount cannot flush its appends, it shows them where they may not end up. */
+static bool may_have_moved(const struct log_model *l, const struct view *v)
+{
+    for (const struct change *c = l->newest; v->n_pieces > 1 && c != NULL; c = c->older)
+        if (is_own(v, c) && c->stored_us >= v->begun_us &&
+            (may_have_lacked_quorum(v->by->seat, c->begun_us) ||
+             episode_touches(&world.full, c->begun_us) || v->by->n_long_appends > 0))
+            return true;
+    return false;
+}
+
 void log_check(const struct log_model *l, const struct view *v, struct span bytes)
 {
     const struct change *latest = NULL; /* of those so far, by when they began */
     uint64_t n_check = ++n_log_checks;
 
+    if (may_have_moved(l, v))
+        return;
     for (size_t at = 0; at < bytes.len;) {
         struct change *c = decode(l, span_of(bytes.data + at, bytes.len - at));
 

@@ -35,6 +35,7 @@ struct view {
     uint64_t horizon_us; /* it must see what was stored before this */
     /* 0, unless it reads a snapshot or a backup, which may hold a write that never completes. */
     uint64_t copied_us;
+    unsigned n_pieces;        /* read calls that have returned data */
     enum guarantee guarantee; /* that a missing change breaks */
 };
 

@@ -1,17 +1,17 @@
 /* appends.c - programs and HTTP clients append to shared logs, and read them. */
-#include "tests/whole/faults/faults.h"
 #include "tests/whole/workloads/workload.h"
 
 #define LOGS_MAX 32U
 #define LINE_LEN_MAX 3000U
-#define LONG_LEN (1000U << 10) /* the kernel may split a longer write */
-#define LOG_LEN_MAX (4U << 20) /* then the writers begin the next log */
+#define LONG_LEN (1000U << 10)    /* the kernel may split a longer write */
+#define LOG_LEN_MAX (2500U << 10) /* then the writers begin the next log */
 
 struct logs {
     struct site site;
     struct log_model logs[LOGS_MAX];
-    unsigned n_logs;    /* the last is in use */
-    unsigned rotations; /* per mille of the steps, which begin a new one early */
+    unsigned n_logs;      /* the last is in use */
+    unsigned rotations;   /* per mille of the steps, which begin a new one early */
+    bool has_long_append; /* under way; one at a time */
 };
 
 static struct key name_of(const struct logs *l, unsigned i)
@@ -49,31 +49,39 @@ static void check(void *model, struct program *p)
 
 static unsigned current_log(struct logs *l)
 {
-    if ((l->logs[l->n_logs - 1].len > LOG_LEN_MAX || chance(l->rotations)) && l->n_logs < LOGS_MAX)
+    bool is_due = l->logs[l->n_logs - 1].len > LOG_LEN_MAX || chance(l->rotations);
+
+    if (is_due && !l->has_long_append && l->n_logs < LOGS_MAX)
         l->n_logs++;
     return l->n_logs - 1;
 }
 
-static size_t draw_len(void)
+static void append_long(struct logs *l, struct descriptor *d, struct log_model *log)
 {
-    if (world.value_len_max > LONG_LEN / 10 && chance(faults_include(SLOWS_TRANSFERS) ? 60 : 15))
-        return LONG_LEN;
-    return draw_value_len(chance(50) ? LONG_LEN / 8 : LINE_LEN_MAX);
+    struct session *s = d->program->session;
+
+    l->has_long_append = true;
+    s->n_long_appends++;
+    s->n_long_appends -= append_and_close(d, log, LONG_LEN) == 0;
+    l->has_long_append = false;
 }
 
 static void append_or_read(void *model, struct program *p)
 {
+    unsigned long_chance = p->session->seat->slow.depth > 0 ? 150 : 10;
     struct logs *l = model;
     unsigned i = current_log(l);
-    size_t len = draw_len();
     struct descriptor d;
 
-    if (chance(l->logs[i].len > LONG_LEN ? 80 : 300)) {
+    if (chance(l->logs[i].len > LONG_LEN ? 80 : 300))
         check_one(l, i, p);
-    } else if (succeeded(p, do_open(p, name_of(l, i).text, O_WRONLY | O_APPEND | O_CREAT, &d))) {
-        p->session->n_long_appends += len == LONG_LEN;
-        append_and_close(&d, &l->logs[i], len);
-    }
+    else if (!succeeded(p, do_open(p, name_of(l, i).text, O_WRONLY | O_APPEND | O_CREAT, &d)))
+        return;
+    else if (world.value_len_max > LONG_LEN / 10 && !l->has_long_append && chance(long_chance))
+        append_long(l, &d, &l->logs[i]);
+    else
+        (void)append_and_close(&d, &l->logs[i],
+                               draw_value_len(chance(50) ? LONG_LEN / 8 : LINE_LEN_MAX));
 }
 
 static void post_or_get(void *model, struct program *p)

@@ -101,8 +101,12 @@ struct view view_begin(const struct program *p, const char *key)
     struct view v = {key, s, vt_now(), vt_now(), .guarantee = CONSISTENT};
 
     if (p->copy != NULL)
-        return (struct view){
-            key, NULL, p->copy->begun_us, p->copy->begun_us, p->copy->ended_us, p->copy->guarantee};
+        return (struct view){key,
+                             NULL,
+                             p->copy->begun_us,
+                             p->copy->begun_us,
+                             p->copy->ended_us,
+                             .guarantee = p->copy->guarantee};
     if (s != NULL && (s->seat->mode == MODE_NOCTO || mode_is_write_behind(s->seat->mode)))
         v.horizon_us = max_u64(s->started_us, vt_now() - NOCTO_LAG_US);
     if (world.phase > PHASE_FAULTS)
@@ -307,6 +311,7 @@ static int read_on_mount(struct program *p, const char *key, struct buf *out)
         if (is_slow)
             world_sleep(draw_scale(VT_MS, VT_S));
         n = do_read(&d, IO_LEN, out);
+        p->n_pieces += n > 0;
     } while (n > 0);
     if (n < 0)
         (void)succeeded(p, n);
@@ -319,6 +324,7 @@ int read_file(struct program *p, const char *key, struct buf *out)
     struct net_response r;
     int err;
 
+    p->n_pieces = 0;
     if (p->copy != NULL)
         return p->copy->read(p, key, out);
     if (p->session != NULL)

@@ -37,6 +37,7 @@ struct program {
     const struct copy *copy;     /* NULL: it reads the live keys */
     struct list link;            /* among the running programs */
     uint64_t step_us;            /* when its present step began */
+    unsigned n_pieces;           /* of the file that it has read last; see struct view */
     char call[2 * KEY_CAP + 32]; /* the latest */
 };
 

@@ -151,15 +151,19 @@ void require_success(const struct program *p, int err)
     REQUIRE(PROGRESS, succeeded(p, err), "%s fails, although no fault is left", p->call);
 }
 
-void append_and_close(struct descriptor *d, struct log_model *log, size_t len)
+int append_and_close(struct descriptor *d, struct log_model *log, size_t len)
 {
     struct program *p = d->program;
     struct change *c = log_begin(log, p->session, len);
     int err = write_change(d, c, false);
     bool is_written = succeeded(p, err);
 
-    if (close_with_change(d, c, err) < 0 && is_written && c->shown_us == VT_NEVER)
+    if (is_written && chance(80)) /* as a service does, whose lines are flushed in the background */
+        world_sleep(draw_scale(100 * VT_MS, 8 * VT_S));
+    err = close_with_change(d, c, err);
+    if (err < 0 && is_written && c->shown_us == VT_NEVER)
         change_keep(c);
+    return err;
 }
 
 int read_log(struct program *p, const char *key, const struct log_model *log)
@@ -168,6 +172,7 @@ int read_log(struct program *p, const char *key, const struct log_model *log)
     struct buf bytes = {0};
     int err = read_file(p, key, &bytes);
 
+    v.n_pieces = p->n_pieces;
     if (err == 0)
         log_check(log, &v, buf_span(&bytes));
     buf_fini(&bytes);

@@ -45,8 +45,8 @@ void workloads_check_at_end(struct program *p);
 size_t draw_value_len(size_t max); /* up to the world's limit too */
 /* Fails the run after any error, since set-up and the final checks meet no faults. */
 void require_success(const struct program *p, int err);
-/* Appends a change to the log through the descriptor, and closes that. */
-void append_and_close(struct descriptor *d, struct log_model *log, size_t len);
+/* Appends a change to the log through the descriptor, and closes that. 0 or EXCUSED. */
+int append_and_close(struct descriptor *d, struct log_model *log, size_t len);
 /* Reads the file, and checks it against the log. Returns the error of the read. */
 int read_log(struct program *p, const char *key, const struct log_model *log);
 bool has_name(const struct buf *names, const char *name); /* in a listing */
