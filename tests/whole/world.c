@@ -121,14 +121,14 @@ static void draw_seats(void)
 
 static void draw_pace(void)
 {
-    bool is_long = world.n_seats <= 4 && chance(100);
+    bool is_long = world.n_seats <= 6 && chance(faults_include(SLOWS_TRANSFERS) ? 600 : 50);
     bool has_large_values = chance(faults_include(SLOWS_TRANSFERS) ? 900 : 250);
     uint64_t n_steps = draw_between(300, 800), n_programs = 1;
 
     for (unsigned i = 0; i < world.n_seats; i++)
         n_programs += world.seats[i].n_programs;
     world.duration_us =
-        (is_long ? draw_between(70, 150) : draw_between(8, world.n_seats > 8 ? 16 : 35)) * VT_S;
+        (is_long ? draw_between(60, 90) : draw_between(8, world.n_seats > 8 ? 16 : 35)) * VT_S;
     world.think_us = world.duration_us * n_programs / n_steps;
     world.beat_us = draw_between(world.think_us / 2, 2 * world.think_us);
     world.sync_us = draw_scale(100, 20 * VT_MS);

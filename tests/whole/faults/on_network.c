@@ -106,14 +106,14 @@ bool cut_link(void)
 
 static bool slow_down(const struct vt_machine *m, struct episode *slow)
 {
-    unsigned mbit = (unsigned)draw_scale(1, 10);
+    unsigned mbit = (unsigned)draw_scale(1, 16);
 
     if (slow->depth > 0)
         return false;
     trace(TRACE_CALLS, "FAULT: the link of %s has %u Mbit/s", m->name, mbit);
     episode_begin(slow);
     net_set_rate(m, mbit);
-    world_sleep(draw_between(10 * VT_S, 60 * VT_S));
+    world_sleep(draw_between(world.duration_us / 2, world.duration_us));
     trace(TRACE_CALLS, "FAULT ENDS: the link of %s is fast", m->name);
     net_set_rate(m, 0);
     episode_end(slow);

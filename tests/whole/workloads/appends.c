@@ -3,7 +3,8 @@
 
 #define LOGS_MAX 32U
 #define LINE_LEN_MAX 3000U
-#define LONG_LEN (1000U << 10)    /* the kernel may split a longer write */
+#define LONG_LEN (1000U << 10) /* the kernel may split a longer write */
+#define LONG_WRITES_MAX 3U
 #define LOG_LEN_MAX (2500U << 10) /* then the writers begin the next log */
 
 struct logs {
@@ -56,19 +57,30 @@ static unsigned current_log(struct logs *l)
     return l->n_logs - 1;
 }
 
+/* Like `cat report >> log`: several writes, which one commit takes together. */
 static void append_long(struct logs *l, struct descriptor *d, struct log_model *log)
 {
-    struct session *s = d->program->session;
+    struct program *p = d->program;
+    struct change *earlier[LONG_WRITES_MAX];
+    unsigned n = 0;
 
     l->has_long_append = true;
-    s->n_long_appends++;
-    s->n_long_appends -= append_and_close(d, log, LONG_LEN) == 0;
+    p->session->n_long_appends++;
+    for (uint64_t left = draw_between(0, LONG_WRITES_MAX - 1); left > 0; left--) {
+        earlier[n] = log_begin(log, p->session, LONG_LEN);
+        n += succeeded(p, write_change(d, earlier[n], false));
+    }
+    if (append_and_close(d, log, LONG_LEN) == 0) {
+        p->session->n_long_appends--;
+        while (n > 0)
+            change_acknowledge(earlier[--n]);
+    }
     l->has_long_append = false;
 }
 
 static void append_or_read(void *model, struct program *p)
 {
-    unsigned long_chance = p->session->seat->slow.depth > 0 ? 150 : 10;
+    unsigned long_chance = p->session->seat->slow.depth > 0 ? 80 : 5;
     struct logs *l = model;
     unsigned i = current_log(l);
     struct descriptor d;

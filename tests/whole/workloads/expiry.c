@@ -73,6 +73,8 @@ static void check_at_end(void *model, struct program *p)
     uint64_t until_us = vt_now() + TTL_MAX_S * VT_S + LATENESS_MAX_US;
     struct buf names = {0};
 
+    if (episode_touches(&world.clocks_ahead, 0)) /* a key may then be dated days ahead */
+        return;
     for (;; vt_sleep(VT_S)) {
         buf_clear(&names);
         require_success(p, do_list(p, e->site.dir.text, &names));
