@@ -88,6 +88,12 @@ bool base_is_pinned_locked(const struct file *f, const struct found *found)
            have->size > 0 && f->n_batches == 0 && file_users_locked(f).n_plain > 0;
 }
 
+/* True if the oldest batch may be part of a newer version, or may have to yield to one. */
+static bool is_in_doubt_locked(const struct file *f)
+{
+    return f->n_batches > 0 && commit_made_immutable_locked(f, f->batches[0]);
+}
+
 /* LOOK_AGAIN: read again. may_rebase: the dirty data belongs on top of a newer version. */
 static int advance_locked(struct file *f, const struct base *next, enum advance how,
                           bool may_rebase)
@@ -190,25 +196,31 @@ struct retry {
 };
 
 /*
- * Advances to a version that was just read. If the view would otherwise miss other clients' changes,
- * it first retries a failed commit, once, and then returns LOOK_AGAIN. Unlocks.
+ * Advances to a version that was just read, so that dirty data does not hide other clients'
+ * changes. If the record cannot tell what became of a failed commit, this retries the commit once.
+ * LOOK_AGAIN: read again. Unlocks.
  */
 static int catch_up_locked(struct caller *who, struct file *f, const struct base *next,
                            const struct record *rec, enum advance how, struct retry *retry)
 {
-    bool may_rebase = !commit_must_decide_locked(f, &next->found, rec);
+    enum standing standing;
 
-    if (may_rebase || retry == NULL || !base_is_behind_locked(f, &next->found) ||
-        is_oldest_hidden_locked(f))
-        return advance_locked(f, next, how, may_rebase);
+    if (!is_in_doubt_locked(f))
+        return advance_locked(f, next, how, true);
+    if (retry == NULL || !base_is_behind_locked(f, &next->found) || is_oldest_hidden_locked(f))
+        return advance_locked(f, next, how, false);
+    if (next->found.key_serial != inode_attrs(f->fs->inodes, f->entry.inode).key_serial)
+        return LOOK_AGAIN;
+    standing = commit_review_locked(f, next, rec);
+    if (standing != STANDING_UNKNOWN)
+        return standing == STANDING_ENDED ? LOOK_AGAIN : advance_locked(f, next, how, true);
     if (retry->serial != f->batches[0]->serial) {
         retry->serial = f->batches[0]->serial;
         retry->err = file_flush_oldest_locked(f->fs, who, f, 1);
         return LOOK_AGAIN;
     }
-    if (failure_is_temporary(retry->err) && !file_is_local_locked(f))
-        return retry->err;
-    return advance_locked(f, next, how, true); /* no commit will store that batch */
+    /* After any other error, no commit will store that batch. */
+    return failure_is_temporary(retry->err) ? retry->err : advance_locked(f, next, how, true);
 }
 
 int base_refresh_locked(struct caller *who, struct file *f, enum reach reach, struct read_args args,
@@ -253,8 +265,7 @@ bool base_take_prefetched_locked(struct caller *who, struct file *f)
 
     if (inode_is_named(in))
         next.pinned = walks_take_contents(f->fs->walks, who, &next.found);
-    advanced = next.pinned != NULL && f->state == FILE_IDLE &&
-               !commit_must_decide_locked(f, &next.found, NULL) &&
+    advanced = next.pinned != NULL && f->state == FILE_IDLE && !is_in_doubt_locked(f) &&
                advance_locked(f, &next, ADVANCE_UNLESS_PINNED, true) == 0;
     pinned_unref(next.pinned);
     return advanced;

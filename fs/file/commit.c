@@ -7,6 +7,7 @@
  */
 #include "fs/file/internal.h"
 
+#include <assert.h>
 #include <stdlib.h>
 
 #include "common/proto/attrs/acl.h"
@@ -42,26 +43,6 @@ bool commit_made_immutable_locked(const struct file *f, const struct batch *b)
            write_resume_has_begun(&b->resume);
 }
 
-/* Queued data yields to an overwrite, and a failed commit may have taken effect. */
-bool commit_must_decide_locked(const struct file *f, const struct found *found,
-                               const struct record *rec)
-{
-    const struct batch *b = f->n_batches > 0 ? f->batches[0] : NULL;
-    struct buf key = {0};
-    bool is_absent;
-
-    if (b == NULL || !commit_made_immutable_locked(f, b))
-        return false;
-    if (f->commit != NULL || rec == NULL ||
-        (b->policy == BATCH_QUEUED &&
-         (b->kind == BATCH_REPLACE || found->meta.generation != f->base.found.meta.generation)))
-        return true;
-    is_absent = inode_last_key(f->fs->inodes, f->entry.inode, &key) == 0 &&
-                write_resume_is_absent(&b->resume, buf_span(&key), rec);
-    buf_fini(&key);
-    return !is_absent;
-}
-
 /* --- the edit --- */
 
 /*
@@ -85,16 +66,15 @@ static bool may_join(const struct commit *c, const struct found *theirs, struct 
 }
 
 /* Queued data has no writer any more, and yields to whatever was written over its version. */
-static bool is_overwritten(const struct commit *c, const struct found *cur)
+static bool is_overwritten(const struct batch *b, bool is_new, const struct meta *base,
+                           const struct meta *now)
 {
-    const struct meta *base = &c->base.meta, *now = &cur->meta;
-
-    if (batch_has_superseded(c->batch, now))
+    if (batch_has_superseded(b, now))
         return false;
-    if (c->batch->kind == BATCH_REPLACE && now->value_id != base->value_id)
+    if (b->kind == BATCH_REPLACE && now->value_id != base->value_id)
         return true;
-    if (c->write.state == INODE_NEW)
-        return now->mode != 0 && c->batch->kind != BATCH_APPEND;
+    if (is_new)
+        return now->mode != 0 && b->kind != BATCH_APPEND;
     return base->generation != 0 ? now->generation != base->generation : now->size != 0;
 }
 
@@ -128,7 +108,7 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
     /* Truncating twice would undo what others wrote since. */
     if (next->maybe_applied && (b->kind == BATCH_APPEND ? queued : b->keep != UINT64_MAX))
         return OVERWRITTEN;
-    if (queued && is_overwritten(c, &found))
+    if (queued && is_overwritten(b, c->write.state == INODE_NEW, &c->base.meta, &found.meta))
         return OVERWRITTEN;
     c->patch = batch_patch(b, found.meta.size, c->extents);
     if (c->patch.size > c->file->fs->max_value_size)
@@ -160,13 +140,25 @@ static void count_usage_locked(const struct commit *c, const struct meta *now)
  * A resumed commit may learn that it was applied long ago, and overwritten since. The queued rest
  * of its contents must not patch the other client's. Format 1 has no generations, but only mtimes.
  */
-static bool has_obsolete_rest_locked(const struct commit *c, const struct meta *now)
+static bool has_obsolete_rest_locked(const struct file *f, const struct meta *now)
 {
-    const struct file *f = c->file;
+    const struct batch *b = f->batches[0];
 
-    return c->batch->kind == BATCH_REPLACE && now->mtime_ns != c->batch->drafted.mtime_ns &&
-           !write_resume_has_made(&c->batch->resume, now->generation) &&
-           file_n_queued_locked(f) > 1 && f->batches[1]->kind != BATCH_APPEND;
+    return b->kind == BATCH_REPLACE && now->mtime_ns != b->drafted.mtime_ns &&
+           !write_resume_has_made(&b->resume, now->generation) && file_n_queued_locked(f) > 1 &&
+           f->batches[1]->kind != BATCH_APPEND;
+}
+
+/* Replaces the oldest batch and the base by a version that includes both. */
+static void retire_locked(struct file *f, const struct base *next, bool same_view)
+{
+    f->committed_serial = f->batches[0]->serial;
+    f->fresh = false;
+    failure_clear_locked(f);
+    file_drop_batches_locked(f->fs, f, 0, 1);
+    base_set_locked(f, &next->found, next->pinned, same_view);
+    if (!same_view)
+        inode_track(f->fs->inodes, f->entry.inode);
 }
 
 /* Replaces the oldest batch and the base by the version that includes both, if that is known. */
@@ -182,18 +174,39 @@ static void succeed_locked(struct commit *c, const struct write_result *res, str
         now->meta.mtime_ns = c->batch->drafted.mtime_ns;
         now->meta.value_id = 0;
     }
-    if (has_obsolete_rest_locked(c, &now->meta))
+    if (has_obsolete_rest_locked(f, &now->meta))
         failure_on_replaced_locked(f);
     if (c->write.state == INODE_NEW && !list_empty(&f->handles))
         f->ino_alias = c->write.file.meta.ino;
-    f->committed_serial = c->batch->serial;
-    f->fresh = false;
-    failure_clear_locked(f);
     count_usage_locked(c, &now->meta);
-    file_drop_batches_locked(f->fs, f, 0, 1);
-    base_set_locked(f, now, known ? res->pinned : NULL, exact && !c->merges);
-    if (!exact || c->merges)
-        inode_track(f->fs->inodes, f->entry.inode);
+    retire_locked(f, &(struct base){*now, known ? res->pinned : NULL}, exact && !c->merges);
+}
+
+/* Needs no write, so it also works while full disks keep the commit from learning the same. */
+enum standing commit_review_locked(struct file *f, const struct base *next,
+                                   const struct record *rec)
+{
+    const struct meta *now = &next->found.meta;
+    const struct batch *b = f->batches[0];
+    enum write_fate fate = FATE_HIDDEN;
+    struct buf key = {0};
+
+    assert(f->state == FILE_IDLE && commit_made_immutable_locked(f, b));
+    if (next->found.source != SOURCE_ONE &&
+        inode_last_key(f->fs->inodes, f->entry.inode, &key) == 0)
+        fate = write_resume_fate_in(&b->resume, buf_span(&key), rec);
+    buf_fini(&key);
+    if (fate == FATE_APPLIED && !f->fs->write_behind && !has_obsolete_rest_locked(f, now)) {
+        retire_locked(f, next, false);
+        return STANDING_ENDED;
+    }
+    if (fate != FATE_UNSENT)
+        return STANDING_UNKNOWN;
+    if (b->policy != BATCH_QUEUED || !is_overwritten(b, false, &f->base.found.meta, now))
+        return STANDING_ON_TOP;
+    failure_note_locked(f, COMMIT_BACKGROUND, OVERWRITTEN, &(struct err){0});
+    (void)failure_on_commit_locked(f, COMMIT_BACKGROUND);
+    return STANDING_ENDED;
 }
 
 /* Ends the commit and frees it. The caller inherits its reference to the file. */

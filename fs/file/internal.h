@@ -189,12 +189,14 @@ void commit_start_locked(struct fs *fs, struct file *f, enum commit_cause cause,
 void commit_resume_locked(struct file *f, int err, const struct err *why);
 /* True if the batch must not change, because it is or may have been committed. */
 bool commit_made_immutable_locked(const struct file *f, const struct batch *b);
-/*
- * True if only another commit of the oldest batch can tell whether it belongs on top of this newer
- * version. rec: that version's record, or NULL.
- */
-bool commit_must_decide_locked(const struct file *f, const struct found *found,
-                               const struct record *rec);
+enum standing {
+    STANDING_ON_TOP,  /* the oldest batch belongs on top of the version */
+    STANDING_ENDED,   /* it is stored or overwritten, and has been dropped */
+    STANDING_UNKNOWN, /* only another commit can tell */
+};
+/* Compares the immutable oldest batch of an idle file with a newer version and its record. */
+enum standing commit_review_locked(struct file *f, const struct base *next,
+                                   const struct record *rec);
 
 /* conflict.c */
 /* True if another client has replaced or deleted the file, and its dirty data can go to a copy. */

@@ -15,11 +15,14 @@ bool write_resume_has_begun(const struct write_resume *r)
     return r->trace.fate != FATE_UNSENT || r->undecided;
 }
 
-bool write_resume_is_absent(const struct write_resume *r, struct span key, const struct record *cur)
+enum write_fate write_resume_fate_in(const struct write_resume *r, struct span key,
+                                     const struct record *cur)
 {
-    if (r->trace.fate != FATE_IN_DOUBT)
-        return r->trace.fate == FATE_UNSENT;
-    return span_eq(buf_span(&r->key), key) && trace_fate_in(&r->trace, cur) == FATE_UNSENT;
+    if (r->trace.fate == FATE_UNSENT)
+        return FATE_UNSENT;
+    return r->trace.fate == FATE_IN_DOUBT && span_eq(buf_span(&r->key), key)
+               ? trace_fate_in(&r->trace, cur)
+               : FATE_HIDDEN;
 }
 
 bool write_resume_has_made(const struct write_resume *r, uint64_t generation)

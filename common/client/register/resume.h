@@ -21,9 +21,12 @@ struct write_resume {
 void write_resume_fini(struct write_resume *r);
 /* True if the change has or may have taken effect, so that the caller must not alter it. */
 bool write_resume_has_begun(const struct write_resume *r);
-/* True if the key's record, which is chosen, is known not to include the change. */
-bool write_resume_is_absent(const struct write_resume *r, struct span key,
-                            const struct record *cur);
+/*
+ * Tells whether a chosen record of this key includes the change: FATE_APPLIED, FATE_UNSENT if it
+ * does not, or FATE_HIDDEN if it cannot tell. A later record may still include it.
+ */
+enum write_fate write_resume_fate_in(const struct write_resume *r, struct span key,
+                                     const struct record *cur);
 /* True if the change has replaced a value, and begun this generation with that. */
 bool write_resume_has_made(const struct write_resume *r, uint64_t generation);
 
