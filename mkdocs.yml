@@ -81,6 +81,7 @@ nav:
       - internals/archive.md
       - internals/redis-store.md
       - internals/testing.md
+      - internals/simulation.md
       - internals/conformance.md
   - Changelog: source/CHANGELOG.md
   - Benchmark: source/bench/README.md

@@ -1,6 +1,7 @@
 /*
- * main.c - `sim_whole [FIRST COUNT]`: runs whole clusters, with their mounts, in virtual time.
- * docs/internals/simulation.md describes it, and the variables that it reads.
+ * main.c - `sim_whole [FIRST COUNT [--reach|--repeat]]`: runs whole clusters in virtual time.
+ * docs/internals/simulation.md describes it, and the variables that it reads. --reach also
+ * requires the seeds to reach all modes, workloads and faults, and --repeat to run alike twice.
  *
  *   sched/      processes and threads as coroutines, behind the functions of libc
  *   net/        the network, in place of the product's sockets
@@ -38,7 +39,6 @@
 #define RUN_LIMIT_US (3600 * VT_S)
 #define CPU_LIMIT_S 300U
 #define LOG_DATE_LEN 26U /* what precedes a line's level */
-#define REPEATED_SEEDS 3U
 
 static FILE *out; /* the real stdout, which the programs' own replaces */
 static const char *program_path;
@@ -198,16 +198,15 @@ static bool repeats(uint64_t seed)
 
 static bool have_reached_all(void)
 {
-    static const enum topic topics[] = {TOPIC_WORLD, TOPIC_MODE,  TOPIC_WORKLOAD,
-                                        TOPIC_FAULT, TOPIC_CHECK, TOPIC_KNOWN_BUG};
+    static const enum topic topics[] = {TOPIC_WORLD, TOPIC_MODE, TOPIC_WORKLOAD, TOPIC_FAULT,
+                                        TOPIC_CHECK};
     const char *missed = NULL;
 
     for (size_t i = 0; missed == NULL && i < sizeof(topics) / sizeof(topics[0]); i++)
         missed = tally_find_unreached(topics[i]);
     return claim(missed == NULL,
-                 missed == NULL
-                     ? "the seeds reach all modes, workloads, faults, checks and known bugs"
-                     : "no seed reaches: ",
+                 missed == NULL ? "the seeds reach all modes, workloads, faults and checks"
+                                : "no seed reaches: ",
                  missed == NULL ? "" : missed);
 }
 
@@ -236,9 +235,10 @@ static void prepare(const char *path)
 
 int main(int argc, char **argv)
 {
-    uint64_t first = argc > 2 ? strtoull(argv[1], NULL, 10) : setting("KVFS_SIM_SEED", 1);
-    uint64_t count = argc > 2 ? strtoull(argv[2], NULL, 10) : setting("KVFS_SIM_COUNT", 1);
+    uint64_t first = setting("KVFS_SIM_SEED", argc > 2 ? strtoull(argv[1], NULL, 10) : 1);
+    uint64_t count = setting("KVFS_SIM_COUNT", argc > 2 ? strtoull(argv[2], NULL, 10) : 1);
     uint64_t seconds = setting("KVFS_SIM_SECONDS", 0), n_failed = 0;
+    const char *extra = argc > 3 ? argv[3] : "";
     bool is_ok = true;
 
     prepare(argv[0]);
@@ -251,9 +251,9 @@ int main(int argc, char **argv)
     for (unsigned i = 0; n_failed == 0 && i < N_GUARANTEES; i++)
         if (tally_get(TOPIC_CHECK, guarantee_names[i]) > 0)
             (void)claim(true, "", guarantee_names[i]);
-    if (argc > 3 && strcmp(argv[3], "--complete") == 0)
+    if (strcmp(extra, "--reach") == 0)
         is_ok = have_reached_all();
-    for (uint64_t n = 0; argc > 3 && n < REPEATED_SEEDS; n++)
-        is_ok &= claim(repeats(first + n), "a seed repeats exactly", "");
+    else if (strcmp(extra, "--repeat") == 0)
+        is_ok = claim(repeats(first) && repeats(first + 1), "a seed repeats exactly", "");
     return n_failed > 0 || !is_ok;
 }

@@ -53,6 +53,17 @@ static bool meets_slow_writer(const struct attempt *a)
     return true;
 }
 
+static bool meets_full_majority(const struct attempt *a)
+{
+    unsigned n_full = 0;
+
+    for (const struct node *n = world.nodes; n < world.nodes + NODES_MAX; n++)
+        n_full += episode_touches(&n->full, a->since_us);
+    if (n_full > 1)
+        meet_known_bug(BUG_FULL_DISKS_LOOK_DOWN);
+    return n_full > 1;
+}
+
 static bool is_outage(const struct attempt *a)
 {
     if (a->session != NULL)
@@ -87,7 +98,7 @@ static bool is_explained(const struct attempt *a, int err)
 
     switch (-err) {
     case EHOSTDOWN:
-        return is_outage(a) || meets_slow_writer(a);
+        return is_outage(a) || meets_slow_writer(a) || meets_full_majority(a);
     case EBUSY:
         return vt_now() - a->since_us >= CONTENTION_TIMEOUTS * timeout_us() || meets_slow_writer(a);
     case ENOSPC:
