@@ -291,6 +291,82 @@ static void fail_close(struct world *w, struct handle *h, int err, bool applied)
     assert_int_equal(fs_release(w->a.fs, &w->a.root, h), err);
 }
 
+static void append_on(struct mounted *m, const char *text)
+{
+    struct handle *h = mounted_open(m, "f", O_WRONLY | O_APPEND, NULL);
+
+    mounted_write(m, h, 0, text);
+    mounted_close(m, h);
+}
+
+/* Opens the file while the disks are full, so that no commit can help. */
+static bool shows_on_full_disks(struct world *w, const char *text)
+{
+    struct handle *h;
+    bool shows;
+
+    testbed_fail(w->bed, (struct fault){.err = -ENOSPC});
+    h = mounted_open(&w->a, "f", O_RDONLY, NULL);
+    shows = reads(&w->a, h, 0, 100, span_str(text));
+    mounted_close(&w->a, h);
+    (void)testbed_heal(w->bed);
+    return shows;
+}
+
+static void an_open_shows_a_kept_append_once_and_those_that_others_have_closed(void **state)
+{
+    struct world *w = *state;
+    struct handle *h;
+
+    mounted_put(&w->a, "f", "0");
+    h = mounted_open(&w->a, "f", O_WRONLY | O_APPEND, NULL);
+    mounted_write(&w->a, h, 0, "a");
+    fail_close(w, h, -ENOSPC, false);
+    append_on(&w->b, "b");
+    assert_true(shows_on_full_disks(w, "0ba"));
+    assert_int_equal(fs_sync(w->a.fs, &w->a.root), 0);
+    assert_true(holds(w, "0ba"));
+
+    h = mounted_open(&w->a, "f", O_WRONLY | O_APPEND, NULL);
+    mounted_write(&w->a, h, 0, "c");
+    fail_fsync(w, h, -EHOSTDOWN, true);
+    mounted_write(&w->a, h, 0, "d");
+    append_on(&w->b, "e");
+    assert_true(shows_on_full_disks(w, "0baced"));
+    mounted_close(&w->a, h);
+    assert_true(holds(w, "0baced"));
+}
+
+static void an_open_shows_what_has_overwritten_a_queued_file(void **state)
+{
+    struct world *w = *state;
+    struct handle *h;
+
+    mounted_put(&w->a, "f", "old");
+    h = mounted_overwrite(&w->a, "f");
+    mounted_write(&w->a, h, 0, "queued");
+    fail_close(w, h, -ENOSPC, false);
+    mounted_put(&w->b, "f", "newer");
+    assert_true(shows_on_full_disks(w, "newer"));
+    assert_int_equal(n_queued(&w->a), 0);
+}
+
+static void a_reader_gets_its_mounts_appends_at_their_final_offsets(void **state)
+{
+    struct world *w = *state;
+    struct handle *writer, *reader;
+
+    mounted_put(&w->a, "f", "0");
+    writer = mounted_open(&w->a, "f", O_WRONLY | O_APPEND, NULL);
+    reader = mounted_open(&w->a, "f", O_RDONLY, NULL);
+    mounted_write(&w->a, writer, 0, "a");
+    assert_true(reads(&w->a, reader, 0, 100, span_str("0a")));
+    append_on(&w->b, "b");
+    mounted_close(&w->a, writer);
+    mounted_close(&w->a, reader);
+    assert_true(holds(w, "0ab"));
+}
+
 /* Writes in an outage until the file may take no more memory. */
 static void fail_write(struct world *w, struct handle *h)
 {
@@ -619,6 +695,9 @@ int main(void)
         ON_ONE_NODE(the_queue_is_bounded_and_forgets_deleted_files),
         TEST(an_overwrite_that_exceeded_the_dirty_limit_in_an_outage_is_not_published),
         TEST(an_overwrite_is_queued_after_any_refusal_and_shows_on_its_mount),
+        TEST(an_open_shows_a_kept_append_once_and_those_that_others_have_closed),
+        TEST(an_open_shows_what_has_overwritten_a_queued_file),
+        TEST(a_reader_gets_its_mounts_appends_at_their_final_offsets),
         TEST(a_full_quota_does_not_refuse_a_commit),
         TEST(a_truncating_open_without_writes_is_queued),
         TEST(a_failed_truncate_is_not_queued),
