@@ -95,7 +95,7 @@ static void confirm(struct change *c)
     c->stored_us = min_u64(c->stored_us, vt_now());
 }
 
-void change_keep(struct change *c)
+static void show(struct change *c)
 {
     if (c->n_setbacks != c->by->n_setbacks)
         return;
@@ -103,10 +103,16 @@ void change_keep(struct change *c)
     list_insert(&c->by->unflushed, &c->link);
 }
 
+void change_keep(struct change *c)
+{
+    c->has_failed = true;
+    show(c);
+}
+
 void change_acknowledge(struct change *c)
 {
     if (c->by != NULL && mode_is_write_behind(c->by->seat->mode)) {
-        change_keep(c);
+        show(c);
     } else {
         c->shown_us = vt_now();
         confirm(c);
@@ -251,6 +257,8 @@ void log_check(const struct log_model *l, const struct view *v, struct span byte
         at += c->len;
     }
     for (struct change *c = l->newest; c != NULL; c = c->older) {
+        if (c->has_failed && l->is_renamed && c->stored_us >= v->horizon_us)
+            continue;
         if (c->n_check != n_check && must_see(v, c))
             violate(v->guarantee, "%s reads %s from %.6f on, without change %u of %s from %.6f",
                     name_of(v->by), v->key, seconds(v->begun_us), c->id, name_of(c->by),

@@ -25,6 +25,7 @@ struct change {
     uint64_t absent_us;  /* of a log: a later holder of its exclusive tree did not find it then */
     uint64_t n_check;    /* of the last read of a log that found it */
     struct list link;    /* in by->unflushed */
+    bool has_failed;     /* at close, so its mount only keeps it */
 };
 
 /* One read. */
@@ -68,7 +69,8 @@ const struct change *register_check(const struct register_model *r, const struct
 
 struct log_model {
     struct change *newest;
-    size_t len; /* if all changes took effect */
+    size_t len;      /* if all changes took effect */
+    bool is_renamed; /* its mount then shows a failed change only under the name that it knew */
 };
 
 struct change *log_begin(struct log_model *l, struct session *by, size_t len);

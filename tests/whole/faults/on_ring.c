@@ -49,7 +49,16 @@ static bool is_in(const struct layout *l, const struct node *n)
     return n->machine != NULL && layout_find(l, n->machine->name) >= 0;
 }
 
-/* Faults may hit a new node as soon as the layout has it. The caller frees the result. */
+/* A node closes its port while it turns into a member. Faults may hit it from then on. */
+static void enlist(struct node *n)
+{
+    n->role = NODE_MEMBER;
+    episode_begin(&n->impaired);
+    node_await_health(n);
+    episode_end(&n->impaired);
+}
+
+/* The caller frees the result. */
 static struct layout *await_stable_layout(void)
 {
     for (uint64_t since_us = vt_now();; vt_sleep(POLL_US)) {
@@ -57,7 +66,7 @@ static struct layout *await_stable_layout(void)
 
         for (struct node *n = world.nodes; l != NULL && n < world.nodes + NODES_MAX; n++)
             if (n->role == NODE_WAITING && is_in(l, n))
-                n->role = NODE_MEMBER;
+                enlist(n);
         if (l != NULL && l->phase == LAYOUT_STABLE && kvctl(NULL, "config --write") == 0)
             return l;
         if (world.phase == PHASE_FAULTS)
