@@ -267,8 +267,10 @@ static void run_threads(void)
             t->result = t->start(t->arg);
         else
             t->fn(t->arg);
-        if (t == vt.first)
+        while (t == vt.first) {
             fiber_switch(&t->fiber, &vt.outside);
+            t->fn(t->arg); /* of vt_run_more() */
+        }
         if (t->life == THREAD_DETACHED)
             thread_free(t);
         t->life = THREAD_ENDED;
@@ -405,5 +407,13 @@ void vt_run(const struct vt_opts *opts, vt_thread_fn *fn, void *arg)
     vt_rng.state = rng_mix(opts->seed);
     vt_spawn_in(vt_process_new(vt_machine_new("test"), false), "main", fn, arg);
     vt.self = vt.first = pick();
+    fiber_switch(&vt.outside, &vt.first->fiber);
+}
+
+void vt_run_more(vt_thread_fn *fn, void *arg)
+{
+    assert(vt.first != NULL);
+    vt.first->fn = fn;
+    vt.first->arg = arg;
     fiber_switch(&vt.outside, &vt.first->fiber);
 }

@@ -75,6 +75,8 @@ extern struct rng vt_rng; /* the only source of chance in a run */
 
 /* Runs fn as the first thread, and returns when it does. Other threads are abandoned. Once only. */
 void vt_run(const struct vt_opts *opts, vt_thread_fn *fn, void *arg);
+/* After vt_run(): continues the run and its other threads, with fn as the first thread. */
+void vt_run_more(vt_thread_fn *fn, void *arg);
 _Noreturn void vt_fail(const char *fmt, ...) __attribute__((format(printf, 1, 2)));
 
 /* --- processes --- */
