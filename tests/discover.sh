@@ -1,8 +1,9 @@
 #!/bin/bash
 # discover.sh PATTERN... - lists the files under tests/ that match, for meson, which has no globs.
-# Prints "PATH,KIND[,SYMBOL...]" for each. The symbols are those that it defines as __wrap_SYMBOL.
+# Prints "PATH,KIND[,SYMBOL...]" for each. The symbols are those that it defines as __wrap_SYMBOL,
+# or declares with REPLACES(SYMBOL).
 #   preload   interposes on libc with RTLD_NEXT
-#   testbed   runs clients and replicas in one process (lib/testbed/testbed.h)
+#   testbed   runs clients and replicas on the scheduler (lib/testbed/testbed.h)
 #   fs        uses the mount's code without that
 #   csi       uses the Kubernetes driver's code
 #   pytest    has test functions; any other Python test is a script
@@ -16,14 +17,13 @@ for pattern in "$@"; do
     compgen -G "$pattern" | sort
 done | xargs -r awk '
     function flush() { if (file != "") print file "," kind symbols }
+    function add(symbol) { if (!seen[file, symbol]++) symbols = symbols "," symbol }
     FNR == 1 { flush(); file = FILENAME; kind = "node"; symbols = "" }
     /RTLD_NEXT/ && file ~ /^lib\// { kind = "preload" }
     /^#include "fs\// && kind != "testbed" { kind = "fs" }
     /^#include "tests\/lib\/testbed\/(mounts|testbed[a-z_]*)\.h/ { kind = "testbed" }
     /^#include "csi\// { kind = "csi" }
     /^(def test_|class Test)/ { kind = "pytest" }
-    /^[a-z]/ && match($0, /__wrap_[A-Za-z0-9_]+/) {
-        symbol = substr($0, RSTART + 7, RLENGTH - 7)
-        if (!seen[file, symbol]++) symbols = symbols "," symbol
-    }
+    /^[a-z]/ && match($0, /__wrap_[A-Za-z0-9_]+/) { add(substr($0, RSTART + 7, RLENGTH - 7)) }
+    /^REPLACES\(/ { add(substr($0, 10, index($0, ")") - 10)) }
     END { flush() }'

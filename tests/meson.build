@@ -21,16 +21,6 @@ foreach entry : run_command(discover, 'lib/*/*.c', check: true).stdout().split()
   endforeach
 endforeach
 
-test_deps = {
-  'node': declare_dependency(dependencies: [node_core, ctl_core, cmocka],
-    link_with: static_library('kvtest', lib_sources['node'], dependencies: [node_core, cmocka])),
-  'fs': declare_dependency(dependencies: [fs_core, cmocka]),
-  'csi': declare_dependency(dependencies: [csi_core, cmocka]),
-  # Linked whole, because the libraries after it call its __wrap_ functions.
-  'testbed': declare_dependency(dependencies: [fs_core, node_core, cmocka], link_args: testbed_link_args,
-    link_whole: static_library('kvtestbed', lib_sources['testbed'], dependencies: [fs_core, node_core, cmocka])),
-}
-
 sanitized = get_option('b_sanitize') != 'none'
 test_env = {
   'KVNODE': meson.project_build_root() / 'node/kvnode',
@@ -51,6 +41,18 @@ long_tests = ['applications', 'backup', 'clients', 'disasters', 'disk', 'displac
 defaults = {'env': test_env, 'workdir': meson.project_source_root(), 'depends': preloads}
 
 test_programs = {'sim': [], 'unit': [], 'tools': []}
+subdir('whole')
+
+test_deps = {
+  'node': declare_dependency(dependencies: [node_core, ctl_core, cmocka],
+    link_with: static_library('kvtest', lib_sources['node'], dependencies: [node_core, cmocka])),
+  'fs': declare_dependency(dependencies: [fs_core, cmocka]),
+  'csi': declare_dependency(dependencies: [csi_core, cmocka]),
+  # Linked whole, because the libraries after it call its __wrap_ functions.
+  'testbed': declare_dependency(dependencies: [whole_base, fs_core, cmocka], link_args: testbed_link_args,
+    link_whole: static_library('kvtestbed', lib_sources['testbed'], dependencies: [fs_core, node_core, cmocka])),
+}
+
 foreach entry : run_command(discover, 'sim/*.c', 'unit/test_*.c', check: true).stdout().split()
   fields = entry.split(',')
   if fields[1] == 'csi' and not have_csi
@@ -72,8 +74,6 @@ foreach entry : run_command(discover, 'sim/*.c', 'unit/test_*.c', check: true).s
   priority = name.substring(5) in long_tests ? 3 : 0
   test(name, program, suite: suite, priority: suite == 'sim' ? 1 : priority, timeout: 600, kwargs: defaults)
 endforeach
-
-subdir('whole')
 
 # tests/runner/plan.py says which of these each tier runs, and on which build.
 alias_target('unit', test_programs['unit'], preloads)

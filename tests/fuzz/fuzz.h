@@ -16,6 +16,8 @@
 #include "common/base/buf.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
+/* A target that includes testbed.h defines this instead. It gets a struct input. */
+void fuzz_scheduled(void *input);
 
 /* cond must hold for every input. Otherwise the run ends, and libFuzzer keeps the input. */
 #define CLAIM(cond)                                                                                \

@@ -110,10 +110,9 @@ static void restore(struct state_table *t, enum succession after)
     (void)state_restore(t, STATE_HOLDER, restore_locks, t);
 }
 
-int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
+void fuzz_scheduled(void *input)
 {
-    struct input in = {data, size};
-    enum succession after = input_pick(&in, 2);
+    enum succession after = input_pick(input, 2);
     struct state_table *t = NULL;
     int fd = memfd_create("state", 0);
 
@@ -121,10 +120,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         bed = testbed_new(FORMAT_NEWEST, 1, 1 << 20);
         cluster = testbed_connect(bed);
     }
-    fill(fd, &in);
+    fill(fd, input);
     if (state_table_open(fd, &t, NULL) == 0 && state_table_load(t, NULL) == 0)
         restore(t, after);
     state_table_close(t);
     close(fd);
-    return 0;
 }

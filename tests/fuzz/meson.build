@@ -5,7 +5,8 @@ fuzz_targets = [executable('make_seeds', 'make_seeds.c', link_with: fuzz_lib, de
 
 testbed_sources = []
 testbed_wraps = []
-foreach entry : run_command(discover, 'lib/testbed/testbed*.c', check: true).stdout().split()
+patterns = ['lib/testbed/testbed*.c', 'whole/sched/*.c', 'whole/net/*.c']
+foreach entry : run_command(discover, patterns, check: true).stdout().split()
   fields = entry.split(',')
   testbed_sources += '..' / fields[0]
   foreach i : range(2, fields.length())
@@ -18,15 +19,22 @@ foreach entry : run_command(discover, 'fuzz/fuzz_*.c', check: true).stdout().spl
   if fields[1] == 'csi' and not have_csi
     continue
   endif
-  has_testbed = fields[1] == 'testbed'
   name = paths.stem(fields[0])
-  link_args = ['-fsanitize=fuzzer'] + (has_testbed ? testbed_wraps : [])
+  link_args = []
   foreach i : range(2, fields.length())
     link_args += '-Wl,--wrap=' + fields[i]
   endforeach
-  program = executable(name, name + '.c', has_testbed ? testbed_sources : [], link_with: fuzz_lib,
-    link_args: link_args, c_args: '-fsanitize=fuzzer-no-link',
-    dependencies: {'node': [node_core, ctl_core], 'csi': [csi_core]}.get(fields[1], [fs_core, node_core]))
+  dependencies = {'node': [node_core, ctl_core], 'csi': [csi_core]}.get(fields[1], [fs_core, node_core])
+  if fields[1] == 'testbed'
+    # A library of its own, or the scheduler would also replace libFuzzer's threads and clocks.
+    target = shared_library(name, name + '.c', testbed_sources, link_with: fuzz_lib,
+      link_args: link_args + testbed_wraps, c_args: '-fsanitize=fuzzer-no-link', dependencies: dependencies)
+    program = executable(name, 'scheduled.c', include_directories: root, link_with: target,
+      link_args: '-fsanitize=fuzzer')
+  else
+    program = executable(name, name + '.c', link_with: fuzz_lib, link_args: link_args + '-fsanitize=fuzzer',
+      c_args: '-fsanitize=fuzzer-no-link', dependencies: dependencies)
+  endif
   fuzz_targets += program
   # No timeout: libFuzzer limits both the run and each input.
   test(name, bash, args: [files('run'), meson.project_build_root(), name.substring(5)],

@@ -1,11 +1,10 @@
 /*
- * test_cluster.c - the running client with three replicas in this process, behind real sockets:
- * blocking and asynchronous calls, interrupts, nodes that come and go, and closing.
+ * test_cluster.c - the running client with three replicas in this process: blocking and
+ * asynchronous calls, interrupts, nodes that come and go, and closing.
  */
 #include "common/cluster/cluster.h"
 
 #include <errno.h>
-#include <poll.h>
 #include <pthread.h>
 #include <semaphore.h>
 #include <setjmp.h>
@@ -17,9 +16,105 @@
 
 #include <cmocka.h>
 
-#include "common/base/log.h"
-#include "common/transport/transport_http.h"
-#include "tests/lib/testbed/live.h"
+#include "tests/lib/testbed/testbed.h"
+
+#define N_NODES 3
+#define TIMEOUT_MS 10000u
+#define INCARNATION 42u /* of the process in which the client is, as its HELLOs say */
+
+/* --- fixture ---------------------------------------------------------------------------------- */
+
+struct fixture {
+    struct testbed *bed;
+    struct cluster_opts opts;
+    struct cluster *c;
+    bool listens[N_NODES];
+    _Atomic unsigned n_hellos[N_NODES], n_failed[N_NODES]; /* probes, by node */
+};
+
+static void on_hello(void *arg, unsigned node, const struct hello_result *res)
+{
+    struct fixture *w = arg;
+
+    atomic_fetch_add(res->err == 0 ? &w->n_hellos[node] : &w->n_failed[node], 1);
+}
+
+static void self_state(void *arg, unsigned node, struct message *hello)
+{
+    (void)arg, (void)node;
+    hello->incarnation = INCARNATION;
+}
+
+static void set_listening(struct fixture *w, unsigned node, bool listens)
+{
+    w->listens[node] = listens;
+    testbed_set_node(w->bed, node, listens ? TESTBED_NODE_UP : TESTBED_NODE_DOWN);
+}
+
+static void silence(struct fixture *w)
+{
+    for (unsigned i = 0; i < N_NODES; i++)
+        testbed_set_node(w->bed, i, TESTBED_NODE_SILENT);
+}
+
+static void open_client(struct fixture *w)
+{
+    assert_int_equal(cluster_open(&w->opts, &w->c, &(struct err){0}), 0);
+}
+
+static void await_ready(struct fixture *w)
+{
+    assert_int_equal(cluster_wait_ready(w->c, TIMEOUT_MS, &(struct err){0}), 0);
+}
+
+/* The nodes do not listen yet, and there is no client. */
+static int setup_dead(void **state)
+{
+    struct fixture *w = calloc(1, sizeof(*w));
+
+    assert_non_null(w);
+    w->bed = testbed_new(1, N_NODES, 1 << 20);
+    for (unsigned i = 0; i < N_NODES; i++)
+        set_listening(w, i, false);
+    w->opts = (struct cluster_opts){.cfg = testbed_config(w->bed),
+                                    .n_threads = 2,
+                                    .timeout_ms = TIMEOUT_MS,
+                                    .self = MESSAGE_NODE_NONE,
+                                    .self_state = self_state,
+                                    .on_hello = on_hello,
+                                    .arg = w};
+    *state = w;
+    return 0;
+}
+
+static int setup_with_timeout(void **state, uint32_t timeout_ms)
+{
+    struct fixture *w;
+
+    setup_dead(state);
+    w = *state;
+    w->opts.timeout_ms = timeout_ms;
+    for (unsigned i = 0; i < N_NODES; i++)
+        set_listening(w, i, true);
+    open_client(w);
+    await_ready(w);
+    return 0;
+}
+
+static int setup(void **state)
+{
+    return setup_with_timeout(state, TIMEOUT_MS);
+}
+
+static int teardown(void **state)
+{
+    struct fixture *w = *state;
+
+    cluster_close(w->c);
+    testbed_free(w->bed);
+    free(w);
+    return 0;
+}
 
 /* --- helpers ---------------------------------------------------------------------------------- */
 
@@ -36,7 +131,7 @@ static int put_text(void *ctx, const struct record *cur, struct value cur_value,
     return value_copy(*(const struct span *)ctx, &next->value);
 }
 
-static int put(struct live *w, const char *key, const char *text, struct waiter *waiter)
+static int put(struct fixture *w, const char *key, const char *text, struct waiter *waiter)
 {
     struct span bytes = span_str(text);
     struct write_args args = {.key = span_str(key), .edit = put_text, .ctx = &bytes};
@@ -48,7 +143,7 @@ static int put(struct live *w, const char *key, const char *text, struct waiter 
     return err;
 }
 
-static void assert_reads(struct live *w, const char *key, const char *text)
+static void assert_reads(struct fixture *w, const char *key, const char *text)
 {
     struct read_args args = {.key = span_str(key), .want_value = true, .length = READ_ALL};
     struct read_result res;
@@ -59,7 +154,7 @@ static void assert_reads(struct live *w, const char *key, const char *text)
     read_result_fini(&res);
 }
 
-static int get(struct live *w, const char *key, struct waiter *waiter, struct err *why)
+static int get(struct fixture *w, const char *key, struct waiter *waiter, struct err *why)
 {
     struct read_args args = {.key = span_str(key)};
     struct read_result res;
@@ -73,7 +168,7 @@ static int get(struct live *w, const char *key, struct waiter *waiter, struct er
 
 /* A blocking read on its own thread. */
 struct getter {
-    struct live *w;
+    struct fixture *w;
     struct waiter *waiter;
     pthread_t thread;
     int err;
@@ -88,7 +183,7 @@ static void *get_thread(void *arg)
     return NULL;
 }
 
-static void getter_start(struct getter *g, struct live *w)
+static void getter_start(struct getter *g, struct fixture *w)
 {
     g->w = w;
     assert_int_equal(pthread_create(&g->thread, NULL, get_thread, g), 0);
@@ -103,8 +198,8 @@ static void getter_join(struct getter *g)
 
 static void what_was_written_is_read_and_listed(void **state)
 {
-    struct live *w = *state;
-    struct list_args args = {.limit = 10, .timeout_ms = LIVE_TIMEOUT_MS};
+    struct fixture *w = *state;
+    struct list_args args = {.limit = 10, .timeout_ms = TIMEOUT_MS};
     struct list_result list;
     struct cursor at;
     struct entry e;
@@ -142,7 +237,7 @@ static void on_written(void *arg, struct write_result *res)
     sem_post(a->ended);
 }
 
-static void asyncs_start(struct live *w, struct async *as, unsigned n, sem_t *ended)
+static void asyncs_start(struct fixture *w, struct async *as, unsigned n, sem_t *ended)
 {
     assert_int_equal(sem_init(ended, 0, 0), 0);
     for (unsigned i = 0; i < n; i++) {
@@ -156,7 +251,7 @@ static void asyncs_start(struct live *w, struct async *as, unsigned n, sem_t *en
 
 static void many_calls_at_once_end_each_once(void **state)
 {
-    struct live *w = *state;
+    struct fixture *w = *state;
     enum { N = 100 };
     struct async *as = calloc(N, sizeof(*as));
     sem_t ended;
@@ -164,7 +259,7 @@ static void many_calls_at_once_end_each_once(void **state)
     assert_non_null(as);
     asyncs_start(w, as, N, &ended);
     for (unsigned i = 0; i < N; i++)
-        tiny_wait(&ended);
+        sem_wait(&ended);
     for (unsigned i = 0; i < N; i++) {
         assert_int_equal(as[i].n_done, 1);
         assert_int_equal(as[i].err, 0);
@@ -179,27 +274,18 @@ static void many_calls_at_once_end_each_once(void **state)
 /* Operations outlast the test, so a call that is not woken up hangs instead of timing out. */
 static int setup_without_timeout(void **state)
 {
-    struct live *w;
-
-    live_setup_dead(state);
-    w = *state;
-    w->opts.timeout_ms = 3600 * 1000;
-    for (unsigned i = 0; i < LIVE_N_NODES; i++)
-        live_node_listen(&w->nodes[i]);
-    live_open(w);
-    live_await_ready(w);
-    return 0;
+    return setup_with_timeout(state, 24 * 3600 * 1000);
 }
 
 static void an_interrupt_ends_a_waiting_call_at_once_and_every_later_one(void **state)
 {
-    struct live *w = *state;
+    struct fixture *w = *state;
     struct getter g = {0};
 
     assert_int_equal(waiter_new(&g.waiter), 0);
-    live_silence(w);
+    silence(w);
     getter_start(&g, w);
-    tiny_wait(&w->nodes[0].asked);
+    testbed_await_ignored(w->bed, 0);
     waiter_interrupt(g.waiter);
     waiter_interrupt(g.waiter); /* twice is harmless */
     getter_join(&g);
@@ -212,73 +298,69 @@ static void an_interrupt_ends_a_waiting_call_at_once_and_every_later_one(void **
 
 static void an_interrupt_may_come_at_any_moment(void **state)
 {
-    struct live *w = *state;
+    struct fixture *w = *state;
     unsigned n_interrupted = 0;
 
     for (unsigned i = 0; i < 300; i++) {
         struct getter g = {0};
-        uint64_t until;
 
         assert_int_equal(waiter_new(&g.waiter), 0);
         getter_start(&g, w);
-        for (until = now_us() + i * 3; now_us() < until;)
-            ; /* so the interrupt comes before, during or after the call */
+        vt_sleep(i * 3); /* so the interrupt comes before, during or after the call */
         waiter_interrupt(g.waiter);
         getter_join(&g);
         assert_true(g.err == 0 || g.err == -EINTR);
         n_interrupted += g.err == -EINTR;
         waiter_free(g.waiter);
     }
-    assert_in_range(n_interrupted, 1, 300);
+    assert_in_range(n_interrupted, 1, 299);
 }
 
 /* --- readiness and health --------------------------------------------------------------------- */
 
-static void await_first_probes(struct live *w)
+static void await_first_probes(struct fixture *w)
 {
     uint64_t limit = now_us() + 10000000;
 
-    for (unsigned i = 0; i < LIVE_N_NODES; i++) {
-        while (atomic_load(w->nodes[i].listens ? &w->n_hellos[i] : &w->n_failed[i]) == 0) {
+    for (unsigned i = 0; i < N_NODES; i++) {
+        while (atomic_load(w->listens[i] ? &w->n_hellos[i] : &w->n_failed[i]) == 0) {
             assert_true(now_us() < limit);
-            poll(NULL, 0, 5);
+            vt_sleep(5 * VT_MS);
         }
     }
 }
 
 static void waiting_for_readiness_names_the_missing_nodes_and_needs_a_quorum(void **state)
 {
-    struct live *w = *state;
+    struct fixture *w = *state;
     struct err err;
-    char want[64];
 
-    live_node_listen(&w->nodes[0]);
-    live_open(w);
+    set_listening(w, 0, true);
+    open_client(w);
     await_first_probes(w);
     assert_int_equal(cluster_wait_ready(w->c, 300, &err), -EHOSTDOWN);
-    snprintf(want, sizeof(want), "node-2 at 127.0.0.1:%u: Connection refused", w->nodes[1].port);
-    assert_non_null(strstr(err.msg, want));
+    assert_non_null(strstr(err.msg, "node-2 at 127.0.0.1:2: Connection refused"));
     assert_non_null(strstr(err.msg, "node-3"));
     assert_null(strstr(err.msg, "node-1"));
 
-    live_node_listen(&w->nodes[1]);
-    live_await_ready(w);
+    set_listening(w, 1, true);
+    await_ready(w);
     assert_int_equal(put(w, "k", "with two of three", NULL), 0);
     assert_reads(w, "k", "with two of three");
 }
 
 static void a_node_with_another_ring_is_named(void **state)
 {
-    struct live *w = *state;
+    struct fixture *w = *state;
     struct err err;
 
     for (unsigned i = 0; i < 2; i++) {
-        live_node_close(&w->nodes[i]);
-        live_node_open(w, i, 2);
-        live_node_listen(&w->nodes[i]);
+        testbed_replace_node(w->bed, i, 2);
+        testbed_let_vote(w->bed, i);
+        set_listening(w, i, true);
     }
-    live_node_listen(&w->nodes[2]);
-    live_open(w);
+    set_listening(w, 2, true);
+    open_client(w);
     assert_int_equal(cluster_wait_ready(w->c, 10000, &err), -EBADE);
     assert_non_null(strstr(err.msg, "node-1 at 127.0.0.1:"));
     assert_non_null(strstr(err.msg, ": another ring: replication_factor: 2 there, 3 in "));
@@ -288,82 +370,80 @@ static void a_node_with_another_ring_is_named(void **state)
 /* A mount must not start while too few nodes vote. */
 static void a_node_that_recovers_does_not_count_for_readiness(void **state)
 {
-    struct live *w = *state;
+    struct fixture *w = *state;
     struct err err;
 
-    for (unsigned i = 0; i < 2; i++) {
-        live_node_close(&w->nodes[i]);
-        live_node_open_new(w, i, 3);
-    }
-    for (unsigned i = 0; i < LIVE_N_NODES; i++)
-        live_node_listen(&w->nodes[i]);
-    live_open(w);
+    for (unsigned i = 0; i < 2; i++)
+        testbed_replace_node(w->bed, i, 3);
+    for (unsigned i = 0; i < N_NODES; i++)
+        set_listening(w, i, true);
+    open_client(w);
     await_first_probes(w);
     assert_int_equal(cluster_wait_ready(w->c, 500, &err), -EHOSTDOWN);
     assert_non_null(strstr(err.msg, "node-1 at 127.0.0.1:"));
     assert_non_null(strstr(err.msg, ": recovering"));
     assert_null(strstr(err.msg, "node-3"));
     assert_true(health_up(cluster_health(w->c), 0));
-    assert_int_equal(replica_found(w->nodes[1].replica, NULL, 0), 0);
-    live_await_ready(w);
+    testbed_let_vote(w->bed, 1);
+    await_ready(w);
 }
 
 static void every_result_of_a_probe_is_reported(void **state)
 {
-    struct live *w = *state;
+    struct fixture *w = *state;
     uint64_t limit = now_us() + 10000000;
 
-    live_node_listen(&w->nodes[0]);
-    live_open(w);
+    set_listening(w, 0, true);
+    open_client(w);
     while (atomic_load(&w->n_hellos[0]) == 0 || atomic_load(&w->n_failed[1]) < 2) {
         assert_true(now_us() < limit);
-        poll(NULL, 0, 5);
+        vt_sleep(5 * VT_MS);
     }
     assert_int_equal(atomic_load(&w->n_failed[0]), 0);
     assert_int_equal(atomic_load(&w->n_hellos[1]), 0);
-    assert_int_equal(atomic_load(&w->nodes[0].told), LIVE_INCARNATION);
+    assert_int_equal(testbed_incarnation_told(w->bed, 0), INCARNATION);
 }
 
-static bool up(struct live *w, unsigned node)
+static bool up(struct fixture *w, unsigned node)
 {
     return health_up(cluster_health(w->c), node);
 }
 
-static void await_up(struct live *w, unsigned node, bool want)
+static void await_up(struct fixture *w, unsigned node, bool want)
 {
     uint64_t limit = now_us() + 10000000;
 
     while (up(w, node) != want) {
         assert_true(now_us() < limit);
-        poll(NULL, 0, 5);
+        vt_sleep(5 * VT_MS);
     }
 }
 
 static void a_node_without_traffic_is_missed_and_found_again_by_probes(void **state)
 {
-    struct live *w = *state;
+    struct fixture *w = *state;
     uint64_t began;
     unsigned n_hellos;
 
     assert_true(atomic_load(&w->n_hellos[2]) > 0 || atomic_load(&w->n_hellos[1]) > 0);
-    live_node_die(&w->nodes[2]);
+    set_listening(w, 2, false);
     await_up(w, 2, false);
     assert_int_not_equal(health_get(cluster_health(w->c), 2).last_err, 0);
     assert_true(up(w, 0) && up(w, 1));
     n_hellos = atomic_load(&w->n_hellos[2]);
 
-    live_node_listen(&w->nodes[2]);
+    set_listening(w, 2, true);
     began = now_us();
     await_up(w, 2, true);
     while (atomic_load(&w->n_hellos[2]) == n_hellos) {
         assert_true(now_us() - began < 10000000);
-        poll(NULL, 0, 5);
+        vt_sleep(5 * VT_MS);
     }
 }
 
 static void a_node_that_answers_other_traffic_is_still_asked_for_its_state(void **state)
 {
-    struct live *w = *state;
+    struct fixture *w = *state;
     unsigned n_hellos = atomic_load(&w->n_hellos[0]);
     uint64_t limit = now_us() + 10000000;
 
@@ -378,22 +458,22 @@ static void a_node_that_answers_other_traffic_is_still_asked_for_its_state(void 
 
 static void closing_ends_whoever_waits(void **state)
 {
-    struct live *w = *state;
+    struct fixture *w = *state;
     enum { N_GETTERS = 4, N_ASYNCS = 100 };
     struct getter getters[N_GETTERS] = {0};
     struct async *as = calloc(N_ASYNCS, sizeof(*as));
     sem_t ended;
 
     assert_non_null(as);
-    live_silence(w);
+    silence(w);
     for (unsigned i = 0; i < N_GETTERS; i++) {
         assert_int_equal(waiter_new(&getters[i].waiter), 0);
         getter_start(&getters[i], w);
     }
     for (unsigned i = 0; i < N_GETTERS; i++) /* a read that began later would have no cluster */
-        tiny_wait(&w->nodes[0].asked);
+        testbed_await_ignored(w->bed, 0);
     asyncs_start(w, as, N_ASYNCS, &ended);
-    tiny_wait(&w->nodes[0].asked);
+    testbed_await_ignored(w->bed, 0);
     waiter_interrupt(getters[0].waiter);
     cluster_close(w->c);
     w->c = NULL;
@@ -412,7 +492,7 @@ static void closing_ends_whoever_waits(void **state)
 
 static void calls_after_the_stop_fail_until_it_is_closed(void **state)
 {
-    struct live *w = *state;
+    struct fixture *w = *state;
     struct read_args args = {.key = span_str("k")};
     struct read_result res;
 
@@ -425,49 +505,32 @@ static void calls_after_the_stop_fail_until_it_is_closed(void **state)
 
 static void a_cluster_that_nobody_answers_closes_as_well(void **state)
 {
-    struct live *w = *state;
+    struct fixture *w = *state;
     struct err err;
 
-    live_open(w);
+    open_client(w);
     assert_int_equal(cluster_wait_ready(w->c, 1, &err), -EHOSTDOWN);
 }
+
+#define TEST(test, setup) cmocka_unit_test_setup_teardown(test, setup, teardown)
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(what_was_written_is_read_and_listed, live_setup,
-                                        live_teardown),
-        cmocka_unit_test_setup_teardown(many_calls_at_once_end_each_once, live_setup,
-                                        live_teardown),
-        cmocka_unit_test_setup_teardown(
-            an_interrupt_ends_a_waiting_call_at_once_and_every_later_one, setup_without_timeout,
-            live_teardown),
-        cmocka_unit_test_setup_teardown(an_interrupt_may_come_at_any_moment, live_setup,
-                                        live_teardown),
-        cmocka_unit_test_setup_teardown(
-            waiting_for_readiness_names_the_missing_nodes_and_needs_a_quorum, live_setup_dead,
-            live_teardown),
-        cmocka_unit_test_setup_teardown(a_node_with_another_ring_is_named, live_setup_dead,
-                                        live_teardown),
-        cmocka_unit_test_setup_teardown(a_node_without_traffic_is_missed_and_found_again_by_probes,
-                                        live_setup, live_teardown),
-        cmocka_unit_test_setup_teardown(
-            a_node_that_answers_other_traffic_is_still_asked_for_its_state, live_setup,
-            live_teardown),
-        cmocka_unit_test_setup_teardown(a_node_that_recovers_does_not_count_for_readiness,
-                                        live_setup_dead, live_teardown),
-        cmocka_unit_test_setup_teardown(every_result_of_a_probe_is_reported, live_setup_dead,
-                                        live_teardown),
-        cmocka_unit_test_setup_teardown(closing_ends_whoever_waits, setup_without_timeout,
-                                        live_teardown),
-        cmocka_unit_test_setup_teardown(calls_after_the_stop_fail_until_it_is_closed, live_setup,
-                                        live_teardown),
-        cmocka_unit_test_setup_teardown(a_cluster_that_nobody_answers_closes_as_well,
-                                        live_setup_dead, live_teardown),
+        TEST(what_was_written_is_read_and_listed, setup),
+        TEST(many_calls_at_once_end_each_once, setup),
+        TEST(an_interrupt_ends_a_waiting_call_at_once_and_every_later_one, setup_without_timeout),
+        TEST(an_interrupt_may_come_at_any_moment, setup),
+        TEST(waiting_for_readiness_names_the_missing_nodes_and_needs_a_quorum, setup_dead),
+        TEST(a_node_with_another_ring_is_named, setup_dead),
+        TEST(a_node_without_traffic_is_missed_and_found_again_by_probes, setup),
+        TEST(a_node_that_answers_other_traffic_is_still_asked_for_its_state, setup),
+        TEST(a_node_that_recovers_does_not_count_for_readiness, setup_dead),
+        TEST(every_result_of_a_probe_is_reported, setup_dead),
+        TEST(closing_ends_whoever_waits, setup_without_timeout),
+        TEST(calls_after_the_stop_fail_until_it_is_closed, setup),
+        TEST(a_cluster_that_nobody_answers_closes_as_well, setup_dead),
     };
 
-    log_open("test_cluster", LOG_LEVEL_ERROR);
-    if (transport_http_setup() < 0)
-        return 1;
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -6,7 +6,6 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <sched.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -435,7 +434,7 @@ static void while_the_mover_waits_for_calls_in_it_a_directory_has_not_moved(void
     assert_int_equal(dir_moves_enter(moves, 0, &use, NULL), 0);
     assert_int_equal(pthread_create(&thread, NULL, move_in_thread, &m), 0);
     while (moves->n == 0)
-        sched_yield();
+        vt_sleep(1);
     too_early = dir_moves_has(moves, span_str("d/sub/x"));
     dir_moves_leave(moves, &use);
     assert_int_equal(pthread_join(thread, NULL), 0);

@@ -6,16 +6,16 @@
 
 #include <errno.h>
 #include <pthread.h>
+#include <semaphore.h>
 #include <setjmp.h>
 #include <stdarg.h>
+#include <stdatomic.h>
 #include <stddef.h>
 #include <stdlib.h>
 
 #include <cmocka.h>
 
-#include "common/base/log.h"
-#include "common/transport/transport_http.h"
-#include "tests/lib/testbed/live.h"
+#include "tests/lib/testbed/testbed.h"
 
 /* --- fixture ---------------------------------------------------------------------------------- */
 
@@ -64,7 +64,7 @@ static void guest_read(struct timer *t)
 
 static int guest_start(void *arg, struct client *client, struct transport *transport)
 {
-    struct guest *g = ((struct live *)arg)->guest;
+    struct guest *g = arg;
 
     g->client = client;
     g->transport = transport;
@@ -75,7 +75,7 @@ static int guest_start(void *arg, struct client *client, struct transport *trans
 
 static void guest_stop(void *arg, void (*idle)(void *idle_arg), void *idle_arg)
 {
-    struct guest *g = ((struct live *)arg)->guest;
+    struct guest *g = arg;
 
     atomic_fetch_add(&g->n_stops, 1);
     g->stopping = true;
@@ -84,43 +84,53 @@ static void guest_stop(void *arg, void (*idle)(void *idle_arg), void *idle_arg)
     op_cancel(g->op); /* on_guest_read() comes later, and only then is the guest idle */
 }
 
+struct fixture {
+    struct testbed *bed;
+    struct cluster_opts opts;
+    struct cluster *c;
+    struct guest guest;
+};
+
 /* Sets up nodes and a guest, but no cluster yet. */
 static int setup_apart(void **state)
 {
-    struct guest *g = calloc(1, sizeof(*g));
-    struct live *w;
+    struct fixture *w = calloc(1, sizeof(*w));
 
-    assert_non_null(g);
-    assert_int_equal(sem_init(&g->began, 0, 0), 0);
-    live_setup_dead(state);
-    w = *state;
-    w->guest = g;
-    w->opts.guest_start = guest_start;
-    w->opts.guest_stop = guest_stop;
-    for (unsigned i = 0; i < LIVE_N_NODES; i++)
-        live_node_listen(&w->nodes[i]);
+    assert_non_null(w);
+    assert_int_equal(sem_init(&w->guest.began, 0, 0), 0);
+    w->bed = testbed_new(1, TESTBED_NODES_MAX, 1 << 20);
+    w->opts = (struct cluster_opts){.cfg = testbed_config(w->bed),
+                                    .n_threads = 2,
+                                    .timeout_ms = 10000,
+                                    .self = MESSAGE_NODE_NONE,
+                                    .guest_start = guest_start,
+                                    .guest_stop = guest_stop,
+                                    .arg = &w->guest};
+    *state = w;
     return 0;
 }
 
 static int setup(void **state)
 {
-    struct live *w;
+    struct fixture *w;
+    struct err err;
 
     setup_apart(state);
     w = *state;
-    live_open(w);
-    live_await_ready(w);
-    tiny_wait(&((struct guest *)w->guest)->began);
+    assert_int_equal(cluster_open(&w->opts, &w->c, &err), 0);
+    assert_int_equal(cluster_wait_ready(w->c, w->opts.timeout_ms, &err), 0);
+    sem_wait(&w->guest.began);
     return 0;
 }
 
 static int teardown(void **state)
 {
-    struct guest *g = ((struct live *)*state)->guest;
+    struct fixture *w = *state;
 
-    live_teardown(state);
-    sem_destroy(&g->began);
-    free(g);
+    cluster_close(w->c);
+    testbed_free(w->bed);
+    sem_destroy(&w->guest.began);
+    free(w);
     return 0;
 }
 
@@ -142,13 +152,13 @@ static void on_visit(struct loop_job *job)
 
 static void a_job_that_is_posted_runs_on_the_guest_s_thread(void **state)
 {
-    struct live *w = *state;
-    const struct guest *g = w->guest;
+    struct fixture *w = *state;
+    const struct guest *g = &w->guest;
     struct visit v = {.job.fn = on_visit};
 
     assert_int_equal(sem_init(&v.came, 0, 0), 0);
     assert_true(cluster_post(w->c, &v.job));
-    tiny_wait(&v.came);
+    sem_wait(&v.came);
     assert_true(pthread_equal(v.thread, g->thread));
     cluster_stop(w->c);
     assert_false(cluster_post(w->c, &v.job));
@@ -175,8 +185,8 @@ static void on_later(struct delayed_job *job)
 
 static void a_delayed_job_runs_on_the_guest_s_thread_when_it_is_due(void **state)
 {
-    struct live *w = *state;
-    const struct guest *g = w->guest;
+    struct fixture *w = *state;
+    const struct guest *g = &w->guest;
     static struct later v; /* must be valid until the cluster is closed */
     struct later late = {.job.fn = on_later};
     uint64_t begun_us;
@@ -185,7 +195,7 @@ static void a_delayed_job_runs_on_the_guest_s_thread_when_it_is_due(void **state
     begun_us = v.clock->mono_us(v.clock);
     assert_int_equal(sem_init(&v.came, 0, 0), 0);
     assert_true(cluster_post_after(w->c, &v.job, 30));
-    tiny_wait(&v.came);
+    sem_wait(&v.came);
     assert_true(pthread_equal(v.thread, g->thread));
     assert_true(v.at_us >= begun_us + 30000);
     assert_true(cluster_post_after(w->c, &v.job, 600000)); /* cluster_stop() does not wait for it */
@@ -197,11 +207,12 @@ static void a_delayed_job_runs_on_the_guest_s_thread_when_it_is_due(void **state
 
 static void stopping_the_cluster_waits_until_the_guest_has_nothing_under_way(void **state)
 {
-    struct live *w = *state;
-    struct guest *g = w->guest;
+    struct fixture *w = *state;
+    struct guest *g = &w->guest;
 
-    live_silence(w);
-    tiny_wait(&w->nodes[0].asked);
+    for (unsigned i = 0; i < TESTBED_NODES_MAX; i++)
+        testbed_set_node(w->bed, i, TESTBED_NODE_SILENT);
+    testbed_await_ignored(w->bed, 0);
     assert_false(atomic_load(&g->is_idle));
     cluster_stop(w->c);
     assert_true(atomic_load(&g->is_idle));
@@ -218,8 +229,8 @@ static int refuse_to_start(void *arg, struct client *client, struct transport *t
 
 static void a_guest_that_cannot_start_is_not_stopped_and_there_is_no_cluster(void **state)
 {
-    struct live *w = *state;
-    const struct guest *g = w->guest;
+    struct fixture *w = *state;
+    const struct guest *g = &w->guest;
     struct err err;
 
     w->opts.guest_start = refuse_to_start;
@@ -242,8 +253,5 @@ int main(void)
             teardown),
     };
 
-    log_open("test_guest", LOG_LEVEL_ERROR);
-    if (transport_http_setup() < 0)
-        return 1;
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -6,13 +6,12 @@
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdlib.h>
-#include <time.h>
 
 #include <cmocka.h>
 
 #include "fs/cache/feeding.h"
 
-#define POLL_NS 20000
+#define POLL_US 20
 #define BEHIND_DELAY_MS 60000u /* so that only barriers store the changes */
 
 static void mount_one(struct world *w, struct mounted *m, bool write_behind)
@@ -165,7 +164,6 @@ struct waiting {
     pthread_t thread;
 };
 
-static pthread_mutex_t waiting_lock = PTHREAD_MUTEX_INITIALIZER;
 static struct list all_waiting = {&all_waiting, &all_waiting};
 
 __typeof__(caller_wait_step) __real_caller_wait_step, __wrap_caller_wait_step;
@@ -173,23 +171,17 @@ void __wrap_caller_wait_step(pthread_cond_t *cond, pthread_mutex_t *lock)
 {
     struct waiting me = {.thread = pthread_self()};
 
-    pthread_mutex_lock(&waiting_lock);
     list_insert(&all_waiting, &me.link);
-    pthread_mutex_unlock(&waiting_lock);
     __real_caller_wait_step(cond, lock);
-    pthread_mutex_lock(&waiting_lock);
     list_remove(&me.link);
-    pthread_mutex_unlock(&waiting_lock);
 }
 
 static bool is_waiting(pthread_t thread)
 {
     bool is = false;
 
-    pthread_mutex_lock(&waiting_lock);
     for (struct list *l = all_waiting.next; l != &all_waiting; l = l->next)
         is |= pthread_equal(container_of(l, struct waiting, link)->thread, thread) != 0;
-    pthread_mutex_unlock(&waiting_lock);
     return is;
 }
 
@@ -198,7 +190,7 @@ bool ended_early(pthread_t thread)
     while (pthread_tryjoin_np(thread, NULL) != 0) {
         if (is_waiting(thread))
             return false;
-        (void)nanosleep(&(struct timespec){.tv_nsec = POLL_NS}, NULL);
+        vt_sleep(POLL_US);
     }
     return true;
 }

@@ -9,6 +9,7 @@
 #include "common/client/round/health.h"
 
 #define CLUSTER_ID 7u
+#define POLL_US 500u
 
 static struct testbed *current;
 
@@ -27,39 +28,63 @@ void testbed_check(int err, const char *what, const struct err *why)
     abort();
 }
 
-static struct config *make_config(unsigned n_nodes, uint64_t max_value_size)
+void testbed_await_change(struct testbed *t)
+{
+    (void)vt_wait(&t->changed, VT_NEVER);
+}
+
+/* --- nodes ------------------------------------------------------------------------------------ */
+
+static struct config *make_config(unsigned n_nodes, unsigned factor, uint64_t max_value_size)
 {
     struct config *cfg = NULL;
     struct buf text = {0};
     struct err why = {0};
 
     buf_addf(&text, "{\"max_value_size\":%llu,\"nodes\":[", (unsigned long long)max_value_size);
-    for (unsigned i = 1; i <= n_nodes; i++) /* nothing connects to these addresses */
+    for (unsigned i = 1; i <= n_nodes; i++) /* the port is the node's number, from 1 */
         buf_addf(&text, "%s{\"id\":\"node-%u\",\"addr\":\"127.0.0.1:%u\"}", i > 1 ? "," : "", i, i);
-    buf_addf(&text, "],\"replication_factor\":%u}", n_nodes);
+    buf_addf(&text, "],\"replication_factor\":%u}", factor);
     testbed_check(config_parse("testbed.json", buf_span(&text), &cfg, &why), "config", &why);
     buf_fini(&text);
     return cfg;
 }
 
-static void open_node(struct testbed *t, unsigned i, unsigned format)
+static void open_node(struct testbed *t, unsigned i, unsigned replication_factor)
 {
-    struct replica_opts opts = {
-        .layout = t->cfg->layout, .self = i, .clock = clock_real(), .seed = i + 1};
+    struct testbed_node *n = &t->nodes[i];
+    struct replica_opts opts = {.self = i, .clock = clock_real(), .seed = i + 1};
     struct err why = {0};
 
-    testbed_check(store_memory_open(&t->stores[i]), "opening a store", NULL);
-    opts.store = t->stores[i];
-    testbed_check(replica_open(&opts, &t->replicas[i], &why), "opening a replica", &why);
-    testbed_check(replica_found(t->replicas[i], NULL, 0), "founding the cluster", NULL);
-    if (format > 1)
-        testbed_check(replica_upgrade(t->replicas[i], format, CLUSTER_ID), "upgrading", NULL);
+    n->cfg = make_config(t->n_nodes, replication_factor, t->cfg->max_value_size);
+    testbed_check(store_memory_open(&n->store), "opening a store", NULL);
+    opts.layout = n->cfg->layout;
+    opts.store = n->store;
+    testbed_check(replica_open(&opts, &n->replica, &why), "opening a replica", &why);
 }
 
-static bool are_nodes_healthy(void *arg)
+static void close_node(struct testbed_node *n)
 {
-    const struct testbed *t = arg;
+    replica_close(n->replica);
+    n->store->ops->close(n->store);
+    config_free(n->cfg);
+}
 
+void testbed_replace_node(struct testbed *t, unsigned node, unsigned replication_factor)
+{
+    close_node(&t->nodes[node]);
+    open_node(t, node, replication_factor);
+}
+
+void testbed_let_vote(struct testbed *t, unsigned node)
+{
+    testbed_check(replica_found(t->nodes[node].replica, NULL, 0), "founding the cluster", NULL);
+}
+
+/* --- clients ---------------------------------------------------------------------------------- */
+
+static bool are_nodes_healthy(const struct testbed *t)
+{
     for (unsigned i = 0; i < t->n_clients; i++) {
         for (unsigned node = 0; node < t->n_nodes; node++) {
             struct health_info info = health_get(cluster_health(t->clients[i]), node);
@@ -75,40 +100,76 @@ void testbed_await_nodes(struct testbed *t)
 {
     for (unsigned i = 0; i < t->n_clients && !are_nodes_healthy(t); i++)
         cluster_wake(t->clients[i]);
-    loops_run_until(are_nodes_healthy, t);
+    while (!are_nodes_healthy(t))
+        vt_sleep(POLL_US);
+}
+
+/* The client's threads belong to the process of this one. */
+static void open_client(void *arg)
+{
+    struct testbed *t = arg;
+    struct cluster_opts opts = {
+        .cfg = t->cfg, .n_threads = 1, .timeout_ms = TESTBED_TIMEOUT_MS, .self = MESSAGE_NODE_NONE};
+    struct err why = {0};
+
+    testbed_check(cluster_open(&opts, &t->clients[t->n_clients], &why), "opening a client", &why);
+    t->n_clients++;
 }
 
 struct cluster *testbed_connect(struct testbed *t)
 {
-    struct cluster_opts opts = {
-        .cfg = t->cfg, .n_threads = 1, .timeout_ms = TESTBED_TIMEOUT_MS, .self = MESSAGE_NODE_NONE};
-    struct cluster *c = NULL;
-    struct err why = {0};
+    unsigned i = t->n_clients;
 
-    assert(t->n_clients < TESTBED_CLIENTS_MAX);
-    testbed_check(cluster_open(&opts, &c, &why), "opening a client", &why);
-    t->clients[t->n_clients++] = c;
-    loops_run_until(are_nodes_healthy, t);
-    return c;
+    assert(i < TESTBED_CLIENTS_MAX);
+    vt_spawn_in(i == 0 ? t->other : t->connected, "open", open_client, t);
+    while (t->n_clients == i || !are_nodes_healthy(t))
+        vt_sleep(POLL_US);
+    return t->clients[i];
+}
+
+const struct config *testbed_config(struct testbed *t)
+{
+    return t->cfg;
+}
+
+/* --- the whole -------------------------------------------------------------------------------- */
+
+/* Each test meets the same chance and the same part of a second, at whose end reservations do. */
+static void reset_scheduler(void)
+{
+    vt_sleep(VT_S - vt_now() % VT_S);
+    vt_rng.state = 0;
 }
 
 struct testbed *testbed_new(unsigned format, unsigned n_nodes, uint64_t max_value_size)
 {
+    static struct vt_process *other, *connected; /* the scheduler never frees a process */
     struct testbed *t = calloc(1, sizeof(*t));
 
     assert(t != NULL && n_nodes <= TESTBED_NODES_MAX);
     testbed_check(current != NULL ? -EBUSY : 0, "an earlier test has left its testbed open", NULL);
     log_open("testbed", LOG_LEVEL_ERROR);
+    reset_scheduler();
     current = t;
+    t->test = vt_process();
+    if (other == NULL) {
+        other = vt_process_new(t->test->machine, false);
+        connected = vt_process_new(t->test->machine, false);
+    }
+    t->other = other;
+    t->connected = connected;
     list_init(&t->net.in_flight);
     list_init(&t->calls.delayed);
-    pthread_mutex_init(&t->calls.delayed_lock, NULL);
-    loops_begin();
     t->n_nodes = n_nodes;
-    t->cfg = make_config(n_nodes, max_value_size);
-    for (unsigned i = 0; i < t->n_nodes; i++)
-        open_node(t, i, format);
-    assert(replica_format(t->replicas[0]) == format);
+    t->cfg = make_config(n_nodes, n_nodes, max_value_size);
+    for (unsigned i = 0; i < n_nodes; i++) {
+        open_node(t, i, n_nodes);
+        testbed_let_vote(t, i);
+        if (format > 1)
+            testbed_check(replica_upgrade(t->nodes[i].replica, format, CLUSTER_ID), "upgrade",
+                          NULL);
+    }
+    assert(replica_format(t->nodes[0].replica) == format);
     (void)testbed_connect(t);
     return t;
 }
@@ -120,7 +181,7 @@ void testbed_stop(struct testbed *t)
     t->is_stopped = true;
     for (unsigned i = 0; i < t->n_clients; i++)
         cluster_stop(t->clients[i]);
-    loops_run_until(loops_are_stopped, NULL);
+    calls_settle(t, 0);
 }
 
 void testbed_free(struct testbed *t)
@@ -129,15 +190,12 @@ void testbed_free(struct testbed *t)
     testbed_stop(t);
     for (unsigned i = 0; i < t->n_clients; i++)
         cluster_close(t->clients[i]);
-    for (unsigned i = 0; i < t->n_nodes; i++) {
-        replica_close(t->replicas[i]);
-        t->stores[i]->ops->close(t->stores[i]);
-    }
+    net_drain(t);
+    for (unsigned i = 0; i < t->n_nodes; i++)
+        close_node(&t->nodes[i]);
     value_fini(&t->values[0]);
     value_fini(&t->values[1]);
     config_free(t->cfg);
-    loops_end();
-    pthread_mutex_destroy(&t->calls.delayed_lock);
     free(t);
     current = NULL;
 }
@@ -151,6 +209,8 @@ void testbed_follow(struct testbed *t)
 
 void testbed_pass_time(struct testbed *t, uint64_t us)
 {
-    loops_run_for(us);
-    calls_settle(t);
+    unsigned n_hooks = t->calls.n_hooks;
+
+    vt_sleep(us);
+    calls_settle(t, n_hooks);
 }

@@ -1,10 +1,11 @@
 /*
  * testbed.h - running clients (common/cluster/cluster.h) and replicas in this process, for
- * tests of the mount's core. Only the HTTP transport and the clock are replaced.
+ * scripted tests of the client and the mount's core.
  *
- * A test is deterministic, however slow the machine is. The event loops of the I/O threads run on
- * whichever thread waits for them, and the clock jumps to the next timer when they are idle. An
- * asynchronous call has ended when it returns, and delayed jobs wait for testbed_run_delayed().
+ * A program that includes this runs on the scheduler and the network of tests/whole, in virtual
+ * time. So a test is deterministic, and its threads switch only when they wait. For the clients of
+ * testbed_connect(), an asynchronous call has ended when it returns, and delayed jobs wait for
+ * testbed_run_delayed(). A test may also open a client of its own, which runs unchanged.
  *
  * A *call* is a read, write, rename, link, move, listing, fetch or staging of cluster.h. A *round*
  * is the requests that clients send at one time, without probes. Faults, hooks and counts concern
@@ -16,9 +17,10 @@
 #define KVFS_TESTS_LIB_TESTBED_TESTBED_H
 
 #include "common/cluster/cluster.h"
+#include "tests/whole/sched/vt.h"
 
 #define TESTBED_NODES_MAX 3u
-#define TESTBED_TIMEOUT_MS 200u /* of the clients, by the stepped clock */
+#define TESTBED_TIMEOUT_MS 200u /* of the clients */
 
 struct testbed;
 
@@ -26,6 +28,8 @@ struct testbed;
 struct testbed *testbed_new(unsigned format, unsigned n_nodes, uint64_t max_value_size);
 /* Returns a further client, which has heard from all nodes. The testbed owns it. */
 struct cluster *testbed_connect(struct testbed *t);
+/* For a client that the test opens, and closes before testbed_free(). */
+const struct config *testbed_config(struct testbed *t);
 /* Stops all clients, as fs_free() requires. */
 void testbed_stop(struct testbed *t);
 void testbed_free(struct testbed *t); /* stops it first */
@@ -37,6 +41,22 @@ void testbed_pass_time(struct testbed *t, uint64_t us);
 bool testbed_run_delayed(struct testbed *t);
 /* Forgets those jobs. Call it before their memory is freed, if the testbed keeps running. */
 void testbed_drop_delayed(struct testbed *t);
+
+/* --- single nodes; these concern all clients --- */
+
+enum testbed_node_state {
+    TESTBED_NODE_UP,
+    TESTBED_NODE_DOWN,   /* refuses connections */
+    TESTBED_NODE_SILENT, /* accepts requests, and never responds to them */
+};
+void testbed_set_node(struct testbed *t, unsigned node, enum testbed_node_state state);
+/* Waits for one more message, other than a HELLO, that the node has left without a response. */
+void testbed_await_ignored(struct testbed *t, unsigned node);
+/* Gives the node an empty store, so it recovers until testbed_let_vote(). */
+void testbed_replace_node(struct testbed *t, unsigned node, unsigned replication_factor);
+void testbed_let_vote(struct testbed *t, unsigned node);
+/* Returns the sender's incarnation in the last HELLO from a client that the test has opened. */
+uint64_t testbed_incarnation_told(struct testbed *t, unsigned node);
 
 /* --- the other client --- */
 
@@ -74,7 +94,7 @@ bool testbed_heal(struct testbed *t);
  */
 void testbed_supersede(struct testbed *t, const char *value);
 
-/* --- hooks: each runs once, and may make calls or set hooks --- */
+/* --- hooks: each runs once, and may make calls or set hooks. The call waits for its end. --- */
 
 typedef void testbed_hook_fn(void *arg);
 /* Ahead of the n-th call from now; 0 is the next. */

@@ -7,8 +7,6 @@
 #include <assert.h>
 #include <stdlib.h>
 
-#define WRAPS(fn) __typeof__(fn) __real_##fn, __wrap_##fn
-
 struct async_call {
     union {
         read_done_fn *read;
@@ -18,39 +16,56 @@ struct async_call {
         list_done_fn *list;
     } done;
     void *arg;
-    struct loop_job job;     /* of a write, like the next */
-    struct write_result res; /* until its caller gets it */
+    struct write_result res; /* of a write, until its caller gets it */
+};
+
+struct blocking_call {
+    struct testbed *t; /* NULL: the client is not from testbed_connect() */
+    unsigned n_hooks;  /* that ran when it began */
 };
 
 /* --- hooks ------------------------------------------------------------------------------------ */
 
-/* Runs the hook if it is due. From inside an event that is left to a later call. */
-static void run_hook(struct testbed *t, struct hook *hook)
+static bool is_io_thread(const struct testbed *t)
 {
-    struct hook due = {0};
-
-    if (loops_are_locked())
-        return;
-    loops_lock();
-    if (t->calls.n >= hook->at) {
-        due = *hook;
-        hook->fn = NULL;
-    }
-    loops_unlock();
-    if (due.fn != NULL)
-        due.fn(due.arg);
+    return vt_process() != t->test;
 }
 
-static void set_hook(struct hook *hook, struct hook to)
+/* Runs the hook if it is due. An I/O thread must not wait, and leaves that to a later call. */
+static void run_hook(struct testbed *t, struct hook *hook)
 {
-    loops_lock();
-    *hook = to;
-    loops_unlock();
+    struct hook due = *hook;
+
+    if (is_io_thread(t) || due.fn == NULL || t->calls.n < due.at)
+        return;
+    hook->fn = NULL;
+    due.fn(due.arg);
+}
+
+static void hook_thread(void *arg)
+{
+    struct testbed *t = testbed_current();
+    struct hook *hook = arg;
+
+    hook->fn(hook->arg);
+    free(hook);
+    t->calls.n_hooks--;
+    vt_wake(&t->changed);
+}
+
+void calls_start_hook(struct testbed *t, testbed_hook_fn *fn, void *arg)
+{
+    struct hook *hook = malloc(sizeof(*hook));
+
+    assert(hook != NULL);
+    *hook = (struct hook){.fn = fn, .arg = arg};
+    t->calls.n_hooks++;
+    vt_spawn_in(t->test, "hook", hook_thread, hook);
 }
 
 void testbed_before_call(struct testbed *t, unsigned n, testbed_hook_fn *fn, void *arg)
 {
-    set_hook(&t->calls.before, (struct hook){fn, arg, testbed_n_calls(t) + n});
+    t->calls.before = (struct hook){fn, arg, t->calls.n + n};
 }
 
 static void meddle(void *arg)
@@ -72,171 +87,175 @@ void testbed_meddle(struct testbed *t, unsigned n, const char *key, const char *
 
 void testbed_after_write(struct testbed *t, testbed_hook_fn *fn, void *arg)
 {
-    set_hook(&t->calls.after_write, (struct hook){.fn = fn, .arg = arg});
+    t->calls.after_write = (struct hook){.fn = fn, .arg = arg};
 }
 
 void testbed_after_read(struct testbed *t, testbed_hook_fn *fn, void *arg)
 {
-    set_hook(&t->calls.after_read, (struct hook){.fn = fn, .arg = arg});
+    t->calls.after_read = (struct hook){.fn = fn, .arg = arg};
 }
 
 unsigned testbed_n_calls(struct testbed *t)
 {
-    unsigned n;
-
-    loops_lock();
-    n = t->calls.n;
-    loops_unlock();
-    return n;
+    return t->calls.n;
 }
 
 /* --- blocking calls --------------------------------------------------------------------------- */
 
-static bool has_no_async_call(void *arg)
+void calls_settle(struct testbed *t, unsigned n_hooks)
 {
-    return ((const struct testbed *)arg)->calls.n_async == 0;
+    while (!is_io_thread(t) && (t->calls.n_async > 0 || t->calls.n_hooks > n_hooks))
+        testbed_await_change(t);
 }
 
-void calls_settle(struct testbed *t)
+static bool is_connected(const struct testbed *t, const struct cluster *c)
 {
-    if (!loops_are_locked())
-        loops_run_until(has_no_async_call, t);
+    for (unsigned i = 1; i < t->n_clients; i++)
+        if (t->clients[i] == c)
+            return true;
+    return false;
 }
 
-/* Returns the testbed; NULL for a call of the other client. */
-static struct testbed *begin_call(const struct cluster *c)
+static struct blocking_call begin_call(const struct cluster *c)
 {
     struct testbed *t = testbed_current();
 
-    if (c == t->clients[0])
-        return NULL;
+    if (!is_connected(t, c))
+        return (struct blocking_call){0};
     run_hook(t, &t->calls.before);
-    loops_lock();
     t->calls.n++;
-    loops_unlock();
-    return t;
+    return (struct blocking_call){t, t->calls.n_hooks};
 }
 
-static int end_call(struct testbed *t, int err)
+static int end_call(struct blocking_call call, int err)
 {
-    if (t != NULL && err < 0) {
-        loops_lock();
-        net_note_failed_call_locked(t);
-        loops_unlock();
-    }
+    while (call.t != NULL && call.t->calls.n_hooks > call.n_hooks)
+        testbed_await_change(call.t);
+    if (call.t != NULL && err < 0)
+        net_note_failed_call(call.t);
     return err;
 }
 
-WRAPS(cluster_read);
+REPLACES(cluster_read);
 int __wrap_cluster_read(struct cluster *c, const struct read_args *args, struct waiter *w,
                         struct read_result *out)
 {
-    struct testbed *t = begin_call(c);
-    int err = end_call(t, __real_cluster_read(c, args, w, out));
+    struct blocking_call call = begin_call(c);
+    int err = end_call(call, __real_cluster_read(c, args, w, out));
 
-    if (t != NULL)
-        run_hook(t, &t->calls.after_read);
+    if (call.t != NULL)
+        run_hook(call.t, &call.t->calls.after_read);
     return err;
 }
 
-WRAPS(cluster_write);
+REPLACES(cluster_write);
 int __wrap_cluster_write(struct cluster *c, const struct write_args *args, struct waiter *w,
                          struct write_result *out)
 {
-    struct testbed *t = begin_call(c);
-    int err = end_call(t, __real_cluster_write(c, args, w, out));
+    struct blocking_call call = begin_call(c);
+    int err = end_call(call, __real_cluster_write(c, args, w, out));
 
-    if (t != NULL)
-        run_hook(t, &t->calls.after_write);
+    if (call.t != NULL)
+        run_hook(call.t, &call.t->calls.after_write);
     return err;
 }
 
-WRAPS(cluster_rename);
+REPLACES(cluster_rename);
 int __wrap_cluster_rename(struct cluster *c, const struct rename_args *args, struct waiter *w,
                           struct write_result *out)
 {
-    struct testbed *t = begin_call(c);
-    int err = end_call(t, __real_cluster_rename(c, args, w, out));
+    struct blocking_call call = begin_call(c);
+    int err = end_call(call, __real_cluster_rename(c, args, w, out));
 
-    if (t != NULL)
-        run_hook(t, &t->calls.after_write);
+    if (call.t != NULL)
+        run_hook(call.t, &call.t->calls.after_write);
     return err;
 }
 
-WRAPS(cluster_link);
+REPLACES(cluster_link);
 int __wrap_cluster_link(struct cluster *c, const struct link_args *args, struct waiter *w,
                         struct write_result *out)
 {
-    struct testbed *t = begin_call(c);
+    struct blocking_call call = begin_call(c);
 
-    return end_call(t, __real_cluster_link(c, args, w, out));
+    return end_call(call, __real_cluster_link(c, args, w, out));
 }
 
-WRAPS(cluster_fetch);
+REPLACES(cluster_fetch);
 int __wrap_cluster_fetch(struct cluster *c, const struct fetch_args *args, struct waiter *w,
                          struct fetch_result *out)
 {
-    struct testbed *t = begin_call(c);
+    struct blocking_call call = begin_call(c);
 
-    return end_call(t, __real_cluster_fetch(c, args, w, out));
+    return end_call(call, __real_cluster_fetch(c, args, w, out));
 }
 
-WRAPS(cluster_stage);
+REPLACES(cluster_stage);
 int __wrap_cluster_stage(struct cluster *c, const struct stage_args *args, struct waiter *w,
                          struct stage_result *out)
 {
-    struct testbed *t = begin_call(c);
+    struct blocking_call call = begin_call(c);
 
-    return end_call(t, __real_cluster_stage(c, args, w, out));
+    return end_call(call, __real_cluster_stage(c, args, w, out));
 }
 
-WRAPS(cluster_list);
+REPLACES(cluster_list);
 int __wrap_cluster_list(struct cluster *c, const struct list_args *args, struct waiter *w,
                         struct list_result *out)
 {
-    struct testbed *t = begin_call(c);
+    struct blocking_call call = begin_call(c);
 
-    return end_call(t, __real_cluster_list(c, args, w, out));
+    return end_call(call, __real_cluster_list(c, args, w, out));
 }
 
-WRAPS(cluster_move);
+REPLACES(cluster_move);
 int __wrap_cluster_move(struct cluster *c, const struct move_args *args, struct waiter *w,
                         struct err *out)
 {
-    struct testbed *t = begin_call(c);
+    struct blocking_call call = begin_call(c);
 
-    return end_call(t, __real_cluster_move(c, args, w, out));
+    return end_call(call, __real_cluster_move(c, args, w, out));
 }
 
 /* --- asynchronous calls ----------------------------------------------------------------------- */
 
 static struct async_call *begin_async(const struct cluster *c, struct async_call from)
 {
-    struct testbed *t = begin_call(c);
+    struct testbed *t = begin_call(c).t;
     struct async_call *call = malloc(sizeof(*call));
 
     assert(t != NULL && call != NULL);
     *call = from;
-    loops_lock();
     t->calls.n_async++;
-    loops_unlock();
     return call;
+}
+
+static void note_failure(int err)
+{
+    if (err < 0)
+        net_note_failed_call(testbed_current());
+}
+
+static void count_ended(struct testbed *t)
+{
+    t->calls.n_async--;
+    vt_wake(&t->changed);
 }
 
 static void end_async(struct async_call *call)
 {
-    loops_lock();
-    testbed_current()->calls.n_async--;
-    loops_unlock();
+    count_ended(testbed_current());
     free(call);
 }
 
 /* err: of submitting the call. */
 static int await_async(struct async_call *call, int err)
 {
+    struct testbed *t = testbed_current();
+
     if (err < 0)
         end_async(call);
-    calls_settle(testbed_current());
+    calls_settle(t, t->calls.n_hooks);
     return err;
 }
 
@@ -244,7 +263,7 @@ static void on_read(void *arg, struct read_result *res)
 {
     struct async_call *call = arg;
 
-    (void)end_call(testbed_current(), res->err);
+    note_failure(res->err);
     call->done.read(call->arg, res);
     end_async(call);
 }
@@ -253,7 +272,7 @@ static void on_fetch(void *arg, struct fetch_result *res)
 {
     struct async_call *call = arg;
 
-    (void)end_call(testbed_current(), res->err);
+    note_failure(res->err);
     call->done.fetch(call->arg, res);
     end_async(call);
 }
@@ -262,7 +281,7 @@ static void on_stage(void *arg, struct stage_result *res)
 {
     struct async_call *call = arg;
 
-    (void)end_call(testbed_current(), res->err);
+    note_failure(res->err);
     call->done.stage(call->arg, res);
     end_async(call);
 }
@@ -271,7 +290,7 @@ static void on_list(void *arg, struct list_result *res)
 {
     struct async_call *call = arg;
 
-    (void)end_call(testbed_current(), res->err);
+    note_failure(res->err);
     call->done.list(call->arg, res);
     end_async(call);
 }
@@ -293,29 +312,21 @@ static void run_hook_and_deliver(void *call)
     deliver_write(call);
 }
 
-static void on_write_ended(struct loop_job *job)
-{
-    struct async_call *call = container_of(job, struct async_call, job);
-    struct testbed_calls *calls = &testbed_current()->calls;
-
-    calls->n_async--;
-    if (calls->holds) {
-        calls->holds = false;
-        calls->held = call;
-    } else {
-        loops_call_out(run_hook_and_deliver, call);
-    }
-}
-
-/* A hook may call the client, so the result waits for an event of its own. */
+/* A hook may call the client, so the result leaves the I/O thread. */
 static void on_write(void *arg, struct write_result *res)
 {
+    struct testbed *t = testbed_current();
     struct async_call *call = arg;
 
-    (void)end_call(testbed_current(), res->err);
+    note_failure(res->err);
     write_result_take(&call->res, res);
-    call->job.fn = on_write_ended;
-    loops_post(&call->job);
+    count_ended(t);
+    if (t->calls.holds) {
+        t->calls.holds = false;
+        t->calls.held = call;
+    } else {
+        calls_start_hook(t, run_hook_and_deliver, call);
+    }
 }
 
 void testbed_hold(struct testbed *t)
@@ -332,80 +343,42 @@ void testbed_deliver(struct testbed *t)
     deliver_write(call);
 }
 
-WRAPS(cluster_read_async);
-int __wrap_cluster_read_async(struct cluster *c, const struct read_args *args, read_done_fn *done,
-                              void *arg)
-{
-    struct async_call *call = begin_async(c, (struct async_call){.done.read = done, .arg = arg});
+#define WRAP_ASYNC(fn, kind)                                                                       \
+    int __wrap_##fn(struct cluster *c, const struct kind##_args *args, kind##_done_fn *done,       \
+                    void *arg)                                                                     \
+    {                                                                                              \
+        struct async_call *call;                                                                   \
+                                                                                                   \
+        if (!is_connected(testbed_current(), c))                                                   \
+            return __real_##fn(c, args, done, arg);                                                \
+        call = begin_async(c, (struct async_call){.done.kind = done, .arg = arg});                 \
+        return await_async(call, __real_##fn(c, args, on_##kind, call));                           \
+    }
 
-    return await_async(call, __real_cluster_read_async(c, args, on_read, call));
-}
-
-WRAPS(cluster_read_along);
-int __wrap_cluster_read_along(struct cluster *c, const struct read_args *args, read_done_fn *done,
-                              void *arg)
-{
-    struct async_call *call = begin_async(c, (struct async_call){.done.read = done, .arg = arg});
-
-    return await_async(call, __real_cluster_read_along(c, args, on_read, call));
-}
-
-WRAPS(cluster_write_async);
-int __wrap_cluster_write_async(struct cluster *c, const struct write_args *args,
-                               write_done_fn *done, void *arg)
-{
-    struct async_call *call = begin_async(c, (struct async_call){.done.write = done, .arg = arg});
-
-    return await_async(call, __real_cluster_write_async(c, args, on_write, call));
-}
-
-WRAPS(cluster_fetch_async);
-int __wrap_cluster_fetch_async(struct cluster *c, const struct fetch_args *args,
-                               fetch_done_fn *done, void *arg)
-{
-    struct async_call *call = begin_async(c, (struct async_call){.done.fetch = done, .arg = arg});
-
-    return await_async(call, __real_cluster_fetch_async(c, args, on_fetch, call));
-}
-
-WRAPS(cluster_stage_async);
-int __wrap_cluster_stage_async(struct cluster *c, const struct stage_args *args,
-                               stage_done_fn *done, void *arg)
-{
-    struct async_call *call = begin_async(c, (struct async_call){.done.stage = done, .arg = arg});
-
-    return await_async(call, __real_cluster_stage_async(c, args, on_stage, call));
-}
-
-WRAPS(cluster_list_async);
-int __wrap_cluster_list_async(struct cluster *c, const struct list_args *args, list_done_fn *done,
-                              void *arg)
-{
-    struct async_call *call = begin_async(c, (struct async_call){.done.list = done, .arg = arg});
-
-    return await_async(call, __real_cluster_list_async(c, args, on_list, call));
-}
+REPLACES(cluster_read_async);
+WRAP_ASYNC(cluster_read_async, read)
+REPLACES(cluster_read_along);
+WRAP_ASYNC(cluster_read_along, read)
+REPLACES(cluster_write_async);
+WRAP_ASYNC(cluster_write_async, write)
+REPLACES(cluster_fetch_async);
+WRAP_ASYNC(cluster_fetch_async, fetch)
+REPLACES(cluster_stage_async);
+WRAP_ASYNC(cluster_stage_async, stage)
+REPLACES(cluster_list_async);
+WRAP_ASYNC(cluster_list_async, list)
 
 /* --- delayed jobs ----------------------------------------------------------------------------- */
 
-WRAPS(cluster_post_after);
+REPLACES(cluster_post_after);
 bool __wrap_cluster_post_after(struct cluster *c, struct delayed_job *job, uint32_t ms)
 {
-    struct testbed_calls *calls = &testbed_current()->calls;
+    struct testbed *t = testbed_current();
 
-    (void)c, (void)ms;
-    pthread_mutex_lock(&calls->delayed_lock);
-    list_insert(&calls->delayed, &job->arm.link);
-    pthread_mutex_unlock(&calls->delayed_lock);
+    if (!is_connected(t, c))
+        return __real_cluster_post_after(c, job, ms);
+    list_insert(&t->calls.delayed, &job->arm.link);
     return true;
-}
-
-static void take_delayed(struct testbed *t, struct list *out)
-{
-    list_init(out);
-    pthread_mutex_lock(&t->calls.delayed_lock);
-    list_splice(out, &t->calls.delayed);
-    pthread_mutex_unlock(&t->calls.delayed_lock);
 }
 
 bool testbed_run_delayed(struct testbed *t)
@@ -413,7 +386,8 @@ bool testbed_run_delayed(struct testbed *t)
     struct list due;
     bool any;
 
-    take_delayed(t, &due);
+    list_init(&due);
+    list_splice(&due, &t->calls.delayed);
     any = !list_empty(&due);
     while (!list_empty(&due)) {
         struct delayed_job *job = container_of(due.next, struct delayed_job, arm.link);
@@ -426,7 +400,5 @@ bool testbed_run_delayed(struct testbed *t)
 
 void testbed_drop_delayed(struct testbed *t)
 {
-    struct list dropped;
-
-    take_delayed(t, &dropped);
+    list_init(&t->calls.delayed);
 }

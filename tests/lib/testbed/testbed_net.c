@@ -1,4 +1,4 @@
-/* testbed_net.c - the network between the clients and the replicas, with its faults. */
+/* testbed_net.c - the nodes' end of the simulated network, with its faults. */
 #include "tests/lib/testbed/testbed_impl.h"
 
 #include <assert.h>
@@ -9,20 +9,24 @@
 #include "common/proto/batch_frame.h"
 #include "common/proto/status.h"
 #include "node/replica/batch.h"
+#include "tests/whole/net/connection.h"
 
 #define LATENCY_US 500u
+#define SPACING_US 70u       /* in which a response leads to the client's next request */
 #define REFUSAL_US 40000u    /* of a connection. If it were quick, retries would cost much more */
 #define HOOK_DELAY_US 30000u /* enough for a hook's calls, and too short for a timeout */
 #define QUIET_US (UINT64_C(3) * CALL_SPARE_US) /* by then an ended call sends nothing more */
 
+/* It lives on the stack of its connection's thread. */
 struct request {
     struct list link;
-    struct timer arrival;
-    struct stepped_loop *loop;
-    struct call *call;
+    struct connection *connection;
+    struct testbed_node *node;
     struct message first; /* of a batch, all are of one class */
-    unsigned round;       /* 0: a probe, or from the other client */
-    int err;              /* with which it is going to end; 0: not decided yet */
+    unsigned n_messages;
+    unsigned round; /* 0: a probe, or not from a client of testbed_connect() */
+    uint64_t due_us;
+    int err; /* that it is going to meet, if decided already; -ECONNRESET: it has been served */
 };
 
 static struct request *request_at(struct list *link)
@@ -30,63 +34,36 @@ static struct request *request_at(struct list *link)
     return container_of(link, struct request, link);
 }
 
-static size_t call_len(const struct call *c)
-{
-    return c->head.len + c->body.len + c->blocks.len;
-}
-
 /* --- the nodes -------------------------------------------------------------------------------- */
 
-static struct blob *blob_of(struct buf *bytes)
+static void serve(const struct request *rq, struct buf *out)
 {
-    struct value copy = {0};
-
-    testbed_check(bytes->err < 0 ? bytes->err : value_copy(buf_span(bytes), &copy), "copy", NULL);
-    buf_fini(bytes);
-    return copy.blob;
-}
-
-static struct blob *read_reply(struct reply *reply)
-{
-    struct blob *all = blob_new(reply_len(reply));
-
-    assert(all != NULL);
-    for (uint64_t pos = 0; pos < all->len;) {
-        int64_t n = reply_read(reply, pos, all->data + pos, all->len - pos);
-
-        testbed_check(n < 0 ? (int)n : 0, "reading a response", NULL);
-        pos += (uint64_t)n;
-    }
-    reply_fini(reply);
-    return all;
-}
-
-static struct blob *serve(struct testbed *t, const struct call *c)
-{
-    struct replica *r = t->replicas[c->node];
-    struct replica_request *rq = NULL;
+    struct span bytes = buf_span(&rq->connection->body);
+    struct replica_request *served = NULL;
     struct reply reply = REPLY_NONE;
-    struct buf frame = {0};
-    int err;
 
-    if (batch_frame_detect(c->head)) {
-        testbed_check(replica_serve_batch(r, NULL, c->head, &frame), "serving a batch", NULL);
-        return blob_of(&frame);
+    if (batch_frame_detect(bytes)) {
+        testbed_check(replica_serve_batch(rq->node->replica, NULL, bytes, out), "a batch", NULL);
+        return;
     }
-    testbed_check(replica_begin(r, call_len(c), &rq), "serving a request", NULL);
-    err = replica_feed(rq, c->head);
-    if (err == 0)
-        err = replica_feed(rq, value_span(c->body));
-    for (size_t i = 0; err == 0 && i < c->blocks.n; i++)
-        err = replica_feed(rq, value_span(c->blocks.pieces[i]));
-    replica_end(rq, &reply);
-    return read_reply(&reply);
+    testbed_check(replica_begin(rq->node->replica, bytes.len, &served), "a request", NULL);
+    (void)replica_feed(served, bytes); /* the reply has the error */
+    replica_end(served, &reply);
+    while (out->len < reply_len(&reply)) {
+        uint8_t part[1U << 16];
+        int64_t n =
+            reply_read(&reply, out->len, part, min_u64(sizeof(part), reply_len(&reply) - out->len));
+
+        testbed_check(n < 0 ? (int)n : out->err, "reading a response", NULL);
+        buf_add(out, part, (size_t)n);
+    }
+    reply_fini(&reply);
 }
 
 /* A client that gets this for a batch sends each of its messages alone. */
-static struct blob *refuse(struct testbed *t, const struct request *rq, int err)
+static void refuse(const struct request *rq, int err, struct buf *out)
 {
-    const struct replica *r = t->replicas[rq->call->node];
+    const struct replica *r = rq->node->replica;
     struct answer a = {.kind = ANS_ERROR,
                        .frame = rq->first.frame,
                        .format = (uint8_t)replica_format(r),
@@ -95,55 +72,50 @@ static struct blob *refuse(struct testbed *t, const struct request *rq, int err)
                        .incarnation = replica_incarnation(r),
                        .status = status_from_errno(err),
                        .text = span_str("injected fault")};
-    struct buf known = {0}, bytes = {0};
+    struct buf known = {0};
 
     if (err == -EDQUOT) {
         answer_add_known(&known, KNOWN_OVER_QUOTA, 1);
         a.known = buf_span(&known);
         a.n_known = 1;
     }
-    answer_encode(&bytes, (struct span){0}, &a);
+    answer_encode(out, (struct span){0}, &a);
     buf_fini(&known);
-    return blob_of(&bytes);
 }
 
 /* --- faults ----------------------------------------------------------------------------------- */
 
 /* Returns the error that the request meets, or 0. */
-static int fault_of(const struct testbed_net *net, const struct request *rq)
+static int fault_of(const struct testbed *t, const struct request *rq)
 {
     const struct message *m = &rq->first;
     bool stores = m->kind == MSG_ACCEPT || m->kind == MSG_STAGE;
-    int err = net->fault.err;
+    int err = t->net.fault.err;
 
-    if (net->fault_state != FAULT_ACTIVE || rq->loop->is_other)
+    if (t->net.fault_state != FAULT_ACTIVE || rq->connection->client != t->connected)
         return 0;
     if (err == -ENOSPC || err == -EDQUOT)
         return stores && (err == -ENOSPC || !(m->flags & MSG_EXEMPT)) ? err : 0;
     return err == -EHOSTDOWN || m->kind != MSG_HELLO ? err : 0;
 }
 
-static void schedule(struct request *rq, uint64_t due_us)
+/* Keeps the operations under way from advancing while the hook runs. */
+static void start_hook(struct testbed *t, testbed_hook_fn *fn, void *arg)
 {
-    struct transport *t = &rq->loop->transport;
-
-    t->ops->timer_set(t, &rq->arrival, min_u64(due_us, rq->call->deadline_us));
-}
-
-/* Keeps the operations under way from advancing while a hook runs. */
-static void delay_all(struct testbed_net *net)
-{
-    for (struct list *l = net->in_flight.next; l != &net->in_flight; l = l->next)
-        schedule(request_at(l), clock_now_us() + HOOK_DELAY_US);
+    for (struct list *l = t->net.in_flight.next; l != &t->net.in_flight; l = l->next)
+        request_at(l)->due_us += HOOK_DELAY_US;
+    calls_start_hook(t, fn, arg);
 }
 
 static void lose_responses(struct testbed *t, unsigned round)
 {
     for (struct list *l = t->net.in_flight.next; l != &t->net.in_flight; l = l->next) {
         struct request *rq = request_at(l);
+        struct buf lost = {0};
 
         if (rq->round == round && rq->err == 0) {
-            blob_unref(serve(t, rq->call));
+            serve(rq, &lost);
+            buf_fini(&lost);
             rq->err = -ECONNRESET;
         }
     }
@@ -161,193 +133,219 @@ static void begin_fault_if_due(struct testbed *t, const struct request *rq)
         lose_responses(t, rq->round);
 }
 
-static void overwrite(void *key)
+/* Requests under way still meet it, or a write that it has failed might reach the last node. */
+static void end_fault(struct testbed *t, enum fault_state next)
+{
+    for (struct list *l = t->net.in_flight.next; l != &t->net.in_flight; l = l->next)
+        if (request_at(l)->err == 0)
+            request_at(l)->err = fault_of(t, request_at(l));
+    t->net.fault_state = next;
+}
+
+static void overwrite(void *unused)
 {
     struct testbed *t = testbed_current();
 
-    keys_overwrite(t, buf_span(key), t->net.superseding);
+    (void)unused;
+    keys_overwrite(t, buf_span(&t->net.superseded_key), t->net.superseding);
+    buf_fini(&t->net.superseded_key);
 }
 
-/* True if something else has happened first. The request then arrives later, or has by now. */
+/* True if something else happens first, so that the request is due later. */
 static bool intervene(struct testbed *t, const struct request *rq)
 {
     struct testbed_net *net = &t->net;
     struct hook hook = net->before_round;
-    struct buf key = {0};
 
     if (hook.fn != NULL && rq->round >= hook.at) {
         net->before_round.fn = NULL;
-        delay_all(net);
-        loops_call_out(hook.fn, hook.arg);
+        start_hook(t, hook.fn, hook.arg);
         return true;
     }
     if (!net->supersedes || rq->round == 0 || rq->first.kind != MSG_ACCEPT)
         return false;
     net->supersedes = false;
-    buf_add_span(&key, rq->first.key);
+    buf_add_span(&net->superseded_key, rq->first.key);
     lose_responses(t, rq->round);
-    delay_all(net);
-    loops_call_out(overwrite, &key);
-    buf_fini(&key);
+    start_hook(t, overwrite, NULL);
     return true;
 }
 
 /* --- requests --------------------------------------------------------------------------------- */
 
-static void end_request(struct request *rq, int err, struct blob *response)
+static void decode(struct request *rq)
 {
-    struct transport *t = &rq->loop->transport;
-    struct call *call = rq->call;
-
-    t->ops->timer_clear(t, &rq->arrival);
-    list_remove(&rq->link);
-    free(rq);
-    call->done(call, err, response);
-}
-
-static void respond(struct testbed *t, struct request *rq)
-{
-    int err = fault_of(&t->net, rq);
-    struct blob *response;
-
-    if (rq->err < 0) {
-        end_request(rq, rq->err, NULL);
-        return;
-    }
-    if (err == -EHOSTDOWN) {
-        rq->err = -ECONNREFUSED;
-        schedule(rq, clock_now_us() + REFUSAL_US);
-        return;
-    }
-    response = err < 0 ? refuse(t, rq, err) : serve(t, rq->call);
-    if (rq->round != 0) {
-        t->net.n_sent[rq->call->node] += call_len(rq->call);
-        t->net.n_received += response->len;
-    }
-    end_request(rq, 0, response);
-}
-
-static void on_arrival(struct timer *timer)
-{
-    struct request *rq = container_of(timer, struct request, arrival);
-    struct testbed *t = testbed_current();
-
-    if (rq->round != 0)
-        t->net.is_round_open = false;
-    if (clock_now_us() >= rq->call->deadline_us) {
-        end_request(rq, -ETIMEDOUT, NULL);
-    } else if (!intervene(t, rq)) {
-        begin_fault_if_due(t, rq);
-        respond(t, rq);
-    }
-}
-
-static struct message first_message(const struct call *c)
-{
-    struct span items[BATCH_ITEMS_MAX] = {c->head};
-    struct message m;
+    struct span items[BATCH_ITEMS_MAX] = {buf_span(&rq->connection->body)};
+    int n = batch_frame_detect(items[0]) ? batch_frame_decode(items[0], items) : 1;
     size_t head_len;
 
-    if (batch_frame_detect(c->head))
-        testbed_check(batch_frame_decode(c->head, items), "decoding a batch", NULL);
-    testbed_check(message_decode(items[0], &m, &head_len), "decoding a request", NULL);
-    return m;
+    testbed_check(n, "decoding a batch", NULL);
+    testbed_check(message_decode(items[0], &rq->first, &head_len), "decoding a request", NULL);
+    rq->n_messages = (unsigned)n;
 }
 
-void net_send(struct transport *transport, struct call *call)
+/* Requests arrive one by one, so each step of concurrent operations is a round of its own. */
+static void join_round(struct testbed_net *net, struct request *rq)
 {
-    struct testbed_net *net = &testbed_current()->net;
-    struct request *rq = malloc(sizeof(*rq));
-
-    assert(rq != NULL);
-    *rq = (struct request){.arrival.fire = on_arrival,
-                           .loop = container_of(transport, struct stepped_loop, transport),
-                           .call = call,
-                           .first = first_message(call)};
-    if (!rq->loop->is_other && rq->first.kind != MSG_HELLO) {
-        net->n_rounds += !net->is_round_open;
-        net->is_round_open = true;
-        rq->round = net->n_rounds;
-    }
-    list_insert(&net->in_flight, &rq->link);
-    schedule(rq, clock_now_us() + LATENCY_US);
+    net->n_rounds += !net->is_round_open;
+    net->is_round_open = true;
+    rq->round = net->n_rounds;
+    rq->due_us = net->last_due_us = max_u64(rq->due_us, net->last_due_us + SPACING_US);
 }
 
-bool net_cancel_one(struct stepped_loop *loop)
+/* False: its client has given up. */
+static bool await_arrival(struct testbed *t, const struct request *rq)
 {
-    struct list *all = &testbed_current()->net.in_flight;
+    do {
+        while (vt_now() < rq->due_us)
+            (void)vt_wait(NULL, rq->due_us);
+        if (rq->round != 0)
+            t->net.is_round_open = false;
+        if (connection_is_closed(rq->connection))
+            return false;
+    } while (intervene(t, rq));
+    return true;
+}
 
-    for (struct list *l = all->next; l != all; l = l->next) {
-        if (request_at(l)->loop == loop) {
-            end_request(request_at(l), -ECANCELED, NULL);
-            return true;
-        }
+/* 0 or -ECONNREFUSED. */
+static int respond(struct testbed *t, const struct request *rq)
+{
+    struct connection *c = rq->connection;
+    int err = rq->err < 0 ? rq->err : fault_of(t, rq);
+
+    if (err == -ECONNRESET) {
+        c->end = END_RESET;
+        return 0;
     }
-    return false;
+    if (err == -EHOSTDOWN)
+        vt_sleep(REFUSAL_US);
+    if (err == -EHOSTDOWN || rq->node->state == TESTBED_NODE_DOWN)
+        return -ECONNREFUSED;
+    if (rq->first.kind == MSG_HELLO && c->client == t->test)
+        rq->node->incarnation_told = rq->first.incarnation;
+    if (rq->node->state == TESTBED_NODE_SILENT) {
+        rq->node->n_ignored += rq->first.kind != MSG_HELLO ? rq->n_messages : 0;
+        return 0;
+    }
+    if (err < 0)
+        refuse(rq, err, &c->unsent);
+    else
+        serve(rq, &c->unsent);
+    if (rq->round != 0) {
+        rq->node->n_sent += c->body.len;
+        t->net.n_received += c->unsent.len;
+    }
+    c->status = 200;
+    c->end = END_COMPLETE;
+    return 0;
+}
+
+REPLACES(server_machine_at);
+const struct vt_machine *__wrap_server_machine_at(const char *addr)
+{
+    (void)addr;
+    return testbed_current()->test->machine;
+}
+
+REPLACES(server_accept);
+int __wrap_server_accept(struct connection *c)
+{
+    struct testbed *t = testbed_current();
+    unsigned long port = strtoul(strrchr((const char *)c->addr.data, ':') + 1, NULL, 10);
+    struct request rq = {
+        .connection = c, .node = &t->nodes[port - 1], .due_us = vt_now() + LATENCY_US};
+    int err = 0;
+
+    decode(&rq);
+    if (c->client == t->connected && rq.first.kind != MSG_HELLO)
+        join_round(&t->net, &rq);
+    list_insert(&t->net.in_flight, &rq.link);
+    c->end = END_SILENT;
+    if (await_arrival(t, &rq)) {
+        begin_fault_if_due(t, &rq);
+        err = respond(t, &rq);
+    }
+    list_remove(&rq.link);
+    vt_wake(&t->changed);
+    return err;
+}
+
+void net_drain(struct testbed *t)
+{
+    do /* a connection's thread also runs before and after its time in that list */
+        vt_sleep(LATENCY_US);
+    while (!list_empty(&t->net.in_flight));
+    vt_sleep(LATENCY_US);
 }
 
 /* --- for the tests ---------------------------------------------------------------------------- */
 
-/* Lets earlier calls finish, so that they do not meet what is meant for the next. Then locks. */
-static void lock_when_quiet(void)
+void testbed_set_node(struct testbed *t, unsigned node, enum testbed_node_state state)
 {
-    loops_run_for(QUIET_US);
-    loops_lock();
+    t->nodes[node].state = state;
+}
+
+void testbed_await_ignored(struct testbed *t, unsigned node)
+{
+    while (t->nodes[node].n_ignored == 0)
+        testbed_await_change(t);
+    t->nodes[node].n_ignored--;
+}
+
+uint64_t testbed_incarnation_told(struct testbed *t, unsigned node)
+{
+    return t->nodes[node].incarnation_told;
+}
+
+/* Lets earlier calls finish, so that they do not meet what is meant for the next. */
+static void await_quiet(void)
+{
+    vt_sleep(QUIET_US);
 }
 
 void testbed_fail(struct testbed *t, struct fault fault)
 {
     (void)testbed_heal(t);
-    lock_when_quiet();
+    await_quiet();
     t->net.fault = fault;
     t->net.fault_state = FAULT_ARMED;
     t->net.fault_round = t->net.n_rounds + 1 + fault.after_rounds;
-    loops_unlock();
 }
 
-void net_note_failed_call_locked(struct testbed *t)
+void net_note_failed_call(struct testbed *t)
 {
     if (t->net.fault_state == FAULT_ACTIVE && t->net.fault.once)
-        t->net.fault_state = FAULT_ENDED;
+        end_fault(t, FAULT_ENDED);
 }
 
 bool testbed_heal(struct testbed *t)
 {
-    bool has_begun;
+    bool has_begun = t->net.fault_state == FAULT_ACTIVE || t->net.fault_state == FAULT_ENDED;
 
-    loops_lock();
-    has_begun = t->net.fault_state == FAULT_ACTIVE || t->net.fault_state == FAULT_ENDED;
-    t->net.fault_state = FAULT_NONE;
-    loops_unlock();
+    end_fault(t, FAULT_NONE);
     if (has_begun)
-        loops_run_for(REFUSAL_US); /* so that none comes later */
+        vt_sleep(REFUSAL_US + UINT64_C(10) * LATENCY_US); /* so that no refusal comes later */
     testbed_await_nodes(t);
     return has_begun;
 }
 
 void testbed_supersede(struct testbed *t, const char *value)
 {
-    lock_when_quiet();
+    await_quiet();
     t->net.supersedes = true;
     t->net.superseding = value;
-    loops_unlock();
 }
 
 void testbed_before_round(struct testbed *t, unsigned n, testbed_hook_fn *fn, void *arg)
 {
-    loops_lock();
     t->net.before_round = (struct hook){fn, arg, t->net.n_rounds + 1 + n};
-    loops_unlock();
 }
 
 bool testbed_cancel_before_round(struct testbed *t)
 {
-    bool was_set;
+    bool was_set = t->net.before_round.fn != NULL;
 
-    loops_lock();
-    was_set = t->net.before_round.fn != NULL;
     t->net.before_round.fn = NULL;
-    loops_unlock();
     return was_set;
 }
 
@@ -355,19 +353,14 @@ uint64_t testbed_n_sent(struct testbed *t)
 {
     uint64_t most = 0;
 
-    lock_when_quiet();
+    await_quiet();
     for (unsigned i = 0; i < t->n_nodes; i++)
-        most = max_u64(most, t->net.n_sent[i]);
-    loops_unlock();
+        most = max_u64(most, t->nodes[i].n_sent);
     return most;
 }
 
 uint64_t testbed_n_received(struct testbed *t)
 {
-    uint64_t n;
-
-    lock_when_quiet();
-    n = t->net.n_received;
-    loops_unlock();
-    return n;
+    await_quiet();
+    return t->net.n_received;
 }
