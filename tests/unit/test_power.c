@@ -39,6 +39,7 @@
 #include "node/store/store.h"
 #include "tests/lib/stores/power.h"
 #include "tests/lib/stores/store_blocks.h"
+#include "tests/lib/stores/small_reserve.h"
 #include "tests/lib/stores/stores.h"
 
 #define N_THREADS 2u
@@ -327,6 +328,11 @@ static void record_work(struct fixture *f, unsigned n)
 }
 
 /* --- fixture --------------------------------------------------------------------------- */
+
+int __wrap_fstatvfs64(int fd, struct statvfs *out)
+{
+    return fstatvfs_for_small_reserve(fd, out);
+}
 
 static int setup(void **state)
 {

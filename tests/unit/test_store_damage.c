@@ -31,6 +31,7 @@
 #include "node/store/set_aside.h"
 #include "node/store/store.h"
 #include "tests/lib/rng.h"
+#include "tests/lib/stores/small_reserve.h"
 #include "tests/lib/stores/stores.h"
 
 #define N_KEYS 60u
@@ -44,6 +45,11 @@ struct fixture {
 };
 
 /* --- fixture --------------------------------------------------------------------------- */
+
+int __wrap_fstatvfs64(int fd, struct statvfs *out)
+{
+    return fstatvfs_for_small_reserve(fd, out);
+}
 
 static int setup(void **state)
 {
