@@ -6,6 +6,8 @@ import pathlib
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 SANITIZED = "-Db_sanitize=address,undefined", "-Db_lundef=false"
+# All that a sanitizer's report needs. Full debug information takes longer to compile, and above all to link.
+FOR_REPORTS = "-Doptimization=1", "-Ddebug=false", "-Dc_args=-gline-tables-only"
 # The ninja target that the tests of a suite need, where that is not "programs"; see tests/meson.build.
 TARGETS = {"unit": "unit", "sim": "sim", "fuzz": "fuzz"}
 
@@ -46,13 +48,13 @@ class Build:
 
 
 PLAIN = Build("build", ("-Dtests=true",))
-ASAN = Build("build-asan", ("-Dtests=true", "-Doptimization=1", *SANITIZED), ("CC=clang",))
-TSAN = Build("build-tsan", ("-Dtests=true", "-Doptimization=1", "-Db_sanitize=thread", "-Db_lundef=false"),
-             ("CC=clang",))
+ASAN = Build("build-asan", ("-Dtests=true", *FOR_REPORTS, *SANITIZED), ("CC=clang",))
+TSAN = Build("build-tsan", ("-Dtests=true", *FOR_REPORTS, "-Db_sanitize=thread", "-Db_lundef=false"), ("CC=clang",))
 # With the sanitizers, so that one long run serves both. The counters live in a mapped file, so a process that a test
 # kills still counts.
 COUNTERS = "-fprofile-instr-generate -fcoverage-mapping -mllvm -runtime-counter-relocation"
-COVERAGE = Build("build-coverage", (*ASAN.options, f"-Dc_args={COUNTERS}", "-Dc_link_args=-fprofile-instr-generate"),
+COVERAGE = Build("build-coverage", ("-Dtests=true", "-Doptimization=1", *SANITIZED, f"-Dc_args={COUNTERS}",
+                                    "-Dc_link_args=-fprofile-instr-generate"),
                  ("CC=clang", "LLVM_PROFILE_FILE=/dev/null"))  # meson runs programs during its setup
 CLANG = Build("build-clang", ("-Dtests=true",), ("CC=clang",))
 FUZZ = Build("build-fuzz", ("-Dtests=false", "-Dfuzz=true", "-Doptimization=1", *SANITIZED), ("CC=clang",))

@@ -16,11 +16,17 @@ UPGRADES = "compat/test_upgrade.py", "compat/test_reload*.py", "compat/test_cont
 OLD_RELEASES = "compat/test_old_releases.py"
 BUILD_RELEASE = "env", "PYTHONPATH=tests/lib", "python3", "tests/compat/release.py"
 ON_REQUEST = ANALYZER, OLD_RELEASES, "node/test_power_cut.py", "package/test_container.py"
+# No real timeout decides these, so they run in the spare lane of the pool.
+COMPUTING = "sim/*", "whole/*", "fuzz/*", "lint/lint", "lint/tidy", "lint/layers", ANALYZER
 MOUNT_SUITE = "mount/*", EXPLORER
 
 
 def tests_of(suite, names):
     return tuple(f"{suite}/test_{name}.py" for name in names.split())
+
+
+def matches(test, patterns):
+    return any(fnmatch.fnmatchcase(test, pattern) for pattern in patterns)
 
 
 def mount_tests(names):
@@ -62,18 +68,19 @@ class Phase:
     patterns: tuple
     excluded: tuple = ()
     variables: dict = dataclasses.field(default_factory=lambda: FIXED_SEEDS)
-    jobs: tuple = (3, 7)  # at a time: always, and while a processor is idle. Time limits assume two cores
+    jobs: int = 6  # tests with real timeouts at a time. Time limits assume two cores
     slowdown: float = 1  # multiplies the time limits
     wrapper: tuple = ()  # words before each test
     before: tuple = ()  # a command that is part of the build
     after: tuple = ()  # a command that prints a report, once the soak has run all tests of the phase
 
     def select(self, tests, text):
-        def matches(test, patterns):
-            return any(fnmatch.fnmatchcase(test, pattern) for pattern in patterns)
-
         return [test for test in tests if matches(test, self.patterns) and not matches(test, self.excluded)
                 and text in f"{self.label}/{test}"]
+
+    @staticmethod
+    def only_computes(test):
+        return matches(test, COMPUTING)
 
 
 def with_variables(**variables):
@@ -84,7 +91,7 @@ def sanitized(label, build, patterns, excluded=(), **variables):
     """Fewer tests run at a time, because each needs several times the processor."""
     variables = with_variables(NEMESIS_SECONDS=40, NEMESIS_PAUSE_MS=150, EXPLORE_SEQUENCES=6,
                                PYTEST_ADDOPTS=WITHOUT_SOAK) | variables
-    return Phase(label, build, patterns, (*ON_REQUEST, *excluded), variables, jobs=(2, 6), slowdown=2)
+    return Phase(label, build, patterns, (*ON_REQUEST, *excluded), variables, jobs=3, slowdown=2)
 
 
 def on_platform(name, patterns=MOUNT_SUITE, **variables):
@@ -93,13 +100,13 @@ def on_platform(name, patterns=MOUNT_SUITE, **variables):
                      (*patterns, "s3/*", "node/test_protocol_abuse.py"), ("s3/test_clients.py",),
                      with_variables(PYTEST_ADDOPTS=WITHOUT_SOAK))
     if name.startswith("linux-"):
-        return Phase(name, PLAIN, patterns, variables=with_variables(EXPLORE_SEQUENCES=3), jobs=(2, 2), slowdown=10,
+        return Phase(name, PLAIN, patterns, variables=with_variables(EXPLORE_SEQUENCES=3), jobs=2, slowdown=10,
                      wrapper=(f"{ROOT}/tests/platform/kernel.sh", name.removeprefix("linux-")))
     if name == "systemd":  # one at a time, because they share the package and the image
         return Phase(name, PLAIN, tests_of("package", "deploy failover_guide systemd"),
-                     variables={"KVTEST_DEPLOY": 1}, jobs=(1, 1))
+                     variables={"KVTEST_DEPLOY": 1}, jobs=1)
     if name == "kubernetes":
-        return Phase(name, PLAIN, tests_of("package", "kubernetes"), variables={"KVTEST_DEPLOY": 1}, jobs=(1, 1))
+        return Phase(name, PLAIN, tests_of("package", "kubernetes"), variables={"KVTEST_DEPLOY": 1}, jobs=1)
     if name == "writebehind":
         patterns = FOR_ONE_WRITER
     excluded = FAULT_RUN, SLOW_LINKS, *(FOR_THREE_NODES if name == "six-nodes" else ())
@@ -111,7 +118,8 @@ PLATFORMS = ("container", "user", "six-nodes", "writebehind", "systemd", "kubern
 
 
 def default():
-    return [Phase("plain", PLAIN, DEFAULT)]
+    """Fewer tests run at a time than with --rest, because these wait less."""
+    return [Phase("plain", PLAIN, DEFAULT, jobs=4)]
 
 
 def rest():
@@ -128,7 +136,7 @@ def rest():
               variables=with_variables(EXPLORE_MODE="exclusive exclusive-behind", EXPLORE_SEQUENCES=2)),
         Phase("evict", PLAIN, (EXPLORER,), variables=with_variables(EXPLORE_MODE="turns+evict", EXPLORE_SEQUENCES=2)),
         on_platform("container", IN_CONTAINER, SEED=2, EXPLORE_SEQUENCES=3),
-        sanitized("asan", ASAN, ("unit/*", "fuzz/*", *SHORT_SCRIPTS, FAULT_RUN), FUZZ_RUNS=2000),
+        sanitized("asan", ASAN, ("unit/*", "fuzz/*", *SHORT_SCRIPTS, FAULT_RUN), FUZZ_RUNS=2000, FUZZ_SECONDS=0),
         sanitized("tsan", TSAN, THREADED),
     ]
 
@@ -159,7 +167,7 @@ def fresh_seeds(seed, seconds):
                          "EXPLORE_MODE": "turns+evict race+evict behind+evict restart+evict"}),
         Phase("faults", PLAIN, (FAULT_RUN,), slowdown=1 + share / 450,
               variables={**seeds, "NEMESIS_SECONDS": share, "NEMESIS_PAUSE_MS": 150}),
-        Phase("fuzz", FUZZ, ("*",), variables={**seeds, "FUZZ_SECONDS": max(2, share // 15)}, jobs=(2, 2)),
+        Phase("fuzz", FUZZ, ("*",), variables={**seeds, "FUZZ_SECONDS": max(2, share // 15)}),
         Phase("seeded", PLAIN, ("sim/*", *seeded), slowdown=3,
               variables={**seeds, "KVFS_SIM_FULL": 1, "WRITEBEHIND_KILLS": 100}),
     ]

@@ -1,6 +1,10 @@
-"""pool.py - runs tests side by side. Most of them often wait, so more are started while a processor is idle."""
+"""pool.py - runs jobs side by side, in two lanes.
+
+Tests with real timeouts run a fixed number at a time, so each run puts the same load on them. They often wait, and
+jobs that only compute use that time at a lower priority."""
 import contextlib
 import dataclasses
+import enum
 import math
 import os
 import pathlib
@@ -10,11 +14,16 @@ import time
 
 import sanitizers
 
-SAMPLE_S = 1
-IDLE_CORES_MIN = 0.4  # for one more test
+# A tenth of the usual share. With much less, a job could hold a lock of the file system for as long as a timeout.
+SPARE_NICENESS = 10
 KILL_AFTER_S = 30  # a script that is told to end first stops its nodes and mounts
 EXIT_SKIPPED = 77
 TIMED_OUT = "timed out"
+
+
+class Lane(enum.Enum):
+    TIMED = enum.auto()
+    SPARE = enum.auto()  # its result must not depend on how slowly it runs
 
 
 @dataclasses.dataclass
@@ -25,6 +34,7 @@ class Job:
     log: pathlib.Path
     priority: int
     limit_s: float
+    lane: Lane = Lane.TIMED
 
 
 @dataclasses.dataclass
@@ -37,14 +47,23 @@ class Result:
     reports: list  # of sanitizers, from any of its processes
 
 
+def lower_priority():
+    """Linux may share the processors among sessions first, and each job has its own."""
+    os.nice(SPARE_NICENESS)
+    with contextlib.suppress(OSError):
+        pathlib.Path("/proc/self/autogroup").write_text(str(SPARE_NICENESS))
+
+
 class Run:
     def __init__(self, job, directory):
         self.job, self.began, self.ended_at = job, time.monotonic(), None
+        self.deadline = self.began + job.limit_s
         self.reports = sanitizers.Reports()
         job.log.parent.mkdir(parents=True, exist_ok=True)
         with open(job.log, "wb") as log:
             self.child = subprocess.Popen(job.command, cwd=directory, stdin=subprocess.DEVNULL, stdout=log, stderr=log,
-                                          env={**os.environ, **self.reports.variables()}, start_new_session=True)
+                                          env={**os.environ, **self.reports.variables()}, start_new_session=True,
+                                          preexec_fn=lower_priority if job.lane is Lane.SPARE else None)
 
     def end(self):
         self.ended_at = self.ended_at or time.monotonic()
@@ -59,7 +78,7 @@ class Run:
         pid, status, usage = os.wait4(self.child.pid, os.WNOHANG)
         now = time.monotonic()
         if pid == 0:
-            if self.ended_at is None and now > self.began + self.job.limit_s:
+            if self.ended_at is None and now > self.deadline:
                 self.end()
             elif self.ended_at is not None and now > self.ended_at + KILL_AFTER_S:
                 self.send(signal.SIGKILL)
@@ -73,31 +92,25 @@ class Run:
                       usage.ru_utime + usage.ru_stime, reports)
 
 
-def idle_seconds():
-    """Returns the idle time, so far, of the processors that this process may use."""
-    ours = {f"cpu{n}" for n in os.sched_getaffinity(0)}
-    rows = map(str.split, pathlib.Path("/proc/stat").read_text().splitlines())
-    return sum(int(row[4]) for row in rows if row[0] in ours) / os.sysconf("SC_CLK_TCK")
-
-
 class Pool:
-    """Runs `least` jobs at a time, and up to `most`, in order. on_result(result) is called for each that ends."""
+    """Runs n_timed timed jobs at a time, and a spare one for each processor. Calls on_result(result) for each."""
 
-    def __init__(self, directory, least, most, on_result):
-        self.directory, self.least, self.most, self.on_result = directory, least, most, on_result
+    def __init__(self, directory, n_timed, on_result):
+        self.directory, self.on_result = directory, on_result
+        self.widths = {Lane.TIMED: n_timed, Lane.SPARE: len(os.sched_getaffinity(0))}
         self.running = []
-        self.begin_sample()
 
     def run(self, jobs, start_before=math.inf):
-        """Starts jobs until that monotonic time. Each runs until it ends or reaches its own limit."""
+        """Starts jobs in order, until that monotonic time. Each runs until it ends or reaches its own limit."""
         waiting = list(jobs)
         try:
             while waiting or self.running:
                 if time.monotonic() >= start_before:
                     waiting.clear()
-                while waiting and self.has_room():
-                    self.running.append(Run(waiting.pop(0), self.directory))
-                    self.begin_sample()
+                for job in list(waiting):
+                    if len(self.in_lane(job.lane)) < self.widths[job.lane]:
+                        waiting.remove(job)
+                        self.running.append(Run(job, self.directory))
                 for result in self.collect():
                     self.on_result(result)
         finally:
@@ -112,20 +125,14 @@ class Pool:
                 if result.reports:
                     self.on_result(dataclasses.replace(result, output="", error=""))
 
-    def begin_sample(self):
-        self.sample = time.monotonic(), idle_seconds()
-
-    def has_room(self):
-        if len(self.running) < self.least:
-            return True
-        began, idle_before = self.sample
-        if (seconds := time.monotonic() - began) < SAMPLE_S:
-            return False
-        self.begin_sample()
-        return len(self.running) < self.most and (self.sample[1] - idle_before) / seconds >= IDLE_CORES_MIN
+    def in_lane(self, lane):
+        return [run for run in self.running if run.job.lane is lane]
 
     def collect(self):
         time.sleep(0.05)
+        if self.in_lane(Lane.TIMED):  # those may leave no processor time, so the limits of the others begin later
+            for run in self.in_lane(Lane.SPARE):
+                run.deadline = time.monotonic() + run.job.limit_s
         results = []
         for run in list(self.running):
             if result := run.poll():

@@ -8,8 +8,8 @@ import subprocess
 
 import sanitizers
 from builds import PLAIN, ROOT
-from pool import Job, Pool
-from report import Report
+from pool import Job, Lane, Pool
+from report import Report, times
 
 
 class BuildFailed(Exception):
@@ -70,8 +70,9 @@ class Runner:
             repeat = [*build.prefix, "env", *variables, "meson", "test", "-C", build.directory, "--no-rebuild",
                       "--timeout-multiplier", f"{phase.slowdown:g}",
                       *(["--wrapper", shlex.join(phase.wrapper)] if phase.wrapper else []), "-v", entry["name"]]
+        lane = Lane.SPARE if phase.only_computes(test) else Lane.TIMED
         return Job(label, command, shlex.join(repeat), build.path / "test-logs" / f"{label}.log", entry["priority"],
-                   entry["timeout"] * phase.slowdown or math.inf)
+                   entry["timeout"] * phase.slowdown or math.inf, lane)
 
     @contextlib.contextmanager
     def reporting(self, what):
@@ -83,10 +84,28 @@ class Runner:
     def run(self, phases):
         """Consecutive phases that allow as many tests at a time share a pool.
 
-        All builds come first: beside a compiler, tests with short timeouts fail."""
-        built = [(phase.jobs, self.prepare(phase, self.select(phase))) for phase in phases]
-        for (least, most), group in itertools.groupby(built, lambda pair: pair[0]):
-            Pool(ROOT, least, most, self.report.add).run(longest_first(job for _, jobs in group for job in jobs))
+        A pool's builds come before its tests. Those of the next pool begin in its spare lane, as a head start:
+        prepare() completes them, and reports their failures."""
+        selected = [(phase, tests) for phase in phases if (tests := self.select(phase))]
+        groups = [list(group) for _, group in itertools.groupby(selected, lambda pair: pair[0].jobs)]
+        for i, group in enumerate(groups):
+            jobs = longest_first(job for phase, tests in group for job in self.prepare(phase, tests))
+            in_use = {phase.build for phase, _ in group}
+            builds = [build_job(phase, tests) for later in groups[i + 1:i + 2] for phase, tests in later
+                      if phase.build not in in_use]
+
+            def on_result(result, builds=builds):
+                if result.job in builds:
+                    self.report.progress(f"ended {times(result)}")
+                else:
+                    self.report.add(result)
+
+            Pool(ROOT, group[0][0].jobs, on_result).run(builds + jobs)
+
+
+def build_job(phase, tests):
+    return Job(f"the build for {phase.label}", phase.build.compile_command(tests), "",
+               phase.build.path / "test-logs/build.log", 0, math.inf, Lane.SPARE)
 
 
 def longest_first(jobs):

@@ -93,7 +93,7 @@ class Soak:
 
     def run_phase(self, phase, tests, end, on_result):
         if time.monotonic() < end:
-            Pool(ROOT, *phase.jobs, on_result).run(self.runner.prepare(phase, tests), start_before=end)
+            Pool(ROOT, phase.jobs, on_result).run(self.runner.prepare(phase, tests), start_before=end)
 
     def run_round(self, end):
         """Runs the seeded phases with a new seed. Returns False if there is no time, or the filter leaves none."""

@@ -1,5 +1,6 @@
 """test_runner.py - a hang and a sanitizer's report fail a run, and the soak continues where it has stopped."""
 import dataclasses
+import os
 import shutil
 import subprocess
 import sys
@@ -9,8 +10,11 @@ import pytest
 
 import kvtest
 import soak
-from pool import Job, Pool
+from builds import Build
+from plan import Phase
+from pool import Job, Lane, Pool
 from report import Report
+from runner import Runner
 from sanitizers import OPTIONS
 
 # Each fault comes before "ready". The process then waits, as a node does until its test kills it.
@@ -62,13 +66,13 @@ print("ok it works")
 """
 
 
-def job(directory, label, command, limit_s=300):
-    return Job(label, command, "", directory / f"{label}.log", 0, limit_s)
+def job(directory, label, command, limit_s=300, lane=Lane.TIMED):
+    return Job(label, command, "", directory / f"{label}.log", 0, limit_s, lane)
 
 
 def run(directory, command, limit_s=300):
     report = Report()
-    Pool(directory, 1, 1, report.add).run([job(directory, "test", command, limit_s)])
+    Pool(directory, 1, report.add).run([job(directory, "test", command, limit_s)])
     return report
 
 
@@ -119,11 +123,64 @@ def test_a_hang_is_a_failure_even_if_the_test_then_exits_as_passed(tmp_path):
     assert report.finish() == 1
 
 
+def test_timed_jobs_run_a_fixed_number_at_a_time(tmp_path, monkeypatch):
+    """Each waits until the pool has started all that it allows, and has looked for more."""
+    report, counts = Report(), []
+    pool = Pool(tmp_path, 2, report.add)
+    collect = pool.collect
+
+    def count_and_collect():
+        counts.append(len(pool.running))
+        if len(counts) == 30:
+            (tmp_path / "go").touch()
+        return collect()
+
+    monkeypatch.setattr(pool, "collect", count_and_collect)
+    pool.run(job(tmp_path, str(i), ["sh", "-c", "until [ -e go ]; do sleep 0.05; done; echo ok"]) for i in range(5))
+    assert counts[:30] == [2] * 30 and max(counts) == 2
+
+
+def test_a_spare_job_yields_to_timed_ones_and_its_limit_begins_after_them(tmp_path):
+    results = []
+    Pool(tmp_path, 1, results.append).run([
+        job(tmp_path, "timed", ["sh", "-c", "until [ -e begun ]; do sleep 0.05; done; sleep 1; nice"]),
+        job(tmp_path, "spare", ["sh", "-c", "nice; touch begun; sleep 300"], limit_s=0.3, lane=Lane.SPARE)])
+    assert [(result.job.label, result.error) for result in results] == [("timed", ""), ("spare", "timed out")]
+    assert [int(result.output) for result in results] == [os.nice(0), min(os.nice(0) + 10, 19)]
+
+
+@dataclasses.dataclass(frozen=True)
+class ShellBuild(Build):
+    """Has one test, and notes in a file when it is compiled."""
+    compiler: str = "true"
+    test: str = "true"
+
+    def setup_command(self):
+        return ["true"]
+
+    def compile_command(self, tests):
+        return ["sh", "-c", f"touch '{self.path}.built'; {self.compiler}"]
+
+    def tests(self):
+        return {"unit/a": {"name": "a", "cmd": ["sh", "-c", f"{self.test}; echo ok a"], "env": {}, "priority": 0,
+                           "timeout": 60}}
+
+
+@pytest.mark.parametrize("compiler, n_passed, failures", [("true", 2, []),
+                                                          ("false", 1, ["FAILED the build for second"])])
+def test_the_next_build_begins_beside_the_tests_and_its_failure_counts_once(tmp_path, compiler, n_passed, failures):
+    first = ShellBuild(str(tmp_path / "first"), (), test=f"until [ -e '{tmp_path}/second.built' ]; do sleep 0.05; done")
+    second = ShellBuild(str(tmp_path / "second"), (), compiler=compiler)
+    runner = Runner("", "--full")
+    runner.run([Phase("first", first, ("*",), jobs=2), Phase("second", second, ("*",), jobs=1)])
+    assert (runner.report.n_passed, runner.report.failures) == (n_passed, failures)
+
+
 @dataclasses.dataclass
 class ShellPhase:
     label: str
     scripts: dict
-    jobs: tuple = (1, 1)
+    jobs: int = 1
     after: tuple = ()
 
 
