@@ -38,3 +38,8 @@ whole_programs += static_library('whole_pump', meson.project_source_root() / 'fs
 
 sim_whole = executable('sim_whole', whole_sources['rest'], link_whole: whole_programs, link_with: fs_process_lib,
   link_args: whole_link_args['rest'], dependencies: [whole_base, fs_core, ctl_core, fuse3_static])
+
+# Together these are CI's fixed seeds. tests/runner/plan.py chooses others through the environment.
+test('first_seeds', sim_whole, args: ['1', '20', '--repeat'], suite: 'whole', priority: 1, timeout: 900, kwargs: defaults)
+test('more_seeds', sim_whole, args: ['21', '220', '--reach'], suite: 'whole', priority: 3, timeout: 2400, kwargs: defaults)
+alias_target('whole', sim_whole)

@@ -65,6 +65,7 @@ struct session {
     unsigned n_setbacks;     /* discards and conflicts that it has logged */
     unsigned n_long_appends; /* under way, or failed */
     bool has_lost_tree;
+    bool has_got_signal;   /* SIGTERM, while its programs still ran */
     struct list unflushed; /* changes, see history.h */
 };
 

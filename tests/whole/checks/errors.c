@@ -43,12 +43,19 @@ static bool is_any_link_slow(uint64_t since_us)
     return episode_touches(&world.slow_node, since_us);
 }
 
+/* After a mount's write has failed, an open for reading may have to retry it. */
 static bool meets_slow_writer(const struct attempt *a)
 {
-    bool has_long_append = a->session != NULL && a->session->n_long_appends > 0;
+    static bool has_failed[VT_MACHINES_MAX];
+    const struct session *s = a->session;
+    bool has_long_append = s != NULL && s->n_long_appends > 0;
+    bool may_store = a->effect == STORES || has_long_append ||
+                     (s != NULL && has_failed[s->seat->machine->number]);
 
-    if (!is_any_link_slow(a->since_us) || (a->effect != STORES && !has_long_append))
+    if (!is_any_link_slow(a->since_us) || !may_store)
         return false;
+    if (s != NULL)
+        has_failed[s->seat->machine->number] = true;
     meet_known_bug(has_long_append ? BUG_SLOW_APPEND_STARVES : BUG_SLOW_WRITER_FAILS);
     return true;
 }

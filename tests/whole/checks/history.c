@@ -179,6 +179,22 @@ static bool precedes(const struct change *a, const struct change *b)
            (a->by != NULL && a->by == b->by && a->shown_us < b->begun_us);
 }
 
+/* A mount that is stopped publishes what a program has written so far. */
+static const struct change *find_cut_short(const struct register_model *r, struct span bytes)
+{
+    static struct buf whole;
+
+    for (const struct change *c = r->newest; c != NULL; c = c->older) {
+        if (c->by == NULL || !c->by->has_got_signal || c->shown_us != VT_NEVER)
+            continue;
+        buf_clear(&whole);
+        change_encode(c, &whole);
+        if (span_has_prefix(buf_span(&whole), bytes))
+            return c;
+    }
+    return NULL;
+}
+
 /*
  * Values are unique, so a history is linearizable unless two changes must each precede the other
  * (Gibbons and Korach, "Testing shared memories", 1997).
@@ -187,7 +203,10 @@ const struct change *register_check(const struct register_model *r, const struct
                                     struct span bytes)
 {
     struct change *found = decode(r, bytes);
+    const struct change *part = found == NULL ? find_cut_short(r, bytes) : NULL;
 
+    if (part != NULL)
+        return part;
     REQUIRE(v->copied_us != 0 ? v->guarantee : SAFE_TO_SHARE,
             found != NULL && found->len == bytes.len,
             "%s reads %zu bytes of %s that are not one whole change", name_of(v->by), bytes.len,

@@ -97,6 +97,7 @@ void session_stop(struct session *s, bool by_signal)
     else
         kernel_disconnect(s->kernel);
     s->state = SESSION_STOPPING;
+    s->has_got_signal |= by_signal;
 }
 
 /* A stop fails the calls under way, and so may lose their changes. */
