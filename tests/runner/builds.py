@@ -9,7 +9,7 @@ SANITIZED = "-Db_sanitize=address,undefined", "-Db_lundef=false"
 # All that a sanitizer's report needs. Full debug information takes longer to compile, and above all to link.
 FOR_REPORTS = "-Doptimization=1", "-Ddebug=false", "-Dc_args=-gline-tables-only"
 # The ninja target that the tests of a suite need, where that is not "programs"; see tests/meson.build.
-TARGETS = {"unit": "unit", "sim": "sim", "fuzz": "fuzz"}
+TARGETS = {"unit": "unit", "sim": "sim", "whole": "whole", "fuzz": "fuzz"}
 
 
 @dataclasses.dataclass(frozen=True)

@@ -9,6 +9,7 @@ SEEDS = ("SEED", "KVFS_SIM_SEED", "FUZZ_SEED", "NEMESIS_SEED", "BANK_SEED", "REN
 FIXED_SEEDS = {name: 1 for name in SEEDS if name != "KVFS_SIM_SEED"}  # each simulation has a first seed of its own
 EXPLORER, FAULT_RUN, ANALYZER, APPS = "explore/test_explore.py", "mount/test_nemesis.py", "lint/analyzer", "apps/*"
 SLOW_LINKS = "mount/test_slow_links.py"
+FIRST_SEEDS = "whole/first_seeds"
 WITHOUT_SOAK = "-m 'not soak'"
 SCRIPTS = "node/*", "mount/*", "s3/*", EXPLORER
 # Each builds a release. --full has the data of all releases, and the rolling upgrade from the last.
@@ -43,7 +44,7 @@ SHORT_SCRIPTS = (
     *tests_of("s3", "client_quirks doors multipart objects signatures"),
 )
 SHORT = *SHORT_SCRIPTS, *tests_of("compat", "expansion format1_fixtures")
-DEFAULT = "unit/*", "sim/*", *SHORT
+DEFAULT = "unit/*", "sim/*", FIRST_SEEDS, *SHORT
 # Where the mount would like to know its callers.
 IN_CONTAINER = (EXPLORER, *mount_tests("identity coherence hard_links append writeback failed_writes locks acl"))
 # They take away two nodes for a majority, or look for each key on every node.
@@ -136,7 +137,8 @@ def rest():
               variables=with_variables(EXPLORE_MODE="exclusive exclusive-behind", EXPLORE_SEQUENCES=2)),
         Phase("evict", PLAIN, (EXPLORER,), variables=with_variables(EXPLORE_MODE="turns+evict", EXPLORE_SEQUENCES=2)),
         on_platform("container", IN_CONTAINER, SEED=2, EXPLORE_SEQUENCES=3),
-        sanitized("asan", ASAN, ("unit/*", "fuzz/*", *SHORT_SCRIPTS, FAULT_RUN), FUZZ_RUNS=2000, FUZZ_SECONDS=0),
+        sanitized("asan", ASAN, ("unit/*", "fuzz/*", FIRST_SEEDS, *SHORT_SCRIPTS, FAULT_RUN), FUZZ_RUNS=2000,
+                  FUZZ_SECONDS=0, KVFS_SIM_COUNT=4),
         sanitized("tsan", TSAN, THREADED),
     ]
 
@@ -146,16 +148,19 @@ def plain():
 
 
 def both():
-    return [*plain(), sanitized("asan", ASAN, ("unit/*", "sim/*", *SCRIPTS)), Phase("fuzz", FUZZ, ("*",))]
+    return [*plain(), sanitized("asan", ASAN, ("unit/*", "sim/*", FIRST_SEEDS, *SCRIPTS)), Phase("fuzz", FUZZ, ("*",))]
 
 
 def fresh_seeds(seed, seconds):
-    """A round in which the explorer, the fault run and the fuzzers take up to about so many seconds a phase."""
+    """A round in which each random test takes up to about so many seconds a phase."""
     seeds = dict.fromkeys(SEEDS, seed)
     share = max(20, seconds)
     seeded = ("unit/test_power", "node/test_disk.py", "node/test_linear.py", "node/test_listing_pages.py",
               *mount_tests("bank random rename_crash hard_names writebehind_lifecycle"))
     return [
+        *(Phase(label, build, (FIRST_SEEDS,), slowdown=1 + share / 300,
+                variables={"KVFS_SIM_SEED": seed + 1_000_000 * i, "KVFS_SIM_SECONDS": share})
+          for i, (label, build) in enumerate((("whole", PLAIN), ("whole-asan", ASAN)))),
         *(Phase(f"explore-{platform}", PLAIN, (EXPLORER,), slowdown=1 + share / 600,
                 variables={"SEED": seed + 10_000 * i, "EXPLORE_SECONDS": share // 2, "KVTEST_PLATFORM": platform})
           for i, platform in enumerate(("host", "container"))),
@@ -196,7 +201,7 @@ def soak(seed, seconds, directory):
         Phase("upgrade", PLAIN, (*UPGRADES, OLD_RELEASES), slowdown=2, before=(*BUILD_RELEASE, "--all")),
         *applications(),
         Phase("links", PLAIN, (SLOW_LINKS,), slowdown=3),
-        Phase("clang", CLANG, ("unit/*", "sim/*", *SHORT)),
+        Phase("clang", CLANG, ("unit/*", "sim/*", FIRST_SEEDS, *SHORT)),
         *(on_platform(name) for name in PLATFORMS if not name.startswith("linux-")),
         *(on_platform(name, KERNEL_SOAK) for name in PLATFORMS if name.startswith("linux-")),
     ]

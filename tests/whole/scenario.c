@@ -159,8 +159,8 @@ static void remove_snapshots(void)
 }
 
 /*
- * Nodes keep a silent mount's blocks for days, unless they restart. And only a mount that uses locks
- * removes those of dead mounts.
+ * Nodes keep a silent mount's blocks for days, unless they restart. And only a mount that uses
+ * locks removes those of dead mounts.
  */
 static void check_leftovers(struct program *p)
 {

@@ -92,7 +92,7 @@ static bool is_lack_of_room(const struct attempt *a)
     return true;
 }
 
-/* Nodes free a replaced value early if its lease is short, their disks are full, or they restart. */
+/* Nodes free a replaced value early with short leases, on full disks, or at a restart. */
 static bool may_have_freed_blocks(const struct attempt *a)
 {
     return world.block_lease_s != 0 || episode_touches(&world.full, a->since_us) ||

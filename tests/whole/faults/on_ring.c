@@ -1,4 +1,4 @@
-/* on_ring.c - adds and removes nodes as docs/operations/resizing.md says, while all else goes on. */
+/* on_ring.c - adds and removes nodes as docs/operations/resizing.md says, under load. */
 #include "tests/whole/faults/internal.h"
 
 #include "tests/whole/checks/verdict.h"

@@ -1,4 +1,4 @@
-/* descriptors.c - replaces I/O on the descriptors of common/io/loop.c, of devices, and of the log. */
+/* descriptors.c - replaces I/O on the descriptors of common/io/loop.c, devices and the log. */
 #include "tests/whole/sched/descriptors.h"
 
 #include <assert.h>

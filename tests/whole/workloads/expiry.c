@@ -1,4 +1,4 @@
-/* expiry.c - HTTP clients store and renew keys with a ttl, which must end neither early nor never. */
+/* expiry.c - HTTP clients store and renew keys with a ttl, which must expire, but not early. */
 #include "tests/whole/workloads/workload.h"
 
 #define N_KEYS 6U

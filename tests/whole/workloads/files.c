@@ -6,7 +6,7 @@
 struct files {
     struct site site;
     struct register_model contents[N_FILES];
-    /* O_TRUNC shows at once within a mount, so its programs take turns: by machine, a set of files. */
+    /* O_TRUNC shows at once within a mount, so its programs take turns. By machine: a bit set. */
     unsigned in_use[VT_MACHINES_MAX];
     unsigned n_drafts;
 };

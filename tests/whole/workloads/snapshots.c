@@ -1,4 +1,4 @@
-/* snapshots.c - an operator takes snapshots of the other workloads' files, by hand and by schedule. */
+/* snapshots.c - an operator takes snapshots of the workloads' files, by hand and by schedule. */
 #include <string.h>
 
 #include "tests/whole/machines/nodes.h"
@@ -98,8 +98,8 @@ static void step(void *model, struct program *p)
 }
 
 /*
- * The file that only the first scheduled snapshot has must still be there. But clocks that run ahead
- * rotate the schedule early, and nothing can tell them from right ones.
+ * The file that only the first scheduled snapshot has must still be there. But clocks that run
+ * ahead rotate the schedule early, and nothing can tell them from right ones.
  */
 static void check_schedule(const struct catalog *c, struct program *client)
 {

@@ -6,7 +6,7 @@
 
 #define ANY_AREA (AREA_SHARED | AREA_PRIVATE | AREA_EXCLUSIVE)
 
-/* Each area that runs a workload has a directory of that name, and a model that begins with this. */
+/* An area has a directory for each of its workloads, and a model that begins with this. */
 struct site {
     struct key dir; /* ends in '/' */
     const struct area *area;
