@@ -78,8 +78,7 @@ static uint64_t increment(struct counted *c, struct descriptor *d, uint64_t at_l
     if (succeeded(d->program, do_read(d, sizeof(value), &bytes)))
         value = value_of(c, &bytes, at_least, ATOMIC) + 1;
     buf_fini(&bytes);
-    if (chance(100))
-        world_sleep(draw_scale(VT_MS, VT_S));
+    linger();
     sys_seek(d->file, 0);
     return value != 0 && succeeded(d->program, do_write(d, span_of(&value, sizeof(value)))) ? value
                                                                                             : 0;
@@ -95,6 +94,7 @@ static uint64_t increment_locked(struct counted *c, struct descriptor *lock, uin
     if (d == &other && !succeeded(p, do_open(p, c->key.text, O_RDWR, d)))
         return 0;
     value = increment(c, d, at_least);
+    linger();
     if (value != 0 && chance(300)) {
         if (succeeded(p, do_fsync(d)))
             counter_acknowledge(&c->counter, c->key.text, value);

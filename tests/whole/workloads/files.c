@@ -2,6 +2,7 @@
 #include "tests/whole/workloads/workload.h"
 
 #define N_FILES 2U
+#define OPENS_MAX 6U
 
 struct files {
     struct site site;
@@ -72,6 +73,7 @@ static void overwrite(struct files *f, unsigned i, struct program *p)
         world_sleep(draw_scale(VT_MS, 2 * VT_S));
     err = write_change(&d, c, true);
     (void)succeeded(p, err);
+    linger();
     (void)close_with_change(&d, c, err);
 }
 
@@ -118,6 +120,7 @@ static void replace(struct files *f, unsigned i, struct program *p)
     buf_fini(&bytes);
     if (!succeeded(p, err))
         return;
+    linger();
     c->begun_us = vt_now(); /* no reader can see it before the rename */
     err = do_rename(p, draft.text, name_of(f, i).text, 0);
     if (!may_be_misled(p, err) && succeeded(p, err))
@@ -134,12 +137,30 @@ static void list(struct files *f, struct program *p)
     buf_fini(&names);
 }
 
+/* Unlike a reader's, a writer's open needs a round after its lookup, in which the file may go. */
+static void open_repeatedly(struct files *f, unsigned i, struct program *p)
+{
+    struct key key = name_of(f, i);
+
+    for (uint64_t n = draw_between(1, OPENS_MAX); n > 0; n--) {
+        struct descriptor d;
+        int err = do_open(p, key.text, chance(500) ? O_RDWR : O_WRONLY | O_APPEND, &d);
+
+        REQUIRE(ATOMIC, err != -ENOENT, "%s has vanished", key.text);
+        if (may_be_misled(p, err) || !succeeded(p, err))
+            return;
+        (void)succeeded(p, do_close(&d));
+    }
+}
+
 static void replace_or_read(void *model, struct program *p)
 {
     if (chance(100))
         list(model, p);
     else if (chance(450))
         replace(model, draw_file(), p);
+    else if (chance(400))
+        open_repeatedly(model, draw_file(), p);
     else
         check_one(model, draw_file(), p);
 }

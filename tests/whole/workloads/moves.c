@@ -99,8 +99,10 @@ static bool is_still_there(const struct program *p, int err)
 
 static void move(struct moving *m, unsigned from, struct program *p)
 {
-    unsigned to = m->n_names++;
+    unsigned to;
 
+    linger();
+    to = m->n_names++;
     if (!is_still_there(p, do_rename(p, name_of(m, from).text, name_of(m, to).text,
                                      chance(300) ? RENAME_NOREPLACE : 0)))
         return;

@@ -88,6 +88,7 @@ static void patch_or_read(void *model, struct program *p)
         err = write_change(&d, c, false);
         if (succeeded(p, err) && chance(100))
             world_sleep(draw_scale(VT_MS, 2 * VT_S));
+        linger();
         (void)close_with_change(&d, c, err);
     }
 }

@@ -12,12 +12,14 @@
 #define N_MAIN 9U /* the others run beside these */
 
 static const struct workload *const table[] = {
-    &appends, &overwrites, &replacements, &patches, &file_moves, &directory_moves, &links,
-    &races,   &locks,      &swaps,        &expiry,  &quotas,     &snapshots,       &backups,
+    &appends, &overwrites, &replacements, &patches, &file_moves, &directory_moves, &links,   &races,
+    &locks,   &swaps,      &creations,    &expiry,  &quotas,     &snapshots,       &backups,
 };
 
 #define N_WORKLOADS (sizeof(table) / sizeof(table[0]))
 _Static_assert(N_WORKLOADS <= WORKLOADS_MAX, "each has a model in each area");
+
+static unsigned lingering; /* per mille of the calls of linger(), which wait */
 
 static bool runs_in(unsigned i, const struct area *a)
 {
@@ -42,16 +44,19 @@ static unsigned draw_main(void)
 
 void workloads_draw(void)
 {
+    lingering = chance(250) ? 0 : (unsigned)draw_between(200, 900);
     for (unsigned i = 0; i < N_WORKLOADS; i++) {
         bool depends_on_clocks = table[i] == &snapshots || table[i] == &expiry;
 
         tally_add(TOPIC_WORKLOAD, table[i]->name, 0);
         if (i >= N_MAIN && chance(depends_on_clocks && faults_include(SKEWS_CLOCKS) ? 500 : 100))
             world.workloads |= 1U << i;
+        if (table[i] == &locks && faults_include(DELAYS_LONG) && chance(150))
+            world.workloads |= 1U << i; /* only those faults outlast a lease */
     }
     do
         world.workloads |= 1U << draw_main();
-    while (chance(350));
+    while (chance(faults_include(NEEDS_MAJORITY) ? 550 : 350));
     for (const struct area *a = world.areas; a < world.areas + world.n_areas; a++)
         while (is_idle(a))
             world.workloads |= 1U << draw_main();
@@ -83,28 +88,33 @@ void workloads_set_up(struct program *p)
     }
 }
 
+/* Where only one mount may write, HTTP clients check that it has stored what it has confirmed. */
+static step_fn *http_step_of(unsigned i, const struct area *a)
+{
+    return a->kind == AREA_SHARED ? table[i]->step_over_http : table[i]->check;
+}
+
 bool workloads_use_http(void)
 {
-    for (unsigned i = 0; i < N_WORKLOADS; i++)
-        if (runs_in(i, &world.areas[0]) && table[i]->step_over_http != NULL &&
-            (i >= N_MAIN || chance(400)))
-            return true;
+    for (const struct area *a = world.areas; a < world.areas + world.n_areas; a++)
+        for (unsigned i = 0; i < N_WORKLOADS; i++)
+            if (runs_in(i, a) && http_step_of(i, a) != NULL && (i >= N_MAIN || chance(400)))
+                return true;
     return false;
 }
 
 void workloads_step(struct program *p)
 {
-    const struct area *a = p->session != NULL ? p->session->seat->area : &world.areas[0];
-
     for (;;) {
+        const struct area *a = p->session != NULL
+                                   ? p->session->seat->area
+                                   : &world.areas[draw_between(0, world.n_areas - 1)];
         unsigned i = (unsigned)draw_between(0, N_WORKLOADS - 1);
-        const struct workload *w = table[i];
-        void (*step)(void *, struct program *) =
-            p->session != NULL ? w->step_on_mount : w->step_over_http;
+        step_fn *step = p->session != NULL ? table[i]->step_on_mount : http_step_of(i, a);
 
         if (a->models[i] == NULL || step == NULL)
             continue;
-        tally_add(TOPIC_WORKLOAD, w->name, 1);
+        tally_add(TOPIC_WORKLOAD, table[i]->name, 1);
         step(a->models[i], p);
         if (p->session != NULL && mode_is_write_behind(p->session->seat->mode) && chance(100))
             (void)succeeded(p, do_sync_directory(p, a->dir));
@@ -118,8 +128,7 @@ static void check_all(struct program *p, bool is_end)
 
     for (const struct area *a = world.areas; a < world.areas + world.n_areas; a++) {
         for (unsigned i = 0; i < N_WORKLOADS && (root[0] == '\0' || root == a->dir); i++) {
-            void (*check)(void *, struct program *) =
-                is_end ? table[i]->check_at_end : table[i]->check;
+            step_fn *check = is_end ? table[i]->check_at_end : table[i]->check;
 
             p->step_us = vt_now();
             if (a->models[i] != NULL && check != NULL)
@@ -146,6 +155,12 @@ size_t draw_value_len(size_t max)
     return chance(300) ? draw_between(max / 2, max) : draw_scale(CHANGE_LEN_MIN, max);
 }
 
+void linger(void)
+{
+    if (chance(lingering))
+        world_sleep_to_beat(0);
+}
+
 void require_success(const struct program *p, int err)
 {
     REQUIRE(PROGRESS, succeeded(p, err), "%s fails, although no fault is left", p->call);
@@ -160,6 +175,7 @@ int append_and_close(struct descriptor *d, struct log_model *log, size_t len)
 
     if (is_written && chance(80)) /* as a service does, whose lines are flushed in the background */
         world_sleep(draw_scale(100 * VT_MS, 8 * VT_S));
+    linger();
     err = close_with_change(d, c, err);
     if (err < 0 && is_written && c->shown_us == VT_NEVER)
         change_keep(c);

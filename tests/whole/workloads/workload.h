@@ -12,23 +12,25 @@ struct site {
     const struct area *area;
 };
 
+typedef void step_fn(void *model, struct program *p);
+
 /* All functions but `set_up` may be NULL. */
 struct workload {
     const char *name;
     unsigned areas; /* a set of enum area_kind */
     size_t model_len;
     /* Fills in the zeroed model, and creates its files. p is on a mount of a healthy cluster. */
-    void (*set_up)(void *model, struct program *p);
-    void (*step_on_mount)(void *model, struct program *p);
-    void (*step_over_http)(void *model, struct program *p);
+    step_fn *set_up;
+    step_fn *step_on_mount;
+    step_fn *step_over_http;
     /* Reads and checks the files: on any mount, over HTTP, or in a copy. */
-    void (*check)(void *model, struct program *p);
+    step_fn *check;
     /* Checks what holds only once all programs and their mounts have ended. p is on a new mount. */
-    void (*check_at_end)(void *model, struct program *p);
+    step_fn *check_at_end;
 };
 
 extern const struct workload overwrites, replacements, patches, appends, file_moves,
-    directory_moves, links, races, locks, swaps, expiry, quotas, snapshots, backups;
+    directory_moves, links, races, locks, swaps, creations, expiry, quotas, snapshots, backups;
 
 /* Sets world.workloads. */
 void workloads_draw(void);
@@ -43,6 +45,8 @@ void workloads_check_at_end(struct program *p);
 /* For workloads: */
 
 size_t draw_value_len(size_t max); /* up to the world's limit too */
+/* Often waits for the next beat, so that faults and other programs meet a step half done. */
+void linger(void);
 /* Fails the run after any error, since set-up and the final checks meet no faults. */
 void require_success(const struct program *p, int err);
 /* Appends a change to the log through the descriptor, and closes that. 0 or EXCUSED. */
