@@ -63,7 +63,7 @@ static void on_log(struct span line)
     trace(text_is(level, "debug") && strcmp(name, "failed") != 0 ? TRACE_REQUESTS : TRACE_CALLS,
           "log: %.*s", (int)text.len, (const char *)text.data);
     tally_add(TOPIC_EVENT, name, 1);
-    vet_event(name);
+    vet_event(name, rest);
 }
 
 static void on_arrival(const char *from, const char *to, const char *what, size_t len)

@@ -85,6 +85,10 @@ static void calm_down(void)
     for (const struct seat *s = world.seats; s < world.seats + world.n_seats; s++)
         AWAIT(s->area->kind == AREA_EXCLUSIVE ? FAILOVER : PROGRESS, is_served(s),
               "%s is not mounted again", s->area->dir);
+    for (const struct seat *s = world.seats; s < world.seats + world.n_seats; s++)
+        if (s->area->kind == AREA_EXCLUSIVE)
+            AWAIT(FAILOVER, !is_mounted(s->session) || s->session == s->area->latest,
+                  "%s has lost %s, but does not end", s->machine->name, s->area->dir);
 }
 
 /* What a mount keeps from failed calls must not make its files unreadable. */

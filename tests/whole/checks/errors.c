@@ -79,6 +79,12 @@ static bool is_outage(const struct attempt *a)
            episode_touches(&a->gateway->impaired, a->since_us);
 }
 
+/* The calls of a hard mount wait for longer than any run lasts. */
+static bool must_wait(const struct session *s)
+{
+    return s != NULL && s->seat->mode == MODE_HARD && s->state == SESSION_MOUNTED;
+}
+
 static bool is_lack_of_room(const struct attempt *a)
 {
     /* Write-behind fails its deletions and barriers too, and all changes depend on earlier ones. */
@@ -105,7 +111,7 @@ static bool is_explained(const struct attempt *a, int err)
 
     switch (-err) {
     case EHOSTDOWN:
-        return is_outage(a) || meets_slow_writer(a) || meets_full_majority(a);
+        return (is_outage(a) && !must_wait(s)) || meets_slow_writer(a) || meets_full_majority(a);
     case EBUSY:
         return vt_now() - a->since_us >= CONTENTION_TIMEOUTS * timeout_us() || meets_slow_writer(a);
     case ENOSPC:
@@ -190,7 +196,30 @@ static bool is_one_of(const char *name, const char *names)
     return false;
 }
 
-void vet_event(const char *name)
+static bool says(struct span details, const char *text)
+{
+    return memmem(details.data, details.len, text, strlen(text)) != NULL;
+}
+
+/* A discard excuses later errors and losses, so it needs a cause of its own. */
+static bool is_discard_explained(const struct session *s, struct span details)
+{
+    if (s->state != SESSION_MOUNTED || s->has_lost_tree)
+        return true;
+    if (says(details, "cause=overwrite-failed"))
+        return s->n_failed_writes > 0;
+    if (says(details, "cause=queue-full"))
+        return false;
+    if (says(details, "cause=unstorable") &&
+        (world.block_lease_s != 0 || faults_include(DAMAGES_DATA)))
+        return true;
+    if (says(details, "cause=file-replaced") && says(details, "quotas/"))
+        return true; /* only that workload deletes files that others are writing */
+    return may_have_lacked_quorum(s->seat, s->started_us) ||
+           episode_touches(&world.full, s->started_us) || is_any_link_slow(s->started_us);
+}
+
+void vet_event(const char *name, struct span details)
 {
     struct session *s = logging_session();
 
@@ -203,6 +232,10 @@ void vet_event(const char *name)
                 "%s loses its tree, although a quorum is in reach", s->seat->machine->name);
         s->has_lost_tree = true;
     }
+    if (s != NULL && strcmp(name, "not_stored") == 0)
+        REQUIRE(DURABLE, is_discard_explained(s, details),
+                "%s discards data, which no fault explains: %.*s", s->seat->machine->name,
+                (int)details.len, (const char *)details.data);
     if (s != NULL && is_one_of(name, " not_stored write-conflict "))
         history_note_setback(s);
 }

@@ -30,6 +30,6 @@ int vet_error(const struct attempt *a, int err);
 /* Checks how long the mount took to answer one request of the kernel. */
 void vet_duration(const struct session *s, const char *request, uint64_t sent_us);
 /* Checks a log event of the calling thread's process, and notes a mount's setbacks. */
-void vet_event(const char *name);
+void vet_event(const char *name, struct span details);
 
 #endif

@@ -32,6 +32,7 @@ static void on_reply(struct task *t, const char *request, uint64_t sent_us, int 
 
     trace(TRACE_REQUESTS, "  [%d] %s since %.6f: %s", t->pid, request, (double)sent_us / 1e6,
           err < 0 ? strerrorname_np(-err) : "ok");
+    p->session->n_failed_writes += err < 0 && strcmp(request, "WRITE") == 0;
     vet_duration(p->session, request, sent_us);
 }
 
@@ -100,13 +101,28 @@ void session_stop(struct session *s, bool by_signal)
     s->has_got_signal |= by_signal;
 }
 
+/* A hard mount starts without a quorum, and a standby waits for one. */
+static bool awaits_quorum(const struct session *s)
+{
+    return s->state == SESSION_STARTING &&
+           (s->seat->mode == MODE_HARD || s->seat->area->kind == AREA_EXCLUSIVE);
+}
+
 /* A stop fails the calls under way, and so may lose their changes. */
 static bool may_exit_with_error(const struct session *s)
 {
     return s->state == SESSION_KILLED || s->has_lost_tree || s->n_setbacks > 0 ||
-           may_have_lacked_quorum(s->seat, s->started_us) ||
+           (may_have_lacked_quorum(s->seat, s->started_us) && !awaits_quorum(s)) ||
            episode_touches(&world.full, s->started_us) ||
            (s->state == SESSION_STOPPING && s->mounted_us == 0);
+}
+
+static bool may_have_missed_node(const struct session *s)
+{
+    for (const struct node *n = world.nodes; n < world.nodes + NODES_MAX; n++)
+        if (episode_touches(&n->impaired, vt_now()))
+            return true;
+    return may_have_lacked_quorum(s->seat, vt_now());
 }
 
 void session_await_end(struct session *s)
@@ -122,7 +138,7 @@ void session_await_end(struct session *s)
             "%s exits with code %d, which no fault explains", s->seat->machine->name, p->exit_code);
     if (p->exit_code == 0)
         history_note_flush(s, vt_now());
-    world.n_abandoned += p->exit_code != 0 || may_have_lacked_quorum(s->seat, vt_now());
+    world.n_abandoned += p->exit_code != 0 || may_have_missed_node(s);
     s->seat->session = NULL;
 }
 
