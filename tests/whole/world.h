@@ -111,8 +111,9 @@ struct world {
     struct area areas[SEATS_MAX + 1]; /* the first is the shared one */
     struct episode outage;            /* some keys may lack a quorum */
     struct episode full, slow_node, clocks_ahead, clocks_behind;
-    unsigned n_faults;    /* running */
-    unsigned n_abandoned; /* sessions that ended without telling the nodes */
+    bool has_booted_with_wrong_clock; /* any node, even alone */
+    unsigned n_faults;                /* running */
+    unsigned n_abandoned;             /* sessions that ended without telling the nodes */
 };
 
 extern struct world world;

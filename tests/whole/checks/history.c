@@ -62,6 +62,15 @@ static struct change *decode(const void *object, struct span bytes)
     return span_has_prefix(bytes, buf_span(&expected)) ? c : NULL;
 }
 
+static bool is_start_of(struct span bytes, const struct change *c)
+{
+    static struct buf whole;
+
+    buf_clear(&whole);
+    change_encode(c, &whole);
+    return span_has_prefix(buf_span(&whole), bytes);
+}
+
 /* --- the life of a change --- */
 
 static struct change *change_new(const void *object, struct change **newest, struct session *by,
@@ -182,16 +191,10 @@ static bool precedes(const struct change *a, const struct change *b)
 /* A mount that is stopped publishes what a program has written so far. */
 static const struct change *find_cut_short(const struct register_model *r, struct span bytes)
 {
-    static struct buf whole;
-
-    for (const struct change *c = r->newest; c != NULL; c = c->older) {
-        if (c->by == NULL || !c->by->has_got_signal || c->shown_us != VT_NEVER)
-            continue;
-        buf_clear(&whole);
-        change_encode(c, &whole);
-        if (span_has_prefix(buf_span(&whole), bytes))
+    for (const struct change *c = r->newest; c != NULL; c = c->older)
+        if (c->by != NULL && c->by->has_got_signal && c->shown_us == VT_NEVER &&
+            is_start_of(bytes, c))
             return c;
-    }
     return NULL;
 }
 
@@ -251,6 +254,18 @@ static bool may_have_moved(const struct log_model *l, const struct view *v)
     return false;
 }
 
+/* The kernel may keep the size from before a flush that has moved the mount's own append. */
+static bool may_end_with(const struct log_model *l, const struct view *v, struct span rest)
+{
+    bool meets_flush = false, is_start = false;
+
+    for (const struct change *c = l->newest; c != NULL; c = c->older) {
+        meets_flush |= is_own(v, c) && c->stored_us >= v->begun_us;
+        is_start |= is_start_of(rest, c);
+    }
+    return meets_flush && is_start;
+}
+
 void log_check(const struct log_model *l, const struct view *v, struct span bytes)
 {
     const struct change *latest = NULL; /* of those so far, by when they began */
@@ -259,8 +274,11 @@ void log_check(const struct log_model *l, const struct view *v, struct span byte
     if (may_have_moved(l, v))
         return;
     for (size_t at = 0; at < bytes.len;) {
-        struct change *c = decode(l, span_of(bytes.data + at, bytes.len - at));
+        struct span rest = span_of(bytes.data + at, bytes.len - at);
+        struct change *c = decode(l, rest);
 
+        if (c == NULL && may_end_with(l, v, rest))
+            break;
         if (c == NULL || c->n_check == n_check)
             violate(ATOMIC, "%s reads %s at offset %zu of %zu in %s", name_of(v->by),
                     c == NULL ? "no whole change" : "a change twice", at, bytes.len, v->key);

@@ -58,25 +58,6 @@ static void enlist(struct node *n)
     episode_end(&n->impaired);
 }
 
-/* The caller frees the result. */
-static struct layout *await_stable_layout(void)
-{
-    for (uint64_t since_us = vt_now();; vt_sleep(POLL_US)) {
-        struct layout *l = nodes_fetch_layout();
-
-        for (struct node *n = world.nodes; l != NULL && n < world.nodes + NODES_MAX; n++)
-            if (n->role == NODE_WAITING && is_in(l, n))
-                enlist(n);
-        if (l != NULL && l->phase == LAYOUT_STABLE && kvctl(NULL, "config --write") == 0)
-            return l;
-        if (world.phase == PHASE_FAULTS)
-            since_us = vt_now();
-        REQUIRE(RESIZABLE, vt_now() < since_us + END_LIMIT_US, "the ring change does not end: %s",
-                l != NULL ? layout_phase_name(l->phase) : "no node has a layout");
-        layout_free(l);
-    }
-}
-
 static void retire(struct node *n)
 {
     n->role = NODE_WAITING; /* so no new fault hits it */
@@ -89,10 +70,38 @@ static void retire(struct node *n)
     node_kill(n);
 }
 
+/* All machines share one cluster.json, so a node must be off before that file drops it. */
+static bool has_ended(const struct layout *l)
+{
+    for (struct node *n = world.nodes; n < world.nodes + NODES_MAX; n++) {
+        if (n->role == NODE_WAITING && is_in(l, n))
+            enlist(n);
+        else if (n->role == NODE_MEMBER && !is_in(l, n) && l->phase == LAYOUT_STABLE)
+            retire(n);
+    }
+    return l->phase == LAYOUT_STABLE && kvctl(NULL, "config --write") == 0;
+}
+
+static void await_end(void)
+{
+    bool is_done = false;
+
+    for (uint64_t since_us = vt_now(); !is_done; vt_sleep(POLL_US)) {
+        struct layout *l = nodes_fetch_layout();
+
+        is_done = l != NULL && has_ended(l);
+        if (world.phase == PHASE_FAULTS)
+            since_us = vt_now();
+        REQUIRE(RESIZABLE, is_done || vt_now() < since_us + END_LIMIT_US,
+                "the ring change does not end: %s",
+                l != NULL ? layout_phase_name(l->phase) : "no node has a layout");
+        layout_free(l);
+    }
+}
+
 bool change_ring(void)
 {
     static unsigned n_begun, n_ended;
-    struct layout *l;
     bool has_begun;
 
     if (n_begun > n_ended || n_begun == CHANGES_MAX)
@@ -104,11 +113,7 @@ bool change_ring(void)
         tally_add(TOPIC_WORLD, "an aborted ring change",
                   kvctl(NULL, "ring abort --yes --no-wait") == 0);
     }
-    l = await_stable_layout();
-    for (struct node *n = world.nodes; n < world.nodes + NODES_MAX; n++)
-        if (n->role == NODE_MEMBER && !is_in(l, n))
-            retire(n);
-    layout_free(l);
+    await_end();
     n_ended++;
     return has_begun;
 }

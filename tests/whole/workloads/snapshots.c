@@ -111,8 +111,8 @@ static void check_schedule(const struct catalog *c, struct program *client)
     net_response_fini(&r);
     if (episode_touches(&world.clocks_ahead, 0))
         return;
-    if (err == -ENOENT && episode_touches(&world.clocks_behind, 0))
-        meet_known_bug(BUG_PAST_CLOCK_EVICTS_SNAPSHOT);
+    if (err == -ENOENT && world.has_booted_with_wrong_clock)
+        meet_known_bug(BUG_WRONG_CLOCK_EVICTS_SNAPSHOT);
     else
         REQUIRE(SNAPSHOTS, err == 0, "the scheduled snapshot is lost");
 }
