@@ -12,6 +12,7 @@
 #define LEASE_TIMEOUTS 3U       /* the default of lock_lease */
 #define CONTENTION_TIMEOUTS 12U /* after which a writer gets EBUSY */
 #define TIMEOUT_SLACK_US VT_S
+#define SMALL_VALUE_MAX (64U << 10) /* takes half a second on the slowest link */
 
 static uint64_t timeout_us(void)
 {
@@ -43,19 +44,14 @@ static bool is_any_link_slow(uint64_t since_us)
     return episode_touches(&world.slow_node, since_us);
 }
 
-/* After a mount's write has failed, an open for reading may have to retry it. */
+/* A read sends a large value too, if it must finish a rename or its mount's failed write. */
 static bool meets_slow_writer(const struct attempt *a)
 {
-    static bool has_failed[VT_MACHINES_MAX];
-    const struct session *s = a->session;
-    bool has_long_append = s != NULL && s->n_long_appends > 0;
-    bool may_store = a->effect == STORES || has_long_append ||
-                     (s != NULL && has_failed[s->seat->machine->number]);
+    bool has_long_append = a->session != NULL && a->session->n_long_appends > 0;
 
-    if (!is_any_link_slow(a->since_us) || !may_store)
+    if (!is_any_link_slow(a->since_us) ||
+        (a->effect != STORES && world.value_len_max <= SMALL_VALUE_MAX))
         return false;
-    if (s != NULL)
-        has_failed[s->seat->machine->number] = true;
     meet_known_bug(has_long_append ? BUG_SLOW_APPEND_STARVES : BUG_SLOW_WRITER_FAILS);
     return true;
 }
