@@ -197,6 +197,7 @@ def soak(seed, seconds, directory):
                             wrapper=(*coverage, "run"), before=(*coverage, "prepare"), after=(*coverage, "report")),
         sanitized("tsan", TSAN, SCRIPTS),
         *fresh_seeds(seed, seconds),
+        Phase("planted", PLAIN, ("whole/test_planted.py",), slowdown=8),
         Phase("plain", PLAIN, ON_REQUEST, (OLD_RELEASES,)),
         Phase("upgrade", PLAIN, (*UPGRADES, OLD_RELEASES), slowdown=2, before=(*BUILD_RELEASE, "--all")),
         *applications(),
