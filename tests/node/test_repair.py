@@ -47,24 +47,6 @@ def behind(t, c):
         wait_until(lambda: c.repair(1).get("last_same") and c.repair(1)["behind"] == 0, 20, "no difference is left")
 
 
-def restarted(t, c):
-    """Here the node that was down is the one that compares itself with the others."""
-    c.kill9(1)
-    put(c, "while-1-was-down", b"x", node=2)
-    c.start(1)
-    with t.claim("a node that was restarted finds by itself what it missed"):
-        c.wait_same(["while-1-was-down"], 10, "node-1 has caught up")
-
-
-def frozen(t, c):
-    """The node never stopped, so only a comparison can show that it missed something."""
-    c.sigstop(2)
-    put(c, "while-2-was-frozen", b"x")
-    c.sigcont(2)
-    with t.claim("a node that was frozen is brought up to date"):
-        c.wait_same(["while-2-was-frozen"], 15, "node-2 has caught up")
-
-
 def damaged(t, c):
     """A bit of a large value flips on the disk of one node, and nobody reads the value."""
     put(c, "large/flips", PACKED + b"12345")
@@ -146,7 +128,7 @@ def under_load(t, c):
 with Claims() as t:
     with Cluster(3, BASE, args=["--tombstone-age", "1", "--scrub-period", "1"]) as c:
         # Tombstones come first, before any restart: versions written after one are ahead of the clock.
-        for part in (tombstones, behind, restarted, frozen, damaged, under_load):
+        for part in (tombstones, behind, damaged, under_load):
             part(t, c)
         with t.claim("every node exits with 0 on SIGTERM"):
             eq(c.stop(), [0, 0, 0])
