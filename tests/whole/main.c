@@ -31,6 +31,7 @@
 #include "tests/whole/checks/errors.h"
 #include "tests/whole/checks/verdict.h"
 #include "tests/whole/machines/launch.h"
+#include "tests/whole/report/messages.h"
 #include "tests/whole/report/tally.h"
 #include "tests/whole/report/trace.h"
 #include "tests/whole/scenario.h"
@@ -64,11 +65,6 @@ static void on_log(struct span line)
           "log: %.*s", (int)text.len, (const char *)text.data);
     tally_add(TOPIC_EVENT, name, 1);
     vet_event(name, rest);
-}
-
-static void on_arrival(const char *from, const char *to, const char *what, size_t len)
-{
-    trace(TRACE_MESSAGES, "    %s > %s: %s, %zu bytes", from, to, what, len);
 }
 
 REPLACES(transition_check);
@@ -121,7 +117,7 @@ static _Noreturn void run_seed(uint64_t seed, const char *dir)
     (void)sigaction(SIGABRT, &(struct sigaction){.sa_handler = on_abort}, NULL);
     (void)sigaction(SIGXCPU, &(struct sigaction){.sa_handler = on_abort}, NULL);
     trace_open(out, level);
-    net_on_arrival = level >= TRACE_MESSAGES ? on_arrival : NULL;
+    net_on_arrival = level >= TRACE_MESSAGES ? trace_arrival : NULL;
     launch_capture_output();
     vt_run(&opts, scenario_run, NULL);
     tally_add(TOPIC_TOTAL, "virtual seconds", vt_now() / VT_S);

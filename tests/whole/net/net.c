@@ -28,7 +28,7 @@ struct link {
 };
 
 struct net_weather net_weather = {.delay_us = 200};
-void (*net_on_arrival)(const char *from, const char *to, const char *what, size_t len);
+void (*net_on_arrival)(const struct net_arrival *a);
 
 static struct link links[VT_MACHINES_MAX];
 static struct vt_queue blocked;
@@ -140,7 +140,8 @@ static int cross(struct connection *c, enum direction way, struct span bytes)
     err = suffer_weather(c);
     vt_fingerprint_add(bytes);
     if (err == 0 && net_on_arrival != NULL)
-        net_on_arrival(from->name, to->name, (const char *)c->target.data, bytes.len);
+        net_on_arrival(&(struct net_arrival){from->name, to->name, (const char *)c->target.data,
+                                             way == TO_SERVER, bytes});
     return err;
 }
 

@@ -22,8 +22,13 @@ struct net_weather {
 
 extern struct net_weather net_weather;
 
-/* Called for each request and response that arrives, with a line about it. May be NULL. */
-extern void (*net_on_arrival)(const char *from, const char *to, const char *what, size_t len);
+struct net_arrival {
+    const char *from, *to, *target;
+    bool is_request;
+    struct span bytes; /* of the body */
+};
+/* Called for each request and response that arrives. May be NULL. */
+extern void (*net_on_arrival)(const struct net_arrival *a);
 
 /* Limits both directions of the machine's link. 0: no limit. */
 void net_set_rate(const struct vt_machine *m, unsigned mbit);

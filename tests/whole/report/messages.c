@@ -1,0 +1,45 @@
+/* messages.c - describes a request or a response for the trace. */
+#include "tests/whole/report/messages.h"
+
+#include <assert.h>
+#include <string.h>
+
+#include "common/proto/batch_frame.h"
+#include "tests/whole/report/trace.h"
+
+static void describe_request(struct span bytes, struct buf *out)
+{
+    static const char *const kinds[] = {"",       "PREPARE", "ACCEPT", "READ",  "LIST",  "HELLO",
+                                        "DIGEST", "KEYS",    "DROP",   "STAGE", "FETCH", "HOLD",
+                                        "PAUSE",  "RESUME",  "VIEW",   "REAP",  "USAGE", "TURN"};
+    struct message m;
+    size_t len;
+
+    if (message_decode(bytes, &m, &len) < 0)
+        return;
+    assert(m.kind < sizeof(kinds) / sizeof(kinds[0]));
+    buf_addf(out, "; %s ", kinds[m.kind]);
+    for (size_t i = 0; i < m.key.len; i++)
+        buf_u8(out, m.key.data[i] < ' ' || m.key.data[i] > '~' ? '^' : m.key.data[i]);
+}
+
+static void describe_requests(struct span bytes, struct buf *out)
+{
+    struct span items[BATCH_ITEMS_MAX] = {bytes};
+    int n = batch_frame_detect(bytes) ? batch_frame_decode(bytes, items) : 1;
+
+    for (int i = 0; i < n; i++)
+        describe_request(items[i], out);
+}
+
+void trace_arrival(const struct net_arrival *a)
+{
+    struct buf text = {0};
+
+    if (a->is_request && strcmp(a->target, "/replica") == 0)
+        describe_requests(a->bytes, &text);
+    buf_u8(&text, 0);
+    trace(TRACE_MESSAGES, "    %s > %s: %s %s, %zu bytes%s", a->from, a->to,
+          a->is_request ? "asks" : "answers", a->target, a->bytes.len, (const char *)text.data);
+    buf_fini(&text);
+}
