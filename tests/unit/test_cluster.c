@@ -512,6 +512,20 @@ static void a_cluster_that_nobody_answers_closes_as_well(void **state)
     assert_int_equal(cluster_wait_ready(w->c, 1, &err), -EHOSTDOWN);
 }
 
+/* The third replica has stored the write, so the settling of the key completes it. */
+static void a_write_at_its_quota_does_not_wait_for_a_silent_replica(void **state)
+{
+    struct fixture w = {.bed = testbed_new(3, N_NODES, 1 << 20)};
+
+    (void)state;
+    w.c = testbed_connect(w.bed);
+    testbed_set_node(w.bed, 0, TESTBED_NODE_OVER_QUOTA);
+    testbed_set_node(w.bed, 1, TESTBED_NODE_SILENT);
+    assert_int_equal(put(&w, "k", "value", NULL), 0);
+    assert_reads(&w, "k", "value");
+    testbed_free(w.bed);
+}
+
 #define TEST(test, setup) cmocka_unit_test_setup_teardown(test, setup, teardown)
 
 int main(void)
@@ -530,6 +544,7 @@ int main(void)
         TEST(closing_ends_whoever_waits, setup_without_timeout),
         TEST(calls_after_the_stop_fail_until_it_is_closed, setup),
         TEST(a_cluster_that_nobody_answers_closes_as_well, setup_dead),
+        cmocka_unit_test(a_write_at_its_quota_does_not_wait_for_a_silent_replica),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

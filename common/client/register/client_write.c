@@ -264,7 +264,8 @@ void write_hedge_later(struct write_op *w)
 {
     const struct client *c = w->op.c;
     const struct round *r = w->op.round;
-    bool lost = tally_count(&r->tally, VOTE_NO) > 0;
+    bool lost =
+        tally_count(&r->tally, VOTE_NO) > 0 || (r->adds_usage && round_over_quota(r) != NULL);
     uint64_t now = transport_now_us(c->opts.transport), wait = 0;
 
     if (w->at.n_asked == w->to.n && lost && is_arriving(w)) {

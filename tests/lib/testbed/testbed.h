@@ -46,8 +46,9 @@ void testbed_drop_delayed(struct testbed *t);
 
 enum testbed_node_state {
     TESTBED_NODE_UP,
-    TESTBED_NODE_DOWN,   /* refuses connections */
-    TESTBED_NODE_SILENT, /* accepts requests, and never responds to them */
+    TESTBED_NODE_DOWN,       /* refuses connections */
+    TESTBED_NODE_SILENT,     /* accepts requests, and never responds to them */
+    TESTBED_NODE_OVER_QUOTA, /* refuses to store more, with -EDQUOT */
 };
 void testbed_set_node(struct testbed *t, unsigned node, enum testbed_node_state state);
 /* Waits for one more message, other than a HELLO, that the node has left without a response. */

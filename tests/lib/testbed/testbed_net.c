@@ -92,7 +92,9 @@ static int fault_of(const struct testbed *t, const struct request *rq)
     bool stores = m->kind == MSG_ACCEPT || m->kind == MSG_STAGE;
     int err = t->net.fault.err;
 
-    if (t->net.fault_state != FAULT_ACTIVE || rq->connection->client != t->connected)
+    if (rq->node->state == TESTBED_NODE_OVER_QUOTA)
+        err = -EDQUOT;
+    else if (t->net.fault_state != FAULT_ACTIVE || rq->connection->client != t->connected)
         return 0;
     if (err == -ENOSPC || err == -EDQUOT)
         return stores && (err == -ENOSPC || !(m->flags & MSG_EXEMPT)) ? err : 0;
