@@ -8,13 +8,15 @@
 
 static void read_catalog(struct task *t, struct read_args *args, read_done_fn *done, void *arg)
 {
+    struct cluster *c = t->service->cluster;
+    bool knows_format = cluster_is_partly_ready(c); /* it starts as 1, which has no snapshots */
     int err = 0;
 
     *args = catalog_read_args();
-    if (catalog_check_format(cluster_health(t->service->cluster), NULL) == 0)
-        err = cluster_read_async(t->service->cluster, args, done, arg);
+    if (catalog_check_format(cluster_health(c), NULL) == 0)
+        err = cluster_read_async(c, args, done, arg);
     else
-        done(arg, &(struct read_result){0});
+        done(arg, &(struct read_result){.err = knows_format ? 0 : -EHOSTDOWN});
     if (err < 0)
         reply_problem(t->x, 503, "cannot read the list of snapshots: %s", strerror(-err));
 }

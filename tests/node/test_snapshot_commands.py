@@ -17,7 +17,7 @@ from clusters.disks import SmallDiskCluster  # noqa: E402
 from clusters.elastic import join, refusal, run, status  # noqa: E402
 from kvctl import kvctl  # noqa: E402
 from clusters.kvredis import RedisCluster  # noqa: E402
-from kvtest import Claims, Cluster, eq, soon, wait_until  # noqa: E402
+from kvtest import Claims, Cluster, Gateway, eq, soon, wait_until  # noqa: E402
 from ports import free_ports
 from clusters.tokens import TokenCluster  # noqa: E402
 
@@ -320,12 +320,21 @@ def disputed_homes(t, c):
         eq((len(sizes), len(set(sizes[::2])), len(set(sizes[1::2]))), (2 * len(ids), 1, 1))
 
 
+def unknown_format(t, c):
+    with t.claim("a gateway that has not heard from the nodes does not deny that there are snapshots"):
+        with Gateway(c.config_path, BASE + 5, c.config_path.with_name("gateway.log")) as gateway:
+            wait_until(lambda: "listening" in gateway.log_path.read_text(), 60, "the gateway listens")
+            eq([gateway.http("GET", path).status for path in ("/snapshots", "/kv/key?snapshot=one")], [503, 503])
+
+
 with Claims() as claims:
     with Cluster(base_port=BASE, fsync="never", config={"hash": "fnv1a-mix"}) as cluster:
         for part in reading, restoring, space_and_errors, surviving:
             part(claims, cluster)
     with Cluster(base_port=BASE, store="memory") as cluster:
         erasing(claims, cluster)
+        cluster.stop()
+        unknown_format(claims, cluster)
     with ClockCluster(base_port=BASE, store="memory") as cluster:
         scheduling(claims, cluster)
     with ClockCluster(base_port=BASE, store="memory", rf=1) as cluster:
