@@ -70,6 +70,19 @@ static void retire(struct node *n)
     node_kill(n);
 }
 
+static bool have_all_learned(const struct layout *l)
+{
+    bool have = true;
+
+    for (const struct node *n = world.nodes; have && n < world.nodes + NODES_MAX; n++) {
+        struct layout *own = n->role == NODE_MEMBER ? node_fetch_layout(n) : NULL;
+
+        have = n->role != NODE_MEMBER || (own != NULL && own->epoch >= l->epoch);
+        layout_free(own);
+    }
+    return have;
+}
+
 /* All machines share one cluster.json, so a node must be off before that file drops it. */
 static bool has_ended(const struct layout *l)
 {
@@ -79,7 +92,7 @@ static bool has_ended(const struct layout *l)
         else if (n->role == NODE_MEMBER && !is_in(l, n) && l->phase == LAYOUT_STABLE)
             retire(n);
     }
-    return l->phase == LAYOUT_STABLE && kvctl(NULL, "config --write") == 0;
+    return l->phase == LAYOUT_STABLE && have_all_learned(l) && kvctl(NULL, "config --write") == 0;
 }
 
 static void await_end(void)

@@ -44,23 +44,30 @@ static int probe(const struct node *n, const char *target, struct net_response *
     return fetch(n, (struct net_request){.method = "GET", .target = target}, PROBE_TIMEOUT_US, out);
 }
 
+struct layout *node_fetch_layout(const struct node *n)
+{
+    struct net_response r = {0};
+    struct layout *l = NULL;
+
+    if (n->process != NULL && probe(n, "/layout", &r) == 200)
+        (void)layout_decode(buf_span(&r.body), &l, &(struct err){0});
+    net_response_fini(&r);
+    return l;
+}
+
 struct layout *nodes_fetch_layout(void)
 {
     struct layout *newest = NULL;
 
     for (const struct node *n = world.nodes; n < world.nodes + NODES_MAX; n++) {
-        struct net_response r = {0};
-        struct layout *l = NULL;
+        struct layout *l = node_fetch_layout(n);
 
-        if (n->process != NULL && probe(n, "/layout", &r) == 200 &&
-            layout_decode(buf_span(&r.body), &l, &(struct err){0}) == 0 &&
-            (newest == NULL || l->epoch > newest->epoch)) {
+        if (l != NULL && (newest == NULL || l->epoch > newest->epoch)) {
             layout_free(newest);
             newest = l;
         } else {
             layout_free(l);
         }
-        net_response_fini(&r);
     }
     return newest;
 }

@@ -20,6 +20,7 @@ struct node *node_draw_member(void);
 int node_fetch(const struct node *n, struct net_request request, struct net_response *out);
 /* Returns the newest layout that any node reports, which the caller frees; NULL if none answers. */
 struct layout *nodes_fetch_layout(void);
+struct layout *node_fetch_layout(const struct node *n); /* likewise, of one node */
 
 /* Runs kvctl with these arguments, and returns its exit code. output: may be NULL; borrowed. */
 int kvctl(struct span *output, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
