@@ -70,29 +70,32 @@ static void retire(struct node *n)
     node_kill(n);
 }
 
-static bool have_all_learned(const struct layout *l)
+/* The only node that has answered may be one that has missed the change. */
+static bool do_all_agree(const struct layout *l)
 {
-    bool have = true;
+    bool agree = true;
 
-    for (const struct node *n = world.nodes; have && n < world.nodes + NODES_MAX; n++) {
-        struct layout *own = n->role == NODE_MEMBER ? node_fetch_layout(n) : NULL;
+    for (const struct node *n = world.nodes; agree && n < world.nodes + NODES_MAX; n++) {
+        struct layout *own = is_in(l, n) ? node_fetch_layout(n) : NULL;
 
-        have = n->role != NODE_MEMBER || (own != NULL && own->epoch >= l->epoch);
+        agree = !is_in(l, n) || (own != NULL && own->epoch == l->epoch);
         layout_free(own);
     }
-    return have;
+    return agree;
 }
 
 /* All machines share one cluster.json, so a node must be off before that file drops it. */
 static bool has_ended(const struct layout *l)
 {
-    for (struct node *n = world.nodes; n < world.nodes + NODES_MAX; n++) {
+    for (struct node *n = world.nodes; n < world.nodes + NODES_MAX; n++)
         if (n->role == NODE_WAITING && is_in(l, n))
             enlist(n);
-        else if (n->role == NODE_MEMBER && !is_in(l, n) && l->phase == LAYOUT_STABLE)
+    if (l->phase != LAYOUT_STABLE || !do_all_agree(l))
+        return false;
+    for (struct node *n = world.nodes; n < world.nodes + NODES_MAX; n++)
+        if (n->role == NODE_MEMBER && !is_in(l, n))
             retire(n);
-    }
-    return l->phase == LAYOUT_STABLE && have_all_learned(l) && kvctl(NULL, "config --write") == 0;
+    return kvctl(NULL, "config --write") == 0;
 }
 
 static void await_end(void)
