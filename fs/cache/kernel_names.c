@@ -429,6 +429,16 @@ bool kernel_note_revalidation(struct inode_table *t, struct inode *dir, const st
     return is_first;
 }
 
+/* The second try's own lookup has ended the grant, so the thread cannot have used the name. */
+static bool is_withheld_since_refusal_locked(const struct inode_table *t, const struct inode *in,
+                                             const struct caller *who)
+{
+    uint64_t refused_us = t->refused_us[(unsigned)who->pid % REFUSED_SLOTS];
+
+    return who->pid > 0 && who->call != CALL_LINK && kernel_has_withheld_locked(in) &&
+           in->name.withheld_us >= refused_us && who->begun_us < refused_us + WALK_US;
+}
+
 bool kernel_has_refused(struct inode_table *t, struct inode *in, const struct caller *who)
 {
     const struct kernel_name *n = &in->name;
@@ -438,8 +448,9 @@ bool kernel_has_refused(struct inode_table *t, struct inode *in, const struct ca
     if (in->kind == INODE_DIR)
         has = n->refused == who->pid || kernel_has_withheld_locked(in);
     else
-        has = n->refused == who->pid && n->state == NAME_EXPIRED &&
-              (who->call != CALL_LINK || n->refused_call == CALL_LINK);
+        has = (n->refused == who->pid && n->state == NAME_EXPIRED &&
+               (who->call != CALL_LINK || n->refused_call == CALL_LINK)) ||
+              is_withheld_since_refusal_locked(t, in, who);
     pthread_mutex_unlock(&t->lock);
     return has;
 }

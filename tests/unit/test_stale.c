@@ -3,6 +3,7 @@
 #include <fcntl.h>
 #include <setjmp.h>
 #include <stdarg.h>
+#include <unistd.h>
 
 #include <cmocka.h>
 
@@ -103,6 +104,31 @@ static void stat_and_listings_follow_a_failed_open(void **state)
     assert_int_equal(n_listed(m), 1);
 }
 
+/* The draft's name was cached, but the second try's own lookup has ended that. */
+static void an_open_survives_two_replacements(void **state)
+{
+    struct world *w = *state;
+    struct mounted *m = &w->a;
+    struct caller who = m->root;
+    struct fs_entry e;
+    struct handle *h;
+
+    testbed_put(w->bed, "d/draft", "2");
+    testbed_put(w->bed, "d/theirs", "3");
+    who.pid = getpid();
+    who.begun_us = clock_now_us();
+    assert_int_equal(look_up(m, "draft"), 0); /* corrects the listing, and so grants nothing */
+    assert_int_equal(fs_lookup(m->fs, &who, dir, "draft", &e), 0);
+    assert_int_not_equal(e.name_s, 0);
+    assert_int_equal(fs_rename(m->fs, &who, dir, "draft", dir, "old", 0), 0);
+    assert_int_equal(fs_open(m->fs, &who, file, O_RDONLY, &h), -ESTALE);
+    assert_int_equal(fs_lookup(m->fs, &who, dir, "old", &e), 0);
+    testbed_rename(w->bed, "d/theirs", "d/old");
+    assert_int_equal(look_up(m, "old"), 0);
+    assert_int_equal(fs_open(m->fs, &who, e.id, O_RDONLY, &h), 0);
+    mounted_close(m, h);
+}
+
 static void invalidation_for_a_lock_drops_listings(void **state)
 {
     struct world *w = *state;
@@ -119,7 +145,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(lookups_that_agree_keep_the_listing),    TEST(listings_follow_lookups),
         TEST(listings_follow_failed_changes),         TEST(stat_and_listings_follow_a_failed_open),
-        TEST(invalidation_for_a_lock_drops_listings),
+        TEST(invalidation_for_a_lock_drops_listings), TEST(an_open_survives_two_replacements),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
