@@ -526,6 +526,29 @@ static void a_write_at_its_quota_does_not_wait_for_a_silent_replica(void **state
     testbed_free(w.bed);
 }
 
+/* Responses that a pause has delayed make a node look as if it were very far away. */
+static void a_read_hedges_in_time_whatever_latency_it_expects(void **state)
+{
+    (void)state;
+    for (unsigned silent = 0; silent < N_NODES; silent++) {
+        struct fixture w = {.bed = testbed_new(3, N_NODES, 1 << 20)};
+
+        testbed_put(w.bed, "k", "value");
+        w.c = testbed_connect(w.bed);
+        for (unsigned i = 0; i < 100 * N_NODES; i++) {
+            struct health *h = cluster_health(w.c);
+            struct health_info was = health_get(h, i % N_NODES);
+
+            health_note_remote(h, i % N_NODES, true);
+            health_answered(h, i % N_NODES, now_us(), TESTBED_TIMEOUT_MS * 1000, false,
+                            was.node_clock_ms, was.incarnation);
+        }
+        testbed_set_node(w.bed, silent, TESTBED_NODE_SILENT);
+        assert_reads(&w, "k", "value");
+        testbed_free(w.bed);
+    }
+}
+
 #define TEST(test, setup) cmocka_unit_test_setup_teardown(test, setup, teardown)
 
 int main(void)
@@ -545,6 +568,7 @@ int main(void)
         TEST(calls_after_the_stop_fail_until_it_is_closed, setup),
         TEST(a_cluster_that_nobody_answers_closes_as_well, setup_dead),
         cmocka_unit_test(a_write_at_its_quota_does_not_wait_for_a_silent_replica),
+        cmocka_unit_test(a_read_hedges_in_time_whatever_latency_it_expects),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

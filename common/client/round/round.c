@@ -919,7 +919,8 @@ static uint64_t leg_stalled_us(const struct leg *leg)
 {
     const struct client *c = leg->round->c;
     struct health_info info = health_get(c->opts.health, leg->node);
-    uint64_t wait = info.is_remote ? 2 * info.latency_us : 0;
+    /* A node's pause inflates its latency, and a hedge needs time to succeed. */
+    uint64_t wait = info.is_remote ? min_u64(2 * info.latency_us, leg->round->timeout_us / 4) : 0;
     bool is_large = leg->came_us != 0 || leg->pacing.state == PACING_WAITING ||
                     (leg->asked == MSG_FETCH && leg->pacing.mode == PACING_SCHEDULED);
 
