@@ -40,6 +40,15 @@ bool inspect_may_trace(pid_t thread)
            (caps[0].effective & CAP_TO_MASK(CAP_SYS_PTRACE));
 }
 
+bool inspect_lacks_sys_admin(pid_t thread)
+{
+    struct __user_cap_header_struct head = {.version = _LINUX_CAPABILITY_VERSION_3, .pid = thread};
+    struct __user_cap_data_struct caps[_LINUX_CAPABILITY_U32S_3];
+
+    return thread != 0 && syscall(SYS_capget, &head, caps) == 0 &&
+           !(caps[0].effective & CAP_TO_MASK(CAP_SYS_ADMIN));
+}
+
 static FILE *open_proc(pid_t thread, const char *name)
 {
     char path[384];

@@ -30,6 +30,8 @@ uint64_t inspect_n_faults(pid_t process);
 void inspect_parentage(pid_t thread, pid_t *process, pid_t *parent);
 /* Returns the user as whom the thread accesses files, in our user namespace; -1: unknown. */
 uid_t inspect_fsuid(pid_t thread);
+/* True if the thread is known to lack CAP_SYS_ADMIN. */
+bool inspect_lacks_sys_admin(pid_t thread);
 /* True if the thread is known to have this supplementary group. */
 bool inspect_is_in_group(pid_t thread, gid_t group);
 /* True if the thread is known to run a program of this name. */

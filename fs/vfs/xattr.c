@@ -15,6 +15,7 @@
 #include "common/base/date.h"
 #include "common/base/limits.h"
 #include "common/proto/attrs/acl.h"
+#include "fs/base/inspect.h"
 #include "fs/vfs/change.h"
 #include "fs/vfs/place.h"
 
@@ -234,6 +235,12 @@ int fs_getxattr(struct fs *fs, struct caller *who, uint64_t id, const char *name
     return err;
 }
 
+/* The kernel refuses to read trusted.* without CAP_SYS_ADMIN, which root in a container lacks. */
+static bool sees_trusted(const struct caller *who)
+{
+    return caller_host_uid(who) == 0 && !inspect_lacks_sys_admin(who->pid);
+}
+
 int xattr_show_names(struct span list, const struct caller *who, struct buf *out)
 {
     struct span name, value;
@@ -244,7 +251,7 @@ int xattr_show_names(struct span list, const struct caller *who, struct buf *out
     while ((err = attr_next(list, &pos, &kind, &name, &value)) > 0) {
         enum xattr_space space = kind == ATTR_XATTR ? space_of(name) : SPACE_NONE;
 
-        if (space != SPACE_NONE && (space != SPACE_TRUSTED || caller_host_uid(who) == 0)) {
+        if (space != SPACE_NONE && (space != SPACE_TRUSTED || sees_trusted(who))) {
             buf_add_span(out, name);
             buf_u8(out, 0);
         }
