@@ -242,6 +242,8 @@ int main(int argc, char **argv)
         puts("kvfs " KVFS_VERSION);
     } else if (p.opts.command == COMMAND_SYNC || p.opts.command == COMMAND_RELOAD) {
         code = sync_or_reload(&p.opts);
+    } else if (p.opts.command == COMMAND_CHECK) {
+        code = 0;
     } else if (p.opts.remount) {
         code = remount(&p.opts);
     } else {

@@ -370,6 +370,8 @@ static const struct cli_option flags[] = {
     {.name = "version", .letter = 'V', .set = cli_set_true, BOOL(version),
      .help = "Print the version."},
     {.name = "worker", .set = set_command, .bits = COMMAND_WORKER, .visibility = CLI_HIDDEN},
+    /* Exits once the command line is parsed. The Kubernetes provisioner checks classes with it. */
+    {.name = "check-options", .set = set_command, .bits = COMMAND_CHECK, .visibility = CLI_HIDDEN},
     /* mount(8)'s flags: no mtab entry, sloppy, verbose */
     {.letter = 'n', .set = ignore, .visibility = CLI_HIDDEN},
     {.letter = 's', .set = ignore, .visibility = CLI_HIDDEN},

@@ -15,7 +15,7 @@
 #define EXIT_FAIL 32
 
 /* For --sync and --reload, only the mountpoint counts. */
-enum command { COMMAND_MOUNT, COMMAND_SYNC, COMMAND_RELOAD, COMMAND_WORKER };
+enum command { COMMAND_MOUNT, COMMAND_SYNC, COMMAND_RELOAD, COMMAND_WORKER, COMMAND_CHECK };
 
 enum exclusivity { EXCLUSIVE_NO, EXCLUSIVE_OR_FAIL, EXCLUSIVE_WAIT };
 
