@@ -2,10 +2,10 @@ subdir('plugin')
 subdir('provisioner')
 
 csi_deps = [common, nghttp2, protobuf_c, csi_messages]
-csi_lib = static_library('kvcsi', 'base/volume.c', 'grpc/server.c', 'grpc/session.c',
-  plugin_sources, provisioner_sources, dependencies: csi_deps)
+csi_lib = static_library('kvcsi', 'base/kvfs_client.c', 'base/ledger.c', 'base/volume.c', 'grpc/server.c',
+  'grpc/session.c', 'volumes/inventory.c', 'volumes/options.c', plugin_sources, provisioner_sources, dependencies: csi_deps)
 csi_core = declare_dependency(link_with: csi_lib, dependencies: csi_deps)
 
-foreach name : ['plugin', 'provisioner']
+foreach name : ['plugin', 'provisioner', 'volumes']
   csi_programs += executable('kvfs-csi-' + name, name / 'main.c', dependencies: csi_core, install: true)
 endforeach

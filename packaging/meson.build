@@ -10,8 +10,9 @@ fill_reference = executable('fill-reference', 'reference/completion.c', 'referen
   'reference/man.c', 'reference/markdown.c', c_args: have_csi ? ['-DHAVE_CSI'] : [],
   dependencies: [csi_core, ctl_core, fs_core, node_core])
 reference_files = []
+csi_pages = ['kvfs-csi-plugin.8', 'kvfs-csi-provisioner.8', 'kvfs-csi-volumes.8']
 if meson.can_run_host_binaries()
-  foreach page : ['kvctl.1', 'kvfs.1', 'kvnode.1'] + (have_csi ? ['kvfs-csi-plugin.8', 'kvfs-csi-provisioner.8'] : [])
+  foreach page : ['kvctl.1', 'kvfs.1', 'kvnode.1'] + (have_csi ? csi_pages : [])
     reference_files += custom_target(page, input: 'man' / page + '.in', output: page,
       command: [fill_reference, '@INPUT@'], capture: true, install: true,
       install_dir: get_option('mandir') / 'man' + page.split('.')[1])

@@ -20,7 +20,7 @@ LAYERS = {
     "fs": ["base", "space", "cache", "core", "file", "vfs", "lock", "ops", "process", ""],
     "ctl": ["archive", "base", "status", "watch", "backup", "snapshot", "usage", "tree", "ring", "security", "deploy",
             "failover", ""],
-    "csi": ["base", "grpc", "kube", "plugin", "provisioner"],
+    "csi": ["base", "grpc", "host", "kube", "plugin", "provisioner", "volumes"],
 }
 
 
@@ -42,8 +42,9 @@ def may_use(user, used):
         return used_top == "common"
     if (top, folder) == ("node", "http"):
         return used_folder == folder
-    if top == "csi":  # its two programs share only base
-        return used_folder in (folder, "base", {"plugin": "grpc", "provisioner": "kube"}.get(folder))
+    if top == "csi":  # the plugin shares only base with the other programs
+        others = {"plugin": ["grpc", "host"], "provisioner": ["kube"], "volumes": ["kube", "provisioner"]}
+        return used_folder in (folder, "base", *others.get(folder, []))
     if used_folder.startswith("store/"):  # only start-up chooses a backend
         return folder in (used_folder, "")
     return LAYERS[top].index(used_folder) <= LAYERS[top].index(folder)

@@ -2,6 +2,7 @@
 #include "csi/base/volume.h"
 
 #include <errno.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "common/base/log.h"
@@ -92,6 +93,34 @@ int volume_check_mount_option(const char *option, struct err *why)
     if (option[len] != '=' || !is_decimal(option + len + 1))
         return err_set(why, -EINVAL, "mount option %s: the value must be a number", shown(option));
     return 0;
+}
+
+static void append(char options[VOLUME_OPTIONS_CAP], const char *option)
+{
+    size_t len = strlen(options);
+
+    (void)snprintf(options + len, VOLUME_OPTIONS_CAP - len, ",%s", option);
+}
+
+int volume_add_option(char options[VOLUME_OPTIONS_CAP], enum sharing *sharing, const char *option,
+                      struct err *why)
+{
+    if (volume_check_mount_option(option, why) < 0)
+        return -EINVAL;
+    if (strcmp(option, "ro") == 0)
+        *sharing = SHARING_READ_ONLY;
+    else
+        append(options, option);
+    return 0;
+}
+
+void volume_finish_options(char options[VOLUME_OPTIONS_CAP], enum sharing sharing,
+                           bool writes_behind)
+{
+    if (sharing == SHARING_EXCLUSIVE)
+        append(options, writes_behind ? "exclusive,writebehind" : "exclusive");
+    if (sharing == SHARING_READ_ONLY)
+        append(options, "ro");
 }
 
 int volume_check_parameter(const char *name, const char *value, struct err *why)

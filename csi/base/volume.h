@@ -8,6 +8,8 @@
 #ifndef KVFS_CSI_BASE_VOLUME_H
 #define KVFS_CSI_BASE_VOLUME_H
 
+#include <stdbool.h>
+
 #include "common/base/err.h"
 
 #define CSI_DRIVER_NAME "kvfs"
@@ -17,8 +19,13 @@
 #define VOLUME_HANDLE_LEN_MAX 128u
 #define VOLUME_OPTION_LEN_MAX 64u
 #define VOLUME_OPTIONS_MAX 32u
+#define VOLUME_OPTIONS_CAP ((VOLUME_OPTIONS_MAX + 1) * (VOLUME_OPTION_LEN_MAX + 1))
 
 #define VOLUME_WRITE_BEHIND "writeBehind"
+#define VOLUME_BASE_OPTIONS "allow_other,hard,restart,overwrite=follow,nosuid,nodev"
+
+/* The plugin's records store these numbers. */
+enum sharing { SHARING_READ_ONLY = 0, SHARING_SHARED = 1, SHARING_EXCLUSIVE = 2 };
 
 /* A handle is one name of letters, digits, '.', '_' and '-' that begins with a letter or a digit.
  * It has no '/', so no volume lies inside another. */
@@ -29,6 +36,15 @@ int volume_check_prefix(const char *prefix, struct err *why);
 
 /* Checks one entry of mountOptions, NAME or NAME=VALUE. kvfs checks the range of the value. */
 int volume_check_mount_option(const char *option, struct err *why);
+
+/*
+ * These two build what a volume adds to VOLUME_BASE_OPTIONS, each option after a comma. Start with
+ * "" and the sharing of the access mode, add up to VOLUME_OPTIONS_MAX entries, and then finish.
+ */
+int volume_add_option(char options[VOLUME_OPTIONS_CAP], enum sharing *sharing, const char *option,
+                      struct err *why);
+void volume_finish_options(char options[VOLUME_OPTIONS_CAP], enum sharing sharing,
+                           bool writes_behind);
 
 /* Checks a parameter of a StorageClass, or an attribute of a volume. */
 int volume_check_parameter(const char *name, const char *value, struct err *why);

@@ -46,6 +46,7 @@ static const char *status_of(int err)
         {-EALREADY, "10"},                 /* ABORTED */
         {-ENOSYS, "12"},                   /* UNIMPLEMENTED */
         {-ETIMEDOUT, "14"},                /* UNAVAILABLE */
+        {-ENODATA, "15"},                  /* DATA_LOSS */
     };
 
     for (size_t i = 0; i < sizeof(table) / sizeof(table[0]); i++) {

@@ -4,17 +4,22 @@
 #include <ctype.h>
 #include <curl/curl.h>
 #include <errno.h>
+#include <poll.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
+#include "common/base/clock.h"
+#include "common/base/minmax.h"
 #include "common/proto/version.h"
 
 #define TIMEOUT_S 30L
 #define CONNECT_TIMEOUT_S 10L
 #define KEEPALIVE_S 5L
 #define POLL_MS 60000
+#define RETRY_AFTER_MAX_S 300U
 #define RESPONSE_MIB_MAX 256U
 #define BEARER_LEN_MAX 16384U
 
@@ -196,6 +201,32 @@ static int await_response(struct kube *k, struct exchange *x)
                                             : curl_easy_strerror(done->data.result));
 }
 
+/* With other statuses, Retry-After concerns one object, and must not delay the others. */
+static void note_overload(const struct kube *k, const struct exchange *x)
+{
+    uint64_t known_us = *k->opts.resume_us, resume_us;
+    curl_off_t seconds = 0;
+
+    (void)curl_easy_getinfo(x->easy, CURLINFO_RETRY_AFTER, &seconds);
+    if (seconds <= 0 || (status_of(x) != 429 && status_of(x) != 503))
+        return;
+    resume_us = clock_now_us() + min_u64((uint64_t)seconds, RETRY_AFTER_MAX_S) * 1000000;
+    while (known_us < resume_us &&
+           !atomic_compare_exchange_weak(k->opts.resume_us, &known_us, resume_us))
+        continue;
+}
+
+static int await_resumption(const struct kube *k)
+{
+    struct pollfd stop = {.fd = k->opts.stop_fd, .events = POLLIN};
+
+    for (uint64_t now_us; (now_us = clock_now_us()) < *k->opts.resume_us;) {
+        if (poll(&stop, 1, (int)((*k->opts.resume_us - now_us) / 1000) + 1) > 0)
+            return -EINTR;
+    }
+    return 0;
+}
+
 static int explain_refusal(struct exchange *x)
 {
     long status = status_of(x);
@@ -218,14 +249,18 @@ int kube_request(struct kube *k, const struct kube_request *request, json_t **ou
 {
     struct err cause = {{0}};
     struct exchange x = {.request = request, .easy = curl_easy_init(), .why = &cause};
-    int err = x.easy != NULL ? prepare(k, &x) : -ENOMEM;
+    int err = x.easy != NULL ? await_resumption(k) : -ENOMEM;
 
+    if (err == 0)
+        err = prepare(k, &x);
     if (err == 0) {
         err = curl_multi_add_handle(k->multi, x.easy) == CURLM_OK ? await_response(k, &x) : -ENOMEM;
         (void)curl_multi_remove_handle(k->multi, x.easy);
     }
-    if (err == 0 && status_of(&x) / 100 != 2)
+    if (err == 0 && status_of(&x) / 100 != 2) {
+        note_overload(k, &x);
         err = explain_refusal(&x);
+    }
     if (err == 0 && out != NULL)
         err = kube_parse(x.response.data, x.response.len, out, &cause);
     if (err < 0)

@@ -11,9 +11,11 @@ struct kube_opts {
     const char *ca_file;
     const char *token_file; /* read for each request, so it can be replaced */
     int stop_fd;            /* once it is readable, requests end with -EINTR */
+    /* All connections share it, at first as 0. No request starts before this clock_now_us(). */
+    _Atomic uint64_t *resume_us;
 };
 
-/* Borrows the strings, and checks the files. Needs transport_http_setup(). 0 or -errno. */
+/* Borrows the pointers, and checks the files. Needs transport_http_setup(). 0 or -errno. */
 int kube_new(const struct kube_opts *opts, struct kube **out, struct err *why);
 void kube_free(struct kube *k); /* accepts NULL */
 
@@ -28,7 +30,8 @@ struct kube_request {
 };
 
 /*
- * Blocks. The caller owns *out; out may be NULL, and must be with a stream. Returns 0, or:
+ * Blocks, also for as long as an overloaded server has asked with Retry-After. The caller owns
+ * *out; out may be NULL, and must be with a stream. Returns 0, or:
  *   -ENOENT  Kubernetes itself, and not a proxy, says that the object does not exist
  *   -EEXIST  the object exists already
  *   -ESTALE  the object has changed, or the version of a list is too old

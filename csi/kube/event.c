@@ -48,8 +48,8 @@ static int create_or_update(struct kube *k, json_t *event, struct err *why)
     return err;
 }
 
-void kube_report(struct kube *k, const json_t *object, const char *reason, int err,
-                 const char *message)
+static int report(struct kube *k, const json_t *object, const char *reason, int err, uint64_t id,
+                  const char *message)
 {
     struct kube_name about = kube_name_of(object);
     struct err why = {"out of memory"};
@@ -63,7 +63,7 @@ void kube_report(struct kube *k, const json_t *object, const char *reason, int e
     (void)gmtime_r(&seconds, &utc);
     (void)strftime(now, sizeof(now), "%Y-%m-%dT%H:%M:%SZ", &utc);
     (void)snprintf(name, sizeof(name), "kvfs.%.64s.%" PRIx64 ".%d",
-                   kube_text(object, "metadata.uid"), hash_fnv1a(span_str(reason)), -err);
+                   kube_text(object, "metadata.uid"), hash_fnv1a(span_str(reason)) ^ id, -err);
     /* clang-format off */
     event = json_pack("{s:{s:s, s:s}, s:o, s:{s:s}, s:s, s:s, s:o, s:s, s:s, s:i}",
         "metadata", "name", name, "namespace", about.space[0] != '\0' ? about.space : "default",
@@ -80,4 +80,17 @@ void kube_report(struct kube *k, const json_t *object, const char *reason, int e
     if (err < 0 && err != -EINTR)
         log_event(LOG_LEVEL_WARN, "event-not-recorded", "error=%s", log_text(why.msg));
     json_decref(event);
+    return err;
+}
+
+void kube_report(struct kube *k, const json_t *object, const char *reason, int err,
+                 const char *message)
+{
+    (void)report(k, object, reason, err, 0, message);
+}
+
+int kube_report_incident(struct kube *k, const json_t *object, const char *reason, uint64_t id,
+                         const char *message)
+{
+    return report(k, object, reason, -EIO, id, message);
 }

@@ -10,5 +10,8 @@
  */
 void kube_report(struct kube *k, const json_t *object, const char *reason, int err,
                  const char *message);
+/* A warning that replaces only an earlier one with the same id. Also returns 0 or -errno. */
+int kube_report_incident(struct kube *k, const json_t *object, const char *reason, uint64_t id,
+                         const char *message);
 
 #endif

@@ -8,6 +8,7 @@
 #include "common/base/text.h"
 
 #define EXPONENT_MAX 100U
+#define DEPTH_MAX 64U
 
 __extension__ typedef unsigned __int128 wide_uint;
 
@@ -25,10 +26,53 @@ static void replace_nul_escapes(uint8_t *text, size_t len)
     }
 }
 
+/* Returns the index of the quote that closes the string at `at`, or len. */
+static size_t end_of_string(const uint8_t *text, size_t len, size_t at)
+{
+    for (at++; at < len && text[at] != '"'; at++)
+        at += text[at] == '\\';
+    return at < len ? at : len;
+}
+
+/*
+ * Empties managedFields, and each array or object that is nested too deeply. The driver reads
+ * neither. Any user can put JSON there that jansson refuses, and it would refuse the whole list.
+ */
+static void blank_unused_values(uint8_t *text, size_t len)
+{
+    size_t depth = 0, blank_depth = 0, blank_from = 0;
+    struct span name = {0};
+
+    for (size_t i = 0; i < len; i++) {
+        if (text[i] == '"') {
+            size_t end = end_of_string(text, len, i);
+
+            name = span_of(text + i + 1, end - i - 1);
+            i = end;
+        } else if (text[i] == '[' || text[i] == '{') {
+            depth++;
+            if (blank_depth == 0 &&
+                (depth > DEPTH_MAX || span_eq(name, span_str("managedFields")))) {
+                blank_depth = depth;
+                blank_from = i + 1;
+            }
+        } else if ((text[i] == ']' || text[i] == '}') && depth > 0) {
+            if (depth-- == blank_depth) {
+                memset(text + blank_from, ' ', i - blank_from);
+                blank_depth = 0;
+            }
+            name = (struct span){0};
+        } else if (text[i] == ',') {
+            name = (struct span){0};
+        }
+    }
+}
+
 int kube_parse(uint8_t *text, size_t len, json_t **out, struct err *why)
 {
     json_t *object;
 
+    blank_unused_values(text, len);
     replace_nul_escapes(text, len);
     object = json_loadb((const char *)text, len, JSON_DECODE_INT_AS_REAL, NULL);
     if (!json_is_object(object)) {

@@ -12,7 +12,7 @@
 #include "common/base/buf.h"
 #include "common/base/err.h"
 
-/* Parses an object, and may change the bytes. The caller owns *out. 0 or -EPROTO. */
+/* Parses an object without its managedFields. Changes the bytes. The caller owns *out. -EPROTO. */
 int kube_parse(uint8_t *text, size_t len, json_t **out, struct err *why);
 
 json_t *kube_member(const json_t *object, const char *path);

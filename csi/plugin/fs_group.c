@@ -15,13 +15,17 @@
 #include "common/base/log.h"
 
 #define DEPTH_MAX 512u
+#define DIRECTORY_BITS (S_ISGID | 0770u)
+#define FILE_BITS 0660u
 
 struct walk {
     const char *root;
     dev_t device;
     gid_t group;
     pid_t plugin;
-    char culprit[256]; /* the name at which it has failed */
+    unsigned n_skipped;
+    int skip_err;      /* of the first skipped entry */
+    char skipped[256]; /* its name */
 };
 
 static int visit(struct walk *w, int parent, const char *name, unsigned depth);
@@ -59,7 +63,7 @@ static int visit_children(struct walk *w, int fd, unsigned depth)
 /* The mode is read after chown, which clears set-ID bits that must not pass to the new group. */
 static int grant(const struct walk *w, int fd, struct stat *st)
 {
-    mode_t bits = S_ISDIR(st->st_mode) ? S_ISGID | 0770 : 0660;
+    mode_t bits = S_ISDIR(st->st_mode) ? DIRECTORY_BITS : FILE_BITS;
     char path[32];
 
     if (st->st_gid != w->group &&
@@ -84,10 +88,17 @@ static int visit_opened(struct walk *w, int fd, unsigned depth)
         return -errno;
     if (st.st_dev != w->device)
         return depth == 0 ? -ENOTCONN : 0;
-    if (depth == 0 && st.st_gid == w->group && (st.st_mode & S_ISGID))
+    if (depth == 0 && st.st_gid == w->group && (st.st_mode & DIRECTORY_BITS) == DIRECTORY_BITS)
         return 0;
     err = S_ISDIR(st.st_mode) ? visit_children(w, fd, depth) : 0;
     return err < 0 ? err : grant(w, fd, &st);
+}
+
+/* After these, the root must stay as it is, so that the next walk does the rest. */
+static bool is_fatal(int err)
+{
+    return err == -ECANCELED || err == -ENOTCONN || err == -ECONNABORTED || err == -EHOSTDOWN ||
+           err == -EINTR || err == -ENOMEM || err == -EMFILE || err == -ENOSPC;
 }
 
 static int visit(struct walk *w, int parent, const char *name, unsigned depth)
@@ -97,11 +108,13 @@ static int visit(struct walk *w, int parent, const char *name, unsigned depth)
 
     if (fd >= 0)
         close(fd);
-    if (depth > 0 && (err == -ENOENT || err == -ESTALE)) /* a pod has deleted it */
-        return 0;
-    if (err < 0 && w->culprit[0] == '\0')
-        (void)snprintf(w->culprit, sizeof(w->culprit), "%s", depth > 0 ? name : "/");
-    return err;
+    if (err == 0 || depth == 0 || is_fatal(err))
+        return err;
+    if (err != -ENOENT && err != -ESTALE && w->n_skipped++ == 0) { /* else a pod has deleted it */
+        w->skip_err = err;
+        (void)snprintf(w->skipped, sizeof(w->skipped), "%s", name);
+    }
+    return 0;
 }
 
 static int walk_volume(void *data)
@@ -121,8 +134,11 @@ static int await_walk(struct volume *v, struct err *why)
         return err_set(why, err, "its files are still being changed to fsGroup %u", group);
     fs_group_cancel(v);
     if (err < 0)
-        return err_set(why, -EIO, "cannot change %s to fsGroup %u: %s", log_text(w.culprit), group,
+        return err_set(why, -EIO, "cannot change its files to fsGroup %u: %s", group,
                        strerror(-err));
+    if (w.n_skipped > 0)
+        log_event(LOG_LEVEL_WARN, "fs-group-skipped", "volume=%s n=%u first=%s error=%s",
+                  v->name.text, w.n_skipped, log_text(w.skipped), log_text(strerror(-w.skip_err)));
     return 0;
 }
 

@@ -1,8 +1,9 @@
 /*
  * fs_group.h - gives a pod's fsGroup access to all files of a volume.
  *
- * The root directory is changed last. If it has the group and the set-group-ID bit, an earlier walk
- * has finished and new files have inherited the group, so nothing else is read.
+ * The root directory is changed last. If it has the group and all bits of the mode 2770, an earlier
+ * walk has finished and new files have inherited the group, so nothing else is read. Like the
+ * kubelet, the walk only logs an entry that it cannot change.
  */
 #ifndef KVFS_CSI_PLUGIN_FS_GROUP_H
 #define KVFS_CSI_PLUGIN_FS_GROUP_H

@@ -15,14 +15,15 @@
 #include <unistd.h>
 
 #include "common/base/process.h"
-#include "csi/plugin/mount_table.h"
-#include "csi/plugin/record.h"
+#include "csi/plugin/loss.h"
 
-#define BASE_OPTIONS "allow_other,hard,restart,overwrite=follow,nosuid,nodev"
 #define RESAVE_MS 10000
 
 /* The descriptors stay open until the process ends. */
 struct keeper {
+    const char *run_dir;
+    struct mount_name name;
+    struct mount_spec spec;
     struct volume_record record;
     struct keeper_status status;
     pid_t kvfs;
@@ -54,8 +55,7 @@ static int open_event_sources(struct keeper *k)
     return 0;
 }
 
-static int start_kvfs(struct keeper *k, const struct plugin_options *o,
-                      const struct mount_spec *spec)
+static int start_kvfs(struct keeper *k, const struct plugin_options *o)
 {
     struct buf options = {0};
     pid_t parent = getpid();
@@ -64,8 +64,8 @@ static int start_kvfs(struct keeper *k, const struct plugin_options *o,
     k->kvfs = fork();
     if (k->kvfs != 0)
         return k->kvfs < 0 ? -errno : 0;
-    buf_addf(&options, BASE_OPTIONS "%s,subdir=%s%s,fsname=%s%s", spec->options, o->prefix, o->keep,
-             mount_role_prefix(ROLE_VOLUME), o->keep);
+    buf_addf(&options, VOLUME_BASE_OPTIONS "%s,subdir=%s%s,fsname=%s%s", k->spec.options, o->prefix,
+             k->name.handle, mount_role_prefix(ROLE_VOLUME), k->name.text);
     if (o->token_file != NULL)
         buf_addf(&options, ",token_file=%s", o->token_file);
     buf_u8(&options, 0);
@@ -74,7 +74,7 @@ static int start_kvfs(struct keeper *k, const struct plugin_options *o,
     /* The plugin takes the keeper's end for the mount's, so kvfs must not go on alone. */
     if (options.err == 0 && dup2(k->log_pipe[1], STDERR_FILENO) >= 0 &&
         prctl(PR_SET_PDEATHSIG, SIGTERM) == 0 && getppid() == parent)
-        execl(o->kvfs, o->kvfs, o->config, spec->staging, "-f", "-o", options.data, NULL);
+        execl(o->kvfs, o->kvfs, o->config, k->spec.staging, "-f", "-o", options.data, NULL);
     fprintf(stderr, "kvfs: cannot run %s: %s\n", o->kvfs, strerror(errno));
     _exit(1);
 }
@@ -95,6 +95,8 @@ static void end_line(struct keeper *k)
 
     k->line[k->line_len] = '\0';
     k->line_len = 0;
+    loss_inspect_line(k->run_dir, &k->name, strstr(k->spec.options, ",writebehind") != NULL,
+                      k->line);
     complaint = find_complaint(k->line);
     if (complaint != NULL) {
         err_set(&k->status.complaint, 0, "%s", complaint);
@@ -156,24 +158,25 @@ static int await_kvfs(struct keeper *k)
 
 int keeper_run(const struct plugin_options *o, struct err *why)
 {
-    struct keeper k = {.status.phase = KEEPER_STARTING};
-    struct mount_spec spec;
+    struct keeper k = {.run_dir = o->run_dir, .status.phase = KEEPER_STARTING};
     int err;
 
     if (o->kvfs == NULL)
         return err_set(why, -EINVAL, "--keep needs --kvfs");
+    if (mount_name_parse(o->keep, &k.name, why) < 0)
+        return -EINVAL;
     (void)prctl(PR_SET_NAME, KEEPER_PROGRAM);
     record_locate(&k.record, o->run_dir, o->keep);
     err = record_lock(&k.record);
     if (err < 0)
         return err_set(why, err, "cannot lock %s: %s", k.record.dir, strerror(-err));
-    err = record_load_spec(&k.record, &spec);
+    err = record_load_spec(&k.record, &k.spec);
     if (err == 0)
         err = open_event_sources(&k);
     if (err == 0)
         err = record_save_status(&k.record, &k.status);
     if (err == 0)
-        err = start_kvfs(&k, o, &spec);
+        err = start_kvfs(&k, o);
     if (err == 0)
         err = await_kvfs(&k);
     else

@@ -9,7 +9,7 @@
 
 #define KEEPER_PROGRAM "kvfs-csi-keeper"
 
-/* Mounts the volume o->keep as its record says, and blocks until kvfs ends. 0, or -errno. */
+/* Makes the mount o->keep as its record says, and blocks until kvfs ends. 0, or -errno. */
 int keeper_run(const struct plugin_options *o, struct err *why);
 
 #endif

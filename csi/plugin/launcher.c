@@ -58,8 +58,8 @@ static void add_unit(struct command *c, const struct volume *v)
     add(c, "systemd-run");
     add(c, "--quiet");
     add(c, "--collect");
-    add(c, "--unit=kvfs-volume-%s.service", v->handle);
-    add(c, "--description=kvfs volume %s", v->handle);
+    add(c, "--unit=kvfs-volume-%s.service", v->name.text);
+    add(c, "--description=kvfs volume %s", v->name.text);
     for (size_t i = 0; i < sizeof(properties) / sizeof(properties[0]); i++)
         add(c, "--property=%s", properties[i]);
     add(c, "--property=ExecReload=%s --reload %s", v->plugin->paths.kvfs, v->spec.staging);
@@ -70,7 +70,7 @@ static void add_keeper_options(struct command *c, const struct volume *v)
 {
     const struct paths *paths = &v->plugin->paths;
 
-    add(c, "--keep=%s", v->handle);
+    add(c, "--keep=%s", v->name.text);
     add(c, "--run-dir=%s", paths->run_dir);
     add(c, "--kvfs=%s", paths->kvfs);
     add(c, "--config=%s", paths->config);

@@ -3,30 +3,37 @@
  *
  * In reading order:
  *   services, request, paths   the gRPC methods, and the checks of their input
- *   node                       stage, publish, their inverses, and statistics
- *   volumes                    a volume's state, from its record and the mount_table
+ *   node, publishing           stage, publish, their inverses, and statistics
+ *   volumes, mount_name        a mount's state, from its record and the mount_table
  *   staging, launcher, keeper  the life of its kvfs process
- *   recovery, containers       what happens when that ends
- *   mounting, probe, fs_group  system calls on mounts; those that may hang run in a child
+ *   upkeep                     the work that no call asks for
+ *   recovery, containers       what happens when a mount ends
+ *   admission, presence, loss  what this worker learns from the ledger in kvfs, and records there
+ *   ../host/, probe, fs_group  system calls on mounts; those that may hang run in a child
  *
- * The main thread runs the recovery, and "grpc" threads serve the calls. A stop signal is left
- * pending, which ends every wait. The sockets are then closed, and the mounts stay.
+ * The main thread starts the upkeep's threads, and "grpc" threads serve the calls. A stop signal is
+ * left pending, which ends every wait. The sockets are then closed, and the mounts stay.
  */
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
 #include <poll.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/signalfd.h>
 #include <unistd.h>
 
+#include "common/base/clock.h"
 #include "common/base/log.h"
 #include "common/base/process.h"
+#include "common/base/text.h"
 #include "csi/grpc/server.h"
 #include "csi/plugin/keeper.h"
-#include "csi/plugin/recovery.h"
 #include "csi/plugin/services.h"
+#include "csi/plugin/upkeep.h"
+
+#define ID_NOTE ".id" /* no valid name of a mount */
 
 /* The lock lasts until the process ends. Its name is no valid handle. */
 static int exclude_others(const struct paths *paths, struct err *why)
@@ -44,17 +51,54 @@ static int exclude_others(const struct paths *paths, struct err *why)
     return err_set(why, -EBUSY, "another plugin is running with %s", paths->run_dir);
 }
 
-static void recover_until_stopped(struct plugin *p)
+/* The id must last as long as the mounts, so it is kept beside their records. */
+static int identify(struct plugin *p, struct err *why)
+{
+    struct volume_record top;
+    struct err saved = {""};
+    uint8_t random[(sizeof(p->id) - 1) / 2];
+    int err;
+
+    if (p->opts.node_name != NULL)
+        (void)snprintf(p->node_name, sizeof(p->node_name), "%s", p->opts.node_name);
+    else if (gethostname(p->node_name, sizeof(p->node_name)) < 0)
+        return err_set(why, -EIO, "cannot read the host name: %s", strerror(errno));
+    record_locate(&top, p->paths.run_dir, "");
+    if (!(record_has_note(&top, ID_NOTE, &saved) &&
+          text_unhex(span_str(saved.msg), random, sizeof(random))) &&
+        getentropy(random, sizeof(random)) < 0)
+        return err_set(why, -EIO, "cannot draw a random id: %s", strerror(errno));
+    text_hex(span_of(random, sizeof(random)), p->id);
+    err = record_save_note(&top, ID_NOTE, p->id);
+    return err < 0 ? err_set(why, err, "cannot write to %s: %s", top.dir, strerror(-err)) : 0;
+}
+
+/* The server replaces a deleted socket, and the kubelet takes that for a new plugin. */
+static void offer_again_if_due(struct plugin *p, const char *registration)
+{
+    uint64_t due_us = p->offer_us;
+
+    if (due_us != 0 && clock_now_us() >= due_us &&
+        atomic_compare_exchange_strong(&p->offer_us, &due_us, 0))
+        (void)unlink(registration);
+}
+
+static void tend_until_stopped(struct plugin *p, const char *registration)
 {
     struct pollfd stop = {.events = POLLIN};
+    struct upkeep upkeep;
     sigset_t signals;
 
     process_stop_signals(&signals);
     stop.fd = signalfd(-1, &signals, SFD_CLOEXEC); /* it only shortens the last pause */
+    upkeep_init(&upkeep, p);
     while (!process_is_told_to_stop()) {
-        recovery_step(p);
-        (void)poll(&stop, 1, RECOVERY_PERIOD_MS);
+        upkeep_step(&upkeep);
+        offer_again_if_due(p, registration);
+        (void)poll(&stop, 1, UPKEEP_PERIOD_MS);
     }
+    kvfs_client_stop(&p->client);
+    upkeep_fini(&upkeep);
     if (stop.fd >= 0)
         close(stop.fd);
 }
@@ -78,7 +122,7 @@ static int serve(struct plugin *p, struct err *why)
         log_event(LOG_LEVEL_INFO, "listening", "endpoint=%s prefix=%s", p->endpoint,
                   p->opts.prefix);
         process_notify("READY=1");
-        recover_until_stopped(p);
+        tend_until_stopped(p, path);
         log_event(LOG_LEVEL_INFO, "stopping", "effect=\"the volumes stay mounted\"");
     }
     grpc_server_free(registration);
@@ -99,7 +143,15 @@ static int run(struct plugin *p, struct err *why)
     err = paths_init(&p->paths, &p->opts, why);
     if (err == 0)
         err = exclude_others(&p->paths, why);
-    return err < 0 ? err : serve(p, why);
+    if (err == 0)
+        err = identify(p, why);
+    if (err == 0)
+        err = kvfs_client_open(&p->client, p->paths.config,
+                               p->paths.token_file[0] != '\0' ? p->paths.token_file : NULL, why);
+    if (err == 0)
+        err = serve(p, why);
+    kvfs_client_close(&p->client);
+    return err;
 }
 
 int main(int argc, char **argv)

@@ -2,40 +2,88 @@
  * node.c - compares each request with the volume's state, and takes the steps that are missing.
  *
  * The kubelet undoes a call that has timed out, but assumes that any other failure left nothing.
+ * It may omit any call after its own restart, and does not stage a volume again for a further pod.
  */
 #include "csi/plugin/node.h"
 
 #include <assert.h>
 #include <errno.h>
+#include <stdio.h>
 #include <string.h>
 
-#include "csi/plugin/fs_group.h"
-#include "csi/plugin/mounting.h"
+#include "csi/plugin/admission.h"
+#include "csi/plugin/loss.h"
+#include "csi/host/mounting.h"
 #include "csi/plugin/probe.h"
+#include "csi/plugin/publishing.h"
 #include "csi/plugin/staging.h"
 
-static const char *path_of(const struct volume_request *r)
+/* A request, and both possible mounts of its volume. */
+struct operation {
+    const struct volume_request *request;
+    const char *path; /* its target, or else its staging path */
+    struct volume mounts[N_MOUNT_RANKS];
+};
+
+static void operation_init(struct operation *op, struct plugin *p, const struct volume_request *r)
 {
-    return r->target[0] != '\0' ? r->target : r->spec.staging;
+    op->request = r;
+    op->path = r->target[0] != '\0' ? r->target : r->spec.staging;
+    for (enum mount_rank rank = 0; rank < N_MOUNT_RANKS; rank++)
+        volume_init(&op->mounts[rank], p, mount_name_of(r->handle, rank));
 }
 
-static bool is_staged_at(const struct volume *v, const char *path)
+static void operation_fini(struct operation *op)
 {
-    return v->state != VOLUME_UNSTAGED && strcmp(v->spec.staging, path) == 0;
+    for (enum mount_rank rank = 0; rank < N_MOUNT_RANKS; rank++)
+        volume_fini(&op->mounts[rank]);
 }
 
-static int add_record(struct volume *v, const struct mount_spec *spec, struct err *why)
+static struct mount_spec spec_for(const struct volume *v, const struct volume_request *r)
 {
-    int err;
+    struct mount_spec spec = r->spec;
+    size_t len = strlen(spec.staging);
 
-    /* Whether such a mount is alive is unknown, so its pods are left alone. */
-    if (volume_next_target(v, NULL) != NULL)
-        return err_set(why, -EBUSY, "%s was deleted; delete the volume's pods on this worker",
-                       v->record.dir);
-    err = record_save_spec(&v->record, spec);
-    if (err < 0)
-        return err_set(why, -EIO, "cannot write to %s: %s", v->record.dir, strerror(-err));
-    return volume_refresh(v, why);
+    (void)snprintf(spec.staging + len, sizeof(spec.staging) - len, "%s", v->name.suffix);
+    return spec;
+}
+
+static bool is_staged_for(const struct volume *v, const struct volume_request *r)
+{
+    return v->state != VOLUME_UNSTAGED && strcmp(v->spec.staging, spec_for(v, r).staging) == 0;
+}
+
+/* Returns a mount that was staged at another path than the request's, or NULL. */
+static const struct volume *find_stray(const struct operation *op)
+{
+    for (const struct volume *v = op->mounts; v < op->mounts + N_MOUNT_RANKS; v++) {
+        if (v->state != VOLUME_UNSTAGED && !is_staged_for(v, op->request))
+            return v;
+    }
+    return NULL;
+}
+
+/* Returns the mount that is bound at the request's path, or NULL. */
+static struct volume *find_owner(struct operation *op)
+{
+    for (struct volume *v = op->mounts; v < op->mounts + N_MOUNT_RANKS; v++) {
+        if (volume_owns(v, mount_table_find(&v->mounts, op->path)))
+            return v;
+    }
+    return NULL;
+}
+
+/* Readers and writers never share a mount: it could not be written, or would hold the tree. */
+static struct volume *choose(struct operation *op)
+{
+    bool reads_only = op->request->spec.sharing == SHARING_READ_ONLY;
+
+    for (struct volume *v = op->mounts; v < op->mounts + N_MOUNT_RANKS; v++) {
+        if (v->state != VOLUME_UNSTAGED && (v->spec.sharing == SHARING_READ_ONLY) == reads_only)
+            return v;
+    }
+    return &op->mounts[op->mounts[MOUNT_FIRST].state == VOLUME_UNSTAGED ? MOUNT_FIRST
+                                                                        : MOUNT_SECOND];
 }
 
 static bool is_idle(const struct volume *v)
@@ -43,157 +91,170 @@ static bool is_idle(const struct volume *v)
     return v->state == VOLUME_DOWN && volume_next_target(v, NULL) == NULL;
 }
 
-/*
- * A restarted kubelet stages again, with mountOptions that may have been edited. That must not fail
- * for running pods, so the new options wait for the next staging.
- */
-static int stage(struct volume *v, const struct volume_request *r, struct err *why)
+/* The mountOptions may have been edited. That must not fail running pods, so the new ones wait. */
+static int update_record(struct volume *v, const struct volume_request *r, struct err *why)
 {
-    int err = 0;
+    struct mount_spec spec = spec_for(v, r);
+    int err;
 
-    if (v->state != VOLUME_UNSTAGED && !is_staged_at(v, r->spec.staging))
-        return err_set(why, -EEXIST, "it is already staged at %s", v->spec.staging);
-    if (v->state == VOLUME_UNSTAGED || is_idle(v))
-        err = add_record(v, &r->spec, why);
-    else if (v->spec.sharing != r->spec.sharing)
+    if (v->state != VOLUME_UNSTAGED && !is_idle(v))
+        return 0;
+    /* Whether such a mount is alive is unknown, so its pods are left alone. */
+    if (volume_next_target(v, NULL) != NULL)
+        return err_set(why, -EBUSY, "%s was deleted; delete the volume's pods on this worker",
+                       v->record.dir);
+    err = record_save_spec(&v->record, &spec);
+    if (err < 0)
+        return err_set(why, -EIO, "cannot write to %s: %s", v->record.dir, strerror(-err));
+    return volume_refresh(v, why);
+}
+
+/* --- changes --- */
+
+static int stage(struct operation *op, struct err *why)
+{
+    const struct volume *stray = find_stray(op);
+    struct volume *v = choose(op);
+    int err;
+
+    if (stray != NULL)
+        return err_set(why, -EEXIST, "it is already staged at %s", stray->spec.staging);
+    err = update_record(v, op->request, why);
+    if (err < 0)
+        return err;
+    if (v->spec.sharing != op->request->spec.sharing)
         return err_set(why, -EEXIST, "it is already staged with another access mode");
-    if (err == 0)
-        err = staging_mount(v, why);
+    if (volume_next_target(v, NULL) != NULL) /* only the publish tells which pod is meant */
+        return 0;
+    err = staging_mount(v, why);
+    volume_postpone_end(v);
     if (err < 0 && err != -ETIMEDOUT && is_idle(v))
         (void)staging_end(v, NULL);
     return err;
 }
 
-static int unstage(struct volume *v, const struct volume_request *r, struct err *why)
+static int unstage(struct operation *op, struct err *why)
 {
-    const struct mount_entry *target = volume_next_target(v, NULL);
+    struct volume *end = op->mounts + N_MOUNT_RANKS;
+    int err = 0;
 
-    if (v->state != VOLUME_UNSTAGED && !is_staged_at(v, r->spec.staging))
+    if (find_stray(op) != NULL)
         return 0;
-    if (target != NULL)
-        return err_set(why, -EBUSY, "it is still published at %s", target->path);
-    v->spec = r->spec; /* a kill may have left parts of a record without one */
-    return staging_end(v, why);
-}
+    for (struct volume *v = op->mounts; v < end; v++) {
+        const struct mount_entry *target = volume_next_target(v, NULL);
 
-/* Returns 1 if the request's target exists already, 0 if it may be added, or -errno. */
-static int check_targets(const struct volume *v, const struct volume_request *r,
-                         enum mount_role guard, struct err *why)
-{
-    const struct mount_entry *other = NULL;
-
-    for (const struct mount_entry *m = NULL; (m = volume_next_target(v, m)) != NULL; other = m) {
-        if (strcmp(m->path, r->target) != 0)
-            continue;
-        if (m->role != guard)
-            return err_set(why, -EEXIST, "it is already published there with another readOnly");
-        return 1;
+        if (target != NULL)
+            return err_set(why, -EBUSY, "it is still published at %s", target->path);
     }
-    if (other != NULL && r->is_for_one_pod)
-        return err_set(why, -EBUSY, "it is ReadWriteOncePod, and in use at %s", other->path);
-    return 0;
-}
-
-/* The probe keeps the kubelet and the runtime from a mount on which their own calls would hang. */
-static int add_target(struct volume *v, const struct volume_request *r, enum mount_role guard,
-                      struct err *why)
-{
-    struct statfs usage;
-    int err = probe_volume(v, &usage, why);
-
-    if (err == 0 && r->group != NO_GROUP && !r->is_read_only)
-        err = fs_group_apply(v, r->group, why);
-    if (err == 0)
-        err = mounting_make_point(r->target, why);
-    if (err < 0)
-        return err;
-    err = mounting_guard(r->target, guard, v->handle, why);
-    if (err == 0)
-        err = staging_bind(v, r->target, guard, why);
-    if (err < 0)
-        (void)mounting_remove_point(r->target, v->deadline_us, NULL);
+    for (struct volume *v = op->mounts; err == 0 && v < end; v++) {
+        if (v->state == VOLUME_UNSTAGED) /* a kill or a reboot may have left the mount point */
+            v->spec = spec_for(v, op->request);
+        err = staging_end(v, why);
+    }
     return err;
 }
 
-static int publish(struct volume *v, const struct volume_request *r, struct err *why)
+static int publish(struct operation *op, struct err *why)
 {
-    enum mount_role guard = r->is_read_only ? ROLE_GUARD_RO : ROLE_GUARD_RW;
-    int exists, err;
+    const struct volume_request *r = op->request;
+    struct volume *owner = find_owner(op), *v = owner != NULL ? owner : choose(op);
+    int err;
 
-    if (!is_staged_at(v, r->spec.staging))
+    if (!is_staged_for(&op->mounts[MOUNT_FIRST], r) && !is_staged_for(&op->mounts[MOUNT_SECOND], r))
         return err_set(why, -EBUSY, "it is not staged at %s", r->spec.staging);
-    if (!r->is_read_only && r->spec.sharing != v->spec.sharing)
+    err = update_record(v, r, why);
+    if (err == 0 && !r->is_read_only && r->spec.sharing != v->spec.sharing)
         return err_set(why, -EBUSY, "it is staged with another access mode");
-    exists = check_targets(v, r, guard, why);
-    err = exists < 0 ? exists : staging_mount(v, why);
-    if (err < 0)
-        return err;
-    return exists ? staging_bind(v, r->target, guard, why) : add_target(v, r, guard, why);
+    return err < 0 ? err : publishing_add(v, r, why);
 }
 
-static int change(struct volume *v, enum request_kind kind, const struct volume_request *r,
-                  struct err *why)
+/* A loss fails the call after its work is done, so the kubelet's retry succeeds. */
+static int unpublish(struct operation *op, struct err *why)
 {
-    const struct mount_entry *top = mount_table_find(&v->mounts, path_of(r));
+    struct volume *owner = find_owner(op), *end = op->mounts + N_MOUNT_RANKS;
+    int err = mounting_remove_point(op->path, op->mounts[MOUNT_FIRST].deadline_us, why);
 
-    if (top != NULL && !volume_owns(v, top))
-        return err_set(why, -EBUSY, "something else is mounted at %s", top->path);
+    if (owner != NULL && admission_check(owner, op->path, NULL) == 0)
+        volume_postpone_end(owner);
+    for (struct volume *v = op->mounts; err == 0 && v < end; v++) {
+        admission_forget(v, op->path);
+        err = loss_take(v, why);
+    }
+    return err;
+}
+
+static int change(struct operation *op, enum request_kind kind, struct err *why)
+{
+    if (mount_table_find(&op->mounts[MOUNT_FIRST].mounts, op->path) != NULL &&
+        find_owner(op) == NULL)
+        return err_set(why, -EBUSY, "something else is mounted at %s", op->path);
     if (kind == REQUEST_STAGE)
-        return stage(v, r, why);
+        return stage(op, why);
     if (kind == REQUEST_UNSTAGE)
-        return unstage(v, r, why);
+        return unstage(op, why);
     if (kind == REQUEST_PUBLISH)
-        return publish(v, r, why);
+        return publish(op, why);
     assert(kind == REQUEST_UNPUBLISH);
-    return mounting_remove_point(r->target, v->deadline_us, why);
+    return unpublish(op, why);
 }
 
 int node_change(struct plugin *p, enum request_kind kind, const struct volume_request *r,
                 struct err *why)
 {
-    struct volume v;
-    int err = path_check_links(path_of(r), why);
+    struct operation op;
+    int err;
 
-    volume_init(&v, p, r->handle);
+    operation_init(&op, p, r);
+    err = path_check_links(op.path, why);
+    for (struct volume *v = op.mounts; err == 0 && v < op.mounts + N_MOUNT_RANKS; v++)
+        err = volume_lock(v, v->deadline_us, why);
+    for (struct volume *v = op.mounts; err == 0 && v < op.mounts + N_MOUNT_RANKS; v++) {
+        err = volume_refresh(v, why);
+        if (err == 0)
+            err = loss_review(v, why);
+    }
     if (err == 0)
-        err = volume_lock(&v, v.deadline_us, why);
-    if (err == 0)
-        err = volume_refresh(&v, why);
-    if (err == 0)
-        err = change(&v, kind, r, why);
-    volume_fini(&v);
+        err = change(&op, kind, why);
+    operation_fini(&op);
     return err < 0 ? err_wrap(why, err, "volume %s", r->handle) : 0;
 }
 
-static int examine(const struct volume *v, const char *path, struct volume_stats *out,
-                   struct err *why)
+/* --- statistics --- */
+
+static int examine(const struct volume *v, const char *path, struct volume_stats *out)
 {
     const struct mount_entry *top = mount_table_find(&v->mounts, path);
-    int err;
 
-    if (!volume_owns(v, top) && !is_staged_at(v, path))
-        return err_set(why, -ENOENT, "volume %s is not mounted at %s", v->handle, path);
-    *out = (struct volume_stats){.condition = {"the volume is mounted"}};
+    if (admission_check(v, path, &out->condition) < 0)
+        return -EBUSY;
     if (v->state != VOLUME_MOUNTED)
-        err = volume_explain(v, -EIO, &out->condition);
-    else if (top == NULL || top->device != v->device)
-        err = err_set(&out->condition, -EIO, "the pod's mount has ended");
-    else
-        err = probe_volume(v, &out->usage, &out->condition);
-    out->is_abnormal = err < 0;
-    return 0;
+        return volume_explain(v, -EIO, &out->condition);
+    if (top == NULL || top->device != v->device)
+        return err_set(&out->condition, -EIO, "the pod's mount has ended");
+    return probe_volume(v, &out->usage, &out->condition);
 }
 
 int node_stats(struct plugin *p, const struct volume_request *r, struct volume_stats *out,
                struct err *why)
 {
-    struct volume v;
-    int err;
+    const struct volume *found = NULL;
+    struct operation op;
+    int err = 0;
 
-    volume_init(&v, p, r->handle);
-    err = volume_refresh(&v, why);
-    if (err == 0)
-        err = examine(&v, path_of(r), out, why);
-    volume_fini(&v);
+    operation_init(&op, p, r);
+    for (struct volume *v = op.mounts; err == 0 && found == NULL && v < op.mounts + N_MOUNT_RANKS;
+         v++) {
+        err = volume_refresh(v, why);
+        if (err == 0 &&
+            (volume_owns(v, mount_table_find(&v->mounts, op.path)) || is_staged_for(v, r)))
+            found = v;
+    }
+    if (found != NULL) {
+        *out = (struct volume_stats){.condition = {"the volume is mounted"}};
+        out->is_abnormal = examine(found, op.path, out) < 0;
+    } else if (err == 0) {
+        err = err_set(why, -ENOENT, "volume %s is not mounted at %s", r->handle, op.path);
+    }
+    operation_fini(&op);
     return err;
 }

@@ -1,5 +1,5 @@
 /*
- * node.h - the operations of CSI's Node service. Any thread may call them. They block for
+ * node.h - the operations of CSI's Node service. Any thread may call them. They block for about
  * --timeout at most, can be repeated, and return 0, or -errno with *why.
  */
 #ifndef KVFS_CSI_PLUGIN_NODE_H

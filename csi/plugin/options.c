@@ -26,15 +26,18 @@ static int set_launcher(const struct cli_arg *arg, void *settings, struct err *w
     return 0;
 }
 
-static int set_timeout(const struct cli_arg *arg, void *settings, struct err *why)
+static int set_seconds(const struct cli_arg *arg, void *settings, struct err *why)
 {
-    struct plugin_options *o = settings;
+    uint64_t *seconds = cli_field(arg, settings);
 
-    if (!text_number(span_str(arg->value), TIMEOUT_MAX_S, &o->timeout_s) || o->timeout_s == 0)
-        return err_set(why, -EINVAL, "--timeout %s: it must be 1 to %u", arg->value, TIMEOUT_MAX_S);
+    if (!text_number(span_str(arg->value), (uint64_t)arg->option->max, seconds) || *seconds == 0)
+        return err_set(why, -EINVAL, "--%s %s: it must be 1 to %.0f", arg->name, arg->value,
+                       (double)arg->option->max);
     return 0;
 }
 
+#define SECONDS(member)                                                                            \
+    .set = set_seconds, .field = CLI_FIELD(struct plugin_options, member, uint64_t)
 #define TEXT(member)                                                                               \
     .set = cli_set_text, .field = CLI_FIELD(struct plugin_options, member, const char *)
 #define FLAG(member) .set = cli_set_true, .field = CLI_FIELD(struct plugin_options, member, bool)
@@ -45,17 +48,21 @@ static const struct cli_option general[] = {
      .help = "The cluster's configuration."},
     {.name = "token-file", .value = "FILE", TEXT(token_file),
      .fallback = "`" PLUGIN_TOKEN_FILE "`, if it exists",
-     .help = "The access token of the mounts, which should reach only the prefix."},
+     .help = "The access token of the plugin and its mounts, which should reach only the prefix."},
     {.name = "prefix", .value = "PREFIX", TEXT(prefix), .preset = VOLUME_PREFIX_DEFAULT,
      .help = "The directory that holds the volumes. It must be the same as the provisioner's."},
     {.name = "kubelet-dir", .value = "DIR", TEXT(kubelet_dir), .preset = "/var/lib/kubelet",
      .help = "The kubelet's root directory."},
     {.name = "node-name", .value = "NAME", TEXT(node_name), .fallback = "the host name",
      .help = "The id that the plugin reports for this worker."},
-    {.name = "timeout", .value = "SECONDS", .set = set_timeout, .preset = "25",
+    {.name = "timeout", .value = "SECONDS", SECONDS(timeout_s), .preset = "25",
      .min = 1, .max = TIMEOUT_MAX_S,
      .help = "Fail a call of the kubelet after this time.",
      .details = "Mounting and flushing continue, and the kubelet calls again."},
+    {.name = "idle-timeout", .value = "SECONDS", SECONDS(idle_timeout_s), .preset = "60",
+     .min = 1, .max = 86400,
+     .help = "End a mount that has had no pod for this long.",
+     .details = "The next pod mounts it again."},
     {.name = "kvfs", .value = "FILE", TEXT(kvfs), .fallback = "`kvfs` beside this program",
      .help = "The program that mounts."},
     {.name = "launcher", .value = "systemd|process", .set = set_launcher,
@@ -63,7 +70,7 @@ static const struct cli_option general[] = {
      .help = "Run each mount as a systemd unit, or as a detached process."},
     {.name = "run-dir", .value = "DIR", TEXT(run_dir), .preset = "/run/kvfs-csi",
      .help = "Where running mounts are recorded. It must outlive the plugin."},
-    {.name = "keep", .value = "HANDLE", TEXT(keep), .visibility = CLI_HIDDEN,
+    {.name = "keep", .value = "NAME", TEXT(keep), .visibility = CLI_HIDDEN,
      .help = "Run the mount of one volume."},
     {.name = "help", .letter = 'h', FLAG(help), .help = "Print the help."},
     {.name = "version", FLAG(version), .help = "Print the version."},
@@ -94,8 +101,6 @@ static int parse(int argc, char **argv, struct plugin_options *out, struct err *
         return err_set(why, -EINVAL, "%s needs a value", parser.culprit);
     if (parser.first_operand < argc)
         return err_set(why, -EINVAL, "unexpected argument %s", argv[parser.first_operand]);
-    if (out->keep != NULL && volume_check_handle(out->keep, why) < 0)
-        return -EINVAL;
     return volume_check_prefix(out->prefix, why);
 }
 

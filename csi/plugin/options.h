@@ -14,8 +14,8 @@ struct plugin_options {
     const char *config, *prefix, *kubelet_dir, *run_dir;
     const char *token_file, *node_name, *kvfs; /* NULL: not given */
     enum launcher launcher;
-    uint64_t timeout_s;
-    const char *keep; /* a handle: run as that volume's keeper */
+    uint64_t timeout_s, idle_timeout_s;
+    const char *keep; /* the name of a mount: run as its keeper */
 };
 
 extern const struct cli_section csi_plugin_options[];

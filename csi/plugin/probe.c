@@ -23,6 +23,7 @@
 struct probe {
     const struct volume *volume;
     struct statfs usage;
+    bool is_removed;
     char *status; /* memory that the child shares */
     size_t status_len;
 };
@@ -40,6 +41,7 @@ static int ask(void *data)
         return -errno;
     if (st.st_dev != p->volume->device)
         return -ENOTCONN;
+    p->is_removed = st.st_nlink == 0;
     fd = openat(root, ".kvfs/status", O_RDONLY | O_CLOEXEC);
     if (fd < 0)
         return -errno;
@@ -80,7 +82,11 @@ int probe_volume(const struct volume *v, struct statfs *out, struct err *why)
     err = child_run(ask, &p, sizeof(p), min_u64(v->deadline_us, clock_now_us() + LIMIT_US));
     if (err == 0) {
         *out = p.usage;
-        err = check_quorum(&p, why);
+        if (p.is_removed)
+            err =
+                err_set(why, -ESTALE, PROBE_REMOVED ", so this mount stays empty; delete the pod");
+        else
+            err = check_quorum(&p, why);
     } else if (err == -ETIMEDOUT) {
         err_set(why, err, "the mount does not respond; the kvfs cluster may be unreachable");
     } else {

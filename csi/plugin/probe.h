@@ -6,9 +6,11 @@
 
 #include "csi/plugin/volumes.h"
 
+#define PROBE_REMOVED "the volume's directory was removed or renamed"
+
 /*
  * v must be mounted. Blocks for a few seconds at most. 0, or -errno with *why; -ETIMEDOUT in an
- * outage. Even then, *out is written if the mount has responded.
+ * outage, and -ESTALE for PROBE_REMOVED. Even then, *out is written if the mount has responded.
  */
 int probe_volume(const struct volume *v, struct statfs *out, struct err *why);
 

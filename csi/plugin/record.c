@@ -1,6 +1,7 @@
 /* record.c - each file has one field in each line. Readers ignore further lines. */
 #include "csi/plugin/record.h"
 
+#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
@@ -14,9 +15,9 @@
 
 _Static_assert(sizeof(struct mount_spec) < FILE_CAP, "a spec fits into its file");
 
-void record_locate(struct volume_record *r, const char *run_dir, const char *handle)
+void record_locate(struct volume_record *r, const char *run_dir, const char *name)
 {
-    (void)snprintf(r->dir, sizeof(r->dir), "%s/%s", run_dir, handle);
+    (void)snprintf(r->dir, sizeof(r->dir), "%s/%s", run_dir, name);
 }
 
 static char *path_of(const struct volume_record *r, const char *name, char out[PATH_MAX])
@@ -30,13 +31,15 @@ static int save(const struct volume_record *r, const char *name, const char *tex
     char path[PATH_MAX], draft[PATH_MAX];
     int fd, err = 0;
 
-    (void)snprintf(draft, sizeof(draft), "%s/%s.new", r->dir, name);
+    (void)snprintf(draft, sizeof(draft), "%s/.draft-%d", r->dir, gettid());
     fd = open(draft, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
     if (fd < 0)
         return -errno;
     if (dprintf(fd, "%s", text) < 0 || rename(draft, path_of(r, name, path)) < 0)
         err = -errno;
     close(fd);
+    if (err < 0)
+        (void)unlink(draft);
     return err;
 }
 
@@ -159,11 +162,42 @@ int record_lock(const struct volume_record *r)
 
 void record_remove(const struct volume_record *r)
 {
-    static const char *const names[] = {"spec",       "spec.new",           "status",
-                                        "status.new", RECORD_NOTIFY_SOCKET, "lock"};
+    DIR *files = opendir(r->dir);
+
+    if (files == NULL)
+        return;
+    (void)unlinkat(dirfd(files), "spec", 0); /* first, so that a kill leaves it unstaged */
+    for (const struct dirent *entry; (entry = readdir(files)) != NULL;)
+        (void)unlinkat(dirfd(files), entry->d_name, 0);
+    closedir(files);
+    (void)rmdir(r->dir);
+}
+
+/* --- notes --- */
+
+int record_save_note(const struct volume_record *r, const char *name, const char *line)
+{
+    return mkdir(r->dir, 0700) < 0 && errno != EEXIST ? -errno : save(r, name, line);
+}
+
+/* A note that cannot be read still counts, since each stands for a danger. */
+bool record_has_note(const struct volume_record *r, const char *name, struct err *out)
+{
+    char room[FILE_CAP], path[PATH_MAX];
+    struct span rest = {0};
+
+    if (access(path_of(r, name, path), F_OK) < 0 && errno == ENOENT)
+        return false;
+    if (out != NULL) {
+        (void)load(r, name, room, &rest);
+        take_line(&rest, out->msg, sizeof(out->msg));
+    }
+    return true;
+}
+
+void record_remove_note(const struct volume_record *r, const char *name)
+{
     char path[PATH_MAX];
 
-    for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++)
-        (void)unlink(path_of(r, names[i], path));
-    (void)rmdir(r->dir);
+    (void)unlink(path_of(r, name, path));
 }

@@ -1,9 +1,10 @@
 /*
- * record.h - the files in RUN_DIR/HANDLE/, through which the plugin and a volume's keeper talk.
+ * record.h - the files in RUN_DIR/NAME/, through which the plugin and a mount's keeper talk.
  *
  *   spec     from the plugin: how to mount. It exists while the volume is staged.
  *   status   from the keeper: its phase, and the last complaint of kvfs.
  *   lock     locked while the keeper runs.
+ *   notes    one line each, under names that loss.c and admission.c define.
  *
  * A keeper outlives upgrades, so later releases must read these formats. Files are replaced
  * atomically, and never synced, since no mount survives a reboot. Functions return 0 or -errno.
@@ -11,12 +12,13 @@
 #ifndef KVFS_CSI_PLUGIN_RECORD_H
 #define KVFS_CSI_PLUGIN_RECORD_H
 
+#include "csi/plugin/mount_name.h"
 #include "csi/plugin/request.h"
 
 #define RECORD_NOTIFY_SOCKET "notify" /* the keeper's own */
 
 struct volume_record {
-    char dir[PATH_CAP + 1 + VOLUME_HANDLE_LEN_MAX];
+    char dir[PATH_CAP + sizeof(struct mount_name)];
 };
 
 enum keeper_phase {
@@ -33,7 +35,7 @@ struct keeper_status {
     pid_t pid;            /* 0: no keeper is running */
 };
 
-void record_locate(struct volume_record *r, const char *run_dir, const char *handle);
+void record_locate(struct volume_record *r, const char *run_dir, const char *name);
 int record_save_spec(const struct volume_record *r, const struct mount_spec *spec);
 int record_load_spec(const struct volume_record *r, struct mount_spec *out); /* -ENOENT: none */
 int record_save_status(const struct volume_record *r, const struct keeper_status *status);
@@ -42,5 +44,10 @@ void record_clear_status(const struct volume_record *r);
 /* Takes the lock until this process ends. -EAGAIN: another has it. */
 int record_lock(const struct volume_record *r);
 void record_remove(const struct volume_record *r);
+
+int record_save_note(const struct volume_record *r, const char *name, const char *line);
+/* True if the note exists. out may be NULL. */
+bool record_has_note(const struct volume_record *r, const char *name, struct err *out);
+void record_remove_note(const struct volume_record *r, const char *name);
 
 #endif

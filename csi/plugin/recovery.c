@@ -7,12 +7,12 @@
  */
 #include "csi/plugin/recovery.h"
 
-#include <dirent.h>
-
 #include "common/base/clock.h"
 #include "common/base/log.h"
+#include "csi/plugin/admission.h"
 #include "csi/plugin/containers.h"
-#include "csi/plugin/mounting.h"
+#include "csi/plugin/loss.h"
+#include "csi/host/mounting.h"
 #include "csi/plugin/staging.h"
 
 #define RETRY_US 3000000u
@@ -31,43 +31,45 @@ static int retire_subpaths(const struct volume *v, struct err *why)
             continue;
         err = mounting_detach(m->path, v->deadline_us, why);
         if (err == 0)
-            err = mounting_guard(m->path, ROLE_GUARD_RO, v->handle, why);
+            err = mounting_guard(m->path, ROLE_GUARD_RO, v->name.text, why);
     }
     return err;
 }
 
-static int rebind(const struct volume *v, struct err *why)
+static int rebind(struct volume *v, struct err *why)
 {
+    const struct mount_entry *m = NULL;
     int err = retire_subpaths(v, why);
 
-    for (const struct mount_entry *m = NULL; err == 0 && (m = volume_next_target(v, m)) != NULL;) {
-        const struct mount_entry *top = mount_table_find(&v->mounts, m->path);
-
-        if (!volume_owns(v, top) || top->device == v->device)
+    if (err == 0)
+        err = admission_review(v, why);
+    while (err == 0 && (m = admission_next_target(v, m)) != NULL) {
+        if (!volume_owns(v, mount_table_find(&v->mounts, m->path)) || volume_serves(v, m))
             continue;
         err = staging_bind(v, m->path, m->role, why);
         if (err == 0)
-            log_event(LOG_LEVEL_INFO, "recovered", "volume=%s target=%s", v->handle, m->path);
+            log_event(LOG_LEVEL_INFO, "recovered", "volume=%s target=%s", v->name.text, m->path);
     }
     return err < 0 ? err : containers_kill_stale(v, why);
 }
 
-/* Without a pod, a new mount could only take the tree from a worker that needs it. */
+/* Without an admitted pod, a new mount could only take the tree from a worker that needs it. */
 static int restart(struct volume *v, struct err *why)
 {
-    int err;
+    int err = containers_kill_stale(v, why); /* first, since the review fails in an outage */
 
+    if (err == 0)
+        err = admission_review(v, why);
+    if (err == 0 && admission_has_pods(v)) {
+        log_event(LOG_LEVEL_WARN, "mount-ended", "volume=%s reason=%s effect=\"mounts again\"",
+                  v->name.text, log_text(v->keeper.complaint.msg));
+        err = staging_start(v, why);
+    }
     v->memory->retry_us = clock_now_us() + RETRY_US;
-    if (volume_next_target(v, NULL) == NULL)
-        return 0;
-    log_event(LOG_LEVEL_WARN, "mount-ended", "volume=%s reason=%s effect=\"mounts again\"",
-              v->handle, log_text(v->keeper.complaint.msg));
-    err = staging_start(v, why);
     return err < 0 ? err : retire_subpaths(v, why);
 }
 
-/* Reads no mount table, so that idle volumes cost little. */
-static bool is_due(struct volume *v)
+bool recovery_is_due(struct volume *v)
 {
     unsigned n;
 
@@ -81,39 +83,19 @@ static bool is_due(struct volume *v)
     return (n & (n - 1)) == 0;
 }
 
-static void advance(struct volume *v)
+void recovery_advance(struct volume *v)
 {
     struct err why;
-    int err = volume_refresh(v, &why);
+    int err = loss_review(v, &why);
 
     if (err == 0 && v->state == VOLUME_DOWN)
         err = restart(v, &why);
     else if (err == 0 && v->state == VOLUME_MOUNTED)
         err = rebind(v, &why);
     if (err < 0) {
-        log_event(LOG_LEVEL_ERROR, "recovery-failed", "volume=%s reason=%s", v->handle,
+        log_event(LOG_LEVEL_ERROR, "recovery-failed", "volume=%s reason=%s", v->name.text,
                   log_text(why.msg));
         v->memory->n_checks = 0;
         v->memory->retry_us = clock_now_us() + RETRY_US;
     }
-}
-
-void recovery_step(struct plugin *p)
-{
-    DIR *records = opendir(p->paths.run_dir);
-    const struct dirent *entry;
-
-    if (records == NULL)
-        return;
-    while ((entry = readdir(records)) != NULL) {
-        struct volume v;
-
-        if (volume_check_handle(entry->d_name, NULL) < 0)
-            continue;
-        volume_init(&v, p, entry->d_name);
-        if (volume_lock(&v, 0, NULL) == 0 && is_due(&v))
-            advance(&v);
-        volume_fini(&v);
-    }
-    closedir(records);
 }

@@ -4,9 +4,9 @@
 
 #include "csi/plugin/volumes.h"
 
-#define RECOVERY_PERIOD_MS 500
-
-/* Advances each volume that is not locked by one step, and logs failures. Waits for no mount. */
-void recovery_step(struct plugin *p);
+/* v must be locked. Call it once a period. It reads no mount table, so it costs little. */
+bool recovery_is_due(struct volume *v);
+/* Takes one step, and logs a failure. v must be refreshed too. Waits for kvfs, but for no mount. */
+void recovery_advance(struct volume *v);
 
 #endif

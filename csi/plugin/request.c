@@ -2,7 +2,6 @@
 #include "csi/plugin/request.h"
 
 #include <errno.h>
-#include <stdio.h>
 #include <string.h>
 
 #include "common/base/log.h"
@@ -76,13 +75,6 @@ static int read_mode(struct parser *p, Pb__Mode mode)
     }
 }
 
-static void add_option(struct mount_spec *spec, const char *option)
-{
-    size_t len = strlen(spec->options);
-
-    (void)snprintf(spec->options + len, sizeof(spec->options) - len, ",%s", option);
-}
-
 static int read_mount(struct parser *p, const Pb__Mount *m)
 {
     uint64_t group = NO_GROUP;
@@ -100,12 +92,8 @@ static int read_mount(struct parser *p, const Pb__Mount *m)
         char option[VOLUME_OPTION_LEN_MAX + 1];
 
         if (copy_text(p, "a mount option", m->options[i], option, sizeof(option)) < 0 ||
-            volume_check_mount_option(option, p->why) < 0)
+            volume_add_option(p->out->spec.options, &p->out->spec.sharing, option, p->why) < 0)
             return -EINVAL;
-        if (strcmp(option, "ro") == 0)
-            p->out->spec.sharing = SHARING_READ_ONLY;
-        else
-            add_option(&p->out->spec, option);
     }
     return 0;
 }
@@ -143,10 +131,7 @@ static int read_attributes(struct parser *p, Pb__Attribute *const *attributes, s
         if (strcmp(name, VOLUME_WRITE_BEHIND) == 0)
             writes_behind = strcmp(value, "true") == 0;
     }
-    if (spec->sharing == SHARING_EXCLUSIVE)
-        add_option(spec, writes_behind ? "exclusive,writebehind" : "exclusive");
-    if (spec->sharing == SHARING_READ_ONLY)
-        add_option(spec, "ro");
+    volume_finish_options(spec->options, spec->sharing, writes_behind);
     return 0;
 }
 
@@ -160,9 +145,11 @@ static int read_stage(struct parser *p, const Pb__Stage *m)
 
 static int read_publish(struct parser *p, const Pb__Publish *m)
 {
-    if (read_handle(p, m->handle) < 0 || read_path(p, PATH_STAGING, m->staging) < 0 ||
-        read_path(p, PATH_TARGET, m->target) < 0 || read_capability(p, m->capability) < 0)
+    if (read_handle(p, m->handle) < 0 || read_path(p, PATH_TARGET, m->target) < 0 ||
+        read_capability(p, m->capability) < 0)
         return -EINVAL;
+    if (read_path(p, PATH_STAGING, m->staging) < 0)
+        return m->staging.len == 0 ? -EBUSY : -EINVAL;
     p->out->is_read_only = m->read_only || p->out->spec.sharing == SHARING_READ_ONLY;
     return read_attributes(p, m->attributes, m->n_attributes);
 }
@@ -171,9 +158,11 @@ static int read_place(struct parser *p, enum request_kind kind, const Pb__Place 
 {
     if (read_handle(p, m->handle) < 0)
         return -EINVAL;
-    if (kind == REQUEST_STATS && read_path(p, PATH_STAGING, m->path) == 0)
+    if (kind != REQUEST_STATS)
+        return read_path(p, kind == REQUEST_UNSTAGE ? PATH_STAGING : PATH_TARGET, m->path);
+    if (read_path(p, PATH_STAGING, m->path) == 0 || read_path(p, PATH_TARGET, m->path) == 0)
         return 0;
-    return read_path(p, kind == REQUEST_UNSTAGE ? PATH_STAGING : PATH_TARGET, m->path);
+    return m->path.len == 0 ? -EINVAL : -ENOENT;
 }
 
 int volume_request_parse(const struct paths *paths, enum request_kind kind, struct span message,

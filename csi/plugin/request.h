@@ -7,15 +7,11 @@
 
 #define NO_GROUP ((gid_t)-1)
 
-/* Records store these numbers. */
-enum sharing { SHARING_READ_ONLY = 0, SHARING_SHARED = 1, SHARING_EXCLUSIVE = 2 };
-
 /* How a volume is to be mounted. */
 struct mount_spec {
     char staging[PATH_CAP];
     enum sharing sharing;
-    /* What the volume adds to the options of all mounts, each after a comma. */
-    char options[(VOLUME_OPTIONS_MAX + 1) * (VOLUME_OPTION_LEN_MAX + 1)];
+    char options[VOLUME_OPTIONS_CAP]; /* of volume_finish_options() */
 };
 
 enum request_kind {
@@ -35,7 +31,7 @@ struct volume_request {
     gid_t group; /* the pod's fsGroup, or NO_GROUP */
 };
 
-/* 0, or -EINVAL with *why. */
+/* 0, or with *why the error that CSI prescribes: -EINVAL, -ENOENT or -EBUSY. */
 int volume_request_parse(const struct paths *paths, enum request_kind kind, struct span message,
                          struct volume_request *out, struct err *why);
 

@@ -2,15 +2,16 @@
 #include "csi/plugin/services.h"
 
 #include <errno.h>
-#include <stdio.h>
 #include <string.h>
-#include <unistd.h>
 
+#include "common/base/clock.h"
 #include "common/base/log.h"
 #include "common/base/minmax.h"
 #include "common/proto/version.h"
 #include "csi/plugin/messages.pb-c.h"
 #include "csi/plugin/node.h"
+
+#define OFFER_PAUSE_US 3000000u
 
 /* The generated initializers cast const away, so messages are set up by their functions. */
 
@@ -46,7 +47,7 @@ static int get_registration(const struct call *c)
     return respond(c, &m.base);
 }
 
-/* After a failure, the kubelet tries again by itself. */
+/* After a failure, the kubelet tries again only if the socket is new. */
 static int note_registration(const struct call *c)
 {
     Pb__RegistrationStatus *m =
@@ -58,6 +59,7 @@ static int note_registration(const struct call *c)
         log_event(LOG_LEVEL_INFO, "registered", "driver=" CSI_DRIVER_NAME);
     else
         log_event(LOG_LEVEL_ERROR, "not-registered", "reason=%s", log_text(m->error));
+    c->plugin->offer_us = m->registered ? 0 : clock_now_us() + OFFER_PAUSE_US;
     pb__registration_status__free_unpacked(m, NULL);
     return 0;
 }
@@ -81,15 +83,10 @@ static int respond_empty(const struct call *c)
 
 static int get_node_info(const struct call *c)
 {
-    char name[256];
     Pb__NodeInfo m;
 
-    if (c->plugin->opts.node_name != NULL)
-        (void)snprintf(name, sizeof(name), "%s", c->plugin->opts.node_name);
-    else if (gethostname(name, sizeof(name)) < 0)
-        return err_set(c->why, -EIO, "cannot read the host name: %s", strerror(errno));
     pb__node_info__init(&m);
-    m.node_id = name;
+    m.node_id = c->plugin->node_name;
     return respond(c, &m.base);
 }
 

@@ -3,17 +3,22 @@
 
 #include <errno.h>
 #include <signal.h>
+#include <string.h>
 
 #include "csi/plugin/containers.h"
 #include "csi/plugin/fs_group.h"
 #include "csi/plugin/launcher.h"
-#include "csi/plugin/mounting.h"
+#include "csi/plugin/loss.h"
+#include "csi/host/mounting.h"
+#include "csi/plugin/presence.h"
 
 /* Dead targets stay until the new mount is ready, because no container can start on them. */
 int staging_start(struct volume *v, struct err *why)
 {
-    int err = containers_kill_stale(v, why);
+    int err = loss_review(v, why);
 
+    if (err == 0)
+        err = containers_kill_stale(v, why);
     fs_group_cancel(v);
     v->memory->n_checks = 0;
     if (err == 0 && volume_owns(v, mount_table_find(&v->mounts, v->spec.staging)))
@@ -23,6 +28,13 @@ int staging_start(struct volume *v, struct err *why)
     return err < 0 ? err : launch_keeper(v, why);
 }
 
+static int explain_failure(const struct volume *v, struct err *why)
+{
+    bool is_absent = strstr(v->keeper.complaint.msg, "subdir: no such directory") != NULL;
+
+    return volume_explain(v, is_absent ? -ENOENT : -EBUSY, why);
+}
+
 int staging_mount(struct volume *v, struct err *why)
 {
     bool has_started = v->state == VOLUME_STARTING;
@@ -30,7 +42,7 @@ int staging_mount(struct volume *v, struct err *why)
 
     while (err == 0 && v->state != VOLUME_MOUNTED) {
         if (v->state == VOLUME_DOWN && has_started)
-            return volume_explain(v, -EBUSY, why);
+            return explain_failure(v, why);
         if (v->state == VOLUME_DOWN) {
             has_started = true;
             err = staging_start(v, why);
@@ -54,7 +66,9 @@ int staging_bind(const struct volume *v, const char *target, enum mount_role gua
     if (top == NULL || !volume_owns(v, top)) {
         err = err_set(why, -EIO, "%s is no longer a mount of this volume", target);
     } else if (top->device != v->device) {
-        if (top->role == ROLE_VOLUME)
+        if (guard == ROLE_GUARD_RW)
+            err = loss_expect_flush(v, why);
+        if (err == 0 && top->role == ROLE_VOLUME)
             err = mounting_detach(target, v->deadline_us, why);
         if (err == 0)
             err = mounting_bind(v->spec.staging, v->device, target, guard == ROLE_GUARD_RO, why);
@@ -74,25 +88,36 @@ static int await_exit(struct volume *v, struct err *why)
     return err;
 }
 
-/* A signal would limit the final flush to seconds, so only a mount without data gets one. */
-int staging_end(struct volume *v, struct err *why)
+int staging_abort(struct volume *v, struct err *why)
 {
-    bool was_serving = v->keeper.pid != 0 && v->keeper.phase == KEEPER_MOUNTED;
-    int err = 0;
+    fs_group_cancel(v);
+    if (v->keeper.pid != 0)
+        (void)kill(v->keeper.pid, SIGTERM);
+    return await_exit(v, why);
+}
+
+/* A signal would limit the final flush to seconds, so only a mount without data gets one. */
+int staging_release(struct volume *v, struct err *why)
+{
+    int err = v->state == VOLUME_STARTING ? staging_abort(v, why) : 0;
 
     fs_group_cancel(v);
-    if (v->state == VOLUME_STARTING) {
-        (void)kill(v->keeper.pid, SIGTERM);
-        err = await_exit(v, why);
-    }
+    return err < 0 ? err : mounting_remove_point(v->spec.staging, v->deadline_us, why);
+}
+
+int staging_end(struct volume *v, struct err *why)
+{
+    int err = staging_release(v, why);
+
     if (err == 0)
-        err = mounting_remove_point(v->spec.staging, v->deadline_us, why);
-    if (err == 0)
         err = await_exit(v, why);
+    if (err == 0)
+        err = loss_review(v, why);
     if (err < 0)
         return err;
-    record_remove(&v->record);
-    if (was_serving && v->keeper.phase != KEEPER_FINISHED) /* the kubelet's retry succeeds */
-        return err_set(why, -EIO, "the final flush has failed: %s", v->keeper.complaint.msg);
-    return 0;
+    if (v->state != VOLUME_UNSTAGED)
+        presence_withdraw(v);
+    err = loss_take(v, why);
+    record_remove(&v->record); /* so the kubelet's retry succeeds */
+    return err;
 }

@@ -8,10 +8,14 @@
 #include <unistd.h>
 
 #include "common/base/clock.h"
+#include "common/base/minmax.h"
+
+#define LEDGER_TIMEOUT_MIN_MS 1000u
+#define LEDGER_TIMEOUT_MAX_MS 10000u
 
 struct slot {
     struct list link;
-    char handle[VOLUME_HANDLE_LEN_MAX + 1];
+    struct mount_name name;
     bool is_locked;
     struct volume_memory memory;
 };
@@ -38,11 +42,11 @@ void volumes_fini(struct plugin *p)
     pthread_mutex_destroy(&p->lock);
 }
 
-void volume_init(struct volume *v, struct plugin *p, const char *handle)
+void volume_init(struct volume *v, struct plugin *p, struct mount_name name)
 {
-    *v = (struct volume){.plugin = p, .handle = handle};
+    *v = (struct volume){.plugin = p, .name = name};
     v->deadline_us = clock_now_us() + p->opts.timeout_s * 1000000;
-    record_locate(&v->record, p->paths.run_dir, handle);
+    record_locate(&v->record, p->paths.run_dir, name.text);
 }
 
 void volume_fini(struct volume *v)
@@ -60,18 +64,24 @@ void volume_fini(struct volume *v)
     mount_table_fini(&v->mounts);
 }
 
-static struct slot *find_or_add_locked(struct plugin *p, const char *handle)
+static uint64_t idle_deadline_us(const struct plugin *p)
+{
+    return clock_now_us() + p->opts.idle_timeout_s * 1000000;
+}
+
+static struct slot *find_or_add_locked(struct plugin *p, const struct mount_name *name)
 {
     struct slot *s;
 
     for (struct list *at = p->slots.next; at != &p->slots; at = at->next) {
         s = container_of(at, struct slot, link);
-        if (strcmp(s->handle, handle) == 0)
+        if (strcmp(s->name.text, name->text) == 0)
             return s;
     }
     s = calloc(1, sizeof(*s));
     if (s != NULL) {
-        (void)snprintf(s->handle, sizeof(s->handle), "%s", handle);
+        s->name = *name;
+        s->memory.idle_us = idle_deadline_us(p);
         list_insert(&p->slots, &s->link);
     }
     return s;
@@ -83,7 +93,7 @@ int volume_lock(struct volume *v, uint64_t until_us, struct err *why)
         struct slot *s;
 
         pthread_mutex_lock(&v->plugin->lock);
-        s = find_or_add_locked(v->plugin, v->handle);
+        s = find_or_add_locked(v->plugin, &v->name);
         if (s != NULL && !s->is_locked) {
             s->is_locked = true;
             v->memory = &s->memory;
@@ -95,9 +105,23 @@ int volume_lock(struct volume *v, uint64_t until_us, struct err *why)
     return v->memory != NULL ? 0 : err_set(why, -EALREADY, "another operation is in progress");
 }
 
+void volume_postpone_end(struct volume *v)
+{
+    v->memory->idle_us = idle_deadline_us(v->plugin);
+}
+
+struct ledger volume_ledger(const struct volume *v)
+{
+    uint64_t left_ms = (v->deadline_us - min_u64(clock_now_us(), v->deadline_us)) / 1000;
+
+    return (struct ledger){
+        v->plugin->client.cluster, v->plugin->opts.prefix,
+        (uint32_t)min_u64(max_u64(left_ms, LEDGER_TIMEOUT_MIN_MS), LEDGER_TIMEOUT_MAX_MS)};
+}
+
 bool volume_owns(const struct volume *v, const struct mount_entry *m)
 {
-    return m != NULL && strcmp(m->handle, v->handle) == 0;
+    return m != NULL && strcmp(m->name, v->name.text) == 0;
 }
 
 static void classify(struct volume *v)
@@ -164,4 +188,11 @@ const struct mount_entry *volume_next_target(const struct volume *v,
             return m;
     }
     return NULL;
+}
+
+bool volume_serves(const struct volume *v, const struct mount_entry *target)
+{
+    const struct mount_entry *top = mount_table_find(&v->mounts, target->path);
+
+    return v->state == VOLUME_MOUNTED && top != NULL && top->device == v->device;
 }

@@ -12,6 +12,7 @@
 
 #include "csi/kube/event.h"
 #include "csi/provisioner/draft.h"
+#include "csi/provisioner/mount_check.h"
 #include "csi/provisioner/rules.h"
 #include "csi/provisioner/size.h"
 
@@ -90,6 +91,8 @@ static int create_from_class(struct pass *p, const struct directory *dir, json_t
     err = kube_get(p->kube, KUBE_CLASS, name, &class, &p->why);
     if (err == 0)
         err = claim_check(p->object, class, &p->why);
+    if (err == 0)
+        err = mount_check(p->kvfs, p->object, class, &p->why);
     if (err == 0 && !claim_awaits_consumer(p->object, class)) {
         err = create_storage(p, dir);
         if (err == 0)
@@ -113,12 +116,7 @@ static int confirm(struct pass *p, json_t **volume)
     if (strcmp(kube_annotation(*volume, STATE_ANNOTATION), STATE_CREATED) != 0)
         return 0;
     err = hold_claim(p);
-    if (err < 0)
-        return err;
-    return kube_patch(
-        p->kube, KUBE_VOLUME, volume,
-        json_pack("{s:{s:{s:s}}}", "metadata", "annotations", STATE_ANNOTATION, STATE_CONFIRMED),
-        &p->why);
+    return err < 0 ? err : volume_confirm(p, volume);
 }
 
 static int finish(struct pass *p, const struct directory *dir, json_t **volume)

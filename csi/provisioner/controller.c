@@ -12,20 +12,29 @@
 #include "common/base/minmax.h"
 #include "csi/kube/event.h"
 #include "csi/kube/watch.h"
+#include "csi/provisioner/holders.h"
 #include "csi/provisioner/queue.h"
 #include "csi/provisioner/rules.h"
 
 #define RECONNECT_MIN_MS 200U
 #define RECONNECT_MAX_MS 10000U
 
-enum { WATCHER, WORKER, N_THREADS };
+#define N_THREADS 9U
+#define WATCHER 0U /* the other threads are workers */
+
+_Static_assert(QUEUE_WAIT_MS == HOLDERS_PERIOD_MS, "a waiting pass checks the holders");
+
+struct thread {
+    struct controller *controller;
+    struct kube *kube;
+    pthread_t id;
+};
 
 struct controller {
     struct controller_opts opts;
     enum kube_kind kind;
     struct queue *queue;
-    struct kube *kube[N_THREADS];
-    pthread_t threads[N_THREADS];
+    struct thread threads[N_THREADS];
     unsigned n_started;
 };
 
@@ -50,12 +59,12 @@ static void list_and_watch(struct controller *c)
     struct kube_watch watch = {.kind = c->kind, .visit = notice, .arg = c};
     const char *kind = c->kind == KUBE_CLAIM ? "claims" : "volumes";
     struct err why = {"out of memory"};
-    int err = kube_list(c->kube[WATCHER], &watch, &why);
+    int err = kube_list(c->threads[WATCHER].kube, &watch, &why);
 
     if (err == 0)
         log_event(LOG_LEVEL_INFO, "watching", "kind=%s", kind);
     while (err == 0) {
-        err = kube_watch(c->kube[WATCHER], &watch, &why);
+        err = kube_watch(c->threads[WATCHER].kube, &watch, &why);
         if (err == 0 && stops_within(c, RECONNECT_MIN_MS))
             err = -EINTR;
     }
@@ -66,7 +75,7 @@ static void list_and_watch(struct controller *c)
 
 static void *run_watcher(void *arg)
 {
-    struct controller *c = arg;
+    struct controller *c = ((struct thread *)arg)->controller;
     uint64_t delay_ms = 0;
 
     while (!stops_within(c, delay_ms)) {
@@ -81,7 +90,7 @@ static void *run_watcher(void *arg)
     return NULL;
 }
 
-/* --- the worker --- */
+/* --- the workers --- */
 
 static void report_failure(struct pass *p, struct kube_name name, int err)
 {
@@ -100,10 +109,15 @@ static void report_failure(struct pass *p, struct kube_name name, int err)
                   log_text(name.space), log_text(name.name), log_text(p->why.msg));
 }
 
-static enum work_result run_pass(void *arg, struct kube_name name)
+static enum work_result run_pass(void *arg, struct kube_name name, struct buf *memory)
 {
-    struct controller *c = arg;
-    struct pass p = {.kube = c->kube[WORKER], .cluster = c->opts.cluster, .prefix = c->opts.prefix};
+    const struct thread *t = arg;
+    const struct controller *c = t->controller;
+    struct pass p = {.kube = t->kube,
+                     .cluster = c->opts.cluster,
+                     .prefix = c->opts.prefix,
+                     .kvfs = c->opts.kvfs,
+                     .sightings = memory};
     int err = kube_get(p.kube, c->kind, name, &p.object, &p.why);
     enum work_result result = WORK_DONE;
 
@@ -111,7 +125,9 @@ static enum work_result run_pass(void *arg, struct kube_name name)
         return WORK_DONE;
     if (err == 0)
         err = c->kind == KUBE_CLAIM ? claim_pass(&p) : volume_pass(&p);
-    if (err < 0)
+    if (err == HOLDERS_UNDECIDED)
+        result = WORK_WAITING;
+    else if (err < 0)
         result = err == -ESTALE || err == -EINPROGRESS ? WORK_UNFINISHED : WORK_FAILED;
     if (result == WORK_FAILED && !stops_within(c, 0))
         report_failure(&p, name, err);
@@ -121,9 +137,9 @@ static enum work_result run_pass(void *arg, struct kube_name name)
 
 static void *run_worker(void *arg)
 {
-    struct controller *c = arg;
+    struct thread *t = arg;
 
-    queue_run(c->queue, run_pass, c);
+    queue_run(t->controller->queue, run_pass, t);
     return NULL;
 }
 
@@ -139,8 +155,10 @@ int controller_new(const struct controller_opts *opts, enum kube_kind kind, stru
         return -ENOMEM;
     *c = (struct controller){.opts = *opts, .kind = kind};
     err = queue_new(&c->queue);
-    for (unsigned i = 0; err == 0 && i < N_THREADS; i++)
-        err = kube_new(&opts->kube, &c->kube[i], why);
+    for (unsigned i = 0; err == 0 && i < N_THREADS; i++) {
+        c->threads[i].controller = c;
+        err = kube_new(&opts->kube, &c->threads[i].kube, why);
+    }
     if (err < 0)
         controller_free(c);
     else
@@ -151,11 +169,12 @@ int controller_new(const struct controller_opts *opts, enum kube_kind kind, stru
 int controller_start(struct controller *c)
 {
     for (unsigned i = 0; i < N_THREADS; i++) {
-        int code = pthread_create(&c->threads[i], NULL, i == WATCHER ? run_watcher : run_worker, c);
+        struct thread *t = &c->threads[i];
+        int code = pthread_create(&t->id, NULL, i == WATCHER ? run_watcher : run_worker, t);
 
         if (code != 0)
             return -code;
-        (void)pthread_setname_np(c->threads[i], i == WATCHER ? "kube-watcher" : "kube-worker");
+        (void)pthread_setname_np(t->id, i == WATCHER ? "kube-watcher" : "kube-worker");
         c->n_started++;
     }
     return 0;
@@ -169,8 +188,8 @@ void controller_free(struct controller *c)
         queue_stop(c->queue);
     for (unsigned i = 0; i < N_THREADS; i++) {
         if (i < c->n_started)
-            pthread_join(c->threads[i], NULL);
-        kube_free(c->kube[i]);
+            pthread_join(c->threads[i].id, NULL);
+        kube_free(c->threads[i].kube);
     }
     queue_free(c->queue);
     free(c);

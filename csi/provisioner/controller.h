@@ -1,4 +1,4 @@
-/* controller.h - two threads for one kind of object: one watches, and the other runs the passes. */
+/* controller.h - the threads for one kind of object: one watches, and the others run passes. */
 #ifndef KVFS_CSI_PROVISIONER_CONTROLLER_H
 #define KVFS_CSI_PROVISIONER_CONTROLLER_H
 
@@ -10,7 +10,7 @@ struct controller;
 struct controller_opts {
     struct kube_opts kube;
     struct cluster *cluster;
-    const char *prefix;
+    const char *prefix, *kvfs;
 };
 
 /* kind: KUBE_CLAIM or KUBE_VOLUME. These two return 0 or -errno, and do not block. */

@@ -5,10 +5,7 @@
 #ifndef KVFS_CSI_PROVISIONER_DIRECTORY_H
 #define KVFS_CSI_PROVISIONER_DIRECTORY_H
 
-#include "common/base/buf.h"
-#include "csi/base/volume.h"
-
-struct cluster;
+#include "csi/base/ledger.h"
 
 struct directory {
     struct cluster *cluster; /* borrowed, as is prefix */
@@ -20,6 +17,11 @@ struct directory {
 /* The prefix must be valid. -EINVAL: the handle is not. */
 int directory_init(struct directory *dir, struct cluster *cluster, const char *prefix,
                    const char *handle, struct err *why);
+
+static inline struct ledger directory_ledger(const struct directory *dir)
+{
+    return (struct ledger){.cluster = dir->cluster, .prefix = dir->prefix};
+}
 
 struct directory_state {
     enum { DIRECTORY_ABSENT, DIRECTORY_OWN, DIRECTORY_FOREIGN } owner;

@@ -1,7 +1,5 @@
-/* draft.c - the JSON of a new PersistentVolume. */
+/* draft.c - the JSON of new PersistentVolumes and claims. */
 #include "csi/provisioner/draft.h"
-
-#include <string.h>
 
 #include "csi/provisioner/rules.h"
 
@@ -53,13 +51,11 @@ static json_t *access_modes(const json_t *claim)
 {
     static const char *const order[] = {"ReadWriteMany", "ReadWriteOnce", "ReadWriteOncePod",
                                         "ReadOnlyMany"};
-    const json_t *wanted = kube_member(claim, "spec.accessModes");
     json_t *modes = json_array();
 
     for (size_t i = 0; i < sizeof(order) / sizeof(order[0]); i++)
-        for (size_t k = 0; k < json_array_size(wanted); k++)
-            if (strcmp(kube_string(json_array_get(wanted, k)), order[i]) == 0)
-                modes = appended(modes, json_string(order[i]));
+        if (claim_has_mode(claim, order[i]))
+            modes = appended(modes, json_string(order[i]));
     return modes;
 }
 
@@ -114,3 +110,37 @@ json_t *draft_abandoned_volume(const struct directory *dir, const json_t *claim)
 {
     return basic_volume(dir, claim, STATE_ABANDONED);
 }
+
+/* clang-format off */
+json_t *draft_adopted_volume(const struct directory *dir, const json_t *description)
+{
+    json_t *spec = merged(json_deep_copy(description), json_pack("{s:s, s:{s:s, s:s}}",
+        "persistentVolumeReclaimPolicy", "Retain",
+        "csi", "driver", CSI_DRIVER_NAME, "volumeHandle", dir->handle));
+
+    return json_pack("{s:s, s:s, s:{s:s, s:{s:s, s:s}}, s:o}",
+        "apiVersion", "v1",
+        "kind", "PersistentVolume",
+        "metadata",
+            "name", dir->handle,
+            "annotations",
+                PROVISIONED_BY_ANNOTATION, CSI_DRIVER_NAME,
+                DIRECTORY_ANNOTATION, dir->key,
+        "spec", spec);
+}
+
+json_t *draft_adopting_claim(const struct directory *dir, const json_t *description)
+{
+    return json_pack("{s:s, s:s, s:{s:s, s:s}, s:{s:s, s:s, s:O*, s:{s:{s:s}}}}",
+        "apiVersion", "v1",
+        "kind", "PersistentVolumeClaim",
+        "metadata",
+            "namespace", kube_text(description, "claimRef.namespace"),
+            "name", kube_text(description, "claimRef.name"),
+        "spec",
+            "volumeName", dir->handle,
+            "storageClassName", kube_text(description, "storageClassName"),
+            "accessModes", kube_member(description, "accessModes"),
+            "resources", "requests", "storage", kube_text(description, "capacity.storage"));
+}
+/* clang-format on */

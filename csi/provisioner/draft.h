@@ -1,4 +1,4 @@
-/* draft.h - builds a claim's PersistentVolume. Pure. The caller owns it; NULL: out of memory. */
+/* draft.h - builds Kubernetes objects. Pure. The caller owns the result; NULL: out of memory. */
 #ifndef KVFS_CSI_PROVISIONER_DRAFT_H
 #define KVFS_CSI_PROVISIONER_DRAFT_H
 
@@ -9,5 +9,9 @@
 json_t *draft_volume(const struct directory *dir, const json_t *claim, const json_t *class);
 /* For a claim that no longer wants one. Kubernetes releases it, and then it is deleted as usual. */
 json_t *draft_abandoned_volume(const struct directory *dir, const json_t *claim);
+
+/* These two bind a directory in a new Kubernetes. The volume can grow, but never deletes files. */
+json_t *draft_adopted_volume(const struct directory *dir, const json_t *description);
+json_t *draft_adopting_claim(const struct directory *dir, const json_t *description);
 
 #endif

@@ -1,13 +1,20 @@
-/* holders.h - the exclusive mounts that still hold a released volume, or a tree within it. */
+/* holders.h - the mounts that still use a volume: exclusive ones, and the plugins' shared ones. */
 #ifndef KVFS_CSI_PROVISIONER_HOLDERS_H
 #define KVFS_CSI_PROVISIONER_HOLDERS_H
 
 #include "csi/provisioner/directory.h"
 
+#define HOLDERS_UNDECIDED (-5076)
+#define HOLDERS_PERIOD_MS 1000U
+
 /*
- * Revokes the holders that have died, and settles their journals, which could otherwise bring
- * deleted files back. Blocks for up to one lease for each. -EBUSY: one is alive, and why names it.
+ * Reads each holder's lease once, and revokes those that have expired. It also settles their
+ * journals, which could bring deleted files back. Blocks, but waits for no lease. Returns:
+ *   0                  there is no holder left
+ *   -EBUSY             one is alive, and *why names it
+ *   HOLDERS_UNDECIDED  call again after HOLDERS_PERIOD_MS; *why names the holder
+ * or another error. The caller keeps *sightings between calls, starting with {0}, and finishes it.
  */
-int holders_revoke_dead(const struct directory *dir, struct err *why);
+int holders_check(const struct directory *dir, struct buf *sightings, struct err *why);
 
 #endif

@@ -4,62 +4,63 @@
  *   options.c       the command line
  *   controller.c    watches claims or volumes, and runs a pass for each name in its queue.c
  *   rules.c         decides what an object needs
- *   claim_pass.c    provisions and expands; draft.c builds the PersistentVolume
- *   volume_pass.c   deletes
- *   directory.c, size.c, holders.c   a volume in kvfs: its keys, its quota and its exclusive mounts
+ *   claim_pass.c    provisions and expands, with mount_check.c; draft.c builds the objects
+ *   volume_pass.c   deletes, and records the description.c of a volume
+ *   loss_events.c   passes the workers' reports of lost data on to Kubernetes
+ *   directory.c, size.c, holders.c   a volume in kvfs: its keys, its quota and its mounts
  *   ../kube/        the client of the Kubernetes API
  *
  * A stop ends the requests to Kubernetes, then those to kvfs, and then joins the threads. It waits
  * for no pass, since the next process can continue from any step.
  */
 #include <errno.h>
+#include <libgen.h>
+#include <limits.h>
 #include <string.h>
 #include <sys/eventfd.h>
 #include <unistd.h>
 
 #include "common/base/log.h"
 #include "common/base/process.h"
-#include "common/cluster/cluster.h"
-#include "common/transport/transport_http.h"
-#include "csi/provisioner/controller.h"
+#include "csi/base/kvfs_client.h"
+#include "csi/provisioner/loss_events.h"
 #include "csi/provisioner/options.h"
 
-#define KVFS_TIMEOUT_MS 10000U
-
 struct provisioner {
-    struct config *config;
-    struct credentials *credentials;
-    struct cluster *cluster;
+    struct kvfs_client client;
+    char kvfs[PATH_MAX];
     int stop_fd;
+    _Atomic uint64_t resume_us;
     struct controller *claims, *volumes;
+    struct loss_events *losses;
 };
 
-/* Does not wait for the nodes: in an outage, claims should get events that say so. */
-static int open_cluster(struct provisioner *p, const struct provisioner_options *o, struct err *why)
+/* Only classes with mount options need the program, so its absence is reported there. */
+static void locate_kvfs(const char *given, char out[PATH_MAX])
 {
-    struct cluster_opts opts = {
-        .n_threads = 1, .timeout_ms = KVFS_TIMEOUT_MS, .self = MESSAGE_NODE_NONE};
-    struct credentials_opts files = {.token_file = o->token_file};
-    int err = transport_http_setup();
+    char self[PATH_MAX - sizeof("/kvfs")] = "";
 
-    if (err == 0)
-        err = config_load(o->config, &p->config, why);
-    opts.cfg = files.cfg = p->config;
-    if (err == 0)
-        err = credentials_open(&files, &p->credentials, why);
-    opts.credentials = p->credentials;
-    return err < 0 ? err : cluster_open(&opts, &p->cluster, why);
+    (void)!readlink("/proc/self/exe", self, sizeof(self) - 1);
+    if (given != NULL)
+        (void)snprintf(out, PATH_MAX, "%s", given);
+    else
+        (void)snprintf(out, PATH_MAX, "%s/kvfs", dirname(self));
 }
 
-static int start_controllers(struct provisioner *p, const struct provisioner_options *o,
-                             struct err *why)
+static int start_threads(struct provisioner *p, const struct provisioner_options *o,
+                         struct err *why)
 {
     struct controller_opts opts = {
-        {o->server, o->kube_ca_file, o->kube_token_file, p->stop_fd}, p->cluster, o->prefix};
+        .kube = {o->server, o->kube_ca_file, o->kube_token_file, p->stop_fd, &p->resume_us},
+        .cluster = p->client.cluster,
+        .prefix = o->prefix,
+        .kvfs = p->kvfs};
     int err = controller_new(&opts, KUBE_CLAIM, &p->claims, why);
 
     if (err == 0)
         err = controller_new(&opts, KUBE_VOLUME, &p->volumes, why);
+    if (err == 0)
+        err = loss_events_new(&opts, &p->losses, why);
     if (err == 0)
         err = controller_start(p->claims);
     return err < 0 ? err : controller_start(p->volumes);
@@ -68,13 +69,11 @@ static int start_controllers(struct provisioner *p, const struct provisioner_opt
 static void stop(struct provisioner *p)
 {
     (void)eventfd_write(p->stop_fd, 1);
-    if (p->cluster != NULL)
-        cluster_stop(p->cluster);
+    kvfs_client_stop(&p->client);
     controller_free(p->claims);
     controller_free(p->volumes);
-    cluster_close(p->cluster);
-    credentials_close(p->credentials);
-    config_free(p->config);
+    loss_events_free(p->losses);
+    kvfs_client_close(&p->client);
     close(p->stop_fd);
 }
 
@@ -89,9 +88,10 @@ static int run(const struct provisioner_options *o, struct err *why)
     process_block_signals(&signals);
     process_raise_nofile();
     json_object_seed(0); /* before any thread uses jansson */
-    err = open_cluster(&p, o, why);
+    locate_kvfs(o->kvfs, p.kvfs);
+    err = kvfs_client_open(&p.client, o->config, o->token_file, why);
     if (err == 0)
-        err = start_controllers(&p, o, why);
+        err = start_threads(&p, o, why);
     if (err == 0) {
         log_event(LOG_LEVEL_INFO, "started", "server=%s prefix=%s", log_text(o->server), o->prefix);
         process_notify("READY=1");

@@ -6,7 +6,7 @@
 
 /* The strings borrow from argv. */
 struct provisioner_options {
-    const char *config, *token_file, *prefix;
+    const char *config, *token_file, *prefix, *kvfs;
     const char *server, *kube_ca_file, *kube_token_file;
     bool help, version;
 };

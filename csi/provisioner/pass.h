@@ -2,8 +2,8 @@
  * pass.h - one attempt to give a claim or a volume what it needs. A pass starts from the current
  * object, and may end at any step (docs/internals/csi-provisioner.md).
  *
- * Passes block. They return 0; -ESTALE or -EINPROGRESS if another pass should follow at once; or
- * another error, which becomes an event.
+ * Passes block. They return 0; -ESTALE or -EINPROGRESS if another pass should follow at once;
+ * HOLDERS_UNDECIDED if one should follow soon; or another error, which becomes an event.
  */
 #ifndef KVFS_CSI_PROVISIONER_PASS_H
 #define KVFS_CSI_PROVISIONER_PASS_H
@@ -12,11 +12,13 @@
 #include "csi/provisioner/directory.h"
 
 struct pass {
-    struct kube *kube; /* borrowed, as are the next two */
+    struct kube *kube; /* borrowed, as are the next four */
     struct cluster *cluster;
     const char *prefix;
-    json_t *object;      /* owned; each change replaces it */
-    const char *failure; /* the reason of the event for an error; the pass sets it */
+    const char *kvfs;      /* the program */
+    struct buf *sightings; /* of holders.h, from the object's previous pass */
+    json_t *object;        /* owned; each change replaces it */
+    const char *failure;   /* the reason of the event for an error; the pass sets it */
     struct err why;
 };
 
@@ -25,5 +27,7 @@ int volume_pass(struct pass *p);
 
 /* Finds a dynamic volume's directory. -EINVAL: it was made under another prefix. Does not block. */
 int volume_directory(struct pass *p, const json_t *volume, struct directory *out);
+/* Makes the volume its directory's owner, and replaces *volume as kube_patch() does. */
+int volume_confirm(struct pass *p, json_t **volume);
 
 #endif

@@ -13,12 +13,15 @@
 #define CONTINUE_US 20000U
 #define RETRY_MIN_US 250000U
 #define RETRY_MAX_US 15000000U
+#define SLOW_US 1000000U
 #define NOT_DUE UINT64_MAX
 
 struct item {
     struct list link;
     uint64_t due_us; /* NOT_DUE while it is worked on, unless it is added again */
     uint64_t retry_us;
+    uint64_t slow_us;      /* when the running work counts as slow; 0: none is running */
+    struct buf memory;     /* only the running work uses it */
     struct kube_name name; /* points into text */
     char text[];
 };
@@ -43,13 +46,20 @@ int queue_new(struct queue **out)
     return 0;
 }
 
+static void item_free(struct item *item)
+{
+    list_remove(&item->link);
+    buf_fini(&item->memory);
+    free(item);
+}
+
 void queue_free(struct queue *q)
 {
     if (q == NULL)
         return;
     for (struct list *at = q->items.next, *next; at != &q->items; at = next) {
         next = at->next;
-        free(container_of(at, struct item, link));
+        item_free(container_of(at, struct item, link));
     }
     pthread_cond_destroy(&q->changed);
     pthread_mutex_destroy(&q->lock);
@@ -66,7 +76,7 @@ static struct item *find_or_add_locked(struct queue *q, struct kube_name name)
         if (strcmp(item->name.name, name.name) == 0 && strcmp(item->name.space, name.space) == 0)
             return item;
     }
-    item = malloc(sizeof(*item) + space_size + name_size);
+    item = calloc(1, sizeof(*item) + space_size + name_size);
     if (item == NULL)
         return NULL;
     item->due_us = NOT_DUE;
@@ -85,35 +95,45 @@ int queue_add(struct queue *q, struct kube_name name)
     item = find_or_add_locked(q, name);
     if (item != NULL)
         item->due_us = min_u64(item->due_us, clock_now_us());
-    pthread_cond_signal(&q->changed);
+    pthread_cond_broadcast(&q->changed);
     pthread_mutex_unlock(&q->lock);
     return item != NULL ? 0 : -ENOMEM;
 }
 
-static struct item *earliest_locked(struct queue *q)
+/* Returns the next item to work on, if there is one, and when that may start. */
+static struct item *next_locked(struct queue *q, uint64_t *start_us)
 {
     struct item *first = NULL;
 
+    *start_us = 0;
     for (struct list *at = q->items.next; at != &q->items; at = at->next) {
         struct item *item = container_of(at, struct item, link);
 
-        if (first == NULL || item->due_us < first->due_us)
+        *start_us = max_u64(*start_us, item->slow_us);
+        if (item->slow_us == 0 && (first == NULL || item->due_us < first->due_us))
             first = item;
     }
+    if (first != NULL)
+        *start_us = max_u64(*start_us, first->due_us);
     return first;
 }
 
 static void reschedule_locked(struct item *item, enum work_result result)
 {
+    item->slow_us = 0;
+    if (result != WORK_WAITING)
+        buf_fini(&item->memory);
     if (item->due_us != NOT_DUE)
         return;
     switch (result) {
     case WORK_DONE:
-        list_remove(&item->link);
-        free(item);
+        item_free(item);
         break;
     case WORK_UNFINISHED:
         item->due_us = clock_now_us() + CONTINUE_US;
+        break;
+    case WORK_WAITING:
+        item->due_us = clock_now_us() + QUEUE_WAIT_MS * UINT64_C(1000);
         break;
     case WORK_FAILED:
         item->due_us = clock_now_us() + item->retry_us;
@@ -122,28 +142,29 @@ static void reschedule_locked(struct item *item, enum work_result result)
     }
 }
 
-void queue_run(struct queue *q, enum work_result (*work)(void *arg, struct kube_name name),
-               void *arg)
+void queue_run(struct queue *q, work_fn *work, void *arg)
 {
     pthread_mutex_lock(&q->lock);
     while (!q->is_stopped) {
-        struct item *item = earliest_locked(q);
-        uint64_t now_us = clock_now_us();
+        uint64_t start_us, now_us = clock_now_us();
+        struct item *item = next_locked(q, &start_us);
 
         if (item == NULL) {
             pthread_cond_wait(&q->changed, &q->lock);
-        } else if (item->due_us > now_us) {
-            struct timespec until = clock_after_us(item->due_us - now_us);
+        } else if (start_us > now_us) {
+            struct timespec until = clock_after_us(start_us - now_us);
 
             (void)pthread_cond_clockwait(&q->changed, &q->lock, CLOCK_MONOTONIC, &until);
         } else {
             enum work_result result;
 
             item->due_us = NOT_DUE;
+            item->slow_us = now_us + SLOW_US;
             pthread_mutex_unlock(&q->lock);
-            result = work(arg, item->name);
+            result = work(arg, item->name, &item->memory);
             pthread_mutex_lock(&q->lock);
             reschedule_locked(item, result);
+            pthread_cond_broadcast(&q->changed);
         }
     }
     pthread_mutex_unlock(&q->lock);
@@ -153,6 +174,6 @@ void queue_stop(struct queue *q)
 {
     pthread_mutex_lock(&q->lock);
     q->is_stopped = true;
-    pthread_cond_signal(&q->changed);
+    pthread_cond_broadcast(&q->changed);
     pthread_mutex_unlock(&q->lock);
 }

@@ -4,6 +4,8 @@
 #include <errno.h>
 #include <string.h>
 
+#include "csi/provisioner/description.h"
+
 static bool names_driver(const json_t *object, const char *annotation)
 {
     return strcmp(kube_annotation(object, annotation), CSI_DRIVER_NAME) == 0;
@@ -41,7 +43,7 @@ enum claim_need claim_need(const json_t *claim)
     if (is_bound)
         return requests_more(claim) ? CLAIM_NEEDS_EXPANSION : CLAIM_NEEDS_NOTHING;
     /* Kubernetes sets this annotation once it has found no existing volume for the claim. */
-    if (!kube_is_terminating(claim) &&
+    if (!kube_is_terminating(claim) && !claim_has_populator(claim) &&
         names_driver(claim, "volume.kubernetes.io/storage-provisioner"))
         return CLAIM_NEEDS_VOLUME;
     return CLAIM_NEEDS_NOTHING;
@@ -58,6 +60,22 @@ bool claim_awaits_consumer(const json_t *claim, const json_t *class)
 {
     return kube_is(class, "volumeBindingMode", "WaitForFirstConsumer") &&
            kube_annotation(claim, "volume.kubernetes.io/selected-node")[0] == '\0';
+}
+
+bool claim_has_populator(const json_t *claim)
+{
+    return !kube_is(claim, "spec.dataSourceRef.apiGroup", "") &&
+           !kube_is(claim, "spec.dataSourceRef.apiGroup", "snapshot.storage.k8s.io");
+}
+
+bool claim_has_mode(const json_t *claim, const char *access_mode)
+{
+    const json_t *modes = kube_member(claim, "spec.accessModes");
+
+    for (size_t i = 0; i < json_array_size(modes); i++)
+        if (strcmp(kube_string(json_array_get(modes, i)), access_mode) == 0)
+            return true;
+    return false;
 }
 
 static int check_class(const json_t *class, struct err *why)
@@ -91,6 +109,11 @@ int claim_check(const json_t *claim, const json_t *class, struct err *why)
         return err_set(why, -EINVAL, "a claim with a selector can only bind to an existing volume");
     if (!kube_is(claim, "spec.volumeAttributesClassName", ""))
         return err_set(why, -EINVAL, "volumeAttributesClassName is not supported");
+    /* The kubelet mounts a volume only in its first mode, and neither of these allows the other. */
+    if (claim_has_mode(claim, "ReadWriteOnce") && claim_has_mode(claim, "ReadOnlyMany") &&
+        !claim_has_mode(claim, "ReadWriteMany"))
+        return err_set(why, -EINVAL,
+                       "ReadWriteOnce cannot be combined with ReadOnlyMany; use ReadWriteMany");
     if (check_class(class, why) < 0)
         return err_wrap(why, -EINVAL, "StorageClass %s", claim_class(claim));
     return 0;
@@ -116,17 +139,61 @@ bool volume_has_first_claim(const json_t *volume)
                    kube_text(volume, "metadata.name") + strlen(HANDLE_PREFIX));
 }
 
-enum volume_need volume_need(const json_t *volume)
+static bool is_in_state(const json_t *volume, const char *state)
+{
+    return strcmp(kube_annotation(volume, STATE_ANNOTATION), state) == 0;
+}
+
+bool volume_is_owner(const json_t *volume)
+{
+    return is_in_state(volume, STATE_CONFIRMED) && !kube_is(volume, "metadata.uid", "") &&
+           kube_is(volume, "metadata.uid", kube_annotation(volume, OWNER_ANNOTATION));
+}
+
+static bool has_policy_delete(const json_t *volume)
+{
+    return kube_is(volume, "spec.persistentVolumeReclaimPolicy", "Delete");
+}
+
+/* A retained volume of 0.6.0 gets its owner too, because its policy may change later. */
+static enum volume_need ownership_need(const json_t *volume)
+{
+    if (!volume_is_dynamic(volume) || !is_in_state(volume, STATE_CONFIRMED) ||
+        volume_is_owner(volume))
+        return VOLUME_NEEDS_NOTHING;
+    if (kube_annotation(volume, OWNER_ANNOTATION)[0] == '\0' && volume_has_first_claim(volume) &&
+        (has_policy_delete(volume) || kube_is(volume, "status.phase", "Bound")))
+        return VOLUME_NEEDS_OWNER;
+    return has_policy_delete(volume) ? VOLUME_NEEDS_RETAINING : VOLUME_NEEDS_NOTHING;
+}
+
+static enum volume_need deletion_need(const json_t *volume)
 {
     bool has_finalizer = kube_has_finalizer(volume, VOLUME_FINALIZER);
     bool has_claim = !kube_is(volume, "spec.claimRef.uid", "");
 
-    if (!volume_is_dynamic(volume) ||
-        !kube_is(volume, "spec.persistentVolumeReclaimPolicy", "Delete") ||
+    if (!volume_is_dynamic(volume) || !has_policy_delete(volume) ||
         (kube_is_terminating(volume) && !has_claim))
         return has_finalizer ? VOLUME_NEEDS_NO_FINALIZER : VOLUME_NEEDS_NOTHING;
     if (!has_finalizer)
         return kube_is_terminating(volume) ? VOLUME_NEEDS_NOTHING : VOLUME_NEEDS_FINALIZER;
     return has_claim && kube_is(volume, "status.phase", "Released") ? VOLUME_NEEDS_RECLAIMING
                                                                     : VOLUME_NEEDS_NOTHING;
+}
+
+static bool needs_recording(const json_t *volume)
+{
+    return volume_is_dynamic(volume) && kube_is(volume, "status.phase", "Bound") &&
+           !is_in_state(volume, STATE_CREATED) && !is_in_state(volume, STATE_ABANDONED) &&
+           strcmp(kube_annotation(volume, RECORDED_ANNOTATION), description_digest(volume).text) !=
+               0;
+}
+
+enum volume_need volume_need(const json_t *volume)
+{
+    enum volume_need need = ownership_need(volume);
+
+    if (need == VOLUME_NEEDS_NOTHING)
+        need = deletion_need(volume);
+    return need == VOLUME_NEEDS_NOTHING && needs_recording(volume) ? VOLUME_NEEDS_RECORDING : need;
 }

@@ -1,9 +1,10 @@
 /*
- * volume_pass.c - deletes released volumes. No other code of the driver decides to delete data.
+ * volume_pass.c - records bound volumes, and deletes released ones. No other code of the driver
+ * decides to delete data.
  *
  * After the checks, the order is: the volume becomes terminating, then the files, the marker, the
- * quota and the finalizer go. The first step fails if the volume has changed since the checks, and
- * keeps Kubernetes from offering it to a claim. The marker, as proof, outlasts the files.
+ * quota, the records and the finalizer go. The first step fails if the volume has changed since the
+ * checks, and keeps Kubernetes from offering it to a claim. The marker outlasts the files.
  */
 #include "csi/provisioner/pass.h"
 
@@ -13,6 +14,7 @@
 #include "common/base/log.h"
 #include "csi/kube/event.h"
 #include "csi/kube/watch.h"
+#include "csi/provisioner/description.h"
 #include "csi/provisioner/holders.h"
 #include "csi/provisioner/rules.h"
 #include "csi/provisioner/size.h"
@@ -31,22 +33,45 @@ int volume_directory(struct pass *p, const json_t *volume, struct directory *out
     return err;
 }
 
+int volume_confirm(struct pass *p, json_t **volume)
+{
+    return kube_patch(p->kube, KUBE_VOLUME, volume,
+                      json_pack("{s:{s:{s:s, s:s}}}", "metadata", "annotations", STATE_ANNOTATION,
+                                STATE_CONFIRMED, OWNER_ANNOTATION,
+                                kube_text(*volume, "metadata.uid")),
+                      &p->why);
+}
+
 /* --- checks --- */
+
+static struct kube_name claim_name(const json_t *volume)
+{
+    return (struct kube_name){kube_text(volume, "spec.claimRef.namespace"),
+                              kube_text(volume, "spec.claimRef.name")};
+}
+
+/* Reads whichever claim now has that name. Leaves *out NULL if there is none. */
+static int find_claim(struct pass *p, json_t **out)
+{
+    struct err why = {{0}};
+    int err = kube_get(p->kube, KUBE_CLAIM, claim_name(p->object), out, &why);
+
+    return err == 0 || err == -ENOENT ? 0 : err_set(&p->why, err, "%s", why.msg);
+}
 
 /* The phase Released comes from a controller's cache, so the claim is read too. */
 static int check_claim(struct pass *p, const struct directory *dir)
 {
     const json_t *reference = kube_member(p->object, "spec.claimRef");
-    struct kube_name name = {kube_text(reference, "namespace"), kube_text(reference, "name")};
-    struct err why = {{0}};
+    struct kube_name name = claim_name(p->object);
     json_t *claim = NULL;
     int err;
 
     if (!volume_has_first_claim(p->object))
         return err_set(&p->why, MUST_RETAIN, "it was made for another claim");
-    err = kube_get(p->kube, KUBE_CLAIM, name, &claim, &why);
-    if (err < 0)
-        return err == -ENOENT ? 0 : err_set(&p->why, err, "%s", why.msg);
+    err = find_claim(p, &claim);
+    if (claim == NULL)
+        return err;
     if (kube_is(claim, "spec.volumeName", dir->handle) ||
         (kube_is(claim, "spec.volumeName", "") &&
          kube_is(claim, "metadata.uid", kube_text(reference, "uid"))))
@@ -75,18 +100,13 @@ static int check_other_volumes(struct pass *p)
     return err;
 }
 
-static bool is_confirmed(const json_t *volume)
-{
-    return strcmp(kube_annotation(volume, STATE_ANNOTATION), STATE_CONFIRMED) == 0;
-}
-
 static int check_directory(struct pass *p, const struct directory *dir, struct directory_state *out)
 {
     int err = directory_inspect(dir, out, &p->why);
 
     if (err == 0 && out->owner == DIRECTORY_FOREIGN)
         return err_set(&p->why, MUST_RETAIN, "the driver did not make it for this claim");
-    if (err == 0 && out->has_entries && !is_confirmed(p->object))
+    if (err == 0 && out->has_entries && !volume_is_owner(p->object))
         return err_set(&p->why, MUST_RETAIN, "it has files, but this volume was never confirmed");
     return err;
 }
@@ -99,21 +119,46 @@ static int remove_finalizer(struct pass *p)
 }
 
 /* The policy records the decision, so the data stays even when the reason has gone. */
-static int retain(struct pass *p, const struct directory *dir)
+static int retain(struct pass *p)
 {
     int err = kube_patch(p->kube, KUBE_VOLUME, &p->object,
                          json_pack("{s:{s:s}}", "spec", "persistentVolumeReclaimPolicy", "Retain"),
                          &p->why);
 
     if (err == 0) {
-        err_wrap(&p->why, 0, "the directory %s is kept, and the policy is now Retain", dir->key);
+        err_wrap(&p->why, 0, "the directory %s is kept, and the policy is now Retain",
+                 kube_annotation(p->object, DIRECTORY_ANNOTATION));
         kube_report(p->kube, p->object, "VolumeRetained", -EPERM, p->why.msg);
     }
     return err;
 }
 
+static int retain_copy(struct pass *p, const char *cause)
+{
+    err_set(&p->why, 0,
+            "%s. To adopt the files, set this volume's spec.claimRef.uid to the UID of the claim "
+            "%s/%s; see 'Rebuild Kubernetes' in the manual",
+            cause, claim_name(p->object).space, claim_name(p->object).name);
+    return retain(p);
+}
+
+/* Kubernetes never repeats a UID, so where the first claim exists, the volume is no import. */
+static int prove_or_retain(struct pass *p)
+{
+    json_t *claim = NULL;
+    int err = find_claim(p, &claim);
+
+    if (err == 0 && kube_is(claim, "metadata.uid", kube_text(p->object, "spec.claimRef.uid")))
+        err = volume_confirm(p, &p->object);
+    else if (err == 0 && kube_is(p->object, "spec.persistentVolumeReclaimPolicy", "Delete"))
+        err = retain_copy(p, "this volume of kvfs 0.6.0 may be a copy, since its claim is gone");
+    json_decref(claim);
+    return err;
+}
+
 static int delete_volume(struct pass *p, const struct directory *dir, bool has_entries)
 {
+    struct ledger ledger = directory_ledger(dir);
     /* Repeated for a terminating volume, since its policy may have changed during the checks. */
     int err = kube_delete(p->kube, KUBE_VOLUME, &p->object, &p->why);
 
@@ -124,14 +169,18 @@ static int delete_volume(struct pass *p, const struct directory *dir, bool has_e
     if (err == 0)
         err = size_remove(dir, &p->why);
     if (err == 0)
+        err = ledger_forget(&ledger, dir->handle, &p->why);
+    if (err == 0)
         err = remove_finalizer(p);
     if (err == 0)
         log_event(LOG_LEVEL_INFO, "VolumeDeleted", "directory=%s", dir->key);
     return err;
 }
 
+/* While it only waits for a lease, a pass lists no volumes. */
 static int reclaim(struct pass *p)
 {
+    bool has_waited = p->sightings->len > 0;
     struct directory_state seen = {0};
     struct directory dir;
     int err = volume_directory(p, p->object, &dir);
@@ -139,17 +188,67 @@ static int reclaim(struct pass *p)
     if (err < 0)
         return err;
     err = check_claim(p, &dir);
-    if (err == 0)
+    if (err == 0 && !has_waited)
         err = check_other_volumes(p);
     if (err == 0)
         err = check_directory(p, &dir, &seen);
     if (err == 0)
-        err = holders_revoke_dead(&dir, &p->why);
+        err = holders_check(&dir, p->sightings, &p->why);
+    if (err == 0 && has_waited)
+        err = check_other_volumes(p);
     if (err == 0) /* again, since a holder or its journal may have added files */
         err = check_directory(p, &dir, &seen);
     if (err == 0)
         err = delete_volume(p, &dir, seen.has_entries);
-    return err == MUST_RETAIN ? retain(p, &dir) : err;
+    return err == MUST_RETAIN ? retain(p) : err;
+}
+
+/* --- recording --- */
+
+static int check_unchanged(struct pass *p)
+{
+    json_t *now = NULL;
+    int err = kube_get(p->kube, KUBE_VOLUME, kube_name_of(p->object), &now, &p->why);
+
+    if (err == -ENOENT || (err == 0 && !json_equal(now, p->object)))
+        err = -ESTALE;
+    json_decref(now);
+    return err;
+}
+
+/* The write is conditional on a read before the check, so a paused provisioner undoes nothing. */
+static int store_description(struct pass *p, const struct directory *dir)
+{
+    struct ledger ledger = directory_ledger(dir);
+    struct ledger_key key = {LEDGER_CLAIM, dir->handle, ""};
+    struct ledger_entry old = {0};
+    struct buf text = {0};
+    int err = ledger_read(&ledger, key, &old, &p->why);
+
+    if (err == 0 || err == -ENOENT)
+        err = check_unchanged(p);
+    if (err == 0)
+        err = description_encode(p->object, &text);
+    if (err == 0)
+        err = ledger_write(&ledger, key, old.seq, buf_span(&text), &p->why);
+    buf_fini(&text);
+    buf_fini(&old.text);
+    return err;
+}
+
+static int record(struct pass *p)
+{
+    struct directory dir;
+    int err = volume_directory(p, p->object, &dir);
+
+    if (err == 0)
+        err = store_description(p, &dir);
+    if (err < 0)
+        return err;
+    return kube_patch(p->kube, KUBE_VOLUME, &p->object,
+                      json_pack("{s:{s:{s:s}}}", "metadata", "annotations", RECORDED_ANNOTATION,
+                                description_digest(p->object).text),
+                      &p->why);
 }
 
 int volume_pass(struct pass *p)
@@ -159,9 +258,15 @@ int volume_pass(struct pass *p)
         return kube_add_finalizer(p->kube, KUBE_VOLUME, &p->object, VOLUME_FINALIZER, &p->why);
     case VOLUME_NEEDS_NO_FINALIZER:
         return remove_finalizer(p);
+    case VOLUME_NEEDS_OWNER:
+        return prove_or_retain(p);
+    case VOLUME_NEEDS_RETAINING:
+        return retain_copy(p, "it was not made for this object, which may be a copy");
     case VOLUME_NEEDS_RECLAIMING:
         p->failure = "VolumeFailedDelete";
         return reclaim(p);
+    case VOLUME_NEEDS_RECORDING:
+        return record(p);
     case VOLUME_NEEDS_NOTHING:
         break;
     }

@@ -20,6 +20,7 @@
 /* The headers that declare these cannot be combined, because each has a struct options. */
 extern const struct cli_section kvnode_options[], kvfs_options[];
 extern const struct cli_section csi_plugin_options[], csi_provisioner_options[];
+extern const struct cli_section csi_volumes_options[];
 
 #define NOT_BUILT 1 /* from add_subject(): this build lacks the program, so its text is kept */
 
@@ -56,6 +57,8 @@ static int add_subject(struct buf *out, const struct format *format, const char 
         format->add_table(out, subject, csi_plugin_options);
     else if (strcmp(subject, "kvfs-csi-provisioner") == 0)
         format->add_table(out, subject, csi_provisioner_options);
+    else if (strcmp(subject, "kvfs-csi-volumes") == 0)
+        format->add_table(out, subject, csi_volumes_options);
 #else
     else if (span_has_prefix(span_str(subject), span_str("kvfs-csi-")))
         return NOT_BUILT;

@@ -17,6 +17,7 @@ from kvtest import ROOT
 CLAIMS, VOLUMES, CLASSES, EVENTS = "persistentvolumeclaims", "persistentvolumes", "storageclasses", "events"
 KINDS = {CLAIMS: "PersistentVolumeClaim", VOLUMES: "PersistentVolume", CLASSES: "StorageClass", EVENTS: "Event"}
 NAMESPACE = "apps"  # of all claims
+RAW = "<raw>"  # responses have FakeKube.raw in place of this string
 PAGE = 3  # a server may return fewer objects than the limit
 PATH = re.compile(r"/(?:api/v1(?!/storage)|apis/storage\.k8s\.io/v1(?=/storage))(?:/namespaces/([^/]+))?"
                   r"/(\w+)(?:/([^/]+))?(/status)?")
@@ -27,8 +28,9 @@ RIGHTS = {(verb, resource)
 
 
 class Refusal(Exception):
-    def __init__(self, code, reason, name=""):
+    def __init__(self, code, reason, name="", retry_after_s=None):
         super().__init__(reason)
+        self.retry_after_s = retry_after_s
         self.status = {"kind": "Status", "code": code, "reason": reason, "message": f"{name} {reason}",
                        "details": {"name": name}}
 
@@ -57,6 +59,7 @@ class FakeKube:
         self.requests = []  # (verb, resource, name)
         self.intercept = lambda *request: None  # may block, raise a Refusal, or return (status, bytes)
         self.is_controlling, self.is_closed = True, False
+        self.raw = b"null"
         self.server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)
         self.server.socket.listen(64)
         self.server.kube = self
@@ -127,6 +130,12 @@ class FakeKube:
         claim = self.get(CLAIMS, spec.get("claimRef", {}).get("name"))
         if "claimRef" not in spec:
             phase = "Available"
+        elif "uid" not in spec["claimRef"]:  # it is reserved for a claim of that name
+            if claim and claim["spec"].get("volumeName") == name:
+                spec = self.patch(VOLUMES, name, {"spec": {"claimRef": {"uid": claim["metadata"]["uid"]}}})["spec"]
+                self.patch(CLAIMS, claim["metadata"]["name"],
+                           {"status": {"phase": "Bound", "capacity": spec["capacity"]}})
+            phase = "Bound" if "uid" in spec["claimRef"] else "Available"
         elif (claim and claim["metadata"]["uid"] == spec["claimRef"]["uid"] and
               claim["spec"].get("volumeName", name) == name):
             phase = "Bound"
@@ -173,14 +182,17 @@ class Handler(http.server.BaseHTTPRequestHandler):
         if len(body := self.rfile.read(length)) < length:
             raise ConnectionResetError
         try:
-            code, result = self.route(json.loads(body or "{}"))
+            (code, result), retry_after_s = self.route(json.loads(body or "{}")), None
         except Refusal as refusal:
-            code, result = refusal.status["code"], refusal.status
+            code, result, retry_after_s = refusal.status["code"], refusal.status, refusal.retry_after_s
         self.send_response(code)
+        if retry_after_s:
+            self.send_header("Retry-After", retry_after_s)
         self.send_header("Transfer-Encoding", "chunked")
         self.end_headers()
         for part in [result] if isinstance(result, (dict, bytes)) else result:
             data = part if isinstance(part, bytes) else json.dumps(part).encode() + b"\n"
+            data = data.replace(json.dumps(RAW).encode(), self.kube.raw)
             self.wfile.write(b"%x\r\n%s\r\n" % (len(data), data))
         self.wfile.write(b"0\r\n\r\n")
 

@@ -1,6 +1,7 @@
 """kubelet.py - a worker for the tests of the node plugin: it runs the plugin, and plays the kubelet and its runtime."""
 import contextlib
 import functools
+import json
 import os
 import pathlib
 import shutil
@@ -9,12 +10,15 @@ import subprocess
 import tempfile
 
 import grpc
+import pytest
 from google.protobuf import descriptor_pb2, message_factory
 
+from kvctl import kvctl
 from kvtest import KVFS, ROOT, wait_until
 
 PLUGIN = pathlib.Path(KVFS).parents[1] / "csi/kvfs-csi-plugin"
 LIMIT_S = 90
+SHORT_LEASE = "lock_lease=3"
 # CSI's numbers, so that a mistake in messages.proto shows.
 READ_ONLY_MANY, MANY, ONCE_POD, ONCE = 3, 5, 6, 7
 
@@ -54,6 +58,49 @@ def processes_with(*words):
     return found
 
 
+def refused(pattern):
+    return pytest.raises(Refused, match=pattern)
+
+
+def stored(cluster, name):
+    return cluster.call("admin", "GET", f"/kv/volumes/a/{name}").body
+
+
+def write_durably(path, text):
+    with open(path, "w") as file:
+        file.write(text)
+        file.flush()
+        os.fsync(file.fileno())
+
+
+def server_pid(volume):
+    return json.loads((volume.staging / ".kvfs/status").read_text())["pid"]
+
+
+def parent_of(pid):
+    return int(pathlib.Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[1])
+
+
+def family_of(volume):
+    """The pids of the mount's worker, its supervisor and its keeper."""
+    pid = server_pid(volume)
+    return [pid, parent_of(pid), parent_of(parent_of(pid))]
+
+
+def kill_in(family, generation):
+    os.kill(family[generation], signal.SIGKILL)
+    wait_until(lambda: family[2] not in processes_with("--keep="), LIMIT_S, "the keeper ends")
+
+
+def crash(volume, generations=0):
+    """Kills the mount's worker, or its supervisor (1) or its keeper (2), and waits for the keeper's end."""
+    kill_in(family_of(volume), generations)
+
+
+def held_trees(cluster):
+    return [tree["prefix"] for tree in json.loads(kvctl(cluster, "--json", "tree", "list").stdout)["trees"]]
+
+
 class Worker:
     def __init__(self, cluster, name, *arguments):
         self.dir = pathlib.Path(tempfile.mkdtemp(prefix="csi")).resolve()  # short enough for sockets
@@ -61,7 +108,8 @@ class Worker:
         self.socket = self.root / "plugins/kvfs/csi.sock"
         self.registration = self.root / "plugins_registry/kvfs-reg.sock"
         self.log_path = cluster.dir / f"{name}.log"
-        self.command = [PLUGIN, "--config", cluster.config_path, "--token-file", cluster.file("csi"), "--kvfs", KVFS,
+        token = ["--token-file", cluster.file("csi")] if hasattr(cluster, "file") else []
+        self.command = [PLUGIN, "--config", cluster.config_path, *token, "--kvfs", KVFS,
                         "--kubelet-dir", self.root, "--run-dir", self.run_dir, "--node-name", name,
                         "--launcher", "process", "--timeout", "60", *arguments]
         self.proc, self.containers = None, []

@@ -7,12 +7,14 @@ import threading
 
 from fake_kube import CLAIMS, CLASSES, EVENTS, NAMESPACE, VOLUMES, FakeKube, merged
 from kvctl import kvctl
-from kvtest import BUILD, unavailable, wait_until
+from kvtest import BUILD, KVFS, unavailable, wait_until
 
 PROVISIONER = BUILD / "csi/kvfs-csi-provisioner"
+VOLUMES_COMMAND = BUILD / "csi/kvfs-csi-volumes"
 LIMIT_S = 60
 MIB = 1 << 20
 RETAIN = {"spec": {"persistentVolumeReclaimPolicy": "Retain"}}
+AS_OF_0_6_0 = {"metadata": {"annotations": {"kvfs/owner-uid": None, "kvfs/recorded": None}}}
 
 
 def until(condition, what):
@@ -39,7 +41,8 @@ class Site:
 
     def command(self, *more):
         return [PROVISIONER, "--config", self.cluster.config_path, "--server", self.kube.url,
-                "--kube-ca-file", self.kube.ca_file, "--kube-token-file", self.kube.token_file, *more]
+                "--kube-ca-file", self.kube.ca_file, "--kube-token-file", self.kube.token_file,
+                "--kvfs", KVFS, *more]
 
     def log(self):
         return self.log_path.read_text(errors="replace")
@@ -82,8 +85,19 @@ class Site:
             "persistentVolumeReclaimPolicy": "Delete", **spec}})
 
     def catch_up(self):
-        """Both queues work in order, so after the life of one more claim, all earlier changes have had a pass."""
+        """Both queues start work in order, so after the life of one more claim, all earlier changes have had a pass."""
         self.claim().bound().delete().gone()
+
+    def volumes(self, *arguments, code=0):
+        """Runs kvfs-csi-volumes."""
+        done = subprocess.run([VOLUMES_COMMAND, "--config", self.cluster.config_path, *arguments], capture_output=True,
+                              text=True, timeout=LIMIT_S, check=False)
+        assert done.returncode == code, done
+        return done
+
+    def records(self):
+        listed = self.cluster.http("GET", "/kv?prefix=volumes/.csi/").json()
+        return [entry["key"].removeprefix("volumes/.csi/") for entry in listed["keys"]]
 
     def quotas(self):
         listed = json.loads(kvctl(self.cluster, "--json", "quota", "list").stdout)
@@ -141,6 +155,17 @@ class Claim:
         self.kube.delete(CLAIMS, self.name)
         return self
 
+    def export(self, patch=None):
+        """Drops the volume and the claim, as a lost Kubernetes does. Returns them as `kubectl apply` sends them."""
+        with self.kube.changed:
+            saved = self.kube.objects[VOLUMES].pop(self.handle), self.kube.objects[CLAIMS].pop(self.name)
+        volume, claim = (merged(o, {"status": None, "metadata": {"uid": None, "resourceVersion": None}}) for o in saved)
+        return merged(volume, patch or {}), claim
+
+    def recorded(self):
+        until(lambda: "kvfs/recorded" in self.bound().volume()["metadata"]["annotations"], f"{self.name} is recorded")
+        return self
+
     def is_bound(self):
         return self.capacity() and "kvfs/provisioning" not in self.object()["metadata"].get("finalizers", [])
 
@@ -154,6 +179,7 @@ class Claim:
     def gone(self):
         until(self.is_gone, f"{self.name} and its volume are gone")
         assert self.keys() == []
+        assert not [record for record in self.site.records() if self.handle in record]
         until(lambda: self.quota() is None, "the quota is gone")
 
     def kept(self):

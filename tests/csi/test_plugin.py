@@ -1,8 +1,6 @@
 """test_plugin.py - the node plugin, over its sockets and with real mounts, but without Kubernetes or systemd."""
 import contextlib
-import json
 import os
-import pathlib
 import signal
 import socket
 import stat
@@ -11,72 +9,17 @@ import threading
 
 import pytest
 
-from kubelet import LIMIT_S, MANY, ONCE, ONCE_POD, READ_ONLY_MANY, Refused, Volume, Worker, eventually, processes_with
+from kubelet import (LIMIT_S, MANY, ONCE, ONCE_POD, READ_ONLY_MANY, Refused, Volume, eventually, held_trees, refused,
+                     server_pid, stored, write_durably)
 from kvctl import kvctl
-from kvtest import KVFS, Threads, need_fuse, soon, wait_until
-from clusters.tokens import TokenCluster
+from kvtest import KVFS, Threads, soon, wait_until
 
 pytestmark = pytest.mark.root
-SHORT_LEASE = "lock_lease=3"
 
 
 @pytest.fixture
-def cluster(make_cluster):
-    need_fuse()
-    made = make_cluster(TokenCluster, n=1, rf=1)
-    made.start()
-    made.create("csi", "--prefix", "volumes/")
-    with made.mount() as mount:
-        for handle in "ab":
-            (mount.path / "volumes" / handle).mkdir(parents=True)
-    return made
-
-
-@pytest.fixture
-def make_worker(cluster):
-    with contextlib.ExitStack() as cleanup:
-        def make(name):
-            made = cleanup.enter_context(contextlib.closing(Worker(cluster, name)))
-            made.start()
-            return made
-
-        yield make
-
-
-@pytest.fixture
-def worker(make_worker):
-    return make_worker("w1")
-
-
-def refused(pattern):
-    return pytest.raises(Refused, match=pattern)
-
-
-def stored(cluster, name):
-    return cluster.call("admin", "GET", f"/kv/volumes/a/{name}").body
-
-
-def write_durably(path, text):
-    with open(path, "w") as file:
-        file.write(text)
-        file.flush()
-        os.fsync(file.fileno())
-
-
-def server_pid(volume):
-    return json.loads((volume.staging / ".kvfs/status").read_text())["pid"]
-
-
-def parent_of(pid):
-    return int(pathlib.Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[1])
-
-
-def crash(volume, generations=0):
-    """Kills the mount's worker, or its supervisor (1) or its keeper (2), and waits for the keeper's end."""
-    family = [server_pid(volume)]
-    family += [parent_of(family[0]), parent_of(parent_of(family[0]))]
-    os.kill(family[generations], signal.SIGKILL)
-    wait_until(lambda: family[2] not in processes_with("--keep="), LIMIT_S, "the keeper ends")
+def cluster(cluster_with_volumes):
+    return cluster_with_volumes
 
 
 # --- sockets and input ---
@@ -87,6 +30,8 @@ def test_it_registers_and_describes_itself(worker):
     assert (info.type, info.name, info.endpoint, info.versions) == ("CSIPlugin", "kvfs", str(worker.socket), ["1.0.0"])
     worker.call(service + "NotifyRegistrationStatus", "RegistrationStatus", socket=worker.registration, error="no room")
     assert 'not-registered reason="no room"' in worker.log()
+    wait_until(lambda: f"socket-restored path={worker.registration}" in worker.log(), LIMIT_S, "it offers itself again")
+    assert worker.call(service + "GetInfo", response="Registration", socket=worker.registration).name == "kvfs"
     assert worker.call("/csi.v1.Identity/GetPluginInfo", response="PluginInfo").name == "kvfs"
     assert worker.call("GetInfo", response="NodeInfo").node_id == "w1"
     capabilities = worker.call("GetCapabilities", response="NodeCapabilities").capabilities
@@ -156,12 +101,14 @@ def test_only_the_volumes_own_paths_are_touched(worker):
 
 
 def test_a_failed_mount_names_its_cause_and_leaves_nothing(worker):
-    for volume, cause in [(Volume(worker, MANY, handle="absent"), "no such directory: volumes/absent"),
-                          (Volume(worker, MANY, "timeout=9999"), "timeout")]:
-        with refused(f"FAILED_PRECONDITION: .*{cause}"):
+    for volume, cause in [(Volume(worker, MANY, handle="absent"), "NOT_FOUND: .*no such directory: volumes/absent"),
+                          (Volume(worker, MANY, "timeout=9999"), "FAILED_PRECONDITION: .*timeout")]:
+        with refused(cause):
             volume.stage()
         with refused("FAILED_PRECONDITION: .*not staged"):
             volume.publish()
+        with refused("FAILED_PRECONDITION: .*staging path is missing"):
+            volume.publish(staging=b"")
         assert worker.leftovers() == [] and not volume.target().exists()
 
 
@@ -228,6 +175,65 @@ def test_fs_group_is_applied_once(worker):
     assert access(path / "private") == (77, 0o600)
     volume.up("other", group=78)
     assert access(path / "private") == (78, 0o660)
+    path.chmod(0o2700)
+    volume.up("after-chmod", group=78)
+    assert access(path) == (78, 0o2770)
+
+
+def test_fs_group_skips_what_it_cannot_change(cluster, worker):
+    for key in "x" * 300, "slashes//b", "twin", "twin/b", "z":
+        assert cluster.call("admin", "PUT", f"/kv/volumes/a/{key}", b"data").status < 300
+    path = Volume(worker, MANY).up(group=77)
+    assert path.stat().st_gid == (path / "z").stat().st_gid == 77
+    assert "fs-group-skipped" in worker.log()
+
+
+def test_root_in_a_container_can_copy_the_attributes_that_it_sees(worker):
+    path = Volume(worker, ONCE).up()
+    os.setxattr(path, "trusted.kvfs.volume", b"a")
+    subprocess.run(["setpriv", "--bounding-set=-sys_admin", "cp", "-a", "--preserve=xattr", path, worker.dir / "copy"],
+                   check=True)
+    assert os.listxattr(path) == ["trusted.kvfs.volume"]
+
+
+@pytest.mark.parametrize("mode", [MANY, ONCE])
+@pytest.mark.parametrize("first", ["reader", "writer"])
+def test_a_reader_and_a_writer_of_one_directory_share_a_worker(cluster, make_worker, first, mode):
+    worker = make_worker("w1", "--idle-timeout", "1")
+    volumes = {"reader": Volume(worker, READ_ONLY_MANY), "writer": Volume(worker, mode)}
+    volumes[first].up(first)
+    reader, writer = (eventually(lambda: volume.publish(pod)) for pod, volume in volumes.items())
+    write_durably(writer / "f", "shared")
+    soon(lambda: os.listdir(reader), ["f"])
+    with pytest.raises(OSError, match="Read-only"):
+        (reader / "g").touch()
+    for pod, volume in volumes.items():
+        volume.wait_normal(pod)
+    assert held_trees(cluster) == (["volumes/a/"] if mode == ONCE else [])
+    volumes["writer"].unpublish("writer")
+    soon(lambda: held_trees(cluster), [], LIMIT_S)
+    assert (reader / "f").read_text() == "shared"
+    volumes["reader"].down("reader")
+    soon(worker.leftovers, [])
+    assert os.listdir(volumes[first].staging.parent) == []
+
+
+@pytest.mark.parametrize("has_pod", [True, False])
+def test_a_volume_is_held_only_for_a_pod(cluster, make_worker, has_pod):
+    old, new = (Volume(make_worker(name, "--idle-timeout", "1"), ONCE) for name in ("w1", "w2"))
+    bystander = Volume(old.worker, ONCE, handle="b")
+    container = old.worker.container("q", bystander.up("q"))
+    eventually(old.stage)
+    if has_pod:
+        (eventually(old.publish) / "f").write_text("unflushed")
+        old.unpublish()
+    soon(lambda: held_trees(cluster), ["volumes/b/"], LIMIT_S)
+    assert os.listdir(new.up()) == (["f"] if has_pod else [])
+    write_durably(new.target() / "g", "moved")
+    new.down()
+    assert (eventually(lambda: old.publish("next")) / "g").read_text() == "moved"  # the kubelet does not stage twice
+    old.down("next")
+    assert container.poll() is None and "released volume=b" not in old.worker.log()
 
 
 def test_usage_follows_the_quota(cluster, worker):
@@ -242,6 +248,8 @@ def test_usage_follows_the_quota(cluster, worker):
     soon(usage, [(128, 2)], LIMIT_S)
     with refused("NOT_FOUND"):
         volume.stats("unknown")
+    with refused("NOT_FOUND"):
+        worker.call("GetVolumeStats", "Place", handle=b"a", path=b"some/path")
 
 
 def test_the_kubelets_directory_may_be_a_symlink(worker):
@@ -310,116 +318,3 @@ def test_with_systemd_each_mount_is_a_unit(worker):
     assert (volume.up() / ".kvfs/status").exists()
     options = set(fake.with_suffix(".options").read_text().splitlines())
     assert {"--unit=kvfs-volume-a.service", f"--property=ExecReload={KVFS} --reload {volume.staging}"} <= options
-
-
-# --- failures ---
-
-@pytest.mark.parametrize("mode, generations", [(ONCE, 0), (ONCE, 2), (MANY, 1)])
-def test_the_pods_of_an_ended_mount_get_a_new_one(worker, mode, generations):
-    volume, other = Volume(worker, mode, SHORT_LEASE), Volume(worker, MANY, handle="b")
-    path, read_only = volume.up(), volume.up("reader", read_only=True)
-    (path / "sub").mkdir()
-    write_durably(path / "f", "committed")
-    subpaths = worker.root / "pods/p/volume-subpaths/a/app"
-    (subpaths / "sub").mkdir(parents=True)
-    (subpaths / "f").touch()
-    for name in "sub", "f":
-        subprocess.run(["mount", "--bind", path / name, subpaths / name], check=True)
-    users = [worker.container("p", path), worker.container("p", subpaths / "sub"),
-             worker.container("reader", read_only)]
-    sidecar = worker.container("p", other.up())
-    stranger, service = worker.container("q", path), worker.container(None, path)
-
-    crash(volume, generations)
-    assert [user.wait(LIMIT_S) for user in users] == [-signal.SIGKILL] * 3
-    volume.wait_normal()
-    volume.wait_normal("reader")
-    successor = worker.container("p", path)
-    assert (successor.data / "f").read_text() == (read_only / "f").read_text() == "committed"
-    write_durably(successor.data / "g", "again")
-    for protected in read_only / "f", subpaths / "sub/f", subpaths / "f":
-        with pytest.raises(OSError, match="Read-only"):
-            protected.write_text("lost")
-    assert os.stat(path).st_dev not in devices_seen_at_data(stranger) | devices_seen_at_data(service)
-    assert [spared.poll() for spared in (sidecar, stranger, service, successor)] == [None] * 4
-
-
-def devices_seen_at_data(container):
-    lines = map(str.split, pathlib.Path(f"/proc/{container.pid}/mountinfo").read_text().splitlines())
-    return {os.makedev(*map(int, fields[2].split(":"))) for fields in lines if fields[4].endswith("/data")}
-
-
-def test_a_worker_that_lost_its_tree_waits_for_the_new_holder(cluster, worker, make_worker):
-    old, new = Volume(worker, ONCE, SHORT_LEASE), Volume(make_worker("w2"), ONCE)
-    container = worker.container("p", old.up())
-    worker.stop()
-    kvctl(cluster, "tree", "revoke", "volumes/a/")
-    write_durably(new.up() / "f", "moved")
-    worker.start()
-    assert container.wait(LIMIT_S) == -signal.SIGKILL
-    wait_until(lambda: str(server_pid(new)) in old.stats().condition.text, LIMIT_S, "the holder is named", 0.1)
-    assert old.stats().condition.abnormal
-    with pytest.raises(OSError, match="not connected"):
-        (old.target() / "f").write_text("stale")
-    new.down()
-    old.wait_normal()
-    assert (old.target() / "f").read_text() == "moved"
-
-
-def test_a_dead_mount_can_be_removed(worker):
-    volume = Volume(worker, ONCE, SHORT_LEASE)
-    volume.up()
-    crash(volume)
-    volume.down()
-    assert worker.leftovers() == [] and not volume.target().exists()
-
-
-def test_a_target_without_its_mount_takes_no_data(worker):
-    volume = Volume(worker, MANY)
-    path = volume.up()
-    worker.stop()
-    subprocess.run(["umount", "-il", path], check=True)  # as after a kill in the middle of a recovery
-    container = worker.container("p", path)
-    with pytest.raises(OSError, match="Read-only"):
-        (container.data / "f").touch()
-    worker.start()
-    assert container.wait(LIMIT_S) == -signal.SIGKILL
-    assert (path / ".kvfs/status").exists()
-
-
-def test_no_call_waits_for_an_outage(cluster, worker):
-    volume, late = Volume(worker, ONCE), Volume(worker, ONCE, handle="b")
-    with open(volume.up() / "f", "wb", buffering=0) as file:
-        worker.restart("--timeout", "2")
-        file.write(b"before ")
-        os.fsync(file.fileno())
-        cluster.sigstop(1)
-        file.write(b"during")
-    with refused("UNAVAILABLE: volume b"):
-        late.stage()
-    wait_until(lambda: "0 of 1 nodes" in volume.stats().condition.text, LIMIT_S, "the outage is reported", 0.1)
-    with refused("UNAVAILABLE: .*unreachable"):
-        volume.publish("new")
-    eventually(volume.unpublish)
-    with refused("UNAVAILABLE"):
-        volume.unstage()
-    cluster.sigcont(1)
-    eventually(volume.unstage)
-    eventually(late.unstage)
-    assert stored(cluster, "f") == b"before during"
-    soon(worker.leftovers, [])
-
-
-def test_no_call_waits_for_a_frozen_mount(worker):
-    volume = Volume(worker, ONCE)
-    volume.up()
-    worker.restart("--timeout", "1")
-    pid = server_pid(volume)
-    os.kill(pid, signal.SIGSTOP)
-    wait_until(lambda: "does not respond" in volume.stats().condition.text, LIMIT_S, "the mount is reported")
-    eventually(volume.unpublish)
-    with refused("UNAVAILABLE"):
-        volume.unstage()
-    os.kill(pid, signal.SIGCONT)
-    eventually(volume.unstage)
-    assert worker.leftovers() == []

@@ -1,11 +1,12 @@
 """test_provisioner.py - provisioning and expansion, the events of their failures, and the client of the API."""
 import os
 import subprocess
+import time
 
 import pytest
 
 from clusters.disks import SmallDiskCluster
-from fake_kube import CLAIMS, EVENTS, PAGE, RIGHTS, VOLUMES
+from fake_kube import CLAIMS, EVENTS, PAGE, RAW, RIGHTS, VOLUMES, Refusal
 from kvctl import kvctl
 from kvtest import soon
 from provisioning import LIMIT_S, MIB, Site, until
@@ -90,6 +91,12 @@ def test_a_refused_claim_gets_an_event_and_nothing_else(site):
         "provisioner is not kvfs": site.claim(of=site.add_class("e", provisioner="nfs")),
         "no/such?class NotFound": site.claim(of="no/such?class"),
         "names no StorageClass": site.claim(of=""),
+        "timeout: '9999' is not": site.claim(of=site.add_class("f", mountOptions=["timeout=9999"])),
+        "cannot be combined with sync": site.claim(of=site.add_class("g", mountOptions=["sync"])),
+        "cannot be combined with nocto": site.claim(of=site.add_class("h", mountOptions=["nocto"],
+                                                                      parameters={"writeBehind": "false"})),
+        "at least the timeout": site.claim(of=site.add_class("i", mountOptions=["hard=1"])),
+        "combined with ReadOnlyMany": site.claim(accessModes=["ReadOnlyMany", "ReadWriteOnce"]),
         "Block": site.claim(volumeMode="Block"),
         "dataSource": site.claim(dataSource={"name": "x"}),
         "a dataSource": site.claim(dataSourceRef={"name": "x"}),
@@ -102,6 +109,61 @@ def test_a_refused_claim_gets_an_event_and_nothing_else(site):
         assert claim.events(FAILED, cause)[0]["type"] == "Warning"
         assert claim.keys() == [] and claim.delete().is_gone()
     assert site.quotas() == {}
+
+
+def test_options_are_checked_for_the_claims_own_mode(site):
+    site.add_class("direct", mountOptions=["sync"], parameters={"writeBehind": "false"})
+    site.add_class("shared", mountOptions=["sync"])
+    site.start()
+    site.claim(of="direct").bound()
+    site.claim(of="shared", accessModes=["ReadWriteMany"]).bound()
+
+
+def test_a_populators_claim_is_left_to_it(site):
+    site.start()
+    claim = site.claim(dataSourceRef={"apiGroup": "example.org", "kind": "Archive", "name": "x"})
+    site.catch_up()
+    assert claim.volume() is None and claim.name not in [e["involvedObject"]["name"] for e in site.kube.all(EVENTS)]
+
+
+@pytest.mark.parametrize("member, raw", [("managedFields", b'[{"f:a":' * 2100 + b'"]}\\""' + b"}]" * 2100),
+                                         ("managedFields", b'[{"\\ud800": 1e999}]'),
+                                         ("unknown", b"[" * 2100 + b"]" * 2100)], ids=["deep", "odd", "elsewhere"])
+def test_one_unreadable_claim_stops_no_other(site, member, raw):
+    site.kube.raw = raw
+    listed = site.claim(metadata={member: RAW})
+    site.start()
+    listed.bound()
+    site.claim(metadata={member: RAW}).bound()
+    assert "watch-failed" not in site.log()
+
+
+def test_a_slow_claim_delays_no_other(site):
+    site.start()
+    with site.holding("create", VOLUMES) as reached:
+        slow = site.claim()
+        reached()
+        site.claim().bound()
+        assert not slow.is_bound() and FAILED not in site.log()
+    slow.bound()
+
+
+def test_an_overloaded_api_server_gets_its_pause(site):
+    times = []
+
+    def refuse_once(*_):
+        times.append(time.monotonic())
+        if len(times) == 1:
+            raise Refusal(429, "TooManyRequests", retry_after_s=2)
+
+    site.start()
+    until(lambda: [verb for verb, _, _ in site.kube.requests].count("watch") >= 2, "both watches have begun")
+    site.kube.intercept = refuse_once
+    first = site.claim()
+    until(lambda: "status 429" in site.log(), "the refusal has arrived")
+    for claim in first, *(site.claim() for _ in range(5)):
+        claim.bound()
+    assert times[1] - times[0] >= 2
 
 
 def test_an_existing_directory_is_not_adopted(site):

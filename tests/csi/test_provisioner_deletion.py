@@ -7,7 +7,7 @@ import pytest
 from fake_kube import CLAIMS, VOLUMES, Refusal
 from kvctl import kvctl
 from kvtest import soon
-from provisioning import MIB, RETAIN, Site, until
+from provisioning import AS_OF_0_6_0, MIB, RETAIN, Site, until
 
 
 @pytest.fixture
@@ -23,7 +23,7 @@ def claim(site):
 
 
 def test_a_whole_tree_is_deleted_and_nothing_beside_it(site, claim, cluster, make_mount):
-    neighbour = site.claim().bound().put()
+    neighbour = site.claim().recorded().put()
     mount = make_mount(f"subdir={claim.directory}", "exclusive", "writebehind")
     mount.path.chmod(0o2770)
     (mount.path / "a/b/c/empty").mkdir(parents=True)
@@ -41,7 +41,7 @@ def test_a_whole_tree_is_deleted_and_nothing_beside_it(site, claim, cluster, mak
     claim.put("file/hidden").delete().gone()
     assert markers() == []
     assert neighbour.keys() == ["", "file"]
-    assert os.listdir(make_mount().path / "volumes") == [neighbour.handle]
+    assert os.listdir(make_mount().path / "volumes") == [".csi", neighbour.handle]
 
 
 def test_a_holder_keeps_the_volume_until_it_dies(claim, cluster, make_mount):
@@ -51,6 +51,58 @@ def test_a_holder_keeps_the_volume_until_it_dies(claim, cluster, make_mount):
     mount.kill9()
     claim.gone()
     assert json.loads(kvctl(cluster, "--json", "tree", "list").stdout) == {"trees": []}
+
+
+def test_a_silent_holder_delays_no_other_deletion(site, make_mount):
+    held = [site.claim().bound().put() for _ in range(10)]  # more than there are threads
+    make_mount(f"subdir={held[0].directory}", "exclusive", "lock_lease=3600").kill9()
+    for claim in held[1:]:
+        site.cluster.http("PUT", f"/kv/volumes/.csi/user:{claim.handle}:dead", b"3600000\nw1\n")
+    for claim in held:
+        claim.delete()
+    site.catch_up()
+    assert all("file" in claim.keys() for claim in held)
+    site.cluster.http("PUT", f"/kv/volumes/.csi/user:{held[1].handle}:dead", b"2000\nw1\n")
+    held[1].gone()
+
+
+@pytest.mark.parametrize("patch", [None, AS_OF_0_6_0])
+@pytest.mark.parametrize("claim_comes", ["before", "after", "never"])
+def test_a_copy_of_a_volume_keeps_the_files(site, claim, claim_comes, patch):
+    volume, request = claim.recorded().export(patch)
+    if claim_comes == "before":
+        site.kube.create(CLAIMS, request)
+    site.kube.create(VOLUMES, volume)
+    claim.events("VolumeRetained", "To adopt the files, set this volume's spec.claimRef.uid")
+    if claim_comes == "after":
+        site.kube.create(CLAIMS, request)
+    site.kube.patch(VOLUMES, claim.handle, {"spec": {"persistentVolumeReclaimPolicy": "Delete"}})
+    soon(lambda: claim.volume()["spec"]["persistentVolumeReclaimPolicy"], "Retain")
+    site.kube.delete(VOLUMES, claim.handle)
+    soon(claim.volume, None)
+    claim.kept()
+
+
+def test_a_copy_beside_the_first_claim_is_still_a_copy(site, claim):
+    first = claim.recorded().object()
+    volume, _ = claim.export()
+    site.kube.create(CLAIMS, first)
+    site.kube.create(VOLUMES, volume)
+    claim.events("VolumeRetained", "may be a copy")
+    claim.delete().kept()
+
+
+@pytest.mark.parametrize("policy", ["Delete", "Retain"])
+def test_a_volume_of_0_6_0_becomes_the_owner_while_its_claim_lives(site, policy):
+    claim = site.claim(of=site.add_class("old", reclaimPolicy=policy)).recorded().put()
+    site.stop()
+    site.kube.patch(VOLUMES, claim.handle, AS_OF_0_6_0)
+    site.cluster.http("DELETE", "/kv?prefix=volumes/.csi/")
+    site.start()
+    assert claim.recorded().handle in site.volumes("list").stdout
+    claim.delete()
+    site.kube.patch(VOLUMES, claim.handle, {"spec": {"persistentVolumeReclaimPolicy": "Delete"}})
+    claim.gone()
 
 
 def test_retain_keeps_data_and_quota_unless_it_is_changed(site):

@@ -7,6 +7,7 @@
 #include <errno.h>
 #include <string.h>
 
+#include "csi/plugin/mount_name.h"
 #include "csi/plugin/request.h"
 #include "tests/fuzz/fuzz.h"
 
@@ -68,6 +69,13 @@ static void claim_path(const char *path)
 
 static void claim_request(struct volume_request *r)
 {
+    struct mount_name name;
+
+    for (enum mount_rank rank = 0; rank < N_MOUNT_RANKS; rank++) {
+        CLAIM(mount_name_parse(mount_name_of(r->handle, rank).text, &name, NULL) == 0);
+        CLAIM(strcmp(name.handle, r->handle) == 0);
+        CLAIM((name.suffix[0] == '\0') == (rank == MOUNT_FIRST));
+    }
     CLAIM(r->handle[0] != '\0' && r->handle[0] != '.' && strpbrk(r->handle, "/,\\ $%\n") == NULL);
     claim_path(r->spec.staging);
     claim_path(r->target);
@@ -90,7 +98,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     add_request(&message, kind, &in);
     buf_add_span(&message, input_rest(&in));
     err = volume_request_parse(&paths, kind, buf_span(&message), &r, &why);
-    CLAIM(err == 0 || (size > 1 && err == -EINVAL && why.msg[0] != '\0'));
+    CLAIM(err == 0 || (size > 1 && why.msg[0] != '\0'));
+    CLAIM(err == 0 || err == -EINVAL || (err == -ENOENT && kind == REQUEST_STATS) ||
+          (err == -EBUSY && kind == REQUEST_PUBLISH));
     if (err == 0)
         claim_request(&r);
     buf_fini(&message);

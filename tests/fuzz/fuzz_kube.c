@@ -1,9 +1,10 @@
-/* fuzz_kube.c - what the provisioner gets from Kubernetes: a watch's stream, objects and sizes. */
+/* fuzz_kube.c - the provisioner's input: a watch's stream, objects, sizes and recorded volumes. */
 #include <stdlib.h>
 #include <string.h>
 
 #include "common/base/quantity.h"
 #include "csi/kube/watch.h"
+#include "csi/provisioner/description.h"
 #include "csi/provisioner/draft.h"
 #include "csi/provisioner/rules.h"
 #include "tests/fuzz/fuzz.h"
@@ -41,6 +42,8 @@ static int visit(void *n_visits, const json_t *object)
     }
     if (volume_need(object) == VOLUME_NEEDS_RECLAIMING && volume_has_first_claim(object)) {
         CLAIM(directory_init(&dir, NULL, "v/", kube_name_of(object).name, &why) == 0);
+        CLAIM(volume_is_owner(object) ||
+              strcmp(kube_annotation(object, STATE_ANNOTATION), STATE_CONFIRMED) != 0);
         CLAIM(strncmp(dir.key, "v/pvc-", 6) == 0 && strchr(dir.handle, '/') == NULL);
     }
     return 0;
@@ -58,6 +61,24 @@ static unsigned count_objects(struct span first, struct span second)
     return n_visits;
 }
 
+static void check_description(struct span bytes)
+{
+    json_t *description = NULL, *volume;
+    struct buf text = {0};
+    struct directory dir;
+
+    buf_add_span(&text, bytes);
+    if (description_decode(&text, &description) == 0) {
+        CLAIM(directory_init(&dir, NULL, "v/", "pvc-1", NULL) == 0);
+        volume = draft_adopted_volume(&dir, description);
+        CLAIM(volume_is_dynamic(volume) && !volume_has_first_claim(volume));
+        CLAIM(volume_need(volume) == VOLUME_NEEDS_NOTHING);
+        json_decref(volume);
+    }
+    json_decref(description);
+    buf_fini(&text);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     char *text = strndup((const char *)data, size);
@@ -66,6 +87,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 
     CLAIM(count_objects(span_of(data, size), (struct span){0}) ==
           count_objects(span_of(data, half), span_of(data + half, size - half)));
+    check_description(span_of(data, size));
     if (kube_parse_size(text, &bytes) == 0) {
         CLAIM(bytes >= 0 && bytes <= QUANTITY_MAX);
         CLAIM(text[strspn(text, "0123456789")] != '\0' || bytes == strtoll(text, NULL, 10));

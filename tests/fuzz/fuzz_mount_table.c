@@ -6,7 +6,7 @@
 #include <errno.h>
 #include <string.h>
 
-#include "csi/plugin/mount_table.h"
+#include "csi/host/mount_table.h"
 #include "tests/fuzz/fuzz.h"
 
 static const char valid[] = "3 2 0:41 /sub /data rw master:7 - fuse.kvfs kvfs-csi:a rw\n"
@@ -28,8 +28,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     for (size_t i = 0; i < t.n; i++) {
         const struct mount_entry *m = &t.entries[i], *top = mount_table_find(&t, m->path);
 
-        CLAIM(strpbrk(m->path, " \n") == NULL && strpbrk(m->handle, " \n") == NULL);
-        CLAIM(m->role != ROLE_FOREIGN || m->handle[0] == '\0');
+        CLAIM(strpbrk(m->path, " \n") == NULL && strpbrk(m->name, " \n") == NULL);
+        CLAIM(m->role != ROLE_FOREIGN || m->name[0] == '\0');
         CLAIM(top == NULL || top->id != m->parent_id);
         CLAIM(size > 1 || (top != NULL && top->role == ROLE_VOLUME));
     }

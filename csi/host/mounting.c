@@ -1,5 +1,5 @@
 /* mounting.c - unmounting runs in a child, because the last unmount writes back mapped pages. */
-#include "csi/plugin/mounting.h"
+#include "csi/host/mounting.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -11,7 +11,7 @@
 #include <unistd.h>
 
 #include "csi/base/volume.h"
-#include "csi/plugin/child.h"
+#include "csi/host/child.h"
 
 static int explain(int err, const char *action, const char *path, struct err *why)
 {
@@ -44,12 +44,12 @@ static int clone_tree(const char *path)
     return open_tree(AT_FDCWD, path, OPEN_TREE_CLONE | OPEN_TREE_CLOEXEC | AT_SYMLINK_NOFOLLOW);
 }
 
-int mounting_guard(const char *path, enum mount_role role, const char *handle, struct err *why)
+int mounting_guard(const char *path, enum mount_role role, const char *name, struct err *why)
 {
     char source[32 + VOLUME_HANDLE_LEN_MAX];
     int tree;
 
-    (void)snprintf(source, sizeof(source), "%s%s", mount_role_prefix(role), handle);
+    (void)snprintf(source, sizeof(source), "%s%s", mount_role_prefix(role), name);
     if (mount(source, path, "tmpfs", MS_RDONLY | MS_NOSUID | MS_NODEV, "mode=0,size=4k") == 0)
         return 0;
     /* A subPath may be a file, whose guard is a read-only bind mount of itself. */

@@ -5,8 +5,8 @@
  * The program must ignore SIGCHLD, so that nobody has to wait for a child that cannot die yet.
  * Deadlines are times of clock_now_us(). A pending stop signal makes all of them pass.
  */
-#ifndef KVFS_CSI_PLUGIN_CHILD_H
-#define KVFS_CSI_PLUGIN_CHILD_H
+#ifndef KVFS_CSI_HOST_CHILD_H
+#define KVFS_CSI_HOST_CHILD_H
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -23,7 +23,8 @@ struct child;
 int child_new(child_fn *fn, void *data, size_t len, struct child **out); /* 0 or -errno */
 /* Blocks. Returns fn's result, -ETIMEDOUT if it is still running, or -ECHILD if it was killed. */
 int child_wait(struct child *c, void *data, uint64_t deadline_us);
-void child_free(struct child *c); /* kills it; NULL is allowed */
+bool child_is_running(const struct child *c); /* false for NULL; does not block */
+void child_free(struct child *c);             /* kills it; NULL is allowed */
 /* All three steps. */
 int child_run(child_fn *fn, void *data, size_t len, uint64_t deadline_us);
 

@@ -1,5 +1,5 @@
 /* child.c - the child reports through a pipe, in one atomic write. */
-#include "csi/plugin/child.h"
+#include "csi/host/child.h"
 
 #include <assert.h>
 #include <errno.h>
@@ -88,6 +88,11 @@ int child_wait(struct child *c, void *data, uint64_t deadline_us)
             return -ETIMEDOUT;
     }
     return readv(c->report_fd, report, 2) == (ssize_t)(sizeof(result) + c->len) ? result : -ECHILD;
+}
+
+bool child_is_running(const struct child *c)
+{
+    return c != NULL && poll(&(struct pollfd){c->report_fd, POLLIN, 0}, 1, 0) <= 0;
 }
 
 void child_free(struct child *c)

@@ -1,5 +1,5 @@
 /* mount_table.c - parses /proc/PID/mountinfo, whose format proc(5) describes. */
-#include "csi/plugin/mount_table.h"
+#include "csi/host/mount_table.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -52,13 +52,13 @@ static int parse_line(char *line, struct mount_entry *out)
     type = take_field(&line, " ");
     source = take_field(&line, " ");
     out->role = ROLE_FOREIGN;
-    out->handle = "";
+    out->name = "";
     for (enum mount_role role = ROLE_VOLUME; role <= ROLE_GUARD_RO; role++) {
         size_t len = strlen(roles[role].prefix);
 
         if (strcmp(type, roles[role].type) == 0 && strncmp(source, roles[role].prefix, len) == 0) {
             out->role = role;
-            out->handle = source + len;
+            out->name = source + len;
         }
     }
     return 0;

@@ -4,8 +4,8 @@
  * The source of each of the plugin's mounts names its role and its volume. The table is therefore
  * the only record of which pods use a volume.
  */
-#ifndef KVFS_CSI_PLUGIN_MOUNT_TABLE_H
-#define KVFS_CSI_PLUGIN_MOUNT_TABLE_H
+#ifndef KVFS_CSI_HOST_MOUNT_TABLE_H
+#define KVFS_CSI_HOST_MOUNT_TABLE_H
 
 #include "common/base/buf.h"
 
@@ -22,7 +22,7 @@ struct mount_entry {
     dev_t device;
     const char *root, *path;
     enum mount_role role;
-    const char *handle; /* empty for ROLE_FOREIGN */
+    const char *name; /* of the volume's mount; empty for ROLE_FOREIGN */
 };
 
 /* {0} is empty. */
@@ -39,7 +39,7 @@ void mount_table_fini(struct mount_table *t);
 
 /* Returns the topmost mount at path, or NULL. */
 const struct mount_entry *mount_table_find(const struct mount_table *t, const char *path);
-/* Returns what precedes the handle in the source of such a mount. */
+/* Returns what precedes the name in the source of such a mount. */
 const char *mount_role_prefix(enum mount_role role);
 
 #endif

@@ -1,0 +1,160 @@
+/* loss.c - each step leaves its successor's note before it removes its own, in case of a kill. */
+#include "csi/plugin/loss.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <string.h>
+
+#include "common/base/log.h"
+
+#define NOTE_UNFLUSHED "unflushed"
+#define NOTE_LOSS "loss"
+#define OUTBOX ".losses" /* no valid name of a mount */
+
+static int note(const char *run_dir, const char *dir, const char *name, const char *text)
+{
+    struct volume_record record;
+
+    record_locate(&record, run_dir, dir);
+    return record_has_note(&record, name, NULL) ? 0 : record_save_note(&record, name, text);
+}
+
+static int note_both(const char *run_dir, const struct mount_name *name, const char *text)
+{
+    int err = note(run_dir, OUTBOX, name->handle, text);
+
+    return err < 0 ? err : note(run_dir, name->text, NOTE_LOSS, text);
+}
+
+/* Returns the line from the event's name on, or NULL. */
+static const char *find_event(const char *line, const char *level_and_name)
+{
+    const char *program = strstr(line, " kvfs "), *rest;
+
+    if (program == NULL)
+        return NULL;
+    rest = program + strlen(" kvfs ");
+    return strncmp(rest, level_and_name, strlen(level_and_name)) == 0 ? strchr(rest, ' ') + 1
+                                                                      : NULL;
+}
+
+/* A worker that never returns cannot report its loss, so its successor does, but fails no call. */
+void loss_inspect_line(const char *run_dir, const struct mount_name *name, bool writes_behind,
+                       const char *line)
+{
+    const char *discard = find_event(line, "error not_stored ");
+    const char *takeover = find_event(line, "warn tree-taken-over ");
+    struct err text;
+
+    if (discard == NULL && writes_behind)
+        discard = find_event(line, "error subdir-removed ");
+    if (discard != NULL) {
+        err_set(&text, 0, "unflushed changes are lost: %s", discard);
+        (void)note_both(run_dir, name, text.msg);
+    } else if (takeover != NULL) {
+        err_set(&text, 0, "the previous mount's unflushed changes may be lost: %s", takeover);
+        (void)note(run_dir, OUTBOX, name->handle, text.msg);
+    }
+}
+
+static int explain(const struct volume *v, int err, struct err *why)
+{
+    if (err == 0)
+        return 0;
+    return err_set(why, -EIO, "cannot write to %s: %s", v->plugin->paths.run_dir, strerror(-err));
+}
+
+bool loss_is_possible(const struct volume *v)
+{
+    return record_has_note(&v->record, NOTE_UNFLUSHED, NULL);
+}
+
+int loss_expect_flush(const struct volume *v, struct err *why)
+{
+    return explain(v, note(v->plugin->paths.run_dir, v->name.text, NOTE_UNFLUSHED, ""), why);
+}
+
+static bool has_writer(const struct volume *v)
+{
+    for (const struct mount_entry *m = NULL; (m = volume_next_target(v, m)) != NULL;) {
+        if (m->role == ROLE_GUARD_RW && volume_serves(v, m))
+            return true;
+    }
+    return false;
+}
+
+int loss_review(const struct volume *v, struct err *why)
+{
+    const char *complaint = v->keeper.complaint.msg;
+    struct err text;
+    int err = 0;
+
+    if (v->keeper.pid != 0) /* 0.6.0 has published without the note */
+        return has_writer(v) ? loss_expect_flush(v, why) : 0;
+    if (!loss_is_possible(v))
+        return 0;
+    if (v->keeper.phase != KEEPER_FINISHED) {
+        err_set(&text, 0, "the mount has ended without a flush, so changes may be lost: %s",
+                complaint[0] != '\0' ? complaint : "its keeper was killed");
+        log_event(LOG_LEVEL_ERROR, "not-flushed", "volume=%s reason=%s", v->name.text,
+                  log_text(complaint));
+        err = note_both(v->plugin->paths.run_dir, &v->name, text.msg);
+    }
+    if (err == 0)
+        record_remove_note(&v->record, NOTE_UNFLUSHED);
+    return explain(v, err, why);
+}
+
+int loss_take(const struct volume *v, struct err *why)
+{
+    struct err text;
+
+    if (!record_has_note(&v->record, NOTE_LOSS, &text))
+        return 0;
+    record_remove_note(&v->record, NOTE_LOSS);
+    return err_set(why, -ENODATA, "%s", text.msg);
+}
+
+/* --- the outbox --- */
+
+/* -ESTALE: the provisioner has not yet taken this worker's previous loss. */
+static int send_one(const struct plugin *p, const char *handle, struct err *text, struct err *why)
+{
+    struct ledger ledger = {.cluster = p->client.cluster, .prefix = p->opts.prefix};
+    struct ledger_key key = {LEDGER_LOSS, handle, p->id};
+    struct ledger_entry old = {0};
+    int err = ledger_read(&ledger, key, &old, why);
+
+    buf_fini(&old.text);
+    if (err != -ENOENT)
+        return err == 0 ? -ESTALE : err;
+    err_wrap(text, 0, "on the worker %s", p->node_name);
+    return ledger_write(&ledger, key, old.seq, span_str(text->msg), why);
+}
+
+int loss_send_all(const struct plugin *p, struct err *why)
+{
+    struct volume_record outbox;
+    int result = 0;
+    DIR *notes;
+
+    record_locate(&outbox, p->paths.run_dir, OUTBOX);
+    notes = opendir(outbox.dir);
+    if (notes == NULL)
+        return 0;
+    for (const struct dirent *entry; (entry = readdir(notes)) != NULL;) {
+        struct err text, cause = {""};
+        int err;
+
+        if (volume_check_handle(entry->d_name, NULL) < 0 ||
+            !record_has_note(&outbox, entry->d_name, &text))
+            continue;
+        err = send_one(p, entry->d_name, &text, &cause);
+        if (err == 0)
+            record_remove_note(&outbox, entry->d_name);
+        else if (err != -ESTALE)
+            result = err_set(why, err, "%s", cause.msg);
+    }
+    closedir(notes);
+    return result;
+}

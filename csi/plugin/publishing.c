@@ -1,0 +1,103 @@
+/* publishing.c - a new pod takes the volume, but a known one only gets back what it has had. */
+#include "csi/plugin/publishing.h"
+
+#include <errno.h>
+#include <string.h>
+
+#include "csi/plugin/admission.h"
+#include "csi/plugin/fs_group.h"
+#include "csi/plugin/loss.h"
+#include "csi/host/mounting.h"
+#include "csi/plugin/presence.h"
+#include "csi/plugin/probe.h"
+#include "csi/plugin/staging.h"
+
+static int check_admitted(struct volume *v, const char *target, struct err *why)
+{
+    int err = admission_review(v, why);
+
+    return err < 0 ? err : admission_check(v, target, why);
+}
+
+/* A restarted kubelet publishes again, also for a pod that has been replaced. */
+static int restore_target(struct volume *v, const char *target, enum mount_role guard,
+                          struct err *why)
+{
+    int err = check_admitted(v, target, why);
+
+    if (err == 0)
+        err = staging_mount(v, why);
+    if (err == 0)
+        err = check_admitted(v, target, why);
+    return err < 0 ? err : staging_bind(v, target, guard, why);
+}
+
+/* The probe keeps the kubelet and the runtime from a mount on which their own calls would hang. */
+static int mount_and_probe(struct volume *v, struct err *why)
+{
+    struct statfs usage;
+    int err = staging_mount(v, why);
+
+    return err < 0 ? err : probe_volume(v, &usage, why);
+}
+
+/* The old pods do not get the new mount, because the directory may be only partly restored. */
+static int replace_empty_mount(struct volume *v, struct err *why)
+{
+    int err = admission_bar_all(v, PROBE_REMOVED, why);
+
+    if (err == 0)
+        err = staging_abort(v, why);
+    return err < 0 ? err : mount_and_probe(v, why);
+}
+
+static int prepare(struct volume *v, const struct volume_request *r, struct err *why)
+{
+    int err = mount_and_probe(v, why);
+
+    if (err == -ESTALE)
+        err = replace_empty_mount(v, why);
+    if (err == 0)
+        err = admission_take(v, why);
+    if (err == 0 && !r->is_read_only)
+        err = loss_expect_flush(v, why);
+    if (err < 0)
+        return err;
+    presence_renew(v);
+    return r->group != NO_GROUP && !r->is_read_only ? fs_group_apply(v, r->group, why) : 0;
+}
+
+static int add_target(struct volume *v, const struct volume_request *r, enum mount_role guard,
+                      struct err *why)
+{
+    int err = prepare(v, r, why);
+
+    volume_postpone_end(v);
+    admission_forget(v, r->target); /* a kill may have ended an unpublish halfway */
+    if (err == 0)
+        err = mounting_make_point(r->target, why);
+    if (err < 0)
+        return err;
+    err = mounting_guard(r->target, guard, v->name.text, why);
+    if (err == 0)
+        err = staging_bind(v, r->target, guard, why);
+    if (err < 0)
+        (void)mounting_remove_point(r->target, v->deadline_us, NULL);
+    return err;
+}
+
+int publishing_add(struct volume *v, const struct volume_request *r, struct err *why)
+{
+    enum mount_role guard = r->is_read_only ? ROLE_GUARD_RO : ROLE_GUARD_RW;
+    const struct mount_entry *m = NULL;
+
+    while ((m = volume_next_target(v, m)) != NULL && strcmp(m->path, r->target) != 0)
+        continue;
+    if (m != NULL && m->role != guard)
+        return err_set(why, -EEXIST, "it is already published there with another readOnly");
+    if (m != NULL)
+        return restore_target(v, r->target, guard, why);
+    if (r->is_for_one_pod && (m = admission_next_target(v, NULL)) != NULL)
+        return err_set(why, -EBUSY, "it is ReadWriteOncePod, and in use at %s", m->path);
+    return add_target(v, r, guard, why);
+}
