@@ -24,11 +24,17 @@ def get_package():
     """Returns the package that KVTEST_DEPLOY names. For "1" it is built from a clone of HEAD, once per commit."""
     if os.environ["KVTEST_DEPLOY"] != "1":
         return pathlib.Path(os.environ["KVTEST_DEPLOY"])
-    package = ROOT / "build-images" / f"kvfs_{run('git', '-C', ROOT, 'rev-parse', 'HEAD').strip()}.deb"
+    return package_of("HEAD")
+
+
+def package_of(revision):
+    commit = run("git", "-C", ROOT, "rev-parse", revision).strip()
+    package = ROOT / "build-images" / f"kvfs_{commit}.deb"
     if not package.exists():
         package.parent.mkdir(mode=0o700, exist_ok=True)
         with tempfile.TemporaryDirectory(dir=package.parent) as work:
             run("git", "clone", ROOT, f"{work}/kvfs")
+            run("git", "-C", f"{work}/kvfs", "checkout", commit)
             run("sh", "-c", re.search(r".*dpkg-buildpackage.*", PAGE)[0], cwd=f"{work}/kvfs", timeout=3600)
             next(pathlib.Path(work).glob("kvfs-csi_*.deb")).rename(csi_package(package))
             next(pathlib.Path(work).glob("kvfs_*.deb")).rename(package)

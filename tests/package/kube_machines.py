@@ -134,6 +134,23 @@ def start_worker(images, worker):
                          "\n".join(f"ExecStartPre={command}" for command in prepare))
 
 
+def await_workers(machines):
+    machines["kv1"].sh(f"""until kubectl wait --for condition=Ready node {' '.join(WORKERS)} &&
+                                 kubectl get serviceaccount default; do sleep 1; done""")
+
+
+def rebuild(machines):
+    """Kubernetes loses all its objects, and its workers lose their power and their pods."""
+    for name in WORKERS:
+        machines[name].cut_power()
+        for pod in (machines[name].dir / "kubelet/pods").iterdir():
+            shutil.rmtree(pod)
+    machines["kv1"].sh(f"""systemctl stop {' '.join(CONTROL_PLANE)}; rm -r /var/lib/etcd
+                           systemctl start {' '.join(CONTROL_PLANE)}""")
+    in_parallel(Host.boot, [machines[name] for name in WORKERS])
+    await_workers(machines)
+
+
 @contextlib.contextmanager
 def kubernetes(network, image, package, programs, work):
     """Yields the machines by name. kvfs runs on kv1 to kv3, and the workers have only its package.
@@ -144,6 +161,5 @@ def kubernetes(network, image, package, programs, work):
                     kind=functools.partial(Host, programs)) as machines:
         start_control_plane(machines)
         in_parallel(functools.partial(start_worker, images), [machines[name] for name in WORKERS])
-        machines["kv1"].sh(f"""until kubectl wait --for condition=Ready node {' '.join(WORKERS)} &&
-                                     kubectl get serviceaccount default; do sleep 1; done""")
+        await_workers(machines)
         yield machines

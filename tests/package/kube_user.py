@@ -47,11 +47,11 @@ class User:
         self.create("PersistentVolumeClaim", name, spec={
             "storageClassName": "kvfs", "accessModes": [mode], "resources": {"requests": {"storage": size}}, **spec})
 
-    def claim_existing(self, name, handle, **spec):
+    def claim_existing(self, name, handle, mode="ReadWriteMany", **spec):
         self.create("PersistentVolume", name, spec={
-            "csi": {"driver": "kvfs", "volumeHandle": handle}, "accessModes": ["ReadWriteMany"],
+            "csi": {"driver": "kvfs", "volumeHandle": handle}, "accessModes": [mode],
             "capacity": {"storage": "16Mi"}, "claimRef": {"namespace": "default", "name": name}, **spec})
-        self.claim(name, "ReadWriteMany", storageClassName="")
+        self.claim(name, mode, storageClassName="")
 
     def volume_of(self, claim):
         return expect(lambda: self.get(f"pvc/{claim}", ".spec.volumeName"), f"{claim} is bound")

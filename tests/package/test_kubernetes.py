@@ -12,8 +12,8 @@ import time
 import pytest
 
 from containers import download, run
-from deployment import csi_package, get_package, image_for, in_parallel
-from kube_machines import ADDRESSES, NODES, RUNTIME, find_programs, kubernetes
+from deployment import csi_package, get_package, image_for, in_parallel, package_of
+from kube_machines import ADDRESSES, NODES, RUNTIME, find_programs, kubernetes, rebuild
 from kube_user import LIMIT_S, User, expect
 from clusters.machines import Machines
 from pod_image import POSTGRES
@@ -21,6 +21,7 @@ from pod_image import POSTGRES
 pytestmark = pytest.mark.root
 
 MIB = 1 << 20
+FIRST_RELEASE = "9ccf1d56"  # 0.6.0, the first with the driver
 LIST_MOUNTS = "systemctl list-units --plain --no-legend --state active 'kvfs-volume-*' | cut -d' ' -f1"
 
 
@@ -163,6 +164,7 @@ def test_a_spare_provisioner_takes_over(user):
     enable = "ssh w2 kvfs-csi-enable-provisioner 2>&1"
     assert "expected an admin token" in user.sh(f"! {enable}")
     assert "not a token" in user.sh(f"! echo two words | {enable}")
+    assert "as an admin's" in user.sh(f"! kvctl token create weak --role read-write | {enable}")
     user.sh(f"kvctl token create spare --role admin | {enable}; systemctl stop kvfs-csi-provisioner")
     try:
         user.claim("spare")
@@ -197,6 +199,8 @@ def test_a_deleted_volume_comes_back_from_a_backup(user):
 def test_refusals_are_events_that_name_the_cause(user):
     user.storage_class("typo", parameters={"writeAhead": "true"})
     user.claim("typo", storageClassName="typo")
+    user.storage_class("clash", mountOptions=["sync"])
+    user.claim("clash", storageClassName="clash")
     user.claim_existing("handle", "../outside")
     user.claim_existing("option", "photos", mountOptions=["subdir=outside"])
     user.claim("held")
@@ -204,7 +208,7 @@ def test_refusals_are_events_that_name_the_cause(user):
     for name in "handle", "option", "held":
         user.pod(name, "w2", name)
     for name, cause in {"pvc/typo": "writeAhead", "pod/handle": r"\.\./outside", "pod/option": "subdir",
-                        "pod/held": r"\bw1\b"}.items():
+                        "pvc/clash": "combined with sync", "pod/held": r"\bw1\b"}.items():
         user.expect_event(name, cause)
         assert user.get(name, ".status.phase") == "Pending"
 
@@ -266,6 +270,40 @@ def test_postgres_survives_a_crash_of_its_mount(user, db):
         db.expect_commit()
     assert db.sql("select pg_postmaster_start_time()") != started
     db.check_rows()
+    user.expect_event("pvc/data-db-0", f"on the worker {db.name}: .* may be lost")
+
+
+def test_a_replaced_pod_stays_out_until_it_is_deleted(user):
+    user.claim("moved")
+    user.start("old", "w1", "moved")
+    volume, w1 = user.volume_of("moved"), user.machines["w1"]
+    w1.sh("systemctl stop kvfs-csi-plugin")
+    user.sh(f"kvctl tree revoke volumes/{volume}/ --yes")
+    user.start("new", "w2", "moved")
+    user.inside("new", "echo new >/moved/f; sync /moved/f")
+    user.delete("pod/new")
+    w1.sh("systemctl start kvfs-csi-plugin")
+    user.expect_event("pod/old", "not connected")
+    w1.sh("systemctl restart kubelet")
+    user.expect_event("pod/old", "delete this pod")
+    user.start("next", "w1", "moved")
+    assert user.inside("next", "cat /moved/f") == "new"
+    assert user.get("pod/old", ".status.containerStatuses[0].state.running") == ""
+    user.delete("pod/old pod/next")
+    expect(lambda: volume not in w1.sh(LIST_MOUNTS), "the mount ends")
+
+
+def test_a_reader_leaves_room_for_the_writer(user):
+    user.claim("written")
+    user.claim_existing("read", user.volume_of("written"), "ReadOnlyMany")
+    user.start("reader", "w1", "read")
+    user.start("writer", "w1", "written")
+    user.inside("writer", "echo hello >/written/f; sync /written/f")
+    user.machines["w1"].sh("systemctl reload 'kvfs-volume-*:2.service'")
+    user.expect("kubectl exec reader -- grep hello /read/f")
+    volume = user.volume_of("written")
+    user.delete("pod/reader pod/writer pvc/read pv/read")
+    expect(lambda: volume not in user.machines["w1"].sh(LIST_MOUNTS), "both mounts end")
 
 
 @pytest.mark.parametrize("mode", ["ReadWriteOnce", "ReadWriteMany"])
@@ -304,6 +342,41 @@ def test_restarts_and_upgrades_disturb_no_pod(user, db):
     db.check_rows()
     user.claim("later")
     user.start("a", db.name, "later")
+
+
+def test_an_upgrade_from_the_first_release_disturbs_no_pod(user, db):
+    def install(directory):
+        in_parallel(lambda name: user.machines[name].sh(f"dpkg -i {directory}/kvfs*.deb"), ["kv1", "w1", "w2"])
+
+    def lines(claim):
+        return int(user.inside("a", f"wc -l </{claim}/log"))
+
+    old, claims = package_of(FIRST_RELEASE), {"once": "ReadWriteOnce", "many": "ReadWriteMany"}
+    for name in "kv1", "w1", "w2":
+        for file in old, csi_package(old):
+            shutil.copy(file, user.machines[name].root / "tmp")
+    install("/tmp")
+    try:
+        for claim, mode in claims.items():
+            user.claim(claim, mode)
+        user.start("a", "w1", *claims, restartPolicy="Never")
+        user.inside("a", "(exec 3>/once/log 4>/many/log; while echo >&3 && echo >&4; do sleep 0.1; done) >&- 2>&- &")
+        volumes = [user.volume_of(claim) for claim in claims]
+        assert [user.get(f"pv/{volume}", ".metadata.annotations.kvfs/owner-uid") for volume in volumes] == ["", ""]
+    finally:
+        install("/root")
+    for volume in volumes:
+        user.expect(f"kvfs-csi-volumes list | grep {volume}")
+    user.expect(f"ls /mnt/kv/volumes/.csi | grep user:{volumes[1]}")
+    user.follow("Upgrade")
+    for claim in claims:
+        before = lines(claim)
+        expect(lambda: lines(claim) > before + 10, "the pod goes on writing")
+    db.expect_progress()
+    db.check_rows()
+    user.delete("pod/a pvc/once pvc/many")
+    for volume in volumes:
+        user.expect(f"! kubectl get pv {volume} && ! test -e /mnt/kv/volumes/{volume}")
 
 
 def test_the_kubelet_works_in_an_outage_of_kvfs(user, db):
@@ -376,3 +449,20 @@ def test_thirty_volumes_come_and_go(user):
     report(f"30 idle volumes: {sum(map(int, memory.split()[1::3])) // 1024} MiB, {len(connections)} connections")
     user.delete("pod/a")
     expect(lambda: not worker.sh(LIST_MOUNTS), "all mounts end")
+
+
+@pytest.mark.parametrize("objects", ["saved", "lost"])
+def test_the_rows_return_in_a_rebuilt_kubernetes(user, objects):
+    """These tests come last, because the database's volume is retained afterwards."""
+    volume = user.volume_of("data-db-0")
+    user.expect(f"timeout 20 kubectl exec db-0 -- psql -c 'create table {objects} as select 42'")
+    user.follow("Rebuild Kubernetes", 0)
+    rebuild(user.machines)
+    user.follow("Rebuild Kubernetes", 1)
+    if objects == "saved":
+        assert "ReclaimPolicy: Delete" in user.sh("cat volumes.yaml")
+    user.follow("Rebuild Kubernetes", 2 if objects == "saved" else 3)
+    user.follow("Run a StatefulSet")
+    assert user.volume_of("data-db-0") == volume
+    assert user.inside("db-0", f"psql -XAtqc 'table {objects}'") == "42"
+    assert user.get(f"pv/{volume}", ".spec.persistentVolumeReclaimPolicy") == "Retain"
