@@ -11,7 +11,7 @@ EXPLORER, FAULT_RUN, ANALYZER, APPS = "explore/test_explore.py", "mount/test_nem
 SLOW_LINKS = "mount/test_slow_links.py"
 FIRST_SEEDS = "whole/first_seeds"
 WITHOUT_SOAK = "-m 'not soak'"
-SCRIPTS = "node/*", "mount/*", "s3/*", EXPLORER
+SCRIPTS = "node/*", "mount/*", "s3/*", "csi/*", EXPLORER
 # Each builds a release. --full has the data of all releases, and the rolling upgrade from the last.
 UPGRADES = "compat/test_upgrade.py", "compat/test_reload*.py", "compat/test_contention.py"
 OLD_RELEASES = "compat/test_old_releases.py"
@@ -56,6 +56,8 @@ FOR_ONE_WRITER = mount_tests("basic builds git hard_names http_dates programs sq
 # The transfers are those of multipart and patches. node/test_big.py would nearly double the slice's processor time.
 THREADED = (*tests_of("node", "key_operations"), *tests_of("s3", "multipart"),
             *mount_tests("basic exclusive locks patches restart writebehind"))
+# Each runs the Kubernetes plugin and provisioner together. The soak sanitizes all of csi/.
+DRIVER_SLICE = tests_of("csi", "random volumes")
 # Where kernels differ. Under emulation the whole suite would take hours.
 KERNEL_SOAK = (EXPLORER, *mount_tests("identity coherence late_news hard_links open_flags locks acl restart watchdog"),
                *mount_tests("overwritten request_loop"))
@@ -137,9 +139,9 @@ def rest():
               variables=with_variables(EXPLORE_MODE="exclusive exclusive-behind", EXPLORE_SEQUENCES=2)),
         Phase("evict", PLAIN, (EXPLORER,), variables=with_variables(EXPLORE_MODE="turns+evict", EXPLORE_SEQUENCES=2)),
         on_platform("container", IN_CONTAINER, SEED=2, EXPLORE_SEQUENCES=3),
-        sanitized("asan", ASAN, ("unit/*", "fuzz/*", FIRST_SEEDS, *SHORT_SCRIPTS, FAULT_RUN), FUZZ_RUNS=2000,
-                  FUZZ_SECONDS=0, KVFS_SIM_COUNT=4),
-        sanitized("tsan", TSAN, THREADED),
+        sanitized("asan", ASAN, ("unit/*", "fuzz/*", FIRST_SEEDS, *SHORT_SCRIPTS, FAULT_RUN, *DRIVER_SLICE),
+                  FUZZ_RUNS=2000, FUZZ_SECONDS=0, KVFS_SIM_COUNT=4),
+        sanitized("tsan", TSAN, (*THREADED, *DRIVER_SLICE)),
     ]
 
 
@@ -156,7 +158,7 @@ def fresh_seeds(seed, seconds):
     seeds = dict.fromkeys(SEEDS, seed)
     share = max(20, seconds)
     seeded = ("unit/test_power", "node/test_disk.py", "node/test_linear.py", "node/test_listing_pages.py",
-              *mount_tests("bank random rename_crash hard_names writebehind_lifecycle"))
+              "csi/test_random.py", *mount_tests("bank random rename_crash hard_names writebehind_lifecycle"))
     return [
         *(Phase(label, build, (FIRST_SEEDS,), slowdown=1 + share / 300,
                 variables={"KVFS_SIM_SEED": seed + 1_000_000 * i, "KVFS_SIM_SECONDS": share})
