@@ -56,7 +56,7 @@ static int rebind(struct volume *v, struct err *why)
 /* Without an admitted pod, a new mount could only take the tree from a worker that needs it. */
 static int restart(struct volume *v, struct err *why)
 {
-    int err = containers_kill_stale(v, why); /* first, since the review fails in an outage */
+    int err = staging_clear(v, why); /* first, since the review fails in an outage */
 
     if (err == 0)
         err = admission_review(v, why);

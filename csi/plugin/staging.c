@@ -12,17 +12,27 @@
 #include "csi/host/mounting.h"
 #include "csi/plugin/presence.h"
 
-/* Dead targets stay until the new mount is ready, because no container can start on them. */
+/*
+ * Dead targets stay until the new mount is ready, because no container can start on them. A dead
+ * mount at the staging path must go, or a restarted kubelet fails before it calls the plugin.
+ */
+int staging_clear(const struct volume *v, struct err *why)
+{
+    int err = containers_kill_stale(v, why);
+
+    if (err == 0 && volume_owns(v, mount_table_find(&v->mounts, v->spec.staging)))
+        err = mounting_detach(v->spec.staging, v->deadline_us, why);
+    return err;
+}
+
 int staging_start(struct volume *v, struct err *why)
 {
     int err = loss_review(v, why);
 
-    if (err == 0)
-        err = containers_kill_stale(v, why);
     fs_group_cancel(v);
     v->memory->n_checks = 0;
-    if (err == 0 && volume_owns(v, mount_table_find(&v->mounts, v->spec.staging)))
-        err = mounting_detach(v->spec.staging, v->deadline_us, why);
+    if (err == 0)
+        err = staging_clear(v, why);
     if (err == 0)
         err = mounting_make_point(v->spec.staging, why);
     return err < 0 ? err : launch_keeper(v, why);

@@ -9,7 +9,9 @@
 
 #include "csi/plugin/volumes.h"
 
-/* For VOLUME_DOWN: ends the users of the dead mount, and starts a new one without awaiting it. */
+/* For VOLUME_DOWN: ends the users of the dead mount, and detaches it from the staging path. */
+int staging_clear(const struct volume *v, struct err *why);
+/* The same, and starts a new mount without awaiting it. */
 int staging_start(struct volume *v, struct err *why);
 /*
  * Blocks until VOLUME_MOUNTED, and starts the mount once if need be. -ENOENT: the directory is

@@ -82,7 +82,8 @@ def test_a_replaced_worker_stays_out(cluster, worker, replaced, successor):
     if successor == "running":
         new.down()
     worker.restart()
-    old.stage()  # as a restarted kubelet does
+    old.staging.mkdir(exist_ok=True)  # a restarted kubelet makes these three calls
+    old.stage()
     with refused("FAILED_PRECONDITION: .*delete this pod"):
         old.publish()
     assert held_trees(cluster) == [] and "mount-ended" not in worker.log()

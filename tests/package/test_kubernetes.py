@@ -300,7 +300,7 @@ def test_a_reader_leaves_room_for_the_writer(user):
     user.start("writer", "w1", "written")
     user.inside("writer", "echo hello >/written/f; sync /written/f")
     user.machines["w1"].sh("systemctl reload 'kvfs-volume-*:2.service'")
-    user.expect("kubectl exec reader -- grep hello /read/f")
+    user.expect("kubectl exec reader -- cat /read/f | grep hello")
     volume = user.volume_of("written")
     user.delete("pod/reader pod/writer pvc/read pv/read")
     expect(lambda: volume not in user.machines["w1"].sh(LIST_MOUNTS), "both mounts end")
@@ -349,7 +349,7 @@ def test_an_upgrade_from_the_first_release_disturbs_no_pod(user, db):
         in_parallel(lambda name: user.machines[name].sh(f"dpkg -i {directory}/kvfs*.deb"), ["kv1", "w1", "w2"])
 
     def lines(claim):
-        return int(user.inside("a", f"wc -l </{claim}/log"))
+        return int(user.inside("a", f"stat -c %s /{claim}/log"))
 
     old, claims = package_of(FIRST_RELEASE), {"once": "ReadWriteOnce", "many": "ReadWriteMany"}
     for name in "kv1", "w1", "w2":
@@ -360,7 +360,8 @@ def test_an_upgrade_from_the_first_release_disturbs_no_pod(user, db):
         for claim, mode in claims.items():
             user.claim(claim, mode)
         user.start("a", "w1", *claims, restartPolicy="Never")
-        user.inside("a", "(exec 3>/once/log 4>/many/log; while echo >&3 && echo >&4; do sleep 0.1; done) >&- 2>&- &")
+        user.inside("a", """exec 3>/once/log 4>/many/log
+                            while echo >&3 && echo >&4; do sleep 0.1; done >/dev/null 2>&1 &""")
         volumes = [user.volume_of(claim) for claim in claims]
         assert [user.get(f"pv/{volume}", ".metadata.annotations.kvfs/owner-uid") for volume in volumes] == ["", ""]
     finally:
