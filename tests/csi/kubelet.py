@@ -168,6 +168,10 @@ class Worker:
         received = eventually(lambda: self.send(path, encoded, socket), "ABORTED")  # the recovery had the volume
         return messages()[f"pb.{response}"].FromString(received)
 
+    def pod_dir(self, pod):
+        """A pod's UID must be unique on the machine, or the plugins of other tests would kill its containers."""
+        return self.root / f"pods/{pod}-{self.dir.name}"
+
     def mounts(self):
         paths = (line.split()[4] for line in pathlib.Path("/proc/self/mountinfo").read_text().splitlines())
         return [path for path in paths if path.startswith(f"{self.root}/")]
@@ -178,7 +182,7 @@ class Worker:
     def container(self, pod, source):
         """A process with `source` bound to its directory `data`. pod: None for a service of the host."""
         inside = pathlib.Path(tempfile.mkdtemp(dir=self.dir))
-        hosts = self.root / f"pods/{pod}/etc-hosts" if pod else inside / "hosts"
+        hosts = self.pod_dir(pod) / "etc-hosts" if pod else inside / "hosts"
         hosts.parent.mkdir(parents=True, exist_ok=True)
         hosts.touch()
         # Like a real container, it keeps no copies of the other mounts, which may be those of other tests.
@@ -203,7 +207,7 @@ class Volume:
         self.staging.parent.mkdir(parents=True, exist_ok=True)
 
     def target(self, pod="p"):
-        return self.worker.root / f"pods/{pod}/volumes/kubernetes.io~csi/{self.handle}/mount"
+        return self.worker.pod_dir(pod) / f"volumes/kubernetes.io~csi/{self.handle}/mount"
 
     def _fields(self, group="", **fields):
         mount = {"options": [option.encode() for option in self.options], "group": str(group).encode()}

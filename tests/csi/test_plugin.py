@@ -90,7 +90,8 @@ def test_only_the_volumes_own_paths_are_touched(worker):
         link.parent.mkdir(parents=True)
         link.symlink_to(outside)
     before = worker.mounts()
-    for path in outside, volume.target(".."), target / "below", volume.target("leaf"), volume.target("parent"):
+    for path in (outside, worker.root / "pods/../volumes/kubernetes.io~csi/a/mount",
+                 target / "below", volume.target("leaf"), volume.target("parent")):
         for call, fields in [(volume.stage, {"staging": bytes(path)}), (volume.publish, {"target": bytes(path)}),
                              (volume.unpublish, {"path": path}), (volume.unstage, {"path": path})]:
             with refused("INVALID_ARGUMENT: .*path"):

@@ -26,7 +26,7 @@ def test_the_pods_of_an_ended_mount_get_a_new_one(worker, mode, generations):
     path, read_only = volume.up(), volume.up("reader", read_only=True)
     (path / "sub").mkdir()
     write_durably(path / "f", "committed")
-    subpaths = worker.root / "pods/p/volume-subpaths/a/app"
+    subpaths = worker.pod_dir("p") / "volume-subpaths/a/app"
     (subpaths / "sub").mkdir(parents=True)
     (subpaths / "f").touch()
     for name in "sub", "f":
