@@ -354,8 +354,8 @@ def test_an_upgrade_from_the_first_release_disturbs_no_pod(user, db):
     old, claims = package_of(FIRST_RELEASE), {"once": "ReadWriteOnce", "many": "ReadWriteMany"}
     for name in "kv1", "w1", "w2":
         for file in old, csi_package(old):
-            shutil.copy(file, user.machines[name].root / "tmp")
-    install("/tmp")
+            shutil.copy(file, user.machines[name].root / "opt")
+    install("/opt")
     try:
         for claim, mode in claims.items():
             user.claim(claim, mode)
