@@ -84,6 +84,12 @@ uid_t inspect_fsuid(pid_t thread)
     return task_of(thread) != NULL ? 0 : (uid_t)-1;
 }
 
+bool inspect_lacks_sys_admin(pid_t thread)
+{
+    (void)thread;
+    return false;
+}
+
 bool inspect_is_in_group(pid_t thread, gid_t group)
 {
     (void)thread, (void)group;
