@@ -29,7 +29,7 @@ static const struct fault {
     {"power cut of a mount", cut_mount_power, 1, 0},
     {"power cut of all nodes", cut_all_power, 5, NEEDS_MAJORITY | DELAYS_LONG | SKEWS_CLOCKS},
     {"wiped disk", wipe_disk, 3, LOSES_COPIES},
-    {"damaged data", damage_data, 1, LOSES_COPIES | DAMAGES_DATA},
+    {"damaged data", damage_data, 4, LOSES_COPIES | DAMAGES_DATA},
     {"full disk", fill_disk, 5, 0},
     {"wrong clock of a node", set_node_clock, 2, DELAYS_LONG | SKEWS_CLOCKS},
     {"wrong clock of a mount", set_mount_clock, 1, DELAYS_LONG},
