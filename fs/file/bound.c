@@ -296,7 +296,9 @@ int bound_write_end(struct bound_write *w, const struct write_result *res,
     if (res->err < 0)
         return res->err;
     if (w->state == INODE_NEW && s.found.source != SOURCE_WRITE) {
-        struct found stored = {.source = SOURCE_WRITE, .meta = *drafted};
+        /* An earlier attempt may have created the file, before the last drafted to join a rival. */
+        bool is_ours = has_record && s.found.meta.ino == w->file.meta.ino;
+        struct found stored = {.source = SOURCE_WRITE, .meta = is_ours ? s.found.meta : *drafted};
 
         (void)inode_update(w->fs->inodes, w->in, s.key, &stored, &(struct cache_mark){0});
     }

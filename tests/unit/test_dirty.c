@@ -13,6 +13,7 @@
 
 #include "common/base/hash.h"
 #include "fs/core/core.h"
+#include "fs/file/bound.h"
 #include "fs/file/internal.h"
 #include "fs/vfs/report.h"
 
@@ -680,6 +681,31 @@ static void holes_are_found_before_and_after_the_commit(void **state)
     }
 }
 
+/* The first attempt has created the file, although the last one had drafted to join a rival's. */
+static void a_superseded_creation_keeps_its_own_inode_number(void **state)
+{
+    struct mounted *m = &((struct world *)*state)->a;
+    struct write_result res = {.rec_is = WRITE_SUPERSEDED, .rec.rec.version.counter = 1};
+    struct bound_write w;
+    struct meta drafted;
+    struct found now;
+    uint64_t id;
+    struct handle *h = mounted_create(m, "f", 0644, O_RDWR, &id);
+    struct inode *in = inode_get(fs_inodes(m->fs), id);
+
+    assert_int_equal(in->state, INODE_NEW);
+    assert_int_equal(bound_write_init(&w, m->fs, in, 0, &(struct write_args){0}), 0);
+    meta_to_record(&w.file.meta, &res.rec.rec);
+    drafted = w.file.meta;
+    drafted.ino++;
+    assert_int_equal(bound_write_end(&w, &res, &drafted, &now), 0);
+    assert_int_equal(now.meta.ino, w.file.meta.ino);
+    assert_int_equal(inode_attrs(fs_inodes(m->fs), in).meta.ino, w.file.meta.ino);
+    bound_write_fini(&w);
+    inode_put(fs_inodes(m->fs), in);
+    (void)fs_release(m->fs, &m->root, h);
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, mounts_setup, mounts_teardown)
 #define ON_ONE_NODE(name)                                                                          \
     cmocka_unit_test_setup_teardown(name, mounts_setup_one_node, mounts_teardown)
@@ -715,6 +741,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(a_large_file_stays_readable_after_its_unlink_in_format_1,
                                         mounts_setup_format_1, mounts_teardown),
         TEST(holes_are_found_before_and_after_the_commit),
+        TEST(a_superseded_creation_keeps_its_own_inode_number),
     };
 
     for (size_t i = 0; i < sizeof(noise); i++)
