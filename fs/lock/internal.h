@@ -113,7 +113,7 @@ int retained_start(struct locks *ls);
 void retained_stop(struct locks *ls); /* stops all callers; may be repeated */
 /* Submits the release once the holding's data, whose flush gave `why`, is stored. 0 or -ENOMEM. */
 int retained_lock_add(struct locks *ls, struct file *f, const struct holding *held,
-                 const struct lock_request *release, int why);
+                      const struct lock_request *release, int why);
 /* True if a release by the request's owner is put off. That owner's later requests must wait. */
 bool retained_has(struct locks *ls, const struct lock_request *rq);
 /* Waits for those, as long as a call may take. 0, -EINTR, or why their data is not stored. */

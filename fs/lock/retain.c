@@ -45,7 +45,7 @@ bool retained_has(struct locks *ls, const struct lock_request *rq)
 }
 
 int retained_lock_add(struct locks *ls, struct file *f, const struct holding *held,
-                 const struct lock_request *release, int why)
+                      const struct lock_request *release, int why)
 {
     struct retained *r = malloc(sizeof(*r));
 
