@@ -11,6 +11,7 @@
 #include <unistd.h>
 
 #include "common/base/log.h"
+#include "csi/base/kvfs_path.h"
 #include "csi/base/volume.h"
 
 #define PUNCTUATION "/._-~+@"
@@ -71,19 +72,19 @@ static int make_dir(const char *path, mode_t mode, char out[PATH_CAP], struct er
 int paths_init(struct paths *p, const struct plugin_options *o, struct err *why)
 {
     const char *token_file = o->token_file;
-    char beside[PATH_MAX];
+    char kvfs[PATH_MAX];
     int err = make_real("/proc/self/exe", p->self, why);
 
+    if (err == 0)
+        err = kvfs_path_find(o->kvfs, kvfs, why);
     if (err < 0)
         return err;
-    (void)snprintf(beside, sizeof(beside), "%.*s/kvfs", (int)(strrchr(p->self, '/') - p->self),
-                   p->self);
     if (token_file == NULL && access(PLUGIN_TOKEN_FILE, F_OK) == 0)
         token_file = PLUGIN_TOKEN_FILE;
     p->token_file[0] = '\0';
     err = make_absolute(o->config, p->config, why);
     if (err == 0)
-        err = make_absolute(o->kvfs != NULL ? o->kvfs : beside, p->kvfs, why);
+        err = make_absolute(kvfs, p->kvfs, why);
     if (err == 0 && token_file != NULL)
         err = make_absolute(token_file, p->token_file, why);
     if (err == 0)

@@ -14,7 +14,6 @@
  * for no pass, since the next process can continue from any step.
  */
 #include <errno.h>
-#include <libgen.h>
 #include <limits.h>
 #include <string.h>
 #include <sys/eventfd.h>
@@ -23,6 +22,7 @@
 #include "common/base/log.h"
 #include "common/base/process.h"
 #include "csi/base/kvfs_client.h"
+#include "csi/base/kvfs_path.h"
 #include "csi/provisioner/loss_events.h"
 #include "csi/provisioner/options.h"
 
@@ -34,18 +34,6 @@ struct provisioner {
     struct controller *claims, *volumes;
     struct loss_events *losses;
 };
-
-/* Only classes with mount options need the program, so its absence is reported there. */
-static void locate_kvfs(const char *given, char out[PATH_MAX])
-{
-    char self[PATH_MAX - sizeof("/kvfs")] = "";
-
-    (void)!readlink("/proc/self/exe", self, sizeof(self) - 1);
-    if (given != NULL)
-        (void)snprintf(out, PATH_MAX, "%s", given);
-    else
-        (void)snprintf(out, PATH_MAX, "%s/kvfs", dirname(self));
-}
 
 static int start_threads(struct provisioner *p, const struct provisioner_options *o,
                          struct err *why)
@@ -88,8 +76,9 @@ static int run(const struct provisioner_options *o, struct err *why)
     process_block_signals(&signals);
     process_raise_nofile();
     json_object_seed(0); /* before any thread uses jansson */
-    locate_kvfs(o->kvfs, p.kvfs);
-    err = kvfs_client_open(&p.client, o->config, o->token_file, why);
+    err = kvfs_path_find(o->kvfs, p.kvfs, why);
+    if (err == 0)
+        err = kvfs_client_open(&p.client, o->config, o->token_file, why);
     if (err == 0)
         err = start_threads(&p, o, why);
     if (err == 0) {
