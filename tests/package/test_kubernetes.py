@@ -456,7 +456,8 @@ def test_thirty_volumes_come_and_go(user):
 def test_the_rows_return_in_a_rebuilt_kubernetes(user, objects):
     """These tests come last, because the database's volume is retained afterwards."""
     volume = user.volume_of("data-db-0")
-    user.expect(f"timeout 20 kubectl exec db-0 -- psql -c 'create table {objects} as select 42'")
+    user.expect("timeout 20 kubectl exec db-0 -- psql -c 'select 1'")
+    user.inside("db-0", f"psql -c 'create table {objects} as select 42'")
     user.follow("Rebuild Kubernetes", 0)
     rebuild(user.machines)
     user.follow("Rebuild Kubernetes", 1)
