@@ -7,7 +7,8 @@ import pathlib
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 SANITIZED = "-Db_sanitize=address,undefined", "-Db_lundef=false"
 # All that a sanitizer's report needs. Full debug information takes longer to compile, and above all to link.
-FOR_REPORTS = "-Doptimization=1", "-Ddebug=false", "-Dc_args=-gline-tables-only"
+# Code that goes on after a report would double the time to compile, so only the soak has it.
+FOR_REPORTS = "-Doptimization=1", "-Ddebug=false", "-Dc_args=-gline-tables-only -fno-sanitize-recover=all"
 # The ninja target that the tests of a suite need, where that is not "programs"; see tests/meson.build.
 TARGETS = {"unit": "unit", "sim": "sim", "whole": "whole", "fuzz": "fuzz"}
 
