@@ -16,8 +16,9 @@ struct scan {
     struct job job; /* its key is the prefix */
     struct cut *cut;
     struct message m;
-    bool of_key;   /* cut_look_up() */
-    bool compares; /* it needs the answers of all views */
+    bool of_key;      /* cut_look_up() */
+    bool compares;    /* it needs the answers of all views */
+    bool has_dispute; /* further answers may show that a record was not chosen */
     unsigned n_rounds;
     struct cut_page *out;
 };
@@ -105,6 +106,9 @@ struct source {
     unsigned node;
     struct cursor rest;
     struct view_row row; /* the next one; no key: the page has ended */
+    /* Its copy of the key that is being merged: */
+    struct record rec;
+    struct headcount weight; /* none if it is no replica, or cannot read the record */
 };
 
 static int advance(const struct scan *s, struct source *src)
@@ -128,20 +132,40 @@ struct copies {
     bool damaged, in_transit, differ;
 };
 
-static void add_copy(struct copies *all, struct span key, const struct view_row *row, bool first,
-                     struct headcount weight)
+static void add_copy(struct copies *all, struct span key, struct source *src, bool first)
 {
-    struct record rec = {0};
-
-    if (row != NULL && record_decode(row->record, key, &rec) < 0) {
+    if (span_eq(src->row.key, key) && record_decode(src->row.record, key, &src->rec) < 0) {
         all->damaged = true;
+        src->rec = (struct record){0};
+        src->weight = (struct headcount){0};
         return;
     }
-    headcount_add(&all->intact, weight);
-    all->in_transit |= record_is_in_transit(key, &rec);
-    all->differ |= !first && ballot_cmp(rec.version, all->newest.version) != 0;
-    if (ballot_cmp(rec.version, all->newest.version) > 0)
-        all->newest = rec;
+    headcount_add(&all->intact, src->weight);
+    all->in_transit |= record_is_in_transit(key, &src->rec);
+    all->differ |= !first && ballot_cmp(src->rec.version, all->newest.version) != 0;
+    if (ballot_cmp(src->rec.version, all->newest.version) > 0)
+        all->newest = src->rec;
+}
+
+/*
+ * Returns the oldest record that some quorum has nothing newer than. No newer one was chosen, and
+ * one that full disks have refused may stay on a minority for long, unseen by any read.
+ */
+static const struct record *oldest_safe(const struct source *sources, size_t n,
+                                        struct headcount quorum, const struct record *newest)
+{
+    const struct record *oldest = newest;
+
+    for (const struct source *src = sources; src < sources + n; src++) {
+        struct headcount not_newer = {0};
+
+        for (const struct source *other = sources; other < sources + n; other++)
+            if (ballot_cmp(other->rec.version, src->rec.version) <= 0)
+                headcount_add(&not_newer, other->weight);
+        if (headcount_meets(not_newer, quorum) && ballot_cmp(src->rec.version, oldest->version) < 0)
+            oldest = &src->rec;
+    }
+    return oldest;
 }
 
 /* Takes the key's rows from the sources. -EBADMSG: those that can read it are no quorum. */
@@ -149,18 +173,18 @@ static int merge_key(struct scan *s, struct source *sources, size_t n, struct sp
 {
     const struct layout *l = s->cut->layout;
     struct copies all = {0};
+    const struct record *rec = &all.newest;
     bool first = true;
     int err = 0;
 
     for (struct source *src = sources; err == 0 && src < sources + n; src++) {
-        struct headcount weight = placement_weight(l, key, src->node);
-        bool has = span_eq(src->row.key, key);
-
-        if (weight.ring + weight.next > 0) {
-            add_copy(&all, key, has ? &src->row : NULL, first, weight);
+        src->rec = (struct record){0};
+        src->weight = placement_weight(l, key, src->node);
+        if (src->weight.ring + src->weight.next > 0) {
+            add_copy(&all, key, src, first);
             first = false;
         }
-        err = has ? advance(s, src) : 0;
+        err = span_eq(src->row.key, key) ? advance(s, src) : 0;
     }
     if (err < 0)
         return err;
@@ -171,8 +195,11 @@ static int merge_key(struct scan *s, struct source *sources, size_t n, struct sp
     } else if (!headcount_meets(all.intact, placement_quorum(l, key))) {
         return err_set(&s->job.why, -EBADMSG, "too many copies of %s are damaged",
                        log_quote(key.data, key.len));
+    } else if (all.differ) {
+        s->has_dispute = true;
+        rec = oldest_safe(sources, n, placement_quorum(l, key), rec);
     }
-    if (cut_page_add(s->out, key, &all.newest) == NULL)
+    if (cut_page_add(s->out, key, rec) == NULL)
         return -ENOMEM;
     s->out->rows[s->out->n - 1].is_disputed = all.differ;
     return 0;
@@ -254,7 +281,7 @@ static void conclude(struct scan *s, int err)
  */
 static bool has_compared(struct scan *s, const struct round *r)
 {
-    if (s->compares && round_has_time(r))
+    if ((s->compares || s->has_dispute) && round_has_time(r))
         return false;
     for (unsigned i = 0; s->compares && i < s->cut->layout->n_nodes; i++)
         if (!s->cut->scratch[i])
