@@ -167,9 +167,9 @@ static void on_key_loaded(void *arg, struct read_result *res)
 {
     struct keycall *call = arg;
 
-    if (res->err == -EBADMSG) /* a corrupt file can still be replaced */
+    if (read_error_is_of_value(res->err))
         call->n_loads = LOADS_MAX;
-    job_resume(call, res->err == -EBADMSG ? 0 : res->err, &res->why);
+    job_resume(call, read_error_is_of_value(res->err) ? 0 : res->err, &res->why);
 }
 
 static void on_listing_loaded(void *arg, struct list_result *res)

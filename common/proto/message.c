@@ -201,7 +201,7 @@ static uint32_t flags_of_kind(enum message_kind kind)
     case MSG_PREPARE:
         return MSG_WANT_VALUE | MSG_RECORD_ONLY | MSG_GRACE;
     case MSG_ACCEPT:
-        return MSG_SAME_VALUE | MSG_RESTORE | MSG_EXEMPT;
+        return MSG_SAME_VALUE | MSG_RESTORE | MSG_EXEMPT | MSG_FOR_ACCESS;
     case MSG_READ:
         return MSG_WANT_VALUE | MSG_PEEK | MSG_RECORD_ONLY | MSG_SETTLE | MSG_RESOLVE |
                MSG_PROMISE | MSG_PARENTS | MSG_LOOKUP | MSG_BOUNDED_WALK | MSG_CONDITIONAL;
@@ -221,7 +221,7 @@ static uint32_t flags_of_kind(enum message_kind kind)
     case MSG_REAP:
         return MSG_DROPS;
     case MSG_STAGE:
-        return MSG_RESTORE | MSG_FIRST | MSG_EXEMPT | MSG_FROM;
+        return MSG_RESTORE | MSG_FIRST | MSG_EXEMPT | MSG_FROM | MSG_FOR_ACCESS;
     case MSG_DROP:
     case MSG_FETCH:
     case MSG_HOLD:
@@ -304,7 +304,7 @@ static bool message_is_well_formed(const struct message *m)
     case MSG_READ:
         return key_check_stored(m->key) == 0;
     case MSG_TURN:
-        return key_check_stored(m->key) == 0 && m->turn.action <= TURN_COMPLETE &&
+        return key_check_stored(m->key) == 0 && m->turn.action <= TURN_EXTEND &&
                m->turn.length_ms <= TURN_LENGTH_MS_MAX && m->turn.wait_ms <= TURN_WAIT_MS_MAX;
     case MSG_REAP:
         return m->key.len == 0 && tombstones_are_well_formed(m->tombstones);

@@ -83,7 +83,7 @@ enum message_flags {
     MSG_DROPS = 1 << 17,     /* REAP */
     /*
      * ACCEPT, STAGE: no quota refuses it, and a full disk lends it a part of its reserve. Sent only
-     * after a refusal, to nodes that support quotas.
+     * to nodes that support quotas.
      */
     MSG_EXEMPT = 1 << 18,
     /* HELLO: the sender lacks disk space, so collect garbage first. Only after KNOWN_DISK_ROOM. */
@@ -104,6 +104,11 @@ enum message_flags {
     MSG_FLUSH_FEED = 1 << 26,
     /* READ: leave out a value as held_value and value_len_max say. Only after KNOWN_CONDITIONS. */
     MSG_CONDITIONAL = 1 << 27,
+    /*
+     * ACCEPT, STAGE: a read or a deletion depends on it, so a full disk lends it a little of its
+     * reserve. Only after KNOWN_ACCESS_LOANS.
+     */
+    MSG_FOR_ACCESS = 1 << 28,
 };
 
 enum usage_question {
@@ -118,6 +123,7 @@ enum turn_action {
     TURN_TAKE_URGENT, /* the same, ahead of all that are not urgent */
     TURN_GIVE_BACK,   /* leave the queue */
     TURN_COMPLETE,    /* the same, after a quorum has decided the write */
+    TURN_EXTEND,      /* the holder's transfer makes progress. Only after KNOWN_EXTENDED_TURNS */
 };
 
 struct turn_request {
@@ -131,9 +137,12 @@ enum turn_status { TURN_WAITING, TURN_GRANTED, TURN_NOT_QUEUED };
 
 struct turn_response {
     enum turn_status status;
-    uint32_t idle_ms;  /* since the queue's last TURN_COMPLETE; UINT32_MAX: there was none */
+    uint32_t idle_ms;  /* since the queue's last TURN_COMPLETE or TURN_EXTEND; UINT32_MAX: none */
     uint32_t n_urgent; /* urgent places that are waiting */
 };
+
+/* Why a new writer of a key should wait for a turn. */
+enum queue_report { NO_QUEUE, QUEUE_HAS_WAITERS, QUEUE_HAS_SLOW_HOLDER };
 
 #define TURN_LENGTH_MS_MAX 2000u
 #define TURN_WAIT_MS_MAX 1000u
@@ -211,8 +220,12 @@ enum node_state {
 #define KNOWN_CONDITIONS (KNOWN_WHOLE - 17)
 /* HELLO and REFUSE, in frame 3: the node supports MSG_TURN. */
 #define KNOWN_TURNS (KNOWN_WHOLE - 18)
-/* STATE, PROMISE, REFUSE, ACCEPTED and TURN, in frame 3: writers wait here for the key. */
+/* STATE, PROMISE, REFUSE, ACCEPTED and TURN, in frame 3: the key's enum queue_report, if any. */
 #define KNOWN_QUEUE (KNOWN_WHOLE - 19)
+/* HELLO, in frame 3: the node supports TURN_EXTEND. */
+#define KNOWN_EXTENDED_TURNS (KNOWN_WHOLE - 20)
+/* HELLO, in frame 3: the node supports MSG_FOR_ACCESS. */
+#define KNOWN_ACCESS_LOANS (KNOWN_WHOLE - 21)
 #define CHANGE_STAMP_BITS 44U
 
 /* A position in a node's change feed, shortened to fit a pair. */

@@ -19,7 +19,6 @@
 #define PREFIX_MODE 0700U
 
 #define READY_TIMEOUT_MS 1000U
-#define DISK_TIMEOUT_MS 1000U
 #define DISK_AGE_MAX_US 1000000U
 #define ROOM_MIN (1U << 20)
 #define TURN_US 5000000U
@@ -88,20 +87,10 @@ int directory_inspect(const struct directory *dir, struct directory_state *out, 
 
 int directory_check_room(const struct directory *dir, struct err *why)
 {
-    struct disk_query query = {span_str(dir->key), DISK_AGE_MAX_US, ROOM_MIN, DISK_TIMEOUT_MS};
-    const struct ring *ring = cluster_layout(dir->cluster)->ring;
-    const unsigned *replicas = ring_replicas(ring, query.key);
-    unsigned n = ring_n_replicas(ring), n_full = 0;
-    int err = cluster_run(dir->cluster, cluster_query_disks, &query, NULL, why);
+    struct disk_query query = {span_str(dir->key), .needed = ROOM_MIN,
+                               .max_age_us = DISK_AGE_MAX_US};
 
-    for (unsigned i = 0; i < n; i++) {
-        struct health_info node = health_get(cluster_health(dir->cluster), replicas[i]);
-
-        n_full += node.disk_total > 0 && node.disk_room < ROOM_MIN;
-    }
-    if (err == 0 && 2 * n_full >= n)
-        return err_set(why, -ENOSPC, "%u of %u replicas have no disk space left", n_full, n);
-    return err;
+    return cluster_run(dir->cluster, cluster_query_disks, &query, NULL, why);
 }
 
 /* --- the marker --- */

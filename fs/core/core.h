@@ -241,6 +241,7 @@ int core_list_dir(struct fs *fs, struct caller *who, const struct list_args *arg
 
 struct contents {
     struct span value, xattrs;
+    bool for_deletion; /* as in write_args */
 };
 /* Stores a new record with made->meta, and completes *made. -EEXIST: a live one is there. */
 int key_create(struct fs *fs, struct caller *who, struct span key, const struct contents *contents,

@@ -208,10 +208,12 @@ int dir_keep(struct fs *fs, struct caller *who, struct inode *dir)
         struct cache_mark mark = cache_mark_dir(fs->inodes, buf_span(&prefix));
 
         made.meta = meta_of_implicit_dir(&fs->defaults, attr_now_ns());
-        err = key_create(fs, who, buf_span(&prefix), &(struct contents){0}, &made);
+        err =
+            key_create(fs, who, buf_span(&prefix), &(struct contents){.for_deletion = true}, &made);
         if (err == 0)
             (void)inode_update(fs->inodes, dir, buf_span(&prefix), &made, &mark);
     }
     buf_fini(&prefix);
-    return err == -EEXIST ? 0 : err; /* another mount was faster */
+    /* Another mount was faster; or even the reserve is used up, and deleting matters more. */
+    return err == -EEXIST || err == -ENOSPC ? 0 : err;
 }

@@ -301,6 +301,7 @@ int name_find(struct fs *fs, struct caller *who, const struct name *n, enum read
                              .want_value = more != NULL && more->wants_contents,
                              .accepts_patched = true,
                              .caching = more != NULL ? CACHE_ALWAYS : CACHE_WITH_WRITE_BEHIND,
+                             .resort = RESORT_TO_NEWEST,
                              .prepare = walks_is_creating(fs->walks, who)};
 
     args.length = args.want_value ? core_small_length(fs, args.key) : 0;
@@ -379,6 +380,7 @@ int key_create(struct fs *fs, struct caller *who, struct span key, const struct 
                               .edit = create_edit,
                               .ctx = &c,
                               .size_hint = contents->value.len,
+                              .for_deletion = contents->for_deletion,
                               .reserve = S_ISREG(made->meta.mode)}; /* its contents follow */
     struct write_result res = {0};
     int err = core_write(fs, who, &args, &res);

@@ -342,7 +342,7 @@ static int keep_unopened(struct fs *fs, struct caller *who, struct file *f, stru
     if (err == 0 && !is_kept)
         file_keep(fs, f->entry.inode, &res);
     read_result_fini(&res);
-    return err == -EBADMSG ? 0 : err;
+    return read_error_is_of_value(err) ? 0 : err;
 }
 
 int file_retain(struct fs *fs, struct caller *who, struct file *f, bool unopened)
@@ -379,7 +379,7 @@ int file_retain(struct fs *fs, struct caller *who, struct file *f, bool unopened
     read_result_fini(&res);
     buf_fini(&key);
     /* A version that is lost already is no reason to keep its name. */
-    return err == -ESTALE || err == -EBADMSG ? 0 : err;
+    return err == -ESTALE || read_error_is_of_value(err) ? 0 : err;
 }
 
 /* An open that has used the name just before must not get an older version than the last. */

@@ -172,6 +172,7 @@ static int try_read(struct fs *fs, struct caller *who, struct inode *in, enum ro
     int err = inode_last_key(fs->inodes, in, &key);
 
     args.key = s.key = buf_span(&key);
+    args.resort = RESORT_TO_NEWEST;
     args.at_least = inode_newest(fs->inodes, in);
     if (route == ROUTE_FILE) {
         args.file = found_file_id(&file);

@@ -44,10 +44,11 @@ struct handle {
     struct list link;             /* in fs->open_files */
     atomic_bool append_now;       /* O_APPEND as of the latest write: F_SETFL can change it */
     atomic_bool flushed;          /* one of its descriptors has been closed */
-    pid_t opener;                 /* a thread */
-    _Atomic uint64_t lock_id;     /* of the file; 0: not known */
-    _Atomic uint64_t lock_epoch;  /* as of the last revalidation for a lock */
-    _Atomic uint64_t lost_term;   /* of locks whose data in this file was discarded; 0: none */
+    bool is_creator;
+    pid_t opener;                /* a thread */
+    _Atomic uint64_t lock_id;    /* of the file; 0: not known */
+    _Atomic uint64_t lock_epoch; /* as of the last revalidation for a lock */
+    _Atomic uint64_t lost_term;  /* of locks whose data in this file was discarded; 0: none */
 
     /* Private to this folder: */
     struct list file_link;

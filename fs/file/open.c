@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include "common/base/hash.h"
+#include "common/client/round/placement.h"
 #include "common/proto/attrs/acl.h"
 
 static int refresh_locked(struct fs *fs, struct caller *who, const struct handle *h)
@@ -37,17 +38,32 @@ static int join_if_created_locked(struct fs *fs, struct caller *who, struct file
     return err == 0 && f->entry.inode->state == INODE_NEW ? file_flush_locked(fs, who, f) : err;
 }
 
+/*
+ * In an outage, another client may have replaced the file, so unstored data is not shown. While a
+ * quorum responds, the mount would know of that, and users must be able to copy their data
+ * elsewhere, whatever keeps it from being stored. Unlocks.
+ */
+static int retry_failed_flush_locked(struct fs *fs, struct caller *who, struct file *f)
+{
+    int err = file_flush_locked(fs, who, f);
+    struct buf key = {0};
+
+    if (err != -EINTR && failure_is_temporary(err) &&
+        inode_last_key(fs->inodes, f->entry.inode, &key) == 0 &&
+        placement_has_quorum(cluster_layout(fs->cluster), buf_span(&key),
+                             cluster_health(fs->cluster), health_fit))
+        err = 0;
+    buf_fini(&key);
+    return err;
+}
+
 static int revalidate_locked(struct fs *fs, struct caller *who, struct handle *h)
 {
     struct file *f = h->file;
     int err = 0;
 
-    /*
-     * In an outage, another client may have replaced the file, so unstored data is not shown. With
-     * full disks the mount would know of that, and users must be able to copy their data elsewhere.
-     */
     if (f->n_batches > 0 && error_is_outage(failure_flush_error_locked(f)) && !h->mode.truncate)
-        err = file_flush_locked(fs, who, f);
+        err = retry_failed_flush_locked(fs, who, f);
     if (err == 0 || err == -ESTALE)
         err = file_wait_unheld_locked(who, f);
     if (err == 0 && f->entry.inode->state == INODE_NEW && h->mode.read && !h->mode.truncate &&
@@ -145,7 +161,7 @@ int file_create(struct fs *fs, const struct caller *who, struct handle *h, uint6
 
     pthread_mutex_lock(&f->lock);
     base_set_locked(f, &created, NULL, true);
-    f->fresh = true;
+    f->fresh = h->is_creator = true;
     f->creator = (struct creator){.uid = who->uid,
                                   .gid = who->gid,
                                   .is_root = caller_is_root(who),

@@ -6,11 +6,10 @@
 
 #include "common/base/minmax.h"
 #include "common/client/usage/room.h"
+#include "common/client/usage/disks.h"
 #include "common/cluster/cluster_usage.h"
-#include "fs/space/disks.h"
 
 #define QUERY_TIMEOUT_MS 1000U
-#define DISK_TIMEOUT_MS 1500U  /* a node collects garbage for up to a second */
 #define STATFS_TIMEOUT_MS 300U /* df must not hang with the cluster */
 #define REFRESH_US 500000U     /* in the background, while the mount writes under a quota */
 #define STALE_US 1000000U      /* near a limit, an older estimate admits nothing */
@@ -107,10 +106,7 @@ static bool fits_disks(struct space *s, struct span key, uint64_t n_bytes)
 /* Asks the replicas whose figure is stale. Those with less room than `needed` reclaim some. */
 static void refresh_disks(struct space *s, struct caller *who, struct span key, uint64_t needed)
 {
-    struct disk_query query = {.key = key,
-                               .max_age_us = s->disk_max_age_us,
-                               .needed = needed,
-                               .timeout_ms = DISK_TIMEOUT_MS};
+    struct disk_query query = {.key = key, .max_age_us = s->disk_max_age_us, .needed = needed};
     struct err ignored;
 
     (void)cluster_run(s->cluster, cluster_query_disks, &query, who->waiter, &ignored);
@@ -130,7 +126,7 @@ int space_check_disks(struct space *s, struct caller *who, struct span key, uint
 {
     int err;
 
-    if (fits_disks(s, key, n_bytes + NEAR_BYTES))
+    if (fits_disks(s, key, n_bytes + DISKS_AMPLE_ROOM))
         return 0;
     refresh_disks(s, who, key, 0);
     if (fits_disks(s, key, n_bytes))
@@ -141,7 +137,7 @@ int space_check_disks(struct space *s, struct caller *who, struct span key, uint
     refresh_disks(s, who, key, promised_bytes(s) + n_bytes);
     if (fits_disks(s, key, n_bytes))
         return 0;
-    return err_set(&who->why, -ENOSPC, "no space left on a majority of the key's replicas");
+    return err_set(&who->why, -ENOSPC, DISKS_ARE_FULL);
 }
 
 /* --- refreshing the quotas -------------------------------------------------------------------- */

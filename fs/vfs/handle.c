@@ -420,7 +420,7 @@ int fs_flush(struct fs *fs, struct caller *who, struct handle *h)
     struct file_status status = file_status(h->file);
 
     /* A reader stores only a file that it has created itself, as flock(1) does. */
-    if (!h->mode.write && (!status.pending || status.n_writers > 0))
+    if (!h->mode.write && (!h->is_creator || !status.pending || status.n_writers > 0))
         return 0;
     return is_redirection(fs, who, h) ? 0 : store(fs, who, h, REPORT_BY_CLOSE);
 }

@@ -126,7 +126,7 @@ static int find_stored(struct fs *fs, struct caller *who, const struct name *n,
     fs_prepare_rename(fs, who, n);
     more->wants_contents = key.len > 0 && is_at_risk(fs, who, key);
     err = name_find(fs, who, n, from, &r->found, more);
-    if (err == -EBADMSG && more->wants_contents) { /* a corrupt file can still be replaced */
+    if (read_error_is_of_value(err) && more->wants_contents) {
         more->wants_contents = false;
         err = name_find(fs, who, n, from, &r->found, more);
     }

@@ -134,8 +134,8 @@ int fs_make(struct fs *fs, struct caller *who, uint64_t parent, const char *text
     if (err == 0 && made->kind == INODE_DIR && !key_is_marker(buf_span(&n.subdir)))
         err = -EINVAL; /* a piece of a long name */
     if (err == 0)
-        err = make_named(fs, who, &n, mode, &(struct contents){value, buf_span(&xattrs)}, made,
-                         &unconfirmed, out);
+        err = make_named(fs, who, &n, mode, &(struct contents){value, buf_span(&xattrs), false},
+                         made, &unconfirmed, out);
     if (unconfirmed)
         name_leave_named(fs, who, &n, found_file_id(made), 0);
     else

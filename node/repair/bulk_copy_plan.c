@@ -7,7 +7,7 @@
 
 #include "common/base/minmax.h"
 #include "common/ring/move.h"
-#include "node/replica/headroom.h"
+#include "node/replica/lending.h"
 
 #define NO_SOURCE UINT32_MAX
 
@@ -77,7 +77,7 @@ static uint64_t room_needed(const struct listed_key *k, const struct entry *e)
     const struct entry *own = &k->entries[k->n_peers];
     uint64_t len = data_len(e);
 
-    if (headroom_favors(k->key))
+    if (lending_favors(k->key))
         return 0;
     if (!entry_may_be_tree(e) || e->generation != own->generation)
         return len;

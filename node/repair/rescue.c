@@ -551,6 +551,7 @@ static void ask_all(struct rescue *r)
         .key = buf_span(&r->key),
         .want_value = r->with_value && !r->search.is_tree,
         .raw = true,
+        .resort = RESORT_TO_NOTHING,
         .length = r->plan.size > CHUNK_SIZE ? r->plan.size : CHUNK_SIZE, /* it may be a tree */
         .timeout_ms = repair_timeout_ms(r->plan.size),
     };

@@ -172,7 +172,8 @@ static void on_read(void *arg, struct read_result *res)
 
 static void candidate_read(struct candidate *c)
 {
-    struct read_args args = {.key = key_of(c), .timeout_ms = REPAIR_TIMEOUT_MS};
+    struct read_args args = {
+        .key = key_of(c), .timeout_ms = REPAIR_TIMEOUT_MS, .resort = RESORT_TO_NOTHING};
 
     c->op = client_read(c->all->part->opts->client, &args, on_read, c);
     if (c->op == NULL)

@@ -396,8 +396,11 @@ void collector_reclaim_if_low(struct collector *c)
 {
     struct store_stats stats = {0};
 
-    if (c->store->ops->stats(c->store, &stats) == 0 && stats.disk_room < LOW_SPACE)
-        collector_reclaim(c);
+    if (c->store->ops->stats(c->store, &stats) < 0 || stats.disk_room >= LOW_SPACE)
+        return;
+    if (c->store->ops->note_shortage != NULL)
+        c->store->ops->note_shortage(c->store);
+    collector_reclaim(c);
 }
 
 int collector_new(struct replica *r, struct collector **out)

@@ -45,22 +45,3 @@ int headroom_check(struct replica_request *rq)
     h->recent_len += rq->total;
     return 0;
 }
-
-bool headroom_favors(struct span key)
-{
-    enum key_class kind = key_class_of(key);
-
-    return store_key_is_essential(key) || kind == KEY_LOCK || kind == KEY_LEASE ||
-           kind == KEY_TENANCY;
-}
-
-bool headroom_may_use_reserve(const struct replica_request *rq, uint64_t len)
-{
-    struct store *s = rq->r->opts.store;
-
-    if (store_key_is_essential(rq->m.key))
-        return true;
-    if (!headroom_favors(rq->m.key) && !(rq->m.flags & MSG_EXEMPT))
-        return false;
-    return s->ops->reserve_lends == NULL || s->ops->reserve_lends(s, rq->m.key, len);
-}

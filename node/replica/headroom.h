@@ -13,12 +13,5 @@ struct headroom {
 
 /* Call for each ACCEPT, before it stores anything. 0, or -ENOSPC recorded in rq. May block. */
 int headroom_check(struct replica_request *rq);
-/* True for a key that a full store may still take from its reserve. */
-bool headroom_favors(struct span key);
-/*
- * True if len bytes of an ACCEPT or STAGE that the full store has refused may come out of its
- * reserve, because deleting depends on them: they are of a lock, or the request has MSG_EXEMPT.
- */
-bool headroom_may_use_reserve(const struct replica_request *rq, uint64_t len);
 
 #endif

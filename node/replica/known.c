@@ -133,10 +133,12 @@ static bool reports_queue(enum answer_kind kind)
 
 static void add_turns(struct naming *n, struct span key, enum answer_kind kind)
 {
+    enum queue_report queue = reports_queue(kind) ? turn_queues_report(n->r->turns, key) : NO_QUEUE;
+
     if (kind == ANS_HELLO || kind == ANS_REFUSE)
         add_pair(n, KNOWN_TURNS, 1);
-    if (reports_queue(kind) && turn_queues_has_waiters(n->r->turns, key))
-        add_pair(n, KNOWN_QUEUE, 1);
+    if (queue != NO_QUEUE)
+        add_pair(n, KNOWN_QUEUE, queue);
 }
 
 static int publish(const struct naming *n, struct answer *a)
@@ -176,6 +178,8 @@ int known_fill(const struct replica_request *rq, struct span key, struct answer 
         add_pair(&n, KNOWN_JOURNALS, 1);
         add_pair(&n, KNOWN_PULLS, 1);
         add_pair(&n, KNOWN_CONDITIONS, 1);
+        add_pair(&n, KNOWN_EXTENDED_TURNS, 1);
+        add_pair(&n, KNOWN_ACCESS_LOANS, 1);
         add_pair(&n, KNOWN_DISK_ROOM, a->disk_room >> 10);
         add_feed_position(&n, m->flags & MSG_FLUSH_FEED);
     }

@@ -11,7 +11,7 @@
 #include "common/proto/key_class.h"
 #include "common/proto/links.h"
 #include "node/replica/epoch.h"
-#include "node/replica/headroom.h"
+#include "node/replica/lending.h"
 #include "node/replica/present.h"
 #include "node/replica/replica_impl.h"
 #include "node/replica/staging.h"
@@ -240,13 +240,27 @@ static bool is_accepted(const struct accept *a)
     return a->rq->err == 0 && a->outcome == ANS_ACCEPTED;
 }
 
-static void retry_from_reserve_locked(struct accept *a)
+/* True if the ACCEPT settles the stored record, and has brought its value along in vain. */
+static bool repeats_value(const struct accept *a)
+{
+    const struct record *old = &a->before.rec, *rec = &a->rq->m.record;
+
+    return a->put.store.value.len > 0 && a->before.state == PRESENT_WHOLE && record_is_live(old) &&
+           record_same_write(old, rec) && record_same_value(old, rec);
+}
+
+static void retry_without_room_locked(struct accept *a)
 {
     struct store *s = a->rq->r->opts.store;
     struct store_put *put = &a->put.store;
 
-    if (s->ops->put_essential != NULL && put->file == NULL &&
-        headroom_may_use_reserve(a->rq, put->record.len + put->value.len))
+    if (repeats_value(a)) {
+        put->value = (struct span){0};
+        put->keep = true;
+        store_put_many(s, &put, 1);
+    }
+    if (put->err == -ENOSPC && s->ops->put_essential != NULL && put->file == NULL &&
+        lending_allows(s, &a->rq->m, put->value.len))
         s->ops->put_essential(s, put);
 }
 
@@ -262,7 +276,7 @@ static void commit_locked(struct replica *r, struct accept *group, unsigned n)
         store_put_many(r->opts.store, puts, n_puts);
     for (struct accept *a = group; a < group + n; a++) {
         if (a->put.store.err == -ENOSPC)
-            retry_from_reserve_locked(a);
+            retry_without_room_locked(a);
         if (a->put.rec != NULL)
             put_end_locked(a);
         if (a->before.state != PRESENT_WHOLE && !is_accepted(a))

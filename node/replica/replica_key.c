@@ -208,7 +208,7 @@ static bool may_promise(struct replica_request *rq)
            b.counter <= BALLOT_COUNTER_MAX && b.proposer != BALLOT_PROPOSER_MAX &&
            (rq->scope == NULL || scope_allows_message(rq->scope, &prepare)) &&
            layout_is_replica(rq->layout, rq->m.key, rq->r->opts.self) &&
-           !turn_queues_has_waiters(rq->r->turns, rq->m.key);
+           turn_queues_report(rq->r->turns, rq->m.key) == NO_QUEUE;
 }
 
 /* Call before loading the record. A deferred request promises its ballot twice. */

@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "common/base/id_map.h"
-#include "node/replica/headroom.h"
+#include "node/replica/lending.h"
 #include "node/replica/replica_impl.h"
 #include "node/replica/stored_tree.h"
 
@@ -114,7 +114,7 @@ static int put(const struct staging *st, const struct replica_request *rq, bool 
     int err = s->ops->blocks_put(s, st->blocks, st->n, sync);
 
     if (err == -ENOSPC && s->ops->blocks_put_essential != NULL &&
-        headroom_may_use_reserve(rq, st->n_bytes))
+        lending_allows(s, &rq->m, st->n_bytes))
         err = s->ops->blocks_put_essential(s, st->blocks, st->n, sync);
     if (err == -ENOSPC) {
         collector_reclaim(r->collector);

@@ -274,6 +274,7 @@ static void start_write(struct task *t)
         .scope = &t->grant.scope,
         .as_keys = true,
         .patches = w->kind == KV_APPEND,
+        .appends = w->kind == KV_APPEND,
         .report_wait_ms = w->kind == KV_DELETE ? 0 : REPORT_WAIT_MS,
         .size_hint = exchange_bytes_in(t->x),
     };
@@ -382,6 +383,7 @@ static void take_body(struct exchange *x, struct kv_write *w)
         .memory = &s->memory,
         .key = buf_span(&w->key),
         .length = exchange_body_length(x),
+        .appends = w->kind == KV_APPEND,
         .wake = on_upload_wake,
         .arg = w,
     };

@@ -7,6 +7,9 @@
  * The sender is paused until the memory for the next part is reserved. That comes from the budget
  * while it is less than half used, otherwise from the next own part that is released. So uploads
  * never wait for each other, and a slow replica cannot use up the memory of other requests.
+ *
+ * Nothing is sent before the replicas are known to have room. A write that only a minority stores
+ * fails, but later writes may build on it, so a repeated append would show several times.
  */
 #include "node/routes/upload.h"
 
@@ -16,6 +19,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/cluster/cluster_usage.h"
+
 #define FIRST_CAP (64u << 10) /* of a body of unknown length; doubles up to a whole part */
 
 enum upload_state {
@@ -24,6 +29,8 @@ enum upload_state {
     DRAINING, /* the body has ended; until no stage is under way */
     ENDED,
 };
+
+enum room_state { ROOM_UNCHECKED, ROOM_CHECKING, ROOM_CHECKED };
 
 struct upload {
     struct upload_opts opts;
@@ -35,7 +42,11 @@ struct upload {
     uint64_t offset;    /* of `part` in the body */
     size_t reserved;    /* taken from the budget for parts to come */
     struct buf extents; /* struct extent[] up to `offset`; no source yet: being staged */
-    unsigned n_stages;
+    unsigned n_stages;  /* under way; the check of the room counts as one */
+    _Atomic enum room_state room;
+    struct disk_query room_query;
+    struct run_args room_args;
+    struct stage *first_stage; /* while it waits for that check; or NULL */
     int err;
     struct err why;
 };
@@ -86,7 +97,7 @@ static bool reserve_locked(struct upload *u, size_t len, uint64_t limit)
 
 static bool may_receive_locked(struct upload *u)
 {
-    return u->n_stages < UPLOAD_STAGES_MAX &&
+    return u->room != ROOM_CHECKING && u->n_stages < UPLOAD_STAGES_MAX &&
            reserve_locked(u, part_len_at(u, u->offset + UPLOAD_PART_LEN), u->opts.memory->max / 2);
 }
 
@@ -160,6 +171,15 @@ static struct stage *add_staged_locked(struct upload *u, uint64_t offset, struct
     return stage_new_locked(u, at - rank, BLOCK_FANOUT);
 }
 
+static void note_end_locked(struct upload *u, const struct stage_result *res)
+{
+    u->n_stages--;
+    if (u->err == 0 && res->err < 0) {
+        u->err = res->err;
+        u->why = res->why;
+    }
+}
+
 /* Frees the stage. Returns the one that follows from it, or NULL. */
 static struct stage *stage_end(struct stage *s, const struct stage_result *res)
 {
@@ -168,11 +188,7 @@ static struct stage *stage_end(struct stage *s, const struct stage_result *res)
 
     release_sources(s->sources, s->args.patch.n_extents);
     pthread_mutex_lock(&u->lock);
-    u->n_stages--;
-    if (u->err == 0 && res->err < 0) {
-        u->err = res->err;
-        u->why = res->why;
-    }
+    note_end_locked(u, res);
     if (u->err == 0)
         join = add_staged_locked(u, s->offset, res->pinned);
     unref_unlock(u);
@@ -194,6 +210,55 @@ static void stage_start(struct stage *s)
 static void on_staged(void *arg, struct stage_result *res)
 {
     stage_start(stage_end(arg, res));
+}
+
+/* --- room on the replicas --------------------------------------------------------------------- */
+
+/* The first stage starts before the owner is woken, which may send the next. */
+static void on_room_checked(void *arg, int err, const struct err *why)
+{
+    struct upload *u = arg;
+    struct stage_result res = {.err = err, .why = *why};
+
+    if (u->first_stage != NULL)
+        stage_start(err == 0 ? u->first_stage : stage_end(u->first_stage, &res));
+    pthread_mutex_lock(&u->lock);
+    u->room = ROOM_CHECKED;
+    note_end_locked(u, &res);
+    unref_unlock(u);
+}
+
+/* Only the first part counts, since replaced values make way for the rest. */
+static uint64_t room_needed(const struct upload *u)
+{
+    uint64_t len = u->offset + u->part.len;
+
+    return len > 0 && u->opts.appends ? len + INLINE_VALUE_MAX : len; /* it rewrites the end */
+}
+
+/* Starts the stage, which may be NULL, once the replicas are known to have room. */
+static void start_with_room(struct upload *u, struct stage *s)
+{
+    struct disk_query q = {buf_span(&u->key), room_needed(u), DISK_QUERY_FRESH_US};
+    int err;
+
+    if (u->room == ROOM_UNCHECKED && q.needed > 0 &&
+        !disk_query_is_needless(cluster_health(u->opts.cluster), &q)) {
+        /* No other thread knows the upload yet. */
+        u->room = ROOM_CHECKING;
+        u->room_query = q;
+        u->room_args = (struct run_args){cluster_query_disks, &u->room_query};
+        u->first_stage = s;
+        u->n_stages++;
+        u->refs++;
+        err = cluster_run_async(u->opts.cluster, &u->room_args, on_room_checked, u);
+        if (err < 0)
+            on_room_checked(u, err, &(struct err){0});
+        return;
+    }
+    if (u->room == ROOM_UNCHECKED)
+        u->room = ROOM_CHECKED;
+    stage_start(s);
 }
 
 /* --- parts ------------------------------------------------------------------------------------ */
@@ -282,7 +347,7 @@ static int next_part(struct upload *u)
     if (err < 0)
         return err;
     value_fini(&full);
-    stage_start(s);
+    start_with_room(u, s);
     return 0;
 }
 
@@ -391,6 +456,7 @@ int upload_add(struct upload *u, struct span bytes, struct err *why)
 
 int upload_finish(struct upload *u, struct err *why)
 {
+    start_with_room(u, NULL);
     pthread_mutex_lock(&u->lock);
     u->state = u->err == 0 && u->n_stages > 0 ? DRAINING : ENDED;
     if (u->state == ENDED && u->err == 0 && u->part.len > 0)

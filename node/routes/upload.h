@@ -23,6 +23,7 @@ struct upload_opts {
     struct budget *memory;   /* borrowed; a part is charged until every replica was sent it */
     struct span key;         /* copied */
     uint64_t length;         /* of the body; UINT64_MAX: unknown */
+    bool appends;
     /* Called once per UPLOAD_WAIT, from any thread, possibly before that is returned. */
     void (*wake)(void *arg);
     void *arg;
@@ -39,8 +40,8 @@ int upload_new(const struct upload_opts *opts, struct upload **out);
 void upload_free(struct upload *u);
 
 /*
- * Copies up to UPLOAD_PART_LEN more bytes. Returns 0 or UPLOAD_WAIT; or an error of upload_new() or
- * of staging, which is final. Only the latter sets *why.
+ * Copies up to UPLOAD_PART_LEN more bytes. Returns 0 or UPLOAD_WAIT; or an error of upload_new();
+ * or with *why one of staging, or -ENOSPC if the replicas lack room. An error is final.
  */
 int upload_add(struct upload *u, struct span bytes, struct err *why);
 /* Ends the body. Returns as upload_add(); after UPLOAD_WAIT and wake(), call it again. */

@@ -69,6 +69,12 @@ struct store_put {
     int err;
 };
 
+/* What must stay free after a write from the space that is kept for deletes. */
+struct reserve_floor {
+    unsigned sixty_fourths; /* of that space */
+    bool spares_compaction; /* and beside it, the room that compaction needs */
+};
+
 struct store_ops {
     /* 0, also for an absent key; -EBADMSG: what is stored is damaged; -EIO, -EHOSTDOWN, ... */
     int (*get)(struct store *s, struct span key, bool want_value, struct store_item *out);
@@ -97,8 +103,10 @@ struct store_ops {
      * store keeps none.
      */
     void (*put_essential)(struct store *s, struct store_put *put);
-    /* True if that space can spare len bytes for the key. NULL: it has no limit of its own. */
-    bool (*reserve_lends)(struct store *s, struct span key, uint64_t len);
+    /* True if that space can spare len bytes. NULL: it has no limit of its own. */
+    bool (*reserve_lends)(struct store *s, uint64_t len, struct reserve_floor floor);
+    /* Optional. A client has withheld a write for lack of room: act as after a refusal. */
+    void (*note_shortage)(struct store *s);
     /* Optional. True while any write would release the last reserve: postpone routine writes. */
     bool (*reserve_is_at_stake)(struct store *s);
     /* Removes a key and its record altogether. */

@@ -17,7 +17,7 @@ static void on_found(void *keys, struct span key, const struct record *rec)
 /* A resolving READ of a file's last alias moves the file there (common/client/link/reclaim.c). */
 static int resolve(struct rehoming *r, struct span key, struct bg_step *step)
 {
-    struct read_args args = {.key = key, .raw = true, .resolve = true};
+    struct read_args args = {.key = key, .raw = true, .resolve = true, .resort = RESORT_TO_NOTHING};
     struct read_result res = {0};
     uint64_t begun_us = clock_now_us();
     int err = cluster_read(r->cluster, &args, r->waiter, &res);

@@ -40,6 +40,7 @@ NO_SPACE_ERRORS = {"EDQUOT", "ENOSPC"}
 ORDINARY_ERRORS = {"ENOENT", "EEXIST", "ENOTEMPTY", "ENODATA", "EAGAIN"}  # answers that a healthy disk gives too
 # No program may see these: EINTR ends the calls of a killed server, and ESTALE makes the kernel look a name up again.
 KERNEL_ERRORS = {"EINTR", "ESTALE"}
+CALLS_BY_DESCRIPTOR = {"read", "write", "flush", "fsync", "release", "fallocate", "lseek", "copy", "readdir", "lock"}
 FAILED_CALL = re.compile(r" failed (error=.*)")
 # Servers also fail in background work, of which their clients hear nothing.
 LOGGED_ERROR = re.compile(r"^.*(?:PANIC|Interrupted system call|Input/output error|Host is down|Stale file).*", re.M)
@@ -132,6 +133,7 @@ def test_a_lack_of_space_has_its_own_errors(scenario):
     errors = {error for _, error in scenario.call_errors} - ORDINARY_ERRORS
     if scenario.event.kind is contract.Kind.NO_SPACE:
         others = {pair for pair in scenario.call_errors if pair[1] in errors - NO_SPACE_ERRORS - KERNEL_ERRORS}
+        others |= {(call, "ESTALE") for call in CALLS_BY_DESCRIPTOR} & set(scenario.call_errors)
         assert not others, f"{others}: {FAILED_CALL.findall(scenario.mount.log())[:3]}"
         for worker in scenario.workers.values():
             seen = worker.report_path.read_text() + worker.log_path.read_text(errors="replace")

@@ -302,7 +302,7 @@ void grammar_request(struct input *in, uint64_t ring, struct made *made, struct 
     if (m.kind == MSG_REAP)
         m.tombstones = pick_tombstones(in, made);
     if (m.kind == MSG_TURN)
-        m.turn = (struct turn_request){how % (TURN_COMPLETE + 1), m.node, m.limit, how};
+        m.turn = (struct turn_request){how % (TURN_EXTEND + 1), m.node, m.limit, how};
     add_block_fields(in, made, &m);
     if ((m.flags & MSG_SAME_VALUE) && ballot_is_none(m.pin))
         m.pin = grammar_ballot(in);

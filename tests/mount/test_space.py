@@ -6,7 +6,6 @@ import fcntl
 import itertools
 import mmap
 import os
-import shutil
 import subprocess
 
 import pytest
@@ -213,7 +212,7 @@ class TestFullDisks:
 @pytest.mark.parametrize("root", [f"lock_lease=4,{mode}" for mode in ("rw", "writebehind", "hard", "exclusive")],
                          indirect=True)
 class TestNoSpaceForLeases:
-    """Another program takes most of the nodes' reserve of 32 MiB, whose last half is only for deletions."""
+    """Another program takes most of the nodes' reserve of 32 MiB, whose last 512 KiB are only for deletions."""
 
     @pytest.fixture
     def cluster(self, make_cluster):
@@ -222,9 +221,8 @@ class TestNoSpaceForLeases:
     def test_the_holder_gets_enospc_and_continues_later(self, cluster, team, request):
         def fill_disks():
             """It is repeated, because each node gives up its reserve file."""
-            for filler in fillers:
-                with open(filler, "ab") as f:
-                    os.posix_fallocate(f.fileno(), f.tell(), max(1, shutil.disk_usage(filler).free - 8 * MIB))
+            for i in cluster.nodes():
+                cluster.fill(i, leaving=480 << 10)
 
         def change_mode():
             """It needs no space, so only an overdue lease can fail it."""

@@ -10,6 +10,7 @@ sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from clusters.disks import SmallDiskCluster  # noqa: E402
 from clusters.elastic import join, run, throttled  # noqa: E402
+from features import wire  # noqa: E402
 from kvctl import kvctl  # noqa: E402
 from clusters.kvredis import RedisCluster  # noqa: E402
 from kvtest import Claims, Cluster, connect, eq, soon, wait_until  # noqa: E402
@@ -68,6 +69,10 @@ def check_full_disks():
                 assert c.metric(i, "kvfs_store_disk_room_bytes") < node["disk_total"] / 10 < node["disk_free"], node
 
         with t.claim("values that only a minority had room for fail no read or listing"):
+            ring = int(c.http("GET", "/status").json()["ring"]["fingerprint"], 16)
+            for k in range(30):  # as writes leave them that meet the moment of filling
+                accept = wire.message(ring, "ACCEPT", b"refused-%d" % k, value=SMALL, ahead_s=15)
+                eq(c.http("POST", "/replica", accept, node=3).status, 200)
             soon(lambda: c.replica(3, "refused-0")[0], 200)
             eq([c.http("GET", "/kv/refused-0", node=i).status for i in c.nodes()], [404] * 3)
             eq(c.http("GET", "/kv?prefix=refused", node=3).json()["keys"], [])

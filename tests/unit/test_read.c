@@ -886,7 +886,7 @@ static void announce_conditions(struct fixture *f, unsigned place)
 
     answer_add_known(&known, KNOWN_CONDITIONS, 1);
     hello.known = buf_span(&known);
-    health_note_room(f->h.health, replica_at(f, place), f->h.now_us, &hello, 0);
+    health_note_frame(f->h.health, replica_at(f, place), &hello);
     health_note_remote(f->h.health, replica_at(f, place), true);
     buf_fini(&known);
 }

@@ -97,6 +97,29 @@ static void a_turn_expires_and_only_a_completed_write_is_progress(void **state)
     assert_int_equal(turn_queues_counts(queues_of(f)).n_expired, 1);
 }
 
+static void an_extended_turn_is_reported_and_lasts_until_it_stalls(void **state)
+{
+    struct writer slow = {0}, other = {0};
+    struct rig *f = *state;
+
+    send_turn(f, &slow, TURN_TAKE);
+    assert_int_equal(turn_queues_report(queues_of(f), span_str("k")), NO_QUEUE);
+    send_turn(f, &slow, TURN_EXTEND);
+    assert_int_equal(turn_queues_report(queues_of(f), span_str("k")), QUEUE_HAS_SLOW_HOLDER);
+    send_turn(f, &other, TURN_TAKE);
+    for (unsigned i = 0; i < WAIT_US / (LENGTH_US / 3); i++) {
+        send_turn(f, &slow, TURN_EXTEND);
+        let_pass(f, LENGTH_US / 3);
+    }
+    assert_true(was_told(&other, TURN_WAITING));
+    assert_int_equal(other.ask.response.idle_ms, LENGTH_US / 3000);
+    send_turn(f, &other, TURN_TAKE);
+    let_pass(f, LENGTH_US);
+    assert_true(was_told(&other, TURN_GRANTED));
+    send_turn(f, &slow, TURN_EXTEND);
+    assert_true(was_told(&slow, TURN_WAITING));
+}
+
 static void a_writer_between_two_requests_keeps_its_place(void **state)
 {
     struct writer w[4] = {0};
@@ -197,6 +220,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         RIG_TEST(turns_go_in_order_of_arrival_with_urgent_ones_first),
         RIG_TEST(a_turn_expires_and_only_a_completed_write_is_progress),
+        RIG_TEST(an_extended_turn_is_reported_and_lasts_until_it_stalls),
         RIG_TEST(a_writer_between_two_requests_keeps_its_place),
         RIG_TEST(an_absent_writer_is_passed_over_and_dropped),
         RIG_TEST(places_are_limited_for_each_account_and_in_all),

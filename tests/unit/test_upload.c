@@ -12,6 +12,8 @@
 
 #include <cmocka.h>
 
+#include "common/client/usage/disk_query.h"
+
 #define PART ((uint64_t)UPLOAD_PART_LEN)
 #define PIECE_LEN 100003u
 #define PERIOD 251u /* byte i of a body is i % PERIOD */
@@ -38,6 +40,39 @@ int __wrap_cluster_stage_async(struct cluster *c, const struct stage_args *args,
     (void)c;
     assert_in_range(n_pending, 0, UPLOAD_STAGES_MAX - 1);
     pending[n_pending++] = (struct pending){args, done, arg};
+    return 0;
+}
+
+static struct {
+    bool is_needed;
+    op_done_fn *done;
+    void *arg;
+} room_check;
+
+struct health *__wrap_cluster_health(struct cluster *c);
+bool __wrap_disk_query_is_needless(const struct health *h, const struct disk_query *q);
+int __wrap_cluster_run_async(struct cluster *c, const struct run_args *args, op_done_fn *done,
+                             void *arg);
+
+struct health *__wrap_cluster_health(struct cluster *c)
+{
+    (void)c;
+    return NULL;
+}
+
+bool __wrap_disk_query_is_needless(const struct health *h, const struct disk_query *q)
+{
+    (void)h, (void)q;
+    return !room_check.is_needed;
+}
+
+int __wrap_cluster_run_async(struct cluster *c, const struct run_args *args, op_done_fn *done,
+                             void *arg)
+{
+    (void)c, (void)args;
+    room_check.is_needed = false;
+    room_check.done = done;
+    room_check.arg = arg;
     return 0;
 }
 
@@ -210,6 +245,26 @@ static void a_failed_stage_wakes_and_fails_the_upload(void **state)
     assert_int_equal(n_wakes, 1);
 }
 
+static void nothing_is_sent_before_the_replicas_have_room(void **state)
+{
+    (void)state;
+    for (unsigned i = 0; i < 4; i++) {
+        uint64_t length = i < 2 ? 1 : 2 * PART;
+        struct upload *u = begin(length, 20 * PART);
+        int outcome = i % 2 == 0 ? 0 : -ENOSPC, r;
+
+        room_check.is_needed = true;
+        r = send_body(u, length);
+        assert_int_equal(r != 0 ? r : upload_finish(u, &why), UPLOAD_WAIT);
+        assert_int_equal(n_pending, 0);
+        room_check.done(room_check.arg, outcome, &why);
+        assert_int_equal(n_wakes, 1);
+        assert_int_equal(n_pending, length > PART && outcome == 0);
+        assert_int_equal(length > PART ? send_body(u, length) : upload_finish(u, &why), outcome);
+        end(u);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -218,6 +273,7 @@ int main(void)
         cmocka_unit_test(the_largest_body_reserves_two_parts),
         cmocka_unit_test(a_part_is_charged_until_the_slowest_replica_has_it),
         cmocka_unit_test(a_failed_stage_wakes_and_fails_the_upload),
+        cmocka_unit_test(nothing_is_sent_before_the_replicas_have_room),
     };
 
     for (size_t i = 0; i < sizeof(pattern); i++)

@@ -146,7 +146,8 @@ static bool awaits_room(const struct delivery *d, uint64_t now_us)
     const struct round *r = d->leg->round;
     struct health_info info;
 
-    if (!has_refused(d) || now_us >= refusal_of(d)->at_us + FULL_PAUSE_US)
+    if (!has_refused(d) || now_us >= refusal_of(d)->at_us + FULL_PAUSE_US ||
+        op_reserve_claim(r->op) != RESERVE_NONE)
         return false;
     info = health_get(r->c->opts.health, d->leg->node);
     return is_stored(r) || (r->blocks.len == 0 && info.disk_room < ROOM_TO_RESUME);
@@ -293,6 +294,7 @@ static void start_transfer(struct delivery *d)
     }
     /* Otherwise each refused try would renew the deadline, and the operation would never end. */
     d->transfer->parent = has_refused(d) ? NULL : r->op;
+    d->transfer->reserve = op_reserve_claim(r->op);
     TRANSITION(transitions, d->state, TRANSFERRING);
 }
 

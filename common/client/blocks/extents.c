@@ -6,6 +6,8 @@
 #include <string.h>
 #include <sys/param.h>
 
+#include "common/client/blocks/pinned_impl.h"
+
 struct extent extent_clip(struct extent e, uint64_t from, uint64_t to)
 {
     uint64_t start = MAX(from, e.offset);
@@ -14,6 +16,13 @@ struct extent extent_clip(struct extent e, uint64_t from, uint64_t to)
                            .length = MIN(to, extent_end(&e)) - start,
                            .source = e.source,
                            .source_offset = e.source_offset + (start - e.offset)};
+}
+
+uint64_t extent_upload_len(const struct extent *e)
+{
+    bool is_aligned = (e->offset - e->source_offset) % BLOCK_LEN_MAX == 0;
+
+    return e->source == NULL || (e->source->kind == PINNED_TREE && is_aligned) ? 0 : e->length;
 }
 
 /* True if both are parts of one linear mapping. */
@@ -102,6 +111,19 @@ void extents_truncate(struct extents *map, uint64_t size)
         pinned_unref(map->at[--map->n].source);
     if (map->n > 0)
         map->at[map->n - 1] = extent_clip(map->at[map->n - 1], 0, size);
+}
+
+void extents_drop_before(struct extents *map, uint64_t offset)
+{
+    size_t n = extents_search(map, offset);
+
+    for (size_t i = 0; i < n; i++)
+        pinned_unref(map->at[i].source);
+    map->n -= n;
+    if (map->n == 0)
+        return;
+    memmove(map->at, map->at + n, map->n * sizeof(*map->at));
+    map->at[0] = extent_clip(map->at[0], offset, UINT64_MAX);
 }
 
 static int redirect_one(struct extents *map, const struct extent *old, struct pinned *copy)

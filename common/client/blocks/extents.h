@@ -17,6 +17,8 @@ static inline uint64_t extent_end(const struct extent *e)
 
 /* Returns the part of e within [from, to), which must overlap it. The source is borrowed. */
 struct extent extent_clip(struct extent e, uint64_t from, uint64_t to);
+/* Returns the bytes that storing it takes: none if it is a hole, or shares its source's blocks. */
+uint64_t extent_upload_len(const struct extent *e);
 
 void extents_fini(struct extents *map);
 /* Returns the index of the first extent that ends after `offset`, or map->n. */
@@ -26,6 +28,7 @@ int extents_reserve(struct extents *map, size_t n);
 /* Maps a non-empty range, replacing what it overlaps. 0, or -ENOMEM with the map unchanged. */
 int extents_put(struct extents *map, struct extent e);
 void extents_truncate(struct extents *map, uint64_t size);
+void extents_drop_before(struct extents *map, uint64_t offset);
 /*
  * Redirects the ranges that still map as they do in `old` to `copy`, which has their bytes at the
  * same offsets. 0 or -ENOMEM; the map describes the same bytes either way.

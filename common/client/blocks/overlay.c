@@ -125,15 +125,10 @@ bool overlay_same(const struct overlay *a, const struct overlay *b)
     return true;
 }
 
-static bool shares_blocks(const struct extent *e)
-{
-    return e->source->kind == PINNED_TREE && (e->offset - e->source_offset) % BLOCK_LEN_MAX == 0;
-}
-
 static struct extent reuse_extent(struct extent e, const struct overlay *earlier,
                                   struct pinned *built)
 {
-    if (built == NULL || e.length < REUSE_LEN_MIN || shares_blocks(&e))
+    if (built == NULL || e.length < REUSE_LEN_MIN || extent_upload_len(&e) == 0)
         return e;
     for (size_t i = 0; i < earlier->n; i++) {
         const struct extent *old = &earlier->extents[i];
@@ -141,7 +136,7 @@ static struct extent reuse_extent(struct extent e, const struct overlay *earlier
         struct extent moved = {e.offset, e.length, built, old->offset + skip};
 
         if (pinned_same(old->source, e.source) && old->source_offset <= e.source_offset &&
-            skip + e.length <= old->length && shares_blocks(&moved))
+            skip + e.length <= old->length && extent_upload_len(&moved) == 0)
             return moved;
     }
     return e;

@@ -28,6 +28,7 @@ struct stage_plan {
     uint64_t message_len; /* of blocks in one STAGE */
     uint64_t whole_len;   /* a batch up to this long is sent directly, in one message */
     uint64_t accept_len;  /* and one up to this long may travel with its ACCEPT */
+    uint64_t append_len;  /* that one write should upload while other writers wait */
     bool has_room;        /* a further STAGE would not have to wait */
 };
 

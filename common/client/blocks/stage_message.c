@@ -50,9 +50,9 @@ static void send_stage(const struct sending *s, struct round *r, unsigned i,
     struct message m = {.kind = MSG_STAGE};
     struct block_ref refs[BLOCK_FETCH_MAX];
 
-    if (s->blocks.is_first && info.reports_room)
+    if (s->blocks.is_first && (info.capabilities & CAN_REPORT_ROOM))
         m.flags = MSG_FIRST;
-    if (source != NULL && info.pulls) {
+    if (source != NULL && (info.capabilities & CAN_PULL)) {
         for (unsigned k = 0; k < batch->n; k++)
             refs[k] = batch->blocks[k].ref;
         m.flags |= MSG_FROM;

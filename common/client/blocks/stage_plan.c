@@ -9,6 +9,8 @@
 #define ACCEPT_LEN_MAX (CHUNK_SIZE + ACCEPT_LEN_MIN)
 /* Relaying takes two more syncs, which short uploads to all replicas beat. */
 #define RELAY_COST_US 50000U
+/* Fits a turn that cannot be extended, as on a node of 0.6.0. */
+#define APPEND_US (TURN_LENGTH_MS_MAX * 1000U / 2)
 
 /* Returns the slowest replica of the fastest majority. */
 static unsigned pace_setter(const struct client *c, const struct lineup *u)
@@ -40,7 +42,7 @@ static enum stage_route choose_route(const struct client *c, const struct lineup
     for (unsigned i = 0; i < u->n_fit; i++) {
         struct health_info info = health_get(c->opts.health, u->nodes[i]);
 
-        if (info.is_remote && !info.pulls)
+        if (info.is_remote && !(info.capabilities & CAN_PULL))
             return ROUTE_DIRECT;
         n_remote += info.is_remote;
     }
@@ -84,6 +86,7 @@ struct stage_plan stage_plan(const struct client *c, const struct lineup *replic
         plan.whole_len = plan.message_len;
     }
     plan.accept_len = min_u64(min_u64(plan.whole_len, in_time), ACCEPT_LEN_MAX);
+    plan.append_len = len_within(&uploads, APPEND_US, ACCEPT_LEN_MIN);
     plan.has_room = has_room(c, replicas, plan.route);
     return plan;
 }

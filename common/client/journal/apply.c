@@ -147,7 +147,7 @@ struct op *task_write(struct task *t, struct write_args args, write_done_fn *don
     args.unqueued = is_journaled(t->a->how); /* it rests on a recent read of the journal */
     op = write_begin(t->a->job.op.c, &args, done, slot);
     if (op != NULL)
-        op->uses_reserve = t->a->job.op.uses_reserve;
+        op->reserve = t->a->job.op.reserve;
     return op;
 }
 
@@ -489,7 +489,7 @@ struct op *redo_apply(struct job *parent, const struct redo_set *set, enum commi
         return NULL;
     a->set = set;
     a->how = how;
-    a->job.op.uses_reserve = parent->op.uses_reserve;
+    a->job.op.reserve = parent->op.reserve;
     a->job.window = &a->window;
     window_init(&a->window, a, WINDOW_SIZE_MAX, WINDOW_BYTES_MAX);
     a->width = WIDTH_FIRST;

@@ -61,9 +61,9 @@ struct op *journal_clear(struct job *parent, uint64_t *id);
 /* True if a step that has failed with err is to be repeated, now from the nodes' reserve. */
 static inline bool journal_turns_to_reserve(struct job *job, int err)
 {
-    if (err != -ENOSPC || job->op.uses_reserve)
+    if (err != -ENOSPC || job->op.reserve == RESERVE_FOR_BATCH)
         return false;
-    job->op.uses_reserve = true;
+    job->op.reserve = RESERVE_FOR_BATCH;
     return true;
 }
 

@@ -2,10 +2,11 @@
 #include "common/client/keys/copy.h"
 
 #include "common/client/register/write.h"
+#include "common/client/usage/disk_query.h"
 
 #define READS_MAX 4u
 
-enum phase { PHASE_READ, PHASE_WRITE, PHASE_DONE };
+enum phase { PHASE_READ, PHASE_CHECK_ROOM, PHASE_WRITE, PHASE_DONE };
 
 struct copying {
     struct job job; /* has no deadline: each read and write has one */
@@ -16,6 +17,7 @@ struct copying {
     enum phase phase;
     unsigned n_reads;
     struct read_result source;
+    struct disk_query room;
     struct extent extent;
     struct patch patch;
     struct write_result res;
@@ -63,7 +65,7 @@ static void on_read(void *arg, struct read_result *res)
     read_result_fini(&cp->source);
     cp->source = *res;
     *res = (struct read_result){0};
-    cp->phase = PHASE_WRITE;
+    cp->phase = PHASE_CHECK_ROOM;
     job_resume(cp, err, &cp->source.why);
 }
 
@@ -103,12 +105,25 @@ static struct op *start_write(struct copying *cp)
     return client_write(cp->job.op.c, &args, on_written, cp);
 }
 
+/* The replicas may have the blocks of a tree already, so only its record surely needs room. */
+static struct op *start_room_check(struct copying *cp)
+{
+    cp->room = (struct disk_query){cp->args->to, record_flat_size(&cp->source.rec.rec) + 1,
+                                   DISK_QUERY_FRESH_US};
+    cp->phase = PHASE_WRITE;
+    if (disk_query_is_needless(client_health(cp->job.op.c), &cp->room))
+        return start_write(cp);
+    return client_query_disks(cp->job.op.c, &cp->room, job_resume, cp);
+}
+
 static void copying_step(struct job *job)
 {
     struct copying *cp = (struct copying *)job;
 
     if (cp->phase == PHASE_DONE)
         job_finish(job, 0);
+    else if (cp->phase == PHASE_CHECK_ROOM)
+        job_await(job, start_room_check(cp));
     else
         job_await(job, cp->phase == PHASE_READ ? start_read(cp) : start_write(cp));
 }

@@ -127,6 +127,7 @@ static int edit_file(void *ctx, const struct record *cur, struct value cur_value
         next->rec.rdev = cur->rdev;
         return 0;
     }
+    ch->job.op.reserve = RESERVE_FOR_ACCESS; /* this deletion rewrites the file's record */
     if (ch->home.len > 0)
         return draft_unlink(ch, cur, next);
     ch->link.alias.group = cur->links.group;

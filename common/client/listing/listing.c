@@ -161,7 +161,8 @@ static void on_key_settled(void *arg, struct read_result *res)
         res->err = 0;
     } else if (res->err == 0) {
         item->state = ITEM_GONE;
-    } else if (item->damaged && (res->err == -EBADMSG || res->err == -EHOSTDOWN)) {
+    } else if (res->err == -ENOSPC ||
+               (item->damaged && (res->err == -EBADMSG || res->err == -EHOSTDOWN))) {
         /* no reason to hide all other keys */
         e = (struct entry){.key = buf_span(&item->bytes), .flags = ENTRY_DAMAGED};
         item_show(item, &e);

@@ -15,6 +15,7 @@
 #define WINDOW_BYTES (64U << 20) /* a larger value moves alone */
 #define PASSES_MAX 8U /* then the keys that HTTP clients keep adding count as written afterwards */
 #define HEARTBEAT_US (MOVE_ABANDONED_US / 4)
+#define KEEPALIVE_AFTER_US (HEARTBEAT_US * 3 / 2)
 #define CHANGED (-ESTALE)
 
 enum phase { PHASE_LIST, PHASE_AWAIT_INNER, PHASE_CHECK_CLAIM, PHASE_RENAME };
@@ -39,7 +40,8 @@ struct drain {
     const struct move_args *args;
     uint64_t claim_id; /* 0: the keys are only measured */
     enum phase phase;
-    uint64_t heartbeat_us; /* when the claim was last stored */
+    uint64_t heartbeat_us; /* when the claim was last stored and checked */
+    struct op *keepalive;  /* stores it while slow renames delay that; or NULL */
     struct await_args inner;
 
     unsigned n_passes, n_seen, n_kept; /* the last two of this pass */
@@ -118,6 +120,7 @@ static int start_rename(struct drain *d, struct item *it)
 {
     struct window_slot *slot = window_enter(&d->renames, it, it->entry.size);
     struct span key = it->entry.key;
+    struct op *op;
 
     buf_set(&it->to, d->args->to);
     buf_add(&it->to, key.data + d->args->from.len, key.len - d->args->from.len);
@@ -128,8 +131,10 @@ static int start_rename(struct drain *d, struct item *it)
                                       .ctx = it,
                                       .in_bulk = true,
                                       .exempt = true};
-    return window_begun(
-        slot, it->to.err == 0 ? client_rename(d->job.op.c, &it->rename, on_renamed, slot) : NULL);
+    op = it->to.err == 0 ? client_rename(d->job.op.c, &it->rename, on_renamed, slot) : NULL;
+    if (op != NULL)
+        op->reserve = op_reserve_claim(&d->job.op);
+    return window_begun(slot, op);
 }
 
 /* --- one page --------------------------------------------------------------------------------- */
@@ -196,6 +201,7 @@ static void resume_renaming(struct drain *d, const struct record *marker, int er
             d->items[i].state = ITEM_CLEARED;
     }
     d->next = d->n_changed = 0;
+    op_wake_at(&d->job.op, d->heartbeat_us + KEEPALIVE_AFTER_US);
     rename_some(d);
 }
 
@@ -219,18 +225,40 @@ static int heartbeat_edit(void *ctx, const struct record *cur, struct value cur_
     return marker_claim(d->args->from, cur).id == d->claim_id ? 0 : CLAIM_LOST;
 }
 
+static struct op *store_claim(struct drain *d, write_done_fn *done)
+{
+    struct write_args args = {
+        .key = d->args->from, .edit = heartbeat_edit, .ctx = d, .unqueued = true};
+
+    return client_write(d->job.op.c, &args, done, d);
+}
+
 static void check_claim(struct drain *d)
 {
     struct read_args read = {.key = d->args->from};
-    struct write_args write = {
-        .key = d->args->from, .edit = heartbeat_edit, .ctx = d, .unqueued = true};
 
     if (is_heartbeat_due(d)) {
         d->heartbeat_us = now_us(d);
-        job_await(&d->job, client_write(d->job.op.c, &write, on_claim_stored, d));
+        job_await(&d->job, store_claim(d, on_claim_stored));
     } else {
         job_await(&d->job, client_read(d->job.op.c, &read, on_claim_read, d));
     }
+}
+
+static void on_kept_alive(void *arg, struct write_result *res)
+{
+    (void)res; /* no rename starts before the next check */
+    ((struct drain *)arg)->keepalive = NULL;
+}
+
+/* A mover that cannot reach all keys lets others take over. */
+static void keep_claim_alive(struct drain *d)
+{
+    struct client *c = d->job.op.c;
+
+    if (d->keepalive == NULL && placement_covers(client_layout(c), client_health(c), health_fit))
+        d->keepalive = store_claim(d, on_kept_alive);
+    op_wake_at(&d->job.op, now_us(d) + HEARTBEAT_US);
 }
 
 /* A subdirectory that is part of another move stays whole only if that move ends first. */
@@ -348,7 +376,8 @@ static void drain_step(struct job *job)
     case PHASE_CHECK_CLAIM:
         check_claim(d);
         break;
-    case PHASE_RENAME: /* driven by the renames that end */
+    case PHASE_RENAME: /* otherwise driven by the renames that end */
+        keep_claim_alive(d);
         break;
     }
 }
@@ -358,6 +387,7 @@ static void drain_finish(struct job *job, int err)
     struct drain *d = (struct drain *)job;
 
     (void)err;
+    op_end_now(d->keepalive);
     free_items(d);
     list_result_fini(&d->page);
 }

@@ -485,6 +485,8 @@ static void move_step(struct job *job)
 {
     struct move *m = (struct move *)job;
 
+    /* From here on, nobody can use either directory until the move has ended. */
+    job->op.reserve = m->step > STEP_RESERVE ? RESERVE_FOR_MOVE : RESERVE_NONE;
     if (m->step == STEP_DONE)
         job_finish(job, 0);
     else

@@ -34,9 +34,11 @@
  */
 #define READ_ALL_FIRST MEMORY_BLOB_MAX
 #define NO_ROOM_TRIES 3u
+#define RESERVE_TRIES 2u /* after those; only the last one prefers the newest record */
 #define REREADS_MAX 2u
 
 static void read_try(struct read_op *rd);
+static void read_settle_by_node(struct read_op *rd);
 static void on_read_answer(struct round *r, struct leg *leg);
 
 static void read_free_arrays(struct read_op *rd)
@@ -159,15 +161,30 @@ static void read_end(struct op *op, int err)
     op_cancel(rd->sub);
 }
 
-/* Ends the read with err, unless full disks caused it and another try may do without storing. */
+/* True if the newest record will do for a lookup, so that the file can be deleted. */
+static bool may_stay_unsettled(const struct read_op *rd)
+{
+    return rd->resort == RESORT_TO_NEWEST && !rd->want_pinned && record_is_live(&rd->res.rec.rec) &&
+           rd->res.rec.rec.size > 0;
+}
+
+/* Ends the read with err, unless full disks caused it and another try may succeed. */
 static void read_fail(struct read_op *rd, int err)
 {
-    if (err != -ENOSPC || rd->n_no_room == NO_ROOM_TRIES || !ballot_is_none(rd->pin)) {
+    unsigned n_tries = NO_ROOM_TRIES + (rd->resort != RESORT_TO_NOTHING ? RESERVE_TRIES : 0);
+    bool lacks_room = err == -ENOSPC && ballot_is_none(rd->pin);
+
+    if (lacks_room && rd->n_no_room < n_tries) {
+        if (++rd->n_no_room > NO_ROOM_TRIES)
+            rd->op.reserve = RESERVE_FOR_ACCESS;
+        read_try(rd);
+    } else if (lacks_room && may_stay_unsettled(rd)) {
+        rd->res.lone = true;
+        rd->res.followed = false;
+        read_settled(rd);
+    } else {
         read_finish(rd, err);
-        return;
     }
-    rd->n_no_room++;
-    read_try(rd);
 }
 
 /*
@@ -378,6 +395,10 @@ static void on_nothing_written(void *arg, struct write_result *res)
         read_finish(rd, rd->ending);
         return;
     }
+    if (res->err == -EACCES && rd->n_no_room > 0) {
+        read_settle_by_node(rd);
+        return;
+    }
     if (res->err != -ECANCELED) {
         read_fail(rd, res->err);
         return;
@@ -405,7 +426,8 @@ static void read_settle_by_write(struct read_op *rd)
                               .out_of_turn = rd->raw, /* a write may be waiting for this read */
                               .timeout_ms = op_left_ms(&rd->op)};
 
-    if (rd->n_no_room > 0 && rd->res.rec.rec.n_recent > 0)
+    if (rd->n_no_room > 0 && rd->n_no_room < NO_ROOM_TRIES + RESERVE_TRIES &&
+        rd->res.rec.rec.n_recent > 0)
         args.avoid = rd->res.rec.rec.recent[0];
     round_drop(&rd->op);
     rd->sub = write_begin(rd->op.c, &args, on_nothing_written, rd);
@@ -430,8 +452,10 @@ static void on_delegated(void *arg, int err, const struct err *why)
 
     rd->sub = NULL;
     rd->res.why = *why;
-    if (rd->ending != 0 || err < 0)
-        read_finish(rd, rd->ending != 0 ? rd->ending : err);
+    if (rd->ending != 0)
+        read_finish(rd, rd->ending);
+    else if (err < 0)
+        read_fail(rd, err);
     else
         read_settled(rd);
 }
@@ -918,6 +942,7 @@ struct op *read_begin(struct client *c, const struct read_args *args, read_done_
     if (args->held_value != 0 && !pinned && !format1_in_use(c)) /* it has no leases */
         rd->held_value = args->held_value;
     rd->from = from;
+    rd->resort = args->resort;
     rd->at_least = args->at_least;
     rd->done = done;
     rd->arg = arg;

@@ -43,6 +43,7 @@ struct read_op {
     bool apart; /* ask for the records first, whatever their values are like, then for the value */
     bool tried_apart;
     unsigned n_no_room; /* tries in which full disks kept the newest record from a majority */
+    enum last_resort resort;
     unsigned *left; /* replicas that the read did not need to ask */
     unsigned n_left;
     bool met_queue;     /* a response has reported one */

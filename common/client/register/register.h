@@ -32,6 +32,14 @@ enum read_from {
 /* Whether a mount's cache of keys may answer (keycache.h). Clients ignore it. */
 enum caching { CACHE_WITH_WRITE_BEHIND, CACHE_ALWAYS, CACHE_NEVER };
 
+/* What a read does if full disks keep it from settling the key. */
+enum last_resort {
+    RESORT_TO_RESERVE, /* use the nodes' reserve; failing that, return -ENOSPC */
+    /* The same, but failing that return a file's newest record as `lone`. Not with want_value. */
+    RESORT_TO_NEWEST,
+    RESORT_TO_NOTHING, /* for background work */
+};
+
 struct read_args {
     struct span key;
     bool want_value;
@@ -77,6 +85,7 @@ struct read_args {
     bool accepts_patched;     /* a key cache may answer with a pinned_of_patch() and no bytes */
     bool seals_absent_marker; /* on an exclusive mount, even if that takes a tombstone */
     enum caching caching;
+    enum last_resort resort;
     /* For the client's own reads: */
     bool relies;    /* see message_relies(); not with want_value */
     uint64_t group; /* find the home of this group, at the key or else at its internal key */
@@ -85,7 +94,7 @@ struct read_args {
 struct read_result {
     /*
      * 0 also if the key is absent or deleted: see rec. -EHOSTDOWN, -EBADMSG, -EBADE (another ring),
-     * -ESTALE, -EINTR, -ENOMEM
+     * -ESTALE, -ENOSPC, -EINTR, -ENOMEM
      */
     int err;
     struct err why;
@@ -109,6 +118,11 @@ struct read_result {
     struct buf home;  /* if the key (or moved_to) is an alias: the key of rec ... */
     uint64_t link_id; /* ... and the alias's id */
 };
+/* True if a read's error concerns this key's value alone. It can still be replaced or deleted. */
+static inline bool read_error_is_of_value(int err)
+{
+    return err == -EBADMSG || err == -ENOSPC;
+}
 /* The client frees what *res holds after done(). To keep a field, copy it and zero it in *res. */
 typedef void read_done_fn(void *arg, struct read_result *res);
 /* Starts a READ of the key alone: no lookup, and a vestige is taken as it is. */
@@ -124,9 +138,11 @@ struct alias read_result_alias(const struct read_result *r);
 
 /* What an edit wants stored. The client fills in version, seq, recent, size, sums and root. */
 struct draft {
-    /* These two are for the edit to read: */
+    /* These three are for the edit to read: */
     struct span key;    /* being written: see write_args.file */
     bool maybe_applied; /* going on may apply the change twice: see write_args.resume */
+    /* Unless 0, an append that can be cut should upload no more, since other writers must wait. */
+    uint64_t upload_len_max;
 
     /* flags, mode, uid, gid, rdev, times, attrs; attrs borrowed until done() or the next edit */
     struct record rec;
@@ -204,11 +220,12 @@ struct write_args {
      */
     struct write_resume *resume;
     /*
-     * With resume: edit makes a patch that only adds bytes at the end, always the same ones, and
-     * needs no cur_value. A hidden append is recognized by them, unless the value was replaced.
+     * edit makes a patch that only adds bytes at the end, and needs no cur_value. With resume, they
+     * stay the same while write_resume_has_begun(): a hidden append is recognized by them.
      */
     bool appends;
     bool exempt; /* no quota refuses it: it replaces other keys, or finishes what was admitted */
+    bool for_deletion; /* a deletion depends on it, so full disks lend it their reserve */
     enum deferral deferral;
     /* For the client's own writes: */
     uint64_t id;          /* if not 0, its id in `recent`, which other clients look for too */

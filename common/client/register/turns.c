@@ -45,17 +45,17 @@ bool turns_is_first(struct turns *ts, const struct turn *t)
     return first_of(ts, t->key) == t;
 }
 
-void turns_note_progress(struct turns *ts, const struct turn *t, uint64_t when_us)
+void turns_note_progress(struct turns *ts, const struct turn *t, struct turn_progress p)
 {
     struct turn *first = list_empty(&t->link) ? NULL : first_of(ts, t->key);
 
-    if (first != NULL && first->progress_us < when_us)
-        first->progress_us = when_us;
+    if (first != NULL && first->progress.at_us < p.at_us)
+        first->progress = p;
 }
 
-uint64_t turns_progress_us(struct turns *ts, const struct turn *t)
+struct turn_progress turns_progress(struct turns *ts, const struct turn *t)
 {
-    return first_of(ts, t->key)->progress_us;
+    return first_of(ts, t->key)->progress;
 }
 
 struct turn *turns_leave(struct turns *ts, struct turn *t)
@@ -66,7 +66,7 @@ struct turn *turns_leave(struct turns *ts, struct turn *t)
         return NULL;
     list_remove(&t->link);
     next = first_of(ts, t->key);
-    if (next != NULL && next->progress_us < t->progress_us)
-        next->progress_us = t->progress_us;
+    if (next != NULL && next->progress.at_us < t->progress.at_us)
+        next->progress = t->progress;
     return next != NULL && next->waiting ? next : NULL;
 }

@@ -16,11 +16,17 @@ struct turns {
     struct list buckets[TURN_BUCKETS]; /* by hash of the key; each in order of joining */
 };
 
+/* When a write ahead last completed, or its transfer last moved. */
+struct turn_progress {
+    uint64_t at_us;
+    bool is_transfer;
+};
+
 struct turn {
     struct list link;
     struct span key; /* borrowed until turns_leave() */
     bool waiting;    /* its owner clears this when it begins */
-    uint64_t progress_us; /* of the key's first turn: when a write ahead of it last completed */
+    struct turn_progress progress; /* only that of the key's first turn counts */
 };
 
 void turns_init(struct turns *ts);
@@ -31,9 +37,9 @@ void turns_init(struct turns *ts);
 void turns_join(struct turns *ts, struct turn *t, struct span key, bool willing);
 bool turns_has(struct turns *ts, struct span key); /* a write of it is under way */
 bool turns_is_first(struct turns *ts, const struct turn *t);
-/* Note and return when a write of t's key last completed. A turn that has left notes nothing. */
-void turns_note_progress(struct turns *ts, const struct turn *t, uint64_t when_us);
-uint64_t turns_progress_us(struct turns *ts, const struct turn *t);
+/* Note and return the latest progress at t's key. A turn that has left notes nothing. */
+void turns_note_progress(struct turns *ts, const struct turn *t, struct turn_progress p);
+struct turn_progress turns_progress(struct turns *ts, const struct turn *t);
 /* Leaves the queue. Returns the next turn if that is waiting, else NULL. May be called twice. */
 struct turn *turns_leave(struct turns *ts, struct turn *t);
 

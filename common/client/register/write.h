@@ -81,6 +81,9 @@ struct write_setbacks {
     unsigned n_pauses;
     uint64_t wasted_us;  /* by attempts that lost after their PREPARE ... */
     uint64_t longest_us; /* ... and by the longest of them */
+    unsigned n_credited; /* attempts whose transfers have extended the timeout */
+    unsigned n_renewals; /* of the timeout, for the transfers of others */
+    bool met_error; /* the last attempt has failed for more than lateness or other writers */
     enum damage_policy damage;
     bool met_fence;   /* it was overdue; further PREPAREs would hinder the tree's next holder */
     bool must_stage;  /* an ACCEPT with blocks has missed its deadline */
@@ -105,10 +108,13 @@ struct write_queue {
     uint64_t id;
     bool is_urgent;
     uint64_t asked_us;
-    uint64_t until_us;    /* when its turn expires */
+    uint64_t until_us;    /* when its turn expires, unless it was extended */
     bool is_crowded;      /* many urgent writes were waiting when that began */
     uint64_t progress_us; /* of the writes ahead; the start of the wait, if that is later */
-    uint64_t waited_us;   /* in all, without the stalls */
+    uint64_t waited_us;   /* in all, without the stalls and the transfers of slow holders */
+    bool is_slow;         /* its attempts outlast an ordinary turn, so it extends its turns */
+    uint64_t extended_us; /* when it last did so for this place; 0: never */
+    struct timer watch;   /* while it holds: looks for progress */
 };
 
 /* What a new file inherits (inherit.h). */
@@ -152,6 +158,9 @@ static inline bool write_is_settling(const struct write_op *w)
 {
     return w->args.edit == NULL;
 }
+
+/* A link may be too slow for any ACCEPT of a flat value to meet its deadline. */
+#define CREDITED_ATTEMPTS_MAX 6U
 
 static inline bool write_has_cur_value(const struct write_op *w)
 {
@@ -206,6 +215,8 @@ bool write_queues_after_loss(struct write_op *w);
 bool write_defers_to_queue(struct write_op *w, const struct leg *leg);
 /* Call when earlier attempts were found not to be applied. True: this one was given up, too. */
 bool write_yields_to_urgent(struct write_op *w);
+/* Call before a long upload that any other write would waste. True: it gets a turn first. */
+bool write_queues_to_upload(struct write_op *w);
 /* Call before waiting for anything else than the key's replicas. */
 void write_give_turn_back(struct write_op *w);
 /* Lets the next write of the key begin. is_complete: a quorum has decided this one. */
@@ -249,6 +260,8 @@ void write_reserve_next(struct write_op *w); /* call once, when a quorum has sto
 
 /* Completes the value and the generation of the draft's record, and then calls write_accept(). */
 void write_value(struct write_op *w);
+/* Returns the draft's upload_len_max. */
+uint64_t write_upload_len_max(const struct write_op *w);
 /* Gives an ACCEPT round the bytes or blocks of the draft. 0 or -ENOMEM. */
 int write_value_attach(struct write_op *w, struct round *r);
 /* Tries again or ends the write: no replica has bytes that it needs. err: -ESTALE or -EBADMSG. */

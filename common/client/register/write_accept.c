@@ -303,6 +303,7 @@ void write_accept(struct write_op *w)
     }
     write_enter(w, WRITE_ACCEPTING);
     r->adds_usage = adds_usage(w);
+    r->credits_flat_value = w->setbacks.n_credited < CREDITED_ATTEMPTS_MAX;
     r->late_version = w->at.ballot;
     r->on_late = write_note_refusal;
     r->deadline_us = op_message_deadline_us(op, w->at.prepared_us);

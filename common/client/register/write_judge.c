@@ -173,6 +173,7 @@ void write_judge(struct write_op *w)
         return;
     }
     w->at.draft = write_draft_of(w->args.key, cur, &w->at.notes);
+    w->at.draft.upload_len_max = write_upload_len_max(w);
     err = w->args.edit(w->args.ctx, cur, w->args.want_value ? w->at.cur_value : (struct value){0},
                        &w->at.draft);
     if (err == EDIT_AWAITS_LEASE) {

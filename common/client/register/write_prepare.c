@@ -67,11 +67,13 @@ static void prepare_send(struct write_op *w, struct round *r, unsigned i)
     /*
      * All replicas send a small value, so that the first answer has it. Of a larger one, a single
      * copy is enough. What takes long to transfer is fetched afterwards, by a bulk call and with a
-     * deadline that fits. A settling fetches a value only if a replica turns out to lack it.
+     * deadline that fits. A settling fetches a value only if a replica turns out to lack it. On a
+     * slow link, one fetch within the turn costs less than a copy from each replica.
      */
     if (w->setbacks.damage == DAMAGE_TOLERATED) {
         m.flags = MSG_RECORD_ONLY;
-    } else if (w->args.want_value || w->args.patches || write_is_settling(w)) {
+    } else if (w->args.want_value || (w->args.patches && w->queue.extended_us == 0) ||
+               write_is_settling(w)) {
         m.flags = MSG_WANT_VALUE;
         m.length = i == 0 && w->args.want_value ? CHUNK_SIZE : INLINE_VALUE_MAX;
     }
@@ -122,6 +124,7 @@ void write_prepare(struct write_op *w)
         op_fail_soon(op, -ENOMEM);
         return;
     }
+    r->credits_flat_value = w->setbacks.n_credited < CREDITED_ATTEMPTS_MAX;
     w->at.ballot = client_ballot(op->c, op->layout->epoch);
     w->at.prepared_us = w->at.began_us;
     write_enter(w, WRITE_PREPARING);

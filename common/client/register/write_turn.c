@@ -9,6 +9,8 @@
  * Both orders are advice. While the writes ahead complete, waiting does not count against the
  * timeout. If they stall, or the arbiter fails, the write makes an attempt without a turn.
  *
+ * A slow holder extends its turn while its transfer moves, which the others count as progress too.
+ *
  * If a turn ended when its ACCEPT reached the arbiter, near writers would overtake a distant one at
  * the other replicas, and push its id out of `recent`. Only writes that a quorum has decided count
  * as progress, so a live arbiter cannot hide a dead majority. A write prepares after its wait,
@@ -23,10 +25,11 @@
 
 /* The first loss may be to an earlier writer's promise or faster clock, which a retry overcomes. */
 #define LOSSES_TO_QUEUE 2U
-#define TURN_MIN_US 250000U /* a turn that ends early costs more than a holder that dies */
-#define TURN_FACTOR 4U      /* a turn lasts as long as so many attempts */
-#define WAIT_TIMEOUTS 12U   /* the longest wait in all */
-#define ASK_PAUSE_US 2000U  /* between two requests for one turn */
+#define TURN_MIN_US 250000U    /* a turn that ends early costs more than a holder that dies */
+#define TURN_FACTOR 4U         /* a turn lasts as long as so many attempts */
+#define WAIT_TIMEOUTS 12U      /* the longest wait in all */
+#define EXTENSIONS_PER_TURN 8U /* on a full link, each may be late */
+#define ASK_PAUSE_US 2000U     /* between two requests for one turn */
 /* More urgent writes than this could push each other's ids out of `recent`. */
 #define URGENT_WRITES_MAX (RECENT_MAX / 4)
 
@@ -54,16 +57,17 @@ static uint64_t patience_us(const struct write_op *w)
 }
 
 /* Takes the wait until then off the timeout. False: it has waited too long, and has ended. */
-static bool note_progress(struct write_op *w, uint64_t progress_us)
+static bool note_progress(struct write_op *w, struct turn_progress p)
 {
     struct write_queue *q = &w->queue;
 
-    if (progress_us <= q->progress_us)
+    if (p.at_us <= q->progress_us)
         return true;
-    op_credit(&w->op, q->progress_us, progress_us);
-    q->waited_us += progress_us - q->progress_us;
-    q->progress_us = progress_us;
-    turns_note_progress(&w->op.c->registers->turns, &w->turn, progress_us);
+    w->op.firm_deadline = false;
+    op_credit(&w->op, q->progress_us, p.at_us);
+    q->waited_us += p.is_transfer ? 0 : p.at_us - q->progress_us;
+    q->progress_us = p.at_us;
+    turns_note_progress(&w->op.c->registers->turns, &w->turn, p);
     if (q->waited_us < max_u64(WAIT_TIMEOUTS * w->op.timeout_us, w->op.limit_us))
         return true;
     write_finish(w, err_set(&w->res.why, -EUSERS,
@@ -99,7 +103,7 @@ static bool awaits_own_writes(struct write_op *w)
 
     if (!w->turn.waiting)
         return false;
-    if (may_queue(w) && !note_progress(w, turns_progress_us(turns, &w->turn)))
+    if (may_queue(w) && !note_progress(w, turns_progress(turns, &w->turn)))
         return true;
     until_us = w->queue.progress_us + patience_us(w);
     w->turn.waiting = !turns_is_first(turns, &w->turn) && now_of(w) < until_us;
@@ -117,7 +121,7 @@ static bool find_arbiter(const struct write_op *w, unsigned *node)
 
     for (unsigned i = 0; i < w->to.n; i++) {
         *node = w->reports[i].node;
-        if (health_fit(health, *node) && health_get(health, *node).has_turns)
+        if (health_fit(health, *node) && health_supports(health, *node, CAN_QUEUE))
             return true;
     }
     return false;
@@ -132,13 +136,13 @@ static bool can_queue(const struct write_op *w, unsigned *arbiter)
 static bool wants_turn(const struct write_op *w)
 {
     return w->queue.state != QUEUE_OUTSIDE || w->queue.n_losses >= LOSSES_TO_QUEUE ||
-           key_is_queued(&w->op);
+           w->queue.is_slow || key_is_queued(&w->op);
 }
 
 /* A turn must be shorter than the patience of those who wait for a holder that has died. */
 static uint64_t turn_length_us(const struct write_op *w)
 {
-    uint64_t attempt_us = w->setbacks.longest_us;
+    uint64_t attempt_us = w->queue.is_slow ? w->op.timeout_us : w->setbacks.longest_us;
 
     for (unsigned i = 0; i < w->to.n_fit; i++) /* the grant, two rounds, and the return */
         attempt_us =
@@ -147,15 +151,74 @@ static uint64_t turn_length_us(const struct write_op *w)
                    min_u64(TURN_LENGTH_MS_MAX * UINT64_C(1000), w->op.timeout_us * 2 / 5));
 }
 
-static void leave_queue(struct write_op *w, enum turn_action action, enum queue_state next)
+/* Sends the action to the arbiter, and for an extended turn to the other replicas too. */
+static void notify(struct write_op *w, enum turn_action action)
 {
-    struct write_queue *q = &w->queue;
+    const struct health *health = w->op.c->opts.health;
+    const struct write_queue *q = &w->queue;
     struct message m = {
         .kind = MSG_TURN, .turn = {.action = action, .id = q->id}, .ballot = w->at.ballot};
 
-    if (q->state == QUEUE_WAITING || q->state == QUEUE_HOLDING)
-        op_notify(&w->op, q->arbiter, &m);
+    if (action == TURN_EXTEND)
+        m.turn.length_ms = (uint32_t)(turn_length_us(w) / 1000);
+    op_notify(&w->op, q->arbiter, &m);
+    for (unsigned i = 0; q->extended_us != 0 && i < w->to.n_fit; i++)
+        if (w->to.nodes[i] != q->arbiter &&
+            health_supports(health, w->to.nodes[i], CAN_EXTEND_TURNS))
+            op_notify(&w->op, w->to.nodes[i], &m);
+}
+
+static void leave_queue(struct write_op *w, enum turn_action action, enum queue_state next)
+{
+    struct transport *t = w->op.c->opts.transport;
+    struct write_queue *q = &w->queue;
+
+    if (q->state == QUEUE_WAITING || q->state == QUEUE_HOLDING) {
+        notify(w, action);
+        t->ops->timer_clear(t, &q->watch);
+    }
+    q->extended_us = 0;
     q->state = next;
+}
+
+static void extend_turn(struct write_op *w)
+{
+    struct write_queue *q = &w->queue;
+
+    q->is_slow = true;
+    q->extended_us = now_of(w);
+    notify(w, TURN_EXTEND);
+    turns_note_progress(&w->op.c->registers->turns, &w->turn,
+                        (struct turn_progress){q->extended_us, .is_transfer = true});
+}
+
+/* False if the blocks that are moving will serve the next attempt too, whoever writes meanwhile. */
+static bool transfer_needs_turn(const struct write_op *w)
+{
+    const struct patch *patch = w->at.draft.patch;
+
+    if (w->phase == WRITE_DRAFTING)
+        return patch != NULL && patch->keep > 0;
+    return w->phase != WRITE_WAITING && !op_try_has_expired(&w->op, w->at.prepared_us);
+}
+
+static void watch_turn(struct write_op *w)
+{
+    struct transport *t = w->op.c->opts.transport;
+    uint64_t pause_us = turn_length_us(w) / (w->queue.is_slow ? EXTENSIONS_PER_TURN : 2);
+
+    t->ops->timer_set(t, &w->queue.watch, now_of(w) + max_u64(pause_us, ASK_PAUSE_US));
+}
+
+static void on_watch(struct timer *timer)
+{
+    struct write_op *w = container_of(timer, struct write_op, queue.watch);
+
+    if (w->queue.state != QUEUE_HOLDING)
+        return;
+    if (w->op.credited_us > max_u64(w->queue.extended_us, w->at.began_us) && transfer_needs_turn(w))
+        extend_turn(w);
+    watch_turn(w);
 }
 
 /* The pause keeps the writers that a queue has turned away from all trying at once. */
@@ -187,6 +250,12 @@ static void begin_turn(struct write_op *w, const struct turn_response *grant)
     q->until_us = now_of(w) + turn_length_us(w);
     q->is_crowded = grant->n_urgent >= URGENT_WRITES_MAX;
     round_drop(&w->op);
+    if (health_supports(w->op.c->opts.health, q->arbiter, CAN_EXTEND_TURNS)) {
+        if (q->is_slow)
+            extend_turn(w);
+        q->watch.fire = on_watch;
+        watch_turn(w);
+    }
     write_pause(w, 0);
 }
 
@@ -194,7 +263,9 @@ static void on_turn_answer(struct round *r, struct leg *leg)
 {
     struct write_op *w = container_of(r->op, struct write_op, op);
     const struct turn_response turn = leg->ans.turn;
-    uint64_t now_us = now_of(w);
+    uint64_t now_us = now_of(w), queue = NO_QUEUE;
+    struct turn_progress progress = {.at_us =
+                                         now_us - min_u64(now_us, turn.idle_ms * UINT64_C(1000))};
 
     if (leg->err < 0 || turn.status == TURN_NOT_QUEUED) {
         if (health_fit(r->c->opts.health, leg->node))
@@ -204,7 +275,9 @@ static void on_turn_answer(struct round *r, struct leg *leg)
         return;
     }
     key_note_queue(leg);
-    if (!note_progress(w, now_us - min_u64(now_us, turn.idle_ms * UINT64_C(1000))))
+    progress.is_transfer =
+        answer_find_known(&leg->ans, KNOWN_QUEUE, &queue) && queue == QUEUE_HAS_SLOW_HOLDER;
+    if (!note_progress(w, progress))
         return;
     if (turn.status == TURN_GRANTED)
         begin_turn(w, &turn);
@@ -220,6 +293,10 @@ static void join_queue(struct write_op *w, unsigned arbiter)
     if (q->state != QUEUE_WAITING) {
         q->progress_us = now_of(w);
         q->is_urgent = q->state == QUEUE_HOLDING || w->trace->fate == FATE_IN_DOUBT;
+    }
+    if (q->extended_us != 0 && arbiter == q->arbiter) { /* the place may still have the turn */
+        q->state = QUEUE_WAITING;
+        return;
     }
     leave_queue(w, TURN_GIVE_BACK, QUEUE_WAITING);
     q->id = client_random(w->op.c);
@@ -304,8 +381,10 @@ bool write_queues_after_loss(struct write_op *w)
     struct write_queue *q = &w->queue;
     unsigned arbiter;
 
-    if (w->op.round != NULL && was_outbid(w->op.round))
+    if (w->op.round != NULL && was_outbid(w->op.round)) {
         q->n_losses++;
+        q->is_slow |= w->op.credited_us > w->at.began_us + TURN_MIN_US / 2;
+    }
     if (q->state != QUEUE_BYPASSING)
         return q->state == QUEUE_OUTSIDE && wants_turn(w) && can_queue(w, &arbiter);
     q->state = QUEUE_OUTSIDE;
@@ -335,6 +414,23 @@ bool write_yields_to_urgent(struct write_op *w)
     return true;
 }
 
+bool write_queues_to_upload(struct write_op *w)
+{
+    struct write_queue *q = &w->queue;
+    unsigned arbiter;
+
+    if (q->is_slow || !can_queue(w, &arbiter))
+        return false;
+    q->is_slow = true;
+    if (q->state != QUEUE_HOLDING) {
+        write_pause(w, 0);
+        return true;
+    }
+    if (health_supports(w->op.c->opts.health, q->arbiter, CAN_EXTEND_TURNS))
+        extend_turn(w);
+    return false;
+}
+
 void write_give_turn_back(struct write_op *w)
 {
     leave_queue(w, TURN_GIVE_BACK, QUEUE_OUTSIDE);
@@ -347,7 +443,7 @@ void write_turn_over(struct write_op *w, bool is_complete)
 
     leave_queue(w, is_complete ? TURN_COMPLETE : TURN_GIVE_BACK, QUEUE_OUTSIDE);
     if (is_complete)
-        turns_note_progress(turns, &w->turn, now_of(w));
+        turns_note_progress(turns, &w->turn, (struct turn_progress){.at_us = now_of(w)});
     next = turns_leave(turns, &w->turn);
     if (next != NULL)
         op_wake_at(&container_of(next, struct write_op, turn)->op, now_of(w));

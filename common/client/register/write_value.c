@@ -7,12 +7,15 @@
 #include <string.h>
 #include <sys/stat.h>
 
+#include "common/client/blocks/extents.h"
+#include "common/client/blocks/stage.h"
 #include "common/client/register/write.h"
 #include "common/proto/attrs/marker.h"
 #include "common/proto/key_class.h"
 
 /* Building again and again under contention is no progress: later builds get no extra time. */
 #define BUILDS_WITH_EXTRA_TIME 3u
+#define BUILDS_IN_TURN_MAX 12u /* only writers that do not queue can waste those */
 #define LOST_TRIES_MAX 3u
 
 static void new_value_discard(struct new_value *v)
@@ -99,7 +102,7 @@ static void accept_built_value(struct write_op *w)
     uint64_t spent_us = transport_now_us(w->op.c->opts.transport) - w->at.prepared_us;
 
     w->next.complete = true;
-    if (spent_us > w->op.timeout_us / 2 && w->n_builds == 1)
+    if (spent_us > w->op.timeout_us / 2 && (w->n_builds == 1 || w->queue.extended_us != 0))
         write_pause(w, 0);
     else
         accept_new_value(w);
@@ -178,7 +181,9 @@ static int build_new_value(struct write_op *w)
         record_sums(&v->sums, value_span(v->flat));
         return v->sums.err;
     }
-    w->op.firm_deadline = ++w->n_builds > BUILDS_WITH_EXTRA_TIME;
+    w->op.firm_deadline =
+        ++w->n_builds >
+        (w->queue.state == QUEUE_HOLDING ? BUILDS_IN_TURN_MAX : BUILDS_WITH_EXTRA_TIME);
     if (l->size <= INLINE_VALUE_MAX)
         w->sub = flatten(&w->op, &flat, on_built, w);
     else if (v->format1)
@@ -219,6 +224,23 @@ static bool changes_nothing(const struct patch *p, const struct record *cur)
     return p != NULL && p->n_extents == 0 && p->size == cur->size && p->keep >= cur->size;
 }
 
+/* In format 1, each write sends the whole value anyway. */
+uint64_t write_upload_len_max(const struct write_op *w)
+{
+    return w->args.appends && !format1_in_use(w->op.c) ? stage_plan(w->op.c, &w->to).append_len : 0;
+}
+
+/* Any other append would shift this one's data, and all of that would have to be sent again. */
+static bool is_slow_append(const struct write_op *w)
+{
+    const struct overlay *l = &w->next.reduced;
+    uint64_t len = 0, len_max = w->at.draft.upload_len_max;
+
+    for (size_t i = 0; len_max > 0 && i < l->n; i++)
+        len += extent_upload_len(&l->extents[i]);
+    return len > len_max / 4;
+}
+
 void write_value(struct write_op *w)
 {
     const struct record *cur = &w->at.cur.rec;
@@ -240,6 +262,8 @@ void write_value(struct write_op *w)
         return;
     }
     err = plan_new_value(w);
+    if (err == 0 && !w->next.complete && is_slow_append(w) && write_queues_to_upload(w))
+        return;
     if (err == 0 && !w->next.complete)
         err = build_new_value(w);
     if (err == -EFBIG && w->at.reserved) /* the value may have shrunk since */

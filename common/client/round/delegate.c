@@ -16,7 +16,7 @@ struct delegation {
 static void on_answer(void *arg, struct ask_result *res)
 {
     struct delegation *d = arg;
-    int err = res->err == -EACCES ? -EACCES : 0;
+    int err = res->err == -EACCES || res->err == -ENOSPC ? res->err : 0;
 
     d->settled = res->err == 0;
     d->backs_off = res->err != -ECHRNG;

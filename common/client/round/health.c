@@ -13,6 +13,7 @@
 #define SLOW_FACTOR 8u
 /* A full link drops packets: time for the pause between probes, and two retransmissions. */
 #define FULL_LINK_GRACE_US 1500000u
+#define CLOCK_KEPT_US 5000000u
 /* A full link inflates a node's latency, which must not hide an outage for a whole timeout. */
 #define MISSED_MAX_US 2000000u
 /* The least latency is taken over two periods. Each lasts this long, and has this many calls. */
@@ -193,6 +194,22 @@ static void note_latency(struct least_latency *l, uint64_t now_us, uint64_t late
     l->present_us = min_u64(l->present_us, latency_us);
 }
 
+/*
+ * An answer that has queued on a slow link makes the node's clock seem behind, and deadlines in it
+ * too early. So a recent reading stays if this call's latency explains the difference.
+ */
+static void note_clock(struct health_info *n, uint64_t now_us, uint64_t latency_us,
+                       uint64_t node_clock_ms)
+{
+    uint64_t age_us = now_us - n->node_clock_at_us, expected_ms = n->node_clock_ms + age_us / 1000;
+
+    if (n->node_clock_ms != 0 && age_us < CLOCK_KEPT_US && node_clock_ms < expected_ms &&
+        expected_ms - node_clock_ms <= latency_us / 1000)
+        return;
+    n->node_clock_ms = node_clock_ms;
+    n->node_clock_at_us = now_us;
+}
+
 void health_answered(struct health *h, unsigned node, uint64_t now_us, uint64_t latency_us,
                      bool large, uint64_t node_clock_ms, uint64_t incarnation)
 {
@@ -209,8 +226,7 @@ void health_answered(struct health *h, unsigned node, uint64_t now_us, uint64_t 
     h->n_new_stores += n->incarnation != 0 && n->incarnation != incarnation;
     n->incarnation = incarnation;
     if (!large) { /* a large answer may have taken long to arrive: its clock is that of its head */
-        n->node_clock_ms = node_clock_ms;
-        n->node_clock_at_us = now_us;
+        note_clock(n, now_us, latency_us, node_clock_ms);
         note_latency(&row->least, now_us, latency_us);
     }
     if (!large && n->latency_us == 0)
@@ -257,7 +273,7 @@ static void went_down(struct health *h, unsigned node, uint64_t now_us, int err)
     /* Its process is gone. A new one may count time differently, and take all messages for late. */
     if (err == -ECONNREFUSED || err == -ECONNRESET) {
         n->node_clock_ms = 0;
-        n->takes_conditions = false; /* it may also be an older program */
+        n->capabilities &= ~(unsigned)CAN_OMIT_VALUES; /* it may also be an older program */
     }
 out:
     unlock(h);
@@ -316,13 +332,8 @@ void health_note_room(struct health *h, unsigned node, uint64_t now_us, const st
         return;
     n = &lock_row(h, node)->info;
     if (a->kind == ANS_HELLO) { /* older nodes do not report their reserve */
-        n->flushes_feed = answer_find_known(a, KNOWN_FEED, &(uint64_t){0});
-        n->reports_room = answer_find_known(a, KNOWN_DISK_ROOM, &kib);
-        n->disk_room = n->reports_room ? kib << 10 : a->disk_free;
+        n->disk_room = answer_find_known(a, KNOWN_DISK_ROOM, &kib) ? kib << 10 : a->disk_free;
         n->disk_room_us = now_us;
-        n->bounds_walks = answer_find_known(a, KNOWN_BOUNDED_WALKS, &(uint64_t){0});
-        n->pulls = answer_find_known(a, KNOWN_PULLS, &(uint64_t){0});
-        n->takes_conditions = answer_find_known(a, KNOWN_CONDITIONS, &(uint64_t){0});
     } else {
         n->disk_room = n->disk_room > n_sent ? n->disk_room - n_sent : 0;
     }
@@ -527,8 +538,7 @@ void health_note_frame(struct health *h, unsigned node, const struct answer *a)
     struct health_info *n = &lock_row(h, node)->info;
 
     n->frame = a->status == STATUS_FRAME_TOO_OLD ? FRAME_3 : a->frame;
-    if (a->kind == ANS_HELLO || a->kind == ANS_REFUSE)
-        n->has_turns = answer_find_known(a, KNOWN_TURNS, &(uint64_t){0});
+    n->capabilities = capabilities_after(n->capabilities, a);
     note_epoch(n, a);
     /* A store never loses its id, so an answer without it was sent before the upgrade. */
     if (a->cluster != 0 || n->cluster == 0 || a->incarnation != n->cluster_incarnation) {
@@ -544,6 +554,11 @@ void health_note_frame(struct health *h, unsigned node, const struct answer *a)
     }
     health_note_format(h, a->cluster, a->format);
     unlock(h);
+}
+
+bool health_supports(const struct health *h, unsigned node, enum capability c)
+{
+    return health_get(h, node).capabilities & c;
 }
 
 struct health_info health_get(const struct health *h, unsigned node)

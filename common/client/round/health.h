@@ -10,6 +10,7 @@
 #include <stdint.h>
 
 #include "common/base/buf.h"
+#include "common/client/round/capability.h"
 #include "common/client/round/cluster_time.h"
 #include "common/client/round/roster.h"
 #include "common/client/round/scheduler.h"
@@ -26,7 +27,7 @@ struct health_info {
     uint64_t latency_us;       /* smoothed time of small calls (EWMA) */
     int last_err;              /* -errno if the last call failed, else 0 */
     uint64_t strange_us;       /* monotonic: another node last answered in its place; 0: never */
-    uint64_t node_clock_ms;    /* the node's clock in its last small answer ... */
+    uint64_t node_clock_ms;    /* the node's clock in a recent small answer ... */
     uint64_t node_clock_at_us; /* ... and when it came, by ours */
     uint64_t n_requests;       /* sent to it, without probes */
     uint64_t incarnation;
@@ -48,12 +49,7 @@ struct health_info {
     struct phase_progress progress;
     uint64_t disk_room;    /* for new data: as last reported, less what we have sent since */
     uint64_t disk_room_us; /* monotonic: when it was reported */
-    bool bounds_walks;     /* it supports MSG_BOUNDED_WALK */
-    bool reports_room;     /* by KNOWN_DISK_ROOM, so it supports MSG_RECLAIM and MSG_FIRST */
-    bool flushes_feed;     /* it sends KNOWN_FEED, so it supports MSG_FLUSH_FEED */
-    bool pulls;            /* it supports MSG_FROM */
-    bool takes_conditions; /* it supports MSG_CONDITIONAL */
-    bool has_turns;        /* it supports MSG_TURN */
+    unsigned capabilities; /* a set of enum capability */
     bool is_remote;        /* it is known to be on another machine */
     uint64_t moved_us;     /* monotonic: the last progress of a transfer to or from it */
 };
@@ -162,6 +158,7 @@ void health_note_frame(struct health *h, unsigned node, const struct answer *a);
 
 bool health_up(const struct health *h, unsigned node);
 bool health_fit(const struct health *h, unsigned node); /* alive, and not recovering: it votes */
+bool health_supports(const struct health *h, unsigned node, enum capability c);
 struct health_info health_get(const struct health *h, unsigned node);
 struct health_about health_get_about(const struct health *h, unsigned node);
 /*

@@ -353,6 +353,15 @@ void op_progress(struct op *op, uint64_t size)
         op_renew(op);
 }
 
+enum reserve_claim op_reserve_claim(const struct op *op)
+{
+    enum reserve_claim claim = RESERVE_NONE;
+
+    for (; op != NULL; op = op->parent)
+        claim = op->reserve > claim ? op->reserve : claim;
+    return claim;
+}
+
 uint32_t op_timeout_ms(const struct op *op)
 {
     return (uint32_t)(op->limit_us / 1000);

@@ -79,6 +79,9 @@ enum op_scope {
     OP_OF_RING,    /* a majority of every replica set */
 };
 
+/* On which ground an op's writes ask full disks for their reserve. */
+enum reserve_claim { RESERVE_NONE, RESERVE_FOR_ACCESS, RESERVE_FOR_MOVE, RESERVE_FOR_BATCH };
+
 struct op {
     struct client *c;
     struct buf key;
@@ -97,7 +100,7 @@ struct op {
     struct op *parent;  /* the op that waits for this one, and shares its progress; or NULL */
     bool firm_deadline; /* no progress extends it */
     bool exempt;        /* as in write_args; its child jobs are too */
-    bool uses_reserve;  /* its writes, and those of its descendants, have MSG_EXEMPT */
+    enum reserve_claim reserve; /* holds for its descendants too */
     uint64_t n_sent;    /* bytes of values and blocks, including those of its descendants */
     uint64_t wake_us; /* when to call on_wake; UINT64_MAX: never */
     struct timer timer;
@@ -147,6 +150,8 @@ void op_renew(struct op *op);
  * counting the pauses between tries, so a transfer that is always refused ends. NULL is allowed.
  */
 void op_credit(struct op *op, uint64_t from_us, uint64_t to_us);
+/* Returns the strongest claim of the op and its ancestors. NULL is allowed. */
+enum reserve_claim op_reserve_claim(const struct op *op);
 uint32_t op_timeout_ms(const struct op *op); /* its limit, for an operation that it starts */
 /*
  * Returns the deadline of messages that rest on what the op has learned since since_us. Dropping
@@ -216,6 +221,7 @@ struct round {
     const struct roster *applied; /* whose incarnations are counted already */
     bool whole_ring; /* it has a leg for each node, and needs a majority of every replica set */
     bool adds_usage; /* otherwise a replica that names a quota is asked again with MSG_EXEMPT */
+    bool credits_flat_value; /* its progress in a PREPARE or ACCEPT extends the timeout */
     struct value body; /* sent after each head */
     struct rope blocks; /* and after that */
     struct shipment *shipment; /* if the message refers to blocks: see delivery.h */

@@ -48,6 +48,8 @@ static enum pacing_mode mode_of(const struct leg *leg, const struct message *m)
         if (!ballot_is_none(m->pin))
             return is_small ? PACING_FOLLOWED : PACING_SCHEDULED;
         return is_small ? PACING_NONE : PACING_FOLLOWED;
+    case MSG_PREPARE:
+        return m->flags & MSG_WANT_VALUE ? PACING_FOLLOWED : PACING_NONE;
     case MSG_LIST:
     case MSG_KEYS:
     case MSG_VIEW:
@@ -72,7 +74,7 @@ void pacing_limit_value(struct leg *leg, struct message *m)
                    (uint64_t)CHUNK_SIZE;
 
     assert(m->kind == MSG_READ && leg->pacing.n_lent == 0);
-    if (!info.takes_conditions) {
+    if (!(info.capabilities & CAN_OMIT_VALUES)) {
         m->flags &= ~(uint32_t)MSG_CONDITIONAL;
         return;
     }
@@ -188,11 +190,13 @@ static uint64_t poll_progress(struct leg *leg, uint64_t now_us)
 
 /*
  * True if the leg's progress extends its operation's timeout. An expired ACCEPT is retried with its
- * blocks staged first. An ACCEPT without blocks cannot shrink, and would only expire again.
+ * blocks staged first. A flat value cannot shrink, so its writer must limit the attempts.
  */
 static bool earns_time(const struct leg *leg)
 {
-    return leg->asked != MSG_ACCEPT || leg->pacing.state == PACING_WAITING || leg->blocks->len > 0;
+    bool is_flat = leg->asked == MSG_PREPARE || (leg->asked == MSG_ACCEPT && leg->blocks->len == 0);
+
+    return !is_flat || leg->pacing.state == PACING_WAITING || leg->round->credits_flat_value;
 }
 
 static void follow(struct leg *leg, uint64_t now_us)

@@ -256,6 +256,23 @@ static uint32_t budget_ms(const struct leg *leg, uint64_t now)
     return (uint32_t)min_u64((leg_deadline_us(leg, now) - now + 999) / 1000, UINT32_MAX);
 }
 
+static uint32_t reserve_flag(const struct leg *leg)
+{
+    const struct health *health = leg->round->c->opts.health;
+
+    switch (op_reserve_claim(leg->round->op)) {
+    case RESERVE_NONE:
+        break;
+    case RESERVE_FOR_ACCESS:
+        return health_supports(health, leg->node, CAN_LEND_FOR_ACCESS) ? MSG_FOR_ACCESS : 0;
+    case RESERVE_FOR_MOVE:
+        return health_supports(health, leg->node, CAN_REPORT_ROOM) ? MSG_EXEMPT : 0;
+    case RESERVE_FOR_BATCH:
+        return MSG_EXEMPT;
+    }
+    return 0;
+}
+
 /* Completes m for the leg's node, as of now, and makes it the leg's head. 0, -ENOMEM, -EFBIG. */
 static int leg_encode(struct leg *leg, struct message *m)
 {
@@ -275,10 +292,10 @@ static int leg_encode(struct leg *leg, struct message *m)
     m->key = buf_span(&r->key);
     if (m->kind == MSG_STAGE || m->kind == MSG_ACCEPT) {
         m->length = m->flags & MSG_FROM ? 0 : r->body.len + leg->blocks->len;
-        for (const struct op *op = r->op; op != NULL; op = op->parent)
-            m->flags |= op->uses_reserve ? MSG_EXEMPT : 0;
+        m->flags |= reserve_flag(leg);
     }
-    if ((m->flags & MSG_BOUNDED_WALK) && !health_get(c->opts.health, leg->node).bounds_walks)
+    if ((m->flags & MSG_BOUNDED_WALK) &&
+        !health_supports(c->opts.health, leg->node, CAN_BOUND_WALKS))
         m->flags &= ~(uint32_t)MSG_BOUNDED_WALK;
     name_roster(leg, m);
     message_encode(&head, m);

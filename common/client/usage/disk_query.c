@@ -3,10 +3,14 @@
 
 #include "common/client/round/ask.h"
 #include "common/client/round/job.h"
+#include "common/client/usage/disks.h"
+
+#define HELLO_TIMEOUT_MS 1500U /* a node collects garbage for up to a second */
 
 struct disk_job {
     struct job job;
     const struct disk_query *q;
+    enum { PASS_REFRESH, PASS_RECLAIM } pass;
     unsigned next; /* among the replicas */
 };
 
@@ -26,18 +30,32 @@ static void disk_job_step(struct job *job)
     while (d->next < ring_n_replicas(ring)) {
         unsigned node = ring_replicas(ring, d->q->key)[d->next++];
         struct health_info info = health_get(client_health(c), node);
-        bool is_short = info.disk_room < d->q->needed;
-        struct message hello = {.kind = MSG_HELLO,
-                                .node = MESSAGE_NODE_NONE,
-                                .flags = is_short && info.reports_room ? MSG_RECLAIM : 0};
-        struct ask_args args = {.node = node, .m = &hello, .timeout_ms = d->q->timeout_ms};
+        bool is_short = d->pass == PASS_RECLAIM && info.disk_room < d->q->needed;
+        struct message hello = {
+            .kind = MSG_HELLO,
+            .node = MESSAGE_NODE_NONE,
+            .flags = is_short && (info.capabilities & CAN_REPORT_ROOM) ? MSG_RECLAIM : 0};
+        struct ask_args args = {.node = node, .m = &hello, .timeout_ms = HELLO_TIMEOUT_MS};
 
         if (health_alive(&info) && (is_short || now_us > info.disk_room_us + d->q->max_age_us)) {
             job_await(job, client_ask(c, &args, on_hello, d));
             return;
         }
     }
-    job_finish(job, 0);
+    if (disks_room_for(client_health(c), d->q->key) >= d->q->needed) {
+        job_finish(job, 0);
+    } else if (d->pass == PASS_REFRESH) {
+        d->pass = PASS_RECLAIM;
+        d->next = 0;
+        job_yield(job);
+    } else {
+        job_finish(job, err_set(&job->why, -ENOSPC, DISKS_ARE_FULL));
+    }
+}
+
+bool disk_query_is_needless(const struct health *h, const struct disk_query *q)
+{
+    return disks_room_for(h, q->key) >= q->needed + DISKS_AMPLE_ROOM;
 }
 
 struct op *client_query_disks(struct client *c, const struct disk_query *q, op_done_fn *done,

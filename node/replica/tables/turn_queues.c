@@ -7,6 +7,9 @@
  *
  * The turn goes to the first place that is present. An absent one keeps its position, but delays
  * nobody, so a client that has died while waiting usually costs no turn.
+ *
+ * A slow holder extends its turn at every replica, not only at the arbiter. So whichever replicas
+ * answer another writer first, they send it to the queue.
  */
 #include "node/replica/tables/turn_queues.h"
 
@@ -28,7 +31,7 @@ struct queue {
     struct place *holder; /* or NULL */
     struct list waiting;  /* the urgent places first; each group in order of arrival */
     unsigned n_urgent;    /* of those */
-    uint64_t progress_us; /* of the last completed write; 0: there was none */
+    uint64_t progress_us; /* of the last completed write or extended turn; 0: there was none */
     struct ballot highest;
     size_t key_len;
     uint8_t key[];
@@ -40,6 +43,7 @@ struct place {
     uint64_t id, account;
     uint64_t length_us;
     bool is_urgent;
+    bool is_slow;         /* it has extended its turn */
     struct turn_ask *ask; /* while it is present */
     uint64_t due_us;      /* when its state ends */
 };
@@ -221,6 +225,14 @@ static void place_grant(struct visit *v, struct place *p)
     place_answer(v, p, TURN_GRANTED);
 }
 
+static void place_extend(struct visit *v, struct place *p)
+{
+    assert(p->queue->holder == p);
+    p->is_slow = true;
+    p->queue->progress_us = v->now_us;
+    place_set_due(v, p, p->length_us);
+}
+
 /* Removes a place and passes its turn on. The last place takes the queue along. */
 static void place_free(struct visit *v, struct place *p)
 {
@@ -247,6 +259,7 @@ static bool take(struct visit *v, struct place *p, struct turn_ask *ask)
 {
     struct queue *q = p->queue;
     bool is_urgent = ask->request.action == TURN_TAKE_URGENT;
+    bool extends = ask->request.action == TURN_EXTEND;
 
     place_answer(v, p, TURN_WAITING); /* the client has given up on its earlier request */
     p->length_us = ask->request.length_ms * UINT64_C(1000);
@@ -257,7 +270,9 @@ static bool take(struct visit *v, struct place *p, struct turn_ask *ask)
     }
     if (q->holder == NULL) /* so all other places are absent */
         place_grant(v, p);
-    if (q->holder != p && ask->ready != NULL) {
+    if (q->holder == p && extends)
+        place_extend(v, p);
+    if (q->holder != p && ask->ready != NULL && !extends) {
         p->ask = ask;
         place_set_due(v, p, ask->request.wait_ms * UINT64_C(1000));
         return true;
@@ -280,7 +295,7 @@ static void leave(struct visit *v, struct queue *q, struct place *p, const struc
 
 bool turn_queues_submit(struct turn_queues *t, struct turn_ask *ask)
 {
-    bool takes = ask->request.action == TURN_TAKE || ask->request.action == TURN_TAKE_URGENT;
+    bool takes = ask->request.action != TURN_GIVE_BACK && ask->request.action != TURN_COMPLETE;
     bool is_held = false;
     struct queue *q;
     struct place *p;
@@ -301,18 +316,21 @@ bool turn_queues_submit(struct turn_queues *t, struct turn_ask *ask)
     return is_held;
 }
 
-bool turn_queues_has_waiters(struct turn_queues *t, struct span key)
+enum queue_report turn_queues_report(struct turn_queues *t, struct span key)
 {
+    enum queue_report report = NO_QUEUE;
     const struct queue *q;
-    bool has_waiters;
 
     if (t->n_places == 0)
-        return false;
+        return NO_QUEUE;
     pthread_mutex_lock(&t->lock);
     q = queue_find(t, key);
-    has_waiters = q != NULL && !list_empty(&q->waiting);
+    if (q != NULL && q->holder != NULL && q->holder->is_slow)
+        report = QUEUE_HAS_SLOW_HOLDER;
+    else if (q != NULL && !list_empty(&q->waiting))
+        report = QUEUE_HAS_WAITERS;
     pthread_mutex_unlock(&t->lock);
-    return has_waiters;
+    return report;
 }
 
 /* --- time ------------------------------------------------------------------------------------- */

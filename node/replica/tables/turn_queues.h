@@ -43,7 +43,7 @@ void turn_queues_free(struct turn_queues *t); /* no request may be held; accepts
 
 /* Carries out a request. False: it has its response. True: it is held until its ready(). */
 bool turn_queues_submit(struct turn_queues *t, struct turn_ask *ask);
-bool turn_queues_has_waiters(struct turn_queues *t, struct span key);
+enum queue_report turn_queues_report(struct turn_queues *t, struct span key);
 
 /* Ends the turns and waits that are over. Returns when to call again; UINT64_MAX: never. */
 uint64_t turn_queues_expire(struct turn_queues *t);

@@ -51,7 +51,7 @@ static int take_record(struct s3_request *rq, size_t i, struct read_result *res)
     const struct record *rec = &res->rec.rec;
 
     if (res->err < 0) /* a corrupt key or a foreign hard link is listed all the same */
-        return res->err == -EBADMSG || res->err == -EACCES ? 0 : res->err;
+        return read_error_is_of_value(res->err) || res->err == -EACCES ? 0 : res->err;
     if (!record_is_live(rec))
         item->kind = ITEM_DELETED_SINCE;
     item->size = rec->size;

@@ -172,6 +172,15 @@ uint64_t reserve_admissible(const struct reserve *r, uint64_t free_len)
     return free_len > kept ? free_len - kept : 0;
 }
 
+static void note_refusal(struct reserve *r, uint64_t free_len, uint64_t needed)
+{
+    if (!atomic_exchange(&r->full, true))
+        log_event(LOG_LEVEL_WARN, "disk-full",
+                  "dir=%s free=%llu needed=%llu "
+                  "effect=\"values are refused; reads and deletes go on\"",
+                  log_text(r->dir), (unsigned long long)free_len, (unsigned long long)needed);
+}
+
 bool reserve_admits(struct reserve *r, uint64_t len, bool in_tables)
 {
     uint64_t kept = kept_len(r), free_len = room(r);
@@ -180,20 +189,25 @@ bool reserve_admits(struct reserve *r, uint64_t len, bool in_tables)
     if (fits && in_tables)
         atomic_fetch_add(&r->rewriting, len);
 
-    if (!fits && !atomic_exchange(&r->full, true))
-        log_event(LOG_LEVEL_WARN, "disk-full",
-                  "dir=%s free=%llu needed=%llu "
-                  "effect=\"values are refused; reads and deletes go on\"",
-                  log_text(r->dir), (unsigned long long)free_len, (unsigned long long)(kept + len));
+    if (!fits)
+        note_refusal(r, free_len, kept + len);
     if (fits && atomic_load(&r->full) && atomic_exchange(&r->full, false))
         log_event(LOG_LEVEL_INFO, "disk-has-room", "dir=%s free=%llu", log_text(r->dir),
                   (unsigned long long)free_len);
     return fits;
 }
 
-bool reserve_lends(struct reserve *r, uint64_t len, bool is_transient)
+void reserve_note_shortage(struct reserve *r)
 {
-    uint64_t needed = len + r->size / 2 + (is_transient ? 0 : atomic_load(&r->rewriting));
+    uint64_t free_len = room(r);
+
+    note_refusal(r, free_len, max_u64(kept_len(r), free_len) + 1);
+}
+
+bool reserve_lends(struct reserve *r, uint64_t len, struct reserve_floor floor)
+{
+    uint64_t needed = len + r->size * floor.sixty_fourths / 64 +
+                      (floor.spares_compaction ? atomic_load(&r->rewriting) : 0);
     uint64_t free_len = room(r);
 
     if (free_len >= needed)

@@ -16,6 +16,7 @@
 #include <stdint.h>
 
 #include "common/base/err.h"
+#include "node/store/store.h"
 
 struct reserve;
 
@@ -31,12 +32,10 @@ void reserve_close(struct reserve *r); /* accepts NULL; the file stays */
  * where compaction will rewrite them. Any thread.
  */
 bool reserve_admits(struct reserve *r, uint64_t len, bool in_tables);
-/*
- * Returns whether len bytes that reserve_admits() has refused may come out of the reserve. Half a
- * reserve always remains for deletes, and unless the bytes are transient, so does the room that
- * compaction needs. Any thread.
- */
-bool reserve_lends(struct reserve *r, uint64_t len, bool is_transient);
+/* Has the effects of a refusal by reserve_admits(). Any thread. */
+void reserve_note_shortage(struct reserve *r);
+/* Returns whether the reserve can spare len bytes that reserve_admits() has refused. Any thread. */
+bool reserve_lends(struct reserve *r, uint64_t len, struct reserve_floor floor);
 /* Returns the most that reserve_admits() would admit if free_len bytes are free. Any thread. */
 uint64_t reserve_admissible(const struct reserve *r, uint64_t free_len);
 /* Returns whether reserve_admits() would admit len bytes, without its effects. Any thread. */

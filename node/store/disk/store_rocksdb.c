@@ -412,10 +412,14 @@ static void disk_put_essential(struct store *base, struct store_put *put)
     put_all(disk_of(base), &put, 1, true);
 }
 
-/* Locks, leases and journals have no subject, and are soon deleted again. */
-static bool disk_reserve_lends(struct store *base, struct span key, uint64_t len)
+static void disk_note_shortage(struct store *base)
 {
-    return reserve_lends(disk_of(base)->reserve, len, !key_subject(key, &(struct span){0}));
+    reserve_note_shortage(disk_of(base)->reserve);
+}
+
+static bool disk_reserve_lends(struct store *base, uint64_t len, struct reserve_floor floor)
+{
+    return reserve_lends(disk_of(base)->reserve, len, floor);
 }
 
 static int disk_put(struct store *base, struct span key, struct span record, struct span value,
@@ -857,6 +861,7 @@ const struct store_ops disk_ops = {
     .put = disk_put,
     .put_essential = disk_put_essential,
     .reserve_lends = disk_reserve_lends,
+    .note_shortage = disk_note_shortage,
     .reserve_is_at_stake = disk_reserve_is_at_stake,
     .put_many = disk_put_many,
     .drop = disk_drop,

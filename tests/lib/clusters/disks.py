@@ -1,5 +1,7 @@
 """disks.py - clusters whose disks are small, or fail or hang when a test says so (with disk_shim.c)."""
+import os
 import pathlib
+import shutil
 
 from kvtest import KVNODE, Cluster
 
@@ -55,3 +57,8 @@ class SmallDiskCluster(Cluster):
     def inside(self, i, name):
         """The path of a file on that disk, as seen from here."""
         return pathlib.Path(f"/proc/{self.pid(i)}/root{self.data_dir(i)}/{name}")
+
+    def fill(self, i, leaving):
+        """Lets the file "filler" take all but so many bytes of the node's disk."""
+        with open(self.inside(i, "filler"), "ab") as filler:
+            os.posix_fallocate(filler.fileno(), filler.tell(), max(1, shutil.disk_usage(filler.name).free - leaving))

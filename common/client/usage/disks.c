@@ -1,5 +1,5 @@
 /* disks.c - combines the nodes' disks by replica set. */
-#include "fs/space/disks.h"
+#include "common/client/usage/disks.h"
 
 #include <stdlib.h>
 

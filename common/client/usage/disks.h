@@ -2,10 +2,14 @@
  * disks.h - how much more the nodes' disks take, by the health table. A write needs room on a
  * majority of its replicas, so one large disk adds nothing. Any thread; never blocks.
  */
-#ifndef KVFS_FS_SPACE_DISKS_H
-#define KVFS_FS_SPACE_DISKS_H
+#ifndef KVFS_COMMON_CLIENT_USAGE_DISKS_H
+#define KVFS_COMMON_CLIENT_USAGE_DISKS_H
 
 #include "common/client/round/health.h"
+
+/* A write that leaves this much room needs no fresh figures from the nodes. */
+#define DISKS_AMPLE_ROOM (UINT64_C(64) << 20)
+#define DISKS_ARE_FULL "no space left on a majority of the key's replicas"
 
 /* Returns the bytes that can be written to this key; UINT64_MAX if its replicas have not said. */
 uint64_t disks_room_for(const struct health *h, struct span key);
