@@ -1,6 +1,7 @@
 /* batch.c - changes to a file that one write to the cluster will commit together. */
 #include "fs/file/batch.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -10,6 +11,7 @@
 
 #define BUFFER_LEN_MAX ((size_t)1 << 20)
 #define DENSE_RUN_MIN ((size_t)8 * BLOCK_LEN_MAX)
+#define SEGMENT_LEN_MIN ((uint64_t)2 * BLOCK_LEN_MAX) /* each sends the last block again */
 
 struct batch *batch_new(enum batch_kind kind, uint64_t below)
 {
@@ -32,6 +34,7 @@ void batch_free(struct batch *b)
     pinned_unref(b->buffer);
     write_resume_fini(&b->resume);
     buf_fini(&b->dropped_mtimes);
+    buf_fini(&b->call_ends);
     free(b);
 }
 
@@ -203,16 +206,85 @@ bool batch_resolve(const struct batch *b, uint64_t below, struct extent *range)
     return false;
 }
 
-struct patch batch_patch(const struct batch *b, uint64_t below, struct extent *room)
+/* --- committing --- */
+
+/* Without memory, segments only get longer. */
+void batch_note_call_end(struct batch *b)
+{
+    uint64_t last = b->origin;
+
+    assert(b->kind == BATCH_APPEND);
+    if (b->call_ends.len > 0) {
+        struct cursor c =
+            cursor_of(span_of(b->call_ends.data + b->call_ends.len - sizeof(last), sizeof(last)));
+
+        last = cursor_u64(&c);
+    }
+    if (b->size >= last + SEGMENT_LEN_MIN)
+        buf_u64(&b->call_ends, b->size);
+}
+
+/* Returns the offset up to which the batch can be stored by uploading len bytes. */
+static uint64_t reach_of_upload(const struct batch *b, uint64_t below, uint64_t len)
 {
     for (size_t i = 0; i < b->extents.n; i++) {
-        room[i] = b->extents.at[i];
-        room[i].offset += shift_of(b, below);
-        if (room[i].source == NULL)
-            room[i].source_offset = 0;
+        struct extent placed = b->extents.at[i];
+
+        placed.offset += shift_of(b, below);
+        if (extent_upload_len(&placed) > len)
+            return b->extents.at[i].offset + len;
+        len -= extent_upload_len(&placed);
+    }
+    return b->size;
+}
+
+void batch_choose_segment(struct batch *b, uint64_t below, uint64_t len_max)
+{
+    uint64_t reach = len_max != 0 ? reach_of_upload(b, below, len_max) : b->size;
+    struct cursor c = cursor_of(buf_span(&b->call_ends));
+
+    assert(!write_resume_has_begun(&b->resume));
+    b->segment_end = 0;
+    while (reach < b->size && cursor_left(&c) > 0) {
+        uint64_t end = cursor_u64(&c);
+
+        if (end >= b->size || (end > reach && b->segment_end != 0))
+            break;
+        if (end > b->origin)
+            b->segment_end = end;
+    }
+}
+
+uint64_t batch_committed_size(const struct batch *b, uint64_t below)
+{
+    return b->segment_end != 0 ? b->segment_end + shift_of(b, below) : batch_size(b, below);
+}
+
+struct patch batch_patch(const struct batch *b, uint64_t below, struct extent *room)
+{
+    uint64_t end = b->segment_end != 0 ? b->segment_end : UINT64_MAX;
+    size_t n = 0;
+
+    for (; n < b->extents.n && b->extents.at[n].offset < end; n++) {
+        room[n] = extent_clip(b->extents.at[n], 0, end);
+        room[n].offset += shift_of(b, below);
+        if (room[n].source == NULL)
+            room[n].source_offset = 0;
     }
     return (struct patch){.keep = MIN(below, b->keep),
-                          .size = batch_size(b, below),
+                          .size = batch_committed_size(b, below),
                           .extents = room,
-                          .n_extents = b->extents.n};
+                          .n_extents = n};
+}
+
+void batch_drop_segment(struct batch *b)
+{
+    assert(b->kind == BATCH_APPEND && b->origin < b->segment_end && b->segment_end < b->size);
+    extents_drop_before(&b->extents, b->segment_end);
+    extents_drop_before(&b->unstaged.extents, b->segment_end);
+    b->origin = b->segment_end;
+    b->filled = b->size - b->origin;
+    b->segment_end = 0;
+    b->is_remainder = true;
+    write_resume_fini(&b->resume);
 }

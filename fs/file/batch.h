@@ -4,6 +4,8 @@
  * A batch applies to any value; `below` is always the size of that value. Written bytes are copied
  * once, into buffers that are only appended to, so readers and requests share them without a lock.
  * The batch itself is not locked, and nothing here blocks.
+ *
+ * Only appends that take long to upload are committed in *segments*, each of whole system calls.
  */
 #ifndef KVFS_FS_FILE_BATCH_H
 #define KVFS_FS_FILE_BATCH_H
@@ -49,6 +51,10 @@ struct batch {
     struct unstaged unstaged;
     unsigned n_stages;
 
+    struct buf call_ends; /* APPEND: where a segment may end; ascending, each by buf_u64() */
+    uint64_t segment_end; /* the latest attempt stores only up to here; 0: it stores all */
+    bool is_remainder;    /* a segment is stored. It must not grow, or a flush might never end */
+
     uint64_t term;         /* of the locks under which it was written; 0: none */
     struct lineage writer; /* whose unlock stores it */
     bool has_pages;        /* some of it was written through a mapping */
@@ -93,7 +99,16 @@ uint64_t batch_size(const struct batch *b, uint64_t below);
  * or false if it is the value below.
  */
 bool batch_resolve(const struct batch *b, uint64_t below, struct extent *range);
-/* Returns the batch as a patch. It borrows `room`, which must hold b->extents.n extents. */
+
+/* Notes that the system call which has last appended to the batch has ended. */
+void batch_note_call_end(struct batch *b);
+/* Chooses the longest segment that uploads at most len_max bytes, or the shortest. 0: no limit. */
+void batch_choose_segment(struct batch *b, uint64_t below, uint64_t len_max);
+/* Returns the size of the value once the chosen segment, or else the batch, is stored. */
+uint64_t batch_committed_size(const struct batch *b, uint64_t below);
+/* Returns the same as a patch. It borrows `room`, which must hold b->extents.n extents. */
 struct patch batch_patch(const struct batch *b, uint64_t below, struct extent *room);
+/* Call when the chosen segment is stored. The remainder becomes a new write. */
+void batch_drop_segment(struct batch *b);
 
 #endif

@@ -16,7 +16,7 @@
 #define NOTHING_TO_DO (-EALREADY)
 #define NAME_IS_TAKEN (-EEXIST)
 
-/* While COMMITTING, this and the batch's `resume` and `drafted` belong to the cluster's thread. */
+/* While COMMITTING, this and the batch's resume, drafted and segment_end are the cluster's. */
 struct commit {
     struct file *file; /* referenced */
     struct batch *batch;
@@ -110,6 +110,8 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
         return OVERWRITTEN;
     if (queued && is_overwritten(b, c->write.state == INODE_NEW, &c->base.meta, &found.meta))
         return OVERWRITTEN;
+    if (!write_resume_has_begun(&b->resume))
+        batch_choose_segment(b, found.meta.size, next->upload_len_max);
     c->patch = batch_patch(b, found.meta.size, c->extents);
     if (c->patch.size > c->file->fs->max_value_size)
         return -EFBIG;
@@ -149,13 +151,17 @@ static bool has_obsolete_rest_locked(const struct file *f, const struct meta *no
            f->batches[1]->kind != BATCH_APPEND;
 }
 
-/* Replaces the oldest batch and the base by a version that includes both. */
+/* Replaces the base and the oldest batch, or its segment, by a version that includes both. */
 static void retire_locked(struct file *f, const struct base *next, bool same_view)
 {
-    f->committed_serial = f->batches[0]->serial;
     f->fresh = false;
     failure_clear_locked(f);
-    file_drop_batches_locked(f->fs, f, 0, 1);
+    if (f->batches[0]->segment_end != 0) {
+        batch_drop_segment(f->batches[0]);
+    } else {
+        f->committed_serial = f->batches[0]->serial;
+        file_drop_batches_locked(f->fs, f, 0, 1);
+    }
     base_set_locked(f, &next->found, next->pinned, same_view);
     if (!same_view)
         inode_track(f->fs->inodes, f->entry.inode);
@@ -170,7 +176,7 @@ static void succeed_locked(struct commit *c, const struct write_result *res, str
 
     if (!known) {
         *now = f->base.found;
-        now->meta.size = batch_size(c->batch, now->meta.size);
+        now->meta.size = batch_committed_size(c->batch, now->meta.size);
         now->meta.mtime_ns = c->batch->drafted.mtime_ns;
         now->meta.value_id = 0;
     }

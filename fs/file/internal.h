@@ -153,6 +153,8 @@ void tail_end_moved_locked(struct file *f);
 /* write.c */
 /* Call before a change of the data, without f->lock. Blocks; fails if its lock may be lost. */
 int file_begin_change(struct fs *fs, struct caller *who, struct file *f);
+/* Returns the batch that takes changes, or NULL if there is none. */
+struct batch *file_top_locked(const struct file *f);
 /* Puts a new batch on top, for which there must be room. NULL: out of memory. */
 struct batch *file_push_batch_locked(struct file *f, enum batch_kind kind);
 /* Truncates the view to zero. 0 or -ENOMEM. */

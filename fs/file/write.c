@@ -94,12 +94,11 @@ struct batch *file_push_batch_locked(struct file *f, enum batch_kind kind)
     return b;
 }
 
-/* Returns the batch that takes changes, or NULL if there is none. */
-static struct batch *top_locked(const struct file *f)
+struct batch *file_top_locked(const struct file *f)
 {
     struct batch *b = f->n_batches > 0 ? f->batches[f->n_batches - 1] : NULL;
 
-    return b != NULL && !commit_made_immutable_locked(f, b) ? b : NULL;
+    return b != NULL && !b->is_remainder && !commit_made_immutable_locked(f, b) ? b : NULL;
 }
 
 /* Finds or adds a batch for a change of this kind. Unlocks. */
@@ -111,7 +110,7 @@ static int batch_for_locked(struct fs *fs, struct caller *who, struct file *f, e
     while (err == 0) {
         /* An unlinked file is never committed. The last slot is for all of its further changes. */
         bool unlinked = inode_is_gone(f->entry.inode);
-        struct batch *b = top_locked(f);
+        struct batch *b = file_top_locked(f);
 
         if (unlinked && !(fs->write_behind && f->entry.inode->state == INODE_STALE))
             kind = BATCH_PATCH;
@@ -197,7 +196,7 @@ static int stage_all_locked(struct fs *fs, struct caller *who, struct file *f)
 /* Waits until the file may take more memory. Unlocks. */
 static int throttle_locked(struct fs *fs, struct caller *who, struct file *f)
 {
-    struct batch *b = top_locked(f);
+    struct batch *b = file_top_locked(f);
     int err = 0;
 
     /* Only scattered writes leave this much unstaged. They wait for the previous commit. */

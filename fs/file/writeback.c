@@ -195,6 +195,14 @@ static void start_if_due_locked(struct writeback *wb, struct file *f)
         writeback_start_locked(wb->fs, f);
 }
 
+static void note_call_end_locked(struct file *f)
+{
+    struct batch *b = file_top_locked(f);
+
+    if (b != NULL && b->kind == BATCH_APPEND)
+        batch_note_call_end(b);
+}
+
 /* The timer would rarely hit the gap between two large appends. Unlocks. */
 static void end_append_locked(struct file *f)
 {
@@ -206,12 +214,16 @@ void writeback_begin_write_locked(const struct caller *who, struct file *f)
 {
     const struct writeback *wb = f->fs->writeback;
     uint64_t late_ms = who->begun_us > f->piece.ended_us + LATE_PAUSE_US ? LATE_MS : 0;
+    bool is_next_call;
 
     if (f->piece.until_tick == 0)
         return;
     /* The kernel lets one thread append at a time, and counts its calls when they return. */
-    if (who->pid != f->piece.thread || wb->now + late_ms / wb->tick_ms >= f->piece.limit_tick ||
-        (f->piece.call != 0 && inspect_write_call(who->pid) != f->piece.call))
+    is_next_call = who->pid != f->piece.thread ||
+                   (f->piece.call != 0 && inspect_write_call(who->pid) != f->piece.call);
+    if (is_next_call)
+        note_call_end_locked(f);
+    if (is_next_call || wb->now + late_ms / wb->tick_ms >= f->piece.limit_tick)
         end_append_locked(f);
     else
         f->piece.until_tick = UINT64_MAX;
@@ -227,6 +239,8 @@ void writeback_end_write_locked(const struct caller *who, struct file *f, bool m
             wb->now + (f->piece.call != 0 ? CALL_MS_MAX : PIECES_MS_MAX) / wb->tick_ms;
     }
     f->piece.ended_us = clock_now_us();
+    if (!may_continue)
+        note_call_end_locked(f);
     if (may_continue)
         f->piece.until_tick = MIN(wb->now + NEXT_PIECE_MS / wb->tick_ms, f->piece.limit_tick);
     else if (f->piece.until_tick != 0)
@@ -240,7 +254,10 @@ void writeback_ended_locked(struct fs *fs, struct file *f, enum commit_cause cau
     bool flush = cause == COMMIT_FLUSH;
     int err = failure_error_locked(f);
 
-    if (err == 0) {
+    if (err == 0 && f->n_batches > 0 && f->batches[0]->is_remainder) {
+        f->wb.rest_tick = f->wb.due_tick = wb->now;
+        wb->n_commits++;
+    } else if (err == 0) {
         /* In format 1 each commit rewrites the whole value. */
         f->wb.rest_tick = flush ? 0 : wb->now + REST_FACTOR * took_us / 1000 / wb->tick_ms;
         wb->n_commits++;

@@ -281,6 +281,30 @@ def test_backup_and_restore_work_behind_a_slow_link(cluster):
     assert [key for key, data in values.items() if not holds(cluster, key, data)] == []
 
 
+def test_a_long_append_and_another_writer_take_turns(cluster):
+    def add_line():
+        assert cluster.http("POST", "/kv/log?append", b"\n", timeout=LIMIT_S).status == 200
+        lines.append(b"\n")
+        return not writer.running()
+
+    def append_all(_):
+        with open(mount.path / "log", "ab", buffering=0) as log:
+            log.writelines(records)
+
+    records, lines = [bytes([ord("A") + i]) * 150_001 for i in range(36)], []
+    put(cluster, "log", b"")
+    cluster.machines.limit(CLIENT, 10)
+    mount = cluster.mount_on_client()
+    writer = Threads(1, append_all)
+    wait_until(add_line, LIMIT_S, "the append ends", interval_s=0.2)
+    writer.join()
+    segments = cluster.http("GET", "/kv/log").body.split(b"\n")
+    assert len(segments) == len(lines) + 1
+    kvtest.eq(b"".join(segments), b"".join(records))
+    assert {len(segment) % len(records[0]) for segment in segments} == {0}, "a call was cut"
+    assert sum(map(bool, segments)) > 2, "the other writer had to wait for the whole append"
+
+
 @soak
 def test_a_write_needs_no_connection_between_nodes(cluster):
     cluster.stop(3)  # so the quorum needs both of the others
