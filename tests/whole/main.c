@@ -149,7 +149,6 @@ static bool passes(uint64_t seed)
         return false;
     }
     (void)nftw(dir, remove_entry, 4, FTW_DEPTH | FTW_PHYS);
-    tally_add(TOPIC_TOTAL, "seeds", 1);
     if (status == 0)
         return true;
     (void)fprintf(out, "not ok seed %llu%s%s; to repeat it: KVFS_SIM_TRACE=1 %s %llu 1\n",

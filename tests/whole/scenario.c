@@ -8,6 +8,7 @@
 #include "tests/whole/faults/faults.h"
 #include "tests/whole/machines/mounts.h"
 #include "tests/whole/machines/nodes.h"
+#include "tests/whole/report/tally.h"
 #include "tests/whole/report/trace.h"
 #include "tests/whole/workloads/workload.h"
 
@@ -43,7 +44,6 @@ static void set_up(void)
 {
     struct program *p;
 
-    world_draw();
     nodes_found();
     p = mount_checker();
     workloads_set_up(p);
@@ -195,6 +195,10 @@ void scenario_run(void *unused)
     struct program *p;
 
     (void)unused;
+    world_draw();
+    if (!faults_are_wanted())
+        return;
+    tally_add(TOPIC_TOTAL, "seeds", 1);
     set_up();
     run_with_faults();
     calm_down();

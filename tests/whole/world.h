@@ -62,9 +62,8 @@ struct session {
     struct kernel *kernel;
     enum { SESSION_STARTING, SESSION_MOUNTED, SESSION_STOPPING, SESSION_KILLED } state;
     uint64_t started_us, mounted_us;
-    unsigned n_setbacks;     /* discards and conflicts that it has logged */
-    unsigned n_long_appends; /* under way, or failed */
-    unsigned n_failed_writes;
+    unsigned n_setbacks; /* discards and conflicts that it has logged */
+    unsigned n_failed_writes, n_failed_closes;
     bool has_lost_tree;
     bool has_got_signal;   /* SIGTERM, while its programs still ran */
     struct list unflushed; /* changes, see history.h */
@@ -111,9 +110,9 @@ struct world {
     struct area areas[SEATS_MAX + 1]; /* the first is the shared one */
     struct episode outage;            /* some keys may lack a quorum */
     struct episode full, slow_node, clocks_ahead, clocks_behind;
-    bool has_booted_with_wrong_clock; /* any node, even alone */
-    unsigned n_faults;                /* running */
-    unsigned n_abandoned;             /* sessions that ended without telling the nodes */
+    bool has_had_wrong_clock; /* any node, even alone */
+    unsigned n_faults;        /* running */
+    unsigned n_abandoned;     /* sessions that ended without telling the nodes */
 };
 
 extern struct world world;

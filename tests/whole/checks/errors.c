@@ -7,12 +7,12 @@
 #include "tests/whole/checks/history.h"
 #include "tests/whole/checks/verdict.h"
 #include "tests/whole/faults/faults.h"
+#include "tests/whole/machines/disk.h"
 #include "tests/whole/report/tally.h"
 
 #define LEASE_TIMEOUTS 3U       /* the default of lock_lease */
 #define CONTENTION_TIMEOUTS 12U /* after which a writer gets EBUSY */
 #define TIMEOUT_SLACK_US VT_S
-#define SMALL_VALUE_MAX (64U << 10) /* takes half a second on the slowest link */
 
 static uint64_t timeout_us(void)
 {
@@ -34,6 +34,16 @@ bool may_have_lost_lease(const struct seat *s, uint64_t since_us)
     return may_have_lacked_quorum(s, earlier_by(since_us, LEASE_TIMEOUTS * timeout_us()));
 }
 
+bool were_disks_known_full(uint64_t since_us)
+{
+    uint64_t filled_by_us = earlier_by(since_us, EPISODE_AFTERMATH_US);
+    unsigned n_with_room = 0;
+
+    for (const struct node *n = world.nodes; n < world.nodes + NODES_MAX; n++)
+        n_with_room += n->role != NODE_UNUSED && disk_filled_us(n->disk) > filled_by_us;
+    return n_with_room <= 1 && !episode_touches(&world.outage, filled_by_us);
+}
+
 /* --- errors --- */
 
 static bool is_any_link_slow(uint64_t since_us)
@@ -42,29 +52,6 @@ static bool is_any_link_slow(uint64_t since_us)
         if (episode_touches(&s->slow, since_us))
             return true;
     return episode_touches(&world.slow_node, since_us);
-}
-
-/* A read sends a large value too, if it must finish a rename or its mount's failed write. */
-static bool meets_slow_writer(const struct attempt *a)
-{
-    bool has_long_append = a->session != NULL && a->session->n_long_appends > 0;
-
-    if (!is_any_link_slow(a->since_us) ||
-        (a->effect != STORES && world.value_len_max <= SMALL_VALUE_MAX))
-        return false;
-    meet_known_bug(has_long_append ? BUG_SLOW_APPEND_STARVES : BUG_SLOW_WRITER_FAILS);
-    return true;
-}
-
-static bool meets_full_majority(const struct attempt *a)
-{
-    unsigned n_full = 0;
-
-    for (const struct node *n = world.nodes; n < world.nodes + NODES_MAX; n++)
-        n_full += episode_touches(&n->full, a->since_us);
-    if (n_full > 1)
-        meet_known_bug(BUG_FULL_DISKS_LOOK_DOWN);
-    return n_full > 1;
 }
 
 static bool is_outage(const struct attempt *a)
@@ -83,15 +70,13 @@ static bool must_wait(const struct session *s)
 
 static bool is_lack_of_room(const struct attempt *a)
 {
-    /* Write-behind fails its deletions and barriers too, and all changes depend on earlier ones. */
-    bool may_store =
-        a->effect == STORES || (a->session != NULL && a->session->seat->area->kind != AREA_SHARED);
-
     if (!episode_touches(&world.full, a->since_us))
         return false;
-    if (!may_store)
-        meet_known_bug(BUG_FULL_DISKS_FAIL_READS);
-    return true;
+    /* Write-behind fails its deletions and barriers too, and all changes depend on earlier ones. */
+    if (a->effect == STORES || (a->session != NULL && mode_is_write_behind(a->session->seat->mode)))
+        return true;
+    return disks_shortages().of_reserve_us >= a->since_us ||
+           (a->effect == READS && disks_shortages().of_value_us >= a->since_us);
 }
 
 /* Nodes free a replaced value early with short leases, on full disks, or at a restart. */
@@ -107,9 +92,9 @@ static bool is_explained(const struct attempt *a, int err)
 
     switch (-err) {
     case EHOSTDOWN:
-        return (is_outage(a) && !must_wait(s)) || meets_slow_writer(a) || meets_full_majority(a);
+        return is_outage(a) && !must_wait(s);
     case EBUSY:
-        return vt_now() - a->since_us >= CONTENTION_TIMEOUTS * timeout_us() || meets_slow_writer(a);
+        return vt_now() - a->since_us >= CONTENTION_TIMEOUTS * timeout_us();
     case ENOSPC:
         return is_lack_of_room(a);
     case EIO:
@@ -212,7 +197,7 @@ static bool is_discard_explained(const struct session *s, struct span details)
     if (says(details, "cause=file-replaced") && says(details, "quotas/"))
         return true; /* only that workload deletes files that others are writing */
     return may_have_lacked_quorum(s->seat, s->started_us) ||
-           episode_touches(&world.full, s->started_us) || is_any_link_slow(s->started_us);
+           episode_touches(&world.full, s->started_us);
 }
 
 void vet_event(const char *name, struct span details)

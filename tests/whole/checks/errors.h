@@ -7,7 +7,7 @@
 /* Stands for any error that the manual allows, given the faults. A change may still take effect. */
 #define EXCUSED (-ECANCELED)
 
-enum effect { READS, DELETES, STORES };
+enum effect { LOOKS_UP, READS, DELETES, STORES };
 
 struct attempt {
     const struct session *session; /* NULL: it went over HTTP */
@@ -21,6 +21,8 @@ struct attempt {
 bool may_have_lacked_quorum(const struct seat *s, uint64_t since_us);
 /* The same for long enough to lose a lock or a tree that it held then. */
 bool may_have_lost_lease(const struct seat *s, uint64_t since_us);
+/* True if every node has known since then that no key's quorum has any room. */
+bool were_disks_known_full(uint64_t since_us);
 
 /*
  * Returns EXCUSED for an error that a fault explains, and fails the run for such an error without a

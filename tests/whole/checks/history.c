@@ -167,6 +167,8 @@ static bool must_see(const struct view *v, const struct change *c)
 /* A mount shows its own changes before the cluster has them. */
 static void note_seen(const struct view *v, struct change *c)
 {
+    if (c->is_refused)
+        violate(DOCUMENTED_ERRORS, "%s has change %u, which full disks had refused", v->key, c->id);
     if (v->copied_us != 0)
         REQUIRE(v->guarantee, c->begun_us < v->copied_us, "%s has change %u, which began later",
                 v->key, c->id);
@@ -249,7 +251,7 @@ static bool may_have_moved(const struct log_model *l, const struct view *v)
     for (const struct change *c = l->newest; v->n_pieces > 1 && c != NULL; c = c->older)
         if (is_own(v, c) && c->stored_us >= v->begun_us &&
             (may_have_lacked_quorum(v->by->seat, c->begun_us) ||
-             episode_touches(&world.full, c->begun_us) || v->by->n_long_appends > 0))
+             episode_touches(&world.full, c->begun_us)))
             return true;
     return false;
 }

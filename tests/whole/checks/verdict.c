@@ -27,11 +27,7 @@ const char *const guarantee_names[N_GUARANTEES] = {
 };
 
 const char *const known_bug_names[N_KNOWN_BUGS] = {
-    [BUG_FULL_DISKS_FAIL_READS] = "full disks fail reads, listings and deletions",
-    [BUG_FULL_DISKS_LOOK_DOWN] = "full disks give EHOSTDOWN",
-    [BUG_SLOW_APPEND_STARVES] = "a long append on a slow link never gets through",
-    [BUG_SLOW_WRITER_FAILS] = "other calls fail while a writer's link is slow",
-    [BUG_WRONG_CLOCK_EVICTS_SNAPSHOT] = "a boot with a wrong clock evicts a scheduled snapshot",
+    [BUG_WRONG_CLOCK_EVICTS_SNAPSHOT] = "a wrong clock evicts a scheduled snapshot",
     [BUG_NEW_NAME_HIDES_KEPT_DATA] = "a file's other name hides a failed append",
 };
 

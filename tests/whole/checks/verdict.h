@@ -27,10 +27,6 @@ enum guarantee {
 
 /* A run that meets one of these goes on. Fixing one means deleting it here. */
 enum known_bug {
-    BUG_FULL_DISKS_FAIL_READS,
-    BUG_FULL_DISKS_LOOK_DOWN,
-    BUG_SLOW_APPEND_STARVES,
-    BUG_SLOW_WRITER_FAILS,
     BUG_WRONG_CLOCK_EVICTS_SNAPSHOT,
     BUG_NEW_NAME_HIDES_KEPT_DATA,
     N_KNOWN_BUGS,

@@ -1,6 +1,9 @@
 /* faults.c - the table of faults, their schedule, and when they amount to an outage. */
 #include "tests/whole/faults/internal.h"
 
+#include <stdlib.h>
+#include <string.h>
+
 #include "common/base/minmax.h"
 #include "tests/whole/machines/nodes.h"
 #include "tests/whole/report/tally.h"
@@ -52,6 +55,17 @@ bool faults_include(unsigned traits)
         if (is_drawn(i) && (faults[i].traits & traits))
             return true;
     return false;
+}
+
+/* Skipping the other worlds, instead of changing them, keeps each seed's meaning. */
+bool faults_are_wanted(void)
+{
+    const char *wanted = getenv("KVFS_SIM_FAULT");
+
+    for (unsigned i = 0; wanted != NULL && i < N_FAULTS; i++)
+        if (is_drawn(i) && strstr(faults[i].name, wanted) != NULL)
+            return true;
+    return wanted == NULL;
 }
 
 void faults_draw(void)

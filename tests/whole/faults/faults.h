@@ -15,6 +15,8 @@ enum fault_trait {
 
 /* Sets world.faults. */
 void faults_draw(void);
+/* False if KVFS_SIM_FAULT is set, and is in the name of none of them. */
+bool faults_are_wanted(void);
 /* True if the world has a fault with any of these traits. */
 bool faults_include(unsigned traits);
 /* Begins faults for world.duration_us. They end in PHASE_CALM, when world.n_faults falls to 0. */

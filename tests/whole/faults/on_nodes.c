@@ -178,22 +178,23 @@ static void fill_next_disk(void *unused)
 bool fill_disk(void)
 {
     uint64_t room = chance(500) ? 0 : draw_scale(1024, 4 * world.value_len_max + 1024);
+    unsigned reserve_mib = chance(600) ? DISK_RESERVE_LEN >> 20 : (unsigned)draw_between(2, 32);
     struct node *n = fault_draw_node();
 
     if (n == NULL || n->full.depth > 0)
         return false;
-    trace(TRACE_CALLS, "FAULT: the disk of %s has %llu bytes left", n->machine->name,
-          (unsigned long long)room);
+    trace(TRACE_CALLS, "FAULT: the disk of %s has %llu bytes left, and %u MiB of its reserve",
+          n->machine->name, (unsigned long long)room, reserve_mib);
     node_impair(&n->full);
     episode_begin(&world.full);
-    disk_set_room(n->disk, room);
+    disk_set_room(n->disk, room, (uint64_t)reserve_mib << 20);
     if (chance(750)) {
         world.n_faults++;
         vt_spawn("fault", fill_next_disk, NULL);
     }
     world_sleep(draw_scale(2 * VT_S, 30 * VT_S));
     trace(TRACE_CALLS, "FAULT ENDS: the disk of %s has room", n->machine->name);
-    disk_set_room(n->disk, DISK_ROOM_AMPLE);
+    disk_set_room(n->disk, DISK_ROOM_AMPLE, DISK_RESERVE_LEN);
     episode_end(&world.full);
     node_restore(&n->full);
     return true;
@@ -229,6 +230,7 @@ bool set_node_clock(void)
     trace(TRACE_CALLS, "FAULT: the clock of %s is %lld s ahead", m->name,
           (long long)(m->wall_offset_us / (int64_t)VT_S));
     n_wrong++;
+    world.has_had_wrong_clock |= m->wall_offset_us < 0;
     if (may_be_majority) {
         episode_begin(&world.clocks_ahead);
         episode_begin(&world.clocks_behind);

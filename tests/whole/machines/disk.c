@@ -9,10 +9,10 @@
 #include "common/base/limits.h"
 #include "common/proto/key_class.h"
 #include "common/proto/record.h"
+#include "node/replica/lending.h"
 #include "tests/whole/sched/replaces.h"
 
 #define RECORD_SLACK (RECENT_MAX * sizeof(uint64_t)) /* a record may grow by this on a full disk */
-#define RESERVE_LEN (64U << 20)
 #define STATS_AGE_US VT_S
 #define CANDIDATES_MAX 256U
 
@@ -28,13 +28,15 @@ struct disk {
     struct store base;
     struct store_ops ops;
     struct store *inner;
-    uint64_t sync_us, room;
+    uint64_t sync_us, room, reserve_len;
+    uint64_t filled_us;
     struct list unsynced; /* the newest last */
     struct store_stats stats;
     uint64_t stats_due_us;
 };
 
 static struct disk *disks[VT_MACHINES_MAX];
+static struct shortages shortages;
 
 static struct disk *disk_of(struct store *s)
 {
@@ -102,9 +104,39 @@ void disk_lose_power(struct disk *d)
 
 /* --- room --- */
 
-void disk_set_room(struct disk *d, uint64_t len)
+void disk_set_room(struct disk *d, uint64_t len, uint64_t reserve_len)
 {
     d->room = len;
+    d->reserve_len = reserve_len;
+    d->filled_us = len == 0 ? vt_now() : VT_NEVER;
+}
+
+uint64_t disk_filled_us(const struct disk *d)
+{
+    return d->filled_us;
+}
+
+static bool disk_reserve_lends(struct store *s, uint64_t len, struct reserve_floor floor)
+{
+    return disk_of(s)->reserve_len >= len + DISK_RESERVE_LEN * floor.sixty_fourths / 64;
+}
+
+REPLACES(lending_allows);
+bool __wrap_lending_allows(struct store *s, const struct message *m, uint64_t len)
+{
+    uint64_t reserve_len = disk_of(s)->reserve_len;
+
+    if ((m->flags & MSG_FOR_ACCESS) && len > INLINE_VALUE_MAX)
+        shortages.of_value_us = vt_now();
+    else if (((m->flags & MSG_FOR_ACCESS) && reserve_len <= DISK_RESERVE_LEN / 4) ||
+             ((m->flags & MSG_EXEMPT) && reserve_len <= DISK_RESERVE_LEN / 2))
+        shortages.of_reserve_us = vt_now();
+    return __real_lending_allows(s, m, len);
+}
+
+struct shortages disks_shortages(void)
+{
+    return shortages;
 }
 
 static bool take_room(struct disk *d, uint64_t len)
@@ -144,7 +176,7 @@ static int disk_stats(struct store *s, struct store_stats *out)
     *out = d->stats;
     out->disk_total = 2 * DISK_ROOM_AMPLE;
     out->disk_room = d->room;
-    out->disk_free = d->room + RESERVE_LEN;
+    out->disk_free = d->room + d->reserve_len;
     return 0;
 }
 
@@ -352,6 +384,7 @@ static void override(struct store_ops *ops)
     ops->put = disk_put;
     ops->put_many = disk_put_many;
     ops->put_essential = disk_put_essential;
+    ops->reserve_lends = disk_reserve_lends;
     ops->drop = disk_drop;
     ops->expiries_list = disk_expiries_list;
     ops->expiries_drop = disk_expiries_drop;
@@ -373,7 +406,8 @@ struct disk *disk_install(const struct vt_machine *m, uint64_t sync_us)
     struct disk *d = malloc(sizeof(*d));
 
     assert(d != NULL);
-    *d = (struct disk){.base.ops = &d->ops, .sync_us = sync_us, .room = DISK_ROOM_AMPLE};
+    *d = (struct disk){.base.ops = &d->ops, .sync_us = sync_us};
+    disk_set_room(d, DISK_ROOM_AMPLE, DISK_RESERVE_LEN);
     if (__real_store_memory_open(&d->inner) < 0)
         abort();
     d->ops = *d->inner->ops;

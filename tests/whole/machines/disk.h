@@ -9,13 +9,23 @@
 #include "tests/whole/sched/vt.h"
 
 #define DISK_ROOM_AMPLE (UINT64_C(32) << 30)
+#define DISK_RESERVE_LEN (UINT64_C(64) << 20)
 
 struct disk;
 
 /* Gives the machine a new, empty disk. No node may be running there. Never freed. */
 struct disk *disk_install(const struct vt_machine *m, uint64_t sync_us);
-/* Another program takes all but so many bytes, and whatever is freed. The reserve stays. */
-void disk_set_room(struct disk *d, uint64_t len);
+/* Another program leaves only so much room and reserve, and takes whatever is freed. */
+void disk_set_room(struct disk *d, uint64_t len, uint64_t reserve_len);
+uint64_t disk_filled_us(const struct disk *d); /* since when it has no room; or VT_NEVER */
+
+/* When a call last needed more of any disk's reserve than the manual promises; 0: never. */
+struct shortages {
+    uint64_t of_value_us;   /* a replica lacked over 64 KiB of a file */
+    uint64_t of_reserve_us; /* another program had taken too much */
+};
+struct shortages disks_shortages(void);
+
 /* Undoes some of the latest changes that were not synced. No node may be running there. */
 void disk_lose_power(struct disk *d);
 /* Flips a bit in a random block or small value of a user's key. False: there is none. */

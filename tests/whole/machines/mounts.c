@@ -33,6 +33,7 @@ static void on_reply(struct task *t, const char *request, uint64_t sent_us, int 
     trace(TRACE_REQUESTS, "  [%d] %s since %.6f: %s", t->pid, request, (double)sent_us / 1e6,
           err < 0 ? strerrorname_np(-err) : "ok");
     p->session->n_failed_writes += err < 0 && strcmp(request, "WRITE") == 0;
+    p->session->n_failed_closes += err < 0 && strcmp(request, "FLUSH") == 0;
     vet_duration(p->session, request, sent_us);
 }
 

@@ -122,7 +122,7 @@ void node_start(struct node *n)
     struct buf options = {0};
 
     assert(n->process == NULL);
-    world.has_booted_with_wrong_clock |= n->machine->wall_offset_us != 0;
+    world.has_had_wrong_clock |= n->machine->wall_offset_us != 0;
     add_option(&options, "block-lease", world.block_lease_s);
     add_option(&options, "tombstone-age", world.tombstone_age_s);
     add_option(&options, "scrub-period", world.scrub_period_s);

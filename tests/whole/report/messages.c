@@ -21,23 +21,41 @@ static void describe_request(struct span bytes, struct buf *out)
     buf_addf(out, "; %s ", kinds[m.kind]);
     for (size_t i = 0; i < m.key.len; i++)
         buf_u8(out, m.key.data[i] < ' ' || m.key.data[i] > '~' ? '^' : m.key.data[i]);
+    if (m.kind == MSG_TURN)
+        buf_addf(out, " action %u", m.turn.action);
 }
 
-static void describe_requests(struct span bytes, struct buf *out)
+/* A response with a record cannot be decoded without its key, and is no refusal. */
+static void describe_response(struct span bytes, struct buf *out)
+{
+    struct answer a;
+    size_t len;
+
+    if (answer_decode(bytes, span_of(NULL, 0), &a, &len) < 0)
+        return;
+    if (a.kind == ANS_REFUSE || a.kind == ANS_NEED_VALUE)
+        buf_add_str(out, a.kind == ANS_REFUSE ? "; REFUSE" : "; NEED_VALUE");
+    else if (a.kind == ANS_ERROR)
+        buf_addf(out, "; ERROR %u", a.status);
+    else if (a.kind == ANS_TURN)
+        buf_addf(out, "; TURN status %u, idle for %u ms", a.turn.status, a.turn.idle_ms);
+}
+
+static void describe_all(struct span bytes, bool is_request, struct buf *out)
 {
     struct span items[BATCH_ITEMS_MAX] = {bytes};
     int n = batch_frame_detect(bytes) ? batch_frame_decode(bytes, items) : 1;
 
     for (int i = 0; i < n; i++)
-        describe_request(items[i], out);
+        (is_request ? describe_request : describe_response)(items[i], out);
 }
 
 void trace_arrival(const struct net_arrival *a)
 {
     struct buf text = {0};
 
-    if (a->is_request && strcmp(a->target, "/replica") == 0)
-        describe_requests(a->bytes, &text);
+    if (strcmp(a->target, "/replica") == 0)
+        describe_all(a->bytes, a->is_request, &text);
     buf_u8(&text, 0);
     trace(TRACE_MESSAGES, "    %s > %s: %s %s, %zu bytes%s", a->from, a->to,
           a->is_request ? "asks" : "answers", a->target, a->bytes.len, (const char *)text.data);

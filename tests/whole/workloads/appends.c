@@ -57,7 +57,7 @@ static unsigned current_log(struct logs *l)
     return l->n_logs - 1;
 }
 
-/* Like `cat report >> log`: several writes, which one commit takes together. */
+/* Like `cat report >> log`: several writes, which one batch takes together. */
 static void append_long(struct logs *l, struct descriptor *d, struct log_model *log)
 {
     struct program *p = d->program;
@@ -65,13 +65,11 @@ static void append_long(struct logs *l, struct descriptor *d, struct log_model *
     unsigned n = 0;
 
     l->has_long_append = true;
-    p->session->n_long_appends++;
     for (uint64_t left = draw_between(0, LONG_WRITES_MAX - 1); left > 0; left--) {
         earlier[n] = log_begin(log, p->session, LONG_LEN);
         n += succeeded(p, write_change(d, earlier[n], false));
     }
     if (append_and_close(d, log, LONG_LEN) == 0) {
-        p->session->n_long_appends--;
         while (n > 0)
             change_acknowledge(earlier[--n]);
     }

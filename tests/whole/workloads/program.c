@@ -196,7 +196,12 @@ int do_sync_directory(struct program *p, const char *dir)
 
 int do_lock(struct descriptor *d, enum lock_kind kind, unsigned type, bool waits)
 {
-    return vet_on(d, sys_lock(begin_on(d, type == F_UNLCK ? "unlock" : "lock"), kind, type, waits));
+    int err = sys_lock(begin_on(d, type == F_UNLCK ? "unlock" : "lock"), kind, type, waits);
+
+    /* Taking a lock needs no room, unless the previous holder's changes are still to be flushed. */
+    if (type == F_UNLCK || d->program->session->n_failed_closes > 0)
+        return vet_on(d, err);
+    return vet(d->program, READS, NULL, err);
 }
 
 int do_close(struct descriptor *d)
@@ -211,7 +216,7 @@ int do_close_and_release(struct descriptor *d)
 
 int do_stat(struct program *p, const char *key, struct file_info *out)
 {
-    return vet(p, READS, NULL, sys_stat(&p->task, begin(p, "stat", key, NULL), out));
+    return vet(p, LOOKS_UP, NULL, sys_stat(&p->task, begin(p, "stat", key, NULL), out));
 }
 
 int do_mkdir(struct program *p, const char *key)
@@ -246,7 +251,7 @@ int do_rename(struct program *p, const char *from, const char *to, unsigned flag
 
 int do_list(struct program *p, const char *dir, struct buf *names)
 {
-    return vet(p, READS, NULL, sys_list(&p->task, begin(p, "list", dir, NULL), names));
+    return vet(p, LOOKS_UP, NULL, sys_list(&p->task, begin(p, "list", dir, NULL), names));
 }
 
 /* --- whole files --- */
@@ -390,6 +395,7 @@ int http_store(struct program *p, const char *key, struct change *c, bool is_app
     err = do_http(p, call, &r);
     if (err == 0)
         change_acknowledge(c);
+    c->is_refused = err < 0 && were_disks_known_full(c->begun_us);
     net_response_fini(&r);
     buf_fini(&bytes);
     return err;
