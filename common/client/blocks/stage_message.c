@@ -7,6 +7,7 @@
  */
 #include <assert.h>
 
+#include "common/base/minmax.h"
 #include "common/client/blocks/blocks_impl.h"
 #include "common/client/blocks/stage.h"
 #include "common/client/round/bandwidth.h"
@@ -116,6 +117,18 @@ static void start_pulls(struct sending *s, struct round *r, const struct leg *so
 
 /* --- the round -------------------------------------------------------------------------------- */
 
+/* Returns when to turn to other replicas. Even a short timeout leaves them half of its time. */
+static uint64_t stalled_us(const struct round *r)
+{
+    uint64_t until_us = 0;
+
+    for (const struct leg *leg = r->legs; leg < r->legs + r->n; leg++)
+        if (leg->sent && !leg->ended)
+            until_us =
+                max_u64(until_us, max_u64(leg->sent_us, leg->pacing.moved_us) + r->timeout_us / 2);
+    return min_u64(round_slow_us(r), until_us != 0 ? until_us : UINT64_MAX);
+}
+
 static void end_round(struct sending *s, struct round *r)
 {
     struct op *op = &s->job.op;
@@ -185,14 +198,14 @@ static int begin_round(struct sending *s)
         return -ENOMEM;
     r->adds_usage = !op->exempt;
     send_first(s, r);
-    op_wake_at(op, round_slow_us(r));
+    op_wake_at(op, stalled_us(r));
     return 0;
 }
 
 /* Turns to other replicas if those that were asked have stalled, or must catch up first. */
 static void hedge(struct sending *s, struct round *r)
 {
-    bool has_stalled = now_of(s) >= round_slow_us(r);
+    bool has_stalled = now_of(s) >= stalled_us(r);
 
     for (unsigned i = 0; i < r->n; i++)
         has_stalled |= delivery_is_deferred(&r->legs[i]);
@@ -201,7 +214,7 @@ static void hedge(struct sending *s, struct round *r)
     else if (has_stalled)
         top_up(s, r, true);
     if (round_next(r) < r->n)
-        op_wake_at(&s->job.op, round_slow_us(r));
+        op_wake_at(&s->job.op, stalled_us(r));
 }
 
 static void sending_step(struct job *job)
