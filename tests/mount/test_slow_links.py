@@ -14,7 +14,7 @@ import time
 import pytest
 
 import kvtest
-from clusters import s3
+from clusters import elastic, s3
 from kvctl import KVCTL, kvctl
 from kvtest import KVNODE, Threads, meanwhile, wait_until
 from clusters.machines import Wire, enter_net
@@ -313,6 +313,26 @@ def test_a_write_needs_no_connection_between_nodes(cluster):
     copy_files(original, cluster.mount_on_client().path / "files")
     for node in 1, 2:
         kvtest.eq(cluster.replica(node, "files/0")[2], (original / "0").read_bytes())
+
+
+def test_a_rename_brings_each_new_replica_one_copy_before_the_record(make_cluster):
+    """A record that only the common replica has would make readers copy the same blocks again."""
+    nodes = [f"node-{i}" for i in range(1, 6)]
+    cluster = make_cluster(NetworkedCluster, nodes=nodes)
+    top, data = cluster.mount_on_client().path, os.urandom(12 * MIB)
+
+    def replicas(key):
+        return {f"node-{i}" for i in elastic.owners(cluster, key)}
+
+    target = next(name for name in map("{}.data".format, range(1000)) if len(replicas(name) - replicas("part")) == 2)
+    (top / "part").write_bytes(data)
+    for node in nodes:
+        cluster.machines.limit(node, 40)
+    with meanwhile(1, lambda *_: (cluster.http("HEAD", f"/kv/{target}"), time.sleep(0.1))):
+        os.rename(top / "part", top / target)
+    for node in replicas(target) - replicas("part"):
+        assert cluster.machines.bytes_carried(node) < 1.5 * len(data)
+    assert holds(cluster, target, data)
 
 
 @soak

@@ -123,11 +123,46 @@ static void flush(struct staging *s, bool last)
     }
 }
 
+/* True if the value is another key's large tree, which most of this key's replicas lack. */
+static bool is_foreign_tree(const struct staging *s)
+{
+    const struct tree_builder *b = &s->builder;
+    const struct ring *ring = s->job.op.layout->ring;
+    unsigned n_holders = 0;
+
+    if (b->series.next > 0 || block_is_hole(b->root) || b->overlay->size <= CHUNK_SIZE)
+        return false;
+    for (unsigned i = 0; i < ring_n_replicas(ring); i++)
+        n_holders += ring_is_replica(ring, buf_span(&b->overlay->extents[0].source->key),
+                                     ring_replicas(ring, buf_span(&s->job.op.key))[i]);
+    return n_holders < ring_majority(ring);
+}
+
+/*
+ * Staging its root makes them fetch it before the ACCEPT. Otherwise one replica would have the
+ * record meanwhile, and every read and repair of the key would copy the same blocks again.
+ */
+static int add_foreign_root(struct staging *s)
+{
+    struct tree_builder *b = &s->builder;
+    struct value bytes;
+    int err = block_pool_get(&b->pool, b->root, &bytes);
+
+    if (err == -EAGAIN)
+        return BUILDER_NEED_BLOCKS;
+    s->may_keep = false;
+    if (err == 0)
+        err = block_batch_add(&b->batch, b->root, BLOCK_HOLE, bytes);
+    return err < 0 ? err : BUILDER_DONE;
+}
+
 static void build(struct staging *s)
 {
     struct job *job = &s->job;
     int status = tree_builder_run(&s->builder);
 
+    if (status == BUILDER_DONE && s->may_keep && is_foreign_tree(s))
+        status = add_foreign_root(s);
     if (status < 0)
         job_finish(job, status);
     else if (status == BUILDER_NEED_BLOCKS)

@@ -10,15 +10,19 @@
  *   store    STAGE sends the group, now that the node has its children
  *
  * A remote node pulls data blocks from another replica instead, so they do not cross the client's
- * link twice. If that fails, they are loaded and stored.
+ * link twice. Pulls overlap, so that the link does not wait for the disks. If every source fails,
+ * the blocks are loaded and stored.
  */
 #include "common/base/minmax.h"
 #include "common/client/blocks/blocks_impl.h"
 #include "common/client/blocks/lease.h"
+#include "common/client/blocks/stage.h"
 #include "common/client/round/bandwidth.h"
 
 /* The children of a group fit one HOLD. */
 #define GROUP_INDEX_BLOCKS_MAX (BLOCK_REFS_MAX / BLOCK_FANOUT)
+#define PULLS_MAX 3U /* under way; the scheduler may admit fewer */
+#define NO_FAILED_PULL UINT32_MAX
 
 struct frame {
     struct buf refs, absent;
@@ -36,8 +40,12 @@ struct transfer {
     struct buf donors;
     struct block_pool pool;
     struct lineup sources;
-    unsigned n_pulling;      /* blocks that the STAGE under way names */
-    unsigned n_failed_pulls; /* of the next blocks; each one had another source */
+    struct window pulls;             /* of the top frame */
+    unsigned pull_starts[PULLS_MAX]; /* their places in its `absent` */
+    unsigned first_failed;           /* where in `absent` to go on once they have ended */
+    int fatal_err;                   /* of a pull, if no other source would help */
+    uint64_t resume_us;              /* see on_sent */
+    unsigned n_failed_pulls;         /* of the next blocks; each one had another source */
     struct frame frames[BLOCK_LEVEL_MAX + 1];
     unsigned depth; /* frames in use */
     uint64_t (*on_sent)(void *arg, uint64_t n_bytes);
@@ -99,54 +107,136 @@ static int probed(struct transfer *t, struct span states)
     return f->absent.err;
 }
 
+static void note_stored(struct transfer *t, uint64_t n_bytes)
+{
+    uint64_t now_us = transport_now_us(t->job.op.c->opts.transport);
+
+    t->resume_us = max_u64(now_us, t->on_sent != NULL ? t->on_sent(t->arg, n_bytes) : 0);
+    t->job.op.deadline_us += t->resume_us - now_us;
+    t->n_failed_pulls = 0;
+}
+
+static int error_of(const struct round *r, const struct leg *leg, struct err *why)
+{
+    if (leg->err == 0 && leg->ans.kind != ANS_NEED_VALUE)
+        return 0;
+    round_explain(r, why);
+    return round_verdict(r);
+}
+
 static void on_answer(struct round *r, struct leg *leg)
 {
     struct transfer *t = container_of(r->op, struct transfer, job.op);
-    uint64_t now_us = transport_now_us(r->c->opts.transport), resume_us = now_us;
-    int err = 0;
+    int err = error_of(r, leg, &t->job.why);
 
-    /* Neither a pull nor a slow disk shows progress before the response. */
-    if (t->n_pulling > 0 || (leg->asked == MSG_STAGE && leg->err == 0))
-        op_credit(r->op, leg->sent_us, now_us);
-    if (t->n_pulling > 0 && leg->err < 0 && round_verdict(r) != -ENOSPC) {
-        t->n_failed_pulls++;
-    } else if (leg->err < 0 || leg->ans.kind == ANS_NEED_VALUE) {
-        round_explain(r, &t->job.why);
-        err = round_verdict(r);
-    } else if (leg->asked == MSG_HOLD) {
+    if (leg->asked == MSG_STAGE && leg->err == 0) /* a slow disk shows no progress before that */
+        op_credit(r->op, leg->sent_us, transport_now_us(r->c->opts.transport));
+    if (err == 0 && leg->asked == MSG_HOLD) {
         err = probed(t, leg->ans.states);
-    } else {
+    } else if (err == 0) {
         block_batch_fini(&top(t)->group);
-        top(t)->n_grouped += t->n_pulling;
-        t->n_failed_pulls = 0;
-        if (t->on_sent != NULL)
-            resume_us = max_u64(now_us, t->on_sent(t->arg, leg->n_bytes));
-        r->op->deadline_us += resume_us - now_us;
+        note_stored(t, leg->n_bytes);
     }
-    t->n_pulling = 0;
     round_drop(r->op);
     if (err < 0)
         job_finish(&t->job, err);
     else
-        op_wake_at(&t->job.op, resume_us);
+        job_yield(&t->job);
 }
 
-/* Sends the node a message, with the frame's group if it has one. */
-static int request(struct transfer *t, struct message m)
+/* Sends the node a message, with the frame's group if it has one. job: the transfer, or a pull. */
+static int send_from(struct job *job, struct transfer *t, struct message m,
+                     void (*answered)(struct round *, struct leg *))
 {
-    struct op *op = &t->job.op;
+    struct op *op = &job->op;
     struct round *r;
 
     op->layout = client_layout(op->c);
     if (!layout_is_replica(op->layout, buf_span(&op->key), t->node))
-        return err_set(&t->job.why, -ECHRNG, "the node is no longer a replica of the key");
+        return err_set(&job->why, -ECHRNG, "the node is no longer a replica of the key");
     op_progress(op, (uint64_t)top(t)->group.n * BLOCK_LEN_MAX);
-    r = round_new(op, buf_span(&op->key), &t->node, 1, 1, 1, on_answer);
+    r = round_new(op, buf_span(&op->key), &t->node, 1, 1, 1, answered);
     if (r == NULL || block_batch_encode(&top(t)->group, &r->blocks) < 0)
         return -ENOMEM;
     m.flags |= t->restore ? MSG_RESTORE : 0;
     round_send(r, 0, &m);
     return 0;
+}
+
+static int request(struct transfer *t, struct message m)
+{
+    return send_from(&t->job, t, m, on_answer);
+}
+
+/* --- pulls ------------------------------------------------------------------------------------ */
+
+struct pull {
+    struct job job;
+    struct transfer *transfer;
+    struct message stage;
+};
+
+static void on_pull_answer(struct round *r, struct leg *leg)
+{
+    struct pull *p = container_of(r->op, struct pull, job.op);
+    int err = error_of(r, leg, &p->job.why);
+
+    /* A pull shows no progress before its response. */
+    op_credit(r->op, leg->sent_us, transport_now_us(r->c->opts.transport));
+    if (err == 0)
+        note_stored(p->transfer, leg->n_bytes);
+    job_finish(&p->job, err);
+}
+
+static void pull_step(struct job *job)
+{
+    struct pull *p = container_of(job, struct pull, job);
+    int err = send_from(job, p->transfer, p->stage, on_pull_answer);
+
+    if (err < 0)
+        job_finish(job, err);
+}
+
+static void on_pulled(void *arg, int err, const struct err *why)
+{
+    struct window_slot *slot = arg;
+    struct transfer *t = slot->window->owner;
+
+    if (err < 0) {
+        t->first_failed = (unsigned)min_u64(t->first_failed, t->pull_starts[slot->index]);
+        if (!t->job.ending)
+            t->job.why = *why;
+    }
+    if (err == -ENOSPC || err == -ECHRNG)
+        t->fatal_err = err;
+    job_slot_ended(slot);
+}
+
+static int start_pull(struct transfer *t, const struct message *stage)
+{
+    static const struct job_type type = {sizeof(struct pull), OP_OF_NODE, pull_step, NULL};
+    struct window_slot *slot = window_enter(&t->pulls, NULL, 0);
+    struct pull *p = job_new_child(&type, &t->job.op, on_pulled, slot);
+
+    t->pull_starts[slot->index] = top(t)->n_grouped;
+    top(t)->n_grouped += block_n_refs(stage->refs);
+    if (p != NULL) {
+        p->transfer = t;
+        p->stage = *stage;
+    }
+    return window_begun(slot, p);
+}
+
+/* Numbers the replicas that lack the donor's blocks, so that each begins at another source. */
+static unsigned rank_among_targets(const struct transfer *t, struct span donor)
+{
+    const struct layout *l = client_layout(t->job.op.c);
+    unsigned rank = 0;
+
+    for (unsigned node = 0; node < t->node; node++)
+        rank += layout_is_replica(l, buf_span(&t->job.op.key), node) &&
+                !layout_is_replica(l, donor, node);
+    return rank;
 }
 
 /* True if the node should pull the frame's next absent blocks, by the message *out. */
@@ -156,7 +246,10 @@ static bool plan_pull(struct transfer *t, const struct frame *f, struct message 
     struct health_info info = health_get(c->opts.health, t->node);
     struct cursor donors = cursor_of(buf_span(&t->donors));
     struct span donor = cursor_bytes16(&donors), absent = buf_span(&f->absent);
-    unsigned n = 0, n_max = bandwidth_n_blocks(c, t->node, FLOW_PULL);
+    unsigned source,
+        n = 0,
+        n_max = (unsigned)max_u64(bandwidth_n_blocks(c, t->node, FLOW_PULL) / PULLS_MAX,
+                                  STAGE_LEN_MIN / BLOCK_LEN_MAX);
 
     while (n < n_max && f->n_grouped + n < block_n_refs(absent) &&
            block_ref_at(absent, f->n_grouped + n).level == 0)
@@ -168,15 +261,36 @@ static bool plan_pull(struct transfer *t, const struct frame *f, struct message 
     bandwidth_demote_slow(c, FLOW_PULL, &t->sources);
     if (t->n_failed_pulls >= t->sources.n_fit)
         return false;
-    t->n_pulling = n;
+    source = (rank_among_targets(t, donor) + t->n_failed_pulls) % t->sources.n_fit;
     *out = (struct message){.kind = MSG_STAGE,
                             .flags = MSG_FROM,
-                            .node = t->sources.nodes[t->n_failed_pulls],
+                            .node = t->sources.nodes[source],
                             .source_key = donor,
                             .refs = span_of(absent.data + f->n_grouped * sizeof(struct block_ref),
                                             n * sizeof(struct block_ref))};
     return true;
 }
+
+/* Starts the pulls that are due. After a failure, one at a time tries the next source. */
+static int keep_pulling(struct transfer *t, struct frame *f)
+{
+    struct message stage;
+    int err = 0;
+
+    if (t->first_failed != NO_FAILED_PULL) {
+        if (t->pulls.n > 0)
+            return 0;
+        f->n_grouped = t->first_failed;
+        t->first_failed = NO_FAILED_PULL;
+        t->n_failed_pulls++;
+    }
+    while (err == 0 && t->pulls.n < (t->n_failed_pulls == 0 ? PULLS_MAX : 1) &&
+           plan_pull(t, f, &stage))
+        err = start_pull(t, &stage);
+    return err;
+}
+
+/* --- the walk --------------------------------------------------------------------------------- */
 
 /* Makes a group of the next absent blocks. -EAGAIN: they must be loaded first. */
 static int form_group(struct transfer *t, struct frame *f)
@@ -221,16 +335,20 @@ static int descend(struct transfer *t, struct frame *f)
 static void transfer_step(struct job *job)
 {
     struct transfer *t = container_of(job, struct transfer, job);
-    int err = 0;
+    int err = t->fatal_err;
 
+    if (transport_now_us(job->op.c->opts.transport) < t->resume_us) {
+        op_wake_at(&job->op, t->resume_us);
+        return;
+    }
     while (err == 0 && t->depth > 0 && job->op.round == NULL) {
         struct frame *f = top(t);
-        struct message pull;
 
+        err = f->group.n == 0 ? keep_pulling(t, f) : 0;
+        if (err < 0 || t->pulls.n > 0)
+            break;
         if (f->group.n > 0)
             err = request(t, (struct message){.kind = MSG_STAGE});
-        else if (plan_pull(t, f, &pull))
-            err = request(t, pull);
         else if (f->n_grouped < block_n_refs(buf_span(&f->absent)))
             err = descend(t, f);
         else if (next_probe(f).len > 0)
@@ -266,6 +384,9 @@ struct op *transfer_start(struct client *c, const struct transfer_args *args, st
 
     if (t == NULL)
         return NULL;
+    window_init(&t->pulls, t, PULLS_MAX, UINT64_MAX);
+    t->job.window = &t->pulls;
+    t->first_failed = NO_FAILED_PULL;
     t->node = args->node;
     t->restore = args->restore;
     t->pool.cache = c->opts.cache;

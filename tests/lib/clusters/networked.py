@@ -1,4 +1,4 @@
-"""networked.py - a cluster whose three nodes and clients each have a machine and a link of their own. Needs root."""
+"""networked.py - a cluster whose nodes and clients each have a machine and a link of their own. Needs root."""
 import contextlib
 
 from kvtest import Cluster, Mount
@@ -11,13 +11,13 @@ CLIENT = "client"
 class NetworkedCluster(Cluster):
     """Until close(), the calling thread is on the machines' hub. wires: as for Machines."""
 
-    def __init__(self, wires=None, clients=(CLIENT,), **how):
+    def __init__(self, wires=None, clients=(CLIENT,), nodes=NODES, **how):
         self.cleanup = contextlib.ExitStack()
         home = self.cleanup.enter_context(open("/proc/thread-self/ns/net", "rb"))
-        self.machines = Machines([*NODES, *clients], wires or {})
+        self.machines = Machines([*nodes, *clients], wires or {})
         self.cleanup.callback(self.machines.close)
         self.cleanup.callback(enter_net, f"/proc/self/fd/{home.fileno()}")
-        super().__init__(len(NODES), hosts={i: self.machines[name].address for i, name in enumerate(NODES, 1)}, **how)
+        super().__init__(len(nodes), hosts={i: self.machines[name].address for i, name in enumerate(nodes, 1)}, **how)
 
     def command(self, i, extra=()):
         return self.machines[f"node-{i}"].prefix() + super().command(i, extra)
