@@ -275,6 +275,7 @@ static void start_write(struct task *t)
         .as_keys = true,
         .patches = w->kind == KV_APPEND,
         .appends = w->kind == KV_APPEND,
+        .expects_version = w->cond.if_match != NULL,
         .report_wait_ms = w->kind == KV_DELETE ? 0 : REPORT_WAIT_MS,
         .size_hint = exchange_bytes_in(t->x),
     };

@@ -151,6 +151,18 @@ def test_compare_and_swap_and_s3_through_all_nodes(make_cluster):
     assert sum(turns_of(cluster).values()) > 0
 
 
+def test_a_compare_and_swap_that_has_lost_takes_no_turn(cluster):
+    stale = {"If-Match": cluster.http("PUT", "/kv/count", b"0").headers["ETag"]}
+    assert cluster.http("PUT", "/kv/count", b"1").status < 300
+
+    def lose(i):
+        for _ in range(4 * N_LINES):
+            assert cluster.http("PUT", "/kv/count", b"2", stale, 1 + i % cluster.n).status == 412
+
+    Threads(2 * SOME, lose).join(sharing.LIMIT_S)
+    assert sum(turns_of(cluster).values()) < 2 * SOME
+
+
 def test_mounts_with_a_prefix_token_take_turns(make_cluster):
     cluster = make_cluster(TokenCluster)
     cluster.start(*cluster.nodes())

@@ -224,6 +224,8 @@ struct write_args {
      * stay the same while write_resume_has_begun(): a hidden append is recognized by them.
      */
     bool appends;
+    /* A hint: edit fails with -ECANCELED if another write comes first. Not with want_value. */
+    bool expects_version;
     bool exempt; /* no quota refuses it: it replaces other keys, or finishes what was admitted */
     bool for_deletion; /* a deletion depends on it, so full disks lend it their reserve */
     enum deferral deferral;

@@ -222,6 +222,11 @@ void write_give_turn_back(struct write_op *w);
 /* Lets the next write of the key begin. is_complete: a quorum has decided this one. */
 void write_turn_over(struct write_op *w, bool is_complete);
 
+/* --- write_precheck.c: a condition that may have failed already ------------------------------- */
+
+/* Call before queueing for a contended key. True: the write reads first, and may end with that. */
+bool write_prechecks(struct write_op *w);
+
 /* --- write_prepare.c: the first round --------------------------------------------------------- */
 
 /* Takes a ballot and sends its PREPARE. write_judge() follows once a majority has promised. */

@@ -351,6 +351,9 @@ void write_try_in_turn(struct write_op *w)
     assert(w->phase == WRITE_WAITING);
     if (awaits_own_writes(w))
         return;
+    if (w->queue.state == QUEUE_OUTSIDE && (w->queue.progress_us != 0 || wants_turn(w)) &&
+        write_prechecks(w))
+        return;
     if (write_line_up(w) < 0)
         op_fail_soon(&w->op, -ENOMEM);
     else if (!awaits_arbiter(w))
