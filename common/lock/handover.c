@@ -23,6 +23,7 @@ void lock_manager_adopt_lease(struct lock_manager *m, uint64_t id)
     pthread_mutex_lock(&m->mutex);
     m->lease.state = LEASE_HELD;
     m->lease.id = id;
+    m->lease.slot = audience_slot_of(id);
     m->opts.fence->until_us = 0;
     pthread_mutex_unlock(&m->mutex);
 }

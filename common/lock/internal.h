@@ -6,6 +6,7 @@
  *   request.c    requests, and all that can be decided without the cluster
  *   plan.c       what a register should hold next; no I/O
  *   register.c   reads and writes a register until it agrees with the plan
+ *   succession.c passes a released lock to the next waiter
  *   deadlock.c   finds cycles of waiters, within the mount and across mounts
  *   lease.c      this mount's lease
  *   peers.c      watches and revokes the leases of other mounts
@@ -24,6 +25,7 @@
 #include "common/lock/keys.h"
 #include "common/lock/lease_value.h"
 #include "common/lock/manager.h"
+#include "common/proto/audience.h"
 
 /* Further periods in ticks (lease_value.h). */
 #define CACHE_TICKS 5u /* until an unused register is given up */
@@ -58,13 +60,15 @@ struct lock_register {
     struct list requests;   /* oldest first */
     uint64_t epoch;
 
-    struct lock_table seen; /* as last read or written */
-    struct ballot version;  /* of that */
-    struct ballot reported; /* by the feed since; none: nothing */
-    unsigned n_reported;    /* versions, of which the first came ... */
-    uint64_t reported_us;   /* ... at this time */
-    unsigned n_ahead;       /* waiters that must each write before any request can be granted */
-    uint64_t planned_term;  /* of the write under way */
+    struct lock_table seen;    /* as last read or written */
+    struct ballot version;     /* of that */
+    struct ballot reported;    /* by the feed since; none: nothing */
+    unsigned n_reported;       /* versions, of which the first came ... */
+    uint64_t reported_us;      /* ... at this time */
+    struct ballot addressed;   /* the latest of those whose audience has this mount */
+    struct ballot unaddressed; /* the latest without an audience */
+    unsigned n_ahead;          /* waiters that must each write before any request can be granted */
+    uint64_t planned_term;     /* of the write under way */
 
     bool delegated;             /* requests are decided from `held` alone */
     bool dirty;                 /* the register must be written */
@@ -83,6 +87,7 @@ struct own_lease {
     struct actor actor;
     enum { LEASE_ABSENT, LEASE_CREATING, LEASE_HELD, LEASE_DELETING } state;
     uint64_t id;
+    unsigned slot; /* of every id, so that the feed can stay open */
     bool wanted;
     bool is_kept; /* see lock_manager_keep_lease() */
     int err;      /* of the last write */
@@ -185,6 +190,8 @@ void manager_end_term(struct lock_manager *m);
 void request_finish(struct lock_request *rq, int err);
 /* Ends a request that may have a place in the register, or a write under way that grants it. */
 void request_withdraw(struct lock_register *r, struct lock_request *rq, int err);
+void request_grant(struct lock_register *r,
+                   struct lock_request *rq); /* the register has its lock */
 /* Acts on the verdicts of a plan that the register now agrees with. */
 void requests_conclude(struct lock_register *r);
 /* Restarts the requests' timeouts. An operation that succeeded met no outage, however slow. */
@@ -199,6 +206,16 @@ uint64_t requests_serve(struct lock_register *r);
  */
 int plan_table(struct lock_register *r, struct lock_table *t);
 bool register_is_unused(const struct lock_register *r);
+/* True if the table has a queued request's lock in place of its waiter. */
+bool request_is_granted_in(const struct lock_request *rq, const struct lock_table *t,
+                           uint64_t lease);
+
+/* succession.c */
+/* Makes the first waiter of a planned table the holder, if its own mount would do the same. */
+void succession_grant(const struct lock_register *r, struct lock_table *t);
+/* Grants the requests that other mounts have made holders. Call when r->seen has just been read. */
+void succession_take(struct lock_register *r);
+uint64_t succession_audience(const struct lock_register *r); /* of r->seen */
 
 /* register.c */
 void register_step(struct actor *a);

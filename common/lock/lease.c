@@ -90,13 +90,17 @@ static void on_written(void *arg, struct write_result *res)
 static uint64_t new_id(struct lock_manager *m)
 {
     const struct client_opts *c = client_options(m->opts.client);
-    uint64_t id;
+    uint64_t random, id;
 
-    if (c->secure_random == NULL || c->secure_random(&id) < 0)
-        id = hash_fmix64(hash_fmix64(c->seed ^ c->proposer) + ++m->serial);
-    if (m->opts.lease_tag != 0)
-        id = (uint64_t)m->opts.lease_tag << LEASE_TAG_SHIFT | id >> (64 - LEASE_TAG_SHIFT);
-    return id | 1;
+    if (c->secure_random == NULL || c->secure_random(&random) < 0)
+        random = hash_fmix64(hash_fmix64(c->seed ^ c->proposer) + ++m->serial);
+    do {
+        id = hash_fmix64(random++);
+        if (m->opts.lease_tag != 0)
+            id = (uint64_t)m->opts.lease_tag << LEASE_TAG_SHIFT | id >> (64 - LEASE_TAG_SHIFT);
+        id |= 1;
+    } while (audience_slot_of(id) != m->lease.slot);
+    return id;
 }
 
 void lock_manager_keep_lease(struct lock_manager *m)

@@ -108,13 +108,19 @@ void lock_manager_visit(struct lock_manager *m, lock_visit_fn *visit, void *arg)
 
 /* --- the change feed --- */
 
-static void note_reported(struct lock_register *r, struct ballot version)
+static void note_reported(struct lock_register *r, struct ballot version, uint64_t audience)
 {
     uint64_t now_us = manager_now_us(r->actor.m);
 
     if (ballot_cmp(version, ballot_max(r->version, r->reported)) <= 0)
         return;
     r->reported = version;
+    if (audience == AUDIENCE_UNKNOWN)
+        r->unaddressed = version;
+    else if (audience & audience_of_slot(r->actor.m->lease.slot))
+        r->addressed = version;
+    else /* this mount is still behind another, whatever earlier versions did */
+        r->unaddressed = BALLOT_NONE;
     if (r->n_reported++ == 0)
         r->reported_us = now_us;
     if (register_is_idle(r) && r->actor.op == NULL)
@@ -122,14 +128,13 @@ static void note_reported(struct lock_register *r, struct ballot version)
     actor_wake(&r->actor);
 }
 
-void lock_manager_changed(void *arg, struct span key, struct ballot version, enum feed_kind kind)
+void lock_manager_changed(void *arg, struct span key, struct ballot version, uint64_t audience)
 {
     struct lock_manager *m = arg;
     uint64_t file;
     unsigned n_bits = lock_key_parse(LOCK_TABLE_PREFIX, key, &file);
     struct list *bucket = bucket_of(m, file);
 
-    (void)kind;
     if (n_bits < BUCKET_BITS)
         return;
     pthread_mutex_lock(&m->mutex);
@@ -137,9 +142,19 @@ void lock_manager_changed(void *arg, struct span key, struct ballot version, enu
         struct lock_register *r = register_at(l);
 
         if ((r->file ^ file) >> (64 - n_bits) == 0)
-            note_reported(r, version);
+            note_reported(r, version, audience);
     }
     pthread_mutex_unlock(&m->mutex);
+}
+
+unsigned lock_manager_slot(struct lock_manager *m)
+{
+    unsigned slot;
+
+    pthread_mutex_lock(&m->mutex);
+    slot = m->lease.slot;
+    pthread_mutex_unlock(&m->mutex);
+    return slot;
 }
 
 void lock_manager_live(void *arg, bool live)
@@ -172,6 +187,7 @@ int lock_manager_new(const struct lock_manager_opts *opts, struct lock_manager *
     for (unsigned i = 0; i < N_BUCKETS; i++)
         list_init(&m->buckets[i]);
     actor_init(&m->lease.actor, m, own_lease_step);
+    m->lease.slot = audience_slot_of(client_options(opts->client)->proposer);
     actor_init(&m->deadlocks.actor, m, deadlock_step);
     m->deadlocks.due_us = NEVER;
     actor_init(&m->sweep.actor, m, sweep_step);

@@ -123,7 +123,9 @@ uint64_t lock_manager_lease(struct lock_manager *m);
 void lock_manager_adopt_lease(struct lock_manager *m, uint64_t id);
 
 /* Callbacks for a feed with LOCK_FEED_QUERY; arg is the manager. Without a live feed it polls. */
-void lock_manager_changed(void *arg, struct span key, struct ballot version, enum feed_kind kind);
+void lock_manager_changed(void *arg, struct span key, struct ballot version, uint64_t audience);
 void lock_manager_live(void *arg, bool live);
+/* For feed_set_slot(). It changes only when a lease is adopted. Any thread. */
+unsigned lock_manager_slot(struct lock_manager *m);
 
 #endif

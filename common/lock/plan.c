@@ -97,15 +97,6 @@ static size_t find_waiter(const struct lock_table *t, const struct lock *l)
     return i;
 }
 
-static size_t count_waiters(const struct lock_table *t)
-{
-    size_t n = 0;
-
-    for (size_t i = 0; i < t->n; i++)
-        n += t->locks[i].wait_id != 0;
-    return n;
-}
-
 /* The waiters ahead of a request that ask for the very same exclusive lock, and so get it first. */
 struct waiters_ahead {
     unsigned n;
@@ -118,13 +109,12 @@ static struct waiters_ahead waiters_ahead_of(const struct plan *p, const struct 
     struct waiters_ahead ahead = {0};
     size_t place = find_waiter(p->t, wanted);
 
-    if (rq->op != LOCK_OP_WAIT || wanted->type != LOCK_EXCLUSIVE || p->r->held.n > 0)
+    if (rq->op != LOCK_OP_WAIT || p->r->held.n > 0)
         return ahead;
     for (size_t i = 0; i < place; i++) {
         const struct lock *l = &p->t->locks[i];
 
-        if (l->wait_id != 0 && l->lease != p->self && l->type == LOCK_EXCLUSIVE &&
-            l->start == wanted->start && l->end == wanted->end && lock_conflicts(l, wanted))
+        if (l->wait_id != 0 && lock_goes_first(l, wanted))
             ahead = (struct waiters_ahead){ahead.n + 1, l->lease};
     }
     return ahead;
@@ -193,7 +183,7 @@ static int plan_request(struct plan *p, struct lock_request *rq)
         return 0;
     if (rq->verdict != VERDICT_GRANT) {
         /* If the queue is full, a request waits without a place in it. */
-        if (!joins_queue(rq) || place < p->t->n || count_waiters(p->t) >= WAITERS_STORED_MAX)
+        if (!joins_queue(rq) || place < p->t->n || lock_table_n_waiters(p->t) >= WAITERS_STORED_MAX)
             return 0;
         p->changed = true;
         return lock_table_append(p->t, &wanted);
@@ -215,9 +205,19 @@ static bool takes_part(const struct plan *p, const struct lock_request *rq)
            (rq->op == LOCK_OP_TEST || p->self != 0);
 }
 
+bool request_is_granted_in(const struct lock_request *rq, const struct lock_table *t,
+                           uint64_t lease)
+{
+    struct lock wanted = rq->lock;
+
+    wanted.lease = lease;
+    return rq->op != LOCK_OP_TEST && joins_queue(rq) && lock_table_covers(t, &wanted) &&
+           find_waiter(t, &wanted) == t->n;
+}
+
 /*
- * A lock that a write of unknown outcome has stored must not lose its turn to the waiters behind
- * it. Puts such requests at the head of the queue.
+ * A lock that another mount or a write of unknown outcome has granted must not lose its turn to the
+ * waiters behind it. Puts such requests at the head of the queue.
  */
 static int requeue_granted(struct plan *p)
 {
@@ -227,8 +227,7 @@ static int requeue_granted(struct plan *p)
         struct lock_request *rq = request_at(l);
         struct lock wanted = as_stored(p, &rq->lock);
 
-        if (rq->op != LOCK_OP_WAIT || !takes_part(p, rq) || !lock_table_covers(t, &wanted) ||
-            find_waiter(t, &wanted) < t->n)
+        if (!takes_part(p, rq) || !request_is_granted_in(rq, t, p->self))
             continue;
         if (lock_table_reserve(t, 1) < 0)
             return -ENOMEM;

@@ -46,7 +46,7 @@ static void note_seen(struct lock_register *r, struct ballot version)
 static void catch_up(struct lock_register *r)
 {
     r->stale = false;
-    r->reported = BALLOT_NONE;
+    r->reported = r->addressed = r->unaddressed = BALLOT_NONE;
     r->n_reported = 0;
     for (struct list *l = r->requests.next; l != &r->requests; l = l->next) {
         if (request_at(l)->state == REQUEST_NEW)
@@ -117,7 +117,6 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
     struct lock_manager *m = r->actor.m;
     int err;
 
-    (void)cur;
     pthread_mutex_lock(&m->mutex);
     r->dirty = false;
     r->planned_term = m->opts.fence->term;
@@ -125,8 +124,12 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
     err = r->unsettled ? -EBUSY : lock_table_decode(value_span(cur_value), &r->seen);
     if (err == 0)
         err = plan_table(r, &r->seen);
-    if (err >= 0)
+    if (err >= 0) {
+        succession_grant(r, &r->seen);
         err = draft_table(&r->seen, own_lease_id(m), next);
+    }
+    if (err == 0 && !(next->rec.flags & RECORD_TOMBSTONE))
+        record_set_audience(&next->rec, cur, succession_audience(r));
     pthread_mutex_unlock(&m->mutex);
     return err;
 }
@@ -187,6 +190,8 @@ static void on_read(void *arg, struct read_result *res)
 
     if (r->err == 0)
         r->err = lock_table_decode(value_span(res->value), &r->seen);
+    if (r->err == 0)
+        succession_take(r);
     if (r->err == 0 && r->delegated && r->seen.recalled && r->turn_until_us == 0)
         r->turn_until_us = r->used_us + turn_us(r);
     if (r->err == 0 && r->delegated)
@@ -228,15 +233,30 @@ static bool needs_lease(struct lock_register *r)
 
 /*
  * If every waiter read every version, a hand-over would cost a read for each of them. So a waiter
- * lets as many versions pass as there are waiters ahead. The feed may skip some, hence the timer.
+ * reads those that address it. Older mounts and nodes name no audience, and then it lets as many
+ * versions pass as there are waiters ahead. The timer covers skipped versions and withdrawals.
  */
 static uint64_t change_due_us(const struct lock_register *r)
 {
     if (!register_has_changed(r) || register_is_idle(r))
         return NEVER;
-    if (r->held.n > 0 || r->delegated || r->n_reported >= r->n_ahead)
+    /* Further waiters matter to a holder only for deadlocks. */
+    if (!r->delegated && list_empty(&r->requests) && lock_table_n_waiters(&r->seen) > 0)
+        return r->reported_us + READ_DELAY_US;
+    if (r->held.n > 0 || r->delegated || ballot_cmp(r->addressed, r->version) > 0 ||
+        (ballot_cmp(r->unaddressed, r->version) > 0 && r->n_reported >= r->n_ahead))
         return 0;
     return r->reported_us + (uint64_t)r->n_ahead * READ_DELAY_US;
+}
+
+/* Such a request takes a write whatever the register holds: for its lock, or its place. */
+static bool has_new_waiter(struct lock_register *r)
+{
+    for (struct list *l = r->requests.next; l != &r->requests; l = l->next) {
+        if (request_at(l)->state == REQUEST_NEW && request_at(l)->op == LOCK_OP_WAIT)
+            return true;
+    }
+    return false;
 }
 
 static uint64_t read_due_us(struct lock_register *r)
@@ -274,7 +294,7 @@ static uint64_t start_next(struct lock_register *r)
     r->dirty |= r->turn_until_us != 0 && (r->held.n == 0 || now_us >= r->turn_until_us);
     if (r->unsettled)
         start_settle(r);
-    else if (r->dirty)
+    else if (r->dirty || (!r->delegated && has_new_waiter(r)))
         start_write(r);
     else if (r->turn_until_us != 0)
         return r->turn_until_us;

@@ -97,6 +97,14 @@ static int decide(struct lock_register *r, struct lock_request *rq)
     return block(r, rq, false);
 }
 
+void request_grant(struct lock_register *r, struct lock_request *rq)
+{
+    int err = grant(r, rq);
+
+    r->dirty |= err < 0;
+    conclude(r, rq, err);
+}
+
 void requests_conclude(struct lock_register *r)
 {
     for (struct list *l = r->requests.next, *next; l != &r->requests; l = next) {
@@ -201,10 +209,8 @@ static int mark_closing(struct lock_register *r, struct lock_request *rq)
             changed = true;
         }
     }
-    for (size_t i = 0; i < r->seen.n; i++) {
-        if (r->seen.locks[i].wait_id != 0)
-            return 0; /* the lock will go to a waiter, whom a write would only delay */
-    }
+    if (lock_table_n_waiters(&r->seen) > 0)
+        return 0; /* the lock will go to a waiter, whom a write would only delay */
     return changed ? publish(r, rq) : 0;
 }
 

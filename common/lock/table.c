@@ -40,6 +40,22 @@ bool lock_conflicts(const struct lock *a, const struct lock *b)
            (((a->flags | b->flags) & LOCK_ONE_MOUNT) && a->lease != b->lease);
 }
 
+size_t lock_table_n_waiters(const struct lock_table *t)
+{
+    size_t n = 0;
+
+    for (size_t i = 0; i < t->n; i++)
+        n += t->locks[i].wait_id != 0;
+    return n;
+}
+
+bool lock_goes_first(const struct lock *earlier, const struct lock *l)
+{
+    return earlier->lease != l->lease && earlier->type == LOCK_EXCLUSIVE &&
+           l->type == LOCK_EXCLUSIVE && earlier->start == l->start && earlier->end == l->end &&
+           lock_conflicts(earlier, l);
+}
+
 /* --- changes --- */
 
 void lock_table_fini(struct lock_table *t)

@@ -38,8 +38,11 @@ struct lock_table {
 
 bool lock_same_owner(const struct lock *a, const struct lock *b);
 bool lock_conflicts(const struct lock *a, const struct lock *b);
+/* True if a holder or earlier waiter is of another mount, and has the very same exclusive lock. */
+bool lock_goes_first(const struct lock *earlier, const struct lock *l);
 
 void lock_table_fini(struct lock_table *t); /* leaves {0} */
+size_t lock_table_n_waiters(const struct lock_table *t);
 /* Ensures room for n more entries. This and the next two return 0, or -ENOMEM without a change. */
 int lock_table_reserve(struct lock_table *t, size_t n);
 int lock_table_append(struct lock_table *t, const struct lock *l);

@@ -18,13 +18,15 @@ static void run(struct loop_job *job)
     struct locks *ls = container_of(job, struct locks, run);
     struct feed_opts opts = {.client = ls->opts.client,
                              .transport = client_options(ls->opts.client)->transport,
-                             .changed = lock_manager_changed,
+                             .addressed = lock_manager_changed,
                              .live = lock_manager_live,
                              .arg = ls->manager,
                              .query = LOCK_FEED_QUERY};
 
     if (ls->feed == NULL && !ls->stopped && health_format(client_health(opts.client)) >= 2)
         (void)feed_new(&opts, &ls->feed); /* the manager polls until this succeeds */
+    if (ls->feed != NULL && !ls->stopped)
+        feed_set_slot(ls->feed, lock_manager_slot(ls->manager));
     lock_manager_run(ls->manager);
 }
 

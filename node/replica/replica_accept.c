@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "common/proto/attrs/marker.h"
+#include "common/proto/audience.h"
 #include "common/proto/batch_frame.h"
 #include "common/proto/key_class.h"
 #include "common/proto/links.h"
@@ -212,6 +213,7 @@ static void put_end_locked(struct accept *a)
     const struct record *file =
         record_expired_as(&a->before.rec, &m->record) ? &a->before.rec : &m->record;
     uint64_t group = record_is_home(file) ? file->links.group : 0;
+    uint64_t audience = key_class_of(m->key) == KEY_LOCK ? record_audience(&m->record) : 0;
     bool departs = key_is_marker(m->key) &&
                    (!record_is_live(&m->record) || marker_is_moving(m->key, &m->record));
 
@@ -222,7 +224,8 @@ static void put_end_locked(struct accept *a)
                                                      .deleted = deletes_key(m),
                                                      .cause = cause_of(a),
                                                      .departs = departs,
-                                                     .group = group});
+                                                     .group = group,
+                                                     .audience = audience});
     if (r->opts.on_work != NULL && (key_is_marker(m->key) || key_class_of(m->key) == KEY_JOURNAL))
         r->opts.on_work(r->opts.on_damage_arg, m->key, record_is_unfinished(m->key, &m->record));
     if (span_eq(m->key, LAYOUT_KEY))

@@ -15,6 +15,7 @@
 
 #include "common/base/json.h"
 #include "common/cluster/peers.h"
+#include "common/proto/audience.h"
 #include "common/proto/keypath.h"
 #include "node/http/query.h"
 
@@ -23,7 +24,7 @@
 /* How many bytes of changes to turn into lines at a time. */
 #define BATCH_LEN (16u << 10)
 
-enum { PREFIX, PREFIX_BASE64, AFTER, N_PARAMS };
+enum { PREFIX, PREFIX_BASE64, AFTER, SLOT, N_PARAMS };
 
 struct watch_task {
     struct task task;
@@ -132,6 +133,8 @@ static void add_change(struct watch_task *w, const struct change *c)
         json_field_key(&j, "home", key_placed_as(c->key));
     if (group != 0)
         peers_json_hex(&j, "link_id", group);
+    if (c->audience != AUDIENCE_UNKNOWN && w->watcher.slot != 0)
+        peers_json_hex(&j, "audience", c->audience);
     field_text(&j, "version", version);
     json_epoch(&j, c->version.epoch);
     field_text(&j, "kind", c->deleted ? "delete" : "put");
@@ -272,6 +275,7 @@ static void watch_end(struct task *t)
         return;
     }
     w->watcher.x = t->x;
+    w->watcher.keys = key_class_of(w->prefix);
     atomic_store(&w->watcher.due_us, clock->mono_us(clock) + HEARTBEAT_US);
     atomic_store(&w->watcher.seen, UINT64_MAX); /* until it has looked for the first time */
     err = watchers_add(t->service->watchers, &w->watcher);
@@ -312,7 +316,10 @@ static int take_params(struct watch_task *w, struct span query, struct err *why)
     p[PREFIX_BASE64].name = "prefix_base64";
     p[PREFIX_BASE64].max = (KEY_LEN_MAX + 2) / 3 * 4;
     p[AFTER].name = "after";
+    p[SLOT].name = "slot";
     err = query_parse(query, p, N_PARAMS, why);
+    if (err == 0)
+        err = query_number(&p[SLOT], AUDIENCE_SLOTS, &w->watcher.slot, why);
     if (err == 0)
         err = query_bytes(&p[PREFIX], &p[PREFIX_BASE64], &w->prefix, why);
     if (err != 0)

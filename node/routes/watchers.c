@@ -9,12 +9,15 @@
 #include "common/base/minmax.h"
 
 /*
- * The shortest interval between two wakes for changes. In a flood each watcher gets many changes at
- * once; a single change is not delayed. A wake costs about as much as a request, so after a burst
- * of them the interval grows to FLOOD_PACE_US.
+ * The shortest interval between two wakes for changes of files. In a flood each watcher gets many
+ * changes at once; a single change is not delayed. A wake costs about as much as a request, so
+ * after a burst of them the interval grows with the number of watchers. Watchers of internal keys
+ * never wait.
  */
 #define PACE_US 1000u
-#define FLOOD_PACE_US UINT64_C(10000)
+#define FLOOD_PACE_PER_WATCHER_US UINT64_C(3000)
+#define FLOOD_PACE_MIN_US 10000u
+#define FLOOD_PACE_MAX_US 100000u
 #define BURST_WAKES 16u
 /* When to wake a watcher again that has not looked since it was woken. */
 #define AGAIN_US 100000u
@@ -32,17 +35,45 @@ struct watchers {
     _Atomic bool stopped, end;
 };
 
+/* How far the watchers of files have been woken. Only the thread uses it. */
+struct pace {
+    uint64_t released;   /* the last change of a file that they need not wait for */
+    uint64_t resume_us;  /* no later one is released before this */
+    uint64_t drained_us; /* when the leaky bucket of releases is empty */
+    unsigned n_watchers;
+};
+
+static void release(struct pace *p, uint64_t number, uint64_t now)
+{
+    uint64_t cost_us = min_u64(
+        max_u64(p->n_watchers * FLOOD_PACE_PER_WATCHER_US, FLOOD_PACE_MIN_US), FLOOD_PACE_MAX_US);
+    uint64_t full_us = now + BURST_WAKES * cost_us;
+
+    p->released = number;
+    p->drained_us = min_u64(max_u64(p->drained_us, now), full_us) + cost_us;
+    p->resume_us = now + (p->drained_us > full_us + PACE_US ? p->drained_us - full_us : PACE_US);
+}
+
+static bool has_news(const struct watchers *ws, const struct watcher *w, const struct pace *p,
+                     uint64_t latest)
+{
+    if (w->keys == KEY_USER)
+        return w->seen < p->released || w->told < changes_flushed(ws->changes);
+    return w->seen < (w->keys == KEY_LOCK ? changes_latest_of_locks(ws->changes, w->slot) : latest);
+}
+
 /* Wakes the watchers that have something to send. Returns how long until the next one is due. */
-static uint64_t wake_locked(struct watchers *ws, uint64_t latest, uint64_t now)
+static uint64_t wake_locked(struct watchers *ws, struct pace *p, uint64_t latest, uint64_t now)
 {
     uint64_t next = UINT64_MAX;
 
+    p->n_watchers = 0;
     for (struct list *l = ws->all.next; l != &ws->all; l = l->next) {
         struct watcher *w = container_of(l, struct watcher, link);
         uint64_t due = atomic_load(&w->due_us);
 
-        if (atomic_load(&w->seen) < latest || w->told < changes_flushed(ws->changes) ||
-            due <= now) {
+        p->n_watchers += w->keys == KEY_USER;
+        if (has_news(ws, w, p, latest) || due <= now) {
             exchange_wake(w->x);
             due = now + AGAIN_US;
         }
@@ -51,39 +82,26 @@ static uint64_t wake_locked(struct watchers *ws, uint64_t latest, uint64_t now)
     return next;
 }
 
-/* Returns how much of the time us, counted from since, is left. */
-static uint64_t left_us(const struct watchers *ws, uint64_t since, uint64_t us)
-{
-    uint64_t passed = ws->clock->mono_us(ws->clock) - since;
-
-    return passed < us ? us - passed : 0;
-}
-
-/* Counts a wake in a leaky bucket that is empty at *drained_us. Returns the pause after it. */
-static uint64_t pace_us(uint64_t *drained_us, uint64_t now)
-{
-    uint64_t full_us = now + BURST_WAKES * FLOOD_PACE_US;
-
-    *drained_us = min_u64(max_u64(*drained_us, now), full_us) + FLOOD_PACE_US;
-    return *drained_us > full_us + PACE_US ? *drained_us - full_us : PACE_US;
-}
-
 static void *watchers_thread(void *arg)
 {
     struct watchers *ws = arg;
-    uint64_t drained_us = 0;
+    struct pace pace = {0};
 
     while (!atomic_load(&ws->end)) {
         uint64_t now = ws->clock->mono_us(ws->clock), latest = changes_latest(ws->changes), next;
+        uint64_t of_files = changes_latest_of_files(ws->changes);
         bool any;
 
+        if (now >= pace.resume_us && of_files > pace.released)
+            release(&pace, of_files, now);
         pthread_mutex_lock(&ws->lock);
-        next = wake_locked(ws, latest, now);
+        next = wake_locked(ws, &pace, latest, now);
         any = ws->n > 0;
         pthread_mutex_unlock(&ws->lock);
-        changes_await(ws->changes, any ? latest : UINT64_MAX, next);
-        if (any)
-            changes_await(ws->changes, UINT64_MAX, left_us(ws, now, pace_us(&drained_us, now)));
+        if (any && now < pace.resume_us)
+            changes_await(ws->changes, UINT64_MAX, min_u64(next, pace.resume_us - now));
+        else
+            changes_await(ws->changes, any ? latest : UINT64_MAX, next);
     }
     return NULL;
 }

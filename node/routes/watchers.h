@@ -10,6 +10,7 @@
 
 #include "common/base/clock.h"
 #include "common/base/list.h"
+#include "common/proto/key_class.h"
 #include "node/http/server.h"
 #include "node/replica/tables/changes.h"
 
@@ -18,6 +19,8 @@ struct watchers;
 /* Memory of the caller, in use from watchers_add() to watchers_remove(). */
 struct watcher {
     struct exchange *x; /* woken by exchange_wake() */
+    enum key_class keys; /* of its prefix */
+    uint32_t slot;       /* of a mount that watches locks (audience.h); or 0 */
     struct list link;   /* under the lock of watchers */
     /*
      * The number of the last change it has seen, and when to wake it if there is no other. Set both

@@ -8,7 +8,8 @@
  *   cleanup     in the end no register or lease is left, not even a killed mount's
  *
  * In runs without faults, programs instead lock two files in any order. Each deadlock must be
- * reported to one of its members, and nothing else may be.
+ * reported to one of its members, and nothing else may be. Or many mounts queue for one file, and
+ * no waiter may need its timer. In all runs, some mounts act like those of 0.6.0.
  */
 #include <setjmp.h>
 #include <stdarg.h>
@@ -16,8 +17,7 @@
 
 #include <cmocka.h>
 
-#include "common/lock/keys.h"
-#include "common/lock/manager.h"
+#include "common/lock/internal.h"
 #include "tests/lib/sim/admin.h"
 #include "tests/lib/sim/chaos.h"
 #include "tests/lib/sim/schedule.h"
@@ -38,6 +38,8 @@ struct mount {
     struct fence fence;
     struct timer wake, feed;
     struct ballot reported[N_FILES][N_NODES + SIM_ADDED_NODES_MAX];
+    uint64_t feed_us; /* how often it looks at the disks */
+    bool is_old;
     bool stopped;
 };
 
@@ -65,6 +67,42 @@ struct run {
     struct findings *found;
 };
 
+/* --- mounts of 0.6.0 --- */
+
+void __real_succession_grant(const struct lock_register *r, struct lock_table *t);
+void __wrap_succession_grant(const struct lock_register *r, struct lock_table *t);
+void __real_succession_take(struct lock_register *r);
+void __wrap_succession_take(struct lock_register *r);
+uint64_t __real_succession_audience(const struct lock_register *r);
+uint64_t __wrap_succession_audience(const struct lock_register *r);
+
+static size_t n_taken; /* locks that their mounts got without a write */
+
+static bool is_old(const struct lock_register *r)
+{
+    return ((const struct mount *)r->actor.m->opts.arg)->is_old;
+}
+
+void __wrap_succession_grant(const struct lock_register *r, struct lock_table *t)
+{
+    if (!is_old(r))
+        __real_succession_grant(r, t);
+}
+
+void __wrap_succession_take(struct lock_register *r)
+{
+    size_t n_held = r->held.n;
+
+    if (!is_old(r))
+        __real_succession_take(r);
+    n_taken += r->held.n > n_held;
+}
+
+uint64_t __wrap_succession_audience(const struct lock_register *r)
+{
+    return is_old(r) ? AUDIENCE_UNKNOWN : __real_succession_audience(r);
+}
+
 /* --- mounts --- */
 
 static void schedule(struct mount *m, struct timer *t, uint64_t after_us)
@@ -84,6 +122,18 @@ static void wake(void *arg)
     schedule(m, &m->wake, 10);
 }
 
+static uint64_t stored_audience(struct sim_disk *disk, struct span key)
+{
+    struct record_copy rec = {0};
+    struct buf value = {0};
+    uint64_t audience =
+        sim_disk_get(disk, key, &rec, &value) ? record_audience(&rec.rec) : AUDIENCE_UNKNOWN;
+
+    record_copy_fini(&rec);
+    buf_fini(&value);
+    return audience;
+}
+
 /* The simulated network has no streams, so this reports what appears on the disks. */
 static void on_feed(struct timer *t)
 {
@@ -94,14 +144,16 @@ static void on_feed(struct timer *t)
         struct span key = lock_key_make(LOCK_TABLE_PREFIX, FILE_ID + f, &room);
 
         for (unsigned i = 0; i < m->process->sim->opts.n_nodes; i++) {
-            struct ballot version = sim_disk_version(m->process->sim->nodes[i].disk, key);
+            struct sim_disk *disk = m->process->sim->nodes[i].disk;
+            struct ballot version = sim_disk_version(disk, key);
 
             if (!ballot_is_none(version) && ballot_cmp(version, m->reported[f][i]) != 0)
-                lock_manager_changed(m->manager, key, version, FEED_PUT);
+                lock_manager_changed(m->manager, key, version,
+                                     m->is_old ? AUDIENCE_UNKNOWN : stored_audience(disk, key));
             m->reported[f][i] = version;
         }
     }
-    schedule(m, t, 20000);
+    schedule(m, t, m->feed_us);
 }
 
 static void on_hello(void *arg, struct hello_result *res)
@@ -123,10 +175,14 @@ static void greet(struct sim_client *process)
     }
 }
 
-static void mount_start(struct sim *s, struct mount *m)
+/* m->feed_us 0: the mount has no feed, and polls. */
+static void mount_start_with(struct sim *s, struct mount *m, uint64_t lease_us)
 {
-    struct lock_manager_opts opts = {
-        .fence = &m->fence, .host = "host", .lease_ms = LEASE_US / 1000, .wake = wake, .arg = m};
+    struct lock_manager_opts opts = {.fence = &m->fence,
+                                     .host = "host",
+                                     .lease_ms = (uint32_t)(lease_us / 1000),
+                                     .wake = wake,
+                                     .arg = m};
 
     m->process = sim_client_start(s, rng_chance(&s->rng, 500) ? 300 : 5000);
     greet(m->process);
@@ -134,10 +190,17 @@ static void mount_start(struct sim *s, struct mount *m)
     m->feed.fire = on_feed;
     opts.client = m->process->client;
     assert_int_equal(lock_manager_new(&opts, &m->manager), 0);
-    if (rng_chance(&s->rng, 700)) {
+    if (m->feed_us != 0) {
         lock_manager_live(m->manager, true);
         schedule(m, &m->feed, 0);
     }
+}
+
+static void mount_start(struct sim *s, struct mount *m)
+{
+    m->is_old = rng_chance(&s->rng, 200);
+    m->feed_us = rng_chance(&s->rng, 700) ? 20000 : 0;
+    mount_start_with(s, m, LEASE_US);
 }
 
 static void on_stopped(void *arg)
@@ -508,6 +571,7 @@ static void on_diner_step(struct timer *timer)
         on_diner_decided(&d->rq, err);
 }
 
+/* With a mount for each program, a cycle can lead through a waiter that is far back in a queue. */
 static void dine(struct table *t, unsigned long long seed)
 {
     struct sim_opts opts = {.seed = seed,
@@ -516,16 +580,17 @@ static void dine(struct table *t, unsigned long long seed)
                             .format = SIM_FORMAT_3,
                             .clocks_apart_us = seed % 2 * 1000000,
                             .net.delay_us = 1000};
-    struct mount mounts[N_MOUNTS] = {0};
+    struct mount mounts[N_PROGRAMS] = {0};
+    unsigned n_mounts = seed % 4 < 2 ? N_MOUNTS : N_PROGRAMS;
 
     assert_int_equal(sim_new(&opts, &t->sim), 0);
-    for (unsigned i = 0; i < N_MOUNTS; i++)
+    for (unsigned i = 0; i < n_mounts; i++)
         mount_start(t->sim, &mounts[i]);
     for (t->n_busy = 0; t->n_busy < N_PROGRAMS; t->n_busy++) {
         struct diner *d = &t->diners[t->n_busy];
 
         *d = (struct diner){
-            .table = t, .mount = &mounts[t->n_busy % N_MOUNTS], .timer.fire = on_diner_step};
+            .table = t, .mount = &mounts[t->n_busy % n_mounts], .timer.fire = on_diner_step};
         schedule(d->mount, &d->timer, 0);
     }
     for (unsigned i = 0; t->n_busy > 0; i++) {
@@ -535,7 +600,7 @@ static void dine(struct table *t, unsigned long long seed)
     }
     if (t->n_by_length[0] > 0)
         fail_msg("seed %llu: a request that was in no cycle failed", seed);
-    for (unsigned i = 0; i < N_MOUNTS; i++) {
+    for (unsigned i = 0; i < n_mounts; i++) {
         mount_stop(t->sim, &mounts[i]);
         lock_manager_free(mounts[i].manager);
     }
@@ -555,12 +620,215 @@ static void each_deadlock_fails_one_of_its_requests(void **state)
     assert_true(t.n_by_length[3] > 0 && t.n_by_length[4] > 0);
 }
 
+/* --- long queues --- */
+
+#define N_WAITERS 10u
+#define QUEUE_LEASE_US UINT64_C(15000000) /* so waiters read by their timer after 5 s */
+#define QUEUE_ROUNDS 4u
+
+enum queue_kind { ALIKE, MIXED_LOCKS, MIXED_MOUNTS, DYING_GRANTEE, N_QUEUE_KINDS };
+
+struct waiter_run {
+    struct sim *sim;
+    enum queue_kind kind;
+    unsigned n_busy;
+    uint64_t granted_us, longest_gap_us; /* between two grants */
+};
+
+struct contender {
+    struct waiter_run *run;
+    struct mount mount;
+    struct timer timer;
+    struct lock_request rq;
+    unsigned n_calls; /* even: the next one locks */
+};
+
+static void on_contender_decided(struct lock_request *rq, int err)
+{
+    struct contender *c = container_of(rq, struct contender, rq);
+    struct waiter_run *r = c->run;
+
+    if (err == -EINTR) { /* its mount has died */
+        r->n_busy--;
+        return;
+    }
+    assert_int_equal(err, 0);
+    if (rq->lock.type != LOCK_NONE) {
+        r->longest_gap_us =
+            max_u64(r->longest_gap_us, r->granted_us != 0 ? r->sim->now_us - r->granted_us : 0);
+        r->granted_us = r->sim->now_us;
+    }
+    if (++c->n_calls < 2 * QUEUE_ROUNDS)
+        schedule(&c->mount, &c->timer, rng_below(&r->sim->rng, 30000));
+    else
+        r->n_busy--;
+}
+
+static void on_contender_step(struct timer *timer)
+{
+    struct contender *c = container_of(timer, struct contender, timer);
+    struct rng *rng = &c->run->sim->rng;
+    struct lock l = {.type = c->n_calls % 2 == 0 ? LOCK_EXCLUSIVE : LOCK_NONE, .end = 1};
+    int err;
+
+    if (l.type != LOCK_NONE && c->run->kind == MIXED_LOCKS) {
+        l.type = rng_chance(rng, 300) ? LOCK_SHARED : LOCK_EXCLUSIVE;
+        l.start = rng_below(rng, 2);
+        l.end = rng_between(rng, l.start, 1);
+    }
+    c->rq = (struct lock_request){.op = LOCK_OP_WAIT,
+                                  .file = FILE_ID,
+                                  .key = FILE_KEY,
+                                  .lock = l,
+                                  .done = on_contender_decided};
+    err = lock_submit(c->mount.manager, &c->rq);
+    if (err != -EINPROGRESS)
+        on_contender_decided(&c->rq, err);
+}
+
+static struct sim *healthy_cluster(unsigned long long seed)
+{
+    struct sim_opts opts = {.seed = seed,
+                            .n_nodes = N_NODES,
+                            .replication_factor = N_NODES,
+                            .format = SIM_FORMAT_3,
+                            .net.delay_us = 1000};
+    struct sim *s;
+
+    assert_int_equal(sim_new(&opts, &s), 0);
+    return s;
+}
+
+/* Returns the longest time in which nobody got the lock. */
+static uint64_t queue_up(enum queue_kind kind, unsigned long long seed)
+{
+    struct waiter_run r = {.kind = kind, .n_busy = N_WAITERS};
+    struct contender all[N_WAITERS];
+
+    r.sim = healthy_cluster(seed);
+    for (unsigned i = 0; i < N_WAITERS; i++) {
+        all[i] = (struct contender){&r, .timer.fire = on_contender_step};
+        all[i].mount.is_old = kind == MIXED_MOUNTS && i % 2 == 0;
+        all[i].mount.feed_us = kind == DYING_GRANTEE ? 20000 : 2000;
+        mount_start_with(r.sim, &all[i].mount, QUEUE_LEASE_US);
+    }
+    for (unsigned i = 0; i < N_WAITERS; i++)
+        schedule(&all[i].mount, &all[i].timer, i * UINT64_C(5000));
+    for (uint64_t until_us = r.sim->now_us + 4 * QUEUE_LEASE_US; r.n_busy > 0; sim_step(r.sim)) {
+        if (kind == DYING_GRANTEE && all[0].n_calls >= 2 && all[0].rq.state == REQUEST_BLOCKED)
+            mount_stop(r.sim, &all[0].mount);
+        assert_true(r.sim->now_us < until_us);
+    }
+    for (unsigned i = 0; i < N_WAITERS; i++) {
+        mount_stop(r.sim, &all[i].mount);
+        lock_manager_free(all[i].mount.manager);
+    }
+    sim_free(r.sim);
+    return r.longest_gap_us;
+}
+
+static void a_queue_moves_on_without_timers(void **state)
+{
+    unsigned long long first = schedule_first_seed(1);
+
+    (void)state;
+    for (unsigned long long seed = first; seed < first + schedule_count(32); seed++) {
+        enum queue_kind kind = (enum queue_kind)(seed % N_QUEUE_KINDS);
+        size_t n_before = n_taken;
+        uint64_t gap_us = queue_up(kind, seed);
+
+        if (gap_us > 1000000 + (kind == DYING_GRANTEE ? QUEUE_LEASE_US : 0))
+            fail_msg("seed %llu: nobody got the lock for %.1f s", seed, (double)gap_us / 1e6);
+        if (kind == ALIKE && n_taken - n_before < N_WAITERS * QUEUE_ROUNDS / 2)
+            fail_msg("seed %llu: only %zu locks were handed over", seed, n_taken - n_before);
+    }
+}
+
+struct attempt {
+    struct mount mount;
+    struct lock_request rq;
+    int err;
+};
+
+static void on_attempt_decided(struct lock_request *rq, int err)
+{
+    container_of(rq, struct attempt, rq)->err = err;
+}
+
+static void attempt(struct attempt *a, enum lock_op op, enum lock_type type)
+{
+    a->rq = (struct lock_request){.op = op,
+                                  .file = FILE_ID,
+                                  .key = FILE_KEY,
+                                  .lock = {.type = type, .end = 1},
+                                  .done = on_attempt_decided};
+    a->err = lock_submit(a->mount.manager, &a->rq);
+}
+
+static void pass_time(struct sim *s, uint64_t us)
+{
+    for (uint64_t until_us = s->now_us + us; s->now_us < until_us;)
+        sim_step(s);
+}
+
+/* F_SETLK joins the queue once delegates have overtaken it several times. */
+static void a_queued_try_keeps_its_grant(void **state)
+{
+    struct attempt all[3] = {0}, *delegate = &all[0], *trying = &all[1], *waiting = &all[2];
+    size_t n_before = n_taken;
+    struct sim *s = healthy_cluster(1);
+
+    (void)state;
+    for (unsigned i = 0; i < 3; i++) {
+        all[i].mount.feed_us = &all[i] == delegate ? 250000 : 2000;
+        mount_start_with(s, &all[i].mount, QUEUE_LEASE_US);
+    }
+    attempt(delegate, LOCK_OP_WAIT, LOCK_EXCLUSIVE);
+    pass_time(s, 50000);
+    assert_int_equal(delegate->err, 0);
+    attempt(delegate, LOCK_OP_TRY, LOCK_NONE);
+    attempt(trying, LOCK_OP_TRY, LOCK_EXCLUSIVE);
+    trying->rq.n_recalls = 100;
+    pass_time(s, 50000);
+    attempt(waiting, LOCK_OP_WAIT, LOCK_EXCLUSIVE);
+    pass_time(s, 1000000);
+    assert_int_equal(trying->err, 0);
+    assert_int_equal(n_taken, n_before + 1);
+    assert_int_equal(waiting->err, -EINPROGRESS);
+    for (unsigned i = 0; i < 3; i++) {
+        mount_stop(s, &all[i].mount);
+        lock_manager_free(all[i].mount.manager);
+    }
+    sim_free(s);
+}
+
+/* A mount of 0.6.0 hands over a lease that it has drawn without regard to slots. */
+static void the_slot_follows_an_adopted_lease(void **state)
+{
+    struct mount m = {0};
+    struct sim *s = healthy_cluster(1);
+    uint64_t lease = 1;
+
+    (void)state;
+    mount_start_with(s, &m, LEASE_US);
+    while (audience_slot_of(lease) == lock_manager_slot(m.manager))
+        lease += 2;
+    lock_manager_adopt_lease(m.manager, lease);
+    assert_int_equal(lock_manager_slot(m.manager), audience_slot_of(lease));
+    mount_stop(s, &m);
+    lock_manager_free(m.manager);
+    sim_free(s);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(locks_exclude_and_fence_under_faults),
         cmocka_unit_test(locks_exclude_and_fence_during_changes),
         cmocka_unit_test(each_deadlock_fails_one_of_its_requests),
+        cmocka_unit_test(a_queue_moves_on_without_timers),
+        cmocka_unit_test(a_queued_try_keeps_its_grant),
+        cmocka_unit_test(the_slot_follows_an_adopted_lease),
         cmocka_unit_test(a_waiter_with_a_fast_clock_is_caught),
         cmocka_unit_test(a_write_that_ignores_the_fence_is_caught),
     };

@@ -14,6 +14,8 @@
 #include <cmocka.h>
 
 #include "common/base/limits.h"
+#include "common/lock/keys.h"
+#include "common/proto/audience.h"
 
 #define BYTES (16u << 10)
 
@@ -174,6 +176,23 @@ static void waiting_ends_with_a_change_a_kick_or_its_time(void **state)
     changes_free(c);
 }
 
+static void a_lock_concerns_its_audience_and_watchers_without_a_slot(void **state)
+{
+    struct changes *c = make(16);
+    struct lock_key room;
+    struct span lock = lock_key_make(LOCK_TABLE_PREFIX, 7, &room);
+
+    (void)state;
+    changes_add(c, (struct change){.key = span_of("file", 4)});
+    changes_add(c, (struct change){.key = lock, .audience = AUDIENCE_UNKNOWN});
+    changes_add(c, (struct change){.key = lock, .audience = audience_of_slot(64)});
+    assert_int_equal(changes_latest_of_files(c), 1);
+    assert_int_equal(changes_latest_of_locks(c, 1), 2);
+    assert_int_equal(changes_latest_of_locks(c, 64), 3);
+    assert_int_equal(changes_latest_of_locks(c, 0), 3);
+    changes_free(c);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -181,6 +200,7 @@ int main(void)
         cmocka_unit_test(reading_from_a_forgotten_or_future_change_fails),
         cmocka_unit_test(memory_is_bounded_in_bytes_too_and_the_ring_goes_round),
         cmocka_unit_test(waiting_ends_with_a_change_a_kick_or_its_time),
+        cmocka_unit_test(a_lock_concerns_its_audience_and_watchers_without_a_slot),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -58,10 +58,10 @@ static void on_idle(void *arg)
     ((struct fixture *)arg)->n_idle++;
 }
 
-static int setup(void **state)
+static int setup_with(void **state, const char *query)
 {
     struct fixture *f = calloc(1, sizeof *f);
-    struct feed_opts opts = {.changed = on_changed, .live = on_live, .arg = f};
+    struct feed_opts opts = {.changed = on_changed, .live = on_live, .arg = f, .query = query};
 
     assert_non_null(f);
     hand_init(&f->h, N_NODES, N_NODES, 1000);
@@ -71,6 +71,16 @@ static int setup(void **state)
     hand_run(&f->h);
     *state = f;
     return 0;
+}
+
+static int setup(void **state)
+{
+    return setup_with(state, NULL);
+}
+
+static int setup_prefix(void **state)
+{
+    return setup_with(state, "prefix=p");
 }
 
 static int teardown(void **state)
@@ -449,6 +459,28 @@ static void during_a_migration_both_rings_must_be_followed(void **state)
     assert_int_equal(f->last_version.epoch, 2);
 }
 
+static void a_slot_is_named_unless_the_node_refuses_it(void **state)
+{
+    struct fixture *f = *state;
+
+    greet_all(f);
+    feed_set_slot(f->feed, 64);
+    hand_run(&f->h);
+    assert_non_null(strstr(f->h.targets[1], "/watch?prefix=p&slot=64&after="));
+    greet(f, 0, 5);
+    greet(f, 2, 5);
+    hand_stream_end(&f->h, 1, -EINVAL);
+    beat(f, (bool[N_NODES]){true, false, true}, 400000);
+    assert_non_null(f->h.streams[1]);
+    assert_non_null(strstr(f->h.targets[1], "/watch?prefix=p&after="));
+    greet(f, 1, 5);
+    assert_true(f->live && f->n_false == 0);
+
+    hand_stream_end(&f->h, 1, -ECONNRESET); /* it may have been updated */
+    beat(f, (bool[N_NODES]){true, false, true}, 400000);
+    assert_non_null(strstr(f->h.targets[1], "&slot=64"));
+}
+
 int main(void)
 {
 #define TEST(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
@@ -470,6 +502,8 @@ int main(void)
         TEST(a_line_without_end_is_not_kept),
         TEST(a_node_in_a_later_epoch_does_not_count),
         TEST(during_a_migration_both_rings_must_be_followed),
+        cmocka_unit_test_setup_teardown(a_slot_is_named_unless_the_node_refuses_it, setup_prefix,
+                                        teardown),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

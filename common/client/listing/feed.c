@@ -36,7 +36,10 @@
 /* Every byte of a key as \u0000, plus the rest of the line. */
 #define LINE_LEN_MAX (6u * STORED_KEY_LEN_MAX + 1024u)
 
-enum { POSITION, LATEST, NODE, RING, CLUSTER, EPOCH, GAP, KEY, VERSION, KIND, CAUSE, LINK, HOME };
+enum {
+    POSITION, LATEST, NODE, RING, CLUSTER, EPOCH, GAP,
+    KEY, VERSION, KIND, CAUSE, LINK, AUDIENCE, HOME
+};
 #define N_MEMBERS (HOME + 1)
 
 struct follow {
@@ -46,6 +49,7 @@ struct follow {
     bool open;
     bool greeted, current; /* of the open stream */
     bool counts;
+    bool omits_slot; /* the node has just refused it, as one of 0.6.0 does */
     struct ballot position; /* of the last line: (life, number); none: nothing ever came */
     struct ballot latest;   /* from the greeting: the stream is current from there on */
     uint64_t opened_us;
@@ -68,6 +72,7 @@ struct feed {
     enum feed_state state;
     struct timer settled; /* since the last change of nodes that left the feed down */
     bool stopped;
+    unsigned slot; /* 0: none */
     bool has_missed; /* missed() is due */
     struct json_member members[N_MEMBERS]; /* scratch: of the line being read */
     uint32_t line_epoch;                   /* likewise */
@@ -228,7 +233,8 @@ static void on_ended(struct stream *s, int err)
         lose(fl); /* the transport is closing */
         return;
     }
-    stream_over(fl, err);
+    fl->omits_slot = err == -EINVAL && fl->feed->slot != 0 && !fl->omits_slot;
+    stream_over(fl, fl->omits_slot ? -ECONNRESET : err);
 }
 
 static void on_silence(struct timer *t)
@@ -302,13 +308,13 @@ static int take_greeting(struct follow *fl, struct ballot position)
     return 0;
 }
 
-static int read_group(const struct json_member *m, uint64_t *out)
+static int read_hex(const struct json_member *m, uint64_t *out)
 {
     char text[sizeof("0123456789abcdef")] = {0}, *end;
 
-    if (m[LINK].value.len != sizeof(text) - 1)
+    if (m->value.len != sizeof(text) - 1)
         return -EBADMSG;
-    memcpy(text, m[LINK].value.data, m[LINK].value.len);
+    memcpy(text, m->value.data, m->value.len);
     *out = strtoull(text, &end, 16);
     return *end != '\0' ? -EBADMSG : 0;
 }
@@ -318,7 +324,7 @@ static int name_home(struct json_member *m)
 {
     uint64_t group;
 
-    if (read_group(m, &group) < 0)
+    if (read_hex(&m[LINK], &group) < 0)
         return -EBADMSG;
     buf_clear(&m[KEY].value);
     link_internal_key(&m[KEY].value, group, buf_span(&m[HOME].value));
@@ -330,7 +336,8 @@ static int take_link(struct feed *f)
     struct ballot version;
     uint64_t group;
 
-    if (read_group(f->members, &group) < 0 || read_ballot(&f->members[VERSION], &version) < 0)
+    if (read_hex(&f->members[LINK], &group) < 0 ||
+        read_ballot(&f->members[VERSION], &version) < 0)
         return -EBADMSG;
     version.epoch = f->line_epoch;
     f->opts.linked(f->opts.arg, group, version);
@@ -343,8 +350,11 @@ static int take_change(struct follow *fl, struct ballot position)
     const struct json_member *m = f->members;
     struct span key = buf_span(&m[KEY].value);
     struct ballot version;
+    uint64_t audience = 0;
     int err = read_ballot(&m[VERSION], &version);
 
+    if (err == 0 && m[AUDIENCE].given)
+        err = read_hex(&m[AUDIENCE], &audience);
     if (err == 0 && (key_check_stored(key) != 0 || position.proposer == fl->position.proposer))
         err = -EBADMSG;
     if (err == 0 && !is_text(&m[KIND], "put") && !is_text(&m[KIND], "delete"))
@@ -353,7 +363,11 @@ static int take_change(struct follow *fl, struct ballot position)
         return err;
     fl->position = position;
     version.epoch = f->line_epoch;
-    f->opts.changed(f->opts.arg, key, version, is_text(&m[KIND], "put") ? FEED_PUT : FEED_DELETE);
+    if (f->opts.addressed != NULL)
+        f->opts.addressed(f->opts.arg, key, version, audience);
+    else
+        f->opts.changed(f->opts.arg, key, version,
+                        is_text(&m[KIND], "put") ? FEED_PUT : FEED_DELETE);
     return 0;
 }
 
@@ -452,7 +466,7 @@ static void on_again(struct timer *timer)
 {
     struct follow *fl = container_of(timer, struct follow, again);
     struct transport *t = fl->feed->opts.transport;
-    char target[sizeof("/watch?&after=") + FEED_QUERY_LEN_MAX + BALLOT_TEXT_LEN];
+    char target[sizeof("/watch?&slot=64&after=") + FEED_QUERY_LEN_MAX + BALLOT_TEXT_LEN];
     char after[BALLOT_TEXT_LEN];
     const char *query = fl->feed->opts.query;
     int len = snprintf(target, sizeof(target), "/watch%s%.*s", query != NULL ? "?" : "",
@@ -460,6 +474,8 @@ static void on_again(struct timer *timer)
     int err;
 
     notice_layout(fl->feed);
+    if (fl->feed->slot != 0 && !fl->omits_slot)
+        len += snprintf(target + len, sizeof(target) - (size_t)len, "&slot=%u", fl->feed->slot);
     ballot_text(fl->position, after);
     if (!ballot_is_none(fl->position))
         (void)snprintf(target + len, sizeof(target) - (size_t)len, "%cafter=%s",
@@ -560,11 +576,23 @@ int feed_new(const struct feed_opts *opts, struct feed **out)
     f->members[KIND].name = "kind";
     f->members[CAUSE].name = "cause";
     f->members[LINK].name = "link_id";
+    f->members[AUDIENCE].name = "audience";
     f->members[HOME] = (struct json_member){.name = "home", .coded = true};
     f->members[CLUSTER].name = "cluster_id";
     f->members[EPOCH] = (struct json_member){.name = "epoch", .number = &f->line_epoch};
     *out = f;
     return 0;
+}
+
+void feed_set_slot(struct feed *f, unsigned slot)
+{
+    assert(f->opts.query != NULL && !f->stopped);
+    if (slot == f->slot)
+        return;
+    f->slot = slot;
+    for (unsigned i = 0; i < f->n; i++)
+        if (f->nodes[i].open)
+            stream_over(&f->nodes[i], -ECONNRESET);
 }
 
 void feed_stop(struct feed *f, void (*idle)(void *idle_arg), void *idle_arg)

@@ -39,6 +39,8 @@ struct feed_opts {
      * ones. Called also while not live. key is borrowed. Must not block, nor call into the feed.
      */
     void (*changed)(void *arg, struct span key, struct ballot version, enum feed_kind kind);
+    /* If set, it takes the place of changed(), and gets the version's audience (audience.h). */
+    void (*addressed)(void *arg, struct span key, struct ballot version, uint64_t audience);
     /*
      * true: since a moment before this call, so many nodes of every replica set are followed that
      * no write can be acknowledged without being reported (within milliseconds, or FEED_SILENT_US
@@ -73,6 +75,11 @@ struct feed_opts {
 
 /* Creates a feed, which starts by itself. On the thread, or before it runs. 0 or -ENOMEM. */
 int feed_new(const struct feed_opts *opts, struct feed **out);
+/*
+ * Lets the nodes hold a line back until the next heartbeat if its audience lacks this slot. For a
+ * feed with a query; on the thread.
+ */
+void feed_set_slot(struct feed *f, unsigned slot);
 /*
  * Stops following; on the thread. The last callback is idle(idle_arg), at once or later, when
  * nothing is under way any more; call feed_free() after it.

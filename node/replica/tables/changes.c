@@ -10,15 +10,17 @@
 #include <assert.h>
 #include <errno.h>
 #include <pthread.h>
+#include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "common/base/clock.h"
 #include "common/base/limits.h"
 #include "common/proto/attrs/marker.h"
+#include "common/proto/audience.h"
 #include "common/proto/keypath.h"
 
-/* number, version, deleted, cause, group, length of the key */
+/* number, version, deleted, cause, group or audience, length of the key */
 #define CHANGE_HEAD_LEN (8u + 20u + 1u + 1u + 8u + 2u)
 #define CHANGE_LEN_MAX (CHANGE_HEAD_LEN + STORED_KEY_LEN_MAX)
 
@@ -31,6 +33,7 @@ struct changes {
     size_t bytes_max;
     _Atomic uint32_t n_markers;
     _Atomic uint64_t departure, flushed;
+    _Atomic uint64_t of_files, of_locks[1 + AUDIENCE_SLOTS];
     pthread_mutex_t lock;
     pthread_cond_t wake;
     /* lock, all below: */
@@ -123,6 +126,21 @@ static void make_room_locked(struct changes *c, size_t len)
         c->n--;
 }
 
+/* A new layout, which has no key, concerns all watchers. */
+static void note_concerned_locked(struct changes *c, const struct change *change)
+{
+    enum key_class kind = key_class_of(change->key);
+
+    if (key_rules(kind)->feed == KEY_FEED_BATCHED)
+        c->of_files = c->latest;
+    if (kind != KEY_LOCK && change->key.len > 0)
+        return;
+    for (unsigned slot = 0; slot <= AUDIENCE_SLOTS; slot++)
+        if (slot == 0 || change->audience == AUDIENCE_UNKNOWN ||
+            (change->audience & audience_of_slot(slot)))
+            atomic_store_explicit(&c->of_locks[slot], c->latest, memory_order_release);
+}
+
 static void add_locked(struct changes *c, struct change change)
 {
     struct span key = change.key;
@@ -137,7 +155,7 @@ static void add_locked(struct changes *c, struct change change)
     buf_u32(&b, change.version.epoch);
     buf_u8(&b, change.deleted);
     buf_u8(&b, (uint8_t)change.cause);
-    buf_u64(&b, change.group);
+    buf_u64(&b, key_class_of(key) == KEY_LOCK ? change.audience : change.group);
     buf_u16(&b, (uint16_t)key.len);
     assert(b.data == head && b.len == sizeof(head));
     make_room_locked(c, sizeof(head) + key.len);
@@ -148,6 +166,7 @@ static void add_locked(struct changes *c, struct change change)
     c->at[c->latest % c->n_max] = c->end;
     put_locked(c, head, sizeof(head));
     put_locked(c, key.data, key.len);
+    note_concerned_locked(c, &change);
     c->urgent |= at_once;
     if (c->latest > c->awaited || at_once) {
         c->awaited = UINT64_MAX;
@@ -202,6 +221,17 @@ uint64_t changes_latest(struct changes *c)
     return latest;
 }
 
+uint64_t changes_latest_of_files(const struct changes *c)
+{
+    return c->of_files;
+}
+
+uint64_t changes_latest_of_locks(const struct changes *c, unsigned slot)
+{
+    assert(slot <= AUDIENCE_SLOTS);
+    return c->of_locks[slot];
+}
+
 int changes_read(struct changes *c, uint64_t after, size_t max, struct buf *out, uint64_t *upto)
 {
     uint64_t from, to;
@@ -243,6 +273,11 @@ bool changes_next(struct cursor *from, struct change *out)
     out->cause = cursor_u8(from);
     out->group = cursor_u64(from);
     out->key = cursor_bytes16(from);
+    out->audience = AUDIENCE_UNKNOWN;
+    if (key_class_of(out->key) == KEY_LOCK) {
+        out->audience = out->group;
+        out->group = 0;
+    }
     assert(from->err == 0);
     return true;
 }

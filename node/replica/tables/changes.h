@@ -29,6 +29,7 @@ struct change {
     enum change_cause cause;
     bool departs;    /* it is a marker that is deleted or moving; only for changes_add() */
     uint64_t group;  /* of a file with several names (links.h); otherwise 0 */
+    uint64_t audience; /* of a lock register (audience.h); otherwise 0 */
     struct span key; /* empty: the layout of version.epoch was installed */
 };
 
@@ -54,6 +55,12 @@ void changes_gap(struct changes *c, const struct layout *installed);
 const struct layout *changes_layout(struct changes *c, uint64_t *latest);
 /* Returns the number of the last change, 0 if there is none yet. */
 uint64_t changes_latest(struct changes *c);
+/*
+ * The same for those that concern some watchers, without a lock: of files; of locks, with this slot
+ * or with 0 for none.
+ */
+uint64_t changes_latest_of_files(const struct changes *c);
+uint64_t changes_latest_of_locks(const struct changes *c, unsigned slot);
 /* Counts the changes of markers of directories. Takes no lock. */
 uint32_t changes_n_markers(const struct changes *c);
 uint64_t changes_departure(const struct changes *c); /* the number of the last with `departs` */
