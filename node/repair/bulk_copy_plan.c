@@ -7,7 +7,7 @@
 
 #include "common/base/minmax.h"
 #include "common/ring/move.h"
-#include "node/replica/lending.h"
+#include "node/store/lending.h"
 
 #define NO_SOURCE UINT32_MAX
 

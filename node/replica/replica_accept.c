@@ -12,10 +12,10 @@
 #include "common/proto/key_class.h"
 #include "common/proto/links.h"
 #include "node/replica/epoch.h"
-#include "node/replica/lending.h"
 #include "node/replica/present.h"
 #include "node/replica/replica_impl.h"
 #include "node/replica/staging.h"
+#include "node/store/lending.h"
 
 struct accept {
     struct replica_request *rq; /* records the failure of any step */

@@ -6,9 +6,9 @@
 #include <string.h>
 
 #include "common/base/id_map.h"
-#include "node/replica/lending.h"
 #include "node/replica/replica_impl.h"
 #include "node/replica/stored_tree.h"
+#include "node/store/lending.h"
 
 #define BLOCKS_MAX 65536u /* of one list; bounds the memory for a list of tiny blocks */
 

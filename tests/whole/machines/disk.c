@@ -9,7 +9,7 @@
 #include "common/base/limits.h"
 #include "common/proto/key_class.h"
 #include "common/proto/record.h"
-#include "node/replica/lending.h"
+#include "node/store/lending.h"
 #include "tests/whole/sched/replaces.h"
 
 #define RECORD_SLACK (RECENT_MAX * sizeof(uint64_t)) /* a record may grow by this on a full disk */

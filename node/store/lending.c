@@ -4,7 +4,7 @@
  * Deletions, changes that take no more room, and the keys of store_key_is_essential() may use all
  * of it: no store refuses them. Repair may use none, or it would spread a refused write.
  */
-#include "node/replica/lending.h"
+#include "node/store/lending.h"
 
 #include "common/base/limits.h"
 #include "common/proto/key_class.h"

@@ -1,6 +1,6 @@
 /* lending.h - which writes a full store takes from its reserve. Any thread. */
-#ifndef KVFS_NODE_REPLICA_LENDING_H
-#define KVFS_NODE_REPLICA_LENDING_H
+#ifndef KVFS_NODE_STORE_LENDING_H
+#define KVFS_NODE_STORE_LENDING_H
 
 #include "common/proto/message.h"
 #include "node/store/store.h"
