@@ -49,6 +49,7 @@ struct lock_request {
     struct span key;
     struct lock lock; /* the manager fills in lease, wait_id and host */
     bool unsettled;   /* a write to the file has failed, but may yet take effect */
+    bool is_overdue;  /* the call has used up its timeout, so a release is published after it */
     void (*done)(struct lock_request *rq, int err);
 
     /* Results: */

@@ -193,6 +193,10 @@ static int publish(struct lock_register *r, struct lock_request *rq)
     if (r->delegated || manager_is_local(r->actor.m))
         return 0;
     r->dirty = true;
+    if (rq->is_overdue) {
+        actor_wake(&r->actor);
+        return 0;
+    }
     rq->state = REQUEST_APPLIED;
     return -EINPROGRESS;
 }

@@ -142,8 +142,11 @@ int release_range(struct locks *ls, struct caller *who, struct file *f, struct l
 static int release(struct locks *ls, struct caller *who, struct handle *h,
                    const struct holding *held, const struct lock *range, struct guarded_flush flush)
 {
-    struct lock_request rq = {
-        .op = LOCK_OP_TRY, .file = held->file, .lock = *range, .unsettled = flush.err < 0};
+    struct lock_request rq = {.op = LOCK_OP_TRY,
+                              .file = held->file,
+                              .lock = *range,
+                              .unsettled = flush.err < 0,
+                              .is_overdue = flush.err == -EHOSTDOWN};
     int err;
 
     rq.lock.type = LOCK_NONE;
