@@ -184,6 +184,7 @@ static void write_end(struct op *op, int err)
  *
  * It is longer for large values. A replica refuses one only after all of it has arrived. The client
  * that spoilt this try takes as long to send its own value, and our next PREPARE would spoil that.
+ * But in a turn the other writers wait, and no pause may leave the next try without time.
  *
  * gone: too few replicas are there to answer. Nobody writes the key then, and all writes under way
  * together would keep a processor busy until their timeouts.
@@ -192,8 +193,10 @@ static uint64_t write_pause_us(struct write_op *w, bool gone)
 {
     uint64_t took_us = transport_now_us(w->op.c->opts.transport) - w->at.began_us;
     uint64_t n_bytes = record_flat_size(&w->at.draft.rec) + w->next.tree.unsent.bytes.len;
-    uint64_t others_us = n_bytes > INLINE_VALUE_MAX ? LARGE_PAUSE * took_us : 0;
+    uint64_t others_us = 0;
 
+    if (n_bytes > INLINE_VALUE_MAX && w->queue.state != QUEUE_HOLDING)
+        others_us = min_u64(LARGE_PAUSE * took_us, op_left_ms(&w->op) * UINT64_C(1000) / 2);
     if (w->trace->fate == FATE_UNSENT)
         return op_backoff_us(&w->op, w->setbacks.n_pauses++);
     return client_random(w->op.c) % ((gone ? GONE_PAUSE_US : SENT_PAUSE_US) + others_us);

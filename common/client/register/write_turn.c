@@ -303,6 +303,12 @@ static void join_queue(struct write_op *w, unsigned arbiter)
     q->arbiter = arbiter;
 }
 
+/* On a slow link, a silent arbiter could otherwise use up the time that an attempt needs. */
+static uint64_t response_due_us(const struct write_op *w)
+{
+    return min_u64(round_slow_us(w->op.round), w->op.deadline_us - patience_us(w));
+}
+
 static void ask_for_turn(struct write_op *w)
 {
     struct write_queue *q = &w->queue;
@@ -322,7 +328,7 @@ static void ask_for_turn(struct write_op *w)
     q->asked_us = now_of(w);
     write_enter(w, WRITE_QUEUED);
     round_send(r, 0, &m);
-    op_wake_at(&w->op, round_slow_us(r));
+    op_wake_at(&w->op, response_due_us(w));
 }
 
 /* True if the write waits at the arbiter. */
@@ -362,8 +368,8 @@ void write_try_in_turn(struct write_op *w)
 
 void write_turn_is_late(struct write_op *w)
 {
-    if (round_has_time(w->op.round)) /* the request has waited for a connection */
-        op_wake_at(&w->op, round_slow_us(w->op.round));
+    if (round_awaits(w->op.round) && now_of(w) < response_due_us(w))
+        op_wake_at(&w->op, response_due_us(w)); /* the request has waited for a connection */
     else
         wait_on(w);
 }
