@@ -811,6 +811,23 @@ struct file *inode_file(struct inode_table *t, struct inode *in)
     return f;
 }
 
+struct file *inode_twin_file(struct inode_table *t, const struct inode *in, uint64_t after)
+{
+    struct inode *twin = NULL;
+    struct file *f = NULL;
+
+    pthread_mutex_lock(&t->lock);
+    while ((twin = next_numbered_locked(t, twin, in->number, INODE_FILE)) != NULL) {
+        if (twin != in && twin->file != NULL && twin->id > after &&
+            (f == NULL || twin->id < entry_of(f)->inode->id))
+            f = twin->file;
+    }
+    if (f != NULL)
+        entry_of(f)->refs++;
+    pthread_mutex_unlock(&t->lock);
+    return f;
+}
+
 struct file *inode_attach(struct inode_table *t, struct inode *in, struct file *fresh)
 {
     struct file *f;

@@ -224,8 +224,10 @@ struct file_entry {
 
 /* Returns the open file of an inode, with a reference; NULL if it is not open. */
 struct file *inode_file(struct inode_table *t, struct inode *in);
-/* The same, but if it is not open, `fresh` becomes its open file; the caller gets the first
- * reference. */
+/* The same for the other inodes of its file: the one with the lowest id above `after`. */
+struct file *inode_twin_file(struct inode_table *t, const struct inode *in, uint64_t after);
+/* As inode_file(), but if it is not open, `fresh` becomes its open file; the caller gets the
+ * first reference. */
 struct file *inode_attach(struct inode_table *t, struct inode *in, struct file *fresh);
 /* Drops a reference. True: it was the last; the file is detached, and the caller frees it. */
 bool inode_detach(struct inode_table *t, struct file *f);

@@ -57,6 +57,28 @@ static int retry_failed_flush_locked(struct fs *fs, struct caller *who, struct f
     return err;
 }
 
+/*
+ * A file that another mount has renamed or linked may have several inodes here. What a failed close
+ * has left with one of them reaches the others only through the cluster.
+ */
+static int flush_kept_twins(struct fs *fs, struct caller *who, const struct inode *in)
+{
+    uint64_t after = 0;
+    int err = 0;
+
+    for (struct file *f; err == 0 && (f = inode_twin_file(fs->inodes, in, after)) != NULL;) {
+        after = f->entry.inode->id;
+        pthread_mutex_lock(&f->lock);
+        if (f->n_batches > 0 && (failure_error_locked(f) < 0 || file_n_queued_locked(f) > 0))
+            err = retry_failed_flush_locked(fs, who, f);
+        pthread_mutex_unlock(&f->lock);
+        file_put(fs, f);
+        if (!failure_is_temporary(err)) /* its own writers hear of that */
+            err = 0;
+    }
+    return err;
+}
+
 static int revalidate_locked(struct fs *fs, struct caller *who, struct handle *h)
 {
     struct file *f = h->file;
@@ -129,6 +151,8 @@ int file_open(struct fs *fs, struct caller *who, struct handle *h)
         err = file_begin_change(fs, who, f);
     if (err == 0)
         err = bound_check(fs, who, in, REACH_OPEN);
+    if (err == 0)
+        err = flush_kept_twins(fs, who, in);
     if (err < 0)
         return err;
     pthread_mutex_lock(&f->lock);

@@ -268,16 +268,6 @@ static bool may_end_with(const struct log_model *l, const struct view *v, struct
     return meets_flush && is_start;
 }
 
-/* The mount keeps a failed append with the old name's inode, and shows it only there. */
-static bool meets_hidden_append(const struct log_model *l, const struct view *v,
-                                const struct change *c)
-{
-    if (!l->changes_names || !c->has_failed || c->stored_us < v->horizon_us)
-        return false;
-    meet_known_bug(BUG_NEW_NAME_HIDES_KEPT_DATA);
-    return true;
-}
-
 void log_check(const struct log_model *l, const struct view *v, struct span bytes)
 {
     const struct change *latest = NULL; /* of those so far, by when they began */
@@ -306,7 +296,7 @@ void log_check(const struct log_model *l, const struct view *v, struct span byte
         at += c->len;
     }
     for (struct change *c = l->newest; c != NULL; c = c->older) {
-        if (c->n_check != n_check && must_see(v, c) && !meets_hidden_append(l, v, c))
+        if (c->n_check != n_check && must_see(v, c))
             violate(v->guarantee, "%s reads %s from %.6f on, without change %u of %s from %.6f",
                     name_of(v->by), v->key, seconds(v->begun_us), c->id, name_of(c->by),
                     seconds(min_u64(c->stored_us, c->shown_us)));

@@ -70,8 +70,7 @@ const struct change *register_check(const struct register_model *r, const struct
 
 struct log_model {
     struct change *newest;
-    size_t len;         /* if all changes took effect */
-    bool changes_names; /* by renames or links */
+    size_t len; /* if all changes took effect */
 };
 
 struct change *log_begin(struct log_model *l, struct session *by, size_t len);

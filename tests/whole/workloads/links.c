@@ -33,7 +33,6 @@ static void set_up(void *model, struct program *p)
 {
     struct linked *l = model;
 
-    l->log.changes_names = true;
     require_success(p, create_file(p, name_of(l, 0).text, 0, span_of(NULL, 0)));
     set_state(l, l->n_names++, NAME_PRESENT);
 }

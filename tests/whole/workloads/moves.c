@@ -38,7 +38,6 @@ static struct key log_at(const struct moving *m, unsigned i)
 static void set_up(struct moving *m, struct program *p)
 {
     m->n_names = 1;
-    m->log.changes_names = true;
     require_success(p, do_mkdir(p, key_of("%sleft", m->site.dir.text).text));
     require_success(p, do_mkdir(p, key_of("%sright", m->site.dir.text).text));
     if (m->is_directory)
