@@ -398,6 +398,7 @@ static int open_cluster(struct node *n, struct err *err)
         .workers = n->service.workers,
         .credentials = n->service.credentials,
         .timeout_ms = TIMEOUT_DEFAULT_MS,
+        .clock_wait_us = n->opts.clock_wait_s * 1000000,
         .self = n->service.self,
         .self_name = n->service.addr,
         .isolated = n->service.displaced,

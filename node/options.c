@@ -160,6 +160,9 @@ static const struct cli_option general[] = {
              "['kvctl node add'](resizing.md#adding-nodes).",
      .details = "Later starts may keep or omit the option. The node needs it again only if it "
                 "loses its disk."},
+    {.name = "clock-wait", .value = "SECONDS", SECONDS(clock_wait_s), .fallback = "`600`",
+     .help = "How long NTP may take to correct [clocks that are behind]"
+             "(disasters.md#a-wrong-clock), after the start or a jump back."},
     {.name = "help", FLAG(help), .help = "Print the help."},
     {.name = "version", FLAG(version), .help = "Print the version."},
     {0},

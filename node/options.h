@@ -36,6 +36,7 @@ struct options {
     unsigned n_salvage_dirs;
     uint64_t tombstone_age_s, scrub_period_s;
     uint64_t block_lease_s; /* 0: the default */
+    uint64_t clock_wait_s;  /* likewise */
     uint64_t cache_len;     /* likewise */
     bool spin_down;
 };

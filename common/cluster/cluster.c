@@ -546,6 +546,9 @@ static int cluster_init(struct cluster *c, unsigned n_threads)
     c->wake.fn = on_wake;
     health_watch(c->health, on_health_changed, c);
     cluster_time_watch(health_time(c->health), on_clock_skew, NULL);
+    if (c->opts.clock_wait_us == 0)
+        c->opts.clock_wait_us = CLOCK_WAIT_DEFAULT_US;
+    cluster_time_set_wait(health_time(c->health), c->opts.clock_wait_us);
     for (unsigned i = 0; i < n_threads && err == 0; i++)
         err = io_init(&c->ios[i], c);
     if (err == 0 && c->opts.is_exclusive)

@@ -27,6 +27,7 @@ struct cluster_opts {
     struct workers *workers;  /* borrowed; for large answers (transport_http.h); may be NULL */
     const struct credentials *credentials; /* borrowed; NULL: no TLS and no token */
     uint32_t timeout_ms, hard_ms; /* as in client_opts */
+    uint64_t clock_wait_us;       /* see cluster_time_set_wait(); 0: the default */
     uint32_t self; /* node index of this process, or MESSAGE_NODE_NONE */
     bool may_sleep; /* a mount: nodes keep its snapshots while it is suspended or cut off */
     bool is_exclusive; /* a mount that seals keys, and writes only while cluster_fence() is valid */

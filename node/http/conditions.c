@@ -183,14 +183,15 @@ int64_t conditions_last_modified(const struct record *rec, uint64_t now_us)
 
 /*
  * True if If-Unmodified-Since is before the second of the write, so that every Last-Modified of the
- * record passes. Like that, the second is capped at the present. An invalid date is ignored.
+ * record passes. Like that, the second is capped at the present, unless the date shows that the
+ * clocks have been further. An invalid date is ignored.
  */
 static bool modified_since(const struct conditions *c, const struct record *rec)
 {
-    uint64_t at_us = written_us(rec) < c->now_us ? written_us(rec) : c->now_us;
     int64_t t;
 
-    return http_date_parse(c->if_unmodified_since, &t) == 0 && (int64_t)(at_us / US_PER_S) > t;
+    return http_date_parse(c->if_unmodified_since, &t) == 0 &&
+           (int64_t)(written_us(rec) / US_PER_S) > t && t != (int64_t)(c->now_us / US_PER_S);
 }
 
 /* True if If-Modified-Since shows that the client has this value. In doubt, it is sent again. */

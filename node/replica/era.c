@@ -2,7 +2,8 @@
  * era.c - a node begins an era on its own. Its peers see that in its floor, and follow. Clients
  * learn of it when their next ballot is refused.
  *
- * A node waits while a peer reports no clock, because that peer would take the era for a date.
+ * A node waits while a peer reports no clock, because that peer would take the era for a date. It
+ * also waits while the time is provisional: the counters may be right, and the clocks behind.
  */
 #include "node/replica/era.h"
 
@@ -67,7 +68,8 @@ void era_follow_time(struct replica *r, struct time_reading time)
         return;
     if (r->era.entered < highest && highest < BALLOT_COUNTER_MAX)
         (void)enter(r, highest, time.now_us); /* the next probe tries again */
-    else if (time.basis == TIME_MAJORITY && replica_now_us(r) >= r->era.next_us &&
+    else if (time.basis == TIME_MAJORITY && !time.is_provisional &&
+             replica_now_us(r) >= r->era.next_us &&
              ballot_time_us(floor) > time.latest_us + BALLOT_LEAD_MAX_US &&
              floor < BALLOT_COUNTER_MAX - BALLOT_ERA_LEN)
         begin_next(r, floor, time.now_us);

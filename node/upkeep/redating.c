@@ -80,7 +80,8 @@ int redating_step(struct redating *r, struct bg_step *step)
 
     follow_era(r);
     step->pause_us = IDLE_US;
-    if (r->n_passes == 0 || time.basis == TIME_OWN_CLOCK || !replica_votes(r->replica))
+    if (r->n_passes == 0 || time.basis == TIME_OWN_CLOCK || time.is_provisional ||
+        !replica_votes(r->replica))
         return BG_IDLE;
     step->pause_us = PASS_PAUSE_US;
     if (r->keys.len > 0) {

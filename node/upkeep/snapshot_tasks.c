@@ -277,6 +277,15 @@ static int take_unless_tried(struct snapshot_tasks *st, enum tier tier, uint64_t
     return err == -EEXIST ? BG_IDLE : err;
 }
 
+/* A snapshot by clocks that are behind would evict one that has the right date. */
+static enum tier find_due_locked(const struct snapshot_tasks *st, struct time_reading time)
+{
+    enum tier due = tiers_due(&st->catalog, time.now_us);
+    bool may_be_behind = time.is_provisional || time_is_disputed(time);
+
+    return may_be_behind && tier_has_later(&st->catalog, due, time.now_us) ? TIER_MANUAL : due;
+}
+
 int snapshot_tasks_schedule(struct snapshot_tasks *st, struct waiter *w, struct bg_step *step)
 {
     struct time_reading time = cluster_now(st->opts.cluster);
@@ -290,7 +299,7 @@ int snapshot_tasks_schedule(struct snapshot_tasks *st, struct waiter *w, struct 
     step->pause_us = RETRY_US;
     pthread_mutex_lock(&st->lock);
     expired = tiers_expired(&st->catalog, time.now_us) != NULL;
-    due = tiers_due(&st->catalog, time.now_us);
+    due = find_due_locked(st, time);
     follow_attempts_locked(st, time.now_us);
     pthread_mutex_unlock(&st->lock);
     if (expired)

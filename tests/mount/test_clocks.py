@@ -101,6 +101,21 @@ with Claims() as t, ClockCluster() as c:
         assert is_dated_right("restarted", lambda: put("restarted"), slack_s=0.001)
         eq(version("restarted")[0], 0)
 
+    with t.claim("a start in the past lets no stale writer overwrite, and its correction expires no key early"):
+        stale = {"If-Unmodified-Since": email.utils.formatdate(time.time() - 60, usegmt=True)}
+        c.kill9()
+        for i in c.nodes():
+            c.clocks.set(f"node-{i}", -YEAR)
+        c.start()
+        c.set_all(-YEAR)
+        eq(c.http("PUT", "/kv/restarted", b"lost", stale).status, 412)
+        first = c.http("PUT", f"/kv/session?ttl={HOUR}", b"value").headers["ETag"]
+        c.set_all(0)
+        wait_until(lambda: c.http("HEAD", "/kv/session").headers.get("ETag") != first, 30, "the key seems due")
+        eq(c.http("GET", "/kv/session").body, b"value")
+        eq(c.http("PUT", "/kv/restarted", b"lost", stale).status, 412)
+        eq(version("session")[0], 0)
+
     with t.claim("after all clocks were a year ahead, new writes get present dates, also from the running mount"):
         c.set_all(YEAR)
         for key in "postdated", "deleted":
@@ -112,7 +127,7 @@ with Claims() as t, ClockCluster() as c:
         c.kill9()
         for i in c.nodes():
             c.clocks.set(f"node-{i}", 0)
-        c.start()
+        c.start(extra=["--clock-wait", "1"])
         m.wait_alive(*c.nodes())
         wait_until(lambda: is_dated_right("new", lambda: put("new")), 30, "a PUT is dated right")
         wait_until(lambda: is_dated_right("file", lambda: (m.path / "file").write_bytes(b"back")), 60, "a file too")

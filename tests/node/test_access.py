@@ -177,7 +177,7 @@ def check(row, allowed, status_for):
 
 ROUTES = set(re.findall(r'\{"(/[^"]*)",', (ROOT / "node/routes/service.c").read_text()))
 
-with Claims() as t, TokenCluster(base_port=BASE, store="memory", args=PUBLIC) as c:
+with Claims() as t, TokenCluster(base_port=BASE, store="memory", args=[*PUBLIC, "--clock-wait", "1"]) as c:
     with t.claim("the table has every route, message kind and flag"):
         eq({route_of(line) for line, _ in REQUESTS + NODE_REQUESTS} | {"/replica"}, ROUTES)
         eq({kind for kind, *_ in MESSAGES}, set(wire.KINDS))

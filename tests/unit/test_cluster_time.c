@@ -6,6 +6,7 @@
 
 #include <cmocka.h>
 
+#include "common/client/register/expiry.h"
 #include "common/client/round/op.h"
 #include "tests/lib/sim/sim.h"
 
@@ -120,6 +121,37 @@ static void ballots_have_the_present_time_in_the_era_last_seen(void **state)
     assert_int_equal(b.counter / 2, (BALLOT_ERA_LEN + f->true_us) / 2);
 }
 
+static struct time_reading hear_all(struct fixture *f, uint64_t wall_us)
+{
+    for (unsigned i = 0; i < 3; i++)
+        hear(f, i, wall_us, 0);
+    return client_time(f->cl->client);
+}
+
+static void a_ttl_outlasts_the_correction_of_clocks_that_jumped_back(void **state)
+{
+    struct fixture *f = *state;
+    struct time_reading now = hear_all(f, f->true_us);
+    int64_t before_ns = expiry_after(now, 100000), behind_ns, after_ns;
+
+    cluster_time_set_wait(health_time(f->cl->health), CLOCK_WAIT_DEFAULT_US);
+    assert_false(hear_all(f, f->true_us).is_provisional);
+    now = hear_all(f, f->true_us - HOUR_US);
+    assert_true(now.is_provisional);
+    behind_ns = expiry_after(now, 100000);
+    assert_false(expiry_is_marked(behind_ns));
+
+    (void)hear_all(f, f->true_us - HOUR_US / 2);
+    now = hear_all(f, f->true_us);
+    after_ns = expiry_after(now, 100000);
+    now.reached_us += 40 * SECOND_US;
+    assert_in_range(expiry_postponement_ms(behind_ns, now), 60000, 60002);
+    now.reached_us += 61 * SECOND_US;
+    assert_int_equal(expiry_postponement_ms(behind_ns, now), 0);
+    assert_int_equal(expiry_postponement_ms(before_ns, now), 0);
+    assert_int_equal(expiry_postponement_ms(after_ns, now), 0);
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
 int main(void)
@@ -130,6 +162,7 @@ int main(void)
         TEST(a_slow_response_does_not_set_the_time_back),
         TEST(a_client_whose_clock_is_set_back_becomes_a_new_proposer),
         TEST(ballots_have_the_present_time_in_the_era_last_seen),
+        TEST(a_ttl_outlasts_the_correction_of_clocks_that_jumped_back),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

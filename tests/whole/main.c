@@ -211,8 +211,6 @@ static void declare_counters(void)
         tally_add(TOPIC_MODE, mode_names[i], 0);
     for (unsigned i = 0; i < N_GUARANTEES; i++)
         tally_add(TOPIC_CHECK, guarantee_names[i], 0);
-    for (unsigned i = 0; i < N_KNOWN_BUGS; i++)
-        tally_add(TOPIC_KNOWN_BUG, known_bug_names[i], 0);
 }
 
 static void prepare(const char *path)

@@ -163,16 +163,21 @@ static void remove_snapshots(void)
 }
 
 /*
- * Nodes keep a silent mount's blocks for days, unless they restart. And only a mount that uses
- * locks removes those of dead mounts.
+ * Nodes keep a silent mount's blocks for days, unless they restart. The source of an abandoned
+ * rename waits for the scrub. And only a mount that uses locks removes those of dead mounts.
  */
 static void check_leftovers(struct program *p)
 {
+    bool restarts = world.n_abandoned > 0;
     struct descriptor d;
 
     remove_snapshots();
     unmount_checker(p);
-    for (struct node *n = world.nodes; world.n_abandoned > 0 && n < world.nodes + NODES_MAX; n++) {
+    if (disks_have_intents()) {
+        world.scrub_period_s = world.tombstone_age_s = world.clock_wait_s = 15;
+        restarts = true;
+    }
+    for (struct node *n = world.nodes; restarts && n < world.nodes + NODES_MAX; n++) {
         if (n->role == NODE_MEMBER) {
             node_stop(n);
             node_start(n);

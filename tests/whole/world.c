@@ -150,6 +150,7 @@ static void draw_settings(void)
     world.tombstone_age_s =
         world.spares_majority && !faults_include(DELAYS_LONG) && chance(700) ? 12 : 0;
     world.scrub_period_s = faults_include(DAMAGES_DATA) || chance(100) ? 15 : 0;
+    world.clock_wait_s = faults_include(SKEWS_CLOCKS) && chance(300) ? 1 : 0;
     tally_add(TOPIC_WORLD, "tokens", world.has_tokens);
     tally_add(TOPIC_WORLD, "short leases", has_short_leases);
     tally_add(TOPIC_WORLD, "short-lived tombstones", world.tombstone_age_s != 0);
@@ -174,4 +175,10 @@ void world_draw(void)
           (unsigned)(world.duration_us / VT_S), world.spares_majority ? ", on one at a time" : "",
           world.value_len_max, world.timeout_s, (unsigned)net_weather.delay_us, world.block_lease_s,
           world.tombstone_age_s);
+}
+
+bool world_may_trust_wrong_time(uint64_t since_us)
+{
+    return episode_touches(&world.clocks_ahead, since_us) ||
+           (world.clock_wait_s != 0 && episode_touches(&world.clocks_behind, since_us));
 }

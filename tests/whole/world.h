@@ -99,7 +99,7 @@ struct world {
     uint64_t sync_us;
     size_t value_len_max;
     unsigned timeout_s;
-    unsigned block_lease_s, tombstone_age_s, scrub_period_s; /* 0: the default */
+    unsigned block_lease_s, tombstone_age_s, scrub_period_s, clock_wait_s; /* 0: the default */
     bool has_tokens;
 
     enum phase phase;
@@ -110,7 +110,7 @@ struct world {
     struct area areas[SEATS_MAX + 1]; /* the first is the shared one */
     struct episode outage;            /* some keys may lack a quorum */
     struct episode full, slow_node, clocks_ahead, clocks_behind;
-    bool has_had_wrong_clock; /* any node, even alone */
+    uint64_t node_started_us; /* most recently */
     unsigned n_faults;        /* running */
     unsigned n_abandoned;     /* sessions that ended without telling the nodes */
 };
@@ -134,5 +134,7 @@ static inline bool mode_is_write_behind(enum mode m)
 {
     return m == MODE_WRITEBEHIND || m == MODE_EXCLUSIVE_WRITEBEHIND;
 }
+/* True if most clocks were ahead since then, or behind with too short a --clock-wait. */
+bool world_may_trust_wrong_time(uint64_t since_us);
 
 #endif

@@ -21,6 +21,11 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
     }
     if (!expiry_is_due(cur->expires_ns, now) || !key_rules(key_class_of(next->key))->expires)
         return NOT_DUE;
+    next->ttl_ms = expiry_postponement_ms(cur->expires_ns, now);
+    if (next->ttl_ms > 0) {
+        next->same_value = true;
+        return 0;
+    }
     if (marker_is_moving(next->key, cur)) /* it holds the state of that move */
         return -EBUSY;
     next->rec = (struct record){.flags = RECORD_TOMBSTONE, .mtime_ns = cur->expires_ns};

@@ -24,13 +24,16 @@ struct node_clock {
 struct cluster_time {
     clock_skew_fn *on_skew;
     void *on_skew_arg;
+    uint64_t wait_us;
     pthread_mutex_t lock; /* guards the rest */
     struct node_clock *nodes;
     int64_t *sorted; /* scratch space */
     unsigned n_nodes;
     enum time_basis basis;
     int64_t reached_us, latest_us; /* offsets from the local monotonic clock */
-    bool skewed;                   /* the state last reported to on_skew() */
+    uint64_t provisional_until_us; /* monotonic */
+    struct time_correction correction;
+    bool skewed; /* the state last reported to on_skew() */
 };
 
 struct cluster_time *cluster_time_new(void)
@@ -56,6 +59,11 @@ void cluster_time_watch(struct cluster_time *t, clock_skew_fn *fn, void *arg)
 {
     t->on_skew = fn;
     t->on_skew_arg = arg;
+}
+
+void cluster_time_set_wait(struct cluster_time *t, uint64_t wait_us)
+{
+    t->wait_us = wait_us;
 }
 
 static int64_t offset_of(uint64_t wall_us, uint64_t mono_us)
@@ -109,11 +117,22 @@ static int compare_offsets(const void *a, const void *b)
            (*(const int64_t *)a < *(const int64_t *)b);
 }
 
+static void note_jump_locked(struct cluster_time *t, int64_t jump_us, uint64_t mono_us)
+{
+    if (t->basis == TIME_OWN_CLOCK || jump_us < -CLOCK_SKEW_WARNING_US) {
+        t->provisional_until_us = mono_us + t->wait_us;
+        t->correction = (struct time_correction){0};
+    } else if (jump_us > CLOCK_SKEW_WARNING_US && mono_us < t->provisional_until_us) {
+        t->correction.len_us += (uint64_t)jump_us;
+        t->correction.middle_us = time_at(mono_us, t->latest_us + jump_us / 2);
+    }
+}
+
 /*
  * Whichever majority has reported, reached_us is at most the median of all clocks, and latest_us is
  * at least the median. So no node sees another process's ballots as dated in the future.
  */
-static void elect_locked(struct cluster_time *t, const struct layout *l)
+static void elect_locked(struct cluster_time *t, const struct layout *l, uint64_t mono_us)
 {
     unsigned n = 0, majority = layout_n_members(l) / 2 + 1;
     enum time_basis basis = TIME_MAJORITY;
@@ -127,6 +146,7 @@ static void elect_locked(struct cluster_time *t, const struct layout *l)
     if (n < majority)
         return;
     qsort(t->sorted, n, sizeof(*t->sorted), compare_offsets);
+    note_jump_locked(t, t->sorted[majority - 1] - t->latest_us, mono_us);
     t->basis = basis;
     t->reached_us = t->sorted[n - majority];
     t->latest_us = t->sorted[majority - 1];
@@ -138,7 +158,7 @@ void cluster_time_note(struct cluster_time *t, struct clock *own, const struct l
     pthread_mutex_lock(&t->lock);
     if (node < l->n_nodes && (l->n_nodes <= t->n_nodes || grow_locked(t, l->n_nodes))) {
         estimate(&t->nodes[node], own, sample);
-        elect_locked(t, l);
+        elect_locked(t, l, sample.received_us);
     }
     pthread_mutex_unlock(&t->lock);
     (void)cluster_time_read(t, own); /* an idle process reports its skew too */
@@ -166,6 +186,8 @@ struct time_reading cluster_time_read(struct cluster_time *t, struct clock *own)
         r.skew_us = offset_of(r.now_us, mono_us) - t->reached_us;
         r.reached_us = time_at(mono_us, t->reached_us);
         r.latest_us = time_at(mono_us, t->latest_us);
+        r.is_provisional = mono_us < t->provisional_until_us;
+        r.correction = t->correction;
     }
     if (llabs(r.skew_us) > OWN_CLOCK_TOLERANCE_US)
         r.now_us = r.reached_us;

@@ -12,6 +12,8 @@
 
 /* A clock that is off by this much is reported. */
 #define CLOCK_SKEW_WARNING_US 2000000
+/* How long NTP gets to correct clocks that may be behind. */
+#define CLOCK_WAIT_DEFAULT_US (600 * UINT64_C(1000000))
 
 struct cluster_time;
 
@@ -21,13 +23,28 @@ enum time_basis {
     TIME_MAJORITY,
 };
 
+/* The forward jumps of a provisional time. */
+struct time_correction {
+    uint64_t len_us;    /* of all together; 0: there was none */
+    uint64_t middle_us; /* of the last: what is dated earlier was dated before it */
+};
+
 struct time_reading {
     enum time_basis basis;
     uint64_t now_us;
     uint64_t reached_us; /* a majority of the clocks show at least this; 0 with TIME_OWN_CLOCK */
     uint64_t latest_us;  /* a majority of the clocks show no more than this */
     int64_t skew_us;     /* the local wall clock minus reached_us */
+    /* The clocks may be behind: they have been known only briefly, or have just jumped back. */
+    bool is_provisional;
+    struct time_correction correction;
 };
+
+/* True if the clocks that are known leave the majority's time open. */
+static inline bool time_is_disputed(struct time_reading t)
+{
+    return t.latest_us - t.reached_us > CLOCK_SKEW_WARNING_US;
+}
 
 /* A node's wall time from a HELLO. sent_us and received_us are on the local monotonic clock. */
 struct clock_sample {
@@ -45,6 +62,8 @@ void cluster_time_free(struct cluster_time *t);
 typedef void clock_skew_fn(void *arg, int64_t skew_us);
 /* Sets that callback. Call this before other threads use t. */
 void cluster_time_watch(struct cluster_time *t, clock_skew_fn *fn, void *arg);
+/* Sets for how long the time is provisional; at first, not at all. Likewise. */
+void cluster_time_set_wait(struct cluster_time *t, uint64_t wait_us);
 
 /* Records a sample, unless memory runs out. Only the members of l count towards the majority. */
 void cluster_time_note(struct cluster_time *t, struct clock *own, const struct layout *l,

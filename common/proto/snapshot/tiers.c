@@ -57,6 +57,14 @@ enum tier tiers_due(const struct catalog *c, uint64_t now_us)
     return TIER_MANUAL;
 }
 
+bool tier_has_later(const struct catalog *c, enum tier t, uint64_t now_us)
+{
+    for (unsigned i = 0; i < c->n; i++)
+        if (c->snaps[i].tier == t && c->snaps[i].time_us > now_us)
+            return true;
+    return false;
+}
+
 /* Returns when the tier's next snapshot is due, or was. A wrong clock may have dated some ahead. */
 static uint64_t due_us(const struct catalog *c, enum tier t, uint64_t now_us)
 {

@@ -26,6 +26,8 @@ enum tier tier_of_name(struct span name);
 
 /* Returns a tier that lacks the snapshot of its present period; TIER_MANUAL: none does. */
 enum tier tiers_due(const struct catalog *c, uint64_t now_us);
+/* True if the tier has a snapshot that is dated later, so that one of the two dates is wrong. */
+bool tier_has_later(const struct catalog *c, enum tier t, uint64_t now_us);
 /* Returns for how long the schedule has waited for a complete snapshot; 0: it does not. */
 uint64_t tiers_overdue_us(const struct catalog *c, uint64_t now_us);
 /* Returns a snapshot that was abandoned, or is the oldest of too many in its tier; or NULL. */

@@ -12,8 +12,8 @@ S3_OFFSET = 50  # from a process's own port
 N_SPARES = 2  # machines for nodes that are added
 GATE = 0  # the gateway's number among the processes of the cluster
 # Short enough to scrub, drop tombstones and collect blocks during a run; tombstones still outlive any message under way.
-REPAIR_OPTIONS = ("--scrub-period", "5", "--tombstone-age", "15", "--block-lease", "4")
-REPAIRS = "--scrub-period" in subprocess.run([KVNODE, "--help"], capture_output=True, text=True, check=False).stdout
+REPAIR_OPTIONS = ("--scrub-period", "5", "--tombstone-age", "15", "--block-lease", "4", "--clock-wait", "1")
+REPAIRS = "--clock-wait" in subprocess.run([KVNODE, "--help"], capture_output=True, text=True, check=False).stdout
 
 
 class World(Cluster):

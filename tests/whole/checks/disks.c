@@ -3,6 +3,7 @@
 
 #include "common/base/log.h"
 #include "common/proto/key_class.h"
+#include "common/proto/rename_note.h"
 #include "common/proto/record.h"
 #include "tests/whole/checks/verdict.h"
 #include "tests/whole/machines/disk.h"
@@ -146,6 +147,18 @@ void await_dead_locks_gone(void)
             return;
         REQUIRE(NO_LEFTOVERS, vt_now() < until_us, "%s", why.msg);
     }
+}
+
+static const char *check_intent(const struct layout *l, const struct node *n, struct span key,
+                                const struct record *rec)
+{
+    (void)l, (void)n, (void)key;
+    return notes_count(rec->notes, NOTE_INTENT) > 0 ? "has an intent" : NULL;
+}
+
+bool disks_have_intents(void)
+{
+    return !check_keys(NULL, check_intent, &(struct err){0});
 }
 
 static const char *check_absent(const struct layout *l, const struct node *n, struct span key,

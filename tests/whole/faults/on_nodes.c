@@ -230,7 +230,6 @@ bool set_node_clock(void)
     trace(TRACE_CALLS, "FAULT: the clock of %s is %lld s ahead", m->name,
           (long long)(m->wall_offset_us / (int64_t)VT_S));
     n_wrong++;
-    world.has_had_wrong_clock |= m->wall_offset_us < 0;
     if (may_be_majority) {
         episode_begin(&world.clocks_ahead);
         episode_begin(&world.clocks_behind);

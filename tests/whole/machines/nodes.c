@@ -122,7 +122,8 @@ void node_start(struct node *n)
     struct buf options = {0};
 
     assert(n->process == NULL);
-    world.has_had_wrong_clock |= n->machine->wall_offset_us != 0;
+    world.node_started_us = vt_now();
+    add_option(&options, "clock-wait", world.clock_wait_s);
     add_option(&options, "block-lease", world.block_lease_s);
     add_option(&options, "tombstone-age", world.tombstone_age_s);
     add_option(&options, "scrub-period", world.scrub_period_s);

@@ -32,7 +32,6 @@ static const char *const titles[N_TOPICS] = {
     [TOPIC_ERROR] = "documented errors",
     [TOPIC_EVENT] = "log events",
     [TOPIC_TRANSITION] = "transitions of state machines",
-    [TOPIC_KNOWN_BUG] = "known bugs",
 };
 
 void tally_open(void)

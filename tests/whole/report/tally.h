@@ -15,7 +15,6 @@ enum topic {
     TOPIC_ERROR,      /* that a call was allowed to return */
     TOPIC_EVENT,      /* of the product's log */
     TOPIC_TRANSITION, /* of its state machines */
-    TOPIC_KNOWN_BUG,
     N_TOPICS,
 };
 

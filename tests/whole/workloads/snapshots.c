@@ -109,11 +109,7 @@ static void check_schedule(const struct catalog *c, struct program *client)
         &r);
 
     net_response_fini(&r);
-    if (episode_touches(&world.clocks_ahead, 0))
-        return;
-    if (err == -ENOENT && world.has_had_wrong_clock)
-        meet_known_bug(BUG_WRONG_CLOCK_EVICTS_SNAPSHOT);
-    else
+    if (!world_may_trust_wrong_time(0))
         REQUIRE(SNAPSHOTS, err == 0, "the scheduled snapshot is lost");
 }
 

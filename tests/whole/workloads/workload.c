@@ -13,7 +13,7 @@
 
 static const struct workload *const table[] = {
     &appends, &overwrites, &replacements, &patches, &file_moves, &directory_moves, &links,   &races,
-    &locks,   &swaps,      &creations,    &expiry,  &quotas,     &snapshots,       &backups,
+    &locks,   &swaps,      &creations,    &expiry,  &quotas,     &snapshots,       &backups, &dates,
 };
 
 #define N_WORKLOADS (sizeof(table) / sizeof(table[0]))
@@ -46,9 +46,11 @@ void workloads_draw(void)
 {
     lingering = chance(250) ? 0 : (unsigned)draw_between(200, 900);
     for (unsigned i = 0; i < N_WORKLOADS; i++) {
-        bool depends_on_clocks = table[i] == &snapshots || table[i] == &expiry;
+        bool depends_on_clocks =
+            table[i] == &snapshots || table[i] == &expiry || table[i] == &dates;
 
-        tally_add(TOPIC_WORKLOAD, table[i]->name, 0);
+        if (table[i]->step_on_mount != NULL || table[i]->step_over_http != NULL)
+            tally_add(TOPIC_WORKLOAD, table[i]->name, 0);
         if (i >= N_MAIN && chance(depends_on_clocks && faults_include(SKEWS_CLOCKS) ? 500 : 100))
             world.workloads |= 1U << i;
         if (table[i] == &locks && faults_include(DELAYS_LONG) && chance(150))

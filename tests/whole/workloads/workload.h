@@ -30,7 +30,8 @@ struct workload {
 };
 
 extern const struct workload overwrites, replacements, patches, appends, file_moves,
-    directory_moves, links, races, locks, swaps, creations, expiry, quotas, snapshots, backups;
+    directory_moves, links, races, locks, swaps, creations, expiry, dates, quotas, snapshots,
+    backups;
 
 /* Sets world.workloads. */
 void workloads_draw(void);
