@@ -16,7 +16,7 @@ full=(clang libclang-rt-dev llvm clang-format clang-tidy shellcheck flake8 mypy 
       bash-completion man-db systemd awscli rclone restic prometheus mkdocs mkdocs-material cmark-gfm
       python3-pip fonts-dejavu-core
       postgresql mariadb-server-core nginx e2fsprogs python3-lmdb python3-psycopg2 python3-pymysql python3-redis)
-soak=(mmdebstrap debian-archive-keyring qemu-system-x86 busybox-static cpio kmod xfsprogs
+soak=(mmdebstrap debian-archive-keyring qemu-system-x86 qemu-user busybox-static cpio kmod xfsprogs
       podman runc netavark aardvark-dns iptables docker-compose build-essential debhelper lintian systemd-container)
 services=(redis-server prometheus postgresql nginx) # that these packages start; the tests run their own
 programs=(cc meson ninja pkg-config curl fusermount3 pgrep pidwait findmnt)
