@@ -50,6 +50,7 @@
 
 #include "common/base/log.h"
 #include "common/base/process.h"
+#include "common/host/budgets.h"
 #include "common/io/spool.h"
 #include "common/transport/transport_http.h"
 #include "node/backing.h"
@@ -73,7 +74,6 @@
 #define GATEWAY_WAIT_MS 2000u /* for nodes to report their ring */
 #define IMBALANCE_MAX 1.4
 #define WATCHERS_SHARE 4u /* 1/4 of the connections may watch changes */
-#define BODY_MEMORY (256ull << 20)
 #define N_WORKERS 8u      /* how many large values are written or synced at a time */
 /* Set for a restart by the node itself: the options for a single start no longer apply. */
 #define LOSS_SPENT_ENV "KVNODE_DATA_LOSS_SPENT"
@@ -495,7 +495,7 @@ static int open_server(struct node *n, struct err *err)
         if (r != 0)
             return err_set(err, r, "cannot start the thread of the watchers: %s", strerror(-r));
     }
-    n->service.memory.max = BODY_MEMORY;
+    n->service.memory.max = memory_budget(MEMORY_BODIES);
     r = server_open(&opts, &n->server, err);
     if (r != 0)
         return r;

@@ -224,7 +224,8 @@ static const struct cli_option storage[] = {
      .bits = NOT_FOR_GATEWAYS, .preset = "always", .choices = "always everysec never",
      .help = "When to sync writes to disk. With `everysec` or `never`, a "
              "[power loss](operating.md#power-loss) can lose recent, acknowledged writes."},
-    {.name = "cache-size", .value = "SIZE", .set = set_cache_size, .fallback = "`32M`",
+    {.name = "cache-size", .value = "SIZE", .set = set_cache_size,
+     .fallback = "`32M`, or less on a [small machine](hardware.md#small-machines)",
      .help = "[Memory](hardware.md#memory-and-index) for RocksDB's cache; at least `8M`."},
     {.name = "spin-down", FLAG(spin_down),
      .help = "Leave an idle disk alone, so that it [can sleep](hardware.md#letting-disks-sleep). "

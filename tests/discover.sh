@@ -24,6 +24,6 @@ done | xargs -r awk '
     /^#include "tests\/lib\/testbed\/(mounts|testbed[a-z_]*)\.h/ { kind = "testbed" }
     /^#include "csi\// { kind = "csi" }
     /^(def test_|class Test)/ { kind = "pytest" }
-    /^[a-z]/ && match($0, /__wrap_[A-Za-z0-9_]+/) { add(substr($0, RSTART + 7, RLENGTH - 7)) }
+    /^[A-Za-z]/ && match($0, /__wrap_[A-Za-z0-9_]+/) { add(substr($0, RSTART + 7, RLENGTH - 7)) }
     /^REPLACES\(/ { add(substr($0, 10, index($0, ")") - 10)) }
     END { flush() }'

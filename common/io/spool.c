@@ -14,12 +14,11 @@
 
 #include "common/base/limits.h"
 #include "common/base/log.h"
+#include "common/host/budgets.h"
 
 /* Space that is left free for others: LEAVE_MAX or, on small disks, a fraction of their size. */
 #define LEAVE_MAX (128u << 20)
 #define LEAVE_PART 8u
-/* Memory of blobs that should have been files: the parts of a 256 MiB upload, and their join. */
-#define FALLBACK_MAX (512u << 20)
 #define PASS_ALIGN ((size_t)64 << 10) /* a multiple of any page */
 
 static const char *spool_dir;
@@ -236,7 +235,7 @@ int spool_new_file(size_t cap, struct blob **out)
 
     if (err == 0)
         return 0;
-    data = atomic_fetch_add(&fallback_bytes, cap) + cap <= FALLBACK_MAX ? malloc(cap) : NULL;
+    data = atomic_fetch_add(&fallback_bytes, cap) + cap <= memory_budget(MEMORY_SPOOL) ? malloc(cap) : NULL;
     b = data != NULL ? blob_borrow(data, cap, free_fallback, NULL) : NULL;
     if (b == NULL) {
         free_fallback(NULL, data, cap);

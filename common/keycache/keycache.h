@@ -15,7 +15,6 @@
 #include "common/client/listing/feed.h"
 #include "common/client/move/move.h"
 
-#define KEYCACHE_CLEAN_BYTES_MAX ((size_t)64 << 20)
 #define KEYCACHE_UNSTORED_BYTES_MAX ((size_t)24 << 20) /* a larger change is not deferred */
 #define KEYCACHE_UNSTORED_KEYS_MAX 4096U
 #define KEYCACHE_CONFLICTS_KEPT 100U

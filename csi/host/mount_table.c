@@ -1,4 +1,4 @@
-/* mount_table.c - parses /proc/PID/mountinfo, whose format proc(5) describes. */
+/* mount_table.c - finds the plugin's mounts in /proc/PID/mountinfo. */
 #include "csi/host/mount_table.h"
 
 #include <errno.h>
@@ -6,10 +6,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/sysmacros.h>
 #include <unistd.h>
 
-#include "common/base/text.h"
+#include "common/host/mountinfo.h"
 
 static const struct {
     const char *type, *prefix;
@@ -24,41 +23,20 @@ const char *mount_role_prefix(enum mount_role role)
     return roles[role].prefix;
 }
 
-static const char *take_field(char **rest, const char *separator)
-{
-    return *rest != NULL ? strsep(rest, separator) : "";
-}
-
-static bool take_number(char **rest, const char *separator, uint64_t *out)
-{
-    return text_number(span_str(take_field(rest, separator)), UINT32_MAX, out);
-}
-
 static int parse_line(char *line, struct mount_entry *out)
 {
-    const char *type, *source;
-    uint64_t high, low;
+    struct mountinfo m;
 
-    if (!take_number(&line, " ", &out->id) || !take_number(&line, " ", &out->parent_id) ||
-        !take_number(&line, ":", &high) || !take_number(&line, " ", &low))
+    if (mountinfo_parse(line, &m) < 0)
         return -EBADMSG;
-    out->device = makedev(high, low);
-    out->root = take_field(&line, " ");
-    out->path = take_field(&line, " ");
-    while (line != NULL && strcmp(take_field(&line, " "), "-") != 0)
-        continue;
-    if (line == NULL)
-        return -EBADMSG;
-    type = take_field(&line, " ");
-    source = take_field(&line, " ");
-    out->role = ROLE_FOREIGN;
-    out->name = "";
+    *out = (struct mount_entry){m.id, m.parent_id, m.device, m.root, m.path, ROLE_FOREIGN, ""};
     for (enum mount_role role = ROLE_VOLUME; role <= ROLE_GUARD_RO; role++) {
         size_t len = strlen(roles[role].prefix);
 
-        if (strcmp(type, roles[role].type) == 0 && strncmp(source, roles[role].prefix, len) == 0) {
+        if (strcmp(m.type, roles[role].type) == 0 &&
+            strncmp(m.source, roles[role].prefix, len) == 0) {
             out->role = role;
-            out->name = source + len;
+            out->name = m.source + len;
         }
     }
     return 0;

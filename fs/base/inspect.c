@@ -15,6 +15,7 @@
 #include <unistd.h>
 
 #include "common/base/hash.h"
+#include "common/host/mountinfo.h"
 
 #define FDS_LOOKED_AT_MAX 64u
 #define RUNNING_TRIES 200u /* while the thread has sent its request, but is not asleep yet */
@@ -85,14 +86,14 @@ static uint64_t field(const char *text, const char *label, int base)
 static bool is_mount_of(pid_t thread, uint64_t mount_id, dev_t device)
 {
     FILE *f = open_proc(thread, "mountinfo");
-    char *line = NULL, *at = NULL, name[32];
+    struct mountinfo m = {0};
+    char *line = NULL;
     bool found = false;
     size_t cap = 0;
 
-    (void)snprintf(name, sizeof(name), " %u:%u ", major(device), minor(device));
-    while (f != NULL && !found && getline(&line, &cap, f) > 0) /* "ID PARENT DEVICE ..." */
-        found = strtoull(line, &at, 10) == mount_id;
-    found = !found || strstr(at, name) != NULL;
+    while (f != NULL && !found && getline(&line, &cap, f) > 0)
+        found = mountinfo_parse(line, &m) == 0 && m.id == mount_id;
+    found = !found || m.device == device;
     free(line);
     if (f != NULL)
         (void)fclose(f);
@@ -255,6 +256,36 @@ static enum syscall_class by_path_unless(bool by_descriptor)
     return by_descriptor ? SYSCALL_BY_DESCRIPTOR : SYSCALL_BY_PATH;
 }
 
+/* On a 32-bit architecture, libc uses later calls that have wider arguments. */
+static enum syscall_class classify_widened(long number, const uint64_t args[6])
+{
+    switch (number) {
+#ifdef SYS_stat64
+    case SYS_stat64:
+    case SYS_lstat64:
+    case SYS_truncate64:
+        return SYSCALL_BY_PATH;
+    case SYS_fstat64:
+    case SYS_ftruncate64:
+        return SYSCALL_BY_DESCRIPTOR;
+    case SYS_fstatat64:
+        return by_path_unless(args[3] & AT_EMPTY_PATH);
+    case SYS_utimensat_time64:
+        return by_path_unless(args[1] == 0 || (args[3] & AT_EMPTY_PATH));
+#endif
+#ifdef SYS_chown32
+    case SYS_chown32:
+    case SYS_lchown32:
+        return SYSCALL_BY_PATH;
+    case SYS_fchown32:
+        return SYSCALL_BY_DESCRIPTOR;
+#endif
+    default:
+        (void)args;
+        return SYSCALL_UNKNOWN;
+    }
+}
+
 static enum syscall_class classify(long number, const uint64_t args[6])
 {
     switch (number) {
@@ -328,7 +359,7 @@ static enum syscall_class classify(long number, const uint64_t args[6])
     case SYS_fremovexattr:
         return SYSCALL_BY_DESCRIPTOR;
     default:
-        return SYSCALL_UNKNOWN;
+        return classify_widened(number, args);
     }
 }
 
@@ -337,6 +368,17 @@ struct syscall {
     uint64_t args[8]; /* and the stack pointer, and the program counter */
 };
 
+/* True under an emulator such as qemu-user, where /proc has another architecture's numbers. */
+static bool has_foreign_numbers(void)
+{
+    static _Atomic enum { UNCHECKED, NATIVE, FOREIGN } numbers;
+    char text[32];
+
+    if (numbers == UNCHECKED && read_proc(gettid(), "syscall", text, sizeof(text)))
+        numbers = strtol(text, NULL, 10) == SYS_read ? NATIVE : FOREIGN;
+    return numbers == FOREIGN;
+}
+
 static bool read_syscall(pid_t thread, struct syscall *out)
 {
     char text[256] = "running", *at;
@@ -344,7 +386,7 @@ static bool read_syscall(pid_t thread, struct syscall *out)
     for (unsigned i = 0; text[0] == 'r'; i++) {
         if (i > 0)
             (void)nanosleep(&(struct timespec){.tv_nsec = RUNNING_PAUSE_NS}, NULL);
-        if (i == RUNNING_TRIES || !is_visible(thread) ||
+        if (i == RUNNING_TRIES || !is_visible(thread) || has_foreign_numbers() ||
             !read_proc(thread, "syscall", text, sizeof(text)))
             return false;
     }

@@ -4,6 +4,7 @@
 #include <assert.h>
 
 #include "common/base/minmax.h"
+#include "common/host/budgets.h"
 
 /* Fractions of the budget. */
 #define LISTED_SHARE 16U   /* may stay unused beyond the grace period */
@@ -66,7 +67,7 @@ static void schedule_locked(struct inode_table *t)
 
 void budget_init(struct budget *b)
 {
-    *b = (struct budget){.max = BUDGET_DEFAULT_INODES, .wake_us = UINT64_MAX, .period = 1};
+    *b = (struct budget){.max = memory_budget(MEMORY_N_NAMES), .wake_us = UINT64_MAX, .period = 1};
     for (unsigned i = 0; i < N_QUEUES; i++)
         list_init(&b->queues[i]);
 }

@@ -23,7 +23,6 @@
 
 struct inode_table;
 
-#define BUDGET_DEFAULT_INODES 100000U
 #define BUDGET_MIN_INODES 100U
 /* How long a listed inode may wait for its first use, and an offered one for its FORGET. */
 #define BUDGET_GRACE_US 10000000U

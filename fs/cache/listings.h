@@ -14,8 +14,6 @@
 
 struct listings;
 
-#define LISTINGS_BYTES_MAX ((size_t)32 << 20)
-
 /* Registers with cache_set_listener(). inodes: borrowed. */
 int listings_new(struct inode_table *inodes, size_t bytes_max, struct listings **out);
 void listings_free(struct listings *l);

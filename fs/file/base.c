@@ -1,10 +1,10 @@
 /* base.c - the version that an open file rests on, and when it advances to a newer one. */
 #include "fs/file/internal.h"
 
+#include "common/host/budgets.h"
 #include "fs/file/small_values.h"
 
 #define REFRESH_TRIES_MAX 16u
-#define PREFETCH_MEMORY_MAX ((size_t)32 << 20) /* in the bases of all open files */
 
 bool base_is_loaded(const struct base *base)
 {
@@ -151,14 +151,14 @@ static int read_base(struct fs *fs, struct caller *who, struct inode *in, enum r
 
     /* A small file is fetched whole unless it is here already, which saves its reads a round. */
     if (args.want_value && known.meta.size <= prefetch_max &&
-        fs->base_memory < PREFETCH_MEMORY_MAX) {
+        fs->base_memory < memory_budget(MEMORY_PREFETCH)) {
         args.length = CHUNK_SIZE;
         if (known.meta.size <= INLINE_VALUE_MAX)
             cached = small_values_get(fs->small_values, in->id);
         args.held_value =
             known.meta.size <= INLINE_VALUE_MAX ? cached.id : value_in_kernel(fs, in, &known);
     }
-    args.accepts_patched = fs->base_memory < PREFETCH_MEMORY_MAX;
+    args.accepts_patched = fs->base_memory < memory_budget(MEMORY_PREFETCH);
     err = bound_read(fs, who, in, reach, args, &res, &out->found);
     is_cached = err == 0 && cached.id != 0 && cached.id == m->value_id &&
                 pinned_size(cached.bytes) == m->size;
@@ -311,8 +311,8 @@ void file_keep(struct fs *fs, struct inode *in, const struct read_result *conten
     if (is_current)
         inode_keep_xattrs(fs->inodes, in, &now, contents->rec.rec.attrs);
     if (!S_ISREG(now.meta.mode) || !(is_current || now.meta.size == 0) ||
-        !pinned_is_retained(contents->pinned) || fs->base_memory >= PREFETCH_MEMORY_MAX ||
-        file_get(fs, in, &f) < 0)
+        !pinned_is_retained(contents->pinned) ||
+        fs->base_memory >= memory_budget(MEMORY_PREFETCH) || file_get(fs, in, &f) < 0)
         return;
     pthread_mutex_lock(&f->lock);
     if (!file_in_use_locked(f))

@@ -244,6 +244,7 @@ unsigned file_n_queued_locked(const struct file *f); /* the queued batches are t
 /* Appends the ids of the dirty files' inodes but one, each by buf_u64(). 0 or -ENOMEM. */
 int writeback_list_dirty(struct writeback *wb, const struct inode *except, struct buf *ids);
 bool writeback_is_over_budget(const struct writeback *wb);
+bool writeback_is_far_over_budget(const struct writeback *wb);
 bool writeback_has_room_for_pages(const struct writeback *wb);
 enum overwrite_mode writeback_overwrite_mode(const struct writeback *wb);
 int file_flush_locked(struct fs *fs, struct caller *who, struct file *f); /* unlocks */

@@ -7,8 +7,9 @@
 #include <stdlib.h>
 #include <sys/param.h>
 
+#include "common/host/budgets.h"
+
 #define RUN_LEN_MAX ((uint64_t)CHUNK_SIZE) /* no run crosses a multiple of this */
-#define RUNS_MAX 64u
 #define AHEAD_MAX (8 * RUN_LEN_MAX)
 #define SEQUENTIAL_MIN ((uint64_t)128 << 10) /* bytes in sequence that start read-ahead */
 #define REORDER_MAX ((uint64_t)256 << 10)    /* the kernel's requests overtake each other */
@@ -26,6 +27,7 @@ struct run {
 
 struct read_cache {
     struct cluster *cluster;
+    unsigned runs_max;
     pthread_mutex_t lock; /* guards all below, and the runs */
     pthread_cond_t fetched;
     struct list runs; /* least recently used first */
@@ -60,6 +62,7 @@ struct read_cache *read_cache_new(struct cluster *cluster)
     if (c == NULL)
         return NULL;
     c->cluster = cluster;
+    c->runs_max = (unsigned)(memory_budget(MEMORY_READ_AHEAD) / RUN_LEN_MAX);
     pthread_mutex_init(&c->lock, NULL);
     pthread_cond_init(&c->fetched, NULL);
     list_init(&c->runs);
@@ -142,7 +145,7 @@ static struct run *fetch_locked(struct read_cache *c, const void *owner, struct 
         (struct fetch_args){.from = pinned_ref(from), .offset = offset, .length = end - offset};
     list_insert(&c->runs, &r->link);
     c->n_fetching++;
-    if (++c->n_runs > RUNS_MAX) {
+    if (++c->n_runs > c->runs_max) {
         struct run *oldest = container_of(c->runs.next, struct run, link);
 
         assert(oldest != r && !list_empty(&oldest->link));
@@ -175,7 +178,7 @@ static void read_ahead_locked(struct read_cache *c, struct readahead *ra, const 
                               uint64_t end)
 {
     ra->issued = MAX(ra->issued, current->args.offset + current->args.length);
-    while (ra->issued < end && c->n_fetching < RUNS_MAX / 2) {
+    while (ra->issued < end && c->n_fetching < c->runs_max / 2) {
         uint64_t offset = ra->issued;
         struct run *r;
 
@@ -191,7 +194,7 @@ static void read_ahead_locked(struct read_cache *c, struct readahead *ra, const 
 /* Limits a reader's window to its share, so that many readers do not evict each other's runs. */
 static uint64_t window_max_locked(const struct read_cache *c)
 {
-    return RUN_LEN_MAX * MAX(2, (RUNS_MAX - c->n_runs) / 2);
+    return RUN_LEN_MAX * MAX(2, (c->runs_max - c->n_runs) / 2);
 }
 
 static int wait_locked(struct caller *who, const struct run *r)

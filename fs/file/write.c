@@ -274,6 +274,9 @@ int file_write(struct fs *fs, struct caller *who, struct file *f, uint64_t off, 
             err = write_locked(fs, who, f, off, data, append);
         room_note_write_locked(f, start + data.len, err);
         stages_send_locked(f, false);
+        /* Otherwise each file could keep a whole request. The next call reports a failure. */
+        if (err == 0 && writeback_is_far_over_budget(fs->writeback))
+            (void)throttle_locked(fs, who, f);
         writeback_end_write_locked(who, f, err == 0 && append && fills_request(data.len));
     }
     pthread_mutex_unlock(&f->lock);

@@ -8,6 +8,7 @@
 #include <sys/param.h>
 
 #include "common/base/log.h"
+#include "common/host/budgets.h"
 #include "fs/base/inspect.h"
 
 #define TICK_MIN_MS 10u
@@ -41,12 +42,17 @@ struct writeback {
 
 bool writeback_is_over_budget(const struct writeback *wb)
 {
-    return wb->memory >= DIRTY_MOUNT_MAX;
+    return wb->memory >= memory_budget(MEMORY_DIRTY);
+}
+
+bool writeback_is_far_over_budget(const struct writeback *wb)
+{
+    return wb->memory >= 2 * memory_budget(MEMORY_DIRTY);
 }
 
 bool writeback_has_room_for_pages(const struct writeback *wb)
 {
-    return wb->memory < DIRTY_PAGES_MAX;
+    return wb->memory < memory_budget(MEMORY_DIRTY_PAGES);
 }
 
 uint64_t writeback_n_commits(const struct writeback *wb)

@@ -6,9 +6,7 @@
 #include <stdint.h>
 
 #define WRITEBACK_DEFAULT_MS 1000u
-#define DIRTY_FILE_MAX (32u << 20)   /* bytes in memory at which a file's writers wait */
-#define DIRTY_MOUNT_MAX (128u << 20) /* the same for all files together */
-#define DIRTY_PAGES_MAX (512u << 20) /* the same for mapped pages, while nothing can be stored */
+#define DIRTY_FILE_MAX (32u << 20) /* bytes in memory at which a file's writers wait */
 #define QUEUE_FILES_MAX 1024u
 #define QUEUE_MEMORY_MAX (64u << 20)
 

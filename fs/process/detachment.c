@@ -3,10 +3,9 @@
 
 #include <poll.h>
 #include <stdlib.h>
-#include <sys/sysmacros.h>
 
 #include "common/base/log.h"
-#include "common/base/text.h"
+#include "common/host/mountinfo.h"
 
 bool detachment_init(struct detachment *d, const struct mount *m)
 {
@@ -29,20 +28,15 @@ static bool has_changed(FILE *table)
 /* Compares devices, so that a bind mount or a moved mount counts too. False after a read error. */
 static bool is_absent(FILE *table, dev_t device)
 {
-    char wanted[32], *line = NULL;
+    struct mountinfo m;
+    char *line = NULL;
     bool is_found = false;
     size_t cap = 0;
 
-    (void)snprintf(wanted, sizeof(wanted), "%u:%u", major(device), minor(device));
     if (fseek(table, 0, SEEK_SET) < 0)
         return false;
-    while (getline(&line, &cap, table) > 0) { /* read to the end, so stdio keeps no stale lines */
-        struct span rest = span_str(line);
-
-        (void)text_until(&rest, ' '); /* the mount's id */
-        (void)text_until(&rest, ' '); /* its parent's id */
-        is_found |= text_is(text_until(&rest, ' '), wanted);
-    }
+    while (getline(&line, &cap, table) > 0) /* read to the end, so stdio keeps no stale lines */
+        is_found |= mountinfo_parse(line, &m) < 0 || m.device == device;
     free(line);
     return !is_found && feof(table);
 }

@@ -10,6 +10,7 @@
 #include "common/base/limits.h"
 #include "common/cli/help.h"
 #include "common/cli/parser.h"
+#include "common/host/budgets.h"
 #include "common/ring/config.h"
 #include "fs/cache/budget.h"
 #include "fs/base/subtree.h"
@@ -489,7 +490,6 @@ static const struct cli_option writing[] = {
     {0},
 };
 
-_Static_assert(BUDGET_DEFAULT_INODES == 100000, "the preset of max_names");
 _Static_assert(TIMEOUT_DEFAULT_MS == 5000, "the preset of timeout");
 
 static const struct cli_option caching[] = {
@@ -505,7 +505,8 @@ static const struct cli_option caching[] = {
      .details = "With `writebehind` it also applies to file attributes, which may then be this "
                 "old."},
     {.name = "max_names", .value = "N", .set = set_number, U32(max_names),
-     .min = BUDGET_MIN_INODES, .max = INT32_MAX, .preset = "100000",
+     .min = BUDGET_MIN_INODES, .max = INT32_MAX,
+     .fallback = "`100000`, or less on a [small machine](hardware.md#small-machines)",
      .help = "The number of files and directories that [stay cached](../guide/caching.md#memory), "
              "at about 1 KiB each. Only Linux 6.18 and later enforce it."},
     {.name = "read", .value = "quorum|one", .set = set_read, .preset = "quorum",
@@ -525,7 +526,8 @@ static const struct cli_option outages[] = {
              "to this long. Use it for services and databases.",
      .details = "Only a fatal signal ends a waiting call. The value is at least `timeout`."},
     {.name = "max_threads", .value = "N", .set = set_number, U32(max_threads),
-     .min = 1, .max = 16384, .preset = "1024",
+     .min = 1, .max = 16384,
+     .fallback = "`1024`, or less on a [small machine](hardware.md#small-machines)",
      .help = "The number of calls that can wait for the cluster at the same time."},
     {.name = "lock_lease", .value = "SECONDS", .set = set_ms, U32(lock_lease_ms),
      .min = 1, .max = 3600, .fallback = "3 x `timeout`, at least 15",
@@ -655,6 +657,8 @@ int options_parse(int argc, char **argv, struct options *out, struct err *err)
 
     *out = (struct options){.uid = getuid(), .gid = getgid(), .flags = MS_NOSUID | MS_NODEV};
     cli_apply_presets(kvfs_options, out);
+    out->max_names = (unsigned)memory_budget(MEMORY_N_NAMES);
+    out->max_threads = (unsigned)memory_budget(MEMORY_N_THREADS);
     first = parse_flags(argc, argv, out, err);
     if (first < 0)
         return first;

@@ -4,6 +4,7 @@
 #include <assert.h>
 
 #include "common/base/log.h"
+#include "common/host/budgets.h"
 #include "common/io/spool.h"
 #include "common/transport/transport_http.h"
 #include "fs/base/mountpoint.h"
@@ -127,7 +128,7 @@ static int start_keycache(struct server *s)
     struct keycache_opts opts = {.write_behind = s->opts->writebehind,
                                  .tree = buf_span(&s->opts->subdir),
                                  .delay_ms = choose_delay_ms(s->opts),
-                                 .clean_bytes_max = KEYCACHE_CLEAN_BYTES_MAX,
+                                 .clean_bytes_max = memory_budget(MEMORY_KEY_CACHE),
                                  .changed = cache_on_change,
                                  .diverged = feeding_on_diverged,
                                  .arg = fs_inodes(s->mount.fs),

@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "common/base/limits.h"
+#include "common/host/budgets.h"
 #include "fs/core/dirtime.h"
 #include "fs/core/root.h"
 #include "fs/core/subdir.h"
@@ -45,7 +46,7 @@ int fs_new(const struct fs_opts *opts, struct fs **out)
     if (err == 0 && opts->max_names != 0)
         budget_set_max(fs->inodes, opts->max_names);
     if (err == 0 && !opts->nocto)
-        err = listings_new(fs->inodes, LISTINGS_BYTES_MAX, &fs->listings);
+        err = listings_new(fs->inodes, memory_budget(MEMORY_LISTINGS), &fs->listings);
     if (err == 0)
         err = dirtimes_new(fs, &fs->dirtimes);
     fs->walks = walks_new();

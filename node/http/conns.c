@@ -14,6 +14,7 @@
 #include "common/base/bg_task.h"
 #include "common/base/list.h"
 #include "common/base/minmax.h"
+#include "common/host/budgets.h"
 #include "node/http/response.h"
 
 /*
@@ -21,7 +22,6 @@
  * request the task looks how much that is, and returns it to the kernel.
  */
 #define HEAP_LOOK_US 5000000u
-#define HEAP_FREE_MAX (32u << 20)
 
 #define LAST_RESPONSE_US 5000000u /* for the owner of a TLS session to send it */
 #define INACTIVE_US (CONN_INACTIVE_S * UINT64_C(1000000))
@@ -256,7 +256,7 @@ static uint64_t tend_heap(struct conns *cs, uint64_t now)
         return cs->heap_us;
     cs->heap_us = 0;
     atomic_store(&cs->worked, false);
-    if (mallinfo2().fordblks > HEAP_FREE_MAX)
+    if (mallinfo2().fordblks > memory_budget(MEMORY_FREE_HEAP))
         (void)malloc_trim(0);
     return UINT64_MAX;
 }

@@ -16,6 +16,7 @@
 #include <string.h>
 
 #include "common/base/limits.h"
+#include "common/host/budgets.h"
 #include "common/io/relay.h"
 #include "common/proto/attrs/marker.h"
 #include "common/proto/batch_frame.h"
@@ -24,8 +25,6 @@
 
 /* A value in memory of up to this size is copied behind its head, so that both go out together. */
 #define COPY_MAX (128u << 10)
-/* Blocks may exceed the memory budget by this much: uploads that fill it are waiting for them. */
-#define BLOCKS_RESERVE (64u << 20)
 
 /* --- POST /replica ---------------------------------------------------------------------------- */
 
@@ -206,7 +205,8 @@ static void raw_charge(struct raw *w)
 
     if (needed <= w->taken)
         return;
-    if (budget_take_below(memory, needed - w->taken, memory->max + BLOCKS_RESERVE))
+    if (budget_take_below(memory, needed - w->taken,
+                          memory->max + memory_budget(MEMORY_BLOCK_BODIES)))
         w->taken = needed;
     else
         replica_refuse_busy(w->rq);

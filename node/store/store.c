@@ -9,6 +9,7 @@
 
 #include "common/cluster/token_table.h"
 #include "common/proto/key_class.h"
+#include "common/proto/record.h"
 #include "common/ring/layout.h"
 
 #include "common/base/list.h"
@@ -156,4 +157,29 @@ void store_explain(struct store *s, int error, struct err *out)
         s->ops->explain(s, out);
     if (out->msg[0] == '\0')
         err_set(out, error, "%s", strerror(-error));
+}
+
+size_t store_room_for(const struct store_put *p, size_t old_record_len)
+{
+    const size_t slack = RECENT_MAX * sizeof(uint64_t); /* the ids of the writes that led to it */
+    struct record rec;
+
+    if (store_key_is_essential(p->key))
+        return 0;
+    if (p->value.len > 0)
+        return p->value.len;
+    if (p->file != NULL || (old_record_len > 0 && p->record.len <= old_record_len + slack))
+        return 0;
+    return record_decode(p->record, p->key, &rec) == 0 && !record_is_live(&rec) ? 0 : p->record.len;
+}
+
+size_t store_find_room_for(struct store *s, const struct store_put *p)
+{
+    struct store_item old = STORE_ITEM_NONE;
+    size_t len;
+
+    (void)s->ops->get(s, p->key, false, &old);
+    len = store_room_for(p, old.record.len);
+    store_item_fini(&old);
+    return len;
 }

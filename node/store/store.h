@@ -241,6 +241,13 @@ int store_memory_open(struct store **out);
  * end the shortage.
  */
 bool store_key_is_essential(struct span key);
+/*
+ * Returns the bytes for which a put must be admitted. 0: it may take the room that is kept for
+ * deletes, because it makes room, takes hardly more than the record that it replaces, or is
+ * essential. The room of a file was admitted when that was begun.
+ */
+size_t store_room_for(const struct store_put *p, size_t old_record_len);
+size_t store_find_room_for(struct store *s, const struct store_put *p); /* reads that record */
 /* Calls put_many() if there is one and n > 1, or else put() for each. */
 void store_put_many(struct store *s, struct store_put *const *puts, unsigned n);
 void store_item_fini(struct store_item *item);

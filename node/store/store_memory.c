@@ -19,15 +19,14 @@
 #include <errno.h>
 #include <pthread.h>
 #include <stdatomic.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/sysinfo.h>
 
 #include "common/base/hash.h"
 #include "common/base/limits.h"
 #include "common/base/list.h"
 #include "node/store/expiry_row.h"
+#include "node/store/memory_room.h"
 
 /* A large value. An anonymous file would take a descriptor for as long as it is stored. */
 struct store_file {
@@ -65,6 +64,7 @@ struct state {
 
 struct memory {
     struct store base;
+    struct memory_room room;
     pthread_mutex_t lock;
     struct tree *root; /* protected by lock, as are the others */
     struct tree *blocks; /* the key is the reference, the record the block */
@@ -87,9 +87,11 @@ static struct memory *memory_of(struct store *s)
 
 static int memory_file_begin(struct store *s, uint64_t size, struct store_file **out)
 {
-    struct store_file *f = malloc(sizeof(*f) + size);
+    struct store_file *f;
 
-    (void)s;
+    if (!memory_room_take(&memory_of(s)->room, size))
+        return -ENOSPC;
+    f = malloc(sizeof(*f) + size);
     if (f == NULL)
         return -ENOMEM;
     f->refs = 1;
@@ -491,8 +493,8 @@ static int item_set_value(struct item *item, struct span value, const struct ite
     return 0;
 }
 
-static int memory_put(struct store *s, struct span key, struct span record, struct span value,
-                      struct store_file *file, bool keep)
+static int put_item(struct store *s, struct span key, struct span record, struct span value,
+                    struct store_file *file, bool keep)
 {
     struct memory *m = memory_of(s);
     struct tree *root = NULL, *old = NULL;
@@ -526,6 +528,22 @@ out:
     tree_unref(old);
     item_unref(item);
     return err;
+}
+
+static int memory_put(struct store *s, struct span key, struct span record, struct span value,
+                      struct store_file *file, bool keep)
+{
+    struct store_put put = {key, record, value, file, .keep = keep};
+
+    if (!memory_room_take(&memory_of(s)->room, key.len + record.len + value.len) &&
+        store_find_room_for(s, &put) > 0)
+        return -ENOSPC;
+    return put_item(s, key, record, value, file, keep);
+}
+
+static void memory_put_essential(struct store *s, struct store_put *p)
+{
+    p->err = put_item(s, p->key, p->record, p->value, p->file, p->keep);
 }
 
 static int memory_drop(struct store *s, struct span key)
@@ -596,7 +614,7 @@ static int block_set(struct memory *m, struct span key, struct item *item)
     return err;
 }
 
-static int memory_blocks_put(struct store *s, const struct block *blocks, unsigned n, bool sync)
+static int put_blocks(struct store *s, const struct block *blocks, unsigned n, bool sync)
 {
     int err = 0;
 
@@ -608,6 +626,15 @@ static int memory_blocks_put(struct store *s, const struct block *blocks, unsign
         item_unref(item);
     }
     return err;
+}
+
+static int memory_blocks_put(struct store *s, const struct block *blocks, unsigned n, bool sync)
+{
+    uint64_t len = 0;
+
+    for (unsigned i = 0; i < n; i++)
+        len += blocks[i].bytes.len;
+    return memory_room_take(&memory_of(s)->room, len) ? put_blocks(s, blocks, n, sync) : -ENOSPC;
 }
 
 static int memory_blocks_drop(struct store *s, const struct block_ref *refs, unsigned n)
@@ -771,37 +798,15 @@ static int memory_state_put(struct store *s, const char *name, struct span value
     return 0;
 }
 
-/*
- * Returns how many bytes can be had, or 0 if the kernel does not tell. sysinfo() knows only what is
- * unused: on a machine that has run for a while that is next to nothing, for the rest caches files.
- */
-static uint64_t available(void)
-{
-    unsigned long long kib = 0;
-    char line[100];
-    FILE *in = fopen("/proc/meminfo", "re");
-
-    if (in == NULL)
-        return 0;
-    while (kib == 0 && fgets(line, sizeof(line), in) != NULL)
-        (void)sscanf(line, "MemAvailable: %llu", &kib);
-    (void)fclose(in);
-    return kib * 1024;
-}
-
 static int memory_stats(struct store *s, struct store_stats *out)
 {
     struct memory *m = memory_of(s);
-    struct sysinfo info;
 
-    if (sysinfo(&info) < 0)
-        return -errno;
     pthread_mutex_lock(&m->lock);
     out->n_keys = m->n_keys;
     out->n_bytes = m->n_bytes;
     pthread_mutex_unlock(&m->lock);
-    out->disk_free = out->disk_room = available();
-    out->disk_total = (uint64_t)info.totalram * info.mem_unit;
+    memory_room_measure(out);
     return 0;
 }
 
@@ -839,6 +844,8 @@ static void memory_close(struct store *s)
 static const struct store_ops memory_ops = {
     .get = memory_get,
     .put = memory_put,
+    .put_essential = memory_put_essential,
+    .reserve_lends = memory_room_lends,
     .drop = memory_drop,
     .expiries_list = memory_expiries_list,
     .expiries_drop = memory_expiries_drop,
@@ -847,6 +854,7 @@ static const struct store_ops memory_ops = {
     .file_finish = memory_file_finish,
     .file_abort = file_unref,
     .blocks_put = memory_blocks_put,
+    .blocks_put_essential = put_blocks,
     .blocks_drop = memory_blocks_drop,
     .blocks_has = memory_blocks_has,
     .blocks_get = memory_blocks_get,

@@ -20,6 +20,7 @@
 #include "common/client/journal/redo.h"
 #include "common/client/register/seals.h"
 #include "common/client/round/client_fence.h"
+#include "common/host/budgets.h"
 #include "common/proto/attrs/marker.h"
 #include "common/proto/key_class.h"
 #include "node/replica/present.h"
@@ -225,7 +226,7 @@ static void mount_and_list(struct run *r, struct behind *b, struct sim_client *p
                            struct span tree)
 {
     struct keycache_opts opts = {
-        .tree = tree, .delay_ms = TIMEOUT_MS, .clean_bytes_max = KEYCACHE_CLEAN_BYTES_MAX};
+        .tree = tree, .delay_ms = TIMEOUT_MS, .clean_bytes_max = memory_budget(MEMORY_KEY_CACHE)};
     struct list_args args = {.prefix = TREE, .delimiter = true, .limit = LIST_LIMIT_DEFAULT};
 
     behind_start_in(b, process, opts);

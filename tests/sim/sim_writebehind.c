@@ -21,6 +21,7 @@
 #include "common/client/cut/cut.h"
 #include "common/client/journal/codec.h"
 #include "common/client/round/op.h"
+#include "common/host/budgets.h"
 #include "common/proto/attrs/marker.h"
 #include "common/proto/key_class.h"
 #include "common/proto/roots.h"
@@ -701,7 +702,7 @@ static struct run *run_new(struct plan plan)
     run->tap.route = route;
     assert_int_equal(sim_new(&opts, &run->sim), 0);
     run->sim->tap = &run->tap;
-    cache.clean_bytes_max = plan.seed % 5 == 0 ? 6000 : KEYCACHE_CLEAN_BYTES_MAX;
+    cache.clean_bytes_max = plan.seed % 5 == 0 ? 6000 : memory_budget(MEMORY_KEY_CACHE);
     behind_start(&run->mount, run->sim, cache, TIMEOUT_MS);
     run->mount.ignores_new_names = planted == STAYS_COMPLETE;
     run->observer = sim_client_start(run->sim, PATIENT_MS)->client;

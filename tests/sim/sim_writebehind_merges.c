@@ -16,6 +16,7 @@
 
 #include <cmocka.h>
 
+#include "common/host/budgets.h"
 #include "tests/lib/sim/behind.h"
 #include "tests/lib/sim/schedule.h"
 
@@ -229,7 +230,7 @@ static void run_init(struct run *run, uint64_t seed, uint32_t delay_ms)
         .net = {.delay_us = 1000, .duplicate = 30, .linger = 30, .linger_us = 20000}};
     struct keycache_opts cache = {.tree = span_str("t/"),
                                   .delay_ms = delay_ms,
-                                  .clean_bytes_max = KEYCACHE_CLEAN_BYTES_MAX,
+                                  .clean_bytes_max = memory_budget(MEMORY_KEY_CACHE),
                                   .setback = on_setback,
                                   .files_arg = run};
 

@@ -7,9 +7,11 @@
 #include <stdio.h>
 
 #include "common/base/minmax.h"
+#include "common/host/memory.h"
 #include "tests/whole/faults/faults.h"
 #include "tests/whole/report/tally.h"
 #include "tests/whole/report/trace.h"
+#include "tests/whole/sched/replaces.h"
 #include "tests/whole/workloads/workload.h"
 
 #define STANDBYS_MAX 2U
@@ -139,6 +141,15 @@ static void draw_pace(void)
     tally_add(TOPIC_WORLD, "large values", has_large_values);
 }
 
+/* All machines of a world have the same size, since their processes share the budgets' cache. */
+REPLACES(host_memory);
+struct host_memory __wrap_host_memory(void)
+{
+    uint64_t len = (uint64_t)(world.has_small_machines ? 256 : 16384) << 20;
+
+    return (struct host_memory){len, len};
+}
+
 /* Short leases and ages let the nodes' background tasks run beside the programs. */
 static void draw_settings(void)
 {
@@ -151,6 +162,8 @@ static void draw_settings(void)
         world.spares_majority && !faults_include(DELAYS_LONG) && chance(700) ? 12 : 0;
     world.scrub_period_s = faults_include(DAMAGES_DATA) || chance(100) ? 15 : 0;
     world.clock_wait_s = faults_include(SKEWS_CLOCKS) && chance(300) ? 1 : 0;
+    world.has_small_machines = chance(200);
+    tally_add(TOPIC_WORLD, "small machines", world.has_small_machines);
     tally_add(TOPIC_WORLD, "tokens", world.has_tokens);
     tally_add(TOPIC_WORLD, "short leases", has_short_leases);
     tally_add(TOPIC_WORLD, "short-lived tombstones", world.tombstone_age_s != 0);

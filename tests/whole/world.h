@@ -100,7 +100,7 @@ struct world {
     size_t value_len_max;
     unsigned timeout_s;
     unsigned block_lease_s, tombstone_age_s, scrub_period_s, clock_wait_s; /* 0: the default */
-    bool has_tokens;
+    bool has_tokens, has_small_machines;
 
     enum phase phase;
     struct vt_queue phase_waiters;

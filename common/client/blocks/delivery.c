@@ -12,10 +12,10 @@
 #include "common/base/minmax.h"
 #include "common/base/transition.h"
 #include "common/client/blocks/blocks_impl.h"
+#include "common/host/budgets.h"
 
-/* These four bound the late deliveries to one node. */
+/* These three, and a budget of memory, bound the late deliveries to one node. */
 #define LATE_MAX 128u
-#define LATE_BYTES_MAX (32u << 20)
 #define LAG_MAX_US 2000000u
 #define LATE_TRANSFERS_MAX 2u
 /* An operation that is still waiting after this long needs the replica for its quorum. */
@@ -333,7 +333,8 @@ static void bound_backlog(struct delivery *d)
 {
     struct client *c = d->leg->round->c;
     struct backlog b = backlog_of(c, d->leg->node);
-    bool full = b.n > LATE_MAX || b.n_bytes > 2ull * LATE_BYTES_MAX, made_room = false;
+    bool full = b.n > LATE_MAX || b.n_bytes > 2ull * memory_budget(MEMORY_LATE_BLOCKS),
+         made_room = false;
 
     for (struct list *at = c->blocks->deliveries.all.next; at != &d->link;) {
         struct delivery *before = delivery_at(at);
@@ -558,7 +559,7 @@ int delivery_lost_blocks(const struct round *r)
 
 bool delivery_is_congested(struct client *c, unsigned node)
 {
-    return backlog_of(c, node).n_bytes >= LATE_BYTES_MAX;
+    return backlog_of(c, node).n_bytes >= memory_budget(MEMORY_LATE_BLOCKS);
 }
 
 bool delivery_should_throttle(struct client *c, const unsigned *nodes, unsigned n,

@@ -5,9 +5,7 @@
 #include <stdlib.h>
 
 #include "common/client/blocks/block_map.h"
-
-#define INDEX_BYTES_MAX (16u << 20) /* the index of about 20 GiB */
-#define DATA_BYTES_MAX (8u << 20)
+#include "common/host/budgets.h"
 
 struct tree_cache {
     pthread_mutex_t lock;
@@ -58,7 +56,8 @@ void tree_cache_put(struct tree_cache *cache, struct block_ref ref, struct span 
         return;
     pthread_mutex_lock(&cache->lock);
     (void)block_map_add(map_for(cache, ref), ref, copy);
-    block_map_trim(map_for(cache, ref), ref.level > 0 ? INDEX_BYTES_MAX : DATA_BYTES_MAX);
+    block_map_trim(map_for(cache, ref), ref.level > 0 ? memory_budget(MEMORY_INDEX_BLOCKS)
+                                                      : memory_budget(MEMORY_DATA_BLOCKS));
     pthread_mutex_unlock(&cache->lock);
     value_fini(&copy);
 }

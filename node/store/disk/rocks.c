@@ -19,16 +19,10 @@
 
 #include "common/base/log.h"
 #include "common/base/minmax.h"
+#include "common/host/budgets.h"
 #include "node/store/disk/wal_check.h"
 #include "node/store/disk/wal_files.h"
 
-/*
- * An idle node should stay below 64 MiB of memory. A busy one adds two buffers per family and the
- * cache.
- */
-#define META_BUFFER_LEN (8u << 20)
-#define DATA_BUFFER_LEN (16u << 20)
-#define CACHE_LEN (32u << 20)
 /* A shard must hold several of the 1 MiB indexes and filters that versions up to 0.4.0 wrote. */
 #define CACHE_SHARD_BITS 1
 #define WAL_LEN_MAX (64u << 20)
@@ -225,8 +219,8 @@ static rocksdb_options_t *make_family_options(rocksdb_block_based_table_options_
     rocksdb_options_set_memtable_whole_key_filtering(o, 1);
     rocksdb_options_set_block_based_table_factory(o, t);
     rocksdb_options_set_compression(o, rocksdb_no_compression);
-    rocksdb_options_set_write_buffer_size(o,
-                                          family == ROCKS_META ? META_BUFFER_LEN : DATA_BUFFER_LEN);
+    rocksdb_options_set_write_buffer_size(
+        o, memory_budget(MEMORY_WRITE_BUFFER) / (family == ROCKS_META ? 2 : 1));
     rocksdb_options_set_max_write_buffer_number(o, 2);
     rocksdb_options_set_target_file_size_base(o, 32u << 20);
     rocksdb_options_set_level_compaction_dynamic_level_bytes(o, 1);
@@ -290,7 +284,7 @@ static rocksdb_cache_t *make_cache(void)
     rocksdb_lru_cache_options_t *o = rocksdb_lru_cache_options_create();
     rocksdb_cache_t *cache;
 
-    rocksdb_lru_cache_options_set_capacity(o, CACHE_LEN);
+    rocksdb_lru_cache_options_set_capacity(o, memory_budget(MEMORY_TABLE_CACHE));
     rocksdb_lru_cache_options_set_num_shard_bits(o, CACHE_SHARD_BITS);
     cache = rocksdb_cache_create_lru_opts(o);
     rocksdb_lru_cache_options_destroy(o);

@@ -45,8 +45,6 @@
  */
 #define REFUSED_MAX 4u
 #define REOPEN_PART 8u /* of the reserve: enough to open the store, and for some deletes */
-/* A record may grow by so much on a full disk: by the ids of the operations that led to it. */
-#define RECORD_SLACK (RECENT_MAX * sizeof(uint64_t))
 
 /* --- where a value is ------------------------------------------------------------------ */
 
@@ -314,25 +312,6 @@ static int add_key(struct rocks_batch *batch, const struct store_put *p, struct 
     return 0;
 }
 
-/*
- * Returns the bytes for which a put must be admitted. 0: it may take the room that is kept for
- * deletes, because it makes room, takes hardly more than what it replaces, or is essential. (The
- * room of a file was admitted when that was begun.)
- */
-static size_t room_for(struct span key, struct span record, struct span value,
-                       const struct store_file *file, size_t old_len)
-{
-    struct record rec;
-
-    if (store_key_is_essential(key))
-        return 0;
-    if (value.len > 0)
-        return value.len;
-    if (file != NULL || (old_len > 0 && record.len <= old_len + RECORD_SLACK))
-        return 0;
-    return record_decode(record, key, &rec) == 0 && !record_is_live(&rec) ? 0 : record.len;
-}
-
 /* Admits a put and adds it to the batch. *m starts zeroed. */
 static int put_begin(struct disk *s, struct rocks_batch *batch, const struct store_put *p,
                      bool is_essential, struct move *m)
@@ -351,7 +330,7 @@ static int put_begin(struct disk *s, struct rocks_batch *batch, const struct sto
         err = -ENOENT;
     if (err < 0)
         return err;
-    room = room_for(p->key, p->record, p->value, p->file, m->old.record_len);
+    room = store_room_for(p, m->old.record_len);
     if (room == 0 || is_essential)
         reserve_yield(s->reserve);
     else if (!reserve_admits(s->reserve, room, true))

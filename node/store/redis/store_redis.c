@@ -18,6 +18,7 @@
 
 #include "common/base/hash.h"
 #include "common/base/limits.h"
+#include "common/host/budgets.h"
 #include "node/store/data_dir.h"
 #include "node/store/expiry_row.h"
 #include "node/store/redis/parallel_put.h"
@@ -28,7 +29,6 @@
 #include "node/store/redis/views.h"
 
 #define TRIES 5u                /* of a read that met the end of a session */
-#define VIEWS_BYTES (64u << 20) /* for what was there before changes during walks */
 
 struct redis {
     struct store base;
@@ -707,7 +707,7 @@ static int redis_new(const char *dir, const char *node_id, struct redis **out)
     if (s->dir == NULL || s->node_id == NULL || s->name == NULL)
         err = -ENOMEM;
     if (err == 0)
-        err = views_new(VIEWS_BYTES, &s->views);
+        err = views_new(memory_budget(MEMORY_REDIS_VIEWS), &s->views);
     if (err == 0)
         err = workers_new(PARALLEL_PUT_THREADS, "kv-redis-put", &s->putters);
     if (err < 0)

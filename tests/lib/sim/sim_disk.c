@@ -631,6 +631,9 @@ static const struct store_ops *disk_ops(const struct store_ops *inner)
     static struct store_ops ops;
 
     ops = *inner;
+    ops.put_essential = NULL; /* this disk has no reserve */
+    ops.blocks_put_essential = NULL;
+    ops.reserve_lends = NULL;
     ops.get = disk_get;
     ops.put = disk_put;
     ops.drop = disk_drop;

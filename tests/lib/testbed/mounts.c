@@ -9,6 +9,7 @@
 
 #include <cmocka.h>
 
+#include "common/host/budgets.h"
 #include "fs/cache/feeding.h"
 
 #define POLL_US 20
@@ -63,7 +64,7 @@ int mounts_setup_write_behind(void **state)
     struct world *w = world_new(FORMAT_NEWEST, TESTBED_NODES_MAX, true);
     struct keycache_opts opts = {.write_behind = true,
                                  .delay_ms = BEHIND_DELAY_MS,
-                                 .clean_bytes_max = KEYCACHE_CLEAN_BYTES_MAX,
+                                 .clean_bytes_max = memory_budget(MEMORY_KEY_CACHE),
                                  .changed = cache_on_change,
                                  .diverged = feeding_on_diverged,
                                  .arg = fs_inodes(w->a.fs),

@@ -12,8 +12,6 @@
 #include "node/store/lending.h"
 #include "tests/whole/sched/replaces.h"
 
-#define RECORD_SLACK (RECENT_MAX * sizeof(uint64_t)) /* a record may grow by this on a full disk */
-#define STATS_AGE_US VT_S
 #define CANDIDATES_MAX 256U
 
 /* A block as it was before a change that is not synced yet. */
@@ -31,8 +29,6 @@ struct disk {
     uint64_t sync_us, room, reserve_len;
     uint64_t filled_us;
     struct list unsynced; /* the newest last */
-    struct store_stats stats;
-    uint64_t stats_due_us;
 };
 
 static struct disk *disks[VT_MACHINES_MAX];
@@ -147,33 +143,16 @@ static bool take_room(struct disk *d, uint64_t len)
     return true;
 }
 
-static size_t room_for(struct store *s, const struct store_put *p)
+static int disk_file_begin(struct store *s, uint64_t size, struct store_file **out)
 {
-    struct store_item old = STORE_ITEM_NONE;
-    struct record rec;
-    size_t old_len;
-
-    if (store_key_is_essential(p->key))
-        return 0;
-    if (p->value.len > 0)
-        return p->value.len;
-    (void)s->ops->get(s, p->key, false, &old);
-    old_len = old.record.len;
-    store_item_fini(&old);
-    if (p->file != NULL || (old_len > 0 && p->record.len <= old_len + RECORD_SLACK))
-        return 0;
-    return record_decode(p->record, p->key, &rec) == 0 && !record_is_live(&rec) ? 0 : p->record.len;
+    return disk_of(s)->inner->ops->file_begin(disk_of(s)->inner, size, out);
 }
 
 static int disk_stats(struct store *s, struct store_stats *out)
 {
     struct disk *d = disk_of(s);
 
-    if (vt_now() >= d->stats_due_us) { /* the memory store reads /proc for this */
-        d->stats_due_us = vt_now() + STATS_AGE_US;
-        (void)d->inner->ops->stats(d->inner, &d->stats);
-    }
-    *out = d->stats;
+    (void)d->inner->ops->stats(d->inner, out);
     out->disk_total = 2 * DISK_ROOM_AMPLE;
     out->disk_room = d->room;
     out->disk_free = d->room + d->reserve_len;
@@ -195,7 +174,7 @@ static void disk_put_many(struct store *s, struct store_put *const *puts, unsign
     spend_half_a_sync(d);
     for (unsigned i = 0; i < n; i++) {
         puts[i]->err = -ENOSPC;
-        if (take_room(d, room_for(d->inner, puts[i])))
+        if (take_room(d, store_find_room_for(d->inner, puts[i])))
             apply_put(d->inner, puts[i]);
         is_any_stored |= puts[i]->err == 0;
     }
@@ -385,6 +364,7 @@ static void override(struct store_ops *ops)
     ops->put_many = disk_put_many;
     ops->put_essential = disk_put_essential;
     ops->reserve_lends = disk_reserve_lends;
+    ops->file_begin = disk_file_begin;
     ops->drop = disk_drop;
     ops->expiries_list = disk_expiries_list;
     ops->expiries_drop = disk_expiries_drop;

@@ -1,0 +1,18 @@
+/*
+ * memory.h - how much memory the machine and the process's cgroups allow. Any thread. Each call
+ * reads a few files in /proc and /sys, and ignores those that are missing.
+ */
+#ifndef KVFS_COMMON_HOST_MEMORY_H
+#define KVFS_COMMON_HOST_MEMORY_H
+
+#include <stdint.h>
+
+/* In bytes, without swap. */
+struct host_memory {
+    uint64_t total;
+    uint64_t available; /* unused, or holding files that the kernel can drop */
+};
+
+struct host_memory host_memory(void);
+
+#endif

@@ -1,0 +1,95 @@
+"""A node and a mount with little memory make programs wait, or refuse their writes, and are not killed.
+
+With -s the tests print each process's peak. KVTEST_MEMORY_MIB sets another limit."""
+import concurrent.futures
+import contextlib
+import errno
+import os
+import pathlib
+import re
+
+import pytest
+
+from host.cgroups import MemoryGroup
+from kvtest import Cluster, Mount, need_fuse, wait_until
+
+MIB = 1 << 20
+LIMIT_MIB = int(os.environ.get("KVTEST_MEMORY_MIB", 256))
+N_PROGRAMS = 64
+
+pytestmark = pytest.mark.root
+
+
+@contextlib.contextmanager
+def small_machines(*options, **arguments):
+    class SmallCluster(Cluster):
+        def command(self, i, extra=()):
+            return of_node.prefix + super().command(i, extra)
+
+    need_fuse()
+    if os.environ.get("KVFS_TEST_SANITIZED"):
+        pytest.skip("sanitizers multiply the memory")
+    with contextlib.ExitStack() as stack:
+        try:
+            of_node, of_mount = [stack.enter_context(contextlib.closing(MemoryGroup(LIMIT_MIB))) for _ in range(2)]
+        except OSError as error:
+            pytest.skip(f"no cgroup with a memory limit: {error}")
+        cluster = stack.enter_context(SmallCluster(1, rf=1, **arguments))
+        mount = stack.enter_context(Mount(cluster.config_path, cluster.dir / "mnt", options, prefix=of_mount.prefix))
+        yield cluster, mount.path
+        for name, process in ("node", cluster.procs[1]), ("mount", mount.proc):
+            assert process.poll() is None
+            print(name, re.search(r"VmHWM.*", pathlib.Path(f"/proc/{process.pid}/status").read_text())[0])
+
+
+def write_and_read_together(top, file_mib):
+    pattern = os.urandom(file_mib * MIB + 2 * N_PROGRAMS)
+
+    def pieces(i):
+        """Each file begins at another offset, so they share no blocks."""
+        return (pattern[i + at * MIB:i + (at + 1) * MIB] for at in range(file_mib))
+
+    def write(i):
+        with open(top / str(i), "wb") as file:
+            file.writelines(pieces(i))
+
+    def read(i):
+        with open(top / str(i), "rb") as file:
+            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+            assert all(file.read(MIB) == piece for piece in pieces(i))
+
+    with concurrent.futures.ThreadPoolExecutor(2 * N_PROGRAMS) as pool:
+        list(pool.map(write, range(N_PROGRAMS)))
+        for results in pool.map(read, range(N_PROGRAMS)), pool.map(write, range(N_PROGRAMS, 2 * N_PROGRAMS)):
+            list(results)
+
+
+def test_128_programs():
+    with small_machines("timeout=30", fsync="never") as (_, top):
+        write_and_read_together(top, 4)
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("mode", ["rw", "writebehind"])
+def test_a_gigabyte_and_20000_files_and_128_programs(mode):
+    with small_machines(mode) as (_, top):
+        with open(top / "large", "wb") as file:
+            file.writelines(os.urandom(MIB) for _ in range(1024))
+        for i in range(20000):
+            (top / f"small{i}").write_bytes(bytes(1000))
+        assert sum(path.stat().st_size for path in top.glob("small*")) == 20000 * 1000
+        write_and_read_together(top, 8)
+
+
+def test_the_memory_store_refuses_writes_until_files_are_deleted():
+    with small_machines(store="memory", args=["--block-lease", "2"]) as (cluster, top):
+        assert 0 < cluster.metric(1, "kvfs_store_disk_room_bytes") < LIMIT_MIB * MIB
+        with pytest.raises(OSError) as refusal:
+            for i in range(LIMIT_MIB):
+                (top / f"file{i}").write_bytes(os.urandom(MIB))
+        assert refusal.value.errno == errno.ENOSPC and i > LIMIT_MIB // 4
+        assert len(cluster.http("GET", "/kv/file0").body) == MIB
+        for path in top.glob("file*"):
+            path.unlink()
+        wait_until(lambda: cluster.http("PUT", "/kv/again", os.urandom(16 * MIB)).status != 507, 120, "there is room")
+        assert (top / "again").stat().st_size == 16 * MIB
