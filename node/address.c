@@ -33,7 +33,7 @@ bool address_is_loopback(struct span bound)
 static void warn_if_unreachable(const char *advertised, struct span bound)
 {
     if (address_is_loopback(bound) && !is_loopback(advertised))
-        log_event(LOG_LEVEL_WARN, "loopback-only",
+        log_event(EVENT_LOOPBACK_ONLY,
                   "addr=%s bound=%.*s reason=\"the name resolves to loopback here\" "
                   "effect=\"other machines cannot connect\" "
                   "remedy=\"correct /etc/hosts, or start with --listen 0.0.0.0%s\"",

@@ -78,7 +78,7 @@ static int check_reinstate(const struct backing *b, struct err *err)
         return err_set(err, ret, "--reinstate: cannot read %s: %s", name, strerror(-ret));
     if (empty)
         return err_set(err, -EINVAL, "--reinstate: %s holds no keys; is its volume mounted?", name);
-    log_event(LOG_LEVEL_WARN, "reinstating",
+    log_event(EVENT_REINSTATING,
               "dir=%s remedy=\"remove --reinstate once the node is healthy\"", log_text(name));
     return 0;
 }
@@ -104,17 +104,17 @@ int backing_open(struct backing *b, const struct options *opts, backing_waits_fn
                                  err);
     b->replaces = opts->store == STORE_KIND_ROCKSDB && set_aside_before(b->dir);
     if (ret == 0 && fresh)
-        log_event(LOG_LEVEL_INFO, "new-data-directory", "dir=%s", log_text(backing_name(b)));
+        log_event(EVENT_NEW_DATA_DIRECTORY, "dir=%s", log_text(backing_name(b)));
     if (ret == 0 && opts->store == STORE_KIND_ROCKSDB) {
         store_rocksdb_tune(b->store, opts->cache_len, opts->spin_down);
         b->doubt = store_rocksdb_doubt(b->store);
     }
     if (b->doubt != NULL)
-        log_event(LOG_LEVEL_WARN, "log-doubtful",
+        log_event(EVENT_LOG_DOUBTFUL,
                   "dir=%s reason=%s effect=\"the last writes may be lost; all others are kept\"",
                   log_text(b->dir), log_text(b->doubt));
     else if (ret == 0 && b->distrusted)
-        log_event(LOG_LEVEL_WARN, "power-loss",
+        log_event(EVENT_POWER_LOSS,
                   "dir=%s effect=\"recent writes may be lost; recovering from peers\"",
                   log_text(backing_name(b)));
     return ret == 0 && opts->reinstate ? check_reinstate(b, err) : ret;

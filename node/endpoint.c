@@ -29,9 +29,8 @@ static int open_credentials(struct endpoint *e, const struct options *o, const s
     uint16_t port;
 
     if ((o->tls_cert != NULL || o->tls_key != NULL) && cfg->tls.mode == TLS_OFF)
-        log_event(LOG_LEVEL_WARN, "tls-off",
-                  "reason=\"the configuration has no tls section\" "
-                  "effect=\"--tls-cert and --tls-key are not used\"");
+        log_event(EVENT_TLS_OFF, "reason=\"the configuration has no tls section\" "
+                                 "effect=\"--tls-cert and --tls-key are not used\"");
     opts.cert_file = e->cert_file = tls_path(cfg, o->tls_cert, o->id, ".pem");
     opts.key_file = e->key_file = tls_path(cfg, o->tls_key, o->id, ".key");
     if (e->addr == NULL || e->cert_file == NULL || e->key_file == NULL ||

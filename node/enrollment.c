@@ -67,7 +67,7 @@ static int enroll_by_file(struct enrollment *e, const struct backing *backing, s
         return err_set(err, -EINVAL, "--join: the store has keys; a new node needs an empty one");
     /* With no peer to recover from, a new store would vote that the cluster has no keys. */
     if (cluster_exists && e->cfg->layout->n_nodes == 1 && !placement_exists(backing->store))
-        log_event(LOG_LEVEL_WARN, "empty-store",
+        log_event(EVENT_EMPTY_STORE,
                   "effect=\"waits until a node of its cluster finds it\" remedy=\"mount its "
                   "volume; a new cluster needs an empty directory and no cluster_id\"");
     else
@@ -115,7 +115,7 @@ bool enrollment_check_addresses(struct enrollment *e, enum former_addresses form
     e->displaced = e->self != MESSAGE_NODE_NONE &&
                    config_displaces(e->cfg, membership_layout(e->membership), former);
     if (e->displaced && !was)
-        log_event(LOG_LEVEL_ERROR, "displaced",
+        log_event(EVENT_DISPLACED,
                   "file=%s reason=\"most addresses in it are not those of the stored data\" "
                   "effect=\"it neither serves nor calls peers\" remedy=\"if the machines have "
                   "moved, kvctl node move all of them; if this is a copy, give the file a new "
@@ -177,7 +177,7 @@ static void join_if_named(struct enrollment *e, const struct layout *l)
         err_set(&remedy, 0, "kvctl node add %s=%s, or omit --join if it is a member", id, addr);
     else
         err_set(&remedy, 0, "kvctl node add %s=%s", id, addr);
-    log_event(LOG_LEVEL_INFO, "waiting-to-join", "remedy=%s", log_text(remedy.msg));
+    log_event(EVENT_WAITING_TO_JOIN, "remedy=%s", log_text(remedy.msg));
 }
 
 static enum enrollment_news compare(struct enrollment *e, const struct layout *old,
@@ -188,7 +188,7 @@ static enum enrollment_news compare(struct enrollment *e, const struct layout *o
     else if (layout_is_member(l, e->self))
         return NEWS_ADDRESS;
     else if (old == NULL || layout_is_member(old, e->self))
-        log_event(LOG_LEVEL_WARN, "removed",
+        log_event(EVENT_REMOVED,
                   "effect=\"this node is no longer a member, and only forwards requests\" "
                   "remedy=\"switch it off and delete its data directory, which the cluster does "
                   "not need; to add it again, start it with --join on an empty store\"");

@@ -104,7 +104,7 @@ static unsigned connections_max(unsigned n_ports)
     rlim_t n = process_raise_nofile();
 
     if (n < NOFILE_MIN)
-        log_event(LOG_LEVEL_WARN, "few-descriptors",
+        log_event(EVENT_FEW_DESCRIPTORS,
                   "limit=%llu effect=\"requests may fail for lack of them\" remedy=\"a limit "
                   "(RLIMIT_NOFILE) of at least %u\"",
                   (unsigned long long)n, NOFILE_MIN);
@@ -129,11 +129,11 @@ static void warn_about(const struct config *cfg)
     double worst = imbalance(cfg->ring);
 
     if (cfg->replication_factor > cfg->n_nodes)
-        log_event(LOG_LEVEL_WARN, "too-few-nodes",
+        log_event(EVENT_TOO_FEW_NODES,
                   "replication_factor=%u nodes=%u effect=\"every node holds every key\"",
                   cfg->replication_factor, cfg->n_nodes);
     if (cfg->n_nodes > cfg->replication_factor && worst > IMBALANCE_MAX)
-        log_event(LOG_LEVEL_WARN, "ring-unbalanced",
+        log_event(EVENT_RING_UNBALANCED,
                   "busiest=\"%.2f times the average\" remedy=\"kvctl ring set hash=fnv1a-mix\"",
                   worst);
 }
@@ -237,7 +237,7 @@ static int refuse_doubtful_copy(struct node *n, struct err *err)
             "%s, and no other node has its data. Restart it once with --accept-data-loss, which "
             "loses only the writes after that point",
             n->backing.doubt);
-    log_event(LOG_LEVEL_ERROR, "recovery-waits", "for=%s", log_text(err->msg));
+    log_event(EVENT_RECOVERY_WAITS_AT_START, "for=%s", log_text(err->msg));
     on_store_waits(n, err->msg);
     process_stop_signals(&signals);
     (void)sigwait(&signals, &sig);
@@ -262,7 +262,7 @@ static int check_placement(struct node *n, struct err *err)
         return r;
     if (n->placed_by.len > 0) {
         config_ring_compare(n->cfg, buf_span(&n->placed_by), &why);
-        log_event(LOG_LEVEL_ERROR, "ring-changed",
+        log_event(EVENT_RING_CHANGED,
                   "dir=%s reason=%s effect=\"all requests get 409\" remedy=\"start it with the "
                   "cluster.json that its data was placed by, and change the ring with kvctl\"",
                   log_text(backing_name(&n->backing)), log_text(why.msg));
@@ -301,7 +301,7 @@ static int open_changes(struct service *s, struct err *err)
 static void warn_of_short_lease(uint64_t lease_s)
 {
     if (lease_s != 0 && lease_s < BLOCK_LEASE_MS / 1000)
-        log_event(LOG_LEVEL_WARN, "short-block-lease",
+        log_event(EVENT_SHORT_BLOCK_LEASE,
                   "effect=\"clients assume %u s: open files and uploads may fail with ESTALE\" "
                   "remedy=\"omit --block-lease outside tests\"",
                   BLOCK_LEASE_MS / 1000);
@@ -380,7 +380,7 @@ static int open_replica(struct node *n, struct err *err)
 static void warn_about_loss(const struct node *n)
 {
     if (n->opts.accept_data_loss && replica_votes(n->service.replica))
-        log_event(LOG_LEVEL_WARN, "needless-option",
+        log_event(EVENT_NEEDLESS_OPTION,
                   "option=--accept-data-loss reason=\"this node has its data\" effect=\"a later "
                   "start may lose data that only other nodes have\" remedy=\"remove the option\"");
 }
@@ -433,7 +433,7 @@ static int check_ring(struct node *n, struct err *err)
     int r = cluster_wait_ready(n->service.cluster, GATEWAY_WAIT_MS, err);
 
     if (r == -EHOSTDOWN) {
-        log_event(LOG_LEVEL_WARN, "no-quorum", "reason=%s", log_text(err->msg));
+        log_event(EVENT_NO_QUORUM, "reason=%s", log_text(err->msg));
         return 0;
     }
     return r == 0 ? 0 : err_wrap(err, r, "%s", n->opts.config);
@@ -446,7 +446,7 @@ static void warn_if_exposed(struct service *s, struct span bound)
     if (bound.len == 0 || address_is_loopback(bound) || (auth->enabled && !auth->allow_anonymous))
         return;
     s->exposed = true;
-    log_event(LOG_LEVEL_WARN, "no-authentication",
+    log_event(EVENT_NO_AUTHENTICATION,
               "bound=%s effect=\"anyone who reaches this port can read and write all keys\" "
               "remedy=\"require tokens: see docs/operations/security.md\"",
               log_quote(bound.data, bound.len));
@@ -459,7 +459,7 @@ static int open_access(struct node *n, struct err *err)
     warn_if_exposed(s, buf_span(&n->endpoint.bound));
     warn_if_exposed(s, buf_span(&n->s3.bound));
     for (unsigned i = 0; i < s->n_public_scopes; i++)
-        log_event(LOG_LEVEL_INFO, "public-files", "prefix=%s",
+        log_event(EVENT_PUBLIC_FILES, "prefix=%s",
                   log_quote(s->public_scopes[i].prefix, s->public_scopes[i].prefix_len));
     if (s->n_public_scopes > 0) {
         s->media_types = media_types_load(MEDIA_TYPES_PATH);
@@ -562,7 +562,7 @@ static int services_start(struct node *n, struct err *err)
     if (r == 0)
         r = open_server(n, err);
     if (r == 0)
-        log_event(LOG_LEVEL_INFO, "listening", "node=%s addr=%s%s bound=%s", log_text(s->name),
+        log_event(EVENT_LISTENING, "node=%s addr=%s%s bound=%s", log_text(s->name),
                   s->addr, n->opts.gateway != NULL ? " gateway=yes" : "",
                   log_quote(n->endpoint.bound.data, n->endpoint.bound.len));
     return r;
@@ -684,7 +684,7 @@ static int take_new_address(struct node *n, struct err *err)
     if (n->opts.listen != NULL || strcmp(addr, n->endpoint.addr) == 0)
         return 0;
     if (endpoint_open(&next, &n->opts, n->cfg, addr, err) < 0) {
-        log_event(LOG_LEVEL_WARN, "address-differs",
+        log_event(EVENT_ADDRESS_DIFFERS,
                   "expected=%s reason=%s remedy=\"restart it there, or use kvctl node move\"", addr,
                   log_text(err->msg));
         return 0;
@@ -719,7 +719,7 @@ static void install_layout(struct node *n)
     if (r == 0)
         r = replica_install(n->service.replica);
     if (r < 0 && r != -EAGAIN)
-        log_event(LOG_LEVEL_ERROR, "cannot-store-layout", "error=\"%s\"", strerror(-r));
+        log_event(EVENT_CANNOT_STORE_LAYOUT, "error=\"%s\"", strerror(-r));
 }
 
 /* The store stays open while the services restart, since it may be in memory. */
@@ -773,13 +773,13 @@ static int start_anew(struct node *n, char **argv, const char *why)
     int r = backing_condemn(&n->backing, why, &err);
 
     if (r < 0) {
-        log_event(LOG_LEVEL_ERROR, "store-damaged", "error=%s effect=\"stops\"", log_text(err.msg));
+        log_event(EVENT_STORE_DAMAGED, "error=%s effect=\"stops\"", log_text(err.msg));
         process_notify("STOPPING=1");
         node_stop(n);
         fprintf(stderr, "kvnode: %s\n", err.msg);
         return 1;
     }
-    log_event(LOG_LEVEL_ERROR, "store-damaged", "error=%s effect=\"starts anew without it\"",
+    log_event(EVENT_STORE_DAMAGED, "error=%s effect=\"starts anew without it\"",
               log_text(why));
     return start_again(n, argv);
 }
@@ -836,16 +836,16 @@ static int serve(struct node *n, char **argv, const sigset_t *signals)
             continue; /* what can be read of it is better than nothing */
         }
         if (n->service.store != NULL && store_is_stuck(n->service.store)) {
-            log_event(LOG_LEVEL_WARN, "store-stuck",
+            log_event(EVENT_STORE_STUCK,
                       "reason=\"the store works again only after it is reopened\" "
                       "effect=\"starts again\"");
             return start_again(n, argv);
         }
     }
-    log_event(LOG_LEVEL_INFO, "stopping", "signal=%s", sigabbrev_np(sig));
+    log_event(EVENT_STOPPING, "signal=%s", sigabbrev_np(sig));
     process_notify("STOPPING=1");
     node_stop(n);
-    log_event(LOG_LEVEL_INFO, "stopped", "node=ok");
+    log_event(EVENT_STOPPED, "node=ok");
     return 0;
 }
 

@@ -52,7 +52,7 @@ int s3_port_serve(struct s3_port *p, const struct options *opts, struct service 
     if (ret < 0)
         return err_wrap(err, ret, "--s3");
     p->listener = NULL;
-    log_event(LOG_LEVEL_INFO, "serving-s3", "bound=%s", log_quote(p->bound.data, p->bound.len));
+    log_event(EVENT_SERVING_S3, "bound=%s", log_quote(p->bound.data, p->bound.len));
     return 0;
 }
 

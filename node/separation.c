@@ -83,7 +83,7 @@ int separation_apply(struct store *store, const struct config *cfg, struct err *
     if (ret == 0)
         ret = format_replace_cluster(store, cfg->cluster_id);
     if (ret == 0)
-        log_event(LOG_LEVEL_WARN, "separated",
+        log_event(EVENT_SEPARATED,
                   "from=%016" PRIx64 " cluster_id=%016" PRIx64 " remedy=\"remove --separate\"",
                   former, cfg->cluster_id);
     return fail_store(err, ret);

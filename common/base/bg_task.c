@@ -154,7 +154,7 @@ void bg_task_stop(struct bg_task *t)
     if (!started)
         return;
     if (slow)
-        log_event(LOG_LEVEL_WARN, "stop-waits", "task=%s", t->status.type->name);
+        log_event(EVENT_STOP_WAITS, "task=%s", t->status.type->name);
     pthread_join(t->thread, NULL);
     pthread_mutex_lock(&lock);
     t->life = BG_NO_THREAD;

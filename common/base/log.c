@@ -1,6 +1,7 @@
 /* log.c - one line per event, to stderr or syslog. */
 #include "common/base/log.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
@@ -39,6 +40,18 @@ static const struct {
     [LOG_LEVEL_INFO] = {"info", LOG_INFO},
     [LOG_LEVEL_DEBUG] = {"debug", LOG_DEBUG},
 };
+
+#define DESCRIBE(id, level, name) [id] = {name, LOG_LEVEL_##level},
+static const struct {
+    const char *name;
+    enum log_level level;
+} events[] = {LOG_EVENTS(DESCRIBE)};
+
+const char *log_event_name(enum log_event event)
+{
+    assert(event != EVENT_NONE);
+    return events[event].name;
+}
 
 void log_open_std(void)
 {
@@ -139,8 +152,9 @@ static void write_stderr(enum log_level level, const char *text)
     } while (done < 0 && errno == EINTR);
 }
 
-void log_event(enum log_level level, const char *event, const char *fmt, ...)
+void log_event(enum log_event event, const char *fmt, ...)
 {
+    enum log_level level = events[event].level;
     char text[LINE_CAP - 128];
     int saved_errno = errno; /* logging in the middle of handling an error must not change it */
     va_list ap;
@@ -148,7 +162,7 @@ void log_event(enum log_level level, const char *event, const char *fmt, ...)
     if (level > level_most)
         return;
     va_start(ap, fmt);
-    compose(text, sizeof(text), event, fmt, ap);
+    compose(text, sizeof(text), log_event_name(event), fmt, ap);
     va_end(ap);
     if (atomic_load(&syslog_on))
         syslog(levels[level].priority, "%s", text);

@@ -5,6 +5,8 @@
 #ifndef KVFS_COMMON_BASE_LOG_H
 #define KVFS_COMMON_BASE_LOG_H
 
+#include "common/base/log_events.h"
+
 enum log_level {
     LOG_LEVEL_ERROR,
     LOG_LEVEL_WARN,
@@ -24,11 +26,11 @@ void log_open_std(void);
 void log_open(const char *program, enum log_level most);
 void log_to_syslog(void);
 /*
- * log_event(LOG_LEVEL_INFO, "listening", "addr=%s", addr) writes "2026-01-02T03:04:05.678Z kvnode
+ * log_event(EVENT_LISTENING, "addr=%s", addr) writes "2026-01-02T03:04:05.678Z kvnode
  * info listening addr=localhost:8081".
  */
-void log_event(enum log_level level, const char *event, const char *fmt, ...)
-    __attribute__((format(printf, 3, 4)));
+void log_event(enum log_event event, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
+const char *log_event_name(enum log_event event);
 /*
  * Returns a key or text as a value for such a line, quoted and escaped where needed. Each thread
  * has four static buffers, used in turn.

@@ -8,8 +8,7 @@
 unsigned transition_check(const unsigned *table, unsigned from, unsigned to, const char *file)
 {
     if (from != to && !(table[from] & TO(to))) {
-        log_event(LOG_LEVEL_ERROR, "unexpected-transition", "file=%s from=%u to=%u", file, from,
-                  to);
+        log_event(EVENT_UNEXPECTED_TRANSITION, "file=%s from=%u to=%u", file, from, to);
         if (getenv("KVFS_FATAL_TRANSITIONS") != NULL)
             abort();
     }

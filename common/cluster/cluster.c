@@ -72,11 +72,11 @@ static void log_change_locked(struct cluster *c, unsigned node, const struct hea
     sign->logged_down = !health_alive(info);
     sign->logged_err = info->last_err;
     if (!sign->logged_down)
-        log_event(LOG_LEVEL_INFO, "node-up", "node=%s addr=%s after_ms=%llu", id,
+        log_event(EVENT_NODE_UP, "node=%s addr=%s after_ms=%llu", id,
                   node_of(c, node)->addr,
                   (unsigned long long)(now_us - sign->went_down_us) / 1000);
     else
-        log_event(LOG_LEVEL_WARN, "node-down", "node=%s addr=%s reason=%s%s", id,
+        log_event(EVENT_NODE_DOWN, "node=%s addr=%s reason=%s%s", id,
                   node_of(c, node)->addr, log_text(why),
                   info->up ? " effect=\"its store does not work: it is asked last\"" : "");
     if (sign->logged_down)
@@ -99,9 +99,9 @@ static void on_clock_skew(void *arg, int64_t skew_us)
 {
     (void)arg;
     if (skew_us == 0)
-        log_event(LOG_LEVEL_INFO, "clock-agrees", "with=\"the majority of the nodes\"");
+        log_event(EVENT_CLOCK_AGREES, "with=\"the majority of the nodes\"");
     else
-        log_event(LOG_LEVEL_WARN, "clock-skew",
+        log_event(EVENT_CLOCK_SKEW,
                   "seconds=%+.1f reason=\"this machine's clock is %s the majority of the nodes\" "
                   "effect=\"versions are dated by the nodes' clocks\"",
                   (double)skew_us / 1e6, skew_us > 0 ? "ahead of" : "behind");
@@ -153,10 +153,10 @@ static void note_probe_locked(struct cluster *c, unsigned node, const struct hel
     if (!info.up && is_misconfiguration(info.last_err) && info.last_err != sign->logged_err)
         log_change_locked(c, node, &info);
     if (res->err == -EBADE && (!sign->ring_differs || strcmp(why->msg, sign->why.msg) != 0))
-        log_event(LOG_LEVEL_ERROR, "ring-differs", "node=%s addr=%s reason=%s", quoted_id(c, node),
+        log_event(EVENT_RING_DIFFERS, "node=%s addr=%s reason=%s", quoted_id(c, node),
                   node_of(c, node)->addr, log_text(why->msg));
     else if (res->err == 0 && sign->ring_differs)
-        log_event(LOG_LEVEL_INFO, "ring-agrees", "node=%s addr=%s", quoted_id(c, node),
+        log_event(EVENT_RING_AGREES, "node=%s addr=%s", quoted_id(c, node),
                   node_of(c, node)->addr);
     if (res->err == 0 || res->err == -EBADE) /* other results do not tell */
         sign->ring_differs = res->err == -EBADE;

@@ -174,7 +174,7 @@ static int outlast(struct tenant *t, struct rival *r)
     int err;
 
     (void)name_rival(r, &holder);
-    log_event(LOG_LEVEL_INFO, "waiting-for-tree", "reason=%s", log_text(holder.msg));
+    log_event(EVENT_WAITING_FOR_TREE, "reason=%s", log_text(holder.msg));
     err = await_expiry(t, r);
     if (err < 0)
         return err;
@@ -184,8 +184,8 @@ static int outlast(struct tenant *t, struct rival *r)
                        "%s, which has expired; mount that once with a token that may write it",
                        holder.msg);
     if (err == 0)
-        log_event(LOG_LEVEL_WARN, "tree-taken-over", "host=%s pid=%u",
-                  log_text(r->last.tenancy.host), r->last.tenancy.pid);
+        log_event(EVENT_TREE_TAKEN_OVER, "host=%s pid=%u", log_text(r->last.tenancy.host),
+                  r->last.tenancy.pid);
     return err < 0 ? err : -ESTALE;
 }
 

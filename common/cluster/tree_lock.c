@@ -128,9 +128,8 @@ static int take_level(struct tree_lock *tl, const struct level *l, struct err *w
                 lock_manager_saw_renewal(tl->manager, holder.lease))
                 return -EBUSY;
             if (!is_logged && !tl->has_keeper)
-                log_event(LOG_LEVEL_INFO, "waiting-for-tree", "host=%s pid=%u state=%s",
-                          log_text(holder.host), holder.pid,
-                          holder.flags & LOCK_CLOSING ? "closing" : "silent");
+                log_event(EVENT_WAITING_FOR_TREE, "host=%s pid=%u state=%s", log_text(holder.host),
+                          holder.pid, holder.flags & LOCK_CLOSING ? "closing" : "silent");
             is_logged = true;
         }
         pause_briefly();
@@ -183,7 +182,7 @@ static void *keep(void *arg)
         if (tl->term == tl->fence.term)
             continue;
         keycache_refuse_changes(kc, -EROFS, "the mount has lost the lock of its tree");
-        log_event(LOG_LEVEL_ERROR, "tree-lock-lost",
+        log_event(EVENT_TREE_LOCK_LOST,
                   "effect=\"changes fail with EROFS until the tree is free\"");
         while (!tl->is_closing && take(tl, &why) < 0)
             pause_briefly();
@@ -191,7 +190,7 @@ static void *keep(void *arg)
             break;
         keycache_invalidate(kc); /* the feed may not have reported the last holder's changes yet */
         keycache_refuse_changes(kc, 0, "");
-        log_event(LOG_LEVEL_INFO, "tree-lock-regained", "effect=\"changes are accepted\"");
+        log_event(EVENT_TREE_LOCK_REGAINED, "effect=\"changes are accepted\"");
     }
     return NULL;
 }

@@ -71,7 +71,7 @@ void spool_check(void)
     if (fd >= 0)
         close(fd);
     else
-        log_event(LOG_LEVEL_WARN, "no-temporary-files",
+        log_event(EVENT_NO_TEMPORARY_FILES,
                   "dir=%s error=%s effect=\"large values cannot be changed\" remedy=TMPDIR",
                   log_text(dir), log_text(strerror(-fd)));
 }

@@ -42,7 +42,7 @@ void conflicts_list(struct keycache *kc, struct span key, struct span copy_key)
 {
     struct kept_conflict *k = calloc(1, sizeof(*k));
 
-    log_event(LOG_LEVEL_WARN, "write-conflict", "key=%s copy=%s", log_quote(key.data, key.len),
+    log_event(EVENT_WRITE_CONFLICT, "key=%s copy=%s", log_quote(key.data, key.len),
               log_quote(copy_key.data, copy_key.len));
     if (kc->status.n_conflicts++ >= KEYCACHE_CONFLICTS_KEPT && !list_empty(&kc->conflicts))
         conflict_free(container_of(kc->conflicts.next, struct kept_conflict, link));

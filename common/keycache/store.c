@@ -42,7 +42,7 @@ void batches_hurry(struct keycache *kc, uint64_t serial)
 static void retire(struct keycache *kc, struct change_batch *b)
 {
     if (kc->status.err < 0)
-        log_event(LOG_LEVEL_INFO, "write-behind-resumed", "keys=%zu", b->volume.n_keys);
+        log_event(EVENT_WRITE_BEHIND_RESUMED, "keys=%zu", b->volume.n_keys);
     kc->status.err = 0;
     batches_retire(kc, b);
     trie_unlock(kc);
@@ -94,8 +94,8 @@ static void on_stored(void *arg, int err, const struct err *why)
         kc->is_uncleared = err < 0;
     if (err < 0 && !is_applied && !kc->stopped) {
         if (kc->status.err != err)
-            log_event(LOG_LEVEL_ERROR, "write-behind-stalled", "error=%s reason=%s%s",
-                      strerrorname_np(-err), log_text(why->msg),
+            log_event(EVENT_WRITE_BEHIND_STALLED, "error=%s reason=%s%s", strerrorname_np(-err),
+                      log_text(why->msg),
                       err == -ENOSPC ? " remedy=\"free space through another mount or HTTP\"" : "");
         kc->status.err = err;
         kc->status.why = *why;

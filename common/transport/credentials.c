@@ -245,12 +245,12 @@ static int reload(void *arg, struct bg_step *step)
 
     if (credentials_get(c) != before) {
         step->n_done++;
-        log_event(LOG_LEVEL_INFO, "credentials-reloaded", "tls=%s",
+        log_event(EVENT_CREDENTIALS_RELOADED, "tls=%s",
                   config_tls_mode_name(credentials_get(c)->mode));
     }
     if (why[0] != '\0' && strcmp(why, c->logged.msg) != 0)
-        log_event(LOG_LEVEL_WARN, "reload-failed",
-                  "reason=%s effect=\"the previous contents stay in use\"", log_text(why));
+        log_event(EVENT_RELOAD_FAILED, "reason=%s effect=\"the previous contents stay in use\"",
+                  log_text(why));
     c->logged = step->why;
     step->pause_us = RELOAD_PERIOD_US;
     return files_err < 0 ? files_err : config_err;

@@ -129,7 +129,7 @@ static void *accept_all(void *arg)
         if (poll(events, c != NULL ? 2 : 1, UPKEEP_MS) > 0 && events[0].revents != 0)
             return NULL;
         if (access(s->address.sun_path, F_OK) < 0 && listen_anew(s) == 0)
-            log_event(LOG_LEVEL_WARN, "socket-restored", "path=%s", log_text(s->address.sun_path));
+            log_event(EVENT_SOCKET_RESTORED, "path=%s", log_text(s->address.sun_path));
         if (c == NULL)
             continue;
         c->fd = accept4(s->fd, NULL, NULL, SOCK_CLOEXEC);

@@ -48,7 +48,7 @@ static int create_or_update(struct kube *k, json_t *event, struct err *why)
     return err;
 }
 
-static int report(struct kube *k, const json_t *object, const char *reason, int err, uint64_t id,
+static int report(struct kube *k, const json_t *object, enum log_event reason, int err, uint64_t id,
                   const char *message)
 {
     struct kube_name about = kube_name_of(object);
@@ -58,19 +58,20 @@ static int report(struct kube *k, const json_t *object, const char *reason, int 
     struct tm utc = {0};
     json_t *event;
 
-    log_event(err < 0 ? LOG_LEVEL_WARN : LOG_LEVEL_INFO, reason, "namespace=%s name=%s message=%s",
-              log_text(about.space), log_text(about.name), log_text(message));
+    log_event(reason, "namespace=%s name=%s message=%s", log_text(about.space),
+              log_text(about.name), log_text(message));
     (void)gmtime_r(&seconds, &utc);
     (void)strftime(now, sizeof(now), "%Y-%m-%dT%H:%M:%SZ", &utc);
     (void)snprintf(name, sizeof(name), "kvfs.%.64s.%" PRIx64 ".%d",
-                   kube_text(object, "metadata.uid"), hash_fnv1a(span_str(reason)) ^ id, -err);
+                   kube_text(object, "metadata.uid"),
+                   hash_fnv1a(span_str(log_event_name(reason))) ^ id, -err);
     /* clang-format off */
     event = json_pack("{s:{s:s, s:s}, s:o, s:{s:s}, s:s, s:s, s:o, s:s, s:s, s:i}",
         "metadata", "name", name, "namespace", about.space[0] != '\0' ? about.space : "default",
         "involvedObject", reference_to(object),
         "source", "component", "kvfs-csi-provisioner",
         "type", err < 0 ? "Warning" : "Normal",
-        "reason", reason,
+        "reason", log_event_name(reason),
         "message", valid_text(message),
         "firstTimestamp", now,
         "lastTimestamp", now,
@@ -78,18 +79,18 @@ static int report(struct kube *k, const json_t *object, const char *reason, int 
     /* clang-format on */
     err = create_or_update(k, event, &why);
     if (err < 0 && err != -EINTR)
-        log_event(LOG_LEVEL_WARN, "event-not-recorded", "error=%s", log_text(why.msg));
+        log_event(EVENT_EVENT_NOT_RECORDED, "error=%s", log_text(why.msg));
     json_decref(event);
     return err;
 }
 
-void kube_report(struct kube *k, const json_t *object, const char *reason, int err,
+void kube_report(struct kube *k, const json_t *object, enum log_event reason, int err,
                  const char *message)
 {
     (void)report(k, object, reason, err, 0, message);
 }
 
-int kube_report_incident(struct kube *k, const json_t *object, const char *reason, uint64_t id,
+int kube_report_incident(struct kube *k, const json_t *object, enum log_event reason, uint64_t id,
                          const char *message)
 {
     return report(k, object, reason, -EIO, id, message);

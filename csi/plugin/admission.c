@@ -56,7 +56,7 @@ static int bar(struct volume *v, const char *target, const char *reason, struct 
 
     if (err < 0)
         return err_set(why, -EIO, "cannot write to %s: %s", v->record.dir, strerror(-err));
-    log_event(LOG_LEVEL_WARN, "pod-barred", "volume=%s pod=%s reason=%s", v->name.text,
+    log_event(EVENT_POD_BARRED, "volume=%s pod=%s reason=%s", v->name.text,
               log_quote(pod.data, pod.len), log_text(reason));
     v->memory->idle_us = 0; /* a mount that was started for this pod is in another's way */
     return 0;

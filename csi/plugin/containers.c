@@ -78,9 +78,8 @@ static void kill_if_stale(const struct volume *v, pid_t pid, const char *process
     if (mount_table_load(&mounts, process) == 0)
         uid = find_stale_pod(v, &mounts);
     if (uid.len > 0 && pidfd_send_signal(pidfd, SIGKILL, NULL, 0) == 0)
-        log_event(LOG_LEVEL_WARN, "process-killed",
-                  "volume=%s pod=%s pid=%d reason=\"its mount has ended\"", v->name.text,
-                  log_quote(uid.data, uid.len), pid);
+        log_event(EVENT_PROCESS_KILLED, "volume=%s pod=%s pid=%d reason=\"its mount has ended\"",
+                  v->name.text, log_quote(uid.data, uid.len), pid);
     mount_table_fini(&mounts);
     close(pidfd);
 }

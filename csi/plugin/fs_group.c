@@ -137,8 +137,8 @@ static int await_walk(struct volume *v, struct err *why)
         return err_set(why, -EIO, "cannot change its files to fsGroup %u: %s", group,
                        strerror(-err));
     if (w.n_skipped > 0)
-        log_event(LOG_LEVEL_WARN, "fs-group-skipped", "volume=%s n=%u first=%s error=%s",
-                  v->name.text, w.n_skipped, log_text(w.skipped), log_text(strerror(-w.skip_err)));
+        log_event(EVENT_FS_GROUP_SKIPPED, "volume=%s n=%u first=%s error=%s", v->name.text,
+                  w.n_skipped, log_text(w.skipped), log_text(strerror(-w.skip_err)));
     return 0;
 }
 

@@ -96,8 +96,7 @@ int loss_review(const struct volume *v, struct err *why)
     if (v->keeper.phase != KEEPER_FINISHED) {
         err_set(&text, 0, "the mount has ended without a flush, so changes may be lost: %s",
                 complaint[0] != '\0' ? complaint : "its keeper was killed");
-        log_event(LOG_LEVEL_ERROR, "not-flushed", "volume=%s reason=%s", v->name.text,
-                  log_text(complaint));
+        log_event(EVENT_NOT_FLUSHED, "volume=%s reason=%s", v->name.text, log_text(complaint));
         err = note_both(v->plugin->paths.run_dir, &v->name, text.msg);
     }
     if (err == 0)

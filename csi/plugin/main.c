@@ -119,11 +119,10 @@ static int serve(struct plugin *p, struct err *why)
     if (err == 0)
         err = grpc_server_new(path, services_handler(p), &registration, why);
     if (err == 0) {
-        log_event(LOG_LEVEL_INFO, "listening", "endpoint=%s prefix=%s", p->endpoint,
-                  p->opts.prefix);
+        log_event(EVENT_LISTENING, "endpoint=%s prefix=%s", p->endpoint, p->opts.prefix);
         process_notify("READY=1");
         tend_until_stopped(p, path);
-        log_event(LOG_LEVEL_INFO, "stopping", "effect=\"the volumes stay mounted\"");
+        log_event(EVENT_STOPPING, "effect=\"the volumes stay mounted\"");
     }
     grpc_server_free(registration);
     grpc_server_free(csi);

@@ -31,8 +31,7 @@ static void change(struct volume *v, bool is_in_use)
     else if (v->memory->renew_us != NO_LEASE)
         err = ledger_remove(&ledger, key, LEDGER_ANY_SEQ, &why);
     if (err < 0 && err != -EHOSTDOWN && err != v->memory->renew_err) /* mounts log an outage */
-        log_event(LOG_LEVEL_WARN, "record-not-stored", "volume=%s reason=%s", v->name.text,
-                  log_text(why.msg));
+        log_event(EVENT_RECORD_NOT_STORED, "volume=%s reason=%s", v->name.text, log_text(why.msg));
     v->memory->renew_err = err;
     v->memory->renew_us = err == 0 && !is_in_use ? NO_LEASE : clock_now_us() + RENEW_US;
 }

@@ -48,7 +48,7 @@ static int rebind(struct volume *v, struct err *why)
             continue;
         err = staging_bind(v, m->path, m->role, why);
         if (err == 0)
-            log_event(LOG_LEVEL_INFO, "recovered", "volume=%s target=%s", v->name.text, m->path);
+            log_event(EVENT_RECOVERED, "volume=%s target=%s", v->name.text, m->path);
     }
     return err < 0 ? err : containers_kill_stale(v, why);
 }
@@ -61,8 +61,8 @@ static int restart(struct volume *v, struct err *why)
     if (err == 0)
         err = admission_review(v, why);
     if (err == 0 && admission_has_pods(v)) {
-        log_event(LOG_LEVEL_WARN, "mount-ended", "volume=%s reason=%s effect=\"mounts again\"",
-                  v->name.text, log_text(v->keeper.complaint.msg));
+        log_event(EVENT_MOUNT_ENDED, "volume=%s reason=%s effect=\"mounts again\"", v->name.text,
+                  log_text(v->keeper.complaint.msg));
         err = staging_start(v, why);
     }
     v->memory->retry_us = clock_now_us() + RETRY_US;
@@ -93,8 +93,7 @@ void recovery_advance(struct volume *v)
     else if (err == 0 && v->state == VOLUME_MOUNTED)
         err = rebind(v, &why);
     if (err < 0) {
-        log_event(LOG_LEVEL_ERROR, "recovery-failed", "volume=%s reason=%s", v->name.text,
-                  log_text(why.msg));
+        log_event(EVENT_RECOVERY_FAILED, "volume=%s reason=%s", v->name.text, log_text(why.msg));
         v->memory->n_checks = 0;
         v->memory->retry_us = clock_now_us() + RETRY_US;
     }

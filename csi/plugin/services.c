@@ -56,9 +56,9 @@ static int note_registration(const struct call *c)
     if (m == NULL)
         return err_set(c->why, -EINVAL, "the request is not a valid protobuf message");
     if (m->registered)
-        log_event(LOG_LEVEL_INFO, "registered", "driver=" CSI_DRIVER_NAME);
+        log_event(EVENT_REGISTERED, "driver=" CSI_DRIVER_NAME);
     else
-        log_event(LOG_LEVEL_ERROR, "not-registered", "reason=%s", log_text(m->error));
+        log_event(EVENT_NOT_REGISTERED, "reason=%s", log_text(m->error));
     c->plugin->offer_us = m->registered ? 0 : clock_now_us() + OFFER_PAUSE_US;
     pb__registration_status__free_unpacked(m, NULL);
     return 0;
@@ -115,7 +115,7 @@ static int get_node_capabilities(const struct call *c)
 
 /* --- about a volume --- */
 
-static int change(const struct call *c, enum request_kind kind, const char *event)
+static int change(const struct call *c, enum request_kind kind, enum log_event event)
 {
     struct volume_request r;
     int err = volume_request_parse(&c->plugin->paths, kind, c->request, &r, c->why);
@@ -123,29 +123,29 @@ static int change(const struct call *c, enum request_kind kind, const char *even
     if (err == 0)
         err = node_change(c->plugin, kind, &r, c->why);
     if (err == 0)
-        log_event(LOG_LEVEL_INFO, event, "volume=%s path=%s", r.handle,
+        log_event(event, "volume=%s path=%s", r.handle,
                   r.target[0] != '\0' ? r.target : r.spec.staging);
     return err;
 }
 
 static int stage(const struct call *c)
 {
-    return change(c, REQUEST_STAGE, "staged");
+    return change(c, REQUEST_STAGE, EVENT_STAGED);
 }
 
 static int unstage(const struct call *c)
 {
-    return change(c, REQUEST_UNSTAGE, "unstaged");
+    return change(c, REQUEST_UNSTAGE, EVENT_UNSTAGED);
 }
 
 static int publish(const struct call *c)
 {
-    return change(c, REQUEST_PUBLISH, "published");
+    return change(c, REQUEST_PUBLISH, EVENT_PUBLISHED);
 }
 
 static int unpublish(const struct call *c)
 {
-    return change(c, REQUEST_UNPUBLISH, "unpublished");
+    return change(c, REQUEST_UNPUBLISH, EVENT_UNPUBLISHED);
 }
 
 static Pb__Usage usage_of(Pb__Unit unit, uint64_t total, uint64_t unused, uint64_t available)
@@ -222,8 +222,7 @@ static int dispatch(void *plugin, const char *method, struct span request, struc
             continue;
         err = methods[i].serve(&(struct call){plugin, request, response, why});
         if (err < 0)
-            log_event(LOG_LEVEL_WARN, "call-failed", "method=%s reason=%s", method,
-                      log_text(why->msg));
+            log_event(EVENT_CALL_FAILED, "method=%s reason=%s", method, log_text(why->msg));
         return err;
     }
     return err_set(why, -ENOSYS, "method %s is not supported", log_text(method));

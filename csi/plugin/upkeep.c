@@ -33,7 +33,7 @@ static int end_if_idle(struct volume *v, struct err *why)
     volume_postpone_end(v);
     if (v->state != VOLUME_MOUNTED || admission_has_pods(v))
         return 0;
-    log_event(LOG_LEVEL_INFO, "released", "volume=%s reason=\"no pod uses it\"", v->name.text);
+    log_event(EVENT_RELEASED, "volume=%s reason=\"no pod uses it\"", v->name.text);
     return staging_release(v, why);
 }
 
@@ -53,8 +53,7 @@ static void *tend(void *arg)
     if (err == 0)
         err = end_if_idle(v, &why);
     if (err < 0)
-        log_event(LOG_LEVEL_ERROR, "recovery-failed", "volume=%s reason=%s", v->name.text,
-                  log_text(why.msg));
+        log_event(EVENT_RECOVERY_FAILED, "volume=%s reason=%s", v->name.text, log_text(why.msg));
     volume_fini(v);
     return NULL;
 }
@@ -66,7 +65,7 @@ static void *send_losses(void *arg)
     int err = loss_send_all(u->plugin, &why);
 
     if (err < 0 && err != -EHOSTDOWN && err != u->send_err) /* mounts log an outage */
-        log_event(LOG_LEVEL_WARN, "record-not-stored", "reason=%s", log_text(why.msg));
+        log_event(EVENT_RECORD_NOT_STORED, "reason=%s", log_text(why.msg));
     u->send_err = err;
     return NULL;
 }

@@ -31,7 +31,7 @@ static int hold_claim(struct pass *p)
     return kube_add_finalizer(p->kube, KUBE_CLAIM, &p->object, CLAIM_FINALIZER, &p->why);
 }
 
-static void report_size(struct pass *p, const char *reason, const struct directory *dir,
+static void report_size(struct pass *p, enum log_event reason, const struct directory *dir,
                         const json_t *volume)
 {
     struct err text;
@@ -98,7 +98,7 @@ static int create_from_class(struct pass *p, const struct directory *dir, json_t
         if (err == 0)
             err = create_volume(p, draft_volume(dir, p->object, class), out);
         if (err == 0)
-            report_size(p, "ProvisioningSucceeded", dir, *out);
+            report_size(p, EVENT_PROVISIONING_SUCCEEDED, dir, *out);
     }
     json_decref(class);
     return err;
@@ -205,7 +205,7 @@ static int expand_volume(struct pass *p, json_t **volume)
                          capacity_patch("status", kube_text(*volume, "spec.capacity.storage")),
                          &p->why);
     if (err == 0)
-        report_size(p, "VolumeResizeSuccessful", &dir, *volume);
+        report_size(p, EVENT_VOLUME_RESIZE_SUCCESSFUL, &dir, *volume);
     return err;
 }
 
@@ -216,7 +216,7 @@ static int expand(struct pass *p)
 
     if (kube_is(volume, "spec.csi.driver", CSI_DRIVER_NAME) &&
         kube_is(volume, "spec.claimRef.uid", kube_text(p->object, "metadata.uid"))) {
-        p->failure = "VolumeResizeFailed";
+        p->failure = EVENT_VOLUME_RESIZE_FAILED;
         err = expand_volume(p, &volume);
     }
     json_decref(volume);
@@ -231,6 +231,6 @@ int claim_pass(struct pass *p)
         return 0;
     if (need == CLAIM_NEEDS_EXPANSION)
         return expand(p);
-    p->failure = "ProvisioningFailed";
+    p->failure = EVENT_PROVISIONING_FAILED;
     return provision(p, need);
 }

@@ -62,14 +62,14 @@ static void list_and_watch(struct controller *c)
     int err = kube_list(c->threads[WATCHER].kube, &watch, &why);
 
     if (err == 0)
-        log_event(LOG_LEVEL_INFO, "watching", "kind=%s", kind);
+        log_event(EVENT_WATCHING, "kind=%s", kind);
     while (err == 0) {
         err = kube_watch(c->threads[WATCHER].kube, &watch, &why);
         if (err == 0 && stops_within(c, RECONNECT_MIN_MS))
             err = -EINTR;
     }
     if (err != -EINTR && err != -ESTALE)
-        log_event(LOG_LEVEL_WARN, "watch-failed", "kind=%s error=%s", kind, log_text(why.msg));
+        log_event(EVENT_WATCH_FAILED, "kind=%s error=%s", kind, log_text(why.msg));
     kube_watch_fini(&watch);
 }
 
@@ -102,11 +102,11 @@ static void report_failure(struct pass *p, struct kube_name name, int err)
         err_wrap(&p->why, err, "the kvfs cluster is full");
     else if (err == -EACCES)
         err_wrap(&p->why, err, "the provisioner needs an admin token of kvfs");
-    if (p->failure != NULL)
+    if (p->failure != EVENT_NONE)
         kube_report(p->kube, p->object, p->failure, err, p->why.msg);
     else
-        log_event(LOG_LEVEL_WARN, "request-failed", "namespace=%s name=%s error=%s",
-                  log_text(name.space), log_text(name.name), log_text(p->why.msg));
+        log_event(EVENT_REQUEST_FAILED, "namespace=%s name=%s error=%s", log_text(name.space),
+                  log_text(name.name), log_text(p->why.msg));
 }
 
 static enum work_result run_pass(void *arg, struct kube_name name, struct buf *memory)

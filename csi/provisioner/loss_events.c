@@ -84,7 +84,7 @@ static int report(void *arg, const json_t *volume)
         subject = subject_of(volume);
         if (subject == NULL)
             return -ENOMEM;
-        if (kube_report_incident(e->kube, subject, "VolumeDataLost", l->id, l->text.msg) == 0)
+        if (kube_report_incident(e->kube, subject, EVENT_VOLUME_DATA_LOST, l->id, l->text.msg) == 0)
             l->has_event = true;
         json_decref(subject);
     }
@@ -135,7 +135,7 @@ static void *run(void *arg)
         int err = forward(e, &why);
 
         if (err < 0 && err != logged_err && poll(&stop, 1, 0) <= 0)
-            log_event(LOG_LEVEL_WARN, "watch-failed", "kind=losses error=%s", log_text(why.msg));
+            log_event(EVENT_WATCH_FAILED, "kind=losses error=%s", log_text(why.msg));
         logged_err = err;
     }
     return NULL;

@@ -82,7 +82,7 @@ static int run(const struct provisioner_options *o, struct err *why)
     if (err == 0)
         err = start_threads(&p, o, why);
     if (err == 0) {
-        log_event(LOG_LEVEL_INFO, "started", "server=%s prefix=%s", log_text(o->server), o->prefix);
+        log_event(EVENT_STARTED, "server=%s prefix=%s", log_text(o->server), o->prefix);
         process_notify("READY=1");
         process_stop_signals(&signals);
         (void)sigwait(&signals, &received);
@@ -105,7 +105,7 @@ int main(int argc, char **argv)
     log_open("kvfs-csi-provisioner", LOG_LEVEL_INFO);
     err = run(&options, &why);
     if (err < 0)
-        log_event(LOG_LEVEL_ERROR, "cannot-start", "error=%s",
+        log_event(EVENT_CANNOT_START, "error=%s",
                   log_text(why.msg[0] != '\0' ? why.msg : strerror(-err)));
     return err < 0;
 }

@@ -8,6 +8,7 @@
 #ifndef KVFS_CSI_PROVISIONER_PASS_H
 #define KVFS_CSI_PROVISIONER_PASS_H
 
+#include "common/base/log_events.h"
 #include "csi/kube/resource.h"
 #include "csi/provisioner/directory.h"
 
@@ -15,10 +16,10 @@ struct pass {
     struct kube *kube; /* borrowed, as are the next four */
     struct cluster *cluster;
     const char *prefix;
-    const char *kvfs;      /* the program */
-    struct buf *sightings; /* of holders.h, from the object's previous pass */
-    json_t *object;        /* owned; each change replaces it */
-    const char *failure;   /* the reason of the event for an error; the pass sets it */
+    const char *kvfs;       /* the program */
+    struct buf *sightings;  /* of holders.h, from the object's previous pass */
+    json_t *object;         /* owned; each change replaces it */
+    enum log_event failure; /* the reason of the event for an error; the pass sets it */
     struct err why;
 };
 

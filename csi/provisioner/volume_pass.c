@@ -128,7 +128,7 @@ static int retain(struct pass *p)
     if (err == 0) {
         err_wrap(&p->why, 0, "the directory %s is kept, and the policy is now Retain",
                  kube_annotation(p->object, DIRECTORY_ANNOTATION));
-        kube_report(p->kube, p->object, "VolumeRetained", -EPERM, p->why.msg);
+        kube_report(p->kube, p->object, EVENT_VOLUME_RETAINED, -EPERM, p->why.msg);
     }
     return err;
 }
@@ -173,7 +173,7 @@ static int delete_volume(struct pass *p, const struct directory *dir, bool has_e
     if (err == 0)
         err = remove_finalizer(p);
     if (err == 0)
-        log_event(LOG_LEVEL_INFO, "VolumeDeleted", "directory=%s", dir->key);
+        log_event(EVENT_VOLUME_DELETED, "directory=%s", dir->key);
     return err;
 }
 
@@ -263,7 +263,7 @@ int volume_pass(struct pass *p)
     case VOLUME_NEEDS_RETAINING:
         return retain_copy(p, "it was not made for this object, which may be a copy");
     case VOLUME_NEEDS_RECLAIMING:
-        p->failure = "VolumeFailedDelete";
+        p->failure = EVENT_VOLUME_FAILED_DELETE;
         return reclaim(p);
     case VOLUME_NEEDS_RECORDING:
         return record(p);

@@ -102,7 +102,7 @@ void losses_record(struct losses *l, const struct loss *loss)
     struct unreported u = {loss->file, loss->err};
 
     assert(loss->err < 0);
-    log_event(LOG_LEVEL_ERROR, "not_stored", "key=%s error=%s reason=%s cause=%s",
+    log_event(EVENT_NOT_STORED, "key=%s error=%s reason=%s cause=%s",
               log_quote(loss->key.data, loss->key.len), strerrorname_np(-loss->err),
               log_text(loss->reason != NULL ? loss->reason : ""), cause_names[loss->cause]);
     pthread_mutex_lock(&l->lock);

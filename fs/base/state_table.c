@@ -147,7 +147,7 @@ static void put_locked(struct state_table *t, struct state_slot *slot, enum stat
 
     if (offset == 0) {
         if (!atomic_exchange(&t->header->is_incomplete, true))
-            log_event(LOG_LEVEL_ERROR, "state-table-full",
+            log_event(EVENT_STATE_TABLE_FULL,
                       "effect=\"the mount can no longer restart or reload\" remedy=remount");
         return;
     }

@@ -64,7 +64,7 @@ static void start(struct loop_job *job)
                              .arg = f};
 
     if (!f->stopped && feed_new(&opts, &f->feed) < 0)
-        log_event(LOG_LEVEL_WARN, "no_feed", "reason=\"no memory\" effect=\"nothing is cached\"");
+        log_event(EVENT_NO_FEED, "reason=\"no memory\" effect=\"nothing is cached\"");
 }
 
 void feeding_begin(struct feeding *f, struct cluster *cluster, struct inode_table *inodes)

@@ -17,7 +17,7 @@ bool core_has_format_3(struct fs *fs, const char *feature)
     bool has = health_format(cluster_health(fs->cluster)) >= 3;
 
     if (!has && atomic_exchange(&fs->refused_feature, feature) != feature)
-        log_event(LOG_LEVEL_WARN, "needs-format-3", "feature=\"%s\" remedy=\"kvctl upgrade\"",
+        log_event(EVENT_NEEDS_FORMAT_3, "feature=\"%s\" remedy=\"kvctl upgrade\"",
                   feature);
     return has;
 }

@@ -288,7 +288,7 @@ static void settle_locked(struct dirtimes *d, const struct storing *s,
 
     if (err < 0 && err != -EALREADY && err != -ENOENT && err != -ESTALE) {
         if (!d->failing)
-            log_event(LOG_LEVEL_WARN, "dir_time_not_stored", "key=%s error=%s reason=%s",
+            log_event(EVENT_DIR_TIME_NOT_STORED, "key=%s error=%s reason=%s",
                       log_quote(s->key.data, s->key.len), strerrorname_np(-err),
                       log_text(res->why.msg));
         d->failing = true;
@@ -589,7 +589,7 @@ void dirtimes_store_all(struct fs *fs, struct caller *who)
         caller_wait_step(&d->changed, &d->lock);
     d->n_lost += d->n_storing + drop_locked(d, &d->going);
     if (d->n_lost > 0)
-        log_event(LOG_LEVEL_WARN, "dir_times_not_stored", "directories=%u", d->n_lost);
+        log_event(EVENT_DIR_TIMES_NOT_STORED, "directories=%u", d->n_lost);
     d->ending = false;
     pthread_mutex_unlock(&d->lock);
 }

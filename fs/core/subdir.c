@@ -86,7 +86,7 @@ static void take_result(struct fs *fs, const struct read_result *res, const stru
     if (root_is_removed(fs->inodes)) {
         if (fs->write_behind)
             keycache_abandon(cluster_keycache(fs->cluster));
-        log_event(LOG_LEVEL_ERROR, "subdir-removed", "subdir=%s remedy=\"mount again\"",
+        log_event(EVENT_SUBDIR_REMOVED, "subdir=%s remedy=\"mount again\"",
                   log_quote(fs->subdir.data, fs->subdir.len));
         return;
     }

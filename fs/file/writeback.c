@@ -281,7 +281,7 @@ static void warn_withheld_locked(struct writeback *wb, struct file *f)
     struct buf key = {0};
 
     if (inode_last_key(wb->fs->inodes, f->entry.inode, &key) == 0)
-        log_event(LOG_LEVEL_WARN, "overwrite-withheld",
+        log_event(EVENT_OVERWRITE_WITHHELD,
                   "key=%s effect=\"not stored until it is synced or closed\" "
                   "remedy=\"append to it, or mount with overwrite=inplace\"",
                   log_quote(key.data, key.len));

@@ -65,9 +65,9 @@ static int errno_for_kernel(int err)
 }
 
 /* A node that is down has its own line in the log, but a full one has none. */
-static enum log_level failure_level(const struct caller *who)
+static enum log_event failure_event(const struct caller *who)
 {
-    return strstr(who->why.msg, strerror(ENOSPC)) != NULL ? LOG_LEVEL_WARN : LOG_LEVEL_DEBUG;
+    return strstr(who->why.msg, strerror(ENOSPC)) != NULL ? EVENT_FAILED_FOR_SPACE : EVENT_FAILED;
 }
 
 int request_end(fuse_req_t req, struct caller *who, int err)
@@ -80,7 +80,7 @@ int request_end(fuse_req_t req, struct caller *who, int err)
     metrics_answered(mount_of(req)->metrics, who->call, code, caller_age_us(who));
     caller_end(who);
     if (code == EIO || code == ENOMEM || code == EHOSTDOWN)
-        log_event(failure_level(who), "failed", "error=%s reason=%s", strerrorname_np(code),
+        log_event(failure_event(who), "error=%s reason=%s", strerrorname_np(code),
                   log_text(who->why.msg));
     return code;
 }

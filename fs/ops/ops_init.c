@@ -146,7 +146,7 @@ int ops_answer_init(struct mount *m, struct fuse_session *session, struct buf *r
         answer.body.flags |= IDMAP_FLAGS;
         answer.body.flags2 |= IDMAP_FLAGS2;
     } else if (m->idmap == IDMAP_WANTED) {
-        log_event(LOG_LEVEL_WARN, "no-idmap", "reason=\"allow_idmap needs Linux 6.12\"");
+        log_event(EVENT_NO_IDMAP, "reason=\"allow_idmap needs Linux 6.12\"");
     }
     return write(fd, &answer, answer.head.len) < 0 ? -errno : 0;
 }

@@ -53,7 +53,7 @@ void daemon_announce(int ready_fd, const char *config, const char *mountpoint)
 {
     if (ready_fd >= 0)
         daemon_detach();
-    log_event(LOG_LEVEL_INFO, "mounted", "config=%s mountpoint=%s", log_text(config),
+    log_event(EVENT_MOUNTED, "config=%s mountpoint=%s", log_text(config),
               log_text(mountpoint));
     process_notify("READY=1");
     if (ready_fd < 0)

@@ -57,11 +57,11 @@ bool detachment_is_final(struct detachment *d)
         return false;
     }
     if (d->idle_mark != 0 && d->idle_mark == previous_mark) {
-        log_event(LOG_LEVEL_INFO, "stopping", "reason=\"the mount was detached\"");
+        log_event(EVENT_STOPPING, "reason=\"the mount was detached\"");
         return true;
     }
     if (d->state == DETACHMENT_DETACHED)
-        log_event(LOG_LEVEL_WARN, "detached-in-use",
+        log_event(EVENT_DETACHED_IN_USE,
                   "mountpoint=%s effect=\"it keeps its tree until all files are closed\"",
                   log_text(d->mount->path));
     d->state = DETACHMENT_IN_USE;

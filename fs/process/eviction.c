@@ -19,8 +19,7 @@ void evict(struct mount *m)
     struct timespec until = clock_after_us(REPORT_LIMIT_US);
     pthread_t reporter;
 
-    log_event(LOG_LEVEL_ERROR, "tree-lost", "mountpoint=%s effect=\"the mount ends\"",
-              log_text(m->path));
+    log_event(EVENT_TREE_LOST, "mountpoint=%s effect=\"the mount ends\"", log_text(m->path));
     if (pthread_create(&reporter, NULL, report_losses, m->fs) == 0)
         (void)pthread_clockjoin_np(reporter, NULL, CLOCK_MONOTONIC, &until);
     _exit(EXIT_FAIL); /* the watchdog or the supervisor then aborts the connection */

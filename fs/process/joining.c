@@ -20,7 +20,7 @@ static int await_quorum(struct joining *j, uint32_t timeout_ms, struct err *why)
     int err = cluster_wait_ready(cluster, timeout_ms, why);
 
     if (err == -EHOSTDOWN && cluster_is_partly_ready(cluster)) {
-        log_event(LOG_LEVEL_WARN, "partly-available", "reason=%s", log_text(why->msg));
+        log_event(EVENT_PARTLY_AVAILABLE, "reason=%s", log_text(why->msg));
         return 0;
     }
     return err < 0 ? err_wrap(why, err, "%s", j->opts->config) : 0;
@@ -28,7 +28,7 @@ static int await_quorum(struct joining *j, uint32_t timeout_ms, struct err *why)
 
 static int warn_of_mount(const char *option, const char *host, uint32_t pid)
 {
-    log_event(LOG_LEVEL_WARN, "tree-shared",
+    log_event(EVENT_TREE_SHARED,
               "with=%s host=%s pid=%u effect=\"neither mount keeps the other from writing\"",
               option, log_text(host), pid);
     return 0;
@@ -134,7 +134,7 @@ static void open_gate(struct joining *j)
     }
     start_gate_set(&fs->gate, cluster_is_read_only(fs->cluster) ? GATE_READ_ONLY : GATE_OPEN);
     if (j->logged_err != 0)
-        log_event(LOG_LEVEL_INFO, "joined", "mountpoint=%s", log_text(j->opts->mountpoint));
+        log_event(EVENT_JOINED, "mountpoint=%s", log_text(j->opts->mountpoint));
 }
 
 static void log_failure(struct joining *j, int err, const struct err *why)
@@ -143,12 +143,11 @@ static void log_failure(struct joining *j, int err, const struct err *why)
         return;
     j->logged_err = err;
     if (error_is_outage(err))
-        log_event(LOG_LEVEL_WARN, "waiting-for-quorum", "mountpoint=%s reason=%s",
+        log_event(EVENT_WAITING_FOR_QUORUM, "mountpoint=%s reason=%s",
                   log_text(j->opts->mountpoint), log_text(why->msg));
     else
-        log_event(LOG_LEVEL_ERROR, "cannot-join",
-                  "mountpoint=%s reason=%s effect=\"calls get EIO\"", log_text(j->opts->mountpoint),
-                  log_text(why->msg));
+        log_event(EVENT_CANNOT_JOIN, "mountpoint=%s reason=%s effect=\"calls get EIO\"",
+                  log_text(j->opts->mountpoint), log_text(why->msg));
 }
 
 static int try_joining(void *arg, struct bg_step *step)

@@ -82,7 +82,7 @@ static uint32_t choose_lease_ms(const struct options *o)
     if (o->lock_lease_ms == 0)
         return safe_ms > LOCK_LEASE_DEFAULT_MS ? safe_ms : LOCK_LEASE_DEFAULT_MS;
     if (o->lock_lease_ms < safe_ms && !o->local_lock && o->exclusive == EXCLUSIVE_NO)
-        log_event(LOG_LEVEL_WARN, "short-lock-lease",
+        log_event(EVENT_SHORT_LOCK_LEASE,
                   "effect=\"a delayed write may be stored after its lock is lost\" "
                   "remedy=\"lock_lease=%g or more, or a lower timeout\"",
                   safe_ms / 1000.0);
@@ -305,7 +305,7 @@ static int answer_init(struct server *s, struct err *why)
 static int join_again(struct server *s, struct err *why)
 {
     if (export_metrics(s, why) < 0)
-        log_event(LOG_LEVEL_ERROR, "no-metrics", "reason=%s", log_text(why->msg));
+        log_event(EVENT_NO_METRICS, "reason=%s", log_text(why->msg));
     return explain(join_later(&s->joining), why);
 }
 
@@ -372,7 +372,7 @@ int server_stop(struct server *s, enum server_end end, struct err *why)
     is_complete = shutdown_finish(s->shutdown);
     if (end == END_MOUNT) {
         locks_drain(s->mount.locks);
-        log_event(LOG_LEVEL_INFO, "unmounted", "mountpoint=%s", log_text(s->opts->mountpoint));
+        log_event(EVENT_UNMOUNTED, "mountpoint=%s", log_text(s->opts->mountpoint));
     }
     if (is_complete)
         return 0;

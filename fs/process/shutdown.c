@@ -40,7 +40,7 @@ static bool await_signal(const struct timespec *timeout)
     sig = sigtimedwait(&set, NULL, timeout);
     if (sig < 0 || sig == WAKE_SIGNAL)
         return false;
-    log_event(LOG_LEVEL_INFO, "stopping", "signal=SIG%s", sigabbrev_np(sig));
+    log_event(EVENT_STOPPING, "signal=SIG%s", sigabbrev_np(sig));
     return true;
 }
 

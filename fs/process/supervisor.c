@@ -193,7 +193,7 @@ static void hear_candidate(struct supervisor *s)
 static int count_fault(struct supervisor *s, pid_t pid, int status)
 {
     if (WIFSIGNALED(status))
-        log_event(LOG_LEVEL_WARN, "worker-killed", "pid=%d signal=%s", pid,
+        log_event(EVENT_WORKER_KILLED, "pid=%d signal=%s", pid,
                   log_text(strsignal(WTERMSIG(status))));
     if (WIFSIGNALED(status) && WTERMSIG(status) == SIGKILL)
         return 0;
@@ -216,7 +216,7 @@ static int restart_worker(struct supervisor *s)
         s->crashed_pid = w->pid;
     else if (count_fault(s, w->pid, w->status) < 0)
         return -ENOTRECOVERABLE;
-    log_event(LOG_LEVEL_ERROR, "worker-crashed", "mountpoint=%s reason=%s effect=restarting",
+    log_event(EVENT_WORKER_CRASHED, "mountpoint=%s reason=%s effect=restarting",
               log_text(s->opts->mountpoint),
               log_text(w->state < CHILD_SERVING ? w->failure.msg : "it has ended unexpectedly"));
     s->restarts.n_crashes++;
@@ -378,7 +378,7 @@ static int handle_next_event(struct supervisor *s)
 
 static void abandon_mount(struct supervisor *s)
 {
-    log_event(LOG_LEVEL_ERROR, "mount-aborted",
+    log_event(EVENT_MOUNT_ABORTED,
               "mountpoint=%s reason=%s remedy=\"unmount it and mount it again\"",
               log_text(s->opts->mountpoint), log_text(s->why->msg));
     connection_abort(&s->connection);

@@ -50,7 +50,7 @@ static int on_reload_request(void *arg, bool begins, struct reload_status *out)
 
 static void refuse_reload(struct worker *w, const char *why)
 {
-    log_event(LOG_LEVEL_WARN, "reload-refused", "reason=%s", log_text(why));
+    log_event(EVENT_RELOAD_REFUSED, "reason=%s", log_text(why));
     pthread_mutex_lock(&w->lock);
     w->reload.is_pending = false;
     (void)snprintf(w->reload.refusal, sizeof(w->reload.refusal), "%.*s",
@@ -85,7 +85,7 @@ static void *listen_to_supervisor(void *arg)
             refuse_reload(w, m.text);
     }
     if (!pump_has_exited(w->server.mount.pump)) {
-        log_event(LOG_LEVEL_ERROR, "supervisor-gone", "mountpoint=%s effect=stopping",
+        log_event(EVENT_SUPERVISOR_GONE, "mountpoint=%s effect=stopping",
                   log_text(w->server.opts->mountpoint));
         (void)kill(getpid(), SIGTERM);
     }
@@ -131,7 +131,7 @@ static int await_settings(struct worker *w, struct err *why)
 
     while (load_settings(w, why) < 0) {
         if (strcmp(why->msg, logged.msg) != 0)
-            log_event(LOG_LEVEL_ERROR, "waiting-for-config",
+            log_event(EVENT_WAITING_FOR_CONFIG,
                       "mountpoint=%s reason=%s effect=\"calls wait until the file is fixed\"",
                       log_text(w->server.opts->mountpoint), log_text(why->msg));
         logged = *why;
@@ -187,7 +187,7 @@ static int serve(struct worker *w, struct err *why)
     if (!s->opts->foreground)
         daemon_detach();
     if (s->role != WORKER_FIRST)
-        log_event(LOG_LEVEL_INFO, s->role == WORKER_RELOADED ? "reloaded" : "recovered",
+        log_event(s->role == WORKER_RELOADED ? EVENT_RELOADED : EVENT_RECOVERED,
                   "mountpoint=%s version=" KVFS_VERSION, log_text(s->opts->mountpoint));
     ipc_say(WORKER_FD_IPC, IPC_SERVING, "");
     err = server_run(s, why);

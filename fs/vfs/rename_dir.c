@@ -88,7 +88,7 @@ static int move_alone(struct fs *fs, struct caller *who, struct inode *dir, stru
     if (err == 0)
         return move_inodes(fs, dir, args);
     if (who->call == CALL_RENAME && who->answer_early == NULL) {
-        log_event(LOG_LEVEL_ERROR, "move-unfinished", "from=%s error=%s",
+        log_event(EVENT_MOVE_UNFINISHED, "from=%s error=%s",
                   log_quote(args->from.data, args->from.len), strerrorname_np(-err));
         inode_set_state(fs->inodes, err == -ENOTEMPTY ? dir : NULL, INODE_STALE);
         kernel_name_moved(fs->inodes, args->from, args->to, false);

@@ -291,7 +291,7 @@ static enum MHD_Result queue(struct exchange *x)
     enum MHD_Result r;
 
     if (m == NULL) {
-        log_event(LOG_LEVEL_ERROR, "no-memory", "for=response");
+        log_event(EVENT_NO_MEMORY, "for=response");
         return MHD_NO;
     }
     if (!conn_sends(x->conn,
@@ -713,7 +713,7 @@ static void report_cut(struct exchange *x)
         return;
     if (!x->queued)
         x->status = 408;
-    log_event(LOG_LEVEL_WARN, "request-timeout", "method=%s path=%s reason=%s", log_text(x->method),
+    log_event(EVENT_REQUEST_TIMEOUT, "method=%s path=%s reason=%s", log_text(x->method),
               log_quote(x->target, x->path_len), log_text(text));
 }
 

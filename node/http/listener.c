@@ -192,7 +192,7 @@ static void accept_some(struct listener *l, struct source *s)
         err = errno;
         if (err == EMFILE || err == ENFILE || err == ENOBUFS || err == ENOMEM) {
             if (!l->complained)
-                log_event(LOG_LEVEL_WARN, "accept-failed", "error=%s", log_text(strerror(err)));
+                log_event(EVENT_ACCEPT_FAILED, "error=%s", log_text(strerror(err)));
             l->complained = true;
             arm(l, false);
         }

@@ -140,7 +140,7 @@ static struct MHD_Daemon *ensure_daemon(struct server *s, struct MHD_Daemon **da
                                         enum daemon_kind kind, bool tls)
 {
     if (*daemon == NULL && (*daemon = start_daemon(s, kind, tls)) == NULL && tls)
-        log_event(LOG_LEVEL_ERROR, "tls-failed", "reason=\"libmicrohttpd cannot start with TLS\"");
+        log_event(EVENT_TLS_FAILED, "reason=\"libmicrohttpd cannot start with TLS\"");
     return *daemon;
 }
 
@@ -297,7 +297,7 @@ void server_drain(struct server *s, unsigned timeout_s)
     await_end(s, true, &until);
     pthread_mutex_lock(&s->lock);
     if (s->n_exchanges > 0)
-        log_event(LOG_LEVEL_WARN, "drain-timeout", "requests=%u", s->n_exchanges);
+        log_event(EVENT_DRAIN_TIMEOUT, "requests=%u", s->n_exchanges);
     pthread_mutex_unlock(&s->lock);
 }
 

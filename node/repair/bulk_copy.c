@@ -63,12 +63,11 @@ static struct bulk_copy *bulk_copy_of(const struct window_slot *slot)
     return container_of(slot->window, struct bulk_copy, throttle.window);
 }
 
-static void log_key(enum log_level level, const char *event, const struct rescue *r)
+static void log_key(enum log_event event, const struct rescue *r)
 {
     struct span key = rescue_key(r);
 
-    log_event(level, event, "key=%s reason=%s", log_quote(key.data, key.len),
-              log_text(rescue_why(r)));
+    log_event(event, "key=%s reason=%s", log_quote(key.data, key.len), log_text(rescue_why(r)));
 }
 
 static void on_failed(void *arg, const struct rescue *r, unsigned tries, struct rescue_plan *plan)
@@ -77,7 +76,7 @@ static void on_failed(void *arg, const struct rescue *r, unsigned tries, struct 
 
     bulk_copy_plan_retry(&bc->opts, rescue_key(r), tries, plan);
     if (tries == STUCK_TRIES && plan->way != RESCUE_NOBODY)
-        log_key(LOG_LEVEL_WARN, "key-waits", r);
+        log_key(EVENT_KEY_WAITS, r);
     bc->opts.part->changed(bc->opts.part->arg);
 }
 
@@ -116,7 +115,7 @@ static void on_rescued(void *arg, struct rescue *r)
         bc->opts.part->copied->n_missed += rescue_error(r) != -ESTALE;
     } else if (rescue_gave_up(r)) {
         bc->opts.counts->n_lost++;
-        log_key(LOG_LEVEL_ERROR, "key-lost", r);
+        log_key(EVENT_KEY_LOST, r);
     }
     bulk_copy_wake(bc);
 }

@@ -279,7 +279,7 @@ static void job_healed(struct job *j, bool healed)
         list_insert(&m->waiting, &j->link);
     } else {
         m->counts.n_healed++;
-        log_event(LOG_LEVEL_INFO, "healed", "key=%s", log_quote(j->key.data, j->key.len));
+        log_event(EVENT_HEALED, "key=%s", log_quote(j->key.data, j->key.len));
         job_free(j);
         repair_reindex(m->part);
     }

@@ -90,7 +90,7 @@ static void on_interrupted(void *arg, unsigned node, const struct err *why)
     struct migration *m = arg;
 
     if (strcmp(why->msg, m->interruption.msg) != 0 && repair_layout(m->part) == m->layout)
-        log_event(LOG_LEVEL_WARN, "migration-interrupted", "error=%s", log_text(why->msg));
+        log_event(EVENT_MIGRATION_INTERRUPTED, "error=%s", log_text(why->msg));
     m->interruption = *why;
     m->interrupted_at = n_listed(m);
     m->failed[node] = true;
@@ -106,8 +106,8 @@ static void on_done(void *arg)
 
     TRANSITION(transitions, m->state, MIGRATION_DONE);
     copied->bytes_found = copied->bytes_done;
-    log_event(LOG_LEVEL_INFO, "migrated", "epoch=%" PRIu32 " keys=%" PRIu64 " bytes=%" PRIu64,
-              m->layout->epoch, copied->keys_done, copied->bytes_done);
+    log_event(EVENT_MIGRATED, "epoch=%" PRIu32 " keys=%" PRIu64 " bytes=%" PRIu64, m->layout->epoch,
+              copied->keys_done, copied->bytes_done);
     m->part->changed(m->part->arg);
 }
 

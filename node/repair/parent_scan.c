@@ -37,7 +37,7 @@ static void note_failure(struct parent_scan *s, int err, const struct err *why)
 {
     if (s->err == 0 && s->retry_us == 0 && !s->part->work->stopped &&
         s->layout == repair_layout(s->part))
-        log_event(LOG_LEVEL_WARN, "parent-records-wait", "error=%s", log_text(why->msg));
+        log_event(EVENT_PARENT_RECORDS_WAIT, "error=%s", log_text(why->msg));
     s->err = err;
 }
 

@@ -131,7 +131,7 @@ static void tell_waiting(struct recovery *rc)
     if (repair_now_us(rc->part) >= rc->waits_since_us + TELL_AFTER_US && rc->waits_for[0] != '\0' &&
         strcmp(rc->logged, rc->waits_for) != 0) {
         memcpy(rc->logged, rc->waits_for, sizeof(rc->logged));
-        log_event(LOG_LEVEL_WARN, "recovery-waits", "for=%s", log_text(rc->waits_for));
+        log_event(EVENT_RECOVERY_WAITS, "for=%s", log_text(rc->waits_for));
     }
     rc->part->changed(rc->part->arg);
 }
@@ -140,7 +140,7 @@ static void tell_waiting(struct recovery *rc)
 static void tell_failure(struct recovery *rc, const char *what, int err)
 {
     if (rc->told_failure != err && err != -EAGAIN)
-        log_event(LOG_LEVEL_ERROR, "recovery-failed", "what=%s error=%s", log_text(what),
+        log_event(EVENT_RECOVERY_FAILED, "what=%s error=%s", log_text(what),
                   log_text(strerror(-err)));
     rc->told_failure = err;
     repair_timer_set(rc->part, &rc->timer, repair_now_us(rc->part) + AGAIN_US);
@@ -179,7 +179,7 @@ static void recovery_found(struct recovery *rc)
         tell_failure(rc, "cannot begin a new cluster", err);
         return;
     }
-    log_event(LOG_LEVEL_INFO, "new-cluster", "others=%u", n);
+    log_event(EVENT_NEW_CLUSTER, "others=%u", n);
     recovery_end(rc);
 }
 
@@ -192,7 +192,7 @@ static void recovery_complete(void *arg)
         tell_failure(rc, "cannot end the recovery", err);
         return;
     }
-    log_event(rc->counts.n_lost > 0 ? LOG_LEVEL_WARN : LOG_LEVEL_INFO, "recovered",
+    log_event(rc->counts.n_lost > 0 ? EVENT_RECOVERED_WITH_LOSSES : EVENT_RECOVERED,
               "keys=%" PRIu64 " kept=%" PRIu64 " lost=%" PRIu64, n_done(rc) - rc->counts.n_lost,
               rc->counts.n_kept, rc->counts.n_lost);
     recovery_end(rc);
@@ -206,7 +206,7 @@ static void on_source_failed(void *arg, unsigned node, const struct err *why)
     struct recovery *rc = arg;
     const char *name = repair_node_name(rc->part, node);
 
-    log_event(LOG_LEVEL_WARN, "recovery-interrupted", "node=%s error=%s keys=%" PRIu64,
+    log_event(EVENT_RECOVERY_INTERRUPTED, "node=%s error=%s keys=%" PRIu64,
               log_text(name), log_text(why->msg), n_done(rc));
     TRANSITION(transitions, rc->phase, ASKING);
     rc->waits = false;
@@ -271,7 +271,7 @@ static void recovery_copy(struct recovery *rc)
     rc->waits = false;
     rc->waits_for[0] = '\0';
     rc->n_expected = opts.n_expected;
-    log_event(LOG_LEVEL_INFO, "recovery-copies", "from=%u keys=%" PRIu64, n_sources,
+    log_event(EVENT_RECOVERY_COPIES, "from=%u keys=%" PRIu64, n_sources,
               rc->n_expected);
     bulk_copy_from(rc->bulk_copy, is_source);
 }
@@ -317,7 +317,7 @@ static void recovery_accept_loss(struct recovery *rc)
         recovery_announce(rc);
         return;
     }
-    log_event(LOG_LEVEL_WARN, "data-loss-accepted", "without=%s", log_text(rc->waits_for));
+    log_event(EVENT_DATA_LOSS_ACCEPTED, "without=%s", log_text(rc->waits_for));
     recovery_copy(rc);
 }
 
@@ -395,7 +395,7 @@ static void recovery_superseded(struct recovery *rc, unsigned told_by)
     buf_fini(&text);
     TRANSITION(transitions, rc->phase, SUPERSEDED);
     repair_timer_clear(rc->part, &rc->timer);
-    log_event(LOG_LEVEL_ERROR, "superseded", "reason=%s", log_text(rc->waits_for));
+    log_event(EVENT_SUPERSEDED, "reason=%s", log_text(rc->waits_for));
     rc->part->changed(rc->part->arg);
 }
 
@@ -413,7 +413,7 @@ static void recovery_renew(struct recovery *rc, uint64_t than)
         tell_failure(rc, "cannot take a new incarnation", err);
         return;
     }
-    log_event(LOG_LEVEL_WARN, "incarnation-renewed",
+    log_event(EVENT_INCARNATION_RENEWED,
               "reason=\"the clock was ahead during an earlier run\"");
     census_begin(&rc->census, false);
     TRANSITION(transitions, rc->phase, ASKING);

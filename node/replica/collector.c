@@ -95,7 +95,7 @@ static const char *explain(int err)
 static void end_cycle(struct collector *c, int err)
 {
     if (err < 0 && err != c->last_err)
-        log_event(LOG_LEVEL_WARN, "collection-postponed", "reason=%s", log_text(explain(err)));
+        log_event(EVENT_COLLECTION_POSTPONED, "reason=%s", log_text(explain(err)));
     /* It takes a second cycle to name the keys of damaged blocks, and a third to collect. */
     c->n_failures = err < 0 ? c->n_failures + 1 : 0;
     c->walked_us = err < 0 && c->n_failures < PROMPT_TRIES ? 0 : replica_now_us(c->r);

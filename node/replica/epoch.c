@@ -75,7 +75,7 @@ static int install_locked(struct replica *r, const struct layout *l)
     if (err < 0)
         return err;
     publish(r, l);
-    log_event(LOG_LEVEL_INFO, "layout-installed", "epoch=%" PRIu32 " phase=%s", l->epoch,
+    log_event(EVENT_LAYOUT_INSTALLED, "epoch=%" PRIu32 " phase=%s", l->epoch,
               layout_phase_name(l->phase));
     epoch_notify(r, LAYOUT_INSTALLED);
     return 0;

@@ -50,7 +50,7 @@ static void begin_next(struct replica *r, uint64_t floor, uint64_t now_us)
     if (enter(r, era, now_us) < 0)
         return; /* the store's watch reports a failing disk */
     r->era.n_begun++;
-    log_event(LOG_LEVEL_WARN, "versions-ahead",
+    log_event(EVENT_VERSIONS_AHEAD,
               "seconds=%" PRIu64 " era=%" PRIu64 " reason=\"a clock was wrong\" "
               "effect=\"dates return to the present\"",
               (ballot_time_us(floor) - now_us) / 1000000, era / BALLOT_ERA_LEN);

@@ -147,7 +147,7 @@ static int enter_locked(struct format *f, unsigned number, uint64_t cluster)
     if (err == 0)
         err = save(f, (struct state){.cluster = cluster, .number = number});
     if (err == 0)
-        log_event(LOG_LEVEL_INFO, "format", "format=%u cluster_id=%016" PRIx64, number, cluster);
+        log_event(EVENT_FORMAT, "format=%u cluster_id=%016" PRIx64, number, cluster);
     return err;
 }
 

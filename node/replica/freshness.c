@@ -109,7 +109,7 @@ static bool is_known_to_be_old(const struct replica *r)
 static void note_reverted(struct replica *r, const char *witness)
 {
     if (atomic_exchange(&r->freshness, FRESHNESS_REVERTED) != FRESHNESS_REVERTED)
-        log_event(LOG_LEVEL_ERROR, "reverted",
+        log_event(EVENT_REVERTED,
                   "witness=%s reason=\"the store is older than this peer has seen it\" "
                   "effect=\"it recovers once a peer reaches it\" remedy=\"none, unless most nodes "
                   "were put back: then restart all with --reinstate\"",

@@ -16,7 +16,7 @@ void identity_await_discovery(struct replica *r)
         store_is_empty(r->opts.store, &empty) < 0 || !empty)
         return;
     r->held_until_us = replica_now_us(r) + r->opts.discovery_us;
-    log_event(LOG_LEVEL_INFO, "awaiting-discovery", "ms=%u effect=\"requests for keys wait\"",
+    log_event(EVENT_AWAITING_DISCOVERY, "ms=%u effect=\"requests for keys wait\"",
               (unsigned)(r->opts.discovery_us / 1000));
 }
 

@@ -82,7 +82,7 @@ static void reload_node_tokens(struct keyring *k, struct err *why)
     int err = load_node_tokens(k, why);
 
     if (err < 0 && err != k->file_err)
-        log_event(LOG_LEVEL_WARN, "node-token-unreadable",
+        log_event(EVENT_NODE_TOKEN_UNREADABLE,
                   "reason=%s effect=\"the previous tokens stay valid\"", log_text(why->msg));
     k->file_err = err;
 }

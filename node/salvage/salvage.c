@@ -138,8 +138,8 @@ static bool reach_key(struct salvage *s, const struct source *src, struct span l
     if (skip_unreadable(src->store, src->it, last) && ops->iter_valid(src->it))
         next = ops->iter_key(src->it);
     s->n_gaps++;
-    log_event(LOG_LEVEL_WARN, "salvage-gap", "after=%s before=%s dir=%s",
-              log_quote(last.data, last.len), log_quote(next.data, next.len), log_text(src->dir));
+    log_event(EVENT_SALVAGE_GAP, "after=%s before=%s dir=%s", log_quote(last.data, last.len),
+              log_quote(next.data, next.len), log_text(src->dir));
     return next.len > 0;
 }
 
@@ -175,8 +175,7 @@ static int merge_remains(struct salvage *s, const char *dir, const struct remain
 
     if (r->gap.msg[0] != '\0') {
         s->n_gaps++;
-        log_event(LOG_LEVEL_WARN, "salvage-gap", "dir=%s reason=%s", log_text(dir),
-                  log_text(r->gap.msg));
+        log_event(EVENT_SALVAGE_GAP, "dir=%s reason=%s", log_text(dir), log_text(r->gap.msg));
     }
     if (r->listed != NULL)
         err = merge_source(s, listed);
@@ -200,10 +199,10 @@ static void report(const struct salvage *s)
         if (supersedes(stored, version))
             continue;
         n_unreadable++;
-        log_event(LOG_LEVEL_ERROR, ballot_is_none(stored) ? "key-lost" : "key-outdated", "key=%s",
+        log_event(ballot_is_none(stored) ? EVENT_KEY_LOST : EVENT_KEY_OUTDATED, "key=%s",
                   log_quote(key.data, key.len));
     }
-    log_event(LOG_LEVEL_WARN, "salvaged",
+    log_event(EVENT_SALVAGED,
               "keys=%" PRIu64 " unreadable=%" PRIu64 " gaps=%" PRIu64
               " remedy=\"save this node's keys with kvctl backup\"",
               s->n_copied, n_unreadable, s->n_gaps);

@@ -217,7 +217,7 @@ int set_aside_noted(const char *dir, struct err *err)
     if (ret == 0) {
         ret = move_parts(fd, name);
         if (ret == 0)
-            log_event(LOG_LEVEL_ERROR, "store-set-aside", "dir=%s to=%s reason=\"see %s in it\"",
+            log_event(EVENT_STORE_SET_ASIDE, "dir=%s to=%s reason=\"see %s in it\"",
                       log_text(dir), name, REASON_NAME);
     } else if (ret == -ENOENT) {
         ret = 0;

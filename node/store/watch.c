@@ -37,9 +37,9 @@ static int probe(void *arg, struct bg_step *step)
     if (now != 0)
         store_explain(w->store, now, &step->why);
     if (now != 0 && was == 0)
-        log_event(LOG_LEVEL_ERROR, "store-failed", "error=%s", log_text(step->why.msg));
+        log_event(EVENT_STORE_FAILED, "error=%s", log_text(step->why.msg));
     if (now == 0 && was != 0)
-        log_event(LOG_LEVEL_INFO, "store-well-again", "probe=ok");
+        log_event(EVENT_STORE_WELL_AGAIN, "probe=ok");
     if (!w->unfit_told && (w->store->ops->damage(w->store, NULL) < 0 || store_is_stuck(w->store))) {
         w->unfit_told = true;
         w->on_unfit(w->arg);

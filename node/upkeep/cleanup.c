@@ -30,7 +30,7 @@ static int erase_some(struct cleanup *c)
     int err = replica_erase(c->replica, &c->erasure);
 
     if (err < 0 && err != c->err)
-        log_event(LOG_LEVEL_ERROR, "cleanup-failed", "error=%s", log_text(strerror(-err)));
+        log_event(EVENT_CLEANUP_FAILED, "error=%s", log_text(strerror(-err)));
     c->err = err;
     return err;
 }

@@ -56,7 +56,7 @@ static void end_pass(struct redating *r)
     if (r->n_found == 0)
         r->n_passes--;
     if (r->n_stored > 0)
-        log_event(LOG_LEVEL_INFO, "versions-redated", "keys=%" PRIu64, r->n_stored);
+        log_event(EVENT_VERSIONS_REDATED, "keys=%" PRIu64, r->n_stored);
     r->n_found = r->n_stored = 0;
 }
 

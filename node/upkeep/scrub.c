@@ -72,7 +72,7 @@ void scrub_save(struct scrub *s)
 static int fail(struct scrub *s, const char *what, int err, struct bg_step *step)
 {
     if (err != -EINTR && !s->failing)
-        log_event(LOG_LEVEL_ERROR, "scrub-failed", "what=%s error=%s", what,
+        log_event(EVENT_SCRUB_FAILED, "what=%s error=%s", what,
                   log_text(strerror(-err)));
     s->failing = err != -EINTR;
     step->pause_us = AGAIN_US;

@@ -223,11 +223,10 @@ static int take(struct snapshot_tasks *st, enum tier tier, const char *name, str
     int err = cluster_capture(st->opts.cluster, &args, w, why);
 
     if (err == 0) {
-        log_event(LOG_LEVEL_INFO, "snapshot-created", "name=%s keys=%" PRIu64, name,
-                  args.snap.n_keys);
+        log_event(EVENT_SNAPSHOT_CREATED, "name=%s keys=%" PRIu64, name, args.snap.n_keys);
     } else if (err != -EEXIST && err != -EINTR) {
         st->n_failed++;
-        log_event(LOG_LEVEL_WARN, "snapshot-failed", "name=%s error=%s", name, log_text(why->msg));
+        log_event(EVENT_SNAPSHOT_FAILED, "name=%s error=%s", name, log_text(why->msg));
     }
     return err;
 }

@@ -133,7 +133,7 @@ static void post_note(struct upkeep *up, enum note_kind kind, struct span key,
 
 void upkeep_damaged(void *arg, struct span key)
 {
-    log_event(LOG_LEVEL_ERROR, "damaged", "key=%s", log_quote(key.data, key.len));
+    log_event(EVENT_DAMAGED, "key=%s", log_quote(key.data, key.len));
     post_note(arg, NOTE_DAMAGED, key, BALLOT_NONE);
 }
 
@@ -218,7 +218,7 @@ static void on_hello(void *arg, unsigned node, const struct hello_result *res)
     if (res->err == 0 && node != up->opts.self)
         err = replica_learn(up->replica, node, &res->answer);
     if (err != 0)
-        log_event(LOG_LEVEL_ERROR, "cannot-store-incarnation", "node=%s error=%s", log_text(id),
+        log_event(EVENT_CANNOT_STORE_INCARNATION, "node=%s error=%s", log_text(id),
                   log_text(strerror(-err)));
     replica_check_mark(up->replica, node, res->err == 0 ? &res->answer : NULL);
     if (replica_freshness(up->replica) == FRESHNESS_CHECKING)
@@ -355,7 +355,7 @@ static int complete_move(void *arg, struct span key, struct err *why)
     int err = cluster_await_move(up->cluster, &args, up->waiters[MOVES], why);
 
     if (err < 0 && err != -EBUSY && err != -EINTR)
-        log_event(LOG_LEVEL_WARN, "move-incomplete", "key=%s reason=%s",
+        log_event(EVENT_MOVE_INCOMPLETE, "key=%s reason=%s",
                   log_quote(key.data, key.len), log_text(why->msg));
     return err;
 }
@@ -377,7 +377,7 @@ static int replay_journal(void *arg, struct span key, struct err *why)
     int err = cluster_run(up->cluster, start_replay, &key, up->waiters[JOURNALS], why);
 
     if (err < 0 && err != -EINTR)
-        log_event(LOG_LEVEL_WARN, "replay-failed", "tree=%s reason=%s",
+        log_event(EVENT_REPLAY_FAILED, "tree=%s reason=%s",
                   log_quote(tree.data, tree.len), log_text(why->msg));
     return err == -EILSEQ ? 0 : err;
 }

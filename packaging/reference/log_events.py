@@ -1,13 +1,14 @@
-"""log_events.py - checks that the source, the table of log events and the manual's page agree."""
+"""log_events.py - checks that the enum, the table of log events and the manual's page agree."""
 import argparse
 import dataclasses
 import pathlib
+import re
 import sys
 import tomllib
 from collections.abc import Iterator
 
-from log_calls import SourceError, logged_events
-
+SOURCE_DIRS = "common", "csi", "ctl", "fs", "node"
+HEADER = "common/base/log_events.h"
 TABLE = "packaging/reference/log-events.toml"
 PAGE = "docs/operations/log-events.md"
 
@@ -75,12 +76,16 @@ def find_violations(root: pathlib.Path, updates: bool) -> Iterator[str]:
     elif not page.exists() or page.read_text() != text:
         yield f"{PAGE} is stale; run `ninja -C build reference`"
 
-    logged = logged_events(root)
+    rows = re.findall(r'X\((\w+), (\w+), "(.+)"\)', (root / HEADER).read_text())
+    used = {word for top in SOURCE_DIRS for path in (root / top).rglob("*.c")
+            for word in re.findall(r"EVENT_\w+", path.read_text())}
+    yield from (f"{HEADER}: nothing logs {event}" for event, _, _ in rows if event not in used)
+    logged = {(name, level.lower()) for _, level, name in rows}
     listed = {(name, "info") for subject in subjects for name in subject.meanings}
     listed |= {(p.name, level) for subject in subjects for p in subject.problems for level in p.level.split(", ")}
-    for name, level in sorted(logged.keys() - listed):
-        yield f"{logged[name, level]}: {name} ({level}) is missing from {TABLE}"
-    for name, level in sorted(listed - logged.keys()):
+    for name, level in sorted(logged - listed):
+        yield f"{HEADER}: {name} ({level}) is missing from {TABLE}"
+    for name, level in sorted(listed - logged):
         yield f"{TABLE}: nothing logs {name} ({level})"
 
 
@@ -93,7 +98,7 @@ def main() -> int:
         violations = list(find_violations(arguments.root, arguments.update))
     except (TableError, tomllib.TOMLDecodeError) as error:
         violations = [f"{TABLE}: {error}"]
-    except (SourceError, OSError) as error:
+    except OSError as error:
         violations = [str(error)]
     print(f"{'not ok' if violations else 'ok'} the reference of log events is current", *violations, sep="\n    ")
     return int(bool(violations))

@@ -116,7 +116,7 @@ void syslog(int priority, const char *fmt, ...)
 static void *log_many(void *arg)
 {
     for (int i = 0; i < N_LINES; i++)
-        log_event(LOG_LEVEL_WARN, "busy", "thread=%d line=%d key=%s", *(int *)arg, i,
+        log_event(EVENT_NODE_DOWN, "thread=%d line=%d key=%s", *(int *)arg, i,
                   log_quote("a b", 3));
     return NULL;
 }
@@ -127,13 +127,13 @@ static void an_event_is_one_line_of_program_level_name_and_values(void **state)
 {
     char line[8192];
 
-    log_event(LOG_LEVEL_INFO, "listening", "addr=%s port=%d", "localhost", 8081);
+    log_event(EVENT_LISTENING, "addr=%s port=%d", "localhost", 8081);
     assert_string_equal(only_line(*state, line, sizeof(line)),
                         "kvtest info listening addr=localhost port=8081\n");
-    log_event(LOG_LEVEL_WARN, "spread", "ratio=1.5");
-    assert_string_equal(only_line(*state, line, sizeof(line)), "kvtest warn spread ratio=1.5\n");
-    log_event(LOG_LEVEL_ERROR, "stopped", "%s", "");
-    assert_string_equal(only_line(*state, line, sizeof(line)), "kvtest error stopped\n");
+    log_event(EVENT_NODE_DOWN, "ratio=1.5");
+    assert_string_equal(only_line(*state, line, sizeof(line)), "kvtest warn node-down ratio=1.5\n");
+    log_event(EVENT_DAMAGED, "%s", "");
+    assert_string_equal(only_line(*state, line, sizeof(line)), "kvtest error damaged\n");
 }
 
 /* Returns whole seconds of the log's own clock. time() may lag behind it by a tick. */
@@ -151,7 +151,7 @@ static void the_time_is_now_in_utc(void **state)
     time_t before = seconds_now(), told;
     struct tm tm = {0};
 
-    log_event(LOG_LEVEL_INFO, "now", "x=1");
+    log_event(EVENT_LISTENING, "x=1");
     (void)only_line(*state, line, sizeof(line));
     assert_non_null(strptime(line, "%Y-%m-%dT%H:%M:%S", &tm));
     told = timegm(&tm);
@@ -162,13 +162,13 @@ static void levels_beyond_the_chosen_one_are_silent(void **state)
 {
     char line[8192];
 
-    log_event(LOG_LEVEL_DEBUG, "detail", "x=1");
+    log_event(EVENT_FAILED, "x=1");
     assert_int_equal(next_write(*state, line, sizeof(line)), 0);
     log_open("kvtest", LOG_LEVEL_DEBUG);
-    log_event(LOG_LEVEL_DEBUG, "detail", "x=1");
-    assert_string_equal(only_line(*state, line, sizeof(line)), "kvtest debug detail x=1\n");
+    log_event(EVENT_FAILED, "x=1");
+    assert_string_equal(only_line(*state, line, sizeof(line)), "kvtest debug failed x=1\n");
     log_open("kvtest", LOG_LEVEL_ERROR);
-    log_event(LOG_LEVEL_WARN, "detail", "x=1");
+    log_event(EVENT_NODE_DOWN, "x=1");
     assert_int_equal(next_write(*state, line, sizeof(line)), 0);
 }
 
@@ -176,8 +176,9 @@ static void a_message_cannot_break_its_line(void **state)
 {
     char line[8192];
 
-    log_event(LOG_LEVEL_INFO, "odd", "text=%s", "a\nb\tc\x1b[0m\x7f");
-    assert_string_equal(only_line(*state, line, sizeof(line)), "kvtest info odd text=a?b?c?[0m?\n");
+    log_event(EVENT_LISTENING, "text=%s", "a\nb\tc\x1b[0m\x7f");
+    assert_string_equal(only_line(*state, line, sizeof(line)),
+                        "kvtest info listening text=a?b?c?[0m?\n");
 }
 
 static void a_long_line_is_cut_marked_and_still_one_write(void **state)
@@ -192,18 +193,13 @@ static void a_long_line_is_cut_marked_and_still_one_write(void **state)
 
         memset(text, 'x', len);
         text[len] = '\0';
-        log_event(LOG_LEVEL_INFO, "long", "%s", text);
+        log_event(EVENT_LISTENING, "%s", text);
         rest = only_line(c, line, sizeof(line));
         got = strlen(line);
         assert_true(got <= 4096);
-        if (strlen(rest) != strlen("kvtest info long \n") + len)
+        if (strlen(rest) != strlen("kvtest info listening \n") + len)
             assert_string_equal(line + got - 5, "x...\n");
     }
-    memset(text, 'e', sizeof(text) - 1);
-    text[sizeof(text) - 1] = '\0';
-    log_event(LOG_LEVEL_INFO, text, "x=%d", 1);
-    (void)only_line(c, line, sizeof(line));
-    assert_string_equal(line + strlen(line) - 5, "e...\n");
 }
 
 static void logging_leaves_errno_alone(void **state)
@@ -214,7 +210,7 @@ static void logging_leaves_errno_alone(void **state)
     assert_true(unwritable >= 0 && dup2(unwritable, STDERR_FILENO) >= 0);
     close(unwritable);
     errno = EXDEV;
-    log_event(LOG_LEVEL_INFO, "x", "y=1"); /* its write fails with EBADF */
+    log_event(EVENT_LISTENING, "y=1"); /* its write fails with EBADF */
     assert_int_equal(errno, EXDEV);
 }
 
@@ -237,10 +233,11 @@ static void lines_of_many_threads_never_mix(void **state)
         line[n] = '\0';
         rest = strstr(line, "kvtest");
         assert_non_null(rest);
-        assert_int_equal(sscanf(rest, "kvtest warn busy thread=%d line=%d", &thread, &number), 2);
+        assert_int_equal(
+            sscanf(rest, "kvtest warn node-down thread=%d line=%d", &thread, &number), 2);
         assert_in_range(thread, 0, N_THREADS - 1);
         assert_int_equal(number, next[thread]++);
-        (void)snprintf(want, sizeof(want), "kvtest warn busy thread=%d line=%d key=\"a b\"\n",
+        (void)snprintf(want, sizeof(want), "kvtest warn node-down thread=%d line=%d key=\"a b\"\n",
                        thread, number);
         assert_string_equal(rest, want);
     }
@@ -254,12 +251,12 @@ static void after_log_to_syslog_events_go_only_there(void **state)
     char line[8192];
 
     log_to_syslog();
-    log_event(LOG_LEVEL_ERROR, "lost", "node=%s", "node-%1");
-    log_event(LOG_LEVEL_DEBUG, "detail", "x=1");
+    log_event(EVENT_DAMAGED, "node=%s", "node-%1");
+    log_event(EVENT_FAILED, "x=1");
     assert_int_equal(next_write(*state, line, sizeof(line)), 0);
     assert_int_equal(system_log.n, 1);
     assert_int_equal(system_log.priority, LOG_ERR);
-    assert_string_equal(system_log.text, "lost node=node-%1");
+    assert_string_equal(system_log.text, "damaged node=node-%1");
 }
 
 /* --- values -------------------------------------------------------------------------------- */

@@ -132,8 +132,7 @@ void s3_error_response(struct response *r, enum s3_code code, const char *messag
     add_message(&r->text, message);
     buf_addf(&r->text, "<RequestId>%016" PRIX64 "</RequestId></Error>", id);
     if (code == S3_INTERNAL_ERROR)
-        log_event(LOG_LEVEL_ERROR, "s3-error", "request=%016" PRIX64 " error=%s", id,
-                  log_text(message));
+        log_event(EVENT_S3_ERROR, "request=%016" PRIX64 " error=%s", id, log_text(message));
 }
 
 void s3_error_detail(struct response *r, const char *name, struct span text)

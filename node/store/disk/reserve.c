@@ -101,7 +101,7 @@ static void give_up(struct reserve *r)
     pthread_mutex_lock(&r->lock);
     if (atomic_load(&r->held_len) > 0) {
         empty_locked(r);
-        log_event(LOG_LEVEL_WARN, "disk-full",
+        log_event(EVENT_DISK_FULL,
                   "dir=%s effect=\"the last reserve is used, for deletes\"", log_text(r->dir));
     }
     pthread_mutex_unlock(&r->lock);
@@ -175,7 +175,7 @@ uint64_t reserve_admissible(const struct reserve *r, uint64_t free_len)
 static void note_refusal(struct reserve *r, uint64_t free_len, uint64_t needed)
 {
     if (!atomic_exchange(&r->full, true))
-        log_event(LOG_LEVEL_WARN, "disk-full",
+        log_event(EVENT_DISK_FULL,
                   "dir=%s free=%llu needed=%llu "
                   "effect=\"values are refused; reads and deletes go on\"",
                   log_text(r->dir), (unsigned long long)free_len, (unsigned long long)needed);
@@ -192,7 +192,7 @@ bool reserve_admits(struct reserve *r, uint64_t len, bool in_tables)
     if (!fits)
         note_refusal(r, free_len, kept + len);
     if (fits && atomic_load(&r->full) && atomic_exchange(&r->full, false))
-        log_event(LOG_LEVEL_INFO, "disk-has-room", "dir=%s free=%llu", log_text(r->dir),
+        log_event(EVENT_DISK_HAS_ROOM, "dir=%s free=%llu", log_text(r->dir),
                   (unsigned long long)free_len);
     return fits;
 }

@@ -154,7 +154,7 @@ static int take_error(struct rocks *r, char *text)
     if (err == -EBADMSG)
         note_damage(r, text);
     if (atomic_exchange(&r->last_err, err) != err)
-        log_event(LOG_LEVEL_ERROR, "rocksdb", "error=%s", log_text(text));
+        log_event(EVENT_ROCKSDB, "error=%s", log_text(text));
     rocksdb_free(text);
     return err;
 }

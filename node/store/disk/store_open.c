@@ -125,7 +125,7 @@ static int open_high_water(struct disk *s, bool is_void, struct rocks_position *
     if (ret == 0)
         ret = is_void ? high_water_clear(s->high_water) : high_water_read(s->high_water, out);
     if (ret == -EBADMSG)
-        log_event(LOG_LEVEL_WARN, "high-water-corrupt",
+        log_event(EVENT_HIGH_WATER_CORRUPT,
                   "dir=%s effect=\"this start cannot check for lost writes\"", log_text(s->dir));
     else if (ret < 0 && ret != -ENODATA)
         return err_set(err, ret, "%s/" HIGH_WATER_NAME ": %s", s->dir, strerror(-ret));
@@ -156,7 +156,7 @@ static int note_flaw(struct disk *s, const char *db, const struct wal_report *lo
     if (ret < 0)
         return err_set(err, ret, "%s: cannot save a doubtful log: %s", s->dir, strerror(-ret));
     if (logs->verdict == WAL_TORN)
-        log_event(LOG_LEVEL_WARN, "log-torn",
+        log_event(EVENT_LOG_TORN,
                   "dir=%s effect=\"its last write, which was not acknowledged, is dropped\"",
                   log_text(db));
     return 0;
@@ -351,7 +351,7 @@ static void on_damage(void *arg, const char *why)
     struct err err;
 
     if (set_aside_note(s->dir, why, &err) < 0)
-        log_event(LOG_LEVEL_ERROR, "store-damage-not-noted", "error=%s", log_text(err.msg));
+        log_event(EVENT_STORE_DAMAGE_NOT_NOTED, "error=%s", log_text(err.msg));
 }
 
 /*

@@ -684,7 +684,7 @@ void disk_tend_room(struct disk *s)
     s->rewriting = may;
     if (may == s->rest_told) {
         s->rest_told = !may;
-        log_event(may ? LOG_LEVEL_INFO : LOG_LEVEL_WARN, may ? "disk-has-room" : "disk-full",
+        log_event(may ? EVENT_DISK_HAS_ROOM : EVENT_DISK_FULL,
                   "dir=%s effect=\"tables are %srewritten\"", log_text(s->dir), may ? "" : "not ");
     }
 }
@@ -711,7 +711,7 @@ static int probe_values(const struct disk *s)
     if (err < 0)
         value_dir_request_sweep(s->values);
     if (err < 0 && atomic_load(&s->probed) != err)
-        log_event(LOG_LEVEL_ERROR, "values-gone",
+        log_event(EVENT_VALUES_GONE,
                   "dir=%s effect=\"the node restarts, and repairs large values from its peers\"",
                   log_text(path));
     free(path);
@@ -769,7 +769,7 @@ static int disk_probe(struct store *base)
 
     if (!atomic_load(&s->broken) && is_removed(s)) {
         atomic_store(&s->broken, true);
-        log_event(LOG_LEVEL_ERROR, "data-directory-gone",
+        log_event(EVENT_DATA_DIRECTORY_GONE,
                   "dir=%s effect=\"writes are refused, as the next start would not find them\"",
                   log_text(s->dir));
     }

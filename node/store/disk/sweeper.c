@@ -55,7 +55,7 @@ static void note_error(struct sweeper *w, int err)
     if (err == 0 || w->scan_err < 0)
         return;
     w->scan_err = err;
-    log_event(LOG_LEVEL_WARN, "sweep-skipped", "dir=%s error=%s", log_text(w->disk->dir),
+    log_event(EVENT_SWEEP_SKIPPED, "dir=%s error=%s", log_text(w->disk->dir),
               log_text(strerror(-err)));
 }
 
@@ -153,7 +153,7 @@ static int remove_orphans(struct sweeper *w, bool may_remove)
             return 0;
     }
     if (w->at > 0)
-        log_event(LOG_LEVEL_INFO, "swept", "dir=%s files=%" PRIu64, log_text(w->disk->dir), w->at);
+        log_event(EVENT_SWEPT, "dir=%s files=%" PRIu64, log_text(w->disk->dir), w->at);
     buf_fini(&w->orphans);
     next_phase(w);
     return 0;

@@ -82,7 +82,7 @@ static void copy_logs(struct wreck *w, int to)
     if (err == 0)
         return;
     note_gap(w, "a log cannot be read");
-    log_event(LOG_LEVEL_WARN, "salvage-skips-logs", "dir=%s error=%s", log_text(w->db),
+    log_event(EVENT_SALVAGE_SKIPS_LOGS, "dir=%s error=%s", log_text(w->db),
               log_text(strerror(-err)));
 }
 
@@ -165,7 +165,7 @@ static int add_table(const struct wreck *w, const char *name, const char *scratc
     ret = table_list_add(tables, path, scratch, err);
     if (ret != -EBADMSG)
         return ret;
-    log_event(LOG_LEVEL_WARN, "salvage-corrupt-table", "file=%s", log_text(path));
+    log_event(EVENT_SALVAGE_CORRUPT_TABLE, "file=%s", log_text(path));
     return 0;
 }
 
@@ -209,8 +209,7 @@ static int open_view(struct wreck *w, const char *scratch, build_fn *build, stru
         *out = &s->base;
         return 0;
     }
-    log_event(LOG_LEVEL_WARN, "salvage-cannot-open", "dir=%s error=%s", log_text(w->db),
-              log_text(err->msg));
+    log_event(EVENT_SALVAGE_CANNOT_OPEN, "dir=%s error=%s", log_text(w->db), log_text(err->msg));
     disk_close(&s->base);
     return ret;
 }

@@ -139,7 +139,7 @@ static int wait_whether_it_shows(const struct redis_claim *c, struct redis_link 
 {
     struct owner first = *o;
 
-    log_event(LOG_LEVEL_WARN, "redis-waits",
+    log_event(EVENT_REDIS_WAITS,
               "for=\"kvnode process %s on %s, whether it still uses this database\"", o->pid,
               o->host);
     for (unsigned ms = 0; ms < c->shows_ms; ms += LOOK_MS) {
@@ -346,7 +346,7 @@ static int ended(struct redis_claim *c, const struct redis_reply *r, struct err 
         return err_set(err, -EBADMSG, "another kvnode has taken over what this node keeps in it");
     ret = note_own(c, REDIS_NOTE_LOST, 0);
     if (ret < 0)
-        log_event(LOG_LEVEL_ERROR, "redis-loss-not-noted", "error=%s", log_text(strerror(-ret)));
+        log_event(EVENT_REDIS_LOSS_NOT_NOTED, "error=%s", log_text(strerror(-ret)));
     return err_set(err, -EBADMSG, "it has lost what it had acknowledged: %.*s",
                    text.len > 9 ? (int)text.len - 9 : 0, (const char *)text.data + 9);
 }

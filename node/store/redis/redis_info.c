@@ -159,7 +159,7 @@ static void warn_of_unknown(const struct redis_info *s, enum store_fsync mode, b
     if (*told || (!policy && !durable))
         return;
     *told = true;
-    log_event(LOG_LEVEL_WARN, "redis-unverified",
+    log_event(EVENT_REDIS_UNVERIFIED,
               "reason=\"%s refused\" effect=\"it is taken for granted that it has %s%s%s%s\"",
               policy ? "INFO and CONFIG GET are" : "CONFIG GET is",
               durable ? "appendonly yes and appendfsync " : "",

@@ -186,9 +186,9 @@ static void settle_locked(struct redis_pool *p, int ret, const struct err *err)
     if (ret < 0)
         p->why = *err;
     if (ret < 0 && !p->told)
-        log_event(LOG_LEVEL_ERROR, "redis-down", "error=%s", log_text(err->msg));
+        log_event(EVENT_REDIS_DOWN, "error=%s", log_text(err->msg));
     if (ret == 0 && p->told)
-        log_event(LOG_LEVEL_INFO, "redis-up", "redis=%s", p->opts.url->shown);
+        log_event(EVENT_REDIS_UP, "redis=%s", p->opts.url->shown);
     p->told = ret < 0;
     p->complaint.msg[0] = '\0';
     pthread_cond_broadcast(&p->changed);
@@ -544,7 +544,7 @@ static int begin_first(struct redis_pool *p, struct err *err)
         if (p->opts.stopped != NULL && p->opts.stopped())
             return err_wrap(err, -ECANCELED, "stopped while it waited");
         if (!told)
-            log_event(LOG_LEVEL_WARN, "redis-waits", "for=%s", log_text(err->msg));
+            log_event(EVENT_REDIS_WAITS, "for=%s", log_text(err->msg));
         told = true;
         pthread_mutex_lock(&p->lock);
         while (wait_locked(p, &p->changed, &until))

@@ -17,16 +17,15 @@ static bool is_on(void)
 }
 
 /* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
-__attribute__((format(printf, 3, 4))) __typeof__(log_event) __wrap_log_event;
+__attribute__((format(printf, 2, 3))) __typeof__(log_event) __wrap_log_event;
 
-void __wrap_log_event(enum log_level level, const char *event, const char *fmt, ...)
+void __wrap_log_event(enum log_event event, const char *fmt, ...)
 {
     va_list ap;
 
-    (void)level;
     if (!is_on())
         return;
-    printf("log %s ", event);
+    printf("log %s ", log_event_name(event));
     va_start(ap, fmt);
     vprintf(fmt, ap);
     va_end(ap);
