@@ -115,7 +115,7 @@ static int run(struct program *p)
         result = supervise(&p->opts, p->cfg, p->ready_fd, &why);
     else
         result = standalone_run(&p->opts, p->cfg, p->ready_fd, &why);
-    if (result == -EINTR && p->opts.exclusive == EXCLUSIVE_WAIT) /* a standby was stopped */
+    if (result == -EINTR && p->opts.is_standby) /* a standby was stopped */
         return 0;
     if (result < 0)
         return why.msg[0] != 0 ? fail(why.msg, "") : EXIT_FAIL;
@@ -212,7 +212,7 @@ static int remount(const struct options *o)
     else if (path == NULL || mount(NULL, path, NULL, MS_REMOUNT | o->flags, NULL) < 0)
         code = fail(o->mountpoint, strerror(errno));
     else if (o->flags & MS_RDONLY)
-        err = mountpoint_sync(path, SYNC_IF_WRITE_BEHIND);
+        err = mountpoint_sync(path, SYNC_IF_DEFERRING);
     if (err < 0 && err != -EPERM) /* even root may not enter another user's mount */
         code = fail_sync(path, err);
     free(path);

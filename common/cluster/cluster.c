@@ -524,12 +524,12 @@ static int cluster_init(struct cluster *c, unsigned n_threads)
     c->outcomes = outcomes_new();
     c->known_dirs = known_dirs_new();
     c->reservations = reservations_new(CONTENDED_US);
-    if (c->opts.is_exclusive) {
+    if (c->opts.is_fenced) {
         c->fence = client_fence_new();
         c->seals = seals_new(SEALS_BYTES_DEFAULT);
     }
     if (c->cache == NULL || c->outcomes == NULL || c->known_dirs == NULL ||
-        c->reservations == NULL || (c->opts.is_exclusive && (c->fence == NULL || c->seals == NULL)))
+        c->reservations == NULL || (c->opts.is_fenced && (c->fence == NULL || c->seals == NULL)))
         return -ENOMEM;
     if (c->opts.membership == NULL) {
         if (membership_new(c->opts.cfg->layout, &c->own_membership) < 0)
@@ -551,7 +551,7 @@ static int cluster_init(struct cluster *c, unsigned n_threads)
     cluster_time_set_wait(health_time(c->health), c->opts.clock_wait_us);
     for (unsigned i = 0; i < n_threads && err == 0; i++)
         err = io_init(&c->ios[i], c);
-    if (err == 0 && c->opts.is_exclusive)
+    if (err == 0 && c->opts.is_fenced)
         err = make_unfenced_client(c);
     if (err == 0)
         err = prober_start(c);

@@ -30,7 +30,7 @@ struct cluster_opts {
     uint64_t clock_wait_us;       /* see cluster_time_set_wait(); 0: the default */
     uint32_t self; /* node index of this process, or MESSAGE_NODE_NONE */
     bool may_sleep; /* a mount: nodes keep its snapshots while it is suspended or cut off */
-    bool is_exclusive; /* a mount that seals keys, and writes only while cluster_fence() is valid */
+    bool is_fenced; /* a mount that seals keys, and writes only while cluster_fence() is valid */
     /* Where a node reaches itself, as behind NAT; NULL: at its address in the layout. */
     const char *self_addr;
     const char *self_name; /* the HOST:PORT that its certificate is for; NULL: the layout's */
@@ -60,7 +60,7 @@ int cluster_open(const struct cluster_opts *opts, struct cluster **out, struct e
 void cluster_stop(struct cluster *c);
 void cluster_close(struct cluster *c); /* stops it first; no other thread may call any more */
 struct health *cluster_health(struct cluster *c);
-struct client_fence *cluster_fence(struct cluster *c); /* borrowed; NULL without is_exclusive */
+struct client_fence *cluster_fence(struct cluster *c); /* borrowed; NULL without is_fenced */
 /*
  * Returns a client without fence and seals, for the work that passes a tree from one mount to the
  * next. Borrowed; for the guest's thread, on which cluster_run() starts its operation too.

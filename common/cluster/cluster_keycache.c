@@ -25,7 +25,7 @@ static int make_storer(struct cluster *c)
 
 int cluster_start_keycache(struct cluster *c, struct keycache_opts opts)
 {
-    int err = opts.write_behind ? make_storer(c) : 0;
+    int err = opts.defers_changes ? make_storer(c) : 0;
 
     c->keycache_job.fn = run;
     opts.client = c->storer;

@@ -70,7 +70,7 @@ struct cluster {
     struct outcomes *outcomes;
     struct known_dirs *known_dirs;
     struct reservations *reservations;
-    struct client_fence *fence; /* NULL without is_exclusive, as is seals */
+    struct client_fence *fence; /* NULL without is_fenced, as is seals */
     struct seals *seals;
     struct client *unfenced; /* likewise; see cluster_unfenced_client() */
     struct prober *prober; /* on ios[0], as is the guest */

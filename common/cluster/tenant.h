@@ -11,7 +11,7 @@
 struct tenant;
 
 struct tenant_opts {
-    struct cluster *cluster;         /* opened with is_exclusive; borrowed, as are the next three */
+    struct cluster *cluster;         /* opened with is_fenced; borrowed, as are the next three */
     struct lock_manager *locks;      /* the file locks, which end with the tenancy; may be NULL */
     struct lock_manager *tree_locks; /* for write-behind; the tree is lost with this lease */
     struct span tree;                /* a prefix that is empty or ends in '/' */

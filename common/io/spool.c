@@ -235,7 +235,9 @@ int spool_new_file(size_t cap, struct blob **out)
 
     if (err == 0)
         return 0;
-    data = atomic_fetch_add(&fallback_bytes, cap) + cap <= memory_budget(MEMORY_SPOOL) ? malloc(cap) : NULL;
+    data = atomic_fetch_add(&fallback_bytes, cap) + cap <= memory_budget(MEMORY_SPOOL)
+               ? malloc(cap)
+               : NULL;
     b = data != NULL ? blob_borrow(data, cap, free_fallback, NULL) : NULL;
     if (b == NULL) {
         free_fallback(NULL, data, cap);

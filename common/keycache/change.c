@@ -24,7 +24,7 @@ static struct need fail(struct write_result *out, int err, const struct record *
 
 static struct need admit(struct keycache *kc, enum deferral deferral)
 {
-    if (!kc->opts.write_behind || kc->refusal < 0 || deferral == DEFER_NEVER ||
+    if (!kc->opts.defers_changes || kc->refusal < 0 || deferral == DEFER_NEVER ||
         (deferral == DEFER_IF_BEHIND && list_empty(&kc->batches)))
         return NEED(CLUSTER);
     return batches_has_room(kc) ? NEED(NOTHING) : NEED(PROGRESS);

@@ -118,13 +118,13 @@ static void forget_old_moves(struct keycache *kc)
 
 bool keycache_note_change(struct keycache *kc, struct span key, struct ballot version)
 {
-    bool is_own =
-        kc->opts.write_behind && ballot_owner(version) == client_options(kc->opts.client)->proposer;
+    bool is_own = kc->opts.defers_changes &&
+                  ballot_owner(version) == client_options(kc->opts.client)->proposer;
 
     /* A home is never cached, and the mount must hear of it when a directory takes it along. */
     if (is_own && !key_is_internal(key))
         return false;
-    if (kc->opts.write_behind) /* so that a batch is born after the tombstones that it meets */
+    if (kc->opts.defers_changes) /* so that a batch is born after the tombstones that it meets */
         client_saw(kc->opts.client, version);
     pthread_mutex_lock(&kc->lock);
     forget_old_moves(kc);

@@ -36,7 +36,7 @@ struct setback {
 };
 
 struct keycache_opts {
-    bool write_behind;
+    bool defers_changes;
     struct span tree;  /* borrowed; the prefix of the keys that it caches */
     uint32_t delay_ms; /* how long a change may wait for others to merge with */
     size_t clean_bytes_max;

@@ -461,7 +461,7 @@ static bool plan_ahead(struct keycache *kc, const struct read_args *args, struct
     buf_bytes16(keys, prefix);
     if (n != NULL && known == KNOWN_ENTRY && args->want_value && !args->peek)
         choose_files(n, prefix, keys);
-    dir = args->peek && kc->opts.write_behind ? trie_find(kc, prefix, &known) : NULL;
+    dir = args->peek && kc->opts.defers_changes ? trie_find(kc, prefix, &known) : NULL;
     return dir != NULL && !dir->complete && ++dir->n_misses == MISSES_BEFORE_LISTING;
 }
 

@@ -280,7 +280,7 @@ void keycache_stop(struct keycache *kc)
     pthread_mutex_lock(&kc->lock);
     kc->stopped = true;
     pthread_mutex_unlock(&kc->lock);
-    if (kc->opts.write_behind)
+    if (kc->opts.defers_changes)
         transport_of(kc)->ops->timer_clear(transport_of(kc), &kc->timer);
     op_end_now(kc->op);
 }

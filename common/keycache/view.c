@@ -107,7 +107,7 @@ static struct need read_key(struct keycache *kc, const struct read_args *args,
     if (args->file != 0 && !(record_is_live(rec) && record_file_id(rec) == args->file))
         return NEED(CLUSTER);
     /* Without write-behind, only the cluster may say that a name is taken. */
-    if (!kc->opts.write_behind && args->peek && (record_is_live(rec) || out->has_child))
+    if (!kc->opts.defers_changes && args->peek && (record_is_live(rec) || out->has_child))
         return NEED(CLUSTER);
     if (args->want_value && record_is_live(rec) && read_value(n, args, out) < 0)
         return rec->size <= CACHED_VALUE_MAX ? NEED_OF(KEY, args->key) : NEED(CLUSTER);
@@ -117,7 +117,7 @@ static struct need read_key(struct keycache *kc, const struct read_args *args,
 bool view_may_answer(const struct keycache *kc, const struct read_args *args)
 {
     return ballot_is_none(args->pin) && args->caching != CACHE_NEVER &&
-           (kc->opts.write_behind || args->caching == CACHE_ALWAYS);
+           (kc->opts.defers_changes || args->caching == CACHE_ALWAYS);
 }
 
 struct need view_read(struct keycache *kc, const struct read_args *args, struct read_result *out)
@@ -208,7 +208,7 @@ struct need view_list(struct keycache *kc, const struct list_args *args, struct 
     bool usable;
 
     *out = (struct list_result){.followed = kc->live};
-    if (!(kc->opts.write_behind || args->accepts_cached) ||
+    if (!(kc->opts.defers_changes || args->accepts_cached) ||
         (args->prefix.len > 0 && !key_is_marker(args->prefix)))
         return NEED(CLUSTER);
     dir = trie_find(kc, args->prefix, &known);

@@ -94,7 +94,7 @@ int mountpoint_sync(const char *path, enum sync_when when)
         return -errno;
     err = sync_directory(root, KEY_CONTROL, when);
     if (err == -ENOENT || (err == 0 && when == SYNC_ALWAYS))
-        err = sync_directory(root, ".", SYNC_IF_WRITE_BEHIND);
+        err = sync_directory(root, ".", SYNC_IF_DEFERRING);
     close(root);
     return err;
 }

@@ -18,7 +18,7 @@ int mountpoint_set_nosymfollow(const char *path);
 /* Looks up a directory below it, by no symlink, if `device` is mounted there. Edits it. Blocks. */
 void mountpoint_visit(const char *path, dev_t device, char *directory);
 
-enum sync_when { SYNC_ALWAYS, SYNC_IF_WRITE_BEHIND };
+enum sync_when { SYNC_ALWAYS, SYNC_IF_DEFERRING };
 /* Has the kvfs at path run fs_sync(), and returns its result. -EPERM: it may not be entered. */
 int mountpoint_sync(const char *path, enum sync_when when);
 

@@ -83,7 +83,7 @@ static struct preparation *preparation_new(struct span key)
 
 void core_prepare(struct fs *fs, struct span key)
 {
-    struct preparation *p = fs->write_behind ? NULL : preparation_new(key);
+    struct preparation *p = fs->policy.defers_changes ? NULL : preparation_new(key);
 
     if (p != NULL && cluster_read_async(fs->cluster, &p->args, on_prepared, p) < 0)
         free(p);
@@ -91,7 +91,7 @@ void core_prepare(struct fs *fs, struct span key)
 
 void core_prepare_source(struct fs *fs, struct span key, uint64_t size)
 {
-    struct preparation *p = fs->write_behind ? NULL : preparation_new(key);
+    struct preparation *p = fs->policy.defers_changes ? NULL : preparation_new(key);
 
     if (p == NULL)
         return;
@@ -138,7 +138,7 @@ int core_await_lease(struct fs *fs, struct caller *who)
 
 bool core_is_beyond_tree(const struct fs *fs, struct span key)
 {
-    return fs->exclusive && !span_has_prefix(key_placed_as(key), fs->subdir);
+    return fs->policy.is_fenced && !span_has_prefix(key_placed_as(key), fs->subdir);
 }
 
 static int refuse_beyond_tree(struct caller *who, struct write_result *out)
@@ -267,7 +267,7 @@ int core_move(struct fs *fs, struct caller *who, struct move_args *args)
     err = cluster_move(fs->cluster, args, who->waiter, &why);
     args->ctx = NULL;
     cache_invalidate(fs->inodes, args->from); /* the listing of the old name goes too */
-    if (fs->write_behind) {                   /* the keys may have moved without on_moved() */
+    if (fs->policy.defers_changes) { /* the keys may have moved without on_moved() */
         cache_invalidate(fs->inodes, args->to);
         cache_invalidate_all(fs->inodes);
     }

@@ -10,6 +10,7 @@
 #include "fs/base/caller.h"
 #include "fs/base/dir_moves.h"
 #include "fs/base/losses.h"
+#include "fs/base/policy.h"
 #include "fs/base/start_gate.h"
 #include "fs/base/subtree.h"
 #include "fs/cache/inode.h"
@@ -21,10 +22,11 @@ struct fs {
     struct cluster *cluster;
     struct inode_table *inodes;
     struct walks *walks;
-    struct listings *listings; /* NULL with nocto: the key cache has them */
+    struct listings *listings; /* NULL if the key cache has them */
     struct dirtimes *dirtimes;
     struct attr_defaults defaults;
-    bool read_one, read_only, nocto, write_behind, exclusive, checks_permissions; /* see fs_opts */
+    struct policy policy;
+    bool read_one, read_only, checks_permissions; /* see fs_opts */
     unsigned max_threads;
     uint32_t hard_ms; /* see fs_opts */
     atomic_uint n_syncing;     /* threads that wait for the kernel, see show.c */

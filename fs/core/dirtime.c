@@ -436,7 +436,7 @@ static bool chooses_to_read(struct dirtimes *d, const struct storing *s)
     bool is_shared = atomic_exchange(&s->in->is_shared, false), reads;
 
     pthread_mutex_lock(&d->lock);
-    reads = !is_urgent_locked(d) && !d->fs->write_behind &&
+    reads = !is_urgent_locked(d) && !d->fs->policy.is_sole_writer &&
             (t->step == DIRTIME_COMPARE || (t->step == DIRTIME_BEGIN && is_shared));
     if (reads)
         t->sent_ns = t->changed_ns;

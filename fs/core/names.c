@@ -300,7 +300,7 @@ int name_find(struct fs *fs, struct caller *who, const struct name *n, enum read
                              .from = from,
                              .want_value = more != NULL && more->wants_contents,
                              .accepts_patched = true,
-                             .caching = more != NULL ? CACHE_ALWAYS : CACHE_WITH_WRITE_BEHIND,
+                             .caching = more != NULL ? CACHE_ALWAYS : CACHE_IF_DEFERRING,
                              .resort = RESORT_TO_NEWEST,
                              .prepare = walks_is_creating(fs->walks, who)};
 
@@ -332,7 +332,7 @@ int name_seal(struct fs *fs, struct caller *who, const struct name *n)
     struct read_result res = {0};
     int err;
 
-    if (!fs->exclusive || !key_is_marker(args.key))
+    if (!fs->policy.is_fenced || !key_is_marker(args.key))
         return 0;
     err = core_read(fs, who, &args, &res);
     if (err == 0 && record_is_live(&res.rec.rec))

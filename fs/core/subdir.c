@@ -84,13 +84,13 @@ static int judge(struct fs *fs, struct caller *who, const struct record *marker,
 static void take_result(struct fs *fs, const struct read_result *res, const struct cache_mark *mark)
 {
     if (root_is_removed(fs->inodes)) {
-        if (fs->write_behind)
+        if (fs->policy.defers_changes)
             keycache_abandon(cluster_keycache(fs->cluster));
         log_event(EVENT_SUBDIR_REMOVED, "subdir=%s remedy=\"mount again\"",
                   log_quote(fs->subdir.data, fs->subdir.len));
         return;
     }
-    if (!fs->write_behind) /* which may have newer attributes */
+    if (!fs->policy.defers_changes) /* which may have newer attributes */
         root_install(fs, res, mark);
     if (res->followed)
         root_vouch(fs->inodes, mark);

@@ -232,7 +232,7 @@ int base_refresh_locked(struct caller *who, struct file *f, enum reach reach, st
 
     args.want_value |= file_users_locked(f).n_readers > 0;
     /* A conflict copy needs the old bytes, even if nobody reads. A lease keeps a large file's. */
-    if (f->fs->write_behind && !args.want_value && !args.prepare) {
+    if (f->fs->policy.copies_conflicts && !args.want_value && !args.prepare) {
         args.want_value = true;
         prefetch_max = INLINE_VALUE_MAX;
     }

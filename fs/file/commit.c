@@ -202,7 +202,8 @@ enum standing commit_review_locked(struct file *f, const struct base *next,
         inode_last_key(f->fs->inodes, f->entry.inode, &key) == 0)
         fate = write_resume_fate_in(&b->resume, buf_span(&key), rec);
     buf_fini(&key);
-    if (fate == FATE_APPLIED && !f->fs->write_behind && !has_obsolete_rest_locked(f, now)) {
+    if (fate == FATE_APPLIED && !f->fs->policy.defers_changes &&
+        !has_obsolete_rest_locked(f, now)) {
         retire_locked(f, next, false);
         return STANDING_ENDED;
     }
@@ -307,7 +308,7 @@ static enum deferral deferral_locked(const struct file *f, enum fs_call call)
 {
     bool is_large = (call == CALL_NONE || call == CALL_FLUSH) && file_size_locked(f) > CHUNK_SIZE;
 
-    if (f->fs->write_behind && room_needs_exact_commit_locked(f))
+    if (f->fs->policy.defers_changes && room_needs_exact_commit_locked(f))
         return DEFER_NEVER;
     return call == CALL_FSYNC || is_large ? DEFER_IF_BEHIND : DEFER_ALWAYS;
 }

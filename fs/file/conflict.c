@@ -87,8 +87,8 @@ static bool lacks_base_locked(const struct file *f)
 /* Data that a lock guards is never deferred, and fails as it does without write-behind. */
 bool conflict_needs_copy_locked(const struct file *f)
 {
-    return f->fs->write_behind && f->entry.inode->state == INODE_STALE && f->n_batches > 0 &&
-           f->batches[0]->term == 0 && !root_is_removed(f->fs->inodes) &&
+    return f->fs->policy.copies_conflicts && f->entry.inode->state == INODE_STALE &&
+           f->n_batches > 0 && f->batches[0]->term == 0 && !root_is_removed(f->fs->inodes) &&
            may_continue_locked(f, lacks_base_locked(f));
 }
 

@@ -256,7 +256,8 @@ int file_take_loss(struct handle *h, enum loss_report by)
     struct file *f = h->file;
     int err = 0;
 
-    if (f->fs->losses.n == 0 && !f->fs->write_behind) /* a conflict is reported like a loss */
+    if (f->fs->losses.n == 0 &&
+        !f->fs->policy.copies_conflicts) /* a conflict is reported like a loss */
         return f->fatal_err;
     pthread_mutex_lock(&f->lock);
     if (by == REPORT_BY_FSYNC || h->loss.fails_close) {

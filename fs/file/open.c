@@ -11,7 +11,7 @@ static int refresh_locked(struct fs *fs, struct caller *who, const struct handle
 {
     struct file *f = h->file;
     struct read_args args = {.want_value = h->mode.read && !h->mode.truncate,
-                             .caching = h->mode.write ? CACHE_WITH_WRITE_BEHIND : CACHE_ALWAYS,
+                             .caching = h->mode.write ? CACHE_IF_DEFERRING : CACHE_ALWAYS,
                              .prepare = h->mode.truncate};
 
     if (!h->mode.write && file_users_locked(f).n_writers == 0)
@@ -89,7 +89,7 @@ static int revalidate_locked(struct fs *fs, struct caller *who, struct handle *h
     if (err == 0 || err == -ESTALE)
         err = file_wait_unheld_locked(who, f);
     if (err == 0 && f->entry.inode->state == INODE_NEW && h->mode.read && !h->mode.truncate &&
-        !fs->write_behind)
+        !fs->policy.is_sole_writer)
         err = join_if_created_locked(fs, who, f);
     if (err < 0 || f->entry.inode->state == INODE_NEW)
         return err;

@@ -20,7 +20,9 @@ int order_bound_locked(struct caller *who, struct file *f)
 
     for (unsigned i = 0; i < f->n_batches; i++)
         n_bytes += f->batches[i]->filled;
-    return f->fs->write_behind && n_bytes >= UNCOMMITTED_MAX ? file_flush_locked(f->fs, who, f) : 0;
+    return f->fs->policy.orders_changes && n_bytes >= UNCOMMITTED_MAX
+               ? file_flush_locked(f->fs, who, f)
+               : 0;
 }
 
 /* Data that can never be stored must not hold the other files up. */
@@ -45,7 +47,7 @@ static int commit_in_order(struct fs *fs, struct caller *who, uint64_t id)
 static int commit_others(struct fs *fs, struct caller *who, const struct inode *changed)
 {
     struct buf ids = {0};
-    int err = fs->write_behind ? writeback_list_dirty(fs->writeback, changed, &ids) : 0;
+    int err = fs->policy.orders_changes ? writeback_list_dirty(fs->writeback, changed, &ids) : 0;
 
     for (struct cursor c = cursor_of(buf_span(&ids)); err == 0 && cursor_left(&c) > 0;)
         err = commit_in_order(fs, who, cursor_u64(&c));
@@ -64,7 +66,7 @@ int file_order(struct fs *fs, struct caller *who, const struct inode *changed)
 
 void fs_acknowledge_changes(struct fs *fs)
 {
-    if (fs->state != NULL && fs->write_behind)
+    if (fs->state != NULL && fs->policy.defers_changes)
         keycache_acknowledge(cluster_keycache(fs->cluster));
 }
 
@@ -107,7 +109,7 @@ int fs_barrier(struct fs *fs, struct caller *who, enum barrier_kind kind)
 
     if (err == 0)
         err = cluster_barrier(fs->cluster, kind, who->waiter, &who->why);
-    if (fs->write_behind && kind == BARRIER_REPORTS && has_drained(err) &&
+    if (fs->policy.defers_changes && kind == BARRIER_REPORTS && has_drained(err) &&
         losses_have_grown(&fs->losses, READER_BARRIER))
         return report_loss(who);
     return err;

@@ -28,14 +28,14 @@ static int check_tree(struct fs *fs, struct caller *who, struct inode *in)
 static bool is_lost_with_root(struct fs *fs, enum inode_state state)
 {
     return root_is_removed(fs->inodes) && state != INODE_UNLINKED &&
-           (fs->write_behind || state == INODE_NEW || state == INODE_STALE);
+           (fs->policy.defers_changes || state == INODE_NEW || state == INODE_STALE);
 }
 
 int file_begin_change(struct fs *fs, struct caller *who, struct file *f)
 {
     int err = f->fatal_err < 0 ? f->fatal_err : core_await_lease(fs, who);
 
-    if (err == 0 && fs->exclusive)
+    if (err == 0 && fs->policy.is_fenced)
         err = check_tree(fs, who, f->entry.inode);
     if (err == 0 && is_lost_with_root(fs, f->entry.inode->state))
         err = -ESTALE;
@@ -112,7 +112,7 @@ static int batch_for_locked(struct fs *fs, struct caller *who, struct file *f, e
         bool unlinked = inode_is_gone(f->entry.inode);
         struct batch *b = file_top_locked(f);
 
-        if (unlinked && !(fs->write_behind && f->entry.inode->state == INODE_STALE))
+        if (unlinked && !(fs->policy.copies_conflicts && f->entry.inode->state == INODE_STALE))
             kind = BATCH_PATCH;
         if (b != NULL && (b->kind == kind || b->kind == BATCH_REPLACE)) {
             *out = b;

@@ -146,7 +146,7 @@ static void on_statfs(fuse_req_t req, fuse_ino_t ino)
 
     request_begin(req, CALL_STATFS, &who);
     /* umount(8) either runs our helper, or asks this and takes the mount for any FUSE. */
-    if (mount_of(req)->write_behind && inspect_is_program(who.pid, "umount"))
+    if (mount_of(req)->fs->policy.defers_changes && inspect_is_program(who.pid, "umount"))
         (void)fs_barrier(mount_of(req)->fs, &who, BARRIER_DRAINS);
     fs_statfs(mount_of(req)->fs, &who, ino, &st);
     request_end(req, &who, 0);

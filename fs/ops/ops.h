@@ -35,7 +35,6 @@ struct mount {
     bool checks_permissions;
     enum { IDMAP_OFF, IDMAP_WANTED, IDMAP_ON } idmap; /* INIT turns it on, if the kernel can */
     bool noacl;           /* see on_getxattr() */
-    bool write_behind;
     bool sync;            /* mounted with -o sync */
 };
 

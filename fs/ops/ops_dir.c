@@ -187,7 +187,8 @@ void on_releasedir(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 void on_fsyncdir(fuse_req_t req, fuse_ino_t ino, int datasync, struct fuse_file_info *fi)
 {
     struct mount *m = mount_of(req);
-    bool syncs_all = !datasync || m->write_behind; /* fdatasync(2) does not ask for the times */
+    /* fdatasync(2) does not ask for the times. */
+    bool syncs_all = !datasync || m->fs->policy.orders_changes;
     struct caller who;
     int err = 0;
 

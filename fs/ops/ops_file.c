@@ -59,7 +59,7 @@ void on_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode,
     err = fs_create(m->fs, &who, parent, strcmp(name, TMPFILE_NAME) != 0 ? name : NULL, mode,
                     open_flags(m, fi), &e, &h);
     /* Through its pages the kernel would ask for a capability first, and split unaligned writes. */
-    if (err == 0 && m->write_behind && !h->mode.read)
+    if (err == 0 && m->fs->policy.defers_changes && !h->mode.read)
         h->page_use = PAGES_BYPASS;
     if (err == 0 && (err = fill_info(m, &who, h, fi)) < 0)
         fs_forget(m->fs, e.id, 1);
@@ -100,7 +100,8 @@ void on_open(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
     else if ((err = fs_open(m->fs, &who, ino, open_flags(m, fi), &h)) == 0)
         err = fill_info(m, &who, h, fi);
     /* Any close releases the process's fcntl locks, of which only FLUSH would tell the mount. */
-    fi->noflush = m->write_behind && m->locks == NULL && (fi->flags & O_ACCMODE) == O_RDONLY;
+    fi->noflush =
+        m->fs->policy.defers_changes && m->locks == NULL && (fi->flags & O_ACCMODE) == O_RDONLY;
     if (request_succeeds(req, &who, err) && fuse_reply_open(req, fi) == -ENOENT)
         undo_open(m, fi);
 }

@@ -7,26 +7,18 @@
 #define KVFS_FS_PROCESS_JOINING_H
 
 #include "common/base/bg_task.h"
-#include "common/cluster/tenant.h"
-#include "common/cluster/tree_lock.h"
-#include "fs/ops/ops.h"
-#include "fs/process/options.h"
+#include "fs/process/tree_hold.h"
 
-/* The caller sets opts and mount, which are borrowed, and zeroes the rest. */
+/* The caller sets the first three, which are borrowed, and zeroes the rest. */
 struct joining {
     const struct options *opts;
     struct mount *mount;
+    struct tree_hold *hold;
 
-    struct tree_lock *tree_lock; /* NULL without writebehind; the caller stops and frees it */
-    struct tenant *tenant;       /* NULL without exclusive; the caller stops and frees it */
-    enum { TAKEN_NOTHING, TAKEN_TENANCY, TAKEN_ALL } taken; /* the tenancy precedes the lock */
-    struct state_slot saved_lease;
     struct bg_task task;
     int logged_err;
 };
 
-/* Creates the tenant and the tree lock. The state table must be loaded. 0 or -errno. */
-int joining_prepare(struct joining *j);
 /*
  * Joins, and waits up to the mount's timeout for a quorum. Without one, a hard mount that is not
  * exclusive continues in the background. A standby blocks until it holds its tree, or returns

@@ -115,7 +115,7 @@ static int set_overwrite(const struct cli_arg *arg, void *settings, struct err *
     for (enum overwrite_mode mode = 0; mode < sizeof(names) / sizeof(names[0]); mode++) {
         if (strcmp(arg->value, names[mode]) == 0) {
             o->overwrite = mode;
-            o->asks_atomic = mode == OVERWRITE_ATOMIC;
+            o->asks.atomic = mode == OVERWRITE_ATOMIC;
             return 0;
         }
     }
@@ -130,7 +130,8 @@ static int set_exclusive(const struct cli_arg *arg, void *settings, struct err *
 
     if (has_value && strcmp(arg->value, "wait") != 0)
         return err_set(err, -EINVAL, "option exclusive: '%s' is not wait", arg->value);
-    o->exclusive = has_value ? EXCLUSIVE_WAIT : EXCLUSIVE_OR_FAIL;
+    o->asks.exclusive = true;
+    o->is_standby = has_value;
     return 0;
 }
 
@@ -190,8 +191,8 @@ static int set_nocto(const struct cli_arg *arg, void *settings, struct err *err)
     struct options *o = settings;
 
     (void)err;
-    o->nocto = is_on(arg);
-    o->asks_cto = !o->nocto;
+    o->asks.nocto = is_on(arg);
+    o->asks.cto = !o->asks.nocto;
     return 0;
 }
 
@@ -471,7 +472,7 @@ static const struct cli_option writing[] = {
     {.name = "sync", .also = "async", .set = set_mount_flag, .bits = MS_SYNCHRONOUS,
      .help = "Flush each write before it returns.",
      .fallback = "`async`"},
-    {.name = "dirsync", .set = pass_switch, BOOL(dirsync), .visibility = CLI_HIDDEN},
+    {.name = "dirsync", .set = pass_switch, BOOL(asks.dirsync), .visibility = CLI_HIDDEN},
     {.name = "overwrite", .value = "atomic|inplace|follow", .set = set_overwrite,
      .fallback = "`atomic`",
      .help = "When other clients see a file that is [truncated and rewritten]"
@@ -479,7 +480,7 @@ static const struct cli_option writing[] = {
              "close. `inplace`: while it is being written. `follow`: like `inplace`, and [files "
              "that are open here](../guide/mount.md#open-files) show other clients' overwrites, as "
              "on a local disk."},
-    {.name = "writebehind", .set = set_switch, BOOL(writebehind),
+    {.name = "writebehind", .set = set_switch, BOOL(asks.writebehind),
      .help = "Return from changes at once, and [flush them in order](../guide/writebehind.md) in "
              "the background. Use it only if this mount is the only writer of its directory tree.",
      .details = "Changes are flushed in batches, within about `writeback` seconds. `close` flushes "
@@ -596,7 +597,7 @@ static int refuse_contrary(const char *name, const struct contrary_option *c, st
 static int check_exclusive(const struct options *o, struct err *err)
 {
     const struct contrary_option contrary[] = {
-        {o->nocto && !o->writebehind, "nocto",
+        {o->asks.nocto && !o->asks.writebehind, "nocto",
          "its cache could answer for names that the last holder still changes"},
         {o->read_one, "read=one", "one replica may hold a late write of the last holder"},
         {o->flags & MS_RDONLY, "ro", "readers need not hold the tree"},
@@ -612,20 +613,28 @@ static int apply_writebehind(struct options *o, struct err *err)
     const struct contrary_option contrary[] = {
         {o->attr_timeout_s == 0, "attr_timeout=0", "it needs the change feed and the caches"},
         {o->read_one, "read=one", "its changes rest on what it has read"},
-        {o->asks_cto, "cto", "close does not store a file, and open trusts the cache"},
-        {o->asks_atomic, "overwrite=atomic", "it stores all changes in the order of their calls"},
+        {o->asks.cto, "cto", "close does not store a file, and open trusts the cache"},
+        {o->asks.atomic, "overwrite=atomic", "it stores all changes in the order of their calls"},
         {o->flags & MS_RDONLY, "ro", "there is nothing to write; nocto caches as much"},
         {o->flags & MS_SYNCHRONOUS, "sync", "each write would wait for the cluster"},
-        {o->dirsync, "dirsync", "each change of a name would wait for the cluster"},
+        {o->asks.dirsync, "dirsync", "each change of a name would wait for the cluster"},
         {0},
     };
 
     if (refuse_contrary("writebehind", contrary, err) < 0)
         return -EINVAL;
-    o->nocto = true;
     if (o->overwrite == OVERWRITE_ATOMIC)
         o->overwrite = OVERWRITE_IN_PLACE;
     return 0;
+}
+
+static enum mount_mode mode_of(const struct options *o)
+{
+    if (o->asks.writebehind)
+        return o->asks.exclusive ? MOUNT_EXCLUSIVE_WRITE_BEHIND : MOUNT_WRITE_BEHIND;
+    if (o->asks.exclusive)
+        return MOUNT_EXCLUSIVE;
+    return o->asks.nocto ? MOUNT_NOCTO : MOUNT_DEFAULT;
 }
 
 /* --- the command line ------------------------------------------------------------------------- */
@@ -674,9 +683,9 @@ int options_parse(int argc, char **argv, struct options *out, struct err *err)
         return err_set(err, -EINVAL,
                        argc - first < 2 ? "CONFIG and MOUNTPOINT are needed"
                                          : "too many arguments");
-    if (out->exclusive != EXCLUSIVE_NO && !out->remount && check_exclusive(out, err) < 0)
+    if (out->asks.exclusive && !out->remount && check_exclusive(out, err) < 0)
         return -EINVAL;
-    if (out->writebehind && !out->remount && apply_writebehind(out, err) < 0)
+    if (out->asks.writebehind && !out->remount && apply_writebehind(out, err) < 0)
         return -EINVAL;
     if (out->hard_ms != 0 && out->hard_ms < out->timeout_ms)
         return err_set(err, -EINVAL, "option hard: must be at least the timeout, %g seconds",
@@ -689,6 +698,7 @@ int options_parse(int argc, char **argv, struct options *out, struct err *err)
         return err_set(err, -EINVAL,
                        "option allow_idmap needs allow_other or default_permissions, and excludes "
                        "allow_root: only the kernel can check a mapped user's permissions");
+    out->policy = policy_of(mode_of(out));
     out->config = argv[first];
     out->mountpoint = argv[first + 1];
     if (strncmp(out->config, "kvfs#", 5) == 0) /* the old way to name the program in fstab */

@@ -9,6 +9,7 @@
 #include "common/base/buf.h"
 #include "common/base/err.h"
 #include "common/cli/option.h"
+#include "fs/base/policy.h"
 #include "fs/file/writeback.h"
 
 #define EXIT_USAGE 1 /* exit codes of mount(8) */
@@ -16,8 +17,6 @@
 
 /* For --sync and --reload, only the mountpoint counts. */
 enum command { COMMAND_MOUNT, COMMAND_SYNC, COMMAND_RELOAD, COMMAND_WORKER, COMMAND_CHECK };
-
-enum exclusivity { EXCLUSIVE_NO, EXCLUSIVE_OR_FAIL, EXCLUSIVE_WAIT };
 
 struct options {
     const char *config, *mountpoint; /* borrowed from argv */
@@ -29,12 +28,14 @@ struct options {
     uint32_t timeout_ms, writeback_ms, lock_lease_ms;
     uint32_t hard_ms; /* 0: calls fail after timeout_ms */
     enum overwrite_mode overwrite;
-    enum exclusivity exclusive;
-    bool local_lock, nocto, noacl, default_permissions, allow_root, allow_idmap;
+    struct policy policy;
+    bool is_standby; /* it waits for a tree that another mount holds */
+    bool local_lock, noacl, default_permissions, allow_root, allow_idmap;
     unsigned max_threads, max_names;
     bool read_one, remount, restart;
-    bool writebehind;                    /* implies nocto, and overwrites in place */
-    bool asks_cto, asks_atomic, dirsync; /* given explicitly; writebehind would break them */
+    struct { /* as given, from which options.c derives the policy */
+        bool nocto, cto, writebehind, exclusive, atomic, dirsync;
+    } asks;
     unsigned long flags; /* of mount(2) */
     char *token_file;  /* absolute; NULL: the one that the configuration names */
     char *metrics_host; /* NULL: metrics are not served */

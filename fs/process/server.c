@@ -38,11 +38,11 @@ static void stop_feeding(void *arg)
     feeding_guest_stop(&s->feeding, s->guest_idle, s->guest_idle_arg);
 }
 
-static void stop_tree_lock(void *arg)
+static void stop_tree_hold(void *arg)
 {
     struct server *s = arg;
 
-    tree_lock_stop(s->joining.tree_lock, stop_feeding, s);
+    tree_hold_stop(&s->hold, stop_feeding, s);
 }
 
 /* Stops the file locks, the tree lock and the change feed, which share one I/O thread, in turn. */
@@ -52,7 +52,7 @@ static void stop_guests(void *feeding, void (*idle)(void *arg), void *idle_arg)
 
     s->guest_idle = idle;
     s->guest_idle_arg = idle_arg;
-    locks_stop(s->mount.locks, stop_tree_lock, s);
+    locks_stop(s->mount.locks, stop_tree_hold, s);
 }
 
 static int open_cluster(struct server *s, struct err *why)
@@ -64,7 +64,7 @@ static int open_cluster(struct server *s, struct err *why)
                                 .hard_ms = s->opts->hard_ms,
                                 .self = MESSAGE_NODE_NONE,
                                 .may_sleep = true,
-                                .is_exclusive = s->opts->exclusive != EXCLUSIVE_NO,
+                                .is_fenced = s->opts->policy.is_fenced,
                                 .guest_start = feeding_guest_start,
                                 .guest_stop = stop_guests,
                                 .arg = &s->feeding};
@@ -81,7 +81,7 @@ static uint32_t choose_lease_ms(const struct options *o)
 
     if (o->lock_lease_ms == 0)
         return safe_ms > LOCK_LEASE_DEFAULT_MS ? safe_ms : LOCK_LEASE_DEFAULT_MS;
-    if (o->lock_lease_ms < safe_ms && !o->local_lock && o->exclusive == EXCLUSIVE_NO)
+    if (o->lock_lease_ms < safe_ms && !o->local_lock && !o->policy.is_fenced)
         log_event(EVENT_SHORT_LOCK_LEASE,
                   "effect=\"a delayed write may be stored after its lock is lost\" "
                   "remedy=\"lock_lease=%g or more, or a lower timeout\"",
@@ -120,12 +120,12 @@ static uint32_t choose_delay_ms(const struct options *o)
 {
     uint32_t ms = o->writeback_ms != 0 ? o->writeback_ms : WRITEBACK_DEFAULT_MS;
 
-    return o->writebehind ? (ms + 1) / 2 : ms;
+    return o->policy.defers_changes ? (ms + 1) / 2 : ms;
 }
 
 static int start_keycache(struct server *s)
 {
-    struct keycache_opts opts = {.write_behind = s->opts->writebehind,
+    struct keycache_opts opts = {.defers_changes = s->opts->policy.defers_changes,
                                  .tree = buf_span(&s->opts->subdir),
                                  .delay_ms = choose_delay_ms(s->opts),
                                  .clean_bytes_max = memory_budget(MEMORY_KEY_CACHE),
@@ -137,7 +137,7 @@ static int start_keycache(struct server *s)
                                  .unstored = file_on_unstored,
                                  .files_arg = s->mount.fs};
 
-    return s->opts->nocto ? cluster_start_keycache(s->cluster, opts) : 0;
+    return s->opts->policy.trusts_cache ? cluster_start_keycache(s->cluster, opts) : 0;
 }
 
 static int make_core(struct server *s)
@@ -148,9 +148,7 @@ static int make_core(struct server *s)
         .read_one = s->opts->read_one,
         .read_only = s->opts->flags & MS_RDONLY,
         .state = s->state,
-        .nocto = s->opts->nocto,
-        .exclusive = s->opts->exclusive != EXCLUSIVE_NO,
-        .write_behind = s->opts->writebehind,
+        .policy = s->opts->policy,
         .checks_permissions = s->opts->default_permissions,
         /* A thread may wait for the kernel, while the kernel waits for a second request. */
         .max_threads = s->opts->max_threads > 1 ? s->opts->max_threads : 2,
@@ -187,7 +185,6 @@ static int make_core(struct server *s)
     s->mount.checks_permissions = opts.checks_permissions;
     s->mount.idmap = s->opts->allow_idmap ? IDMAP_WANTED : IDMAP_OFF;
     s->mount.noacl = s->opts->noacl;
-    s->mount.write_behind = s->opts->writebehind;
     s->mount.sync = s->opts->flags & MS_SYNCHRONOUS;
     return 0;
 }
@@ -206,7 +203,7 @@ static int open_components(struct server *s, struct err *why)
 
     if (err < 0)
         return explain(err, why);
-    s->joining = (struct joining){.opts = s->opts, .mount = &s->mount};
+    s->joining = (struct joining){.opts = s->opts, .mount = &s->mount, .hold = &s->hold};
     spool_set_workers(s->workers);
     err = open_cluster(s, why);
     return err < 0 ? err : explain(make_core(s), why);
@@ -227,7 +224,7 @@ static int load_state(struct server *s, struct err *why)
 {
     int err = s->state != NULL ? state_table_load(s->state, why) : 0;
 
-    return err < 0 ? err : explain(joining_prepare(&s->joining), why);
+    return err < 0 ? err : explain(tree_hold_prepare(&s->hold, s->opts, &s->mount), why);
 }
 
 static int join_first(struct server *s, struct err *why)
@@ -365,10 +362,8 @@ int server_stop(struct server *s, enum server_end end, struct err *why)
     if (s->shutdown == NULL)
         return 0;
     notifier_stop(s->mount.notifier);
-    if (end == END_MOUNT) {
-        tree_lock_close(s->joining.tree_lock);
-        tenant_close(s->joining.tenant);
-    }
+    if (end == END_MOUNT)
+        tree_hold_close(&s->hold);
     is_complete = shutdown_finish(s->shutdown);
     if (end == END_MOUNT) {
         locks_drain(s->mount.locks);
@@ -386,21 +381,17 @@ void server_fini(struct server *s, enum server_end end)
 
     assert(s->phase == SERVER_STOPPED);
     connection_close(&s->connection);
-    if (end == END_MOUNT) {
-        /* The tenant stops first, or it would mistake the released lock for a lost tree. */
-        tenant_release(s->joining.tenant);
-        tree_lock_release(s->joining.tree_lock);
-    } else {
-        tree_lock_leave(s->joining.tree_lock);
-    }
-    tenant_free(s->joining.tenant);
+    if (end == END_MOUNT)
+        tree_hold_release(&s->hold);
+    else
+        tree_hold_leave(&s->hold);
     exporter_close(s->exporter);
     if (s->workers != NULL)
         workers_hurry(s->workers);
     cluster_close(s->cluster);
     credentials_close(s->credentials);
     locks_free(m->locks);
-    tree_lock_free(s->joining.tree_lock);
+    tree_hold_fini(&s->hold);
     feeding_fini(&s->feeding);
     pump_free(m->pump);
     notifier_free(m->notifier);

@@ -40,6 +40,7 @@ struct server {
     void (*guest_idle)(void *arg); /* see stop_guests() */
     void *guest_idle_arg;
     struct mount mount;
+    struct tree_hold hold;
     struct joining joining;
     struct exporter *exporter; /* NULL without the option metrics */
     struct connection connection;

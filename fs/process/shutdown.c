@@ -107,7 +107,7 @@ static uint64_t stall_limit_ms(const struct options *o, bool signalled)
 {
     if (o->hard_ms != 0 && !signalled)
         return o->hard_ms;
-    return o->writebehind ? STALL_TIMEOUTS * o->timeout_ms : STALL_LIMIT_MS;
+    return o->policy.defers_changes ? STALL_TIMEOUTS * o->timeout_ms : STALL_LIMIT_MS;
 }
 
 static void limit_flush(struct shutdown *s, bool signalled)
@@ -127,7 +127,7 @@ static void limit_flush(struct shutdown *s, bool signalled)
 static bool await_end(struct shutdown *s)
 {
     struct detachment d;
-    bool may_detach = s->opts->exclusive != EXCLUSIVE_NO && detachment_init(&d, s->mount);
+    bool may_detach = s->opts->policy.is_fenced && detachment_init(&d, s->mount);
     const struct timespec period = {.tv_sec = DETACHMENT_PERIOD_S};
     bool signalled = false;
 

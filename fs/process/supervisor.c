@@ -210,7 +210,7 @@ static int restart_worker(struct supervisor *s)
 
     if (w->role == WORKER_FIRST && w->state < CHILD_SERVING)
         return err_set(s->why, -ENOTRECOVERABLE, "%s", w->failure.msg);
-    if (s->opts->exclusive != EXCLUSIVE_NO) /* a service must not continue after losing writes */
+    if (s->opts->policy.is_fenced) /* a service must not continue after losing writes */
         return err_set(s->why, -ENOTRECOVERABLE, "the worker of an exclusive mount has ended");
     if (!w->is_reaped)
         s->crashed_pid = w->pid;

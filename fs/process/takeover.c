@@ -89,7 +89,7 @@ static bool may_repeat_after_crash(struct mount *m, struct request_cell *request
     else if (opcode == FUSE_RENAME2 && request->progress != 0)
         doubt_names(m, request, sizeof(struct fuse_rename2_in));
     if (opcode == FUSE_FSYNCDIR) /* repeatable unless it is a barrier, which reports losses */
-        return !m->write_behind && !control_has(request->head.nodeid);
+        return !m->fs->policy.defers_changes && !control_has(request->head.nodeid);
     return is_repeatable(opcode);
 }
 
@@ -178,7 +178,7 @@ int take_over(struct mount *m, struct err *why)
         return err_set(why, err, "closed files had not been stored yet");
     if (err < 0)
         return err_set(why, err, "cannot restore the state table: %s", strerror(-err));
-    if (m->write_behind && (has_lost || m->fs->deferred.offset != 0))
+    if (m->fs->policy.defers_changes && (has_lost || m->fs->deferred.offset != 0))
         return err_set(why, -ENOTRECOVERABLE, "write-behind had changes that were not stored yet");
     /*
      * With local_lock, the kernel would keep a failed file's locks on the old inode, and grant them

@@ -205,8 +205,8 @@ static int serve(struct worker *w, struct err *why)
  */
 static void give_up(struct worker *w, int err, struct err *why)
 {
-    bool is_stopped = err == -EINTR && (w->server.role == WORKER_RESTARTED ||
-                                        w->server.opts->exclusive == EXCLUSIVE_WAIT);
+    bool is_stopped =
+        err == -EINTR && (w->server.role == WORKER_RESTARTED || w->server.opts->is_standby);
 
     ipc_say(WORKER_FD_IPC, is_stopped ? IPC_STOPPED : IPC_FAILED, why->msg);
     if (w->server.state != NULL)

@@ -54,7 +54,7 @@ struct space {
     uint64_t tried_us, tried_serial; /* of the last refresh, even if it failed */
 };
 
-struct space *space_new(struct cluster *cluster, struct span subdir, bool write_behind,
+struct space *space_new(struct cluster *cluster, struct span subdir, struct policy policy,
                         space_settle_fn *settle, void *settle_arg)
 {
     struct space *s = calloc(1, sizeof(*s));
@@ -65,8 +65,8 @@ struct space *space_new(struct cluster *cluster, struct span subdir, bool write_
     s->subdir = subdir;
     s->settle = settle;
     s->settle_arg = settle_arg;
-    s->disk_margin = DISK_MARGIN + (write_behind ? JOURNAL_MARGIN : 0);
-    s->disk_max_age_us = write_behind ? BEHIND_STALE_US : STALE_US;
+    s->disk_margin = DISK_MARGIN + (policy.defers_changes ? JOURNAL_MARGIN : 0);
+    s->disk_max_age_us = policy.defers_changes ? BEHIND_STALE_US : STALE_US;
     s->background_args = (struct run_args){cluster_query_quotas, &s->background.query};
     pthread_mutex_init(&s->lock, NULL);
     list_init(&s->holds);
@@ -113,7 +113,7 @@ static void refresh_disks(struct space *s, struct caller *who, struct span key, 
 }
 
 /* Queued data counts for more than it will take, so a writer waits for it rather than fail. */
-static int drain_write_behind(struct space *s, struct caller *who)
+static int drain_deferred(struct space *s, struct caller *who)
 {
     struct keycache_status queue = cluster_cache_status(s->cluster, NULL, NULL);
 
@@ -131,7 +131,7 @@ int space_check_disks(struct space *s, struct caller *who, struct span key, uint
     refresh_disks(s, who, key, 0);
     if (fits_disks(s, key, n_bytes))
         return 0;
-    err = drain_write_behind(s, who);
+    err = drain_deferred(s, who);
     if (err < 0)
         return err;
     refresh_disks(s, who, key, promised_bytes(s) + n_bytes);

@@ -19,6 +19,7 @@
 #include <sys/statvfs.h>
 
 #include "fs/base/caller.h"
+#include "fs/base/policy.h"
 #include "fs/space/estimate.h"
 
 struct space;
@@ -27,7 +28,7 @@ struct space;
 typedef bool space_settle_fn(void *arg, struct caller *who);
 
 /* Borrows the cluster, and the prefix of the mount's keys. NULL: out of memory. */
-struct space *space_new(struct cluster *cluster, struct span subdir, bool write_behind,
+struct space *space_new(struct cluster *cluster, struct span subdir, struct policy policy,
                         space_settle_fn *settle, void *settle_arg);
 void space_free(struct space *s); /* once the cluster has stopped; accepts NULL */
 

@@ -79,7 +79,7 @@ static bool file_attrs_hold(struct fs *fs, struct inode *in, const struct stat *
 bool fs_attrs_hold(struct fs *fs, uint64_t id, const struct stat *st)
 {
     bool is_dir = S_ISDIR(st->st_mode);
-    struct inode *in = is_dir || fs->write_behind ? inode_peek(fs->inodes, id) : NULL;
+    struct inode *in = is_dir || fs->policy.is_sole_writer ? inode_peek(fs->inodes, id) : NULL;
     bool holds = in != NULL && (is_dir ? dir_attrs_hold(fs, in, st) : file_attrs_hold(fs, in, st));
 
     inode_put(fs->inodes, in);

@@ -609,7 +609,7 @@ int fs_fsyncdir(struct fs *fs, struct caller *who, struct dir_handle *d)
     struct buf prefix = {0};
     int err = 0;
 
-    if (!fs->write_behind && inode_key(fs->inodes, d->in, &prefix) == 0)
+    if (!fs->policy.orders_changes && inode_key(fs->inodes, d->in, &prefix) == 0)
         err = store_pending(fs, who, buf_span(&prefix));
     buf_fini(&prefix);
     if (err == 0)
@@ -834,7 +834,7 @@ static void prepare_ahead_locked(struct fs *fs, struct dir_handle *d, const char
 
 void fs_prepare_unlinks(struct fs *fs, const struct inode *dir, const char *name)
 {
-    if (fs->write_behind)
+    if (fs->policy.defers_changes)
         return;
     pthread_mutex_lock(&fs->open_lock);
     for (struct list *l = fs->open_dirs.next; l != &fs->open_dirs; l = l->next) {

@@ -27,10 +27,8 @@ int fs_new(const struct fs_opts *opts, struct fs **out)
                       .defaults = opts->defaults,
                       .read_one = opts->read_one,
                       .read_only = opts->read_only,
-                      .write_behind = opts->write_behind,
+                      .policy = opts->policy,
                       .state = opts->state,
-                      .nocto = opts->nocto,
-                      .exclusive = opts->exclusive,
                       .hard_ms = opts->hard_ms,
                       .checks_permissions = opts->checks_permissions,
                       .max_threads = opts->max_threads != 0 ? opts->max_threads : UINT_MAX,
@@ -45,7 +43,7 @@ int fs_new(const struct fs_opts *opts, struct fs **out)
     err = inode_table_new(fs->subdir, &root, &fs->inodes);
     if (err == 0 && opts->max_names != 0)
         budget_set_max(fs->inodes, opts->max_names);
-    if (err == 0 && !opts->nocto)
+    if (err == 0 && !fs->policy.trusts_cache)
         err = listings_new(fs->inodes, memory_budget(MEMORY_LISTINGS), &fs->listings);
     if (err == 0)
         err = dirtimes_new(fs, &fs->dirtimes);
@@ -53,7 +51,7 @@ int fs_new(const struct fs_opts *opts, struct fs **out)
     fs->read_cache = read_cache_new(opts->cluster);
     fs->small_values = small_values_new();
     fs->writeback = writeback_new(fs, &opts->writeback);
-    fs->space = space_new(opts->cluster, fs->subdir, fs->write_behind, files_settle_room, fs);
+    fs->space = space_new(opts->cluster, fs->subdir, fs->policy, files_settle_room, fs);
     if (fs->walks == NULL || fs->read_cache == NULL || fs->small_values == NULL ||
         fs->writeback == NULL || fs->space == NULL)
         err = -ENOMEM;

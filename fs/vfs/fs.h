@@ -28,6 +28,7 @@
 
 #include "fs/base/attr.h"
 #include "fs/base/caller.h"
+#include "fs/base/policy.h"
 #include "fs/file/file.h"
 #include "fs/file/writeback.h"
 
@@ -45,9 +46,7 @@ struct fs_opts {
      */
     bool read_one;
     bool read_only;
-    bool exclusive; /* the cluster was opened with is_exclusive */
-    bool nocto; /* opens for reading, and lookups of absent names, trust the change feed */
-    bool write_behind;       /* changes return before they are stored (docs/guide/writebehind.md) */
+    struct policy policy;    /* the cluster's fence and key cache must match it */
     bool checks_permissions; /* the kernel does, by default_permissions */
     unsigned max_threads;    /* that serve calls; 0: no limit */
     unsigned max_names;      /* the budget of inodes (budget.h); 0: the default */

@@ -122,7 +122,7 @@ int fs_create(struct fs *fs, struct caller *who, uint64_t parent, const char *te
 /* A writer expects its appends where it has put them, and write-behind has only one writer. */
 static void prepare_read(struct fs *fs, struct caller *who, const struct handle *h, uint64_t end)
 {
-    if (!h->mode.write && !fs->write_behind)
+    if (!h->mode.write && !fs->policy.is_sole_writer)
         file_place_appends(fs, who, h->file, end);
 }
 

@@ -363,7 +363,7 @@ static void leave_root(struct fs *fs, struct caller *who)
     struct dir_move move;
     int err = buf_set(&s.key, fs->subdir);
 
-    if (fs->write_behind) /* the thread that has found the removal may not be that far */
+    if (fs->policy.defers_changes) /* the thread that has found the removal may not be that far */
         keycache_abandon(cluster_keycache(fs->cluster));
     if (err == 0 && (err = dir_moves_begin(&fs->moves, who, &move, fs->subdir)) == 0) {
         err = quiesce(&s, true);

@@ -130,7 +130,7 @@ void report_status(const struct report_source *src, struct buf *out)
     json_end(&j, ']');
     peers_json_ring(&j, l);
     add_files(&j, src->fs);
-    if (src->fs->write_behind)
+    if (src->fs->policy.defers_changes)
         cache_report_json(&j, src->fs->cluster);
     add_calls(&j, src->callers);
     if (src->restarts != NULL) {

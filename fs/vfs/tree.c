@@ -37,7 +37,8 @@ int fs_inherit(struct fs *fs, struct caller *who, struct inode *dir, struct meta
 static bool may_defer(const struct fs *fs, const struct caller *who, struct meta dir,
                       struct span key)
 {
-    if (fs->exclusive && !(fs->write_behind && cluster_is_name_sealed(fs->cluster, key)))
+    if (fs->policy.is_fenced &&
+        !(fs->policy.orders_changes && cluster_is_name_sealed(fs->cluster, key)))
         return false;
     return dir.uid == who->uid && !(dir.mode & (S_IWGRP | S_IWOTH));
 }
@@ -282,7 +283,7 @@ static int unlink_file(struct fs *fs, struct caller *who, const struct name *n, 
     bool was_cached = kernel_may_have_name(fs->inodes, who, in);
     struct span key = buf_span(&n->file);
     bool is_free = cluster_has_value(fs->cluster, key) ||
-                   (!fs->write_behind && !cluster_is_reserved(fs->cluster, key));
+                   (!fs->policy.defers_changes && !cluster_is_reserved(fs->cluster, key));
     int err = file_retain(fs, who, f, is_free);
 
     if (err == 0)

@@ -89,7 +89,7 @@ static int read_list(struct fs *fs, struct caller *who, struct inode *in, struct
     int err = in->kind == INODE_FILE ? file_get(fs, in, &f) : 0;
 
     if (err == 0)
-        err = read_record(fs, who, in, CACHE_WITH_WRITE_BEHIND, &res);
+        err = read_record(fs, who, in, CACHE_IF_DEFERRING, &res);
     if (err == 0)
         buf_add_span(out, res.rec.rec.attrs);
     if (err == -ENOENT) { /* a second try keeps the list that it finds */

@@ -87,6 +87,8 @@ def test_mounts_with_one_option_each_may_overlap_and_say_so(cluster, make_mount)
         locks = json.loads((mount.path / ".kvfs/locks").read_text())
         assert [tree["pid"] for tree in locks["trees"]] == [exclusive.status()["pid"]]
         assert locks["write_behind"] == [{**place, "host": os.uname().nodename, "pid": behind.status()["pid"]}]
+    wait_until(lambda: "tree-shared with=exclusive" in behind.log(), 60, "the earlier mount warns too")
+    assert exclusive.log().count("tree-shared") == 1
     behind.stop()
     assert "tree-shared with=exclusive" in make_mount("writebehind").log()
 

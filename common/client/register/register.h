@@ -30,7 +30,7 @@ enum read_from {
 };
 
 /* Whether a mount's cache of keys may answer (keycache.h). Clients ignore it. */
-enum caching { CACHE_WITH_WRITE_BEHIND, CACHE_ALWAYS, CACHE_NEVER };
+enum caching { CACHE_IF_DEFERRING, CACHE_ALWAYS, CACHE_NEVER };
 
 /* What a read does if full disks keep it from settling the key. */
 enum last_resort {

@@ -57,7 +57,7 @@ void behind_start_in(struct behind *b, struct sim_client *process, struct keycac
     storer.reservations = NULL;
     err = client_new(&storer, &b->storer);
     assert(err == 0);
-    opts.write_behind = true;
+    opts.defers_changes = true;
     opts.changed = on_changed;
     opts.diverged = on_diverged;
     opts.client = b->storer;

@@ -19,8 +19,7 @@ static void mount_one(struct world *w, struct mounted *m, bool write_behind)
 {
     struct fs_opts opts = {.cluster = testbed_connect(w->bed),
                            .defaults.umask = 022,
-                           .nocto = write_behind,
-                           .write_behind = write_behind,
+                           .policy = policy_of(write_behind ? MOUNT_WRITE_BEHIND : MOUNT_DEFAULT),
                            .writeback.timeout_ms = TESTBED_TIMEOUT_MS};
 
     m->cluster = opts.cluster;
@@ -62,7 +61,7 @@ int mounts_setup_format_1(void **state)
 int mounts_setup_write_behind(void **state)
 {
     struct world *w = world_new(FORMAT_NEWEST, TESTBED_NODES_MAX, true);
-    struct keycache_opts opts = {.write_behind = true,
+    struct keycache_opts opts = {.defers_changes = true,
                                  .delay_ms = BEHIND_DELAY_MS,
                                  .clean_bytes_max = memory_budget(MEMORY_KEY_CACHE),
                                  .changed = cache_on_change,
