@@ -30,7 +30,7 @@
 
 #include "common/base/limits.h"
 #include "common/base/log.h"
-#include "common/base/process.h"
+#include "common/host/process.h"
 #include "common/io/spool.h"
 #include "common/proto/version.h"
 #include "fs/base/mountpoint.h"

@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "common/base/log.h"
-#include "common/base/process.h"
+#include "common/host/process.h"
 #include "common/io/spool.h"
 #include "node/salvage/salvage.h"
 #include "node/store/data_dir.h"

@@ -49,7 +49,7 @@
 #include <unistd.h>
 
 #include "common/base/log.h"
-#include "common/base/process.h"
+#include "common/host/process.h"
 #include "common/host/budgets.h"
 #include "common/io/spool.h"
 #include "common/transport/transport_http.h"

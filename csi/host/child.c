@@ -12,7 +12,7 @@
 #include <unistd.h>
 
 #include "common/base/clock.h"
-#include "common/base/process.h"
+#include "common/host/process.h"
 
 #define PAUSE_MS 25
 #define REPORT_FD 3

@@ -14,7 +14,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "common/base/process.h"
+#include "common/host/process.h"
 #include "csi/plugin/loss.h"
 
 #define RESAVE_MS 10000

@@ -26,7 +26,7 @@
 
 #include "common/base/clock.h"
 #include "common/base/log.h"
-#include "common/base/process.h"
+#include "common/host/process.h"
 #include "common/base/text.h"
 #include "csi/grpc/server.h"
 #include "csi/plugin/keeper.h"

@@ -20,7 +20,7 @@
 #include <unistd.h>
 
 #include "common/base/log.h"
-#include "common/base/process.h"
+#include "common/host/process.h"
 #include "csi/base/kvfs_client.h"
 #include "csi/base/kvfs_path.h"
 #include "csi/provisioner/loss_events.h"

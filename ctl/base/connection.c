@@ -5,7 +5,7 @@
 #include <unistd.h>
 
 #include "common/base/json.h"
-#include "common/base/process.h"
+#include "common/host/process.h"
 #include "common/io/spool.h"
 #include "common/proto/status.h"
 #include "common/transport/transport_http.h"

@@ -7,7 +7,7 @@
 #include <unistd.h>
 
 #include "common/base/log.h"
-#include "common/base/process.h"
+#include "common/host/process.h"
 
 int daemon_start(int fail_code, int *ready_fd)
 {

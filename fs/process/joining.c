@@ -2,7 +2,7 @@
 #include "fs/process/joining.h"
 
 #include "common/base/log.h"
-#include "common/base/process.h"
+#include "common/host/process.h"
 #include "fs/file/saved_files.h"
 
 #define QUORUM_STEP_MS 250U

@@ -6,7 +6,7 @@
 
 #include "common/base/log.h"
 #include "common/base/minmax.h"
-#include "common/base/process.h"
+#include "common/host/process.h"
 #include "fs/ops/pump.h"
 #include "fs/process/detachment.h"
 

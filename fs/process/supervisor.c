@@ -16,7 +16,7 @@
 #include <unistd.h>
 
 #include "common/base/log.h"
-#include "common/base/process.h"
+#include "common/host/process.h"
 #include "common/io/spool.h"
 #include "fs/base/mountpoint.h"
 #include "fs/process/daemonize.h"

@@ -2,7 +2,7 @@
 #include "fs/process/tree_hold.h"
 
 #include "common/base/log.h"
-#include "common/base/process.h"
+#include "common/host/process.h"
 #include "common/cluster/tenancies.h"
 #include "common/cluster/tenant.h"
 #include "common/cluster/tree_lock.h"

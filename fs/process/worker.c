@@ -14,7 +14,7 @@
 #include "fs/process/daemonize.h"
 #include "fs/process/ipc.h"
 #include "fs/process/handover.h"
-#include "common/base/process.h"
+#include "common/host/process.h"
 #include "fs/process/server.h"
 
 #define SETTINGS_RETRY_MS 200

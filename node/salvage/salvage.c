@@ -11,7 +11,7 @@
 #include <sys/random.h>
 
 #include "common/base/log.h"
-#include "common/base/process.h"
+#include "common/host/process.h"
 #include "common/cluster/token_table.h"
 #include "node/replica/format.h"
 #include "node/salvage/copy.h"

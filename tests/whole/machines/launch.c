@@ -10,7 +10,7 @@
 #include <unistd.h>
 
 #include "common/base/log.h"
-#include "common/base/process.h"
+#include "common/host/process.h"
 #include "common/base/token.h"
 #include "common/io/spool.h"
 #include "fs/base/mountpoint.h"

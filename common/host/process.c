@@ -1,5 +1,5 @@
 /* process.c - start-up and shutdown steps that all daemons share. */
-#include "common/base/process.h"
+#include "common/host/process.h"
 
 #include <pthread.h>
 #include <stddef.h>

@@ -1,6 +1,6 @@
 /* process.h - start-up and shutdown steps that all daemons share. Nothing here blocks. */
-#ifndef KVFS_COMMON_BASE_PROCESS_H
-#define KVFS_COMMON_BASE_PROCESS_H
+#ifndef KVFS_COMMON_HOST_PROCESS_H
+#define KVFS_COMMON_HOST_PROCESS_H
 
 #include <signal.h>
 #include <stdbool.h>
