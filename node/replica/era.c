@@ -60,10 +60,13 @@ void era_follow_time(struct replica *r, struct time_reading time)
 {
     uint64_t floor = promises_floor(r->promises);
     uint64_t highest = max_u64(atomic_load(&r->era.highest), ballot_era_start(floor));
+    int64_t offset_us = (int64_t)(time.now_us - replica_now_us(r)), old_offset_us;
 
     if (time.basis == TIME_OWN_CLOCK)
         return;
-    atomic_store(&r->era.offset_us, (int64_t)(time.now_us - replica_now_us(r)));
+    old_offset_us = atomic_exchange(&r->era.offset_us, offset_us);
+    if (old_offset_us == 0 || imaxabs(offset_us - old_offset_us) > (int64_t)BALLOT_LEAD_MAX_US)
+        guard_note_jump(r);
     if (!replica_votes(r))
         return;
     if (r->era.entered < highest && highest < BALLOT_COUNTER_MAX)

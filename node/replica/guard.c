@@ -36,6 +36,14 @@ void guard_note_floor(struct replica *r, uint64_t floor)
     raise_to(&r->era.highest, ballot_era_start(floor));
 }
 
+/* With clocks that are behind, clients must outbid the floor, and keep counters a bit above it. */
+void guard_note_jump(struct replica *r)
+{
+    uint64_t lead_us = lead_of(r, promises_floor(r->promises));
+
+    atomic_store(&r->ballot_lead_us, lead_us + 2 * BALLOT_LEAD_MAX_US);
+}
+
 static bool is_plausible(const struct replica *r, uint64_t counter)
 {
     uint64_t lead = lead_of(r, counter);
