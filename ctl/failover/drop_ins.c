@@ -11,7 +11,8 @@
 
 #define UNIT_DIR "/etc/systemd/system"
 #define DROP_IN "kvfs-failover.conf"
-#define RUN_DIR "/run/kvfs-exclusive" /* of packaging/systemd/kvfs-exclusive */
+#define LAST_DROP_IN "~kvfs-standby.conf" /* systemd applies drop-ins in the order of their bytes */
+#define RUN_DIR "/run/kvfs-exclusive"     /* of packaging/systemd/kvfs-exclusive */
 
 /* --- the text --- */
 
@@ -29,9 +30,14 @@ static bool has_read_only_paths(const struct unit *u)
            unit_property(u, "ReadOnlyPaths").len > 0;
 }
 
-static void add_member_text(struct buf *text, const struct failover_group *g, const struct unit *u)
+static void add_condition(struct buf *text, const struct failover_group *g)
 {
     buf_addf(text, "ConditionPathExists=" RUN_DIR "/%s.active\n", g->instance);
+}
+
+static void add_member_text(struct buf *text, const struct failover_group *g, const struct unit *u)
+{
+    add_condition(text, g);
     buf_addf(text, "PartOf=%s\n", g->failover_unit.text);
     if (strcmp(unit_type(&u->name), "service") != 0)
         return; /* sockets and paths precede basic.target, so After= would form a cycle */
@@ -53,12 +59,12 @@ struct drop_in {
     char dir[sizeof(UNIT_DIR) + NAME_MAX + 1], path[PATH_MAX];
 };
 
-static struct drop_in drop_in_of(const struct unit_name *unit)
+static struct drop_in drop_in_of(const struct unit_name *unit, const char *name)
 {
     struct drop_in d;
 
     (void)snprintf(d.dir, sizeof(d.dir), UNIT_DIR "/%s.d", unit->text);
-    (void)snprintf(d.path, sizeof(d.path), "%s/" DROP_IN, d.dir);
+    (void)snprintf(d.path, sizeof(d.path), "%s/%s", d.dir, name);
     return d;
 }
 
@@ -82,7 +88,7 @@ static int check_owner(const char *path, const struct failover_group *g, struct 
 static int plan_file(struct setup *s, const struct failover_group *g, const struct unit_name *unit,
                      const struct buf *text, struct err *err)
 {
-    struct drop_in d = drop_in_of(unit);
+    struct drop_in d = drop_in_of(unit, DROP_IN);
     int rc = check_owner(d.path, g, err);
 
     if (rc == -ENOENT)
@@ -116,7 +122,7 @@ static int plan_files(struct setup *s, const struct failover_group *g, struct er
 
 static bool is_drop_in_of(const char *path, const struct unit_name *unit)
 {
-    return strcmp(path, drop_in_of(unit).path) == 0;
+    return strcmp(path, drop_in_of(unit, strrchr(path, '/') + 1).path) == 0;
 }
 
 static bool is_wanted(const char *path, const struct failover_group *g)
@@ -128,13 +134,11 @@ static bool is_wanted(const char *path, const struct failover_group *g)
            (is_drop_in_of(path, &g->mount_unit) || is_drop_in_of(path, &g->failover_unit));
 }
 
-int drop_ins_plan(struct setup *s, const struct failover_group *g, struct err *err)
+static int plan_removals(struct setup *s, const struct failover_group *g, const char *pattern)
 {
-    int rc = g->n_members > 0 ? plan_files(s, g, err) : 0;
     glob_t found = {0};
+    int rc = glob(pattern, 0, NULL, &found) == GLOB_NOSPACE ? -ENOMEM : 0;
 
-    if (rc == 0 && glob(UNIT_DIR "/*.d/" DROP_IN, 0, NULL, &found) == GLOB_NOSPACE)
-        rc = -ENOMEM;
     for (size_t i = 0; rc == 0 && i < found.gl_pathc; i++) {
         const char *path = found.gl_pathv[i];
 
@@ -142,5 +146,30 @@ int drop_ins_plan(struct setup *s, const struct failover_group *g, struct err *e
             rc = setup_add(s, SETUP_REMOVE_DROP_IN, path);
     }
     globfree(&found);
+    return rc;
+}
+
+int drop_ins_plan(struct setup *s, const struct failover_group *g, struct err *err)
+{
+    int rc = g->n_members > 0 ? plan_files(s, g, err) : 0;
+
+    if (rc == 0)
+        rc = plan_removals(s, g, UNIT_DIR "/*.d/" LAST_DROP_IN);
+    return rc < 0 ? rc : plan_removals(s, g, UNIT_DIR "/*.d/" DROP_IN);
+}
+
+int drop_ins_plan_last(struct setup *s, const struct failover_group *g, struct err *err)
+{
+    struct buf text = {0};
+    int rc = 0;
+
+    begin_text(&text, g);
+    add_condition(&text, g);
+    for (unsigned i = 0; rc == 0 && i < g->n_members; i++) {
+        struct drop_in d = drop_in_of(&g->members[i].unit.name, LAST_DROP_IN);
+
+        rc = setup_add_file(s, d.path, &text, 0644, 0, err);
+    }
+    buf_fini(&text);
     return rc;
 }

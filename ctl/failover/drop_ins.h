@@ -13,5 +13,10 @@
  * members has none. -EEXIST: a member belongs to another mount.
  */
 int drop_ins_plan(struct setup *s, const struct failover_group *g, struct err *err);
+/*
+ * Plans to repeat each member's condition after all other drop-ins, any of which may reset it. This
+ * is safe while the members run. The steps of drop_ins_plan() come first.
+ */
+int drop_ins_plan_last(struct setup *s, const struct failover_group *g, struct err *err);
 
 #endif

@@ -80,9 +80,7 @@ static int plan_change(struct request *r, struct setup *s, struct err *err)
         rc = mount_point_plan_directory(s, r->group.mount_point, err);
     if (rc == 0)
         rc = mount_options_try(r->options, r->ctl, err);
-    if (rc == 0)
-        rc = plan_files(r, s, err);
-    return rc < 0 ? rc : setup_add(s, SETUP_RELOAD, "systemd");
+    return rc < 0 ? rc : plan_files(r, s, err);
 }
 
 static int plan_enable(struct request *r, struct setup *s, struct err *err)
@@ -99,6 +97,10 @@ static int plan_enable(struct request *r, struct setup *s, struct err *err)
         return rc;
     starts = rc > 0 || unit_is_stopped(&r->mount);
     rc = starts ? plan_change(r, s, err) : 0;
+    if (rc == 0)
+        rc = drop_ins_plan_last(s, &r->group, err);
+    if (rc == 0 && (starts || !setup_is_empty(s)))
+        rc = setup_add(s, SETUP_RELOAD, "systemd");
     if (rc == 0 && !systemctl("is-enabled", standby))
         rc = setup_add(s, SETUP_ENABLE, standby);
     return rc == 0 && starts ? setup_add(s, SETUP_START, standby) : rc;

@@ -80,6 +80,23 @@ def test_it_can_be_previewed_repeated_and_undone(machine):
     assert UP_TO_DATE in machine.disable()
 
 
+def test_no_other_drop_in_lets_a_standby_start_the_service(machine):
+    def would_start():
+        return subprocess.run(["systemd-analyze", "condition", "--unit=app.service"], check=False,
+                              env=os.environ | {"SYSTEMD_UNIT_PATH": f"{units}:"}).returncode == 0
+
+    units = machine.root / "etc/systemd/system"
+    machine.enable("app")
+    (units / "app.service").write_text("[Service]\nExecStart=/bin/true\n")
+    (units / "app.service.d/zz-local.conf").write_text("[Unit]\nConditionPathExists=\n")
+    assert not would_start()
+    (units / "app.service.d/~kvfs-standby.conf").unlink()  # as 0.6.0 has left it
+    assert would_start()
+    machine.unit(machine.mount, ActiveState="active")
+    machine.enable("app")
+    assert not would_start() and machine.calls()[3:] == ["daemon-reload"]
+
+
 def test_an_interrupted_command_can_be_repeated(machine):
     (machine.root / "broken-daemon-reload").touch()
     machine.enable("app", code=1)
