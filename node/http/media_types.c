@@ -173,8 +173,11 @@ bool media_type_is_page_asset(const char *type)
     return false;
 }
 
-bool media_type_is_playable(const char *type)
+bool media_type_is_playable(struct span type)
 {
-    return span_has_prefix(span_str(type), span_str("audio/")) ||
-           span_has_prefix(span_str(type), span_str("video/"));
+    struct span kind = text_until(&type, '/');
+
+    /* Of a list, a browser takes the last type. */
+    return (text_is(kind, "audio") || text_is(kind, "video")) && type.len > 0 &&
+           memchr(type.data, '/', type.len) == NULL;
 }

@@ -23,6 +23,6 @@ const char *media_types_find(const struct media_types *t, struct span path);
 /* True for the type of a script, a style sheet or a font. */
 bool media_type_is_page_asset(const char *type);
 /* True for audio and video. */
-bool media_type_is_playable(const char *type);
+bool media_type_is_playable(struct span type);
 
 #endif

@@ -15,6 +15,7 @@
 #include "node/routes/value_stream.h"
 
 #define TRIES_MAX 3u /* then the read itself brings WHOLE_LEN bytes */
+#define TYPE_LEN_MAX 255u
 #define READ_AHEAD_PARTS 4u
 /* Up to this size a response is complete before it is sent, so that any error has a status. */
 #define WHOLE_LEN MEMORY_BLOB_MAX
@@ -191,6 +192,16 @@ static void redirect_to_directory(struct download *d)
     buf_fini(&location);
 }
 
+/* Where one visitor gets 404, another may be redirected; see download_visit(). */
+static void vary_by_accept(struct exchange *x)
+{
+    struct response added = {0};
+
+    response_header(&added, "Vary", "Accept");
+    exchange_add_headers(x, &added);
+    response_fini(&added);
+}
+
 static void on_read(void *arg, struct read_result *res)
 {
     struct download *d = arg;
@@ -205,6 +216,9 @@ static void on_read(void *arg, struct read_result *res)
         read_visited_key(d);
         return;
     }
+    if (d->visit.state == VISIT_DIRECTORY ||
+        (d->visit.state == VISIT_FILE && !record_is_live(&res->rec.rec)))
+        vary_by_accept(d->x);
     if (record_is_live(&res->rec.rec) && d->visit.state == VISIT_DIRECTORY) {
         redirect_to_directory(d);
         return;
@@ -257,11 +271,21 @@ const char *download_default_type(const struct download *d)
     return media_types_find(d->service->media_types, d->args.key);
 }
 
-const char *download_policy(const struct download *d)
+struct span download_type(const struct download *d, const struct record *rec)
+{
+    struct span type;
+
+    if (attr_find(rec->attrs, ATTR_CONTENT_TYPE, (struct span){0}, &type) == 0 && type.len > 0 &&
+        type.len <= TYPE_LEN_MAX)
+        return type;
+    return span_str(download_default_type(d));
+}
+
+const char *download_policy(const struct download *d, const struct record *rec)
 {
     if (d->visit.state == VISIT_NONE)
         return POLICY_INERT;
-    return media_type_is_playable(download_default_type(d)) ? POLICY_PLAYER : POLICY_PUBLIC;
+    return media_type_is_playable(download_type(d, rec)) ? POLICY_PLAYER : POLICY_PUBLIC;
 }
 
 void download_fini(struct download *d)

@@ -49,8 +49,9 @@ void download_fini(struct download *d);  /* once the exchange is gone; also if n
 /* Like download_start(), with the path and the scope of access_grant_visit() in `args`. */
 void download_visit(struct download *d);
 
-/* For accept(): the Content-Type of a value that has none stored, and its security policy. */
+/* For accept(): the Content-Type of a value that has none stored, and that of this value. */
 const char *download_default_type(const struct download *d);
-const char *download_policy(const struct download *d);
+struct span download_type(const struct download *d, const struct record *rec);
+const char *download_policy(const struct download *d, const struct record *rec); /* its CSP */
 
 #endif

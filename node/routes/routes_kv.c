@@ -7,11 +7,10 @@
 #include <string.h>
 
 #include "common/base/text.h"
+#include "common/proto/attrs/overwrite.h"
 #include "common/proto/status.h"
 #include "node/http/query.h"
 #include "node/routes/download.h"
-
-#define TYPE_LEN_MAX 255
 
 struct kv_get {
     struct task task;
@@ -154,15 +153,12 @@ void kv_add_browser_policy(struct response *r)
 
 /* --- answers ---------------------------------------------------------------------------------- */
 
+/* A client of the API gets the stored bytes as they are, which it may store again. */
 static void add_type(const struct download *d, struct response *r, const struct record *rec)
 {
-    struct span type;
-
-    if (attr_find(rec->attrs, ATTR_CONTENT_TYPE, (struct span){0}, &type) == 0 && type.len > 0 &&
-        type.len <= TYPE_LEN_MAX)
-        response_header(r, "Content-Type", "%.*s", (int)type.len, (const char *)type.data);
-    else
-        response_header(r, "Content-Type", "%s", download_default_type(d));
+    response_header_span(r, "Content-Type", download_type(d, rec));
+    if (d->visit.state != VISIT_NONE && record_encoding(rec).len > 0)
+        response_header_span(r, "Content-Encoding", record_encoding(rec));
 }
 
 /* Names the file after the last part of the key (RFC 6266). A byte that is not UTF-8 becomes _. */
@@ -189,7 +185,7 @@ static void add_attachment(struct response *r, struct span key)
 static void add_version(struct kv_get *g, struct response *r, const struct record *rec)
 {
     kv_add_version(g->task.service, r, rec);
-    add_policy(r, download_policy(&g->download));
+    add_policy(r, download_policy(&g->download, rec));
 }
 
 static const struct range *accept_record(struct download *d, const struct record *rec,

@@ -71,6 +71,26 @@ def test_a_file_without_a_type_gets_that_of_its_extension(cluster):
     assert cluster.header("Content-Type", "www/a.html") == ["text/plain"] * 2
 
 
+def test_only_a_type_that_plays_gets_the_origin(cluster):
+    for name, stored, plays in (("clip", "Audio/wav", True), ("page.mp4", "text/html", False),
+                                ("list.mp4", "video/mp4, text/html", False)):
+        cluster.http("PUT", f"/kv/www/{name}", b"x", {"Content-Type": stored})
+        policies = cluster.header("Content-Security-Policy", f"www/{name}")
+        assert ["allow-same-origin" in policy for policy in policies] == [plays] * 2
+
+
+def test_a_visitor_learns_the_encoding(cluster):
+    cluster.s3(cluster.credentials("owner")).put("www/style.css", b"compressed", {"Content-Encoding": "br"})
+    assert cluster.header("Content-Encoding", "www/style.css") == ["br"] * 2
+    assert "Content-Encoding" not in cluster.http("GET", "/kv/www/style.css").headers
+
+
+def test_a_response_that_depends_on_accept_says_so(cluster):
+    cluster.put("www/docs/index.html", b"x")
+    for headers in BROWSER, None:
+        assert cluster.header("Vary", "www/docs", headers=headers) == ["Accept"] * 2
+
+
 def test_directories_and_redundant_path_segments(cluster):
     for key in "www/index.html", "www/d e/index.html", "www/./b", "www/b":
         cluster.put(key.replace(" ", "%20"), key.encode())

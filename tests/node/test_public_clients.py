@@ -140,12 +140,12 @@ def test_a_page_reaches_neither_the_token_nor_private_data(page, cluster):
     assert page.eval("sessionStorage.getItem('kvfs-token')") == cluster.admin_token
 
 
-def test_a_page_with_the_name_of_a_video_runs_no_script(page, cluster):
-    body = b"<p>inert</p><script>document.querySelector('p').textContent = 'ran'</script>"
-    for name, text in ("a.html", "ran"), ("a.mp4", "inert"):
+def test_a_page_with_the_name_of_a_video_does_not_get_the_origin(page, cluster):
+    body = b"<p>inert</p><script>document.querySelector('p').textContent = origin</script>"
+    for name in "a.html", "a.mp4":
         assert cluster.http("PUT", f"/kv/www/{name}", body, headers={"Content-Type": "text/html"}).status == 201
         page.open(cluster.url(1, f"/kv/www/{name}"))
-        page.expect("p", [text])
+        page.expect("p", ["null"])
 
 
 def test_apt(cluster, www, url, tmp_path):

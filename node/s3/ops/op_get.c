@@ -32,7 +32,8 @@ static void add_headers(const struct get *g, const struct record *rec, const cha
     http_date(rec->mtime_ns, date);
     response_header_span(r, "ETag", span_str(etag));
     response_header_span(r, "Last-Modified", span_str(date));
-    response_header_span(r, "Content-Security-Policy", span_str(download_policy(&g->download)));
+    response_header_span(r, "Content-Security-Policy",
+                         span_str(download_policy(&g->download, rec)));
     response_header_span(r, "X-Content-Type-Options", span_str("nosniff"));
     response_header_span(r, "Vary", span_str("Origin"));
     metadata_to_headers(rec, &g->rq->query, download_default_type(&g->download), r);
