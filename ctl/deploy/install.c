@@ -209,7 +209,7 @@ static enum outcome check_result(const struct bundle *b, const char *mount_point
     struct err why;
 
     if (b->addr != NULL)
-        worst = report(worst, node_check(b, node->name, &why), "", &why);
+        worst = report(worst, node_check(b, node, &why), "", &why);
     if (b->files[BUNDLE_CSI_TOKEN].len > 0)
         worst = report(worst, mount_check_cluster(b->cfg, INSTALL_DIR "/" CSI_TOKEN_FILE, &why),
                        "pods cannot use volumes: ", &why);

@@ -176,7 +176,15 @@ static enum outcome check_response(const struct bundle *b, const char *unit,
                    b->addr, r->why.msg, unit);
 }
 
-enum outcome node_check(const struct bundle *b, const char *unit, struct err *err)
+/* The bundle of a cluster that has yet to form has no id, which would tell the two apart. */
+static bool has_earlier_data(const struct bundle *b, const struct node_unit *unit,
+                             const json_t *status)
+{
+    return b->cfg->cluster_id == 0 && unit->is_new && unit->state != NODE_UNIT_ACTIVE &&
+           json_integer_value(json_object_get(status, "live_keys")) > 0;
+}
+
+enum outcome node_check(const struct bundle *b, const struct node_unit *unit, struct err *err)
 {
     uint64_t began_us = clock_awake_us();
     enum outcome outcome;
@@ -192,7 +200,11 @@ enum outcome node_check(const struct bundle *b, const char *unit, struct err *er
         json_decref(r.body);
         (void)poll(NULL, 0, POLL_MS);
     }
-    outcome = check_response(b, unit, &r, err);
+    outcome = check_response(b, unit->name, &r, err);
+    if (outcome == OUTCOME_WORKS && has_earlier_data(b, unit, r.body))
+        outcome = err_set(err, OUTCOME_UNCONFIRMED,
+                          "it serves the data of an earlier installation. For an empty "
+                          "cluster, " START_OVER_ADVICE);
     json_decref(r.body);
     if (outcome != OUTCOME_WORKS)
         err_wrap(err, 0, "node %s", b->name);

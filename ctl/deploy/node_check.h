@@ -2,7 +2,7 @@
 #ifndef KVFS_CTL_DEPLOY_NODE_CHECK_H
 #define KVFS_CTL_DEPLOY_NODE_CHECK_H
 
-#include "ctl/deploy/bundle_format.h"
+#include "ctl/deploy/node_unit.h"
 #include "ctl/deploy/outcome.h"
 
 /*
@@ -11,6 +11,6 @@
  */
 int node_check_is_member(const struct bundle *b, struct err *err);
 /* Checks that the unit runs the installed bundle. Needs no other node. */
-enum outcome node_check(const struct bundle *b, const char *unit, struct err *err);
+enum outcome node_check(const struct bundle *b, const struct node_unit *unit, struct err *err);
 
 #endif

@@ -113,10 +113,11 @@ int node_unit_prepare(struct setup *s, const struct bundle *b, struct node_unit 
     int rc;
 
     (void)snprintf(out->name, sizeof(out->name), "kvnode@%s.service", b->name);
+    out->is_new = !has_certificate(b);
     out->state = systemctl("is-active", out->name) ? NODE_UNIT_ACTIVE : NODE_UNIT_INACTIVE;
     if (out->state == NODE_UNIT_INACTIVE)
         return check_address(b, out->name, err);
-    if (has_certificate(b))
+    if (!out->is_new)
         return node_unit_joins(b) ? check_address(b, out->name, err) : 0;
     /* The files of a running node were moved away, so only the node can tell its cluster. */
     rc = node_check_is_member(b, err);

@@ -14,6 +14,7 @@ struct node_unit {
         NODE_UNIT_ACTIVE,
         NODE_UNIT_FOREIGN, /* active, but started for another cluster */
     } state;
+    bool is_new; /* this machine has not had the node's certificate so far */
 };
 
 /*

@@ -4,6 +4,10 @@
  */
 #include <inttypes.h>
 
+#include "common/base/limits.h"
+#include "common/cluster/tenancies.h"
+#include "common/proto/attrs/marker.h"
+#include "common/proto/key_class.h"
 #include "ctl/backup/saved_range.h"
 #include "ctl/base/connection.h"
 #include "ctl/base/output.h"
@@ -84,6 +88,24 @@ static void print_plan(const struct restoration *r, const char *name)
     fflush(stdout);
 }
 
+static int warn_of_holder(void *arg, struct span tree, const struct stored_tenancy *found)
+{
+    const struct span *prefix = arg;
+
+    if (span_has_prefix(tree, *prefix) || span_has_prefix(*prefix, tree))
+        output_warn("warning: an exclusive mount on %s holds /%.*s; stop its service first",
+                    found->tenancy.host, (int)tree.len, (const char *)tree.data);
+    return 0;
+}
+
+static void warn_of_holders(struct cluster *cluster, struct span prefix)
+{
+    struct tenancies io = {.cluster = cluster, .timeout_ms = TIMEOUT_DEFAULT_MS};
+    struct span tree = prefix.len == 0 || key_is_marker(prefix) ? prefix : key_parent(prefix);
+
+    (void)tenancies_visit(&io, tree, warn_of_holder, &prefix);
+}
+
 static int report(const struct ctl *ctl, const struct restoration *r, bool applied)
 {
     struct json j = {.out = &(struct buf){0}};
@@ -129,6 +151,8 @@ static int plan_and_restore(struct ctl *ctl, struct restoration *r, struct err *
         return err_wrap(err, rc, "nothing was changed");
     if (!ctl->json)
         print_plan(r, ctl->operands[0]);
+    if (n_changes(r) > 0)
+        warn_of_holders(ctl->cluster, r->compare.prefix);
     if (forecast_check(&r->forecast, err) < 0) {
         if (!dry_run)
             return err_wrap(err, -EDQUOT, "nothing was changed");

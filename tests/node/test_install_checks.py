@@ -64,6 +64,15 @@ def test_a_cluster_forms_after_a_second_init(machine, init):
     assert cluster.http("GET", "/status").json()["nodes"][1]["addr"] == cluster.config["nodes"][1]["addr"]
 
 
+def test_old_data_after_a_second_init_gets_a_warning(machine, init):
+    old = init(1)
+    machine.install(make_bundle(old, "node-1"))
+    soon(lambda: old.http("PUT", "/kv/a", b"kept").status < 300, True)
+    machine.sh("rm -r etc/kvfs")
+    machine.install(make_bundle(init(1), "node-1"))
+    assert "the data of an earlier installation" in machine.warnings
+
+
 def test_a_member_that_lost_its_files_keeps_running(machine, init):
     bundle = make_bundle(init(1), "node-1")
     machine.install(bundle)
