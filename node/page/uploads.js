@@ -127,11 +127,22 @@ class Upload {
   /** @param {unknown} error */
   fail(error) {
     if (this.isCancelled) return;
-    this.row.before(html("li", {}, this.name,
-      html("span", { class: "error", role: "alert" }, `Upload failed: ${explain(error)}`)));
+    const rest = this.parts.length > 1 ? " (this ends the upload of its folder)" : "";
+    this.abandon({ class: "error", role: "alert" }, `Upload failed: ${explain(error)}${rest}`);
     // Without space, a quorum or a token, each further file would fail in the same way.
-    const isGeneral = [401, 503, 507].some((status) => hasStatus(error, status));
-    for (const upload of isGeneral ? this.batch.uploads : [this]) upload.cancel();
+    if (![401, 503, 507].some((status) => hasStatus(error, status))) return;
+    for (const upload of this.batch.uploads) {
+      if (pending.has(upload)) upload.abandon({ class: "muted" }, "Not uploaded");
+    }
+  }
+
+  /**
+   * Cancels the upload, and leaves a row that says why.
+   * @param {Record<string, string>} attributes @param {string} text
+   */
+  abandon(attributes, text) {
+    this.row.before(html("li", {}, this.name, html("span", attributes, text)));
+    this.cancel();
   }
 
   async run() {

@@ -311,6 +311,7 @@ def test_a_full_quota_and_an_outage_are_reported(page, cluster, download, tmp_pa
     page.drop("#keys-card", local(tmp_path / "b", os.urandom(16 * MIB)), local(tmp_path / "c"))
     page.expect("#uploads-total", ["Uploaded 0 of 2 files"])
     expect_within(page, "#uploads .error", "quota")
+    page.expect("#uploads .muted", ["Not uploaded"])
     expect_within(page, "#keys-quota", "Quota of team/: 2 MiB of 1 MiB")
     page.click("Dismiss")
     assert download("a").stat().st_size == 2 * MIB
