@@ -14,8 +14,9 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#define CONNECT_TIMEOUT_MS 1000L
-#define TLS_CONNECT_TIMEOUT_MS 3000L /* it includes the handshake */
+/* A deep queue on a slow link delays each round trip. Calls turn to other nodes much earlier. */
+#define CONNECT_TIMEOUT_MS 3000L
+#define TLS_CONNECT_TIMEOUT_MS 5000L /* it includes the handshake */
 
 /* Values of CURLINFO_SSL_VERIFYRESULT, which are OpenSSL's. */
 enum { VERIFY_NOT_REACHED = 1, VERIFY_NOT_YET_VALID = 9, VERIFY_EXPIRED = 10 };

@@ -14,8 +14,8 @@
 #define PACKET_LEN (16U << 10)
 #define HTTP_HEAD_LEN 150U
 #define DELAY_MIN_US 20U
-#define CONNECT_LIMIT_US VT_S /* as in curl_loop.c */
-#define LOST (-EPIPE)         /* the other side never learns of the message */
+#define CONNECT_LIMIT_S 3U /* as in curl_loop.c; a lost SYN is repeated each second */
+#define LOST (-EPIPE)      /* the other side never learns of the message */
 
 enum direction { TO_SERVER, TO_CLIENT };
 
@@ -163,9 +163,11 @@ static int send_request(struct connection *c)
     c->server = server_machine_at((const char *)c->addr.data);
     if (c->server == NULL)
         return -ECONNREFUSED;
-    if (c->is_stream && (is_blocked(client, c->server) || is_blocked(c->server, client))) {
-        vt_sleep(CONNECT_LIMIT_US);
-        return -ETIMEDOUT;
+    for (unsigned s = 1;
+         c->is_stream && (is_blocked(client, c->server) || is_blocked(c->server, client)); s++) {
+        vt_sleep(VT_S);
+        if (s == CONNECT_LIMIT_S)
+            return -ETIMEDOUT;
     }
     err = cross(c, TO_SERVER, buf_span(&c->body));
     if (err == 0 && server_accept(c) < 0)
