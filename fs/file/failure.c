@@ -13,11 +13,15 @@
 #include <assert.h>
 #include <stdlib.h>
 
-/* DELAYED: a retry may succeed. REJECTED: none can. FENCED: the data's lock is lost. */
+/*
+ * DELAYED: a retry may succeed. REJECTED: none can. FENCED: the data's lock is lost. OBSOLETE: a
+ * program has truncated the file since.
+ */
 enum event {
     COMMIT_DELAYED,
     COMMIT_REJECTED,
     COMMIT_FENCED,
+    COMMIT_OBSOLETE,
     CLOSE_DELAYED,
     CLOSE_REJECTED,
     UNLOCK_FAILED,
@@ -35,6 +39,7 @@ enum outcome {
     DROP_QUEUED,
     DROP_OLDEST,
     DROP_GUARDED, /* the batches that were written under a lock */
+    SUPERSEDE,    /* drops what precedes the truncation, which is no loss */
 };
 
 /* clang-format off */
@@ -43,6 +48,7 @@ static const enum outcome outcomes[N_EVENTS][N_CUSTODIES] = {
     [COMMIT_DELAYED]  = {KEEP,         KEEP,             ENQUEUE,       ENQUEUE},
     [COMMIT_REJECTED] = {KEEP,         DROP_QUEUED,      DROP_QUEUED,   DROP_UNQUEUED},
     [COMMIT_FENCED]   = {DROP_OLDEST,  DROP_OLDEST,      DROP_OLDEST,   DROP_OLDEST},
+    [COMMIT_OBSOLETE] = {SUPERSEDE,    SUPERSEDE,        SUPERSEDE,     SUPERSEDE},
     [CLOSE_DELAYED]   = {KEEP,         KEEP,             ENQUEUE,       ENQUEUE},
     [CLOSE_REJECTED]  = {KEEP,         KEEP,             DROP_UNQUEUED, DROP_UNQUEUED},
     [UNLOCK_FAILED]   = {DROP_GUARDED, DROP_GUARDED,     DROP_GUARDED,  DROP_GUARDED},
@@ -330,6 +336,9 @@ static enum outcome decide_locked(struct file *f, enum event event, int err)
     switch (outcome) {
     case KEEP:
         return outcome;
+    case SUPERSEDE:
+        file_supersede_locked(f, 0, find_replace_locked(f, f->n_batches));
+        return outcome;
     case ENQUEUE:
         cause = enqueue_locked(f) ? LOSS_OVERWRITE_FAILED : LOSS_QUEUE_FULL;
         __attribute__((fallthrough));
@@ -358,7 +367,7 @@ static enum outcome decide_locked(struct file *f, enum event event, int err)
  * True if the truncation b obsoletes the batches below it, whose commit has failed. Queued data
  * stays while that overwrite may fail, unless it keeps the truncation from freeing a full disk.
  */
-static bool may_skip_to_locked(const struct file *f, const struct batch *b, enum commit_cause cause)
+static bool obsoletes_locked(const struct file *f, const struct batch *b, enum commit_cause cause)
 {
     bool is_queued = f->batches[0]->policy == BATCH_QUEUED;
     int err = f->failure->err;
@@ -370,8 +379,13 @@ static bool may_skip_to_locked(const struct file *f, const struct batch *b, enum
     return cause != COMMIT_FLUSH;
 }
 
-static enum event commit_event(int err)
+static enum event commit_event_locked(const struct file *f, enum commit_cause cause)
 {
+    unsigned replace = find_replace_locked(f, f->n_batches);
+    int err = f->failure->err;
+
+    if (replace > 0 && obsoletes_locked(f, f->batches[replace], cause))
+        return COMMIT_OBSOLETE;
     if (err == -ENOLCK)
         return COMMIT_FENCED;
     return is_final(err) ? COMMIT_REJECTED : COMMIT_DELAYED;
@@ -379,7 +393,7 @@ static enum event commit_event(int err)
 
 bool failure_on_commit_locked(struct file *f, enum commit_cause cause)
 {
-    unsigned n_queued = file_n_queued_locked(f), replace = find_replace_locked(f, f->n_batches);
+    unsigned n_queued = file_n_queued_locked(f);
     int err = f->failure->err;
     enum outcome outcome;
 
@@ -388,15 +402,10 @@ bool failure_on_commit_locked(struct file *f, enum commit_cause cause)
         failure_clear_locked(f);
         return false;
     }
-    if (replace > 0 && may_skip_to_locked(f, f->batches[replace], cause)) {
-        file_supersede_locked(f, 0, replace);
-        failure_clear_locked(f);
-        return false;
-    }
-    outcome = decide_locked(f, commit_event(err), err);
-    if (outcome != DROP_OLDEST && outcome != DROP_QUEUED)
+    outcome = decide_locked(f, commit_event_locked(f, cause), err);
+    if (outcome != SUPERSEDE && outcome != DROP_OLDEST && outcome != DROP_QUEUED)
         return true;
-    if (n_queued > 0 && f->n_batches > 0) /* a later writer's flush goes on */
+    if (outcome == SUPERSEDE || (n_queued > 0 && f->n_batches > 0)) /* a later flush goes on */
         failure_clear_locked(f);
     return false;
 }

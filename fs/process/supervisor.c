@@ -4,6 +4,7 @@
  */
 #include "fs/process/supervisor.h"
 
+#include <assert.h>
 #include <fcntl.h>
 #include <poll.h>
 #include <stdio.h>
@@ -124,8 +125,10 @@ static int start_child(struct supervisor *s, struct child *c, enum worker_role r
 
 static int start_worker(struct supervisor *s, enum worker_role role)
 {
-    int err = start_child(s, &s->worker, role);
+    int err;
 
+    assert(s->worker.state == CHILD_NONE && role != WORKER_RELOADED);
+    err = start_child(s, &s->worker, role);
     if (s->stop_signal != 0) /* or the new worker might keep waiting for its configuration */
         signal_child(&s->worker, s->stop_signal);
     return err < 0 ? err_set(s->why, err, "%s: %s", s->program_path, s->worker.failure.msg) : 0;
@@ -135,6 +138,8 @@ static void let_serve(struct supervisor *s)
 {
     struct ipc_message serve = {.type = IPC_SERVE, .device = s->connection.device};
 
+    assert(s->worker.state == CHILD_STARTING || s->worker.state == CHILD_READY);
+    assert(s->candidate.state == CHILD_NONE); /* only one process may read requests */
     s->worker.state = CHILD_RESTORING;
     ipc_send(s->worker.socket, &serve, fuse_session_fd(s->connection.session));
 }
@@ -255,6 +260,7 @@ static void on_serving(struct supervisor *s)
 {
     struct child *w = &s->worker;
 
+    assert(w->state == CHILD_RESTORING && w->program >= 0);
     w->state = CHILD_SERVING;
     close_fd(s->program);
     s->program = w->program;
