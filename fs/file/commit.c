@@ -49,15 +49,15 @@ bool commit_made_immutable_locked(const struct file *f, const struct batch *b)
  * Another mount has stored a file under the name of our new one. True if both have simply opened
  * the same new name, and our creator could have opened theirs.
  */
-static bool may_join(const struct commit *c, const struct found *theirs, struct span xattrs)
+static bool may_join(const struct fs *fs, const struct creator *by, const struct batch *b,
+                     const struct found *theirs, struct span xattrs)
 {
-    const struct creator *by = &c->creator;
-    bool sets_permissions = c->batch->attrs.set & (CHANGE_MODE | CHANGE_UID | CHANGE_GID);
+    bool sets_permissions = b->attrs.set & (CHANGE_MODE | CHANGE_UID | CHANGE_GID);
     bool renamed_over = theirs->arrival != 0 && theirs->arrival != by->arrival;
 
     if (!S_ISREG(theirs->meta.mode) || renamed_over || by->tmpfile)
         return false;
-    if (!c->file->fs->checks_permissions || by->is_root)
+    if (!fs->checks_permissions || by->is_root)
         return true;
     if (theirs->meta.uid != by->uid && xattr_find(xattrs, ACL_ACCESS_ATTR, NULL))
         return false; /* the mode does not tell */
@@ -99,7 +99,8 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
     bool changes = !batch_is_blank(b) || b->kind == BATCH_REPLACE || b->attrs.set != 0;
 
     (void)cur_value;
-    if (live && !found_is_same_file(&c->write.file, &found) && !may_join(c, &found, cur->attrs))
+    if (live && !found_is_same_file(&c->write.file, &found) &&
+        !may_join(c->file->fs, &c->creator, b, &found, cur->attrs))
         return NAME_IS_TAKEN;
     c->usage_before = (struct usage){live ? (int64_t)meta_data_len(&found.meta) : 0, live};
     b->drafted = live ? found.meta : c->write.file.meta;
@@ -214,6 +215,29 @@ enum standing commit_review_locked(struct file *f, const struct base *next,
     failure_note_locked(f, COMMIT_BACKGROUND, OVERWRITTEN, &(struct err){0});
     (void)failure_on_commit_locked(f, COMMIT_BACKGROUND);
     return STANDING_ENDED;
+}
+
+bool commit_join_locked(struct file *f, struct span key, const struct record *rec)
+{
+    struct found theirs = found_of_record(&f->fs->defaults, rec, INODE_FILE, SOURCE_QUORUM);
+    struct found own = inode_attrs(f->fs->inodes, f->entry.inode);
+    struct found stored = {.source = SOURCE_WRITE, .meta = theirs.meta};
+
+    assert(f->state == FILE_IDLE && f->n_batches > 0);
+    /* Without generations, as in format 1, their bytes would later look like an overwrite. */
+    if (theirs.meta.generation == 0 ||
+        (!found_is_same_file(&own, &theirs) &&
+         !may_join(f->fs, &f->creator, f->batches[0], &theirs, rec->attrs)) ||
+        inode_update(f->fs->inodes, f->entry.inode, key, &stored, &(struct cache_mark){0}) !=
+            UPDATE_DONE)
+        return false;
+    if (!list_empty(&f->handles))
+        f->ino_alias = own.meta.ino;
+    f->fresh = false;
+    f->base.found.meta.generation = theirs.meta.generation;
+    room_update_locked(f);
+    file_save_locked(f);
+    return true;
 }
 
 /* Ends the commit and frees it. The caller inherits its reference to the file. */

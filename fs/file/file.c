@@ -131,13 +131,18 @@ bool file_in_use_locked(const struct file *f)
     return !list_empty(&f->handles) || f->n_batches > 0;
 }
 
-bool file_is_local_locked(const struct file *f)
+bool file_is_replacing_locked(const struct file *f)
 {
     for (unsigned i = 0; i < f->n_batches; i++) {
         if (f->batches[i]->kind == BATCH_REPLACE)
             return true;
     }
-    return f->entry.inode->state == INODE_NEW;
+    return false;
+}
+
+bool file_is_local_locked(const struct file *f)
+{
+    return file_is_replacing_locked(f) || f->entry.inode->state == INODE_NEW;
 }
 
 uint64_t file_size_locked(const struct file *f)

@@ -113,7 +113,10 @@ void file_unhold(struct file *f);
 
 /* --- opening and closing (open.c) --- */
 
-/* Revalidates the view and adds the handle. -ESTALE: see bound.h; or the file is gone. */
+/*
+ * Revalidates the view and adds the handle. A reader's h->file may become another view of the same
+ * file, with the reference. -ESTALE: see bound.h; or the file is gone.
+ */
 int file_open(struct fs *fs, struct caller *who, struct handle *h);
 /* Adds the handle that has created the file. arrival: of its name, when that was looked up. */
 #define ARRIVAL_UNKNOWN UINT64_MAX

@@ -99,6 +99,7 @@ struct users {
 struct users file_users_locked(const struct file *f);
 struct file *file_ref(struct fs *fs, struct file *f);
 bool file_in_use_locked(const struct file *f);
+bool file_is_replacing_locked(const struct file *f); /* an overwrite is not stored yet */
 /* True if the view owes nothing to the cluster: the file is pending, or being overwritten. */
 bool file_is_local_locked(const struct file *f);
 bool file_is_nameless_locked(const struct file *f); /* from O_TMPFILE, and not linked yet */
@@ -134,6 +135,15 @@ bool base_is_kept_locked(const struct file *f); /* by file_keep(), and the newes
 /* True if `found` is newer and has other bytes; and if readers keep the base from advancing. */
 bool base_is_behind_locked(const struct file *f, const struct found *found);
 bool base_is_pinned_locked(const struct file *f, const struct found *found);
+
+/* open.c */
+/* Repeats a failed flush for an open, which a temporary error fails only in an outage. Unlocks. */
+int file_retry_flush_locked(struct fs *fs, struct caller *who, struct file *f);
+
+/* twins.c; these block, and need no lock */
+int twins_flush_kept(struct fs *fs, struct caller *who, const struct inode *in); /* likewise */
+/* If a twin still keeps data, gives a new reader its view, past the kernel's pages. */
+void twins_pass_reader(struct fs *fs, struct caller *who, struct handle *h);
 
 /* show.c */
 bool file_may_be_mapped_locked(const struct file *f);
@@ -199,6 +209,11 @@ enum standing {
 /* Compares the immutable oldest batch of an idle file with a newer version and its record. */
 enum standing commit_review_locked(struct file *f, const struct base *next,
                                    const struct record *rec);
+/*
+ * Binds an idle, dirty, new file to the live record that is chosen under its key, as a commit
+ * would, but without a write. False: the two are different files.
+ */
+bool commit_join_locked(struct file *f, struct span key, const struct record *rec);
 
 /* conflict.c */
 /* True if another client has replaced or deleted the file, and its dirty data can go to a copy. */

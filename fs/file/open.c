@@ -21,6 +21,26 @@ static int refresh_locked(struct fs *fs, struct caller *who, const struct handle
     return base_refresh_locked(who, f, REACH_OPEN, args, ADVANCE_UNLESS_PINNED);
 }
 
+/* Full disks refuse the commit, but the file must open and show the data of both. Unlocks. */
+static int join_unflushed_locked(struct fs *fs, struct caller *who, struct file *f, struct span key,
+                                 int flush_err)
+{
+    struct read_result res = {0};
+    int err;
+
+    pthread_mutex_unlock(&f->lock);
+    err = core_read(fs, who, &(struct read_args){.key = key, .resort = RESORT_TO_RESERVE}, &res);
+    pthread_mutex_lock(&f->lock);
+    if (err == 0)
+        err = file_wait_idle_locked(who, f);
+    if (err == 0 && f->entry.inode->state == INODE_NEW && f->n_batches > 0 &&
+        !file_is_replacing_locked(f) && record_is_live(&res.rec.rec) &&
+        !commit_join_locked(f, key, &res.rec.rec))
+        err = flush_err;
+    read_result_fini(&res);
+    return err;
+}
+
 /* Another client may have created the same name, and closed it. A commit joins the two. Unlocks. */
 static int join_if_created_locked(struct fs *fs, struct caller *who, struct file *f)
 {
@@ -32,10 +52,15 @@ static int join_if_created_locked(struct fs *fs, struct caller *who, struct file
     if (err == 0)
         err = key_find_file(fs, who, buf_span(&key), &theirs);
     pthread_mutex_lock(&f->lock);
+    if (err == -ENOENT || error_is_outage(err)) {
+        err = 0;
+    } else if (err == 0 && f->entry.inode->state == INODE_NEW) {
+        err = file_flush_locked(fs, who, f);
+        if (err == -ENOSPC)
+            err = join_unflushed_locked(fs, who, f, buf_span(&key), err);
+    }
     buf_fini(&key);
-    if (err == -ENOENT || error_is_outage(err))
-        return 0;
-    return err == 0 && f->entry.inode->state == INODE_NEW ? file_flush_locked(fs, who, f) : err;
+    return err;
 }
 
 /*
@@ -43,7 +68,7 @@ static int join_if_created_locked(struct fs *fs, struct caller *who, struct file
  * quorum responds, the mount would know of that, and users must be able to copy their data
  * elsewhere, whatever keeps it from being stored. Unlocks.
  */
-static int retry_failed_flush_locked(struct fs *fs, struct caller *who, struct file *f)
+int file_retry_flush_locked(struct fs *fs, struct caller *who, struct file *f)
 {
     int err = file_flush_locked(fs, who, f);
     struct buf key = {0};
@@ -57,35 +82,13 @@ static int retry_failed_flush_locked(struct fs *fs, struct caller *who, struct f
     return err;
 }
 
-/*
- * A file that another mount has renamed or linked may have several inodes here. What a failed close
- * has left with one of them reaches the others only through the cluster.
- */
-static int flush_kept_twins(struct fs *fs, struct caller *who, const struct inode *in)
-{
-    uint64_t after = 0;
-    int err = 0;
-
-    for (struct file *f; err == 0 && (f = inode_twin_file(fs->inodes, in, after)) != NULL;) {
-        after = f->entry.inode->id;
-        pthread_mutex_lock(&f->lock);
-        if (f->n_batches > 0 && (failure_error_locked(f) < 0 || file_n_queued_locked(f) > 0))
-            err = retry_failed_flush_locked(fs, who, f);
-        pthread_mutex_unlock(&f->lock);
-        file_put(fs, f);
-        if (!failure_is_temporary(err)) /* its own writers hear of that */
-            err = 0;
-    }
-    return err;
-}
-
 static int revalidate_locked(struct fs *fs, struct caller *who, struct handle *h)
 {
     struct file *f = h->file;
     int err = 0;
 
     if (f->n_batches > 0 && error_is_outage(failure_flush_error_locked(f)) && !h->mode.truncate)
-        err = retry_failed_flush_locked(fs, who, f);
+        err = file_retry_flush_locked(fs, who, f);
     if (err == 0 || err == -ESTALE)
         err = file_wait_unheld_locked(who, f);
     if (err == 0 && f->entry.inode->state == INODE_NEW && h->mode.read && !h->mode.truncate &&
@@ -152,7 +155,7 @@ int file_open(struct fs *fs, struct caller *who, struct handle *h)
     if (err == 0)
         err = bound_check(fs, who, in, REACH_OPEN);
     if (err == 0)
-        err = flush_kept_twins(fs, who, in);
+        err = twins_flush_kept(fs, who, in);
     if (err < 0)
         return err;
     pthread_mutex_lock(&f->lock);
@@ -172,6 +175,8 @@ int file_open(struct fs *fs, struct caller *who, struct handle *h)
     pthread_mutex_unlock(&f->lock);
     if (err < 0)
         (void)file_close(fs, who, h);
+    else if (!h->mode.write)
+        twins_pass_reader(fs, who, h);
     return err;
 }
 

@@ -85,6 +85,7 @@ static void ask_target(struct write_op *w, struct span target, bool aborts)
                                .ctx = w,
                                .raw = true,
                                .out_of_turn = true,
+                               .for_deletion = !w->args.out_of_turn, /* w may turn out to be one */
                                .timeout_ms = read.timeout_ms};
 
     write_give_turn_back(w);
