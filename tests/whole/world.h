@@ -64,7 +64,7 @@ struct session {
     uint64_t started_us, mounted_us;
     unsigned n_setbacks; /* discards and conflicts that it has logged */
     unsigned n_failed_writes, n_failed_closes;
-    bool has_lost_tree;
+    bool has_lost_tree, has_locked;
     bool has_got_signal;   /* SIGTERM, while its programs still ran */
     struct list unflushed; /* changes, see history.h */
 };

@@ -190,12 +190,22 @@ static bool precedes(const struct change *a, const struct change *b)
            (a->by != NULL && a->by == b->by && a->shown_us < b->begun_us);
 }
 
-/* A mount that is stopped publishes what a program has written so far. */
-static const struct change *find_cut_short(const struct register_model *r, struct span bytes)
+/*
+ * A mount that is stopped publishes what a program has written so far. So does an unlock in a
+ * container, where all programs count as the lock's holder.
+ */
+static bool may_be_cut_short(const struct change *c, const struct view *v)
+{
+    if (c->by->seat->kernel.hides_callers && c->by->has_locked && c->stored_us >= v->horizon_us)
+        return true;
+    return c->by->has_got_signal && c->shown_us == VT_NEVER;
+}
+
+static const struct change *find_cut_short(const struct register_model *r, const struct view *v,
+                                           struct span bytes)
 {
     for (const struct change *c = r->newest; c != NULL; c = c->older)
-        if (c->by != NULL && c->by->has_got_signal && c->shown_us == VT_NEVER &&
-            is_start_of(bytes, c))
+        if (c->by != NULL && may_be_cut_short(c, v) && is_start_of(bytes, c))
             return c;
     return NULL;
 }
@@ -208,7 +218,7 @@ const struct change *register_check(const struct register_model *r, const struct
                                     struct span bytes)
 {
     struct change *found = decode(r, bytes);
-    const struct change *part = found == NULL ? find_cut_short(r, bytes) : NULL;
+    const struct change *part = found == NULL ? find_cut_short(r, v, bytes) : NULL;
 
     if (part != NULL)
         return part;

@@ -198,6 +198,7 @@ int do_lock(struct descriptor *d, enum lock_kind kind, unsigned type, bool waits
 {
     int err = sys_lock(begin_on(d, type == F_UNLCK ? "unlock" : "lock"), kind, type, waits);
 
+    d->program->session->has_locked = true;
     /* Taking a lock needs no room, unless the previous holder's changes are still to be flushed. */
     if (type == F_UNLCK || d->program->session->n_failed_closes > 0)
         return vet_on(d, err);
