@@ -61,6 +61,9 @@ CLANG = Build("build-clang", ("-Dtests=true",), ("CC=clang",))
 FUZZ = Build("build-fuzz", ("-Dtests=false", "-Dfuzz=true", "-Doptimization=1", *SANITIZED), ("CC=clang",))
 
 
-def in_chroot(release):
-    return Build("build", ("-Dtests=true",), prefix=("tests/platform/debian.sh", release),
+def in_chroot(release, *options):
+    return Build("build", ("-Dtests=true", *options), prefix=("tests/platform/debian.sh", release),
                  seen_at=f"build-images/debian-{release}-build")
+
+
+ARM64 = in_chroot("arm64", "--cross-file=tests/platform/arm64.ini", "-Ddebug=false")

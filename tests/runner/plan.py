@@ -2,7 +2,7 @@
 import dataclasses
 import fnmatch
 
-from builds import ASAN, CLANG, COVERAGE, FUZZ, PLAIN, ROOT, TSAN, Build, in_chroot
+from builds import ARM64, ASAN, CLANG, COVERAGE, FUZZ, PLAIN, ROOT, TSAN, Build, in_chroot
 
 SEEDS = ("SEED", "KVFS_SIM_SEED", "FUZZ_SEED", "NEMESIS_SEED", "BANK_SEED", "RENAME_SEED", "DISK_SEED", "POWER_SEED",
          "KVTEST_SEED")
@@ -15,8 +15,9 @@ SCRIPTS = "node/*", "mount/*", "s3/*", "csi/*", EXPLORER
 # Each builds a release. --full has the data of all releases, and the rolling upgrade from the last.
 UPGRADES = "compat/test_upgrade.py", "compat/test_reload*.py", "compat/test_contention.py"
 OLD_RELEASES = "compat/test_old_releases.py"
+ARM64_PACKAGE = "package/test_arm64.py"
 BUILD_RELEASE = "env", "PYTHONPATH=tests/lib", "python3", "tests/compat/release.py"
-ON_REQUEST = ANALYZER, OLD_RELEASES, "node/test_power_cut.py", "package/test_container.py"
+ON_REQUEST = ANALYZER, OLD_RELEASES, ARM64_PACKAGE, "node/test_power_cut.py", "package/test_container.py"
 # No real timeout decides these, so they run in the spare lane of the pool.
 COMPUTING = "sim/*", "whole/*", "fuzz/*", "lint/lint", "lint/tidy", "lint/layers", ANALYZER
 MOUNT_SUITE = "mount/*", EXPLORER
@@ -52,12 +53,16 @@ FOR_THREE_NODES = mount_tests("""clocks control expiring_files faults feed gatew
                               read_one restart scopes sequential shared_locks sleep two_mounts writeback""")
 # They work on one mount, and expect nothing of the cluster that write-behind gives up.
 FOR_ONE_WRITER = mount_tests("basic builds git hard_names http_dates programs sqlite")
-# Where threads hand work to each other: requests, locks, write-behind, exclusive mounts, reloads and large transfers.
+# Where threads hand work to each other: requests, locks, write-behind, exclusive mounts, reloads and transfers.
 # The transfers are those of multipart and patches. node/test_big.py would nearly double the slice's processor time.
 THREADED = (*tests_of("node", "key_operations"), *tests_of("s3", "multipart"),
-            *mount_tests("basic exclusive locks patches restart writebehind"))
+            *mount_tests("basic exclusive locks patches writebehind"))
+# Each takes half a minute or more there, and is left to the soak, as is the fault run.
+LONG_UNDER_ASAN = "unit/test_power", "unit/test_repair", *mount_tests("files hard_links")
 # Each runs the Kubernetes plugin and provisioner together. The soak sanitizes all of csi/.
 DRIVER_SLICE = tests_of("csi", "random volumes")
+# These depend on the private formats of RocksDB, of which other releases of Debian have later versions.
+ROCKSDB_FORMATS = "unit/test_store*", "unit/test_power", *tests_of("node", "doubtful_logs quarantine salvage")
 # Where kernels differ. Under emulation the whole suite would take hours.
 KERNEL_SOAK = (EXPLORER, *mount_tests("identity coherence late_news hard_links open_flags locks acl restart watchdog"),
                *mount_tests("overwritten request_loop"))
@@ -100,11 +105,15 @@ def sanitized(label, build, patterns, excluded=(), **variables):
 def on_platform(name, patterns=MOUNT_SUITE, **variables):
     if name.startswith("debian-"):
         return Phase(name, in_chroot(name.removeprefix("debian-")),
-                     (*patterns, "s3/*", "node/test_protocol_abuse.py"), ("s3/test_clients.py",),
+                     (*patterns, "s3/*", "node/test_protocol_abuse.py", *ROCKSDB_FORMATS), ("s3/test_clients.py",),
                      with_variables(PYTEST_ADDOPTS=WITHOUT_SOAK))
     if name.startswith("linux-"):
         return Phase(name, PLAIN, patterns, variables=with_variables(EXPLORE_SEQUENCES=3), jobs=2, slowdown=10,
                      wrapper=(f"{ROOT}/tests/platform/kernel.sh", name.removeprefix("linux-")))
+    if name == "arm64":
+        return Phase(name, ARM64, ("unit/*",), jobs=2, slowdown=5, wrapper=("qemu-aarch64",))
+    if name == "arm64-package":
+        return Phase(name, PLAIN, (ARM64_PACKAGE,), variables={"KVTEST_DEPLOY": 1})
     if name == "systemd":  # one at a time, because they share the package and the image
         return Phase(name, PLAIN, tests_of("package", "deploy failover_guide systemd"),
                      variables={"KVTEST_DEPLOY": 1}, jobs=1)
@@ -117,7 +126,7 @@ def on_platform(name, patterns=MOUNT_SUITE, **variables):
 
 
 PLATFORMS = ("container", "user", "six-nodes", "writebehind", "systemd", "kubernetes", "debian-13", "debian-unstable",
-             "linux-6.1", "linux-6.12")
+             "arm64", "arm64-package", "linux-6.1", "linux-6.12")
 
 
 def default():
@@ -139,7 +148,7 @@ def rest():
               variables=with_variables(EXPLORE_MODE="exclusive exclusive-behind", EXPLORE_SEQUENCES=2)),
         Phase("evict", PLAIN, (EXPLORER,), variables=with_variables(EXPLORE_MODE="turns+evict", EXPLORE_SEQUENCES=2)),
         on_platform("container", IN_CONTAINER, SEED=2, EXPLORE_SEQUENCES=3),
-        sanitized("asan", ASAN, ("unit/*", "fuzz/*", FIRST_SEEDS, *SHORT_SCRIPTS, FAULT_RUN, *DRIVER_SLICE),
+        sanitized("asan", ASAN, ("unit/*", "fuzz/*", FIRST_SEEDS, *SHORT_SCRIPTS, *DRIVER_SLICE), LONG_UNDER_ASAN,
                   FUZZ_RUNS=2000, FUZZ_SECONDS=0, KVFS_SIM_COUNT=4),
         sanitized("tsan", TSAN, (*THREADED, *DRIVER_SLICE)),
     ]
@@ -200,7 +209,7 @@ def soak(seed, seconds, directory):
         sanitized("tsan", TSAN, SCRIPTS),
         *fresh_seeds(seed, seconds),
         Phase("planted", PLAIN, ("whole/test_planted.py",), slowdown=8),
-        Phase("plain", PLAIN, ON_REQUEST, (OLD_RELEASES,)),
+        Phase("plain", PLAIN, ON_REQUEST, (OLD_RELEASES, ARM64_PACKAGE)),
         Phase("upgrade", PLAIN, (*UPGRADES, OLD_RELEASES), slowdown=2, before=(*BUILD_RELEASE, "--all")),
         *applications(),
         Phase("links", PLAIN, (SLOW_LINKS,), slowdown=3),
