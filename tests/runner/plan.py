@@ -111,7 +111,8 @@ def on_platform(name, patterns=MOUNT_SUITE, **variables):
         return Phase(name, PLAIN, patterns, variables=with_variables(EXPLORE_SEQUENCES=3), jobs=2, slowdown=10,
                      wrapper=(f"{ROOT}/tests/platform/kernel.sh", name.removeprefix("linux-")))
     if name == "arm64":
-        return Phase(name, ARM64, ("unit/*",), jobs=2, slowdown=5, wrapper=("qemu-aarch64",))
+        return Phase(name, ARM64, ("unit/*",), variables=with_variables(KVTEST_EMULATOR="qemu-aarch64"), jobs=2,
+                     slowdown=5, wrapper=("qemu-aarch64",))
     if name == "arm64-package":
         return Phase(name, PLAIN, (ARM64_PACKAGE,), variables={"KVTEST_DEPLOY": 1})
     if name == "systemd":  # one at a time, because they share the package and the image

@@ -150,12 +150,17 @@ static bool is_long(pid_t pid)
 
 static void a_signal_that_means_stop_ends_the_call_of_a_user_in_many_groups(void **state)
 {
-    struct callers *c = new_callers();
-    pid_t pid = stopped_child_in_many_groups();
-    bool tested = is_long(pid);
+    struct callers *c;
     struct caller who;
+    bool tested;
+    pid_t pid;
 
     (void)state;
+    if (getenv("KVTEST_EMULATOR") != NULL) /* /proc shows the emulator's signal handlers */
+        skip();
+    c = new_callers();
+    pid = stopped_child_in_many_groups();
+    tested = is_long(pid);
     caller_begin(c, CALL_READ, 0, 0, pid, &who);
     caller_signalled(&who);
     assert_false(caller_stopped(&who));

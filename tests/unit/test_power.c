@@ -37,6 +37,7 @@
 #include "node/store/disk/store_open.h"
 #include "node/store/expiry_row.h"
 #include "node/store/store.h"
+#include "tests/lib/stores/exec_self.h"
 #include "tests/lib/stores/power.h"
 #include "tests/lib/stores/store_blocks.h"
 #include "tests/lib/stores/small_reserve.h"
@@ -312,7 +313,7 @@ static void record(struct fixture *f, const char *role, unsigned n)
         (void)setenv("LD_PRELOAD", shim, 1);
         (void)setenv("DISK_DIR", f->top, 1);
         (void)setenv("DISK_TRACE", f->trace, 1);
-        (void)execl("/proc/self/exe", "test_power", role, f->top, mode, count, (char *)NULL);
+        EXEC_SELF(role, f->top, mode, count);
         _exit(127);
     }
     assert_int_equal(waitpid(pid, &status, 0), pid);

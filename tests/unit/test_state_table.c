@@ -73,6 +73,7 @@ static void write_until_killed(struct state_table *t, struct records *r, uint64_
     int status;
 
     if (child == 0) {
+        put(t, r, ++value); /* under an emulator, the first call outlasts the timer */
         setitimer(ITIMER_REAL, &(struct itimerval){.it_value.tv_usec = us}, NULL);
         for (;;)
             put(t, r, ++value);

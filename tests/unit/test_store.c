@@ -35,6 +35,7 @@
 #include "node/store/disk/store_open.h"
 #include "node/store/redis/store_redis.h"
 #include "node/store/store.h"
+#include "tests/lib/stores/exec_self.h"
 #include "tests/lib/stores/redis_server.h"
 #include "tests/lib/stores/stores.h"
 
@@ -830,8 +831,7 @@ static pid_t start_putter(const struct fixture *f, int *out)
         (void)dup2(fds[1], STDOUT_FILENO);
         (void)close(fds[0]);
         (void)close(fds[1]);
-        (void)execl("/proc/self/exe", "test_store", PUTTER, f->dir,
-                    f->kind == ON_DISK_EVERYSEC ? "1" : "0", (char *)NULL);
+        EXEC_SELF(PUTTER, f->dir, f->kind == ON_DISK_EVERYSEC ? "1" : "0");
         _exit(127);
     }
     close(fds[1]);
@@ -1279,7 +1279,7 @@ static void a_full_disk_refuses_values_but_not_deletes_and_passes(void **state)
     pid = fork();
     assert_true(pid >= 0);
     if (pid == 0) {
-        (void)execl("/proc/self/exe", "test_store", FULL_DISK, f->dir, (char *)NULL);
+        EXEC_SELF(FULL_DISK, f->dir);
         _exit(127);
     }
     assert_int_equal(waitpid(pid, &status, 0), pid);

@@ -31,6 +31,7 @@
 #include "node/store/set_aside.h"
 #include "node/store/store.h"
 #include "tests/lib/rng.h"
+#include "tests/lib/stores/exec_self.h"
 #include "tests/lib/stores/small_reserve.h"
 #include "tests/lib/stores/stores.h"
 
@@ -629,7 +630,7 @@ static int run_self(const char *what, const char *top, const char *dir, unsigned
     pid = fork();
     assert_true(pid >= 0);
     if (pid == 0) {
-        (void)execl("/proc/self/exe", "test_store_damage", what, top, dir, text, (char *)NULL);
+        EXEC_SELF(what, top, dir, text);
         _exit(127);
     }
     assert_int_equal(waitpid(pid, &status, 0), pid);

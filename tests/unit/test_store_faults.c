@@ -29,6 +29,7 @@
 #include "common/base/limits.h"
 #include "node/store/disk/store_open.h"
 #include "node/store/store.h"
+#include "tests/lib/stores/exec_self.h"
 #include "tests/lib/stores/store_blocks.h"
 #include "tests/lib/stores/stores.h"
 
@@ -516,7 +517,7 @@ static int run_shimmed(char **argv)
         (void)setenv("LD_PRELOAD", shim, 1);
         (void)setenv("DISK_DIR", dir, 1);
         (void)setenv("DISK_FAULT", faults, 1);
-        (void)execv("/proc/self/exe", argv);
+        exec_self((const char *const *)argv + 1);
         _exit(127);
     }
     if (pid > 0)

@@ -27,6 +27,7 @@
 #include "node/store/redis/redis_scripts.h"
 #include "node/store/redis/redis_values.h"
 #include "node/store/redis/store_redis.h"
+#include "tests/lib/stores/exec_self.h"
 #include "tests/lib/stores/redis_server.h"
 #include "tests/lib/stores/stores.h"
 
@@ -367,8 +368,7 @@ static void let_one_die(struct redis_fixture *f, const char *dir)
     pid = fork();
     assert_true(pid >= 0);
     if (pid == 0) {
-        (void)execl("/proc/self/exe", "test_store_redis", OPEN_AND_DIE, f->url.shown, dir, mode,
-                    (char *)NULL);
+        EXEC_SELF(OPEN_AND_DIE, f->url.shown, dir, mode);
         _exit(127);
     }
     assert_int_equal(waitpid(pid, &status, 0), pid);

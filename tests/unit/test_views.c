@@ -12,6 +12,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 
 #include "common/base/hash.h"
 #include "node/store/redis/views.h"
@@ -291,7 +292,7 @@ static void maliciously_chosen_keys_need_no_deeper_stack_than_others(void **stat
 
     assert_non_null(v);
     assert_int_equal(pthread_attr_init(&attr), 0);
-    assert_int_equal(pthread_attr_setstacksize(&attr, 64u << 10), 0);
+    assert_int_equal(pthread_attr_setstacksize(&attr, MAX(64 << 10, PTHREAD_STACK_MIN)), 0);
     assert_int_equal(pthread_create(&thread, &attr, change_chosen, *state), 0);
     assert_int_equal(pthread_join(thread, &wanted), 0);
     assert_int_equal((uintptr_t)wanted, N_CHOSEN);
