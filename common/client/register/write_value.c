@@ -241,6 +241,15 @@ static bool is_slow_append(const struct write_op *w)
     return len > len_max / 4;
 }
 
+/* True for a patch that has taken long, and whose base another writer has changed meanwhile. */
+static bool is_slow_rebuild(const struct write_op *w)
+{
+    const struct patch *patch = w->at.draft.patch;
+
+    return w->n_builds > 0 && patch != NULL && patch->keep > 0 &&
+           transport_now_us(w->op.c->opts.transport) > w->op.began_us + w->op.timeout_us / 2;
+}
+
 void write_value(struct write_op *w)
 {
     const struct record *cur = &w->at.cur.rec;
@@ -262,7 +271,8 @@ void write_value(struct write_op *w)
         return;
     }
     err = plan_new_value(w);
-    if (err == 0 && !w->next.complete && is_slow_append(w) && write_queues_to_upload(w))
+    if (err == 0 && !w->next.complete && (is_slow_append(w) || is_slow_rebuild(w)) &&
+        write_queues_to_upload(w))
         return;
     if (err == 0 && !w->next.complete)
         err = build_new_value(w);
