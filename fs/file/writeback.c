@@ -435,9 +435,10 @@ int file_flush_oldest_locked(struct fs *fs, struct caller *who, struct file *f, 
         else if (waited_for_move_locked(fs, who, f))
             err = caller_stopped(who) ? -EINTR : 0;
         else
-            commit_start_locked(
-                fs, f, COMMIT_FLUSH, who->call,
-                failure_error_locked(f) < 0 ? timeout_left_ms(fs->writeback, begun_us) : 0);
+            commit_start_locked(fs, f, COMMIT_FLUSH, who->call,
+                                error_is_outage(failure_error_locked(f))
+                                    ? timeout_left_ms(fs->writeback, begun_us)
+                                    : 0);
     }
     if (f->n_batches == 0)
         f->fresh = false;
