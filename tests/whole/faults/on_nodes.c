@@ -221,8 +221,11 @@ bool damage_data(void)
 bool set_node_clock(void)
 {
     static unsigned n_wrong;
-    struct vt_machine *m = node_draw_member()->machine;
+    const struct node *n = node_draw_member();
+    struct vt_machine *m = n->machine;
     bool may_be_majority = n_wrong > 0;
+    /* A node that trusts a wrong time refuses the ballots of a token that knows the right one. */
+    bool may_refuse = may_be_majority && world.has_tokens && world.clock_wait_s != 0;
 
     if (m->wall_offset_us != 0 || (may_be_majority && world.spares_majority))
         return false;
@@ -234,9 +237,16 @@ bool set_node_clock(void)
         episode_begin(&world.clocks_ahead);
         episode_begin(&world.clocks_behind);
     }
+    if (may_refuse)
+        episode_begin(&world.outage);
     fault_last();
     trace(TRACE_CALLS, "FAULT ENDS: the clock of %s is right", m->name);
     m->wall_offset_us = 0;
+    /* The others go by the last time that they have heard. */
+    while (n->role == NODE_MEMBER && n->impaired.depth > 0)
+        vt_sleep(100 * VT_MS);
+    if (may_refuse)
+        episode_end(&world.outage);
     if (may_be_majority) {
         episode_end(&world.clocks_ahead);
         episode_end(&world.clocks_behind);
