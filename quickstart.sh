@@ -2,6 +2,7 @@
 # quickstart.sh - builds kvfs, starts the nodes of cluster.json with their data in ./data, and mounts ./mnt.
 #   The first node also serves S3, 1000 ports above its own.
 # quickstart.sh join ID HOST:PORT - starts one more node, which waits for `kvctl node add`.
+# quickstart.sh kill ID - ends a node with SIGKILL, as in a crash.
 # quickstart.sh stop - unmounts and stops all of it; the data stays.
 set -eu
 cd "$(dirname "$(realpath "$0")")"
@@ -55,6 +56,15 @@ stop_nodes() {
         wait_end "$pid"
         echo "$id has stopped"
     done
+}
+
+kill_node() {
+    local pid
+    pid=$(node_pid "$1")
+    [ -n "$pid" ] || { echo "$1 does not run" >&2; exit 1; }
+    kill -9 "$pid"
+    wait_end "$pid"
+    echo "$1 was killed"
 }
 
 # If a node fails, those in `started` stop too, since they would not notice a corrected cluster.json.
@@ -144,6 +154,7 @@ stop() {
 case ${1:-start}/$# in
 start/*) start ;;
 join/3) start_node "$2" "$3" ;;
+kill/2) kill_node "$2" ;;
 stop/*) stop ;;
-*) echo "usage: quickstart.sh [stop | join ID HOST:PORT]" >&2; exit 2 ;;
+*) echo "usage: quickstart.sh [stop | kill ID | join ID HOST:PORT]" >&2; exit 2 ;;
 esac
