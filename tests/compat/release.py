@@ -68,6 +68,7 @@ RELEASES = (
     Release("0.4.0-pre", "eb010172", 3, Quotas()),
     Release("0.4.0", "c595497b", 3, KilledNodes()),
     Release("0.5.0", "130bbe2e", 3, Tenancies(), extras=(bundles, doubts)),
+    Release("0.6.0", "9ccf1d56", 3, Tenancies()),
 )
 LATEST = RELEASES[-1]
 
