@@ -79,6 +79,13 @@ static bool is_lack_of_room(const struct attempt *a)
            (a->effect == READS && disks_shortages().of_value_us >= a->since_us);
 }
 
+/* A file's next fsync reports discarded data with the error of that time. */
+static bool may_report_lack_of_room(const struct attempt *a)
+{
+    return span_has_prefix(span_str(a->what), span_str("fsync ")) && a->session->n_setbacks > 0 &&
+           episode_touches(&world.full, 0);
+}
+
 /* Nodes free a replaced value early with short leases, on full disks, or at a restart. */
 static bool may_have_freed_blocks(const struct attempt *a)
 {
@@ -96,7 +103,7 @@ static bool is_explained(const struct attempt *a, int err)
     case EBUSY:
         return vt_now() - a->since_us >= CONTENTION_TIMEOUTS * timeout_us();
     case ENOSPC:
-        return is_lack_of_room(a);
+        return is_lack_of_room(a) || may_report_lack_of_room(a);
     case EIO:
         return (faults_include(DAMAGES_DATA) && is_outage(a)) ||
                (s != NULL && (s->n_setbacks > 0 || may_have_lost_lease(s->seat, a->since_us)));
