@@ -207,10 +207,10 @@ int snapshot_tasks_maintain(struct snapshot_tasks *st, struct waiter *w, struct 
 static int remove_expired(void *ctx, struct catalog *catalog)
 {
     const struct snapshot_tasks *st = ctx;
+    struct time_reading time = cluster_now(st->opts.cluster);
     unsigned n = catalog->n;
 
-    for (struct snap *s;
-         (s = tiers_expired(catalog, cluster_now(st->opts.cluster).now_us)) != NULL;)
+    for (struct snap *s; (s = tiers_expired(catalog, time.reached_us, time.latest_us)) != NULL;)
         catalog_remove(catalog, s);
     return catalog->n < n ? 0 : -EALREADY;
 }
@@ -297,7 +297,7 @@ int snapshot_tasks_schedule(struct snapshot_tasks *st, struct waiter *w, struct 
         return BG_IDLE;
     step->pause_us = RETRY_US;
     pthread_mutex_lock(&st->lock);
-    expired = tiers_expired(&st->catalog, time.now_us) != NULL;
+    expired = tiers_expired(&st->catalog, time.reached_us, time.latest_us) != NULL;
     due = find_due_locked(st, time);
     follow_attempts_locked(st, time.now_us);
     pthread_mutex_unlock(&st->lock);

@@ -18,7 +18,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         catalog_json(&(struct json){.out = &again}, &c, (struct span){0});
         CLAIM(tiers_overdue_us(&c, now_us) <= now_us);
         CLAIM(tiers_due(&c, now_us) == TIER_MANUAL || c.keep[tiers_due(&c, now_us)] > 0);
-        for (struct snap *s; (s = tiers_expired(&c, now_us)) != NULL; catalog_remove(&c, s))
+        for (struct snap *s; (s = tiers_expired(&c, now_us, now_us)) != NULL; catalog_remove(&c, s))
             CLAIM(s->state == SNAP_CREATING || s->tier != TIER_MANUAL);
         catalog_fini(&c);
     }

@@ -67,7 +67,7 @@ static void run_schedule(struct catalog *c, uint64_t now_us)
         assert_int_equal(snap_check_name(s.name, NULL), 0);
         assert_int_equal(catalog_add(c, &s), 0);
     }
-    for (struct snap *s; (s = tiers_expired(c, now_us)) != NULL;)
+    for (struct snap *s; (s = tiers_expired(c, now_us, now_us)) != NULL;)
         catalog_remove(c, s);
 }
 
@@ -96,7 +96,7 @@ static void the_schedule_keeps_the_last_of_each_tier(void **state)
         assert_true(span_eq(c.snaps[i].name, span_str(kept[i])));
     assert_int_equal(tiers_overdue_us(&c, end_us + 5 * HOUR_US), 5 * HOUR_US);
     memset(c.keep, 0, sizeof(c.keep));
-    assert_null(tiers_expired(&c, end_us));
+    assert_null(tiers_expired(&c, end_us, end_us));
     assert_int_equal(tiers_overdue_us(&c, end_us + 5 * HOUR_US), 0);
     catalog_fini(&c);
 }
@@ -108,9 +108,10 @@ static void a_snapshot_without_signs_of_life_expires(void **state)
 
     (void)state;
     assert_int_equal(catalog_add(&c, &s), 0);
-    assert_null(tiers_expired(&c, SUNDAY_US + SNAP_ABANDONED_US));
-    assert_non_null(tiers_expired(&c, SUNDAY_US + SNAP_ABANDONED_US + 1));
-    assert_non_null(tiers_expired(&c, SUNDAY_US - HOUR_US)); /* its clock was ahead */
+    assert_null(tiers_expired(&c, SUNDAY_US + SNAP_ABANDONED_US, SUNDAY_US + HOUR_US));
+    assert_non_null(tiers_expired(&c, SUNDAY_US + SNAP_ABANDONED_US + 1, SUNDAY_US + HOUR_US));
+    assert_non_null(tiers_expired(&c, 0, SUNDAY_US - HOUR_US)); /* its clock was ahead */
+    assert_null(tiers_expired(&c, 0, SUNDAY_US + HOUR_US));
     catalog_fini(&c);
 }
 

@@ -67,9 +67,11 @@ static void the_time_is_what_a_majority_has_reached(void **state)
     assert_time(f, TIME_OWN_CLOCK, t, t);
     hear(f, 1, t - HOUR_US, 0);
     assert_time(f, TIME_MAJORITY, t - HOUR_US, t + 5 * HOUR_US);
+    assert_int_equal(time_most_likely_us(client_time(f->cl->client)), t);
     hear(f, 2, t + HOUR_US, 0);
     assert_time(f, TIME_MAJORITY, t + HOUR_US, t + HOUR_US);
     assert_true(client_time(f->cl->client).skew_us == -HOUR_US);
+    assert_int_equal(time_most_likely_us(client_time(f->cl->client)), t + HOUR_US);
 }
 
 static void a_node_that_reports_no_clock_is_noticed(void **state)

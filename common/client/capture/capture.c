@@ -50,7 +50,7 @@ struct capture {
 
 static uint64_t cluster_time_us(const struct capture *cp)
 {
-    return client_time(cp->job.op.c).now_us;
+    return time_most_likely_us(client_time(cp->job.op.c));
 }
 
 static void fail(struct capture *cp, int err, const struct err *why)

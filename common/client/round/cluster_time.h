@@ -8,6 +8,7 @@
 #define KVFS_COMMON_CLIENT_ROUND_CLUSTER_TIME_H
 
 #include "common/base/clock.h"
+#include "common/base/minmax.h"
 #include "common/ring/layout.h"
 
 /* A clock that is off by this much is reported. */
@@ -44,6 +45,14 @@ struct time_reading {
 static inline bool time_is_disputed(struct time_reading t)
 {
     return t.latest_us - t.reached_us > CLOCK_SKEW_WARNING_US;
+}
+
+/* Returns the time for a date that others compare with theirs. The local clock breaks a tie. */
+static inline uint64_t time_most_likely_us(struct time_reading t)
+{
+    if (t.basis == TIME_OWN_CLOCK || !time_is_disputed(t) || t.skew_us < 0)
+        return t.now_us;
+    return min_u64(t.reached_us + (uint64_t)t.skew_us, t.latest_us);
 }
 
 /* A node's wall time from a HELLO. sent_us and received_us are on the local monotonic clock. */

@@ -3,6 +3,8 @@
 
 #include <time.h>
 
+#include "common/base/minmax.h"
+
 #define HOUR_US UINT64_C(3600000000)
 #define DAY_US (24 * HOUR_US)
 
@@ -92,13 +94,14 @@ uint64_t tiers_overdue_us(const struct catalog *c, uint64_t now_us)
     return now_us - earliest_us;
 }
 
-struct snap *tiers_expired(const struct catalog *c, uint64_t now_us)
+struct snap *tiers_expired(const struct catalog *c, uint64_t earliest_us, uint64_t latest_us)
 {
     uint32_t n_newer[N_TIERS] = {0};
     struct snap *oldest = NULL;
 
     for (unsigned i = c->n; i-- > 0;) {
         struct snap *s = &c->snaps[i];
+        uint64_t now_us = min_u64(max_u64(s->time_us, earliest_us), latest_us);
         uint64_t apart_us = now_us > s->time_us ? now_us - s->time_us : s->time_us - now_us;
 
         if (s->state == SNAP_CREATING

@@ -30,7 +30,10 @@ enum tier tiers_due(const struct catalog *c, uint64_t now_us);
 bool tier_has_later(const struct catalog *c, enum tier t, uint64_t now_us);
 /* Returns for how long the schedule has waited for a complete snapshot; 0: it does not. */
 uint64_t tiers_overdue_us(const struct catalog *c, uint64_t now_us);
-/* Returns a snapshot that was abandoned, or is the oldest of too many in its tier; or NULL. */
-struct snap *tiers_expired(const struct catalog *c, uint64_t now_us);
+/*
+ * Returns a snapshot that was abandoned, or is the oldest of too many in its tier; or NULL. The
+ * present time lies between the two bounds.
+ */
+struct snap *tiers_expired(const struct catalog *c, uint64_t earliest_us, uint64_t latest_us);
 
 #endif

@@ -5,6 +5,7 @@
 #include "tests/whole/workloads/workload.h"
 
 #define SNAPSHOTS_MAX 4U
+#define GIVEN_UP "given up by the nodes"
 #define SCHEDULED_NAME "weekly-2027-W02" /* of VT_EPOCH_US */
 
 struct snapshot {
@@ -45,13 +46,20 @@ static void check_snapshot(const struct snapshot *s)
 static bool take(struct catalog *c)
 {
     struct snapshot *s = &c->snapshots[c->n_snapshots];
+    struct span said;
 
     s->name = key_of("manual%u", c->n_snapshots++);
     s->copy = (struct copy){SNAPSHOTS, vt_now(), .read = read_key, .arg = s};
-    s->exists = kvctl(NULL, "snapshot create %s", s->name.text) == 0;
+    s->exists = kvctl(&said, "snapshot create %s", s->name.text) == 0;
     s->copy.ended_us = vt_now();
     if (s->exists)
         check_snapshot(s);
+    else if (memmem(said.data, said.len, GIVEN_UP, strlen(GIVEN_UP)) != NULL)
+        REQUIRE(SNAPSHOTS,
+                episode_touches(&world.outage, s->copy.begun_us) ||
+                    episode_touches(&world.clocks_ahead, s->copy.begun_us) ||
+                    episode_touches(&world.clocks_behind, s->copy.begun_us),
+                "the nodes give up %s, although kvctl is working on it", s->name.text);
     return s->exists;
 }
 
