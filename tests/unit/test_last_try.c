@@ -1,6 +1,7 @@
 /*
- * test_last_try.c - an operation retries until its deadline, so its last try may have too little
- * time. The error must still say why the earlier tries failed. The test plays the nodes.
+ * test_last_try.c - an operation retries until its deadline, even past a silent node. Its last try
+ * may have too little time, so the error must say why the earlier tries failed. The test plays the
+ * nodes.
  */
 #include <setjmp.h>
 #include <stdarg.h>
@@ -125,6 +126,33 @@ static void a_try_that_had_enough_time_reports_the_silent_nodes(void **state)
     assert_fails_with(*state, "no answer yet");
 }
 
+/* The first node responds, the second is briefly unavailable, and the third stays silent. */
+static void assert_second_is_asked_again(struct fixture *f, enum answer_kind response)
+{
+    enum message_kind request = hand_message(&f->h, 1).kind;
+    unsigned second = f->h.calls[1]->node;
+
+    hand_say(&f->h, 0, response);
+    hand_answer(&f->h, 1, (struct answer){.kind = ANS_ERROR, .status = 503}, 5);
+    while (f->h.n_calls == 3 && f->h.now_us < HAND_START_US + TIMEOUT_MS * 1000ULL / 2)
+        hand_run_until(&f->h, f->h.now_us + 1000);
+    (void)hand_find(&f->h, request, second);
+}
+
+static void a_silent_node_does_not_keep_a_write_from_retrying(void **state)
+{
+    start_write(*state);
+    assert_second_is_asked_again(*state, ANS_PROMISE);
+}
+
+static void a_silent_node_does_not_keep_a_read_from_retrying(void **state)
+{
+    struct fixture *f = *state;
+
+    assert_non_null(client_read(f->h.client, &(struct read_args){.key = KEY}, on_read, f));
+    assert_second_is_asked_again(f, ANS_STATE);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -133,6 +161,8 @@ int main(void)
         TEST(a_listing_reports_the_earlier_error),
         TEST(a_read_that_fetches_a_value_to_repair_reports_the_earlier_error),
         TEST(a_try_that_had_enough_time_reports_the_silent_nodes),
+        TEST(a_silent_node_does_not_keep_a_write_from_retrying),
+        TEST(a_silent_node_does_not_keep_a_read_from_retrying),
     };
 
     return cmocka_run_group_tests_name("last_try", tests, NULL, NULL);

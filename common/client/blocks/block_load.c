@@ -246,7 +246,7 @@ struct op *block_load(struct job *parent, struct span donors, unsigned lacking, 
     l->donors_left = cursor_of(donors);
     l->lacking = lacking;
     l->turn = turn;
-    l->job.op.on_outdated = NULL; /* FETCH is served in any epoch */
+    l->job.op.on_restart = NULL; /* FETCH is served in any epoch */
     op_progress(&l->job.op, (uint64_t)pool->n_missing * BLOCK_LEN_MAX);
     return &l->job.op;
 }

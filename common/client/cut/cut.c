@@ -300,7 +300,7 @@ static void opening_step(struct job *job)
     }
 }
 
-static bool opening_outdated(struct op *op)
+static bool opening_restart(struct op *op)
 {
     rest(container_of(op, struct opening, job.op));
     return true;
@@ -329,7 +329,7 @@ struct op *cut_open(struct client *c, struct span prefix, struct cut **out, op_d
     o->out = out;
     o->job.done = done;
     o->job.arg = arg;
-    o->job.op.on_outdated = opening_outdated;
+    o->job.op.on_restart = opening_restart;
     return &o->job.op;
 }
 

@@ -125,7 +125,7 @@ struct op *client_list(struct client *c, const struct list_args *args, list_done
     l = job_new_untimed(&type, c, args->prefix, NULL, NULL);
     if (l == NULL)
         return NULL;
-    l->job.op.on_outdated = NULL;
+    l->job.op.on_restart = NULL;
     l->job.window = &l->reads;
     window_init(&l->reads, l, READS_MAX, UINT64_MAX);
     l->err = buf_set(&l->start_after, args->start_after);

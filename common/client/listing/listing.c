@@ -603,7 +603,7 @@ static void list_wake(struct op *op)
     }
 }
 
-static bool list_outdated(struct op *op)
+static bool list_restart(struct op *op)
 {
     return !container_of(op, struct list_op, op)->merging && op_restart(op);
 }
@@ -641,7 +641,7 @@ struct op *listing_begin(struct client *c, const struct list_args *args, list_do
     l->res.followed = !args->without_quorum;
     l->op.on_end = list_end;
     l->op.on_wake = list_wake;
-    l->op.on_outdated = list_outdated;
+    l->op.on_restart = list_restart;
     list_ask(l);
     return &l->op;
 }

@@ -266,7 +266,7 @@ struct op *lookup_start(struct client *c, const struct read_args *args, read_don
     if (lk == NULL)
         return NULL;
     lk->job.op.deadline_us = UINT64_MAX;
-    lk->job.op.on_outdated = NULL;
+    lk->job.op.on_restart = NULL;
     op_wake_at(&lk->job.op, transport_now_us(c->opts.transport) + WATCH_US);
     lk->strict = args->strict_peek;
     lk->done = done;

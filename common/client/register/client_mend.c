@@ -486,7 +486,7 @@ struct op *client_mend(struct client *c, const struct mend_args *args, mend_done
     m->arg = arg;
     m->op.on_end = mend_end;
     m->op.on_wake = mend_wake;
-    m->op.on_outdated = op_restart;
+    m->op.on_restart = op_restart;
     mend_ask(m);
     return &m->op;
 }

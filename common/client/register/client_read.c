@@ -894,7 +894,7 @@ static void read_wake(struct op *op)
     }
 }
 
-static bool read_outdated(struct op *op)
+static bool read_restart(struct op *op)
 {
     struct read_op *rd = container_of(op, struct read_op, op);
 
@@ -948,7 +948,7 @@ struct op *read_begin(struct client *c, const struct read_args *args, read_done_
     rd->arg = arg;
     rd->op.on_end = read_end;
     rd->op.on_wake = read_wake;
-    rd->op.on_outdated = read_outdated;
+    rd->op.on_restart = read_restart;
     if (one)
         read_one(rd);
     else

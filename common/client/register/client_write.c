@@ -389,7 +389,7 @@ void write_try(struct write_op *w)
         write_attempt(w);
 }
 
-static bool write_outdated(struct op *op)
+static bool write_restart(struct op *op)
 {
     struct write_op *w = container_of(op, struct write_op, op);
 
@@ -483,7 +483,7 @@ struct write_op *write_new(struct client *c, struct span key, uint32_t timeout_m
     w->trace = &w->own_trace;
     w->op.on_end = write_end;
     w->op.on_wake = write_wake;
-    w->op.on_outdated = write_outdated;
+    w->op.on_restart = write_restart;
     return w;
 }
 

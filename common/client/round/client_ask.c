@@ -102,7 +102,7 @@ struct op *client_ask(struct client *c, const struct ask_args *args, ask_done_fn
     if (args->layout != NULL)
         a->op.layout = args->layout;
     else
-        a->op.on_outdated = ask_again;
+        a->op.on_restart = ask_again;
     ask_send(&a->op, args->node, &m, args->body);
     return &a->op;
 }

@@ -37,7 +37,7 @@ void *job_new(const struct job_type *type, struct client *c, struct span key, ui
     list_init(&job->link);
     job->op.on_wake = job_wake;
     job->op.on_end = job_end;
-    job->op.on_outdated = op_restart;
+    job->op.on_restart = op_restart;
     job_yield(job);
     return job;
 }

@@ -110,8 +110,8 @@ struct op {
     void (*on_wake)(struct op *op);
     /* called at the deadline (-ETIMEDOUT), after a cancel (-EINTR), or with op->failed */
     void (*on_end)(struct op *op, int err);
-    /* Begins a try in the newest layout, which its round is not in. False or NULL: that goes on. */
-    bool (*on_outdated)(struct op *op);
+    /* Begins a new try, since its round is outdated or stalled. False or NULL: that goes on. */
+    bool (*on_restart)(struct op *op);
 };
 
 /*
@@ -124,7 +124,7 @@ void op_fini(struct op *op);
 /* Begins a try: takes the newest layout, and lists the key's replicas in it. 0 or -ENOMEM. */
 int op_line_up(struct op *op, struct lineup *out);
 bool op_is_outdated(const struct op *op);
-/* An on_outdated for ops that begin a try when they are woken without a round. */
+/* An on_restart for ops that begin a try when they are woken without a round. */
 bool op_restart(struct op *op);
 /* Changes what the op needs. The deadline comes closer if that was out of reach for a while. */
 void op_needs(struct op *op, enum op_scope scope);
@@ -216,6 +216,7 @@ struct round {
     uint64_t deadline_us; /* progress raises it, except that of an ACCEPT */
     uint64_t timeout_us, op_began_us; /* of its op */
     unsigned in_flight;
+    struct timer stall_check; /* from the first failed leg on, while it has an op */
     struct tally tally; /* of the first n_votes legs */
     unsigned n_votes, n;
     const struct roster *applied; /* whose incarnations are counted already */
@@ -325,6 +326,8 @@ bool round_found_damage(const struct round *r);
  * others have yet to answer. These are worth waiting for: if they agree, that is the verdict.
  */
 bool round_verdict_awaited(const struct round *r);
+/* True if it waits only for nodes that are down, while one that has failed in it may serve now. */
+bool round_is_stalled(const struct round *r);
 
 /*
  * Returns by how much a flat value extends the deadline of its ACCEPT. It cannot be staged, and the

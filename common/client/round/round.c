@@ -117,6 +117,8 @@ void round_drop(struct op *op)
         return;
     op->round = NULL;
     r->op = NULL;
+    if (r->stall_check.slot != 0)
+        op->c->opts.transport->ops->timer_clear(op->c->opts.transport, &r->stall_check);
     for (unsigned i = 0; i < r->n; i++)
         if (r->legs[i].pause.slot != 0)
             leg_resume(&r->legs[i].pause); /* only calls outlive an op, not timers */
@@ -134,7 +136,28 @@ static bool round_abandon_if_outdated(struct round *r)
 {
     struct op *op = r->op;
 
-    return op != NULL && op->on_outdated != NULL && op_is_outdated(op) && op->on_outdated(op);
+    return op != NULL && op->on_restart != NULL && op_is_outdated(op) && op->on_restart(op);
+}
+
+static void check_stall_later(struct round *r);
+
+static void check_stall(struct timer *timer)
+{
+    struct round *r = container_of(timer, struct round, stall_check);
+
+    if (!round_is_stalled(r) || !r->op->on_restart(r->op))
+        check_stall_later(r);
+}
+
+/* A node that has failed once must get another try, or a silent one would use up the timeout. */
+static void check_stall_later(struct round *r)
+{
+    struct transport *t = r->c->opts.transport;
+
+    if (r->op->on_restart == NULL || r->stall_check.slot != 0)
+        return;
+    r->stall_check.fire = check_stall;
+    t->ops->timer_set(t, &r->stall_check, transport_now_us(t) + HEALTH_PROBE_US);
 }
 
 /* --- slow nodes ------------------------------------------------------------------------------- */
@@ -867,6 +890,8 @@ static void leg_end(struct leg *leg)
     if (leg->err < 0 && round_abandon_if_outdated(r))
         return;
     if (r->op != NULL) {
+        if (leg->err < 0)
+            check_stall_later(r);
         r->on_answer(r, leg); /* may drop the round, which is freed then if this was the last leg */
         return;
     }

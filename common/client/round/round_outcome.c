@@ -234,6 +234,25 @@ static int lasting_err(const struct round *r, unsigned i)
     return 0;
 }
 
+/* True if the leg got no response, or a 503. */
+static bool is_transient(const struct leg *leg)
+{
+    return leg->err == -EHOSTDOWN || (leg->err < 0 && leg->body == NULL);
+}
+
+bool round_is_stalled(const struct round *r)
+{
+    if (r->in_flight == 0 || round_awaits(r))
+        return false;
+    for (unsigned i = 0; i < r->n; i++) {
+        const struct leg *leg = &r->legs[i];
+
+        if (leg->ended && is_transient(leg) && health_fit(r->c->opts.health, leg->node))
+            return true;
+    }
+    return false;
+}
+
 int round_verdict(const struct round *r)
 {
     struct headcount usable = {0};
