@@ -128,7 +128,8 @@ bool cut_all_power(void)
         if (nodes & 1U << i)
             switch_off(&world.nodes[i]);
     }
-    world_sleep(draw_scale(20 * VT_MS, 5 * VT_S));
+    world_sleep(chance(400) ? draw_between(1, 2) * world.timeout_s * VT_S + VT_S
+                            : draw_scale(20 * VT_MS, 5 * VT_S));
     episode_begin(wrong);
     set_all_clocks(nodes, skew_us);
     for (unsigned i = 0; i < NODES_MAX; i++) {
