@@ -82,8 +82,8 @@ static bool is_lack_of_room(const struct attempt *a)
 /* A file's next fsync reports discarded data with the error of that time. */
 static bool may_report_lack_of_room(const struct attempt *a)
 {
-    return span_has_prefix(span_str(a->what), span_str("fsync ")) && a->session->n_setbacks > 0 &&
-           episode_touches(&world.full, 0);
+    return span_has_prefix(span_str(a->what), span_str("fsync ")) &&
+           a->session->n_discards_for_room > 0;
 }
 
 /* Nodes free a replaced value early with short leases, on full disks, or at a restart. */
@@ -220,10 +220,12 @@ void vet_event(const char *name, struct span details)
                 "%s loses its tree, although a quorum is in reach", s->seat->machine->name);
         s->has_lost_tree = true;
     }
-    if (s != NULL && strcmp(name, "not_stored") == 0)
+    if (s != NULL && strcmp(name, "not_stored") == 0) {
+        s->n_discards_for_room += says(details, "error=ENOSPC");
         REQUIRE(DURABLE, is_discard_explained(s, details),
                 "%s discards data, which no fault explains: %.*s", s->seat->machine->name,
                 (int)details.len, (const char *)details.data);
+    }
     if (s != NULL && is_one_of(name, " not_stored write-conflict "))
         history_note_setback(s);
 }
