@@ -541,6 +541,21 @@ static void the_source_may_die_or_freeze_after_any_message(void **state)
     assert_true(n > 40);
 }
 
+static void a_download_leaves_a_frozen_replica_within_a_short_timeout(void **state)
+{
+    (void)state;
+    for (unsigned frozen = 0; frozen < 3; frozen++) {
+        start(options(100), 3, 3 * MIB);
+        (void)run_copies(stage_ahead, NULL);
+        user = sim_client_start(sim, 1000);
+        sim_run(sim, TIMEOUT_US);
+        sim_node_freeze(&sim->nodes[frozen], sim->now_us + TIMEOUT_US);
+        (void)run_copies(fetch_ahead, NULL);
+        sim_run(sim, TIMEOUT_US);
+        tear_down();
+    }
+}
+
 static void a_lost_majority_fails_a_transfer_within_the_timeout(void **state)
 {
     (void)state;
@@ -671,6 +686,7 @@ int main(void)
         cmocka_unit_test(nodes_that_cannot_reach_each_other_get_uploads),
         cmocka_unit_test(a_copy_survives_when_the_nodes_links_slow_down),
         cmocka_unit_test(the_source_may_die_or_freeze_after_any_message),
+        cmocka_unit_test(a_download_leaves_a_frozen_replica_within_a_short_timeout),
         cmocka_unit_test(a_lost_majority_fails_a_transfer_within_the_timeout),
         cmocka_unit_test(the_ring_may_change_during_a_copy),
         cmocka_unit_test(an_accept_keeps_its_deadline_and_is_retried_with_staged_blocks),

@@ -956,12 +956,15 @@ uint64_t round_hedge_us(const struct round *r)
     return transport_now_us(r->c->opts.transport) + wait;
 }
 
-/* Returns when a leg counts as stalled: once it has been silent for twice its expected time. */
+/*
+ * Returns when a leg counts as stalled: once it has been silent for twice its expected time. That
+ * is at most half the timeout, since a hedge needs time to succeed.
+ */
 static uint64_t leg_stalled_us(const struct leg *leg)
 {
     const struct client *c = leg->round->c;
     struct health_info info = health_get(c->opts.health, leg->node);
-    /* A node's pause inflates its latency, and a hedge needs time to succeed. */
+    /* A node's pause inflates its latency. */
     uint64_t wait = info.is_remote ? min_u64(2 * info.latency_us, leg->round->timeout_us / 4) : 0;
     bool is_large = leg->came_us != 0 || leg->pacing.state == PACING_WAITING ||
                     (leg->asked == MSG_FETCH && leg->pacing.mode == PACING_SCHEDULED);
@@ -971,6 +974,7 @@ static uint64_t leg_stalled_us(const struct leg *leg)
                 bandwidth_of(c, leg->node, FLOW_DOWNLOAD).rate;
     if (is_large)
         wait = max_u64(wait, HEALTH_HEDGE_MAX_US);
+    wait = min_u64(wait, leg->round->timeout_us / 2);
     return min_u64(leg->slow_us, max_u64(leg->came_us, leg->pacing.moved_us) + wait);
 }
 
