@@ -11,6 +11,7 @@ EXPLORER, FAULT_RUN, ANALYZER, APPS = "explore/test_explore.py", "mount/test_nem
 SLOW_LINKS = "mount/test_slow_links.py"
 FIRST_SEEDS = "whole/first_seeds"
 WITHOUT_SOAK = "-m 'not soak'"
+SANITIZED_JOBS = 3
 SCRIPTS = "node/*", "mount/*", "s3/*", "csi/*", EXPLORER
 # Each builds a release. --full has the data of all releases, and the rolling upgrade from the last.
 UPGRADES = "compat/test_upgrade.py", "compat/test_reload*.py", "compat/test_contention.py"
@@ -99,7 +100,7 @@ def sanitized(label, build, patterns, excluded=(), **variables):
     """Fewer tests run at a time, because each needs several times the processor."""
     variables = with_variables(NEMESIS_SECONDS=40, NEMESIS_PAUSE_MS=150, EXPLORE_SEQUENCES=6,
                                PYTEST_ADDOPTS=WITHOUT_SOAK) | variables
-    return Phase(label, build, patterns, (*ON_REQUEST, *excluded), variables, jobs=3, slowdown=2)
+    return Phase(label, build, patterns, (*ON_REQUEST, *excluded), variables, jobs=SANITIZED_JOBS, slowdown=2)
 
 
 def on_platform(name, patterns=MOUNT_SUITE, **variables):
@@ -138,7 +139,7 @@ def default():
 def rest():
     """What --full adds. A test that is named nowhere runs here on the plain build, so no new one is left out."""
     return [
-        Phase("plain", PLAIN, ("*",), (*DEFAULT, *UPGRADES, *ON_REQUEST),
+        Phase("plain", PLAIN, ("*",), (*DEFAULT, *UPGRADES, *COMPUTING, *ON_REQUEST),
               with_variables(NEMESIS_SECONDS=40, NEMESIS_PAUSE_MS=150, EXPLORE_SEQUENCES=6,
                              PYTEST_ADDOPTS=WITHOUT_SOAK)),
         Phase("upgrade", PLAIN, UPGRADES, variables=with_variables(PYTEST_ADDOPTS=WITHOUT_SOAK), before=BUILD_RELEASE),
@@ -152,6 +153,8 @@ def rest():
         sanitized("asan", ASAN, ("unit/*", "fuzz/*", FIRST_SEEDS, *SHORT_SCRIPTS, *DRIVER_SLICE), LONG_UNDER_ASAN,
                   FUZZ_RUNS=2000, FUZZ_SECONDS=0, KVFS_SIM_COUNT=4),
         sanitized("tsan", TSAN, (*THREADED, *DRIVER_SLICE)),
+        # Beside the sanitized tests, because the builds for those take the spare time of the plain ones.
+        Phase("plain", PLAIN, COMPUTING, (*DEFAULT, *ON_REQUEST), jobs=SANITIZED_JOBS),
     ]
 
 
