@@ -101,6 +101,15 @@ void core_prepare_source(struct fs *fs, struct span key, uint64_t size)
         free(p);
 }
 
+void core_invalidate_caches(struct fs *fs)
+{
+    struct keycache *keys = cluster_keycache(fs->cluster);
+
+    if (keys != NULL)
+        keycache_invalidate(keys);
+    cache_invalidate_all(fs->inodes);
+}
+
 /* True if a write failed on a record that the caller, and so perhaps the cache, did not expect. */
 static bool is_conflict(int err)
 {

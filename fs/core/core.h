@@ -227,6 +227,8 @@ void core_prepare_source(struct fs *fs, struct span key, uint64_t size);
 /* Tells invalidate.h of a write that did not go through core_write(), before it counts as done. Any
  * thread. */
 void core_wrote(struct fs *fs, struct span key, const struct write_result *res);
+/* Invalidates the key cache, and all attributes and listings. Any thread. */
+void core_invalidate_caches(struct fs *fs);
 /* Returns the version that a successful write stored; none if it has already been replaced. */
 struct ballot write_version(const struct write_result *res);
 struct list_args core_page_args(struct span prefix); /* for the first page of a directory */

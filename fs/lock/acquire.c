@@ -12,16 +12,13 @@
 static void refresh_metadata(struct locks *ls)
 {
     struct fs *fs = ls->fs;
-    struct keycache *keys = cluster_keycache(fs->cluster);
 
     if (cache_is_live(fs->inodes) && budget_spend_credit(fs->inodes, FEED_BARRIER_PRICE) &&
         feed_barrier(fs->cluster, ls->opts.client)) {
         fs->n_lock_keeps++;
         return;
     }
-    if (keys != NULL)
-        keycache_invalidate(keys);
-    cache_invalidate_all(fs->inodes);
+    core_invalidate_caches(fs);
     budget_clear_credit(fs->inodes);
     fs->n_lock_drops++;
 }

@@ -41,6 +41,7 @@ void request_begin(fuse_req_t req, enum fs_call call, struct caller *who)
     who->is_mapped = mount_of(req)->idmap == IDMAP_ON;
     who->keeps_setid = who->is_mapped && idmap_keeps_setid(pump_request());
     fuse_req_interrupt_func(req, on_interrupt, who);
+    fs_expire_caches(mount_of(req)->fs, who);
     if (changes_by_name(call))
         locks_guard(mount_of(req)->locks, who, NULL);
 }

@@ -172,3 +172,9 @@ void fs_statfs(struct fs *fs, struct caller *who, uint64_t id, struct statvfs *o
     inode_put(fs->inodes, in);
     buf_fini(&key);
 }
+
+void fs_expire_caches(struct fs *fs, const struct caller *who)
+{
+    if (health_feed_is_overdue(cluster_health(fs->cluster), who->begun_us))
+        core_invalidate_caches(fs);
+}

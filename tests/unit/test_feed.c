@@ -245,6 +245,21 @@ static void a_silent_node_is_lost_after_a_second(void **state)
     assert_true(f->h.n_streams > N_NODES); /* it is opened again */
 }
 
+static void a_pause_of_the_process_loses_all_nodes_before_any_timer_fires(void **state)
+{
+    struct fixture *f = *state;
+
+    greet_all(f);
+    assert_false(health_feed_is_overdue(f->h.health, f->h.now_us));
+    f->h.now_us += FEED_SILENT_US;
+    assert_true(health_feed_is_overdue(f->h.health, f->h.now_us));
+    say(f, 0, 5, "");
+    assert_false(f->live);
+    assert_false(health_feed_is_overdue(f->h.health, f->h.now_us));
+    hand_run_until(&f->h, f->h.now_us + 2 * FEED_SILENT_US);
+    assert_false(health_feed_is_overdue(f->h.health, f->h.now_us)); /* it follows none */
+}
+
 /* --- resuming --------------------------------------------------------------------------------- */
 
 static void a_broken_connection_is_resumed_after_the_last_change(void **state)
@@ -491,6 +506,7 @@ int main(void)
         TEST(a_node_that_gives_another_name_does_not_count),
         TEST(a_lost_node_is_reported_even_if_the_others_cover_the_ring),
         TEST(a_silent_node_is_lost_after_a_second),
+        TEST(a_pause_of_the_process_loses_all_nodes_before_any_timer_fires),
         TEST(a_broken_connection_is_resumed_after_the_last_change),
         TEST(a_node_whose_connection_is_resumed_too_late_was_lost),
         TEST(a_node_that_catches_up_too_slowly_is_lost),

@@ -135,6 +135,12 @@ static void set_followed(struct feed *f, unsigned node, uint64_t since_us)
         health_follow(f->health, node, since_us);
 }
 
+static void set_deadline(struct feed *f, uint64_t deadline_us)
+{
+    if (f->opts.query == NULL)
+        health_set_feed_deadline(f->health, deadline_us);
+}
+
 /* True if the nodes that count have reported, or will, every write that the lost one has not. */
 static bool others_overlap(const struct follow *lost)
 {
@@ -156,7 +162,18 @@ static void lose(struct follow *fl)
     f->has_missed |= f->state == STATE_LIVE && !others_overlap(fl);
     set_followed(f, fl->node, 0); /* first, so that no new result relies on it */
     go_down(f);
+    if (memchr(counting(f), true, f->n) == NULL)
+        set_deadline(f, 0);
     go_up(f);
+}
+
+/* After a pause of the process, old bytes from a socket may come before the timers fire. */
+static void lose_all_if_overdue(struct feed *f, uint64_t now)
+{
+    if (f->opts.query != NULL || !health_feed_is_overdue(f->health, now))
+        return;
+    for (unsigned i = 0; i < f->n; i++)
+        lose(&f->nodes[i]);
 }
 
 static void gain(struct follow *fl)
@@ -440,6 +457,7 @@ static void on_data(struct stream *s, struct span bytes)
     int err;
 
     notice_layout(fl->feed);
+    lose_all_if_overdue(fl->feed, now);
     buf_add_span(&fl->in, bytes);
     err = take_lines(fl);
     if (err < 0) {
@@ -454,6 +472,7 @@ static void on_data(struct stream *s, struct span bytes)
         fl->current = true;
     if (fl->current) {
         fl->heard_us = now;
+        set_deadline(fl->feed, now + FEED_SILENT_US);
         if (now >= fl->opened_us + AGAIN_MAX_US)
             fl->n_failed = 0;
         if (!fl->counts)
@@ -548,6 +567,7 @@ static void on_restart(struct timer *timer)
     stop_streams(f);
     f->has_missed |= f->state == STATE_LIVE;
     go_down(f);
+    set_deadline(f, 0);
     if (start_streams(f) < 0)
         f->opts.transport->ops->timer_set(f->opts.transport, timer, now_us(f) + AGAIN_MAX_US);
 }

@@ -52,6 +52,7 @@ struct health {
     void *changed_arg;
     _Atomic uint64_t n_quorum_failures;
     _Atomic uint64_t quotas_serial;
+    _Atomic uint64_t feed_deadline_us;
     _Atomic uint64_t commonest_cluster; /* changed under the table's lock */
     _Atomic uint32_t n_new_stores;
     _Atomic uint64_t in_format_3;       /* our cluster's id, once it is known to be */
@@ -395,6 +396,18 @@ void health_note_feed(struct health *h, unsigned node, uint64_t stamp)
 {
     lock_row(h, node)->info.feed_stamp = stamp;
     unlock(h);
+}
+
+void health_set_feed_deadline(struct health *h, uint64_t deadline_us)
+{
+    h->feed_deadline_us = deadline_us;
+}
+
+bool health_feed_is_overdue(const struct health *h, uint64_t now_us)
+{
+    uint64_t deadline_us = h->feed_deadline_us;
+
+    return deadline_us != 0 && now_us >= deadline_us;
 }
 
 void health_note_departure(struct health *h, unsigned node, uint64_t sent_us, uint64_t stamp)

@@ -120,6 +120,10 @@ void health_sent(struct health *h, unsigned node); /* counts a request */
 /* Notes since when the feed follows the node; 0: no longer. */
 void health_follow(struct health *h, unsigned node, uint64_t since_us);
 void health_note_feed(struct health *h, unsigned node, uint64_t stamp);
+/* Sets by when the feed will have heard from a node again, or lost them all; 0: it follows none. */
+void health_set_feed_deadline(struct health *h, uint64_t deadline_us);
+/* True if that has passed, as after a pause of the process: nothing that is cached is valid. */
+bool health_feed_is_overdue(const struct health *h, uint64_t now_us);
 /* Notes the KNOWN_DEPARTURE in the response to a request that was sent at this time. */
 void health_note_departure(struct health *h, unsigned node, uint64_t sent_us, uint64_t stamp);
 /*
