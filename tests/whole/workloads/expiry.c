@@ -11,7 +11,6 @@ struct expiring {
         unsigned ttl_s;
         uint64_t put_us;  /* when the latest acknowledged PUT began; 0: there is none */
         bool is_in_doubt; /* a PUT may yet take effect, with an expiry time that has passed */
-        bool may_be_late; /* most clocks were ahead during a PUT, and the key keeps their time */
     } keys[N_KEYS];
 };
 
@@ -45,9 +44,8 @@ static void put(struct expiring *e, unsigned i, struct program *p)
     e->keys[i].is_in_doubt = true;
     if (succeeded(p, request(p, "PUT", name_of(e, i), key_of("?ttl=%u", e->keys[i].ttl_s).text))) {
         e->keys[i].put_us = begun_us;
-        e->keys[i].is_in_doubt = e->keys[i].may_be_late = false;
+        e->keys[i].is_in_doubt = false;
     }
-    e->keys[i].may_be_late |= episode_touches(&world.clocks_ahead, begun_us);
 }
 
 /* A node that has started since does not know that the clocks have jumped. */
@@ -81,10 +79,9 @@ static void check_at_end(void *model, struct program *p)
     uint64_t until_us = vt_now() + TTL_MAX_S * VT_S + LATENESS_MAX_US;
     struct buf names = {0};
 
-    if (episode_touches(&world.clocks_ahead, 0)) /* a key may then be dated days ahead */
-        return;
-    for (unsigned i = 0; i < N_KEYS; i++) {
-        int err = e->keys[i].may_be_late ? do_remove(p, name_of(e, i).text) : 0;
+    /* Clocks that were ahead may have dated a key for any time, from now to days ahead. */
+    for (unsigned i = 0; episode_touches(&world.clocks_ahead, 0) && i < N_KEYS; i++) {
+        int err = do_remove(p, name_of(e, i).text);
 
         require_success(p, err == -ENOENT ? 0 : err);
     }
