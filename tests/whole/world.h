@@ -63,7 +63,8 @@ struct session {
     enum { SESSION_STARTING, SESSION_MOUNTED, SESSION_STOPPING, SESSION_KILLED } state;
     uint64_t started_us, mounted_us;
     unsigned n_setbacks; /* discards and conflicts that it has logged */
-    unsigned n_failed_writes, n_failed_closes, n_discards_for_room;
+    unsigned n_failed_writes, n_failed_closes;
+    struct buf discards; /* the details of each not_stored event, a line each */
     bool has_lost_tree, has_locked;
     bool has_got_signal;   /* SIGTERM, while its programs still ran */
     struct list unflushed; /* changes, see history.h */

@@ -2,8 +2,10 @@
 #include "tests/whole/checks/errors.h"
 
 #include <errno.h>
+#include <stdio.h>
 #include <string.h>
 
+#include "common/base/text.h"
 #include "tests/whole/checks/history.h"
 #include "tests/whole/checks/verdict.h"
 #include "tests/whole/faults/faults.h"
@@ -22,6 +24,11 @@ static uint64_t timeout_us(void)
 static uint64_t earlier_by(uint64_t us, uint64_t span_us)
 {
     return us > span_us ? us - span_us : 0;
+}
+
+static bool says(struct span details, const char *text)
+{
+    return memmem(details.data, details.len, text, strlen(text)) != NULL;
 }
 
 bool may_have_lacked_quorum(const struct seat *s, uint64_t since_us)
@@ -79,11 +86,25 @@ static bool is_lack_of_room(const struct attempt *a)
            (a->effect == READS && disks_shortages().of_value_us >= a->since_us);
 }
 
-/* A file's next fsync reports discarded data with the error of that time. */
-static bool may_report_lack_of_room(const struct attempt *a)
+/*
+ * A file's next fsync reports discarded data with the error of that time. Files change their names,
+ * but stay in their workload's directory.
+ */
+static bool may_report_discard(const struct attempt *a, int err)
 {
-    return span_has_prefix(span_str(a->what), span_str("fsync ")) &&
-           a->session->n_discards_for_room > 0;
+    char area[16], workload[32], key[64], error[32];
+
+    if (sscanf(a->what, "fsync %15[^/]/%31[^/]", area, workload) != 2)
+        return false;
+    (void)snprintf(key, sizeof(key), "key=%s/%s/", area, workload);
+    (void)snprintf(error, sizeof(error), " error=%s ", strerrorname_np(-err));
+    for (struct span rest = buf_span(&a->session->discards); rest.len > 0;) {
+        struct span line = text_until(&rest, '\n');
+
+        if (says(line, key) && says(line, error))
+            return true;
+    }
+    return false;
 }
 
 /* Nodes free a replaced value early with short leases, on full disks, or at a restart. */
@@ -97,13 +118,15 @@ static bool is_explained(const struct attempt *a, int err)
 {
     const struct session *s = a->session;
 
+    if (may_report_discard(a, err))
+        return true;
     switch (-err) {
     case EHOSTDOWN:
         return is_outage(a) && !must_wait(s);
     case EBUSY:
         return vt_now() - a->since_us >= CONTENTION_TIMEOUTS * timeout_us();
     case ENOSPC:
-        return is_lack_of_room(a) || may_report_lack_of_room(a);
+        return is_lack_of_room(a);
     case EIO:
         return (faults_include(DAMAGES_DATA) && is_outage(a)) ||
                (s != NULL && (s->n_setbacks > 0 || may_have_lost_lease(s->seat, a->since_us)));
@@ -184,11 +207,6 @@ static bool is_one_of(const char *name, const char *names)
     return false;
 }
 
-static bool says(struct span details, const char *text)
-{
-    return memmem(details.data, details.len, text, strlen(text)) != NULL;
-}
-
 /* A discard excuses later errors and losses, so it needs a cause of its own. */
 static bool is_discard_explained(const struct session *s, struct span details)
 {
@@ -221,7 +239,7 @@ void vet_event(const char *name, struct span details)
         s->has_lost_tree = true;
     }
     if (s != NULL && strcmp(name, "not_stored") == 0) {
-        s->n_discards_for_room += says(details, "error=ENOSPC");
+        buf_addf(&s->discards, "%.*s\n", (int)details.len, (const char *)details.data);
         REQUIRE(DURABLE, is_discard_explained(s, details),
                 "%s discards data, which no fault explains: %.*s", s->seat->machine->name,
                 (int)details.len, (const char *)details.data);
