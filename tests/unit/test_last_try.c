@@ -153,6 +153,35 @@ static void a_silent_node_does_not_keep_a_read_from_retrying(void **state)
     assert_second_is_asked_again(f, ANS_STATE);
 }
 
+/* The nodes answer probes, and other transfers make progress, but the operation gets nothing. */
+static void assert_four_timeouts_on_a_full_link(struct fixture *f)
+{
+    while (f->err == 0) {
+        assert_true(f->h.now_us <= HAND_START_US + 4000ULL * TIMEOUT_MS);
+        for (unsigned node = 0; node < 3; node++) {
+            health_answered(f->h.health, node, f->h.now_us, 1000, false, 1, 5);
+            health_note_progress(f->h.health, node, f->h.now_us);
+        }
+        hand_run_until(&f->h, f->h.now_us + 100000);
+    }
+    assert_int_equal(f->err, -EHOSTDOWN);
+    assert_int_equal(f->h.now_us, HAND_START_US + 4000ULL * TIMEOUT_MS);
+}
+
+static void a_write_behind_other_transfers_gets_more_time(void **state)
+{
+    start_write(*state);
+    assert_four_timeouts_on_a_full_link(*state);
+}
+
+static void a_read_behind_other_transfers_gets_more_time(void **state)
+{
+    struct fixture *f = *state;
+
+    assert_non_null(client_read(f->h.client, &(struct read_args){.key = KEY}, on_read, f));
+    assert_four_timeouts_on_a_full_link(f);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -163,6 +192,8 @@ int main(void)
         TEST(a_try_that_had_enough_time_reports_the_silent_nodes),
         TEST(a_silent_node_does_not_keep_a_write_from_retrying),
         TEST(a_silent_node_does_not_keep_a_read_from_retrying),
+        TEST(a_write_behind_other_transfers_gets_more_time),
+        TEST(a_read_behind_other_transfers_gets_more_time),
     };
 
     return cmocka_run_group_tests_name("last_try", tests, NULL, NULL);

@@ -146,6 +146,8 @@ static void read_end(struct op *op, int err)
 {
     struct read_op *rd = container_of(op, struct read_op, op);
 
+    if (err == -ETIMEDOUT && op_renew_if_crowded_out(op))
+        return;
     if (op->round != NULL && rd->res.why.msg[0] == '\0')
         round_explain(op->round, &rd->res.why);
     if (err == -ETIMEDOUT)
@@ -168,13 +170,16 @@ static bool may_stay_unsettled(const struct read_op *rd)
            rd->res.rec.rec.size > 0;
 }
 
-/* Ends the read with err, unless full disks caused it and another try may succeed. */
+/* Ends the read with err, unless another try may succeed: on full disks, or with more time. */
 static void read_fail(struct read_op *rd, int err)
 {
     unsigned n_tries = NO_ROOM_TRIES + (rd->resort != RESORT_TO_NOTHING ? RESERVE_TRIES : 0);
     bool lacks_room = err == -ENOSPC && ballot_is_none(rd->pin);
 
-    if (lacks_room && rd->n_no_room < n_tries) {
+    if (err == -EHOSTDOWN && rd->n_cut_short < rd->op.n_renewals) {
+        rd->n_cut_short++;
+        read_retry(rd);
+    } else if (lacks_room && rd->n_no_room < n_tries) {
         if (++rd->n_no_room > NO_ROOM_TRIES)
             rd->op.reserve = RESERVE_FOR_ACCESS;
         read_try(rd);
@@ -203,6 +208,7 @@ void read_retry(struct read_op *rd)
     if (rd->op.round != NULL) {
         err = round_verdict(rd->op.round);
         round_explain(rd->op.round, &rd->res.why);
+        rd->op.met_error = round_has_error(rd->op.round);
         asking = rd->op.round->on_answer == on_read_answer;
         damaged = asking && round_found_damage(rd->op.round);
         if (err == -EHOSTDOWN && asking && rd->peek)
@@ -254,7 +260,7 @@ static void on_fetched(void *arg, struct read_result *got)
         if (err == -ESTALE) /* replaced meanwhile: the newer version is as good an answer */
             read_retry(rd);
         else
-            read_finish(rd, err);
+            read_fail(rd, err);
         return;
     }
     value_fini(&rd->res.value);

@@ -31,7 +31,6 @@
 
 #define SENT_PAUSE_US 200u
 #define GONE_PAUSE_US 10000u
-#define RENEWALS_MAX 3u /* of the timeout, on a full link */
 #define LARGE_PAUSE 4u /* the pause is at most this many times as long as the try took */
 
 static const unsigned transitions[] = {
@@ -130,23 +129,6 @@ void write_finish_unknown(struct write_op *w)
     write_finish(w, 0);
 }
 
-/*
- * True if the write may only have queued behind other transfers of this process: its messages show
- * no progress of their own while they share a full link. A quorum is up, and has refused nothing.
- */
-static bool was_crowded_out(const struct write_op *w)
-{
-    const struct op *op = &w->op;
-    const struct health *health = op->c->opts.health;
-    uint64_t now = transport_now_us(op->c->opts.transport), moved_us = 0;
-
-    for (unsigned i = 0; i < op->layout->n_nodes; i++)
-        moved_us = max_u64(moved_us, health_get(health, i).moved_us);
-    return moved_us != 0 && moved_us + op->timeout_us / 2 > now && !op->firm_deadline &&
-           !w->setbacks.met_fence && !w->setbacks.met_error &&
-           client_quorum_is_fit(op->c, buf_span(&op->key));
-}
-
 static void write_end(struct op *op, int err)
 {
     struct write_op *w = container_of(op, struct write_op, op);
@@ -155,11 +137,8 @@ static void write_end(struct op *op, int err)
         write_finish(w, 0);
         return;
     }
-    if (err == -ETIMEDOUT && was_crowded_out(w) && w->setbacks.n_renewals++ < RENEWALS_MAX) {
-        op_renew(op);
-        op_wake_at(op, op->wake_us);
+    if (err == -ETIMEDOUT && !w->setbacks.met_fence && op_renew_if_crowded_out(op))
         return;
-    }
     if (op->round != NULL && (w->phase != WRITE_QUEUED || w->res.why.msg[0] == '\0'))
         round_explain(op->round, &w->res.why);
     if (err == -ETIMEDOUT && op->firm_deadline && client_quorum_is_fit(op->c, buf_span(&op->key)))
@@ -208,15 +187,6 @@ static bool are_gone(const struct round *r)
     return !tally_suffices(&r->tally, ~VOTES(VOTE_FAILED));
 }
 
-/* True if a replica has responded with another error than that the request came too late. */
-static bool has_error(const struct round *r)
-{
-    for (const struct leg *leg = r->legs; leg < r->legs + r->n; leg++)
-        if (leg->err == -ENOSPC || (leg->ans.kind == ANS_ERROR && leg->err != -ETIMEDOUT))
-            return true;
-    return false;
-}
-
 /* True if a replica refused the PREPARE for another write's grace period, not for its ballot. */
 static bool met_grace(const struct write_op *w, const struct round *r)
 {
@@ -243,7 +213,7 @@ void write_retry(struct write_op *w)
         round_explain(op->round, &w->res.why);
         err = round_verdict(op->round);
         gone = are_gone(op->round);
-        w->setbacks.met_error = has_error(op->round);
+        op->met_error = round_has_error(op->round);
         damaged = w->phase == WRITE_PREPARING && round_found_damage(op->round);
         yields = w->phase == WRITE_PREPARING && met_grace(w, op->round);
     }

@@ -82,8 +82,6 @@ struct write_setbacks {
     uint64_t wasted_us;  /* by attempts that lost after their PREPARE ... */
     uint64_t longest_us; /* ... and by the longest of them */
     unsigned n_credited; /* attempts whose transfers have extended the timeout */
-    unsigned n_renewals; /* of the timeout, for the transfers of others */
-    bool met_error; /* the last attempt has failed for more than lateness or other writers */
     enum damage_policy damage;
     bool met_fence;   /* it was overdue; further PREPAREs would hinder the tree's next holder */
     bool must_stage;  /* an ACCEPT with blocks has missed its deadline */

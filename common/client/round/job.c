@@ -11,10 +11,18 @@ static void job_wake(struct op *op)
     job->type->step(job);
 }
 
+static bool awaits_nodes(const struct job *job)
+{
+    return job->child != NULL || job->op.round != NULL ||
+           (job->window != NULL && job->window->n > 0);
+}
+
 static void job_end(struct op *op, int err)
 {
     struct job *job = container_of(op, struct job, op);
 
+    if (err == -ETIMEDOUT && awaits_nodes(job) && op_renew_if_crowded_out(op))
+        return;
     job->ending = true;
     if (job->child != NULL)
         op_end_now(job->child);

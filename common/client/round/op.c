@@ -17,6 +17,7 @@
 /* In a large cluster a node may not be asked for longer than this, which is no silence. */
 #define UNHEARD_MAX_US 2000000u
 #define CHECK_EVERY_US 250000u
+#define RENEWALS_MAX 3u /* of the timeout, on a full link */
 
 const struct client_opts *client_options(const struct client *c)
 {
@@ -345,6 +346,27 @@ void op_renew(struct op *op)
         op->credited_us = now;
         extend(op, deadline_us - op->deadline_us);
     }
+}
+
+/* Messages show no progress of their own while they share a full link. */
+static bool was_crowded_out(const struct op *op)
+{
+    uint64_t now = transport_now_us(op->c->opts.transport), moved_us = 0;
+
+    for (unsigned i = 0; i < op->layout->n_nodes; i++)
+        moved_us = max_u64(moved_us, health_get(op->c->opts.health, i).moved_us);
+    return moved_us != 0 && moved_us + op->timeout_us / 2 > now && !op->met_error &&
+           client_quorum_is_fit(op->c, buf_span(&op->key));
+}
+
+bool op_renew_if_crowded_out(struct op *op)
+{
+    if (op->firm_deadline || op->n_renewals == RENEWALS_MAX || !was_crowded_out(op))
+        return false;
+    op->n_renewals++;
+    op_renew(op);
+    op_rearm(op);
+    return true;
 }
 
 void op_progress(struct op *op, uint64_t size)

@@ -99,6 +99,8 @@ struct op {
     enum op_scope scope;
     struct op *parent;  /* the op that waits for this one, and shares its progress; or NULL */
     bool firm_deadline; /* no progress extends it */
+    bool met_error;     /* round_has_error() of its last failed try */
+    unsigned n_renewals; /* by op_renew_if_crowded_out() */
     bool exempt;        /* as in write_args; its child jobs are too */
     enum reserve_claim reserve; /* holds for its descendants too */
     uint64_t n_sent;    /* bytes of values and blocks, including those of its descendants */
@@ -145,6 +147,11 @@ void op_add_bytes(struct op *op, uint64_t size);
 void op_progress(struct op *op, uint64_t size);
 /* Restarts the timeouts of the op and its ancestors, after a step that will not be repeated. */
 void op_renew(struct op *op);
+/*
+ * At the deadline of an op: renews it and returns true if its messages may only have
+ * queued behind other transfers of this process. That happens a few times at most.
+ */
+bool op_renew_if_crowded_out(struct op *op);
 /*
  * Does not count a period of progress against the op and its ancestors. Unlike op_renew(), it keeps
  * counting the pauses between tries, so a transfer that is always refused ends. NULL is allowed.
@@ -326,6 +333,8 @@ bool round_found_damage(const struct round *r);
  * others have yet to answer. These are worth waiting for: if they agree, that is the verdict.
  */
 bool round_verdict_awaited(const struct round *r);
+/* True if a replica has responded with another error than that the request came too late. */
+bool round_has_error(const struct round *r);
 /* True if it waits only for nodes that are down, while one that has failed in it may serve now. */
 bool round_is_stalled(const struct round *r);
 

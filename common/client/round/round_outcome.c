@@ -198,6 +198,14 @@ void round_explain(const struct round *r, struct err *why)
     buf_fini(&of_leg);
 }
 
+bool round_has_error(const struct round *r)
+{
+    for (const struct leg *leg = r->legs; leg < r->legs + r->n; leg++)
+        if (leg->err == -ENOSPC || (leg->ans.kind == ANS_ERROR && leg->err != -ETIMEDOUT))
+            return true;
+    return false;
+}
+
 static bool leg_damaged(const struct leg *leg)
 {
     return leg->ended && is_damage(leg->err);
