@@ -213,6 +213,8 @@ bool write_queues_after_loss(struct write_op *w);
 bool write_defers_to_queue(struct write_op *w, const struct leg *leg);
 /* Call when earlier attempts were found not to be applied. True: this one was given up, too. */
 bool write_yields_to_urgent(struct write_op *w);
+/* Returns for how long other writers may hold the write up, before it fails with -EUSERS. */
+uint64_t write_contention_limit_us(const struct write_op *w);
 /* Call before a long upload that any other write would waste. True: it gets a turn first. */
 bool write_queues_to_upload(struct write_op *w);
 /* Call before waiting for anything else than the key's replicas. */

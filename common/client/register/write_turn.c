@@ -56,6 +56,11 @@ static uint64_t patience_us(const struct write_op *w)
     return min_u64(w->op.deadline_us - w->queue.progress_us, w->op.timeout_us) / 2;
 }
 
+uint64_t write_contention_limit_us(const struct write_op *w)
+{
+    return max_u64(WAIT_TIMEOUTS * w->op.timeout_us, w->op.limit_us);
+}
+
 /* Takes the wait until then off the timeout. False: it has waited too long, and has ended. */
 static bool note_progress(struct write_op *w, struct turn_progress p)
 {
@@ -68,7 +73,7 @@ static bool note_progress(struct write_op *w, struct turn_progress p)
     q->waited_us += p.is_transfer ? 0 : p.at_us - q->progress_us;
     q->progress_us = p.at_us;
     turns_note_progress(&w->op.c->registers->turns, &w->turn, p);
-    if (q->waited_us < max_u64(WAIT_TIMEOUTS * w->op.timeout_us, w->op.limit_us))
+    if (q->waited_us < write_contention_limit_us(w))
         return true;
     write_finish(w, err_set(&w->res.why, -EUSERS,
                             "too many writers: waited %u s for a turn at the key",

@@ -15,7 +15,7 @@
 
 /* Building again and again under contention is no progress: later builds get no extra time. */
 #define BUILDS_WITH_EXTRA_TIME 3u
-#define BUILDS_IN_TURN_MAX 12u /* only writers that do not queue can waste those */
+#define BUILDS_IN_TURN_MAX 12u /* a failing arbiter, or writers that do not queue, waste those */
 #define LOST_TRIES_MAX 3u
 
 static void new_value_discard(struct new_value *v)
@@ -167,6 +167,15 @@ static int plan_new_value(struct write_op *w)
     return 0;
 }
 
+static bool has_built_too_often(const struct write_op *w)
+{
+    uint64_t age_us = transport_now_us(w->op.c->opts.transport) - w->op.began_us;
+
+    if (w->queue.state != QUEUE_HOLDING && !w->queue.is_slow)
+        return w->n_builds > BUILDS_WITH_EXTRA_TIME;
+    return w->n_builds > BUILDS_IN_TURN_MAX && age_us >= write_contention_limit_us(w);
+}
+
 /* Builds w->next: at once if that is cheap, or else by w->sub. */
 static int build_new_value(struct write_op *w)
 {
@@ -181,9 +190,8 @@ static int build_new_value(struct write_op *w)
         record_sums(&v->sums, value_span(v->flat));
         return v->sums.err;
     }
-    w->op.firm_deadline =
-        ++w->n_builds >
-        (w->queue.state == QUEUE_HOLDING ? BUILDS_IN_TURN_MAX : BUILDS_WITH_EXTRA_TIME);
+    w->n_builds++;
+    w->op.firm_deadline = has_built_too_often(w);
     if (l->size <= INLINE_VALUE_MAX)
         w->sub = flatten(&w->op, &flat, on_built, w);
     else if (v->format1)
