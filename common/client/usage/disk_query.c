@@ -42,7 +42,9 @@ static void disk_job_step(struct job *job)
             return;
         }
     }
-    if (disks_room_for(client_health(c), d->q->key) >= d->q->needed) {
+    /* Nodes that are down may have room by now, so the write itself reports an outage. */
+    if (disks_room_for(client_health(c), d->q->key) >= d->q->needed ||
+        !client_quorum_is_fit(c, d->q->key)) {
         job_finish(job, 0);
     } else if (d->pass == PASS_REFRESH) {
         d->pass = PASS_RECLAIM;

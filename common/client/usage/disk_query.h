@@ -16,7 +16,7 @@ struct disk_query {
 bool disk_query_is_needless(const struct health *h, const struct disk_query *q);
 /*
  * Ends with -ENOSPC if a majority lacks the room, even after collecting its garbage. Skips nodes
- * that are down or fail. Borrows q until done(). NULL: out of memory.
+ * that are down or fail, and succeeds without a quorum. Borrows q until done(). NULL: no memory.
  */
 struct op *client_query_disks(struct client *c, const struct disk_query *q, op_done_fn *done,
                               void *arg);

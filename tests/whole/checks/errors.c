@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "common/base/minmax.h"
 #include "common/base/text.h"
 #include "tests/whole/checks/history.h"
 #include "tests/whole/checks/verdict.h"
@@ -75,9 +76,27 @@ static bool must_wait(const struct session *s)
     return s != NULL && s->seat->mode == MODE_HARD && s->state == SESSION_MOUNTED;
 }
 
+static uint64_t back_to_start_of(const struct episode *e, uint64_t us)
+{
+    return episode_touches(e, us) ? min_u64(e->begun_us, us) : us;
+}
+
+/* In an outage, a mount admits writes by the room that the nodes reported last. */
+static uint64_t room_known_us(const struct attempt *a)
+{
+    uint64_t us = a->since_us;
+
+    if (a->session == NULL || a->effect != STORES || !is_outage(a))
+        return us;
+    us = back_to_start_of(&world.outage, back_to_start_of(&a->session->seat->cut_off, us));
+    for (const struct node *n = world.nodes; n < world.nodes + NODES_MAX; n++)
+        us = back_to_start_of(&n->impaired, us);
+    return us;
+}
+
 static bool is_lack_of_room(const struct attempt *a)
 {
-    if (!episode_touches(&world.full, a->since_us))
+    if (!episode_touches(&world.full, room_known_us(a)))
         return false;
     /* Write-behind fails its deletions and barriers too, and all changes depend on earlier ones. */
     if (a->effect == STORES || (a->session != NULL && mode_is_write_behind(a->session->seat->mode)))
