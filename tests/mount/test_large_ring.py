@@ -184,6 +184,17 @@ def special_cases(t):
         soon((c.mount().path / key).exists, True)
 
 
+def linked_snapshot(t, c, mount):
+    with t.claim("a snapshot has a large file under links that share no replica with its data"):
+        data, top = os.urandom(200_000), mount.path / "linked"
+        top.mkdir()
+        (top / "file").write_bytes(data)
+        for name in NAMES[:10]:
+            os.link(top / "file", top / name)
+        kvctl(c, "snapshot", "create", "linked")
+        eq([name for name in NAMES[:10] if c.http("GET", f"/kv/linked/{name}?snapshot=linked").body != data], [])
+
+
 with Claims() as t:
     need_fuse()
     with Cluster(12, PORT, store="memory", config=MIXED) as c:
@@ -193,6 +204,7 @@ with Claims() as t:
             wait_feed(mount.path, 12)
         costs(t, c, *mounts)
         parents(t, c, mounts[1])
+        linked_snapshot(t, c, mounts[0])
         two_dead(t, c, *mounts)
     turning_on(t)
     special_cases(t)

@@ -124,8 +124,10 @@ static int attach_value(struct copy *cp, struct round *r)
     struct buf donors = {0};
     int err;
 
-    if (cp->tree.pinned == NULL)
+    if (!record_is_tree(&cp->rec))
         return delivery_attach_record(r, &cp->rec, cp->flat);
+    if (record_is_tree(&cp->row->rec.rec)) /* a linked file's home may have other replicas */
+        donors_add(&donors, buf_span(&cp->row->key));
     donors_add(&donors, buf_span(&r->key));
     err = donors.err < 0 ? donors.err
                          : delivery_attach(r, &cp->tree.unsent, cp->rec.root, buf_span(&donors));
