@@ -223,10 +223,19 @@ static int catch_up_locked(struct caller *who, struct file *f, const struct base
     return failure_is_temporary(retry->err) ? retry->err : advance_locked(f, next, how, true);
 }
 
+/* True if the file has been flushed and closed, so that no base keeps it from going back. */
+static bool was_overtaken_locked(const struct file *f, const struct found *found)
+{
+    struct found now = inode_attrs(f->fs->inodes, f->entry.inode);
+
+    return !file_in_use_locked(f) && found_is_newer(&now, found);
+}
+
 int base_refresh_locked(struct caller *who, struct file *f, enum reach reach, struct read_args args,
                         enum advance how)
 {
     uint64_t prefetch_max = CHUNK_SIZE;
+    bool awaits_own_writes = f->n_batches > 0;
     struct retry retry = {0};
     int err = LOOK_AGAIN;
 
@@ -247,10 +256,14 @@ int base_refresh_locked(struct caller *who, struct file *f, enum reach reach, st
         /* What was read may be the effect of this mount's own commit, or be moving just now. */
         if (err == 0 && (f->state == FILE_HELD || found_is_newer(&next.found, &f->base.found)))
             err = file_wait_idle_locked(who, f);
-        if (err == 0 && n_holds != f->n_holds)
+        if (err == 0 && n_holds != f->n_holds) {
             err = LOOK_AGAIN;
-        else if (err == 0) /* an open with O_TRUNC, which prepares, shows no version */
+        } else if (err == 0 && awaits_own_writes && was_overtaken_locked(f, &next.found)) {
+            awaits_own_writes = false;
+            err = LOOK_AGAIN;
+        } else if (err == 0) { /* an open with O_TRUNC, which prepares, shows no version */
             err = catch_up_locked(who, f, &next, &rec.rec, how, args.prepare ? NULL : &retry);
+        }
         record_copy_fini(&rec);
         pinned_unref(next.pinned);
     }

@@ -1187,6 +1187,36 @@ static void a_rmdir_that_cannot_look_again_leaves_the_directory(void **state)
     fail();
 }
 
+struct closer {
+    struct mounted *mount;
+    struct handle *handle;
+};
+
+static void close_meanwhile(void *arg)
+{
+    struct closer *c = arg;
+
+    assert_int_equal(fs_release(c->mount->fs, &c->mount->user, c->handle), 0);
+    c->handle = NULL;
+}
+
+static void an_open_sees_a_write_that_is_flushed_and_closed_during_its_read(void **state)
+{
+    struct world *w = *state;
+    struct closer writer = {.mount = &w->a};
+    struct handle *reader;
+    uint64_t id;
+
+    mounted_put(&w->a, "f", "old");
+    writer.handle = mounted_open(&w->a, "f", O_WRONLY, &id);
+    mounted_write(&w->a, writer.handle, 0, "new");
+    testbed_after_read(w->bed, close_meanwhile, &writer);
+    assert_int_equal(fs_open(w->a.fs, &w->a.root, id, O_RDONLY, &reader), 0);
+    assert_null(writer.handle);
+    assert_reads(&w->a, reader, "new");
+    mounted_close(&w->a, reader);
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, mounts_setup, mounts_teardown)
 #define ON_ONE_NODE(name)                                                                          \
     cmocka_unit_test_setup_teardown(name, mounts_setup_one_node, mounts_teardown)
@@ -1195,6 +1225,7 @@ static void a_rmdir_that_cannot_look_again_leaves_the_directory(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
+        TEST(an_open_sees_a_write_that_is_flushed_and_closed_during_its_read),
         TEST(a_truncate_by_path_cuts_what_is_stored_also_where_an_older_one_is_open),
         TEST(a_truncate_by_path_ends_though_others_store_before_each_of_its_calls),
         TEST(the_kernel_learns_the_size_of_what_others_stored_after_a_truncating_open),
