@@ -92,6 +92,32 @@ static void writes_follow_a_file_whose_first_name_another_mount_removes(void **s
     assert_int_equal(testbed_n_live(w->bed), 0);
 }
 
+static void move_home_once_the_responses_are_lost(void *arg)
+{
+    struct world *w = arg;
+
+    if (testbed_heal(w->bed))
+        assert_int_equal(fs_unlink(w->b.fs, &w->b.root, ROOT, "g"), 0);
+}
+
+static void a_retried_unlink_leaves_the_file_although_its_home_has_moved(void **state)
+{
+    struct world *w = *state;
+    uint64_t id;
+
+    put_linked(w);
+    id = look(&w->a, "f").id;
+    for (unsigned n = 0; testbed_get(w->bed, "g", NULL); n++) {
+        assert_true(n < SWEEP_MAX);
+        assert_int_equal(link_to(&w->a, id, "h"), 0);
+        testbed_fail(w->bed, (struct fault){.err = -EHOSTDOWN, .is_applied = true});
+        testbed_before_round(w->bed, n, move_home_once_the_responses_are_lost, w);
+        assert_int_equal(fs_unlink(w->a.fs, &w->a.root, ROOT, "h"), 0);
+    }
+    assert_int_equal(link_to(&w->a, id, "h"), 0);
+    assert_int_equal(look(&w->b, "h").st.st_nlink, 2);
+}
+
 static void a_rename_over_one_name_leaves_the_file_to_the_other(void **state)
 {
     struct world *w = *state;
@@ -256,6 +282,7 @@ int main(void)
         TEST(both_names_are_one_file_on_another_mount),
         TEST(a_link_stores_the_unflushed_writes_first),
         TEST(writes_follow_a_file_whose_first_name_another_mount_removes),
+        TEST(a_retried_unlink_leaves_the_file_although_its_home_has_moved),
         TEST(a_rename_over_one_name_leaves_the_file_to_the_other),
         TEST(a_file_that_another_mount_has_replaced_gets_no_link),
         TEST(the_link_count_is_the_number_of_names_after_a_link_fails_anywhere),

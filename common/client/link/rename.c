@@ -17,6 +17,7 @@ struct accepted {
 struct renaming {
     struct naming naming;
     const struct rename_args *args;
+    uint32_t n_links_left; /* to the target's file, by its claimed home */
     struct transaction txn;
     /* The aliases at the two names, and what they become. Id 0: there is none. */
     struct alias from, to;
@@ -116,6 +117,7 @@ static int publish(void *ctx, const struct write_result *sources, const struct r
         return LINKS_CHANGED;
     if (r->to.id != 0) {
         target = &sources[r->txn.n_sources - 1].rec.rec;
+        r->n_links_left = record_n_links(target) - (r->to_moved.id == 0);
         out->forward.file = record_file_id(target);
         out->forward.key = r->to_moved.id != 0 ? r->args->from : r->to.home;
     }
@@ -222,12 +224,13 @@ static int plan(struct naming *n)
 static enum naming_phase report(struct naming *n, struct write_result *sources)
 {
     const struct renaming *r = (const struct renaming *)n;
+    const struct record *home = &sources[r->txn.n_sources - 1].rec.rec;
 
-    if (r->to.id != 0)
-        n->res.n_links_left = record_n_links(&sources[r->txn.n_sources - 1].rec.rec);
+    if (r->to.id != 0) /* the home may have moved since */
+        n->res.n_links_left = record_is_home(home) ? record_n_links(home) : r->n_links_left;
     if (r->from.id != 0)
         naming_report_home(n, r->from.home, &sources[1]);
-    if (r->to_moved.id == 0 || n->res.n_links_left != 1)
+    if (r->to_moved.id == 0 || record_n_links(home) != 1)
         return NAMING_DONE;
     home_plan_return(&n->move, r->args->from, &r->to_moved, n->timeout_ms);
     n->txn = &n->move.txn;

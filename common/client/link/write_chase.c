@@ -53,6 +53,7 @@ struct chase {
     struct buf next_home; /* for CHASE_GO_HOME */
     struct dangling link; /* the name's alias, if it is one; otherwise only the group */
     struct buf ids;
+    uint32_t n_links_left; /* by the latest draft of a deletion */
     struct home_move eviction;
     struct ballot evicted; /* the version that it gave the file */
     struct write_result res;
@@ -91,6 +92,7 @@ static int go_home(struct chase *ch, const struct record *alias)
 static int draft_unlink(struct chase *ch, const struct record *cur, struct draft *next)
 {
     ch->detour = CHASE_REMOVE;
+    ch->n_links_left = record_n_links(cur) - 1;
     ch->link.deleted_ns = link_now_ns(ch->job.op.c);
     value_fini(&next->value);
     buf_clear(next->notes);
@@ -164,7 +166,8 @@ static void on_written(void *arg, struct write_result *res)
                         !record_has_link(rec, ch->link.alias.group, ch->link.alias.id);
 
         TRANSITION(transitions, ch->phase, unlinked ? CHASE_REMOVE : CHASE_DONE);
-        res->n_links_left = unlinked ? record_n_links(rec) : 0;
+        if (res->err == 0 && ch->detour == CHASE_REMOVE) /* the home may have moved since */
+            res->n_links_left = record_is_home(rec) ? record_n_links(rec) : ch->n_links_left;
         keep_result(ch, res);
     }
     job_resume(ch, 0, NULL);
