@@ -129,6 +129,20 @@ void write_finish_unknown(struct write_op *w)
     write_finish(w, 0);
 }
 
+/* At the deadline: true if the write goes on, because it has met no outage. */
+static bool renew_timeout(struct write_op *w)
+{
+    struct op *op = &w->op;
+
+    if (!write_is_contended(w))
+        return !w->setbacks.met_fence && op_renew_if_crowded_out(op);
+    if (transport_now_us(op->c->opts.transport) >= op->began_us + write_contention_limit_us(w))
+        op->firm_deadline = true;
+    else
+        op_renew(op);
+    return !op->firm_deadline;
+}
+
 static void write_end(struct op *op, int err)
 {
     struct write_op *w = container_of(op, struct write_op, op);
@@ -137,7 +151,7 @@ static void write_end(struct op *op, int err)
         write_finish(w, 0);
         return;
     }
-    if (err == -ETIMEDOUT && !w->setbacks.met_fence && op_renew_if_crowded_out(op))
+    if (err == -ETIMEDOUT && renew_timeout(w))
         return;
     if (op->round != NULL && (w->phase != WRITE_QUEUED || w->res.why.msg[0] == '\0'))
         round_explain(op->round, &w->res.why);

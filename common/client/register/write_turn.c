@@ -69,6 +69,7 @@ static bool note_progress(struct write_op *w, struct turn_progress p)
     if (p.at_us <= q->progress_us)
         return true;
     w->op.firm_deadline = false;
+    q->met_slow_holder |= p.is_transfer;
     op_credit(&w->op, q->progress_us, p.at_us);
     q->waited_us += p.is_transfer ? 0 : p.at_us - q->progress_us;
     q->progress_us = p.at_us;
@@ -397,12 +398,25 @@ bool write_queues_after_loss(struct write_op *w)
 
     if (w->op.round != NULL && was_outbid(w->op.round)) {
         q->n_losses++;
+        q->outbid_us = now_of(w);
         q->is_slow |= w->op.credited_us > w->at.began_us + TURN_MIN_US / 2;
+    } else {
+        q->outbid_us = 0;
     }
     if (q->state != QUEUE_BYPASSING)
         return q->state == QUEUE_OUTSIDE && wants_turn(w) && can_queue(w, &arbiter);
     q->state = QUEUE_OUTSIDE;
     return false;
+}
+
+bool write_is_contended(const struct write_op *w)
+{
+    const struct write_queue *q = &w->queue;
+    unsigned arbiter;
+
+    return q->met_slow_holder && q->outbid_us != 0 &&
+           q->outbid_us + w->op.timeout_us / 2 > now_of(w) && !w->op.met_error &&
+           !w->setbacks.met_fence && can_queue(w, &arbiter);
 }
 
 bool write_defers_to_queue(struct write_op *w, const struct leg *leg)
