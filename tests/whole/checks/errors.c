@@ -133,6 +133,13 @@ static bool may_have_freed_blocks(const struct attempt *a)
            episode_touches(&world.outage, a->since_us);
 }
 
+/* A lease that is shorter than clients assume may end while a batch's journal is being sent. */
+static bool may_have_lost_journal(const struct attempt *a)
+{
+    return world.block_lease_s != 0 && a->session != NULL &&
+           mode_is_write_behind(a->session->seat->mode) && is_any_link_slow(a->since_us);
+}
+
 static bool is_explained(const struct attempt *a, int err)
 {
     const struct session *s = a->session;
@@ -147,7 +154,7 @@ static bool is_explained(const struct attempt *a, int err)
     case ENOSPC:
         return is_lack_of_room(a);
     case EIO:
-        return (faults_include(DAMAGES_DATA) && is_outage(a)) ||
+        return (faults_include(DAMAGES_DATA) && is_outage(a)) || may_have_lost_journal(a) ||
                (s != NULL && (s->n_setbacks > 0 || may_have_lost_lease(s->seat, a->since_us)));
     case EROFS:
         return s != NULL && s->has_lost_tree;
