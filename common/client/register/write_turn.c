@@ -216,13 +216,22 @@ static void watch_turn(struct write_op *w)
     t->ops->timer_set(t, &w->queue.watch, now_of(w) + max_u64(pause_us, ASK_PAUSE_US));
 }
 
+/* The small messages of a slow holder may be waiting behind other transfers on its link. */
+static bool has_moved_since_extension(const struct write_op *w)
+{
+    uint64_t since_us = max_u64(w->queue.extended_us, w->at.began_us);
+
+    return w->op.credited_us > since_us ||
+           (w->queue.is_slow && client_transfer_moved_us(w->op.c) > since_us);
+}
+
 static void on_watch(struct timer *timer)
 {
     struct write_op *w = container_of(timer, struct write_op, queue.watch);
 
     if (w->queue.state != QUEUE_HOLDING)
         return;
-    if (w->op.credited_us > max_u64(w->queue.extended_us, w->at.began_us) && transfer_needs_turn(w))
+    if (has_moved_since_extension(w) && transfer_needs_turn(w))
         extend_turn(w);
     watch_turn(w);
 }

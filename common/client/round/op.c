@@ -348,13 +348,21 @@ void op_renew(struct op *op)
     }
 }
 
+uint64_t client_transfer_moved_us(const struct client *c)
+{
+    uint64_t moved_us = 0;
+
+    for (unsigned i = 0; i < client_layout(c)->n_nodes; i++)
+        moved_us = max_u64(moved_us, health_get(c->opts.health, i).moved_us);
+    return moved_us;
+}
+
 /* Messages show no progress of their own while they share a full link. */
 static bool was_crowded_out(const struct op *op)
 {
-    uint64_t now = transport_now_us(op->c->opts.transport), moved_us = 0;
+    uint64_t now = transport_now_us(op->c->opts.transport);
+    uint64_t moved_us = client_transfer_moved_us(op->c);
 
-    for (unsigned i = 0; i < op->layout->n_nodes; i++)
-        moved_us = max_u64(moved_us, health_get(op->c->opts.health, i).moved_us);
     return moved_us != 0 && moved_us + op->timeout_us / 2 > now && !op->met_error &&
            client_quorum_is_fit(op->c, buf_span(&op->key));
 }

@@ -147,6 +147,8 @@ void op_add_bytes(struct op *op, uint64_t size);
 void op_progress(struct op *op, uint64_t size);
 /* Restarts the timeouts of the op and its ancestors, after a step that will not be repeated. */
 void op_renew(struct op *op);
+/* Returns when any transfer of this process last made progress; 0: never. */
+uint64_t client_transfer_moved_us(const struct client *c);
 /*
  * At the deadline of an op: renews it and returns true if its messages may only have
  * queued behind other transfers of this process. That happens a few times at most.
