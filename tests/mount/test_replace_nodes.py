@@ -32,7 +32,8 @@ class Load:
     def step(self, worker, k):
         name, value = f"load/{worker}-{k}", b"%d." % k * (20_000 if k % 8 == 0 else 1)
         if worker == 0:
-            eq(through_gateway("PUT", f"/kv/{name}", value).status, 201)
+            response = through_gateway("PUT", f"/kv/{name}", value)
+            eq(response.status, 201, response.body.decode())
             eq((b.path / name).read_bytes(), value)
             eq(through_gateway("DELETE", f"/kv/{name}").status // 100, 2)
         else:
