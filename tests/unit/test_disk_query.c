@@ -31,8 +31,11 @@ static int query_full_disks(struct hand *h)
     int result = RUNNING;
 
     assert_non_null(client_query_disks(h->client, &query, on_done, &result));
-    for (hand_run(h); result == RUNNING; hand_run(h))
+    hand_run(h);
+    while (hand_n_open(h) > 0) {
         hand_answer(h, h->n_calls - 1, (struct answer){.kind = ANS_HELLO, .disk_total = 100}, 5);
+        hand_run(h);
+    }
     return result;
 }
 
