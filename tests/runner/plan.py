@@ -154,7 +154,8 @@ def rest():
                   FUZZ_RUNS=2000, FUZZ_SECONDS=0, KVFS_SIM_COUNT=4),
         sanitized("tsan", TSAN, (*THREADED, *DRIVER_SLICE)),
         # Beside the sanitized tests, because the builds for those take the spare time of the plain ones.
-        Phase("plain", PLAIN, COMPUTING, (*DEFAULT, *ON_REQUEST), jobs=SANITIZED_JOBS),
+        Phase("plain", PLAIN, COMPUTING, (*DEFAULT, *ON_REQUEST), with_variables(PYTEST_ADDOPTS=WITHOUT_SOAK),
+              jobs=SANITIZED_JOBS),
     ]
 
 
