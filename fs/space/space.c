@@ -94,8 +94,8 @@ static uint64_t promised_bytes(struct space *s)
 {
     uint64_t behind = cluster_cache_status(s->cluster, NULL, NULL).memory_bytes;
 
-    /* A small file takes room in the journal, under its key, and again for compaction. */
-    return s->disk_margin + s->unsent_bytes + 3 * behind;
+    /* A small file takes room in the journal, a node's log and its table, and for compaction. */
+    return s->disk_margin + s->unsent_bytes + 4 * behind;
 }
 
 static bool fits_disks(struct space *s, struct span key, uint64_t n_bytes)

@@ -19,17 +19,33 @@ from ports import free_ports
 BASE = free_ports()
 MIB = 1 << 20
 SMALL = os.urandom(30 << 10)
+SIZES = len(SMALL), 1000, 1
 LONG_PREFIX = "p" * 254 + "/"
 TOKENS_IN_BLOCKS = 200  # with that prefix and long names, the table exceeds 64 KiB
 
 
+def offer(c, key, value, nodes):
+    """Sends a write to these replicas, past the gateway's check for room. Returns their statuses."""
+    ring = int(c.http("GET", "/status").json()["ring"]["fingerprint"], 16)
+    accept = wire.message(ring, "ACCEPT", key.encode(), value=value, ahead_s=15)
+    return [c.http("POST", "/replica", accept, node=i).status for i in nodes]
+
+
 def fill(c):
     """Stores ever smaller values until even the smallest is refused."""
-    for size in len(SMALL), 1000, 1:
+    for size in SIZES:
         with contextlib.closing(connect(c.port(1))) as conn:
             while (status := c.http("PUT", f"/kv/{os.urandom(8).hex()}", SMALL[:size], conn=conn).status) == 201:
                 pass
         eq(status, 507)
+
+
+def top_up(c):
+    """After fill(), the two small disks still take the writes that a client has admitted earlier."""
+    for size in SIZES:
+        while 200 in (statuses := offer(c, os.urandom(8).hex(), SMALL[:size], (1, 2, 3))[:2]):
+            pass
+        eq(statuses, [507, 507])
 
 
 def manage_tokens(c):
@@ -69,10 +85,9 @@ def check_full_disks():
                 assert c.metric(i, "kvfs_store_disk_room_bytes") < node["disk_total"] / 10 < node["disk_free"], node
 
         with t.claim("values that only a minority had room for fail no read or listing"):
-            ring = int(c.http("GET", "/status").json()["ring"]["fingerprint"], 16)
+            top_up(c)
             for k in range(30):  # as writes leave them that meet the moment of filling
-                accept = wire.message(ring, "ACCEPT", b"refused-%d" % k, value=SMALL, ahead_s=15)
-                eq(c.http("POST", "/replica", accept, node=3).status, 200)
+                eq(offer(c, f"refused-{k}", SMALL, [3]), [200])
             soon(lambda: c.replica(3, "refused-0")[0], 200)
             eq([c.http("GET", "/kv/refused-0", node=i).status for i in c.nodes()], [404] * 3)
             eq(c.http("GET", "/kv?prefix=refused", node=3).json()["keys"], [])

@@ -35,6 +35,7 @@
 #include "node/store/disk/store_open.h"
 #include "node/store/redis/store_redis.h"
 #include "node/store/store.h"
+#include "node/store/watch.h"
 #include "tests/lib/stores/exec_self.h"
 #include "tests/lib/stores/redis_server.h"
 #include "tests/lib/stores/stores.h"
@@ -1131,33 +1132,45 @@ static int fill_disk(const char *path, off_t but)
     return (int)n;
 }
 
-/*
- * If the database itself met the full disk, in the background, it takes some seconds to notice that
- * there is room.
- */
-static bool works_soon(struct store *s)
+static int open_at(const char *data, struct store **out)
 {
-    uint64_t end_ms = now_ms() + 30000;
+    struct err err;
+    bool fresh, distrusted;
 
-    for (s->ops->tend(s); s->ops->probe(s) != 0; s->ops->tend(s)) {
-        if (now_ms() > end_ms)
-            return false;
-        (void)poll(NULL, 0, 50);
+    return store_rocksdb_open(data, "node-1", STORE_FSYNC_ALWAYS, out, &fresh, &distrusted, &err);
+}
+
+/*
+ * Does what a node does, at its pace. If the database itself met the full disk, in the background,
+ * it takes some seconds to notice that there is room, or it is stuck and must be reopened.
+ */
+static bool works_soon(const char *data, struct store **s)
+{
+    for (unsigned n_probes = 0; n_probes <= 10; n_probes++) {
+        (*s)->ops->tend(*s);
+        if ((*s)->ops->probe(*s) == 0)
+            return true;
+        if (store_is_stuck(*s)) {
+            close_store(s);
+            if (open_at(data, s) < 0)
+                return false;
+        }
+        (void)poll(NULL, 0, WATCH_PERIOD_US / 1000);
     }
-    return true;
+    return false;
 }
 
 /*
  * Replaces a key's value by none. If the database is out of space, it tries again once the database
  * has noticed the room of the reserve.
  */
-static bool delete_numbered(struct store *s, uint32_t i)
+static bool delete_numbered(const char *data, struct store **s, uint32_t i)
 {
     int ret = -ENOSPC;
 
-    for (unsigned tries = 0; ret == -ENOSPC && tries < 3 && works_soon(s); tries++)
-        ret =
-            s->ops->put(s, span_of(&i, sizeof(i)), span_str("gone"), (struct span){0}, NULL, false);
+    for (unsigned tries = 0; ret == -ENOSPC && tries < 3 && works_soon(data, s); tries++)
+        ret = (*s)->ops->put(*s, span_of(&i, sizeof(i)), span_str("gone"), (struct span){0}, NULL,
+                             false);
     return ret == 0;
 }
 
@@ -1165,12 +1178,12 @@ static bool delete_numbered(struct store *s, uint32_t i)
  * Deletes the first n keys, as a tombstone is a record without a value. Returns how many deletes
  * succeed.
  */
-static uint32_t n_deleted(struct store *s, uint32_t n)
+static uint32_t n_deleted(const char *data, struct store **s, uint32_t n)
 {
     uint32_t deleted = 0;
 
-    for (uint32_t i = 0; i < n; i++)
-        deleted += delete_numbered(s, i);
+    while (deleted < n && delete_numbered(data, s, deleted))
+        deleted++;
     return deleted;
 }
 
@@ -1200,6 +1213,19 @@ static bool takes_only_what_makes_room(struct store *s, const char *old)
            put_record(s, old, 0, 0) == 0 && put_record(s, "never", RECORD_TOMBSTONE, 0) == 0;
 }
 
+/* A small value takes room in the log, later in a table too, and again for compaction. */
+static bool reports_room_after_flush(struct store *s, uint32_t *n)
+{
+    struct store_stats before, after;
+
+    if (s->ops->stats(s, &before) < 0)
+        return false;
+    while (*n < 500 && put_numbered(s, *n) == 0)
+        ++*n;
+    return *n == 500 && s->ops->stats(s, &after) == 0 &&
+           before.disk_room >= after.disk_room + UINT64_C(3) * 500 * 16000;
+}
+
 #define N_GONE 1000u
 
 /*
@@ -1211,8 +1237,6 @@ static int full_disk(const char *dir)
     char filler[100], rest[100], data[100];
     struct store *s = NULL;
     struct store_file *file;
-    struct err err;
-    bool fresh, distrusted;
     uint32_t n = 0;
     int ret = 0;
 
@@ -1222,8 +1246,10 @@ static int full_disk(const char *dir)
     snprintf(filler, sizeof(filler), "%s/filler", dir);
     snprintf(rest, sizeof(rest), "%s/rest", dir);
     snprintf(data, sizeof(data), "%s/data", dir);
-    if (store_rocksdb_open(data, "node-1", STORE_FSYNC_ALWAYS, &s, &fresh, &distrusted, &err) < 0 ||
+    if (open_at(data, &s) < 0 ||
         put_record(s, "old", 0, 0) < 0 || fill_disk(filler, 78 << 20) < 0)
+        return __LINE__;
+    if (!reports_room_after_flush(s, &n))
         return __LINE__;
     while (n < 5000 && (ret = put_numbered(s, n)) == 0)
         n++;
@@ -1232,14 +1258,14 @@ static int full_disk(const char *dir)
     if (s->ops->file_begin(s, 4u << 20, &file) != -ENOSPC)
         return __LINE__;
     /* Other programs take all the rest: only values are refused. */
-    if (fill_disk(rest, 0) < 0 || !works_soon(s) || n_deleted(s, N_GONE) != N_GONE)
+    if (fill_disk(rest, 0) < 0 || !works_soon(data, &s) || n_deleted(data, &s, N_GONE) != N_GONE)
         return __LINE__;
     /* The deletes may have given back some room by now. */
     if (fill_disk(rest, 16 << 20) < 0 || !takes_only_what_makes_room(s, "old"))
         return __LINE__;
     if (fill_disk(rest, 0) < 0 || put_numbered(s, n) != -ENOSPC)
         return __LINE__;
-    if (unlink(rest) < 0 || unlink(filler) < 0 || !works_soon(s) || put_numbered(s, n) < 0)
+    if (unlink(rest) < 0 || unlink(filler) < 0 || !works_soon(data, &s) || put_numbered(s, n) < 0)
         return __LINE__;
     for (uint32_t i = 0; i < N_GONE; i++)
         if (put_numbered(s, i) < 0)
@@ -1250,10 +1276,10 @@ static int full_disk(const char *dir)
     if (fill_disk(filler, 0) < 0)
         return __LINE__;
     /* Opening may fail with an error, since reading the log takes some room. */
-    if (store_rocksdb_open(data, "node-1", STORE_FSYNC_ALWAYS, &s, &fresh, &distrusted, &err) == 0)
+    if (open_at(data, &s) == 0)
         s->ops->close(s);
     if (unlink(filler) < 0 ||
-        store_rocksdb_open(data, "node-1", STORE_FSYNC_ALWAYS, &s, &fresh, &distrusted, &err) < 0)
+        open_at(data, &s) < 0)
         return __LINE__;
     ret = n_lost(s, n + 1) > 0 ? __LINE__ : 0;
     s->ops->close(s);

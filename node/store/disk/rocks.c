@@ -882,6 +882,13 @@ int rocks_rewrite_room(struct rocks *r, uint64_t *out)
     return err;
 }
 
+int rocks_flush_room(struct rocks *r, uint64_t *out)
+{
+    static const char *const memtables = "rocksdb.cur-size-all-mem-tables";
+
+    return sum_properties(r, &memtables, 1, out);
+}
+
 /*
  * Flushes the deletes in memory to a table, which is then picked for compaction.
  *

@@ -144,6 +144,11 @@ void rocks_let_rewrite(struct rocks *r, bool may);
  */
 int rocks_rewrite_room(struct rocks *r, uint64_t *out);
 /*
+ * Sets *out to the bytes that the memtables will take as tables. Their log may outlast the flush,
+ * because all families share it.
+ */
+int rocks_flush_room(struct rocks *r, uint64_t *out);
+/*
  * Starts to reclaim the space of deleted values, which only compaction gives back, and does not
  * wait for it. False: not now, because an earlier table is still being written.
  */

@@ -32,6 +32,7 @@
 
 #include "common/base/limits.h"
 #include "common/base/log.h"
+#include "common/base/minmax.h"
 #include "common/proto/key_class.h"
 #include "common/proto/record.h"
 #include "node/store/data_dir.h"
@@ -647,12 +648,16 @@ static int disk_stats(struct store *base, struct store_stats *out)
     struct disk *s = disk_of(base);
     struct store_stats stats = {0};
     struct statvfs fs;
-    int err;
+    uint64_t unflushed;
+    int err = rocks_flush_room(s->rocks, &unflushed); /* first, or a flush could escape both */
 
+    if (err < 0)
+        return err;
     if (statvfs(s->dir, &fs) < 0)
         return -errno;
     stats.disk_free = (uint64_t)fs.f_bavail * fs.f_frsize;
     stats.disk_room = reserve_admissible(s->reserve, stats.disk_free);
+    stats.disk_room -= min_u64(stats.disk_room, unflushed); /* clients admit data by this figure */
     stats.disk_total = (uint64_t)fs.f_blocks * fs.f_frsize;
     err = rocks_n_keys(s->rocks, ROCKS_META, &stats.n_keys);
     if (err == 0)
