@@ -269,8 +269,6 @@ int fs_barrier(struct fs *fs, struct caller *who, enum barrier_kind kind);
 int fs_sync(struct fs *fs, struct caller *who);
 /* Call before a change is reported as done, so that the next worker knows if it is lost. */
 void fs_acknowledge_changes(struct fs *fs);
-/* Call it before each request, which after a pause of the process may overtake the change feed. */
-void fs_expire_caches(struct fs *fs, const struct caller *who);
 /* For keycache_opts; arg is the struct fs. */
 void file_on_unstored(void *arg, bool has_unstored);
 void file_on_setback(void *arg, const struct setback *s);

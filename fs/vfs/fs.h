@@ -66,6 +66,8 @@ void fs_free(struct fs *fs);
 
 /* Returns the table that the change feed and the kernel are connected to. */
 struct inode_table *fs_inodes(struct fs *fs);
+/* Call it before each request, which after a pause of the process may overtake the change feed. */
+void fs_expire_caches(struct fs *fs, const struct caller *who);
 
 /* The reply to a lookup, or to a call that makes a file. It counts as one lookup, which the kernel
  * gives back with fs_forget(). */
