@@ -136,8 +136,11 @@ static bool may_have_freed_blocks(const struct attempt *a)
 /* A lease that is shorter than clients assume may end while a batch's journal is being sent. */
 static bool may_have_lost_journal(const struct attempt *a)
 {
-    return world.block_lease_s != 0 && a->session != NULL &&
-           mode_is_write_behind(a->session->seat->mode) && is_any_link_slow(a->since_us);
+    const struct seat *s = a->session != NULL ? a->session->seat : NULL;
+
+    return world.block_lease_s != 0 && s != NULL && mode_is_write_behind(s->mode) &&
+           (episode_touches(&s->slow, a->since_us) ||
+            episode_touches(&world.slow_node, a->since_us));
 }
 
 static bool is_explained(const struct attempt *a, int err)
