@@ -2,6 +2,7 @@
 import contextlib
 import errno
 import fcntl
+import functools
 import os
 import pathlib
 import random
@@ -21,6 +22,7 @@ BASE_PORT = free_ports()
 GATEWAY = 9
 LARGE = random.Random(1).randbytes(24 << 20)
 HEAD = 20 << 20  # more than a gateway or a mount holds back
+STEP_PAUSE_S = 0.05  # leaves processor time for the TLS handshakes with the new nodes
 
 
 class Load:
@@ -28,29 +30,28 @@ class Load:
 
     def __init__(self):
         self.n_steps = [0, 0]
+        self.conns = [stack.enter_context(contextlib.closing(c.connect(GATEWAY, CHANGE_LIMIT_S))) for _ in range(2)]
 
     def step(self, worker, k):
         name, value = f"load/{worker}-{k}", b"%d." % k * (20_000 if k % 8 == 0 else 1)
+        ask = functools.partial(c.http, conn=self.conns[worker], token=token)
         if worker == 0:
-            response = through_gateway("PUT", f"/kv/{name}", value)
+            response = ask("PUT", f"/kv/{name}", value)
             eq(response.status, 201, response.body.decode())
             eq((b.path / name).read_bytes(), value)
-            eq(through_gateway("DELETE", f"/kv/{name}").status // 100, 2)
+            eq(ask("DELETE", f"/kv/{name}").status // 100, 2)
         else:
             (a.path / "draft").write_bytes(value)
             (a.path / "draft").rename(a.path / name)
-            eq(through_gateway("GET", f"/kv/{name}").body, value)
-            eq([entry["key"] for entry in through_gateway("GET", "/kv?prefix=load/1-").json()["keys"]], [name])
+            eq(ask("GET", f"/kv/{name}").body, value)
+            eq([entry["key"] for entry in ask("GET", "/kv?prefix=load/1-").json()["keys"]], [name])
             (a.path / name).unlink()
         self.n_steps[worker] += 1
+        time.sleep(STEP_PAUSE_S)
 
     def wait(self):
         before = list(self.n_steps)
         wait_until(lambda: all(n > m + 8 for n, m in zip(self.n_steps, before)), CHANGE_LIMIT_S, "the load goes on")
-
-
-def through_gateway(*request):
-    return c.http(*request, node=GATEWAY, token=token, timeout=CHANGE_LIMIT_S)
 
 
 def is_locked(path):
@@ -148,7 +149,7 @@ with Claims() as t, contextlib.ExitStack() as stack:
         eq(numbers(idle.status()["nodes"]), {4, 5, 6})
         soon(lambda: cost(idle.path, (idle.path / "replaced").stat, 5), 0)
         eq((idle.path / "replaced").stat().st_size, 3)
-        eq(through_gateway("PUT", "/kv/replaced", b"newer").status, 200)
+        eq(c.http("PUT", "/kv/replaced", b"newer", node=GATEWAY, token=token).status, 200)
         soon(lambda: (idle.path / "replaced").stat().st_size, 5)
 
     with t.claim("the new nodes restart from the printed file, and have every key"):
