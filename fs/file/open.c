@@ -52,7 +52,7 @@ static int join_if_created_locked(struct fs *fs, struct caller *who, struct file
     if (err == 0)
         err = key_find_file(fs, who, buf_span(&key), &theirs);
     pthread_mutex_lock(&f->lock);
-    if (err == -ENOENT || error_is_outage(err)) {
+    if (err == -ENOENT) {
         err = 0;
     } else if (err == 0 && f->entry.inode->state == INODE_NEW) {
         err = file_flush_locked(fs, who, f);

@@ -58,6 +58,16 @@ def test_a_hard_call_fails_at_its_limit(cluster, make_mount):
         assert error_of(os.stat, m.path / "f") == errno.EHOSTDOWN
 
 
+def test_a_new_file_does_not_open_in_an_outage_without_what_others_have_appended(cluster, make_mount, stack):
+    m = make_mount(TIMEOUT, "writeback=600")
+    f = stack.enter_context(open(m.path / "f", "ab", buffering=0))
+    f.write(b"ours")
+    assert cluster.http("POST", "/kv/f?append", b"theirs ").status == 201
+    with outage(cluster):
+        assert error_of(open, f"/proc/self/fd/{f.fileno()}") == errno.EHOSTDOWN
+    assert (m.path / "f").read_bytes() == b"theirs ours"
+
+
 def test_only_a_fatal_signal_ends_a_hard_unlock_and_the_lock_outlives_it(cluster, make_mount, stack):
     not_on("container", "the mount cannot see its callers' signals")
     m, n = make_mount("hard", TIMEOUT), make_mount()
