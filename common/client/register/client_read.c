@@ -182,6 +182,7 @@ static void read_fail(struct read_op *rd, int err)
     } else if (lacks_room && rd->n_no_room < n_tries) {
         if (++rd->n_no_room > NO_ROOM_TRIES)
             rd->op.reserve = RESERVE_FOR_ACCESS;
+        op_renew(&rd->op); /* each try queues behind those of all other readers */
         read_try(rd);
     } else if (lacks_room && may_stay_unsettled(rd)) {
         rd->res.lone = true;
