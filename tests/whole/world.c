@@ -157,6 +157,8 @@ static void draw_settings(void)
 
     world.has_tokens = chance(200);
     world.timeout_s = has_short_leases ? 2 : 5;
+    /* A lease must last 15 round trips, and on a full slow link each takes up to a second. */
+    world.lock_lease_s = faults_include(SLOWS_TRANSFERS) ? 15 : 3 * world.timeout_s;
     world.block_lease_s = has_short_leases ? (unsigned)draw_between(2, 8) : 0;
     world.tombstone_age_s =
         world.spares_majority && !faults_include(DELAYS_LONG) && chance(700) ? 12 : 0;

@@ -100,6 +100,7 @@ struct world {
     uint64_t sync_us;
     size_t value_len_max;
     unsigned timeout_s;
+    unsigned lock_lease_s;
     unsigned block_lease_s, tombstone_age_s, scrub_period_s, clock_wait_s; /* 0: the default */
     bool has_tokens, has_small_machines;
 

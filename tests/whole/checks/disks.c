@@ -137,7 +137,7 @@ static const char *check_lock(const struct layout *l, const struct node *n, stru
 
 void await_dead_locks_gone(void)
 {
-    uint64_t until_us = vt_now() + SWEEP_LEASES * 3 * world.timeout_s * VT_S;
+    uint64_t until_us = vt_now() + SWEEP_LEASES * world.lock_lease_s * VT_S;
     struct err why;
 
     for (;; vt_sleep(POLL_US)) {

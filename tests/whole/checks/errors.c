@@ -13,7 +13,6 @@
 #include "tests/whole/machines/disk.h"
 #include "tests/whole/report/tally.h"
 
-#define LEASE_TIMEOUTS 3U       /* the default of lock_lease */
 #define CONTENTION_TIMEOUTS 12U /* after which a writer gets EBUSY */
 #define TIMEOUT_SLACK_US VT_S
 
@@ -39,7 +38,7 @@ bool may_have_lacked_quorum(const struct seat *s, uint64_t since_us)
 
 bool may_have_lost_lease(const struct seat *s, uint64_t since_us)
 {
-    return may_have_lacked_quorum(s, earlier_by(since_us, LEASE_TIMEOUTS * timeout_us()));
+    return may_have_lacked_quorum(s, earlier_by(since_us, world.lock_lease_s * VT_S));
 }
 
 bool were_disks_known_full(uint64_t since_us)

@@ -89,7 +89,8 @@ void faults_draw(void)
 
 void fault_last(void)
 {
-    world_sleep_to_beat(chance(300) ? draw_between(3, 5) * world.timeout_s * VT_S
+    /* The long ones outlast a lock's lease. */
+    world_sleep_to_beat(chance(300) ? draw_between(3, 5) * world.lock_lease_s * VT_S / 3
                                     : draw_scale(20 * VT_MS, 10 * VT_S));
 }
 

@@ -47,8 +47,7 @@ static void add_options(const struct seat *s, struct buf *out)
     int len = (int)strlen(s->subdir) - 1;
 
     buf_addf(out, "timeout=%u%s", world.timeout_s, mode_options[s->mode]);
-    if (world.block_lease_s != 0)
-        buf_addf(out, ",lock_lease=%u", 3 * world.timeout_s);
+    buf_addf(out, ",lock_lease=%u", world.lock_lease_s);
     if (len > 0)
         buf_addf(out, ",subdir=%.*s", len, s->subdir);
     if (len > 0 && world.has_tokens)
