@@ -287,10 +287,12 @@ static void read_fetch(struct read_op *rd, uint64_t offset, uint64_t length,
     op_wake_at(&rd->op, UINT64_MAX); /* no more hedging: the fetch does that */
     rd->after_fetch = then;
     rd->sub = read_begin(rd->op.c, &args, on_fetched, rd);
-    if (rd->sub == NULL)
+    if (rd->sub == NULL) {
         read_finish(rd, -ENOMEM);
-    else
-        rd->sub->parent = &rd->op;
+        return;
+    }
+    rd->sub->parent = &rd->op;
+    container_of(rd->sub, struct read_op, op)->is_fetch = true;
 }
 
 static void on_tree_fetched(void *arg, int err, const struct err *why)
@@ -876,7 +878,7 @@ static void read_wake(struct op *op)
     struct read_op *rd = container_of(op, struct read_op, op);
     struct round *r = op->round;
 
-    if (read_one_wake(rd))
+    if (read_one_wake(rd) || read_superseded_wake(rd))
         return;
     if (r == NULL) {
         read_try(rd);

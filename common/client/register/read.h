@@ -27,6 +27,7 @@ struct read_op {
     uint64_t first_length; /* how much to ask for before the size is known */
     struct ballot pin, at_least;
     uint64_t pin_value, held_value;
+    bool is_fetch; /* of another read, for which a version newer than the pin is as good */
     enum read_from from;
     read_done_fn *done;
     void *arg;
@@ -98,6 +99,8 @@ bool read_finish_seal(struct read_op *rd, const struct round *r);
 /* --- read_pinned.c: a version that is known --------------------------------------------------- */
 
 void read_on_pinned_answer(struct round *r, struct leg *leg);
+/* Handles the op's timer if a fetch's version has been replaced. Returns false otherwise. */
+bool read_superseded_wake(struct read_op *rd);
 
 /* --- read_one.c: one replica's word ----------------------------------------------------------- */
 

@@ -25,6 +25,33 @@ static bool is_pinned_value(const struct read_op *rd, const struct record *rec)
            (rd->pin_value != 0 && record_is_live(rec) && record_value_id(rec) == rd->pin_value);
 }
 
+static bool has_met_newer(const struct read_op *rd, const struct round *r)
+{
+    for (unsigned i = 0; i < r->n_votes; i++)
+        if (tally_of(&r->tally, i) == VOTE_YES &&
+            ballot_cmp(r->legs[i].ans.record.version, rd->pin) > 0)
+            return true;
+    return false;
+}
+
+static bool is_superseded(const struct read_op *rd, const struct round *r)
+{
+    return rd->is_fetch && round_heard_quorum(r) && has_met_newer(rd, r);
+}
+
+bool read_superseded_wake(struct read_op *rd)
+{
+    const struct round *r = rd->op.round;
+
+    if (r == NULL || !is_superseded(rd, r))
+        return false;
+    if (round_is_coming(r))
+        op_wake_at(&rd->op, round_hedge_us(r));
+    else
+        read_finish(rd, -ESTALE);
+    return true;
+}
+
 /*
  * Called when all calls have ended, and none has brought the value. Returns -ESTALE if it is gone,
  * -EBADMSG if all that may still have it have damaged it, or 0: try again.
@@ -34,20 +61,14 @@ static bool is_pinned_value(const struct read_op *rd, const struct record *rec)
 static int pinned_verdict(const struct read_op *rd, const struct round *r)
 {
     unsigned n_others = tally_count(&r->tally, VOTE_YES), n_damaged = 0;
-    bool newer = false;
 
-    for (unsigned i = 0; i < r->n_votes; i++) {
-        const struct leg *leg = &r->legs[i];
-
-        n_damaged += leg->ended && is_damage(leg->err);
-        newer |=
-            tally_of(&r->tally, i) == VOTE_YES && ballot_cmp(leg->ans.record.version, rd->pin) > 0;
-    }
+    for (unsigned i = 0; i < r->n_votes; i++)
+        n_damaged += r->legs[i].ended && is_damage(r->legs[i].err);
     if (round_heard_quorum(r))
         return -ESTALE;
     if (n_damaged + n_others < r->n_votes)
         return 0;
-    return newer ? -ESTALE : -EBADMSG;
+    return has_met_newer(rd, r) ? -ESTALE : -EBADMSG;
 }
 
 void read_on_pinned_answer(struct round *r, struct leg *leg)
@@ -70,7 +91,7 @@ void read_on_pinned_answer(struct round *r, struct leg *leg)
     } else if (next < r->n) {
         read_send(rd, r, next, true);
     } else if (round_pending(r) > 0) {
-        op_wake_at(&rd->op, round_slow_us(r));
+        op_wake_at(&rd->op, is_superseded(rd, r) ? round_hedge_us(r) : round_slow_us(r));
     } else if ((err = pinned_verdict(rd, r)) < 0) {
         round_explain(r, &rd->res.why);
         read_finish(rd, err);
