@@ -4,6 +4,8 @@
 #include <stdlib.h>
 #include <sys/param.h>
 
+#include "common/client/round/placement.h"
+
 static struct file *file_new(struct fs *fs)
 {
     struct file *f = calloc(1, sizeof(*f));
@@ -270,6 +272,18 @@ int file_wait_locked(struct caller *who, struct file *f)
         return -EINTR;
     caller_wait_step(&f->changed, &f->lock);
     return 0;
+}
+
+bool file_has_quorum(const struct file *f)
+{
+    struct cluster *c = f->fs->cluster;
+    struct buf key = {0};
+    bool has =
+        inode_last_key(f->fs->inodes, f->entry.inode, &key) == 0 &&
+        placement_has_quorum(cluster_layout(c), buf_span(&key), cluster_health(c), health_fit);
+
+    buf_fini(&key);
+    return has;
 }
 
 int file_wait_idle_locked(struct caller *who, struct file *f)

@@ -118,6 +118,7 @@ void file_supersede_locked(struct file *f, unsigned first, unsigned index);
 int file_wait_locked(struct caller *who, struct file *f);
 int file_wait_idle_locked(struct caller *who, struct file *f);
 int file_wait_unheld_locked(struct caller *who, struct file *f);
+bool file_has_quorum(const struct file *f); /* by the health table; never blocks */
 
 /* base.c */
 bool base_is_loaded(const struct base *base);

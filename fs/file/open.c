@@ -4,7 +4,6 @@
 #include <unistd.h>
 
 #include "common/base/hash.h"
-#include "common/client/round/placement.h"
 #include "common/proto/attrs/acl.h"
 
 static int refresh_locked(struct fs *fs, struct caller *who, const struct handle *h)
@@ -71,15 +70,8 @@ static int join_if_created_locked(struct fs *fs, struct caller *who, struct file
 int file_retry_flush_locked(struct fs *fs, struct caller *who, struct file *f)
 {
     int err = file_flush_locked(fs, who, f);
-    struct buf key = {0};
 
-    if (err != -EINTR && failure_is_temporary(err) &&
-        inode_last_key(fs->inodes, f->entry.inode, &key) == 0 &&
-        placement_has_quorum(cluster_layout(fs->cluster), buf_span(&key),
-                             cluster_health(fs->cluster), health_fit))
-        err = 0;
-    buf_fini(&key);
-    return err;
+    return err != -EINTR && failure_is_temporary(err) && file_has_quorum(f) ? 0 : err;
 }
 
 static int revalidate_locked(struct fs *fs, struct caller *who, struct handle *h)

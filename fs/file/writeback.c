@@ -415,11 +415,18 @@ int file_flush_oldest_locked(struct fs *fs, struct caller *who, struct file *f, 
     uint64_t serial = n < f->n_batches ? f->batches[n - 1]->serial : f->last_serial;
     uint64_t begun_us = clock_now_us();
     unsigned n_flushes = failure_n_flushes_locked(f);
+    bool awaits_earlier = f->state != FILE_IDLE;
     struct inode *in = f->entry.inode;
     int err = 0;
 
     who->why.msg[0] = 0;
     while (err == 0) {
+        /* An earlier flush may have failed for an outage that was over before this one began. */
+        if (awaits_earlier && (f->state == FILE_IDLE || failure_n_flushes_locked(f) != n_flushes)) {
+            awaits_earlier = false;
+            if (error_is_outage(failure_error_locked(f)) && file_has_quorum(f))
+                n_flushes = failure_n_flushes_locked(f);
+        }
         /* Concurrent flushes share a failure, or they would time out one after another. */
         if (failure_n_flushes_locked(f) != n_flushes && failure_error_locked(f) < 0)
             return failure_report_locked(who, f, serial);
