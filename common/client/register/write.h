@@ -215,7 +215,7 @@ bool write_queues_after_loss(struct write_op *w);
 bool write_defers_to_queue(struct write_op *w, const struct leg *leg);
 /* Call when earlier attempts were found not to be applied. True: this one was given up, too. */
 bool write_yields_to_urgent(struct write_op *w);
-/* True if a quorum serves, and it has just been outbid on a key that slow writers share. */
+/* True if a quorum serves, and the write loses to others because its link or theirs is slow. */
 bool write_is_contended(const struct write_op *w);
 /* Returns for how long other writers may hold the write up, before it fails with -EUSERS. */
 uint64_t write_contention_limit_us(const struct write_op *w);

@@ -421,11 +421,12 @@ bool write_queues_after_loss(struct write_op *w)
 bool write_is_contended(const struct write_op *w)
 {
     const struct write_queue *q = &w->queue;
+    bool has_just_lost = q->outbid_us != 0 && q->outbid_us + w->op.timeout_us / 2 > now_of(w);
     unsigned arbiter;
 
-    return q->met_slow_holder && q->outbid_us != 0 &&
-           q->outbid_us + w->op.timeout_us / 2 > now_of(w) && !w->op.met_error &&
-           !w->setbacks.met_fence && can_queue(w, &arbiter);
+    if (w->op.met_error || w->setbacks.met_fence || !can_queue(w, &arbiter))
+        return false;
+    return (q->met_slow_holder && has_just_lost) || (q->n_losses > 0 && op_is_crowded_out(&w->op));
 }
 
 bool write_defers_to_queue(struct write_op *w, const struct leg *leg)

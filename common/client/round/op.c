@@ -358,7 +358,7 @@ uint64_t client_transfer_moved_us(const struct client *c)
 }
 
 /* Messages show no progress of their own while they share a full link. */
-static bool was_crowded_out(const struct op *op)
+bool op_is_crowded_out(const struct op *op)
 {
     uint64_t now = transport_now_us(op->c->opts.transport);
     uint64_t moved_us = client_transfer_moved_us(op->c);
@@ -369,7 +369,7 @@ static bool was_crowded_out(const struct op *op)
 
 bool op_renew_if_crowded_out(struct op *op)
 {
-    if (op->firm_deadline || op->n_renewals == RENEWALS_MAX || !was_crowded_out(op))
+    if (op->firm_deadline || op->n_renewals == RENEWALS_MAX || !op_is_crowded_out(op))
         return false;
     op->n_renewals++;
     op_renew(op);

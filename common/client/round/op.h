@@ -149,10 +149,9 @@ void op_progress(struct op *op, uint64_t size);
 void op_renew(struct op *op);
 /* Returns when any transfer of this process last made progress; 0: never. */
 uint64_t client_transfer_moved_us(const struct client *c);
-/*
- * At the deadline of an op: renews it and returns true if its messages may only have
- * queued behind other transfers of this process. That happens a few times at most.
- */
+/* True if the op's messages may only have queued behind other transfers of this process. */
+bool op_is_crowded_out(const struct op *op);
+/* At the deadline of such an op: renews it and returns true, a few times at most. */
 bool op_renew_if_crowded_out(struct op *op);
 /*
  * Does not count a period of progress against the op and its ancestors. Unlike op_renew(), it keeps
