@@ -51,6 +51,7 @@ struct file {
     bool fresh; /* created here, and nothing was committed since */
     struct creator creator;
     uint64_t kept_tick; /* until which file_keep() holds a reference; 0: it does not */
+    unsigned n_opening; /* opens under way, which prolong that */
     uint64_t ino_alias; /* see file_st_ino_locked(); 0: none */
 
     struct batch *batches[BATCHES_MAX]; /* oldest first */

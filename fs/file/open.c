@@ -151,7 +151,9 @@ int file_open(struct fs *fs, struct caller *who, struct handle *h)
     if (err < 0)
         return err;
     pthread_mutex_lock(&f->lock);
+    f->n_opening++;
     err = revalidate_locked(fs, who, h);
+    f->n_opening--;
     if (err == 0)
         list_insert(&f->handles, &h->file_link);
     pthread_mutex_unlock(&f->lock);

@@ -318,7 +318,7 @@ static void visit(struct writeback *wb, struct file *f)
     struct inode *in = f->entry.inode;
 
     pthread_mutex_lock(&f->lock);
-    if (wb->now < f->kept_tick)
+    if (wb->now < f->kept_tick || (f->kept_tick != 0 && f->n_opening > 0))
         arm(wb);
     else if (in->state != INODE_UNLINKED)
         unkeep_locked(wb->fs, f);
