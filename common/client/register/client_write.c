@@ -345,6 +345,8 @@ static bool attempt_renew(struct write_op *w)
     w->at = (struct write_attempt){.began_us = transport_now_us(w->op.c->opts.transport),
                                    .cur = lost.cur,
                                    .cur_value = lost.cur_value};
+    w->at.omits_value =
+        write_has_cur_value(w) && w->at.began_us > lost.began_us + w->op.timeout_us / 2;
     return ballot_is_none(lost.ballot);
 }
 

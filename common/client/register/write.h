@@ -59,6 +59,7 @@ struct write_attempt {
     uint64_t prepared_us; /* when the PREPARE of its ballot began */
     unsigned n_asked;     /* of the write's replicas, in the present round */
     bool reserved;        /* the ballot and cur are from a reservation */
+    bool omits_value;     /* its PREPARE does, since the last attempt got it and took long */
     bool has_parents;     /* it has stored those of the key */
 
     struct record_copy cur;  /* the record that it builds on */

@@ -22,8 +22,9 @@ static uint32_t grace_ms(const struct write_op *w)
  */
 static bool keeps_cur_value(const struct write_op *w, const struct record *now)
 {
-    return w->args.want_value && write_has_cur_value(w) && record_is_live(now) &&
-           now->size == w->at.cur_value.len && record_same_value(&w->at.cur.rec, now);
+    return (w->args.want_value || w->at.omits_value) && write_has_cur_value(w) &&
+           record_is_live(now) && now->size == w->at.cur_value.len &&
+           record_same_value(&w->at.cur.rec, now);
 }
 
 /* Called when a majority has promised. */
@@ -60,6 +61,15 @@ static void write_promised(struct write_op *w, struct round *r)
         write_judge(w);
 }
 
+/* On a slow link, one fetch within the turn costs less than a copy from each replica. */
+static bool asks_for_value(const struct write_op *w)
+{
+    if (w->at.omits_value)
+        return false;
+    return w->args.want_value || (w->args.patches && w->queue.extended_us == 0) ||
+           write_is_settling(w);
+}
+
 static void prepare_send(struct write_op *w, struct round *r, unsigned i)
 {
     struct message m = {.kind = MSG_PREPARE, .ballot = w->at.ballot, .grace_ms = grace_ms(w)};
@@ -67,13 +77,11 @@ static void prepare_send(struct write_op *w, struct round *r, unsigned i)
     /*
      * All replicas send a small value, so that the first answer has it. Of a larger one, a single
      * copy is enough. What takes long to transfer is fetched afterwards, by a bulk call and with a
-     * deadline that fits. A settling fetches a value only if a replica turns out to lack it. On a
-     * slow link, one fetch within the turn costs less than a copy from each replica.
+     * deadline that fits. A settling fetches a value only if a replica turns out to lack it.
      */
     if (w->setbacks.damage == DAMAGE_TOLERATED) {
         m.flags = MSG_RECORD_ONLY;
-    } else if (w->args.want_value || (w->args.patches && w->queue.extended_us == 0) ||
-               write_is_settling(w)) {
+    } else if (asks_for_value(w)) {
         m.flags = MSG_WANT_VALUE;
         m.length = i == 0 && w->args.want_value ? CHUNK_SIZE : INLINE_VALUE_MAX;
     }
