@@ -20,6 +20,13 @@ static void on_hello(void *arg, struct ask_result *res)
     job_resume(arg, 0, NULL);
 }
 
+/* A node that used to be slow counts as alive for long, and would hold up each pass and query. */
+static bool is_responsive(const struct health_info *info, uint64_t now_us)
+{
+    return health_alive(info) &&
+           (info->missed_us == 0 || now_us < info->seen_us + HELLO_TIMEOUT_MS * UINT64_C(1000));
+}
+
 static void disk_job_step(struct job *job)
 {
     struct disk_job *d = (struct disk_job *)job;
@@ -37,7 +44,8 @@ static void disk_job_step(struct job *job)
             .flags = is_short && (info.capabilities & CAN_REPORT_ROOM) ? MSG_RECLAIM : 0};
         struct ask_args args = {.node = node, .m = &hello, .timeout_ms = HELLO_TIMEOUT_MS};
 
-        if (health_alive(&info) && (is_short || now_us > info.disk_room_us + d->q->max_age_us)) {
+        if (is_responsive(&info, now_us) &&
+            (is_short || now_us > info.disk_room_us + d->q->max_age_us)) {
             job_await(job, client_ask(c, &args, on_hello, d));
             return;
         }
