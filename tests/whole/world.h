@@ -112,9 +112,10 @@ struct world {
     struct area areas[SEATS_MAX + 1]; /* the first is the shared one */
     struct episode outage;            /* some keys may lack a quorum */
     struct episode full, slow_node, clocks_ahead, clocks_behind;
-    uint64_t node_started_us; /* most recently */
-    unsigned n_faults;        /* running */
-    unsigned n_abandoned;     /* sessions that ended without telling the nodes */
+    uint64_t unnoticed_step_us; /* the sum of the corrections that nodes take for noise */
+    uint64_t node_started_us;   /* most recently */
+    unsigned n_faults;          /* running */
+    unsigned n_abandoned;       /* sessions that ended without telling the nodes */
 };
 
 extern struct world world;

@@ -1,8 +1,10 @@
 /* on_nodes.c - faults of the nodes' processes, disks and clocks. */
 #include "tests/whole/faults/internal.h"
 
+#include "common/client/round/cluster_time.h"
 #include "tests/whole/machines/disk.h"
 #include "tests/whole/machines/nodes.h"
+#include "tests/whole/net/net.h"
 #include "tests/whole/report/trace.h"
 
 /* --- processes --- */
@@ -132,6 +134,8 @@ bool cut_all_power(void)
                             : draw_scale(20 * VT_MS, 5 * VT_S));
     episode_begin(wrong);
     set_all_clocks(nodes, skew_us);
+    if (skew_us < 0 && -skew_us <= CLOCK_SKEW_WARNING_US + (int64_t)net_weather.delay_us * 2)
+        world.unnoticed_step_us += (uint64_t)-skew_us;
     for (unsigned i = 0; i < NODES_MAX; i++) {
         if (nodes & 1U << i) {
             boot(&world.nodes[i]);

@@ -59,11 +59,12 @@ static void get(struct expiring *e, unsigned i, struct program *p)
 {
     uint64_t put_us = e->keys[i].put_us;
     int err = request(p, "GET", name_of(e, i), NULL);
+    uint64_t step_us = episode_touches(&world.clocks_behind, put_us) ? world.unnoticed_step_us : 0;
 
     if (err != -ENOENT)
         (void)succeeded(p, err);
     else if (put_us != 0 && !may_be_early(put_us))
-        REQUIRE(EXPIRY, vt_now() >= put_us + e->keys[i].ttl_s * VT_S,
+        REQUIRE(EXPIRY, vt_now() + step_us >= put_us + e->keys[i].ttl_s * VT_S,
                 "%s is gone %.3f s after a PUT with ttl=%u", name_of(e, i).text,
                 (double)(vt_now() - put_us) / 1e6, e->keys[i].ttl_s);
 }
