@@ -143,7 +143,7 @@ bool base_is_pinned_locked(const struct file *f, const struct found *found);
 int file_retry_flush_locked(struct fs *fs, struct caller *who, struct file *f);
 
 /* twins.c; these block, and need no lock */
-int twins_flush_kept(struct fs *fs, struct caller *who, const struct inode *in); /* likewise */
+int twins_flush_kept(struct fs *fs, struct caller *who, const struct handle *h); /* likewise */
 /* If a twin still keeps data, gives a new reader its view, past the kernel's pages. */
 void twins_pass_reader(struct fs *fs, struct caller *who, struct handle *h);
 

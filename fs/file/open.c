@@ -147,7 +147,7 @@ int file_open(struct fs *fs, struct caller *who, struct handle *h)
     if (err == 0)
         err = bound_check(fs, who, in, REACH_OPEN);
     if (err == 0)
-        err = twins_flush_kept(fs, who, in);
+        err = twins_flush_kept(fs, who, h);
     if (err < 0)
         return err;
     pthread_mutex_lock(&f->lock);

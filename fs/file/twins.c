@@ -11,8 +11,11 @@ static bool keeps_data_locked(const struct file *f)
     return f->n_batches > 0 && (failure_error_locked(f) < 0 || file_n_queued_locked(f) > 0);
 }
 
-int twins_flush_kept(struct fs *fs, struct caller *who, const struct inode *in)
+/* A writer is refused while a twin keeps data, because no reader could see the data of both. */
+int twins_flush_kept(struct fs *fs, struct caller *who, const struct handle *h)
 {
+    const struct inode *in = h->file->entry.inode;
+    bool adds_data = h->mode.write && !h->mode.truncate;
     uint64_t after = 0;
     int err = 0;
 
@@ -20,7 +23,7 @@ int twins_flush_kept(struct fs *fs, struct caller *who, const struct inode *in)
         after = f->entry.inode->id;
         pthread_mutex_lock(&f->lock);
         if (keeps_data_locked(f))
-            err = file_retry_flush_locked(fs, who, f);
+            err = adds_data ? file_flush_locked(fs, who, f) : file_retry_flush_locked(fs, who, f);
         pthread_mutex_unlock(&f->lock);
         file_put(fs, f);
         if (!failure_is_temporary(err)) /* its own writers hear of that */
