@@ -90,7 +90,8 @@ int file_catch_up(struct fs *fs, struct caller *who, struct file *f, bool force)
     pthread_mutex_lock(&f->lock);
     if (needs_commit_locked(f))
         err = file_flush_locked(fs, who, f);
-    if (err == 0 && !file_is_local_locked(f))
+    /* On full disks, data that is kept in another file than the locked one stays on top of it. */
+    if ((err == 0 || (err == -ENOSPC && !force)) && !file_is_local_locked(f))
         err = base_refresh_locked(who, f, REACH_HANDLE, (struct read_args){0},
                                   force ? ADVANCE_ALL : ADVANCE_UNLESS_PINNED);
     pthread_mutex_unlock(&f->lock);

@@ -119,6 +119,19 @@ def test_locks_and_tenancies_work_with_a_quarter_of_the_reserve(cluster, mount, 
     assert cluster.http("GET", "/kv/service/old").status == 404
 
 
+def test_kept_data_blocks_no_lock_of_another_file(cluster, make_mount):
+    root = make_mount("writeback=600").path
+    for name in "log", "lock":
+        (root / name).write_bytes(b"old ")
+    with open(root / "lock", "rb") as lock, open(root / "log", "rb") as reader:
+        fd = os.open(root / "log", os.O_WRONLY | os.O_APPEND)
+        os.write(fd, b"kept")
+        fill(cluster, 1, 2, 3)
+        assert failure(os.close, fd) == "ENOSPC"
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        assert reader.read() == b"old kept"
+
+
 def test_each_name_of_a_linked_file_can_be_removed(cluster, mount):
     names = [mount.path / name for name in "abc"]
     names[0].write_bytes(bytes(KIB))
