@@ -157,9 +157,16 @@ static void draw_settings(void)
 
     world.has_tokens = chance(200);
     world.timeout_s = has_short_leases ? 2 : 5;
-    /* A lease must last 15 round trips, and on a full slow link each takes up to a second. */
-    world.lock_lease_s = faults_include(SLOWS_TRANSFERS) ? 15 : 3 * world.timeout_s;
+    world.lock_lease_s = 3 * world.timeout_s;
     world.block_lease_s = has_short_leases ? (unsigned)draw_between(2, 8) : 0;
+    /*
+     * A lock's lease must last 15 round trips, of up to a second on a full slow link. Blocks with a
+     * short lease would expire during their upload, before any client renews them.
+     */
+    if (faults_include(SLOWS_TRANSFERS)) {
+        world.lock_lease_s = 15;
+        world.block_lease_s = 0;
+    }
     world.tombstone_age_s =
         world.spares_majority && !faults_include(DELAYS_LONG) && chance(700) ? 12 : 0;
     world.scrub_period_s = faults_include(DAMAGES_DATA) || chance(100) ? 15 : 0;
@@ -167,7 +174,7 @@ static void draw_settings(void)
     world.has_small_machines = chance(200);
     tally_add(TOPIC_WORLD, "small machines", world.has_small_machines);
     tally_add(TOPIC_WORLD, "tokens", world.has_tokens);
-    tally_add(TOPIC_WORLD, "short leases", has_short_leases);
+    tally_add(TOPIC_WORLD, "short leases", world.block_lease_s != 0);
     tally_add(TOPIC_WORLD, "short-lived tombstones", world.tombstone_age_s != 0);
 }
 

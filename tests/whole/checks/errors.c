@@ -132,16 +132,6 @@ static bool may_have_freed_blocks(const struct attempt *a)
            episode_touches(&world.outage, a->since_us);
 }
 
-/* A lease that is shorter than clients assume may end while a batch's journal is being sent. */
-static bool may_have_lost_journal(const struct attempt *a)
-{
-    const struct seat *s = a->session != NULL ? a->session->seat : NULL;
-
-    return world.block_lease_s != 0 && s != NULL && mode_is_write_behind(s->mode) &&
-           (episode_touches(&s->slow, a->since_us) ||
-            episode_touches(&world.slow_node, a->since_us));
-}
-
 static bool is_explained(const struct attempt *a, int err)
 {
     const struct session *s = a->session;
@@ -156,7 +146,7 @@ static bool is_explained(const struct attempt *a, int err)
     case ENOSPC:
         return is_lack_of_room(a);
     case EIO:
-        return (faults_include(DAMAGES_DATA) && is_outage(a)) || may_have_lost_journal(a) ||
+        return (faults_include(DAMAGES_DATA) && is_outage(a)) ||
                (s != NULL && (s->n_setbacks > 0 || may_have_lost_lease(s->seat, a->since_us)));
     case EROFS:
         return s != NULL && s->has_lost_tree;
