@@ -828,6 +828,25 @@ struct file *inode_twin_file(struct inode_table *t, const struct inode *in, uint
     return f;
 }
 
+struct file *inode_claim_writer(struct inode_table *t, struct file *f)
+{
+    const struct inode *in = entry_of(f)->inode;
+    struct inode *twin = NULL;
+    struct file *writer = NULL;
+
+    pthread_mutex_lock(&t->lock);
+    while ((twin = next_numbered_locked(t, twin, in->number, INODE_FILE)) != NULL) {
+        if (twin != in && twin->file != NULL && entry_of(twin->file)->is_writer)
+            writer = twin->file;
+    }
+    if (writer != NULL)
+        entry_of(writer)->refs++;
+    else
+        entry_of(f)->is_writer = true;
+    pthread_mutex_unlock(&t->lock);
+    return writer;
+}
+
 struct file *inode_attach(struct inode_table *t, struct inode *in, struct file *fresh)
 {
     struct file *f;

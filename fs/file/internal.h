@@ -60,7 +60,8 @@ struct file {
     struct list stages;
     struct commit *commit; /* while DRAINING or COMMITTING */
     struct failure *failure;
-    struct space_hold room; /* room.c */
+    struct space_hold room;   /* room.c */
+    unsigned n_twins_waiting; /* to become the writer, see twins.c */
 
     struct state_slot saved; /* saved_files.c, as are the next three */
     enum saved_data saved_data;
@@ -142,8 +143,11 @@ bool base_is_pinned_locked(const struct file *f, const struct found *found);
 /* Repeats a failed flush for an open, which a temporary error fails only in an outage. Unlocks. */
 int file_retry_flush_locked(struct fs *fs, struct caller *who, struct file *f);
 
-/* twins.c; these block, and need no lock */
-int twins_flush_kept(struct fs *fs, struct caller *who, const struct handle *h); /* likewise */
+/* twins.c; these block */
+/* Call before a change of the data. Fails if a twin's data cannot be flushed first. Unlocks. */
+int twins_become_writer_locked(struct caller *who, struct file *f);
+/* Repeats the failed flushes of the twins for an open. */
+int twins_flush_kept(struct fs *fs, struct caller *who, const struct handle *h);
 /* If a twin still keeps data, gives a new reader its view, past the kernel's pages. */
 void twins_pass_reader(struct fs *fs, struct caller *who, struct handle *h);
 

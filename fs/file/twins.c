@@ -1,21 +1,82 @@
 /*
- * twins.c - shows the data of a failed flush under all names of its file.
+ * twins.c - keeps the inodes of one file consistent.
  *
- * A file that another mount has renamed or linked may have several inodes here, its *twins*. The
- * data stays with one of them, and reaches the others only through the cluster.
+ * A file that another mount has renamed or linked may have several inodes here, its *twins*. Dirty
+ * data reaches the others only through the cluster. So one twin at a time is the *writer*, and the
+ * next one flushes it first. Writes are thus stored in order, and if a flush fails, one view has
+ * all of the data, which new readers get.
  */
 #include "fs/file/internal.h"
+
+/* A restored copy has the number of its original. Of real twins, only one keeps its name. */
+static bool is_copy(const struct file *a, const struct file *b)
+{
+    return inode_is_named(a->entry.inode) && inode_is_named(b->entry.inode);
+}
+
+/* Splits neither a long append nor an atomic overwrite. Unlocks. */
+static int flush_for_twin_locked(struct caller *who, struct file *f)
+{
+    int err = 0;
+
+    f->n_twins_waiting++;
+    while (err == 0 && writeback_awaits_piece_locked(f))
+        err = file_wait_locked(who, f);
+    if (err == 0 && f->n_batches > 0 && f->batches[f->n_batches - 1]->policy != BATCH_WITHHELD)
+        err = file_flush_locked(f->fs, who, f);
+    f->n_twins_waiting--;
+    pthread_cond_broadcast(&f->changed);
+    return failure_is_temporary(err) ? err : 0; /* its own handles report any other error */
+}
+
+static int take_over(struct caller *who, struct file *f, struct file *writer)
+{
+    int err;
+
+    pthread_mutex_lock(&writer->lock);
+    err = flush_for_twin_locked(who, writer);
+    if (!error_is_outage(err) && is_copy(f, writer)) { /* the flush has checked its name */
+        f->entry.is_writer = true;
+        err = 0;
+    } else if (err == 0) {
+        writer->entry.is_writer = false;
+    }
+    pthread_mutex_unlock(&writer->lock);
+    return err;
+}
+
+int twins_become_writer_locked(struct caller *who, struct file *f)
+{
+    int err = 0;
+
+    while (err == 0 && !inode_is_gone(f->entry.inode)) {
+        struct file *writer;
+
+        if (f->n_twins_waiting > 0 && !writeback_awaits_piece_locked(f)) {
+            err = file_wait_locked(who, f);
+            continue;
+        }
+        if (f->entry.is_writer || (writer = inode_claim_writer(f->fs->inodes, f)) == NULL)
+            break;
+        pthread_mutex_unlock(&f->lock);
+        err = take_over(who, f, writer);
+        file_put(f->fs, writer);
+        pthread_mutex_lock(&f->lock);
+    }
+    /* An overwrite needs no earlier data, and may be what frees a full disk. */
+    return err == -ENOSPC && file_is_replacing_locked(f) ? 0 : err;
+}
 
 static bool keeps_data_locked(const struct file *f)
 {
     return f->n_batches > 0 && (failure_error_locked(f) < 0 || file_n_queued_locked(f) > 0);
 }
 
-/* A writer is refused while a twin keeps data, because no reader could see the data of both. */
+/* A handle that reads and writes cannot get a twin's view, so it needs the flush to succeed. */
 int twins_flush_kept(struct fs *fs, struct caller *who, const struct handle *h)
 {
     const struct inode *in = h->file->entry.inode;
-    bool adds_data = h->mode.write && !h->mode.truncate;
+    bool updates = h->mode.read && h->mode.write && !h->mode.truncate;
     uint64_t after = 0;
     int err = 0;
 
@@ -23,11 +84,11 @@ int twins_flush_kept(struct fs *fs, struct caller *who, const struct handle *h)
         after = f->entry.inode->id;
         pthread_mutex_lock(&f->lock);
         if (keeps_data_locked(f))
-            err = adds_data ? file_flush_locked(fs, who, f) : file_retry_flush_locked(fs, who, f);
+            err = updates ? file_flush_locked(fs, who, f) : file_retry_flush_locked(fs, who, f);
         pthread_mutex_unlock(&f->lock);
-        file_put(fs, f);
-        if (!failure_is_temporary(err)) /* its own writers hear of that */
+        if (!failure_is_temporary(err) || (!error_is_outage(err) && is_copy(f, h->file)))
             err = 0;
+        file_put(fs, f);
     }
     return err;
 }

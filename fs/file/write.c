@@ -126,6 +126,13 @@ static int batch_for_locked(struct fs *fs, struct caller *who, struct file *f, e
     return err;
 }
 
+static int begin_patch_locked(struct fs *fs, struct caller *who, struct file *f, struct batch **out)
+{
+    int err = twins_become_writer_locked(who, f);
+
+    return err != 0 ? err : batch_for_locked(fs, who, f, BATCH_PATCH, out);
+}
+
 /* Returns how many batches hold the old contents, which must outlast an overwrite that fails. */
 static unsigned keep_old_contents_locked(struct file *f)
 {
@@ -271,6 +278,8 @@ int file_write(struct fs *fs, struct caller *who, struct file *f, uint64_t off, 
         writeback_begin_write_locked(who, f);
         err = throttle_locked(fs, who, f);
         if (err == 0)
+            err = twins_become_writer_locked(who, f);
+        if (err == 0)
             err = write_locked(fs, who, f, off, data, append);
         room_note_write_locked(f, start + data.len, err);
         stages_send_locked(f, false);
@@ -324,7 +333,7 @@ int file_splice(struct fs *fs, struct caller *who, struct file *f, struct extent
 
     pthread_mutex_lock(&f->lock);
     if (err == 0)
-        err = batch_for_locked(fs, who, f, BATCH_PATCH, &b);
+        err = begin_patch_locked(fs, who, f, &b);
     if (err == 0) {
         err = batch_put(b, e);
         changed_locked(fs, who, f);
@@ -347,7 +356,7 @@ int file_truncate(struct fs *fs, struct caller *who, struct file *f, uint64_t si
     pthread_mutex_lock(&f->lock);
     n_queued = file_n_queued_locked(f);
     withhold = withhold && f->n_batches == n_queued && file_users_locked(f).n_writers == 1;
-    err = size == 0 ? file_empty_locked(fs, who, f) : batch_for_locked(fs, who, f, BATCH_PATCH, &b);
+    err = size == 0 ? file_empty_locked(fs, who, f) : begin_patch_locked(fs, who, f, &b);
     if (err == 0 && size > 0) {
         batch_truncate(b, size);
         kernel_truncated(fs->inodes, f->entry.inode, size);
@@ -370,7 +379,7 @@ int file_extend(struct fs *fs, struct caller *who, struct file *f, uint64_t size
     if (err < 0)
         return err;
     pthread_mutex_lock(&f->lock);
-    err = batch_for_locked(fs, who, f, BATCH_PATCH, &b);
+    err = begin_patch_locked(fs, who, f, &b);
     if (err == 0) {
         if (size > file_size_locked(f))
             b->size = size;

@@ -52,6 +52,17 @@ with Claims() as t, Cluster(fsync="never") as c:
     for mount in m, n:
         wait_feed(mount, c.n)
 
+    with t.claim("writes by a file's old and new names are stored in the order in which they were made"):
+        for i in range(20):  # one inode may have both names, if the feed is quick
+            make(f"order{i}", b"0", over_http=False)
+            with open(m / f"order{i}", "ab", buffering=0) as old:
+                old.write(b"1")
+                os.rename(n / f"order{i}", n / f"order{i}.1")
+                with open(m / f"order{i}.1", "ab", buffering=0) as new:
+                    for f, data in (new, b"2"), (old, b"3"), (new, b"4"):
+                        f.write(data)
+            eq((n / f"order{i}.1").read_bytes(), b"01234")
+
     for over_http, origin in (False, "a file"), (True, "a key stored over HTTP"):
         for by_path, outcome in (False, "descriptor reach it"), (True, "path reach the new one"):
             with t.claim(f"after {origin} is rotated, changes by {outcome}"):
