@@ -190,13 +190,16 @@ static bool precedes(const struct change *a, const struct change *b)
            (a->by != NULL && a->by == b->by && a->shown_us < b->begun_us);
 }
 
-/*
- * A mount that is stopped publishes what a program has written so far. So does an unlock in a
- * container, where all programs count as the lock's holder.
- */
+/* In a container, all programs count as a lock's holder, so any unlock publishes an overwrite. */
+static bool may_be_split(const struct change *c)
+{
+    return c->by != NULL && c->by->seat->kernel.hides_callers && c->by->has_locked;
+}
+
+/* A mount that is stopped also publishes what a program has written so far. */
 static bool may_be_cut_short(const struct change *c, const struct view *v)
 {
-    if (c->by->seat->kernel.hides_callers && c->by->has_locked && c->stored_us >= v->horizon_us)
+    if (may_be_split(c) && c->stored_us >= v->horizon_us)
         return true;
     return c->by->has_got_signal && c->shown_us == VT_NEVER;
 }
@@ -210,6 +213,46 @@ static const struct change *find_cut_short(const struct register_model *r, const
     return NULL;
 }
 
+static const struct change *find_successor(const struct register_model *r, const struct view *v,
+                                           const struct change *of)
+{
+    for (const struct change *c = r->newest; c != NULL; c = c->older)
+        if (c != of && must_see(v, c) && precedes(of, c))
+            return c;
+    return NULL;
+}
+
+/* True if the bytes are those of `below`, with parts of `above` written over them. */
+static bool is_overlay(struct span bytes, const struct change *above, const struct change *below)
+{
+    static struct buf top, bottom;
+
+    buf_clear(&top);
+    buf_clear(&bottom);
+    change_encode(above, &top);
+    change_encode(below, &bottom);
+    for (size_t i = 0; i < bytes.len; i++)
+        if (bytes.data[i] != (i < bottom.len ? bottom.data[i] : 0) &&
+            (i >= top.len || bytes.data[i] != top.data[i]))
+            return false;
+    return bytes.len >= bottom.len && bytes.len <= max_u64(top.len, bottom.len);
+}
+
+/* The rest of a split overwrite is written in place, so it lands in any concurrent one. */
+static const struct change *find_split(const struct register_model *r, const struct view *v,
+                                       struct span bytes)
+{
+    for (const struct change *c = r->newest; c != NULL; c = c->older) {
+        if (!may_be_split(c) || find_successor(r, v, c) != NULL)
+            continue;
+        for (const struct change *other = r->newest; other != NULL; other = other->older)
+            if (other != c && !precedes(other, c) && !precedes(c, other) &&
+                is_overlay(bytes, c, other))
+                return c;
+    }
+    return NULL;
+}
+
 /*
  * Values are unique, so a history is linearizable unless two changes must each precede the other
  * (Gibbons and Korach, "Testing shared memories", 1997).
@@ -219,20 +262,22 @@ const struct change *register_check(const struct register_model *r, const struct
 {
     struct change *found = decode(r, bytes);
     const struct change *part = found == NULL ? find_cut_short(r, v, bytes) : NULL;
+    bool is_whole = found != NULL && found->len == bytes.len;
+    const struct change *c;
 
+    if (part == NULL && !is_whole)
+        part = find_split(r, v, bytes);
     if (part != NULL)
         return part;
-    REQUIRE(v->copied_us != 0 ? v->guarantee : SAFE_TO_SHARE,
-            found != NULL && found->len == bytes.len,
+    REQUIRE(v->copied_us != 0 ? v->guarantee : SAFE_TO_SHARE, is_whole,
             "%s reads %zu bytes of %s that are not one whole change", name_of(v->by), bytes.len,
             v->key);
     note_seen(v, found);
-    for (const struct change *c = r->newest; c != NULL; c = c->older)
-        if (c != found && must_see(v, c) && precedes(found, c))
-            violate(v->guarantee,
-                    "%s reads change %u of %s from %.6f on, but change %u had replaced it by %.6f",
-                    name_of(v->by), found->id, v->key, seconds(v->begun_us), c->id,
-                    seconds(min_u64(c->stored_us, c->shown_us)));
+    if ((c = find_successor(r, v, found)) != NULL)
+        violate(v->guarantee,
+                "%s reads change %u of %s from %.6f on, but change %u had replaced it by %.6f",
+                name_of(v->by), found->id, v->key, seconds(v->begun_us), c->id,
+                seconds(min_u64(c->stored_us, c->shown_us)));
     verdict_count(v->guarantee);
     if (v->copied_us == 0 && !(is_own(v, found) && found->stored_us == VT_NEVER))
         found->current_us = max_u64(found->current_us, v->horizon_us);
