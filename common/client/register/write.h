@@ -111,7 +111,6 @@ struct write_queue {
     uint64_t until_us;    /* when its turn expires, unless it was extended */
     bool is_crowded;      /* many urgent writes were waiting when that began */
     uint64_t progress_us; /* of the writes ahead; the start of the wait, if that is later */
-    bool met_slow_holder; /* among those */
     uint64_t waited_us;   /* in all, without the stalls and the transfers of slow holders */
     bool is_slow;         /* its attempts outlast an ordinary turn, so it extends its turns */
     uint64_t extended_us; /* when it last did so for this place; 0: never */
@@ -216,7 +215,7 @@ bool write_queues_after_loss(struct write_op *w);
 bool write_defers_to_queue(struct write_op *w, const struct leg *leg);
 /* Call when earlier attempts were found not to be applied. True: this one was given up, too. */
 bool write_yields_to_urgent(struct write_op *w);
-/* True if a quorum serves, and the write loses to others because its link or theirs is slow. */
+/* True if a quorum serves, and the write is late because it loses to other writers. */
 bool write_is_contended(const struct write_op *w);
 /* Returns for how long other writers may hold the write up, before it fails with -EUSERS. */
 uint64_t write_contention_limit_us(const struct write_op *w);

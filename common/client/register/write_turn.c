@@ -69,7 +69,6 @@ static bool note_progress(struct write_op *w, struct turn_progress p)
     if (p.at_us <= q->progress_us)
         return true;
     w->op.firm_deadline = false;
-    q->met_slow_holder |= p.is_transfer;
     op_credit(&w->op, q->progress_us, p.at_us);
     q->waited_us += p.is_transfer ? 0 : p.at_us - q->progress_us;
     q->progress_us = p.at_us;
@@ -389,15 +388,20 @@ void write_turn_is_late(struct write_op *w)
         wait_on(w);
 }
 
-/* A restarted replica's floor has no proposer, and this client's later ballots are no rivals. */
-static bool was_outbid(const struct round *r)
+/*
+ * Returns when a replica last refused the round for a rival's ballot, or 0. A restarted replica's
+ * floor has no proposer, and this client's later ballots are no rivals.
+ */
+static uint64_t outbid_at_us(const struct round *r)
 {
+    uint64_t at_us = 0;
+
     for (const struct leg *leg = r->legs; leg < r->legs + r->n; leg++)
         if (leg->ended && leg->err == 0 && leg->ans.kind == ANS_REFUSE &&
             leg->ans.ballot.proposer != BALLOT_PROPOSER_MAX &&
             ballot_owner(leg->ans.ballot) != r->c->opts.proposer)
-            return true;
-    return false;
+            at_us = max_u64(at_us, leg->ended_us);
+    return at_us;
 }
 
 bool write_queues_after_loss(struct write_op *w)
@@ -405,12 +409,10 @@ bool write_queues_after_loss(struct write_op *w)
     struct write_queue *q = &w->queue;
     unsigned arbiter;
 
-    if (w->op.round != NULL && was_outbid(w->op.round)) {
+    q->outbid_us = w->op.round != NULL ? outbid_at_us(w->op.round) : 0;
+    if (q->outbid_us != 0) {
         q->n_losses++;
-        q->outbid_us = now_of(w);
         q->is_slow |= w->op.credited_us > w->at.began_us + TURN_MIN_US / 2;
-    } else {
-        q->outbid_us = 0;
     }
     if (q->state != QUEUE_BYPASSING)
         return q->state == QUEUE_OUTSIDE && wants_turn(w) && can_queue(w, &arbiter);
@@ -426,7 +428,7 @@ bool write_is_contended(const struct write_op *w)
 
     if (w->op.met_error || w->setbacks.met_fence || !can_queue(w, &arbiter))
         return false;
-    return (q->met_slow_holder && has_just_lost) || (q->n_losses > 0 && op_is_crowded_out(&w->op));
+    return has_just_lost || (q->n_losses > 0 && op_is_crowded_out(&w->op));
 }
 
 bool write_defers_to_queue(struct write_op *w, const struct leg *leg)

@@ -205,6 +205,7 @@ struct leg {
     struct leg_pacing pacing;
     /* when the last bytes of its answer arrived; 0: none did, or the transport does not tell */
     uint64_t came_us;
+    uint64_t ended_us; /* when its call ended */
     /* of a large value on its way: how many bytes are verified, and the length at which to go on */
     size_t verified, verify_at;
     struct timer pause; /* until a node that lacks the layout is asked again */

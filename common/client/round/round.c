@@ -861,6 +861,7 @@ static void leg_done(struct call *call, int err, struct blob *answer)
 
     slow_unwatch(leg);
     leg->ended = true;
+    leg->ended_us = transport_now_us(r->c->opts.transport);
     leg->err = err < 0 ? err : leg_decode(leg, answer);
     pacing_end(leg, answer != NULL ? answer->len : 0);
     if (leg_resend(leg)) {

@@ -296,6 +296,7 @@ struct sim_client {
     struct client *client;
     uint64_t distance_us;        /* added to the delay of each of its packets */
     uint64_t queued_us;          /* when a node last answered it that it has a place in a queue */
+    uint64_t outbid_us;          /* when a node last refused it for another client's ballot */
     uint64_t wrote_us;           /* when one of its writes was last decided */
     uint64_t thaw_us;            /* frozen until then, in the sim's time */
     bool was_frozen, killed;     /* killed: it sends and receives nothing more */

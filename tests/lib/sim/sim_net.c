@@ -12,6 +12,7 @@
 #include <string.h>
 
 #include "common/base/minmax.h"
+#include "common/proto/batch_frame.h"
 #include "common/transport/batcher.h"
 
 struct flight {
@@ -322,13 +323,26 @@ static void arrive_at_node(struct packet *p)
     blob_unref(answer);
 }
 
-static bool has_place(const struct blob *answer)
+static void note_contention(struct sim_client *cl, struct span answer)
 {
     struct answer a;
     size_t head_len;
-    int err = answer_decode(span_of(answer->data, answer->len), (struct span){0}, &a, &head_len);
+    int err = answer_decode(answer, (struct span){0}, &a, &head_len);
 
-    return err == 0 && a.kind == ANS_TURN && a.turn.status != TURN_NOT_QUEUED;
+    if (err == 0 && a.kind == ANS_TURN && a.turn.status != TURN_NOT_QUEUED)
+        cl->queued_us = cl->sim->now_us;
+    if (err == 0 && a.kind == ANS_REFUSE &&
+        ballot_owner(a.ballot) != client_options(cl->client)->proposer)
+        cl->outbid_us = cl->sim->now_us;
+}
+
+static void note_answers(struct sim_client *cl, struct span body)
+{
+    struct span answers[BATCH_ITEMS_MAX] = {body};
+    int n = batch_frame_detect(body) ? batch_frame_decode(body, answers) : 1;
+
+    for (int i = 0; i < n; i++)
+        note_contention(cl, answers[i]);
 }
 
 static void arrive_at_client(struct packet *p)
@@ -337,8 +351,8 @@ static void arrive_at_client(struct packet *p)
 
     if (f->call == NULL || f->from->cut_from[f->node] > f->from->sim->now_us)
         return;
-    if (p->bytes != NULL && has_place(p->bytes))
-        f->from->queued_us = f->from->sim->now_us;
+    if (p->bytes != NULL)
+        note_answers(f->from, span_of(p->bytes->data, p->bytes->len));
     flight_end(f, p->err, p->bytes != NULL ? blob_ref(p->bytes) : NULL);
 }
 

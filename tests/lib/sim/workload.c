@@ -197,6 +197,12 @@ static void note_version(struct workload_actor *a, const struct record *r)
     a->met[a->key] = (struct met){true, r->version, mark_of(r)};
 }
 
+/* A read then settles the key by a write. */
+static bool was_outbid(const struct workload_actor *a)
+{
+    return a->cl->outbid_us > a->started_us;
+}
+
 /* The timeout counts from the start, or from the last write that the operation has waited for. */
 static uint64_t timeout_start_us(const struct workload_actor *a)
 {
@@ -205,6 +211,10 @@ static uint64_t timeout_start_us(const struct workload_actor *a)
     /* The news may be late, and a node whose clock stands still takes all news for fresh. */
     uint64_t news_us = s->turn_completed_us + s->opts.net.delay_us + s->opts.net.linger_us;
 
+    /* A write that is outbid in the second half of its timeout gets another. */
+    if (was_outbid(a))
+        since_us = max_u64(since_us,
+                           min_u64(s->now_us, a->cl->outbid_us + a->w->opts.timeout_ms * 500ull));
     return max_u64(since_us,
                    s->opts.slow_nodes ? a->cl->queued_us : min_u64(a->cl->queued_us, news_us));
 }
@@ -223,7 +233,8 @@ static void op_ended(struct workload_actor *a, enum history_outcome outcome, con
     history_end(a->op, outcome, s->now_us);
     if (outcome == HISTORY_OK || outcome == HISTORY_FAILED)
         note_version(a, r);
-    if (a->op->kind != HISTORY_READ && (outcome == HISTORY_OK || outcome == HISTORY_FAILED))
+    if ((a->op->kind != HISTORY_READ || was_outbid(a)) &&
+        (outcome == HISTORY_OK || outcome == HISTORY_FAILED))
         a->cl->wrote_us = s->now_us;
     if (a->op->kind != HISTORY_READ)
         a->w->n_outcomes[outcome]++;
