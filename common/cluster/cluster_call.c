@@ -575,6 +575,8 @@ int cluster_list(struct cluster *c, const struct list_args *args, struct waiter 
 {
     if (c->keycache == NULL || !keycache_try_list(c->keycache, args, out))
         task_await(c, list_task(args, keep_list, out), w);
+    else
+        out->cached = true;
     return out->err;
 }
 

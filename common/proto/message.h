@@ -195,8 +195,8 @@ enum node_state {
 #define KNOWN_SELF (KNOWN_WHOLE - 3)
 #define KNOWN_ROSTER (KNOWN_WHOLE - 4)
 /*
- * STATE, PROMISE and ACCEPTED, in frame 3: the change_stamp() of the last marker that the node has
- * deleted, or stored as part of a move.
+ * STATE, PROMISE, ACCEPTED and LIST, in frame 3: the change_stamp() of the last marker that the
+ * node has deleted, or stored as part of a move.
  */
 #define KNOWN_DEPARTURE (KNOWN_WHOLE - 5)
 /* ACCEPTED of a marker: for how many more microseconds a reader relies on the one before. */

@@ -153,6 +153,7 @@ bool listings_get(struct listings *l, const struct list_args *args, struct list_
     p = find_page(d, args);
     there = p != NULL && copy_result(&p->res, out) == 0;
     if (there) {
+        out->cached = true;
         *mark = p->mark;
         list_remove(&d->used);
         list_insert(l->used.next, &d->used);

@@ -341,6 +341,9 @@ static int list_page(struct fs *fs, struct caller *who, struct dir_handle *d,
     args.without_quorum = d->no_quorum != NULL;
     d->read_us = clock_now_us();
     err = core_list_dir(fs, who, &args, page, mark);
+    /* The page may be ahead of the feed, and lack the keys that a move has taken away. */
+    if (err == 0 && !page->cached && !args.without_quorum && !fs->policy.is_sole_writer)
+        (void)place_prove(fs, who, args.prefix, d->read_us);
     dir_moves_leave(&fs->moves, &use);
     if (err < 0)
         return err;

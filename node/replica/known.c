@@ -104,7 +104,8 @@ static void add_departure(struct naming *n, enum answer_kind kind)
 {
     const struct changes *c = n->r->opts.changes;
 
-    if (c != NULL && (kind == ANS_STATE || kind == ANS_PROMISE || kind == ANS_ACCEPTED))
+    if (c != NULL &&
+        (kind == ANS_STATE || kind == ANS_PROMISE || kind == ANS_ACCEPTED || kind == ANS_LIST))
         add_pair(n, KNOWN_DEPARTURE, change_stamp(changes_life(c), changes_departure(c)));
 }
 

@@ -73,12 +73,31 @@ def stalled(m, for_ms, call):
     return caller.join()[0]
 
 
+def await_feed(m, n):
+    """A cached size changes only by the feed, which reports in order."""
+    append(n / "sentinel", b"x")
+    size = (m / "sentinel").stat().st_size
+    append(n / "sentinel", b"x")
+    soon(lambda: (m / "sentinel").stat().st_size, size + 1)
+
+
 def stale_names(claim, m, n):
     with claim("a move of a directory fails if another mount has just made that move"):
         (n / "job").mkdir()
         eq(os.listdir(m / "job"), [])
         (n / "job").rename(n / "claimed")
         eq(failure((m / "job").rename, m / "claimed"), "ENOENT")
+
+    with claim("an open directory that another mount has just moved still has its entries"):
+        (n / "unread").mkdir()
+        (n / "unread/file").write_bytes(b"")
+        (n / "unread/other").write_bytes(b"")
+        await_feed(m, n)
+        fd = os.open(m / "unread", os.O_RDONLY)
+        with os.scandir(fd) as entries:
+            (n / "unread").rename(n / "read")
+            eq(sorted(entry.name for entry in entries), ["file", "other"])
+        os.close(fd)
 
     with claim("a rename between directories finds one that another mount has just moved there"):
         for name in "todo", "done":

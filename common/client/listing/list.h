@@ -45,6 +45,7 @@ struct list_result {
     bool more;
     struct buf next; /* if more: start_after of the next page */
     bool followed;   /* as in read_result */
+    bool cached;     /* a cache had it at hand */
 };
 typedef void list_done_fn(void *arg, struct list_result *res);
 struct op *client_list(struct client *c, const struct list_args *args, list_done_fn *done,
