@@ -75,6 +75,7 @@ struct node {
     char addr[24];
     enum { NODE_UNUSED, NODE_WAITING, NODE_MEMBER, NODE_RETIRED } role;
     bool has_joined_later;
+    uint32_t joined_epoch; /* of a layout that has had it */
     struct disk *disk;
     struct vt_process *process; /* NULL: it is down */
     struct episode impaired; /* it may not count towards a quorum, unless only for lack of room */

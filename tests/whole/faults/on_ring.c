@@ -50,8 +50,9 @@ static bool is_in(const struct layout *l, const struct node *n)
 }
 
 /* A node closes its port while it turns into a member. Faults may hit it from then on. */
-static void enlist(struct node *n)
+static void enlist(struct node *n, const struct layout *l)
 {
+    n->joined_epoch = l->epoch;
     n->role = NODE_MEMBER;
     episode_begin(&n->impaired);
     node_await_health(n);
@@ -89,7 +90,7 @@ static bool has_ended(const struct layout *l)
 {
     for (struct node *n = world.nodes; n < world.nodes + NODES_MAX; n++)
         if (n->role == NODE_WAITING && is_in(l, n))
-            enlist(n);
+            enlist(n, l);
     if (l->phase != LAYOUT_STABLE || !do_all_agree(l))
         return false;
     for (struct node *n = world.nodes; n < world.nodes + NODES_MAX; n++)

@@ -159,6 +159,15 @@ static bool has_text(const struct net_response *r, const char *text)
     return r->body.len > 0 && memmem(r->body.data, r->body.len, text, strlen(text)) != NULL;
 }
 
+static bool has_left(const struct node *n)
+{
+    struct layout *l = nodes_fetch_layout();
+    bool is_out = l != NULL && l->epoch > n->joined_epoch && layout_find(l, n->machine->name) < 0;
+
+    layout_free(l);
+    return is_out;
+}
+
 /* A member that has lost its disk is healthy too, as a gateway, until it learns its number. */
 static bool is_healthy(const struct node *n)
 {
@@ -166,7 +175,8 @@ static bool is_healthy(const struct node *n)
     bool is_ok = probe(n, "/health", &health) == 200;
 
     if (is_ok && n->role == NODE_MEMBER && n->has_joined_later)
-        is_ok = probe(n, "/status", &status) == 200 && !has_text(&status, "\"state\":\"waiting\"");
+        is_ok = probe(n, "/status", &status) == 200 &&
+                (!has_text(&status, "\"state\":\"waiting\"") || has_left(n));
     net_response_fini(&health);
     net_response_fini(&status);
     return is_ok;
