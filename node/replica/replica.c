@@ -271,8 +271,10 @@ int replica_recovered(struct replica *r, uint64_t floor)
         err = -EAGAIN;
     if (err == 0)
         err = promises_raise_all(r->promises, floor);
-    if (err == 0)
+    if (err == 0) {
+        guard_note_jump(r);
         err = marks_set_reverted(r->marks, false);
+    }
     if (err == 0)
         err = incarnations_recovered(r->incarnations);
     promises_unlock_all(r->promises);

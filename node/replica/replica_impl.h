@@ -200,7 +200,7 @@ int guard_check_blocks(struct replica_request *rq, const struct block *blocks, u
 int guard_check_layout(struct replica_request *rq);
 /* Notes a node's promise floor: every token may use the counters that it has reached. */
 void guard_note_floor(struct replica *r, uint64_t floor);
-/* Call when the cluster's time has become known, or has jumped. */
+/* Call when the cluster's time has become known, or when it or the floor has jumped. */
 void guard_note_jump(struct replica *r);
 
 /*
