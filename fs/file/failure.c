@@ -2,8 +2,8 @@
  * failure.c - what becomes of dirty data that a commit could not store.
  *
  * Data that a write has accepted stays in its file and is retried: while a writer has the file
- * open, and after that in the mount's queue. It is discarded only as the table below says, and
- * only for a cause in losses.h.
+ * open, and after that in the mount's queue. It is discarded only with its lock or as the table
+ * below says, and only for a cause in losses.h.
  *
  * A discard is reported as Linux reports a failed write-back. Each open handle reports it once. If
  * none has done so, the next fsync through a later handle does.
@@ -418,6 +418,14 @@ void failure_on_last_close_locked(struct file *f, int err)
 void failure_on_unlock_locked(struct file *f, int err)
 {
     (void)decide_locked(f, UNLOCK_FAILED, err);
+}
+
+void failure_on_revocation_locked(struct file *f)
+{
+    for (unsigned i = f->n_batches; i-- > 0;) {
+        if (guard_is_revoked(f, f->batches[i]))
+            discard_locked(f, i, 1, LOSS_LOCK_REVOKED, -ENOLCK);
+    }
 }
 
 void failure_on_replaced_locked(struct file *f)

@@ -40,6 +40,8 @@ bool failure_on_commit_locked(struct file *f, enum commit_cause cause);
 void failure_on_last_close_locked(struct file *f, int err);
 /* The flush before an unlock has failed with err. No commit may be under way. */
 void failure_on_unlock_locked(struct file *f, int err);
+/* Discards what was written under locks that the mount has lost. The file is idle. */
+void failure_on_revocation_locked(struct file *f);
 /* Another client has deleted, replaced or overwritten the file. */
 void failure_on_replaced_locked(struct file *f);
 /* An atomic overwrite begins, which the old contents must outlast if it fails. */

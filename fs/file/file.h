@@ -291,5 +291,7 @@ bool file_is_written_by(struct file *f, pid_t process, bool descendants);
 bool file_has_dirty_pages(struct file *f); /* some dirty data was written through a mapping */
 /* Discards what was written under locks, after a flush has failed with `why`. 0 or -EINTR. */
 int file_discard_guarded(struct caller *who, struct file *f, int why);
+/* Discards what was written under locks that the mount has lost. */
+int file_discard_revoked(struct caller *who, struct file *f);
 
 #endif

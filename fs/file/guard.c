@@ -57,6 +57,37 @@ int file_discard_guarded(struct caller *who, struct file *f, int why)
     return err;
 }
 
+bool guard_is_revoked(const struct file *f, const struct batch *b)
+{
+    return b->term != 0 && core_fence(f->fs, b->term) == -ENOLCK;
+}
+
+static bool has_revoked_locked(const struct file *f)
+{
+    for (unsigned i = 0; i < f->n_batches; i++) {
+        if (guard_is_revoked(f, f->batches[i]))
+            return true;
+    }
+    return false;
+}
+
+int file_discard_revoked(struct caller *who, struct file *f)
+{
+    int err = 0;
+
+    pthread_mutex_lock(&f->lock);
+    /* Only a commit can tell whether an earlier one was stored in time. */
+    if (f->n_batches > 0 && guard_is_revoked(f, f->batches[0]) &&
+        commit_made_immutable_locked(f, f->batches[0]))
+        err = file_flush_oldest_locked(f->fs, who, f, 1);
+    if (err != -EINTR && !error_is_outage(err))
+        err = has_revoked_locked(f) ? file_wait_idle_locked(who, f) : 0;
+    if (err == 0)
+        failure_on_revocation_locked(f);
+    pthread_mutex_unlock(&f->lock);
+    return err;
+}
+
 bool file_is_behind(struct fs *fs, struct file *f)
 {
     struct kernel_state k;

@@ -241,6 +241,7 @@ void handle_save_locked(struct handle *h);
 /* guard.c */
 /* Notes the caller's locks in the top batch, which it has just changed. */
 void guard_batch_locked(const struct caller *who, struct file *f);
+bool guard_is_revoked(const struct file *f, const struct batch *b); /* they are lost */
 
 /* writeback.c */
 /* Call after any change of the batches: updates the budget, the timer and the queue. */

@@ -68,12 +68,34 @@ static int catch_up_companion(struct lock_call *call, struct file *f)
     return err == -EACCES ? 0 : err;
 }
 
+/* A new holder must not read changes that will never be stored, in whichever file it opens. */
+static int discard_revoked(struct lock_call *call)
+{
+    struct locks *ls = call->locks;
+    struct file_list all;
+    int err;
+
+    if (ls->clean_term == call->request.term)
+        return 0;
+    all = file_list(ls->fs, NULL);
+    err = all.err;
+    for (struct file *f; (f = file_next(&all)) != NULL;) {
+        if (err == 0)
+            err = file_discard_revoked(&call->who, f);
+    }
+    if (err == 0)
+        ls->clean_term = call->request.term;
+    return err;
+}
+
 static int revalidate(struct lock_call *call)
 {
     struct locks *ls = call->locks;
     struct buf companions = {0};
-    int err = fs_barrier(ls->fs, &call->who, BARRIER_DRAINS); /* others must find the locked file */
+    int err = discard_revoked(call);
 
+    if (err == 0)
+        err = fs_barrier(ls->fs, &call->who, BARRIER_DRAINS); /* others must find the locked file */
     refresh_metadata(ls);
     if (err == 0)
         err = expire_attrs(ls->fs);

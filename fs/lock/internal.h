@@ -28,9 +28,10 @@ struct locks {
     pthread_mutex_t mutex; /* guards all below; innermost */
     struct list holders;
     struct list endings, retained;
-    pthread_cond_t ended;       /* an entry has left one of those two */
-    atomic_size_t n_holders;    /* also read without it */
-    _Atomic uint64_t collected; /* the process and fault count of the last collect_mapped() */
+    pthread_cond_t ended;        /* an entry has left one of those two */
+    atomic_size_t n_holders;     /* also read without it */
+    _Atomic uint64_t collected;  /* the process and fault count of the last collect_mapped() */
+    _Atomic uint64_t clean_term; /* no file has dirty data of an earlier one */
     struct lineage_cache lineages;
 };
 
