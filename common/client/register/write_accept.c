@@ -191,6 +191,22 @@ static bool has_timed_out_with_blocks(const struct round *r)
     return false;
 }
 
+/* A deletion must not fail for a value that a minority has, and that the others have refused. */
+static bool may_need_less_room(const struct write_op *w)
+{
+    return round_verdict(w->op.round) == -ENOSPC && !w->at.agreed && w->at.purpose == FOR_WRITE &&
+           w->at.cur.rec.n_recent > 0 && w->setbacks.n_no_room < w->to.n &&
+           op_reserve_claim(&w->op) == RESERVE_FOR_ACCESS;
+}
+
+static void retry_on_older_value(struct write_op *w)
+{
+    w->setbacks.n_no_room++;
+    w->setbacks.avoid = w->at.cur.rec.recent[0];
+    round_drop(&w->op);
+    write_pause(w, 0);
+}
+
 void write_accept_lost(struct write_op *w)
 {
     /*
@@ -205,6 +221,8 @@ void write_accept_lost(struct write_op *w)
         write_value_lost(w, delivery_lost_blocks(w->op.round));
     else if (has_timed_out_with_blocks(w->op.round))
         write_value_restage(w);
+    else if (may_need_less_room(w))
+        retry_on_older_value(w);
     else
         write_retry(w);
 }
