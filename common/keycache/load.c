@@ -65,7 +65,8 @@ static struct load *load_new(struct keycache *kc, struct span key, bool of_key, 
         buf_u8(&l->key, '/');
     l->kc = kc;
     pthread_mutex_lock(&kc->lock);
-    l->begun = load_begin(kc);
+    /* Another thread may have moved the directory since the caller checked. */
+    l->begun = moves_in_the_way(kc, key) == 0 ? load_begin(kc) : 0;
     if (l->key.err == 0 && keycache_covers(kc, key)) {
         l->node = of_key ? hold(kc, key) : NULL;
         l->dir = of_dir ? hold(kc, buf_span(&l->key)) : NULL;
