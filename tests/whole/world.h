@@ -79,7 +79,7 @@ struct node {
     struct disk *disk;
     struct vt_process *process; /* NULL: it is down */
     struct episode impaired; /* it may not count towards a quorum, unless only for lack of room */
-    struct episode full;
+    struct episode full, wiped;
     bool is_manipulated; /* a fault is stopping, starting or pausing it */
 };
 
@@ -113,6 +113,7 @@ struct world {
     struct area areas[SEATS_MAX + 1]; /* the first is the shared one */
     struct episode outage;            /* some keys may lack a quorum */
     struct episode full, slow_node, clocks_ahead, clocks_behind;
+    bool has_changed_ring;
     uint64_t unnoticed_step_us; /* the sum of the corrections that nodes take for noise */
     uint64_t node_started_us;   /* most recently */
     unsigned n_faults;          /* running */

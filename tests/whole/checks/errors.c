@@ -243,12 +243,25 @@ static bool is_discard_explained(const struct session *s, struct span details)
            episode_touches(&world.full, s->started_us);
 }
 
+/* Until it learns the layout, an empty node goes by a newer cluster.json than others have read. */
+static bool may_have_other_ring(struct span details)
+{
+    struct span name = text_until(&details, ' ');
+
+    (void)text_until(&name, '=');
+    for (const struct node *n = world.nodes; n < world.nodes + NODES_MAX; n++)
+        if (episode_touches(&n->wiped, vt_now()) && text_is(name, n->machine->name))
+            return world.has_changed_ring;
+    return false;
+}
+
 void vet_event(const char *name, struct span details)
 {
     struct session *s = logging_session();
 
     if (is_one_of(name, " key-lost key-outdated reverted superseded displaced store-damaged "
-                        "ring-changed ring-differs subdir-removed unexpected-transition ") ||
+                        "ring-changed subdir-removed unexpected-transition ") ||
+        (strcmp(name, "ring-differs") == 0 && !may_have_other_ring(details)) ||
         (strcmp(name, "damaged") == 0 && !faults_include(DAMAGES_DATA)))
         violate(DOCUMENTED_ERRORS, "the event %s is logged, which no fault explains", name);
     if (s != NULL && is_one_of(name, " tree-lost tree-lock-lost ")) {

@@ -165,7 +165,9 @@ bool wipe_disk(void)
     is_recovering = true;
     node_kill(n);
     n->disk = disk_install(n->machine, world.sync_us);
+    episode_begin(&n->wiped);
     (void)start_later(n);
+    episode_end(&n->wiped);
     is_recovering = false;
     return true;
 }

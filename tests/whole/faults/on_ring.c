@@ -124,6 +124,7 @@ bool change_ring(void)
     if (n_begun > n_ended || n_begun == CHANGES_MAX)
         return false;
     n_begun++;
+    world.has_changed_ring = true;
     has_begun = propose();
     if (has_begun && chance(200)) {
         world_sleep(draw_scale(VT_MS, 2 * VT_S));
