@@ -82,7 +82,7 @@ int file_discard_revoked(struct caller *who, struct file *f)
         err = file_flush_oldest_locked(f->fs, who, f, 1);
     if (err != -EINTR && !error_is_outage(err))
         err = has_revoked_locked(f) ? file_wait_idle_locked(who, f) : 0;
-    if (err == 0)
+    if (err == 0 && f->state == FILE_IDLE) /* another term may have ended since the check */
         failure_on_revocation_locked(f);
     pthread_mutex_unlock(&f->lock);
     return err;
