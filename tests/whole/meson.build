@@ -41,5 +41,5 @@ sim_whole = executable('sim_whole', whole_sources['rest'], link_whole: whole_pro
 
 # Together these are CI's fixed seeds. tests/runner/plan.py chooses others through the environment.
 test('first_seeds', sim_whole, args: ['1', '20', '--repeat'], suite: 'whole', priority: 1, timeout: 900, kwargs: defaults)
-test('more_seeds', sim_whole, args: ['21', '220', '--reach'], suite: 'whole', priority: 3, timeout: 2400, kwargs: defaults)
+test('more_seeds', sim_whole, args: ['21', '240', '--reach'], suite: 'whole', priority: 3, timeout: 2400, kwargs: defaults)
 alias_target('whole', sim_whole)

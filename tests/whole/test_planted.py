@@ -16,7 +16,7 @@ import pytest
 
 from kvtest import BUILD, ROOT
 
-LAST_SEED = 240  # as in meson.build
+LAST_SEED = 260  # as in meson.build
 SIMULATION = "tests/whole/sim_whole"
 PATCHES = sorted(pathlib.Path(__file__).with_name("planted").glob("*.patch"))
 
