@@ -354,9 +354,14 @@ int file_truncate(struct fs *fs, struct caller *who, struct file *f, uint64_t si
     if (err < 0)
         return err;
     pthread_mutex_lock(&f->lock);
+    if (size > 0) /* this unlocks, so it comes before the batches are counted */
+        err = twins_become_writer_locked(who, f);
     n_queued = file_n_queued_locked(f);
     withhold = withhold && f->n_batches == n_queued && file_users_locked(f).n_writers == 1;
-    err = size == 0 ? file_empty_locked(fs, who, f) : begin_patch_locked(fs, who, f, &b);
+    if (size == 0)
+        err = file_empty_locked(fs, who, f);
+    else if (err == 0)
+        err = batch_for_locked(fs, who, f, BATCH_PATCH, &b);
     if (err == 0 && size > 0) {
         batch_truncate(b, size);
         kernel_truncated(fs->inodes, f->entry.inode, size);
