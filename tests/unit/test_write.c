@@ -100,6 +100,76 @@ static void a_counter_that_no_clock_can_reach_is_not_believed(void **state)
     assert_true(first.done);
 }
 
+/* --- conditions ------------------------------------------------------------------------------- */
+
+static int refuse(void *ctx, const struct record *cur, struct value cur_value, struct draft *next)
+{
+    (void)ctx, (void)cur, (void)cur_value, (void)next;
+    return -ECANCELED;
+}
+
+static void name_version(struct hand *h, enum message_kind asked, unsigned node, uint64_t counter)
+{
+    struct answer a = {.kind = asked == MSG_PREPARE ? ANS_PROMISE : ANS_STATE,
+                       .record = {.version = {.counter = counter, .proposer = 1}}};
+
+    hand_answer_value(h, hand_find(h, asked, node), a, (struct span){0});
+}
+
+/* Node 0 has version 2, node 1 lags, and node 2 has not responded yet. */
+static void fail_beside_a_lagging_replica(struct hand *h, struct outcome *o)
+{
+    struct write_args as_http = {.key = span_str("k"), .edit = refuse, .as_keys = true};
+
+    *o = (struct outcome){.h = h};
+    assert_non_null(client_write(h->client, &as_http, on_write, o));
+    name_version(h, MSG_PREPARE, 0, 2);
+    name_version(h, MSG_PREPARE, 1, 1);
+    name_version(h, MSG_READ, 0, 2);
+    name_version(h, MSG_READ, 1, 1);
+}
+
+static void assert_settles_and_fails(struct hand *h, const struct outcome *o)
+{
+    for (unsigned node = 0; node < 2; node++) {
+        assert_false(o->done);
+        hand_say(h, hand_find(h, MSG_ACCEPT, node), ANS_ACCEPTED);
+    }
+    assert_int_equal(o->err, -ECANCELED);
+}
+
+static void a_failed_condition_keeps_a_version_of_a_majority(void **state)
+{
+    struct hand *h = *state;
+    struct outcome o;
+
+    fail_beside_a_lagging_replica(h, &o);
+    hand_run_until(h, START_US + HEALTH_SLOW_MIN_US / 2);
+    name_version(h, MSG_READ, 2, 2);
+    assert_int_equal(o.err, -ECANCELED);
+    assert_int_equal(h->n_calls, 6); /* no ACCEPT */
+}
+
+static void a_failed_condition_settles_a_version_of_a_minority(void **state)
+{
+    struct hand *h = *state;
+    struct outcome o;
+
+    fail_beside_a_lagging_replica(h, &o);
+    name_version(h, MSG_READ, 2, 1);
+    assert_settles_and_fails(h, &o);
+}
+
+static void a_failed_condition_does_without_a_frozen_replica(void **state)
+{
+    struct hand *h = *state;
+    struct outcome o;
+
+    fail_beside_a_lagging_replica(h, &o);
+    hand_run_until(h, START_US + 1000 * TIMEOUT_MS / 2);
+    assert_settles_and_fails(h, &o);
+}
+
 /* --- turns ------------------------------------------------------------------------------------ */
 
 static void writes_of_one_key_begin_when_the_one_before_is_decided(void **state)
@@ -617,6 +687,12 @@ int main(void)
 {
     static const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(a_counter_that_no_clock_can_reach_is_not_believed, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(a_failed_condition_keeps_a_version_of_a_majority, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(a_failed_condition_settles_a_version_of_a_minority, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(a_failed_condition_does_without_a_frozen_replica, setup,
                                         teardown),
         cmocka_unit_test_setup_teardown(writes_of_one_key_begin_when_the_one_before_is_decided,
                                         setup, teardown),

@@ -38,7 +38,9 @@ static const unsigned transitions[] = {
     [WRITE_QUEUED] = TO(WRITE_WAITING),
     [WRITE_PREPARING] = TO(WRITE_PREPARED) | TO(WRITE_WAITING),
     [WRITE_PREPARED] = TO(WRITE_DRAFTING),
-    [WRITE_DRAFTING] = TO(WRITE_ACCEPTING) | TO(WRITE_WAITING) | TO(WRITE_PREPARING),
+    [WRITE_DRAFTING] =
+        TO(WRITE_ACCEPTING) | TO(WRITE_CONFIRMING) | TO(WRITE_WAITING) | TO(WRITE_PREPARING),
+    [WRITE_CONFIRMING] = TO(WRITE_DRAFTING) | TO(WRITE_WAITING),
     [WRITE_ACCEPTING] = TO(WRITE_STORED) | TO(WRITE_DRAFTING) | TO(WRITE_WAITING),
     [WRITE_STORED] = 0,
 };
@@ -422,6 +424,9 @@ static void write_wake(struct op *op)
         break;
     case WRITE_DRAFTING:
         assert(!"only `sub` wakes a write between its rounds");
+        break;
+    case WRITE_CONFIRMING:
+        write_check_confirmation(w);
         break;
     case WRITE_PREPARING:
     case WRITE_ACCEPTING:

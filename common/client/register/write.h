@@ -15,6 +15,7 @@ enum write_phase {
     WRITE_PREPARING, /* the first round */
     WRITE_PREPARED,  /* the attempt has its ballot and cur; the next wake goes on with them */
     WRITE_DRAFTING,  /* between the rounds, possibly waiting for `sub` */
+    WRITE_CONFIRMING, /* the condition has failed, and a round asks whether cur is chosen */
     WRITE_ACCEPTING, /* the second round */
     WRITE_STORED,    /* a majority has it; the op goes on only for the reports */
 };
@@ -63,7 +64,7 @@ struct write_attempt {
     bool has_parents;     /* it has stored those of the key */
 
     struct record_copy cur;  /* the record that it builds on */
-    bool agreed;             /* a majority of the promises named cur, so it was chosen */
+    bool agreed;             /* a majority named cur, so it was chosen */
     struct value cur_value;  /* all its bytes, or none */
     struct ballot fetch_pin; /* the version under which they are being fetched */
     struct ballot resolved;  /* a committed rename whose intent it removes, if any ... */
@@ -243,6 +244,8 @@ void write_prepare_others(struct write_op *w);
 
 /* Decides what the attempt stores, if anything, and goes on with that. */
 void write_judge(struct write_op *w);
+/* Ends the write with at.condition. Settles the key first, unless cur is known to stay. */
+void write_report_condition(struct write_op *w);
 /* Gives the attempt up, because a lease is overdue. Another follows after a pause. */
 void write_await_lease(struct write_op *w);
 /* Ends a write whose earlier attempts cannot be traced any more. */
@@ -251,6 +254,14 @@ void write_finish_hidden(struct write_op *w);
 struct draft write_draft_of(struct span key, const struct record *cur, struct buf *notes);
 /* Fetches the bytes of cur, which replicas hold under version pin, and goes on with them. */
 void write_fetch(struct write_op *w, struct ballot pin);
+
+/* --- write_confirm.c: a failed condition that keeps the version ------------------------------- */
+
+/* True if users rely on cur's version, and knowing that cur is chosen would spare the settling. */
+bool write_may_confirm(const struct write_op *w);
+/* Asks the replicas for their versions. write_report_condition() follows. */
+void write_confirm(struct write_op *w);
+void write_check_confirmation(struct write_op *w); /* call when woken in WRITE_CONFIRMING */
 
 /* --- one_round.c: a write without a PREPARE of its own ---------------------------------------- */
 

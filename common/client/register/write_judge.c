@@ -109,23 +109,31 @@ static int check_format(struct write_op *w)
     return err_set(&w->res.why, -EOPNOTSUPP, "keys can expire only in format 3: run kvctl upgrade");
 }
 
-static void fail_condition(struct write_op *w, int err)
+void write_report_condition(struct write_op *w)
 {
-    bool unsent = w->trace->fate == FATE_UNSENT;
     bool is_sealed = seals_cover(w->op.c->opts.seals, buf_span(&w->op.key), w->at.prepared_us);
 
+    if (!w->at.agreed || w->trace->fate != FATE_UNSENT || !is_sealed) {
+        draft_settle(w, FOR_CONDITION); /* a minority may hold something newer */
+        return;
+    }
+    w->at.purpose = FOR_CONDITION;
+    if (write_pass_fence(w))
+        write_finish_with(w, w->at.condition, &w->at.cur.rec);
+}
+
+static void fail_condition(struct write_op *w, int err)
+{
     w->at.condition = err;
-    if (err == WRITE_WITHDRAWN && unsent) {
+    if (err == WRITE_WITHDRAWN && w->trace->fate == FATE_UNSENT) {
         write_return_reservation(w);
         write_finish(w, err);
     } else if (w->at.agreed && w->at.reserved) { /* cur may be older than the write */
         write_try(w);
-    } else if (w->at.agreed && unsent && is_sealed) { /* else a minority may hold something newer */
-        w->at.purpose = FOR_CONDITION;
-        if (write_pass_fence(w))
-            write_finish_with(w, err, &w->at.cur.rec);
+    } else if (write_may_confirm(w)) {
+        write_confirm(w);
     } else {
-        draft_settle(w, FOR_CONDITION);
+        write_report_condition(w);
     }
 }
 

@@ -367,6 +367,7 @@ static void op_start(struct workload_actor *a, enum history_kind kind)
             .key = workload_key(w, a->key), .edit = edit, .ctx = a, .want_value = want_value};
 
         args.reserve = hint;
+        args.as_keys = kind == HISTORY_CAS; /* as If-Match, whose failure keeps the version */
         a->writes[0] = (struct write_args){.key = span_str(a->before), .edit = edit_before};
         a->writes[1] = args;
         a->writes[1].key = span_of(a->name, args.key.len);
