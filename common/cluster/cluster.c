@@ -414,6 +414,7 @@ static int io_init(struct io *io, struct cluster *c)
     if (err < 0)
         return err;
     opts.transport = io->batcher;
+    io->first_proposer = opts.proposer;
     return client_new(&opts, &io->client);
 }
 
@@ -772,6 +773,11 @@ uint64_t cluster_value_size_max(struct cluster *c)
 const struct layout *cluster_layout(const struct cluster *c)
 {
     return health_layout(c->health);
+}
+
+uint64_t cluster_first_proposer(const struct cluster *c, unsigned thread)
+{
+    return thread < c->n_ios ? c->ios[thread].first_proposer : 0;
 }
 
 const struct config *cluster_config(const struct cluster *c)

@@ -74,6 +74,8 @@ uint64_t cluster_n_http_requests(struct cluster *c);
 bool cluster_is_read_only(struct cluster *c);
 /* True if a write of the key that began now would be likely to take one round. */
 bool cluster_is_reserved(struct cluster *c, struct span key);
+/* Returns the proposer that an I/O thread has begun with; 0: there is no such thread. */
+uint64_t cluster_first_proposer(const struct cluster *c, unsigned thread);
 const struct config *cluster_config(const struct cluster *c);
 /* Returns the newest layout. It stays valid until cluster_close(). */
 const struct layout *cluster_layout(const struct cluster *c);

@@ -36,6 +36,7 @@ struct io {
     struct transport *batcher;   /* over transport; the client uses it */
     struct local_replica *local; /* NULL unless this is a node */
     struct client *client;
+    uint64_t first_proposer; /* of the client */
     pthread_t thread;
     bool started;
     struct loop_job drain;

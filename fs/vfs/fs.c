@@ -14,6 +14,15 @@
 
 #define STATFS_JOIN_MS 2000u /* a new worker knows no disk yet, but df must not hang */
 
+/* The feed may report the mount's first write before the result has shown its proposer. */
+static void note_proposers(struct fs *fs)
+{
+    struct ballot own = {0};
+
+    for (unsigned i = 0; (own.proposer = cluster_first_proposer(fs->cluster, i)) != 0; i++)
+        cache_proposed(fs->inodes, own);
+}
+
 int fs_new(const struct fs_opts *opts, struct fs **out)
 {
     struct meta root = meta_of_implicit_dir(&opts->defaults, attr_now_ns());
@@ -41,6 +50,8 @@ int fs_new(const struct fs_opts *opts, struct fs **out)
     list_init(&fs->open_files);
     list_init(&fs->open_dirs);
     err = inode_table_new(fs->subdir, &root, &fs->inodes);
+    if (err == 0)
+        note_proposers(fs);
     if (err == 0 && opts->max_names != 0)
         budget_set_max(fs->inodes, opts->max_names);
     if (err == 0 && !fs->policy.trusts_cache)

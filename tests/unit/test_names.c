@@ -50,6 +50,32 @@ static void delete_elsewhere(struct world *w, const char *key)
     hear(w, key, FEED_DELETE);
 }
 
+/* --- the mount's own changes ------------------------------------------------------------------ */
+
+static void report_the_marker(void *world)
+{
+    struct world *w = world;
+    struct read_args marker = {.key = span_str("d/")};
+    struct read_result res = {0};
+
+    assert_int_equal(cluster_read(w->b.cluster, &marker, NULL, &res), 0);
+    cache_on_change(fs_inodes(w->a.fs), marker.key, res.rec.rec.version, FEED_PUT);
+    read_result_fini(&res);
+}
+
+static void a_first_write_is_cached_even_if_the_feed_reports_it_before_it_ends(void **state)
+{
+    struct world *w = *state;
+    struct fs_entry first, second;
+
+    follow_changes(w);
+    testbed_after_write(w->bed, report_the_marker, w);
+    assert_int_equal(fs_mkdir(w->a.fs, &w->a.root, 1, "d", 0755, &first), 0);
+    assert_int_equal(fs_mkdir(w->a.fs, &w->a.root, 1, "e", 0755, &second), 0);
+    assert_true(second.name_s > 1);
+    assert_int_equal(first.name_s, second.name_s);
+}
+
 /* --- pieces of long names --------------------------------------------------------------------- */
 
 /*
@@ -503,6 +529,7 @@ static void in_a_sticky_directory_a_user_cannot_delete_what_has_replaced_their_f
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        TEST(a_first_write_is_cached_even_if_the_feed_reports_it_before_it_ends),
         TEST(removing_the_directory_of_a_piece_leaves_the_file_with_its_bytes),
         TEST(a_piece_is_a_directory_only_if_a_long_name_is_in_it),
         TEST(a_piece_has_no_attributes_of_the_file_with_its_bytes),
