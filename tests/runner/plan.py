@@ -139,9 +139,10 @@ def default():
 def rest():
     """What --full adds. A test that is named nowhere runs here on the plain build, so no new one is left out."""
     return [
-        Phase("plain", PLAIN, ("*",), (*DEFAULT, *UPGRADES, *COMPUTING, *ON_REQUEST),
-              with_variables(NEMESIS_SECONDS=40, NEMESIS_PAUSE_MS=150, EXPLORE_SEQUENCES=6,
-                             PYTEST_ADDOPTS=WITHOUT_SOAK)),
+        # Alone, because its clients never wait. On a share of the processors, a round takes as long as its timeouts.
+        Phase("plain", PLAIN, (FAULT_RUN,), variables=with_variables(NEMESIS_SECONDS=40, NEMESIS_PAUSE_MS=150), jobs=1),
+        Phase("plain", PLAIN, ("*",), (FAULT_RUN, *DEFAULT, *UPGRADES, *COMPUTING, *ON_REQUEST),
+              with_variables(EXPLORE_SEQUENCES=6, PYTEST_ADDOPTS=WITHOUT_SOAK)),
         Phase("upgrade", PLAIN, UPGRADES, variables=with_variables(PYTEST_ADDOPTS=WITHOUT_SOAK), before=BUILD_RELEASE),
         Phase("behind", PLAIN, (EXPLORER,), variables=with_variables(EXPLORE_MODE="behind", EXPLORE_SEQUENCES=4)),
         Phase("hard", PLAIN, (EXPLORER,), variables=with_variables(EXPLORE_MODE="hard", EXPLORE_SEQUENCES=2)),
