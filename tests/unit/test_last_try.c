@@ -182,6 +182,16 @@ static void a_read_behind_other_transfers_gets_more_time(void **state)
     assert_four_timeouts_on_a_full_link(f);
 }
 
+static void one_full_replica_does_not_take_that_time_away(void **state)
+{
+    struct fixture *f = *state;
+
+    start_write(f);
+    hand_answer(&f->h, 0, (struct answer){.kind = ANS_ERROR, .status = 507}, 5);
+    hand_refuse(&f->h, 1, (struct ballot){.counter = 1, .proposer = BALLOT_PROPOSER_MAX});
+    assert_four_timeouts_on_a_full_link(f);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -194,6 +204,7 @@ int main(void)
         TEST(a_silent_node_does_not_keep_a_read_from_retrying),
         TEST(a_write_behind_other_transfers_gets_more_time),
         TEST(a_read_behind_other_transfers_gets_more_time),
+        TEST(one_full_replica_does_not_take_that_time_away),
     };
 
     return cmocka_run_group_tests_name("last_try", tests, NULL, NULL);

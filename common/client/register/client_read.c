@@ -209,7 +209,7 @@ void read_retry(struct read_op *rd)
     if (rd->op.round != NULL) {
         err = round_verdict(rd->op.round);
         round_explain(rd->op.round, &rd->res.why);
-        rd->op.met_error = round_has_error(rd->op.round);
+        rd->op.met_error = round_errors_prevent_quorum(rd->op.round);
         asking = rd->op.round->on_answer == on_read_answer;
         damaged = asking && round_found_damage(rd->op.round);
         if (err == -EHOSTDOWN && asking && rd->peek)

@@ -229,7 +229,7 @@ void write_retry(struct write_op *w)
         round_explain(op->round, &w->res.why);
         err = round_verdict(op->round);
         gone = are_gone(op->round);
-        op->met_error = round_has_error(op->round);
+        op->met_error = round_errors_prevent_quorum(op->round);
         damaged = w->phase == WRITE_PREPARING && round_found_damage(op->round);
         yields = w->phase == WRITE_PREPARING && met_grace(w, op->round);
     }

@@ -99,7 +99,7 @@ struct op {
     enum op_scope scope;
     struct op *parent;  /* the op that waits for this one, and shares its progress; or NULL */
     bool firm_deadline; /* no progress extends it */
-    bool met_error;     /* round_has_error() of its last failed try */
+    bool met_error;     /* round_errors_prevent_quorum() of its last failed try */
     unsigned n_renewals; /* by op_renew_if_crowded_out() */
     bool exempt;        /* as in write_args; its child jobs are too */
     enum reserve_claim reserve; /* holds for its descendants too */
@@ -335,8 +335,11 @@ bool round_found_damage(const struct round *r);
  * others have yet to answer. These are worth waiting for: if they agree, that is the verdict.
  */
 bool round_verdict_awaited(const struct round *r);
-/* True if a replica has responded with another error than that the request came too late. */
-bool round_has_error(const struct round *r);
+/*
+ * True if replicas have responded with other errors than that the request came too late, and the
+ * others that are fit make no quorum.
+ */
+bool round_errors_prevent_quorum(const struct round *r);
 /* True if it waits only for nodes that are down, while one that has failed in it may serve now. */
 bool round_is_stalled(const struct round *r);
 

@@ -198,12 +198,20 @@ void round_explain(const struct round *r, struct err *why)
     buf_fini(&of_leg);
 }
 
-bool round_has_error(const struct round *r)
+bool round_errors_prevent_quorum(const struct round *r)
 {
-    for (const struct leg *leg = r->legs; leg < r->legs + r->n; leg++)
+    struct headcount usable = {0};
+    bool has_error = false;
+
+    for (unsigned i = 0; i < r->n_votes; i++) {
+        const struct leg *leg = &r->legs[i];
+
         if (leg->err == -ENOSPC || (leg->ans.kind == ANS_ERROR && leg->err != -ETIMEDOUT))
-            return true;
-    return false;
+            has_error = true;
+        else if (health_fit(r->c->opts.health, leg->node))
+            headcount_add(&usable, round_weight(r, i));
+    }
+    return has_error && !headcount_meets(usable, placement_quorum(r->layout, buf_span(&r->key)));
 }
 
 static bool leg_damaged(const struct leg *leg)
