@@ -76,6 +76,16 @@ static void append_long(struct logs *l, struct descriptor *d, struct log_model *
     l->has_long_append = false;
 }
 
+/* After a failure it looks for its line at once, while the mount still keeps that. */
+static void append_line(struct logs *l, unsigned i, struct descriptor *d)
+{
+    size_t len = draw_value_len(chance(50) ? LONG_LEN / 8 : LINE_LEN_MAX);
+    struct program *p = d->program;
+
+    if (append_and_close(d, &l->logs[i], len) < 0 && p->session->state == SESSION_MOUNTED)
+        check_one(l, i, p);
+}
+
 static void append_or_read(void *model, struct program *p)
 {
     unsigned long_chance = p->session->seat->slow.depth > 0 ? 80 : 5;
@@ -90,8 +100,7 @@ static void append_or_read(void *model, struct program *p)
     else if (world.value_len_max > LONG_LEN / 10 && !l->has_long_append && chance(long_chance))
         append_long(l, &d, &l->logs[i]);
     else
-        (void)append_and_close(&d, &l->logs[i],
-                               draw_value_len(chance(50) ? LONG_LEN / 8 : LINE_LEN_MAX));
+        append_line(l, i, &d);
 }
 
 static void post_or_get(void *model, struct program *p)
