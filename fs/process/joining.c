@@ -144,6 +144,8 @@ int join_now(struct joining *j, struct err *why)
 
 void joining_stop(struct joining *j)
 {
+    if (j->hold == NULL)
+        return;
     bg_task_cancel(&j->task);
     tree_hold_interrupt(j->hold);
     bg_task_stop(&j->task);

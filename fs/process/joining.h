@@ -26,7 +26,7 @@ struct joining {
  */
 int join_now(struct joining *j, struct err *why);
 int join_later(struct joining *j);    /* joins in the background; 0 or -errno */
-void joining_stop(struct joining *j); /* waits for the attempt under way */
+void joining_stop(struct joining *j); /* waits for the attempt under way; accepts a zeroed one */
 /* Checks whether the mount could join, without locking its tree. Blocks. */
 int joining_check(struct joining *j, struct err *why);
 

@@ -157,6 +157,11 @@ with Claims() as t, TokenCluster(store="memory") as c:
             said = refusal(f"{options},token_file={c.file('writer')}")
             assert "subdir" in said and "team/" in said, said
 
+    with t.claim("a token file that is missing is named"):
+        for options in ("rw", "restart"):
+            said = refusal(f"{options},token_file={c.dir}/missing")
+            assert f"{c.dir}/missing: No such file" in said, said
+
     with t.claim("a read-only mount has a node settle a write that reached one replica"):
         c.kill9(3)
         for i in range(5):
