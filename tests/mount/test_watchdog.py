@@ -40,6 +40,7 @@ with Claims() as t, t.claim("SIGKILL aborts the connection while its descriptor 
     need_fusectl()
     with Cluster(n=1, rf=1, fsync="never") as c:
         m = c.mount()
+        m.status()  # while the mount answers INIT, its descriptor has another number
         wait_until(lambda: "fuse-watchdog" in child_names(m.proc.pid), 30, "the watchdog runs")
         with hold_connection(m.proc.pid) as device:
             aborted = select.poll()
