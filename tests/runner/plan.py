@@ -2,6 +2,7 @@
 import dataclasses
 import fnmatch
 
+import scratch
 from builds import ARM64, ASAN, CLANG, COVERAGE, FUZZ, PLAIN, ROOT, TSAN, Build, in_chroot
 
 SEEDS = ("SEED", "KVFS_SIM_SEED", "FUZZ_SEED", "NEMESIS_SEED", "BANK_SEED", "RENAME_SEED", "DISK_SEED", "POWER_SEED",
@@ -64,6 +65,9 @@ LONG_UNDER_ASAN = "unit/test_power", "unit/test_repair", *mount_tests("files har
 DRIVER_SLICE = tests_of("csi", "random volumes")
 # These depend on the private formats of RocksDB, of which other releases of Debian have later versions.
 ROCKSDB_FORMATS = "unit/test_store*", "unit/test_power", *tests_of("node", "doubtful_logs quarantine salvage")
+# These check how the store uses a disk, compare with a local directory, or limit memory, in which tmpfs would count.
+NEED_DISK = (FAULT_RUN, EXPLORER, "unit/*", "compat/*", "package/*", *mount_tests("small_machines space"),
+             *tests_of("node", "disk doubtful_logs quarantine salvage slow_disk store_health"))
 # Where kernels differ. Under emulation the whole suite would take hours.
 KERNEL_SOAK = (EXPLORER, *mount_tests("identity coherence late_news hard_links open_flags locks acl restart watchdog"),
                *mount_tests("overwritten request_loop"))
@@ -82,6 +86,10 @@ class Phase:
     wrapper: tuple = ()  # words before each test
     before: tuple = ()  # a command that is part of the build
     after: tuple = ()  # a command that prints a report, once the soak has run all tests of the phase
+    scratch_variables: dict = dataclasses.field(default_factory=dict)  # for the tests that need no disk
+
+    def variables_of(self, test):
+        return self.variables if matches(test, NEED_DISK) else self.variables | self.scratch_variables
 
     def select(self, tests, text):
         return [test for test in tests if matches(test, self.patterns) and not matches(test, self.excluded)
@@ -138,7 +146,7 @@ def default():
 
 def rest():
     """What --full adds. A test that is named nowhere runs here on the plain build, so no new one is left out."""
-    return [
+    phases = [
         # Alone, because its clients never wait. On a share of the processors, a round takes as long as its timeouts.
         Phase("plain", PLAIN, (FAULT_RUN,), variables=with_variables(NEMESIS_SECONDS=40, NEMESIS_PAUSE_MS=150), jobs=1),
         Phase("plain", PLAIN, ("*",), (FAULT_RUN, *DEFAULT, *UPGRADES, *COMPUTING, *ON_REQUEST),
@@ -158,6 +166,8 @@ def rest():
         Phase("plain", PLAIN, COMPUTING, (*DEFAULT, *ON_REQUEST), with_variables(PYTEST_ADDOPTS=WITHOUT_SOAK),
               jobs=SANITIZED_JOBS),
     ]
+    in_memory = scratch.in_memory()
+    return [dataclasses.replace(phase, scratch_variables=in_memory) for phase in phases]
 
 
 def plain():

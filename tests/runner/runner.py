@@ -60,7 +60,7 @@ class Runner:
 
     def job(self, phase, test, entry):
         build, label = phase.build, f"{phase.label}/{test}"
-        variables = [f"{name}={os.environ.get(name, value)}" for name, value in phase.variables.items()]
+        variables = [f"{name}={os.environ.get(name, value)}" for name, value in phase.variables_of(test).items()]
         fixed = [f"{name}={value}" for name, value in entry["env"].items() if name not in sanitizers.OPTIONS]
         # A shell ignores SIGINT in what it starts in the background, and the tests would inherit that.
         command = [*build.prefix, "env", "--default-signal", *variables, *fixed, *phase.wrapper, *entry["cmd"]]

@@ -9,6 +9,8 @@ import time
 import pytest
 
 import kvtest
+import plan
+import scratch
 import soak
 from builds import Build
 from plan import Phase
@@ -252,3 +254,21 @@ def test_every_change_of_the_sources_has_its_own_record(tmp_path):
         ids.append(soak.working_tree_id(tmp_path))
         assert soak.working_tree_id(tmp_path) == ids[-1]
     assert len(set(ids)) == len(ids)
+
+
+@pytest.mark.parametrize("is_usable", [True, False])
+def test_only_the_added_tests_that_need_no_disk_run_in_memory(tmp_path, monkeypatch, is_usable):
+    def in_memory(phases):
+        tests = "node/test_disk.py", "node/test_kv.py", "node/test_watch.py", plan.FAULT_RUN
+        return {f"{phase.label}/{test}" for phase in phases for test in phase.select(tests, "")
+                if "TMPDIR" in phase.variables_of(test)}
+
+    monkeypatch.setattr(scratch, "is_usable", lambda _: is_usable)
+    assert in_memory(plan.rest()) == ({"plain/node/test_watch.py", "asan/node/test_kv.py"} if is_usable else set())
+    assert in_memory([*plan.default(), *plan.soak(1, 60, tmp_path)]) == set()
+
+
+def test_a_machine_with_little_memory_or_no_tmpfs_uses_its_disk(tmp_path, monkeypatch):
+    assert not scratch.is_usable(tmp_path / "missing")
+    monkeypatch.setattr(scratch, "available_memory", lambda: scratch.MIN_FREE_BYTES - 1)
+    assert scratch.in_memory() == {}
