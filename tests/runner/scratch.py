@@ -28,4 +28,7 @@ def is_usable(directory):
 
 def in_memory():
     """Returns the variables that put a test's temporary files in memory, or none if this machine has no such place."""
-    return {"TMPDIR": SHARED_MEMORY} if is_usable(SHARED_MEMORY) else {}
+    if not is_usable(SHARED_MEMORY):
+        return {}
+    # pytest keeps each tmp_path of its last three runs, so those stay on the disk.
+    return {"TMPDIR": SHARED_MEMORY, "PYTEST_DEBUG_TEMPROOT": tempfile.gettempdir()}
