@@ -17,20 +17,29 @@ struct changing {
     struct buf xattrs;
 };
 
-/* True if whoever may make the change to a file with one set of attributes may with the other. */
-static bool gives_same_rights(const struct changing *c, const struct meta *a, const struct meta *b)
+/* True if the new mode may take away a right of the user, who is not known to be the owner. */
+static bool may_restrict(const struct caller *user, uint32_t old_mode, uint32_t new_mode)
+{
+    uint32_t write_bits = S_IWGRP | S_IWOTH | (user->is_mapped ? S_IWUSR : 0);
+    bool toggles_acl = !(old_mode & S_IRWXG) != !(new_mode & S_IRWXG); /* acl_permission_check() */
+
+    return (old_mode & ~new_mode & write_bits) || (new_mode & ~old_mode & S_ISVTX) || toggles_acl;
+}
+
+/* True if the change is allowed by the attributes `now`, provided that it was by the old ones. */
+static bool keeps_rights(const struct changing *c, const struct meta *old, const struct meta *now)
 {
     const struct attr_change *attrs = c->change->attrs;
     bool is_for_owner = attrs != NULL && (attrs->set & (CHANGE_MODE | CHANGE_UID | CHANGE_GID));
-    bool has_same_mode = ((a->mode ^ b->mode) & ~(uint32_t)(S_ISUID | S_ISGID)) == 0;
 
-    return a->uid == b->uid && a->gid == b->gid && (has_same_mode || is_for_owner);
+    return old->uid == now->uid && old->gid == now->gid &&
+           (is_for_owner || !may_restrict(c->user, old->mode, now->mode));
 }
 
 static bool is_still_allowed(const struct changing *c, const struct meta *now)
 {
     return c->user == NULL || (!c->user->is_mapped && c->user->uid == now->uid) ||
-           gives_same_rights(c, &c->checked, now) || gives_same_rights(c, &c->unflushed, now);
+           keeps_rights(c, &c->checked, now) || keeps_rights(c, &c->unflushed, now);
 }
 
 static int edit(void *ctx, const struct record *cur, struct value cur_value, struct draft *next)
@@ -89,9 +98,6 @@ static int change_file(struct changing *c, struct caller *who, enum reach reach,
 
     if (err < 0)
         return err;
-    if (kernel_may_be_retrying(c->fs->inodes, who) &&
-        kernel_is_contended(c->fs->inodes, args->key, 0))
-        c->user = NULL; /* the second try has brought fresh attributes, and there is no third */
     if (file_status(f).in_use)
         c->unflushed = file_status(f).meta;
     err = file_hold(who, f); /* a commit under way would bring back the old attributes */
