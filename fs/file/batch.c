@@ -35,6 +35,7 @@ void batch_free(struct batch *b)
     write_resume_fini(&b->resume);
     buf_fini(&b->dropped_mtimes);
     buf_fini(&b->call_ends);
+    buf_fini(&b->writers);
     free(b);
 }
 

@@ -55,9 +55,9 @@ struct batch {
     uint64_t segment_end; /* the latest attempt stores only up to here; 0: it stores all */
     bool is_remainder;    /* a segment is stored. It must not grow, or a flush might never end */
 
-    uint64_t term;         /* of the locks under which it was written; 0: none */
-    struct lineage writer; /* whose unlock stores it */
-    bool has_pages;        /* some of it was written through a mapping */
+    uint64_t term;      /* of the locks under which it was written; 0: none */
+    struct buf writers; /* a struct lineage for each process whose unlock stores it */
+    bool has_pages;     /* some of it was written through a mapping */
 
     int write_err;              /* a write was refused, so the contents are incomplete ... */
     uint64_t refused_end;       /* ... until a later one reaches this offset */

@@ -1,6 +1,30 @@
 /* guard.c - dirty data that was written under a lock, and must not be stored without it. */
 #include "fs/file/internal.h"
 
+static size_t n_writers(const struct batch *b)
+{
+    return b->writers.len / sizeof(struct lineage);
+}
+
+static struct lineage writer_at(const struct batch *b, size_t i)
+{
+    struct lineage writer;
+
+    memcpy(&writer, b->writers.data + i * sizeof(writer), sizeof(writer));
+    return writer;
+}
+
+static void add_writer(struct batch *b, const struct lineage *writer)
+{
+    for (size_t i = n_writers(b); i > 0; i--) {
+        struct lineage known = writer_at(b, i - 1);
+
+        if (memcmp(&known, writer, sizeof(known)) == 0)
+            return;
+    }
+    buf_add(&b->writers, writer, sizeof(*writer));
+}
+
 void guard_batch_locked(const struct caller *who, struct file *f)
 {
     struct batch *b = f->batches[f->n_batches - 1];
@@ -9,7 +33,7 @@ void guard_batch_locked(const struct caller *who, struct file *f)
         b->term = who->term;
     /* An unlock must not publish half of an overwrite that began before the lock. */
     if (who->lineage.n > 0 && (b->policy != BATCH_WITHHELD || batch_is_blank(b)))
-        b->writer = who->lineage;
+        add_writer(b, &who->lineage);
 }
 
 void file_guard_dirty(struct file *f, uint64_t term, pid_t process)
@@ -20,18 +44,23 @@ void file_guard_dirty(struct file *f, uint64_t term, pid_t process)
     pthread_mutex_unlock(&f->lock);
 }
 
-bool file_is_written_by(struct file *f, pid_t process, bool descendants)
+bool file_has_writer(struct file *f, writer_test_fn *test, const void *arg)
 {
-    bool written = false;
+    bool has = false;
 
     pthread_mutex_lock(&f->lock);
-    for (unsigned i = 0; i < f->n_batches; i++) {
-        const struct lineage *writer = &f->batches[i]->writer;
+    for (unsigned i = 0; i < f->n_batches && !has; i++) {
+        const struct batch *b = f->batches[i];
 
-        written |= lineage_has(writer, process) && (descendants || writer->pids[0] == process);
+        has = b->writers.err < 0; /* the missing one could be any */
+        for (size_t k = 0; k < n_writers(b) && !has; k++) {
+            struct lineage writer = writer_at(b, k);
+
+            has = test(&writer, arg);
+        }
     }
     pthread_mutex_unlock(&f->lock);
-    return written;
+    return has;
 }
 
 bool file_has_dirty_pages(struct file *f)

@@ -58,7 +58,7 @@ enum unstored {
     UNSTORED_NONE,
     UNSTORED_LOCKED_FILE,
     UNSTORED_OTHER_FILES, /* and perhaps the locked one */
-    UNSTORED_IRREVOCABLE, /* among it mapped memory, or changes that write-behind has kept back */
+    UNSTORED_IRREVOCABLE, /* among it mapped memory, another holder's data, or write-behind's */
 };
 
 /* holders.c */

@@ -13,12 +13,23 @@
 
 #define PID_BITS 22u /* PID_MAX_LIMIT */
 
+static bool is_holder(const struct lineage *writer, const void *holding)
+{
+    const struct holding *held = holding;
+
+    if (held->whole.flags & LOCK_FLOCK) /* which children inherit */
+        return lineage_has(writer, held->process) || lineage_has(writer, held->opener);
+    return writer->pids[0] == held->process || writer->pids[0] == held->opener;
+}
+
+static bool is_not_holder(const struct lineage *writer, const void *holding)
+{
+    return !is_holder(writer, holding);
+}
+
 static bool is_written_under(struct file *f, const struct holding *held)
 {
-    bool inherited = held->whole.flags & LOCK_FLOCK;
-
-    return file_is_written_by(f, held->process, inherited) ||
-           (held->opener != held->process && file_is_written_by(f, held->opener, inherited));
+    return file_has_writer(f, is_holder, held);
 }
 
 /*
@@ -84,7 +95,10 @@ struct guarded_flush flush_guarded(struct locks *ls, struct caller *who, struct 
     /* Other files go first: they may be journals of the locked one. */
     for (struct file *f; (f = file_next(&all)) != NULL;) {
         if (f != locked && is_written_under(f, held))
-            flush_file(ls, who, f, UNSTORED_OTHER_FILES, &result);
+            flush_file(ls, who, f,
+                       file_has_writer(f, is_not_holder, held) ? UNSTORED_IRREVOCABLE
+                                                               : UNSTORED_OTHER_FILES,
+                       &result);
     }
     if (held->strongest == LOCK_EXCLUSIVE || is_written_under(locked, held))
         flush_file(ls, who, locked, UNSTORED_LOCKED_FILE, &result);

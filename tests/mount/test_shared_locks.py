@@ -164,6 +164,18 @@ def semantics(t, m, n, third):
         eq(error_of(control, b, fcntl.F_OFD_SETLK, F_RDLCK), errno.EAGAIN)
         a.close()
         control(b, fcntl.F_OFD_SETLKW, F_RDLCK)
+    with t.claim("an unlock flushes a file to which another lock's holder has written since"):
+        with c.mount("unhurried", ["writeback=3600"]) as slow, stack:
+            mine = opened(slow, "my-lock")
+            other = spawn(slow, "their-lock", f"log = open('{slow.path}/both', 'ab', 0); flock(f, LOCK_EX); "
+                                              "print(flush=True); input(); log.write(b'b')")
+            other.stdout.readline()
+            lockf(mine, LOCK_EX)
+            opened(slow, "both", os.O_RDWR | os.O_APPEND).write(b"a")
+            os.write(other.stdin.fileno(), b"\n")
+            other.stdout.readline()
+            lockf(mine, LOCK_UN)
+            eq(c.http("GET", "/kv/both").body, b"ab")
     with t.claim("a deadlock within a mount is refused"), stack:
         a = opened(m, "deadlock")
         lockf(a, LOCK_EX, 1, 0)
