@@ -26,6 +26,7 @@
 #include "fs/cache/budget.h"
 #include "fs/cache/kernel.h"
 #include "fs/cache/kernel_names.h"
+#include "fs/cache/retries.h"
 #include "fs/cache/root_bond.h"
 
 struct file;

@@ -45,8 +45,7 @@ static void revoke_key_locked(struct inode_table *t, struct inode *in, struct sp
     buf_fini(&name);
 }
 
-/* For a time that is less than a second away. */
-static void sleep_until(uint64_t us)
+void kernel_sleep_until(uint64_t us)
 {
     uint64_t now_us = clock_now_us();
 
@@ -56,7 +55,7 @@ static void sleep_until(uint64_t us)
 
 /* --- contention --- */
 
-static void contend_locked(struct inode_table *t, struct span key)
+void kernel_contend_key_locked(struct inode_table *t, struct span key)
 {
     uint64_t hash = hash_xxh3(key);
 
@@ -65,7 +64,9 @@ static void contend_locked(struct inode_table *t, struct span key)
 
 void kernel_contend_locked(struct inode_table *t, struct inode *in)
 {
-    contend_locked(t, in->name.stray != NULL ? buf_span(&in->name.stray->key) : key_of(in));
+    const struct stray *stray = in->name.stray;
+
+    kernel_contend_key_locked(t, stray != NULL ? buf_span(&stray->key) : key_of(in));
 }
 
 /* Only lookups end it, so it outlasts a stall between a refusal and the second try. */
@@ -92,6 +93,7 @@ static void grant_locked(struct inode *in, enum name_state state, unsigned secon
     struct kernel_name *n = &in->name;
 
     n->state = state;
+    n->n_grants++;
     n->refused = n->revalidator = -1;
     n->granted_us = clock_now_us();
     n->until_us = MAX(n->until_us, n->granted_us + (seconds + NAME_MARGIN_S) * UINT64_C(1000000));
@@ -156,6 +158,7 @@ bool kernel_has_name_locked(struct inode *in)
         if (in->name.stray != NULL)
             buf_set(&key, buf_span(&in->name.stray->key));
         in->name.ended_us = in->name.until_us;
+        in->name.dropped_us = in->name.until_us - WALK_US;
         kernel_forget_name_locked(in);
         in->name.ended_key = key;
     }
@@ -173,16 +176,6 @@ bool kernel_may_have_name(struct inode_table *t, const struct caller *who, struc
         if (clock_now_us() > in->name.ended_us) /* the walk of a slow call goes on after it */
             in->name.ended_us = clock_now_us() + WALK_US;
     }
-    pthread_mutex_unlock(&t->lock);
-    return has;
-}
-
-bool kernel_has_looked_up(struct inode_table *t, const struct caller *who, struct inode *in)
-{
-    bool has;
-
-    pthread_mutex_lock(&t->lock);
-    has = who->begun_us < in->name.withheld_us + WALK_US;
     pthread_mutex_unlock(&t->lock);
     return has;
 }
@@ -302,22 +295,6 @@ void kernel_name_removed(struct inode_table *t, struct span key, const struct fo
     pthread_mutex_unlock(&t->lock);
 }
 
-bool kernel_may_open_removed(struct inode_table *t, const struct caller *who, struct inode *in)
-{
-    uint64_t removed_us, ends_us;
-
-    pthread_mutex_lock(&t->lock);
-    removed_us = kernel_has_withheld_locked(in) ? 0 : in->name.removed_us;
-    pthread_mutex_unlock(&t->lock);
-    ends_us = removed_us + WALK_US;
-    if (removed_us == 0 || who->begun_us >= ends_us)
-        return false;
-    if (who->pid > 0)
-        return t->refused_us[(unsigned)who->pid % REFUSED_SLOTS] < removed_us;
-    sleep_until(ends_us); /* only its time tells an unknown thread's second try from a first */
-    return true;
-}
-
 void kernel_name_moved(struct inode_table *t, struct span from, struct span to, bool exchange)
 {
     struct stray *s;
@@ -382,83 +359,7 @@ void kernel_revoke_entry(struct inode_table *t, uint64_t parent, const char *nam
     pthread_mutex_unlock(&t->lock);
 }
 
-/* --- telling callers apart --- */
-
-void kernel_refuse(struct inode_table *t, struct inode *in, const struct caller *who)
-{
-    bool holds_dir = in->kind == INODE_FILE && (who->call == CALL_LINK || who->call == CALL_UNLINK);
-    /* All unknown threads are 0. For a directory that is gone, only the errno is at stake. */
-    bool is_known = who->pid > 0 && in->kind == INODE_FILE && !inode_is_named(in);
-    uint64_t ended_us;
-
-    if (is_known && !holds_dir && kernel_may_have_name(t, NULL, in))
-        kernel_await_names(t);
-    pthread_mutex_lock(&t->lock);
-    kernel_contend_locked(t, in);
-    if (!holds_dir)
-        t->refused_us[(unsigned)who->pid % REFUSED_SLOTS] = clock_now_us();
-    if (in->kind == INODE_DIR || (is_known && in->name.state == NAME_EXPIRED)) {
-        in->name.refused = who->pid;
-        in->name.refused_call = who->call;
-    }
-    ended_us = in->kind == INODE_FILE ? in->name.ended_us : 0;
-    pthread_mutex_unlock(&t->lock);
-    sleep_until(ended_us); /* or the second try would pass for a slow call's walk too */
-}
-
-void kernel_refuse_key(struct inode_table *t, struct span key, pid_t thread)
-{
-    pthread_mutex_lock(&t->lock);
-    contend_locked(t, key);
-    t->refused_us[(unsigned)thread % REFUSED_SLOTS] = clock_now_us();
-    pthread_mutex_unlock(&t->lock);
-}
-
-/*
- * link(2) first checks the file's permissions, and goes on with the same name if that fails for an
- * owner (may_linkat()). So only the refusal of a LINK proves that the next one is a second try.
- */
-bool kernel_note_revalidation(struct inode_table *t, struct inode *dir, const struct caller *who)
-{
-    bool is_first;
-
-    pthread_mutex_lock(&t->lock);
-    is_first = dir->name.revalidator != who->pid;
-    dir->name.revalidator = who->pid;
-    pthread_mutex_unlock(&t->lock);
-    return is_first;
-}
-
-/* The second try's own lookup has ended the grant, so the thread cannot have used the name. */
-static bool is_withheld_since_refusal_locked(const struct inode_table *t, const struct inode *in,
-                                             const struct caller *who)
-{
-    uint64_t refused_us = t->refused_us[(unsigned)who->pid % REFUSED_SLOTS];
-
-    return who->pid > 0 && who->call != CALL_LINK && kernel_has_withheld_locked(in) &&
-           in->name.withheld_us >= refused_us && who->begun_us < refused_us + WALK_US;
-}
-
-bool kernel_has_refused(struct inode_table *t, struct inode *in, const struct caller *who)
-{
-    const struct kernel_name *n = &in->name;
-    bool has;
-
-    pthread_mutex_lock(&t->lock);
-    if (in->kind == INODE_DIR)
-        has = n->refused == who->pid || kernel_has_withheld_locked(in);
-    else
-        has = (n->refused == who->pid && n->state == NAME_EXPIRED &&
-               (who->call != CALL_LINK || n->refused_call == CALL_LINK)) ||
-              is_withheld_since_refusal_locked(t, in, who);
-    pthread_mutex_unlock(&t->lock);
-    return has;
-}
-
-bool kernel_may_be_retrying(struct inode_table *t, const struct caller *who)
-{
-    return who->begun_us < t->refused_us[(unsigned)who->pid % REFUSED_SLOTS] + WALK_US;
-}
+/* --- telling paths from descriptors --- */
 
 void kernel_watch_walks(struct inode_table *t, struct inode *in, const struct caller *who)
 {
@@ -509,7 +410,7 @@ void kernel_await_name_end(struct inode_table *t, struct inode *in)
 
     while (t->kernel.await_names != NULL && kernel_may_have_name(t, NULL, in) &&
            clock_now_us() < until_us)
-        sleep_until(clock_now_us() + NAME_END_STEP_US);
+        kernel_sleep_until(clock_now_us() + NAME_END_STEP_US);
 }
 
 void kernel_expire_name(struct inode_table *t, struct inode *dir)

@@ -11,10 +11,9 @@
  *
  * The kernel repeats a call that got -ESTALE only once. So a name that was found stale is
  * *contended*: it is not cached, and its second try cannot be refused. Nor does that try get any
- * other name on its path.
+ * other name on its path. retries.h tells the tries apart.
  *
- * Any thread may call. Only the kernel_await functions, kernel_expire_name(), kernel_refuse() and
- * kernel_may_open_removed() block.
+ * Any thread may call. Only the kernel_await functions and kernel_expire_name() block.
  */
 #ifndef KVFS_FS_CACHE_KERNEL_NAMES_H
 #define KVFS_FS_CACHE_KERNEL_NAMES_H
@@ -39,9 +38,11 @@ struct kernel_name {
     uint64_t granted_us, until_us; /* monotonic, as are all times here */
     uint64_t ended_us;             /* calls that began earlier may have used a name that is gone */
     struct buf ended_key;          /* that name, if it was stray */
+    uint64_t dropped_us;           /* no later walk has used that name */
     uint64_t withheld_us;          /* a lookup has last found it, and not granted it */
     uint64_t removed_us;           /* this mount has removed it while it was cached */
     unsigned n_notices;            /* revocations that have not returned */
+    unsigned n_grants;             /* numbers the grants, from 1 */
     struct stray *stray;
     pid_t refused; /* by kernel_refuse(); -1: no thread */
     enum fs_call refused_call;
@@ -58,16 +59,15 @@ struct kernel_name {
 unsigned kernel_grant_name(struct inode_table *t, struct inode *in, const struct cache_mark *mark,
                            enum found_source source);
 /*
- * Call instead if the name is contended. The reply then ends an earlier grant. A directory must
- * just have been read: the walks that have used its name were then right, even if it moves next.
+ * Call instead if the name is contended. The reply then ends an earlier grant of the same name. A
+ * directory must just have been read: the walks that have used its name were then right, even if it
+ * moves next.
  */
 void kernel_withhold_name(struct inode_table *t, struct inode *in);
 /* Call if a LOOKUP is answered from an earlier listing, which is as good as a cached name. */
 void kernel_lend_name(struct inode_table *t, struct inode *in);
 /* True if the call may have reached the inode by a name, without a lookup. NULL: the next call. */
 bool kernel_may_have_name(struct inode_table *t, const struct caller *who, struct inode *in);
-/* True if a lookup has given out the inode so recently that it may be of the same system call. */
-bool kernel_has_looked_up(struct inode_table *t, const struct caller *who, struct inode *in);
 /* True if that name was not revoked, so that a LOOKUP of it precedes a change of the name. */
 bool kernel_trusts_name(struct inode_table *t, uint64_t id);
 /* Gets the key of the inode's stray name, or of one that has ended. -ENOENT; -ENOMEM. */
@@ -77,28 +77,12 @@ void kernel_name_revoked(struct inode_table *t, uint64_t id, uint64_t sent_us);
 
 /* The kernel drops its entry for this key, which this mount has found to be a name of the file. */
 void kernel_name_removed(struct inode_table *t, struct span key, const struct found *file);
-/*
- * True if an open may have come by the name after this mount has removed it: the kernel keeps its
- * entry until the reply, and others see the change before. It is then false for the second try.
- */
-bool kernel_may_open_removed(struct inode_table *t, const struct caller *who, struct inode *in);
 /* The kernel moves its entry, whichever inode that has; with `exchange`, both. */
 void kernel_name_moved(struct inode_table *t, struct span from, struct span to, bool exchange);
 
 /* Revokes a name, whichever inode it leads to: a crash has interrupted its change. */
 void kernel_revoke_entry(struct inode_table *t, uint64_t parent, const char *name);
 
-/* Call before a request on the inode gets -ESTALE. */
-void kernel_refuse(struct inode_table *t, struct inode *in, const struct caller *who);
-void kernel_refuse_key(struct inode_table *t, struct span key, pid_t thread); /* for a CREATE */
-/*
- * True once for a thread whose LOOKUP in a removed directory may only revalidate an entry. -ESTALE
- * is then no refusal: the kernel drops the entry, and asks again within the same walk.
- */
-bool kernel_note_revalidation(struct inode_table *t, struct inode *dir, const struct caller *who);
-/* True if the thread was refused, and no walk that it has begun since can have used the name. */
-bool kernel_has_refused(struct inode_table *t, struct inode *in, const struct caller *who);
-bool kernel_may_be_retrying(struct inode_table *t, const struct caller *who);
 /* id: what a lookup has found, or 0. Contention ends once that has long been the same. */
 bool kernel_is_contended(struct inode_table *t, struct span key, uint64_t id);
 

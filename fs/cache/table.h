@@ -9,7 +9,7 @@
 #define CHANGE_SLOTS 8192u /* keys that share one are only cached less often */
 #define OWN_SLOTS 1024u
 #define CONTENDED_SLOTS 1024u
-#define REFUSED_SLOTS 64u
+#define THREAD_SLOTS 1024u
 #define PROPOSERS_MAX 8u /* a mount has one for each I/O thread */
 
 /* When a key or prefix with some hash was last changed, by the table's clock. */
@@ -26,6 +26,20 @@ struct own_write {
 /* A contended name, by the hash of its key, and since when lookups have found one inode there. */
 struct contention {
     uint64_t hash, id, since_us;
+};
+
+/* When a thread has last got -ESTALE. */
+struct thread_refusals {
+    pid_t thread;
+    uint64_t last_us; /* except for the LINK or UNLINK of a file */
+    uint64_t link_us;
+};
+
+/* The file that a thread has last looked up. */
+struct thread_lookup {
+    pid_t thread;
+    unsigned ended_grant; /* the number of the grant that the reply has ended, or 0 */
+    uint64_t id, at_us;
 };
 
 struct inode_table {
@@ -57,9 +71,10 @@ struct inode_table {
     struct list granted; /* struct inode, by kernel.granted_us */
     struct list strays;  /* kernel_names.c, as is the next */
     struct contention contended[CONTENDED_SLOTS];
-    _Atomic uint64_t refused_us[REFUSED_SLOTS]; /* by thread: its last kernel_refuse() */
-    _Atomic uint64_t visited;                   /* the id of the last kernel_visit(), or 0 */
-    cache_track_fn *track;                      /* see cache_set_tracker() */
+    struct thread_refusals refusals[THREAD_SLOTS]; /* retries.c, as is the next */
+    struct thread_lookup lookups[THREAD_SLOTS];
+    _Atomic uint64_t visited; /* the id of the last kernel_visit(), or 0 */
+    cache_track_fn *track;    /* see cache_set_tracker() */
     void *track_arg;
 };
 
@@ -136,6 +151,8 @@ void kernel_forget_name_locked(struct inode *in); /* the kernel has dropped it *
 bool kernel_has_name_locked(struct inode *in);
 bool kernel_has_withheld_locked(const struct inode *in); /* since the last grant */
 void kernel_contend_locked(struct inode_table *t, struct inode *in);
+void kernel_contend_key_locked(struct inode_table *t, struct span key);
+void kernel_sleep_until(uint64_t us); /* without the lock, and for less than a second */
 /* Its part of an inode's record. Decoding returns 0 or -ENOMEM, and revokes nothing. */
 void kernel_encode_name_locked(struct buf *out, const struct inode *in);
 int kernel_decode_name_locked(struct inode_table *t, struct inode *in, struct cursor *c,

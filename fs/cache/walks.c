@@ -1,6 +1,7 @@
 /* walks.c - slots by the hash of a key, and by thread id. Whoever loses a slot starts afresh. */
 #include "fs/cache/walks.h"
 
+#include <assert.h>
 #include <pthread.h>
 #include <stdlib.h>
 
@@ -22,6 +23,7 @@ struct last_lookup {
 
 struct prefetch {
     uint64_t call;         /* inspect_open_call() */
+    uid_t uid;             /* after a denial, the same call may be repeated as another user */
     struct ballot version; /* no other write of any key has it */
     uint64_t until_us;
     struct value contents;
@@ -32,7 +34,6 @@ struct streak {
     uint64_t last_us;
     unsigned n_created; /* lately, less the files that its lookups have found */
     uint64_t last_source, next_source;
-    bool is_astray;
     struct prefetch prefetch;
 };
 
@@ -40,6 +41,7 @@ struct walks {
     pthread_mutex_t lock; /* innermost */
     struct streak streaks[N_SLOTS];
     struct last_lookup lookups[N_SLOTS];
+    _Atomic pid_t astray[N_SLOTS]; /* not under the lock, and not ended by a pause; 0: free */
 };
 
 struct walks *walks_new(void)
@@ -139,7 +141,7 @@ void walks_prefetched(struct walks *w, const struct caller *who, const struct fo
                       struct value contents)
 {
     uint64_t call = contents.len > 0 && S_ISREG(found->meta.mode) ? inspect_open_call(who->pid) : 0;
-    struct prefetch p = {call, found->version, clock_awake_us() + PREFETCH_US, {0}};
+    struct prefetch p = {call, who->uid, found->version, clock_awake_us() + PREFETCH_US, {0}};
 
     if (call == 0)
         return;
@@ -153,27 +155,30 @@ struct pinned *walks_take_contents(struct walks *w, const struct caller *who,
 {
     struct prefetch p = exchange(w, who, (struct prefetch){0});
     bool fits = clock_awake_us() < p.until_us && ballot_cmp(p.version, found->version) == 0 &&
-                p.call == inspect_open_call(who->pid);
+                p.uid == who->uid && p.call == inspect_open_call(who->pid);
     struct pinned *pinned = fits ? pinned_of_value(p.contents) : NULL;
 
     value_fini(&p.contents);
     return pinned;
 }
 
-void walks_went_astray(struct walks *w, const struct caller *who)
+bool walks_note_astray(struct walks *w, const struct caller *who)
 {
-    lock_streak(w, who)->is_astray = true;
-    pthread_mutex_unlock(&w->lock);
+    _Atomic pid_t *slot = &w->astray[(unsigned)who->pid % N_SLOTS];
+    pid_t other = *slot;
+
+    assert(who->pid > 0);
+    if (other != 0 && other != who->pid && inspect_syscall(other) == SYSCALL_MAKE)
+        return false;
+    return atomic_compare_exchange_strong(slot, &other, who->pid);
 }
 
 bool walks_take_astray(struct walks *w, const struct caller *who)
 {
-    struct streak *s = lock_streak(w, who);
-    bool was = s->is_astray;
+    pid_t thread = who->pid;
 
-    s->is_astray = false;
-    pthread_mutex_unlock(&w->lock);
-    return was;
+    return thread > 0 &&
+           atomic_compare_exchange_strong(&w->astray[(unsigned)thread % N_SLOTS], &thread, 0);
 }
 
 void walks_created(struct walks *w, const struct caller *who)

@@ -46,9 +46,12 @@ void walks_prefetched(struct walks *w, const struct caller *who, const struct fo
 struct pinned *walks_take_contents(struct walks *w, const struct caller *who,
                                    const struct found *found);
 
-/* Notes that the thread's walk may have led to a directory by its old name. That is told once. */
-void walks_went_astray(struct walks *w, const struct caller *who);
-bool walks_take_astray(struct walks *w, const struct caller *who);
+/*
+ * Notes that a known thread's walk may have led to a directory by its old name. False: another
+ * thread needs the slot, so the caller must refuse the walk.
+ */
+bool walks_note_astray(struct walks *w, const struct caller *who);
+bool walks_take_astray(struct walks *w, const struct caller *who); /* true once for each note */
 
 /* Notes that the thread has given a file a new name. */
 void walks_created(struct walks *w, const struct caller *who);

@@ -68,6 +68,15 @@ int bound_check_stray(struct fs *fs, struct caller *who, struct inode *in)
     return err == -ENOENT ? 0 : err;
 }
 
+/* Only a call by path gets a second try, so only that can be refused as a precaution. */
+static bool may_have_stalled(struct fs *fs, struct caller *who, struct inode *in, enum reach reach)
+{
+    return (reach == REACH_OPEN || reach == REACH_CHANGE) &&
+           kernel_may_have_stalled(fs->inodes, who, in) &&
+           (who->call == CALL_OPEN || who->call == CALL_LINK ||
+            inspect_syscall(who->pid) == SYSCALL_BY_PATH);
+}
+
 /* -ESTALE: the call is refused. -ENOENT: there is nowhere to look. */
 static int find_route(struct fs *fs, struct caller *who, struct inode *in, enum reach reach,
                       enum route *out)
@@ -75,6 +84,8 @@ static int find_route(struct fs *fs, struct caller *who, struct inode *in, enum 
     int err = 0;
 
     *out = inode_is_named(in) ? ROUTE_NAME : ROUTE_FILE;
+    if (may_have_stalled(fs, who, in, reach))
+        return core_refuse(fs, who, in);
     if (*out == ROUTE_NAME)
         return 0;
     if (reach > REACH_NAME)

@@ -207,6 +207,7 @@ static int look_up(struct fs *fs, struct caller *who, const struct name *n, stru
     struct lookup_result r = {.mark = name_mark(fs, n)};
     struct entry_terms terms = {.mark = &r.mark, .use = VALID_NEXT_CALL};
     struct finding more = {0};
+    bool is_ordinary = name_is_ordinary(buf_span(&n->prefix), &n->file, &n->subdir);
     struct span name, key;
     int err = 0;
 
@@ -229,11 +230,13 @@ static int look_up(struct fs *fs, struct caller *who, const struct name *n, stru
     if (more.read.home.len > 0)
         r.mark.epoch = 0; /* it does not cover the home */
     terms.until_us = clock_now_us() + NEXT_CALL_US;
-    if (name_is_ordinary(buf_span(&n->prefix), &n->file, &n->subdir) &&
-        !kernel_may_be_retrying(fs->inodes, who))
+    if (is_ordinary && !kernel_may_be_retrying(fs->inodes, who))
         terms.name = name;
     if (err == 0)
         err = fs_entry_of(fs, who, key, &r.found, &terms, out);
+    if (err == 0 && r.found.kind == INODE_FILE)
+        kernel_note_lookup(fs->inodes, who, out->id,
+                           is_ordinary && out->name_s == 0 && (terms.is_fresh || more.was_cached));
     if (err == 0 && more.wants_contents && r.found.kind == INODE_FILE) {
         struct inode *in = inode_get(fs->inodes, out->id);
 
@@ -289,9 +292,9 @@ int fs_lookup(struct fs *fs, struct caller *who, uint64_t parent, const char *te
     if (err == 0)
         err = look_up_in_place(fs, who, dir, text, out);
     misled = err == 0 && dir->misled_us > who->begun_us;
-    if (misled && inspect_syscall(who->pid) == SYSCALL_MAKE) {
-        walks_went_astray(fs->walks, who);
-    } else if (misled) {
+    if (misled && inspect_syscall(who->pid) == SYSCALL_MAKE)
+        misled = !walks_note_astray(fs->walks, who);
+    if (misled) {
         fs_forget(fs, out->id, 1);
         err = -ESTALE;
     } else if (err == -ENOENT && place_may_be_replaced(fs, who, dir) &&

@@ -7,6 +7,7 @@
 
 #include <cmocka.h>
 
+#include "fs/core/core.h"
 #include "tests/lib/testbed/mounts.h"
 
 static uint64_t dir, file; /* the inodes of d and d/old on mount a */
@@ -129,6 +130,138 @@ static void an_open_survives_two_replacements(void **state)
     mounted_close(m, h);
 }
 
+/* --- what a thread's earlier requests prove --- */
+
+static struct caller *request(struct caller *who, enum fs_call call)
+{
+    who->call = call;
+    who->begun_us = clock_now_us();
+    return who;
+}
+
+/* Returns the inode of d/NAME, a new file whose name the kernel may cache. */
+static uint64_t cached_file(struct world *w, const char *key)
+{
+    const char *name = key + strlen("d/");
+    struct fs_entry e;
+
+    testbed_put(w->bed, key, "old");
+    assert_int_equal(look_up(&w->a, name), 0);
+    assert_int_equal(fs_lookup(w->a.fs, request(&w->a.root, CALL_LOOKUP), dir, name, &e), 0);
+    assert_int_not_equal(e.name_s, 0);
+    return e.id;
+}
+
+static int try_open(struct mounted *m, struct caller *who, uint64_t id)
+{
+    struct handle *h;
+    int err = fs_open(m->fs, request(who, CALL_OPEN), id, O_RDWR | O_APPEND, &h);
+
+    if (err == 0)
+        mounted_close(m, h);
+    return err;
+}
+
+/* Returns a thread that has just got -ESTALE for d/old. */
+static struct caller refused_thread(struct world *w, pid_t thread)
+{
+    struct caller who = w->a.root;
+
+    who.pid = thread;
+    testbed_delete(w->bed, "d/old");
+    assert_int_equal(try_open(&w->a, &who, file), -ESTALE);
+    return who;
+}
+
+static void stall(void)
+{
+    assert_int_equal(nanosleep(&(struct timespec){.tv_sec = 2}, NULL), 0);
+}
+
+static void the_lookup_of_another_link_does_not_vouch_for_a_cached_name(void **state)
+{
+    struct world *w = *state;
+    struct mounted *m = &w->a;
+    uint64_t id = cached_file(w, "d/f");
+    struct caller who = refused_thread(w, getpid());
+    struct fs_entry e;
+
+    testbed_put(w->bed, "d/f.new", "new");
+    assert_int_equal(fs_link(m->fs, request(&who, CALL_LINK), id, dir, "f.bak", &e), 0);
+    assert_int_equal(fs_lookup(m->fs, request(&who, CALL_LOOKUP), dir, "f.bak", &e), 0);
+    assert_int_equal(e.id, id);
+    testbed_rename(w->bed, "d/f.new", "d/f");
+    assert_int_equal(try_open(m, &who, id), -ESTALE);
+}
+
+static void a_refusal_does_not_count_for_another_thread_in_its_slot(void **state)
+{
+    struct world *w = *state;
+    struct mounted *m = &w->a;
+    uint64_t id = cached_file(w, "d/f");
+    struct caller who;
+    struct handle *reader;
+
+    assert_int_equal(fs_open(m->fs, &m->root, id, O_RDONLY, &reader), 0);
+    assert_int_equal(fs_unlink(m->fs, &m->root, dir, "f"), 0);
+    who = refused_thread(w, 7);
+    who.pid += 1 << 16;
+    assert_int_equal(try_open(m, &who, id), -ESTALE);
+    assert_int_equal(try_open(m, &who, id), 0); /* as through /proc/self/fd */
+    mounted_close(m, reader);
+}
+
+static void calls_that_stall_until_a_stray_name_has_ended_are_refused_once(void **state)
+{
+    struct world *w = *state;
+    struct mounted *m = &w->a;
+    uint64_t id = cached_file(w, "d/f");
+    struct caller who = m->root;
+    struct fs_entry e;
+
+    testbed_rename(w->bed, "d/f", "d/f.1");
+    testbed_put(w->bed, "d/f", "new");
+    assert_int_equal(look_up(m, "f"), 0);
+    stall();
+    who.pid = getpid();
+    assert_int_equal(try_open(m, &who, id), -ESTALE);
+    assert_int_equal(try_open(m, &who, id), 0); /* as through a bind mount */
+    assert_int_equal(fs_link(m->fs, request(&who, CALL_LINK), id, dir, "g", &e), -ESTALE);
+    assert_int_equal(fs_link(m->fs, request(&who, CALL_LINK), id, dir, "g", &e), 0);
+}
+
+static void a_slow_walk_through_an_old_name_is_remembered(void **state)
+{
+    struct world *w = *state;
+    struct caller who = w->a.root;
+
+    who.pid = getpid();
+    assert_true(walks_note_astray(w->a.fs->walks, request(&who, CALL_LOOKUP)));
+    stall();
+    for (int i = 0; i < 2; i++)
+        assert_int_equal(
+            fs_mkdir(w->a.fs, request(&who, CALL_MKDIR), dir, "new", 0755, &(struct fs_entry){0}),
+            i == 0 ? -ESTALE : 0);
+}
+
+static void a_recent_refusal_grants_no_rights(void **state)
+{
+    struct world *w = *state;
+    struct mounted *a = &w->a, *b = &w->b;
+    struct attr_change touch = {.set = CHANGE_MTIME}, protect = {.set = CHANGE_MODE, .mode = 0644};
+    uint64_t here, there;
+    struct stat st;
+
+    a->fs->checks_permissions = true;
+    mounted_close(b, mounted_create(b, "f", 0666, O_WRONLY, &there));
+    mounted_close(a, mounted_open(a, "f", O_RDONLY, &here));
+    assert_int_equal(fs_setattr(b->fs, &b->root, there, NULL, &protect, UINT64_MAX, &st), 0);
+    for (int i = 0; i < 2; i++)
+        assert_int_equal(
+            fs_setattr(a->fs, request(&a->user, CALL_SETATTR), here, NULL, &touch, UINT64_MAX, &st),
+            -ESTALE);
+}
+
 static void invalidation_for_a_lock_drops_listings(void **state)
 {
     struct world *w = *state;
@@ -143,9 +276,17 @@ static void invalidation_for_a_lock_drops_listings(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        TEST(lookups_that_agree_keep_the_listing),    TEST(listings_follow_lookups),
-        TEST(listings_follow_failed_changes),         TEST(stat_and_listings_follow_a_failed_open),
-        TEST(invalidation_for_a_lock_drops_listings), TEST(an_open_survives_two_replacements),
+        TEST(lookups_that_agree_keep_the_listing),
+        TEST(listings_follow_lookups),
+        TEST(listings_follow_failed_changes),
+        TEST(stat_and_listings_follow_a_failed_open),
+        TEST(invalidation_for_a_lock_drops_listings),
+        TEST(an_open_survives_two_replacements),
+        TEST(the_lookup_of_another_link_does_not_vouch_for_a_cached_name),
+        TEST(a_refusal_does_not_count_for_another_thread_in_its_slot),
+        TEST(calls_that_stall_until_a_stray_name_has_ended_are_refused_once),
+        TEST(a_slow_walk_through_an_old_name_is_remembered),
+        TEST(a_recent_refusal_grants_no_rights),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

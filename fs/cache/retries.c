@@ -1,0 +1,197 @@
+/* retries.c - the last refusal and the last lookup of each thread, and what they prove. */
+#include "fs/cache/retries.h"
+
+#include "common/base/minmax.h"
+#include "fs/cache/table.h"
+
+/* --- the records of a thread; all zero if it has none --- */
+
+static unsigned slot_of(pid_t thread)
+{
+    return (unsigned)thread % THREAD_SLOTS;
+}
+
+static struct thread_refusals refusals_locked(const struct inode_table *t, pid_t thread)
+{
+    struct thread_refusals r = t->refusals[slot_of(thread)];
+
+    return r.thread == thread ? r : (struct thread_refusals){.thread = thread};
+}
+
+static struct thread_lookup lookup_locked(const struct inode_table *t, pid_t thread)
+{
+    struct thread_lookup l = t->lookups[slot_of(thread)];
+
+    return l.thread == thread ? l : (struct thread_lookup){.thread = thread};
+}
+
+static struct thread_refusals *claim_refusals_locked(struct inode_table *t, pid_t thread)
+{
+    t->refusals[slot_of(thread)] = refusals_locked(t, thread);
+    return &t->refusals[slot_of(thread)];
+}
+
+/* --- recording --- */
+
+void kernel_refuse(struct inode_table *t, struct inode *in, const struct caller *who)
+{
+    bool holds_dir = in->kind == INODE_FILE && (who->call == CALL_LINK || who->call == CALL_UNLINK);
+    /* All unknown threads are 0. For a directory that is gone, only the errno is at stake. */
+    bool is_known = who->pid > 0 && in->kind == INODE_FILE && !inode_is_named(in);
+    uint64_t ended_us;
+
+    if (is_known && !holds_dir && kernel_may_have_name(t, NULL, in))
+        kernel_await_names(t);
+    pthread_mutex_lock(&t->lock);
+    kernel_contend_locked(t, in);
+    if (!holds_dir)
+        claim_refusals_locked(t, who->pid)->last_us = clock_now_us();
+    if (who->call == CALL_LINK)
+        claim_refusals_locked(t, who->pid)->link_us = clock_now_us();
+    if (in->kind == INODE_DIR || (is_known && in->name.state == NAME_EXPIRED)) {
+        in->name.refused = who->pid;
+        in->name.refused_call = who->call;
+    }
+    ended_us = in->kind == INODE_FILE ? in->name.ended_us : 0;
+    pthread_mutex_unlock(&t->lock);
+    kernel_sleep_until(ended_us); /* or the second try would pass for a slow call's walk too */
+}
+
+void kernel_refuse_key(struct inode_table *t, struct span key, pid_t thread)
+{
+    pthread_mutex_lock(&t->lock);
+    kernel_contend_key_locked(t, key);
+    claim_refusals_locked(t, thread)->last_us = clock_now_us();
+    pthread_mutex_unlock(&t->lock);
+}
+
+void kernel_note_lookup(struct inode_table *t, const struct caller *who, uint64_t id,
+                        bool is_withheld)
+{
+    struct thread_lookup lookup = {.thread = who->pid, .id = id, .at_us = clock_now_us()};
+    const struct inode *in;
+
+    pthread_mutex_lock(&t->lock);
+    in = table_get_locked(t, id);
+    /* The lookup of another link, or of a new name, leaves the cached name in the kernel. */
+    if (is_withheld && in != NULL && inode_is_named(in) && in->name.stray == NULL &&
+        kernel_has_withheld_locked(in))
+        lookup.ended_grant = in->name.n_grants;
+    t->lookups[slot_of(who->pid)] = lookup;
+    pthread_mutex_unlock(&t->lock);
+}
+
+bool kernel_note_revalidation(struct inode_table *t, struct inode *dir, const struct caller *who)
+{
+    bool is_first;
+
+    pthread_mutex_lock(&t->lock);
+    is_first = dir->name.revalidator != who->pid;
+    dir->name.revalidator = who->pid;
+    pthread_mutex_unlock(&t->lock);
+    return is_first;
+}
+
+/* --- deciding --- */
+
+static bool may_be_retrying_locked(const struct inode_table *t, const struct caller *who)
+{
+    return who->begun_us < refusals_locked(t, who->pid).last_us + WALK_US;
+}
+
+bool kernel_may_be_retrying(struct inode_table *t, const struct caller *who)
+{
+    bool may;
+
+    pthread_mutex_lock(&t->lock);
+    may = may_be_retrying_locked(t, who);
+    pthread_mutex_unlock(&t->lock);
+    return may;
+}
+
+/*
+ * link(2) first checks the file's permissions, and goes on with the same name if that fails for an
+ * owner (may_linkat()). So only the refusal of a LINK proves that the next one has walked again.
+ */
+static bool was_refused_since_expiry(const struct kernel_name *n, const struct caller *who)
+{
+    return n->refused == who->pid && n->state == NAME_EXPIRED &&
+           (who->call != CALL_LINK || n->refused_call == CALL_LINK);
+}
+
+/* True if the reply to the thread's own lookup has taken the name out of the kernel's cache. */
+static bool has_ended_grant_locked(const struct inode_table *t, const struct inode *in,
+                                   const struct caller *who)
+{
+    struct thread_lookup lookup = lookup_locked(t, who->pid);
+
+    return who->pid > 0 && who->call != CALL_LINK && lookup.id == in->id &&
+           lookup.ended_grant == in->name.n_grants;
+}
+
+bool kernel_has_refused(struct inode_table *t, struct inode *in, const struct caller *who)
+{
+    bool has;
+
+    pthread_mutex_lock(&t->lock);
+    if (in->kind == INODE_DIR)
+        has = in->name.refused == who->pid || kernel_has_withheld_locked(in);
+    else
+        has = was_refused_since_expiry(&in->name, who) ||
+              (may_be_retrying_locked(t, who) && has_ended_grant_locked(t, in, who));
+    pthread_mutex_unlock(&t->lock);
+    return has;
+}
+
+/* When the thread has last looked the inode up, or 0. For unknown threads, any file counts. */
+static uint64_t looked_up_us_locked(const struct inode_table *t, const struct caller *who,
+                                    const struct inode *in)
+{
+    struct thread_lookup lookup = lookup_locked(t, who->pid);
+
+    return who->pid == 0 || lookup.id == in->id ? lookup.at_us : 0;
+}
+
+bool kernel_has_looked_up(struct inode_table *t, const struct caller *who, struct inode *in)
+{
+    uint64_t at_us;
+
+    pthread_mutex_lock(&t->lock);
+    at_us = min_u64(looked_up_us_locked(t, who, in), in->name.withheld_us);
+    pthread_mutex_unlock(&t->lock);
+    return who->begun_us < at_us + WALK_US;
+}
+
+bool kernel_may_have_stalled(struct inode_table *t, const struct caller *who, struct inode *in)
+{
+    const struct kernel_name *n = &in->name;
+    struct thread_refusals refusals;
+    uint64_t walked_us; /* the thread's present walk has reached the file after this */
+    bool may;
+
+    pthread_mutex_lock(&t->lock);
+    (void)kernel_has_name_locked(in); /* ends a name that is due */
+    refusals = refusals_locked(t, who->pid);
+    walked_us = max_u64(who->call == CALL_LINK ? refusals.link_us : refusals.last_us,
+                        looked_up_us_locked(t, who, in));
+    may = n->ended_key.len > 0 && who->begun_us >= n->ended_us && walked_us < n->dropped_us;
+    pthread_mutex_unlock(&t->lock);
+    return may;
+}
+
+bool kernel_may_open_removed(struct inode_table *t, const struct caller *who, struct inode *in)
+{
+    uint64_t removed_us, refused_us;
+
+    pthread_mutex_lock(&t->lock);
+    removed_us = kernel_has_withheld_locked(in) ? 0 : in->name.removed_us;
+    refused_us = refusals_locked(t, who->pid).last_us;
+    pthread_mutex_unlock(&t->lock);
+    if (who->pid > 0)
+        return refused_us < removed_us;
+    if (removed_us == 0 || who->begun_us >= removed_us + WALK_US)
+        return false;
+    /* Only its time tells an unknown thread's second try from a first. */
+    kernel_sleep_until(removed_us + WALK_US);
+    return true;
+}
