@@ -99,7 +99,7 @@ foreach entry : scripts.stdout().split()
     'suite': suite,
     'priority': name in long_tests ? 3 : 2,
     # These sit through outages, or build an earlier release or the Debian package.
-    'timeout': {'apps': 900, 'compat': 900, 'package': 3600}.get(suite, name == 'nemesis' ? 900 : 600),
+    'timeout': {'apps': 900, 'cases': 900, 'compat': 900, 'package': 3600}.get(suite, name == 'nemesis' ? 900 : 600),
   }
   command = entry.split(',')[1] == 'pytest' ? pytest_command : [python.full_path()]
   test(script, env, args: [command, files(script)], kwargs: defaults + how)

@@ -1,29 +1,21 @@
 """test_coherence.py - the kernel's pages, sizes and names follow the mount, which sees what the kernel holds."""
 import contextlib
-import ctypes
 import fcntl
-import itertools
 import mmap
 import os
 import pathlib
-import platform
-import stat
-import struct
 import subprocess
 import sys
 import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 import platforms
-from kvtest import Claims, Cluster, Skip, Threads, eq, meanwhile, metric, soon, wait_feed, wait_until
+from kvtest import Claims, Cluster, Threads, eq, meanwhile, metric, soon, wait_feed, wait_until
 from platform_marks import CONTAINER, fails_on
 from host.users import failure
 
 MIB = 1 << 20
 LIMIT_S = 30  # less than the minute after which the kernel drops a name by itself
-AIO_CALLS = {"x86_64": (206, 209, 208, 207), "aarch64": (0, 2, 4, 1)}  # setup, submit, getevents, destroy
-libc = ctypes.CDLL(None, use_errno=True)
-libc.mmap.restype = ctypes.c_void_p
 
 
 def stored(key):
@@ -32,24 +24,6 @@ def stored(key):
 
 def gauge(mount, name):
     return metric((mount / ".kvfs/metrics").read_text(), name)
-
-
-def address(buffer):
-    return ctypes.addressof(ctypes.c_char.from_buffer(buffer))
-
-
-def write_asynchronously(fd, at, length):
-    """Returns the result of io_submit(2) for one write: a length or -errno."""
-    if platform.machine() not in AIO_CALLS:
-        raise Skip("needs the numbers of the AIO calls")
-    setup, submit, getevents, destroy = AIO_CALLS[platform.machine()]
-    context, event, one = ctypes.c_ulong(), (ctypes.c_int64 * 4)(), ctypes.c_long(1)
-    request = ctypes.create_string_buffer(struct.pack("=16xHhIQQq16x", 1, 0, fd, at, length, 0))
-    eq(libc.syscall(setup, one, ctypes.byref(context)), 0)
-    eq(libc.syscall(submit, context, one, ctypes.byref(ctypes.pointer(request))), 1)
-    eq(libc.syscall(getevents, context, one, one, event, None), 1)
-    libc.syscall(destroy, context)
-    return event[2]
 
 
 def follow_log(name, writer, reader):
@@ -94,18 +68,6 @@ with Claims() as t, Cluster(fsync="never") as c:
                 soon(lambda: (st := os.fstat(f.fileno())).st_size == new_size and st.st_mtime_ns != mtime, True)
                 eq((os.pread(f.fileno(), 5 * MIB, 0) == b"n" * new_size, pages[:1]), (True, b"n"), str(size))
 
-    with t.claim("a name that changes its type elsewhere acts as the new type, without a stat"):
-        makers = {stat.S_IFREG: lambda p: p.write_bytes(b""), stat.S_IFDIR: os.mkdir, stat.S_IFIFO: os.mkfifo,
-                  stat.S_IFLNK: lambda p: os.symlink("nowhere", p)}
-        calls = (os.readlink, os.listdir, lambda p: os.stat(p / "below"))
-        for (old, new), (i, call) in itertools.product(itertools.permutations(makers, 2), enumerate(calls)):
-            name = f"type-{old}-{new}-{i}"
-            makers[old](n / name)
-            wait_until(lambda: os.path.lexists(m / name), LIMIT_S, "it shows")
-            (os.rmdir if old == stat.S_IFDIR else os.unlink)(n / name)
-            makers[new](n / name)
-            soon(lambda: failure(call, m / name), failure(call, n / name), LIMIT_S)
-
     with t.claim("names are revoked that have changed while the mount was frozen"):
         (n / "slept").write_bytes(b"")
         os.stat(m / "slept")
@@ -131,18 +93,6 @@ with Claims() as t, Cluster(fsync="never") as c:
                 assert os.lseek(f.fileno(), 0, os.SEEK_DATA) <= 5 * MIB
             eq([failure(os.lseek, f.fileno(), -1, whence) for whence in (os.SEEK_DATA, os.SEEK_HOLE)], ["ENXIO"] * 2)
 
-    with t.claim("a mapping that outlives its descriptor is stored when munmap returns, or soon after"):
-        for i in range(10):
-            with open(m / "mapped", "w+b") as f:
-                f.truncate(MIB)
-                at = ctypes.c_void_p(libc.mmap(None, ctypes.c_size_t(MIB), mmap.PROT_WRITE, mmap.MAP_SHARED, f.fileno(),
-                                               ctypes.c_long(0)))
-            ctypes.memset(at, i, MIB)
-            libc.munmap(at, ctypes.c_size_t(MIB))
-            if platforms.KERNEL < (6, 16):  # munmap does not wait there
-                soon(lambda: stored("mapped") == bytes([i]) * MIB, True)
-            eq(stored("mapped") == bytes([i]) * MIB, True, str(i))
-
     with t.claim("an unlock stores the holder's mapped pages, also those of another file"):
         for lock, counter in (fcntl.flock, "lock"), (fcntl.lockf, "lock"), (fcntl.flock, "counter"):
             for name in "lock", "counter":
@@ -156,21 +106,6 @@ with Claims() as t, Cluster(fsync="never") as c:
                     pages[i % 2][0] += 1
                     lock(locks[i % 2], fcntl.LOCK_UN)
                 eq(stored(counter)[0], 20, f"{lock.__name__}, {counter}")
-
-    with t.claim("an asynchronous append keeps its order"):
-        buffer = mmap.mmap(-1, 6 * MIB)
-        buffer.write(os.urandom(6 * MIB))
-        for i in range(5):
-            with open(m / f"aio{i}", "ab") as f:
-                eq(write_asynchronously(f.fileno(), address(buffer), 6 * MIB), 6 * MIB)
-            eq(stored(f"aio{i}") == buffer[:], True)
-
-    with t.claim("a write that fails does not cut off what another mount has appended"):
-        (m / "kept").write_bytes(b"m")
-        with open(m / "kept", "ab") as f:
-            c.http("POST", "/kv/kept?append", b"n")
-            assert write_asynchronously(f.fileno(), 4096, 10) < 0  # from an address that is not mapped
-        eq(stored("kept"), b"mn")
 
     with t.claim("a steady stream of appends of whole MiBs is written back, each append whole"):
         frame = mmap.mmap(-1, 2 * MIB)  # aligned, so that no short request marks the end of a write

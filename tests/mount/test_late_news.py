@@ -5,7 +5,6 @@ import contextlib
 import ctypes
 import fcntl
 import json
-import mmap
 import os
 import pathlib
 import socket
@@ -29,7 +28,6 @@ from host.users import ALICE, BOB, acting_as, as_file_user, failure  # noqa: E40
 
 PORT, PROXY_PORT = free_ports(), free_ports()
 OPTIONS = ["allow_other", "timeout=30"]
-MIB = 1 << 20
 libc = ctypes.CDLL(None)
 
 
@@ -125,13 +123,6 @@ def stale_names(claim, m, n):
         os.close(fd)
         assert error == "EEXIST" or is_blind(m) and error == "ESTALE", error
 
-    with claim("an overwrite by a replaced name leaves the old file's other name alone"):
-        (m / "linked").write_bytes(b"old")
-        os.link(m / "linked", m / "backup")
-        replace(n / "linked", b"replaced")
-        (m / "linked").write_bytes(b"new")
-        eq((stored(m / "linked"), stored(m / "backup")), (b"new", b"old"))
-
     with claim("chmod by path reaches the new file while the replaced one is open"):
         (m / "held").write_bytes(b"old")
         with open(m / "held", "rb") as old:
@@ -178,13 +169,6 @@ def stale_names(claim, m, n):
         renameat2(m / "y", m / "z", NOREPLACE)
         renameat2(m / "x", m / "z", EXCHANGE)
         eq(stored(m / "z"), was)
-
-    with claim("a file that is held as by a bind mount stays readable once it is replaced here"):
-        (m / "bound").write_bytes(b"old")
-        fd = os.open(m / "bound", os.O_PATH)
-        replace(m / "bound", b"new")
-        eq(pathlib.Path(f"/proc/self/fd/{fd}").read_bytes(), b"old")
-        os.close(fd)
 
 
 def directories_and_rights(claim, m, n):
@@ -256,14 +240,6 @@ def directories_and_rights(claim, m, n):
 
 
 def open_files(claim, m, n):
-    with claim("a mapping shows another mount's write, though nobody calls"):
-        (m / "mapped").write_bytes(b"old")
-        with open(m / "mapped", "rb") as f, mmap.mmap(f.fileno(), 3, prot=mmap.PROT_READ) as pages:
-            eq(pages[:], b"old")
-            with open(n / "mapped", "r+b") as writer:
-                writer.write(b"new")
-            soon(lambda: pages[:], b"new")
-
     with claim("a socket is reachable by the name that another mount gives it"):
         with socket.socket(socket.AF_UNIX) as server, socket.socket(socket.AF_UNIX) as client:
             server.bind(str(m / "socket"))
@@ -291,22 +267,6 @@ def writes(claim, m, n):
                 theirs.write(b"er")
             f.write(b"new")
         eq(stored(m / "capable"), b"newer")
-
-    with claim("steady appends that each fill a request are written back"):
-        with mmap.mmap(-1, MIB) as aligned, open(m / "frames", "ab", buffering=0) as f:
-            n_frames = 0
-            while not stored(m / "frames").startswith(b"\0"):
-                assert n_frames < 16, "none is stored after 8 s"
-                n_frames += f.write(aligned) // MIB
-                time.sleep(0.5)
-
-    with claim("an unlock stores the update of a file whose name ends in -shm"):
-        (m / "db-shm").write_bytes(b"old")
-        with open(m / "db-shm", "r+b", buffering=0) as f:
-            fcntl.flock(f, fcntl.LOCK_EX)
-            f.write(b"new")
-            fcntl.flock(f, fcntl.LOCK_UN)
-            eq(stored(m / "db-shm"), b"new")
 
     with claim("execve closes a truncated file of which it keeps a duplicate"):
         (m / "out").write_bytes(b"old")

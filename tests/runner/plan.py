@@ -10,6 +10,7 @@ SEEDS = ("SEED", "KVFS_SIM_SEED", "FUZZ_SEED", "NEMESIS_SEED", "BANK_SEED", "REN
 FIXED_SEEDS = {name: 1 for name in SEEDS if name != "KVFS_SIM_SEED"}  # each simulation has a first seed of its own
 EXPLORER, FAULT_RUN, ANALYZER, APPS = "explore/test_explore.py", "mount/test_nemesis.py", "lint/analyzer", "apps/*"
 SLOW_LINKS = "mount/test_slow_links.py"
+CASES = "cases/*"
 FIRST_SEEDS = "whole/first_seeds"
 WITHOUT_SOAK = "-m 'not soak'"
 SANITIZED_JOBS = 3
@@ -149,7 +150,10 @@ def rest():
     phases = [
         # Alone, because its clients never wait. On a share of the processors, a round takes as long as its timeouts.
         Phase("plain", PLAIN, (FAULT_RUN,), variables=with_variables(NEMESIS_SECONDS=40, NEMESIS_PAUSE_MS=150), jobs=1),
-        Phase("plain", PLAIN, ("*",), (FAULT_RUN, *DEFAULT, *UPGRADES, *COMPUTING, *ON_REQUEST),
+        # Nearly alone, because their calls must be quicker than the change feed, and some wait only for its second.
+        *(dataclasses.replace(on_platform(name, (CASES,), PYTEST_ADDOPTS=WITHOUT_SOAK), jobs=2)
+          for name in ("host", "container")),
+        Phase("plain", PLAIN, ("*",), (FAULT_RUN, CASES, *DEFAULT, *UPGRADES, *COMPUTING, *ON_REQUEST),
               with_variables(EXPLORE_SEQUENCES=6, PYTEST_ADDOPTS=WITHOUT_SOAK)),
         Phase("upgrade", PLAIN, UPGRADES, variables=with_variables(PYTEST_ADDOPTS=WITHOUT_SOAK), before=BUILD_RELEASE),
         Phase("behind", PLAIN, (EXPLORER,), variables=with_variables(EXPLORE_MODE="behind", EXPLORE_SEQUENCES=4)),
@@ -228,6 +232,7 @@ def soak(seed, seconds, directory):
         Phase("plain", PLAIN, ON_REQUEST, (OLD_RELEASES, ARM64_PACKAGE)),
         Phase("upgrade", PLAIN, (*UPGRADES, OLD_RELEASES), slowdown=2, before=(*BUILD_RELEASE, "--all")),
         *applications(),
+        Phase("cases", PLAIN, (CASES,)),
         Phase("links", PLAIN, (SLOW_LINKS,), slowdown=3),
         Phase("clang", CLANG, ("unit/*", "sim/*", FIRST_SEEDS, *SHORT)),
         *(on_platform(name) for name in PLATFORMS if not name.startswith("linux-")),
