@@ -160,12 +160,11 @@ int upload_value(const struct upload *u, const struct tar_member *m, struct buf 
     int rc;
 
     window_init(&s.window, NULL, N_STAGES, 0);
-    while ((rc = reader_data(u->reader, &offset, &bytes)) == 1) {
+    while ((rc = u->source.next(u->source.ctx, &offset, &bytes)) == 1) {
         rc = add_bytes(&s, offset, bytes);
         if (rc < 0)
             break;
         u->progress->n_bytes += bytes.len;
-        u->progress->done = reader_position(u->reader);
         progress_update(u->progress);
     }
     while (s.window.n > 0)

@@ -1,0 +1,478 @@
+/*
+ * loader.c - stores members as keys. A key is written once its whole value has been read, and
+ * many writes are under way at a time.
+ *
+ * Files get new inode numbers, since the saved ones may live on under other names. These derive
+ * from the key and a random seed, which also tells the keys of this run from those that existed.
+ *
+ * As in tar, a member replaces a name and never writes through it to the file's other names.
+ *
+ * A key is stored only after the directories that the archive had before it. Those that lie above
+ * the prefix, be it that of the backup, are stored only if they are missing.
+ */
+#include "ctl/backup/loader.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+#include <sys/random.h>
+#include <sys/stat.h>
+
+#include "common/base/hash.h"
+#include "common/base/quantity.h"
+#include "common/base/window.h"
+#include "common/client/cut/cut.h"
+#include "common/client/keys/expire.h"
+#include "common/proto/rename_note.h"
+#include "ctl/backup/markers.h"
+#include "ctl/base/command.h"
+#include "ctl/base/output.h"
+
+#define N_WRITES 64u
+#define N_WARNINGS_MAX 20u
+#define WRITE_BYTES_MAX (16u << 20)
+#define NAME_IS_TAKEN (-EBUSY) /* the failed condition of a key that must be deleted first */
+
+struct key_write {
+    const struct loader *loader;
+    struct buf key, extents; /* both empty in a free slot */
+    struct record_copy rec;
+    struct buf attrs; /* unless empty, those of rec and its digests */
+    bool only_if_absent;
+    uint64_t n_bytes; /* read from the archive */
+    struct patch patch;
+    struct write_args args;
+    struct buf link_to;    /* unless empty, the key becomes a hard link to this one, by ... */
+    struct link_args link; /* ... these */
+    int rc;
+    struct err why;
+    struct window_slot *slot;
+};
+
+struct loader {
+    struct load *load;
+    uint64_t seed;
+    struct cut_page above; /* directories that wait for a key inside to be restored */
+    struct buf vestiges;   /* that were stored as markers: see markers_delete() */
+    bool copies_links;     /* the user was told that the cluster has no hard links */
+    struct window window;
+    struct key_write writes[N_WRITES];
+};
+
+/* --- writing keys ----------------------------------------------------------------------------- */
+
+static uint64_t new_rdev(const struct loader *l, struct span key, const struct record *rec)
+{
+    uint64_t ino = hash_fmix64(hash_xxh3(key) ^ l->seed) | 1ull << 32;
+
+    if (S_ISCHR(rec->mode) || S_ISBLK(rec->mode))
+        return ino >> 32 << 32 | member_device(rec);
+    return rec->mode != 0 ? ino : 0;
+}
+
+static bool is_restored(const struct loader *l, struct span key, const struct record *rec)
+{
+    return record_is_live(rec) && rec->rdev != 0 && rec->rdev == new_rdev(l, key, rec);
+}
+
+static bool may_replace(const struct loader *l, struct span key, const struct record *rec)
+{
+    return l->load->overwrite || !record_is_live(rec) || key_is_vestige(key, rec->mode) ||
+           is_restored(l, key, rec);
+}
+
+static int edit(void *ctx, const struct record *cur, struct value cur_value, struct draft *next)
+{
+    const struct key_write *w = ctx;
+    const struct record *rec = &w->rec.rec;
+
+    (void)cur_value;
+    if (w->only_if_absent && record_is_live(cur) && !key_is_vestige(w->args.key, cur->mode))
+        return -EALREADY;
+    if (!may_replace(w->loader, w->args.key, cur))
+        return -EEXIST;
+    if (record_is_home(cur))
+        return NAME_IS_TAKEN;
+    next->rec.mode = rec->mode & ~MODE_VESTIGE;
+    next->rec.uid = rec->uid;
+    next->rec.gid = rec->gid;
+    next->rec.rdev = new_rdev(w->loader, w->args.key, rec);
+    next->rec.mtime_ns = rec->mtime_ns;
+    next->rec.ctime_ns = rec->ctime_ns;
+    next->rec.atime_ns = rec->atime_ns;
+    next->rec.attrs = rec->attrs;
+    next->rec.expires_ns = rec->expires_ns;
+    if (w->attrs.len > 0) {
+        next->rec.attrs = buf_span(&w->attrs);
+        next->value_id = w->attrs.data + w->attrs.len - sizeof(uint64_t);
+    }
+    next->patch = &w->patch;
+    next->replaces = true;
+    return 0;
+}
+
+static void on_written(void *arg, struct write_result *res)
+{
+    struct key_write *w = arg;
+
+    w->rc = res->err;
+    w->why = res->why;
+    window_post(w->slot);
+}
+
+static struct key_write *push_write(struct loader *l, struct span key, uint64_t size)
+{
+    struct window_slot *slot = window_enter(&l->window, NULL, size);
+    struct key_write *w = &l->writes[slot->index];
+
+    *w = (struct key_write){.loader = l, .slot = slot};
+    buf_add_span(&w->key, key);
+    w->args = (struct write_args){.key = buf_span(&w->key), .edit = edit, .ctx = w};
+    return w;
+}
+
+/* Takes *extents. */
+static void start_write(struct loader *l, const struct tar_member *m, struct buf *extents,
+                        uint64_t n_bytes)
+{
+    struct key_write *w = push_write(l, m->key, m->rec.size);
+    int rc = w->key.err != 0 ? w->key.err : record_copy(&m->rec, &w->rec);
+
+    if (m->digests.len > 0) {
+        buf_add_span(&w->attrs, m->rec.attrs);
+        buf_add_span(&w->attrs, m->digests);
+        rc = rc < 0 ? rc : w->attrs.err;
+    }
+    w->only_if_absent = m->is_above || key_is_vestige(m->key, m->rec.mode);
+    w->extents = *extents;
+    *extents = (struct buf){0};
+    w->n_bytes = n_bytes;
+    w->patch = extents_patch(&w->extents, m->rec.size);
+    w->args.size_hint = m->rec.size;
+    if (rc == 0)
+        rc = cluster_write_async(l->load->cluster, &w->args, on_written, w);
+    if (rc < 0)
+        on_written(w, &(struct write_result){.err = rc});
+}
+
+static void start_link(struct loader *l, const struct tar_member *m, const struct record *file)
+{
+    struct key_write *w = push_write(l, m->key, 0);
+    int rc;
+
+    w->rec.rec.expires_ns = file->expires_ns;
+    buf_add_span(&w->link_to, m->copy_of);
+    w->link = (struct link_args){.from = buf_span(&w->link_to),
+                                 .to = w->args.key,
+                                 .file = record_file_id(file),
+                                 .ctime_ns = file->ctime_ns};
+    rc = w->key.err != 0 ? w->key.err : w->link_to.err;
+    if (rc == 0)
+        rc = cluster_link_async(l->load->cluster, &w->link, on_written, w);
+    if (rc < 0)
+        on_written(w, &(struct write_result){.err = rc});
+}
+
+static int edit_away(void *ctx, const struct record *cur, struct value cur_value,
+                     struct draft *next)
+{
+    const struct key_write *w = ctx;
+
+    (void)cur_value;
+    next->rec.flags = RECORD_TOMBSTONE;
+    return may_replace(w->loader, w->args.key, cur) ? 0 : -EEXIST;
+}
+
+/* Deletes the key, if it may be replaced, and tries again. */
+static void retry_on_free_name(struct loader *l, struct key_write *w)
+{
+    struct write_args away = {.key = w->args.key, .edit = edit_away, .ctx = w};
+    struct write_result res = {0};
+
+    if (cluster_write(l->load->cluster, &away, NULL, &res) == 0) {
+        write_result_fini(&res);
+        if (w->link_to.len > 0)
+            (void)cluster_link(l->load->cluster, &w->link, NULL, &res);
+        else
+            (void)cluster_write(l->load->cluster, &w->args, NULL, &res);
+    }
+    w->rc = res.err;
+    w->why = res.why;
+    write_result_fini(&res);
+}
+
+/* Waits for the oldest write. Returns its error, unless rc is one already. */
+static int finish_write(struct loader *l, int rc)
+{
+    struct key_write *w = &l->writes[window_await(&l->window)];
+
+    if (rc == 0 && w->rc == (w->link_to.len > 0 ? -EEXIST : NAME_IS_TAKEN))
+        retry_on_free_name(l, w);
+    if (w->rc == 0) {
+        l->load->progress->n_keys++;
+        if (key_is_vestige(w->args.key, w->rec.rec.mode))
+            buf_bytes16(&l->vestiges, w->args.key);
+    } else if (w->rc == -EEXIST) {
+        l->load->n_existing++;
+        l->load->progress->n_bytes -= w->n_bytes;
+    } else if (w->rc == -ENOENT &&
+               w->rec.rec.expires_ns != 0) { /* the file to be linked, just now */
+        l->load->n_expired++;
+    } else if (rc == 0 && w->rc != -EALREADY) {
+        *l->load->err = w->why;
+        rc = output_blame_key(l->load->err, w->rc, w->args.key);
+    }
+    extent_list_fini(&w->extents);
+    record_copy_fini(&w->rec);
+    buf_fini(&w->attrs);
+    buf_fini(&w->key);
+    buf_fini(&w->link_to);
+    return rc;
+}
+
+/* True if the key is being written or linked to, or a directory above it is being stored. */
+static bool is_writing(const struct loader *l, struct span key)
+{
+    for (unsigned i = 0; key.len > 0 && i < N_WRITES; i++)
+        if (span_eq(buf_span(&l->writes[i].key), key) ||
+            span_eq(buf_span(&l->writes[i].link_to), key) ||
+            marker_is_above(buf_span(&l->writes[i].key), key))
+            return true;
+    return false;
+}
+
+/* Waits until the member may be written. */
+static int await_turn(struct loader *l, const struct tar_member *m)
+{
+    int rc = 0;
+
+    while (!window_has_room(&l->window, 0) || is_writing(l, m->key) || is_writing(l, m->copy_of))
+        rc = finish_write(l, rc);
+    return rc;
+}
+
+/* --- members ---------------------------------------------------------------------------------- */
+
+/* The caller finishes *out, which pins the value. */
+static int read_key(struct loader *l, struct span key, struct read_result *out)
+{
+    struct read_args args = {.key = key, .want_value = true};
+
+    if (cluster_read(l->load->cluster, &args, NULL, out) < 0)
+        *l->load->err = out->why;
+    return out->err;
+}
+
+/*
+ * True if the key holds the file that a hard link names: this run has stored it, or an earlier one
+ * did. The link's header has the time, owner and mode of its file, and any write changes the time.
+ */
+static bool is_link_target(const struct loader *l, const struct tar_member *link,
+                           const struct record *rec)
+{
+    return is_restored(l, link->copy_of, rec) ||
+           (record_is_live(rec) && rec->mtime_ns == link->rec.mtime_ns &&
+            rec->uid == link->rec.uid && rec->gid == link->rec.gid &&
+            ((rec->mode ^ link->rec.mode) & ALLPERMS) == 0);
+}
+
+/* If not, the member becomes a copy. */
+static bool can_link(struct loader *l, const struct tar_member *m, const struct record *file)
+{
+    bool has_links = health_format(cluster_health(l->load->cluster)) >= 3;
+
+    if (!has_links && !l->copies_links)
+        output_warn("hard links are restored as copies until kvctl upgrade");
+    else if (record_n_links(file) >= LINKS_MAX)
+        output_warn("restored '%.*s' as a copy: its file has %u names", (int)m->key.len,
+                    m->key.data, LINKS_MAX);
+    l->copies_links |= !has_links;
+    return has_links && record_n_links(file) < LINKS_MAX;
+}
+
+static int restore_link(struct loader *l, struct tar_member m, struct buf *extents)
+{
+    struct read_result target = {0};
+    int rc = span_has_prefix(m.copy_of, l->load->prefix) ? read_key(l, m.copy_of, &target) : 0;
+
+    if (rc == 0 && !is_link_target(l, &m, &target.rec.rec)) {
+        output_warn("skipped '%.*s': it is a hard link to '%.*s', which was not restored",
+                    (int)m.key.len, m.key.data, (int)m.copy_of.len, m.copy_of.data);
+        l->load->n_broken_links++;
+    } else if (rc == 0 && can_link(l, &m, &target.rec.rec)) {
+        start_link(l, &m, &target.rec.rec);
+    } else if (rc == 0) {
+        m.rec = target.rec.rec;
+        rc = m.rec.size > 0 ? extents_add(extents, 0, pinned_ref(target.pinned)) : 0;
+        if (rc == 0)
+            start_write(l, &m, extents, 0);
+    }
+    read_result_fini(&target);
+    return rc;
+}
+
+static int restore_value(struct loader *l, const struct tar_member *m, struct value_source value,
+                         struct buf *extents)
+{
+    struct upload upload = {l->load->cluster, value, l->load->progress, l->load->err};
+    uint64_t size_max = cluster_value_size_max(l->load->cluster);
+    uint64_t n_bytes_before = l->load->progress->n_bytes;
+    struct read_result cur = {0};
+    bool exists;
+    int rc;
+
+    if (m->rec.size > size_max)
+        return err_set(l->load->err, -EFBIG, "it has %" PRIu64 " bytes; the cluster's limit is %s",
+                       m->rec.size, quantity_size(size_max).text);
+    /* The write decides; this read only saves uploading a large value in vain. */
+    rc = m->rec.size > UPLOAD_PART_LEN && !l->load->overwrite ? read_key(l, m->key, &cur) : 0;
+    exists = rc == 0 && !may_replace(l, m->key, &cur.rec.rec);
+    read_result_fini(&cur);
+    l->load->n_existing += exists;
+    if (rc < 0 || exists)
+        return rc;
+    rc = upload_value(&upload, m, extents);
+    if (rc == 0)
+        start_write(l, m, extents, l->load->progress->n_bytes - n_bytes_before);
+    return rc;
+}
+
+static int restore_above(struct loader *l)
+{
+    int rc = 0;
+
+    for (size_t i = 0; rc == 0 && i < l->above.n; i++) {
+        const struct cut_row *row = &l->above.rows[i];
+        struct tar_member m = {buf_span(&row->key), row->rec.rec, .is_above = true};
+        bool missing = false;
+
+        rc = await_turn(l, &m);
+        if (rc == 0)
+            rc = marker_is_missing(l->load->cluster, m.key, &missing, l->load->err);
+        if (missing)
+            start_write(l, &m, &(struct buf){0}, 0);
+    }
+    cut_page_fini(&l->above);
+    return rc;
+}
+
+/* Other archives may have a directory after its files. */
+static int note_above(struct loader *l, const struct tar_member *m)
+{
+    if (m->rec.mode == 0 || m->rec.size > 0)
+        return 0;
+    if (cut_page_add(&l->above, m->key, &m->rec) == NULL)
+        return -ENOMEM;
+    return l->load->progress->n_keys > 0 || l->window.n > 0 ? restore_above(l) : 0;
+}
+
+int loader_add(struct loader *l, const struct tar_member *m, struct value_source value)
+{
+    struct buf extents = {0};
+    int rc;
+
+    if (marker_is_above(m->key, l->load->prefix) ||
+        (m->is_above && span_has_prefix(m->key, l->load->prefix)))
+        return note_above(l, m);
+    if (!span_has_prefix(m->key, l->load->prefix) || span_eq(m->key, m->copy_of))
+        return 0;
+    if (expiry_is_due(m->rec.expires_ns, cluster_now(l->load->cluster))) {
+        l->load->n_expired++;
+        return 0;
+    }
+    rc = restore_above(l);
+    if (rc == 0)
+        rc = await_turn(l, m);
+    if (rc < 0)
+        return rc;
+    if (m->lost.len > 0 && l->load->n_incomplete++ < N_WARNINGS_MAX)
+        output_warn("'%.*s': cannot restore %.*s", (int)m->key.len, m->key.data, (int)m->lost.len,
+                    m->lost.data);
+    rc = m->copy_of.len > 0 ? restore_link(l, *m, &extents) : restore_value(l, m, value, &extents);
+    extent_list_fini(&extents);
+    return output_blame_key(l->load->err, rc, m->key);
+}
+
+int loader_new(struct load *load, struct loader **out)
+{
+    struct loader *l;
+    uint64_t seed;
+
+    if (getrandom(&seed, sizeof(seed), 0) < 0)
+        return -errno;
+    l = calloc(1, sizeof(*l));
+    if (l == NULL)
+        return -ENOMEM;
+    l->load = load;
+    l->seed = seed;
+    window_init(&l->window, NULL, N_WRITES, WRITE_BYTES_MAX);
+    *out = l;
+    return 0;
+}
+
+int loader_finish(struct loader *l, int rc)
+{
+    const struct load *load = l->load;
+
+    while (l->window.n > 0)
+        rc = finish_write(l, rc);
+    if (rc == 0)
+        rc = markers_delete(load->cluster, &l->vestiges, load->err);
+    if (rc < 0)
+        err_wrap(load->err, rc, "failed after restoring %" PRIu64 " keys", load->progress->n_keys);
+    cut_page_fini(&l->above);
+    buf_fini(&l->vestiges);
+    free(l);
+    return rc;
+}
+
+/* --- the result ------------------------------------------------------------------------------- */
+
+static int print_counts(const struct load *load, bool json, const char *verb)
+{
+    struct json j = {.out = &(struct buf){0}};
+
+    if (!json) {
+        progress_print(load->progress, stdout, verb);
+        if (load->n_expired > 0)
+            printf("Left out %" PRIu64 " keys that have expired since.\n", load->n_expired);
+        if (load->applied.n_quotas > 0)
+            printf("Restored %zu quota%s.\n", load->applied.n_quotas,
+                   load->applied.n_quotas > 1 ? "s" : "");
+        if (load->applied.schedule)
+            puts("Restored the snapshot schedule.");
+        return 0;
+    }
+    json_begin(&j, '{');
+    progress_json(load->progress, &j);
+    field_number(&j, "skipped", load->n_existing + load->n_broken_links);
+    if (load->n_expired > 0)
+        field_number(&j, "expired", load->n_expired);
+    if (load->n_damaged > 0)
+        field_number(&j, "damaged", load->n_damaged);
+    if (load->n_incomplete > 0)
+        field_number(&j, "incomplete", load->n_incomplete);
+    if (load->applied.n_quotas > 0 || load->applied.schedule)
+        field_number(&j, "settings_restored", load->applied.n_quotas + load->applied.schedule);
+    if (load->applied.n_skipped > 0)
+        field_number(&j, "settings_skipped", load->applied.n_skipped);
+    json_end(&j, '}');
+    return output_json(stdout, &j);
+}
+
+int load_report(const struct load *load, bool json, const char *verb)
+{
+    int rc = print_counts(load, json, verb);
+
+    if (rc < 0)
+        return rc;
+    if (load->n_damaged > 0)
+        return err_set(load->err, EXIT_FAILED, "damaged keys: %" PRIu64, load->n_damaged);
+    if (load->n_existing > 0)
+        return err_set(load->err, EXIT_ATTENTION,
+                       "existing keys skipped: %" PRIu64 "; --overwrite replaces them",
+                       load->n_existing);
+    if (load->n_incomplete > 0)
+        return err_set(load->err, EXIT_ATTENTION, "keys restored with missing attributes: %" PRIu64,
+                       load->n_incomplete);
+    return load->n_broken_links > 0 ? EXIT_ATTENTION : EXIT_OK;
+}
