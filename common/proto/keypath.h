@@ -46,6 +46,7 @@ int key_from_url(struct buf *out, struct span path);
 #define KEY_PIECE_MARK "%00+"
 #define KEY_SHADOWED "%00key"
 #define KEY_CONTROL ".kvfs"
+#define ROOT_KEY ".kvfs-root" /* has the attributes of the top directory, see fs/core/root.h */
 
 /*
  * Appends the key of `name` in the directory `prefix` or, with as_dir, the prefix of that

@@ -30,7 +30,8 @@ enum state_type {
     STATE_HANDLE,
     STATE_OPENED, /* an open directory, or an open file in .kvfs */
     STATE_HOLDER,
-    STATE_RECOVERY, /* one is under way; only the program that wrote this can find it */
+    STATE_RECOVERY,      /* one is under way; only the program that wrote this can find it */
+    STATE_SNAPSHOT_ROOT, /* only with the option snapshot, which earlier releases refuse */
     N_STATE_TYPES
 };
 

@@ -26,7 +26,7 @@ struct fs {
     struct dirtimes *dirtimes;
     struct attr_defaults defaults;
     struct policy policy;
-    bool read_one, read_only, checks_permissions; /* see fs_opts */
+    bool read_one, read_only, shows_snapshot, checks_permissions; /* see fs_opts */
     unsigned max_threads;
     uint32_t hard_ms; /* see fs_opts */
     atomic_uint n_syncing;     /* threads that wait for the kernel, see show.c */

@@ -30,7 +30,7 @@ static int name_keys(struct fs *fs, uint64_t parent, const char *text,
     int err;
 
     *out = (struct name){0};
-    if (control_has(parent) || control_is_name(parent, text))
+    if (fs->shows_snapshot || control_has(parent) || control_is_name(parent, text))
         return -EROFS;
     out->dir = inode_get(fs->inodes, parent);
     err = out->dir == NULL ? -ENOENT : key_of_dir(fs->inodes, out->dir, &out->prefix);

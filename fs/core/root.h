@@ -11,8 +11,6 @@
 
 #include "fs/core/core.h"
 
-#define ROOT_KEY ".kvfs-root"
-
 /* True if a live record with this key, mode and size holds the top directory's attributes. */
 bool root_is_record(struct span key, uint32_t mode, uint64_t size);
 /* Caches a read of the root's record, unless that is no longer this root's. Never blocks. */

@@ -202,6 +202,8 @@ static void on_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
 
     request_begin(req, CALL_LOOKUP, &who);
     who.dir = parent;
+    if (!control_is_name(parent, name))
+        parent = id_of(req, parent);
     if (control_has(parent) || control_is_name(parent, name))
         err = control_lookup(m->control, &who, parent, name, &e);
     else
@@ -247,6 +249,7 @@ static void on_getattr(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi
     int err;
 
     request_begin(req, CALL_GETATTR, &who);
+    ino = id_of(req, ino);
     if (control_has(ino))
         err = control_getattr(mount_of(req)->control, ino, &st);
     else
@@ -262,6 +265,7 @@ static void on_access(fuse_req_t req, fuse_ino_t ino, int mask)
     int err;
 
     request_begin(req, CALL_ACCESS, &who);
+    ino = id_of(req, ino);
     if (control_has(ino))
         err = control_access(mount_of(req)->control, ino, mask);
     else
@@ -298,6 +302,7 @@ static void on_setattr(fuse_req_t req, fuse_ino_t ino, struct stat *attr, int to
     int err = -EROFS;
 
     request_begin(req, CALL_SETATTR, &who);
+    ino = id_of(req, ino);
     if (!control_has(ino)) {
         locks_guard(mount_of(req)->locks, &who, handle_of(req, fi));
         err = fs_setattr(mount_of(req)->fs, &who, ino, handle_of(req, fi), &ch, size, &st);
@@ -374,6 +379,7 @@ static void on_getxattr(fuse_req_t req, fuse_ino_t ino, const char *name, size_t
     int err;
 
     request_begin(req, CALL_GETXATTR, &who);
+    ino = id_of(req, ino);
     err = get_xattr(req, &who, ino, name, &value);
     if (err == -ENODATA && is_unsupported(mount_of(req), name) &&
         !may_have_other_acl(req, &who, ino, name))
@@ -389,6 +395,7 @@ static void on_listxattr(fuse_req_t req, fuse_ino_t ino, size_t size)
     int err;
 
     request_begin(req, CALL_LISTXATTR, &who);
+    ino = id_of(req, ino);
     if (snapfs_has(ino))
         err = snapfs_listxattr(snapfs_of(req), &who, ino, &names);
     else
@@ -404,6 +411,7 @@ static void on_setxattr(fuse_req_t req, fuse_ino_t ino, const char *name, const 
     int err;
 
     request_begin(req, CALL_SETXATTR, &who);
+    ino = id_of(req, ino);
     err = control_has(ino)
               ? -EROFS
               : fs_setxattr(mount_of(req)->fs, &who, ino, name, span_of(value, size), flags);
@@ -416,6 +424,7 @@ static void on_removexattr(fuse_req_t req, fuse_ino_t ino, const char *name)
     int err;
 
     request_begin(req, CALL_REMOVEXATTR, &who);
+    ino = id_of(req, ino);
     err = control_has(ino) ? -EROFS : fs_removexattr(mount_of(req)->fs, &who, ino, name);
     reply_status(req, &who, err);
 }

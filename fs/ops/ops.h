@@ -68,6 +68,12 @@ static inline struct handle *handle_of(fuse_req_t req, const struct fuse_file_in
 }
 
 /* For ids with snapfs_has(). */
+/* Translates the kernel's id. Only that of the root can differ. */
+static inline uint64_t id_of(fuse_req_t req, fuse_ino_t ino)
+{
+    return ino == INODE_ROOT && mount_of(req)->fs->shows_snapshot ? SNAPFS_ROOT : ino;
+}
+
 static inline struct snapfs *snapfs_of(fuse_req_t req)
 {
     return control_snapshots(mount_of(req)->control);

@@ -98,6 +98,7 @@ void on_opendir(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
     int err;
 
     request_begin(req, CALL_OPENDIR, &who);
+    ino = id_of(req, ino);
     err = opened_add_dir(opened, &who, ino, fi->flags, &fi->fh);
     if (request_succeeds(req, &who, err) && fuse_reply_open(req, fi) == -ENOENT)
         opened_remove(opened_find(opened, fi->fh));
@@ -193,6 +194,7 @@ void on_fsyncdir(fuse_req_t req, fuse_ino_t ino, int datasync, struct fuse_file_
     int err = 0;
 
     request_begin(req, CALL_FSYNC, &who);
+    ino = id_of(req, ino);
     if (!control_has(ino))
         err = fs_store_new_files(m->fs, &who, ino);
     if (err == 0 && syncs_all && !control_has(ino))

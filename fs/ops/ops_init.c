@@ -62,6 +62,8 @@ void on_init(void *userdata, struct fuse_conn_info *conn)
     /* DONT_MASK: a default ACL overrides the umask. POSIX_ACL implies default_permissions. */
     conn->want |= conn->capable & (FUSE_CAP_READDIRPLUS | FUSE_CAP_DONT_MASK |
                                    (m->checks_permissions ? FUSE_CAP_POSIX_ACL : 0));
+    if (m->fs->shows_snapshot)
+        conn->want |= conn->capable & FUSE_CAP_CACHE_SYMLINKS;
     if (m->locks == NULL)
         conn->want &= ~(unsigned)(FUSE_CAP_POSIX_LOCKS | FUSE_CAP_FLOCK_LOCKS);
 #ifdef FUSE_CAP_OVER_IO_URING /* its requests would bypass the pump */

@@ -30,6 +30,8 @@ static int load_root(struct joining *j, struct err *why)
     struct caller who;
     int err;
 
+    if (j->mount->fs->shows_snapshot)
+        return 0;
     caller_begin(j->mount->callers, CALL_NONE, 0, 0, 0, &who);
     caller_limit_to_timeout(&who);
     err = fs_load_root(j->mount->fs, &who);
@@ -43,6 +45,20 @@ static int load_root(struct joining *j, struct err *why)
     if (err < 0 && !error_is_outage(err))
         return err_set(why, err, "reading the root directory: %s", who.why.msg);
     return 0;
+}
+
+/* Only the first worker goes by the name, which may pass to another snapshot. */
+static int bind_snapshot(struct joining *j, struct err *why)
+{
+    struct caller who;
+    int err;
+
+    caller_begin(j->mount->callers, CALL_NONE, 0, 0, 0, &who);
+    caller_limit_to_timeout(&who);
+    err =
+        snapfs_bind_root(control_snapshots(j->mount->control), &who, buf_span(&j->opts->snapshot));
+    caller_end(&who);
+    return err < 0 ? err_set(why, err, "option snapshot: %s", who.why.msg) : 0;
 }
 
 static int join(struct joining *j, uint32_t timeout_ms, struct err *why)
@@ -132,6 +148,8 @@ int join_now(struct joining *j, struct err *why)
 {
     int err = join(j, j->opts->timeout_ms, why);
 
+    if (j->mount->fs->shows_snapshot)
+        return err < 0 ? err : bind_snapshot(j, why);
     while (error_is_outage(err) && j->opts->is_standby) {
         log_failure(j, err, why);
         err = process_is_told_to_stop() ? -EINTR : join(j, QUORUM_STEP_MS, why);

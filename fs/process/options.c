@@ -13,6 +13,7 @@
 #include "common/host/budgets.h"
 #include "common/ring/config.h"
 #include "fs/cache/budget.h"
+#include "common/proto/snapshot/catalog.h"
 #include "fs/base/subtree.h"
 
 #define HARD_DEFAULT_S "3600"
@@ -143,6 +144,15 @@ static int set_subdir(const struct cli_arg *arg, void *settings, struct err *err
     if (subtree_parse(&o->subdir, arg->value) < 0)
         return err_set(err, -EINVAL, "option subdir: '%.100s' is not a directory path", arg->value);
     return 0;
+}
+
+static int set_snapshot(const struct cli_arg *arg, void *settings, struct err *err)
+{
+    struct options *o = settings;
+
+    if (snap_check_name(span_str(arg->value), err) < 0)
+        return err_wrap(err, -EINVAL, "option snapshot");
+    return buf_set(&o->snapshot, span_str(arg->value));
 }
 
 int options_set_token_file(struct options *o, const char *value, struct err *err)
@@ -386,6 +396,9 @@ static const struct cli_option general[] = {
      .help = "Mount only this directory, which must exist.",
      .details = "It [must stay in place](../guide/mount.md#if-the-mounted-directory-is-removed). "
                 "To restrict a client's access, use a [token](security.md) as well."},
+    {.name = "snapshot", .value = "NAME", .set = set_snapshot,
+     .help = "[Mount this snapshot](../guide/snapshots.md#mounting-a-snapshot) instead of the "
+             "current files. Implies `ro`."},
     {.name = "ro", .also = "rw", .set = pass_mount_flag, .bits = MS_RDONLY,
      .help = "Mount read-only.",
      .fallback = "`rw`"},
@@ -628,6 +641,22 @@ static int apply_writebehind(struct options *o, struct err *err)
     return 0;
 }
 
+/* Refuses what snapshot contradicts, and sets what it implies. mount(8) always passes ro or rw. */
+static int apply_snapshot(struct options *o, struct err *err)
+{
+    const struct contrary_option contrary[] = {
+        {o->asks.writebehind, "writebehind", "a snapshot is read-only"},
+        {o->asks.exclusive, "exclusive", "a snapshot is read-only"},
+        {0},
+    };
+
+    o->flags |= MS_RDONLY;
+    buf_add_str(&o->fuse, "ro,");
+    o->asks.nocto = false;
+    o->attr_timeout_s = 0; /* that cache and its change feed are for live keys */
+    return refuse_contrary("snapshot", contrary, err);
+}
+
 static enum mount_mode mode_of(const struct options *o)
 {
     if (o->asks.writebehind)
@@ -683,6 +712,8 @@ int options_parse(int argc, char **argv, struct options *out, struct err *err)
         return err_set(err, -EINVAL,
                        argc - first < 2 ? "CONFIG and MOUNTPOINT are needed"
                                          : "too many arguments");
+    if (out->snapshot.len > 0 && apply_snapshot(out, err) < 0)
+        return -EINVAL;
     if (out->asks.exclusive && !out->remount && check_exclusive(out, err) < 0)
         return -EINVAL;
     if (out->asks.writebehind && !out->remount && apply_writebehind(out, err) < 0)
@@ -716,6 +747,7 @@ void options_fini(struct options *o)
     free(o->token_file);
     free(o->metrics_host);
     buf_fini(&o->subdir);
+    buf_fini(&o->snapshot);
     buf_fini(&o->fuse);
     buf_fini(&o->given);
 }

@@ -41,6 +41,7 @@ struct options {
     char *metrics_host; /* NULL: metrics are not served */
     uint16_t metrics_port;
     struct buf subdir; /* key prefix of the mount's root */
+    struct buf snapshot; /* its name; empty: the mount shows the live keys */
     struct buf fuse; /* options to pass on to the kernel, each followed by a comma */
     struct buf given; /* all lists of options as one string, for a worker */
 };

@@ -147,6 +147,7 @@ static int make_core(struct server *s)
         .subdir = buf_span(&s->opts->subdir),
         .read_one = s->opts->read_one,
         .read_only = s->opts->flags & MS_RDONLY,
+        .shows_snapshot = s->opts->snapshot.len > 0,
         .state = s->state,
         .policy = s->opts->policy,
         .checks_permissions = s->opts->default_permissions,

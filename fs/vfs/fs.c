@@ -36,6 +36,7 @@ int fs_new(const struct fs_opts *opts, struct fs **out)
                       .defaults = opts->defaults,
                       .read_one = opts->read_one,
                       .read_only = opts->read_only,
+                      .shows_snapshot = opts->shows_snapshot,
                       .policy = opts->policy,
                       .state = opts->state,
                       .hard_ms = opts->hard_ms,

@@ -46,6 +46,7 @@ struct fs_opts {
      */
     bool read_one;
     bool read_only;
+    bool shows_snapshot; /* the mount's root is SNAPFS_ROOT, and no live key is used */
     struct policy policy;    /* the cluster's fence and key cache must match it */
     bool checks_permissions; /* the kernel does, by default_permissions */
     unsigned max_threads;    /* that serve calls; 0: no limit */

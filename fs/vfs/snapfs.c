@@ -12,7 +12,7 @@ int snapfs_new(struct fs *fs, struct snapfs **out)
 {
     const struct attr_defaults *d = &fs->defaults;
     struct meta top = meta_new(S_IFDIR | 0555, 0, d->uid, d->gid, attr_now_ns());
-    struct snapfs *s = malloc(sizeof(*s));
+    struct snapfs *s = calloc(1, sizeof(*s));
 
     top.ino = attr_st_ino(CATALOG_KEY);
     if (s == NULL || inode_table_new((struct span){0}, &top, &s->inodes) < 0) {
@@ -24,19 +24,56 @@ int snapfs_new(struct fs *fs, struct snapfs **out)
     return 0;
 }
 
+static int restore_root(void *snapfs, struct state_slot slot, struct cursor *record)
+{
+    struct snapfs *s = snapfs;
+
+    (void)slot;
+    s->root.found = found_decode(record);
+    return buf_set(&s->root.key, cursor_bytes32(record));
+}
+
 int snapfs_restore(struct snapfs *s)
 {
-    return inodes_restore(s->inodes, s->fs->state, STATE_SNAPSHOT_INODE, AFTER_CRASH);
+    int err = state_restore(s->fs->state, STATE_SNAPSHOT_ROOT, restore_root, s);
+
+    if (err == 0 && s->fs->shows_snapshot && key_class_of(buf_span(&s->root.key)) != KEY_SNAPSHOT)
+        err = -EBADMSG;
+    return err < 0 ? err
+                   : inodes_restore(s->inodes, s->fs->state, STATE_SNAPSHOT_INODE, AFTER_CRASH);
 }
 
 void snapfs_free(struct snapfs *s)
 {
-    if (s != NULL)
-        inode_table_free(s->inodes);
+    if (s == NULL)
+        return;
+    inode_table_free(s->inodes);
+    buf_fini(&s->root.key);
     free(s);
 }
 
 /* --- inodes ----------------------------------------------------------------------------------- */
+
+/*
+ * Beside the live files, each snapshot's numbers must differ, or diff would skip changed files. On a
+ * mount of its own they must repeat, or a backup would read all files again.
+ */
+uint64_t snapfs_st_ino(const struct snapfs *s, struct span key, const struct found *found)
+{
+    const struct meta *m = &found->meta;
+
+    if (!s->fs->shows_snapshot || key.len == 0)
+        return m->ino != 0 ? m->ino : attr_st_ino(key);
+    if (found->kind == INODE_FILE && snap_is_fingerprint(m->generation))
+        return m->generation & INT64_MAX;
+    return (m->n_links > 1 ? m->ino : attr_st_ino(key_placed_as(key))) & INT64_MAX;
+}
+
+void snapfs_stat(const struct found *found, uint64_t st_ino, struct stat *out)
+{
+    meta_to_stat(&found->meta, 0, true, out);
+    out->st_ino = st_ino;
+}
 
 int snapfs_item(struct snapfs *s, uint64_t id, struct snapfs_item *out)
 {
@@ -44,6 +81,10 @@ int snapfs_item(struct snapfs *s, uint64_t id, struct snapfs_item *out)
     int err;
 
     *out = (struct snapfs_item){0};
+    if (id == SNAPFS_ROOT) {
+        out->found = s->root.found;
+        return buf_set(&out->key, buf_span(&s->root.key));
+    }
     if (in == NULL)
         return -ESTALE;
     out->found = inode_attrs(s->inodes, in);
@@ -64,7 +105,7 @@ int snapfs_remember(struct snapfs *s, struct span key, struct found found, struc
     if (err < 0)
         return err;
     *out = (struct fs_entry){.id = SNAPFS_BITS | in->id, .name_s = SNAPFS_CACHE_S};
-    meta_to_stat(&found.meta, attr_st_ino(key), true, &out->st);
+    snapfs_stat(&found, snapfs_st_ino(s, key, &found), &out->st);
     inode_put(s->inodes, in);
     return 0;
 }
@@ -80,7 +121,7 @@ int snapfs_getattr(struct snapfs *s, uint64_t id, struct stat *out)
     int err = snapfs_item(s, id, &it);
 
     if (err == 0)
-        meta_to_stat(&it.found.meta, attr_st_ino(buf_span(&it.key)), true, out);
+        snapfs_stat(&it.found, snapfs_st_ino(s, buf_span(&it.key), &it.found), out);
     buf_fini(&it.key);
     return err;
 }
@@ -89,7 +130,8 @@ int snapfs_getattr(struct snapfs *s, uint64_t id, struct stat *out)
 
 bool snapfs_shows(const struct snapfs *s, const struct snap *snap)
 {
-    return snap != NULL && snap->state == SNAP_COMPLETE && snap_overlaps(snap, s->fs->subdir);
+    return !s->fs->shows_snapshot && snap != NULL && snap->state == SNAP_COMPLETE &&
+           snap_overlaps(snap, s->fs->subdir);
 }
 
 int snapfs_confirm(struct snapfs *s, struct caller *who, struct span key)
@@ -161,6 +203,33 @@ static int look_up_tree(struct snapfs *s, struct caller *who, const char *name,
     buf_fini(&prefix);
     catalog_fini(&catalog);
     return err;
+}
+
+int snapfs_bind_root(struct snapfs *s, struct caller *who, struct span name)
+{
+    struct catalog catalog = {0};
+    struct buf record = {0};
+    const struct snap *snap = NULL;
+    int err = cluster_read_catalog(s->fs->cluster, who->waiter, &catalog, &who->why);
+
+    if (err == 0)
+        err = catalog_find_complete(&catalog, name, &snap, &who->why);
+    if (err == 0) {
+        key_derive(&s->root.key, KEY_SNAPSHOT, snap->number, s->fs->subdir);
+        err = s->root.key.err < 0 ? s->root.key.err : find_root(s, who, snap, &s->root.found);
+    }
+    catalog_fini(&catalog);
+    if (err == 0 && s->fs->subdir.len > 0) {
+        err = key_find_dir_by_listing(s->fs, who, buf_span(&s->root.key), &(struct found){0});
+        if (err == -ENOENT)
+            err_set(&who->why, err, "it lacks the directory that subdir names");
+    }
+    if (err < 0)
+        return err;
+    found_encode(&record, &s->root.found);
+    buf_bytes32(&record, buf_span(&s->root.key));
+    state_put(s->fs->state, &(struct state_slot){0}, STATE_SNAPSHOT_ROOT, &record);
+    return 0;
 }
 
 int snapfs_key(const struct snapfs *s, struct buf *out, struct span prefix, const char *name,
@@ -245,15 +314,36 @@ int snapfs_lookup(struct snapfs *s, struct caller *who, uint64_t parent, const c
 
 /* --- records ---------------------------------------------------------------------------------- */
 
+/* One replica will do for a version that a quorum has listed. Repair may have renumbered it. */
+static int read_version(struct snapfs *s, struct caller *who, struct read_args args,
+                        struct ballot version, struct read_result *out)
+{
+    struct read_args pinned = args;
+    int err;
+
+    pinned.pin = version;
+    pinned.want_value = true;
+    err = core_read(s->fs, who, &pinned, out);
+    if (err != -ESTALE)
+        return err;
+    read_result_fini(out);
+    *out = (struct read_result){0};
+    return core_read(s->fs, who, &args, out);
+}
+
 int snapfs_read_record(struct snapfs *s, struct caller *who, uint64_t id, struct read_args args,
                        struct read_result *out)
 {
     struct snapfs_item it;
     int err = snapfs_item(s, id, &it);
 
+    if (err == 0 && key_placed_as(buf_span(&it.key)).len == 0) {
+        buf_add_str(&it.key, ROOT_KEY);
+        err = it.key.err;
+    }
     args.key = buf_span(&it.key);
     if (err == 0)
-        err = core_read(s->fs, who, &args, out);
+        err = read_version(s, who, args, it.found.version, out);
     buf_fini(&it.key);
     return err == 0 && !record_is_live(&out->rec.rec) ? -ESTALE : err;
 }
@@ -276,16 +366,23 @@ static int read_xattrs(struct snapfs *s, struct caller *who, uint64_t id, struct
 {
     struct read_result res = {0};
     struct snapfs_item it;
+    struct inode *in;
     int err = snapfs_item(s, id, &it);
 
     buf_fini(&it.key);
     if (err < 0 || id == SNAPFS_TOP || (it.found.facts & FOUND_NO_XATTRS))
         return err;
-    err = snapfs_read_record(s, who, id, (struct read_args){0}, &res);
-    if (err == 0) {
-        buf_add_span(out, res.rec.rec.attrs);
-        acl_apply_mode(out, it.found.meta.mode);
+    in = inode_get(s->inodes, id & ~SNAPFS_BITS); /* SNAPFS_ROOT has none */
+    err = in != NULL ? inode_kept_xattrs(s->inodes, in, out) : -ENODATA;
+    if (err == -ENODATA &&
+        (err = snapfs_read_record(s, who, id, (struct read_args){0}, &res)) == 0) {
+        buf_set(out, res.rec.rec.attrs);
+        if (in != NULL)
+            inode_keep_xattrs(s->inodes, in, NULL, res.rec.rec.attrs);
     }
+    if (err == 0)
+        acl_apply_mode(out, it.found.meta.mode);
+    inode_put(s->inodes, in);
     read_result_fini(&res);
     return err < 0 ? err : out->err;
 }

@@ -17,7 +17,8 @@
 
 #define SNAPFS_BITS (UINT64_C(5) << 61) /* the highest three of each id; see control_has() */
 #define SNAPFS_TOP (SNAPFS_BITS | INODE_ROOT)
-#define SNAPFS_CACHE_S 3600u /* how long the kernel may cache attributes, and names in a tree */
+#define SNAPFS_ROOT SNAPFS_BITS /* of a mount with the option snapshot, whose top is empty */
+#define SNAPFS_CACHE_S 3600u    /* how long the kernel may cache attributes, and names in a tree */
 
 static inline bool snapfs_has(uint64_t id)
 {
@@ -29,6 +30,8 @@ struct snapfs;
 int snapfs_new(struct fs *fs, struct snapfs **out); /* borrows fs */
 void snapfs_free(struct snapfs *s);                 /* accepts NULL */
 int snapfs_restore(struct snapfs *s);               /* as inodes_restore() */
+/* Makes SNAPFS_ROOT the tree of this snapshot, before any request. who->why explains an error. */
+int snapfs_bind_root(struct snapfs *s, struct caller *who, struct span name);
 
 /* These do what the functions of the same names in fs.h do. */
 int snapfs_lookup(struct snapfs *s, struct caller *who, uint64_t parent, const char *name,

@@ -7,7 +7,7 @@
 
 struct row {
     size_t name; /* offset in names; ends with a NUL */
-    uint64_t path_ino;
+    uint64_t st_ino;
     bool has_attributes; /* otherwise `found` tells only the kind */
     struct found found;
 };
@@ -58,7 +58,7 @@ static int list_top(struct snapfs *s, struct caller *who, struct snapfs_dir *d)
         buf_add_span(&d->names, catalog.snaps[i].name);
         buf_clear(&prefix);
         key_derive(&prefix, KEY_SNAPSHOT, catalog.snaps[i].number, s->fs->subdir);
-        row.path_ino = attr_st_ino(buf_span(&prefix));
+        row.st_ino = attr_st_ino(buf_span(&prefix));
         err = prefix.err < 0 ? prefix.err : add_row(d, row);
     }
     buf_fini(&prefix);
@@ -85,9 +85,9 @@ static int add_entry(void *ctx, const struct entry *e)
         return err == -ENOENT ? 0 : err; /* the directory's own marker */
     added = &rows_of(d)[n_rows(d) - 1];
     err = snapfs_key(s, &key, prefix, name_of(d, added), is_dir);
-    added->path_ino = attr_st_ino(buf_span(&key));
     added->found = is_dir ? found_of_dir_entry(&s->fs->defaults, e, key.len == e->key.len)
                           : found_of_file_entry(&s->fs->defaults, e);
+    added->st_ino = snapfs_st_ino(s, buf_span(&key), &added->found);
     buf_fini(&key);
     return err;
 }
@@ -103,7 +103,7 @@ static int add_shadowed(struct snapfs *s, struct caller *who, struct snapfs_dir 
         err = snapfs_find(s, who, buf_span(&key), false, &row.found);
     if (err == 0) {
         buf_add_str(&d->names, KEY_SHADOWED);
-        row.path_ino = attr_st_ino(buf_span(&key));
+        row.st_ino = snapfs_st_ino(s, buf_span(&key), &row.found);
         err = add_row(d, row);
     }
     buf_fini(&key);
@@ -178,14 +178,15 @@ bool snapfs_readdir(const struct snapfs_dir *d, uint64_t off, struct fs_dirent *
     *out = (struct fs_dirent){.next_off = off + 1, .dots = off < DOTS};
     if (out->dots) { /* for ".." any number will do */
         out->name = off == 0 ? "." : "..";
-        meta_to_stat(&d->item.found.meta, attr_st_ino(buf_span(&d->item.key)), true, &out->st);
+        snapfs_stat(&d->item.found,
+                    snapfs_st_ino(d->snapfs, buf_span(&d->item.key), &d->item.found), &out->st);
         return true;
     }
     if (off - DOTS >= n_rows(d))
         return false;
     row = &rows_of(d)[off - DOTS];
     out->name = name_of(d, row);
-    meta_to_stat(&row->found.meta, row->path_ino, true, &out->st);
+    snapfs_stat(&row->found, row->st_ino, &out->st);
     return true;
 }
 

@@ -6,16 +6,21 @@
 #include "fs/vfs/impl.h"
 #include "fs/vfs/snapfs.h"
 
-struct snapfs {
-    struct fs *fs;
-    struct inode_table *inodes; /* by the keys as they are stored; the root is the top */
-};
-
 /* A copy of an inode. */
 struct snapfs_item {
     struct buf key; /* as stored, or the prefix of a directory; empty for the top */
     struct found found;
 };
+
+struct snapfs {
+    struct fs *fs;
+    struct inode_table *inodes; /* by the keys as they are stored; the root is the top */
+    struct snapfs_item root;    /* SNAPFS_ROOT; constant while calls are under way */
+};
+
+/* Returns the st_ino of what was found under a stored key. */
+uint64_t snapfs_st_ino(const struct snapfs *s, struct span key, const struct found *found);
+void snapfs_stat(const struct found *found, uint64_t st_ino, struct stat *out);
 /* The caller finishes out->key, also after an error. */
 int snapfs_item(struct snapfs *s, uint64_t id, struct snapfs_item *out);
 /* Counts a lookup of what was found under a stored key. */

@@ -50,6 +50,15 @@ static size_t shared_len(const struct cut_row *row)
     return len;
 }
 
+/* Files that old nodes have stored have no number, and are known by their key. */
+static uint64_t fingerprint_of(const struct cut_row *row)
+{
+    const struct record *rec = &row->rec.rec;
+    uint64_t file = rec->rdev != 0 ? rec->rdev : hash_xxh3(buf_span(&row->key));
+
+    return (hash_fmix64(hash_fmix64(file) ^ record_value_id(rec)) | 2) & ~UINT64_C(1);
+}
+
 static struct record record_of_copy(const struct cut_row *row, uint64_t number)
 {
     const struct record *rec = &row->rec.rec;
@@ -59,7 +68,7 @@ static struct record record_of_copy(const struct cut_row *row, uint64_t number)
     copy.n_recent = 1;
     copy.recent[0] = rec->version.proposer;
     copy.rdev = record_renumbered(rec, number);
-    copy.generation = hash_fmix64(record_generation(rec) ^ number) | 1;
+    copy.generation = fingerprint_of(row);
     copy.notes = (struct span){0};
     copy.links = (struct links){0};
     if (record_n_links(rec) > 1)

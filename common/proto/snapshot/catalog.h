@@ -58,4 +58,13 @@ int snap_check_name(struct span name, struct err *why);
 /* True if the snapshot may have keys that begin with this prefix. */
 bool snap_overlaps(const struct snap *s, struct span prefix);
 
+/*
+ * True if this generation of a snapshot's record is a *fingerprint*: it is the same in all snapshots
+ * in which that file has those contents. Releases up to 0.7.0 store an odd, arbitrary number.
+ */
+static inline bool snap_is_fingerprint(uint64_t generation)
+{
+    return generation != 0 && generation % 2 == 0;
+}
+
 #endif
