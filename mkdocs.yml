@@ -52,6 +52,7 @@ nav:
       - operations/security.md
       - operations/tls.md
       - operations/kvctl.md
+      - operations/backups.md
       - operations/monitoring.md
       - operations/log-events.md
       - operations/operating.md
@@ -79,6 +80,7 @@ nav:
       - internals/csi-provisioner.md
       - internals/formats.md
       - internals/archive.md
+      - internals/offsite.md
       - internals/redis-store.md
       - internals/testing.md
       - internals/simulation.md

@@ -5,6 +5,8 @@ extern const struct command init_command, cert_command, bundle_command, install_
 extern const struct command failover_enable_command, failover_disable_command;
 extern const struct command status_command, upgrade_command, watch_command;
 extern const struct command backup_command, restore_command, verify_command;
+extern const struct command offsite_enable_command, offsite_disable_command, offsite_run_command;
+extern const struct command offsite_list_command, offsite_restore_command;
 extern const struct command token_create_command, token_list_command, token_revoke_command;
 extern const struct command node_add_command, node_remove_command, node_move_command;
 extern const struct command node_set_command, config_command, ring_balance_command;
@@ -30,6 +32,9 @@ const struct command_group kvctl_commands[] = {
     {"Snapshots",
      {&snapshot_create_command, &snapshot_list_command, &snapshot_delete_command,
       &snapshot_restore_command, &snapshot_schedule_command}},
-    {"Backups", {&backup_command, &restore_command, &verify_command}},
+    {"Backups",
+     {&offsite_enable_command, &offsite_disable_command, &offsite_run_command,
+      &offsite_list_command, &offsite_restore_command, &backup_command, &restore_command,
+      &verify_command}},
     {0},
 };

@@ -58,7 +58,8 @@ static int run_create(struct ctl *ctl, struct err *err)
 {
     static const int signals[] = {SIGINT, SIGTERM, SIGHUP};
     struct progress progress;
-    struct capture_args args = {{.name = span_str(ctl->operands[0])}, on_tick, &progress};
+    struct capture_args args = {
+        .snap.name = span_str(ctl->operands[0]), .tick = on_tick, .ctx = &progress};
     enum tier tier = tier_of_name(args.snap.name);
     int rc;
 

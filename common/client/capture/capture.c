@@ -254,7 +254,7 @@ static struct op *begin_phase(struct capture *cp)
         c->opts.transport->ops->timer_set(c->opts.transport, &cp->ticker, cp->beat_us);
         return cut_open(c, s->prefix, &cp->cut, on_step_done, cp);
     case FILL:
-        return fill_start(c, cut, s, cp->previous, on_step_done, cp);
+        return fill_start(c, cut, cp->args, cp->previous, on_step_done, cp);
     case CLOSE:
         cp->cut = NULL;
         return cut_close(cut, on_step_done, cp);

@@ -17,6 +17,8 @@ struct capture_args {
     /* Called ten times a second, on the client's thread; may be NULL. An error ends it cleanly. */
     int (*tick)(void *ctx, const struct snap *so_far);
     void *ctx;
+    /* Unless NULL, a key whose value is damaged is reported here, on that thread, and left out. */
+    void (*on_unreadable)(void *ctx, struct span key, const struct err *why);
 };
 
 /*

@@ -13,7 +13,7 @@
 struct filling {
     struct job job;
     struct cut *cut;
-    struct snap *snap;
+    struct capture_args *args;
     size_t listed_len; /* of the prefix: less than all of it while a marker above it is copied */
     struct cut_page page;
     size_t n_started; /* rows */
@@ -89,7 +89,7 @@ static uint64_t bytes_held(const struct cut_row *row)
 
 static bool is_above(const struct filling *f)
 {
-    return f->listed_len < f->snap->prefix.len;
+    return f->listed_len < f->args->snap.prefix.len;
 }
 
 static void on_copied(void *arg, int err, const struct err *why)
@@ -100,17 +100,19 @@ static void on_copied(void *arg, int err, const struct err *why)
     struct span name = buf_span(&row->name);
 
     if (err == 0 && !is_above(f)) {
-        f->snap->n_keys++;
-        f->snap->n_bytes += row->rec.rec.size;
+        f->args->snap.n_keys++;
+        f->args->snap.n_bytes += row->rec.rec.size;
     }
-    if (err < 0 && f->err == 0)
+    if (err == -EBADMSG && f->args->on_unreadable != NULL)
+        f->args->on_unreadable(f->args->ctx, name, why);
+    else if (err < 0 && f->err == 0)
         f->err = err_set(&f->why, err, "%s: %s", log_quote(name.data, name.len), why->msg);
     job_slot_ended(slot);
 }
 
 static int start_copy(struct filling *f, struct cut_row *row)
 {
-    struct copy_args args = {f->snap->number, row, BLOCK_HOLE};
+    struct copy_args args = {f->args->snap.number, row, BLOCK_HOLE};
     struct window_slot *slot = window_enter(&f->copies, row, bytes_held(row));
 
     if (copy_needs_blocks(&row->rec.rec))
@@ -134,7 +136,7 @@ static void on_page(void *arg, int err, const struct err *why)
 /* Lists the next page; that may be of the next longer prefix. NULL is out of memory. */
 static struct op *list_next(struct filling *f)
 {
-    struct span prefix = f->snap->prefix;
+    struct span prefix = f->args->snap.prefix;
     struct cut_range range;
 
     buf_fini(&f->after);
@@ -192,8 +194,8 @@ static void filling_finish(struct job *job, int err)
     buf_fini(&f->previous_after);
 }
 
-struct op *fill_start(struct client *c, struct cut *cut, struct snap *snap, uint64_t previous,
-                      op_done_fn *done, void *arg)
+struct op *fill_start(struct client *c, struct cut *cut, struct capture_args *args,
+                      uint64_t previous, op_done_fn *done, void *arg)
 {
     static const struct job_type type = {sizeof(struct filling), OP_OF_NODE, filling_step,
                                          filling_finish};
@@ -204,10 +206,10 @@ struct op *fill_start(struct client *c, struct cut *cut, struct snap *snap, uint
     f->job.window = &f->copies;
     window_init(&f->copies, f, WINDOW, WINDOW_BYTES);
     f->cut = cut;
-    f->snap = snap;
-    f->page.more = snap->prefix.len == 0;
+    f->args = args;
+    f->page.more = args->snap.prefix.len == 0;
     f->previous_page.more = previous != 0;
-    key_derive(&f->previous_prefix, KEY_SNAPSHOT, previous, snap->prefix);
+    key_derive(&f->previous_prefix, KEY_SNAPSHOT, previous, args->snap.prefix);
     f->err = f->previous_prefix.err;
     return &f->job.op;
 }
