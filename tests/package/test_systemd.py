@@ -6,10 +6,11 @@ import re
 
 import pytest
 
-from containers import Container
+from containers import Container, download
 from deployment import ADDRESSES, deployment, follow, get_package, image_for, in_parallel
 from kvtest import wait_until
 from clusters.machines import Machines
+from host.manual import shell_blocks
 
 pytestmark = pytest.mark.root
 
@@ -70,6 +71,7 @@ def deployed(tmp_path_factory):
         pytest.skip("needs KVTEST_DEPLOY=1")
     package = get_package()
     image = image_for(package)
+    download(image, ["restic"])
     with deployment(Machines(ADDRESSES, {}), image, package, tmp_path_factory.mktemp("machines")) as machines:
         for name, machine in machines.items():
             machine.sh(f"mkdir /mnt/kv/{name}")
@@ -226,6 +228,25 @@ def test_three_cold_starts_lose_nothing(machines, writers):
         in_parallel(Container.boot, [machine for machine in machines.values() if machine is not first])
         wait_for_writers(machines)
     check_batches(machines)
+
+
+def test_the_timer_saves_a_backup_over_sftp(machines):
+    kv1 = machines["kv1"]
+    variables, enable, _ = shell_blocks("operations/backups.md", "Set it up")
+    start = "cd ~/cluster\n" + variables.replace("vault", "kv2")
+    odd = """--prefix 'a "b" 100%n $HOME\\/'"""
+
+    def await_backups(n):
+        wait_until(lambda: kv1.sh(f"{start}kvctl offsite list").count(" complete") == n, 5 * LIMIT_S, f"{n} backups")
+        until(kv1, "! systemctl is-active 'kvfs-offsite-*.service'")
+
+    kv1.sh(f"apt-get install -y restic; mkdir /mnt/kv/{odd.removeprefix('--prefix ')}; {start}{enable}")
+    await_backups(1)
+    kv1.sh(f"{start}kvctl offsite enable {odd} --at $(date -d '+2 min' +%H:%M)")
+    await_backups(3)  # one at once, and one by the timer
+    assert failed_units(kv1) == []
+    kv1.sh(f"{start}kvctl status; kvctl offsite disable; kvctl offsite disable {odd}")
+    assert kv1.sh("systemctl list-units --all --no-legend 'kvfs-offsite-*'") == ""
 
 
 def test_ten_reboots_lose_nothing(machines, writers):
