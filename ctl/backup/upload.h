@@ -10,8 +10,8 @@
 
 struct value_source {
     /*
-     * 1: the next bytes, valid until the next call; offsets ascend, and gaps are holes. 0: the value
-     * is complete. Or -errno.
+     * 1: the next bytes, valid until the next call; offsets ascend, and gaps are holes. 0: the
+     * value is complete. Or -errno.
      */
     int (*next)(void *ctx, uint64_t *offset, struct span *bytes);
     void *ctx;

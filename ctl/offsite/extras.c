@@ -141,7 +141,7 @@ static int choose_place(struct extras *x, struct manifest_entry *e, char target[
     return 0;
 }
 
-/* The copy of a small value has another id than its digests name. Reading it would cost a request. */
+/* The copy of a small value has another id than its digests name. Reading it costs a request. */
 static int add_digests(struct manifest_entry *e)
 {
     const struct record *rec = &e->member.rec;

@@ -1,5 +1,5 @@
 /*
- * retrieval.c - goes through ranges of the manifest. Each file costs a round trip to the repository,
+ * retrieval.c - reads ranges of the manifest. Each file costs a round trip to the repository,
  * so workers open the next files and read their first chunk, while this thread loads them in order.
  */
 #include "ctl/offsite/retrieval.h"

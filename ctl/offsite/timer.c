@@ -1,4 +1,4 @@
-/* timer.c - writes a service, its timer, and a file with its variables, which only root may read. */
+/* timer.c - writes a service, its timer, and its variables, which only root may read. */
 #include "ctl/offsite/timer.h"
 
 #include <ctype.h>

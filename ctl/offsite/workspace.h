@@ -15,7 +15,7 @@ struct workspace {
 
 /* Creates it in $TMPDIR or /var/tmp. name: that of the mount point. */
 int workspace_open(struct workspace *w, const char *name, struct err *err);
-/* Runs a server in the foreground, with the mount point as a last argument, and awaits its mount. */
+/* Starts a foreground server, with the mount point as a last argument, and awaits its mount. */
 int workspace_mount(struct workspace *w, struct command_line server, struct err *err);
 /* Fails if the mount has ended, and may have looked like an empty directory. */
 int workspace_check(const struct workspace *w, struct err *err);

@@ -55,8 +55,8 @@ void snapfs_free(struct snapfs *s)
 /* --- inodes ----------------------------------------------------------------------------------- */
 
 /*
- * Beside the live files, each snapshot's numbers must differ, or diff would skip changed files. On a
- * mount of its own they must repeat, or a backup would read all files again.
+ * Beside the live files, each snapshot's numbers must differ, or diff would skip changed files. On
+ * a mount of its own they must repeat, or a backup would read all files again.
  */
 uint64_t snapfs_st_ino(const struct snapfs *s, struct span key, const struct found *found)
 {

@@ -59,7 +59,7 @@ int snap_check_name(struct span name, struct err *why);
 bool snap_overlaps(const struct snap *s, struct span prefix);
 
 /*
- * True if this generation of a snapshot's record is a *fingerprint*: it is the same in all snapshots
+ * True if this generation of a snapshot's record is a *fingerprint*: it is equal in all snapshots
  * in which that file has those contents. Releases up to 0.7.0 store an odd, arbitrary number.
  */
 static inline bool snap_is_fingerprint(uint64_t generation)
