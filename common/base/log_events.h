@@ -83,6 +83,7 @@
     X(EVENT_PUBLIC_FILES, INFO, "public-files")                                                    \
     X(EVENT_PUBLISHED, INFO, "published")                                                          \
     X(EVENT_RECORD_NOT_STORED, WARN, "record-not-stored")                                          \
+    X(EVENT_RECORDS_DENIED, WARN, "records-denied")                                                \
     X(EVENT_RECOVERED, INFO, "recovered")                                                          \
     X(EVENT_RECOVERED_WITH_LOSSES, WARN, "recovered")                                              \
     X(EVENT_RECOVERY_COPIES, INFO, "recovery-copies")                                              \

@@ -36,11 +36,12 @@ static int check_ready(const struct ledger *l, struct err *why)
     return err == -EHOSTDOWN && cluster_is_partly_ready(l->cluster) ? 0 : err;
 }
 
+/* For the result of a request, which follows check_ready(). */
 static int explain(int err, const struct key_text *key, const struct err *cause, struct err *why)
 {
     if (err == 0)
         return 0;
-    return err_set(why, err, "%s: %s", key->text,
+    return err_set(why, err == -EACCES ? -EPERM : err, "%s: %s", key->text,
                    cause->msg[0] != '\0' ? cause->msg : strerror(-err));
 }
 
@@ -63,7 +64,7 @@ int ledger_read(const struct ledger *l, struct ledger_key key, struct ledger_ent
         out->mtime_ns = res.rec.rec.mtime_ns;
         err = record_is_live(&res.rec.rec) ? buf_set(&out->text, value_span(res.value)) : -ENOENT;
     }
-    (void)explain(err, &room, &res.why, why);
+    err = explain(err, &room, &res.why, why);
     read_result_fini(&res);
     return err;
 }

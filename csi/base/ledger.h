@@ -6,6 +6,7 @@
  * and restoring a volume does not roll them back. No handle begins with a dot.
  *
  * Any thread may call. Calls block, and return 0, or -errno with *why; -EHOSTDOWN in an outage.
+ * -EACCES: the cluster does not accept the token. -EPERM: it does, but not for this record.
  */
 #ifndef KVFS_CSI_BASE_LEDGER_H
 #define KVFS_CSI_BASE_LEDGER_H

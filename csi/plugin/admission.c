@@ -74,7 +74,7 @@ int admission_bar_all(struct volume *v, const char *reason, struct err *why)
 /* --- the last holder --- */
 
 struct holder {
-    enum { HOLDER_NONE, HOLDER_SELF, HOLDER_OTHER } who; /* 0.6.0 has recorded none */
+    enum { HOLDER_NONE, HOLDER_SELF, HOLDER_OTHER } who; /* NONE: unrecorded, or denied */
     uint64_t seq;
     struct err reason; /* for a bar */
 };
@@ -84,9 +84,9 @@ static struct ledger_key key_of(const struct volume *v)
     return (struct ledger_key){LEDGER_HOLDER, v->name.handle, ""};
 }
 
-static int explain(int err, const char *action, struct err *why)
+static int explain(const struct volume *v, int err, const char *action, struct err *why)
 {
-    if (err == 0)
+    if (err == 0 || volumes_lack_ledger(v->plugin, err, why))
         return 0;
     return err_wrap(why, err == -EHOSTDOWN || err == -ESTALE ? -ETIMEDOUT : -EIO,
                     "cannot %s the last holder%s", action,
@@ -107,7 +107,7 @@ static int read_holder(const struct volume *v, struct holder *out, struct err *w
     err_set(&out->reason, 0, "the worker %s has taken the volume over",
             log_quote(name.data, name.len));
     buf_fini(&entry.text);
-    return err == -ENOENT ? 0 : explain(err, "read", why);
+    return err == -ENOENT ? 0 : explain(v, err, "read", why);
 }
 
 static const struct mount_entry *next_stale_target(const struct volume *v,
@@ -153,6 +153,6 @@ int admission_take(struct volume *v, struct err *why)
     if (err < 0 || holder.who == HOLDER_SELF)
         return err;
     err_set(&text, 0, "%s\n%s\n", v->plugin->id, v->plugin->node_name);
-    return explain(ledger_write(&ledger, key_of(v), holder.seq, span_str(text.msg), why), "record",
-                   why);
+    err = ledger_write(&ledger, key_of(v), holder.seq, span_str(text.msg), why);
+    return explain(v, err, "record", why);
 }

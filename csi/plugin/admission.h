@@ -24,7 +24,7 @@ static inline bool admission_has_pods(const struct volume *v)
 
 /*
  * These return 0, or -errno with *why; -ETIMEDOUT in an outage. The first two block, and do nothing
- * unless the volume is exclusive.
+ * unless the volume is exclusive and the token has the right to the ledger.
  *
  * admission_review() bars the pods of a dead mount if another worker is the last holder. Call it
  * after mounting and before binding, because only then can no other holder come between.

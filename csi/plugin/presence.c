@@ -30,6 +30,8 @@ static void change(struct volume *v, bool is_in_use)
         err = ledger_write(&ledger, key, LEDGER_ANY_SEQ, span_str(text.msg), &why);
     else if (v->memory->renew_us != NO_LEASE)
         err = ledger_remove(&ledger, key, LEDGER_ANY_SEQ, &why);
+    if (volumes_lack_ledger(v->plugin, err, &why))
+        err = 0;
     if (err < 0 && err != -EHOSTDOWN && err != v->memory->renew_err) /* mounts log an outage */
         log_event(EVENT_RECORD_NOT_STORED, "volume=%s reason=%s", v->name.text, log_text(why.msg));
     v->memory->renew_err = err;

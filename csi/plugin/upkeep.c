@@ -64,6 +64,8 @@ static void *send_losses(void *arg)
     struct err why = {""};
     int err = loss_send_all(u->plugin, &why);
 
+    if (volumes_lack_ledger(u->plugin, err, &why))
+        err = 0;
     if (err < 0 && err != -EHOSTDOWN && err != u->send_err) /* mounts log an outage */
         log_event(EVENT_RECORD_NOT_STORED, "reason=%s", log_text(why.msg));
     u->send_err = err;

@@ -2,12 +2,14 @@
 #include "csi/plugin/volumes.h"
 
 #include <errno.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
 #include "common/base/clock.h"
+#include "common/base/log.h"
 #include "common/base/minmax.h"
 
 #define LEDGER_TIMEOUT_MIN_MS 1000u
@@ -108,6 +110,16 @@ int volume_lock(struct volume *v, uint64_t until_us, struct err *why)
 void volume_postpone_end(struct volume *v)
 {
     v->memory->idle_us = idle_deadline_us(v->plugin);
+}
+
+bool volumes_lack_ledger(struct plugin *p, int err, const struct err *why)
+{
+    if (err == -EPERM && !atomic_exchange(&p->has_warned, true))
+        log_event(EVENT_RECORDS_DENIED,
+                  "reason=%s effect=\"an old pod can return after a failover, a volume in use can "
+                  "be deleted, and lost changes cause no event\"",
+                  log_text(why->msg));
+    return err == -EPERM;
 }
 
 struct ledger volume_ledger(const struct volume *v)

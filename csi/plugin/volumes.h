@@ -24,6 +24,7 @@ struct plugin {
     char id[17]; /* of this worker in the ledger; random, and the same until a reboot */
     struct kvfs_client client;
     _Atomic uint64_t offer_us; /* when to offer itself to the kubelet again; 0: no need */
+    _Atomic bool has_warned;   /* see volumes_lack_ledger() */
     pthread_mutex_t lock;      /* never held during I/O */
     struct list slots;         /* under lock */
 };
@@ -65,6 +66,11 @@ struct volume {
 
 void volumes_init(struct plugin *p);
 void volumes_fini(struct plugin *p);
+/*
+ * Takes the result of a call of the ledger. True if the token has no right to it: the caller then
+ * goes on without the record. Warns the first time. Any thread.
+ */
+bool volumes_lack_ledger(struct plugin *p, int err, const struct err *why);
 
 /* The struct may be moved, also to another thread. volume_fini() unlocks. */
 void volume_init(struct volume *v, struct plugin *p, struct mount_name name);
