@@ -34,8 +34,9 @@ else
 endif
 
 helperdir = get_option('prefix') / get_option('libexecdir') / 'kvfs'
-install_data('systemd/kvfs-drain', 'systemd/kvfs-exclusive', 'systemd/kvfs-monitor', install_mode: 'rwxr-xr-x',
-  install_dir: helperdir)
+install_data('systemd/kvfs-drain', 'systemd/kvfs-exclusive', 'systemd/kvfs-monitor', 'systemd/kvfs-move-failovers',
+  install_mode: 'rwxr-xr-x', install_dir: helperdir)
+meson.add_install_script('systemd/kvfs-move-failovers', 'upgrade')
 foreach unit : ['kvnode@.service', 'kvfs-drain@.service', 'kvfs-exclusive@.service', 'kvfs-failover@.service',
                 'kvfs-monitor@.service'] + (have_csi ? ['kvfs-csi-plugin.service', 'kvfs-csi-provisioner.service'] : [])
   configure_file(input: 'systemd' / unit + '.in', output: unit,

@@ -7,7 +7,7 @@
 
 #include "ctl/base/new_file.h"
 
-#define SETUP_STEPS_MAX 128U
+#define SETUP_STEPS_MAX 256U
 
 enum setup_action {
     SETUP_MKDIR,

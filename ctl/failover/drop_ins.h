@@ -8,15 +8,14 @@
 #include "ctl/deploy/setup.h"
 #include "ctl/failover/group.h"
 
+/* What a plan does with drop-ins at the paths of earlier releases. Members may run as they move. */
+enum former_drop_ins { FORMER_DROP_INS_STAY, FORMER_DROP_INS_MOVE };
+
 /*
  * Plans to write the group's drop-ins, and to remove those of former members. A group without
  * members has none. -EEXIST: a member belongs to another mount.
  */
-int drop_ins_plan(struct setup *s, const struct failover_group *g, struct err *err);
-/*
- * Plans to repeat each member's condition after all other drop-ins, any of which may reset it. This
- * is safe while the members run. The steps of drop_ins_plan() come first.
- */
-int drop_ins_plan_last(struct setup *s, const struct failover_group *g, struct err *err);
+int drop_ins_plan(struct setup *s, const struct failover_group *g, enum former_drop_ins former,
+                  struct err *err);
 
 #endif

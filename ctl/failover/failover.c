@@ -21,7 +21,7 @@ typedef int plan_fn(struct request *r, struct setup *s, struct err *err);
 
 static int plan_drop_ins(struct request *r, struct setup *s, struct err *err)
 {
-    return drop_ins_plan(s, &r->group, err);
+    return drop_ins_plan(s, &r->group, FORMER_DROP_INS_MOVE, err);
 }
 
 static int plan_files(struct request *r, struct setup *s, struct err *err)
@@ -29,6 +29,14 @@ static int plan_files(struct request *r, struct setup *s, struct err *err)
     int rc = mount_options_plan(s, r->group.instance, r->options, err);
 
     return rc < 0 ? rc : plan_drop_ins(r, s, err);
+}
+
+/* As plan_files(), but has steps only if a setting changes. */
+static int plan_settings(struct request *r, struct setup *s, struct err *err)
+{
+    int rc = mount_options_plan(s, r->group.instance, r->options, err);
+
+    return rc < 0 ? rc : drop_ins_plan(s, &r->group, FORMER_DROP_INS_STAY, err);
 }
 
 /* Returns 1 if the plan would have steps, 0 if not, or -errno. */
@@ -92,13 +100,11 @@ static int plan_enable(struct request *r, struct setup *s, struct err *err)
     for (unsigned i = 1; rc == 0 && i < r->ctl->n_operands; i++)
         rc = group_add(&r->group, r->ctl->operands[i], err);
     if (rc == 0)
-        rc = has_steps(r, plan_files, err);
+        rc = has_steps(r, plan_settings, err);
     if (rc < 0)
         return rc;
     starts = rc > 0 || unit_is_stopped(&r->mount);
-    rc = starts ? plan_change(r, s, err) : 0;
-    if (rc == 0)
-        rc = drop_ins_plan_last(s, &r->group, err);
+    rc = starts ? plan_change(r, s, err) : plan_drop_ins(r, s, err);
     if (rc == 0 && (starts || !setup_is_empty(s)))
         rc = setup_add(s, SETUP_RELOAD, "systemd");
     if (rc == 0 && !systemctl("is-enabled", standby))

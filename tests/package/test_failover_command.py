@@ -1,6 +1,5 @@
 """test_failover_command.py - kvctl failover, against a stand-in for systemctl. test_failover_guide.py boots systemd."""
 import json
-import os
 import re
 import shutil
 import subprocess
@@ -29,7 +28,45 @@ class Machine(FakeSystemd):
         return {path: path.is_file() and path.read_text() for path in (self.root / "etc").rglob("*")}
 
     def drop_ins(self):
-        return {path.parent.stem: path.read_text() for path in self.root.rglob("kvfs-failover.conf")}
+        return {path.parent.stem: path.read_text() for path in self.root.rglob("*kvfs-failover.conf")}
+
+    def analyze(self, *arguments):
+        """Runs systemd-analyze with its default search path, and this machine's /etc/systemd."""
+        return subprocess.run(["unshare", "--mount", "sh", "-ec",
+                               'mount --bind etc/systemd /etc/systemd; exec systemd-analyze "$@"', "-", *arguments],
+                              cwd=self.root, capture_output=True, text=True, check=False)
+
+    def would_start(self):
+        done = self.analyze("condition", "--unit=app.service")
+        assert done.returncode == 0 or ".active failed" in done.stdout + done.stderr, done
+        return done.returncode == 0
+
+    def write(self, name, text):
+        path = self.root / "etc/systemd/system" / name
+        path.parent.mkdir(exist_ok=True)
+        path.write_text(text)
+
+    def revert(self, *units):
+        subprocess.run(["systemctl", f"--root={self.root}", "revert", *units], check=True)
+
+    def enable_as(self, release):
+        """Leaves the drop-ins of an earlier release, and returns those of this one."""
+        self.enable("app")
+        current = self.drop_ins()
+        shutil.rmtree(self.root / "etc/systemd/system.attached")
+        head = f"# Written by 'kvctl failover enable' for {self.mount_point}\n[Unit]\n"
+        condition = f"{head}ConditionPathExists=/run/kvfs-exclusive/{self.instance}.active\n"
+        self.write("app.service.d/kvfs-failover.conf", f"{condition}PartOf={self.failover}\nAfter={self.failover}\n")
+        self.write(f"{self.failover}.d/kvfs-failover.conf", f"{head}Wants=app.service\n")
+        self.write(f"{self.mount}.d/kvfs-failover.conf", f"{head}Upholds={self.failover}\n")
+        if release == "0.7.0":
+            self.write("app.service.d/~kvfs-standby.conf", condition)
+        return current
+
+    def maintain(self, script, *arguments):
+        """Runs a maintainer script of the package."""
+        shutil.copytree(ROOT / "packaging/systemd", self.root / "usr/libexec/kvfs", dirs_exist_ok=True)
+        self.run("env", f"DPKG_ROOT={self.root}", "sh", ROOT / "debian" / script, *arguments)
 
     def refuses(self, *arguments, code=1, **how):
         before = self.files(), self.calls()
@@ -61,6 +98,7 @@ def machine(cluster, tmp_path_factory):
 def test_it_can_be_previewed_repeated_and_undone(machine):
     (machine.root / "etc/systemd/system/app.service.d").mkdir()
     (machine.root / "etc/systemd/system/app.service.d/own.conf").write_text("[Unit]\n")
+    (machine.root / "etc/systemd/system.attached").mkdir()
     before = machine.files()
     plan = json.loads(machine.refuses("app", "--dry-run", "--json", code=0))
     assert plan["dry_run"] and not machine.mount_point.exists()
@@ -80,21 +118,56 @@ def test_it_can_be_previewed_repeated_and_undone(machine):
     assert UP_TO_DATE in machine.disable()
 
 
-def test_no_other_drop_in_lets_a_standby_start_the_service(machine):
-    def would_start():
-        return subprocess.run(["systemd-analyze", "condition", "--unit=app.service"], check=False,
-                              env=os.environ | {"SYSTEMD_UNIT_PATH": f"{units}:"}).returncode == 0
+def assert_protected_until_disabled(machine):
+    drop_ins = machine.drop_ins()
+    machine.write("app.service", "[Service]\nExecStart=/bin/true\n")
+    machine.write("app.service.d/zz-local.conf", "[Unit]\nConditionPathExists=\n")
+    assert not machine.would_start()
+    machine.revert(*drop_ins)
+    assert not machine.would_start() and machine.drop_ins() == drop_ins
+    machine.disable()
+    assert machine.would_start()
 
-    units = machine.root / "etc/systemd/system"
+
+def test_no_override_or_revert_lets_a_standby_start_the_service(machine):
     machine.enable("app")
-    (units / "app.service").write_text("[Service]\nExecStart=/bin/true\n")
-    (units / "app.service.d/zz-local.conf").write_text("[Unit]\nConditionPathExists=\n")
-    assert not would_start()
-    (units / "app.service.d/~kvfs-standby.conf").unlink()  # as 0.6.0 has left it
-    assert would_start()
+    assert_protected_until_disabled(machine)
+
+
+@pytest.mark.parametrize("release", ["0.6.0", "0.7.0"])
+@pytest.mark.parametrize("way", ["package", "package after a revert", "enable"])
+def test_an_upgrade_protects_an_earlier_failover_and_stops_nothing(machine, release, way):
+    expected = machine.enable_as(release)
     machine.unit(machine.mount, ActiveState="active")
-    machine.enable("app")
-    assert not would_start() and machine.calls()[3:] == ["daemon-reload"]
+    if "revert" in way:
+        machine.revert("app.service")
+    if way == "enable":
+        machine.enable("app")
+    else:
+        machine.maintain("postinst", "configure", release)
+    assert machine.drop_ins() == expected and machine.enable("app") == UP_TO_DATE
+    assert machine.calls()[3:] == (["daemon-reload"] if way == "enable" else [])
+    assert_protected_until_disabled(machine)
+
+
+def test_drop_ins_that_were_never_moved_still_count(machine):
+    machine.enable_as("0.7.0")
+    assert "another mount" in machine.refuses("app", path=machine.root / "other")
+    machine.disable()
+    assert not list(machine.root.rglob("*.conf"))
+
+
+def test_a_removal_keeps_the_drop_ins_and_a_downgrade_moves_them_back(machine):
+    machine.enable_as("0.6.0")
+    former = machine.files()
+    machine.maintain("postinst", "configure", "0.6.0")
+    current = machine.files()
+    for step in ("prerm", "upgrade", "9.0"), ("postinst", "configure"), ("prerm", "remove"), ("postrm", "purge"):
+        machine.maintain(*step)
+        assert machine.files() == current
+    machine.maintain("prerm", "upgrade", "0.6.0")
+    (machine.root / "etc/systemd/system.attached").rmdir()
+    assert machine.files() == former
 
 
 def test_an_interrupted_command_can_be_repeated(machine):
@@ -151,8 +224,7 @@ def test_systemd_accepts_the_drop_ins_for_an_awkward_path(machine):
     (units / "app.socket").write_text("[Unit]\nWants=basic.target\n[Socket]\nListenStream=/run/app\n")
     mount = subprocess.check_output(["systemd-escape", "-p", "--template=kvfs-exclusive@.service", path], text=True)
     assert mount.strip() in machine.drop_ins()
-    done = subprocess.run(["systemd-analyze", "verify", "--man=no", mount.strip()], capture_output=True, text=True,
-                          env={**os.environ, "SYSTEMD_UNIT_PATH": f"{units}:"}, check=False)
+    done = machine.analyze("verify", "--man=no", mount.strip())
     assert done.returncode == 0 and not re.search("kvfs|cycle", done.stderr), done.stderr
 
 

@@ -139,6 +139,16 @@ def test_a_start_on_the_standby_is_skipped_and_a_restart_keeps_the_tree(pair):
     pair.expect_standby()
 
 
+def test_an_upgrade_keeps_the_server_running_and_protects_it_from_a_revert(pair):
+    pid = pair.active.sh("systemctl show -P MainPID redis-server")
+    for machine in pair.active, pair.other:
+        machine.sh("""/usr/libexec/kvfs/kvfs-move-failovers downgrade
+            test -e /etc/systemd/system/redis-server.service.d/kvfs-failover.conf
+            dpkg -i kvfs_*.deb; systemctl revert redis-server; systemctl start redis-server""")
+    pair.expect_standby()
+    assert pair.active.sh("systemctl show -P MainPID redis-server") == pid
+
+
 class App:
     """Units named NAME.* on both machines, with a tree of their own on an awkward path."""
 
