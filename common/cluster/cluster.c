@@ -16,10 +16,13 @@
 #include "common/base/json.h"
 #include "common/base/log.h"
 #include "common/cluster/io.h"
+#include "common/cluster/lookups.h"
+#include "common/host/process.h"
 #include "common/transport/batcher.h"
 #include "common/transport/transport_http.h"
 
 #define THREADS_DEFAULT_MAX 4u
+#define LOOKUP_STEP_MS 250u
 
 /* --- which nodes answer ----------------------------------------------------------------------- */
 
@@ -290,7 +293,7 @@ static bool enough_agree_locked(struct cluster *c)
     return layout_covered(c->layout, c->scratch);
 }
 
-int cluster_wait_ready(struct cluster *c, uint32_t timeout_ms, struct err *err)
+static int wait_for_probes(struct cluster *c, uint32_t timeout_ms, struct err *err)
 {
     struct timespec limit = clock_after_us((uint64_t)timeout_ms * 1000);
     int code = 0;
@@ -310,6 +313,35 @@ int cluster_wait_ready(struct cluster *c, uint32_t timeout_ms, struct err *err)
     else
         code = explain_not_ready_locked(c, err);
     pthread_mutex_unlock(&c->ready_lock);
+    return code;
+}
+
+/* True if the nodes that name lookups have delayed would complete a quorum. */
+static bool awaits_lookups(struct cluster *c)
+{
+    bool any = false, awaits;
+
+    pthread_mutex_lock(&c->ready_lock);
+    for (unsigned i = 0; i < c->layout->n_nodes; i++) {
+        bool is_delayed = lookups_delay_node(&c->opts, c->layout, i);
+
+        any |= is_delayed;
+        c->scratch[i] = is_delayed || c->signs[i].answers;
+    }
+    awaits = any && !c->closing && layout_covered(c->layout, c->scratch);
+    pthread_mutex_unlock(&c->ready_lock);
+    return awaits;
+}
+
+int cluster_wait_ready(struct cluster *c, uint32_t timeout_ms, struct err *err)
+{
+    int code = wait_for_probes(c, timeout_ms, err);
+
+    while (code == -EHOSTDOWN && timeout_ms > 0 && awaits_lookups(c) &&
+           !process_is_told_to_stop()) {
+        cluster_wake(c); /* a large cluster repeats failed probes only slowly */
+        code = wait_for_probes(c, LOOKUP_STEP_MS, err);
+    }
     return code;
 }
 
@@ -570,6 +602,8 @@ int cluster_open(const struct cluster_opts *opts, struct cluster **out, struct e
     c->opts = *opts;
     if (c->opts.timeout_ms == 0)
         c->opts.timeout_ms = TIMEOUT_DEFAULT_MS;
+    lookups_await(opts, opts->membership != NULL ? membership_layout(opts->membership)
+                                                 : opts->cfg->layout);
     code = cluster_init(c, n_threads);
     for (unsigned i = 0; i < n_threads && code == 0; i++)
         code = io_start(&c->ios[i], i);

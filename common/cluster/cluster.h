@@ -51,7 +51,10 @@ struct cluster_opts {
     void *serve_self_arg;       /* borrowed until cluster_close() */
 };
 
-/* Starts the threads. transport_http_setup() must have been called. */
+/*
+ * Waits for the addresses of a quorum (lookups.h), and starts the threads. transport_http_setup()
+ * must have been called.
+ */
 int cluster_open(const struct cluster_opts *opts, struct cluster **out, struct err *err);
 /*
  * Ends what is under way with -EHOSTDOWN, and joins the threads. Until cluster_close() other
@@ -209,7 +212,7 @@ void waiter_interrupt(struct waiter *w);
  * Waits at most timeout_ms until a majority of every replica set answers. Returns 0; -EHOSTDOWN,
  * with the missing nodes and the reasons in err; -EBADE at once if that cannot succeed because of
  * nodes that hold another ring, with the fields that differ in err. -EACCES at once if a majority
- * of the nodes refuse the token.
+ * of the nodes refuse the token. Name lookups that a quorum needs extend any timeout but 0.
  */
 int cluster_wait_ready(struct cluster *c, uint32_t timeout_ms, struct err *err);
 bool cluster_is_partly_ready(struct cluster *c); /* the same for some keys; does not wait */

@@ -1,6 +1,11 @@
 /* http_request.c - one blocking request to a node's HTTP API, on a connection of its own. */
 #include "common/transport/http_request.h"
 
+#include <poll.h>
+#include <stdlib.h>
+
+#include "common/base/clock.h"
+#include "common/ring/address.h"
 #include "common/transport/curl_loop.h"
 
 #define RESPONSE_LEN_MAX (16u << 20)
@@ -56,6 +61,22 @@ static int perform(CURL *easy, int *tls_error, char reason[CURL_ERROR_SIZE], str
     return (int)status;
 }
 
+/* Waits for the first lookup of the host, which curl would count towards its timeouts. */
+static int locate(const char *addr, struct origin *origin, struct err *err)
+{
+    char *host;
+    uint16_t port;
+    int rc = config_split_addr(addr, &host, &port, err);
+
+    if (rc < 0)
+        return rc == -EINVAL ? -EHOSTDOWN : rc;
+    while (resolver_first_lookup(host).state == NAME_PENDING)
+        (void)poll(NULL, 0, RESOLVER_POLL_MS);
+    rc = origin_init(origin, &(struct member){.host = host, .port = port});
+    free(host);
+    return rc < 0 ? err_set(err, rc, "out of memory") : 0;
+}
+
 int http_request(const char *addr, const struct credentials *credentials,
                  const struct http_request *request, struct buf *body, struct err *err)
 {
@@ -63,16 +84,25 @@ int http_request(const char *addr, const struct credentials *credentials,
     CURL *easy = curl_easy_init();
     const struct credential_set *set = credentials_get(credentials);
     char reason[CURL_ERROR_SIZE] = "";
-    int status;
+    struct transfer transfer = {0};
+    struct origin origin = {0};
+    int status = locate(addr, &origin, err);
 
+    if (status < 0)
+        goto out;
+    /* Each request refreshes the cache for later ones, in case the node gets a new address. */
     if (headers == NULL || easy == NULL ||
+        curl_loop_resolve(easy, &transfer, &origin, clock_now_us()) != CURLE_OK ||
         (set->authorization != NULL && curl_slist_append(headers, set->authorization) == NULL) ||
         curl_set_url(easy, set, addr, request->target) != CURLE_OK ||
         prepare(easy, request, headers, body) != CURLE_OK)
         status = err_set(err, -ENOMEM, "out of memory");
     else
         status = perform(easy, request->tls_error, reason, err);
+out:
     curl_easy_cleanup(easy);
+    transfer_fini(&transfer);
+    origin_fini(&origin);
     curl_slist_free_all(headers);
     return status;
 }

@@ -15,6 +15,7 @@ struct http_request {
 /*
  * Appends the response body to *body and returns the HTTP status. Without a response it returns
  * -EHOSTDOWN or -ENOMEM, with the reason in err. Any thread, after transport_http_setup().
+ * It first waits for resolver_first_lookup() of the host, which timeout_ms does not include.
  */
 int http_request(const char *addr, const struct credentials *credentials,
                  const struct http_request *request, struct buf *body, struct err *err);

@@ -8,6 +8,7 @@
 #include <errno.h>
 #include <netdb.h>
 #include <pthread.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -24,6 +25,8 @@ struct host {
     struct host *next;
     enum lookup_state state;
     uint64_t ended_us; /* of the last lookup */
+    uint64_t added_us;
+    struct first_lookup first;
     struct host_addresses addresses;
     char name[]; /* immutable */
 };
@@ -72,6 +75,9 @@ static void *lookup_main(void *arg)
     }
     host->state = status == 0 ? LOOKUP_SUCCEEDED : LOOKUP_FAILED;
     host->ended_us = clock_now_us();
+    if (host->first.state == NAME_PENDING)
+        host->first = (struct first_lookup){status == 0 ? NAME_RESOLVED : NAME_FAILED,
+                                            host->ended_us - host->added_us, host->ended_us};
     pthread_mutex_unlock(&lock);
     return NULL;
 }
@@ -86,17 +92,29 @@ static bool is_due_locked(const struct host *host, uint64_t fresh_us)
     return host->state == LOOKUP_NONE || clock_now_us() - host->ended_us >= max_age_us;
 }
 
-bool resolver_poll(struct host *host, uint64_t fresh_us, uint64_t generation,
-                   struct host_addresses *out)
+/* The thread blocks all signals, which are for the program's other threads. */
+static void start_locked(struct host *host)
 {
+    sigset_t all, before;
     pthread_t thread;
-    bool newer;
 
-    pthread_mutex_lock(&lock);
-    if (is_due_locked(host, fresh_us) && pthread_create(&thread, NULL, lookup_main, host) == 0) {
+    sigfillset(&all);
+    pthread_sigmask(SIG_SETMASK, &all, &before);
+    if (pthread_create(&thread, NULL, lookup_main, host) == 0) {
         host->state = LOOKUP_RUNNING;
         pthread_detach(thread);
     }
+    pthread_sigmask(SIG_SETMASK, &before, NULL);
+}
+
+bool resolver_poll(struct host *host, uint64_t fresh_us, uint64_t generation,
+                   struct host_addresses *out)
+{
+    bool newer;
+
+    pthread_mutex_lock(&lock);
+    if (is_due_locked(host, fresh_us))
+        start_locked(host);
     newer = host->addresses.generation > generation;
     if (newer)
         *out = host->addresses;
@@ -116,6 +134,7 @@ static struct host *find_or_add_locked(const char *name)
     if (host == NULL)
         return NULL;
     memcpy(host->name, name, size);
+    host->added_us = clock_now_us();
     host->next = hosts;
     hosts = host;
     return host;
@@ -142,4 +161,26 @@ int resolver_host(const char *name, struct host **out)
     }
     *out = host;
     return 0;
+}
+
+struct first_lookup resolver_first_lookup(const char *name)
+{
+    struct first_lookup first;
+    struct host *host;
+
+    if (resolver_host(name, &host) < 0)
+        return (struct first_lookup){.state = NAME_FAILED};
+    if (host == NULL)
+        return (struct first_lookup){.state = NAME_RESOLVED};
+    pthread_mutex_lock(&lock);
+    if (host->state == LOOKUP_NONE)
+        start_locked(host);
+    first = host->first;
+    if (first.state == NAME_PENDING) {
+        first.took_us = clock_now_us() - host->added_us;
+        if (first.took_us >= RESOLVER_PATIENCE_US)
+            first.state = NAME_FAILED;
+    }
+    pthread_mutex_unlock(&lock);
+    return first;
 }

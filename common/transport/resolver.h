@@ -12,6 +12,8 @@
 #include <stdint.h>
 
 #define RESOLVER_MAX_AGE_S 60L
+#define RESOLVER_PATIENCE_US 30000000U /* glibc's default: two tries of 5 s at three servers */
+#define RESOLVER_POLL_MS 5             /* for those who wait for a first lookup */
 
 struct host;
 
@@ -33,5 +35,15 @@ int resolver_host(const char *name, struct host **out);
  */
 bool resolver_poll(struct host *host, uint64_t fresh_us, uint64_t generation,
                    struct host_addresses *out);
+
+/* Only the first lookup of a name is worth waiting for, since later ones have its result to use. */
+struct first_lookup {
+    enum { NAME_PENDING, NAME_RESOLVED, NAME_FAILED } state; /* FAILED also if patience is over */
+    uint64_t took_us;                                        /* so far */
+    uint64_t ended_us;                                       /* RESOLVED: by clock_real() */
+};
+
+/* Starts that lookup if necessary. An IP address is resolved at once. Any thread; never waits. */
+struct first_lookup resolver_first_lookup(const char *name);
 
 #endif

@@ -14,6 +14,7 @@
 #include "common/base/clock.h"
 #include "common/base/minmax.h"
 #include "common/proto/version.h"
+#include "common/transport/resolver.h"
 
 #define TIMEOUT_S 30L
 #define CONNECT_TIMEOUT_S 10L
@@ -31,7 +32,7 @@ struct kube {
 struct exchange {
     const struct kube_request *request;
     CURL *easy;
-    struct curl_slist *headers;
+    struct curl_slist *headers, *addresses;
     char *body;
     struct buf response;
     int err; /* of receive() */
@@ -115,6 +116,33 @@ static size_t receive(char *data, size_t size, size_t n, void *arg)
     return x->err < 0 ? 0 : piece.len;
 }
 
+/*
+ * A lookup that outlasts the connect timeout fails one request, but the resolver finishes it for
+ * the next. Without cached addresses, curl looks the name up itself.
+ */
+static void set_addresses(struct exchange *x, const char *server)
+{
+    char *name = NULL, *port = NULL, *entry;
+    struct host_addresses found;
+    struct host *host = NULL;
+    CURLU *url = curl_url();
+
+    if (url != NULL && curl_url_set(url, CURLUPART_URL, server, 0) == CURLUE_OK &&
+        curl_url_get(url, CURLUPART_HOST, &name, 0) == CURLUE_OK &&
+        curl_url_get(url, CURLUPART_PORT, &port, CURLU_DEFAULT_PORT) == CURLUE_OK)
+        (void)resolver_host(name, &host);
+    /* The + lets the entry expire in curl's own cache. */
+    if (host != NULL && resolver_poll(host, 0, 0, &found) && found.text[0] != '\0' &&
+        asprintf(&entry, "+%s:%s:%s", name, port, found.text) >= 0) {
+        x->addresses = curl_slist_append(NULL, entry);
+        (void)curl_easy_setopt(x->easy, CURLOPT_RESOLVE, x->addresses);
+        free(entry);
+    }
+    curl_free(name);
+    curl_free(port);
+    curl_url_cleanup(url);
+}
+
 static int set_url(struct exchange *x, const char *server)
 {
     struct buf url = {0};
@@ -173,6 +201,7 @@ static int prepare(const struct kube *k, struct exchange *x)
         curl_easy_setopt(e, CURLOPT_WRITEFUNCTION, receive) ||
         curl_easy_setopt(e, CURLOPT_WRITEDATA, x))
         return err_set(x->why, -EIO, "libcurl refuses an option");
+    set_addresses(x, k->opts.server);
     err = set_url(x, k->opts.server);
     return err == 0 && x->request->body != NULL ? set_body(x) : err;
 }
@@ -267,6 +296,7 @@ int kube_request(struct kube *k, const struct kube_request *request, json_t **ou
         err_set(why, err, "Kubernetes API: %s", cause.msg[0] != '\0' ? cause.msg : strerror(-err));
     curl_easy_cleanup(x.easy);
     curl_slist_free_all(x.headers);
+    curl_slist_free_all(x.addresses);
     free(x.body);
     buf_fini(&x.response);
     return err;

@@ -1,6 +1,7 @@
 /* connection.c - opens cluster.json and the cluster client, and calls the HTTP API. */
 #include "ctl/base/connection.h"
 
+#include <poll.h>
 #include <stdlib.h>
 #include <unistd.h>
 
@@ -70,6 +71,17 @@ const struct layout *ctl_layout(const struct ctl *ctl)
 const char *ctl_address(const struct ctl *ctl, const struct layout *l, unsigned node)
 {
     return config_locate(ctl->cfg, l, node)->addr;
+}
+
+struct first_lookup ctl_lookup(const struct ctl *ctl, const struct layout *l, unsigned node)
+{
+    return resolver_first_lookup(config_locate(ctl->cfg, l, node)->host);
+}
+
+bool ctl_can_ask(const struct ctl *ctl, const struct layout *l, unsigned node)
+{
+    return health_fit(cluster_health(ctl->cluster), node) &&
+           ctl_lookup(ctl, l, node).state != NAME_PENDING;
 }
 
 int ctl_open_cluster(struct ctl *ctl, struct err *err)
@@ -142,15 +154,30 @@ int ctl_request_node(const struct ctl *ctl, const char *addr, const struct http_
     return status < 0 ? status : check_status((unsigned)status, buf_span(body), err);
 }
 
+/* Returns the first node not yet tried whose name is no longer being looked up. Blocks. */
+static unsigned next_to_try(const struct config *cfg, const bool *tried)
+{
+    for (;;) {
+        for (unsigned node = 0; node < cfg->n_nodes; node++)
+            if (!tried[node] && resolver_first_lookup(cfg->nodes[node].host).state != NAME_PENDING)
+                return node;
+        (void)poll(NULL, 0, RESOLVER_POLL_MS);
+    }
+}
+
 int ctl_request(struct ctl *ctl, const struct http_request *request, struct buf *body,
                 struct err *err)
 {
     int status = ctl_load_config(ctl, err);
-    struct err why;
+    bool tried[LAYOUT_NODES_MAX] = {0};
+    struct err why = {""};
 
     if (status < 0)
         return status;
-    for (unsigned node = 0; node < ctl->cfg->n_nodes; node++) {
+    for (unsigned i = 0; i < ctl->cfg->n_nodes; i++) {
+        unsigned node = next_to_try(ctl->cfg, tried);
+
+        tried[node] = true;
         buf_clear(body);
         status = http_request(ctl->cfg->nodes[node].addr, ctl->credentials, request, body,
                               node == 0 ? &why : NULL);

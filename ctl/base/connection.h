@@ -5,6 +5,7 @@
 #include "common/cluster/cluster.h"
 #include "common/ring/membership.h"
 #include "common/transport/http_request.h"
+#include "common/transport/resolver.h"
 #include "ctl/base/command.h"
 
 #define MOUNT_TOKEN_FILE "mount.token" /* beside the cluster.json of a machine that mounts */
@@ -15,6 +16,10 @@ int ctl_load_config(struct ctl *ctl, struct err *err);
 const struct layout *ctl_layout(const struct ctl *ctl);
 /* Returns the HOST:PORT at which this machine reaches a node. */
 const char *ctl_address(const struct ctl *ctl, const struct layout *l, unsigned node);
+/* Returns resolver_first_lookup() for the host of that address. */
+struct first_lookup ctl_lookup(const struct ctl *ctl, const struct layout *l, unsigned node);
+/* After ctl_connect(): false if the node has failed, or a request would wait for its name. */
+bool ctl_can_ask(const struct ctl *ctl, const struct layout *l, unsigned node);
 /* Sets ctl->cfg and ctl->cluster, unless they are set. */
 int ctl_open_cluster(struct ctl *ctl, struct err *err);
 /* The same, with the guest that opts names. It runs until cluster_stop(). */

@@ -69,7 +69,7 @@ static void estimate_frees(struct ctl *ctl, json_t *document)
     for (unsigned i = 0; json_array_size(all) > 0 && i < l->n_nodes; i++) {
         json_t *status = NULL;
 
-        if (ring_has(l->ring, i) && health_fit(cluster_health(ctl->cluster), i) &&
+        if (ring_has(l->ring, i) && ctl_can_ask(ctl, l, i) &&
             ctl_request_node(ctl, ctl_address(ctl, l, i), &request, &body, NULL) == 0)
             status = json_loadb((const char *)body.data, body.len, 0, NULL);
         json_array_append(reports,

@@ -3,6 +3,7 @@
 
 #include <inttypes.h>
 #include <jansson.h>
+#include <poll.h>
 #include <pthread.h>
 #include <stdlib.h>
 
@@ -12,12 +13,15 @@
 /* A command takes many surveys, and should wait for a frozen node in full only once. */
 #define SILENT_TIMEOUT_MS 1000u
 #define TASKS_MAX 256u
+#define DEAD_NAME_SERVER_US 5000000u /* what one adds to a lookup, by glibc's default */
+#define LOOKUP_MARGIN_US 2000000u
 
 struct query {
     const struct ctl *ctl;
     const struct layout *layout;
     unsigned node;
     struct node_report *report;
+    _Atomic bool *is_up; /* by node; shared by the queries of a survey */
     pthread_t thread;
     bool has_thread, timed_out;
 };
@@ -231,9 +235,35 @@ static uint32_t timeout_ms(const struct query *q)
     return TIMEOUT_DEFAULT_MS;
 }
 
-static void *ask(void *arg)
+/* True if a quorum is up, and a lookup that has taken so long is much slower than theirs. */
+static bool is_straggler(const struct query *q, uint64_t took_us)
 {
-    struct query *q = arg;
+    uint64_t usual_us = DEAD_NAME_SERVER_US;
+    bool is_up[LAYOUT_NODES_MAX] = {0};
+
+    for (unsigned i = 0; took_us > usual_us && i < q->layout->n_nodes; i++) {
+        is_up[i] = q->is_up[i];
+        if (is_up[i])
+            usual_us = max_u64(usual_us, ctl_lookup(q->ctl, q->layout, i).took_us);
+    }
+    return took_us > usual_us + LOOKUP_MARGIN_US && layout_covered(q->layout, is_up);
+}
+
+/* Waits for the first lookup of the node's name. False: the survey goes on without the node. */
+static bool await_name(const struct query *q)
+{
+    struct first_lookup lookup;
+
+    while ((lookup = ctl_lookup(q->ctl, q->layout, q->node)).state == NAME_PENDING) {
+        if (is_straggler(q, lookup.took_us))
+            return false;
+        (void)poll(NULL, 0, RESOLVER_POLL_MS);
+    }
+    return true;
+}
+
+static void fetch_status(struct query *q)
+{
     const struct http_request request = {"GET", "/status", .timeout_ms = timeout_ms(q),
                                          .tls_error = &q->report->tls_error};
     uint64_t began_us = clock_awake_us();
@@ -251,6 +281,17 @@ static void *ask(void *arg)
         json_decref(status);
     }
     buf_fini(&body);
+}
+
+static void *ask(void *arg)
+{
+    struct query *q = arg;
+
+    if (await_name(q))
+        fetch_status(q);
+    else
+        q->report->state = err_set(&q->report->why, STATE_DOWN, "the lookup of its name timed out");
+    q->is_up[q->node] = q->report->state == STATE_UP;
     return NULL;
 }
 
@@ -286,6 +327,7 @@ int survey_planned(struct ctl *ctl, const struct layout *l, struct survey *s)
 {
     unsigned n = l->n_nodes, n_asked = 0;
     struct query *queries = calloc(n, sizeof(*queries));
+    _Atomic bool is_up[LAYOUT_NODES_MAX] = {0};
 
     survey_fini(s);
     s->layout = l;
@@ -295,7 +337,7 @@ int survey_planned(struct ctl *ctl, const struct layout *l, struct survey *s)
 
         if (!layout_is_member(l, n_asked))
             continue;
-        *q = (struct query){ctl, l, n_asked, .report = &s->reports[n_asked]};
+        *q = (struct query){ctl, l, n_asked, .report = &s->reports[n_asked], .is_up = is_up};
         q->report->peer_errors = calloc(n, sizeof(struct err));
         q->report->copies = calloc(n, sizeof(struct copies_report));
         if (q->report->peer_errors == NULL || q->report->copies == NULL)

@@ -18,7 +18,7 @@ static int fetch(struct ctl *ctl, const char *target, struct buf *body, struct e
     int rc = -EHOSTDOWN;
 
     for (unsigned i = 0; i < l->n_nodes && (rc == -EHOSTDOWN || rc == -ENOENT); i++)
-        if (layout_is_member(l, i) && health_fit(cluster_health(ctl->cluster), i))
+        if (layout_is_member(l, i) && ctl_can_ask(ctl, l, i))
             rc = ctl_request_node(ctl, ctl_address(ctl, l, i), &request, body, err);
     return rc == -ENOENT
                ? err_set(err, rc, "the nodes are too old for this command; upgrade them first")

@@ -46,8 +46,8 @@ def merged(old, patch):
 class FakeKube:
     """Tests call get, create, patch and delete as a user would. Stored objects are never changed in place."""
 
-    def __init__(self, directory):
-        kvctl(None, "init", directory, "api=127.0.0.1:1")  # only for a CA and a certificate
+    def __init__(self, directory, host="127.0.0.1"):
+        kvctl(None, "init", directory, f"api={host}:1")  # only for a CA and a certificate
         self.ca_file, self.token_file = directory / "ca.pem", directory / "kube.token"
         self.token = "ey." + "J" * 1200
         self.token_file.write_text(self.token + "\n")
@@ -63,7 +63,7 @@ class FakeKube:
         self.server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)
         self.server.socket.listen(64)
         self.server.kube = self
-        self.url = f"https://127.0.0.1:{self.server.server_port}"
+        self.url = f"https://{host}:{self.server.server_port}"
         threading.Thread(target=self.server.serve_forever, args=(0.02,), daemon=True).start()
 
     def close(self):

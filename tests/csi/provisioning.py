@@ -24,10 +24,10 @@ def until(condition, what):
 class Site:
     """A context manager. Each provisioner that still runs at its end must stop cleanly."""
 
-    def __init__(self, cluster):
+    def __init__(self, cluster, **kube):
         if not PROVISIONER.exists():
             unavailable("a build with -Dcsi=enabled")
-        self.cluster, self.kube = cluster, FakeKube(cluster.dir / "kube")
+        self.cluster, self.kube = cluster, FakeKube(cluster.dir / "kube", **kube)
         self.log_path = cluster.dir / "provisioner.log"
         self.running, self.numbers = [], itertools.count()
         self.add_class("kvfs")

@@ -1,6 +1,7 @@
 /*
  * slow_dns.c - a name server for LD_PRELOAD. Each file in the directory $KVFS_TEST_HOSTS is a host
- * name, and holds its IP address. A lookup takes 1.2 s and never leaves the process.
+ * name, and holds its IP address. A lookup takes 1.2 s, or the milliseconds in the file NAME.ms,
+ * and never leaves the process.
  */
 #include <dlfcn.h>
 #include <limits.h>
@@ -12,7 +13,7 @@
 
 #define LOOKUP_MS 1200
 
-static bool read_address(const char *name, char *ip, int cap)
+static bool read_file(const char *name, const char *suffix, char *text, int cap)
 {
     const char *dir = getenv("KVFS_TEST_HOSTS");
     char path[PATH_MAX];
@@ -21,11 +22,11 @@ static bool read_address(const char *name, char *ip, int cap)
 
     if (dir == NULL)
         return false;
-    (void)snprintf(path, sizeof(path), "%s/%s", dir, name);
+    (void)snprintf(path, sizeof(path), "%s/%s%s", dir, name, suffix);
     file = fopen(path, "re");
     if (file == NULL)
         return false;
-    found = fgets(ip, cap, file) != NULL;
+    found = fgets(text, cap, file) != NULL;
     (void)fclose(file);
     return found;
 }
@@ -35,7 +36,7 @@ int getaddrinfo(const char *name, const char *service, const struct addrinfo *re
 {
     int (*real)(const char *, const char *, const struct addrinfo *, struct addrinfo **);
     struct addrinfo numeric = req != NULL ? *req : (struct addrinfo){0};
-    char ip[INET6_ADDRSTRLEN];
+    char ip[INET6_ADDRSTRLEN], ms[16];
     int status;
 
     *(void **)&real = dlsym(RTLD_NEXT, "getaddrinfo");
@@ -43,6 +44,7 @@ int getaddrinfo(const char *name, const char *service, const struct addrinfo *re
     status = real(name, service, &numeric, pai);
     if (status != EAI_NONAME || name == NULL)
         return status;
-    (void)poll(NULL, 0, LOOKUP_MS);
-    return read_address(name, ip, sizeof(ip)) ? real(ip, service, &numeric, pai) : EAI_NONAME;
+    (void)poll(NULL, 0,
+               read_file(name, ".ms", ms, sizeof(ms)) ? (int)strtol(ms, NULL, 10) : LOOKUP_MS);
+    return read_file(name, "", ip, sizeof(ip)) ? real(ip, service, &numeric, pai) : EAI_NONAME;
 }

@@ -5,6 +5,7 @@
 
 #include "common/proto/status.h"
 #include "common/transport/http_request.h"
+#include "common/transport/resolver.h"
 #include "common/transport/transport_http.h"
 #include "tests/whole/net/connection.h"
 
@@ -330,6 +331,15 @@ void transport_http_post(struct transport *t, struct loop_job *job)
 void transport_http_post_quietly(struct transport *t, struct loop_job *job)
 {
     loop_post_quietly(&client_of(t)->loop, job);
+}
+
+/* --- resolver.h --- */
+
+/* The simulated network routes by name. */
+struct first_lookup resolver_first_lookup(const char *name)
+{
+    (void)name;
+    return (struct first_lookup){.state = NAME_RESOLVED};
 }
 
 /* --- http_request.h --- */
