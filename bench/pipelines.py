@@ -16,7 +16,7 @@ for module in list(sys.modules.values()):
 
 def write_numbers(t: Trial, row: str, command: str, name: str, count: int) -> None:
     """Times a command and an fsync of its output, the file `name`, which must then equal `seq count`."""
-    t.shell(row, f"{command} && sync {name}", writes=True)
+    t.shell(row, f"{command} && sync -d {name}", writes=True)
     expect((t.box.mount / name).read_text() == run("seq", count), row)
 
 

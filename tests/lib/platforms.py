@@ -104,7 +104,7 @@ def before_looking(mounts):
     """Makes a barrier, for a test that is about to use HTTP or another mount."""
     for mount in mounts:
         if mount.proc and writes_behind(mount.path):
-            subprocess.run(["sync", mount.path], check=True)
+            subprocess.run(["sync", "-d", mount.path], check=True)
 
 
 def start_mount(args, config_path, mountpoint, **how):

@@ -89,7 +89,7 @@ def copy_files(source, target):
     """Copies and syncs all files of a directory at the same time, to a new directory."""
     def copy(i):
         subprocess.run(["cp", source / names[i], target], check=True, timeout=LIMIT_S)
-        subprocess.run(["sync", target / names[i]], check=True, timeout=LIMIT_S)
+        subprocess.run(["sync", "-d", target / names[i]], check=True, timeout=LIMIT_S)
 
     names = os.listdir(source)
     target.mkdir()

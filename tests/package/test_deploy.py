@@ -55,7 +55,7 @@ def states(machine):
 def check_first_day(t, web1):
     with t.claim("three secured nodes and a mounted client take five commands"):
         eq(count_commands(FIRST_DAY), 5)
-        eq(web1.sh("findmnt -no FSTYPE /mnt/kv; echo hello >/mnt/kv/first; sync /mnt/kv/first"), "fuse.kvfs\n")
+        eq(web1.sh("findmnt -no FSTYPE /mnt/kv; echo hello >/mnt/kv/first; sync -d /mnt/kv/first"), "fuse.kvfs\n")
         soon(lambda: states(web1), ["up"] * 3)
     with t.claim("a client has no credentials of a node, and reaches a node by its id"):
         eq(web1.sh("ls /etc/kvfs").split(), ["ca.pem", "cluster.json", "mount.token"])

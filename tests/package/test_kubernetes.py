@@ -185,7 +185,7 @@ def test_an_existing_directory_is_read_only_and_stays(user):
 def test_a_deleted_volume_comes_back_from_a_backup(user):
     user.claim("lost")
     user.start("a", "w1", "lost")
-    user.inside("a", "echo hello >/lost/f; sync /lost/f")
+    user.inside("a", "echo hello >/lost/f; sync -d /lost/f")
     volume = user.volume_of("lost")
     user.sh(f"kvctl backup --prefix volumes/{volume}/ /tmp/{volume}.tar")
     user.delete("pod/a pvc/lost")
@@ -280,7 +280,7 @@ def test_a_replaced_pod_stays_out_until_it_is_deleted(user):
     w1.sh("systemctl stop kvfs-csi-plugin")
     user.sh(f"kvctl tree revoke volumes/{volume}/ --yes")
     user.start("new", "w2", "moved")
-    user.inside("new", "echo new >/moved/f; sync /moved/f")
+    user.inside("new", "echo new >/moved/f; sync -d /moved/f")
     user.delete("pod/new")
     w1.sh("systemctl start kvfs-csi-plugin")
     user.expect_event("pod/old", "not connected")
@@ -298,7 +298,7 @@ def test_a_reader_leaves_room_for_the_writer(user):
     user.claim_existing("read", user.volume_of("written"), "ReadOnlyMany")
     user.start("reader", "w1", "read")
     user.start("writer", "w1", "written")
-    user.inside("writer", "echo hello >/written/f; sync /written/f")
+    user.inside("writer", "echo hello >/written/f; sync -d /written/f")
     user.machines["w1"].sh("systemctl reload 'kvfs-volume-*:2.service'")
     user.expect("kubectl exec reader -- cat /read/f | grep hello")
     volume = user.volume_of("written")
@@ -310,10 +310,10 @@ def test_a_reader_leaves_room_for_the_writer(user):
 def test_a_sub_path_returns_after_its_mount_is_killed(user, mode):
     user.claim("data", mode)
     user.start("a", "w1", "data", mount={"subPath": "part"})
-    user.inside("a", "echo hello >/data/f; sync /data/f")
+    user.inside("a", "echo hello >/data/f; sync -d /data/f")
     volume = user.volume_of("data")
     user.machines["w1"].sh(f"systemctl kill -s KILL kvfs-volume-{volume}")
-    user.expect("kubectl exec a -- sh -ec 'echo again >>/data/f; sync /data/f'")
+    user.expect("kubectl exec a -- sh -ec 'echo again >>/data/f; sync -d /data/f'")
     assert user.sh(f"cat /mnt/kv/volumes/{volume}/part/f") == "hello\nagain"
 
 
