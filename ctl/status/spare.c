@@ -1,7 +1,10 @@
 /* spare.c - decides which nodes may be stopped, from the links and the copies that exist. */
 #include "ctl/status/spare.h"
 
+#include <assert.h>
 #include <stdlib.h>
+
+#define LASTING_SURVEYS 3U /* a difference that so many surveys show is no write under way */
 
 /* --- pairs of nodes --------------------------------------------------------------------------- */
 
@@ -31,15 +34,18 @@ static bool is_proven(const struct node_report *reports, unsigned a, unsigned b)
            (now == 0 || (c->state == COMPARED_COMPLETE && now == c->difference));
 }
 
-/* Where digests cannot tell, a's last comparison decides. */
+/* Where digests cannot tell, a's comparisons decide. Every release counts the keys `behind`. */
 static bool holds_all(const struct node_report *reports, unsigned a, unsigned b)
 {
     const struct copies_report *c = &reports[a].copies[b];
 
-    if (c->state == COMPARED_UNREPORTED || is_proven(reports, a, b))
+    if (c->trend == TREND_EQUAL || is_proven(reports, a, b))
         return true;
-    return c->state == COMPARED_COMPLETE && reports[a].missing == 0 &&
-           (c->is_in_flux || reports[b].copies[a].state == COMPARED_UNREPORTED);
+    if (reports[a].behind > 0 || reports[a].missing > 0)
+        return false;
+    return c->state == COMPARED_UNREPORTED ||
+           (c->state == COMPARED_COMPLETE &&
+            (c->trend == TREND_IN_FLUX || reports[b].copies[a].state == COMPARED_UNREPORTED));
 }
 
 static bool hold_same(const struct node_report *reports, unsigned a, unsigned b)
@@ -61,28 +67,79 @@ bool spare_find_unequal(const struct layout *l, const struct node_report *report
     return false;
 }
 
-bool spare_needs_second_look(const struct survey *s)
+/* --- trends ----------------------------------------------------------------------------------- */
+
+static bool are_comparable(const struct node_report *reports, unsigned a, unsigned b)
 {
-    for (unsigned a = 0; a < s->layout->n_nodes; a++)
-        for (unsigned b = 0; b < s->layout->n_nodes; b++)
-            if (are_up(s->reports, a, b) && have_digests(s->reports, a, b) &&
-                s->reports[a].copies[b].state == COMPARED_COMPLETE && !is_proven(s->reports, a, b))
-                return true;
-    return false;
+    return are_up(reports, a, b) && have_digests(reports, a, b);
 }
 
-void spare_note_flux(const struct survey *earlier, struct survey *later)
+/* With a node that reports no groups, the whole digest stands for each. */
+static uint64_t group_difference(const struct node_report *reports, unsigned a, unsigned b,
+                                 unsigned group)
 {
-    const struct node_report *before = earlier->reports;
-    struct node_report *now = later->reports;
+    const uint64_t *of_a = reports[a].copies[b].groups, *of_b = reports[b].copies[a].groups;
 
-    if (earlier->layout != later->layout)
-        return;
-    for (unsigned a = 0; a < later->layout->n_nodes; a++)
-        for (unsigned b = 0; b < later->layout->n_nodes; b++)
-            if (are_up(before, a, b) && are_up(now, a, b) && have_digests(before, a, b) &&
-                have_digests(now, a, b))
-                now[a].copies[b].is_in_flux = difference(before, a, b) != difference(now, a, b);
+    return of_a != NULL && of_b != NULL ? of_a[group] ^ of_b[group] : difference(reports, a, b);
+}
+
+static enum copies_trend trend_of_group(const uint64_t *differences, unsigned n)
+{
+    enum copies_trend trend = n > LASTING_SURVEYS ? TREND_IN_FLUX : TREND_DIFFERENT;
+
+    for (unsigned i = 0; i < n; i++) {
+        unsigned n_same = 0;
+
+        if (differences[i] == 0)
+            return TREND_EQUAL;
+        for (unsigned k = i; k < n; k++)
+            n_same += differences[k] == differences[i];
+        if (n_same >= LASTING_SURVEYS)
+            trend = TREND_DIFFERENT;
+    }
+    return trend;
+}
+
+/* The worst group decides. */
+static enum copies_trend trend_of_pair(const struct survey *surveys, unsigned n, unsigned a,
+                                       unsigned b)
+{
+    enum copies_trend worst = TREND_EQUAL;
+
+    for (unsigned group = 0; group < DIGEST_GROUPS && worst != TREND_DIFFERENT; group++) {
+        uint64_t differences[SPARE_SURVEYS_MAX] = {0};
+        enum copies_trend trend;
+        unsigned n_known = 0;
+
+        for (const struct survey *s = surveys; s < surveys + n; s++)
+            if (s->layout == surveys[n - 1].layout && are_comparable(s->reports, a, b))
+                differences[n_known++] = group_difference(s->reports, a, b, group);
+        trend = trend_of_group(differences, n_known);
+        if (trend != TREND_EQUAL)
+            worst = trend;
+    }
+    return worst;
+}
+
+bool spare_find_trends(struct survey *surveys, unsigned n)
+{
+    struct survey *last;
+    bool is_open = false;
+
+    assert(n > 0 && n <= SPARE_SURVEYS_MAX);
+    last = &surveys[n - 1];
+    for (unsigned a = 0; a < last->layout->n_nodes; a++) {
+        for (unsigned b = 0; b < last->layout->n_nodes; b++) {
+            struct copies_report *c;
+
+            if (!are_comparable(last->reports, a, b))
+                continue;
+            c = &last->reports[a].copies[b];
+            c->trend = trend_of_pair(surveys, n, a, b);
+            is_open |= c->trend != TREND_EQUAL && !is_proven(last->reports, a, b);
+        }
+    }
+    return is_open;
 }
 
 /* --- replica sets ----------------------------------------------------------------------------- */

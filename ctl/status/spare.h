@@ -13,11 +13,13 @@ int spare_find(const struct layout *l, const struct node_report *reports, bool *
 bool spare_find_unequal(const struct layout *l, const struct node_report *reports,
                         unsigned pair[2]);
 
+#define SPARE_SURVEYS_MAX 9U
+
 /*
- * A write under way makes two digests differ just as a missed write does. If this returns true,
- * take a later survey, and pass both to spare_note_flux(), which tells them apart.
+ * A write under way makes two digests differ just as a missed write does, but not for long. This
+ * compares n surveys, the oldest first, and sets the trends in the last. Returns true if a repeat
+ * of the survey could show more.
  */
-bool spare_needs_second_look(const struct survey *s);
-void spare_note_flux(const struct survey *earlier, struct survey *later);
+bool spare_find_trends(struct survey *surveys, unsigned n);
 
 #endif

@@ -10,7 +10,7 @@
 #include "ctl/status/tasks.h"
 #include "ctl/status/zones.h"
 
-#define SECOND_LOOK_NS 250000000L
+#define SURVEY_PAUSE_NS 100000000L
 
 /* --- text ------------------------------------------------------------------------------------- */
 
@@ -216,17 +216,22 @@ static int report(const struct ctl *ctl, const struct node_report *reports,
     return d->available ? EXIT_ATTENTION : EXIT_UNAVAILABLE;
 }
 
-static int look_again(struct ctl *ctl, struct survey *s, struct err *err)
+/* Repeats the survey while the nodes' digests differ. *out is the last, as from survey_take(). */
+static int observe(struct ctl *ctl, struct survey *out, struct err *err)
 {
-    struct survey earlier = *s;
-    int rc;
+    struct survey surveys[SPARE_SURVEYS_MAX] = {0};
+    int rc = survey_take(ctl, &surveys[0], err);
+    unsigned n = 1;
 
-    *s = (struct survey){0};
-    (void)nanosleep(&(struct timespec){.tv_nsec = SECOND_LOOK_NS}, NULL);
-    rc = survey_take(ctl, s, err);
-    if (rc == 0)
-        spare_note_flux(&earlier, s);
-    survey_fini(&earlier);
+    for (; rc == 0 && spare_find_trends(surveys, n) && n < SPARE_SURVEYS_MAX; n++) {
+        (void)nanosleep(&(struct timespec){.tv_nsec = SURVEY_PAUSE_NS}, NULL);
+        surveys[n].repeats = &surveys[n - 1];
+        rc = survey_take(ctl, &surveys[n], err);
+    }
+    *out = surveys[--n];
+    out->repeats = NULL;
+    while (n > 0)
+        survey_fini(&surveys[--n]);
     return rc;
 }
 
@@ -234,10 +239,8 @@ static int run(struct ctl *ctl, struct err *err)
 {
     struct survey s = {0};
     struct diagnosis d = {0};
-    int rc = survey_take(ctl, &s, err);
+    int rc = observe(ctl, &s, err);
 
-    if (rc == 0 && spare_needs_second_look(&s))
-        rc = look_again(ctl, &s, err);
     if (rc == 0) {
         survey_count_snapshots(ctl, &s);
         rc = diagnosis_init(&d, s.layout, s.reports, time(NULL));

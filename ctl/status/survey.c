@@ -23,7 +23,7 @@ struct query {
     struct node_report *report;
     _Atomic bool *is_up; /* by node; shared by the queries of a survey */
     pthread_t thread;
-    bool has_thread, timed_out;
+    bool wants_groups, has_thread, timed_out;
 };
 
 static const char *text(const json_t *object, const char *name)
@@ -155,6 +155,23 @@ static void read_phase(const json_t *self, struct node_report *r)
     r->progress.bytes_done = number(progress, "bytes_done");
 }
 
+static uint64_t *read_groups(const json_t *list)
+{
+    uint64_t *groups =
+        json_array_size(list) == DIGEST_GROUPS ? calloc(DIGEST_GROUPS, sizeof(*groups)) : NULL;
+
+    for (unsigned i = 0; groups != NULL && i < DIGEST_GROUPS; i++) {
+        const char *hex = json_string_value(json_array_get(list, i));
+
+        if (hex == NULL) {
+            free(groups);
+            return NULL;
+        }
+        groups[i] = strtoull(hex, NULL, 16);
+    }
+    return groups;
+}
+
 /* is_current: the node's digests are of the survey's layout. */
 static void read_copies(const json_t *copies, bool is_current, struct copies_report *c)
 {
@@ -169,6 +186,7 @@ static void read_copies(const json_t *copies, bool is_current, struct copies_rep
     c->has_digest = is_current && json_object_get(copies, "digest") != NULL;
     c->digest = strtoull(text(copies, "digest"), NULL, 16);
     c->difference = strtoull(text(copies, "difference"), NULL, 16);
+    c->groups = read_groups(json_object_get(copies, "groups"));
 }
 
 static enum health_state read_waiting(const json_t *status, const char *addr, struct node_report *r)
@@ -264,13 +282,18 @@ static bool await_name(const struct query *q)
 
 static void fetch_status(struct query *q)
 {
-    const struct http_request request = {"GET", "/status", .timeout_ms = timeout_ms(q),
-                                         .tls_error = &q->report->tls_error};
+    const char *addr = ctl_address(q->ctl, q->layout, q->node);
+    struct http_request request = {"GET", q->wants_groups ? "/status?digests=groups" : "/status",
+                                   .timeout_ms = timeout_ms(q), .tls_error = &q->report->tls_error};
     uint64_t began_us = clock_awake_us();
     struct buf body = {0};
-    int rc = ctl_request_node(q->ctl, ctl_address(q->ctl, q->layout, q->node), &request, &body,
-                              &q->report->why);
+    int rc = ctl_request_node(q->ctl, addr, &request, &body, &q->report->why);
 
+    if (rc == -EINVAL && q->wants_groups) { /* 0.7.0 and older refuse the query */
+        request.target = "/status";
+        q->report->why = (struct err){""};
+        rc = ctl_request_node(q->ctl, addr, &request, &body, &q->report->why);
+    }
     if (rc < 0) {
         q->report->state = rc == -EACCES ? STATE_DENIED : STATE_DOWN;
         q->timed_out = (clock_awake_us() - began_us) / 1000 > request.timeout_ms / 2;
@@ -323,6 +346,20 @@ static void identify_cluster(struct survey *s, uint64_t known)
             r->state = err_set(&r->why, STATE_MISCONFIGURED, "it belongs to another cluster");
 }
 
+/* Takes over the report of a node that was down, so that no repeat waits for it again. */
+static bool stays_down(struct survey *s, unsigned node)
+{
+    const struct survey *earlier = s->repeats;
+
+    if (earlier == NULL || earlier->layout != s->layout ||
+        earlier->reports[node].state != STATE_DOWN)
+        return false;
+    s->reports[node].state = STATE_DOWN;
+    s->reports[node].why = earlier->reports[node].why;
+    s->reports[node].tls_error = earlier->reports[node].tls_error;
+    return true;
+}
+
 int survey_planned(struct ctl *ctl, const struct layout *l, struct survey *s)
 {
     unsigned n = l->n_nodes, n_asked = 0;
@@ -338,10 +375,13 @@ int survey_planned(struct ctl *ctl, const struct layout *l, struct survey *s)
         if (!layout_is_member(l, n_asked))
             continue;
         *q = (struct query){ctl, l, n_asked, .report = &s->reports[n_asked], .is_up = is_up};
+        q->wants_groups = s->repeats != NULL;
         q->report->peer_errors = calloc(n, sizeof(struct err));
         q->report->copies = calloc(n, sizeof(struct copies_report));
         if (q->report->peer_errors == NULL || q->report->copies == NULL)
             break;
+        if (stays_down(s, n_asked))
+            continue;
         q->has_thread = pthread_create(&q->thread, NULL, ask, q) == 0;
         if (!q->has_thread)
             ask(q);
@@ -449,6 +489,8 @@ void survey_count_snapshots(const struct ctl *ctl, struct survey *s)
 void survey_fini(struct survey *s)
 {
     for (unsigned i = 0; s->reports != NULL && i < s->layout->n_nodes; i++) {
+        for (unsigned k = 0; s->reports[i].copies != NULL && k < s->layout->n_nodes; k++)
+            free(s->reports[i].copies[k].groups);
         free(s->reports[i].peer_errors);
         free(s->reports[i].copies);
         free(s->reports[i].tasks);

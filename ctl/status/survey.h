@@ -25,6 +25,13 @@ struct task_report {
     struct err error; /* the last; may be empty */
 };
 
+/* What several surveys show about the digests of two nodes: see spare.h. */
+enum copies_trend {
+    TREND_DIFFERENT, /* or not examined */
+    TREND_IN_FLUX,   /* each difference kept changing, so writes are under way */
+    TREND_EQUAL,     /* each part of the digests agreed in some survey */
+};
+
 /* What a node says about its copies of the keys that it shares with one peer. */
 struct copies_report {
     enum {
@@ -37,7 +44,8 @@ struct copies_report {
     bool has_digest;
     uint64_t digest;
     uint64_t difference; /* COMPLETE: of the two digests, when that comparison began */
-    bool is_in_flux;     /* the difference changes, so writes are under way: see spare.h */
+    uint64_t *groups;    /* owned: DIGEST_GROUPS parts of the digest; NULL: not reported */
+    enum copies_trend trend;
 };
 
 struct node_report {
@@ -80,6 +88,8 @@ struct survey {
     const struct layout *layout;
     uint64_t cluster;            /* the id; 0 in format 1 */
     struct node_report *reports; /* by node number; removed nodes are down */
+    /* The caller may lend an earlier survey. This one then gets groups, and skips down nodes. */
+    const struct survey *repeats;
 };
 
 /*

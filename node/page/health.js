@@ -51,10 +51,13 @@ export function* peerProblems(peer) {
 export function copyProblems({ node, nodes = [], repair }) {
   const missing = repair && repair.missing;
   const failing = nodes.filter(({ copies }) => copies && copies.state === "failing");
-  if (!missing && failing.length === 0) return [];
+  const needed = nodes.filter(({ copies }) => copies && copies.needed);
   /** @param {Peer[]} peers */
   const names = (peers) => peers.map(({ id }) => id).join(", ");
-  const needed = nodes.filter(({ copies }) => copies && copies.needed);
+  if (!missing && failing.length === 0) {
+    const detail = `Do not stop ${names(needed)} until it has copied the keys that it lacks.`;
+    return needed.length > 0 ? [{ level: "warn", label: `${node} is catching up`, detail }] : [];
+  }
   const label = missing
     ? `${node} lacks copies of about ${format.count(missing, "key")}`
     : `${node} cannot compare its copies with ${names(failing)}`;

@@ -77,6 +77,8 @@ struct comparison {
 
     uint64_t n_refusals, difference; /* as in struct peer_copies */
     uint64_t same_us;
+    uint64_t caught_up; /* n_caught_up of struct copy_totals, when the bulk copy began */
+    bool is_behind;     /* see comparison_is_behind() */
     bool sources[]; /* by node: a replica of a key that this node must copy */
 };
 
@@ -140,6 +142,8 @@ static void note_outcome(struct comparison *c)
 {
     bool was_missing = copies_of(c)->state == COPIES_MISSING;
 
+    /* A node that had missed writes may have missed more while it copied them. */
+    c->is_behind = c->step >= COPY && c->part->copied->n_caught_up > c->caught_up;
     if (n_missed(c) > 0) {
         copies_note_missing(copies_of(c), n_missed(c));
         return;
@@ -256,6 +260,7 @@ static void comparison_copy(struct comparison *c)
     TRANSITION(transitions, c->step, COPY);
     c->opts.all->copying = c;
     c->missed = c->part->copied->n_missed;
+    c->caught_up = c->part->copied->n_caught_up;
     bulk_copy_from(c->bulk_copy, is_source);
 }
 
@@ -296,6 +301,13 @@ static bool is_half_dropped(const struct comparison *c, const struct entry e[2])
            !repair_is_behind(c->part, &e[empty], &e[!empty]);
 }
 
+static void note_behind(struct comparison *c)
+{
+    c->is_behind = true;
+    copies_doubt(copies_of(c)); /* which outlasts a change of the layout */
+    c->part->changed(c->part->arg);
+}
+
 /* Decides who repairs a key. False: it is to be mended, but there was no room. */
 static bool comparison_take(struct comparison *c, const struct merged_key *k)
 {
@@ -312,7 +324,8 @@ static bool comparison_take(struct comparison *c, const struct merged_key *k)
 
         for (unsigned i = 0; i < ring_n_replicas(ring); i++)
             c->sources[replicas[i]] = true;
-        c->n_behind++;
+        if (c->n_behind++ == 0)
+            note_behind(c);
         return true;
     }
     if (repair_is_behind(c->part, theirs, own) && peer_catches_up(c))
@@ -592,6 +605,11 @@ void comparison_close(struct comparison *c)
         op_cancel(c->op);
     else
         free(c);
+}
+
+bool comparison_is_behind(const struct comparison *c)
+{
+    return c->is_behind;
 }
 
 uint64_t comparison_n_behind(const struct comparison *c)

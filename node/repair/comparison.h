@@ -47,6 +47,8 @@ void comparison_resume(struct comparison *c);
 /* found() has room again, or the keys that this node lacked have been mended. */
 void comparison_go_on(struct comparison *c);
 
+/* True from when it finds a key that this node lacks, until one ends without having copied any. */
+bool comparison_is_behind(const struct comparison *c);
 /* Of the comparison that is copying: about how many keys are left. */
 uint64_t comparison_n_behind(const struct comparison *c);
 /* Of that one, too: enters its first failures in the peer's copies, without waiting for its end. */

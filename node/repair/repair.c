@@ -82,12 +82,28 @@ static uint64_t all_same_us(const struct repair *rp)
     return least == UINT64_MAX ? 0 : least;
 }
 
+static bool is_behind_any(const struct repair *rp)
+{
+    for (unsigned i = 0; i < rp->n_peers; i++) {
+        const struct repair_peer *peer = &rp->part.peers[i];
+
+        if (peer->whole && peer->comparison != NULL && comparison_is_behind(peer->comparison))
+            return true;
+    }
+    return false;
+}
+
+/* Other peers also have the keys that this node lacks, and are not compared while it copies. */
 static void publish_copies_locked(struct repair *rp)
 {
+    bool is_behind = is_behind_any(rp);
+
     for (unsigned i = 0; i < rp->n_copies; i++) {
         const struct repair_peer *peer = &rp->part.peers[i];
 
         rp->copies[i] = peer->whole ? peer->copies : (struct peer_copies){0};
+        if (is_behind)
+            copies_doubt(&rp->copies[i]);
         rp->progress.n_failing += rp->copies[i].state == COPIES_FAILING;
     }
     if (rp->layout != NULL)
@@ -107,6 +123,7 @@ static void publish(void *arg)
         .n_healed = m.n_healed,
         .n_failed = m.n_failed + rp->copied.n_failed,
         .n_dropped = tombstones_n_dropped(rp->tombstones),
+        .is_catching_up = rp->comparisons.copying != NULL,
         .last_same_us = all_same_us(rp),
     };
 
@@ -149,7 +166,7 @@ bool *repair_find_needed(struct repair *rp, const struct layout *l)
     bool *needed, *voting;
 
     repair_get_progress(rp, &p);
-    if (p.n_missing == 0 && p.n_failing == 0)
+    if (p.n_missing == 0 && p.n_failing == 0 && !p.is_catching_up)
         return NULL;
     needed = calloc(2 * (size_t)l->n_nodes, sizeof(*needed));
     if (needed == NULL)

@@ -78,6 +78,7 @@ struct repair_progress {
     uint64_t n_behind;        /* keys that differ, waiting to be mended or being mended */
     uint64_t n_missing;       /* keys that this node lacks and could not copy; an estimate */
     unsigned n_failing;       /* peers in the state COPIES_FAILING */
+    bool is_catching_up;      /* it is copying keys that a comparison has found */
     uint64_t n_mended, n_healed, n_dropped; /* since the start */
     uint64_t n_failed;                      /* attempts that failed; they will be repeated */
     uint64_t last_same_us; /* wall clock: each peer was found the same since; 0: not yet */

@@ -1,4 +1,6 @@
 /* routes_status.c - /status, /ring, /layout: the cluster's state for kvctl and the page. */
+#include <inttypes.h>
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "common/base/bg_task.h"
@@ -167,8 +169,26 @@ static void add_member(struct json *j, struct service *s, const struct layout *l
     json_end(j, '}');
 }
 
-static void add_copies(struct json *j, struct service *s, unsigned peer, bool is_needed)
+static bool asks_for_groups(const struct exchange *x)
 {
+    return span_eq(exchange_query(x), span_str("digests=groups"));
+}
+
+static void add_groups(struct json *j, const struct digests *digests, unsigned peer)
+{
+    char hex[17];
+
+    field_begin(j, "groups", '[');
+    for (unsigned group = 0; group < DIGEST_GROUPS; group++) {
+        (void)snprintf(hex, sizeof(hex), "%016" PRIx64, digests_group(digests, peer, group));
+        json_text(j, hex);
+    }
+    json_end(j, ']');
+}
+
+static void add_copies(struct json *j, const struct task *t, unsigned peer, bool is_needed)
+{
+    struct service *s = t->service;
     const struct digests *digests = replica_digests(s->replica);
     struct peer_copies copies = repair_get_copies(upkeep_repair(s->upkeep), peer);
 
@@ -176,14 +196,17 @@ static void add_copies(struct json *j, struct service *s, unsigned peer, bool is
     field_text(j, "state", copies_state_name(copies.state));
     if (digests != NULL)
         peers_json_hex(j, "digest", digests_root(digests, peer));
+    if (digests != NULL && asks_for_groups(t->x))
+        add_groups(j, digests, peer);
     if (copies.state == COPIES_COMPLETE)
         peers_json_hex(j, "difference", copies.difference);
     field_flag(j, "needed", is_needed);
     json_end(j, '}');
 }
 
-static void add_nodes(struct json *j, struct service *s, const struct layout *l)
+static void add_nodes(struct json *j, const struct task *t, const struct layout *l)
 {
+    struct service *s = t->service;
     bool *needed = s->upkeep != NULL ? repair_find_needed(upkeep_repair(s->upkeep), l) : NULL;
 
     field_begin(j, "nodes", '[');
@@ -197,7 +220,7 @@ static void add_nodes(struct json *j, struct service *s, const struct layout *l)
         else
             peers_json_state(j, s->cluster, i);
         if (i != s->self && s->upkeep != NULL)
-            add_copies(j, s, i, needed != NULL && needed[i]);
+            add_copies(j, t, i, needed != NULL && needed[i]);
         json_end(j, '}');
     }
     json_end(j, ']');
@@ -246,7 +269,7 @@ static void send_status(struct task *t)
     struct json j = {.out = &text};
 
     json_begin(&j, '{');
-    add_nodes(&j, s, l);
+    add_nodes(&j, t, l);
     peers_json_ring(&j, l);
     peers_json_format(&j, health_format(cluster_health(s->cluster)),
                       health_cluster(cluster_health(s->cluster)));
@@ -283,7 +306,7 @@ struct task *status_begin(struct service *s, struct exchange *x, struct span res
     static const struct task_ops ops = {.end = send_status, .free = free_task};
 
     (void)rest;
-    if (!only_get(x) || (!asks_to_hide_keys(x) && !no_query(x)))
+    if (!only_get(x) || (!asks_to_hide_keys(x) && !asks_for_groups(x) && !no_query(x)))
         return NULL;
     return task_new(sizeof(struct task), &ops, s, x);
 }

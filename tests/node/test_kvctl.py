@@ -2,6 +2,7 @@
 import contextlib
 import datetime
 import http.server
+import itertools
 import json
 import pathlib
 import subprocess
@@ -27,10 +28,13 @@ def diagnosis(cluster):
 
 @contextlib.contextmanager
 def replaying(cluster, documents):
-    """Serves documents[i] in place of the stopped node i. The member "status" sets the HTTP status."""
+    """Serves documents[i] in place of the stopped node i. The member "status" sets the HTTP status.
+
+    A document may also be a function of the request's path."""
     class Handler(http.server.BaseHTTPRequestHandler):
         def do_GET(self):
             document = documents[self.server.server_port - cluster.base_port]
+            document = document(self.path) if callable(document) else document
             self.send_response_only(document.get("status", 200))
             self.end_headers()
             self.wfile.write(json.dumps(document).encode())
@@ -56,6 +60,34 @@ def with_copies(**fields):
     return lambda s: [node["copies"].update(fields) for node in s["nodes"][1:]]
 
 
+def under_writes(text, groups, is_old=False, state="complete", behind=0):
+    """Returns a document whose digests change: groups(n) gives those that are not 0 in response n."""
+    numbers = itertools.count(1)
+
+    def document(path):
+        if is_old and "?" in path:
+            return {"status": 400}
+        status, digests = json.loads(text), groups(next(numbers))
+        status["repair"]["behind"] = behind
+        for copies in (node["copies"] for node in status["nodes"] if "copies" in node):
+            copies.update(state=state, difference="0", digest=f"{sum(digests.values()):x}")
+            if "?" in path:
+                copies["groups"] = [f"{digests.get(group, 0):x}" for group in range(64)]
+        return status
+
+    return document
+
+
+# How node 1 differs from the others under steady writes, and the nodes that may then stop.
+BUSY = [
+    (lambda n: {n: n}, {"state": "unknown"}, [1, 2, 3]),  # each write arrives
+    (lambda n: {n: n, 63: 256}, {}, [1]),  # one was missed, and no comparison has found it yet
+    (lambda n: {0: n}, {}, [1, 2, 3]),  # one key changes all the time
+    (lambda n: {0: n}, {"state": "unknown"}, [1]),
+    (lambda n: {0: n}, {"is_old": True}, [1, 2, 3]),
+    (lambda n: {0: n}, {"is_old": True, "behind": 1}, [1]),
+]
+
 # A change to the status of node 1, the problem that it is, and the nodes that may then stop.
 FAULTS = [
     (expiring(60), None, [1, 2, 3]),
@@ -74,6 +106,7 @@ FAULTS = [
      "node-1 missing_copies", [1]),
     (lambda s: s["nodes"][1]["copies"].update(digest="1", state="failing"), "node-1 incomparable", [1, 2]),
     (lambda s: [node.pop("copies") for node in s["nodes"][1:]], None, [1, 2, 3]),
+    (lambda s: ([node.pop("copies") for node in s["nodes"][1:]], s["repair"].update(behind=1)), None, [1]),
     (lambda s: s["nodes"][0].update(recovering=True), "node-1 recovering", [1]),
     (lambda s: s["nodes"][0].update(alive=False), "node-1 unhealthy", [1]),
     (lambda s: s["nodes"][1].update(alive=False), "node-1 partition", [1, 2]),
@@ -129,6 +162,13 @@ with Claims() as t, Cluster(base_port=BASE_PORT, store="memory", args=["--format
                 documents[1] = json.loads(healthy[1])
                 change(documents[1])
                 eq(diagnosis(c), (5, [problem], may_stop) if problem else (0, [], may_stop))
+
+        with t.claim("status tells writes under way from a missed one, also with an older node"):
+            documents.update({i: under_writes(healthy[i], lambda n: {}) for i in (2, 3)})
+            for row, (groups, how, may_stop) in enumerate(BUSY):
+                documents[1] = under_writes(healthy[1], groups, **how)
+                eq(diagnosis(c), (0, [], may_stop), f"row {row}")
+        documents.update({i: json.loads(text) for i, text in healthy.items()})
 
         with t.claim("a task's error cannot control the terminal, and a node without tasks shows none"):
             documents[1] = json.loads(healthy[1])

@@ -3,6 +3,7 @@ import json
 import os
 import re
 import subprocess
+import time
 
 import pytest
 
@@ -139,3 +140,28 @@ def test_a_node_that_gets_no_large_packets_is_no_copy(make_cluster):
     assert set(may_stop(cluster)) <= {3}
     wait_until(lambda: "node-3" in lacking(cluster), 90, "status reports node-3", 0.5)
     soon(lambda: may_stop(cluster), [3])
+
+
+@pytest.mark.root
+def test_a_slow_node_is_no_copy_of_a_large_file_beside_a_writer(make_cluster):
+    def copies():
+        nodes = cluster.http("GET", "/status", node=3).json()["nodes"]
+        return [(node["copies"]["state"], node["copies"]["needed"]) for node in nodes[:2]]
+
+    def write(_, n):
+        store(cluster, {f"small/{n}": b"x"})
+        time.sleep(0.02)
+
+    cluster = make_cluster(NetworkedCluster)
+    soon(copies, [("complete", False)] * 2)
+    cluster.machines.limit("node-3", 5)
+    store(cluster, {"large": os.urandom(96 << 20)})
+    with kvtest.meanwhile(1, write):
+        assert set(may_stop(cluster)) <= {3}
+        wait_until(lambda: all(state != "complete" and needed for state, needed in copies()), 60,
+                   "node-3 reports that it lacks a key", 0.2)
+        assert set(may_stop(cluster)) <= {3}
+        assert cluster.replica(3, "large")[0] == 404
+        cluster.machines.unlimit("node-3")
+        soon(lambda: may_stop(cluster), [1, 2, 3], 120)
+        assert cluster.replica(3, "large")[0] == 200

@@ -94,6 +94,9 @@ def check_figures(c):
                           [{"node": "n", "nodes": peers, "repair": {"missing": n}} for n in (9, 0)] + [{"node": "old"}])
         eq([p["label"] for p in shown], ["n lacks copies of about 9 keys", "n cannot compare its copies with b"])
         assert shown[0]["detail"].startswith("Do not stop a. "), shown
+        slow, = page.eval("import('/page/health.js').then(m => m.copyProblems(arguments[0]))",
+                          {"node": "n", "nodes": peers[:1]})
+        assert slow["label"] == "n is catching up" and slow["detail"].startswith("Do not stop a "), slow
 
     with t.claim("each node's background tasks are listed, a failing one first, and its error stays text"):
         scrubs = {f"scrub\nnode-{i}" for i in c.nodes()}
