@@ -304,6 +304,9 @@ static int get_nodes(json_t *top, struct config *c, struct err *err)
         return e;
     if (json_array_size(nodes) == 0)
         return err_set(err, -EINVAL, "nodes: [] is empty, a cluster has at least one");
+    if (json_array_size(nodes) > LAYOUT_NODES_MAX)
+        return err_set(err, -EINVAL, "nodes: %zu are more than the %u that a cluster can have",
+                       json_array_size(nodes), LAYOUT_NODES_MAX);
     c->nodes = calloc(json_array_size(nodes), sizeof(*c->nodes));
     if (c->nodes == NULL)
         return -ENOMEM;

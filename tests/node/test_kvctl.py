@@ -132,6 +132,10 @@ with Claims() as t, Cluster(base_port=BASE_PORT, store="memory", args=["--format
             assert message in kvctl(c, *args, code=2).stderr.decode(), args
         assert b"missing.json" in kvctl(None, "--config", c.dir / "missing.json", "status", code=1).stderr
 
+    with t.claim("a cluster.json with more nodes than a layout holds is refused"):
+        (c.dir / "huge.json").write_text(json.dumps({"nodes": [{}] * 4097, "replication_factor": 3}))
+        assert b"more than the 4096" in kvctl(None, "--config", c.dir / "huge.json", "status", code=1).stderr
+
     with t.claim("status suggests the upgrade, which can be repeated"):
         soon(lambda: diagnosis(c), (5, ["cluster old_format"], [1, 2, 3]))
         kvctl(c, "upgrade")
