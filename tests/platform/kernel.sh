@@ -48,6 +48,7 @@ mount -t 9p -o trans=virtio,cache=loose,msize=512000,ro host /root
 mount -t devtmpfs dev /root/dev
 mount -t proc proc /root/proc
 mount -t sysfs sys /root/sys
+mount -t cgroup2 cgroup2 /root/sys/fs/cgroup
 mount -t fusectl fusectl /root/sys/fs/fuse/connections
 mount -t tmpfs run /root/run
 mkdir -m 1777 /root/dev/shm /root/run/tmp
