@@ -861,6 +861,7 @@ int main(int argc, char **argv)
     code = node_options_read(argc, argv, &n.opts);
     if (code >= 0)
         return code;
+    memory_budgets_set_total(n.opts.memory_len);
     if (getenv(LOSS_SPENT_ENV) != NULL)
         n.opts.accept_data_loss = n.opts.reinstate = n.opts.salvage = false;
     (void)pthread_setname_np(pthread_self(), "kvnode"); /* after an exec the name would be "exe" */

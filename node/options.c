@@ -10,6 +10,7 @@
 #include "common/base/text.h"
 #include "common/cli/help.h"
 #include "common/cli/parser.h"
+#include "common/host/budgets.h"
 #include "common/proto/version.h"
 #include "common/ring/address.h"
 
@@ -75,6 +76,18 @@ static int set_cache_size(const struct cli_arg *arg, void *settings, struct err 
         return refuse(err, "--cache-size %.200s: it is a size of at least 8M, such as 256M or 1G",
                       arg->value);
     o->cache_len = (uint64_t)len;
+    return 0;
+}
+
+static int set_memory(const struct cli_arg *arg, void *settings, struct err *err)
+{
+    struct options *o = settings;
+    int64_t len;
+
+    if (quantity_parse(arg->value, QUANTITY_BYTES, &len) < 0 || len < MEMORY_TOTAL_MIN)
+        return refuse(err, "--memory %.200s: it is a size of at least %dM, such as 256M or 1G",
+                      arg->value, MEMORY_TOTAL_MIN >> 20);
+    o->memory_len = (uint64_t)len;
     return 0;
 }
 
@@ -163,6 +176,11 @@ static const struct cli_option general[] = {
     {.name = "clock-wait", .value = "SECONDS", SECONDS(clock_wait_s), .fallback = "`600`",
      .help = "How long NTP may take to correct [clocks that are behind]"
              "(disasters.md#a-wrong-clock), after the start or a jump back."},
+    {.name = "memory", .value = "SIZE", .set = set_memory,
+     .fallback = "that of the machine or cgroup",
+     .help = "Size the caches and buffers for [this much memory](hardware.md#small-machines), "
+             "such as `256M`.",
+     .details = "It also limits `--store memory`."},
     {.name = "help", FLAG(help), .help = "Print the help."},
     {.name = "version", FLAG(version), .help = "Print the version."},
     {0},

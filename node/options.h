@@ -38,6 +38,7 @@ struct options {
     uint64_t block_lease_s; /* 0: the default */
     uint64_t clock_wait_s;  /* likewise */
     uint64_t cache_len;     /* likewise */
+    uint64_t memory_len;    /* likewise */
     bool spin_down;
 };
 

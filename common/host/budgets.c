@@ -35,9 +35,16 @@ static const struct {
 };
 /* clang-format on */
 
+static _Atomic uint64_t total; /* 0: not known yet */
+
+void memory_budgets_set_total(uint64_t bytes)
+{
+    total = bytes;
+    host_memory_set_limit(bytes);
+}
+
 uint64_t memory_budget(enum memory_use use)
 {
-    static _Atomic uint64_t total;
     uint64_t share;
 
     if (total == 0)

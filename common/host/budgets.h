@@ -33,6 +33,13 @@ enum memory_use {
     N_MEMORY_USES,
 };
 
+#define MEMORY_TOTAL_MIN (64 << 20) /* the least that an option may state */
+
+/*
+ * Derives the budgets from this size instead, and limits host_memory() to it; 0: the measured size.
+ * Call it at start-up, because users of a budget may keep the value that they have read.
+ */
+void memory_budgets_set_total(uint64_t bytes);
 uint64_t memory_budget(enum memory_use use);
 
 #endif

@@ -2,6 +2,7 @@
 #include "common/host/memory.h"
 
 #include <limits.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -23,6 +24,8 @@ static const struct hierarchy version_2 = {"/sys/fs/cgroup",
                                            {"memory.max", "memory.high"},
                                            "memory.current",
                                            {"active_file ", "inactive_file "}};
+
+static _Atomic uint64_t own_limit; /* 0: none */
 
 static FILE *open_in(const char *dir, const char *name)
 {
@@ -49,6 +52,12 @@ static uint64_t read_number(const char *dir, const char *name, const char *label
     return end != number ? n : fallback;
 }
 
+static void apply_limit(struct host_memory *m, uint64_t limit, uint64_t used)
+{
+    m->total = min_u64(m->total, limit);
+    m->available = min_u64(m->available, limit - min_u64(limit, used));
+}
+
 static void apply_cgroup(struct host_memory *m, const struct hierarchy *h, const char *dir)
 {
     uint64_t limit = min_u64(read_number(dir, h->limits[0], "", UINT64_MAX),
@@ -60,8 +69,7 @@ static void apply_cgroup(struct host_memory *m, const struct hierarchy *h, const
     used = read_number(dir, h->usage, "", 0);
     for (unsigned i = 0; i < 2; i++)
         used -= min_u64(used, read_number(dir, "memory.stat", h->file_pages[i], 0));
-    m->total = min_u64(m->total, limit);
-    m->available = min_u64(m->available, limit - min_u64(limit, used));
+    apply_limit(m, limit, used);
 }
 
 /* A container may see its own cgroup as the top directory, whatever the path says. */
@@ -110,5 +118,14 @@ struct host_memory host_memory(void)
         1024 * read_number("/proc", "meminfo",
                            "MemAvailable:", (uint64_t)info.freeram * info.mem_unit / 1024);
     apply_cgroups(&m);
+    if (own_limit != 0)
+        apply_limit(&m, own_limit,
+                    1024 * (read_number("/proc", "self/status", "RssAnon:", 0) +
+                            read_number("/proc", "self/status", "VmSwap:", 0)));
     return m;
+}
+
+void host_memory_set_limit(uint64_t bytes)
+{
+    own_limit = bytes;
 }

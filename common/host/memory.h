@@ -14,5 +14,7 @@ struct host_memory {
 };
 
 struct host_memory host_memory(void);
+/* Makes host_memory() count as if the process were alone in a cgroup of this size; 0: no limit. */
+void host_memory_set_limit(uint64_t bytes);
 
 #endif

@@ -7,6 +7,7 @@
 
 #include <cmocka.h>
 
+#include "common/host/budgets.h"
 #include "common/host/memory.h"
 
 #define MEMINFO "MemTotal:   1000 kB\nMemFree: 1 kB\nMemAvailable:  800 kB\n"
@@ -75,12 +76,28 @@ static void a_container_of_version_1_has_its_limit_at_the_top(void **state)
     assert_memory(files, 4096, 0);
 }
 
+static void a_stated_size_sets_the_budgets_and_counts_the_process(void **state)
+{
+    const struct fake_file files[] = {
+        {"/proc/meminfo", "MemTotal: 8000000 kB\nMemAvailable: 7000000 kB\n"},
+        {"/proc/self/status", "RssAnon:\t 5120 kB\nRssFile:\t 999 kB\nVmSwap:\t 1024 kB\n"},
+        {0}};
+
+    (void)state;
+    memory_budgets_set_total(512 << 20);
+    assert_memory(files, 512 << 20, 506 << 20);
+    assert_int_equal(memory_budget(MEMORY_INDEX_BLOCKS), 4 << 20);
+    memory_budgets_set_total(0);
+    assert_int_equal(memory_budget(MEMORY_INDEX_BLOCKS), 16 << 20);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(without_a_limit_the_machine_counts),
         cmocka_unit_test(the_tightest_ancestor_counts_without_its_cached_files),
         cmocka_unit_test(a_container_of_version_1_has_its_limit_at_the_top),
+        cmocka_unit_test(a_stated_size_sets_the_budgets_and_counts_the_process),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
