@@ -11,19 +11,24 @@
 #include "common/base/minmax.h"
 #include "common/base/text.h"
 
-/* The directory and the files of one version of cgroups, and the labels in its memory.stat. */
+/* The directory and the files of one version of cgroups, and the labels in those. */
 struct hierarchy {
     const char *dir, *limits[2], *usage, *file_pages[2];
+    struct {
+        const char *file, *label;
+    } slab; /* the kernel's cached names and inodes */
 };
 
 static const struct hierarchy version_1 = {"/sys/fs/cgroup/memory",
                                            {"memory.limit_in_bytes"},
                                            "memory.usage_in_bytes",
-                                           {"total_active_file ", "total_inactive_file "}};
+                                           {"total_active_file ", "total_inactive_file "},
+                                           {"memory.kmem.usage_in_bytes", ""}};
 static const struct hierarchy version_2 = {"/sys/fs/cgroup",
                                            {"memory.max", "memory.high"},
                                            "memory.current",
-                                           {"active_file ", "inactive_file "}};
+                                           {"active_file ", "inactive_file "},
+                                           {"memory.stat", "slab_reclaimable "}};
 
 static _Atomic uint64_t own_limit; /* 0: none */
 
@@ -58,6 +63,18 @@ static void apply_limit(struct host_memory *m, uint64_t limit, uint64_t used)
     m->available = min_u64(m->available, limit - min_u64(limit, used));
 }
 
+/*
+ * Version 1 reports only all of a cgroup's kernel memory, with its stacks and page tables. No more
+ * of that can be reclaimed than in the whole machine, for which a container may show 0.
+ */
+static uint64_t reclaimable_slab(const struct hierarchy *h, const char *dir)
+{
+    uint64_t len = read_number(dir, h->slab.file, h->slab.label, 0);
+    uint64_t of_machine = 1024 * read_number("/proc", "meminfo", "SReclaimable:", 0);
+
+    return of_machine > 0 ? min_u64(len, of_machine) : len;
+}
+
 static void apply_cgroup(struct host_memory *m, const struct hierarchy *h, const char *dir)
 {
     uint64_t limit = min_u64(read_number(dir, h->limits[0], "", UINT64_MAX),
@@ -69,6 +86,7 @@ static void apply_cgroup(struct host_memory *m, const struct hierarchy *h, const
     used = read_number(dir, h->usage, "", 0);
     for (unsigned i = 0; i < 2; i++)
         used -= min_u64(used, read_number(dir, "memory.stat", h->file_pages[i], 0));
+    used -= min_u64(used, reclaimable_slab(h, dir));
     apply_limit(m, limit, used);
 }
 

@@ -10,7 +10,7 @@
 /* In bytes, without swap. */
 struct host_memory {
     uint64_t total;
-    uint64_t available; /* unused, or holding files that the kernel can drop */
+    uint64_t available; /* unused, or holding files and names that the kernel can drop */
 };
 
 struct host_memory host_memory(void);

@@ -76,6 +76,35 @@ static void a_container_of_version_1_has_its_limit_at_the_top(void **state)
     assert_memory(files, 4096, 0);
 }
 
+static void cached_names_are_available_in_version_2(void **state)
+{
+    const struct fake_file files[] = {
+        {"/proc/meminfo", MEMINFO "SReclaimable: 100 kB\n"},
+        {"/proc/self/cgroup", "0::/\n"},
+        {"/sys/fs/cgroup/memory.max", "9000\n"},
+        {"/sys/fs/cgroup/memory.current", "8000\n"},
+        {"/sys/fs/cgroup/memory.stat", "slab_reclaimable 6000\nslab_unreclaimable 500\n"},
+        {0}};
+
+    (void)state;
+    assert_memory(files, 9000, 7000);
+}
+
+static void kernel_memory_of_version_1_is_available_as_far_as_it_may_be_cache(void **state)
+{
+    struct fake_file files[] = {{"/proc/meminfo", MEMINFO "SReclaimable: 100 kB\n"},
+                                {"/proc/self/cgroup", "4:memory:/\n"},
+                                {"/sys/fs/cgroup/memory/memory.limit_in_bytes", "9000\n"},
+                                {"/sys/fs/cgroup/memory/memory.usage_in_bytes", "8000\n"},
+                                {"/sys/fs/cgroup/memory/memory.kmem.usage_in_bytes", "6000\n"},
+                                {0}};
+
+    (void)state;
+    assert_memory(files, 9000, 7000);
+    files[0].text = MEMINFO "SReclaimable: 1 kB\n";
+    assert_memory(files, 9000, 2024);
+}
+
 static void a_stated_size_sets_the_budgets_and_counts_the_process(void **state)
 {
     const struct fake_file files[] = {
@@ -97,6 +126,8 @@ int main(void)
         cmocka_unit_test(without_a_limit_the_machine_counts),
         cmocka_unit_test(the_tightest_ancestor_counts_without_its_cached_files),
         cmocka_unit_test(a_container_of_version_1_has_its_limit_at_the_top),
+        cmocka_unit_test(cached_names_are_available_in_version_2),
+        cmocka_unit_test(kernel_memory_of_version_1_is_available_as_far_as_it_may_be_cache),
         cmocka_unit_test(a_stated_size_sets_the_budgets_and_counts_the_process),
     };
 
