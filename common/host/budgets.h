@@ -10,10 +10,16 @@
 /* In bytes, unless the name begins with N. */
 enum memory_use {
     /* Of any process: */
-    MEMORY_INDEX_BLOCKS,
+    MEMORY_INDEX_BLOCKS, /* a cache, as is the next: the least recently used are evicted */
     MEMORY_DATA_BLOCKS,
-    MEMORY_LATE_BLOCKS, /* on their way to one replica that lags */
-    MEMORY_SPOOL,       /* large values for which no temporary file has room */
+    MEMORY_REWRITE, /* stored data that one copy loads at a time; the rest follows in steps */
+    /* On their way to one replica that lags. Writers wait briefly, and then leave it to repair. */
+    MEMORY_LATE_BLOCKS,
+    /*
+     * Large values of format 1 for which no temporary file has room. Further ones fail with that
+     * file's error: each needs all its parts at once, so waiting for each other would deadlock.
+     */
+    MEMORY_SPOOL,
     /* Of a mount: */
     MEMORY_DIRTY,       /* unflushed data at which writers wait */
     MEMORY_DIRTY_PAGES, /* the same for mapped pages, while nothing can be stored */
@@ -24,12 +30,12 @@ enum memory_use {
     MEMORY_N_NAMES,
     MEMORY_N_THREADS, /* each may hold three copies of a write request */
     /* Of a node: */
-    MEMORY_BODIES,
-    MEMORY_BLOCK_BODIES, /* beyond that, for blocks: the uploads that fill it wait for them */
-    MEMORY_FREE_HEAP,    /* that is not given back to the kernel */
-    MEMORY_TABLE_CACHE,  /* of RocksDB, as is the next */
-    MEMORY_WRITE_BUFFER, /* a busy node has two for each column family */
-    MEMORY_REDIS_VIEWS,
+    MEMORY_BODIES,       /* transfers use smaller buffers, and then queue (node/http/budget.h) */
+    MEMORY_BLOCK_BODIES, /* beyond that, for replica messages; their senders back off and retry */
+    MEMORY_FREE_HEAP,    /* more than this is given back to the kernel */
+    MEMORY_TABLE_CACHE,  /* RocksDB evicts from it */
+    MEMORY_WRITE_BUFFER, /* RocksDB has two for each column family; writers wait for a flush */
+    MEMORY_REDIS_VIEWS,  /* the largest view is evicted and its walk fails; writers never wait */
     N_MEMORY_USES,
 };
 

@@ -12,11 +12,11 @@
 
 #include "common/base/minmax.h"
 #include "common/client/blocks/tree.h"
+#include "common/host/budgets.h"
 
 /* A little more than 4 MiB, which therefore fits one message at any alignment. */
 #define FLUSH_DATA_BLOCKS 132u
 #define FLUSH_BLOCKS 512u
-#define POOL_BYTES_MAX (8u << 20)
 #define SECTOR_LEN 512u
 #define LOOK_AHEAD_UNITS 8192u
 
@@ -32,6 +32,12 @@ struct unit {
     bool exists; /* as ref; otherwise it is a data block that must be made */
     struct block_ref ref;
 };
+
+/* Returns how many data blocks of its sources the builder loads at a time. */
+static unsigned load_max(void)
+{
+    return (unsigned)(memory_budget(MEMORY_REWRITE) / BLOCK_LEN_MAX);
+}
 
 /* --- sharing ---------------------------------------------------------------------------------- */
 
@@ -129,7 +135,7 @@ static void look_ahead(struct tree_builder *b)
             request_sources(b, at);
             n_data++;
         }
-        if (b->pool.n_missing == BLOCK_FETCH_MAX || n_data == BLOCK_FETCH_MAX)
+        if (b->pool.n_missing == BLOCK_FETCH_MAX || n_data == load_max())
             break;
         at += block_reach(u.level);
         at += block_reach(u.level) * block_n_refs(shared_run(b, at, u.level));
@@ -253,6 +259,7 @@ static int make_data_block(struct tree_builder *b, struct block_ref *out)
     if (err < 0)
         return err;
     b->n_made++;
+    b->n_loaded += e->source->kind == PINNED_TREE;
     return emit(b, 0, BLOCK_HOLE, bytes, out);
 }
 
@@ -317,8 +324,9 @@ int tree_builder_run(struct tree_builder *b)
         struct unit u = {0};
         int err;
 
-        if (b->n_made >= FLUSH_DATA_BLOCKS || b->batch.n >= FLUSH_BLOCKS) {
-            b->n_made = 0;
+        if (b->n_made >= FLUSH_DATA_BLOCKS || b->batch.n >= FLUSH_BLOCKS ||
+            b->n_loaded >= load_max() * FLUSH_DATA_BLOCKS / BLOCK_FETCH_MAX) {
+            b->n_made = b->n_loaded = 0;
             return BUILDER_FLUSH;
         }
         err = plan(b, b->at, &u);
@@ -334,7 +342,7 @@ int tree_builder_run(struct tree_builder *b)
         }
         if (err < 0)
             return err == -ENODATA ? BUILDER_NEED_WINDOW : err;
-        block_map_trim(&b->pool.held, POOL_BYTES_MAX);
+        block_map_trim(&b->pool.held, 2 * memory_budget(MEMORY_REWRITE));
     }
     return BUILDER_DONE;
 }
