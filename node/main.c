@@ -483,6 +483,11 @@ static int open_server(struct node *n, struct err *err)
         .connections_max = connections_max(n->opts.s3 != NULL ? 2 : 1),
         .credentials = n->service.credentials,
     };
+    const struct budget_opts memory = {
+        .clock = n->service.clock,
+        .max = memory_budget(MEMORY_BODIES),
+        .blocks_max = memory_budget(MEMORY_BLOCK_BODIES),
+    };
     int r;
 
     n->service.metrics = metrics_new();
@@ -495,7 +500,9 @@ static int open_server(struct node *n, struct err *err)
         if (r != 0)
             return err_set(err, r, "cannot start the thread of the watchers: %s", strerror(-r));
     }
-    n->service.memory.max = memory_budget(MEMORY_BODIES);
+    r = budget_new(&memory, &n->service.memory);
+    if (r != 0)
+        return err_set(err, r, "cannot start the thread of the memory queue: %s", strerror(-r));
     r = server_open(&opts, &n->server, err);
     if (r != 0)
         return r;
@@ -610,6 +617,7 @@ static void services_stop(struct node *n)
     struct service *s = &n->service;
 
     watchers_stop(s->watchers);
+    budget_stop(s->memory);
     if (s->replica != NULL)
         turn_queues_stop(replica_turns(s->replica));
     if (n->server != NULL)
@@ -637,6 +645,7 @@ static void services_stop(struct node *n)
     }
     changes_free(s->changes);
     metrics_free(s->metrics);
+    budget_free(s->memory);
     new_bytes_fini(s);
     buf_fini(&n->placed_by);
     *s = (struct service){0};

@@ -1,37 +1,83 @@
-/* budget.h - a bound on memory that many requests share. Any thread, lock-free. */
+/*
+ * budget.h - the memory that requests share, and the queue in which they wait for it.
+ *
+ * A transfer takes large buffers while memory is plentiful, and otherwise BUDGET_LEAN_LEN. If even
+ * that is lacking, it waits, first come first served. Smaller requests pass the queue, and have an
+ * eighth of the budget to themselves. While the queue stands still, slow transfers are shed.
+ *
+ * Nothing can deadlock: a request waits only while it holds nothing, and then gets all that it
+ * needs to finish. The replica messages on which it depends never wait, and have their own room.
+ *
+ * Any thread, but one at a time for each claim. Only budget_stop() and budget_free() block.
+ */
 #ifndef KVFS_NODE_HTTP_BUDGET_H
 #define KVFS_NODE_HTTP_BUDGET_H
 
-#include <stdatomic.h>
 #include <stdbool.h>
 #include <stdint.h>
 
-struct budget {
-    uint64_t max;
-    _Atomic uint64_t used;
+#include "common/base/clock.h"
+#include "common/base/list.h"
+
+#define BUDGET_FREE_LEN (64U << 10)  /* is not charged: the number of clients limits the sum */
+#define BUDGET_LEAN_LEN (512U << 10) /* suffices for a transfer of any length */
+#define BUDGET_STILL_US 10000000U    /* without a grant, before slow transfers are shed */
+#define BUDGET_WAIT_US 30000000U     /* half of the time after which S3 clients give up */
+#define BUDGET_WAIT 1                /* a result of budget_reserve() */
+#define NO_ROOM_TEXT "other transfers fill this node's memory"
+
+struct budget;
+struct budget_claim;
+struct exchange;
+
+/* Ends a wait with 0 or -EAGAIN, on the budget's thread or in budget_stop(). Must not block. */
+typedef void budget_done_fn(struct budget_claim *c, int err);
+
+/* What one request holds. Its owner zeroes it, sets the first fields, and may read `len`. */
+struct budget_claim {
+    struct budget *budget;
+    struct exchange *x; /* may be shed while it holds memory */
+    bool is_patient;    /* its client is kept alive, so BUDGET_WAIT_US does not apply */
+
+    uint64_t len;
+    struct list link; /* in the queue, or among the holders while len > 0 */
+    uint64_t wanted, deadline_us;
+    budget_done_fn *done;
 };
 
-/* Takes n bytes. Returns false, and takes nothing, if more than max bytes would be taken then. */
-static inline bool budget_take_below(struct budget *b, uint64_t n, uint64_t max)
-{
-    uint64_t used = atomic_load(&b->used);
+/* What memory is taken for without waiting. Each purpose may fill more than the one before. */
+enum budget_purpose {
+    FOR_PIPELINING,    /* a further buffer of a running transfer */
+    FOR_LARGE_BUFFERS, /* of a new transfer */
+    FOR_MADE_RESPONSE, /* it exists already, so waiting would save nothing; may exceed the budget */
+};
 
-    do {
-        if (n > max || used > max - n)
-            return false;
-    } while (!atomic_compare_exchange_weak(&b->used, &used, used + n));
-    return true;
-}
+struct budget_opts {
+    struct clock *clock;
+    uint64_t max;        /* for the requests of clients */
+    uint64_t blocks_max; /* for replica messages, which may also use what clients leave */
+};
 
-/* Takes n bytes. Returns false, and takes nothing, if that would exceed the bound. */
-static inline bool budget_take(struct budget *b, uint64_t n)
-{
-    return budget_take_below(b, n, b->max);
-}
+int budget_new(const struct budget_opts *opts, struct budget **out); /* 0 or -errno */
+void budget_stop(struct budget *b); /* fails all waits, now and later; accepts NULL */
+void budget_free(struct budget *b); /* accepts NULL */
+uint64_t budget_used(const struct budget *b);
+unsigned budget_n_waiting(const struct budget *b);
 
-static inline void budget_give(struct budget *b, uint64_t n)
-{
-    atomic_fetch_sub(&b->used, n);
-}
+/* Raises the claim to len bytes. Returns false, and changes nothing, if there is no room. */
+bool budget_try(struct budget_claim *c, uint64_t len, enum budget_purpose purpose);
+/*
+ * Raises the claim to len bytes, and returns 0. Or else gives up what it holds, and returns
+ * BUDGET_WAIT: done() follows, possibly before the return. -EAGAIN: the budget has stopped.
+ */
+int budget_reserve(struct budget_claim *c, uint64_t len, budget_done_fn *done);
+void budget_give(struct budget_claim *c, uint64_t n);
+/* Call one of these two before the exchange is freed, and not during a wait. */
+void budget_release(struct budget_claim *c); /* gives all back */
+void budget_detach(struct budget_claim *c);  /* keeps the memory, until budget_give() */
+
+/* For the blocks of a replica message. False: its sender must try again. */
+bool budget_take_blocks(struct budget *b, uint64_t n);
+void budget_give_blocks(struct budget *b, uint64_t n);
 
 #endif

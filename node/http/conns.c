@@ -472,6 +472,32 @@ bool conn_sends(struct conn *c, uint64_t slow_us)
     return transfer(c, SENDS, slow_us);
 }
 
+uint64_t conn_slow_us(const struct conn *c, uint64_t idle_us)
+{
+    struct clock *clock = c->owner->clock;
+    uint64_t inactive_us = atomic_load(&c->deadline_us);
+    enum conn_state state = atomic_load(&c->state);
+
+    if ((state != RECEIVES && state != SENDS) || inactive_us == 0)
+        return UINT64_MAX;
+    if (state == SENDS)
+        inactive_us = max_u64(inactive_us, send_deadline_us(c, clock->mono_us(clock)));
+    return min_u64(atomic_load(&c->slow_us), inactive_us - INACTIVE_US + idle_us);
+}
+
+void conn_shed(struct conn *c)
+{
+    struct conns *cs = c->owner;
+    enum conn_state state = atomic_load(&c->state);
+
+    if (state != RECEIVES && state != SENDS)
+        return;
+    pthread_mutex_lock(&cs->lock);
+    cut_locked(c, state, CUT_SHED);
+    bg_task_wake(&cs->task); /* a TLS connection has a new deadline */
+    pthread_mutex_unlock(&cs->lock);
+}
+
 enum conn_cut conn_why_cut(const struct conn *c)
 {
     return atomic_load(&c->cut);

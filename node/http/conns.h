@@ -76,6 +76,12 @@ void conn_reads_header(struct conn *c, uint64_t deadline_us);
  */
 bool conn_receives(struct conn *c, uint64_t slow_us);
 bool conn_sends(struct conn *c, uint64_t slow_us);
+/*
+ * Returns that slow_us, or the time at which no byte has moved for idle_us if that is earlier.
+ * UINT64_MAX: c is not transferring. Any thread, as is the next.
+ */
+uint64_t conn_slow_us(const struct conn *c, uint64_t idle_us);
+void conn_shed(struct conn *c); /* shuts it down if it is transferring */
 void conn_set_head(struct conn *c, bool is_head); /* the 408 of a HEAD request has no body */
 enum conn_cut conn_why_cut(const struct conn *c);
 const char *conn_cut_text(enum conn_cut why); /* static */

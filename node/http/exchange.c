@@ -733,7 +733,11 @@ void exchange_on_completed(void *cls, struct MHD_Connection *connection, void **
         if (conn_tls(x->conn) != NULL)
             tls_flush(conn_tls(x->conn));
         conn_set_head(x->conn, false);
-        conn_waits(x->conn, server_now_us(s) + IDLE_LIMIT_US);
+        /* Were it shut down as idle, a sender whose window is closed would hang for a minute. */
+        if (conn_lingers(x->conn))
+            (void)conn_works(x->conn, server_now_us(s) + IDLE_LIMIT_US);
+        else
+            conn_waits(x->conn, server_now_us(s) + IDLE_LIMIT_US);
         report_cut(x);
     }
     if (x->begun) {
@@ -879,6 +883,16 @@ unsigned exchange_connections(const struct exchange *x)
 void exchange_shed_slow(struct exchange *x)
 {
     conns_shed_slow(x->server->conns);
+}
+
+uint64_t exchange_slow_us(const struct exchange *x)
+{
+    return conn_slow_us(x->conn, GRACE_US);
+}
+
+void exchange_shed(struct exchange *x)
+{
+    conn_shed(x->conn);
 }
 
 void exchange_keep_connection(struct exchange *x)

@@ -110,6 +110,12 @@ uint64_t exchange_started_us(const struct exchange *x);
 unsigned exchange_connections(const struct exchange *x); /* open connections of its server */
 /* Call before refusing x for lack of room: closes slow transfers to make some. Any thread. */
 void exchange_shed_slow(struct exchange *x);
+/*
+ * Returns the time from which x counts as slow, or UINT64_MAX unless it waits for its client. Any
+ * thread, until gone() returns; so is the next.
+ */
+uint64_t exchange_slow_us(const struct exchange *x);
+void exchange_shed(struct exchange *x); /* closes the transfer, if it waits for its client */
 /* Marks the connection as one from another node or a mount: clients make room first. */
 void exchange_keep_connection(struct exchange *x);
 

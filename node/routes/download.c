@@ -3,7 +3,8 @@
  *
  * A read brings the record, the pinned value, and the first chunk of the requested range,
  * which is usually all of it. The rest is streamed from the pinned value (value_stream.h). If the
- * pinned value is lost before the response has begun, the download starts again.
+ * pinned value is lost before the response has begun, the download starts again. So it does after
+ * a wait for memory, during which it holds nothing.
  */
 #include "node/routes/download.h"
 
@@ -17,7 +18,11 @@
 #define TRIES_MAX 3u /* then the read itself brings WHOLE_LEN bytes */
 #define TYPE_LEN_MAX 255u
 #define READ_AHEAD_PARTS 4u
-/* Up to this size a response is complete before it is sent, so that any error has a status. */
+#define LEAN_PARTS 2U
+/*
+ * Up to this size a response is complete before it is sent, so that any error has a status. A lean
+ * download does without that.
+ */
 #define WHOLE_LEN MEMORY_BLOB_MAX
 /* Never add allow-same-origin: the status page keeps its token in this origin's storage. */
 #define POLICY_PUBLIC                                                                              \
@@ -46,12 +51,26 @@ static void fail(struct download *d, int err, const char *text)
     d->ops->fail(d, err, &why);
 }
 
+static void read_value(struct download *d);
+
+static void on_room(struct budget_claim *c, int err)
+{
+    struct download *d = container_of(c, struct download, memory);
+
+    if (err < 0)
+        fail(d, err, NO_ROOM_TEXT);
+    else
+        read_value(d);
+}
+
+/* Returns false if the download has failed or waits. The caller must not touch it then. */
 static bool take_room(struct download *d, uint64_t len)
 {
-    if (service_take_room(d->service, d->x, len, &d->taken))
-        return true;
-    fail(d, -EAGAIN, NO_ROOM_TEXT);
-    return false;
+    int r = budget_reserve(&d->memory, len, on_room);
+
+    if (r < 0)
+        on_room(&d->memory, r);
+    return r == 0;
 }
 
 static void retry_or_fail(struct download *d, int err, const struct err *why)
@@ -74,7 +93,6 @@ static int64_t read_stream(void *arg, uint64_t pos, void *out, size_t cap)
 static void on_more(void *arg)
 {
     struct download *d = arg;
-    uint64_t length = d->response.body_len;
     struct err why;
     int r;
 
@@ -82,7 +100,7 @@ static void on_more(void *arg)
         exchange_wake(d->x);
         return;
     }
-    r = value_stream_poll(d->stream, length <= WHOLE_LEN ? length : 1, &why);
+    r = value_stream_poll(d->stream, d->n_before_reply, &why);
     if (r > 0)
         exchange_reply(d->x, &d->response);
     else if (r < 0)
@@ -112,13 +130,23 @@ static void send_bytes(struct download *d, const struct read_result *res, uint64
         .length = length,
         /* Two more: `first`, and the range need not start with a chunk. */
         .n_parts = length <= WHOLE_LEN ? WHOLE_LEN / CHUNK_SIZE + 2 : READ_AHEAD_PARTS,
+        .part_len = CHUNK_SIZE,
         .more = on_more,
         .arg = d,
     };
+    uint64_t len = length <= WHOLE_LEN ? length : (uint64_t)READ_AHEAD_PARTS * CHUNK_SIZE;
+    bool is_lean = len > BUDGET_LEAN_LEN && pinned_is_tree(res->pinned) &&
+                   !budget_try(&d->memory, len, FOR_LARGE_BUFFERS);
 
-    if (!take_room(d, length <= WHOLE_LEN ? length : (uint64_t)READ_AHEAD_PARTS * CHUNK_SIZE))
+    if (!take_room(d, is_lean ? BUDGET_LEAN_LEN : len))
         return;
-    opts.first = take_part(res, offset, length);
+    d->n_before_reply = length <= WHOLE_LEN && !is_lean ? length : 1;
+    if (is_lean) {
+        opts.n_parts = LEAN_PARTS;
+        opts.part_len = BUDGET_LEAN_LEN / LEAN_PARTS;
+    } else {
+        opts.first = take_part(res, offset, length);
+    }
     if (opts.first.len == length) {
         r->value = value_ref(opts.first);
         exchange_reply(d->x, r);
@@ -229,7 +257,7 @@ static void on_read(void *arg, struct read_result *res)
     response_fini(&r);
 }
 
-void download_start(struct download *d)
+static void read_value(struct download *d)
 {
     const struct range *r = &d->range;
     uint64_t offset = r->kind == RANGE_FROM ? r->first : 0;
@@ -241,7 +269,7 @@ void download_start(struct download *d)
         length = r->last - r->first + 1;
     if (r->kind == RANGE_SUFFIX) /* the start depends on the size */
         length = 0;
-    if (++d->tries > TRIES_MAX) {
+    if (d->tries > TRIES_MAX) {
         length = WHOLE_LEN;
         if (!take_room(d, length))
             return;
@@ -252,6 +280,14 @@ void download_start(struct download *d)
     err = cluster_read_async(d->service->cluster, &d->args, on_read, d);
     if (err != 0)
         d->ops->fail(d, err_set(&why, err, "cannot read: %s", strerror(-err)), &why);
+}
+
+void download_start(struct download *d)
+{
+    if (d->memory.budget == NULL)
+        d->memory = (struct budget_claim){.budget = d->service->memory, .x = d->x};
+    d->tries++;
+    read_value(d);
 }
 
 void download_visit(struct download *d)
@@ -291,7 +327,6 @@ const char *download_policy(const struct download *d, const struct record *rec)
 void download_fini(struct download *d)
 {
     buf_fini(&d->visit.key);
-    if (d->taken > 0)
-        budget_give(&d->service->memory, d->taken);
+    budget_release(&d->memory);
     value_stream_free(d->stream);
 }

@@ -23,7 +23,7 @@ struct download_ops {
     const struct range *(*accept)(struct download *d, const struct record *rec, struct response *r);
     /* Replies that the range begins past the end; takes *r, which has its Content-Range. */
     void (*unsatisfiable)(struct download *d, const struct record *rec, struct response *r);
-    /* Replies with an error of the read; -EAGAIN: there is no room for the response. */
+    /* Replies with an error of the read; -EAGAIN: it has waited for memory in vain. */
     void (*fail)(struct download *d, int err, const struct err *why);
 };
 
@@ -37,7 +37,8 @@ struct download {
 
     struct visit visit;
     unsigned tries;
-    uint64_t taken; /* from the budget */
+    struct budget_claim memory;
+    uint64_t n_before_reply; /* bytes of the stream that must have arrived */
     struct value_stream *stream;
     struct response response; /* while it waits for the stream's first bytes */
 };

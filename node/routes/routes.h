@@ -65,8 +65,8 @@ void reply_write_failed(struct exchange *x, const struct write_result *res);
 void kv_add_version(struct service *s, struct response *r, const struct record *rec);
 /* Adds the headers that keep a browser from running a value or using a stale copy of it. */
 void kv_add_browser_policy(struct response *r);
-/* service_take_room() for a task. Returns false if there is no room and it has replied. */
-bool answer_take_room(struct task *t, uint64_t len, uint64_t *taken);
+/* Charges a response to *out. Returns false if there is no room and it has replied. */
+bool answer_take_room(struct task *t, uint64_t len, struct budget_claim *out);
 /* Replies with the replicas of the key as JSON. */
 void reply_owners(struct service *s, struct exchange *x, unsigned status, struct span key);
 /*

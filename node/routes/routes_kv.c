@@ -38,9 +38,10 @@ void reply_owners(struct service *s, struct exchange *x, unsigned status, struct
     exchange_reply(x, &r);
 }
 
-bool answer_take_room(struct task *t, uint64_t len, uint64_t *taken)
+bool answer_take_room(struct task *t, uint64_t len, struct budget_claim *out)
 {
-    if (service_take_room(t->service, t->x, len, taken))
+    *out = (struct budget_claim){.budget = t->service->memory, .x = t->x};
+    if (budget_try(out, len, FOR_MADE_RESPONSE))
         return true;
     reply_problem(t->x, 503, NO_ROOM_TEXT);
     return false;

@@ -21,7 +21,7 @@ struct kv_list {
     struct list_args args;
     struct snapshot_choice snapshot;
     struct buf page;
-    uint64_t taken; /* from the budget */
+    struct budget_claim memory;
 };
 
 /* --- the answer ------------------------------------------------------------------------------- */
@@ -145,7 +145,7 @@ static void list_done(void *arg, struct list_result *res)
     err = make_page(l, res, &l->page);
     if (err != 0)
         reply_problem(l->task.x, 503, "cannot make the listing: %s", strerror(-err));
-    else if (answer_take_room(&l->task, l->page.len, &l->taken))
+    else if (answer_take_room(&l->task, l->page.len, &l->memory))
         snapshot_choice_resolve(&l->snapshot, &l->task, send_page);
 }
 
@@ -184,7 +184,7 @@ static void list_free(struct task *t)
 {
     struct kv_list *l = container_of(t, struct kv_list, task);
 
-    budget_give(&t->service->memory, l->taken);
+    budget_release(&l->memory);
     query_fini(l->params, N_PARAMS);
     buf_fini(&l->page);
     free(l);

@@ -209,7 +209,9 @@ static void send_metrics(struct task *t)
                    watchers_count(s->watchers));
     prom_gauge(out, "kvfs_http_connections", "Open connections.", exchange_connections(x));
     prom_gauge(out, "kvfs_memory_bytes", "Memory held by bodies and large values under way.",
-               (double)atomic_load(&s->memory.used));
+               (double)budget_used(s->memory));
+    prom_gauge(out, "kvfs_memory_waiters", "Requests that wait for that memory.",
+               budget_n_waiting(s->memory));
     prom_gauge(out, "kvfs_spool_bytes", "Temporary files that hold large bodies under way.",
                (double)spool_bytes());
     prom_gauge(out, "kvfs_uptime_seconds", "Since the process started.",

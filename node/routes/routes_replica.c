@@ -16,7 +16,6 @@
 #include <string.h>
 
 #include "common/base/limits.h"
-#include "common/host/budgets.h"
 #include "common/io/relay.h"
 #include "common/proto/attrs/marker.h"
 #include "common/proto/batch_frame.h"
@@ -200,13 +199,11 @@ static int raw_relay(struct raw *w)
 /* Charges the request's blocks to the memory budget, or has it refused. */
 static void raw_charge(struct raw *w)
 {
-    struct budget *memory = &w->task.service->memory;
     uint64_t needed = replica_memory_needed(w->rq);
 
     if (needed <= w->taken)
         return;
-    if (budget_take_below(memory, needed - w->taken,
-                          memory->max + memory_budget(MEMORY_BLOCK_BODIES)))
+    if (budget_take_blocks(w->task.service->memory, needed - w->taken))
         w->taken = needed;
     else
         replica_refuse_busy(w->rq);
@@ -376,7 +373,7 @@ static void raw_free(struct task *t)
     buf_fini(&w->batch);
     relay_free(w->relay);
     replica_abort(w->rq);
-    budget_give(&t->service->memory, w->taken);
+    budget_give_blocks(t->service->memory, w->taken);
     free(w);
 }
 
@@ -431,7 +428,7 @@ struct peek {
     struct task task;
     struct buf key;
     struct loop_job reading;
-    uint64_t taken; /* from the budget */
+    struct budget_claim memory;
 };
 
 /* Runs on a worker, as the value may be large. */
@@ -455,7 +452,7 @@ static void on_peek(struct loop_job *job)
                                                        : "recovering");
     } else if (!record_is_live(&rec.rec)) {
         reply_problem(t->x, 404, "this node has no copy of that key");
-    } else if (value.large == NULL || answer_take_room(t, CHUNK_SIZE, &p->taken)) {
+    } else if (value.large == NULL || answer_take_room(t, CHUNK_SIZE, &p->memory)) {
         kv_add_version(s, &r, &rec.rec);
         kv_add_browser_policy(&r);
         response_header(&r, "Content-Type", "application/octet-stream");
@@ -477,7 +474,7 @@ static void peek_free(struct task *t)
 {
     struct peek *p = container_of(t, struct peek, task);
 
-    budget_give(&t->service->memory, p->taken);
+    budget_release(&p->memory);
     buf_fini(&p->key);
     free(p);
 }

@@ -255,10 +255,6 @@ static void write_done(void *arg, struct write_result *res)
 
 static void reply_upload_failed(struct kv_write *w, int err, struct err *why)
 {
-    if (err == -EAGAIN && why->msg[0] == '\0') {
-        exchange_shed_slow(w->task.x);
-        err_set(why, err, "the bodies under way fill the room meant for them");
-    }
     reply_failed(w->task.x, err, "nothing was stored: ", why);
 }
 
@@ -381,7 +377,8 @@ static void take_body(struct exchange *x, struct kv_write *w)
     struct service *s = w->task.service;
     const struct upload_opts opts = {
         .cluster = s->cluster,
-        .memory = &s->memory,
+        .memory = s->memory,
+        .x = x,
         .key = buf_span(&w->key),
         .length = exchange_body_length(x),
         .appends = w->kind == KV_APPEND,

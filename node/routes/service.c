@@ -13,8 +13,6 @@
 
 /* If a request should have no body, at most this much of one is read. */
 #define UNWANTED_BODY_MAX (64u << 10)
-/* Answers up to this size are not charged to the budget: the number of clients limits them. */
-#define FREE_LEN (64u << 10)
 
 /* --- routing ---------------------------------------------------------------------------------- */
 
@@ -262,18 +260,6 @@ const char *service_state(const struct service *s, const struct layout *l)
     if (s->self != MESSAGE_NODE_NONE)
         return member_state_name(l->nodes[s->self].state);
     return service_is_waiting(s) ? "waiting" : "gateway";
-}
-
-bool service_take_room(struct service *s, struct exchange *x, uint64_t len, uint64_t *taken)
-{
-    if (len <= *taken || len <= FREE_LEN)
-        return true;
-    if (!budget_take_below(&s->memory, len - *taken, s->memory.max / 4 * 3)) {
-        exchange_shed_slow(x);
-        return false;
-    }
-    *taken = len;
-    return true;
 }
 
 void *task_new(size_t size, const struct task_ops *ops, struct service *s, struct exchange *x)

@@ -48,7 +48,7 @@ struct service {
     bool exposed; /* listens beyond loopback without authentication */
     bool displaced; /* see replica_opts */
     uint64_t started_us;
-    struct budget memory; /* for request bodies and large answers */
+    struct budget *memory; /* for request bodies and large answers */
     struct inheritance inheritance; /* new_bytes.h */
     unsigned clients_max;
     _Atomic unsigned n_clients; /* client requests under way */
@@ -74,13 +74,6 @@ const char *service_state(const struct service *s, const struct layout *l);
  * too many are under way, and it must be refused.
  */
 bool service_admit(struct service *s, struct exchange *x);
-/*
- * Charges a response of len bytes to the memory for bodies; *taken: how much of that is charged
- * already. The caller gives it back. Returns false if there is no room. Clients may take an hour to
- * fetch large values, so a quarter of the memory is left for request bodies.
- */
-bool service_take_room(struct service *s, struct exchange *x, uint64_t len, uint64_t *taken);
-#define NO_ROOM_TEXT "too many large answers are under way at the moment"
 /* Returns the path, also if a proxy sent "http://host/path" or "https://host/path". */
 struct span request_path(const struct exchange *x);
 /* Returns the HOST[:PORT] of such a target, or else of the Host header; may be empty. */

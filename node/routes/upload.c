@@ -4,9 +4,11 @@
  * Every staged value has a lease to renew. To keep their number logarithmic in the size of the
  * body, each run of BLOCK_FANOUT equally long ones is joined into one by a further stage.
  *
- * The sender is paused until the memory for the next part is reserved. That comes from the budget
- * while it is less than half used, otherwise from the next own part that is released. So uploads
- * never wait for each other, and a slow replica cannot use up the memory of other requests.
+ * The first bytes go to a buffer that is not charged. A longer body is then admitted with the
+ * memory for two parts, which are short unless memory is plentiful. From there on the sender is
+ * paused until the memory for the next part is reserved. That comes from the budget while much of
+ * it is free, otherwise from the next own part that is released. So admitted uploads never wait for
+ * each other, and a slow replica cannot use up the memory of other requests.
  *
  * Nothing is sent before the replicas are known to have room. A write that only a minority stores
  * fails, but later writes may build on it, so a repeated append would show several times.
@@ -19,12 +21,18 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/base/minmax.h"
 #include "common/cluster/cluster_usage.h"
 
-#define FIRST_CAP (64u << 10) /* of a body of unknown length; doubles up to a whole part */
+#define FIRST_CAP (BUDGET_FREE_LEN + UPLOAD_PIECE_MAX)
+#define LEAN_PART_LEN (BUDGET_LEAN_LEN / 2)
+
+_Static_assert(FIRST_CAP < LEAN_PART_LEN, "the first buffer is never staged as a full part");
+_Static_assert(LEAN_PART_LEN % BLOCK_LEN_MAX == 0, "the value shares the data blocks of parts");
 
 enum upload_state {
     RECEIVING,
+    QUEUED,   /* until the budget admits it */
     PAUSED,   /* until there is memory and a free stage for another part */
     DRAINING, /* the body has ended; until no stage is under way */
     ENDED,
@@ -39,8 +47,10 @@ struct upload {
     pthread_mutex_t lock; /* all below. Dropping a part takes it */
     unsigned refs;        /* the owner, each part and each stage */
     enum upload_state state;
+    struct budget_claim memory;
+    size_t part_len;    /* of a full part; 0 before the admission */
     uint64_t offset;    /* of `part` in the body */
-    size_t reserved;    /* taken from the budget for parts to come */
+    size_t reserved;    /* of `memory`, for parts to come */
     struct buf extents; /* struct extent[] up to `offset`; no source yet: being staged */
     unsigned n_stages;  /* under way; the check of the room counts as one */
     _Atomic enum room_state room;
@@ -81,15 +91,16 @@ static size_t part_len_at(const struct upload *u, uint64_t offset)
 {
     uint64_t left = offset < u->opts.length ? u->opts.length - offset : 0;
 
-    return left < UPLOAD_PART_LEN ? (size_t)left : UPLOAD_PART_LEN;
+    return (size_t)min_u64(left, u->part_len);
 }
 
-/* Raises the reservation to len bytes, unless the budget's use would exceed `limit`. */
-static bool reserve_locked(struct upload *u, size_t len, uint64_t limit)
+static bool reserve_next_part_locked(struct upload *u)
 {
+    size_t len = part_len_at(u, u->offset + u->part_len);
+
     if (u->reserved >= len)
         return true;
-    if (!budget_take_below(u->opts.memory, len - u->reserved, limit))
+    if (!budget_try(&u->memory, u->memory.len + len - u->reserved, FOR_PIPELINING))
         return false;
     u->reserved = len;
     return true;
@@ -98,7 +109,40 @@ static bool reserve_locked(struct upload *u, size_t len, uint64_t limit)
 static bool may_receive_locked(struct upload *u)
 {
     return u->room != ROOM_CHECKING && u->n_stages < UPLOAD_STAGES_MAX &&
-           reserve_locked(u, part_len_at(u, u->offset + UPLOAD_PART_LEN), u->opts.memory->max / 2);
+           reserve_next_part_locked(u);
+}
+
+static void note_admission_locked(struct upload *u, int err)
+{
+    u->state = RECEIVING;
+    u->reserved = (size_t)u->memory.len;
+    if (err < 0)
+        u->err = err_set(&u->why, err, NO_ROOM_TEXT);
+}
+
+static void on_admission(struct budget_claim *c, int err)
+{
+    struct upload *u = container_of(c, struct upload, memory);
+
+    pthread_mutex_lock(&u->lock);
+    note_admission_locked(u, err);
+    pthread_mutex_unlock(&u->lock);
+    u->opts.wake(u->opts.arg);
+}
+
+/* An append is never lean: it needs the memory again, to shift its staged parts into place. */
+static void admit_locked(struct upload *u)
+{
+    uint64_t len = min_u64(u->opts.length, 2 * UPLOAD_PART_LEN);
+    bool is_lean = len > BUDGET_LEAN_LEN && !u->opts.appends &&
+                   !budget_try(&u->memory, len, FOR_LARGE_BUFFERS);
+    int r = budget_reserve(&u->memory, is_lean ? BUDGET_LEAN_LEN : len, on_admission);
+
+    u->part_len = is_lean ? LEAN_PART_LEN : UPLOAD_PART_LEN;
+    if (r == BUDGET_WAIT)
+        u->state = QUEUED;
+    else
+        note_admission_locked(u, r);
 }
 
 /* Drops a reference, and wakes the owner if its wait is over. */
@@ -272,7 +316,7 @@ static void on_part_released(void *arg, void *data, size_t len)
     if (u->reserved == 0 && (u->state == RECEIVING || u->state == PAUSED))
         u->reserved = len;
     else
-        budget_give(u->opts.memory, len);
+        budget_give(&u->memory, len);
     unref_unlock(u);
 }
 
@@ -282,9 +326,9 @@ static int part_new_locked(struct upload *u, size_t cap, struct value *out)
     struct blob *blob;
     void *data;
 
-    assert(cap > 0);
-    if (!reserve_locked(u, cap, u->opts.memory->max))
-        return -EAGAIN;
+    if (u->err < 0) /* it has ended a wait for memory */
+        return u->err;
+    assert(cap > 0 && cap <= u->reserved);
     data = malloc(cap);
     blob = data == NULL ? NULL : blob_borrow(data, cap, on_part_released, u);
     if (blob == NULL) {
@@ -312,17 +356,23 @@ static int add_part_locked(struct upload *u)
     return 0;
 }
 
-/* Allocates the first part, or enlarges it. */
+/* Allocates the first buffer, or replaces it with a whole part. */
 static int grow_part(struct upload *u)
 {
     struct value old = u->part;
-    size_t cap = old.len == 0 ? FIRST_CAP : 2 * old.len;
     int err;
 
+    if (old.blob == NULL) {
+        u->part.blob = blob_new((size_t)min_u64(u->opts.length, FIRST_CAP));
+        if (u->part.blob == NULL)
+            return -ENOMEM;
+        u->part.data = u->part.blob->data;
+        return 0;
+    }
     pthread_mutex_lock(&u->lock);
-    err = part_new_locked(u, u->opts.length == UINT64_MAX ? cap : part_len_at(u, 0), &u->part);
+    err = part_new_locked(u, part_len_at(u, 0), &u->part);
     pthread_mutex_unlock(&u->lock);
-    if (err < 0 || old.len == 0)
+    if (err < 0)
         return err;
     memcpy(u->part.blob->data, old.data, old.len);
     u->part.len = old.len;
@@ -388,13 +438,11 @@ int upload_new(const struct upload_opts *opts, struct upload **out)
     if (u == NULL)
         return -ENOMEM;
     u->opts = *opts;
+    u->memory = (struct budget_claim){.budget = opts->memory, .x = opts->x};
     u->refs = 1;
     pthread_mutex_init(&u->lock, NULL);
     buf_add_span(&u->key, opts->key);
     err = u->key.err;
-    if (opts->length != UINT64_MAX &&
-        !reserve_locked(u, part_len_at(u, 0) + part_len_at(u, UPLOAD_PART_LEN), opts->memory->max))
-        err = -EAGAIN;
     if (err < 0)
         upload_free(u);
     else
@@ -407,10 +455,11 @@ void upload_free(struct upload *u)
     if (u == NULL)
         return;
     pthread_mutex_lock(&u->lock);
-    assert(u->state != PAUSED && u->state != DRAINING);
+    assert(u->state == RECEIVING || u->state == ENDED);
     u->state = ENDED;
     u->err = -ECANCELED; /* from here on, stages leave the extents alone */
-    budget_give(u->opts.memory, u->reserved);
+    budget_give(&u->memory, u->reserved);
+    budget_detach(&u->memory);
     pthread_mutex_unlock(&u->lock);
     release_sources(extents_of(u), n_extents(u));
     buf_fini(&u->extents);
@@ -422,7 +471,7 @@ void upload_free(struct upload *u)
 /* Returns what upload_add() and upload_finish() return. */
 static int result_unlock(struct upload *u, struct err *why)
 {
-    int r = u->state == PAUSED || u->state == DRAINING ? UPLOAD_WAIT : u->err;
+    int r = u->state == RECEIVING || u->state == ENDED ? u->err : UPLOAD_WAIT;
 
     if (r < 0)
         *why = u->why;
@@ -430,14 +479,13 @@ static int result_unlock(struct upload *u, struct err *why)
     return r;
 }
 
-int upload_add(struct upload *u, struct span bytes, struct err *why)
+static int copy_to_parts(struct upload *u, struct span bytes)
 {
-    assert(bytes.len <= UPLOAD_PART_LEN && u->offset + u->part.len + bytes.len <= u->opts.length);
     while (bytes.len > 0) {
         size_t n;
 
         if (u->part.blob == NULL || u->part.len == u->part.blob->len) {
-            int err = u->part.len < UPLOAD_PART_LEN ? grow_part(u) : next_part(u);
+            int err = u->part.len <= FIRST_CAP ? grow_part(u) : next_part(u);
 
             if (err < 0)
                 return err;
@@ -448,8 +496,21 @@ int upload_add(struct upload *u, struct span bytes, struct err *why)
         u->part.len += n;
         bytes = span_of(bytes.data + n, bytes.len - n);
     }
+    return 0;
+}
+
+int upload_add(struct upload *u, struct span bytes, struct err *why)
+{
+    int err;
+
+    assert(bytes.len <= UPLOAD_PIECE_MAX && u->offset + u->part.len + bytes.len <= u->opts.length);
+    err = copy_to_parts(u, bytes);
     pthread_mutex_lock(&u->lock);
-    if (u->err == 0 && u->offset > 0 && !may_receive_locked(u))
+    if (u->err == 0)
+        u->err = err;
+    if (u->err == 0 && u->part_len == 0 && u->part.len > BUDGET_FREE_LEN)
+        admit_locked(u);
+    else if (u->err == 0 && u->offset > 0 && !may_receive_locked(u))
         u->state = PAUSED;
     return result_unlock(u, why);
 }

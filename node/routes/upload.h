@@ -13,6 +13,7 @@
 
 /* What one index block covers, so that the value's tree can share each staged part whole. */
 #define UPLOAD_PART_LEN ((size_t)BLOCK_FANOUT * BLOCK_LEN_MAX)
+#define UPLOAD_PIECE_MAX (128U << 10)
 #define UPLOAD_STAGES_MAX 4u /* under way for one upload */
 #define UPLOAD_WAIT 1        /* make no further call until wake() */
 
@@ -21,6 +22,7 @@ struct upload;
 struct upload_opts {
     struct cluster *cluster; /* borrowed */
     struct budget *memory;   /* borrowed; a part is charged until every replica was sent it */
+    struct exchange *x;      /* borrowed until upload_free() */
     struct span key;         /* copied */
     uint64_t length;         /* of the body; UINT64_MAX: unknown */
     bool appends;
@@ -31,17 +33,15 @@ struct upload_opts {
 
 /* Returns 0, or -ENOSPC and *why if the body is larger than the disks of the key's replicas. */
 int upload_check_capacity(const struct upload_opts *opts, struct err *why);
-/*
- * Returns 0, -ENOMEM, or -EAGAIN if the budget is exhausted. An upload that was admitted waits for
- * memory instead of failing; one of unknown length is admitted in steps, up to its second part.
- */
+/* Returns 0 or -ENOMEM. */
 int upload_new(const struct upload_opts *opts, struct upload **out);
 /* Stages that are under way end on their own, and their blocks expire. Accepts NULL. */
 void upload_free(struct upload *u);
 
 /*
- * Copies up to UPLOAD_PART_LEN more bytes. Returns 0 or UPLOAD_WAIT; or an error of upload_new();
- * or with *why one of staging, or -ENOSPC if the replicas lack room. An error is final.
+ * Copies up to UPLOAD_PIECE_MAX more bytes. Returns 0, UPLOAD_WAIT or -ENOMEM; or with *why an
+ * error of staging, -ENOSPC if the replicas lack room, or -EAGAIN if it has waited for memory in
+ * vain. An error is final.
  */
 int upload_add(struct upload *u, struct span bytes, struct err *why);
 /* Ends the body. Returns as upload_add(); after UPLOAD_WAIT and wake(), call it again. */

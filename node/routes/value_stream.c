@@ -68,7 +68,7 @@ static void fill_locked(struct value_stream *s)
 
     for (unsigned i = 0; i < s->opts.n_parts && s->err == 0; i++) {
         struct part *p = &s->parts[i];
-        uint64_t length = CHUNK_SIZE - s->next % CHUNK_SIZE;
+        uint64_t length = s->opts.part_len - s->next % s->opts.part_len;
 
         if (p->args.length > 0 || s->next == end)
             continue;

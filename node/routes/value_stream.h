@@ -14,7 +14,8 @@ struct value_stream_opts {
     struct pinned *from;     /* the stream takes a reference */
     uint64_t offset, length; /* which of its bytes to stream; at least one */
     struct value first;      /* the first of them, if any are at hand; borrowed */
-    unsigned n_parts;        /* held at most; each but `first` lies within one chunk */
+    unsigned n_parts;        /* held at most */
+    unsigned part_len;       /* divides CHUNK_SIZE; no part but `first` crosses a multiple of it */
     /*
      * Called once after value_stream_read() or _poll() has returned 0, from any thread, when it is
      * worth trying again. The stream does not touch arg afterwards.

@@ -1,22 +1,13 @@
 /* body.c - passes the content to an upload or a document. */
 #include "node/s3/body.h"
 
-#include <errno.h>
 #include <inttypes.h>
 
+#include "common/base/minmax.h"
 #include "node/s3/core/operation.h"
 #include "node/s3/protocol/xml_read.h"
 
 #define UNWANTED_LEN_MAX (64u << 10)
-
-static void fail_upload(struct s3_request *rq, int err, struct err *why)
-{
-    if (err == -EAGAIN && why->msg[0] == '\0') {
-        exchange_shed_slow(rq->x);
-        err_set(why, err, "the bodies under way fill the memory for them");
-    }
-    s3_fail_errno(rq, err, why);
-}
 
 /* Returns false if it has replied. */
 static bool check_length(struct s3_request *rq, uint64_t length)
@@ -41,7 +32,7 @@ static void finish_upload(struct s3_request *rq)
     if (r == 0)
         rq->op->run(rq);
     else if (r < 0)
-        fail_upload(rq, r, &why);
+        s3_fail_errno(rq, r, &why);
 }
 
 static void on_upload_wake(void *arg)
@@ -59,7 +50,8 @@ static void begin_upload(struct s3_request *rq)
 {
     const struct upload_opts opts = {
         .cluster = rq->service->cluster,
-        .memory = &rq->service->memory,
+        .memory = rq->service->memory,
+        .x = rq->x,
         .key = rq->name.key,
         .length = rq->content.length,
         .wake = on_upload_wake,
@@ -71,7 +63,7 @@ static void begin_upload(struct s3_request *rq)
     if (err == 0)
         err = upload_new(&opts, &rq->upload);
     if (err < 0)
-        fail_upload(rq, err, &why);
+        s3_fail_errno(rq, err, &why);
 }
 
 void body_begin(struct s3_request *rq)
@@ -97,13 +89,28 @@ void body_begin(struct s3_request *rq)
         begin_upload(rq);
 }
 
-static int add_to_document(struct s3_request *rq, struct span piece)
+static void on_document_memory(struct budget_claim *c, int err)
 {
-    if (!budget_take(&rq->service->memory, piece.len))
-        return -EAGAIN;
-    rq->taken += piece.len;
+    struct s3_request *rq = container_of(c, struct s3_request, memory);
+
+    rq->document_err = err;
+    exchange_go_on(rq->x);
+}
+
+/* Returns as upload_add(). Once a document is long, it reserves all that it may need. */
+static int add_to_document(struct s3_request *rq, struct span piece, struct err *why)
+{
+    uint64_t len = min_u64(rq->content.length, XML_LEN_MAX);
+    int r = rq->document_err;
+
     buf_add_span(&rq->document, piece);
-    return rq->document.err;
+    if (rq->document.err < 0)
+        return rq->document.err;
+    if (r == 0 && rq->document.len > BUDGET_FREE_LEN)
+        r = budget_reserve(&rq->memory, len, on_document_memory);
+    if (r < 0)
+        return err_set(why, r, NO_ROOM_TEXT);
+    return r == BUDGET_WAIT ? UPLOAD_WAIT : 0;
 }
 
 void body_add(struct s3_request *rq, struct span piece)
@@ -121,11 +128,11 @@ void body_add(struct s3_request *rq, struct span piece)
     if (rq->op->body == BODY_DATA)
         r = upload_add(rq->upload, piece, &why);
     else if (rq->op->body != BODY_NONE)
-        r = add_to_document(rq, piece);
+        r = add_to_document(rq, piece, &why);
     if (r == UPLOAD_WAIT)
         exchange_pause(rq->x);
     else if (r < 0)
-        fail_upload(rq, r, &why);
+        s3_fail_errno(rq, r, &why);
 }
 
 void body_end(struct s3_request *rq, struct span last)
@@ -146,5 +153,5 @@ void body_end(struct s3_request *rq, struct span last)
     else if ((r = last.len > 0 ? upload_add(rq->upload, last, &why) : 0) == 0)
         finish_upload(rq);
     else if (r < 0)
-        fail_upload(rq, r, &why);
+        s3_fail_errno(rq, r, &why);
 }

@@ -62,6 +62,7 @@ static struct s3_request *request_new(struct s3 *s3, struct exchange *x)
         rq->s3 = s3;
         rq->service = s;
         rq->x = x;
+        rq->memory = (struct budget_claim){.budget = s->memory, .x = x};
         exchange_set_user(x, rq);
         code = parse(rq, &why);
     }
@@ -88,7 +89,7 @@ static void request_free(struct s3_request *rq)
     list_result_fini(&rq->listed);
     upload_free(rq->upload);
     buf_fini(&rq->document);
-    budget_give(&rq->service->memory, rq->taken);
+    budget_release(&rq->memory);
     content_fini(&rq->content);
     post_free(rq->post);
     buf_fini(&rq->suspect);

@@ -159,30 +159,25 @@ def ended_sides(t, c):
 
 
 def too_many_bodies(t, c):
-    """There is room for 64 large uploads, so one of 65 does not fit."""
+    """There is room for 112 large uploads, so one of 113 does not fit."""
     senders = []
-    with t.claim("an upload for which there is no room gets 503; health, status and other nodes are still served"):
-        for i in range(65):
+    with t.claim("an upload for which there is no room waits; health, status and other nodes are still served"):
+        for i in range(113):
             conn = connect(c.port(1))
             senders.append(conn)
             conn.putrequest("PUT", f"/kv/heavy{i}", skip_accept_encoding=True)
             conn.putheader("Content-Length", str(64 << 20))
             conn.endheaders()
-            conn.send(b"z" * 1000)
-        answered, _, _ = select.select([conn.sock for conn in senders], [], [], 30)
-        eq(len(answered), 1)
-        a = next(conn for conn in senders if conn.sock in answered).getresponse()
-        eq(a.status, 503)
-        eq(a.headers["Retry-After"], "1")
-        eq(a.headers["Content-Type"], "application/problem+json")
+            conn.send(b"z" * 70000)
+        wait_until(lambda: c.metric(1, "kvfs_memory_waiters") == 1, 20, "one waits")
+        eq(select.select([conn.sock for conn in senders], [], [], 0)[0], [])
         for path in ("/health", "/status", "/metrics"):
             eq(c.http("GET", path).status, 200, path)
         eq(c.http("PUT", "/kv/light", b"x", node=2).status, 201)
         eq(c.http("PUT", "/kv/light", b"y", node=2).status, 200)
         eq(c.wait_same(["light"], 30, "all replicas have it")["light"][2], b"y")
-    with t.claim("so does an append, and the answer says why"):
-        a = c.http("POST", "/kv/log?append", b"x")
-        eq((a.status, a.json()["detail"]), (503, "nothing was stored: the bodies under way fill the room meant for them"))
+    with t.claim("so is a small append"):
+        eq(c.http("POST", "/kv/log?append", b"x").status, 201)
     for conn in senders:
         conn.close()
     wait_until(lambda: b"\nkvfs_memory_bytes 0\n" in c.http("GET", "/metrics").body, 20, "no memory is held")

@@ -4,6 +4,7 @@ All clients run at once, so that the 60 s inactivity limit is waited for only on
 """
 import concurrent.futures
 import os
+import select
 import socket
 import sys
 import threading
@@ -14,7 +15,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../
 from kvtest import Claims, Cluster, eq, read_all, wait_until
 
 VALUE = bytes(range(256)) * (5 << 12)  # 5 MiB
-N_HOGS = 64  # a node has room for so many large uploads
+N_HOGS = 48 + 64  # a node has room for so many uploads with large and with small buffers
 HANG_S = 120
 past_limit = threading.Event()  # the slow clients have outlasted the inactivity limit
 
@@ -64,6 +65,8 @@ def run(t, c, pool):
     for key in ("value", "unread"):
         c.http("PUT", f"/kv/{key}", VALUE)
     hogs = [begin(c, "PUT /kv/hog", f"Content-Length: {len(VALUE)}\r\n\r\n", node=2) for _ in range(N_HOGS)]
+    for s in hogs:
+        s.sendall(VALUE[:70000])
     upload, download, paused = (pool.submit(client, c) for client in (slow_upload, slow_download, paused_upload))
     unread = begin(c, "GET /kv/unread")
     stalled = begin(c, "PUT /kv/stalled", "Content-Length: 10\r\n\r\nx")
@@ -76,12 +79,16 @@ def run(t, c, pool):
     with t.claim("an upload may pause for 25 s"):
         eq(paused.result(), 201)
         eq(c.http("GET", "/kv/paused").body, b"ab")
-    with t.claim("slow uploads are shed with 408 once another needs their room"):
-        eq(c.http("PUT", "/kv/fast", VALUE * 2, node=2).status, 503)
-        eq([status(s) for s in hogs], [408] * N_HOGS)
+    with t.claim("a slow upload is shed with 408 once another has waited for its room, and the rest go on"):
+        eq(select.select(hogs, [], [], 0)[0], [])
+        eq(c.http("PUT", "/kv/fast", VALUE * 2, node=2, timeout=HANG_S).status, 201)
+        shed = select.select(hogs, [], [], 0)[0]
+        assert 1 <= len(shed) < N_HOGS // 4, len(shed)
+        eq({status(s) for s in shed}, {408})
+        for s in hogs:
+            s.close()
         await_metric(c, "kvfs_memory_bytes 0", node=2)
-        eq(c.log(2).count("overloaded"), N_HOGS)
-        eq(c.http("PUT", "/kv/fast", VALUE * 2, node=2).status, 201)
+        eq(c.log(2).count("overloaded"), len(shed))
     with t.claim("a stalled upload gets 408 and stores nothing"):
         eq(status(stalled), 408)
         eq(c.http("GET", "/kv/stalled").status, 404)

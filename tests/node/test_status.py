@@ -53,7 +53,7 @@ with Claims() as t, Cluster(base_port=BASE, fsync="never") as c:
 
     with t.claim("each background task shows its state and progress, in /status and kvctl"):
         names = ["cleanup", "collect", "compact", "credentials", "deadlines", "expire", "flush", "journals", "links",
-                 "marks", "moves", "quotas", "reap", "redate", "schedule", "scrub", "snapshots", "store-watch",
+                 "marks", "memory", "moves", "quotas", "reap", "redate", "schedule", "scrub", "snapshots", "store-watch",
                  "sweep", "turns"]
         eq(sorted(task["name"] for task in c.http("GET", "/status").json()["tasks"]), names)
         eq(c.http("PUT", "/kv/brief?ttl=1", b"v").status, 201)

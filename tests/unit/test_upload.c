@@ -15,6 +15,7 @@
 #include "common/client/usage/disk_query.h"
 
 #define PART ((uint64_t)UPLOAD_PART_LEN)
+#define LEAN ((uint64_t)BUDGET_LEAN_LEN)
 #define PIECE_LEN 100003u
 #define PERIOD 251u /* byte i of a body is i % PERIOD */
 
@@ -26,7 +27,7 @@ struct pending {
 
 static struct pending pending[UPLOAD_STAGES_MAX];
 static unsigned n_pending, n_wakes;
-static struct budget memory;
+static struct budget *memory;
 static struct err why;
 static uint8_t pattern[UPLOAD_PART_LEN + PERIOD];
 static uint64_t n_sent;
@@ -125,10 +126,11 @@ static void on_wake(void *arg)
 
 static struct upload *begin(uint64_t length, uint64_t budget)
 {
-    const struct upload_opts opts = {.memory = &memory, .length = length, .wake = on_wake};
+    struct upload_opts opts = {.length = length, .wake = on_wake};
     struct upload *u = NULL;
 
-    memory.max = budget;
+    assert_int_equal(budget_new(&(struct budget_opts){clock_real(), budget, 0}, &memory), 0);
+    opts.memory = memory;
     n_sent = n_wakes = 0;
     assert_int_equal(upload_new(&opts, &u), 0);
     return u;
@@ -139,7 +141,8 @@ static void end(struct upload *u)
     upload_free(u);
     while (n_pending > 0)
         end_stage(0, 0);
-    assert_int_equal(atomic_load(&memory.used), 0);
+    assert_int_equal(budget_used(memory), 0);
+    budget_free(memory);
 }
 
 /* Sends on, up to `length` or the first result that is not 0. */
@@ -183,11 +186,12 @@ static size_t round_trip(uint64_t length, uint64_t announced, uint64_t budget)
 
 static void a_body_keeps_its_bytes_with_ample_or_minimal_memory(void **state)
 {
-    static const uint64_t lengths[] = {0, 1, 65537, PART, PART + 1, 2 * PART, 7 * PART - 1};
+    static const uint64_t lengths[] = {0,        1,    65537,    200000,   LEAN,
+                                       LEAN + 1, PART, PART + 1, 2 * PART, 7 * PART - 1};
 
     (void)state;
     for (size_t i = 0; i < sizeof(lengths) / sizeof(lengths[0]); i++) {
-        for (uint64_t budget = 2 * PART; budget <= 20 * PART; budget *= 10) {
+        for (uint64_t budget = LEAN; budget <= 32 * PART; budget *= 5) {
             round_trip(lengths[i], lengths[i], budget);
             round_trip(lengths[i], UINT64_MAX, budget);
         }
@@ -198,21 +202,43 @@ static void runs_of_staged_parts_are_joined(void **state)
 {
     (void)state;
     assert_int_equal(round_trip(PART * (2 * BLOCK_FANOUT + 3), UINT64_MAX, 20 * PART), 2 + 3);
+    assert_int_equal(round_trip(LEAN / 2 * (2 * BLOCK_FANOUT + 3), UINT64_MAX, LEAN), 2 + 3);
 }
 
 static void the_largest_body_reserves_two_parts(void **state)
 {
-    const struct upload_opts opts = {.memory = &memory, .length = 1};
-    struct upload *u = begin(VALUE_SIZE_LIMIT, 2 * PART), *other;
+    (void)state;
+    for (unsigned is_ample = 0; is_ample < 2; is_ample++) {
+        struct upload *u = begin(VALUE_SIZE_LIMIT, is_ample ? 20 * PART : 2 * PART);
+
+        assert_int_equal(send_body(u, BUDGET_FREE_LEN), 0);
+        assert_int_equal(budget_used(memory), 0);
+        assert_int_equal(send_body(u, BUDGET_FREE_LEN + 1), 0);
+        assert_int_equal(budget_used(memory), is_ample ? 2 * PART : LEAN);
+        end(u);
+    }
+}
+
+static void a_wait_for_memory_in_vain_fails_the_upload(void **state)
+{
+    struct upload *u = begin(PART, LEAN);
+    struct budget_claim other = {.budget = memory};
 
     (void)state;
-    assert_int_equal(upload_new(&opts, &other), -EAGAIN);
+    assert_true(budget_try(&other, LEAN, FOR_MADE_RESPONSE));
+    budget_detach(&other);
+    assert_int_equal(send_body(u, PART), UPLOAD_WAIT);
+    budget_stop(memory);
+    assert_int_equal(n_wakes, 1);
+    assert_int_equal(send_body(u, PART), -EAGAIN);
+    assert_string_equal(why.msg, NO_ROOM_TEXT);
+    budget_release(&other);
     end(u);
 }
 
 static void a_part_is_charged_until_the_slowest_replica_has_it(void **state)
 {
-    struct upload *u = begin(9 * PART, 2 * PART);
+    struct upload *u = begin(9 * PART, 6 * PART);
     struct value unsent;
 
     (void)state;
@@ -271,6 +297,7 @@ int main(void)
         cmocka_unit_test(a_body_keeps_its_bytes_with_ample_or_minimal_memory),
         cmocka_unit_test(runs_of_staged_parts_are_joined),
         cmocka_unit_test(the_largest_body_reserves_two_parts),
+        cmocka_unit_test(a_wait_for_memory_in_vain_fails_the_upload),
         cmocka_unit_test(a_part_is_charged_until_the_slowest_replica_has_it),
         cmocka_unit_test(a_failed_stage_wakes_and_fails_the_upload),
         cmocka_unit_test(nothing_is_sent_before_the_replicas_have_room),

@@ -90,6 +90,7 @@ static struct value_stream *open_stream(uint64_t offset, uint64_t length)
         .length = length,
         .first = first,
         .n_parts = N_PARTS,
+        .part_len = CHUNK_SIZE,
         .more = on_more,
     };
     struct value_stream *s;

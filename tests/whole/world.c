@@ -8,6 +8,7 @@
 
 #include "common/base/minmax.h"
 #include "common/host/memory.h"
+#include "node/http/budget.h"
 #include "tests/whole/faults/faults.h"
 #include "tests/whole/report/tally.h"
 #include "tests/whole/report/trace.h"
@@ -148,6 +149,24 @@ struct host_memory __wrap_host_memory(void)
     uint64_t len = (uint64_t)(world.has_small_machines ? 256 : 16384) << 20;
 
     return (struct host_memory){len, len};
+}
+
+/* A world has few clients, so its small nodes have room for only one transfer. */
+REPLACES(budget_new);
+int __wrap_budget_new(const struct budget_opts *opts, struct budget **out)
+{
+    struct budget_opts tight = {opts->clock, BUDGET_LEAN_LEN, opts->blocks_max + opts->max};
+
+    return __real_budget_new(world.has_small_machines ? &tight : opts, out);
+}
+
+REPLACES(budget_reserve);
+int __wrap_budget_reserve(struct budget_claim *c, uint64_t len, budget_done_fn *done)
+{
+    int r = __real_budget_reserve(c, len, done);
+
+    tally_add(TOPIC_TOTAL, "waits for a node's memory", r == BUDGET_WAIT);
+    return r;
 }
 
 /* Short leases and ages let the nodes' background tasks run beside the programs. */

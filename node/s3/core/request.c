@@ -29,7 +29,7 @@ void s3_reply_status(struct s3_request *rq, unsigned status)
 void s3_reply_xml(struct s3_request *rq, struct response *r, const char *root)
 {
     xml_close(&r->text, root);
-    if (r->text.err < 0 || !service_take_room(rq->service, rq->x, r->text.len, &rq->taken)) {
+    if (r->text.err < 0 || !budget_try(&rq->memory, r->text.len, FOR_MADE_RESPONSE)) {
         response_fini(r);
         s3_fail(rq, S3_SLOW_DOWN, NO_ROOM_TEXT);
         return;
@@ -48,6 +48,28 @@ void s3_expect_delay(struct s3_request *rq, uint64_t size)
     response_header(&r, "Content-Type", "application/xml");
     buf_add_str(&r.text, XML_DECLARATION);
     exchange_pad(rq->x, &r);
+}
+
+static void on_memory(struct budget_claim *c, int err)
+{
+    struct s3_request *rq = container_of(c, struct s3_request, memory);
+
+    if (err < 0)
+        s3_fail(rq, S3_SLOW_DOWN, NO_ROOM_TEXT);
+    else
+        rq->with_memory(rq);
+}
+
+void s3_begin_work(struct s3_request *rq, uint64_t size, uint64_t memory_len, s3_step *then)
+{
+    int r;
+
+    s3_expect_delay(rq, size);
+    rq->with_memory = then;
+    rq->memory.is_patient = size > QUICK_SIZE_MAX;
+    r = budget_reserve(&rq->memory, memory_len, on_memory);
+    if (r != BUDGET_WAIT)
+        on_memory(&rq->memory, r);
 }
 
 void s3_fail(struct s3_request *rq, enum s3_code code, const char *fmt, ...)

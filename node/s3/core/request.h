@@ -16,6 +16,12 @@
 #include "node/s3/protocol/preconditions.h"
 #include "node/s3/protocol/integrity.h"
 
+/*
+ * The charge for shifting stored data into new blocks. That takes four times MEMORY_REWRITE, which
+ * is this much on a small machine. Larger ones have room for the rest outside the budget.
+ */
+#define S3_REWRITE_LEN (2U << 20)
+
 struct s3_request;
 typedef void s3_step(struct s3_request *rq);
 
@@ -96,7 +102,9 @@ struct s3_request {
     struct content content;
     struct buf document;   /* BODY_XML */
     struct upload *upload; /* BODY_DATA */
-    uint64_t taken;        /* from the budget */
+    int document_err;      /* of its wait for memory */
+    struct budget_claim memory;
+    s3_step *with_memory; /* follows s3_begin_work() */
 
     struct s3_call call;
     struct read_result read; /* the results of the latest calls */
@@ -118,6 +126,11 @@ void s3_reply_xml(struct s3_request *rq, struct response *r, const char *root);
  * takes long, the response begins with 200 and blanks, and even an error is only its body.
  */
 void s3_expect_delay(struct s3_request *rq, uint64_t size);
+/*
+ * Calls s3_expect_delay(), and takes the next step once the request holds memory_len bytes of the
+ * budget; or replies with an error.
+ */
+void s3_begin_work(struct s3_request *rq, uint64_t size, uint64_t memory_len, s3_step *then);
 void s3_fail(struct s3_request *rq, enum s3_code code, const char *fmt, ...)
     __attribute__((format(printf, 3, 4)));
 /* Replies with an error of the client. why may be NULL. */

@@ -118,20 +118,25 @@ static void fetch_next(struct source *s)
         s3_fail_errno(rq, err, NULL);
 }
 
+static void begin_hashing(struct s3_request *rq)
+{
+    fetch_next(rq->state);
+}
+
 void source_hash(struct source *s, struct s3_request *rq, uint64_t offset, uint64_t length,
                  enum algorithm checksum, s3_step *then)
 {
+    /* The copy that follows cannot share the blocks of a range that begins inside one. */
+    uint64_t memory_len = offset % BLOCK_LEN_MAX != 0 ? S3_REWRITE_LEN : CHUNK_SIZE;
+
     s->rq = rq;
     s->then = then;
     s->fetch = (struct fetch_args){.from = rq->read.pinned, .offset = offset};
     s->end = offset + length;
-    s3_expect_delay(rq, length);
-    if (!service_take_room(rq->service, rq->x, min_u64(length, CHUNK_SIZE), &rq->taken))
-        s3_fail(rq, S3_SLOW_DOWN, NO_ROOM_TEXT);
-    else if (hasher_init(&s->md5, ALGORITHM_MD5) < 0 || hasher_init(&s->checksum, checksum) < 0)
+    if (hasher_init(&s->md5, ALGORITHM_MD5) < 0 || hasher_init(&s->checksum, checksum) < 0)
         s3_fail_errno(rq, -EIO, NULL);
     else
-        fetch_next(s);
+        s3_begin_work(rq, length, min_u64(length, memory_len), begin_hashing);
 }
 
 void source_fini(struct source *s)

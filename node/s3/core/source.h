@@ -31,7 +31,7 @@ void source_resolve(struct source *s, struct s3_request *rq, s3_step *then);
 int source_check(const struct source *s, const struct record *rec);
 /*
  * Reads these bytes of rq->read.pinned, makes rq->object.integrity of their digests, and takes the
- * next step; or replies with an error. Calls s3_expect_delay().
+ * next step; or replies with an error. Calls s3_begin_work().
  */
 void source_hash(struct source *s, struct s3_request *rq, uint64_t offset, uint64_t length,
                  enum algorithm checksum, s3_step *then);

@@ -277,11 +277,21 @@ static void join_parts(struct s3_request *rq)
     struct completion *c = rq->state;
     int err;
 
-    s3_expect_delay(rq, rq->object.patch.size);
     c->stage = (struct stage_args){.key = rq->name.key, .patch = rq->object.patch, .exempt = true};
     err = cluster_stage_async(rq->service->cluster, &c->stage, on_joined, rq);
     if (err < 0)
         s3_fail_errno(rq, err, NULL);
+}
+
+static void begin_join(struct s3_request *rq)
+{
+    const struct patch *p = &rq->object.patch;
+    bool shares_blocks = true;
+
+    for (size_t i = 0; i < p->n_extents; i++)
+        shares_blocks &= p->extents[i].offset % BLOCK_LEN_MAX == 0;
+    buf_fini(&rq->document);
+    s3_begin_work(rq, p->size, shares_blocks ? 0 : S3_REWRITE_LEN, join_parts);
 }
 
 static void judge_object(struct s3_request *rq)
@@ -293,7 +303,7 @@ static void judge_object(struct s3_request *rq)
     else if (err < 0)
         s3_fail_errno(rq, err, NULL);
     else
-        (rq->object.patch.n_extents > 1 ? join_parts : claim)(rq);
+        (rq->object.patch.n_extents > 1 ? begin_join : claim)(rq);
 }
 
 static void judge_parts(struct s3_request *rq)

@@ -406,6 +406,17 @@ void exchange_shed_slow(struct exchange *x)
     (void)x;
 }
 
+uint64_t exchange_slow_us(const struct exchange *x)
+{
+    (void)x;
+    return UINT64_MAX; /* the connection buffers whole bodies */
+}
+
+void exchange_shed(struct exchange *x)
+{
+    (void)x;
+}
+
 void exchange_keep_connection(struct exchange *x)
 {
     (void)x;

@@ -1,0 +1,301 @@
+/* budget.c - a background task ends the waits, so that memory can be given back under any lock. */
+#include "node/http/budget.h"
+
+#include <assert.h>
+#include <errno.h>
+#include <stdlib.h>
+
+#include "common/base/bg_task.h"
+#include "common/base/minmax.h"
+#include "node/http/server.h"
+
+#define KEPT_LEN_MAX (64U << 20) /* large buffers leave up to this for other requests */
+#define TICK_US 500000U          /* while requests wait; a shed transfer ends within it */
+
+struct budget {
+    struct budget_opts opts;
+    struct bg_task task;
+    _Atomic uint64_t blocks_used;
+    pthread_mutex_t lock; /* for changes of all below, and of claims; taken before the server's */
+    _Atomic uint64_t used;
+    _Atomic unsigned n_waiting;
+    struct list queue, holders;
+    uint64_t shed_us; /* when to shed a transfer, unless the queue moves before */
+    bool is_stopped;
+};
+
+static uint64_t now_us(const struct budget *b)
+{
+    return b->opts.clock->mono_us(b->opts.clock);
+}
+
+static struct budget_claim *claim_at(struct list *link)
+{
+    return container_of(link, struct budget_claim, link);
+}
+
+/* --- accounting ------------------------------------------------------------------------------- */
+
+static void set_len_locked(struct budget_claim *c, uint64_t len)
+{
+    struct budget *b = c->budget;
+
+    if (c->len == 0 && len > 0)
+        list_insert(&b->holders, &c->link);
+    else if (c->len > 0 && len == 0)
+        list_remove(&c->link);
+    if (len < c->len && b->n_waiting > 0)
+        bg_task_wake(&b->task);
+    b->used = b->used - c->len + len;
+    c->len = len;
+}
+
+static uint64_t limit_locked(const struct budget *b, enum budget_purpose purpose)
+{
+    uint64_t max = b->opts.max, plentiful = max - min_u64(max / 8 * 5, KEPT_LEN_MAX);
+
+    if (purpose == FOR_MADE_RESPONSE)
+        return max + max / 4;
+    if (b->n_waiting > 0)
+        return 0;
+    return purpose == FOR_LARGE_BUFFERS ? plentiful : plentiful / 3 * 2;
+}
+
+/* True if the claim has room for len bytes, and may have them before those that wait ahead. */
+static bool may_grant_locked(const struct budget_claim *c, uint64_t len, bool is_first)
+{
+    uint64_t max = c->budget->opts.max, of_others = c->budget->used - c->len;
+
+    if (len < BUDGET_LEAN_LEN)
+        return of_others + len <= max;
+    return is_first && (of_others == 0 || of_others + len <= max - max / 8);
+}
+
+static bool is_covered(const struct budget_claim *c, uint64_t len)
+{
+    return len <= c->len || len <= BUDGET_FREE_LEN;
+}
+
+bool budget_try(struct budget_claim *c, uint64_t len, enum budget_purpose purpose)
+{
+    struct budget *b = c->budget;
+    bool fits;
+
+    if (is_covered(c, len))
+        return true;
+    pthread_mutex_lock(&b->lock);
+    fits = b->used - c->len + len <= limit_locked(b, purpose);
+    if (fits)
+        set_len_locked(c, len);
+    pthread_mutex_unlock(&b->lock);
+    if (!fits && purpose == FOR_MADE_RESPONSE)
+        exchange_shed_slow(c->x);
+    return fits;
+}
+
+void budget_give(struct budget_claim *c, uint64_t n)
+{
+    assert(n <= c->len && c->done == NULL);
+    if (n == 0)
+        return;
+    pthread_mutex_lock(&c->budget->lock);
+    set_len_locked(c, c->len - n);
+    pthread_mutex_unlock(&c->budget->lock);
+}
+
+void budget_release(struct budget_claim *c)
+{
+    budget_give(c, c->len);
+}
+
+void budget_detach(struct budget_claim *c)
+{
+    if (c->len == 0)
+        return;
+    pthread_mutex_lock(&c->budget->lock);
+    list_remove(&c->link);
+    pthread_mutex_unlock(&c->budget->lock);
+}
+
+bool budget_take_blocks(struct budget *b, uint64_t n)
+{
+    uint64_t limit = b->opts.blocks_max + b->opts.max - min_u64(b->used, b->opts.max);
+    uint64_t used = b->blocks_used;
+
+    do {
+        if (n > limit || used > limit - n)
+            return false;
+    } while (!atomic_compare_exchange_weak(&b->blocks_used, &used, used + n));
+    return true;
+}
+
+void budget_give_blocks(struct budget *b, uint64_t n)
+{
+    b->blocks_used -= n;
+}
+
+uint64_t budget_used(const struct budget *b)
+{
+    return b->used + b->blocks_used;
+}
+
+/* --- the queue -------------------------------------------------------------------------------- */
+
+unsigned budget_n_waiting(const struct budget *b)
+{
+    return b->n_waiting;
+}
+
+static int reserve_locked(struct budget_claim *c, uint64_t len, budget_done_fn *done)
+{
+    struct budget *b = c->budget;
+
+    if (may_grant_locked(c, len, b->n_waiting == 0)) {
+        set_len_locked(c, len);
+        return 0;
+    }
+    if (b->is_stopped)
+        return -EAGAIN;
+    set_len_locked(c, 0);
+    c->wanted = len;
+    c->deadline_us = c->is_patient ? UINT64_MAX : now_us(b) + BUDGET_WAIT_US;
+    c->done = done;
+    list_insert(&b->queue, &c->link);
+    if (b->n_waiting++ == 0) {
+        b->shed_us = now_us(b) + BUDGET_STILL_US;
+        bg_task_wake(&b->task);
+    }
+    return BUDGET_WAIT;
+}
+
+int budget_reserve(struct budget_claim *c, uint64_t len, budget_done_fn *done)
+{
+    struct budget *b = c->budget;
+    int r;
+
+    assert(c->done == NULL);
+    if (is_covered(c, len))
+        return 0;
+    pthread_mutex_lock(&b->lock);
+    r = reserve_locked(c, len, done);
+    pthread_mutex_unlock(&b->lock);
+    return r;
+}
+
+/* Removes a claim whose wait is over, or returns NULL. It holds nothing if it has failed. */
+static struct budget_claim *dequeue_locked(struct budget *b)
+{
+    uint64_t now = now_us(b);
+
+    for (struct list *at = b->queue.next; at != &b->queue; at = at->next) {
+        struct budget_claim *c = claim_at(at);
+        bool is_first = at == b->queue.next;
+        bool is_granted = !b->is_stopped && may_grant_locked(c, c->wanted, is_first);
+
+        if (!is_granted && !b->is_stopped && now < c->deadline_us)
+            continue;
+        list_remove(at);
+        b->n_waiting--;
+        if (is_granted)
+            set_len_locked(c, c->wanted);
+        if (is_granted && is_first)
+            b->shed_us = now + BUDGET_STILL_US;
+        return c;
+    }
+    return NULL;
+}
+
+/* Returns how many waits it has ended. Drops the lock for each. */
+static unsigned end_waits_locked(struct budget *b)
+{
+    struct budget_claim *c;
+    unsigned n = 0;
+
+    for (; (c = dequeue_locked(b)) != NULL; n++) {
+        budget_done_fn *done = c->done;
+
+        c->done = NULL;
+        pthread_mutex_unlock(&b->lock);
+        done(c, c->len > 0 ? 0 : -EAGAIN);
+        pthread_mutex_lock(&b->lock);
+    }
+    return n;
+}
+
+/* Sheds only one, because on a slow link all transfers count as slow. */
+static void shed_slowest_locked(struct budget *b)
+{
+    const struct budget_claim *slowest = NULL;
+    uint64_t earliest_us = now_us(b);
+
+    b->shed_us = earliest_us + TICK_US;
+    for (struct list *at = b->holders.next; at != &b->holders; at = at->next) {
+        uint64_t slow_us = exchange_slow_us(claim_at(at)->x);
+
+        if (slow_us < earliest_us) {
+            earliest_us = slow_us;
+            slowest = claim_at(at);
+        }
+    }
+    if (slowest != NULL)
+        exchange_shed(slowest->x);
+}
+
+static int serve_queue(void *arg, struct bg_step *step)
+{
+    struct budget *b = arg;
+    bool has_waiters;
+
+    pthread_mutex_lock(&b->lock);
+    step->n_done += end_waits_locked(b);
+    has_waiters = b->n_waiting > 0;
+    if (has_waiters && now_us(b) >= b->shed_us)
+        shed_slowest_locked(b);
+    pthread_mutex_unlock(&b->lock);
+    step->pause_us = has_waiters ? TICK_US : BG_UNTIL_WOKEN;
+    return has_waiters ? BG_WORKING : BG_IDLE;
+}
+
+/* --- start and stop --------------------------------------------------------------------------- */
+
+int budget_new(const struct budget_opts *opts, struct budget **out)
+{
+    static const struct bg_type type = {"memory", "waits", .step = serve_queue};
+    struct budget *b = calloc(1, sizeof(*b));
+    int err;
+
+    assert(opts->max >= BUDGET_LEAN_LEN);
+    if (b == NULL)
+        return -ENOMEM;
+    b->opts = *opts;
+    pthread_mutex_init(&b->lock, NULL);
+    list_init(&b->queue);
+    list_init(&b->holders);
+    err = bg_task_start(&b->task, &type, b);
+    if (err < 0)
+        budget_free(b);
+    else
+        *out = b;
+    return err;
+}
+
+void budget_stop(struct budget *b)
+{
+    if (b == NULL || b->is_stopped)
+        return;
+    bg_task_stop(&b->task);
+    pthread_mutex_lock(&b->lock);
+    b->is_stopped = true;
+    (void)end_waits_locked(b);
+    pthread_mutex_unlock(&b->lock);
+}
+
+void budget_free(struct budget *b)
+{
+    if (b == NULL)
+        return;
+    budget_stop(b);
+    assert(list_empty(&b->holders));
+    pthread_mutex_destroy(&b->lock);
+    free(b);
+}
