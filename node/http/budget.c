@@ -15,7 +15,7 @@
 struct budget {
     struct budget_opts opts;
     struct bg_task task;
-    _Atomic uint64_t blocks_used;
+    _Atomic uint64_t blocks_used, reads_used;
     pthread_mutex_t lock; /* for changes of all below, and of claims; taken before the server's */
     _Atomic uint64_t used;
     _Atomic unsigned n_waiting;
@@ -117,16 +117,32 @@ void budget_detach(struct budget_claim *c)
     pthread_mutex_unlock(&c->budget->lock);
 }
 
-bool budget_take_blocks(struct budget *b, uint64_t n)
+static bool take_below(_Atomic uint64_t *counter, uint64_t n, uint64_t limit)
 {
-    uint64_t limit = b->opts.blocks_max + b->opts.max - min_u64(b->used, b->opts.max);
-    uint64_t used = b->blocks_used;
+    uint64_t used = *counter;
 
     do {
         if (n > limit || used > limit - n)
             return false;
-    } while (!atomic_compare_exchange_weak(&b->blocks_used, &used, used + n));
+    } while (!atomic_compare_exchange_weak(counter, &used, used + n));
     return true;
+}
+
+bool budget_begin_read(struct budget *b, uint64_t n)
+{
+    return take_below(&b->reads_used, n, b->opts.max / 2);
+}
+
+void budget_end_read(struct budget *b, uint64_t n)
+{
+    b->reads_used -= n;
+}
+
+bool budget_take_blocks(struct budget *b, uint64_t n)
+{
+    uint64_t unused = b->opts.max - min_u64(b->used, b->opts.max);
+
+    return take_below(&b->blocks_used, n, b->opts.blocks_max + unused);
 }
 
 void budget_give_blocks(struct budget *b, uint64_t n)

@@ -76,6 +76,13 @@ void budget_give(struct budget_claim *c, uint64_t n);
 void budget_release(struct budget_claim *c); /* gives all back */
 void budget_detach(struct budget_claim *c);  /* keeps the memory, until budget_give() */
 
+/*
+ * For a read that may bring up to n bytes, before its request knows what to claim. Such reads have
+ * their own room, half as large. False: it must ask for no more than BUDGET_FREE_LEN.
+ */
+bool budget_begin_read(struct budget *b, uint64_t n);
+void budget_end_read(struct budget *b, uint64_t n);
+
 /* For the blocks of a replica message. False: its sender must try again. */
 bool budget_take_blocks(struct budget *b, uint64_t n);
 void budget_give_blocks(struct budget *b, uint64_t n);

@@ -5,6 +5,9 @@
  * which is usually all of it. The rest is streamed from the pinned value (value_stream.h). If the
  * pinned value is lost before the response has begun, the download starts again. So it does after
  * a wait for memory, during which it holds nothing.
+ *
+ * While there is no room for another first chunk, the read is a lookup, which brings only a small
+ * value. A larger one is read again once its memory is reserved.
  */
 #include "node/routes/download.h"
 
@@ -13,6 +16,7 @@
 #include <string.h>
 
 #include "common/base/text.h"
+#include "common/client/round/health.h"
 #include "node/routes/value_stream.h"
 
 #define TRIES_MAX 3u /* then the read itself brings WHOLE_LEN bytes */
@@ -135,11 +139,16 @@ static void send_bytes(struct download *d, const struct read_result *res, uint64
         .arg = d,
     };
     uint64_t len = length <= WHOLE_LEN ? length : (uint64_t)READ_AHEAD_PARTS * CHUNK_SIZE;
-    bool is_lean = len > BUDGET_LEAN_LEN && pinned_is_tree(res->pinned) &&
+    bool is_lean = len > BUDGET_LEAN_LEN && record_is_tree(&res->rec.rec) &&
                    !budget_try(&d->memory, len, FOR_LARGE_BUFFERS);
 
+    d->found = record_is_tree(&res->rec.rec) ? FOUND_TREE : FOUND_FLAT;
     if (!take_room(d, is_lean ? BUDGET_LEAN_LEN : len))
         return;
+    if (!d->args.want_value && res->value.len < res->rec.rec.size) {
+        read_value(d);
+        return;
+    }
     d->n_before_reply = length <= WHOLE_LEN && !is_lean ? length : 1;
     if (is_lean) {
         opts.n_parts = LEAN_PARTS;
@@ -257,29 +266,47 @@ static void on_read(void *arg, struct read_result *res)
     response_fini(&r);
 }
 
+static void on_first_chunk(void *arg, struct read_result *res)
+{
+    budget_end_read(((struct download *)arg)->service->memory, CHUNK_SIZE);
+    on_read(arg, res);
+}
+
 static void read_value(struct download *d)
 {
     const struct range *r = &d->range;
     uint64_t offset = r->kind == RANGE_FROM ? r->first : 0;
     uint64_t length = CHUNK_SIZE - offset % CHUNK_SIZE;
-    struct err why;
+    read_done_fn *done = on_read;
+    bool is_lookup = false;
     int err;
 
     if (r->kind == RANGE_FROM && r->last - r->first < length)
         length = r->last - r->first + 1;
     if (r->kind == RANGE_SUFFIX) /* the start depends on the size */
         length = 0;
+    if (d->found == FOUND_TREE) /* the stream reads it, perhaps in smaller parts */
+        length = 0;
     if (d->tries > TRIES_MAX) {
         length = WHOLE_LEN;
         if (!take_room(d, length))
             return;
+    } else if (d->found == FOUND_NOTHING && length > 0 && !is_head(d->x)) {
+        is_lookup = !budget_begin_read(d->service->memory, CHUNK_SIZE);
+        done = is_lookup ? on_read : on_first_chunk;
     }
-    d->args.want_value = !is_head(d->x);
+    d->args.want_value = !is_head(d->x) && !is_lookup;
+    /* Before format 3 some nodes may not support lookups, so only the record is read. */
+    d->args.in_lookup = is_lookup && health_format(cluster_health(d->service->cluster)) >= 3;
     d->args.offset = d->args.want_value ? offset : 0;
     d->args.length = d->args.want_value ? length : 0;
-    err = cluster_read_async(d->service->cluster, &d->args, on_read, d);
-    if (err != 0)
-        d->ops->fail(d, err_set(&why, err, "cannot read: %s", strerror(-err)), &why);
+    err = cluster_read_async(d->service->cluster, &d->args, done, d);
+    if (err != 0) {
+        struct read_result failure = {.err = err};
+
+        err_set(&failure.why, err, "cannot read: %s", strerror(-err));
+        done(d, &failure);
+    }
 }
 
 void download_start(struct download *d)
@@ -287,6 +314,7 @@ void download_start(struct download *d)
     if (d->memory.budget == NULL)
         d->memory = (struct budget_claim){.budget = d->service->memory, .x = d->x};
     d->tries++;
+    d->found = FOUND_NOTHING;
     read_value(d);
 }
 

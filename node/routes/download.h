@@ -37,6 +37,7 @@ struct download {
 
     struct visit visit;
     unsigned tries;
+    enum { FOUND_NOTHING, FOUND_TREE, FOUND_FLAT } found; /* by an earlier read of this try */
     struct budget_claim memory;
     uint64_t n_before_reply; /* bytes of the stream that must have arrived */
     struct value_stream *stream;

@@ -259,9 +259,8 @@ static void on_staged(void *arg, struct stage_result *res)
 /* --- room on the replicas --------------------------------------------------------------------- */
 
 /* The first stage starts before the owner is woken, which may send the next. */
-static void on_room_checked(void *arg, int err, const struct err *why)
+static void end_room_check(struct upload *u, int err, const struct err *why)
 {
-    struct upload *u = arg;
     struct stage_result res = {.err = err, .why = *why};
 
     if (u->first_stage != NULL)
@@ -269,6 +268,15 @@ static void on_room_checked(void *arg, int err, const struct err *why)
     pthread_mutex_lock(&u->lock);
     u->room = ROOM_CHECKED;
     note_end_locked(u, &res);
+    pthread_mutex_unlock(&u->lock);
+}
+
+static void on_room_checked(void *arg, int err, const struct err *why)
+{
+    struct upload *u = arg;
+
+    end_room_check(u, err, why);
+    pthread_mutex_lock(&u->lock);
     unref_unlock(u);
 }
 
@@ -296,8 +304,10 @@ static void start_with_room(struct upload *u, struct stage *s)
         u->n_stages++;
         u->refs++;
         err = cluster_run_async(u->opts.cluster, &u->room_args, on_room_checked, u);
-        if (err < 0)
-            on_room_checked(u, err, &(struct err){0});
+        if (err < 0) {
+            end_room_check(u, err, &(struct err){0});
+            u->refs--; /* the owner is calling, so it is not the last, and nobody waits */
+        }
         return;
     }
     if (u->room == ROOM_UNCHECKED)

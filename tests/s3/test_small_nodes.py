@@ -143,6 +143,24 @@ def test_three_nodes_with_32_transfers_each_serve_each_other():
 
 
 @pytest.mark.root
+def test_800_downloads_arrive_in_one_moment():
+    values = [bytes(PATTERN[i:i + size]) for i, size in enumerate([0, 100, 100_000, *[MIB + 1] * 61])]
+
+    def check(i):
+        with socks[i]:
+            response = response_of(socks[i])
+            assert (response.status, response.read() == values[i % len(values)]) == (200, True)
+
+    with limited_nodes(1, rf=1) as cluster:
+        for i, data in enumerate(values):
+            cluster.s3().store(f"box/{i}", data)
+        cluster.sigstop(1)
+        socks = [begin(cluster.port(1), f"GET /kv/box/{i % len(values)}") for i in range(800)]
+        cluster.sigcont(1)
+        together(check, len(socks))
+
+
+@pytest.mark.root
 def test_cached_names_leave_the_memory_store_its_room():
     """Only a file system on a disk caches absent names. These take about 200 MiB."""
     with limited_nodes(1, rf=1, store="memory") as cluster:

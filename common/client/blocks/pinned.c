@@ -138,11 +138,6 @@ bool pinned_is_retained(const struct pinned *s)
     return s == NULL || s->kind != PINNED_FLAT || s->lease != NULL;
 }
 
-bool pinned_is_tree(const struct pinned *s)
-{
-    return s != NULL && s->kind == PINNED_TREE;
-}
-
 bool pinned_same(const struct pinned *a, const struct pinned *b)
 {
     return a->kind == b->kind && a->size == b->size && a->bytes.data == b->bytes.data &&

@@ -27,7 +27,6 @@ bool pinned_bytes(const struct pinned *s, struct value *out);
  * that a write has left in place without reading it.
  */
 bool pinned_is_retained(const struct pinned *s);
-bool pinned_is_tree(const struct pinned *s); /* so it is read by blocks, not by whole chunks */
 
 /* A range of a new value, and where its bytes come from. */
 struct extent {

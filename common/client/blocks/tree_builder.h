@@ -31,8 +31,8 @@ struct tree_builder {
     struct block_batch batch;
     struct block_ref root;
 
-    uint64_t at;     /* the blocks before this offset are made */
-    unsigned n_made; /* data blocks since the last flush, counting those of zeros */
+    uint64_t at;       /* the blocks before this offset are made */
+    unsigned n_made;   /* data blocks since the last flush, counting those of zeros */
     unsigned n_loaded; /* those of them that begin with data of a tree */
     /* the data block at `at` while it is being assembled, and the next offset to fill */
     struct blob *partial;

@@ -54,7 +54,7 @@ struct read_args {
      */
     bool peek;
     bool strict_peek; /* with peek: fail instead */
-    bool in_lookup;   /* for lookup.h: without want_value, a small value may come all the same */
+    bool in_lookup;   /* without want_value, a small value may come all the same */
     /*
      * If set, only the value of this version will do; any replica may supply it. -ESTALE: it is
      * gone. pin_value: its record_value_id(), so that it is recognised under a newer version, too;
