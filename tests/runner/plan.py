@@ -58,7 +58,7 @@ FOR_THREE_NODES = mount_tests("""clocks control expiring_files faults feed gatew
 FOR_ONE_WRITER = mount_tests("basic builds git hard_names http_dates programs sqlite")
 # Where threads hand work to each other: requests, locks, write-behind, exclusive mounts, reloads and transfers.
 # The transfers are those of multipart and patches. node/test_big.py would nearly double the slice's processor time.
-THREADED = (*tests_of("node", "key_operations"), *tests_of("s3", "multipart"),
+THREADED = (*tests_of("node", "key_operations"), *tests_of("s3", "multipart small_nodes"),
             *mount_tests("basic exclusive locks patches writebehind"))
 # Each takes half a minute or more there, and is left to the soak, as is the fault run.
 LONG_UNDER_ASAN = "unit/test_power", "unit/test_repair", *mount_tests("files hard_links")
@@ -68,7 +68,8 @@ DRIVER_SLICE = tests_of("csi", "random volumes")
 ROCKSDB_FORMATS = "unit/test_store*", "unit/test_power", *tests_of("node", "doubtful_logs quarantine salvage")
 # These check how the store uses a disk, compare with a local directory, or limit memory, in which tmpfs would count.
 NEED_DISK = (FAULT_RUN, EXPLORER, "unit/*", "compat/*", "package/*", *mount_tests("small_machines space"),
-             *tests_of("node", "disk doubtful_logs quarantine salvage slow_disk store_health"))
+             *tests_of("node", "disk doubtful_logs quarantine salvage slow_disk store_health"),
+             *tests_of("s3", "small_nodes"))
 # Where kernels differ. Under emulation the whole suite would take hours.
 KERNEL_SOAK = (EXPLORER, *mount_tests("identity coherence late_news hard_links open_flags locks acl restart watchdog"),
                *mount_tests("overwritten request_loop"))
