@@ -6,6 +6,7 @@
 #include <stdarg.h>
 #include <stdlib.h>
 
+#include "common/base/minmax.h"
 #include "common/base/quantity.h"
 #include "common/client/round/cluster_time.h"
 #include "common/ring/balance.h"
@@ -94,19 +95,51 @@ __attribute__((format(printf, 4, 5))) static void add(struct buf *problems, stru
     buf_add(problems, &p, sizeof(p));
 }
 
+static unsigned unit_of(double seconds, const char **name)
+{
+    static const char *const names[] = {"second", "minute", "hour", "day"};
+    static const unsigned lengths[] = {1, MINUTE_S, HOUR_S, DAY_S};
+    size_t i = sizeof(lengths) / sizeof(lengths[0]) - 1;
+
+    while (i > 0 && seconds < 2 * lengths[i])
+        i--;
+    *name = names[i];
+    return lengths[i];
+}
+
 struct duration_text diagnosis_duration(double seconds)
 {
     struct duration_text d;
+    const char *unit;
+    double n = seconds / unit_of(seconds, &unit);
 
-    if (seconds < 2 * MINUTE_S)
-        snprintf(d.text, sizeof(d.text), "%.0f seconds", seconds);
-    else if (seconds < 2 * HOUR_S)
-        snprintf(d.text, sizeof(d.text), "%.0f minutes", seconds / MINUTE_S);
-    else if (seconds < 2 * DAY_S)
-        snprintf(d.text, sizeof(d.text), "%.0f hours", seconds / HOUR_S);
-    else
-        snprintf(d.text, sizeof(d.text), "%.0f days", seconds / DAY_S);
+    snprintf(d.text, sizeof(d.text), "%.0f %s%s", n, unit, n > 0.5 && n < 1.5 ? "" : "s");
     return d;
+}
+
+/*
+ * The peer that heard from the node last is right, since the others may have been cut off earlier.
+ * If all have restarted since, the one that has run longest gives a lower bound.
+ */
+bool diagnosis_downtime(const struct layout *l, const struct node_report *reports, unsigned node,
+                        struct downtime *out)
+{
+    struct downtime best = {DOWNTIME_UNKNOWN, 0};
+
+    for (unsigned i = 0; reports[node].state == STATE_DOWN && i < l->n_nodes; i++) {
+        struct downtime seen;
+
+        if (!report_has_details(&reports[i]))
+            continue;
+        seen = reports[i].downtimes[node];
+        if (seen.kind > best.kind)
+            best = seen;
+        else if (seen.kind == best.kind)
+            best.seconds = seen.kind == DOWNTIME_EXACT ? min_u64(best.seconds, seen.seconds)
+                                                       : max_u64(best.seconds, seen.seconds);
+    }
+    *out = best;
+    return best.kind == DOWNTIME_AT_LEAST || best.kind == DOWNTIME_EXACT;
 }
 
 /* A node that fails the handshake is running, although it counts as down. */
@@ -159,15 +192,32 @@ static void check_quotas(struct buf *problems, const struct node_report *reports
     }
 }
 
+static void check_state(struct buf *problems, const struct layout *l,
+                        const struct node_report *reports, unsigned node)
+{
+    const struct node_report *r = &reports[node];
+    const char *id = l->nodes[node].id, *unit;
+    struct downtime down;
+    char since[96] = "";
+
+    if (diagnosis_downtime(l, reports, node, &down)) {
+        down.seconds -= down.seconds % unit_of((double)down.seconds, &unit); /* never round up */
+        snprintf(since, sizeof(since), "; it has been down for %s%s",
+                 down.kind == DOWNTIME_AT_LEAST ? "at least " : "",
+                 diagnosis_duration((double)down.seconds).text);
+    }
+    if (r->displaced)
+        add(problems, displaced, id, "%s", r->why.msg);
+    else if (r->state != STATE_UP)
+        add(problems, advice_for_state(r), id, "%s: %s%s", by_state[r->state].kind, r->why.msg,
+            since);
+}
+
 static void check_node(struct buf *problems, const char *id, const struct node_report *r,
                        time_t now)
 {
     long days_left = (long)((r->certificate_expires - now) / DAY_S);
 
-    if (r->displaced)
-        add(problems, displaced, id, "%s", r->why.msg);
-    else if (r->state != STATE_UP)
-        add(problems, advice_for_state(r), id, "%s: %s", by_state[r->state].kind, r->why.msg);
     if (r->damaged > 0)
         add(problems, damaged, id, "damaged keys that await repair: %" PRIu64, r->damaged);
     check_space(problems, id, r);
@@ -290,6 +340,7 @@ int diagnosis_init(struct diagnosis *d, const struct layout *l, const struct nod
         if (!ring_has(l->ring, i) && (l->target == NULL || !ring_has(l->target, i)))
             continue;
         d->may_stop_any &= d->may_stop[i];
+        check_state(&problems, l, reports, i);
         check_node(&problems, l->nodes[i].id, &reports[i], now);
         if (d->available && reports[i].state == STATE_UP) /* or else they fail as a consequence */
             check_tasks(&problems, l->nodes[i].id, &reports[i]);

@@ -26,6 +26,9 @@ int diagnosis_init(struct diagnosis *d, const struct layout *l, const struct nod
                    time_t now);
 void diagnosis_fini(struct diagnosis *d);
 const char *diagnosis_state_name(enum health_state state);
+/* Combines what the peers say about a node. False unless it is down for them too. */
+bool diagnosis_downtime(const struct layout *l, const struct node_report *reports, unsigned node,
+                        struct downtime *out);
 
 struct duration_text {
     char text[48];

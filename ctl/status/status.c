@@ -5,6 +5,7 @@
 #include "common/base/quantity.h"
 #include "common/cluster/peers.h"
 #include "ctl/base/output.h"
+#include "ctl/status/backups.h"
 #include "ctl/status/diagnosis.h"
 #include "ctl/status/spare.h"
 #include "ctl/status/tasks.h"
@@ -91,7 +92,7 @@ static void print_copies(const struct layout *l, const struct node_report *repor
 }
 
 static int print_text(const struct layout *l, const struct node_report *reports,
-                      const struct diagnosis *d, bool all_tasks)
+                      const struct diagnosis *d, const struct backups *backups, bool all_tasks)
 {
     struct buf spare = {0};
     int rc = print_nodes(l, reports);
@@ -104,6 +105,7 @@ static int print_text(const struct layout *l, const struct node_report *reports,
         rc = tasks_print(l, reports, all_tasks);
     print_scrub(l, reports);
     print_snapshots(l, reports);
+    backups_print(backups);
     disks_print_gain(&d->disks);
     disks_print_unusable(&d->disks);
     if (rc == 0)
@@ -167,9 +169,10 @@ static void put_problem(struct json *j, const struct problem *p)
 }
 
 static int print_json(const struct layout *l, const struct node_report *reports,
-                      const struct diagnosis *d)
+                      const struct diagnosis *d, const struct backups *backups)
 {
     struct json j = {.out = &(struct buf){0}};
+    struct downtime down;
 
     json_begin(&j, '{');
     field_flag(&j, "available", d->available);
@@ -182,6 +185,10 @@ static int print_json(const struct layout *l, const struct node_report *reports,
         peers_json_member(&j, l, i);
         field_text(&j, "state", diagnosis_state_name(reports[i].state));
         field_flag(&j, "may_stop", d->may_stop[i]);
+        if (diagnosis_downtime(l, reports, i, &down)) {
+            field_number(&j, "down_s", down.seconds);
+            field_flag(&j, "down_at_least", down.kind == DOWNTIME_AT_LEAST);
+        }
         if (report_has_details(&reports[i]))
             put_details(&j, &reports[i]);
         json_end(&j, '}');
@@ -189,6 +196,7 @@ static int print_json(const struct layout *l, const struct node_report *reports,
     json_end(&j, ']');
     zones_json(l, reports, &j);
     disks_json(&d->disks, NULL, &j);
+    backups_json(backups, &j);
     field_begin(&j, "problems", '[');
     for (size_t i = 0; i < d->n_problems; i++)
         put_problem(&j, &d->problems[i]);
@@ -199,18 +207,19 @@ static int print_json(const struct layout *l, const struct node_report *reports,
 
 /* --- the command ------------------------------------------------------------------------------ */
 
-static int report(const struct ctl *ctl, const struct node_report *reports,
-                  const struct diagnosis *d, struct err *err)
+static int report(const struct ctl *ctl, const struct survey *s, const struct diagnosis *d,
+                  const struct backups *backups, struct err *err)
 {
-    const struct layout *l = ctl_layout(ctl);
+    const struct layout *l = s->layout;
+    const struct node_report *reports = s->reports;
     int rc;
 
     /* A refused token must not look like an outage. */
     for (unsigned i = 0; !d->available && i < l->n_nodes; i++)
         if (reports[i].state == STATE_DENIED)
             return err_set(err, EXIT_DENIED, "%s: %s", l->nodes[i].id, reports[i].why.msg);
-    rc = ctl->json ? print_json(l, reports, d)
-                   : print_text(l, reports, d, ctl_option(ctl, "tasks") != NULL);
+    rc = ctl->json ? print_json(l, reports, d, backups)
+                   : print_text(l, reports, d, backups, ctl_option(ctl, "tasks") != NULL);
     if (rc < 0 || d->n_problems == 0)
         return rc;
     return d->available ? EXIT_ATTENTION : EXIT_UNAVAILABLE;
@@ -239,14 +248,19 @@ static int run(struct ctl *ctl, struct err *err)
 {
     struct survey s = {0};
     struct diagnosis d = {0};
+    struct backups *backups = NULL;
     int rc = observe(ctl, &s, err);
 
     if (rc == 0) {
         survey_count_snapshots(ctl, &s);
-        rc = diagnosis_init(&d, s.layout, s.reports, time(NULL));
+        backups = backups_fetch(ctl, &s);
+        rc = backups != NULL ? diagnosis_init(&d, s.layout, s.reports, time(NULL)) : -ENOMEM;
     }
+    if (rc == 0 && ctl_option(ctl, "ignore-backups") == NULL)
+        rc = backups_diagnose(backups, &d);
     if (rc == 0)
-        rc = report(ctl, s.reports, &d, err);
+        rc = report(ctl, &s, &d, backups, err);
+    backups_free(backups);
     diagnosis_fini(&d);
     survey_fini(&s);
     return rc;
@@ -261,6 +275,8 @@ const struct command status_command = {
     .manual = "#status",
     .notes = "Each problem comes with its next step. Background tasks are listed if they are "
              "running or have failed.",
-    .options = {{.name = "tasks", .help = "Also list idle background tasks."}},
+    .options = {{.name = "tasks", .help = "Also list idle background tasks."},
+                {.name = "ignore-backups",
+                 .help = "Do not count a failed, late or missing backup as a problem."}},
     .run = run,
 };

@@ -120,6 +120,7 @@ static void read_details(const json_t *status, const json_t *self, struct node_r
     r->clock_skew_s = json_number_value(json_object_get(status, "clock_skew_s"));
     r->exposed = flag(status, "exposed");
     read_tasks(json_object_get(status, "tasks"), r);
+    r->backups = json_dumps(json_object_get(status, "backups"), JSON_COMPACT);
 }
 
 /* Returns the state of a node, by its entry in anybody's `nodes`. */
@@ -134,6 +135,14 @@ static enum health_state read_state(const json_t *node, struct err *why)
     if (flag(node, "recovering"))
         return err_set(why, STATE_RECOVERING, "it does not count towards quorums yet");
     return STATE_UP;
+}
+
+static struct downtime read_downtime(const json_t *node)
+{
+    if (json_object_get(node, "down_s") == NULL)
+        return (struct downtime){flag(node, "alive") ? DOWNTIME_NONE : DOWNTIME_UNKNOWN, 0};
+    return (struct downtime){flag(node, "down_at_least") ? DOWNTIME_AT_LEAST : DOWNTIME_EXACT,
+                             number(node, "down_s")};
 }
 
 static const json_t *find_node(const json_t *status, const char *id)
@@ -233,6 +242,7 @@ static enum health_state read_status(const struct query *q, const json_t *status
         const json_t *peer = find_node(status, l->nodes[i].id);
 
         (void)read_state(peer, &r->peer_errors[i]);
+        r->downtimes[i] = read_downtime(peer);
         read_copies(json_object_get(peer, "copies"), r->installed_epoch == l->epoch, &r->copies[i]);
     }
     state = read_state(self, &r->why);
@@ -378,7 +388,9 @@ int survey_planned(struct ctl *ctl, const struct layout *l, struct survey *s)
         q->wants_groups = s->repeats != NULL;
         q->report->peer_errors = calloc(n, sizeof(struct err));
         q->report->copies = calloc(n, sizeof(struct copies_report));
-        if (q->report->peer_errors == NULL || q->report->copies == NULL)
+        q->report->downtimes = calloc(n, sizeof(struct downtime));
+        if (q->report->peer_errors == NULL || q->report->copies == NULL ||
+            q->report->downtimes == NULL)
             break;
         if (stays_down(s, n_asked))
             continue;
@@ -493,6 +505,8 @@ void survey_fini(struct survey *s)
             free(s->reports[i].copies[k].groups);
         free(s->reports[i].peer_errors);
         free(s->reports[i].copies);
+        free(s->reports[i].downtimes);
+        free(s->reports[i].backups);
         free(s->reports[i].tasks);
     }
     free(s->reports);

@@ -48,6 +48,13 @@ struct copies_report {
     enum copies_trend trend;
 };
 
+/* For how long a node has not responded, by the monotonic clock of a peer. */
+struct downtime {
+    /* A later kind overrules an earlier one. NONE: the peer reaches the node. */
+    enum { DOWNTIME_UNKNOWN, DOWNTIME_AT_LEAST, DOWNTIME_EXACT, DOWNTIME_NONE } kind;
+    uint64_t seconds;
+};
+
 struct node_report {
     enum health_state state;
     struct err why; /* unless it is up */
@@ -75,6 +82,8 @@ struct node_report {
     struct err obstacle;          /* to its part of a move; may be empty */
     struct err *peer_errors;      /* by node; empty if this node can count on that one */
     struct copies_report *copies; /* by node */
+    struct downtime *downtimes;   /* by node */
+    char *backups;                /* its copy of the jobs, as JSON; NULL: it has none */
     struct task_report *tasks;
     size_t n_tasks;
 };

@@ -6,6 +6,8 @@
  * @property {string} addr
  * @property {boolean} alive
  * @property {string} [last_error]
+ * @property {number} [down_s]
+ * @property {boolean} [down_at_least]
  * @property {boolean} [ring_agrees]
  * @property {boolean} [recovering]
  * @property {string} [store]
@@ -25,6 +27,9 @@
  *   missing?: number, move_waits_for?: string}} Repair
  * @typedef {{name: string, state: string, done: number, unit: string, step_s: number,
  *   last_error?: string, last_error_at?: string}} Task
+ * @typedef {{repository?: string, prefix?: string, prefix_base64?: string, enabled: boolean,
+ *   state: string, last_good_at?: string, last_good_age_s?: number, last_good_keys?: number,
+ *   last_good_bytes?: number, failure?: string, running: boolean, running_on?: string}} Backup
  * @typedef {{errors: number, buckets: number[]}} Counters
  * @typedef {"kv" | "list" | "s3" | "replica"} Route
  */
@@ -41,6 +46,7 @@
  * @property {boolean} [aborted]
  * @property {Repair} [repair]
  * @property {Task[]} [tasks]
+ * @property {Backup[]} [backups]
  * @property {{count: number, held_bytes: number, overdue_s: number}} [snapshots]
  * @property {number} [uptime_s]
  * @property {number} [live_keys]

@@ -33,11 +33,11 @@ export function latency(us) {
 }
 
 /** @param {number} s */
-export function duration(s) {
+export function duration(s, round = Math.round) {
   /** @type {[number, string][]} */
   const units = [[86400, "day"], [3600, "hour"], [60, "minute"]];
   const [length, unit] = units.find(([seconds]) => s >= 2 * seconds) || [1, "second"];
-  return count(Math.round(s / length), unit);
+  return count(round(s / length), unit);
 }
 
 /** @param {string} rfc3339 */

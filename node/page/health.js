@@ -32,6 +32,15 @@ export function spaceOf({ node, nodes = [] }) {
 }
 
 /**
+ * Returns "for 3 hours", or "" unless the node is down.
+ * @param {Peer} peer
+ */
+export function downtimeOf({ down_s: seconds, down_at_least: atLeast }) {
+  if (seconds === undefined) return "";
+  return `for ${atLeast ? "at least " : ""}${format.duration(seconds, Math.floor)}`;
+}
+
+/**
  * Yields the problems that others can see.
  * @param {Peer} peer
  * @returns {Iterable<Problem>}

@@ -3,6 +3,7 @@
 // Health comes from the /status of the origin, the process that served the page, which never waits
 // for peers. Each node's figures are fetched separately, so a frozen node cannot stall the page.
 import { explain, get, getToken, hasStatus, setToken } from "./api.js";
+import { backupProblems, findBackups, renderBackups } from "./backups.js";
 import { byId, html, inputById, onSubmit, update } from "./dom.js";
 import {
   copyProblems, ownProblems, peerProblems, ringProblems, scheduleProblems, stateOf, verdict,
@@ -98,14 +99,17 @@ function renderDashboard({ status, samples }, states) {
 function render(cluster) {
   const peers = cluster.status.nodes;
   const lacking = [...histories.values()].flatMap(([status]) => copyProblems(status));
+  const backups = findBackups([cluster.status, ...[...histories.values()].flat()]);
   renderSummary(verdict(peers, cluster.hasQuorum, lacking.length === 0), [
     ...peers.flatMap((peer) => [...peerProblems(peer)]),
     ...lacking,
     ...[...histories.values()].flatMap(([status]) => [...ownProblems(status)]),
     ...scheduleProblems([...histories.values()].map(([status]) => status)),
+    ...backupProblems(backups),
     ...ringProblems(cluster.uneven),
   ]);
   renderDashboard(cluster, peers.map(stateOf));
+  renderBackups(backups);
 }
 
 /**
@@ -118,6 +122,7 @@ function renderDisconnected(error, last) {
   const detail = "Retrying. Every node serves this page.";
   renderSummary({ level: "bad", label: "Disconnected" }, [{ level: "bad", label, detail }]);
   histories.clear();
+  renderBackups();
   if (!last) return;
   renderDashboard(last, last.status.nodes.map(({ id }) => id === last.status.node
     ? { level: "bad", label: "Unreachable" }

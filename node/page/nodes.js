@@ -1,7 +1,7 @@
 // nodes.js - the table of nodes.
 import { byId, html, hue, update } from "./dom.js";
 import * as format from "./format.js";
-import { spaceOf } from "./health.js";
+import { downtimeOf, spaceOf } from "./health.js";
 import { measure } from "./rates.js";
 
 /** @typedef {import("./api.js").Peer} Peer */
@@ -77,10 +77,11 @@ export function renderNodes(peers, states, histories) {
   const rows = peers.map((peer, i) => {
     const statuses = histories.get(peer.id);
     const about = statuses ? [statuses[0].version, peer.store].filter(Boolean).join(" · ") : "";
+    const downtime = states[i].level === "bad" ? downtimeOf(peer) : "";
     const name = html("span", { class: `node ${hue(i)}` }, peer.id);
     return html("tr", {},
       html("th", { scope: "row" }, name, note([peer.addr, peer.zone].filter(Boolean).join(" · "))),
-      html("td", {}, badge(states[i]), note(about)),
+      html("td", {}, badge(states[i]), note(downtime || about)),
       ...COLUMNS.map(([title, cell]) =>
         html("td", { "data-label": title }, ...(statuses ? cell(statuses) : []))));
   });

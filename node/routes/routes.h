@@ -17,8 +17,9 @@ struct task *kv_transfer_begin(struct service *s, struct exchange *x, struct buf
                                struct write_query query);
 /* routes_list.c: /kv; passes DELETE on to routes_delete_prefix.c */
 route_begin_fn list_begin, delete_prefix_begin;
-/* routes_snapshots.c: /snapshots */
-route_begin_fn snapshots_begin;
+/* routes_snapshots.c: /snapshots, /backups */
+route_begin_fn snapshots_begin, backups_begin;
+struct backup_viewer backups_viewer(const struct task *t); /* borrows from t */
 /* routes_tickets.c: /tickets, /download/{ticket} */
 route_begin_fn tickets_begin, tickets_begin_download;
 /* routes_usage.c: /usage, /quotas */

@@ -135,6 +135,17 @@ static void write_snapshots(struct snapshot_tasks_report r, struct buf *out)
                  "Scheduled snapshots that this node failed to create.", r.n_failed);
 }
 
+static void write_backups(struct service *s, struct buf *out)
+{
+    struct backup_table table;
+    struct value bytes;
+
+    if (!backup_cache_get(upkeep_backups(s->upkeep), &bytes, &table))
+        return;
+    backup_report_metrics(out, &table, cluster_now(s->cluster).now_us);
+    value_fini(&bytes);
+}
+
 static void write_expiry(const struct expirer *e, struct time_reading now, struct buf *out)
 {
     int64_t oldest_ns = e->oldest_ns, late_ns = (int64_t)now.reached_us * 1000 - oldest_ns;
@@ -232,6 +243,7 @@ static void send_metrics(struct task *t)
         write_needed(s, out);
         write_expiry(upkeep_expirer(s->upkeep), cluster_now(s->cluster), out);
         write_snapshots(upkeep_snapshots(s->upkeep), out);
+        write_backups(s, out);
         write_quotas(s->replica, scope_prefix(&t->grant.scope), out);
     }
     peers_metrics(out, s->cluster, s->self);

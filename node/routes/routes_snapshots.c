@@ -1,4 +1,4 @@
-/* routes_snapshots.c - GET /snapshots, and the parameter snapshot=NAME of reads and listings. */
+/* routes_snapshots.c - GET /snapshots and /backups, and snapshot=NAME in reads and listings. */
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -6,19 +6,25 @@
 #include "common/cluster/cluster_catalog.h"
 #include "node/routes/routes.h"
 
-static void read_catalog(struct task *t, struct read_args *args, read_done_fn *done, void *arg)
+/* Reads the catalog or the table of backups. Both are empty in a format without snapshots. */
+static void read_table(struct task *t, const struct read_args *args, read_done_fn *done, void *arg)
 {
     struct cluster *c = t->service->cluster;
     bool knows_format = cluster_is_partly_ready(c); /* it starts as 1, which has no snapshots */
     int err = 0;
 
-    *args = catalog_read_args();
     if (catalog_check_format(cluster_health(c), NULL) == 0)
         err = cluster_read_async(c, args, done, arg);
     else
         done(arg, &(struct read_result){.err = knows_format ? 0 : -EHOSTDOWN});
     if (err < 0)
-        reply_problem(t->x, 503, "cannot read the list of snapshots: %s", strerror(-err));
+        reply_problem(t->x, 503, "cannot read from the cluster: %s", strerror(-err));
+}
+
+static void read_catalog(struct task *t, struct read_args *args, read_done_fn *done, void *arg)
+{
+    *args = catalog_read_args();
+    read_table(t, args, done, arg);
 }
 
 /* --- snapshot=NAME ---------------------------------------------------------------------------- */
@@ -78,7 +84,7 @@ int snapshot_choice_apply(const struct snapshot_choice *c, struct buf *key)
 
 /* --- /snapshots ------------------------------------------------------------------------------- */
 
-struct snapshot_list {
+struct table_request {
     struct task task;
     struct read_args args;
 };
@@ -102,12 +108,12 @@ static void on_listed(void *arg, struct read_result *res)
 
 static void list_end(struct task *t)
 {
-    read_catalog(t, &container_of(t, struct snapshot_list, task)->args, on_listed, t);
+    read_catalog(t, &container_of(t, struct table_request, task)->args, on_listed, t);
 }
 
 static void list_free(struct task *t)
 {
-    free(container_of(t, struct snapshot_list, task));
+    free(container_of(t, struct table_request, task));
 }
 
 struct task *snapshots_begin(struct service *s, struct exchange *x, struct span rest)
@@ -117,5 +123,50 @@ struct task *snapshots_begin(struct service *s, struct exchange *x, struct span 
     (void)rest;
     if (!only_get(x) || !no_query(x))
         return NULL;
-    return task_new(sizeof(struct snapshot_list), &ops, s, x);
+    return task_new(sizeof(struct table_request), &ops, s, x);
+}
+
+/* --- /backups --------------------------------------------------------------------------------- */
+
+struct backup_viewer backups_viewer(const struct task *t)
+{
+    struct span prefix = scope_prefix(&t->grant.scope);
+    bool is_anonymous = t->service->keyring != NULL && !t->grant.has_token;
+
+    return (struct backup_viewer){.sees_all = prefix.len == 0 && !is_anonymous, .prefix = prefix};
+}
+
+static void on_backups(void *arg, struct read_result *res)
+{
+    struct task *t = arg;
+    struct backup_table table;
+    struct buf text = {0};
+    struct json j = {.out = &text};
+    struct err why;
+    int err = backup_table_of_result(res, &table, &why);
+
+    if (err < 0) {
+        reply_failed(t->x, err, "", &why);
+        return;
+    }
+    json_begin(&j, '{');
+    backup_report_json(&j, &table, backups_viewer(t), cluster_now(t->service->cluster).now_us);
+    json_end(&j, '}');
+    (void)reply_json(t->x, &text);
+}
+
+static void backups_end(struct task *t)
+{
+    struct read_args *args = &container_of(t, struct table_request, task)->args;
+
+    *args = backup_read_args();
+    read_table(t, args, on_backups, t);
+}
+
+struct task *backups_begin(struct service *s, struct exchange *x, struct span rest)
+{
+    static const struct task_ops ops = {.end = backups_end, .free = list_free};
+
+    (void)rest;
+    return only_get(x) && no_query(x) ? task_new(sizeof(struct table_request), &ops, s, x) : NULL;
 }

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "common/base/bg_task.h"
+#include "common/base/minmax.h"
 #include "common/cluster/cluster_usage.h"
 #include "common/cluster/peers.h"
 #include "common/proto/keypath.h"
@@ -13,6 +14,8 @@
 #include "node/routes/routes.h"
 
 #define RELAY_TIMEOUT_MS 2000U
+#define NOTICE_MAX_US 60000000U /* a running process notices sooner that a node is down */
+#define HIDE_BACKUPS "backups=hidden"
 #define HIDE_KEYS "keys=hidden" /* a query */
 #define RING_SAMPLES 1024U      /* a ring may have millions of points */
 
@@ -204,6 +207,18 @@ static void add_copies(struct json *j, const struct task *t, unsigned peer, bool
     json_end(j, '}');
 }
 
+/* If this process started or woke up after the node went down, it knows only a lower bound. */
+static void add_downtime(struct json *j, struct service *s, unsigned node)
+{
+    struct health_info h = health_get(cluster_health(s->cluster), node);
+    uint64_t since_us = max_u64(h.since_us, h.seen_us);
+
+    if (h.up)
+        return;
+    field_number(j, "down_s", (s->clock->mono_us(s->clock) - since_us) / 1000000);
+    field_flag(j, "down_at_least", h.seen_us == 0 || since_us - h.seen_us > NOTICE_MAX_US);
+}
+
 static void add_nodes(struct json *j, const struct task *t, const struct layout *l)
 {
     struct service *s = t->service;
@@ -215,10 +230,12 @@ static void add_nodes(struct json *j, const struct task *t, const struct layout 
             continue;
         json_begin(j, '{');
         add_member(j, s, l, i);
-        if (i == s->self)
+        if (i == s->self) {
             add_self(j, s);
-        else
+        } else {
             peers_json_state(j, s->cluster, i);
+            add_downtime(j, s, i);
+        }
         if (i != s->self && s->upkeep != NULL)
             add_copies(j, t, i, needed != NULL && needed[i]);
         json_end(j, '}');
@@ -260,6 +277,25 @@ static bool has_prefix(const struct task *t)
     return t->grant.scope.prefix_len > 0;
 }
 
+static bool asks_to_hide_backups(const struct exchange *x)
+{
+    return asks_to_hide_keys(x) || span_eq(exchange_query(x), span_str(HIDE_BACKUPS));
+}
+
+static void add_backups(struct json *j, const struct task *t)
+{
+    struct backup_viewer viewer = {0};
+    struct backup_table table;
+    struct value bytes;
+
+    if (!backup_cache_get(upkeep_backups(t->service->upkeep), &bytes, &table))
+        return;
+    if (!asks_to_hide_backups(t->x))
+        viewer = backups_viewer(t);
+    backup_report_json(j, &table, viewer, cluster_now(t->service->cluster).now_us);
+    value_fini(&bytes);
+}
+
 static void send_status(struct task *t)
 {
     struct service *s = t->service;
@@ -283,6 +319,7 @@ static void send_status(struct task *t)
     if (s->upkeep != NULL) {
         add_repair(&j, s, hide_keys);
         add_snapshots(&j, t, asks_to_hide_keys(t->x));
+        add_backups(&j, t);
     }
     field_begin(&j, "tasks", '[');
     bg_tasks_visit(add_task, &(struct task_listing){&j, hide_keys});
@@ -306,7 +343,7 @@ struct task *status_begin(struct service *s, struct exchange *x, struct span res
     static const struct task_ops ops = {.end = send_status, .free = free_task};
 
     (void)rest;
-    if (!only_get(x) || (!asks_to_hide_keys(x) && !asks_for_groups(x) && !no_query(x)))
+    if (!only_get(x) || (!asks_to_hide_backups(x) && !asks_for_groups(x) && !no_query(x)))
         return NULL;
     return task_new(sizeof(struct task), &ops, s, x);
 }
@@ -350,8 +387,10 @@ static void on_relayed(void *arg, struct get_result *res)
 /* The other node sees this process's token, not the caller's. */
 static void start_relay(struct task *t)
 {
+    const char *target = backups_viewer(t).sees_all ? "/status" : "/status?" HIDE_BACKUPS;
+
     relay_to(container_of(t, struct status_relay, task),
-             has_prefix(t) ? "/status?" HIDE_KEYS : "/status");
+             has_prefix(t) ? "/status?" HIDE_KEYS : target);
 }
 
 /* Returns the index of the node with this percent-encoded id, or -errno. */

@@ -33,6 +33,7 @@ static const struct route_entry routes[] = {
     {"/tickets", ROUTE_KV, false, ACCESS_SCOPED, tickets_begin},
     {"/download/", ROUTE_KV, false, ACCESS_TICKET, tickets_begin_download},
     {"/snapshots", ROUTE_LIST, false, ACCESS_SCOPED, snapshots_begin},
+    {"/backups", ROUTE_STATUS, false, ACCESS_SCOPED, backups_begin},
     {"/usage", ROUTE_STATUS, false, ACCESS_SCOPED, usage_begin},
     {"/quotas", ROUTE_STATUS, false, ACCESS_SCOPED, quotas_begin},
     {"/watch", ROUTE_WATCH, true, ACCESS_SCOPED, watch_begin},
@@ -145,6 +146,8 @@ bool is_cross_origin_write(const struct exchange *x)
 /* A displaced node only describes itself. Its replica decides on messages. */
 static bool is_served_if_displaced(const struct route_entry *r)
 {
+    if (r->begin == backups_begin)
+        return false;
     if (r->begin == ring_begin_layout)
         return r->access == ACCESS_ADMIN; /* others would follow it to the original cluster */
     return r->begin == replica_begin_raw || r->route == ROUTE_STATUS || r->route == ROUTE_PAGE ||

@@ -46,6 +46,7 @@ enum {
     LINKS,
     SWEEP,
     TURNS,
+    BACKUPS,
     N_TASKS
 };
 
@@ -68,6 +69,7 @@ struct upkeep {
     struct expirer expirer;
     struct quota_sync quota_sync;
     struct rehoming rehoming;
+    struct backup_cache *backups;
 };
 
 /* --- from other threads to the loop ----------------------------------------------------------- */
@@ -424,6 +426,13 @@ static int follow_quotas(void *up, struct bg_step *step)
     return quota_sync_step(&((struct upkeep *)up)->quota_sync, step);
 }
 
+static int follow_backups(void *arg, struct bg_step *step)
+{
+    struct upkeep *up = arg;
+
+    return backup_cache_step(up->backups, up->replica, up->cluster, up->waiters[BACKUPS], step);
+}
+
 static int rehome(void *up, struct bg_step *step)
 {
     return rehoming_step(&((struct upkeep *)up)->rehoming, step);
@@ -480,6 +489,7 @@ static const struct bg_type types[N_TASKS] = {
     [LINKS] = {"links", "files", .step = rehome},
     [SWEEP] = {"sweep", "steps", .step = sweep},
     [TURNS] = {"turns", "turns", .step = expire_turns},
+    [BACKUPS] = {"backups", "reads", .step = follow_backups},
 };
 
 /* --- life ------------------------------------------------------------------------------------- */
@@ -495,7 +505,8 @@ int upkeep_new(const struct upkeep_opts *opts, struct upkeep **out)
     up->moves = watchlist_new(MOVE_DELAY_US);
     up->journals =
         watchlist_new(JOURNAL_ABANDONED_US + opts->self % REPLAY_TURNS * REPLAY_STAGGER_US);
-    err = up->moves == NULL || up->journals == NULL ? -ENOMEM : 0;
+    up->backups = backup_cache_new(opts->clock);
+    err = up->moves == NULL || up->journals == NULL || up->backups == NULL ? -ENOMEM : 0;
     for (unsigned i = 0; i < N_TASKS && err == 0; i++)
         err = waiter_new(&up->waiters[i]);
     if (err < 0)
@@ -577,6 +588,7 @@ void upkeep_free(struct upkeep *up)
     watchlist_free(up->journals);
     redating_fini(&up->redating);
     rehoming_fini(&up->rehoming);
+    backup_cache_free(up->backups);
     expirer_fini(&up->expirer);
     repair_free(up->repair);
     free(up);
@@ -592,6 +604,11 @@ void upkeep_get(struct upkeep *up, struct repair_progress *repair, struct scrub_
         (void)snprintf(repair->move_waits_for, sizeof(repair->move_waits_for),
                        "cannot erase moved keys: %s", strerror(-err));
     *scrub = scrub_progress(&up->scrub);
+}
+
+struct backup_cache *upkeep_backups(struct upkeep *up)
+{
+    return up->backups;
 }
 
 struct repair *upkeep_repair(struct upkeep *up)

@@ -7,6 +7,7 @@
 
 #include "common/cluster/cluster.h"
 #include "node/repair/repair.h"
+#include "node/upkeep/backup_cache.h"
 #include "node/upkeep/snapshot_tasks.h"
 #include "node/upkeep/expirer.h"
 #include "node/upkeep/scrub.h"
@@ -46,5 +47,6 @@ struct repair *upkeep_repair(struct upkeep *up); /* for its calls that allow any
 struct snapshot_tasks_report upkeep_snapshots(struct upkeep *up);
 struct snapshot_tasks *upkeep_snapshot_tasks(struct upkeep *up); /* NULL before upkeep_start() */
 const struct expirer *upkeep_expirer(const struct upkeep *up);   /* for its counters */
+struct backup_cache *upkeep_backups(struct upkeep *up);
 
 #endif

@@ -96,6 +96,27 @@ groups:
         annotations:
           summary: A scheduled snapshot is 30 minutes late. The nodes log the reason as snapshot-failed.
 
+      - alert: KvfsBackupFailed
+        expr: max by (job, scope) (kvfs_backup_jobs{state="failed"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The last run of an off-site backup has failed. kvctl status names the job and the reason.
+
+      - alert: KvfsBackupLate
+        expr: max by (job, scope) (kvfs_backup_jobs{state="late"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The last good off-site backup of a job is over 36 hours old. Run kvctl status, and check its timer.
+
+      - alert: KvfsBackupMissing
+        expr: max by (job, scope) (kvfs_backup_jobs{state="never"}) > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: An enabled job has no off-site backup yet. kvctl status says whether its first run is under way.
+
       - alert: KvfsQuotaNearlyFull
         expr: >
           max by (job, prefix) (kvfs_quota_used_bytes / kvfs_quota_limit_bytes) >= 0.9

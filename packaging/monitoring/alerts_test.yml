@@ -218,6 +218,40 @@ tests:
             exp_annotations:
               summary: No full scrub has ended for three periods. Check the task scrub, or raise --scrub-period if the disk is too slow.
 
+  - name: a first backup takes long, a later one is late, and one of a prefix fails
+    interval: 1m
+    input_series:
+      - {series: 'kvfs_backup_jobs{job="kvfs", instance="a", scope="cluster", state="never"}', values: 1x69 0x30}
+      - {series: 'kvfs_backup_jobs{job="kvfs", instance="a", scope="cluster", state="ok"}', values: 0x69 1x9 0x9 1x10}
+      - {series: 'kvfs_backup_jobs{job="kvfs", instance="a", scope="cluster", state="late"}', values: 0x79 1x9 0x10}
+      - {series: 'kvfs_backup_jobs{job="kvfs", instance="a", scope="prefix", state="failed"}', values: 0x9 1x9 0x80}
+      - {series: 'kvfs_backup_jobs{job="kvfs", instance="b", scope="prefix", state="failed"}', values: 0x10 1x9 0x79}
+    alert_rule_test:
+      - {alertname: KvfsBackupFailed, eval_time: 14m, exp_alerts: []}
+      - alertname: KvfsBackupFailed
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {job: kvfs, scope: prefix, severity: warning}
+            exp_annotations:
+              summary: The last run of an off-site backup has failed. kvctl status names the job and the reason.
+      - {alertname: KvfsBackupFailed, eval_time: 25m, exp_alerts: []}
+      - {alertname: KvfsBackupLate, eval_time: 84m, exp_alerts: []}
+      - alertname: KvfsBackupLate
+        eval_time: 85m
+        exp_alerts:
+          - exp_labels: {job: kvfs, scope: cluster, severity: warning}
+            exp_annotations:
+              summary: The last good off-site backup of a job is over 36 hours old. Run kvctl status, and check its timer.
+      - {alertname: KvfsBackupLate, eval_time: 95m, exp_alerts: []}
+      - {alertname: KvfsBackupMissing, eval_time: 59m, exp_alerts: []}
+      - alertname: KvfsBackupMissing
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {job: kvfs, scope: cluster, severity: warning}
+            exp_annotations:
+              summary: An enabled job has no off-site backup yet. kvctl status says whether its first run is under way.
+      - {alertname: KvfsBackupMissing, eval_time: 70m, exp_alerts: []}
+
   - name: a quota fills up
     interval: 1m
     input_series:

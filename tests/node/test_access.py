@@ -46,6 +46,7 @@ REQUESTS = [
     ("GET /token", VALID),
     ("GET /snapshots", VALID),
     ("GET /quotas", VALID),
+    ("GET /backups", VALID),
     ("GET /usage", VALID),
     ("GET /usage?prefix=team/", VALID),
     ("GET /usage?prefix=other/", READERS),

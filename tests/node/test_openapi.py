@@ -96,7 +96,7 @@ with Claims() as t, TokenCluster(base_port=BASE, store="memory") as c:
 
     with t.claim("an operation knows its documented parameters, and no others that a route names"):
         named = {name for source in ROUTES.glob("*.c") for name in re.findall(r'\.name = "(\w+)"', source.read_text())}
-        eq(named | {"keys", "digests"}, set().union(*(query_of(op) for _, _, op in operations())))
+        eq(named | {"backups", "keys", "digests"}, set().union(*(query_of(op) for _, _, op in operations())))
         for path, method, op in operations():
             if method == "HEAD" or not query_of(op):
                 continue

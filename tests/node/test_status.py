@@ -52,8 +52,8 @@ with Claims() as t, Cluster(base_port=BASE, fsync="never") as c:
         soon(lambda: key_counts(3), (1, 199))
 
     with t.claim("each background task shows its state and progress, in /status and kvctl"):
-        names = ["cleanup", "collect", "compact", "credentials", "deadlines", "expire", "flush", "journals", "links",
-                 "marks", "memory", "moves", "quotas", "reap", "redate", "schedule", "scrub", "snapshots",
+        names = ["backups", "cleanup", "collect", "compact", "credentials", "deadlines", "expire", "flush", "journals",
+                 "links", "marks", "memory", "moves", "quotas", "reap", "redate", "schedule", "scrub", "snapshots",
                  "store-watch", "sweep", "turns"]
         eq(sorted(task["name"] for task in c.http("GET", "/status").json()["tasks"]), names)
         eq(c.http("PUT", "/kv/brief?ttl=1", b"v").status, 201)

@@ -1,0 +1,22 @@
+/* backups.h - the off-site backup jobs in kvctl status. */
+#ifndef KVFS_CTL_STATUS_BACKUPS_H
+#define KVFS_CTL_STATUS_BACKUPS_H
+
+#include "ctl/status/diagnosis.h"
+
+struct backups;
+
+/*
+ * Reads the jobs from a quorum, or else takes the copy of a surveyed node. It is no error if they
+ * stay unknown. Blocks. NULL: out of memory.
+ */
+struct backups *backups_fetch(struct ctl *ctl, const struct survey *s);
+void backups_free(struct backups *b);
+
+/* Adds a problem for each enabled job that is not ok. 0 or -ENOMEM. */
+int backups_diagnose(const struct backups *b, struct diagnosis *d);
+void backups_print(const struct backups *b);
+/* Adds "backups" and "backups_source" to an open object. */
+void backups_json(const struct backups *b, struct json *j);
+
+#endif
