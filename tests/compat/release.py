@@ -69,6 +69,7 @@ RELEASES = (
     Release("0.4.0", "c595497b", 3, KilledNodes()),
     Release("0.5.0", "130bbe2e", 3, Tenancies(), extras=(bundles, doubts)),
     Release("0.6.0", "9ccf1d56", 3, Tenancies()),
+    Release("0.7.0", "60241a0a", 3, Tenancies()),
 )
 LATEST = RELEASES[-1]
 
