@@ -12,9 +12,9 @@
  *   process/      start-up, restarts and shutdown; see its README.md
  *
  * Threads: main (waits for the end of the session), those of pump.h (run the handlers,
- * max_threads at most), the cluster's I/O threads, "kvfs-disk" (writes large answers to temporary
- * files), "signals" (caller.c), "notify" (ops_notify.c), and the one that waits for signals
- * (shutdown.h). "kvfs-lock" and "kv-unlock" finish lock calls, and "tracker" threads follow
+ * max_threads and a spare), the cluster's I/O threads, "kvfs-disk" (writes large answers to
+ * temporary files), "signals" (caller.c), "notify" (ops_notify.c), and the one that waits for
+ * signals (shutdown.h). "kvfs-lock" and "kv-unlock" finish lock calls, and "tracker" threads follow
  * others' changes. "kv-credentials" reloads the CAs and the token, and "resolver" threads look up
  * host names. The option metrics adds libmicrohttpd's (exporter.h), and writebehind "tree-lock".
  * "kv-join" is that of joining.h. With the option restart, all of them are in the worker.

@@ -23,6 +23,7 @@ enum memory_use {
     /* Of a mount: */
     MEMORY_DIRTY,       /* unflushed data at which writers wait */
     MEMORY_DIRTY_PAGES, /* the same for mapped pages, while nothing can be stored */
+    MEMORY_PARKED,
     MEMORY_READ_AHEAD,
     MEMORY_PREFETCH, /* the contents of small open files */
     MEMORY_KEY_CACHE,

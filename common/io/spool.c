@@ -4,11 +4,13 @@
 #include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <linux/magic.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
+#include <sys/statfs.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
 
@@ -74,6 +76,14 @@ void spool_check(void)
         log_event(EVENT_NO_TEMPORARY_FILES,
                   "dir=%s error=%s effect=\"large values cannot be changed\" remedy=TMPDIR",
                   log_text(dir), log_text(strerror(-fd)));
+}
+
+bool spool_is_on_disk(void)
+{
+    struct statfs fs;
+
+    return statfs(spool_get_dir(), &fs) == 0 && (uint32_t)fs.f_type != TMPFS_MAGIC &&
+           (uint32_t)fs.f_type != RAMFS_MAGIC;
 }
 
 /* Makes a file of `has` bytes cap bytes long, and reserves disk space for those it lacks. */

@@ -28,6 +28,8 @@ void spool_set_workers(struct workers *w);
 void spool_post(struct loop_job *job);
 /* Logs a warning if there can be no temporary file, which small values do not need. */
 void spool_check(void);
+/* False if the files would take memory, as on tmpfs, or if their directory is missing. */
+bool spool_is_on_disk(void);
 
 /*
  * Makes room for cap bytes in *b, which is NULL or has no other user. Keeps the first `used` bytes,

@@ -7,24 +7,20 @@
 #include <unistd.h>
 
 #include "common/base/clock.h"
-#include "common/base/minmax.h"
 #include "common/client/round/placement.h"
 #include "fs/base/inspect.h"
 
 #define WAIT_STEP_US 100000u
 #define COMPANY_US 1000000u /* a rename holds its directories during its lookups too */
 #define STUCK_US 500000u    /* in a shorter wait, the nodes may only be busy */
-#define SPARE_THREADS_MAX 4u
 #define POOL_MAX 64u
 
 struct callers {
     struct outage_policy policy;
-    atomic_uint max_threads;
     _Atomic uint64_t crowded_us; /* when a path walk last came while n_in_dirs was not 0 */
     pthread_mutex_t lock; /* guards all below; taken before the locks of what ends a wait */
     pthread_cond_t changed;
     unsigned n_in_dirs;  /* calls under way that may be part of a rename */
-    unsigned n_threads;  /* calls with has_thread */
     struct list all;     /* struct caller: calls under way, oldest first */
     struct list watched; /* those with a deadline, or a signal that has not ended them */
     struct waiter *pool[POOL_MAX];
@@ -40,11 +36,16 @@ static uint64_t bit(int sig)
     return 1ull << (sig - 1);
 }
 
-static bool lacks_quorum(const struct caller *who)
+bool callers_lack_quorum(const struct callers *c)
 {
-    const struct health *h = who->callers->policy.health;
+    const struct health *h = c->policy.health;
 
     return h != NULL && !placement_covers(health_layout(h), h, health_fit);
+}
+
+static bool lacks_quorum(const struct caller *who)
+{
+    return callers_lack_quorum(who->callers);
 }
 
 /* True if the thread has a pending signal that ends its call. A thread that cannot be inspected
@@ -83,6 +84,13 @@ void caller_stop(struct caller *who)
     pthread_mutex_unlock(&who->callers->lock);
 }
 
+void caller_time_out(struct caller *who)
+{
+    pthread_mutex_lock(&who->callers->lock);
+    stop_locked(who, CALLER_TIMED_OUT);
+    pthread_mutex_unlock(&who->callers->lock);
+}
+
 int caller_result(const struct caller *who, int err)
 {
     return err == -EINTR && who->state == CALLER_TIMED_OUT ? -EHOSTDOWN : err;
@@ -102,6 +110,7 @@ void caller_signalled(struct caller *who)
     bool stops = told_to_stop(who);
 
     pthread_mutex_lock(&who->callers->lock);
+    who->is_polled = true;
     if (stops)
         stop_locked(who, CALLER_INTERRUPTED);
     else
@@ -109,16 +118,25 @@ void caller_signalled(struct caller *who)
     pthread_mutex_unlock(&who->callers->lock);
 }
 
-static void limit_locked(struct caller *who, uint32_t limit_ms)
+void callers_poll_signals(struct callers *c)
 {
-    who->deadline_us = who->begun_us + limit_ms * UINT64_C(1000);
-    watch_locked(who);
+    pthread_mutex_lock(&c->lock);
+    for (struct list *l = c->all.next; l != &c->all; l = l->next) {
+        struct caller *who = container_of(l, struct caller, link);
+
+        if (who->pid != 0) {
+            who->is_polled = true;
+            watch_locked(who);
+        }
+    }
+    pthread_mutex_unlock(&c->lock);
 }
 
 void caller_limit_outage(struct caller *who, uint32_t limit_ms)
 {
     pthread_mutex_lock(&who->callers->lock);
-    limit_locked(who, limit_ms);
+    who->deadline_us = who->begun_us + limit_ms * UINT64_C(1000);
+    watch_locked(who);
     pthread_mutex_unlock(&who->callers->lock);
 }
 
@@ -133,9 +151,6 @@ void caller_leave_thread(struct caller *who, void (*on_stop)(struct caller *who)
     struct callers *c = who->callers;
 
     pthread_mutex_lock(&c->lock);
-    c->n_threads -= who->has_thread;
-    who->has_thread = false;
-    who->deadline_us = 0;
     who->on_stop = on_stop;
     if (caller_stopped(who))
         on_stop(who);
@@ -168,7 +183,7 @@ static void *watch(void *arg)
             next = l->next;
             if (who->deadline_us != 0 && clock_now_us() >= who->deadline_us && lacks_quorum(who))
                 stop_locked(who, CALLER_TIMED_OUT);
-            else if (told_to_stop(who))
+            else if (who->is_polled && told_to_stop(who))
                 stop_locked(who, CALLER_INTERRUPTED);
         }
     }
@@ -220,23 +235,6 @@ void callers_free(struct callers *c)
 void callers_set_policy(struct callers *c, struct outage_policy policy)
 {
     c->policy = policy;
-    c->max_threads = policy.max_threads;
-}
-
-void callers_set_max_threads(struct callers *c, unsigned max_threads)
-{
-    c->max_threads = max_threads;
-}
-
-/* If every thread waited through an outage, none would read the kernel's reports of signals. */
-static void take_thread_locked(struct caller *who)
-{
-    struct callers *c = who->callers;
-    unsigned max = c->max_threads;
-
-    who->has_thread = true;
-    if (++c->n_threads + min_u64((max + 3) / 4, SPARE_THREADS_MAX) > max && c->policy.hard)
-        limit_locked(who, c->policy.timeout_ms);
 }
 
 static bool holds_dir(const struct caller *who)
@@ -265,8 +263,6 @@ void caller_begin(struct callers *c, enum fs_call call, uid_t uid, gid_t gid, pi
     if ((call == CALL_GETATTR || call == CALL_LOOKUP) && c->n_in_dirs > 0)
         c->crowded_us = who->begun_us;
     c->n_in_dirs += holds_dir(who);
-    if (call != CALL_NONE)
-        take_thread_locked(who);
     list_insert(&c->all, &who->link);
     pthread_mutex_unlock(&c->lock);
 }
@@ -282,7 +278,6 @@ void caller_end(struct caller *who)
 
     pthread_mutex_lock(&c->lock);
     c->n_in_dirs -= holds_dir(who);
-    c->n_threads -= who->has_thread;
     list_remove(&who->link);
     list_remove(&who->watched);
     /* An interrupted waiter stays interrupted, so it cannot be reused. */

@@ -47,7 +47,7 @@ struct caller {
     struct waiter *waiter; /* NULL: cannot be interrupted */
     _Atomic enum caller_state state;
     uint64_t deadline_us; /* under the lock of `callers`, like the next two; 0: none */
-    bool has_thread;      /* it occupies one of those that serve requests */
+    bool is_polled;       /* it may have got a signal that the kernel will not report */
     void (*on_stop)(struct caller *who);
     bool moves;     /* it moves a directory, so its own stores there do not wait for the move */
     struct err why; /* the cluster's last failure, for the log */
@@ -70,11 +70,12 @@ struct outage_policy {
     struct health *health; /* borrowed until the last call has ended */
     bool hard;
     uint32_t timeout_ms;
-    unsigned max_threads;
 };
 void callers_set_policy(struct callers *c, struct outage_policy policy); /* before the first call */
-/* Replaces the policy's max_threads. Any thread, under any lock. */
-void callers_set_max_threads(struct callers *c, unsigned max_threads);
+/* True if some keys have no quorum. Any thread, under any lock. */
+bool callers_lack_quorum(const struct callers *c);
+/* Polls all present callers for signals, for when the kernel's reports cannot be read. */
+void callers_poll_signals(struct callers *c);
 
 void caller_begin(struct callers *c, enum fs_call call, uid_t uid, gid_t gid, pid_t pid,
                   struct caller *who);
@@ -84,6 +85,8 @@ uint64_t caller_age_us(const struct caller *who); /* since caller_begin() */
 void caller_signalled(struct caller *who);
 /* Ends the caller's present wait and any later one. */
 void caller_stop(struct caller *who);
+/* The same, as if an outage had outlasted its limit. */
+void caller_time_out(struct caller *who);
 /* Stops the caller as soon as it is so old and the cluster lacks a quorum. */
 void caller_limit_outage(struct caller *who, uint32_t limit_ms);
 /* Even on a hard mount, stops the caller once it has lacked a quorum for the mount's timeout. */

@@ -58,6 +58,8 @@ int locks_release(struct locks *ls, struct caller *who, struct handle *h, const 
 /* `owner` has closed a descriptor of h; or the last one is closed. Both as locks_release(). */
 int locks_on_close(struct locks *ls, struct caller *who, struct handle *h, uint64_t owner);
 int locks_on_last_close(struct locks *ls, struct caller *who, struct handle *h);
+/* True if a close by `owner` would release a lock. Does not block. */
+bool locks_has_owner(struct locks *ls, struct handle *h, uint64_t owner);
 /* Notes in *who the locks that guard a change, which is made through h unless that is NULL. */
 void locks_guard(struct locks *ls, struct caller *who, const struct handle *h);
 /* -ENOLCK: a lock is lost that was taken through h, or whose data in that file was discarded. */

@@ -209,6 +209,14 @@ int locks_on_close(struct locks *ls, struct caller *who, struct handle *h, uint6
     return err;
 }
 
+bool locks_has_owner(struct locks *ls, struct handle *h, uint64_t owner)
+{
+    struct lock all = {.owner = owner, .end = LOCK_EOF};
+    struct holding held;
+
+    return ls != NULL && holders_find(ls, h, &all, &held);
+}
+
 int locks_on_last_close(struct locks *ls, struct caller *who, struct handle *h)
 {
     struct ending e;

@@ -41,6 +41,8 @@ void request_begin(fuse_req_t req, enum fs_call call, struct caller *who)
     who->is_mapped = mount_of(req)->idmap == IDMAP_ON;
     who->keeps_setid = who->is_mapped && idmap_keeps_setid(pump_request());
     fuse_req_interrupt_func(req, on_interrupt, who);
+    if (pump_is_trying())
+        caller_time_out(who);
     fs_expire_caches(mount_of(req)->fs, who);
     if (changes_by_name(call))
         locks_guard(mount_of(req)->locks, who, NULL);
@@ -88,13 +90,22 @@ int request_end(fuse_req_t req, struct caller *who, int err)
 
 void reply_status(fuse_req_t req, struct caller *who, int err)
 {
-    fuse_reply_err(req, request_end(req, who, err));
+    if (request_succeeds(req, who, err))
+        fuse_reply_err(req, 0);
 }
 
 bool request_succeeds(fuse_req_t req, struct caller *who, int err)
 {
-    int code = request_end(req, who, err);
+    int code;
 
+    if (err < 0 && pump_is_trying() && errno_for_kernel(caller_result(who, err)) == EHOSTDOWN) {
+        fuse_req_interrupt_func(req, NULL, NULL);
+        caller_end(who);
+        fuse_reply_none(req);
+        pump_try_later();
+        return false;
+    }
+    code = request_end(req, who, err);
     if (code != 0)
         fuse_reply_err(req, code);
     return code == 0;

@@ -6,7 +6,7 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
-#define CELLS_MAX 65536U /* one for each thread, and for each call that waits for a lock */
+#define CELLS_MAX 65536U /* one for each thread, and for each call that waits without one */
 #define INTERRUPT_BIT 1U /* in the id of the interrupt that belongs to a request */
 
 struct log_file {

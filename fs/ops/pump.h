@@ -2,6 +2,11 @@
  * pump.h - the threads that read and serve a mount's requests. Unlike libfuse's loop, they log
  * each request (ops_log.h), repeat those of the previous worker, and can pause without losing one.
  *
+ * While all max_threads are busy, further requests stay in the kernel. In an outage they would
+ * block the reports of signals, .kvfs and unmounts. So one spare thread then reads on. It answers
+ * what needs no cluster, and parks the rest (ops_parked.h), which the others later serve in order.
+ * Once MEMORY_PARKED is used up it stops reading, and the callers are polled for signals.
+ *
  * fuse_session_custom_io() is no alternative, because libfuse 3.18.3 disables it.
  */
 #ifndef KVFS_FS_OPS_PUMP_H
@@ -26,7 +31,11 @@ void pump_free(struct pump *p); /* accepts NULL */
 
 /* Returns the beginning of the request that this thread serves, as the kernel has sent it. */
 struct request_cell *pump_request(void);
-/* Reads no more requests. True once no handler runs; call it repeatedly until then. */
+/* True if the spare thread runs this handler, which therefore must not wait for the cluster. */
+bool pump_is_trying(void);
+/* Has that request parked when the handler returns, which must not reply. */
+void pump_try_later(void);
+/* Reads no more requests. True once none is served or parked; call it repeatedly until then. */
 bool pump_pause(struct pump *p);
 void pump_resume(struct pump *p);
 void pump_exit(struct pump *p); /* ends the session and pump_run() */

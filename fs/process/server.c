@@ -178,8 +178,7 @@ static int make_core(struct server *s)
     callers_set_policy(s->mount.callers,
                        (struct outage_policy){.health = cluster_health(s->cluster),
                                               .hard = s->opts->hard_ms != 0,
-                                              .timeout_ms = s->opts->timeout_ms,
-                                              .max_threads = opts.max_threads});
+                                              .timeout_ms = s->opts->timeout_ms});
     s->mount.path = s->opts->mountpoint;
     s->mount.attr_timeout_s = s->opts->attr_timeout_s;
     s->mount.max_threads = opts.max_threads;

@@ -1,5 +1,4 @@
 """The failure policy: what a mount keeps, waits for and reports while the cluster cannot take a write."""
-import concurrent.futures
 import errno
 import fcntl
 import mmap
@@ -84,15 +83,6 @@ def test_only_a_fatal_signal_ends_a_hard_unlock_and_the_lock_outlives_it(cluster
     f = opened(stack, n.path / "f")
     fcntl.lockf(f, fcntl.LOCK_EX)
     assert f.read() == b"kept"
-
-
-def test_the_last_thread_of_a_hard_mount_does_not_wait(cluster, make_mount):
-    m = make_mount("hard", TIMEOUT, "max_threads=4")
-    with concurrent.futures.ThreadPoolExecutor(3) as pool, outage(cluster):
-        patient = [pool.submit(error_of, os.stat, m.path / f"f{i}") for i in range(3)]
-        await_calls(m, 3, 1500)
-        assert error_of(os.stat, m.path / "last") == errno.EHOSTDOWN
-    assert [f.result() for f in patient] == [errno.ENOENT] * 3
 
 
 def test_handled_signals_interrupt_nothing_on_a_healthy_cluster(mount, stack):

@@ -151,6 +151,8 @@ static ssize_t device_read(struct vt_device *d, const struct iovec *parts, int n
 
 static int take_reply(struct kernel *k, const struct fuse_out_header *head, struct span body)
 {
+    if (head->unique % 2 != 0) /* asks to repeat an interrupt, but no program gets signals */
+        return -EINVAL;
     for (struct list *at = k->unanswered.next; at != &k->unanswered; at = at->next) {
         struct request *r = container_of(at, struct request, link);
         const struct kernel_request *rq = r->waiting;
