@@ -20,16 +20,21 @@ enum memory_use {
      * file's error: each needs all its parts at once, so waiting for each other would deadlock.
      */
     MEMORY_SPOOL,
-    /* Of a mount: */
-    MEMORY_DIRTY,       /* unflushed data at which writers wait */
-    MEMORY_DIRTY_PAGES, /* the same for mapped pages, while nothing can be stored */
+    /* Of a mount. None of these fails a call while the cluster takes writes. */
+    /* Unflushed data. Files are committed or staged early, and their writers wait for that. */
+    MEMORY_DIRTY,
+    /* Replaces that for a file that could not be stored. Writers wait, and get the next error. */
+    MEMORY_DIRTY_STUCK,
+    /* The same for mapped pages. The kernel's write-back waits without a time limit. */
+    MEMORY_DIRTY_PAGES,
+    /* Requests without a thread in an outage. They go to temporary files, or stay in the kernel. */
     MEMORY_PARKED,
-    MEMORY_READ_AHEAD,
-    MEMORY_PREFETCH, /* the contents of small open files */
-    MEMORY_KEY_CACHE,
-    MEMORY_LISTINGS,
-    MEMORY_N_NAMES,
-    MEMORY_N_THREADS, /* each may hold three copies of a write request */
+    MEMORY_READ_AHEAD, /* windows shrink, and the least recently used blocks are evicted */
+    MEMORY_PREFETCH,   /* contents of small open files; further ones are fetched when read */
+    MEMORY_KEY_CACHE,  /* stored entries are evicted; unstored ones have a limit of their own */
+    MEMORY_LISTINGS,   /* old ones are evicted, and one that does not fit is read each time */
+    MEMORY_N_NAMES,    /* unused names are evicted; those in use may exceed it */
+    MEMORY_N_THREADS,  /* each may hold three copies of a write request; further calls wait */
     /* Of a node: */
     MEMORY_BODIES,       /* transfers use smaller buffers, and then queue (node/http/budget.h) */
     MEMORY_BLOCK_BODIES, /* beyond that, for replica messages; their senders back off and retry */

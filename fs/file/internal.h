@@ -2,6 +2,7 @@
 #ifndef KVFS_FS_FILE_INTERNAL_H
 #define KVFS_FS_FILE_INTERNAL_H
 
+#include "common/host/budgets.h"
 #include "fs/core/core.h"
 #include "fs/file/batch.h"
 #include "fs/file/failure.h"
@@ -58,6 +59,7 @@ struct file {
     unsigned n_batches;
     uint64_t last_serial, committed_serial;
     struct list stages;
+    uint64_t reclaimed_us; /* when reclaim.c last staged the file; monotonic */
     struct commit *commit; /* while DRAINING or COMMITTING */
     struct failure *failure;
     struct space_hold room;   /* room.c */
@@ -189,12 +191,18 @@ void room_note_write_locked(struct file *f, uint64_t end, int err);
 int stage_add_locked(struct fs *fs, struct file *f, struct batch *b);
 /* Sends the prepared stages, and with `retry` the failed ones. Unlocks. */
 void stages_send_locked(struct file *f, bool retry);
+/* Sends all that a file without a commit has in memory. Unlocks. 0 or -ENOMEM. */
+int stages_start_all_locked(struct file *f);
 /* True if a stage of b (NULL: of any batch) is under way. */
 bool stages_active_locked(const struct file *f, const struct batch *b);
 /* Returns the error of a failed stage, or 0. */
 int stages_error_locked(const struct file *f, struct err *why);
 /* Call before b is freed. */
 void stages_cancel_locked(struct file *f, const struct batch *b);
+
+/* reclaim.c */
+/* Starts to stage files of an unread list that together hold too much. Does not block. */
+void reclaim_dirty_memory(const struct file_list *all);
 
 /* commit.c */
 /*
@@ -265,8 +273,11 @@ bool writeback_enqueue_locked(struct file *f);
 unsigned file_n_queued_locked(const struct file *f); /* the queued batches are the oldest */
 /* Appends the ids of the dirty files' inodes but one, each by buf_u64(). 0 or -ENOMEM. */
 int writeback_list_dirty(struct writeback *wb, const struct inode *except, struct buf *ids);
-bool writeback_is_over_budget(const struct writeback *wb);
-bool writeback_is_far_over_budget(const struct writeback *wb);
+bool writeback_will_commit_locked(const struct file *f); /* by the timer */
+enum dirty_level { DIRTY_WITHIN_BUDGET, DIRTY_OVER_BUDGET, DIRTY_FAR_OVER_BUDGET };
+/* Compares the mount's dirty memory with MEMORY_DIRTY or MEMORY_DIRTY_STUCK. */
+enum dirty_level writeback_level(const struct writeback *wb, enum memory_use budget);
+uint32_t writeback_timeout_ms(const struct writeback *wb);
 bool writeback_has_room_for_pages(const struct writeback *wb);
 enum overwrite_mode writeback_overwrite_mode(const struct writeback *wb);
 int file_flush_locked(struct fs *fs, struct caller *who, struct file *f); /* unlocks */

@@ -4,6 +4,7 @@
  */
 #include "fs/file/internal.h"
 
+#include <assert.h>
 #include <stdlib.h>
 
 #define FOLD_EVERY 256u /* stages; each leaves a pinned value whose lease must be renewed */
@@ -128,6 +129,19 @@ void stages_send_locked(struct file *f, bool retry)
             on_staged(s, &(struct stage_result){.err = err});
         pthread_mutex_lock(&f->lock);
     }
+}
+
+int stages_start_all_locked(struct file *f)
+{
+    int err = 0;
+
+    assert(f->commit == NULL);
+    for (unsigned i = 0; err == 0 && i < f->n_batches; i++) {
+        if (f->batches[i]->unstaged.memory > 0)
+            err = stage_add_locked(f->fs, f, f->batches[i]);
+    }
+    stages_send_locked(f, true);
+    return err;
 }
 
 bool stages_active_locked(const struct file *f, const struct batch *b)

@@ -6,7 +6,7 @@
 #include <unistd.h>
 
 #define STAGE_LEN (4u << 20)        /* unstaged bytes that are sent off together */
-#define DIRTY_FILE_MIN (256u << 10) /* a file may keep this much even if the mount is over budget */
+#define DIRTY_FILE_MIN (256u << 10) /* a file may keep this much until far over the budget */
 
 static bool too_large(const struct fs *fs, uint64_t off, uint64_t len)
 {
@@ -179,22 +179,47 @@ static bool prefers_commit_locked(const struct file *f, const struct batch *b)
            !inode_is_gone(f->entry.inode) && batch_is_scattered(b);
 }
 
-static bool is_over_limit_locked(const struct fs *fs, const struct file *f)
+/* True if the file's last commit or stage has failed, and a later one may succeed. */
+static bool is_stuck_locked(const struct file *f)
 {
-    return f->wb.memory >=
-           (writeback_is_over_budget(fs->writeback) ? DIRTY_FILE_MIN : DIRTY_FILE_MAX);
+    struct err why;
+
+    return failure_is_temporary(failure_error_locked(f)) ||
+           failure_is_temporary(stages_error_locked(f, &why));
 }
 
-/* Stages all that is in memory, and waits for that. No commit or stage is under way. Unlocks. */
-static int stage_all_locked(struct fs *fs, struct caller *who, struct file *f)
+static bool is_over_limit_locked(const struct fs *fs, const struct file *f)
+{
+    static const size_t limits[] = {[DIRTY_WITHIN_BUDGET] = DIRTY_FILE_MAX,
+                                    [DIRTY_OVER_BUDGET] = DIRTY_FILE_MIN,
+                                    [DIRTY_FAR_OVER_BUDGET] = 1};
+    enum dirty_level level = writeback_level(fs->writeback, MEMORY_DIRTY);
+
+    if (level != DIRTY_WITHIN_BUDGET && is_stuck_locked(f))
+        level = writeback_level(fs->writeback, MEMORY_DIRTY_STUCK);
+    return f->wb.memory >= limits[level];
+}
+
+/* A file without dirty memory is within any limit, so in an outage each could add a request. */
+static int admit_first_write_locked(struct fs *fs, struct caller *who, struct file *f)
 {
     int err = 0;
 
-    for (unsigned i = 0; err == 0 && i < f->n_batches; i++) {
-        if (f->batches[i]->unstaged.memory > 0)
-            err = stage_add_locked(fs, f, f->batches[i]);
+    while (err == 0 && f->wb.memory == 0 &&
+           writeback_level(fs->writeback, MEMORY_DIRTY_STUCK) == DIRTY_FAR_OVER_BUDGET &&
+           !file_has_quorum(f)) {
+        if (caller_age_us(who) / 1000 >= writeback_timeout_ms(fs->writeback))
+            return err_set(&who->why, -EHOSTDOWN, "no quorum, and no memory for unflushed data");
+        err = file_wait_locked(who, f);
     }
-    stages_send_locked(f, true);
+    return err;
+}
+
+/* Stages all that is in memory, and waits for that. No commit or stage is under way. Unlocks. */
+static int stage_all_locked(struct caller *who, struct file *f)
+{
+    int err = stages_start_all_locked(f);
+
     while (err == 0 && stages_active_locked(f, NULL))
         err = file_wait_locked(who, f);
     return err < 0 ? err : stages_error_locked(f, &who->why);
@@ -218,8 +243,10 @@ static int throttle_locked(struct fs *fs, struct caller *who, struct file *f)
         else if (prefers_commit_locked(f, f->batches[f->n_batches - 1]))
             err = file_flush_locked(fs, who, f);
         else
-            err = stage_all_locked(fs, who, f);
+            err = stage_all_locked(who, f);
     }
+    if (failure_is_temporary(err) && !caller_stopped(who) && !is_over_limit_locked(fs, f))
+        err = 0; /* being stuck has raised its limit */
     return err < 0 ? err : order_bound_locked(who, f);
 }
 
@@ -276,7 +303,9 @@ int file_write(struct fs *fs, struct caller *who, struct file *f, uint64_t off, 
         room_note_write_locked(f, start + data.len, err);
     } else {
         writeback_begin_write_locked(who, f);
-        err = throttle_locked(fs, who, f);
+        err = admit_first_write_locked(fs, who, f);
+        if (err == 0)
+            err = throttle_locked(fs, who, f);
         if (err == 0)
             err = twins_become_writer_locked(who, f);
         if (err == 0)
@@ -284,7 +313,7 @@ int file_write(struct fs *fs, struct caller *who, struct file *f, uint64_t off, 
         room_note_write_locked(f, start + data.len, err);
         stages_send_locked(f, false);
         /* Otherwise each file could keep a whole request. The next call reports a failure. */
-        if (err == 0 && writeback_is_far_over_budget(fs->writeback))
+        if (err == 0 && writeback_level(fs->writeback, MEMORY_DIRTY) == DIRTY_FAR_OVER_BUDGET)
             (void)throttle_locked(fs, who, f);
         writeback_end_write_locked(who, f, err == 0 && append && fills_request(data.len));
     }

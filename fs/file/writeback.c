@@ -40,14 +40,23 @@ struct writeback {
     size_t n_queued, queued_memory;
 };
 
-bool writeback_is_over_budget(const struct writeback *wb)
+enum dirty_level writeback_level(const struct writeback *wb, enum memory_use budget)
 {
-    return wb->memory >= memory_budget(MEMORY_DIRTY);
+    uint64_t used = wb->memory, max = memory_budget(budget);
+
+    if (used < max)
+        return DIRTY_WITHIN_BUDGET;
+    return used < max + memory_budget(MEMORY_DIRTY) ? DIRTY_OVER_BUDGET : DIRTY_FAR_OVER_BUDGET;
 }
 
-bool writeback_is_far_over_budget(const struct writeback *wb)
+static bool is_over_budget(const struct writeback *wb)
 {
-    return wb->memory >= 2 * memory_budget(MEMORY_DIRTY);
+    return writeback_level(wb, MEMORY_DIRTY) != DIRTY_WITHIN_BUDGET;
+}
+
+uint32_t writeback_timeout_ms(const struct writeback *wb)
+{
+    return wb->opts.timeout_ms;
 }
 
 bool writeback_has_room_for_pages(const struct writeback *wb)
@@ -122,6 +131,11 @@ static bool wants_timer_locked(const struct file *f)
            (failure_error_locked(f) != -ESTALE || f->batches[0]->policy == BATCH_QUEUED);
 }
 
+bool writeback_will_commit_locked(const struct file *f)
+{
+    return wants_timer_locked(f) && !inode_is_gone(f->entry.inode);
+}
+
 static bool is_withheld_locked(const struct file *f)
 {
     return f->n_batches > 0 && f->batches[0]->policy == BATCH_WITHHELD;
@@ -163,6 +177,8 @@ void writeback_update_locked(struct fs *fs, struct file *f)
     for (unsigned i = 0; i < f->n_batches; i++)
         memory += f->batches[i]->memory;
     wb->memory += memory - f->wb.memory;
+    if (memory > f->wb.memory && is_over_budget(wb))
+        arm(wb);
     f->wb.memory = memory;
     room_update_locked(f);
     list_if_dirty_locked(wb, f);
@@ -197,7 +213,7 @@ void writeback_start_locked(struct fs *fs, struct file *f)
 
 static void start_if_due_locked(struct writeback *wb, struct file *f)
 {
-    if (wb->now >= f->wb.rest_tick && (wb->now >= f->wb.due_tick || writeback_is_over_budget(wb)))
+    if (wb->now >= f->wb.rest_tick && (wb->now >= f->wb.due_tick || is_over_budget(wb)))
         writeback_start_locked(wb->fs, f);
 }
 
@@ -349,8 +365,10 @@ static void on_tick(struct delayed_job *timer)
     wb->now++;
     wb->armed = false;
     all = file_list(wb->fs, NULL);
-    if (all.err < 0)
+    if (all.err < 0 || is_over_budget(wb))
         arm(wb);
+    if (all.err == 0 && is_over_budget(wb))
+        reclaim_dirty_memory(&all);
     for (struct file *f; (f = file_next(&all)) != NULL;)
         visit(wb, f);
 }
