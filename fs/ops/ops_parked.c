@@ -168,8 +168,10 @@ struct parked_request *parked_new(struct mount *m, struct logged_request *logged
 
 void parked_restore(const struct parked_request *r, char *buffer)
 {
-    if (r->rest != NULL)
-        memcpy(buffer + CELL_REQUEST_LEN, r->rest->data, r->rest->len);
+    if (r->rest == NULL)
+        return;
+    memcpy(buffer + CELL_REQUEST_LEN, r->rest->data, r->rest->len);
+    spool_pass((struct value){r->rest, r->rest->data, r->rest->len}, 0, r->rest->len);
 }
 
 void parked_free(struct parked_request *r)

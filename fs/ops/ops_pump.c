@@ -21,7 +21,7 @@ struct pump_thread {
     pthread_t id;
     enum { THREAD_WAITS, THREAD_READS, THREAD_SERVES } state;
     enum { TRY_NONE, TRY_RUNS, TRY_FAILED } trial; /* of the spare; private to that thread */
-    struct logged_request *logged; /* the cell that it reads into, or serves */
+    struct logged_request *logged;                 /* the cell that it reads into, or serves */
     _Alignas(8) char buffer[REQUEST_LEN_MAX];
 };
 
@@ -42,7 +42,7 @@ struct pump {
     struct pump_thread *spare;
     pthread_cond_t wakes_spare;
     bool spare_sleeps; /* without a time limit */
-    int err; /* of a read */
+    int err;           /* of a read */
 };
 
 static _Thread_local struct pump_thread *own_thread;
@@ -213,15 +213,15 @@ static void run_pooled_locked(struct pump_thread *t)
 
 /* --- the spare thread --- */
 
-/* False if the request has to wait for the pool. The outage may have ended during the read. */
-static bool try_serving(struct pump_thread *t)
+/* False if the request has to wait for the pool. */
+static bool try_serving(struct pump_thread *t, bool is_pool_stuck)
 {
     struct mount *m = t->pump->mount;
     uint32_t opcode = t->logged->cell->head.opcode;
     bool is_served;
 
     if (opcode != FUSE_INTERRUPT && opcode != FUSE_FORGET && opcode != FUSE_BATCH_FORGET &&
-        !(callers_lack_quorum(m->callers) && request_may_be_local(m, t->logged->cell)))
+        !(is_pool_stuck && request_may_be_local(m, t->logged->cell)))
         return false;
     t->trial = TRY_RUNS;
     run_handler(t);
@@ -261,10 +261,12 @@ static void serve_or_park_locked(struct pump_thread *t)
 {
     struct pump *p = t->pump;
     bool may_spool = p->parked_memory >= memory_budget(MEMORY_PARKED) / 2;
+    /* The outage may have ended during the read. */
+    bool is_pool_stuck = p->n_serving == p->n_threads && callers_lack_quorum(p->mount->callers);
 
     t->state = THREAD_SERVES;
     pthread_mutex_unlock(&p->lock);
-    if (!try_serving(t) && !park(t, may_spool)) {
+    if (!try_serving(t, is_pool_stuck) && !park(t, may_spool)) {
         callers_poll_signals(p->mount->callers);
         run_handler(t);
     }
