@@ -11,6 +11,7 @@
 #define DIGITS "0123456789"
 #define ALNUM "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ" DIGITS
 #define NAME_RULE "letters, digits, '.', '_' and '-', beginning with a letter or a digit"
+#define SIZE_UNITS "KMGTIBkmgtib"
 #define SHOWN_LEN_MAX 48u
 
 /* None of these names a file, opens a port, grants a privilege or weakens the fencing. */
@@ -18,7 +19,7 @@ static const char plain_options[] =
     "ro noexec nosuid nodev noatime nosymfollow sync nocto local_lock allow_idmap hard "
     "overwrite=atomic overwrite=inplace overwrite=follow";
 static const char numeric_options[] =
-    "uid gid umask writeback attr_timeout max_names max_threads timeout hard lock_lease";
+    "uid gid umask writeback attr_timeout memory max_names max_threads timeout hard lock_lease";
 
 static const char *shown(const char *text)
 {
@@ -68,18 +69,20 @@ static bool is_listed(const char *list, struct span word)
     return false;
 }
 
-static bool is_decimal(const char *text)
+/* True for a decimal number that is followed only by letters of `units`. */
+static bool is_decimal(const char *text, const char *units)
 {
     size_t len = strspn(text, DIGITS);
 
     if (len > 0 && text[len] == '.')
         len += 1 + strspn(text + len + 1, DIGITS);
-    return len > 0 && text[len] == '\0';
+    return len > 0 && text[len + strspn(text + len, units)] == '\0';
 }
 
 int volume_check_mount_option(const char *option, struct err *why)
 {
     size_t len = strcspn(option, "=");
+    bool is_size = span_eq(span_of(option, len), span_str("memory"));
 
     if (strlen(option) > VOLUME_OPTION_LEN_MAX)
         return err_set(why, -EINVAL, "mount option %s: it is longer than %u bytes", shown(option),
@@ -90,7 +93,7 @@ int volume_check_mount_option(const char *option, struct err *why)
         return err_set(why, -EINVAL,
                        "mount option %s is not allowed; these are: %s; and with a number: %s",
                        shown(option), plain_options, numeric_options);
-    if (option[len] != '=' || !is_decimal(option + len + 1))
+    if (option[len] != '=' || !is_decimal(option + len + 1, is_size ? SIZE_UNITS : ""))
         return err_set(why, -EINVAL, "mount option %s: the value must be a number", shown(option));
     return 0;
 }

@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "common/base/limits.h"
+#include "common/base/quantity.h"
 #include "common/cli/help.h"
 #include "common/cli/parser.h"
 #include "common/host/budgets.h"
@@ -94,6 +95,18 @@ static int set_hard(const struct cli_arg *arg, void *settings, struct err *err)
     if (arg->value == NULL)
         with_value.value = HARD_DEFAULT_S;
     return set_ms(&with_value, settings, err);
+}
+
+static int set_memory(const struct cli_arg *arg, void *settings, struct err *err)
+{
+    int64_t len;
+
+    if (quantity_parse(arg->value, QUANTITY_BYTES, &len) < 0 || len < MEMORY_TOTAL_MIN)
+        return err_set(err, -EINVAL,
+                       "option memory: '%.100s' is not a size of at least %dM, such as 256M or 1G",
+                       arg->value, MEMORY_TOTAL_MIN >> 20);
+    ((struct options *)settings)->memory_len = (uint64_t)len;
+    return 0;
 }
 
 static int set_read(const struct cli_arg *arg, void *settings, struct err *err)
@@ -518,6 +531,11 @@ static const struct cli_option caching[] = {
              "[metadata cache](../guide/caching.md).",
      .details = "With `writebehind` it also applies to file attributes, which may then be this "
                 "old."},
+    {.name = "memory", .value = "SIZE", .set = set_memory,
+     .fallback = "that of the machine or cgroup",
+     .help = "Size the caches and buffers for [this much memory](hardware.md#small-machines), "
+             "such as `256M`.",
+     .details = "The defaults of `max_names` and `max_threads` follow from it."},
     {.name = "max_names", .value = "N", .set = set_number, U32(max_names),
      .min = BUDGET_MIN_INODES, .max = INT32_MAX,
      .fallback = "`100000`, or less on a [small machine](hardware.md#small-machines)",
@@ -542,7 +560,7 @@ static const struct cli_option outages[] = {
     {.name = "max_threads", .value = "N", .set = set_number, U32(max_threads),
      .min = 1, .max = 16384,
      .fallback = "`1024`, or less on a [small machine](hardware.md#small-machines)",
-     .help = "The number of calls that can wait for the cluster at the same time."},
+     .help = "The number of calls that are served at the same time. Further calls wait."},
     {.name = "lock_lease", .value = "SECONDS", .set = set_ms, U32(lock_lease_ms),
      .min = 1, .max = 3600, .fallback = "3 x `timeout`, at least 15",
      .help = "Let other mounts take over this mount's [locks](../guide/locks.md#failures) once it "
@@ -695,11 +713,14 @@ int options_parse(int argc, char **argv, struct options *out, struct err *err)
 
     *out = (struct options){.uid = getuid(), .gid = getgid(), .flags = MS_NOSUID | MS_NODEV};
     cli_apply_presets(kvfs_options, out);
-    out->max_names = (unsigned)memory_budget(MEMORY_N_NAMES);
-    out->max_threads = (unsigned)memory_budget(MEMORY_N_THREADS);
     first = parse_flags(argc, argv, out, err);
     if (first < 0)
         return first;
+    memory_budgets_set_total(out->memory_len);
+    if (out->max_names == 0)
+        out->max_names = (unsigned)memory_budget(MEMORY_N_NAMES);
+    if (out->max_threads == 0)
+        out->max_threads = (unsigned)memory_budget(MEMORY_N_THREADS);
     if (out->help || out->version)
         return 0;
     if (out->command == COMMAND_SYNC || out->command == COMMAND_RELOAD) {

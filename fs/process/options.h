@@ -32,6 +32,7 @@ struct options {
     bool is_standby; /* it waits for a tree that another mount holds */
     bool local_lock, noacl, default_permissions, allow_root, allow_idmap;
     unsigned max_threads, max_names;
+    uint64_t memory_len; /* 0: that of the machine or cgroup */
     bool read_one, remount, restart;
     struct { /* as given, from which options.c derives the policy */
         bool nocto, cto, writebehind, exclusive, atomic, dirsync;
@@ -48,7 +49,10 @@ struct options {
 
 extern const struct cli_section kvfs_options[];
 
-/* Returns 0, or -EINVAL with the reason in err. The caller finishes *out in either case. */
+/*
+ * Returns 0, or -EINVAL with the reason in err. The caller finishes *out in either case. Applies
+ * the option memory to the budgets of the process, from which other defaults follow.
+ */
 int options_parse(int argc, char **argv, struct options *out, struct err *err);
 void options_fini(struct options *o);
 int options_set_token_file(struct options *o, const char *value, struct err *err);

@@ -73,7 +73,7 @@ def test_kvfs_accepts_its_flags_and_mount_options():
 
 @pytest.mark.parametrize("option", """uid gid=4294967295 umask=8 max_threads=0 max_threads=16385 max_names=99 timeout=0
     timeout=601 hard= hard=21601 lock_lease=0.9 lock_lease=3601 writeback=86401 attr_timeout=-1 read=two overwrite
-    exclusive=now subdir= fsname metrics=h rw=1 nofail=1 allow_o""".split())
+    exclusive=now subdir= fsname metrics=h memory memory=63M memory=1X rw=1 nofail=1 allow_o""".split())
 def test_kvfs_refuses_a_bad_mount_option(option):
     code, out, err = run(KVFS, "--version", "-o", option)
     assert (code, out) == (1, "") and option.split("=")[0] in err

@@ -113,7 +113,7 @@ def test_a_refused_claim_gets_an_event_and_nothing_else(site):
 
 def test_options_are_checked_for_the_claims_own_mode(site):
     site.add_class("direct", mountOptions=["sync"], parameters={"writeBehind": "false"})
-    site.add_class("shared", mountOptions=["sync"])
+    site.add_class("shared", mountOptions=["sync", "memory=256Mi"])
     site.start()
     site.claim(of="direct").bound()
     site.claim(of="shared", accessModes=["ReadWriteMany"]).bound()

@@ -3,21 +3,23 @@ import errno
 import fcntl
 import os
 import signal
-import subprocess
 
 import pytest
 
 from failures.outages import await_calls, opened, outage, proceed, program
-from kvtest import KVFS, not_on, soon
+from failures.restarts import reload, try_reload, worker_of
+from kvtest import not_on, soon
 
 LIMIT_S = 60
 N_THREADS = 2
 OPTIONS = ("timeout=1", f"max_threads={N_THREADS}")
 PAST_THE_TIMEOUT_MS = 2000
+NO_QUORUM = "not enough nodes for a quorum"
 
 
 def blockers_of(stack, mount):
-    return [program(stack, mount, "", f"assert not os.path.exists('missing{i}')") for i in range(N_THREADS)]
+    return [program(stack, mount, "", f"try: os.stat('missing{i}')\nexcept FileNotFoundError: pass")
+            for i in range(N_THREADS)]
 
 
 def occupy_all_threads(mount, blockers):
@@ -39,11 +41,24 @@ def test_queued_calls_outlast_the_timeout_and_a_reload(cluster, make_mount, stac
         occupy_all_threads(m, blockers)
         proceed(*writers)
         await_calls(m, N_THREADS + len(writers), PAST_THE_TIMEOUT_MS)
-        refused = subprocess.run([KVFS, "--reload", m.path], capture_output=True, timeout=LIMIT_S, check=False)
-        assert b"not reloaded" in refused.stderr
+        assert NO_QUORUM in try_reload(m).stderr
     assert exit_codes(blockers + writers) == {0}
-    subprocess.run([KVFS, "--reload", m.path], timeout=LIMIT_S, check=True)
+    soon(lambda: NO_QUORUM in try_reload(m).stderr, False)  # the mount's next ping ends that refusal
+    assert m.status()["restart"]["n_reloads"] == 1
     assert all(cluster.http("GET", f"/kv/f{i}").body == b"%d23" % i * 500000 for i in range(4))
+
+
+def test_the_option_memory_limits_the_threads_after_a_reload_too(cluster, make_mount, stack):
+    m = make_mount("hard", "timeout=1", "restart", "memory=96M")
+    reload(m)
+    p = program(stack, m, "from concurrent.futures import ThreadPoolExecutor",
+                "assert not any(ThreadPoolExecutor(200).map(os.path.exists, map(str, range(200))))")
+    with outage(cluster):
+        soon(lambda: m.status()["feed_live"], False)
+        proceed(p)
+        soon(lambda: m.status()["n_calls"] > 200, True)
+        assert len(os.listdir(f"/proc/{worker_of(m)}/task")) < 100
+    assert p.wait(LIMIT_S) == 0
 
 
 def test_only_a_fatal_signal_ends_a_queued_write_and_the_old_contents_stay(cluster, make_mount, stack):
