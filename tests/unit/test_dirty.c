@@ -267,6 +267,47 @@ static void an_overwrite_that_exceeded_the_dirty_limit_in_an_outage_is_not_publi
     assert_true(holds(w, "old"));
 }
 
+/* --- a small machine --- */
+
+static int small_setup(void **state)
+{
+    memory_budgets_set_total(256 * MIB);
+    return mounts_setup_one_node(state);
+}
+
+static int small_teardown(void **state)
+{
+    memory_budgets_set_total(0);
+    return mounts_teardown(state);
+}
+
+static void the_timer_stages_the_largest_idle_overwrites_and_publishes_none(void **state)
+{
+    struct world *w = *state;
+    struct handle *h[20];
+    char names[20][2] = {{0}};
+
+    for (unsigned i = 0; i < 20; i++) {
+        names[i][0] = (char)('a' + i);
+        mounted_put(&w->a, names[i], "old");
+        h[i] = mounted_open(&w->a, names[i], O_WRONLY | O_TRUNC, NULL);
+        assert_int_equal(write_noise(&w->a, h[i], 0, i == 0 ? 100 : MIB), 0);
+    }
+    pass_time(w);
+    assert_int_equal(writeback_level(w->a.fs->writeback, MEMORY_DIRTY), DIRTY_WITHIN_BUDGET);
+    assert_int_equal(h[0]->file->wb.memory, 100);
+    for (unsigned i = 0; i < 20; i++) {
+        assert_true(span_eq(stored(w, names[i]), span_str("old")));
+        mounted_close(&w->a, h[i]);
+        assert_true(span_eq(stored(w, names[i]), span_of(noise, i == 0 ? 100 : MIB)));
+    }
+}
+
+static void a_file_takes_as_much_in_an_outage_as_with_ample_memory(void **state)
+{
+    an_overwrite_that_exceeded_the_dirty_limit_in_an_outage_is_not_published(state);
+}
+
 /* --- queued overwrites --- */
 
 static struct handle *overwrite_with(struct world *w, const char *text)
@@ -709,6 +750,7 @@ static void a_superseded_creation_keeps_its_own_inode_number(void **state)
 #define TEST(name) cmocka_unit_test_setup_teardown(name, mounts_setup, mounts_teardown)
 #define ON_ONE_NODE(name)                                                                          \
     cmocka_unit_test_setup_teardown(name, mounts_setup_one_node, mounts_teardown)
+#define ON_SMALL_MACHINE(name) cmocka_unit_test_setup_teardown(name, small_setup, small_teardown)
 
 int main(void)
 {
@@ -720,6 +762,8 @@ int main(void)
         TEST(a_failed_close_is_retried_unless_the_file_was_overwritten),
         ON_ONE_NODE(the_queue_is_bounded_and_forgets_deleted_files),
         TEST(an_overwrite_that_exceeded_the_dirty_limit_in_an_outage_is_not_published),
+        ON_SMALL_MACHINE(the_timer_stages_the_largest_idle_overwrites_and_publishes_none),
+        ON_SMALL_MACHINE(a_file_takes_as_much_in_an_outage_as_with_ample_memory),
         TEST(an_overwrite_is_queued_after_any_refusal_and_shows_on_its_mount),
         TEST(an_open_shows_a_kept_append_once_and_those_that_others_have_closed),
         TEST(an_open_shows_what_has_overwritten_a_queued_file),
