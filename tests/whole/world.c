@@ -7,6 +7,7 @@
 #include <stdio.h>
 
 #include "common/base/minmax.h"
+#include "common/host/budgets.h"
 #include "common/host/memory.h"
 #include "node/http/budget.h"
 #include "tests/whole/faults/faults.h"
@@ -169,6 +170,14 @@ int __wrap_budget_reserve(struct budget_claim *c, uint64_t len, budget_done_fn *
     return r;
 }
 
+/* No workload writes enough to use up a real budget, and so to have small files staged. */
+REPLACES(memory_budget);
+uint64_t __wrap_memory_budget(enum memory_use use)
+{
+    return use == MEMORY_DIRTY && world.dirty_budget != 0 ? world.dirty_budget
+                                                          : __real_memory_budget(use);
+}
+
 /* Short leases and ages let the nodes' background tasks run beside the programs. */
 static void draw_settings(void)
 {
@@ -191,6 +200,9 @@ static void draw_settings(void)
     world.scrub_period_s = faults_include(DAMAGES_DATA) || chance(100) ? 15 : 0;
     world.clock_wait_s = faults_include(SKEWS_CLOCKS) && chance(300) ? 1 : 0;
     world.has_small_machines = chance(200);
+    if (world.has_small_machines && chance(500))
+        world.dirty_budget = draw_scale(16, world.value_len_max);
+    tally_add(TOPIC_WORLD, "tiny budgets", world.dirty_budget != 0);
     tally_add(TOPIC_WORLD, "small machines", world.has_small_machines);
     tally_add(TOPIC_WORLD, "tokens", world.has_tokens);
     tally_add(TOPIC_WORLD, "short leases", world.block_lease_s != 0);

@@ -48,6 +48,8 @@ static void add_options(const struct seat *s, struct buf *out)
 
     buf_addf(out, "timeout=%u%s", world.timeout_s, mode_options[s->mode]);
     buf_addf(out, ",lock_lease=%u", world.lock_lease_s);
+    if (world.dirty_budget != 0 && s->mode == MODE_HARD) /* so that requests are parked */
+        buf_add_str(out, ",max_threads=2");
     if (len > 0)
         buf_addf(out, ",subdir=%.*s", len, s->subdir);
     if (len > 0 && world.has_tokens)
