@@ -18,7 +18,9 @@ NO_QUORUM = "not enough nodes for a quorum"
 
 
 def blockers_of(stack, mount):
-    return [program(stack, mount, "", f"try: os.stat('missing{i}')\nexcept FileNotFoundError: pass")
+    """They have their own directory, since the revocation of a cached name would hold up their lookups."""
+    (mount.path / "empty").mkdir()
+    return [program(stack, mount, "os.chdir('empty')", f"try: os.stat('missing{i}')\nexcept FileNotFoundError: pass")
             for i in range(N_THREADS)]
 
 

@@ -53,9 +53,9 @@ def node(make_cluster, stack):
     return make_cluster(n=1, rf=1)
 
 
-def put_old_files(node, count):
+def put_old_files(node, count, prefix=""):
     for i in range(count):
-        assert node.http("PUT", f"/kv/{i}", b"old").status == 201
+        assert node.http("PUT", f"/kv/{prefix}{i}", b"old").status == 201
 
 
 @pytest.mark.parametrize("temporary", ["/var/tmp", "/dev/shm"])
@@ -65,12 +65,16 @@ def test_a_hard_mount_carries_500_programs_through_an_outage(node, temporary):
             assert files[i].write(contents(i, MIB)) == MIB
 
     def read(i):
-        assert (m.path / str(i)).read_bytes() == b"old"
+        with open(os.open(str(i - N_WRITERS), os.O_RDONLY, dir_fd=unread), "rb") as file:
+            assert file.read() == b"old"
 
     has_disk = subprocess.check_output(["stat", "-fc%T", temporary]) != b"tmpfs\n"
-    put_old_files(node, N_PROGRAMS)
+    put_old_files(node, N_WRITERS)
+    put_old_files(node, N_PROGRAMS - N_WRITERS, "unread/")
     with small_mount(node, "hard", "timeout=2", temporary=temporary) as m, contextlib.ExitStack() as stack:
-        victim = program(stack, m, "", "os.stat('missing')")
+        victim = program(stack, m, "os.chdir('unread')", "os.stat('missing')")
+        unread = os.open(m.path / "unread", os.O_PATH)  # no revocation of a cached name holds up lookups there
+        stack.callback(os.close, unread)
         files = [opened(stack, m.path / str(i), "wb") for i in range(N_WRITERS)]
         for file in files:  # the kernel sends a GETXATTR before a file's first write
             os.pwrite(file.fileno(), b"0", 0)
