@@ -82,7 +82,8 @@ def test_a_hard_mount_carries_500_programs_through_an_outage(node, temporary):
             soon(lambda: m.status()["feed_live"], False)
             proceed(victim)
             await_calls(m, 1, 700)
-            calls = [pool.submit(write if i < N_WRITERS else read, i) for i in range(N_PROGRAMS)]
+            order = [*range(30), *reversed(range(30, N_PROGRAMS))]  # both kinds get threads, and both are queued
+            calls = [pool.submit(write if i < N_WRITERS else read, i) for i in order]
             if has_disk:
                 wait_until(lambda: m.status()["n_calls"] > N_PROGRAMS, LIMIT_S, "the status shows all calls")
             assert not concurrent.futures.wait(calls, 4, concurrent.futures.FIRST_COMPLETED).done
