@@ -29,8 +29,12 @@ enum memory_use {
     MEMORY_DIRTY_PAGES,
     /* Requests without a thread in an outage. They go to temporary files, or stay in the kernel. */
     MEMORY_PARKED,
+    /*
+     * Contents of small open files. Further ones are fetched when read. Inline values exceed it
+     * while a reader or write-behind needs them, since no node retains an old version of those.
+     */
+    MEMORY_PREFETCH,
     MEMORY_READ_AHEAD, /* windows shrink, and the least recently used blocks are evicted */
-    MEMORY_PREFETCH,   /* contents of small open files; further ones are fetched when read */
     MEMORY_KEY_CACHE,  /* stored entries are evicted; unstored ones have a limit of their own */
     MEMORY_LISTINGS,   /* old ones are evicted, and one that does not fit is read each time */
     MEMORY_N_NAMES,    /* unused names are evicted; those in use may exceed it */

@@ -152,6 +152,17 @@ static bool has_obsolete_rest_locked(const struct file *f, const struct meta *no
            f->batches[1]->kind != BATCH_APPEND;
 }
 
+/*
+ * A small value stays in memory for as long as it is the base. Readers and conflict copies need it
+ * even after another client has replaced it, but a file that is only written does not.
+ */
+static bool may_unload_base_locked(const struct file *f)
+{
+    return f->fs->base_memory > memory_budget(MEMORY_PREFETCH) &&
+           pinned_memory(f->base.pinned) > 0 && !f->fs->policy.copies_conflicts &&
+           f->n_opening == 0 && file_users_locked(f).n_readers == 0;
+}
+
 /* Replaces the base and the oldest batch, or its segment, by a version that includes both. */
 static void retire_locked(struct file *f, const struct base *next, bool same_view)
 {
@@ -164,6 +175,8 @@ static void retire_locked(struct file *f, const struct base *next, bool same_vie
         file_drop_batches_locked(f->fs, f, 0, 1);
     }
     base_set_locked(f, &next->found, next->pinned, same_view);
+    if (may_unload_base_locked(f))
+        base_set_pinned_locked(f, NULL);
     if (!same_view)
         inode_track(f->fs->inodes, f->entry.inode);
 }

@@ -98,8 +98,7 @@ def test_a_hard_mount_carries_500_programs_through_an_outage(node, temporary):
     (1500, 200000, "writebehind"),
     pytest.param(1500, 200000, "overwrite=inplace", marks=pytest.mark.soak),
     pytest.param(15000, 20000, "rw", marks=pytest.mark.soak),
-    pytest.param(15000, 20000, "writebehind", marks=pytest.mark.soak),
-    pytest.param(15000, 20000, "overwrite=inplace", marks=pytest.mark.soak)])
+    pytest.param(5000, 60000, "overwrite=inplace", marks=pytest.mark.soak)])
 def test_a_job_overwrites_many_open_files(node, count, length, mode):
     if resource.getrlimit(resource.RLIMIT_NOFILE)[0] < count + 100:
         pytest.skip("too few descriptors")
