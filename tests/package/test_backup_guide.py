@@ -220,12 +220,14 @@ def test_backups_survive_failed_runs_and_a_fire(cluster, mount, site):
     assert sum(name.startswith("offsite-") for name in snapshot_names(cluster)) == 1
 
     before, good = everything(cluster), repository.backups()
+    kvctl(cluster, "config", "--write")  # as each kvctl bundle does
     cluster.kill9(1, 3)
     for i in cluster.nodes():
         cluster.wipe(i)
     shutil.rmtree(site.home / "cache")
+    forget_old_id, restore, enable = "".join(shell_blocks(PAGE, "Rebuild after a fire")).splitlines()
+    site.sh(forget_old_id)
     cluster.start()
-    restore, enable = shell_blocks(PAGE, "Rebuild after a fire")[0].splitlines()
     site.sh(restore)
     assert job_states(cluster) == []
     for name, after in everything(cluster).items():
