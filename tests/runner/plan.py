@@ -54,13 +54,14 @@ DEFAULT = "unit/*", "sim/*", FIRST_SEEDS, *SHORT
 IN_CONTAINER = (EXPLORER, *mount_tests("identity coherence hard_links append writeback failed_writes locks acl"))
 # They take away two nodes for a majority, or look for each key on every node.
 FOR_THREE_NODES = mount_tests("""clocks control expiring_files faults feed gateways lifecycle other_ring patches
-                              read_one restart scopes sequential shared_locks sleep two_mounts writeback""")
+                              queued_calls read_one restart scopes sequential shared_locks sleep small_mounts
+                              two_mounts writeback""")
 # They work on one mount, and expect nothing of the cluster that write-behind gives up.
 FOR_ONE_WRITER = mount_tests("basic builds git hard_names http_dates programs sqlite")
 # Where threads hand work to each other: requests, locks, write-behind, exclusive mounts, reloads and transfers.
 # The transfers are those of multipart and patches. node/test_big.py would nearly double the slice's processor time.
 THREADED = (*tests_of("node", "key_operations"), *tests_of("s3", "multipart small_nodes"),
-            *mount_tests("basic exclusive locks patches writebehind"))
+            *mount_tests("basic exclusive locks patches queued_calls writebehind"))
 # Each takes half a minute or more there, and is left to the soak, as is the fault run.
 LONG_UNDER_ASAN = "unit/test_power", "unit/test_repair", *mount_tests("files hard_links")
 # Each runs the Kubernetes plugin and provisioner together. The soak sanitizes all of csi/.
@@ -68,7 +69,8 @@ DRIVER_SLICE = tests_of("csi", "random volumes")
 # These depend on the private formats of RocksDB, of which other releases of Debian have later versions.
 ROCKSDB_FORMATS = "unit/test_store*", "unit/test_power", *tests_of("node", "doubtful_logs quarantine salvage")
 # These check how the store uses a disk, compare with a local directory, or limit memory, in which tmpfs would count.
-NEED_DISK = (FAULT_RUN, EXPLORER, "unit/*", "compat/*", "package/*", *mount_tests("small_machines space"),
+NEED_DISK = (FAULT_RUN, EXPLORER, "unit/*", "compat/*", "package/*",
+             *mount_tests("small_machines small_mounts space"),
              *tests_of("node", "disk doubtful_logs quarantine salvage slow_disk store_health"),
              *tests_of("s3", "small_nodes"))
 # Where kernels differ. Under emulation the whole suite would take hours.
@@ -236,6 +238,7 @@ def soak(seed, seconds, directory):
         *applications(),
         Phase("cases", PLAIN, (CASES,)),
         Phase("links", PLAIN, (SLOW_LINKS,), slowdown=3),
+        Phase("small", PLAIN, ("s3/test_small_nodes.py", *mount_tests("small_mounts")), jobs=1, slowdown=3),
         Phase("clang", CLANG, ("unit/*", "sim/*", FIRST_SEEDS, *SHORT)),
         *(on_platform(name) for name in PLATFORMS if not name.startswith("linux-")),
         *(on_platform(name, KERNEL_SOAK) for name in PLATFORMS if name.startswith("linux-")),
