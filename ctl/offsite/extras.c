@@ -204,7 +204,7 @@ static int scan(struct extras *x, const struct snap *snap)
     key_derive(&prefix, KEY_SNAPSHOT, snap->number, (struct span){0});
     rc = prefix.err < 0 ? prefix.err : cluster_cut_open(x->cluster, snap->prefix, &cut, x->err);
     while (rc == 0 && page.more && (rc = stop_check(x->err)) == 0) {
-        struct cut_range range = {buf_span(&prefix), buf_span(&x->after), 0};
+        struct cut_range range = {buf_span(&prefix), buf_span(&x->after), .limit = 0};
 
         rc = cluster_cut_scan(x->cluster, cut, &range, &page, x->err);
         rc = rc == -ESTALE ? -EAGAIN : rc;

@@ -198,7 +198,7 @@ static int place_rows(struct inventory *inv, struct cut *cut, struct span prefix
 
     for (; rc == 0 && page.more && inv->n_rows < ROWS_MAX; inv->n_rows += page.n) {
         struct cut_page previous = page;
-        struct cut_range range = {prefix, buf_span(&previous.next), LIST_LIMIT_MAX};
+        struct cut_range range = {prefix, buf_span(&previous.next), .limit = LIST_LIMIT_MAX};
 
         page = (struct cut_page){0};
         rc = cluster_cut_scan(inv->cluster, cut, &range, &page, err);

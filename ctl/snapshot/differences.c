@@ -50,7 +50,8 @@ static int peek(const struct comparison *c, struct side *s, const struct cut_row
         s->page = (struct cut_page){0};
         s->at = 0;
         rc = s->list(c->cluster, c->cut,
-                     &(struct cut_range){s->prefix, buf_span(&previous.next), 0}, &s->page, err);
+                     &(struct cut_range){s->prefix, buf_span(&previous.next), .limit = 0}, &s->page,
+                     err);
         cut_page_fini(&previous);
     }
     return err_wrap(err, rc, "cannot list the keys");

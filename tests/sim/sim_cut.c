@@ -7,11 +7,14 @@
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
+#include <string.h>
+#include <sys/stat.h>
 
 #include <cmocka.h>
 
 #include "common/client/capture/capture.h"
 #include "common/client/cut/cut_impl.h"
+#include "common/proto/attrs/marker.h"
 #include "node/replica/cuts.h"
 #include "tests/lib/sim/admin.h"
 #include "tests/lib/sim/chronicle.h"
@@ -63,6 +66,7 @@ struct run {
     struct sim_client *client;
     bool done;
     int err;
+    struct err why;
     struct value value;
     struct list_result listed;
     struct record_copy rec;
@@ -77,7 +81,7 @@ static void on_done(void *arg, int err, const struct err *why)
 {
     struct run *run = arg;
 
-    (void)why;
+    run->why = *why;
     run->err = err;
     run->done = true;
 }
@@ -441,12 +445,104 @@ static void a_distant_node_is_a_spare_for_one_that_dies(void **state)
     run_end(&run);
 }
 
+static int open_from_afar(uint64_t round_trip_us, struct err *why)
+{
+    struct run run = {.sim = sim_new_steady(3, 3)};
+    struct cut *cut = NULL;
+
+    planted = HONEST;
+    run.client = sim_client_start(run.sim, 15000);
+    for (unsigned i = 0; i < 3; i++)
+        run.sim->nodes[i].delay_us = round_trip_us;
+    (void)await(&run, cut_open(run.client->client, (struct span){0}, &cut, on_done, &run));
+    *why = run.why;
+    cut_free(cut);
+    sim_drain(run.sim);
+    sim_free(run.sim);
+    return run.err;
+}
+
+static void a_client_that_is_too_distant_is_told_so(void **state)
+{
+    struct err why;
+
+    (void)state;
+    assert_int_equal(open_from_afar(240000, &why), 0);
+    for (uint64_t round_trip_us = 260000; round_trip_us < 2000000; round_trip_us *= 2) {
+        assert_int_equal(open_from_afar(round_trip_us, &why), -EHOSTDOWN);
+        assert_non_null(strstr(why.msg, "a machine closer to them"));
+    }
+}
+
+static int make_open(void *ctx, const struct record *cur, struct value cur_value,
+                     struct draft *next)
+{
+    (void)cur, (void)cur_value;
+    next->rec.mode = (key_is_marker(*(struct span *)ctx) ? S_IFDIR : S_IFREG) | 0755;
+    return 0;
+}
+
+static void on_written(void *arg, struct write_result *res)
+{
+    on_done(arg, res->err, &res->why);
+}
+
+static void note_unreadable(void *names, struct span key, const struct err *why)
+{
+    (void)why;
+    buf_addf(names, "%.*s ", (int)key.len, key.data);
+}
+
+static void a_snapshot_can_leave_out_records_that_most_replicas_have_lost(void **state)
+{
+    static const struct {
+        const char *key;
+        unsigned n_damaged, saved_mode;
+    } files[] = {{"a", 2, 0}, {"b", 1, 0755}, {"d/", 3, 0700}, {"d/f", 0, 0755}};
+    struct run run = {.sim = sim_new_steady(3, 3)};
+    struct buf text = {0};
+    struct capture_args args = {.snap.name = span_str("s"), .ctx = &text};
+    struct client *c = sim_client_start(run.sim, 2000)->client;
+
+    (void)state;
+    planted = HONEST;
+    for (size_t i = 0; i < sizeof(files) / sizeof(*files); i++) {
+        struct write_args write = {
+            .key = span_str(files[i].key), .edit = make_open, .ctx = &write.key};
+
+        assert_int_equal(await(&run, client_write(c, &write, on_written, &run)), 0);
+        sim_drain(run.sim);
+        for (unsigned node = 0; node < files[i].n_damaged; node++)
+            sim_disk_damage(run.sim->nodes[node].disk, write.key);
+    }
+    assert_int_equal(await(&run, client_capture(c, &args, on_done, &run)), -EBADMSG);
+    assert_non_null(strstr(run.why.msg, "are damaged"));
+    args.on_unreadable = note_unreadable;
+    assert_int_equal(await(&run, client_capture(c, &args, on_done, &run)), 0);
+    assert_true(span_eq(buf_span(&text), span_str("a d/ ")));
+    for (size_t i = 0; i < sizeof(files) / sizeof(*files); i++) {
+        struct read_args read = {0};
+
+        buf_clear(&text);
+        key_derive(&text, KEY_SNAPSHOT, args.snap.number, span_str(files[i].key));
+        read.key = buf_span(&text);
+        assert_int_equal(await(&run, client_read(c, &read, on_read, &run)), 0);
+        assert_int_equal(run.rec.rec.mode & ALLPERMS, files[i].saved_mode);
+        value_fini(&run.value);
+    }
+    buf_fini(&text);
+    record_copy_fini(&run.rec);
+    sim_free(run.sim);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(cuts_neither_fail_nor_hold_up_writes),
         cmocka_unit_test(nodes_resume_by_themselves),
         cmocka_unit_test(a_distant_node_is_a_spare_for_one_that_dies),
+        cmocka_unit_test(a_client_that_is_too_distant_is_told_so),
+        cmocka_unit_test(a_snapshot_can_leave_out_records_that_most_replicas_have_lost),
         cmocka_unit_test(a_cut_keeps_its_values_while_it_is_open),
         cmocka_unit_test(each_cut_is_one_instant_amid_faults),
         cmocka_unit_test(each_cut_is_one_instant_amid_changes_of_the_ring),

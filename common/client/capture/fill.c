@@ -1,10 +1,14 @@
 /* fill.c - lists a page of the cut, and then keeps a window of copies under way. */
 #include "common/client/capture/fill.h"
 
+#include <sys/stat.h>
+
 #include "common/base/log.h"
 #include "common/base/minmax.h"
 #include "common/client/capture/copy.h"
 #include "common/client/round/job.h"
+#include "common/proto/attrs/marker.h"
+#include "common/proto/keypath.h"
 
 #define WINDOW 128u
 #define WINDOW_BYTES (16u << 20)
@@ -14,7 +18,8 @@ struct filling {
     struct job job;
     struct cut *cut;
     struct capture_args *args;
-    size_t listed_len; /* of the prefix: less than all of it while a marker above it is copied */
+    /* Of the prefix: less than all of it while a directory above it is copied; 0 for the root. */
+    size_t listed_len;
     struct cut_page page;
     size_t n_started; /* rows */
     struct buf after;
@@ -92,6 +97,32 @@ static bool is_above(const struct filling *f)
     return f->listed_len < f->args->snap.prefix.len;
 }
 
+static struct span listed_prefix(const struct filling *f)
+{
+    return is_above(f) && f->listed_len == 0 ? span_str(ROOT_KEY)
+                                             : span_of(f->args->snap.prefix.data, f->listed_len);
+}
+
+static bool is_directory(const struct cut_row *row)
+{
+    const struct record *rec = &row->rec.rec;
+
+    if (span_eq(buf_span(&row->name), span_str(ROOT_KEY)))
+        return cut_is_damaged(rec) || (S_ISDIR(rec->mode) && rec->size == 0);
+    return key_is_marker(buf_span(&row->name));
+}
+
+/* The keys in a damaged directory must not end up in an open one, so it is copied as root's own. */
+static int report_damaged(struct filling *f, struct cut_row *row)
+{
+    static const struct record closed = {.version = {.counter = 1, .proposer = 1},
+                                         .mode = S_IFDIR | S_IRWXU};
+
+    f->args->on_unreadable(f->args->ctx, buf_span(&row->name),
+                           &(struct err){"too many of its copies are damaged"});
+    return is_directory(row) ? record_replace(&row->rec, &closed) : 0;
+}
+
 static void on_copied(void *arg, int err, const struct err *why)
 {
     struct window_slot *slot = arg;
@@ -148,8 +179,8 @@ static struct op *list_next(struct filling *f)
             f->listed_len++;
         while (is_above(f) && prefix.data[f->listed_len - 1] != '/');
     }
-    range =
-        (struct cut_range){span_of(prefix.data, f->listed_len), buf_span(&f->after), is_above(f)};
+    range = (struct cut_range){listed_prefix(f), buf_span(&f->after), is_above(f),
+                               .lists_damaged = f->args->on_unreadable != NULL};
     return cut_list(f->cut, &range, &f->page, on_page, f);
 }
 
@@ -162,7 +193,11 @@ static void filling_step(struct job *job)
 
         if (!window_has_room(&f->copies, 0))
             return;
-        if (is_above(f) && row->name.len != f->listed_len)
+        if (is_above(f) && (row->name.len != listed_prefix(f).len || !is_directory(row)))
+            continue;
+        if (cut_is_damaged(&row->rec.rec))
+            f->err = report_damaged(f, row);
+        if (!record_is_live(&row->rec.rec))
             continue;
         if (copy_needs_blocks(&row->rec.rec) && !previous_reaches(f, buf_span(&row->name))) {
             op_wake_at(&job->op, UINT64_MAX);
@@ -207,7 +242,10 @@ struct op *fill_start(struct client *c, struct cut *cut, struct capture_args *ar
     window_init(&f->copies, f, WINDOW, WINDOW_BYTES);
     f->cut = cut;
     f->args = args;
-    f->page.more = args->snap.prefix.len == 0;
+    /* The first page is that of the root, unless the prefix includes its key. */
+    if (span_has_prefix(span_str(ROOT_KEY), args->snap.prefix))
+        f->listed_len = args->snap.prefix.len;
+    f->page.more = true;
     f->previous_page.more = previous != 0;
     key_derive(&f->previous_prefix, KEY_SNAPSHOT, previous, args->snap.prefix);
     f->err = f->previous_prefix.err;

@@ -20,6 +20,7 @@
 #define PATIENT_ATTEMPTS 2u
 #define SPARES_WAIT_US 10000u  /* at least, from the last view that is needed */
 #define RETRY_PAUSE_US 100000u /* at least; writers catch up meanwhile */
+#define TOO_FAR_US (CUT_PAUSE_MS * UINT64_C(1000) * 9 / 10)
 #define RENEWAL_US (CUT_LEASE_MS * UINT64_C(1000) / 6)
 
 enum phase { RESTING, PAUSING, AWAITING_SPARES, RESUMING, AWAITING_RESUMED, PLANNING };
@@ -40,6 +41,8 @@ struct opening {
     enum phase phase;
     unsigned n_attempts;
     uint64_t patient_until_us;
+    uint64_t paused_us;     /* when the latest PAUSE was sent */
+    uint64_t round_trip_us; /* from a PAUSE to its RESUME; 0 if too few nodes responded */
 };
 
 static struct transport *transport_of(const struct cut *cut)
@@ -217,9 +220,11 @@ static void resume(struct opening *o)
     const struct round *r = o->job.op.round;
 
     if (!cut_is_covered(o->cut, r)) {
+        o->round_trip_us = 0;
         lose_attempt(o);
         return;
     }
+    o->round_trip_us = transport_now_us(transport_of(o->cut)) - o->paused_us;
     for (const struct leg *leg = r->legs; leg < r->legs + r->n; leg++)
         o->cut->views[leg->node] = o->cut->scratch[leg->node] ? leg->ans.view : 0;
     enter(o, RESUMING, 4 * CUT_PAUSE_MS * UINT64_C(1000));
@@ -261,14 +266,16 @@ static void pause_nodes(struct opening *o)
 
     o->cut = cut_new(op->c);
     if (o->cut != NULL && !may_succeed(o->cut, &o->job.why)) {
+        o->round_trip_us = 0;
         rest(o);
         return;
     }
     if (o->cut != NULL) {
         op->layout = o->cut->layout;
         o->cut->id = client_random(op->c) | 1;
+        o->paused_us = transport_now_us(op->c->opts.transport);
         if (o->n_attempts++ < PATIENT_ATTEMPTS)
-            o->patient_until_us = transport_now_us(op->c->opts.transport) + SPARES_PATIENCE_US;
+            o->patient_until_us = o->paused_us + SPARES_PATIENCE_US;
         enter(o, PAUSING, op->timeout_us / 2);
     }
     if (o->cut == NULL || send_to_all(o->cut, op, MSG_PAUSE, on_paused) == NULL)
@@ -310,6 +317,11 @@ static void opening_finish(struct job *job, int err)
 {
     struct opening *o = container_of(job, struct opening, job);
 
+    if (err == -EHOSTDOWN && o->phase != PLANNING && o->round_trip_us >= TOO_FAR_US)
+        err_set(&job->why, err,
+                "the nodes take %u ms to respond, but pause writes for at most %u ms; run this on "
+                "a machine closer to them, or when they are less busy",
+                (unsigned)(o->round_trip_us / 1000), CUT_PAUSE_MS);
     if (err == 0)
         *o->out = o->cut;
     else

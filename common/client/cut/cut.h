@@ -38,6 +38,14 @@ static inline bool cut_row_is_denied(const struct cut_row *row)
     return record_is_alias(&row->rec.rec);
 }
 
+/* Stands for a record of which too many copies are corrupt. It is not live. */
+#define CUT_DAMAGED ((struct record){.mode = UINT32_MAX})
+
+static inline bool cut_is_damaged(const struct record *rec)
+{
+    return ballot_is_none(rec->version) && rec->mode == CUT_DAMAGED.mode;
+}
+
 /* Returns the READ of the first bytes of a row's value, unless its size is 0. Borrows the key. */
 static inline struct read_args cut_read_args(const struct cut_row *row, uint64_t length)
 {
@@ -61,14 +69,15 @@ void cut_page_fini(struct cut_page *page);
 
 struct cut_range {
     struct span prefix, start_after;
-    uint32_t limit; /* of the records that each node sends; 0: the default */
+    uint32_t limit;     /* of the records that each node sends; 0: the default */
+    bool lists_damaged; /* as rows with CUT_DAMAGED, instead of failing with -EBADMSG */
 };
 
 /*
  * Replaces *out by a page of the files. A rename or directory move shows as complete if it had
  * committed, and as not begun otherwise. An alias has its file's record, unless that is denied. The
- * prefix must extend the cut's; a shorter one that ends in '/' is only good for finding that
- * marker. -EBADMSG: too many copies of a record are corrupt.
+ * prefix must extend the cut's; another one is only good for finding a marker above it, or
+ * ROOT_KEY. -EBADMSG: too many copies of a record are corrupt.
  * -EBUSY: a file was in the way of a directory move.
  */
 struct op *cut_list(struct cut *cut, const struct cut_range *range, struct cut_page *out,

@@ -34,6 +34,9 @@ struct round *cut_round(struct cut *cut, struct op *op,
 /* True if the nodes that have answered cover the ring. Sets cut->scratch to those. */
 bool cut_is_covered(struct cut *cut, const struct round *r);
 
+/* Explains that the record is damaged, and returns -EBADMSG. */
+int cut_blame_damage(struct err *why, struct span key);
+
 void cut_row_fini(struct cut_row *row);
 /* These two are for a page in order of key. Returns NULL if it lacks the key. */
 const struct record *cut_page_find(const struct cut_page *page, struct span key);
@@ -65,7 +68,7 @@ static inline bool cut_is_denied(const struct record *rec)
 
 /*
  * Replaces *out by one row, with the key's record. With `compare` it hears every view, so that the
- * result is always the same unless the row is disputed.
+ * result is always the same unless the row is disputed. The record may be CUT_DAMAGED.
  */
 struct op *cut_look_up(struct cut *cut, struct span key, bool compare, struct cut_page *out,
                        op_done_fn *done, void *arg);

@@ -177,7 +177,7 @@ static void planning_step(struct job *job)
         job_await(job,
                   cut_look_up(p->cut, queue_first(&p->keys), false, &p->page, on_looked_up, p));
     } else if (!queue_is_empty(&p->prefixes)) {
-        struct cut_range range = {queue_first(&p->prefixes), buf_span(&p->position), 0};
+        struct cut_range range = {queue_first(&p->prefixes), buf_span(&p->position), .limit = 0};
 
         job_await(job, cut_scan_unsettled(p->cut, &range, &p->page, on_searched, p));
     } else {

@@ -19,6 +19,7 @@ struct scan {
     bool of_key;      /* cut_look_up() */
     bool compares;    /* it needs the answers of all views */
     bool has_dispute; /* further answers may show that a record was not chosen */
+    bool lists_damaged;
     unsigned n_rounds;
     struct cut_page *out;
 };
@@ -101,6 +102,12 @@ int cut_page_insert(struct cut_page *page, struct span key, const struct record 
 }
 
 /* --- merging ---------------------------------------------------------------------------------- */
+
+int cut_blame_damage(struct err *why, struct span key)
+{
+    return err_set(why, -EBADMSG, "too many copies of %s are damaged",
+                   log_quote(key.data, key.len));
+}
 
 struct source {
     unsigned node;
@@ -193,8 +200,9 @@ static int merge_key(struct scan *s, struct source *sources, size_t n, struct sp
         if (!all.damaged && !all.in_transit && !all.differ)
             return 0;
     } else if (!headcount_meets(all.intact, placement_quorum(l, key))) {
-        return err_set(&s->job.why, -EBADMSG, "too many copies of %s are damaged",
-                       log_quote(key.data, key.len));
+        if (!s->lists_damaged || round_pending(s->job.op.round) > 0)
+            return cut_blame_damage(&s->job.why, key);
+        all.newest = CUT_DAMAGED;
     } else if (all.differ) {
         s->has_dispute = true;
         rec = oldest_safe(sources, n, placement_quorum(l, key), rec);
@@ -356,6 +364,7 @@ static struct scan *scan_new(struct cut *cut, const struct cut_range *range, str
                             .cut = cut->id,
                             .start_after = range->start_after,
                             .limit = range->limit != 0 ? range->limit : LIST_LIMIT_DEFAULT};
+    s->lists_damaged = range->lists_damaged;
     s->out = out;
     s->job.done = done;
     s->job.arg = arg;
@@ -389,6 +398,7 @@ struct op *cut_look_up(struct cut *cut, struct span key, bool compare, struct cu
     if (s == NULL)
         return NULL;
     s->of_key = true;
+    s->lists_damaged = true;
     s->compares = compare;
     return &s->job.op;
 }

@@ -45,7 +45,20 @@ static void name_key(struct buf *out, const struct cut_move *m, struct span key)
                m != NULL ? buf_span(&m->to) : (struct span){0});
 }
 
-/* Adds a live record to the page if its name is in the range. The target stands for a source. */
+static bool is_listed(const struct record *rec)
+{
+    return record_is_live(rec) || cut_is_damaged(rec);
+}
+
+/* A damaged record may hide a rename or move, and so puts other names in doubt too. */
+static int check_damage(struct walk *w, const struct cut_row *row)
+{
+    if (w->range.lists_damaged || !cut_is_damaged(&row->rec.rec))
+        return 0;
+    return cut_blame_damage(&w->job.why, buf_span(&row->key));
+}
+
+/* Adds a record to the page if its name is in the range. The target stands for a source. */
 static int collect(struct walk *w, struct span key, const struct record *rec)
 {
     const struct cut_move *m = cut_move_of(w->cut, key);
@@ -53,7 +66,7 @@ static int collect(struct walk *w, struct span key, const struct record *rec)
     struct buf name = {0};
     int err;
 
-    if (!record_is_live(rec) || key_is_internal(key) || (m != NULL && key.len == m->from.len))
+    if (!is_listed(rec) || key_is_internal(key) || (m != NULL && key.len == m->from.len))
         return 0;
     name_key(&name, m, key);
     err = name.err;
@@ -131,8 +144,11 @@ static int collect_fixed(struct walk *w)
     const struct cut_page *fixed = &w->cut->fixed;
     int err = 0;
 
-    for (size_t i = 0; err == 0 && i < fixed->n; i++)
-        err = collect(w, buf_span(&fixed->rows[i].key), &fixed->rows[i].rec.rec);
+    for (size_t i = 0; err == 0 && i < fixed->n; i++) {
+        err = check_damage(w, &fixed->rows[i]);
+        if (err == 0)
+            err = collect(w, buf_span(&fixed->rows[i].key), &fixed->rows[i].rec.rec);
+    }
     return err;
 }
 
@@ -148,10 +164,13 @@ static void on_looked_up(void *arg, int err, const struct err *why)
     struct walk *w = arg;
     const struct cut_row *row = w->page.rows;
 
+    w->job.why = *why;
+    if (err == 0)
+        err = check_damage(w, row);
     if (err == 0 && row->is_disputed)
         err = cut_page_insert(&w->cut->disputed, buf_span(&row->key), &row->rec.rec);
     w->has_looked_up = true;
-    job_resume(&w->job, err, why);
+    job_resume(&w->job, err, &w->job.why);
 }
 
 /* Returns the key's record; or NULL, and the walk goes on once it has been looked up. */
@@ -245,7 +264,7 @@ static int resolve_alias(struct walk *w, struct cut_row *row)
     while (err == 0) {
         struct alias alias = record_alias(&w->alias.rec);
 
-        if (record_has_link(&row->rec.rec, alias.group, alias.id))
+        if (cut_is_damaged(&row->rec.rec) || record_has_link(&row->rec.rec, alias.group, alias.id))
             return 0;
         if (w->stop == AT_INTERNAL_HOME) /* it dangles */
             return record_replace(&row->rec, &(struct record){0});
@@ -284,7 +303,7 @@ static int finish_page(struct walk *w)
     size_t n = 0;
 
     for (size_t i = 0; i < out->n; i++) {
-        if (is_in_page(w, &out->rows[i]) && record_is_live(&out->rows[i].rec.rec))
+        if (is_in_page(w, &out->rows[i]) && is_listed(&out->rows[i].rec.rec))
             out->rows[n++] = out->rows[i];
         else
             cut_row_fini(&out->rows[i]);
@@ -311,7 +330,8 @@ static void walk_step(struct job *job)
         return;
     }
     if (w->n_collected <= w->cut->n_moves) {
-        struct cut_range range = {buf_span(&w->prefix), buf_span(&w->start_after), w->range.limit};
+        struct cut_range range = {buf_span(&w->prefix), buf_span(&w->start_after), w->range.limit,
+                                  w->range.lists_damaged};
 
         job_await(job, cut_scan(w->cut, &range, &w->page, on_scanned, w));
         return;
