@@ -137,6 +137,11 @@ int import_member(struct import *im, struct archive_entry *entry, struct tar_mem
     }
     m->key = buf_span(&im->key);
     m->lost = span_str(im->lost.msg);
+    if (m->key.len == 0) {
+        m->key = span_str(ROOT_KEY);
+        m->is_above = true;
+        return 1;
+    }
     return !S_ISDIR(m->rec.mode) || key_is_marker(m->key);
 }
 

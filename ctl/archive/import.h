@@ -15,7 +15,7 @@ struct import {
 
 /*
  * Fills in *m, which is {0} before, from an entry that has a path. Returns 1, 0 for a directory
- * that has no marker, such as the root, or -errno.
+ * that has no marker, or -errno. The top directory becomes ROOT_KEY, with is_above.
  */
 int import_member(struct import *im, struct archive_entry *entry, struct tar_member *m,
                   struct err *err);

@@ -5,6 +5,7 @@
 #include <archive_entry.h>
 #include <errno.h>
 #include <grp.h>
+#include <limits.h>
 #include <linux/posix_acl.h>
 #include <linux/posix_acl_xattr.h>
 #include <pwd.h>
@@ -45,6 +46,8 @@ static uint32_t find_id(uint16_t tag, int id, const char *name)
     const struct passwd *user;
     const struct group *group;
 
+    if (id == INT_MAX) /* libarchive's result for any larger number */
+        return NO_ID;
     if (id >= 0 || name == NULL)
         return (uint32_t)id;
     if (tag == ACL_USER)
@@ -77,7 +80,8 @@ static int convert(struct archive_entry *entry, int wanted, struct buf *out, str
 {
     size_t cap = (size_t)archive_entry_acl_reset(entry, wanted), n = 0;
     struct acl_entry *entries = calloc(cap + 1, sizeof(*entries));
-    unsigned dropped_perms = ALL_PERMS;
+    unsigned dropped_perms = ALL_PERMS, mask = ALL_PERMS;
+    bool has_dropped = false;
     int type, perms, tag, id;
     const char *name;
 
@@ -91,12 +95,15 @@ static int convert(struct archive_entry *entry, int wanted, struct buf *out, str
             err_set(lost, 0, "the ACL entry of %s, who is not a user or group on this machine",
                     name != NULL ? name : "somebody");
             dropped_perms &= e.perms;
+            has_dropped = true;
         } else {
             entries[n++] = e;
         }
+        if (e.tag == ACL_MASK)
+            mask = e.perms;
     }
     if (cap > 0)
-        encode(entries, n, dropped_perms, out);
+        encode(entries, n, has_dropped ? dropped_perms & mask : ALL_PERMS, out);
     free(entries);
     return out->err;
 }
@@ -133,5 +140,9 @@ int import_acls(struct archive_entry *entry, struct buf *attrs, uint32_t *mode, 
 
     if (archive_entry_acl_types(entry) & ARCHIVE_ENTRY_ACL_TYPE_NFS4)
         err_set(lost, 0, "the NFSv4 ACL");
+    if (archive_entry_acl_types(entry) & ARCHIVE_ENTRY_ACL_TYPE_DENY) {
+        *mode &= ~(uint32_t)(S_IRWXG | S_IRWXO);
+        acl_apply_mode(attrs, *mode);
+    }
     return rc < 0 ? rc : import_acl(entry, ARCHIVE_ENTRY_ACL_TYPE_DEFAULT, attrs, mode, lost);
 }

@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include "common/base/base64.h"
 #include "common/base/hash.h"
@@ -15,6 +16,21 @@
 
 /* A member's format is 1 plus these bits. Archives that use none stay readable by 0.2.0. */
 enum member_fields { HAS_COPY_OF = 1, HAS_EXPIRY = 2, MEMBER_FIELDS = HAS_COPY_OF | HAS_EXPIRY };
+
+bool member_is_root(struct span key, const struct record *rec)
+{
+    return span_eq(key, span_str(ROOT_KEY)) && S_ISDIR(rec->mode) && rec->size == 0;
+}
+
+struct tar_member member_substitute(struct span key)
+{
+    return (struct tar_member){
+        .key = key,
+        .rec = {.mode = S_IFDIR | S_IRWXU, .uid = geteuid(), .gid = getegid()},
+        .is_above = true,
+        .is_substitute = true,
+    };
+}
 
 static bool is_users_xattr(struct span name)
 {

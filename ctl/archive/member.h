@@ -7,14 +7,15 @@
 #define KVFS_CTL_ARCHIVE_MEMBER_H
 
 #include "common/proto/record.h"
+#include "ctl/archive/ustar.h"
 
 #define MEMBER_XATTR "kvfs.record"
 /* Headers of their own, which older programs pass over. */
 #define DIGESTS_XATTR "kvfs.digests"
 #define ABOVE_XATTR "kvfs.above"
+#define ROOT_XATTR "kvfs.root" /* in place of MEMBER_XATTR, if the root is above the backup */
 #define SETTINGS_XATTR "kvfs.settings"
 #define SETTINGS_LEN_MAX (384u << 10) /* libarchive reads no header over 1 MiB */
-#define TAR_BLOCK_LEN 512u
 #define TRAILER_MAGIC "kvfs backup xxh3="
 #define NS_PER_S 1000000000
 
@@ -30,10 +31,15 @@ struct tar_member {
      */
     struct span digests;
     bool is_above;        /* a directory that is no part of the backup, but has its keys inside */
+    bool is_substitute;   /* see member_substitute() */
     struct span lost;     /* unless empty, names something of the member that a key cannot have */
     struct span settings; /* of the cluster, in the first member of a full backup; else empty */
 };
 
+/* True if the record has the root directory's attributes, and is no user's file of that name. */
+bool member_is_root(struct span key, const struct record *rec);
+/* Returns what stands in for a directory whose rights are lost. It admits only the calling user. */
+struct tar_member member_substitute(struct span key);
 /* True for the attributes that users can set. Others are bookkeeping of one cluster. */
 bool member_keeps_attr(enum attr_kind kind, struct span name, struct span value);
 /* Returns the device number without the inode number that shares its field. */

@@ -1,9 +1,11 @@
 /*
  * reader.c - reads a tar archive as keys.
  *
- * libarchive accepts an archive that stops between two members, and ignores whatever follows a zero
- * block. So the bytes are counted and summed on their way to it, except for the last block seen,
- * which may be the trailer.
+ * libarchive cannot go on after a bad header. So it gets a backup with labels one frame at a time,
+ * and only frames whose header is intact.
+ *
+ * Any other archive goes to libarchive as a whole. It accepts one that stops between two members,
+ * and ignores whatever follows a zero block, so check_end() looks at the end itself.
  */
 #include "ctl/archive/reader.h"
 
@@ -14,134 +16,175 @@
 #include <locale.h>
 #include <stdlib.h>
 #include <string.h>
-#include <unistd.h>
 
-#include "common/base/hash.h"
 #include "common/base/minmax.h"
 #include "common/proto/attrs/marker.h"
+#include "common/proto/keypath.h"
+#include "ctl/archive/frames.h"
 #include "ctl/archive/import.h"
 
-#define READ_LEN (256u << 10)
-#define END_MARKER_LEN (2u * TAR_BLOCK_LEN)
+#define NAME_SHOWN_MAX 400U
+
+enum reader_state {
+    WITHOUT_LABELS, /* never changes */
+    BETWEEN_FRAMES,
+    BEFORE_MEMBER, /* its header is read; substitutes for its directories may come first */
+    IN_MEMBER,
+    AFTER_BAD_DATA, /* which reader_next() has yet to report */
+    AT_END,
+};
 
 struct reader {
-    int fd;
     struct err *err;
+    struct tar_input in;
+    enum reader_state state;
     struct archive *archive;
-    locale_t bytes_locale; /* in a UTF-8 locale libarchive would normalize names */
-    bool is_backup;        /* a member had MEMBER_XATTR, so there must be a trailer */
+    uint64_t archive_start; /* in the input */
+    locale_t bytes_locale;  /* in a UTF-8 locale libarchive would normalize names */
+    bool is_backup;         /* a member had MEMBER_XATTR, so there must be a trailer */
+    bool is_starved;        /* libarchive has asked for bytes beyond the input's end */
 
     struct tar_member member;
     struct buf storage, digests; /* what it borrows, if it is of a backup ... */
     struct import import;        /* ... or of another archive */
     uint64_t offset;             /* in its value */
 
-    struct hash_stream *checksum;
-    uint64_t n_summed, zeros_from; /* the summed bytes from zeros_from on are all zero */
-    int read_errno;
-    bool at_eof;
-    size_t n_held; /* bytes in the buffer, not yet summed */
-    uint8_t buffer[TAR_BLOCK_LEN + READ_LEN];
+    struct frames frames;
+    uint64_t n_damaged;
+    struct buf last_key; /* that was returned, and so were the directories above it */
 };
 
 /* --- the file --------------------------------------------------------------------------------- */
 
-static void sum_all_but(struct reader *r, size_t n_kept)
-{
-    size_t n = r->n_held - min_u64(n_kept, r->n_held), end = n;
-
-    while (end > 0 && r->buffer[end - 1] == 0)
-        end--;
-    if (end > 0)
-        r->zeros_from = r->n_summed + end;
-    hash_stream_add(r->checksum, span_of(r->buffer, n));
-    r->n_summed += n;
-    r->n_held -= n;
-    memmove(r->buffer, r->buffer + n, r->n_held);
-}
-
 static la_ssize_t on_read(struct archive *archive, void *arg, const void **out)
 {
     struct reader *r = arg;
-    ssize_t n;
+    struct span bytes =
+        r->state == WITHOUT_LABELS ? tar_input_take(&r->in, UINT64_MAX) : frames_read(&r->frames);
 
     (void)archive;
-    sum_all_but(r, TAR_BLOCK_LEN);
-    *out = r->buffer + r->n_held;
-    n = TEMP_FAILURE_RETRY(read(r->fd, r->buffer + r->n_held, READ_LEN));
-    if (n < 0)
-        r->read_errno = errno;
-    else
-        r->n_held += (size_t)n;
-    r->at_eof = n == 0;
-    return n;
+    r->is_starved = bytes.len == 0 && r->in.state != INPUT_OPEN;
+    *out = bytes.data;
+    return (la_ssize_t)bytes.len;
 }
 
 uint64_t reader_position(const struct reader *r)
 {
-    return r->n_summed + r->n_held;
+    return r->in.position;
+}
+
+bool reader_checks_members(const struct reader *r)
+{
+    return r->state != WITHOUT_LABELS && r->frames.n_seen > 0;
+}
+
+uint64_t reader_n_damaged(const struct reader *r)
+{
+    return r->n_damaged;
+}
+
+uint64_t reader_gaps(const struct reader *r, struct span *keys)
+{
+    struct cursor c = cursor_of(buf_span(&r->frames.gaps));
+    uint64_t n = cursor_u64(&c);
+
+    *keys = cursor_bytes32(&c);
+    return n;
 }
 
 static int corrupt(struct reader *r, const char *why)
 {
-    return err_set(r->err, -EBADMSG, "the archive is corrupt at byte %" PRId64 ": %s",
-                   archive_read_header_position(r->archive), why != NULL ? why : "bad header");
+    return err_set(r->err, -EBADMSG, "the archive is corrupt at byte %" PRIu64 ": %s",
+                   r->archive_start + (uint64_t)archive_read_header_position(r->archive),
+                   why != NULL ? why : "bad header");
 }
 
-/* Explains why reading cannot go on. */
+/* Explains why libarchive cannot go on. */
 static int fail(struct reader *r)
 {
-    if (r->read_errno != 0)
-        return err_set(r->err, -EIO, "cannot read the archive: %s", strerror(r->read_errno));
-    if (r->at_eof)
-        return err_set(r->err, -EBADMSG, "the archive is truncated after %" PRIu64 " bytes",
-                       reader_position(r));
-    return corrupt(r, archive_error_string(r->archive));
+    return r->is_starved ? tar_input_fail(&r->in, r->err)
+                         : corrupt(r, archive_error_string(r->archive));
+}
+
+static int not_an_archive(struct reader *r)
+{
+    if (r->in.state == INPUT_FAILED)
+        return tar_input_fail(&r->in, r->err);
+    return err_set(r->err, -EBADMSG, "not a tar archive: is it compressed, or truncated?");
 }
 
 static int check_end(struct reader *r)
 {
     uint64_t marker = (uint64_t)archive_read_header_position(r->archive);
-    char trailer[TAR_BLOCK_LEN];
-    const void *unused;
-    bool has_trailer;
 
-    while (!r->at_eof)
-        if (on_read(r->archive, r, &unused) < 0)
-            return fail(r);
-    has_trailer = r->n_held == TAR_BLOCK_LEN &&
-                  span_has_prefix(span_of(r->buffer, r->n_held), span_str(TRAILER_MAGIC));
-    if (!has_trailer)
-        sum_all_but(r, 0);
-    if (r->n_summed < marker + END_MARKER_LEN || (r->is_backup && !has_trailer))
-        return fail(r);
-    if (r->zeros_from > marker)
+    while (tar_input_take(&r->in, UINT64_MAX).len > 0)
+        continue;
+    if (r->in.state == INPUT_FAILED || r->in.position < marker + END_MARKER_LEN ||
+        (r->is_backup && r->in.state != INPUT_ENDED_IN_TRAILER))
+        return tar_input_fail(&r->in, r->err);
+    if (r->in.zeros_from > marker)
         return corrupt(r, "data follows the end marker");
-    trailer_encode(trailer, hash_stream_sum(r->checksum));
-    if (has_trailer && memcmp(trailer, r->buffer, sizeof(trailer)) != 0)
-        return err_set(r->err, -EBADMSG, "the archive is corrupt: its checksum does not match");
+    if (r->in.state == INPUT_ENDED_IN_TRAILER && !tar_input_matches_trailer(&r->in))
+        return err_set(r->err, -EBADMSG,
+                       "the archive is corrupt: its checksum does not match, and it has none for "
+                       "single keys, so any of them may be wrong; use another copy");
+    return 0;
+}
+
+static int open_archive(struct reader *r)
+{
+    archive_read_free(r->archive);
+    r->archive = archive_read_new();
+    r->archive_start = r->in.position;
+    if (r->archive == NULL || archive_read_support_format_tar(r->archive) != ARCHIVE_OK)
+        return -ENOMEM;
+    if (archive_read_open(r->archive, r, NULL, on_read, NULL) != ARCHIVE_OK)
+        return not_an_archive(r);
+    return 0;
+}
+
+/* An input that begins with no header may be a backup whose first block is damaged. */
+static int detect_format(struct reader *r)
+{
+    static const struct {
+        const char *magic, *program;
+    } compressors[] = {{"\x1f\x8b\x08", "gzip"},
+                       {"\x28\xb5\x2f\xfd", "zstd"},
+                       {"\3757zXZ", "xz"},
+                       {"BZh9", "bzip2"}};
+    struct span first = tar_input_peek(&r->in, TAR_BLOCK_LEN);
+
+    r->state = BETWEEN_FRAMES;
+    if (first.len == TAR_BLOCK_LEN && label_is_present(first.data))
+        return 0;
+    if (first.len == TAR_BLOCK_LEN && ustar_is_header(first.data)) {
+        r->state = WITHOUT_LABELS;
+        return open_archive(r);
+    }
+    for (size_t i = 0; i < sizeof(compressors) / sizeof(*compressors); i++) {
+        if (span_has_prefix(first, span_str(compressors[i].magic)))
+            return err_set(r->err, -EBADMSG,
+                           "not a tar archive: it is compressed; pipe it through '%s -dc', and "
+                           "pass - as the file",
+                           compressors[i].program);
+    }
     return 0;
 }
 
 int reader_new(int fd, struct err *err, struct reader **out)
 {
     struct reader *r = calloc(1, sizeof(*r));
-    int rc = 0;
+    int rc;
 
     if (r == NULL)
         return -ENOMEM;
-    r->fd = fd;
     r->err = err;
-    r->archive = archive_read_new();
-    r->checksum = hash_stream_new();
     r->bytes_locale = newlocale(LC_CTYPE_MASK, "C", NULL);
-    if (r->archive == NULL || r->checksum == NULL || r->bytes_locale == NULL ||
-        archive_read_support_format_tar(r->archive) != ARCHIVE_OK)
-        rc = -ENOMEM;
-    else if (archive_read_open(r->archive, r, NULL, on_read, NULL) != ARCHIVE_OK)
-        rc = r->read_errno != 0
-                 ? fail(r)
-                 : err_set(err, -EBADMSG, "not a tar archive: is it compressed, or truncated?");
+    rc = r->bytes_locale != NULL ? tar_input_init(&r->in, fd) : -ENOMEM;
+    if (rc == 0)
+        rc = frames_init(&r->frames, &r->in);
+    if (rc == 0)
+        rc = detect_format(r);
     if (rc < 0)
         reader_free(r);
     else
@@ -156,9 +199,11 @@ void reader_free(struct reader *r)
     archive_read_free(r->archive);
     if (r->bytes_locale != NULL)
         freelocale(r->bytes_locale);
-    hash_stream_free(r->checksum);
+    frames_fini(&r->frames);
+    tar_input_fini(&r->in);
     buf_fini(&r->storage);
     buf_fini(&r->digests);
+    buf_fini(&r->last_key);
     import_fini(&r->import);
     free(r);
 }
@@ -182,13 +227,13 @@ static int decode_member(struct reader *r, struct archive_entry *entry, struct s
 
     r->is_backup = true;
     if (rc == -EPROTO)
-        return err_set(r->err, rc, "the archive was written by a newer kvctl");
+        return err_set(r->err, rc, "the archive was written by a newer kvctl; upgrade this one");
     if (rc == 0 && m->rec.size - m->symlink.len != (uint64_t)archive_entry_size(entry))
         rc = -EBADMSG;
     if (rc < 0)
         return rc == -EBADMSG ? corrupt(r, "bad " MEMBER_XATTR) : rc;
-    m->is_above =
-        key_is_marker(m->key) && m->rec.size == 0 && find_xattr(entry, ABOVE_XATTR, &text);
+    m->is_above = (key_is_marker(m->key) || member_is_root(m->key, &m->rec)) && m->rec.size == 0 &&
+                  find_xattr(entry, ABOVE_XATTR, &text);
     if (find_xattr(entry, SETTINGS_XATTR, &text))
         m->settings = text;
     if (find_xattr(entry, DIGESTS_XATTR, &text)) {
@@ -211,9 +256,9 @@ static int take_header(struct reader *r, struct archive_entry *entry, int status
 
     r->member = (struct tar_member){0};
     r->offset = 0;
-    if (find_xattr(entry, MEMBER_XATTR, &value))
+    if (find_xattr(entry, MEMBER_XATTR, &value) || find_xattr(entry, ROOT_XATTR, &value))
         return decode_member(r, entry, value);
-    if (r->is_backup)
+    if (r->is_backup || r->state != WITHOUT_LABELS)
         return corrupt(r, "a member lacks " MEMBER_XATTR);
     if (status == ARCHIVE_WARN && why == NULL)
         return corrupt(r, "bad header, or an attribute name that is too long for libarchive");
@@ -234,7 +279,7 @@ static int read_header(struct reader *r, struct archive_entry **out)
     return status;
 }
 
-int reader_next(struct reader *r, struct tar_member *out)
+static int next_without_labels(struct reader *r, struct tar_member *out)
 {
     int rc = 0;
 
@@ -254,7 +299,7 @@ int reader_next(struct reader *r, struct tar_member *out)
     return rc;
 }
 
-int reader_data(struct reader *r, uint64_t *offset, struct span *bytes)
+static int next_data(struct reader *r, uint64_t *offset, struct span *bytes)
 {
     const void *data = r->member.symlink.data;
     size_t len = r->offset == 0 ? r->member.symlink.len : 0;
@@ -273,4 +318,149 @@ int reader_data(struct reader *r, uint64_t *offset, struct span *bytes)
     *offset = (uint64_t)at;
     *bytes = span_of(data, len);
     return len > 0;
+}
+
+/* --- members with labels ---------------------------------------------------------------------- */
+
+static int shown_len(struct span name)
+{
+    return (int)min_u64(name.len, NAME_SHOWN_MAX);
+}
+
+static int report_bad_data(struct reader *r)
+{
+    struct span key = r->member.key;
+
+    r->n_damaged++;
+    r->state = BETWEEN_FRAMES;
+    if (key_is_marker(key)) /* the keys in this directory need a substitute for it */
+        r->last_key.len--;
+    return err_set(r->err, READER_DAMAGED, "the contents of '%.*s' are damaged", shown_len(key),
+                   key.data);
+}
+
+static int report_lost_frames(struct reader *r)
+{
+    const struct lost_frames *lost = &r->frames.lost;
+    struct span name = buf_span(&lost->name), last = buf_span(&r->last_key);
+    struct err place = {"at the start of the archive"}, example = {0};
+
+    r->n_damaged += lost->n;
+    if (lost->n == 1 && name.len > 0)
+        return err_set(r->err, READER_DAMAGED, "the header of '%.*s' is damaged%s", shown_len(name),
+                       name.data, lost->may_be_more ? ", and no intact key follows" : "");
+    if (last.len > 0)
+        err_set(&place, 0, "after '%.*s'", shown_len(last), last.data);
+    if (name.len > 0)
+        err_set(&example, 0, ", including '%.*s'", shown_len(name), name.data);
+    if (lost->may_be_more)
+        return err_set(r->err, READER_DAMAGED, "all keys %s are damaged", place.msg);
+    return err_set(r->err, READER_DAMAGED, "damaged headers %s: %" PRIu64 "%s", place.msg, lost->n,
+                   example.msg);
+}
+
+static int end_frames(struct reader *r, enum frame_step step)
+{
+    r->state = AT_END;
+    if (r->in.state == INPUT_ENDED && r->in.zeros_from == 0 && r->in.position >= END_MARKER_LEN)
+        return 0; /* an empty archive of another program */
+    if (step == FRAME_TRUNCATED)
+        return r->frames.n_seen > 0 ? tar_input_fail(&r->in, r->err) : not_an_archive(r);
+    if (r->n_damaged > 0 || tar_input_matches_trailer(&r->in))
+        return r->frames.gaps.err;
+    return err_set(r->err, READER_DAMAGED,
+                   "the archive's checksum does not match, but each key in it is intact");
+}
+
+static int enter_frame(struct reader *r)
+{
+    enum frame_step step = frames_next(&r->frames);
+    struct archive_entry *entry;
+    int rc, status;
+
+    if (step != FRAME_FOUND)
+        return step == FRAME_LOST ? report_lost_frames(r) : end_frames(r, step);
+    rc = open_archive(r);
+    if (rc < 0)
+        return rc;
+    status = read_header(r, &entry);
+    rc = status == ARCHIVE_OK || status == ARCHIVE_WARN ? take_header(r, entry, status) : fail(r);
+    if (rc < 0)
+        return rc;
+    r->state = BEFORE_MEMBER;
+    return 0;
+}
+
+static int leave_frame(struct reader *r)
+{
+    enum frame_step step = frames_check(&r->frames);
+
+    r->state = step == FRAME_LOST ? AFTER_BAD_DATA : BETWEEN_FRAMES;
+    return step == FRAME_TRUNCATED ? tar_input_fail(&r->in, r->err) : 0;
+}
+
+/* Returns the outermost directory above the member that was saved but not returned, or nothing. */
+static struct span find_lost_parent(const struct reader *r)
+{
+    uint64_t parents = r->frames.label.parents;
+    struct span key = r->member.key;
+    unsigned depth = 0;
+
+    if (r->last_key.len == 0 && (parents & 1))
+        return span_str(ROOT_KEY);
+    for (struct span dir = {key.data, 1}; dir.len < key.len; dir.len++) {
+        if (!key_is_marker(dir))
+            continue;
+        depth++;
+        if ((depth >= LABEL_DEPTHS || (parents >> depth & 1)) &&
+            !span_has_prefix(buf_span(&r->last_key), dir))
+            return dir;
+    }
+    return (struct span){0};
+}
+
+static int yield_member(struct reader *r, struct tar_member *out)
+{
+    struct span lost = r->n_damaged > 0 ? find_lost_parent(r) : (struct span){0};
+
+    *out = lost.len > 0 ? member_substitute(lost) : r->member;
+    if (lost.len == 0)
+        r->state = IN_MEMBER;
+    return buf_set(&r->last_key, out->key) < 0 ? -ENOMEM : 1;
+}
+
+int reader_next(struct reader *r, struct tar_member *out)
+{
+    int rc = 0;
+
+    while (rc == 0) {
+        switch (r->state) {
+        case WITHOUT_LABELS:
+            return next_without_labels(r, out);
+        case BETWEEN_FRAMES:
+            rc = enter_frame(r);
+            break;
+        case BEFORE_MEMBER:
+            return yield_member(r, out);
+        case IN_MEMBER:
+            rc = leave_frame(r);
+            break;
+        case AFTER_BAD_DATA:
+            return report_bad_data(r);
+        case AT_END:
+            return 0;
+        }
+    }
+    return rc;
+}
+
+int reader_data(struct reader *r, uint64_t *offset, struct span *bytes)
+{
+    int rc = r->state == WITHOUT_LABELS || r->state == IN_MEMBER ? next_data(r, offset, bytes) : 0;
+
+    if (rc == 0 && r->state == IN_MEMBER)
+        rc = leave_frame(r);
+    if (r->state == AFTER_BAD_DATA)
+        return err_set(r->err, READER_DAMAGED, "its contents are damaged");
+    return rc;
 }

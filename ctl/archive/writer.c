@@ -3,6 +3,7 @@
 
 #include <archive.h>
 #include <archive_entry.h>
+#include <assert.h>
 #include <ctype.h>
 #include <errno.h>
 #include <inttypes.h>
@@ -13,21 +14,32 @@
 #include "common/base/base64.h"
 #include "common/base/hash.h"
 #include "common/base/minmax.h"
+#include "common/proto/attrs/acl.h"
 #include "common/proto/attrs/marker.h"
 #include "common/proto/keypath.h"
+#include "ctl/archive/export_acl.h"
+#include "ctl/archive/label.h"
 #include "ctl/archive/link_table.h"
 #include "ctl/archive/member.h"
 
 /* For keys without a usable path. In the root, this is the name of no key. */
 #define SPARE_DIR KEY_SHADOWED "/"
+#define GAP_KEYS_LEN_MAX (4U << 20) /* further gaps are only counted */
 
 struct writer {
     FILE *file;
     struct err *err;
     struct archive *archive;
     struct archive_entry *entry;
-    struct hash_stream *checksum;
-    enum { BETWEEN_KEYS, IN_KEY, ENDED } state;
+    struct hash_stream *checksum, *data_sum; /* of the archive; of the latest member */
+    enum { BETWEEN_KEYS, IN_HEADER, IN_KEY, ENDED } state;
+    uint64_t position, n_members;
+    struct buf header;  /* libarchive's output IN_HEADER */
+    struct label label; /* of the latest member */
+    uint64_t parents;   /* as in a label, for the keys below last_key */
+    bool has_dot_paths; /* see set_root_path() */
+    uint64_t n_gaps;
+    struct buf gap_keys;
     uint64_t offset, size; /* of the current member's data */
     uint64_t n_spare;
     struct span settings; /* until they are written */
@@ -37,17 +49,26 @@ struct writer {
     bool is_file[KEY_LEN_MAX + 1]; /* by length: that prefix of last_key unpacks as no directory */
 };
 
+/* Sets errno if it fails. */
+static bool emit(struct writer *w, struct span bytes)
+{
+    hash_stream_add(w->checksum, bytes);
+    w->position += bytes.len;
+    return fwrite(bytes.data, 1, bytes.len, w->file) == bytes.len;
+}
+
 static la_ssize_t on_write(struct archive *archive, void *arg, const void *data, size_t len)
 {
     struct writer *w = arg;
 
     if (w->state == ENDED)
         return -1;
-    if (fwrite(data, 1, len, w->file) != len) {
+    if (w->state == IN_HEADER) {
+        buf_add(&w->header, data, len);
+    } else if (!emit(w, span_of(data, len))) {
         archive_set_error(archive, errno, "%s", strerror(errno));
         return -1;
     }
-    hash_stream_add(w->checksum, span_of(data, len));
     return (la_ssize_t)len;
 }
 
@@ -79,8 +100,9 @@ int writer_new(FILE *file, struct err *err, struct writer **out)
     w->archive = archive_write_new();
     w->entry = archive_entry_new();
     w->checksum = hash_stream_new();
+    w->data_sum = hash_stream_new();
     /* GNU tar warns about every LIBARCHIVE.xattr header, but knows SCHILY.xattr. */
-    if (w->archive == NULL || w->entry == NULL || w->checksum == NULL ||
+    if (w->archive == NULL || w->entry == NULL || w->checksum == NULL || w->data_sum == NULL ||
         archive_write_set_format_pax(w->archive) != ARCHIVE_OK ||
         archive_write_set_options(w->archive, "xattrheader=SCHILY") != ARCHIVE_OK ||
         archive_write_set_bytes_per_block(w->archive, 0) != ARCHIVE_OK ||
@@ -98,6 +120,102 @@ void writer_set_settings(struct writer *w, struct span text)
     w->settings = text;
 }
 
+bool writer_is_empty(const struct writer *w)
+{
+    return w->n_members == 0;
+}
+
+/* --- labels ----------------------------------------------------------------------------------- */
+
+/* Completes the label, and writes w->header with it. */
+static int emit_labelled(struct writer *w, struct label label)
+{
+    label.offset = w->position;
+    label.index = w->n_members++;
+    label.header_len = w->header.len - TAR_BLOCK_LEN;
+    label.header_sum = hash_xxh3(span_of(w->header.data + TAR_BLOCK_LEN, label.header_len));
+    label_encode(w->header.data, &label);
+    assert(label_is_present(w->header.data));
+    w->label = label;
+    return emit(w, buf_span(&w->header)) ? 0 : fail(w, strerror(errno));
+}
+
+/* Older releases refuse a footer before the end marker, so it waits for the next member. */
+static int emit_previous_footer(struct writer *w)
+{
+    uint8_t footer[FOOTER_LEN];
+
+    if (w->label.kind != LABEL_WITH_FOOTER)
+        return 0;
+    footer_encode(footer, hash_stream_sum(w->data_sum));
+    return emit(w, span_of(footer, sizeof(footer))) ? 0 : fail(w, strerror(errno));
+}
+
+static struct label label_of(struct writer *w, const struct writer_key *k)
+{
+    struct label label = {LABEL_WITH_SUM, .parents = w->parents};
+    bool has_all = k->head.len >= w->size;
+
+    hash_stream_reset(w->data_sum);
+    for (size_t i = 0; w->size > 0 && i < k->n_data; i++) {
+        label.data_len += k->data[i].length;
+        if (has_all)
+            hash_stream_add(w->data_sum,
+                            span_of(k->head.data + k->data[i].offset, k->data[i].length));
+    }
+    if (has_all || label.data_len == 0)
+        label.data_sum = hash_stream_sum(w->data_sum);
+    else if (k->data_sum != NULL)
+        label.data_sum = *k->data_sum;
+    else
+        label.kind = LABEL_WITH_FOOTER;
+    return label;
+}
+
+/* Writes w->entry, with these permissions in tar's own field. */
+static int write_header(struct writer *w, const struct writer_key *k, unsigned mode)
+{
+    uint8_t *ustar;
+
+    buf_clear(&w->header);
+    w->state = IN_HEADER;
+    if (emit_previous_footer(w) < 0 || check(w, archive_write_header(w->archive, w->entry)) < 0)
+        return -EIO;
+    if (w->header.err < 0)
+        return w->header.err;
+    assert(w->header.len > TAR_BLOCK_LEN);
+    ustar = w->header.data + w->header.len - TAR_BLOCK_LEN;
+    ustar_set_mode(ustar, mode);
+    ustar_set_checksum(ustar);
+    /* libarchive holds a sparse map back until the first write. */
+    if (check(w, (int)archive_write_data(w->archive, "", 0)) < 0)
+        return -EIO;
+    w->state = IN_KEY;
+    return w->header.err < 0 ? w->header.err : emit_labelled(w, label_of(w, k));
+}
+
+void writer_note_gap(struct writer *w, struct span key)
+{
+    w->n_gaps++;
+    if (w->gap_keys.len < GAP_KEYS_LEN_MAX)
+        buf_bytes16(&w->gap_keys, key);
+}
+
+/* The list follows the end marker. There tar ignores it, and older releases report an error. */
+static int emit_gaps(struct writer *w)
+{
+    static const uint8_t block[TAR_BLOCK_LEN] = {[USTAR_TYPE] = 'x'}, zeros[TAR_BLOCK_LEN];
+
+    assert(w->label.kind != LABEL_WITH_FOOTER);
+    buf_set(&w->header, span_of(block, sizeof(block)));
+    buf_u64(&w->header, w->n_gaps);
+    buf_bytes32(&w->header, buf_span(&w->gap_keys));
+    buf_add(&w->header, zeros, ustar_padding(w->header.len));
+    if (w->header.err < 0 || w->gap_keys.err < 0)
+        return fail(w, strerror(ENOMEM));
+    return emit_labelled(w, (struct label){.kind = LABEL_OF_GAPS});
+}
+
 /* --- headers ---------------------------------------------------------------------------------- */
 
 /* Whatever tar cannot create, or would create without its value, becomes a regular file. */
@@ -106,7 +224,7 @@ static mode_t type_of(const struct writer_key *k)
     uint32_t mode = k->rec->mode;
     uint64_t size = k->rec->size;
 
-    if (key_is_marker(k->key))
+    if (key_is_marker(k->key) || member_is_root(k->key, k->rec))
         return size == 0 ? S_IFDIR : S_IFREG;
     if (size == 0)
         return S_ISCHR(mode) || S_ISBLK(mode) || S_ISFIFO(mode) ? mode & S_IFMT : S_IFREG;
@@ -114,6 +232,16 @@ static mode_t type_of(const struct writer_key *k)
         memchr(k->head.data, 0, size) == NULL)
         return S_IFLNK;
     return S_IFREG;
+}
+
+/* Returns the bit of label.parents for the innermost directory of the key; 0 if it is too deep. */
+static uint64_t depth_bit(struct span key)
+{
+    uint64_t bit = 1;
+
+    for (size_t i = 0; i < key.len; i++)
+        bit <<= key.data[i] == '/';
+    return bit;
 }
 
 /*
@@ -130,16 +258,31 @@ static bool enter_key(struct writer *w, struct span key)
     memset(w->is_file + same + 1, 0, w->last_key.len - same);
     for (size_t len = 1; len <= same && len < key.len; len++)
         blocked |= w->is_file[len] && key.data[len] == '/';
+    w->parents &= (depth_bit(span_of(key.data, same)) << 1) - 1;
+    if (key_is_marker(key))
+        w->parents |= depth_bit(key);
     buf_set(&w->last_key, key);
     return blocked;
+}
+
+/*
+ * GNU tar sets a directory's ACLs at the first path that does not begin with the directory's own.
+ * Implicit directories that it creates after that would inherit the root's default ACL.
+ */
+static void set_root_path(struct writer *w, const struct record *root)
+{
+    archive_entry_copy_pathname(w->entry, "./");
+    w->has_dot_paths = xattr_find(root->attrs, ACL_DEFAULT_ATTR, NULL);
+    w->parents |= 1;
 }
 
 static int set_path(struct writer *w, const struct writer_key *k)
 {
     bool blocked = enter_key(w, k->key), marker = key_is_marker(k->key);
     struct buf *path = &w->text;
+    struct span top = span_str(w->has_dot_paths ? "./" : "");
 
-    buf_clear(path);
+    buf_set(path, top);
     key_to_path(path, k->key);
     if (marker)
         buf_u8(path, '/');
@@ -148,7 +291,7 @@ static int set_path(struct writer *w, const struct writer_key *k)
     else
         w->is_file[k->key.len] = true;
     if (blocked || path->len >= PATH_MAX || (marker && k->rec->size > 0)) {
-        buf_clear(path);
+        buf_set(path, top);
         buf_addf(path, "%s%" PRIu64, SPARE_DIR, ++w->n_spare);
     }
     buf_u8(path, 0);
@@ -195,7 +338,10 @@ static int set_xattrs(struct writer *w, const struct tar_member *m)
     buf_clear(&w->text);
     if (member_encode(&w->text, m) < 0)
         return -ENOMEM;
-    archive_entry_xattr_add_entry(w->entry, MEMBER_XATTR, w->text.data, w->text.len);
+    /* Older releases would restore the root as any other key. This way they pass over it. */
+    archive_entry_xattr_add_entry(w->entry,
+                                  m->is_above && !key_is_marker(m->key) ? ROOT_XATTR : MEMBER_XATTR,
+                                  w->text.data, w->text.len);
     return 0;
 }
 
@@ -255,16 +401,17 @@ int writer_link_key(struct writer *w, const struct writer_key *k)
     archive_entry_copy_hardlink(w->entry, (const char *)first.data);
     if (set_path(w, k) < 0 || set_xattrs(w, &m) < 0)
         return -ENOMEM;
-    if (check(w, archive_write_header(w->archive, w->entry)) < 0)
+    if (write_header(w, k, archive_entry_perm(w->entry)) < 0)
         return -EIO;
     return writer_end_key(w) < 0 ? -EIO : 1;
 }
 
 int writer_begin_key(struct writer *w, const struct writer_key *k)
 {
-    struct tar_member m = {.key = k->key, .rec = *k->rec};
+    struct tar_member m = {.key = k->key, .rec = *k->rec, .is_above = k->is_above};
     mode_t type = type_of(k);
-    int rc;
+    unsigned mode;
+    int rc = 0;
 
     w->offset = 0;
     w->size = type == S_IFREG ? k->rec->size : 0;
@@ -280,22 +427,24 @@ int writer_begin_key(struct writer *w, const struct writer_key *k)
         memcpy(target, k->head.data, k->head.len);
         archive_entry_copy_symlink(w->entry, target);
     }
-    rc = set_path(w, k);
-    if (rc == 0)
-        rc = note_first_name(w, k);
+    if (member_is_root(k->key, k->rec))
+        set_root_path(w, k->rec);
+    else
+        rc = set_path(w, k) < 0 ? -ENOMEM : note_first_name(w, k);
     if (rc == 0)
         rc = set_xattrs(w, &m);
     if (rc == 0)
         rc = set_digests(w, k);
-    if (rc < 0)
+    if (rc == 0)
+        rc = export_acls(w->entry, k->rec->attrs, &mode);
+    if (rc != 0)
         return rc;
     if (k->is_above)
         archive_entry_xattr_add_entry(w->entry, ABOVE_XATTR, "1", 1);
     if (w->settings.len > 0)
         archive_entry_xattr_add_entry(w->entry, SETTINGS_XATTR, w->settings.data, w->settings.len);
     w->settings = (struct span){0};
-    w->state = IN_KEY;
-    return check(w, archive_write_header(w->archive, w->entry));
+    return write_header(w, k, mode);
 }
 
 /* --- data ------------------------------------------------------------------------------------- */
@@ -323,13 +472,19 @@ int writer_data(struct writer *w, uint64_t offset, struct span bytes)
 {
     if (w->size == 0) /* a symlink's value is in its header */
         return 0;
+    if (w->label.kind == LABEL_WITH_FOOTER)
+        hash_stream_add(w->data_sum, bytes);
     return skip_to(w, offset) < 0 ? -EIO : put(w, bytes);
 }
 
 int writer_end_key(struct writer *w)
 {
     w->state = BETWEEN_KEYS;
-    return skip_to(w, w->size) < 0 ? -EIO : check(w, archive_write_finish_entry(w->archive));
+    if (skip_to(w, w->size) < 0 || check(w, archive_write_finish_entry(w->archive)) < 0)
+        return -EIO;
+    assert(w->position ==
+           w->label.offset + w->header.len + w->label.data_len + ustar_padding(w->label.data_len));
+    return 0;
 }
 
 int writer_finish(struct writer *w)
@@ -337,7 +492,8 @@ int writer_finish(struct writer *w)
     char trailer[TAR_BLOCK_LEN];
 
     /* tar closes its pipe at the end marker, so marker and trailer must be one atomic write. */
-    if (flush(w) < 0 || check(w, archive_write_close(w->archive)) < 0)
+    if (flush(w) < 0 || check(w, archive_write_close(w->archive)) < 0 ||
+        (w->n_gaps > 0 && emit_gaps(w) < 0))
         return -EIO;
     w->state = ENDED;
     trailer_encode(trailer, hash_stream_sum(w->checksum));
@@ -349,6 +505,8 @@ void writer_free(struct writer *w)
     if (w == NULL)
         return;
     if (w->state == BETWEEN_KEYS) { /* GNU tar notices truncation only inside a member */
+        w->err = NULL;              /* keeps the reason for giving up */
+        (void)emit_previous_footer(w);
         archive_entry_clear(w->entry);
         archive_entry_copy_pathname(w->entry, SPARE_DIR "backup-failed");
         archive_entry_set_mode(w->entry, S_IFREG | 0600);
@@ -359,6 +517,9 @@ void writer_free(struct writer *w)
     archive_write_free(w->archive);
     archive_entry_free(w->entry);
     hash_stream_free(w->checksum);
+    hash_stream_free(w->data_sum);
+    buf_fini(&w->header);
+    buf_fini(&w->gap_keys);
     buf_fini(&w->text);
     buf_fini(&w->last_key);
     link_table_fini(&w->first_names);

@@ -2,9 +2,11 @@
 #include <inttypes.h>
 
 #include "common/base/window.h"
+#include "common/proto/keypath.h"
 #include "ctl/archive/member.h"
 #include "ctl/backup/destination.h"
 #include "ctl/backup/download.h"
+#include "ctl/backup/footprint.h"
 #include "ctl/backup/markers.h"
 #include "ctl/backup/settings.h"
 #include "ctl/backup/source.h"
@@ -26,7 +28,10 @@ struct backup {
     struct download to;
     struct source source;
     struct cut_page page;
-    uint64_t n_unreadable; /* skipped with --without-quorum */
+    enum { ROOT_SOUGHT, ROOT_SAVED, ROOT_ABSENT } root;
+    uint64_t n_unreadable, n_denied; /* skipped keys */
+    struct footprint footprint;
+    struct buf last_name; /* the directories above it have been saved */
     struct window window;
     struct key_read reads[N_READS];
 };
@@ -50,11 +55,12 @@ static void start_read(struct backup *b, size_t row)
     r->row = row;
     r->slot = slot;
     r->args = source_read_args(&b->source, &b->page.rows[row]);
-    if (b->source.kind == SOURCE_CUT && rec->size == 0) {
+    if (b->source.kind == SOURCE_CUT && rec->size == 0 && !cut_is_damaged(rec)) {
         on_read(r, &(struct read_result){.err = record_is_alias(rec) ? -EACCES : 0});
         return;
     }
-    if (b->source.kind == SOURCE_WITHOUT_QUORUM && ballot_is_none(rec->version))
+    if (cut_is_damaged(rec) ||
+        (b->source.kind == SOURCE_WITHOUT_QUORUM && ballot_is_none(rec->version)))
         rc = -EBADMSG;
     else
         rc = cluster_read_async(b->to.cluster, &r->args, on_read, r);
@@ -99,7 +105,7 @@ static int save_key(struct backup *b, struct key_read *r)
     const struct cut_row *row = &b->page.rows[r->row];
     struct progress *progress = b->to.progress;
     uint64_t done = progress->done;
-    bool in_cut = b->source.kind == SOURCE_CUT;
+    bool in_cut = b->source.kind == SOURCE_CUT, is_last = false;
     int rc = in_cut ? r->res.err : read_present(b, r);
     struct writer_key k = {.key = buf_span(&row->name),
                            .rec = in_cut ? &row->rec.rec : &r->res.rec.rec,
@@ -112,19 +118,69 @@ static int save_key(struct backup *b, struct key_read *r)
         *b->to.err = r->res.why;
     if (rc < 0 || !record_is_live(k.rec))
         return rc;
-    if (marker_is_above(k.key, b->source.prefix)) {
+    if (b->root == ROOT_SOUGHT) {
+        if (!member_is_root(k.key, k.rec))
+            return 0;
+        b->root = ROOT_SAVED;
+    }
+    if (!span_has_prefix(k.key, b->source.prefix)) {
         k.is_above = true;
-        return k.rec->mode != 0 && k.rec->size == 0 ? download_key(&b->to, k, &r->res) : 0;
+        return k.rec->mode != 0 && k.rec->size == 0 ? download_key(&b->to, k, &r->res, false) : 0;
     }
     rc = source_has_child(&b->source, &b->page, r->row, &k.shadowed, b->to.err);
+    if (rc == 0 && k.head.len < k.rec->size)
+        rc = source_is_last(&b->source, &b->page, r->row, &is_last, b->to.err);
     if (rc == 0)
-        rc = download_key(&b->to, k, &r->res);
-    if (rc == 0)
-        rc = source_note_saved(&b->source, k.key, k.rec);
-    progress->n_keys++;
+        rc = download_key(&b->to, k, &r->res, is_last);
     progress->done = done + KEY_WEIGHT + k.rec->size;
+    if (rc < 0)
+        return rc;
+    footprint_add(&b->footprint, k.rec);
+    progress->n_keys++;
     progress_update(progress);
-    return rc;
+    return source_note_saved(&b->source, k.key, k.rec);
+}
+
+/* The keys in an unreadable directory must not end up in an open one. */
+static int save_substitute(struct backup *b, struct span name)
+{
+    struct tar_member dir = member_substitute(name);
+    struct writer_key k = {.key = name, .rec = &dir.rec, .is_above = true};
+
+    output_warn("the rights of the directory '%.*s' are unknown, so it is saved with mode 0700",
+                (int)name.len, name.data);
+    if (b->root == ROOT_SOUGHT)
+        b->root = ROOT_SAVED;
+    return download_key(&b->to, k, &(struct read_result){0}, false);
+}
+
+static int skip_unreadable(struct backup *b, struct span name)
+{
+    output_warn("skipped '%.*s': %s", (int)name.len, name.data,
+                b->source.kind == SOURCE_WITHOUT_QUORUM ? "no remaining node can read it"
+                                                        : "too many of its copies are damaged");
+    *b->to.err = (struct err){0};
+    b->n_unreadable++;
+    writer_note_gap(b->to.writer, name);
+    return key_is_marker(name) || b->root == ROOT_SOUGHT ? save_substitute(b, name) : 0;
+}
+
+static bool has_no_replica(const struct backup *b, struct span key)
+{
+    return b->source.kind == SOURCE_WITHOUT_QUORUM && !union_listing_covers(b->source.nodes, key);
+}
+
+/* No listing shows a directory whose replicas are all gone. */
+static int save_lost_parents(struct backup *b, struct span name)
+{
+    int rc = 0;
+
+    for (struct span dir = {name.data, 1}; rc == 0 && dir.len < name.len; dir.len++) {
+        if (key_is_marker(dir) && !span_has_prefix(buf_span(&b->last_name), dir) &&
+            has_no_replica(b, dir))
+            rc = save_substitute(b, dir);
+    }
+    return rc < 0 ? rc : buf_set(&b->last_name, name);
 }
 
 /* A token that was revoked fails the end of a snapshot's backup too. */
@@ -133,25 +189,39 @@ static bool is_denied(const struct backup *b, const struct key_read *r)
     return b->source.kind == SOURCE_SNAPSHOT || cut_row_is_denied(&b->page.rows[r->row]);
 }
 
+static int save_or_skip(struct backup *b, struct key_read *r)
+{
+    struct span name = buf_span(&b->page.rows[r->row].name);
+    struct err *err = b->to.err;
+    int rc;
+
+    if (b->root == ROOT_SAVED && span_eq(name, span_str(ROOT_KEY)))
+        return 0;
+    source_follow_alias(&b->source, name, &r->res);
+    if (r->res.err == -EACCES && is_denied(b, r)) {
+        output_warn("skipped '%.*s': it is linked to a file beyond the token's prefix",
+                    (int)name.len, name.data);
+        b->n_denied++;
+        return 0;
+    }
+    rc = save_lost_parents(b, name);
+    if (rc == 0)
+        rc = save_key(b, r);
+    if (download_skips(&b->to, rc))
+        return skip_unreadable(b, name);
+    if (rc == -EBADMSG)
+        err_set(err, rc, "%.200s; --keep-going saves the other keys",
+                err->msg[0] != '\0' ? err->msg : "too many of its copies are damaged");
+    return output_blame_key(err, rc, name);
+}
+
 /* Saves the oldest read unless rc is an error already. Returns the new rc. */
 static int finish_read(struct backup *b, int rc)
 {
     struct key_read *r = &b->reads[window_await(&b->window)];
-    struct span name = buf_span(&b->page.rows[r->row].name);
 
     if (rc == 0)
-        source_follow_alias(&b->source, name, &r->res);
-    if (rc == 0 && b->source.kind == SOURCE_WITHOUT_QUORUM &&
-        (r->res.err == -EBADMSG || r->res.err == -EHOSTDOWN)) {
-        output_warn("skipped '%.*s': no remaining node can read it", (int)name.len, name.data);
-        b->n_unreadable++;
-    } else if (rc == 0 && r->res.err == -EACCES && is_denied(b, r)) {
-        output_warn("skipped '%.*s': it is linked to a file beyond the token's prefix",
-                    (int)name.len, name.data);
-        b->n_unreadable++;
-    } else if (rc == 0) {
-        rc = output_blame_key(b->to.err, save_key(b, r), name);
-    }
+        rc = save_or_skip(b, r);
     read_result_fini(&r->res);
     return rc;
 }
@@ -185,25 +255,38 @@ static int save_late(void *ctx, struct span key)
     return rc;
 }
 
-/* Saves the rights of the directories above the prefix, as far as the token may read them. */
+/* Saves the directory if it has a key, and the token may read that. */
+static int save_directory(struct backup *b, struct span key)
+{
+    int rc = source_next_page(&b->source, key, 1, &b->page, b->to.err);
+
+    if (rc == -EACCES) {
+        *b->to.err = (struct err){0};
+        rc = 0;
+    } else if (rc == 0 && b->page.n > 0 && span_eq(buf_span(&b->page.rows[0].name), key) &&
+               b->page.rows[0].rec.rec.size == 0) {
+        start_read(b, 0);
+        rc = finish_read(b, 0);
+    }
+    cut_page_fini(&b->page);
+    return rc;
+}
+
+/* The root and the directories above the prefix come first, since their rights guard all keys. */
 static int save_above(struct backup *b)
 {
     struct span prefix = b->source.prefix;
-    int rc = 0;
+    int rc;
 
+    b->root = ROOT_SOUGHT;
+    rc = save_directory(b, span_str(ROOT_KEY));
+    if (rc == 0 && b->root == ROOT_SOUGHT && has_no_replica(b, span_str(ROOT_KEY)))
+        rc = save_substitute(b, span_str(ROOT_KEY));
+    if (b->root == ROOT_SOUGHT)
+        b->root = ROOT_ABSENT;
     for (size_t len = 1; rc == 0 && len < prefix.len; len++) {
-        struct span dir = span_of(prefix.data, len);
-
-        if (key_is_marker(dir))
-            rc = source_next_page(&b->source, dir, 1, &b->page, b->to.err);
-        if (rc == -EACCES) {
-            *b->to.err = (struct err){0};
-            rc = 0;
-        } else if (rc == 0 && b->page.n > 0 && span_eq(buf_span(&b->page.rows[0].name), dir)) {
-            start_read(b, 0);
-            rc = finish_read(b, 0);
-        }
-        cut_page_fini(&b->page);
+        if (key_is_marker(span_of(prefix.data, len)))
+            rc = save_directory(b, span_of(prefix.data, len));
     }
     return rc;
 }
@@ -272,6 +355,9 @@ static int write_archive(struct backup *b, FILE *file)
         rc = each_page(b, save_page);
     if (rc == 0)
         rc = source_complete(&b->source, save_late, b, b->to.err);
+    if (rc == 0 && b->source.kind == SOURCE_WITHOUT_QUORUM &&
+        !union_listing_is_complete(b->source.nodes))
+        writer_note_gap(b->to.writer, span_str(""));
     if (rc == 0)
         rc = writer_finish(b->to.writer);
     if (rc == 0 && b->to.progress->n_keys == 0)
@@ -279,6 +365,7 @@ static int write_archive(struct backup *b, FILE *file)
     writer_free(b->to.writer);
     settings_fini(&settings);
     buf_fini(&settings_text);
+    buf_fini(&b->last_name);
     return rc;
 }
 
@@ -305,7 +392,8 @@ static int save_all(struct ctl *ctl, struct backup *b, struct span prefix, struc
         output_warn("starting again: %s", err->msg);
         *err = (struct err){0};
         source_close(&b->source);
-        b->n_unreadable = 0;
+        b->n_unreadable = b->n_denied = 0;
+        b->footprint = (struct footprint){0};
         progress_start(b->to.progress);
     }
 }
@@ -327,8 +415,8 @@ static int report(const struct ctl *ctl, const struct backup *b, FILE *to)
     field_flag(&j, "one_instant", instant);
     if (b->source.kind == SOURCE_WITHOUT_QUORUM)
         field_flag(&j, "may_be_stale", true);
-    if (b->source.kind == SOURCE_WITHOUT_QUORUM || b->n_unreadable > 0)
-        field_number(&j, "skipped", b->n_unreadable);
+    if (b->source.kind == SOURCE_WITHOUT_QUORUM || b->n_unreadable + b->n_denied > 0)
+        field_number(&j, "skipped", b->n_unreadable + b->n_denied);
     json_end(&j, '}');
     return output_json(to, &j);
 }
@@ -341,6 +429,19 @@ static int warn_of_no_quorum(const struct backup *b, struct err *err)
     if (!union_listing_is_complete(b->source.nodes))
         return err_set(err, EXIT_ATTENTION, "keys whose replicas are all gone are missing");
     return EXIT_OK;
+}
+
+static const char *remedy_for(const struct backup *b, int rc)
+{
+    if (rc == -EACCES && b->source.cluster != NULL)
+        return "pass a token that may read all these keys with --token-file, or the token's own "
+               "prefix with --prefix";
+    if (rc == -ESTALE && b->source.kind == SOURCE_CUT)
+        return "run 'kvctl snapshot create NAME', and save that with --snapshot NAME";
+    if (rc == -EHOSTDOWN && b->source.kind != SOURCE_WITHOUT_QUORUM)
+        return "'kvctl status' shows which nodes this machine can reach; if most are lost for "
+               "good, use --without-quorum";
+    return NULL;
 }
 
 static int run(struct ctl *ctl, struct err *err)
@@ -357,23 +458,32 @@ static int run(struct ctl *ctl, struct err *err)
         return EXIT_USAGE;
     if (snapshot != NULL && ctl_option(ctl, "without-quorum") != NULL)
         return err_set(err, EXIT_USAGE, "--snapshot needs a quorum");
+    if (ctl_option(ctl, "without-quorum") != NULL)
+        b.to.skips = SKIP_UNREACHABLE_TOO;
+    else if (ctl_option(ctl, "keep-going") != NULL)
+        b.to.skips = SKIP_DAMAGED;
     progress_start(&progress);
     rc = destination_open(&destination, ctl->operands[0], err);
-    if (rc == 0)
+    if (rc == 0) {
         rc = save_all(ctl, &b, prefix, &destination);
+        if (remedy_for(&b, rc) != NULL)
+            err_set(err, rc, "%.380s; %s", err->msg, remedy_for(&b, rc));
+    }
     if (rc == 0)
         rc = destination_commit(&destination, err);
     destination_close(&destination);
     progress_end(&progress);
-    if (rc == 0 && progress.n_keys == 0 && prefix.len > 0)
+    if (rc == 0)
+        footprint_warn(&b.footprint, ctl);
+    if (rc == 0 && progress.n_keys + b.n_unreadable == 0 && prefix.len > 0)
         output_warn("no key begins with '%s'", ctl_option(ctl, "prefix"));
     if (rc == 0)
         rc = report(ctl, &b, destination.is_stdout ? stderr : stdout);
     if (rc == 0 && b.source.kind == SOURCE_WITHOUT_QUORUM)
         rc = warn_of_no_quorum(&b, err);
-    if (rc == 0 && b.n_unreadable > 0)
-        rc = err_set(err, b.source.kind == SOURCE_WITHOUT_QUORUM ? EXIT_ATTENTION : EXIT_DENIED,
-                     "unreadable keys skipped: %" PRIu64, b.n_unreadable);
+    if (rc == 0 && b.n_unreadable + b.n_denied > 0)
+        rc = err_set(err, b.n_denied > 0 ? EXIT_DENIED : EXIT_ATTENTION,
+                     "unreadable keys skipped: %" PRIu64, b.n_unreadable + b.n_denied);
     source_close(&b.source);
     return rc;
 }
@@ -384,7 +494,8 @@ const struct command backup_command = {
     .summary = "Save the keys to a tar archive.",
     .details = "The archive contains all keys as they were at one instant, and the cluster stays "
                "in use. Without `--prefix`, it also has the quotas and the snapshot schedule. "
-               "An existing FILE is replaced only by a complete archive.",
+               "An existing FILE is replaced only by a complete archive, unless "
+               "an option allows gaps.",
     .example = "--prefix team/ team.tar",
     .manual = "#backup",
     .notes = "Tokens are not saved.",
@@ -400,10 +511,14 @@ const struct command backup_command = {
                  .choices = "@snapshots",
                  .help = "Save this [snapshot](../guide/snapshots.md) instead of the current keys.",
                  .details = "The backup fails if the snapshot is deleted while it runs."},
+                {.name = "keep-going",
+                 .help = "Leave out damaged keys instead of failing.",
+                 .details = "kvctl names them, and exits with 5. The archive replaces FILE "
+                            "although it has gaps."},
                 {.name = "without-quorum",
                  .help = "Save the data of the [surviving nodes]"
                          "(disasters.md#most-machines-are-gone-for-good), even if it is stale.",
-                 .details = "kvctl names the keys that they cannot read. The JSON output has "
+                 .details = "This implies `--keep-going`. The JSON output has "
                             "`may_be_stale` and `skipped`."}},
     .run = run,
 };

@@ -1,6 +1,7 @@
 /* download.c - finds the holes of a value, and fetches the rest ahead of the archive's writer. */
 #include "ctl/backup/download.h"
 
+#include "common/base/hash.h"
 #include "common/base/minmax.h"
 #include "common/base/window.h"
 #include "common/io/spool.h"
@@ -71,14 +72,17 @@ static void start_part(const struct download *d, struct part *p, struct value he
     on_fetched(p, &res);
 }
 
-/* Writes the part unless rc is an error already. Returns the new rc. */
-static int finish_part(const struct download *d, struct part *p, int rc)
+/* Passes the part on unless rc is an error already. Returns the new rc. */
+static int finish_part(const struct download *d, struct part *p, struct hash_stream *sum, int rc)
 {
     if (rc == 0 && p->res.err < 0) {
         rc = p->res.err;
         *d->err = p->res.why;
     }
-    if (rc == 0) {
+    if (rc == 0 && sum != NULL) {
+        hash_stream_add(sum, value_span(p->res.value));
+        spool_pass(p->res.value, 0, p->res.value.len);
+    } else if (rc == 0) {
         rc = writer_data(d->writer, p->args.offset, value_span(p->res.value));
         spool_pass(p->res.value, 0, p->res.value.len);
         d->progress->n_bytes += p->args.length;
@@ -89,8 +93,9 @@ static int finish_part(const struct download *d, struct part *p, int rc)
     return rc;
 }
 
+/* The data goes to `sum`, or to the archive if that is NULL. */
 static int copy_data(const struct download *d, const struct writer_key *k,
-                     const struct read_result *found)
+                     const struct read_result *found, struct hash_stream *sum)
 {
     struct part parts[N_PARTS];
     struct window window;
@@ -110,17 +115,45 @@ static int copy_data(const struct download *d, const struct writer_key *k,
             parts[slot->index].slot = slot;
             start_part(d, &parts[slot->index], found->value);
             if (!window_has_room(&window, 0))
-                rc = finish_part(d, &parts[window_await(&window)], rc);
+                rc = finish_part(d, &parts[window_await(&window)], sum, rc);
         }
     }
     while (window.n > 0)
-        rc = finish_part(d, &parts[window_await(&window)], rc);
+        rc = finish_part(d, &parts[window_await(&window)], sum, rc);
     return rc;
 }
 
-int download_key(const struct download *d, struct writer_key k, const struct read_result *found)
+static int sum_data(const struct download *d, const struct writer_key *k,
+                    const struct read_result *found, uint64_t *out)
+{
+    struct hash_stream *sum = hash_stream_new();
+    int rc = sum != NULL ? copy_data(d, k, found, sum) : -ENOMEM;
+
+    if (rc == 0)
+        *out = hash_stream_sum(sum);
+    hash_stream_free(sum);
+    return rc;
+}
+
+static int write_member(const struct download *d, const struct writer_key *k,
+                        const struct read_result *found)
+{
+    int rc = writer_begin_key(d->writer, k);
+
+    if (rc < 0)
+        return rc;
+    rc = copy_data(d, k, found, NULL);
+    /* A disk may fail between the two passes. The checksum then marks the member as damaged. */
+    if (rc < 0 && !download_skips(d, rc))
+        return rc;
+    return writer_end_key(d->writer) < 0 ? -EIO : rc;
+}
+
+int download_key(const struct download *d, struct writer_key k, const struct read_result *found,
+                 bool is_last)
 {
     struct buf map = {0};
+    uint64_t sum = 0;
     int rc = writer_link_key(d->writer, &k);
 
     if (rc != 0)
@@ -128,10 +161,13 @@ int download_key(const struct download *d, struct writer_key k, const struct rea
     rc = map_data(d, found, &map);
     k.data = (const void *)map.data;
     k.n_data = map.len / sizeof(struct extent);
+    if (rc == 0 && k.head.len < k.rec->size &&
+        (d->skips != SKIP_NOTHING || (is_last && !writer_is_empty(d->writer)))) {
+        rc = sum_data(d, &k, found, &sum);
+        k.data_sum = &sum;
+    }
     if (rc == 0)
-        rc = writer_begin_key(d->writer, &k);
-    if (rc == 0)
-        rc = copy_data(d, &k, found);
+        rc = write_member(d, &k, found);
     buf_fini(&map);
-    return rc < 0 ? rc : writer_end_key(d->writer);
+    return rc;
 }

@@ -8,7 +8,8 @@
  * As in tar, a member replaces a name and never writes through it to the file's other names.
  *
  * A key is stored only after the directories that the archive had before it. Those that lie above
- * the prefix, be it that of the backup, are stored only if they are missing.
+ * the prefix, be it that of the backup, are stored only if they are missing. The root is such a
+ * directory too.
  */
 #include "ctl/backup/loader.h"
 
@@ -22,6 +23,7 @@
 #include "common/base/window.h"
 #include "common/client/cut/cut.h"
 #include "common/client/keys/expire.h"
+#include "common/proto/attrs/acl.h"
 #include "common/proto/rename_note.h"
 #include "ctl/backup/markers.h"
 #include "ctl/base/command.h"
@@ -207,7 +209,11 @@ static int finish_write(struct loader *l, int rc)
 
     if (rc == 0 && w->rc == (w->link_to.len > 0 ? -EEXIST : NAME_IS_TAKEN))
         retry_on_free_name(l, w);
-    if (w->rc == 0) {
+    if (w->rc == 0 && w->only_if_absent && member_is_root(w->args.key, &w->rec.rec)) {
+        output_warn("the root directory now has owner %u:%u and mode %04o, to protect the restored "
+                    "keys; change that on a mount if others need access",
+                    w->rec.rec.uid, w->rec.rec.gid, w->rec.rec.mode & ALLPERMS);
+    } else if (w->rc == 0) {
         l->load->progress->n_keys++;
         if (key_is_vestige(w->args.key, w->rec.rec.mode))
             buf_bytes16(&l->vestiges, w->args.key);
@@ -235,7 +241,8 @@ static bool is_writing(const struct loader *l, struct span key)
     for (unsigned i = 0; key.len > 0 && i < N_WRITES; i++)
         if (span_eq(buf_span(&l->writes[i].key), key) ||
             span_eq(buf_span(&l->writes[i].link_to), key) ||
-            marker_is_above(buf_span(&l->writes[i].key), key))
+            marker_is_above(buf_span(&l->writes[i].key), key) ||
+            member_is_root(buf_span(&l->writes[i].key), &l->writes[i].rec.rec))
             return true;
     return false;
 }
@@ -333,6 +340,8 @@ static int restore_value(struct loader *l, const struct tar_member *m, struct va
     rc = upload_value(&upload, m, extents);
     if (rc == 0)
         start_write(l, m, extents, l->load->progress->n_bytes - n_bytes_before);
+    else
+        l->load->progress->n_bytes = n_bytes_before;
     return rc;
 }
 
@@ -355,14 +364,33 @@ static int restore_above(struct loader *l)
     return rc;
 }
 
+static bool restricts_access(const struct record *dir)
+{
+    const uint32_t open_to_all = S_IRGRP | S_IXGRP | S_IROTH | S_IXOTH;
+
+    return (dir->mode & open_to_all) != open_to_all ||
+           xattr_find(dir->attrs, ACL_ACCESS_ATTR, NULL) ||
+           xattr_find(dir->attrs, ACL_DEFAULT_ATTR, NULL);
+}
+
 /* Other archives may have a directory after its files. */
 static int note_above(struct loader *l, const struct tar_member *m)
 {
     if (m->rec.mode == 0 || m->rec.size > 0)
         return 0;
+    /* An open root protects nothing, and could give others control of the cluster's own keys. */
+    if (member_is_root(m->key, &m->rec) && !restricts_access(&m->rec))
+        return 0;
     if (cut_page_add(&l->above, m->key, &m->rec) == NULL)
         return -ENOMEM;
     return l->load->progress->n_keys > 0 || l->window.n > 0 ? restore_above(l) : 0;
+}
+
+static bool is_above(const struct loader *l, const struct tar_member *m)
+{
+    if (span_has_prefix(m->key, l->load->prefix))
+        return m->is_above;
+    return marker_is_above(m->key, l->load->prefix) || member_is_root(m->key, &m->rec);
 }
 
 int loader_add(struct loader *l, const struct tar_member *m, struct value_source value)
@@ -370,11 +398,11 @@ int loader_add(struct loader *l, const struct tar_member *m, struct value_source
     struct buf extents = {0};
     int rc;
 
-    if (marker_is_above(m->key, l->load->prefix) ||
-        (m->is_above && span_has_prefix(m->key, l->load->prefix)))
+    if (is_above(l, m))
         return note_above(l, m);
     if (!span_has_prefix(m->key, l->load->prefix) || span_eq(m->key, m->copy_of))
         return 0;
+    l->load->n_matches++;
     if (expiry_is_due(m->rec.expires_ns, cluster_now(l->load->cluster))) {
         l->load->n_expired++;
         return 0;
@@ -409,6 +437,22 @@ int loader_new(struct load *load, struct loader **out)
     return 0;
 }
 
+static const char *remedy_for(int rc)
+{
+    switch (rc) {
+    case -ENOSPC:
+        return "free some space or add nodes";
+    case -EDQUOT:
+        return "raise the quota with 'kvctl quota set'";
+    case -EACCES:
+        return "pass a token that may write this key with --token-file";
+    case -EHOSTDOWN:
+        return "check the nodes with 'kvctl status'";
+    default:
+        return NULL;
+    }
+}
+
 int loader_finish(struct loader *l, int rc)
 {
     const struct load *load = l->load;
@@ -419,6 +463,9 @@ int loader_finish(struct loader *l, int rc)
         rc = markers_delete(load->cluster, &l->vestiges, load->err);
     if (rc < 0)
         err_wrap(load->err, rc, "failed after restoring %" PRIu64 " keys", load->progress->n_keys);
+    if (remedy_for(rc) != NULL)
+        err_set(load->err, rc, "%.400s; %s, then repeat the restore", load->err->msg,
+                remedy_for(rc));
     cut_page_fini(&l->above);
     buf_fini(&l->vestiges);
     free(l);
@@ -449,6 +496,8 @@ static int print_counts(const struct load *load, bool json, const char *verb)
         field_number(&j, "expired", load->n_expired);
     if (load->n_damaged > 0)
         field_number(&j, "damaged", load->n_damaged);
+    if (load->n_missing > 0)
+        field_number(&j, "missing", load->n_missing);
     if (load->n_incomplete > 0)
         field_number(&j, "incomplete", load->n_incomplete);
     if (load->applied.n_quotas > 0 || load->applied.schedule)
@@ -467,6 +516,11 @@ int load_report(const struct load *load, bool json, const char *verb)
         return rc;
     if (load->n_damaged > 0)
         return err_set(load->err, EXIT_FAILED, "damaged keys: %" PRIu64, load->n_damaged);
+    if (load->n_missing > 0)
+        return err_set(load->err, EXIT_ATTENTION,
+                       "keys that the archive lacks: at least %" PRIu64
+                       "; restore them from an older backup",
+                       load->n_missing);
     if (load->n_existing > 0)
         return err_set(load->err, EXIT_ATTENTION,
                        "existing keys skipped: %" PRIu64 "; --overwrite replaces them",

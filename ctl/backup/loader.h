@@ -17,7 +17,9 @@ struct load {
     struct err *err;
 
     uint64_t n_existing, n_broken_links, n_expired, n_incomplete;
-    uint64_t n_damaged;              /* the caller counts these, ... */
+    uint64_t n_matches; /* members within the prefix */
+    uint64_t n_missing; /* the caller counts the keys that the backup could not read, ... */
+    uint64_t n_damaged; /* ... and those that were damaged since, ... */
     struct settings_outcome applied; /* ... and restores the settings */
 };
 

@@ -11,6 +11,8 @@
 #include "ctl/base/connection.h"
 #include "ctl/base/output.h"
 
+#define KEEP_GOING_ADVICE "'kvctl restore --keep-going' restores the intact keys"
+
 struct restore {
     struct load load;
     struct loader *loader;
@@ -18,6 +20,10 @@ struct restore {
     /* By the hash of a key outside the prefix: the first link to it inside, which gets the file. */
     struct link_table stand_ins;
     struct settings settings;
+    struct err first_key; /* of the archive, as an example for the user */
+    bool keeps_going;
+    /* What the latest pass over the archive has found: */
+    bool is_damaged, checks_members;
 };
 
 /* Returns the key under which this run stores what the archive has under `key`. */
@@ -43,6 +49,12 @@ static int restore_member(struct restore *r, const struct tar_member *member)
 {
     struct tar_member m = *member;
 
+    if (m.is_substitute)
+        output_warn("the rights of the directory '%.*s' are lost; if it is created, it gets mode "
+                    "0700, so set them again on a mount",
+                    (int)m.key.len, m.key.data);
+    if (r->first_key.msg[0] == '\0' && !m.is_above && !member_is_root(m.key, &m.rec))
+        err_set(&r->first_key, 0, "%.*s", (int)m.key.len, m.key.data);
     m.key = key_here(r, m.key);
     m.copy_of = key_here(r, m.copy_of);
     return loader_add(r->loader, &m, (struct value_source){read_value, r});
@@ -60,7 +72,8 @@ static int verify_member(struct restore *r, const struct tar_member *m)
         progress->done = reader_position(r->reader);
         progress_update(progress);
     }
-    progress->n_keys++;
+    if (rc == 0 && !m->is_substitute && !(m->is_above && member_is_root(m->key, &m->rec)))
+        progress->n_keys++;
     if (rc == 0 && m->copy_of.len > 0 && span_has_prefix(m->key, r->load.prefix) &&
         !span_has_prefix(m->copy_of, r->load.prefix))
         rc = link_table_add(&r->stand_ins, hash_xxh3(m->copy_of), m->key);
@@ -83,11 +96,55 @@ static int note_settings(struct restore *r, const struct tar_member *m)
                   : 0;
 }
 
-static int each_member(struct restore *r, int fd,
-                       int (*visit)(struct restore *r, const struct tar_member *m))
+struct pass {
+    int (*visit)(struct restore *r, const struct tar_member *m);
+    bool names_damage, names_gaps;
+};
+
+static void name_gaps(struct restore *r)
+{
+    struct span keys;
+
+    r->load.n_missing = reader_gaps(r->reader, &keys);
+    for (struct cursor c = cursor_of(keys); c.err == 0 && cursor_left(&c) > 0;) {
+        struct span key = cursor_bytes16(&c);
+
+        if (key.len > 0)
+            output_warn("the archive lacks '%.*s', which the backup could not read", (int)key.len,
+                        key.data);
+        else
+            output_warn("the archive lacks the keys whose replicas were all gone");
+    }
+}
+
+/* Returns 1 if more may follow, 0 at the end, or -errno. */
+static int visit_next(struct restore *r, struct pass pass)
+{
+    bool is_first = reader_position(r->reader) == 0;
+    struct tar_member m;
+    int rc = reader_next(r->reader, &m);
+
+    if (rc == 0)
+        return 0;
+    if (rc == 1) {
+        rc = note_settings(r, &m);
+        if (rc == 0)
+            rc = pass.visit(r, &m);
+    } else if (rc == READER_DAMAGED && pass.names_damage) {
+        output_warn("%s", r->load.err->msg);
+        if (is_first)
+            output_warn("any quotas and snapshot schedule are lost with the first header");
+    }
+    if (rc != READER_DAMAGED)
+        return rc < 0 ? rc : 1;
+    r->is_damaged = true;
+    *r->load.err = (struct err){0};
+    return 1;
+}
+
+static int each_member(struct restore *r, int fd, struct pass pass)
 {
     struct progress *progress = r->load.progress;
-    struct tar_member m;
     int rc;
 
     progress_start(progress);
@@ -95,13 +152,14 @@ static int each_member(struct restore *r, int fd,
     rc = reader_new(fd, r->load.err, &r->reader);
     if (rc < 0)
         return rc;
-    while (rc == 0 && (rc = reader_next(r->reader, &m)) == 1) {
-        rc = note_settings(r, &m);
-        if (rc == 0)
-            rc = visit(r, &m);
+    while ((rc = visit_next(r, pass)) == 1) {
         progress->done = reader_position(r->reader);
         progress_update(progress);
     }
+    if (pass.names_gaps)
+        name_gaps(r);
+    r->load.n_damaged = reader_n_damaged(r->reader);
+    r->checks_members = reader_checks_members(r->reader);
     reader_free(r->reader);
     progress_end(progress);
     return rc;
@@ -121,20 +179,53 @@ static int open_archive(const char *path, struct err *err)
     return err_set(err, -EINVAL, "refusing to read an archive from a terminal");
 }
 
-static int restore_archive(struct restore *r, const char *path, int fd)
+/* Returns 0 if the file may be restored, and rewinds it. */
+static int check_file(struct restore *r, int fd)
 {
     struct err *err = r->load.err;
-    int rc;
+    int rc = each_member(r, fd, (struct pass){verify_member, .names_damage = !r->keeps_going});
 
-    if (strcmp(path, "-") != 0 && file_size(fd) > 0) {
-        rc = each_member(r, fd, verify_member);
-        if (rc < 0)
-            return err_wrap(err, rc, "nothing was restored");
-        if (lseek(fd, 0, SEEK_SET) < 0)
-            return -errno;
-    }
-    rc = loader_new(&r->load, &r->loader);
-    return rc < 0 ? rc : loader_finish(r->loader, each_member(r, fd, restore_member));
+    if (rc == 0 && r->is_damaged)
+        rc = err_set(err, -EBADMSG, "the archive is corrupt");
+    if (rc == -EBADMSG && r->checks_members)
+        rc = r->keeps_going ? 0 : err_set(err, rc, "%s; " KEEP_GOING_ADVICE, err->msg);
+    if (rc < 0)
+        return err_wrap(err, rc, "nothing was restored");
+    *err = (struct err){0};
+    return lseek(fd, 0, SEEK_SET) < 0 ? -errno : 0;
+}
+
+static int restore_archive(struct restore *r, const char *path, int fd)
+{
+    struct pass pass = {restore_member, .names_damage = true, .names_gaps = true};
+    int rc = strcmp(path, "-") != 0 && file_size(fd) > 0 ? check_file(r, fd) : 0;
+
+    if (rc == 0)
+        rc = loader_new(&r->load, &r->loader);
+    return rc < 0 ? rc : loader_finish(r->loader, each_member(r, fd, pass));
+}
+
+static void warn_of_no_match(const struct restore *r)
+{
+    if (r->first_key.msg[0] == '\0')
+        output_warn("the archive has no keys; check the command that wrote it");
+    else
+        output_warn("no key in the archive begins with '%.*s'; its first is '%s', and 'tar -tf' "
+                    "lists all. --prefix only selects keys: to import into a directory, create "
+                    "the archive with that directory in its paths",
+                    (int)r->load.prefix.len, r->load.prefix.data, r->first_key.msg);
+}
+
+/* Returns the exit code, or -errno. */
+static int report(const struct restore *r, bool json, const char *verb, const char *remedy)
+{
+    int rc = load_report(&r->load, json, verb);
+
+    if (rc < 0 || !r->is_damaged)
+        return rc;
+    return err_set(r->load.err, EXIT_FAILED,
+                   "the archive is corrupt; damaged keys: %" PRIu64 "; %s", r->load.n_damaged,
+                   remedy);
 }
 
 static int run_restore(struct ctl *ctl, struct err *err)
@@ -144,7 +235,8 @@ static int run_restore(struct ctl *ctl, struct err *err)
     struct restore r = {.load = {.progress = &progress,
                                  .err = err,
                                  .prefix = span_str(prefix != NULL ? prefix : ""),
-                                 .overwrite = ctl_option(ctl, "overwrite") != NULL}};
+                                 .overwrite = ctl_option(ctl, "overwrite") != NULL},
+                        .keeps_going = ctl_option(ctl, "keep-going") != NULL};
     int fd = open_archive(ctl->operands[0], err), rc;
 
     if (fd < 0)
@@ -155,12 +247,14 @@ static int run_restore(struct ctl *ctl, struct err *err)
     r.load.cluster = ctl->cluster;
     if (rc == 0)
         rc = restore_archive(&r, ctl->operands[0], fd);
+    if (rc == 0 && r.load.n_matches + r.load.n_damaged + r.load.n_missing == 0)
+        warn_of_no_match(&r);
     if (rc == 0 && r.load.prefix.len == 0) /* last, because the saved keys may exceed a quota */
         r.load.applied = settings_restore(ctl->cluster, &r.settings);
     close(fd);
     settings_fini(&r.settings);
     link_table_fini(&r.stand_ins);
-    return rc < 0 ? rc : load_report(&r.load, ctl->json, "Restored");
+    return rc < 0 ? rc : report(&r, ctl->json, "Restored", "restore any from another backup");
 }
 
 static int run_verify(struct ctl *ctl, struct err *err)
@@ -170,10 +264,11 @@ static int run_verify(struct ctl *ctl, struct err *err)
 
     if (fd < 0)
         return fd;
-    rc = each_member(&r, fd, verify_member);
+    rc =
+        each_member(&r, fd, (struct pass){verify_member, .names_damage = true, .names_gaps = true});
     close(fd);
     settings_fini(&r.settings);
-    return rc < 0 ? rc : load_report(&r.load, ctl->json, "Verified");
+    return rc < 0 ? rc : report(&r, ctl->json, "Verified", KEEP_GOING_ADVICE);
 }
 
 const struct command restore_command = {
@@ -190,7 +285,8 @@ const struct command restore_command = {
     .options = {{.name = "prefix",
                  .value = "PREFIX",
                  .help = "Include only keys that begin with PREFIX."},
-                {.name = "overwrite", .help = "Replace existing keys instead of skipping them."}},
+                {.name = "overwrite", .help = "Replace existing keys instead of skipping them."},
+                {.name = "keep-going", .help = "Restore the intact keys of a damaged FILE."}},
     .run = run_restore,
 };
 

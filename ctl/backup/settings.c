@@ -144,7 +144,7 @@ static const char *reason_of(int rc)
     case -EEXIST:
         return "the cluster has its own settings";
     case -EACCES:
-        return "setting it needs an admin token";
+        return "setting it needs an admin token; pass one with --token-file";
     case -EOPNOTSUPP:
         return "the cluster needs 'kvctl upgrade' first";
     default:

@@ -113,7 +113,7 @@ int source_next_page(struct source *s, struct span prefix, uint32_t limit, struc
                      struct err *err)
 {
     struct cut_page previous = *page;
-    struct cut_range range = {prefix, buf_span(&previous.next), limit};
+    struct cut_range range = {prefix, buf_span(&previous.next), limit, .lists_damaged = true};
     int rc;
 
     *page = (struct cut_page){0};
@@ -154,14 +154,14 @@ void source_follow_alias(const struct source *s, struct span key, struct read_re
     (void)cluster_read(s->cluster, &args, NULL, res);
 }
 
-static int list_children(struct source *s, struct span prefix, bool *out, struct err *err)
+static int has_keys(struct source *s, struct span prefix, struct span after, bool *out,
+                    struct err *err)
 {
-    struct cut_page page = {0};
-    int rc;
+    struct cut_page page = {.more = true};
+    int rc = buf_set(&page.next, after);
 
-    do
+    while (rc == 0 && page.more && page.n == 0)
         rc = source_next_page(s, prefix, CHILD_PAGE, &page, err);
-    while (rc == 0 && page.more && page.n == 0);
     *out = page.n > 0;
     cut_page_fini(&page);
     return rc;
@@ -187,8 +187,20 @@ int source_has_child(struct source *s, const struct cut_page *page, size_t i, bo
         return 0;
     buf_add_span(&prefix, name);
     buf_u8(&prefix, '/');
-    rc = prefix.err < 0 ? prefix.err : list_children(s, buf_span(&prefix), out, err);
+    rc = prefix.err < 0 ? prefix.err : has_keys(s, buf_span(&prefix), (struct span){0}, out, err);
     buf_fini(&prefix);
+    return rc;
+}
+
+int source_is_last(struct source *s, const struct cut_page *page, size_t i, bool *out,
+                   struct err *err)
+{
+    bool has_more = i + 1 < page->n;
+    int rc = 0;
+
+    if (!has_more && page->more && page->next.len > 0)
+        rc = has_keys(s, s->prefix, buf_span(&page->next), &has_more, err);
+    *out = !has_more;
     return rc;
 }
 

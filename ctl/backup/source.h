@@ -46,6 +46,9 @@ void source_follow_alias(const struct source *s, struct span key, struct read_re
 /* Sets *out to whether some name begins with that of row i of the page, and '/'. */
 int source_has_child(struct source *s, const struct cut_page *page, size_t i, bool *out,
                      struct err *err);
+/* Sets *out to whether row i of the page is the last of the source. */
+int source_is_last(struct source *s, const struct cut_page *page, size_t i, bool *out,
+                   struct err *err);
 /* Call for each record that goes into the archive. 0 or -ENOMEM. */
 int source_note_saved(struct source *s, struct span key, const struct record *rec);
 /* Call after the last page; saves files that were missed. After an error some may still be. */

@@ -4,6 +4,7 @@
 #include <semaphore.h>
 #include <stdlib.h>
 
+#include "common/client/round/placement.h"
 #include "ctl/base/output.h"
 #include "ctl/status/survey.h"
 
@@ -98,6 +99,15 @@ bool union_listing_is_complete(const struct union_listing *s)
             return false;
     }
     return true;
+}
+
+bool union_listing_covers(const struct union_listing *s, struct span key)
+{
+    for (unsigned i = 0; i < s->layout->n_nodes; i++) {
+        if (s->sources[i].in_use && placement_weight(s->layout, key, i).ring > 0)
+            return true;
+    }
+    return false;
 }
 
 /* --- pages ------------------------------------------------------------------------------------ */

@@ -22,5 +22,6 @@ int union_listing_page(struct union_listing *s, const struct list_args *args,
                        struct list_result *out);
 /* True if the nodes that were listed include a replica of every key. */
 bool union_listing_is_complete(const struct union_listing *s);
+bool union_listing_covers(const struct union_listing *s, struct span key); /* the same for one */
 
 #endif

@@ -1,7 +1,8 @@
 /*
  * fuzz_archive.c - what kvctl reads from an archive.
  *
- * Input: what (0 a member's record, 1 a ustar header, 2 a key to back up, 3 an ACL), then bytes.
+ * Input: what (0 a member's record, 1 a ustar header, 2 a key to back up, 3 an ACL, 4 damage to a
+ * backup), then bytes.
  */
 #include "tests/fuzz/fuzz.h"
 
@@ -14,11 +15,10 @@
 #include "common/proto/attrs/acl.h"
 #include "common/proto/attrs/overwrite.h"
 #include "common/proto/keypath.h"
+#include "ctl/archive/label.h"
 #include "ctl/archive/reader.h"
 #include "ctl/archive/writer.h"
 #include "ctl/backup/settings.h"
-
-enum { USTAR_SIZE = 124, USTAR_SUM = 148, USTAR_TYPE = 156, USTAR_LINK = 157, USTAR_MAGIC = 257 };
 
 static void decode_record(struct span fields)
 {
@@ -80,13 +80,9 @@ static int read_archive(FILE *file, const struct writer_key *want)
 static void write_header(FILE *file, uint8_t block[TAR_BLOCK_LEN])
 {
     static const uint8_t magic_and_version[] = {'u', 's', 't', 'a', 'r', 0, '0', '0'};
-    unsigned sum = 0;
 
     memcpy(block + USTAR_MAGIC, magic_and_version, sizeof(magic_and_version));
-    memset(block + USTAR_SUM, ' ', 8);
-    for (unsigned i = 0; i < TAR_BLOCK_LEN; i++)
-        sum += block[i];
-    snprintf((char *)block + USTAR_SUM, 8, "%06o", sum);
+    ustar_set_checksum(block);
     fwrite(block, TAR_BLOCK_LEN, 1, file);
 }
 
@@ -160,10 +156,87 @@ static void round_trip(FILE *file, struct input *in)
     CLAIM(ftruncate(fileno(file), cut) == 0 && read_archive(file, &k) < 0);
 }
 
+/* Each value is its key. */
+static void write_backup(FILE *file, struct input *in)
+{
+    static const char *const keys[] = {"a", "d/", "d/e/f", "z"};
+    bool has_gap = input_pick(in, 2);
+    struct writer *writer = NULL;
+
+    CLAIM(writer_new(file, NULL, &writer) == 0);
+    for (size_t i = 0; i < sizeof(keys) / sizeof(*keys); i++) {
+        struct span key = span_str(keys[i]);
+        struct writer_key k = {key, &(struct record){.size = key.len},
+                               .data = &(struct extent){.length = key.len}, .n_data = 1};
+
+        if (has_gap || input_pick(in, 2))
+            k.head = key;
+        CLAIM(writer_begin_key(writer, &k) == 0 && writer_data(writer, 0, key) == 0);
+        CLAIM(writer_end_key(writer) == 0);
+    }
+    if (has_gap)
+        writer_note_gap(writer, span_str("gap"));
+    CLAIM(writer_finish(writer) == 0);
+    writer_free(writer);
+}
+
+/* Changes a byte, clears the block, or gives it a label that is intact but wrong. */
+static void damage_block(uint8_t block[TAR_BLOCK_LEN], struct input *in)
+{
+    unsigned how = input_pick(in, 3), at = input_u16(in) % TAR_BLOCK_LEN;
+    struct label label;
+
+    if (how == 0) {
+        memset(block, 0, TAR_BLOCK_LEN);
+    } else if (how == 1 && label_decode(block, &label)) {
+        uint64_t *fields[] = {&label.offset, &label.index, &label.header_len, &label.data_len,
+                              &label.parents};
+
+        *fields[at % 5] = input_pick(in, 2) ? input_u64(in) : input_u16(in);
+        label.kind = LABEL_WITH_SUM + input_pick(in, 3);
+        label_encode(block, &label);
+    } else {
+        block[at] = input_u8(in);
+    }
+}
+
+static void read_damaged(FILE *file, struct input *in)
+{
+    struct reader *reader = NULL;
+    struct tar_member m;
+    struct span bytes;
+    int rc;
+
+    write_backup(file, in);
+    for (unsigned n = input_pick(in, 4); n > 0; n--) {
+        off_t at = (off_t)input_u8(in) * TAR_BLOCK_LEN % ftello(file);
+        uint8_t block[TAR_BLOCK_LEN];
+
+        CLAIM(pread(fileno(file), block, sizeof(block), at) == sizeof(block));
+        damage_block(block, in);
+        CLAIM(pwrite(fileno(file), block, sizeof(block), at) == sizeof(block));
+    }
+    CLAIM(lseek(fileno(file), 0, SEEK_SET) == 0);
+    if (reader_new(fileno(file), NULL, &reader) < 0)
+        return;
+    while ((rc = reader_next(reader, &m)) == 1 || rc == READER_DAMAGED) {
+        struct buf value = {0};
+        uint64_t offset;
+
+        while (rc == 1 && (rc = reader_data(reader, &offset, &bytes)) == 1)
+            buf_add_span(&value, bytes);
+        if (rc == 0 && reader_checks_members(reader))
+            CLAIM(m.is_substitute || span_eq(buf_span(&value), m.key));
+        buf_fini(&value);
+    }
+    (void)reader_gaps(reader, &bytes);
+    reader_free(reader);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     struct input in = {data, size};
-    unsigned what = input_pick(&in, 4);
+    unsigned what = input_pick(&in, 5);
     FILE *file = fdopen(memfd_create("archive", 0), "w+");
 
     CLAIM(file != NULL);
@@ -173,8 +246,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         read_ustar(file, &in);
     else if (what == 2)
         round_trip(file, &in);
-    else
+    else if (what == 3)
         read_acl(file, &in);
+    else
+        read_damaged(file, &in);
     fclose(file);
     return 0;
 }

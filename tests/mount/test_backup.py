@@ -283,6 +283,7 @@ with (Claims() as t,
         kvctl(secured, "restore", file)
         token = secured.dir / "reader.token"
         token.write_bytes(kvctl(secured, "token", "create", "reader", "--role=read-only", "--prefix=tree/").stdout)
+        eq(source.http("DELETE", "/kv/.kvfs-root", node=2).status, 204)  # the token may not read it
         eq(kvctl(secured, "--token-file", token, "backup", "-", "--prefix=tree/").stdout, backup(source, "tree/"))
         kvctl(secured, "--token-file", token, "backup", "-", code=4)
         kvctl(secured, "--token-file", token, "restore", "--overwrite", file, code=4)

@@ -20,9 +20,10 @@ def salvage(c, code=0):
     path = c.dir / "salvage.tar"
     done = kvctl(c, "--json", "backup", "--without-quorum", path, code=code)
     eq(json.loads(done.stdout)["may_be_stale"], True)
-    kvctl(None, "verify", path)
+    kvctl(None, "verify", path, code=code)
     with tarfile.open(path) as tar:
-        return {member.name: tar.extractfile(member).read() for member in tar}, done.stderr.decode()
+        files = {member.name: tar.extractfile(member).read() for member in tar if not member.isdir()}
+    return files, done.stderr.decode()
 
 
 def put(c, values, node=1):

@@ -1,0 +1,36 @@
+"""A released kvctl reads today's archives, and does not pass one that is damaged or has gaps."""
+import random
+import subprocess
+
+from cases import with_programs_of
+from clusters.kvredis import RedisCluster
+from features.backups import MIB, files_of
+from kvctl import kvctl
+
+
+@with_programs_of(lambda release: release.format == 3)
+def test_a_release_accepts_only_whole_archives(make_cluster, release, tmp_path):
+    source, target = make_cluster(RedisCluster, n=1, rf=1), make_cluster(n=1, rf=1, store="memory")
+
+    def released(*command, archive):
+        return subprocess.run([release.build() / "ctl/kvctl", "--config", target.config_path, *command, "-"],
+                              input=archive, capture_output=True, check=False).returncode
+
+    def backup(cluster, *options, code=0):
+        return kvctl(cluster, "backup", *options, "-", code=code).stdout
+
+    (tmp_path / "d").mkdir()
+    for name, size in ("a", 2 * MIB), ("b", 10), ("c", 2 * MIB):
+        (tmp_path / "d" / name).write_bytes(random.Random(name).randbytes(size))
+    subprocess.run(["setfacl", "-m", "u:7:rx,d:u:7:rx", tmp_path, tmp_path / "d"], check=True)
+    kvctl(source, "restore", "-", input=subprocess.check_output(["tar", "--acls", "-C", tmp_path, "-c", "."]))
+
+    assert released("restore", archive=backup(source, "--prefix=d/")) == 0
+    assert target.http("GET", "/kv/.kvfs-root").status == 404
+    whole = backup(source)
+    assert released("restore", "--overwrite", archive=whole) == 0
+    assert backup(target) == whole and len(files_of(whole)) == 3
+
+    assert released("verify", archive=whole[:MIB] + bytes(8) + whole[MIB + 8:]) == 1
+    source.redis[1].ask("SETRANGE", "kvfs:r:d/b", 20, "garbage")
+    assert released("verify", archive=backup(source, "--keep-going", code=5)) == 1
