@@ -12,6 +12,7 @@
 #include "common/proto/attrs/overwrite.h"
 #include "common/proto/keypath.h"
 #include "ctl/archive/link_table.h"
+#include "ctl/backup/footprint.h"
 #include "ctl/backup/settings.h"
 #include "ctl/base/output.h"
 #include "ctl/deploy/paths.h"
@@ -27,6 +28,7 @@ struct extras {
     int directory_fd;
     FILE *manifest;
     uint64_t n_files;
+    struct footprint footprint;
     struct link_table first_names; /* by group */
     struct buf after;              /* the scan has reached this key */
     struct buf path, line;
@@ -177,6 +179,7 @@ static int write_entry(struct extras *x, const struct cut_row *row)
     char target[PATH_MAX];
     int rc = choose_place(x, &e, target);
 
+    footprint_add(&x->footprint, &row->rec.rec);
     if (rc == 0 && e.place == VALUE_IN_EXTRAS)
         rc = write_value(x, row, &e);
     if (rc == 0)
@@ -219,10 +222,10 @@ static int scan(struct extras *x, const struct snap *snap)
     return rc;
 }
 
-int extras_write(struct cluster *cluster, const struct snap *snap, const char *directory,
+int extras_write(struct ctl *ctl, const struct snap *snap, const char *directory,
                  struct omissions *omissions, uint64_t *n_files, struct err *err)
 {
-    struct extras x = {cluster, directory, .omissions = omissions, .err = err};
+    struct extras x = {ctl->cluster, directory, .omissions = omissions, .err = err};
     int rc;
 
     x.directory_fd = open(directory, O_PATH | O_DIRECTORY | O_CLOEXEC);
@@ -237,6 +240,8 @@ int extras_write(struct cluster *cluster, const struct snap *snap, const char *d
         rc = scan(&x, snap);
     for (unsigned n = 1; rc == -EAGAIN && n < N_CUTS_MAX; n++)
         rc = scan(&x, snap);
+    if (rc == 0)
+        footprint_warn(&x.footprint, ctl);
     close(x.directory_fd);
     link_table_fini(&x.first_names);
     buf_fini(&x.after);

@@ -239,11 +239,6 @@ static int finish_item(struct retrieval *r, int rc)
     return rc < 0 ? rc : stop_check(r->load->err);
 }
 
-static bool is_root(const struct tar_member *m)
-{
-    return span_eq(m->key, span_str(ROOT_KEY)) && S_ISDIR(m->rec.mode) && m->rec.size == 0;
-}
-
 /* Takes *e. */
 static int start_item(struct retrieval *r, struct manifest_entry *e)
 {
@@ -253,7 +248,7 @@ static int start_item(struct retrieval *r, struct manifest_entry *e)
 
     *it = (struct item){r, *e, .fd = -1, .job.fn = prepare, .slot = slot};
     *e = (struct manifest_entry){0};
-    if (!is_root(&it->entry.member))
+    if (!member_is_root(it->entry.member.key, &it->entry.member.rec))
         buf_add_span(&it->key, r->args->into);
     buf_add_span(&it->key, it->entry.member.key);
     rc = it->key.err < 0 ? it->key.err : key_check(buf_span(&it->key));
@@ -280,7 +275,7 @@ static int select_keys(struct retrieval *r, struct span start, enum selection wh
 
         if (!(what == SELECT_PREFIX ? span_has_prefix(m->key, start) : span_eq(m->key, start)))
             break;
-        if (is_root(m) != (what == SELECT_ROOT))
+        if (member_is_root(m->key, &m->rec) != (what == SELECT_ROOT))
             continue;
         if (what == SELECT_ROOT)
             m->is_above = r->args->path.len + r->args->into.len + r->args->saved_prefix.len > 0;

@@ -169,8 +169,7 @@ int transfer_run(struct transfer *t, struct err *err)
     if (rc == 0)
         rc = mount_snapshot(&s, err);
     if (rc == 0)
-        rc = extras_write(t->ctl->cluster, t->snap, s.workspace.path, t->omissions,
-                          &s.n_files_needed, err);
+        rc = extras_write(t->ctl, t->snap, s.workspace.path, t->omissions, &s.n_files_needed, err);
     if (rc == 0)
         rc = run_restic(&s, err);
     if (rc == 0)

@@ -8,7 +8,7 @@
 
 /* All pointers are borrowed. */
 struct transfer {
-    const struct ctl *ctl;
+    struct ctl *ctl;
     const struct repository *repository;
     const struct snap *snap;
     const struct saved_backup *backup; /* to be made; it has no id yet */

@@ -39,7 +39,8 @@ static const struct advice no_quorum = {
     "no_quorum",
     "Bring back the nodes that are not up. If their data is gone for good, and not just "
     "quarantined, run 'kvctl backup --without-quorum', then start empty ones with "
-    "--accept-data-loss: see docs/operations/disasters.md."};
+    "--accept-data-loss: see docs/operations/disasters.md. To rebuild a lost cluster on empty "
+    "nodes, first remove cluster_id from each cluster.json."};
 static const struct advice displaced = {
     "displaced",
     "If the machines have moved, 'kvctl node move' all of them. If they are a copy, "

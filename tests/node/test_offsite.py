@@ -12,6 +12,7 @@ import subprocess
 import pytest
 
 import kvtest
+from clusters.kvredis import RedisCluster
 from clusters.tokens import TokenCluster
 from features.backups import MIB, tar_of
 from features.offsite import LIMIT_S, Repository, job_states, snapshot_names
@@ -161,6 +162,27 @@ def test_an_unreadable_file_fails_the_run_but_the_others_are_saved(cluster, repo
                                 code=1).stderr
     assert "cannot restore 'back/image'" in errors and "incomplete" in errors
     assert stored(cluster, "back/") == intact
+
+
+@pytest.mark.parametrize("part", ["r", "v"], ids=["record", "value"])
+def test_a_small_file_that_no_snapshot_can_copy_costs_only_itself(make_cluster, repository, part):
+    cluster = make_cluster(RedisCluster, n=1, rf=1)
+    put(cluster, {"a": b"a", "small": b"s" * 100, "z": b"z"})
+    damaged, = cluster.redis[1].ask("KEYS", f"kvfs:{part}:*small")
+    cluster.redis[1].ask("SETRANGE", damaged, 20, "garbage")
+    repository.offsite(cluster, "enable", "--no-timer")
+    assert "cannot save 'small'" in repository.offsite(cluster, "run", code=1).stderr
+    assert snapshot_names(cluster) == []
+    repository.offsite(cluster, "restore", "--into=back", "--backup", repository.backups()[0]["id"], code=5)
+    assert stored(cluster, "back/") == {"a": b"a", "z": b"z"}
+
+
+def test_a_run_warns_of_copies_that_would_not_fit_back(cluster, mount, repository):
+    put(cluster, {"template": random.randbytes(8 * MIB)})
+    for i in range(8):
+        with open(mount.path / "template", "rb") as source, open(mount.path / f"copy{i}", "wb") as copy:
+            assert os.copy_file_range(source.fileno(), copy.fileno(), 8 * MIB) == 8 * MIB
+    assert "needs at least 72" in repository.offsite(cluster, "run").stderr
 
 
 def test_damage_in_the_repository_costs_one_file_and_fails_the_next_check(cluster, repository):

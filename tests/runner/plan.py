@@ -17,7 +17,7 @@ SANITIZED_JOBS = 3
 SCRIPTS = "node/*", "mount/*", "s3/*", "csi/*", EXPLORER
 # Each builds a release. --full has the data of all releases, and the rolling upgrade from the last.
 UPGRADES = tuple(f"compat/test_{name}.py"
-                 for name in "upgrade reload* contention backup_record offsite_backups".split())
+                 for name in "upgrade reload* contention backup_record new_archives offsite_backups".split())
 OLD_RELEASES = "compat/test_old_releases.py"
 ARM64_PACKAGE = "package/test_arm64.py"
 BUILD_RELEASE = "env", "PYTHONPATH=tests/lib", "python3", "tests/compat/release.py"
