@@ -7,6 +7,7 @@
 #include <stdlib.h>
 
 #include "common/client/register/write.h"
+#include "common/proto/ctime.h"
 #include "common/proto/rename_note.h"
 
 /* A key of the call, as it shows. */
@@ -180,7 +181,7 @@ static struct need unlink_alias(struct keycache *kc, const struct write_args *ar
                                 const struct operand *alias, struct write_result *out)
 {
     struct operand o[2] = {[1] = *alias};
-    struct relink change = {.dropped = alias->cur->links.id, .ctime_ns = now_ns(kc)};
+    struct relink change = {.dropped = alias->cur->links.id};
     struct buf scratch = {0};
     struct record home;
     struct draft d;
@@ -198,6 +199,7 @@ static struct need unlink_alias(struct keycache *kc, const struct write_args *ar
     err = buf_set(&out->home, o[0].next.key);
     o[0].next.key = buf_span(&out->home); /* the alias is about to go */
     out->n_links_left = 1;
+    change.ctime_ns = ctime_next_in_cluster(home.ctime_ns, now_ns(kc));
     if (err == 0)
         err = record_relink(&home, change, &scratch);
     if (err == 0)
@@ -310,7 +312,8 @@ struct need change_link(struct keycache *kc, const struct link_args *args, struc
     alias = (struct alias){home.rdev, keycache_random(kc), keycache_random(kc), args->to};
     home.generation = record_generation(&home);
     home.links = (struct links){.role = LINK_HOME, .group = alias.group};
-    home.ctime_ns = args->ctime_ns != 0 ? args->ctime_ns : now_ns(kc);
+    home.ctime_ns =
+        args->ctime_ns != 0 ? args->ctime_ns : ctime_next_in_cluster(home.ctime_ns, now_ns(kc));
     err = record_relink(&home, (struct relink){.added = alias.id}, &ids);
     if (err == 0)
         err = revise_to_copy(kc, &o[1], &o[0], home);

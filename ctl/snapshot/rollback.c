@@ -13,6 +13,7 @@
 #include <sys/random.h>
 
 #include "common/base/window.h"
+#include "common/proto/ctime.h"
 #include "ctl/backup/markers.h"
 #include "ctl/base/output.h"
 
@@ -74,7 +75,8 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
     next->rec.gid = rec->gid;
     next->rec.rdev = cur->rdev != 0 && cur->rdev == c->kept_rdev ? cur->rdev : rec->rdev;
     next->rec.mtime_ns = rec->mtime_ns;
-    next->rec.ctime_ns = (int64_t)cluster_now(c->r->cluster).now_us * 1000;
+    next->rec.ctime_ns =
+        ctime_next_in_cluster(cur->ctime_ns, (int64_t)cluster_now(c->r->cluster).now_us * 1000);
     next->rec.atime_ns = rec->atime_ns;
     next->rec.attrs = rec->attrs;
     next->rec.expires_ns = rec->expires_ns;

@@ -5,6 +5,7 @@
 
 #include "common/proto/attrs/marker.h"
 #include "common/proto/attrs/overwrite.h"
+#include "common/proto/ctime.h"
 #include "node/routes/routes.h"
 
 /* Failed conditions. Not errnos, which the client has its own uses for. */
@@ -50,8 +51,7 @@ static int edit_move(void *ctx, const struct record *source, const struct record
 {
     struct kv_transfer *t = ctx;
 
-    (void)source;
-    next->ctime_ns = now_ns(t);
+    next->ctime_ns = ctime_next_in_cluster(source->ctime_ns, now_ns(t));
     return check(t, &t->of_target, target);
 }
 
@@ -67,7 +67,8 @@ static int edit_copy(void *ctx, const struct record *source, const struct record
     if (err < 0)
         return err;
     (void)attr_find(source->attrs, ATTR_CONTENT_TYPE, (struct span){0}, &type);
-    next->rec.mtime_ns = next->rec.ctime_ns = now_ns(t);
+    next->rec.mtime_ns = now_ns(t);
+    next->rec.ctime_ns = ctime_next_in_cluster(target->ctime_ns, next->rec.mtime_ns);
     if (!record_is_live(target))
         next->rec.atime_ns = next->rec.mtime_ns;
     next->ttl_ms = t->query.ttl_ms;

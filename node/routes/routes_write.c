@@ -15,6 +15,7 @@
 #include "common/client/round/health.h"
 #include "common/cluster/peers.h"
 #include "common/proto/attrs/overwrite.h"
+#include "common/proto/ctime.h"
 #include "node/http/query.h"
 #include "node/routes/new_bytes.h"
 #include "node/routes/upload.h"
@@ -105,7 +106,7 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
     }
     next->ttl_ms = w->ttl_ms;
     next->rec.mtime_ns = now_ns;
-    next->rec.ctime_ns = now_ns;
+    next->rec.ctime_ns = ctime_next_in_cluster(cur->ctime_ns, now_ns);
     return err;
 }
 

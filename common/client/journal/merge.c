@@ -9,6 +9,7 @@
 #include "common/proto/attrs/acl.h"
 #include "common/proto/attrs/marker.h"
 #include "common/proto/attrs/overwrite.h"
+#include "common/proto/ctime.h"
 #include "common/proto/rename_note.h"
 
 void merge_fini(struct merge *mg)
@@ -126,6 +127,19 @@ static void limit_privileges(const struct record *base, const struct record *sid
 
 #define PICK(field) (ours->field != base->field ? ours->field : theirs->field)
 
+/* A file that both sides have changed differs from what either has seen, so its ctime must too. */
+static int64_t merged_ctime(const struct mutation *m, const struct record *theirs)
+{
+    const struct record *base = m->before, *ours = m->after;
+    int64_t latest_ns = theirs->ctime_ns > ours->ctime_ns ? theirs->ctime_ns : ours->ctime_ns;
+
+    if (key_is_marker(m->key)) /* a ctime above its mtime would mean that a program has set that */
+        return latest_ns;
+    if (ours->ctime_ns == base->ctime_ns || theirs->ctime_ns == base->ctime_ns)
+        return PICK(ctime_ns);
+    return ctime_after(latest_ns, 1, ours->ctime_ns);
+}
+
 static int merge_attributes(const struct mutation *m, const struct record *theirs,
                             struct merge *out)
 {
@@ -140,8 +154,7 @@ static int merge_attributes(const struct mutation *m, const struct record *their
     rec->expires_ns = PICK(expires_ns);
     rec->mtime_ns =
         they_wrote && theirs->mtime_ns > ours->mtime_ns ? theirs->mtime_ns : PICK(mtime_ns);
-    if (theirs->ctime_ns > ours->ctime_ns)
-        rec->ctime_ns = theirs->ctime_ns;
+    rec->ctime_ns = merged_ctime(m, theirs);
     if (record_generation(ours) == record_generation(base))
         rec->generation = record_generation(theirs);
     merge_xattrs(base->attrs, ours->attrs, theirs->attrs, &out->attrs);

@@ -3,6 +3,7 @@
 
 #include <sys/stat.h>
 
+#include "common/proto/ctime.h"
 #include "common/proto/key_class.h"
 
 #define DEVICE_BITS UINT64_C(0xffffffff) /* of rdev */
@@ -54,6 +55,8 @@ static int publish_home(void *ctx, const struct write_result *sources, const str
     home->links.role = key_is_internal(m->txn.target) ? LINK_INTERNAL_HOME : LINK_HOME;
     home->links.group = m->alias.group;
     buf_clear(&m->ids);
+    if (m->linked_ns != 0)
+        home->ctime_ns = ctime_next_in_cluster(home->ctime_ns, m->linked_ns);
     return record_relink(home, (struct relink){.added = m->alias.id, .ctime_ns = m->ctime_ns},
                          &m->ids);
 }
@@ -78,7 +81,8 @@ void home_plan_link(struct home_move *m, struct client *c, struct span from,
     home_move_fini(m);
     m->file = args->file;
     m->number = args->number != 0 ? args->number : link_random(c);
-    m->ctime_ns = args->ctime_ns != 0 ? args->ctime_ns : link_now_ns(c);
+    m->ctime_ns = args->ctime_ns;
+    m->linked_ns = link_now_ns(c);
     m->alias.group = link_random(c);
     m->alias.id = link_random(c);
     plan_departure(m, from, args->to, args->timeout_ms);

@@ -7,6 +7,7 @@
  */
 #include "common/client/link/naming.h"
 #include "common/proto/attrs/marker.h"
+#include "common/proto/ctime.h"
 
 struct linking {
     struct naming naming;
@@ -31,7 +32,8 @@ static int claim_home(void *ctx, unsigned i, const struct record *cur, struct re
     next->rdev = home_number(cur, l->number);
     *effect = (struct effect){.kind = EFFECT_RELINK, .relink = {0, l->added.id, l->args->ctime_ns}};
     if (effect->relink.ctime_ns == 0)
-        effect->relink.ctime_ns = link_now_ns(l->naming.job.op.c);
+        effect->relink.ctime_ns =
+            ctime_next_in_cluster(cur->ctime_ns, link_now_ns(l->naming.job.op.c));
     return 0;
 }
 

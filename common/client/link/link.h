@@ -30,7 +30,7 @@ struct rename_args {
     uint32_t timeout_ms; /* of each write; 0: the client's */
     enum leaves leaves;
     struct remnant remnant;
-    int64_t ctime_ns; /* for a linked file that moves; 0: it keeps its own */
+    int64_t ctime_ns; /* the time of the move, for a linked file; 0: it keeps its ctime */
     /* Ask the callbacks before anything is written, or a refusal changes the source's version. */
     bool looks_first;
     /*
@@ -56,7 +56,7 @@ struct link_args {
     bool by_name;        /* with `file`: follow none, so that it must still have that name */
     bool no_tokens;      /* would lose the file if it moved to `to`; cluster_link() sets this */
     uint64_t number;     /* the rdev that the file gets if it has none; 0: a random one */
-    int64_t ctime_ns;    /* that it gets; 0: now */
+    int64_t ctime_ns;    /* that it gets, as from an archive; 0: see ctime_next() */
     uint32_t timeout_ms; /* of each write; 0: the client's */
     bool exempt;         /* as in write_args */
     enum deferral deferral;

@@ -40,7 +40,8 @@ struct home_move {
     uint64_t group; /* that the source must have; 0: it has one name */
     uint64_t file;  /* that it must be; 0: any */
     uint64_t number;
-    int64_t ctime_ns;
+    int64_t linked_ns;  /* when the file got a name; 0: it only moves */
+    int64_t ctime_ns;   /* as in link_args */
     struct alias alias; /* that is left at the source, or is replaced at the target */
     struct buf key, ids;
 };

@@ -8,6 +8,8 @@
  */
 #include "common/client/link/naming.h"
 
+#include "common/proto/ctime.h"
+
 /* A file as the caller's callbacks last accepted it. */
 struct accepted {
     uint64_t state; /* record_state_id() */
@@ -92,6 +94,8 @@ static int claim(void *ctx, unsigned i, const struct record *cur, struct record 
     struct renaming *r = ctx;
     bool of_from = i == 1 && r->from.id != 0;
     const struct alias *old = of_from ? &r->from : &r->to;
+    int64_t now_ns = link_now_ns(r->naming.job.op.c);
+    struct change_time at = {of_from ? r->args->ctime_ns : now_ns, now_ns};
 
     (void)next;
     if (i == 0)
@@ -100,9 +104,9 @@ static int claim(void *ctx, unsigned i, const struct record *cur, struct record 
         return LINKS_CHANGED;
     *effect = (struct effect){
         .kind = EFFECT_RELINK,
-        .relink = {.dropped = old->id,
-                   .added = of_from ? r->from_moved.id : r->to_moved.id,
-                   .ctime_ns = of_from ? r->args->ctime_ns : link_now_ns(r->naming.job.op.c)}};
+        .relink = {.dropped = old->id, .added = of_from ? r->from_moved.id : r->to_moved.id}};
+    if (at.own_ns != 0)
+        effect->relink.ctime_ns = ctime_next(cur->ctime_ns, at);
     return of_from ? check_source(r, cur) : 0;
 }
 

@@ -13,6 +13,7 @@
 #include "common/base/transition.h"
 #include "common/client/link/link_impl.h"
 #include "common/client/register/write.h"
+#include "common/proto/ctime.h"
 #include "common/proto/scope.h"
 
 #define MOVES_MAX 256U /* ends the chase if forwards form a cycle */
@@ -99,9 +100,8 @@ static int draft_unlink(struct chase *ch, const struct record *cur, struct draft
     buf_clear(&ch->ids);
     *next = write_draft_of(next->key, cur, next->notes);
     next->same_value = true;
-    return record_relink(
-        &next->rec, (struct relink){.dropped = ch->link.alias.id, .ctime_ns = ch->link.deleted_ns},
-        &ch->ids);
+    next->rec.ctime_ns = ctime_next_in_cluster(cur->ctime_ns, ch->link.deleted_ns);
+    return record_relink(&next->rec, (struct relink){.dropped = ch->link.alias.id}, &ch->ids);
 }
 
 static int edit_file(void *ctx, const struct record *cur, struct value cur_value,

@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <sys/stat.h>
 
+#include "common/proto/ctime.h"
 #include "node/routes/new_bytes.h"
 #include "node/s3/core/calls.h"
 #include "node/s3/protocol/metadata.h"
@@ -47,7 +48,8 @@ int store_draft(struct s3_request *rq, const struct record *cur, struct draft *n
         attr_add(&o->attrs, ATTR_XATTR, span_str(PARTS_ATTR), buf_span(&o->parts));
     next->value_id = integrity_add(&o->attrs, &o->integrity, now_ns);
     next->rec.attrs = buf_span(&o->attrs);
-    next->rec.mtime_ns = next->rec.ctime_ns = now_ns;
+    next->rec.mtime_ns = now_ns;
+    next->rec.ctime_ns = ctime_next_in_cluster(cur->ctime_ns, now_ns);
     next->rec.expires_ns = rq->multipart.part > 0 ? rq->multipart.expires_ns : 0;
     if (next->value_id == NULL || o->metadata.err < 0 || o->parts.err < 0)
         return -ENOMEM;
