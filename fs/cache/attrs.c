@@ -4,6 +4,7 @@
 #include <errno.h>
 
 #include "common/base/clock.h"
+#include "common/proto/ctime.h"
 
 #define XATTRS_KEPT_MAX 1024U /* enough for ACLs, which the kernel asks for with each open */
 
@@ -119,8 +120,12 @@ void inode_adopt(struct inode_table *t, struct inode *dir, struct found *success
 
 void inode_change_locally(struct inode_table *t, struct inode *in, const struct attr_change *ch)
 {
+    struct attr_change dated = *ch;
+
     pthread_mutex_lock(&t->lock);
-    meta_apply(&in->attrs.found.meta, ch);
+    if (in->kind == INODE_FILE)
+        dated.ctime_ns = ctime_after(in->attrs.found.meta.ctime_ns, 1, ch->ctime_ns);
+    meta_apply(&in->attrs.found.meta, &dated);
     pthread_mutex_unlock(&t->lock);
 }
 

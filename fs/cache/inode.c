@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "common/base/hash.h"
+#include "common/proto/ctime.h"
 
 #define SHRINK_MIN 1024u /* with fewer inodes it is not worth giving memory back */
 
@@ -630,7 +631,7 @@ void inode_relinked(struct inode_table *t, const struct found *file, uint32_t n_
     in = file->group != 0 ? find_shared_locked(t, span_of(NULL, 0), file) : NULL;
     if (in != NULL) {
         in->attrs.found.meta.n_links = n_links;
-        in->attrs.found.meta.ctime_ns = attr_now_ns();
+        in->attrs.found.meta.ctime_ns = ctime_after(file->meta.ctime_ns, 1, attr_now_ns());
         in->attrs.valid = 0;
         in->attrs.updated = ++t->clock;
     }

@@ -360,3 +360,8 @@ int core_list_dir(struct fs *fs, struct caller *who, const struct list_args *arg
         mark->epoch = 0;
     return err;
 }
+
+struct change_time core_change_time(struct fs *fs, int64_t own_ns)
+{
+    return (struct change_time){own_ns, (int64_t)cluster_now(fs->cluster).now_us * 1000};
+}

@@ -7,6 +7,7 @@
 #include <pthread.h>
 
 #include "common/lock/fence.h"
+#include "common/proto/ctime.h"
 #include "fs/base/caller.h"
 #include "fs/base/dir_moves.h"
 #include "fs/base/losses.h"
@@ -242,6 +243,9 @@ bool core_keep_page(struct fs *fs, const struct list_args *args, const struct li
  */
 int core_list_dir(struct fs *fs, struct caller *who, const struct list_args *args,
                   struct list_result *out, struct cache_mark *mark);
+
+/* Returns the time of a change that this machine's clock dates own_ns. Never blocks. */
+struct change_time core_change_time(struct fs *fs, int64_t own_ns);
 
 struct contents {
     struct span value, xattrs;

@@ -116,6 +116,8 @@ static int advance_locked(struct file *f, const struct base *next, enum advance 
     } else if (how == ADVANCE_UNLESS_PINNED && base_is_pinned_locked(f, found)) {
         return 0;
     }
+    if (file_top_locked(f) != NULL && !has_same_bytes(found, &f->base.found))
+        batch_count_change(file_top_locked(f), 0); /* its ctime may hide that of the new base */
     base_set_locked(f, found, next->pinned, false);
     return 0;
 }

@@ -8,6 +8,7 @@
 #include <sys/param.h>
 
 #include "common/proto/block.h"
+#include "common/proto/ctime.h"
 
 #define BUFFER_LEN_MAX ((size_t)1 << 20)
 #define DENSE_RUN_MIN ((size_t)8 * BLOCK_LEN_MAX)
@@ -111,7 +112,10 @@ void batch_supersede(struct batch *b, const struct batch *dropped)
     struct attr_change attrs = dropped->attrs;
 
     attr_change_add(&attrs, &b->attrs);
+    attrs.ctime_ns = batch_ctime(b, dropped->attrs.ctime_ns, b->dating.n_changes);
     b->attrs = attrs;
+    b->dating.n_changes += dropped->dating.n_changes;
+    b->dating.postdated_ns = dropped->dating.postdated_ns;
     buf_add_span(&b->dropped_mtimes, buf_span(&dropped->dropped_mtimes));
     if (write_resume_has_begun(&dropped->resume))
         buf_u64(&b->dropped_mtimes, (uint64_t)dropped->drafted.mtime_ns);
@@ -162,10 +166,27 @@ uint64_t batch_data_len(const struct batch *b)
     return len;
 }
 
+void batch_count_change(struct batch *b, int64_t now_ns)
+{
+    b->attrs.ctime_ns = ctime_after(b->attrs.ctime_ns, 1, now_ns);
+    b->dating.n_changes++;
+}
+
+int64_t batch_ctime(const struct batch *b, int64_t below_ns, int64_t n_changes)
+{
+    if (below_ns == b->dating.postdated_ns)
+        return b->attrs.ctime_ns;
+    return ctime_after(below_ns, n_changes, b->attrs.ctime_ns);
+}
+
 void batch_apply_attrs(const struct batch *b, struct meta *m)
 {
-    int64_t ctime_ns = MAX(m->ctime_ns, b->attrs.ctime_ns);
+    int64_t ctime_ns = batch_ctime(b, m->ctime_ns, b->dating.n_changes);
 
+    /* A segment leaves 1 ns for each later byte, so that the last one gets the batch's ctime. */
+    if (b->segment_end != 0)
+        ctime_ns = ctime_after(m->ctime_ns < ctime_ns ? m->ctime_ns : 0, 1,
+                               ctime_ns - (int64_t)(b->size - b->segment_end));
     meta_apply(m, &b->attrs);
     m->ctime_ns = ctime_ns;
 }
@@ -287,5 +308,6 @@ void batch_drop_segment(struct batch *b)
     b->filled = b->size - b->origin;
     b->segment_end = 0;
     b->is_remainder = true;
+    b->dating.n_changes = 1; /* its ctime has included the others since the commit started */
     write_resume_fini(&b->resume);
 }

@@ -33,6 +33,14 @@ struct unstaged {
     size_t memory; /* bytes of its buffers */
 };
 
+/* What decides the times of a batch, besides its attributes; see times.c. */
+struct dating {
+    int64_t n_changes;      /* each advances the ctime by at least 1 ns */
+    int64_t postdated_ns;   /* a ctime below that the batch returns to the present; 0: none */
+    uint64_t written_us;    /* of the last write; monotonic. 0: a commit has started since */
+    bool is_mtime_explicit; /* a program has set it since the last write */
+};
+
 struct batch {
     enum batch_kind kind;
     enum batch_policy policy;
@@ -43,6 +51,7 @@ struct batch {
     uint64_t size;            /* the result is at least this long */
     uint64_t filled;          /* at most this many bytes of the extents are data */
     struct attr_change attrs; /* that come with it */
+    struct dating dating;
 
     struct pinned *buffer; /* being filled; its last room_len bytes, at `room`, are free */
     uint8_t *room;
@@ -91,7 +100,11 @@ bool batch_is_scattered(const struct batch *b);
 bool batch_is_blank(const struct batch *b);
 /* Returns the bytes of data that it adds to the file. */
 uint64_t batch_data_len(const struct batch *b);
-/* Applies its attributes. The ctime does not go back. */
+/* Advances its ctime for a change at now_ns. */
+void batch_count_change(struct batch *b, int64_t now_ns);
+/* Returns its ctime on top of a version with the ctime below_ns, which lacks so many changes. */
+int64_t batch_ctime(const struct batch *b, int64_t below_ns, int64_t n_changes);
+/* Applies the attributes that a commit of the chosen segment, or else of the batch, stores. */
 void batch_apply_attrs(const struct batch *b, struct meta *m);
 uint64_t batch_size(const struct batch *b, uint64_t below);
 /*

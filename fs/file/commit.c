@@ -120,8 +120,12 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
     next->replaces = !live || b->kind == BATCH_REPLACE;
     c->merges = !next->replaces && found_content_id(&found) != found_content_id(&c->base);
     batch_apply_attrs(b, &b->drafted);
+    /* stat has shown that ctime for other contents: here, or where the file was created first. */
+    if (c->merges || (live && b->drafted.ctime_ns == found.meta.ctime_ns))
+        b->drafted.ctime_ns = ctime_after(b->drafted.ctime_ns, 1, 0);
     /* A key that has no attributes of its own keeps showing each mount's defaults. */
-    if (!live || cur->mode != 0 || (b->attrs.set & (CHANGE_MODE | CHANGE_UID | CHANGE_GID)))
+    if (!live || cur->mode != 0 ||
+        (b->attrs.set & (CHANGE_MODE | CHANGE_UID | CHANGE_GID | CHANGE_ATIME)))
         meta_to_record(&b->drafted, &next->rec);
     next->rec.mtime_ns = b->drafted.mtime_ns;
     next->rec.ctime_ns = b->drafted.ctime_ns;
@@ -384,6 +388,7 @@ void commit_start_locked(struct fs *fs, struct file *f, enum commit_cause cause,
         err = -ESTALE;
     if (err == 0 && b->policy == BATCH_WITHHELD)
         err = b->write_err; /* a failed overwrite leaves the old value */
+    times_prepare_commit_locked(f);
     f->commit = c;
     f->state = FILE_DRAINING;
     room_update_locked(f);

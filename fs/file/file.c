@@ -1,6 +1,7 @@
 /* file.c - an open file: its lifetime, attributes and exclusive use. */
 #include "fs/file/internal.h"
 
+#include <limits.h>
 #include <stdlib.h>
 #include <sys/param.h>
 
@@ -184,7 +185,8 @@ struct meta file_meta_locked(const struct file *f)
     m.size = file_size_locked(f);
     m.hole_len = m.size - MIN(m.size, data_len_locked(f));
     for (unsigned i = 0; i < f->n_batches; i++)
-        batch_apply_attrs(f->batches[i], &m);
+        meta_apply(&m, &f->batches[i]->attrs);
+    m.ctime_ns = times_view_ctime_locked(f, now.meta.ctime_ns);
     return m;
 }
 
@@ -237,17 +239,29 @@ uint64_t file_dirty_bytes(struct file *f)
 
 /* --- attributes --- */
 
-int file_change_fresh(struct fs *fs, struct caller *who, struct file *f,
-                      const struct attr_change *ch, bool *deferred)
+/* Returns the attributes that belong with the dirty data, as enum attr_change_bits. */
+static unsigned deferrable_locked(const struct file *f)
 {
+    const struct batch *b = f->n_batches > 0 ? f->batches[f->n_batches - 1] : NULL;
+
+    if (b == NULL)
+        return 0;
+    if (f->fresh)
+        return UINT_MAX;
+    return b->policy == BATCH_WITHHELD && !b->is_bare_truncate ? CHANGE_MTIME | CHANGE_ATIME : 0;
+}
+
+int file_defer_change(struct fs *fs, struct caller *who, struct file *f, struct attr_change *ch)
+{
+    struct attr_change deferred = *ch;
     int err;
 
     pthread_mutex_lock(&f->lock);
-    err = is_fresh_locked(f) ? file_wait_idle_locked(who, f) : 0;
-    *deferred = err == 0 && is_fresh_locked(f) &&
-                !commit_made_immutable_locked(f, f->batches[f->n_batches - 1]);
-    if (*deferred)
-        attr_change_add(&f->batches[f->n_batches - 1]->attrs, ch);
+    err = ch->set & deferrable_locked(f) ? file_wait_idle_locked(who, f) : 0;
+    deferred.set &= err == 0 && file_top_locked(f) != NULL ? deferrable_locked(f) : 0;
+    ch->set &= ~deferred.set;
+    if (deferred.set != 0)
+        times_note_change_locked(f, &deferred);
     else if (err == 0 && f->entry.inode->state == INODE_NEW)
         err = file_flush_locked(fs, who, f);
     pthread_mutex_unlock(&f->lock);

@@ -101,9 +101,11 @@ struct file_status {
 struct file_status file_status(struct file *f); /* NULL is not in use */
 uint64_t file_dirty_bytes(struct file *f);
 
-/* Leaves a change of a fresh file to its next commit. If !*deferred, the caller stores it. */
-int file_change_fresh(struct fs *fs, struct caller *who, struct file *f,
-                      const struct attr_change *ch, bool *deferred);
+/*
+ * Leaves to the next commit any change of a fresh file, and the times of a withheld overwrite,
+ * which must not date the old contents. The caller stores what remains in ch->set.
+ */
+int file_defer_change(struct fs *fs, struct caller *who, struct file *f, struct attr_change *ch);
 /* Call after a change was stored, so that no later commit undoes it. */
 void file_attrs_changed(struct file *f, const struct attr_change *ch);
 

@@ -178,6 +178,15 @@ struct batch *file_push_batch_locked(struct file *f, enum batch_kind kind);
 /* Truncates the view to zero. 0 or -ENOMEM. */
 int file_empty_locked(struct fs *fs, const struct caller *who, struct file *f);
 
+/* times.c */
+/* Add to the top batch a program's change of attributes; the effects of a write on them. */
+void times_note_change_locked(struct file *f, const struct attr_change *ch);
+void times_note_write_locked(struct file *f, unsigned privileges_lost);
+/* Fixes the times of the oldest batch. Call before each of its commits. */
+void times_prepare_commit_locked(struct file *f);
+/* Returns the view's ctime, given that of the file's record. */
+int64_t times_view_ctime_locked(const struct file *f, int64_t stored_ns);
+
 /* room.c */
 /* Holds room for the dirty data. Call when the batches, the base or the inode's state change. */
 void room_update_locked(struct file *f);
@@ -280,6 +289,8 @@ enum dirty_level writeback_level(const struct writeback *wb, enum memory_use bud
 uint32_t writeback_timeout_ms(const struct writeback *wb);
 bool writeback_has_room_for_pages(const struct writeback *wb);
 enum overwrite_mode writeback_overwrite_mode(const struct writeback *wb);
+uint64_t writeback_delay_us(const struct writeback *wb); /* the option `writeback` */
+
 int file_flush_locked(struct fs *fs, struct caller *who, struct file *f); /* unlocks */
 /* The same for the oldest n batches. */
 int file_flush_oldest_locked(struct fs *fs, struct caller *who, struct file *f, unsigned n);

@@ -50,7 +50,7 @@ static void encode_nameless_locked(struct buf *out, const struct file *f)
     buf_u32(out, attrs.gid);
     buf_u64(out, (uint64_t)attrs.mtime_ns);
     buf_u64(out, (uint64_t)attrs.atime_ns);
-    buf_u64(out, (uint64_t)attrs.ctime_ns);
+    buf_u64(out, (uint64_t)file_meta_locked(f).ctime_ns);
     if (inode_kept_xattrs(f->fs->inodes, f->entry.inode, &xattrs) == -ENOMEM)
         out->err = -ENOMEM;
     buf_bytes32(out, buf_span(&xattrs));

@@ -64,10 +64,7 @@ static unsigned privileges_lost_locked(const struct caller *who, const struct fi
 /* Call when the top batch has been changed. */
 static void changed_locked(struct fs *fs, const struct caller *who, struct file *f)
 {
-    struct attr_change ch = {.set = CHANGE_MTIME | privileges_lost_locked(who, f)};
-
-    ch.mtime_ns = ch.ctime_ns = attr_now_ns();
-    attr_change_add(&f->batches[f->n_batches - 1]->attrs, &ch);
+    times_note_write_locked(f, privileges_lost_locked(who, f));
     f->batches[f->n_batches - 1]->is_bare_truncate = false;
     guard_batch_locked(who, f);
     failure_note_write_locked(f);

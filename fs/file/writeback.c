@@ -74,6 +74,11 @@ enum overwrite_mode writeback_overwrite_mode(const struct writeback *wb)
     return wb->opts.overwrite;
 }
 
+uint64_t writeback_delay_us(const struct writeback *wb)
+{
+    return (uint64_t)wb->opts.delay_ms * 1000;
+}
+
 /* --- the queue --- */
 
 unsigned file_n_queued_locked(const struct file *f)

@@ -66,14 +66,17 @@ static bool dir_attrs_hold(struct fs *fs, struct inode *in, const struct stat *s
     return memcmp(&now, st, sizeof(now)) == 0 && !fs_steady_dir_times(fs, -1, in, &found.meta);
 }
 
-/* Readers of an overwritten version must go on asking: that shows if they wait at its end. */
+/*
+ * Readers of an overwritten version must go on asking: that shows if they wait at its end. The
+ * commit of a withheld overwrite may change its times, which the kernel would not notice.
+ */
 static bool file_attrs_hold(struct fs *fs, struct inode *in, const struct stat *st)
 {
     struct file *f = inode_file(fs->inodes, in);
-    bool pinned = f != NULL && file_is_pinned(f);
+    bool must_ask = f != NULL && (file_is_pinned(f) || file_status(f).withheld);
 
     file_put(fs, f);
-    return !pinned && kernel_grant_file_attrs(fs->inodes, in, (uint64_t)st->st_size);
+    return !must_ask && kernel_grant_file_attrs(fs->inodes, in, (uint64_t)st->st_size);
 }
 
 bool fs_attrs_hold(struct fs *fs, uint64_t id, const struct stat *st)
@@ -206,15 +209,15 @@ static int change_file(struct fs *fs, struct caller *who, struct inode *in, enum
                        const struct attr_change *ch)
 {
     struct file *f = inode_file(fs->inodes, in);
-    bool deferred = false;
+    struct attr_change rest = *ch;
     int err = bound_check(fs, who, in, reach);
 
     if (err == 0 && f != NULL)
-        err = file_change_fresh(fs, who, f, ch, &deferred);
-    if (err == 0 && !deferred)
+        err = file_defer_change(fs, who, f, &rest);
+    if (err == 0 && rest.set != 0)
         err = file_order(fs, who, NULL);
-    if (err == 0 && !deferred)
-        err = change_store(fs, who, in, reach, &(struct record_change){.attrs = ch});
+    if (err == 0 && rest.set != 0)
+        err = change_store(fs, who, in, reach, &(struct record_change){.attrs = &rest});
     if (err == -ENOENT) { /* only its handles can see the file any more */
         inode_change_locally(fs->inodes, in, ch);
         if (f != NULL)

@@ -49,6 +49,7 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
     bool dir = c->in->kind == INODE_DIR, live = record_is_live(cur);
     struct meta m = live ? meta_of_record(&c->fs->defaults, cur, dir)
                          : meta_of_implicit_dir(&c->fs->defaults, attr_now_ns());
+    int64_t old_ctime_ns = m.ctime_ns;
     int err;
 
     (void)cur_value;
@@ -64,6 +65,8 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
     buf_set(&c->xattrs, cur->attrs);
     if (change->attrs != NULL)
         meta_apply(&m, change->attrs);
+    if (change->attrs != NULL && !dir) /* meta_touch() needs the clock's time in a directory */
+        m.ctime_ns = ctime_next(old_ctime_ns, core_change_time(c->fs, change->attrs->ctime_ns));
     if (change->attrs != NULL && !dir && (change->attrs->set & (CHANGE_UID | CHANGE_GID)))
         xattr_remove(&c->xattrs, CAPABILITY_ATTR);
     err = change->edit != NULL ? change->edit(change->ctx, cur, &c->xattrs, &m) : 0;

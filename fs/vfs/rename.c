@@ -43,7 +43,7 @@ static int edit_target(void *ctx, const struct record *source, const struct reco
     struct renaming *r = ctx;
 
     r->result.from_value_id = record_value_id(source);
-    next->ctime_ns = attr_now_ns();
+    next->ctime_ns = ctime_next(source->ctime_ns, core_change_time(r->fs, attr_now_ns()));
     if (!record_is_live(target))
         return 0;
     r->replaced = found_of_record(&r->fs->defaults, target, INODE_FILE, SOURCE_QUORUM);

@@ -633,6 +633,67 @@ static void the_rest_of_a_queued_overwrite_follows_after_a_touch(void **state)
     assert_settles(w, "new", 0);
 }
 
+/* --- times --- */
+
+static int64_t ctime_on(struct mounted *m)
+{
+    struct fs_entry e;
+
+    assert_int_equal(fs_lookup(m->fs, &m->root, 1, "f", &e), 0);
+    return attr_ns_of(e.st.st_ctim);
+}
+
+static void a_retried_overwrite_keeps_the_times_of_its_first_commit(void **state)
+{
+    struct world *w = *state;
+
+    for (int applied = 0; applied < 2; applied++) {
+        struct handle *h;
+        int64_t idle_until_ns, first_ns;
+
+        mounted_put(&w->b, "f", "old");
+        h = overwrite_with(w, "new");
+        testbed_pass_time(w->bed, 2 * VT_S);
+        idle_until_ns = attr_now_ns();
+        fail_fsync(w, h, -EHOSTDOWN, applied);
+        first_ns = file_status(h->file).meta.ctime_ns;
+        assert_true(first_ns >= idle_until_ns);
+        testbed_pass_time(w->bed, 2 * VT_S);
+        assert_int_equal(ctime_on(&w->a), first_ns);
+        mounted_close(&w->a, h);
+        assert_int_equal(ctime_on(&w->b), first_ns);
+    }
+}
+
+static void each_segment_advances_the_ctime_up_to_that_of_its_batch(void **state)
+{
+    enum { N_APPENDS = 3 };
+    static const int64_t stored_ns = 1000000000, clocks_ns[] = {1, 2000000000};
+
+    (void)state;
+    for (unsigned i = 0; i < 2; i++) {
+        struct batch *b = batch_new(BATCH_APPEND, 0);
+        struct meta m = {.ctime_ns = stored_ns};
+
+        for (unsigned n = 0; n < N_APPENDS; n++) {
+            assert_int_equal(batch_put(b, (struct extent){.offset = n * MIB, .length = MIB}), 0);
+            batch_count_change(b, clocks_ns[i]);
+        }
+        b->attrs.ctime_ns = batch_ctime(b, stored_ns, N_APPENDS);
+        for (unsigned n = 1; n <= N_APPENDS; n++) {
+            int64_t before_ns = m.ctime_ns;
+
+            b->segment_end = n < N_APPENDS ? n * MIB : 0;
+            batch_apply_attrs(b, &m);
+            assert_true(m.ctime_ns > before_ns);
+            if (n < N_APPENDS)
+                batch_drop_segment(b);
+        }
+        assert_int_equal(m.ctime_ns, b->attrs.ctime_ns);
+        batch_free(b);
+    }
+}
+
 /* --- costs --- */
 
 static void each_byte_of_a_large_file_travels_once(void **state)
@@ -780,6 +841,8 @@ int main(void)
         TEST(queued_data_does_not_block_a_truncation_on_full_disks),
         TEST(the_rest_of_a_queued_overwrite_follows_unless_the_file_was_overwritten),
         TEST(the_rest_of_a_queued_overwrite_follows_after_a_touch),
+        TEST(a_retried_overwrite_keeps_the_times_of_its_first_commit),
+        cmocka_unit_test(each_segment_advances_the_ctime_up_to_that_of_its_batch),
         TEST(each_byte_of_a_large_file_travels_once),
         ON_ONE_NODE(folding_stages_keeps_the_newest_bytes_and_sends_none_again),
         cmocka_unit_test_setup_teardown(a_large_file_stays_readable_after_its_unlink_in_format_1,
