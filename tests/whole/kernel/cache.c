@@ -40,12 +40,18 @@ struct kinode *kinode_find(const struct kernel *k, uint64_t id)
     return NULL;
 }
 
+static struct file_info info_of(const struct fuse_attr *attr)
+{
+    return (struct file_info){attr->ino, attr->size, attr->mode, attr->nlink,
+                              (int64_t)attr->ctime * 1000000000 + attr->ctimensec};
+}
+
 void kinode_update(struct kernel *k, struct kinode *in, const struct fuse_attr *attr,
                    uint64_t version)
 {
     if (in->attr_version > version || in->n_extenders > 0)
         return;
-    in->info = (struct file_info){attr->ino, attr->size, attr->mode, attr->nlink};
+    in->info = info_of(attr);
     in->attr_version = ++k->attr_version;
 }
 
@@ -89,7 +95,8 @@ void kinode_unref(struct kernel *k, struct kinode *in)
     free(in);
 }
 
-int kinode_refresh(struct task *t, struct kinode *in, const struct open_file *f)
+int kinode_refresh(struct task *t, struct kinode *in, const struct open_file *f,
+                   struct file_info *out)
 {
     struct fuse_getattr_in args = {f != NULL ? FUSE_GETATTR_FH : 0,
                                    .fh = f != NULL ? f->handle : 0};
@@ -100,6 +107,8 @@ int kinode_refresh(struct task *t, struct kinode *in, const struct open_file *f)
 
     if (err == 0)
         kinode_update(t->kernel, in, &reply.attr, version);
+    if (err == 0 && out != NULL)
+        *out = info_of(&reply.attr);
     return err;
 }
 

@@ -143,7 +143,7 @@ static int read_through_pages(struct open_file *f, size_t len, struct buf *out)
     struct kernel *k = f->task->kernel;
     struct kinode *in = f->inode;
     uint64_t first = f->position / PAGE_LEN * PAGE_LEN, end = f->position + len, asked, version;
-    int err = end > in->info.size ? kinode_refresh(f->task, in, f) : 0;
+    int err = end > in->info.size ? kinode_refresh(f->task, in, f, NULL) : 0;
     struct buf pages = {0};
 
     end = min_u64(end, in->info.size);

@@ -78,7 +78,9 @@ void kinode_unref(struct kernel *k, struct kinode *in); /* accepts NULL */
 void kinode_update(struct kernel *k, struct kinode *in, const struct fuse_attr *attr,
                    uint64_t version);
 void kinode_set_size(struct kernel *k, struct kinode *in, uint64_t size);
-int kinode_refresh(struct task *t, struct kinode *in, const struct open_file *f); /* GETATTR */
+/* Sends GETATTR. As in Linux, *out gets the reply even if that is overtaken. It may be NULL. */
+int kinode_refresh(struct task *t, struct kinode *in, const struct open_file *f,
+                   struct file_info *out);
 
 void name_add(struct kernel *k, struct kinode *dir, const char *name, struct kinode *in);
 void name_drop(struct kernel *k, struct kinode *dir, const char *name); /* if it is cached */

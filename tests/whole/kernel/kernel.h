@@ -37,6 +37,7 @@ struct kernel_opts {
 struct file_info {
     uint64_t ino, size;
     uint32_t mode, n_links;
+    int64_t ctime_ns;
 };
 
 enum lock_kind { BY_FLOCK, BY_FCNTL };

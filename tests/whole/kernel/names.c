@@ -34,8 +34,7 @@ static int try_stat(const struct call *c)
 
     if (err < 0)
         return err;
-    err = kinode_refresh(c->task, in, NULL);
-    *(struct file_info *)c->out = in->info;
+    err = kinode_refresh(c->task, in, NULL, c->out);
     kinode_unref(c->task->kernel, in);
     return err;
 }

@@ -72,15 +72,27 @@ static unsigned draw_slot(struct patched *f, const struct program *p)
     return N_SLOTS;
 }
 
+static void require_new_ctime(struct patched *f, struct program *p, const struct file_info *before)
+{
+    struct file_info after;
+
+    if (succeeded(p, do_stat(p, f->key.text, &after)))
+        REQUIRE(DATES, after.ctime_ns != before->ctime_ns, "a write to %s has kept its ctime",
+                f->key.text);
+}
+
 static void patch_or_read(void *model, struct program *p)
 {
     struct patched *f = model;
     unsigned slot = draw_slot(f, p);
+    struct file_info before;
     struct descriptor d;
 
     if (slot == N_SLOTS || chance(250)) {
         check(f, p);
     } else if (succeeded(p, do_open(p, f->key.text, chance(500) ? O_WRONLY : O_RDWR, &d))) {
+        /* Only some slots, since a stat also refreshes the mount's view. */
+        bool checks_ctime = slot % 2 == 0 && succeeded(p, do_stat(p, f->key.text, &before));
         struct change *c = register_begin(&f->slots[slot], p->session, SLOT_LEN);
         int err;
 
@@ -89,7 +101,8 @@ static void patch_or_read(void *model, struct program *p)
         if (succeeded(p, err) && chance(100))
             world_sleep(draw_scale(VT_MS, 2 * VT_S));
         linger();
-        (void)close_with_change(&d, c, err);
+        if (close_with_change(&d, c, err) == 0 && checks_ctime)
+            require_new_ctime(f, p, &before);
     }
 }
 
