@@ -47,21 +47,25 @@ def night(t: Trial, n_files: int) -> None:
     expect(json.loads(run(*job))["keys"] > n_files, "the first backup")
     run(*local)
 
-    changed = random.Random(1).sample(names, n_files // 100)
-    for name in changed:
-        data = os.urandom((t.box.dir / name).stat().st_size)
-        for top in t.box.dir, t.box.mount:
-            (top / name).write_bytes(data)
-    seconds, growth = seconds_and_growth(ours, *job)
-    local_seconds, local_growth = seconds_and_growth(plain, *local)
-    n_requests = sum(map(float, re.findall(r"^kvfs_peer_requests_total\S* (\S+)", metrics.read_text(), re.M)))
-    run("sh", "-c", 'restic --repo "$0" dump latest "/files/$1" | cmp - "$1"', ours, changed[0], cwd=t.box.dir)
+    def measure(row: str, changed: list[str]) -> None:
+        for name in changed:
+            data = os.urandom((t.box.dir / name).stat().st_size)
+            for top in t.box.dir, t.box.mount:
+                (top / name).write_bytes(data)
+        seconds, growth = seconds_and_growth(ours, *job)
+        local_seconds, local_growth = seconds_and_growth(plain, *local)
+        n_requests = sum(map(float, re.findall(r"^kvfs_peer_requests_total\S* (\S+)", metrics.read_text(), re.M)))
+        run("sh", "-c", 'restic --repo "$0" dump latest "/files/$1" | cmp - "$1"', ours, changed[0], cwd=t.box.dir)
+        t.record(row, "s", seconds)
+        t.record(f"{row}: time", "x local", seconds / local_seconds)
+        t.record(f"{row}: requests", "for each unchanged file", n_requests / (n_files - len(changed)))
+        t.record(f"{row}: growth of the repository", "x local", growth / local_growth)
 
-    row = f"a night of {n_files:,} files"
-    t.record(row, "s", seconds)
-    t.record(f"{row}: time", "x local", seconds / local_seconds)
-    t.record(f"{row}: requests", "for each unchanged file", n_requests / (n_files - len(changed)))
-    t.record(f"{row}: growth of the repository", "x local", growth / local_growth)
+    rng = random.Random(1)
+    measure(f"{n_files:,} files", rng.sample(names, n_files // 100))
+    # This takes the device number that the job's mount has had, and restic stores that with each file.
+    run("mount", "--no-mtab", "-t", "tmpfs", "other", t.box.mkdir(f"other-{n_files}"))
+    measure(f"{n_files:,} files, another device number", rng.sample(names, n_files // 100))
 
 
 def nightly(t: Trial) -> None:

@@ -16,8 +16,8 @@ void omissions_add(struct omissions *o, struct span name, const char *reason);
 
 /*
  * Creates SAVED_EXTRAS in the directory, in which the snapshot is mounted on SAVED_FILES. Sets
- * *n_files to the number of regular files in both that a restore needs. Warns if a restore would need
- * much more room than the cluster uses. Blocks; 0 or -errno.
+ * *n_files to the number of regular files in both that a restore needs. Warns if a restore would
+ * need much more room than the cluster uses. Blocks; 0 or -errno.
  */
 int extras_write(struct ctl *ctl, const struct snap *snap, const char *directory,
                  struct omissions *omissions, uint64_t *n_files, struct err *err);
