@@ -200,6 +200,7 @@ static struct need unlink_alias(struct keycache *kc, const struct write_args *ar
     o[0].next.key = buf_span(&out->home); /* the alias is about to go */
     out->n_links_left = 1;
     change.ctime_ns = ctime_next_in_cluster(home.ctime_ns, now_ns(kc));
+    out->relinked_ns = change.ctime_ns;
     if (err == 0)
         err = record_relink(&home, change, &scratch);
     if (err == 0)

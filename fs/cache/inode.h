@@ -194,8 +194,11 @@ void inode_set_state(struct inode_table *t, struct inode *in, enum inode_state s
 int inode_share(struct inode_table *t, struct inode *in, struct span home);
 /* Makes a nameless inode INODE_NEW. 0 or -ENOMEM. */
 int inode_name(struct inode_table *t, struct inode *in, struct span key);
-/* This mount has changed the names of a file with these attributes. Ignores an unshared one. */
-void inode_relinked(struct inode_table *t, const struct found *file, uint32_t n_links);
+/*
+ * This mount has changed the names of a file with these attributes, which gave it ctime_ns
+ * (0: unknown). Ignores an unshared file.
+ */
+void inode_relinked(struct inode_table *t, const struct found *file, uint32_t n_links, int64_t ctime_ns);
 /* Gives it another key, unless it has left the first. An unshared one is moved. 0, -ENOMEM. */
 int inode_relocate(struct inode_table *t, struct inode *in, struct span from, struct span to);
 /* Binds a file's inode to its conflict copy, and completes *copy. 0 or -ENOMEM. */

@@ -27,6 +27,7 @@ struct renaming {
     struct found moved, replaced; /* mode 0: nothing was */
     struct file_move result;
     uint32_t n_links_left; /* of the replaced file */
+    int64_t relinked_ns; /* its new ctime, as in write_result */
 };
 
 static int check_source(void *ctx, const struct record *source)
@@ -84,6 +85,7 @@ static int rename_key(struct fs *fs, struct caller *who, struct renaming *r)
         r->result.pinned = pinned_ref(res.pinned);
     }
     r->n_links_left = r->flags & RENAME_EXCHANGE ? r->replaced.meta.n_links : res.n_links_left;
+    r->relinked_ns = res.relinked_ns;
     if (err == 0 && res.same_file)
         err = -EALREADY;
     write_result_fini(&res);
@@ -145,7 +147,7 @@ static void update_replaced(struct fs *fs, struct file *f, const struct renaming
         inode_set_state(fs->inodes, file_inode(f), INODE_DISPLACED);
     if (!(r->flags & RENAME_EXCHANGE))
         kernel_name_removed(fs->inodes, r->to, &r->replaced);
-    inode_relinked(fs->inodes, &r->replaced, r->n_links_left);
+    inode_relinked(fs->inodes, &r->replaced, r->n_links_left, r->relinked_ns);
 }
 
 /* If another mount had renamed or replaced the file of f before, its inode stays behind. */
@@ -156,7 +158,7 @@ static int update_moved(struct fs *fs, struct file *f, const struct renaming *r)
 
     if (r->moved.group != 0) {
         inode_set_state(fs->inodes, in, INODE_SHARED);
-        inode_relinked(fs->inodes, &r->moved, r->moved.meta.n_links);
+        inode_relinked(fs->inodes, &r->moved, r->moved.meta.n_links, r->result.to.meta.ctime_ns);
         in = NULL;
     }
     err = inode_move(fs->inodes, in, r->from, r->to);

@@ -14,6 +14,7 @@ from kvtest import Mount, need_fuse, wait_until
 HOUR = 3600
 WRITEBACK_S = 0.1
 SET_NS = 10 ** 18
+WITHOUT_FEED = ["attr_timeout=0"]
 MODES = pytest.mark.parametrize("options", [[], ["exclusive"], ["writebehind"]], ids=str)
 
 
@@ -62,11 +63,12 @@ def test_a_database_update_from_a_slow_clock_advances_the_ctime(mount, skewed):
     assert stored_times(mount.path / "db")[1] > before
 
 
-@MODES
+@pytest.mark.parametrize("options", [[], ["exclusive"], ["writebehind"], WITHOUT_FEED], ids=str)
 @pytest.mark.parametrize("skew", [0, -HOUR])
 @pytest.mark.parametrize("dirty", [False, True])
 def test_each_change_advances_the_ctime_and_a_flush_keeps_it(mount, skewed, options, skew, dirty):
     (mount.path / "f").write_text("old contents")
+    (mount.path / "other").touch()
     here = skewed(skew, "writeback=60", *options)
     with open(here / "f", "r+b", 0) as f, open(here / "f", "ab", 0) as log:
         fd = f.fileno()
@@ -87,6 +89,7 @@ def test_each_change_advances_the_ctime_and_a_flush_keeps_it(mount, skewed, opti
             ("second link", "g", lambda: os.link(here / "g", here / "i")),
             ("rename of a link", "g", lambda: os.rename(here / "i", here / "j")),
             ("unlink", "g", lambda: os.unlink(here / "j")),
+            ("rename over a link", "g", lambda: os.rename(here / "other", here / "h")),
         ]:
             for offset in range(3 * dirty):
                 os.pwrite(fd, b"x", offset)

@@ -30,6 +30,14 @@ static inline int64_t link_now_ns(const struct client *c)
     return (int64_t)client_time(c).now_us * 1000;
 }
 
+/* Describes the file that has lost a name. Its home may have moved since n_planned was counted. */
+static inline void link_report_remaining(struct write_result *res, const struct record *home,
+                                         uint32_t n_planned)
+{
+    res->n_links_left = record_is_home(home) ? record_n_links(home) : n_planned;
+    res->relinked_ns = record_is_home(home) ? home->ctime_ns : 0;
+}
+
 /* --- home.c ----------------------------------------------------------------------------------- */
 
 /* A transaction and its state. It must stay in place while that runs, and borrows its keys. */

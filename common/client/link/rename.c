@@ -230,8 +230,8 @@ static enum naming_phase report(struct naming *n, struct write_result *sources)
     const struct renaming *r = (const struct renaming *)n;
     const struct record *home = &sources[r->txn.n_sources - 1].rec.rec;
 
-    if (r->to.id != 0) /* the home may have moved since */
-        n->res.n_links_left = record_is_home(home) ? record_n_links(home) : r->n_links_left;
+    if (r->to.id != 0)
+        link_report_remaining(&n->res, home, r->n_links_left);
     if (r->from.id != 0)
         naming_report_home(n, r->from.home, &sources[1]);
     if (r->to_moved.id == 0 || record_n_links(home) != 1)

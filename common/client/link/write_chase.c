@@ -166,8 +166,8 @@ static void on_written(void *arg, struct write_result *res)
                         !record_has_link(rec, ch->link.alias.group, ch->link.alias.id);
 
         TRANSITION(transitions, ch->phase, unlinked ? CHASE_REMOVE : CHASE_DONE);
-        if (res->err == 0 && ch->detour == CHASE_REMOVE) /* the home may have moved since */
-            res->n_links_left = record_is_home(rec) ? record_n_links(rec) : ch->n_links_left;
+        if (res->err == 0 && ch->detour == CHASE_REMOVE)
+            link_report_remaining(res, rec, ch->n_links_left);
         keep_result(ch, res);
     }
     job_resume(ch, 0, NULL);
