@@ -14,8 +14,8 @@
     {.name = "password-file", .value = "FILE", .fallback = "`$RESTIC_PASSWORD_FILE`", \
      .help = "Read the repository's password from this file."}, \
     {.name = "restic-options", .value = "WORDS", \
-     .help = "Pass these global options to restic, such as `--limit-upload=4000`.", \
-     .details = "Separate them by spaces, and use absolute paths."}
+     .help = "Pass these global options to restic.", \
+     .details = "Separate them by spaces, and use absolute paths. Example: `--limit-upload=4000`."}
 /* clang-format on */
 
 /* Starts as {0}, and is finished even after an error. */
