@@ -16,8 +16,9 @@ struct locks {
     struct locks_opts opts;
     struct fs *fs;
     struct lock_manager *manager;
-    struct workers *workers; /* finish the calls that had to wait */
-    struct bg_task unlocker; /* releases the retained locks */
+    struct workers *workers;           /* finish the calls that had to wait */
+    struct bg_task unlocker;           /* releases the retained locks */
+    _Atomic uint64_t unlock_failed_us; /* its last failure to release one */
     atomic_uint n_acquiring;
     char host[LOCK_HOST_LEN_MAX + 1];
 
@@ -117,7 +118,7 @@ int retained_lock_add(struct locks *ls, struct file *f, const struct holding *he
                       const struct lock_request *release, int why);
 /* True if a release by the request's owner is put off. That owner's later requests must wait. */
 bool retained_has(struct locks *ls, const struct lock_request *rq);
-/* Waits for those, as long as a call may take. 0, -EINTR, or why their data is not stored. */
+/* Waits for those, unless storing keeps failing. 0, -EINTR, or why their data is not stored. */
 int retained_await(struct locks *ls, struct caller *who, const struct lock_request *rq);
 
 /* service.c */

@@ -62,6 +62,7 @@ int retained_lock_add(struct locks *ls, struct file *f, const struct holding *he
     return 0;
 }
 
+/* Time alone does not end the wait: on a slow link, storing the data may take any time. */
 int retained_await(struct locks *ls, struct caller *who, const struct lock_request *rq)
 {
     uint64_t limit_us = client_limit_ms(ls->opts.client) * UINT64_C(1000);
@@ -72,7 +73,7 @@ int retained_await(struct locks *ls, struct caller *who, const struct lock_reque
     while (err == 0 && (r = find_locked(ls, rq)) != NULL) {
         if (caller_stopped(who))
             err = -EINTR;
-        else if (caller_age_us(who) >= limit_us)
+        else if (caller_age_us(who) >= limit_us && ls->unlock_failed_us >= who->begun_us)
             err = r->err;
         else
             caller_wait_step(&ls->ended, &ls->mutex);
@@ -124,6 +125,8 @@ static int release_stored(void *arg, struct bg_step *step)
         if (try_release(ls, r, step->stop)) {
             retained_free(ls, r);
             step->n_done++;
+        } else {
+            ls->unlock_failed_us = clock_now_us();
         }
         pthread_mutex_lock(&ls->mutex);
     }

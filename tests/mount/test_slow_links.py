@@ -19,7 +19,7 @@ from kvctl import KVCTL, kvctl
 from kvtest import KVNODE, Threads, meanwhile, wait_until
 from clusters.machines import Wire, enter_net
 from clusters.networked import CLIENT, NODES, NetworkedCluster
-from failures.outages import error_of
+from failures.outages import error_of, outage
 from features.quotas import set_quota
 from clusters.secured import SecuredCluster
 
@@ -185,6 +185,23 @@ def test_an_outage_fails_a_transfer_within_the_timeout(cluster, stack, direction
     for node in (1, 2) if direction == "write" else (1, 2, 3):  # one replica can serve a file that is open
         getattr(cluster, fault)(node)
     assert transfer.join(TIMEOUT_S + SLACK_S) == [errno.EHOSTDOWN]
+
+
+def test_a_lock_waits_for_the_slow_flush_that_an_outage_has_put_off(cluster):
+    data = os.urandom(3 * MIB)
+    put(cluster, "locked", b"")
+    mount = cluster.mount_on_client(["timeout=2", "writeback=60", "lock_lease=60"])
+    cluster.machines.limit(CLIENT, 3)
+    with open(mount.path / "locked", "r+b", 0) as first, open(mount.path / "locked", "r+b", 0) as second:
+        fcntl.lockf(first, fcntl.LOCK_EX)
+        with outage(cluster, cluster.nodes()):
+            first.write(data)
+            assert error_of(first.close) == errno.EHOSTDOWN
+            assert error_of(fcntl.lockf, second, fcntl.LOCK_EX) == errno.EHOSTDOWN
+        resumed = cluster.machines.bytes_carried(CLIENT) + MIB // 2
+        wait_until(lambda: cluster.machines.bytes_carried(CLIENT) >= resumed, LIMIT_S, "the flush is under way")
+        fcntl.lockf(second, fcntl.LOCK_EX)
+        assert holds(cluster, "locked", data)
 
 
 @pytest.mark.parametrize("mbit, queue_ms", [(20, 500), pytest.param(5, 2000, marks=soak)])
