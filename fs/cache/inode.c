@@ -623,7 +623,8 @@ int inode_name(struct inode_table *t, struct inode *in, struct span key)
     return err;
 }
 
-void inode_relinked(struct inode_table *t, const struct found *file, uint32_t n_links, int64_t ctime_ns)
+void inode_relinked(struct inode_table *t, const struct found *file, uint32_t n_links,
+                    int64_t ctime_ns)
 {
     struct inode *in;
 
@@ -631,7 +632,8 @@ void inode_relinked(struct inode_table *t, const struct found *file, uint32_t n_
     in = file->group != 0 ? find_shared_locked(t, span_of(NULL, 0), file) : NULL;
     if (in != NULL) {
         in->attrs.found.meta.n_links = n_links;
-        in->attrs.found.meta.ctime_ns = ctime_ns != 0 ? ctime_ns : ctime_after(file->meta.ctime_ns, 1, attr_now_ns());
+        in->attrs.found.meta.ctime_ns =
+            ctime_ns != 0 ? ctime_ns : ctime_after(file->meta.ctime_ns, 1, attr_now_ns());
         in->attrs.valid = 0;
         in->attrs.updated = ++t->clock;
     }

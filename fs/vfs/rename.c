@@ -27,7 +27,7 @@ struct renaming {
     struct found moved, replaced; /* mode 0: nothing was */
     struct file_move result;
     uint32_t n_links_left; /* of the replaced file */
-    int64_t relinked_ns; /* its new ctime, as in write_result */
+    int64_t relinked_ns;   /* its new ctime, as in write_result */
 };
 
 static int check_source(void *ctx, const struct record *source)
