@@ -10,6 +10,7 @@
 #include "common/proto/key_class.h"
 #include "common/proto/record.h"
 #include "node/store/lending.h"
+#include "tests/whole/invariants/changes.h"
 #include "tests/whole/sched/replaces.h"
 
 #define CANDIDATES_MAX 256U
@@ -26,6 +27,7 @@ struct disk {
     struct store base;
     struct store_ops ops;
     struct store *inner;
+    const struct vt_machine *machine;
     uint64_t sync_us, room, reserve_len;
     uint64_t filled_us;
     struct list unsynced; /* the newest last */
@@ -67,17 +69,28 @@ static void forget_unsynced(struct disk *d)
         free(container_of(at, struct undo, link));
     }
     list_init(&d->unsynced);
+    observe_sync(d->machine);
 }
 
-/* A change applies between two of these, so a crash can lose it, or keep it unacknowledged. */
 static void spend_half_a_sync(const struct disk *d)
 {
     vt_sleep(rng_between(&vt_rng, d->sync_us / 8, d->sync_us / 2));
 }
 
-static int finish_sync(struct disk *d, int err)
+/*
+ * A change applies at one instant between these two, so a crash can lose it, or keep it
+ * unacknowledged. As in RocksDB, nobody can read it before it is durable.
+ */
+static void begin_sync(struct disk *d)
 {
+    spend_half_a_sync(d);
+    vt_forbid_preemption();
     forget_unsynced(d);
+}
+
+static int finish_sync(const struct disk *d, int err)
+{
+    vt_allow_preemption();
     spend_half_a_sync(d);
     return err;
 }
@@ -94,6 +107,7 @@ void disk_lose_power(struct disk *d)
 
         (void)(u->len < 0 ? s->ops->blocks_drop(s, &u->ref, 1)
                           : s->ops->blocks_put(s, &old, 1, false));
+        observe_block_undo(d->machine, u->ref, u->len >= 0);
     }
     forget_unsynced(d);
 }
@@ -161,25 +175,29 @@ static int disk_stats(struct store *s, struct store_stats *out)
 
 /* --- changes --- */
 
-static void apply_put(struct store *s, struct store_put *p)
+static void apply_put(const struct disk *d, struct store_put *p)
 {
-    p->err = s->ops->put(s, p->key, p->record, p->value, p->file, p->keep);
+    p->err = d->inner->ops->put(d->inner, p->key, p->record, p->value, p->file, p->keep);
+    if (p->err == 0)
+        observe_put(d->machine, p);
 }
 
 static void disk_put_many(struct store *s, struct store_put *const *puts, unsigned n)
 {
     struct disk *d = disk_of(s);
-    bool is_any_stored = false;
+    bool does_any_fit = false;
 
-    spend_half_a_sync(d);
     for (unsigned i = 0; i < n; i++) {
-        puts[i]->err = -ENOSPC;
-        if (take_room(d, store_find_room_for(d->inner, puts[i])))
-            apply_put(d->inner, puts[i]);
-        is_any_stored |= puts[i]->err == 0;
+        puts[i]->err = take_room(d, store_find_room_for(d->inner, puts[i])) ? 0 : -ENOSPC;
+        does_any_fit |= puts[i]->err == 0;
     }
-    if (is_any_stored)
-        (void)finish_sync(d, 0);
+    if (!does_any_fit)
+        return;
+    begin_sync(d);
+    for (unsigned i = 0; i < n; i++)
+        if (puts[i]->err == 0)
+            apply_put(d, puts[i]);
+    (void)finish_sync(d, 0);
 }
 
 static int disk_put(struct store *s, struct span key, struct span record, struct span value,
@@ -193,20 +211,22 @@ static int disk_put(struct store *s, struct span key, struct span record, struct
 
 static void disk_put_essential(struct store *s, struct store_put *p)
 {
-    spend_half_a_sync(disk_of(s));
-    apply_put(inner(s), p);
+    begin_sync(disk_of(s));
+    apply_put(disk_of(s), p);
     (void)finish_sync(disk_of(s), 0);
 }
 
 static int disk_drop(struct store *s, struct span key)
 {
-    spend_half_a_sync(disk_of(s));
+    begin_sync(disk_of(s));
+    observe_drop(disk_of(s)->machine, key);
     return finish_sync(disk_of(s), inner(s)->ops->drop(inner(s), key));
 }
 
 static int disk_state_put(struct store *s, const char *name, struct span value)
 {
-    spend_half_a_sync(disk_of(s));
+    begin_sync(disk_of(s));
+    observe_state(disk_of(s)->machine, name, value);
     return finish_sync(disk_of(s), inner(s)->ops->state_put(inner(s), name, value));
 }
 
@@ -214,15 +234,19 @@ static int disk_blocks_put_essential(struct store *s, const struct block *blocks
                                      bool sync)
 {
     struct disk *d = disk_of(s);
-    int err;
 
-    for (unsigned i = 0; i < n; i++)
+    vt_forbid_preemption();
+    for (unsigned i = 0; i < n; i++) {
         remember_block(d, blocks[i].ref);
-    err = d->inner->ops->blocks_put(d->inner, blocks, n, sync);
+        observe_block_put(d->machine, &blocks[i]);
+        if (d->inner->ops->blocks_put(d->inner, &blocks[i], 1, sync) < 0)
+            abort();
+    }
+    vt_allow_preemption();
     if (!sync)
-        return err;
-    spend_half_a_sync(d);
-    return finish_sync(d, err);
+        return 0;
+    begin_sync(d);
+    return finish_sync(d, 0);
 }
 
 static int disk_blocks_put(struct store *s, const struct block *blocks, unsigned n, bool sync)
@@ -236,9 +260,16 @@ static int disk_blocks_put(struct store *s, const struct block *blocks, unsigned
 
 static int disk_blocks_drop(struct store *s, const struct block_ref *refs, unsigned n)
 {
-    for (unsigned i = 0; i < n; i++)
+    int err;
+
+    vt_forbid_preemption();
+    for (unsigned i = 0; i < n; i++) {
         remember_block(disk_of(s), refs[i]);
-    return inner(s)->ops->blocks_drop(inner(s), refs, n);
+        observe_block_drop(disk_of(s)->machine, refs[i]);
+    }
+    err = inner(s)->ops->blocks_drop(inner(s), refs, n);
+    vt_allow_preemption();
+    return err;
 }
 
 /* --- calls that pass through --- */
@@ -386,12 +417,13 @@ struct disk *disk_install(const struct vt_machine *m, uint64_t sync_us)
     struct disk *d = malloc(sizeof(*d));
 
     assert(d != NULL);
-    *d = (struct disk){.base.ops = &d->ops, .sync_us = sync_us};
+    *d = (struct disk){.base.ops = &d->ops, .machine = m, .sync_us = sync_us};
     disk_set_room(d, DISK_ROOM_AMPLE, DISK_RESERVE_LEN);
     if (__real_store_memory_open(&d->inner) < 0)
         abort();
     d->ops = *d->inner->ops;
     override(&d->ops);
     list_init(&d->unsynced);
+    observe_new_disk(m);
     return disks[m->number] = d;
 }

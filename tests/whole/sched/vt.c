@@ -214,9 +214,22 @@ void vt_sleep(uint64_t us)
     (void)vt_wait(NULL, vt.now_us + us);
 }
 
+static unsigned n_preemption_bans;
+
+void vt_forbid_preemption(void)
+{
+    n_preemption_bans++;
+}
+
+void vt_allow_preemption(void)
+{
+    n_preemption_bans--;
+}
+
 void thread_may_yield(void)
 {
-    if (!vt.self->process->is_product || !rng_chance(&vt_rng, vt.opts.preemptions))
+    if (n_preemption_bans > 0 || !vt.self->process->is_product ||
+        !rng_chance(&vt_rng, vt.opts.preemptions))
         return;
     if (rng_chance(&vt_rng, vt.opts.stalls)) {
         vt_sleep(rng_below(&vt_rng, STALL_MAX_US));

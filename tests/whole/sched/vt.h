@@ -106,6 +106,9 @@ bool vt_wait(struct vt_queue *q, uint64_t until_us);
 bool vt_wait_interruptibly(struct vt_queue *q);
 void vt_wake(struct vt_queue *q);     /* all of its threads */
 void vt_wake_one(struct vt_queue *q); /* a random one, if there is any */
+/* Between these two, which nest, a free lock switches no threads. The caller must not wait. */
+void vt_forbid_preemption(void);
+void vt_allow_preemption(void);
 
 /* --- the fingerprint of a run: equal only if all threads ran in the same order and time --- */
 

@@ -1,0 +1,142 @@
+/*
+ * blocks.c - a disk that has a record or an index block has all blocks below it, and keeps a leased
+ * block. Counting references makes each check independent of the size of the tree.
+ */
+#include "tests/whole/invariants/changes.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/base/hash.h"
+#include "common/base/minmax.h"
+#include "tests/whole/invariants/mirror.h"
+
+#define DEFAULT_LEASE_S 60U
+#define FULL_AFTERMATH_US (10 * VT_S) /* a node takes its disk for full that long after a refusal */
+
+struct block_copy {
+    bool is_present;
+    unsigned n_referrers; /* records and index blocks */
+    uint64_t n_syncs;     /* of the disk, before it was stored */
+    uint64_t leased_us;   /* 0: never */
+};
+
+struct stored_block {
+    struct hash_link link;
+    struct block_ref ref;
+    struct buf children;
+    struct block_copy copies[NODES_MAX];
+};
+
+static struct hash_table blocks;
+static uint64_t n_syncs[NODES_MAX];
+
+static struct stored_block *block_named(struct block_ref ref)
+{
+    uint64_t hash = hash_xxh3(span_of(&ref, sizeof(ref)));
+    struct stored_block *b;
+
+    for (struct hash_link *at = NULL; (at = hash_table_find(&blocks, hash, at)) != NULL;) {
+        b = container_of(at, struct stored_block, link);
+        if (memcmp(&b->ref, &ref, sizeof(ref)) == 0)
+            return b;
+    }
+    b = calloc(1, sizeof(*b));
+    assert(b != NULL);
+    b->ref = ref;
+    hash_table_add(&blocks, &b->link, hash);
+    return b;
+}
+
+static void set_present(unsigned node, struct stored_block *b, bool is_present)
+{
+    struct span children = buf_span(&b->children);
+
+    if (b->copies[node].is_present == is_present)
+        return;
+    REQUIRE(DURABLE, b->copies[node].n_referrers == 0,
+            "node%u loses a block of level %u that a record or an index block names", node,
+            b->ref.level);
+    b->copies[node] = (struct block_copy){is_present, .n_syncs = n_syncs[node]};
+    for (unsigned i = 0; i < block_n_refs(children); i++) {
+        struct block_copy *child;
+
+        if (block_is_hole(block_ref_at(children, i)))
+            continue;
+        child = &block_named(block_ref_at(children, i))->copies[node];
+        if (!child->is_present)
+            violate(DURABLE, "node%u stores an index block without its child %u", node, i);
+        child->n_referrers = is_present ? child->n_referrers + 1 : child->n_referrers - 1;
+    }
+}
+
+void observe_block_put(const struct vt_machine *m, const struct block *block)
+{
+    struct stored_block *b = block_named(block->ref);
+    struct cursor sum = cursor_of(span_of(block->ref.sum, sizeof(block->ref.sum)));
+
+    REQUIRE(DURABLE, hash_xxh3(block->bytes) == cursor_u64(&sum),
+            "%s stores a block that does not match its name", m->name);
+    if (block->ref.level > 0 && b->children.len == 0)
+        buf_add_span(&b->children, block->bytes);
+    set_present(node_on(m), b, true);
+}
+
+void observe_block_drop(const struct vt_machine *m, struct block_ref ref)
+{
+    unsigned node = node_on(m);
+    struct stored_block *b = block_named(ref);
+    uint64_t leased_us = b->copies[node].leased_us;
+    uint64_t lease_s = world.block_lease_s != 0 ? world.block_lease_s : DEFAULT_LEASE_S;
+
+    if (leased_us != 0 && !episode_touches(&world.nodes[node].full,
+                                           leased_us - min_u64(leased_us, FULL_AFTERMATH_US)))
+        REQUIRE(SAFE_TO_SHARE, vt_now() >= leased_us + lease_s * VT_S,
+                "%s frees a block of level %u that was leased at %.6f s", m->name, ref.level,
+                (double)leased_us / 1e6);
+    set_present(node, b, false);
+}
+
+void observe_block_undo(const struct vt_machine *m, struct block_ref ref, bool is_present)
+{
+    set_present(node_on(m), block_named(ref), is_present);
+}
+
+void observe_sync(const struct vt_machine *m)
+{
+    n_syncs[node_on(m)]++;
+}
+
+bool block_is_synced(unsigned node, struct block_ref ref)
+{
+    const struct block_copy *c = &block_named(ref)->copies[node];
+
+    return c->is_present && c->n_syncs < n_syncs[node];
+}
+
+void blocks_note_lease(unsigned node, struct block_ref ref, uint64_t since_us)
+{
+    struct block_copy *c = &block_named(ref)->copies[node];
+
+    c->leased_us = max_u64(c->leased_us, since_us);
+}
+
+void blocks_note_root(unsigned node, const struct stored_key *k, struct block_ref from,
+                      struct block_ref to)
+{
+    if (!block_is_hole(to)) {
+        REQUIRE(DURABLE, block_is_synced(node, to), "node%u stores a record without its blocks: %s",
+                node, show_key(k));
+        block_named(to)->copies[node].n_referrers++;
+    }
+    if (!block_is_hole(from))
+        block_named(from)->copies[node].n_referrers--;
+    if (from.level > 0) /* a single block comes with the READ of its record */
+        blocks_note_lease(node, from, vt_now());
+}
+
+void blocks_forget(unsigned node)
+{
+    for (struct hash_link *at = NULL; (at = hash_table_next(&blocks, at)) != NULL;)
+        container_of(at, struct stored_block, link)->copies[node] = (struct block_copy){0};
+}

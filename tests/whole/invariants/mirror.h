@@ -1,0 +1,152 @@
+/*
+ * mirror.h - what the nodes' disks hold, and every version that each key has had. Private to this
+ * folder, whose files check the rules of docs/internals/ as soon as that state changes:
+ *
+ *   layouts.c     quorums, and the steps of a ring change
+ *   chosen.c      which versions are chosen, and that no quorum can miss one
+ *   stores.c      changes of records and of a node's own state
+ *   blocks.c      changes of blocks
+ *   replicas.c    what a replica responds
+ *   clients.c     what a client proposes, and reports to its caller
+ *   successions.c how a key's record may follow from the one before
+ *
+ * The checks use the product's codecs and its hash ring, but order ballots and count quorums by
+ * themselves. None of them waits or draws from the seed, and nothing here is ever freed.
+ */
+#ifndef KVFS_TESTS_WHOLE_INVARIANTS_MIRROR_H
+#define KVFS_TESTS_WHOLE_INVARIANTS_MIRROR_H
+
+#include "common/base/hash_table.h"
+#include "common/proto/key_class.h"
+#include "common/proto/message.h"
+#include "common/ring/layout.h"
+#include "tests/whole/checks/verdict.h"
+#include "tests/whole/world.h"
+
+/* Nodes are known by their index in world.nodes, and a set of them is a bit mask. */
+#define NODE_BIT(node) (1U << (node))
+
+/* One ballot of one key, and the record that was proposed under it, if any. */
+struct version {
+    struct hash_link link;
+    struct stored_key *key;
+    struct ballot ballot;
+
+    unsigned promisers;
+    struct ballot reported[NODES_MAX]; /* the version that came with each promise */
+    uint64_t promised_us;              /* first */
+
+    struct buf encoded;
+    struct record rec;
+    struct value value;     /* only of the catalog */
+    struct version *parent; /* on which its proposer has built; NULL: on no record */
+    const struct vt_process *proposer;
+    uint64_t proposed_us;
+    uint64_t write_id;                /* 0: it only settles its parent */
+    struct version *previous_attempt; /* of the same operation */
+
+    unsigned acceptors; /* that have ever stored it */
+    enum {
+        EFFECT_OPEN,
+        EFFECT_TAKEN,  /* it is chosen, or a chosen version derives from it */
+        EFFECT_DENIED, /* its writer was told that this will never be so */
+    } effect;
+};
+
+/* A key on one node. */
+struct key_copy {
+    struct version *held; /* NULL: no record */
+    struct ballot promised;
+    const struct message *accept; /* that is being stored */
+};
+
+struct stored_key {
+    struct hash_link link;
+    struct stored_key *next;
+    struct span name;
+    enum key_class class;
+    struct version *chosen; /* the newest that is known to be; or NULL */
+    struct version *purged; /* the newest tombstone that a replica has dropped; or NULL */
+    struct key_copy copies[NODES_MAX];
+};
+
+/* The state of a node's present disk. */
+struct stored_node {
+    bool votes;
+    uint32_t epoch, served_epoch; /* stored, and the highest of its responses */
+    uint64_t floor, highest_promise;
+    uint64_t incarnation;
+    uint64_t installed_us, changed_us, audited_us;
+};
+
+/* What outlives a node's disks. */
+struct node_past {
+    uint64_t incarnation;       /* the last that has voted */
+    struct ballot used_promise; /* the highest that a proposal has relied on */
+    struct ballot lost_promise; /* the same, when it lost its disk */
+    uint64_t recovered_us;      /* when it last voted again after that ... */
+    uint32_t recovered_epoch;   /* ... and in which epoch */
+};
+
+extern struct mirror {
+    struct stored_key *keys;
+    struct stored_node nodes[NODES_MAX];
+    struct node_past pasts[NODES_MAX];
+} mirror;
+
+/* --- mirror.c --- */
+
+bool is_below(struct ballot a, struct ballot b);
+bool is_same_ballot(struct ballot a, struct ballot b);
+unsigned node_on(const struct vt_machine *m);
+/* These two add what is not there yet. The ballot "none" has the version NULL. */
+struct stored_key *key_named(struct span name);
+struct version *version_at(struct stored_key *k, struct ballot b);
+/* Returns the version of an encoded record, and requires that its ballot has no other record. */
+struct version *version_with(struct stored_key *k, struct span encoded);
+
+/* These three take NULL for the absence of a record. */
+struct ballot ballot_of(const struct version *v);
+bool is_live(const struct version *v);
+bool is_older(const struct version *a, const struct version *b);
+
+/* Texts for the message of a failure. */
+const char *show_ballot(struct ballot b);
+const char *show_key(const struct stored_key *k); /* with what each node holds */
+
+/* --- layouts.c --- */
+
+const struct layout *layout_at(uint32_t epoch);
+const struct layout *newest_layout(void);
+unsigned members_of(const struct layout *l);
+unsigned replicas_in(const struct layout *l, const struct ring *ring, const struct stored_key *k);
+unsigned owners_in(const struct layout *l, const struct stored_key *k); /* in either ring */
+bool is_majority(unsigned nodes, unsigned of);
+bool is_quorum(unsigned nodes, const struct layout *l, const struct stored_key *k);
+void layouts_note_stored(unsigned node, struct span encoded);
+
+/* --- chosen.c --- */
+
+/* True for a key whose chosen records may vanish: the layout, and those of deleted snapshots. */
+bool is_transient(const struct stored_key *k);
+/* Somebody acts on v as a chosen version. `how` says in which way, as in "a read returns". */
+void rely_on(struct version *v, const char *how);
+/* Call these after a change of the key's copies, and of the voters or their epochs. */
+void review_key(struct stored_key *k);
+void review_all_keys(void);
+
+/* --- successions.c --- */
+
+void check_proposal(const struct version *v);
+void check_effect(const struct version *v); /* it has just become EFFECT_TAKEN */
+
+/* --- blocks.c --- */
+
+/* A record on the node names the root `to` in place of `from`. Either may be a hole. */
+void blocks_note_root(unsigned node, const struct stored_key *k, struct block_ref from,
+                      struct block_ref to);
+void blocks_note_lease(unsigned node, struct block_ref ref, uint64_t since_us);
+bool block_is_synced(unsigned node, struct block_ref ref);
+void blocks_forget(unsigned node);
+
+#endif

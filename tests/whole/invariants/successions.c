@@ -1,0 +1,159 @@
+/* successions.c - the rules of names.md and exclusive.md, on a record and the one before it. */
+#include "tests/whole/invariants/mirror.h"
+
+#include "common/base/id_map.h"
+#include "common/proto/rename_note.h"
+
+static struct id_map applied;    /* the writes that have taken effect, by key and id */
+static struct id_map evicted_us; /* by pid: when another process deleted its tenancy */
+
+/* Returns the version that the last write made, before any settling; or NULL. */
+static const struct version *last_write(const struct version *v)
+{
+    while (v != NULL && v->write_id == 0)
+        v = v->parent;
+    return v;
+}
+
+/* --- renames --- */
+
+static struct cursor notes_of(const struct version *v)
+{
+    return cursor_of(v != NULL ? v->rec.notes : span_of(NULL, 0));
+}
+
+static struct note first_note(const struct version *v, enum note_kind kind)
+{
+    struct note n;
+
+    for (struct cursor c = notes_of(v); note_next(&c, &n);)
+        if (n.kind == kind)
+            return n;
+    return (struct note){0};
+}
+
+static bool has_note(const struct version *v, enum note_kind kind, struct ballot id,
+                     struct span key)
+{
+    struct note n;
+
+    for (struct cursor c = notes_of(v); note_next(&c, &n);)
+        if (n.kind == kind && is_same_ballot(n.id, id) && span_eq(n.key, key))
+            return true;
+    return false;
+}
+
+static bool is_source_claimed(const struct version *target, const struct note *receipt)
+{
+    return has_note(key_named(receipt->key)->chosen, NOTE_INTENT, receipt->id, target->key->name);
+}
+
+static void check_rename_target(const struct version *v)
+{
+    struct ballot aborted = first_note(v->parent, NOTE_ABORT).id;
+    struct note n;
+
+    REQUIRE(ATOMIC, !is_below(first_note(v, NOTE_ABORT).id, aborted),
+            "%s forgets that a rename was aborted: %s", show_ballot(v->ballot), show_key(v->key));
+    for (struct cursor c = notes_of(v); note_next(&c, &n);)
+        if (n.kind == NOTE_RECEIPT && !has_note(v->parent, NOTE_RECEIPT, n.id, n.key))
+            REQUIRE(ATOMIC, is_below(aborted, n.id) && is_source_claimed(v, &n),
+                    "a rename commits after it has lost its source %s", show_key(key_named(n.key)));
+    for (struct cursor c = notes_of(v->parent); note_next(&c, &n);)
+        if (n.kind == NOTE_RECEIPT && !has_note(v, NOTE_RECEIPT, n.id, n.key))
+            REQUIRE(ATOMIC, !is_source_claimed(v, &n),
+                    "a rename loses its receipt before it has cleared its source %s",
+                    show_key(key_named(n.key)));
+}
+
+static bool has_parents_value(const struct version *v)
+{
+    if (!is_live(v) || !is_live(v->parent))
+        return is_live(v) == is_live(v->parent);
+    return v->rec.size == v->parent->rec.size && span_eq(v->rec.sums, v->parent->rec.sums) &&
+           block_ref_eq(v->rec.root, v->parent->rec.root);
+}
+
+static void check_value_kept(const struct version *v)
+{
+    struct note intent = first_note(v->parent, NOTE_INTENT);
+
+    if (intent.kind == NOTE_INTENT ? has_note(v, NOTE_INTENT, intent.id, intent.key)
+                                   : v->write_id == 0)
+        REQUIRE(DURABLE, has_parents_value(v), "%s changes a value that is being %s: %s",
+                show_ballot(v->ballot), intent.kind == NOTE_INTENT ? "renamed" : "settled",
+                show_key(v->key));
+}
+
+/* --- parent records --- */
+
+static void check_parent_records(const struct version *v)
+{
+    const struct layout *l = layout_at(v->ballot.epoch);
+    struct span name = v->key->name;
+
+    if (layout_parents(l, FORMAT_NEWEST) != PARENTS_TRUSTED)
+        return;
+    for (size_t len = 1; len < name.len; len++) {
+        const struct stored_key *dir;
+
+        if (name.data[len - 1] != '/')
+            continue;
+        dir = key_named(span_of(name.data, len));
+        REQUIRE(CONSISTENT, dir->chosen != NULL, "a key is stored without the parent record %s",
+                show_key(dir));
+    }
+}
+
+/* --- tenancies --- */
+
+/* The holder relies on its tenancy for three fifths of a lease from each renewal. */
+static void note_tenancy(const struct version *v)
+{
+    const struct version *renewal = last_write(v->parent);
+
+    if (is_live(v)) {
+        (void)id_map_set(&evicted_us, (uint64_t)v->proposer->pid, 0);
+    } else if (is_live(renewal) && renewal->proposer != v->proposer) {
+        (void)id_map_set(&evicted_us, (uint64_t)renewal->proposer->pid, vt_now());
+        REQUIRE(FAILOVER, vt_now() >= renewal->proposed_us + world.lock_lease_s * VT_S * 3 / 5,
+                "%s revokes a tenancy that %s renewed at %.6f s", v->proposer->machine->name,
+                renewal->proposer->machine->name, (double)renewal->proposed_us / 1e6);
+    }
+}
+
+/* Seals overrule only the ballots that were promised before the takeover. */
+static void check_fence(const struct version *v)
+{
+    uint64_t since_us = id_map_get(&evicted_us, (uint64_t)v->proposer->pid);
+
+    if (since_us != 0)
+        REQUIRE(FAILOVER, v->promised_us <= since_us, "%s has lost its tenancy, but writes %s",
+                v->proposer->machine->name, show_key(v->key));
+}
+
+/* --- all records --- */
+
+void check_proposal(const struct version *v)
+{
+    check_value_kept(v);
+    if (v->write_id != 0 && v->key->class == KEY_USER)
+        check_fence(v);
+}
+
+void check_effect(const struct version *v)
+{
+    uint64_t write = v->write_id ^ v->key->link.hash;
+
+    check_rename_target(v);
+    if (v->write_id == 0)
+        return;
+    /* A key whose tombstone was dropped counts as never written. */
+    REQUIRE(ATOMIC, id_map_get(&applied, write) == 0 || v->key->purged != NULL,
+            "%s applies a write for the second time: %s", show_ballot(v->ballot), show_key(v->key));
+    (void)id_map_set(&applied, write, 1);
+    if (v->key->class == KEY_TENANCY)
+        note_tenancy(v);
+    else if (v->key->class == KEY_USER && is_live(v) && !is_live(v->parent))
+        check_parent_records(v);
+}
