@@ -32,6 +32,20 @@ struct tar_member member_substitute(struct span key)
     };
 }
 
+struct record member_without_value(const struct record *dir)
+{
+    return (struct record){
+        .mode = dir->mode,
+        .uid = dir->uid,
+        .gid = dir->gid,
+        .mtime_ns = dir->mtime_ns,
+        .ctime_ns = dir->ctime_ns,
+        .atime_ns = dir->atime_ns,
+        .expires_ns = dir->expires_ns,
+        .attrs = dir->attrs,
+    };
+}
+
 static bool is_users_xattr(struct span name)
 {
     static const char *const spaces[] = {"user.", "security.", "trusted.", "system.posix_acl_"};

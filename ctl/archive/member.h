@@ -40,6 +40,8 @@ struct tar_member {
 bool member_is_root(struct span key, const struct record *rec);
 /* Returns what stands in for a directory whose rights are lost. It admits only the calling user. */
 struct tar_member member_substitute(struct span key);
+/* Returns the directory's record without the value that HTTP may have given its marker. */
+struct record member_without_value(const struct record *dir);
 /* True for the attributes that users can set. Others are bookkeeping of one cluster. */
 bool member_keeps_attr(enum attr_kind kind, struct span name, struct span value);
 /* Returns the device number without the inode number that shares its field. */

@@ -387,7 +387,8 @@ static int enter_frame(struct reader *r)
     rc = status == ARCHIVE_OK || status == ARCHIVE_WARN ? take_header(r, entry, status) : fail(r);
     if (rc < 0)
         return rc;
-    r->state = BEFORE_MEMBER;
+    /* A link to itself is no key, but a directory that only tar needs. */
+    r->state = span_eq(r->member.key, r->member.copy_of) ? IN_MEMBER : BEFORE_MEMBER;
     return 0;
 }
 

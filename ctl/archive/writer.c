@@ -26,6 +26,9 @@
 #define SPARE_DIR KEY_SHADOWED "/"
 #define GAP_KEYS_LEN_MAX (4U << 20) /* further gaps are only counted */
 
+/* A spare path is not below the directories that protect the key, so it admits only root. */
+enum place { AT_OWN_PATH, AT_SPARE_PATH };
+
 struct writer {
     FILE *file;
     struct err *err;
@@ -45,7 +48,8 @@ struct writer {
     struct span settings; /* until they are written */
     struct buf text;
     struct buf last_key;
-    struct link_table first_names; /* by group: the path with its NUL, and the key */
+    struct record_copy valued_marker; /* of the current member; mode 0: it is none */
+    struct link_table first_names;    /* by group: the path with its NUL, and the key */
     bool is_file[KEY_LEN_MAX + 1]; /* by length: that prefix of last_key unpacks as no directory */
 };
 
@@ -219,7 +223,7 @@ static int emit_gaps(struct writer *w)
 /* --- headers ---------------------------------------------------------------------------------- */
 
 /* Whatever tar cannot create, or would create without its value, becomes a regular file. */
-static mode_t type_of(const struct writer_key *k)
+static mode_t type_of(const struct writer_key *k, enum place place)
 {
     uint32_t mode = k->rec->mode;
     uint64_t size = k->rec->size;
@@ -228,7 +232,7 @@ static mode_t type_of(const struct writer_key *k)
         return size == 0 ? S_IFDIR : S_IFREG;
     if (size == 0)
         return S_ISCHR(mode) || S_ISBLK(mode) || S_ISFIFO(mode) ? mode & S_IFMT : S_IFREG;
-    if (S_ISLNK(mode) && size < PATH_MAX && size == k->head.len &&
+    if (S_ISLNK(mode) && place == AT_OWN_PATH && size < PATH_MAX && size == k->head.len &&
         memchr(k->head.data, 0, size) == NULL)
         return S_IFLNK;
     return S_IFREG;
@@ -269,15 +273,18 @@ static bool enter_key(struct writer *w, struct span key)
  * GNU tar sets a directory's ACLs at the first path that does not begin with the directory's own.
  * Implicit directories that it creates after that would inherit the root's default ACL.
  */
-static void set_root_path(struct writer *w, const struct record *root)
+static int set_root_path(struct writer *w, const struct record *root)
 {
     archive_entry_copy_pathname(w->entry, "./");
     w->has_dot_paths = xattr_find(root->attrs, ACL_DEFAULT_ATTR, NULL);
     w->parents |= 1;
+    return AT_OWN_PATH;
 }
 
+/* Returns an enum place, or -ENOMEM. */
 static int set_path(struct writer *w, const struct writer_key *k)
 {
+    enum place place = AT_OWN_PATH;
     bool blocked = enter_key(w, k->key), marker = key_is_marker(k->key);
     struct buf *path = &w->text;
     struct span top = span_str(w->has_dot_paths ? "./" : "");
@@ -293,21 +300,27 @@ static int set_path(struct writer *w, const struct writer_key *k)
     if (blocked || path->len >= PATH_MAX || (marker && k->rec->size > 0)) {
         buf_set(path, top);
         buf_addf(path, "%s%" PRIu64, SPARE_DIR, ++w->n_spare);
+        place = AT_SPARE_PATH;
     }
     buf_u8(path, 0);
     if (path->err != 0 || w->last_key.err != 0)
         return -ENOMEM;
     archive_entry_copy_pathname(w->entry, (const char *)path->data);
-    return 0;
+    return (int)place;
 }
 
-static void set_stat(struct archive_entry *entry, const struct record *rec, mode_t type)
+static void set_stat(struct archive_entry *entry, const struct record *rec, mode_t type,
+                     enum place place)
 {
     mode_t default_mode = type == S_IFDIR ? 0755 : 0644;
 
-    archive_entry_set_mode(entry, type | (rec->mode != 0 ? rec->mode & 07777 : default_mode));
-    archive_entry_set_uid(entry, rec->uid);
-    archive_entry_set_gid(entry, rec->gid);
+    if (place == AT_SPARE_PATH) {
+        archive_entry_set_mode(entry, type | (default_mode & S_IRWXU));
+    } else {
+        archive_entry_set_mode(entry, type | (rec->mode != 0 ? rec->mode & 07777 : default_mode));
+        archive_entry_set_uid(entry, rec->uid);
+        archive_entry_set_gid(entry, rec->gid);
+    }
     archive_entry_set_rdev(entry, member_device(rec));
     /* libarchive and GNU tar disagree on the fraction of a time before 1970. */
     archive_entry_set_mtime(entry, rec->mtime_ns / NS_PER_S,
@@ -323,14 +336,15 @@ static bool is_portable(struct span name)
     return true;
 }
 
-static int set_xattrs(struct writer *w, const struct tar_member *m)
+static int set_xattrs(struct writer *w, const struct tar_member *m, enum place place)
 {
     char text[ATTR_NAME_LEN_MAX + 1];
     struct span name, value;
     enum attr_kind kind;
 
     for (size_t pos = 0; attr_next(m->rec.attrs, &pos, &kind, &name, &value) == 1;) {
-        if (kind == ATTR_XATTR && member_keeps_attr(kind, name, value) && is_portable(name)) {
+        if (place == AT_OWN_PATH && kind == ATTR_XATTR && member_keeps_attr(kind, name, value) &&
+            is_portable(name)) {
             snprintf(text, sizeof(text), "%.*s", (int)name.len, (const char *)name.data);
             archive_entry_xattr_add_entry(w->entry, text, value.data, value.len);
         }
@@ -388,6 +402,7 @@ int writer_link_key(struct writer *w, const struct writer_key *k)
     struct span first = link_table_find(&w->first_names, k->rec->links.group);
     struct tar_member m = {.key = k->key, .rec = *k->rec};
     size_t path_size;
+    int place;
 
     if (first.len == 0)
         return 0;
@@ -397,10 +412,12 @@ int writer_link_key(struct writer *w, const struct writer_key *k)
     m.rec.attrs = span_of(NULL, 0);
     archive_entry_clear(w->entry);
     archive_entry_set_size(w->entry, 0);
-    set_stat(w->entry, k->rec, S_IFREG);
-    archive_entry_copy_hardlink(w->entry, (const char *)first.data);
-    if (set_path(w, k) < 0 || set_xattrs(w, &m) < 0)
+    place = set_path(w, k);
+    if (place < 0 || set_xattrs(w, &m, place) < 0)
         return -ENOMEM;
+    set_stat(w->entry, k->rec, S_IFREG, place);
+    if (place == AT_OWN_PATH) /* a link has no rights of its own */
+        archive_entry_copy_hardlink(w->entry, (const char *)first.data);
     if (write_header(w, k, archive_entry_perm(w->entry)) < 0)
         return -EIO;
     return writer_end_key(w) < 0 ? -EIO : 1;
@@ -409,15 +426,19 @@ int writer_link_key(struct writer *w, const struct writer_key *k)
 int writer_begin_key(struct writer *w, const struct writer_key *k)
 {
     struct tar_member m = {.key = k->key, .rec = *k->rec, .is_above = k->is_above};
-    mode_t type = type_of(k);
     unsigned mode;
-    int rc = 0;
+    mode_t type;
+    int place, rc;
 
+    archive_entry_clear(w->entry);
+    place = member_is_root(k->key, k->rec) ? set_root_path(w, k->rec) : set_path(w, k);
+    if (place < 0)
+        return place;
+    type = type_of(k, place);
     w->offset = 0;
     w->size = type == S_IFREG ? k->rec->size : 0;
-    archive_entry_clear(w->entry);
     archive_entry_set_size(w->entry, (int64_t)w->size);
-    set_stat(w->entry, k->rec, type);
+    set_stat(w->entry, k->rec, type, place);
     if (w->size > 0)
         set_sparse_map(w->entry, k);
     if (type == S_IFLNK) {
@@ -427,16 +448,15 @@ int writer_begin_key(struct writer *w, const struct writer_key *k)
         memcpy(target, k->head.data, k->head.len);
         archive_entry_copy_symlink(w->entry, target);
     }
-    if (member_is_root(k->key, k->rec))
-        set_root_path(w, k->rec);
-    else
-        rc = set_path(w, k) < 0 ? -ENOMEM : note_first_name(w, k);
+    rc = type != S_IFDIR ? note_first_name(w, k) : 0;
+    if (rc == 0 && type != S_IFDIR && key_is_marker(k->key) && k->rec->mode != 0)
+        rc = record_copy(k->rec, &w->valued_marker);
     if (rc == 0)
-        rc = set_xattrs(w, &m);
+        rc = set_xattrs(w, &m, place);
     if (rc == 0)
         rc = set_digests(w, k);
     if (rc == 0)
-        rc = export_acls(w->entry, k->rec->attrs, &mode);
+        rc = export_acls(w->entry, place == AT_OWN_PATH ? k->rec->attrs : (struct span){0}, &mode);
     if (rc != 0)
         return rc;
     if (k->is_above)
@@ -477,7 +497,7 @@ int writer_data(struct writer *w, uint64_t offset, struct span bytes)
     return skip_to(w, offset) < 0 ? -EIO : put(w, bytes);
 }
 
-int writer_end_key(struct writer *w)
+static int end_member(struct writer *w)
 {
     w->state = BETWEEN_KEYS;
     if (skip_to(w, w->size) < 0 || check(w, archive_write_finish_entry(w->archive)) < 0)
@@ -485,6 +505,45 @@ int writer_end_key(struct writer *w)
     assert(w->position ==
            w->label.offset + w->header.len + w->label.data_len + ustar_padding(w->label.data_len));
     return 0;
+}
+
+/*
+ * A marker with a value unpacks as a file, so tar needs another member for the directory's rights.
+ * Its record is a link to itself, which every restore passes over.
+ */
+static int write_directory_of(struct writer *w, struct span key, const struct record *marker)
+{
+    struct tar_member m = {.key = key, .rec = *marker, .copy_of = key};
+    struct writer_key dir = {.key = m.key, .rec = &m.rec};
+    unsigned mode;
+    int place;
+
+    m.rec.size = w->size = 0;
+    archive_entry_clear(w->entry);
+    archive_entry_set_size(w->entry, 0);
+    place = set_path(w, &dir);
+    if (place != AT_OWN_PATH) /* then the keys below it have spare paths too */
+        return place < 0 ? place : 0;
+    set_stat(w->entry, &m.rec, S_IFDIR, place);
+    if (set_xattrs(w, &m, place) < 0 || export_acls(w->entry, m.rec.attrs, &mode) < 0)
+        return -ENOMEM;
+    return write_header(w, &dir, mode) < 0 ? -EIO : end_member(w);
+}
+
+int writer_end_key(struct writer *w)
+{
+    struct buf key = {0};
+    int rc = end_member(w);
+
+    if (rc < 0 || w->valued_marker.rec.mode == 0)
+        return rc;
+    rc = buf_set(&key, buf_span(&w->last_key));
+    if (rc == 0)
+        rc = write_directory_of(w, buf_span(&key), &w->valued_marker.rec);
+    buf_fini(&key);
+    record_copy_fini(&w->valued_marker);
+    w->valued_marker = (struct record_copy){0};
+    return rc;
 }
 
 int writer_finish(struct writer *w)
@@ -522,6 +581,7 @@ void writer_free(struct writer *w)
     buf_fini(&w->gap_keys);
     buf_fini(&w->text);
     buf_fini(&w->last_key);
+    record_copy_fini(&w->valued_marker);
     link_table_fini(&w->first_names);
     free(w);
 }

@@ -100,6 +100,15 @@ static int read_present(struct backup *b, struct key_read *r)
     return rc;
 }
 
+/* Saves a directory that is no part of the backup, but protects some of its keys. */
+static int save_rights(struct backup *b, struct span name, const struct record *dir)
+{
+    struct record rights = member_without_value(dir);
+    struct writer_key k = {.key = name, .rec = &rights, .is_above = true};
+
+    return download_key(&b->to, k, &(struct read_result){0}, false);
+}
+
 static int save_key(struct backup *b, struct key_read *r)
 {
     const struct cut_row *row = &b->page.rows[r->row];
@@ -123,10 +132,8 @@ static int save_key(struct backup *b, struct key_read *r)
             return 0;
         b->root = ROOT_SAVED;
     }
-    if (!span_has_prefix(k.key, b->source.prefix)) {
-        k.is_above = true;
-        return k.rec->mode != 0 && k.rec->size == 0 ? download_key(&b->to, k, &r->res, false) : 0;
-    }
+    if (!span_has_prefix(k.key, b->source.prefix))
+        return k.rec->mode != 0 ? save_rights(b, k.key, k.rec) : 0;
     rc = source_has_child(&b->source, &b->page, r->row, &k.shadowed, b->to.err);
     if (rc == 0 && k.head.len < k.rec->size)
         rc = source_is_last(&b->source, &b->page, r->row, &is_last, b->to.err);
@@ -145,13 +152,12 @@ static int save_key(struct backup *b, struct key_read *r)
 static int save_substitute(struct backup *b, struct span name)
 {
     struct tar_member dir = member_substitute(name);
-    struct writer_key k = {.key = name, .rec = &dir.rec, .is_above = true};
 
     output_warn("the rights of the directory '%.*s' are unknown, so it is saved with mode 0700",
                 (int)name.len, name.data);
     if (b->root == ROOT_SOUGHT)
         b->root = ROOT_SAVED;
-    return download_key(&b->to, k, &(struct read_result){0}, false);
+    return save_rights(b, name, &dir.rec);
 }
 
 static int skip_unreadable(struct backup *b, struct span name)
@@ -264,7 +270,7 @@ static int save_directory(struct backup *b, struct span key)
         *b->to.err = (struct err){0};
         rc = 0;
     } else if (rc == 0 && b->page.n > 0 && span_eq(buf_span(&b->page.rows[0].name), key) &&
-               b->page.rows[0].rec.rec.size == 0) {
+               (key_is_marker(key) || b->page.rows[0].rec.rec.size == 0)) {
         start_read(b, 0);
         rc = finish_read(b, 0);
     }

@@ -376,12 +376,14 @@ static bool restricts_access(const struct record *dir)
 /* Other archives may have a directory after its files. */
 static int note_above(struct loader *l, const struct tar_member *m)
 {
-    if (m->rec.mode == 0 || m->rec.size > 0)
+    struct record rights = member_without_value(&m->rec);
+
+    if (rights.mode == 0)
         return 0;
     /* An open root protects nothing, and could give others control of the cluster's own keys. */
     if (member_is_root(m->key, &m->rec) && !restricts_access(&m->rec))
         return 0;
-    if (cut_page_add(&l->above, m->key, &m->rec) == NULL)
+    if (cut_page_add(&l->above, m->key, &rights) == NULL)
         return -ENOMEM;
     return l->load->progress->n_keys > 0 || l->window.n > 0 ? restore_above(l) : 0;
 }

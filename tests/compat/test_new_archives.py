@@ -24,12 +24,13 @@ def test_a_release_accepts_only_whole_archives(make_cluster, release, tmp_path):
         (tmp_path / "d" / name).write_bytes(random.Random(name).randbytes(size))
     subprocess.run(["setfacl", "-m", "u:7:rx,d:u:7:rx", tmp_path, tmp_path / "d"], check=True)
     kvctl(source, "restore", "-", input=subprocess.check_output(["tar", "--acls", "-C", tmp_path, "-c", "."]))
+    assert source.http("PUT", "/kv/d/", b"a directory's value").status == 200
 
     assert released("restore", archive=backup(source, "--prefix=d/")) == 0
     assert target.http("GET", "/kv/.kvfs-root").status == 404
     whole = backup(source)
     assert released("restore", "--overwrite", archive=whole) == 0
-    assert backup(target) == whole and len(files_of(whole)) == 3
+    assert backup(target) == whole and len(files_of(whole)) == 4
 
     assert released("verify", archive=whole[:MIB] + bytes(8) + whole[MIB + 8:]) == 1
     source.redis[1].ask("SETRANGE", "kvfs:r:d/b", 20, "garbage")

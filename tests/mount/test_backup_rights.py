@@ -65,6 +65,27 @@ def test_tar_unpacks_the_same_rights(cluster, mount, tmp_path):
     assert sorted(os.listdir(tmp_path)) == sorted(os.listdir(mount.path))
 
 
+def give_values_to_directories(cluster):
+    for name in "team/", "team/sub/":
+        assert cluster.http("PUT", f"/kv/{name}", b"secret").status == 200
+
+
+def test_tar_protects_the_keys_that_have_no_path(cluster, mount, tmp_path):
+    make_tree(mount.path)
+    give_values_to_directories(cluster)
+    escaped = "team/z" + "/" * 1000  # its path is four times as long
+    assert cluster.http("PUT", f"/kv/{escaped}{'f' * 200}", b"secret").status == 201
+    deep = os.open(mount.path / ("team/z" + "/%00" * 999), os.O_PATH)
+    os.link(mount.path / "team/sub/plain", "l" * 200, dst_dir_fd=deep)
+    os.symlink("secret", "s" * 200, dir_fd=deep)
+    os.close(deep)
+    run(*TAR, "-C", tmp_path, "-xpf", "-", input=kvctl(cluster, "backup", "-").stdout, umask=0o022)
+    assert rights(tmp_path) == rights(mount.path)
+    spare = list((tmp_path / "%00key").iterdir())
+    assert {(path.lstat().st_mode, path.lstat().st_uid) for path in spare if not path.is_dir()} == {(0o100600, 0)}
+    assert sorted(path.read_text() for path in spare if not path.is_dir()) == ["", *["secret"] * 4]
+
+
 def test_tar_without_acls_admits_nobody_new(cluster, mount, tmp_path):
     make_tree(mount.path)
     run("tar", "-C", tmp_path, "-xpf", "-", input=kvctl(cluster, "backup", "-").stdout)
@@ -87,9 +108,12 @@ def test_an_import_does_not_open_the_root(cluster, make_mount, tmp_path):
 
 @pytest.mark.parametrize("saving, restoring", [(["--prefix=team/sub/"], []), ([], ["--prefix=team/sub/"]),
                                                (["--snapshot=part"], [])])
-def test_a_part_comes_back_below_the_same_rights(cluster, mount, target, saving, restoring):
+@pytest.mark.parametrize("has_values", [False, True])
+def test_a_part_comes_back_below_the_same_rights(cluster, mount, target, saving, restoring, has_values):
     above = ".", "team", "team/sub", "team/sub/plain"
     make_tree(mount.path)
+    if has_values:
+        give_values_to_directories(cluster)
     kvctl(cluster, "snapshot", "create", "part", "--prefix=team/sub/")
     soon((mount.path / ".kvfs/snapshots/part").exists, True)
     assert rights(mount.path / ".kvfs/snapshots/part", above) == rights(mount.path, above)
