@@ -6,11 +6,14 @@
 #define KVFS_TESTS_WHOLE_WORLD_H
 
 #include "tests/whole/checks/episode.h"
+#include "tests/whole/checks/timeline.h"
 #include "tests/whole/kernel/kernel.h"
 #include "tests/whole/net/net.h"
 
 #define FOUNDERS_MAX 6U
 #define NODES_MAX 8U /* with those that join later */
+#define N_REPLICAS 3U
+#define FOUNDING_VIRTUAL_NODES 16U
 #define SEATS_MAX 32U
 #define WORKLOADS_MAX 16U
 #define CONFIG_FILE "cluster.json"
@@ -51,7 +54,6 @@ struct seat {
     unsigned n_programs;
     struct session *session; /* NULL: no kvfs is running */
     struct episode cut_off;  /* it is paused, or some of its packets are blocked */
-    struct episode silenced; /* all of them are */
     struct episode paused, slow;
 };
 
@@ -63,8 +65,7 @@ struct session {
     enum { SESSION_STARTING, SESSION_MOUNTED, SESSION_STOPPING, SESSION_KILLED } state;
     uint64_t started_us, mounted_us;
     unsigned n_setbacks; /* discards and conflicts that it has logged */
-    unsigned n_failed_writes, n_failed_closes;
-    struct buf discards; /* the details of each not_stored event, a line each */
+    unsigned n_failed_closes;
     bool has_lost_tree, has_locked;
     bool has_got_signal;   /* SIGTERM, while its programs still ran */
     struct list unflushed; /* changes, see history.h */
@@ -113,6 +114,8 @@ struct world {
     struct seat seats[SEATS_MAX + 1]; /* the last is for setting up and checking */
     struct area areas[SEATS_MAX + 1]; /* the first is the shared one */
     struct episode outage;            /* some keys may lack a quorum */
+    struct episode disruption;        /* an outage that may affect any replica set */
+    struct timeline slow_transfers;   /* a long message was moving over a slow link */
     struct episode full, slow_node, clocks_ahead, clocks_behind;
     bool has_changed_ring;
     uint64_t unnoticed_step_us; /* the sum of the corrections that nodes take for noise */

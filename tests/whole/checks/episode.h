@@ -9,6 +9,11 @@
 /* How long clients may take to notice that a fault has ended. */
 #define EPISODE_AFTERMATH_US (3 * VT_S)
 
+static inline uint64_t earlier_by(uint64_t us, uint64_t span_us)
+{
+    return us > span_us ? us - span_us : 0;
+}
+
 /* {0} has never held. Beginnings and ends nest. */
 struct episode {
     unsigned depth;

@@ -2,7 +2,11 @@
 #ifndef KVFS_TESTS_WHOLE_CHECKS_ERRORS_H
 #define KVFS_TESTS_WHOLE_CHECKS_ERRORS_H
 
-#include "tests/whole/world.h"
+#include "tests/whole/checks/identities.h"
+#include "tests/whole/checks/leases.h"
+#include "tests/whole/checks/reach.h"
+
+#define CONTENTION_TIMEOUTS 12U /* after which a writer gets EBUSY */
 
 /* Stands for any error that the manual allows, given the faults. A change may still take effect. */
 #define EXCUSED (-ECANCELED)
@@ -15,14 +19,9 @@ struct attempt {
     enum effect effect;
     uint64_t since_us; /* faults from then on may have affected it */
     const char *what;
+    struct file_ref file;
+    uint64_t locked_us; /* when its program first asked for a lock; 0: never */
 };
-
-/* True if the mount may have been unable to reach a quorum at some time since then. */
-bool may_have_lacked_quorum(const struct seat *s, uint64_t since_us);
-/* The same for long enough to lose a lock or a tree that it held then. */
-bool may_have_lost_lease(const struct seat *s, uint64_t since_us);
-/* True if every node has known since then that no key's quorum has any room. */
-bool were_disks_known_full(uint64_t since_us);
 
 /*
  * Returns EXCUSED for an error that a fault explains, and fails the run for such an error without a
@@ -30,7 +29,8 @@ bool were_disks_known_full(uint64_t since_us);
  */
 int vet_error(const struct attempt *a, int err);
 /* Checks how long the mount took to answer one request of the kernel. */
-void vet_duration(const struct session *s, const char *request, uint64_t sent_us);
+void vet_duration(const struct session *s, struct file_ref file, const char *request,
+                  uint64_t sent_us);
 /* Checks a log event of the calling thread's process, and notes a mount's setbacks. */
 void vet_event(const char *name, struct span details);
 

@@ -1,11 +1,13 @@
 /* history.c - compares what a read returns with the changes that it may and must see. */
 #include "tests/whole/checks/history.h"
 
+#include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "common/base/minmax.h"
+#include "tests/whole/checks/discards.h"
 #include "tests/whole/checks/errors.h"
 
 #define CHANGES_MAX 65536U
@@ -106,14 +108,19 @@ static void confirm(struct change *c)
 
 static void show(struct change *c)
 {
-    if (c->n_setbacks != c->by->n_setbacks)
+    if (c->n_setbacks != c->by->n_setbacks &&
+        (mode_is_write_behind(c->by->seat->mode) || discard_explains(c->by, c->file, -EIO)))
         return;
     c->shown_us = vt_now();
     list_insert(&c->by->unflushed, &c->link);
 }
 
-void change_keep(struct change *c)
+void change_keep(struct change *c, struct file_ref file)
 {
+    struct buf key = {0};
+
+    buf_add_span(&key, file.key);
+    c->file = (struct file_ref){buf_span(&key), file.since_us};
     c->has_failed = true;
     show(c);
 }
@@ -140,15 +147,18 @@ void history_note_flush(struct session *s, uint64_t begun_us)
     }
 }
 
-void history_note_setback(struct session *s)
+void history_note_setback(struct session *s, struct file_ref file)
 {
     s->n_setbacks++;
     s->seat->area->n_setbacks++;
-    while (!list_empty(&s->unflushed)) {
-        struct change *c = container_of(s->unflushed.next, struct change, link);
+    for (struct list *l = s->unflushed.next, *next; l != &s->unflushed; l = next) {
+        struct change *c = container_of(l, struct change, link);
 
-        list_remove(&c->link);
-        c->shown_us = VT_NEVER;
+        next = l->next;
+        if (mode_is_write_behind(s->seat->mode) || may_be_one_file(c->file, file)) {
+            list_remove(&c->link);
+            c->shown_us = VT_NEVER;
+        }
     }
 }
 

@@ -5,8 +5,8 @@
 #ifndef KVFS_TESTS_WHOLE_CHECKS_HISTORY_H
 #define KVFS_TESTS_WHOLE_CHECKS_HISTORY_H
 
+#include "tests/whole/checks/identities.h"
 #include "tests/whole/checks/verdict.h"
-#include "tests/whole/world.h"
 
 #define CHANGE_LEN_MIN 8U
 
@@ -19,14 +19,15 @@ struct change {
     struct session *by;   /* NULL: an HTTP client */
     unsigned n_setbacks;  /* of that session, when it began */
     uint64_t begun_us;
-    uint64_t shown_us;   /* its own mount has acknowledged it */
-    uint64_t stored_us;  /* the cluster is known to have it */
-    uint64_t current_us; /* of a register: the latest time at which it was still the newest */
-    uint64_t absent_us;  /* of a log: a later holder of its exclusive tree did not find it then */
-    uint64_t n_check;    /* of the last read of a log that found it */
-    struct list link;    /* in by->unflushed */
-    bool has_failed;     /* at close, so its mount only keeps it */
-    bool is_refused;     /* on disks that were known to be full, so no replica may have it */
+    uint64_t shown_us;    /* its own mount has acknowledged it */
+    uint64_t stored_us;   /* the cluster is known to have it */
+    uint64_t current_us;  /* of a register: the latest time at which it was still the newest */
+    uint64_t absent_us;   /* of a log: a later holder of its exclusive tree did not find it then */
+    uint64_t n_check;     /* of the last read of a log that found it */
+    struct list link;     /* in by->unflushed */
+    struct file_ref file; /* if it has failed */
+    bool has_failed;      /* at close, so its mount only keeps it */
+    bool is_refused;      /* on disks that were known to be full, so no replica may have it */
 };
 
 /* One read. */
@@ -48,11 +49,11 @@ void change_encode(const struct change *c, struct buf *out);
 /* The call that stores it has succeeded. With write-behind, a barrier must still follow. */
 void change_acknowledge(struct change *c);
 /* write() has taken it, but close() has failed, so its mount must keep it. */
-void change_keep(struct change *c);
+void change_keep(struct change *c, struct file_ref file);
 /* A barrier or an unmount that began at this time has succeeded. */
 void history_note_flush(struct session *s, uint64_t begun_us);
-/* The mount has logged a loss or a conflict, so its unflushed changes may be gone. */
-void history_note_setback(struct session *s);
+/* The mount has lost unflushed changes of this file; with write-behind, perhaps of any. */
+void history_note_setback(struct session *s, struct file_ref file);
 
 /* --- a register: each change replaces the last; {0} is one that was never written --- */
 

@@ -142,6 +142,18 @@ static void review_outage(void)
         episode_end(&world.outage);
 }
 
+void disruption_begin(void)
+{
+    episode_begin(&world.disruption);
+    episode_begin(&world.outage);
+}
+
+void disruption_end(void)
+{
+    episode_end(&world.disruption);
+    episode_end(&world.outage);
+}
+
 void node_impair(struct episode *e)
 {
     episode_begin(e);

@@ -29,4 +29,8 @@ struct node *fault_draw_node(void);
 void node_impair(struct episode *e);
 void node_restore(struct episode *e);
 
+/* These bracket a fault that may take the quorum of any replica set. */
+void disruption_begin(void);
+void disruption_end(void);
+
 #endif

@@ -16,12 +16,12 @@ bool delay_messages(void)
     net_weather.late_max_us = late_max_us;
     trace(TRACE_CALLS, "FAULT: %u of 1000 messages are late, by up to %.3f s", net_weather.late,
           (double)late_max_us / 1e6);
-    episode_begin(&world.outage);
+    disruption_begin();
     world_sleep(draw_scale(VT_S, 30 * VT_S));
     trace(TRACE_CALLS, "FAULT ENDS: no more messages are late");
     net_weather.late = 0;
     vt_sleep(late_max_us);
-    episode_end(&world.outage);
+    disruption_end();
     return true;
 }
 
@@ -33,12 +33,12 @@ bool lose_messages(void)
     net_weather.reset = (unsigned)draw_scale(1, 200);
     trace(TRACE_CALLS, "FAULT: of 1000 messages, %u are lost and %u reset", net_weather.lost,
           net_weather.reset);
-    episode_begin(&world.outage);
+    disruption_begin();
     world_sleep(draw_scale(VT_S, 30 * VT_S));
     trace(TRACE_CALLS, "FAULT ENDS: no more messages are lost");
     net_weather.lost = net_weather.reset = 0;
     vt_sleep(world.timeout_s * VT_S); /* until their senders have given up */
-    episode_end(&world.outage);
+    disruption_end();
     return true;
 }
 
@@ -72,9 +72,7 @@ bool isolate_mount(void)
     if (s->area->kind == AREA_EXCLUSIVE && s->area->latest != NULL && chance(700))
         s = s->area->latest->seat;
     episode_begin(&s->cut_off);
-    episode_begin(&s->silenced);
     isolate(s->machine);
-    episode_end(&s->silenced);
     episode_end(&s->cut_off);
     return true;
 }
@@ -104,6 +102,11 @@ bool cut_link(void)
 
 /* --- slow links, which excuse no error --- */
 
+static void note_slow_transfer(uint64_t since_us)
+{
+    timeline_add(&world.slow_transfers, since_us);
+}
+
 static bool slow_down(const struct vt_machine *m, struct episode *slow)
 {
     unsigned mbit = (unsigned)draw_scale(1, 16);
@@ -112,6 +115,7 @@ static bool slow_down(const struct vt_machine *m, struct episode *slow)
         return false;
     trace(TRACE_CALLS, "FAULT: the link of %s has %u Mbit/s", m->name, mbit);
     episode_begin(slow);
+    net_on_slow_packet = note_slow_transfer;
     net_set_rate(m, mbit);
     world_sleep(draw_between(world.duration_us / 2, world.duration_us));
     trace(TRACE_CALLS, "FAULT ENDS: the link of %s is fast", m->name);

@@ -124,7 +124,7 @@ bool cut_all_power(void)
     }
     trace(TRACE_CALLS, "FAULT: all nodes lose their power, and boot %lld s ahead",
           (long long)(skew_us / (int64_t)VT_S));
-    episode_begin(&world.outage);
+    disruption_begin();
     for (unsigned i = 0; i < NODES_MAX; i++) {
         world.nodes[i].is_manipulated = nodes & 1U << i;
         if (nodes & 1U << i)
@@ -145,7 +145,7 @@ bool cut_all_power(void)
     for (unsigned i = 0; i < NODES_MAX; i++)
         if (nodes & 1U << i)
             node_await_health(&world.nodes[i]);
-    episode_end(&world.outage);
+    disruption_end();
     world_sleep(draw_between(3 * VT_S, 20 * VT_S));
     trace(TRACE_CALLS, "FAULT ENDS: all clocks are right");
     set_all_clocks(nodes, 0);
@@ -245,7 +245,7 @@ bool set_node_clock(void)
         episode_begin(&world.clocks_behind);
     }
     if (may_refuse)
-        episode_begin(&world.outage);
+        disruption_begin();
     fault_last();
     trace(TRACE_CALLS, "FAULT ENDS: the clock of %s is right", m->name);
     m->wall_offset_us = 0;
@@ -253,7 +253,7 @@ bool set_node_clock(void)
     while (n->role == NODE_MEMBER && n->impaired.depth > 0)
         vt_sleep(100 * VT_MS);
     if (may_refuse)
-        episode_end(&world.outage);
+        disruption_end();
     if (may_be_majority) {
         episode_end(&world.clocks_ahead);
         episode_end(&world.clocks_behind);

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "tests/whole/checks/discards.h"
 #include "tests/whole/checks/errors.h"
 #include "tests/whole/checks/history.h"
 #include "tests/whole/machines/launch.h"
@@ -32,9 +33,10 @@ static void on_reply(struct task *t, const char *request, uint64_t sent_us, int 
 
     trace(TRACE_REQUESTS, "  [%d] %s since %.6f: %s", t->pid, request, (double)sent_us / 1e6,
           err < 0 ? strerrorname_np(-err) : "ok");
-    p->session->n_failed_writes += err < 0 && strcmp(request, "WRITE") == 0;
+    if (err < 0 && err != -ENOENT)
+        discards_note_failure(p->session, program_file(p), request, sent_us);
     p->session->n_failed_closes += err < 0 && strcmp(request, "FLUSH") == 0;
-    vet_duration(p->session, request, sent_us);
+    vet_duration(p->session, program_file(p), request, sent_us);
 }
 
 static void on_process_exit(struct vt_exit_hook *hook)
@@ -55,6 +57,14 @@ static void add_options(const struct seat *s, struct buf *out)
     if (len > 0 && world.has_tokens)
         buf_addf(out, ",token_file=%.*s.token", len, s->subdir);
     buf_u8(out, 0);
+}
+
+struct session *session_of_thread(void)
+{
+    for (const struct seat *s = world.seats; s <= world.seats + world.n_seats; s++)
+        if (s->session != NULL && s->session->process == vt_process())
+            return s->session;
+    return NULL;
 }
 
 struct session *session_start(struct seat *s)
@@ -138,6 +148,7 @@ void session_await_end(struct session *s)
           (int)said.len, (const char *)said.data);
     REQUIRE(AVAILABLE, p->exit_code == 0 ? s->state == SESSION_STOPPING : may_exit_with_error(s),
             "%s exits with code %d, which no fault explains", s->seat->machine->name, p->exit_code);
+    discards_check(s);
     if (p->exit_code == 0)
         history_note_flush(s, vt_now());
     world.n_abandoned += p->exit_code != 0 || may_have_missed_node(s);

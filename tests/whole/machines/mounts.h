@@ -14,5 +14,6 @@ void session_await_end(struct session *s);
 
 /* Starts a thread that keeps a session and its programs running, until PHASE_UNMOUNT. */
 void seat_occupy(struct seat *s);
+struct session *session_of_thread(void); /* NULL: the calling thread is not one of kvfs */
 
 #endif

@@ -267,7 +267,8 @@ void nodes_found(void)
     struct node *end = world.nodes + world.n_founders;
     struct buf config = {0};
 
-    buf_add_str(&config, "{\"replication_factor\":3,\"hash\":\"fnv1a-mix\",\"virtual_nodes\":16");
+    buf_addf(&config, "{\"replication_factor\":%u,\"hash\":\"fnv1a-mix\",\"virtual_nodes\":%u",
+             N_REPLICAS, FOUNDING_VIRTUAL_NODES);
     if (world.has_tokens)
         add_auth(&config);
     for (struct node *n = world.nodes; n < end; n++) {

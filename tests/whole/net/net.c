@@ -29,6 +29,7 @@ struct link {
 
 struct net_weather net_weather = {.delay_us = 200};
 void (*net_on_arrival)(const struct net_arrival *a);
+void (*net_on_slow_packet)(uint64_t queued_us);
 
 static struct link links[VT_MACHINES_MAX];
 static struct vt_queue blocked;
@@ -76,6 +77,11 @@ static bool is_blocked(const struct vt_machine *from, const struct vt_machine *t
 
     return from != to &&
            (out->n_blocks[to->number] + out->n_isolations + in->n_isolations > 0 || in->is_off);
+}
+
+bool net_connects(const struct vt_machine *a, const struct vt_machine *b)
+{
+    return !is_blocked(a, b) && !is_blocked(b, a);
 }
 
 /* False: the client gave up first. What it had sent may still arrive, as TCP goes on trying. */
@@ -127,11 +133,16 @@ static int cross(struct connection *c, enum direction way, struct span bytes)
         return 0;
     }
     for (uint64_t left = bytes.len + HTTP_HEAD_LEN, n; left > 0; left -= n) {
+        uint64_t queued_us;
+
         n = out->mbit != 0 || in->mbit != 0 ? min_u64(left, PACKET_LEN) : left;
         if (!await_path(c, from, to))
             return LOST;
+        queued_us = vt_now();
         queue_packet(out->mbit, &out->sending_until_us, n);
         queue_packet(in->mbit, &in->receiving_until_us, n);
+        if (net_on_slow_packet != NULL && vt_now() > queued_us && bytes.len >= CALL_LARGE_LEN)
+            net_on_slow_packet(queued_us);
         if (way == TO_CLIENT || bytes.len >= CALL_LARGE_LEN)
             c->n_crossed += n;
         if (n < left && connection_is_closed(c))

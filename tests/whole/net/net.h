@@ -29,12 +29,15 @@ struct net_arrival {
 };
 /* Called for each request and response that arrives. May be NULL. */
 extern void (*net_on_arrival)(const struct net_arrival *a);
+/* Called when a packet of a long message has crossed a limited link. May be NULL. */
+extern void (*net_on_slow_packet)(uint64_t queued_us);
 
 /* Limits both directions of the machine's link. 0: no limit. */
 void net_set_rate(const struct vt_machine *m, unsigned mbit);
 /* Blocks or unblocks one direction. Calls nest. */
 void net_block(const struct vt_machine *from, const struct vt_machine *to, bool is_blocked);
 void net_block_all(const struct vt_machine *m, bool is_blocked); /* both directions, to everybody */
+bool net_connects(const struct vt_machine *a, const struct vt_machine *b); /* in both directions */
 /* A machine without power resets no connection, so switch it off before ending its processes. */
 void net_set_power(const struct vt_machine *m, bool is_on);
 

@@ -30,6 +30,7 @@ static const char *const titles[N_TOPICS] = {
     [TOPIC_FAULT] = "faults",
     [TOPIC_CHECK] = "checks of guarantees",
     [TOPIC_ERROR] = "documented errors",
+    [TOPIC_EXCUSE] = "width of excuses",
     [TOPIC_EVENT] = "log events",
     [TOPIC_TRANSITION] = "transitions of state machines",
 };

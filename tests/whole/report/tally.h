@@ -13,6 +13,7 @@ enum topic {
     TOPIC_FAULT,
     TOPIC_CHECK,
     TOPIC_ERROR,      /* that a call was allowed to return */
+    TOPIC_EXCUSE,     /* how often one would have applied */
     TOPIC_EVENT,      /* of the product's log */
     TOPIC_TRANSITION, /* of its state machines */
     N_TOPICS,

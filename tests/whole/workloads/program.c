@@ -118,11 +118,19 @@ static void name_call(struct program *p, const char *call, const char *key, cons
 {
     (void)snprintf(p->call, sizeof(p->call), "%s %s%s%s", call, key, other != NULL ? " " : "",
                    other != NULL ? other : "");
+    p->key = key_of("%s", key);
+    p->named_us = vt_now();
+}
+
+struct file_ref program_file(const struct program *p)
+{
+    return (struct file_ref){span_str(p->key.text), earlier_by(p->named_us, NOCTO_LAG_US)};
 }
 
 static int vet(struct program *p, enum effect effect, const struct node *gateway, int err)
 {
-    struct attempt a = {p->session, gateway, effect, p->step_us, p->call};
+    struct attempt a = {p->session, gateway,         effect,      p->step_us,
+                        p->call,    program_file(p), p->locked_us};
 
     trace(TRACE_CALLS, "[%d] %s: %s", p->task.pid, p->call, err < 0 ? strerrorname_np(-err) : "ok");
     tally_add(TOPIC_TOTAL, p->session != NULL ? "system calls" : "HTTP requests of clients", 1);
@@ -141,6 +149,7 @@ static const char *begin(struct program *p, const char *call, const char *key, c
 static struct open_file *begin_on(struct descriptor *d, const char *call)
 {
     name_call(d->program, call, d->key.text, NULL);
+    d->program->named_us = d->opened_us;
     return d->file;
 }
 
@@ -157,7 +166,8 @@ int do_open(struct program *p, const char *key, int flags, struct descriptor *ou
                        : flags & O_APPEND ? "open to append"
                                           : "open";
 
-    *out = (struct descriptor){p, .key = key_of("%s", key), (flags & O_ACCMODE) != O_RDONLY};
+    *out =
+        (struct descriptor){p, .key = key_of("%s", key), (flags & O_ACCMODE) != O_RDONLY, vt_now()};
     return vet_on(out, sys_open(&p->task, begin(p, call, key, NULL), flags, &out->file));
 }
 
@@ -199,6 +209,8 @@ int do_lock(struct descriptor *d, enum lock_kind kind, unsigned type, bool waits
     int err = sys_lock(begin_on(d, type == F_UNLCK ? "unlock" : "lock"), kind, type, waits);
 
     d->program->session->has_locked = true;
+    if (d->program->locked_us == 0)
+        d->program->locked_us = d->program->step_us;
     /* Taking a lock needs no room, unless the previous holder's changes are still to be flushed. */
     if (type == F_UNLCK || d->program->session->n_failed_closes > 0)
         return vet_on(d, err);
@@ -371,6 +383,7 @@ int do_http(struct program *p, struct http_call call, struct net_response *out)
     (void)snprintf(target, sizeof(target), "%s%s%s", call.key[0] == '/' ? "" : "/kv/", call.key,
                    call.query != NULL ? call.query : "");
     name_call(p, call.method, n->machine->name, target);
+    p->key = key_of("%s", call.key);
     status = node_fetch(n, (struct net_request){NULL, call.method, target, call.headers, call.body},
                         out);
     if (status < 0 || status >= 500)

@@ -39,6 +39,9 @@ struct program {
     uint64_t step_us;            /* when its present step began */
     unsigned n_pieces;           /* of the file that it has read last; see struct view */
     char call[2 * KEY_CAP + 32]; /* the latest */
+    struct key key;              /* of that call's file, ... */
+    uint64_t named_us;           /* ... which had it at this time */
+    uint64_t locked_us;          /* see struct attempt */
 };
 
 /* A program that the calling thread drives itself. Never freed. */
@@ -47,6 +50,7 @@ struct program *program_new(struct session *session);
 void program_start(struct session *session);
 /* Returns a program that is still running, or NULL. */
 const struct program *program_find_running(void);
+struct file_ref program_file(const struct program *p); /* of its latest call */
 
 struct key key_of(const char *fmt, ...) __attribute__((format(printf, 1, 2)));
 /* False for EXCUSED. Any other error fails the run. */
@@ -63,6 +67,7 @@ struct descriptor {
     struct open_file *file;
     struct key key;
     bool is_writable;
+    uint64_t opened_us;
 };
 
 int do_open(struct program *p, const char *key, int flags, struct descriptor *out);

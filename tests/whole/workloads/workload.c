@@ -180,7 +180,7 @@ int append_and_close(struct descriptor *d, struct log_model *log, size_t len)
     linger();
     err = close_with_change(d, c, err);
     if (err < 0 && is_written && c->shown_us == VT_NEVER)
-        change_keep(c);
+        change_keep(c, program_file(d->program));
     return err;
 }
 

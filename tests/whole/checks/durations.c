@@ -1,0 +1,94 @@
+/*
+ * durations.c - checks how long a mount takes to answer one request of the kernel.
+ *
+ * Each step of a call waits for one `timeout`. So a call gets that long, and as long again for each
+ * time that a quorum may have come back. The time of slow transfers does not count, nor with `hard`
+ * that of outages.
+ */
+#include <string.h>
+
+#include "common/base/minmax.h"
+#include "tests/whole/checks/errors.h"
+#include "tests/whole/checks/verdict.h"
+#include "tests/whole/report/tally.h"
+
+#define SLACK_US VT_S
+#define TAKE_OVER_US (2 * VT_S) /* for which an abandoned rename stands still */
+#define ROUND_TRIPS_MAX 60U     /* of the longest calls, which rename directories */
+
+struct answered {
+    const struct session *session;
+    struct file_ref file;
+    const char *request;
+    uint64_t sent_us;
+};
+
+static uint64_t timeout_us(void)
+{
+    return world.timeout_s * VT_S;
+}
+
+/* What another mount has left half done is taken over only after a wait. */
+static bool may_await_silent_mount(const struct answered *r)
+{
+    uint64_t since_us = earlier_by(r->sent_us, world.lock_lease_s * VT_S);
+
+    for (const struct seat *s = world.seats; s < world.seats + world.n_seats; s++)
+        if (s != r->session->seat && may_have_lacked_quorum(s, since_us))
+            return true;
+    return world.n_abandoned > 0;
+}
+
+static unsigned count_timeouts(const struct answered *r)
+{
+    const struct seat *seat = r->session->seat;
+
+    if (episode_touches(&world.disruption, r->sent_us) ||
+        file_has_met(r->file, FILE_WRITTEN, r->session, r->sent_us + timeout_us()))
+        return CONTENTION_TIMEOUTS;
+    if (!may_have_lacked_quorum(seat, r->sent_us) && !episode_touches(&world.full, r->sent_us))
+        return 1;
+    return 1 + timeline_overlap(reach_gains(seat), r->sent_us).n_periods;
+}
+
+static uint64_t limit_us(const struct answered *r)
+{
+    const struct seat *seat = r->session->seat;
+    uint64_t us = count_timeouts(r) * timeout_us();
+
+    us += timeline_overlap(&world.slow_transfers, r->sent_us).total_us;
+    if (seat->mode == MODE_HARD)
+        us += timeline_overlap(reach_in_doubt(seat), r->sent_us).total_us;
+    if (may_await_silent_mount(r))
+        us += strstr(r->request, "LK") != NULL ? world.lock_lease_s * VT_S : TAKE_OVER_US;
+    return us;
+}
+
+void vet_duration(const struct session *s, struct file_ref file, const char *request,
+                  uint64_t sent_us)
+{
+    const struct seat *seat = s->seat;
+    uint64_t work_us = ROUND_TRIPS_MAX * (net_weather.delay_us + world.sync_us);
+    uint64_t took_us = vt_now() - sent_us, allowed_us, lost_us;
+
+    tally_add(TOPIC_EXCUSE, "requests", 1);
+    if (strcmp(request, "SETLKW") == 0 || seat->paused.ended_us >= sent_us ||
+        seat->paused.depth > 0 || s->state != SESSION_MOUNTED) {
+        tally_add(TOPIC_EXCUSE, "requests that may take any time", 1);
+        return;
+    }
+    allowed_us = limit_us(&(struct answered){s, file, request, sent_us});
+    tally_add(TOPIC_EXCUSE, "requests that may take over `timeout` and 2 s",
+              allowed_us > timeout_us() + TAKE_OVER_US);
+    REQUIRE(PROGRESS, took_us <= allowed_us + max_u64(SLACK_US, work_us),
+            "%s of %.*s on %s takes %.1f s, of which %.1f s are explained", request,
+            (int)file.key.len, (const char *)file.key.data, seat->machine->name,
+            (double)took_us / 1e6, (double)allowed_us / 1e6);
+    lost_us = timeline_overlap(reach_lost(seat), sent_us).longest_us;
+    if (seat->mode != MODE_HARD && lost_us > 0)
+        REQUIRE(AVAILABLE,
+                lost_us <= timeout_us() + SLACK_US +
+                               timeline_overlap(&world.slow_transfers, sent_us).total_us,
+                "%s on %s waits %.1f s without a quorum", request, seat->machine->name,
+                (double)lost_us / 1e6);
+}

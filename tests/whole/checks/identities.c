@@ -1,0 +1,153 @@
+/* identities.c - the history of each key's files, from the records that clients propose. */
+#include "tests/whole/checks/identities.h"
+
+#include <stdlib.h>
+
+#include "common/base/hash.h"
+#include "common/base/hash_table.h"
+#include "common/proto/key_class.h"
+#include "common/proto/rename_note.h"
+
+/* When something has last happened, and when a different client has last done it. */
+struct occurrence {
+    const struct session *by;
+    uint64_t at_us, by_other_us;
+};
+
+struct identity {
+    struct hash_link by_id, by_group;
+    uint64_t generation;
+    struct occurrence fates[N_FILE_FATES];
+};
+
+/* The time for which one key has led to one file. */
+struct naming {
+    struct hash_link link; /* by the hash of the key */
+    struct identity *file;
+    const struct session *by;
+    uint64_t seq, from_us;
+    uint64_t until_us; /* when the second later record without the file was proposed, or VT_NEVER */
+};
+
+static struct hash_table ids, groups, namings;
+
+static struct naming *next_naming(struct span key, struct naming *after)
+{
+    struct hash_link *link =
+        hash_table_find(&namings, hash_xxh3(key), after != NULL ? &after->link : NULL);
+
+    return link != NULL ? container_of(link, struct naming, link) : NULL;
+}
+
+static struct naming *next_file_of(struct file_ref ref, struct naming *n)
+{
+    do
+        n = next_naming(ref.key, n);
+    while (n != NULL && n->until_us < ref.since_us);
+    return n;
+}
+
+/* --- recording --- */
+
+static void note_fate(struct identity *file, enum file_fate fate, const struct session *by)
+{
+    for (struct occurrence *o = file->fates; o <= file->fates + fate; o++)
+        *o = (struct occurrence){by, vt_now(), o->by == by ? o->by_other_us : o->at_us};
+}
+
+/* NULL: the record is a tombstone, or an alias of no known file. */
+static struct identity *identity_of(const struct record *rec)
+{
+    struct hash_link *link;
+    struct identity *file;
+
+    if (!record_is_live(rec))
+        return NULL;
+    if (rec->links.role == LINK_ALIAS) {
+        link = hash_table_find(&groups, rec->links.group, NULL);
+        return link != NULL ? container_of(link, struct identity, by_group) : NULL;
+    }
+    link = hash_table_find(&ids, record_file_id(rec), NULL);
+    file = link != NULL ? container_of(link, struct identity, by_id) : calloc(1, sizeof(*file));
+    assert(file != NULL);
+    if (link == NULL) {
+        hash_table_add(&ids, &file->by_id, record_file_id(rec));
+        file->generation = rec->generation;
+    }
+    if (rec->links.group != 0 && rec->links.group != file->by_group.hash) {
+        if (file->by_group.hash != 0)
+            hash_table_remove(&groups, &file->by_group);
+        hash_table_add(&groups, &file->by_group, rec->links.group);
+    }
+    return file;
+}
+
+/* Only a record that builds on the file's departure proves that the departure was chosen. */
+static void note_departure(struct naming *n, const struct session *by, const struct record *rec)
+{
+    struct span to;
+
+    if (rec->seq > n->seq + 1)
+        n->until_us = vt_now();
+    if (!record_forward(rec, n->file->by_id.hash, &to))
+        note_fate(n->file, FILE_REMOVED, by);
+}
+
+void identities_note_proposal(const struct session *by, struct span key, const struct record *rec)
+{
+    struct identity *file = identity_of(rec);
+    struct naming *own = NULL;
+
+    for (struct naming *n = NULL; (n = next_file_of((struct file_ref){key, VT_NEVER}, n)) != NULL;)
+        if (n->file == file)
+            own = n;
+        else if (rec->seq >= n->seq)
+            note_departure(n, by, rec);
+    if (file == NULL || (own != NULL && rec->seq < own->seq))
+        return;
+    if (own == NULL) {
+        own = malloc(sizeof(*own));
+        assert(own != NULL);
+        *own = (struct naming){.file = file, .by = by, .from_us = vt_now(), .until_us = VT_NEVER};
+        hash_table_add(&namings, &own->link, hash_xxh3(key));
+    }
+    own->seq = rec->seq;
+    if (rec->links.role != LINK_ALIAS) {
+        note_fate(file, rec->generation != file->generation ? FILE_OVERWRITTEN : FILE_WRITTEN, by);
+        file->generation = rec->generation;
+    }
+}
+
+/* --- asking --- */
+
+bool file_has_met(struct file_ref file, enum file_fate fate, const struct session *except,
+                  uint64_t after_us)
+{
+    for (struct naming *n = NULL; (n = next_file_of(file, n)) != NULL;) {
+        const struct occurrence *o = &n->file->fates[fate];
+
+        if ((except != NULL && o->by == except ? o->by_other_us : o->at_us) > after_us)
+            return true;
+    }
+    return false;
+}
+
+bool name_may_be_taken(struct file_ref file, const struct session *creator)
+{
+    for (struct naming *n = NULL; (n = next_file_of(file, n)) != NULL;)
+        if (n->by != creator && n->from_us >= file.since_us)
+            return true;
+    while ((file.key = key_parent(file.key)).len > 0)
+        if (file_has_met(file, FILE_REMOVED, creator, file.since_us))
+            return true;
+    return false;
+}
+
+bool may_be_one_file(struct file_ref a, struct file_ref b)
+{
+    for (struct naming *x = NULL; (x = next_file_of(a, x)) != NULL;)
+        for (struct naming *y = NULL; (y = next_file_of(b, y)) != NULL;)
+            if (x->file == y->file)
+                return true;
+    return span_eq(a.key, b.key);
+}

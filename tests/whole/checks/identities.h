@@ -1,0 +1,29 @@
+/*
+ * identities.h - which files have had which keys, and who has changed them, so that an excuse
+ * applies to one file under all of its names. It goes by proposals, which may never be chosen.
+ */
+#ifndef KVFS_TESTS_WHOLE_CHECKS_IDENTITIES_H
+#define KVFS_TESTS_WHOLE_CHECKS_IDENTITIES_H
+
+#include "common/proto/record.h"
+#include "tests/whole/world.h"
+
+/* Stands for any file that has had the key since then. */
+struct file_ref {
+    struct span key; /* borrowed */
+    uint64_t since_us;
+};
+
+/* Each implies those before it. */
+enum file_fate { FILE_WRITTEN, FILE_OVERWRITTEN, FILE_REMOVED, N_FILE_FATES };
+
+/* A mount, or with NULL another process, asks a replica to store this record of a file. */
+void identities_note_proposal(const struct session *by, struct span key, const struct record *rec);
+/* True if a client other than `except`, which may be NULL, has done that since after_us. */
+bool file_has_met(struct file_ref file, enum file_fate fate, const struct session *except,
+                  uint64_t after_us);
+/* True if a new file may have lost its name or its directory to another client. */
+bool name_may_be_taken(struct file_ref file, const struct session *creator);
+bool may_be_one_file(struct file_ref a, struct file_ref b);
+
+#endif

@@ -1,0 +1,127 @@
+/* reach.c - derives a mount's reach from the faults' episodes, and from the state of the wire. */
+#include "tests/whole/checks/reach.h"
+
+#include "common/ring/ring.h"
+#include "tests/whole/machines/disk.h"
+
+#define SAMPLE_US (5 * VT_MS)
+
+/* Sets of nodes, by index. */
+struct sample {
+    unsigned reached, fit;
+};
+
+static struct reach {
+    struct timeline in_doubt, lost, gains;
+    struct sample last;
+} reaches[SEATS_MAX + 1];
+
+bool may_have_lacked_quorum(const struct seat *s, uint64_t since_us)
+{
+    return episode_touches(&world.outage, since_us) || episode_touches(&s->cut_off, since_us);
+}
+
+static const struct ring *founders_ring(void)
+{
+    static struct ring *ring;
+    struct ring_node nodes[FOUNDERS_MAX];
+
+    if (ring != NULL)
+        return ring;
+    for (unsigned i = 0; i < world.n_founders; i++)
+        nodes[i] = (struct ring_node){world.nodes[i].machine->name, .weight = RING_WEIGHT_ONE};
+    if (ring_build(&(struct ring_spec){nodes, world.n_founders, FOUNDING_VIRTUAL_NODES,
+                                       RING_FNV1A_MIX, N_REPLICAS},
+                   &ring) < 0)
+        vt_fail("cannot build the founders' ring");
+    return ring;
+}
+
+bool may_lack_quorum_of(const struct seat *s, struct span key)
+{
+    const unsigned *replicas;
+    unsigned n_affected = 0;
+
+    if (!may_have_lacked_quorum(s, vt_now()))
+        return false;
+    if (world.has_changed_ring || episode_touches(&world.disruption, vt_now()) ||
+        episode_touches(&s->cut_off, vt_now()))
+        return true;
+    replicas = ring_replicas(founders_ring(), key);
+    for (unsigned i = 0; i < N_REPLICAS; i++) {
+        const struct node *n = &world.nodes[replicas[i]];
+
+        n_affected +=
+            episode_touches(&n->impaired, vt_now()) || episode_touches(&n->full, vt_now());
+    }
+    return n_affected > N_REPLICAS / 2;
+}
+
+bool were_disks_known_full(uint64_t since_us)
+{
+    uint64_t filled_by_us = earlier_by(since_us, EPISODE_AFTERMATH_US);
+    unsigned n_with_room = 0;
+
+    for (const struct node *n = world.nodes; n < world.nodes + NODES_MAX; n++)
+        n_with_room += n->role != NODE_UNUSED && disk_filled_us(n->disk) > filled_by_us;
+    return n_with_room <= 1 && !episode_touches(&world.outage, filled_by_us);
+}
+
+static struct sample take_sample(const struct seat *s)
+{
+    struct sample now = {0};
+
+    for (unsigned i = 0; i < NODES_MAX; i++) {
+        const struct node *n = &world.nodes[i];
+
+        if (n->process == NULL || n->process->state != VT_RUNNING ||
+            !net_connects(s->machine, n->machine))
+            continue;
+        now.reached |= 1U << i;
+        now.fit |= (unsigned)(n->impaired.depth + n->full.depth == 0) << i;
+    }
+    return now;
+}
+
+static bool lacks_every_quorum(struct sample s)
+{
+    return (unsigned)__builtin_popcount(s.reached) <= N_REPLICAS / 2;
+}
+
+uint64_t reach_sample(void)
+{
+    static uint64_t sampled_us;
+    uint64_t previous_us = sampled_us;
+
+    if (vt_now() < previous_us + SAMPLE_US)
+        return 0;
+    sampled_us = vt_now();
+    for (unsigned i = 0; i <= world.n_seats; i++) {
+        struct sample now = take_sample(&world.seats[i]);
+        struct reach *r = &reaches[i];
+
+        if (may_have_lacked_quorum(&world.seats[i], previous_us))
+            timeline_add(&r->in_doubt, previous_us);
+        if (lacks_every_quorum(now) && lacks_every_quorum(r->last))
+            timeline_add(&r->lost, previous_us);
+        if ((now.reached & ~r->last.reached) != 0 || (now.fit & ~r->last.fit) != 0)
+            timeline_add(&r->gains, vt_now());
+        r->last = now;
+    }
+    return previous_us;
+}
+
+const struct timeline *reach_in_doubt(const struct seat *s)
+{
+    return &reaches[s - world.seats].in_doubt;
+}
+
+const struct timeline *reach_lost(const struct seat *s)
+{
+    return &reaches[s - world.seats].lost;
+}
+
+const struct timeline *reach_gains(const struct seat *s)
+{
+    return &reaches[s - world.seats].gains;
+}
