@@ -192,10 +192,44 @@ static void one_full_replica_does_not_take_that_time_away(void **state)
     assert_four_timeouts_on_a_full_link(f);
 }
 
+static int setup_five_nodes(void **state)
+{
+    return hand_setup(state, sizeof(struct fixture), 5, 3, TIMEOUT_MS);
+}
+
+/* The key's own replicas are up and busy, but the other two nodes are down. */
+static void assert_one_timeout_without_the_other_sets(struct fixture *f)
+{
+    while (f->err == 0) {
+        assert_true(f->h.now_us <= HAND_START_US + 1000ULL * TIMEOUT_MS);
+        for (unsigned node = 0; node < 5; node++) {
+            if (layout_is_replica(f->h.cfg->layout, KEY, node)) {
+                health_answered(f->h.health, node, f->h.now_us, 1000, false, 1, 5);
+                health_note_progress(f->h.health, node, f->h.now_us);
+            } else {
+                health_failed(f->h.health, node, f->h.now_us, -ECONNREFUSED);
+            }
+        }
+        hand_run_until(&f->h, f->h.now_us + 100000);
+    }
+    assert_int_equal(f->err, -EHOSTDOWN);
+}
+
+static void transfers_do_not_prolong_a_lookup_that_lacks_a_quorum(void **state)
+{
+    struct read_args args = {.key = KEY, .peek = true};
+    struct fixture *f = *state;
+
+    assert_non_null(client_read(f->h.client, &args, on_read, f));
+    assert_one_timeout_without_the_other_sets(f);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, hand_teardown)
+        cmocka_unit_test_setup_teardown(transfers_do_not_prolong_a_lookup_that_lacks_a_quorum,
+                                        setup_five_nodes, hand_teardown),
         TEST(a_write_reports_the_earlier_error),
         TEST(a_listing_reports_the_earlier_error),
         TEST(a_read_that_fetches_a_value_to_repair_reports_the_earlier_error),

@@ -866,7 +866,7 @@ static void read_try(struct read_op *rd)
         op_fail_soon(op, -ENOMEM);
         return;
     }
-    r->whole_ring = rd->peek;
+    r->whole_ring = rd->op.asks_ring = rd->peek;
     read_prepare(rd);
     read_begin_seal(rd, r);
     (void)read_top_up(rd, r);

@@ -363,8 +363,11 @@ bool op_is_crowded_out(const struct op *op)
     uint64_t now = transport_now_us(op->c->opts.transport);
     uint64_t moved_us = client_transfer_moved_us(op->c);
 
-    return moved_us != 0 && moved_us + op->timeout_us / 2 > now && !op->met_error &&
-           client_quorum_is_fit(op->c, buf_span(&op->key));
+    if (moved_us == 0 || moved_us + op->timeout_us / 2 <= now || op->met_error)
+        return false;
+    if (op->scope == OP_OF_RING || op->asks_ring)
+        return placement_covers(client_layout(op->c), op->c->opts.health, health_fit);
+    return client_quorum_is_fit(op->c, buf_span(&op->key));
 }
 
 bool op_renew_if_crowded_out(struct op *op)

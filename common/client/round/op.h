@@ -98,6 +98,7 @@ struct op {
     uint64_t allowance_us; /* what a try gets on top of that, for a flat value */
     enum op_scope scope;
     struct op *parent;  /* the op that waits for this one, and shares its progress; or NULL */
+    bool asks_ring;     /* its rounds need every replica set, whatever its scope */
     bool firm_deadline; /* no progress extends it */
     bool met_error;     /* round_errors_prevent_quorum() of its last failed try */
     unsigned n_renewals; /* by op_renew_if_crowded_out() */
