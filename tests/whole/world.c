@@ -97,7 +97,7 @@ static void draw_seat(struct seat *s, unsigned modes)
     s->area->n_seats++;
     s->subdir = s->area->kind != AREA_SHARED || chance(300) ? s->area->dir : "";
     s->kernel.hides_callers = chance(150);
-    s->kernel.evictions = chance(300) ? 0 : (unsigned)draw_scale(10, 1000);
+    s->kernel.evictions = chance(500) ? 0 : (unsigned)draw_scale(3, 500);
     s->kernel.delays = chance(400) ? 0 : (unsigned)draw_scale(10, 300);
     s->n_programs = (unsigned)draw_between(1, world.n_seats > 8 ? 1 : 3);
     tally_add(TOPIC_MODE, mode_names[s->mode], 1);

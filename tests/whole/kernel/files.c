@@ -1,274 +1,275 @@
-/* files.c - the system calls on open files, after fs/fuse/file.c of Linux. */
+/* files.c - opening, syncing and closing, after fs/namei.c and fs/fuse/file.c of Linux. */
 #include "tests/whole/kernel/internal.h"
 
 #include <assert.h>
 #include <errno.h>
-#include <fcntl.h>
 #include <stdlib.h>
+#include <sys/ioctl.h>
 #include <sys/stat.h>
 
 #include "common/base/hash.h"
-#include "common/base/minmax.h"
 
-#define WRITE_LEN_MAX (1U << 20)
-
-/* POSIX locks belong to the process, and flock's to the open file. */
-static uint64_t owner_of(const struct open_file *f, enum lock_kind kind)
-{
-    return rng_mix(kind == BY_FCNTL ? (uint64_t)f->task->pid : ~f->handle);
-}
+#define CREATED 1
 
 /* --- opening --- */
 
-static int create(struct open_file *f, struct place at)
+/* fuse_finish_open(), and what its callers then do to the pages. */
+static void finish_open(struct open_file *f, const struct fuse_open_out *reply)
 {
-    struct fuse_create_in args = {
-        .flags = (uint32_t)f->flags, .mode = S_IFREG | 0666, .umask = 022};
-    struct kernel *k = f->task->kernel;
+    struct kinode *in = f->dentry->inode;
+
+    f->inode = in;
+    f->handle = reply->fh;
+    f->open_flags = reply->open_flags;
+    if (f->flags & O_TRUNC) {
+        in->info.size = 0;
+        kinode_note_write(in, 0);
+        pages_truncate(in, 0, FILE_END);
+    } else if (!(f->open_flags & FOPEN_KEEP_CACHE)) {
+        pages_invalidate(in, 0, FILE_END);
+    }
+}
+
+/* fuse_create_open(): a name that another walk has dropped meanwhile stays unhashed. */
+static int create(struct open_file *f, uint32_t opcode)
+{
+    struct dentry *d = f->dentry;
+    struct fuse_create_in args = {.flags =
+                                      (uint32_t)(f->flags & ~(f->flags & O_EXCL ? O_TRUNC : 0)),
+                                  .mode = S_IFREG | 0666,
+                                  .umask = f->task->umask};
     struct {
         struct fuse_entry_out entry;
         struct fuse_open_out open;
-    } reply;
-    int err = kernel_call(f->task, (struct kernel_request){FUSE_CREATE,
-                                                           at.dir,
-                                                           {BYTES_OF(args), name_bytes(at.name)},
-                                                           .out = &reply,
-                                                           sizeof(reply)});
+    } reply = {0};
+    struct kernel_request rq = {
+        opcode, d->parent->inode, {BYTES_OF(args), name_bytes(d->name)}, REPLY_IN(reply)};
+    int err = kernel_call(f->task, rq);
+
+    if (err < 0 || !S_ISREG(reply.entry.attr.mode))
+        return err < 0 ? err : -EIO;
+    d->inode = kinode_get(f->task->kernel, &reply.entry, ANY_VERSION);
+    d->inode->is_linkable = opcode == FUSE_TMPFILE && !(f->flags & O_EXCL);
+    dentry_set_timeout(d, &reply.entry);
+    kinode_note_new_entries(d->parent->inode);
+    finish_open(f, &reply.open);
+    return CREATED;
+}
+
+/* vfs_tmpfile() */
+static int create_unnamed(struct walk *w, struct open_file *f, const char *path)
+{
+    struct dentry *dir;
+    int err = walk(w, path, &dir);
 
     if (err < 0)
         return err;
-    f->inode = kinode_get(k, &reply.entry, UINT64_MAX);
-    f->handle = reply.open.fh;
-    f->open_flags = reply.open.open_flags;
-    name_add(k, at.dir, at.name, f->inode);
+    f->dentry = dentry_new(dir, "/");
+    err = dentry_is_dir(dir) ? create(f, FUSE_TMPFILE) : -ENOTDIR;
+    dentry_unref(dir);
+    return err;
+}
+
+/* lookup_open(): only O_EXCL distrusts a cached name. Returns CREATED, or 0 if it exists. */
+static int find_or_create(struct walk *w, struct open_file *f, const char *path)
+{
+    struct place at;
+    int err = walk_to_parent(w, path, &at);
+
+    if (err < 0)
+        return err;
+    rw_lock(&at.dir->inode->lock, true);
+    err = look_up_locked(f->task, at, w->revalidates || (f->flags & O_EXCL), &f->dentry);
+    if (err == 0 && f->dentry->inode == NULL)
+        err = create(f, FUSE_CREATE);
+    else if (err == 0 && (f->flags & O_EXCL))
+        err = -EEXIST;
+    rw_unlock(&at.dir->inode->lock);
+    dentry_unref(at.dir);
+    return err;
+}
+
+/* do_open(), may_open() */
+static int check_type(const struct open_file *f, uint32_t mode)
+{
+    if (S_ISDIR(mode))
+        return kfile_writes(f) || (f->flags & (O_CREAT | O_TRUNC)) ? -EISDIR : 0;
+    if (f->flags & O_DIRECTORY)
+        return -ENOTDIR;
+    return S_ISREG(mode) ? 0 : S_ISLNK(mode) ? -ELOOP : -ENXIO;
+}
+
+/* fuse_open_common() takes no lock. handle_truncate() then does, and sets the size again. */
+static int open_existing(struct open_file *f)
+{
+    struct kinode *in = f->dentry->inode;
+    struct fuse_open_in args = {.flags = (uint32_t)(f->flags & ~(O_CREAT | O_EXCL))};
+    struct fuse_open_out reply = {0};
+    struct kernel_request rq = {
+        dentry_is_dir(f->dentry) ? FUSE_OPENDIR : FUSE_OPEN, in, {BYTES_OF(args)}, REPLY_IN(reply)};
+    int err = check_type(f, in->info.mode);
+
+    if (err == 0)
+        err = kernel_call(f->task, rq);
+    if (err < 0)
+        return err;
+    finish_open(f, &reply);
+    if (f->flags & O_TRUNC) {
+        kinode_check_privileges(f->task, in);
+        rw_lock(&in->lock, true);
+        in->info.size = 0;
+        pages_truncate(in, 0, FILE_END);
+        rw_unlock(&in->lock);
+    }
     return 0;
 }
 
-static int open_inode(struct open_file *f)
+static int try_open(struct walk *w, struct open_file *f, const char *path)
 {
-    struct fuse_open_in args = {.flags = (uint32_t)(f->flags & ~(O_CREAT | O_EXCL))};
-    bool truncates = f->flags & O_TRUNC;
-    struct fuse_open_out reply = {0};
     int err;
 
-    if (truncates)
-        rw_lock(&f->inode->lock, true);
-    err = kernel_call(f->task,
-                      (struct kernel_request){
-                          FUSE_OPEN, f->inode, {BYTES_OF(args)}, .out = &reply, sizeof(reply)});
-    f->handle = reply.fh;
-    f->open_flags = reply.open_flags;
-    if (truncates && err == 0)
-        kinode_set_size(f->task->kernel, f->inode, 0);
-    if (truncates)
-        rw_unlock(&f->inode->lock);
-    return err;
-}
-
-/* 1: the file was created, and is open. 0: it exists. */
-static int find_or_create(struct open_file *f, const char *path)
-{
-    struct place at;
-    int err = walk_to_parent(f->task, path, &at);
-
-    if (err < 0)
-        return err;
-    rw_lock(&at.dir->lock, true);
-    err = name_look_up(f->task, at.dir, at.name, true, &f->inode);
-    if (err == 0 && (f->flags & O_EXCL))
-        err = -EEXIST;
-    else if (err == -ENOENT && (err = create(f, at)) == 0)
-        err = 1;
-    rw_unlock(&at.dir->lock);
-    kinode_unref(f->task->kernel, at.dir);
-    return err;
-}
-
-static int try_open(struct open_file *f, const char *path)
-{
-    int err = f->flags & O_CREAT ? find_or_create(f, path) : walk(f->task, path, &f->inode);
-
+    if ((f->flags & O_TMPFILE) == O_TMPFILE)
+        err = create_unnamed(w, f, path);
+    else
+        err = f->flags & O_CREAT ? find_or_create(w, f, path) : walk(w, path, &f->dentry);
     if (err == 0)
-        err = open_inode(f);
+        err = open_existing(f);
     if (err < 0) {
-        kinode_unref(f->task->kernel, f->inode);
-        f->inode = NULL;
+        dentry_unref(f->dentry);
+        f->dentry = NULL;
     }
     return err < 0 ? err : 0;
 }
 
 int sys_open(struct task *t, const char *path, int flags, struct open_file **out)
 {
+    struct walk w = walk_begin(t, SYSCALL_BY_PATH);
     struct open_file *f = malloc(sizeof(*f));
-    unsigned n_tries = 0;
     int err;
 
     assert(f != NULL);
-    *f = (struct open_file){.task = t, .flags = flags};
-    call_begin(t, SYSCALL_BY_PATH);
-    if ((flags & (O_ACCMODE | O_TRUNC)) == 0)
+    *f = (struct open_file){.task = t, .flags = flags, .n_descriptors = 1};
+    w.is_open = true;
+    if ((flags & (O_ACCMODE | O_TRUNC | O_DIRECTORY)) == 0)
         t->open_call = hash_xxh3(span_str(path)) | 1U;
     do
-        err = try_open(f, path);
-    while (call_repeats(t, err, &n_tries));
+        err = try_open(&w, f, path);
+    while (walk_repeats(&w, err));
     if (err < 0) {
         free(f);
         return err;
     }
+    f->flags &= ~(O_CREAT | O_EXCL | O_TRUNC);
     list_insert(&t->files, &f->link);
     *out = f;
     return 0;
 }
 
-/* --- reading and writing --- */
+/* --- while it is open --- */
 
-static int send_read(struct open_file *f, uint64_t offset, uint64_t len, struct buf *out)
+struct open_file *sys_dup(struct open_file *f)
 {
-    struct fuse_read_in args = {f->handle, offset, (uint32_t)len, .flags = (uint32_t)f->flags};
-
-    if (f->open_flags & FOPEN_DIRECT_IO) {
-        args.read_flags = FUSE_READ_LOCKOWNER;
-        args.lock_owner = owner_of(f, BY_FCNTL);
-    }
-    return kernel_call(f->task,
-                       (struct kernel_request){FUSE_READ, f->inode, {BYTES_OF(args)}, .data = out});
+    f->n_descriptors++;
+    return f;
 }
 
-/*
- * Reads whole pages, up to the size that the kernel knows. A short reply lowers that size. Bytes
- * beyond it do not count even if it rises meanwhile, since the mount first has such pages dropped.
- */
-static int read_through_pages(struct open_file *f, size_t len, struct buf *out)
+void sys_set_append(struct open_file *f, bool appends)
 {
-    struct kernel *k = f->task->kernel;
-    struct kinode *in = f->inode;
-    uint64_t first = f->position / PAGE_LEN * PAGE_LEN, end = f->position + len, asked, version;
-    int err = end > in->info.size ? kinode_refresh(f->task, in, f, NULL) : 0;
-    struct buf pages = {0};
-
-    end = min_u64(end, in->info.size);
-    if (err < 0 || end <= f->position)
-        return err;
-    asked = (end - first + PAGE_LEN - 1) / PAGE_LEN * PAGE_LEN;
-    version = k->attr_version;
-    err = send_read(f, first, asked, &pages);
-    if (err == 0 && pages.len < asked && first + pages.len < in->info.size &&
-        in->attr_version <= version && in->n_extenders == 0)
-        kinode_set_size(k, in, first + pages.len);
-    end = min_u64(min_u64(end, in->info.size), first + pages.len);
-    if (err == 0 && end > f->position)
-        buf_add(out, pages.data + (f->position - first), end - f->position);
-    buf_fini(&pages);
-    return err;
+    f->flags = appends ? f->flags | O_APPEND : f->flags & ~O_APPEND;
 }
 
-int sys_read(struct open_file *f, size_t len, struct buf *out)
+/* fuse_fsync(), fuse_dir_fsync() */
+int kfile_sync(struct open_file *f, bool is_data_only)
 {
-    size_t before = out->len;
+    struct fuse_fsync_in args = {f->handle, .fsync_flags = is_data_only ? FUSE_FSYNC_FDATASYNC : 0};
+    struct kernel_request rq = {dentry_is_dir(f->dentry) ? FUSE_FSYNCDIR : FUSE_FSYNC, f->inode,
+                                .parts = {BYTES_OF(args)}};
     int err;
 
-    call_begin(f->task, SYSCALL_UNKNOWN);
-    err = f->open_flags & FOPEN_DIRECT_IO ? send_read(f, f->position, len, out)
-                                          : read_through_pages(f, len, out);
-    f->position += out->len - before;
-    return err < 0 ? err : (int)(out->len - before);
-}
-
-static int send_write(struct open_file *f, struct span part)
-{
-    struct fuse_write_in args = {f->handle, f->position, (uint32_t)part.len,
-                                 .flags = (uint32_t)f->flags};
-    struct kinode *in = f->inode;
-    bool extends = !(f->open_flags & FOPEN_DIRECT_IO) && f->position + part.len > in->info.size;
-    int err;
-
-    in->n_extenders += extends;
-    err = kernel_call(f->task,
-                      (struct kernel_request){FUSE_WRITE, in, .parts = {BYTES_OF(args), part}});
-    in->n_extenders -= extends;
-    if (err == 0) {
-        f->position += part.len;
-        kinode_set_size(f->task->kernel, in, max_u64(in->info.size, f->position));
-    }
-    return err;
-}
-
-int sys_write(struct open_file *f, struct span data)
-{
-    int err = 0;
-
-    call_begin(f->task, SYSCALL_WRITE);
     rw_lock(&f->inode->lock, true);
-    if (f->flags & O_APPEND)
-        f->position = f->inode->info.size;
-    for (size_t done = 0; err == 0 && done < data.len; done += WRITE_LEN_MAX)
-        err = send_write(f, span_of(data.data + done, min_u64(data.len - done, WRITE_LEN_MAX)));
+    err = kernel_call(f->task, rq);
     rw_unlock(&f->inode->lock);
-    f->task->n_writes++;
     return err;
-}
-
-void sys_seek(struct open_file *f, uint64_t offset)
-{
-    f->position = offset;
 }
 
 int sys_fsync(struct open_file *f)
 {
-    struct fuse_fsync_in args = {.fh = f->handle};
+    call_begin(f->task, SYSCALL_UNKNOWN);
+    return kfile_sync(f, false);
+}
+
+int sys_fdatasync(struct open_file *f)
+{
+    call_begin(f->task, SYSCALL_UNKNOWN);
+    return kfile_sync(f, true);
+}
+
+/* fuse_do_ioctl(), fuse_send_ioctl() */
+int sys_ioctl(struct open_file *f, uint32_t command, struct buf *out)
+{
+    struct fuse_ioctl_in args = {f->handle, dentry_is_dir(f->dentry) ? FUSE_IOCTL_DIR : 0, command,
+                                 .out_size = _IOC_SIZE(command)};
+    const size_t head_len = sizeof(struct fuse_ioctl_out);
+    struct buf reply = {0};
     int err;
 
     call_begin(f->task, SYSCALL_UNKNOWN);
-    rw_lock(&f->inode->lock, true);
-    err = kernel_call(f->task,
-                      (struct kernel_request){FUSE_FSYNC, f->inode, .parts = {BYTES_OF(args)}});
-    rw_unlock(&f->inode->lock);
-    return err;
+    err = kernel_call(
+        f->task, (struct kernel_request){FUSE_IOCTL, f->inode, {BYTES_OF(args)}, .data = &reply});
+    if (reply.len > head_len)
+        buf_add(out, reply.data + head_len, reply.len - head_len);
+    buf_fini(&reply);
+    return err == -ENOSYS ? -ENOTTY : err;
 }
 
-/* --- locking and closing --- */
+/* --- closing --- */
 
-int sys_lock(struct open_file *f, enum lock_kind kind, unsigned type, bool waits)
+/* fuse_flush() waits for the inode's lock, but does not hold it. */
+static int flush(struct open_file *f)
 {
-    struct fuse_lk_in args = {.fh = f->handle,
-                              .owner = owner_of(f, kind),
-                              .lk = {0, INT64_MAX, type, (uint32_t)f->task->pid},
-                              .lk_flags = kind == BY_FLOCK ? FUSE_LK_FLOCK : 0};
+    struct fuse_flush_in args = {.fh = f->handle, .lock_owner = kfile_owner(f, BY_FCNTL)};
 
-    call_begin(f->task, SYSCALL_UNKNOWN);
-    f->has_flock |= kind == BY_FLOCK;
-    return kernel_call(f->task, (struct kernel_request){waits ? FUSE_SETLKW : FUSE_SETLK, f->inode,
-                                                        .parts = {BYTES_OF(args)}});
+    if (dentry_is_dir(f->dentry) || (f->open_flags & FOPEN_NOFLUSH))
+        return 0;
+    rw_lock(&f->inode->lock, true);
+    rw_unlock(&f->inode->lock);
+    return kernel_call(f->task,
+                       (struct kernel_request){FUSE_FLUSH, f->inode, .parts = {BYTES_OF(args)}});
 }
 
+/* fuse_file_release(), fuse_file_put(): it follows the file's read-ahead, and keeps the inode. */
 static void release(void *arg)
 {
     struct open_file *f = arg;
     struct fuse_release_in args = {.fh = f->handle, .flags = (uint32_t)f->flags};
+    struct kinode *in = kinode_ref(f->inode);
+    uint32_t opcode = dentry_is_dir(f->dentry) ? FUSE_RELEASEDIR : FUSE_RELEASE;
 
+    dentry_unref(f->dentry);
+    while (f->ahead.n_running > 0)
+        (void)vt_wait(&in->page_waiters, VT_NEVER);
     if (f->has_flock) {
         args.release_flags = FUSE_RELEASE_FLOCK_UNLOCK;
-        args.lock_owner = owner_of(f, BY_FLOCK);
+        args.lock_owner = kfile_owner(f, BY_FLOCK);
     }
     (void)kernel_call(f->task,
-                      (struct kernel_request){FUSE_RELEASE, f->inode, .parts = {BYTES_OF(args)}});
-    kinode_unref(f->task->kernel, f->inode);
+                      (struct kernel_request){opcode, in, {BYTES_OF(args)}, .is_background = true});
+    kinode_unref(in);
     free(f);
 }
 
 int sys_close(struct open_file *f, bool awaits_release)
 {
-    struct fuse_flush_in args = {.fh = f->handle, .lock_owner = owner_of(f, BY_FCNTL)};
-    int err = 0;
+    bool is_last = --f->n_descriptors == 0;
+    int err;
 
     call_begin(f->task, SYSCALL_UNKNOWN);
-    list_remove(&f->link);
-    if (!(f->open_flags & FOPEN_NOFLUSH))
-        err = kernel_call(f->task,
-                          (struct kernel_request){FUSE_FLUSH, f->inode, .parts = {BYTES_OF(args)}});
-    if (awaits_release)
+    if (is_last)
+        list_remove(&f->link);
+    err = flush(f);
+    if (is_last && awaits_release)
         release(f);
-    else
+    else if (is_last)
         vt_spawn("release", release, f);
     return err;
 }

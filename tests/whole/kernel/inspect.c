@@ -3,7 +3,6 @@
 
 #include <assert.h>
 #include <errno.h>
-#include <fcntl.h>
 
 #include "tests/whole/kernel/internal.h"
 
@@ -13,18 +12,29 @@
 static struct task *tasks[TASKS_MAX];
 static unsigned n_tasks;
 
-void task_init(struct task *t)
+void task_register(struct task *t)
 {
     assert(n_tasks < TASKS_MAX);
-    t->pid = PID_FIRST + (pid_t)n_tasks;
     list_init(&t->files);
     tasks[n_tasks++] = t;
+}
+
+void task_init(struct task *t)
+{
+    t->pid = PID_FIRST + (pid_t)n_tasks;
+    t->umask = 022;
+    task_register(t);
 }
 
 /* NULL: the mount cannot see it. */
 static const struct task *task_of(pid_t thread)
 {
-    return thread >= PID_FIRST ? tasks[thread - PID_FIRST] : NULL;
+    if (thread >= PID_FIRST && thread < PID_FIRST + (pid_t)n_tasks)
+        return tasks[thread - PID_FIRST];
+    for (unsigned i = 0; thread > PID_FIRST && i < n_tasks; i++)
+        if (tasks[i]->pid == thread)
+            return tasks[i];
+    return NULL;
 }
 
 static int has_descriptor(pid_t thread, uint64_t st_ino, uint64_t offset, bool must_write)
@@ -37,7 +47,7 @@ static int has_descriptor(pid_t thread, uint64_t st_ino, uint64_t offset, bool m
         const struct open_file *f = container_of(at, struct open_file, link);
 
         if (f->inode->info.ino == st_ino && f->position >= offset &&
-            (!must_write || (f->flags & O_ACCMODE) != O_RDONLY))
+            (!must_write || kfile_writes(f)))
             return 1;
     }
     return 0;
@@ -81,13 +91,12 @@ void inspect_parentage(pid_t thread, pid_t *process, pid_t *parent)
 
 uid_t inspect_fsuid(pid_t thread)
 {
-    return task_of(thread) != NULL ? 0 : (uid_t)-1;
+    return task_of(thread) != NULL ? task_of(thread)->uid : (uid_t)-1;
 }
 
 bool inspect_lacks_sys_admin(pid_t thread)
 {
-    (void)thread;
-    return false;
+    return task_of(thread) != NULL && task_of(thread)->uid != 0;
 }
 
 bool inspect_is_in_group(pid_t thread, gid_t group)
@@ -104,9 +113,10 @@ bool inspect_is_program(pid_t thread, const char *name)
 
 uint64_t inspect_signals(pid_t thread, uint64_t *caught)
 {
-    (void)thread;
-    *caught = 0;
-    return 0;
+    const struct task *t = task_of(thread);
+
+    *caught = UINT64_C(1) << (SIGALRM - 1);
+    return t != NULL && t->alarm_us != 0 && t->alarm_us <= vt_now() ? *caught : 0;
 }
 
 uint64_t inspect_write_call(pid_t thread)

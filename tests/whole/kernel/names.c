@@ -1,334 +1,344 @@
-/* names.c - the system calls on names and directories. */
+/* names.c - the system calls that change names, after fs/namei.c and fs/fuse/dir.c of Linux. */
 #include "tests/whole/kernel/internal.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <stdio.h>
-#include <string.h>
 #include <sys/stat.h>
 
-/* The arguments of any call by path. */
-struct call {
-    struct task *task;
-    const char *path, *new_path;
-    unsigned flags;
-    void *out;
+/* --- making --- */
+
+struct creation {
+    uint32_t opcode;
+    struct span before, after; /* what surrounds the name in the request */
+    struct kinode *linked;
 };
 
-static int run(enum syscall_class class, int (*attempt)(const struct call *c), struct call c)
+/* create_new_entry() */
+static int send_creation(struct task *t, struct place at, const struct creation *c,
+                         struct dentry **d)
 {
-    unsigned n_tries = 0;
+    struct fuse_entry_out e = {0};
+    struct kernel_request rq = {
+        c->opcode, at.dir->inode, {c->before, name_bytes(at.name), c->after}, REPLY_IN(e)};
+    int err = kernel_call(t, rq);
+
+    if (err == 0)
+        err = e.nodeid > FUSE_ROOT_ID ? dentry_splice(d, &e, ANY_VERSION) : -EIO;
+    if (err == 0)
+        kinode_note_new_entries(at.dir->inode);
+    return err;
+}
+
+/* vfs_link() */
+static int send_link(struct task *t, struct place at, const struct creation *c, struct dentry **d)
+{
+    struct kinode *in = c->linked;
     int err;
 
-    call_begin(c.task, class);
-    do
-        err = attempt(&c);
-    while (call_repeats(c.task, err, &n_tries));
+    if (S_ISDIR(in->info.mode))
+        return -EPERM;
+    rw_lock(&in->lock, true);
+    err = in->info.n_links > 0 || in->is_linkable ? send_creation(t, at, c, d) : -ENOENT;
+    if (err == 0)
+        in->is_linkable = false;
+    rw_unlock(&in->lock);
     return err;
 }
 
-static int try_stat(const struct call *c)
+/* filename_create() trusts no cached entry of the new name, and its errors are final. */
+static int try_make(struct walk *w, const char *path, const struct creation *c)
 {
-    struct kinode *in;
-    int err = walk(c->task, c->path, &in);
-
-    if (err < 0)
-        return err;
-    err = kinode_refresh(c->task, in, NULL, c->out);
-    kinode_unref(c->task->kernel, in);
-    return err;
-}
-
-int sys_stat(struct task *t, const char *path, struct file_info *out)
-{
-    return run(SYSCALL_BY_PATH, try_stat, (struct call){t, path, .out = out});
-}
-
-/* --- making and removing --- */
-
-/* Sends a request whose second part is the new name. linked: an inode to lock too, or NULL. */
-static int make(struct task *t, const char *path, struct kernel_request rq, struct kinode *linked)
-{
-    struct kinode *in = NULL;
-    struct fuse_entry_out e;
+    struct dentry *d = NULL;
     struct place at;
-    int err = walk_to_parent(t, path, &at);
+    int err = walk_to_parent(w, path, &at);
 
     if (err < 0)
         return err;
-    rw_lock(&at.dir->lock, true);
-    err = name_look_up(t, at.dir, at.name, true, &in);
-    if (err == -ENOENT) {
-        rq = (struct kernel_request){
-            rq.opcode, at.dir, {rq.parts[0], name_bytes(at.name)}, .out = &e, sizeof(e)};
-        if (linked != NULL)
-            rw_lock(&linked->lock, true);
-        err = kernel_call(t, rq);
-        if (linked != NULL)
-            rw_unlock(&linked->lock);
-        if (err == 0)
-            name_add(t->kernel, at.dir, at.name, in = kinode_get(t->kernel, &e, UINT64_MAX));
-    } else if (err == 0) {
+    rw_lock(&at.dir->inode->lock, true);
+    err = look_up_locked(w->task, at, true, &d);
+    if (err < 0)
+        w->is_last_try = true;
+    else if (d->inode != NULL)
         err = -EEXIST;
-    }
-    rw_unlock(&at.dir->lock);
-    kinode_unref(t->kernel, in);
-    kinode_unref(t->kernel, at.dir);
+    else
+        err = (c->linked != NULL ? send_link : send_creation)(w->task, at, c, &d);
+    dentry_unref(d);
+    rw_unlock(&at.dir->inode->lock);
+    dentry_unref(at.dir);
     return err;
 }
 
-static int try_mkdir(const struct call *c)
+static int make(struct task *t, const char *path, struct creation c)
 {
-    struct fuse_mkdir_in args = {.mode = 0777, .umask = 022};
+    struct walk w = walk_begin(t, SYSCALL_MAKE);
+    int err;
 
-    return make(c->task, c->path, (struct kernel_request){FUSE_MKDIR, .parts = {BYTES_OF(args)}},
-                NULL);
+    do
+        err = try_make(&w, path, &c);
+    while (walk_repeats(&w, err));
+    return err;
 }
 
 int sys_mkdir(struct task *t, const char *path)
 {
-    return run(SYSCALL_MAKE, try_mkdir, (struct call){t, .path = path});
+    struct fuse_mkdir_in args = {.mode = 0777, .umask = t->umask};
+
+    return make(t, path, (struct creation){FUSE_MKDIR, .before = BYTES_OF(args)});
 }
 
-static int try_link(const struct call *c)
+int sys_mknod(struct task *t, const char *path, uint32_t mode, uint32_t rdev)
 {
-    struct fuse_link_in args;
-    struct kinode *in;
-    int err = walk(c->task, c->path, &in);
+    struct fuse_mknod_in args = {.mode = mode, .rdev = rdev, .umask = t->umask};
 
-    if (err < 0)
-        return err;
-    args = (struct fuse_link_in){.oldnodeid = in->id};
-    err = make(c->task, c->new_path, (struct kernel_request){FUSE_LINK, .parts = {BYTES_OF(args)}},
-               in);
-    kinode_unref(c->task->kernel, in);
-    return err;
+    return make(t, path, (struct creation){FUSE_MKNOD, .before = BYTES_OF(args)});
+}
+
+int sys_symlink(struct task *t, const char *target, const char *path)
+{
+    return make(t, path, (struct creation){FUSE_SYMLINK, .after = name_bytes(target)});
+}
+
+/* The whole of struct fuse_link_in is the id. */
+static struct creation link_to(struct kinode *in)
+{
+    return (struct creation){FUSE_LINK, .before = BYTES_OF(in->id), .linked = in};
+}
+
+int sys_flink(struct open_file *f, const char *to)
+{
+    return make(f->task, to, link_to(f->inode));
 }
 
 int sys_link(struct task *t, const char *from, const char *to)
 {
-    return run(SYSCALL_MAKE, try_link, (struct call){t, from, .new_path = to});
+    struct walk w = walk_begin(t, SYSCALL_MAKE);
+    struct dentry *d;
+    int err;
+
+    do {
+        err = walk(&w, from, &d);
+        if (err == 0) {
+            struct creation c = link_to(d->inode);
+
+            err = try_make(&w, to, &c);
+            dentry_unref(d);
+        }
+    } while (walk_repeats(&w, err));
+    return err;
 }
 
-/* c->flags is the opcode. */
-static int try_remove(const struct call *c)
+/* --- removing --- */
+
+/* may_delete() */
+static int check_victim(const struct dentry *d, bool must_be_dir)
 {
-    struct task *t = c->task;
-    struct kinode *in;
+    if (d->inode == NULL)
+        return -ENOENT;
+    if (dentry_is_dir(d) == must_be_dir)
+        return 0;
+    return must_be_dir ? -ENOTDIR : -EISDIR;
+}
+
+/* fuse_entry_unlinked() */
+static void note_unlinked(struct dentry *d)
+{
+    struct kinode *in = d->inode;
+
+    in->is_removed = dentry_is_dir(d);
+    in->info.n_links -= in->info.n_links > 0;
+    kinode_overtake(in);
+    kinode_expire_ctime(in);
+    dentry_invalidate(d);
+}
+
+/* fuse_unlink(), fuse_rmdir() */
+static int send_removal(struct task *t, struct place at, uint32_t opcode, struct dentry *d)
+{
+    int err;
+
+    rw_lock(&d->inode->lock, true);
+    err = kernel_call(
+        t, (struct kernel_request){opcode, at.dir->inode, .parts = {name_bytes(at.name)}});
+    if (err == 0) {
+        kinode_note_new_entries(at.dir->inode);
+        note_unlinked(d);
+    }
+    rw_unlock(&d->inode->lock);
+    return err;
+}
+
+static int try_remove(struct walk *w, const char *path, uint32_t opcode)
+{
+    struct dentry *d = NULL;
     struct place at;
-    int err = walk_to_parent(t, c->path, &at);
+    int err = walk_to_parent(w, path, &at);
 
     if (err < 0)
         return err;
-    rw_lock(&at.dir->lock, true);
-    err = name_look_up(t, at.dir, at.name, true, &in);
-    if (err == 0) {
-        rw_lock(&in->lock, true);
-        err = kernel_call(
-            t, (struct kernel_request){c->flags, at.dir, .parts = {name_bytes(at.name)}});
-        rw_unlock(&in->lock);
-        kinode_unref(t->kernel, in);
-    }
+    rw_lock(&at.dir->inode->lock, true);
+    err = look_up_locked(w->task, at, w->revalidates, &d);
     if (err == 0)
-        name_drop(t->kernel, at.dir, at.name);
-    rw_unlock(&at.dir->lock);
-    kinode_unref(t->kernel, at.dir);
+        err = check_victim(d, opcode == FUSE_RMDIR);
+    if (err == 0)
+        err = send_removal(w->task, at, opcode, d);
+    dentry_unref(d);
+    rw_unlock(&at.dir->inode->lock);
+    dentry_unref(at.dir);
+    return err;
+}
+
+static int remove_name(struct task *t, const char *path, uint32_t opcode)
+{
+    struct walk w = walk_begin(t, SYSCALL_UNKNOWN);
+    int err;
+
+    do
+        err = try_remove(&w, path, opcode);
+    while (walk_repeats(&w, err));
     return err;
 }
 
 int sys_unlink(struct task *t, const char *path)
 {
-    return run(SYSCALL_UNKNOWN, try_remove, (struct call){t, path, .flags = FUSE_UNLINK});
+    return remove_name(t, path, FUSE_UNLINK);
 }
 
 int sys_rmdir(struct task *t, const char *path)
 {
-    return run(SYSCALL_UNKNOWN, try_remove, (struct call){t, path, .flags = FUSE_RMDIR});
+    return remove_name(t, path, FUSE_RMDIR);
 }
 
 /* --- renaming --- */
 
-static int send_rename(struct task *t, struct place from, struct place to, unsigned flags,
-                       struct kinode *source, struct kinode *target)
+struct renaming {
+    struct place from, to;
+    struct dentry *source, *target;
+    unsigned flags;
+};
+
+/* Two inodes in the order of locking. Either may be NULL. */
+struct pair {
+    struct kinode *inodes[2];
+};
+
+static struct pair lock_pair(struct kinode *a, struct kinode *b, bool is_b_first)
 {
-    struct fuse_rename2_in args = {.newdir = to.dir->id, .flags = flags};
-    bool locks_source = !S_ISDIR(source->info.mode) || from.dir != to.dir;
+    struct pair p = {{is_b_first ? b : a, is_b_first ? a : b}};
+
+    for (unsigned i = 0; i < 2; i++)
+        if (p.inodes[i] != NULL)
+            rw_lock(&p.inodes[i]->lock, true);
+    return p;
+}
+
+static void unlock_pair(struct pair p)
+{
+    for (unsigned i = 0; i < 2; i++)
+        if (p.inodes[i] != NULL)
+            rw_unlock(&p.inodes[i]->lock);
+}
+
+/* vfs_rename(): directories come first, but one that stays in its parent is not locked. */
+static struct pair lock_children(const struct renaming *r)
+{
+    struct kinode *source = r->source->inode, *target = r->target->inode;
+    bool stays = r->from.dir == r->to.dir;
+    bool is_target_first = target != NULL && !dentry_is_dir(r->source) &&
+                           (dentry_is_dir(r->target) || target->id < source->id);
+
+    if (stays && dentry_is_dir(r->source))
+        source = NULL;
+    if (stays && dentry_is_dir(r->target) && (r->flags & RENAME_EXCHANGE))
+        target = NULL;
+    return lock_pair(source, target, is_target_first);
+}
+
+/* fuse_rename_common() */
+static int send_rename(struct task *t, const struct renaming *r)
+{
+    struct fuse_rename2_in args = {.newdir = r->to.dir->inode->id, .flags = r->flags};
+    struct kernel_request rq = {
+        FUSE_RENAME2, r->from.dir->inode,
+        .parts = {BYTES_OF(args), name_bytes(r->from.name), name_bytes(r->to.name)}};
+    struct pair children = lock_children(r);
+    int err = kernel_call(t, rq);
+
+    if (err == 0) {
+        kinode_expire_ctime(r->source->inode);
+        kinode_note_new_entries(r->from.dir->inode);
+        kinode_note_new_entries(r->to.dir->inode);
+        if (r->flags & RENAME_EXCHANGE)
+            kinode_expire_ctime(r->target->inode);
+        else if (r->target->inode != NULL)
+            note_unlinked(r->target);
+        dentry_move(r->source, r->target, r->flags & RENAME_EXCHANGE);
+    }
+    unlock_pair(children);
+    return err;
+}
+
+/* do_renameat2(): a cached target is trusted only for an exchange (LOOKUP_RENAME_TARGET). */
+static int rename_locked(struct walk *w, struct renaming *r)
+{
+    bool exchanges = r->flags & RENAME_EXCHANGE;
+    int err = look_up_locked(w->task, r->from, w->revalidates, &r->source);
+
+    if (err < 0 || r->source->inode == NULL)
+        return err < 0 ? err : -ENOENT;
+    err = look_up_locked(w->task, r->to, w->revalidates || !exchanges, &r->target);
+    if (err < 0)
+        return err;
+    if (r->target->inode != NULL && (r->flags & RENAME_NOREPLACE))
+        return -EEXIST;
+    if (r->target->inode == NULL && exchanges)
+        return -ENOENT;
+    if (dentry_contains(r->source, r->to.dir))
+        return -EINVAL;
+    if (dentry_contains(r->target, r->from.dir))
+        return exchanges ? -EINVAL : -ENOTEMPTY;
+    if (r->source->inode == r->target->inode)
+        return 0;
+    if (r->target->inode != NULL && !exchanges)
+        err = check_victim(r->target, dentry_is_dir(r->source));
+    return err < 0 ? err : send_rename(w->task, r);
+}
+
+/* lock_rename(): an ancestor comes first. */
+static int lock_and_rename(struct walk *w, struct renaming *r)
+{
+    struct rw_lock *rename_lock = &w->task->kernel->rename_lock;
+    bool moves = r->from.dir != r->to.dir;
+    struct pair parents;
     int err;
 
-    if (locks_source)
-        rw_lock(&source->lock, true);
-    if (target != NULL)
-        rw_lock(&target->lock, true);
-    err = kernel_call(t, (struct kernel_request){FUSE_RENAME2, from.dir,
-                                                 .parts = {BYTES_OF(args), name_bytes(from.name),
-                                                           name_bytes(to.name)}});
-    if (target != NULL)
-        rw_unlock(&target->lock);
-    if (locks_source)
-        rw_unlock(&source->lock);
-    if (err == 0) {
-        name_add(t->kernel, to.dir, to.name, source);
-        name_drop(t->kernel, from.dir, from.name);
-    }
-    return err;
-}
-
-static int rename_locked(struct task *t, struct place from, struct place to, unsigned flags)
-{
-    struct kinode *source, *target = NULL;
-    int err = name_look_up(t, from.dir, from.name, true, &source);
-
-    if (err < 0)
-        return err;
-    err = name_look_up(t, to.dir, to.name, true, &target);
-    if (err == 0 && (flags & RENAME_NOREPLACE))
-        err = -EEXIST;
-    else if (err == -ENOENT || (err == 0 && target != source))
-        err = send_rename(t, from, to, flags, source, target);
-    kinode_unref(t->kernel, source);
-    kinode_unref(t->kernel, target);
-    return err;
-}
-
-/* No workload moves a name between a directory and its ancestor, which must be locked first. */
-static int try_rename(const struct call *c)
-{
-    struct kernel *k = c->task->kernel;
-    struct place from, to;
-    int err = walk_to_parent(c->task, c->path, &from);
-
-    if (err < 0)
-        return err;
-    err = walk_to_parent(c->task, c->new_path, &to);
-    if (err == 0) {
-        if (from.dir != to.dir) {
-            rw_lock(&k->rename_lock, true);
-            rw_lock(&to.dir->lock, true);
-        }
-        rw_lock(&from.dir->lock, true);
-        err = rename_locked(c->task, from, to, c->flags);
-        rw_unlock(&from.dir->lock);
-        if (from.dir != to.dir) {
-            rw_unlock(&to.dir->lock);
-            rw_unlock(&k->rename_lock);
-        }
-        kinode_unref(k, to.dir);
-    }
-    kinode_unref(k, from.dir);
+    if (moves)
+        rw_lock(rename_lock, true);
+    parents = lock_pair(r->to.dir->inode, moves ? r->from.dir->inode : NULL,
+                        dentry_contains(r->from.dir, r->to.dir));
+    err = rename_locked(w, r);
+    unlock_pair(parents);
+    if (moves)
+        rw_unlock(rename_lock);
     return err;
 }
 
 int sys_rename(struct task *t, const char *from, const char *to, unsigned flags)
 {
-    return run(SYSCALL_RENAME, try_rename, (struct call){t, from, to, .flags = flags});
-}
-
-/* --- open directories --- */
-
-/* Returns the offset of the next page. */
-static uint64_t take_entries(struct kernel *k, struct kinode *dir, struct span page,
-                             uint64_t version, struct buf *names)
-{
-    struct fuse_direntplus e = {0};
-
-    for (size_t at = 0; at < page.len; at += FUSE_DIRENTPLUS_SIZE(&e)) {
-        char name[NAME_CAP];
-
-        memcpy(&e, page.data + at, FUSE_NAME_OFFSET_DIRENTPLUS);
-        (void)snprintf(name, sizeof(name), "%.*s", (int)e.dirent.namelen,
-                       (const char *)page.data + at + FUSE_NAME_OFFSET_DIRENTPLUS);
-        if (strcmp(name, ".") == 0 || strcmp(name, "..") == 0)
-            continue;
-        buf_addf(names, "%s%s", name, S_ISDIR(e.dirent.type << 12) ? "/" : "");
-        buf_u8(names, 0);
-        if (e.entry_out.nodeid != 0) {
-            struct kinode *in = kinode_get(k, &e.entry_out, version);
-
-            name_add(k, dir, name, in);
-            kinode_unref(k, in);
-        }
-    }
-    return e.dirent.off;
-}
-
-static int read_directory(struct task *t, struct kinode *dir, uint64_t handle, struct buf *names)
-{
-    struct fuse_read_in args = {.fh = handle, .size = PAGE_LEN};
-    struct buf page = {0};
+    struct walk w = walk_begin(t, SYSCALL_RENAME);
     int err;
 
     do {
-        uint64_t version = t->kernel->attr_version;
+        struct renaming r = {.flags = flags};
 
-        buf_clear(&page);
-        rw_lock(&dir->lock, false);
-        err = kernel_call(
-            t, (struct kernel_request){FUSE_READDIRPLUS, dir, {BYTES_OF(args)}, .data = &page});
-        args.offset = take_entries(t->kernel, dir, buf_span(&page), version, names);
-        rw_unlock(&dir->lock);
-    } while (err == 0 && page.len > 0);
-    buf_fini(&page);
+        err = walk_to_parent(&w, from, &r.from);
+        if (err == 0)
+            err = walk_to_parent(&w, to, &r.to);
+        if (err == 0)
+            err = lock_and_rename(&w, &r);
+        dentry_unref(r.target);
+        dentry_unref(r.source);
+        dentry_unref(r.to.dir);
+        dentry_unref(r.from.dir);
+    } while (walk_repeats(&w, err));
     return err;
-}
-
-static int sync_directory(struct task *t, struct kinode *dir, uint64_t handle)
-{
-    struct fuse_fsync_in args = {.fh = handle};
-    int err;
-
-    rw_lock(&dir->lock, true);
-    err = kernel_call(t, (struct kernel_request){FUSE_FSYNCDIR, dir, .parts = {BYTES_OF(args)}});
-    rw_unlock(&dir->lock);
-    return err;
-}
-
-struct open_directory {
-    struct kinode *inode;
-    uint64_t handle;
-};
-
-static int try_opendir(const struct call *c)
-{
-    struct fuse_open_in args = {.flags = O_RDONLY | O_DIRECTORY};
-    struct open_directory *d = c->out;
-    struct fuse_open_out reply = {0};
-    int err = walk(c->task, c->path, &d->inode);
-
-    if (err < 0)
-        return err;
-    err = kernel_call(c->task,
-                      (struct kernel_request){
-                          FUSE_OPENDIR, d->inode, {BYTES_OF(args)}, .out = &reply, sizeof(reply)});
-    d->handle = reply.fh;
-    if (err < 0)
-        kinode_unref(c->task->kernel, d->inode);
-    return err;
-}
-
-/* Opens the directory, and lists it; or syncs it if names is NULL. */
-static int use_directory(struct task *t, const char *path, struct buf *names)
-{
-    struct fuse_release_in release = {0};
-    struct open_directory d;
-    int err = run(SYSCALL_BY_PATH, try_opendir, (struct call){t, path, .out = &d});
-
-    if (err < 0)
-        return err;
-    call_begin(t, SYSCALL_UNKNOWN);
-    err = names != NULL ? read_directory(t, d.inode, d.handle, names)
-                        : sync_directory(t, d.inode, d.handle);
-    release.fh = d.handle;
-    kernel_send(t->kernel, FUSE_RELEASEDIR, d.inode->id, BYTES_OF(release));
-    kinode_unref(t->kernel, d.inode);
-    return err;
-}
-
-int sys_list(struct task *t, const char *path, struct buf *out)
-{
-    return use_directory(t, path, out);
-}
-
-int sys_sync_directory(struct task *t, const char *path)
-{
-    return use_directory(t, path, NULL);
 }

@@ -13,7 +13,6 @@
 #include "common/host/process.h"
 #include "common/base/token.h"
 #include "common/io/spool.h"
-#include "fs/base/mountpoint.h"
 #include "tests/whole/sched/replaces.h"
 
 #define ARGS_MAX 16U
@@ -137,13 +136,6 @@ int __wrap_malloc_trim(size_t pad)
 {
     (void)pad;
     return 0;
-}
-
-/* The visit only moves a name in the kernel's cache, which the simulated kernel never trusts. */
-REPLACES(mountpoint_visit);
-void __wrap_mountpoint_visit(const char *path, dev_t device, char *directory)
-{
-    (void)path, (void)device, (void)directory;
 }
 
 /* GnuTLS has randomness of its own. */

@@ -5,10 +5,12 @@
 #include <string.h>
 
 #include "tests/whole/checks/discards.h"
+#include "fs/base/mountpoint.h"
 #include "tests/whole/checks/errors.h"
 #include "tests/whole/checks/history.h"
 #include "tests/whole/machines/launch.h"
 #include "tests/whole/report/trace.h"
+#include "tests/whole/sched/replaces.h"
 #include "tests/whole/workloads/program.h"
 
 #define RESTART_MAX_US (3 * VT_S)
@@ -42,6 +44,15 @@ static void on_reply(struct task *t, const char *request, uint64_t sent_us, int 
 static void on_process_exit(struct vt_exit_hook *hook)
 {
     kernel_close(container_of(hook, struct running, exit_hook)->session.kernel);
+}
+
+REPLACES(mountpoint_visit);
+void __wrap_mountpoint_visit(const char *path, dev_t device, char *directory)
+{
+    (void)path, (void)device;
+    for (const struct seat *s = world.seats; s <= world.seats + world.n_seats; s++)
+        if (s->session != NULL && s->session->process == vt_process())
+            kernel_serve_visit(s->session->kernel, directory);
 }
 
 static void add_options(const struct seat *s, struct buf *out)

@@ -27,6 +27,7 @@ static const char *const titles[N_TOPICS] = {
     [TOPIC_WORLD] = "worlds",
     [TOPIC_MODE] = "modes of mounts",
     [TOPIC_WORKLOAD] = "steps of workloads",
+    [TOPIC_REQUEST] = "requests and caches of the kernel",
     [TOPIC_FAULT] = "faults",
     [TOPIC_CHECK] = "checks of guarantees",
     [TOPIC_ERROR] = "documented errors",

@@ -10,6 +10,7 @@ enum topic {
     TOPIC_WORLD,
     TOPIC_MODE,
     TOPIC_WORKLOAD,
+    TOPIC_REQUEST, /* of FUSE; also notifications, and hits in the kernel's caches */
     TOPIC_FAULT,
     TOPIC_CHECK,
     TOPIC_ERROR,      /* that a call was allowed to return */

@@ -6,7 +6,6 @@
 #define N_SLOTS 40U
 #define SLOT_LEN 2000U
 #define STRIDE 8192U
-#define READ_LEN (128U << 10)
 
 struct patched {
     struct site site;
@@ -15,12 +14,12 @@ struct patched {
     const struct program *writers[N_SLOTS];
 };
 
-/* Slots straddle pages and blocks, but not two reads, between which the file may change. */
+/* A slot begins or ends a page. The file may change between the requests for two pages. */
 static size_t offset_of(unsigned slot)
 {
     size_t boundary = (slot + 1) * (size_t)STRIDE;
 
-    return boundary - (boundary % READ_LEN == 0 ? SLOT_LEN : SLOT_LEN / 2);
+    return boundary - (slot % 3 == 0 ? SLOT_LEN : 0);
 }
 
 static void set_up(void *model, struct program *p)
