@@ -1,8 +1,9 @@
 /* ops_file.c - the handlers of open files. */
-#include "fs/ops/ops.h"
+#include "fs/ops/pump.h"
 
 #include <fcntl.h>
 #include <string.h>
+#include <unistd.h>
 
 static int open_flags(const struct mount *m, const struct fuse_file_info *fi)
 {
@@ -112,6 +113,26 @@ static int check_read(struct mount *m, const struct handle *h, uint64_t owner)
     return h->reopened_id != 0 && owner == 0 ? -ESTALE : locks_check(m->locks, h);
 }
 
+/*
+ * If another client has shortened a file, the kernel may learn that only from a short read. It
+ * believes the first one that returns, even from far beyond the end, and shows zeros up to there.
+ *
+ * So read-ahead that passes the end fails, and the kernel asks for each page once it needs that.
+ * A single page may be such a request, and must not fail. It waits for the pages before it.
+ */
+static void reply_pages(fuse_req_t req, size_t asked_len, struct span bytes)
+{
+    size_t page_len = (size_t)getpagesize();
+
+    if (asked_len > page_len && bytes.len + page_len <= asked_len) {
+        fuse_reply_err(req, ESTALE);
+        return;
+    }
+    if (bytes.len == 0)
+        pump_await_lower_reads(mount_of(req)->pump);
+    fuse_reply_buf(req, (const char *)bytes.data, bytes.len);
+}
+
 void on_read(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off, struct fuse_file_info *fi)
 {
     struct mount *m = mount_of(req);
@@ -127,8 +148,12 @@ void on_read(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off, struct fuse
         err = fs_read(m->fs, &who, opened_handle(o), (uint64_t)off, size, &v);
     if (err == 0 && (snapfs_has(ino) || !control_has(ino)))
         metrics_read(m->metrics, v.len);
-    if (request_succeeds(req, &who, err))
-        fuse_reply_buf(req, (const char *)v.data, v.len);
+    if (request_succeeds(req, &who, err)) {
+        if (fi->lock_owner == 0 && !control_has(ino))
+            reply_pages(req, size, value_span(v));
+        else
+            fuse_reply_buf(req, (const char *)v.data, v.len);
+    }
     value_fini(&v);
 }
 

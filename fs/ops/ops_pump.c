@@ -22,6 +22,7 @@ struct pump_thread {
     enum { THREAD_WAITS, THREAD_READS, THREAD_SERVES } state;
     enum { TRY_NONE, TRY_RUNS, TRY_FAILED } trial; /* of the spare; private to that thread */
     struct logged_request *logged;                 /* the cell that it reads into, or serves */
+    uint32_t opcode; /* of what a pooled thread serves, since pump_defer() replaces its cell */
     _Alignas(8) char buffer[REQUEST_LEN_MAX];
 };
 
@@ -157,6 +158,7 @@ static void serve_locked(struct pump_thread *t, struct parked_request *parked)
     struct pump *p = t->pump;
 
     t->state = THREAD_SERVES;
+    t->opcode = t->logged->cell->head.opcode;
     if (++p->n_serving == p->n_threads && p->n_threads < p->mount->max_threads)
         (void)start_thread_locked(p); /* a limit such as TasksMax acts like max_threads */
     if (p->n_serving == p->n_threads && p->spare_sleeps)
@@ -378,6 +380,31 @@ void pump_resume(struct pump *p)
 }
 
 /* --- for handlers --- */
+
+static bool serves_lower_read_locked(const struct pump *p, const struct request_cell *own)
+{
+    struct fuse_read_in ours, theirs;
+
+    memcpy(&ours, own->body, sizeof(ours));
+    for (struct list *l = p->threads.next; l != &p->threads; l = l->next) {
+        const struct pump_thread *t = container_of(l, struct pump_thread, link);
+
+        if (t == p->spare || t->state != THREAD_SERVES || t->opcode != FUSE_READ)
+            continue;
+        memcpy(&theirs, t->logged->cell->body, sizeof(theirs));
+        if (t->logged->cell->head.nodeid == own->head.nodeid && theirs.offset < ours.offset)
+            return true;
+    }
+    return false;
+}
+
+void pump_await_lower_reads(struct pump *p)
+{
+    pthread_mutex_lock(&p->lock);
+    while (own_thread != p->spare && serves_lower_read_locked(p, own_thread->logged->cell))
+        wait_step_locked(p);
+    pthread_mutex_unlock(&p->lock);
+}
 
 struct request_cell *pump_request(void)
 {

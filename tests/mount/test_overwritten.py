@@ -1,5 +1,6 @@
 """What open and newly opened files show after another client has overwritten them."""
 import errno
+import mmap
 import os
 import shutil
 import subprocess
@@ -25,6 +26,54 @@ def test_with_follow_an_open_reader_sees_the_overwrite(cluster, make_mount, new)
         soon(lambda: os.pread(reader.fileno(), 3, 0), b"new")
         assert os.fstat(reader.fileno()).st_size == len(new)
         assert os.pread(reader.fileno(), 1 << 20, 0) == new
+
+
+def read_without_fstat(path):
+    descriptor = os.open(path, os.O_RDONLY)
+    try:
+        return b"".join(iter(lambda: os.read(descriptor, 128 << 10), b""))
+    finally:
+        os.close(descriptor)
+
+
+def test_read_ahead_adds_no_zeros_to_a_file_that_has_shrunk(cluster, mount):
+    """Only a short read tells the kernel the new size, and an empty read further on can overtake that one."""
+    for length in range(100, 600_000, 50_000):
+        path, shorter = mount.path / f"f{length}", os.urandom(length)
+        path.write_bytes(bytes(1 << 20))
+        name = os.open(path, os.O_PATH)  # spares the open a lookup, as a late change feed does
+        cluster.http("PUT", f"/kv/{path.name}", shorter)
+        found = read_without_fstat(f"/proc/self/fd/{name}")
+        os.close(name)
+        assert len(found) == length
+        assert found == shorter
+
+
+def test_one_page_beyond_the_new_end_does_not_overtake_the_last_page(cluster, make_mount):
+    mount = make_mount("hard")
+    path, last_page = mount.path / "f", 4 << 20
+    path.touch()
+    os.truncate(path, 2 * last_page)
+    name = os.open(path, os.O_PATH)
+    cluster.http("PUT", "/kv/f", os.urandom(last_page) + b"end")
+    reader = os.open(f"/proc/self/fd/{name}", os.O_RDONLY)
+    os.close(name)
+
+    def n_reads():
+        return [call["call"] for call in mount.status()["calls"]].count("read")
+
+    try:
+        for node in cluster.procs:
+            cluster.sigstop(node)
+        for offset in last_page, last_page + 2 * mmap.PAGESIZE:
+            os.posix_fadvise(reader, offset, mmap.PAGESIZE, os.POSIX_FADV_WILLNEED)
+            soon(n_reads, 1)
+    finally:
+        for node in cluster.procs:
+            cluster.sigcont(node)
+    found = os.pread(reader, 10, last_page)
+    os.close(reader)
+    assert found == b"end"
 
 
 @pytest.fixture
