@@ -27,7 +27,7 @@ void pump_sift(struct pump *p, bool (*may_repeat)(struct mount *m, struct reques
 int pump_run(struct pump *p);
 void pump_free(struct pump *p); /* accepts NULL */
 
-/* For a thread that serves a READ. Blocks while others serve READs of earlier bytes of its inode. */
+/* For a thread that serves a READ. Blocks while others read earlier bytes of that inode. */
 void pump_await_lower_reads(struct pump *p);
 
 /* The rest is for any thread, and does not block. */
