@@ -30,6 +30,7 @@
 #include "common/base/transition.h"
 #include "tests/whole/checks/errors.h"
 #include "tests/whole/checks/verdict.h"
+#include "tests/whole/faults/triggers.h"
 #include "tests/whole/machines/launch.h"
 #include "tests/whole/report/messages.h"
 #include "tests/whole/report/tally.h"
@@ -64,6 +65,7 @@ static void on_log(struct span line)
     trace(text_is(level, "debug") && strcmp(name, "failed") != 0 ? TRACE_REQUESTS : TRACE_CALLS,
           "log: %.*s", (int)text.len, (const char *)text.data);
     tally_add(TOPIC_EVENT, name, 1);
+    trigger_note(name, 0);
     vet_event(name, rest);
 }
 
@@ -75,6 +77,7 @@ unsigned __wrap_transition_check(const unsigned *table, unsigned from, unsigned 
 
     (void)snprintf(name, sizeof(name), "%s %u > %u", strrchr(file, '/') + 1, from, to);
     tally_add(TOPIC_TRANSITION, name, from != to);
+    trigger_note(name, 0);
     return __real_transition_check(table, from, to, file);
 }
 

@@ -6,6 +6,7 @@
 
 #include "tests/whole/checks/disks.h"
 #include "tests/whole/faults/faults.h"
+#include "tests/whole/machines/cold_keys.h"
 #include "tests/whole/machines/mounts.h"
 #include "tests/whole/machines/nodes.h"
 #include "tests/whole/report/tally.h"
@@ -58,6 +59,7 @@ static void run_with_faults(void)
         seat_occupy(&world.seats[i]);
     for (uint64_t n = workloads_use_http() ? draw_between(1, 3) : 0; n > 0; n--)
         program_start(NULL);
+    cold_keys_start();
     faults_run();
 }
 
@@ -174,7 +176,9 @@ static void check_leftovers(struct program *p)
     remove_snapshots();
     unmount_checker(p);
     if (disks_have_intents()) {
-        world.scrub_period_s = world.tombstone_age_s = world.clock_wait_s = 15;
+        world.scrub_period_s = world.clock_wait_s = 15;
+        if (world.tombstone_age_s == 0)
+            world.tombstone_age_s = 15;
         restarts = true;
     }
     for (struct node *n = world.nodes; restarts && n < world.nodes + NODES_MAX; n++) {

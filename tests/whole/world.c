@@ -195,15 +195,21 @@ static void draw_settings(void)
         world.lock_lease_s = 15;
         world.block_lease_s = 0;
     }
-    world.tombstone_age_s =
-        world.spares_majority && !faults_include(DELAYS_LONG) && chance(700) ? 12 : 0;
-    world.scrub_period_s = faults_include(DAMAGES_DATA) || chance(100) ? 15 : 0;
+    world.tombstone_age_s = world.spares_majority && !faults_include(DELAYS_LONG) && chance(800)
+                                ? world.timeout_s + 4
+                                : 0;
+    if (world.tombstone_age_s != 0) /* so that some are dropped amid writes and faults */
+        world.duration_us = max_u64(world.duration_us, 4 * world.tombstone_age_s * VT_S);
+    world.scrub_period_s =
+        faults_include(DAMAGES_DATA) || chance(200) ? (unsigned)draw_between(4, 15) : 0;
+    world.page_len = chance(400) ? (unsigned)draw_scale(4, 32) : 0;
     world.clock_wait_s = faults_include(SKEWS_CLOCKS) && chance(300) ? 1 : 0;
     world.has_small_machines = chance(200);
     if (world.has_small_machines && chance(500))
         world.dirty_budget = draw_scale(16, world.value_len_max);
     tally_add(TOPIC_WORLD, "tiny budgets", world.dirty_budget != 0);
     tally_add(TOPIC_WORLD, "small machines", world.has_small_machines);
+    tally_add(TOPIC_WORLD, "short pages", world.page_len != 0);
     tally_add(TOPIC_WORLD, "tokens", world.has_tokens);
     tally_add(TOPIC_WORLD, "short leases", world.block_lease_s != 0);
     tally_add(TOPIC_WORLD, "short-lived tombstones", world.tombstone_age_s != 0);

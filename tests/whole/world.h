@@ -104,6 +104,7 @@ struct world {
     unsigned timeout_s;
     unsigned lock_lease_s;
     unsigned block_lease_s, tombstone_age_s, scrub_period_s, clock_wait_s; /* 0: the default */
+    unsigned page_len; /* keys in a node's page, and in a step of its collector; 0: the default */
     bool has_tokens, has_small_machines;
     uint64_t dirty_budget; /* replaces MEMORY_DIRTY; 0: it follows from the memory */
 

@@ -188,9 +188,10 @@ void vet_event(const char *name, struct span details)
 {
     struct session *s = session_of_thread();
 
-    if (is_one_of(name, " key-lost key-outdated reverted superseded displaced store-damaged "
+    if (is_one_of(name, " key-lost superseded displaced store-damaged "
                         "ring-changed subdir-removed unexpected-transition ") ||
         (strcmp(name, "ring-differs") == 0 && !may_have_other_ring(details)) ||
+        (is_one_of(name, " reverted key-outdated ") && !faults_include(REVERTS_DISKS)) ||
         (strcmp(name, "damaged") == 0 && !faults_include(DAMAGES_DATA)))
         violate(DOCUMENTED_ERRORS, "the event %s is logged, which no fault explains", name);
     if (s != NULL && is_one_of(name, " tree-lost tree-lock-lost ")) {

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "common/base/minmax.h"
+#include "tests/whole/faults/triggers.h"
 #include "tests/whole/machines/nodes.h"
 #include "tests/whole/report/tally.h"
 #include "tests/whole/report/trace.h"
@@ -17,6 +18,8 @@ static const struct fault {
 } faults[] = {
     {"late messages", delay_messages, 4, NEEDS_MAJORITY | DELAYS_LONG},
     {"lost messages", lose_messages, 5, NEEDS_MAJORITY | DELAYS_LONG},
+    {"hindered messages of a node", hinder_messages_of_node, 3, 0},
+    {"hindered messages of most nodes", hinder_messages_of_most, 5, NEEDS_MAJORITY | DELAYS_LONG},
     {"partition of a node", isolate_node, 2, 0},
     {"partition of one link", cut_link, 2, 0},
     {"partition of a mount", isolate_mount, 2, DELAYS_LONG},
@@ -31,15 +34,18 @@ static const struct fault {
     {"power cut of a node", cut_node_power, 2, 0},
     {"power cut of a mount", cut_mount_power, 1, 0},
     {"power cut of all nodes", cut_all_power, 5, NEEDS_MAJORITY | DELAYS_LONG | SKEWS_CLOCKS},
-    {"wiped disk", wipe_disk, 3, LOSES_COPIES},
+    {"wiped disk", wipe_disk, 5, LOSES_COPIES},
+    {"reverted disk", revert_disk, 2, LOSES_COPIES | REVERTS_DISKS},
+    {"slow disk", slow_disk, 3, 0},
+    {"failing disk", fail_disk, 2, 0},
     {"damaged data", damage_data, 4, LOSES_COPIES | DAMAGES_DATA},
     {"full disk", fill_disk, 5, 0},
     {"wrong clock of a node", set_node_clock, 2, DELAYS_LONG | SKEWS_CLOCKS},
     {"wrong clock of a mount", set_mount_clock, 1, DELAYS_LONG},
-    {"ring change", change_ring, 4, 0},
+    {"ring change", change_ring, 8, 0},
 };
 
-#define WEIGHT_MAX 5U
+#define WEIGHT_MAX 8U
 #define N_FAULTS (sizeof(faults) / sizeof(faults[0]))
 
 /* --- drawing --- */
@@ -72,7 +78,7 @@ void faults_draw(void)
 {
     for (unsigned i = 0; i < N_FAULTS; i++)
         tally_add(TOPIC_FAULT, faults[i].name, 0);
-    for (uint64_t n = chance(40) ? 0 : draw_scale(1, 6); n > 0;) {
+    for (uint64_t n = chance(40) ? 0 : draw_between(1, 6); n > 0;) {
         unsigned i = (unsigned)draw_between(0, N_FAULTS - 1);
 
         if (draw_between(1, WEIGHT_MAX) > faults[i].weight ||
@@ -121,9 +127,20 @@ struct node *fault_draw_node(void)
 {
     struct node *n = node_draw_member();
 
+    for (struct node *actor = world.nodes; actor < world.nodes + NODES_MAX; actor++)
+        if (actor->role == NODE_MEMBER && actor->machine == trigger_machine() && chance(600))
+            n = actor;
     if (n->is_manipulated || (world.spares_majority && count_others_affected(n) > 0))
         return NULL;
     return n;
+}
+
+struct seat *fault_draw_seat(void)
+{
+    for (struct seat *s = world.seats; s < world.seats + world.n_seats; s++)
+        if (s->machine == trigger_machine())
+            return s;
+    return &world.seats[draw_between(0, world.n_seats - 1)];
 }
 
 /* Full disks alone are no outage. But one node that is down and one that is full can be. */
@@ -169,12 +186,31 @@ void node_restore(struct episode *e)
 
 /* --- the schedule --- */
 
+static bool is_holding_back;
+
+void faults_hold_back(bool holds)
+{
+    is_holding_back = holds;
+}
+
 static void run_one(void *arg)
 {
     const struct fault *f = &faults[(uintptr_t)arg];
 
-    tally_add(TOPIC_FAULT, f->name, f->run());
+    tally_add(TOPIC_FAULT, f->name, !is_holding_back && f->run());
     world.n_faults--;
+}
+
+/* Waits about that long: for a step of the product, or else for the beat of the programs. */
+static void await_moment(uint64_t us)
+{
+    if (chance(500)) {
+        world_sleep_to_beat(us);
+        return;
+    }
+    world_sleep(us / 2);
+    if (world.phase == PHASE_FAULTS)
+        (void)trigger_await(vt_now() + us + VT_S);
 }
 
 /* Each kind comes early at least once, and then again at its own pace. */
@@ -182,11 +218,11 @@ static void repeat(void *arg)
 {
     uint64_t gap_us = world.duration_us / draw_scale(1, 16);
 
-    world_sleep_to_beat(draw_between(0, min_u64(gap_us, world.duration_us / 4)));
+    await_moment(draw_between(0, min_u64(gap_us, world.duration_us / 4)));
     while (world.phase == PHASE_FAULTS) {
         world.n_faults++;
         vt_spawn("fault", run_one, arg);
-        world_sleep_to_beat(chance(200) ? 0 : draw_between(0, 2 * gap_us));
+        await_moment(chance(200) ? 0 : draw_between(0, 2 * gap_us));
     }
 }
 

@@ -11,6 +11,7 @@ enum fault_trait {
     DAMAGES_DATA = 8,
     SLOWS_TRANSFERS = 16,
     SKEWS_CLOCKS = 32, /* of the nodes */
+    REVERTS_DISKS = 64,
 };
 
 /* Sets world.faults. */

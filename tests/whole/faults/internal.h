@@ -9,8 +9,11 @@
 typedef bool fault_fn(void);
 
 /* on_nodes.c */
-fault_fn crash_node, restart_node, pause_node, cut_node_power, cut_all_power, wipe_disk, fill_disk,
-    damage_data, set_node_clock;
+fault_fn crash_node, restart_node, pause_node, cut_node_power, cut_all_power, set_node_clock;
+/* on_disks.c */
+fault_fn wipe_disk, fill_disk, damage_data, slow_disk, fail_disk, revert_disk;
+/* on_messages.c */
+fault_fn hinder_messages_of_node, hinder_messages_of_most;
 /* on_mounts.c */
 fault_fn crash_mount, restart_mount, pause_mount, cut_mount_power, set_mount_clock;
 /* on_network.c */
@@ -25,6 +28,17 @@ void fault_last(void);
 int64_t fault_draw_skew(void);
 /* Returns a running member that may be impaired now, or NULL. */
 struct node *fault_draw_node(void);
+struct seat *fault_draw_seat(void);
+/* While this is set, no new fault begins. */
+void faults_hold_back(bool holds);
+
+/* Draws a node as above, impairs it, and keeps other faults away from it. `what` is traced. */
+struct node *node_seize(const char *what);
+/* Lets other faults hit it again, and waits until it has recovered. Returns true. */
+bool node_release(struct node *n);
+/* Lets the fault last, and then starts and releases the node. */
+bool node_start_later(struct node *n);
+
 /* Begin and end a node's episode `impaired` or `full`, and keep world.outage. The second waits. */
 void node_impair(struct episode *e);
 void node_restore(struct episode *e);

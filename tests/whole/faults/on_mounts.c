@@ -7,7 +7,7 @@
 /* Prefers the holder of an exclusive tree to its standbys. */
 static struct session *draw_session(const char *what)
 {
-    struct seat *seat = &world.seats[draw_between(0, world.n_seats - 1)];
+    struct seat *seat = fault_draw_seat();
     struct session *s =
         seat->area->kind == AREA_EXCLUSIVE && chance(700) ? seat->area->latest : seat->session;
 

@@ -67,7 +67,7 @@ bool isolate_node(void)
 
 bool isolate_mount(void)
 {
-    struct seat *s = &world.seats[draw_between(0, world.n_seats - 1)];
+    struct seat *s = fault_draw_seat();
 
     if (s->area->kind == AREA_EXCLUSIVE && s->area->latest != NULL && chance(700))
         s = s->area->latest->seat;
@@ -126,7 +126,7 @@ static bool slow_down(const struct vt_machine *m, struct episode *slow)
 
 bool slow_mount_link(void)
 {
-    struct seat *s = &world.seats[draw_between(0, world.n_seats - 1)];
+    struct seat *s = fault_draw_seat();
 
     return slow_down(s->machine, &s->slow);
 }

@@ -1,4 +1,4 @@
-/* on_nodes.c - faults of the nodes' processes, disks and clocks. */
+/* on_nodes.c - faults of the nodes' processes, power and clocks. */
 #include "tests/whole/faults/internal.h"
 
 #include "common/client/round/cluster_time.h"
@@ -9,7 +9,7 @@
 
 /* --- processes --- */
 
-static struct node *seize(const char *what)
+struct node *node_seize(const char *what)
 {
     struct node *n = fault_draw_node();
 
@@ -21,8 +21,7 @@ static struct node *seize(const char *what)
     return n;
 }
 
-/* Other faults may hit the node while it recovers. */
-static bool release(struct node *n)
+bool node_release(struct node *n)
 {
     trace(TRACE_CALLS, "FAULT ENDS: %s runs again", n->machine->name);
     n->is_manipulated = false;
@@ -31,41 +30,41 @@ static bool release(struct node *n)
     return true;
 }
 
-static bool start_later(struct node *n)
+bool node_start_later(struct node *n)
 {
     fault_last();
     node_start(n);
-    return release(n);
+    return node_release(n);
 }
 
 bool crash_node(void)
 {
-    struct node *n = seize("is killed");
+    struct node *n = node_seize("is killed");
 
     if (n != NULL)
         node_kill(n);
-    return n != NULL && start_later(n);
+    return n != NULL && node_start_later(n);
 }
 
 bool restart_node(void)
 {
-    struct node *n = seize("is stopped");
+    struct node *n = node_seize("is stopped");
 
     if (n != NULL)
         node_stop(n);
-    return n != NULL && start_later(n);
+    return n != NULL && node_start_later(n);
 }
 
 bool pause_node(void)
 {
-    struct node *n = seize("is paused");
+    struct node *n = node_seize("is paused");
 
     if (n == NULL)
         return false;
     vt_pause(n->process);
     fault_last();
     vt_resume(n->process);
-    return release(n);
+    return node_release(n);
 }
 
 /* --- power --- */
@@ -86,14 +85,14 @@ static void boot(struct node *n)
 
 bool cut_node_power(void)
 {
-    struct node *n = seize("loses its power");
+    struct node *n = node_seize("loses its power");
 
     if (n == NULL)
         return false;
     switch_off(n);
     fault_last();
     boot(n);
-    return release(n);
+    return node_release(n);
 }
 
 static bool is_running(const struct node *n)
@@ -150,76 +149,6 @@ bool cut_all_power(void)
     trace(TRACE_CALLS, "FAULT ENDS: all clocks are right");
     set_all_clocks(nodes, 0);
     episode_end(wrong);
-    return true;
-}
-
-/* --- disks --- */
-
-bool wipe_disk(void)
-{
-    static bool is_recovering;
-    struct node *n = is_recovering ? NULL : seize("loses its disk");
-
-    if (n == NULL)
-        return false;
-    is_recovering = true;
-    node_kill(n);
-    n->disk = disk_install(n->machine, world.sync_us);
-    episode_begin(&n->wiped);
-    (void)start_later(n);
-    episode_end(&n->wiped);
-    is_recovering = false;
-    return true;
-}
-
-/* All replicas get the same data, so when one disk is full, the next is often close. */
-static void fill_next_disk(void *unused)
-{
-    (void)unused;
-    world_sleep_to_beat(draw_scale(VT_MS, 3 * VT_S));
-    for (unsigned i = 0; i < NODES_MAX && world.phase == PHASE_FAULTS && !fill_disk(); i++)
-        continue;
-    world.n_faults--;
-}
-
-bool fill_disk(void)
-{
-    uint64_t room = chance(500) ? 0 : draw_scale(1024, 4 * world.value_len_max + 1024);
-    unsigned reserve_mib = chance(600) ? DISK_RESERVE_LEN >> 20 : (unsigned)draw_between(2, 32);
-    struct node *n = fault_draw_node();
-
-    if (n == NULL || n->full.depth > 0)
-        return false;
-    trace(TRACE_CALLS, "FAULT: the disk of %s has %llu bytes left, and %u MiB of its reserve",
-          n->machine->name, (unsigned long long)room, reserve_mib);
-    node_impair(&n->full);
-    episode_begin(&world.full);
-    disk_set_room(n->disk, room, (uint64_t)reserve_mib << 20);
-    if (chance(750)) {
-        world.n_faults++;
-        vt_spawn("fault", fill_next_disk, NULL);
-    }
-    world_sleep(draw_scale(2 * VT_S, 30 * VT_S));
-    trace(TRACE_CALLS, "FAULT ENDS: the disk of %s has room", n->machine->name);
-    disk_set_room(n->disk, DISK_ROOM_AMPLE, DISK_RESERVE_LEN);
-    episode_end(&world.full);
-    node_restore(&n->full);
-    return true;
-}
-
-/* Only one disk is ever damaged. Nobody knows when it is repaired, so it stays impaired. */
-bool damage_data(void)
-{
-    static struct node *victim;
-    struct node *n = victim != NULL ? victim : fault_draw_node();
-
-    if (n == NULL || !disk_damage(n->disk))
-        return false;
-    trace(TRACE_CALLS, "FAULT: a bit flips on the disk of %s", n->machine->name);
-    victim = n;
-    node_impair(&n->impaired);
-    world_sleep(world.duration_us);
-    node_restore(&n->impaired);
     return true;
 }
 

@@ -27,17 +27,33 @@ static struct node *find_spare(void)
     return NULL;
 }
 
+/* The checks of errors assume that the loss of one node leaves a quorum. */
+static int reshape(void)
+{
+    unsigned n_members = count_members();
+
+    if (n_members > 3 && chance(400))
+        return kvctl(NULL, "ring set replication_factor=%u --yes --no-wait",
+                     (unsigned)draw_between(3, n_members > 4 ? 5 : 4));
+    if (chance(300))
+        return kvctl(NULL, "ring set hash=fnv1a --yes --no-wait");
+    if (chance(300))
+        return kvctl(NULL, "node set %s,weight=4 --yes --no-wait",
+                     node_draw_member()->machine->name);
+    return kvctl(NULL, "ring set virtual_nodes=%u --yes --no-wait",
+                 (unsigned)draw_between(17, 200));
+}
+
 /* False: kvctl has failed, which leaves open whether the change has begun. */
 static bool propose(void)
 {
     struct node *spare = find_spare();
 
-    if (count_members() > 3 && chance(450))
+    if (count_members() > 3 && chance(350))
         return kvctl(NULL, "node remove %s --yes --no-wait", node_draw_member()->machine->name) ==
                0;
-    if (spare == NULL || chance(250))
-        return kvctl(NULL, "ring set virtual_nodes=%u --yes --no-wait",
-                     (unsigned)draw_between(17, 200)) == 0;
+    if (spare == NULL || chance(count_members() > 3 ? 600 : 100))
+        return reshape() == 0;
     if (spare->role == NODE_UNUSED)
         node_prepare(spare);
     node_await_health(spare);

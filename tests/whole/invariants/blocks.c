@@ -25,7 +25,7 @@ struct stored_block {
     struct hash_link link;
     struct block_ref ref;
     struct buf children;
-    struct block_copy copies[NODES_MAX];
+    struct block_copy copies[NODES_MAX], images[NODES_MAX];
 };
 
 static struct hash_table blocks;
@@ -131,7 +131,8 @@ void blocks_note_root(unsigned node, const struct stored_key *k, struct block_re
     }
     if (!block_is_hole(from))
         block_named(from)->copies[node].n_referrers--;
-    if (from.level > 0) /* a single block comes with the READ of its record */
+    /* A single block needs no lease, since it comes with the READ of its record. */
+    if (from.level > 0 && mirror.nodes[node].votes && !k->copies[node].is_unreadable)
         blocks_note_lease(node, from, vt_now());
 }
 
@@ -139,4 +140,23 @@ void blocks_forget(unsigned node)
 {
     for (struct hash_link *at = NULL; (at = hash_table_next(&blocks, at)) != NULL;)
         container_of(at, struct stored_block, link)->copies[node] = (struct block_copy){0};
+}
+
+void blocks_take_image(unsigned node)
+{
+    for (struct hash_link *at = NULL; (at = hash_table_next(&blocks, at)) != NULL;) {
+        struct stored_block *b = container_of(at, struct stored_block, link);
+
+        b->images[node] = b->copies[node];
+        b->images[node].leased_us = 0;
+    }
+}
+
+void blocks_revert(unsigned node)
+{
+    for (struct hash_link *at = NULL; (at = hash_table_next(&blocks, at)) != NULL;) {
+        struct stored_block *b = container_of(at, struct stored_block, link);
+
+        b->copies[node] = b->images[node];
+    }
 }

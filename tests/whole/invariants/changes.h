@@ -9,6 +9,11 @@
 #include "tests/whole/sched/vt.h"
 
 void observe_new_disk(const struct vt_machine *m);
+/* The disk is copied, and later put back to that state. */
+void observe_image(const struct vt_machine *m);
+void observe_revert(const struct vt_machine *m);
+void observe_damaged_record(const struct vt_machine *m, struct span key);
+
 void observe_put(const struct vt_machine *m, const struct store_put *put);
 void observe_drop(const struct vt_machine *m, struct span key);
 void observe_state(const struct vt_machine *m, const char *name, struct span value);

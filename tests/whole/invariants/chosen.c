@@ -73,7 +73,8 @@ static void check_no_revival(const struct stored_key *k)
     for (unsigned node = 0; node < NODES_MAX; node++) {
         const struct version *held = k->copies[node].held;
 
-        if (is_live(held) && (members_of(newest_layout()) & NODE_BIT(node)))
+        if (is_live(held) && mirror.nodes[node].votes &&
+            (members_of(newest_layout()) & NODE_BIT(node)))
             REQUIRE(DURABLE, !is_older(held, k->purged),
                     "the tombstone %s was dropped, but node%u has an older value of %s",
                     show_ballot(k->purged->ballot), node, show_key(k));
@@ -122,6 +123,7 @@ static void choose(struct version *v)
             show_ballot(v->ballot), show_ballot(ballot_of(v->parent)), show_key(k));
     take_effect(v);
     k->chosen = v;
+    k->changed_us = vt_now();
     if (k->class == KEY_CATALOG)
         adopt_catalog(v);
 }

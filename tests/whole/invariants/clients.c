@@ -185,3 +185,26 @@ void __wrap_write_intent_chosen(struct write_op *w)
     rely_on(version_at(key_named(buf_span(&w->op.key)), w->at.ballot), "a write counts on");
     __real_write_intent_chosen(w);
 }
+
+/* Lock fencing and the dropping of tombstones rely on this deadline. Transfers extend it later. */
+static void check_deadline(const struct round *r, struct version *v)
+{
+    int64_t deadline_us = (int64_t)r->deadline_us - vt_process()->machine->uptime_offset_us;
+
+    v->is_sent = true;
+    REQUIRE(CONSISTENT,
+            deadline_us <= (int64_t)(v->promised_us + r->op->timeout_us + r->op->allowance_us),
+            "the ACCEPT of %s outlives its promise by more than a timeout: %s",
+            show_ballot(v->ballot), show_key(v->key));
+}
+
+REPLACES(round_send);
+void __wrap_round_send(struct round *r, unsigned i, struct message *m)
+{
+    struct version *v =
+        m->kind == MSG_ACCEPT ? version_at(key_named(buf_span(&r->key)), m->record.version) : NULL;
+
+    if (v != NULL && v->proposer == vt_process() && !v->is_sent)
+        check_deadline(r, v);
+    __real_round_send(r, i, m);
+}

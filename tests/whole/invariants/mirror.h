@@ -8,6 +8,7 @@
  *   blocks.c      changes of blocks
  *   replicas.c    what a replica responds
  *   clients.c     what a client proposes, and reports to its caller
+ *   listings.c    what a listing shows
  *   successions.c how a key's record may follow from the one before
  *
  * The checks use the product's codecs and its hash ring, but order ballots and count quorums by
@@ -45,7 +46,14 @@ struct version {
     uint64_t write_id;                /* 0: it only settles its parent */
     struct version *previous_attempt; /* of the same operation */
 
-    unsigned acceptors; /* that have ever stored it */
+    bool is_sent;
+
+    struct {
+        uint32_t epoch;
+        bool restores;
+    } requests[NODES_MAX]; /* that each node has last tried to store it for */
+    unsigned acceptors;    /* that have ever stored it */
+    uint64_t deleted_us;   /* when it last replaced a live record on a voting node */
     enum {
         EFFECT_OPEN,
         EFFECT_TAKEN,  /* it is chosen, or a chosen version derives from it */
@@ -57,7 +65,8 @@ struct version {
 struct key_copy {
     struct version *held; /* NULL: no record */
     struct ballot promised;
-    const struct message *accept; /* that is being stored */
+    bool is_unreadable;     /* the record is damaged */
+    struct version *imaged; /* what the disk's image holds */
 };
 
 struct stored_key {
@@ -67,16 +76,23 @@ struct stored_key {
     enum key_class class;
     struct version *chosen; /* the newest that is known to be; or NULL */
     struct version *purged; /* the newest tombstone that a replica has dropped; or NULL */
+    uint64_t changed_us;    /* on any disk, or in `chosen` */
     struct key_copy copies[NODES_MAX];
 };
 
 /* The state of a node's present disk. */
 struct stored_node {
-    bool votes;
+    bool votes, was_reverted;
+    unsigned n_unreadable;        /* records */
     uint32_t epoch, served_epoch; /* stored, and the highest of its responses */
     uint64_t floor, highest_promise;
     uint64_t incarnation;
     uint64_t installed_us, changed_us, audited_us;
+    struct {
+        uint64_t cut; /* 0: it has resumed */
+        uint32_t epoch;
+        uint64_t broken_us; /* when it first stored a file after that; or VT_NEVER */
+    } pause;
 };
 
 /* What outlives a node's disks. */
@@ -90,7 +106,7 @@ struct node_past {
 
 extern struct mirror {
     struct stored_key *keys;
-    struct stored_node nodes[NODES_MAX];
+    struct stored_node nodes[NODES_MAX], images[NODES_MAX];
     struct node_past pasts[NODES_MAX];
 } mirror;
 
@@ -139,6 +155,7 @@ void review_all_keys(void);
 
 void check_proposal(const struct version *v);
 void check_effect(const struct version *v); /* it has just become EFFECT_TAKEN */
+void check_dispensable(const struct version *tombstone);
 
 /* --- blocks.c --- */
 
@@ -148,5 +165,7 @@ void blocks_note_root(unsigned node, const struct stored_key *k, struct block_re
 void blocks_note_lease(unsigned node, struct block_ref ref, uint64_t since_us);
 bool block_is_synced(unsigned node, struct block_ref ref);
 void blocks_forget(unsigned node);
+void blocks_take_image(unsigned node);
+void blocks_revert(unsigned node);
 
 #endif

@@ -4,6 +4,7 @@
 #include "common/base/minmax.h"
 #include "node/replica/present.h"
 #include "node/replica/replica_impl.h"
+#include "tests/whole/faults/triggers.h"
 #include "tests/whole/sched/replaces.h"
 
 #define QUIET_US (500 * VT_MS) /* by then a running node has counted a change of its disk */
@@ -98,6 +99,34 @@ static void note_held(unsigned node, const struct replica_request *rq, const str
             blocks_note_lease(node, block_ref_at(rq->m.refs, i), arrival_us(rq));
 }
 
+/* --- cuts --- */
+
+static void note_pause(unsigned node, const struct replica_request *rq)
+{
+    struct stored_node *n = &mirror.nodes[node];
+
+    n->pause.cut = rq->m.cut;
+    n->pause.epoch = rq->m.epoch;
+    n->pause.broken_us = VT_NEVER;
+    for (const struct stored_key *k = mirror.keys; k != NULL; k = k->next)
+        if (k->class == KEY_JOURNAL && k->changed_us < arrival_us(rq) &&
+            (owners_in(rq->layout, k) & NODE_BIT(node)))
+            REQUIRE(SNAPSHOTS, !is_live(k->copies[node].held),
+                    "node%u pauses for a cut amid the batch %s", node, show_key(k));
+}
+
+static void check_resume(unsigned node, const struct replica_request *rq)
+{
+    struct stored_node *n = &mirror.nodes[node];
+
+    if (n->pause.cut != rq->m.cut)
+        return;
+    n->pause.cut = 0;
+    if (rq->m.view != 0 && rq->m.epoch == n->pause.epoch)
+        REQUIRE(SNAPSHOTS, n->pause.broken_us >= arrival_us(rq),
+                "node%u confirms a pause in which it has stored a file", node);
+}
+
 /* --- counters --- */
 
 static void audit_digests(unsigned node, const struct digests *d, const struct layout *l)
@@ -161,7 +190,7 @@ static void audit_if_quiet(unsigned node, struct replica *r)
 
     if (n->audited_us > n->changed_us || vt_now() < n->changed_us + QUIET_US ||
         episode_touches(&world.nodes[node].impaired, vt_now()) || replica_digests(r) == NULL ||
-        replica_index_needed(r))
+        replica_index_needed(r) || r->fresh != NULL || n->n_unreadable > 0)
         return;
     n->audited_us = vt_now();
     vt_forbid_preemption();
@@ -198,6 +227,7 @@ static void check_response(unsigned node, const struct replica_request *rq, cons
     enum message_kind kind = rq->m.kind;
 
     check_admitted(node, rq);
+    trigger_note("a response to a request of kind", kind);
     if (a->kind == ANS_PROMISE || (a->kind == ANS_STATE && !(rq->m.flags & MSG_SETTLE)) ||
         (a->kind == ANS_ACCEPTED && kind == MSG_ACCEPT))
         check_vote(node, rq, a);
@@ -205,6 +235,10 @@ static void check_response(unsigned node, const struct replica_request *rq, cons
         check_staged(node, rq);
     else if (kind == MSG_HOLD)
         note_held(node, rq, a);
+    else if (kind == MSG_PAUSE)
+        note_pause(node, rq);
+    else if (kind == MSG_RESUME)
+        check_resume(node, rq);
 }
 
 /* This is the last step before any response is encoded. */
@@ -227,7 +261,12 @@ REPLACES(present_put_begin);
 void __wrap_present_put_begin(struct replica *r, const struct present *before,
                               struct present_put *put)
 {
-    key_named(put->store.key)->copies[node_on(vt_process()->machine)].accept =
+    const struct message *m =
         (const void *)((const char *)put->rec - offsetof(struct message, record));
+    struct version *v = version_at(key_named(m->key), m->record.version);
+    unsigned node = node_on(vt_process()->machine);
+
+    v->requests[node].epoch = m->epoch;
+    v->requests[node].restores = m->flags & MSG_RESTORE;
     __real_present_put_begin(r, before, put);
 }

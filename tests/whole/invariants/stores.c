@@ -19,7 +19,9 @@ static void hold(unsigned node, struct stored_key *k, struct version *v)
 {
     blocks_note_root(node, k, root_of(k->copies[node].held), root_of(v));
     k->copies[node].held = v;
-    mirror.nodes[node].changed_us = vt_now();
+    mirror.nodes[node].n_unreadable -= k->copies[node].is_unreadable;
+    k->copies[node].is_unreadable = false;
+    mirror.nodes[node].changed_us = k->changed_us = vt_now();
     review_key(k);
 }
 
@@ -28,19 +30,19 @@ static void check_accept(unsigned node, struct version *v)
     const struct stored_key *k = v->key;
     const struct stored_node *n = &mirror.nodes[node];
     const struct key_copy *c = &k->copies[node];
+    uint32_t epoch = v->requests[node].epoch;
 
     REQUIRE(DURABLE, is_older(c->held, v), "node%u goes back to %s of %s", node,
             show_ballot(v->ballot), show_key(k));
-    REQUIRE(RESIZABLE, c->accept->epoch >= n->served_epoch,
-            "node%u serves epoch %u, but stores for epoch %u: %s", node, n->served_epoch,
-            c->accept->epoch, show_key(k));
+    REQUIRE(RESIZABLE, epoch >= n->served_epoch,
+            "node%u serves epoch %u, but stores for epoch %u: %s", node, n->served_epoch, epoch,
+            show_key(k));
     REQUIRE(CONSISTENT, v->ballot.counter <= n->floor, "node%u stores %s above its floor: %s", node,
             show_ballot(v->ballot), show_key(k));
-    if (!(c->accept->flags & MSG_RESTORE))
-        REQUIRE(CONSISTENT,
-                !is_below(v->ballot, c->promised) && v->ballot.epoch == c->accept->epoch,
+    if (!v->requests[node].restores)
+        REQUIRE(CONSISTENT, !is_below(v->ballot, c->promised) && v->ballot.epoch == epoch,
                 "node%u has promised %s and epoch %u, but accepts %s of %s", node,
-                show_ballot(c->promised), c->accept->epoch, show_ballot(v->ballot), show_key(k));
+                show_ballot(c->promised), epoch, show_ballot(v->ballot), show_key(k));
     else if (n->votes)
         rely_on(v, "repair restores");
 }
@@ -67,6 +69,10 @@ void observe_put(const struct vt_machine *m, const struct store_put *put)
         (void)value_copy(put->keep ? value_span(held->value) : put->value, &v->value);
     if (v != held)
         check_accept(node, v);
+    if (is_live(held) && mirror.nodes[node].votes)
+        v->deleted_us = vt_now();
+    if (k->class == KEY_USER || k->class == KEY_HOME)
+        mirror.nodes[node].pause.broken_us = min_u64(mirror.nodes[node].pause.broken_us, vt_now());
     v->acceptors |= NODE_BIT(node);
     mirror.nodes[node].highest_promise =
         max_u64(mirror.nodes[node].highest_promise, v->ballot.counter);
@@ -81,10 +87,11 @@ static void purge(unsigned node, struct version *v)
 
     REQUIRE(k->class == KEY_SNAPSHOT ? SNAPSHOTS : DURABLE, !is_live(v),
             "node%u drops its live record of %s", node, show_key(k));
-    REQUIRE(DURABLE, vt_now() >= v->proposed_us + rest_s * VT_S,
+    REQUIRE(DURABLE, vt_now() >= max_u64(v->proposed_us, v->deleted_us) + rest_s * VT_S,
             "node%u drops a tombstone before it has rested: %s", node, show_key(k));
     if (is_live(k->chosen) && is_older(k->chosen, v))
         rely_on(v, "a node drops the tombstone");
+    check_dispensable(v);
     if (is_older(k->purged, v))
         k->purged = v;
     if (is_below(c->promised, v->ballot))
@@ -96,7 +103,7 @@ void observe_drop(const struct vt_machine *m, struct span key)
     unsigned node = node_on(m);
     struct stored_key *k = key_named(key);
 
-    if (k->copies[node].held != NULL && !is_transient(k) &&
+    if (k->copies[node].held != NULL && !is_transient(k) && !mirror.nodes[node].was_reverted &&
         (owners_in(layout_at(mirror.nodes[node].epoch), k) & NODE_BIT(node)))
         purge(node, k->copies[node].held);
     hold(node, k, NULL);
@@ -121,6 +128,7 @@ static void begin_voting(unsigned node)
     }
     past->incarnation = n->incarnation;
     n->votes = true;
+    n->was_reverted = false;
     review_all_keys();
 }
 
@@ -147,6 +155,8 @@ void observe_state(const struct vt_machine *m, const char *name, struct span val
     }
 }
 
+/* --- faults --- */
+
 void observe_new_disk(const struct vt_machine *m)
 {
     unsigned node = node_on(m);
@@ -154,6 +164,40 @@ void observe_new_disk(const struct vt_machine *m)
     mirror.nodes[node] = (struct stored_node){.installed_us = vt_now()};
     mirror.pasts[node].lost_promise = mirror.pasts[node].used_promise;
     for (struct stored_key *k = mirror.keys; k != NULL; k = k->next)
-        k->copies[node] = (struct key_copy){0};
+        k->copies[node] = (struct key_copy){.imaged = k->copies[node].imaged};
     blocks_forget(node);
+}
+
+void observe_image(const struct vt_machine *m)
+{
+    unsigned node = node_on(m);
+
+    mirror.images[node] = mirror.nodes[node];
+    for (struct stored_key *k = mirror.keys; k != NULL; k = k->next)
+        k->copies[node].imaged = k->copies[node].held;
+    blocks_take_image(node);
+}
+
+/* The disk says that the node votes, but it must not before it has recovered. */
+void observe_revert(const struct vt_machine *m)
+{
+    unsigned node = node_on(m);
+    struct stored_node *n = &mirror.nodes[node];
+
+    observe_new_disk(m);
+    n->was_reverted = true;
+    n->epoch = mirror.images[node].epoch;
+    n->floor = mirror.images[node].floor;
+    for (struct stored_key *k = mirror.keys; k != NULL; k = k->next)
+        k->copies[node].held = k->copies[node].imaged;
+    blocks_revert(node);
+}
+
+void observe_damaged_record(const struct vt_machine *m, struct span key)
+{
+    unsigned node = node_on(m);
+    struct key_copy *c = &key_named(key)->copies[node];
+
+    mirror.nodes[node].n_unreadable += !c->is_unreadable;
+    c->is_unreadable = true;
 }

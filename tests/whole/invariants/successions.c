@@ -105,6 +105,14 @@ static void check_parent_records(const struct version *v)
     }
 }
 
+static bool were_parents_off_since(uint32_t epoch)
+{
+    for (; epoch <= newest_layout()->epoch; epoch++)
+        if (layout_parents(layout_at(epoch), FORMAT_NEWEST) == PARENTS_OFF)
+            return true;
+    return false;
+}
+
 /* --- tenancies --- */
 
 /* The holder relies on its tenancy for three fifths of a lease from each renewal. */
@@ -156,4 +164,19 @@ void check_effect(const struct version *v)
         note_tenancy(v);
     else if (v->key->class == KEY_USER && is_live(v) && !is_live(v->parent))
         check_parent_records(v);
+}
+
+void check_dispensable(const struct version *tombstone)
+{
+    const struct stored_key *k = tombstone->key;
+    struct note n;
+
+    if (k->class == KEY_USER && k->name.data[k->name.len - 1] == '/')
+        REQUIRE(CONSISTENT, were_parents_off_since(tombstone->ballot.epoch),
+                "a parent record is dropped: %s", show_key(k));
+    for (struct cursor c = notes_of(tombstone); note_next(&c, &n);)
+        if (n.kind == NOTE_RECEIPT)
+            REQUIRE(ATOMIC, !is_source_claimed(tombstone, &n),
+                    "a rename's receipt is dropped before it has cleared its source %s",
+                    show_key(key_named(n.key)));
 }

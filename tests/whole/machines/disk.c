@@ -10,10 +10,12 @@
 #include "common/proto/key_class.h"
 #include "common/proto/record.h"
 #include "node/store/lending.h"
+#include "tests/whole/faults/triggers.h"
 #include "tests/whole/invariants/changes.h"
 #include "tests/whole/sched/replaces.h"
 
-#define CANDIDATES_MAX 256U
+#define STATES_MAX 32U
+#define WALK_US 400U /* for a step over the blocks, so that requests meet a collection */
 
 /* A block as it was before a change that is not synced yet. */
 struct undo {
@@ -26,11 +28,14 @@ struct undo {
 struct disk {
     struct store base;
     struct store_ops ops;
-    struct store *inner;
+    struct store *inner, *image;
+    const char *state_names[STATES_MAX + 1];
     const struct vt_machine *machine;
     uint64_t sync_us, room, reserve_len;
-    uint64_t filled_us;
-    struct list unsynced; /* the newest last */
+    uint64_t lag_us, filled_us, stored_us;
+    enum { DISK_WORKS, DISK_FAILS_NEXT_PUT, DISK_HAS_FAILED } health;
+    struct buf failed_puts; /* the key, record, value and `keep` of each */
+    struct list unsynced;   /* the newest last */
 };
 
 static struct disk *disks[VT_MACHINES_MAX];
@@ -72,20 +77,38 @@ static void forget_unsynced(struct disk *d)
     observe_sync(d->machine);
 }
 
+void disk_set_lag(struct disk *d, uint64_t us)
+{
+    d->lag_us = us;
+}
+
+/* Passes on the result of a read, which may be outdated by then. */
+static int lag(const struct disk *d, int result)
+{
+    if (d->lag_us != 0 && rng_chance(&vt_rng, 300))
+        vt_sleep(rng_below(&vt_rng, d->lag_us));
+    return result;
+}
+
 static void spend_half_a_sync(const struct disk *d)
 {
+    (void)lag(d, 0);
     vt_sleep(rng_between(&vt_rng, d->sync_us / 8, d->sync_us / 2));
 }
 
 /*
  * A change applies at one instant between these two, so a crash can lose it, or keep it
- * unacknowledged. As in RocksDB, nobody can read it before it is durable.
+ * unacknowledged. As in RocksDB, nobody can read it before it is durable. False: the disk has
+ * failed, and the sync is over.
  */
-static void begin_sync(struct disk *d)
+static bool begin_sync(struct disk *d)
 {
     spend_half_a_sync(d);
+    if (d->health == DISK_HAS_FAILED)
+        return false;
     vt_forbid_preemption();
     forget_unsynced(d);
+    return true;
 }
 
 static int finish_sync(const struct disk *d, int err)
@@ -175,11 +198,37 @@ static int disk_stats(struct store *s, struct store_stats *out)
 
 /* --- changes --- */
 
-static void apply_put(const struct disk *d, struct store_put *p)
+static void apply_put(struct disk *d, struct store_put *p)
 {
     p->err = d->inner->ops->put(d->inner, p->key, p->record, p->value, p->file, p->keep);
     if (p->err == 0)
         observe_put(d->machine, p);
+    d->stored_us = vt_now();
+    trigger_note("a record is stored, of class", key_class_of(p->key));
+}
+
+static void fail_put(struct disk *d, struct store_put *p)
+{
+    buf_bytes32(&d->failed_puts, p->key);
+    buf_bytes32(&d->failed_puts, p->record);
+    buf_bytes32(&d->failed_puts, p->value);
+    buf_u8(&d->failed_puts, p->keep);
+    d->health = DISK_HAS_FAILED;
+    p->err = -EIO;
+}
+
+/* Stores those that have no error yet. */
+static void sync_puts(struct disk *d, struct store_put *const *puts, unsigned n)
+{
+    if (!begin_sync(d)) {
+        for (unsigned i = 0; i < n; i++)
+            puts[i]->err = -EIO;
+        return;
+    }
+    for (unsigned i = 0; i < n; i++)
+        if (puts[i]->err == 0)
+            (d->health == DISK_WORKS ? apply_put : fail_put)(d, puts[i]);
+    (void)finish_sync(d, 0);
 }
 
 static void disk_put_many(struct store *s, struct store_put *const *puts, unsigned n)
@@ -191,13 +240,8 @@ static void disk_put_many(struct store *s, struct store_put *const *puts, unsign
         puts[i]->err = take_room(d, store_find_room_for(d->inner, puts[i])) ? 0 : -ENOSPC;
         does_any_fit |= puts[i]->err == 0;
     }
-    if (!does_any_fit)
-        return;
-    begin_sync(d);
-    for (unsigned i = 0; i < n; i++)
-        if (puts[i]->err == 0)
-            apply_put(d, puts[i]);
-    (void)finish_sync(d, 0);
+    if (does_any_fit)
+        sync_puts(d, puts, n);
 }
 
 static int disk_put(struct store *s, struct span key, struct span record, struct span value,
@@ -211,23 +255,36 @@ static int disk_put(struct store *s, struct span key, struct span record, struct
 
 static void disk_put_essential(struct store *s, struct store_put *p)
 {
-    begin_sync(disk_of(s));
-    apply_put(disk_of(s), p);
-    (void)finish_sync(disk_of(s), 0);
+    p->err = 0;
+    sync_puts(disk_of(s), &p, 1);
 }
 
 static int disk_drop(struct store *s, struct span key)
 {
-    begin_sync(disk_of(s));
-    observe_drop(disk_of(s)->machine, key);
-    return finish_sync(disk_of(s), inner(s)->ops->drop(inner(s), key));
+    struct disk *d = disk_of(s);
+
+    if (!begin_sync(d))
+        return -EIO;
+    observe_drop(d->machine, key);
+    trigger_note("a record is dropped, of class", key_class_of(key));
+    return finish_sync(d, d->inner->ops->drop(d->inner, key));
 }
 
+/* The names are the product's string constants. */
 static int disk_state_put(struct store *s, const char *name, struct span value)
 {
-    begin_sync(disk_of(s));
-    observe_state(disk_of(s)->machine, name, value);
-    return finish_sync(disk_of(s), inner(s)->ops->state_put(inner(s), name, value));
+    struct disk *d = disk_of(s);
+    unsigned i = 0;
+
+    if (!begin_sync(d))
+        return -EIO;
+    while (d->state_names[i] != NULL && strcmp(d->state_names[i], name) != 0)
+        i++;
+    assert(i < STATES_MAX);
+    d->state_names[i] = name;
+    observe_state(d->machine, name, value);
+    trigger_note(name, 0);
+    return finish_sync(d, d->inner->ops->state_put(d->inner, name, value));
 }
 
 static int disk_blocks_put_essential(struct store *s, const struct block *blocks, unsigned n,
@@ -235,6 +292,9 @@ static int disk_blocks_put_essential(struct store *s, const struct block *blocks
 {
     struct disk *d = disk_of(s);
 
+    if (d->health == DISK_HAS_FAILED)
+        return -EIO;
+    trigger_note("blocks are stored", sync);
     vt_forbid_preemption();
     for (unsigned i = 0; i < n; i++) {
         remember_block(d, blocks[i].ref);
@@ -245,8 +305,7 @@ static int disk_blocks_put_essential(struct store *s, const struct block *blocks
     vt_allow_preemption();
     if (!sync)
         return 0;
-    begin_sync(d);
-    return finish_sync(d, 0);
+    return begin_sync(d) ? finish_sync(d, 0) : -EIO;
 }
 
 static int disk_blocks_put(struct store *s, const struct block *blocks, unsigned n, bool sync)
@@ -262,6 +321,9 @@ static int disk_blocks_drop(struct store *s, const struct block_ref *refs, unsig
 {
     int err;
 
+    if (disk_of(s)->health == DISK_HAS_FAILED)
+        return -EIO;
+    trigger_note("blocks are dropped", 0);
     vt_forbid_preemption();
     for (unsigned i = 0; i < n; i++) {
         remember_block(disk_of(s), refs[i]);
@@ -272,11 +334,40 @@ static int disk_blocks_drop(struct store *s, const struct block_ref *refs, unsig
     return err;
 }
 
+/* --- failures --- */
+
+void disk_fail(struct disk *d)
+{
+    d->health = DISK_FAILS_NEXT_PUT;
+}
+
+static int disk_probe(struct store *s)
+{
+    return disk_of(s)->health == DISK_HAS_FAILED ? -EIO : 0;
+}
+
+void disk_reopen(struct disk *d)
+{
+    bool were_logged = rng_chance(&vt_rng, 700);
+
+    for (struct cursor c = cursor_of(buf_span(&d->failed_puts));
+         were_logged && cursor_left(&c) > 0;) {
+        struct store_put p = {.key = cursor_bytes32(&c)};
+
+        p.record = cursor_bytes32(&c);
+        p.value = cursor_bytes32(&c);
+        p.keep = cursor_u8(&c);
+        apply_put(d, &p);
+    }
+    buf_fini(&d->failed_puts);
+    d->health = DISK_WORKS;
+}
+
 /* --- calls that pass through --- */
 
 static int disk_get(struct store *s, struct span key, bool want_value, struct store_item *out)
 {
-    return inner(s)->ops->get(inner(s), key, want_value, out);
+    return lag(disk_of(s), inner(s)->ops->get(inner(s), key, want_value, out));
 }
 
 static int disk_expiries_list(struct store *s, struct span after, struct span before, unsigned cap,
@@ -292,7 +383,7 @@ static int disk_expiries_drop(struct store *s, struct span row)
 
 static int disk_blocks_has(struct store *s, const struct block_ref *refs, unsigned n, bool *has)
 {
-    return inner(s)->ops->blocks_has(inner(s), refs, n, has);
+    return lag(disk_of(s), inner(s)->ops->blocks_has(inner(s), refs, n, has));
 }
 
 static int disk_blocks_get(struct store *s, const struct block_ref *refs, unsigned n, uint8_t *out,
@@ -304,12 +395,13 @@ static int disk_blocks_get(struct store *s, const struct block_ref *refs, unsign
 static int disk_blocks_list(struct store *s, struct block_ref after, struct block_ref *out,
                             unsigned cap)
 {
-    return inner(s)->ops->blocks_list(inner(s), after, out, cap);
+    vt_sleep(rng_below(&vt_rng, WALK_US));
+    return lag(disk_of(s), inner(s)->ops->blocks_list(inner(s), after, out, cap));
 }
 
 static int disk_iter_new(struct store *s, struct store_iter **out)
 {
-    return inner(s)->ops->iter_new(inner(s), out);
+    return lag(disk_of(s), inner(s)->ops->iter_new(inner(s), out));
 }
 
 static int disk_state_get(struct store *s, const char *name, struct buf *out)
@@ -322,60 +414,75 @@ static void disk_close(struct store *s)
     (void)s;
 }
 
-/* --- damage --- */
+/* --- images --- */
 
-static bool damage_block(struct store *s)
+static void copy_keys(struct store *from, struct store *to)
 {
-    static uint8_t bytes[BLOCK_LEN_MAX];
-    struct block_ref refs[CANDIDATES_MAX];
-    int n = s->ops->blocks_list(s, BLOCK_HOLE, refs, CANDIDATES_MAX), len = 0;
-    struct block block = {0};
-
-    if (n > 0) {
-        block.ref = refs[rng_below(&vt_rng, (uint64_t)n)];
-        (void)s->ops->blocks_get(s, &block.ref, 1, bytes, &len);
-    }
-    if (len <= 0)
-        return false;
-    bytes[rng_below(&vt_rng, (uint64_t)len)] ^= 1;
-    block.bytes = span_of(bytes, (size_t)len);
-    return s->ops->blocks_put(s, &block, 1, true) == 0;
-}
-
-static bool damage_key(struct store *s, struct span key)
-{
-    struct store_item item = STORE_ITEM_NONE;
-    struct buf value = {0};
-    bool is_damaged;
-
-    (void)s->ops->get(s, key, true, &item);
-    buf_add_span(&value, value_span(item.value));
-    if (value.len > 0)
-        value.data[rng_below(&vt_rng, value.len)] ^= 1;
-    is_damaged = value.len > 0 &&
-                 s->ops->put(s, key, buf_span(&item.record), buf_span(&value), NULL, false) == 0;
-    buf_fini(&value);
-    store_item_fini(&item);
-    return is_damaged;
-}
-
-bool disk_damage(struct disk *d)
-{
-    const struct store_ops *ops = d->inner->ops;
-    bool is_damaged = rng_chance(&vt_rng, 500) && damage_block(d->inner);
+    const struct store_ops *ops = from->ops;
     struct store_iter *it;
 
-    if (is_damaged || ops->iter_new(d->inner, &it) < 0)
-        return is_damaged;
-    for (ops->iter_seek(it, span_str("\1")); !is_damaged && ops->iter_valid(it); ops->iter_next(it))
-        is_damaged = rng_chance(&vt_rng, 100) && damage_key(d->inner, ops->iter_key(it));
+    if (ops->iter_new(from, &it) < 0)
+        abort();
+    for (ops->iter_seek(it, span_str("")); ops->iter_valid(it); ops->iter_next(it)) {
+        struct store_item item = STORE_ITEM_NONE;
+
+        if (ops->get(from, ops->iter_key(it), true, &item) < 0 || item.large != NULL ||
+            ops->put(to, ops->iter_key(it), ops->iter_record(it), value_span(item.value), NULL,
+                     false) < 0)
+            abort();
+        store_item_fini(&item);
+    }
     ops->iter_free(it);
-    return is_damaged;
+}
+
+static void copy_blocks(struct store *from, struct store *to)
+{
+    static uint8_t bytes[BLOCK_LEN_MAX];
+    struct block b = {0};
+    int len;
+
+    while (from->ops->blocks_list(from, b.ref, &b.ref, 1) == 1) {
+        (void)from->ops->blocks_get(from, &b.ref, 1, bytes, &len);
+        b.bytes = span_of(bytes, (size_t)len);
+        (void)to->ops->blocks_put(to, &b, 1, true);
+    }
+}
+
+REPLACES(store_memory_open);
+
+void disk_take_image(struct disk *d)
+{
+    if (d->image != NULL)
+        d->image->ops->close(d->image);
+    if (__real_store_memory_open(&d->image) < 0)
+        abort();
+    copy_keys(d->inner, d->image);
+    copy_blocks(d->inner, d->image);
+    for (const char *const *name = d->state_names; *name != NULL; name++) {
+        struct buf value = {0};
+
+        if (d->inner->ops->state_get(d->inner, *name, &value) == 0)
+            (void)d->image->ops->state_put(d->image, *name, buf_span(&value));
+        buf_fini(&value);
+    }
+    observe_image(d->machine);
+}
+
+void disk_revert(struct disk *d)
+{
+    forget_unsynced(d);
+    d->inner = d->image;
+    d->image = NULL;
+    observe_revert(d->machine);
+}
+
+uint64_t disk_stored_us(const struct disk *d)
+{
+    return d->stored_us;
 }
 
 /* --- lifetime --- */
 
-REPLACES(store_memory_open);
 int __wrap_store_memory_open(struct store **out)
 {
     *out = &disks[vt_process()->machine->number]->base;
@@ -408,6 +515,7 @@ static void override(struct store_ops *ops)
     ops->iter_new = ops->view_new = disk_iter_new;
     ops->state_get = disk_state_get;
     ops->state_put = disk_state_put;
+    ops->probe = disk_probe;
     ops->stats = disk_stats;
     ops->close = disk_close;
 }

@@ -28,8 +28,17 @@ struct shortages disks_shortages(void);
 
 /* Undoes some of the latest changes that were not synced. No node may be running there. */
 void disk_lose_power(struct disk *d);
-/* Flips a bit in a random block or small value of a user's key. False: there is none. */
-bool disk_damage(struct disk *d);
+/* Some reads and syncs take up to this much longer. */
+void disk_set_lag(struct disk *d, uint64_t us);
+/* The next put of a record fails with -EIO, and so does each change after it. */
+void disk_fail(struct disk *d);
+/* Ends that. The first failed put may appear after all. No node may be running there. */
+void disk_reopen(struct disk *d);
+void disk_take_image(struct disk *d);
+/* Puts the last image back, and uses it up. No node may be running there. */
+void disk_revert(struct disk *d);
+uint64_t disk_stored_us(const struct disk *d); /* when it last stored a record */
+
 /* Returns the contents, for checks. Its calls take no time. */
 struct store *disk_contents(const struct disk *d);
 

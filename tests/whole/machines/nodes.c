@@ -149,6 +149,7 @@ void node_stop(struct node *n)
     struct vt_process *p = n->process;
 
     n->process = NULL;
+    disk_set_lag(n->disk, 0); /* the limit is for a sound disk */
     vt_signal(p, SIGTERM);
     REQUIRE(PROGRESS, vt_await_end(p, vt_now() + STOP_LIMIT_US) && p->exit_code == 0,
             "%s does not stop cleanly", n->machine->name);

@@ -27,6 +27,8 @@ struct link {
     uint8_t n_blocks[VT_MACHINES_MAX]; /* by the number of the receiver */
 };
 
+const struct net_weather *(*net_local_weather)(const struct vt_machine *server, struct span request,
+                                               bool is_request);
 struct net_weather net_weather = {.delay_us = 200};
 void (*net_on_arrival)(const struct net_arrival *a);
 void (*net_on_slow_packet)(uint64_t queued_us);
@@ -107,9 +109,12 @@ static void queue_packet(unsigned mbit, uint64_t *busy_until_us, uint64_t len)
     (void)vt_wait(NULL, *busy_until_us);
 }
 
-static int suffer_weather(const struct connection *c)
+static int suffer_weather(const struct connection *c, enum direction way)
 {
-    const struct net_weather *w = &net_weather;
+    const struct net_weather *w =
+        net_local_weather != NULL
+            ? net_local_weather(c->server, buf_span(&c->body), way == TO_SERVER)
+            : &net_weather;
     uint64_t delay_us = rng_between(&vt_rng, DELAY_MIN_US, max_u64(w->delay_us, DELAY_MIN_US));
 
     if (w->late > 0 && rng_chance(&vt_rng, w->late))
@@ -148,7 +153,7 @@ static int cross(struct connection *c, enum direction way, struct span bytes)
         if (n < left && connection_is_closed(c))
             return LOST;
     }
-    err = suffer_weather(c);
+    err = suffer_weather(c, way);
     vt_fingerprint_add(bytes);
     if (err == 0 && net_on_arrival != NULL)
         net_on_arrival(&(struct net_arrival){from->name, to->name, (const char *)c->target.data,

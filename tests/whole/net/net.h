@@ -21,6 +21,9 @@ struct net_weather {
 };
 
 extern struct net_weather net_weather;
+/* Unless NULL, it returns the weather for a request with this body, or for its response. */
+extern const struct net_weather *(*net_local_weather)(const struct vt_machine *server,
+                                                      struct span request, bool is_request);
 
 struct net_arrival {
     const char *from, *to, *target;

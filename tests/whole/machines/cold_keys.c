@@ -1,0 +1,57 @@
+/* cold_keys.c - each key has a thread, which stores, deletes or reads it now and then. */
+#include "tests/whole/machines/cold_keys.h"
+
+#include <stdio.h>
+
+#include "common/base/limits.h"
+#include "tests/whole/machines/nodes.h"
+
+static void request(unsigned key, const char *method, uint64_t len)
+{
+    struct net_response response;
+    struct buf body = {0};
+    char target[32];
+
+    (void)snprintf(target, sizeof(target), "/kv/cold/%u", key);
+    for (uint64_t word = rng_next(&vt_rng); body.len < len; word++)
+        buf_u64(&body, word);
+    (void)node_fetch(
+        node_draw_member(),
+        (struct net_request){.method = method, .target = target, .body = buf_span(&body)},
+        &response);
+    net_response_fini(&response);
+    buf_fini(&body);
+}
+
+/* A tombstone is dropped after its age, and a rest that is as long. */
+static void rest(void)
+{
+    uint64_t age_us = world.tombstone_age_s * VT_S;
+
+    world_sleep(age_us != 0 && chance(600) ? draw_between(age_us, 5 * age_us / 2)
+                                           : draw_between(0, world.duration_us));
+}
+
+static void tend(void *arg)
+{
+    unsigned key = (unsigned)(uintptr_t)arg;
+
+    for (world_sleep(draw_scale(VT_MS, 3 * VT_S)); world.phase == PHASE_FAULTS; rest()) {
+        if (chance(300))
+            request(key, "GET", 0);
+        request(key, "PUT", draw_between(1, 100) + (chance(250) ? INLINE_VALUE_MAX : 0));
+        if (chance(500)) {
+            world_sleep(draw_scale(100 * VT_MS, 8 * VT_S));
+            request(key, "DELETE", 0);
+        }
+    }
+    world.n_faults--;
+}
+
+void cold_keys_start(void)
+{
+    for (uintptr_t key = draw_between(4, 16); key > 0; key--) {
+        world.n_faults++;
+        vt_spawn("cold key", tend, (void *)key);
+    }
+}
