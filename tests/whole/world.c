@@ -219,18 +219,22 @@ void world_draw(void)
 {
     world.operator= vt_machine_new("operator");
     world.n_founders = chance(500) ? 3 : (unsigned)draw_between(4, FOUNDERS_MAX);
+    world.n_replicas =
+        chance(750) ? REPLICAS_MIN : (unsigned)min_u64(draw_between(4, 5), world.n_founders);
     world.spares_majority = chance(350);
     faults_draw();
     draw_seats();
     draw_pace();
     workloads_draw();
     draw_settings();
-    tally_add(TOPIC_WORLD, "more nodes than replicas", world.n_founders > 3);
+    tally_add(TOPIC_WORLD, "more nodes than replicas", world.n_founders > world.n_replicas);
+    tally_add(TOPIC_WORLD, "four or five replicas", world.n_replicas > REPLICAS_MIN);
     tally_add(TOPIC_WORLD, "faults on one node at a time", world.spares_majority);
     trace(TRACE_CALLS,
-          "%u nodes%s; faults for %u s%s; values up to %zu bytes; timeout %u s; delays up to %u "
+          "%u replicas on %u nodes%s; faults for %u s%s; values up to %zu bytes; timeout %u s; "
+          "delays up to %u "
           "us; block lease %u s; tombstone age %u s",
-          world.n_founders, world.has_tokens ? " with tokens" : "",
+          world.n_replicas, world.n_founders, world.has_tokens ? " with tokens" : "",
           (unsigned)(world.duration_us / VT_S), world.spares_majority ? ", on one at a time" : "",
           world.value_len_max, world.timeout_s, (unsigned)net_weather.delay_us, world.block_lease_s,
           world.tombstone_age_s);

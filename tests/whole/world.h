@@ -12,7 +12,7 @@
 
 #define FOUNDERS_MAX 6U
 #define NODES_MAX 8U /* with those that join later */
-#define N_REPLICAS 3U
+#define REPLICAS_MIN 3U
 #define FOUNDING_VIRTUAL_NODES 16U
 #define SEATS_MAX 32U
 #define WORKLOADS_MAX 16U
@@ -94,6 +94,7 @@ enum phase {
 struct world {
     /* Drawn: */
     unsigned n_founders, n_seats, n_areas;
+    unsigned n_replicas;        /* of each key, until the ring changes */
     unsigned workloads, faults; /* sets, by index */
     bool spares_majority;       /* faults leave all nodes but one alone */
     uint64_t duration_us;       /* of PHASE_FAULTS */

@@ -31,7 +31,7 @@ static const struct ring *founders_ring(void)
     for (unsigned i = 0; i < world.n_founders; i++)
         nodes[i] = (struct ring_node){world.nodes[i].machine->name, .weight = RING_WEIGHT_ONE};
     if (ring_build(&(struct ring_spec){nodes, world.n_founders, FOUNDING_VIRTUAL_NODES,
-                                       RING_FNV1A_MIX, N_REPLICAS},
+                                       RING_FNV1A_MIX, world.n_replicas},
                    &ring) < 0)
         vt_fail("cannot build the founders' ring");
     return ring;
@@ -48,13 +48,13 @@ bool may_lack_quorum_of(const struct seat *s, struct span key)
         episode_touches(&s->cut_off, vt_now()))
         return true;
     replicas = ring_replicas(founders_ring(), key);
-    for (unsigned i = 0; i < N_REPLICAS; i++) {
+    for (unsigned i = 0; i < world.n_replicas; i++) {
         const struct node *n = &world.nodes[replicas[i]];
 
         n_affected +=
             episode_touches(&n->impaired, vt_now()) || episode_touches(&n->full, vt_now());
     }
-    return n_affected > N_REPLICAS / 2;
+    return 2 * n_affected >= world.n_replicas;
 }
 
 bool were_disks_known_full(uint64_t since_us)
@@ -85,7 +85,7 @@ static struct sample take_sample(const struct seat *s)
 
 static bool lacks_every_quorum(struct sample s)
 {
-    return (unsigned)__builtin_popcount(s.reached) <= N_REPLICAS / 2;
+    return (unsigned)__builtin_popcount(s.reached) <= REPLICAS_MIN / 2;
 }
 
 uint64_t reach_sample(void)

@@ -34,7 +34,7 @@ static int reshape(void)
 
     if (n_members > 3 && chance(400))
         return kvctl(NULL, "ring set replication_factor=%u --yes --no-wait",
-                     (unsigned)draw_between(3, n_members > 4 ? 5 : 4));
+                     (unsigned)draw_between(REPLICAS_MIN, n_members > 4 ? 5 : 4));
     if (chance(300))
         return kvctl(NULL, "ring set hash=fnv1a --yes --no-wait");
     if (chance(300))

@@ -100,8 +100,7 @@ struct node_past {
     uint64_t incarnation;       /* the last that has voted */
     struct ballot used_promise; /* the highest that a proposal has relied on */
     struct ballot lost_promise; /* the same, when it lost its disk */
-    uint64_t recovered_us;      /* when it last voted again after that ... */
-    uint32_t recovered_epoch;   /* ... and in which epoch */
+    uint64_t recovered_us;      /* when it last voted again after that */
 };
 
 extern struct mirror {

@@ -34,21 +34,21 @@ static void note_promise(unsigned node, struct stored_key *k, struct ballot b,
     v->promisers |= NODE_BIT(node);
 }
 
-/* With up to three copies, a recovery needs all other replicas, so each must void the lost votes. */
+/* With up to four copies, a recovery needs all other replicas, so each must void the lost votes. */
 static void check_incarnations(unsigned node, const struct replica_request *rq,
                                const struct stored_key *k, const struct answer *a)
 {
-    const struct layout *l = layout_at(rq->m.epoch);
+    const struct layout *l = layout_at(0);
 
+    if (newest_layout() != l || world.n_replicas > 4)
+        return;
     for (unsigned peer = 0; peer < NODES_MAX; peer++) {
         const struct node_past *past = &mirror.pasts[peer];
         unsigned both = NODE_BIT(node) | NODE_BIT(peer);
         uint64_t named = 0;
 
         if (peer == node || past->recovered_us <= mirror.nodes[node].installed_us ||
-            past->recovered_us >= arrival_us(rq) || past->recovered_epoch != l->epoch ||
-            l->epoch > 0 || ring_n_replicas(l->ring) > 3 ||
-            (replicas_in(l, l->ring, k) & both) != both)
+            past->recovered_us >= arrival_us(rq) || (replicas_in(l, l->ring, k) & both) != both)
             continue;
         (void)answer_find_known(a, (uint32_t)layout_find(l, world.nodes[peer].machine->name),
                                 &named);

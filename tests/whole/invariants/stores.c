@@ -5,6 +5,7 @@
 
 #include "common/base/minmax.h"
 #include "tests/whole/invariants/mirror.h"
+#include "tests/whole/report/tally.h"
 
 #define TOMBSTONE_REST_MAX_S 600U
 
@@ -92,6 +93,7 @@ static void purge(unsigned node, struct version *v)
     if (is_live(k->chosen) && is_older(k->chosen, v))
         rely_on(v, "a node drops the tombstone");
     check_dispensable(v);
+    tally_add(TOPIC_WORLD, "a tombstone dropped amid writes", world.phase == PHASE_FAULTS);
     if (is_older(k->purged, v))
         k->purged = v;
     if (is_below(c->promised, v->ballot))
@@ -122,10 +124,8 @@ static void begin_voting(unsigned node)
             n->epoch > past->lost_promise.epoch || n->floor >= past->lost_promise.counter,
             "node%u votes again, but has forgotten its promise of %s", node,
             show_ballot(past->lost_promise));
-    if (past->incarnation != 0) {
+    if (past->incarnation != 0)
         past->recovered_us = vt_now();
-        past->recovered_epoch = n->epoch;
-    }
     past->incarnation = n->incarnation;
     n->votes = true;
     n->was_reverted = false;

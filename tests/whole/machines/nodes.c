@@ -269,7 +269,7 @@ void nodes_found(void)
     struct buf config = {0};
 
     buf_addf(&config, "{\"replication_factor\":%u,\"hash\":\"fnv1a-mix\",\"virtual_nodes\":%u",
-             N_REPLICAS, FOUNDING_VIRTUAL_NODES);
+             world.n_replicas, FOUNDING_VIRTUAL_NODES);
     if (world.has_tokens)
         add_auth(&config);
     for (struct node *n = world.nodes; n < end; n++) {
