@@ -14,6 +14,8 @@ fault_fn crash_node, restart_node, pause_node, cut_node_power, cut_all_power, se
 fault_fn wipe_disk, fill_disk, damage_data, slow_disk, fail_disk, revert_disk;
 /* on_messages.c */
 fault_fn hinder_messages_of_node, hinder_messages_of_most;
+/* Delays the other nodes' ACCEPTs, and returns while some are under way. False: not now. */
+bool let_node_accept_first(const struct node *n);
 /* on_mounts.c */
 fault_fn crash_mount, restart_mount, pause_mount, cut_mount_power, set_mount_clock;
 /* on_network.c */
@@ -36,8 +38,6 @@ void faults_hold_back(bool holds);
 struct node *node_seize(const char *what);
 /* Lets other faults hit it again, and waits until it has recovered. Returns true. */
 bool node_release(struct node *n);
-/* Lets the fault last, and then starts and releases the node. */
-bool node_start_later(struct node *n);
 
 /* Begin and end a node's episode `impaired` or `full`, and keep world.outage. The second waits. */
 void node_impair(struct episode *e);

@@ -10,18 +10,24 @@
 #define MARKS_SPREAD_US (3 * VT_S) /* by then its peers know that a node has stored something */
 #define POLL_US (100 * VT_MS)
 
+/* A node that is back at once meets rounds that still count the votes of its lost disk. */
 bool wipe_disk(void)
 {
     static bool is_recovering;
     struct node *n = is_recovering ? NULL : node_seize("loses its disk");
+    bool is_back_at_once;
 
     if (n == NULL)
         return false;
     is_recovering = true;
+    is_back_at_once = chance(400) && let_node_accept_first(n);
     node_kill(n);
     n->disk = disk_install(n->machine, world.sync_us);
     episode_begin(&n->wiped);
-    (void)node_start_later(n);
+    if (!is_back_at_once)
+        fault_last();
+    node_start(n);
+    (void)node_release(n);
     episode_end(&n->wiped);
     is_recovering = false;
     return true;

@@ -56,6 +56,15 @@ static const struct net_weather *pick_weather(const struct vt_machine *server, s
     return is_hit ? &filter.weather : &net_weather;
 }
 
+static void apply_filter(uint64_t us)
+{
+    net_local_weather = pick_weather;
+    world_sleep(us);
+    trace(TRACE_CALLS, "FAULT ENDS: messages of all kinds pass");
+    net_local_weather = NULL;
+    memset(filter.is_hit, 0, sizeof(filter.is_hit));
+}
+
 static void hinder(const char *whose)
 {
     struct net_weather *w = &filter.weather;
@@ -71,11 +80,7 @@ static void hinder(const char *whose)
     trace(TRACE_CALLS, "FAULT: %u of 1000 %s %s for %s are %s", filter.share,
           filter.hits_requests ? "requests to" : "responses of", whose, filter.target->name,
           w->lost > 0 ? "lost" : "late");
-    net_local_weather = pick_weather;
-    world_sleep(draw_scale(200 * VT_MS, 12 * VT_S));
-    trace(TRACE_CALLS, "FAULT ENDS: messages of all kinds pass");
-    net_local_weather = NULL;
-    memset(filter.is_hit, 0, sizeof(filter.is_hit));
+    apply_filter(draw_scale(200 * VT_MS, 12 * VT_S));
     vt_sleep(w->lost > 0 ? NODE_TIMEOUT_US : w->delay_us);
 }
 
@@ -93,14 +98,44 @@ bool hinder_messages_of_node(void)
 }
 
 /* What reaches only the spared node stays on a minority. */
+static void hit_all_but(const struct node *n)
+{
+    memset(filter.is_hit, true, sizeof(filter.is_hit));
+    filter.is_hit[n->machine->number] = false;
+}
+
 bool hinder_messages_of_most(void)
 {
     if (net_local_weather != NULL)
         return false;
-    memset(filter.is_hit, true, sizeof(filter.is_hit));
-    filter.is_hit[node_draw_member()->machine->number] = false;
+    hit_all_but(node_draw_member());
     disruption_begin();
     hinder("all nodes but one");
     disruption_end();
+    return true;
+}
+
+static void await_late_accepts(void *unused)
+{
+    (void)unused;
+    vt_sleep(world.timeout_s * VT_S);
+    disruption_end();
+    world.n_faults--;
+}
+
+bool let_node_accept_first(const struct node *n)
+{
+    if (net_local_weather != NULL || world.spares_majority)
+        return false;
+    hit_all_but(n);
+    filter.target = &targets[0];
+    filter.hits_requests = true;
+    filter.share = 1000;
+    filter.weather = (struct net_weather){.delay_us = world.timeout_s * VT_S};
+    trace(TRACE_CALLS, "FAULT: ACCEPTs are late, except to %s", n->machine->name);
+    disruption_begin();
+    apply_filter(draw_scale(100 * VT_MS, VT_S));
+    world.n_faults++;
+    vt_spawn("fault", await_late_accepts, NULL);
     return true;
 }

@@ -30,7 +30,7 @@ bool node_release(struct node *n)
     return true;
 }
 
-bool node_start_later(struct node *n)
+static bool start_later(struct node *n)
 {
     fault_last();
     node_start(n);
@@ -43,7 +43,7 @@ bool crash_node(void)
 
     if (n != NULL)
         node_kill(n);
-    return n != NULL && node_start_later(n);
+    return n != NULL && start_later(n);
 }
 
 bool restart_node(void)
@@ -52,7 +52,7 @@ bool restart_node(void)
 
     if (n != NULL)
         node_stop(n);
-    return n != NULL && node_start_later(n);
+    return n != NULL && start_later(n);
 }
 
 bool pause_node(void)
