@@ -74,9 +74,10 @@ struct stored_key {
     struct stored_key *next;
     struct span name;
     enum key_class class;
-    struct version *chosen; /* the newest that is known to be; or NULL */
-    struct version *purged; /* the newest tombstone that a replica has dropped; or NULL */
-    uint64_t changed_us;    /* on any disk, or in `chosen` */
+    struct version *chosen;        /* the newest that is known to be; or NULL */
+    struct version *purged;        /* the newest tombstone that a replica has dropped; or NULL */
+    uint64_t changed_us;           /* on any disk, or in `chosen` */
+    const struct version *renewal; /* of a tenancy: its holder's last write; NULL: no holder */
     struct key_copy copies[NODES_MAX];
 };
 

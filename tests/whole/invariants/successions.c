@@ -5,15 +5,7 @@
 #include "common/proto/rename_note.h"
 
 static struct id_map applied;    /* the writes that have taken effect, by key and id */
-static struct id_map evicted_us; /* by pid: when another process deleted its tenancy */
-
-/* Returns the version that the last write made, before any settling; or NULL. */
-static const struct version *last_write(const struct version *v)
-{
-    while (v != NULL && v->write_id == 0)
-        v = v->parent;
-    return v;
-}
+static struct id_map evicted_us; /* by pid: when another mount revoked its tenancy */
 
 /* --- renames --- */
 
@@ -115,16 +107,18 @@ static bool were_parents_off_since(uint32_t epoch)
 
 /* --- tenancies --- */
 
-/* The holder relies on its tenancy for three fifths of a lease from each renewal. */
+/* Another mount's first write revokes the tenancy. That of kvctl only ends its renewals. */
 static void note_tenancy(const struct version *v)
 {
-    const struct version *renewal = last_write(v->parent);
+    const struct version *renewal = v->key->renewal;
 
-    if (is_live(v)) {
+    if (!is_live(v->parent) || (renewal != NULL && renewal->proposer == v->proposer)) {
+        v->key->renewal = is_live(v) ? v : NULL;
         (void)id_map_set(&evicted_us, (uint64_t)v->proposer->pid, 0);
-    } else if (is_live(renewal) && renewal->proposer != v->proposer) {
+    } else if (renewal != NULL && v->proposer->machine != world.operator) {
+        v->key->renewal = NULL;
         (void)id_map_set(&evicted_us, (uint64_t)renewal->proposer->pid, vt_now());
-        REQUIRE(FAILOVER, vt_now() >= renewal->proposed_us + world.lock_lease_s * VT_S * 3 / 5,
+        REQUIRE(FAILOVER, vt_now() >= renewal->proposed_us + world.lock_lease_s * VT_S * 9 / 10,
                 "%s revokes a tenancy that %s renewed at %.6f s", v->proposer->machine->name,
                 renewal->proposer->machine->name, (double)renewal->proposed_us / 1e6);
     }
