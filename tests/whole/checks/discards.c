@@ -60,8 +60,8 @@ static bool is_explained_at_once(const struct session *s, const struct loss *los
     struct file_ref file = {loss->key, s->started_us};
 
     switch (loss->cause) {
-    case LOSS_LOCK_REVOKED:
-        return may_have_lost_lease(s->seat, s->started_us);
+    case LOSS_LOCK_REVOKED: /* a mount that stops gives its locks up */
+        return may_have_lost_lease(s->seat, s->started_us) || s->state != SESSION_MOUNTED;
     case LOSS_FILE_REPLACED:
         return file_has_met(file, FILE_OVERWRITTEN, s, s->started_us) ||
                name_may_be_taken(file, s) ||

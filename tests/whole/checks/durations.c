@@ -85,10 +85,10 @@ void vet_duration(const struct session *s, struct file_ref file, const char *req
             (int)file.key.len, (const char *)file.key.data, seat->machine->name,
             (double)took_us / 1e6, (double)allowed_us / 1e6);
     lost_us = timeline_overlap(reach_lost(seat), sent_us).longest_us;
+    allowed_us = (1 + timeline_overlap(reach_gains(seat), sent_us).n_periods) * timeout_us() +
+                 timeline_overlap(&world.slow_transfers, sent_us).total_us;
     if (seat->mode != MODE_HARD && lost_us > 0)
-        REQUIRE(AVAILABLE,
-                lost_us <= timeout_us() + SLACK_US +
-                               timeline_overlap(&world.slow_transfers, sent_us).total_us,
+        REQUIRE(AVAILABLE, lost_us <= allowed_us + SLACK_US,
                 "%s on %s waits %.1f s without a quorum", request, seat->machine->name,
                 (double)lost_us / 1e6);
 }

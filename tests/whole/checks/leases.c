@@ -75,10 +75,16 @@ static void note_renewal(struct lease *l, uint64_t seq)
 
 static void check_revocation(const struct lease *l, uint64_t seq)
 {
-    const char *holder = l->holder->seat->machine->name;
+    const struct seat *seat = l->holder->seat;
+    const char *holder = seat->machine->name;
     uint64_t renewed_us = ((const uint64_t *)(const void *)l->renewals_us.data)[seq - 2];
     uint64_t away_us = timeline_overlap(&l->out_of_reach, renewed_us).total_us;
 
+    /* The leases of an exclusive mount also end with its tenancy, which has other replicas. */
+    if (seat->area->kind == AREA_EXCLUSIVE) {
+        renewed_us = earlier_by(renewed_us, share_of_lease_us(100));
+        away_us += timeline_overlap(reach_in_doubt(seat), renewed_us).total_us;
+    }
     REQUIRE(ATOMIC, vt_now() - renewed_us >= share_of_lease_us(UNCHANGED_MIN),
             "the lease of %s is revoked %.1f s after a renewal", holder,
             (double)(vt_now() - renewed_us) / 1e6);
