@@ -131,12 +131,13 @@ static void remove_tree(struct program *p, const char *dir)
     require_success(p, do_list(p, dir, &names));
     for (size_t at = 0; at < names.len; at += strlen((const char *)names.data + at) + 1) {
         struct key key = key_of("%s%s", dir, (const char *)names.data + at);
+        int err;
 
         buf_clear(&bytes);
         if (key.text[strlen(key.text) - 1] == '/')
             remove_tree(p, key.text);
-        else
-            require_success(p, read_file(p, key.text, &bytes));
+        else if ((err = read_file(p, key.text, &bytes)) != -ELOOP && err != -ENXIO)
+            require_success(p, err); /* it is no link or special file */
         require_success(p, do_remove(p, key.text));
     }
     buf_fini(&names);
@@ -211,6 +212,7 @@ void scenario_run(void *unused)
     set_up();
     run_with_faults();
     calm_down();
+    workloads_finish();
     check_on_old_mounts();
     unmount_all();
     await_repair();

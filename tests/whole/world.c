@@ -100,6 +100,9 @@ static void draw_seat(struct seat *s, unsigned modes)
     s->kernel.evictions = chance(500) ? 0 : (unsigned)draw_scale(3, 500);
     s->kernel.delays = chance(400) ? 0 : (unsigned)draw_scale(10, 300);
     s->n_programs = (unsigned)draw_between(1, world.n_seats > 8 ? 1 : 3);
+    if (s == world.seats && chance(100))
+        s->n_programs = (unsigned)draw_between(24, 48);
+    tally_add(TOPIC_WORLD, "dozens of programs on one mount", s->n_programs >= 24);
     tally_add(TOPIC_MODE, mode_names[s->mode], 1);
     tally_add(TOPIC_WORLD, "a mount in a container", s->kernel.hides_callers);
     trace(TRACE_CALLS, "%s: %s in %s%s, with %u programs", name, mode_names[s->mode], s->area->dir,

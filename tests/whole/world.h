@@ -119,7 +119,7 @@ struct world {
     struct episode disruption;        /* an outage that may affect any replica set */
     struct timeline slow_transfers;   /* a long message was moving over a slow link */
     struct episode full, slow_node, clocks_ahead, clocks_behind;
-    bool has_changed_ring;
+    bool has_changed_ring, has_skewed_mount;
     uint64_t unnoticed_step_us; /* the sum of the corrections that nodes take for noise */
     uint64_t node_started_us;   /* most recently */
     unsigned n_faults;          /* running */

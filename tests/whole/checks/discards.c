@@ -12,6 +12,7 @@
 #include "tests/whole/faults/faults.h"
 #include "tests/whole/machines/mounts.h"
 #include "tests/whole/sched/replaces.h"
+#include "tests/whole/trees/trees.h"
 
 /* A discard, or a request that has failed. */
 struct mishap {
@@ -90,6 +91,7 @@ void __wrap_losses_record(struct losses *l, const struct loss *loss)
     add_mishap(&discards, file,
                (struct mishap){.session = s, .cause = loss->cause, .err = loss->err});
     history_note_setback(s, file);
+    trees_note_discard(s, loss);
     __real_losses_record(l, loss);
     REQUIRE(DURABLE, is_explained_at_once(s, loss),
             "%s discards data of %.*s, which no fault explains", s->seat->machine->name,

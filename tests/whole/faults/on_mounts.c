@@ -73,6 +73,7 @@ bool set_mount_clock(void)
 {
     struct vt_machine *m = world.seats[draw_between(0, world.n_seats - 1)].machine;
 
+    world.has_skewed_mount = true;
     m->wall_offset_us = fault_draw_skew();
     trace(TRACE_CALLS, "FAULT: the clock of %s is %lld s ahead", m->name,
           (long long)(m->wall_offset_us / (int64_t)VT_S));

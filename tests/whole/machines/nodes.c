@@ -25,6 +25,8 @@ static int fetch(const struct node *n, struct net_request request, uint64_t time
 {
     char headers[256];
 
+    if (request.addr != NULL)
+        return net_fetch(&request, timeout_us, out);
     (void)snprintf(headers, sizeof(headers), "%s%s", request.headers != NULL ? request.headers : "",
                    world.has_tokens ? "Authorization: Bearer " ADMIN_TOKEN "\n" : "");
     request.addr = n->addr;
@@ -127,6 +129,7 @@ void node_start(struct node *n)
     add_option(&options, "block-lease", world.block_lease_s);
     add_option(&options, "tombstone-age", world.tombstone_age_s);
     add_option(&options, "scrub-period", world.scrub_period_s);
+    buf_addf(&options, " --s3 %s:%u", n->machine->name, S3_PORT);
     if (n->has_joined_later)
         buf_addf(&options, " --join %s", n->addr);
     buf_u8(&options, 0);

@@ -5,6 +5,8 @@
 #include "common/ring/layout.h"
 #include "tests/whole/world.h"
 
+#define S3_PORT 9081U /* a request for it sets its own `addr`, and gets no token */
+
 /* Writes cluster.json, starts the founders, and waits until they serve. */
 void nodes_found(void);
 /* Gives an unused node its machine and disk, and starts it with --join. */

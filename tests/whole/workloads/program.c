@@ -139,6 +139,11 @@ static int vet(struct program *p, enum effect effect, const struct node *gateway
 
 /* --- on a mount --- */
 
+int program_vet(struct program *p, enum effect effect, int err)
+{
+    return vet(p, effect, NULL, err);
+}
+
 /* Names the call, and returns the path of its key. */
 static const char *begin(struct program *p, const char *call, const char *key, const char *other)
 {
@@ -331,7 +336,7 @@ static int read_on_mount(struct program *p, const char *key, struct buf *out)
         n = do_read(&d, IO_LEN, out);
         p->n_pieces += n > 0;
     } while (n > 0);
-    if (n < 0)
+    if (n < 0 && n != -EISDIR)
         (void)succeeded(p, n);
     (void)succeeded(p, do_close(&d));
     return n;
@@ -355,6 +360,11 @@ int read_file(struct program *p, const char *key, struct buf *out)
 
 /* --- over HTTP --- */
 
+static bool says(const struct net_response *r, const char *text)
+{
+    return r->body.len > 0 && memmem(r->body.data, r->body.len, text, strlen(text)) != NULL;
+}
+
 static int errno_of(int status, const struct net_response *r)
 {
     switch (status) {
@@ -362,37 +372,77 @@ static int errno_of(int status, const struct net_response *r)
         return -ENOENT;
     case 412:
         return -EEXIST;
+    case 416:
+        return -ERANGE;
     case 500:
         return -EIO;
     case 503:
         return -EHOSTDOWN;
     case 507:
-        return memmem(r->body.data, r->body.len, "quota", 5) != NULL ? -EDQUOT : -ENOSPC;
+        return says(r, "quota") ? -EDQUOT : -ENOSPC;
     default:
         return status < 0 ? -EHOSTDOWN : status < 300 ? 0 : -EPROTO;
     }
 }
 
-int do_http(struct program *p, struct http_call call, struct net_response *out)
+/* A slow copy or completion of S3 reports its failure in the body of a 200. */
+static int late_status(const struct net_response *r)
+{
+    static const struct {
+        const char *code;
+        int status;
+    } errors[] = {{"<Code>NoSuch", 404},
+                  {"<Code>PreconditionFailed", 412},
+                  {"<Code>InternalError", 500},
+                  {"<Code>InsufficientStorage", 507},
+                  {"<Code>", 503}};
+
+    for (size_t i = 0; i < sizeof(errors) / sizeof(errors[0]); i++)
+        if (says(r, errors[i].code))
+            return errors[i].status;
+    return 200;
+}
+
+static int request(struct program *p, bool is_s3, struct http_call call, struct net_response *out)
 {
     const struct node *n = node_draw_member();
+    struct key s3_addr = key_of("%s:%u", n->machine->name, S3_PORT);
     enum effect effect = call.method[0] == 'P' ? STORES : call.method[0] == 'D' ? DELETES : READS;
-    char target[2 * KEY_CAP];
+    char target[4 * KEY_CAP];
     int status;
 
-    (void)snprintf(target, sizeof(target), "%s%s%s", call.key[0] == '/' ? "" : "/kv/", call.key,
-                   call.query != NULL ? call.query : "");
+    (void)snprintf(target, sizeof(target), "%s%s%s",
+                   is_s3                ? "/"
+                   : call.key[0] == '/' ? ""
+                                        : "/kv/",
+                   call.key, call.query != NULL ? call.query : "");
     name_call(p, call.method, n->machine->name, target);
     p->key = key_of("%s", call.key);
-    status = node_fetch(n, (struct net_request){NULL, call.method, target, call.headers, call.body},
+    status = node_fetch(n,
+                        (struct net_request){is_s3 ? s3_addr.text : NULL, call.method, target,
+                                             call.headers, call.body},
                         out);
-    if (status < 0 || status >= 500)
+    p->has_stored_nothing =
+        status == -ECONNREFUSED || (status >= 500 && says(out, "nothing was stored"));
+    if (is_s3 && effect == STORES && status == 200)
+        status = late_status(out);
+    if (status < 0 || status >= 500 || errno_of(status, out) == -EPROTO)
         trace(TRACE_CALLS, "[%d] %d %.*s", p->task.pid, status, (int)min_u64(out->body.len, 300),
               (const char *)out->body.data);
     /* A download that fails after its header can only be cut. */
     if (status == -ECONNRESET && effect == READS && vet(p, effect, n, -ESTALE) == EXCUSED)
         return EXCUSED;
     return vet(p, effect, n, errno_of(status, out));
+}
+
+int do_http(struct program *p, struct http_call call, struct net_response *out)
+{
+    return request(p, false, call, out);
+}
+
+int do_s3(struct program *p, struct http_call call, struct net_response *out)
+{
+    return request(p, true, call, out);
 }
 
 int http_store(struct program *p, const char *key, struct change *c, bool is_append)

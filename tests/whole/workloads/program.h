@@ -14,7 +14,7 @@
 #include "tests/whole/checks/errors.h"
 #include "tests/whole/checks/history.h"
 
-#define KEY_CAP 64U
+#define KEY_CAP 128U
 
 struct key {
     char text[KEY_CAP];
@@ -33,15 +33,16 @@ struct copy {
 
 struct program {
     struct task task;
-    struct session *session;     /* NULL: an HTTP client */
-    const struct copy *copy;     /* NULL: it reads the live keys */
-    struct list link;            /* among the running programs */
-    uint64_t step_us;            /* when its present step began */
-    unsigned n_pieces;           /* of the file that it has read last; see struct view */
-    char call[2 * KEY_CAP + 32]; /* the latest */
-    struct key key;              /* of that call's file, ... */
-    uint64_t named_us;           /* ... which had it at this time */
-    uint64_t locked_us;          /* see struct attempt */
+    struct session *session; /* NULL: an HTTP client */
+    const struct copy *copy; /* NULL: it reads the live keys */
+    struct list link;        /* among the running programs */
+    uint64_t step_us;        /* when its present step began */
+    unsigned n_pieces;       /* of the file that it has read last; see struct view */
+    char call[5 * KEY_CAP];  /* the latest */
+    struct key key;          /* of that call's file, ... */
+    uint64_t named_us;       /* ... which had it at this time */
+    bool has_stored_nothing; /* its last request has failed, and cannot take effect */
+    uint64_t locked_us;      /* see struct attempt */
 };
 
 /* A program that the calling thread drives itself. Never freed. */
@@ -53,6 +54,8 @@ const struct program *program_find_running(void);
 struct file_ref program_file(const struct program *p); /* of its latest call */
 
 struct key key_of(const char *fmt, ...) __attribute__((format(printf, 1, 2)));
+/* Traces and vets the result of a system call that p->call and p->key already name. */
+int program_vet(struct program *p, enum effect effect, int err);
 /* False for EXCUSED. Any other error fails the run. */
 bool succeeded(const struct program *p, int err);
 /* Begins a read. It may be a second behind if the mount has nocto. */
@@ -103,6 +106,8 @@ struct http_call {
 
 /* Asks a random node. 0 for any success, and -ENOENT for 404, -EEXIST for 412, and so on. */
 int do_http(struct program *p, struct http_call call, struct net_response *out);
+/* The same on the S3 port. The caller signs it, if the world has tokens. */
+int do_s3(struct program *p, struct http_call call, struct net_response *out);
 /* Stores the change by PUT, or by POST with "?append", and acknowledges it. */
 int http_store(struct program *p, const char *key, struct change *c, bool is_append);
 

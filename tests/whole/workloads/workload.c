@@ -9,11 +9,11 @@
 #include "tests/whole/report/tally.h"
 #include "tests/whole/report/trace.h"
 
-#define N_MAIN 9U /* the others run beside these */
+#define N_MAIN 10U /* the others run beside these */
 
 static const struct workload *const table[] = {
     &appends, &overwrites, &replacements, &patches, &file_moves, &directory_moves, &links,   &races,
-    &locks,   &swaps,      &creations,    &expiry,  &quotas,     &snapshots,       &backups, &dates,
+    &locks,   &trees,      &swaps,        &expiry,  &quotas,     &snapshots,       &backups, &dates,
 };
 
 #define N_WORKLOADS (sizeof(table) / sizeof(table[0]))
@@ -53,12 +53,15 @@ void workloads_draw(void)
             tally_add(TOPIC_WORKLOAD, table[i]->name, 0);
         if (i >= N_MAIN && chance(depends_on_clocks && faults_include(SKEWS_CLOCKS) ? 500 : 100))
             world.workloads |= 1U << i;
+        if (table[i] == &trees && chance(650))
+            world.workloads |= 1U << i;
         if (table[i] == &locks && faults_include(DELAYS_LONG) && chance(150))
             world.workloads |= 1U << i; /* only those faults outlast a lease */
     }
-    do
+    if (chance(850))
         world.workloads |= 1U << draw_main();
-    while (chance(faults_include(NEEDS_MAJORITY) ? 550 : 350));
+    while (chance(faults_include(NEEDS_MAJORITY) ? 550 : 350))
+        world.workloads |= 1U << draw_main();
     for (const struct area *a = world.areas; a < world.areas + world.n_areas; a++)
         while (is_idle(a))
             world.workloads |= 1U << draw_main();
@@ -122,6 +125,14 @@ void workloads_step(struct program *p)
             (void)succeeded(p, do_sync_directory(p, a->dir));
         return;
     }
+}
+
+void workloads_finish(void)
+{
+    for (const struct area *a = world.areas; a < world.areas + world.n_areas; a++)
+        for (unsigned i = 0; i < N_WORKLOADS; i++)
+            if (a->models[i] != NULL && table[i]->finish != NULL)
+                table[i]->finish(a->models[i]);
 }
 
 static void check_all(struct program *p, bool is_end)

@@ -27,11 +27,12 @@ struct workload {
     step_fn *check;
     /* Checks what holds only once all programs and their mounts have ended. p is on a new mount. */
     step_fn *check_at_end;
+    /* Runs once the faults and the programs have ended, and closes what has outlived them. */
+    void (*finish)(void *model);
 };
 
-extern const struct workload overwrites, replacements, patches, appends, file_moves,
-    directory_moves, links, races, locks, swaps, creations, expiry, dates, quotas, snapshots,
-    backups;
+extern const struct workload trees, overwrites, replacements, patches, appends, file_moves,
+    directory_moves, links, races, locks, swaps, expiry, dates, quotas, snapshots, backups;
 
 /* Sets world.workloads. */
 void workloads_draw(void);
@@ -39,6 +40,7 @@ void workloads_set_up(struct program *p);
 /* Runs a step of a random workload in the program's area. */
 void workloads_step(struct program *p);
 bool workloads_use_http(void);
+void workloads_finish(void);
 /* Checks all areas that the program reaches. */
 void workloads_check(struct program *p);
 void workloads_check_at_end(struct program *p);

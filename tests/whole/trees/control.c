@@ -1,0 +1,64 @@
+/* control.c - uses a mount's directory .kvfs, as `kvfs --sync` and monitoring do. */
+#include <jansson.h>
+#include <string.h>
+
+#include "fs/base/mountpoint.h"
+#include "tests/whole/trees/tree.h"
+
+static int count_withheld(struct task *task, uint64_t *out)
+{
+    struct buf reply = {0};
+    struct open_file *f;
+    int err = sys_open(task, ".kvfs", O_RDONLY | O_DIRECTORY, &f);
+
+    if (err < 0)
+        return err;
+    err = sys_ioctl(f, (uint32_t)LIST_WITHHELD, &reply);
+    if (reply.len >= sizeof(*out))
+        memcpy(out, reply.data, sizeof(*out));
+    buf_fini(&reply);
+    (void)sys_close(f, false);
+    return err;
+}
+
+static void check_withheld(struct tree *t)
+{
+    uint64_t n = 0, n_expected = 0;
+
+    if (!has_result(t, CALL(t, LOOKS_UP, count_withheld(task_of(t), &n), "ioctl .kvfs"), 0) ||
+        session_of(t)->seat->kernel.hides_callers)
+        return;
+    for (const struct item *it = t->items; it != NULL; it = it->next)
+        n_expected += it->writing == OVERWRITE_WITHHELD && it->attrs->attrs.n_links > 0 &&
+                      it->data->by.session == session_of(t);
+    EXPECT(t, DURABLE, n >= n_expected, "reports only %u unfinished overwrites", (unsigned)n);
+}
+
+/* It also reports the losses of files outside the tree. */
+void op_sync_mount(struct tree *t)
+{
+    int err;
+
+    begin_call(t, "fsync .kvfs");
+    err = sys_sync_directory(task_of(t), ".kvfs");
+    if (err == -ESTALE || err == -EIO || (err < 0 && session_of(t)->n_setbacks > 0))
+        return;
+    if (has_result(t, end_call(t, STORES, err), 0))
+        note_barrier(t, session_of(t));
+    check_withheld(t);
+}
+
+/* It works while all nodes are down. */
+void op_read_status(struct tree *t)
+{
+    const char *path = chance(500) ? ".kvfs/status" : ".kvfs/locks";
+    struct buf text = {0};
+    json_t *root;
+
+    (void)CALL(t, LOOKS_UP, cat(task_of(t), path, &text), "cat %s", path);
+    root = json_loadb((const char *)text.data, text.len, 0, NULL);
+    EXPECT(t, AVAILABLE, root != NULL || !is_serving(session_of(t)),
+           "returns %zu bytes that are no JSON", text.len);
+    json_decref(root);
+    buf_fini(&text);
+}

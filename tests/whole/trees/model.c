@@ -1,0 +1,446 @@
+/* model.c - applies changes to a tree's histories, and notes when the cluster must have them. */
+#include <stdlib.h>
+#include <string.h>
+
+#include "tests/whole/faults/faults.h"
+#include "tests/whole/report/tally.h"
+#include "tests/whole/trees/tree.h"
+
+#define WRITEBACK_LIMIT_US (4 * VT_S) /* its second, and the time for a flush among many */
+#define RETRY_PAUSE_US (5 * VT_S)     /* after full disks have refused a flush */
+
+/* A file that was deleted or replaced under another mount's writer. */
+struct orphan {
+    const struct item *item;
+    const struct session *session;
+};
+
+/* --- mounts --- */
+
+bool is_serving(const struct session *s)
+{
+    return s != NULL && s->state == SESSION_MOUNTED && s->process->state != VT_ENDED &&
+           !s->has_lost_tree && (s->seat->area->kind == AREA_SHARED || s == s->seat->area->latest);
+}
+
+bool defers_changes(const struct session *s)
+{
+    return s != NULL && mode_is_write_behind(s->seat->mode);
+}
+
+bool is_undisturbed(const struct session *s, uint64_t since_us)
+{
+    for (const struct node *n = world.nodes; n < world.nodes + NODES_MAX; n++)
+        if (episode_touches(&n->impaired, since_us))
+            return false;
+    return is_serving(s) && !may_have_lacked_quorum(s->seat, since_us) &&
+           !episode_touches(&world.full, since_us - min_u64(since_us, RETRY_PAUSE_US)) &&
+           !faults_include(SLOWS_TRANSFERS);
+}
+
+bool may_list_damage(uint64_t since_us)
+{
+    return episode_touches(&world.full, since_us) ||
+           (faults_include(DAMAGES_DATA) && episode_touches(&world.outage, since_us));
+}
+
+void retire(struct tree *t)
+{
+    if (t->state != TREE_ACTIVE)
+        return;
+    t->state = TREE_RETIRED;
+    trace(TRACE_CALLS, "%s is retired", t->dir.text);
+    tally_add(TOPIC_TOTAL, "retired trees", 1);
+}
+
+/* --- observers --- */
+
+static uint64_t seat_bit(const struct session *s)
+{
+    return s != NULL ? UINT64_C(1) << (s->seat - world.seats) : 0;
+}
+
+bool has_twins(const struct item *it, const struct session *s)
+{
+    return it != NULL && (it->twinned & seat_bit(s));
+}
+
+/* Returns the seats that have the item open, or have not flushed it. */
+static uint64_t users_of(struct tree *t, const struct item *it)
+{
+    uint64_t users = is_stored(it->data) ? 0 : seat_bit(it->data->by.session);
+
+    FOR_EACH_HANDLE (h, t)
+        users |= h->item == it ? seat_bit(h->party.session) : 0;
+    return users;
+}
+
+struct party party_of(const struct tree *t, const struct item *it)
+{
+    return (struct party){session_of(t), has_twins(it, session_of(t)) ? t->n_operations : 0};
+}
+
+struct observer as_cached(const struct tree *t, const struct item *it)
+{
+    const struct session *s = session_of(t);
+    struct observer o = {party_of(t, it), t->begun_us, vt_now()};
+
+    if (s != NULL) {
+        o.horizon_us -=
+            min_u64(o.horizon_us, CACHE_LAG_US + (s->seat->kernel.hides_callers ? VT_S : 0));
+        o.horizon_us = max_u64(o.horizon_us, max_u64(s->started_us, t->actor->refreshed_us));
+    }
+    return o;
+}
+
+struct observer as_opener(const struct tree *t, const struct item *it)
+{
+    if (session_of(t) != NULL && session_of(t)->seat->mode == MODE_NOCTO)
+        return as_cached(t, it);
+    return (struct observer){party_of(t, it), t->begun_us, vt_now()};
+}
+
+struct observer as_handle(const struct tree *t, const struct opening *h)
+{
+    struct observer o = {h->party, h->horizon_us, vt_now()};
+
+    if (h->state == ATTACHED && !h->is_held_back && t->begun_us > CACHE_LAG_US)
+        o.horizon_us = max_u64(o.horizon_us, t->begun_us - CACHE_LAG_US);
+    return o;
+}
+
+/* --- changes --- */
+
+static struct version *push(const struct tree *t, struct version **history, struct party by)
+{
+    struct version *v = malloc(sizeof(*v));
+
+    assert(v != NULL);
+    *v = (struct version){*history,    by,       t->n_calls,
+                          t->begun_us, VT_NEVER, .is_doubtful = t->is_doubtful};
+    return *history = v;
+}
+
+static int64_t date_ns(uint64_t us)
+{
+    return (int64_t)(VT_EPOCH_US + us) * 1000;
+}
+
+struct version *change_data(struct tree *t, struct item *it, struct party by, struct contents bytes)
+{
+    bool is_skewed = by.session != NULL ? world.has_skewed_mount : faults_include(SKEWS_CLOCKS);
+    struct version *v = push(t, &it->data, by);
+
+    v->bytes = bytes;
+    v->mtime_min_ns = is_skewed ? INT64_MIN : date_ns(t->begun_us);
+    v->mtime_max_ns = is_skewed || v->is_doubtful || it->writing != WRITES_IN_PLACE
+                          ? INT64_MAX
+                          : date_ns(vt_now() + VT_MS);
+    if (it->writing == OVERWRITE_WITHHELD && !v->is_doubtful)
+        v->shown_us = VT_NEVER;
+    it->changed_us = vt_now();
+    it->guard = NULL;
+    return v;
+}
+
+static bool has_writer(struct tree *t, const struct item *it, const struct session *s)
+{
+    FOR_EACH_HANDLE (h, t)
+        if (h->item == it && h->party.session == s && can_write(h))
+            return true;
+    return false;
+}
+
+/* True if the descriptor's mount has a version that is not empty, and no reason to leave it. */
+static bool must_keep_version(struct tree *t, const struct opening *h)
+{
+    struct choice w =
+        choice_of(h->item->data, (struct observer){h->party, h->horizon_us, vt_now()});
+
+    return !choice_has_size(&w, 0) && !has_writer(t, h->item, h->party.session);
+}
+
+void overtake(struct tree *t, struct opening *reader)
+{
+    reader->state = OVERTAKEN;
+    reader->item->twinned |= seat_bit(reader->party.session);
+    FOR_EACH_HANDLE (h, t)
+        h->is_held_back |= h->item == reader->item && h->party.session == reader->party.session;
+}
+
+void replace_data(struct tree *t, struct item *it, struct party by, struct contents bytes)
+{
+    FOR_EACH_HANDLE (h, t) {
+        if (h->item != it || h->state > OVERTAKEN || can_write(h) ||
+            (h->state == ATTACHED && is_same_party(h->party, by)))
+            continue;
+        if (h->state == ATTACHED && h->party.session != by.session && must_keep_version(t, h))
+            h->last = it->data;
+        overtake(t, h);
+    }
+    change_data(t, it, by, bytes)->is_whole = true;
+}
+
+/* A mount may keep a change of attributes with the file's unflushed data. */
+struct attributes *change_attrs(struct tree *t, struct item *it, struct party by)
+{
+    struct version *v = push(t, &it->attrs, by);
+
+    v->attrs = v->older->attrs;
+    if (is_stored(v->older) &&
+        (it->type != S_IFREG || is_stored(it->data) || it->data->by.session != by.session))
+        note_durable(t, v);
+    it->changed_us = vt_now();
+    return &v->attrs;
+}
+
+struct item *item_new(struct tree *t, uint32_t mode, struct contents bytes)
+{
+    struct item *it = malloc(sizeof(*it));
+    struct attributes a = {.mode = mode & 07777};
+
+    assert(it != NULL);
+    *it = (struct item){t->items, .type = mode & S_IFMT};
+    if (session_of(t) == NULL)
+        a.mode = a.uid = a.gid = BY_MOUNT;
+    push(t, &it->attrs, party_of(t, it))->attrs = a;
+    (void)change_data(t, it, party_of(t, it), bytes);
+    return t->items = it;
+}
+
+static void bind(struct tree *t, unsigned place, struct item *it)
+{
+    struct version *v = push(t, &t->places[place], party_of(t, NULL));
+
+    v->item = it;
+    v->is_whole = true;
+}
+
+void model_init(struct tree *t)
+{
+    static struct version never_used;
+
+    for (unsigned place = 0; place < N_PLACES; place++)
+        t->places[place] = &never_used;
+    bind(t, 0, item_new(t, S_IFDIR | 0755, (struct contents){0}));
+    t->items->attrs->attrs.n_links = 1;
+    note_flush(t, t->items, party_of(t, NULL));
+}
+
+static void note_new_names(struct tree *t, struct item *it)
+{
+    it->twinned |= users_of(t, it) & ~seat_bit(session_of(t));
+}
+
+static void add_orphan(struct tree *t, const struct item *it, const struct session *s)
+{
+    buf_add(&t->orphans, &(struct orphan){it, s}, sizeof(struct orphan));
+}
+
+static void note_deletion(struct tree *t, const struct item *it)
+{
+    if (!is_stored(it->data) && !is_same_party(it->data->by, party_of(t, it)))
+        add_orphan(t, it, it->data->by.session);
+    FOR_EACH_HANDLE (h, t) {
+        if (h->item != it)
+            continue;
+        if (h->party.session != session_of(t))
+            h->state = ORPHANED;
+        else if (has_twins(it, session_of(t)) || it->type == S_IFDIR || h->state != ATTACHED ||
+                 !is_current(it->data, (struct observer){h->party, h->horizon_us, vt_now()}))
+            h->state = ADRIFT;
+        if (h->state != ATTACHED && can_write(h))
+            add_orphan(t, it, h->party.session);
+    }
+}
+
+static void count_link(struct tree *t, struct item *it, int difference)
+{
+    uint32_t n_links;
+
+    if (it == NULL)
+        return;
+    n_links = it->attrs->attrs.n_links + (uint32_t)difference;
+    if (n_links == 0)
+        note_deletion(t, it);
+    else
+        note_new_names(t, it);
+    change_attrs(t, it, party_of(t, it))->n_links = n_links;
+}
+
+/* A directory's contents stand for its mtime. HTTP writes leave that alone. */
+static void touch_parent(struct tree *t, unsigned place)
+{
+    struct item *dir = item_at(t, parent_of(place));
+
+    if (session_of(t) != NULL)
+        change_data(t, dir, party_of(t, dir), (struct contents){0})->mtime_max_ns = INT64_MAX;
+}
+
+void set_name(struct tree *t, unsigned place, struct item *it)
+{
+    count_link(t, item_at(t, place), -1);
+    count_link(t, it, 1);
+    bind(t, place, it);
+    touch_parent(t, place);
+}
+
+static void move_subtree(struct tree *t, unsigned from, unsigned to, bool exchanges)
+{
+    struct item *moved = item_at(t, from), *other = exchanges ? item_at(t, to) : NULL;
+
+    if (moved == NULL && other == NULL)
+        return;
+    assert(from != NOWHERE && to != NOWHERE);
+    for (unsigned i = 0; i < 2; i++) {
+        struct item *it = i == 0 ? moved : other;
+        unsigned place = i == 0 ? to : from;
+
+        if (it != NULL) {
+            it->was_moved = true;
+            note_new_names(t, it);
+        }
+        bind(t, place, it);
+        note_durable(t, t->places[place]);
+    }
+    for (unsigned i = 0; i < N_NAMES; i++)
+        move_subtree(t, child_of(from, i), child_of(to, i), exchanges);
+}
+
+void move_name(struct tree *t, unsigned from, unsigned to, bool exchanges)
+{
+    count_link(t, item_at(t, to), exchanges ? 0 : -1);
+    count_link(t, item_at(t, from), 0);
+    move_subtree(t, from, to, exchanges);
+    touch_parent(t, from);
+    touch_parent(t, to);
+}
+
+/* --- durability --- */
+
+void note_durable(struct tree *t, struct version *v)
+{
+    if (!defers_changes(v->by.session) && !v->is_doubtful && t->state != TREE_DAMAGED)
+        versions_confirm(v);
+}
+
+static void confirm_item(struct tree *t, struct item *it, struct party by)
+{
+    if (it->attrs->attrs.n_links == 0 || t->state == TREE_DAMAGED)
+        return;
+    if (it->data->by.session == by.session && it->data->by.twin == by.twin) {
+        versions_confirm(it->data);
+        it->writing = WRITES_IN_PLACE;
+    } else if (!is_stored(it->data) && it->type != S_IFDIR) {
+        return;
+    }
+    if (it->attrs->by.session == by.session)
+        versions_confirm(it->attrs);
+    for (unsigned place = 0; place < N_PLACES; place++)
+        if (item_at(t, place) == it && t->places[place]->by.session == by.session)
+            versions_confirm(t->places[place]);
+}
+
+void note_flush(struct tree *t, struct item *it, struct party by)
+{
+    if (!defers_changes(by.session) && !t->is_doubtful)
+        confirm_item(t, it, by);
+}
+
+void note_barrier(struct tree *t, const struct session *s)
+{
+    if (t->state == TREE_DAMAGED || (defers_changes(s) && s->n_setbacks > 0))
+        return;
+    for (struct item *it = t->items; it != NULL; it = it->next)
+        if (it->writing == WRITES_IN_PLACE || s->process->state == VT_ENDED)
+            confirm_item(t, it, (struct party){s, it->data->by.twin});
+    for (unsigned place = 0; defers_changes(s) && place < N_PLACES; place++)
+        if (t->places[place]->by.session == s)
+            versions_confirm(t->places[place]);
+}
+
+void expose_overwrite(struct tree *t, const struct item *only)
+{
+    for (struct item *it = t->items; it != NULL; it = it->next) {
+        if ((only == NULL || it == only) && it->writing == OVERWRITE_WITHHELD &&
+            it->data->by.session == session_of(t)) {
+            it->writing = OVERWRITE_EXPOSED;
+            it->data->shown_us = min_u64(it->data->shown_us, vt_now());
+        }
+    }
+}
+
+/* Returns whether the version's mount has had the time to flush it by itself. */
+static bool review_version(struct tree *t, const struct version *v, uint64_t changed_us)
+{
+    const struct session *s = v->by.session;
+
+    if (is_stored(v) || s == NULL)
+        return false;
+    if (defers_changes(s) && s->n_setbacks > 0) /* it skips deletions, and keeps no order */
+        t->state = TREE_DAMAGED;
+    if (s->process->state == VT_ENDED && s->process->exit_code == 0)
+        note_barrier(t, s);
+    if (!is_serving(s) && !is_stored(v))
+        retire(t);
+    return t->state == TREE_ACTIVE && vt_now() > changed_us + WRITEBACK_LIMIT_US &&
+           is_undisturbed(s, vt_now() - WRITEBACK_LIMIT_US);
+}
+
+void model_review(struct tree *t)
+{
+    review_locks(t);
+    for (struct item *it = t->items; it != NULL; it = it->next) {
+        const struct version *v = is_stored(it->data) || it->type == S_IFDIR ? it->attrs : it->data;
+
+        if (it->twinned != 0 && earlier_by(vt_now(), 2 * CACHE_LAG_US) >
+                                    max_u64(it->data->stored_us, it->attrs->stored_us))
+            it->twinned &= users_of(t, it);
+        if (it->attrs->attrs.n_links > 0 && review_version(t, v, it->changed_us) &&
+            it->writing == WRITES_IN_PLACE) {
+            versions_confirm(it->data);
+            versions_confirm(it->attrs);
+        }
+    }
+    for (unsigned place = 0; place < N_PLACES; place++) {
+        struct version *v = t->places[place];
+
+        if (review_version(t, v, v->shown_us) && (v->item == NULL || is_stored(v->item->data)) &&
+            is_undisturbed(v->by.session, v->shown_us))
+            versions_confirm(v);
+    }
+}
+
+/* The mount reports the last name that it knew. */
+static bool has_had_key(const struct tree *t, const struct item *it, struct span key)
+{
+    for (unsigned place = 0; place < N_PLACES; place++)
+        for (const struct version *v = t->places[place]; v != NULL; v = v->older)
+            if (v->item == it && span_eq(key, span_str(key_at(t, place).text)))
+                return true;
+    return false;
+}
+
+static bool is_orphan(const struct tree *t, const struct session *s, struct span key)
+{
+    const struct orphan *orphans = (const void *)t->orphans.data;
+
+    for (size_t i = 0; i < t->orphans.len / sizeof(*orphans); i++)
+        if (orphans[i].session == s && has_had_key(t, orphans[i].item, key))
+            return true;
+    return t->victim != NULL && has_had_key(t, t->victim, key);
+}
+
+void model_note_discard(struct tree *t, const struct session *s, const struct loss *loss)
+{
+    if (!span_has_prefix(loss->key, span_str(key_of("%s/", t->dir.text).text)) ||
+        (loss->cause == LOSS_FILE_REPLACED && is_orphan(t, s, loss->key)))
+        return;
+    REQUIRE(DURABLE,
+            loss->cause != LOSS_FILE_REPLACED || t->state != TREE_ACTIVE ||
+                world.tombstone_age_s != 0 || may_have_lacked_quorum(s->seat, vt_now()),
+            "%s discards data of %.*s, which nobody has replaced", s->seat->machine->name,
+            (int)loss->key.len, (const char *)loss->key.data);
+    retire(t);
+    t->state = TREE_DAMAGED;
+}
