@@ -623,13 +623,13 @@ int inode_name(struct inode_table *t, struct inode *in, struct span key)
     return err;
 }
 
-void inode_relinked(struct inode_table *t, const struct found *file, uint32_t n_links,
+void inode_relinked(struct inode_table *t, struct span key, const struct found *file, uint32_t n_links,
                     int64_t ctime_ns)
 {
     struct inode *in;
 
     pthread_mutex_lock(&t->lock);
-    in = file->group != 0 ? find_shared_locked(t, span_of(NULL, 0), file) : NULL;
+    in = find_shared_locked(t, key, file);
     if (in != NULL) {
         in->attrs.found.meta.n_links = n_links;
         in->attrs.found.meta.ctime_ns =

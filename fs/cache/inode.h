@@ -196,9 +196,10 @@ int inode_share(struct inode_table *t, struct inode *in, struct span home);
 int inode_name(struct inode_table *t, struct inode *in, struct span key);
 /*
  * This mount has changed the names of a file with these attributes, which gave it ctime_ns
- * (0: unknown). Ignores an unshared file.
+ * (0: unknown). key: the name that it has lost. Only a shared inode is updated, which may have
+ * a single name, as after an exchange.
  */
-void inode_relinked(struct inode_table *t, const struct found *file, uint32_t n_links,
+void inode_relinked(struct inode_table *t, struct span key, const struct found *file, uint32_t n_links,
                     int64_t ctime_ns);
 /* Gives it another key, unless it has left the first. An unshared one is moved. 0, -ENOMEM. */
 int inode_relocate(struct inode_table *t, struct inode *in, struct span from, struct span to);

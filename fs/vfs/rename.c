@@ -147,7 +147,9 @@ static void update_replaced(struct fs *fs, struct file *f, const struct renaming
         inode_set_state(fs->inodes, file_inode(f), INODE_DISPLACED);
     if (!(r->flags & RENAME_EXCHANGE))
         kernel_name_removed(fs->inodes, r->to, &r->replaced);
-    inode_relinked(fs->inodes, &r->replaced, r->n_links_left, r->relinked_ns);
+    else if (in != NULL && r->replaced.group == 0)
+        (void)inode_share(fs->inodes, in, r->from); /* failing that, it follows the forward */
+    inode_relinked(fs->inodes, r->to, &r->replaced, r->n_links_left, r->relinked_ns);
 }
 
 /* If another mount had renamed or replaced the file of f before, its inode stays behind. */
@@ -158,7 +160,7 @@ static int update_moved(struct fs *fs, struct file *f, const struct renaming *r)
 
     if (r->moved.group != 0) {
         inode_set_state(fs->inodes, in, INODE_SHARED);
-        inode_relinked(fs->inodes, &r->moved, r->moved.meta.n_links, r->result.to.meta.ctime_ns);
+        inode_relinked(fs->inodes, r->from, &r->moved, r->moved.meta.n_links, r->result.to.meta.ctime_ns);
         in = NULL;
     }
     err = inode_move(fs->inodes, in, r->from, r->to);

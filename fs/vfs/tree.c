@@ -265,7 +265,7 @@ static int unlink_key(struct fs *fs, struct caller *who, const struct name *n)
 
     if (err == 0) {
         note_unlinked(fs, args.key, &u.file);
-        inode_relinked(fs->inodes, &u.file, res.n_links_left, res.relinked_ns);
+        inode_relinked(fs->inodes, args.key, &u.file, res.n_links_left, res.relinked_ns);
     }
     write_result_fini(&res);
     return sticky_result(u.guard, err);
