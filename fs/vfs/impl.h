@@ -43,6 +43,7 @@ enum xattrs_age {
     XATTRS_FRESH,
     XATTRS_CACHED,   /* as fresh as stat */
     XATTRS_AS_SHOWN, /* those of the attributes that the kernel was given last */
+    XATTRS_OF_INODE, /* the same, and a call by a stale name is not refused */
 };
 /* Appends the list of extended attributes. May block. (xattr.c) */
 int fs_xattrs(struct fs *fs, struct caller *who, struct inode *in, enum xattrs_age age,

@@ -72,30 +72,30 @@ static int read_marker(struct fs *fs, struct caller *who, struct inode *in, stru
 }
 
 /* Reads the record that holds the attributes. -ENOENT: the file is gone, or not stored yet. */
-static int read_record(struct fs *fs, struct caller *who, struct inode *in, enum caching caching,
+static int read_record(struct fs *fs, struct caller *who, struct inode *in, enum reach reach, enum caching caching,
                        struct read_result *out)
 {
     struct read_args args = {.from = fs_from(fs, READ_ONE_IN_NEED), .caching = caching};
     struct found found;
 
     return in->kind == INODE_DIR ? read_marker(fs, who, in, &args, out)
-                                 : bound_read(fs, who, in, REACH_EITHER, args, out, &found);
+                                 : bound_read(fs, who, in, reach, args, out, &found);
 }
 
-static int read_list(struct fs *fs, struct caller *who, struct inode *in, struct buf *out)
+static int read_list(struct fs *fs, struct caller *who, struct inode *in, enum reach reach, struct buf *out)
 {
     struct read_result res = {0};
     struct file *f = NULL; /* keeps the list of a file that goes, though its handles close */
     int err = in->kind == INODE_FILE ? file_get(fs, in, &f) : 0;
 
     if (err == 0)
-        err = read_record(fs, who, in, CACHE_IF_DEFERRING, &res);
+        err = read_record(fs, who, in, reach, CACHE_IF_DEFERRING, &res);
     if (err == 0)
         buf_add_span(out, res.rec.rec.attrs);
     if (err == -ENOENT) { /* a second try keeps the list that it finds */
         bool is_lost = inode_kept_xattrs(fs->inodes, in, out) == -ENODATA && f != NULL;
 
-        err = is_lost && !file_status(f).in_use ? core_refuse(fs, who, in) : 0;
+        err = is_lost && reach != REACH_HANDLE && !file_status(f).in_use ? core_refuse(fs, who, in) : 0;
     }
     read_result_fini(&res);
     file_put(fs, f);
@@ -107,7 +107,7 @@ int fs_xattrs(struct fs *fs, struct caller *who, struct inode *in, enum xattrs_a
 {
     struct found found;
     enum freshness freshness = inode_recall(fs->inodes, in, VALID_CACHED, 0, &found);
-    bool recalls = age == XATTRS_AS_SHOWN
+    bool recalls = age >= XATTRS_AS_SHOWN
                        ? freshness != ATTRS_OUTDATED
                        : age == XATTRS_CACHED && freshness == ATTRS_VALID && inode_is_named(in);
     int err = recalls || root_is_top(fs, in) ? 0 : -ENODATA;
@@ -121,7 +121,7 @@ int fs_xattrs(struct fs *fs, struct caller *who, struct inode *in, enum xattrs_a
     if (err != -ENODATA)
         return err;
     buf_clear(out);
-    return read_list(fs, who, in, out);
+    return read_list(fs, who, in, age == XATTRS_OF_INODE ? REACH_HANDLE : REACH_EITHER, out);
 }
 
 /* Appends the list as programs see it, with the changes here that the cluster does not have yet. */
@@ -177,7 +177,7 @@ static int get_of_record(struct fs *fs, struct caller *who, uint64_t id, enum ow
     struct read_result res = {0};
     const struct record *rec = &res.rec.rec;
     char text[MAX(BALLOT_TEXT_LEN, LIST_DATE_LEN)];
-    int err = in != NULL ? read_record(fs, who, in, CACHE_NEVER, &res) : -ESTALE;
+    int err = in != NULL ? read_record(fs, who, in, REACH_EITHER, CACHE_NEVER, &res) : -ESTALE;
     bool live = err == 0 && record_is_live(rec);
 
     inode_put(fs->inodes, in);
@@ -228,7 +228,11 @@ int fs_getxattr(struct fs *fs, struct caller *who, uint64_t id, const char *name
         return err;
     if (is_own(name))
         return get_own(fs, who, id, name, out);
-    err = show_list(fs, who, id, ages[space_of(span_str(name))], &list);
+    /*
+     * truncate and chown ask for the capabilities first, and ignore an error
+     * (cap_inode_need_killpriv()). After a refusal, their SETATTR would pass for a second try.
+     */
+    err = show_list(fs, who, id, strcmp(name, CAPABILITY_ATTR) == 0 ? XATTRS_OF_INODE : ages[space_of(span_str(name))], &list);
     if (err == 0)
         err = xattr_show_value(buf_span(&list), name, out);
     buf_fini(&list);
