@@ -406,17 +406,17 @@ enum syscall_class inspect_syscall(pid_t thread)
 
 uint64_t inspect_open_call(pid_t thread)
 {
-    const uint64_t not_plain = O_ACCMODE | O_TRUNC | O_PATH | O_DIRECTORY;
+    const uint64_t not_plain = O_PATH | O_DIRECTORY;
     struct syscall call;
-    bool reads;
+    bool opens;
 
     if (!read_syscall(thread, &call))
         return 0;
-    reads = call.number == SYS_openat && (call.args[2] & not_plain) == 0;
+    opens = call.number == SYS_openat && (call.args[2] & not_plain) == 0;
 #ifdef SYS_open
-    reads |= call.number == SYS_open && (call.args[1] & not_plain) == 0;
+    opens |= call.number == SYS_open && (call.args[1] & not_plain) == 0;
 #endif
-    return reads ? hash_xxh3(span_of(call.args, sizeof(call.args))) | 1U : 0;
+    return opens ? hash_xxh3(span_of(call.args, sizeof(call.args))) | 1U : 0;
 }
 
 uint64_t inspect_write_call(pid_t thread)

@@ -52,7 +52,7 @@ enum syscall_class {
 /* Classifies the system call in which the thread waits for the mount. Not for FLUSH either. */
 enum syscall_class inspect_syscall(pid_t thread);
 /*
- * If the thread waits in an open(2) that only reads, returns a hash of the call's arguments and
+ * If the thread waits in an open(2) of a file, returns a hash of the call's arguments and
  * place. Otherwise 0.
  */
 uint64_t inspect_open_call(pid_t thread);

@@ -40,9 +40,10 @@ struct kernel_name {
     struct buf ended_key;          /* that name, if it was stray */
     uint64_t dropped_us;           /* no later walk has used that name */
     uint64_t withheld_us;          /* a lookup has last found it, and not granted it */
-    uint64_t removed_us;           /* this mount has removed it while it was cached */
-    unsigned n_notices;            /* revocations that have not returned */
-    unsigned n_grants;             /* numbers the grants, from 1 */
+    uint64_t refused_us, link_refused_us; /* as in struct thread_refusals, of any thread */
+    uint64_t removed_us;                  /* this mount has removed it while it was cached */
+    unsigned n_notices;                   /* revocations that have not returned */
+    unsigned n_grants;                    /* numbers the grants, from 1 */
     struct stray *stray;
     pid_t refused; /* by kernel_refuse(); -1: no thread */
     enum fs_call refused_call;

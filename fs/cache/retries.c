@@ -4,6 +4,9 @@
 #include "common/base/minmax.h"
 #include "fs/cache/table.h"
 
+/* Bounds a stalled walk where a refusal for ever would slow all later calls down. */
+#define LATE_WALK_US 2000000U
+
 /* --- the records of a thread; all zero if it has none --- */
 
 static unsigned slot_of(pid_t thread)
@@ -45,9 +48,9 @@ void kernel_refuse(struct inode_table *t, struct inode *in, const struct caller 
     pthread_mutex_lock(&t->lock);
     kernel_contend_locked(t, in);
     if (!holds_dir)
-        claim_refusals_locked(t, who->pid)->last_us = clock_now_us();
+        claim_refusals_locked(t, who->pid)->last_us = in->name.refused_us = clock_now_us();
     if (who->call == CALL_LINK)
-        claim_refusals_locked(t, who->pid)->link_us = clock_now_us();
+        claim_refusals_locked(t, who->pid)->link_us = in->name.link_refused_us = clock_now_us();
     if (in->kind == INODE_DIR || (is_known && in->name.state == NAME_EXPIRED)) {
         in->name.refused = who->pid;
         in->name.refused_call = who->call;
@@ -66,9 +69,10 @@ void kernel_refuse_key(struct inode_table *t, struct span key, pid_t thread)
 }
 
 void kernel_note_lookup(struct inode_table *t, const struct caller *who, uint64_t id,
-                        bool is_withheld)
+                        bool is_withheld, uint64_t open_call)
 {
-    struct thread_lookup lookup = {.thread = who->pid, .id = id, .at_us = clock_now_us()};
+    struct thread_lookup lookup = {
+        .thread = who->pid, .id = id, .at_us = clock_now_us(), .open_call = open_call};
     const struct inode *in;
 
     pthread_mutex_lock(&t->lock);
@@ -78,6 +82,28 @@ void kernel_note_lookup(struct inode_table *t, const struct caller *who, uint64_
         kernel_has_withheld_locked(in))
         lookup.ended_grant = in->name.n_grants;
     t->lookups[slot_of(who->pid)] = lookup;
+    pthread_mutex_unlock(&t->lock);
+}
+
+void kernel_note_open(struct inode_table *t, const struct caller *who)
+{
+    pthread_mutex_lock(&t->lock);
+    if (t->lookups[slot_of(who->pid)].thread == who->pid)
+        t->lookups[slot_of(who->pid)].open_call = 0;
+    pthread_mutex_unlock(&t->lock);
+}
+
+void kernel_note_descent(struct inode_table *t, const struct caller *who, const struct inode *dir,
+                         uint64_t id)
+{
+    struct inode *in;
+
+    pthread_mutex_lock(&t->lock);
+    in = table_get_locked(t, id);
+    if (in->misled_us > dir->misled_us)
+        claim_refusals_locked(t, who->pid)->followed_us = clock_now_us();
+    else if (who->begun_us < dir->misled_us + LATE_WALK_US)
+        in->misled_us = dir->misled_us;
     pthread_mutex_unlock(&t->lock);
 }
 
@@ -143,38 +169,63 @@ bool kernel_has_refused(struct inode_table *t, struct inode *in, const struct ca
     return has;
 }
 
-/* When the thread has last looked the inode up, or 0. For unknown threads, any file counts. */
-static uint64_t looked_up_us_locked(const struct inode_table *t, const struct caller *who,
-                                    const struct inode *in)
+bool kernel_has_looked_up(struct inode_table *t, const struct caller *who, struct inode *in,
+                          uint64_t open_call)
 {
-    struct thread_lookup lookup = lookup_locked(t, who->pid);
-
-    return who->pid == 0 || lookup.id == in->id ? lookup.at_us : 0;
-}
-
-bool kernel_has_looked_up(struct inode_table *t, const struct caller *who, struct inode *in)
-{
+    struct thread_lookup lookup;
     uint64_t at_us;
 
     pthread_mutex_lock(&t->lock);
-    at_us = min_u64(looked_up_us_locked(t, who, in), in->name.withheld_us);
+    lookup = lookup_locked(t, who->pid);
+    at_us = min_u64(lookup.at_us, in->name.withheld_us);
     pthread_mutex_unlock(&t->lock);
-    return who->begun_us < at_us + WALK_US;
+    return who->begun_us < at_us + WALK_US &&
+           (who->pid == 0 || (lookup.id == in->id && lookup.open_call == open_call));
+}
+
+/* Returns a time after which the thread's present walk has begun; 0: none is known. */
+static uint64_t refused_us_locked(const struct inode_table *t, const struct caller *who)
+{
+    struct thread_refusals r = refusals_locked(t, who->pid);
+
+    return who->call == CALL_LINK ? r.link_us : r.last_us;
+}
+
+/*
+ * Likewise for when it has reached the file. Unknown threads share their evidence, so only that
+ * about this file counts, and only for the time of one walk.
+ */
+static uint64_t reached_us_locked(const struct inode_table *t, const struct caller *who,
+                                  const struct inode *in)
+{
+    struct thread_lookup lookup = lookup_locked(t, who->pid);
+    const struct kernel_name *n = &in->name;
+    uint64_t us = who->call == CALL_LINK ? n->link_refused_us : n->refused_us;
+
+    if (who->pid > 0)
+        return max_u64(refused_us_locked(t, who), lookup.id == in->id ? lookup.at_us : 0);
+    us = max_u64(us, max_u64(n->withheld_us, n->granted_us));
+    return who->begun_us < us + LATE_WALK_US ? us : 0;
+}
+
+static bool may_have_missed_move_locked(const struct inode_table *t, const struct caller *who,
+                                        const struct inode *in)
+{
+    return in->misled_us != 0 && who->begun_us < in->misled_us + LATE_WALK_US &&
+           max_u64(refused_us_locked(t, who), refusals_locked(t, who->pid).followed_us) <
+               in->misled_us;
 }
 
 bool kernel_may_have_stalled(struct inode_table *t, const struct caller *who, struct inode *in)
 {
     const struct kernel_name *n = &in->name;
-    struct thread_refusals refusals;
-    uint64_t walked_us; /* the thread's present walk has reached the file after this */
     bool may;
 
     pthread_mutex_lock(&t->lock);
     (void)kernel_has_name_locked(in); /* ends a name that is due */
-    refusals = refusals_locked(t, who->pid);
-    walked_us = max_u64(who->call == CALL_LINK ? refusals.link_us : refusals.last_us,
-                        looked_up_us_locked(t, who, in));
-    may = n->ended_key.len > 0 && who->begun_us >= n->ended_us && walked_us < n->dropped_us;
+    may = may_have_missed_move_locked(t, who, in) ||
+          (in->kind == INODE_FILE && n->ended_key.len > 0 && who->begun_us >= n->ended_us &&
+           reached_us_locked(t, who, in) < n->dropped_us);
     pthread_mutex_unlock(&t->lock);
     return may;
 }

@@ -20,10 +20,14 @@ void kernel_refuse(struct inode_table *t, struct inode *in, const struct caller 
 void kernel_refuse_key(struct inode_table *t, struct span key, pid_t thread); /* for a CREATE */
 /*
  * Call for a LOOKUP that has found the file with this id. is_withheld: the name was the ordinary
- * one of a key that has just been read, and the reply forbids caching it.
+ * one of a key that has just been read, and the reply forbids caching it. open_call: from inspect_open_call(), or 0.
  */
 void kernel_note_lookup(struct inode_table *t, const struct caller *who, uint64_t id,
-                        bool is_withheld);
+                        bool is_withheld, uint64_t open_call);
+void kernel_note_open(struct inode_table *t, const struct caller *who); /* when an OPEN ends */
+/* Call for any LOOKUP in `dir` that has found the inode with this id. */
+void kernel_note_descent(struct inode_table *t, const struct caller *who, const struct inode *dir,
+                         uint64_t id);
 /*
  * True once for a thread whose LOOKUP in a removed directory may only revalidate an entry. -ESTALE
  * is then no refusal: the kernel drops the entry, and asks again within the same walk.
@@ -34,11 +38,12 @@ bool kernel_note_revalidation(struct inode_table *t, struct inode *dir, const st
 bool kernel_may_be_retrying(struct inode_table *t, const struct caller *who);
 /* True if the thread was refused, and no walk that it has begun since can have used the name. */
 bool kernel_has_refused(struct inode_table *t, struct inode *in, const struct caller *who);
-/* True if the thread has looked the inode up so recently that it may be in the same system call. */
-bool kernel_has_looked_up(struct inode_table *t, const struct caller *who, struct inode *in);
+/* True if the thread has just looked the inode up, in a system call with this open_call. */
+bool kernel_has_looked_up(struct inode_table *t, const struct caller *who, struct inode *in,
+                          uint64_t open_call);
 /*
- * True if the thread may have used a stray name of the inode that has ended since, and then stalled
- * in the kernel for longer than WALK_US. It is false after one refusal.
+ * True if the thread may have used a stray name that has ended since, or the old name of a moved
+ * directory above the inode, and then stalled in the kernel. It is false after one refusal.
  */
 bool kernel_may_have_stalled(struct inode_table *t, const struct caller *who, struct inode *in);
 /*

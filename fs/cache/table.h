@@ -33,6 +33,7 @@ struct thread_refusals {
     pid_t thread;
     uint64_t last_us; /* except for the LINK or UNLINK of a file */
     uint64_t link_us;
+    uint64_t followed_us; /* it has looked a moved directory up by its new name */
 };
 
 /* The file that a thread has last looked up. */
@@ -40,6 +41,7 @@ struct thread_lookup {
     pid_t thread;
     unsigned ended_grant; /* the number of the grant that the reply has ended, or 0 */
     uint64_t id, at_us;
+    uint64_t open_call; /* inspect_open_call(), until that call has opened the file */
 };
 
 struct inode_table {

@@ -73,6 +73,7 @@ int fs_open(struct fs *fs, struct caller *who, uint64_t id, int flags, struct ha
 
     if (err == 0)
         err = reopen_if_pinned(fs, who, in, flags, out);
+    kernel_note_open(fs->inodes, who);
     h = err == 0 ? *out : NULL;
     if (h != NULL && !h->mode.truncate && h->reopened_id == 0) {
         if (file_sync_kernel(fs, who, h->file, SYNC_SIZE, &view) == SYNC_POSTPONED &&

@@ -200,6 +200,19 @@ static bool may_rename_onto_itself(struct fs *fs, const struct caller *who, stru
            (call == SYSCALL_UNKNOWN && !kernel_may_be_retrying(fs->inodes, who));
 }
 
+/* /proc is slow, and the call matters only if another reader can pin the file before the OPEN. */
+static uint64_t open_call_if_held(struct fs *fs, const struct caller *who, uint64_t id,
+                                  bool is_contended)
+{
+    struct inode *in = inode_peek(fs->inodes, id);
+    struct file *f = inode_file(fs->inodes, in);
+    bool matters = is_contended || file_status(f).n_readers > 0;
+
+    file_put(fs, f);
+    inode_put(fs->inodes, in);
+    return matters ? inspect_open_call(who->pid) : 0;
+}
+
 /* LOOK_AGAIN: correct *outdated if it is set, then look up again. outdated may be NULL. */
 static int look_up(struct fs *fs, struct caller *who, const struct name *n, struct inode **outdated,
                    struct fs_entry *out)
@@ -235,8 +248,10 @@ static int look_up(struct fs *fs, struct caller *who, const struct name *n, stru
     if (err == 0)
         err = fs_entry_of(fs, who, key, &r.found, &terms, out);
     if (err == 0 && r.found.kind == INODE_FILE)
-        kernel_note_lookup(fs->inodes, who, out->id,
-                           is_ordinary && out->name_s == 0 && (terms.is_fresh || more.was_cached));
+        kernel_note_lookup(
+            fs->inodes, who, out->id,
+            is_ordinary && out->name_s == 0 && (terms.is_fresh || more.was_cached),
+            out->name_s == 0 ? open_call_if_held(fs, who, out->id, more.wants_contents) : 0);
     if (err == 0 && more.wants_contents && r.found.kind == INODE_FILE) {
         struct inode *in = inode_get(fs->inodes, out->id);
 
@@ -291,6 +306,8 @@ int fs_lookup(struct fs *fs, struct caller *who, uint64_t parent, const char *te
 
     if (err == 0)
         err = look_up_in_place(fs, who, dir, text, out);
+    if (err == 0)
+        kernel_note_descent(fs->inodes, who, dir, out->id);
     misled = err == 0 && dir->misled_us > who->begun_us;
     if (misled && inspect_syscall(who->pid) == SYSCALL_MAKE)
         misled = !walks_note_astray(fs->walks, who);
@@ -352,7 +369,8 @@ int fs_check_dir(struct fs *fs, struct caller *who, uint64_t id)
         (void)place_prove(fs, who, buf_span(&prefix), dir->searched_us);
     if (err == 0)
         err = fs_check_listed_dir(fs, who, id);
-    if (dir != NULL && (walks_take_astray(fs->walks, who) || dir->misled_us > dir->searched_us)) {
+    if (dir != NULL && (walks_take_astray(fs->walks, who) || dir->misled_us > dir->searched_us ||
+                        kernel_may_have_stalled(fs->inodes, who, dir))) {
         dir->searched_us = clock_now_us();
         err = core_refuse(fs, who, dir);
     }

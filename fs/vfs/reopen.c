@@ -54,7 +54,8 @@ int reopen_if_pinned(struct fs *fs, struct caller *who, struct inode *in, int fl
     int err;
 
     /* An overwrite since this call's own lookup is concurrent, so either version is right. */
-    if (!file_is_pinned(old->file) || kernel_has_looked_up(fs->inodes, who, in))
+    if (!file_is_pinned(old->file) ||
+        kernel_has_looked_up(fs->inodes, who, in, inspect_open_call(who->pid)))
         return 0;
     if (!old->mode.write && will_be_mapped(fs, old->file, flags))
         return 0;
@@ -123,7 +124,7 @@ static bool find_current_attrs(struct fs *fs, struct caller *who, struct inode *
 
     if (inspect_syscall(who->pid) == SYSCALL_BY_PATH) {
         *out = inode_attrs(fs->inodes, in).meta;
-        return !inode_is_gone(in) && !kernel_has_looked_up(fs->inodes, who, in);
+        return !inode_is_gone(in) && !kernel_has_looked_up(fs->inodes, who, in, 0);
     }
     f = file_of_fstat(fs, who, in);
     *out = file_status(f).meta;

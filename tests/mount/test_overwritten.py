@@ -4,9 +4,11 @@ import mmap
 import os
 import shutil
 import subprocess
+import time
 
 import pytest
 
+import platforms
 from kvtest import soon
 
 OLD = b"old " * 5000
@@ -99,6 +101,18 @@ def test_a_bind_mount_opens_the_new_version_beside_a_reader_of_the_old(cluster, 
         assert (tmp_path / "copy").read_bytes() == new
         assert reader.read() == OLD[4:]
     assert bound.read_bytes() == new
+
+
+@pytest.mark.root
+@pytest.mark.skipif(platforms.BLIND, reason="only /proc tells the lookup of a stat from that of an open")
+def test_a_stat_by_name_does_not_let_a_bind_mount_open_the_old_version(cluster, mount, bound):
+    os.link(mount.path / "f", mount.path / "link")  # so that each walk looks the name up
+    time.sleep(1)  # until the name from before the link has ended
+    with open(bound, "rb", buffering=0) as reader:
+        assert reader.read(4) == b"old "
+        (mount.path / "f").stat()
+        cluster.http("PUT", "/kv/f", b"new")
+        assert bound.read_bytes() == b"new"
 
 
 @pytest.mark.root

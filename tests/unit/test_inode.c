@@ -254,6 +254,50 @@ static void thousands_are_found_by_id_and_key(void **state)
     free(ids);
 }
 
+static bool may_have_stalled(struct inode_table *t, pid_t thread, struct inode *in)
+{
+    struct caller who = {.call = CALL_OPEN, .begun_us = clock_now_us(), .pid = thread};
+
+    return kernel_may_have_stalled(t, &who, in);
+}
+
+static void a_walk_that_may_have_passed_a_moved_directory_is_refused_once(void **state)
+{
+    struct inode_table *t = *state;
+    struct inode *root = inode_get(t, INODE_ROOT), *dir = inode_get(t, look_up(t, "old/", &a_dir));
+    struct inode *file;
+
+    kernel_lend_name(t, dir);
+    assert_int_equal(inode_move_tree(t, dir, span_str("old/"), span_str("new/"), MOVED_ELSEWHERE),
+                     0);
+    file = inode_get(t, look_up(t, "new/f", &a_file));
+    kernel_note_descent(t, &(struct caller){.pid = 1}, dir, file->id);
+    assert_true(may_have_stalled(t, 1, dir) && may_have_stalled(t, 1, file));
+    kernel_refuse(t, file, &(struct caller){.call = CALL_OPEN, .pid = 1});
+    assert_false(may_have_stalled(t, 1, file));
+    assert_true(may_have_stalled(t, 2, file));
+    kernel_note_descent(t, &(struct caller){.pid = 2}, root, dir->id); /* by the new name */
+    assert_false(may_have_stalled(t, 2, file));
+}
+
+static void calls_on_other_files_do_not_admit_an_unknown_thread(void **state)
+{
+    struct inode_table *t = *state;
+    struct inode *old = inode_get(t, look_up(t, "old", &a_file));
+    struct inode *other = inode_get(t, look_up(t, "other", &a_file));
+    struct caller unknown = {.call = CALL_OPEN};
+
+    kernel_lend_name(t, old);
+    inode_set_state(t, old, INODE_DISPLACED);
+    while (kernel_may_have_name(t, NULL, old))
+        nanosleep(&(struct timespec){.tv_nsec = 10000000}, NULL);
+    kernel_note_lookup(t, &unknown, other->id, false, 0);
+    kernel_refuse(t, other, &unknown);
+    assert_true(may_have_stalled(t, 0, old));
+    kernel_refuse(t, old, &unknown);
+    assert_false(may_have_stalled(t, 0, old));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -279,6 +323,10 @@ int main(void)
         cmocka_unit_test_setup_teardown(a_late_result_does_not_bring_an_earlier_file_back, fixture,
                                         unfixture),
         cmocka_unit_test_setup_teardown(thousands_are_found_by_id_and_key, fixture, unfixture),
+        cmocka_unit_test_setup_teardown(
+            a_walk_that_may_have_passed_a_moved_directory_is_refused_once, fixture, unfixture),
+        cmocka_unit_test_setup_teardown(calls_on_other_files_do_not_admit_an_unknown_thread,
+                                        fixture, unfixture),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

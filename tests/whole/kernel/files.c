@@ -150,8 +150,8 @@ int sys_open(struct task *t, const char *path, int flags, struct open_file **out
     assert(f != NULL);
     *f = (struct open_file){.task = t, .flags = flags, .n_descriptors = 1};
     w.is_open = true;
-    if ((flags & (O_ACCMODE | O_TRUNC | O_DIRECTORY)) == 0)
-        t->open_call = hash_xxh3(span_str(path)) | 1U;
+    if (!(flags & O_DIRECTORY))
+        t->open_call = (hash_xxh3(span_str(path)) + 2 * (uint64_t)flags) | 1U;
     do
         err = try_open(&w, f, path);
     while (walk_repeats(&w, err));
