@@ -196,15 +196,16 @@ static bool repeats(uint64_t seed)
 
 static bool have_reached_all(void)
 {
-    static const enum topic topics[] = {TOPIC_WORLD, TOPIC_MODE, TOPIC_WORKLOAD, TOPIC_FAULT,
-                                        TOPIC_CHECK};
+    static const enum topic topics[] = {TOPIC_WORLD,   TOPIC_MODE,  TOPIC_WORKLOAD,
+                                        TOPIC_REQUEST, TOPIC_FAULT, TOPIC_CHECK};
     const char *missed = NULL;
 
     for (size_t i = 0; missed == NULL && i < sizeof(topics) / sizeof(topics[0]); i++)
         missed = tally_find_unreached(topics[i]);
     return claim(missed == NULL,
-                 missed == NULL ? "the seeds reach all modes, workloads, faults and checks"
-                                : "no seed reaches: ",
+                 missed == NULL
+                     ? "the seeds reach all modes, workloads, requests, faults and checks"
+                     : "no seed reaches: ",
                  missed == NULL ? "" : missed);
 }
 

@@ -344,12 +344,12 @@ static ssize_t device_write(struct vt_device *d, const struct iovec *parts, int 
 static void negotiate(void *arg)
 {
     struct kernel *k = arg;
-    bool expires_names = rng_chance(&vt_rng, 650), has_plus = rng_chance(&vt_rng, 900);
+    bool has_plus = rng_chance(&vt_rng, 900);
     struct fuse_init_in offer = {.major = FUSE_KERNEL_VERSION,
-                                 .minor = expires_names ? MINOR_OF_6_2 : MINOR_OF_6_1,
+                                 .minor = k->expires_names ? MINOR_OF_6_2 : MINOR_OF_6_1,
                                  .max_readahead = 128U << 10,
                                  .flags = OFFERED_FLAGS | (has_plus ? FUSE_DO_READDIRPLUS : 0),
-                                 .flags2 = expires_names ? HAS_EXPIRE_ONLY : 0};
+                                 .flags2 = k->expires_names ? HAS_EXPIRE_ONLY : 0};
     struct kernel_request rq = {FUSE_INIT, k->root->inode, {BYTES_OF(offer)}, REPLY_IN(k->agreed)};
 
     (void)exchange(&k->own_task, &rq);
@@ -364,6 +364,7 @@ struct kernel *kernel_new(const struct kernel_opts *opts, int *fd)
     *k = (struct kernel){.device = {device_read, device_write}, .opts = *opts};
     k->process = vt_process_new(vt_process()->machine, false);
     k->own_task.kernel = k;
+    k->expires_names = rng_chance(&vt_rng, 650);
     list_init(&k->unread);
     list_init(&k->unanswered);
     list_init(&k->inodes);
@@ -376,6 +377,11 @@ struct kernel *kernel_new(const struct kernel_opts *opts, int *fd)
     vt_spawn_in(k->process, "init", negotiate, k);
     *fd = vt_device_open(&k->device);
     return k;
+}
+
+bool kernel_expires_names(const struct kernel *k)
+{
+    return k->expires_names;
 }
 
 void kernel_disconnect(struct kernel *k)

@@ -66,6 +66,7 @@ struct kernel {
     struct vt_device device;
     struct kernel_opts opts;
     struct fuse_init_out agreed;
+    bool expires_names;
     struct vt_process *process; /* runs what must go on if kvfs is paused or killed */
     struct task own_task;       /* for the requests that no program makes */
     bool is_disconnected;

@@ -55,6 +55,7 @@ struct kernel *kernel_new(const struct kernel_opts *opts, int *fd);
 void kernel_disconnect(struct kernel *k);
 /* The same after the process has ended. Also closes its descriptor. */
 void kernel_close(struct kernel *k);
+bool kernel_expires_names(const struct kernel *k); /* as from Linux 6.2 on */
 /* Looks the path up as mountpoint_visit() does, for the calling thread of kvfs. */
 void kernel_serve_visit(struct kernel *k, const char *path);
 void task_init(struct task *t); /* it must stay in place for good */

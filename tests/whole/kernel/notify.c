@@ -86,13 +86,13 @@ static int invalidate_inode(struct kernel *k, struct span body)
     return 0;
 }
 
-/* fuse_reverse_inval_entry() */
+/* fuse_reverse_inval_entry(). To an older kernel, the flags are padding. */
 static int invalidate_entry(struct kernel *k, struct span body)
 {
     struct fuse_notify_inval_entry_out args;
     struct kinode *dir = get_subject(k, body, &args, sizeof(args));
     const char *name = (const char *)body.data + sizeof(args);
-    bool only_expires = args.flags & FUSE_EXPIRE_ONLY;
+    bool only_expires = k->expires_names && (args.flags & FUSE_EXPIRE_ONLY);
     struct dentry *d;
     int err = -ENOENT;
 
@@ -102,7 +102,8 @@ static int invalidate_entry(struct kernel *k, struct span body)
     d = dir->dentry != NULL ? dentry_find(dir->dentry, name) : NULL;
     if (d != NULL) {
         trace(TRACE_REQUESTS, "  name %s %s", name, only_expires ? "expires" : "is dropped");
-        tally_add(TOPIC_REQUEST, only_expires ? "notify: expire a name" : "notify: drop a name", 1);
+        tally_add(TOPIC_REQUEST, "notify: expire a name", only_expires);
+        tally_add(TOPIC_REQUEST, "notify: drop a name", !only_expires);
         kinode_note_new_entries(dir);
         dentry_ref(d)->until_us = 0;
         if (!only_expires)
