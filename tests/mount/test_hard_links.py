@@ -182,6 +182,11 @@ def exchange(t):
         renameat2(put("plain", b"plain"), m / "full2", EXCHANGE)
         eq((os.listdir(n / "plain"), (n / "full2").read_bytes()), (["b"], b"plain"))
 
+    with t.claim("a file that is exchanged with a directory gets a new ctime"):
+        before = put("dated").stat().st_ctime_ns
+        renameat2(m / "dated", put("dated-dir/a").parent, EXCHANGE)
+        assert (m / "dated-dir").stat().st_ctime_ns > before
+
     with t.claim("RENAME_WHITEOUT leaves the character device 0:0, for a file and for a directory"):
         for old, inside in (put("white").name, ""), (put("white-dir/a").parent.name, "a"):
             renameat2(m / old, m / f"{old}.new", WHITEOUT)

@@ -9,6 +9,7 @@
 #include <sys/stat.h>
 
 #include "common/client/move/steps.h"
+#include "common/proto/ctime.h"
 
 #define TAG_FILE 'F'
 #define TAG_WHITEOUT 'W' /* its owner, group, number and time follow */
@@ -72,7 +73,9 @@ static int check_version(void *ctx, const struct record *cur)
 static int keep_target(void *ctx, const struct record *source, const struct record *target,
                        struct record *next)
 {
-    (void)ctx, (void)source, (void)next;
+    const struct succession *s = ctx;
+
+    next->ctime_ns = ctime_after(source->ctime_ns, 1, s->args->ctime_ns);
     return record_is_live(target) ? -EEXIST : 0;
 }
 
