@@ -80,6 +80,27 @@ def await_feed(m, n):
 
 
 def stale_names(claim, m, n):
+    with claim("truncate by a name that another mount has just rotated leaves the old file alone"):
+        (m / "journal").write_bytes(b"old lines")
+        os.setxattr(m / "journal", "user.long", bytes(2000))  # not cached, so the kernel's own GETXATTR finds the move
+        await_feed(m, n)
+        (m / "journal").stat()
+        (n / "journal").rename(n / "journal.1")
+        (n / "journal").write_bytes(b"new lines")
+        os.truncate(m / "journal", 3)
+        eq((stored(m / "journal"), stored(m / "journal.1")), (b"new", b"old lines"))
+
+    with claim("a reader of a file that another mount has renamed sees what its own mount writes by the new name"):
+        (m / "before").write_bytes(b"0 and more")
+        with open(m / "before", "rb", buffering=0) as reader:
+            (n / "before").rename(n / "after")
+            with open(m / "after", "r+b", buffering=0) as writer:
+                for digit in b"1", b"2", b"3":
+                    await_feed(m, n)
+                    os.pwrite(writer.fileno(), digit, 0)
+                    os.fsync(writer.fileno())
+                    soon(lambda: os.pread(reader.fileno(), 1, 0), digit)
+
     with claim("a move of a directory fails if another mount has just made that move"):
         (n / "job").mkdir()
         eq(os.listdir(m / "job"), [])
