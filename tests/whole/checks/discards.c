@@ -147,6 +147,14 @@ static bool is_reported_as(const struct mishap *discard, int err)
            (err == -EHOSTDOWN && error_is_outage(discard->err));
 }
 
+bool has_discarded_since(const struct session *s, uint64_t since_us, int err)
+{
+    for (const struct mishap *m = discards; m != NULL && m->ended_us >= since_us; m = m->older)
+        if (m->session == s && m->err == err)
+            return true;
+    return false;
+}
+
 bool discard_explains(const struct session *s, struct file_ref file, int err)
 {
     for (const struct mishap *m = discards; m != NULL; m = m->older)

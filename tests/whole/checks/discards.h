@@ -14,5 +14,7 @@ void discards_note_failure(const struct session *s, struct file_ref file, const 
 bool discard_explains(const struct session *s, struct file_ref file, int err);
 /* Call when the mount has ended: a discard can precede the failure that explains it. */
 void discards_check(const struct session *s);
+/* True if the mount has discarded data of any file with this error. */
+bool has_discarded_since(const struct session *s, uint64_t since_us, int err);
 
 #endif

@@ -81,6 +81,9 @@ static bool may_report_loss(const struct attempt *a, int err)
         return false;
     if (mode_is_write_behind(s->seat->mode) && (err == -EIO || err == -ESTALE))
         return true;
+    /* The release of a lock flushes the other files that it guards, and reports their loss. */
+    if (a->locked_us != 0 && a->effect == STORES && has_discarded_since(s, a->since_us, err))
+        return true;
     return a->effect != LOOKS_UP && discard_explains(s, a->file, err);
 }
 

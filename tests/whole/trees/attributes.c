@@ -21,8 +21,10 @@ static bool has_directory_mtime(const struct item *dir, struct observer o, int64
 {
     const struct version *v = dir->data;
 
-    if (world.has_skewed_mount || v->is_doubtful ||
-        (!is_same_party(v->by, o.party) && v->stored_us > o.horizon_us))
+    if (world.has_skewed_mount || v->is_doubtful)
+        return true;
+    if (!is_same_party(v->by, o.party) &&
+        (v->stored_us > o.horizon_us || !is_undisturbed(v->by.session, v->shown_us)))
         return true;
     /* After a chmod or a rename, a mount takes another's delayed mtime for one set by utimens. */
     for (const struct version *old = v; old != NULL && dir->attrs->call > v->call; old = old->older)

@@ -25,16 +25,6 @@ static bool is_reader(const struct opening *h)
     return can_read(h) && h->item->type == S_IFREG;
 }
 
-/* Readers that wait at the end of the old contents go on in the new ones. */
-static void note_end_reached(struct tree *t, const struct opening *h)
-{
-    FOR_EACH_HANDLE (other, t) {
-        if (other->item == h->item && other->party.session == h->party.session) {
-            other->last = NULL;
-        }
-    }
-}
-
 void read_handle(struct tree *t, struct opening *h, size_t offset, size_t len)
 {
     struct buf bytes = {0};
@@ -42,9 +32,9 @@ void read_handle(struct tree *t, struct opening *h, size_t offset, size_t len)
                  "read %s %zu+%zu", h->key.text, offset, len);
     struct choice w = choice_of(h->last != NULL ? h->last : h->item->data, as_handle(t, h));
 
-    if (choice_has_size(&w, offset + bytes.len) || bytes.len < len) {
-        note_end_reached(t, h);
-        w.newest = h->item->data;
+    if (offset + len >= choice_size_min(&w)) { /* it may now pass for `tail -f` */
+        h->has_reached_end = true;
+        h->last = NULL;
     }
     if (h->state >= ORPHANED) /* its mount discards what was unflushed */
         while (!is_stored(w.oldest) && w.oldest->older != NULL)
@@ -113,6 +103,7 @@ void op_seek(struct tree *t)
     if (h == NULL || !knows_contents(h))
         return;
     offset = whence == SEEK_END ? 0 : draw_offset(t, size_of(h));
+    h->has_reached_end = true;
     data = contents_find_data(h->item->data->bytes, offset);
     err = CALL(t, READS, sys_lseek(h->file, offset, whence), "lseek %s %zu, whence %d", h->key.text,
                offset, whence);
@@ -286,7 +277,7 @@ void op_truncate(struct tree *t)
                "truncate %s %zu", key_at(t, place).text, size);
     if (!takes_effect(t, err, it != NULL ? 0 : -ENOENT))
         return;
-    note_end_reached(t, &(struct opening){.item = it, .party = party_of(t, it)});
+    release_readers(t, it);
     if (size == 0)
         replace_data(t, it, party_of(t, it), (struct contents){0});
     else

@@ -77,14 +77,12 @@ static void attach(struct tree *t, struct opening *h, struct item *it)
     h->item = it;
     h->party = party_of(t, it);
     h->horizon_us = (it->type == S_IFDIR ? as_cached : as_opener)(t, it).horizon_us;
-    FOR_EACH_HANDLE (other, t) {
-        if (other->item != it || other->party.session != h->party.session)
-            continue;
-        if (can_write(h)) /* readers may follow their mount's writer */
-            other->last = NULL;
-        if (!can_write(other) && may_miss_overwrite(t, h))
+    if (can_write(h))
+        release_readers(t, it);
+    FOR_EACH_HANDLE (other, t)
+        if (other->item == it && other->party.session == h->party.session && !can_write(other) &&
+            may_miss_overwrite(t, h))
             overtake(t, other);
-    }
 }
 
 struct opening *open_place(struct tree *t, unsigned place, int flags)

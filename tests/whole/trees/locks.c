@@ -1,6 +1,7 @@
 /* locks.c - takes, tests, awaits and releases flock, POSIX and OFD locks. */
 #include "tests/whole/trees/tree.h"
 
+#define QUEUED_US VT_S /* after which a request has its place among the waiters */
 #define ALL_CELLS ((1U << N_CELLS) - 1)
 
 struct lock_call {
@@ -194,9 +195,7 @@ static void begin_change(struct tree *t, const struct lock_call *r, const char *
     p->session->has_locked = true;
     p->locked_us = p->locked_us != 0 ? p->locked_us : vt_now();
     buf_add(&r->handle->item->lockers, &p->session, sizeof(void *));
-    FOR_EACH_HANDLE (h, t)
-        if (h->item == r->handle->item && h->party.session == p->session)
-            h->last = NULL;
+    release_readers(t, r->handle->item);
 }
 
 static int send_lock(const struct lock_call *r, bool waits)
@@ -293,27 +292,50 @@ void op_test_lock(struct tree *t)
 
 struct lock_waiter {
     struct lock_call request;
+    uint64_t begun_us;
     int result; /* -EINPROGRESS while it waits */
-    struct vt_queue ended;
 };
+
+static struct vt_queue wait_ended;
 
 static void wait_for_lock(void *arg)
 {
     struct lock_waiter *w = arg;
 
     w->result = send_lock(&w->request, true);
-    vt_wake(&w->ended);
+    vt_wake(&wait_ended);
 }
 
-/* Returns when the last of them began. A holder often writes first, which the waiter must see. */
+static void begin_wait(struct tree *t, struct lock_waiter *w, struct lock_call r)
+{
+    *w = (struct lock_waiter){r, vt_now(), -EINPROGRESS};
+    begin_change(t, &r, "await");
+    trace(TRACE_CALLS, "[%d] %s begins", task_of(t)->pid, t->actor->program->call);
+    vt_spawn_in(t->actor->process, "waiter", wait_for_lock, w);
+}
+
+/* Returns the one whose call returns first, and makes that the tree's latest. */
+static struct lock_waiter *await_either(struct tree *t, struct lock_waiter *a,
+                                        struct lock_waiter *b)
+{
+    while (a->result == -EINPROGRESS && b->result == -EINPROGRESS)
+        (void)vt_wait(&wait_ended, VT_NEVER);
+    a = a->result != -EINPROGRESS ? a : b;
+    begin_request(t, &a->request, "await");
+    t->actor->program->step_us = t->begun_us = a->begun_us;
+    return a;
+}
+
+/* Returns when the last release began. A holder often writes first, which the waiter must see. */
 static uint64_t release_blockers(struct tree *t, const struct lock_waiter *w)
 {
     struct lock_call r;
 
     while (w->result == -EINPROGRESS && (r = find_blocker(t, &w->request)).handle != NULL) {
+        const struct item *it = r.handle->item;
+
         t->actor = r.handle->actor;
-        if (can_write(r.handle) && is_same_party(r.handle->item->data->by, r.handle->party) &&
-            is_same_party(r.handle->item->attrs->by, r.handle->party))
+        if (can_write(r.handle) && is_stored(it->data) && is_stored(it->attrs))
             write_handle(t, r.handle, 0);
         if (t->state == TREE_ACTIVE && chance(700))
             unlock(t, &r);
@@ -323,31 +345,108 @@ static uint64_t release_blockers(struct tree *t, const struct lock_waiter *w)
     return t->begun_us;
 }
 
+static void serve(struct tree *t, struct lock_waiter *w)
+{
+    uint64_t fresh_us = release_blockers(t, w);
+
+    end_lock(t, &w->request, await_either(t, w, w)->result, fresh_us);
+}
+
+static void interrupt_wait(struct tree *t, struct lock_call r)
+{
+    struct lock_waiter w;
+
+    r.handle->actor->program->task.alarm_us = vt_now() + draw_scale(VT_MS, VT_S);
+    begin_wait(t, &w, r);
+    if (await_either(t, &w, &w)->result == -EINTR)
+        vt_sleep(QUEUED_US); /* the mount withdraws its request in the background */
+    task_of(t)->alarm_us = 0;
+    if (w.result != -EINTR)
+        end_lock(t, &r, w.result, 0);
+}
+
+/* Opens the file as another actor, which has no locks. Or returns NULL. */
+static struct opening *open_as_other(struct tree *t, const struct opening *first)
+{
+    unsigned n_open = 0;
+
+    t->actor = first->actor;
+    FOR_EACH_HANDLE (h, t) {
+        n_open++;
+        if (h->actor != first->actor && !holds_locks(t, h->actor))
+            t->actor = h->actor;
+    }
+    if (t->actor == first->actor || n_open == HANDLES_MAX)
+        return NULL;
+    return open_place(t, place_of(t, first->item), O_RDWR);
+}
+
+/* Two exclusive requests for the same range are served in order. */
+static void queue_up(struct tree *t, struct lock_call r, struct opening *second)
+{
+    struct lock_waiter early, late, *first;
+    uint64_t fresh_us;
+
+    begin_wait(t, &early, r);
+    vt_sleep(QUEUED_US);
+    begin_wait(t, &late, (struct lock_call){second, r.kind, r.range});
+    vt_sleep(draw_scale(VT_MS, QUEUED_US));
+    fresh_us = release_blockers(t, &early);
+    first = await_either(t, &early, &late);
+    end_lock(t, &first->request, first->result, fresh_us);
+    EXPECT(t, ATOMIC,
+           first == &early || t->state != TREE_ACTIVE ||
+               !is_undisturbed(r.handle->party.session, early.begun_us),
+           "overtakes a request of %.6f s", (double)early.begun_us / 1e6);
+    if (t->state != TREE_ACTIVE)
+        close_handle(t, first->request.handle);
+    serve(t, first == &early ? &late : &early);
+}
+
 void op_wait_for_lock(struct tree *t)
 {
-    struct lock_waiter w = {.result = -EINPROGRESS};
-    uint64_t pause_us = draw_scale(VT_MS, VT_S), begun_us, fresh_us = 0;
-    bool gives_up = chance(250);
+    struct opening *second;
+    struct lock_waiter w;
+    struct lock_call r;
 
-    if (!draw_lock(t, &w.request) || find_blocker(t, &w.request).handle == NULL ||
-        holds_locks(t, w.request.handle->actor))
+    if (!draw_lock(t, &r) || find_blocker(t, &r).handle == NULL || holds_locks(t, r.handle->actor))
         return;
-    begin_change(t, &w.request, "await");
-    trace(TRACE_CALLS, "[%d] %s begins", task_of(t)->pid, t->actor->program->call);
-    begun_us = vt_now();
-    task_of(t)->alarm_us = gives_up ? begun_us + pause_us : 0;
-    vt_spawn_in(t->actor->process, "waiter", wait_for_lock, &w);
-    vt_sleep(pause_us);
-    if (!gives_up)
-        fresh_us = release_blockers(t, &w);
-    while (w.result == -EINPROGRESS)
-        (void)vt_wait(&w.ended, VT_NEVER);
-    begin_request(t, &w.request, "await");
-    t->actor->program->step_us = t->begun_us = begun_us;
-    task_of(t)->alarm_us = 0;
-    if (gives_up && w.result == -EINTR) {
-        vt_sleep(500 * VT_MS); /* the mount withdraws its request in the background */
-        return;
+    if (chance(250)) {
+        interrupt_wait(t, r);
+    } else if (r.range.type == F_WRLCK && (second = open_as_other(t, r.handle)) != NULL) {
+        queue_up(t, r, second);
+    } else {
+        begin_wait(t, &w, r);
+        vt_sleep(draw_scale(VT_MS, VT_S));
+        serve(t, &w);
     }
-    end_lock(t, &w.request, w.result, fresh_us);
+}
+
+static struct lock_call for_byte(struct opening *h, uint64_t offset)
+{
+    return (struct lock_call){h, BY_FCNTL, {F_WRLCK, offset, .end = offset}};
+}
+
+/* Of two processes that wait for each other's lock, one must fail and the other go on. */
+void op_deadlock(struct tree *t)
+{
+    struct opening *pair[2] = {draw_handle(t, is_lockable)};
+    struct lock_waiter waiters[2], *loser;
+
+    if (pair[0] == NULL || !can_write(pair[0]) || (pair[1] = open_as_other(t, pair[0])) == NULL)
+        return;
+    for (unsigned i = 0; i < 2; i++) {
+        struct lock_call r = for_byte(pair[i], i);
+
+        begin_change(t, &r, "trylock");
+        end_lock(t, &r, send_lock(&r, false), t->begun_us);
+        if (t->state != TREE_ACTIVE || !(pair[i]->grants[BY_FCNTL].exclusive & cells_of(r.range)))
+            return;
+    }
+    for (unsigned i = 0; i < 2; i++)
+        begin_wait(t, &waiters[i], for_byte(pair[i], 1 - i));
+    loser = await_either(t, &waiters[0], &waiters[1]);
+    if (loser->result != -EDEADLK)
+        end_lock(t, &loser->request, loser->result, 0);
+    serve(t, &waiters[loser == waiters]);
 }

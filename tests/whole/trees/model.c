@@ -157,7 +157,16 @@ static bool must_keep_version(struct tree *t, const struct opening *h)
     struct choice w =
         choice_of(h->item->data, (struct observer){h->party, h->horizon_us, vt_now()});
 
-    return !choice_has_size(&w, 0) && !has_writer(t, h->item, h->party.session);
+    return choice_size_min(&w) > 0 && !h->has_reached_end &&
+           !h->party.session->seat->kernel.hides_callers &&
+           !has_writer(t, h->item, h->party.session);
+}
+
+void release_readers(struct tree *t, const struct item *it)
+{
+    FOR_EACH_HANDLE (h, t)
+        if (h->item == it && h->party.session == session_of(t))
+            h->last = NULL;
 }
 
 void overtake(struct tree *t, struct opening *reader)

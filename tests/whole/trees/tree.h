@@ -98,7 +98,8 @@ struct opening {
     uint64_t opened_us;
     int flags;
     struct party party;
-    uint64_t horizon_us;        /* it must see at least what was stored by then */
+    uint64_t horizon_us; /* it must see at least what was stored by then */
+    bool has_reached_end;
     bool is_held_back;          /* at that horizon, with the readers of an overwritten version */
     const struct version *last; /* that it may see; NULL: any */
     struct grant grants[N_LOCK_KINDS];
@@ -218,6 +219,8 @@ struct version *change_data(struct tree *t, struct item *it, struct party by,
 void replace_data(struct tree *t, struct item *it, struct party by, struct contents bytes);
 /* Call for a reader that may keep a version which another party overwrites. */
 void overtake(struct tree *t, struct opening *reader);
+/* The item's readers on the actor's mount may follow a writer or a lock into the new contents. */
+void release_readers(struct tree *t, const struct item *it);
 /* Returns a copy of the attributes, for the caller to change. */
 struct attributes *change_attrs(struct tree *t, struct item *it, struct party by);
 /* Gives the place to an item, or to NULL, and counts the links of the old and the new one. */
@@ -288,7 +291,7 @@ extern const char *const xattr_names[N_XATTRS];
 void stat_place(struct tree *t, unsigned place);
 void read_xattrs(struct tree *t, unsigned place);
 
-operation_fn op_lock, op_unlock, op_test_lock, op_wait_for_lock;
+operation_fn op_lock, op_unlock, op_test_lock, op_wait_for_lock, op_deadlock;
 /* Gives the tree up if a holder may have lost its lease, and with it guarded changes. */
 void review_locks(struct tree *t);
 bool holds_locks(struct tree *t, const struct actor *a);

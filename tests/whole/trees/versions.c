@@ -101,6 +101,11 @@ static struct bounds bounds_of(const struct choice *w)
     return b;
 }
 
+size_t choice_size_min(const struct choice *w)
+{
+    return bounds_of(w).size_min;
+}
+
 bool choice_has_size(const struct choice *w, size_t size)
 {
     struct bounds b = bounds_of(w);

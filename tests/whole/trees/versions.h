@@ -73,6 +73,7 @@ bool is_current(const struct version *newest, struct observer o);
 
 /* For histories of contents: */
 
+size_t choice_size_min(const struct choice *w);
 bool choice_has_size(const struct choice *w, size_t size);
 /* True if a read of len bytes through a mount's caches may return these. */
 bool choice_has_bytes(const struct choice *w, size_t offset, size_t len, struct span bytes);

@@ -5,6 +5,7 @@
 #include "tests/whole/workloads/workload.h"
 
 #define SNAPSHOTS_MAX 4U
+#define CATALOG_LAG_US (2 * VT_S) /* until every mount shows a new snapshot */
 #define GIVEN_UP "given up by the nodes"
 #define SCHEDULED_NAME "weekly-2027-W02" /* of VT_EPOCH_US */
 
@@ -21,13 +22,51 @@ struct catalog {
     bool is_scheduled;
 };
 
+/* Returns a program on a mount that shows the key, or NULL. */
+static struct program *draw_browser(const char *key)
+{
+    static struct program *browsers[SEATS_MAX + 1];
+    uint64_t i = world.phase == PHASE_UNMOUNT ? world.n_seats : draw_between(0, world.n_seats - 1);
+    struct session *s = world.seats[i].session;
+
+    if (s == NULL || s->state != SESSION_MOUNTED || may_have_lacked_quorum(s->seat, vt_now()) ||
+        !span_has_prefix(span_str(key), span_str(s->seat->subdir)))
+        return NULL;
+    if (browsers[i] == NULL || browsers[i]->session != s || browsers[i]->step_us != VT_NEVER)
+        browsers[i] = program_new(s);
+    return browsers[i];
+}
+
+static int read_on_mount(struct program *browser, const struct snapshot *s, const char *key,
+                         struct buf *out)
+{
+    const char *root = browser->session->seat->subdir;
+    int err;
+
+    browser->step_us = vt_now();
+    err = read_file(browser,
+                    key_of("%s.kvfs/snapshots/%s/%s", root, s->name.text, key + strlen(root)).text,
+                    out);
+    browser->step_us = VT_NEVER; /* it is free */
+    return err;
+}
+
+/* Only HTTP reads a link or a special file as a value. */
 static int read_key(struct program *p, const char *key, struct buf *out)
 {
     const struct snapshot *s = p->copy->arg;
+    struct program *browser =
+        vt_now() > s->copy.ended_us + CATALOG_LAG_US && chance(500) ? draw_browser(key) : NULL;
+    int err = browser != NULL ? read_on_mount(browser, s, key, out) : EXCUSED;
     struct net_response r;
-    int err = do_http(
-        p, (struct http_call){"GET", key, .query = key_of("?snapshot=%s", s->name.text).text}, &r);
 
+    if (err != EXCUSED && err != -ELOOP && err != -ENXIO && err != -EISDIR) {
+        memcpy(p->call, browser->call, sizeof(p->call));
+        return err;
+    }
+    buf_clear(out);
+    err = do_http(
+        p, (struct http_call){"GET", key, .query = key_of("?snapshot=%s", s->name.text).text}, &r);
     if (err == 0)
         buf_add_span(out, buf_span(&r.body));
     net_response_fini(&r);
