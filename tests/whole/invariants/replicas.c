@@ -16,6 +16,18 @@ static uint64_t arrival_us(const struct replica_request *rq)
 
 /* --- votes --- */
 
+/* Only a late ACCEPT would reveal a forgotten promise, so this looks into the replica's table. */
+static void check_promise_kept(unsigned node, const struct replica *r, const struct stored_key *k)
+{
+    struct ballot kept = promises_get(r->promises, promises_slot(k->name));
+    struct ballot owed = k->copies[node].promised, lost = mirror.pasts[node].lost_promise;
+
+    if (mirror.nodes[node].votes && !replica_recovering(r) && is_below(owed, lost))
+        owed = lost;
+    REQUIRE(CONSISTENT, !is_below(kept, owed), "node%u has forgotten its promise of %s for %s", node,
+            show_ballot(owed), show_key(k));
+}
+
 static void note_promise(unsigned node, struct stored_key *k, struct ballot b,
                          struct ballot reported)
 {
@@ -70,6 +82,7 @@ static void check_vote(unsigned node, const struct replica_request *rq, const st
                 show_key(k));
     if (a->kind == ANS_PROMISE || a->promised)
         note_promise(node, k, m->ballot, a->record.version);
+    check_promise_kept(node, rq->r, k);
     if (!(m->flags & (MSG_PEEK | MSG_RESTORE)))
         check_incarnations(node, rq, k, a);
 }
