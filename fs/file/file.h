@@ -197,7 +197,10 @@ int file_read(struct fs *fs, struct caller *who, struct handle *h, uint64_t off,
  * Commits the appends that a read up to `end` would return. Another client's append would otherwise
  * move them, and the reader would get some bytes twice and miss others. Gives up after a failure.
  */
-void file_place_appends(struct fs *fs, struct caller *who, struct file *f, uint64_t end);
+void file_place_appends(struct caller *who, struct file *f, uint64_t end);
+/* As file_read(), but first commits the appends that have come since file_place_appends(). */
+int file_read_placed(struct fs *fs, struct caller *who, struct handle *h, uint64_t off, size_t len,
+                     struct value *out);
 /* Finds the source of a prefix of the range; the caller unrefs it. Length 0: the end of file. */
 int file_map(struct caller *who, struct file *f, uint64_t off, uint64_t len, struct extent *out);
 /* lseek(2) with SEEK_DATA or SEEK_HOLE. -ENXIO: there is none. */

@@ -77,41 +77,6 @@ int file_map(struct caller *who, struct file *f, uint64_t off, uint64_t len, str
     return err;
 }
 
-static int read_locked(struct fs *fs, struct caller *who, struct handle *h, uint64_t off,
-                       size_t len, struct value *out)
-{
-    struct extents map = {0};
-    int err = map_locked(h->file, off, len, SIZE_MAX, &map);
-
-    pthread_mutex_unlock(&h->file->lock);
-    if (err == 0)
-        err = extents_read(fs, who, (struct reader){h->file, &h->readahead}, &map, out);
-    extents_fini(&map);
-    pthread_mutex_lock(&h->file->lock);
-    return err;
-}
-
-int file_read(struct fs *fs, struct caller *who, struct handle *h, uint64_t off, size_t len,
-              struct value *out)
-{
-    struct file *f = h->file;
-    int err = -ESTALE, reload_err = 0;
-
-    pthread_mutex_lock(&f->lock);
-    if (tail_count_read_locked(h, off + len))
-        (void)file_poll_locked(who, f, REACH_HANDLE);
-    for (unsigned i = 0; err == -ESTALE && reload_err == 0 && i < READ_TRIES_MAX; i++) {
-        struct pinned *base = pinned_ref(f->base.pinned);
-
-        err = read_locked(fs, who, h, off, len, out);
-        if (err == -ESTALE)
-            reload_err = reload_locked(who, f, base);
-        pinned_unref(base);
-    }
-    pthread_mutex_unlock(&f->lock);
-    return reload_err < 0 ? reload_err : err;
-}
-
 /* Considers the batches up to this serial. An overwrite gives all of its bytes their offsets. */
 static bool has_unplaced_appends_locked(const struct file *f, uint64_t end, uint64_t serial)
 {
@@ -136,21 +101,84 @@ static bool can_commit_locked(const struct file *f)
            !inode_is_gone(f->entry.inode) && !writeback_awaits_piece_locked(f);
 }
 
-void file_place_appends(struct fs *fs, struct caller *who, struct file *f, uint64_t end)
+/* Unlocks while it waits. */
+static void place_appends_locked(struct caller *who, struct file *f, uint64_t end, uint64_t serial)
 {
-    uint64_t serial;
     int err = 0;
 
-    pthread_mutex_lock(&f->lock);
-    serial = f->last_serial;
     while (err == 0 && has_unplaced_appends_locked(f, end, serial) && can_commit_locked(f)) {
         uint64_t committed = f->committed_serial;
 
-        writeback_start_locked(fs, f);
+        writeback_start_locked(f->fs, f);
         if (f->committed_serial == committed && failure_error_locked(f) == 0)
             err = file_wait_locked(who, f);
     }
+}
+
+void file_place_appends(struct caller *who, struct file *f, uint64_t end)
+{
+    pthread_mutex_lock(&f->lock);
+    place_appends_locked(who, f, end, f->last_serial);
     pthread_mutex_unlock(&f->lock);
+}
+
+/* Each commit moves the end of the file towards `end`, so appenders cannot starve the reader. */
+static void place_late_appends_locked(struct caller *who, struct file *f, uint64_t end)
+{
+    if (!has_unplaced_appends_locked(f, end, UINT64_MAX))
+        return;
+    place_appends_locked(who, f, end, UINT64_MAX);
+    kernel_fills_pages(f->fs->inodes, f->entry.inode); /* they may have been dropped meanwhile */
+}
+
+static int read_locked(struct fs *fs, struct caller *who, struct handle *h, uint64_t off,
+                       size_t len, struct value *out)
+{
+    struct extents map = {0};
+    int err = map_locked(h->file, off, len, SIZE_MAX, &map);
+
+    pthread_mutex_unlock(&h->file->lock);
+    if (err == 0)
+        err = extents_read(fs, who, (struct reader){h->file, &h->readahead}, &map, out);
+    extents_fini(&map);
+    pthread_mutex_lock(&h->file->lock);
+    return err;
+}
+
+static int read_view(struct fs *fs, struct caller *who, struct handle *h, uint64_t off, size_t len,
+                     bool places_appends, struct value *out)
+{
+    struct file *f = h->file;
+    int err = -ESTALE, reload_err = 0;
+
+    pthread_mutex_lock(&f->lock);
+    if (tail_count_read_locked(h, off + len))
+        (void)file_poll_locked(who, f, REACH_HANDLE);
+    for (unsigned i = 0; err == -ESTALE && reload_err == 0 && i < READ_TRIES_MAX; i++) {
+        struct pinned *base;
+
+        if (places_appends)
+            place_late_appends_locked(who, f, off + len);
+        base = pinned_ref(f->base.pinned);
+        err = read_locked(fs, who, h, off, len, out);
+        if (err == -ESTALE)
+            reload_err = reload_locked(who, f, base);
+        pinned_unref(base);
+    }
+    pthread_mutex_unlock(&f->lock);
+    return reload_err < 0 ? reload_err : err;
+}
+
+int file_read(struct fs *fs, struct caller *who, struct handle *h, uint64_t off, size_t len,
+              struct value *out)
+{
+    return read_view(fs, who, h, off, len, false, out);
+}
+
+int file_read_placed(struct fs *fs, struct caller *who, struct handle *h, uint64_t off, size_t len,
+                     struct value *out)
+{
+    return read_view(fs, who, h, off, len, true, out);
 }
 
 int file_seek(struct fs *fs, struct caller *who, struct file *f, uint64_t off, bool hole,

@@ -121,10 +121,15 @@ int fs_create(struct fs *fs, struct caller *who, uint64_t parent, const char *te
 /* --- using ------------------------------------------------------------------------------------ */
 
 /* A writer expects its appends where it has put them, and write-behind has only one writer. */
+static bool needs_placed_appends(const struct fs *fs, const struct handle *h)
+{
+    return !h->mode.write && !fs->policy.is_sole_writer;
+}
+
 static void prepare_read(struct fs *fs, struct caller *who, const struct handle *h, uint64_t end)
 {
-    if (!h->mode.write && !fs->policy.is_sole_writer)
-        file_place_appends(fs, who, h->file, end);
+    if (needs_placed_appends(fs, h))
+        file_place_appends(who, h->file, end);
 }
 
 int fs_read(struct fs *fs, struct caller *who, struct handle *h, uint64_t off, size_t len,
@@ -135,6 +140,8 @@ int fs_read(struct fs *fs, struct caller *who, struct handle *h, uint64_t off, s
     reopen_note_read(fs, h);
     if (fs->is_stopping && h->mode.write) /* nothing would write these pages back any more */
         return -ENOTCONN;
+    if (needs_placed_appends(fs, h))
+        return file_read_placed(fs, who, h, off, len, out);
     return file_read(fs, who, h, off, len, out);
 }
 

@@ -189,3 +189,22 @@ with Claims() as t, Cluster(config={"max_value_size": 8 << 20}) as c:
                 os.close(fd)
                 eq(contents(b / "f"), b"other" if replaced else None)
                 (b / "f").unlink(missing_ok=True)
+
+    with t.claim("a read that waits for its mount's append also flushes one that comes meanwhile"):
+        m = c.mount("lazy", options=["writeback=3600", "timeout=60"])
+        (b / "tailed").write_bytes(b"0\n")
+        writer, reader = os.open(m.path / "tailed", APPEND), os.open(m.path / "tailed", os.O_RDONLY | os.O_DIRECT)
+        os.write(writer, b"1\n")
+        for i in c.nodes():
+            c.sigstop(i)
+        try:
+            reading = Threads(1, lambda _: os.read(reader, 4096))
+            wait_until(lambda: any(call["call"] == "read" and call["for_ms"] > 100 for call in m.status()["calls"]), 20,
+                       "the read waits for the first append")
+            os.write(writer, b"2\n")
+        finally:
+            for i in c.nodes():
+                c.sigcont(i)
+        eq(reading.join(), [c.http("GET", "/kv/tailed").body])
+        os.close(reader)
+        os.close(writer)
