@@ -105,7 +105,7 @@ enum queue_state {
 struct write_queue {
     enum queue_state state;
     unsigned n_losses; /* attempts that another proposer has outbid */
-    uint64_t outbid_us; /* when the last failed attempt was outbid; 0: it was not */
+    uint64_t outbid_us; /* when that last happened; 0: never */
     unsigned arbiter;  /* these four: while it waits or holds */
     uint64_t id;
     bool is_urgent;

@@ -407,10 +407,12 @@ static uint64_t outbid_at_us(const struct round *r)
 bool write_queues_after_loss(struct write_op *w)
 {
     struct write_queue *q = &w->queue;
+    uint64_t outbid_us = w->op.round != NULL ? outbid_at_us(w->op.round) : 0;
     unsigned arbiter;
 
-    q->outbid_us = w->op.round != NULL ? outbid_at_us(w->op.round) : 0;
-    if (q->outbid_us != 0) {
+    /* An attempt that the deadline cuts short does not show that the rivals have gone. */
+    if (outbid_us != 0) {
+        q->outbid_us = outbid_us;
         q->n_losses++;
         q->is_slow |= w->op.credited_us > w->at.began_us + TURN_MIN_US / 2;
     }
