@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "tests/whole/checks/disks.h"
+#include "tests/whole/checks/old_readers.h"
 #include "tests/whole/faults/faults.h"
 #include "tests/whole/machines/cold_keys.h"
 #include "tests/whole/machines/mounts.h"
@@ -182,13 +183,8 @@ static void check_leftovers(struct program *p)
             world.tombstone_age_s = 15;
         restarts = true;
     }
-    for (struct node *n = world.nodes; restarts && n < world.nodes + NODES_MAX; n++) {
-        if (n->role == NODE_MEMBER) {
-            node_stop(n);
-            node_start(n);
-            node_await_health(n);
-        }
-    }
+    if (restarts)
+        nodes_restart_all();
     vt_sleep(EPISODE_AFTERMATH_US);
     p = mount_checker();
     require_success(p, do_open(p, "lock", O_RDWR | O_CREAT, &d));
@@ -223,4 +219,6 @@ void scenario_run(void *unused)
     remove_tree(p, "");
     if (world.block_lease_s != 0)
         check_leftovers(p);
+    else if (chance(150))
+        check_old_readers(p);
 }

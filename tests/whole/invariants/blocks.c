@@ -66,6 +66,8 @@ static void set_present(unsigned node, struct stored_block *b, bool is_present)
         child = &block_named(block_ref_at(children, i))->copies[node];
         if (!child->is_present)
             violate(DURABLE, "node%u stores an index block without its child %u", node, i);
+        if (is_present)
+            child->leased_us = 0;
         child->n_referrers = is_present ? child->n_referrers + 1 : child->n_referrers - 1;
     }
 }
@@ -119,6 +121,17 @@ void blocks_note_lease(unsigned node, struct block_ref ref, uint64_t since_us)
     struct block_copy *c = &block_named(ref)->copies[node];
 
     c->leased_us = max_u64(c->leased_us, since_us);
+}
+
+void blocks_note_staged(unsigned node, struct block_ref ref, uint64_t since_us)
+{
+    if (block_named(ref)->copies[node].n_referrers == 0)
+        blocks_note_lease(node, ref, since_us);
+}
+
+void blocks_end_lease(unsigned node, struct block_ref ref)
+{
+    block_named(ref)->copies[node].leased_us = 0;
 }
 
 void blocks_note_root(unsigned node, const struct stored_key *k, struct block_ref from,

@@ -24,8 +24,8 @@ static void check_promise_kept(unsigned node, const struct replica *r, const str
 
     if (mirror.nodes[node].votes && !replica_recovering(r) && is_below(owed, lost))
         owed = lost;
-    REQUIRE(CONSISTENT, !is_below(kept, owed), "node%u has forgotten its promise of %s for %s", node,
-            show_ballot(owed), show_key(k));
+    REQUIRE(CONSISTENT, !is_below(kept, owed), "node%u has forgotten its promise of %s for %s",
+            node, show_ballot(owed), show_key(k));
 }
 
 static void note_promise(unsigned node, struct stored_key *k, struct ballot b,
@@ -80,6 +80,8 @@ static void check_vote(unsigned node, const struct replica_request *rq, const st
         REQUIRE(DURABLE, v->acceptors & NODE_BIT(node),
                 "node%u confirms %s before it has stored it: %s", node, show_ballot(v->ballot),
                 show_key(k));
+    if (m->kind == MSG_ACCEPT && record_is_tree(&m->record))
+        blocks_end_lease(node, m->record.root);
     if (a->kind == ANS_PROMISE || a->promised)
         note_promise(node, k, m->ballot, a->record.version);
     check_promise_kept(node, rq->r, k);
@@ -101,7 +103,7 @@ static void check_staged(unsigned node, const struct replica_request *rq)
     while (is_prompt && block_list_next(&list, &b)) {
         REQUIRE(DURABLE, block_is_synced(node, b.ref), "node%u confirms blocks before their sync",
                 node);
-        blocks_note_lease(node, b.ref, arrival_us(rq));
+        blocks_note_staged(node, b.ref, arrival_us(rq));
     }
 }
 

@@ -26,6 +26,17 @@ static void hold(unsigned node, struct stored_key *k, struct version *v)
     review_key(k);
 }
 
+/* While keys move, the old ring's majority will do, since every later PREPARE meets it. */
+static void check_restorable(struct version *v, const struct layout *l)
+{
+    if (l->phase == LAYOUT_MOVING && v->ballot.epoch == l->epoch)
+        REQUIRE(DURABLE, is_majority(v->acceptors, replicas_in(l, l->ring, v->key)),
+                "repair restores %s, which the old ring has not chosen, of %s",
+                show_ballot(v->ballot), show_key(v->key));
+    else
+        rely_on(v, "repair restores");
+}
+
 static void check_accept(unsigned node, struct version *v)
 {
     const struct stored_key *k = v->key;
@@ -45,7 +56,7 @@ static void check_accept(unsigned node, struct version *v)
                 "node%u has promised %s and epoch %u, but accepts %s of %s", node,
                 show_ballot(c->promised), epoch, show_ballot(v->ballot), show_key(k));
     else if (n->votes)
-        rely_on(v, "repair restores");
+        check_restorable(v, layout_at(epoch));
 }
 
 static bool has_right_value(const struct store_put *put, const struct version *v,

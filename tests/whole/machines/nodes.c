@@ -199,6 +199,17 @@ void node_await_health(const struct node *n)
     }
 }
 
+void nodes_restart_all(void)
+{
+    for (struct node *n = world.nodes; n < world.nodes + NODES_MAX; n++) {
+        if (n->role == NODE_MEMBER) {
+            node_stop(n);
+            node_start(n);
+            node_await_health(n);
+        }
+    }
+}
+
 struct node *node_draw_member(void)
 {
     struct node *n;

@@ -16,6 +16,7 @@ void node_kill(struct node *n);
 void node_stop(struct node *n); /* by SIGTERM */
 /* Waits until it has recovered, and votes. Fails the run if that takes long without faults. */
 void node_await_health(const struct node *n);
+void nodes_restart_all(void); /* the members, one at a time */
 struct node *node_draw_member(void);
 
 /* Sends a request with the admin's token, as net_fetch() does. headers may be NULL. */
