@@ -74,9 +74,9 @@ def stalled(m, for_ms, call):
 def await_feed(m, n):
     """A cached size changes only by the feed, which reports in order."""
     append(n / "sentinel", b"x")
-    size = (m / "sentinel").stat().st_size
+    (m / "sentinel").stat()
     append(n / "sentinel", b"x")
-    soon(lambda: (m / "sentinel").stat().st_size, size + 1)
+    soon(lambda: (m / "sentinel").stat().st_size, (n / "sentinel").stat().st_size)
 
 
 def stale_names(claim, m, n):

@@ -91,9 +91,8 @@ void __wrap_losses_record(struct losses *l, const struct loss *loss)
     add_mishap(&discards, file,
                (struct mishap){.session = s, .cause = loss->cause, .err = loss->err});
     history_note_setback(s, file);
-    trees_note_discard(s, loss);
     __real_losses_record(l, loss);
-    REQUIRE(DURABLE, is_explained_at_once(s, loss),
+    REQUIRE(DURABLE, trees_note_discard(s, loss) || is_explained_at_once(s, loss),
             "%s discards data of %.*s, which no fault explains", s->seat->machine->name,
             (int)loss->key.len, (const char *)loss->key.data);
 }

@@ -2,6 +2,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/base/text.h"
 #include "tests/whole/faults/faults.h"
 #include "tests/whole/report/tally.h"
 #include "tests/whole/trees/tree.h"
@@ -420,12 +421,14 @@ void model_review(struct tree *t)
     }
 }
 
-/* The mount reports the last name that it knew. */
+/* The mount reports the last name that it knew, in a directory that may have moved since. */
 static bool has_had_key(const struct tree *t, const struct item *it, struct span key)
 {
     for (unsigned place = 0; place < N_PLACES; place++)
         for (const struct version *v = t->places[place]; v != NULL; v = v->older)
-            if (v->item == it && span_eq(key, span_str(key_at(t, place).text)))
+            if (v->item == it &&
+                (key_is_internal(key) ||
+                 (place > 0 && text_is(text_from(key, key_parent(key).len), name_of(place)))))
                 return true;
     return false;
 }
@@ -440,11 +443,23 @@ static bool is_orphan(const struct tree *t, const struct session *s, struct span
     return t->victim != NULL && has_had_key(t, t->victim, key);
 }
 
-void model_note_discard(struct tree *t, const struct session *s, const struct loss *loss)
+static bool has_unflushed_data(const struct tree *t, const struct session *s)
 {
-    if (!span_has_prefix(loss->key, span_str(key_of("%s/", t->dir.text).text)) ||
-        (loss->cause == LOSS_FILE_REPLACED && is_orphan(t, s, loss->key)))
-        return;
+    for (const struct item *it = t->items; it != NULL; it = it->next)
+        if (it->type == S_IFREG && it->data->by.session == s && !is_stored(it->data))
+            return true;
+    return t->actor != NULL && session_of(t) == s;
+}
+
+/* A file with hard links may have an internal key, which does not tell its tree. */
+bool model_note_discard(struct tree *t, const struct session *s, const struct loss *loss)
+{
+    if (loss->cause == LOSS_FILE_REPLACED && is_orphan(t, s, loss->key))
+        return true;
+    if (key_is_internal(loss->key) &&
+        (!has_unflushed_data(t, s) ||
+         (loss->cause == LOSS_FILE_REPLACED && !may_have_lacked_quorum(s->seat, vt_now()))))
+        return false;
     REQUIRE(DURABLE,
             loss->cause != LOSS_FILE_REPLACED || t->state != TREE_ACTIVE ||
                 world.tombstone_age_s != 0 || may_have_lacked_quorum(s->seat, vt_now()),
@@ -452,4 +467,5 @@ void model_note_discard(struct tree *t, const struct session *s, const struct lo
             (int)loss->key.len, (const char *)loss->key.data);
     retire(t);
     t->state = TREE_DAMAGED;
+    return false;
 }

@@ -22,6 +22,7 @@
 #include <sys/stat.h>
 
 #include "common/base/minmax.h"
+#include "common/proto/key_class.h"
 #include "fs/base/losses.h"
 #include "tests/whole/report/trace.h"
 #include "tests/whole/trees/versions.h"
@@ -89,7 +90,7 @@ struct opening {
         ATTACHED,
         OVERTAKEN, /* a reader, whose file another client has overwritten */
         ORPHANED,  /* another client has deleted or replaced its file */
-        ADRIFT,    /* its own mount has, perhaps without knowing the last version */
+        ADRIFT,    /* KNOWN: so it seems if its own mount has, through a twin or a newer version */
     } state;
     struct actor *actor;
     struct open_file *file;
@@ -235,7 +236,7 @@ void expose_overwrite(struct tree *t, const struct item *it);
 /* Draws the conclusions from time passing and from mounts ending. */
 void model_review(struct tree *t);
 /* See trees_note_discard(). */
-void model_note_discard(struct tree *t, const struct session *s, const struct loss *loss);
+bool model_note_discard(struct tree *t, const struct session *s, const struct loss *loss);
 
 /* --- calls.c --- */
 

@@ -106,10 +106,14 @@ size_t take_huge_len(void)
     return (draw_between(5, 9) << 20) + (chance(500) ? 0 : draw_scale(1, 1U << 20));
 }
 
-void trees_note_discard(const struct session *s, const struct loss *loss)
+bool trees_note_discard(const struct session *s, const struct loss *loss)
 {
     for (struct tree *t = newest_tree; t != NULL; t = t->older)
-        model_note_discard(t, s, loss);
+        if ((key_is_internal(loss->key) ||
+             span_has_prefix(loss->key, span_str(key_of("%s/", t->dir.text).text))) &&
+            model_note_discard(t, s, loss))
+            return true;
+    return false;
 }
 
 /* --- actors --- */

@@ -5,7 +5,8 @@
 #include "fs/base/losses.h"
 #include "tests/whole/world.h"
 
-/* Retires the file's tree, unless the model has replaced that file. Never blocks. */
-void trees_note_discard(const struct session *s, const struct loss *loss);
+/* True if the model has deleted or replaced that file. Otherwise its tree is retired.
+ * Never blocks. */
+bool trees_note_discard(const struct session *s, const struct loss *loss);
 
 #endif

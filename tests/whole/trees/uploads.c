@@ -37,7 +37,10 @@ static int send_for_upload(struct tree *t, unsigned part, struct http_call call)
     call.query = query.text;
     err = send_request(t, VIA_S3, call);
     /* Wrong clocks can make the nodes take an upload for a week old. */
-    return err == -ENOENT && world_may_trust_wrong_time(t->upload->begun_us) ? EXCUSED : err;
+    return err == -ENOENT && (episode_touches(&world.clocks_ahead, t->upload->begun_us) ||
+                              episode_touches(&world.clocks_behind, t->upload->begun_us))
+               ? EXCUSED
+               : err;
 }
 
 static void forget(struct tree *t)
