@@ -1,4 +1,4 @@
-/* layouts.c - the layout of each epoch, its quorums, and the rules of membership.md for a new one. */
+/* layouts.c - the layout of each epoch, its quorums, and the rules for entering the next. */
 #include "tests/whole/invariants/mirror.h"
 
 #include <stdlib.h>
