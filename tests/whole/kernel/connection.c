@@ -14,6 +14,7 @@
 #define MINOR_OF_6_2 38U          /* it can expire a name without dropping it */
 #define HAS_EXPIRE_ONLY (1U << 3) /* in flags2; older headers lack it */
 #define DELAY_MAX_US (50 * VT_MS)
+#define REVOCATION_LAG_MAX_US (100 * VT_MS)
 #define INTERRUPT_BIT UINT64_C(1)
 #define N_PARTS 3U
 #define OFFERED_FLAGS                                                                              \
@@ -364,6 +365,7 @@ struct kernel *kernel_new(const struct kernel_opts *opts, int *fd)
     *k = (struct kernel){.device = {device_read, device_write}, .opts = *opts};
     k->process = vt_process_new(vt_process()->machine, false);
     k->own_task.kernel = k;
+    k->revocation_lag_us = rng_chance(&vt_rng, 500) ? 0 : REVOCATION_LAG_MAX_US;
     k->expires_names = rng_chance(&vt_rng, 650);
     list_init(&k->unread);
     list_init(&k->unanswered);

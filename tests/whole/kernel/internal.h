@@ -67,6 +67,7 @@ struct kernel {
     struct kernel_opts opts;
     struct fuse_init_out agreed;
     bool expires_names;
+    uint64_t revocation_lag_us; /* at most; as if the thread that revokes names lacked a CPU */
     struct vt_process *process; /* runs what must go on if kvfs is paused or killed */
     struct task own_task;       /* for the requests that no program makes */
     bool is_disconnected;

@@ -141,6 +141,9 @@ int kernel_notify(struct kernel *k, int code, struct buf body)
     case FUSE_NOTIFY_INVAL_INODE:
         return run_in_kernel(k, invalidate_inode, body);
     case FUSE_NOTIFY_INVAL_ENTRY:
+        /* It runs only at intervals, so that a queue of names does not add up their lags. */
+        if (k->revocation_lag_us != 0 && vt_now() % k->revocation_lag_us > VT_MS)
+            vt_sleep(k->revocation_lag_us - vt_now() % k->revocation_lag_us);
         return run_in_kernel(k, invalidate_entry, body);
     case FUSE_NOTIFY_STORE:
         return run_in_kernel(k, store, body);

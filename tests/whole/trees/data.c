@@ -74,9 +74,8 @@ int cat(struct task *task, const char *path, struct buf *out)
     return n;
 }
 
-void op_cat(struct tree *t)
+void cat_place(struct tree *t, unsigned place)
 {
-    unsigned place = draw_place(t, FOR_FILE | TAKEN);
     struct buf bytes = {0};
     int err;
 
@@ -90,6 +89,11 @@ void op_cat(struct tree *t)
     else if (!may_walk_astray(t, place) && (err == 0 || t->paths != PATHS_MISLEADING))
         check_value(t, t->actor->program, place, as_opener(t, NULL), err, buf_span(&bytes));
     buf_fini(&bytes);
+}
+
+void op_cat(struct tree *t)
+{
+    cat_place(t, draw_place(t, FOR_FILE | TAKEN));
 }
 
 /* Any hole may be reported as data, but no data as a hole. */

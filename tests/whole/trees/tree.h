@@ -284,6 +284,7 @@ operation_fn op_read, op_cat, op_write, op_write_orphan, op_ftruncate, op_trunca
 void empty_file(struct tree *t, const struct opening *h);
 void write_handle(struct tree *t, struct opening *h, size_t offset);
 void read_handle(struct tree *t, struct opening *h, size_t offset, size_t len);
+void cat_place(struct tree *t, unsigned place);
 int cat(struct task *task, const char *path, struct buf *out);
 
 operation_fn op_stat, op_fstat, op_chmod, op_chown, op_utimens, op_set_xattr, op_get_xattr,

@@ -11,46 +11,49 @@
 #include "tests/whole/trees/requests.h"
 
 #define PLOTS_MAX 24U
-#define TREES_MAX 60U /* in an area, with the retired ones */
+#define TREES_MAX 60U      /* in an area, with the retired ones */
+#define FAMILY_WEIGHT 200U /* of each operation in a tree that keeps to one family */
+#define N_YOUNG_TREES 14U
+#define N_YOUNG_OPERATIONS 3U /* in each */
 #define BURST_MAX 24U
 #define N_CALM_OPERATIONS 240U /* in a world, after its faults */
 
 static operation_fn op_rest;
 
-enum traits { CHANGES = 1, BY_CLIENT = 2 };
+enum traits { CHANGES = 1, BY_CLIENT = 2, OF_NAMES = 4, OF_BYTES = 8 };
 
 static const struct operation {
     const char *name;
     operation_fn *run;
     unsigned weight, traits;
 } operations[] = {
-    {"open", op_open, 20, CHANGES},
+    {"open", op_open, 20, CHANGES | OF_BYTES},
     {"open a directory", op_open_directory, 1, 0},
     {"O_TMPFILE", op_tmpfile, 2, CHANGES},
     {"redirect", op_redirect, 12, CHANGES},
-    {"close", op_close, 12, 0},
+    {"close", op_close, 12, OF_BYTES},
     {"dup", op_dup, 2, 0},
-    {"fsync", op_fsync, 5, 0},
+    {"fsync", op_fsync, 5, OF_BYTES},
     {"fsync a directory", op_sync_directory, 2, 0},
     {"sync a mount", op_sync_mount, 1, 0},
     {"read the status", op_read_status, 1, 0},
-    {"read", op_read, 24, 0},
-    {"cat", op_cat, 14, 0},
-    {"write", op_write, 22, 0},
+    {"read", op_read, 24, OF_BYTES},
+    {"cat", op_cat, 14, OF_BYTES},
+    {"write", op_write, 22, OF_BYTES},
     {"write a deleted file", op_write_orphan, 3, 0},
-    {"ftruncate", op_ftruncate, 7, 0},
+    {"ftruncate", op_ftruncate, 7, OF_BYTES},
     {"truncate", op_truncate, 3, CHANGES},
-    {"fallocate", op_fallocate, 6, 0},
-    {"copy_file_range", op_copy_range, 7, CHANGES},
+    {"fallocate", op_fallocate, 6, OF_BYTES},
+    {"copy_file_range", op_copy_range, 7, CHANGES | OF_BYTES},
     {"lseek", op_seek, 4, 0},
     {"mknod or symlink", op_make, 2, CHANGES},
     {"mkdir", op_mkdir, 4, CHANGES},
-    {"link", op_link, 7, CHANGES},
-    {"unlink", op_unlink, 7, CHANGES},
+    {"link", op_link, 7, CHANGES | OF_NAMES},
+    {"unlink", op_unlink, 7, CHANGES | OF_NAMES},
     {"rmdir", op_rmdir, 2, CHANGES},
-    {"rename", op_rename, 8, CHANGES},
+    {"rename", op_rename, 8, CHANGES | OF_NAMES},
     {"rename a directory", op_move_directory, 3, CHANGES},
-    {"replace", op_replace, 5, CHANGES},
+    {"replace", op_replace, 5, CHANGES | OF_NAMES},
     {"list", op_list, 6, 0},
     {"readlink", op_readlink, 2, 0},
     {"stat", op_stat, 14, 0},
@@ -70,7 +73,7 @@ static const struct operation {
     {"rest", op_rest, 1, 0},
     {"GET", op_get, 10, BY_CLIENT},
     {"list keys", op_list_keys, 2, BY_CLIENT},
-    {"PUT or append", op_put, 6, BY_CLIENT | CHANGES},
+    {"PUT or append", op_put, 6, BY_CLIENT | CHANGES | OF_BYTES},
     {"DELETE", op_delete, 2, BY_CLIENT | CHANGES},
     {"copy a key", op_copy, 2, BY_CLIENT | CHANGES},
     {"move a key", op_move, 2, BY_CLIENT | CHANGES},
@@ -85,6 +88,7 @@ struct plot {
     struct actor actors[ACTORS_MAX + 1];
     unsigned n_actors; /* on mounts */
     unsigned weights[N_OPERATIONS], total_weight;
+    unsigned family; /* of all its trees; 0: each draws one */
     bool is_taken;
 };
 
@@ -268,17 +272,21 @@ static void make_root(struct tree *t)
 /* Each tree favours some operations and lacks others, so that rare sequences come up. */
 static void plant(struct forest *f, struct plot *plot)
 {
+    unsigned family = plot->family != 0 || chance(800) ? plot->family : OF_BYTES;
     struct tree *t = malloc(sizeof(*t));
 
     assert(t != NULL);
     *t = (struct tree){.area = f->site.area, key_of("%s%u", f->site.dir.text, f->n_trees++)};
     t->len_max = chance(250) ? draw_between(70U << 10, 300U << 10)
                              : min_u64(world.value_len_max, 400U << 10);
+    if (family == OF_NAMES)
+        t->len_max = 100;
     plot->total_weight = 0;
     for (unsigned i = 0; i < N_OPERATIONS; i++) {
         unsigned factor = operations[i].run == op_open ? 1 : chance(200) ? 0 : chance(200) ? 4 : 1;
 
-        plot->weights[i] = factor * operations[i].weight;
+        plot->weights[i] = operations[i].traits & family ? (factor + 2) * FAMILY_WEIGHT
+                                                         : factor * operations[i].weight;
         plot->total_weight += plot->weights[i];
     }
     perform(t, &plot->actors[0], make_root);
@@ -354,6 +362,61 @@ static void set_up(void *model, struct program *p)
     requests_set_up();
 }
 
+static void read_all(struct tree *t)
+{
+    unsigned first = (unsigned)draw_between(0, N_NAMES - 1);
+
+    for (unsigned i = 0; i < N_NAMES; i++) {
+        unsigned place = child_of(0, (first + i) % N_NAMES);
+
+        if (t->places[place]->older != NULL)
+            cat_place(t, place);
+    }
+}
+
+/*
+ * One mount makes the first names, and mostly the other changes them. Reading them all after a
+ * change both tests the caches, and fills them for the next.
+ */
+static void grow_young_tree(struct forest *f, struct plot *plot)
+{
+    struct actor *reader = &plot->actors[0];
+    struct tree *t;
+
+    plant(f, plot);
+    t = plot->tree;
+    for (unsigned i = 0; i < 2 && t->state == TREE_ACTIVE; i++)
+        perform(t, reader, i == 0 || chance(500) ? op_redirect : op_link);
+    for (unsigned i = 0; i < N_YOUNG_OPERATIONS && t->state == TREE_ACTIVE; i++) {
+        operate(plot);
+        model_review(t);
+        if (chance(800))
+            perform(t, reader, read_all);
+    }
+    perform(t, plot->actors, close_all);
+}
+
+/*
+ * A mount stops caching a name once that has misled it, so old trees have few stale names. Here two
+ * mounts therefore work on the names of one short-lived tree after another.
+ */
+static void grow_young_trees(struct forest *f)
+{
+    struct session *a = draw_session(f->site.area), *b = draw_session(f->site.area);
+    struct plot *plot = &f->plots[0];
+
+    for (unsigned i = 0; i < ACTORS_MAX && a == b; i++)
+        b = draw_session(f->site.area);
+    if (a == b || f->site.area->kind != AREA_SHARED)
+        return;
+    plot->family = OF_NAMES;
+    plot->n_actors = ACTORS_MAX;
+    for (unsigned i = 0; i < ACTORS_MAX; i++)
+        plot->actors[i] = actor_on(i == 0 ? a : b);
+    for (unsigned i = 0; i < N_YOUNG_TREES && is_serving(a) && is_serving(b); i++)
+        grow_young_tree(f, plot);
+}
+
 static void finish(void *model)
 {
     struct forest *f = model;
@@ -363,6 +426,7 @@ static void finish(void *model)
         if (plot->tree != NULL)
             perform(plot->tree, plot->actors, close_all);
     }
+    grow_young_trees(f);
 }
 
 /* Snapshots, backups and the last mount read all trees. Others take a sample. */
