@@ -2,6 +2,7 @@
 #include "tests/whole/machines/launch.h"
 
 #include <assert.h>
+#include <gnutls/crypto.h>
 #include <malloc.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -11,7 +12,6 @@
 
 #include "common/base/log.h"
 #include "common/host/process.h"
-#include "common/base/token.h"
 #include "common/io/spool.h"
 #include "tests/whole/sched/replaces.h"
 
@@ -139,9 +139,11 @@ int __wrap_malloc_trim(size_t pad)
 }
 
 /* GnuTLS has randomness of its own. */
-REPLACES(token_generate);
-int __wrap_token_generate(char out[TOKEN_TEXT_SIZE])
+REPLACES(gnutls_rnd);
+int __wrap_gnutls_rnd(gnutls_rnd_level_t level, void *out, size_t len)
 {
-    (void)snprintf(out, TOKEN_TEXT_SIZE, "kvfs_%064llx", (unsigned long long)rng_next(&vt_rng));
+    (void)level;
+    for (size_t i = 0; i < len; i++)
+        ((uint8_t *)out)[i] = (uint8_t)rng_next(&vt_rng);
     return 0;
 }
