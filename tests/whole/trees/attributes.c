@@ -103,10 +103,11 @@ static void require_fields(struct tree *t, const char *wrong, const struct file_
            (double)(st->mtime_ns / 1000 - (int64_t)VT_EPOCH_US) / 1e6);
 }
 
-/* In an outage, a directory shows its last known attributes. */
+/* In an outage, a directory shows its last known attributes, and so does an unflushed file. */
 static bool may_be_last_known(const struct tree *t, const struct file_info *st)
 {
-    return S_ISDIR(st->mode) && may_have_lacked_quorum(session_of(t)->seat, t->begun_us);
+    return (S_ISDIR(st->mode) || (S_ISREG(st->mode) && has_unflushed_data(t, session_of(t)))) &&
+           may_have_lacked_quorum(session_of(t)->seat, t->begun_us);
 }
 
 void stat_place(struct tree *t, unsigned place)

@@ -101,12 +101,19 @@ struct observer as_opener(const struct tree *t, const struct item *it)
     return (struct observer){party_of(t, it), t->begun_us, vt_now()};
 }
 
+/* A file does not advance in an outage, or under its own unflushed writes. */
 struct observer as_handle(const struct tree *t, const struct opening *h)
 {
     struct observer o = {h->party, h->horizon_us, vt_now()};
+    uint64_t fresh_us = earlier_by(t->begun_us, CACHE_LAG_US);
 
-    if (h->state == ATTACHED && !h->is_held_back && t->begun_us > CACHE_LAG_US)
-        o.horizon_us = max_u64(o.horizon_us, t->begun_us - CACHE_LAG_US);
+    for (const struct version *v = h->item->data; v != NULL && v->stored_us > fresh_us;
+         v = v->older)
+        if (v->by.session == h->party.session)
+            fresh_us = min_u64(fresh_us, earlier_by(v->shown_us, CACHE_LAG_US));
+    if (h->state == ATTACHED && !h->is_held_back &&
+        !may_have_lacked_quorum(h->party.session->seat, t->begun_us))
+        o.horizon_us = max_u64(o.horizon_us, fresh_us);
     return o;
 }
 
@@ -443,12 +450,12 @@ static bool is_orphan(const struct tree *t, const struct session *s, struct span
     return t->victim != NULL && has_had_key(t, t->victim, key);
 }
 
-static bool has_unflushed_data(const struct tree *t, const struct session *s)
+bool has_unflushed_data(const struct tree *t, const struct session *s)
 {
     for (const struct item *it = t->items; it != NULL; it = it->next)
         if (it->type == S_IFREG && it->data->by.session == s && !is_stored(it->data))
             return true;
-    return t->actor != NULL && session_of(t) == s;
+    return t->orphans.len > 0;
 }
 
 /* A file with hard links may have an internal key, which does not tell its tree. */
@@ -457,7 +464,7 @@ bool model_note_discard(struct tree *t, const struct session *s, const struct lo
     if (loss->cause == LOSS_FILE_REPLACED && is_orphan(t, s, loss->key))
         return true;
     if (key_is_internal(loss->key) &&
-        (!has_unflushed_data(t, s) ||
+        (!(has_unflushed_data(t, s) || (t->actor != NULL && session_of(t) == s)) ||
          (loss->cause == LOSS_FILE_REPLACED && !may_have_lacked_quorum(s->seat, vt_now()))))
         return false;
     REQUIRE(DURABLE,

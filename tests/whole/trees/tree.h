@@ -233,6 +233,7 @@ void note_flush(struct tree *t, struct item *it, struct party by); /* the same f
 void note_barrier(struct tree *t, const struct session *s);
 /* The actor's next call may publish its mount's overwrite of the item. NULL: of any item. */
 void expose_overwrite(struct tree *t, const struct item *it);
+bool has_unflushed_data(const struct tree *t, const struct session *s); /* or may have */
 /* Draws the conclusions from time passing and from mounts ending. */
 void model_review(struct tree *t);
 /* See trees_note_discard(). */

@@ -9,7 +9,8 @@
 #include "tests/whole/report/tally.h"
 #include "tests/whole/report/trace.h"
 
-#define N_MAIN 10U /* the others run beside these */
+#define N_MAIN 10U    /* the others run beside these */
+#define FORESTS_MAX 4 /* areas with trees, whose many keys make each ring change costly */
 
 static const struct workload *const table[] = {
     &appends, &overwrites, &replacements, &patches, &file_moves, &directory_moves, &links,   &races,
@@ -23,6 +24,8 @@ static unsigned lingering; /* per mille of the calls of linger(), which wait */
 
 static bool runs_in(unsigned i, const struct area *a)
 {
+    if (table[i] == &trees && a - world.areas >= FORESTS_MAX)
+        return false;
     return (world.workloads & 1U << i) && (table[i]->areas & a->kind);
 }
 
