@@ -328,6 +328,22 @@ struct inode *inode_find_numbered(struct inode_table *t, struct span key, uint64
     return ref_and_unlock(t, best);
 }
 
+/* No lookup has brought an inode up to date if the kernel has reached it by its stray name. */
+static struct inode *find_linked_locked(struct inode_table *t, struct span key, const struct found *file)
+{
+    struct inode *in = file != NULL ? find_shared_locked(t, key, file) : NULL;
+
+    if (in == NULL)
+        in = kernel_find_stray_locked(t, key);
+    return in != NULL && (file == NULL || in->number == file->meta.ino) ? in : NULL;
+}
+
+struct inode *inode_find_shared(struct inode_table *t, struct span key, const struct found *file)
+{
+    pthread_mutex_lock(&t->lock);
+    return ref_and_unlock(t, find_linked_locked(t, key, file));
+}
+
 struct inode *inode_anchor(struct inode_table *t, struct span key)
 {
     struct inode *in = NULL;
@@ -629,7 +645,7 @@ void inode_relinked(struct inode_table *t, struct span key, const struct found *
     struct inode *in;
 
     pthread_mutex_lock(&t->lock);
-    in = find_shared_locked(t, key, file);
+    in = find_linked_locked(t, key, file);
     if (in != NULL) {
         in->attrs.found.meta.n_links = n_links;
         in->attrs.found.meta.ctime_ns =

@@ -152,6 +152,8 @@ struct inode *inode_find(struct inode_table *t, struct span key, enum inode_kind
 struct inode *inode_peek(struct inode_table *t, uint64_t id);
 /* The file with this record_file_id() that has, or last had, this key. */
 struct inode *inode_find_numbered(struct inode_table *t, struct span key, uint64_t file);
+/* The INODE_SHARED that has this name. file: what was found under it; may be NULL. */
+struct inode *inode_find_shared(struct inode_table *t, struct span key, const struct found *file);
 /* The nearest directory with a number whose prefix begins the key, or else a root that is bound. */
 struct inode *inode_anchor(struct inode_table *t, struct span key);
 /*

@@ -282,6 +282,17 @@ static struct stray *next_stray_locked(struct inode_table *t, struct list **at)
     return NULL;
 }
 
+struct inode *kernel_find_stray_locked(struct inode_table *t, struct span key)
+{
+    struct stray *s;
+
+    for (struct list *at = t->strays.next; (s = next_stray_locked(t, &at)) != NULL;) {
+        if (s->in->state == INODE_SHARED && span_eq(buf_span(&s->key), key))
+            return s->in;
+    }
+    return NULL;
+}
+
 void kernel_name_removed(struct inode_table *t, struct span key, const struct found *file)
 {
     struct stray *s;

@@ -150,6 +150,8 @@ void kernel_revoke_name_locked(struct inode_table *t, struct inode *in, enum nam
 /* Makes its cached name stray. Call before its state or key changes. */
 void kernel_leave_name_locked(struct inode_table *t, struct inode *in, enum name_doubt doubt);
 void kernel_forget_name_locked(struct inode *in); /* the kernel has dropped it */
+/* Returns the INODE_SHARED that the kernel may have cached under this key, or NULL. */
+struct inode *kernel_find_stray_locked(struct inode_table *t, struct span key);
 bool kernel_has_name_locked(struct inode *in);
 bool kernel_has_withheld_locked(const struct inode *in); /* since the last grant */
 void kernel_contend_locked(struct inode_table *t, struct inode *in);

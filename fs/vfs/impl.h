@@ -118,6 +118,11 @@ struct file *fs_file_of_key(struct fs *fs, struct span key);
  * must find it held, so it counts as open from now on. *out: NULL if the kernel does not know the
  * key. 0 or -ENOMEM. (tree.c) */
 int fs_file_to_hold(struct fs *fs, struct span key, struct file **out);
+/*
+ * Returns the open file of a shared inode that is about to lose its last name, with a reference;
+ * or NULL. Unless it is held, a flush would take the removal for another client's. (tree.c)
+ */
+struct file *fs_last_link_to_hold(struct fs *fs, struct span key, const struct found *file);
 /* Ends file_hold() and drops the reference. Accepts NULL. (tree.c) */
 void fs_unhold(struct fs *fs, struct file *f);
 /* True if a file below the prefix was created here, and is not stored yet. (tree.c) */

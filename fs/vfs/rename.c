@@ -145,11 +145,9 @@ static void update_replaced(struct fs *fs, struct file *f, const struct renaming
         file_removed(fs, f, &r->replaced, r->n_links_left);
     else if (f != NULL)
         inode_set_state(fs->inodes, file_inode(f), INODE_DISPLACED);
+    inode_relinked(fs->inodes, r->to, &r->replaced, r->n_links_left, r->relinked_ns);
     if (!(r->flags & RENAME_EXCHANGE))
         kernel_name_removed(fs->inodes, r->to, &r->replaced);
-    else if (in != NULL && r->replaced.group == 0)
-        (void)inode_share(fs->inodes, in, r->from); /* failing that, it follows the forward */
-    inode_relinked(fs->inodes, r->to, &r->replaced, r->n_links_left, r->relinked_ns);
 }
 
 /* If another mount had renamed or replaced the file of f before, its inode stays behind. */
@@ -220,7 +218,7 @@ static struct usage usage_as_seen(struct file *f, const struct meta *looked_up)
 
 static int rename_file(struct fs *fs, struct caller *who, const struct name *from,
                        const struct name *to, unsigned flags, struct found *source,
-                       const struct meta *target)
+                       const struct found *target)
 {
     struct renaming r = {.fs = fs,
                          .from = buf_span(&from->file),
@@ -228,7 +226,7 @@ static int rename_file(struct fs *fs, struct caller *who, const struct name *fro
                          .flags = flags,
                          .source_guard = sticky_guard_of(fs, who, from),
                          .target_guard = sticky_guard_of(fs, who, to)};
-    struct file *moved = NULL, *replaced = NULL;
+    struct file *moved = NULL, *replaced = NULL, *held;
     int err;
 
     if (span_eq(r.from, r.to)) /* one file: its plain name, and the one it had while hidden */
@@ -247,20 +245,25 @@ static int rename_file(struct fs *fs, struct caller *who, const struct name *fro
         err = fs_store_for_rename(fs, who, moved);
     if (err == 0 && (flags & RENAME_EXCHANGE))
         err = fs_store_for_rename(fs, who, replaced);
+    held = replaced != NULL ? replaced : fs_last_link_to_hold(fs, r.to, target);
+    if (held == moved) { /* another client has linked the two names meanwhile */
+ file_put(fs, held);
+ held = NULL;
+}
     if (err == 0)
-        err = hold_two(who, moved, replaced);
+        err = hold_two(who, moved, held);
     if (err < 0) {
         file_put(fs, moved);
-        file_put(fs, replaced);
+        file_put(fs, held);
         return err;
     }
-    r.expected_growth = usage_minus(usage_as_seen(moved, &source->meta), meta_usage(target));
+    r.expected_growth = usage_minus(usage_as_seen(moved, &source->meta), meta_usage(&target->meta));
     err = rename_held(fs, who, &r, moved, replaced);
     *source = r.moved;
     if (err == 0)
         walks_renamed(fs->walks, who, moved != NULL ? file_inode(moved)->id : 0);
     fs_unhold(fs, moved);
-    fs_unhold(fs, replaced);
+    fs_unhold(fs, held);
     return sticky_result(r.source_guard, sticky_result(r.target_guard, err));
 }
 
@@ -324,7 +327,7 @@ static int rename_found(struct fs *fs, struct caller *who, const struct name *fr
         return fs_exchange_dir(fs, who, to, from, &target, source);
     if (there == 0 && source->kind != target.kind)
         return source->kind == INODE_DIR ? -ENOTDIR : -EISDIR;
-    return source->kind == INODE_FILE ? rename_file(fs, who, from, to, flags, source, &target.meta)
+    return source->kind == INODE_FILE ? rename_file(fs, who, from, to, flags, source, &target)
                                       : fs_rename_dir(fs, who, from, to, source, flags);
 }
 

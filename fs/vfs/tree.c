@@ -199,6 +199,16 @@ int fs_file_to_hold(struct fs *fs, struct span key, struct file **out)
     return err;
 }
 
+struct file *fs_last_link_to_hold(struct fs *fs, struct span key, const struct found *file)
+{
+    struct inode *in = inode_find_shared(fs->inodes, key, file);
+    bool is_last = in != NULL && inode_attrs(fs->inodes, in).meta.n_links <= 1;
+    struct file *f = is_last ? inode_file(fs->inodes, in) : NULL;
+
+    inode_put(fs->inodes, in);
+    return f;
+}
+
 /* Holds the file of a key, so that nobody stores it meanwhile. *out is left alone on failure. */
 static int hold_key(struct fs *fs, struct caller *who, struct span key, struct file **out)
 {
@@ -264,8 +274,8 @@ static int unlink_key(struct fs *fs, struct caller *who, const struct name *n)
     int err = core_write(fs, who, &args, &res);
 
     if (err == 0) {
-        note_unlinked(fs, args.key, &u.file);
         inode_relinked(fs->inodes, args.key, &u.file, res.n_links_left, res.relinked_ns);
+        note_unlinked(fs, args.key, &u.file);
     }
     write_result_fini(&res);
     return sticky_result(u.guard, err);
@@ -299,6 +309,23 @@ static int unlink_file(struct fs *fs, struct caller *who, const struct name *n, 
     return err;
 }
 
+/* The kernel has just looked up the name of a shared inode, unless it has that cached. */
+static int unlink_shared(struct fs *fs, struct caller *who, const struct name *n)
+{
+    struct span key = buf_span(&n->file);
+    struct lookup_result looked;
+    struct file *f = fs_last_link_to_hold(fs, key, walks_take_lookup(fs->walks, key, &looked) ? &looked.found : NULL);
+    int err = f != NULL ? file_hold(who, f) : 0;
+
+    if (err < 0) {
+        file_put(fs, f);
+        return err;
+    }
+    err = unlink_key(fs, who, n);
+    fs_unhold(fs, f);
+    return err;
+}
+
 static int unlink_entered(struct fs *fs, struct caller *who, const struct name *n, const char *text)
 {
     struct file *f = NULL;
@@ -308,7 +335,7 @@ static int unlink_entered(struct fs *fs, struct caller *who, const struct name *
         err = hold_key(fs, who, buf_span(&n->file), &f);
     if (err == 0) {
         fs_prepare_unlinks(fs, n->dir, text);
-        err = f != NULL ? unlink_file(fs, who, n, f) : unlink_key(fs, who, n);
+        err = f != NULL ? unlink_file(fs, who, n, f) : unlink_shared(fs, who, n);
     }
     fs_unhold(fs, f);
     return err;

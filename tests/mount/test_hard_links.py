@@ -165,12 +165,13 @@ def exchange(t):
 
     for how, remove in ("deleted", os.unlink), ("replaced", lambda path: put("successor").rename(path)):
         with t.claim(f"the target of an exchange remains usable after its own mount has {how} it"):
-            with open(put("target", b"old"), "r+b", buffering=0) as f:
-                renameat2(put("source"), m / "target", EXCHANGE)
-                remove(m / "source")
-                f.write(b"n")
-                os.fsync(f.fileno())
-                eq((os.pread(f.fileno(), 9, 0), os.fstat(f.fileno()).st_nlink), (b"nld", 0))
+            for _ in range(150):  # the removal races with the mount's own refresh of the file
+                with open(put("target", b"old"), "r+b", buffering=0) as f:
+                    renameat2(put("source"), m / "target", EXCHANGE)
+                    remove(m / "source")
+                    f.write(b"n")
+                    os.fsync(f.fileno())
+                    eq((os.pread(f.fileno(), 9, 0), os.fstat(f.fileno()).st_nlink), (b"nld", 0))
 
     with t.claim("a directory can be exchanged with a file or an empty directory, but not with a full one"):
         put("full/a")
