@@ -329,7 +329,8 @@ struct inode *inode_find_numbered(struct inode_table *t, struct span key, uint64
 }
 
 /* No lookup has brought an inode up to date if the kernel has reached it by its stray name. */
-static struct inode *find_linked_locked(struct inode_table *t, struct span key, const struct found *file)
+static struct inode *find_linked_locked(struct inode_table *t, struct span key,
+                                        const struct found *file)
 {
     struct inode *in = file != NULL ? find_shared_locked(t, key, file) : NULL;
 
@@ -639,8 +640,8 @@ int inode_name(struct inode_table *t, struct inode *in, struct span key)
     return err;
 }
 
-void inode_relinked(struct inode_table *t, struct span key, const struct found *file, uint32_t n_links,
-                    int64_t ctime_ns)
+void inode_relinked(struct inode_table *t, struct span key, const struct found *file,
+                    uint32_t n_links, int64_t ctime_ns)
 {
     struct inode *in;
 

@@ -201,8 +201,8 @@ int inode_name(struct inode_table *t, struct inode *in, struct span key);
  * (0: unknown). key: the name that it has lost. Only a shared inode is updated, which may have
  * a single name, as after an exchange.
  */
-void inode_relinked(struct inode_table *t, struct span key, const struct found *file, uint32_t n_links,
-                    int64_t ctime_ns);
+void inode_relinked(struct inode_table *t, struct span key, const struct found *file,
+                    uint32_t n_links, int64_t ctime_ns);
 /* Gives it another key, unless it has left the first. An unshared one is moved. 0, -ENOMEM. */
 int inode_relocate(struct inode_table *t, struct inode *in, struct span from, struct span to);
 /* Binds a file's inode to its conflict copy, and completes *copy. 0 or -ENOMEM. */

@@ -158,7 +158,8 @@ static int update_moved(struct fs *fs, struct file *f, const struct renaming *r)
 
     if (r->moved.group != 0) {
         inode_set_state(fs->inodes, in, INODE_SHARED);
-        inode_relinked(fs->inodes, r->from, &r->moved, r->moved.meta.n_links, r->result.to.meta.ctime_ns);
+        inode_relinked(fs->inodes, r->from, &r->moved, r->moved.meta.n_links,
+                       r->result.to.meta.ctime_ns);
         in = NULL;
     }
     err = inode_move(fs->inodes, in, r->from, r->to);
@@ -247,9 +248,9 @@ static int rename_file(struct fs *fs, struct caller *who, const struct name *fro
         err = fs_store_for_rename(fs, who, replaced);
     held = replaced != NULL ? replaced : fs_last_link_to_hold(fs, r.to, target);
     if (held == moved) { /* another client has linked the two names meanwhile */
- file_put(fs, held);
- held = NULL;
-}
+        file_put(fs, held);
+        held = NULL;
+    }
     if (err == 0)
         err = hold_two(who, moved, held);
     if (err < 0) {

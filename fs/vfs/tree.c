@@ -314,7 +314,8 @@ static int unlink_shared(struct fs *fs, struct caller *who, const struct name *n
 {
     struct span key = buf_span(&n->file);
     struct lookup_result looked;
-    struct file *f = fs_last_link_to_hold(fs, key, walks_take_lookup(fs->walks, key, &looked) ? &looked.found : NULL);
+    struct file *f = fs_last_link_to_hold(
+        fs, key, walks_take_lookup(fs->walks, key, &looked) ? &looked.found : NULL);
     int err = f != NULL ? file_hold(who, f) : 0;
 
     if (err < 0) {

@@ -72,8 +72,8 @@ static int read_marker(struct fs *fs, struct caller *who, struct inode *in, stru
 }
 
 /* Reads the record that holds the attributes. -ENOENT: the file is gone, or not stored yet. */
-static int read_record(struct fs *fs, struct caller *who, struct inode *in, enum reach reach, enum caching caching,
-                       struct read_result *out)
+static int read_record(struct fs *fs, struct caller *who, struct inode *in, enum reach reach,
+                       enum caching caching, struct read_result *out)
 {
     struct read_args args = {.from = fs_from(fs, READ_ONE_IN_NEED), .caching = caching};
     struct found found;
@@ -82,7 +82,8 @@ static int read_record(struct fs *fs, struct caller *who, struct inode *in, enum
                                  : bound_read(fs, who, in, reach, args, out, &found);
 }
 
-static int read_list(struct fs *fs, struct caller *who, struct inode *in, enum reach reach, struct buf *out)
+static int read_list(struct fs *fs, struct caller *who, struct inode *in, enum reach reach,
+                     struct buf *out)
 {
     struct read_result res = {0};
     struct file *f = NULL; /* keeps the list of a file that goes, though its handles close */
@@ -95,7 +96,8 @@ static int read_list(struct fs *fs, struct caller *who, struct inode *in, enum r
     if (err == -ENOENT) { /* a second try keeps the list that it finds */
         bool is_lost = inode_kept_xattrs(fs->inodes, in, out) == -ENODATA && f != NULL;
 
-        err = is_lost && reach != REACH_HANDLE && !file_status(f).in_use ? core_refuse(fs, who, in) : 0;
+        err = is_lost && reach != REACH_HANDLE && !file_status(f).in_use ? core_refuse(fs, who, in)
+                                                                         : 0;
     }
     read_result_fini(&res);
     file_put(fs, f);
@@ -232,7 +234,10 @@ int fs_getxattr(struct fs *fs, struct caller *who, uint64_t id, const char *name
      * truncate and chown ask for the capabilities first, and ignore an error
      * (cap_inode_need_killpriv()). After a refusal, their SETATTR would pass for a second try.
      */
-    err = show_list(fs, who, id, strcmp(name, CAPABILITY_ATTR) == 0 ? XATTRS_OF_INODE : ages[space_of(span_str(name))], &list);
+    err = show_list(fs, who, id,
+                    strcmp(name, CAPABILITY_ATTR) == 0 ? XATTRS_OF_INODE
+                                                       : ages[space_of(span_str(name))],
+                    &list);
     if (err == 0)
         err = xattr_show_value(buf_span(&list), name, out);
     buf_fini(&list);

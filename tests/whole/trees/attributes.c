@@ -100,7 +100,7 @@ static void require_fields(struct tree *t, const char *wrong, const struct file_
     EXPECT(t, CONSISTENT, wrong == NULL,
            "shows a wrong %s: mode %o, owner %u:%u, %u links, %llu bytes, mtime %.6f", wrong,
            st->mode, st->uid, st->gid, st->n_links, (unsigned long long)st->size,
-           (double)(st->mtime_ns / 1000 - (int64_t)VT_EPOCH_US) / 1e6);
+           (double)st->mtime_ns / 1e9 - (double)VT_EPOCH_US / 1e6);
 }
 
 /* In an outage, a directory shows its last known attributes, and so does an unflushed file. */

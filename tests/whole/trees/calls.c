@@ -61,7 +61,7 @@ static const char *result_name(int result)
     return result >= 0 ? "success" : strerrorname_np(-result);
 }
 
-/* Before Linux 6.2, a replaced name stays cached until a request uses it. These errors need none. */
+/* Before Linux 6.2, a replaced name stays cached until a request uses it. These need none. */
 bool may_have_old_type(const struct tree *t, const struct session *s, unsigned place, int err)
 {
     struct observer o = {{s, .twin = 0}, earlier_by(vt_now(), NAME_TIMEOUT_US), vt_now()};

@@ -240,7 +240,7 @@ static void close_all(struct tree *t)
         close_handle(t, h);
 }
 
-/* A failed change retires the tree, so most wait for a fault's end, and let descriptors outlive it. */
+/* A failed change retires the tree, so few are tried in an outage, which descriptors outlive. */
 static void operate(struct plot *plot)
 {
     uint64_t ticket = draw_between(0, plot->total_weight - 1);

@@ -5,8 +5,7 @@
 #include "fs/base/losses.h"
 #include "tests/whole/world.h"
 
-/* True if the model has deleted or replaced that file. Otherwise its tree is retired.
- * Never blocks. */
+/* True if the model has deleted or replaced that file. Otherwise its tree is retired. */
 bool trees_note_discard(const struct session *s, const struct loss *loss);
 
 #endif
