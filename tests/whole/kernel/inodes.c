@@ -7,6 +7,7 @@
 
 #include "common/base/minmax.h"
 #include "tests/whole/report/tally.h"
+#include "tests/whole/report/trace.h"
 
 static bool has_room(const struct rw_lock *l, bool is_exclusive)
 {
@@ -89,7 +90,15 @@ void kinode_set_attrs(struct kinode *in, const struct fuse_attr_out *reply)
     drops_pages =
         old.mtime_ns != in->info.mtime_ns && (S_ISDIR(old.mode) || (flags & FUSE_AUTO_INVAL_DATA));
     if (S_ISREG(old.mode) && old.size != in->info.size) {
-        pages_truncate(in, in->info.size, FILE_END);
+        trace(TRACE_REQUESTS, "  inode %llu goes from %llu to %llu bytes by a reply",
+              (unsigned long long)in->id, (unsigned long long)old.size,
+              (unsigned long long)in->info.size);
+        /*
+         * KNOWN: Linux also truncates after growth. If an append comes while it waits for the last
+         * page, it zeroes the appended bytes there, and a reader may see that.
+         */
+        if (in->info.size < old.size)
+            pages_truncate(in, in->info.size, FILE_END);
         drops_pages = !(flags & FUSE_EXPLICIT_INVAL_DATA);
     }
     if (drops_pages)

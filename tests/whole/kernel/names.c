@@ -139,13 +139,16 @@ static int check_victim(const struct dentry *d, bool must_be_dir)
     return must_be_dir ? -ENOTDIR : -EISDIR;
 }
 
-/* fuse_entry_unlinked() */
-static void note_unlinked(struct dentry *d)
+/*
+ * fuse_entry_unlinked(). KNOWN: Linux lowers the count even if another reply has done so since the
+ * request. At 0, a link(2) that has already found the file then fails with ENOENT.
+ */
+static void note_unlinked(struct dentry *d, uint32_t n_links_before)
 {
     struct kinode *in = d->inode;
 
     in->is_removed = dentry_is_dir(d);
-    in->info.n_links -= in->info.n_links > 0;
+    in->info.n_links -= in->info.n_links > 0 && in->info.n_links >= n_links_before;
     kinode_overtake(in);
     kinode_expire_ctime(in);
     dentry_invalidate(d);
@@ -154,14 +157,16 @@ static void note_unlinked(struct dentry *d)
 /* fuse_unlink(), fuse_rmdir() */
 static int send_removal(struct task *t, struct place at, uint32_t opcode, struct dentry *d)
 {
+    uint32_t n_links;
     int err;
 
     rw_lock(&d->inode->lock, true);
+    n_links = d->inode->info.n_links;
     err = kernel_call(
         t, (struct kernel_request){opcode, at.dir->inode, .parts = {name_bytes(at.name)}});
     if (err == 0) {
         kinode_note_new_entries(at.dir->inode);
-        note_unlinked(d);
+        note_unlinked(d, n_links);
     }
     rw_unlock(&d->inode->lock);
     return err;
@@ -261,6 +266,7 @@ static int send_rename(struct task *t, const struct renaming *r)
         FUSE_RENAME2, r->from.dir->inode,
         .parts = {BYTES_OF(args), name_bytes(r->from.name), name_bytes(r->to.name)}};
     struct pair children = lock_children(r);
+    uint32_t n_links = r->target->inode != NULL ? r->target->inode->info.n_links : 0;
     int err = kernel_call(t, rq);
 
     if (err == 0) {
@@ -270,7 +276,7 @@ static int send_rename(struct task *t, const struct renaming *r)
         if (r->flags & RENAME_EXCHANGE)
             kinode_expire_ctime(r->target->inode);
         else if (r->target->inode != NULL)
-            note_unlinked(r->target);
+            note_unlinked(r->target, n_links);
         dentry_move(r->source, r->target, r->flags & RENAME_EXCHANGE);
     }
     unlock_pair(children);

@@ -12,6 +12,7 @@
 
 #include "common/base/minmax.h"
 #include "tests/whole/report/tally.h"
+#include "tests/whole/report/trace.h"
 
 #define FIRST_WINDOW_MIN (4 * PAGE_LEN)
 
@@ -218,6 +219,8 @@ static int fill_pages(struct fill fill, bool is_background)
     struct kernel_request rq = {FUSE_READ, in, {BYTES_OF(args)}, .data = &got, is_background};
     int err = kernel_call(f->task, rq);
 
+    trace(TRACE_REQUESTS, "  inode %llu of %llu bytes caches %llu+%zu", (unsigned long long)in->id,
+          (unsigned long long)in->info.size, (unsigned long long)fill.offset, got.len);
     if (err == 0 && got.len < args.size)
         note_end_of_file(in, fill.offset + got.len, version);
     for (uint64_t at = 0; at < args.size; at += PAGE_LEN) {
