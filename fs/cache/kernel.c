@@ -173,6 +173,11 @@ void kernel_set_content(struct inode_table *t, struct inode *in, uint64_t id, bo
     pthread_mutex_unlock(&t->lock);
 }
 
+bool kernel_keep_served(struct inode_table *t)
+{
+    return t->kernel.keep_served != NULL && t->kernel.keep_served(t->kernel.arg);
+}
+
 /*
  * The order matters. The last page has zeros after the old end, and a reader would get them if the
  * size grew first, as it does when the kernel learns of both from a reply.

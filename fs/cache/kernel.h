@@ -34,6 +34,7 @@ struct kernel_ops {
     /* Writes back and drops pages, and makes the kernel ignore replies that are on their way. */
     void (*drop_pages)(void *arg, uint64_t id, uint64_t from);
     void (*extend)(void *arg, uint64_t id, uint64_t size, uint8_t last_byte);
+    bool (*keep_served)(void *arg); /* see kernel_keep_served() */
     void *arg;
     /* Revoking a name leaves working directories and mounts on it alone (Linux 6.2). */
     bool expires_names;
@@ -89,6 +90,8 @@ static inline bool kernel_has_size(const struct kernel_state *k, uint64_t size)
     return k->size_min == size && k->size_max == size;
 }
 
+/* Call before the last serving thread waits in kernel_sync(). False: none can take its place. */
+bool kernel_keep_served(struct inode_table *t);
 /*
  * Drops the pages that were stale in `seen`, and then gives the kernel the size that the file had
  * at that time. last_byte: of the file, if it is longer than seen->size_min. Hold no lock that a

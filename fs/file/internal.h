@@ -40,7 +40,8 @@ enum saved_data { DATA_STORED, DATA_DIRTY, DATA_QUEUED };
 struct file {
     struct file_entry entry;
     struct fs *fs;
-    pthread_mutex_t sync_lock; /* held while the kernel drops pages; taken before `lock` */
+    pthread_mutex_t sync_lock;   /* held while the kernel drops pages; taken before `lock` */
+    atomic_bool may_show_filler; /* a sync may put a false last byte into the pages */
 
     pthread_mutex_t lock;   /* guards all below, and the private part of the handles */
     pthread_cond_t changed; /* the state has changed, or a stage has ended */

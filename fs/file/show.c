@@ -131,13 +131,31 @@ static bool sample(struct file *f, enum sync_what what, struct meta *view, struc
     pthread_mutex_unlock(&f->lock);
     /* While its attributes have a timeout, the kernel does not ask at the end of the file. */
     needs_size = what == SYNC_SIZE || (what == SYNC_UNASKED && k->granted_us != 0);
-    return k->stale_from != PAGES_NONE || (needs_size && !kernel_has_size(k, view->size));
+    return f->may_show_filler || k->stale_from != PAGES_NONE ||
+           (needs_size && !kernel_has_size(k, view->size));
+}
+
+/*
+ * This byte may land in a page that is read later. A read-only handle first gives the appends their
+ * final offsets, so the byte must come from there too.
+ */
+static int read_last_byte(struct caller *who, struct file *f, uint64_t size, struct value *out)
+{
+    struct handle reader = {.file = f};
+    bool has_read_only = false;
+
+    pthread_mutex_lock(&f->lock);
+    for (struct list *l = f->handles.next; l != &f->handles; l = l->next)
+        has_read_only |= !container_of(l, struct handle, file_link)->mode.write;
+    pthread_mutex_unlock(&f->lock);
+    if (has_read_only && !f->fs->policy.is_sole_writer)
+        return file_read_placed(f->fs, who, &reader, size - 1, 1, out);
+    return file_read(f->fs, who, &reader, size - 1, 1, out);
 }
 
 static bool sync_serially(struct fs *fs, struct caller *who, struct file *f, enum sync_what what,
                           struct meta *view)
 {
-    struct handle reader = {.file = f};
     struct kernel_state k;
     struct value last = {0};
     struct file_status users;
@@ -146,10 +164,12 @@ static bool sync_serially(struct fs *fs, struct caller *who, struct file *f, enu
 
     if (!sample(f, what, view, &k))
         return false;
+    f->may_show_filler = true; /* a reader is either counted next, or its open waits for us */
     users = file_status(f);
+    f->may_show_filler = users.n_readers == 0;
     raises = view->size > k.size_min && (what != SYNC_UNASKED || users.n_writers == 0);
     /* If this fails, the kernel learns the size from a later reply. */
-    if (raises && users.n_readers > 0 && file_read(fs, who, &reader, view->size - 1, 1, &last) == 0)
+    if (raises && users.n_readers > 0 && read_last_byte(who, f, view->size, &last) == 0)
         last_byte = last.len > 0 ? last.data : NULL;
     else if (raises && users.n_readers == 0)
         last_byte = (const uint8_t *)""; /* nobody can see it */
@@ -157,6 +177,7 @@ static bool sync_serially(struct fs *fs, struct caller *who, struct file *f, enu
                 last_byte);
     if (!raises && view->size > k.size_min)
         kernel_pages_changed(fs->inodes, f->entry.inode, k.size_min);
+    f->may_show_filler = false;
     value_fini(&last);
     return true;
 }
@@ -170,7 +191,8 @@ enum sync_result file_sync_kernel(struct fs *fs, struct caller *who, struct file
     if (!sample(f, what, view, &k))
         return SYNC_NOT_NEEDED;
     /* The kernel waits for reads of these pages, so one thread must remain to serve them. */
-    if (++fs->n_syncing >= fs->max_threads && who->call != CALL_LOCK && who->call != CALL_NONE) {
+    if (++fs->n_syncing >= fs->max_threads && who->call != CALL_LOCK && who->call != CALL_NONE &&
+        !kernel_keep_served(fs->inodes)) {
         result = SYNC_POSTPONED;
         kernel_expire_file_attrs(fs->inodes, f->entry.inode); /* so that it asks for the size */
     } else {

@@ -10,7 +10,7 @@
  * A thread that revokes may wait uninterruptibly for the next worker. It therefore has its own
  * descriptor table, so that the supervisor sees a dead worker's socket close all the same.
  */
-#include "fs/ops/ops.h"
+#include "fs/ops/pump.h"
 
 #include <fcntl.h>
 #include <limits.h>
@@ -361,6 +361,11 @@ static void extend(void *arg, uint64_t id, uint64_t size, uint8_t last_byte)
     notify_pages(arg, (struct page_notice){.id = id, .from = size - 1, .last_byte = &last_byte});
 }
 
+static bool keep_served(void *arg)
+{
+    return pump_outnumber_syncs(((struct notifier *)arg)->mount->pump);
+}
+
 /* --- lifetime --- */
 
 struct kernel_ops notifier_ops(struct notifier *n, const struct fuse_conn_info *conn)
@@ -374,6 +379,7 @@ struct kernel_ops notifier_ops(struct notifier *n, const struct fuse_conn_info *
                                .await_visits = await_visits,
                                .drop_pages = drop_pages,
                                .extend = extend,
+                               .keep_served = keep_served,
                                .arg = n,
                                .expires_names = conn->capable & FUSE_CAP_EXPIRE_ONLY};
 }

@@ -13,6 +13,7 @@
 #include "fs/ops/ops_parked.h"
 
 #define IDLE_THREADS_MAX 10U
+#define EXTRA_THREADS_MAX 64U /* see pump_outnumber_syncs() */
 #define STOP_STEP_US 1000U
 
 struct pump_thread {
@@ -194,11 +195,16 @@ static void serve_parked_locked(struct pump_thread *t)
     serve_locked(t, r);
 }
 
+static bool has_surplus_locked(const struct pump *p)
+{
+    return p->n_threads > p->mount->max_threads && p->n_threads > p->mount->fs->n_syncing + 1;
+}
+
 static void run_pooled_locked(struct pump_thread *t)
 {
     struct pump *p = t->pump;
 
-    while (p->state != PUMP_STOPS) {
+    while (p->state != PUMP_STOPS && !has_surplus_locked(p)) {
         if (!list_empty(&p->parked)) /* also in a pause: the next worker would lack their data */
             serve_parked_locked(t);
         else if (p->state == PUMP_PAUSED)
@@ -210,7 +216,8 @@ static void run_pooled_locked(struct pump_thread *t)
         else if (read_locked(t))
             serve_locked(t, NULL);
     }
-    p->n_threads--;
+    if (--p->n_threads == p->n_serving && p->spare_sleeps)
+        pthread_cond_signal(&p->wakes_spare);
 }
 
 /* --- the spare thread --- */
@@ -380,6 +387,19 @@ void pump_resume(struct pump *p)
 }
 
 /* --- for handlers --- */
+
+bool pump_outnumber_syncs(struct pump *p)
+{
+    unsigned n_syncing = p->mount->fs->n_syncing;
+    /* The spare must not wait. */
+    bool can = !pump_is_trying() && n_syncing < p->mount->max_threads + EXTRA_THREADS_MAX;
+
+    pthread_mutex_lock(&p->lock);
+    while (can && p->n_threads <= n_syncing)
+        can = p->state == PUMP_RUNS && start_thread_locked(p) == 0;
+    pthread_mutex_unlock(&p->lock);
+    return can;
+}
 
 static bool serves_lower_read_locked(const struct pump *p, const struct request_cell *own)
 {

@@ -38,6 +38,11 @@ struct request_cell *pump_request(void);
 bool pump_is_trying(void);
 /* Has that request parked when the handler returns, which must not reply. */
 void pump_try_later(void);
+/*
+ * Threads that wait for the kernel's pages depend on another to serve the reads of those. Starts
+ * one for that time, even a little beyond max_threads. False: it cannot.
+ */
+bool pump_outnumber_syncs(struct pump *p);
 /* Reads no more requests. True once none is served or parked; call it repeatedly until then. */
 bool pump_pause(struct pump *p);
 void pump_resume(struct pump *p);

@@ -135,8 +135,13 @@ static void prepare_read(struct fs *fs, struct caller *who, const struct handle 
 int fs_read(struct fs *fs, struct caller *who, struct handle *h, uint64_t off, size_t len,
             struct value *out)
 {
-    prepare_read(fs, who, h, off + len);
+    /*
+     * Appends must wait for the pages that this read has locked. If the size grew twice meanwhile,
+     * the kernel would zero them from the first new size on.
+     */
     kernel_fills_pages(fs->inodes, file_inode(h->file));
+    prepare_read(fs, who, h, off + len);
+    kernel_fills_pages(fs->inodes, file_inode(h->file)); /* a drop may have reset that */
     reopen_note_read(fs, h);
     if (fs->is_stopping && h->mode.write) /* nothing would write these pages back any more */
         return -ENOTCONN;

@@ -409,6 +409,96 @@ static void a_reader_gets_its_mounts_appends_at_their_final_offsets(void **state
     assert_true(holds(w, "0ab"));
 }
 
+static struct fake_kernel {
+    struct mounted *opens_on; /* during the next extension; or NULL */
+    struct handle *opened;
+    uint64_t size, dropped_from;
+    uint8_t last_byte;
+    bool is_served;
+} kernel;
+
+static void on_drop_pages(void *arg, uint64_t id, uint64_t from)
+{
+    (void)arg, (void)id;
+    kernel.dropped_from = from;
+}
+
+static void on_extend(void *arg, uint64_t id, uint64_t size, uint8_t last_byte)
+{
+    struct mounted *m = kernel.opens_on;
+
+    (void)arg;
+    kernel.size = size;
+    kernel.last_byte = last_byte;
+    kernel.opens_on = NULL;
+    if (m != NULL)
+        assert_int_equal(fs_open(m->fs, &m->root, id, O_RDONLY, &kernel.opened), 0);
+}
+
+static bool on_keep_served(void *arg)
+{
+    (void)arg;
+    return kernel.is_served;
+}
+
+/* Returns an appender of the file "0". */
+static struct handle *append_under_kernel(struct mounted *m, unsigned max_threads)
+{
+    mounted_put(m, "f", "0");
+    kernel = (struct fake_kernel){.dropped_from = PAGES_NONE};
+    kernel_set_ops(m->fs->inodes, (struct kernel_ops){.drop_pages = on_drop_pages,
+                                                      .extend = on_extend,
+                                                      .keep_served = on_keep_served});
+    m->fs->max_threads = max_threads;
+    m->root.call = CALL_OPEN;
+    return mounted_open(m, "f", O_WRONLY | O_APPEND, NULL);
+}
+
+static void the_byte_that_extends_the_kernels_file_keeps_its_offset(void **state)
+{
+    struct world *w = *state;
+    struct handle *writer = append_under_kernel(&w->a, 2);
+    struct handle *reader = mounted_open(&w->a, "f", O_RDONLY, NULL);
+
+    mounted_write(&w->a, writer, 1, "a");
+    append_on(&w->b, "b");
+    mounted_close(&w->a, mounted_open(&w->a, "f", O_RDONLY, NULL));
+    assert_int_equal(kernel.size, 3);
+    append_on(&w->b, "c");
+    assert_true(reads(&w->a, reader, 2, 1, span_of(&kernel.last_byte, 1)));
+    mounted_close(&w->a, writer);
+    mounted_close(&w->a, reader);
+}
+
+/* With a third thread, that open would wait for the end of the sync instead. */
+static void an_open_does_not_trust_pages_that_are_getting_a_false_last_byte(void **state)
+{
+    struct world *w = *state;
+    struct handle *writer = append_under_kernel(&w->a, 2);
+
+    append_on(&w->b, "b");
+    kernel.opens_on = &w->a;
+    mounted_close(&w->a, mounted_open(&w->a, "f", O_WRONLY | O_APPEND, NULL));
+    assert_non_null(kernel.opened);
+    assert_int_equal(kernel.opened->page_use, PAGES_DROP);
+    mounted_close(&w->a, kernel.opened);
+    mounted_close(&w->a, writer);
+}
+
+static void the_last_thread_drops_pages_if_another_can_take_its_place(void **state)
+{
+    struct world *w = *state;
+    struct handle *writer = append_under_kernel(&w->a, 1);
+    struct handle *reader = mounted_open(&w->a, "f", O_RDONLY, NULL);
+
+    assert_true(reads(&w->a, reader, 0, 100, span_str("0")));
+    kernel.is_served = true;
+    mounted_write(&w->a, writer, 1, "a");
+    assert_true(kernel.dropped_from <= 1);
+    mounted_close(&w->a, writer);
+    mounted_close(&w->a, reader);
+}
+
 /* Writes in an outage until the file may take no more memory. */
 static void fail_write(struct world *w, struct handle *h)
 {
@@ -829,6 +919,9 @@ int main(void)
         TEST(an_open_shows_a_kept_append_once_and_those_that_others_have_closed),
         TEST(an_open_shows_what_has_overwritten_a_queued_file),
         TEST(a_reader_gets_its_mounts_appends_at_their_final_offsets),
+        TEST(the_byte_that_extends_the_kernels_file_keeps_its_offset),
+        TEST(an_open_does_not_trust_pages_that_are_getting_a_false_last_byte),
+        TEST(the_last_thread_drops_pages_if_another_can_take_its_place),
         TEST(a_full_quota_does_not_refuse_a_commit),
         TEST(a_truncating_open_without_writes_is_queued),
         TEST(a_failed_truncate_is_not_queued),
