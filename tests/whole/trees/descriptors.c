@@ -280,11 +280,14 @@ void op_fsync(struct tree *t)
 
 void op_sync_directory(struct tree *t)
 {
-    unsigned dir = parent_of(draw_place(t, TAKEN));
+    unsigned place = draw_place(t, FOR_FILE), dir = parent_of(place);
     int err;
 
     if (item_at(t, dir) == NULL || !is_path_current(t, dir))
         return;
+    if (item_at(t, place) == NULL) /* as a database makes the name of its journal durable */
+        (void)open_place(t, place, O_RDWR | O_CREAT);
+    t->handle = NULL;
     err = CALL(t, STORES, sys_sync_directory(task_of(t), path_at(t, dir).text), "fsync %s",
                key_at(t, dir).text);
     if (!has_result(t, err, 0))

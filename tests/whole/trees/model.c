@@ -86,11 +86,12 @@ struct observer as_cached(const struct tree *t, const struct item *it)
     const struct session *s = session_of(t);
     struct observer o = {party_of(t, it), t->begun_us, vt_now()};
 
-    if (s != NULL) {
-        o.horizon_us -=
-            min_u64(o.horizon_us, CACHE_LAG_US + (s->seat->kernel.hides_callers ? VT_S : 0));
-        o.horizon_us = max_u64(o.horizon_us, max_u64(s->started_us, t->actor->refreshed_us));
-    }
+    if (s == NULL)
+        return o;
+    o.horizon_us = max_u64(earlier_by(t->begun_us, CACHE_LAG_US), t->actor->refreshed_us);
+    if (s->seat->kernel.hides_callers) /* stat may show a replaced file for another second */
+        o.horizon_us = earlier_by(o.horizon_us, VT_S);
+    o.horizon_us = max_u64(o.horizon_us, s->started_us);
     return o;
 }
 

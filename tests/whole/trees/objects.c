@@ -95,6 +95,24 @@ void op_get(struct tree *t)
     (is_settled(t, place) && chance(300) ? get_range : get)(t, via, place);
 }
 
+static bool was_just_flushed(const struct tree *t, const struct version *v)
+{
+    return is_stored(v) && v->stored_us == t->begun_us && v->by.session != NULL;
+}
+
+void witness_flush(struct tree *t)
+{
+    unsigned drawn = NOWHERE, n = 0;
+
+    for (unsigned place = 1; place < N_PLACES; place++)
+        if ((was_just_flushed(t, t->places[place]) ||
+             (is_a(item_at(t, place), S_IFREG) && was_just_flushed(t, item_at(t, place)->data))) &&
+            draw_between(0, n++) == 0)
+            drawn = place;
+    if (drawn != NOWHERE)
+        get(t, VIA_HTTP, drawn);
+}
+
 /* --- conditions --- */
 
 struct condition {

@@ -304,6 +304,8 @@ void drop_locks_at_close(struct tree *t, struct opening *h, bool is_last);
 
 operation_fn op_sync_mount, op_read_status;
 operation_fn op_get, op_put, op_delete, op_copy, op_move, op_list_keys, op_upload;
+/* Reads a file that the last call had to store, before write-back can do that instead. */
+operation_fn witness_flush;
 operation_fn abort_uploads; /* all of the area's */
 
 /* --- audit.c --- */

@@ -255,6 +255,9 @@ static void operate(struct plot *plot)
         return;
     perform(plot->tree, a, op->run);
     tally_add(TOPIC_WORKLOAD, key_of("trees: %s", op->name).text, plot->tree->n_calls > n_calls);
+    /* The next call after a change of names should rather overtake the change feed. */
+    if ((!(op->traits & CHANGES) || op->run == op_unlock) && chance(700))
+        perform(plot->tree, &plot->actors[ACTORS_MAX], witness_flush);
 }
 
 /* --- turns --- */
