@@ -441,10 +441,12 @@ static bool on_keep_served(void *arg)
     return kernel.is_served;
 }
 
-/* Returns an appender of the file "0". */
-static struct handle *append_under_kernel(struct mounted *m, unsigned max_threads)
+/* Returns an appender on mount a of the file "0", of which its kernel has no pages yet. */
+static struct handle *append_under_kernel(struct world *w, unsigned max_threads)
 {
-    mounted_put(m, "f", "0");
+    struct mounted *m = &w->a;
+
+    mounted_put(&w->b, "f", "0");
     kernel = (struct fake_kernel){.dropped_from = PAGES_NONE};
     kernel_set_ops(m->fs->inodes, (struct kernel_ops){.drop_pages = on_drop_pages,
                                                       .extend = on_extend,
@@ -457,7 +459,7 @@ static struct handle *append_under_kernel(struct mounted *m, unsigned max_thread
 static void the_byte_that_extends_the_kernels_file_keeps_its_offset(void **state)
 {
     struct world *w = *state;
-    struct handle *writer = append_under_kernel(&w->a, 2);
+    struct handle *writer = append_under_kernel(w, 2);
     struct handle *reader = mounted_open(&w->a, "f", O_RDONLY, NULL);
 
     mounted_write(&w->a, writer, 1, "a");
@@ -474,7 +476,7 @@ static void the_byte_that_extends_the_kernels_file_keeps_its_offset(void **state
 static void an_open_does_not_trust_pages_that_are_getting_a_false_last_byte(void **state)
 {
     struct world *w = *state;
-    struct handle *writer = append_under_kernel(&w->a, 2);
+    struct handle *writer = append_under_kernel(w, 2);
 
     append_on(&w->b, "b");
     kernel.opens_on = &w->a;
@@ -488,7 +490,7 @@ static void an_open_does_not_trust_pages_that_are_getting_a_false_last_byte(void
 static void the_last_thread_drops_pages_if_another_can_take_its_place(void **state)
 {
     struct world *w = *state;
-    struct handle *writer = append_under_kernel(&w->a, 1);
+    struct handle *writer = append_under_kernel(w, 1);
     struct handle *reader = mounted_open(&w->a, "f", O_RDONLY, NULL);
 
     assert_true(reads(&w->a, reader, 0, 100, span_str("0")));
