@@ -13,6 +13,7 @@
 #include "tests/whole/machines/disk.h"
 #include "tests/whole/machines/mounts.h"
 #include "tests/whole/report/tally.h"
+#include "tests/whole/trees/trees.h"
 
 /* --- errors --- */
 
@@ -72,17 +73,28 @@ static bool may_have_freed_blocks(const struct attempt *a)
             world.node_started_us >= since_us);
 }
 
+static bool may_release_lock(const struct attempt *a)
+{
+    struct span rest = span_str(a->what), verb = text_until(&rest, ' ');
+
+    return a->locked_us != 0 && (text_is(verb, "unlock") || text_is(verb, "close") ||
+                                 text_is(verb, "lock") || text_is(verb, "trylock"));
+}
+
 /* With write-behind, a barrier reports the conflicts and losses of all files. */
 static bool may_report_loss(const struct attempt *a, int err)
 {
     const struct session *s = a->session;
 
+    /* The release of a lock also flushes appends to other files, but does not discard them. */
+    if (err == -ESTALE && may_release_lock(a) && trees_have_orphan(s))
+        return true;
     if (s == NULL || s->n_setbacks == 0)
         return false;
     if (mode_is_write_behind(s->seat->mode) && (err == -EIO || err == -ESTALE))
         return true;
     /* The release of a lock flushes the other files that it guards, and reports their loss. */
-    if (a->locked_us != 0 && a->effect == STORES && has_discarded_since(s, a->since_us, err))
+    if (may_release_lock(a) && has_discarded_since(s, a->since_us, err))
         return true;
     return a->effect != LOOKS_UP && discard_explains(s, a->file, err);
 }

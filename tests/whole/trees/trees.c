@@ -120,6 +120,16 @@ bool trees_note_discard(const struct session *s, const struct loss *loss)
     return false;
 }
 
+bool trees_have_orphan(const struct session *s)
+{
+    for (struct tree *t = newest_tree; t != NULL; t = t->older)
+        FOR_EACH_HANDLE (h, t)
+            if (h->party.session == s && can_write(h) &&
+                (h->state >= ORPHANED || h->item == t->victim))
+                return true;
+    return false;
+}
+
 /* --- actors --- */
 
 bool is_cut_off(const struct actor *a)

@@ -7,5 +7,7 @@
 
 /* True if the model has deleted or replaced that file. Otherwise its tree is retired. */
 bool trees_note_discard(const struct session *s, const struct loss *loss);
+/* True if the mount has a writer of a file that another client has deleted or replaced. */
+bool trees_have_orphan(const struct session *s);
 
 #endif
