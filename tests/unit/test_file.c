@@ -357,7 +357,7 @@ static void who_was_replaced_at_once_shows_what_replaced_it(void **state)
         mounted_put(&w->a, "f", "0");
         kept = mounted_open(&w->a, "f", O_RDONLY, NULL);
         h = mounted_open(&w->a, "f", append ? O_WRONLY | O_APPEND : O_RDWR, NULL);
-        mounted_write(&w->a, h, 0, "mine");
+        mounted_write(&w->a, h, append ? 1 : 0, "mine"); /* the kernel appends at its size */
         testbed_supersede(w->bed, "theirs!");
         mounted_close(&w->a, h);
         assert_opens_with(&w->a, "f", "theirs!");
