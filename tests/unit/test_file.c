@@ -869,7 +869,7 @@ static void a_reader_keeps_its_version_though_an_append_here_could_not_be_stored
     reader = mounted_open(&w->a, "f", O_RDONLY, NULL);
     assert_reads(&w->a, reader, "old");
     h = mounted_open(&w->a, "f", O_WRONLY | O_APPEND, NULL);
-    mounted_write(&w->a, h, 0, "lost");
+    mounted_write(&w->a, h, 3, "lost");
     testbed_fail(w->bed, (struct fault){.err = -EBADMSG});
     assert_int_equal(fs_flush(w->a.fs, &w->a.root, h), -EBADMSG);
     testbed_heal(w->bed);
@@ -907,7 +907,7 @@ static void a_reader_hears_nothing_of_what_a_writer_could_not_store(void **state
     mounted_put(&w->a, "f", "old");
     reader = mounted_open(&w->a, "f", O_RDONLY, NULL);
     h = mounted_open(&w->a, "f", O_WRONLY | O_APPEND, NULL);
-    mounted_write(&w->a, h, 0, "new");
+    mounted_write(&w->a, h, 3, "new");
     rotate_by_copy(w);
     mounted_close(&w->a, mounted_create(&w->a, "f", 0644, O_EXCL, NULL));
     assert_int_equal(fs_flush(w->a.fs, &w->a.root, h), -ESTALE);
