@@ -427,3 +427,19 @@ uint64_t inspect_write_call(pid_t thread)
         return 0;
     return field(text, "syscw:", 10) + 1;
 }
+
+size_t inspect_write_buffers(pid_t thread)
+{
+    struct syscall call;
+
+    if (!read_syscall(thread, &call) || classify(call.number, call.args) != SYSCALL_WRITE)
+        return 0;
+    return call.number == SYS_write || call.number == SYS_pwrite64 ? 1 : (uint32_t)call.args[2];
+}
+
+bool inspect_write_has_returned(pid_t thread, uint64_t number)
+{
+    char text[256];
+
+    return read_proc(thread, "io", text, sizeof(text)) && field(text, "syscw:", 10) >= number;
+}

@@ -40,6 +40,9 @@ bool inspect_is_program(pid_t thread, const char *name);
 uint64_t inspect_signals(pid_t thread, uint64_t *caught);
 /* If the thread waits in a call of the write(2) family, returns its number among those; else 0. */
 uint64_t inspect_write_call(pid_t thread);
+size_t inspect_write_buffers(pid_t thread); /* likewise, how many buffers that call has */
+/* True if the call with this number is known to have returned. Not for FLUSH, as above. */
+bool inspect_write_has_returned(pid_t thread, uint64_t number);
 
 enum syscall_class {
     SYSCALL_UNKNOWN,

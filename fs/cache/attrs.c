@@ -209,6 +209,16 @@ struct ballot inode_newest(struct inode_table *t, struct inode *in)
     return newest;
 }
 
+bool inode_has_left_key(struct inode_table *t, struct inode *in)
+{
+    bool has;
+
+    pthread_mutex_lock(&t->lock);
+    has = in->state != INODE_NEW && ballot_cmp(in->attrs.deleted, in->attrs.found.version) > 0;
+    pthread_mutex_unlock(&t->lock);
+    return has;
+}
+
 static bool is_outdated(const struct cached_attrs *a)
 {
     bool implicit_dir = a->found.kind == INODE_DIR && ballot_is_none(a->found.version);

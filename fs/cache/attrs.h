@@ -19,9 +19,10 @@ enum attrs_validity {
 
 struct cached_attrs {
     struct found found;
-    uint64_t updated;     /* by the table's clock */
-    struct ballot newest; /* of its key, as far as the mount has heard */
-    unsigned valid;       /* enum attrs_validity */
+    uint64_t updated;      /* by the table's clock */
+    struct ballot newest;  /* of its key, as far as the mount has heard */
+    struct ballot deleted; /* the last deletion of its key that the feed has reported */
+    unsigned valid;        /* enum attrs_validity */
     uint64_t epoch;
     pid_t thread;
     uint64_t until_us; /* for the thread; monotonic */
@@ -65,6 +66,8 @@ bool inode_recall_at(struct inode_table *t, struct span key, enum inode_kind kin
                      struct found *out);
 /* Returns the newest version of the inode's key that the mount has heard of, or none. */
 struct ballot inode_newest(struct inode_table *t, struct inode *in);
+/* True if the feed has reported that the key was deleted or renamed since it was last read. */
+bool inode_has_left_key(struct inode_table *t, struct inode *in);
 
 enum freshness {
     ATTRS_VALID,

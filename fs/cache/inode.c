@@ -428,7 +428,7 @@ static int rekey_locked(struct inode_table *t, struct inode *in, struct span to)
     index_locked(t, BY_KEY, in);
     in->attrs.valid = 0;
     in->attrs.updated = ++t->clock;
-    in->attrs.newest = in->attrs.found.version = BALLOT_NONE;
+    in->attrs.newest = in->attrs.deleted = in->attrs.found.version = BALLOT_NONE;
     in->attrs.found.key_serial++;
     attrs_unplace_locked(t, in);
     table_save_locked(t, in);
@@ -846,25 +846,6 @@ struct file *inode_twin_file(struct inode_table *t, const struct inode *in, uint
         entry_of(f)->refs++;
     pthread_mutex_unlock(&t->lock);
     return f;
-}
-
-struct file *inode_claim_writer(struct inode_table *t, struct file *f)
-{
-    const struct inode *in = entry_of(f)->inode;
-    struct inode *twin = NULL;
-    struct file *writer = NULL;
-
-    pthread_mutex_lock(&t->lock);
-    while ((twin = next_numbered_locked(t, twin, in->number, INODE_FILE)) != NULL) {
-        if (twin != in && twin->file != NULL && entry_of(twin->file)->is_writer)
-            writer = twin->file;
-    }
-    if (writer != NULL)
-        entry_of(writer)->refs++;
-    else
-        entry_of(f)->is_writer = true;
-    pthread_mutex_unlock(&t->lock);
-    return writer;
 }
 
 struct file *inode_attach(struct inode_table *t, struct inode *in, struct file *fresh)

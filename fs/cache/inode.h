@@ -228,15 +228,12 @@ struct file_entry {
     struct inode *inode; /* constant; referenced */
     unsigned refs;       /* under the inode table's lock, as is link */
     struct list link;
-    atomic_bool is_writer; /* set by inode_claim_writer(); cleared under the file's lock */
 };
 
 /* Returns the open file of an inode, with a reference; NULL if it is not open. */
 struct file *inode_file(struct inode_table *t, struct inode *in);
 /* The same for the other inodes of its file: the one with the lowest id above `after`. */
 struct file *inode_twin_file(struct inode_table *t, const struct inode *in, uint64_t after);
-/* Makes f the writer among those, and returns NULL; or returns the one that is, referenced. */
-struct file *inode_claim_writer(struct inode_table *t, struct file *f);
 /* As inode_file(), but if it is not open, `fresh` becomes its open file; the caller gets the
  * first reference. */
 struct file *inode_attach(struct inode_table *t, struct inode *in, struct file *fresh);

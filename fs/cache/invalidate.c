@@ -56,6 +56,7 @@ static void change_inode_locked(struct inode_table *t, const struct change *c, s
         attrs_track_locked(t, in);
     in->attrs.newest = ballot_max(in->attrs.newest, c->version);
     if (c->deleted) {
+        in->attrs.deleted = c->version;
         in->attrs.found.facts &= ~(unsigned)FOUND_MARKER;
         doubt_name_locked(t, c, in, NAME_IS_WRONG);
     } else { /* the feed does not say whether it is the same file, or a directory is to move */

@@ -5,6 +5,7 @@
 #include "fs/file/small_values.h"
 
 #define REFRESH_TRIES_MAX 16u
+#define NEEDS_COMMIT 1
 
 bool base_is_loaded(const struct base *base)
 {
@@ -52,14 +53,14 @@ void file_on_identified(void *arg, struct span key, uint64_t provisional, uint64
     struct file *f = in != NULL ? inode_file(fs->inodes, in) : NULL;
 
     if (f != NULL) {
-        pthread_mutex_lock(&f->lock);
+        file_lock(f);
         inode_identify(fs->inodes, in, provisional, real);
         if (f->base.found.meta.value_id == provisional) {
             f->base.found.meta.value_id = real;
             if (f->base.pinned == NULL || pinned_is_patched(f->base.pinned))
                 base_set_pinned_locked(f, value);
         }
-        pthread_mutex_unlock(&f->lock);
+        file_unlock(f);
     } else if (in != NULL) {
         inode_identify(fs->inodes, in, provisional, real);
     }
@@ -91,7 +92,7 @@ bool base_is_pinned_locked(const struct file *f, const struct found *found)
 /* True if the oldest batch may be part of a newer version, or may have to yield to one. */
 static bool is_in_doubt_locked(const struct file *f)
 {
-    return f->n_batches > 0 && commit_made_immutable_locked(f, f->batches[0]);
+    return f->n_batches > 0 && batch_is_immutable(f->batches[0]);
 }
 
 /* LOOK_AGAIN: read again. may_rebase: the dirty data belongs on top of a newer version. */
@@ -199,11 +200,11 @@ struct retry {
 
 /*
  * Advances to a version that was just read, so that dirty data does not hide other clients'
- * changes. If the record cannot tell what became of a failed commit, this retries the commit once.
- * LOOK_AGAIN: read again. Unlocks.
+ * changes. LOOK_AGAIN: read again. NEEDS_COMMIT, once for a batch: the record cannot tell what
+ * became of its failed commit.
  */
-static int catch_up_locked(struct caller *who, struct file *f, const struct base *next,
-                           const struct record *rec, enum advance how, struct retry *retry)
+static int catch_up_locked(struct file *f, const struct base *next, const struct record *rec,
+                           enum advance how, struct retry *retry)
 {
     enum standing standing;
 
@@ -218,8 +219,7 @@ static int catch_up_locked(struct caller *who, struct file *f, const struct base
         return standing == STANDING_ENDED ? LOOK_AGAIN : advance_locked(f, next, how, true);
     if (retry->serial != f->batches[0]->serial) {
         retry->serial = f->batches[0]->serial;
-        retry->err = file_flush_oldest_locked(f->fs, who, f, 1);
-        return LOOK_AGAIN;
+        return NEEDS_COMMIT;
     }
     /* After any other error, no commit will store that batch. */
     return failure_is_temporary(retry->err) ? retry->err : advance_locked(f, next, how, true);
@@ -233,43 +233,74 @@ static bool was_overtaken_locked(const struct file *f, const struct found *found
     return !file_in_use_locked(f) && found_is_newer(&now, found);
 }
 
-int base_refresh_locked(struct caller *who, struct file *f, enum reach reach, struct read_args args,
+/* Returns up to which size the value is fetched along with the record. */
+static uint64_t plan_read_locked(const struct file *f, struct read_args *args)
+{
+    args->want_value |= file_users_locked(f).n_readers > 0;
+    if (!f->fs->policy.copies_conflicts || args->want_value || args->prepare)
+        return CHUNK_SIZE;
+    /* A conflict copy needs the old bytes, even if nobody reads. A lease keeps a large file's. */
+    args->want_value = true;
+    return INLINE_VALUE_MAX;
+}
+
+/* What was read may be the effect of this mount's own commit, or be moving just now. */
+static int file_lock_to_advance(struct caller *who, struct file *f, const struct found *read,
+                                int err)
+{
+    bool must_wait;
+
+    file_lock(f);
+    must_wait = f->state == FILE_HELD || found_is_newer(read, &f->base.found);
+    while (err == 0 && must_wait && f->state != FILE_IDLE)
+        err = file_wait(who, f);
+    return err;
+}
+
+int file_lock_refreshed(struct caller *who, struct file *f, enum reach reach, struct read_args args,
                         enum advance how)
 {
-    uint64_t prefetch_max = CHUNK_SIZE;
-    bool awaits_own_writes = f->n_batches > 0;
     struct retry retry = {0};
+    bool awaits_own_writes;
+    uint64_t prefetch_max;
     int err = LOOK_AGAIN;
 
-    args.want_value |= file_users_locked(f).n_readers > 0;
-    /* A conflict copy needs the old bytes, even if nobody reads. A lease keeps a large file's. */
-    if (f->fs->policy.copies_conflicts && !args.want_value && !args.prepare) {
-        args.want_value = true;
-        prefetch_max = INLINE_VALUE_MAX;
-    }
-    for (unsigned i = 0; err == LOOK_AGAIN && i < REFRESH_TRIES_MAX; i++) {
+    file_lock(f);
+    awaits_own_writes = f->n_batches > 0;
+    prefetch_max = plan_read_locked(f, &args);
+    for (unsigned i = 0; err == LOOK_AGAIN || err == NEEDS_COMMIT; i++) {
         unsigned n_holds = f->n_holds;
         struct record_copy rec = {0};
         struct base next = {0};
 
-        pthread_mutex_unlock(&f->lock);
+        if (i == REFRESH_TRIES_MAX)
+            return -ESTALE;
+        file_unlock(f);
+        if (err == NEEDS_COMMIT)
+            retry.err = file_flush_through(who, f, retry.serial);
         err = read_base(f->fs, who, f->entry.inode, reach, args, prefetch_max, &next, &rec);
-        pthread_mutex_lock(&f->lock);
-        /* What was read may be the effect of this mount's own commit, or be moving just now. */
-        if (err == 0 && (f->state == FILE_HELD || found_is_newer(&next.found, &f->base.found)))
-            err = file_wait_idle_locked(who, f);
+        err = file_lock_to_advance(who, f, &next.found, err);
         if (err == 0 && n_holds != f->n_holds) {
             err = LOOK_AGAIN;
         } else if (err == 0 && awaits_own_writes && was_overtaken_locked(f, &next.found)) {
             awaits_own_writes = false;
             err = LOOK_AGAIN;
         } else if (err == 0) { /* an open with O_TRUNC, which prepares, shows no version */
-            err = catch_up_locked(who, f, &next, &rec.rec, how, args.prepare ? NULL : &retry);
+            err = catch_up_locked(f, &next, &rec.rec, how, args.prepare ? NULL : &retry);
         }
         record_copy_fini(&rec);
         pinned_unref(next.pinned);
     }
-    return err == LOOK_AGAIN ? -ESTALE : err;
+    return err;
+}
+
+int base_refresh(struct caller *who, struct file *f, enum reach reach, struct read_args args,
+                 enum advance how)
+{
+    int err = file_lock_refreshed(who, f, reach, args, how);
+
+    file_unlock(f);
+    return err;
 }
 
 bool base_take_prefetched_locked(struct caller *who, struct file *f)
@@ -329,13 +360,13 @@ void file_keep(struct fs *fs, struct inode *in, const struct read_result *conten
         !pinned_is_retained(contents->pinned) ||
         fs->base_memory >= memory_budget(MEMORY_PREFETCH) || file_get(fs, in, &f) < 0)
         return;
-    pthread_mutex_lock(&f->lock);
+    file_lock(f);
     if (!file_in_use_locked(f))
         base_set_locked(f, is_current ? &read : &now, is_current ? contents->pinned : NULL, false);
     else if (f->base.pinned == NULL && has_same_bytes(&read, &f->base.found))
         base_set_pinned_locked(f, contents->pinned);
     writeback_keep_locked(fs, f);
-    pthread_mutex_unlock(&f->lock);
+    file_unlock(f);
     file_put(fs, f);
 }
 
@@ -350,9 +381,9 @@ static int keep_unopened(struct fs *fs, struct caller *who, struct file *f, stru
     int err;
 
     args.accepts_patched = true;
-    pthread_mutex_lock(&f->lock);
+    file_lock(f);
     is_kept = base_is_kept_locked(f) || file_is_local_locked(f);
-    pthread_mutex_unlock(&f->lock);
+    file_unlock(f);
     err = !is_kept && S_ISREG(m.mode) && m.size > 0 ? core_read(fs, who, &args, &res) : 0;
     if (err == 0 && !is_kept)
         file_keep(fs, f->entry.inode, &res);
@@ -369,10 +400,10 @@ int file_retain(struct fs *fs, struct caller *who, struct file *f, bool unopened
 
     if (err == 0 && unopened)
         err = keep_unopened(fs, who, f, buf_span(&key));
-    pthread_mutex_lock(&f->lock);
+    file_lock(f);
     if (!list_empty(&f->handles) && !file_is_local_locked(f))
         kept = (struct base){.found = f->base.found, .pinned = pinned_ref(f->base.pinned)};
-    pthread_mutex_unlock(&f->lock);
+    file_unlock(f);
     if (err == 0 && !base_is_loaded(&kept)) {
         err = core_read(fs, who, &(struct read_args){.key = buf_span(&key), .want_value = true},
                         &res);
@@ -382,14 +413,14 @@ int file_retain(struct fs *fs, struct caller *who, struct file *f, bool unopened
     }
     if (err == 0 && kept.pinned != NULL && !pinned_is_retained(kept.pinned))
         err = stage_copy(fs, who, buf_span(&key), &kept.pinned);
-    pthread_mutex_lock(&f->lock);
+    file_lock(f);
     if (kept.pinned != NULL && kept.pinned != f->base.pinned &&
         has_same_bytes(&kept.found, &f->base.found))
         base_set_pinned_locked(f, kept.pinned);
     else if (kept.pinned != NULL && !base_is_loaded(&f->base) &&
              kept.found.meta.generation == f->base.found.meta.generation)
         base_set_locked(f, &kept.found, kept.pinned, false); /* write-behind has stored it */
-    pthread_mutex_unlock(&f->lock);
+    file_unlock(f);
     pinned_unref(kept.pinned);
     read_result_fini(&res);
     buf_fini(&key);
@@ -400,16 +431,16 @@ int file_retain(struct fs *fs, struct caller *who, struct file *f, bool unopened
 /* An open that has used the name just before must not get an older version than the last. */
 void file_removed(struct fs *fs, struct file *f, const struct found *last, uint32_t n_left)
 {
-    pthread_mutex_lock(&f->lock);
+    file_lock(f);
     if (n_left == 0 && last->meta.mode != 0 && f->n_batches == 0 &&
         (file_in_use_locked(f) || f->kept_tick != 0) && !has_same_bytes(last, &f->base.found))
         inode_set_state(fs->inodes, f->entry.inode, INODE_DISPLACED);
-    pthread_mutex_unlock(&f->lock);
+    file_unlock(f);
     inode_set_state(fs->inodes, f->entry.inode, n_left > 0 ? INODE_SHARED : INODE_UNLINKED);
-    pthread_mutex_lock(&f->lock);
+    file_lock(f);
     room_update_locked(f);
     file_save_locked(f);
-    pthread_mutex_unlock(&f->lock);
+    file_unlock(f);
 }
 
 void file_moved(struct fs *fs, struct file *f, struct span key, const struct file_move *move)
@@ -419,8 +450,8 @@ void file_moved(struct fs *fs, struct file *f, struct span key, const struct fil
     if (ballot_is_none(to.version) ||
         inode_update(fs->inodes, f->entry.inode, key, &to, &move->mark) != UPDATE_DONE)
         return;
-    pthread_mutex_lock(&f->lock);
+    file_lock(f);
     if (file_in_use_locked(f) && f->base.found.meta.value_id == move->from_value_id)
         base_set_locked(f, &to, move->pinned, true);
-    pthread_mutex_unlock(&f->lock);
+    file_unlock(f);
 }

@@ -7,6 +7,7 @@
 #include <string.h>
 #include <sys/param.h>
 
+#include "common/base/transition.h"
 #include "common/proto/block.h"
 #include "common/proto/ctime.h"
 
@@ -39,6 +40,63 @@ void batch_free(struct batch *b)
     buf_fini(&b->writers);
     free(b);
 }
+
+/* --- states --- */
+
+void batch_set_policy(struct batch *b, enum batch_policy next)
+{
+    static const unsigned transitions[] = {
+        [BATCH_WRITE_BACK] = TO(BATCH_OVERWRITE) | TO(BATCH_TRUNCATION) | TO(BATCH_QUEUED),
+        [BATCH_OVERWRITE] =
+            TO(BATCH_INCOMPLETE) | TO(BATCH_TRUNCATION) | TO(BATCH_WRITE_BACK) | TO(BATCH_QUEUED),
+        [BATCH_INCOMPLETE] = TO(BATCH_OVERWRITE) | TO(BATCH_WRITE_BACK),
+        [BATCH_TRUNCATION] = TO(BATCH_OVERWRITE) | TO(BATCH_INCOMPLETE) | TO(BATCH_WRITE_BACK),
+        [BATCH_QUEUED] = 0,
+    };
+
+    TRANSITION(transitions, b->policy, next);
+}
+
+void batch_set_phase(struct batch *b, enum batch_phase next)
+{
+    static const unsigned transitions[] = {
+        [BATCH_OPEN] = TO(BATCH_COMMITTING),
+        [BATCH_COMMITTING] = TO(BATCH_OPEN) | TO(BATCH_IN_DOUBT) | TO(BATCH_REMAINDER),
+        [BATCH_IN_DOUBT] = TO(BATCH_COMMITTING) | TO(BATCH_REMAINDER) | TO(BATCH_OPEN),
+        [BATCH_REMAINDER] = TO(BATCH_COMMITTING),
+    };
+
+    TRANSITION(transitions, b->phase, next);
+}
+
+bool batch_is_withheld(const struct batch *b)
+{
+    return b->policy != BATCH_WRITE_BACK && b->policy != BATCH_QUEUED;
+}
+
+bool batch_may_be_stored(const struct batch *b)
+{
+    return b->phase == BATCH_COMMITTING || b->phase == BATCH_IN_DOUBT;
+}
+
+bool batch_is_immutable(const struct batch *b)
+{
+    return batch_may_be_stored(b) || b->policy == BATCH_QUEUED;
+}
+
+void batch_note_write(struct batch *b, uint64_t end, int err)
+{
+    assert(batch_is_withheld(b));
+    if (err < 0) { /* after EINTR, programs would repeat the fsync for ever */
+        b->gap = (struct gap){err == -EINTR ? -EIO : err, MAX(b->gap.end, end)};
+        batch_set_policy(b, BATCH_INCOMPLETE);
+    } else if (b->policy == BATCH_INCOMPLETE && end >= b->gap.end) {
+        b->gap = (struct gap){0};
+        batch_set_policy(b, BATCH_OVERWRITE);
+    }
+}
+
+/* --- contents --- */
 
 /*
  * Buffers double in size, so that small files stay small. Large ones end where a sequential writer
@@ -117,7 +175,7 @@ void batch_supersede(struct batch *b, const struct batch *dropped)
     b->dating.n_changes += dropped->dating.n_changes;
     b->dating.postdated_ns = dropped->dating.postdated_ns;
     buf_add_span(&b->dropped_mtimes, buf_span(&dropped->dropped_mtimes));
-    if (write_resume_has_begun(&dropped->resume))
+    if (dropped->phase == BATCH_IN_DOUBT)
         buf_u64(&b->dropped_mtimes, (uint64_t)dropped->drafted.mtime_ns);
 }
 
@@ -230,8 +288,7 @@ bool batch_resolve(const struct batch *b, uint64_t below, struct extent *range)
 
 /* --- committing --- */
 
-/* Without memory, segments only get longer. */
-void batch_note_call_end(struct batch *b)
+bool batch_wants_call_end(const struct batch *b, size_t len)
 {
     uint64_t last = b->origin;
 
@@ -242,7 +299,13 @@ void batch_note_call_end(struct batch *b)
 
         last = cursor_u64(&c);
     }
-    if (b->size >= last + SEGMENT_LEN_MIN)
+    return b->size + len >= last + SEGMENT_LEN_MIN;
+}
+
+/* Without memory, segments only get longer. */
+void batch_note_call_end(struct batch *b)
+{
+    if (batch_wants_call_end(b, 0))
         buf_u64(&b->call_ends, b->size);
 }
 
@@ -307,7 +370,7 @@ void batch_drop_segment(struct batch *b)
     b->origin = b->segment_end;
     b->filled = b->size - b->origin;
     b->segment_end = 0;
-    b->is_remainder = true;
+    batch_set_phase(b, BATCH_REMAINDER);
     b->dating.n_changes = 1; /* its ctime has included the others since the commit started */
     write_resume_fini(&b->resume);
 }

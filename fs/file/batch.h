@@ -21,10 +21,21 @@ enum batch_kind {
     BATCH_REPLACE, /* a truncation to zero and all that followed: a new generation */
 };
 
+/* When it is committed. The three in the middle are *withheld*: only a flush commits them. */
 enum batch_policy {
-    BATCH_WRITE_BACK, /* committed in the background */
-    BATCH_WITHHELD,   /* committed only by a flush, and not at all if a write has failed */
+    BATCH_WRITE_BACK, /* also in the background */
+    BATCH_OVERWRITE,  /* an atomic overwrite */
+    BATCH_INCOMPLETE, /* one that lacks a refused write, and fails its commits until that is repeated */
+    BATCH_TRUNCATION, /* a truncate(2), which reports a failure, and so is never queued */
     BATCH_QUEUED,     /* its writers are gone: retried until somebody replaces the file */
+};
+
+/* How far it has come. Only the oldest batch of a file is ever past the first phase. */
+enum batch_phase {
+    BATCH_OPEN,
+    BATCH_COMMITTING,
+    BATCH_IN_DOUBT,  /* a commit has failed, and may yet take effect; the next resumes that write */
+    BATCH_REMAINDER, /* a segment is stored. It must not grow, or a flush might never end */
 };
 
 /* What was written since the batch was last staged. */
@@ -44,6 +55,7 @@ struct dating {
 struct batch {
     enum batch_kind kind;
     enum batch_policy policy;
+    enum batch_phase phase;
     uint64_t serial; /* ascending within a file */
     struct extents extents;
     uint64_t origin;          /* APPEND: the expected `below`, at which the extents start */
@@ -62,22 +74,31 @@ struct batch {
 
     struct buf call_ends; /* APPEND: where a segment may end; ascending, each by buf_u64() */
     uint64_t segment_end; /* the latest attempt stores only up to here; 0: it stores all */
-    bool is_remainder;    /* a segment is stored. It must not grow, or a flush might never end */
 
     uint64_t term;      /* of the locks under which it was written; 0: none */
     struct buf writers; /* a struct lineage for each process whose unlock stores it */
     bool has_pages;     /* some of it was written through a mapping */
 
-    int write_err;              /* a write was refused, so the contents are incomplete ... */
-    uint64_t refused_end;       /* ... until a later one reaches this offset */
+    struct gap { /* of an INCOMPLETE batch */
+        int err;
+        uint64_t end; /* a later write that reaches this offset fills it */
+    } gap;
     struct write_resume resume; /* of its commits */
     struct meta drafted;        /* the attributes that the latest attempt wrote */
     struct buf dropped_mtimes;  /* see batch_supersede(); each by buf_u64() */
-    bool is_bare_truncate;      /* its only change is a truncate(2), which reports a failure */
 };
 
 struct batch *batch_new(enum batch_kind kind, uint64_t below); /* NULL: out of memory */
 void batch_free(struct batch *b);
+
+void batch_set_policy(struct batch *b, enum batch_policy next);
+void batch_set_phase(struct batch *b, enum batch_phase next);
+bool batch_is_withheld(const struct batch *b);
+bool batch_may_be_stored(const struct batch *b); /* by a commit under way, or one that has failed */
+/* True if it may be part of a newer version, or may have to yield to one. */
+bool batch_is_immutable(const struct batch *b);
+/* Notes the result of a write to a withheld batch that ends at this offset. */
+void batch_note_write(struct batch *b, uint64_t end, int err);
 
 /* Writes as much of *data as fits one buffer, and advances *offset and *data. 0 or -ENOMEM. */
 int batch_write(struct batch *b, uint64_t *offset, struct span *data);
@@ -113,6 +134,8 @@ uint64_t batch_size(const struct batch *b, uint64_t below);
  */
 bool batch_resolve(const struct batch *b, uint64_t below, struct extent *range);
 
+/* True if a segment could end after so many more bytes. */
+bool batch_wants_call_end(const struct batch *b, size_t len);
 /* Notes that the system call which has last appended to the batch has ended. */
 void batch_note_call_end(struct batch *b);
 /* Chooses the longest segment that uploads at most len_max bytes, or the shortest. 0: no limit. */

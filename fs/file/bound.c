@@ -161,14 +161,8 @@ static bool waited_for_own_change(struct fs *fs, struct caller *who, struct inod
                                   uint64_t n_moves_ended)
 {
     struct file *f = inode_file(fs->inodes, in);
-    bool held = false;
+    bool held = f != NULL && file_await_holder(who, f) != 0;
 
-    if (f != NULL) {
-        pthread_mutex_lock(&f->lock);
-        held = f->state == FILE_HELD;
-        (void)file_wait_unheld_locked(who, f);
-        pthread_mutex_unlock(&f->lock);
-    }
     file_put(fs, f);
     return held || fs_has_moved(fs, who, in, n_moves_ended);
 }

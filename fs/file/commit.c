@@ -21,11 +21,13 @@ struct commit {
     struct file *file; /* referenced */
     struct batch *batch;
     enum commit_cause cause;
-    uint64_t sent_us;
+    uint64_t begun_us, sent_us;
 
     /* As of the start: */
     struct found base;
     enum batch_policy policy;
+    enum batch_phase phase;
+    enum file_life life;
     struct creator creator;
     struct buf new_xattrs; /* of a file that is not stored yet */
 
@@ -37,10 +39,9 @@ struct commit {
     struct usage usage_before; /* of the record that it has found */
 };
 
-bool commit_made_immutable_locked(const struct file *f, const struct batch *b)
+uint64_t commit_age_us(const struct commit *c)
 {
-    return (f->commit != NULL && f->commit->batch == b) || b->policy == BATCH_QUEUED ||
-           write_resume_has_begun(&b->resume);
+    return clock_now_us() - c->begun_us;
 }
 
 /* --- the edit --- */
@@ -55,7 +56,7 @@ static bool may_join(const struct fs *fs, const struct creator *by, const struct
     bool sets_permissions = b->attrs.set & (CHANGE_MODE | CHANGE_UID | CHANGE_GID);
     bool renamed_over = theirs->arrival != 0 && theirs->arrival != by->arrival;
 
-    if (!S_ISREG(theirs->meta.mode) || renamed_over || by->tmpfile)
+    if (!S_ISREG(theirs->meta.mode) || renamed_over)
         return false;
     if (!fs->checks_permissions || by->is_root)
         return true;
@@ -100,7 +101,7 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
 
     (void)cur_value;
     if (live && !found_is_same_file(&c->write.file, &found) &&
-        !may_join(c->file->fs, &c->creator, b, &found, cur->attrs))
+        (c->life == LIFE_TEMPORARY || !may_join(c->file->fs, &c->creator, b, &found, cur->attrs)))
         return NAME_IS_TAKEN;
     c->usage_before = (struct usage){live ? (int64_t)meta_data_len(&found.meta) : 0, live};
     b->drafted = live ? found.meta : c->write.file.meta;
@@ -170,7 +171,7 @@ static bool may_unload_base_locked(const struct file *f)
 /* Replaces the base and the oldest batch, or its segment, by a version that includes both. */
 static void retire_locked(struct file *f, const struct base *next, bool same_view)
 {
-    f->fresh = false;
+    file_mature_locked(f);
     failure_clear_locked(f);
     if (f->batches[0]->segment_end != 0) {
         batch_drop_segment(f->batches[0]);
@@ -215,7 +216,7 @@ enum standing commit_review_locked(struct file *f, const struct base *next,
     enum write_fate fate = FATE_HIDDEN;
     struct buf key = {0};
 
-    assert(f->state == FILE_IDLE && commit_made_immutable_locked(f, b));
+    assert(f->state == FILE_IDLE && batch_is_immutable(b));
     if (next->found.source != SOURCE_ONE &&
         inode_last_key(f->fs->inodes, f->entry.inode, &key) == 0)
         fate = write_resume_fate_in(&b->resume, buf_span(&key), rec);
@@ -229,7 +230,7 @@ enum standing commit_review_locked(struct file *f, const struct base *next,
         return STANDING_UNKNOWN;
     if (b->policy != BATCH_QUEUED || !is_overwritten(b, false, &f->base.found.meta, now))
         return STANDING_ON_TOP;
-    failure_note_locked(f, COMMIT_BACKGROUND, OVERWRITTEN, &(struct err){0});
+    failure_note_locked(f, OVERWRITTEN, &(struct err){0});
     (void)failure_on_commit_locked(f, COMMIT_BACKGROUND);
     return STANDING_ENDED;
 }
@@ -244,17 +245,27 @@ bool commit_join_locked(struct file *f, struct span key, const struct record *re
     /* Without generations, as in format 1, their bytes would later look like an overwrite. */
     if (theirs.meta.generation == 0 ||
         (!found_is_same_file(&own, &theirs) &&
-         !may_join(f->fs, &f->creator, f->batches[0], &theirs, rec->attrs)) ||
+         (f->life == LIFE_TEMPORARY ||
+          !may_join(f->fs, &f->creator, f->batches[0], &theirs, rec->attrs))) ||
         inode_update(f->fs->inodes, f->entry.inode, key, &stored, &(struct cache_mark){0}) !=
             UPDATE_DONE)
         return false;
     if (!list_empty(&f->handles))
         f->ino_alias = own.meta.ino;
-    f->fresh = false;
+    file_mature_locked(f);
     f->base.found.meta.generation = theirs.meta.generation;
     room_update_locked(f);
     file_save_locked(f);
     return true;
+}
+
+static void fail_locked(struct commit *c, int err, const struct err *why)
+{
+    if (write_resume_has_begun(&c->batch->resume))
+        batch_set_phase(c->batch, BATCH_IN_DOUBT);
+    else
+        batch_set_phase(c->batch, c->phase == BATCH_REMAINDER ? BATCH_REMAINDER : BATCH_OPEN);
+    failure_note_locked(c->file, err, why);
 }
 
 /* Ends the commit and frees it. The caller inherits its reference to the file. */
@@ -263,9 +274,9 @@ static void finish_locked(struct commit *c)
     struct file *f = c->file;
 
     f->commit = NULL;
-    f->state = FILE_IDLE;
+    file_enter_locked(f, FILE_IDLE);
+    flushes_note_commit_locked(f, c->cause);
     writeback_ended_locked(f->fs, f, c->cause, clock_now_us() - c->sent_us);
-    pthread_cond_broadcast(&f->changed);
     bound_write_fini(&c->write);
     buf_fini(&c->new_xattrs);
     buf_fini(&c->xattrs);
@@ -294,29 +305,31 @@ static void on_written(void *arg, struct write_result *res)
         err = -ESTALE;
     }
     fs_acknowledge_changes(f->fs); /* before the file counts as clean */
-    pthread_mutex_lock(&f->lock);
+    file_lock(f);
     if (err == 0)
         succeed_locked(c, &result, &now);
     else
-        failure_note_locked(
-            f, c->cause, err == -ESTALE && res->err == OVERWRITTEN ? OVERWRITTEN : err, &res->why);
+        fail_locked(c, err == -ESTALE && res->err == OVERWRITTEN ? OVERWRITTEN : err, &res->why);
     finish_locked(c);
-    pthread_mutex_unlock(&f->lock);
+    file_unlock(f);
     file_put(f->fs, f);
 }
 
 /* --- starting --- */
 
-static int send_commit(struct commit *c)
+void commit_send(struct commit *c)
 {
     struct cluster *cluster = c->file->fs->cluster;
     struct write_result res;
 
-    if (!cluster_try_write(cluster, &c->write.args, &res))
-        return cluster_write_async(cluster, &c->write.args, on_written, c);
+    if (!cluster_try_write(cluster, &c->write.args, &res)) {
+        res = (struct write_result){.certain = true};
+        res.err = cluster_write_async(cluster, &c->write.args, on_written, c);
+        if (res.err == 0)
+            return;
+    }
     on_written(c, &res);
     write_result_fini(&res);
-    return 0;
 }
 
 void commit_resume_locked(struct file *f, int err, const struct err *why)
@@ -330,15 +343,11 @@ void commit_resume_locked(struct file *f, int err, const struct err *why)
         err = c->extents != NULL ? 0 : -ENOMEM;
     }
     if (err == 0) {
-        f->state = FILE_COMMITTING;
+        file_enter_locked(f, FILE_PREPARED);
         c->write.args.size_hint = c->batch->memory;
         c->sent_us = clock_now_us();
-        pthread_mutex_unlock(&f->lock);
-        err = send_commit(c);
-        pthread_mutex_lock(&f->lock);
-    }
-    if (err < 0) {
-        failure_note_locked(f, c->cause, err, why);
+    } else {
+        fail_locked(c, err, why);
         finish_locked(c);
         file_put(f->fs, f); /* the caller has another reference */
     }
@@ -354,23 +363,28 @@ static enum deferral deferral_locked(const struct file *f, enum fs_call call)
     return call == CALL_FSYNC || is_large ? DEFER_IF_BEHIND : DEFER_ALWAYS;
 }
 
-void commit_start_locked(struct fs *fs, struct file *f, enum commit_cause cause, enum fs_call call,
+void commit_start_locked(struct file *f, enum commit_cause cause, enum fs_call call,
                          uint32_t timeout_ms)
 {
     static const struct err no_reason;
     struct commit *c = malloc(sizeof(*c));
     struct batch *b = f->batches[0];
+    struct fs *fs = f->fs;
     int err;
 
     if (c == NULL) {
-        failure_note_locked(f, cause, -ENOMEM, &no_reason);
+        failure_note_locked(f, -ENOMEM, &no_reason);
+        flushes_note_commit_locked(f, cause);
         return;
     }
     *c = (struct commit){.file = file_ref(fs, f),
                          .batch = b,
                          .cause = cause,
+                         .begun_us = clock_now_us(),
                          .base = f->base.found,
                          .policy = b->policy,
+                         .phase = b->phase,
+                         .life = f->life,
                          .creator = f->creator};
     err = bound_write_init(&c->write, fs, f->entry.inode, b->term,
                            &(struct write_args){.edit = edit,
@@ -386,11 +400,12 @@ void commit_start_locked(struct fs *fs, struct file *f, enum commit_cause cause,
         err = -ENOMEM;
     if (err == 0 && inode_is_gone(f->entry.inode))
         err = -ESTALE;
-    if (err == 0 && b->policy == BATCH_WITHHELD)
-        err = b->write_err; /* a failed overwrite leaves the old value */
+    if (err == 0 && b->policy == BATCH_INCOMPLETE)
+        err = b->gap.err; /* a failed overwrite leaves the old value */
     times_prepare_commit_locked(f);
     f->commit = c;
-    f->state = FILE_DRAINING;
+    file_enter_locked(f, FILE_DRAINING);
+    batch_set_phase(b, BATCH_COMMITTING);
     room_update_locked(f);
     if (f->n_batches == 1)
         f->wb.due_tick = 0; /* the next change starts a new period */

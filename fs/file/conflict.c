@@ -8,8 +8,6 @@
  */
 #include "fs/file/internal.h"
 
-#include <assert.h>
-
 #include "common/client/journal/journal.h"
 
 /* Readers of an incomplete copy would get other bytes than before. */
@@ -62,9 +60,9 @@ void file_on_setback(void *arg, const struct setback *s)
         inode_set_state(fs->inodes, in, INODE_STALE); /* it shows a version that never will be */
     }
     if (f != NULL) {
-        pthread_mutex_lock(&f->lock);
+        file_lock(f);
         take_setback_locked(f, s);
-        pthread_mutex_unlock(&f->lock);
+        file_unlock(f);
     }
     file_put(fs, f);
     inode_put(fs->inodes, in);
@@ -131,8 +129,8 @@ static int copy_edit(void *ctx, const struct record *cur, struct value cur_value
     return record_is_live(cur) ? -EEXIST : 0;
 }
 
-static int write_copy_locked(struct caller *who, struct file *f, struct rescue *r,
-                             struct write_result *res)
+static int write_copy(struct caller *who, struct file *f, struct rescue *r,
+                      struct write_result *res)
 {
     struct write_args args = {.key = buf_span(&r->copy_key),
                               .edit = copy_edit,
@@ -140,39 +138,48 @@ static int write_copy_locked(struct caller *who, struct file *f, struct rescue *
                               .exempt = true,
                               .deferral = DEFER_NEVER};
 
-    f->state = FILE_HELD;
-    pthread_mutex_unlock(&f->lock);
     if (cluster_write(f->fs->cluster, &args, who->waiter, res) < 0)
         who->why = res->why;
     core_wrote(f->fs, args.key, res);
-    pthread_mutex_lock(&f->lock);
-    f->state = FILE_IDLE;
-    f->n_holds++;
-    pthread_cond_broadcast(&f->changed);
     return res->err;
 }
 
-int conflict_copy_locked(struct caller *who, struct file *f)
+/* err: of writing the copy. */
+static int continue_in_copy_locked(struct file *f, const struct rescue *r, const struct record *rec,
+                                   int err)
+{
+    if ((err == -ESTALE || err == -EBADMSG) && r->patch.size > 0) {
+        base_set_pinned_locked(f, NULL); /* it has expired, so the next copy does without */
+        return 0;
+    }
+    if (err < 0 || (err = divert_locked(f, buf_span(&r->copy_key), rec)) < 0)
+        return err;
+    if (f->n_batches > 0) {
+        write_resume_fini(&f->batches[0]->resume);
+        if (f->batches[0]->phase == BATCH_IN_DOUBT)
+            batch_set_phase(f->batches[0], BATCH_OPEN);
+    }
+    failure_clear_locked(f);
+    failure_tell_handles_locked(f, -ESTALE, 0, false);
+    cluster_note_conflict(f->fs->cluster, buf_span(&r->key), buf_span(&r->copy_key));
+    return 0;
+}
+
+int conflict_make_copy(struct caller *who, struct file *f)
 {
     struct write_result res = {0};
     struct rescue r = {0};
-    int err = plan_locked(f, &r);
+    int err = file_lock_idle(who, f);
 
-    assert(f->state == FILE_IDLE);
-    if (err == 0)
-        err = write_copy_locked(who, f, &r, &res);
-    if (err == 0)
-        err = divert_locked(f, buf_span(&r.copy_key), &res.rec.rec);
-    if (err == 0) {
-        if (f->n_batches > 0)
-            write_resume_fini(&f->batches[0]->resume);
-        failure_clear_locked(f);
-        failure_tell_handles_locked(f, -ESTALE, 0, false);
-        cluster_note_conflict(f->fs->cluster, buf_span(&r.key), buf_span(&r.copy_key));
-    } else if ((err == -ESTALE || err == -EBADMSG) && r.patch.size > 0) {
-        base_set_pinned_locked(f, NULL); /* it has expired, so the next copy does without */
-        err = 0;
+    if (err == 0 && conflict_needs_copy_locked(f) && (err = plan_locked(f, &r)) == 0) {
+        file_enter_locked(f, FILE_HELD);
+        file_unlock(f);
+        err = write_copy(who, f, &r, &res);
+        file_lock(f);
+        file_enter_locked(f, FILE_IDLE);
+        err = continue_in_copy_locked(f, &r, &res.rec.rec, err);
     }
+    file_unlock(f);
     write_result_fini(&res);
     extents_fini(&r.base);
     buf_fini(&r.key);

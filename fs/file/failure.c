@@ -11,7 +11,8 @@
 #include "fs/file/internal.h"
 
 #include <assert.h>
-#include <stdlib.h>
+
+#include "common/base/transition.h"
 
 /*
  * DELAYED: a retry may succeed. REJECTED: none can. FENCED: the data's lock is lost. OBSOLETE: a
@@ -56,19 +57,11 @@ static const enum outcome outcomes[N_EVENTS][N_CUSTODIES] = {
 };
 /* clang-format on */
 
-/* Who has received the error since the last write. */
-enum audience {
-    TOLD_NOBODY,
-    TOLD_MOUNT,   /* a flush whose result does not tell a program about its data */
-    TOLD_PROGRAM, /* a close, fsync, unlock or truncation */
-};
-
-struct failure {
-    int err; /* 0: none, and then the next three do not count */
-    struct err why;
-    bool overwritten; /* the -ESTALE stands for OVERWRITTEN */
-    enum audience told;
-    unsigned n_flushes;
+static const unsigned transitions[] = {
+    [FAILURE_NONE] = TO(FAILURE_UNREPORTED),
+    [FAILURE_UNREPORTED] = TO(FAILURE_NONE) | TO(FAILURE_SEEN) | TO(FAILURE_REPORTED),
+    [FAILURE_SEEN] = TO(FAILURE_NONE) | TO(FAILURE_UNREPORTED) | TO(FAILURE_REPORTED),
+    [FAILURE_REPORTED] = TO(FAILURE_NONE) | TO(FAILURE_UNREPORTED) | TO(FAILURE_SEEN),
 };
 
 /* --- classes of errors --- */
@@ -89,70 +82,63 @@ static enum loss_cause cause_locked(const struct file *f, int err)
 {
     if (err == -ENOLCK)
         return LOSS_LOCK_REVOKED;
-    return err == -ESTALE && (inode_is_gone(f->entry.inode) || f->failure->overwritten)
+    return err == -ESTALE && (inode_is_gone(f->entry.inode) || f->failure.err == OVERWRITTEN)
                ? LOSS_FILE_REPLACED
                : LOSS_UNSTORABLE;
 }
 
 /* --- the latest failure --- */
 
-struct failure *failure_new(void)
+static void enter_locked(struct file *f, enum failure_state next)
 {
-    return calloc(1, sizeof(struct failure));
-}
-
-void failure_free(struct failure *failure)
-{
-    free(failure);
+    TRANSITION(transitions, f->failure.state, next);
 }
 
 int failure_error_locked(const struct file *f)
 {
-    return f->failure->err;
+    return f->failure.err == OVERWRITTEN ? -ESTALE : f->failure.err;
 }
 
 int failure_flush_error_locked(const struct file *f)
 {
-    return f->failure->told != TOLD_NOBODY ? f->failure->err : 0;
+    return f->failure.state != FAILURE_UNREPORTED ? failure_error_locked(f) : 0;
 }
 
-unsigned failure_n_flushes_locked(const struct file *f)
-{
-    return f->failure->n_flushes;
-}
-
-void failure_note_locked(struct file *f, enum commit_cause cause, int err, const struct err *why)
+void failure_note_locked(struct file *f, int err, const struct err *why)
 {
     assert(err < 0);
-    f->failure->err = err == OVERWRITTEN ? -ESTALE : err;
-    f->failure->overwritten = err == OVERWRITTEN;
-    f->failure->why = *why;
-    f->failure->n_flushes += cause == COMMIT_FLUSH;
+    f->failure.err = err;
+    f->failure.why = *why;
+    if (f->failure.state == FAILURE_NONE)
+        enter_locked(f, FAILURE_UNREPORTED);
 }
 
 void failure_note_write_locked(struct file *f)
 {
-    f->failure->told = TOLD_NOBODY;
+    if (f->failure.state != FAILURE_NONE)
+        enter_locked(f, FAILURE_UNREPORTED);
 }
 
 void failure_clear_locked(struct file *f)
 {
-    *f->failure = (struct failure){.n_flushes = f->failure->n_flushes};
+    f->failure.err = 0;
+    enter_locked(f, FAILURE_NONE);
 }
 
-static enum audience audience_of(enum fs_call call)
+static bool tells_program(enum fs_call call)
 {
-    if (call == CALL_FLUSH || call == CALL_FSYNC || call == CALL_LOCK || call == CALL_SETATTR)
-        return TOLD_PROGRAM;
-    return TOLD_MOUNT;
+    return call == CALL_FLUSH || call == CALL_FSYNC || call == CALL_LOCK || call == CALL_SETATTR;
 }
 
 int failure_report_locked(struct caller *who, struct file *f, uint64_t serial)
 {
-    assert(f->failure->err < 0);
-    f->failure->told = serial == f->last_serial ? audience_of(who->call) : TOLD_NOBODY;
-    who->why = f->failure->why;
-    return f->failure->err;
+    assert(f->failure.state != FAILURE_NONE);
+    if (serial < f->last_serial)
+        enter_locked(f, FAILURE_UNREPORTED);
+    else
+        enter_locked(f, tells_program(who->call) ? FAILURE_REPORTED : FAILURE_SEEN);
+    who->why = f->failure.why;
+    return failure_error_locked(f);
 }
 
 /* --- discarding --- */
@@ -179,8 +165,8 @@ static void record_locked(struct file *f, struct loss loss)
 
     (void)inode_last_key(f->fs->inodes, f->entry.inode, &key);
     loss.key = buf_span(&key);
-    if (loss.reason == NULL && f->failure->err == loss.err)
-        loss.reason = f->failure->why.msg;
+    if (loss.reason == NULL && failure_error_locked(f) == loss.err)
+        loss.reason = f->failure.why.msg;
     losses_record(&f->fs->losses, &loss);
     buf_fini(&key);
 }
@@ -190,7 +176,7 @@ static void discard_locked(struct file *f, unsigned first, unsigned n, enum loss
                            int err)
 {
     struct inode *in = f->entry.inode;
-    bool is_reported = f->failure->told == TOLD_PROGRAM;
+    bool is_reported = f->failure.state == FAILURE_REPORTED;
 
     assert(first + n <= f->n_batches && (first > 0 || f->commit == NULL));
     for (unsigned i = first; i < first + n; i++) {
@@ -210,13 +196,13 @@ static void discard_locked(struct file *f, unsigned first, unsigned n, enum loss
     file_save_locked(f);
 }
 
-void failure_on_crash_locked(struct file *f)
+void failure_on_crash_locked(struct file *f, bool lacks_name)
 {
     struct inode *in = f->entry.inode;
 
-    if (f->fatal_err < 0)
+    if (file_fatal_error(f) < 0)
         return;
-    f->fatal_err = FILE_CRASHED;
+    file_set_life_locked(f, lacks_name ? LIFE_CRASHED_PENDING : LIFE_CRASHED);
     record_locked(f, (struct loss){.cause = LOSS_CRASH,
                                    .err = FILE_CRASHED,
                                    .reason = "the previous worker crashed",
@@ -227,34 +213,29 @@ void failure_on_crash_locked(struct file *f)
     inode_track(f->fs->inodes, in); /* which drops them */
 }
 
-int file_fatal_error(const struct file *f)
-{
-    return f->fatal_err;
-}
-
 void file_lose_pages(const struct caller *who, struct file *f, int err)
 {
-    if (f->fatal_err < 0) /* that loss is on record */
+    if (file_fatal_error(f) < 0) /* that loss is on record */
         return;
-    pthread_mutex_lock(&f->lock);
+    file_lock(f);
     failure_tell_handles_locked(f, err, who->term, true);
     record_locked(f, (struct loss){.cause = err == -EINTR ? LOSS_EXIT : cause_locked(f, err),
                                    .err = err,
                                    .reason = "mapped pages could not be written back",
                                    .file = file_st_ino_locked(f)});
-    pthread_mutex_unlock(&f->lock);
+    file_unlock(f);
 }
 
 void file_lose_at_exit(struct file *f, int err, const char *reason)
 {
     struct loss loss = {.cause = LOSS_EXIT, .err = err, .reason = reason};
 
-    pthread_mutex_lock(&f->lock);
-    if (f->failure->err < 0)
-        loss = (struct loss){.cause = LOSS_EXIT, .err = f->failure->err};
+    file_lock(f);
+    if (failure_error_locked(f) < 0)
+        loss = (struct loss){.cause = LOSS_EXIT, .err = failure_error_locked(f)};
     if (f->n_batches > 0 && f->entry.inode->state != INODE_UNLINKED)
         record_locked(f, loss);
-    pthread_mutex_unlock(&f->lock);
+    file_unlock(f);
 }
 
 int file_take_loss(struct handle *h, enum loss_report by)
@@ -264,23 +245,50 @@ int file_take_loss(struct handle *h, enum loss_report by)
 
     if (f->fs->losses.n == 0 &&
         !f->fs->policy.copies_conflicts) /* a conflict is reported like a loss */
-        return f->fatal_err;
-    pthread_mutex_lock(&f->lock);
+        return file_fatal_error(f);
+    file_lock(f);
     if (by == REPORT_BY_FSYNC || h->loss.fails_close) {
         err = losses_take(&f->fs->losses, file_st_ino_locked(f));
         err = h->loss.err < 0 ? h->loss.err : err;
         h->loss = (struct handle_loss){0};
     }
-    pthread_mutex_unlock(&f->lock);
-    return f->fatal_err < 0 ? f->fatal_err : err;
+    file_unlock(f);
+    return file_fatal_error(f) < 0 ? file_fatal_error(f) : err;
 }
 
 /* --- deciding --- */
 
+static bool is_all_blank_locked(const struct file *f)
+{
+    for (unsigned i = 0; i < f->n_batches; i++) {
+        if (!batch_is_blank(f->batches[i]) || f->batches[i]->policy == BATCH_INCOMPLETE)
+            return false;
+    }
+    return true;
+}
+
+/* The view keeps its size and times, as that of a deleted file does on a local disk. */
+void failure_drop_blank_locked(struct file *f)
+{
+    struct inode *in = f->entry.inode;
+    struct found view = f->base.found;
+
+    if (in->state != INODE_STALE || f->n_batches == 0 || f->state != FILE_IDLE ||
+        (f->life != LIFE_ORDINARY && f->life != LIFE_CREATED) || !is_all_blank_locked(f))
+        return;
+    view.meta = file_meta_locked(f);
+    view.meta.value_id = view.meta.size > 0 ? f->base.found.meta.value_id : 0;
+    for (unsigned i = 0; i < f->n_batches; i++)
+        inode_change_locally(f->fs->inodes, in, &f->batches[i]->attrs);
+    file_drop_batches_locked(f->fs, f, 0, f->n_batches);
+    failure_clear_locked(f);
+    base_set_locked(f, &view, view.meta.size > 0 ? f->base.pinned : NULL, true);
+}
+
 /* True for an overwrite that lacks a write, or a truncation whose caller has got the error. */
 static bool has_failed(const struct batch *b)
 {
-    return b->policy == BATCH_WITHHELD && (b->write_err < 0 || b->is_bare_truncate);
+    return b->policy == BATCH_INCOMPLETE || b->policy == BATCH_TRUNCATION;
 }
 
 /* Returns the index of the latest REPLACE among the oldest n batches, or 0. */
@@ -299,7 +307,7 @@ static bool enqueue_locked(struct file *f)
     if (!writeback_enqueue_locked(f))
         return false;
     while (n < f->n_batches && !has_failed(f->batches[n]))
-        f->batches[n++]->policy = BATCH_QUEUED;
+        batch_set_policy(f->batches[n++], BATCH_QUEUED);
     replace = find_replace_locked(f, n);
     if (replace > 0) {
         file_supersede_locked(f, f->commit != NULL, replace);
@@ -370,19 +378,20 @@ static enum outcome decide_locked(struct file *f, enum event event, int err)
 static bool obsoletes_locked(const struct file *f, const struct batch *b, enum commit_cause cause)
 {
     bool is_queued = f->batches[0]->policy == BATCH_QUEUED;
-    int err = f->failure->err;
+    int err = failure_error_locked(f);
 
     if (err == -ENOLCK || (is_queued && is_final(err))) /* they are lost in any case */
-        return f->failure->overwritten && b->policy != BATCH_QUEUED;
-    if (is_queued && b->policy == BATCH_WITHHELD)
-        return cause == COMMIT_FLUSH && err == -ENOSPC && batch_is_blank(b) && b->write_err == 0;
+        return f->failure.err == OVERWRITTEN && b->policy != BATCH_QUEUED;
+    if (is_queued && batch_is_withheld(b))
+        return cause == COMMIT_FLUSH && err == -ENOSPC && batch_is_blank(b) &&
+               b->policy != BATCH_INCOMPLETE;
     return cause != COMMIT_FLUSH;
 }
 
 static enum event commit_event_locked(const struct file *f, enum commit_cause cause)
 {
     unsigned replace = find_replace_locked(f, f->n_batches);
-    int err = f->failure->err;
+    int err = failure_error_locked(f);
 
     if (replace > 0 && obsoletes_locked(f, f->batches[replace], cause))
         return COMMIT_OBSOLETE;
@@ -394,10 +403,13 @@ static enum event commit_event_locked(const struct file *f, enum commit_cause ca
 bool failure_on_commit_locked(struct file *f, enum commit_cause cause)
 {
     unsigned n_queued = file_n_queued_locked(f);
-    int err = f->failure->err;
+    int err = failure_error_locked(f);
     enum outcome outcome;
 
     assert(err < 0 && f->commit == NULL);
+    failure_drop_blank_locked(f);
+    if (f->n_batches == 0)
+        return false;
     if (err == BOUND_DIVERTED || conflict_needs_copy_locked(f)) { /* the data goes to the copy */
         failure_clear_locked(f);
         return false;

@@ -14,18 +14,28 @@
 
 enum commit_cause { COMMIT_BACKGROUND, COMMIT_FLUSH };
 
-struct failure *failure_new(void); /* NULL: out of memory */
-void failure_free(struct failure *failure);
+/* Who has received the error since the last write. */
+enum failure_state {
+    FAILURE_NONE,
+    FAILURE_UNREPORTED,
+    FAILURE_SEEN,     /* by a flush whose result does not tell a program about its data */
+    FAILURE_REPORTED, /* by a close, fsync, unlock or truncation */
+};
+
+/* Belongs to failure.c. */
+struct failure {
+    enum failure_state state;
+    int err;
+    struct err why;
+};
 
 /* --- the latest failure --- */
 
 int failure_error_locked(const struct file *f); /* 0: there is none */
 /* The same, but only if a flush has returned it, and nothing was written since. */
 int failure_flush_error_locked(const struct file *f);
-/* Counts the failed commits that a flush had started. */
-unsigned failure_n_flushes_locked(const struct file *f);
 
-void failure_note_locked(struct file *f, enum commit_cause cause, int err, const struct err *why);
+void failure_note_locked(struct file *f, int err, const struct err *why);
 void failure_note_write_locked(struct file *f);
 /* Call when the data has been stored, or the error no longer applies to it. */
 void failure_clear_locked(struct file *f);
@@ -47,7 +57,9 @@ void failure_on_replaced_locked(struct file *f);
 /* An atomic overwrite begins, which the old contents must outlast if it fails. */
 void failure_on_overwrite_locked(struct file *f);
 /* A crash has lost the file's data, or the lock that guarded it. The file fails for good. */
-void failure_on_crash_locked(struct file *f);
+void failure_on_crash_locked(struct file *f, bool lacks_name);
+/* Drops the batches of a stored file that is gone, if they have no bytes. That is no loss. */
+void failure_drop_blank_locked(struct file *f);
 
 /* Has each open handle report err once. term: of the locks that were lost with it, or 0. */
 void failure_tell_handles_locked(struct file *f, int err, uint64_t term, bool of_open_writers);

@@ -1,10 +1,11 @@
-/* file.c - an open file: its lifetime, attributes and exclusive use. */
+/* file.c - an open file: its lifetime, its view and its attributes. */
 #include "fs/file/internal.h"
 
 #include <limits.h>
 #include <stdlib.h>
 #include <sys/param.h>
 
+#include "common/base/transition.h"
 #include "common/client/round/placement.h"
 
 static struct file *file_new(struct fs *fs)
@@ -13,15 +14,11 @@ static struct file *file_new(struct fs *fs)
 
     if (f == NULL)
         return NULL;
-    f->failure = failure_new();
-    if (f->failure == NULL) {
-        free(f);
-        return NULL;
-    }
     f->fs = fs;
     list_init(&f->entry.link);
     list_init(&f->handles);
     list_init(&f->stages);
+    list_init(&f->flushes);
     list_init(&f->wb.queue_link);
     list_init(&f->wb.dirty_link);
     pthread_mutex_init(&f->sync_lock, NULL);
@@ -38,7 +35,6 @@ static void file_free(struct fs *fs, struct file *f)
     pthread_cond_destroy(&f->changed);
     pthread_mutex_destroy(&f->lock);
     pthread_mutex_destroy(&f->sync_lock);
-    failure_free(f->failure);
     free(f);
 }
 
@@ -110,6 +106,44 @@ void file_supersede_locked(struct file *f, unsigned first, unsigned index)
     for (unsigned i = index; i-- > first;)
         batch_supersede(f->batches[index], f->batches[i]);
     file_drop_batches_locked(f->fs, f, first, index - first);
+}
+
+/* --- its life --- */
+
+void file_set_life_locked(struct file *f, enum file_life next)
+{
+    static const unsigned transitions[] = {
+        [LIFE_ORDINARY] = TO(LIFE_CREATED) | TO(LIFE_PENDING) | TO(LIFE_TEMPORARY) |
+                          TO(LIFE_CRASHED_PENDING) | TO(LIFE_CRASHED) | TO(LIFE_EXPIRED),
+        [LIFE_CREATED] = TO(LIFE_ORDINARY),
+        [LIFE_PENDING] = TO(LIFE_ORDINARY),
+        [LIFE_TEMPORARY] = TO(LIFE_ORDINARY) | TO(LIFE_CRASHED),
+        [LIFE_CRASHED_PENDING] = TO(LIFE_CRASHED),
+        [LIFE_CRASHED] = 0,
+        [LIFE_EXPIRED] = 0,
+    };
+
+    TRANSITION(transitions, f->life, next);
+}
+
+static bool is_fresh(const struct file *f)
+{
+    return f->life == LIFE_CREATED || f->life == LIFE_PENDING || f->life == LIFE_TEMPORARY;
+}
+
+void file_mature_locked(struct file *f)
+{
+    if (is_fresh(f))
+        file_set_life_locked(f, LIFE_ORDINARY);
+}
+
+int file_fatal_error(const struct file *f)
+{
+    enum file_life life = f->life;
+
+    if (life == LIFE_CRASHED || life == LIFE_CRASHED_PENDING)
+        return FILE_CRASHED;
+    return life == LIFE_EXPIRED ? -ESTALE : 0;
 }
 
 /* --- the view --- */
@@ -190,14 +224,9 @@ struct meta file_meta_locked(const struct file *f)
     return m;
 }
 
-static bool is_fresh_locked(const struct file *f)
-{
-    return f->fresh && f->n_batches > 0;
-}
-
 bool file_is_nameless_locked(const struct file *f)
 {
-    return is_fresh_locked(f) && f->creator.tmpfile && f->entry.inode->state == INODE_UNLINKED;
+    return f->life == LIFE_TEMPORARY && f->n_batches > 0 && f->entry.inode->state == INODE_UNLINKED;
 }
 
 struct file_status file_status(struct file *f)
@@ -206,23 +235,23 @@ struct file_status file_status(struct file *f)
 
     if (f == NULL)
         return s;
-    pthread_mutex_lock(&f->lock);
+    file_lock(f);
     s.in_use = file_in_use_locked(f);
     s.dirty = f->n_batches > 0;
     s.blank = s.dirty && batch_is_blank(f->batches[f->n_batches - 1]) &&
-              (f->fresh || file_is_local_locked(f));
-    s.refused = s.dirty && f->batches[f->n_batches - 1]->write_err < 0;
+              (is_fresh(f) || file_is_local_locked(f));
+    s.refused = s.dirty && f->batches[f->n_batches - 1]->policy == BATCH_INCOMPLETE;
     s.pending = f->entry.inode->state == INODE_NEW;
-    s.fresh = is_fresh_locked(f);
+    s.fresh = s.dirty && is_fresh(f);
     s.nameless = file_is_nameless_locked(f);
     s.queued = s.dirty && f->batches[0]->policy == BATCH_QUEUED;
-    s.withheld = s.dirty && f->batches[f->n_batches - 1]->policy == BATCH_WITHHELD;
+    s.withheld = s.dirty && batch_is_withheld(f->batches[f->n_batches - 1]);
     s.n_readers = file_users_locked(f).n_readers;
     s.n_writers = file_users_locked(f).n_writers;
     s.last_err = s.dirty ? failure_error_locked(f) : 0;
     s.meta = file_meta_locked(f);
     s.st_ino = file_st_ino_locked(f);
-    pthread_mutex_unlock(&f->lock);
+    file_unlock(f);
     return s;
 }
 
@@ -230,10 +259,10 @@ uint64_t file_dirty_bytes(struct file *f)
 {
     uint64_t len = 0;
 
-    pthread_mutex_lock(&f->lock);
+    file_lock(f);
     for (unsigned i = 0; i < f->n_batches; i++)
         len += batch_data_len(f->batches[i]);
-    pthread_mutex_unlock(&f->lock);
+    file_unlock(f);
     return len;
 }
 
@@ -246,46 +275,37 @@ static unsigned deferrable_locked(const struct file *f)
 
     if (b == NULL)
         return 0;
-    if (f->fresh)
+    if (is_fresh(f))
         return UINT_MAX;
-    return b->policy == BATCH_WITHHELD && !b->is_bare_truncate ? CHANGE_MTIME | CHANGE_ATIME : 0;
+    return batch_is_withheld(b) && b->policy != BATCH_TRUNCATION ? CHANGE_MTIME | CHANGE_ATIME : 0;
 }
 
-int file_defer_change(struct fs *fs, struct caller *who, struct file *f, struct attr_change *ch)
+int file_defer_change(struct caller *who, struct file *f, struct attr_change *ch)
 {
     struct attr_change deferred = *ch;
-    int err;
+    int err = 0;
 
-    pthread_mutex_lock(&f->lock);
-    err = ch->set & deferrable_locked(f) ? file_wait_idle_locked(who, f) : 0;
+    file_lock(f);
+    while (err == 0 && (ch->set & deferrable_locked(f)) && f->state != FILE_IDLE)
+        err = file_wait(who, f);
     deferred.set &= err == 0 && file_top_locked(f) != NULL ? deferrable_locked(f) : 0;
     ch->set &= ~deferred.set;
     if (deferred.set != 0)
         times_note_change_locked(f, &deferred);
-    else if (err == 0 && f->entry.inode->state == INODE_NEW)
-        err = file_flush_locked(fs, who, f);
-    pthread_mutex_unlock(&f->lock);
+    file_unlock(f);
+    if (err == 0 && deferred.set == 0 && f->entry.inode->state == INODE_NEW)
+        err = file_flush(who, f);
     return err;
 }
 
 void file_attrs_changed(struct file *f, const struct attr_change *ch)
 {
-    pthread_mutex_lock(&f->lock);
+    file_lock(f);
     for (unsigned i = f->commit != NULL; i < f->n_batches; i++)
         attr_change_yield(&f->batches[i]->attrs, ch);
     if (ch->set & CHANGE_MTIME)
         f->base.found.meta.mtime_ns = ch->mtime_ns;
-    pthread_mutex_unlock(&f->lock);
-}
-
-/* --- exclusive use --- */
-
-int file_wait_locked(struct caller *who, struct file *f)
-{
-    if (caller_stopped(who))
-        return -EINTR;
-    caller_wait_step(&f->changed, &f->lock);
-    return 0;
+    file_unlock(f);
 }
 
 bool file_has_quorum(const struct file *f)
@@ -298,43 +318,4 @@ bool file_has_quorum(const struct file *f)
 
     buf_fini(&key);
     return has;
-}
-
-int file_wait_idle_locked(struct caller *who, struct file *f)
-{
-    int err = 0;
-
-    while (err == 0 && f->state != FILE_IDLE)
-        err = file_wait_locked(who, f);
-    return err;
-}
-
-int file_wait_unheld_locked(struct caller *who, struct file *f)
-{
-    int err = 0;
-
-    while (err == 0 && f->state == FILE_HELD)
-        err = file_wait_locked(who, f);
-    return err;
-}
-
-int file_hold(struct caller *who, struct file *f)
-{
-    int err;
-
-    pthread_mutex_lock(&f->lock);
-    err = file_wait_idle_locked(who, f);
-    if (err == 0)
-        f->state = FILE_HELD;
-    pthread_mutex_unlock(&f->lock);
-    return err;
-}
-
-void file_unhold(struct file *f)
-{
-    pthread_mutex_lock(&f->lock);
-    f->state = FILE_IDLE;
-    f->n_holds++;
-    pthread_cond_broadcast(&f->changed);
-    pthread_mutex_unlock(&f->lock);
 }

@@ -105,7 +105,7 @@ uint64_t file_dirty_bytes(struct file *f);
  * Leaves to the next commit any change of a fresh file, and the times of a withheld overwrite,
  * which must not date the old contents. The caller stores what remains in ch->set.
  */
-int file_defer_change(struct fs *fs, struct caller *who, struct file *f, struct attr_change *ch);
+int file_defer_change(struct caller *who, struct file *f, struct attr_change *ch);
 /* Call after a change was stored, so that no later commit undoes it. */
 void file_attrs_changed(struct file *f, const struct attr_change *ch);
 
@@ -191,15 +191,14 @@ void file_moved(struct fs *fs, struct file *f, struct span key, const struct fil
 /* --- reading (read.c) --- */
 
 /* The caller owns *out, which is short only at the end. -ESTALE: the version has expired. */
-int file_read(struct fs *fs, struct caller *who, struct handle *h, uint64_t off, size_t len,
-              struct value *out);
+int file_read(struct caller *who, struct handle *h, uint64_t off, size_t len, struct value *out);
 /*
  * Commits the appends that a read up to `end` would return. Another client's append would otherwise
  * move them, and the reader would get some bytes twice and miss others. Gives up after a failure.
  */
 void file_place_appends(struct caller *who, struct file *f, uint64_t end);
 /* As file_read(), but first commits the appends that have come since file_place_appends(). */
-int file_read_placed(struct fs *fs, struct caller *who, struct handle *h, uint64_t off, size_t len,
+int file_read_placed(struct caller *who, struct handle *h, uint64_t off, size_t len,
                      struct value *out);
 /* Finds the source of a prefix of the range; the caller unrefs it. Length 0: the end of file. */
 int file_map(struct caller *who, struct file *f, uint64_t off, uint64_t len, struct extent *out);
@@ -226,9 +225,9 @@ void file_note_failed_write(struct file *f, uint64_t end, int err);
 
 /* --- changing (write.c); -EFBIG beyond max_value_size --- */
 
-/* append: ignore `off`, and write at the end of the file as of the commit. */
+/* With an appender, which may be NULL, it writes at the end of the file as of the commit. */
 int file_write(struct fs *fs, struct caller *who, struct file *f, uint64_t off, struct span data,
-               bool append);
+               const struct handle *appender);
 /* Takes mapped pages that the kernel writes back. No temporary condition makes this fail. */
 int file_write_pages(struct fs *fs, struct caller *who, struct file *f, uint64_t off,
                      struct span data);
@@ -239,13 +238,13 @@ int file_truncate(struct fs *fs, struct caller *who, struct file *f, uint64_t si
 /* Makes the file at least `size` bytes long. It counts as written even if it is already. */
 int file_extend(struct fs *fs, struct caller *who, struct file *f, uint64_t size);
 
-/* --- storing (writeback.c) --- */
+/* --- storing (flush.c) --- */
 
 /*
  * Commits what is dirty now; after a failure it stays dirty. -ESTALE: another client has deleted or
  * replaced the file.
  */
-int file_flush(struct fs *fs, struct caller *who, struct file *f);
+int file_flush(struct caller *who, struct file *f);
 
 /* --- failures (failure.c) --- */
 
@@ -254,6 +253,8 @@ bool failure_is_temporary(int err);
 /* Returns the error of every call on a file that a crash has broken (saved_files.h), or 0. */
 int file_fatal_error(const struct file *f);
 enum loss_report { REPORT_BY_CLOSE, REPORT_BY_FSYNC };
+/* Call before the flush of a close or fsync, which may prove that an append has ended. */
+void file_note_sync(const struct handle *h, enum loss_report by);
 /* Returns the error of a discard that this call has to report, once. Otherwise 0. */
 int file_take_loss(struct handle *h, enum loss_report by);
 /* Records that mapped pages, which the kernel does not write back twice, are lost. */

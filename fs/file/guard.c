@@ -32,23 +32,23 @@ void guard_batch_locked(const struct caller *who, struct file *f)
     if (b->term == 0)
         b->term = who->term;
     /* An unlock must not publish half of an overwrite that began before the lock. */
-    if (who->lineage.n > 0 && (b->policy != BATCH_WITHHELD || batch_is_blank(b)))
+    if (who->lineage.n > 0 && (!batch_is_withheld(b) || batch_is_blank(b)))
         add_writer(b, &who->lineage);
 }
 
 void file_guard_dirty(struct file *f, uint64_t term, pid_t process)
 {
-    pthread_mutex_lock(&f->lock);
+    file_lock(f);
     if (f->n_batches > 0)
         guard_batch_locked(&(struct caller){.term = term, .lineage = {1, {process}}}, f);
-    pthread_mutex_unlock(&f->lock);
+    file_unlock(f);
 }
 
 bool file_has_writer(struct file *f, writer_test_fn *test, const void *arg)
 {
     bool has = false;
 
-    pthread_mutex_lock(&f->lock);
+    file_lock(f);
     for (unsigned i = 0; i < f->n_batches && !has; i++) {
         const struct batch *b = f->batches[i];
 
@@ -59,7 +59,7 @@ bool file_has_writer(struct file *f, writer_test_fn *test, const void *arg)
             has = test(&writer, arg);
         }
     }
-    pthread_mutex_unlock(&f->lock);
+    file_unlock(f);
     return has;
 }
 
@@ -67,22 +67,20 @@ bool file_has_dirty_pages(struct file *f)
 {
     bool has = false;
 
-    pthread_mutex_lock(&f->lock);
+    file_lock(f);
     for (unsigned i = 0; i < f->n_batches; i++)
         has |= f->batches[i]->has_pages;
-    pthread_mutex_unlock(&f->lock);
+    file_unlock(f);
     return has;
 }
 
 int file_discard_guarded(struct caller *who, struct file *f, int why)
 {
-    int err;
+    int err = file_lock_idle(who, f);
 
-    pthread_mutex_lock(&f->lock);
-    err = file_wait_idle_locked(who, f);
     if (err == 0)
         failure_on_unlock_locked(f, why);
-    pthread_mutex_unlock(&f->lock);
+    file_unlock(f);
     return err;
 }
 
@@ -100,20 +98,30 @@ static bool has_revoked_locked(const struct file *f)
     return false;
 }
 
+/* Only a commit can tell whether an earlier one was stored in time. */
+static int settle_revoked(struct caller *who, struct file *f)
+{
+    uint64_t serial = 0;
+    int err;
+
+    file_lock(f);
+    if (f->n_batches > 0 && guard_is_revoked(f, f->batches[0]) && batch_is_immutable(f->batches[0]))
+        serial = f->batches[0]->serial;
+    file_unlock(f);
+    err = serial != 0 ? file_flush_through(who, f, serial) : 0;
+    return err == -EINTR || error_is_outage(err) ? err : 0;
+}
+
 int file_discard_revoked(struct caller *who, struct file *f)
 {
-    int err = 0;
+    int err = settle_revoked(who, f);
 
-    pthread_mutex_lock(&f->lock);
-    /* Only a commit can tell whether an earlier one was stored in time. */
-    if (f->n_batches > 0 && guard_is_revoked(f, f->batches[0]) &&
-        commit_made_immutable_locked(f, f->batches[0]))
-        err = file_flush_oldest_locked(f->fs, who, f, 1);
-    if (err != -EINTR && !error_is_outage(err))
-        err = has_revoked_locked(f) ? file_wait_idle_locked(who, f) : 0;
+    file_lock(f);
+    while (err == 0 && has_revoked_locked(f) && f->state != FILE_IDLE)
+        err = file_wait(who, f);
     if (err == 0 && f->state == FILE_IDLE) /* another term may have ended since the check */
         failure_on_revocation_locked(f);
-    pthread_mutex_unlock(&f->lock);
+    file_unlock(f);
     return err;
 }
 
@@ -123,13 +131,13 @@ bool file_is_behind(struct fs *fs, struct file *f)
     struct found now;
     bool outdated, behind;
 
-    pthread_mutex_lock(&f->lock);
+    file_lock(f);
     outdated = inode_recall(fs->inodes, f->entry.inode, 0, 0, &now) == ATTRS_OUTDATED;
     k = kernel_state(fs->inodes, f->entry.inode);
     behind = (file_users_locked(f).n_readers > 0 && k.stale_from != PAGES_NONE) ||
              (f->n_batches == 0 && !inode_is_gone(f->entry.inode) &&
               (outdated || base_is_behind_locked(f, &now)));
-    pthread_mutex_unlock(&f->lock);
+    file_unlock(f);
     return behind;
 }
 
@@ -138,23 +146,19 @@ static bool needs_commit_locked(const struct file *f)
 {
     if (f->n_batches == 0)
         return false;
-    return commit_made_immutable_locked(f, f->batches[0]) ||
+    return batch_is_immutable(f->batches[0]) ||
            (file_is_local_locked(f) && f->batches[f->n_batches - 1]->kind != BATCH_REPLACE);
 }
 
 int file_catch_up(struct fs *fs, struct caller *who, struct file *f, bool force)
 {
+    int err = file_test(f, needs_commit_locked) ? file_flush(who, f) : 0;
     struct meta view;
-    int err = 0;
 
-    pthread_mutex_lock(&f->lock);
-    if (needs_commit_locked(f))
-        err = file_flush_locked(fs, who, f);
     /* On full disks, data that is kept in another file than the locked one stays on top of it. */
-    if ((err == 0 || (err == -ENOSPC && !force)) && !file_is_local_locked(f))
-        err = base_refresh_locked(who, f, REACH_HANDLE, (struct read_args){0},
-                                  force ? ADVANCE_ALL : ADVANCE_UNLESS_PINNED);
-    pthread_mutex_unlock(&f->lock);
+    if ((err == 0 || (err == -ENOSPC && !force)) && !file_test(f, file_is_local_locked))
+        err = base_refresh(who, f, REACH_HANDLE, (struct read_args){0},
+                           force ? ADVANCE_ALL : ADVANCE_UNLESS_PINNED);
     (void)file_sync_kernel(fs, who, f, SYNC_SIZE, &view);
     /* Programs that delete or rename their lock file compare stat with fstat next. */
     if (!inode_is_named(f->entry.inode))

@@ -1,9 +1,20 @@
-/* internal.h - the state of an open file; private to this folder. */
+/*
+ * internal.h - the state of an open file (docs/internals/writes.md); private to this folder.
+ *
+ * A function's name says what it does with the file's lock, and tests/layers.py checks that:
+ *
+ *   *_locked     needs the lock, never releases it, and never blocks
+ *   file_lock*   takes it, and returns with it even after an error
+ *   all others   are called without it
+ *
+ * So only the function that has taken the lock releases it, by file_unlock() or file_wait().
+ */
 #ifndef KVFS_FS_FILE_INTERNAL_H
 #define KVFS_FS_FILE_INTERNAL_H
 
 #include "common/host/budgets.h"
 #include "fs/core/core.h"
+#include "fs/file/append.h"
 #include "fs/file/batch.h"
 #include "fs/file/failure.h"
 #include "fs/file/file.h"
@@ -11,12 +22,25 @@
 
 #define BATCHES_MAX 8u
 
-/* Who may change the file's record.  HELD <-> IDLE -> DRAINING -> COMMITTING -> IDLE */
+/* Who may change the file's record. */
 enum file_state {
     FILE_IDLE,
     FILE_HELD,       /* by file_hold() */
     FILE_DRAINING,   /* the oldest batch is immutable; its commit waits for stages under way */
+    FILE_PREPARED,   /* the commit is sent when the lock is released */
     FILE_COMMITTING, /* the cluster has the request */
+};
+
+/* The three after the first are *fresh*: created here, and nothing was committed since. */
+enum file_life {
+    LIFE_ORDINARY,
+    LIFE_CREATED,   /* its empty record is stored */
+    LIFE_PENDING,   /* its first commit creates its name */
+    LIFE_TEMPORARY, /* the same, but it comes from O_TMPFILE, and joins no other file */
+    /* After a crash of the previous worker, every call fails (saved_files.h): */
+    LIFE_CRASHED_PENDING, /* until files_create_lost() */
+    LIFE_CRASHED,
+    LIFE_EXPIRED, /* only that worker had its contents */
 };
 
 /* Who has created the file here, for the case that another mount stores that name first. */
@@ -25,7 +49,6 @@ struct creator {
     bool is_root;
     int access;       /* R_OK, W_OK */
     uint64_t arrival; /* as in struct found */
-    bool tmpfile;     /* it was created without a name, and joins no other file */
 };
 
 /* A version of the file. */
@@ -44,13 +67,13 @@ struct file {
     atomic_bool may_show_filler; /* a sync may put a false last byte into the pages */
 
     pthread_mutex_t lock;   /* guards all below, and the private part of the handles */
-    pthread_cond_t changed; /* the state has changed, or a stage has ended */
+    pthread_cond_t changed; /* the file is idle, or a stage or an append has ended */
     enum file_state state;
     unsigned n_holds; /* counts the holds that have ended */
     struct list handles;
     struct base base;
 
-    bool fresh; /* created here, and nothing was committed since */
+    _Atomic enum file_life life; /* may be read without the lock */
     struct creator creator;
     uint64_t kept_tick; /* until which file_keep() holds a reference; 0: it does not */
     unsigned n_opening; /* opens under way, which prolong that */
@@ -61,15 +84,14 @@ struct file {
     uint64_t last_serial, committed_serial;
     struct list stages;
     uint64_t reclaimed_us; /* when reclaim.c last staged the file; monotonic */
-    struct commit *commit; /* while DRAINING or COMMITTING */
-    struct failure *failure;
-    struct space_hold room;   /* room.c */
-    unsigned n_twins_waiting; /* to become the writer, see twins.c */
+    struct commit *commit; /* unless IDLE or HELD */
+    struct list flushes;   /* that are waiting */
+    struct append append;
+    struct failure failure;
+    struct space_hold room; /* room.c */
 
-    struct state_slot saved; /* saved_files.c, as are the next three */
+    struct state_slot saved; /* saved_files.c, as is the next */
     enum saved_data saved_data;
-    bool lacks_name; /* see files_create_lost() */
-    atomic_int fatal_err;
 
     struct {                    /* writeback.c */
         size_t memory;          /* as charged to the mount */
@@ -81,18 +103,23 @@ struct file {
         struct list dirty_link; /* under the same lock; only with write-behind */
         uint64_t id;            /* of the inode, while it is in that list; else 0 */
     } wb;
-    struct piece {           /* the last request, if more of its append may follow */
-        uint64_t until_tick; /* no background commit before this; 0: there is no such request */
-        uint64_t limit_tick;
-        uint64_t ended_us; /* the last one; monotonic */
-        pid_t thread;
-        uint64_t call; /* inspect_write_call() */
-    } piece;
 };
 
 _Static_assert(offsetof(struct file, entry) == 0, "the inode table converts between the two");
 
-/* Functions named _locked need f->lock. Those marked "unlocks" may release it for a while. */
+/* lock.c; those that take a caller return 0 or -EINTR */
+void file_lock(struct file *f);
+int file_lock_idle(struct caller *who, struct file *f);
+/* Also sends the commit and the stages that were prepared under the lock. */
+void file_unlock(struct file *f);
+/* Releases the lock until f->changed, but only briefly. */
+int file_wait(struct caller *who, struct file *f);
+int file_await_holder(struct caller *who, struct file *f); /* 1: the file was held */
+bool file_test(struct file *f, bool (*test_locked)(const struct file *f)); /* under the lock */
+void file_enter_locked(struct file *f, enum file_state next);
+
+/* check.c */
+void file_check_locked(const struct file *f); /* aborts if an invariant is broken */
 
 /* file.c */
 struct users {
@@ -119,18 +146,18 @@ uint64_t file_st_ino_locked(const struct file *f);
 void file_drop_batches_locked(struct fs *fs, struct file *f, unsigned first, unsigned n);
 /* Frees the batches from index `first` up to the REPLACE batch at `index`, which obsoletes them. */
 void file_supersede_locked(struct file *f, unsigned first, unsigned index);
-/* Wait briefly for f->changed; for FILE_IDLE; for the end of FILE_HELD. Unlock. 0 or -EINTR. */
-int file_wait_locked(struct caller *who, struct file *f);
-int file_wait_idle_locked(struct caller *who, struct file *f);
-int file_wait_unheld_locked(struct caller *who, struct file *f);
+void file_set_life_locked(struct file *f, enum file_life next);
+void file_mature_locked(struct file *f);    /* a fresh file becomes an ordinary one */
 bool file_has_quorum(const struct file *f); /* by the health table; never blocks */
 
 /* base.c */
 bool base_is_loaded(const struct base *base);
 enum advance { ADVANCE_UNLESS_PINNED, ADVANCE_ALL };
-/* Reads the current version as bound_read() does, and advances to it. Unlocks. */
-int base_refresh_locked(struct caller *who, struct file *f, enum reach reach, struct read_args args,
+/* These read the current version as bound_read() does, and advance to it. */
+int file_lock_refreshed(struct caller *who, struct file *f, enum reach reach, struct read_args args,
                         enum advance how);
+int base_refresh(struct caller *who, struct file *f, enum reach reach, struct read_args args,
+                 enum advance how);
 /* The same for an open, from the lookup of the same system call. */
 bool base_take_prefetched_locked(struct caller *who, struct file *f);
 /* Replaces the base. same_view: the view's bytes stay. The pinned value is borrowed, or NULL. */
@@ -142,22 +169,16 @@ bool base_is_kept_locked(const struct file *f); /* by file_keep(), and the newes
 bool base_is_behind_locked(const struct file *f, const struct found *found);
 bool base_is_pinned_locked(const struct file *f, const struct found *found);
 
-/* open.c */
-/* Repeats a failed flush for an open, which a temporary error fails only in an outage. Unlocks. */
-int file_retry_flush_locked(struct fs *fs, struct caller *who, struct file *f);
-
-/* twins.c; these block */
-/* Call before a change of the data. Fails if a twin's data cannot be flushed first. Unlocks. */
-int twins_become_writer_locked(struct caller *who, struct file *f);
-/* Repeats the failed flushes of the twins for an open. */
-int twins_flush_kept(struct fs *fs, struct caller *who, const struct handle *h);
-/* If a twin still keeps data, gives a new reader its view, past the kernel's pages. */
-void twins_pass_reader(struct fs *fs, struct caller *who, struct handle *h);
+/* twins.c */
+/* Flushes the other views of the file. unflushed: NULL, or gets the one that failed, referenced. */
+int twins_flush(struct caller *who, struct file *f, struct file **unflushed);
+/* Gives a new reader the view of a twin that keeps data, past the kernel's pages. */
+void twins_pass_reader(struct caller *who, struct handle *h, struct file *twin);
 
 /* show.c */
 bool file_may_be_mapped_locked(const struct file *f);
-int file_poll_locked(struct caller *who, struct file *f, enum reach reach); /* unlocks */
-/* Refuses a call by name, and displaces the inode, if that is pinned. Needs f->lock unlocked. */
+int file_poll(struct caller *who, struct file *f, enum reach reach);
+/* Refuses a call by name, and displaces the inode, if that is pinned. */
 int file_check_pinned(struct fs *fs, struct caller *who, struct file *f, enum reach reach);
 
 /* tail.c */
@@ -170,7 +191,7 @@ bool tail_count_read_locked(struct handle *h, uint64_t end);
 void tail_end_moved_locked(struct file *f);
 
 /* write.c */
-/* Call before a change of the data, without f->lock. Blocks; fails if its lock may be lost. */
+/* Call before a change of the data. Fails if the caller's locks may be lost. */
 int file_begin_change(struct fs *fs, struct caller *who, struct file *f);
 /* Returns the batch that takes changes, or NULL if there is none. */
 struct batch *file_top_locked(const struct file *f);
@@ -178,6 +199,13 @@ struct batch *file_top_locked(const struct file *f);
 struct batch *file_push_batch_locked(struct file *f, enum batch_kind kind);
 /* Truncates the view to zero. 0 or -ENOMEM. */
 int file_empty_locked(struct fs *fs, const struct caller *who, struct file *f);
+
+/* throttle.c */
+/* These wait until the file may take its first dirty memory; and any more. */
+int throttle_first_write(struct caller *who, struct file *f);
+int throttle_writer(struct caller *who, struct file *f);
+void throttle_note_data_locked(struct file *f,
+                               struct batch *b); /* stages b if enough is in memory */
 
 /* times.c */
 /* Add to the top batch a program's change of attributes; the effects of a write on them. */
@@ -193,15 +221,18 @@ int64_t times_view_ctime_locked(const struct file *f, int64_t stored_ns);
 void room_update_locked(struct file *f);
 /* True if write-behind must not defer the next commit, since it would overestimate the usage. */
 bool room_needs_exact_commit_locked(const struct file *f);
-/* Notes the result of a write that ends at this offset, for batch.write_err. */
+/* Notes the result of a write that ends at this offset, for batch_note_write(). */
 void room_note_write_locked(struct file *f, uint64_t end, int err);
 
 /* stage.c */
-/* Prepares a stage of the batch's unstaged data, for stages_send_locked(). 0 or -ENOMEM. */
+/* Prepares a stage of the batch's unstaged data. 0 or -ENOMEM. */
 int stage_add_locked(struct fs *fs, struct file *f, struct batch *b);
-/* Sends the prepared stages, and with `retry` the failed ones. Unlocks. */
-void stages_send_locked(struct file *f, bool retry);
-/* Sends all that a file without a commit has in memory. Unlocks. 0 or -ENOMEM. */
+/* For file_unlock(). The second returns a chain, or NULL. */
+bool stages_are_prepared_locked(const struct file *f);
+struct stage *stages_take_prepared_locked(struct file *f);
+void stages_send(struct stage *chain);
+size_t stages_memory_locked(const struct file *f, const struct batch *b);
+/* Prepares stages of all that a file without a commit has in memory. 0 or -ENOMEM. */
 int stages_start_all_locked(struct file *f);
 /* True if a stage of b (NULL: of any batch) is under way. */
 bool stages_active_locked(const struct file *f, const struct batch *b);
@@ -217,14 +248,14 @@ void reclaim_dirty_memory(const struct file_list *all);
 /* commit.c */
 /*
  * Starts to commit the oldest batch of an idle file; it is dropped on success, and a failure is
- * noted otherwise. call: that it is for, or CALL_NONE. timeout_ms 0: the cluster's. Unlocks.
+ * noted otherwise. call: that it is for, or CALL_NONE. timeout_ms 0: the cluster's.
  */
-void commit_start_locked(struct fs *fs, struct file *f, enum commit_cause cause, enum fs_call call,
+void commit_start_locked(struct file *f, enum commit_cause cause, enum fs_call call,
                          uint32_t timeout_ms);
-/* Continues a DRAINING file after a stage of its oldest batch has ended. Unlocks. */
+/* Continues a DRAINING file after a stage of its oldest batch has ended. */
 void commit_resume_locked(struct file *f, int err, const struct err *why);
-/* True if the batch must not change, because it is or may have been committed. */
-bool commit_made_immutable_locked(const struct file *f, const struct batch *b);
+uint64_t commit_age_us(const struct commit *c);
+void commit_send(struct commit *c); /* for file_unlock() */
 enum standing {
     STANDING_ON_TOP,  /* the oldest batch belongs on top of the version */
     STANDING_ENDED,   /* it is stored or overwritten, and has been dropped */
@@ -242,12 +273,12 @@ bool commit_join_locked(struct file *f, struct span key, const struct record *re
 /* conflict.c */
 /* True if another client has replaced or deleted the file, and its dirty data can go to a copy. */
 bool conflict_needs_copy_locked(const struct file *f);
-/* Makes that copy of an idle file, and binds the inode to it. Ask again afterwards. Unlocks. */
-int conflict_copy_locked(struct caller *who, struct file *f);
+/* Makes that copy, and binds the inode to it. Ask again afterwards. */
+int conflict_make_copy(struct caller *who, struct file *f);
 
 /* order.c */
-/* With write-behind, flushes the file if a crash would lose too much of it. Unlocks. */
-int order_bound_locked(struct caller *who, struct file *f);
+/* With write-behind, flushes the file if a crash would lose too much of it. */
+int order_bound(struct caller *who, struct file *f);
 
 /* saved_files.c */
 /* Call after a change of the base, after a discard, and when a handle has left. */
@@ -266,15 +297,12 @@ bool guard_is_revoked(const struct file *f, const struct batch *b); /* they are 
 void writeback_update_locked(struct fs *fs, struct file *f);
 /* Holds a reference to the file for a few seconds from now. */
 void writeback_keep_locked(struct fs *fs, struct file *f);
-/* Starts a background commit now, if one is allowed. Unlocks. */
+/* Starts a background commit now, if one is allowed. */
 void writeback_start_locked(struct fs *fs, struct file *f);
-/*
- * These bracket a write request, and unlock. may_continue: it may be a piece of a longer append,
- * which a background commit must not split.
- */
-void writeback_begin_write_locked(const struct caller *who, struct file *f);
-void writeback_end_write_locked(const struct caller *who, struct file *f, bool may_continue);
-bool writeback_awaits_piece_locked(const struct file *f);
+void writeback_start_if_due_locked(struct file *f);
+/* The timer counts ticks only while it has work, or an append is open. */
+void writeback_arm(struct writeback *wb);
+uint64_t writeback_tick_after(const struct writeback *wb, uint32_t ms);
 /* Call when a commit has ended, and its failure has been noted or cleared. */
 void writeback_ended_locked(struct fs *fs, struct file *f, enum commit_cause cause,
                             uint64_t took_us);
@@ -292,8 +320,12 @@ bool writeback_has_room_for_pages(const struct writeback *wb);
 enum overwrite_mode writeback_overwrite_mode(const struct writeback *wb);
 uint64_t writeback_delay_us(const struct writeback *wb); /* the option `writeback` */
 
-int file_flush_locked(struct fs *fs, struct caller *who, struct file *f); /* unlocks */
-/* The same for the oldest n batches. */
-int file_flush_oldest_locked(struct fs *fs, struct caller *who, struct file *f, unsigned n);
+/* flush.c */
+/* As file_flush(), for the batches up to this serial. */
+int file_flush_through(struct caller *who, struct file *f, uint64_t serial);
+/* Starts the commit that a flush is waiting for, if nothing is in its way any more. */
+void flushes_resume_locked(struct file *f);
+/* Call when a commit has ended, and its failure has been noted or cleared. */
+void flushes_note_commit_locked(struct file *f, enum commit_cause cause);
 
 #endif

@@ -6,57 +6,40 @@
 #include "common/base/hash.h"
 #include "common/proto/attrs/acl.h"
 
-static int refresh_locked(struct fs *fs, struct caller *who, const struct handle *h)
-{
-    struct file *f = h->file;
-    struct read_args args = {.want_value = h->mode.read && !h->mode.truncate,
-                             .caching = h->mode.write ? CACHE_IF_DEFERRING : CACHE_ALWAYS,
-                             .prepare = h->mode.truncate};
-
-    if (!h->mode.write && file_users_locked(f).n_writers == 0)
-        args.from = fs_from(fs, READ_ONE);
-    if (!h->mode.write && base_take_prefetched_locked(who, f))
-        return 0;
-    return base_refresh_locked(who, f, REACH_OPEN, args, ADVANCE_UNLESS_PINNED);
-}
-
-/* Full disks refuse the commit, but the file must open and show the data of both. Unlocks. */
-static int join_unflushed_locked(struct fs *fs, struct caller *who, struct file *f, struct span key,
-                                 int flush_err)
+/* Full disks refuse the commit, but the file must open and show the data of both. */
+static int join_unflushed(struct fs *fs, struct caller *who, struct file *f, struct span key)
 {
     struct read_result res = {0};
-    int err;
+    int err =
+        core_read(fs, who, &(struct read_args){.key = key, .resort = RESORT_TO_RESERVE}, &res);
 
-    pthread_mutex_unlock(&f->lock);
-    err = core_read(fs, who, &(struct read_args){.key = key, .resort = RESORT_TO_RESERVE}, &res);
-    pthread_mutex_lock(&f->lock);
-    if (err == 0)
-        err = file_wait_idle_locked(who, f);
-    if (err == 0 && f->entry.inode->state == INODE_NEW && f->n_batches > 0 &&
-        !file_is_replacing_locked(f) && record_is_live(&res.rec.rec) &&
-        !commit_join_locked(f, key, &res.rec.rec))
-        err = flush_err;
+    if (err == 0) {
+        err = file_lock_idle(who, f);
+        if (err == 0 && f->entry.inode->state == INODE_NEW && f->n_batches > 0 &&
+            !file_is_replacing_locked(f) && record_is_live(&res.rec.rec) &&
+            !commit_join_locked(f, key, &res.rec.rec))
+            err = -ENOSPC;
+        file_unlock(f);
+    }
     read_result_fini(&res);
     return err;
 }
 
-/* Another client may have created the same name, and closed it. A commit joins the two. Unlocks. */
-static int join_if_created_locked(struct fs *fs, struct caller *who, struct file *f)
+/* Another client may have created the same name, and closed it. A commit joins the two. */
+static int join_if_created(struct fs *fs, struct caller *who, struct file *f)
 {
     struct buf key = {0};
     struct found theirs;
     int err = inode_last_key(fs->inodes, f->entry.inode, &key);
 
-    pthread_mutex_unlock(&f->lock);
     if (err == 0)
         err = key_find_file(fs, who, buf_span(&key), &theirs);
-    pthread_mutex_lock(&f->lock);
     if (err == -ENOENT) {
         err = 0;
     } else if (err == 0 && f->entry.inode->state == INODE_NEW) {
-        err = file_flush_locked(fs, who, f);
+        err = file_flush(who, f);
         if (err == -ENOSPC)
-            err = join_unflushed_locked(fs, who, f, buf_span(&key), err);
+            err = join_unflushed(fs, who, f, buf_span(&key));
     }
     buf_fini(&key);
     return err;
@@ -65,30 +48,52 @@ static int join_if_created_locked(struct fs *fs, struct caller *who, struct file
 /*
  * In an outage, another client may have replaced the file, so unstored data is not shown. While a
  * quorum responds, the mount would know of that, and users must be able to copy their data
- * elsewhere, whatever keeps it from being stored. Unlocks.
+ * elsewhere, whatever keeps it from being stored.
  */
-int file_retry_flush_locked(struct fs *fs, struct caller *who, struct file *f)
+static bool may_show_unstored(const struct file *f, int flush_err)
 {
-    int err = file_flush_locked(fs, who, f);
-
-    return err != -EINTR && failure_is_temporary(err) && file_has_quorum(f) ? 0 : err;
+    return flush_err != -EINTR && failure_is_temporary(flush_err) && file_has_quorum(f);
 }
 
-static int revalidate_locked(struct fs *fs, struct caller *who, struct handle *h)
+/* Counts the open as under way, and commits what its view depends on. */
+static int begin_open(struct fs *fs, struct caller *who, const struct handle *h)
 {
     struct file *f = h->file;
-    int err = 0;
+    bool retries;
+    int err;
 
-    if (f->n_batches > 0 && error_is_outage(failure_flush_error_locked(f)) && !h->mode.truncate)
-        err = file_retry_flush_locked(fs, who, f);
-    if (err == 0 || err == -ESTALE)
-        err = file_wait_unheld_locked(who, f);
-    if (err == 0 && f->entry.inode->state == INODE_NEW && h->mode.read && !h->mode.truncate &&
-        !fs->policy.is_sole_writer)
-        err = join_if_created_locked(fs, who, f);
-    if (err < 0 || f->entry.inode->state == INODE_NEW)
+    file_lock(f);
+    f->n_opening++;
+    retries =
+        f->n_batches > 0 && error_is_outage(failure_flush_error_locked(f)) && !h->mode.truncate;
+    file_unlock(f);
+    err = retries ? file_flush(who, f) : 0;
+    if (err == 0 || err == -ESTALE || may_show_unstored(f, err))
+        err = file_await_holder(who, f);
+    if (err < 0)
         return err;
-    err = refresh_locked(fs, who, h);
+    if (f->entry.inode->state == INODE_NEW && h->mode.read && !h->mode.truncate &&
+        !fs->policy.is_sole_writer)
+        return join_if_created(fs, who, f);
+    return 0;
+}
+
+/* Brings the view up to date for the handle. err: of the steps before, which is passed on. */
+static int file_lock_to_open(struct fs *fs, struct caller *who, const struct handle *h, int err)
+{
+    struct file *f = h->file;
+    struct read_args args = {.want_value = h->mode.read && !h->mode.truncate,
+                             .caching = h->mode.write ? CACHE_IF_DEFERRING : CACHE_ALWAYS,
+                             .prepare = h->mode.truncate};
+
+    file_lock(f);
+    if (err < 0 || f->entry.inode->state == INODE_NEW ||
+        (!h->mode.write && base_take_prefetched_locked(who, f)))
+        return err;
+    if (!h->mode.write && file_users_locked(f).n_writers == 0)
+        args.from = fs_from(fs, READ_ONE);
+    file_unlock(f);
+    err = file_lock_refreshed(who, f, REACH_OPEN, args, ADVANCE_UNLESS_PINNED);
     if (err == -ENOENT && (file_in_use_locked(f) || base_is_kept_locked(f)))
         return 0;
     return error_is_outage(err) && file_is_local_locked(f) ? 0 : err;
@@ -134,64 +139,79 @@ static int check_permissions(struct fs *fs, struct caller *who, const struct han
     return changed && !surely_permits(&m, acl != 1, who, wanted) ? core_refuse(fs, who, in) : 0;
 }
 
-int file_open(struct fs *fs, struct caller *who, struct handle *h)
+static int add_handle(struct fs *fs, struct caller *who, struct handle *h)
 {
     struct file *f = h->file;
     struct inode *in = f->entry.inode;
     bool checks = fs->checks_permissions && !caller_is_root(who);
     uint64_t acl = checks ? acl_id(fs, in) : 0;
-    int err = f->fatal_err < 0 ? core_refuse(fs, who, in) : 0;
+    int err = file_lock_to_open(fs, who, h, begin_open(fs, who, h));
 
-    if (err == 0 && h->mode.truncate)
-        err = file_begin_change(fs, who, f);
-    if (err == 0)
-        err = bound_check(fs, who, in, REACH_OPEN);
-    if (err == 0)
-        err = twins_flush_kept(fs, who, h);
-    if (err < 0)
-        return err;
-    pthread_mutex_lock(&f->lock);
-    f->n_opening++;
-    err = revalidate_locked(fs, who, h);
     f->n_opening--;
     if (err == 0)
         list_insert(&f->handles, &h->file_link);
-    pthread_mutex_unlock(&f->lock);
+    file_unlock(f);
     if (err < 0) /* the second try keeps what it finds */
         return err == -ENOENT ? core_refuse(fs, who, in) : err;
     err = kernel_may_open_removed(fs->inodes, who, in) ? core_refuse(fs, who, in)
                                                        : file_check_pinned(fs, who, f, REACH_OPEN);
     if (err == 0 && checks)
         err = check_permissions(fs, who, h, acl);
-    pthread_mutex_lock(&f->lock);
+    file_lock(f);
     if (err == 0 && h->mode.truncate)
         err = file_empty_locked(fs, who, f);
-    pthread_mutex_unlock(&f->lock);
+    file_unlock(f);
     if (err < 0)
         (void)file_close(fs, who, h);
-    else if (!h->mode.write)
-        twins_pass_reader(fs, who, h);
     return err;
+}
+
+int file_open(struct fs *fs, struct caller *who, struct handle *h)
+{
+    /* A handle that reads and writes cannot get a twin's view, so it needs the flush to succeed. */
+    bool updates = h->mode.read && h->mode.write && !h->mode.truncate;
+    struct file *f = h->file, *unflushed = NULL;
+    int err = file_fatal_error(f) < 0 ? core_refuse(fs, who, f->entry.inode) : 0;
+
+    if (err == 0 && h->mode.truncate)
+        err = file_begin_change(fs, who, f);
+    if (err == 0)
+        err = bound_check(fs, who, f->entry.inode, REACH_OPEN);
+    if (err == 0)
+        err = twins_flush(who, f, &unflushed);
+    if (err == 0 || (unflushed != NULL && !updates && may_show_unstored(unflushed, err)))
+        err = add_handle(fs, who, h);
+    if (err == 0 && unflushed != NULL && !h->mode.write)
+        twins_pass_reader(who, h, unflushed);
+    file_put(fs, unflushed);
+    return err;
+}
+
+static enum file_life life_of_new(const struct inode *in)
+{
+    if (inode_is_gone(in))
+        return LIFE_TEMPORARY;
+    return in->state == INODE_NEW ? LIFE_PENDING : LIFE_CREATED;
 }
 
 int file_create(struct fs *fs, const struct caller *who, struct handle *h, uint64_t arrival)
 {
     struct file *f = h->file;
     struct found created = inode_attrs(fs->inodes, f->entry.inode);
-    bool tmpfile = inode_is_gone(f->entry.inode);
-    enum batch_kind kind = h->mode.append && !tmpfile ? BATCH_APPEND : BATCH_PATCH;
+    enum file_life life = life_of_new(f->entry.inode);
+    enum batch_kind kind = h->mode.append && life != LIFE_TEMPORARY ? BATCH_APPEND : BATCH_PATCH;
     int err = 0;
 
-    pthread_mutex_lock(&f->lock);
+    file_lock(f);
     base_set_locked(f, &created, NULL, true);
-    f->fresh = h->is_creator = true;
+    file_set_life_locked(f, life);
+    h->is_creator = true;
     f->creator = (struct creator){.uid = who->uid,
                                   .gid = who->gid,
                                   .is_root = caller_is_root(who),
                                   .access = (h->mode.read ? R_OK : 0) | (h->mode.write ? W_OK : 0),
-                                  .arrival = arrival,
-                                  .tmpfile = tmpfile};
-    if ((f->entry.inode->state == INODE_NEW || tmpfile) &&
+                                  .arrival = arrival};
+    if (life != LIFE_CREATED &&
         file_push_batch_locked(f, h->mode.truncate ? BATCH_REPLACE : kind) == NULL)
         err = -ENOMEM;
     if (f->n_batches > 0 && !h->mode.append)
@@ -203,7 +223,7 @@ int file_create(struct fs *fs, const struct caller *who, struct handle *h, uint6
     writeback_update_locked(fs, f);
     if (err == 0)
         list_insert(&f->handles, &h->file_link);
-    pthread_mutex_unlock(&f->lock);
+    file_unlock(f);
     return err;
 }
 
@@ -211,14 +231,17 @@ int file_publish(struct fs *fs, struct caller *who, struct file *f)
 {
     int err;
 
-    pthread_mutex_lock(&f->lock);
+    file_lock(f);
     writeback_update_locked(fs, f);
-    err = file_flush_locked(fs, who, f);
-    if (err < 0 && f->fresh && !commit_made_immutable_locked(f, f->batches[0])) {
+    file_unlock(f);
+    err = file_flush(who, f);
+    file_lock(f);
+    if (err < 0 && f->life == LIFE_TEMPORARY && f->n_batches > 0 &&
+        !batch_is_immutable(f->batches[0])) {
         inode_set_state(fs->inodes, f->entry.inode, INODE_UNLINKED);
         failure_clear_locked(f);
     }
-    pthread_mutex_unlock(&f->lock);
+    file_unlock(f);
     return err == -ESTALE ? -EEXIST : err;
 }
 
@@ -241,8 +264,8 @@ static void pass_to_appenders_locked(struct fs *fs, struct file *f)
             return;
     }
     for (unsigned i = 0; i < f->n_batches; i++) {
-        if (f->batches[i]->policy == BATCH_WITHHELD)
-            f->batches[i]->policy = BATCH_WRITE_BACK;
+        if (batch_is_withheld(f->batches[i]))
+            batch_set_policy(f->batches[i], BATCH_WRITE_BACK);
     }
     writeback_update_locked(fs, f);
 }
@@ -250,21 +273,26 @@ static void pass_to_appenders_locked(struct fs *fs, struct file *f)
 int file_close(struct fs *fs, struct caller *who, struct handle *h)
 {
     struct file *f = h->file;
+    uint64_t serial;
     int err = 0;
 
-    pthread_mutex_lock(&f->lock);
+    file_lock(f);
+    serial = f->last_serial;
     list_remove(&h->file_link);
     state_drop(fs->state, &h->saved);
     if (list_empty(&f->handles))
         f->ino_alias = 0;
-    if (is_last_locked(h) && (err = failure_flush_error_locked(f)) == 0)
-        err = file_flush_locked(fs, who, f);
-    if (err < 0 && is_last_locked(h))
+    if (is_last_locked(h) && (err = failure_flush_error_locked(f)) == 0) {
+        file_unlock(f);
+        err = file_flush_through(who, f, serial);
+        file_lock(f);
+    }
+    if (err < 0 && f->committed_serial < serial && is_last_locked(h))
         failure_on_last_close_locked(f, err);
     else if (h->mode.write && file_users_locked(f).n_writers > 0)
         pass_to_appenders_locked(fs, f);
     if (list_empty(&f->handles))
         file_save_locked(f);
-    pthread_mutex_unlock(&f->lock);
+    file_unlock(f);
     return err;
 }

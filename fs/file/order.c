@@ -14,15 +14,17 @@ _Static_assert(UNCOMMITTED_MAX + KEYCACHE_UNSTORED_BYTES_MAX + FILE_WRITE_MAX <=
                "the manual promises 64 MiB");
 
 /* Staged bytes count too: they are on the replicas, but no record names them. */
-int order_bound_locked(struct caller *who, struct file *f)
+int order_bound(struct caller *who, struct file *f)
 {
     uint64_t n_bytes = 0;
 
+    if (!f->fs->policy.orders_changes)
+        return 0;
+    file_lock(f);
     for (unsigned i = 0; i < f->n_batches; i++)
         n_bytes += f->batches[i]->filled;
-    return f->fs->policy.orders_changes && n_bytes >= UNCOMMITTED_MAX
-               ? file_flush_locked(f->fs, who, f)
-               : 0;
+    file_unlock(f);
+    return n_bytes >= UNCOMMITTED_MAX ? file_flush(who, f) : 0;
 }
 
 /* Data that can never be stored must not hold the other files up. */
@@ -33,11 +35,13 @@ static int commit_in_order(struct fs *fs, struct caller *who, uint64_t id)
     int err = 0;
 
     if (f != NULL) {
-        pthread_mutex_lock(&f->lock);
-        if (!inode_is_gone(in) || conflict_needs_copy_locked(f))
-            err = file_flush_locked(fs, who, f);
-        writeback_update_locked(fs, f);
-        pthread_mutex_unlock(&f->lock);
+        bool can_store;
+
+        file_lock(f);
+        can_store = !inode_is_gone(in) || conflict_needs_copy_locked(f);
+        writeback_update_locked(fs, f); /* which takes any other file off the list */
+        file_unlock(f);
+        err = can_store ? file_flush(who, f) : 0;
     }
     file_put(fs, f);
     inode_put(fs->inodes, in);
@@ -115,24 +119,31 @@ int fs_barrier(struct fs *fs, struct caller *who, enum barrier_kind kind)
     return err;
 }
 
+/* Returns the serial of the last batch that is no part of an unfinished overwrite, or 0. */
+static uint64_t last_publishable(struct file *f)
+{
+    uint64_t serial;
+    unsigned n;
+
+    file_lock(f);
+    n = f->n_batches;
+    if (n > 0 && batch_is_withheld(f->batches[n - 1]))
+        n = file_n_queued_locked(f);
+    serial = n > 0 ? f->batches[n - 1]->serial : 0;
+    file_unlock(f);
+    return serial;
+}
+
 static int flush_files(struct fs *fs, struct caller *who)
 {
     struct file_list all = file_list(fs, NULL);
     int result = all.err;
 
     for (struct file *f; (f = file_next(&all)) != NULL;) {
-        unsigned n;
+        uint64_t serial = last_publishable(f);
+        int err = has_drained(result) && serial != 0 ? file_flush_through(who, f, serial) : 0;
 
-        pthread_mutex_lock(&f->lock);
-        n = f->n_batches;
-        if (n > 0 && f->batches[n - 1]->policy == BATCH_WITHHELD)
-            n = file_n_queued_locked(f);
-        if (has_drained(result) && n > 0) {
-            int err = file_flush_oldest_locked(fs, who, f, n);
-
-            result = err < 0 ? err : result;
-        }
-        pthread_mutex_unlock(&f->lock);
+        result = err < 0 ? err : result;
     }
     return result;
 }

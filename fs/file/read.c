@@ -6,6 +6,7 @@
 #include "fs/file/extent_io.h"
 
 #define READ_TRIES_MAX 8u /* while the base expires under the reader, as it can in format 1 */
+#define STALLED_COMMIT_US 1000000U
 
 /*
  * Shortens a range within the view to a prefix with one source, and sets that (borrowed). False:
@@ -32,7 +33,7 @@ static int map_locked(const struct file *f, uint64_t off, uint64_t len, size_t n
                       struct extents *out)
 {
     uint64_t end = MIN(file_size_locked(f), off + len);
-    int err = f->fatal_err;
+    int err = file_fatal_error(f);
 
     while (err == 0 && off < end && out->n < n_max) {
         struct extent range = {.offset = off, .length = end - off};
@@ -43,14 +44,18 @@ static int map_locked(const struct file *f, uint64_t off, uint64_t len, size_t n
     return err;
 }
 
-/* Gets a usable base in place of `failed`, which is referenced or NULL. Unlocks. */
-static int reload_locked(struct caller *who, struct file *f, const struct pinned *failed)
+/* Gets a usable base in place of `failed`, which is referenced or NULL. */
+static int file_lock_reloaded(struct caller *who, struct file *f, const struct pinned *failed)
 {
-    int err = f->fatal_err < 0 ? f->fatal_err : file_wait_idle_locked(who, f);
+    int err = file_lock_idle(who, f);
 
-    if (err == 0 && f->base.pinned == failed)
-        err = base_refresh_locked(who, f, REACH_HANDLE, (struct read_args){.want_value = true},
+    if (file_fatal_error(f) < 0)
+        return file_fatal_error(f);
+    if (err == 0 && f->base.pinned == failed) {
+        file_unlock(f);
+        err = file_lock_refreshed(who, f, REACH_HANDLE, (struct read_args){.want_value = true},
                                   ADVANCE_UNLESS_PINNED);
+    }
     if (err == 0 && failed != NULL && f->base.pinned == failed)
         return -ESTALE;
     return err == -ENOENT ? -ESTALE : err;
@@ -61,14 +66,15 @@ int file_map(struct caller *who, struct file *f, uint64_t off, uint64_t len, str
     struct extents map = {0};
     int err;
 
-    pthread_mutex_lock(&f->lock);
+    file_lock(f);
     err = map_locked(f, off, len, 1, &map);
     if (err == -ESTALE) {
-        err = reload_locked(who, f, NULL);
+        file_unlock(f);
+        err = file_lock_reloaded(who, f, NULL);
         if (err == 0)
             err = map_locked(f, off, len, 1, &map);
     }
-    pthread_mutex_unlock(&f->lock);
+    file_unlock(f);
     if (err == 0) {
         *out = map.n > 0 ? map.at[0] : (struct extent){.offset = off};
         pinned_ref(out->source);
@@ -94,91 +100,105 @@ static bool has_unplaced_appends_locked(const struct file *f, uint64_t end, uint
     return has;
 }
 
-/* The rest of a long append may have to wait for this read, which has locked its pages. */
-static bool can_commit_locked(const struct file *f)
+/*
+ * The read has locked its pages, for which the next append waits. So it waits neither for the rest
+ * of a long append, nor through an outage.
+ */
+static bool may_await_commit_locked(const struct file *f)
 {
-    return failure_error_locked(f) == 0 && f->batches[0]->policy != BATCH_WITHHELD &&
-           !inode_is_gone(f->entry.inode) && !writeback_awaits_piece_locked(f);
+    if (failure_error_locked(f) < 0 || batch_is_withheld(f->batches[0]) ||
+        inode_is_gone(f->entry.inode))
+        return false;
+    if (f->commit != NULL)
+        return commit_age_us(f->commit) < STALLED_COMMIT_US || file_has_quorum(f);
+    return f->append.state == APPEND_UNCHECKED || !append_delays_commit_locked(f);
 }
 
-/* Unlocks while it waits. */
-static void place_appends_locked(struct caller *who, struct file *f, uint64_t end, uint64_t serial)
+enum placing {
+    PLACE_NONE,
+    PLACE_PRESENT,
+    PLACE_ALL, /* each commit moves the end of the file on, so appenders cannot starve the reader */
+};
+
+/* Commits the appends that a read up to `end` would return. True: there were some. */
+static bool file_lock_placed(struct caller *who, struct file *f, uint64_t end, enum placing which)
 {
+    uint64_t serial;
     int err = 0;
 
-    while (err == 0 && has_unplaced_appends_locked(f, end, serial) && can_commit_locked(f)) {
-        uint64_t committed = f->committed_serial;
-
+    file_lock(f);
+    serial = which == PLACE_ALL ? UINT64_MAX : f->last_serial;
+    if (which == PLACE_NONE || !has_unplaced_appends_locked(f, end, serial))
+        return false;
+    file_unlock(f);
+    append_inspect(f);
+    file_lock(f);
+    while (err == 0 && has_unplaced_appends_locked(f, end, serial) && may_await_commit_locked(f)) {
         writeback_start_locked(f->fs, f);
-        if (f->committed_serial == committed && failure_error_locked(f) == 0)
-            err = file_wait_locked(who, f);
+        if (failure_error_locked(f) == 0)
+            err = file_wait(who, f);
     }
+    return true;
 }
 
 void file_place_appends(struct caller *who, struct file *f, uint64_t end)
 {
-    pthread_mutex_lock(&f->lock);
-    place_appends_locked(who, f, end, f->last_serial);
-    pthread_mutex_unlock(&f->lock);
+    (void)file_lock_placed(who, f, end, PLACE_PRESENT);
+    file_unlock(f);
 }
 
-/* Each commit moves the end of the file towards `end`, so appenders cannot starve the reader. */
-static void place_late_appends_locked(struct caller *who, struct file *f, uint64_t end)
+/* LOOK_AGAIN: the base had expired, and is loaded anew. */
+static int try_read(struct caller *who, struct handle *h, uint64_t off, size_t len,
+                    enum placing placing, struct value *out)
 {
-    if (!has_unplaced_appends_locked(f, end, UINT64_MAX))
-        return;
-    place_appends_locked(who, f, end, UINT64_MAX);
-    kernel_fills_pages(f->fs->inodes, f->entry.inode); /* they may have been dropped meanwhile */
-}
-
-static int read_locked(struct fs *fs, struct caller *who, struct handle *h, uint64_t off,
-                       size_t len, struct value *out)
-{
+    struct file *f = h->file;
     struct extents map = {0};
-    int err = map_locked(h->file, off, len, SIZE_MAX, &map);
+    struct pinned *base;
+    int err;
 
-    pthread_mutex_unlock(&h->file->lock);
+    if (file_lock_placed(who, f, off + len,
+                         placing)) /* the pages may have been dropped meanwhile */
+        kernel_fills_pages(f->fs->inodes, f->entry.inode);
+    base = pinned_ref(f->base.pinned);
+    err = map_locked(f, off, len, SIZE_MAX, &map);
+    file_unlock(f);
     if (err == 0)
-        err = extents_read(fs, who, (struct reader){h->file, &h->readahead}, &map, out);
+        err = extents_read(f->fs, who, (struct reader){f, &h->readahead}, &map, out);
+    if (err == -ESTALE) {
+        err = file_lock_reloaded(who, f, base);
+        file_unlock(f);
+        err = err < 0 ? err : LOOK_AGAIN;
+    }
     extents_fini(&map);
-    pthread_mutex_lock(&h->file->lock);
+    pinned_unref(base);
     return err;
 }
 
-static int read_view(struct fs *fs, struct caller *who, struct handle *h, uint64_t off, size_t len,
-                     bool places_appends, struct value *out)
+static int read_view(struct caller *who, struct handle *h, uint64_t off, size_t len,
+                     enum placing placing, struct value *out)
 {
-    struct file *f = h->file;
-    int err = -ESTALE, reload_err = 0;
+    int err = LOOK_AGAIN;
+    bool seeks_more;
 
-    pthread_mutex_lock(&f->lock);
-    if (tail_count_read_locked(h, off + len))
-        (void)file_poll_locked(who, f, REACH_HANDLE);
-    for (unsigned i = 0; err == -ESTALE && reload_err == 0 && i < READ_TRIES_MAX; i++) {
-        struct pinned *base;
-
-        if (places_appends)
-            place_late_appends_locked(who, f, off + len);
-        base = pinned_ref(f->base.pinned);
-        err = read_locked(fs, who, h, off, len, out);
-        if (err == -ESTALE)
-            reload_err = reload_locked(who, f, base);
-        pinned_unref(base);
-    }
-    pthread_mutex_unlock(&f->lock);
-    return reload_err < 0 ? reload_err : err;
+    file_lock(h->file);
+    seeks_more = tail_count_read_locked(h, off + len);
+    file_unlock(h->file);
+    if (seeks_more)
+        (void)file_poll(who, h->file, REACH_HANDLE);
+    for (unsigned i = 0; err == LOOK_AGAIN && i < READ_TRIES_MAX; i++)
+        err = try_read(who, h, off, len, placing, out);
+    return err == LOOK_AGAIN ? -ESTALE : err;
 }
 
-int file_read(struct fs *fs, struct caller *who, struct handle *h, uint64_t off, size_t len,
-              struct value *out)
+int file_read(struct caller *who, struct handle *h, uint64_t off, size_t len, struct value *out)
 {
-    return read_view(fs, who, h, off, len, false, out);
+    return read_view(who, h, off, len, PLACE_NONE, out);
 }
 
-int file_read_placed(struct fs *fs, struct caller *who, struct handle *h, uint64_t off, size_t len,
+int file_read_placed(struct caller *who, struct handle *h, uint64_t off, size_t len,
                      struct value *out)
 {
-    return read_view(fs, who, h, off, len, true, out);
+    return read_view(who, h, off, len, PLACE_ALL, out);
 }
 
 int file_seek(struct fs *fs, struct caller *who, struct file *f, uint64_t off, bool hole,

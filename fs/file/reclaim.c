@@ -32,13 +32,13 @@ static bool stage(struct file *f)
 {
     bool may;
 
-    pthread_mutex_lock(&f->lock);
+    file_lock(f);
     may = may_stage_locked(f) && file_has_quorum(f);
     if (may) {
         f->reclaimed_us = clock_now_us();
         (void)stages_start_all_locked(f); /* otherwise the data stays in memory */
     }
-    pthread_mutex_unlock(&f->lock);
+    file_unlock(f);
     return may;
 }
 
@@ -59,13 +59,13 @@ void reclaim_dirty_memory(const struct file_list *all)
     for (size_t i = 0; i < all->n; i++) {
         struct file *f = all->files[i];
 
-        pthread_mutex_lock(&f->lock);
+        file_lock(f);
         n_staging += stages_active_locked(f, NULL);
         if (may_stage_locked(f)) {
             candidates[n++] = (struct candidate){f, f->wb.memory};
             held += f->wb.memory;
         }
-        pthread_mutex_unlock(&f->lock);
+        file_unlock(f);
     }
     qsort(candidates, n, sizeof(*candidates), largest_first);
     for (size_t i = 0; i < n && n_staging < FILES_MAX && held > held_max; i++) {

@@ -25,7 +25,7 @@ static int64_t growth_locked(const struct file *f, unsigned n, struct room_reque
 /* A deleted file is free. One from O_TMPFILE counts in its directory, where it may get a name. */
 static bool is_charged_locked(const struct file *f)
 {
-    return !inode_is_gone(f->entry.inode) || (f->fresh && f->creator.tmpfile);
+    return !inode_is_gone(f->entry.inode) || f->life == LIFE_TEMPORARY;
 }
 
 void room_update_locked(struct file *f)
@@ -51,34 +51,27 @@ void room_note_write_locked(struct file *f, uint64_t end, int err)
 
     /* It is not the top batch if a failed flush has made it immutable. */
     for (unsigned i = 0; i < f->n_batches; i++)
-        b = f->batches[i]->policy == BATCH_WITHHELD ? f->batches[i] : b;
-    if (b == NULL)
-        return;
-    if (err < 0) {
-        b->write_err = err == -EINTR ? -EIO : err; /* programs would repeat the fsync for ever */
-        b->refused_end = max_u64(b->refused_end, end);
-    } else if (end >= b->refused_end) {
-        b->write_err = 0;
-        b->refused_end = 0;
-    }
+        b = batch_is_withheld(f->batches[i]) ? f->batches[i] : b;
+    if (b != NULL)
+        batch_note_write(b, end, err);
 }
 
 void file_note_failed_write(struct file *f, uint64_t end, int err)
 {
-    pthread_mutex_lock(&f->lock);
+    file_lock(f);
     room_note_write_locked(f, end, err);
-    pthread_mutex_unlock(&f->lock);
+    file_unlock(f);
 }
 
 static int check_growth(struct caller *who, struct file *f, struct span key, struct room_request r)
 {
     struct usage_change change = {.key = key};
 
-    pthread_mutex_lock(&f->lock);
+    file_lock(f);
     if (is_charged_locked(f))
         change.amount.bytes = growth_locked(f, f->n_batches, r) -
                               growth_locked(f, f->n_batches, (struct room_request){0});
-    pthread_mutex_unlock(&f->lock);
+    file_unlock(f);
     return space_check_quotas(f->fs->space, who, &change);
 }
 
@@ -96,18 +89,24 @@ bool room_needs_exact_commit_locked(const struct file *f)
 
 /*
  * Commits the file to learn what its writes have really added. A flush could wait for a file or a
- * directory that the caller holds, so this uses background commits, which skip those. Unlocks.
+ * directory that the caller holds, so this uses background commits, which skip those.
  */
-static bool settle_locked(struct caller *who, struct file *f)
+static bool settle(struct caller *who, struct file *f)
 {
-    uint64_t before = f->committed_serial, wanted = f->last_serial;
+    uint64_t before, wanted;
+    bool has_committed;
 
+    file_lock(f);
+    before = f->committed_serial;
+    wanted = f->room.usage.dirty.bytes > 0 && is_sparse_locked(f) ? f->last_serial : 0;
     while (f->committed_serial < wanted && failure_error_locked(f) == 0) {
         writeback_start_locked(f->fs, f);
-        if (f->commit == NULL || file_wait_locked(who, f) < 0)
+        if (f->commit == NULL || file_wait(who, f) < 0)
             break;
     }
-    return f->committed_serial > before;
+    has_committed = f->committed_serial > before;
+    file_unlock(f);
+    return has_committed;
 }
 
 bool files_settle_room(void *arg, struct caller *who)
@@ -115,12 +114,8 @@ bool files_settle_room(void *arg, struct caller *who)
     struct file_list all = file_list(arg, NULL);
     bool has_settled = false;
 
-    for (struct file *f; (f = file_next(&all)) != NULL;) {
-        pthread_mutex_lock(&f->lock);
-        if (f->room.usage.dirty.bytes > 0 && is_sparse_locked(f))
-            has_settled |= settle_locked(who, f);
-        pthread_mutex_unlock(&f->lock);
-    }
+    for (struct file *f; (f = file_next(&all)) != NULL;)
+        has_settled |= settle(who, f);
     return has_settled;
 }
 
@@ -131,9 +126,9 @@ static int recheck_sparse(struct caller *who, struct file *f, struct room_reques
     bool is_sparse;
     int err;
 
-    pthread_mutex_lock(&f->lock);
+    file_lock(f);
     is_sparse = is_sparse_locked(f);
-    pthread_mutex_unlock(&f->lock);
+    file_unlock(f);
     err = is_sparse ? file_seek(f->fs, who, f, r.offset, true, &hole) : 0;
     if (err < 0 && err != -ENXIO)
         return err;

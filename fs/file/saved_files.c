@@ -94,8 +94,8 @@ static void encode_file_locked(struct buf *out, const struct file *f)
     buf_u64(out, f->entry.inode->id);
     buf_u8(out, (uint8_t)data_of_locked(f));
     buf_u8(out, f->kept_tick != 0);
-    buf_u16(out, (uint16_t)-f->fatal_err);
-    buf_u8(out, f->lacks_name || f->entry.inode->state == INODE_NEW);
+    buf_u16(out, (uint16_t)-file_fatal_error(f));
+    buf_u8(out, f->life == LIFE_CRASHED_PENDING || f->entry.inode->state == INODE_NEW);
     buf_u64(out, f->ino_alias);
     found_encode(out, &base);
 }
@@ -127,11 +127,11 @@ void handle_save(struct handle *h)
 
     if (f->fs->state == NULL)
         return;
-    pthread_mutex_lock(&f->lock);
+    file_lock(f);
     if (f->saved.offset == 0)
         file_save_locked(f);
     handle_save_locked(h);
-    pthread_mutex_unlock(&f->lock);
+    file_unlock(f);
 }
 
 /* --- handing over --- */
@@ -142,9 +142,9 @@ static bool needs_contents_locked(const struct file *f)
     struct inode *in = f->entry.inode;
     struct found now = inode_attrs(f->fs->inodes, in);
 
-    if (f->fatal_err == 0 && file_is_nameless_locked(f))
+    if (file_fatal_error(f) == 0 && file_is_nameless_locked(f))
         return true;
-    if (f->fatal_err < 0 || (file_users_locked(f).n_readers == 0 && f->kept_tick == 0) ||
+    if (file_fatal_error(f) < 0 || (file_users_locked(f).n_readers == 0 && f->kept_tick == 0) ||
         !(base_is_loaded(&f->base) || file_is_local_locked(f)))
         return false;
     return inode_is_gone(in) || base_is_pinned_locked(f, &now) ||
@@ -159,10 +159,12 @@ static const char *find_obstacle_locked(const struct file *f, uint64_t *contents
     if (f->entry.inode->state == INODE_UNLINKED)
         return NULL;
     for (unsigned i = 0; i < f->n_batches; i++) {
-        if (f->batches[i]->policy == BATCH_WITHHELD)
+        if (batch_is_withheld(f->batches[i]))
             return "is being overwritten, and has not been synced or closed";
     }
-    return writeback_awaits_piece_locked(f) ? "is in the middle of a large append" : NULL;
+    return f->append.state != APPEND_UNCHECKED && append_is_open_locked(f)
+               ? "is in the middle of a large append"
+               : NULL;
 }
 
 static int blame_file(struct file *f, struct err *why, int err)
@@ -184,21 +186,21 @@ int files_check_hand_over(struct fs *fs, struct err *why)
     for (struct file *f; (f = file_next(&all)) != NULL;) {
         const char *obstacle;
 
-        pthread_mutex_lock(&f->lock);
+        file_lock(f);
         obstacle = find_obstacle_locked(f, &contents_len);
-        pthread_mutex_unlock(&f->lock);
+        file_unlock(f);
         if (err == 0 && obstacle != NULL)
             err = blame_file(f, why, err_set(why, -EBUSY, "it %s", obstacle));
     }
     return err;
 }
 
-static int start_commit(struct fs *fs, struct caller *who, struct file *f)
+static int start_commit(struct caller *who, struct file *f)
 {
     (void)who;
-    pthread_mutex_lock(&f->lock);
-    writeback_start_locked(fs, f);
-    pthread_mutex_unlock(&f->lock);
+    file_lock(f);
+    writeback_start_locked(f->fs, f);
+    file_unlock(f);
     return 0;
 }
 
@@ -210,7 +212,7 @@ static int append_contents(struct caller *who, struct file *f, uint64_t size, st
     for (uint64_t off = 0; err == 0 && off < size; off += CHUNK_SIZE) {
         struct value part = {0};
 
-        err = file_read(f->fs, who, &reader, off, min_u64(size - off, CHUNK_SIZE), &part);
+        err = file_read(who, &reader, off, min_u64(size - off, CHUNK_SIZE), &part);
         buf_add_span(out, value_span(part));
         value_fini(&part);
     }
@@ -218,14 +220,14 @@ static int append_contents(struct caller *who, struct file *f, uint64_t size, st
 }
 
 /* A small file's bytes go along too, in case it is replaced before the successor has read it. */
-static int save_with_contents(struct fs *fs, struct caller *who, struct file *f)
+static int save_with_contents(struct caller *who, struct file *f)
 {
     struct buf record = {0};
     struct value bytes;
     uint64_t size = 0;
     int err;
 
-    pthread_mutex_lock(&f->lock);
+    file_lock(f);
     for (struct list *l = f->handles.next; l != &f->handles; l = l->next)
         handle_save_locked(container_of(l, struct handle, file_link));
     encode_file_locked(&record, f);
@@ -233,18 +235,18 @@ static int save_with_contents(struct fs *fs, struct caller *who, struct file *f)
         buf_add_span(&record, value_span(bytes));
     else if (needs_contents_locked(f))
         size = file_size_locked(f);
-    pthread_mutex_unlock(&f->lock);
+    file_unlock(f);
     err = append_contents(who, f, size, &record);
-    pthread_mutex_lock(&f->lock);
+    file_lock(f);
     if (err == 0)
-        state_put(fs->state, &f->saved, STATE_FILE, &record);
-    pthread_mutex_unlock(&f->lock);
+        state_put(f->fs->state, &f->saved, STATE_FILE, &record);
+    file_unlock(f);
     buf_fini(&record);
     return err;
 }
 
 static int each_file(struct fs *fs, struct caller *who,
-                     int (*step)(struct fs *fs, struct caller *who, struct file *f))
+                     int (*step)(struct caller *who, struct file *f))
 {
     struct file_list all = file_list(fs, NULL);
     int err = all.err;
@@ -252,7 +254,7 @@ static int each_file(struct fs *fs, struct caller *who,
     for (struct file *f; (f = file_next(&all)) != NULL;) {
         if (err < 0)
             continue;
-        err = caller_result(who, step(fs, who, f));
+        err = caller_result(who, step(who, f));
         if (err < 0)
             err = blame_file(f, &who->why, err_set(&who->why, err, "%s", strerror(-err)));
     }
@@ -325,8 +327,8 @@ static int decode_nameless(struct cursor *c, struct file *f)
     b->attrs.atime_ns = (int64_t)cursor_u64(c);
     b->attrs.ctime_ns = (int64_t)cursor_u64(c);
     inode_keep_xattrs(f->fs->inodes, f->entry.inode, NULL, cursor_bytes32(c));
-    f->fresh = true;
-    f->creator.tmpfile = true;
+    file_set_life_locked(f, LIFE_TEMPORARY);
+    writeback_update_locked(f->fs, f);
     return file_is_nameless_locked(f) ? 0 : -EBADMSG;
 }
 
@@ -379,8 +381,8 @@ static int decode_file_locked(struct restoring *r, struct file *f, struct cursor
     unsigned data = cursor_u8(c);
     bool is_kept = cursor_u8(c) != 0;
     int fatal_err = -cursor_u16(c), err = 0;
+    bool lacks_name = cursor_u8(c) != 0;
 
-    f->lacks_name = cursor_u8(c) != 0;
     f->ino_alias = cursor_u64(c);
     f->base.found = found_decode(c);
     if (data == DATA_QUEUED) {
@@ -388,12 +390,14 @@ static int decode_file_locked(struct restoring *r, struct file *f, struct cursor
         (void)state_table_make_read_only(
             f->fs->state); /* if this worker dies, the next must see it too */
     }
-    if (fatal_err < 0) {
-        f->fatal_err = fatal_err;
-    } else if (data != DATA_STORED) {
-        failure_on_crash_locked(f);
-    } else if (r->after == AFTER_CRASH && inode_is_gone(f->entry.inode)) {
-        f->fatal_err = -ESTALE;
+    if (f->life == LIFE_TEMPORARY && (fatal_err < 0 || data != DATA_STORED))
+        file_mature_locked(f);
+    if (fatal_err == FILE_CRASHED) {
+        file_set_life_locked(f, lacks_name ? LIFE_CRASHED_PENDING : LIFE_CRASHED);
+    } else if (fatal_err == 0 && data != DATA_STORED) {
+        failure_on_crash_locked(f, lacks_name);
+    } else if (fatal_err < 0 || (r->after == AFTER_CRASH && inode_is_gone(f->entry.inode))) {
+        file_set_life_locked(f, LIFE_EXPIRED);
     } else if (r->after == AFTER_HAND_OVER) {
         if (file_is_nameless_locked(f))
             err = restore_nameless_locked(f, cursor_bytes(c, cursor_left(c)));
@@ -418,12 +422,13 @@ static int restore_file(void *arg, struct state_slot slot, struct cursor *record
     }
     if (err < 0)
         return err;
-    pthread_mutex_lock(&f->lock);
+    file_lock(f);
     state_drop(r->fs->state, &f->saved);
     f->saved = slot;
-    err = decode_file_locked(r, f, record);
+    if (file_fatal_error(f) == 0) /* or an earlier record has failed it */
+        err = decode_file_locked(r, f, record);
     file_save_locked(f);
-    pthread_mutex_unlock(&f->lock);
+    file_unlock(f);
     file_put(r->fs, f);
     return err;
 }
@@ -440,17 +445,18 @@ int files_restore(struct fs *fs, enum succession after)
 
 void file_fail(struct file *f)
 {
-    pthread_mutex_lock(&f->lock);
-    failure_on_crash_locked(f);
-    pthread_mutex_unlock(&f->lock);
+    file_lock(f);
+    failure_on_crash_locked(f, false);
+    file_unlock(f);
 }
 
-static int create_if_lost(struct fs *fs, struct caller *who, struct file *f)
+static int create_if_lost(struct caller *who, struct file *f)
 {
+    struct fs *fs = f->fs;
     struct buf key = {0};
     struct found made;
 
-    if (!f->lacks_name)
+    if (f->life != LIFE_CRASHED_PENDING)
         return 0;
     made = f->base.found;                /* that of a failed file is constant */
     if (!(made.facts & FOUND_NO_XATTRS)) /* an ACL is lost, which may have denied access */
@@ -458,10 +464,10 @@ static int create_if_lost(struct fs *fs, struct caller *who, struct file *f)
     if (!root_is_removed(fs->inodes) && inode_last_key(fs->inodes, f->entry.inode, &key) == 0)
         (void)key_create(fs, who, buf_span(&key), &(struct contents){0}, &made);
     buf_fini(&key);
-    pthread_mutex_lock(&f->lock);
-    f->lacks_name = false;
+    file_lock(f);
+    file_set_life_locked(f, LIFE_CRASHED);
     file_save_locked(f);
-    pthread_mutex_unlock(&f->lock);
+    file_unlock(f);
     return 0;
 }
 

@@ -5,33 +5,44 @@
 
 /* --- the file --- */
 
-int file_poll_locked(struct caller *who, struct file *f, enum reach reach)
+/* True if the file must be read, in which case *how is set. */
+static bool needs_read_locked(const struct caller *who, struct file *f, enum reach reach,
+                              enum advance *how)
 {
     struct fs *fs = f->fs;
     struct inode *in = f->entry.inode;
-    struct read_args args = {0};
     struct found now;
     enum freshness freshness =
         inode_recall(fs->inodes, in, VALID_CACHED | VALID_NEXT_CALL, who->pid, &now);
     bool clean = f->n_batches == 0;
     /* A new base would move unstored appends away from where their writer expects them. */
     bool asks = freshness == ATTRS_OUTDATED && (clean || reach != REACH_HANDLE);
-    enum advance how;
-    int err;
 
     if (f->state != FILE_IDLE || in->state == INODE_NEW || inode_is_gone(in))
-        return 0;
+        return false;
     /* Without the feed, reading to the end of a file is no reason to ask. */
     if (clean && freshness == ATTRS_UNKNOWN)
         asks = reach != REACH_HANDLE || cache_is_live(fs->inodes);
     if (!asks && !(clean && base_is_behind_locked(f, &now)))
-        return 0;
-    how = tail_all_wait_locked(f) ? ADVANCE_ALL : ADVANCE_UNLESS_PINNED;
-    if (!asks && how != ADVANCE_ALL && base_is_pinned_locked(f, &now))
-        return 0;
-    if (file_users_locked(f).n_writers == 0)
-        args.from = fs_attrs_from(fs);
-    err = base_refresh_locked(who, f, reach, args, how);
+        return false;
+    *how = tail_all_wait_locked(f) ? ADVANCE_ALL : ADVANCE_UNLESS_PINNED;
+    return asks || *how == ADVANCE_ALL || !base_is_pinned_locked(f, &now);
+}
+
+int file_poll(struct caller *who, struct file *f, enum reach reach)
+{
+    enum advance how = ADVANCE_UNLESS_PINNED;
+    struct read_args args = {0};
+    bool reads, clean;
+    int err;
+
+    file_lock(f);
+    clean = f->n_batches == 0;
+    reads = needs_read_locked(who, f, reach, &how);
+    if (reads && file_users_locked(f).n_writers == 0)
+        args.from = fs_attrs_from(f->fs);
+    file_unlock(f);
+    err = reads ? base_refresh(who, f, reach, args, how) : 0;
     /* A descriptor outlives its file, and a writer's view needs no cluster. */
     if (err == -ENOENT || (err != -ESTALE && (!clean || reach == REACH_HANDLE)))
         return 0;
@@ -43,9 +54,9 @@ bool file_is_pinned(struct file *f)
     struct found now = inode_attrs(f->fs->inodes, f->entry.inode);
     bool pinned;
 
-    pthread_mutex_lock(&f->lock);
+    file_lock(f);
     pinned = file_in_use_locked(f) && base_is_pinned_locked(f, &now);
-    pthread_mutex_unlock(&f->lock);
+    file_unlock(f);
     return pinned;
 }
 
@@ -69,31 +80,41 @@ int file_revalidate(struct fs *fs, struct caller *who, struct file *f, enum reac
 
     if (err < 0)
         return err;
-    pthread_mutex_lock(&f->lock);
+    file_lock(f);
     if (h != NULL || reach != REACH_HANDLE)
         tail_count_poll_locked(f, who->pid, h);
-    err = file_poll_locked(who, f, reach);
-    pthread_mutex_unlock(&f->lock);
+    file_unlock(f);
+    err = file_poll(who, f, reach);
     return err < 0 ? err : file_check_pinned(fs, who, f, reach);
+}
+
+/* A log that is being rotated may soon be compressed and deleted. */
+static void hasten_appends_locked(struct file *f)
+{
+    if (f->n_batches > 0 && f->batches[0]->kind == BATCH_APPEND && failure_error_locked(f) == 0 &&
+        inode_has_left_key(f->fs->inodes, f->entry.inode))
+        writeback_start_locked(f->fs, f);
 }
 
 bool file_follow(struct fs *fs, struct caller *who, struct file *f)
 {
+    bool in_use, busy, lacks_lease;
     struct meta view;
-    bool in_use, busy;
 
-    pthread_mutex_lock(&f->lock);
-    if (conflict_needs_copy_locked(f))
-        (void)file_flush_locked(fs, who, f);
+    append_inspect(f);
+    if (file_test(f, conflict_needs_copy_locked))
+        (void)file_flush(who, f);
+    file_lock(f);
+    hasten_appends_locked(f);
     in_use = file_in_use_locked(f);
     busy = in_use && !inode_is_gone(f->entry.inode) && (f->state != FILE_IDLE || f->n_batches > 0);
     /* A restored file needs a lease on its version, in case another client deletes that. */
-    if (!busy && file_users_locked(f).n_readers > 0 && !base_is_loaded(&f->base))
-        (void)base_refresh_locked(who, f, REACH_HANDLE, (struct read_args){0},
-                                  ADVANCE_UNLESS_PINNED);
+    lacks_lease = !busy && file_users_locked(f).n_readers > 0 && !base_is_loaded(&f->base);
+    file_unlock(f);
+    if (lacks_lease)
+        (void)base_refresh(who, f, REACH_HANDLE, (struct read_args){0}, ADVANCE_UNLESS_PINNED);
     else if (in_use)
-        (void)file_poll_locked(who, f, REACH_HANDLE);
-    pthread_mutex_unlock(&f->lock);
+        (void)file_poll(who, f, REACH_HANDLE);
     if (in_use)
         (void)file_sync_kernel(fs, who, f, SYNC_UNASKED, &view);
     return !busy;
@@ -109,12 +130,7 @@ bool file_may_be_mapped_locked(const struct file *f)
 
 bool file_may_be_mapped(struct file *f)
 {
-    bool may;
-
-    pthread_mutex_lock(&f->lock);
-    may = file_may_be_mapped_locked(f);
-    pthread_mutex_unlock(&f->lock);
-    return may;
+    return file_test(f, file_may_be_mapped_locked);
 }
 
 /* Samples the view together with the kernel's state. True if they disagree. */
@@ -122,13 +138,13 @@ static bool sample(struct file *f, enum sync_what what, struct meta *view, struc
 {
     bool needs_size;
 
-    pthread_mutex_lock(&f->lock);
+    file_lock(f);
     *view = file_meta_locked(f);
     view->ino = file_st_ino_locked(f);
     *k = kernel_state(f->fs->inodes, f->entry.inode);
     if (what == SYNC_MAPPINGS && file_may_be_mapped_locked(f))
         k->stale_from = 0;
-    pthread_mutex_unlock(&f->lock);
+    file_unlock(f);
     /* While its attributes have a timeout, the kernel does not ask at the end of the file. */
     needs_size = what == SYNC_SIZE || (what == SYNC_UNASKED && k->granted_us != 0);
     return f->may_show_filler || k->stale_from != PAGES_NONE ||
@@ -142,15 +158,14 @@ static bool sample(struct file *f, enum sync_what what, struct meta *view, struc
 static int read_last_byte(struct caller *who, struct file *f, uint64_t size, struct value *out)
 {
     struct handle reader = {.file = f};
-    bool has_read_only = false;
+    bool has_read_only;
 
-    pthread_mutex_lock(&f->lock);
-    for (struct list *l = f->handles.next; l != &f->handles; l = l->next)
-        has_read_only |= !container_of(l, struct handle, file_link)->mode.write;
-    pthread_mutex_unlock(&f->lock);
+    file_lock(f);
+    has_read_only = file_users_locked(f).n_plain > 0;
+    file_unlock(f);
     if (has_read_only && !f->fs->policy.is_sole_writer)
-        return file_read_placed(f->fs, who, &reader, size - 1, 1, out);
-    return file_read(f->fs, who, &reader, size - 1, 1, out);
+        return file_read_placed(who, &reader, size - 1, 1, out);
+    return file_read(who, &reader, size - 1, 1, out);
 }
 
 static bool sync_serially(struct fs *fs, struct caller *who, struct file *f, enum sync_what what,

@@ -7,14 +7,23 @@
 #include <assert.h>
 #include <stdlib.h>
 
+#include "common/base/transition.h"
+
 #define FOLD_EVERY 256u /* stages; each leaves a pinned value whose lease must be renewed */
 
 enum stage_state { STAGE_PREPARED, STAGE_SENT, STAGE_FAILED };
+
+static const unsigned transitions[] = {
+    [STAGE_PREPARED] = TO(STAGE_SENT),
+    [STAGE_SENT] = TO(STAGE_FAILED),
+    [STAGE_FAILED] = TO(STAGE_PREPARED),
+};
 
 struct stage {
     struct file *file;   /* referenced while SENT */
     struct batch *batch; /* NULL: dropped meanwhile */
     struct list link;    /* in file->stages */
+    struct stage *next;  /* in a chain for stages_send() */
     enum stage_state state;
     struct unstaged data;
     struct buf key;
@@ -82,14 +91,14 @@ static void on_staged(void *arg, struct stage_result *res)
     struct batch *b;
     int err = res->err;
 
-    pthread_mutex_lock(&f->lock);
+    file_lock(f);
     b = s->batch;
     if (b != NULL && err == 0)
         err = extents_redirect(&b->extents, &s->data.extents, res->pinned);
     if (b != NULL && err == 0)
         b->memory -= s->data.memory;
     if (b != NULL && err < 0) {
-        s->state = STAGE_FAILED;
+        TRANSITION(transitions, s->state, STAGE_FAILED);
         s->err = err;
         s->why = res->why;
     } else {
@@ -99,7 +108,7 @@ static void on_staged(void *arg, struct stage_result *res)
     pthread_cond_broadcast(&f->changed);
     if (f->state == FILE_DRAINING && b == f->batches[0])
         commit_resume_locked(f, err, &res->why);
-    pthread_mutex_unlock(&f->lock);
+    file_unlock(f);
     file_put(fs, f);
 }
 
@@ -112,23 +121,47 @@ static struct stage *find_locked(const struct file *f, enum stage_state state)
     return NULL;
 }
 
-void stages_send_locked(struct file *f, bool retry)
+bool stages_are_prepared_locked(const struct file *f)
 {
-    struct stage *s;
+    return find_locked(f, STAGE_PREPARED) != NULL;
+}
 
-    while (retry && (s = find_locked(f, STAGE_FAILED)) != NULL)
-        s->state = STAGE_PREPARED;
-    while ((s = find_locked(f, STAGE_PREPARED)) != NULL) {
+struct stage *stages_take_prepared_locked(struct file *f)
+{
+    struct stage *chain = NULL;
+
+    for (struct list *l = f->stages.prev; l != &f->stages; l = l->prev) {
+        struct stage *s = stage_of(l);
+
+        if (s->state != STAGE_PREPARED)
+            continue;
+        TRANSITION(transitions, s->state, STAGE_SENT);
+        file_ref(f->fs, f);
+        s->next = chain;
+        chain = s;
+    }
+    return chain;
+}
+
+void stages_send(struct stage *chain)
+{
+    for (struct stage *s = chain, *next; s != NULL; s = next) {
         int err;
 
-        s->state = STAGE_SENT;
-        file_ref(f->fs, f);
-        pthread_mutex_unlock(&f->lock);
-        err = cluster_stage_async(f->fs->cluster, &s->args, on_staged, s);
+        next = s->next;
+        err = cluster_stage_async(s->file->fs->cluster, &s->args, on_staged, s);
         if (err < 0)
             on_staged(s, &(struct stage_result){.err = err});
-        pthread_mutex_lock(&f->lock);
     }
+}
+
+size_t stages_memory_locked(const struct file *f, const struct batch *b)
+{
+    size_t memory = 0;
+
+    for (struct list *l = f->stages.next; l != &f->stages; l = l->next)
+        memory += stage_of(l)->batch == b ? stage_of(l)->data.memory : 0;
+    return memory;
 }
 
 int stages_start_all_locked(struct file *f)
@@ -140,7 +173,8 @@ int stages_start_all_locked(struct file *f)
         if (f->batches[i]->unstaged.memory > 0)
             err = stage_add_locked(f->fs, f, f->batches[i]);
     }
-    stages_send_locked(f, true);
+    for (struct stage *s; (s = find_locked(f, STAGE_FAILED)) != NULL;)
+        TRANSITION(transitions, s->state, STAGE_PREPARED);
     return err;
 }
 

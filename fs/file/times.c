@@ -48,9 +48,9 @@ void times_prepare_commit_locked(struct file *f)
     int64_t below_ns = inode_attrs(f->fs->inodes, f->entry.inode).meta.ctime_ns;
     struct batch *b = f->batches[0];
 
-    if (write_resume_has_begun(&b->resume)) /* earlier attempts are recognized by their mtime */
+    if (b->phase == BATCH_IN_DOUBT) /* earlier attempts are recognized by their mtime */
         return;
-    if (b->policy == BATCH_WITHHELD && b->dating.written_us != 0 &&
+    if (batch_is_withheld(b) && b->dating.written_us != 0 &&
         clock_now_us() - b->dating.written_us > writeback_delay_us(f->fs->writeback))
         redate(b);
     b->dating.written_us = 0;
@@ -63,10 +63,9 @@ int64_t times_view_ctime_locked(const struct file *f, int64_t stored_ns)
 
     for (unsigned i = 0; i < f->n_batches; i++) {
         const struct batch *b = f->batches[i];
-        /* The record may include a batch that was sent, whose changes must not count twice. */
-        bool is_sent = i == 0 && (f->commit != NULL || write_resume_has_begun(&b->resume));
 
-        ctime_ns = batch_ctime(b, ctime_ns, is_sent ? 0 : b->dating.n_changes);
+        /* The record may include a batch that was sent, whose changes must not count twice. */
+        ctime_ns = batch_ctime(b, ctime_ns, batch_may_be_stored(b) ? 0 : b->dating.n_changes);
     }
     return ctime_ns;
 }

@@ -1,12 +1,10 @@
-/* write.c - changes the view, and makes writers wait while too much of it is in memory. */
+/* write.c - changes the view: each change goes into the top batch. */
 #include "fs/file/internal.h"
 
 #include <assert.h>
 #include <sys/param.h>
-#include <unistd.h>
 
-#define STAGE_LEN (4u << 20)        /* unstaged bytes that are sent off together */
-#define DIRTY_FILE_MIN (256u << 10) /* a file may keep this much until far over the budget */
+#define NEEDS_FLUSH 1
 
 static bool too_large(const struct fs *fs, uint64_t off, uint64_t len)
 {
@@ -33,7 +31,7 @@ static bool is_lost_with_root(struct fs *fs, enum inode_state state)
 
 int file_begin_change(struct fs *fs, struct caller *who, struct file *f)
 {
-    int err = f->fatal_err < 0 ? f->fatal_err : core_await_lease(fs, who);
+    int err = file_fatal_error(f) < 0 ? file_fatal_error(f) : core_await_lease(fs, who);
 
     if (err == 0 && fs->policy.is_fenced)
         err = check_tree(fs, who, f->entry.inode);
@@ -65,7 +63,8 @@ static unsigned privileges_lost_locked(const struct caller *who, const struct fi
 static void changed_locked(struct fs *fs, const struct caller *who, struct file *f)
 {
     times_note_write_locked(f, privileges_lost_locked(who, f));
-    f->batches[f->n_batches - 1]->is_bare_truncate = false;
+    if (f->batches[f->n_batches - 1]->policy == BATCH_TRUNCATION)
+        batch_set_policy(f->batches[f->n_batches - 1], BATCH_OVERWRITE);
     guard_batch_locked(who, f);
     failure_note_write_locked(f);
     writeback_update_locked(fs, f);
@@ -95,39 +94,36 @@ struct batch *file_top_locked(const struct file *f)
 {
     struct batch *b = f->n_batches > 0 ? f->batches[f->n_batches - 1] : NULL;
 
-    return b != NULL && !b->is_remainder && !commit_made_immutable_locked(f, b) ? b : NULL;
+    return b != NULL && b->phase == BATCH_OPEN && b->policy != BATCH_QUEUED ? b : NULL;
 }
 
-/* Finds or adds a batch for a change of this kind. Unlocks. */
-static int batch_for_locked(struct fs *fs, struct caller *who, struct file *f, enum batch_kind kind,
-                            struct batch **out)
+/* Makes the top batch one that takes a change of this kind. NEEDS_FLUSH: all slots are in use. */
+static int provide_batch_locked(const struct caller *who, struct file *f, enum batch_kind kind)
 {
-    int err = f->fatal_err < 0 ? f->fatal_err : check_term(fs, who);
+    /* An unlinked file is never committed. The last slot is for all of its further changes. */
+    bool unlinked = inode_is_gone(f->entry.inode);
+    const struct batch *b = file_top_locked(f);
+    int err = file_fatal_error(f) < 0 ? file_fatal_error(f) : check_term(f->fs, who);
 
-    while (err == 0) {
-        /* An unlinked file is never committed. The last slot is for all of its further changes. */
-        bool unlinked = inode_is_gone(f->entry.inode);
-        struct batch *b = file_top_locked(f);
+    if (unlinked && !(f->fs->policy.copies_conflicts && f->entry.inode->state == INODE_STALE))
+        kind = BATCH_PATCH;
+    if (err < 0 || (b != NULL && (b->kind == kind || b->kind == BATCH_REPLACE)))
+        return err;
+    if (f->n_batches >= (unlinked ? BATCHES_MAX : BATCHES_MAX - 1))
+        return unlinked ? -ESTALE : NEEDS_FLUSH;
+    return file_push_batch_locked(f, kind) != NULL ? 0 : -ENOMEM;
+}
 
-        if (unlinked && !(fs->policy.copies_conflicts && f->entry.inode->state == INODE_STALE))
-            kind = BATCH_PATCH;
-        if (b != NULL && (b->kind == kind || b->kind == BATCH_REPLACE)) {
-            *out = b;
-            return 0;
-        }
-        if (f->n_batches >= (unlinked ? BATCHES_MAX : BATCHES_MAX - 1))
-            err = unlinked ? -ESTALE : file_flush_locked(fs, who, f);
-        else if (file_push_batch_locked(f, kind) == NULL)
-            err = -ENOMEM;
+/* The same, with the flushes that it takes. err: of the steps before, which is passed on. */
+static int file_lock_for(struct caller *who, struct file *f, enum batch_kind kind, int err)
+{
+    file_lock(f);
+    while (err == 0 && (err = provide_batch_locked(who, f, kind)) == NEEDS_FLUSH) {
+        file_unlock(f);
+        err = file_flush(who, f);
+        file_lock(f);
     }
     return err;
-}
-
-static int begin_patch_locked(struct fs *fs, struct caller *who, struct file *f, struct batch **out)
-{
-    int err = twins_become_writer_locked(who, f);
-
-    return err != 0 ? err : batch_for_locked(fs, who, f, BATCH_PATCH, out);
 }
 
 /* Returns how many batches hold the old contents, which must outlast an overwrite that fails. */
@@ -158,7 +154,7 @@ int file_empty_locked(struct fs *fs, const struct caller *who, struct file *f)
         batch_supersede(b, f->batches[i]);
     file_drop_batches_locked(fs, f, n_kept, f->n_batches - n_kept);
     if (is_atomic && file_size_locked(f) > 0)
-        b->policy = BATCH_WITHHELD;
+        batch_set_policy(b, BATCH_OVERWRITE);
     if (fs->losses.n > 0) /* what was lost earlier would be gone now anyway */
         (void)losses_take(&fs->losses, file_st_ino_locked(f));
     push_locked(f, b);
@@ -167,154 +163,89 @@ int file_empty_locked(struct fs *fs, const struct caller *who, struct file *f)
     return 0;
 }
 
-/* --- bounding memory --- */
-
-/* Staged partial blocks must be merged again by the commit, so scattered writes skip staging. */
-static bool prefers_commit_locked(const struct file *f, const struct batch *b)
-{
-    return f->batches[0]->policy != BATCH_WITHHELD && b->policy != BATCH_WITHHELD &&
-           !inode_is_gone(f->entry.inode) && batch_is_scattered(b);
-}
-
-/* True if the file's last commit or stage has failed, and a later one may succeed. */
-static bool is_stuck_locked(const struct file *f)
-{
-    struct err why;
-
-    return failure_is_temporary(failure_error_locked(f)) ||
-           failure_is_temporary(stages_error_locked(f, &why));
-}
-
-static bool is_over_limit_locked(const struct fs *fs, const struct file *f)
-{
-    static const size_t limits[] = {[DIRTY_WITHIN_BUDGET] = DIRTY_FILE_MAX,
-                                    [DIRTY_OVER_BUDGET] = DIRTY_FILE_MIN,
-                                    [DIRTY_FAR_OVER_BUDGET] = 1};
-    enum dirty_level level = writeback_level(fs->writeback, MEMORY_DIRTY);
-
-    if (level != DIRTY_WITHIN_BUDGET && is_stuck_locked(f))
-        level = writeback_level(fs->writeback, MEMORY_DIRTY_STUCK);
-    return f->wb.memory >= limits[level];
-}
-
-/* A file without dirty memory is within any limit, so in an outage each could add a request. */
-static int admit_first_write_locked(struct fs *fs, struct caller *who, struct file *f)
-{
-    int err = 0;
-
-    while (err == 0 && f->wb.memory == 0 &&
-           writeback_level(fs->writeback, MEMORY_DIRTY_STUCK) == DIRTY_FAR_OVER_BUDGET &&
-           !file_has_quorum(f)) {
-        if (caller_age_us(who) / 1000 >= writeback_timeout_ms(fs->writeback))
-            return err_set(&who->why, -EHOSTDOWN, "no quorum, and no memory for unflushed data");
-        err = file_wait_locked(who, f);
-    }
-    return err;
-}
-
-/* Stages all that is in memory, and waits for that. No commit or stage is under way. Unlocks. */
-static int stage_all_locked(struct caller *who, struct file *f)
-{
-    int err = stages_start_all_locked(f);
-
-    while (err == 0 && stages_active_locked(f, NULL))
-        err = file_wait_locked(who, f);
-    return err < 0 ? err : stages_error_locked(f, &who->why);
-}
-
-/* Waits until the file may take more memory. Unlocks. */
-static int throttle_locked(struct fs *fs, struct caller *who, struct file *f)
-{
-    struct batch *b = file_top_locked(f);
-    int err = 0;
-
-    /* Only scattered writes leave this much unstaged. They wait for the previous commit. */
-    if (b != NULL && b->room_len == 0 && b->unstaged.memory >= STAGE_LEN &&
-        failure_error_locked(f) == 0) {
-        err = file_wait_idle_locked(who, f);
-        writeback_start_locked(fs, f);
-    }
-    while (err == 0 && is_over_limit_locked(fs, f)) {
-        if (f->commit != NULL || stages_active_locked(f, NULL))
-            err = file_wait_locked(who, f);
-        else if (prefers_commit_locked(f, f->batches[f->n_batches - 1]))
-            err = file_flush_locked(fs, who, f);
-        else
-            err = stage_all_locked(who, f);
-    }
-    if (failure_is_temporary(err) && !caller_stopped(who) && !is_over_limit_locked(fs, f))
-        err = 0; /* being stuck has raised its limit */
-    return err < 0 ? err : order_bound_locked(who, f);
-}
-
 /* --- changes --- */
 
-/* Does not unlock, so that one write is never split between two commits. */
-static int copy_in_locked(struct fs *fs, struct file *f, struct batch *b, uint64_t off,
-                          struct span data)
+/* An overwrite needs no earlier data, and may be what frees a full disk. */
+static int flush_twins(struct caller *who, struct file *f)
 {
-    int err = 0;
+    int err = twins_flush(who, f, NULL);
 
-    while (err == 0 && data.len > 0) {
-        err = batch_write(b, &off, &data);
-        if (b->room_len == 0 && b->unstaged.memory >= STAGE_LEN && !prefers_commit_locked(f, b))
-            (void)stage_add_locked(fs, f, b); /* otherwise the data stays in memory */
-    }
-    return err;
+    return err == -ENOSPC && file_test(f, file_is_replacing_locked) ? 0 : err;
 }
 
-static int write_locked(struct fs *fs, struct caller *who, struct file *f, uint64_t off,
-                        struct span data, bool append)
+static int begin_patch(struct fs *fs, struct caller *who, struct file *f, uint64_t off,
+                       uint64_t len)
 {
-    struct batch *b = NULL;
-    int err = batch_for_locked(fs, who, f, append ? BATCH_APPEND : BATCH_PATCH, &b);
+    int err = too_large(fs, off, len) ? -EFBIG : file_begin_change(fs, who, f);
 
-    if (err != 0)
-        return err;
-    if (append) {
+    return err < 0 ? err : flush_twins(who, f);
+}
+
+static int write_locked(struct fs *fs, const struct caller *who, struct file *f,
+                        const struct piece *piece)
+{
+    struct batch *b = f->batches[f->n_batches - 1];
+    struct span data = piece->data;
+    uint64_t off = piece->offset;
+    int err;
+
+    if (piece->appender != NULL) {
         kernel_pages_changed(fs->inodes, f->entry.inode, MIN(off, file_size_locked(f)));
         off = b->kind == BATCH_APPEND ? b->size : file_size_locked(f);
     }
-    err = too_large(fs, off, data.len) ? -EFBIG : copy_in_locked(fs, f, b, off, data);
+    err = too_large(fs, off, data.len) ? -EFBIG : 0;
+    while (err == 0 && data.len > 0) {
+        err = batch_write(b, &off, &data);
+        throttle_note_data_locked(f, b);
+    }
     changed_locked(fs, who, f);
     return err;
 }
 
-/* FUSE does not mark the last piece of a write. The others have all the pages that fit. */
-static bool fills_request(size_t len)
+static uint64_t start_of(struct file *f, const struct piece *piece)
 {
-    return len > FILE_WRITE_MAX - (size_t)getpagesize();
+    uint64_t start = piece->offset;
+
+    if (piece->appender != NULL) {
+        file_lock(f);
+        start = file_size_locked(f);
+        file_unlock(f);
+    }
+    return start;
+}
+
+static int admit_piece(struct fs *fs, struct caller *who, struct file *f, const struct piece *piece)
+{
+    int err = file_begin_change(fs, who, f);
+
+    if (err == 0)
+        err = throttle_first_write(who, f);
+    if (err == 0)
+        err = throttle_writer(who, f);
+    /* A twin that is flushing this file waits for the rest of the call. */
+    return err < 0 || piece->continues_call ? err : flush_twins(who, f);
 }
 
 int file_write(struct fs *fs, struct caller *who, struct file *f, uint64_t off, struct span data,
-               bool append)
+               const struct handle *appender)
 {
-    int err = file_begin_change(fs, who, f);
-    uint64_t start;
+    struct piece piece = {.appender = appender, .offset = off, .data = data};
+    uint64_t start = start_of(f, &piece);
+    int err;
 
-    pthread_mutex_lock(&f->lock);
-    start = append ? file_size_locked(f) : off;
-    if (err == 0 && too_large(fs, start, data.len))
-        err = -EFBIG;
-    if (err < 0) {
-        room_note_write_locked(f, start + data.len, err);
-    } else {
-        writeback_begin_write_locked(who, f);
-        err = admit_first_write_locked(fs, who, f);
-        if (err == 0)
-            err = throttle_locked(fs, who, f);
-        if (err == 0)
-            err = twins_become_writer_locked(who, f);
-        if (err == 0)
-            err = write_locked(fs, who, f, off, data, append);
-        room_note_write_locked(f, start + data.len, err);
-        stages_send_locked(f, false);
-        /* Otherwise each file could keep a whole request. The next call reports a failure. */
-        if (err == 0 && writeback_level(fs->writeback, MEMORY_DIRTY) == DIRTY_FAR_OVER_BUDGET)
-            (void)throttle_locked(fs, who, f);
-        writeback_end_write_locked(who, f, err == 0 && append && fills_request(data.len));
-    }
-    pthread_mutex_unlock(&f->lock);
+    append_begin_piece(who, f, &piece);
+    err = too_large(fs, start, data.len) ? -EFBIG : admit_piece(fs, who, f, &piece);
+    err = file_lock_for(who, f, appender != NULL ? BATCH_APPEND : BATCH_PATCH, err);
+    if (err == 0)
+        err = write_locked(fs, who, f, &piece);
+    room_note_write_locked(f, start + data.len, err);
+    if (err == 0)
+        append_note_piece_locked(who, f, &piece);
+    file_unlock(f);
+    /* Otherwise each file could keep a whole request. The next call reports a failure. */
+    if (err == 0 && writeback_level(fs->writeback, MEMORY_DIRTY) == DIRTY_FAR_OVER_BUDGET)
+        (void)throttle_writer(who, f);
+    append_end_piece(who, f, &piece, err);
     return err;
 }
 
@@ -337,85 +268,89 @@ int file_write_pages(struct fs *fs, struct caller *who, struct file *f, uint64_t
     int err;
 
     (void)file_order(fs, who, f->entry.inode); /* the kernel keeps no order among pages either */
-    pthread_mutex_lock(&f->lock);
+    file_lock(f);
     if (has_fenced_mapping_locked(f))
-        failure_on_crash_locked(f);
+        failure_on_crash_locked(f, false);
     do {
-        err = throttle_locked(fs, who, f);
-        if (err == 0 || writeback_has_room_for_pages(fs->writeback))
-            err = write_locked(fs, who, f, off, data, false);
-    } while (failure_is_temporary(err) && file_wait_locked(who, f) == 0);
+        file_unlock(f);
+        err = throttle_writer(who, f);
+        err = file_lock_for(who, f, BATCH_PATCH,
+                            writeback_has_room_for_pages(fs->writeback) ? 0 : err);
+        if (err == 0)
+            err = write_locked(fs, who, f, &(struct piece){.offset = off, .data = data});
+    } while (failure_is_temporary(err) && file_wait(who, f) == 0);
     if (err == 0)
         f->batches[f->n_batches - 1]->has_pages = true;
-    stages_send_locked(f, false);
-    pthread_mutex_unlock(&f->lock);
+    file_unlock(f);
     return err;
 }
 
 int file_splice(struct fs *fs, struct caller *who, struct file *f, struct extent e)
 {
-    struct batch *b;
-    int err = too_large(fs, e.offset, e.length) ? -EFBIG : file_begin_change(fs, who, f);
+    int err = file_lock_for(who, f, BATCH_PATCH, begin_patch(fs, who, f, e.offset, e.length));
 
-    pthread_mutex_lock(&f->lock);
-    if (err == 0)
-        err = begin_patch_locked(fs, who, f, &b);
     if (err == 0) {
-        err = batch_put(b, e);
+        err = batch_put(f->batches[f->n_batches - 1], e);
         changed_locked(fs, who, f);
     }
     room_note_write_locked(f, extent_end(&e), err);
-    if (err == 0)
-        err = order_bound_locked(who, f);
-    pthread_mutex_unlock(&f->lock);
+    file_unlock(f);
+    return err < 0 ? err : order_bound(who, f);
+}
+
+/* True if the oldest n batches are queued, and no other writer depends on those that follow. */
+static bool is_alone_locked(const struct file *f, unsigned n)
+{
+    return file_n_queued_locked(f) == n && file_users_locked(f).n_writers == 1;
+}
+
+static int truncate_to_zero(struct fs *fs, struct caller *who, struct file *f, bool withhold)
+{
+    int err = file_begin_change(fs, who, f);
+    unsigned n_before;
+
+    if (err < 0 || ((err = twins_flush(who, f, NULL)) < 0 && err != -ENOSPC))
+        return err;
+    file_lock(f);
+    n_before = f->n_batches;
+    withhold = withhold && is_alone_locked(f, n_before);
+    err = file_empty_locked(fs, who, f);
+    if (err == 0 && withhold && f->n_batches == n_before + 1) /* or it has replaced queued data */
+        batch_set_policy(f->batches[n_before], BATCH_TRUNCATION);
+    file_unlock(f);
     return err;
 }
 
 int file_truncate(struct fs *fs, struct caller *who, struct file *f, uint64_t size, bool withhold)
 {
-    struct batch *b;
-    unsigned n_queued;
-    int err = too_large(fs, size, 0) ? -EFBIG : file_begin_change(fs, who, f);
+    int err;
 
-    if (err < 0)
-        return err;
-    pthread_mutex_lock(&f->lock);
-    if (size > 0) /* this unlocks, so it comes before the batches are counted */
-        err = twins_become_writer_locked(who, f);
-    n_queued = file_n_queued_locked(f);
-    withhold = withhold && f->n_batches == n_queued && file_users_locked(f).n_writers == 1;
     if (size == 0)
-        err = file_empty_locked(fs, who, f);
-    else if (err == 0)
-        err = batch_for_locked(fs, who, f, BATCH_PATCH, &b);
-    if (err == 0 && size > 0) {
+        return truncate_to_zero(fs, who, f, withhold);
+    err = file_lock_for(who, f, BATCH_PATCH, begin_patch(fs, who, f, size, 0));
+    if (err == 0) {
+        struct batch *b = f->batches[f->n_batches - 1];
+        bool is_new = b->dating.n_changes == 0 && f->entry.inode->state != INODE_NEW;
+
         batch_truncate(b, size);
         kernel_truncated(fs->inodes, f->entry.inode, size);
         changed_locked(fs, who, f);
+        if (withhold && is_new && is_alone_locked(f, f->n_batches - 1))
+            batch_set_policy(b, BATCH_TRUNCATION);
     }
-    if (err == 0 && withhold && f->n_batches == n_queued + 1 &&
-        file_n_queued_locked(f) == n_queued) { /* otherwise it has replaced the queued data */
-        f->batches[n_queued]->policy = BATCH_WITHHELD;
-        f->batches[n_queued]->is_bare_truncate = true;
-    }
-    pthread_mutex_unlock(&f->lock);
+    file_unlock(f);
     return err;
 }
 
 int file_extend(struct fs *fs, struct caller *who, struct file *f, uint64_t size)
 {
-    struct batch *b;
-    int err = too_large(fs, size, 0) ? -EFBIG : file_begin_change(fs, who, f);
+    int err = file_lock_for(who, f, BATCH_PATCH, begin_patch(fs, who, f, size, 0));
 
-    if (err < 0)
-        return err;
-    pthread_mutex_lock(&f->lock);
-    err = begin_patch_locked(fs, who, f, &b);
     if (err == 0) {
         if (size > file_size_locked(f))
-            b->size = size;
+            f->batches[f->n_batches - 1]->size = size;
         changed_locked(fs, who, f);
     }
-    pthread_mutex_unlock(&f->lock);
+    file_unlock(f);
     return err;
 }

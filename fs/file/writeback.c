@@ -1,5 +1,5 @@
 /*
- * writeback.c - decides when dirty data is committed: on a flush, by a timer, or from the queue of
+ * writeback.c - commits dirty data that nobody waits for: when it is due, or from the queue of
  * files whose last close failed. The timer runs on the cluster's thread while it has work.
  */
 #include "fs/file/internal.h"
@@ -9,21 +9,14 @@
 
 #include "common/base/log.h"
 #include "common/host/budgets.h"
-#include "fs/base/inspect.h"
 
 #define TICK_MIN_MS 10u
 #define TICK_MAX_MS 250u
 #define RETRY_MS 500u
 #define RETRY_REFUSED_MS 5000u
-#define REST_FACTOR 2u      /* a background commit is followed by a pause this many times as long */
-#define NEXT_PIECE_MS 1500u /* how long the next piece of an append is waited for */
-#define PIECES_MS_MAX 2000u /* and all pieces of one, */
-#define CALL_MS_MAX 10000u  /* unless they are known to come from one system call */
-#define LATE_MS 500u        /* before that limit, */
-#define LATE_PAUSE_US 100000u /* so short a pause is taken for the end, to spare the next append */
+#define REST_FACTOR 2u /* a background commit is followed by a pause this many times as long */
 #define KEPT_MS 5000u
 #define WITHHELD_WARN_MS 10000u
-#define FLUSH_TIMEOUT_MIN_MS 100u
 
 struct writeback {
     struct fs *fs;
@@ -124,7 +117,12 @@ static void dequeue(struct writeback *wb, struct file *f)
 
 /* --- the timer --- */
 
-static void arm(struct writeback *wb)
+uint64_t writeback_tick_after(const struct writeback *wb, uint32_t ms)
+{
+    return wb->now + ms / wb->tick_ms;
+}
+
+void writeback_arm(struct writeback *wb)
 {
     if (!atomic_exchange(&wb->armed, true))
         (void)cluster_post_after(wb->fs->cluster, &wb->timer, wb->tick_ms);
@@ -132,7 +130,7 @@ static void arm(struct writeback *wb)
 
 static bool wants_timer_locked(const struct file *f)
 {
-    return f->n_batches > 0 && f->batches[0]->policy != BATCH_WITHHELD &&
+    return f->n_batches > 0 && !batch_is_withheld(f->batches[0]) &&
            (failure_error_locked(f) != -ESTALE || f->batches[0]->policy == BATCH_QUEUED);
 }
 
@@ -143,7 +141,7 @@ bool writeback_will_commit_locked(const struct file *f)
 
 static bool is_withheld_locked(const struct file *f)
 {
-    return f->n_batches > 0 && f->batches[0]->policy == BATCH_WITHHELD;
+    return f->n_batches > 0 && batch_is_withheld(f->batches[0]);
 }
 
 static void list_if_dirty_locked(struct writeback *wb, struct file *f)
@@ -183,7 +181,7 @@ void writeback_update_locked(struct fs *fs, struct file *f)
         memory += f->batches[i]->memory;
     wb->memory += memory - f->wb.memory;
     if (memory > f->wb.memory && is_over_budget(wb))
-        arm(wb);
+        writeback_arm(wb);
     f->wb.memory = memory;
     room_update_locked(f);
     list_if_dirty_locked(wb, f);
@@ -197,81 +195,26 @@ void writeback_update_locked(struct fs *fs, struct file *f)
     else if (f->wb.warn_tick == 0)
         f->wb.warn_tick = wb->now + WITHHELD_WARN_MS / wb->tick_ms;
     if (wants_timer_locked(f) || (f->wb.warn_tick != 0 && f->wb.warn_tick != UINT64_MAX))
-        arm(wb);
+        writeback_arm(wb);
     if (f->wb.queued_memory > 0 && file_n_queued_locked(f) == 0)
         dequeue(wb, f);
-}
-
-bool writeback_awaits_piece_locked(const struct file *f)
-{
-    return f->n_batches > 0 && f->fs->writeback->now < f->piece.until_tick;
 }
 
 void writeback_start_locked(struct fs *fs, struct file *f)
 {
     struct inode *in = f->entry.inode;
 
-    if (f->state == FILE_IDLE && wants_timer_locked(f) && !writeback_awaits_piece_locked(f) &&
+    if (f->state == FILE_IDLE && wants_timer_locked(f) && !append_delays_commit_locked(f) &&
         !inode_is_gone(in) && !fs_is_moving(fs, &(struct caller){0}, in))
-        commit_start_locked(fs, f, COMMIT_BACKGROUND, CALL_NONE, 0);
+        commit_start_locked(f, COMMIT_BACKGROUND, CALL_NONE, 0);
 }
 
-static void start_if_due_locked(struct writeback *wb, struct file *f)
-{
-    if (wb->now >= f->wb.rest_tick && (wb->now >= f->wb.due_tick || is_over_budget(wb)))
-        writeback_start_locked(wb->fs, f);
-}
-
-static void note_call_end_locked(struct file *f)
-{
-    struct batch *b = file_top_locked(f);
-
-    if (b != NULL && b->kind == BATCH_APPEND)
-        batch_note_call_end(b);
-}
-
-/* The timer would rarely hit the gap between two large appends. Unlocks. */
-static void end_append_locked(struct file *f)
-{
-    f->piece = (struct piece){0};
-    start_if_due_locked(f->fs->writeback, f);
-}
-
-void writeback_begin_write_locked(const struct caller *who, struct file *f)
+void writeback_start_if_due_locked(struct file *f)
 {
     const struct writeback *wb = f->fs->writeback;
-    uint64_t late_ms = who->begun_us > f->piece.ended_us + LATE_PAUSE_US ? LATE_MS : 0;
-    bool is_next_call;
 
-    if (f->piece.until_tick == 0)
-        return;
-    /* The kernel lets one thread append at a time, and counts its calls when they return. */
-    is_next_call = who->pid != f->piece.thread ||
-                   (f->piece.call != 0 && inspect_write_call(who->pid) != f->piece.call);
-    if (is_next_call)
-        note_call_end_locked(f);
-    if (is_next_call || wb->now + late_ms / wb->tick_ms >= f->piece.limit_tick)
-        end_append_locked(f);
-    else
-        f->piece.until_tick = UINT64_MAX;
-}
-
-void writeback_end_write_locked(const struct caller *who, struct file *f, bool may_continue)
-{
-    struct writeback *wb = f->fs->writeback;
-
-    if (may_continue && f->piece.until_tick == 0) {
-        f->piece = (struct piece){.thread = who->pid, .call = inspect_write_call(who->pid)};
-        f->piece.limit_tick =
-            wb->now + (f->piece.call != 0 ? CALL_MS_MAX : PIECES_MS_MAX) / wb->tick_ms;
-    }
-    f->piece.ended_us = clock_now_us();
-    if (!may_continue)
-        note_call_end_locked(f);
-    if (may_continue)
-        f->piece.until_tick = MIN(wb->now + NEXT_PIECE_MS / wb->tick_ms, f->piece.limit_tick);
-    else if (f->piece.until_tick != 0)
-        end_append_locked(f);
+    if (wb->now >= f->wb.rest_tick && (wb->now >= f->wb.due_tick || is_over_budget(wb)))
+        writeback_start_locked(f->fs, f);
 }
 
 void writeback_ended_locked(struct fs *fs, struct file *f, enum commit_cause cause,
@@ -281,7 +224,7 @@ void writeback_ended_locked(struct fs *fs, struct file *f, enum commit_cause cau
     bool flush = cause == COMMIT_FLUSH;
     int err = failure_error_locked(f);
 
-    if (err == 0 && f->n_batches > 0 && f->batches[0]->is_remainder) {
+    if (err == 0 && f->n_batches > 0 && f->batches[0]->phase == BATCH_REMAINDER) {
         f->wb.rest_tick = f->wb.due_tick = wb->now;
         wb->n_commits++;
     } else if (err == 0) {
@@ -315,7 +258,7 @@ void writeback_keep_locked(struct fs *fs, struct file *f)
     if (f->kept_tick == 0)
         (void)file_ref(fs, f);
     f->kept_tick = fs->writeback->now + KEPT_MS / fs->writeback->tick_ms;
-    arm(fs->writeback);
+    writeback_arm(fs->writeback);
 }
 
 static void unkeep_locked(struct fs *fs, struct file *f)
@@ -329,37 +272,40 @@ void file_unkeep(struct fs *fs, struct file *f)
 {
     if (f == NULL)
         return;
-    pthread_mutex_lock(&f->lock);
+    file_lock(f);
     unkeep_locked(fs, f);
-    pthread_mutex_unlock(&f->lock);
+    file_unlock(f);
 }
 
 static void visit(struct writeback *wb, struct file *f)
 {
     struct inode *in = f->entry.inode;
 
-    pthread_mutex_lock(&f->lock);
+    file_lock(f);
     if (wb->now < f->kept_tick || (f->kept_tick != 0 && f->n_opening > 0))
-        arm(wb);
+        writeback_arm(wb);
     else if (in->state != INODE_UNLINKED)
         unkeep_locked(wb->fs, f);
+    if (append_is_open_locked(f))
+        writeback_arm(wb);
+    failure_drop_blank_locked(f);
     if (conflict_needs_copy_locked(f)) {
         inode_track(wb->fs->inodes, in); /* making the copy blocks */
-        arm(wb);
+        writeback_arm(wb);
     } else if (inode_is_gone(in)) {
         if (f->state == FILE_IDLE && in->state == INODE_STALE)
             failure_on_replaced_locked(f);
         else if (f->wb.queued_memory > 0 && in->state == INODE_UNLINKED)
             dequeue(wb, f);
     } else if (wants_timer_locked(f)) {
-        start_if_due_locked(wb, f);
-        arm(wb);
+        writeback_start_if_due_locked(f);
+        writeback_arm(wb);
     } else if (f->wb.warn_tick != 0 && wb->now >= f->wb.warn_tick) {
         warn_withheld_locked(wb, f);
     } else {
         writeback_update_locked(wb->fs, f);
     }
-    pthread_mutex_unlock(&f->lock);
+    file_unlock(f);
 }
 
 static void on_tick(struct delayed_job *timer)
@@ -371,7 +317,7 @@ static void on_tick(struct delayed_job *timer)
     wb->armed = false;
     all = file_list(wb->fs, NULL);
     if (all.err < 0 || is_over_budget(wb))
-        arm(wb);
+        writeback_arm(wb);
     if (all.err == 0 && is_over_budget(wb))
         reclaim_dirty_memory(&all);
     for (struct file *f; (f = file_next(&all)) != NULL;)
@@ -406,86 +352,4 @@ void writeback_free(struct writeback *wb)
         dequeue(wb, container_of(wb->queue.next, struct file, wb.queue_link));
     pthread_mutex_destroy(&wb->lock);
     free(wb);
-}
-
-/* --- flushing --- */
-
-/* Waits a moment if the file's directory is moving: a commit now would stay behind. Unlocks. */
-static bool waited_for_move_locked(struct fs *fs, struct caller *who, struct file *f)
-{
-    uint64_t n_ended = dir_moves_ended(&fs->moves);
-
-    if (!fs_is_moving(fs, who, f->entry.inode))
-        return false;
-    pthread_mutex_unlock(&f->lock);
-    dir_moves_wait_step(&fs->moves, n_ended);
-    pthread_mutex_lock(&f->lock);
-    return true;
-}
-
-/* Time spent waiting for a background commit that failed counts against a flush's timeout. */
-static uint32_t timeout_left_ms(const struct writeback *wb, uint64_t begun_us)
-{
-    uint64_t spent_ms = (clock_now_us() - begun_us) / 1000;
-
-    if (spent_ms + FLUSH_TIMEOUT_MIN_MS > wb->opts.timeout_ms)
-        return FLUSH_TIMEOUT_MIN_MS;
-    return wb->opts.timeout_ms - (uint32_t)spent_ms;
-}
-
-int file_flush_oldest_locked(struct fs *fs, struct caller *who, struct file *f, unsigned n)
-{
-    uint64_t serial = n < f->n_batches ? f->batches[n - 1]->serial : f->last_serial;
-    uint64_t begun_us = clock_now_us();
-    unsigned n_flushes = failure_n_flushes_locked(f);
-    bool awaits_earlier = f->state != FILE_IDLE;
-    struct inode *in = f->entry.inode;
-    int err = 0;
-
-    who->why.msg[0] = 0;
-    while (err == 0) {
-        /* An earlier flush may have failed for an outage that was over before this one began. */
-        if (awaits_earlier && (f->state == FILE_IDLE || failure_n_flushes_locked(f) != n_flushes)) {
-            awaits_earlier = false;
-            if (error_is_outage(failure_error_locked(f)) && file_has_quorum(f))
-                n_flushes = failure_n_flushes_locked(f);
-        }
-        /* Concurrent flushes share a failure, or they would time out one after another. */
-        if (failure_n_flushes_locked(f) != n_flushes && failure_error_locked(f) < 0)
-            return failure_report_locked(who, f, serial);
-        /* A later truncation may have dropped the awaited batches, and then stands in for them. */
-        if (f->n_batches == 0 || f->committed_serial >= serial)
-            break;
-        if (f->state != FILE_IDLE)
-            err = file_wait_locked(who, f);
-        else if (in->state == INODE_UNLINKED)
-            break;
-        else if (conflict_needs_copy_locked(f))
-            err = conflict_copy_locked(who, f);
-        else if (waited_for_move_locked(fs, who, f))
-            err = caller_stopped(who) ? -EINTR : 0;
-        else
-            commit_start_locked(fs, f, COMMIT_FLUSH, who->call,
-                                error_is_outage(failure_error_locked(f))
-                                    ? timeout_left_ms(fs->writeback, begun_us)
-                                    : 0);
-    }
-    if (f->n_batches == 0)
-        f->fresh = false;
-    return err;
-}
-
-int file_flush_locked(struct fs *fs, struct caller *who, struct file *f)
-{
-    return file_flush_oldest_locked(fs, who, f, f->n_batches);
-}
-
-int file_flush(struct fs *fs, struct caller *who, struct file *f)
-{
-    int err;
-
-    pthread_mutex_lock(&f->lock);
-    err = file_flush_locked(fs, who, f);
-    pthread_mutex_unlock(&f->lock);
-    return err;
 }

@@ -68,7 +68,7 @@ int lock_identify(struct locks *ls, struct caller *who, struct handle *h, uint64
     }
     /* Of several mounts that have created the file, the first to store it sets its number. */
     if (shared && file_status(h->file).pending)
-        err = file_flush(fs, who, h->file);
+        err = file_flush(who, h->file);
     *out = file_status(h->file).meta.ino;
     if (*out == 0)
         *out = h->lock_id;

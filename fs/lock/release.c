@@ -63,10 +63,10 @@ static void collect_mapped(struct locks *ls, struct caller *who, const struct ho
 
 /* --- guarded data --- */
 
-static void flush_file(struct locks *ls, struct caller *who, struct file *f, enum unstored where,
+static void flush_file(struct caller *who, struct file *f, enum unstored where,
                        struct guarded_flush *result)
 {
-    int err = file_flush(ls->fs, who, f);
+    int err = file_flush(who, f);
 
     if (err < 0 && (failure_is_temporary(err) || file_discard_guarded(who, f, err) < 0))
         result->unstored =
@@ -95,13 +95,13 @@ struct guarded_flush flush_guarded(struct locks *ls, struct caller *who, struct 
     /* Other files go first: they may be journals of the locked one. */
     for (struct file *f; (f = file_next(&all)) != NULL;) {
         if (f != locked && is_written_under(f, held))
-            flush_file(ls, who, f,
+            flush_file(who, f,
                        file_has_writer(f, is_not_holder, held) ? UNSTORED_IRREVOCABLE
                                                                : UNSTORED_OTHER_FILES,
                        &result);
     }
     if (held->strongest == LOCK_EXCLUSIVE || is_written_under(locked, held))
-        flush_file(ls, who, locked, UNSTORED_LOCKED_FILE, &result);
+        flush_file(who, locked, UNSTORED_LOCKED_FILE, &result);
     if (result.err == 0) {
         result.err = fs_barrier(ls->fs, who, BARRIER_DRAINS);
         result.unstored = failure_is_temporary(result.err) ? UNSTORED_IRREVOCABLE : UNSTORED_NONE;

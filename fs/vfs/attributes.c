@@ -213,7 +213,7 @@ static int change_file(struct fs *fs, struct caller *who, struct inode *in, enum
     int err = bound_check(fs, who, in, reach);
 
     if (err == 0 && f != NULL)
-        err = file_defer_change(fs, who, f, &rest);
+        err = file_defer_change(who, f, &rest);
     if (err == 0 && rest.set != 0)
         err = file_order(fs, who, NULL);
     if (err == 0 && rest.set != 0)
@@ -239,7 +239,7 @@ static int truncate_by_path(struct fs *fs, struct caller *who, struct inode *in,
         return err;
     err = file_truncate(fs, who, h->file, size, true);
     if (err == 0)
-        err = file_flush(fs, who, h->file);
+        err = file_flush(who, h->file);
     (void)fs_release(fs, who, h);
     return err;
 }
@@ -254,7 +254,7 @@ static int truncate_inode(struct fs *fs, struct caller *who, struct inode *in, u
         bound_would_refuse(fs, who, in, REACH_CHANGE))
         err = truncate_by_path(fs, who, in, size);
     else if ((err = file_truncate(fs, who, f, size, true)) == 0)
-        err = file_flush(fs, who, f);
+        err = file_flush(who, f);
     file_put(fs, f);
     return err;
 }

@@ -599,7 +599,7 @@ static int store_pending(struct fs *fs, struct caller *who, struct span prefix)
     int err = all.err;
 
     for (struct file *f; (f = file_next(&all)) != NULL;) {
-        int flushed = err == 0 && is_pending_in(fs, f, prefix) ? file_flush(fs, who, f) : 0;
+        int flushed = err == 0 && is_pending_in(fs, f, prefix) ? file_flush(who, f) : 0;
 
         if (flushed == -EINTR || error_is_outage(flushed))
             err = flushed;

@@ -28,7 +28,7 @@ int fs_flush_all(struct fs *fs, struct caller *who)
     int err = all.err;
 
     for (struct file *f; (f = file_next(&all)) != NULL;)
-        err = worse(err, file_flush(fs, who, f));
+        err = worse(err, file_flush(who, f));
     dirtimes_store_all(fs, who);
     return worse(err, cluster_barrier(fs->cluster, BARRIER_DRAINS, who->waiter, &who->why));
 }

@@ -146,21 +146,21 @@ int fs_read(struct fs *fs, struct caller *who, struct handle *h, uint64_t off, s
     if (fs->is_stopping && h->mode.write) /* nothing would write these pages back any more */
         return -ENOTCONN;
     if (needs_placed_appends(fs, h))
-        return file_read_placed(fs, who, h, off, len, out);
-    return file_read(fs, who, h, off, len, out);
+        return file_read_placed(who, h, off, len, out);
+    return file_read(who, h, off, len, out);
 }
 
 static int write_if_room(struct fs *fs, struct caller *who, struct file *f, uint64_t off,
-                         struct span data, bool append)
+                         struct span data, const struct handle *appender)
 {
-    struct room_request room = {.use = append ? ROOM_TO_APPEND : ROOM_TO_WRITE,
+    struct room_request room = {.use = appender != NULL ? ROOM_TO_APPEND : ROOM_TO_WRITE,
                                 .offset = off,
                                 .length = data.len,
                                 .data_len = data.len,
                                 .disk_len = data.len};
     int err = file_check_room(fs, who, f, room);
 
-    return err < 0 ? err : file_write(fs, who, f, off, data, append);
+    return err < 0 ? err : file_write(fs, who, f, off, data, appender);
 }
 
 static int share_if_room(struct fs *fs, struct caller *who, struct file *f, struct extent e)
@@ -199,7 +199,7 @@ int fs_write(struct fs *fs, struct caller *who, struct handle *h, uint64_t off, 
     if (!direct)
         kernel_fills_pages(fs->inodes, in);
     err = writeback ? file_write_pages(fs, who, h->file, off, data)
-                    : write_if_room(fs, who, h->file, off, data, h->append_now);
+                    : write_if_room(fs, who, h->file, off, data, h->append_now ? h : NULL);
     if (err < 0 && writeback)
         file_lose_pages(who, h->file, err);
     if (err == 0)
@@ -210,7 +210,7 @@ int fs_write(struct fs *fs, struct caller *who, struct handle *h, uint64_t off, 
         (void)file_sync_kernel(fs, who, h->file, SYNC_PAGES, &view);
     /* munmap waits for this write, and for no later request. A failure is retried. */
     if (err == 0 && writeback && h->flushed && !fs->is_stopping)
-        (void)file_flush(fs, who, h->file);
+        (void)file_flush(who, h->file);
     return err;
 }
 
@@ -275,9 +275,9 @@ static int copy_some(struct fs *fs, struct caller *who, struct handle *from, uin
         e.offset = to_off;
         err = share_if_room(fs, who, to->file, e);
     } else {
-        err = file_read(fs, who, from, from_off, MIN(e.length, CHUNK_SIZE), &v);
+        err = file_read(who, from, from_off, MIN(e.length, CHUNK_SIZE), &v);
         if (err == 0)
-            err = write_if_room(fs, who, to->file, to_off, value_span(v), false);
+            err = write_if_room(fs, who, to->file, to_off, value_span(v), NULL);
         e.length = v.len;
     }
     value_fini(&v);
@@ -357,7 +357,7 @@ static int store_new(struct fs *fs, struct caller *who, struct file *f)
     buf_fini(&key);
     err = key_enter(fs, who, in, &k);
     if (err == 0 || err == -ENOENT)
-        err = file_flush(fs, who, f);
+        err = file_flush(who, f);
     if (err == 0 && k.entered && in->state == INODE_LINKED)
         err = place_confirm(fs, who, buf_span(&k.key), inode_attrs(fs->inodes, in).version);
     if (err == -ENOENT)
@@ -418,10 +418,11 @@ int fs_store_new_files(struct fs *fs, struct caller *who, uint64_t dir)
 
 static int store(struct fs *fs, struct caller *who, struct handle *h, enum loss_report by)
 {
-    int err = file_inode(h->file)->state == INODE_NEW ? store_new(fs, who, h->file)
-                                                      : file_flush(fs, who, h->file);
-    int lost_err;
+    int err, lost_err;
 
+    file_note_sync(h, by);
+    err = file_inode(h->file)->state == INODE_NEW ? store_new(fs, who, h->file)
+                                                  : file_flush(who, h->file);
     if (err == 0 && by == REPORT_BY_FSYNC)
         err = fs_barrier(fs, who, BARRIER_REPORTS);
     lost_err = file_take_loss(h, by);

@@ -99,7 +99,7 @@ int fs_check_dir_for(struct fs *fs, struct caller *who, uint64_t id, const char 
 /* Returns the inode of f, unless that is NULL or known to stand for another file. (rename.c) */
 struct inode *fs_inode_if(struct fs *fs, struct file *f, const struct found *file);
 /* So that the moving record has what is seen here. If the name is another file's, that moves. */
-int fs_store_for_rename(struct fs *fs, struct caller *who, struct file *f);
+int fs_store_for_rename(struct caller *who, struct file *f);
 /* Returns the attributes of a whiteout that the caller leaves. (rename.c) */
 struct meta fs_whiteout(const struct caller *who);
 /* Fills *out with the attributes that programs see: the inode's, with changes made here that the

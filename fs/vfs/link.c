@@ -72,7 +72,7 @@ static int link_file(struct fs *fs, struct caller *who, struct file *f, struct s
     struct cache_mark mark = cache_mark(fs->inodes, to, to);
     struct buf from = {0};
     struct found file;
-    int err = file_flush(fs, who, f); /* so that the new name shows what is seen here */
+    int err = file_flush(who, f); /* so that the new name shows what is seen here */
 
     if (err == 0)
         err = file_hold(who, f);

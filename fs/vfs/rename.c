@@ -193,9 +193,9 @@ static int rename_held(struct fs *fs, struct caller *who, struct renaming *r, st
     return err == -EALREADY ? 0 : err;
 }
 
-int fs_store_for_rename(struct fs *fs, struct caller *who, struct file *f)
+int fs_store_for_rename(struct caller *who, struct file *f)
 {
-    int err = f != NULL ? file_flush(fs, who, f) : 0;
+    int err = f != NULL ? file_flush(who, f) : 0;
 
     return err == -ESTALE ? 0 : err;
 }
@@ -243,9 +243,9 @@ static int rename_file(struct fs *fs, struct caller *who, const struct name *fro
     if (err == 0)
         err = to->file_err == 0 ? dir_keep(fs, who, from->dir) : to->file_err;
     if (err == 0)
-        err = fs_store_for_rename(fs, who, moved);
+        err = fs_store_for_rename(who, moved);
     if (err == 0 && (flags & RENAME_EXCHANGE))
-        err = fs_store_for_rename(fs, who, replaced);
+        err = fs_store_for_rename(who, replaced);
     held = replaced != NULL ? replaced : fs_last_link_to_hold(fs, r.to, target);
     if (held == moved) { /* another client has linked the two names meanwhile */
         file_put(fs, held);

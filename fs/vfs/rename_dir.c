@@ -16,7 +16,7 @@ static int store_tree(struct fs *fs, struct caller *who, struct span prefix)
     int err = all.err;
 
     for (struct file *f; (f = file_next(&all)) != NULL;)
-        err = err < 0 ? err : fs_store_for_rename(fs, who, f);
+        err = err < 0 ? err : fs_store_for_rename(who, f);
     return err;
 }
 
@@ -169,7 +169,7 @@ static int exchange_with_file(struct fs *fs, struct caller *who, const struct na
     if (err == 0)
         err = fs_file_to_hold(fs, buf_span(&file->file), &f);
     if (err == 0)
-        err = fs_store_for_rename(fs, who, f);
+        err = fs_store_for_rename(who, f);
     if (err == 0)
         err = move_dir(fs, who, dir, file, args);
     if (err == 0) {

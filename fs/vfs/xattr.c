@@ -345,7 +345,7 @@ static int change(struct fs *fs, struct caller *who, uint64_t id, struct xattr_e
     if (err == 0 && f != NULL &&
         (file_status(f).fresh || strcmp(e->name, CAPABILITY_ATTR) == 0 ||
          strcmp(e->name, ENCODING_ATTR) == 0))
-        err = file_flush(fs, who, f);
+        err = file_flush(who, f);
     m = inode_attrs(fs->inodes, in).meta;
     e->drops_setgid = (m.mode & S_ISGID) && !caller_may_set_gid(who, m.gid);
     if (err == 0)

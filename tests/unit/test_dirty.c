@@ -104,7 +104,7 @@ static void change_both(struct mounted *a, struct handle *h, struct model *m)
     } else {
         bool append = what < 8 && m->size + len <= MODEL_LEN_MAX;
 
-        assert_int_equal(file_write(a->fs, &a->root, h->file, off, data, append), 0);
+        assert_int_equal(file_write(a->fs, &a->root, h->file, off, data, append ? h : NULL), 0);
         off = append ? m->size : off;
         memcpy(m->bytes + off, data.data, len);
     }

@@ -448,7 +448,7 @@ static void write_behind_tail(void *arg)
     struct world *w = arg;
     struct file *f = fs_file_of_key(w->a.fs, span_str("f"));
 
-    assert_int_equal(file_write(w->a.fs, &w->a.root, f, 8, span_str("!"), false), 0);
+    assert_int_equal(file_write(w->a.fs, &w->a.root, f, 8, span_str("!"), NULL), 0);
     file_put(w->a.fs, f);
 }
 

@@ -26,6 +26,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "common/base/invariants.h"
 #include "common/base/text.h"
 #include "common/base/transition.h"
 #include "tests/whole/checks/errors.h"
@@ -226,6 +227,7 @@ static void prepare(const char *path)
     if (fingerprint == MAP_FAILED)
         abort();
     (void)unsetenv("JOURNAL_STREAM");
+    checks_invariants = true;
     tally_open();
     declare_counters();
 }

@@ -212,6 +212,7 @@ static int call_write(struct writing *w)
     int err;
 
     call_begin(w->file->task, SYSCALL_WRITE);
+    w->file->task->n_buffers = w->n_buffers;
     err = write_all(w);
     w->file->task->n_writes++;
     call_begin(w->file->task, SYSCALL_UNKNOWN); /* the mount may look while the program sleeps */

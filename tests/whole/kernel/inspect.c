@@ -124,6 +124,16 @@ uint64_t inspect_write_call(pid_t thread)
     return inspect_syscall(thread) == SYSCALL_WRITE ? task_of(thread)->n_writes + 1 : 0;
 }
 
+size_t inspect_write_buffers(pid_t thread)
+{
+    return inspect_syscall(thread) == SYSCALL_WRITE ? task_of(thread)->n_buffers : 0;
+}
+
+bool inspect_write_has_returned(pid_t thread, uint64_t number)
+{
+    return task_of(thread) != NULL && task_of(thread)->n_writes >= number;
+}
+
 enum syscall_class inspect_syscall(pid_t thread)
 {
     return task_of(thread) != NULL ? task_of(thread)->call : SYSCALL_UNKNOWN;

@@ -32,6 +32,7 @@ struct task {
     /* What /proc would show: */
     enum syscall_class call;
     uint64_t open_call, n_writes;
+    unsigned n_buffers; /* of its latest write */
     struct list files;
 };
 
