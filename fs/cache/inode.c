@@ -100,8 +100,8 @@ static struct inode *next_numbered_locked(struct inode_table *t, struct inode *a
 }
 
 /* A restored copy of a file has its number, but another group, or else another key. */
-static struct inode *find_shared_locked(struct inode_table *t, struct span key,
-                                        const struct found *found)
+static struct inode *find_by_number_locked(struct inode_table *t, struct span key,
+                                           const struct found *found, enum inode_state state)
 {
     struct inode *in = NULL;
 
@@ -109,10 +109,16 @@ static struct inode *find_shared_locked(struct inode_table *t, struct span key,
         bool same_place =
             found->group != 0 ? in->attrs.found.group == found->group : span_eq(key_of(in), key);
 
-        if (in->state == INODE_SHARED && same_place)
+        if (in->state == state && same_place)
             break;
     }
     return in;
+}
+
+static struct inode *find_shared_locked(struct inode_table *t, struct span key,
+                                        const struct found *found)
+{
+    return find_by_number_locked(t, key, found, INODE_SHARED);
 }
 
 /* True if programs may notice that a file gets a second inode. */
@@ -192,6 +198,11 @@ static void release_locked(struct inode_table *t, struct inode *in)
         unindex_locked(t, by, in);
     budget_remove_locked(t, in);
     state_drop(t->state, &in->saved);
+    if (in->principal != NULL) {
+        in->principal->proxy = NULL;
+        in->principal->refs--;
+        release_locked(t, in->principal);
+    }
     inode_free(in);
 }
 
@@ -284,8 +295,7 @@ size_t inode_count(struct inode_table *t)
     return n;
 }
 
-/* Returns `in`, which may be NULL. */
-static struct inode *ref_and_unlock(struct inode_table *t, struct inode *in)
+struct inode *table_ref_and_unlock(struct inode_table *t, struct inode *in)
 {
     if (in != NULL)
         in->refs++;
@@ -301,19 +311,19 @@ struct inode *inode_get(struct inode_table *t, uint64_t id)
     in = table_get_locked(t, id);
     if (in != NULL)
         budget_note_use_locked(t, in);
-    return ref_and_unlock(t, in);
+    return table_ref_and_unlock(t, in != NULL && in->principal != NULL ? in->principal : in);
 }
 
 struct inode *inode_peek(struct inode_table *t, uint64_t id)
 {
     pthread_mutex_lock(&t->lock);
-    return ref_and_unlock(t, table_get_locked(t, id));
+    return table_ref_and_unlock(t, table_get_locked(t, id));
 }
 
 struct inode *inode_find(struct inode_table *t, struct span key, enum inode_kind kind)
 {
     pthread_mutex_lock(&t->lock);
-    return ref_and_unlock(t, table_find_locked(t, key, kind));
+    return table_ref_and_unlock(t, table_find_locked(t, key, kind));
 }
 
 struct inode *inode_find_numbered(struct inode_table *t, struct span key, uint64_t file)
@@ -325,7 +335,7 @@ struct inode *inode_find_numbered(struct inode_table *t, struct span key, uint64
         if (found_file_id(&in->attrs.found) == file && (best == NULL || in->state < best->state))
             best = in;
     }
-    return ref_and_unlock(t, best);
+    return table_ref_and_unlock(t, best);
 }
 
 /* No lookup has brought an inode up to date if the kernel has reached it by its stray name. */
@@ -334,6 +344,8 @@ static struct inode *find_linked_locked(struct inode_table *t, struct span key,
 {
     struct inode *in = file != NULL ? find_shared_locked(t, key, file) : NULL;
 
+    if (in == NULL && file != NULL)
+        in = find_by_number_locked(t, key, file, INODE_MOVED);
     if (in == NULL)
         in = kernel_find_stray_locked(t, key);
     return in != NULL && (file == NULL || in->number == file->meta.ino) ? in : NULL;
@@ -342,7 +354,7 @@ static struct inode *find_linked_locked(struct inode_table *t, struct span key,
 struct inode *inode_find_shared(struct inode_table *t, struct span key, const struct found *file)
 {
     pthread_mutex_lock(&t->lock);
-    return ref_and_unlock(t, find_linked_locked(t, key, file));
+    return table_ref_and_unlock(t, find_linked_locked(t, key, file));
 }
 
 struct inode *inode_anchor(struct inode_table *t, struct span key)
@@ -354,7 +366,7 @@ struct inode *inode_anchor(struct inode_table *t, struct span key)
         in = key_is_marker(key) ? table_find_locked(t, key, INODE_DIR) : NULL;
     if (in == NULL || in->number == 0)
         in = root_is_bound(t->root_bond) ? t->root : NULL;
-    return ref_and_unlock(t, in);
+    return table_ref_and_unlock(t, in);
 }
 
 struct inode *inode_outdated_dir(struct inode_table *t, struct span prefix,
@@ -369,7 +381,7 @@ struct inode *inode_outdated_dir(struct inode_table *t, struct span prefix,
         in = in->number != number ? in : NULL;
     else
         in = next_numbered_locked(t, NULL, number, INODE_DIR);
-    return ref_and_unlock(t, in);
+    return table_ref_and_unlock(t, in);
 }
 
 static bool is_rival(const struct inode *in, struct span key, const struct found *found)
@@ -389,13 +401,13 @@ struct inode *inode_outdated_file(struct inode_table *t, struct span key, const 
             in = next_numbered_locked(t, in, found->meta.ino, INODE_FILE);
         while (in != NULL && !is_rival(in, key, found));
     }
-    return ref_and_unlock(t, in);
+    return table_ref_and_unlock(t, in);
 }
 
 struct inode *inode_ref(struct inode_table *t, struct inode *in)
 {
     pthread_mutex_lock(&t->lock);
-    return ref_and_unlock(t, in);
+    return table_ref_and_unlock(t, in);
 }
 
 void inode_put(struct inode_table *t, struct inode *in)
@@ -435,19 +447,25 @@ static int rekey_locked(struct inode_table *t, struct inode *in, struct span to)
     return 0;
 }
 
-/* Gives a moved inode its name, unless the one that has stood in for it is in use too. */
-static void admit_claimant_locked(struct inode_table *t, struct span key, const struct found *found)
+/*
+ * Gives a moved inode its name, unless a twin is in use there. Returns it, or NULL. It stays
+ * INODE_MOVED while the kernel may use its old name.
+ */
+static struct inode *admit_claimant_locked(struct inode_table *t, struct span key,
+                                           const struct found *found)
 {
     struct inode *claimant = find_claimant_locked(t, key, found), *in;
 
-    if (claimant == NULL || kernel_has_name_locked(claimant))
-        return;
+    if (claimant == NULL || (kernel_has_name_locked(claimant) && table_is_rendezvous(claimant)))
+        return NULL;
     in = found->group != 0 ? find_shared_locked(t, key, found)
                            : table_find_locked(t, key, INODE_FILE);
     if (in != NULL && in->file != NULL && found_is_same_file(&in->attrs.found, found))
-        return;
+        return NULL;
     supplant_locked(t, in);
-    claimant->state = found->group != 0 ? INODE_SHARED : INODE_LINKED;
+    if (!kernel_has_name_locked(claimant))
+        claimant->state = found->group != 0 ? INODE_SHARED : INODE_LINKED;
+    return claimant;
 }
 
 /* Returns the inode that `found` is a result for, after updating it; or NULL. */
@@ -506,10 +524,14 @@ static int hand_out_locked(struct inode_table *t, struct inode *in, struct inode
 static int remember_locked(struct inode_table *t, struct span key, struct found found,
                            const struct cache_mark *mark, struct inode **out)
 {
-    struct inode *in;
+    struct inode *in = NULL;
 
     if (found.kind == INODE_FILE && found.source != SOURCE_ONE && !is_created(&found))
-        admit_claimant_locked(t, key, &found);
+        in = admit_claimant_locked(t, key, &found);
+    if (in != NULL && in->state == INODE_MOVED) {
+        (void)attrs_update_locked(t, in, &found, mark);
+        return hand_out_locked(t, proxy_provide_locked(t, in), out);
+    }
     in = recognize_locked(t, key, &found, mark);
     return hand_out_locked(t, in != NULL ? in : add_found_locked(t, key, found, mark), out);
 }
@@ -556,7 +578,7 @@ int inode_add_twin(struct inode_table *t, struct inode *of, struct inode **out)
         in->kernel.uid = of->kernel.uid;
         in->kernel.gid = of->kernel.gid;
     }
-    *out = ref_and_unlock(t, in);
+    *out = table_ref_and_unlock(t, in);
     return in != NULL ? 0 : -ENOMEM;
 }
 

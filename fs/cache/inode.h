@@ -55,7 +55,7 @@ enum inode_state {
     INODE_SHARED, /* it may have several names, which the kernel does not cache */
     /*
      * Its key is where the file was last found. If it is in use, it gets that name once the kernel
-     * has lost its old one; until then a request could have come by either.
+     * has lost its old one; until then the name leads to its proxy (proxy.h).
      */
     INODE_MOVED,
     /*
@@ -119,6 +119,8 @@ struct inode {
     uint64_t nlookup;  /* entry replies that the kernel has not forgotten */
     unsigned refs;     /* handles and calls under way */
     struct file *file; /* while it is open, see file.h */
+    struct inode *_Atomic proxy;
+    struct inode *principal; /* of a proxy; constant, and referenced */
     struct cached_attrs attrs;
     struct kernel_state kernel;
     struct list grant_link; /* in the table's `granted`, while kernel.granted_us is set */
@@ -145,10 +147,10 @@ int inode_table_new(struct span root_prefix, const struct meta *root_meta,
 void inode_table_free(struct inode_table *t);
 size_t inode_count(struct inode_table *t);
 
-/* Return the inode with a new reference, or NULL if there is none. */
+/* Return the inode with a new reference, or NULL. A proxy's id gives its principal. */
 struct inode *inode_get(struct inode_table *t, uint64_t id);
 struct inode *inode_find(struct inode_table *t, struct span key, enum inode_kind kind);
-/* As inode_get(), but this does not count as a use of the inode (budget.h). */
+/* The very inode with this id, likewise. This does not count as a use of it (budget.h). */
 struct inode *inode_peek(struct inode_table *t, uint64_t id);
 /* The file with this record_file_id() that has, or last had, this key. */
 struct inode *inode_find_numbered(struct inode_table *t, struct span key, uint64_t file);
@@ -170,7 +172,8 @@ void inode_put(struct inode_table *t, struct inode *in); /* accepts NULL */
 
 /*
  * Updates the inode that has this name (or home), or else makes one, and counts a lookup by the
- * kernel. A file that was just created always gets a new one. *out has a reference. -ENOMEM.
+ * kernel. A file that was just created always gets a new one. *out has a reference, and may be a
+ * proxy. -ENOMEM.
  * LOOK_AGAIN: this mount has renamed the key, or any directory, after the mark.
  */
 int inode_remember(struct inode_table *t, struct span key, const struct found *found,

@@ -51,8 +51,9 @@ bool kernel_grant_file_attrs(struct inode_table *t, struct inode *in, uint64_t s
     bool granted;
 
     pthread_mutex_lock(&t->lock);
-    granted = inode_is_named(in) && attrs_are_cached_locked(t, in) && k->size_peak == size &&
-              (in->file == NULL || k->stale_from == PAGES_NONE) && !(k->mode & (S_ISUID | S_ISGID));
+    granted = inode_is_named(in) && in->proxy == NULL && attrs_are_cached_locked(t, in) &&
+              k->size_peak == size && (in->file == NULL || k->stale_from == PAGES_NONE) &&
+              !(k->mode & (S_ISUID | S_ISGID));
     if (granted && k->granted_us == 0) {
         k->granted_us = clock_now_us();
         list_insert(&t->granted, &in->grant_link);
@@ -160,16 +161,45 @@ static void pages_changed_locked(struct kernel_state *k, uint64_t from)
 void kernel_pages_changed(struct inode_table *t, struct inode *in, uint64_t from)
 {
     pthread_mutex_lock(&t->lock);
-    pages_changed_locked(&in->kernel, from);
+    for (; in != NULL; in = in->proxy)
+        pages_changed_locked(&in->kernel, from);
     pthread_mutex_unlock(&t->lock);
+}
+
+void kernel_changed_through(struct inode_table *t, struct inode *in, const struct inode *used)
+{
+    if (in->proxy == NULL)
+        return;
+    pthread_mutex_lock(&t->lock);
+    attrs_track_locked(t, in);
+    for (; in != NULL; in = in->proxy) {
+        if (in != used)
+            pages_changed_locked(&in->kernel, 0);
+    }
+    pthread_mutex_unlock(&t->lock);
+}
+
+struct kernel_pages kernel_pages(struct inode_table *t, struct inode *in)
+{
+    struct kernel_pages pages = {0};
+
+    pthread_mutex_lock(&t->lock);
+    for (; in != NULL; in = in->proxy) {
+        pages.exist |= in->kernel.has_pages;
+        pages.are_stale |= in->kernel.stale_from != PAGES_NONE;
+    }
+    pthread_mutex_unlock(&t->lock);
+    return pages;
 }
 
 void kernel_set_content(struct inode_table *t, struct inode *in, uint64_t id, bool same_bytes)
 {
     pthread_mutex_lock(&t->lock);
-    if (!same_bytes && (id == 0 || id != in->kernel.content_id))
-        pages_changed_locked(&in->kernel, 0);
-    in->kernel.content_id = id;
+    for (; in != NULL; in = in->proxy) {
+        if (!same_bytes && (id == 0 || id != in->kernel.content_id))
+            pages_changed_locked(&in->kernel, 0);
+        in->kernel.content_id = id;
+    }
     pthread_mutex_unlock(&t->lock);
 }
 

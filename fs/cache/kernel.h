@@ -79,11 +79,20 @@ void kernel_fills_pages(struct inode_table *t, struct inode *in);
 /* The kernel has itself extended the file to at least `end`, or truncated it. */
 void kernel_extended(struct inode_table *t, struct inode *in, uint64_t end);
 void kernel_truncated(struct inode_table *t, struct inode *in, uint64_t size);
+struct kernel_state kernel_state(struct inode_table *t, struct inode *in);
+
+/* The next four also cover the inode's proxy. */
+
 /* The file's bytes from this offset on have changed without the kernel's pages. */
 void kernel_pages_changed(struct inode_table *t, struct inode *in, uint64_t from);
 /* The open file now rests on a version with this found_content_id(). same_bytes: as before. */
 void kernel_set_content(struct inode_table *t, struct inode *in, uint64_t id, bool same_bytes);
-struct kernel_state kernel_state(struct inode_table *t, struct inode *in);
+/* The kernel has changed the file through one of the two, so the other's pages are stale. */
+void kernel_changed_through(struct inode_table *t, struct inode *in, const struct inode *used);
+struct kernel_pages {
+    bool exist, are_stale;
+};
+struct kernel_pages kernel_pages(struct inode_table *t, struct inode *in);
 
 static inline bool kernel_has_size(const struct kernel_state *k, uint64_t size)
 {

@@ -20,28 +20,44 @@ struct stray {
     struct list link; /* in the table's list */
     struct inode *in;
     struct buf key;
+    uint64_t parent; /* the id of its directory, whose key may change; 0: not known */
 };
 
-static struct inode *parent_locked(struct inode_table *t, struct span key)
+static struct span prefix_of(struct span key)
 {
     key.len -= key.len > 0;
     while (key.len > 0 && !key_is_marker(key))
         key.len--;
-    return table_find_locked(t, key, INODE_DIR);
+    return key;
 }
 
+static struct inode *parent_locked(struct inode_table *t, struct span key)
+{
+    return table_find_locked(t, prefix_of(key), INODE_DIR);
+}
+
+static uint64_t parent_id_locked(struct inode_table *t, struct span key)
+{
+    const struct inode *parent = parent_locked(t, key);
+
+    return parent != NULL ? parent->id : 0;
+}
+
+/* key: that of the inode's stray name, if it has one. */
 static void revoke_key_locked(struct inode_table *t, struct inode *in, struct span key,
                               uint64_t due_us)
 {
-    const struct inode *parent = parent_locked(t, key);
+    const struct stray *stray = in->name.stray;
+    uint64_t parent =
+        stray != NULL && stray->parent != 0 ? stray->parent : parent_id_locked(t, key);
     struct buf name = {0};
     bool is_dir;
 
     in->name.state = MAX(in->name.state, NAME_REVOKED);
     in->name.n_notices++; /* if none is sent, the name lasts until its timeout */
-    if (parent != NULL && t->kernel.revoke_name != NULL &&
-        subtree_name(key_of(t->root), &name, key_of(parent), key, &is_dir) == 0)
-        t->kernel.revoke_name(t->kernel.arg, parent->id, buf_span(&name), in->id, due_us);
+    if (parent != 0 && t->kernel.revoke_name != NULL &&
+        subtree_name(key_of(t->root), &name, prefix_of(key), key, &is_dir) == 0)
+        t->kernel.revoke_name(t->kernel.arg, parent, buf_span(&name), in->id, due_us);
     buf_fini(&name);
 }
 
@@ -212,7 +228,7 @@ static void add_stray_locked(struct inode_table *t, struct inode *in, struct spa
     struct stray *s = in->name.stray = malloc(sizeof(*s));
 
     if (s != NULL) {
-        *s = (struct stray){.in = in};
+        *s = (struct stray){.in = in, .parent = parent_id_locked(t, key)};
         buf_add_span(&s->key, key);
         list_insert(&t->strays, &s->link);
     }
@@ -317,6 +333,7 @@ void kernel_name_moved(struct inode_table *t, struct span from, struct span to, 
         if (!forth && !(exchange && span_eq(buf_span(&s->key), to)))
             continue;
         buf_set(&s->key, forth ? to : from);
+        s->parent = parent_id_locked(t, forth ? to : from);
         s->in->name.state = NAME_REVOKED;
         s->in->name.until_us = s->in->name.granted_us + (NAME_TIMEOUT_S + NAME_MARGIN_S) * 1000000u;
         s->in->name.watched_dir = 0;

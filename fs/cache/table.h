@@ -106,6 +106,11 @@ struct inode *table_find_locked(struct inode_table *t, struct span key, enum ino
 void table_set_state_locked(struct inode_table *t, struct inode *in, enum inode_state state);
 /* Indexes the inode by the number in its attributes. */
 void table_renumber_locked(struct inode_table *t, struct inode *in);
+/* Returns `in`, which may be NULL. */
+struct inode *table_ref_and_unlock(struct inode_table *t, struct inode *in);
+
+/* proxy.c */
+struct inode *proxy_provide_locked(struct inode_table *t, struct inode *principal); /* or NULL */
 
 /* attrs.c */
 enum update_result attrs_update_locked(struct inode_table *t, struct inode *in, struct found *found,

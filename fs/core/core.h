@@ -16,6 +16,7 @@
 #include "fs/base/subtree.h"
 #include "fs/cache/inode.h"
 #include "fs/cache/listings.h"
+#include "fs/cache/proxy.h"
 #include "fs/cache/walks.h"
 #include "fs/space/space.h"
 

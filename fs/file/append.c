@@ -47,13 +47,24 @@ bool append_is_open_locked(const struct file *f)
     return a->state == APPEND_IN_PIECE || tick_after(f, 0) < a->until_tick;
 }
 
-bool append_delays_commit_locked(const struct file *f)
+static bool must_await_locked(const struct file *f)
 {
-    if (f->n_batches != 1 || !append_is_open_locked(f))
+    if (!append_is_open_locked(f))
         return false;
     if (f->append.number != 0)
         inode_track(f->fs->inodes, f->entry.inode);
     return true;
+}
+
+bool append_delays_commit_locked(const struct file *f)
+{
+    return f->n_batches == 1 && must_await_locked(f);
+}
+
+bool append_excludes_locked(const struct caller *who, const struct file *f)
+{
+    return who->proxy != f->append.proxy && (who->pid == 0 || who->pid != f->append.thread) &&
+           must_await_locked(f);
 }
 
 /* --- the end of a call --- */
@@ -92,7 +103,7 @@ void file_note_sync(const struct handle *h, enum loss_report by)
     struct file *f = h->file;
 
     file_lock(f);
-    if (f->append.state != APPEND_IN_PIECE &&
+    if (f->append.state != APPEND_IN_PIECE && f->append.proxy == h->proxy &&
         (by == REPORT_BY_FSYNC || (f->append.handle == h && f->append.number == 0)))
         TRANSITION(transitions, f->append.state, APPEND_ENDED);
     file_unlock(f);
@@ -175,21 +186,26 @@ static bool is_overdue_locked(const struct caller *who, const struct file *f)
 }
 
 /* The kernel lets one thread write at a time, and counts its calls when they return. */
-void append_begin_piece(const struct caller *who, struct file *f, struct piece *piece)
+static bool continue_locked(const struct caller *who, struct file *f, const struct piece *piece)
 {
     struct append *a = &f->append;
 
-    piece->next = state_after(who, f, piece);
-    piece->number = piece->next == APPEND_PAUSED ? inspect_write_call(who->pid) : 0;
-    file_lock(f);
     if (piece->appender != a->handle || who->pid != a->thread ||
         (piece->number != 0 && a->number != 0 && piece->number != a->number))
         end_locked(f, END_PROVEN);
     else if (a->state != APPEND_ENDED && (batch_of_locked(f) == NULL || is_overdue_locked(who, f)))
         end_locked(f, END_ASSUMED);
-    piece->continues_call = a->state != APPEND_ENDED;
-    if (piece->continues_call)
+    if (a->state != APPEND_ENDED)
         TRANSITION(transitions, a->state, APPEND_IN_PIECE);
+    return a->state != APPEND_ENDED;
+}
+
+void append_begin_piece(const struct caller *who, struct file *f, struct piece *piece)
+{
+    piece->next = state_after(who, f, piece);
+    piece->number = piece->next == APPEND_PAUSED ? inspect_write_call(who->pid) : 0;
+    file_lock(f);
+    piece->continues_call = !append_excludes_locked(who, f) && continue_locked(who, f, piece);
     file_unlock(f);
 }
 
@@ -203,6 +219,7 @@ void append_note_piece_locked(const struct caller *who, struct file *f, const st
         a->limit_tick = tick_after(f, piece->number != 0 ? CALL_MS_MAX : PIECES_MS_MAX);
     a->serial = f->batches[f->n_batches - 1]->serial;
     a->handle = piece->appender;
+    a->proxy = who->proxy;
     a->thread = who->pid;
     a->number = piece->number;
     TRANSITION(transitions, a->state, APPEND_IN_PIECE);

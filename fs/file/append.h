@@ -22,7 +22,8 @@ enum append_state {
 struct append {
     enum append_state state;
     uint64_t serial;             /* of the batch that has its bytes */
-    const struct handle *handle; /* only compared */
+    const struct handle *handle; /* only compared, as is the next */
+    const struct inode *proxy;
     pid_t thread;
     uint64_t number; /* inspect_write_call(); 0: not known */
     uint64_t paused_us, until_tick, limit_tick;
@@ -55,5 +56,7 @@ void append_inspect(struct file *f);
 bool append_is_open_locked(const struct file *f);
 /* The same if the oldest batch needs them. The tracker then calls append_inspect(). */
 bool append_delays_commit_locked(const struct file *f);
+/* True if a change must wait for them, since the kernel has locked only the file's other inode. */
+bool append_excludes_locked(const struct caller *who, const struct file *f);
 
 #endif

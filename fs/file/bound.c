@@ -30,7 +30,8 @@ bool bound_would_refuse(struct fs *fs, struct caller *who, struct inode *in, enu
 
     if (reach == REACH_HANDLE || reach == REACH_NAME)
         return reach == REACH_NAME;
-    if (!kernel_may_have_name(fs->inodes, who, in) || kernel_has_refused(fs->inodes, in, who))
+    if (kernel_inode(who, in) != in || !kernel_may_have_name(fs->inodes, who, in) ||
+        kernel_has_refused(fs->inodes, in, who))
         return false;
     call = reach == REACH_OPEN ? SYSCALL_BY_PATH : inspect_syscall(who->pid);
     if (call == SYSCALL_BY_PATH || call >= SYSCALL_WRITE)
@@ -72,7 +73,7 @@ int bound_check_stray(struct fs *fs, struct caller *who, struct inode *in)
 static bool may_have_stalled(struct fs *fs, struct caller *who, struct inode *in, enum reach reach)
 {
     return (reach == REACH_OPEN || reach == REACH_CHANGE) &&
-           kernel_may_have_stalled(fs->inodes, who, in) &&
+           kernel_may_have_stalled(fs->inodes, who, kernel_inode(who, in)) &&
            (who->call == CALL_OPEN || who->call == CALL_LINK ||
             inspect_syscall(who->pid) == SYSCALL_BY_PATH);
 }

@@ -1,5 +1,5 @@
 /*
- * file.h - an open file: one per inode, shared by its handles.
+ * file.h - an open file: one per inode, shared by its handles and those of its proxy.
  *
  * What the handles see, the *view*, is a stack of dirty batches over an immutable base:
  *
@@ -37,6 +37,7 @@ enum page_use {
 /* An open file description. Whoever opens it sets `file` and `mode`. */
 struct handle {
     struct file *file;   /* referenced */
+    struct inode *proxy; /* by which it was opened, referenced; or NULL */
     _Atomic uint64_t id; /* see opened.h; 0: the kernel does not know it */
     struct open_mode mode;
     enum page_use page_use;
@@ -158,11 +159,14 @@ enum sync_result { SYNC_NOT_NEEDED, SYNC_DONE, SYNC_POSTPONED };
 enum sync_result file_sync_kernel(struct fs *fs, struct caller *who, struct file *f,
                                   enum sync_what what, struct meta *view);
 
+/* Call at the end of a change. Shows it through the file's other inode in the kernel, if any. */
+void file_sync_other_inode(struct caller *who, struct file *f);
+
 /* Makes the kernel ask for a file's attributes, if they have a timeout. Blocks. 0 or -ENOMEM. */
 int file_expire_attrs(struct fs *fs, struct inode *in);
 
 /* Keeps the kernel from caching the attributes in replies to requests under way. Blocks. */
-void file_invalidate_attrs(struct fs *fs, struct file *f);
+void file_invalidate_attrs(const struct caller *who, struct file *f);
 
 /* Keeps a held file readable after its key is deleted or replaced. unopened: file_keep() too. */
 int file_retain(struct fs *fs, struct caller *who, struct file *f, bool unopened);

@@ -127,14 +127,13 @@ int file_discard_revoked(struct caller *who, struct file *f)
 
 bool file_is_behind(struct fs *fs, struct file *f)
 {
-    struct kernel_state k;
     struct found now;
     bool outdated, behind;
 
     file_lock(f);
     outdated = inode_recall(fs->inodes, f->entry.inode, 0, 0, &now) == ATTRS_OUTDATED;
-    k = kernel_state(fs->inodes, f->entry.inode);
-    behind = (file_users_locked(f).n_readers > 0 && k.stale_from != PAGES_NONE) ||
+    behind = (file_users_locked(f).n_readers > 0 &&
+              kernel_pages(fs->inodes, f->entry.inode).are_stale) ||
              (f->n_batches == 0 && !inode_is_gone(f->entry.inode) &&
               (outdated || base_is_behind_locked(f, &now)));
     file_unlock(f);

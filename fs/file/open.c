@@ -132,8 +132,8 @@ static int check_permissions(struct fs *fs, struct caller *who, const struct han
     struct meta m = file_status(h->file).meta;
     int wanted = (h->mode.read ? R_OK : 0) | (h->mode.write ? W_OK : 0);
     uint64_t acl = acl_id(fs, in);
-    bool changed =
-        kernel_has_other_permissions(fs->inodes, in, &m) || (old_acl != 0 && acl != old_acl);
+    bool changed = kernel_has_other_permissions(fs->inodes, kernel_inode(who, in), &m) ||
+                   (old_acl != 0 && acl != old_acl);
 
     /* A second refusal would reach the program. */
     return changed && !surely_permits(&m, acl != 1, who, wanted) ? core_refuse(fs, who, in) : 0;

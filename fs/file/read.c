@@ -158,7 +158,7 @@ static int try_read(struct caller *who, struct handle *h, uint64_t off, size_t l
 
     if (file_lock_placed(who, f, off + len,
                          placing)) /* the pages may have been dropped meanwhile */
-        kernel_fills_pages(f->fs->inodes, f->entry.inode);
+        kernel_fills_pages(f->fs->inodes, kernel_inode(who, f->entry.inode));
     base = pinned_ref(f->base.pinned);
     err = map_locked(f, off, len, SIZE_MAX, &map);
     file_unlock(f);

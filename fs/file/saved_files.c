@@ -19,9 +19,15 @@ enum handle_flags {
     HANDLE_FLUSHED = 64,
     HANDLE_LOSS_FAILS_CLOSE = 128,
     HANDLE_MAPPING_FENCED = 256,
+    HANDLE_BY_PROXY = 512, /* whose id is in place of reopened_id */
 };
 
 /* --- saving --- */
+
+static bool is_by_proxy(const struct handle *h)
+{
+    return h->proxy != NULL && h->reopened_id == 0;
+}
 
 static unsigned flags_of(const struct handle *h)
 {
@@ -29,7 +35,8 @@ static unsigned flags_of(const struct handle *h)
            h->mode.append * HANDLE_APPEND | h->mode.truncate * HANDLE_TRUNCATE |
            h->mode.sync * HANDLE_SYNC | (h->page_use == PAGES_BYPASS) * HANDLE_BYPASSES_PAGES |
            h->flushed * HANDLE_FLUSHED | h->loss.fails_close * HANDLE_LOSS_FAILS_CLOSE |
-           (unsigned)h->is_mapping_fenced * HANDLE_MAPPING_FENCED;
+           (unsigned)h->is_mapping_fenced * HANDLE_MAPPING_FENCED |
+           (unsigned)is_by_proxy(h) * HANDLE_BY_PROXY;
 }
 
 /*
@@ -68,7 +75,7 @@ void handle_save_locked(struct handle *h)
     buf_u64(&record, h->id);
     buf_u32(&record, flags_of(h));
     buf_u32(&record, (uint32_t)h->opener);
-    buf_u64(&record, h->reopened_id);
+    buf_u64(&record, is_by_proxy(h) ? h->proxy->id : h->reopened_id);
     buf_u64(&record, h->lock_id);
     buf_u64(&record, h->lost_term);
     buf_u16(&record, (uint16_t)-h->loss.err);
@@ -310,6 +317,10 @@ static void decode_handle(struct cursor *c, struct handle *h)
     h->append_now = h->mode.append;
     h->flushed = flags & HANDLE_FLUSHED;
     h->is_mapping_fenced = flags & HANDLE_MAPPING_FENCED;
+    if (flags & HANDLE_BY_PROXY)
+        h->proxy = inode_restore_proxy(h->file->fs->inodes, h->file->entry.inode, h->reopened_id);
+    if (h->proxy != NULL)
+        h->reopened_id = 0;
 }
 
 static int decode_nameless(struct cursor *c, struct file *f)

@@ -124,8 +124,7 @@ bool file_follow(struct fs *fs, struct caller *who, struct file *f)
 
 bool file_may_be_mapped_locked(const struct file *f)
 {
-    return file_users_locked(f).n_mappers > 0 &&
-           kernel_state(f->fs->inodes, f->entry.inode).has_pages;
+    return file_users_locked(f).n_mappers > 0 && kernel_pages(f->fs->inodes, f->entry.inode).exist;
 }
 
 bool file_may_be_mapped(struct file *f)
@@ -133,15 +132,16 @@ bool file_may_be_mapped(struct file *f)
     return file_test(f, file_may_be_mapped_locked);
 }
 
-/* Samples the view together with the kernel's state. True if they disagree. */
-static bool sample(struct file *f, enum sync_what what, struct meta *view, struct kernel_state *k)
+/* Samples the view together with the kernel's state of `in`. True if they disagree. */
+static bool sample(struct file *f, struct inode *in, enum sync_what what, struct meta *view,
+                   struct kernel_state *k)
 {
     bool needs_size;
 
     file_lock(f);
     *view = file_meta_locked(f);
     view->ino = file_st_ino_locked(f);
-    *k = kernel_state(f->fs->inodes, f->entry.inode);
+    *k = kernel_state(f->fs->inodes, in);
     if (what == SYNC_MAPPINGS && file_may_be_mapped_locked(f))
         k->stale_from = 0;
     file_unlock(f);
@@ -168,7 +168,7 @@ static int read_last_byte(struct caller *who, struct file *f, uint64_t size, str
     return file_read(who, &reader, size - 1, 1, out);
 }
 
-static bool sync_serially(struct fs *fs, struct caller *who, struct file *f, enum sync_what what,
+static bool sync_serially(struct caller *who, struct file *f, struct inode *in, enum sync_what what,
                           struct meta *view)
 {
     struct kernel_state k;
@@ -177,7 +177,7 @@ static bool sync_serially(struct fs *fs, struct caller *who, struct file *f, enu
     const uint8_t *last_byte = NULL;
     bool raises;
 
-    if (!sample(f, what, view, &k))
+    if (!sample(f, in, what, view, &k))
         return false;
     f->may_show_filler = true; /* a reader is either counted next, or its open waits for us */
     users = file_status(f);
@@ -188,36 +188,64 @@ static bool sync_serially(struct fs *fs, struct caller *who, struct file *f, enu
         last_byte = last.len > 0 ? last.data : NULL;
     else if (raises && users.n_readers == 0)
         last_byte = (const uint8_t *)""; /* nobody can see it */
-    kernel_sync(fs->inodes, f->entry.inode, &k, raises ? view->size : MIN(view->size, k.size_min),
+    kernel_sync(f->fs->inodes, in, &k, raises ? view->size : MIN(view->size, k.size_min),
                 last_byte);
     if (!raises && view->size > k.size_min)
-        kernel_pages_changed(fs->inodes, f->entry.inode, k.size_min);
+        kernel_pages_changed(f->fs->inodes, in, k.size_min);
     f->may_show_filler = false;
     value_fini(&last);
     return true;
 }
 
-enum sync_result file_sync_kernel(struct fs *fs, struct caller *who, struct file *f,
-                                  enum sync_what what, struct meta *view)
+/* take: pthread_mutex_lock(), or the same with "try". */
+static enum sync_result sync_inode(struct caller *who, struct file *f, struct inode *in,
+                                   enum sync_what what, int (*take)(pthread_mutex_t *lock),
+                                   struct meta *view)
 {
-    enum sync_result result = SYNC_NOT_NEEDED;
+    enum sync_result result = SYNC_POSTPONED;
+    struct fs *fs = f->fs;
     struct kernel_state k;
 
-    if (!sample(f, what, view, &k))
+    if (!sample(f, in, what, view, &k))
         return SYNC_NOT_NEEDED;
     /* The kernel waits for reads of these pages, so one thread must remain to serve them. */
     if (++fs->n_syncing >= fs->max_threads && who->call != CALL_LOCK && who->call != CALL_NONE &&
         !kernel_keep_served(fs->inodes)) {
-        result = SYNC_POSTPONED;
-        kernel_expire_file_attrs(fs->inodes, f->entry.inode); /* so that it asks for the size */
-    } else {
-        pthread_mutex_lock(&f->sync_lock);
-        if (sync_serially(fs, who, f, what, view))
-            result = SYNC_DONE;
+        kernel_expire_file_attrs(fs->inodes, in); /* so that it asks for the size */
+    } else if (take(&f->sync_lock) == 0) {
+        result = sync_serially(who, f, in, what, view) ? SYNC_DONE : SYNC_NOT_NEEDED;
         pthread_mutex_unlock(&f->sync_lock);
     }
     fs->n_syncing--;
     return result;
+}
+
+/* Locks and the mount's own threads have no inode of their own, so they sync both. */
+enum sync_result file_sync_kernel(struct fs *fs, struct caller *who, struct file *f,
+                                  enum sync_what what, struct meta *view)
+{
+    bool syncs_both = who->call == CALL_LOCK || who->call == CALL_NONE || what == SYNC_MAPPINGS;
+    struct inode *in = f->entry.inode, *proxy = syncs_both ? inode_get_proxy(fs->inodes, in) : NULL;
+    enum sync_result of_proxy, result;
+
+    if (proxy == NULL)
+        return sync_inode(who, f, kernel_inode(who, in), what, pthread_mutex_lock, view);
+    of_proxy = sync_inode(who, f, proxy, what, pthread_mutex_lock, view);
+    result = sync_inode(who, f, in, what, pthread_mutex_lock, view);
+    inode_put(fs->inodes, proxy);
+    return MAX(result, of_proxy);
+}
+
+/* Whoever has the sync_lock may be waiting for this request's pages. The tracker then catches up. */
+void file_sync_other_inode(struct caller *who, struct file *f)
+{
+    struct inode *in = f->entry.inode, *proxy = inode_get_proxy(f->fs->inodes, in);
+    struct meta view;
+
+    if (proxy != NULL)
+        (void)sync_inode(who, f, who->proxy == proxy ? in : proxy, SYNC_PAGES,
+                         pthread_mutex_trylock, &view);
+    inode_put(f->fs->inodes, proxy);
 }
 
 int file_expire_attrs(struct fs *fs, struct inode *in)
@@ -234,9 +262,9 @@ int file_expire_attrs(struct fs *fs, struct inode *in)
     return 0;
 }
 
-void file_invalidate_attrs(struct fs *fs, struct file *f)
+void file_invalidate_attrs(const struct caller *who, struct file *f)
 {
     pthread_mutex_lock(&f->sync_lock);
-    kernel_invalidate_attrs(fs->inodes, f->entry.inode);
+    kernel_invalidate_attrs(f->fs->inodes, kernel_inode(who, f->entry.inode));
     pthread_mutex_unlock(&f->sync_lock);
 }

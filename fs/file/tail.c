@@ -37,7 +37,8 @@ void tail_count_poll_locked(struct file *f, pid_t thread, struct handle *h)
 
     if (h != NULL) {
         /* Otherwise the read has only passed an earlier end. */
-        if (kernel_state(f->fs->inodes, f->entry.inode).size_max >= file_size_locked(f))
+        if (kernel_state(f->fs->inodes, h->proxy != NULL ? h->proxy : f->entry.inode).size_max >=
+            file_size_locked(f))
             h->tailing.n_end_reads++;
         return;
     }

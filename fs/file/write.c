@@ -67,6 +67,7 @@ static void changed_locked(struct fs *fs, const struct caller *who, struct file 
         batch_set_policy(f->batches[f->n_batches - 1], BATCH_OVERWRITE);
     guard_batch_locked(who, f);
     failure_note_write_locked(f);
+    kernel_changed_through(fs->inodes, f->entry.inode, kernel_inode(who, f->entry.inode));
     writeback_update_locked(fs, f);
 }
 
@@ -118,10 +119,16 @@ static int provide_batch_locked(const struct caller *who, struct file *f, enum b
 static int file_lock_for(struct caller *who, struct file *f, enum batch_kind kind, int err)
 {
     file_lock(f);
-    while (err == 0 && (err = provide_batch_locked(who, f, kind)) == NEEDS_FLUSH) {
-        file_unlock(f);
-        err = file_flush(who, f);
-        file_lock(f);
+    while (err == 0) {
+        if (append_excludes_locked(who, f)) {
+            err = file_wait(who, f);
+        } else if ((err = provide_batch_locked(who, f, kind)) == NEEDS_FLUSH) {
+            file_unlock(f);
+            err = file_flush(who, f);
+            file_lock(f);
+        } else {
+            break;
+        }
     }
     return err;
 }
@@ -159,7 +166,7 @@ int file_empty_locked(struct fs *fs, const struct caller *who, struct file *f)
         (void)losses_take(&fs->losses, file_st_ino_locked(f));
     push_locked(f, b);
     changed_locked(fs, who, f);
-    kernel_truncated(fs->inodes, f->entry.inode, 0); /* it was the kernel that asked for it */
+    kernel_truncated(fs->inodes, kernel_inode(who, f->entry.inode), 0);
     return 0;
 }
 
@@ -333,7 +340,7 @@ int file_truncate(struct fs *fs, struct caller *who, struct file *f, uint64_t si
         bool is_new = b->dating.n_changes == 0 && f->entry.inode->state != INODE_NEW;
 
         batch_truncate(b, size);
-        kernel_truncated(fs->inodes, f->entry.inode, size);
+        kernel_truncated(fs->inodes, kernel_inode(who, f->entry.inode), size);
         changed_locked(fs, who, f);
         if (withhold && is_new && is_alone_locked(f, f->n_batches - 1))
             batch_set_policy(b, BATCH_TRUNCATION);

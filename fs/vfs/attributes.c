@@ -43,13 +43,13 @@ void fs_show(struct fs *fs, struct caller *who, struct inode *in, struct stat *o
         (void)fs_steady_dir_times(fs, who->pid, in, &found.meta);
     } else if (f == NULL) {
         /* An open that comes meanwhile either sees what was told, or is seen here. */
-        kernel_tell(fs->inodes, in, &found.meta);
+        kernel_tell(fs->inodes, kernel_inode(who, in), &found.meta);
         f = file_in_use(fs, in);
     }
     what = file_status(f).n_writers > 0 ? SYNC_SIZE : SYNC_PAGES; /* for change_size() */
     /* The kernel ignores this reply after a sync, but then has the size already. */
     if (f != NULL && file_sync_kernel(fs, who, f, what, &found.meta) != SYNC_DONE)
-        kernel_tell(fs->inodes, in, &found.meta);
+        kernel_tell(fs->inodes, kernel_inode(who, in), &found.meta);
     file_put(fs, f);
     to_stat(fs, in, &found.meta, out);
 }
@@ -165,7 +165,7 @@ static int revalidate(struct fs *fs, struct caller *who, struct inode *in, struc
 
 int fs_getattr(struct fs *fs, struct caller *who, uint64_t id, struct handle *h, struct stat *out)
 {
-    struct inode *in = inode_get(fs->inodes, id);
+    struct inode *in = inode_get_for(fs->inodes, who, id);
     int err = in != NULL ? revalidate(fs, who, h != NULL ? file_inode(h->file) : in, h) : -ESTALE;
     struct meta current;
 
@@ -269,7 +269,7 @@ static int truncate_inode(struct fs *fs, struct caller *who, struct inode *in, u
 static int change_size(struct fs *fs, struct caller *who, struct inode *in, struct handle *h,
                        uint64_t size)
 {
-    struct kernel_state k = kernel_state(fs->inodes, in);
+    struct kernel_state k = kernel_state(fs->inodes, kernel_inode(who, in));
     bool is_known = (size >= k.size_min && size <= k.size_max) || size == k.size_peak;
     enum syscall_class call;
     int err;
@@ -294,8 +294,9 @@ static void show_changed(struct fs *fs, struct caller *who, struct inode *in, st
         fs_show(fs, who, in, out);
         return;
     }
-    kernel_tell(fs->inodes, in, &status.meta);
-    kernel_extended(fs->inodes, in, status.meta.size);
+    kernel_tell(fs->inodes, kernel_inode(who, in), &status.meta);
+    kernel_extended(fs->inodes, kernel_inode(who, in), status.meta.size);
+    file_sync_other_inode(who, f);
     status.meta.ino = status.st_ino;
     to_stat(fs, in, &status.meta, out);
     file_put(fs, f);
@@ -304,7 +305,7 @@ static void show_changed(struct fs *fs, struct caller *who, struct inode *in, st
 int fs_setattr(struct fs *fs, struct caller *who, uint64_t id, struct handle *h,
                const struct attr_change *asked, uint64_t size, struct stat *out)
 {
-    struct inode *in = inode_get(fs->inodes, id);
+    struct inode *in = inode_get_for(fs->inodes, who, id);
     enum reach reach = h != NULL || size != UINT64_MAX ? REACH_HANDLE : REACH_CHANGE;
     struct attr_change ch = *asked;
     int err;

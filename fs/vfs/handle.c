@@ -28,6 +28,13 @@ static struct open_mode open_mode_of(int flags)
     };
 }
 
+static void handle_free(struct fs *fs, struct handle *h)
+{
+    inode_put(fs->inodes, h->proxy);
+    file_put(fs, h->file);
+    free(h);
+}
+
 /* Opens the inode's file. made: what was just created; NULL: the file existed. */
 static int handle_new(struct fs *fs, struct caller *who, struct inode *in, int flags,
                       const struct found *made, struct handle **out)
@@ -41,12 +48,13 @@ static int handle_new(struct fs *fs, struct caller *who, struct inode *in, int f
                          .page_use = flags & O_APPEND ? PAGES_BYPASS : PAGES_KEEP,
                          .append_now = flags & O_APPEND,
                          .opener = who->pid};
+    if (kernel_inode(who, in) != in)
+        h->proxy = inode_ref(fs->inodes, who->proxy);
     err = file_get(fs, in, &h->file);
     if (err == 0)
         err = made != NULL ? file_create(fs, who, h, made->arrival) : file_open(fs, who, h);
     if (err < 0) {
-        file_put(fs, h->file);
-        free(h);
+        handle_free(fs, h);
         return err;
     }
     if (h->mode.write && fs->checks_permissions && !inspect_may_trace(who->pid))
@@ -66,7 +74,7 @@ int fs_open_inode(struct fs *fs, struct caller *who, struct inode *in, int flags
 
 int fs_open(struct fs *fs, struct caller *who, uint64_t id, int flags, struct handle **out)
 {
-    struct inode *in = inode_get(fs->inodes, id);
+    struct inode *in = inode_get_for(fs->inodes, who, id);
     int err = in != NULL ? fs_open_inode(fs, who, in, flags, out) : -ESTALE;
     struct handle *h;
     struct meta view;
@@ -75,6 +83,8 @@ int fs_open(struct fs *fs, struct caller *who, uint64_t id, int flags, struct ha
         err = reopen_if_pinned(fs, who, in, flags, out);
     kernel_note_open(fs->inodes, who);
     h = err == 0 ? *out : NULL;
+    if (h != NULL && h->mode.truncate)
+        file_sync_other_inode(who, h->file);
     if (h != NULL && !h->mode.truncate && h->reopened_id == 0) {
         if (file_sync_kernel(fs, who, h->file, SYNC_SIZE, &view) == SYNC_POSTPONED &&
             !h->mode.append)
@@ -120,6 +130,13 @@ int fs_create(struct fs *fs, struct caller *who, uint64_t parent, const char *te
 
 /* --- using ------------------------------------------------------------------------------------ */
 
+/* Notes how the call has reached the file, and returns the inode that has the handle's pages. */
+static struct inode *use_handle(struct caller *who, const struct handle *h)
+{
+    who->proxy = h->proxy;
+    return kernel_inode(who, file_inode(h->file));
+}
+
 /* A writer expects its appends where it has put them, and write-behind has only one writer. */
 static bool needs_placed_appends(const struct fs *fs, const struct handle *h)
 {
@@ -135,13 +152,15 @@ static void prepare_read(struct fs *fs, struct caller *who, const struct handle 
 int fs_read(struct fs *fs, struct caller *who, struct handle *h, uint64_t off, size_t len,
             struct value *out)
 {
+    struct inode *in = use_handle(who, h);
+
     /*
      * Appends must wait for the pages that this read has locked. If the size grew twice meanwhile,
      * the kernel would zero them from the first new size on.
      */
-    kernel_fills_pages(fs->inodes, file_inode(h->file));
+    kernel_fills_pages(fs->inodes, in);
     prepare_read(fs, who, h, off + len);
-    kernel_fills_pages(fs->inodes, file_inode(h->file)); /* a drop may have reset that */
+    kernel_fills_pages(fs->inodes, in); /* a drop may have reset that */
     reopen_note_read(fs, h);
     if (fs->is_stopping && h->mode.write) /* nothing would write these pages back any more */
         return -ENOTCONN;
@@ -191,7 +210,7 @@ static int check_allocation(struct fs *fs, struct caller *who, struct file *f, u
 int fs_write(struct fs *fs, struct caller *who, struct handle *h, uint64_t off, struct span data,
              bool writeback)
 {
-    struct inode *in = file_inode(h->file);
+    struct inode *in = use_handle(who, h);
     bool direct = h->page_use == PAGES_BYPASS && !writeback;
     struct meta view;
     int err;
@@ -208,6 +227,8 @@ int fs_write(struct fs *fs, struct caller *who, struct handle *h, uint64_t off, 
         kernel_pages_changed(fs->inodes, in, direct ? off : 0);
     if (direct && file_status(h->file).n_readers > 0) /* before the reply raises the size */
         (void)file_sync_kernel(fs, who, h->file, SYNC_PAGES, &view);
+    if (!writeback)
+        file_sync_other_inode(who, h->file);
     /* munmap waits for this write, and for no later request. A failure is retried. */
     if (err == 0 && writeback && h->flushed && !fs->is_stopping)
         (void)file_flush(who, h->file);
@@ -220,6 +241,7 @@ int fs_fallocate(struct fs *fs, struct caller *who, struct handle *h, int mode, 
     bool keep_size = (mode & FALLOC_FL_KEEP_SIZE) != 0;
     int what = mode & ~FALLOC_FL_KEEP_SIZE;
     uint64_t size = file_status(h->file).meta.size;
+    struct inode *in = use_handle(who, h);
     int err = 0;
 
     if (what != 0 && what != FALLOC_FL_ZERO_RANGE && !(what == FALLOC_FL_PUNCH_HOLE && keep_size))
@@ -238,7 +260,8 @@ int fs_fallocate(struct fs *fs, struct caller *who, struct handle *h, int mode, 
     if (err == 0)
         err = file_extend(fs, who, h->file, keep_size ? 0 : off + len);
     if (err == 0 && !keep_size)
-        kernel_extended(fs->inodes, file_inode(h->file), off + len);
+        kernel_extended(fs->inodes, in, off + len);
+    file_sync_other_inode(who, h->file);
     return err == 0 && h->mode.sync ? fs_fsync(fs, who, h) : err;
 }
 
@@ -289,7 +312,8 @@ static int end_copy(struct fs *fs, struct caller *who, struct handle *to, uint64
                     uint64_t *done)
 {
     if (n > 0)
-        kernel_extended(fs->inodes, file_inode(to->file), off + n);
+        kernel_extended(fs->inodes, use_handle(who, to), off + n);
+    file_sync_other_inode(who, to->file);
     *done = n;
     return to->mode.sync ? fs_fsync(fs, who, to) : 0;
 }
@@ -299,6 +323,7 @@ int fs_share_range(struct fs *fs, struct caller *who, struct extent range, struc
 {
     int err;
 
+    (void)use_handle(who, to);
     range.offset = to_off;
     range.length = MIN(range.length, SHARE_MAX);
     err = is_shareable(&range, to_off) ? share_if_room(fs, who, to->file, range) : -EXDEV;
@@ -315,6 +340,7 @@ int fs_copy_range(struct fs *fs, struct caller *who, struct handle *from, uint64
     if (from->reopened_id != 0)
         return -EINVAL;
     prepare_read(fs, who, from, from_off + len);
+    (void)use_handle(who, to);
     while (got > 0 && n < MIN(len, COPY_MAX)) {
         got = copy_some(fs, who, from, from_off + n, to, to_off + n, len - n);
         n += (uint64_t)MAX(got, 0);
@@ -451,8 +477,7 @@ int fs_release(struct fs *fs, struct caller *who, struct handle *h)
     pthread_mutex_lock(&fs->open_lock);
     list_remove(&h->link);
     pthread_mutex_unlock(&fs->open_lock);
-    file_put(fs, h->file);
-    free(h);
+    handle_free(fs, h);
     return err;
 }
 
@@ -466,7 +491,6 @@ void fs_close_files(struct fs *fs)
         struct handle *h = container_of(fs->open_files.next, struct handle, link);
 
         list_remove(&h->link);
-        file_put(fs, h->file);
-        free(h);
+        handle_free(fs, h);
     }
 }

@@ -157,7 +157,7 @@ static int link_entered(struct fs *fs, struct caller *who, struct inode *in, con
 int fs_link(struct fs *fs, struct caller *who, uint64_t id, uint64_t parent, const char *text,
             struct fs_entry *out)
 {
-    struct inode *in = inode_get(fs->inodes, id);
+    struct inode *in = inode_get_for(fs->inodes, who, id);
     struct name n;
     int err = in == NULL ? -ESTALE : in->kind == INODE_DIR ? -EPERM : 0;
 
@@ -176,7 +176,7 @@ int fs_link(struct fs *fs, struct caller *who, uint64_t id, uint64_t parent, con
         dirtime_touch(fs, n.dir);
         walks_created(fs->walks, who);
         name_leave_named(fs, who, &n, found_file_id(&file), 0);
-        *out = (struct fs_entry){.id = inode_count_lookup(fs->inodes, in)};
+        *out = (struct fs_entry){.id = inode_count_lookup(fs->inodes, kernel_inode(who, in))};
         fs_show(fs, who, in, &out->st);
     } else {
         name_fini(fs, &n);

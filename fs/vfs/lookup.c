@@ -24,18 +24,19 @@ static int remember(struct fs *fs, struct caller *who, struct span key, const st
 
         if (err < 0)
             return err;
+        *out = inode_resolve(fs->inodes, who, *out);
         if (kernel_may_have_name(fs->inodes, NULL, *out)) /* or the next try would find it again */
             err = bound_check_stray(fs, who, *out);
         f = inode_file(fs->inodes, *out);
         if (f != NULL && file_is_pinned(f))
             inode_set_state(fs->inodes, *out, INODE_DISPLACED);
-        fits = err == 0 && (*out)->state <= INODE_SHARED;
+        fits = err == 0 && (*out)->state <= (who->proxy != NULL ? INODE_MOVED : INODE_SHARED);
         if (fits && file_status(f).in_use && found->source != SOURCE_ONE)
             (void)file_revalidate(fs, who, f, REACH_HANDLE, NULL);
         file_put(fs, f);
         if (fits || found->source == SOURCE_WRITE)
             return 0;
-        inode_forget(fs->inodes, (*out)->id, 1);
+        inode_forget(fs->inodes, kernel_inode(who, *out)->id, 1);
         inode_put(fs->inodes, *out);
         if (err < 0)
             return err;
@@ -52,12 +53,13 @@ int fs_entry_of(struct fs *fs, struct caller *who, struct span key, const struct
         return err;
     fs_show(fs, who, in, &out->st);
     inode_vouch(fs->inodes, in, terms->use, who->pid, terms->until_us);
-    out->id = in->id;
+    out->id = kernel_inode(who, in)->id;
     out->name_s = 0;
-    if (terms->name.len > 0 && !kernel_is_contended(fs->inodes, terms->name, in->id))
+    if (who->proxy == NULL && terms->name.len > 0 &&
+        !kernel_is_contended(fs->inodes, terms->name, in->id))
         out->name_s = kernel_grant_name(fs->inodes, in, terms->mark, found->source);
     else if (in->kind == INODE_FILE || terms->is_fresh)
-        kernel_withhold_name(fs->inodes, in);
+        kernel_withhold_name(fs->inodes, kernel_inode(who, in));
     inode_put(fs->inodes, in);
     return 0;
 }
@@ -204,7 +206,7 @@ static bool may_rename_onto_itself(struct fs *fs, const struct caller *who, stru
 static uint64_t open_call_if_held(struct fs *fs, const struct caller *who, uint64_t id,
                                   bool is_contended)
 {
-    struct inode *in = inode_peek(fs->inodes, id);
+    struct inode *in = inode_get(fs->inodes, id);
     struct file *f = inode_file(fs->inodes, in);
     bool matters = is_contended || file_status(f).n_readers > 0;
 

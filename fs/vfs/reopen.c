@@ -55,7 +55,7 @@ int reopen_if_pinned(struct fs *fs, struct caller *who, struct inode *in, int fl
 
     /* An overwrite since this call's own lookup is concurrent, so either version is right. */
     if (!file_is_pinned(old->file) ||
-        kernel_has_looked_up(fs->inodes, who, in, inspect_open_call(who->pid)))
+        kernel_has_looked_up(fs->inodes, who, kernel_inode(who, in), inspect_open_call(who->pid)))
         return 0;
     if (!old->mode.write && will_be_mapped(fs, old->file, flags))
         return 0;
@@ -124,7 +124,8 @@ static bool find_current_attrs(struct fs *fs, struct caller *who, struct inode *
 
     if (inspect_syscall(who->pid) == SYSCALL_BY_PATH) {
         *out = inode_attrs(fs->inodes, in).meta;
-        return !inode_is_gone(in) && !kernel_has_looked_up(fs->inodes, who, in, 0);
+        return !inode_is_gone(in) &&
+               !kernel_has_looked_up(fs->inodes, who, kernel_inode(who, in), 0);
     }
     f = file_of_fstat(fs, who, in);
     *out = file_status(f).meta;
@@ -141,15 +142,15 @@ bool reopen_attrs(struct fs *fs, struct caller *who, struct inode *in, struct ha
     if (h != NULL && h->reopened_id != 0) {
         /* lseek(SEEK_END) needs the kernel to adopt this size. The old readers ask for theirs. */
         *out = file_status(h->file).meta;
-        kernel_tell(fs->inodes, in, out);
+        kernel_tell(fs->inodes, kernel_inode(who, in), out);
         kernel_pages_changed(fs->inodes, in, 0);
         return true;
     }
     f = h == NULL ? inode_file(fs->inodes, in) : NULL;
     found = f != NULL && file_is_pinned(f) && find_current_attrs(fs, who, in, out) &&
-            !kernel_has_other_permissions(fs->inodes, in, out);
+            !kernel_has_other_permissions(fs->inodes, kernel_inode(who, in), out);
     if (found) /* the program gets these attributes, and the kernel keeps the pinned size */
-        file_invalidate_attrs(fs, f);
+        file_invalidate_attrs(who, f);
     file_put(fs, f);
     return found;
 }

@@ -181,7 +181,7 @@ int fs_symlink(struct fs *fs, struct caller *who, const char *target, uint64_t p
 
 struct file *fs_file_of_key(struct fs *fs, struct span key)
 {
-    struct inode *in = inode_find(fs->inodes, key, INODE_FILE);
+    struct inode *in = inode_find_file(fs->inodes, key);
     struct file *f = in != NULL ? inode_file(fs->inodes, in) : NULL;
 
     inode_put(fs->inodes, in);
@@ -190,7 +190,7 @@ struct file *fs_file_of_key(struct fs *fs, struct span key)
 
 int fs_file_to_hold(struct fs *fs, struct span key, struct file **out)
 {
-    struct inode *in = inode_find(fs->inodes, key, INODE_FILE);
+    struct inode *in = inode_find_file(fs->inodes, key);
     int err = in != NULL ? file_get(fs, in, out) : 0;
 
     if (in == NULL || err < 0)
@@ -296,6 +296,12 @@ static int unlink_file(struct fs *fs, struct caller *who, const struct name *n, 
                    (!fs->policy.defers_changes && !cluster_is_reserved(fs->cluster, key));
     int err = file_retain(fs, who, f, is_free);
 
+    if (err == 0 && in->state == INODE_MOVED) { /* the name is that of its proxy */
+        err = unlink_key(fs, who, n);
+        if (in->state == INODE_UNLINKED)
+            file_removed(fs, f, &u.file, 0);
+        return err;
+    }
     if (err == 0)
         err = bound_write(fs, who, in, REACH_NAME, &args);
     if (err == -ESTALE && !was_cached) /* this may be the second try */

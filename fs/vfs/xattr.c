@@ -130,7 +130,7 @@ int fs_xattrs(struct fs *fs, struct caller *who, struct inode *in, enum xattrs_a
 static int show_list(struct fs *fs, struct caller *who, uint64_t id, enum xattrs_age age,
                      struct buf *out)
 {
-    struct inode *in = inode_get(fs->inodes, id);
+    struct inode *in = inode_get_for(fs->inodes, who, id);
     int err = in != NULL ? fs_xattrs(fs, who, in, age, out) : -ESTALE;
 
     if (err == 0 && out->len > 0) {
@@ -175,7 +175,7 @@ enum own_attr { OWN_VERSION, OWN_EXPIRY };
 static int get_of_record(struct fs *fs, struct caller *who, uint64_t id, enum own_attr attr,
                          struct buf *out)
 {
-    struct inode *in = inode_get(fs->inodes, id);
+    struct inode *in = inode_get_for(fs->inodes, who, id);
     struct read_result res = {0};
     const struct record *rec = &res.rec.rec;
     char text[MAX(BALLOT_TEXT_LEN, LIST_DATE_LEN)];
@@ -330,7 +330,7 @@ static int change_locally(struct fs *fs, struct inode *in, struct xattr_edit *e)
 
 static int change(struct fs *fs, struct caller *who, uint64_t id, struct xattr_edit *e)
 {
-    struct inode *in = inode_get(fs->inodes, id);
+    struct inode *in = inode_get_for(fs->inodes, who, id);
     struct record_change ch = {
         .attrs = &(struct attr_change){.ctime_ns = attr_now_ns()}, .edit = xattr_edit, .ctx = e};
     struct meta m;
