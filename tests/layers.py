@@ -76,11 +76,23 @@ def bad_symbols(sources, build):
             yield f"{source} uses {symbol} of {', '.join(definitions[symbol])}"
 
 
+def bad_releases(sources):
+    """A function of an open file that is called with its lock must keep that (fs/file/internal.h)."""
+    for source in sources:
+        text = (ROOT / source).read_text() if source.startswith("fs/file/") else ""
+        for name, body in re.findall(r"^\w[^\n(]*?(\w+)\([^;{]*\)\n\{\n(.*?)^\}", text, re.M | re.S):
+            first = re.search(r"\b(file_lock\w*|file_unlock|file_wait)\(|&f->lock", body)
+            if first and source != "fs/file/lock.c" and name not in ("file_new", "file_free") and (
+                    name.endswith("_locked") or not first[0].startswith("file_lock")):
+                yield f"{source}: {name}"
+
+
 def main(build):
     sources = sorted(str(path.relative_to(ROOT)) for top in LAYERS for path in (ROOT / top).rglob("*.[ch]"))
     checks = {
         "every source folder has a layer": [s for s in sources if not has_layer(s)],
         "includes follow the dependency rule": list(bad_includes(sources)),
+        "only the function that has locked an open file unlocks it": list(bad_releases(sources)),
         "the rule forbids each layer of the client to use the next one": [
             low for low, high in zip(CLIENT, CLIENT[1:] + ["client"])
             if may_use(f"common/{low}/a.c", f"common/{high}/b.h")],

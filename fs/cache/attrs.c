@@ -94,20 +94,20 @@ enum update_result inode_update(struct inode_table *t, struct inode *in, struct 
 {
     enum update_result result = UPDATE_VOID;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     if (!inode_is_gone(in) && span_eq(key, key_of(in)))
         result = attrs_update_locked(t, in, found, mark);
     if (result == UPDATE_OTHER_FILE && in->kind == INODE_FILE)
         table_set_state_locked(t, in, INODE_DISPLACED);
     else if (result == UPDATE_OTHER_FILE)
         kernel_revoke_name_locked(t, in, NAME_IS_WRONG);
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
     return result;
 }
 
 void inode_adopt(struct inode_table *t, struct inode *dir, struct found *successor)
 {
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     successor->key_serial = dir->attrs.found.key_serial + 1;
     dir->attrs.found = *successor;
     dir->attrs.has_xattrs = false;
@@ -115,18 +115,18 @@ void inode_adopt(struct inode_table *t, struct inode *dir, struct found *success
     dir->attrs.updated = ++t->clock;
     table_renumber_locked(t, dir);
     table_save_locked(t, dir);
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
 }
 
 void inode_change_locally(struct inode_table *t, struct inode *in, const struct attr_change *ch)
 {
     struct attr_change dated = *ch;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     if (in->kind == INODE_FILE)
         dated.ctime_ns = ctime_after(in->attrs.found.meta.ctime_ns, 1, ch->ctime_ns);
     meta_apply(&in->attrs.found.meta, &dated);
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
 }
 
 void attrs_trim_locked(struct inode *in)
@@ -142,7 +142,7 @@ void inode_keep_xattrs(struct inode_table *t, struct inode *in, const struct fou
 {
     struct cached_attrs *a = &in->attrs;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     if (found == NULL || (found->key_serial == a->found.key_serial &&
                           ballot_cmp(found->version, a->found.version) == 0)) {
         buf_fini(&a->xattrs);
@@ -153,7 +153,7 @@ void inode_keep_xattrs(struct inode_table *t, struct inode *in, const struct fou
             (a->found.facts & ~(unsigned)FOUND_NO_XATTRS) | (list.len == 0 ? FOUND_NO_XATTRS : 0);
         attrs_trim_locked(in);
     }
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
 }
 
 int inode_kept_xattrs(struct inode_table *t, struct inode *in, struct buf *out)
@@ -162,12 +162,12 @@ int inode_kept_xattrs(struct inode_table *t, struct inode *in, struct buf *out)
     bool none;
     int err;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     none = a->found.facts & FOUND_NO_XATTRS;
     if (!none)
         buf_add_span(out, buf_span(&a->xattrs));
     err = none || a->has_xattrs ? 0 : -ENODATA;
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
     return out->err < 0 ? out->err : err;
 }
 
@@ -203,9 +203,9 @@ struct ballot inode_newest(struct inode_table *t, struct inode *in)
 {
     struct ballot newest;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     newest = in->attrs.newest;
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
     return newest;
 }
 
@@ -213,9 +213,9 @@ bool inode_has_left_key(struct inode_table *t, struct inode *in)
 {
     bool has;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     has = in->state != INODE_NEW && ballot_cmp(in->attrs.deleted, in->attrs.found.version) > 0;
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
     return has;
 }
 
@@ -239,7 +239,7 @@ enum freshness inode_recall(struct inode_table *t, struct inode *in, unsigned wa
     enum freshness result;
     unsigned once;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     *out = a->found;
     once = thread != 0 && thread == a->thread ? a->valid & wanted & ~(unsigned)VALID_CACHED : 0;
     a->valid &= ~once;
@@ -248,14 +248,14 @@ enum freshness inode_recall(struct inode_table *t, struct inode *in, unsigned wa
         result = ATTRS_VALID;
     else
         result = is_outdated(a) ? ATTRS_OUTDATED : ATTRS_UNKNOWN;
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
     return result;
 }
 
 void inode_vouch(struct inode_table *t, struct inode *in, enum attrs_validity use, pid_t thread,
                  uint64_t until_us)
 {
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     in->attrs.valid = (in->attrs.valid & VALID_CACHED) | use;
     in->attrs.thread = thread;
     in->attrs.until_us = until_us;
@@ -263,25 +263,25 @@ void inode_vouch(struct inode_table *t, struct inode *in, enum attrs_validity us
         budget_note_listed_locked(t, in);
     else
         budget_note_use_locked(t, in);
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
 }
 
 void inode_end_listed(struct inode_table *t, uint64_t id)
 {
     struct inode *in;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     in = table_get_locked(t, id);
     if (in != NULL)
         in->attrs.valid &= ~(unsigned)VALID_LISTED;
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
 }
 
 void inode_invalidate(struct inode_table *t, struct inode *in, unsigned validities)
 {
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     in->attrs.valid &= ~validities;
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
 }
 
 /* --- the place of a directory --- */
@@ -303,9 +303,9 @@ void attrs_track_locked(struct inode_table *t, struct inode *in)
 
 void inode_track(struct inode_table *t, struct inode *in)
 {
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     attrs_track_locked(t, in);
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
 }
 
 bool inode_is_placed(struct inode_table *t, struct inode *dir, pid_t thread)
@@ -313,20 +313,20 @@ bool inode_is_placed(struct inode_table *t, struct inode *dir, pid_t thread)
     const struct cached_attrs *a = &dir->attrs;
     bool placed;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     placed = (dir->number != 0 || dir == t->root) &&
              ((t->epoch != 0 && a->place_epoch == t->epoch) ||
               (thread != 0 && thread == a->thread && a->unplaced < a->updated &&
                clock_now_us() < a->until_us));
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
     return placed;
 }
 
 void inode_doubt_place(struct inode_table *t, struct inode *dir)
 {
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     dir->attrs.valid = 0;
     attrs_unplace_locked(t, dir);
     attrs_track_locked(t, dir);
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
 }

@@ -74,9 +74,9 @@ void budget_init(struct budget *b)
 
 void budget_set_max(struct inode_table *t, size_t n_inodes)
 {
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     t->budget.max = n_inodes;
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
 }
 
 void budget_add_locked(struct inode_table *t, struct inode *in)
@@ -125,9 +125,9 @@ bool budget_is_exhausted(struct inode_table *t)
     const struct budget *b = &t->budget;
     bool is_exhausted;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     is_exhausted = t->indexes[BY_ID].n > b->max + b->max / OVERSHOOT_SHARE;
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
     return is_exhausted;
 }
 
@@ -151,7 +151,7 @@ size_t budget_take_victims(struct inode_table *t, uint64_t now_us, uint64_t *ids
     struct budget_entry *victim;
     size_t n = 0;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     while (is_overdue(b, QUEUE_OFFERED, now_us)) /* the kernel has kept it, so it is in use */
         requeue(b, oldest(b, QUEUE_OFFERED), QUEUE_USED);
     while (n < max && (victim = next_victim(b, now_us)) != NULL) {
@@ -166,7 +166,7 @@ size_t budget_take_victims(struct inode_table *t, uint64_t now_us, uint64_t *ids
             b->wake_us = UINT64_MAX;
         schedule_locked(t);
     }
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
     return n;
 }
 
@@ -174,9 +174,9 @@ uint64_t budget_n_offered(struct inode_table *t)
 {
     uint64_t n;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     n = t->budget.n_offered;
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
     return n;
 }
 
@@ -185,17 +185,17 @@ bool budget_spend_credit(struct inode_table *t, uint32_t price)
     struct budget *b = &t->budget;
     bool can_pay;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     can_pay = b->credit >= price;
     b->credit -= can_pay ? price : 0;
     b->period++;
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
     return can_pay;
 }
 
 void budget_clear_credit(struct inode_table *t)
 {
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     t->budget.credit = 0;
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
 }

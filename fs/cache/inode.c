@@ -229,9 +229,9 @@ void table_set_state_locked(struct inode_table *t, struct inode *in, enum inode_
 
 void inode_set_state(struct inode_table *t, struct inode *in, enum inode_state state)
 {
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     table_set_state_locked(t, in, state);
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
 }
 
 /* Displaces an inode by one whose entry takes its place in the kernel. in: may be NULL. */
@@ -281,6 +281,7 @@ void inode_table_free(struct inode_table *t)
     }
     for (enum inode_index by = BY_ID; by < N_INDEXES; by++)
         hash_table_fini(&t->indexes[by]);
+    buf_fini(&t->unchecked);
     pthread_mutex_destroy(&t->lock);
     free(t);
 }
@@ -289,9 +290,9 @@ size_t inode_count(struct inode_table *t)
 {
     size_t n;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     n = t->indexes[BY_ID].n;
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
     return n;
 }
 
@@ -299,7 +300,7 @@ struct inode *table_ref_and_unlock(struct inode_table *t, struct inode *in)
 {
     if (in != NULL)
         in->refs++;
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
     return in;
 }
 
@@ -307,7 +308,7 @@ struct inode *inode_get(struct inode_table *t, uint64_t id)
 {
     struct inode *in;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     in = table_get_locked(t, id);
     if (in != NULL)
         budget_note_use_locked(t, in);
@@ -316,13 +317,13 @@ struct inode *inode_get(struct inode_table *t, uint64_t id)
 
 struct inode *inode_peek(struct inode_table *t, uint64_t id)
 {
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     return table_ref_and_unlock(t, table_get_locked(t, id));
 }
 
 struct inode *inode_find(struct inode_table *t, struct span key, enum inode_kind kind)
 {
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     return table_ref_and_unlock(t, table_find_locked(t, key, kind));
 }
 
@@ -330,7 +331,7 @@ struct inode *inode_find_numbered(struct inode_table *t, struct span key, uint64
 {
     struct inode *in, *best = NULL;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     for (in = NULL; (in = table_next_locked(t, in, key, INODE_FILE)) != NULL;) {
         if (found_file_id(&in->attrs.found) == file && (best == NULL || in->state < best->state))
             best = in;
@@ -353,7 +354,7 @@ static struct inode *find_linked_locked(struct inode_table *t, struct span key,
 
 struct inode *inode_find_shared(struct inode_table *t, struct span key, const struct found *file)
 {
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     return table_ref_and_unlock(t, find_linked_locked(t, key, file));
 }
 
@@ -361,7 +362,7 @@ struct inode *inode_anchor(struct inode_table *t, struct span key)
 {
     struct inode *in = NULL;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     for (; key.len > t->root->key_len && (in == NULL || in->number == 0); key.len--)
         in = key_is_marker(key) ? table_find_locked(t, key, INODE_DIR) : NULL;
     if (in == NULL || in->number == 0)
@@ -375,7 +376,7 @@ struct inode *inode_outdated_dir(struct inode_table *t, struct span prefix,
     uint64_t number = found->kind == INODE_DIR ? found->meta.ino : 0;
     struct inode *in;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     in = table_find_locked(t, prefix, INODE_DIR);
     if (in != NULL && in->number != 0)
         in = in->number != number ? in : NULL;
@@ -395,7 +396,7 @@ struct inode *inode_outdated_file(struct inode_table *t, struct span key, const 
 {
     struct inode *in = NULL;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     if (find_shared_locked(t, key, found) == NULL) {
         do
             in = next_numbered_locked(t, in, found->meta.ino, INODE_FILE);
@@ -406,7 +407,7 @@ struct inode *inode_outdated_file(struct inode_table *t, struct span key, const 
 
 struct inode *inode_ref(struct inode_table *t, struct inode *in)
 {
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     return table_ref_and_unlock(t, in);
 }
 
@@ -414,11 +415,11 @@ void inode_put(struct inode_table *t, struct inode *in)
 {
     if (in == NULL)
         return;
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     assert(in->refs > 0);
     in->refs--;
     release_locked(t, in);
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
 }
 
 static bool is_created(const struct found *found)
@@ -541,11 +542,11 @@ int inode_remember(struct inode_table *t, struct span key, const struct found *f
 {
     int err = LOOK_AGAIN;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     if (is_created(found) ||
         (mark->resolved >= t->tree_renamed && mark->resolved >= slot_of(t, key)->renamed_here))
         err = remember_locked(t, key, *found, mark, out);
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
     return err;
 }
 
@@ -555,11 +556,11 @@ int inode_add_nameless(struct inode_table *t, struct span key, const struct foun
     struct inode *in;
     int err;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     in = add_found_locked(t, key, *found, &(struct cache_mark){0});
     table_set_state_locked(t, in, INODE_UNLINKED);
     err = hand_out_locked(t, in, out);
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
     return err;
 }
 
@@ -568,7 +569,7 @@ int inode_add_twin(struct inode_table *t, struct inode *of, struct inode **out)
     struct found found;
     struct inode *in;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     found = of->attrs.found;
     found.source = SOURCE_QUORUM;
     in = add_found_locked(t, key_of(of), found, &(struct cache_mark){0});
@@ -584,10 +585,10 @@ int inode_add_twin(struct inode_table *t, struct inode *of, struct inode **out)
 
 uint64_t inode_count_lookup(struct inode_table *t, struct inode *in)
 {
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     in->nlookup++;
     table_save_locked(t, in);
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
     return in->id;
 }
 
@@ -596,7 +597,7 @@ bool inode_forget(struct inode_table *t, uint64_t id, uint64_t nlookup)
     struct inode *in;
     bool shrunk, last = false;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     in = table_get_locked(t, id);
     if (in != NULL && id != INODE_ROOT) {
         in->nlookup -= nlookup < in->nlookup ? nlookup : in->nlookup;
@@ -605,7 +606,7 @@ bool inode_forget(struct inode_table *t, uint64_t id, uint64_t nlookup)
         release_locked(t, in);
     }
     shrunk = has_shrunk_locked(t);
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
     if (shrunk)
         malloc_trim(0);
     return last;
@@ -620,9 +621,9 @@ int inode_key(struct inode_table *t, struct inode *in, struct buf *out)
 
 int inode_last_key(struct inode_table *t, struct inode *in, struct buf *out)
 {
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     buf_add_span(out, key_of(in));
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
     return out->err;
 }
 
@@ -630,9 +631,9 @@ uint64_t inode_path_ino(struct inode_table *t, struct inode *in)
 {
     uint64_t ino;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     ino = attr_st_ino(key_of(in));
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
     return ino;
 }
 
@@ -640,11 +641,11 @@ int inode_share(struct inode_table *t, struct inode *in, struct span home)
 {
     int err = 0;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     table_set_state_locked(t, in, INODE_SHARED);
     if (!span_eq(key_of(in), home))
         err = rekey_locked(t, in, home);
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
     return err;
 }
 
@@ -652,13 +653,13 @@ int inode_name(struct inode_table *t, struct inode *in, struct span key)
 {
     int err;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     supplant_locked(t, table_find_locked(t, key, INODE_FILE));
     err = rekey_locked(t, in, key);
     if (err == 0)
         in->state = INODE_NEW;
     table_save_locked(t, in);
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
     return err;
 }
 
@@ -667,7 +668,7 @@ void inode_relinked(struct inode_table *t, struct span key, const struct found *
 {
     struct inode *in;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     in = find_linked_locked(t, key, file);
     if (in != NULL) {
         in->attrs.found.meta.n_links = n_links;
@@ -678,14 +679,14 @@ void inode_relinked(struct inode_table *t, struct span key, const struct found *
     }
     if (n_links == 0)
         table_set_state_locked(t, in, INODE_UNLINKED);
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
 }
 
 int inode_relocate(struct inode_table *t, struct inode *in, struct span from, struct span to)
 {
     int err = 0;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     if (span_eq(key_of(in), from) && !span_eq(from, to)) {
         if (in->state != INODE_SHARED && !inode_is_gone(in)) {
             table_set_state_locked(t, in, INODE_DISPLACED);
@@ -693,7 +694,7 @@ int inode_relocate(struct inode_table *t, struct inode *in, struct span from, st
         }
         err = rekey_locked(t, in, to);
     }
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
     return err;
 }
 
@@ -702,7 +703,7 @@ int inode_divert(struct inode_table *t, struct inode *in, struct span key, struc
     bool moves;
     int err;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     moves = !span_eq(key_of(in), key);
     if (moves)
         table_set_state_locked(t, in, INODE_DISPLACED);
@@ -716,7 +717,7 @@ int inode_divert(struct inode_table *t, struct inode *in, struct span key, struc
         in->n_diversions++;
         table_save_locked(t, in);
     }
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
     return err;
 }
 
@@ -724,7 +725,7 @@ void inode_identify(struct inode_table *t, struct inode *in, uint64_t provisiona
 {
     struct found *found = &in->attrs.found;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     if (found->meta.value_id == provisional) {
         bool is_cached = in->kernel.content_id == found_content_id(found);
 
@@ -732,14 +733,14 @@ void inode_identify(struct inode_table *t, struct inode *in, uint64_t provisiona
         if (is_cached)
             in->kernel.content_id = found_content_id(found);
     }
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
 }
 
 int inode_move(struct inode_table *t, struct inode *in, struct span from, struct span to)
 {
     int err = 0;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     slot_of(t, from)->renamed_here = slot_of(t, to)->renamed_here = ++t->clock;
     supplant_locked(t, table_find_locked(t, to, INODE_FILE));
     if (in != NULL) {
@@ -748,7 +749,7 @@ int inode_move(struct inode_table *t, struct inode *in, struct span from, struct
         in->name.watched_dir = 0;
     }
     supplant_locked(t, table_find_locked(t, from, INODE_FILE));
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
     return err;
 }
 
@@ -815,7 +816,7 @@ int inode_move_tree(struct inode_table *t, struct inode *dir, struct span from, 
     bool moves;
     int err = 0;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     t->tree_renamed = ++t->clock;
     moves = span_eq(key_of(dir), from);
     if (moves && mover == MOVED_ELSEWHERE)
@@ -830,7 +831,7 @@ int inode_move_tree(struct inode_table *t, struct inode *dir, struct span from, 
         err = move_all_locked(t, from, to, mover, misled_us);
     if (misled_us != 0)
         kernel_contend_locked(t, dir);
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
     return err;
 }
 
@@ -845,11 +846,11 @@ struct file *inode_file(struct inode_table *t, struct inode *in)
 {
     struct file *f;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     f = in->file;
     if (f != NULL)
         entry_of(f)->refs++;
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
     return f;
 }
 
@@ -858,7 +859,7 @@ struct file *inode_twin_file(struct inode_table *t, const struct inode *in, uint
     struct inode *twin = NULL;
     struct file *f = NULL;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     while ((twin = next_numbered_locked(t, twin, in->number, INODE_FILE)) != NULL) {
         if (twin != in && twin->file != NULL && twin->id > after &&
             (f == NULL || twin->id < entry_of(f)->inode->id))
@@ -866,7 +867,7 @@ struct file *inode_twin_file(struct inode_table *t, const struct inode *in, uint
     }
     if (f != NULL)
         entry_of(f)->refs++;
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
     return f;
 }
 
@@ -874,9 +875,10 @@ struct file *inode_attach(struct inode_table *t, struct inode *in, struct file *
 {
     struct file *f;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     if (in->file == NULL) {
         in->file = fresh;
+        table_note_change_locked(t, in);
         in->refs++;
         entry_of(fresh)->inode = in;
         list_insert(&t->files, &entry_of(fresh)->link);
@@ -885,7 +887,7 @@ struct file *inode_attach(struct inode_table *t, struct inode *in, struct file *
     }
     f = in->file;
     entry_of(f)->refs++;
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
     return f;
 }
 
@@ -894,17 +896,18 @@ bool inode_detach(struct inode_table *t, struct file *f)
     struct inode *in = entry_of(f)->inode;
     bool last;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     assert(entry_of(f)->refs > 0);
     last = --entry_of(f)->refs == 0;
     if (last) {
         list_remove(&entry_of(f)->link);
         in->file = NULL;
+        table_note_change_locked(t, in);
         attrs_trim_locked(in);
         in->refs--;
         release_locked(t, in);
     }
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
     return last;
 }
 
@@ -922,7 +925,7 @@ int inode_files(struct inode_table *t, const struct span *prefix, struct file **
     struct file **files = NULL;
     size_t n_files = 0, cap = 0;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     for (struct list *l = t->files.next; l != &t->files; l = l->next)
         cap++;
     files = cap > 0 ? (struct file **)malloc(cap * sizeof(*files)) : NULL;
@@ -935,7 +938,7 @@ int inode_files(struct inode_table *t, const struct span *prefix, struct file **
             files[n_files++] = f;
         }
     }
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
     if (n_files > 1) /* the inode does not change while its file is referenced */
         qsort(files, n_files, sizeof(struct file *), by_id);
     *out = files;

@@ -151,7 +151,7 @@ static void apply_and_unlock(struct inode_table *t, const struct change *c)
     /* Storing a marker leaves the directory's own listing as it is. */
     size_t end = c->deleted || ballot_is_none(c->version) ? c->key.len + 1 : c->key.len;
 
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
     for (; t->listener.changed_below != NULL && len < end; len++) {
         if (is_prefix_end(c->key, len))
             t->listener.changed_below(t->listener.arg, span_of(c->key.data, len));
@@ -174,10 +174,10 @@ void cache_on_change(void *arg, struct span key, struct ballot version, enum fee
     uint64_t hash = hash_xxh3(key);
     const struct own_write *own = &t->own[hash % OWN_SLOTS];
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     c.author = is_proposed_here_locked(t, version) ? AUTHOR_SELF_REPORTED : AUTHOR_OTHER;
     if (own->hash == hash && ballot_cmp(version, own->version) <= 0)
-        pthread_mutex_unlock(&t->lock);
+        table_unlock(t);
     else
         apply_and_unlock(t, &c);
 }
@@ -187,7 +187,7 @@ void cache_wrote(struct inode_table *t, struct span key, struct ballot version)
     uint64_t hash = hash_xxh3(key);
     struct own_write *own = &t->own[hash % OWN_SLOTS];
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     if (!ballot_is_none(version) && (own->hash != hash || ballot_cmp(own->version, version) < 0))
         *own = (struct own_write){.hash = hash, .version = version};
     apply_and_unlock(t, &(struct change){.key = key, .version = version, .author = AUTHOR_SELF});
@@ -200,20 +200,20 @@ void cache_invalidate(struct inode_table *t, struct span key)
 
 void cache_proposed(struct inode_table *t, struct ballot version)
 {
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     if (!is_proposed_here_locked(t, version))
         t->proposers[t->n_proposers++ % PROPOSERS_MAX] = ballot_owner(version);
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
 }
 
 /* --- everything at once --- */
 
 void cache_invalidate_all(struct inode_table *t)
 {
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     if (t->epoch != 0)
         t->epoch = ++t->last_epoch;
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
     if (t->listener.changed_all != NULL)
         t->listener.changed_all(t->listener.arg);
 }
@@ -232,7 +232,7 @@ void cache_on_live(void *arg, bool live)
 {
     struct inode_table *t = arg;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     t->epoch = 0;
     if (live)
         begin_epoch_locked(t);
@@ -242,7 +242,7 @@ void cache_on_live(void *arg, bool live)
         kernel_revoke_attrs_locked(t, in);
         kernel_revoke_name_locked(t, in, NAME_MAY_BE_WRONG);
     }
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
     if (!live && t->listener.changed_all != NULL)
         t->listener.changed_all(t->listener.arg);
 }
@@ -251,19 +251,19 @@ void cache_on_partial(void *arg)
 {
     struct inode_table *t = arg;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     begin_epoch_locked(t);
     t->partial = true;
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
 }
 
 bool cache_is_live(struct inode_table *t)
 {
     bool live;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     live = t->epoch != 0 && !t->partial;
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
     return live;
 }
 
@@ -271,9 +271,9 @@ uint64_t cache_n_resets(struct inode_table *t)
 {
     uint64_t n;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     n = t->n_resets;
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
     return n;
 }
 
@@ -284,10 +284,10 @@ void cache_set_listener(struct inode_table *t, struct cache_listener listener)
 
 void cache_set_tracker(struct inode_table *t, cache_track_fn *track, void *arg)
 {
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     t->track = track;
     t->track_arg = arg;
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
 }
 
 /* --- marks --- */
@@ -296,9 +296,9 @@ struct cache_mark cache_mark(struct inode_table *t, struct span key, struct span
 {
     struct cache_mark now;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     now = (struct cache_mark){.epoch = t->epoch, .clock = t->clock, .resolved = t->clock};
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
     return cache_mark_then(&now, key, prefix);
 }
 
@@ -341,9 +341,9 @@ bool cache_mark_holds(struct inode_table *t, const struct cache_mark *m)
 {
     bool holds;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     holds = mark_vouches_locked(t, m, SOURCE_FEED);
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
     return holds;
 }
 
@@ -351,8 +351,8 @@ bool cache_has_changed(struct inode_table *t, const struct cache_mark *m)
 {
     bool has;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     has = has_changed_locked(t, m);
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
     return has;
 }

@@ -5,18 +5,18 @@
 
 void kernel_set_ops(struct inode_table *t, struct kernel_ops ops)
 {
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     t->kernel = ops;
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
 }
 
 struct kernel_state kernel_state(struct inode_table *t, struct inode *in)
 {
     struct kernel_state k;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     k = in->kernel;
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
     return k;
 }
 
@@ -26,11 +26,11 @@ bool kernel_grant_attrs(struct inode_table *t, struct inode *in, struct found *s
 {
     bool granted;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     granted = in->kind == INODE_DIR && in != t->root && attrs_are_cached_locked(t, in);
     in->kernel.has_attrs |= granted;
     *shown = in->attrs.found;
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
     return granted;
 }
 
@@ -50,7 +50,7 @@ bool kernel_grant_file_attrs(struct inode_table *t, struct inode *in, uint64_t s
     struct kernel_state *k = &in->kernel;
     bool granted;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     granted = inode_is_named(in) && in->proxy == NULL && attrs_are_cached_locked(t, in) &&
               k->size_peak == size && (in->file == NULL || k->stale_from == PAGES_NONE) &&
               !(k->mode & (S_ISUID | S_ISGID));
@@ -58,7 +58,7 @@ bool kernel_grant_file_attrs(struct inode_table *t, struct inode *in, uint64_t s
         k->granted_us = clock_now_us();
         list_insert(&t->granted, &in->grant_link);
     }
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
     return granted;
 }
 
@@ -81,9 +81,9 @@ void kernel_expire_file_attrs(struct inode_table *t, struct inode *in)
 {
     bool had;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     had = end_grant_locked(in);
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
     if (had)
         kernel_invalidate_attrs(t, in);
 }
@@ -92,13 +92,13 @@ struct inode *kernel_oldest_grant(struct inode_table *t, uint64_t until_us)
 {
     struct inode *in;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     in = list_empty(&t->granted) ? NULL : container_of(t->granted.next, struct inode, grant_link);
     if (in != NULL && in->kernel.granted_us <= until_us)
         in->refs++;
     else
         in = NULL;
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
     return in;
 }
 
@@ -106,14 +106,14 @@ void kernel_tell(struct inode_table *t, struct inode *in, const struct meta *m)
 {
     struct kernel_state *k = &in->kernel;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     k->size_min = k->mode != 0 ? MIN(k->size_min, m->size) : m->size;
     k->size_max = MAX(k->size_max, m->size);
     k->size_peak = MAX(k->size_peak, m->size);
     k->mode = m->mode;
     k->uid = m->uid;
     k->gid = m->gid;
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
 }
 
 bool kernel_has_other_permissions(struct inode_table *t, struct inode *in, const struct meta *m)
@@ -127,27 +127,27 @@ bool kernel_has_other_permissions(struct inode_table *t, struct inode *in, const
 
 void kernel_fills_pages(struct inode_table *t, struct inode *in)
 {
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     in->kernel.has_pages = true;
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
 }
 
 void kernel_extended(struct inode_table *t, struct inode *in, uint64_t end)
 {
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     in->kernel.size_min = MAX(in->kernel.size_min, end);
     in->kernel.size_max = MAX(in->kernel.size_max, end);
     in->kernel.size_peak = MAX(in->kernel.size_peak, end);
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
 }
 
 void kernel_truncated(struct inode_table *t, struct inode *in, uint64_t size)
 {
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     in->kernel.size_min = in->kernel.size_max = in->kernel.size_peak = size;
     if (size == 0)
         in->kernel.stale_from = PAGES_NONE;
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
 }
 
 static void pages_changed_locked(struct kernel_state *k, uint64_t from)
@@ -160,47 +160,47 @@ static void pages_changed_locked(struct kernel_state *k, uint64_t from)
 
 void kernel_pages_changed(struct inode_table *t, struct inode *in, uint64_t from)
 {
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     for (; in != NULL; in = in->proxy)
         pages_changed_locked(&in->kernel, from);
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
 }
 
 void kernel_changed_through(struct inode_table *t, struct inode *in, const struct inode *used)
 {
     if (in->proxy == NULL)
         return;
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     attrs_track_locked(t, in);
     for (; in != NULL; in = in->proxy) {
         if (in != used)
             pages_changed_locked(&in->kernel, 0);
     }
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
 }
 
 struct kernel_pages kernel_pages(struct inode_table *t, struct inode *in)
 {
     struct kernel_pages pages = {0};
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     for (; in != NULL; in = in->proxy) {
         pages.exist |= in->kernel.has_pages;
         pages.are_stale |= in->kernel.stale_from != PAGES_NONE;
     }
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
     return pages;
 }
 
 void kernel_set_content(struct inode_table *t, struct inode *in, uint64_t id, bool same_bytes)
 {
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     for (; in != NULL; in = in->proxy) {
         if (!same_bytes && (id == 0 || id != in->kernel.content_id))
             pages_changed_locked(&in->kernel, 0);
         in->kernel.content_id = id;
     }
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
 }
 
 bool kernel_keep_served(struct inode_table *t)
@@ -218,21 +218,21 @@ void kernel_sync(struct inode_table *t, struct inode *in, const struct kernel_st
     const struct kernel_ops *ops = &t->kernel;
     struct kernel_state *k = &in->kernel;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     (void)end_grant_locked(in);
     if (seen->stale_from == 0)
         k->has_pages = false;
     k->size_min = last_byte != NULL ? size : MIN(size, k->size_min);
     k->size_max = size;
     k->size_peak = MAX(k->size_peak, size);
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
     if (ops->drop_pages != NULL) {
         ops->drop_pages(ops->arg, in->id, seen->stale_from);
         if (last_byte != NULL)
             ops->extend(ops->arg, in->id, size, *last_byte);
     }
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     if (k->n_changes == seen->n_changes)
         k->stale_from = PAGES_NONE;
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
 }

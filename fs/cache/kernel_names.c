@@ -54,6 +54,7 @@ static void revoke_key_locked(struct inode_table *t, struct inode *in, struct sp
     bool is_dir;
 
     in->name.state = MAX(in->name.state, NAME_REVOKED);
+    table_note_change_locked(t, in);
     in->name.n_notices++; /* if none is sent, the name lasts until its timeout */
     if (parent != 0 && t->kernel.revoke_name != NULL &&
         subtree_name(key_of(t->root), &name, prefix_of(key), key, &is_dir) == 0)
@@ -92,13 +93,13 @@ bool kernel_is_contended(struct inode_table *t, struct span key, uint64_t id)
     struct contention *c = &t->contended[hash % CONTENDED_SLOTS];
     bool is;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     is = c->hash == hash;
     if (is && id != 0 && id != c->id)
         *c = (struct contention){hash, id, clock_now_us()};
     else if (is && id != 0 && clock_now_us() > c->since_us + CALM_US)
         c->hash = is = false;
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
     return is;
 }
 
@@ -120,25 +121,26 @@ unsigned kernel_grant_name(struct inode_table *t, struct inode *in, const struct
 {
     unsigned seconds = 0;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     /* No change says that a directory without a marker has gone with its last key. */
     if (inode_is_named(in) && mark_vouches_locked(t, mark, source) &&
         (in->kind == INODE_FILE ? !table_is_rendezvous(in) && !table_has_claimant_locked(t, in)
                                 : in->attrs.found.facts & FOUND_MARKER))
         seconds = NAME_TIMEOUT_S;
-    else if (in->kind == INODE_DIR && t->epoch != 0) /* the keys in it are asked for anyway */
-        seconds = UNSURE_DIR_TIMEOUT_S;
+    else if (in->kind == INODE_DIR && inode_is_named(in) && t->epoch != 0)
+        seconds = UNSURE_DIR_TIMEOUT_S; /* the keys in it are asked for anyway */
     if (seconds > 0)
         grant_locked(in, NAME_CACHED, seconds);
-    pthread_mutex_unlock(&t->lock);
+    table_note_change_locked(t, in);
+    table_unlock(t);
     return seconds;
 }
 
 void kernel_withhold_name(struct inode_table *t, struct inode *in)
 {
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     in->name.withheld_us = clock_now_us();
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
 }
 
 bool kernel_has_withheld_locked(const struct inode *in)
@@ -148,9 +150,9 @@ bool kernel_has_withheld_locked(const struct inode *in)
 
 void kernel_lend_name(struct inode_table *t, struct inode *in)
 {
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     grant_locked(in, in->name.state == NAME_CACHED ? NAME_CACHED : NAME_REVOKED, 0);
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
 }
 
 void kernel_forget_name_locked(struct inode *in)
@@ -185,14 +187,14 @@ bool kernel_may_have_name(struct inode_table *t, const struct caller *who, struc
 {
     bool has;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     has = kernel_has_name_locked(in);
     if (!has && who != NULL && who->begun_us < in->name.ended_us) {
         has = true;
         if (clock_now_us() > in->name.ended_us) /* the walk of a slow call goes on after it */
             in->name.ended_us = clock_now_us() + WALK_US;
     }
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
     return has;
 }
 
@@ -201,10 +203,10 @@ bool kernel_trusts_name(struct inode_table *t, uint64_t id)
     struct inode *in;
     bool trusts;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     in = table_get_locked(t, id);
     trusts = in != NULL && kernel_has_name_locked(in) && in->name.state == NAME_CACHED;
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
     return trusts;
 }
 
@@ -261,7 +263,7 @@ void kernel_name_revoked(struct inode_table *t, uint64_t id, uint64_t sent_us)
 {
     struct inode *in;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     in = table_get_locked(t, id);
     if (in != NULL && --in->name.n_notices == 0 && in->name.stray != NULL) {
         struct kernel_name *n = &in->name;
@@ -272,16 +274,16 @@ void kernel_name_revoked(struct inode_table *t, uint64_t id, uint64_t sent_us)
         else
             n->until_us = MIN(n->until_us, clock_now_us() + WALK_US);
     }
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
 }
 
 /* --- stray names --- */
 
 int kernel_stray_key(struct inode_table *t, struct inode *in, struct buf *out)
 {
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     buf_set(out, buf_span(in->name.stray != NULL ? &in->name.stray->key : &in->name.ended_key));
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
     return out->err == 0 && out->len == 0 ? -ENOENT : out->err;
 }
 
@@ -313,20 +315,20 @@ void kernel_name_removed(struct inode_table *t, struct span key, const struct fo
 {
     struct stray *s;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     for (struct list *at = t->strays.next; file->group != 0 && (s = next_stray_locked(t, &at));) {
         if (s->in->state == INODE_SHARED && s->in->number == file->meta.ino &&
             span_eq(buf_span(&s->key), key))
             kernel_forget_name_locked(s->in);
     }
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
 }
 
 void kernel_name_moved(struct inode_table *t, struct span from, struct span to, bool exchange)
 {
     struct stray *s;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     for (struct list *at = t->strays.next; (s = next_stray_locked(t, &at)) != NULL;) {
         bool forth = span_eq(buf_span(&s->key), from);
 
@@ -341,7 +343,7 @@ void kernel_name_moved(struct inode_table *t, struct span from, struct span to, 
         revoke_key_locked(t, s->in, forth ? to : from, 0);
         table_save_locked(t, s->in);
     }
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
 }
 
 /* --- from one worker to the next --- */
@@ -382,9 +384,9 @@ void kernel_revoke_stray_locked(struct inode_table *t, struct inode *in)
 
 void kernel_revoke_entry(struct inode_table *t, uint64_t parent, const char *name)
 {
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     t->kernel.revoke_name(t->kernel.arg, parent, span_str(name), 0, 0);
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
 }
 
 /* --- telling paths from descriptors --- */
@@ -394,22 +396,22 @@ void kernel_watch_walks(struct inode_table *t, struct inode *in, const struct ca
     struct inode *dir;
     uint64_t id = 0;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     if (inode_is_named(in) && (dir = parent_locked(t, key_of(in))) != NULL) {
         in->name.watched_dir = dir->id;
         in->name.walked_us = who->begun_us;
         id = dir->kernel.has_attrs ? dir->id : 0;
     }
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
     if (id != 0 && t->kernel.drop_pages != NULL)
         t->kernel.drop_pages(t->kernel.arg, id, PAGES_NONE);
 }
 
 void kernel_note_walk(struct inode_table *t, struct inode *dir)
 {
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     dir->name.walked_us = clock_now_us();
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
 }
 
 bool kernel_may_have_walked(struct inode_table *t, struct inode *in)
@@ -417,10 +419,10 @@ bool kernel_may_have_walked(struct inode_table *t, struct inode *in)
     const struct inode *dir;
     bool may;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     dir = table_get_locked(t, in->name.watched_dir);
     may = dir == NULL || dir->name.walked_us > in->name.walked_us;
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
     return may;
 }
 
@@ -445,9 +447,9 @@ void kernel_expire_name(struct inode_table *t, struct inode *dir)
 {
     if (!kernel_may_have_name(t, NULL, dir))
         return;
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     revoke_key_locked(t, dir, key_of(dir), 0);
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
     kernel_await_names(t);
 }
 
@@ -456,12 +458,12 @@ bool kernel_may_use_both_names(struct inode_table *t, const struct caller *who, 
     struct inode *dir;
     bool may = false;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     if ((dir = table_find_locked(t, key, INODE_DIR)) != NULL) {
         may = who->begun_us < dir->name.left_us + WALK_US;
         dir->name.left_us = 0;
     }
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
     return may;
 }
 
@@ -469,12 +471,12 @@ void kernel_visit(struct inode_table *t, struct inode *dir)
 {
     struct buf path = {0};
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     key_to_path(&path, subtree_relative(key_of(t->root), key_of(dir)));
     if (path.err == 0 && t->kernel.visit != NULL)
         t->kernel.visit(t->kernel.arg, buf_span(&path));
     t->visited = dir->id;
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
     buf_fini(&path);
 }
 

@@ -32,7 +32,7 @@ struct inode *inode_restore_proxy(struct inode_table *t, struct inode *principal
 {
     struct inode *proxy;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     proxy = table_get_locked(t, id);
     if (proxy != NULL && proxy != principal && principal->proxy == NULL &&
         proxy->kind == INODE_FILE && proxy->state == INODE_STALE && proxy->file == NULL &&
@@ -65,7 +65,7 @@ struct inode *inode_get_proxy(struct inode_table *t, struct inode *in)
 {
     if (in->proxy == NULL)
         return NULL;
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     return table_ref_and_unlock(t, in->proxy);
 }
 
@@ -73,7 +73,7 @@ struct inode *inode_find_file(struct inode_table *t, struct span key)
 {
     struct inode *found;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     found = table_find_locked(t, key, INODE_FILE);
     for (struct inode *in = NULL;
          found == NULL && (in = table_next_locked(t, in, key, INODE_FILE));)

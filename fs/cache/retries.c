@@ -45,7 +45,7 @@ void kernel_refuse(struct inode_table *t, struct inode *in, const struct caller 
 
     if (is_known && !holds_dir && kernel_may_have_name(t, NULL, in))
         kernel_await_names(t);
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     kernel_contend_locked(t, in);
     if (!holds_dir)
         claim_refusals_locked(t, who->pid)->last_us = in->name.refused_us = clock_now_us();
@@ -56,16 +56,16 @@ void kernel_refuse(struct inode_table *t, struct inode *in, const struct caller 
         in->name.refused_call = who->call;
     }
     ended_us = in->kind == INODE_FILE ? in->name.ended_us : 0;
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
     kernel_sleep_until(ended_us); /* or the second try would pass for a slow call's walk too */
 }
 
 void kernel_refuse_key(struct inode_table *t, struct span key, pid_t thread)
 {
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     kernel_contend_key_locked(t, key);
     claim_refusals_locked(t, thread)->last_us = clock_now_us();
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
 }
 
 void kernel_note_lookup(struct inode_table *t, const struct caller *who, uint64_t id,
@@ -75,22 +75,22 @@ void kernel_note_lookup(struct inode_table *t, const struct caller *who, uint64_
         .thread = who->pid, .id = id, .at_us = clock_now_us(), .open_call = open_call};
     const struct inode *in;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     in = table_get_locked(t, id);
     /* The lookup of another link, or of a new name, leaves the cached name in the kernel. */
     if (is_withheld && in != NULL && inode_is_named(in) && in->name.stray == NULL &&
         kernel_has_withheld_locked(in))
         lookup.ended_grant = in->name.n_grants;
     t->lookups[slot_of(who->pid)] = lookup;
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
 }
 
 void kernel_note_open(struct inode_table *t, const struct caller *who)
 {
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     if (t->lookups[slot_of(who->pid)].thread == who->pid)
         t->lookups[slot_of(who->pid)].open_call = 0;
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
 }
 
 void kernel_note_descent(struct inode_table *t, const struct caller *who, const struct inode *dir,
@@ -98,23 +98,23 @@ void kernel_note_descent(struct inode_table *t, const struct caller *who, const 
 {
     struct inode *in;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     in = table_get_locked(t, id);
     if (in->misled_us > dir->misled_us)
         claim_refusals_locked(t, who->pid)->followed_us = clock_now_us();
     else if (who->begun_us < dir->misled_us + LATE_WALK_US)
         in->misled_us = dir->misled_us;
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
 }
 
 bool kernel_note_revalidation(struct inode_table *t, struct inode *dir, const struct caller *who)
 {
     bool is_first;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     is_first = dir->name.revalidator != who->pid;
     dir->name.revalidator = who->pid;
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
     return is_first;
 }
 
@@ -129,9 +129,9 @@ bool kernel_may_be_retrying(struct inode_table *t, const struct caller *who)
 {
     bool may;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     may = may_be_retrying_locked(t, who);
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
     return may;
 }
 
@@ -159,13 +159,13 @@ bool kernel_has_refused(struct inode_table *t, struct inode *in, const struct ca
 {
     bool has;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     if (in->kind == INODE_DIR)
         has = in->name.refused == who->pid || kernel_has_withheld_locked(in);
     else
         has = was_refused_since_expiry(&in->name, who) ||
               (may_be_retrying_locked(t, who) && has_ended_grant_locked(t, in, who));
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
     return has;
 }
 
@@ -175,10 +175,10 @@ bool kernel_has_looked_up(struct inode_table *t, const struct caller *who, struc
     struct thread_lookup lookup;
     uint64_t at_us;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     lookup = lookup_locked(t, who->pid);
     at_us = min_u64(lookup.at_us, in->name.withheld_us);
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
     return who->begun_us < at_us + WALK_US &&
            (who->pid == 0 || (lookup.id == in->id && lookup.open_call == open_call));
 }
@@ -221,12 +221,12 @@ bool kernel_may_have_stalled(struct inode_table *t, const struct caller *who, st
     const struct kernel_name *n = &in->name;
     bool may;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     (void)kernel_has_name_locked(in); /* ends a name that is due */
     may = may_have_missed_move_locked(t, who, in) ||
           (in->kind == INODE_FILE && n->ended_key.len > 0 && who->begun_us >= n->ended_us &&
            reached_us_locked(t, who, in) < n->dropped_us);
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
     return may;
 }
 
@@ -234,10 +234,10 @@ bool kernel_may_open_removed(struct inode_table *t, const struct caller *who, st
 {
     uint64_t removed_us, refused_us;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     removed_us = kernel_has_withheld_locked(in) ? 0 : in->name.removed_us;
     refused_us = refusals_locked(t, who->pid).last_us;
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
     if (who->pid > 0)
         return refused_us < removed_us;
     if (removed_us == 0 || who->begun_us >= removed_us + WALK_US)

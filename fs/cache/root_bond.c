@@ -5,9 +5,9 @@ struct root_bond root_bond(struct inode_table *t)
 {
     struct root_bond bond;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     bond = t->root_bond;
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
     return bond;
 }
 
@@ -48,18 +48,18 @@ bool root_rebind(struct inode_table *t, struct root_bond old, struct root_bond b
 {
     bool is_current;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     is_current = is_same_bond(t->root_bond, old);
     if (is_current && !is_same_bond(old, bond))
         root_bind_locked(t, bond);
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
     return is_current;
 }
 
 void root_vouch(struct inode_table *t, const struct cache_mark *mark)
 {
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     if (t->root->attrs.unplaced <= mark->clock)
         t->root->attrs.place_epoch = mark->epoch;
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
 }

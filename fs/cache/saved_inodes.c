@@ -55,6 +55,7 @@ void table_save_locked(struct inode_table *t, struct inode *in)
 {
     struct buf record = {0};
 
+    table_note_change_locked(t, in);
     if (t->state == NULL || in == t->root || (in->nlookup == 0 && in->refs == 0))
         return;
     encode_locked(&record, in);
@@ -84,10 +85,10 @@ void table_save_root_locked(struct inode_table *t)
 
 void inodes_save_all(struct inode_table *t)
 {
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     for (struct inode *in = NULL; (in = table_each_locked(t, in)) != NULL;)
         table_save_locked(t, in);
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
 }
 
 /* --- restoring --- */
@@ -161,7 +162,7 @@ int inodes_restore(struct inode_table *t, struct state_table *state, enum state_
     struct restoring r = {t, after, root_bond(t)};
     int err;
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     /* A worker up to 0.5.0 saves no bond, and its root stands for its path. */
     if (after == AFTER_HAND_OVER && t->root->key_len > 0 && r.root_bond.state == ROOT_UNSEEN)
         r.root_bond.state = ROOT_PATH;
@@ -177,7 +178,7 @@ int inodes_restore(struct inode_table *t, struct state_table *state, enum state_
         else
             kernel_revoke_stray_locked(t, in);
     }
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
     return err;
 }
 
@@ -185,14 +186,14 @@ void inodes_finish_restore(struct inode_table *t)
 {
     struct buf unused = {0};
 
-    pthread_mutex_lock(&t->lock);
+    table_lock(t);
     for (struct inode *in = NULL; (in = table_each_locked(t, in)) != NULL;) {
         kernel_revoke_attrs_locked(t, in);
         kernel_revoke_name_locked(t, in, NAME_MAY_BE_WRONG);
         if (in->nlookup == 0)
             buf_u64(&unused, in->id);
     }
-    pthread_mutex_unlock(&t->lock);
+    table_unlock(t);
     for (struct cursor c = cursor_of(buf_span(&unused)); cursor_left(&c) > 0;)
         inode_put(t, inode_get(t, cursor_u64(&c)));
     buf_fini(&unused);

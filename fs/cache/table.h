@@ -54,7 +54,8 @@ struct inode_table {
     uint64_t next_id;
     struct inode *root;
     struct root_bond root_bond;
-    struct list files; /* struct file, the open ones */
+    struct buf unchecked; /* ids, see check.c */
+    struct list files;    /* struct file, the open ones */
 
     struct state_table *state; /* NULL: inodes are not saved */
     enum state_type state_type;
@@ -90,6 +91,16 @@ static inline bool table_is_rendezvous(const struct inode *in)
 {
     return S_ISSOCK(in->attrs.found.meta.mode) || S_ISFIFO(in->attrs.found.meta.mode);
 }
+
+static inline void table_lock(struct inode_table *t)
+{
+    pthread_mutex_lock(&t->lock);
+}
+
+/* check.c */
+/* With checks_invariants, the next table_unlock() checks this inode. */
+void table_note_change_locked(struct inode_table *t, const struct inode *in);
+void table_unlock(struct inode_table *t);
 
 /* inode.c */
 /* Adds an INODE_LINKED inode without references. NULL: out of memory. */
