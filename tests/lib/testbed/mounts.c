@@ -9,6 +9,7 @@
 
 #include <cmocka.h>
 
+#include "common/base/invariants.h"
 #include "common/host/budgets.h"
 #include "fs/cache/feeding.h"
 
@@ -33,6 +34,7 @@ static struct world *world_new(unsigned format, unsigned n_nodes, bool write_beh
     struct world *w = calloc(1, sizeof(*w));
 
     assert_non_null(w);
+    checks_invariants = true;
     w->bed = testbed_new(format, n_nodes, MOUNTS_VALUE_MAX);
     assert_int_equal(callers_new(&w->callers), 0);
     mount_one(w, &w->a, write_behind);
