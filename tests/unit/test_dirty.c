@@ -775,6 +775,7 @@ static void each_segment_advances_the_ctime_up_to_that_of_its_batch(void **state
         for (unsigned n = 1; n <= N_APPENDS; n++) {
             int64_t before_ns = m.ctime_ns;
 
+            batch_set_phase(b, BATCH_COMMITTING);
             b->segment_end = n < N_APPENDS ? n * MIB : 0;
             batch_apply_attrs(b, &m);
             assert_true(m.ctime_ns > before_ns);

@@ -92,3 +92,13 @@ void vet_duration(const struct session *s, struct file_ref file, const char *req
                 "%s on %s waits %.1f s without a quorum", request, seat->machine->name,
                 (double)lost_us / 1e6);
 }
+
+void vet_local_read(const struct session *s, uint64_t sent_us)
+{
+    uint64_t lost_us = timeline_overlap(reach_lost(s->seat), sent_us).longest_us;
+
+    REQUIRE(AVAILABLE,
+            lost_us <= EPISODE_AFTERMATH_US || episode_touches(&s->seat->paused, sent_us),
+            "a read of its own appends on %s waits %.1f s without a quorum", s->seat->machine->name,
+            (double)lost_us / 1e6);
+}

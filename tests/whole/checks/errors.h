@@ -31,6 +31,8 @@ int vet_error(const struct attempt *a, int err);
 /* Checks how long the mount took to answer one request of the kernel. */
 void vet_duration(const struct session *s, struct file_ref file, const char *request,
                   uint64_t sent_us);
+/* The same for a READ that needs no node. Writers wait for its pages, so no outage may hold it. */
+void vet_local_read(const struct session *s, uint64_t sent_us);
 /* Checks a log event of the calling thread's process, and notes a mount's setbacks. */
 void vet_event(const char *name, struct span details);
 

@@ -338,7 +338,7 @@ void log_check(const struct log_model *l, const struct view *v, struct span byte
     const struct change *latest = NULL; /* of those so far, by when they began */
     uint64_t n_check = ++n_log_checks;
 
-    if (may_have_moved(l, v))
+    if (v->horizon_us < l->whole_us || may_have_moved(l, v))
         return;
     for (size_t at = 0; at < bytes.len;) {
         struct span rest = span_of(bytes.data + at, bytes.len - at);

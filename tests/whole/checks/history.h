@@ -71,7 +71,8 @@ const struct change *register_check(const struct register_model *r, const struct
 
 struct log_model {
     struct change *newest;
-    size_t len; /* if all changes took effect */
+    size_t len;        /* if all changes took effect */
+    uint64_t whole_us; /* earlier reads may find an append in pieces */
 };
 
 struct change *log_begin(struct log_model *l, struct session *by, size_t len);

@@ -38,6 +38,8 @@ static void on_reply(struct task *t, const char *request, uint64_t sent_us, int 
     if (err < 0 && err != -ENOENT)
         discards_note_failure(p->session, program_file(p), request, sent_us);
     p->session->n_failed_closes += err < 0 && strcmp(request, "FLUSH") == 0;
+    if (p->reads_from_memory && strcmp(request, "READ") == 0)
+        vet_local_read(p->session, sent_us);
     vet_duration(p->session, program_file(p), request, sent_us);
 }
 

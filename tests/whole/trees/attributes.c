@@ -213,7 +213,7 @@ static bool draw_target(struct tree *t, struct target *out)
                                               : !may_walk_astray(t, child_of(place, 0)));
     out->party = h->party;
     out->subject = BY_FILE(h->file);
-    if (has_twins(it, session_of(t))) /* in a container, it looks like a call by the old path */
+    if (was_renamed_under(it, session_of(t))) /* in a container, it looks like a call by path */
         t->paths = PATHS_STALE;
     return prepare_attrs(t, it, h->party);
 }

@@ -218,6 +218,7 @@ void op_write_orphan(struct tree *t)
 
     if (h == NULL)
         return;
+    h->item->has_lost_nothing = false;
     err = CALL(t, STORES, sys_pwrite(h->file, 0, span_str("LOST")), "write %s", h->key.text);
     if (err == 0 && chance(500))
         err = CALL(t, STORES, sys_fsync(h->file), "fsync %s", h->key.text);

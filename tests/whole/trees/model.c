@@ -66,6 +66,11 @@ bool has_twins(const struct item *it, const struct session *s)
     return it != NULL && (it->twinned & seat_bit(s));
 }
 
+bool was_renamed_under(const struct item *it, const struct session *s)
+{
+    return (it->renamed | it->twinned) & seat_bit(s);
+}
+
 /* Returns the seats that have the item open, or have not flushed it. */
 static uint64_t users_of(struct tree *t, const struct item *it)
 {
@@ -247,7 +252,7 @@ void model_init(struct tree *t)
 
 static void note_new_names(struct tree *t, struct item *it)
 {
-    it->twinned |= users_of(t, it) & ~seat_bit(session_of(t));
+    it->renamed |= users_of(t, it) & ~seat_bit(session_of(t));
 }
 
 static void add_orphan(struct tree *t, const struct item *it, const struct session *s)
@@ -255,8 +260,12 @@ static void add_orphan(struct tree *t, const struct item *it, const struct sessi
     buf_add(&t->orphans, &(struct orphan){it, s}, sizeof(struct orphan));
 }
 
-static void note_deletion(struct tree *t, const struct item *it)
+static void note_deletion(struct tree *t, struct item *it)
 {
+    const struct version *v = it->data;
+
+    it->has_lost_nothing = is_stored(v) || (v->is_whole && v->bytes.size == 0 && v->older != NULL &&
+                                            is_stored(v->older));
     if (!is_stored(it->data) && !is_same_party(it->data->by, party_of(t, it)))
         add_orphan(t, it, it->data->by.session);
     FOR_EACH_HANDLE (h, t) {

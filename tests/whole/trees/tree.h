@@ -50,11 +50,13 @@ struct item {
         OVERWRITE_EXPOSED, /* a call may have published it, but need not have */
     } writing;
     /*
-     * KNOWN: once another client has renamed, linked or overwritten an open file, its mount may
+     * Once another client has overwritten a file under a reader, that reader's mount may
      * have several inodes for it, which see each other's changes only as different mounts would.
      * This has a bit for each such seat. There, each later open is a party of its own.
      */
     uint64_t twinned;
+    uint64_t renamed; /* likewise for the seats under which another client has changed its names */
+    bool has_lost_nothing; /* when another client deleted it, or since */
     bool was_moved;
     uint64_t changed_us;
     const struct grant *guard; /* whose release must flush the contents; or NULL */
@@ -205,6 +207,7 @@ bool may_list_damage(uint64_t since_us);
 void retire(struct tree *t);
 
 bool has_twins(const struct item *it, const struct session *s);
+bool was_renamed_under(const struct item *it, const struct session *s);
 /* Returns the actor's party. it: NULL for names. */
 struct party party_of(const struct tree *t, const struct item *it);
 /* The actor's latest call, if it asks a quorum as open does, or uses caches as stat does. */

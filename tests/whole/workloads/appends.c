@@ -1,9 +1,14 @@
 /* appends.c - programs and HTTP clients append to shared logs, and read them. */
+#include "tests/whole/faults/faults.h"
 #include "tests/whole/workloads/workload.h"
 
 #define LOGS_MAX 32U
 #define LINE_LEN_MAX 3000U
 #define LONG_LEN (1000U << 10) /* the kernel may split a longer write */
+#define PIECE_LEN (1U << 20)
+#define BUFFERS_MAX 1024U
+#define PAUSE_MAX_US (100 * VT_MS) /* after which the mount may take a call for ended */
+#define IN_MEMORY_LEN (60U << 10)
 #define LONG_WRITES_MAX 3U
 #define LOG_LEN_MAX (2500U << 10) /* then the writers begin the next log */
 
@@ -12,6 +17,7 @@ struct logs {
     struct log_model logs[LOGS_MAX];
     unsigned n_logs;      /* the last is in use */
     unsigned rotations;   /* per mille of the steps, which begin a new one early */
+    bool splits_appends;  /* the checks must pass over a log once such an append has failed */
     bool has_long_append; /* under way; one at a time */
 };
 
@@ -26,6 +32,7 @@ static void set_up(void *model, struct program *p)
 
     (void)p;
     l->n_logs = 1;
+    l->splits_appends = chance(400);
     l->rotations = chance(600) ? 0 : 50;
 }
 
@@ -50,7 +57,8 @@ static void check(void *model, struct program *p)
 
 static unsigned current_log(struct logs *l)
 {
-    bool is_due = l->logs[l->n_logs - 1].len > LOG_LEN_MAX || chance(l->rotations);
+    const struct log_model *log = &l->logs[l->n_logs - 1];
+    bool is_due = log->len > LOG_LEN_MAX || log->whole_us == VT_NEVER || chance(l->rotations);
 
     if (is_due && !l->has_long_append && l->n_logs < LOGS_MAX)
         l->n_logs++;
@@ -86,6 +94,65 @@ static void append_line(struct logs *l, unsigned i, struct descriptor *d)
         check_one(l, i, p);
 }
 
+/* One call that the kernel splits: a write of over 1 MiB, or a writev of very many buffers. */
+static void append_in_pieces(struct logs *l, struct descriptor *d, struct log_model *log)
+{
+    bool is_long = world.value_len_max > LONG_LEN / 10 && chance(100);
+    bool is_vector = !is_long && !d->program->session->seat->kernel.hides_callers;
+    unsigned n = is_vector ? (unsigned)draw_between(BUFFERS_MAX / 4, BUFFERS_MAX) : 1;
+    size_t len = draw_between(BUFFERS_MAX, LINE_LEN_MAX) + (is_long ? PIECE_LEN : 0);
+    struct change *c = log_begin(log, d->program->session, len);
+    struct buf bytes = {0}, parts = {0};
+    int err;
+
+    change_encode(c, &bytes);
+    for (size_t i = 0; i < n; i++)
+        buf_add(&parts, &(struct span){bytes.data + len * i / n, len * (i + 1) / n - len * i / n},
+                sizeof(struct span));
+    l->has_long_append = true;
+    log->whole_us = VT_NEVER;
+    err = do_writev(d, (const void *)parts.data, n);
+    if (succeeded(d->program, err) && vt_now() < c->begun_us + PAUSE_MAX_US)
+        log->whole_us = vt_now();
+    l->has_long_append = false;
+    buf_fini(&bytes);
+    buf_fini(&parts);
+    linger();
+    (void)close_with_change(d, c, err);
+}
+
+/* Like a service whose log somebody watches with `tail -f`. */
+static void append_and_watch(struct descriptor *d, struct log_model *log)
+{
+    struct program *p = d->program;
+    struct descriptor reader;
+    struct buf bytes = {0};
+    struct change *c;
+    int err;
+
+    if (!succeeded(p, do_open(p, d->key.text, O_RDONLY, &reader))) {
+        (void)succeeded(p, do_close(d));
+        return;
+    }
+    world_sleep_to_beat(draw_scale(VT_MS, 2 * VT_S));
+    c = log_begin(log, p->session, CHANGE_LEN_MIN);
+    err = write_change(d, c, false);
+    p->reads_from_memory =
+        log->len < IN_MEMORY_LEN && !world.has_small_machines && !faults_include(SLOWS_TRANSFERS);
+    if (succeeded(p, err))
+        (void)succeeded(p, do_read(&reader, IN_MEMORY_LEN, &bytes));
+    p->reads_from_memory = false;
+    buf_fini(&bytes);
+    (void)succeeded(p, do_close(&reader));
+    (void)close_with_change(d, c, err);
+}
+
+static bool may_append_in_pieces(const struct logs *l, const struct log_model *log)
+{
+    return l->site.area->kind == AREA_SHARED && l->splits_appends && !l->has_long_append &&
+           log->whole_us != VT_NEVER;
+}
+
 static void append_or_read(void *model, struct program *p)
 {
     unsigned long_chance = p->session->seat->slow.depth > 0 ? 80 : 5;
@@ -99,6 +166,10 @@ static void append_or_read(void *model, struct program *p)
         return;
     else if (world.value_len_max > LONG_LEN / 10 && !l->has_long_append && chance(long_chance))
         append_long(l, &d, &l->logs[i]);
+    else if (may_append_in_pieces(l, &l->logs[i]) && chance(300))
+        append_in_pieces(l, &d, &l->logs[i]);
+    else if (chance(100))
+        append_and_watch(&d, &l->logs[i]);
     else
         append_line(l, i, &d);
 }

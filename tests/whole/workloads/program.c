@@ -186,6 +186,11 @@ int do_write(struct descriptor *d, struct span data)
     return vet_on(d, sys_write(begin_on(d, "write"), data));
 }
 
+int do_writev(struct descriptor *d, const struct span *parts, unsigned n_parts)
+{
+    return vet_on(d, sys_writev(begin_on(d, "writev"), parts, n_parts));
+}
+
 /* With write-behind, any fsync is a barrier. */
 static int note_barrier(const struct program *p, uint64_t begun_us, int err)
 {

@@ -42,6 +42,7 @@ struct program {
     struct key key;          /* of that call's file, ... */
     uint64_t named_us;       /* ... which had it at this time */
     bool has_stored_nothing; /* its last request has failed, and cannot take effect */
+    bool reads_from_memory;  /* its mount has all of that file */
     uint64_t locked_us;      /* see struct attempt */
 };
 
@@ -76,6 +77,7 @@ struct descriptor {
 int do_open(struct program *p, const char *key, int flags, struct descriptor *out);
 int do_read(struct descriptor *d, size_t len, struct buf *out);
 int do_write(struct descriptor *d, struct span data);
+int do_writev(struct descriptor *d, const struct span *parts, unsigned n_parts);
 int do_fsync(struct descriptor *d);
 int do_lock(struct descriptor *d, enum lock_kind kind, unsigned type, bool waits);
 int do_close(struct descriptor *d);
