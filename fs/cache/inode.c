@@ -821,6 +821,8 @@ int inode_move_tree(struct inode_table *t, struct inode *dir, struct span from, 
     moves = span_eq(key_of(dir), from);
     if (moves && mover == MOVED_ELSEWHERE)
         misled_us = leave_behind_locked(t, dir);
+    else if (moves)
+        kernel_tree_moved_locked(t, from, to);
     if (moves && span_has_prefix(to, from)) { /* into its successor: old and new keys overlap */
         struct span aside = span_of("\0\0/", 3);
 

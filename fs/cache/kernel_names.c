@@ -346,6 +346,23 @@ void kernel_name_moved(struct inode_table *t, struct span from, struct span to, 
     table_unlock(t);
 }
 
+void kernel_tree_moved_locked(struct inode_table *t, struct span from, struct span to)
+{
+    struct stray *s;
+
+    for (struct list *at = t->strays.next; (s = next_stray_locked(t, &at)) != NULL;) {
+        struct buf key = {0};
+
+        if (s->key.len == from.len || !span_has_prefix(buf_span(&s->key), from))
+            continue;
+        buf_set(&key, to);
+        buf_add(&key, s->key.data + from.len, s->key.len - from.len);
+        buf_fini(&s->key);
+        s->key = key;
+        table_save_locked(t, s->in);
+    }
+}
+
 /* --- from one worker to the next --- */
 
 void kernel_encode_name_locked(struct buf *out, const struct inode *in)

@@ -165,6 +165,8 @@ enum name_doubt {
 void kernel_revoke_name_locked(struct inode_table *t, struct inode *in, enum name_doubt doubt);
 /* Makes its cached name stray. Call before its state or key changes. */
 void kernel_leave_name_locked(struct inode_table *t, struct inode *in, enum name_doubt doubt);
+/* This mount has renamed a directory, and the kernel takes the stray names in it along. */
+void kernel_tree_moved_locked(struct inode_table *t, struct span from, struct span to);
 void kernel_forget_name_locked(struct inode *in); /* the kernel has dropped it */
 /* Returns the INODE_SHARED that the kernel may have cached under this key, or NULL. */
 struct inode *kernel_find_stray_locked(struct inode_table *t, struct span key);

@@ -93,6 +93,13 @@ def test_a_file_that_its_mount_deletes_by_its_new_name_stays_usable(here, there,
     os.fsync(log)
 
 
+def test_a_descriptor_works_just_after_a_link_and_a_move_of_its_directory(here, log):
+    os.link(here / "d/log", here / "link")
+    rename_directory(here)
+    os.fchmod(log.fileno(), 0o600)
+    assert (here / "link").stat().st_mode & 0o777 == 0o600
+
+
 def test_a_reload_keeps_both_names_on_one_file(make_mount, there):
     mount = make_mount("restart", "writeback=60")
     (mount.path / "old").write_bytes(b"first")
