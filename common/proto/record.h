@@ -111,6 +111,12 @@ bool record_same_value(const struct record *a, const struct record *b);
  */
 uint64_t record_state_id(const struct record *r);
 
+/* Makes a new inode number of random bits. SQLite and shells can hold only those below 2^63. */
+static inline uint64_t inode_number_from(uint64_t bits)
+{
+    return bits & INT64_MAX;
+}
+
 /*
  * Returns the rdev of a copy of the file, by a number that names the copy. It has an inode number
  * of its own, or programs would take it for the original.

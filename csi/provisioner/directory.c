@@ -131,7 +131,7 @@ static int create(const struct directory *dir, const char *key, struct creation 
 
     if (getentropy(&marker->rdev, sizeof(marker->rdev)) < 0)
         return err_set(why, -EIO, "cannot draw an inode number: %s", strerror(errno));
-    marker->rdev |= 2; /* 0 is no number, and 1 is the root's */
+    marker->rdev = inode_number_from(marker->rdev) | 2; /* 0 is no number, and 1 is the root's */
     marker->mtime_ns = marker->ctime_ns = marker->atime_ns = now_ns(dir);
     return write_marker(
         dir, (struct write_args){.key = span_str(key), .edit = edit_create, .ctx = c}, why);

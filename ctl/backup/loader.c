@@ -64,7 +64,7 @@ struct loader {
 
 static uint64_t new_rdev(const struct loader *l, struct span key, const struct record *rec)
 {
-    uint64_t ino = hash_fmix64(hash_xxh3(key) ^ l->seed) | 1ull << 32;
+    uint64_t ino = inode_number_from(hash_fmix64(hash_xxh3(key) ^ l->seed)) | 1ull << 32;
 
     if (S_ISCHR(rec->mode) || S_ISBLK(rec->mode))
         return ino >> 32 << 32 | member_device(rec);

@@ -130,7 +130,7 @@ static void begin_change(struct rollback *r, struct span name, const struct cut_
         c->read = cut_read_args(saved, saved->rec.rec.size <= INLINE_VALUE_MAX ? READ_ALL : 0);
         c->read.key = buf_span(&c->source);
         rc = record_copy(&saved->rec.rec, &c->rec);
-        c->rec.rec.rdev = record_renumbered(&saved->rec.rec, r->seed);
+        c->rec.rec.rdev = inode_number_from(record_renumbered(&saved->rec.rec, r->seed));
     }
     if (c->name.err < 0 || c->source.err < 0)
         rc = -ENOMEM;

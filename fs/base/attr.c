@@ -89,7 +89,7 @@ struct meta meta_of_implicit_dir(const struct attr_defaults *d, int64_t when_ns)
 }
 
 /* Returns a random number that is neither 0 (none) nor 1 (the root's). Two files get the same one
- * with a chance of 2^-64 (devices: 2^-32). */
+ * with a chance of 2^-63 (devices: 2^-31). */
 static uint64_t new_ino(uint32_t mode)
 {
     uint64_t ino = 0;
@@ -97,6 +97,7 @@ static uint64_t new_ino(uint32_t mode)
     while ((is_device(mode) ? ino & ~DEVICE_MASK : ino) < 2) {
         if (getrandom(&ino, sizeof(ino), 0) != (ssize_t)sizeof(ino))
             return 0; /* then the file shows the st_ino of its path */
+        ino = inode_number_from(ino);
     }
     return is_device(mode) ? ino & ~DEVICE_MASK : ino;
 }
@@ -235,6 +236,8 @@ uint64_t attr_st_ino(struct span key)
     if (key.len == 0)
         return 1;
     ino = hash_fmix64(hash_fnv1a(key));
+    if (key.data[key.len - 1] == '/') /* a file's also names its locks, in every release */
+        ino = inode_number_from(ino);
     return ino < 2 ? ino + 2 : ino;
 }
 

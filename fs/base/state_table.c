@@ -23,7 +23,6 @@
 #define UNIT 64U
 #define N_LINEAR_CLASSES 16U /* whose sizes grow by a unit; those of the others double */
 #define N_CLASSES 34U        /* up to 256 MiB */
-#define IDS_PER_WORKER_BITS 40U
 #define GENERATION_MAX (1U << 21) /* the highest three bits of an inode's id mark .kvfs */
 
 struct header {

@@ -54,6 +54,7 @@ int state_table_load(struct state_table *t, struct err *why);
 /* Ignores all further changes. Does nothing and returns false if an earlier change has failed. */
 bool state_table_make_read_only(struct state_table *t);
 void state_table_close(struct state_table *t); /* accepts NULL */
+#define IDS_PER_WORKER_BITS 40U
 /* Returns a number from which this worker can count without repeating an earlier worker's ids. */
 uint64_t state_table_first_id(const struct state_table *t);
 

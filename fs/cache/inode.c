@@ -6,6 +6,7 @@
 #include <malloc.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/random.h>
 
 #include "common/base/hash.h"
 #include "common/proto/ctime.h"
@@ -244,6 +245,20 @@ static void supplant_locked(struct inode_table *t, struct inode *in)
 
 /* --- table ------------------------------------------------------------------------------------ */
 
+/*
+ * File handles, as NFS clients keep them, contain an id and outlive the mount. Each mount starts at
+ * a random id, so that an old handle gets ESTALE and not another file. A random FUSE generation
+ * would change under open files at a reload into an older release.
+ */
+static uint64_t draw_first_id(void)
+{
+    uint64_t bits;
+
+    if (getrandom(&bits, sizeof(bits), 0) != (ssize_t)sizeof(bits))
+        bits = hash_fmix64((uint64_t)attr_now_ns());
+    return INODE_ROOT + 1 + bits % (UINT64_C(1) << (IDS_PER_WORKER_BITS - 1));
+}
+
 int inode_table_new(struct span root_prefix, const struct meta *root_meta,
                     struct inode_table **out)
 {
@@ -252,13 +267,13 @@ int inode_table_new(struct span root_prefix, const struct meta *root_meta,
 
     if (t == NULL)
         return -ENOMEM;
-    t->next_id = INODE_ROOT;
+    t->next_id = draw_first_id();
     list_init(&t->files);
     list_init(&t->granted);
     list_init(&t->strays);
     budget_init(&t->budget);
     pthread_mutex_init(&t->lock, NULL);
-    root = table_add_locked(t, t->next_id++, root_prefix, INODE_DIR);
+    root = table_add_locked(t, INODE_ROOT, root_prefix, INODE_DIR);
     if (root == NULL) {
         inode_table_free(t);
         return -ENOMEM;

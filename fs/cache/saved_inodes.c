@@ -168,7 +168,7 @@ int inodes_restore(struct inode_table *t, struct state_table *state, enum state_
         r.root_bond.state = ROOT_PATH;
     t->state = state;
     t->state_type = type;
-    t->next_id = max_u64(t->next_id, state_table_first_id(state));
+    t->next_id += state_table_first_id(state);
     err = state_restore(state, type, restore_locked, &r);
     if (err == 0)
         root_bind_locked(t, r.root_bond);

@@ -98,8 +98,8 @@ static int plan_locked(struct file *f, struct rescue *r)
     int err = inode_last_key(inodes, f->entry.inode, &r->key);
 
     r->meta = file_meta_locked(f);
-    r->meta.ino =
-        record_renumbered(&(struct record){.rdev = file_st_ino_locked(f)}, (uint64_t)attr_now_ns());
+    r->meta.ino = inode_number_from(record_renumbered(
+        &(struct record){.rdev = file_st_ino_locked(f)}, (uint64_t)attr_now_ns()));
     (void)inode_kept_xattrs(inodes, f->entry.inode, &r->xattrs);
     for (uint64_t at = 0; err == 0 && at < size;) {
         struct extent range = {at, size - at, f->base.pinned, at};

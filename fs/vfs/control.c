@@ -196,7 +196,7 @@ static uint64_t ino_of(const struct item *it)
     else if (it->fixed != FIXED_TOP)
         buf_add_str(&path, fixed_names[it->fixed]);
     buf_add_span(&path, buf_span(&it->path));
-    ino = attr_st_ino(buf_span(&path));
+    ino = inode_number_from(attr_st_ino(buf_span(&path)));
     buf_fini(&path);
     return ino;
 }

@@ -94,7 +94,7 @@ static int shelter(const struct search *s, const struct entry *e, struct span to
         if (e->key.data[len - 1] != '/')
             continue;
         err = marker_read(s->fs, s->who, span_of(to.data, to.len + len - e->key.len), &marker);
-        marker.rec.rdev = record_renumbered(&marker.rec, file_of(e));
+        marker.rec.rdev = inode_number_from(record_renumbered(&marker.rec, file_of(e)));
         if (err == 0 && record_is_live(&marker.rec))
             err = marker_give_back(s->fs, s->who, span_of(e->key.data, len), &marker.rec);
     }
@@ -176,7 +176,8 @@ static int give_back(struct search *s)
     if (!has_stayed(s->fs, s->who, parent_of(buf_span(&s->key)), clock_now_us()))
         return LOOK_AGAIN;
     marker = dir_last_marker(s->fs, s->dir, &xattrs);
-    marker.rdev = s->stray != 0 ? record_renumbered(&marker, s->stray) : marker.rdev;
+    if (s->stray != 0)
+        marker.rdev = inode_number_from(record_renumbered(&marker, s->stray));
     err = marker_give_back(s->fs, s->who, buf_span(&s->key), &marker);
     buf_fini(&xattrs);
     return err;

@@ -65,14 +65,14 @@ uint64_t snapfs_st_ino(const struct snapfs *s, struct span key, const struct fou
     if (!s->fs->shows_snapshot || key.len == 0)
         return m->ino != 0 ? m->ino : attr_st_ino(key);
     if (found->kind == INODE_FILE && snap_is_fingerprint(m->generation))
-        return m->generation & INT64_MAX;
-    return (m->n_links > 1 ? m->ino : attr_st_ino(key_placed_as(key))) & INT64_MAX;
+        return m->generation;
+    return m->n_links > 1 ? m->ino : attr_st_ino(key_placed_as(key));
 }
 
 void snapfs_stat(const struct found *found, uint64_t st_ino, struct stat *out)
 {
     meta_to_stat(&found->meta, 0, true, out);
-    out->st_ino = st_ino;
+    out->st_ino = inode_number_from(st_ino);
 }
 
 int snapfs_item(struct snapfs *s, uint64_t id, struct snapfs_item *out)

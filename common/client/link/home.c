@@ -80,7 +80,7 @@ void home_plan_link(struct home_move *m, struct client *c, struct span from,
 {
     home_move_fini(m);
     m->file = args->file;
-    m->number = args->number != 0 ? args->number : link_random(c);
+    m->number = args->number != 0 ? args->number : inode_number_from(link_random(c));
     m->ctime_ns = args->ctime_ns;
     m->linked_ns = link_now_ns(c);
     m->alias.group = link_random(c);

@@ -54,7 +54,7 @@ static void plan_further(struct linking *l, struct span home, uint64_t group)
     struct client *c = l->naming.job.op.c;
 
     l->added = (struct alias){.group = group, .id = link_random(c), .home = home};
-    l->number = l->args->number != 0 ? l->args->number : link_random(c);
+    l->number = l->args->number != 0 ? l->args->number : inode_number_from(link_random(c));
     l->txn = (struct transaction){.sources = {home},
                                   .n_sources = 1,
                                   .target = l->args->to,

@@ -131,7 +131,7 @@ static int claim_edit(struct move *m, const struct record *cur, struct draft *ne
         m->obstacle.key = m->args.from;
         return OBSTRUCTED;
     }
-    next->rec.rdev = m->number = cur->rdev != 0 ? cur->rdev : m->claim_id;
+    next->rec.rdev = m->number = cur->rdev != 0 ? cur->rdev : inode_number_from(m->claim_id);
     return keep_value(m, next, marker_set_claim(cur->attrs, claim, &m->attrs));
 }
 

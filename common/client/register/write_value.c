@@ -266,7 +266,7 @@ void write_value(struct write_op *w)
 
     w->at.draft.same_value |= changes_nothing(w->at.draft.patch, cur);
     if (needs_number(w))
-        rec->rdev = generation_of_draft(w);
+        rec->rdev = inode_number_from(generation_of_draft(w));
     rec->generation = generation_of_draft(w);
     rec->flags &= ~(uint32_t)RECORD_TREE;
     rec->root = BLOCK_HOLE;
