@@ -400,6 +400,7 @@ static int open_cluster(struct node *n, struct err *err)
         .timeout_ms = TIMEOUT_DEFAULT_MS,
         .clock_wait_us = n->opts.clock_wait_s * 1000000,
         .self = n->service.self,
+        .is_unstamped = true,
         .self_name = n->service.addr,
         .isolated = n->service.displaced,
         .serve_self = n->service.replica != NULL ? serve_self : NULL,

@@ -418,6 +418,7 @@ static int io_init(struct io *io, struct cluster *c)
         .fence = c->fence,
         .seals = c->seals,
         .thrifty = true,
+        .is_unstamped = c->opts.is_unstamped,
         .secure_random = random_u64,
         .flat_size_max = c->opts.cfg->flat_size_max,
     };

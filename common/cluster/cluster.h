@@ -31,6 +31,7 @@ struct cluster_opts {
     uint32_t self; /* node index of this process, or MESSAGE_NODE_NONE */
     bool may_sleep; /* a mount: nodes keep its snapshots while it is suspended or cut off */
     bool is_fenced; /* a mount that seals keys, and writes only while cluster_fence() is valid */
+    bool is_unstamped; /* as in client_opts */
     /* Where a node reaches itself, as behind NAT; NULL: at its address in the layout. */
     const char *self_addr;
     const char *self_name; /* the HOST:PORT that its certificate is for; NULL: the layout's */

@@ -201,7 +201,7 @@ static uint32_t flags_of_kind(enum message_kind kind)
     case MSG_PREPARE:
         return MSG_WANT_VALUE | MSG_RECORD_ONLY | MSG_GRACE;
     case MSG_ACCEPT:
-        return MSG_SAME_VALUE | MSG_RESTORE | MSG_EXEMPT | MSG_FOR_ACCESS;
+        return MSG_SAME_VALUE | MSG_RESTORE | MSG_EXEMPT | MSG_FOR_ACCESS | MSG_UNSTAMPED;
     case MSG_READ:
         return MSG_WANT_VALUE | MSG_PEEK | MSG_RECORD_ONLY | MSG_SETTLE | MSG_RESOLVE |
                MSG_PROMISE | MSG_PARENTS | MSG_LOOKUP | MSG_BOUNDED_WALK | MSG_CONDITIONAL;

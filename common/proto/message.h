@@ -109,6 +109,8 @@ enum message_flags {
      * reserve. Only after KNOWN_ACCESS_LOANS.
      */
     MSG_FOR_ACCESS = 1 << 28,
+    /* ACCEPT: the sender does not update the times of directories. Only after KNOWN_UNSTAMPED. */
+    MSG_UNSTAMPED = 1 << 29,
 };
 
 enum usage_question {
@@ -226,6 +228,8 @@ enum node_state {
 #define KNOWN_EXTENDED_TURNS (KNOWN_WHOLE - 20)
 /* HELLO, in frame 3: the node supports MSG_FOR_ACCESS. */
 #define KNOWN_ACCESS_LOANS (KNOWN_WHOLE - 21)
+/* HELLO, in frame 3: the node supports MSG_UNSTAMPED. */
+#define KNOWN_UNSTAMPED (KNOWN_WHOLE - 22)
 #define CHANGE_STAMP_BITS 44U
 
 /* A position in a node's change feed, shortened to fit a pair. */

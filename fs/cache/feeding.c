@@ -2,6 +2,7 @@
 #include "fs/cache/feeding.h"
 
 #include "common/base/log.h"
+#include "fs/cache/unstamped.h"
 
 int feeding_guest_start(void *arg, struct client *client, struct transport *transport)
 {
@@ -29,6 +30,11 @@ static void on_change(void *arg, struct span key, struct ballot version, enum fe
 
     if (f->keys == NULL || keycache_note_change(f->keys, key, version))
         cache_on_change(f->inodes, key, version, kind);
+}
+
+static void on_unstamped(void *arg, struct span key, struct ballot version, enum feed_kind kind)
+{
+    unstamped_note(((struct feeding *)arg)->inodes, key, version, kind);
 }
 
 static void on_live(void *arg, bool live)
@@ -59,6 +65,7 @@ static void start(struct loop_job *job)
     struct feed_opts opts = {.client = f->client,
                              .transport = f->transport,
                              .changed = on_change,
+                             .unstamped = on_unstamped,
                              .live = on_live,
                              .partial = on_partial,
                              .arg = f};

@@ -26,6 +26,7 @@
 #include "fs/cache/budget.h"
 #include "fs/cache/kernel.h"
 #include "fs/cache/kernel_names.h"
+#include "fs/cache/unstamped.h"
 #include "fs/cache/retries.h"
 #include "fs/cache/root_bond.h"
 
@@ -127,6 +128,7 @@ struct inode {
     struct kernel_name name;
     struct budget_entry budget;
     struct dirtime time;
+    struct unstamped unstamped;
     struct hash_link links[N_INDEXES];
     struct state_slot saved;
 };

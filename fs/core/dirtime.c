@@ -163,6 +163,7 @@ void dirtime_show(struct fs *fs, struct inode *in, struct ballot version, struct
         meta_touch(m, t->seen_ns, t->changed_ns) && m->mtime_ns > t->shown_ns)
         t->shown_ns = m->mtime_ns;
     pthread_mutex_unlock(&fs->dirtimes->lock);
+    unstamped_show(fs->inodes, in, m);
 }
 
 bool dirtime_join(struct fs *fs, struct inode *in, struct ballot version, struct meta *m,
@@ -201,6 +202,7 @@ int64_t dirtime_clear(struct fs *fs, struct inode *in)
     struct dirtime *t = &in->time;
     int64_t pending_ns;
 
+    unstamped_clear(fs->inodes, in);
     pthread_mutex_lock(&fs->dirtimes->lock);
     pending_ns = is_pending(t) ? t->changed_ns : 0;
     t->changed_ns = 0;

@@ -191,8 +191,10 @@ static enum change_cause cause_of(const struct accept *a)
 
     if (a->rq->m.flags & MSG_RESTORE)
         return CAUSE_REPAIR;
-    if (a->before.state != PRESENT_WHOLE || record_is_live(old) != record_is_live(rec))
+    if (a->before.state != PRESENT_WHOLE)
         return CAUSE_WRITE;
+    if (record_is_live(old) != record_is_live(rec))
+        return a->rq->m.flags & MSG_UNSTAMPED ? CAUSE_UNSTAMPED : CAUSE_WRITE;
     if (record_is_live(rec)) /* two attempts of one write may have drafted different records */
         is_same = record_same_write(old, rec) && record_state_id(old) == record_state_id(rec);
     else

@@ -138,7 +138,9 @@ static void add_change(struct watch_task *w, const struct change *c)
     field_text(&j, "version", version);
     json_epoch(&j, c->version.epoch);
     field_text(&j, "kind", c->deleted ? "delete" : "put");
-    if (c->cause != CAUSE_WRITE)
+    if (c->cause == CAUSE_UNSTAMPED)
+        field_text(&j, "directory", "unstamped");
+    else if (c->cause != CAUSE_WRITE)
         field_text(&j, "cause", c->cause == CAUSE_REPAIR ? "repair" : "settle");
     line_end(&j);
 }

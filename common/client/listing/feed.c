@@ -38,7 +38,7 @@
 
 enum {
     POSITION, LATEST, NODE, RING, CLUSTER, EPOCH, GAP,
-    KEY, VERSION, KIND, CAUSE, LINK, AUDIENCE, HOME
+    KEY, VERSION, KIND, CAUSE, DIRECTORY, LINK, AUDIENCE, HOME
 };
 #define N_MEMBERS (HOME + 1)
 
@@ -366,6 +366,7 @@ static int take_change(struct follow *fl, struct ballot position)
     struct feed *f = fl->feed;
     const struct json_member *m = f->members;
     struct span key = buf_span(&m[KEY].value);
+    enum feed_kind kind = is_text(&m[KIND], "put") ? FEED_PUT : FEED_DELETE;
     struct ballot version;
     uint64_t audience = 0;
     int err = read_ballot(&m[VERSION], &version);
@@ -383,8 +384,9 @@ static int take_change(struct follow *fl, struct ballot position)
     if (f->opts.addressed != NULL)
         f->opts.addressed(f->opts.arg, key, version, audience);
     else
-        f->opts.changed(f->opts.arg, key, version,
-                        is_text(&m[KIND], "put") ? FEED_PUT : FEED_DELETE);
+        f->opts.changed(f->opts.arg, key, version, kind);
+    if (f->opts.unstamped != NULL && is_text(&m[DIRECTORY], "unstamped"))
+        f->opts.unstamped(f->opts.arg, key, version, kind);
     return 0;
 }
 
@@ -595,6 +597,7 @@ int feed_new(const struct feed_opts *opts, struct feed **out)
     f->members[VERSION].name = "version";
     f->members[KIND].name = "kind";
     f->members[CAUSE].name = "cause";
+    f->members[DIRECTORY].name = "directory";
     f->members[LINK].name = "link_id";
     f->members[AUDIENCE].name = "audience";
     f->members[HOME] = (struct json_member){.name = "home", .coded = true};

@@ -39,6 +39,11 @@ struct feed_opts {
      * ones. Called also while not live. key is borrowed. Must not block, nor call into the feed.
      */
     void (*changed)(void *arg, struct span key, struct ballot version, enum feed_kind kind);
+    /*
+     * Follows changed() if the write created or deleted the key, and its writer does not update the
+     * times of directories. May be NULL.
+     */
+    void (*unstamped)(void *arg, struct span key, struct ballot version, enum feed_kind kind);
     /* If set, it takes the place of changed(), and gets the version's audience (audience.h). */
     void (*addressed)(void *arg, struct span key, struct ballot version, uint64_t audience);
     /*

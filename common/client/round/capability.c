@@ -13,6 +13,7 @@ static const struct {
     {CAN_QUEUE, KNOWN_TURNS},
     {CAN_EXTEND_TURNS, KNOWN_EXTENDED_TURNS},
     {CAN_LEND_FOR_ACCESS, KNOWN_ACCESS_LOANS},
+    {CAN_NOTE_UNSTAMPED, KNOWN_UNSTAMPED},
 };
 
 /* A REFUSE announces turns too, so that a new client can queue before its first HELLO. */

@@ -13,6 +13,7 @@ enum capability {
     CAN_QUEUE = 1 << 5,           /* MSG_TURN */
     CAN_EXTEND_TURNS = 1 << 6,    /* TURN_EXTEND */
     CAN_LEND_FOR_ACCESS = 1 << 7, /* MSG_FOR_ACCESS */
+    CAN_NOTE_UNSTAMPED = 1 << 8,  /* MSG_UNSTAMPED */
 };
 
 /* Returns a node's set of capabilities after this response, given the set before it. */

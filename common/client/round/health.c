@@ -274,7 +274,8 @@ static void went_down(struct health *h, unsigned node, uint64_t now_us, int err)
     /* Its process is gone. A new one may count time differently, and take all messages for late. */
     if (err == -ECONNREFUSED || err == -ECONNRESET) {
         n->node_clock_ms = 0;
-        n->capabilities &= ~(unsigned)CAN_OMIT_VALUES; /* it may also be an older program */
+        /* It may also be an older program. */
+        n->capabilities &= ~(unsigned)(CAN_OMIT_VALUES | CAN_NOTE_UNSTAMPED);
     }
 out:
     unlock(h);

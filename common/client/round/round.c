@@ -317,6 +317,10 @@ static int leg_encode(struct leg *leg, struct message *m)
         m->length = m->flags & MSG_FROM ? 0 : r->body.len + leg->blocks->len;
         m->flags |= reserve_flag(leg);
     }
+    m->flags &= ~(uint32_t)MSG_UNSTAMPED;
+    if (m->kind == MSG_ACCEPT && c->opts.is_unstamped &&
+        health_supports(c->opts.health, leg->node, CAN_NOTE_UNSTAMPED))
+        m->flags |= MSG_UNSTAMPED;
     if ((m->flags & MSG_BOUNDED_WALK) &&
         !health_supports(c->opts.health, leg->node, CAN_BOUND_WALKS))
         m->flags &= ~(uint32_t)MSG_BOUNDED_WALK;

@@ -18,8 +18,9 @@ struct changes;
 
 enum change_cause {
     CAUSE_WRITE,
-    CAUSE_REPAIR, /* a copy of a version that other replicas had stored before */
-    CAUSE_SETTLE, /* a new version of the state that this replica already had */
+    CAUSE_UNSTAMPED, /* a write with MSG_UNSTAMPED that creates or deletes the key */
+    CAUSE_REPAIR,    /* a copy of a version that other replicas had stored before */
+    CAUSE_SETTLE,    /* a new version of the state that this replica already had */
 };
 
 struct change {
