@@ -186,3 +186,61 @@ def test_times_that_are_set_wait_for_the_overwrite(cluster, mount, make_mount, w
     assert ctime_ns > closed_ns
     assert mtime_ns == (ctime_ns if writes_again else SET_NS)
     assert (mount.path / "data").stat().st_atime_ns == SET_NS
+
+
+NAME_CHANGES = {
+    "upload": ("PUT", "/kv/box/new", b"x"),
+    "upload into a new directory": ("PUT", "/kv/box/sub/new", b"x"),
+    "deletion": ("DELETE", "/kv/box/old"),
+    "move away": ("POST", "/kv/other/moved?move_from=box/old"),
+    "move here": ("POST", "/kv/box/moved?move_from=other/old"),
+}
+
+
+@pytest.fixture
+def boxes(cluster, make_mount):
+    """Two directories with a file each, and old times."""
+    top = make_mount().path
+    for name in ("box", "other"):
+        (top / name).mkdir()
+        (top / name / "old").write_text("old")
+        os.utime(top / name, ns=(SET_NS, SET_NS))
+    return top
+
+
+def await_feed(cluster, top):
+    """Returns once the mount follows the feed, and has heard of earlier changes."""
+    def has_heard():
+        cluster.http("PUT", f"/kv/other/{time.time_ns()}", b"")
+        return times(top / "other") != before
+
+    before = times(top / "other")
+    wait_until(has_heard, 30, "an upload advances the directory's times")
+
+
+@pytest.mark.parametrize("options", [[], ["writebehind"]], ids=str)
+@pytest.mark.parametrize("change", NAME_CHANGES)
+def test_http_advances_the_times_of_a_directory_but_keeps_its_etag(cluster, boxes, make_mount, change, options):
+    top = make_mount(*options).path
+    await_feed(cluster, top)
+    etag = cluster.http("HEAD", "/kv/box/").headers["ETag"]
+    assert times(top / "box")[0] == SET_NS
+    begun_ns = time.time_ns()
+    assert cluster.http(*NAME_CHANGES[change]).status < 300
+    wait_until(lambda: min(times(top / "box")) > begun_ns, 30, "the times have advanced")
+    assert cluster.http("HEAD", "/kv/box/").headers["ETag"] == etag
+
+
+def test_an_overwrite_leaves_the_times_of_its_directory_alone(cluster, boxes):
+    cluster.wait_same(["box/old"], 30, "all replicas know that the file exists")
+    assert cluster.http("PUT", "/kv/box/old", b"new").status < 300
+    await_feed(cluster, boxes)
+    assert times(boxes / "box")[0] == SET_NS
+
+
+def test_an_uploads_time_survives_chmod_and_yields_to_utimens(cluster, boxes, mount):
+    await_feed(cluster, boxes)
+    (boxes / "other").chmod(0o700)
+    assert times(boxes / "other")[0] > SET_NS
+    os.utime(mount.path / "other", ns=(1, 1))
+    wait_until(lambda: times(boxes / "other")[0] == 1, 30, "the mtime is as set")

@@ -30,7 +30,8 @@ static bool has_directory_mtime(const struct item *dir, struct observer o, int64
     for (const struct version *old = v; old != NULL && dir->attrs->call > v->call; old = old->older)
         if (old->by.session != v->by.session)
             return true;
-    return mtime_ns >= v->mtime_min_ns;
+    return mtime_ns >= v->mtime_min_ns ||
+           (dir->has_unstamped_below && mtime_ns >= date_ns(v->shown_us));
 }
 
 /* Returns a field that no visible version of the item has, or NULL. */
@@ -71,6 +72,8 @@ static void check_sighting(struct tree *t, struct item *it, struct observer o,
     const struct sighting *last = &it->seen;
 
     it->ino = st->ino;
+    EXPECT(t, CONSISTENT, st->ino <= INT64_MAX, "shows the inode number %llu, which needs 64 bits",
+           (unsigned long long)st->ino);
     for (const struct item *other = t->items; other != NULL; other = other->next)
         EXPECT(t, CONSISTENT, other == it || other->ino != it->ino,
                "shows another file's inode number %llu", (unsigned long long)st->ino);
@@ -149,6 +152,21 @@ static bool is_attached(const struct opening *h)
     return h->state == ATTACHED;
 }
 
+/* A mount that had the directory open has heard of an upload in it, unless its feed broke. */
+static void check_unstamped(struct tree *t, const struct opening *h, const struct file_info *st)
+{
+    const struct item *dir = h->item;
+    const struct unstamped_change *c = &dir->unstamped;
+
+    if (c->data != dir->data || c->attrs != dir->attrs || dir->was_moved ||
+        h->opened_us > c->begun_us || t->begun_us < c->ended_us + CACHE_LAG_US ||
+        c->begun_us < session_of(t)->started_us + CACHE_LAG_US || world.has_skewed_mount ||
+        faults_include(SKEWS_CLOCKS) || !is_undisturbed(session_of(t), c->begun_us - CACHE_LAG_US))
+        return;
+    EXPECT(t, DATES, st->mtime_ns >= date_ns(c->begun_us),
+           "shows an mtime from before the upload at %.6f", (double)c->begun_us / VT_S);
+}
+
 void op_fstat(struct tree *t)
 {
     struct opening *h = draw_handle(t, is_attached);
@@ -160,6 +178,7 @@ void op_fstat(struct tree *t)
         return;
     require_fields(t, find_wrong_field(h->item, as_handle(t, h), &st), &st);
     check_sighting(t, h->item, as_handle(t, h), &st);
+    check_unstamped(t, h, &st);
 }
 
 void op_access(struct tree *t)

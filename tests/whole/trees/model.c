@@ -135,7 +135,7 @@ static struct version *push(const struct tree *t, struct version **history, stru
     return *history = v;
 }
 
-static int64_t date_ns(uint64_t us)
+int64_t date_ns(uint64_t us)
 {
     return (int64_t)(VT_EPOCH_US + us) * 1000;
 }
@@ -295,13 +295,21 @@ static void count_link(struct tree *t, struct item *it, int difference)
     change_attrs(t, it, party_of(t, it))->n_links = n_links;
 }
 
-/* A directory's contents stand for its mtime. HTTP writes leave that alone. */
+/* A directory's contents stand for its stored mtime, which HTTP writes leave alone. */
 static void touch_parent(struct tree *t, unsigned place)
 {
+    const struct version *name = t->places[place];
+    bool replaces = name->item != NULL && name->older->item != NULL;
     struct item *dir = item_at(t, parent_of(place));
 
-    if (session_of(t) != NULL)
+    if (session_of(t) != NULL) {
         change_data(t, dir, party_of(t, dir), (struct contents){0})->mtime_max_ns = INT64_MAX;
+        return;
+    }
+    for (unsigned below = place; below != 0; below = parent_of(below))
+        item_at(t, parent_of(below))->has_unstamped_below = true;
+    if (!t->is_doubtful && !replaces)
+        dir->unstamped = (struct unstamped_change){dir->data, dir->attrs, t->begun_us, vt_now()};
 }
 
 void set_name(struct tree *t, unsigned place, struct item *it)

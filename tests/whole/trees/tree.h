@@ -71,6 +71,11 @@ struct item {
         struct key text;
         const struct version *of;
     } etags[2];
+    struct unstamped_change { /* the last change of a directory's names over HTTP or S3 */
+        const struct version *data, *attrs; /* that the directory had then */
+        uint64_t begun_us, ended_us;
+    } unstamped;
+    bool has_unstamped_below; /* at any depth, which may also advance its times */
 };
 
 /* A process that works in one tree, or the tree's HTTP client. */
@@ -215,6 +220,7 @@ struct observer as_opener(const struct tree *t, const struct item *it);
 struct observer as_cached(const struct tree *t, const struct item *it);
 struct observer as_handle(const struct tree *t, const struct opening *h);
 
+int64_t date_ns(uint64_t us); /* by a correct clock */
 void model_init(struct tree *t);
 struct item *item_new(struct tree *t, uint32_t mode, struct contents bytes);
 struct version *change_data(struct tree *t, struct item *it, struct party by,
