@@ -67,6 +67,7 @@ nav:
       - internals/names.md
       - internals/repair.md
       - internals/membership.md
+      - internals/writes.md
       - internals/lock-protocol.md
       - internals/exclusive.md
       - internals/failover.md

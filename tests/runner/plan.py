@@ -51,7 +51,8 @@ SHORT_SCRIPTS = (
 SHORT = *SHORT_SCRIPTS, *tests_of("compat", "expansion format1_fixtures")
 DEFAULT = "unit/*", "sim/*", FIRST_SEEDS, *SHORT
 # Where the mount would like to know its callers.
-IN_CONTAINER = (EXPLORER, *mount_tests("identity coherence hard_links append writeback failed_writes locks acl"))
+IN_CONTAINER = (EXPLORER, *mount_tests("identity coherence hard_links append writeback failed_writes locks acl"),
+                *mount_tests("open_files"))
 # They take away two nodes for a majority, or look for each key on every node.
 FOR_THREE_NODES = mount_tests("""clocks control expiring_files faults feed gateways lifecycle other_ring patches
                               queued_calls read_one restart scopes sequential shared_locks sleep small_mounts
