@@ -156,8 +156,8 @@ static int try_read(struct caller *who, struct handle *h, uint64_t off, size_t l
     struct pinned *base;
     int err;
 
-    if (file_lock_placed(who, f, off + len,
-                         placing)) /* the pages may have been dropped meanwhile */
+    /* The pages may have been dropped during that wait. */
+    if (file_lock_placed(who, f, off + len, placing))
         kernel_fills_pages(f->fs->inodes, kernel_inode(who, f->entry.inode));
     base = pinned_ref(f->base.pinned);
     err = map_locked(f, off, len, SIZE_MAX, &map);
