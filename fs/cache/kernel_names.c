@@ -148,6 +148,12 @@ bool kernel_has_withheld_locked(const struct inode *in)
     return in->name.withheld_us >= in->name.granted_us;
 }
 
+bool kernel_is_cached_as_locked(const struct inode *in, struct span key)
+{
+    return in->name.stray != NULL ? span_eq(buf_span(&in->name.stray->key), key)
+                                  : inode_is_named(in);
+}
+
 void kernel_lend_name(struct inode_table *t, struct inode *in)
 {
     table_lock(t);

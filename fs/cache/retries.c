@@ -69,7 +69,7 @@ void kernel_refuse_key(struct inode_table *t, struct span key, pid_t thread)
 }
 
 void kernel_note_lookup(struct inode_table *t, const struct caller *who, uint64_t id,
-                        bool is_withheld, uint64_t open_call)
+                        struct span withheld, uint64_t open_call)
 {
     struct thread_lookup lookup = {
         .thread = who->pid, .id = id, .at_us = clock_now_us(), .open_call = open_call};
@@ -78,7 +78,7 @@ void kernel_note_lookup(struct inode_table *t, const struct caller *who, uint64_
     table_lock(t);
     in = table_get_locked(t, id);
     /* The lookup of another link, or of a new name, leaves the cached name in the kernel. */
-    if (is_withheld && in != NULL && inode_is_named(in) && in->name.stray == NULL &&
+    if (withheld.len > 0 && in != NULL && kernel_is_cached_as_locked(in, withheld) &&
         kernel_has_withheld_locked(in))
         lookup.ended_grant = in->name.n_grants;
     t->lookups[slot_of(who->pid)] = lookup;

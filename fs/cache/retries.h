@@ -19,11 +19,12 @@
 void kernel_refuse(struct inode_table *t, struct inode *in, const struct caller *who);
 void kernel_refuse_key(struct inode_table *t, struct span key, pid_t thread); /* for a CREATE */
 /*
- * Call for a LOOKUP that has found the file with this id. is_withheld: the name was the ordinary
- * one of a key that has just been read, and the reply forbids caching it. open_call: from inspect_open_call(), or 0.
+ * Call for a LOOKUP that has found the file with this id. withheld: the key that it has just read,
+ * if the name was its ordinary one and the reply forbids caching that; otherwise empty.
+ * open_call: from inspect_open_call(), or 0.
  */
 void kernel_note_lookup(struct inode_table *t, const struct caller *who, uint64_t id,
-                        bool is_withheld, uint64_t open_call);
+                        struct span withheld, uint64_t open_call);
 void kernel_note_open(struct inode_table *t, const struct caller *who); /* when an OPEN ends */
 /* Call for any LOOKUP in `dir` that has found the inode with this id. */
 void kernel_note_descent(struct inode_table *t, const struct caller *who, const struct inode *dir,

@@ -172,6 +172,8 @@ void kernel_forget_name_locked(struct inode *in); /* the kernel has dropped it *
 struct inode *kernel_find_stray_locked(struct inode_table *t, struct span key);
 bool kernel_has_name_locked(struct inode *in);
 bool kernel_has_withheld_locked(const struct inode *in); /* since the last grant */
+/* For a key that has led to the inode: true if the kernel can have cached no other name of it. */
+bool kernel_is_cached_as_locked(const struct inode *in, struct span key);
 void kernel_contend_locked(struct inode_table *t, struct inode *in);
 void kernel_contend_key_locked(struct inode_table *t, struct span key);
 void kernel_sleep_until(uint64_t us); /* without the lock, and for less than a second */

@@ -249,11 +249,13 @@ static int look_up(struct fs *fs, struct caller *who, const struct name *n, stru
         terms.name = name;
     if (err == 0)
         err = fs_entry_of(fs, who, key, &r.found, &terms, out);
-    if (err == 0 && r.found.kind == INODE_FILE)
+    if (err == 0 && r.found.kind == INODE_FILE) {
+        bool is_withheld = is_ordinary && out->name_s == 0 && (terms.is_fresh || more.was_cached);
+
         kernel_note_lookup(
-            fs->inodes, who, out->id,
-            is_ordinary && out->name_s == 0 && (terms.is_fresh || more.was_cached),
+            fs->inodes, who, out->id, is_withheld ? name : (struct span){0},
             out->name_s == 0 ? open_call_if_held(fs, who, out->id, more.wants_contents) : 0);
+    }
     if (err == 0 && more.wants_contents && r.found.kind == INODE_FILE) {
         struct inode *in = inode_get(fs->inodes, out->id);
 

@@ -291,7 +291,7 @@ static void calls_on_other_files_do_not_admit_an_unknown_thread(void **state)
     inode_set_state(t, old, INODE_DISPLACED);
     while (kernel_may_have_name(t, NULL, old))
         nanosleep(&(struct timespec){.tv_nsec = 10000000}, NULL);
-    kernel_note_lookup(t, &unknown, other->id, false, 0);
+    kernel_note_lookup(t, &unknown, other->id, (struct span){0}, 0);
     kernel_refuse(t, other, &unknown);
     assert_true(may_have_stalled(t, 0, old));
     kernel_refuse(t, old, &unknown);
