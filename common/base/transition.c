@@ -1,9 +1,19 @@
-/* transition.c - reports a step that a protocol's table lacks. */
+/* transition.c - reports a step that a protocol's table lacks, and enables the costly checks. */
 #include "common/base/transition.h"
 
 #include <stdlib.h>
 
 #include "common/base/log.h"
+
+#if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
+#define IS_SANITIZED true
+#elif defined(__has_feature)
+#define IS_SANITIZED (__has_feature(address_sanitizer) | __has_feature(thread_sanitizer))
+#else
+#define IS_SANITIZED false
+#endif
+
+bool checks_invariants = IS_SANITIZED;
 
 unsigned transition_check(const unsigned *table, unsigned from, unsigned to, const char *file)
 {

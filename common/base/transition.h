@@ -8,6 +8,15 @@
 #ifndef KVFS_COMMON_BASE_TRANSITION_H
 #define KVFS_COMMON_BASE_TRANSITION_H
 
+#include <stdbool.h>
+
+/*
+ * Enables the checks of a state that cost too much for a release. True in a sanitized build. A test
+ * may set it before it starts any thread.
+ */
+extern bool checks_invariants;
+
+#define IMPLIES(condition, consequence) (!(condition) || (consequence))
 #define TO(state) (1U << (state))
 
 /*

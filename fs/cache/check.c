@@ -7,7 +7,7 @@
 #include <assert.h>
 
 #include "common/base/hash.h"
-#include "common/base/invariants.h"
+#include "common/base/transition.h"
 
 static void check_inode_locked(struct inode_table *t, struct inode *in)
 {

@@ -2,7 +2,7 @@
  * proxy.h - a second inode of the kernel for one open file.
  *
  * When another mount renames an open file, the kernel may use its old name for a moment longer. An
- * OPEN does not say which name it came by, so the new name cannot lead to the same inode until then.
+ * OPEN does not say which name it came by, so the new name cannot lead to the same inode yet.
  * It leads to a *proxy*, which has only an id, and the kernel's pages and size. All requests on it
  * act on its *principal*, so the two share one record, one open file and one set of dirty data.
  *

@@ -71,7 +71,7 @@ bool append_excludes_locked(const struct caller *who, const struct file *f)
 
 enum ending { END_PROVEN, END_ASSUMED };
 
-/* A commit that is wanted starts here, since no other thread would hit the gap between two calls. */
+/* A wanted commit starts here, since no other thread would hit the gap between two calls. */
 static void end_locked(struct file *f, enum ending ending)
 {
     struct batch *b = batch_of_locked(f);

@@ -25,7 +25,7 @@ enum batch_kind {
 enum batch_policy {
     BATCH_WRITE_BACK, /* also in the background */
     BATCH_OVERWRITE,  /* an atomic overwrite */
-    BATCH_INCOMPLETE, /* one that lacks a refused write, and fails its commits until that is repeated */
+    BATCH_INCOMPLETE, /* one whose commits fail until a refused write is repeated */
     BATCH_TRUNCATION, /* a truncate(2), which reports a failure, and so is never queued */
     BATCH_QUEUED,     /* its writers are gone: retried until somebody replaces the file */
 };

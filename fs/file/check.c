@@ -3,7 +3,7 @@
 
 #include <assert.h>
 
-#include "common/base/invariants.h"
+#include "common/base/transition.h"
 
 static void check_batch_locked(const struct file *f, unsigned i)
 {

@@ -7,7 +7,6 @@
  */
 #include "fs/file/internal.h"
 
-#include "common/base/invariants.h"
 #include "common/base/transition.h"
 
 static const unsigned transitions[] = {

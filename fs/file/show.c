@@ -236,7 +236,7 @@ enum sync_result file_sync_kernel(struct fs *fs, struct caller *who, struct file
     return MAX(result, of_proxy);
 }
 
-/* Whoever has the sync_lock may be waiting for this request's pages. The tracker then catches up. */
+/* The sync_lock's holder may be waiting for this request's pages. The tracker then catches up. */
 void file_sync_other_inode(struct caller *who, struct file *f)
 {
     struct inode *in = f->entry.inode, *proxy = inode_get_proxy(f->fs->inodes, in);

@@ -26,7 +26,6 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "common/base/invariants.h"
 #include "common/base/text.h"
 #include "common/base/transition.h"
 #include "tests/whole/checks/errors.h"

@@ -9,7 +9,7 @@
 
 #include <cmocka.h>
 
-#include "common/base/invariants.h"
+#include "common/base/transition.h"
 #include "common/host/budgets.h"
 #include "fs/cache/feeding.h"
 
