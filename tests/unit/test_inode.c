@@ -298,6 +298,22 @@ static void calls_on_other_files_do_not_admit_an_unknown_thread(void **state)
     assert_false(may_have_stalled(t, 0, old));
 }
 
+static void a_second_try_ends_a_stray_name_only_by_looking_up_that_name(void **state)
+{
+    struct inode_table *t = *state;
+    struct inode *in = inode_get(t, look_up(t, "old", &a_file));
+    struct caller who = {.call = CALL_OPEN, .pid = 1};
+
+    kernel_lend_name(t, in);
+    kernel_refuse(t, in, &who);
+    assert_int_equal(inode_relocate(t, in, span_str("old"), span_str("new")), 0);
+    kernel_withhold_name(t, in);
+    kernel_note_lookup(t, &who, in->id, span_str("new"), 0);
+    assert_false(kernel_has_refused(t, in, &who));
+    kernel_note_lookup(t, &who, in->id, span_str("old"), 0);
+    assert_true(kernel_has_refused(t, in, &who));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -305,6 +321,8 @@ int main(void)
                                         unfixture),
         cmocka_unit_test_setup_teardown(a_reference_keeps_what_the_kernel_forgot, fixture,
                                         unfixture),
+        cmocka_unit_test_setup_teardown(a_second_try_ends_a_stray_name_only_by_looking_up_that_name,
+                                        fixture, unfixture),
         cmocka_unit_test_setup_teardown(the_root_is_never_forgotten, fixture, unfixture),
         cmocka_unit_test_setup_teardown(a_dropped_inode_is_gone_and_its_key_free, fixture,
                                         unfixture),
