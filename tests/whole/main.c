@@ -8,8 +8,10 @@
  *   kernel/     Linux's side of a mount
  *   machines/   kvnode, kvfs and kvctl as processes, and the disks
  *   workloads/  what programs do, each with a model of its files
+ *   trees/      the general workload
  *   faults/     what goes wrong meanwhile
  *   checks/     the guarantees
+ *   invariants/ what must hold of the nodes' disks and messages
  *   report/     the trace of one seed, and the tally of all
  *   world.c     what a seed draws; scenario.c has the course of its run
  *
