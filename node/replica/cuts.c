@@ -31,8 +31,9 @@
 #define LEASE_US (CUT_LEASE_MS * UINT64_C(1000))
 /* Tokens other than an admin's get half of the views, and this part of the time. */
 #define GUEST_TIME_SHARE 5u
-#define HOLD_US 500000u      /* from a PAUSE; the next attempt comes sooner */
-#define HOLD_MAX_US 4000000u /* over all attempts: less than a writer's timeout */
+#define HOLD_US 500000u              /* from a PAUSE; the next attempt comes sooner */
+#define HOLD_MAX_US 4000000u         /* over all attempts */
+#define URGENT_MS (2 * CUT_PAUSE_MS) /* a batch with no more time left is not held back */
 #define PAGE_LEN_MAX (256u << 10)
 #define WALK_MAX 8192u /* keys that one page looks at: some 5 ms */
 
@@ -182,10 +183,13 @@ int cuts_check_unpaused(struct replica_request *rq)
     return is_paused ? refuse_until(rq, rq->r->cuts->paused_until_us) : 0;
 }
 
-/* With a batch here, be it a stale or an unchosen one, cuts wait for the writer to get on. */
+/*
+ * With a batch here, be it a stale or an unchosen one, cuts wait for the writer to get on. They may
+ * also be waiting for this batch on another node, so it passes before its writer's time runs out.
+ */
 int cuts_check_unheld(struct replica_request *rq, const struct record *present)
 {
-    bool is_held = brings_batch(&rq->m) && !record_is_live(present);
+    bool is_held = brings_batch(&rq->m) && !record_is_live(present) && rq->m.budget_ms > URGENT_MS;
 
     return is_held ? refuse_until(rq, rq->r->cuts->held_until_us) : 0;
 }

@@ -43,7 +43,7 @@ struct rig {
     struct mutation mutations[EDITS_MAX];
     struct edit edits[EDITS_MAX];
     enum sim_fate fate; /* of the writer's messages about users' keys */
-    bool holds_commits;
+    bool holds_commits, commits_on_one_node;
     unsigned n_journal_messages, n_usage_messages;
 };
 
@@ -53,7 +53,8 @@ static enum sim_fate route(struct sim_tap *tap, const struct sim_client *from, u
     struct rig *r = container_of(tap, struct rig, tap);
 
     r->n_journal_messages += key_class_of(m->key) == KEY_JOURNAL;
-    (void)node;
+    if (r->commits_on_one_node && node != 0 && m->kind == MSG_ACCEPT)
+        return SIM_RESET;
     if (r->holds_commits && from == r->writer && m->kind == MSG_ACCEPT && !is_answer)
         return SIM_HOLD;
     r->n_usage_messages += m->kind == MSG_USAGE;
@@ -736,6 +737,35 @@ static void no_cut_is_made_amid_a_batch(void **state)
     assert_int_equal(try_cut(r), 0);
 }
 
+static void ignore_result(void *arg, int err, const struct err *why)
+{
+    (void)arg, (void)err, (void)why;
+}
+
+/* Node 0 has the batch, so it refuses the cut. Node 1 holds the batch back for that cut. */
+static void a_cut_that_waits_for_a_batch_does_not_outlast_its_timeout(void **state)
+{
+    struct rig *r = *state;
+    struct sim_client *admin = sim_client_start(r->sim, 5 * TIMEOUT_MS);
+    struct cut *cut = NULL;
+    struct op *storing;
+
+    put(r, "t/a", "1");
+    put(r, "t/b", "2");
+    sim_node_kill(&r->sim->nodes[2]);
+    r->commits_on_one_node = true;
+    storing = journal_store(r->writer->client, &r->batch, on_done, r);
+    sim_run(r->sim, 100000);
+    assert_non_null(cut_open(admin->client, span_str("t/"), &cut, ignore_result, NULL));
+    sim_run(r->sim, 100000);
+    r->commits_on_one_node = false;
+    assert_null(cut);
+    assert_int_equal(await(r, storing), 0);
+    sim_run(r->sim, 1000000);
+    assert_non_null(cut);
+    cut_free(cut);
+}
+
 static int setup(void **state)
 {
     struct sim_opts opts = {.seed = 1,
@@ -793,6 +823,7 @@ int main(void)
         TEST(expired_data_takes_only_deletions_with_it),
         TEST(a_replayed_rename_that_conflicts_leaves_two_numbers),
         TEST(no_cut_is_made_amid_a_batch),
+        TEST(a_cut_that_waits_for_a_batch_does_not_outlast_its_timeout),
         TEST(a_replay_stays_in_its_tree),
         cmocka_unit_test(a_journal_needs_the_right_to_its_whole_tree),
     };
