@@ -211,6 +211,22 @@ static struct op *read_damaged(struct fixture *f)
     return op;
 }
 
+/* The transport fails like this if it cannot write a response to its temporary file. */
+static void an_error_of_the_clients_own_disk_is_no_damage(void **state)
+{
+    struct fixture *f = *state;
+    struct read_args args = {.key = span_str("k"), .pin = newer.version};
+    struct op *op = client_read(f->h.client, &args, on_read, f);
+
+    for (unsigned i = 0; i < 3; i++)
+        hand_fail(&f->h, i, -EIO);
+    assert_int_equal(f->n_done, 0);
+    hand_run_until(&f->h, f->h.now_us + HEALTH_HEDGE_MAX_US);
+    hand_state(&f->h, 3, &newer, 5);
+    assert_true(f->n_done == 1 && f->err == 0);
+    give_up(f, op);
+}
+
 /* The error is not that of a missing quorum: retrying is useless, and only a person can help. */
 static void a_key_that_is_damaged_on_every_replica_is_reported_at_once(void **state)
 {
@@ -1119,6 +1135,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(
             an_older_record_that_a_majority_has_is_read_if_the_newest_is_damaged, setup,
             hand_teardown),
+        cmocka_unit_test_setup_teardown(an_error_of_the_clients_own_disk_is_no_damage,
+                                        setup, hand_teardown),
         cmocka_unit_test_setup_teardown(a_key_that_is_damaged_on_every_replica_is_reported_at_once,
                                         setup, hand_teardown),
         cmocka_unit_test_setup_teardown(

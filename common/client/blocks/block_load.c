@@ -95,7 +95,7 @@ static void end_pass(struct load *l)
 
 static bool has_responded(const struct leg *leg)
 {
-    return leg->ended && (leg->err == 0 || is_damage(leg->err));
+    return leg->ended && (leg->err == 0 || leg_found_damage(leg));
 }
 
 /* True if a quorum of the donor's replicas have told what they have, or need not. */
@@ -162,7 +162,7 @@ static void on_blocks(struct round *r, struct leg *leg)
     int err = leg->err < 0 ? leg->err : block_pool_add_list(l->pool, leg->value);
 
     l->node_ahead |= leg->ans.epoch > r->layout->epoch;
-    l->damaged |= is_damage(err);
+    l->damaged |= err == -EBADMSG || leg_found_damage(leg);
     for (size_t i = 0; i < leg->ans.states.len; i++)
         l->damaged |= leg->ans.states.data[i] == BLOCK_DAMAGED;
     if (l->pool->n_missing == 0)

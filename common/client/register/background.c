@@ -145,7 +145,7 @@ bool background_is_behind(const struct leg *leg, struct ballot version)
     const struct round *r = leg->round;
 
     if (leg->err != 0)
-        return is_damage(leg->err);
+        return leg_found_damage(leg);
     if (version.epoch < r->layout->epoch && round_weight(r, (unsigned)(leg - r->legs)).ring == 0)
         return false; /* the migration brings it, at its own rate */
     return leg->ans.kind == ANS_STATE && ballot_cmp(leg->ans.record.version, version) < 0;

@@ -386,7 +386,7 @@ static enum holding holding_of(const struct round *r, unsigned i, struct ballot 
     const struct leg *leg = &r->legs[i];
 
     if (tally_of(&r->tally, i) != VOTE_YES)
-        return leg->ended && is_damage(leg->err) ? HOLDS_DAMAGED : HOLDS_UNKNOWN;
+        return leg_found_damage(leg) ? HOLDS_DAMAGED : HOLDS_UNKNOWN;
     if (ballot_cmp(leg->ans.record.version, newest) == 0)
         return HOLDS_NEWEST;
     return ballot_is_none(leg->ans.record.version) ? HOLDS_NOTHING : HOLDS_OLDER;

@@ -63,7 +63,7 @@ static int pinned_verdict(const struct read_op *rd, const struct round *r)
     unsigned n_others = tally_count(&r->tally, VOTE_YES), n_damaged = 0;
 
     for (unsigned i = 0; i < r->n_votes; i++)
-        n_damaged += r->legs[i].ended && is_damage(r->legs[i].err);
+        n_damaged += leg_found_damage(&r->legs[i]);
     if (round_heard_quorum(r))
         return -ESTALE;
     if (n_damaged + n_others < r->n_votes)

@@ -102,7 +102,7 @@ void health_note_progress(struct health *h, unsigned node, uint64_t now_us);
 void health_note_remote(struct health *h, unsigned node, bool is_remote);
 /* Notes that a call has waited for health_slow_us(): the same as a timeout. */
 void health_slow(struct health *h, unsigned node, uint64_t now_us);
-/* Notes an answer that it cannot serve: it is recovering (503), or its disk fails (500). */
+/* Notes an answer that it cannot serve: it is unavailable (503), or cannot read a copy (500). */
 void health_refused(struct health *h, unsigned node);
 /* Has the prober ask the node within HEALTH_PROBE_US. The prober resets this. */
 void health_want_probe(struct health *h, unsigned node, bool wanted);

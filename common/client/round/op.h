@@ -174,15 +174,6 @@ uint64_t op_backoff_us(struct op *op, unsigned tries);
 
 /* --- round ------------------------------------------------------------------------------------ */
 
-/*
- * True if there is no answer because a record or value is damaged, whoever noticed it: the replica
- * or the client.
- */
-static inline bool is_damage(int err)
-{
-    return err == -EBADMSG || err == -EIO;
-}
-
 struct leg {
     struct round *round;
     unsigned node;
@@ -329,6 +320,8 @@ bool round_followed(const struct round *r);
  * -EHOSTDOWN. usable: scratch, by node index.
  */
 int round_ring_verdict(const struct round *r, bool *usable);
+/* True if the leg has ended because a copy is damaged, whether its node or the client noticed. */
+bool leg_found_damage(const struct leg *leg);
 /* True if a replica found the key damaged. */
 bool round_found_damage(const struct round *r);
 /*

@@ -214,15 +214,16 @@ bool round_errors_prevent_quorum(const struct round *r)
     return has_error && !headcount_meets(usable, placement_quorum(r->layout, buf_span(&r->key)));
 }
 
-static bool leg_damaged(const struct leg *leg)
+/* Without a response, -EIO is a failure of this machine. */
+bool leg_found_damage(const struct leg *leg)
 {
-    return leg->ended && is_damage(leg->err);
+    return leg->ended && (leg->err == -EBADMSG || (leg->err == -EIO && leg->body != NULL));
 }
 
 bool round_found_damage(const struct round *r)
 {
     for (unsigned i = 0; i < r->n_votes; i++)
-        if (leg_damaged(&r->legs[i]))
+        if (leg_found_damage(&r->legs[i]))
             return true;
     return false;
 }
@@ -233,7 +234,7 @@ bool round_verdict_awaited(const struct round *r)
         if (r->legs[i].ended && r->legs[i].err == -EACCES)
             return r->in_flight > 0 && round_verdict(r) == -EHOSTDOWN;
     for (unsigned i = 0; i < r->n_votes; i++)
-        if (!r->legs[i].sent || (r->legs[i].ended && !leg_damaged(&r->legs[i])))
+        if (!r->legs[i].sent || (r->legs[i].ended && !leg_found_damage(&r->legs[i])))
             return false;
     return r->in_flight > 0;
 }
@@ -278,7 +279,7 @@ int round_verdict(const struct round *r)
     for (unsigned i = 0; i < r->n_votes; i++) {
         int err = lasting_err(r, i);
 
-        n_damaged += leg_damaged(&r->legs[i]);
+        n_damaged += leg_found_damage(&r->legs[i]);
         if (err == 0)
             headcount_add(&usable, r->tally.weights[i]);
         else if (first == -EHOSTDOWN)
