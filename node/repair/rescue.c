@@ -229,7 +229,7 @@ static uint64_t count_bytes(void *arg, uint64_t n)
 
 /*
  * True if the answer says that the replica cannot read its copy. Its status is the same for damage
- * and for a disk that fails.
+ * and for a disk that fails to read.
  */
 static bool cannot_read(int err)
 {

@@ -351,6 +351,7 @@ int replica_answer_page(struct replica_request *rq, struct answer *a, struct spa
 
 int replica_fail_load(struct replica_request *rq, int err)
 {
+    rq->is_unreadable |= rq->err == 0;
     if (err == -EBADMSG)
         return request_fail(rq, err, "this node's record of the key is damaged");
     return request_fail(rq, err, "this node's store cannot read the key: %s", strerror(-err));
@@ -411,10 +412,21 @@ static int answer_layout(struct replica_request *rq, struct reply *out)
     return err;
 }
 
+/*
+ * Clients take 500 for a damaged copy, and give up their data if every replica says so. Any other
+ * failure of the store, such as a failed write, only makes this node unavailable.
+ */
+static unsigned status_of_failure(const struct replica_request *rq)
+{
+    unsigned status = status_from_errno(rq->err);
+
+    return status == 500 && rq->err != -EBADMSG && !rq->is_unreadable ? 503 : status;
+}
+
 void replica_answer_error(struct replica_request *rq, struct reply *out)
 {
     struct answer a = {
-        .kind = ANS_ERROR, .status = status_from_errno(rq->err), .text = span_str(rq->why.msg)};
+        .kind = ANS_ERROR, .status = status_of_failure(rq), .text = span_str(rq->why.msg)};
     struct buf json = {0};
 
     *out = REPLY_NONE;

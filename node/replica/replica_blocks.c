@@ -40,6 +40,7 @@ void replica_blocks_close(struct replica *r)
 
 static int fail_read(struct replica_request *rq, int err)
 {
+    rq->is_unreadable |= rq->err == 0;
     return request_fail(rq, err, "cannot read blocks: %s", strerror(-err));
 }
 

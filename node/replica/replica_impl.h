@@ -122,6 +122,7 @@ struct replica_request {
     struct cursor sums; /* of the chunks still to come */
     bool lacks_blocks;  /* see staging_store() */
     bool over_quota;    /* err is not the disk's own -EDQUOT */
+    bool is_unreadable; /* err comes from reading this node's copy */
 
     struct turn_ask turn; /* of a TURN; turn.key is set once the queues have seen it */
 

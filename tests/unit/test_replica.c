@@ -301,7 +301,9 @@ static void after_a_failed_put_nothing_is_promised_until_the_store_can_write_aga
     bad_ops.probe = failing_probe;
     f->store->ops = &bad_ops;
     assert_int_equal(rig_accept_value(f, "k", 20, "new", &g), ANS_ERROR);
+    assert_int_equal(g.status, 503); /* 500 would tell the client that the key is damaged */
     assert_int_equal(rig_prepare(f, "k", 30, &g), ANS_ERROR);
+    assert_int_equal(g.status, 503);
     assert_int_equal(rig_prepare(f, "other", 30, &g), ANS_ERROR);
     assert_int_equal(rig_read_value(f, "k", &g), ANS_STATE); /* a record that is here may be read */
     f->store->ops = good_ops;
@@ -327,6 +329,7 @@ after_a_failed_put_nothing_is_called_absent_until_the_store_can_write_again(void
     f->store->ops = &bad_ops;
     assert_int_equal(rig_accept_value(f, "k", 10, "perhaps", &g), ANS_ERROR);
     assert_int_equal(rig_read_value(f, "k", &g), ANS_ERROR);
+    assert_int_equal(g.status, 503);
     f->store->ops = good_ops;
     assert_int_equal(rig_read_value(f, "k", &g), ANS_STATE);
     got_fini(&g);

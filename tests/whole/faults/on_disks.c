@@ -104,28 +104,30 @@ bool slow_disk(void)
     return true;
 }
 
-/*
- * The manual's remedy is a restart.
- *
- * KNOWN: write errors on all replicas look like damage to a client, so it fails with EIO instead of
- * waiting. One replica is therefore spared.
- */
+/* Shared storage fails under many nodes at once. The manual's remedy is a restart. */
 bool fail_disk(void)
 {
-    static unsigned n_failing;
-    struct node *n =
-        n_failing + 1 == REPLICAS_MIN ? NULL : node_seize("gets write errors from its disk");
+    struct node *failing[NODES_MAX];
+    unsigned n_failing = 0;
 
-    if (n == NULL)
+    for (unsigned n_draws = chance(300) ? 2 * NODES_MAX : 1; n_draws > 0; n_draws--) {
+        struct node *n = node_seize("gets write errors from its disk");
+
+        if (n != NULL) {
+            disk_fail(n->disk);
+            failing[n_failing++] = n;
+        }
+    }
+    if (n_failing == 0)
         return false;
-    n_failing++;
-    disk_fail(n->disk);
     world_sleep(draw_scale(200 * VT_MS, 10 * VT_S));
-    node_kill(n);
-    disk_reopen(n->disk);
-    node_start(n);
-    (void)node_release(n);
-    n_failing--;
+    for (unsigned i = 0; i < n_failing; i++) {
+        node_kill(failing[i]);
+        disk_reopen(failing[i]->disk);
+        node_start(failing[i]);
+    }
+    for (unsigned i = 0; i < n_failing; i++)
+        (void)node_release(failing[i]);
     return true;
 }
 
