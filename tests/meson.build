@@ -35,8 +35,8 @@ test_env = {
 # These begin first, so that none runs alone last.
 long_tests = ['applications', 'backup', 'clients', 'disasters', 'disk', 'displaced', 'explore', 'feed',
   'fixtures', 'interrupt', 'links', 'memory', 'nemesis', 'old_releases', 'power', 'redis_refusals',
-  'replace_nodes', 'shared_locks', 'slow_clients', 'slow_links', 'snapshot_commands', 'store', 'store_blocks',
-  'store_damage', 'store_faults', 'store_redis', 'upgrade']
+  'replace_nodes', 'restart', 'shared_locks', 'slow_clients', 'slow_links', 'snapshot_commands', 'store',
+  'store_blocks', 'store_damage', 'store_faults', 'store_redis', 'upgrade']
 # Meson's timeouts only catch hangs.
 defaults = {'env': test_env, 'workdir': meson.project_source_root(), 'depends': preloads}
 

@@ -62,8 +62,8 @@ FOR_ONE_WRITER = mount_tests("basic builds git hard_names http_dates programs sq
 # Where threads hand work to each other: requests, locks, write-behind, exclusive mounts, reloads and transfers.
 # The transfers are those of multipart and patches. node/test_big.py would nearly double the slice's processor time.
 THREADED = (*tests_of("node", "key_operations"), *tests_of("s3", "multipart small_nodes"),
-            *mount_tests("basic exclusive locks patches queued_calls writebehind"))
-# Each takes half a minute or more there, and is left to the soak, as is the fault run.
+            *mount_tests("basic exclusive locks patches queued_calls restart writebehind"))
+# Each takes half a minute or more there, and is left to the soak.
 LONG_UNDER_ASAN = "unit/test_power", "unit/test_repair", *mount_tests("files hard_links")
 # Each runs the Kubernetes plugin and provisioner together. The soak sanitizes all of csi/.
 DRIVER_SLICE = tests_of("csi", "random volumes")
@@ -174,6 +174,7 @@ def rest():
         # Beside the sanitized tests, because the builds for those take the spare time of the plain ones.
         Phase("plain", PLAIN, COMPUTING, (*DEFAULT, *ON_REQUEST), with_variables(PYTEST_ADDOPTS=WITHOUT_SOAK),
               jobs=SANITIZED_JOBS),
+        dataclasses.replace(sanitized("asan", ASAN, (FAULT_RUN,)), jobs=1),  # alone, like the plain one
     ]
     in_memory = scratch.in_memory()
     return [dataclasses.replace(phase, scratch_variables=in_memory) for phase in phases]
