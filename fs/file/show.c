@@ -3,6 +3,8 @@
 
 #include <sys/param.h>
 
+#include "fs/base/inspect.h"
+
 /* --- the file --- */
 
 /* True if the file must be read, in which case *how is set. */
@@ -168,8 +170,21 @@ static int read_last_byte(struct caller *who, struct file *f, uint64_t size, str
     return file_read(who, &reader, size - 1, 1, out);
 }
 
-static bool sync_serially(struct caller *who, struct file *f, struct inode *in, enum sync_what what,
-                          struct meta *view)
+/*
+ * After a sync the kernel ignores the reply, and so keeps its old link count. An unlink may lower
+ * that to 0, at which link(2) fails without asking. The lookups of those calls therefore repeat the
+ * kernel's size instead. No program sees it, since stat asks again.
+ */
+static bool must_deliver_link_count(const struct caller *who, const struct file *f,
+                                    const struct kernel_state *k, const struct meta *view)
+{
+    return who->call == CALL_LOOKUP && !f->fs->policy.is_sole_writer && k->mode != 0 &&
+           k->size_min == k->size_max &&
+           (view->n_links > 1 || inspect_syscall(who->pid) == SYSCALL_MAKE);
+}
+
+static enum sync_result sync_serially(struct caller *who, struct file *f, struct inode *in,
+                                      enum sync_what what, struct meta *view)
 {
     struct kernel_state k;
     struct value last = {0};
@@ -178,7 +193,11 @@ static bool sync_serially(struct caller *who, struct file *f, struct inode *in, 
     bool raises;
 
     if (!sample(f, in, what, view, &k))
-        return false;
+        return SYNC_NOT_NEEDED;
+    if (must_deliver_link_count(who, f, &k, view)) {
+        view->size = k.size_min;
+        return SYNC_POSTPONED;
+    }
     f->may_show_filler = true; /* a reader is either counted next, or its open waits for us */
     users = file_status(f);
     f->may_show_filler = users.n_readers == 0;
@@ -194,7 +213,7 @@ static bool sync_serially(struct caller *who, struct file *f, struct inode *in, 
         kernel_pages_changed(f->fs->inodes, in, k.size_min);
     f->may_show_filler = false;
     value_fini(&last);
-    return true;
+    return SYNC_DONE;
 }
 
 /* take: pthread_mutex_lock(), or the same with "try". */
@@ -213,7 +232,7 @@ static enum sync_result sync_inode(struct caller *who, struct file *f, struct in
         !kernel_keep_served(fs->inodes)) {
         kernel_expire_file_attrs(fs->inodes, in); /* so that it asks for the size */
     } else if (take(&f->sync_lock) == 0) {
-        result = sync_serially(who, f, in, what, view) ? SYNC_DONE : SYNC_NOT_NEEDED;
+        result = sync_serially(who, f, in, what, view);
         pthread_mutex_unlock(&f->sync_lock);
     }
     fs->n_syncing--;

@@ -70,6 +70,28 @@ def links(t):
             f.write(b"2")
         eq(((n / "log.1").read_bytes(), (n / "log").read_bytes()), (b"12", b"new"))
 
+    with t.claim("an open file can be linked again after another mount has linked it and keeps writing"):
+        with open(put("busy"), "r+b"), open(n / "busy", "ab", buffering=0) as other:
+            for _ in range(10):
+                os.link(n / "busy", n / "busy.1")
+                other.write(b"more")
+                os.fsync(other.fileno())
+                os.unlink(m / "busy.1")
+                other.write(b"more")
+                os.fsync(other.fileno())
+                os.link(m / "busy", m / "busy.2")
+                eq((m / "busy.2").stat().st_size, other.tell())
+                os.unlink(m / "busy.2")
+
+    with t.claim("two names share unstored writes after an exchange of the first name's directory"):
+        (m / "vacant").mkdir()
+        with open(put("swapped/a"), "r+b", buffering=0) as a:
+            os.link(m / "swapped/a", m / "swapped.a")
+            renameat2(m / "swapped", m / "vacant", EXCHANGE)
+            with open(m / "swapped.a", "ab", buffering=0) as b:
+                b.write(b"more")
+                eq(os.fstat(a.fileno()).st_size, 8)
+
     with t.claim("a lock taken before the link, or after it, holds under every name"):
         with open(put("lock"), "r+b") as held:
             fcntl.flock(held, fcntl.LOCK_EX)
