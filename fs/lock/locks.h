@@ -55,8 +55,12 @@ int locks_release(struct locks *ls, struct caller *who, struct handle *h, const 
 
 /* The rest accept NULL for ls, which is a mount with local_lock. */
 
-/* `owner` has closed a descriptor of h; or the last one is closed. Both as locks_release(). */
-int locks_on_close(struct locks *ls, struct caller *who, struct handle *h, uint64_t owner);
+/*
+ * `owner` has closed a descriptor of h, whose flush gave flush_err; or the last one is closed. Both
+ * as locks_release().
+ */
+int locks_on_close(struct locks *ls, struct caller *who, struct handle *h, uint64_t owner,
+                   int flush_err);
 int locks_on_last_close(struct locks *ls, struct caller *who, struct handle *h);
 /* True if a close by `owner` would release a lock. Does not block. */
 bool locks_has_owner(struct locks *ls, struct handle *h, uint64_t owner);

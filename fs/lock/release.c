@@ -185,24 +185,31 @@ int locks_release(struct locks *ls, struct caller *who, struct handle *h, const 
     return err < 0 || held.is_wal ? err : fs_barrier(ls->fs, who, BARRIER_REPORTS);
 }
 
-static int release_by_close(struct locks *ls, struct caller *who, struct handle *h,
-                            const struct holding *held, const struct lock *range)
-{
-    return release(ls, who, h, held, range, flush_guarded(ls, who, h->file, held));
-}
-
-int locks_on_close(struct locks *ls, struct caller *who, struct handle *h, uint64_t owner)
+int locks_on_close(struct locks *ls, struct caller *who, struct handle *h, uint64_t owner,
+                   int flush_err)
 {
     struct lock all = {.owner = owner, .end = LOCK_EOF};
+    struct guarded_flush flush = {0};
     struct holding held;
+    uint64_t deadline_us;
+    bool is_held;
     int err;
 
     if (ls == NULL || ls->n_holders == 0)
         return 0;
-    err = holders_find(ls, h, &all, &held) ? release_by_close(ls, who, h, &held, &all) : 0;
+    is_held = holders_find(ls, h, &all, &held);
+    if (is_held)
+        flush = flush_guarded(ls, who, h->file, &held);
+    deadline_us = clock_now_us() + client_options(ls->opts.client)->timeout_ms * UINT64_C(1000);
+    if (flush_err == -EHOSTDOWN || flush.err == -EHOSTDOWN) /* the call has had its timeout */
+        deadline_us = 0;
+    err = is_held ? release(ls, who, h, &held, &all, flush) : 0;
     /* flock and OFD locks end with the last descriptor, but close() does not wait for that. */
     for (size_t i = 0; holders_of_handle(ls, h, i, &held); i++) {
-        struct lock_request rq = {.op = LOCK_OP_CLOSING, .file = held.file, .lock = held.whole};
+        struct lock_request rq = {.op = LOCK_OP_CLOSING,
+                                  .file = held.file,
+                                  .lock = held.whole,
+                                  .is_overdue = clock_now_us() >= deadline_us};
 
         (void)request_run(ls, who, &rq);
     }
@@ -223,7 +230,8 @@ int locks_on_last_close(struct locks *ls, struct caller *who, struct handle *h)
     int result = 0;
 
     while (holders_begin_ending(ls, h, &e)) {
-        int err = release_by_close(ls, who, h, &e.held, &e.held.whole);
+        struct guarded_flush flush = flush_guarded(ls, who, h->file, &e.held);
+        int err = release(ls, who, h, &e.held, &e.held.whole, flush);
 
         holders_finish_ending(ls, &e);
         result = result < 0 ? result : err;

@@ -184,7 +184,7 @@ static int close_descriptor(struct mount *m, struct caller *who, const struct fu
 {
     struct handle *h = opened_handle(opened_find(m->opened, fi->fh));
     int err = fs_flush(m->fs, who, h);
-    int unlock_err = locks_on_close(m->locks, who, h, fi->lock_owner);
+    int unlock_err = locks_on_close(m->locks, who, h, fi->lock_owner, err);
 
     return err < 0 ? err : unlock_err;
 }
