@@ -94,6 +94,20 @@ void reopen_note_read(struct fs *fs, const struct handle *h)
 
 /* --- attributes --- */
 
+void reopen_revoke_name(struct fs *fs, struct file *f)
+{
+    bool is_blind = false;
+
+    if (!kernel_trusts_name(fs->inodes, file_inode(f)->id) || !file_is_pinned(f))
+        return;
+    pthread_mutex_lock(&fs->open_lock);
+    for (struct list *l = fs->open_files.next; l != &fs->open_files; l = l->next)
+        is_blind |= handle_at(l)->file == f && handle_at(l)->opener == 0;
+    pthread_mutex_unlock(&fs->open_lock);
+    if (is_blind)
+        kernel_expire_name(fs->inodes, file_inode(f));
+}
+
 /*
  * FUSE does not name the descriptor of an fstat. It is taken to be the last that the calling thread
  * has opened, or else the last of all. Returns its file with a reference; NULL: the pinned one.

@@ -20,6 +20,11 @@ int reopen_if_pinned(struct fs *fs, struct caller *who, struct inode *in, int fl
                      struct handle **h);
 /* Call for each read, which may bring pages of the pinned version back. Does not block. */
 void reopen_note_read(struct fs *fs, const struct handle *h);
+/*
+ * Revokes the name of a pinned file if the mount could not tell a stat by that name from a reader's
+ * fstat. From Linux 6.2 on, the overwrite itself has done so. Blocks for a moment.
+ */
+void reopen_revoke_name(struct fs *fs, struct file *f);
 /* Gets the attributes for a GETATTR that is not about the pinned version. False: it is. */
 bool reopen_attrs(struct fs *fs, struct caller *who, struct inode *in, struct handle *h,
                   struct meta *out);

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "fs/vfs/place.h"
+#include "fs/vfs/reopen.h"
 
 #define FILE_PAUSE_US 200000u /* bounds the reads of a file that others keep changing */
 
@@ -44,6 +45,8 @@ static void track(struct fs *fs, struct caller *who, struct inode *in)
         place_track(fs, who, in);
     else if (f != NULL && (!file_follow(fs, who, f) || caller_stopped(who)))
         inode_track(fs->inodes, in);
+    if (f != NULL)
+        reopen_revoke_name(fs, f);
     file_put(fs, f);
 }
 

@@ -8,6 +8,7 @@
 #include <cmocka.h>
 
 #include "fs/core/core.h"
+#include "fs/vfs/reopen.h"
 #include "tests/lib/testbed/mounts.h"
 
 static uint64_t dir, file; /* the inodes of d and d/old on mount a */
@@ -271,6 +272,24 @@ static void invalidation_for_a_lock_drops_listings(void **state)
     assert_int_equal(n_listed(&w->a), 3);
 }
 
+static void an_overwrite_under_an_unknown_reader_revokes_the_name(void **state)
+{
+    struct world *w = *state;
+    struct mounted *m = &w->a;
+    uint64_t id = cached_file(w, "d/f");
+    struct handle *reader;
+
+    assert_int_equal(fs_open(m->fs, &m->root, id, O_RDONLY, &reader), 0);
+    reopen_revoke_name(m->fs, reader->file);
+    assert_true(kernel_trusts_name(m->fs->inodes, id));
+    testbed_put(w->bed, "d/f", "longer");
+    assert_int_equal(file_catch_up(m->fs, &m->root, reader->file, false), 0);
+    assert_true(kernel_trusts_name(m->fs->inodes, id));
+    reopen_revoke_name(m->fs, reader->file);
+    assert_false(kernel_trusts_name(m->fs->inodes, id));
+    mounted_close(m, reader);
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, mounts_teardown)
 
 int main(void)
@@ -287,6 +306,7 @@ int main(void)
         TEST(calls_that_stall_until_a_stray_name_has_ended_are_refused_once),
         TEST(a_slow_walk_through_an_old_name_is_remembered),
         TEST(a_recent_refusal_grants_no_rights),
+        TEST(an_overwrite_under_an_unknown_reader_revokes_the_name),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
