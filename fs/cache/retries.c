@@ -68,15 +68,26 @@ void kernel_refuse_key(struct inode_table *t, struct span key, pid_t thread)
     table_unlock(t);
 }
 
+/* An unknown thread's second try may take any time to reach the file again. */
+static void renew_refusals_locked(struct kernel_name *n)
+{
+    if (n->refused_us > n->dropped_us)
+        n->refused_us = clock_now_us();
+    if (n->link_refused_us > n->dropped_us)
+        n->link_refused_us = clock_now_us();
+}
+
 void kernel_note_lookup(struct inode_table *t, const struct caller *who, uint64_t id,
                         struct span withheld, uint64_t open_call)
 {
     struct thread_lookup lookup = {
         .thread = who->pid, .id = id, .at_us = clock_now_us(), .open_call = open_call};
-    const struct inode *in;
+    struct inode *in;
 
     table_lock(t);
     in = table_get_locked(t, id);
+    if (who->pid == 0 && in != NULL && in->name.ended_key.len > 0)
+        renew_refusals_locked(&in->name);
     /* The lookup of another link, or of a new name, leaves the cached name in the kernel. */
     if (withheld.len > 0 && in != NULL && kernel_is_cached_as_locked(in, withheld) &&
         kernel_has_withheld_locked(in))
