@@ -514,8 +514,10 @@ static struct inode *add_found_locked(struct inode_table *t, struct span key, st
 
     if (in == NULL)
         return NULL;
-    in->attrs.found = (struct found){
-        .kind = found.kind, .meta = found.meta, .facts = is_created(&found) ? FOUND_NAMED_HERE : 0};
+    in->attrs.found = (struct found){.kind = found.kind,
+                                     .source = found.source,
+                                     .meta = found.meta,
+                                     .facts = is_created(&found) ? FOUND_NAMED_HERE : 0};
     if (!mark_vouches_locked(t, mark, found.source))
         attrs_unplace_locked(t, in); /* it has missed the changes since the mark */
     (void)attrs_update_locked(t, in, &found, mark);

@@ -298,6 +298,37 @@ static void calls_on_other_files_do_not_admit_an_unknown_thread(void **state)
     assert_false(may_have_stalled(t, 0, old));
 }
 
+static void a_slow_second_try_of_an_unknown_thread_is_admitted(void **state)
+{
+    struct inode_table *t = *state;
+    struct inode *in = inode_get(t, look_up(t, "linked", &a_file));
+    struct caller unknown = {.call = CALL_OPEN};
+
+    kernel_lend_name(t, in);
+    inode_set_state(t, in, INODE_SHARED);
+    while (kernel_may_have_name(t, NULL, in))
+        nanosleep(&(struct timespec){.tv_nsec = 10000000}, NULL);
+    kernel_refuse(t, in, &unknown);
+    while (!may_have_stalled(t, 0, in))
+        nanosleep(&(struct timespec){.tv_nsec = 10000000}, NULL);
+    kernel_note_lookup(t, &unknown, in->id, (struct span){0}, 0);
+    assert_false(may_have_stalled(t, 0, in));
+}
+
+static void a_new_inode_takes_the_result_of_a_single_replica_as_such(void **state)
+{
+    struct inode_table *t = *state;
+    struct found lone = a_file;
+    struct inode *in;
+
+    lone.source = SOURCE_ONE;
+    lone.version.counter = 1;
+    lone.meta.ino = 7;
+    in = inode_get(t, look_up(t, "f", &lone));
+    assert_int_equal(in->number, 7);
+    assert_int_equal(inode_attrs(t, in).source, SOURCE_ONE);
+}
+
 static void a_second_try_ends_a_stray_name_only_by_looking_up_that_name(void **state)
 {
     struct inode_table *t = *state;
@@ -344,6 +375,10 @@ int main(void)
         cmocka_unit_test_setup_teardown(
             a_walk_that_may_have_passed_a_moved_directory_is_refused_once, fixture, unfixture),
         cmocka_unit_test_setup_teardown(calls_on_other_files_do_not_admit_an_unknown_thread,
+                                        fixture, unfixture),
+        cmocka_unit_test_setup_teardown(a_slow_second_try_of_an_unknown_thread_is_admitted,
+                                        fixture, unfixture),
+        cmocka_unit_test_setup_teardown(a_new_inode_takes_the_result_of_a_single_replica_as_such,
                                         fixture, unfixture),
     };
 
