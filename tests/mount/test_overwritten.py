@@ -30,6 +30,18 @@ def test_with_follow_an_open_reader_sees_the_overwrite(cluster, make_mount, new)
         assert os.pread(reader.fileno(), 1 << 20, 0) == new
 
 
+def test_stat_shows_the_overwrite_below_a_write_beside_an_old_reader(cluster, make_mount, new):
+    path = make_mount("writeback=30").path / "f"
+    path.write_bytes(OLD)
+    with open(path, "rb", buffering=0) as reader, open(path, "r+b", buffering=0) as writer:
+        assert reader.read(4) == b"old "
+        cluster.http("PUT", "/kv/f", new)
+        time.sleep(1)  # the longest that a cache may lag; a stat would displace the inode
+        writer.write(b"N")
+        soon(lambda: path.stat().st_size, len(new), 15)
+        soon(lambda: (os.fstat(writer.fileno()).st_size, os.pread(writer.fileno(), 3, 0)), (len(new), b"New"))
+
+
 def read_without_fstat(path):
     descriptor = os.open(path, os.O_RDONLY)
     try:
