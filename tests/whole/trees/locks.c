@@ -205,9 +205,13 @@ static int send_lock(const struct lock_call *r, bool waits)
 
 static void unlock(struct tree *t, const struct lock_call *r)
 {
+    int err;
+
     begin_change(t, r, "unlock");
-    if (takes_effect(t, end_call(t, STORES, send_lock(r, false)), 0))
-        release(t, r, !t->is_doubtful);
+    err = end_call(t, STORES, send_lock(r, false));
+    /* An unlock that reports the discarded data of a deleted file has released its lock. */
+    if (takes_effect(t, err, 0) || err == -ESTALE)
+        release(t, r, err == 0);
 }
 
 static void end_lock(struct tree *t, const struct lock_call *r, int err, uint64_t fresh_us)
