@@ -21,8 +21,8 @@
 
 #define INITIAL_SIZE ((size_t)1 << 20)
 #define UNIT 64U
-#define N_LINEAR_CLASSES 16U /* whose sizes grow by a unit; those of the others double */
-#define N_CLASSES 34U        /* up to 256 MiB */
+#define N_LINEAR_CLASSES 16U      /* whose sizes grow by a unit; those of the others double */
+#define N_CLASSES 34U             /* up to 256 MiB */
 #define GENERATION_MAX (1U << 21) /* the highest three bits of an inode's id mark .kvfs */
 
 struct header {

@@ -30,7 +30,7 @@ def kernel_limit(reason):
 
 MARKS = {
     "rwf_append": kernel_limit("the kernel does not pass RWF_APPEND and RWF_NOAPPEND on"),
-    "writev_interleave": kernel_limit("the kernel splits a writev, and does not mark its last part"),
+    "writev_interleave": kernel_limit("the kernel splits a synchronous writev, and does not mark its last part"),
     "mmap_after_close": pytest.mark.skipif(platforms.KERNEL < (6, 16), reason="munmap does not wait for write-back"),
     "sigstop": pytest.mark.soak,
 }

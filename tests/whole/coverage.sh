@@ -3,7 +3,7 @@
 # Prints a line for each file and for each of the three folders. Files that the simulation replaces are not counted.
 set -eu -o pipefail
 cd "$(dirname "$(realpath "$0")")/../.."
-build=build-branches
+build='build-branches'
 simulation=$build/tests/whole/sim_whole
 
 # The counters live in a mapped file, because each seed's process ends without exit handlers.

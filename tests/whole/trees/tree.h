@@ -144,7 +144,7 @@ struct tree {
 };
 
 #define FOR_EACH_HANDLE(h, t)                                                                      \
-    for (struct opening *h = (t)->handles; (h) < (t)->handles + HANDLES_MAX; (h)++)                \
+    for (struct opening * (h) = (t)->handles; (h) < (t)->handles + HANDLES_MAX; (h)++)             \
         if ((h)->state != CLOSED)
 
 /* Makes a few calls as t->actor, or none if the tree offers no occasion. */

@@ -58,7 +58,7 @@ struct choice {
 };
 
 #define FOR_EACH_VERSION(v, w)                                                                     \
-    for (const struct version *v = next_version(w, NULL); (v) != NULL; (v) = next_version(w, v))
+    for (const struct version *(v) = next_version(w, NULL); (v) != NULL; (v) = next_version(w, v))
 
 bool is_same_party(struct party a, struct party b);
 bool is_stored(const struct version *v);
