@@ -324,6 +324,33 @@ static void judge_parts(struct s3_request *rq)
         s3_fail(rq, code, "%s", why.msg);
 }
 
+static void judge_parts_if_open(struct s3_request *rq)
+{
+    (record_is_live(&rq->read.rec.rec) ? judge_parts : end_without_upload)(rq);
+}
+
+static bool has_all_parts(const struct completion *c)
+{
+    for (size_t i = 0; i < c->list.n; i++)
+        if (c->parts[i].value == NULL)
+            return false;
+    return true;
+}
+
+/* A part is also missing if an abort or another completion has ended the upload meanwhile. */
+static void on_parts_read(struct s3_request *rq)
+{
+    struct span key;
+
+    if (has_all_parts(rq->state)) {
+        judge_parts(rq);
+        return;
+    }
+    key = multipart_upload_key(rq);
+    if (key.len > 0)
+        s3_read(rq, key, WANTS_RECORD, judge_parts_if_open);
+}
+
 static void read_parts(struct s3_request *rq)
 {
     static const struct each_ops ops = {
@@ -334,7 +361,7 @@ static void read_parts(struct s3_request *rq)
         return;
     }
     metadata_of_record(&rq->read.rec.rec, &rq->object.metadata);
-    s3_each(rq, &ops, ((struct completion *)rq->state)->list.n, judge_parts);
+    s3_each(rq, &ops, ((struct completion *)rq->state)->list.n, on_parts_read);
 }
 
 static enum s3_code take_list(struct completion *c, struct span document, struct err *why)
