@@ -9,6 +9,7 @@
  *   machines/   kvnode, kvfs and kvctl as processes, and the disks
  *   workloads/  what programs do, each with a model of its files
  *   trees/      the general workload
+ *   pairs/      two clients that meet on one name or file
  *   faults/     what goes wrong meanwhile
  *   checks/     the guarantees
  *   invariants/ what must hold of the nodes' disks and messages

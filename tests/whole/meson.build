@@ -5,7 +5,7 @@ whole_link_args = {}
 foreach part, patterns : {
   'base': ['whole/sched/*.c', 'whole/net/*.c'],
   'rest': ['whole/*.c', 'whole/checks/*.c', 'whole/faults/*.c', 'whole/kernel/*.c', 'whole/machines/*.c',
-           'whole/invariants/*.c', 'whole/report/*.c', 'whole/trees/*.c', 'whole/workloads/*.c'],
+           'whole/invariants/*.c', 'whole/pairs/*.c', 'whole/report/*.c', 'whole/trees/*.c', 'whole/workloads/*.c'],
 }
   sources = []
   link_args = []

@@ -10,6 +10,7 @@
 #include "tests/whole/machines/cold_keys.h"
 #include "tests/whole/machines/mounts.h"
 #include "tests/whole/machines/nodes.h"
+#include "tests/whole/pairs/pairs.h"
 #include "tests/whole/report/tally.h"
 #include "tests/whole/report/trace.h"
 #include "tests/whole/workloads/workload.h"
@@ -221,4 +222,6 @@ void scenario_run(void *unused)
         check_leftovers(p);
     else if (chance(150))
         check_old_readers(p);
+    else
+        pairs_run(p);
 }

@@ -1,0 +1,107 @@
+/* pairs.c - draws the kind of meeting, and has what the kinds share. */
+#include "tests/whole/pairs/pairs.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "tests/whole/machines/mounts.h"
+#include "tests/whole/report/trace.h"
+
+struct forked {
+    void (*fn)(void *);
+    void *arg;
+};
+
+static unsigned n_forked;
+static struct vt_queue joiners;
+
+void pairs_run(struct program *p)
+{
+    trace(TRACE_CALLS, "--- pairs of clients meet");
+    p->step_us = vt_now();
+    require_success(p, do_mkdir(p, "shared"));
+    require_success(p, do_mkdir(p, PAIRS_DIR));
+    (chance(450) ? race_on_names : meet_unflushed_edits)(p);
+}
+
+struct session *mount_partner(enum mode mode)
+{
+    struct seat *seat = &world.seats[0];
+    struct session *s;
+
+    seat->mode = mode;
+    seat->area = &world.areas[0];
+    seat->subdir = "";
+    seat->kernel.hides_callers = false;
+    s = session_start(seat);
+    REQUIRE(PROGRESS, s != NULL, "a new mount fails");
+    return s;
+}
+
+void await_caches(void)
+{
+    vt_sleep(VT_S + 250 * VT_MS); /* with the time for a notification to travel */
+}
+
+static void run_forked(void *arg)
+{
+    struct forked *f = arg;
+
+    f->fn(f->arg);
+    free(f);
+    n_forked--;
+    vt_wake(&joiners);
+}
+
+void fork_call(void (*fn)(void *), void *arg)
+{
+    struct forked *f = malloc(sizeof(*f));
+
+    assert(f != NULL);
+    *f = (struct forked){fn, arg};
+    n_forked++;
+    vt_spawn("pair", run_forked, f);
+}
+
+void join_all(void)
+{
+    while (n_forked > 0)
+        (void)vt_wait(&joiners, VT_NEVER);
+}
+
+int send_http(struct program *client, struct http_call call)
+{
+    struct net_response r;
+    int err = do_http(client, call, &r);
+
+    net_response_fini(&r);
+    return err;
+}
+
+void name_system_call(struct program *p, const char *source, struct key key)
+{
+    (void)snprintf(p->call, sizeof(p->call), "%.*s %s", (int)strcspn(source, "("), source,
+                   key.text);
+    p->key = key;
+    p->named_us = vt_now();
+}
+
+void set_label(struct program *p, struct key key, const char *name, bool is_set)
+{
+    struct subject s = BY_PATH(&p->task, key.text);
+
+    require_success(p, is_set ? VETTED(p, key, sys_setxattr(s, name, span_str("set"), 0))
+                              : VETTED(p, key, sys_removexattr(s, name)));
+}
+
+bool has_label(struct program *p, struct key key, const char *name)
+{
+    struct buf none = {0};
+    int len = VETTED(p, key, sys_getxattr(BY_PATH(&p->task, key.text), name, 0, &none));
+
+    if (len != -ENODATA)
+        require_success(p, len);
+    buf_fini(&none);
+    return len > 0;
+}

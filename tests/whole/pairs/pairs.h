@@ -1,0 +1,36 @@
+/*
+ * pairs.h - two clients meet on a new name or file, many times over. Nothing else runs, and each
+ * meeting is short, so a small model knows all outcomes that the manual allows.
+ */
+#ifndef KVFS_TESTS_WHOLE_PAIRS_PAIRS_H
+#define KVFS_TESTS_WHOLE_PAIRS_PAIRS_H
+
+#include "tests/whole/workloads/workload.h"
+
+/* Blocks, and leaves its files behind. p is on the only mount of a healthy, empty cluster. */
+void pairs_run(struct program *p);
+
+/* --- within this folder --- */
+
+#define PAIRS_DIR "shared/pairs"
+
+void race_on_names(struct program *checker);
+void meet_unflushed_edits(struct program *checker);
+
+/* Starts a second mount, on which paths are keys. */
+struct session *mount_partner(enum mode mode);
+void await_caches(void); /* until all mounts must show what is stored */
+/* Runs fn in a thread of its own. join_all() waits for all such threads. */
+void fork_call(void (*fn)(void *), void *arg);
+void join_all(void);
+/* Like do_http(), without the response. */
+int send_http(struct program *client, struct http_call call);
+
+/* Names, traces and vets a system call that program.h lacks. */
+#define VETTED(p, key, call) (name_system_call(p, #call, key), program_vet(p, STORES, call))
+void name_system_call(struct program *p, const char *source, struct key key);
+/* Sets or removes one extended attribute, which must succeed. */
+void set_label(struct program *p, struct key key, const char *name, bool is_set);
+bool has_label(struct program *p, struct key key, const char *name);
+
+#endif
