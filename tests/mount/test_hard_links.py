@@ -195,6 +195,14 @@ def exchange(t):
                     os.fsync(f.fileno())
                     eq((os.pread(f.fileno(), 9, 0), os.fstat(f.fileno()).st_nlink), (b"nld", 0))
 
+    with t.claim("a file with two names gets a new ctime when one is exchanged with a directory"):
+        os.link(put("twice"), m / "twice.2")
+        (m / "twice.dir").mkdir()
+        with open(m / "twice.2") as f:
+            before = os.fstat(f.fileno()).st_ctime_ns
+            renameat2(m / "twice", m / "twice.dir", EXCHANGE)
+            after = [os.stat(it).st_ctime_ns for it in (f.fileno(), m / "twice.dir", n / "twice.2")]
+        eq([ns > before for ns in after], [True] * 3)
     with t.claim("a directory can be exchanged with a file or an empty directory, but not with a full one"):
         put("full/a")
         put("full2/b")

@@ -162,6 +162,7 @@ struct op *place_successor(struct client *c, const struct move_args *args, struc
                                      .check = check_version,
                                      .edit = keep_target,
                                      .ctx = s,
+                                     .ctime_ns = args->ctime_ns,
                                      .exempt = true};
     return &s->job.op;
 }
