@@ -61,6 +61,35 @@ static const char *result_name(int result)
     return result >= 0 ? "success" : strerrorname_np(-result);
 }
 
+/* Returns what the old name had before the rename that has set this one, or NULL. */
+static const struct version *find_rename_source(const struct tree *t, const struct version *name)
+{
+    for (unsigned place = 0; name->item != NULL && place < N_PLACES; place++)
+        for (const struct version *v = t->places[place]; v->older != NULL && v->call >= name->call;
+             v = v->older)
+            if (v->call == name->call && v->older->call < v->call && v->older->item == name->item)
+                return v->older;
+    return NULL;
+}
+
+/* A rename moves the kernel's entry even if that is outdated, until the mount has revoked it. */
+static bool may_have_moved_old_type(const struct tree *t, const struct version *name,
+                                    struct observer o)
+{
+    const struct version *source;
+    struct choice w;
+
+    if (name->by.session != o.party.session ||
+        name->stored_us < earlier_by(vt_now(), CACHE_LAG_US) ||
+        (source = find_rename_source(t, name)) == NULL)
+        return false;
+    w = choice_of(source, o);
+    FOR_EACH_VERSION (v, &w)
+        if (v->item != NULL && v->item->type != name->item->type)
+            return true;
+    return may_have_moved_old_type(t, source, o);
+}
+
 /* Before Linux 6.2, a replaced name stays cached until a request uses it. These need none. */
 bool may_have_old_type(const struct tree *t, const struct session *s, unsigned place, int err)
 {
@@ -75,7 +104,8 @@ bool may_have_old_type(const struct tree *t, const struct session *s, unsigned p
     FOR_EACH_VERSION (v, &w)
         if (v->item != NULL && !is_a(w.newest->item, v->item->type))
             return true;
-    return may_have_old_type(t, s, parent_of(place), err);
+    return may_have_moved_old_type(t, w.newest, o) ||
+           may_have_old_type(t, s, parent_of(place), err);
 }
 
 /* The kernel refuses some calls by the names and types that it has cached. */
