@@ -215,6 +215,15 @@ bool request_is_granted_in(const struct lock_request *rq, const struct lock_tabl
            find_waiter(t, &wanted) == t->n;
 }
 
+static int insert_waiter(struct lock_table *t, size_t place, const struct lock *l)
+{
+    if (lock_table_reserve(t, 1) < 0)
+        return -ENOMEM;
+    memmove(t->locks + place + 1, t->locks + place, (t->n++ - place) * sizeof(*t->locks));
+    t->locks[place] = *l;
+    return 0;
+}
+
 /*
  * A lock that another mount or a write of unknown outcome has granted must not lose its turn to the
  * waiters behind it. Puts such requests at the head of the queue.
@@ -229,10 +238,30 @@ static int requeue_granted(struct plan *p)
 
         if (!takes_part(p, rq) || !request_is_granted_in(rq, t, p->self))
             continue;
-        if (lock_table_reserve(t, 1) < 0)
+        if (insert_waiter(t, 0, &wanted) < 0)
             return -ENOMEM;
-        memmove(t->locks + 1, t->locks, t->n++ * sizeof(*t->locks));
-        t->locks[0] = wanted;
+    }
+    return 0;
+}
+
+/* A delegate has not published its waiters. Puts them ahead of those who have asked later. */
+static int queue_unpublished(struct plan *p)
+{
+    struct lock_table *t = p->t;
+
+    for (struct list *l = p->r->requests.next; l != &p->r->requests; l = l->next) {
+        struct lock_request *rq = request_at(l);
+        struct lock wanted = as_stored(p, &rq->lock);
+        size_t place = 0;
+
+        if (rq->op != LOCK_OP_WAIT || rq->state != REQUEST_BLOCKED ||
+            find_waiter(t, &wanted) < t->n || lock_table_n_waiters(t) >= WAITERS_STORED_MAX)
+            continue;
+        while (place < t->n &&
+               (t->locks[place].lease == p->self || t->locks[place].wait_id < wanted.wait_id))
+            place++;
+        if (place < t->n && insert_waiter(t, place, &wanted) < 0)
+            return -ENOMEM;
     }
     return 0;
 }
@@ -257,6 +286,8 @@ int plan_table(struct lock_register *r, struct lock_table *t)
                      .n_ahead = UINT_MAX};
     int err = requeue_granted(&p);
 
+    if (err == 0 && t->recalled && p.self != 0 && t->delegate == p.self)
+        err = queue_unpublished(&p);
     prune(&p);
     for (size_t i = 0; err == 0 && p.self != 0 && i < r->held.n; i++) {
         struct lock held = as_stored(&p, &r->held.locks[i]);

@@ -218,6 +218,14 @@ def semantics(t, m, n, third):
         for p in queue:
             soon(lambda: listed(third, "queue", "held"), [(socket.gethostname(), platforms.pid_for_kvfs(p.pid))])
             p.kill()
+    with t.claim("the mount that recalls a delegation queues behind the delegate's own waiter"), stack:
+        flock(holder := opened(m, "recall"), LOCK_EX)
+        early = spawn(m, "recall", "flock(f, LOCK_EX)")
+        soon(lambda: any(x["call"] == "lock" and x["for_ms"] >= 500 for x in m.status()["calls"]), True)
+        spawn(n, "recall", "flock(f, LOCK_EX)")
+        soon(lambda: any(x["call"] == "lock" and x["for_ms"] >= 500 for x in n.status()["calls"]), True)
+        holder.close()
+        soon(lambda: listed(third, "recall", "held"), [(socket.gethostname(), platforms.pid_for_kvfs(early.pid))])
     with t.claim("a handled signal interrupts a wait, which leaves no trace"), stack:
         def interrupt(*_):
             raise InterruptedError(errno.EINTR, "")
