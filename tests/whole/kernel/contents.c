@@ -137,6 +137,8 @@ static int write_directly(struct writing *w)
                 continue;
             err = send_write(w, len, FUSE_WRITE_LOCKOWNER);
             len = n_pages = 0;
+            if (w->rest.len > 0 && w->file->task->piece_pause_us > 0)
+                vt_sleep(w->file->task->piece_pause_us);
         }
     }
     return err;

@@ -29,6 +29,7 @@ struct task {
     uint32_t uid, gid;
     uint32_t umask;    /* at first 022; new files ask for 0666, and directories for 0777 */
     uint64_t alarm_us; /* from this time on, a caught signal interrupts its requests; 0: never */
+    uint64_t piece_pause_us; /* it is preempted for so long between the requests of one write */
     /* What /proc would show: */
     enum syscall_class call;
     uint64_t open_call, n_writes;

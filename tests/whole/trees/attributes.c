@@ -167,9 +167,8 @@ static void check_unstamped(struct tree *t, const struct opening *h, const struc
            "shows an mtime from before the upload at %.6f", (double)c->begun_us / VT_S);
 }
 
-void op_fstat(struct tree *t)
+static void stat_handle(struct tree *t, struct opening *h)
 {
-    struct opening *h = draw_handle(t, is_attached);
     struct file_info st = {0};
 
     if (h == NULL ||
@@ -179,6 +178,27 @@ void op_fstat(struct tree *t)
     require_fields(t, find_wrong_field(h->item, as_handle(t, h), &st), &st);
     check_sighting(t, h->item, as_handle(t, h), &st);
     check_unstamped(t, h, &st);
+}
+
+void op_fstat(struct tree *t)
+{
+    stat_handle(t, draw_handle(t, is_attached));
+}
+
+static bool has_met_upload(const struct opening *h)
+{
+    return is_attached(h) && h->item->unstamped.data == h->item->data &&
+           h->item->unstamped.begun_us > h->opened_us;
+}
+
+/* Like a program that rescans a directory when its mtime changes. */
+void op_poll_directory(struct tree *t)
+{
+    struct opening *h = draw_handle(t, has_met_upload);
+
+    if (h != NULL && vt_now() < h->item->unstamped.ended_us + CACHE_LAG_US)
+        vt_sleep(CACHE_LAG_US);
+    stat_handle(t, h);
 }
 
 void op_access(struct tree *t)

@@ -298,7 +298,7 @@ void cat_place(struct tree *t, unsigned place);
 int cat(struct task *task, const char *path, struct buf *out);
 
 operation_fn op_stat, op_fstat, op_chmod, op_chown, op_utimens, op_set_xattr, op_get_xattr,
-    op_access, op_statfs;
+    op_access, op_statfs, op_poll_directory;
 extern const char *const xattr_names[N_XATTRS];
 void stat_place(struct tree *t, unsigned place);
 void read_xattrs(struct tree *t, unsigned place);

@@ -28,7 +28,7 @@ static const struct operation {
     unsigned weight, traits;
 } operations[] = {
     {"open", op_open, 20, CHANGES | OF_BYTES},
-    {"open a directory", op_open_directory, 1, 0},
+    {"open a directory", op_open_directory, 2, 0},
     {"O_TMPFILE", op_tmpfile, 2, CHANGES},
     {"redirect", op_redirect, 12, CHANGES},
     {"close", op_close, 12, OF_BYTES},
@@ -58,6 +58,7 @@ static const struct operation {
     {"readlink", op_readlink, 6, 0},
     {"stat", op_stat, 14, 0},
     {"fstat", op_fstat, 10, 0},
+    {"poll a directory", op_poll_directory, 10, 0},
     {"chmod", op_chmod, 3, CHANGES},
     {"chown", op_chown, 2, CHANGES},
     {"utimens", op_utimens, 3, CHANGES},

@@ -6,6 +6,7 @@
 #define LINE_LEN_MAX 3000U
 #define LONG_LEN (1000U << 10) /* the kernel may split a longer write */
 #define PIECE_LEN (1U << 20)
+#define SPLIT_CALLS_MAX 10U
 #define BUFFERS_MAX 1024U
 #define PAUSE_MAX_US (100 * VT_MS) /* after which the mount may take a call for ended */
 #define IN_MEMORY_LEN (60U << 10)
@@ -95,13 +96,13 @@ static void append_line(struct logs *l, unsigned i, struct descriptor *d)
 }
 
 /* One call that the kernel splits: a write of over 1 MiB, or a writev of very many buffers. */
-static void append_in_pieces(struct logs *l, struct descriptor *d, struct log_model *log)
+static int write_in_pieces(struct descriptor *d, struct log_model *log, struct change **out)
 {
-    bool is_long = world.value_len_max > LONG_LEN / 10 && chance(100);
+    bool is_long = world.value_len_max > LONG_LEN / 10 && chance(30);
     bool is_vector = !is_long && !d->program->session->seat->kernel.hides_callers;
     unsigned n = is_vector ? (unsigned)draw_between(BUFFERS_MAX / 4, BUFFERS_MAX) : 1;
     size_t len = draw_between(BUFFERS_MAX, LINE_LEN_MAX) + (is_long ? PIECE_LEN : 0);
-    struct change *c = log_begin(log, d->program->session, len);
+    struct change *c = *out = log_begin(log, d->program->session, len);
     struct buf bytes = {0}, parts = {0};
     int err;
 
@@ -109,16 +110,36 @@ static void append_in_pieces(struct logs *l, struct descriptor *d, struct log_mo
     for (size_t i = 0; i < n; i++)
         buf_add(&parts, &(struct span){bytes.data + len * i / n, len * (i + 1) / n - len * i / n},
                 sizeof(struct span));
-    l->has_long_append = true;
     log->whole_us = VT_NEVER;
     err = do_writev(d, (const void *)parts.data, n);
     if (succeeded(d->program, err) && vt_now() < c->begun_us + PAUSE_MAX_US)
         log->whole_us = vt_now();
-    l->has_long_append = false;
     buf_fini(&bytes);
     buf_fini(&parts);
+    return err;
+}
+
+/* Some programs go on for so long that write-back becomes due within one of their calls. */
+static void append_in_pieces(struct logs *l, struct descriptor *d, struct log_model *log)
+{
+    unsigned n = 0, n_wanted = chance(500) ? 1 : SPLIT_CALLS_MAX;
+    struct change *changes[SPLIT_CALLS_MAX];
+    int err;
+
+    l->has_long_append = true;
+    d->program->task.piece_pause_us = n_wanted > 1 ? PAUSE_MAX_US / 5 : 0;
+    do {
+        if (n == 1)
+            vt_sleep(draw_between(600 * VT_MS, VT_S));
+        err = write_in_pieces(d, log, &changes[n++]);
+    } while (n < n_wanted && log->whole_us != VT_NEVER);
+    d->program->task.piece_pause_us = 0;
+    l->has_long_append = false;
     linger();
-    (void)close_with_change(d, c, err);
+    if (close_with_change(d, changes[--n], err) == 0) {
+        while (n > 0)
+            change_acknowledge(changes[--n]);
+    }
 }
 
 /* Like a service whose log somebody watches with `tail -f`. */
