@@ -15,12 +15,12 @@
 #include "common/io/spool.h"
 #include "tests/whole/sched/replaces.h"
 
-#define ARGS_MAX 16U
+#define ARGS_MAX 32U
 
 /* The `user` of a launched process. */
 struct launched {
     main_fn *program;
-    char line[256];
+    char line[512];
     char *argv[ARGS_MAX + 1];
     int argc;
     bool is_ready;
