@@ -350,6 +350,11 @@ void op_copy_range(struct tree *t)
     n = CALL(t, STORES, sys_copy_range(from->file, start, to->file, offset, len),
              "copy_file_range %s %zu+%zu from fd %d at %zu", to->key.text, offset, len,
              (int)(from - t->handles), start);
+    if (n == -ESTALE) { /* it may fail as a read of its source would */
+        t->actor->program->key = from->key;
+        t->actor->program->named_us = from->opened_us;
+        n = end_call(t, READS, n);
+    }
     if (!takes_effect(t, n, 0))
         return;
     EXPECT(t, CONSISTENT, n == EXCUSED || (n > 0 && (size_t)n <= len), "returns %d", n);
