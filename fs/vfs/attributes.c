@@ -205,6 +205,24 @@ static int change_dir(struct fs *fs, struct caller *who, struct inode *in,
     return err == -EOPNOTSUPP ? -EPERM : err;
 }
 
+/*
+ * An unfinished overwrite takes the change along, and may not know that another client has
+ * replaced its file. So a call that may have come by the name checks that first.
+ */
+static int check_withheld(struct fs *fs, struct caller *who, struct file *f)
+{
+    struct read_result res = {0};
+    struct found found;
+    int err;
+
+    if (!file_status(f).withheld || file_status(f).pending || fs->policy.is_sole_writer ||
+        inspect_syscall(who->pid) == SYSCALL_BY_DESCRIPTOR)
+        return 0;
+    err = bound_read(fs, who, file_inode(f), REACH_CHANGE, (struct read_args){0}, &res, &found);
+    read_result_fini(&res);
+    return err == -ENOENT ? 0 : err;
+}
+
 static int change_file(struct fs *fs, struct caller *who, struct inode *in, enum reach reach,
                        const struct attr_change *ch)
 {
@@ -212,6 +230,8 @@ static int change_file(struct fs *fs, struct caller *who, struct inode *in, enum
     struct attr_change rest = *ch;
     int err = bound_check(fs, who, in, reach);
 
+    if (err == 0 && f != NULL && reach == REACH_CHANGE)
+        err = check_withheld(fs, who, f);
     if (err == 0 && f != NULL)
         err = file_defer_change(who, f, &rest);
     if (err == 0 && rest.set != 0)

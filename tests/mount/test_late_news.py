@@ -90,6 +90,14 @@ def stale_names(claim, m, n):
         os.truncate(m / "journal", 3)
         eq((stored(m / "journal"), stored(m / "journal.1")), (b"new", b"old lines"))
 
+    with claim("utime by a replaced name does not go to an unfinished overwrite of the old file"):
+        (n / "report").write_bytes(b"old")
+        await_feed(m, n)
+        with open(m / "report", "wb"):
+            replace(n / "report", b"new")
+            os.utime(m / "report", ns=(1, 1))
+        soon(lambda: (n / "report").stat().st_mtime_ns, 1)
+
     with claim("a reader of a file that another mount has renamed sees what its own mount writes by the new name"):
         (m / "before").write_bytes(b"0 and more")
         with open(m / "before", "rb", buffering=0) as reader:
