@@ -244,10 +244,31 @@ static void set_up(struct program *checker, enum ending ending)
         toggle_label(f, checker);
 }
 
+/* A service on the same mount goes on with its log, which somebody watches. */
+static void log_and_watch(void *arg)
+{
+    struct descriptor *log = arg, *reader = log + 1;
+    struct program *p = log->program;
+    struct buf bytes = {0};
+
+    p->reads_from_memory = !world.has_small_machines;
+    if (succeeded(p, do_write(log, span_str("a line\n"))))
+        (void)succeeded(p, do_read(reader, 100, &bytes));
+    buf_fini(&bytes);
+    (void)succeeded(p, do_close(reader));
+    (void)succeeded(p, do_close(log));
+}
+
 static void close_while_cut_off(struct seat *s)
 {
+    struct program *p = program_new(s->session);
+    struct descriptor log[2];
+
+    require_success(p, do_open(p, PAIRS_DIR "/log", O_WRONLY | O_APPEND | O_CREAT, &log[0]));
+    require_success(p, do_open(p, PAIRS_DIR "/log", O_RDONLY, &log[1]));
     episode_begin(&s->cut_off);
     net_block_all(s->machine, true);
+    fork_call(log_and_watch, log);
     for_all_files(close_edited);
     vt_sleep(draw_scale(100 * VT_MS, 2 * world.timeout_s * VT_S));
     for_all_files(append_as_rival);

@@ -166,16 +166,17 @@ void op_tmpfile(struct tree *t)
 /* After a failure, the mount must keep the data, or log its loss. */
 static void sync_as_owner(struct tree *t, struct opening *h)
 {
+    bool syncs_times = chance(700);
     int err;
 
     expose_overwrite(t, h->item);
-    err = CALL(t, STORES, (chance(700) ? sys_fsync : sys_fdatasync)(h->file), "fsync %s",
-               h->key.text);
+    err = CALL(t, STORES, (syncs_times ? sys_fsync : sys_fdatasync)(h->file), "%s %s",
+               syncs_times ? "fsync" : "fdatasync", h->key.text);
     if ((err == -ESTALE && h->state >= ORPHANED) || !has_result(t, err, 0))
         return;
     if (defers_changes(session_of(t)))
         note_barrier(t, session_of(t));
-    else if (h->state == ATTACHED)
+    else if (h->state == ATTACHED && (syncs_times || h->item->type != S_IFDIR))
         note_flush(t, h->item, h->party);
 }
 
