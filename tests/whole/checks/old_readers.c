@@ -5,6 +5,7 @@
 #include "tests/whole/workloads/workload.h"
 
 #define N_READERS 2U
+#define STILL_FULL_US (10 * VT_S) /* for which a node revokes leases after it has refused a write */
 
 struct old_reader {
     struct descriptor descriptor;
@@ -65,6 +66,8 @@ void check_old_readers(struct program *p)
     struct old_reader readers[N_READERS] = {0};
     uint64_t idle_us = draw_between(90, 130) * VT_S;
 
+    if (episode_touches(&world.full, earlier_by(vt_now(), STILL_FULL_US)))
+        vt_sleep(STILL_FULL_US);
     for (unsigned i = 0; i < N_READERS; i++)
         open_and_replace(p, key_of("held%u", i).text, &readers[i]);
     if (chance(350)) {
