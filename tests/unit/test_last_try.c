@@ -153,6 +153,25 @@ static void a_silent_node_does_not_keep_a_read_from_retrying(void **state)
     assert_second_is_asked_again(f, ANS_STATE);
 }
 
+static void a_node_that_answers_only_probes_does_not_keep_a_write_from_retrying(void **state)
+{
+    struct fixture *f = *state;
+    unsigned second;
+
+    start_write(f);
+    second = f->h.calls[1]->node;
+    hand_say(&f->h, 0, ANS_PROMISE);
+    hand_answer(&f->h, 1, (struct answer){.kind = ANS_ERROR, .status = 503}, 5);
+    while (f->h.n_calls == 3 && f->err == 0) {
+        for (unsigned node = 0; node < 3; node++)
+            health_answered(f->h.health, node, f->h.now_us, 1000, false, 1, 5);
+        hand_run_until(&f->h, f->h.now_us + 1000);
+    }
+    assert_int_equal(f->err, 0);
+    assert_true(f->h.now_us >= HAND_START_US + TIMEOUT_MS * 1000ULL / 2);
+    (void)hand_find(&f->h, MSG_PREPARE, second);
+}
+
 /* The nodes answer probes, and other transfers make progress, but the operation gets nothing. */
 static void assert_four_timeouts_on_a_full_link(struct fixture *f)
 {
@@ -236,6 +255,7 @@ int main(void)
         TEST(a_try_that_had_enough_time_reports_the_silent_nodes),
         TEST(a_silent_node_does_not_keep_a_write_from_retrying),
         TEST(a_silent_node_does_not_keep_a_read_from_retrying),
+        TEST(a_node_that_answers_only_probes_does_not_keep_a_write_from_retrying),
         TEST(a_write_behind_other_transfers_gets_more_time),
         TEST(a_read_behind_other_transfers_gets_more_time),
         TEST(one_full_replica_does_not_take_that_time_away),

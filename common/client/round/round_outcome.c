@@ -257,9 +257,27 @@ static bool is_transient(const struct leg *leg)
     return leg->err == -EHOSTDOWN || (leg->err < 0 && leg->body == NULL);
 }
 
+/*
+ * True if one replica has answered 503, as in a snapshot's pause, and the missing responses are
+ * half a timeout late. A node still counts as up if one message is lost, or its disk lags.
+ */
+static bool has_waited_since_refusal(const struct round *r)
+{
+    uint64_t now_us = transport_now_us(r->c->opts.transport);
+    bool was_refused = false;
+
+    for (const struct leg *leg = r->legs; leg < r->legs + r->n; leg++) {
+        was_refused |= leg->ended && leg->err == -EHOSTDOWN && leg->body != NULL;
+        if (leg->sent && !leg->ended &&
+            (leg->n_bytes > INLINE_VALUE_MAX || now_us < leg->sent_us + r->timeout_us / 2))
+            return false;
+    }
+    return was_refused && r->shipment == NULL;
+}
+
 bool round_is_stalled(const struct round *r)
 {
-    if (r->in_flight == 0 || round_awaits(r))
+    if (r->in_flight == 0 || (round_awaits(r) && !has_waited_since_refusal(r)))
         return false;
     for (unsigned i = 0; i < r->n; i++) {
         const struct leg *leg = &r->legs[i];
