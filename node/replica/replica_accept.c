@@ -193,7 +193,9 @@ static enum change_cause cause_of(const struct accept *a)
         return CAUSE_REPAIR;
     if (a->before.state != PRESENT_WHOLE)
         return CAUSE_WRITE;
-    if (record_is_live(old) != record_is_live(rec))
+    /* A new file may also take the place of a rename's source that is not cleared yet. */
+    if (record_is_live(old) != record_is_live(rec) ||
+        (record_is_live(rec) && old->rdev != rec->rdev))
         return a->rq->m.flags & MSG_UNSTAMPED ? CAUSE_UNSTAMPED : CAUSE_WRITE;
     if (record_is_live(rec)) /* two attempts of one write may have drafted different records */
         is_same = record_same_write(old, rec) && record_state_id(old) == record_state_id(rec);
