@@ -249,6 +249,8 @@ int file_extend(struct fs *fs, struct caller *who, struct file *f, uint64_t size
  * replaced the file.
  */
 int file_flush(struct caller *who, struct file *f);
+/* Flushes the file's other views (twins.c), except for an unfinished overwrite. */
+int file_flush_twins(struct caller *who, struct file *f);
 
 /* --- failures (failure.c) --- */
 

@@ -65,6 +65,7 @@ struct file {
     struct fs *fs;
     pthread_mutex_t sync_lock;   /* held while the kernel drops pages; taken before `lock` */
     atomic_bool may_show_filler; /* a sync may put a false last byte into the pages */
+    atomic_bool has_met_twin;    /* spares the fsync of other files the inode table's lock */
 
     pthread_mutex_t lock;   /* guards all below, and the private part of the handles */
     pthread_cond_t changed; /* the file is idle, or a stage or an append has ended */

@@ -3,7 +3,7 @@
  *
  * Readers of an overwritten version keep their inode, and later opens get another, its *twin*. An
  * idle writer may have stayed with those readers. Dirty data reaches a twin only through the
- * cluster, so each change and each open first flushes the other twins.
+ * cluster, so each change, open and fsync first flushes the other twins.
  */
 #include "fs/file/internal.h"
 
@@ -30,6 +30,7 @@ int twins_flush(struct caller *who, struct file *f, struct file **unflushed)
                              (twin = inode_twin_file(f->fs->inodes, f->entry.inode, after));) {
         int err = flush_twin(who, f, twin);
 
+        f->has_met_twin = twin->has_met_twin = true;
         after = twin->entry.inode->id;
         if (err < 0 && unflushed != NULL)
             *unflushed = twin;
@@ -39,6 +40,11 @@ int twins_flush(struct caller *who, struct file *f, struct file **unflushed)
             return err;
     }
     return 0;
+}
+
+int file_flush_twins(struct caller *who, struct file *f)
+{
+    return f->has_met_twin ? twins_flush(who, f, NULL) : 0;
 }
 
 void twins_pass_reader(struct caller *who, struct handle *h, struct file *twin)

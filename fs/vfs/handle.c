@@ -467,7 +467,9 @@ int fs_flush(struct fs *fs, struct caller *who, struct handle *h)
 
 int fs_fsync(struct fs *fs, struct caller *who, struct handle *h)
 {
-    return store(fs, who, h, REPORT_BY_FSYNC);
+    int err = file_flush_twins(who, h->file);
+
+    return err < 0 ? err : store(fs, who, h, REPORT_BY_FSYNC);
 }
 
 int fs_release(struct fs *fs, struct caller *who, struct handle *h)

@@ -183,3 +183,15 @@ def test_a_reader_of_a_log_does_not_stop_its_writer_in_an_outage(cluster, make_m
             service = Threads(1, write_and_read)
             soon(service.running, 0)
         service.join()
+
+
+def test_fsync_beside_an_overwritten_version_flushes_every_descriptor(cluster, here):
+    cluster.http("PUT", "/kv/f", b"old contents")
+    with open(here / "f", "rb", 0) as reader, open(here / "f", "r+b", 0) as earlier:
+        assert reader.read(3) == b"old"
+        cluster.http("PUT", "/kv/f", b"new contents")
+        with open(here / "f", "r+b", 0) as later:
+            for writer, syncer, word in (later, earlier, b"one"), (earlier, later, b"two"):
+                writer.write(word)
+                os.fsync(syncer.fileno())
+                assert cluster.http("GET", "/kv/f").body == word + b" contents"
