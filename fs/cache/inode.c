@@ -890,6 +890,18 @@ struct file *inode_twin_file(struct inode_table *t, const struct inode *in, uint
     return f;
 }
 
+void inode_track_twins(struct inode_table *t, const struct inode *in)
+{
+    struct inode *twin = NULL;
+
+    table_lock(t);
+    while ((twin = next_numbered_locked(t, twin, in->number, INODE_FILE)) != NULL) {
+        if (twin != in && twin->file != NULL)
+            attrs_track_locked(t, twin);
+    }
+    table_unlock(t);
+}
+
 struct file *inode_attach(struct inode_table *t, struct inode *in, struct file *fresh)
 {
     struct file *f;

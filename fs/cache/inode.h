@@ -239,6 +239,7 @@ struct file_entry {
 struct file *inode_file(struct inode_table *t, struct inode *in);
 /* The same for the other inodes of its file: the one with the lowest id above `after`. */
 struct file *inode_twin_file(struct inode_table *t, const struct inode *in, uint64_t after);
+void inode_track_twins(struct inode_table *t, const struct inode *in); /* as inode_track() */
 /* As inode_file(), but if it is not open, `fresh` becomes its open file; the caller gets the
  * first reference. */
 struct file *inode_attach(struct inode_table *t, struct inode *in, struct file *fresh);
