@@ -478,7 +478,7 @@ static const char *freeze_renamer(void)
 {
     struct run run = {0};
 
-    for (uint64_t at_us = 0; at_us < 10000 && run.violation == NULL; at_us += 500) {
+    for (uint64_t at_us = 0; at_us < 10000 && run.violation == NULL; at_us += 100) {
         run_init(&run, 1, 5000);
         perform(&run.actors[0], CREATE, 0, 0);
         run.actors[0].n_left = run.actors[1].n_left = 1;
