@@ -104,7 +104,7 @@ READS = [("READ", None), ("READ", "WANT_VALUE"), ("READ", "PEEK"), ("READ", "REC
 WRITES = [("PREPARE", {}), ("ACCEPT", {}), ("ACCEPT", {"flag": "SAME_VALUE"}), ("ACCEPT", {"tree": True}),
           ("PREPARE", {"flag": "GRACE"}), ("READ", {"flag": "PARENTS"}), ("STAGE", {"value": b"x"}),
           ("ACCEPT", {"flag": "EXEMPT"}), ("TURN", {}), ("ACCEPT", {"flag": "FOR_ACCESS"}),
-          ("STAGE", {"flag": "FOR_ACCESS", "value": b"x"})]
+          ("STAGE", {"flag": "FOR_ACCESS", "value": b"x"}), ("ACCEPT", {"flag": "UNSTAMPED"})]
 MESSAGES = [
     *((kind, key, {"flag": flag}, who) for kind, flag in READS
       for key, who in [(b"team/a", VALID), (b"team", READERS), (b"pub/a", READERS), (TABLE, ADMINS)]),
