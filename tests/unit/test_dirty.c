@@ -12,6 +12,7 @@
 #include <cmocka.h>
 
 #include "common/base/hash.h"
+#include "common/host/memory.h"
 #include "fs/core/core.h"
 #include "fs/file/bound.h"
 #include "fs/file/internal.h"
@@ -272,6 +273,7 @@ static void an_overwrite_that_exceeded_the_dirty_limit_in_an_outage_is_not_publi
 static int small_setup(void **state)
 {
     memory_budgets_set_total(256 * MIB);
+    host_memory_set_limit(0); /* or the heap of earlier tests would fill the node's store */
     return mounts_setup_one_node(state);
 }
 
