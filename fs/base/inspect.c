@@ -22,6 +22,7 @@
 #define RUNNING_PAUSE_NS 100000
 #define STAT_MINFLT 10u /* numbers of fields, as in proc(5) */
 #define STAT_MAJFLT 12u
+#define STAT_STARTTIME 22u
 
 /* False for thread 0, and if /proc is missing or of another namespace, where ids differ. */
 static bool is_visible(pid_t thread)
@@ -78,6 +79,16 @@ static uint64_t field(const char *text, const char *label, int base)
     const char *at = strstr(text, label);
 
     return at != NULL ? strtoull(at + strlen(label), NULL, base) : 0;
+}
+
+/* Returns a numeric field of a `stat` file, or 0. */
+static uint64_t stat_field(const char *text, unsigned number)
+{
+    const char *at = strrchr(text, ')'); /* ends the second field, which may have spaces */
+
+    for (unsigned i = 3; i <= number && at != NULL; i++)
+        at = strchr(at + 1, ' ');
+    return at != NULL ? strtoull(at, NULL, 10) : 0;
 }
 
 /* --- descriptors and mappings --- */
@@ -159,19 +170,11 @@ int inspect_has_mapped(pid_t thread, dev_t device, uint64_t st_ino, enum mapping
 uint64_t inspect_n_faults(pid_t process)
 {
     char text[512];
-    const char *at;
-    uint64_t n = 0;
 
     /* The process's own file, which counts all of its threads. */
     if (!is_visible(process) || !read_proc(process, "../../stat", text, sizeof(text)))
         return 0;
-    at = strrchr(text, ')'); /* ends the second field, which may have spaces */
-    for (unsigned i = 3; i <= STAT_MAJFLT && at != NULL; i++) {
-        at = strchr(at + 1, ' ');
-        if (at != NULL && (i == STAT_MINFLT || i == STAT_MAJFLT))
-            n += strtoull(at, NULL, 10);
-    }
-    return n;
+    return stat_field(text, STAT_MINFLT) + stat_field(text, STAT_MAJFLT);
 }
 
 /* --- the thread --- */
@@ -404,6 +407,19 @@ enum syscall_class inspect_syscall(pid_t thread)
     return read_syscall(thread, &call) ? classify(call.number, call.args) : SYSCALL_UNKNOWN;
 }
 
+bool inspect_may_walk_since(pid_t thread, uint64_t since_us)
+{
+    uint64_t tick_us = 1000000 / (uint64_t)sysconf(_SC_CLK_TCK);
+    struct syscall call;
+    char text[512];
+
+    if (!is_visible(thread) || !read_proc(thread, "stat", text, sizeof(text)) ||
+        stat_field(text, STAT_STARTTIME) * tick_us > since_us)
+        return false;
+    return read_syscall(thread, &call) && call.number != SYS_bind &&
+           syscall_walks(classify(call.number, call.args));
+}
+
 uint64_t inspect_open_call(pid_t thread)
 {
     const uint64_t not_plain = O_PATH | O_DIRECTORY;
@@ -441,5 +457,7 @@ bool inspect_write_has_returned(pid_t thread, uint64_t number)
 {
     char text[256];
 
-    return read_proc(thread, "io", text, sizeof(text)) && field(text, "syscw:", 10) >= number;
+    if (!read_proc(thread, "io", text, sizeof(text)))
+        return errno == ENOENT || errno == ESRCH;
+    return field(text, "syscw:", 10) >= number;
 }

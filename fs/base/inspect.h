@@ -52,8 +52,19 @@ enum syscall_class {
     SYSCALL_WRITE,
     SYSCALL_BY_DESCRIPTOR,
 };
+
+static inline bool syscall_walks(enum syscall_class call)
+{
+    return call == SYSCALL_BY_PATH || call == SYSCALL_RENAME || call == SYSCALL_MAKE;
+}
+
 /* Classifies the system call in which the thread waits for the mount. Not for FLUSH either. */
 enum syscall_class inspect_syscall(pid_t thread);
+/*
+ * True if the thread existed at this time of clock_now_us(), and is known to wait in a call that
+ * walks its path again after ESTALE.
+ */
+bool inspect_may_walk_since(pid_t thread, uint64_t since_us);
 /*
  * If the thread waits in an open(2) of a file, returns a hash of the call's arguments and
  * place. Otherwise 0.

@@ -106,7 +106,7 @@ struct inode {
         _Atomic uint64_t file, replaces;
         _Atomic uint64_t key_hash; /* while that call follows the directory; else 0 */
     } last_named;
-    /* Monotonic times, of a directory. When such a move last made a cached name wrong: */
+    /* Monotonic times. When a move of a directory last made a cached path to it wrong: */
     _Atomic uint64_t misled_us;
     _Atomic uint64_t searched_us, proven_us; /* its last lookup began; it was in its place */
     _Atomic uint64_t shown_old_us;           /* stat got its old attributes, in an outage */

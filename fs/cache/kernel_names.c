@@ -116,6 +116,15 @@ static void grant_locked(struct inode *in, enum name_state state, unsigned secon
     n->until_us = MAX(n->until_us, n->granted_us + (seconds + NAME_MARGIN_S) * UINT64_C(1000000));
 }
 
+/* A walk that has stalled in a moved directory can go on through any name that is cached there. */
+static void inherit_move_locked(struct inode_table *t, struct inode *in)
+{
+    const struct inode *dir = parent_locked(t, key_of(in));
+
+    if (dir != NULL && dir->misled_us > in->misled_us)
+        in->misled_us = dir->misled_us;
+}
+
 unsigned kernel_grant_name(struct inode_table *t, struct inode *in, const struct cache_mark *mark,
                            enum found_source source)
 {
@@ -129,8 +138,10 @@ unsigned kernel_grant_name(struct inode_table *t, struct inode *in, const struct
         seconds = NAME_TIMEOUT_S;
     else if (in->kind == INODE_DIR && inode_is_named(in) && t->epoch != 0)
         seconds = UNSURE_DIR_TIMEOUT_S; /* the keys in it are asked for anyway */
-    if (seconds > 0)
+    if (seconds > 0) {
         grant_locked(in, NAME_CACHED, seconds);
+        inherit_move_locked(t, in);
+    }
     table_note_change_locked(t, in);
     table_unlock(t);
     return seconds;

@@ -2,9 +2,10 @@
 #include "fs/cache/retries.h"
 
 #include "common/base/minmax.h"
+#include "fs/base/inspect.h"
 #include "fs/cache/table.h"
 
-/* Bounds a stalled walk where a refusal for ever would slow all later calls down. */
+/* Bounds a stalled walk where /proc does not tell whether a refused call would be repeated. */
 #define LATE_WALK_US 2000000U
 
 /* --- the records of a thread; all zero if it has none --- */
@@ -113,7 +114,7 @@ void kernel_note_descent(struct inode_table *t, const struct caller *who, const 
     in = table_get_locked(t, id);
     if (in->misled_us > dir->misled_us)
         claim_refusals_locked(t, who->pid)->followed_us = clock_now_us();
-    else if (who->begun_us < dir->misled_us + LATE_WALK_US)
+    else
         in->misled_us = dir->misled_us;
     table_unlock(t);
 }
@@ -219,12 +220,23 @@ static uint64_t reached_us_locked(const struct inode_table *t, const struct call
     return who->begun_us < us + LATE_WALK_US ? us : 0;
 }
 
-static bool may_have_missed_move_locked(const struct inode_table *t, const struct caller *who,
-                                        const struct inode *in)
+static bool may_have_missed_move(struct inode_table *t, const struct caller *who, uint64_t moved_us)
 {
-    return in->misled_us != 0 && who->begun_us < in->misled_us + LATE_WALK_US &&
-           max_u64(refused_us_locked(t, who), refusals_locked(t, who->pid).followed_us) <
-               in->misled_us;
+    uint64_t walked_us;
+
+    if (moved_us == 0)
+        return false;
+    table_lock(t);
+    walked_us = max_u64(refused_us_locked(t, who), refusals_locked(t, who->pid).followed_us);
+    table_unlock(t);
+    if (walked_us >= moved_us)
+        return false;
+    if (who->begun_us < moved_us + LATE_WALK_US || inspect_may_walk_since(who->pid, moved_us))
+        return true;
+    table_lock(t);
+    claim_refusals_locked(t, who->pid)->followed_us = moved_us; /* /proc is slow */
+    table_unlock(t);
+    return false;
 }
 
 bool kernel_may_have_stalled(struct inode_table *t, const struct caller *who, struct inode *in)
@@ -234,11 +246,10 @@ bool kernel_may_have_stalled(struct inode_table *t, const struct caller *who, st
 
     table_lock(t);
     (void)kernel_has_name_locked(in); /* ends a name that is due */
-    may = may_have_missed_move_locked(t, who, in) ||
-          (in->kind == INODE_FILE && n->ended_key.len > 0 && who->begun_us >= n->ended_us &&
-           reached_us_locked(t, who, in) < n->dropped_us);
+    may = in->kind == INODE_FILE && n->ended_key.len > 0 && who->begun_us >= n->ended_us &&
+          reached_us_locked(t, who, in) < n->dropped_us;
     table_unlock(t);
-    return may;
+    return may || may_have_missed_move(t, who, in->misled_us);
 }
 
 bool kernel_may_open_removed(struct inode_table *t, const struct caller *who, struct inode *in)

@@ -8,7 +8,7 @@
  * second try is never enough. A record that another thread has displaced costs a further refusal.
  *
  * All callers outside our pid namespace count as thread 0. Any thread may call. Only
- * kernel_refuse() and kernel_may_open_removed() block.
+ * kernel_refuse(), kernel_may_have_stalled() and kernel_may_open_removed() block.
  */
 #ifndef KVFS_FS_CACHE_RETRIES_H
 #define KVFS_FS_CACHE_RETRIES_H

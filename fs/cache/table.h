@@ -33,7 +33,7 @@ struct thread_refusals {
     pid_t thread;
     uint64_t last_us; /* except for the LINK or UNLINK of a file */
     uint64_t link_us;
-    uint64_t followed_us; /* it has looked a moved directory up by its new name */
+    uint64_t followed_us; /* its walk has missed no move of a directory up to this time */
 };
 
 /* The file that a thread has last looked up. */

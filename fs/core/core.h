@@ -47,7 +47,7 @@ struct fs {
     struct state_table *state;           /* see fs_opts */
     struct state_slot deferred;          /* see file_on_unstored() */
     struct start_gate gate;
-    atomic_bool is_stopping; /* see fs_write_back_mappings() */
+    atomic_bool is_stopping; /* set by fs_write_back_mappings() and fs_flush_all() */
     struct dir_moves moves;   /* directories that this mount is moving */
     struct span subdir;           /* see fs_opts */
     pthread_mutex_t root_lock;    /* guards the next two, see root.h */

@@ -12,9 +12,9 @@
 #define UNCHECKED_PAUSE_US 100000U
 #define PAUSE_MS 1500U        /* how long the next piece is waited for */
 #define PIECES_MS_MAX 2000U   /* and all pieces, */
-#define CALL_MS_MAX 10000U    /* unless they are known to come from one system call */
-#define LATE_MS 500U          /* before that limit, */
+#define LATE_MS 500U          /* and before that limit, */
 #define LATE_PAUSE_US 100000U /* so short a pause is taken for the end, to spare the next append */
+#define CALL_MS_MAX 10000U    /* replaces those four if /proc shows when the call returns */
 
 static const unsigned transitions[] = {
     [APPEND_ENDED] = TO(APPEND_IN_PIECE),
@@ -36,7 +36,7 @@ static struct batch *batch_of_locked(const struct file *f)
     return b != NULL && b->serial == f->append.serial ? b : NULL;
 }
 
-bool append_is_open_locked(const struct file *f)
+static bool may_go_on_locked(const struct file *f)
 {
     const struct append *a = &f->append;
 
@@ -44,12 +44,16 @@ bool append_is_open_locked(const struct file *f)
         return false;
     if (a->state == APPEND_UNCHECKED && clock_now_us() >= a->paused_us + UNCHECKED_PAUSE_US)
         return false;
-    return a->state == APPEND_IN_PIECE || tick_after(f, 0) < a->until_tick;
+    if (a->state == APPEND_IN_PIECE)
+        return true;
+    /* A stopping mount reads no further piece. */
+    return tick_after(f, 0) <
+           (a->number != 0 && !f->fs->is_stopping ? a->limit_tick : a->until_tick);
 }
 
-static bool must_await_locked(const struct file *f)
+bool append_is_open_locked(const struct file *f)
 {
-    if (!append_is_open_locked(f))
+    if (!may_go_on_locked(f))
         return false;
     if (f->append.number != 0)
         inode_track(f->fs->inodes, f->entry.inode);
@@ -58,13 +62,13 @@ static bool must_await_locked(const struct file *f)
 
 bool append_delays_commit_locked(const struct file *f)
 {
-    return f->n_batches == 1 && must_await_locked(f);
+    return f->n_batches == 1 && append_is_open_locked(f);
 }
 
 bool append_excludes_locked(const struct caller *who, const struct file *f)
 {
     return who->proxy != f->append.proxy && (who->pid == 0 || who->pid != f->append.thread) &&
-           must_await_locked(f);
+           append_is_open_locked(f);
 }
 
 /* --- the end of a call --- */
@@ -152,8 +156,8 @@ static bool is_end_wanted_locked(const struct file *f, size_t len)
     const struct batch *b = file_top_locked(f);
 
     return b == NULL || clock_now_us() >= f->append.inspected_us + INSPECT_EVERY_US ||
-           f->append.state == APPEND_PAUSED || !list_empty(&f->flushes) ||
-           (b->kind == BATCH_APPEND && batch_wants_call_end(b, len)) ||
+           f->append.state == APPEND_PAUSED || f->append.has_short_pieces ||
+           !list_empty(&f->flushes) || (b->kind == BATCH_APPEND && batch_wants_call_end(b, len)) ||
            file_users_locked(f).n_plain > 0;
 }
 
@@ -180,9 +184,9 @@ static enum append_state state_after(const struct caller *who, struct file *f,
 
 static bool is_overdue_locked(const struct caller *who, const struct file *f)
 {
-    uint32_t late_ms = who->begun_us > f->append.paused_us + LATE_PAUSE_US ? LATE_MS : 0;
+    bool has_paused = f->append.number == 0 && who->begun_us > f->append.paused_us + LATE_PAUSE_US;
 
-    return tick_after(f, late_ms) >= f->append.limit_tick;
+    return tick_after(f, has_paused ? LATE_MS : 0) >= f->append.limit_tick;
 }
 
 /* The kernel lets one thread write at a time, and counts its calls when they return. */
@@ -222,6 +226,7 @@ void append_note_piece_locked(const struct caller *who, struct file *f, const st
     a->proxy = who->proxy;
     a->thread = who->pid;
     a->number = piece->number;
+    a->has_short_pieces |= piece->next == APPEND_PAUSED && !may_continue(piece, 1);
     TRANSITION(transitions, a->state, APPEND_IN_PIECE);
     if (piece->next == APPEND_ENDED)
         end_locked(f, END_PROVEN);

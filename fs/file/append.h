@@ -4,7 +4,7 @@
  *
  * The kernel sends a long write or writev in pieces, and does not mark the last. A call has ended
  * once its request was too short for a piece, its thread does something else, or another call has
- * got the inode's lock. Without such a proof, it counts as ended after a pause.
+ * got the inode's lock. Otherwise /proc is asked. Only where that fails does a pause decide.
  */
 #ifndef KVFS_FS_FILE_APPEND_H
 #define KVFS_FS_FILE_APPEND_H
@@ -28,6 +28,7 @@ struct append {
     uint64_t number; /* inspect_write_call(); 0: not known */
     uint64_t paused_us, until_tick, limit_tick;
     uint64_t inspected_us; /* /proc was last asked about any append of the file */
+    bool has_short_pieces; /* the file gets writev calls of so many buffers: always ask /proc */
 };
 
 /* One request to write. */
@@ -52,9 +53,9 @@ void append_note_call_locked(const struct caller *who, struct file *f);
 /* Asks /proc whether a paused append has ended. Blocks, so not for FLUSH (inspect.h). */
 void append_inspect(struct file *f);
 
-/* True if more pieces may follow. */
+/* True if more pieces may follow. The tracker then calls append_inspect(). */
 bool append_is_open_locked(const struct file *f);
-/* The same if the oldest batch needs them. The tracker then calls append_inspect(). */
+/* The same if the oldest batch needs them. */
 bool append_delays_commit_locked(const struct file *f);
 /* True if a change must wait for them, since the kernel has locked only the file's other inode. */
 bool append_excludes_locked(const struct caller *who, const struct file *f);

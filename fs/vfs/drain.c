@@ -27,6 +27,7 @@ int fs_flush_all(struct fs *fs, struct caller *who)
     struct file_list all = file_list(fs, &(struct span){0});
     int err = all.err;
 
+    fs->is_stopping = true;
     for (struct file *f; (f = file_next(&all)) != NULL;)
         err = worse(err, file_flush(who, f));
     dirtimes_store_all(fs, who);

@@ -139,6 +139,13 @@ enum syscall_class inspect_syscall(pid_t thread)
     return task_of(thread) != NULL ? task_of(thread)->call : SYSCALL_UNKNOWN;
 }
 
+/* Every task counts as older than its mount. */
+bool inspect_may_walk_since(pid_t thread, uint64_t since_us)
+{
+    (void)since_us;
+    return syscall_walks(inspect_syscall(thread));
+}
+
 uint64_t inspect_open_call(pid_t thread)
 {
     return task_of(thread) != NULL ? task_of(thread)->open_call : 0;
