@@ -218,7 +218,7 @@ void cache_invalidate_all(struct inode_table *t)
         t->listener.changed_all(t->listener.arg);
 }
 
-/* The root and the open files have missed the changes since the last feed. */
+/* The root, the open files and an older kernel's names have missed changes since the last feed. */
 static void begin_epoch_locked(struct inode_table *t)
 {
     t->epoch = ++t->last_epoch;
@@ -226,6 +226,9 @@ static void begin_epoch_locked(struct inode_table *t)
         attrs_track_locked(t, t->root);
     for (struct list *l = t->files.next; l != &t->files; l = l->next)
         attrs_track_locked(t, container_of(l, struct file_entry, link)->inode);
+    for (struct inode *in = NULL;
+         !t->kernel.expires_names && (in = table_each_locked(t, in)) != NULL;)
+        kernel_revoke_name_locked(t, in, NAME_MAY_BE_WRONG);
 }
 
 void cache_on_live(void *arg, bool live)

@@ -237,8 +237,12 @@ static bool may_revoke(const struct inode_table *t, enum name_doubt doubt)
 
 void kernel_revoke_name_locked(struct inode_table *t, struct inode *in, enum name_doubt doubt)
 {
-    if (kernel_has_name_locked(in) && in->name.state == NAME_CACHED && may_revoke(t, doubt))
+    if (!kernel_has_name_locked(in) || in->name.state != NAME_CACHED)
+        return;
+    if (may_revoke(t, doubt))
         revoke_key_locked(t, in, key_of(in), 0);
+    else if (in->kind == INODE_DIR && (in->attrs.found.facts & FOUND_MARKER))
+        attrs_track_locked(t, in); /* a failed lookup in it would not make the kernel walk again */
 }
 
 /* Without memory, the inode gets no stray name, or one whose key has an error. */

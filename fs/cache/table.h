@@ -161,7 +161,7 @@ enum name_doubt {
     NAME_IS_WRONG,
     NAME_IS_TAKEN, /* by another inode, of which a reply is about to tell the kernel */
 };
-/* For an inode that keeps its key. */
+/* For an inode that keeps its key. If a directory's name has to stay, the tracker checks it. */
 void kernel_revoke_name_locked(struct inode_table *t, struct inode *in, enum name_doubt doubt);
 /* Makes its cached name stray. Call before its state or key changes. */
 void kernel_leave_name_locked(struct inode_table *t, struct inode *in, enum name_doubt doubt);

@@ -410,6 +410,36 @@ static void an_older_kernel_keeps_names_until_they_are_gone(void **state)
     assert_revoked(w, "d");
 }
 
+static void on_track(void *arg, uint64_t id, enum inode_kind kind)
+{
+    (void)kind;
+    *(uint64_t *)arg = id;
+}
+
+/* An exchange deletes no marker, and a broken feed reports nothing. */
+static void a_directory_whose_name_an_older_kernel_keeps_in_doubt_is_located(void **state)
+{
+    struct world *w = *state;
+    uint64_t tracked = 0;
+    struct inode *dir;
+
+    attach_kernel(w, false);
+    cache_on_live(w->inodes, true);
+    cache_set_tracker(w->inodes, on_track, &tracked);
+    dir = keep(w, "d/", 1);
+    change(w, "d/f", 2);
+    assert_int_equal(tracked, 0);
+    change(w, "d/", 2);
+    assert_int_equal(tracked, dir->id);
+    assert_true(atomic_exchange(&dir->is_tracked, false));
+    cache_on_live(w->inodes, false);
+    assert_true(atomic_exchange(&dir->is_tracked, false));
+    cache_on_live(w->inodes, true);
+    assert_true(dir->is_tracked);
+    assert_revoked(w, NULL);
+    cache_set_tracker(w->inodes, NULL, NULL);
+}
+
 static void a_file_read_while_a_directory_came_to_hide_it_is_not_kept(void **state)
 {
     struct world *w = *state;
@@ -776,6 +806,7 @@ int main(void)
         TEST(a_directory_that_comes_to_hide_a_file_drops_it),
         TEST(names_that_others_may_have_changed_are_revoked),
         TEST(an_older_kernel_keeps_names_until_they_are_gone),
+        TEST(a_directory_whose_name_an_older_kernel_keeps_in_doubt_is_located),
         TEST(a_file_read_while_a_directory_came_to_hide_it_is_not_kept),
         TEST(a_directory_that_is_known_to_exist_hides_a_new_file),
         TEST(a_directory_made_here_is_kept_unless_others_changed_it_meanwhile),
