@@ -8,6 +8,7 @@
 
 #include "common/client/register/write.h"
 #include "common/proto/ctime.h"
+#include "common/proto/dir_times.h"
 #include "common/proto/rename_note.h"
 
 /* A key of the call, as it shows. */
@@ -417,7 +418,7 @@ struct need change_move(struct keycache *kc, const struct move_args *args)
     m->args.noreplace = client_options(kc->opts.client)->seals == NULL;
     trie_move(kc, from.next.node, to.next.node);
     /* The move stores this time too, so it may be lost here. */
-    marker.ctime_ns = args->ctime_ns;
+    marker.ctime_ns = dir_ctime_next(marker.mtime_ns, marker.ctime_ns, args->ctime_ns);
     from.next.key = args->to;
     (void)commit(kc, &from, 1, revise_attributes(kc, &from, marker), &res);
     write_result_fini(&res);

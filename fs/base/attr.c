@@ -211,21 +211,21 @@ bool meta_permits(const struct meta *m, uint32_t uid, uint32_t gid, int wanted)
     return (m->mode >> shift & (unsigned)wanted) == (unsigned)wanted;
 }
 
-/*
- * If mtime and ctime are equal, both are the time of the last change in the directory. If not,
- * somebody has set the mtime, or changed the mode after that. An mtime that is not seen_ns, with a
- * ctime that is not before now_ns, was set after this change, and stays.
- */
+enum mtime_origin meta_mtime_origin(const struct meta *m)
+{
+    return dir_mtime_origin(m->mtime_ns, m->ctime_ns);
+}
+
+/* An mtime was set after this change if it is not seen_ns, and the ctime is not before now_ns. */
 bool meta_touch(struct meta *m, int64_t seen_ns, int64_t now_ns)
 {
-    bool plain = m->mtime_ns == m->ctime_ns;
+    bool is_set = meta_mtime_origin(m) == MTIME_SET;
 
     if (m->mtime_ns == now_ns || m->mtime_ns == INT64_MAX ||
-        (!plain && m->mtime_ns != seen_ns && m->ctime_ns >= now_ns))
+        (is_set && m->mtime_ns != seen_ns && m->ctime_ns >= now_ns))
         return false;
-    m->mtime_ns = plain && now_ns <= m->mtime_ns ? m->mtime_ns + 1 : now_ns;
-    if (m->ctime_ns < m->mtime_ns)
-        m->ctime_ns = m->mtime_ns;
+    m->mtime_ns = !is_set && now_ns <= m->mtime_ns ? m->mtime_ns + 1 : now_ns;
+    m->ctime_ns = dir_ctime_showing(MTIME_OF_ENTRY, m->mtime_ns, MAX(m->ctime_ns, m->mtime_ns));
     return true;
 }
 

@@ -7,6 +7,7 @@
 #include <sys/stat.h>
 
 #include "common/proto/attrs/overwrite.h"
+#include "common/proto/dir_times.h"
 #include "common/proto/message.h"
 #include "common/proto/record.h"
 #include "common/proto/usage/usage.h"
@@ -87,6 +88,8 @@ void meta_to_stat(const struct meta *m, uint64_t path_ino, bool has_name, struct
 void meta_apply(struct meta *m, const struct attr_change *ch);
 /* True if the mode grants all of `wanted` (R_OK, W_OK) to a user who is in no other group. */
 bool meta_permits(const struct meta *m, uint32_t uid, uint32_t gid, int wanted);
+/* For a directory. */
+enum mtime_origin meta_mtime_origin(const struct meta *m);
 /*
  * Moves the times of a directory on, because a name in it was made or removed at now_ns. seen_ns:
  * its mtime as last seen before that. The times change even where the clocks of two machines

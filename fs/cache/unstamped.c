@@ -8,17 +8,18 @@
 
 #define REPORT_DELAY_MAX_NS (FEED_SILENT_US * INT64_C(1000))
 
-/* True if utimens or the like has followed. A change of a name leaves both times equal. */
+/* True if utimens may have followed. */
 static bool was_set_after(const struct meta *m, int64_t written_ns)
 {
-    return m->mtime_ns != m->ctime_ns && m->ctime_ns >= written_ns;
+    return meta_mtime_origin(m) == MTIME_SET && m->ctime_ns >= written_ns;
 }
 
 static void advance_locked(struct inode_table *t, struct inode *dir, int64_t written_ns)
 {
     const struct meta *seen = &dir->attrs.found.meta;
     struct unstamped *u = &dir->unstamped;
-    int64_t last_ns = MAX(u->shown_ns, seen->mtime_ns == seen->ctime_ns ? seen->mtime_ns : 0);
+    int64_t last_ns =
+        MAX(u->shown_ns, meta_mtime_origin(seen) == MTIME_OF_ENTRY ? seen->mtime_ns : 0);
     int64_t now_ns = attr_now_ns();
 
     /* A ctime that leads by more than a report can be late comes from a wrong clock. */
@@ -63,7 +64,7 @@ void unstamped_show(struct inode_table *t, const struct inode *dir, struct meta 
     table_lock(t);
     u = dir->unstamped;
     table_unlock(t);
-    if (u.shown_ns == 0 || (m->mtime_ns == m->ctime_ns && m->mtime_ns >= u.shown_ns) ||
+    if (u.shown_ns == 0 || (meta_mtime_origin(m) == MTIME_OF_ENTRY && m->mtime_ns >= u.shown_ns) ||
         (was_set_after(m, u.written_ns) && m->mtime_ns != u.seen_ns))
         return;
     m->mtime_ns = u.shown_ns;

@@ -108,8 +108,8 @@ static void touch_locked(struct dirtimes *d, struct inode *in, const struct meta
 {
     struct dirtime *t = &in->time;
 
+    t->seen_ns = seen->mtime_ns;
     if (!is_pending(t)) {
-        t->seen_ns = seen->mtime_ns;
         t->shown_ns = 0;
         t->step = DIRTIME_BEGIN;
         t->wait_ms = DIRTIME_MS; /* it may still be queued */
@@ -129,7 +129,7 @@ void dirtime_touch(struct fs *fs, struct inode *in)
 
     /* It has to move on even if another mount, whose clock is ahead, changed something here
      * before. */
-    if (seen.mtime_ns == seen.ctime_ns && seen.mtime_ns >= now_ns && seen.mtime_ns < INT64_MAX)
+    if (meta_mtime_origin(&seen) == MTIME_OF_ENTRY && seen.mtime_ns >= now_ns && seen.mtime_ns < INT64_MAX)
         now_ns = seen.mtime_ns + 1;
     pthread_mutex_lock(&fs->dirtimes->lock);
     touch_locked(fs->dirtimes, in, &seen, now_ns);

@@ -50,6 +50,7 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
     struct meta m = live ? meta_of_record(&c->fs->defaults, cur, dir)
                          : meta_of_implicit_dir(&c->fs->defaults, attr_now_ns());
     int64_t old_ctime_ns = m.ctime_ns;
+    enum mtime_origin origin;
     int err;
 
     (void)cur_value;
@@ -62,6 +63,8 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
     next->same_value = live;
     if (dir)
         (void)dirtime_join(c->fs, c->in, cur->version, &m, &c->time);
+    origin = change->attrs != NULL && (change->attrs->set & CHANGE_MTIME) ? MTIME_SET
+                                                                          : meta_mtime_origin(&m);
     buf_set(&c->xattrs, cur->attrs);
     if (change->attrs != NULL)
         meta_apply(&m, change->attrs);
@@ -70,6 +73,8 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
     if (change->attrs != NULL && !dir && (change->attrs->set & (CHANGE_UID | CHANGE_GID)))
         xattr_remove(&c->xattrs, CAPABILITY_ATTR);
     err = change->edit != NULL ? change->edit(change->ctx, cur, &c->xattrs, &m) : 0;
+    if (dir)
+        m.ctime_ns = dir_ctime_showing(origin, m.mtime_ns, m.ctime_ns);
     acl_apply_mode(&c->xattrs, m.mode);
     if (change->attrs != NULL)
         meta_to_record(&m, &next->rec);

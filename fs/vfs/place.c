@@ -489,6 +489,15 @@ struct anchor {
     struct record_copy marker;
 };
 
+/* A change in the directory overrides such an mtime only if it has seen that: meta_touch(). */
+static bool has_unseen_set_mtime(struct fs *fs, const struct anchor *a)
+{
+    struct meta stored = meta_of_record(&fs->defaults, &a->marker.rec, true);
+
+    return record_is_live(&a->marker.rec) && meta_mtime_origin(&stored) == MTIME_SET &&
+           stored.mtime_ns != inode_attrs(fs->inodes, a->dir).meta.mtime_ns;
+}
+
 /*
  * False if it has left, by the latest responses or else by a read. If the marker cannot be read,
  * storing its time checks it later.
@@ -507,6 +516,8 @@ static bool anchor_holds(struct fs *fs, struct caller *who, struct anchor *a, ui
     if (marker_peek(fs, who, prefix, &a->marker) < 0)
         return true;
     if (dir_check_marker(fs, a->dir, prefix, &a->marker.rec) == 0) {
+        if (has_unseen_set_mtime(fs, a))
+            cache_invalidate(fs->inodes, prefix);
         a->dir->proven_us = asked_us;
         return true;
     }

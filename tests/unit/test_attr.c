@@ -129,7 +129,9 @@ static void what_changes_in_a_directory_moves_its_times_on(void **state)
         {5, 10, 5, 20, 20, 20},   /* the mtime had been set before the change */
         {99, 10, 99, 20, 20, 20}, /* even to the future */
         {5, 30, 10, 20, 5, 30},   /* the mtime was set after the change: it stays */
-        {10, 30, 10, 20, 20, 30}, /* the mode was changed since */
+        {10, 997, 10, 20, 20, 997}, /* the mode was changed since */
+        {15, 997, 10, 20, 20, 997}, /* after an earlier change that we had not seen */
+        {10, 30, 10, 20, 20, 997}, /* or after the mtime had been set */
         {5, 10, 7, 20, 20, 20},   /* it had been set before, but we had not seen that */
         {INT64_MAX, INT64_MAX, 0, 20, INT64_MAX, INT64_MAX},
     };
@@ -142,6 +144,19 @@ static void what_changes_in_a_directory_moves_its_times_on(void **state)
         assert_int_equal(m.mtime_ns, cases[i].new_mtime);
         assert_int_equal(m.ctime_ns, cases[i].new_ctime);
         assert_int_equal(moved, cases[i].mtime != m.mtime_ns || cases[i].ctime != m.ctime_ns);
+    }
+}
+
+static void the_origin_of_an_mtime_shows_whenever_the_ctime_changes(void **state)
+{
+    (void)state;
+    for (int64_t now = 100; now < 3000; now++) {
+        int64_t after_entry = dir_ctime_next(10, 10, now), after_set = dir_ctime_next(5, 10, now);
+
+        assert_int_equal(dir_mtime_origin(10, after_entry), MTIME_OF_ENTRY);
+        assert_int_equal(dir_mtime_origin(5, after_set), MTIME_SET);
+        assert_in_range(after_entry, now, now + 1000);
+        assert_in_range(after_set, now, now + 1);
     }
 }
 
@@ -196,6 +211,7 @@ int main(void)
         cmocka_unit_test(a_change_of_owner_takes_a_programs_privileges),
         cmocka_unit_test(changes_add_up),
         cmocka_unit_test(what_changes_in_a_directory_moves_its_times_on),
+        cmocka_unit_test(the_origin_of_an_mtime_shows_whenever_the_ctime_changes),
         cmocka_unit_test(times_that_no_record_can_hold_become_the_nearest),
         cmocka_unit_test(an_inode_number_goes_with_the_record),
         cmocka_unit_test(the_inode_number_of_a_path_never_changes),

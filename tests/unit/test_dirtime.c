@@ -439,6 +439,88 @@ static void changes_of_mode_and_attributes_lose_nothing(void **state)
     assert_int_equal(cost_of_round(w), 0);
 }
 
+static void chmod_by_b(struct world *w)
+{
+    change(&w->b, look(&w->b, ROOT, "d").id,
+           (struct attr_change){.set = CHANGE_MODE, .mode = 0700});
+}
+
+/* Both mounts change d, b first. Returns the time of a's change. Neither time is stored yet. */
+static int64_t change_on_both(struct world *w)
+{
+    make_in(&w->b, look(&w->b, ROOT, "d").id, "first");
+    make_in(&w->a, dir, "second");
+    return mtime_of(&w->a, "d");
+}
+
+static void a_chmod_that_stores_an_earlier_time_does_not_override_this_one(void **state)
+{
+    struct world *w = *state;
+    int64_t here = change_on_both(w), ctime_ns;
+
+    chmod_by_b(w);
+    ctime_ns = ns_of(look(&w->b, ROOT, "d").st.st_ctim);
+    assert_int_equal(mtime_of(&w->a, "d"), here);
+    (void)cost_of_round(w);
+    assert_int_equal(mtime_of(&w->b, "d"), here);
+    assert_int_equal(ns_of(look(&w->b, ROOT, "d").st.st_ctim), ctime_ns);
+}
+
+static void a_rename_that_carries_an_earlier_time_does_not_override_this_one(void **state)
+{
+    struct world *w = *state;
+    int64_t here = change_on_both(w);
+
+    assert_int_equal(dirtimes_sync(w->b.fs, &w->b.root), 0);
+    assert_int_equal(fs_rename(w->b.fs, &w->b.root, ROOT, "d", ROOT, "e", false), 0);
+    track(&w->a, dir);
+    (void)cost_of_round(w);
+    assert_int_equal(mtime_of(&w->b, "e"), here);
+}
+
+static void a_recent_time_that_is_set_later_stays_through_a_chmod(void **state)
+{
+    struct world *w = *state;
+    int64_t set = change_on_both(w) - 1;
+
+    change(&w->b, look(&w->b, ROOT, "d").id, time_of(set));
+    chmod_by_b(w);
+    (void)cost_of_round(w);
+    assert_int_equal(mtime_of(&w->a, "d"), set);
+    assert_int_equal(mtime_of(&w->b, "d"), set);
+}
+
+/* The feed has not reported the time that is set. */
+static void a_chmod_does_not_bring_back_a_time_that_was_set_earlier(void **state)
+{
+    struct world *w = *state;
+    int64_t before;
+
+    testbed_follow(w->bed);
+    cache_on_live(fs_inodes(w->a.fs), true);
+    make_in(&w->a, dir, "1");
+    before = mtime_of(&w->a, "d");
+    change(&w->b, look(&w->b, ROOT, "d").id, time_of(5));
+    w->a.root.begun_us = clock_now_us();
+    assert_int_equal(fs_lookup(w->a.fs, &w->a.root, dir, "2", &(struct fs_entry){0}), -ENOENT);
+    make_in(&w->a, dir, "2");
+    chmod_by_b(w);
+    (void)cost_of_round(w);
+    assert_true(mtime_of(&w->b, "d") > before);
+}
+
+static void a_chmod_does_not_hide_an_upload_that_is_reported_late(void **state)
+{
+    struct world *w = *state;
+    struct ballot early = inode_attrs_at(fs_inodes(w->a.fs), span_str("d/"), INODE_DIR).version;
+    int64_t before;
+
+    chmod_by_b(w);
+    before = mtime_of(&w->a, "d");
+    unstamped_note(fs_inodes(w->a.fs), span_str("d/uploaded"), early, FEED_PUT);
+    assert_true(mtime_of(&w->a, "d") > before);
+}
+
 static void make_more(void *arg)
 {
     struct world *w = arg;
@@ -724,6 +806,11 @@ int main(void)
         TEST(a_time_that_is_set_later_stays),
         TEST(a_time_whose_setting_failed_is_not_lost),
         TEST(changes_of_mode_and_attributes_lose_nothing),
+        TEST(a_chmod_that_stores_an_earlier_time_does_not_override_this_one),
+        TEST(a_rename_that_carries_an_earlier_time_does_not_override_this_one),
+        TEST(a_recent_time_that_is_set_later_stays_through_a_chmod),
+        TEST(a_chmod_does_not_bring_back_a_time_that_was_set_earlier),
+        TEST(a_chmod_does_not_hide_an_upload_that_is_reported_late),
         TEST(what_changes_while_it_is_stored_is_stored_later),
         TEST(a_store_that_others_replace_at_once_is_looked_at_again),
         TEST(a_time_that_is_set_while_it_is_stored_stays),

@@ -9,6 +9,7 @@
 
 #include "common/base/transition.h"
 #include "common/client/move/steps.h"
+#include "common/proto/dir_times.h"
 #include "common/proto/rename_note.h"
 
 #define ATTEMPTS_MAX 32U
@@ -176,7 +177,7 @@ static int reserve_edit(struct move *m, const struct record *cur, struct draft *
     if (err == 0 && leaves != NULL && leaves->rdev != 0)
         err = add_forward(cur, leaves->rdev, m->args.from, next->notes);
     next->rec = attributes_of(source);
-    next->rec.ctime_ns = m->args.ctime_ns;
+    next->rec.ctime_ns = dir_ctime_next(source->mtime_ns, source->ctime_ns, m->args.ctime_ns);
     next->rec.attrs = buf_span(&m->attrs);
     return err;
 }

@@ -26,10 +26,6 @@ static bool has_directory_mtime(const struct item *dir, struct observer o, int64
     if (!is_same_party(v->by, o.party) &&
         (v->stored_us > o.horizon_us || !is_undisturbed(v->by.session, v->shown_us)))
         return true;
-    /* After a chmod or a rename, a mount takes another's delayed mtime for one set by utimens. */
-    for (const struct version *old = v; old != NULL && dir->attrs->call > v->call; old = old->older)
-        if (old->by.session != v->by.session)
-            return true;
     return mtime_ns >= v->mtime_min_ns ||
            (dir->has_unstamped_below && mtime_ns >= date_ns(v->shown_us));
 }
