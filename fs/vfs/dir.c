@@ -552,16 +552,29 @@ void fs_releasedir(struct fs *fs, struct dir_handle *d)
     free(d);
 }
 
+static bool was_open_before_locked(struct fs *fs, pid_t thread, const struct inode *dir, int64_t ns)
+{
+    for (struct list *l = fs->open_dirs.next; l != &fs->open_dirs; l = l->next) {
+        const struct dir_handle *d = container_of(l, struct dir_handle, link);
+
+        if (d->in == dir && d->opener == thread && d->opened_ns < ns)
+            return true;
+    }
+    return false;
+}
+
 /*
  * Mounts store the time of a change in a directory a moment later (dirtime.h). A program that opens
  * the directory in between lists that change, and tar would take the late time for another one.
+ * But a thread that also has an older listing open needs that time to learn of the change.
  */
 bool fs_steady_dir_times(struct fs *fs, pid_t thread, struct inode *dir, struct meta *m)
 {
     struct meta stored = *m;
-    bool late = false;
+    bool late = false, has_older;
 
     pthread_mutex_lock(&fs->open_lock);
+    has_older = was_open_before_locked(fs, thread, dir, stored.ctime_ns);
     for (struct list *l = fs->open_dirs.next; l != &fs->open_dirs; l = l->next) {
         struct dir_handle *d = container_of(l, struct dir_handle, link);
         bool hides = d->ctime_ns != 0 && d->ctime_ns < stored.ctime_ns &&
@@ -570,7 +583,7 @@ bool fs_steady_dir_times(struct fs *fs, pid_t thread, struct inode *dir, struct 
         if (d->in != dir)
             continue;
         late |= hides;
-        if (d->opener == thread && hides) {
+        if (d->opener == thread && hides && !has_older) {
             m->mtime_ns = d->mtime_ns;
             m->ctime_ns = d->ctime_ns;
         } else if (d->opener == thread) {

@@ -16,22 +16,41 @@ static bool is_id(uint32_t expected, uint32_t shown)
     return expected == BY_MOUNT || expected == shown;
 }
 
+/*
+ * A delayed time is hidden from a thread that has had the directory open only since that change.
+ * In a container, all threads count as one.
+ */
+static bool is_hidden_by_listing(struct tree *t, const struct item *dir)
+{
+    const struct session *s = session_of(t);
+    uint64_t first_us = VT_NEVER;
+
+    FOR_EACH_HANDLE (h, t) {
+        if (h->item == dir &&
+            (h->actor == t->actor || (s->seat->kernel.hides_callers && h->party.session == s)))
+            first_us = min_u64(first_us, h->opened_us);
+    }
+    return first_us > dir->data->shown_us && first_us < dir->data->stored_us + CACHE_LAG_US;
+}
+
 /* A mount shows its own changes in a directory at once, and those of others after their fsync. */
-static bool has_directory_mtime(const struct item *dir, struct observer o, int64_t mtime_ns)
+static bool has_directory_mtime(struct tree *t, const struct item *dir, struct observer o,
+                                int64_t mtime_ns)
 {
     const struct version *v = dir->data;
 
     if (world.has_skewed_mount || v->is_doubtful)
         return true;
     if (!is_same_party(v->by, o.party) &&
-        (v->stored_us > o.horizon_us || !is_undisturbed(v->by.session, v->shown_us)))
+        (v->stored_us > o.horizon_us || !is_undisturbed(v->by.session, v->shown_us) ||
+         is_hidden_by_listing(t, dir)))
         return true;
     return mtime_ns >= v->mtime_min_ns ||
            (dir->has_unstamped_below && mtime_ns >= date_ns(v->shown_us));
 }
 
 /* Returns a field that no visible version of the item has, or NULL. */
-static const char *find_wrong_field(const struct item *it, struct observer o,
+static const char *find_wrong_field(struct tree *t, const struct item *it, struct observer o,
                                     const struct file_info *st)
 {
     struct choice attrs = choice_of(it->attrs, o), data = choice_of(it->data, o);
@@ -54,7 +73,7 @@ static const char *find_wrong_field(const struct item *it, struct observer o,
     if (!has_links || !has_atime)
         return has_links ? "atime" : "link count";
     if (it->type == S_IFDIR)
-        return has_directory_mtime(it, o, st->mtime_ns) ? NULL : "mtime";
+        return has_directory_mtime(t, it, o, st->mtime_ns) ? NULL : "mtime";
     FOR_EACH_VERSION (v, &data)
         has_mtime |= (st->mtime_ns >= v->mtime_min_ns && st->mtime_ns <= v->mtime_max_ns) ||
                      (v->mtime_max_ns == INT64_MAX && world.has_skewed_mount);
@@ -127,7 +146,7 @@ void stat_place(struct tree *t, unsigned place)
         if (v->item == NULL && err == -ENOENT)
             return;
         if (v->item != NULL && wrong != NULL)
-            wrong = find_wrong_field(v->item, as_cached(t, v->item), &st);
+            wrong = find_wrong_field(t, v->item, as_cached(t, v->item), &st);
     }
     if (!has_result(t, err, 0))
         return;
@@ -171,7 +190,7 @@ static void stat_handle(struct tree *t, struct opening *h)
         !has_result(t, CALL(t, READS, sys_fstat(h->file, &st), "fstat %s", h->key.text), 0) ||
         may_be_last_known(t, &st) || (st.n_links == 0 && place_of(t, h->item) == NOWHERE))
         return;
-    require_fields(t, find_wrong_field(h->item, as_handle(t, h), &st), &st);
+    require_fields(t, find_wrong_field(t, h->item, as_handle(t, h), &st), &st);
     check_sighting(t, h->item, as_handle(t, h), &st);
     check_unstamped(t, h, &st);
 }
