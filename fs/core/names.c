@@ -248,6 +248,8 @@ int key_find_dir_by_listing(struct fs *fs, struct caller *who, struct span prefi
     bool followed;
     int got = core_each_entry(fs, who, args, take_proof, &proof, &followed);
 
+    if (got == 0 && key_is_marker(prefix)) /* dir_keep() and a deletion may have overtaken it */
+        got = core_each_entry(fs, who, args, take_proof, &proof, &followed);
     if (got > 0)
         out->source = found_source_of(followed, false);
     return got > 0 ? 0 : got == 0 ? -ENOENT : got;
@@ -423,6 +425,8 @@ int dir_check_empty(struct fs *fs, struct caller *who, struct span prefix)
         return err == 0 ? -ENOTEMPTY : err;
     }
     err = core_each_key(fs, who, prefix, expect_marker, &seen);
+    if (err == 0 && !seen.has_marker) /* dir_keep() and a deletion may have overtaken the listing */
+        err = core_each_key(fs, who, prefix, expect_marker, &seen);
     cache_invalidate(fs->inodes, prefix); /* the cached listing may be older than this one */
     return err == 0 && !seen.has_marker ? -ENOENT : err;
 }

@@ -62,7 +62,7 @@ int stored_read(struct fs *fs, struct caller *who, const struct read_args *args,
 
 int stored_has_keys(struct fs *fs, struct caller *who, struct span prefix, bool *out)
 {
-    struct list_args args = {.prefix = prefix, .marker_first = true, .limit = 1};
+    struct list_args args = {.prefix = prefix, .marker_first = true, .limit = 1, .probes = true};
 
     return run(fs, who, (struct direct_call){.kind = DIRECT_LIST, .args = &args, .out = out});
 }

@@ -154,6 +154,27 @@ static void fsync_and_the_end_of_the_mount_store_it_at_once(void **state)
     fs_releasedir(w->a.fs, h);
 }
 
+static void a_late_time_is_hidden_only_if_every_open_listing_has_its_change(void **state)
+{
+    struct world *w = *state;
+    uint64_t b = look(&w->b, ROOT, "d").id;
+    struct dir_handle *early, *late;
+    int64_t shown;
+
+    make_in(&w->a, dir, "1");
+    assert_int_equal(fs_opendir(w->b.fs, &w->b.root, b, &early), 0);
+    shown = mtime_of(&w->b, "d");
+    (void)cost_of_round(w);
+    assert_int_equal(mtime_of(&w->b, "d"), shown);
+    make_in(&w->a, dir, "2");
+    assert_int_equal(fs_opendir(w->b.fs, &w->b.root, b, &late), 0);
+    (void)mtime_of(&w->b, "d");
+    (void)cost_of_round(w);
+    assert_int_equal(mtime_of(&w->b, "d"), mtime_of(&w->a, "d"));
+    fs_releasedir(w->b.fs, early);
+    fs_releasedir(w->b.fs, late);
+}
+
 static void what_could_not_be_stored_is_tried_again(void **state)
 {
     struct world *w = *state;
@@ -371,6 +392,42 @@ static void a_directory_of_keys_alone_gets_no_record(void **state)
     assert_false(testbed_get(w->bed, "k/", NULL));
     assert_false(testbed_run_delayed(w->bed));
     assert_true(mtime_of(&w->a, "k") > 0); /* this mount shows it */
+}
+
+static void unlink_last(void *arg)
+{
+    struct world *w = arg;
+
+    assert_int_equal(fs_unlink(w->b.fs, &w->b.root, look(&w->b, ROOT, "k").id, "last"), 0);
+}
+
+/* Leaves k/ without a marker, and with one file behind a page of tombstones. */
+static void prepare_last_unlink(struct world *w)
+{
+    for (char key[] = "k/A"; key[2] <= 'Z'; key[2]++) {
+        testbed_put(w->bed, key, "");
+        testbed_delete(w->bed, key);
+    }
+    testbed_put(w->bed, "k/last", "");
+    testbed_before_round(w->bed, 1, unlink_last, w);
+}
+
+static void rmdir_finds_a_directory_that_gets_its_record_between_two_pages(void **state)
+{
+    struct world *w = *state;
+
+    prepare_last_unlink(w);
+    assert_int_equal(fs_rmdir(w->a.fs, &w->a.root, ROOT, "k"), 0);
+}
+
+static void a_search_finds_a_directory_that_gets_its_record_between_two_pages(void **state)
+{
+    struct world *w = *state;
+    struct found found;
+
+    prepare_last_unlink(w);
+    assert_int_equal(key_find_dir_by_listing(w->a.fs, &w->a.root, span_str("k/"), &found), 0);
+    assert_true(found.facts & FOUND_MARKER);
 }
 
 /* --- other changes of the record -------------------------------------------------------------- */
@@ -796,6 +853,7 @@ int main(void)
         TEST(all_that_changes_in_a_moment_is_stored_by_one_write),
         TEST(a_rename_touches_both_directories),
         TEST(fsync_and_the_end_of_the_mount_store_it_at_once),
+        TEST(a_late_time_is_hidden_only_if_every_open_listing_has_its_change),
         TEST(what_could_not_be_stored_is_tried_again),
         TEST(a_file_that_others_see_later_than_the_time_moves_it_again),
         TEST(a_file_that_appears_while_the_time_is_being_stored_moves_it_again),
@@ -803,6 +861,8 @@ int main(void)
         TEST(the_time_follows_a_directory_that_another_mount_moves),
         TEST(what_moves_takes_its_time_along),
         TEST(a_directory_of_keys_alone_gets_no_record),
+        TEST(rmdir_finds_a_directory_that_gets_its_record_between_two_pages),
+        TEST(a_search_finds_a_directory_that_gets_its_record_between_two_pages),
         TEST(a_time_that_is_set_later_stays),
         TEST(a_time_whose_setting_failed_is_not_lost),
         TEST(changes_of_mode_and_attributes_lose_nothing),

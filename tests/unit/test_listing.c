@@ -433,6 +433,93 @@ static void the_entry_of_a_prefix_is_the_first_key_below(void **state_)
     }
 }
 
+/* Two keys may have no replica in common. */
+static int setup_eight(void **state)
+{
+    return hand_setup(state, sizeof(struct fixture), 8, 3, TIMEOUT_MS);
+}
+
+/* Responds to call i from before, or after, a mount has stored "d/" and then deleted this file. */
+static void answer_around_unlink(struct fixture *f, unsigned i, const char *file, bool is_after)
+{
+    struct message m = hand_message(&f->h, i);
+    const struct ring *ring = f->h.cfg->ring;
+    uint32_t prefix_len = m.flags & MSG_DELIMITER ? 2 : 0, n = 0;
+    unsigned node = f->h.calls[i]->node;
+    struct buf entries = {0};
+    struct entry e;
+
+    if (m.kind == MSG_READ) {
+        state(f, i, span_eq(m.key, span_str(file)) ? &tombstone : &live);
+        return;
+    }
+    if (is_after && ring_is_replica(ring, span_str("d/"), node)) {
+        add(&entries, "d/", prefix_len, &live);
+        n++;
+    }
+    if (ring_is_replica(ring, span_str(file), node) && (n == 0 || prefix_len == 0)) {
+        entry_of_record(&e, span_str(file), is_after ? &tombstone : &live);
+        e.prefix_len = prefix_len;
+        e.rdev = is_after && prefix_len > 0 ? digest_of(e.key, e.version) : 0;
+        entry_encode(&entries, &e);
+        n++;
+    }
+    answer(f, i, &entries, n);
+}
+
+static unsigned n_replicas_with_marker(const struct ring *ring, const char *file)
+{
+    unsigned n = 0;
+
+    for (unsigned i = 0; i < ring_n_replicas(ring); i++)
+        n += ring_is_replica(ring, span_str("d/"), ring_replicas(ring, span_str(file))[i]);
+    return n;
+}
+
+/* The marker's replicas respond too early for the marker, and the others too late for the file. */
+static void list_during_unlinks(struct fixture *f, const struct list_args *args)
+{
+    for (unsigned n_shared = 0; n_shared < 3; n_shared++) {
+        unsigned first = f->h.n_calls, n_first_round, number = 0;
+        char file[16];
+
+        do
+            (void)snprintf(file, sizeof(file), "d/%u", number++);
+        while (n_replicas_with_marker(f->h.cfg->ring, file) != n_shared);
+        f->done = false;
+        assert_non_null(client_list(f->h.client, args, on_list, f));
+        n_first_round = f->h.n_calls;
+        for (unsigned i = first; i < f->h.n_calls && !f->done; i++) {
+            bool has_marker = ring_is_replica(f->h.cfg->ring, span_str("d/"), f->h.calls[i]->node);
+
+            answer_around_unlink(f, i, file, i >= n_first_round || !has_marker);
+        }
+        assert_true(f->done);
+        assert_int_equal(f->n, 1);
+    }
+}
+
+static void a_directory_is_found_while_its_marker_replaces_its_last_file(void **state_)
+{
+    list_during_unlinks(*state_, &(struct list_args){.prefix = span_str("d/"), .limit = 1, .probes = true});
+}
+
+static void a_directory_is_listed_while_its_marker_replaces_its_last_file(void **state_)
+{
+    list_during_unlinks(*state_, &(struct list_args){.limit = 1, .delimiter = true});
+}
+
+static void a_directory_that_has_left_only_its_own_tombstone_is_listed_once(void **state_)
+{
+    struct fixture *f = *state_;
+    struct list_args args = {.prefix = span_str("d/"), .limit = 1, .probes = true};
+
+    assert_non_null(client_list(f->h.client, &args, on_list, f));
+    answer_key(f, 0, "d/", &tombstone);
+    answer_key(f, 1, "d/", &tombstone);
+    assert_true(f->done && f->err == 0 && f->n == 0);
+}
+
 /* --- how much is asked for, and which nodes are asked ----------------------------------------- */
 
 static void skipping_is_tried_again_with_a_small_page(void **state_)
@@ -693,7 +780,10 @@ int main(void)
                                         setup, hand_teardown),
         cmocka_unit_test_setup_teardown(the_entry_of_a_prefix_is_the_first_key_below,
                                         setup_five_with_three_replicas, hand_teardown),
+        cmocka_unit_test_setup_teardown(a_directory_is_found_while_its_marker_replaces_its_last_file, setup_eight, hand_teardown),
+        cmocka_unit_test_setup_teardown(a_directory_is_listed_while_its_marker_replaces_its_last_file, setup_eight, hand_teardown),
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, hand_teardown)
+        TEST(a_directory_that_has_left_only_its_own_tombstone_is_listed_once),
         TEST(a_third_node_is_asked_only_if_one_lags_behind_the_other),
         TEST(a_third_node_is_asked_if_the_first_two_are_slow),
         TEST(skipping_is_tried_again_with_a_small_page),

@@ -111,8 +111,8 @@ static bool group_is_dead(const struct list_op *l, struct span name)
 }
 
 /*
- * True if each node has at most one tombstone below name, and a majority agrees on that. So it is
- * with a directory that was removed long ago, whose own tombstone stays.
+ * True if each node has at most the tombstone of name itself, and a majority agrees on that. So it
+ * is with a directory that was removed long ago. Any other may have been replaced by a marker.
  */
 static bool group_is_one_tombstone(const struct list_op *l, struct span name)
 {
@@ -120,7 +120,7 @@ static bool group_is_one_tombstone(const struct list_op *l, struct span name)
         const struct entry *e = &l->sources[i].entry;
 
         if (l->sources[i].have && span_eq(list_entry_name(e), name) &&
-            (e->flags != RECORD_TOMBSTONE || e->rdev != digest_of(e->key, e->version) ||
+            (e->key.len != name.len || e->flags != RECORD_TOMBSTONE || e->rdev != digest_of(e->key, e->version) ||
              !is_confirmed(l, e)))
             return false;
     }
@@ -201,6 +201,8 @@ static int add_item(struct list_op *l, struct span name, bool is_prefix)
     const struct entry *e = NULL;
     enum item_state state = is_prefix ? judge_prefix(l, name, &e) : judge_key(l, name, &e);
 
+    if (state != ITEM_SHOW && e != NULL && name.len > l->op.key.len)
+        l->deletions.newest = ballot_max(l->deletions.newest, e->version);
     if (state == ITEM_GONE)
         return 0;
     *item = (struct item){.list = l, .state = state, .is_prefix = is_prefix};

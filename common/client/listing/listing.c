@@ -268,6 +268,24 @@ static bool list_repeat_if_overtaken(struct list_op *l)
 }
 
 /*
+ * A mount stores a directory's marker before it deletes the last key. One pass may be too early for
+ * the marker and too late for that key, but a pass that begins after the deletion finds the marker.
+ */
+static bool list_repeat_if_emptied(struct list_op *l)
+{
+    if (!l->probes || l->without_quorum || l->res.n > 0 || l->deletions.n_passes == REPEATS_MAX ||
+        ballot_cmp(l->deletions.newest, l->deletions.covered) == 0)
+        return false;
+    l->deletions.covered = l->deletions.newest;
+    l->deletions.n_passes++;
+    buf_clear(&l->after);
+    op_renew(&l->op);
+    list_plan(l, 0);
+    list_ask(l);
+    return true;
+}
+
+/*
  * Adds the items to the result, now that all are decided. An item beyond the limit only shows that
  * there are more.
  */
@@ -308,6 +326,8 @@ static void list_page_done(struct list_op *l)
         list_ask(l);
         return;
     }
+    if (l->exhausted && list_repeat_if_emptied(l))
+        return;
     l->res.more = !l->exhausted;
     buf_set(&l->res.next, buf_span(&l->after)); /* deleted keys may follow the last entry */
     list_finish(l, l->res.next.err);
@@ -615,6 +635,7 @@ struct op *listing_begin(struct client *c, const struct list_args *args, list_do
     struct list_op *l = calloc(1, sizeof *l);
 
     assert(args->limit >= 1 && args->limit <= LIST_LIMIT_MAX);
+    assert(!args->probes || args->start_after.len == 0);
     if (l == NULL)
         return NULL;
     l->items = calloc(args->limit + 1 + PAGE_DOUBTFUL_MAX, sizeof *l->items);

@@ -53,6 +53,11 @@ struct list_op {
     bool *answered; /* scratch, by node index */
     unsigned tries;
     unsigned n_repeats; /* of pages that a rename overtook */
+    struct {
+        struct ballot newest;  /* among the keys below the prefix that were deleted or doubtful */
+        struct ballot covered; /* what `newest` was when this pass began */
+        unsigned n_passes;     /* after the first */
+    } deletions;               /* see list_repeat_if_emptied() */
     bool merging; /* enough nodes have answered; late answers are ignored */
 
     struct source *sources;

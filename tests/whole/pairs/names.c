@@ -132,27 +132,12 @@ static bool has_outlived_rmdir(const struct racer *r, const struct racer *other,
            seen->value == r->value;
 }
 
-/*
- * KNOWN: a listing is not atomic. While another mount removes the last file of an implicit
- * directory, a call can miss both the new marker and that file.
- */
-static bool has_missed_directory(const struct racer *r, const struct racer *other,
-                                 const struct state *seen)
-{
-    const struct state *s = &r->race->before;
-
-    return s->marker == MARKER_NONE && !s->has_sibling && r->verb < DO_PUT &&
-           r->result == -ENOENT && (other->verb == DO_RENAME_AWAY || other->verb == DO_UNLINK) &&
-           other->result == 0 && seen->value == 0 && seen->marker == MARKER_PLAIN;
-}
-
 static bool is_allowed(const struct race *race, const struct state *seen)
 {
     for (unsigned i = 0; i < 2; i++) {
         const struct racer *r = &race->racers[i], *other = &race->racers[1 - i];
 
-        if (fits_order(race, i, seen) || has_outlived_rmdir(r, other, seen) ||
-            has_missed_directory(r, other, seen))
+        if (fits_order(race, i, seen) || has_outlived_rmdir(r, other, seen))
             return true;
     }
     return false;
