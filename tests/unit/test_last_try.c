@@ -173,16 +173,20 @@ static void a_node_that_answers_only_probes_does_not_keep_a_write_from_retrying(
 }
 
 /* The nodes answer probes, and other transfers make progress, but the operation gets nothing. */
-static void assert_four_timeouts_on_a_full_link(struct fixture *f)
+static void run_on_a_full_link(struct fixture *f, unsigned until_ms)
 {
-    while (f->err == 0) {
-        assert_true(f->h.now_us <= HAND_START_US + 4000ULL * TIMEOUT_MS);
+    while (f->err == 0 && f->h.now_us < HAND_START_US + until_ms * 1000ULL) {
         for (unsigned node = 0; node < 3; node++) {
             health_answered(f->h.health, node, f->h.now_us, 1000, false, 1, 5);
             health_note_progress(f->h.health, node, f->h.now_us);
         }
         hand_run_until(&f->h, f->h.now_us + 100000);
     }
+}
+
+static void assert_four_timeouts_on_a_full_link(struct fixture *f)
+{
+    run_on_a_full_link(f, 4 * TIMEOUT_MS);
     assert_int_equal(f->err, -EHOSTDOWN);
     assert_int_equal(f->h.now_us, HAND_START_US + 4000ULL * TIMEOUT_MS);
 }
@@ -198,6 +202,46 @@ static void a_read_behind_other_transfers_gets_more_time(void **state)
     struct fixture *f = *state;
 
     assert_non_null(client_read(f->h.client, &(struct read_args){.key = KEY}, on_read, f));
+    assert_four_timeouts_on_a_full_link(f);
+}
+
+static void a_listing_behind_other_transfers_gets_more_time(void **state)
+{
+    struct fixture *f = *state;
+
+    assert_non_null(client_list(f->h.client, &(struct list_args){.limit = 1}, on_listed, f));
+    assert_four_timeouts_on_a_full_link(f);
+}
+
+/* Just before the deadline, the nodes disagree on whether a key is below the name. */
+static void a_late_listing_of_a_lookup_shares_that_time(void **state)
+{
+    struct fixture *f = *state;
+    struct read_args args = {.key = KEY, .peek = true};
+    struct entry child = {.key = span_str("k/a"), .version = {10, 7, 0}};
+
+    assert_non_null(client_read(f->h.client, &args, on_read, f));
+    run_on_a_full_link(f, TIMEOUT_MS - EARLY_MS);
+    hand_answer(&f->h, 0, (struct answer){.kind = ANS_STATE, .has_peek = true, .peek = child}, 5);
+    hand_say(&f->h, 1, ANS_STATE);
+    hand_say(&f->h, 2, ANS_STATE);
+    assert_int_equal(hand_message(&f->h, f->h.n_calls - 1).kind, MSG_LIST);
+    assert_four_timeouts_on_a_full_link(f);
+}
+
+static void a_late_fetch_of_a_write_shares_that_time(void **state)
+{
+    struct fixture *f = *state;
+    struct write_args args = {.key = KEY, .edit = edit, .want_value = true};
+    struct record stored = {.version = {10, 7, 0}, .seq = 1, .size = 3};
+    const uint64_t sum = 0;
+
+    stored.sums = span_of(&sum, sizeof(sum));
+    assert_non_null(client_write(f->h.client, &args, on_written, f));
+    run_on_a_full_link(f, TIMEOUT_MS - EARLY_MS);
+    for (unsigned i = 0; i < 3; i++)
+        hand_answer(&f->h, i, (struct answer){.kind = ANS_PROMISE, .record = stored}, 5);
+    assert_int_equal(hand_message(&f->h, f->h.n_calls - 1).kind, MSG_READ);
     assert_four_timeouts_on_a_full_link(f);
 }
 
@@ -258,6 +302,9 @@ int main(void)
         TEST(a_node_that_answers_only_probes_does_not_keep_a_write_from_retrying),
         TEST(a_write_behind_other_transfers_gets_more_time),
         TEST(a_read_behind_other_transfers_gets_more_time),
+        TEST(a_listing_behind_other_transfers_gets_more_time),
+        TEST(a_late_listing_of_a_lookup_shares_that_time),
+        TEST(a_late_fetch_of_a_write_shares_that_time),
         TEST(one_full_replica_does_not_take_that_time_away),
     };
 

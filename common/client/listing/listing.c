@@ -71,6 +71,8 @@ static void list_end(struct op *op, int err)
 {
     struct list_op *l = container_of(op, struct list_op, op);
 
+    if (err == -ETIMEDOUT && !l->without_quorum && op_renew_if_crowded_out(op))
+        return;
     if (op->round != NULL && !l->merging)
         round_explain(op->round, &l->res.why);
     if (err == -ETIMEDOUT)
@@ -93,6 +95,7 @@ static void list_retry(struct list_op *l)
     int err = round_ring_verdict(op->round, l->answered);
 
     round_explain(op->round, &l->res.why);
+    op->met_error = round_errors_prevent_quorum(op->round);
     round_drop(op);
     if (err != -EHOSTDOWN) {
         list_finish(l, err);

@@ -170,16 +170,13 @@ static bool may_stay_unsettled(const struct read_op *rd)
            rd->res.rec.rec.size > 0;
 }
 
-/* Ends the read with err, unless another try may succeed: on full disks, or with more time. */
+/* Ends the read with err, unless another try may succeed on full disks. */
 static void read_fail(struct read_op *rd, int err)
 {
     unsigned n_tries = NO_ROOM_TRIES + (rd->resort != RESORT_TO_NOTHING ? RESERVE_TRIES : 0);
     bool lacks_room = err == -ENOSPC && ballot_is_none(rd->pin);
 
-    if (err == -EHOSTDOWN && rd->n_cut_short < rd->op.n_renewals) {
-        rd->n_cut_short++;
-        read_retry(rd);
-    } else if (lacks_room && rd->n_no_room < n_tries) {
+    if (lacks_room && rd->n_no_room < n_tries) {
         if (++rd->n_no_room > NO_ROOM_TRIES)
             rd->op.reserve = RESERVE_FOR_ACCESS;
         op_renew(&rd->op); /* each try queues behind those of all other readers */

@@ -48,7 +48,6 @@ struct read_op {
     unsigned *left; /* replicas that the read did not need to ask */
     unsigned n_left;
     bool met_queue;     /* a response has reported one */
-    unsigned n_cut_short; /* steps that ended at a deadline which the read has since renewed */
     unsigned n_rereads; /* tries that were given up for a write under way */
     bool mend; /* one that it did ask is stale or damaged */
     /*

@@ -69,6 +69,8 @@ static void ask_target(struct read_op *rd, struct span target)
     rd->sub = read_begin(rd->op.c, &args, on_target_read, rd);
     if (rd->sub == NULL)
         read_finish(rd, -ENOMEM);
+    else
+        rd->sub->parent = &rd->op;
 }
 
 /* True if the read may return a stale value, and could not do better. */

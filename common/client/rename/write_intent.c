@@ -93,6 +93,8 @@ static void ask_target(struct write_op *w, struct span target, bool aborts)
                     : read_begin(w->op.c, &read, on_probed, w);
     if (w->sub == NULL)
         write_finish(w, -ENOMEM);
+    else
+        w->sub->parent = &w->op;
 }
 
 bool write_resolve_intent(struct write_op *w)

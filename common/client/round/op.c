@@ -370,9 +370,30 @@ bool op_is_crowded_out(const struct op *op)
     return client_quorum_is_fit(op->c, buf_span(&op->key));
 }
 
+/* A child's timeout is often only what its parent had left, which may be too short for any try. */
+static bool share_renewal_of_parent(struct op *op)
+{
+    const struct op *parent = op->parent;
+
+    if (parent == NULL || parent->n_renewals <= op->n_renewals ||
+        parent->deadline_us <= op->deadline_us || parent->deadline_us == UINT64_MAX)
+        return false;
+    op->n_renewals = parent->n_renewals;
+    op->timeout_us = parent->timeout_us;
+    op->limit_us = parent->limit_us;
+    if (!op_is_crowded_out(op))
+        return false;
+    extend(op, parent->deadline_us + 1 - op->deadline_us); /* the parent decides first again */
+    return true;
+}
+
 bool op_renew_if_crowded_out(struct op *op)
 {
-    if (op->firm_deadline || op->n_renewals == RENEWALS_MAX || !op_is_crowded_out(op))
+    if (op->firm_deadline)
+        return false;
+    if (share_renewal_of_parent(op))
+        return true;
+    if (op->n_renewals == RENEWALS_MAX || !op_is_crowded_out(op))
         return false;
     op->n_renewals++;
     op_renew(op);

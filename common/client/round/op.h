@@ -152,7 +152,10 @@ void op_renew(struct op *op);
 uint64_t client_transfer_moved_us(const struct client *c);
 /* True if the op's messages may only have queued behind other transfers of this process. */
 bool op_is_crowded_out(const struct op *op);
-/* At the deadline of such an op: renews it and returns true, a few times at most. */
+/*
+ * At the deadline of such an op: renews it and returns true, a few times at most. A child whose
+ * parent has been renewed takes over the parent's timeout and deadline.
+ */
 bool op_renew_if_crowded_out(struct op *op);
 /*
  * Does not count a period of progress against the op and its ancestors. Unlike op_renew(), it keeps
