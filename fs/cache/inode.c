@@ -484,27 +484,34 @@ static struct inode *admit_claimant_locked(struct inode_table *t, struct span ke
     return claimant;
 }
 
+/* Updates the inode, or displaces it if `found` is another file. True if it stays. */
+static bool update_or_supplant_locked(struct inode_table *t, struct inode *in, struct found *found,
+                                      const struct cache_mark *mark)
+{
+    if (!is_created(found) && attrs_update_locked(t, in, found, mark) != UPDATE_OTHER_FILE)
+        return true;
+    supplant_locked(t, in);
+    return false;
+}
+
 /* Returns the inode that `found` is a result for, after updating it; or NULL. */
 static struct inode *recognize_locked(struct inode_table *t, struct span key, struct found *found,
                                       const struct cache_mark *mark)
 {
     struct inode *in = found->group == 0 ? table_find_locked(t, key, found->kind) : NULL;
+    bool is_news;
 
-    if (in == NULL && found->kind == INODE_FILE && !is_created(found) &&
-        (in = find_shared_locked(t, key, found)) != NULL) {
-        bool is_news = found->source != SOURCE_ONE && mark->clock >= in->attrs.updated;
-
-        if (!span_eq(key_of(in), key) && (!is_news || rekey_locked(t, in, key) < 0))
-            return in;
-        if (found->group == 0 && is_news && !kernel_has_name_locked(in))
-            in->state = INODE_LINKED;
-    }
-    if (in != NULL &&
-        (is_created(found) || attrs_update_locked(t, in, found, mark) == UPDATE_OTHER_FILE)) {
-        supplant_locked(t, in);
+    if (in != NULL && update_or_supplant_locked(t, in, found, mark))
+        return in;
+    in = found->kind == INODE_FILE && !is_created(found) ? find_shared_locked(t, key, found) : NULL;
+    if (in == NULL)
         return NULL;
-    }
-    return in;
+    is_news = found->source != SOURCE_ONE && mark->clock >= in->attrs.updated;
+    if (!span_eq(key_of(in), key) && (!is_news || rekey_locked(t, in, key) < 0))
+        return in;
+    if (found->group == 0 && is_news && !kernel_has_name_locked(in))
+        in->state = INODE_LINKED;
+    return update_or_supplant_locked(t, in, found, mark) ? in : NULL;
 }
 
 static struct inode *add_found_locked(struct inode_table *t, struct span key, struct found found,

@@ -92,6 +92,24 @@ static void writes_follow_a_file_whose_first_name_another_mount_removes(void **s
     assert_int_equal(testbed_n_live(w->bed), 0);
 }
 
+/* The mount still has an inode for the file that had the new name before. */
+static void a_file_keeps_its_inode_when_a_reused_name_becomes_its_last(void **state)
+{
+    struct world *w = *state;
+    struct handle *h;
+    uint64_t id;
+
+    mounted_put(&w->a, "g", "earlier");
+    assert_int_equal(fs_unlink(w->b.fs, &w->b.root, ROOT, "g"), 0);
+    h = mounted_create(&w->a, "f", 0644, 0, &id);
+    assert_int_equal(link_to(&w->a, id, "g"), 0);
+    assert_int_equal(fs_unlink(w->a.fs, &w->a.root, ROOT, "f"), 0);
+    assert_int_equal(look(&w->a, "g").id, id);
+    assert_int_equal(fs_unlink(w->a.fs, &w->a.root, ROOT, "g"), 0);
+    mounted_write(&w->a, h, 0, "still usable");
+    mounted_close(&w->a, h);
+}
+
 static void move_home_once_the_responses_are_lost(void *arg)
 {
     struct world *w = arg;
@@ -282,6 +300,7 @@ int main(void)
         TEST(both_names_are_one_file_on_another_mount),
         TEST(a_link_stores_the_unflushed_writes_first),
         TEST(writes_follow_a_file_whose_first_name_another_mount_removes),
+        TEST(a_file_keeps_its_inode_when_a_reused_name_becomes_its_last),
         TEST(a_retried_unlink_leaves_the_file_although_its_home_has_moved),
         TEST(a_rename_over_one_name_leaves_the_file_to_the_other),
         TEST(a_file_that_another_mount_has_replaced_gets_no_link),
