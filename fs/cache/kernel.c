@@ -166,6 +166,13 @@ void kernel_pages_changed(struct inode_table *t, struct inode *in, uint64_t from
     table_unlock(t);
 }
 
+void kernel_drop_appended(struct inode_table *t, const struct inode *in, uint64_t offset,
+                          uint64_t length)
+{
+    if (t->kernel.drop_appended != NULL)
+        t->kernel.drop_appended(t->kernel.arg, in->id, offset, length);
+}
+
 void kernel_changed_through(struct inode_table *t, struct inode *in, const struct inode *used)
 {
     if (in->proxy == NULL)

@@ -33,6 +33,7 @@ struct kernel_ops {
     void (*await_visits)(void *arg, pid_t thread); /* unless that is the visitor */
     /* Writes back and drops pages, and makes the kernel ignore replies that are on their way. */
     void (*drop_pages)(void *arg, uint64_t id, uint64_t from);
+    void (*drop_appended)(void *arg, uint64_t id, uint64_t offset, uint64_t length);
     void (*extend)(void *arg, uint64_t id, uint64_t size, uint8_t last_byte);
     bool (*keep_served)(void *arg); /* see kernel_keep_served() */
     void *arg;
@@ -85,6 +86,12 @@ struct kernel_state kernel_state(struct inode_table *t, struct inode *in);
 
 /* The file's bytes from this offset on have changed without the kernel's pages. */
 void kernel_pages_changed(struct inode_table *t, struct inode *in, uint64_t from);
+/*
+ * For a cached append that the kernel has put at an outdated end of the file: drops the pages that
+ * it has filled. Call before the reply. Blocks for a limited time, since the write may hold them.
+ */
+void kernel_drop_appended(struct inode_table *t, const struct inode *in, uint64_t offset,
+                          uint64_t length);
 /* The open file now rests on a version with this found_content_id(). same_bytes: as before. */
 void kernel_set_content(struct inode_table *t, struct inode *in, uint64_t id, bool same_bytes);
 /* The kernel has changed the file through one of the two, so the other's pages are stale. */

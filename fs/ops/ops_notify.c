@@ -4,8 +4,9 @@
  * To revoke a name, the kernel locks its directory, whose holder may be waiting for this mount. So
  * a thread does that, and another one revokes attributes, which must not wait behind it. FUSE has
  * no notification of a rename, so a third thread visits the new path of a directory. A fourth asks
- * the kernel to prune inodes (budget.h). None of this may be under way once requests are no longer
- * served: see notifier_leave(), and connection.h for a mount that is killed.
+ * the kernel to prune inodes (budget.h), and a fifth drops pages that a waiting write may have
+ * locked. None of this may be under way once requests are no longer served: see notifier_leave(),
+ * and connection.h for a mount that is killed.
  *
  * A thread that revokes may wait uninterruptibly for the next worker. It therefore has its own
  * descriptor table, so that the supervisor sees a dead worker's socket close all the same.
@@ -25,6 +26,7 @@
 #include "fs/base/mountpoint.h"
 
 #define AWAIT_US 200000u /* the waiting call may itself hold the directory */
+#define BRIEF_US 2000U   /* the waiting write probably holds the page */
 #define RETRY_US 100000u /* for notices that were put off */
 #define STUCK_US 250000u /* a lookup that takes longer may be waiting for a quorum */
 
@@ -43,8 +45,9 @@ struct prune_message {
 struct notice {
     struct list link;
     uint64_t id;
-    uint64_t parent; /* of a name; else 0 */
-    uint64_t due_us; /* monotonic */
+    uint64_t parent;         /* of a name; else 0 */
+    uint64_t due_us;         /* monotonic */
+    uint64_t offset, length; /* of written pages */
     size_t name_len;
     char name[]; /* or a path to visit */
 };
@@ -60,7 +63,7 @@ struct lane {
     uint64_t n_queued, n_sent;
 };
 
-enum { NAMES, ATTRS, VISITS, PRUNES, N_LANES };
+enum { NAMES, ATTRS, VISITS, PRUNES, WRITTEN, N_LANES };
 
 struct notifier {
     struct fuse_session *session;
@@ -93,6 +96,15 @@ static void leave_kernel(struct notifier *n)
 
 /* --- in the background --- */
 
+static void post(struct lane *lane, struct notice *notice)
+{
+    pthread_mutex_lock(&lane->notifier->lock);
+    list_insert(&lane->queue, &notice->link);
+    lane->n_queued++;
+    pthread_cond_broadcast(&lane->notifier->changed);
+    pthread_mutex_unlock(&lane->notifier->lock);
+}
+
 static void enqueue(struct lane *lane, uint64_t id, uint64_t parent, struct span name,
                     uint64_t due_us)
 {
@@ -106,11 +118,7 @@ static void enqueue(struct lane *lane, uint64_t id, uint64_t parent, struct span
     notice->name_len = name.len;
     if (name.len > 0)
         memcpy(notice->name, name.data, name.len);
-    pthread_mutex_lock(&lane->notifier->lock);
-    list_insert(&lane->queue, &notice->link);
-    lane->n_queued++;
-    pthread_cond_broadcast(&lane->notifier->changed);
-    pthread_mutex_unlock(&lane->notifier->lock);
+    post(lane, notice);
 }
 
 static struct notice *take_first(struct list *queue)
@@ -169,6 +177,12 @@ static void send_name(struct notifier *n, struct notice *notice)
 static void send_attrs(struct notifier *n, struct notice *notice)
 {
     (void)fuse_lowlevel_notify_inval_inode(n->session, notice->id, -1, 0);
+}
+
+static void send_written(struct notifier *n, struct notice *notice)
+{
+    (void)fuse_lowlevel_notify_inval_inode(n->session, notice->id, (off_t)notice->offset,
+                                           (off_t)notice->length);
 }
 
 static void send_visit(struct notifier *n, struct notice *notice)
@@ -279,9 +293,9 @@ static void *run_lane(void *arg)
 
 /* --- for calls --- */
 
-static void await_lane(struct notifier *n, const struct lane *lane)
+static void await_lane(struct notifier *n, const struct lane *lane, uint64_t limit_us)
 {
-    struct timespec until = clock_after_us(AWAIT_US);
+    struct timespec until = clock_after_us(limit_us);
     uint64_t n_queued;
 
     pthread_mutex_lock(&n->lock);
@@ -294,7 +308,7 @@ static void await_lane(struct notifier *n, const struct lane *lane)
 
 static void await_names(void *arg)
 {
-    await_lane(arg, &((struct notifier *)arg)->lanes[NAMES]);
+    await_lane(arg, &((struct notifier *)arg)->lanes[NAMES], AWAIT_US);
 }
 
 static void await_visits(void *arg, pid_t thread)
@@ -302,7 +316,27 @@ static void await_visits(void *arg, pid_t thread)
     const struct lane *lane = &((struct notifier *)arg)->lanes[VISITS];
 
     if (thread != lane->tid)
-        await_lane(arg, lane);
+        await_lane(arg, lane, AWAIT_US);
+}
+
+/*
+ * fuse_fill_write_pages() keeps a partly written page locked unless it was cached, and ends the
+ * request there. Such a page is never read. Only an append's first page can have been cached.
+ */
+static void drop_appended(void *arg, uint64_t id, uint64_t offset, uint64_t length)
+{
+    struct lane *lane = &((struct notifier *)arg)->lanes[WRITTEN];
+    uint64_t page_len = (uint64_t)getpagesize();
+    bool is_part_of_page = length < page_len && offset % page_len + length <= page_len;
+    struct notice *notice = calloc(1, sizeof(*notice));
+
+    if (notice == NULL)
+        return; /* the next open or stat drops them */
+    notice->id = id;
+    notice->offset = offset;
+    notice->length = is_part_of_page ? length : length - (offset + length) % page_len;
+    post(lane, notice);
+    await_lane(arg, lane, is_part_of_page ? BRIEF_US : AWAIT_US);
 }
 
 struct page_notice {
@@ -378,6 +412,7 @@ struct kernel_ops notifier_ops(struct notifier *n, const struct fuse_conn_info *
                                .await_names = await_names,
                                .await_visits = await_visits,
                                .drop_pages = drop_pages,
+                               .drop_appended = drop_appended,
                                .extend = extend,
                                .keep_served = keep_served,
                                .arg = n,
@@ -387,7 +422,7 @@ struct kernel_ops notifier_ops(struct notifier *n, const struct fuse_conn_info *
 struct notifier *notifier_new(struct fuse_session *session, const struct mount *m)
 {
     static __typeof__(send_name) *const sends[N_LANES] = {send_name, send_attrs, send_visit,
-                                                          send_prunes};
+                                                          send_prunes, send_written};
     struct notifier *n = calloc(1, sizeof(*n));
 
     if (n == NULL)

@@ -207,6 +207,14 @@ static int check_allocation(struct fs *fs, struct caller *who, struct file *f, u
     return room.disk_len > 0 ? file_check_room(fs, who, f, room) : 0;
 }
 
+/* After F_SETFL an append goes through the pages, at the size that the kernel last learned. */
+static bool shows_misplaced_append(const struct handle *h, uint64_t end)
+{
+    struct file_status status = file_status(h->file);
+
+    return status.n_readers > 0 && status.meta.size != end;
+}
+
 int fs_write(struct fs *fs, struct caller *who, struct handle *h, uint64_t off, struct span data,
              bool writeback)
 {
@@ -227,6 +235,8 @@ int fs_write(struct fs *fs, struct caller *who, struct handle *h, uint64_t off, 
         kernel_pages_changed(fs->inodes, in, direct ? off : 0);
     if (direct && file_status(h->file).n_readers > 0) /* before the reply raises the size */
         (void)file_sync_kernel(fs, who, h->file, SYNC_PAGES, &view);
+    if (!direct && !writeback && h->append_now && shows_misplaced_append(h, off + data.len))
+        kernel_drop_appended(fs->inodes, in, off, data.len);
     if (!writeback)
         file_sync_other_inode(who, h->file);
     /* munmap waits for this write, and for no later request. A failure is retried. */

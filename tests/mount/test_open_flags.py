@@ -56,3 +56,14 @@ with Claims() as t, Cluster(n=1, rf=1, fsync="never") as c:
             f.write(b"c")
             c.http("POST", "/kv/set?append", b"b")
         eq((stored("set"), (plain / "set").read_bytes()), (b"Abc", b"Abc"))
+
+    with t.claim("after fcntl sets O_APPEND, an append to a file that has grown is not read at its old end"):
+        page = os.sysconf("SC_PAGESIZE")
+        (plain / "grown").write_bytes(b"A" * page)
+        with open(plain / "grown", "r+b", buffering=0) as f:
+            fcntl.fcntl(f, fcntl.F_SETFL, os.O_APPEND)
+            f.write(b"A" * page)
+            c.http("POST", "/kv/grown?append", b"A" * 4 * page)
+            os.fsync(f.fileno())
+            f.write(b"c" * (2 * page + 1))
+            eq(set(os.pread(f.fileno(), 2 * page, 2 * page)), set(b"A"))
