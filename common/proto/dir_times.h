@@ -3,8 +3,8 @@
  *
  * Mounts store the time of a new or removed entry late. That time must not replace an mtime that a
  * program has set meanwhile, but must replace the time of an earlier entry. An entry leaves mtime
- * and ctime equal. A chmod or rename then parts them just as utimens does, so it rounds its ctime up
- * to a multiple of DIR_CTIME_STEP_NS, which utimens avoids. Versions up to 0.7.0 do neither.
+ * and ctime equal. A chmod or rename then parts them just as utimens does, so it rounds its ctime
+ * up to a multiple of DIR_CTIME_STEP_NS, which utimens avoids. Versions up to 0.7.0 do neither.
  */
 #ifndef KVFS_COMMON_PROTO_DIR_TIMES_H
 #define KVFS_COMMON_PROTO_DIR_TIMES_H

@@ -129,7 +129,8 @@ void dirtime_touch(struct fs *fs, struct inode *in)
 
     /* It has to move on even if another mount, whose clock is ahead, changed something here
      * before. */
-    if (meta_mtime_origin(&seen) == MTIME_OF_ENTRY && seen.mtime_ns >= now_ns && seen.mtime_ns < INT64_MAX)
+    if (meta_mtime_origin(&seen) == MTIME_OF_ENTRY && seen.mtime_ns >= now_ns &&
+        seen.mtime_ns < INT64_MAX)
         now_ns = seen.mtime_ns + 1;
     pthread_mutex_lock(&fs->dirtimes->lock);
     touch_locked(fs->dirtimes, in, &seen, now_ns);

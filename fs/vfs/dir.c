@@ -578,7 +578,8 @@ bool fs_steady_dir_times(struct fs *fs, pid_t thread, struct inode *dir, struct 
     for (struct list *l = fs->open_dirs.next; l != &fs->open_dirs; l = l->next) {
         struct dir_handle *d = container_of(l, struct dir_handle, link);
         bool hides = d->ctime_ns != 0 && d->ctime_ns < stored.ctime_ns &&
-                     stored.ctime_ns <= d->opened_ns && stored.mtime_ns != d->mtime_ns && meta_mtime_origin(&stored) == MTIME_OF_ENTRY;
+                     stored.ctime_ns <= d->opened_ns && stored.mtime_ns != d->mtime_ns &&
+                     meta_mtime_origin(&stored) == MTIME_OF_ENTRY;
 
         if (d->in != dir)
             continue;

@@ -501,7 +501,8 @@ static void list_during_unlinks(struct fixture *f, const struct list_args *args)
 
 static void a_directory_is_found_while_its_marker_replaces_its_last_file(void **state_)
 {
-    list_during_unlinks(*state_, &(struct list_args){.prefix = span_str("d/"), .limit = 1, .probes = true});
+    list_during_unlinks(*state_,
+                        &(struct list_args){.prefix = span_str("d/"), .limit = 1, .probes = true});
 }
 
 static void a_directory_is_listed_while_its_marker_replaces_its_last_file(void **state_)
@@ -780,8 +781,12 @@ int main(void)
                                         setup, hand_teardown),
         cmocka_unit_test_setup_teardown(the_entry_of_a_prefix_is_the_first_key_below,
                                         setup_five_with_three_replicas, hand_teardown),
-        cmocka_unit_test_setup_teardown(a_directory_is_found_while_its_marker_replaces_its_last_file, setup_eight, hand_teardown),
-        cmocka_unit_test_setup_teardown(a_directory_is_listed_while_its_marker_replaces_its_last_file, setup_eight, hand_teardown),
+        cmocka_unit_test_setup_teardown(
+            a_directory_is_found_while_its_marker_replaces_its_last_file, setup_eight,
+            hand_teardown),
+        cmocka_unit_test_setup_teardown(
+            a_directory_is_listed_while_its_marker_replaces_its_last_file, setup_eight,
+            hand_teardown),
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, hand_teardown)
         TEST(a_directory_that_has_left_only_its_own_tombstone_is_listed_once),
         TEST(a_third_node_is_asked_only_if_one_lags_behind_the_other),

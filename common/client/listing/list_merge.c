@@ -120,8 +120,8 @@ static bool group_is_one_tombstone(const struct list_op *l, struct span name)
         const struct entry *e = &l->sources[i].entry;
 
         if (l->sources[i].have && span_eq(list_entry_name(e), name) &&
-            (e->key.len != name.len || e->flags != RECORD_TOMBSTONE || e->rdev != digest_of(e->key, e->version) ||
-             !is_confirmed(l, e)))
+            (e->key.len != name.len || e->flags != RECORD_TOMBSTONE ||
+             e->rdev != digest_of(e->key, e->version) || !is_confirmed(l, e)))
             return false;
     }
     return true;
