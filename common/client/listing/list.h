@@ -19,7 +19,7 @@ struct list_args {
     uint32_t timeout_ms; /* restarts whenever the listing has advanced by a page of the nodes */
     const struct scope *scope; /* as in read_args; such an alias is listed without attributes */
     bool as_keys;              /* as in read_args */
-    /* Asks only whether the prefix is a directory, and finds one whose last file is being removed. */
+    /* Asks only whether the prefix is a directory, even while its last file is being removed. */
     bool probes;
     bool accepts_cached; /* a mount's key cache may answer, even without write-behind */
     /*
