@@ -296,7 +296,8 @@ void attrs_unplace_locked(struct inode_table *t, struct inode *in)
 
 void attrs_track_locked(struct inode_table *t, struct inode *in)
 {
-    if (t->track != NULL && (in->kind == INODE_DIR || in->file != NULL) &&
+    if (t->track != NULL &&
+        (in->kind == INODE_DIR || in->file != NULL || kernel_keeps_alias_locked(t, in)) &&
         !atomic_exchange(&in->is_tracked, true))
         t->track(t->track_arg, in->id, in->kind);
 }

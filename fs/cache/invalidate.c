@@ -119,6 +119,16 @@ static void change_hidden_locked(struct inode_table *t, const struct change *c, 
     }
 }
 
+/* A shared inode has the key of its home, but an older kernel may still cache its former name. */
+static void change_alias_locked(struct inode_table *t, const struct change *c)
+{
+    struct inode *in;
+
+    if (c->author == AUTHOR_OTHER && !t->kernel.expires_names &&
+        (in = kernel_find_stray_locked(t, c->key)) != NULL)
+        attrs_track_locked(t, in);
+}
+
 static bool is_prefix_end(struct span key, size_t len)
 {
     return len == 0 || key.data[len - 1] == '/';
@@ -130,8 +140,10 @@ static size_t apply_locked(struct inode_table *t, const struct change *c)
     enum inode_kind kind = key_is_marker(c->key) ? INODE_DIR : INODE_FILE;
 
     count_locked(t, c, c->key);
-    if (kind == INODE_FILE)
+    if (kind == INODE_FILE) {
         change_namesake_locked(t, c);
+        change_alias_locked(t, c);
+    }
     for (struct inode *in = NULL; (in = table_next_locked(t, in, c->key, kind)) != NULL;)
         change_inode_locked(t, c, in);
     if (key_class_of(c->key) == KEY_HOME) /* it is in no directory */

@@ -300,6 +300,23 @@ void kernel_name_revoked(struct inode_table *t, uint64_t id, uint64_t sent_us)
 
 /* --- stray names --- */
 
+bool kernel_keeps_alias_locked(const struct inode_table *t, const struct inode *in)
+{
+    return in->state == INODE_SHARED && in->name.stray != NULL && !may_revoke(t, NAME_IS_ALIAS);
+}
+
+bool kernel_keeps_alias(struct inode_table *t, const struct inode *in)
+{
+    bool keeps;
+
+    if (in->state != INODE_SHARED)
+        return false;
+    table_lock(t);
+    keeps = kernel_keeps_alias_locked(t, in);
+    table_unlock(t);
+    return keeps;
+}
+
 int kernel_stray_key(struct inode_table *t, struct inode *in, struct buf *out)
 {
     table_lock(t);

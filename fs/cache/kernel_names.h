@@ -73,6 +73,8 @@ bool kernel_may_have_name(struct inode_table *t, const struct caller *who, struc
 bool kernel_trusts_name(struct inode_table *t, uint64_t id);
 /* Gets the key of the inode's stray name, or of one that has ended. -ENOENT; -ENOMEM. */
 int kernel_stray_key(struct inode_table *t, struct inode *in, struct buf *out);
+/* True if a shared inode has a stray name that an older kernel keeps until it proves wrong. */
+bool kernel_keeps_alias(struct inode_table *t, const struct inode *in);
 /* Call for each revoke_name() when it has returned, or was dropped as needless. */
 void kernel_name_revoked(struct inode_table *t, uint64_t id, uint64_t sent_us);
 

@@ -168,6 +168,7 @@ void kernel_leave_name_locked(struct inode_table *t, struct inode *in, enum name
 /* This mount has renamed a directory, and the kernel takes the stray names in it along. */
 void kernel_tree_moved_locked(struct inode_table *t, struct span from, struct span to);
 void kernel_forget_name_locked(struct inode *in); /* the kernel has dropped it */
+bool kernel_keeps_alias_locked(const struct inode_table *t, const struct inode *in);
 /* Returns the INODE_SHARED that the kernel may have cached under this key, or NULL. */
 struct inode *kernel_find_stray_locked(struct inode_table *t, struct span key);
 bool kernel_has_name_locked(struct inode *in);

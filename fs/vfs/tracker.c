@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "fs/file/bound.h"
 #include "fs/vfs/place.h"
 #include "fs/vfs/reopen.h"
 
@@ -45,6 +46,8 @@ static void track(struct fs *fs, struct caller *who, struct inode *in)
         place_track(fs, who, in);
     else if (f != NULL && (!file_follow(fs, who, f) || caller_stopped(who)))
         inode_track(fs->inodes, in);
+    if (kernel_keeps_alias(fs->inodes, in)) /* after a failure, the next call by path checks it */
+        (void)bound_check_stray(fs, who, in);
     if (f != NULL)
         reopen_revoke_name(fs, f);
     file_put(fs, f);

@@ -440,6 +440,30 @@ static void a_directory_whose_name_an_older_kernel_keeps_in_doubt_is_located(voi
     cache_set_tracker(w->inodes, NULL, NULL);
 }
 
+/* An exchange first makes its target an alias, and then gives that name to the other file. */
+static void an_alias_that_an_older_kernel_keeps_is_checked_when_it_changes(void **state)
+{
+    struct world *w = *state;
+    uint64_t tracked = 0;
+    struct inode *in;
+
+    attach_kernel(w, false);
+    cache_on_live(w->inodes, true);
+    cache_set_tracker(w->inodes, on_track, &tracked);
+    in = keep(w, "f", 1);
+    assert_false(kernel_keeps_alias(w->inodes, in));
+    assert_int_equal(inode_share(w->inodes, in, span_str("home")), 0);
+    change(w, "g", 2);
+    assert_int_equal(tracked, 0);
+    change(w, "f", 2);
+    assert_int_equal(tracked, in->id);
+    assert_true(kernel_keeps_alias(w->inodes, in));
+    assert_revoked(w, NULL);
+    inode_set_state(w->inodes, in, INODE_MOVED); /* as the tracker's check does */
+    assert_revoked(w, "f");
+    cache_set_tracker(w->inodes, NULL, NULL);
+}
+
 static void a_file_read_while_a_directory_came_to_hide_it_is_not_kept(void **state)
 {
     struct world *w = *state;
@@ -807,6 +831,7 @@ int main(void)
         TEST(names_that_others_may_have_changed_are_revoked),
         TEST(an_older_kernel_keeps_names_until_they_are_gone),
         TEST(a_directory_whose_name_an_older_kernel_keeps_in_doubt_is_located),
+        TEST(an_alias_that_an_older_kernel_keeps_is_checked_when_it_changes),
         TEST(a_file_read_while_a_directory_came_to_hide_it_is_not_kept),
         TEST(a_directory_that_is_known_to_exist_hides_a_new_file),
         TEST(a_directory_made_here_is_kept_unless_others_changed_it_meanwhile),
