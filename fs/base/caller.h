@@ -59,6 +59,7 @@ struct caller {
     /* Unless NULL, a word that outlasts a crash, for when the call is repeated; 0 at first. */
     _Atomic uint64_t *progress;
     struct inode *proxy; /* by which it has reached its file (proxy.h); NULL: by none */
+    bool repeats_lookup; /* its -ESTALE is from file_check_link_count() */
     struct callers *callers;
     struct list link, watched; /* in callers' lists: all, watched; under its lock */
 };

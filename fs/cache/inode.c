@@ -695,6 +695,7 @@ void inode_relinked(struct inode_table *t, struct span key, const struct found *
     table_lock(t);
     in = find_linked_locked(t, key, file);
     if (in != NULL) {
+        in->has_lost_link = n_links > 0;
         in->attrs.found.meta.n_links = n_links;
         in->attrs.found.meta.ctime_ns =
             ctime_ns != 0 ? ctime_ns : ctime_after(file->meta.ctime_ns, 1, attr_now_ns());

@@ -113,6 +113,8 @@ struct inode {
     _Atomic uint64_t checked_us;             /* of a shared file: its stray name led to it */
     atomic_bool is_tracked;                  /* it waits for the tracker */
     atomic_bool is_shared;                   /* others have changed the directory: see dirtime.h */
+    atomic_bool has_lost_link;               /* this mount has removed one of several names */
+    atomic_bool has_given_way;               /* its last unasked sync, to a lookup: link_count.c */
     atomic_uint n_diversions;                /* by inode_divert() */
     uint64_t number;             /* by which it is indexed; 0: it is not */
     uint8_t *key;

@@ -32,6 +32,7 @@ struct fs {
     unsigned max_threads;
     uint32_t hard_ms; /* see fs_opts */
     atomic_uint n_syncing;     /* threads that wait for the kernel, see show.c */
+    _Atomic uint64_t walk_refused_us; /* when an unlink or rename may last have got -ESTALE */
     atomic_size_t base_memory; /* bytes that the open files hold of their versions */
     _Atomic(const char *) refused_feature; /* the last that core_has_format_3() logged */
     dev_t device; /* st_dev of the mount, set before the first request; 0: not known */

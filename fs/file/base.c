@@ -436,6 +436,7 @@ void file_removed(struct fs *fs, struct file *f, const struct found *last, uint3
         (file_in_use_locked(f) || f->kept_tick != 0) && !has_same_bytes(last, &f->base.found))
         inode_set_state(fs->inodes, f->entry.inode, INODE_DISPLACED);
     file_unlock(f);
+    f->entry.inode->has_lost_link = n_left > 0;
     inode_set_state(fs->inodes, f->entry.inode, n_left > 0 ? INODE_SHARED : INODE_UNLINKED);
     file_lock(f);
     room_update_locked(f);

@@ -141,6 +141,8 @@ int file_revalidate(struct fs *fs, struct caller *who, struct file *f, enum reac
 bool file_follow(struct fs *fs, struct caller *who, struct file *f);
 /* True if readers keep the file at a version that is known to be overwritten. */
 bool file_is_pinned(struct file *f);
+/* Call before a name of the file is removed. -ESTALE: the kernel must look that up again first. */
+int file_check_link_count(struct caller *who, struct file *f, struct span key);
 
 /* True if the kernel may have dirty pages of the file, which the mount has not seen. */
 bool file_may_be_mapped(struct file *f);

@@ -60,12 +60,21 @@ struct base {
 /* What a crash would lose, by rising severity. */
 enum saved_data { DATA_STORED, DATA_DIRTY, DATA_QUEUED };
 
+/* See link_count.c. Times are monotonic. */
+struct link_delivery {
+    _Atomic uint64_t looked_up_us; /* a lookup was last answered without a sync, or asked for */
+    _Atomic uint64_t synced_us;    /* the start or the end of the last sync; 0: never */
+    _Atomic uint64_t refused_name; /* the hash of a key whose removal is being repeated; 0: none */
+    _Atomic uint64_t refused_us;
+};
+
 struct file {
     struct file_entry entry;
     struct fs *fs;
     pthread_mutex_t sync_lock;   /* held while the kernel drops pages; taken before `lock` */
     atomic_bool may_show_filler; /* a sync may put a false last byte into the pages */
     atomic_bool has_met_twin;    /* spares the fsync of other files the inode table's lock */
+    struct link_delivery links;
 
     pthread_mutex_t lock;   /* guards all below, and the private part of the handles */
     pthread_cond_t changed; /* the file is idle, or a stage or an append has ended */
@@ -181,6 +190,15 @@ bool file_may_be_mapped_locked(const struct file *f);
 int file_poll(struct caller *who, struct file *f, enum reach reach);
 /* Refuses a call by name, and displaces the inode, if that is pinned. */
 int file_check_pinned(struct fs *fs, struct caller *who, struct file *f, enum reach reach);
+
+/* link_count.c */
+/*
+ * True if the tracker must sync the kernel's inode `in` later; *view is then fit for a reply.
+ * Needs the sync_lock.
+ */
+bool link_count_postpones_sync(const struct caller *who, struct file *f, struct inode *in,
+                               enum sync_what what, const struct kernel_state *k,
+                               struct meta *view);
 
 /* tail.c */
 /* True if every plain reader has finished its version, and waits for more. */

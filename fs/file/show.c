@@ -3,8 +3,6 @@
 
 #include <sys/param.h>
 
-#include "fs/base/inspect.h"
-
 /* --- the file --- */
 
 /* True if readers have kept an overwritten version, and a writer has since changed the file. */
@@ -178,19 +176,6 @@ static int read_last_byte(struct caller *who, struct file *f, uint64_t size, str
     return file_read(who, &reader, size - 1, 1, out);
 }
 
-/*
- * After a sync the kernel ignores the reply, and so keeps its old link count. An unlink may lower
- * that to 0, at which link(2) fails without asking. The lookups of those calls therefore repeat the
- * kernel's size instead. No program sees it, since stat asks again.
- */
-static bool must_deliver_link_count(const struct caller *who, const struct file *f,
-                                    const struct kernel_state *k, const struct meta *view)
-{
-    return who->call == CALL_LOOKUP && !f->fs->policy.is_sole_writer && k->mode != 0 &&
-           k->size_min == k->size_max &&
-           (view->n_links > 1 || inspect_syscall(who->pid) == SYSCALL_MAKE);
-}
-
 static enum sync_result sync_serially(struct caller *who, struct file *f, struct inode *in,
                                       enum sync_what what, struct meta *view)
 {
@@ -202,8 +187,8 @@ static enum sync_result sync_serially(struct caller *who, struct file *f, struct
 
     if (!sample(f, in, what, view, &k))
         return SYNC_NOT_NEEDED;
-    if (must_deliver_link_count(who, f, &k, view)) {
-        view->size = k.size_min;
+    if (link_count_postpones_sync(who, f, in, what, &k, view)) {
+        inode_track(f->fs->inodes, f->entry.inode);
         return SYNC_POSTPONED;
     }
     f->may_show_filler = true; /* a reader is either counted next, or its open waits for us */
@@ -215,8 +200,10 @@ static enum sync_result sync_serially(struct caller *who, struct file *f, struct
         last_byte = last.len > 0 ? last.data : NULL;
     else if (raises && users.n_readers == 0)
         last_byte = (const uint8_t *)""; /* nobody can see it */
+    f->links.synced_us = clock_now_us();
     kernel_sync(f->fs->inodes, in, &k, raises ? view->size : MIN(view->size, k.size_min),
                 last_byte);
+    f->links.synced_us = clock_now_us();
     if (!raises && view->size > k.size_min)
         kernel_pages_changed(f->fs->inodes, in, k.size_min);
     f->may_show_filler = false;

@@ -73,10 +73,17 @@ static enum log_event failure_event(const struct caller *who)
     return strstr(who->why.msg, strerror(ENOSPC)) != NULL ? EVENT_FAILED_FOR_SPACE : EVENT_FAILED;
 }
 
+static bool may_belong_to_removal(enum fs_call call)
+{
+    return call != CALL_READ && call != CALL_OPEN && call != CALL_LINK;
+}
+
 int request_end(fuse_req_t req, struct caller *who, int err)
 {
     int code = errno_for_kernel(caller_result(who, err));
 
+    if (code == ESTALE && may_belong_to_removal(who->call) && !who->repeats_lookup)
+        mount_of(req)->fs->walk_refused_us = clock_now_us();
     if (changes_by_name(who->call) || who->call == CALL_SETATTR)
         fs_acknowledge_changes(mount_of(req)->fs);
     fuse_req_interrupt_func(req, NULL, NULL);

@@ -123,6 +123,9 @@ int fs_file_to_hold(struct fs *fs, struct span key, struct file **out);
  * or NULL. Unless it is held, a flush would take the removal for another client's. (tree.c)
  */
 struct file *fs_last_link_to_hold(struct fs *fs, struct span key, const struct found *file);
+/* As file_check_link_count(), if the key is a name of a shared, open file. file: may be NULL. */
+int fs_check_link_count(struct fs *fs, struct caller *who, struct span key,
+                        const struct found *file);
 /* Ends file_hold() and drops the reference. Accepts NULL. (tree.c) */
 void fs_unhold(struct fs *fs, struct file *f);
 /* True if a file below the prefix was created here, and is not stored yet. (tree.c) */

@@ -234,6 +234,8 @@ static int rename_file(struct fs *fs, struct caller *who, const struct name *fro
         return 0;
     /* A program that ignores close, or renames first, would publish what a crash has left. */
     err = fs->losses.n > 0 ? losses_take_only(&fs->losses, source->meta.ino, FILE_CRASHED) : 0;
+    if (err == 0 && !(flags & RENAME_EXCHANGE) && target->meta.n_links > 1)
+        err = fs_check_link_count(fs, who, r.to, target);
     if (err == 0 && !(flags & RENAME_EXCHANGE))
         note_progress(who, found_file_id(source));
     if (err == 0)

@@ -209,6 +209,17 @@ struct file *fs_last_link_to_hold(struct fs *fs, struct span key, const struct f
     return f;
 }
 
+int fs_check_link_count(struct fs *fs, struct caller *who, struct span key, const struct found *file)
+{
+    struct inode *in = inode_find_shared(fs->inodes, key, file);
+    struct file *f = in != NULL ? inode_file(fs->inodes, in) : NULL;
+    int err = f != NULL ? file_check_link_count(who, f, key) : 0;
+
+    file_put(fs, f);
+    inode_put(fs->inodes, in);
+    return err;
+}
+
 /* Holds the file of a key, so that nobody stores it meanwhile. *out is left alone on failure. */
 static int hold_key(struct fs *fs, struct caller *who, struct span key, struct file **out)
 {
@@ -320,9 +331,9 @@ static int unlink_shared(struct fs *fs, struct caller *who, const struct name *n
 {
     struct span key = buf_span(&n->file);
     struct lookup_result looked;
-    struct file *f = fs_last_link_to_hold(
-        fs, key, walks_take_lookup(fs->walks, key, &looked) ? &looked.found : NULL);
-    int err = f != NULL ? file_hold(who, f) : 0;
+    const struct found *file = walks_take_lookup(fs->walks, key, &looked) ? &looked.found : NULL;
+    struct file *f = fs_last_link_to_hold(fs, key, file);
+    int err = f != NULL ? file_hold(who, f) : fs_check_link_count(fs, who, key, file);
 
     if (err < 0) {
         file_put(fs, f);

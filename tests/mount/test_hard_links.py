@@ -83,6 +83,17 @@ def links(t):
                 eq((m / "busy.2").stat().st_size, other.tell())
                 os.unlink(m / "busy.2")
 
+    with t.claim("the same holds for a file with cached pages and a cached name, also after a rename over the link"):
+        for i, remove in enumerate([os.unlink, lambda link: put("other").rename(link)] * 6):
+            name = f"cached{i}"
+            with open(put(name), "r+b"), open(n / name, "ab", buffering=0) as other:
+                os.link(n / name, n / f"{name}.1")
+                other.write(b"more")
+                os.fsync(other.fileno())
+                remove(m / f"{name}.1")
+                os.link(m / name, m / f"{name}.2")
+                eq(opened(m / f"{name}.2")[1:], (2, b"datamore"))
+
     with t.claim("two names share unstored writes after an exchange of the first name's directory"):
         (m / "vacant").mkdir()
         with open(put("swapped/a"), "r+b", buffering=0) as a:
