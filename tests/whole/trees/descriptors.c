@@ -211,7 +211,8 @@ static void close_descriptor(struct tree *t, struct opening *h, bool is_last)
         expose_overwrite(t, has_locks ? NULL : h->item);
     err = CALL(t, STORES, sys_close(is_last ? h->file : sys_dup(h->file), awaits_release),
                "close %s%s", h->key.text, is_last ? "" : " after dup");
-    if (h->state == ORPHANED && h->item->has_lost_nothing && t->state == TREE_ACTIVE)
+    if (h->state == ORPHANED && h->item->has_lost_nothing && t->state == TREE_ACTIVE &&
+        !(has_locks && trees_have_lost_writes(session_of(t))))
         EXPECT(t, DOCUMENTED_ERRORS, err != -ESTALE, "fails, although %s", "it has lost no bytes");
     if (has_result(t, err, 0) && must_flush_at_close(t, h, is_last))
         note_flush(t, h->item, h->party);

@@ -243,6 +243,8 @@ void note_barrier(struct tree *t, const struct session *s);
 /* The actor's next call may publish its mount's overwrite of the item. NULL: of any item. */
 void expose_overwrite(struct tree *t, const struct item *it);
 bool has_unflushed_data(const struct tree *t, const struct session *s); /* or may have */
+/* True if the mount has unflushed writes to a deleted file, which an unlock may report. */
+bool trees_have_lost_writes(const struct session *s);
 /* Draws the conclusions from time passing and from mounts ending. */
 void model_review(struct tree *t);
 /* See trees_note_discard(). */

@@ -131,6 +131,16 @@ bool trees_have_orphan(const struct session *s)
     return false;
 }
 
+bool trees_have_lost_writes(const struct session *s)
+{
+    for (struct tree *t = newest_tree; t != NULL; t = t->older)
+        FOR_EACH_HANDLE (h, t)
+            if (h->party.session == s && can_write(h) && h->state >= ORPHANED &&
+                !h->item->has_lost_nothing)
+                return true;
+    return false;
+}
+
 /* --- actors --- */
 
 bool is_cut_off(const struct actor *a)
