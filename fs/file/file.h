@@ -109,6 +109,8 @@ uint64_t file_dirty_bytes(struct file *f);
 int file_defer_change(struct caller *who, struct file *f, struct attr_change *ch);
 /* Call after a change was stored, so that no later commit undoes it. */
 void file_attrs_changed(struct file *f, const struct attr_change *ch);
+/* Advances a dirty file's ctime after this mount has removed `key`, one of its several names. */
+void file_note_lost_name(struct fs *fs, struct span key, const struct found *file);
 
 /* Excludes commits, opens and other holders while the file's record is changed or moved. */
 int file_hold(struct caller *who, struct file *f);

@@ -33,6 +33,22 @@ void times_note_write_locked(struct file *f, unsigned privileges_lost)
     b->dating.written_us = clock_now_us();
 }
 
+/* The record gets the cluster's time, which unflushed changes from a faster clock would hide. */
+void file_note_lost_name(struct fs *fs, struct span key, const struct found *file)
+{
+    struct inode *in = file->meta.n_links > 1 ? inode_find_shared(fs->inodes, key, file) : NULL;
+    struct file *f = in != NULL ? inode_file(fs->inodes, in) : NULL;
+
+    inode_put(fs->inodes, in);
+    if (f == NULL)
+        return;
+    file_lock(f);
+    if (file_top_locked(f) != NULL)
+        times_note_change_locked(f, &(struct attr_change){.ctime_ns = attr_now_ns()});
+    file_unlock(f);
+    file_put(fs, f);
+}
+
 /* Otherwise the new contents would seem older than a build or a backup that saw the old ones. */
 static void redate(struct batch *b)
 {

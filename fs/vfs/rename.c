@@ -146,6 +146,7 @@ static void update_replaced(struct fs *fs, struct file *f, const struct renaming
     else if (f != NULL)
         inode_set_state(fs->inodes, file_inode(f), INODE_DISPLACED);
     inode_relinked(fs->inodes, r->to, &r->replaced, r->n_links_left, r->relinked_ns);
+    file_note_lost_name(fs, r->to, &r->replaced);
     if (!(r->flags & RENAME_EXCHANGE))
         kernel_name_removed(fs->inodes, r->to, &r->replaced);
 }

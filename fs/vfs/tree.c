@@ -272,6 +272,7 @@ static int unlink_edit(void *ctx, const struct record *cur, struct value cur_val
 
 static void note_unlinked(struct fs *fs, struct span key, const struct found *file)
 {
+    file_note_lost_name(fs, key, file);
     kernel_name_removed(fs->inodes, key, file);
     space_release(fs->space, &(struct usage_change){.key = key, .amount = meta_usage(&file->meta)});
 }

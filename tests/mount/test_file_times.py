@@ -101,6 +101,21 @@ def test_each_change_advances_the_ctime_and_a_flush_keeps_it(mount, skewed, opti
             assert times(fd) == stored_times(mount.path / name) == shown, what
 
 
+@pytest.mark.parametrize("replaces", [False, True])
+def test_losing_a_name_advances_the_ctime_of_unflushed_writes_from_a_fast_clock(skewed, replaces):
+    here = skewed(HOUR, "writeback=60")
+    (here / "other").touch()
+    with open(here / "f", "wb", 0) as f:
+        os.link(here / "f", here / "g")
+        f.write(b"unflushed")
+        before = times(f.fileno())
+        if replaces:
+            os.rename(here / "other", here / "g")
+        else:
+            os.unlink(here / "g")
+        assert times(f.fileno())[1] > before[1]
+
+
 def test_a_merge_of_write_behind_gets_a_ctime_that_neither_side_has_seen(mount, skewed):
     (mount.path / "f").write_text("old\n")
     here = skewed(-HOUR, "writebehind", "writeback=60")
