@@ -172,15 +172,19 @@ static bool has_left(const struct node *n)
     return is_out;
 }
 
-/* A member that has lost its disk is healthy too, as a gateway, until it learns its number. */
+/*
+ * A member that has lost its disk is healthy too, as a gateway, until it learns its number. That
+ * may happen between two probes, so its health is asked last.
+ */
 static bool is_healthy(const struct node *n)
 {
-    struct net_response health, status = {0};
-    bool is_ok = probe(n, "/health", &health) == 200;
+    struct net_response health = {0}, status = {0};
+    bool is_ok = true;
 
-    if (is_ok && n->role == NODE_MEMBER && n->has_joined_later)
+    if (n->role == NODE_MEMBER && n->has_joined_later)
         is_ok = probe(n, "/status", &status) == 200 &&
                 (!has_text(&status, "\"state\":\"waiting\"") || has_left(n));
+    is_ok = is_ok && probe(n, "/health", &health) == 200;
     net_response_fini(&health);
     net_response_fini(&status);
     return is_ok;
