@@ -47,8 +47,8 @@ struct keycache_opts {
     /* For the mount's open files. On the loop; both may be NULL. */
     void (*setback)(void *files_arg, const struct setback *s);
     /* A large value is stored, and its provisional record_value_id() gives way to the real one. */
-    void (*identified)(void *files_arg, struct span key, uint64_t provisional, uint64_t real,
-                       struct pinned *value);
+    void (*identified)(void *files_arg, struct span key, uint64_t file, uint64_t provisional,
+                       uint64_t real, struct pinned *value);
     /* The cache begins or ceases to hold acknowledged changes. Any thread, under its mutex. */
     void (*unstored)(void *files_arg, bool has_unstored);
     void *files_arg;

@@ -319,8 +319,8 @@ static void report_value(struct keycache *kc, const struct change *c, const stru
     struct pinned *value = NULL;
 
     if (pinned_of_tree(kc->opts.client, m->key, rec->root, rec->size, &value) == 0)
-        kc->opts.identified(kc->opts.files_arg, m->key, record_value_id(&c->rec.rec),
-                            record_value_id(rec), value);
+        kc->opts.identified(kc->opts.files_arg, m->key, record_file_id(&c->rec.rec),
+                            record_value_id(&c->rec.rec), record_value_id(rec), value);
     pinned_unref(value);
 }
 

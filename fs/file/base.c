@@ -45,16 +45,18 @@ void base_set_locked(struct file *f, const struct found *found, struct pinned *p
     file_save_locked(f);
 }
 
-void file_on_identified(void *arg, struct span key, uint64_t provisional, uint64_t real,
-                        struct pinned *value)
+void file_on_identified(void *arg, struct span key, uint64_t file, uint64_t provisional,
+                        uint64_t real, struct pinned *value)
 {
     struct fs *fs = arg;
-    struct inode *in = inode_find(fs->inodes, key, INODE_FILE);
+    struct inode *in = inode_find_numbered(fs->inodes, key, file);
     struct file *f = in != NULL ? inode_file(fs->inodes, in) : NULL;
 
     if (f != NULL) {
         file_lock(f);
         inode_identify(fs->inodes, in, provisional, real);
+        if (f->commit != NULL)
+            commit_identify_base(f->commit, provisional, real);
         if (f->base.found.meta.value_id == provisional) {
             f->base.found.meta.value_id = real;
             if (f->base.pinned == NULL || pinned_is_patched(f->base.pinned))

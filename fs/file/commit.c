@@ -31,6 +31,7 @@ struct commit {
     struct creator creator;
     struct buf new_xattrs; /* of a file that is not stored yet */
 
+    _Atomic uint64_t base_value_id; /* the real one, once write-behind has stored the base */
     struct bound_write write;
     struct patch patch;
     struct extent *extents;
@@ -42,6 +43,12 @@ struct commit {
 uint64_t commit_age_us(const struct commit *c)
 {
     return clock_now_us() - c->begun_us;
+}
+
+void commit_identify_base(struct commit *c, uint64_t provisional, uint64_t real)
+{
+    if (c->base_value_id == provisional)
+        c->base_value_id = real;
 }
 
 /* --- the edit --- */
@@ -100,6 +107,8 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
     bool changes = !batch_is_blank(b) || b->kind == BATCH_REPLACE || b->attrs.set != 0;
 
     (void)cur_value;
+    if (found.meta.value_id == c->base_value_id)
+        c->base.meta.value_id = found.meta.value_id;
     if (live && !found_is_same_file(&c->write.file, &found) &&
         (c->life == LIFE_TEMPORARY || !may_join(c->file->fs, &c->creator, b, &found, cur->attrs)))
         return NAME_IS_TAKEN;
@@ -385,6 +394,7 @@ void commit_start_locked(struct file *f, enum commit_cause cause, enum fs_call c
                          .cause = cause,
                          .begun_us = clock_now_us(),
                          .base = f->base.found,
+                         .base_value_id = f->base.found.meta.value_id,
                          .policy = b->policy,
                          .phase = b->phase,
                          .life = f->life,

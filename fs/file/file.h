@@ -288,8 +288,8 @@ void fs_acknowledge_changes(struct fs *fs);
 /* For keycache_opts; arg is the struct fs. */
 void file_on_unstored(void *arg, bool has_unstored);
 void file_on_setback(void *arg, const struct setback *s);
-void file_on_identified(void *arg, struct span key, uint64_t provisional, uint64_t real,
-                        struct pinned *value);
+void file_on_identified(void *arg, struct span key, uint64_t file, uint64_t provisional,
+                        uint64_t real, struct pinned *value);
 
 /* --- locks (guard.c) --- */
 

@@ -202,6 +202,29 @@ static void a_directory_rename_is_deferred_only_if_all_keys_below_it_fit(void **
     assert_false(testbed_get(w->bed, "ddd/", NULL));
 }
 
+/* The value is large, so that the cluster gives it another id than the cache has. */
+static void a_linked_file_keeps_its_ctime_if_its_flush_waits_for_the_previous_value(void **state)
+{
+    struct world *w = *state;
+    struct mounted *a = &w->a;
+    struct fs_entry stored;
+    struct stat shown;
+    uint64_t id;
+    struct handle *h = mounted_create(a, "f", 0644, 0, &id);
+
+    mounted_write(a, h, 3ULL * INLINE_VALUE_MAX, "1");
+    assert_int_equal(fs_flush(a->fs, &a->root, h), 0);
+    assert_int_equal(fs_link(a->fs, &a->root, id, 1, "g", &stored), 0);
+    assert_int_equal(fs_getattr(a->fs, &a->root, id, h, &shown), 0);
+    mounted_write(a, h, 0, "2");
+    assert_int_equal(fs_getattr(a->fs, &a->root, id, h, &shown), 0);
+    assert_int_equal(testbed_n_live(w->bed), 0);
+    mounted_close(a, h);
+    assert_int_equal(barrier(w), 0);
+    assert_int_equal(fs_lookup(w->b.fs, &w->b.root, 1, "f", &stored), 0);
+    assert_int_equal(attr_ns_of(stored.st.st_ctim), attr_ns_of(shown.st_ctim));
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, mounts_setup_write_behind, mounts_teardown)
 
 int main(void)
@@ -215,6 +238,7 @@ int main(void)
         TEST(a_stopped_caller_leaves_the_changes_to_the_next_barrier),
         TEST(an_overwrite_that_the_cache_refuses_is_queued_and_shows_on_its_mount),
         TEST(a_directory_rename_is_deferred_only_if_all_keys_below_it_fit),
+        TEST(a_linked_file_keeps_its_ctime_if_its_flush_waits_for_the_previous_value),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
