@@ -104,7 +104,9 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
     struct batch *b = c->batch;
     struct found found = found_of_record(&c->file->fs->defaults, cur, INODE_FILE, SOURCE_QUORUM);
     bool live = record_is_live(cur), queued = c->policy == BATCH_QUEUED;
-    bool changes = !batch_is_blank(b) || b->kind == BATCH_REPLACE || b->attrs.set != 0;
+    /* Even if utimens has overridden all else, stat has shown the batch's ctime. */
+    bool changes = !batch_is_blank(b) || b->kind == BATCH_REPLACE || b->attrs.set != 0 ||
+                   (b->dating.n_changes > 0 && c->write.state != INODE_NEW);
 
     (void)cur_value;
     if (found.meta.value_id == c->base_value_id)

@@ -92,6 +92,26 @@ static int rename_it(struct mounted *m, const char *from, const char *to)
     return fs_rename(m->fs, &m->root, 1, from, 1, to, false);
 }
 
+static void a_flush_keeps_the_ctime_of_a_change_that_utimens_has_overridden(void **state)
+{
+    struct world *w = *state;
+    struct mounted *a = &w->a;
+    struct attr_change ch = {.set = CHANGE_MTIME, .mtime_ns = 5};
+    struct fs_entry stored;
+    struct stat shown;
+    struct handle *h;
+    uint64_t id;
+
+    mounted_put(a, "f", "text");
+    h = mounted_open(a, "f", O_RDWR, &id);
+    assert_int_equal(fs_fallocate(a->fs, &a->root, h, FALLOC_FL_KEEP_SIZE, 0, 100), 0);
+    assert_int_equal(fs_setattr(a->fs, &a->root, id, NULL, &ch, UINT64_MAX, &shown), 0);
+    mounted_close(a, h);
+    assert_int_equal(fs_lookup(w->b.fs, &w->b.root, 1, "f", &stored), 0);
+    assert_int_equal(attr_ns_of(stored.st.st_mtim), 5);
+    assert_int_equal(attr_ns_of(stored.st.st_ctim), attr_ns_of(shown.st_ctim));
+}
+
 /* --- what other mounts store ------------------------------------------------------------------ */
 
 static void a_truncate_by_path_cuts_what_is_stored_also_where_an_older_one_is_open(void **state)
@@ -1226,6 +1246,7 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         TEST(an_open_sees_a_write_that_is_flushed_and_closed_during_its_read),
+        TEST(a_flush_keeps_the_ctime_of_a_change_that_utimens_has_overridden),
         TEST(a_truncate_by_path_cuts_what_is_stored_also_where_an_older_one_is_open),
         TEST(a_truncate_by_path_ends_though_others_store_before_each_of_its_calls),
         TEST(the_kernel_learns_the_size_of_what_others_stored_after_a_truncating_open),
