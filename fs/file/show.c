@@ -72,7 +72,7 @@ int file_check_pinned(struct fs *fs, struct caller *who, struct file *f, enum re
 {
     struct inode *in = f->entry.inode;
 
-    if (reach == REACH_HANDLE || !inode_is_named(in) || !file_is_pinned(f) ||
+    if (reach == REACH_HANDLE || in->state > INODE_SHARED || !file_is_pinned(f) ||
         !bound_would_refuse(fs, who, in, reach))
         return 0;
     inode_set_state(fs->inodes, in, INODE_DISPLACED);

@@ -96,15 +96,17 @@ void reopen_note_read(struct fs *fs, const struct handle *h)
 
 void reopen_revoke_name(struct fs *fs, struct file *f)
 {
-    bool is_blind = false;
+    bool is_blind = false, is_alias = kernel_keeps_alias(fs->inodes, file_inode(f));
 
-    if (!kernel_trusts_name(fs->inodes, file_inode(f)->id) || !file_is_pinned(f))
+    if (!(is_alias || kernel_trusts_name(fs->inodes, file_inode(f)->id)) || !file_is_pinned(f))
         return;
     pthread_mutex_lock(&fs->open_lock);
     for (struct list *l = fs->open_files.next; l != &fs->open_files; l = l->next)
         is_blind |= handle_at(l)->file == f && handle_at(l)->opener == 0;
     pthread_mutex_unlock(&fs->open_lock);
-    if (is_blind)
+    if (is_blind && is_alias) /* as its next lookup would; that revokes the stray name */
+        inode_set_state(fs->inodes, file_inode(f), INODE_DISPLACED);
+    else if (is_blind)
         kernel_expire_name(fs->inodes, file_inode(f));
 }
 

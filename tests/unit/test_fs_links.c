@@ -9,6 +9,7 @@
 #include <cmocka.h>
 
 #include "fs/lock/internal.h"
+#include "fs/vfs/reopen.h"
 
 #define ROOT 1u
 #define SWEEP_MAX 100u
@@ -134,6 +135,51 @@ static void a_retried_unlink_leaves_the_file_although_its_home_has_moved(void **
     }
     assert_int_equal(link_to(&w->a, id, "h"), 0);
     assert_int_equal(look(&w->b, "h").st.st_nlink, 2);
+}
+
+/* An older kernel of mount a still caches f when b has linked it and overwritten it. */
+static struct handle *read_overwritten_alias(struct world *w, uint64_t *id)
+{
+    struct mounted *a = &w->a;
+    struct handle *reader;
+    struct stat st;
+
+    mounted_put(&w->b, "f", "old");
+    testbed_follow(w->bed);
+    cache_on_live(fs_inodes(a->fs), true);
+    *id = look(a, "f").id;
+    assert_int_equal(link_to(&w->b, look(&w->b, "f").id, "g"), 0);
+    assert_int_equal(fs_open(a->fs, &a->root, *id, O_RDONLY, &reader), 0);
+    mounted_put(&w->b, "g", "longer");
+    cache_invalidate_all(fs_inodes(a->fs));
+    assert_int_equal(fs_getattr(a->fs, &a->root, *id, reader, &st), 0);
+    assert_int_equal(st.st_size, 3);
+    assert_true(kernel_keeps_alias(fs_inodes(a->fs), file_inode(reader->file)));
+    return reader;
+}
+
+static void a_cached_alias_does_not_lead_to_the_version_that_a_reader_keeps(void **state)
+{
+    struct world *w = *state;
+    uint64_t id;
+    struct handle *reader = read_overwritten_alias(w, &id), *h;
+
+    assert_int_equal(fs_open(w->a.fs, &w->a.root, id, O_RDONLY, &h), -ESTALE);
+    assert_int_equal(look(&w->a, "f").st.st_size, 6);
+    mounted_close(&w->a, reader);
+}
+
+static void a_container_revokes_the_alias_of_a_version_that_a_reader_keeps(void **state)
+{
+    struct world *w = *state;
+    uint64_t id;
+    struct handle *reader;
+
+    w->a.root.pid = 0;
+    reader = read_overwritten_alias(w, &id);
+    reopen_revoke_name(w->a.fs, reader->file);
+    assert_false(kernel_keeps_alias(fs_inodes(w->a.fs), file_inode(reader->file)));
+    mounted_close(&w->a, reader);
 }
 
 static void a_rename_over_one_name_leaves_the_file_to_the_other(void **state)
@@ -302,6 +348,8 @@ int main(void)
         TEST(writes_follow_a_file_whose_first_name_another_mount_removes),
         TEST(a_file_keeps_its_inode_when_a_reused_name_becomes_its_last),
         TEST(a_retried_unlink_leaves_the_file_although_its_home_has_moved),
+        TEST(a_cached_alias_does_not_lead_to_the_version_that_a_reader_keeps),
+        TEST(a_container_revokes_the_alias_of_a_version_that_a_reader_keeps),
         TEST(a_rename_over_one_name_leaves_the_file_to_the_other),
         TEST(a_file_that_another_mount_has_replaced_gets_no_link),
         TEST(the_link_count_is_the_number_of_names_after_a_link_fails_anywhere),
