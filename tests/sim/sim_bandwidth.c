@@ -656,28 +656,6 @@ static void an_accept_keeps_its_deadline_and_is_retried_with_staged_blocks(void 
     tear_down();
 }
 
-/* Within the timeout, the link carries three copies of the value, but not five. */
-static void a_small_value_that_expires_on_the_way_is_sent_to_a_majority(void **state)
-{
-    struct sim_opts opts = options(1000);
-    struct file *f = &files[0];
-    struct write_args args = {.edit = edit, .ctx = f, .timeout_ms = 2000};
-
-    (void)state;
-    opts.n_nodes = opts.replication_factor = 5;
-    start(opts, 1, INLINE_VALUE_MAX);
-    user->wire.mbit = 1;
-    args.key = f->key;
-    f->extents[0] = (struct extent){0, file_len, f->bytes, 0};
-    f->patch = (struct patch){0, file_len, f->extents, 1};
-    n_pending = 1;
-    assert_non_null(client_write(user->client, &args, on_written, f));
-    RUN_UNTIL(n_pending == 0);
-    assert_int_equal(failure, 0);
-    assert_replicated_within(60 * SECOND_US);
-    tear_down();
-}
-
 static int make_noise(void **state)
 {
     struct blob *blob = blob_new(FILE_LEN_MAX + FILES_MAX);
@@ -712,7 +690,6 @@ int main(void)
         cmocka_unit_test(a_lost_majority_fails_a_transfer_within_the_timeout),
         cmocka_unit_test(the_ring_may_change_during_a_copy),
         cmocka_unit_test(an_accept_keeps_its_deadline_and_is_retried_with_staged_blocks),
-        cmocka_unit_test(a_small_value_that_expires_on_the_way_is_sent_to_a_majority),
         cmocka_unit_test(large_reads_go_through_the_scheduler_unless_the_link_has_room),
     };
 

@@ -387,7 +387,7 @@ static bool write_restart(struct op *op)
     return op_restart(op);
 }
 
-/* Called when a round takes longer than usual. On a full link, a hedge waits for a stall. */
+/* Called when a round takes longer than usual. */
 static void write_hedge(struct write_op *w)
 {
     bool preparing = w->phase == WRITE_PREPARING;
@@ -395,7 +395,7 @@ static void write_hedge(struct write_op *w)
     if (w->at.n_asked < w->to.n) {
         if (preparing)
             write_prepare_others(w);
-        else if (!w->setbacks.lacks_bandwidth || !round_has_time(w->op.round))
+        else
             write_accept_others(w);
         write_hedge_later(w);
     } else if (preparing) {

@@ -91,7 +91,6 @@ struct write_setbacks {
     uint64_t lost_on; /* ... and record_value_id() of cur in the last one */
     uint64_t avoid;   /* id of a write whose holders the next PREPARE does without; or 0 */
     unsigned n_no_room; /* attempts for which a majority had no room, and that were repeated */
-    bool lacks_bandwidth; /* for all copies of a flat value, so ACCEPTs go to a quorum only */
     struct err over_quota; /* unless empty, the write ends with this once the key is settled */
 };
 

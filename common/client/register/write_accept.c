@@ -191,16 +191,6 @@ static bool has_timed_out_with_blocks(const struct round *r)
     return false;
 }
 
-/* True if the round's copies of a flat value have filled the link until their deadline. */
-static bool has_timed_out_in_transit(const struct round *r)
-{
-    for (const struct leg *leg = r->legs; r->body.len > 0 && leg < r->legs + r->n; leg++)
-        if (leg->ended && leg->err == -ETIMEDOUT && leg->pacing.n_moved > 0 &&
-            leg->pacing.moved_us + r->timeout_us / 2 > leg->ended_us)
-            return true;
-    return false;
-}
-
 /* A deletion must not fail for a value that a minority has, and that the others have refused. */
 static bool may_need_less_room(const struct write_op *w)
 {
@@ -219,7 +209,6 @@ static void retry_on_older_value(struct write_op *w)
 
 void write_accept_lost(struct write_op *w)
 {
-    w->setbacks.lacks_bandwidth |= has_timed_out_in_transit(w->op.round);
     /*
      * Replicas that lack the value get it under the same ballot: it is the same message, with its
      * value written out. A replica that took the message holds these very bytes under its version.
@@ -341,7 +330,7 @@ void write_accept(struct write_op *w)
         w->reports[i].err = -EHOSTDOWN; /* until it is pending, or responds */
     }
     for (unsigned i = 0; i < w->at.n_asked; i++) {
-        if ((w->args.transient || w->setbacks.lacks_bandwidth) && !tally_is_short(&r->tally))
+        if (w->args.transient && !tally_is_short(&r->tally))
             w->at.n_asked = i;
         else
             accept_send(w, r, i);

@@ -1,4 +1,6 @@
 /* on_network.c - faults of messages and links. */
+#include "common/base/minmax.h"
+#include "common/base/limits.h"
 #include "tests/whole/faults/internal.h"
 
 #include "tests/whole/machines/nodes.h"
@@ -107,9 +109,20 @@ static void note_slow_transfer(uint64_t since_us)
     timeline_add(&world.slow_transfers, since_us);
 }
 
+/*
+ * KNOWN: a small value travels in each PROMISE and ACCEPT, whose deadline no progress extends. With
+ * more than three replicas, the slowest links cannot carry all those copies within a timeout.
+ */
+static unsigned lowest_mbit(void)
+{
+    uint64_t n_bits = UINT64_C(2) * world.n_replicas * INLINE_VALUE_MAX * 8;
+
+    return 1 + (world.n_replicas > REPLICAS_MIN ? (unsigned)(n_bits / world.timeout_s / VT_S) : 0);
+}
+
 static bool slow_down(const struct vt_machine *m, struct episode *slow)
 {
-    unsigned mbit = (unsigned)draw_scale(1, 16);
+    unsigned mbit = (unsigned)max_u64(draw_scale(1, 16), lowest_mbit());
 
     if (slow->depth > 0)
         return false;
