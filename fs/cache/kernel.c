@@ -132,6 +132,21 @@ void kernel_fills_pages(struct inode_table *t, struct inode *in)
     table_unlock(t);
 }
 
+bool kernel_refuse_read_ahead(struct inode_table *t, uint64_t id, uint64_t offset, uint64_t len,
+                              size_t page_len)
+{
+    struct inode *in;
+    bool refuses;
+
+    table_lock(t);
+    in = table_get_locked(t, id);
+    refuses = len > page_len || (in != NULL && offset > 0 && offset == in->kernel.refused_end);
+    if (refuses && in != NULL)
+        in->kernel.refused_end = MAX(in->kernel.refused_end, offset + len);
+    table_unlock(t);
+    return refuses;
+}
+
 void kernel_extended(struct inode_table *t, struct inode *in, uint64_t end)
 {
     table_lock(t);
@@ -227,8 +242,10 @@ void kernel_sync(struct inode_table *t, struct inode *in, const struct kernel_st
 
     table_lock(t);
     (void)end_grant_locked(in);
-    if (seen->stale_from == 0)
+    if (seen->stale_from == 0) {
         k->has_pages = false;
+        k->refused_end = 0;
+    }
     k->size_min = last_byte != NULL ? size : MIN(size, k->size_min);
     k->size_max = size;
     k->size_peak = MAX(k->size_peak, size);

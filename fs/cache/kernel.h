@@ -48,7 +48,8 @@ struct kernel_state {
     uint32_t mode, uid, gid; /* by which it checks permissions; mode 0: it was told nothing yet */
     /* Replies overtake each other, so its size is only known to be within these bounds. */
     uint64_t size_min, size_max;
-    uint64_t size_peak; /* or this, since no notification lowers it */
+    uint64_t size_peak;   /* or this, since no notification lowers it */
+    uint64_t refused_end; /* of the read-ahead that has failed since all pages were dropped */
     bool has_pages;
     uint64_t content_id; /* of the version under its pages */
     uint64_t stale_from; /* pages from this offset on may differ from what the mount would read */
@@ -77,6 +78,12 @@ bool kernel_has_other_permissions(struct inode_table *t, struct inode *in, const
 
 /* The kernel reads or writes its pages. */
 void kernel_fills_pages(struct inode_table *t, struct inode *in);
+/*
+ * For a read that has a whole page beyond the end of the file. True if it is read-ahead, and is to
+ * fail: it has several pages, or is the first request for the page after those that have failed.
+ */
+bool kernel_refuse_read_ahead(struct inode_table *t, uint64_t id, uint64_t offset, uint64_t len,
+                              size_t page_len);
 /* The kernel has itself extended the file to at least `end`, or truncated it. */
 void kernel_extended(struct inode_table *t, struct inode *in, uint64_t end);
 void kernel_truncated(struct inode_table *t, struct inode *in, uint64_t size);

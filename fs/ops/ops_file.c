@@ -118,19 +118,22 @@ static int check_read(struct mount *m, const struct handle *h, uint64_t owner)
  * believes the first one that returns, even from far beyond the end, and shows zeros up to there.
  *
  * So read-ahead that passes the end fails, and the kernel asks for each page once it needs that.
- * A single page may be such a request, and must not fail. It waits for the pages before it.
+ * A single page may be such a request, and waits for the pages before it. If it only continues
+ * failed read-ahead, it fails too: its reply would make the kernel ignore that of the last page.
  */
-static void reply_pages(fuse_req_t req, size_t asked_len, struct span bytes)
+static void reply_pages(fuse_req_t req, fuse_ino_t ino, uint64_t offset, size_t asked_len,
+                        struct span bytes)
 {
     size_t page_len = (size_t)getpagesize();
+    struct mount *m = mount_of(req);
 
-    if (asked_len > page_len && bytes.len + page_len <= asked_len) {
+    if (bytes.len == 0 && asked_len <= page_len)
+        pump_await_lower_reads(m->pump);
+    if (bytes.len + page_len <= asked_len &&
+        kernel_refuse_read_ahead(fs_inodes(m->fs), ino, offset, asked_len, page_len))
         fuse_reply_err(req, ESTALE);
-        return;
-    }
-    if (bytes.len == 0)
-        pump_await_lower_reads(mount_of(req)->pump);
-    fuse_reply_buf(req, (const char *)bytes.data, bytes.len);
+    else
+        fuse_reply_buf(req, (const char *)bytes.data, bytes.len);
 }
 
 void on_read(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off, struct fuse_file_info *fi)
@@ -150,7 +153,7 @@ void on_read(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off, struct fuse
         metrics_read(m->metrics, v.len);
     if (request_succeeds(req, &who, err)) {
         if (fi->lock_owner == 0 && !control_has(ino))
-            reply_pages(req, size, value_span(v));
+            reply_pages(req, ino, (uint64_t)off, size, value_span(v));
         else
             fuse_reply_buf(req, (const char *)v.data, v.len);
     }

@@ -410,6 +410,21 @@ static void an_older_kernel_keeps_names_until_they_are_gone(void **state)
     assert_revoked(w, "d");
 }
 
+/* A file of 65 pages was shortened to 33. The kernel repeats a failed page if it needs that. */
+static void the_page_after_failed_read_ahead_fails_once(void **state)
+{
+    struct world *w = *state;
+    const uint64_t id = keep(w, "f", 1)->id, page = 4096;
+
+    assert_false(kernel_refuse_read_ahead(w->inodes, id, 0, page, page));
+    assert_false(kernel_refuse_read_ahead(w->inodes, id, 64 * page, page, page));
+    assert_true(kernel_refuse_read_ahead(w->inodes, id, 32 * page, 32 * page, page));
+    assert_true(kernel_refuse_read_ahead(w->inodes, id, 64 * page, page, page));
+    assert_true(kernel_refuse_read_ahead(w->inodes, id, 32 * page, 32 * page, page));
+    for (uint64_t i = 33; i <= 64; i++)
+        assert_false(kernel_refuse_read_ahead(w->inodes, id, i * page, page, page));
+}
+
 static void on_track(void *arg, uint64_t id, enum inode_kind kind)
 {
     (void)kind;
@@ -838,6 +853,7 @@ int main(void)
         TEST(pieces_of_long_names_are_not_kept),
         TEST(what_was_kept_under_an_old_key_does_not_count_under_a_new_one),
         TEST(a_directory_that_moves_after_its_name_was_withheld_misleads_no_call),
+        TEST(the_page_after_failed_read_ahead_fails_once),
         TEST(stale_pages_are_dropped_before_the_size_grows),
         TEST(pages_of_a_listing_stay_until_something_in_it_changes),
         TEST(a_page_under_way_during_a_change_is_not_kept),
