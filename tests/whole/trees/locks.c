@@ -435,7 +435,8 @@ static struct lock_call for_byte(struct opening *h, uint64_t offset)
 void op_deadlock(struct tree *t)
 {
     struct opening *pair[2] = {draw_handle(t, is_lockable)};
-    struct lock_waiter waiters[2], *loser;
+    struct lock_waiter waiters[2], *loser, *other;
+    uint64_t fresh_us;
 
     if (pair[0] == NULL || !can_write(pair[0]) || (pair[1] = open_as_other(t, pair[0])) == NULL)
         return;
@@ -452,5 +453,9 @@ void op_deadlock(struct tree *t)
     loser = await_either(t, &waiters[0], &waiters[1]);
     if (loser->result != -EDEADLK)
         end_lock(t, &loser->request, loser->result, 0);
-    serve(t, &waiters[loser == waiters]);
+    other = &waiters[loser == waiters];
+    fresh_us = release_blockers(t, other);
+    /* The cycle outlasts a mount that has ended, whose lock and request stay for its lease. */
+    if (await_either(t, other, other)->result != -EDEADLK || loser->result != -ENOTCONN)
+        end_lock(t, &other->request, other->result, fresh_us);
 }
