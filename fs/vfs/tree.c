@@ -209,7 +209,8 @@ struct file *fs_last_link_to_hold(struct fs *fs, struct span key, const struct f
     return f;
 }
 
-int fs_check_link_count(struct fs *fs, struct caller *who, struct span key, const struct found *file)
+int fs_check_link_count(struct fs *fs, struct caller *who, struct span key,
+                        const struct found *file)
 {
     struct inode *in = inode_find_shared(fs->inodes, key, file);
     struct file *f = in != NULL ? inode_file(fs->inodes, in) : NULL;
