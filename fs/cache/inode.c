@@ -223,8 +223,19 @@ static void leave_state_locked(struct inode_table *t, struct inode *in, enum ino
     table_save_locked(t, in);
 }
 
+/* A twin may already have taken the deletion for another client's. */
+static void unlink_twins_locked(struct inode_table *t, const struct inode *in)
+{
+    for (struct inode *twin = NULL; (twin = indexed_locked(t, BY_NUMBER, in->number, twin));) {
+        if (twin != in && twin->file != NULL && span_eq(key_of(twin), key_of(in)))
+            leave_state_locked(t, twin, INODE_UNLINKED, NAME_IS_WRONG);
+    }
+}
+
 void table_set_state_locked(struct inode_table *t, struct inode *in, enum inode_state state)
 {
+    if (in != NULL && state == INODE_UNLINKED)
+        unlink_twins_locked(t, in);
     leave_state_locked(t, in, state, state == INODE_SHARED ? NAME_IS_ALIAS : NAME_IS_WRONG);
 }
 
@@ -881,14 +892,21 @@ struct file *inode_file(struct inode_table *t, struct inode *in)
     return f;
 }
 
+static bool share_fate(const struct inode *a, const struct inode *b)
+{
+    if (a->state == INODE_UNLINKED)
+        return b->state == INODE_UNLINKED;
+    return !inode_is_gone(a) && !inode_is_gone(b);
+}
+
 struct file *inode_twin_file(struct inode_table *t, const struct inode *in, uint64_t after)
 {
     struct inode *twin = NULL;
     struct file *f = NULL;
 
     table_lock(t);
-    while ((twin = next_numbered_locked(t, twin, in->number, INODE_FILE)) != NULL) {
-        if (twin != in && twin->file != NULL && twin->id > after &&
+    while ((twin = indexed_locked(t, BY_NUMBER, in->number, twin)) != NULL) {
+        if (twin != in && twin->file != NULL && twin->id > after && share_fate(in, twin) &&
             (f == NULL || twin->id < entry_of(f)->inode->id))
             f = twin->file;
     }

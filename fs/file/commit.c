@@ -196,7 +196,7 @@ static void retire_locked(struct file *f, const struct base *next, bool same_vie
     if (!same_view)
         inode_track(f->fs->inodes, f->entry.inode);
     /* The inode that has the name takes its own mount's changes for known to its pages. */
-    if (f->has_met_twin && !inode_is_named(f->entry.inode))
+    if (!inode_is_named(f->entry.inode))
         inode_track_twins(f->fs->inodes, f->entry.inode);
 }
 

@@ -31,6 +31,7 @@ static void file_free(struct fs *fs, struct file *f)
 {
     file_drop_batches_locked(fs, f, 0, f->n_batches);
     base_set_pinned_locked(f, NULL);
+    file_put(fs, f->leader);
     state_drop(fs->state, &f->saved);
     pthread_cond_destroy(&f->changed);
     pthread_mutex_destroy(&f->lock);

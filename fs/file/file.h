@@ -118,10 +118,7 @@ void file_unhold(struct file *f);
 
 /* --- opening and closing (open.c) --- */
 
-/*
- * Revalidates the view and adds the handle. A reader's h->file may become another view of the same
- * file, with the reference. -ESTALE: see bound.h; or the file is gone.
- */
+/* Revalidates the view and adds the handle. -ESTALE: see bound.h; or the file is gone. */
 int file_open(struct fs *fs, struct caller *who, struct handle *h);
 /* Adds the handle that has created the file. arrival: of its name, when that was looked up. */
 #define ARRIVAL_UNKNOWN UINT64_MAX
@@ -146,6 +143,9 @@ bool file_is_pinned(struct file *f);
 /* Call before a name of the file is removed. -ESTALE: the kernel must look that up again first. */
 int file_check_link_count(struct caller *who, struct file *f, struct span key);
 
+/* Returns the attributes that the file's descriptors show, which may be those of a twin. */
+struct meta file_shown_meta(struct file *f);
+
 /* True if the kernel may have dirty pages of the file, which the mount has not seen. */
 bool file_may_be_mapped(struct file *f);
 
@@ -163,7 +163,7 @@ enum sync_result { SYNC_NOT_NEEDED, SYNC_DONE, SYNC_POSTPONED };
 enum sync_result file_sync_kernel(struct fs *fs, struct caller *who, struct file *f,
                                   enum sync_what what, struct meta *view);
 
-/* Call at the end of a change. Shows it through the file's other inode in the kernel, if any. */
+/* Call at the end of a change. Shows it through the file's other inodes in the kernel, if any. */
 void file_sync_other_inode(struct caller *who, struct file *f);
 
 /* Makes the kernel ask for a file's attributes, if they have a timeout. Blocks. 0 or -ENOMEM. */
@@ -253,8 +253,13 @@ int file_extend(struct fs *fs, struct caller *who, struct file *f, uint64_t size
  * replaced the file.
  */
 int file_flush(struct caller *who, struct file *f);
-/* Flushes the file's other views (twins.c), except for an unfinished overwrite. */
+/* Flushes the file's other views (twins.c), except for an overwrite that it does not show. */
 int file_flush_twins(struct caller *who, struct file *f);
+int file_flush_leader(struct caller *who, struct file *f); /* only the one that it shows */
+/* Returns another view of the inode's file that has dirty data, with a reference; or NULL. */
+struct file *file_dirty_twin(struct fs *fs, const struct inode *in);
+/* Returns the attributes of the view, as another inode of the same file shows them. */
+struct meta file_meta_for_twin(struct file *f, struct inode *in);
 
 /* --- failures (failure.c) --- */
 

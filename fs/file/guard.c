@@ -137,7 +137,7 @@ bool file_is_behind(struct fs *fs, struct file *f)
              (f->n_batches == 0 && !inode_is_gone(f->entry.inode) &&
               (outdated || base_is_behind_locked(f, &now)));
     file_unlock(f);
-    return behind;
+    return behind || f->leader != NULL;
 }
 
 /* True if the base cannot advance before a commit. A new file may exist elsewhere by now. */
@@ -158,6 +158,8 @@ int file_catch_up(struct fs *fs, struct caller *who, struct file *f, bool force)
     if ((err == 0 || (err == -ENOSPC && !force)) && !file_test(f, file_is_local_locked))
         err = base_refresh(who, f, REACH_HANDLE, (struct read_args){0},
                            force ? ADVANCE_ALL : ADVANCE_UNLESS_PINNED);
+    if (err == 0)
+        err = twins_join(who, f);
     (void)file_sync_kernel(fs, who, f, SYNC_SIZE, &view);
     /* Programs that delete or rename their lock file compare stat with fstat next. */
     if (!inode_is_named(f->entry.inode))

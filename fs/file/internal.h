@@ -73,7 +73,7 @@ struct file {
     struct fs *fs;
     pthread_mutex_t sync_lock;   /* held while the kernel drops pages; taken before `lock` */
     atomic_bool may_show_filler; /* a sync may put a false last byte into the pages */
-    atomic_bool has_met_twin;    /* spares the fsync of other files the inode table's lock */
+    atomic_uint n_showing;       /* changes that are dropping the pages of its twins */
     struct link_delivery links;
 
     pthread_mutex_t lock;   /* guards all below, and the private part of the handles */
@@ -82,6 +82,9 @@ struct file {
     unsigned n_holds; /* counts the holds that have ended */
     struct list handles;
     struct base base;
+    /* See twins.c. These two may be read without the lock. */
+    struct file *_Atomic leader;    /* referenced; NULL: the file shows its own view */
+    _Atomic uint64_t leader_serial; /* counts the leaders and their changes */
 
     _Atomic enum file_life life; /* may be read without the lock */
     struct creator creator;
@@ -182,8 +185,19 @@ bool base_is_pinned_locked(const struct file *f, const struct found *found);
 /* twins.c */
 /* Flushes the other views of the file. unflushed: NULL, or gets the one that failed, referenced. */
 int twins_flush(struct caller *who, struct file *f, struct file **unflushed);
-/* Gives a new reader the view of a twin that keeps data, past the kernel's pages. */
-void twins_pass_reader(struct caller *who, struct handle *h, struct file *twin);
+/* Returns the twin whose view the file shows, with a reference; or NULL. */
+struct file *twins_leader(struct file *f);
+/* Leaves the leader if the file has no handles, or has dirty data of its own. */
+void twins_review(struct file *f);
+/* Leaves a leader whose view is stored, and reads the current version instead. */
+int twins_catch_up(struct caller *who, struct file *f);
+/* For an open or a lock: the same, but follows a twin that is dirty, and refreshes that. */
+int twins_join(struct caller *who, struct file *f);
+/* These enclose a change through f. The first returns the file to change; err is passed on. */
+struct file *twins_begin_change(struct file *f);
+int twins_end_change(struct caller *who, struct file *f, struct file *changed, int err);
+/* Call after twins_flush(), before a change that keeps some of the contents. */
+void twins_prepare_patch(struct caller *who, struct file *f);
 
 /* show.c */
 bool file_may_be_mapped_locked(const struct file *f);

@@ -157,10 +157,16 @@ static int add_handle(struct fs *fs, struct caller *who, struct handle *h)
                                                        : file_check_pinned(fs, who, f, REACH_OPEN);
     if (err == 0 && checks)
         err = check_permissions(fs, who, h, acl);
-    file_lock(f);
-    if (err == 0 && h->mode.truncate)
-        err = file_empty_locked(fs, who, f);
-    file_unlock(f);
+    if (err == 0)
+        err = twins_join(who, f);
+    if (err == 0 && h->mode.truncate) {
+        struct file *changed = twins_begin_change(f);
+
+        file_lock(changed);
+        err = file_empty_locked(fs, who, changed);
+        file_unlock(changed);
+        err = twins_end_change(who, f, changed, err);
+    }
     if (err < 0)
         (void)file_close(fs, who, h);
     return err;
@@ -168,7 +174,7 @@ static int add_handle(struct fs *fs, struct caller *who, struct handle *h)
 
 int file_open(struct fs *fs, struct caller *who, struct handle *h)
 {
-    /* A handle that reads and writes cannot get a twin's view, so it needs the flush to succeed. */
+    /* A handle that reads and writes could not update a twin's data, so it needs the flush. */
     bool updates = h->mode.read && h->mode.write && !h->mode.truncate;
     struct file *f = h->file, *unflushed = NULL;
     int err = file_fatal_error(f) < 0 ? core_refuse(fs, who, f->entry.inode) : 0;
@@ -181,8 +187,6 @@ int file_open(struct fs *fs, struct caller *who, struct handle *h)
         err = twins_flush(who, f, &unflushed);
     if (err == 0 || (unflushed != NULL && !updates && may_show_unstored(unflushed, err)))
         err = add_handle(fs, who, h);
-    if (err == 0 && unflushed != NULL && !h->mode.write)
-        twins_pass_reader(who, h, unflushed);
     file_put(fs, unflushed);
     return err;
 }
@@ -294,5 +298,6 @@ int file_close(struct fs *fs, struct caller *who, struct handle *h)
     if (list_empty(&f->handles))
         file_save_locked(f);
     file_unlock(f);
+    twins_review(f);
     return err;
 }

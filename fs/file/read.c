@@ -61,7 +61,8 @@ static int file_lock_reloaded(struct caller *who, struct file *f, const struct p
     return err == -ENOENT ? -ESTALE : err;
 }
 
-int file_map(struct caller *who, struct file *f, uint64_t off, uint64_t len, struct extent *out)
+static int map_view(struct caller *who, struct file *f, uint64_t off, uint64_t len,
+                    struct extent *out)
 {
     struct extents map = {0};
     int err;
@@ -80,6 +81,15 @@ int file_map(struct caller *who, struct file *f, uint64_t off, uint64_t len, str
         pinned_ref(out->source);
     }
     extents_fini(&map);
+    return err;
+}
+
+int file_map(struct caller *who, struct file *f, uint64_t off, uint64_t len, struct extent *out)
+{
+    struct file *leader = twins_leader(f);
+    int err = map_view(who, leader != NULL ? leader : f, off, len, out);
+
+    file_put(f->fs, leader);
     return err;
 }
 
@@ -151,14 +161,14 @@ void file_place_appends(struct caller *who, struct file *f, uint64_t end)
 static int try_read(struct caller *who, struct handle *h, uint64_t off, size_t len,
                     enum placing placing, struct value *out)
 {
-    struct file *f = h->file;
+    struct file *leader = twins_leader(h->file), *f = leader != NULL ? leader : h->file;
     struct extents map = {0};
     struct pinned *base;
     int err;
 
     /* The pages may have been dropped during that wait. */
     if (file_lock_placed(who, f, off + len, placing))
-        kernel_fills_pages(f->fs->inodes, kernel_inode(who, f->entry.inode));
+        kernel_fills_pages(f->fs->inodes, kernel_inode(who, h->file->entry.inode));
     base = pinned_ref(f->base.pinned);
     err = map_locked(f, off, len, SIZE_MAX, &map);
     file_unlock(f);
@@ -171,6 +181,7 @@ static int try_read(struct caller *who, struct handle *h, uint64_t off, size_t l
     }
     extents_fini(&map);
     pinned_unref(base);
+    file_put(h->file->fs, leader);
     return err;
 }
 

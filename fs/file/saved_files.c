@@ -163,6 +163,8 @@ static const char *find_obstacle_locked(const struct file *f, uint64_t *contents
 {
     if (needs_contents_locked(f) && (*contents_len += file_size_locked(f)) > CONTENTS_MAX)
         return "is open but was deleted, replaced or never named, and such files exceed 64 MiB";
+    if (f->leader != NULL && inode_is_gone(f->entry.inode))
+        return "was deleted, and is open from both before and after an overwrite";
     if (f->entry.inode->state == INODE_UNLINKED)
         return NULL;
     for (unsigned i = 0; i < f->n_batches; i++) {
@@ -274,6 +276,8 @@ int files_hand_over(struct fs *fs, struct caller *who)
 
     if (err == 0)
         err = each_file(fs, who, file_flush);
+    if (err == 0)
+        err = each_file(fs, who, twins_catch_up);
     if (err == 0)
         err = fs_barrier(fs, who, BARRIER_DRAINS);
     return err < 0 ? err : each_file(fs, who, save_with_contents);

@@ -44,6 +44,8 @@ int file_poll(struct caller *who, struct file *f, enum reach reach)
     bool reads, clean;
     int err;
 
+    if (f->leader != NULL && file_has_quorum(f))
+        (void)twins_catch_up(who, f);
     file_lock(f);
     clean = f->n_batches == 0;
     reads = needs_read_locked(who, f, reach, &how);
@@ -63,7 +65,7 @@ bool file_is_pinned(struct file *f)
     bool pinned;
 
     file_lock(f);
-    pinned = file_in_use_locked(f) && base_is_pinned_locked(f, &now);
+    pinned = file_in_use_locked(f) && f->leader == NULL && base_is_pinned_locked(f, &now);
     file_unlock(f);
     return pinned;
 }
@@ -125,7 +127,7 @@ bool file_follow(struct fs *fs, struct caller *who, struct file *f)
         (void)file_poll(who, f, REACH_HANDLE);
     if (in_use)
         (void)file_sync_kernel(fs, who, f, SYNC_UNASKED, &view);
-    return !busy;
+    return !busy && (f->leader == NULL || inode_is_gone(f->entry.inode));
 }
 
 /* --- the kernel --- */
@@ -140,19 +142,34 @@ bool file_may_be_mapped(struct file *f)
     return file_test(f, file_may_be_mapped_locked);
 }
 
+struct meta file_shown_meta(struct file *f)
+{
+    struct file *leader = twins_leader(f);
+    struct meta m =
+        leader != NULL ? file_meta_for_twin(leader, f->entry.inode) : file_status(f).meta;
+
+    file_put(f->fs, leader);
+    return m;
+}
+
 /* Samples the view together with the kernel's state of `in`. True if they disagree. */
 static bool sample(struct file *f, struct inode *in, enum sync_what what, struct meta *view,
                    struct kernel_state *k)
 {
-    bool needs_size;
+    bool needs_size, follows;
+    uint64_t st_ino;
 
     file_lock(f);
     *view = file_meta_locked(f);
-    view->ino = file_st_ino_locked(f);
+    st_ino = file_st_ino_locked(f);
+    follows = f->leader != NULL;
     *k = kernel_state(f->fs->inodes, in);
     if (what == SYNC_MAPPINGS && file_may_be_mapped_locked(f))
         k->stale_from = 0;
     file_unlock(f);
+    if (follows)
+        *view = file_shown_meta(f);
+    view->ino = st_ino;
     /* While its attributes have a timeout, the kernel does not ask at the end of the file. */
     needs_size = what == SYNC_SIZE || (what == SYNC_UNASKED && k->granted_us != 0);
     return f->may_show_filler || k->stale_from != PAGES_NONE ||
@@ -250,6 +267,28 @@ enum sync_result file_sync_kernel(struct fs *fs, struct caller *who, struct file
     return MAX(result, of_proxy);
 }
 
+/* Twins that change at once must not wait for each other's pages, so the tracker drops those. */
+static void sync_twins(struct caller *who, struct file *f)
+{
+    struct file *twin;
+    struct meta view;
+
+    f->n_showing++;
+    for (uint64_t after = 0; (twin = inode_twin_file(f->fs->inodes, f->entry.inode, after));) {
+        struct inode *in = twin->entry.inode, *proxy = inode_get_proxy(f->fs->inodes, in);
+
+        if (twin->n_showing == 0 && file_status(twin).in_use) {
+            (void)sync_inode(who, twin, in, SYNC_SIZE, pthread_mutex_lock, &view);
+            if (proxy != NULL)
+                (void)sync_inode(who, twin, proxy, SYNC_SIZE, pthread_mutex_lock, &view);
+        }
+        after = in->id;
+        inode_put(f->fs->inodes, proxy);
+        file_put(f->fs, twin);
+    }
+    f->n_showing--;
+}
+
 /* The sync_lock's holder may be waiting for this request's pages. The tracker then catches up. */
 void file_sync_other_inode(struct caller *who, struct file *f)
 {
@@ -260,6 +299,7 @@ void file_sync_other_inode(struct caller *who, struct file *f)
         (void)sync_inode(who, f, who->proxy == proxy ? in : proxy, SYNC_PAGES,
                          pthread_mutex_trylock, &view);
     inode_put(f->fs->inodes, proxy);
+    sync_twins(who, f);
 }
 
 int file_expire_attrs(struct fs *fs, struct inode *in)

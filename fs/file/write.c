@@ -177,6 +177,8 @@ static int flush_twins(struct caller *who, struct file *f)
 {
     int err = twins_flush(who, f, NULL);
 
+    if (err == 0)
+        twins_prepare_patch(who, f);
     return err == -ENOSPC && file_test(f, file_is_replacing_locked) ? 0 : err;
 }
 
@@ -233,8 +235,8 @@ static int admit_piece(struct fs *fs, struct caller *who, struct file *f, const 
     return err < 0 || piece->continues_call ? err : flush_twins(who, f);
 }
 
-int file_write(struct fs *fs, struct caller *who, struct file *f, uint64_t off, struct span data,
-               const struct handle *appender)
+static int write_view(struct fs *fs, struct caller *who, struct file *f, uint64_t off,
+                      struct span data, const struct handle *appender)
 {
     struct piece piece = {.appender = appender, .offset = off, .data = data};
     uint64_t start = start_of(f, &piece);
@@ -269,8 +271,8 @@ static bool has_fenced_mapping_locked(const struct file *f)
  * The kernel marks the pages clean whatever the result, so a refusal would roll back the memory of
  * a running program. While nothing can be stored they exceed the usual budget, and then wait.
  */
-int file_write_pages(struct fs *fs, struct caller *who, struct file *f, uint64_t off,
-                     struct span data)
+static int write_pages(struct fs *fs, struct caller *who, struct file *f, uint64_t off,
+                       struct span data)
 {
     int err;
 
@@ -292,7 +294,7 @@ int file_write_pages(struct fs *fs, struct caller *who, struct file *f, uint64_t
     return err;
 }
 
-int file_splice(struct fs *fs, struct caller *who, struct file *f, struct extent e)
+static int splice_view(struct fs *fs, struct caller *who, struct file *f, struct extent e)
 {
     int err = file_lock_for(who, f, BATCH_PATCH, begin_patch(fs, who, f, e.offset, e.length));
 
@@ -328,7 +330,8 @@ static int truncate_to_zero(struct fs *fs, struct caller *who, struct file *f, b
     return err;
 }
 
-int file_truncate(struct fs *fs, struct caller *who, struct file *f, uint64_t size, bool withhold)
+static int truncate_view(struct fs *fs, struct caller *who, struct file *f, uint64_t size,
+                         bool withhold)
 {
     int err;
 
@@ -349,7 +352,7 @@ int file_truncate(struct fs *fs, struct caller *who, struct file *f, uint64_t si
     return err;
 }
 
-int file_extend(struct fs *fs, struct caller *who, struct file *f, uint64_t size)
+static int extend_view(struct fs *fs, struct caller *who, struct file *f, uint64_t size)
 {
     int err = file_lock_for(who, f, BATCH_PATCH, begin_patch(fs, who, f, size, 0));
 
@@ -360,4 +363,43 @@ int file_extend(struct fs *fs, struct caller *who, struct file *f, uint64_t size
     }
     file_unlock(f);
     return err;
+}
+
+/* --- the same, for the twin that must take the change --- */
+
+int file_write(struct fs *fs, struct caller *who, struct file *f, uint64_t off, struct span data,
+               const struct handle *appender)
+{
+    struct file *changed = twins_begin_change(f);
+
+    return twins_end_change(who, f, changed, write_view(fs, who, changed, off, data, appender));
+}
+
+int file_write_pages(struct fs *fs, struct caller *who, struct file *f, uint64_t off,
+                     struct span data)
+{
+    struct file *changed = twins_begin_change(f);
+
+    return twins_end_change(who, f, changed, write_pages(fs, who, changed, off, data));
+}
+
+int file_splice(struct fs *fs, struct caller *who, struct file *f, struct extent e)
+{
+    struct file *changed = twins_begin_change(f);
+
+    return twins_end_change(who, f, changed, splice_view(fs, who, changed, e));
+}
+
+int file_truncate(struct fs *fs, struct caller *who, struct file *f, uint64_t size, bool withhold)
+{
+    struct file *changed = twins_begin_change(f);
+
+    return twins_end_change(who, f, changed, truncate_view(fs, who, changed, size, withhold));
+}
+
+int file_extend(struct fs *fs, struct caller *who, struct file *f, uint64_t size)
+{
+    struct file *changed = twins_begin_change(f);
+
+    return twins_end_change(who, f, changed, extend_view(fs, who, changed, size));
 }

@@ -42,6 +42,11 @@ void fs_show(struct fs *fs, struct caller *who, struct inode *in, struct stat *o
         dirtime_show(fs, in, found.version, &found.meta);
         (void)fs_steady_dir_times(fs, who->pid, in, &found.meta);
     } else if (f == NULL) {
+        struct file *twin = file_dirty_twin(fs, in);
+
+        if (twin != NULL)
+            found.meta = file_meta_for_twin(twin, in);
+        file_put(fs, twin);
         /* An open that comes meanwhile either sees what was told, or is seen here. */
         kernel_tell(fs->inodes, kernel_inode(who, in), &found.meta);
         f = file_in_use(fs, in);
@@ -205,22 +210,27 @@ static int change_dir(struct fs *fs, struct caller *who, struct inode *in,
     return err == -EOPNOTSUPP ? -EPERM : err;
 }
 
+/* Refuses a change that may have come by a name that no longer leads to the file. */
+static int check_name(struct fs *fs, struct caller *who, struct inode *in)
+{
+    struct read_result res = {0};
+    struct found found;
+    int err = bound_read(fs, who, in, REACH_CHANGE, (struct read_args){0}, &res, &found);
+
+    read_result_fini(&res);
+    return err == -ENOENT ? 0 : err;
+}
+
 /*
  * An unfinished overwrite takes the change along, and may not know that another client has
  * replaced its file. So a call that may have come by the name checks that first.
  */
 static int check_withheld(struct fs *fs, struct caller *who, struct file *f)
 {
-    struct read_result res = {0};
-    struct found found;
-    int err;
-
     if (!file_status(f).withheld || file_status(f).pending || fs->policy.is_sole_writer ||
         inspect_syscall(who->pid) == SYSCALL_BY_DESCRIPTOR)
         return 0;
-    err = bound_read(fs, who, file_inode(f), REACH_CHANGE, (struct read_args){0}, &res, &found);
-    read_result_fini(&res);
-    return err == -ENOENT ? 0 : err;
+    return check_name(fs, who, file_inode(f));
 }
 
 static int change_file(struct fs *fs, struct caller *who, struct inode *in, enum reach reach,
@@ -229,7 +239,16 @@ static int change_file(struct fs *fs, struct caller *who, struct inode *in, enum
     struct file *f = inode_file(fs->inodes, in);
     struct attr_change rest = *ch;
     int err = bound_check(fs, who, in, reach);
+    struct file *twin = file_status(f).dirty ? NULL : file_dirty_twin(fs, in);
 
+    if (err == 0 && twin != NULL && reach == REACH_CHANGE)
+        err = check_name(fs, who, in);
+    if (twin != NULL) { /* whose commit would undo a change of the times */
+        file_put(fs, f);
+        f = twin;
+        in = file_inode(twin);
+        reach = REACH_HANDLE;
+    }
     if (err == 0 && f != NULL && reach == REACH_CHANGE)
         err = check_withheld(fs, who, f);
     if (err == 0 && f != NULL)
@@ -260,6 +279,9 @@ static int truncate_by_path(struct fs *fs, struct caller *who, struct inode *in,
     err = file_truncate(fs, who, h->file, size, true);
     if (err == 0)
         err = file_flush(who, h->file);
+    if (err == 0)
+        err = file_flush_leader(who, h->file);
+    file_sync_other_inode(who, h->file);
     (void)fs_release(fs, who, h);
     return err;
 }
@@ -314,6 +336,7 @@ static void show_changed(struct fs *fs, struct caller *who, struct inode *in, st
         fs_show(fs, who, in, out);
         return;
     }
+    status.meta = file_shown_meta(f);
     kernel_tell(fs->inodes, kernel_inode(who, in), &status.meta);
     kernel_extended(fs->inodes, kernel_inode(who, in), status.meta.size);
     file_sync_other_inode(who, f);

@@ -250,7 +250,7 @@ int fs_fallocate(struct fs *fs, struct caller *who, struct handle *h, int mode, 
 {
     bool keep_size = (mode & FALLOC_FL_KEEP_SIZE) != 0;
     int what = mode & ~FALLOC_FL_KEEP_SIZE;
-    uint64_t size = file_status(h->file).meta.size;
+    uint64_t size = file_shown_meta(h->file).size;
     struct inode *in = use_handle(who, h);
     int err = 0;
 
@@ -468,11 +468,15 @@ static int store(struct fs *fs, struct caller *who, struct handle *h, enum loss_
 int fs_flush(struct fs *fs, struct caller *who, struct handle *h)
 {
     struct file_status status = file_status(h->file);
+    int err;
 
     /* A reader stores only a file that it has created itself, as flock(1) does. */
     if (!h->mode.write && (!h->is_creator || !status.pending || status.n_writers > 0))
         return 0;
-    return is_redirection(fs, who, h) ? 0 : store(fs, who, h, REPORT_BY_CLOSE);
+    if (is_redirection(fs, who, h))
+        return 0;
+    err = store(fs, who, h, REPORT_BY_CLOSE);
+    return err < 0 ? err : file_flush_leader(who, h->file);
 }
 
 int fs_fsync(struct fs *fs, struct caller *who, struct handle *h)

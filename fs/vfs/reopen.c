@@ -157,7 +157,7 @@ bool reopen_attrs(struct fs *fs, struct caller *who, struct inode *in, struct ha
 
     if (h != NULL && h->reopened_id != 0) {
         /* lseek(SEEK_END) needs the kernel to adopt this size. The old readers ask for theirs. */
-        *out = file_status(h->file).meta;
+        *out = file_shown_meta(h->file);
         kernel_tell(fs->inodes, kernel_inode(who, in), out);
         kernel_pages_changed(fs->inodes, in, 0);
         return true;

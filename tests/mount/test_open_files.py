@@ -195,4 +195,4 @@ def test_fsync_beside_an_overwritten_version_flushes_every_descriptor(cluster, h
                 writer.write(word)
                 os.fsync(syncer.fileno())
                 assert cluster.http("GET", "/kv/f").body == word + b" contents"
-                soon(lambda: os.pread(later.fileno(), 3, 0), word)
+                assert os.pread(later.fileno(), 3, 0) == word

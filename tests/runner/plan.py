@@ -45,14 +45,14 @@ SHORT_SCRIPTS = (
                       kvctl listen openapi quorum reinstate shared_hosts snapshots tls tokens usage"""),
     *mount_tests("""acl basic expiring_files failed_writes files hard_links hard_names http_dates listxattr locks meta
                  mount_options open_flags pid_namespace restored_attributes scopes snapshot_trees
-                 stale_config overwritten tutorial writebehind writebehind_cuts"""),
+                 stale_config overwritten tutorial twins writebehind writebehind_cuts"""),
     *tests_of("s3", "client_quirks doors multipart objects signatures"),
 )
 SHORT = *SHORT_SCRIPTS, *tests_of("compat", "expansion format1_fixtures")
 DEFAULT = "unit/*", "sim/*", FIRST_SEEDS, *SHORT
 # Where the mount would like to know its callers.
 IN_CONTAINER = (EXPLORER, *mount_tests("identity coherence hard_links append writeback failed_writes locks acl"),
-                *mount_tests("open_files"))
+                *mount_tests("open_files twins"))
 # They take away two nodes for a majority, or look for each key on every node.
 FOR_THREE_NODES = mount_tests("""clocks control expiring_files faults feed gateways lifecycle other_ring patches
                               queued_calls read_one restart scopes sequential shared_locks sleep small_mounts

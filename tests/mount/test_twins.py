@@ -1,0 +1,77 @@
+"""Descriptors on one mount see each other's changes, although an overwrite under a reader has come between them."""
+import os
+
+import pytest
+
+from kvtest import soon
+
+
+def contents(f):
+    data = os.pread(f.fileno(), 100, 0)
+    assert os.fstat(f.fileno()).st_size == len(data)
+    return data
+
+
+@pytest.fixture
+def path(cluster, make_mount):
+    cluster.http("PUT", "/kv/f", b"the old contents")
+    return make_mount("writeback=60").path / "f"
+
+
+@pytest.fixture(params=["reader stays", "reader leaves"])
+def earlier(request, cluster, path):
+    """An idle writer that has stayed with the reader of an overwritten version."""
+    with open(path, "rb", 0) as reader, open(path, "r+b", 0) as writer:
+        assert reader.read(3) == b"the"
+        cluster.http("PUT", "/kv/f", b"new contents")
+        assert path.read_bytes() == b"new contents"
+        if request.param == "reader leaves":
+            reader.close()
+        yield writer
+
+
+def test_unflushed_changes_show_through_every_descriptor(cluster, path, earlier):
+    with open(path, "r+b", 0) as later, open(path, "rb", 0) as reader:
+        expected = b"new contents"
+        for i, writer in enumerate([later, earlier] * 2):
+            os.pwrite(writer.fileno(), b"%d" % i, i)
+            expected = expected[:i] + b"%d" % i + expected[i + 1:]
+            assert [contents(f) for f in (earlier, later, reader)] == [expected] * 3
+            expected = expected[:-1]
+            writer.truncate(len(expected))
+            assert [contents(f) for f in (earlier, later, reader)] == [expected] * 3
+    assert cluster.http("GET", "/kv/f").body == b"0123cont"
+
+
+def test_o_trunc_affects_the_earlier_writer_and_stays_atomic(cluster, path, earlier):
+    with open(path, "w+b", 0) as later:
+        assert contents(earlier) == b""
+        later.write(b"one")
+        assert contents(earlier) == b"one"
+        os.pwrite(earlier.fileno(), b"E two", 2)
+        assert contents(later) == b"onE two"
+        assert cluster.http("GET", "/kv/f").body == b"new contents"
+        os.fsync(earlier.fileno())
+        assert cluster.http("GET", "/kv/f").body == b"onE two"
+
+
+def test_the_name_shows_the_changes_of_the_earlier_writer(path, earlier):
+    os.pwrite(earlier.fileno(), b"!", 12)
+    assert path.stat().st_size == 13
+    earlier.truncate(0)
+    assert path.read_bytes() == b""
+
+
+def test_a_file_that_its_own_mount_deletes_remains_usable(path, earlier):
+    with open(path, "r+b", 0) as later:
+        path.unlink()
+        later.write(b"one")
+        os.pwrite(earlier.fileno(), b"E", 2)
+        os.fsync(earlier.fileno())
+        assert contents(earlier) == contents(later) == b"onE contents"
+    assert contents(earlier) == b"onE contents"
+
+
+def test_a_write_beside_an_old_reader_continues_in_the_new_contents(earlier):
+    earlier.write(b"N")
+    soon(lambda: os.pread(earlier.fileno(), 7, 0), b"New con", 15)
