@@ -141,18 +141,18 @@ void stat_place(struct tree *t, unsigned place)
                key_at(t, place).text);
     if (may_walk_astray(t, place) || may_be_last_known(t, &st))
         return;
-    w = choice_of(t->places[place], as_cached(t, NULL));
+    w = choice_of(t->places[place], as_cached(t));
     FOR_EACH_VERSION (v, &w) {
         if (v->item == NULL && err == -ENOENT)
             return;
         if (v->item != NULL && wrong != NULL)
-            wrong = find_wrong_field(t, v->item, as_cached(t, v->item), &st);
+            wrong = find_wrong_field(t, v->item, as_cached(t), &st);
     }
     if (!has_result(t, err, 0))
         return;
     require_fields(t, wrong, &st);
     if (t->paths == PATHS_CURRENT)
-        check_sighting(t, it, as_cached(t, it), &st);
+        check_sighting(t, it, as_cached(t), &st);
 }
 
 void op_stat(struct tree *t)
@@ -227,7 +227,7 @@ void op_access(struct tree *t)
     begin_look(t, place);
     err = CALL(t, LOOKS_UP, sys_access(task_of(t), path_at(t, place).text, X_OK), "access %s",
                key_at(t, place).text);
-    if (t->paths == PATHS_CURRENT && is_current(it->attrs, as_cached(t, it)))
+    if (t->paths == PATHS_CURRENT && is_current(it->attrs, as_cached(t)))
         (void)has_result(t, err, it->attrs->attrs.mode & 0111 ? 0 : -EACCES);
 }
 
@@ -259,7 +259,7 @@ static bool draw_target(struct tree *t, struct target *out)
 
     if (!is_a(it, S_IFREG) && !is_a(it, S_IFDIR))
         return false;
-    *out = (struct target){it, party_of(t, it), key_at(t, place), path_at(t, place),
+    *out = (struct target){it, party_of(t), key_at(t, place), path_at(t, place),
                            BY_PATH(task_of(t), out->path.text)};
     if (h == NULL) /* as a walk may, the call may act on a directory that has just moved */
         return prepare_place(t, place) &&
@@ -365,7 +365,7 @@ void op_set_xattr(struct tree *t)
 static void check_xattr(struct tree *t, const struct item *it, unsigned i, bool exists,
                         const struct buf *value)
 {
-    struct choice w = choice_of(it->attrs, as_cached(t, it));
+    struct choice w = choice_of(it->attrs, as_cached(t));
     bool is_right = false;
 
     FOR_EACH_VERSION (v, &w)

@@ -3,8 +3,6 @@
 
 #include "tests/whole/trees/tree.h"
 
-#define NO_TWIN UINT32_MAX /* a party that has made no change */
-
 static bool is_absence(int err)
 {
     return err == -ENOENT || err == -ENOTDIR || err == -ELOOP;
@@ -22,8 +20,6 @@ static bool explains(const struct item *it, struct observer o, int err, struct s
         return err == (is_mount ? -EISDIR : -ENOENT);
     if (is_mount && it->type != S_IFREG)
         return err == (it->type == S_IFLNK ? -ELOOP : -ENXIO);
-    if (has_twins(it, o.party.session))
-        o.party.twin = NO_TWIN;
     w = choice_of(it->data, o);
     return err == 0 &&
            (is_mount ? choice_has_bytes(&w, 0, SIZE_MAX, bytes) : choice_has_value(&w, bytes));
@@ -66,7 +62,7 @@ static void audit_place(struct tree *t, struct program *p, unsigned place)
 {
     struct key key = key_at(t, place);
     struct view v = view_begin(p, key.text);
-    struct observer o = {{p->session, .twin = 0}, v.horizon_us - 1, v.copied_us};
+    struct observer o = {{p->session, .is_apart = false}, v.horizon_us - 1, v.copied_us};
     struct buf bytes = {0};
     int err;
 
@@ -77,7 +73,7 @@ static void audit_place(struct tree *t, struct program *p, unsigned place)
         await_operation(t);
     }
     if (t->state == TREE_DAMAGED && p->session != NULL) /* it may have lost its own changes */
-        o.party.twin = NO_TWIN;
+        o.party.is_apart = true;
     check_value(t, p, place, o, err, buf_span(&bytes));
     buf_fini(&bytes);
 }
@@ -131,7 +127,7 @@ static bool is_as_after(const struct tree *t, unsigned place, unsigned call,
 
 void audit_instant(const struct tree *t, struct program *p)
 {
-    struct observer o = {{p->session, .twin = 0}, vt_now(), vt_now()};
+    struct observer o = {{p->session, .is_apart = false}, vt_now(), vt_now()};
     struct reading readings[N_PLACES] = {0};
     unsigned place;
 

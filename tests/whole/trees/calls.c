@@ -93,7 +93,7 @@ static bool may_have_moved_old_type(const struct tree *t, const struct version *
 /* Before Linux 6.2, a replaced name stays cached until a request uses it. These need none. */
 bool may_have_old_type(const struct tree *t, const struct session *s, unsigned place, int err)
 {
-    struct observer o = {{s, .twin = 0}, earlier_by(vt_now(), NAME_TIMEOUT_US), vt_now()};
+    struct observer o = {{s, .is_apart = false}, earlier_by(vt_now(), NAME_TIMEOUT_US), vt_now()};
     struct choice w;
 
     if (s == NULL || place == 0 ||
@@ -169,7 +169,7 @@ bool prepare_data(struct tree *t, struct item *it, struct party by)
 
 bool is_path_current(const struct tree *t, unsigned place)
 {
-    return is_current(t->places[place], as_cached(t, NULL)) &&
+    return is_current(t->places[place], as_cached(t)) &&
            (place == 0 || is_path_current(t, parent_of(place)));
 }
 
@@ -179,7 +179,7 @@ bool may_walk_astray(const struct tree *t, unsigned place)
         struct choice w;
 
         place = parent_of(place);
-        w = choice_of(t->places[place], as_cached(t, NULL));
+        w = choice_of(t->places[place], as_cached(t));
         FOR_EACH_VERSION (v, &w)
             if (v != w.newest && is_a(v->item, S_IFDIR) && v->item->was_moved)
                 return true;
@@ -190,7 +190,7 @@ bool may_walk_astray(const struct tree *t, unsigned place)
 /* True if the caches may have another type for the name, or with nocto its absence. */
 static bool may_mislead(const struct tree *t, unsigned place)
 {
-    struct choice w = choice_of(t->places[place], as_cached(t, NULL));
+    struct choice w = choice_of(t->places[place], as_cached(t));
     uint32_t type = w.newest->item != NULL ? w.newest->item->type : S_IFREG;
 
     FOR_EACH_VERSION (v, &w)
@@ -234,7 +234,7 @@ bool prepare_place(struct tree *t, unsigned place)
 {
     struct item *it = item_at(t, place);
 
-    if (!publish_names(t, place) || !prepare_attrs(t, it, party_of(t, it)))
+    if (!publish_names(t, place) || !prepare_attrs(t, it, party_of(t)))
         return false;
     rate_path(t, place);
     return !may_walk_astray(t, place);

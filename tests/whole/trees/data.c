@@ -87,7 +87,7 @@ void cat_place(struct tree *t, unsigned place)
     if (err == -ESTALE)
         (void)has_result(t, err, 0);
     else if (!may_walk_astray(t, place) && (err == 0 || t->paths != PATHS_MISLEADING))
-        check_value(t, t->actor->program, place, as_opener(t, NULL), err, buf_span(&bytes));
+        check_value(t, t->actor->program, place, as_opener(t), err, buf_span(&bytes));
     buf_fini(&bytes);
 }
 
@@ -274,7 +274,7 @@ void op_truncate(struct tree *t)
     size_t size = draw_offset(t, it != NULL ? it->data->bytes.size : 0);
     int err;
 
-    if ((it != NULL && it->type != S_IFREG) || !prepare_data(t, it, party_of(t, it)) ||
+    if ((it != NULL && it->type != S_IFREG) || !prepare_data(t, it, party_of(t)) ||
         !prepare_place(t, place))
         return;
     expose_overwrite(t, it);
@@ -284,10 +284,10 @@ void op_truncate(struct tree *t)
         return;
     release_readers(t, it);
     if (size == 0)
-        replace_data(t, it, party_of(t, it), (struct contents){0});
+        replace_data(t, it, party_of(t), (struct contents){0});
     else
-        (void)change_data(t, it, party_of(t, it), contents_slice(it->data->bytes, 0, size));
-    note_flush(t, it, party_of(t, it));
+        (void)change_data(t, it, party_of(t), contents_slice(it->data->bytes, 0, size));
+    note_flush(t, it, party_of(t));
 }
 
 void op_fallocate(struct tree *t)

@@ -75,8 +75,8 @@ static void attach(struct tree *t, struct opening *h, struct item *it)
 {
     h->state = h->file != NULL ? ATTACHED : CLOSED;
     h->item = it;
-    h->party = party_of(t, it);
-    h->horizon_us = (it->type == S_IFDIR ? as_cached : as_opener)(t, it).horizon_us;
+    h->party = party_of(t);
+    h->horizon_us = (it->type == S_IFDIR ? as_cached : as_opener)(t).horizon_us;
     if (can_write(h))
         release_readers(t, it);
     FOR_EACH_HANDLE (other, t)
@@ -92,7 +92,7 @@ struct opening *open_place(struct tree *t, unsigned place, int flags)
     bool changes = (flags & O_TRUNC) || ((flags & O_CREAT) && it == NULL);
     int err;
 
-    if (!prepare_place(t, place) || ((flags & O_TRUNC) && !prepare_data(t, it, party_of(t, it))))
+    if (!prepare_place(t, place) || ((flags & O_TRUNC) && !prepare_data(t, it, party_of(t))))
         return NULL;
     /* These opens may be served from caches, so the model would not know what they have opened. */
     if ((flags & O_DIRECTORY) ? t->paths != PATHS_CURRENT
@@ -298,7 +298,7 @@ void op_sync_directory(struct tree *t)
         return;
     if (defers_changes(session_of(t)))
         note_barrier(t, session_of(t));
-    note_flush(t, item_at(t, dir), party_of(t, item_at(t, dir)));
+    note_flush(t, item_at(t, dir), party_of(t));
     for (unsigned i = 0; i < N_NAMES; i++)
         if (t->places[child_of(dir, i)]->by.session == session_of(t))
             note_durable(t, t->places[child_of(dir, i)]);

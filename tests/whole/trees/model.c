@@ -61,7 +61,7 @@ static uint64_t seat_bit(const struct session *s)
     return s != NULL ? UINT64_C(1) << (s->seat - world.seats) : 0;
 }
 
-bool has_twins(const struct item *it, const struct session *s)
+static bool has_twins(const struct item *it, const struct session *s)
 {
     return it != NULL && (it->twinned & seat_bit(s));
 }
@@ -81,15 +81,15 @@ static uint64_t users_of(struct tree *t, const struct item *it)
     return users;
 }
 
-struct party party_of(const struct tree *t, const struct item *it)
+struct party party_of(const struct tree *t)
 {
-    return (struct party){session_of(t), has_twins(it, session_of(t)) ? t->n_operations : 0};
+    return (struct party){session_of(t), .is_apart = false};
 }
 
-struct observer as_cached(const struct tree *t, const struct item *it)
+struct observer as_cached(const struct tree *t)
 {
     const struct session *s = session_of(t);
-    struct observer o = {party_of(t, it), t->begun_us, vt_now()};
+    struct observer o = {party_of(t), t->begun_us, vt_now()};
 
     if (s == NULL)
         return o;
@@ -100,11 +100,11 @@ struct observer as_cached(const struct tree *t, const struct item *it)
     return o;
 }
 
-struct observer as_opener(const struct tree *t, const struct item *it)
+struct observer as_opener(const struct tree *t)
 {
     if (session_of(t) != NULL && session_of(t)->seat->mode == MODE_NOCTO)
-        return as_cached(t, it);
-    return (struct observer){party_of(t, it), t->begun_us, vt_now()};
+        return as_cached(t);
+    return (struct observer){party_of(t), t->begun_us, vt_now()};
 }
 
 /* A file does not advance in an outage, or under its own unflushed writes. */
@@ -186,6 +186,7 @@ void release_readers(struct tree *t, const struct item *it)
 void overtake(struct tree *t, struct opening *reader)
 {
     reader->state = OVERTAKEN;
+    reader->party.is_apart = true;
     reader->item->twinned |= seat_bit(reader->party.session);
     FOR_EACH_HANDLE (h, t)
         h->is_held_back |= h->item == reader->item && h->party.session == reader->party.session;
@@ -226,14 +227,14 @@ struct item *item_new(struct tree *t, uint32_t mode, struct contents bytes)
     *it = (struct item){t->items, .type = mode & S_IFMT};
     if (session_of(t) == NULL)
         a.mode = a.uid = a.gid = BY_MOUNT;
-    push(t, &it->attrs, party_of(t, it))->attrs = a;
-    (void)change_data(t, it, party_of(t, it), bytes);
+    push(t, &it->attrs, party_of(t))->attrs = a;
+    (void)change_data(t, it, party_of(t), bytes);
     return t->items = it;
 }
 
 static void bind(struct tree *t, unsigned place, struct item *it)
 {
-    struct version *v = push(t, &t->places[place], party_of(t, NULL));
+    struct version *v = push(t, &t->places[place], party_of(t));
 
     v->item = it;
     v->is_whole = true;
@@ -247,7 +248,7 @@ void model_init(struct tree *t)
         t->places[place] = &never_used;
     bind(t, 0, item_new(t, S_IFDIR | 0755, (struct contents){0}));
     t->items->attrs->attrs.n_links = 1;
-    note_flush(t, t->items, party_of(t, NULL));
+    note_flush(t, t->items, party_of(t));
 }
 
 static void note_new_names(struct tree *t, struct item *it)
@@ -260,20 +261,29 @@ static void add_orphan(struct tree *t, const struct item *it, const struct sessi
     buf_add(&t->orphans, &(struct orphan){it, s}, sizeof(struct orphan));
 }
 
+static bool has_had_other_names(const struct item *it)
+{
+    for (const struct version *v = it->attrs; v != NULL; v = v->older)
+        if (v->attrs.n_links > 1)
+            return true;
+    return it->was_moved;
+}
+
 static void note_deletion(struct tree *t, struct item *it)
 {
     const struct version *v = it->data;
 
     it->has_lost_nothing = is_stored(v) || (v->is_whole && v->bytes.size == 0 && v->older != NULL &&
                                             is_stored(v->older));
-    if (!is_stored(it->data) && !is_same_party(it->data->by, party_of(t, it)))
+    if (!is_stored(it->data) && !is_same_party(it->data->by, party_of(t)))
         add_orphan(t, it, it->data->by.session);
     FOR_EACH_HANDLE (h, t) {
         if (h->item != it)
             continue;
         if (h->party.session != session_of(t))
             h->state = ORPHANED;
-        else if (has_twins(it, session_of(t)) || it->type == S_IFDIR || h->state != ATTACHED ||
+        else if (it->type == S_IFDIR || h->state != ATTACHED ||
+                 (has_twins(it, session_of(t)) && has_had_other_names(it)) ||
                  !is_current(it->data, (struct observer){h->party, h->horizon_us, vt_now()}))
             h->state = ADRIFT;
         if (h->state != ATTACHED && can_write(h))
@@ -292,7 +302,7 @@ static void count_link(struct tree *t, struct item *it, int difference)
         note_deletion(t, it);
     else
         note_new_names(t, it);
-    change_attrs(t, it, party_of(t, it))->n_links = n_links;
+    change_attrs(t, it, party_of(t))->n_links = n_links;
 }
 
 /* A directory's contents stand for its stored mtime, which HTTP writes leave alone. */
@@ -303,7 +313,7 @@ static void touch_parent(struct tree *t, unsigned place)
     struct item *dir = item_at(t, parent_of(place));
 
     if (session_of(t) != NULL) {
-        change_data(t, dir, party_of(t, dir), (struct contents){0})->mtime_max_ns = INT64_MAX;
+        change_data(t, dir, party_of(t), (struct contents){0})->mtime_max_ns = INT64_MAX;
         return;
     }
     for (unsigned below = place; below != 0; below = parent_of(below))
@@ -363,7 +373,7 @@ static void confirm_item(struct tree *t, struct item *it, struct party by)
 {
     if (it->attrs->attrs.n_links == 0 || t->state == TREE_DAMAGED)
         return;
-    if (it->data->by.session == by.session && it->data->by.twin == by.twin) {
+    if (it->data->by.session == by.session && !by.is_apart) {
         versions_confirm(it->data);
         it->writing = WRITES_IN_PLACE;
     } else if (!is_stored(it->data) && it->type != S_IFDIR) {
@@ -388,7 +398,7 @@ void note_barrier(struct tree *t, const struct session *s)
         return;
     for (struct item *it = t->items; it != NULL; it = it->next)
         if (it->writing == WRITES_IN_PLACE || s->process->state == VT_ENDED)
-            confirm_item(t, it, (struct party){s, it->data->by.twin});
+            confirm_item(t, it, (struct party){s, .is_apart = false});
     for (unsigned place = 0; defers_changes(s) && place < N_PLACES; place++)
         if (t->places[place]->by.session == s)
             versions_confirm(t->places[place]);

@@ -33,7 +33,7 @@ static void make(struct tree *t, unsigned place, uint32_t mode)
     if (!takes_effect(t, err, creation_error(t, place)))
         return;
     set_name(t, place, item_new(t, S_ISLNK(mode) ? mode : mode & ~task_of(t)->umask, target));
-    note_flush(t, item_at(t, place), party_of(t, NULL));
+    note_flush(t, item_at(t, place), party_of(t));
 }
 
 void op_make(struct tree *t)
@@ -214,7 +214,7 @@ static void check_listing(struct tree *t, unsigned dir, const struct buf *names)
 
     for (unsigned i = 0; i < N_NAMES && child_of(dir, i) != NOWHERE; i++) {
         const char *name = name_of(child_of(dir, i));
-        struct choice w = choice_of(t->places[child_of(dir, i)], as_cached(t, NULL));
+        struct choice w = choice_of(t->places[child_of(dir, i)], as_cached(t));
         bool is_dir = has_name(names, key_of("%s/", name).text), is_allowed = false;
         bool is_listed = is_dir || has_name(names, name);
 

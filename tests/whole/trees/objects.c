@@ -82,7 +82,7 @@ static void get(struct tree *t, enum interface via, unsigned place)
     bool was_settled = is_settled(t, place);
     int err = send_request(t, via, (struct http_call){"GET", .key = key_at(t, place).text});
 
-    check_value(t, t->actor->program, place, as_opener(t, NULL), err, buf_span(&t->response.body));
+    check_value(t, t->actor->program, place, as_opener(t), err, buf_span(&t->response.body));
     if (err == 0 && was_settled)
         check_headers(t, via, item_at(t, place));
 }
@@ -155,7 +155,7 @@ bool prepare_store(struct tree *t, unsigned place)
     struct item *it = item_at(t, place);
 
     return (it == NULL || it->type == S_IFREG) && prepare_key(t, place) &&
-           prepare_data(t, it, party_of(t, it));
+           prepare_data(t, it, party_of(t));
 }
 
 void note_store(struct tree *t, unsigned place, struct contents bytes,
@@ -166,11 +166,11 @@ void note_store(struct tree *t, unsigned place, struct contents bytes,
     if (it == NULL)
         set_name(t, place, it = item_new(t, S_IFREG, bytes));
     else
-        replace_data(t, it, party_of(t, it), bytes);
+        replace_data(t, it, party_of(t), bytes);
     if (metadata != NULL)
-        memcpy(change_attrs(t, it, party_of(t, it))->xattrs, metadata->xattrs,
+        memcpy(change_attrs(t, it, party_of(t))->xattrs, metadata->xattrs,
                N_USER_XATTRS * sizeof(metadata->xattrs[0]));
-    note_flush(t, it, party_of(t, it));
+    note_flush(t, it, party_of(t));
 }
 
 void op_put(struct tree *t)
@@ -203,7 +203,7 @@ void op_put(struct tree *t)
     if (!passes(t, &c, err))
         return;
     if (is_append && it != NULL)
-        note_durable(t, change_data(t, it, party_of(t, it),
+        note_durable(t, change_data(t, it, party_of(t),
                                     contents_write(it->data->bytes, it->data->bytes.size, data)));
     else
         note_store(t, place, data, via == VIA_S3 ? &metadata : NULL);

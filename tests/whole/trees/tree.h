@@ -49,11 +49,7 @@ struct item {
         OVERWRITE_WITHHELD,
         OVERWRITE_EXPOSED, /* a call may have published it, but need not have */
     } writing;
-    /*
-     * Once another client has overwritten a file under a reader, that reader's mount may
-     * have several inodes for it, which see each other's changes only as different mounts would.
-     * This has a bit for each such seat. There, each later open is a party of its own.
-     */
+    /* A bit for each seat under whose reader another client has overwritten the file. */
     uint64_t twinned;
     uint64_t renamed; /* likewise for the seats under which another client has changed its names */
     bool has_lost_nothing; /* when another client deleted it, or since */
@@ -97,7 +93,7 @@ struct opening {
         ATTACHED,
         OVERTAKEN, /* a reader, whose file another client has overwritten */
         ORPHANED,  /* another client has deleted or replaced its file */
-        ADRIFT,    /* KNOWN: so it seems if its own mount has, through a twin or a newer version */
+        ADRIFT, /* KNOWN: so it seems if its own mount has, at a version or name that it missed */
     } state;
     struct actor *actor;
     struct open_file *file;
@@ -132,7 +128,7 @@ struct tree {
 
     /* The operation under way: */
     struct actor *actor; /* NULL: none */
-    unsigned n_operations, n_calls;
+    unsigned n_calls;
     struct net_response response;
     struct vt_queue watchers;                                    /* woken at its end */
     uint64_t begun_us;                                           /* of its latest call */
@@ -211,13 +207,12 @@ bool is_undisturbed(const struct session *s, uint64_t since_us);
 bool may_list_damage(uint64_t since_us);
 void retire(struct tree *t);
 
-bool has_twins(const struct item *it, const struct session *s);
 bool was_renamed_under(const struct item *it, const struct session *s);
 /* Returns the actor's party. it: NULL for names. */
-struct party party_of(const struct tree *t, const struct item *it);
+struct party party_of(const struct tree *t);
 /* The actor's latest call, if it asks a quorum as open does, or uses caches as stat does. */
-struct observer as_opener(const struct tree *t, const struct item *it);
-struct observer as_cached(const struct tree *t, const struct item *it);
+struct observer as_opener(const struct tree *t);
+struct observer as_cached(const struct tree *t);
 struct observer as_handle(const struct tree *t, const struct opening *h);
 
 int64_t date_ns(uint64_t us); /* by a correct clock */

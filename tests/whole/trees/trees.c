@@ -208,7 +208,6 @@ static void perform(struct tree *t, struct actor *a, operation_fn *run)
     struct performance p = {t, run};
 
     t->actor = a;
-    t->n_operations++;
     t->begun_us = vt_now();
     vt_spawn_in(a->process, "actor", perform_here, &p);
     (void)vt_wait(&t->watchers, VT_NEVER);

@@ -9,7 +9,7 @@
 
 bool is_same_party(struct party a, struct party b)
 {
-    return a.session != NULL && a.session == b.session && a.twin == b.twin;
+    return a.session != NULL && a.session == b.session && !a.is_apart && !b.is_apart;
 }
 
 bool is_stored(const struct version *v)

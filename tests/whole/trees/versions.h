@@ -14,7 +14,7 @@
 /* Those who see each other's changes at once. */
 struct party {
     const struct session *session; /* NULL: an HTTP or S3 client */
-    unsigned twin;                 /* 0, unless its mount has several inodes for the file */
+    bool is_apart; /* it may miss its mount's changes, like a reader of an overwritten version */
 };
 
 struct attributes {
