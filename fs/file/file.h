@@ -163,6 +163,8 @@ enum sync_result { SYNC_NOT_NEEDED, SYNC_DONE, SYNC_POSTPONED };
 enum sync_result file_sync_kernel(struct fs *fs, struct caller *who, struct file *f,
                                   enum sync_what what, struct meta *view);
 
+/* For a GETATTR with a handle. True: a twin has shortened the file; reply *view without a sync. */
+bool file_tell_shorter(struct caller *who, struct file *f, struct meta *view);
 /* Call at the end of a change. Shows it through the file's other inodes in the kernel, if any. */
 void file_sync_other_inode(struct caller *who, struct file *f);
 

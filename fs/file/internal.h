@@ -84,7 +84,7 @@ struct file {
     struct base base;
     /* See twins.c. These two may be read without the lock. */
     struct file *_Atomic leader;    /* referenced; NULL: the file shows its own view */
-    _Atomic uint64_t leader_serial; /* counts the leaders and their changes */
+    _Atomic uint64_t leader_serial; /* counts changes of the view through other twins */
 
     _Atomic enum file_life life; /* may be read without the lock */
     struct creator creator;

@@ -176,6 +176,20 @@ static bool sample(struct file *f, struct inode *in, enum sync_what what, struct
            (needs_size && !kernel_has_size(k, view->size));
 }
 
+/* No notification lowers the size, and lseek(SEEK_END) would use the old one after a sync. */
+bool file_tell_shorter(struct caller *who, struct file *f, struct meta *view)
+{
+    struct inode *in = kernel_inode(who, f->entry.inode);
+    struct kernel_state k;
+
+    if (f->leader_serial == 0 || !sample(f, in, SYNC_PAGES, view, &k) || f->may_show_filler ||
+        view->size > k.size_min || view->size >= k.size_peak)
+        return false;
+    kernel_tell(f->fs->inodes, in, view);
+    inode_track(f->fs->inodes, f->entry.inode);
+    return true;
+}
+
 /*
  * This byte may land in a page that is read later. A read-only handle first gives the appends their
  * final offsets, so the byte must come from there too.

@@ -214,12 +214,64 @@ static bool needs_new_base_locked(const struct file *f)
     return f->n_batches == 0 && (f->leader != NULL || is_overwritten_locked(f));
 }
 
-/* A write needs no cluster. Without one, its commit merges the versions. */
+static bool have_same_key(const struct file *a, const struct file *b)
+{
+    struct buf x = {0}, y = {0};
+    bool have = inode_last_key(a->fs->inodes, a->entry.inode, &x) == 0 &&
+                inode_last_key(b->fs->inodes, b->entry.inode, &y) == 0 &&
+                span_eq(buf_span(&x), buf_span(&y));
+
+    buf_fini(&x);
+    buf_fini(&y);
+    return have;
+}
+
+/* Versions can be compared only under one key, which both bases must still have. */
+static void take_base_if_newer(struct file *f, struct file *twin)
+{
+    struct inode_table *t = f->fs->inodes;
+    struct base next;
+    bool is_comparable;
+
+    file_lock(twin);
+    next = (struct base){twin->base.found, pinned_ref(twin->base.pinned)};
+    file_unlock(twin);
+    file_lock(f);
+    is_comparable = have_same_key(f, twin) &&
+                    next.found.key_serial == inode_attrs(t, twin->entry.inode).key_serial &&
+                    f->base.found.key_serial == inode_attrs(t, f->entry.inode).key_serial;
+    next.found.key_serial = f->base.found.key_serial;
+    if (is_comparable && f->n_batches == 0 && base_is_behind_locked(f, &next.found))
+        base_set_locked(f, &next.found, next.pinned, false);
+    file_unlock(f);
+    pinned_unref(next.pinned);
+}
+
+/* A write needs no cluster. Without one, it shows on the newest version that the mount has. */
 void twins_prepare_patch(struct caller *who, struct file *f)
 {
-    if (file_test(f, needs_new_base_locked) && file_has_quorum(f) &&
-        base_refresh(who, f, REACH_HANDLE, (struct read_args){0}, ADVANCE_ALL) == 0)
-        inode_track(f->fs->inodes, f->entry.inode);
+    struct file *twin;
+
+    if (!file_test(f, needs_new_base_locked))
+        return;
+    if (file_has_quorum(f))
+        (void)base_refresh(who, f, REACH_HANDLE, (struct read_args){0}, ADVANCE_ALL);
+    for (uint64_t after = 0; (twin = inode_twin_file(f->fs->inodes, f->entry.inode, after));) {
+        take_base_if_newer(f, twin);
+        after = twin->entry.inode->id;
+        file_put(f->fs, twin);
+    }
+    inode_track(f->fs->inodes, f->entry.inode);
+}
+
+static int64_t base_ctime_ns(struct file *f)
+{
+    int64_t ns;
+
+    file_lock(f);
+    ns = f->base.found.meta.ctime_ns;
+    file_unlock(f);
+    return ns;
 }
 
 static bool lacks_base_locked(const struct file *f)
@@ -233,7 +285,8 @@ static void lead(struct caller *who, struct file *f)
 
     twins_review(f);
     for (uint64_t after = 0; (twin = inode_twin_file(f->fs->inodes, f->entry.inode, after));) {
-        if (!file_test(f, is_overwritten_locked)) /* or the twin would go back to that version */
+        /* The twin must not go back to an overwritten version. */
+        if (!file_test(f, is_overwritten_locked) || base_ctime_ns(twin) <= base_ctime_ns(f))
             follow(twin, f);
         /* The twin's readers need those bytes even after a deletion. */
         if (twin->leader == f && file_status(twin).n_readers > 0 &&
@@ -250,6 +303,7 @@ int twins_end_change(struct caller *who, struct file *f, struct file *changed, i
         lead(who, changed);
     if (changed == f)
         return err;
+    changed->leader_serial++;
     kernel_pages_changed(f->fs->inodes, changed->entry.inode, 0);
     inode_track(f->fs->inodes, changed->entry.inode);
     if (err == 0 && file_status(changed).n_writers == 0) /* its last close has come in between */

@@ -174,7 +174,8 @@ int fs_getattr(struct fs *fs, struct caller *who, uint64_t id, struct handle *h,
     int err = in != NULL ? revalidate(fs, who, h != NULL ? file_inode(h->file) : in, h) : -ESTALE;
     struct meta current;
 
-    if (err == 0 && reopen_attrs(fs, who, in, h, &current))
+    if (err == 0 && (reopen_attrs(fs, who, in, h, &current) ||
+                     (h != NULL && file_tell_shorter(who, h->file, &current))))
         to_stat(fs, in, &current, out);
     else if (err == 0)
         fs_show(fs, who, in, out);

@@ -476,7 +476,7 @@ int fs_flush(struct fs *fs, struct caller *who, struct handle *h)
     if (is_redirection(fs, who, h))
         return 0;
     err = store(fs, who, h, REPORT_BY_CLOSE);
-    return err < 0 ? err : file_flush_leader(who, h->file);
+    return err < 0 ? err : file_flush_twins(who, h->file);
 }
 
 int fs_fsync(struct fs *fs, struct caller *who, struct handle *h)

@@ -1,8 +1,10 @@
 """Descriptors on one mount see each other's changes, although an overwrite under a reader has come between them."""
+import errno
 import os
 
 import pytest
 
+from failures.outages import outage
 from kvtest import soon
 
 
@@ -75,3 +77,16 @@ def test_a_file_that_its_own_mount_deletes_remains_usable(path, earlier):
 def test_a_write_beside_an_old_reader_continues_in_the_new_contents(earlier):
     earlier.write(b"N")
     soon(lambda: os.pread(earlier.fileno(), 7, 0), b"New con", 15)
+
+
+def test_in_an_outage_a_later_writer_sees_the_write_and_its_close_fails(cluster, path, earlier):
+    with open(path, "r+b", 0) as later:
+        assert contents(later) == b"new contents"
+        with outage(cluster, cluster.nodes()):
+            earlier.write(b"N")
+            assert os.pread(later.fileno(), 7, 0) == b"New con"
+            with pytest.raises(OSError) as failure:
+                later.close()
+            assert failure.value.errno == errno.EHOSTDOWN
+    os.fsync(earlier.fileno())
+    assert cluster.http("GET", "/kv/f").body == b"New contents"
