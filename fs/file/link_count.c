@@ -49,32 +49,49 @@ static bool may_be_within_walk(const struct caller *who, uint64_t event_us)
     return event_us != 0 && who->begun_us < event_us + WALK_MAX_US;
 }
 
-/* The kernel repeats a call only once, so a second refusal would reach the program. */
-static bool may_refuse(const struct caller *who, struct file *f, uint64_t name)
+/*
+ * The kernel repeats a call only once, so a second refusal would reach the program. The file may be
+ * closed or replaced before the second try, so a refusal bars others on the whole mount until then.
+ */
+static bool begin_refusal(const struct caller *who, struct file *f, uint64_t name)
 {
-    struct link_delivery *d = &f->links;
+    uint64_t last_us = f->fs->walk_refused_us;
+    uint64_t refused_us = clock_now_us() - 1; /* differs from that of any later -ESTALE */
 
-    if (d->refused_name == name) {
-        d->refused_name = d->refused_us = 0;
+    if (may_be_within_walk(who, last_us) ||
+        !atomic_compare_exchange_strong(&f->fs->walk_refused_us, &last_us, refused_us))
         return false;
-    }
-    return !may_be_within_walk(who, d->refused_us) &&
-           !may_be_within_walk(who, f->fs->walk_refused_us);
+    f->links.refused_us = refused_us;
+    f->links.refused_name = name;
+    return true;
+}
+
+/* True if this is the second try of the file's refused removal. */
+static bool end_refusal(struct file *f, uint64_t name)
+{
+    uint64_t refused_us = f->links.refused_us;
+
+    if (!atomic_compare_exchange_strong(&f->links.refused_name, &name, 0))
+        return false;
+    (void)atomic_compare_exchange_strong(&f->fs->walk_refused_us, &refused_us, 0);
+    return true;
 }
 
 int file_check_link_count(struct caller *who, struct file *f, struct span key)
 {
     struct link_delivery *d = &f->links;
     struct file_status status = file_status(f);
-    uint64_t name = hash_xxh3(key);
+    uint64_t name = hash_xxh3(key) ^ (uint64_t)who->pid;
 
-    if (!may_refuse(who, f, name) || f->fs->policy.is_sole_writer || !status.in_use ||
-        status.meta.n_links <= 1 || !may_be_within_walk(who, d->synced_us))
+    if (end_refusal(f, name) || f->fs->policy.is_sole_writer || !status.in_use ||
+        status.meta.n_links <= 1 || !may_be_within_walk(who, d->synced_us) ||
+        may_be_within_walk(who, f->fs->walk_refused_us))
         return 0;
     /* This leaves no sync that could overtake the next lookup too. */
     (void)file_sync_kernel(f->fs, who, f, SYNC_SIZE, &status.meta);
-    d->refused_name = name;
-    d->refused_us = d->looked_up_us = clock_now_us();
+    if (!begin_refusal(who, f, name))
+        return 0;
+    d->looked_up_us = clock_now_us();
     who->repeats_lookup = true;
     return -ESTALE;
 }

@@ -8,6 +8,7 @@
 
 #include <cmocka.h>
 
+#include "fs/file/internal.h"
 #include "fs/lock/internal.h"
 #include "fs/vfs/reopen.h"
 
@@ -135,6 +136,40 @@ static void a_retried_unlink_leaves_the_file_although_its_home_has_moved(void **
     }
     assert_int_equal(link_to(&w->a, id, "h"), 0);
     assert_int_equal(look(&w->b, "h").st.st_nlink, 2);
+}
+
+/* Opens f, whose pages then count as just dropped. */
+static struct handle *open_synced(struct mounted *m)
+{
+    struct handle *h = mounted_open(m, "f", O_RDWR, NULL);
+
+    h->file->links.synced_us = clock_now_us();
+    return h;
+}
+
+static int look_and_unlink(struct mounted *m, const char *name)
+{
+    (void)look(m, name);
+    return fs_unlink(m->fs, &m->root, ROOT, name);
+}
+
+static void an_unlink_is_refused_only_once_although_its_file_is_reopened(void **state)
+{
+    struct world *w = *state;
+    struct mounted *b = &w->b;
+    struct handle *h;
+
+    put_linked(w);
+    assert_int_equal(link_to(&w->a, look(&w->a, "f").id, "h"), 0);
+    h = open_synced(b);
+    assert_int_equal(look_and_unlink(b, "h"), -ESTALE);
+    assert_int_equal(look_and_unlink(b, "h"), 0);
+    assert_int_equal(look_and_unlink(b, "g"), -ESTALE);
+    mounted_close(b, h);
+    h = open_synced(b);
+    assert_int_equal(look_and_unlink(b, "g"), 0);
+    mounted_close(b, h);
+    assert_int_equal(look(b, "f").st.st_nlink, 1);
 }
 
 /* An older kernel of mount a still caches f when b has linked it and overwritten it. */
@@ -348,6 +383,7 @@ int main(void)
         TEST(writes_follow_a_file_whose_first_name_another_mount_removes),
         TEST(a_file_keeps_its_inode_when_a_reused_name_becomes_its_last),
         TEST(a_retried_unlink_leaves_the_file_although_its_home_has_moved),
+        TEST(an_unlink_is_refused_only_once_although_its_file_is_reopened),
         TEST(a_cached_alias_does_not_lead_to_the_version_that_a_reader_keeps),
         TEST(a_container_revokes_the_alias_of_a_version_that_a_reader_keeps),
         TEST(a_rename_over_one_name_leaves_the_file_to_the_other),
