@@ -221,8 +221,13 @@ int do_lock(struct descriptor *d, enum lock_kind kind, unsigned type, bool waits
     d->program->session->has_locked = true;
     if (d->program->locked_us == 0)
         d->program->locked_us = d->program->step_us;
+    if (type == F_UNLCK && err == -ENOSPC)
+        d->program->has_failed_unlock = true;
+    else if (type != F_UNLCK && err == 0)
+        d->program->has_failed_unlock = false;
     /* Taking a lock needs no room, unless the previous holder's changes are still to be flushed. */
-    if (type == F_UNLCK || d->program->session->n_failed_closes > 0)
+    if (type == F_UNLCK || d->program->has_failed_unlock ||
+        d->program->session->n_failed_closes > 0)
         return vet_on(d, err);
     return vet(d->program, READS, NULL, err);
 }

@@ -43,6 +43,7 @@ struct program {
     uint64_t named_us;       /* ... which had it at this time */
     bool has_stored_nothing; /* its last request has failed, and cannot take effect */
     bool reads_from_memory;  /* its mount has all of that file */
+    bool has_failed_unlock;  /* for lack of room, so its mount may still keep that lock */
     uint64_t locked_us;      /* see struct attempt */
 };
 
