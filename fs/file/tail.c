@@ -19,14 +19,17 @@ static struct handle *handle_at(struct list *link)
 bool tail_all_wait_locked(struct file *f)
 {
     for (struct list *l = f->handles.next; l != &f->handles; l = l->next) {
-        const struct handle *h = handle_at(l);
+        struct handle *h = handle_at(l);
 
         if (h->mode.write || h->tailing.n_end_reads >= END_READS_MIN)
             continue;
-        if (h->tailing.n_polls < POLLS_MIN ||
-            inspect_has_reached(h->opener, f->fs->device, file_st_ino_locked(f),
-                                f->base.found.meta.size) == 0)
+        if (h->tailing.n_polls < POLLS_MIN)
             return false;
+        if (inspect_has_reached(h->opener, f->fs->device, file_st_ino_locked(f),
+                                f->base.found.meta.size) == 0) {
+            h->tailing.n_polls = 0; /* or it would seem to wait as soon as it reaches the end */
+            return false;
+        }
     }
     return true;
 }

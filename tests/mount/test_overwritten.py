@@ -42,6 +42,20 @@ def test_stat_shows_the_overwrite_below_a_write_beside_an_old_reader(cluster, ma
         soon(lambda: (os.fstat(writer.fileno()).st_size, os.pread(writer.fileno(), 3, 0)), (len(new), b"New"))
 
 
+@pytest.mark.skipif(platforms.BLIND, reason="only /proc shows the position of a reader")
+def test_polls_before_the_end_do_not_make_a_reader_continue_in_the_new_version(cluster, mount):
+    path = mount.path / "f"
+    path.write_bytes(b"old old")
+    with open(path, "rb", buffering=0) as reader:
+        assert reader.read(4) == b"old "
+        cluster.http("PUT", "/kv/f", b"new new new")
+        assert path.read_bytes() == b"new new new"
+        for _ in range(4):
+            time.sleep(0.06)  # quicker calls count as one poll
+            assert os.fstat(reader.fileno()).st_size == 7
+        assert reader.read(3) + reader.read(4) == b"old"
+
+
 def read_without_fstat(path):
     descriptor = os.open(path, os.O_RDONLY)
     try:
