@@ -308,13 +308,15 @@ int base_refresh(struct caller *who, struct file *f, enum reach reach, struct re
 bool base_take_prefetched_locked(struct caller *who, struct file *f)
 {
     struct inode *in = f->entry.inode;
-    struct base next = {.found = inode_attrs(f->fs->inodes, in)};
+    struct base next = {0};
+    /* A twin may have stored older writes since the lookup. */
+    bool is_outdated = inode_recall(f->fs->inodes, in, 0, 0, &next.found) == ATTRS_OUTDATED;
     bool advanced;
 
     if (inode_is_named(in))
         next.pinned = walks_take_contents(f->fs->walks, who, &next.found);
-    advanced = next.pinned != NULL && f->state == FILE_IDLE && !is_in_doubt_locked(f) &&
-               advance_locked(f, &next, ADVANCE_UNLESS_PINNED, true) == 0;
+    advanced = next.pinned != NULL && !is_outdated && f->state == FILE_IDLE &&
+               !is_in_doubt_locked(f) && advance_locked(f, &next, ADVANCE_UNLESS_PINNED, true) == 0;
     pinned_unref(next.pinned);
     return advanced;
 }
