@@ -35,6 +35,7 @@ def record_rate(t: Trial, row: str, pattern: str, *options: str) -> None:
 
 def create_file(t: Trial) -> float:
     """Returns MiB a second."""
+    (t.box.mount / "data").unlink(missing_ok=True)
     return rate(t, "write", "--bs=1M", "--end_fsync=1")
 
 
@@ -55,14 +56,31 @@ def synced_writes(t: Trial) -> None:
     verify_file(t)
 
 
+def record_queued_reads(t: Trial) -> None:
+    record_rate(t, "4 KiB random read, 1 job at depth 16", "randread",
+                "--bs=4k", "--direct=1", "--ioengine=libaio", "--iodepth=16")
+
+
+def queued_reads(t: Trial) -> None:
+    """The one row of the group that resembles a virtual machine's reads."""
+    create_file(t)
+    record_queued_reads(t)
+
+
 def fio(t: Trial) -> None:
-    t.record("sequential write", "MiB/s", create_file(t))
+    for _ in range(t.sizes.slices):
+        t.record("sequential write", "MiB/s", create_file(t))
+    for _ in range(t.sizes.slices):
+        t.record("sequential read", "MiB/s", verify_file(t))
     for jobs, name in JOBS.items():
         record_rate(t, f"4 KiB random read, {name}", "randread", "--bs=4k", "--direct=1", f"--numjobs={jobs}")
+    record_queued_reads(t)
     record_rate(t, "4 KiB random read by mmap", "randread", "--bs=4k", "--ioengine=mmap")
     for jobs in JOBS:
         record_synced_writes(t, jobs)
-    # A fixed amount, since a time box would not limit the final fsync.
-    t.record("4 KiB random write, one fsync", "ops/s",
-             rate(t, "randwrite", "--bs=4k", f"--io_size={file_mib(t) * 1024 // 32}k", "--end_fsync=1"))
-    t.record("sequential read after random writes", "MiB/s", verify_file(t))
+    for _ in range(t.sizes.slices):
+        # A fixed amount, since a time box would not limit the final fsync.
+        t.record("4 KiB random write, one fsync", "ops/s",
+                 rate(t, "randwrite", "--bs=4k", f"--io_size={file_mib(t) * 1024 // 32}k", "--end_fsync=1"))
+    for _ in range(t.sizes.slices):
+        t.record("sequential read after random writes", "MiB/s", verify_file(t))
