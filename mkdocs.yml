@@ -28,6 +28,7 @@ nav:
   - Guide:
       - guide/tutorial.md
       - guide/mount-options.md
+      - guide/virtual-machines.md
       - guide/troubleshooting.md
       - guide/mount.md
       - guide/limits.md

@@ -16,7 +16,7 @@
 
 /* None of these names a file, opens a port, grants a privilege or weakens the fencing. */
 static const char plain_options[] =
-    "ro noexec nosuid nodev noatime nosymfollow sync nocto local_lock allow_idmap hard "
+    "ro noexec nosuid nodev noatime nosymfollow sync nocto local_lock allow_idmap async_dio hard "
     "overwrite=atomic overwrite=inplace overwrite=follow";
 static const char numeric_options[] =
     "uid gid umask writeback attr_timeout memory max_names max_threads timeout hard lock_lease";

@@ -10,6 +10,14 @@ static int open_flags(const struct mount *m, const struct fuse_file_info *fi)
     return m->sync ? fi->flags | O_SYNC : fi->flags;
 }
 
+/* With async_dio, the pieces of an append could overtake each other, and nothing marks them. */
+static int check_append(const struct mount *m, struct caller *who, const struct fuse_file_info *fi)
+{
+    if (m->async_dio && (fi->flags & O_APPEND) && (fi->flags & O_ACCMODE) != O_RDONLY)
+        return err_set(&who->why, -EOPNOTSUPP, "the option async_dio excludes O_APPEND");
+    return 0;
+}
+
 /* Gives the handle an id for the reply. Closes it if that fails. */
 static int fill_info(struct mount *m, struct caller *who, struct handle *h,
                      struct fuse_file_info *fi)
@@ -57,6 +65,8 @@ void on_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode,
     int err;
 
     request_begin(req, CALL_CREATE, &who);
+    err = check_append(m, &who, fi);
+    if (err == 0)
     err = fs_create(m->fs, &who, parent, strcmp(name, TMPFILE_NAME) != 0 ? name : NULL, mode,
                     open_flags(m, fi), &e, &h);
     /* Through its pages the kernel would ask for a capability first, and split unaligned writes. */
@@ -98,7 +108,7 @@ void on_open(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
         locks_guard(m->locks, &who, NULL);
     if (control_has(ino))
         err = open_control(m, &who, ino, fi);
-    else if ((err = fs_open(m->fs, &who, ino, open_flags(m, fi), &h)) == 0)
+    else if ((err = check_append(m, &who, fi)) == 0 && (err = fs_open(m->fs, &who, ino, open_flags(m, fi), &h)) == 0)
         err = fill_info(m, &who, h, fi);
     /* Any close releases the process's fcntl locks, of which only FLUSH would tell the mount. */
     fi->noflush =
@@ -160,6 +170,13 @@ void on_read(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off, struct fuse
     value_fini(&v);
 }
 
+/* The kernel follows a synchronous write with FSYNC, but not on a direct_io handle or for aio. */
+static bool must_sync(const struct mount *m, const struct handle *h, const struct fuse_file_info *fi)
+{
+    return !fi->writepage && (open_flags(m, fi) & O_DSYNC) &&
+           (h->page_use == PAGES_BYPASS || (m->async_dio && (fi->flags & O_DIRECT)));
+}
+
 void on_write(fuse_req_t req, fuse_ino_t ino, const char *data, size_t size, off_t off,
               struct fuse_file_info *fi)
 {
@@ -173,9 +190,10 @@ void on_write(fuse_req_t req, fuse_ino_t ino, const char *data, size_t size, off
     if (!fi->writepage) /* page write-back carries no flags */
         h->append_now = fi->flags & O_APPEND;
     locks_guard(m->locks, &who, h);
+    err = check_append(m, &who, fi);
+    if (err == 0)
     err = fs_write(m->fs, &who, h, (uint64_t)off, span_of(data, size), fi->writepage);
-    /* The kernel follows a synchronous write with FSYNC, except on a direct_io handle. */
-    if (err == 0 && !fi->writepage && h->page_use == PAGES_BYPASS && (open_flags(m, fi) & O_DSYNC))
+    if (err == 0 && must_sync(m, h, fi))
         err = fs_fsync(m->fs, &who, h);
     if (request_succeeds(req, &who, err)) {
         metrics_written(m->metrics, size);

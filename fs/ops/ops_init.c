@@ -52,13 +52,13 @@ void on_init(void *userdata, struct fuse_conn_info *conn)
     conn->time_gran = 1;
     /*
      * No AUTO_INVAL_DATA: the mount drops pages when it shows another version, so the kernel need
-     * not ask for the attributes before each read. No ASYNC_DIO: the pieces of one append would
-     * overtake each other. No READDIRPLUS_AUTO: every listing has the attributes anyway, so it may
+     * not ask for the attributes before each read. No ASYNC_DIO without its option, which rules
+     * appends out. No READDIRPLUS_AUTO: every listing has the attributes anyway, so it may
      * as well return them. No HANDLE_KILLPRIV: that is the old way to leave set-user-ID bits to the
      * mount; for the new one see above.
      */
     conn->want &= ~(unsigned)(FUSE_CAP_AUTO_INVAL_DATA | FUSE_CAP_HANDLE_KILLPRIV |
-                              FUSE_CAP_READDIRPLUS_AUTO | FUSE_CAP_ASYNC_DIO);
+                              FUSE_CAP_READDIRPLUS_AUTO | (m->async_dio ? 0 : FUSE_CAP_ASYNC_DIO));
     /* DONT_MASK: a default ACL overrides the umask. POSIX_ACL implies default_permissions. */
     conn->want |= conn->capable & (FUSE_CAP_READDIRPLUS | FUSE_CAP_DONT_MASK |
                                    (m->checks_permissions ? FUSE_CAP_POSIX_ACL : 0));

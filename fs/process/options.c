@@ -557,6 +557,9 @@ static const struct cli_option outages[] = {
      .help = "Make calls [wait through an outage](../guide/outages.md) instead of failing, for up "
              "to this long. Use it for services and databases.",
      .details = "Only a fatal signal ends a waiting call. The value is at least `timeout`."},
+    {.name = "async_dio", .set = set_switch, BOOL(async_dio),
+     .help = "Serve one thread's asynchronous direct I/O in parallel, for [virtual "
+             "machines](../guide/virtual-machines.md). Refuses `O_APPEND`."},
     {.name = "max_threads", .value = "N", .set = set_number, U32(max_threads),
      .min = 1, .max = 16384,
      .fallback = "`1024`, or less on a [small machine](hardware.md#small-machines)",

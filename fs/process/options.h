@@ -30,7 +30,7 @@ struct options {
     enum overwrite_mode overwrite;
     struct policy policy;
     bool is_standby; /* it waits for a tree that another mount holds */
-    bool local_lock, noacl, default_permissions, allow_root, allow_idmap;
+    bool local_lock, noacl, default_permissions, allow_root, allow_idmap, async_dio;
     unsigned max_threads, max_names;
     uint64_t memory_len; /* 0: that of the machine or cgroup */
     bool read_one, remount, restart;

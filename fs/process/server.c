@@ -184,6 +184,7 @@ static int make_core(struct server *s)
     s->mount.max_threads = opts.max_threads;
     s->mount.checks_permissions = opts.checks_permissions;
     s->mount.idmap = s->opts->allow_idmap ? IDMAP_WANTED : IDMAP_OFF;
+    s->mount.async_dio = s->opts->async_dio;
     s->mount.noacl = s->opts->noacl;
     s->mount.sync = s->opts->flags & MS_SYNCHRONOUS;
     return 0;
