@@ -97,6 +97,11 @@ int client_new(const struct client_opts *opts, struct client **out)
     return 0;
 }
 
+bool client_has_requests(const struct client *c)
+{
+    return c->n_rounds > 0;
+}
+
 void client_stop_background(struct client *c)
 {
     c->stopped = true;

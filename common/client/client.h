@@ -13,6 +13,8 @@
 #include "common/client/round/ask.h"
 
 int client_new(const struct client_opts *opts, struct client **out);
+/* True while a request is under way, which may be after its operation has ended. */
+bool client_has_requests(const struct client *c);
 /*
  * In the background the client repairs stale replicas and renews leases. This stops that
  * work for good, at once. Must not be called from inside a done().

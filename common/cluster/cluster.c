@@ -405,7 +405,7 @@ static int io_init_batcher(struct io *io)
     return batcher_new(&opts, &io->batcher);
 }
 
-static int io_init(struct io *io, struct cluster *c)
+int io_init(struct io *io, struct cluster *c)
 {
     struct client_opts opts = {
         .health = c->health,
@@ -430,7 +430,6 @@ static int io_init(struct io *io, struct cluster *c)
     io->guest_idle = true;
     list_init(&io->active);
     pthread_mutex_init(&io->lock, NULL);
-    c->n_ios++; /* from here on cluster_close() cleans up */
     err = io_draw_identity(&opts);
     if (err == 0)
         err = transport_http_new(c->opts.cfg, clock_real(), c->opts.workers, &io->transport);
@@ -575,7 +574,8 @@ static int cluster_init(struct cluster *c, unsigned n_threads)
     if (err < 0)
         return err;
     follow_layout_locked(c);
-    if (c->layout == NULL)
+    c->lent_loops = lent_loops_new(c);
+    if (c->layout == NULL || c->lent_loops == NULL)
         return -ENOMEM;
     c->wake.fn = on_wake;
     health_watch(c->health, on_health_changed, c);
@@ -583,8 +583,8 @@ static int cluster_init(struct cluster *c, unsigned n_threads)
     if (c->opts.clock_wait_us == 0)
         c->opts.clock_wait_us = CLOCK_WAIT_DEFAULT_US;
     cluster_time_set_wait(health_time(c->health), c->opts.clock_wait_us);
-    for (unsigned i = 0; i < n_threads && err == 0; i++)
-        err = io_init(&c->ios[i], c);
+    while (c->n_ios < n_threads && err == 0)
+        err = io_init(&c->ios[c->n_ios++], c);
     if (err == 0 && c->opts.is_fenced)
         err = make_unfenced_client(c);
     if (err == 0)
@@ -636,8 +636,7 @@ static void io_drain(struct loop_job *job)
     struct io *io = container_of(job, struct io, drain);
     struct cluster *c = io->c;
 
-    for (struct list *at = io->active.next; at != &io->active; at = at->next)
-        op_cancel(container_of(at, struct task, link)->op);
+    io_cancel_tasks(io);
     if (io == &c->ios[0] && c->storer != NULL) {
         keycache_stop(c->keycache);
         client_stop_background(c->storer);
@@ -691,7 +690,7 @@ bool cluster_post_after(struct cluster *c, struct delayed_job *job, uint32_t ms)
     return cluster_post(c, &job->arm);
 }
 
-static void io_fini(struct io *io)
+void io_fini(struct io *io)
 {
     if (io->batcher != NULL)
         batcher_stop(io->batcher); /* if the thread never ran */
@@ -727,6 +726,7 @@ void cluster_stop(struct cluster *c)
             pthread_join(c->ios[i].thread, NULL);
         c->ios[i].started = false;
     }
+    lent_loops_stop(c->lent_loops);
 }
 
 void cluster_close(struct cluster *c)
@@ -736,6 +736,7 @@ void cluster_close(struct cluster *c)
     if (c->watcher.changed != NULL)
         membership_unwatch(c->opts.membership, &c->watcher);
     cluster_stop(c);
+    lent_loops_free(c->lent_loops);
     for (unsigned i = 0; i < c->n_ios; i++)
         io_fini(&c->ios[i]);
     keycache_free(c->keycache);
@@ -756,7 +757,7 @@ void cluster_close(struct cluster *c)
 
 uint64_t cluster_n_http_requests(struct cluster *c)
 {
-    uint64_t n = 0;
+    uint64_t n = lent_loops_n_requests(c->lent_loops);
 
     for (unsigned i = 0; i < c->n_ios; i++)
         n += batcher_n_requests(c->ios[i].batcher);

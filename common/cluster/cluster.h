@@ -148,6 +148,12 @@ int cluster_link_async(struct cluster *c, const struct link_args *args, write_do
                        void *arg);
 int cluster_fetch_async(struct cluster *c, const struct fetch_args *args, fetch_done_fn *done,
                         void *arg);
+/*
+ * The same for a caller that will wait for the result anyway. A short fetch runs on its own thread,
+ * so this may block for 50 ms, and may call done() itself.
+ */
+int cluster_fetch_here(struct cluster *c, const struct fetch_args *args, fetch_done_fn *done,
+                       void *arg);
 int cluster_stage_async(struct cluster *c, const struct stage_args *args, stage_done_fn *done,
                         void *arg);
 int cluster_ask_async(struct cluster *c, const struct ask_args *args, ask_done_fn *done, void *arg);

@@ -15,6 +15,12 @@
 
 /* --- tasks ------------------------------------------------------------------------------------ */
 
+void io_cancel_tasks(struct io *io)
+{
+    for (struct list *at = io->active.next; at != &io->active; at = at->next)
+        op_cancel(container_of(at, struct task, link)->op);
+}
+
 void io_stop_if_drained(struct io *io)
 {
     struct cluster *c = io->c;
@@ -112,6 +118,13 @@ static int task_submit_copy(struct cluster *c, struct task from)
         return -ENOMEM;
     *task = from;
     task->release = task_free;
+    if (task->may_borrow_loop && (task->io = lent_loop_take(c->lent_loops)) != NULL) {
+        struct io *io = task->io;
+
+        task_start(&task->start);
+        lent_loop_run(io);
+        return 0;
+    }
     err = task_submit(c, task);
     if (err < 0)
         free(task);
@@ -506,6 +519,16 @@ int cluster_fetch_async(struct cluster *c, const struct fetch_args *args, fetch_
                         void *arg)
 {
     return task_submit_copy(c, fetch_task(args, done, arg));
+}
+
+int cluster_fetch_here(struct cluster *c, const struct fetch_args *args, fetch_done_fn *done,
+                       void *arg)
+{
+    struct task task = fetch_task(args, done, arg);
+
+    /* The read of a flat value may start a repair, and a long fetch gains too little. */
+    task.may_borrow_loop = pinned_is_tree(args->from) && args->length <= INLINE_VALUE_MAX;
+    return task_submit_copy(c, task);
 }
 
 int cluster_stage_async(struct cluster *c, const struct stage_args *args, stage_done_fn *done,

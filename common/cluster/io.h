@@ -28,6 +28,7 @@
 #include "common/client/rename/outcomes.h"
 #include "common/client/round/prober.h"
 #include "common/cluster/cluster.h"
+#include "common/cluster/lent_loops.h"
 #include "common/io/loop.h"
 
 struct io {
@@ -91,6 +92,7 @@ struct cluster {
     struct loop_job wake;
     _Atomic bool wake_posted, wakes_all;
 
+    struct lent_loops *lent_loops;
     unsigned n_ios;
     struct io ios[];
 };
@@ -114,6 +116,7 @@ struct task {
 
     const struct span *writes; /* the key that chooses its I/O thread; or NULL */
     bool on_first_io;
+    bool may_borrow_loop; /* see lent_loops.h */
     bool via_cache;   /* if there is one */
     bool rides;       /* see cluster_read_along() */
     bool of_one_node; /* it needs no quorum */
@@ -126,6 +129,10 @@ struct task {
     bool interrupted; /* by its waiter, which expects -EINTR */
 };
 
+/* Sets up all but the thread. 0 or -errno; io_fini() is needed in either case. */
+int io_init(struct io *io, struct cluster *c);
+void io_fini(struct io *io);
+void io_cancel_tasks(struct io *io); /* on its thread; they end soon */
 /* Gives a client a proposer and a seed of its own. 0 or -EIO. */
 int io_draw_identity(struct client_opts *opts);
 /* On its thread: stops the loop if it is draining and nothing is under way any more. */

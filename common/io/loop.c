@@ -136,13 +136,15 @@ void loop_watch(struct loop *l, int fd, uint32_t watched, uint32_t wanted)
  * here; one posted later writes to wake_fd. Rounds up: a timer that is less than 1 ms late is
  * better than a loop that spins until it is due.
  */
-static int wait_ms(struct loop *l)
+static int wait_ms(struct loop *l, uint64_t until_us)
 {
     struct timer *first = timer_heap_first(&l->timers);
     uint64_t now = l->clock->mono_us(l->clock), ms = WAIT_MAX_MS;
     bool idle;
 
-    if (first != NULL && first->due_us <= now)
+    if (first != NULL && first->due_us < until_us)
+        until_us = first->due_us;
+    if (until_us <= now)
         return 0;
     pthread_mutex_lock(&l->lock);
     idle = list_empty(&l->jobs) && !atomic_load(&l->stop);
@@ -150,15 +152,15 @@ static int wait_ms(struct loop *l)
     pthread_mutex_unlock(&l->lock);
     if (!idle)
         return 0;
-    if (first != NULL && (first->due_us - now) / 1000 < WAIT_MAX_MS)
-        ms = (first->due_us - now + 999) / 1000;
+    if ((until_us - now) / 1000 < WAIT_MAX_MS)
+        ms = (until_us - now + 999) / 1000;
     return (int)ms;
 }
 
-static void turn(struct loop *l)
+void loop_turn(struct loop *l, uint64_t until_us)
 {
     struct epoll_event events[EVENTS_PER_TURN];
-    int n = epoll_wait(l->epoll_fd, events, EVENTS_PER_TURN, wait_ms(l));
+    int n = epoll_wait(l->epoll_fd, events, EVENTS_PER_TURN, wait_ms(l, until_us));
 
     assert(n >= 0 || errno == EINTR);
     pthread_mutex_lock(&l->lock);
@@ -175,6 +177,6 @@ static void turn(struct loop *l)
 void loop_run(struct loop *l)
 {
     while (!atomic_load(&l->stop))
-        turn(l);
+        loop_turn(l, UINT64_MAX);
     loop_run_jobs(l); /* those posted in the last turn: another thread may wait for them */
 }

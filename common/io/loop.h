@@ -45,6 +45,8 @@ void loop_fini(struct loop *l);
 
 /* Runs until loop_stop(), and at last the jobs that were posted before that. */
 void loop_run(struct loop *l);
+/* Runs one turn instead, which waits for an event until this time at most. */
+void loop_turn(struct loop *l, uint64_t until_us);
 /*
  * Any thread, and signal handlers. Stops the loop for good: loop_run() returns soon, and any later
  * call returns at once.

@@ -277,7 +277,7 @@ int spool_write(struct blob *b, size_t off, struct span part)
     const struct spool *s = spool_of(b);
 
     assert(off <= b->len && part.len <= b->len - off);
-    if (s == NULL && part.len > 0)
+    if (s == NULL && part.len > 0 && part.data != b->data + off)
         memcpy(b->data + off, part.data, part.len);
     while (s != NULL && part.len > 0) {
         /* Cheaper than page faults in the mapping, and a failure is an error, not a signal. */

@@ -221,7 +221,7 @@ static uint32_t flags_of_kind(enum message_kind kind)
     case MSG_REAP:
         return MSG_DROPS;
     case MSG_STAGE:
-        return MSG_RESTORE | MSG_FIRST | MSG_EXEMPT | MSG_FROM | MSG_FOR_ACCESS;
+        return MSG_RESTORE | MSG_FIRST | MSG_EXEMPT | MSG_FROM | MSG_FOR_ACCESS | MSG_UNCACHED;
     case MSG_DROP:
     case MSG_FETCH:
     case MSG_HOLD:

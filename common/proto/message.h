@@ -111,6 +111,8 @@ enum message_flags {
     MSG_FOR_ACCESS = 1 << 28,
     /* ACCEPT: the sender does not update the times of directories. Only after KNOWN_UNSTAMPED. */
     MSG_UNSTAMPED = 1 << 29,
+    /* STAGE: readers will ask another replica, so do not cache it. Only after KNOWN_UNCACHED. */
+    MSG_UNCACHED = 1 << 30,
 };
 
 enum usage_question {
@@ -230,6 +232,8 @@ enum node_state {
 #define KNOWN_ACCESS_LOANS (KNOWN_WHOLE - 21)
 /* HELLO, in frame 3: the node supports MSG_UNSTAMPED. */
 #define KNOWN_UNSTAMPED (KNOWN_WHOLE - 22)
+/* HELLO, in frame 3: the node supports MSG_UNCACHED. */
+#define KNOWN_UNCACHED (KNOWN_WHOLE - 23)
 #define CHANGE_STAMP_BITS 44U
 
 /* A position in a node's change feed, shortened to fit a pair. */

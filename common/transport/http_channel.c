@@ -17,6 +17,7 @@
 #include "common/base/limits.h"
 #include "common/transport/response_parser.h"
 
+#define SEND_PARTS_MAX 128U
 #define RECEIVE_SIZE (64U << 10)
 #define IDLE_BUFFER_MAX (8U << 10)
 #define IDLE_MAX_US 118000000U /* as in libcurl: a firewall may have dropped an older connection */
@@ -34,8 +35,8 @@ struct channel {
     bool is_remote;
 
     struct channel_request *rq; /* NULL while idle */
-    struct buf out;
-    size_t n_sent;
+    struct buf out;             /* the request's head, and the payload up to its `sent` */
+    size_t n_sent, request_len;
     struct response_parser response;
 };
 
@@ -44,6 +45,11 @@ static uint64_t now_us(const struct channel_pool *pool)
     struct clock *clock = pool->curl->loop.clock;
 
     return clock->mono_us(clock);
+}
+
+static bool has_tls(const struct channel *ch)
+{
+    return ch->transfer.credentials->mode >= TLS_PREFER;
 }
 
 static void channel_close(struct channel *ch)
@@ -77,7 +83,7 @@ static void end_request(struct channel *ch, int err)
 
     rq->channel = NULL;
     rq->is_remote = ch->is_remote;
-    if (err == 0 && ch->n_sent == ch->out.len && ch->response.keeps_alive)
+    if (err == 0 && ch->n_sent == ch->request_len && ch->response.keeps_alive)
         channel_rest(ch);
     else
         channel_close(ch);
@@ -97,6 +103,10 @@ static int encode_request(struct channel *ch, struct payload *payload)
     if (authorization != NULL)
         buf_addf(&ch->out, "%s\r\n", authorization);
     buf_addf(&ch->out, "Content-Length: %" PRIu64 "\r\n\r\n", len);
+    ch->request_len = ch->out.len + (size_t)len;
+    /* A short request is joined for TLS, which would send each part in a record of its own. */
+    if (len > CHANNEL_REQUEST_MAX || !has_tls(ch))
+        len = payload->head.len;
     body = buf_reserve(&ch->out, (size_t)len);
     if (body == NULL)
         return -ENOMEM;
@@ -105,14 +115,39 @@ static int encode_request(struct channel *ch, struct payload *payload)
     return 0;
 }
 
+/* Maps the result of a socket's system call to that of curl_easy_send() or curl_easy_recv(). */
+static CURLcode code_of(ssize_t result, CURLcode failure, size_t *n)
+{
+    *n = result > 0 ? (size_t)result : 0;
+    return result >= 0 ? CURLE_OK : errno == EAGAIN || errno == EINTR ? CURLE_AGAIN : failure;
+}
+
+static CURLcode send_some(struct channel *ch, size_t *n)
+{
+    const struct payload *payload = ch->rq->payload;
+    struct iovec parts[SEND_PARTS_MAX];
+    struct msghdr m = {.msg_iov = parts};
+    uint64_t pos = payload->sent;
+
+    if (ch->n_sent < ch->out.len)
+        parts[m.msg_iovlen++] = (struct iovec){ch->out.data + ch->n_sent, ch->out.len - ch->n_sent};
+    else
+        pos += ch->n_sent - ch->out.len;
+    m.msg_iovlen += payload_gather(payload, pos, parts + m.msg_iovlen, SEND_PARTS_MAX - 1);
+    assert(m.msg_iovlen > 0);
+    if (has_tls(ch))
+        return curl_easy_send(ch->easy, parts[0].iov_base, parts[0].iov_len, n);
+    return code_of(sendmsg(ch->transfer.fd, &m, MSG_NOSIGNAL), CURLE_SEND_ERROR, n);
+}
+
 static void send_available(struct channel *ch)
 {
     CURLcode code = CURLE_OK;
 
-    while (code == CURLE_OK && ch->n_sent < ch->out.len) {
+    while (code == CURLE_OK && ch->n_sent < ch->request_len) {
         size_t n = 0;
 
-        code = curl_easy_send(ch->easy, ch->out.data + ch->n_sent, ch->out.len - ch->n_sent, &n);
+        code = send_some(ch, &n);
         if (code == CURLE_OK)
             ch->n_sent += n;
     }
@@ -172,23 +207,35 @@ static int take_disconnect(struct channel *ch)
     return ch->rested_us != 0 && ch->rq->payload->answer == NULL ? -EAGAIN : -ECONNRESET;
 }
 
+/* curl_easy_recv() takes only 16 KiB at a time. */
+static CURLcode receive_some(const struct channel *ch, uint8_t *to, size_t room, size_t *n)
+{
+    if (has_tls(ch))
+        return curl_easy_recv(ch->easy, to, room, n);
+    return code_of(recv(ch->transfer.fd, to, room, 0), CURLE_RECV_ERROR, n);
+}
+
 /* Returns 0, or the request's error. */
 static int receive_available(struct channel *ch)
 {
     /* TLS may hold bytes that epoll cannot see. Without it, one read for each event suffices. */
-    bool is_buffered = ch->transfer.credentials->mode >= TLS_PREFER;
+    bool is_buffered = has_tls(ch);
+    const struct payload *payload = ch->rq->payload;
     uint8_t bytes[RECEIVE_SIZE];
 
     for (;;) {
-        size_t n = 0;
-        CURLcode code = curl_easy_recv(ch->easy, bytes, sizeof(bytes), &n);
+        /* The body's first bytes have reserved memory for all of it. */
+        bool is_in_place = ch->response.state == RESPONSE_IN_BODY && payload->answer != NULL;
+        uint8_t *to = is_in_place ? payload->answer->data + payload->answer_len : bytes;
+        size_t n = 0, room = is_in_place ? (size_t)ch->response.n_missing : sizeof(bytes);
+        CURLcode code = receive_some(ch, to, room, &n);
         int err;
 
         if (code == CURLE_AGAIN)
             return 0;
         if (code != CURLE_OK || n == 0)
             return take_disconnect(ch);
-        err = take_bytes(ch, span_of(bytes, n));
+        err = take_bytes(ch, span_of(to, n));
         if (err < 0 || !is_buffered ||
             (ch->response.state == RESPONSE_COMPLETE && !ch->response.keeps_alive))
             return err;

@@ -1,5 +1,5 @@
 /*
- * http_channel.h - small requests over persistent connections, cheaper than libcurl's transfers.
+ * http_channel.h - requests over persistent connections, cheaper than libcurl's transfers.
  *
  * libcurl opens a channel, and so handles names, TLS and certificates. This module writes
  * `POST /replica` to it and parses the response, one request at a time. It leaves anything unusual
@@ -11,7 +11,7 @@
 #include "common/transport/curl_loop.h"
 #include "common/transport/payload.h"
 
-#define CHANNEL_REQUEST_MAX (128U << 10)
+#define CHANNEL_REQUEST_MAX (128U << 10) /* unless it has blocks */
 
 struct channel;
 

@@ -51,6 +51,21 @@ size_t payload_read(struct payload *x, void *out, size_t room)
     return n;
 }
 
+size_t payload_gather(const struct payload *x, uint64_t pos, struct iovec *parts, size_t cap)
+{
+    const struct span leading[] = {x->head, value_span(x->body)};
+    size_t n = 0;
+
+    for (size_t i = 0; i < 2 + x->blocks.n && n < cap; i++) {
+        struct span s = i < 2 ? leading[i] : value_span(x->blocks.pieces[i - 2]);
+
+        if (pos < s.len)
+            parts[n++] = (struct iovec){(void *)(uintptr_t)(s.data + pos), s.len - (size_t)pos};
+        pos -= pos < s.len ? pos : s.len;
+    }
+    return n;
+}
+
 int payload_seek(struct payload *x, uint64_t pos)
 {
     if (pos > payload_len(x))

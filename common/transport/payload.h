@@ -5,6 +5,8 @@
 #ifndef KVFS_COMMON_TRANSPORT_PAYLOAD_H
 #define KVFS_COMMON_TRANSPORT_PAYLOAD_H
 
+#include <sys/uio.h>
+
 #include "common/base/rope.h"
 
 struct payload {
@@ -25,11 +27,16 @@ static inline uint64_t payload_len(const struct payload *x)
 
 /* Copies the next bytes to send, at most `room` of them. Returns how many. */
 size_t payload_read(struct payload *x, void *out, size_t room);
+/*
+ * Lists the bytes from position pos on without copying them, in at most `cap` parts, of which none
+ * is empty. Returns their number.
+ */
+size_t payload_gather(const struct payload *x, uint64_t pos, struct iovec *parts, size_t cap);
 /* Continues sending from position pos. 0, or -EINVAL if the request is shorter. */
 int payload_seek(struct payload *x, uint64_t pos);
 /*
  * Adds the next bytes of the answer. announced: the length of the whole answer according to its
- * sender, or -1. 0, -EFBIG, -ENOMEM, or as spool.h.
+ * sender, or -1. The part may already lie in its place. 0, -EFBIG, -ENOMEM, or as spool.h.
  */
 int payload_write(struct payload *x, struct span part, int64_t announced);
 /* Moves the answer, which may be empty, to *out. 0 or -ENOMEM. */

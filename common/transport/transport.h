@@ -32,6 +32,7 @@ struct call {
     struct value body;       /* value bytes behind it; borrowed */
     struct rope blocks;      /* bytes behind those; borrowed */
     bool bulk;               /* much data may travel, either way: no other call waits for it */
+    bool has_blocks;         /* that data is a block list, which always fits in memory */
     bool spare;              /* nobody is expected to wait for it: see batcher.h */
     bool held;               /* the node may hold it for long: no other call waits for it */
     uint64_t wanted;         /* bytes of a value that the answer may bring; 0: not known */

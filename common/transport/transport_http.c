@@ -2,9 +2,9 @@
  * transport_http.c - the transport over libcurl: one multi handle on a loop.
  *
  * Each call gets a request, which ends in done() whatever happens. The request is first `waiting`
- * for a place in one of its peer's lanes, then `running`: on a channel if it is small, and else as
- * a transfer on an easy handle. A call that cannot even begin is `failed`, and ends in the next
- * turn of the loop, because done() must not come from inside send().
+ * for a place in one of its peer's lanes, then `running`: on a channel if it is small or has
+ * blocks, and else as a transfer on an easy handle. A call that cannot even begin is `failed`, and
+ * ends in the next turn of the loop, because done() must not come from inside send().
  *
  * The design keeps the cost per request low: each peer keeps easy handles with all options set, so
  * that a request sets only its body; deadlines are timers of our own, not curl's; and a
@@ -367,8 +367,11 @@ static int start_on_channel(struct request *rq)
 /* Ignores `wanted`, which is only a limit: the open of a small file asks for much more. */
 static bool fits_channel(const struct request *rq)
 {
-    return !rq->call->bulk && !rq->peer->channels.is_disabled &&
-           payload_len(&rq->payload) <= CHANNEL_REQUEST_MAX;
+    const struct call *c = rq->call;
+
+    if (rq->peer->channels.is_disabled)
+        return false;
+    return c->has_blocks || (!c->bulk && payload_len(&rq->payload) <= CHANNEL_REQUEST_MAX);
 }
 
 static void request_start(struct request *rq)
@@ -745,6 +748,11 @@ static const struct transport_ops http_ops = {
 void transport_http_run(struct transport *t)
 {
     loop_run(&http_of(t)->curl.loop);
+}
+
+void transport_http_turn(struct transport *t, uint64_t until_us)
+{
+    loop_turn(&http_of(t)->curl.loop, until_us);
 }
 
 void transport_http_stop(struct transport *t)

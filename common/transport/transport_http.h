@@ -43,6 +43,8 @@ void transport_http_free(struct transport *t);
 
 /* Runs the loop on this thread until transport_http_stop(). */
 void transport_http_run(struct transport *t);
+/* Runs one turn instead: see loop_turn(). Between turns, the loop may pass to another thread. */
+void transport_http_turn(struct transport *t, uint64_t until_us);
 /* Any thread, and signal handlers: makes transport_http_run() return soon. */
 void transport_http_stop(struct transport *t);
 /*

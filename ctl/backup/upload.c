@@ -105,7 +105,7 @@ static int stage_part(struct staging *s)
         .offset = s->part_offset,
         .part = {.length = s->part.len, .source = pinned_of_value(s->part)},
         .args = {s->member->key, .patch = {0, s->part.len, &stage->part, 1},
-                 .is_first = s->part_offset == 0},
+                 .is_first = s->part_offset == 0, .stripe = stripe_at(s->part_offset)},
         .slot = slot,
     };
     value_fini(&s->part);

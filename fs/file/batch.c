@@ -8,6 +8,7 @@
 #include <sys/param.h>
 
 #include "common/base/transition.h"
+#include "common/client/blocks/stripes.h"
 #include "common/proto/block.h"
 #include "common/proto/ctime.h"
 
@@ -100,7 +101,7 @@ void batch_note_write(struct batch *b, uint64_t end, int err)
 
 /*
  * Buffers double in size, so that small files stay small. Large ones end where a sequential writer
- * reaches a block boundary, so that full buffers are staged as whole blocks.
+ * reaches a block boundary, so that full buffers are staged as whole blocks. None crosses a stripe.
  */
 static int add_buffer(struct batch *b, uint64_t offset, size_t wanted)
 {
@@ -109,7 +110,8 @@ static int add_buffer(struct batch *b, uint64_t offset, size_t wanted)
     struct blob *blob;
 
     if (len >= DENSE_RUN_MIN)
-        len = roundup(offset + len, (uint64_t)BLOCK_LEN_MAX) - offset;
+        len = MIN(roundup(offset + len, (uint64_t)BLOCK_LEN_MAX), roundup(offset + 1, STRIPE_LEN)) -
+              offset;
     blob = blob_new(len);
     if (blob == NULL)
         return -ENOMEM;
@@ -208,6 +210,24 @@ bool batch_is_scattered(const struct batch *b)
     for (size_t i = 1; i < map->n; i++)
         n_gaps += map->at[i].offset != extent_end(&map->at[i - 1]);
     return n_gaps * DENSE_RUN_MIN > b->unstaged.memory;
+}
+
+uint32_t batch_unstaged_stripe(const struct batch *b)
+{
+    const struct extents *map = &b->unstaged.extents;
+    uint64_t len = map->n > 0 ? extent_end(&map->at[map->n - 1]) - map->at[0].offset : 0;
+
+    if (len < DENSE_RUN_MIN || len > STRIPE_LEN + BUFFER_LEN_MAX || batch_is_scattered(b))
+        return STRIPE_ANY;
+    return stripe_at(map->at[0].offset + len / 2);
+}
+
+bool batch_completes_stripe(const struct batch *b)
+{
+    const struct extents *map = &b->unstaged.extents;
+
+    return b->room_len == 0 && map->n > 0 && extent_end(&map->at[map->n - 1]) % STRIPE_LEN == 0 &&
+           batch_unstaged_stripe(b) != STRIPE_ANY;
 }
 
 bool batch_is_blank(const struct batch *b)

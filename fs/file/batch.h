@@ -116,6 +116,9 @@ bool batch_has_superseded(const struct batch *b, const struct meta *now);
 struct unstaged batch_take_unstaged(struct batch *b);
 /* True if the unstaged data is in runs so short that staging would mostly send partial blocks. */
 bool batch_is_scattered(const struct batch *b);
+/* If the unstaged data is a part of a stream, returns the stripe of most of it. Else STRIPE_ANY. */
+uint32_t batch_unstaged_stripe(const struct batch *b);
+bool batch_completes_stripe(const struct batch *b); /* such data ends where its stripe does */
 
 /* True if nothing was written: the batch only creates or empties the file. */
 bool batch_is_blank(const struct batch *b);

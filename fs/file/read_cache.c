@@ -127,10 +127,10 @@ static struct run *find_locked(struct read_cache *c, const struct pinned *from, 
 
 /*
  * Starts fetching a run from `offset` towards `end`, and releases the lock meanwhile. Returns it
- * with a reference; NULL: out of memory.
+ * with a reference; NULL: out of memory. is_awaited: the caller has nothing else to start.
  */
 static struct run *fetch_locked(struct read_cache *c, const void *owner, struct pinned *from,
-                                uint64_t offset, uint64_t end)
+                                uint64_t offset, uint64_t end, bool is_awaited)
 {
     struct run *r = malloc(sizeof(*r));
     int err;
@@ -152,7 +152,8 @@ static struct run *fetch_locked(struct read_cache *c, const void *owner, struct 
         unref_locked(oldest, unlist_locked(oldest));
     }
     pthread_mutex_unlock(&c->lock);
-    err = cluster_fetch_async(c->cluster, &r->args, on_fetched, r);
+    err = is_awaited ? cluster_fetch_here(c->cluster, &r->args, on_fetched, r)
+                     : cluster_fetch_async(c->cluster, &r->args, on_fetched, r);
     pthread_mutex_lock(&c->lock);
     if (err < 0) {
         complete_locked(r, &(struct fetch_result){.err = err});
@@ -185,7 +186,7 @@ static void read_ahead_locked(struct read_cache *c, struct readahead *ra, const 
         ra->issued = roundup(offset + 1, RUN_LEN_MAX);
         if (find_locked(c, current->args.from, offset) != NULL)
             continue;
-        r = fetch_locked(c, current->owner, current->args.from, offset, ra->issued);
+        r = fetch_locked(c, current->owner, current->args.from, offset, ra->issued, false);
         if (r != NULL)
             unref_locked(r, 1);
     }
@@ -224,7 +225,7 @@ int read_cache_read(struct read_cache *c, struct caller *who, const void *owner,
         list_move(&c->runs, &r->link);
         r->refs++;
     } else {
-        r = fetch_locked(c, owner, range->source, offset, end);
+        r = fetch_locked(c, owner, range->source, offset, end, ahead == 0);
     }
     if (r != NULL) {
         if (ahead > 0)

@@ -71,6 +71,7 @@ int stage_add_locked(struct fs *fs, struct file *f, struct batch *b)
         stage_free(s);
         return -ENOMEM;
     }
+    s->args.stripe = batch_unstaged_stripe(b);
     s->data = batch_take_unstaged(b);
     if (b->n_stages % FOLD_EVERY == 0)
         fold(s);

@@ -1,7 +1,7 @@
 /* throttle.c - makes writers wait while too much of their data is in memory. */
 #include "fs/file/internal.h"
 
-#define STAGE_LEN (4U << 20)        /* unstaged bytes that are sent off together */
+#define STAGE_LEN STRIPE_LEN        /* unstaged bytes that are sent off together */
 #define DIRTY_FILE_MIN (256U << 10) /* a file may keep this much until far over the budget */
 
 /* Staged partial blocks must be merged again by the commit, so scattered writes skip staging. */
@@ -18,7 +18,7 @@ static bool fills_stage(const struct batch *b)
 
 void throttle_note_data_locked(struct file *f, struct batch *b)
 {
-    if (fills_stage(b) && !prefers_commit_locked(f, b))
+    if ((fills_stage(b) || batch_completes_stripe(b)) && !prefers_commit_locked(f, b))
         (void)stage_add_locked(f->fs, f, b); /* otherwise the data stays in memory */
 }
 

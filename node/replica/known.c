@@ -182,6 +182,7 @@ int known_fill(const struct replica_request *rq, struct span key, struct answer 
         add_pair(&n, KNOWN_EXTENDED_TURNS, 1);
         add_pair(&n, KNOWN_ACCESS_LOANS, 1);
         add_pair(&n, KNOWN_UNSTAMPED, 1);
+        add_pair(&n, KNOWN_UNCACHED, 1);
         add_pair(&n, KNOWN_DISK_ROOM, a->disk_room >> 10);
         add_feed_position(&n, m->flags & MSG_FLUSH_FEED);
     }

@@ -111,7 +111,9 @@ static int put(const struct staging *st, const struct replica_request *rq, bool 
 {
     struct replica *r = st->r;
     struct store *s = r->opts.store;
-    int err = s->ops->blocks_put(s, st->blocks, st->n, sync);
+    bool skips_cache = (rq->m.flags & MSG_UNCACHED) && s->ops->blocks_put_uncached != NULL;
+    int err = skips_cache ? s->ops->blocks_put_uncached(s, st->blocks, st->n, sync)
+                          : s->ops->blocks_put(s, st->blocks, st->n, sync);
 
     if (err == -ENOSPC && s->ops->blocks_put_essential != NULL &&
         lending_allows(s, &rq->m, st->n_bytes))

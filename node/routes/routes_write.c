@@ -383,6 +383,7 @@ static void take_body(struct exchange *x, struct kv_write *w)
         .key = buf_span(&w->key),
         .length = exchange_body_length(x),
         .appends = w->kind == KV_APPEND,
+        .is_whole_value = w->kind != KV_APPEND,
         .wake = on_upload_wake,
         .arg = w,
     };

@@ -184,6 +184,7 @@ static struct stage *stage_new_locked(struct upload *u, size_t first, size_t n)
         .key = buf_span(&u->key),
         .patch = {.size = size, .extents = s->sources, .n_extents = n},
         .is_first = first == 0 && n == 1,
+        .stripe = u->opts.is_whole_value ? stripe_at(s->offset) : STRIPE_ANY,
     };
     for (size_t i = 0; i < n; i++) {
         s->sources[i] = run[i];

@@ -26,6 +26,7 @@ struct upload_opts {
     struct span key;         /* copied */
     uint64_t length;         /* of the body; UINT64_MAX: unknown */
     bool appends;
+    bool is_whole_value; /* the body will keep its offsets, unlike an append or a part */
     /* Called once per UPLOAD_WAIT, from any thread, possibly before that is returned. */
     void (*wake)(void *arg);
     void *arg;

@@ -54,6 +54,7 @@ static void begin_upload(struct s3_request *rq)
         .x = rq->x,
         .key = rq->name.key,
         .length = rq->content.length,
+        .is_whole_value = fields_get(&rq->query, "partNumber") == NULL,
         .wake = on_upload_wake,
         .arg = rq,
     };

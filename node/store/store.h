@@ -149,6 +149,8 @@ struct store_ops {
     int (*blocks_put)(struct store *s, const struct block *blocks, unsigned n, bool sync);
     /* The same for the blocks of an essential key. NULL: blocks_put() refuses nothing that fits. */
     int (*blocks_put_essential)(struct store *s, const struct block *blocks, unsigned n, bool sync);
+    /* The same for blocks that nobody will read soon. NULL: the store has no cache to spare. */
+    int (*blocks_put_uncached)(struct store *s, const struct block *blocks, unsigned n, bool sync);
     int (*blocks_drop)(struct store *s, const struct block_ref *refs, unsigned n);
     /* Sets has[i] for each reference, without reading the blocks. */
     int (*blocks_has)(struct store *s, const struct block_ref *refs, unsigned n, bool *has);

@@ -104,7 +104,8 @@ READS = [("READ", None), ("READ", "WANT_VALUE"), ("READ", "PEEK"), ("READ", "REC
 WRITES = [("PREPARE", {}), ("ACCEPT", {}), ("ACCEPT", {"flag": "SAME_VALUE"}), ("ACCEPT", {"tree": True}),
           ("PREPARE", {"flag": "GRACE"}), ("READ", {"flag": "PARENTS"}), ("STAGE", {"value": b"x"}),
           ("ACCEPT", {"flag": "EXEMPT"}), ("TURN", {}), ("ACCEPT", {"flag": "FOR_ACCESS"}),
-          ("STAGE", {"flag": "FOR_ACCESS", "value": b"x"}), ("ACCEPT", {"flag": "UNSTAMPED"})]
+          ("STAGE", {"flag": "FOR_ACCESS", "value": b"x"}), ("ACCEPT", {"flag": "UNSTAMPED"}),
+          ("STAGE", {"flag": "UNCACHED", "value": b"x"})]
 MESSAGES = [
     *((kind, key, {"flag": flag}, who) for kind, flag in READS
       for key, who in [(b"team/a", VALID), (b"team", READERS), (b"pub/a", READERS), (TABLE, ADMINS)]),

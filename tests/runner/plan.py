@@ -52,7 +52,7 @@ SHORT = *SHORT_SCRIPTS, *tests_of("compat", "expansion format1_fixtures")
 DEFAULT = "unit/*", "sim/*", FIRST_SEEDS, *SHORT
 # Where the mount would like to know its callers.
 IN_CONTAINER = (EXPLORER, *mount_tests("identity coherence hard_links append writeback failed_writes locks acl"),
-                *mount_tests("open_files twins"))
+                *mount_tests("async_dio open_files twins"))
 # They take away two nodes for a majority, or look for each key on every node.
 FOR_THREE_NODES = mount_tests("""clocks control expiring_files faults feed gateways lifecycle other_ring patches
                               queued_calls read_one restart scopes sequential shared_locks sleep small_mounts
@@ -62,7 +62,7 @@ FOR_ONE_WRITER = mount_tests("basic builds git hard_names http_dates programs sq
 # Where threads hand work to each other: requests, locks, write-behind, exclusive mounts, reloads and transfers.
 # The transfers are those of multipart and patches. node/test_big.py would nearly double the slice's processor time.
 THREADED = (*tests_of("node", "key_operations"), *tests_of("s3", "multipart small_nodes"),
-            *mount_tests("basic exclusive locks patches queued_calls restart writebehind"))
+            *mount_tests("basic exclusive locks patches queued_calls random_reads restart writebehind"))
 # Each takes half a minute or more there, and is left to the soak.
 LONG_UNDER_ASAN = "unit/test_power", "unit/test_repair", *mount_tests("files hard_links")
 # Each runs the Kubernetes plugin and provisioner together. The soak sanitizes all of csi/.
@@ -71,7 +71,7 @@ DRIVER_SLICE = tests_of("csi", "random volumes")
 ROCKSDB_FORMATS = "unit/test_store*", "unit/test_power", *tests_of("node", "doubtful_logs quarantine salvage")
 # These check how the store uses a disk, compare with a local directory, or limit memory, in which tmpfs would count.
 NEED_DISK = (FAULT_RUN, EXPLORER, "unit/*", "compat/*", "package/*",
-             *mount_tests("small_machines small_mounts space"),
+             *mount_tests("cached_copies small_machines small_mounts space"),
              *tests_of("node", "disk doubtful_logs quarantine salvage slow_disk store_health"),
              *tests_of("s3", "small_nodes"))
 # Where kernels differ. Under emulation the whole suite would take hours.

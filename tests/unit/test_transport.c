@@ -553,6 +553,34 @@ static void a_channel_resumes_a_request_that_overflows_the_socket(void **state)
     assert_int_equal(tiny_http_connections(&w->srv), 1);
 }
 
+static void blocks_in_many_pieces_overflow_the_socket_of_one_channel(void **state)
+{
+    enum { N_PIECES = 300, PIECE_LEN = 3001, HEAD_LEN = 5, LEN = HEAD_LEN + N_PIECES * PIECE_LEN };
+    struct world *w = *state;
+    struct value pieces[N_PIECES];
+    struct request rq = {.w = w, .job.fn = send_job};
+
+    for (size_t i = 0; i < N_PIECES; i++)
+        pieces[i] = (struct value){NULL, w->large.data + HEAD_LEN + i * PIECE_LEN, PIECE_LEN};
+    send_buffer_size = 64 << 10;
+    assert_echo(w, "echo opens the channel");
+    send_buffer_size = 0;
+    rq.call = (struct call){.node = NODE_SERVER,
+                            .head = span_of(w->large.data, HEAD_LEN),
+                            .blocks = {.pieces = pieces, .n = N_PIECES, .len = LEN - HEAD_LEN},
+                            .bulk = true,
+                            .has_blocks = true,
+                            .deadline_us = now_us() + 20000000,
+                            .done = on_done};
+    assert_int_equal(sem_init(&rq.ended, 0, 0), 0);
+    transport_http_post(w->t, &rq.job);
+    end(&rq);
+    assert_int_equal(rq.err, 0);
+    assert_true(span_eq(span_of(rq.answer->data, rq.answer->len), span_of(w->large.data, LEN)));
+    blob_unref(rq.answer);
+    assert_int_equal(tiny_http_connections(&w->srv), 1);
+}
+
 static void calls_at_once_use_a_bounded_number_of_connections(void **state)
 {
     struct world *w = *state;
@@ -946,6 +974,8 @@ int main(void)
                                         teardown),
         cmocka_unit_test_setup_teardown(a_read_with_a_large_limit_uses_the_channel, setup_running,
                                         teardown),
+        cmocka_unit_test_setup_teardown(blocks_in_many_pieces_overflow_the_socket_of_one_channel,
+                                        setup_running, teardown),
         cmocka_unit_test_setup_teardown(a_channel_resumes_a_request_that_overflows_the_socket,
                                         setup_running, teardown),
         cmocka_unit_test_setup_teardown(

@@ -4,7 +4,7 @@
  * It asks one replica at a time, for what is still missing: the next one when that lacks a block,
  * fails, stalls, or is much slower than the others. A pass tries the replicas of each donor.
  * Another pass follows, after a pause, while a replica that did not respond may change the outcome.
- * On a slow link, the blocks come in parts, each with passes of its own.
+ * On a slow link, or from different stripes, the blocks come in parts, each with passes of its own.
  *
  * The migration leaves behind trees that no record names. So once the ring has changed, a pass ends
  * with the other nodes.
@@ -14,12 +14,14 @@
 #include "common/client/round/bandwidth.h"
 #include "common/proto/key_class.h"
 
+/* For fewer blocks, a round trip costs more than a cache miss on the replica. */
+#define BULK_BLOCKS_MIN 8U
+
 struct load {
     struct job job;
     struct block_pool *pool;
     struct span donors;
     unsigned lacking;
-    uint64_t turn;
     struct lineup to;
     unsigned n_deferred; /* of the pool's missing blocks, the last so many are for later parts */
     unsigned n_passes;
@@ -175,10 +177,36 @@ static void on_blocks(struct round *r, struct leg *leg)
         continue_round(l, r);
 }
 
+/* The others share the stripes of a replica that is down or slow. */
+static void prefer_stripe_replica(struct load *l, struct span key)
+{
+    const struct layout *layout = l->job.op.layout;
+    uint32_t stripe = l->pool->stripes[0];
+    unsigned node = stripe_replica(layout->ring, key, stripe);
+
+    if (stripe == STRIPE_ANY || l->to.n_fit == 0)
+        return;
+    if (l->pool->n_missing < BULK_BLOCKS_MIN &&
+        !lineup_is_near(&l->to, node, client_health(l->job.op.c)))
+        return;
+    lineup_take_turn(&l->to, layout, key, stripe / ring_n_replicas(layout->ring));
+    lineup_prefer(&l->to, layout, key, layout->nodes[node].id);
+}
+
+/* Returns how many of the missing blocks the lineup's first node should be asked for. */
+static unsigned cut_part(struct load *l)
+{
+    const struct op *op = &l->job.op;
+    unsigned n = l->pool->n_missing;
+
+    if (n >= BULK_BLOCKS_MIN)
+        n = block_pool_group(l->pool, ring_n_replicas(op->layout->ring));
+    return (unsigned)min_u64(n, bandwidth_n_blocks(op->c, *l->to.nodes, FLOW_DOWNLOAD));
+}
+
 static void begin_round(struct load *l, struct span key)
 {
     struct op *op = &l->job.op;
-    unsigned n_missing = l->pool->n_missing;
 
     if (lineup_replicas(&l->to, op->layout, key, op->c->opts.health) < 0) {
         job_finish(&l->job, -ENOMEM);
@@ -187,7 +215,7 @@ static void begin_round(struct load *l, struct span key)
     lineup_remove(&l->to, l->lacking);
     lineup_nearest_first(&l->to, op->layout, key, op->c->opts.health);
     bandwidth_demote_slow(op->c, FLOW_DOWNLOAD, &l->to);
-    lineup_take_turn(&l->to, op->layout, key, l->turn);
+    prefer_stripe_replica(l, key);
     if (l->elsewhere) {
         lineup_add_others(&l->to, op->layout, layout_is_member);
         lineup_remove(&l->to, l->lacking);
@@ -195,8 +223,7 @@ static void begin_round(struct load *l, struct span key)
             lineup_remove(&l->to, l->to.nodes[0]);
     }
     if (l->to.n > 0 && l->n_deferred == 0)
-        l->n_deferred =
-            n_missing - min_u64(n_missing, bandwidth_n_blocks(op->c, *l->to.nodes, FLOW_DOWNLOAD));
+        l->n_deferred = l->pool->n_missing - cut_part(l);
     if (l->to.n == 0)
         job_yield(&l->job);
     else if (round_new(op, key, l->to.nodes, l->to.n, l->to.n, 1, on_blocks) != NULL)
@@ -233,7 +260,7 @@ static void load_finish(struct job *job, int err)
     lineup_fini(&container_of(job, struct load, job)->to);
 }
 
-struct op *block_load(struct job *parent, struct span donors, unsigned lacking, uint64_t turn,
+struct op *block_load(struct job *parent, struct span donors, unsigned lacking,
                       struct block_pool *pool)
 {
     static const struct job_type type = {sizeof(struct load), OP_OF_NODE, load_step, load_finish};
@@ -245,7 +272,6 @@ struct op *block_load(struct job *parent, struct span donors, unsigned lacking, 
     l->donors = donors;
     l->donors_left = cursor_of(donors);
     l->lacking = lacking;
-    l->turn = turn;
     l->job.op.on_restart = NULL; /* FETCH is served in any epoch */
     op_progress(&l->job.op, (uint64_t)pool->n_missing * BLOCK_LEN_MAX);
     return &l->job.op;

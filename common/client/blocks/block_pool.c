@@ -2,17 +2,28 @@
 #include "common/client/blocks/block_pool.h"
 
 #include <errno.h>
+#include <string.h>
 
-static void note_missing(struct block_pool *pool, struct block_ref ref)
+#include "common/client/blocks/stripes.h"
+
+static void note_missing(struct block_pool *pool, struct block_ref ref, uint32_t stripe)
 {
     for (unsigned i = pool->n_missing; i > 0; i--)
         if (block_ref_eq(pool->missing[i - 1], ref))
             return;
-    if (pool->n_missing < BLOCK_FETCH_MAX)
+    if (pool->n_missing < BLOCK_FETCH_MAX) {
+        pool->stripes[pool->n_missing] = stripe;
         pool->missing[pool->n_missing++] = ref;
+    }
 }
 
 int block_pool_get(struct block_pool *pool, struct block_ref ref, struct value *out)
+{
+    return block_pool_get_at(pool, ref, 0, out);
+}
+
+int block_pool_get_at(struct block_pool *pool, struct block_ref ref, uint64_t offset,
+                      struct value *out)
 {
     const struct value *held = block_map_find(&pool->held, ref);
     struct value cached;
@@ -23,7 +34,7 @@ int block_pool_get(struct block_pool *pool, struct block_ref ref, struct value *
         return 0;
     }
     if (pool->cache == NULL || !tree_cache_get(pool->cache, ref, &cached)) {
-        note_missing(pool, ref);
+        note_missing(pool, ref, stripe_at(offset));
         return -EAGAIN;
     }
     err = block_map_add(&pool->held, ref, cached);
@@ -31,6 +42,25 @@ int block_pool_get(struct block_pool *pool, struct block_ref ref, struct value *
         *out = cached;
     value_fini(&cached);
     return err;
+}
+
+/* Keeps the order, in which a replica can read neighbours together. */
+unsigned block_pool_group(struct block_pool *pool, unsigned n_replicas)
+{
+    unsigned n = 0;
+
+    for (unsigned i = 0; i < pool->n_missing; i++) {
+        struct block_ref ref = pool->missing[i];
+        uint32_t stripe = pool->stripes[i];
+
+        if (stripe != STRIPE_ANY && stripe % n_replicas != pool->stripes[0] % n_replicas)
+            continue;
+        memmove(pool->missing + n + 1, pool->missing + n, (i - n) * sizeof(ref));
+        memmove(pool->stripes + n + 1, pool->stripes + n, (i - n) * sizeof(stripe));
+        pool->stripes[n] = stripe;
+        pool->missing[n++] = ref;
+    }
+    return n;
 }
 
 int block_pool_add_list(struct block_pool *pool, struct value list)
@@ -52,9 +82,12 @@ int block_pool_add_list(struct block_pool *pool, struct value list)
         else if (b.ref.level > 0 && pool->cache != NULL)
             tree_cache_put(pool->cache, b.ref, b.bytes);
     }
-    for (unsigned i = 0; i < pool->n_missing; i++)
-        if (block_map_find(&pool->held, pool->missing[i]) == NULL)
+    for (unsigned i = 0; i < pool->n_missing; i++) {
+        if (block_map_find(&pool->held, pool->missing[i]) == NULL) {
+            pool->stripes[n_missing] = pool->stripes[i];
             pool->missing[n_missing++] = pool->missing[i];
+        }
+    }
     pool->n_missing = n_missing;
     return err;
 }

@@ -14,6 +14,7 @@ struct block_pool {
     struct tree_cache *cache; /* borrowed; may be NULL */
     struct block_map held;
     struct block_ref missing[BLOCK_FETCH_MAX];
+    uint32_t stripes[BLOCK_FETCH_MAX]; /* of those */
     unsigned n_missing;
 };
 
@@ -22,6 +23,11 @@ struct block_pool {
  * missing, unless that list is full.
  */
 int block_pool_get(struct block_pool *pool, struct block_ref ref, struct value *out);
+/* The same for a data block whose offset in its value is known. */
+int block_pool_get_at(struct block_pool *pool, struct block_ref ref, uint64_t offset,
+                      struct value *out);
+/* Moves the missing blocks with the first one's preferred replica forward. Returns their number. */
+unsigned block_pool_group(struct block_pool *pool, unsigned n_replicas);
 /*
  * Verifies and references the blocks of an encoded list, and caches its index blocks. 0, -ENOMEM,
  * or -EBADMSG; the intact blocks are added even then.

@@ -6,6 +6,7 @@
 #define KVFS_COMMON_CLIENT_BLOCKS_BLOCKS_H
 
 #include "common/client/blocks/pinned.h"
+#include "common/client/blocks/stripes.h"
 #include "common/client/round/core.h"
 
 #define FETCH_LEN_MAX (4u << 20)
@@ -46,6 +47,7 @@ struct stage_args {
     struct patch patch;  /* borrowed until done() */
     bool exempt;         /* as in write_args */
     bool is_first;       /* of its upload: quotas stop counting what earlier attempts have staged */
+    uint32_t stripe;     /* where the bytes will lie in the key's value; or STRIPE_ANY */
     uint32_t timeout_ms; /* without progress; 0: the client's */
 };
 struct stage_result {

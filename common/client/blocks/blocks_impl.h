@@ -43,10 +43,9 @@ void donors_add(struct buf *donors, struct span key);
 int donors_of_overlay(struct buf *donors, const struct overlay *l, struct span key);
 /*
  * Loads what the pool is missing. lacking: a node that need not be asked, or MESSAGE_NODE_NONE.
- * turn: picks the replica to ask first (lineup_take_turn()).
  * -ESTALE: a block is gone. -EBADMSG: every copy of one is damaged.
  */
-struct op *block_load(struct job *parent, struct span donors, unsigned lacking, uint64_t turn,
+struct op *block_load(struct job *parent, struct span donors, unsigned lacking,
                       struct block_pool *pool);
 
 /* --- client_transfer.c ------------------------------------------------------------------------ */

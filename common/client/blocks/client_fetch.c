@@ -6,8 +6,6 @@
 #include "common/client/blocks/tree.h"
 
 #define SEEK_POOL_BYTES_MAX (1u << 20)
-/* Replicas serve a value in turns of this length: about a pack, which a disk reads in one sweep. */
-#define STRIPE_LEN (4u << 20)
 
 void fetch_result_fini(struct fetch_result *r)
 {
@@ -33,8 +31,7 @@ static void fetch_tree(struct fetch *f)
     if (f->donors.err < 0)
         job_finish(&f->job, f->donors.err);
     else
-        job_await(&f->job, block_load(&f->job, buf_span(&f->donors), MESSAGE_NODE_NONE,
-                                      f->args.offset / STRIPE_LEN, &f->pool));
+        job_await(&f->job, block_load(&f->job, buf_span(&f->donors), MESSAGE_NODE_NONE, &f->pool));
 }
 
 static void fetch_step(struct job *job)

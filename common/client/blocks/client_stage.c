@@ -21,6 +21,7 @@ struct staging {
     struct block_lease *orphans; /* staged subtrees that wait for their parent */
     bool may_keep;               /* the batch may be left to an ACCEPT */
     bool is_first;               /* the batch begins an upload */
+    uint32_t stripe;
     struct built_tree *out;
     struct lineup to;
     const struct layout *first_layout;
@@ -105,7 +106,7 @@ static bool fits_accept(struct staging *s)
 static void flush(struct staging *s, bool last)
 {
     const struct block_batch *batch = &s->builder.batch;
-    struct stage_blocks blocks = {batch, buf_span(&s->donors), s->is_first};
+    struct stage_blocks blocks = {batch, buf_span(&s->donors), s->is_first, s->stripe};
     struct op *op = &s->job.op;
 
     cache_batch(op->c->opts.cache, batch);
@@ -166,8 +167,7 @@ static void build(struct staging *s)
     if (status < 0)
         job_finish(job, status);
     else if (status == BUILDER_NEED_BLOCKS)
-        job_await(job,
-                  block_load(job, buf_span(&s->donors), MESSAGE_NODE_NONE, 0, &s->builder.pool));
+        job_await(job, block_load(job, buf_span(&s->donors), MESSAGE_NODE_NONE, &s->builder.pool));
     else if (status == BUILDER_NEED_WINDOW)
         job_await(job, fetch_window(s));
     else
@@ -215,7 +215,8 @@ static int new_series(struct client *c, struct block_series *out)
 enum staging_use { FOR_WRITE, FOR_FIRST_STAGE, FOR_LATER_STAGE };
 
 static struct op *staging_start(struct op *parent, const struct overlay *l, enum staging_use use,
-                                struct built_tree *out, op_done_fn *done, void *arg)
+                                uint32_t stripe, struct built_tree *out, op_done_fn *done,
+                                void *arg)
 {
     static const struct job_type type = {sizeof(struct staging), OP_OF_KEY, staging_step,
                                          staging_finish};
@@ -228,6 +229,7 @@ static struct op *staging_start(struct op *parent, const struct overlay *l, enum
     s->builder.pool.cache = parent->c->opts.cache;
     s->may_keep = use == FOR_WRITE;
     s->is_first = use == FOR_FIRST_STAGE;
+    s->stripe = stripe;
     s->out = out;
     s->first_layout = s->job.op.layout;
     err = donors_of_overlay(&s->donors, l, buf_span(&parent->key));
@@ -241,7 +243,8 @@ static struct op *staging_start(struct op *parent, const struct overlay *l, enum
 struct op *stage_for_write(struct op *parent, const struct overlay *l, bool stages_all,
                            struct built_tree *out, op_done_fn *done, void *arg)
 {
-    return staging_start(parent, l, stages_all ? FOR_LATER_STAGE : FOR_WRITE, out, done, arg);
+    return staging_start(parent, l, stages_all ? FOR_LATER_STAGE : FOR_WRITE, STRIPE_ANY, out, done,
+                         arg);
 }
 
 /* --- client_stage() --------------------------------------------------------------------------- */
@@ -252,6 +255,7 @@ struct stage_call {
     struct built_tree tree;
     struct value expanded; /* instead of the tree, in format 1 */
     enum staging_use use;
+    uint32_t stripe;
     stage_done_fn *done;
     void *arg;
 };
@@ -274,7 +278,8 @@ static void call_step(struct job *job)
     else if (format1_in_use(job->op.c) && overlay_bytes_from(&s->overlay, PINNED_TREE) == 0)
         job_await(job, format1_expand(&job->op, &expand, job_resume, job));
     else
-        job_await(job, staging_start(&job->op, &s->overlay, s->use, &s->tree, job_resume, job));
+        job_await(job, staging_start(&job->op, &s->overlay, s->use, s->stripe, &s->tree, job_resume,
+                                     job));
 }
 
 static void call_finish(struct job *job, int err)
@@ -305,6 +310,7 @@ struct op *client_stage(struct client *c, const struct stage_args *args, stage_d
     s->done = done;
     s->arg = arg;
     s->use = args->is_first ? FOR_FIRST_STAGE : FOR_LATER_STAGE;
+    s->stripe = args->stripe;
     s->job.op.exempt = args->exempt;
     if (overlay_init(&s->overlay, &args->patch, NULL) < 0)
         op_fail_soon(&s->job.op, -ENOMEM);

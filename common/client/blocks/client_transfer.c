@@ -357,7 +357,7 @@ static void transfer_step(struct job *job)
             pop(t);
     }
     if (err == -EAGAIN)
-        job_await(job, block_load(job, buf_span(&t->donors), t->node, 0, &t->pool));
+        job_await(job, block_load(job, buf_span(&t->donors), t->node, &t->pool));
     else if (err < 0 || t->depth == 0)
         job_finish(job, err);
 }

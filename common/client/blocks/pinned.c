@@ -133,6 +133,11 @@ bool pinned_bytes(const struct pinned *s, struct value *out)
     return true;
 }
 
+bool pinned_is_tree(const struct pinned *s)
+{
+    return s != NULL && s->kind == PINNED_TREE;
+}
+
 bool pinned_is_retained(const struct pinned *s)
 {
     return s == NULL || s->kind != PINNED_FLAT || s->lease != NULL;

@@ -39,6 +39,7 @@ struct stage_blocks {
     const struct block_batch *batch;
     struct span donors; /* see blocks_impl.h */
     bool is_first;      /* see MSG_FIRST */
+    uint32_t stripe;    /* see stage_args */
 };
 
 /* A child (job.h) that stores a batch of any length. Copies *blocks. Errors as in stage_result. */

@@ -42,6 +42,15 @@ static bool is_due(const struct sending *s, const struct round *r, unsigned i)
     return i < s->n_up && !r->legs[i].sent && !delivery_is_congested(r->c, r->legs[i].node);
 }
 
+/* True if a reader, or a replica that pulls, is likely to ask this one for the blocks. */
+static bool will_serve(const struct sending *s, const struct leg *leg)
+{
+    const struct round *r = leg->round;
+
+    return s->blocks.stripe == STRIPE_ANY || (s->phase == PHASE_SOURCE && is_remote(leg)) ||
+           leg->node == stripe_replica(r->layout->ring, buf_span(&r->key), s->blocks.stripe);
+}
+
 /* source NULL: uploads the blocks. */
 static void send_stage(const struct sending *s, struct round *r, unsigned i,
                        const struct leg *source)
@@ -53,6 +62,8 @@ static void send_stage(const struct sending *s, struct round *r, unsigned i,
 
     if (s->blocks.is_first && (info.capabilities & CAN_REPORT_ROOM))
         m.flags = MSG_FIRST;
+    if (!will_serve(s, &r->legs[i]))
+        m.flags |= MSG_UNCACHED;
     if (source != NULL && (info.capabilities & CAN_PULL)) {
         for (unsigned k = 0; k < batch->n; k++)
             refs[k] = batch->blocks[k].ref;

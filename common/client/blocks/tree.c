@@ -48,7 +48,7 @@ static int bytes_at(struct block_pool *pool, struct block_ref root, uint64_t off
     int err = tree_find(pool, root, 0, offset, &ref);
 
     if (err == 0 && !block_is_hole(ref))
-        err = block_pool_get(pool, ref, &block);
+        err = block_pool_get_at(pool, ref, offset, &block);
     *out = skip < block.len ? (struct value){block.blob, block.data + skip, block.len - skip}
                             : (struct value){0};
     return err;

@@ -14,6 +14,7 @@ static const struct {
     {CAN_EXTEND_TURNS, KNOWN_EXTENDED_TURNS},
     {CAN_LEND_FOR_ACCESS, KNOWN_ACCESS_LOANS},
     {CAN_NOTE_UNSTAMPED, KNOWN_UNSTAMPED},
+    {CAN_SKIP_CACHE, KNOWN_UNCACHED},
 };
 
 /* A REFUSE announces turns too, so that a new client can queue before its first HELLO. */

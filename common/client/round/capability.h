@@ -14,6 +14,7 @@ enum capability {
     CAN_EXTEND_TURNS = 1 << 6,    /* TURN_EXTEND */
     CAN_LEND_FOR_ACCESS = 1 << 7, /* MSG_FOR_ACCESS */
     CAN_NOTE_UNSTAMPED = 1 << 8,  /* MSG_UNSTAMPED */
+    CAN_SKIP_CACHE = 1 << 9,      /* MSG_UNCACHED */
 };
 
 /* Returns a node's set of capabilities after this response, given the set before it. */

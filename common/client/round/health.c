@@ -275,7 +275,7 @@ static void went_down(struct health *h, unsigned node, uint64_t now_us, int err)
     if (err == -ECONNREFUSED || err == -ECONNRESET) {
         n->node_clock_ms = 0;
         /* It may also be an older program. */
-        n->capabilities &= ~(unsigned)(CAN_OMIT_VALUES | CAN_NOTE_UNSTAMPED);
+        n->capabilities &= ~(unsigned)(CAN_OMIT_VALUES | CAN_NOTE_UNSTAMPED | CAN_SKIP_CACHE);
     }
 out:
     unlock(h);

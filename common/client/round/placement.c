@@ -117,6 +117,11 @@ void lineup_nearest_first(struct lineup *u, const struct layout *l, struct span 
     }
 }
 
+bool lineup_is_near(const struct lineup *u, unsigned node, const struct health *h)
+{
+    return is_about_as_near(health_distance_us(h, node), health_distance_us(h, u->nodes[0]));
+}
+
 void lineup_prefer(struct lineup *u, const struct layout *l, struct span key, const char *id)
 {
     for (unsigned i = 1; id != NULL && i < u->n_fit; i++)

@@ -49,6 +49,8 @@ int lineup_replicas(struct lineup *u, const struct layout *l, struct span key,
  */
 void lineup_nearest_first(struct lineup *u, const struct layout *l, struct span key,
                           const struct health *h);
+/* True if the node is about as near as the first one, or nearer. */
+bool lineup_is_near(const struct lineup *u, unsigned node, const struct health *h);
 /* Moves the node `id` to the front if it is a fit replica in the old ring. id may be NULL. */
 void lineup_prefer(struct lineup *u, const struct layout *l, struct span key, const char *id);
 /* Like lineup_prefer(), but `turn` selects one of the fit replicas, round-robin. */

@@ -321,6 +321,8 @@ static int leg_encode(struct leg *leg, struct message *m)
     if (m->kind == MSG_ACCEPT && c->opts.is_unstamped &&
         health_supports(c->opts.health, leg->node, CAN_NOTE_UNSTAMPED))
         m->flags |= MSG_UNSTAMPED;
+    if ((m->flags & MSG_UNCACHED) && !health_supports(c->opts.health, leg->node, CAN_SKIP_CACHE))
+        m->flags &= ~(uint32_t)MSG_UNCACHED;
     if ((m->flags & MSG_BOUNDED_WALK) &&
         !health_supports(c->opts.health, leg->node, CAN_BOUND_WALKS))
         m->flags &= ~(uint32_t)MSG_BOUNDED_WALK;
@@ -368,6 +370,7 @@ void leg_transmit(struct leg *leg)
     leg->call.blocks = pacing_is_pull(&leg->pacing) ? (struct rope){0} : *leg->blocks;
     leg->call.bulk = leg->n_bytes > CHUNK_SIZE || (leg->pacing.mode == PACING_SCHEDULED &&
                                                    leg->n_bytes >= SCHEDULER_WINDOW_MIN);
+    leg->call.has_blocks = leg->asked == MSG_FETCH || leg->call.blocks.len > 0;
     leg->call.deadline_us = leg_deadline_us(leg, now);
     /* A name may lead to the right node by now, but only a new connection looks it up. */
     leg->call.fresh_us = health_get(c->opts.health, leg->node).strange_us;

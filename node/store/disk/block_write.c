@@ -170,11 +170,16 @@ static int fill_pack(struct store_file *pack, const struct block *blocks, unsign
     return err < 0 ? err : value_file_finish(pack);
 }
 
-static int put_pack(struct disk *s, const struct block *blocks, unsigned n, uint64_t data_len)
+enum caching { CACHED, UNCACHED };
+
+static int put_pack(struct disk *s, const struct block *blocks, unsigned n, uint64_t data_len,
+                    enum caching caching)
 {
     struct store_file *pack = NULL;
     int err = disk_file_begin(&s->base, data_len, &pack);
 
+    if (err == 0 && caching == UNCACHED)
+        value_file_skip_cache(pack);
     if (err == 0)
         err = fill_pack(pack, blocks, n);
     if (err == 0) {
@@ -189,9 +194,9 @@ static int put_pack(struct disk *s, const struct block *blocks, unsigned n, uint
     return err == -EDQUOT ? -ENOSPC : err;
 }
 
-int disk_blocks_put(struct store *base, const struct block *blocks, unsigned n, bool sync)
+static int put(struct disk *s, const struct block *blocks, unsigned n, bool sync,
+               enum caching caching)
 {
-    struct disk *s = disk_of(base);
     uint64_t len = 0, data_len = 0;
 
     for (unsigned i = 0; i < n; i++) {
@@ -203,12 +208,22 @@ int disk_blocks_put(struct store *base, const struct block *blocks, unsigned n, 
     if (atomic_load(&s->broken))
         return -EIO;
     if (data_len >= PACK_LEN_MIN)
-        return put_pack(s, blocks, n, data_len);
+        return put_pack(s, blocks, n, data_len, caching);
     if (len > 0 && !reserve_admits(s->reserve, len, true))
         return -ENOSPC;
     if (!block_queue_add(s->queue, blocks, n))
         return put_rows(s, blocks, n, NULL);
     return sync ? disk_blocks_flush(s) : 0;
+}
+
+int disk_blocks_put(struct store *base, const struct block *blocks, unsigned n, bool sync)
+{
+    return put(disk_of(base), blocks, n, sync, CACHED);
+}
+
+int disk_blocks_put_uncached(struct store *base, const struct block *blocks, unsigned n, bool sync)
+{
+    return put(disk_of(base), blocks, n, sync, UNCACHED);
 }
 
 int disk_blocks_put_essential(struct store *base, const struct block *blocks, unsigned n, bool sync)

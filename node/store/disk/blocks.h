@@ -18,6 +18,7 @@
 #include "node/store/disk/store_disk.h"
 
 int disk_blocks_put(struct store *base, const struct block *blocks, unsigned n, bool sync);
+int disk_blocks_put_uncached(struct store *base, const struct block *blocks, unsigned n, bool sync);
 int disk_blocks_put_essential(struct store *base, const struct block *blocks, unsigned n,
                               bool sync);
 int disk_blocks_drop(struct store *base, const struct block_ref *refs, unsigned n);

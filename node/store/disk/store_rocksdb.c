@@ -859,6 +859,7 @@ const struct store_ops disk_ops = {
     .file_abort = value_file_abort,
     .blocks_put = disk_blocks_put,
     .blocks_put_essential = disk_blocks_put_essential,
+    .blocks_put_uncached = disk_blocks_put_uncached,
     .blocks_drop = disk_blocks_drop,
     .blocks_has = disk_blocks_has,
     .blocks_get = disk_blocks_get,

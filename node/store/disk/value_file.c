@@ -16,6 +16,7 @@
 #include <unistd.h>
 
 #include "node/store/data_dir.h"
+#include "node/store/disk/direct_io.h"
 #include "node/store/store.h"
 
 #define N_DIRS VALUE_DIR_PARTS
@@ -34,12 +35,13 @@ struct value_dir {
     /* Of the kept files: those of this process, and by part those of earlier ones. */
     _Atomic uint64_t size, inherited[N_DIRS];
     atomic_bool needs_sweep;
+    struct direct_io direct;
 };
 
 struct store_file {
     struct value_dir *dir;
     int fd;
-    bool left;
+    bool left, skips_cache;
     uint64_t id, size, written, started; /* started: so much is on its way to the disk */
 };
 
@@ -98,6 +100,7 @@ void value_dir_close(struct value_dir *d)
         return;
     if (d->fd >= 0)
         close(d->fd);
+    direct_io_fini(&d->direct);
     free(d);
 }
 
@@ -384,13 +387,22 @@ static int disk_failed(struct value_dir *d, int err)
     return err;
 }
 
+void value_file_skip_cache(struct store_file *f)
+{
+    f->skips_cache = true;
+}
+
 int value_file_write(struct store_file *f, struct span part)
 {
-    int err;
+    struct span rest = part;
+    int err = 0;
 
     if (part.len > f->size - f->written)
         return -EFBIG;
-    err = store_write_all(f->fd, part);
+    if (f->skips_cache && f->written % DIRECT_IO_ALIGNMENT == 0)
+        err = direct_io_write(&f->dir->direct, f->fd, &rest);
+    if (err == 0)
+        err = store_write_all(f->fd, rest);
     if (err < 0)
         return disk_failed(f->dir, err);
     f->written += part.len;
@@ -426,6 +438,8 @@ int value_file_finish(struct store_file *f)
         return 0;
     if (fdatasync(f->fd) < 0)
         return disk_failed(f->dir, -errno);
+    if (f->skips_cache) /* for what could not be written directly */
+        (void)posix_fadvise(f->fd, 0, 0, POSIX_FADV_DONTNEED);
     return sync_part(f->dir, f->id);
 }
 

@@ -363,6 +363,8 @@ REPLACES(cluster_write_async);
 WRAP_ASYNC(cluster_write_async, write)
 REPLACES(cluster_fetch_async);
 WRAP_ASYNC(cluster_fetch_async, fetch)
+REPLACES(cluster_fetch_here);
+WRAP_ASYNC(cluster_fetch_here, fetch)
 REPLACES(cluster_stage_async);
 WRAP_ASYNC(cluster_stage_async, stage)
 REPLACES(cluster_list_async);

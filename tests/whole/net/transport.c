@@ -318,6 +318,11 @@ void transport_http_run(struct transport *t)
     loop_run(&client_of(t)->loop);
 }
 
+void transport_http_turn(struct transport *t, uint64_t until_us)
+{
+    loop_turn(&client_of(t)->loop, until_us);
+}
+
 void transport_http_stop(struct transport *t)
 {
     loop_stop(&client_of(t)->loop);
