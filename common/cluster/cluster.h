@@ -149,8 +149,8 @@ int cluster_link_async(struct cluster *c, const struct link_args *args, write_do
 int cluster_fetch_async(struct cluster *c, const struct fetch_args *args, fetch_done_fn *done,
                         void *arg);
 /*
- * The same for a caller that will wait for the result anyway. A short fetch runs on its own thread,
- * so this may block for 50 ms, and may call done() itself.
+ * The same for a caller that will wait for the result anyway. A short fetch runs on the calling
+ * thread, so this may block for 50 ms, and may call done() itself.
  */
 int cluster_fetch_here(struct cluster *c, const struct fetch_args *args, fetch_done_fn *done,
                        void *arg);

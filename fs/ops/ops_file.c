@@ -67,8 +67,8 @@ void on_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode,
     request_begin(req, CALL_CREATE, &who);
     err = check_append(m, &who, fi);
     if (err == 0)
-    err = fs_create(m->fs, &who, parent, strcmp(name, TMPFILE_NAME) != 0 ? name : NULL, mode,
-                    open_flags(m, fi), &e, &h);
+        err = fs_create(m->fs, &who, parent, strcmp(name, TMPFILE_NAME) != 0 ? name : NULL, mode,
+                        open_flags(m, fi), &e, &h);
     /* Through its pages the kernel would ask for a capability first, and split unaligned writes. */
     if (err == 0 && m->fs->policy.defers_changes && !h->mode.read)
         h->page_use = PAGES_BYPASS;
@@ -108,7 +108,8 @@ void on_open(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
         locks_guard(m->locks, &who, NULL);
     if (control_has(ino))
         err = open_control(m, &who, ino, fi);
-    else if ((err = check_append(m, &who, fi)) == 0 && (err = fs_open(m->fs, &who, ino, open_flags(m, fi), &h)) == 0)
+    else if ((err = check_append(m, &who, fi)) == 0 &&
+             (err = fs_open(m->fs, &who, ino, open_flags(m, fi), &h)) == 0)
         err = fill_info(m, &who, h, fi);
     /* Any close releases the process's fcntl locks, of which only FLUSH would tell the mount. */
     fi->noflush =
@@ -171,7 +172,8 @@ void on_read(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off, struct fuse
 }
 
 /* The kernel follows a synchronous write with FSYNC, but not on a direct_io handle or for aio. */
-static bool must_sync(const struct mount *m, const struct handle *h, const struct fuse_file_info *fi)
+static bool must_sync(const struct mount *m, const struct handle *h,
+                      const struct fuse_file_info *fi)
 {
     return !fi->writepage && (open_flags(m, fi) & O_DSYNC) &&
            (h->page_use == PAGES_BYPASS || (m->async_dio && (fi->flags & O_DIRECT)));
@@ -192,7 +194,7 @@ void on_write(fuse_req_t req, fuse_ino_t ino, const char *data, size_t size, off
     locks_guard(m->locks, &who, h);
     err = check_append(m, &who, fi);
     if (err == 0)
-    err = fs_write(m->fs, &who, h, (uint64_t)off, span_of(data, size), fi->writepage);
+        err = fs_write(m->fs, &who, h, (uint64_t)off, span_of(data, size), fi->writepage);
     if (err == 0 && must_sync(m, h, fi))
         err = fs_fsync(m->fs, &who, h);
     if (request_succeeds(req, &who, err)) {

@@ -56,7 +56,7 @@ IN_CONTAINER = (EXPLORER, *mount_tests("identity coherence hard_links append wri
 # They take away two nodes for a majority, or look for each key on every node.
 FOR_THREE_NODES = mount_tests("""clocks control expiring_files faults feed gateways lifecycle other_ring patches
                               queued_calls read_one restart scopes sequential shared_locks sleep small_mounts
-                              two_mounts writeback""")
+                              random_reads two_mounts writeback""")
 # They work on one mount, and expect nothing of the cluster that write-behind gives up.
 FOR_ONE_WRITER = mount_tests("basic builds git hard_names http_dates programs sqlite")
 # Where threads hand work to each other: requests, locks, write-behind, exclusive mounts, reloads and transfers.
