@@ -52,6 +52,16 @@ static bool has_tls(const struct channel *ch)
     return ch->transfer.credentials->mode >= TLS_PREFER;
 }
 
+/*
+ * True if the channel may use its socket without libcurl. The first bytes go through libcurl, which
+ * otherwise counts the connection as unused, and may close it under a request.
+ */
+static bool may_bypass_curl(const struct channel *ch)
+{
+    return !has_tls(ch) && (ch->rested_us != 0 || ch->n_sent > 0) &&
+           sockets_owner(&ch->pool->curl->sockets, ch->transfer.fd) == &ch->transfer;
+}
+
 static void channel_close(struct channel *ch)
 {
     list_remove(&ch->link);
@@ -135,7 +145,7 @@ static CURLcode send_some(struct channel *ch, size_t *n)
         pos += ch->n_sent - ch->out.len;
     m.msg_iovlen += payload_gather(payload, pos, parts + m.msg_iovlen, SEND_PARTS_MAX - 1);
     assert(m.msg_iovlen > 0);
-    if (has_tls(ch))
+    if (!may_bypass_curl(ch))
         return curl_easy_send(ch->easy, parts[0].iov_base, parts[0].iov_len, n);
     return code_of(sendmsg(ch->transfer.fd, &m, MSG_NOSIGNAL), CURLE_SEND_ERROR, n);
 }
@@ -210,7 +220,7 @@ static int take_disconnect(struct channel *ch)
 /* curl_easy_recv() takes only 16 KiB at a time. */
 static CURLcode receive_some(const struct channel *ch, uint8_t *to, size_t room, size_t *n)
 {
-    if (has_tls(ch))
+    if (!may_bypass_curl(ch))
         return curl_easy_recv(ch->easy, to, room, n);
     return code_of(recv(ch->transfer.fd, to, room, 0), CURLE_RECV_ERROR, n);
 }

@@ -447,6 +447,36 @@ static void a_kept_connection_that_the_node_closed_fails_no_call(void **state)
         0);
 }
 
+static void outlast_a_second(struct loop_job *job)
+{
+    (void)job;
+    nanosleep(&(struct timespec){.tv_sec = 1, .tv_nsec = 100000000}, NULL);
+}
+
+/* libcurl closes the dead connections that it counts as unused, at most once a second. */
+static void a_transfer_does_not_close_a_channel_under_its_request(void **state)
+{
+    struct world *w = *state;
+    struct request rqs[2];
+
+    world_halt(w);
+    begin(w, &rqs[0], NODE_SERVER, span_str("once"), span_str(""), 20000000);
+    while (rqs[0].n_done == 0)
+        transport_http_turn(w->t, UINT64_MAX);
+    end(&rqs[0]);
+    blob_unref(rqs[0].answer);
+    begin(w, &rqs[0], NODE_SERVER, span_str("once"), span_str(""), 20000000);
+    transport_http_post(w->t, &(struct loop_job){.fn = outlast_a_second});
+    begin_call(w, &rqs[1], NODE_SERVER, span_str("last"), span_str(""), true, 20000000);
+    while (rqs[0].n_done == 0 || rqs[1].n_done == 0)
+        transport_http_turn(w->t, UINT64_MAX);
+    for (unsigned i = 0; i < 2; i++) {
+        end(&rqs[i]);
+        assert_int_equal(rqs[i].err, 0);
+        blob_unref(rqs[i].answer);
+    }
+}
+
 static void a_call_that_meets_a_closing_connection_is_sent_again_however_often(void **state)
 {
     struct world *w = *state;
@@ -975,6 +1005,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(a_read_with_a_large_limit_uses_the_channel, setup_running,
                                         teardown),
         cmocka_unit_test_setup_teardown(blocks_in_many_pieces_overflow_the_socket_of_one_channel,
+                                        setup_running, teardown),
+        cmocka_unit_test_setup_teardown(a_transfer_does_not_close_a_channel_under_its_request,
                                         setup_running, teardown),
         cmocka_unit_test_setup_teardown(a_channel_resumes_a_request_that_overflows_the_socket,
                                         setup_running, teardown),
