@@ -18,7 +18,7 @@ pytestmark = [pytest.mark.root, pytest.mark.soak]
 
 SEED = os.environ.get("POWER_SEED", "1")
 FS_IOC_SHUTDOWN, NO_LOG_FLUSH = 0x8004587D, 2
-SIZES = [30] * 12 + [3000] * 12 + [50_000] * 4 + [200_000, 200_000, 1_500_000]
+SIZES = [30] * 12 + [3000] * 12 + [50_000] * 4 + [200_000, 200_000, 1_500_000, 9_000_000]  # the last has stripes
 N_CUTS = 3
 CHANGES_PER_WRITER = 40
 
