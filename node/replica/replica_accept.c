@@ -11,6 +11,7 @@
 #include "common/proto/batch_frame.h"
 #include "common/proto/key_class.h"
 #include "common/proto/links.h"
+#include "common/proto/rename_note.h"
 #include "node/replica/epoch.h"
 #include "node/replica/present.h"
 #include "node/replica/replica_impl.h"
@@ -180,6 +181,20 @@ static bool is_bare_parent(const struct message *m)
            parents_protect(PARENTS_KEPT, m->key);
 }
 
+/* True if a file takes the place of another, or returns to a rename's uncleared source. */
+static bool brings_file(const struct record *old, const struct record *rec)
+{
+    struct cursor notes = cursor_of(rec->notes);
+    struct note n;
+
+    if (old->rdev != rec->rdev || !record_intent(old, &n))
+        return old->rdev != rec->rdev;
+    while (note_next(&notes, &n))
+        if (n.kind == NOTE_RECEIPT && record_outcome(old, n.id) != RENAME_COMMITTED)
+            return true;
+    return false;
+}
+
 /*
  * Only the replica can tell that settling changes nothing. It may also complete a write that has
  * reached a minority, and the replicas that lacked that write must then report it.
@@ -193,9 +208,8 @@ static enum change_cause cause_of(const struct accept *a)
         return CAUSE_REPAIR;
     if (a->before.state != PRESENT_WHOLE)
         return CAUSE_WRITE;
-    /* A new file may also take the place of a rename's source that is not cleared yet. */
     if (record_is_live(old) != record_is_live(rec) ||
-        (record_is_live(rec) && old->rdev != rec->rdev))
+        (record_is_live(rec) && brings_file(old, rec)))
         return a->rq->m.flags & MSG_UNSTAMPED ? CAUSE_UNSTAMPED : CAUSE_WRITE;
     if (record_is_live(rec)) /* two attempts of one write may have drafted different records */
         is_same = record_same_write(old, rec) && record_state_id(old) == record_state_id(rec);

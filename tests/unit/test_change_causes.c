@@ -5,6 +5,7 @@
 
 #include <cmocka.h>
 
+#include "common/proto/rename_note.h"
 #include "node/replica/replica_impl.h"
 #include "node/replica/tables/changes.h"
 #include "tests/lib/unit/replica_rig.h"
@@ -27,7 +28,8 @@ static int teardown(void **state)
 }
 
 /* Stores the key's write number `seq` under a new ballot. value NULL: as a tombstone. */
-static enum change_cause store(struct rig *f, uint64_t seq, const char *value)
+static enum change_cause store_with(struct rig *f, uint64_t seq, const char *value,
+                                    struct span notes, uint32_t flags)
 {
     struct span bytes = span_str(value != NULL ? value : "");
     struct message m = rig_message(f, MSG_ACCEPT, "k");
@@ -40,6 +42,14 @@ static enum change_cause store(struct rig *f, uint64_t seq, const char *value)
     m.record = rig_record_for(f->now_us + latest, bytes, &sums);
     m.record.seq = m.record.recent[0] = seq;
     m.record.n_recent = seq > 0;
+    m.record.notes = notes;
+    m.flags |= flags;
+    if (notes.len > 0) { /* they need format 2 */
+        m.record.generation = 1;
+        m.frame = FRAME_2;
+        m.format = 2;
+        m.cluster = 1;
+    }
     if (value == NULL)
         m.record = record_tombstone(&m.record);
     rig_send(f, &m, bytes, &g);
@@ -50,6 +60,31 @@ static enum change_cause store(struct rig *f, uint64_t seq, const char *value)
     buf_fini(&sums);
     buf_fini(&reported);
     return change.cause;
+}
+
+static enum change_cause store(struct rig *f, uint64_t seq, const char *value)
+{
+    return store_with(f, seq, value, (struct span){0}, 0);
+}
+
+/* Stores the same file, as HTTP does, with one note of the rename number `seq`. */
+static enum change_cause store_note(struct rig *f, uint64_t seq, enum note_kind kind)
+{
+    struct buf notes = {0};
+    enum change_cause cause;
+
+    note_add(&notes, &(struct note){kind, {.counter = seq, .proposer = 1}, 0, span_str("other")});
+    cause = store_with(f, seq, "a", buf_span(&notes), MSG_UNSTAMPED);
+    buf_fini(&notes);
+    return cause;
+}
+
+static void a_file_that_returns_to_its_uncleared_source_changes_the_directory(void **state)
+{
+    assert_int_equal(store(*state, 1, "a"), CAUSE_WRITE);
+    assert_int_equal(replica_upgrade(((struct rig *)*state)->r, 2, 1), 0);
+    assert_int_equal(store_note(*state, 2, NOTE_INTENT), CAUSE_WRITE);
+    assert_int_equal(store_note(*state, 3, NOTE_RECEIPT), CAUSE_UNSTAMPED);
 }
 
 static void only_the_first_version_of_a_write_counts(void **state)
@@ -81,6 +116,7 @@ static void another_attempt_counts_if_its_result_differs(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        TEST(a_file_that_returns_to_its_uncleared_source_changes_the_directory),
         TEST(only_the_first_version_of_a_write_counts),
         TEST(a_deletion_counts_even_if_the_replica_has_missed_the_value),
         TEST(another_attempt_counts_if_its_result_differs),
