@@ -2,9 +2,9 @@
 #ifndef KVFS_CSI_PROVISIONER_HOLDERS_H
 #define KVFS_CSI_PROVISIONER_HOLDERS_H
 
+#include "common/base/private_errors.h"
 #include "csi/provisioner/directory.h"
 
-#define HOLDERS_UNDECIDED (-5076)
 #define HOLDERS_PERIOD_MS 1000U
 
 /*

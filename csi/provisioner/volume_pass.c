@@ -12,14 +12,13 @@
 #include <string.h>
 
 #include "common/base/log.h"
+#include "common/base/private_errors.h"
 #include "csi/kube/event.h"
 #include "csi/kube/watch.h"
 #include "csi/provisioner/description.h"
 #include "csi/provisioner/holders.h"
 #include "csi/provisioner/rules.h"
 #include "csi/provisioner/size.h"
-
-#define MUST_RETAIN (-5075) /* from a check: waiting will not make the deletion safe */
 
 int volume_directory(struct pass *p, const json_t *volume, struct directory *out)
 {

@@ -3,14 +3,11 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/base/private_errors.h"
 #include "common/proto/attrs/marker.h"
 #include "common/proto/attrs/overwrite.h"
 #include "common/proto/ctime.h"
 #include "node/routes/routes.h"
-
-/* Failed conditions. Not errnos, which the client has its own uses for. */
-#define TARGET_DIFFERS (-6000)
-#define SOURCE_DIFFERS (-6001)
 
 struct kv_transfer {
     struct task task;

@@ -12,12 +12,10 @@
 #ifndef KVFS_COMMON_CLIENT_LINK_LINK_IMPL_H
 #define KVFS_COMMON_CLIENT_LINK_LINK_IMPL_H
 
+#include "common/base/private_errors.h"
 #include "common/client/link/link.h"
 #include "common/client/rename/intent.h"
 #include "common/client/rename/transaction.h"
-
-/* The failed condition of a step that finds other records than expected. Not an errno. */
-#define LINKS_CHANGED (-5020)
 
 /* Returns a group number or link id: random, and never 0. */
 static inline uint64_t link_random(struct client *c)

@@ -10,11 +10,9 @@
  *   applied   read the file's present record, for the result
  */
 #include "common/base/minmax.h"
+#include "common/base/private_errors.h"
 #include "common/client/link/link_impl.h"
 #include "common/client/register/write.h"
-
-/* Not an errno, so that no edit returns it. */
-#define NOT_APPLIED (-5001)
 
 enum resume_phase {
     RESUME_NEXT,    /* choose the next step */
@@ -56,7 +54,7 @@ static int edit_and_note(void *ctx, const struct record *cur, struct value cur_v
 static int refuse(void *ctx, const struct record *cur, struct value cur_value, struct draft *next)
 {
     (void)ctx, (void)cur, (void)cur_value, (void)next;
-    return NOT_APPLIED;
+    return WRITE_NOT_APPLIED;
 }
 
 static void on_written(void *arg, struct write_result *res)
@@ -65,7 +63,7 @@ static void on_written(void *arg, struct write_result *res)
     enum write_fate fate = r->args.resume->trace.fate;
     bool found_earlier = res->err == 0 && r->continues && res->rec_is != WRITE_AS_DRAFTED;
 
-    if (!found_earlier && fate != FATE_HIDDEN && res->err != NOT_APPLIED) {
+    if (!found_earlier && fate != FATE_HIDDEN && res->err != WRITE_NOT_APPLIED) {
         write_result_take(&r->res, res);
         r->phase = RESUME_WRITTEN;
     }

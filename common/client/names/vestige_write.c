@@ -4,10 +4,9 @@
  */
 #include "common/client/names/vestige.h"
 
+#include "common/base/private_errors.h"
 #include "common/client/link/link_impl.h"
 #include "common/proto/attrs/marker.h"
-
-#define MUST_LOOK (-5030) /* the failed condition of a vestige whose directory may be empty */
 
 enum phase {
     PHASE_WRITE,
@@ -100,7 +99,7 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
         return leave_vestige(w, cur, next);
     if (!w->met_vestige)
         return 0;
-    return w->phase == PHASE_WRITE ? MUST_LOOK : take_rights(w, cur, next);
+    return w->phase == PHASE_WRITE ? MARKER_NEEDS_READ : take_rights(w, cur, next);
 }
 
 /* --- the job ---------------------------------------------------------------------------------- */
@@ -114,7 +113,7 @@ static void on_written(void *arg, struct write_result *res)
 
     write_result_take(&w->res, res);
     w->res.existed &= !w->met_vestige;
-    w->phase = w->res.err == MUST_LOOK ? PHASE_LOOK : PHASE_DONE;
+    w->phase = w->res.err == MARKER_NEEDS_READ ? PHASE_LOOK : PHASE_DONE;
     if (key_is_vestige(w->args.key, rec->mode)) {
         *rec = record_tombstone(rec);
         w->phase = w->res.err == 0 ? PHASE_TIDY : w->phase;

@@ -8,6 +8,7 @@
 #ifndef KVFS_COMMON_CLIENT_REGISTER_REGISTER_H
 #define KVFS_COMMON_CLIENT_REGISTER_REGISTER_H
 
+#include "common/base/private_errors.h"
 #include "common/client/blocks/pinned.h"
 #include "common/client/register/resume.h"
 #include "common/client/round/core.h"
@@ -181,8 +182,6 @@ struct draft {
  */
 typedef int edit_fn(void *ctx, const struct record *cur, struct value cur_value,
                     struct draft *next);
-/* From an edit whose lock lease is overdue: the write begins a new try, until its deadline. */
-#define EDIT_AWAITS_LEASE (-5040)
 
 /* Whether write-behind may keep a change back (keycache.h). Clients ignore it. */
 enum deferral {

@@ -20,12 +20,6 @@ enum write_phase {
     WRITE_STORED,    /* a majority has it; the op goes on only for the reports */
 };
 
-/*
- * For the client's own edits: ends the write without settling cur if nothing was sent yet. The
- * result then has no record, and a reservation is left to the next write. Not an errno.
- */
-#define WRITE_WITHDRAWN (-5000)
-
 enum accept_for {
     FOR_WRITE,       /* the new record */
     FOR_DONE_BEFORE, /* settle cur: it contains an earlier try of this very operation */

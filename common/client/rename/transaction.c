@@ -10,15 +10,12 @@
  */
 #include "common/client/rename/transaction.h"
 
+#include "common/base/private_errors.h"
 #include "common/base/transition.h"
 #include "common/client/register/write.h"
 #include "common/client/rename/intent.h"
 
 #define ATTEMPTS_MAX 32u
-
-/* Results of publish_edit() that do not end the transaction. No callback returns them. */
-#define ABORTED (-5010)
-#define RECEIPTS_FULL (-5011)
 
 enum phase {
     PHASE_NEXT,
@@ -166,7 +163,7 @@ static int publish_edit(void *ctx, const struct record *cur, struct value cur_va
     (void)cur_value;
     if (record_outcome(cur, r->id) != RENAME_PENDING) {
         client_saw(r->job.op.c, record_aborted_up_to(cur));
-        return ABORTED;
+        return ATTEMPT_ABORTED;
     }
     next->rec = r->sources[0].rec.rec;
     err = r->t->publish(r->t->ctx, r->sources, cur, &p);
@@ -192,7 +189,7 @@ static void on_published(void *arg, struct write_result *res)
     r->outcome = err == 0 ? RENAME_COMMITTED : r->target.certain ? RENAME_ABORTED : RENAME_PENDING;
     if (err == RECEIPTS_FULL)
         TRANSITION(transitions, r->phase, PHASE_CONFIRM);
-    else if (err == ABORTED || (err == -ESTALE && r->target.certain))
+    else if (err == ATTEMPT_ABORTED || (err == -ESTALE && r->target.certain))
         TRANSITION(transitions, r->phase, PHASE_BACK_OFF);
     else
         TRANSITION(transitions, r->phase, err == 0 && r->t->in_bulk ? PHASE_CLEAR : PHASE_DONE);
