@@ -10,8 +10,8 @@
 #include "common/io/spool.h"
 #include "node/salvage/salvage.h"
 #include "node/store/data_dir.h"
+#include "node/store/disk/damaged_db.h"
 #include "node/store/disk/store_open.h"
-#include "node/store/disk/wreck.h"
 #include "node/store/redis/store_redis.h"
 #include "node/store/set_aside.h"
 
@@ -137,7 +137,7 @@ int backing_salvage(struct backing *b, const struct config *cfg, struct err *err
                                 .target_dir = b->dir,
                                 .dirs = b->opts->salvage_dirs,
                                 .n_dirs = b->opts->n_salvage_dirs,
-                                .open = wreck_open};
+                                .open = damaged_db_open};
 
     (void)process_raise_nofile(); /* each source keeps its tables open */
     return salvage_run(&opts, err);

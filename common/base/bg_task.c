@@ -78,7 +78,7 @@ static void *run(void *arg)
         t->begun_us = 0;
         record_locked(t, &step, result);
     }
-    t->life = BG_THREAD_ENDED;
+    t->thread_state = BG_THREAD_ENDED;
     pthread_cond_broadcast(&t->changed);
     pthread_mutex_unlock(&lock);
     return NULL;
@@ -112,7 +112,7 @@ int bg_task_start(struct bg_task *t, const struct bg_type *type, void *arg)
     pthread_mutex_lock(&lock);
     err = create_thread(t);
     if (err == 0) {
-        t->life = BG_THREAD_RUNS;
+        t->thread_state = BG_THREAD_RUNS;
         list_insert(&running, &t->link);
     }
     pthread_mutex_unlock(&lock);
@@ -129,7 +129,7 @@ void bg_task_wake(struct bg_task *t)
 {
     pthread_mutex_lock(&lock);
     t->woken = true;
-    if (t->life == BG_THREAD_RUNS)
+    if (t->thread_state == BG_THREAD_RUNS)
         pthread_cond_broadcast(&t->changed);
     pthread_mutex_unlock(&lock);
 }
@@ -147,9 +147,9 @@ void bg_task_stop(struct bg_task *t)
 
     bg_task_cancel(t);
     pthread_mutex_lock(&lock);
-    while (t->life == BG_THREAD_RUNS && !slow)
+    while (t->thread_state == BG_THREAD_RUNS && !slow)
         slow = pthread_cond_clockwait(&t->changed, &lock, CLOCK_MONOTONIC, &until) != 0;
-    started = t->life != BG_NO_THREAD;
+    started = t->thread_state != BG_NO_THREAD;
     pthread_mutex_unlock(&lock);
     if (!started)
         return;
@@ -157,7 +157,7 @@ void bg_task_stop(struct bg_task *t)
         log_event(EVENT_STOP_WAITS, "task=%s", t->status.type->name);
     pthread_join(t->thread, NULL);
     pthread_mutex_lock(&lock);
-    t->life = BG_NO_THREAD;
+    t->thread_state = BG_NO_THREAD;
     list_remove(&t->link);
     pthread_mutex_unlock(&lock);
     pthread_cond_destroy(&t->changed);

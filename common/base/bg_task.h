@@ -57,7 +57,7 @@ struct bg_task {
     pthread_t thread;
     pthread_cond_t changed;
     struct list link;
-    enum { BG_NO_THREAD, BG_THREAD_RUNS, BG_THREAD_ENDED } life;
+    enum { BG_NO_THREAD, BG_THREAD_RUNS, BG_THREAD_ENDED } thread_state;
     _Atomic bool stop;
     bool woken;
     uint64_t begun_us; /* of the step under way; 0: there is none */

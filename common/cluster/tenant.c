@@ -36,7 +36,7 @@ struct tenant {
 };
 
 /* A mount whose tree overlaps with ours. */
-struct rival {
+struct competitor {
     const struct tenant *of;
     struct buf tree;
     struct stored_tenancy last;
@@ -105,9 +105,9 @@ static int pause_for(struct tenant *t, uint64_t us)
     return t->opts.is_interrupted() ? err_set(&t->io.why, -EINTR, "interrupted") : 0;
 }
 
-static int note_rival(void *arg, struct span tree, const struct stored_tenancy *found)
+static int note_competitor(void *arg, struct span tree, const struct stored_tenancy *found)
 {
-    struct rival *r = arg;
+    struct competitor *r = arg;
 
     if (found->tenancy.id == r->of->own.id && found->tenancy.state != TENANCY_REVOKED)
         return 0;
@@ -116,12 +116,12 @@ static int note_rival(void *arg, struct span tree, const struct stored_tenancy *
 }
 
 /* Returns -EBUSY, and fills *out, if another tenancy overlaps with our tree. */
-static int find_rival(struct tenant *t, struct rival *out)
+static int find_competitor(struct tenant *t, struct competitor *out)
 {
-    return tenancies_visit(&t->io, t->opts.tree, note_rival, out);
+    return tenancies_visit(&t->io, t->opts.tree, note_competitor, out);
 }
 
-static int name_rival(const struct rival *r, struct err *why)
+static int name_competitor(const struct competitor *r, struct err *why)
 {
     struct buf path = {0};
 
@@ -138,7 +138,7 @@ static int name_rival(const struct rival *r, struct err *why)
  * that mount is alive. Time counts only while the cluster responds, since no mount can renew in an
  * outage.
  */
-static int await_expiry(struct tenant *t, struct rival *r)
+static int await_expiry(struct tenant *t, struct competitor *r)
 {
     uint32_t lease_ms = r->last.tenancy.lease_ms;
     uint64_t step_max_us = WATCH_US + lease_ticks_us(lease_ms, RENEW_TICKS);
@@ -162,18 +162,18 @@ static int await_expiry(struct tenant *t, struct rival *r)
                  begun_us < grace_end_us)
             silent_us = 0;
         else
-            return name_rival(r, &t->io.why);
+            return name_competitor(r, &t->io.why);
     }
     return 0;
 }
 
 /* Waits for the other tenancy to expire, and revokes it. Success is -ESTALE, so take() retries. */
-static int outlast(struct tenant *t, struct rival *r)
+static int outlast(struct tenant *t, struct competitor *r)
 {
     struct err holder;
     int err;
 
-    (void)name_rival(r, &holder);
+    (void)name_competitor(r, &holder);
     log_event(EVENT_WAITING_FOR_TREE, "reason=%s", log_text(holder.msg));
     err = await_expiry(t, r);
     if (err < 0)
@@ -215,7 +215,7 @@ static int await_leases(struct tenant *t)
 }
 
 /* Stores our tenancy. -ESTALE: another mount competed for the tree, and the caller should retry. */
-static int take_free_tree(struct tenant *t, struct rival *r)
+static int take_free_tree(struct tenant *t, struct competitor *r)
 {
     int err;
 
@@ -223,7 +223,7 @@ static int take_free_tree(struct tenant *t, struct rival *r)
     t->own.lock_lease = t->own.tree_lease = 0; /* an earlier attempt's leases may be revoked */
     err = tenancies_begin(&t->io, t->opts.tree, &t->own);
     if (err == 0)
-        err = find_rival(t, r);
+        err = find_competitor(t, r);
     if (err == 0)
         err = await_leases(t);
     if (err != -EBUSY)
@@ -236,11 +236,11 @@ static int take_free_tree(struct tenant *t, struct rival *r)
 
 static int take(struct tenant *t)
 {
-    struct rival r = {.of = t};
+    struct competitor r = {.of = t};
     int err;
 
     do {
-        err = find_rival(t, &r);
+        err = find_competitor(t, &r);
         if (err == 0)
             err = take_free_tree(t, &r);
         else if (err == -EBUSY)

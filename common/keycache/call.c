@@ -1,7 +1,7 @@
 /*
  * call.c - a call that memory could not answer. It tries again after each load, and after each
- * batch if it lacks room. Otherwise it *passes*: it waits for the changes that must come before
- * it, and goes to the cluster. No change of its keys is kept back meanwhile.
+ * batch if it lacks room. Otherwise it bypasses the cache: it waits for the changes that must come
+ * before it, and goes to the cluster. No change of its keys is deferred meanwhile.
  */
 #include "common/keycache/impl.h"
 
@@ -25,14 +25,14 @@ enum call_kind {
 enum call_phase {
     CALL_TRYING,
     CALL_DRAINING, /* until the batch `serial` is stored */
-    CALL_PASSING,
+    CALL_BYPASSING,
     CALL_DONE, /* it has its result */
 };
 
 static const unsigned phases[] = {
     [CALL_TRYING] = TO(CALL_DRAINING) | TO(CALL_DONE),
-    [CALL_DRAINING] = TO(CALL_PASSING) | TO(CALL_DONE),
-    [CALL_PASSING] = TO(CALL_DONE),
+    [CALL_DRAINING] = TO(CALL_BYPASSING) | TO(CALL_DONE),
+    [CALL_BYPASSING] = TO(CALL_DONE),
     [CALL_DONE] = TO(CALL_DRAINING), /* a change has overtaken a read */
 };
 
@@ -65,10 +65,10 @@ struct keycall {
     void *arg;
 
     unsigned n_loads;
-    struct buf marker; /* that must be sealed before it passes; or empty */
+    struct buf marker; /* that must be sealed before the bypass; or empty */
     uint64_t serial;
-    uint64_t begun; /* its pass, see load_begin() */
-    struct list waiting, passing;
+    uint64_t begun; /* its bypass, see load_begin() */
+    struct list waiting, bypassing;
 };
 
 static bool is_change(const struct keycall *call)
@@ -78,10 +78,10 @@ static bool is_change(const struct keycall *call)
 
 /* --- the order of calls --- */
 
-bool calls_are_passing(const struct keycache *kc, struct span key)
+bool calls_are_bypassing(const struct keycache *kc, struct span key)
 {
-    for (struct list *l = kc->passing.next; l != &kc->passing; l = l->next) {
-        const struct keycall *call = container_of(l, struct keycall, passing);
+    for (struct list *l = kc->bypassing.next; l != &kc->bypassing; l = l->next) {
+        const struct keycall *call = container_of(l, struct keycall, bypassing);
 
         for (unsigned i = 0; i < 2; i++) {
             struct span other = call->keys[i];
@@ -213,7 +213,8 @@ static struct op *start_load(struct keycall *call, struct need need)
 
 /*
  * On an exclusive mount, the previous holder's last mkdir could still arrive and hide a new file. A
- * batch prevents that by sealing the marker of the name, and so must a creation that passes.
+ * batch prevents that by sealing the marker of the name, and so must a creation that bypasses the
+ * cache.
  */
 static void plan_seal(struct keycall *call)
 {
@@ -248,7 +249,7 @@ static struct op *start_seal(struct keycall *call)
     return call->marker.err < 0 ? NULL : load_key(call->kc, call->job.op.c, &args, on_sealed, call);
 }
 
-/* --- passing --- */
+/* --- bypassing the cache --- */
 
 static void on_read(void *arg, struct read_result *res)
 {
@@ -260,12 +261,12 @@ static void on_read(void *arg, struct read_result *res)
     TRANSITION(phases, call->phase, CALL_DONE);
     pthread_mutex_lock(&kc->lock);
     /* A provisional version is lower than the stored one of an older state, which must not show. */
-    if (call->res.read.err == 0 && list_empty(&call->passing) && is_behind(call)) {
+    if (call->res.read.err == 0 && list_empty(&call->bypassing) && is_behind(call)) {
         read_result_fini(&call->res.read);
         call->res.read = (struct read_result){0};
         TRANSITION(phases, call->phase, CALL_DRAINING);
         call->serial = kc->last_serial;
-        list_insert(&kc->passing, &call->passing);
+        list_insert(&kc->bypassing, &call->bypassing);
     }
     trie_unlock(kc);
     job_resume(call, 0, NULL);
@@ -314,7 +315,7 @@ static void on_moved(void *arg, int err, const struct err *why)
     job_resume(call, err, why);
 }
 
-static struct op *start_pass(struct keycall *call)
+static struct op *start_bypass(struct keycall *call)
 {
     struct keycache *kc = call->kc;
     struct client *c = call->job.op.c;
@@ -408,7 +409,7 @@ static struct need find_need(struct keycall *call)
     return need;
 }
 
-static void begin_pass(struct keycall *call)
+static void begin_bypass(struct keycall *call)
 {
     struct keycache *kc = call->kc;
     bool is_ordered = call->kind >= CALL_WRITE || is_behind(call);
@@ -418,7 +419,7 @@ static void begin_pass(struct keycall *call)
     if (is_change(call) && call->job.op.c->opts.seals != NULL)
         plan_seal(call);
     if (is_ordered && call->kind != CALL_LIST && call->kind != CALL_BARRIER)
-        list_insert(&kc->passing, &call->passing);
+        list_insert(&kc->bypassing, &call->bypassing);
 }
 
 static void call_step(struct job *job)
@@ -436,7 +437,7 @@ static void call_step(struct job *job)
         return;
     }
     if (call->phase == CALL_TRYING && need.kind == NEED_CLUSTER)
-        begin_pass(call);
+        begin_bypass(call);
     if (need.kind == NEED_NOTHING) {
         TRANSITION(phases, call->phase, CALL_DONE);
     } else if (call->phase != CALL_DONE && is_change(call) && kc->refusal < 0) {
@@ -449,14 +450,14 @@ static void call_step(struct job *job)
         err = end_barrier(call);
         TRANSITION(phases, call->phase, CALL_DONE);
     } else if (call->phase == CALL_DRAINING) {
-        TRANSITION(phases, call->phase, CALL_PASSING);
+        TRANSITION(phases, call->phase, CALL_BYPASSING);
         call->begun = load_begin(kc);
     }
     trie_unlock(kc);
     if (err < 0 || call->phase == CALL_DONE)
         job_finish(job, err);
-    else if (call->phase == CALL_PASSING)
-        job_await(job, start_pass(call));
+    else if (call->phase == CALL_BYPASSING)
+        job_await(job, start_bypass(call));
 }
 
 static void call_finish(struct job *job, int err)
@@ -466,7 +467,7 @@ static void call_finish(struct job *job, int err)
 
     pthread_mutex_lock(&call->kc->lock);
     list_remove(&call->waiting);
-    list_remove(&call->passing);
+    list_remove(&call->bypassing);
     pthread_mutex_unlock(&call->kc->lock);
     buf_fini(&call->marker);
     if (call->kind == CALL_READ) {
@@ -507,7 +508,7 @@ static struct op *call_start(struct keycache *kc, struct client *c, const struct
     call->done = init->done;
     call->arg = init->arg;
     list_init(&call->waiting);
-    list_init(&call->passing);
+    list_init(&call->bypassing);
     return &call->job.op;
 }
 

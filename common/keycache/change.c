@@ -37,7 +37,7 @@ static struct need find_operand(struct keycache *kc, struct span key, struct ope
     enum knowledge known;
     struct trie_node *n = trie_find(kc, key, &known);
 
-    if (!keycache_covers(kc, key) || calls_are_passing(kc, key))
+    if (!keycache_covers(kc, key) || calls_are_bypassing(kc, key))
         return NEED(CLUSTER);
     out->cur = node_record(n, known);
     if (out->cur == NULL)

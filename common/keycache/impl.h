@@ -189,7 +189,7 @@ struct keycache {
     int unreported;               /* the error that the next barrier returns; or 0 */
 
     /* call.c */
-    struct list waiting, passing;
+    struct list waiting, bypassing;
 };
 
 /* What a call lacks to be answered from memory. */
@@ -369,7 +369,7 @@ static inline bool is_resynchronizing(const struct keycache *kc)
 /* --- call.c --- */
 
 /* True if a call that concerns the key is going to the cluster, so that no change may be kept. */
-bool calls_are_passing(const struct keycache *kc, struct span key);
+bool calls_are_bypassing(const struct keycache *kc, struct span key);
 /* On the loop: a try to store a batch has ended. */
 void calls_resume(struct keycache *kc, int err, const struct err *why);
 /* On the loop: data was lost. Fails the waiting calls that may remove what that was to replace. */

@@ -15,7 +15,7 @@ int keycache_new(const struct keycache_opts *opts, struct keycache **out)
     kc->opts = *opts;
     pthread_mutex_init(&kc->lock, NULL);
     list_init(&kc->waiting);
-    list_init(&kc->passing);
+    list_init(&kc->bypassing);
     trie_init(kc);
     batches_init(kc);
     *out = kc;
@@ -26,7 +26,7 @@ void keycache_free(struct keycache *kc)
 {
     if (kc == NULL)
         return;
-    assert(list_empty(&kc->waiting) && list_empty(&kc->passing));
+    assert(list_empty(&kc->waiting) && list_empty(&kc->bypassing));
     batches_fini(kc);
     trie_fini(kc);
     pthread_mutex_destroy(&kc->lock);

@@ -196,10 +196,10 @@ void load_written(struct keycache *kc, struct span key, const struct write_resul
 
 /* --- entries --- */
 
-/* An alias changes with its home, and a vestige with the keys below it, without a report. */
+/* Without a report, an alias changes with its home, and a soft-deleted marker with its entries. */
 static bool entry_is_cacheable(const struct entry *e)
 {
-    return e->home.len == 0 && !(e->flags & ~RECORD_TREE) && !key_is_vestige(e->key, e->mode);
+    return e->home.len == 0 && !(e->flags & ~RECORD_TREE) && !key_is_soft_deleted(e->key, e->mode);
 }
 
 /* e: the first live key at or below the node's, which is `key`; NULL: there is none. */

@@ -13,7 +13,7 @@
 
 #define EVICTIONS_FAILED_MAX 64U /* at a time; the others may all be in use */
 #define MALLOC_OVERHEAD 16U      /* for each allocation */
-/* Above all versions, so that only a load which begins later is believed. */
+/* Above all versions, so that only a load which begins later is trusted. */
 #define VERSION_UNKNOWN ((struct ballot){.counter = 1, .epoch = UINT32_MAX})
 
 static struct trie_node *node_of_sibling(struct list *link)
@@ -51,7 +51,7 @@ bool record_is_cacheable(struct span key, const struct record *rec)
     struct note intent;
 
     return rec->links.role == LINK_NONE && !record_intent(rec, &intent) &&
-           !key_is_vestige(key, rec->mode) && !marker_is_moving(key, rec) &&
+           !key_is_soft_deleted(key, rec->mode) && !marker_is_moving(key, rec) &&
            record_flat_size(rec) <= INLINE_VALUE_MAX;
 }
 

@@ -6,7 +6,7 @@
  *   request.c    requests, and all that can be decided without the cluster
  *   plan.c       what a register should hold next; no I/O
  *   register.c   reads and writes a register until it agrees with the plan
- *   succession.c passes a released lock to the next waiter
+ *   grant.c      passes a released lock to the next waiter
  *   deadlock.c   finds cycles of waiters, within the mount and across mounts
  *   lease.c      this mount's lease
  *   peers.c      watches and revokes the leases of other mounts
@@ -21,7 +21,7 @@
 #include <pthread.h>
 
 #include "common/base/minmax.h"
-#include "common/lock/condense.h"
+#include "common/lock/coalesce.h"
 #include "common/lock/keys.h"
 #include "common/lock/lease_value.h"
 #include "common/lock/manager.h"
@@ -210,12 +210,12 @@ bool register_is_unused(const struct lock_register *r);
 bool request_is_granted_in(const struct lock_request *rq, const struct lock_table *t,
                            uint64_t lease);
 
-/* succession.c */
+/* grant.c */
 /* Makes the first waiter of a planned table the holder, if its own mount would do the same. */
-void succession_grant(const struct lock_register *r, struct lock_table *t);
+void grant_to_next(const struct lock_register *r, struct lock_table *t);
 /* Grants the requests that other mounts have made holders. Call when r->seen has just been read. */
-void succession_take(struct lock_register *r);
-uint64_t succession_audience(const struct lock_register *r); /* of r->seen */
+void grant_take(struct lock_register *r);
+uint64_t grant_audience(const struct lock_register *r); /* of r->seen */
 
 /* register.c */
 void register_step(struct actor *a);

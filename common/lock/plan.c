@@ -146,7 +146,7 @@ static void watch_blockers(struct plan *p, const struct lock_request *rq, const 
     }
 }
 
-static enum verdict judge(struct plan *p, struct lock_request *rq, const struct lock *wanted)
+static enum verdict evaluate(struct plan *p, struct lock_request *rq, const struct lock *wanted)
 {
     const struct lock *blocker = lock_table_blocker(p->t, wanted);
     struct waiters_ahead ahead = waiters_ahead_of(p, rq, wanted);
@@ -178,7 +178,7 @@ static int plan_request(struct plan *p, struct lock_request *rq)
     struct lock wanted = as_stored(p, &rq->lock);
     size_t place = find_waiter(p->t, &wanted);
 
-    rq->verdict = judge(p, rq, &wanted);
+    rq->verdict = evaluate(p, rq, &wanted);
     if (rq->op == LOCK_OP_TEST)
         return 0;
     if (rq->verdict != VERDICT_GRANT) {

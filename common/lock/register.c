@@ -101,7 +101,7 @@ static int draft_table(const struct lock_table *t, uint64_t lease, struct draft 
         next->rec.flags = RECORD_TOMBSTONE;
         return 0;
     }
-    err = lock_table_condense(t, lease, &stored);
+    err = lock_table_coalesce(t, lease, &stored);
     if (err == 0) {
         lock_table_encode(&bytes, &stored);
         err = bytes.err < 0 ? bytes.err : value_copy(buf_span(&bytes), &next->value);
@@ -125,11 +125,11 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
     if (err == 0)
         err = plan_table(r, &r->seen);
     if (err >= 0) {
-        succession_grant(r, &r->seen);
+        grant_to_next(r, &r->seen);
         err = draft_table(&r->seen, own_lease_id(m), next);
     }
     if (err == 0 && !(next->rec.flags & RECORD_TOMBSTONE))
-        record_set_audience(&next->rec, cur, succession_audience(r));
+        record_set_audience(&next->rec, cur, grant_audience(r));
     pthread_mutex_unlock(&m->mutex);
     return err;
 }
@@ -191,7 +191,7 @@ static void on_read(void *arg, struct read_result *res)
     if (r->err == 0)
         r->err = lock_table_decode(value_span(res->value), &r->seen);
     if (r->err == 0)
-        succession_take(r);
+        grant_take(r);
     if (r->err == 0 && r->delegated && r->seen.recalled && r->turn_until_us == 0)
         r->turn_until_us = r->used_us + turn_us(r);
     if (r->err == 0 && r->delegated)

@@ -193,8 +193,8 @@ enum node_state {
 /* HELLO, from frame 2 on: a pair with this index says that the node has just run out of space. */
 #define KNOWN_DISK_FULL (KNOWN_WHOLE - 2)
 /*
- * With MSG_ROSTER (roster.h): the responding node's number, and the digest of the members' pairs.
- * If only the first is there, those pairs are left out.
+ * With MSG_ROSTER (member_list.h): the responding node's number, and the digest of the members'
+ * pairs. If only the first is there, those pairs are left out.
  */
 #define KNOWN_SELF (KNOWN_WHOLE - 3)
 #define KNOWN_ROSTER (KNOWN_WHOLE - 4)

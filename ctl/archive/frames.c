@@ -144,7 +144,7 @@ static bool find_label(struct frames *f)
     return false;
 }
 
-/* Judges the `len` bytes after the last frame. */
+/* Checks the `len` bytes after the last frame. */
 static enum frame_step end_frames(struct frames *f, uint64_t len)
 {
     static const uint8_t marker[END_MARKER_LEN];

@@ -53,9 +53,9 @@ struct key_write {
 struct loader {
     struct load *load;
     uint64_t seed;
-    struct cut_page above; /* directories that wait for a key inside to be restored */
-    struct buf vestiges;   /* that were stored as markers: see markers_delete() */
-    bool copies_links;     /* the user was told that the cluster has no hard links */
+    struct cut_page above;   /* directories that wait for a key inside to be restored */
+    struct buf soft_deleted; /* stored as live markers at first: see markers_delete() */
+    bool copies_links;       /* the user was told that the cluster has no hard links */
     struct window window;
     struct key_write writes[N_WRITES];
 };
@@ -78,7 +78,7 @@ static bool is_restored(const struct loader *l, struct span key, const struct re
 
 static bool may_replace(const struct loader *l, struct span key, const struct record *rec)
 {
-    return l->load->overwrite || !record_is_live(rec) || key_is_vestige(key, rec->mode) ||
+    return l->load->overwrite || !record_is_live(rec) || key_is_soft_deleted(key, rec->mode) ||
            is_restored(l, key, rec);
 }
 
@@ -88,13 +88,13 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
     const struct record *rec = &w->rec.rec;
 
     (void)cur_value;
-    if (w->only_if_absent && record_is_live(cur) && !key_is_vestige(w->args.key, cur->mode))
+    if (w->only_if_absent && record_is_live(cur) && !key_is_soft_deleted(w->args.key, cur->mode))
         return -EALREADY;
     if (!may_replace(w->loader, w->args.key, cur))
         return -EEXIST;
     if (record_is_home(cur))
         return NAME_IS_TAKEN;
-    next->rec.mode = rec->mode & ~MODE_VESTIGE;
+    next->rec.mode = rec->mode & ~MODE_SOFT_DELETED;
     next->rec.uid = rec->uid;
     next->rec.gid = rec->gid;
     next->rec.rdev = new_rdev(w->loader, w->args.key, rec);
@@ -144,7 +144,7 @@ static void start_write(struct loader *l, const struct tar_member *m, struct buf
         buf_add_span(&w->attrs, m->digests);
         rc = rc < 0 ? rc : w->attrs.err;
     }
-    w->only_if_absent = m->is_above || key_is_vestige(m->key, m->rec.mode);
+    w->only_if_absent = m->is_above || key_is_soft_deleted(m->key, m->rec.mode);
     w->extents = *extents;
     *extents = (struct buf){0};
     w->n_bytes = n_bytes;
@@ -215,8 +215,8 @@ static int finish_write(struct loader *l, int rc)
                     w->rec.rec.uid, w->rec.rec.gid, w->rec.rec.mode & ALLPERMS);
     } else if (w->rc == 0) {
         l->load->progress->n_keys++;
-        if (key_is_vestige(w->args.key, w->rec.rec.mode))
-            buf_bytes16(&l->vestiges, w->args.key);
+        if (key_is_soft_deleted(w->args.key, w->rec.rec.mode))
+            buf_bytes16(&l->soft_deleted, w->args.key);
     } else if (w->rc == -EEXIST) {
         l->load->n_existing++;
         l->load->progress->n_bytes -= w->n_bytes;
@@ -462,14 +462,14 @@ int loader_finish(struct loader *l, int rc)
     while (l->window.n > 0)
         rc = finish_write(l, rc);
     if (rc == 0)
-        rc = markers_delete(load->cluster, &l->vestiges, load->err);
+        rc = markers_delete(load->cluster, &l->soft_deleted, load->err);
     if (rc < 0)
         err_wrap(load->err, rc, "failed after restoring %" PRIu64 " keys", load->progress->n_keys);
     if (remedy_for(rc) != NULL)
         err_set(load->err, rc, "%.400s; %s, then repeat the restore", load->err->msg,
                 remedy_for(rc));
     cut_page_fini(&l->above);
-    buf_fini(&l->vestiges);
+    buf_fini(&l->soft_deleted);
     free(l);
     return rc;
 }

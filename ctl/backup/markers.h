@@ -15,7 +15,8 @@ static inline bool marker_is_above(struct span dir, struct span key)
 int marker_is_missing(struct cluster *cluster, struct span key, bool *out, struct err *err);
 /*
  * Deletes the keys, each as by buf_bytes16(). A directory that has entries keeps its rights, so
- * this is also how a vestige is restored: as a marker before its entries, and deleted after them.
+ * this is also how a soft-deleted marker is restored: it is stored before its entries, and deleted
+ * after them.
  */
 int markers_delete(struct cluster *cluster, const struct buf *keys, struct err *err);
 

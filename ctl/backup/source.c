@@ -18,8 +18,8 @@ int source_open(struct source *s, struct ctl *ctl, struct span prefix, struct er
     s->kind = SOURCE_LIVE;
     *err = (struct err){0};
     rc = union_listing_open(ctl, &s->nodes, err);
-    s->roll_call = (struct roll_call){s->cluster, s->nodes, .prefix = prefix};
-    return rc < 0 ? rc : roll_call_take(&s->roll_call, err);
+    s->rescan = (struct rescan){s->cluster, s->nodes, .prefix = prefix};
+    return rc < 0 ? rc : rescan_begin(&s->rescan, err);
 }
 
 int source_open_snapshot(struct source *s, struct ctl *ctl, const char *name, struct span prefix,
@@ -49,7 +49,7 @@ void source_close(struct source *s)
 {
     cluster_cut_close(s->cluster, s->cut);
     saved_range_fini(&s->saved);
-    roll_call_fini(&s->roll_call);
+    rescan_fini(&s->rescan);
     union_listing_free(s->nodes);
     *s = (struct source){0};
 }
@@ -206,12 +206,12 @@ int source_is_last(struct source *s, const struct cut_page *page, size_t i, bool
 
 int source_note_saved(struct source *s, struct span key, const struct record *rec)
 {
-    return s->kind == SOURCE_LIVE ? roll_call_note_saved(&s->roll_call, key, rec) : 0;
+    return s->kind == SOURCE_LIVE ? rescan_note_saved(&s->rescan, key, rec) : 0;
 }
 
-int source_complete(struct source *s, roll_call_save_fn *save, void *ctx, struct err *err)
+int source_complete(struct source *s, rescan_save_fn *save, void *ctx, struct err *err)
 {
     if (s->kind == SOURCE_SNAPSHOT)
         return saved_range_confirm(&s->saved, s->cluster, err);
-    return s->kind == SOURCE_LIVE ? roll_call_catch_up(&s->roll_call, save, ctx, err) : 0;
+    return s->kind == SOURCE_LIVE ? rescan_catch_up(&s->rescan, save, ctx, err) : 0;
 }

@@ -3,7 +3,7 @@
 #define KVFS_CTL_BACKUP_SOURCE_H
 
 #include "common/cluster/cluster_cut.h"
-#include "ctl/backup/roll_call.h"
+#include "ctl/backup/rescan.h"
 #include "ctl/backup/union_listing.h"
 #include "ctl/backup/saved_range.h"
 
@@ -21,8 +21,8 @@ struct source {
     struct span prefix;
     struct cut *cut;
     struct saved_range saved;
-    struct union_listing *nodes; /* also of SOURCE_LIVE, whose roll call needs it */
-    struct roll_call roll_call;
+    struct union_listing *nodes; /* also of SOURCE_LIVE, whose rescan needs it */
+    struct rescan rescan;
 };
 
 /* Makes a cut or, if the nodes cannot, a SOURCE_LIVE. Borrows the prefix. */
@@ -52,6 +52,6 @@ int source_is_last(struct source *s, const struct cut_page *page, size_t i, bool
 /* Call for each record that goes into the archive. 0 or -ENOMEM. */
 int source_note_saved(struct source *s, struct span key, const struct record *rec);
 /* Call after the last page; saves files that were missed. After an error some may still be. */
-int source_complete(struct source *s, roll_call_save_fn *save, void *ctx, struct err *err);
+int source_complete(struct source *s, rescan_save_fn *save, void *ctx, struct err *err);
 
 #endif

@@ -109,7 +109,7 @@ static int read_chunk(struct item *it)
 }
 
 /* The loader's write decides. This read only saves downloading a value in vain. */
-static enum verdict judge(struct item *it)
+static enum verdict evaluate(struct item *it)
 {
     const struct load *load = it->retrieval->load;
     const struct tar_member *m = &it->entry.member;
@@ -119,11 +119,11 @@ static enum verdict judge(struct item *it)
 
     if (expiry_is_due(m->rec.expires_ns, cluster_now(load->cluster)))
         return ITEM_EXPIRED;
-    if (load->overwrite || m->is_above || key_is_vestige(m->key, m->rec.mode))
+    if (load->overwrite || m->is_above || key_is_soft_deleted(m->key, m->rec.mode))
         return ITEM_WANTED;
     it->rc = cluster_read(load->cluster, &args, NULL, &res);
     it->why = res.why;
-    exists = record_is_live(&res.rec.rec) && !key_is_vestige(args.key, res.rec.rec.mode);
+    exists = record_is_live(&res.rec.rec) && !key_is_soft_deleted(args.key, res.rec.rec.mode);
     read_result_fini(&res);
     if (it->rc < 0)
         return ITEM_FAILED;
@@ -144,7 +144,7 @@ static void prepare(struct loop_job *job)
 {
     struct item *it = container_of(job, struct item, job);
 
-    it->verdict = judge(it);
+    it->verdict = evaluate(it);
     if (it->verdict == ITEM_WANTED && !it->entry.member.is_above) {
         int rc = it->entry.place == VALUE_IN_LINE ? buf_set(&it->chunk, it->entry.member.symlink)
                                                   : fetch_head(it);

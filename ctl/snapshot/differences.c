@@ -18,7 +18,8 @@ struct side {
 
 /*
  * Returns 1 if the row stands for a name, or 0. A snapshot keeps a key beyond its expiry, but
- * restoring that would only have it deleted again. It also keeps the vestiges of empty directories.
+ * restoring that would only have it deleted again. It also keeps the soft-deleted markers of empty
+ * directories.
  */
 static int counts(const struct comparison *c, const struct cut_row *row, struct err *err)
 {
@@ -27,7 +28,7 @@ static int counts(const struct comparison *c, const struct cut_row *row, struct 
     bool is_gone = !record_is_live(rec) || expiry_is_due(rec->expires_ns, cluster_now(c->cluster));
     int rc = 0;
 
-    if (key_is_internal(key) && key_is_vestige(key, rec->mode))
+    if (key_is_internal(key) && key_is_soft_deleted(key, rec->mode))
         rc = marker_is_missing(c->cluster, key, &is_gone, err);
     return rc < 0 ? rc : !is_gone;
 }
@@ -168,7 +169,7 @@ static int visit_next(struct comparison *c, struct side *live, struct side *save
         return visit_saved(c, p.saved);
     if (order == 0)
         rc = compare(c, &p, err);
-    else if (key_is_vestige(buf_span(&p.live->name), p.live->rec.rec.mode))
+    else if (key_is_soft_deleted(buf_span(&p.live->name), p.live->rec.rec.mode))
         return 0; /* its key is deleted already */
     else
         p = (struct name_pair){DIFF_EXTRA, buf_span(&p.live->name), .live = p.live};

@@ -2,7 +2,7 @@
  * forecast.h - whether the result of a snapshot's restore fits the quotas.
  *
  * A restore changes keys in the order of their names, so it may need more room on its way than at
- * its end. It is therefore judged once, by its net growth, and its writes are then exempt.
+ * its end. It is therefore checked once, by its net growth, and its writes are then exempt.
  */
 #ifndef KVFS_CTL_SNAPSHOT_FORECAST_H
 #define KVFS_CTL_SNAPSHOT_FORECAST_H
@@ -17,7 +17,7 @@ struct forecast {
     struct link_table live_files, saved_files; /* linked files whose bytes were counted */
 };
 
-/* Asks a node for the quotas. Blocks. If that fails, the replicas will judge each write. */
+/* Asks a node for the quotas. Blocks. If that fails, the replicas will check each write. */
 void forecast_init(struct forecast *f, struct cluster *cluster, struct span prefix);
 void forecast_fini(struct forecast *f);
 static inline bool forecast_has_quotas(const struct forecast *f)

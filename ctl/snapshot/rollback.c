@@ -70,7 +70,7 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
     }
     if (record_is_home(cur))
         return NAME_IS_LINKED;
-    next->rec.mode = rec->mode & ~MODE_VESTIGE;
+    next->rec.mode = rec->mode & ~MODE_SOFT_DELETED;
     next->rec.uid = rec->uid;
     next->rec.gid = rec->gid;
     next->rec.rdev = cur->rdev != 0 && cur->rdev == c->kept_rdev ? cur->rdev : rec->rdev;
@@ -210,15 +210,15 @@ static int restore_name(struct rollback *r, const struct name_pair *p)
 
 int rollback_apply(struct rollback *r, const struct name_pair *p)
 {
-    /* An unchanged vestige too: it would not outlast a moment without entries. */
-    bool is_vestige = p->saved != NULL && key_is_vestige(p->name, p->saved->rec.rec.mode);
+    /* Even an unchanged soft-deleted marker: it would not outlast a moment without entries. */
+    bool is_soft_deleted = p->saved != NULL && key_is_soft_deleted(p->name, p->saved->rec.rec.mode);
     int rc = 0;
 
-    if (is_vestige || (p->saved == NULL && key_is_marker(p->name)))
+    if (is_soft_deleted || (p->saved == NULL && key_is_marker(p->name)))
         buf_bytes16(&r->markers, p->name);
     else if (p->saved == NULL)
         begin_change(r, p->name, NULL, 0);
-    if (is_vestige || (p->saved != NULL && p->difference != DIFF_NONE))
+    if (is_soft_deleted || (p->saved != NULL && p->difference != DIFF_NONE))
         rc = restore_name(r, p);
     return !window_has_room(&r->window, 0) ? finish_change(r, rc) : rc;
 }

@@ -43,8 +43,8 @@ static bool can_lose(const struct layout *l, const struct node_report *reports, 
 
 enum verdict { CAN_BE_LOST, NEEDED_FOR_NOW, NEEDED, N_VERDICTS };
 
-static enum verdict judge(const struct layout *l, const struct node_report *reports,
-                          const char *zone)
+static enum verdict evaluate(const struct layout *l, const struct node_report *reports,
+                             const char *zone)
 {
     if (!can_lose(l, NULL, zone))
         return NEEDED;
@@ -65,7 +65,7 @@ int zones_print(const struct layout *l, const struct node_report *reports)
         const char *zone = zone_begun_by(final_ring(l), i);
 
         if (zone != NULL) {
-            struct buf *list = &names[judge(l, reports, zone)];
+            struct buf *list = &names[evaluate(l, reports, zone)];
 
             buf_addf(list, "%s%s", list->len > 0 ? ", " : "", zone);
         }
@@ -93,7 +93,7 @@ void zones_json(const struct layout *l, const struct node_report *reports, struc
             field_begin(j, "zones", '[');
         json_begin(j, '{');
         field_text(j, "name", zone);
-        field_flag(j, "can_be_lost", judge(l, reports, zone) == CAN_BE_LOST);
+        field_flag(j, "can_be_lost", evaluate(l, reports, zone) == CAN_BE_LOST);
         json_end(j, '}');
     }
     if (n > 0)

@@ -9,8 +9,8 @@
 #include "ctl/status/survey.h"
 
 /*
- * With reports, both judge the cluster as it is now: only nodes that are up and lack no copies
- * count, in both rings of a change. With NULL they judge the placement alone, of the new ring.
+ * With reports, both evaluate the cluster as it is now: only nodes that are up and lack no copies
+ * count, in both rings of a change. With NULL they evaluate the placement alone, of the new ring.
  */
 int zones_print(const struct layout *l, const struct node_report *reports); /* 0 or -ENOMEM */
 /* Adds the member "zones" to an open object. */

@@ -306,7 +306,7 @@ static void report_if_settled(struct tracker *t, struct tracked *k, const struct
 
 static void report(struct tracker *t, struct tracked *k, const struct record *rec)
 {
-    struct record shown = key_is_vestige(key_of(k), rec->mode) ? record_tombstone(rec) : *rec;
+    struct record shown = key_is_soft_deleted(key_of(k), rec->mode) ? record_tombstone(rec) : *rec;
     uint64_t state;
 
     if (t->opts.settle_us > 0 && record_is_live(&shown)) {

@@ -17,8 +17,8 @@
 
 #include "common/base/list.h"
 #include "common/cluster/cluster.h"
+#include "fs/base/ancestry.h"
 #include "fs/base/errors.h"
-#include "fs/base/lineage.h"
 #include "fs/base/metrics.h"
 
 #define UID_UNKNOWN ((uid_t)-1)
@@ -52,7 +52,7 @@ struct caller {
     bool moves;     /* it moves a directory, so its own stores there do not wait for the move */
     struct err why; /* the cluster's last failure, for the log */
     uint64_t term;  /* of the locks that guard its changes, see fence.h; 0: none do */
-    struct lineage lineage; /* set if an unlock must store its changes */
+    struct ancestry lineage; /* set if an unlock must store its changes */
     _Atomic uint64_t dir;   /* that it looks up or lists; the kernel has locked that. 0: none */
     /* If set, tells the kernel that the call has succeeded while its work goes on. Any thread. */
     void (*answer_early)(struct caller *who);

@@ -19,7 +19,7 @@ static void note_renames(struct span notes, struct found *out)
 
 static unsigned facts_of_marker(uint32_t mode)
 {
-    return mode & MODE_VESTIGE ? FOUND_VESTIGE : FOUND_MARKER;
+    return mode & MODE_SOFT_DELETED ? FOUND_SOFT_DELETED : FOUND_MARKER;
 }
 
 struct found found_of_record(const struct attr_defaults *d, const struct record *r,

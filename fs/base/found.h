@@ -21,7 +21,7 @@ enum found_facts {
     FOUND_HIDES_FILE = 2, /* a directory that hides a key of the same name */
     FOUND_NO_XATTRS = 4,
     FOUND_NAMED_HERE = 8, /* by this mount, and no other client is known to have written it since */
-    FOUND_VESTIGE = 16,   /* a directory that has its own rights, but goes with its last key */
+    FOUND_SOFT_DELETED = 16, /* a directory that has its own rights, but goes with its last key */
 };
 
 struct found {

@@ -36,7 +36,7 @@ enum state_type {
 };
 
 /* How the previous worker has ended, and so how complete its records are. */
-enum succession { AFTER_HAND_OVER, AFTER_CRASH };
+enum restart_cause { AFTER_HAND_OVER, AFTER_CRASH };
 
 /* Where a record is. {0}: there is none. Its owner serializes the calls that take it. */
 struct state_slot {

@@ -30,7 +30,8 @@ static void check_inode_locked(struct inode_table *t, struct inode *in)
     /* The kernel caches no name of a proxy, and no other name of an inode than its key. */
     assert(IMPLIES(in->principal != NULL, inode_is_gone(in) && in->name.state == NAME_UNCACHED));
     assert(IMPLIES(in->name.state == NAME_CACHED, inode_is_named(in)));
-    assert(IMPLIES(in->name.stray != NULL, !inode_is_named(in) && in->name.state >= NAME_REVOKED));
+    assert(
+        IMPLIES(in->name.outdated != NULL, !inode_is_named(in) && in->name.state >= NAME_REVOKED));
     assert((in->kernel.granted_us != 0) == !list_empty(&in->grant_link));
 }
 

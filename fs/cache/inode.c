@@ -281,7 +281,7 @@ int inode_table_new(struct span root_prefix, const struct meta *root_meta,
     t->next_id = draw_first_id();
     list_init(&t->files);
     list_init(&t->granted);
-    list_init(&t->strays);
+    list_init(&t->outdated_names);
     budget_init(&t->budget);
     pthread_mutex_init(&t->lock, NULL);
     root = table_add_locked(t, INODE_ROOT, root_prefix, INODE_DIR);
@@ -374,7 +374,7 @@ static struct inode *find_linked_locked(struct inode_table *t, struct span key,
     if (in == NULL && file != NULL)
         in = find_by_number_locked(t, key, file, INODE_MOVED);
     if (in == NULL)
-        in = kernel_find_stray_locked(t, key);
+        in = kernel_find_outdated_locked(t, key);
     return in != NULL && (file == NULL || in->number == file->meta.ino) ? in : NULL;
 }
 
@@ -392,7 +392,7 @@ struct inode *inode_anchor(struct inode_table *t, struct span key)
     for (; key.len > t->root->key_len && (in == NULL || in->number == 0); key.len--)
         in = key_is_marker(key) ? table_find_locked(t, key, INODE_DIR) : NULL;
     if (in == NULL || in->number == 0)
-        in = root_is_bound(t->root_bond) ? t->root : NULL;
+        in = root_is_bound(t->root_binding) ? t->root : NULL;
     return table_ref_and_unlock(t, in);
 }
 

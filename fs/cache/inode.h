@@ -10,7 +10,8 @@
  *   st_ino  the number that programs see, see attr.h.
  *
  * An inode stands for its file or directory, whatever becomes of the name. Only a directory without
- * a number stands for its path; for the root, see root_bond.h. Any thread may call; nothing blocks.
+ * a number stands for its path; for the root, see root_binding.h. Any thread may call; nothing
+ * blocks.
  */
 #ifndef KVFS_FS_CACHE_INODE_H
 #define KVFS_FS_CACHE_INODE_H
@@ -26,9 +27,9 @@
 #include "fs/cache/budget.h"
 #include "fs/cache/kernel.h"
 #include "fs/cache/kernel_names.h"
+#include "fs/cache/root_binding.h"
 #include "fs/cache/unstamped.h"
 #include "fs/cache/retries.h"
-#include "fs/cache/root_bond.h"
 
 struct file;
 

@@ -125,7 +125,7 @@ static void change_alias_locked(struct inode_table *t, const struct change *c)
     struct inode *in;
 
     if (c->author == AUTHOR_OTHER && !t->kernel.expires_names &&
-        (in = kernel_find_stray_locked(t, c->key)) != NULL)
+        (in = kernel_find_outdated_locked(t, c->key)) != NULL)
         attrs_track_locked(t, in);
 }
 
@@ -234,7 +234,7 @@ void cache_invalidate_all(struct inode_table *t)
 static void begin_epoch_locked(struct inode_table *t)
 {
     t->epoch = ++t->last_epoch;
-    if (root_is_bound(t->root_bond))
+    if (root_is_bound(t->root_binding))
         attrs_track_locked(t, t->root);
     for (struct list *l = t->files.next; l != &t->files; l = l->next)
         attrs_track_locked(t, container_of(l, struct file_entry, link)->inode);

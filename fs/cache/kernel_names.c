@@ -16,7 +16,7 @@
 #define NAME_END_WAIT_US 1000000u
 #define NAME_END_STEP_US 10000u
 
-struct stray {
+struct outdated_name {
     struct list link; /* in the table's list */
     struct inode *in;
     struct buf key;
@@ -43,13 +43,13 @@ static uint64_t parent_id_locked(struct inode_table *t, struct span key)
     return parent != NULL ? parent->id : 0;
 }
 
-/* key: that of the inode's stray name, if it has one. */
+/* key: that of the inode's outdated name, if it has one. */
 static void revoke_key_locked(struct inode_table *t, struct inode *in, struct span key,
                               uint64_t due_us)
 {
-    const struct stray *stray = in->name.stray;
+    const struct outdated_name *outdated = in->name.outdated;
     uint64_t parent =
-        stray != NULL && stray->parent != 0 ? stray->parent : parent_id_locked(t, key);
+        outdated != NULL && outdated->parent != 0 ? outdated->parent : parent_id_locked(t, key);
     struct buf name = {0};
     bool is_dir;
 
@@ -81,9 +81,9 @@ void kernel_contend_key_locked(struct inode_table *t, struct span key)
 
 void kernel_contend_locked(struct inode_table *t, struct inode *in)
 {
-    const struct stray *stray = in->name.stray;
+    const struct outdated_name *outdated = in->name.outdated;
 
-    kernel_contend_key_locked(t, stray != NULL ? buf_span(&stray->key) : key_of(in));
+    kernel_contend_key_locked(t, outdated != NULL ? buf_span(&outdated->key) : key_of(in));
 }
 
 /* Only lookups end it, so it outlasts a stall between a refusal and the second try. */
@@ -161,8 +161,8 @@ bool kernel_has_withheld_locked(const struct inode *in)
 
 bool kernel_is_cached_as_locked(const struct inode *in, struct span key)
 {
-    return in->name.stray != NULL ? span_eq(buf_span(&in->name.stray->key), key)
-                                  : inode_is_named(in);
+    return in->name.outdated != NULL ? span_eq(buf_span(&in->name.outdated->key), key)
+                                     : inode_is_named(in);
 }
 
 void kernel_lend_name(struct inode_table *t, struct inode *in)
@@ -174,13 +174,13 @@ void kernel_lend_name(struct inode_table *t, struct inode *in)
 
 void kernel_forget_name_locked(struct inode *in)
 {
-    if (in->name.stray != NULL) {
-        list_remove(&in->name.stray->link);
-        buf_fini(&in->name.stray->key);
-        free(in->name.stray);
+    if (in->name.outdated != NULL) {
+        list_remove(&in->name.outdated->link);
+        buf_fini(&in->name.outdated->key);
+        free(in->name.outdated);
     }
     buf_fini(&in->name.ended_key);
-    in->name.stray = NULL;
+    in->name.outdated = NULL;
     in->name.state = NAME_UNCACHED;
     in->name.until_us = 0;
 }
@@ -190,8 +190,8 @@ bool kernel_has_name_locked(struct inode *in)
     if (in->name.state != NAME_UNCACHED && clock_now_us() >= in->name.until_us) {
         struct buf key = {0};
 
-        if (in->name.stray != NULL)
-            buf_set(&key, buf_span(&in->name.stray->key));
+        if (in->name.outdated != NULL)
+            buf_set(&key, buf_span(&in->name.outdated->key));
         in->name.ended_us = in->name.until_us;
         in->name.dropped_us = in->name.until_us - WALK_US;
         kernel_forget_name_locked(in);
@@ -245,15 +245,15 @@ void kernel_revoke_name_locked(struct inode_table *t, struct inode *in, enum nam
         attrs_track_locked(t, in); /* a failed lookup in it would not make the kernel walk again */
 }
 
-/* Without memory, the inode gets no stray name, or one whose key has an error. */
-static void add_stray_locked(struct inode_table *t, struct inode *in, struct span key)
+/* Without memory, the inode gets no outdated name, or one whose key has an error. */
+static void add_outdated_locked(struct inode_table *t, struct inode *in, struct span key)
 {
-    struct stray *s = in->name.stray = malloc(sizeof(*s));
+    struct outdated_name *s = in->name.outdated = malloc(sizeof(*s));
 
     if (s != NULL) {
-        *s = (struct stray){.in = in, .parent = parent_id_locked(t, key)};
+        *s = (struct outdated_name){.in = in, .parent = parent_id_locked(t, key)};
         buf_add_span(&s->key, key);
-        list_insert(&t->strays, &s->link);
+        list_insert(&t->outdated_names, &s->link);
     }
 }
 
@@ -261,16 +261,16 @@ void kernel_leave_name_locked(struct inode_table *t, struct inode *in, enum name
 {
     struct kernel_name *n = &in->name;
 
-    if (!kernel_has_name_locked(in) || (n->stray != NULL && in->state != INODE_SHARED))
+    if (!kernel_has_name_locked(in) || (n->outdated != NULL && in->state != INODE_SHARED))
         return;
     n->state = NAME_REVOKED;
     if (doubt != NAME_IS_ALIAS)
         kernel_contend_locked(t, in);
-    if (n->stray == NULL)
-        add_stray_locked(t, in, key_of(in));
+    if (n->outdated == NULL)
+        add_outdated_locked(t, in, key_of(in));
     /* The old name of a link is usually removed next, which a cached entry saves a lookup. */
-    if (n->stray != NULL && n->stray->key.err == 0 && may_revoke(t, doubt))
-        revoke_key_locked(t, in, buf_span(&n->stray->key),
+    if (n->outdated != NULL && n->outdated->key.err == 0 && may_revoke(t, doubt))
+        revoke_key_locked(t, in, buf_span(&n->outdated->key),
                           doubt == NAME_IS_ALIAS ? clock_now_us() + WALK_US : 0);
     else if (doubt == NAME_IS_TAKEN)
         n->until_us = MIN(n->until_us, clock_now_us() + WALK_US);
@@ -278,7 +278,8 @@ void kernel_leave_name_locked(struct inode_table *t, struct inode *in, enum name
 
 /*
  * A reply that grants the name may overtake its revocation, which is then repeated. That too may
- * come early on a starved machine, so a name that is not known to be stray counts to its timeout.
+ * come early on a starved machine, so a name that is not known to be outdated counts to its
+ * timeout.
  */
 void kernel_name_revoked(struct inode_table *t, uint64_t id, uint64_t sent_us)
 {
@@ -286,23 +287,23 @@ void kernel_name_revoked(struct inode_table *t, uint64_t id, uint64_t sent_us)
 
     table_lock(t);
     in = table_get_locked(t, id);
-    if (in != NULL && --in->name.n_notices == 0 && in->name.stray != NULL) {
+    if (in != NULL && --in->name.n_notices == 0 && in->name.outdated != NULL) {
         struct kernel_name *n = &in->name;
 
         n->state = NAME_EXPIRED;
         if (sent_us < n->granted_us + WALK_US && t->kernel.expires_names)
-            revoke_key_locked(t, in, buf_span(&n->stray->key), n->granted_us + WALK_US);
+            revoke_key_locked(t, in, buf_span(&n->outdated->key), n->granted_us + WALK_US);
         else
             n->until_us = MIN(n->until_us, clock_now_us() + WALK_US);
     }
     table_unlock(t);
 }
 
-/* --- stray names --- */
+/* --- outdated names --- */
 
 bool kernel_keeps_alias_locked(const struct inode_table *t, const struct inode *in)
 {
-    return in->state == INODE_SHARED && in->name.stray != NULL && !may_revoke(t, NAME_IS_ALIAS);
+    return in->state == INODE_SHARED && in->name.outdated != NULL && !may_revoke(t, NAME_IS_ALIAS);
 }
 
 bool kernel_keeps_alias(struct inode_table *t, const struct inode *in)
@@ -317,19 +318,20 @@ bool kernel_keeps_alias(struct inode_table *t, const struct inode *in)
     return keeps;
 }
 
-int kernel_stray_key(struct inode_table *t, struct inode *in, struct buf *out)
+int kernel_outdated_key(struct inode_table *t, struct inode *in, struct buf *out)
 {
     table_lock(t);
-    buf_set(out, buf_span(in->name.stray != NULL ? &in->name.stray->key : &in->name.ended_key));
+    buf_set(out,
+            buf_span(in->name.outdated != NULL ? &in->name.outdated->key : &in->name.ended_key));
     table_unlock(t);
     return out->err == 0 && out->len == 0 ? -ENOENT : out->err;
 }
 
 /* Returns the next one, or NULL, and drops those on the way that have ended. */
-static struct stray *next_stray_locked(struct inode_table *t, struct list **at)
+static struct outdated_name *next_outdated_locked(struct inode_table *t, struct list **at)
 {
-    while (*at != &t->strays) {
-        struct stray *s = container_of(*at, struct stray, link);
+    while (*at != &t->outdated_names) {
+        struct outdated_name *s = container_of(*at, struct outdated_name, link);
 
         *at = (*at)->next;
         if (kernel_has_name_locked(s->in))
@@ -338,11 +340,11 @@ static struct stray *next_stray_locked(struct inode_table *t, struct list **at)
     return NULL;
 }
 
-struct inode *kernel_find_stray_locked(struct inode_table *t, struct span key)
+struct inode *kernel_find_outdated_locked(struct inode_table *t, struct span key)
 {
-    struct stray *s;
+    struct outdated_name *s;
 
-    for (struct list *at = t->strays.next; (s = next_stray_locked(t, &at)) != NULL;) {
+    for (struct list *at = t->outdated_names.next; (s = next_outdated_locked(t, &at)) != NULL;) {
         if (s->in->state == INODE_SHARED && span_eq(buf_span(&s->key), key))
             return s->in;
     }
@@ -351,10 +353,11 @@ struct inode *kernel_find_stray_locked(struct inode_table *t, struct span key)
 
 void kernel_name_removed(struct inode_table *t, struct span key, const struct found *file)
 {
-    struct stray *s;
+    struct outdated_name *s;
 
     table_lock(t);
-    for (struct list *at = t->strays.next; file->group != 0 && (s = next_stray_locked(t, &at));) {
+    for (struct list *at = t->outdated_names.next;
+         file->group != 0 && (s = next_outdated_locked(t, &at));) {
         if (s->in->state == INODE_SHARED && s->in->number == file->meta.ino &&
             span_eq(buf_span(&s->key), key))
             kernel_forget_name_locked(s->in);
@@ -364,10 +367,10 @@ void kernel_name_removed(struct inode_table *t, struct span key, const struct fo
 
 void kernel_name_moved(struct inode_table *t, struct span from, struct span to, bool exchange)
 {
-    struct stray *s;
+    struct outdated_name *s;
 
     table_lock(t);
-    for (struct list *at = t->strays.next; (s = next_stray_locked(t, &at)) != NULL;) {
+    for (struct list *at = t->outdated_names.next; (s = next_outdated_locked(t, &at)) != NULL;) {
         bool forth = span_eq(buf_span(&s->key), from);
 
         if (!forth && !(exchange && span_eq(buf_span(&s->key), to)))
@@ -386,9 +389,9 @@ void kernel_name_moved(struct inode_table *t, struct span from, struct span to, 
 
 void kernel_tree_moved_locked(struct inode_table *t, struct span from, struct span to)
 {
-    struct stray *s;
+    struct outdated_name *s;
 
-    for (struct list *at = t->strays.next; (s = next_stray_locked(t, &at)) != NULL;) {
+    for (struct list *at = t->outdated_names.next; (s = next_outdated_locked(t, &at)) != NULL;) {
         struct buf key = {0};
 
         if (s->key.len == from.len || !span_has_prefix(buf_span(&s->key), from))
@@ -406,35 +409,36 @@ void kernel_tree_moved_locked(struct inode_table *t, struct span from, struct sp
 void kernel_encode_name_locked(struct buf *out, const struct inode *in)
 {
     buf_u64(out, in->name.until_us);
-    buf_bytes32(out, in->name.stray != NULL ? buf_span(&in->name.stray->key) : (struct span){0});
+    buf_bytes32(out,
+                in->name.outdated != NULL ? buf_span(&in->name.outdated->key) : (struct span){0});
 }
 
 int kernel_decode_name_locked(struct inode_table *t, struct inode *in, struct cursor *c,
-                              enum succession after)
+                              enum restart_cause after)
 {
     uint64_t until_us = cursor_u64(c);
-    struct span stray = cursor_bytes32(c);
+    struct span outdated = cursor_bytes32(c);
 
     if (after == AFTER_CRASH && inode_is_named(in)) { /* grants are not saved */
         grant_locked(in, NAME_CACHED, NAME_TIMEOUT_S);
     } else if (clock_now_us() < until_us) {
-        grant_locked(in, stray.len > 0 ? NAME_REVOKED : NAME_CACHED, 0);
+        grant_locked(in, outdated.len > 0 ? NAME_REVOKED : NAME_CACHED, 0);
         in->name.until_us = until_us;
-        if (stray.len == 0)
+        if (outdated.len == 0)
             return 0;
-        add_stray_locked(t, in, stray);
-        return in->name.stray != NULL ? in->name.stray->key.err : -ENOMEM;
+        add_outdated_locked(t, in, outdated);
+        return in->name.outdated != NULL ? in->name.outdated->key.err : -ENOMEM;
     }
     return 0;
 }
 
-void kernel_revoke_stray_locked(struct inode_table *t, struct inode *in)
+void kernel_revoke_outdated_locked(struct inode_table *t, struct inode *in)
 {
-    if (in->name.stray != NULL)
+    if (in->name.outdated != NULL)
         kernel_contend_locked(t, in);
-    if (in->name.stray != NULL &&
+    if (in->name.outdated != NULL &&
         may_revoke(t, in->state == INODE_SHARED ? NAME_IS_ALIAS : NAME_IS_WRONG))
-        revoke_key_locked(t, in, buf_span(&in->name.stray->key), 0);
+        revoke_key_locked(t, in, buf_span(&in->name.outdated->key), 0);
 }
 
 void kernel_revoke_entry(struct inode_table *t, uint64_t parent, const char *name)

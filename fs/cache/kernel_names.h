@@ -6,7 +6,7 @@
  * knows what it has told the kernel. An inode has at most one cached name. Without one, a request
  * came by a descriptor or by a lookup of its own system call, and acts on the inode's file.
  *
- * A cached name that is no longer its inode's key is *stray*. It is revoked, and counts until the
+ * A cached name that is no longer its inode's key is outdated. It is revoked, and counts until the
  * walks that may have used it have ended.
  *
  * The kernel repeats a call that got -ESTALE only once. So a name that was found stale is
@@ -30,21 +30,21 @@ enum name_state {
     NAME_UNCACHED,
     NAME_CACHED,
     NAME_REVOKED, /* the notification may be waiting, or a lookup may have overtaken it */
-    NAME_EXPIRED, /* it is stray, and the kernel has heard so */
+    NAME_EXPIRED, /* it is outdated, and the kernel has heard so */
 };
 
 struct kernel_name {
     enum name_state state;
     uint64_t granted_us, until_us; /* monotonic, as are all times here */
     uint64_t ended_us;             /* calls that began earlier may have used a name that is gone */
-    struct buf ended_key;          /* that name, if it was stray */
+    struct buf ended_key;          /* that name, if it was outdated */
     uint64_t dropped_us;           /* no later walk has used that name */
     uint64_t withheld_us;          /* a lookup has last found it, and not granted it */
     uint64_t refused_us, link_refused_us; /* as in struct thread_refusals, of any thread */
     uint64_t removed_us;                  /* this mount has removed it while it was cached */
     unsigned n_notices;                   /* revocations that have not returned */
     unsigned n_grants;                    /* numbers the grants, from 1 */
-    struct stray *stray;
+    struct outdated_name *outdated;
     pid_t refused; /* by kernel_refuse(); -1: no thread */
     enum fs_call refused_call;
     pid_t revalidator; /* see kernel_note_revalidation(); -1: no thread */
@@ -71,9 +71,9 @@ void kernel_lend_name(struct inode_table *t, struct inode *in);
 bool kernel_may_have_name(struct inode_table *t, const struct caller *who, struct inode *in);
 /* True if that name was not revoked, so that a LOOKUP of it precedes a change of the name. */
 bool kernel_trusts_name(struct inode_table *t, uint64_t id);
-/* Gets the key of the inode's stray name, or of one that has ended. -ENOENT; -ENOMEM. */
-int kernel_stray_key(struct inode_table *t, struct inode *in, struct buf *out);
-/* True if a shared inode has a stray name that an older kernel keeps until it proves wrong. */
+/* Gets the key of the inode's outdated name, or of one that has ended. -ENOENT; -ENOMEM. */
+int kernel_outdated_key(struct inode_table *t, struct inode *in, struct buf *out);
+/* True if a shared inode has an outdated name that an older kernel keeps until it proves wrong. */
 bool kernel_keeps_alias(struct inode_table *t, const struct inode *in);
 /* Call for each revoke_name() when it has returned, or was dropped as needless. */
 void kernel_name_revoked(struct inode_table *t, uint64_t id, uint64_t sent_us);
@@ -99,7 +99,7 @@ bool kernel_may_have_walked(struct inode_table *t, struct inode *in);
 
 /* Waits a moment at most for the names that were revoked so far. */
 void kernel_await_names(struct inode_table *t);
-/* Waits up to a second for a stray name to end. Only that tells an unknown thread's second try. */
+/* Waits up to 1 s for an outdated name to end. Only that tells an unknown thread's second try. */
 void kernel_await_name_end(struct inode_table *t, struct inode *in);
 /* Revokes the name of a directory even if that was done before, and waits likewise. */
 void kernel_expire_name(struct inode_table *t, struct inode *dir);

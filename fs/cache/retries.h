@@ -43,8 +43,8 @@ bool kernel_has_refused(struct inode_table *t, struct inode *in, const struct ca
 bool kernel_has_looked_up(struct inode_table *t, const struct caller *who, struct inode *in,
                           uint64_t open_call);
 /*
- * True if the thread may have used a stray name that has ended since, or the old name of a moved
- * directory above the inode, and then stalled in the kernel. It is false after one refusal.
+ * True if the thread may have used an outdated name that has ended since, or the old name of a
+ * moved directory above the inode, and then stalled in the kernel. It is false after one refusal.
  */
 bool kernel_may_have_stalled(struct inode_table *t, const struct caller *who, struct inode *in);
 /*

@@ -63,7 +63,7 @@ void table_save_locked(struct inode_table *t, struct inode *in)
 }
 
 /*
- * The bond follows the record of a forgotten inode with the root's key. Workers up to 0.5.0 drop
+ * The binding follows the record of a forgotten inode with the root's key. Workers up to 0.5.0 drop
  * that, whereas they would refuse a new type of record, or the root's id.
  */
 void table_save_root_locked(struct inode_table *t)
@@ -74,12 +74,12 @@ void table_save_root_locked(struct inode_table *t)
                             .attrs.found.kind = INODE_DIR};
     struct buf record = {0};
 
-    if (t->state == NULL || t->root_bond.state == ROOT_UNSEEN)
+    if (t->state == NULL || t->root_binding.state == ROOT_UNSEEN)
         return;
     carrier.id = t->next_id++;
     encode_locked(&record, &carrier);
-    buf_u8(&record, (uint8_t)t->root_bond.state);
-    buf_u64(&record, t->root_bond.number);
+    buf_u8(&record, (uint8_t)t->root_binding.state);
+    buf_u64(&record, t->root_binding.number);
     state_put(t->state, &t->root->saved, t->state_type, &record);
 }
 
@@ -95,8 +95,8 @@ void inodes_save_all(struct inode_table *t)
 
 struct restoring {
     struct inode_table *table;
-    enum succession after;
-    struct root_bond root_bond;
+    enum restart_cause after;
+    struct root_binding root_binding;
 };
 
 /* After a crash, the kernel may have any size and any pages. */
@@ -111,13 +111,13 @@ static struct kernel_state unknown_kernel_state(const struct meta *m)
 }
 
 /* Takes the rest of an inode's record, which the root's has. */
-static int restore_bond_locked(struct restoring *r, struct inode *carrier, struct cursor *rest)
+static int restore_binding_locked(struct restoring *r, struct inode *carrier, struct cursor *rest)
 {
     unsigned state = cursor_u8(rest);
 
     if (state > ROOT_REMOVED)
         return -EBADMSG;
-    r->root_bond = (struct root_bond){state, cursor_u64(rest)};
+    r->root_binding = (struct root_binding){state, cursor_u64(rest)};
     r->table->root->saved = carrier->saved;
     carrier->saved = (struct state_slot){0};
     return 0;
@@ -152,31 +152,31 @@ static int restore_locked(void *arg, struct state_slot slot, struct cursor *reco
         list_insert(&t->granted, &in->grant_link);
     err = kernel_decode_name_locked(t, in, record, r->after);
     if (err == 0 && cursor_left(record) > 0 && key.len > 0 && span_eq(key, key_of(t->root)))
-        err = restore_bond_locked(r, in, record);
+        err = restore_binding_locked(r, in, record);
     return err;
 }
 
 int inodes_restore(struct inode_table *t, struct state_table *state, enum state_type type,
-                   enum succession after)
+                   enum restart_cause after)
 {
-    struct restoring r = {t, after, root_bond(t)};
+    struct restoring r = {t, after, root_binding(t)};
     int err;
 
     table_lock(t);
-    /* A worker up to 0.5.0 saves no bond, and its root stands for its path. */
-    if (after == AFTER_HAND_OVER && t->root->key_len > 0 && r.root_bond.state == ROOT_UNSEEN)
-        r.root_bond.state = ROOT_PATH;
+    /* A worker up to 0.5.0 saves no binding, and its root stands for its path. */
+    if (after == AFTER_HAND_OVER && t->root->key_len > 0 && r.root_binding.state == ROOT_UNSEEN)
+        r.root_binding.state = ROOT_PATH;
     t->state = state;
     t->state_type = type;
     t->next_id += state_table_first_id(state);
     err = state_restore(state, type, restore_locked, &r);
     if (err == 0)
-        root_bind_locked(t, r.root_bond);
+        root_bind_locked(t, r.root_binding);
     for (struct inode *in = NULL; err == 0 && (in = table_each_locked(t, in)) != NULL;) {
         if (in->state == INODE_NEW) /* it may or may not have been stored */
             table_set_state_locked(t, in, INODE_DISPLACED);
         else
-            kernel_revoke_stray_locked(t, in);
+            kernel_revoke_outdated_locked(t, in);
     }
     table_unlock(t);
     return err;

@@ -12,7 +12,7 @@
  * table saves its inodes as records of this type. -EBADMSG or -ENOMEM.
  */
 int inodes_restore(struct inode_table *t, struct state_table *state, enum state_type type,
-                   enum succession after);
+                   enum restart_cause after);
 /*
  * Call once the open files are restored. Frees the inodes that nothing refers to, and revokes the
  * others' names, since no worker has followed the change feed for a moment.

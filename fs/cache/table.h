@@ -53,7 +53,7 @@ struct inode_table {
     struct budget budget;
     uint64_t next_id;
     struct inode *root;
-    struct root_bond root_bond;
+    struct root_binding root_binding;
     struct buf unchecked; /* ids, see check.c */
     struct list files;    /* struct file, the open ones */
 
@@ -71,8 +71,8 @@ struct inode_table {
     unsigned n_proposers;              /* seen so far */
 
     struct kernel_ops kernel;
-    struct list granted; /* struct inode, by kernel.granted_us */
-    struct list strays;  /* kernel_names.c, as is the next */
+    struct list granted;        /* struct inode, by kernel.granted_us */
+    struct list outdated_names; /* kernel_names.c, as is the next */
     struct contention contended[CONTENDED_SLOTS];
     struct thread_refusals refusals[THREAD_SLOTS]; /* retries.c, as is the next */
     struct thread_lookup lookups[THREAD_SLOTS];
@@ -138,12 +138,12 @@ void budget_remove_locked(struct inode_table *t, struct inode *in);
 void budget_note_use_locked(struct inode_table *t, struct inode *in);
 void budget_note_listed_locked(struct inode_table *t, struct inode *in);
 
-/* root_bond.c */
-void root_bind_locked(struct inode_table *t, struct root_bond bond);
+/* root_binding.c */
+void root_bind_locked(struct inode_table *t, struct root_binding binding);
 
 /* saved_inodes.c */
-void table_save_root_locked(struct inode_table *t); /* after a change of its bond */
-/* Call after a change of the inode's key, state, attributes, stray name or lookup count. */
+void table_save_root_locked(struct inode_table *t); /* after a change of its binding */
+/* Call after a change of the inode's key, state, attributes, outdated name or lookup count. */
 void table_save_locked(struct inode_table *t, struct inode *in);
 
 /* invalidate.c */
@@ -163,14 +163,14 @@ enum name_doubt {
 };
 /* For an inode that keeps its key. If a directory's name has to stay, the tracker checks it. */
 void kernel_revoke_name_locked(struct inode_table *t, struct inode *in, enum name_doubt doubt);
-/* Makes its cached name stray. Call before its state or key changes. */
+/* Makes its cached name outdated. Call before its state or key changes. */
 void kernel_leave_name_locked(struct inode_table *t, struct inode *in, enum name_doubt doubt);
-/* This mount has renamed a directory, and the kernel takes the stray names in it along. */
+/* This mount has renamed a directory, and the kernel takes the outdated names in it along. */
 void kernel_tree_moved_locked(struct inode_table *t, struct span from, struct span to);
 void kernel_forget_name_locked(struct inode *in); /* the kernel has dropped it */
 bool kernel_keeps_alias_locked(const struct inode_table *t, const struct inode *in);
 /* Returns the INODE_SHARED that the kernel may have cached under this key, or NULL. */
-struct inode *kernel_find_stray_locked(struct inode_table *t, struct span key);
+struct inode *kernel_find_outdated_locked(struct inode_table *t, struct span key);
 bool kernel_has_name_locked(struct inode *in);
 bool kernel_has_withheld_locked(const struct inode *in); /* since the last grant */
 /* For a key that has led to the inode: true if the kernel can have cached no other name of it. */
@@ -181,7 +181,7 @@ void kernel_sleep_until(uint64_t us); /* without the lock, and for less than a s
 /* Its part of an inode's record. Decoding returns 0 or -ENOMEM, and revokes nothing. */
 void kernel_encode_name_locked(struct buf *out, const struct inode *in);
 int kernel_decode_name_locked(struct inode_table *t, struct inode *in, struct cursor *c,
-                              enum succession after);
-void kernel_revoke_stray_locked(struct inode_table *t, struct inode *in); /* if it has one */
+                              enum restart_cause after);
+void kernel_revoke_outdated_locked(struct inode_table *t, struct inode *in); /* if it has one */
 
 #endif

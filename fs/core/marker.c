@@ -133,7 +133,7 @@ int marker_give_back(struct fs *fs, struct caller *who, struct span key, struct 
 uint64_t dir_number(struct fs *fs, struct inode *dir)
 {
     return dir->id != INODE_ROOT ? inode_attrs(fs->inodes, dir).meta.ino
-                                 : root_bond(fs->inodes).number;
+                                 : root_binding(fs->inodes).number;
 }
 
 int dir_check_marker(struct fs *fs, struct inode *dir, struct span key, const struct record *marker)
@@ -174,8 +174,8 @@ static int revive_edit(void *ctx, const struct record *cur, struct value cur_val
                        struct draft *next)
 {
     (void)ctx, (void)cur_value;
-    next->rec.mode &= ~MODE_VESTIGE;
-    return key_is_vestige(next->key, cur->mode) ? 0 : -EEXIST;
+    next->rec.mode &= ~MODE_SOFT_DELETED;
+    return key_is_soft_deleted(next->key, cur->mode) ? 0 : -EEXIST;
 }
 
 static int revive(struct fs *fs, struct caller *who, struct inode *dir, struct span prefix)
@@ -195,14 +195,14 @@ int dir_keep(struct fs *fs, struct caller *who, struct inode *dir)
     struct found made = {.kind = INODE_DIR, .facts = FOUND_MARKER};
     unsigned facts = inode_attrs(fs->inodes, dir).facts;
     bool is_bound = dir_number(fs, dir) != 0 ||
-                    (dir->id == INODE_ROOT && root_bond(fs->inodes).state >= ROOT_MARKED);
+                    (dir->id == INODE_ROOT && root_binding(fs->inodes).state >= ROOT_MARKED);
     struct buf prefix = {0};
     int err;
 
-    if (!(facts & FOUND_VESTIGE) && ((facts & FOUND_MARKER) || is_bound))
+    if (!(facts & FOUND_SOFT_DELETED) && ((facts & FOUND_MARKER) || is_bound))
         return 0;
     err = inode_key(fs->inodes, dir, &prefix);
-    if (err == 0 && (facts & FOUND_VESTIGE)) {
+    if (err == 0 && (facts & FOUND_SOFT_DELETED)) {
         err = revive(fs, who, dir, buf_span(&prefix));
     } else if (err == 0 && key_is_marker(buf_span(&prefix))) {
         struct cache_mark mark = cache_mark_dir(fs->inodes, buf_span(&prefix));

@@ -12,7 +12,7 @@
 int stored_read(struct fs *fs, struct caller *who, const struct read_args *args,
                 struct read_result *out);
 int stored_has_keys(struct fs *fs, struct caller *who, struct span prefix, bool *out);
-/* Stores the edit's draft as it is, even a vestige. May also return the edit's error. */
+/* Stores the draft as it is, even a soft-deleted marker. May also return the edit's error. */
 int stored_write(struct fs *fs, struct caller *who, const struct write_args *args);
 
 #endif

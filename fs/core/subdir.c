@@ -1,4 +1,4 @@
-/* subdir.c - compares the root's bond with its stored marker, see subdir.h. */
+/* subdir.c - compares the root's binding with its stored marker, see subdir.h. */
 #include "fs/core/subdir.h"
 
 #include "common/base/log.h"
@@ -11,34 +11,35 @@
 #define GIVE_BACK_US 1000000U
 #define GIVE_BACK_STEP_NS 50000000
 
-static bool is_own_marker(struct root_bond bond, const struct record *marker)
+static bool is_own_marker(struct root_binding binding, const struct record *marker)
 {
-    return record_is_live(marker) && (bond.number == 0 || marker->rdev == bond.number);
+    return record_is_live(marker) && (binding.number == 0 || marker->rdev == binding.number);
 }
 
-static struct root_bond bond_with(struct root_bond old, const struct record *marker)
+static struct root_binding binding_with(struct root_binding old, const struct record *marker)
 {
     bool has_rights = marker->mode != 0 || old.state == ROOT_MARKED;
 
-    return (struct root_bond){has_rights ? ROOT_MARKED : ROOT_BARE, marker->rdev};
+    return (struct root_binding){has_rights ? ROOT_MARKED : ROOT_BARE, marker->rdev};
 }
 
 void subdir_note_marker(struct fs *fs, const struct record *marker)
 {
-    struct root_bond old = root_bond(fs->inodes);
+    struct root_binding old = root_binding(fs->inodes);
 
     /* The target of a move gets the directory's number only when that ends. */
     if (fs->subdir.len > 0 && old.state < ROOT_EXPOSED && is_own_marker(old, marker) &&
         marker_origin(marker).number == 0)
-        (void)root_rebind(fs->inodes, old, bond_with(old, marker));
+        (void)root_rebind(fs->inodes, old, binding_with(old, marker));
 }
 
 bool subdir_is_contradicted(struct fs *fs, const struct record *marker)
 {
-    struct root_bond bond = root_bond(fs->inodes);
+    struct root_binding binding = root_binding(fs->inodes);
 
-    return bond.state >= ROOT_EXPOSED ||
-           ((bond.state == ROOT_MARKED || bond.number != 0) && !is_own_marker(bond, marker));
+    return binding.state >= ROOT_EXPOSED ||
+           ((binding.state == ROOT_MARKED || binding.number != 0) &&
+            !is_own_marker(binding, marker));
 }
 
 /* --- checking --- */
@@ -61,23 +62,23 @@ static int read_marker(struct fs *fs, struct caller *who, struct span key, struc
     return err;
 }
 
-/* Changes *bond to what the marker implies. *may_return: an rmdir may still undo the removal. */
-static int judge(struct fs *fs, struct caller *who, const struct record *marker,
-                 struct root_bond *bond, bool *may_return)
+/* Changes *binding to what the marker implies. *may_return: an rmdir may still undo the removal. */
+static int evaluate(struct fs *fs, struct caller *who, const struct record *marker,
+                    struct root_binding *binding, bool *may_return)
 {
     bool has_keys = false;
     struct span to;
     int err = 0;
 
-    if (!record_is_live(marker) && !record_forward(marker, bond->number, &to))
+    if (!record_is_live(marker) && !record_forward(marker, binding->number, &to))
         err = stored_has_keys(fs, who, fs->subdir, &has_keys);
-    *may_return = has_keys && bond->state == ROOT_MARKED;
-    if (is_own_marker(*bond, marker))
-        *bond = bond_with(*bond, marker);
-    else if (bond->state == ROOT_BARE && has_keys)
-        bond->number = 0;
+    *may_return = has_keys && binding->state == ROOT_MARKED;
+    if (is_own_marker(*binding, marker))
+        *binding = binding_with(*binding, marker);
+    else if (binding->state == ROOT_BARE && has_keys)
+        binding->number = 0;
     else
-        bond->state = bond->state == ROOT_MARKED ? ROOT_EXPOSED : ROOT_REMOVED;
+        binding->state = binding->state == ROOT_MARKED ? ROOT_EXPOSED : ROOT_REMOVED;
     return err;
 }
 
@@ -100,7 +101,7 @@ static void take_result(struct fs *fs, const struct read_result *res, const stru
 static int try_check(struct fs *fs, struct caller *who, uint64_t *give_up_us)
 {
     struct cache_mark mark = cache_mark(fs->inodes, fs->subdir, fs->subdir);
-    struct root_bond old = root_bond(fs->inodes), bond = old;
+    struct root_binding old = root_binding(fs->inodes), binding = old;
     struct read_result res = {0};
     bool may_return = false;
     int err;
@@ -110,7 +111,7 @@ static int try_check(struct fs *fs, struct caller *who, uint64_t *give_up_us)
     err = read_marker(fs, who, fs->subdir, &res);
     if (err < 0 || res.lone) /* a single replica decides nothing */
         goto out;
-    err = judge(fs, who, &res.rec.rec, &bond, &may_return);
+    err = evaluate(fs, who, &res.rec.rec, &binding, &may_return);
     if (err < 0)
         goto out;
     if (*give_up_us == 0)
@@ -118,7 +119,7 @@ static int try_check(struct fs *fs, struct caller *who, uint64_t *give_up_us)
     if (may_return && clock_now_us() < *give_up_us) {
         (void)nanosleep(&(struct timespec){.tv_nsec = GIVE_BACK_STEP_NS}, NULL);
         err = LOOK_AGAIN;
-    } else if (root_rebind(fs->inodes, old, bond)) {
+    } else if (root_rebind(fs->inodes, old, binding)) {
         take_result(fs, &res, &mark);
     } else {
         err = LOOK_AGAIN;
@@ -156,24 +157,27 @@ static int await_outer_moves(struct fs *fs, struct caller *who)
     return err == -EACCES ? 0 : err;
 }
 
-static int vestige_edit(void *ctx, const struct record *cur, struct value cur_value,
-                        struct draft *next)
+static int soft_delete_edit(void *ctx, const struct record *cur, struct value cur_value,
+                            struct draft *next)
 {
     const struct record *marker = ctx;
 
     (void)cur_value;
-    next->rec = marker_vestige(marker, marker->attrs);
+    next->rec = marker_soft_deleted(marker, marker->attrs);
     return record_is_live(cur) ? -EEXIST : 0;
 }
 
 /* It gets a new number, so that other mounts of the directory see the removal too. */
-static int store_vestige(struct fs *fs, struct caller *who)
+static int store_soft_deleted(struct fs *fs, struct caller *who)
 {
     struct inode *root = inode_get(fs->inodes, INODE_ROOT);
     struct buf xattrs = {0}, attrs = {0};
     struct record marker = dir_last_marker(fs, root, &xattrs);
-    struct write_args args = {
-        .key = fs->subdir, .edit = vestige_edit, .ctx = &marker, .as_keys = true, .exempt = true};
+    struct write_args args = {.key = fs->subdir,
+                              .edit = soft_delete_edit,
+                              .ctx = &marker,
+                              .as_keys = true,
+                              .exempt = true};
     int err = marker_set_claim(marker.attrs, (struct move_claim){0}, &attrs);
 
     marker.attrs = buf_span(&attrs);
@@ -188,18 +192,18 @@ static int store_vestige(struct fs *fs, struct caller *who)
 
 int subdir_shelter(struct fs *fs, struct caller *who)
 {
-    struct root_bond bond = root_bond(fs->inodes);
+    struct root_binding binding = root_binding(fs->inodes);
     bool has_keys = false;
     int err;
 
-    if (bond.state != ROOT_EXPOSED || fs->read_only || cluster_is_read_only(fs->cluster))
+    if (binding.state != ROOT_EXPOSED || fs->read_only || cluster_is_read_only(fs->cluster))
         return 0;
     err = await_outer_moves(fs, who);
     if (err == 0)
         err = stored_has_keys(fs, who, fs->subdir, &has_keys);
     if (err == 0 && has_keys)
-        err = store_vestige(fs, who);
+        err = store_soft_deleted(fs, who);
     if (err == 0)
-        (void)root_rebind(fs->inodes, bond, (struct root_bond){ROOT_REMOVED, bond.number});
+        (void)root_rebind(fs->inodes, binding, (struct root_binding){ROOT_REMOVED, binding.number});
     return err;
 }

@@ -2,11 +2,11 @@
  * subdir.h - detects that the directory of a subdir= mount is removed or renamed.
  *
  * The root cannot follow a move, so once it has lost its marker it stays removed, like a bind mount
- * of a deleted directory (fs/cache/root_bond.h). The mount then creates nothing any more, and
+ * of a deleted directory (fs/cache/root_binding.h). The mount then creates nothing any more, and
  * write-behind discards the batches that it has not sent.
  *
- * A write that was already under way may still arrive. Its key stays, under a vestige that gives
- * the directory its old rights.
+ * A write that was already under way may still arrive. Its key stays, under a soft-deleted marker
+ * that gives the directory its old rights.
  *
  * Functions that take a caller block, and may fail with -EINTR or an error of the cluster. The
  * caller may have entered a directory, except for subdir_shelter().
@@ -22,7 +22,7 @@ void subdir_note_marker(struct fs *fs, const struct record *marker);
 bool subdir_is_contradicted(struct fs *fs, const struct record *marker);
 /* Updates root_is_removed(), unless the feed vouches for the root. Waits for a move to end. */
 int subdir_check(struct fs *fs, struct caller *who);
-/* Stores that vestige if the root is ROOT_EXPOSED and has keys. No write may be under way. */
+/* Stores that marker if the root is ROOT_EXPOSED and has keys. No write may be under way. */
 int subdir_shelter(struct fs *fs, struct caller *who);
 
 #endif

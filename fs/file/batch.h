@@ -12,8 +12,8 @@
 
 #include "common/client/blocks/extents.h"
 #include "common/client/register/resume.h"
+#include "fs/base/ancestry.h"
 #include "fs/base/attr.h"
-#include "fs/base/lineage.h"
 
 enum batch_kind {
     BATCH_PATCH,   /* changes at fixed offsets */
@@ -76,7 +76,7 @@ struct batch {
     uint64_t segment_end; /* the latest attempt stores only up to here; 0: it stores all */
 
     uint64_t term;      /* of the locks under which it was written; 0: none */
-    struct buf writers; /* a struct lineage for each process whose unlock stores it */
+    struct buf writers; /* a struct ancestry for each process whose unlock stores it */
     bool has_pages;     /* some of it was written through a mapping */
 
     struct gap { /* of an INCOMPLETE batch */

@@ -39,8 +39,8 @@ bool bound_would_refuse(struct fs *fs, struct caller *who, struct inode *in, enu
     return !is_in_use(fs, in) || (reach == REACH_CHANGE && kernel_may_have_walked(fs->inodes, in));
 }
 
-/* 0: the inode's stray name has led to its file since the call began. -ENOENT: it does not. */
-static int follow_stray(struct fs *fs, struct caller *who, struct inode *in)
+/* 0: the inode's outdated name has led to its file since the call began. -ENOENT: it does not. */
+static int follow_outdated(struct fs *fs, struct caller *who, struct inode *in)
 {
     struct found file = inode_attrs(fs->inodes, in), found;
     uint64_t asked_us = clock_now_us();
@@ -49,7 +49,7 @@ static int follow_stray(struct fs *fs, struct caller *who, struct inode *in)
 
     if (in->checked_us > who->begun_us)
         return 0;
-    err = kernel_stray_key(fs->inodes, in, &key);
+    err = kernel_outdated_key(fs->inodes, in, &key);
     if (err == 0)
         err = key_find_file(fs, who, buf_span(&key), &found);
     buf_fini(&key);
@@ -59,10 +59,10 @@ static int follow_stray(struct fs *fs, struct caller *who, struct inode *in)
     return 0;
 }
 
-int bound_check_stray(struct fs *fs, struct caller *who, struct inode *in)
+int bound_check_outdated(struct fs *fs, struct caller *who, struct inode *in)
 {
     bool may_mislead = in->state == INODE_SHARED && kernel_may_have_name(fs->inodes, who, in);
-    int err = may_mislead ? follow_stray(fs, who, in) : 0;
+    int err = may_mislead ? follow_outdated(fs, who, in) : 0;
 
     if (err == -ENOENT && kernel_may_have_name(fs->inodes, who, in))
         inode_set_state(fs->inodes, in, INODE_MOVED);
@@ -90,11 +90,12 @@ static int find_route(struct fs *fs, struct caller *who, struct inode *in, enum 
     if (*out == ROUTE_NAME)
         return 0;
     if (reach > REACH_NAME)
-        err = bound_check_stray(fs, who, in);
+        err = bound_check_outdated(fs, who, in);
     if (err == 0 && (in->state != INODE_SHARED || reach == REACH_NAME) &&
         bound_would_refuse(fs, who, in, reach)) {
         /* After an overwrite, a name and a descriptor lead to the same attributes. */
-        if (reach != REACH_CHANGE || in->state != INODE_DISPLACED || follow_stray(fs, who, in) < 0)
+        if (reach != REACH_CHANGE || in->state != INODE_DISPLACED ||
+            follow_outdated(fs, who, in) < 0)
             return core_refuse(fs, who, in);
     }
     return err == 0 && inode_is_gone(in) ? -ENOENT : err;
@@ -303,7 +304,7 @@ int bound_write_end(struct bound_write *w, const struct write_result *res,
     if (res->err < 0)
         return res->err;
     if (w->state == INODE_NEW && s.found.source != SOURCE_WRITE) {
-        /* An earlier attempt may have created the file, before the last drafted to join a rival. */
+        /* An earlier attempt may have created the file, although the last meant to join one. */
         bool is_ours = has_record && s.found.meta.ino == w->file.meta.ino;
         struct found stored = {.source = SOURCE_WRITE, .meta = is_ours ? s.found.meta : *drafted};
 

@@ -28,7 +28,7 @@ enum reach {
 /* Refuses a call that came by a name which no longer leads to the inode: -ESTALE. */
 int bound_check(struct fs *fs, struct caller *who, struct inode *in, enum reach reach);
 /* Makes a shared inode INODE_MOVED if the name that the kernel has from before leads elsewhere. */
-int bound_check_stray(struct fs *fs, struct caller *who, struct inode *in);
+int bound_check_outdated(struct fs *fs, struct caller *who, struct inode *in);
 /* True if the call would be refused, had the inode lost its name. */
 bool bound_would_refuse(struct fs *fs, struct caller *who, struct inode *in, enum reach reach);
 

@@ -27,7 +27,7 @@ struct commit {
     struct found base;
     enum batch_policy policy;
     enum batch_phase phase;
-    enum file_life life;
+    enum file_lifecycle lifecycle;
     struct creator creator;
     struct buf new_xattrs; /* of a file that is not stored yet */
 
@@ -112,7 +112,8 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
     if (found.meta.value_id == c->base_value_id)
         c->base.meta.value_id = found.meta.value_id;
     if (live && !found_is_same_file(&c->write.file, &found) &&
-        (c->life == LIFE_TEMPORARY || !may_join(c->file->fs, &c->creator, b, &found, cur->attrs)))
+        (c->lifecycle == LIFECYCLE_TEMPORARY ||
+         !may_join(c->file->fs, &c->creator, b, &found, cur->attrs)))
         return NAME_IS_TAKEN;
     c->usage_before = (struct usage){live ? (int64_t)meta_data_len(&found.meta) : 0, live};
     b->drafted = live ? found.meta : c->write.file.meta;
@@ -259,7 +260,7 @@ bool commit_join_locked(struct file *f, struct span key, const struct record *re
     /* Without generations, as in format 1, their bytes would later look like an overwrite. */
     if (theirs.meta.generation == 0 ||
         (!found_is_same_file(&own, &theirs) &&
-         (f->life == LIFE_TEMPORARY ||
+         (f->lifecycle == LIFECYCLE_TEMPORARY ||
           !may_join(f->fs, &f->creator, f->batches[0], &theirs, rec->attrs))) ||
         inode_update(f->fs->inodes, f->entry.inode, key, &stored, &(struct cache_mark){0}) !=
             UPDATE_DONE)
@@ -399,7 +400,7 @@ void commit_start_locked(struct file *f, enum commit_cause cause, enum fs_call c
                          .base_value_id = f->base.found.meta.value_id,
                          .policy = b->policy,
                          .phase = b->phase,
-                         .life = f->life,
+                         .lifecycle = f->lifecycle,
                          .creator = f->creator};
     err = bound_write_init(&c->write, fs, f->entry.inode, b->term,
                            &(struct write_args){.edit = edit,

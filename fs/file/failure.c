@@ -202,7 +202,7 @@ void failure_on_crash_locked(struct file *f, bool lacks_name)
 
     if (file_fatal_error(f) < 0)
         return;
-    file_set_life_locked(f, lacks_name ? LIFE_CRASHED_PENDING : LIFE_CRASHED);
+    file_set_lifecycle_locked(f, lacks_name ? LIFECYCLE_CRASHED_PENDING : LIFECYCLE_CRASHED);
     record_locked(f, (struct loss){.cause = LOSS_CRASH,
                                    .err = FILE_CRASHED,
                                    .reason = "the previous worker crashed",
@@ -274,7 +274,8 @@ void failure_drop_blank_locked(struct file *f)
     struct found view = f->base.found;
 
     if (in->state != INODE_STALE || f->n_batches == 0 || f->state != FILE_IDLE ||
-        (f->life != LIFE_ORDINARY && f->life != LIFE_CREATED) || !is_all_blank_locked(f))
+        (f->lifecycle != LIFECYCLE_ORDINARY && f->lifecycle != LIFECYCLE_CREATED) ||
+        !is_all_blank_locked(f))
         return;
     view.meta = file_meta_locked(f);
     view.meta.value_id = view.meta.size > 0 ? f->base.found.meta.value_id : 0;

@@ -109,42 +109,44 @@ void file_supersede_locked(struct file *f, unsigned first, unsigned index)
     file_drop_batches_locked(f->fs, f, first, index - first);
 }
 
-/* --- its life --- */
+/* --- its lifecycle --- */
 
-void file_set_life_locked(struct file *f, enum file_life next)
+void file_set_lifecycle_locked(struct file *f, enum file_lifecycle next)
 {
     static const unsigned transitions[] = {
-        [LIFE_ORDINARY] = TO(LIFE_CREATED) | TO(LIFE_PENDING) | TO(LIFE_TEMPORARY) |
-                          TO(LIFE_CRASHED_PENDING) | TO(LIFE_CRASHED) | TO(LIFE_EXPIRED),
-        [LIFE_CREATED] = TO(LIFE_ORDINARY),
-        [LIFE_PENDING] = TO(LIFE_ORDINARY),
-        [LIFE_TEMPORARY] = TO(LIFE_ORDINARY) | TO(LIFE_CRASHED),
-        [LIFE_CRASHED_PENDING] = TO(LIFE_CRASHED),
-        [LIFE_CRASHED] = 0,
-        [LIFE_EXPIRED] = 0,
+        [LIFECYCLE_ORDINARY] = TO(LIFECYCLE_CREATED) | TO(LIFECYCLE_PENDING) |
+                               TO(LIFECYCLE_TEMPORARY) | TO(LIFECYCLE_CRASHED_PENDING) |
+                               TO(LIFECYCLE_CRASHED) | TO(LIFECYCLE_EXPIRED),
+        [LIFECYCLE_CREATED] = TO(LIFECYCLE_ORDINARY),
+        [LIFECYCLE_PENDING] = TO(LIFECYCLE_ORDINARY),
+        [LIFECYCLE_TEMPORARY] = TO(LIFECYCLE_ORDINARY) | TO(LIFECYCLE_CRASHED),
+        [LIFECYCLE_CRASHED_PENDING] = TO(LIFECYCLE_CRASHED),
+        [LIFECYCLE_CRASHED] = 0,
+        [LIFECYCLE_EXPIRED] = 0,
     };
 
-    TRANSITION(transitions, f->life, next);
+    TRANSITION(transitions, f->lifecycle, next);
 }
 
 static bool is_fresh(const struct file *f)
 {
-    return f->life == LIFE_CREATED || f->life == LIFE_PENDING || f->life == LIFE_TEMPORARY;
+    return f->lifecycle == LIFECYCLE_CREATED || f->lifecycle == LIFECYCLE_PENDING ||
+           f->lifecycle == LIFECYCLE_TEMPORARY;
 }
 
 void file_mature_locked(struct file *f)
 {
     if (is_fresh(f))
-        file_set_life_locked(f, LIFE_ORDINARY);
+        file_set_lifecycle_locked(f, LIFECYCLE_ORDINARY);
 }
 
 int file_fatal_error(const struct file *f)
 {
-    enum file_life life = f->life;
+    enum file_lifecycle lifecycle = f->lifecycle;
 
-    if (life == LIFE_CRASHED || life == LIFE_CRASHED_PENDING)
+    if (lifecycle == LIFECYCLE_CRASHED || lifecycle == LIFECYCLE_CRASHED_PENDING)
         return FILE_CRASHED;
-    return life == LIFE_EXPIRED ? -ESTALE : 0;
+    return lifecycle == LIFECYCLE_EXPIRED ? -ESTALE : 0;
 }
 
 /* --- the view --- */
@@ -227,7 +229,8 @@ struct meta file_meta_locked(const struct file *f)
 
 bool file_is_nameless_locked(const struct file *f)
 {
-    return f->life == LIFE_TEMPORARY && f->n_batches > 0 && f->entry.inode->state == INODE_UNLINKED;
+    return f->lifecycle == LIFECYCLE_TEMPORARY && f->n_batches > 0 &&
+           f->entry.inode->state == INODE_UNLINKED;
 }
 
 struct file_status file_status(struct file *f)

@@ -310,7 +310,7 @@ int file_catch_up(struct fs *fs, struct caller *who, struct file *f, bool force)
 /* Counts the dirty data as written by the process, under the locks of this term. */
 void file_guard_dirty(struct file *f, uint64_t term, pid_t process);
 /* True if a process that passes the test has written dirty data under a lock. It must not block. */
-typedef bool writer_test_fn(const struct lineage *writer, const void *arg);
+typedef bool writer_test_fn(const struct ancestry *writer, const void *arg);
 bool file_has_writer(struct file *f, writer_test_fn *test, const void *arg);
 bool file_has_dirty_pages(struct file *f); /* some dirty data was written through a mapping */
 /* Discards what was written under locks, after a flush has failed with `why`. 0 or -EINTR. */

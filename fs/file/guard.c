@@ -3,21 +3,21 @@
 
 static size_t n_writers(const struct batch *b)
 {
-    return b->writers.len / sizeof(struct lineage);
+    return b->writers.len / sizeof(struct ancestry);
 }
 
-static struct lineage writer_at(const struct batch *b, size_t i)
+static struct ancestry writer_at(const struct batch *b, size_t i)
 {
-    struct lineage writer;
+    struct ancestry writer;
 
     memcpy(&writer, b->writers.data + i * sizeof(writer), sizeof(writer));
     return writer;
 }
 
-static void add_writer(struct batch *b, const struct lineage *writer)
+static void add_writer(struct batch *b, const struct ancestry *writer)
 {
     for (size_t i = n_writers(b); i > 0; i--) {
-        struct lineage known = writer_at(b, i - 1);
+        struct ancestry known = writer_at(b, i - 1);
 
         if (memcmp(&known, writer, sizeof(known)) == 0)
             return;
@@ -54,7 +54,7 @@ bool file_has_writer(struct file *f, writer_test_fn *test, const void *arg)
 
         has = b->writers.err < 0; /* the missing one could be any */
         for (size_t k = 0; k < n_writers(b) && !has; k++) {
-            struct lineage writer = writer_at(b, k);
+            struct ancestry writer = writer_at(b, k);
 
             has = test(&writer, arg);
         }

@@ -32,15 +32,15 @@ enum file_state {
 };
 
 /* The three after the first are *fresh*: created here, and nothing was committed since. */
-enum file_life {
-    LIFE_ORDINARY,
-    LIFE_CREATED,   /* its empty record is stored */
-    LIFE_PENDING,   /* its first commit creates its name */
-    LIFE_TEMPORARY, /* the same, but it comes from O_TMPFILE, and joins no other file */
+enum file_lifecycle {
+    LIFECYCLE_ORDINARY,
+    LIFECYCLE_CREATED,   /* its empty record is stored */
+    LIFECYCLE_PENDING,   /* its first commit creates its name */
+    LIFECYCLE_TEMPORARY, /* the same, but it comes from O_TMPFILE, and joins no other file */
     /* After a crash of the previous worker, every call fails (saved_files.h): */
-    LIFE_CRASHED_PENDING, /* until files_create_lost() */
-    LIFE_CRASHED,
-    LIFE_EXPIRED, /* only that worker had its contents */
+    LIFECYCLE_CRASHED_PENDING, /* until files_create_lost() */
+    LIFECYCLE_CRASHED,
+    LIFECYCLE_EXPIRED, /* only that worker had its contents */
 };
 
 /* Who has created the file here, for the case that another mount stores that name first. */
@@ -86,7 +86,7 @@ struct file {
     struct file *_Atomic leader;    /* referenced; NULL: the file shows its own view */
     _Atomic uint64_t leader_serial; /* counts changes of the view through other twins */
 
-    _Atomic enum file_life life; /* may be read without the lock */
+    _Atomic enum file_lifecycle lifecycle; /* may be read without the lock */
     struct creator creator;
     uint64_t kept_tick; /* until which file_keep() holds a reference; 0: it does not */
     unsigned n_opening; /* opens under way, which prolong that */
@@ -159,7 +159,7 @@ uint64_t file_st_ino_locked(const struct file *f);
 void file_drop_batches_locked(struct fs *fs, struct file *f, unsigned first, unsigned n);
 /* Frees the batches from index `first` up to the REPLACE batch at `index`, which obsoletes them. */
 void file_supersede_locked(struct file *f, unsigned first, unsigned index);
-void file_set_life_locked(struct file *f, enum file_life next);
+void file_set_lifecycle_locked(struct file *f, enum file_lifecycle next);
 void file_mature_locked(struct file *f);    /* a fresh file becomes an ordinary one */
 bool file_has_quorum(const struct file *f); /* by the health table; never blocks */
 

@@ -191,31 +191,32 @@ int file_open(struct fs *fs, struct caller *who, struct handle *h)
     return err;
 }
 
-static enum file_life life_of_new(const struct inode *in)
+static enum file_lifecycle lifecycle_of_new(const struct inode *in)
 {
     if (inode_is_gone(in))
-        return LIFE_TEMPORARY;
-    return in->state == INODE_NEW ? LIFE_PENDING : LIFE_CREATED;
+        return LIFECYCLE_TEMPORARY;
+    return in->state == INODE_NEW ? LIFECYCLE_PENDING : LIFECYCLE_CREATED;
 }
 
 int file_create(struct fs *fs, const struct caller *who, struct handle *h, uint64_t arrival)
 {
     struct file *f = h->file;
     struct found created = inode_attrs(fs->inodes, f->entry.inode);
-    enum file_life life = life_of_new(f->entry.inode);
-    enum batch_kind kind = h->mode.append && life != LIFE_TEMPORARY ? BATCH_APPEND : BATCH_PATCH;
+    enum file_lifecycle lifecycle = lifecycle_of_new(f->entry.inode);
+    enum batch_kind kind =
+        h->mode.append && lifecycle != LIFECYCLE_TEMPORARY ? BATCH_APPEND : BATCH_PATCH;
     int err = 0;
 
     file_lock(f);
     base_set_locked(f, &created, NULL, true);
-    file_set_life_locked(f, life);
+    file_set_lifecycle_locked(f, lifecycle);
     h->is_creator = true;
     f->creator = (struct creator){.uid = who->uid,
                                   .gid = who->gid,
                                   .is_root = caller_is_root(who),
                                   .access = (h->mode.read ? R_OK : 0) | (h->mode.write ? W_OK : 0),
                                   .arrival = arrival};
-    if (life != LIFE_CREATED &&
+    if (lifecycle != LIFECYCLE_CREATED &&
         file_push_batch_locked(f, h->mode.truncate ? BATCH_REPLACE : kind) == NULL)
         err = -ENOMEM;
     if (f->n_batches > 0 && !h->mode.append)
@@ -240,7 +241,7 @@ int file_publish(struct fs *fs, struct caller *who, struct file *f)
     file_unlock(f);
     err = file_flush(who, f);
     file_lock(f);
-    if (err < 0 && f->life == LIFE_TEMPORARY && f->n_batches > 0 &&
+    if (err < 0 && f->lifecycle == LIFECYCLE_TEMPORARY && f->n_batches > 0 &&
         !batch_is_immutable(f->batches[0])) {
         inode_set_state(fs->inodes, f->entry.inode, INODE_UNLINKED);
         failure_clear_locked(f);

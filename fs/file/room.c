@@ -25,7 +25,7 @@ static int64_t growth_locked(const struct file *f, unsigned n, struct room_reque
 /* A deleted file is free. One from O_TMPFILE counts in its directory, where it may get a name. */
 static bool is_charged_locked(const struct file *f)
 {
-    return !inode_is_gone(f->entry.inode) || f->life == LIFE_TEMPORARY;
+    return !inode_is_gone(f->entry.inode) || f->lifecycle == LIFECYCLE_TEMPORARY;
 }
 
 void room_update_locked(struct file *f)

@@ -102,7 +102,7 @@ static void encode_file_locked(struct buf *out, const struct file *f)
     buf_u8(out, (uint8_t)data_of_locked(f));
     buf_u8(out, f->kept_tick != 0);
     buf_u16(out, (uint16_t)-file_fatal_error(f));
-    buf_u8(out, f->life == LIFE_CRASHED_PENDING || f->entry.inode->state == INODE_NEW);
+    buf_u8(out, f->lifecycle == LIFECYCLE_CRASHED_PENDING || f->entry.inode->state == INODE_NEW);
     buf_u64(out, f->ino_alias);
     found_encode(out, &base);
 }
@@ -287,7 +287,7 @@ int files_hand_over(struct fs *fs, struct caller *who)
 
 struct restoring {
     struct fs *fs;
-    enum succession after;
+    enum restart_cause after;
     bool has_lost_queued;
 };
 
@@ -342,7 +342,7 @@ static int decode_nameless(struct cursor *c, struct file *f)
     b->attrs.atime_ns = (int64_t)cursor_u64(c);
     b->attrs.ctime_ns = (int64_t)cursor_u64(c);
     inode_keep_xattrs(f->fs->inodes, f->entry.inode, NULL, cursor_bytes32(c));
-    file_set_life_locked(f, LIFE_TEMPORARY);
+    file_set_lifecycle_locked(f, LIFECYCLE_TEMPORARY);
     writeback_update_locked(f->fs, f);
     return file_is_nameless_locked(f) ? 0 : -EBADMSG;
 }
@@ -405,14 +405,14 @@ static int decode_file_locked(struct restoring *r, struct file *f, struct cursor
         (void)state_table_make_read_only(
             f->fs->state); /* if this worker dies, the next must see it too */
     }
-    if (f->life == LIFE_TEMPORARY && (fatal_err < 0 || data != DATA_STORED))
+    if (f->lifecycle == LIFECYCLE_TEMPORARY && (fatal_err < 0 || data != DATA_STORED))
         file_mature_locked(f);
     if (fatal_err == FILE_CRASHED) {
-        file_set_life_locked(f, lacks_name ? LIFE_CRASHED_PENDING : LIFE_CRASHED);
+        file_set_lifecycle_locked(f, lacks_name ? LIFECYCLE_CRASHED_PENDING : LIFECYCLE_CRASHED);
     } else if (fatal_err == 0 && data != DATA_STORED) {
         failure_on_crash_locked(f, lacks_name);
     } else if (fatal_err < 0 || (r->after == AFTER_CRASH && inode_is_gone(f->entry.inode))) {
-        file_set_life_locked(f, LIFE_EXPIRED);
+        file_set_lifecycle_locked(f, LIFECYCLE_EXPIRED);
     } else if (r->after == AFTER_HAND_OVER) {
         if (file_is_nameless_locked(f))
             err = restore_nameless_locked(f, cursor_bytes(c, cursor_left(c)));
@@ -448,7 +448,7 @@ static int restore_file(void *arg, struct state_slot slot, struct cursor *record
     return err;
 }
 
-int files_restore(struct fs *fs, enum succession after)
+int files_restore(struct fs *fs, enum restart_cause after)
 {
     struct restoring r = {.fs = fs, .after = after};
     int err = state_restore(fs->state, STATE_HANDLE, restore_handle, &r);
@@ -471,7 +471,7 @@ static int create_if_lost(struct caller *who, struct file *f)
     struct buf key = {0};
     struct found made;
 
-    if (f->life != LIFE_CRASHED_PENDING)
+    if (f->lifecycle != LIFECYCLE_CRASHED_PENDING)
         return 0;
     made = f->base.found;                /* that of a failed file is constant */
     if (!(made.facts & FOUND_NO_XATTRS)) /* an ACL is lost, which may have denied access */
@@ -480,7 +480,7 @@ static int create_if_lost(struct caller *who, struct file *f)
         (void)key_create(fs, who, buf_span(&key), &(struct contents){0}, &made);
     buf_fini(&key);
     file_lock(f);
-    file_set_life_locked(f, LIFE_CRASHED);
+    file_set_lifecycle_locked(f, LIFECYCLE_CRASHED);
     file_save_locked(f);
     file_unlock(f);
     return 0;

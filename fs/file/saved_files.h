@@ -26,7 +26,7 @@ int files_hand_over(struct fs *fs, struct caller *who);
  * Restores the files, and adds their handles to fs->open_files. Logs each file that has lost data.
  * -ENOTRECOVERABLE: no handle is left that could report such a loss. -EBADMSG, -ENOMEM.
  */
-int files_restore(struct fs *fs, enum succession after);
+int files_restore(struct fs *fs, enum restart_cause after);
 /* Fails a file whose mapped pages the kernel had passed to the crashed worker. */
 void file_fail(struct file *f);
 /* After the loss of a lock, fails each open file as soon as a mapping turns out to change it. */

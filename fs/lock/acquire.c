@@ -28,7 +28,7 @@ static int list_companions(struct lock_call *call, struct buf *out)
 {
     struct locks *ls = call->locks;
     struct fs *fs = ls->fs;
-    struct lineage lineage = locks_lineage(ls, call->who.pid);
+    struct ancestry ancestry = locks_ancestry(ls, call->who.pid);
 
     pthread_mutex_lock(&fs->open_lock);
     for (struct list *l = fs->open_files.next; l != &fs->open_files; l = l->next) {
@@ -36,7 +36,7 @@ static int list_companions(struct lock_call *call, struct buf *out)
         struct file *f = h->file;
 
         if (f != call->handle->file && h->mode.read &&
-            lineage_has(&lineage, locks_lineage(ls, h->opener).pids[0]) &&
+            ancestry_has(&ancestry, locks_ancestry(ls, h->opener).pids[0]) &&
             buf_reserve(out, sizeof(f)) != NULL) {
             f = inode_file(fs->inodes, file_inode(f));
             buf_add(out, &f, sizeof(f));
@@ -151,7 +151,7 @@ static int describe(struct locks *ls, struct caller *who, struct handle *h, stru
     if (err == 0)
         err = inode_last_key(ls->fs->inodes, file_inode(h->file), key);
     rq->key = buf_span(key);
-    rq->lock.pid = (uint32_t)locks_lineage(ls, who->pid).pids[0];
+    rq->lock.pid = (uint32_t)locks_ancestry(ls, who->pid).pids[0];
     if (joins_wal_index(rq))
         rq->lock.flags |= LOCK_ONE_MOUNT;
     return err;

@@ -30,14 +30,14 @@ void holders_free(struct locks *ls)
     }
 }
 
-struct lineage locks_lineage(struct locks *ls, pid_t thread)
+struct ancestry locks_ancestry(struct locks *ls, pid_t thread)
 {
-    struct lineage lineage;
+    struct ancestry ancestry;
 
     pthread_mutex_lock(&ls->mutex);
-    lineage = lineage_of(&ls->lineages, thread);
+    ancestry = ancestry_of(&ls->ancestries, thread);
     pthread_mutex_unlock(&ls->mutex);
-    return lineage;
+    return ancestry;
 }
 
 /* --- changes --- */
@@ -83,7 +83,7 @@ static int add_locked(struct locks *ls, struct handle *h, const struct lock_requ
     o->handle = h;
     o->is.process = o->is.opener = (pid_t)rq->lock.pid;
     if (rq->lock.flags & LOCK_FLOCK) /* as in `exec 9>file; flock 9` */
-        o->is.opener = lineage_of(&ls->lineages, h->opener).pids[0];
+        o->is.opener = ancestry_of(&ls->ancestries, h->opener).pids[0];
     return set_locked(ls, o, &rq->lock);
 }
 
@@ -246,22 +246,22 @@ int holders_adopt(struct locks *ls, struct caller *who, struct handle *h,
 
 /* --- guarding changes --- */
 
-static bool acts_for(const struct lineage *lineage, const struct holding *held)
+static bool acts_for(const struct ancestry *ancestry, const struct holding *held)
 {
     if (held->whole.flags & LOCK_FLOCK)
-        return lineage_has(lineage, held->process) || lineage_has(lineage, held->opener);
-    return lineage->pids[0] == held->process;
+        return ancestry_has(ancestry, held->process) || ancestry_has(ancestry, held->opener);
+    return ancestry->pids[0] == held->process;
 }
 
 /* True if h has taken the holder's lock, or shows a file whose data went with that lock. */
 static bool depends_on_locked(struct locks *ls, const struct handle *h, const struct holder *o)
 {
-    struct lineage lineage;
+    struct ancestry ancestry;
 
     if (o->handle == h || o->is.term != h->lost_term)
         return o->handle == h;
-    lineage = lineage_of(&ls->lineages, h->opener);
-    return acts_for(&lineage, &o->is);
+    ancestry = ancestry_of(&ls->ancestries, h->opener);
+    return acts_for(&ancestry, &o->is);
 }
 
 int locks_check(struct locks *ls, const struct handle *h)
@@ -280,7 +280,7 @@ int locks_check(struct locks *ls, const struct handle *h)
 
 static void guard_locked(struct locks *ls, struct caller *who, const struct handle *h)
 {
-    struct lineage lineage = lineage_of(&ls->lineages, who->pid);
+    struct ancestry ancestry = ancestry_of(&ls->ancestries, who->pid);
     bool appends = who->call == CALL_WRITE && h != NULL && h->append_now;
 
     for (struct list *l = ls->holders.next; l != &ls->holders; l = l->next) {
@@ -288,9 +288,9 @@ static void guard_locked(struct locks *ls, struct caller *who, const struct hand
         bool locked = h != NULL && (o->handle->file == h->file || o->is.file == h->lock_id);
 
         if (o->handle != h &&
-            !(acts_for(&lineage, &o->is) && (locked || o->is.strongest == LOCK_EXCLUSIVE)))
+            !(acts_for(&ancestry, &o->is) && (locked || o->is.strongest == LOCK_EXCLUSIVE)))
             continue;
-        who->lineage = lineage;
+        who->lineage = ancestry;
         /* Appends destroy nothing, and a program that has lost its lock can still log that. */
         if ((locked || !appends) && (who->term == 0 || o->is.term < who->term))
             who->term = o->is.term;

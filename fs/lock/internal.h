@@ -33,7 +33,7 @@ struct locks {
     atomic_size_t n_holders;     /* also read without it */
     _Atomic uint64_t collected;  /* the process and fault count of the last collect_mapped() */
     _Atomic uint64_t clean_term; /* no file has dirty data of an earlier one */
-    struct lineage_cache lineages;
+    struct ancestry_cache ancestries;
 };
 
 /* What an owner believes that it holds of a file. That outlasts the loss of the lease. */
@@ -63,7 +63,7 @@ enum unstored {
 };
 
 /* holders.c */
-struct lineage locks_lineage(struct locks *ls, pid_t thread);
+struct ancestry locks_ancestry(struct locks *ls, pid_t thread);
 /* Records a granted request. -ENOLCK: the owner's earlier locks are lost. -ENOMEM. */
 int holders_add(struct locks *ls, struct handle *h, const struct lock_request *rq);
 int holders_remove(struct locks *ls, uint64_t file, const struct lock *range); /* or -ENOMEM */

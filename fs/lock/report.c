@@ -6,7 +6,7 @@
 #include "common/base/json.h"
 #include "common/cluster/tenancies.h"
 #include "common/cluster/tree_lock.h"
-#include "common/lock/condense.h"
+#include "common/lock/coalesce.h"
 #include "common/lock/keys.h"
 
 #define LIST_TIMEOUT_MS 1000u

@@ -95,7 +95,7 @@ static bool may_repeat_after_crash(struct mount *m, struct request_cell *request
 
 /* --- the state table --- */
 
-static int restore_objects(struct mount *m, enum succession after, struct span exported_locks)
+static int restore_objects(struct mount *m, enum restart_cause after, struct span exported_locks)
 {
     int err = inodes_restore(fs_inodes(m->fs), m->fs->state, STATE_INODE, after);
 
@@ -143,7 +143,7 @@ static int restore(struct mount *m, struct recovery *recovery)
     struct state_slot hand_over = {0};
     struct buf record = {0};
     int err = losses_restore(&fs->losses, fs->state);
-    enum succession after;
+    enum restart_cause after;
 
     if (err == 0)
         err = state_restore_one(fs->state, STATE_DEFERRED, &fs->deferred, &record);

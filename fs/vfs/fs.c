@@ -87,7 +87,7 @@ void fs_restrict_root(struct fs *fs)
 /* The directory must exist only when the mount first sees it. */
 static int find_subdir(struct fs *fs, struct caller *who)
 {
-    struct root_bond bond = root_bond(fs->inodes);
+    struct root_binding bond = root_binding(fs->inodes);
     struct found found;
     int err;
 
@@ -95,7 +95,7 @@ static int find_subdir(struct fs *fs, struct caller *who)
         return subdir_check(fs, who);
     err = key_find_dir(fs, who, fs->subdir, READ_MAJORITY, &found);
     if (err == 0)
-        (void)root_rebind(fs->inodes, bond, (struct root_bond){.state = ROOT_PATH});
+        (void)root_rebind(fs->inodes, bond, (struct root_binding){.state = ROOT_PATH});
     return err;
 }
 

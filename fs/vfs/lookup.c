@@ -12,7 +12,7 @@
 
 /*
  * Errors as inode_remember(). An inode whose readers keep an overwritten version stays theirs. One
- * whose stray name is wrong gets no second name: a rename between the two would do nothing.
+ * whose outdated name is wrong gets no second name: a rename between the two would do nothing.
  */
 static int remember(struct fs *fs, struct caller *who, struct span key, const struct found *found,
                     const struct cache_mark *mark, struct inode **out)
@@ -26,7 +26,7 @@ static int remember(struct fs *fs, struct caller *who, struct span key, const st
             return err;
         *out = inode_resolve(fs->inodes, who, *out);
         if (kernel_may_have_name(fs->inodes, NULL, *out)) /* or the next try would find it again */
-            err = bound_check_stray(fs, who, *out);
+            err = bound_check_outdated(fs, who, *out);
         f = inode_file(fs->inodes, *out);
         if (f != NULL && file_is_pinned(f))
             inode_set_state(fs->inodes, *out, INODE_DISPLACED);

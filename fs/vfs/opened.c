@@ -362,7 +362,7 @@ int open_table_hand_over(struct open_table *t, struct caller *who)
 
 struct restoring {
     struct open_table *table;
-    enum succession after;
+    enum restart_cause after;
 };
 
 static int restore_contents(struct opened *o, struct cursor *record)
@@ -402,7 +402,7 @@ static int restore_one(void *arg, struct state_slot slot, struct cursor *record)
     return finish_open(o, err);
 }
 
-int open_table_restore(struct open_table *t, enum succession after)
+int open_table_restore(struct open_table *t, enum restart_cause after)
 {
     struct list *handles = &t->fs->open_files;
     int err;

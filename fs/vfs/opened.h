@@ -47,6 +47,6 @@ int opened_remember(struct opened *o, struct caller *who, uint64_t off, struct f
 /* Saves the listings and texts, while no call is under way. -EBUSY: see who->why. */
 int open_table_hand_over(struct open_table *t, struct caller *who);
 /* Call after files_restore(). -EBADMSG or -ENOMEM. */
-int open_table_restore(struct open_table *t, enum succession after);
+int open_table_restore(struct open_table *t, enum restart_cause after);
 
 #endif

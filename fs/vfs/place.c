@@ -213,7 +213,7 @@ static int outlive_marker(struct search *s)
 {
     int err = quiesce(s, false);
 
-    if (err == 0 && s->number != 0 && !(s->found.facts & (FOUND_MARKER | FOUND_VESTIGE)))
+    if (err == 0 && s->number != 0 && !(s->found.facts & (FOUND_MARKER | FOUND_SOFT_DELETED)))
         err = core_each_key(s->fs, s->who, buf_span(&s->key), find_stray, s->fs);
     if (err != 0)
         return err > 0 ? give_back(s) : err;
@@ -413,8 +413,8 @@ static bool may_be_by_path(const struct caller *who, enum reach reach, bool is_g
 }
 
 /* moved: what to return if the directory is not at `prefix`. */
-static int judge(struct fs *fs, struct caller *who, struct inode *dir, struct span prefix,
-                 enum reach reach, int moved)
+static int evaluate(struct fs *fs, struct caller *who, struct inode *dir, struct span prefix,
+                    enum reach reach, int moved)
 {
     struct buf key = {0};
     int err = inode_key(fs->inodes, dir, &key);
@@ -455,7 +455,7 @@ static int check(struct fs *fs, struct caller *who, struct inode *dir, enum reac
         err = doubt == ASK_CLUSTER ? locate(fs, who, dir, TELL_BY_NOTICE)
                                    : locate_anchor(fs, who, buf_span(&key), who->pid);
     if (err == 0) {
-        err = judge(fs, who, dir, buf_span(&key), reach, 0);
+        err = evaluate(fs, who, dir, buf_span(&key), reach, 0);
     } else if (err == -ENOENT) {
         kernel_await_names(fs->inodes); /* or the caller's next path might lead here again */
         err = core_refuse(fs, who, dir);
@@ -479,7 +479,7 @@ int place_recheck(struct fs *fs, struct caller *who, struct inode *dir, struct s
 {
     int err = locate_anchor(fs, who, prefix, 0);
 
-    return err < 0 ? err : judge(fs, who, dir, prefix, reach, LOOK_AGAIN);
+    return err < 0 ? err : evaluate(fs, who, dir, prefix, reach, LOOK_AGAIN);
 }
 
 /* The directory that vouches for a key, and what its marker was found to be. */

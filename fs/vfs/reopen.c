@@ -104,7 +104,7 @@ void reopen_revoke_name(struct fs *fs, struct file *f)
     for (struct list *l = fs->open_files.next; l != &fs->open_files; l = l->next)
         is_blind |= handle_at(l)->file == f && handle_at(l)->opener == 0;
     pthread_mutex_unlock(&fs->open_lock);
-    if (is_blind && is_alias) /* as its next lookup would; that revokes the stray name */
+    if (is_blind && is_alias) /* as its next lookup would; that revokes the outdated name */
         inode_set_state(fs->inodes, file_inode(f), INODE_DISPLACED);
     else if (is_blind)
         kernel_expire_name(fs->inodes, file_inode(f));

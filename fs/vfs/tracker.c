@@ -47,7 +47,7 @@ static void track(struct fs *fs, struct caller *who, struct inode *in)
     else if (f != NULL && (!file_follow(fs, who, f) || caller_stopped(who)))
         inode_track(fs->inodes, in);
     if (kernel_keeps_alias(fs->inodes, in)) /* after a failure, the next call by path checks it */
-        (void)bound_check_stray(fs, who, in);
+        (void)bound_check_outdated(fs, who, in);
     if (f != NULL)
         reopen_revoke_name(fs, f);
     file_put(fs, f);

@@ -163,8 +163,8 @@ static int open_merge(struct dead_scan *s, struct span key)
     return err;
 }
 
-/* Judges the candidates up to the peers' next key; all of them if that is NULL. */
-static void judge(struct dead_scan *s, const struct merged_key *next)
+/* Evaluates the candidates up to the peers' next key; all of them if that is NULL. */
+static void evaluate(struct dead_scan *s, const struct merged_key *next)
 {
     for (; s->at < s->n_keys; s->at++) {
         struct page_key *own = &s->keys[s->at];
@@ -201,7 +201,7 @@ static void verify_page(void *arg)
             return;
         }
         s->n_in_vain++;
-        judge(s, got > 0 ? &next : NULL);
+        evaluate(s, got > 0 ? &next : NULL);
         s->pause_us += s->n_in_vain > 0 ? PAUSE_PER_MERGED_US : 0;
         if (s->n_in_vain == MERGED_IN_VAIN_MAX)
             close_merge(s);

@@ -52,7 +52,7 @@ static void add_accept(struct batch *b, struct replica_request *rq)
     load_note(&rq->r->load, rq->r->opts.clock, &rq->m); /* it bypasses replica_perform() */
     for (unsigned i = 0; i < b->n_accepts; i++)
         if (span_eq(b->accepts[i]->m.key, rq->m.key))
-            commit_accepts(b); /* rq must be judged by what that one stores */
+            commit_accepts(b); /* rq must be checked against what that one stores */
     b->accepts[b->n_accepts++] = rq;
 }
 

@@ -77,7 +77,7 @@ static bool add_members(struct naming *n, uint32_t asker, bool with_whole)
 }
 
 /* With this node's own pairs, the lists of nodes that know the same have the same digest. */
-static void offer_roster(struct naming *n, uint64_t incarnation, uint64_t of_client)
+static void offer_member_list(struct naming *n, uint64_t incarnation, uint64_t of_client)
 {
     uint32_t self = n->r->opts.self;
     uint64_t digest = n->digest + digest_of_pair(self, incarnation) +
@@ -153,7 +153,7 @@ int known_fill(const struct replica_request *rq, struct span key, struct answer 
 {
     const struct message *m = &rq->m;
     struct naming n = {.r = rq->r, .layout = rq->layout, .pairs = own};
-    bool is_hello = a->kind == ANS_HELLO, has_roster = m->flags & MSG_ROSTER;
+    bool is_hello = a->kind == ANS_HELLO, has_member_list = m->flags & MSG_ROSTER;
 
     if (a->kind == ANS_ERROR && rq->over_quota) {
         add_pair(&n, KNOWN_OVER_QUOTA, 1);
@@ -163,9 +163,9 @@ int known_fill(const struct replica_request *rq, struct span key, struct answer 
         return 0;
     if (key.len > 0 && !(m->flags & MSG_PEEK)) /* any node may hold what is below a key */
         add_replicas(&n, key);
-    else if (add_members(&n, is_hello ? m->node : MESSAGE_NODE_NONE, is_hello || has_roster) &&
-             has_roster && own->err == 0)
-        offer_roster(&n, a->incarnation, m->roster);
+    else if (add_members(&n, is_hello ? m->node : MESSAGE_NODE_NONE, is_hello || has_member_list) &&
+             has_member_list && own->err == 0)
+        offer_member_list(&n, a->incarnation, m->roster);
     if (is_hello && a->frame != FRAME_1)
         add_hello_facts(&n, m->node);
     if (a->frame == FRAME_3) {

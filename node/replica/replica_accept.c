@@ -1,6 +1,6 @@
 /*
- * replica_accept.c - ACCEPT. A group of them is judged under the locks of all its keys, stored with
- * one write, and only then unlocked and acknowledged. A single ACCEPT is a group of one.
+ * replica_accept.c - ACCEPT. A group of them is checked under the locks of all its keys, stored
+ * with one write, and only then unlocked and acknowledged. A single ACCEPT is a group of one.
  */
 #include <errno.h>
 #include <stdlib.h>
@@ -40,7 +40,7 @@ struct accept {
  * A RESTORE brings a chosen record, which every later write builds on anyway. So it ignores the
  * promise, unless that is all that a voting node knows of an unreadable record's version.
  */
-static int judge_accept_locked(struct replica *r, unsigned slot, const struct message *m,
+static int check_accept_locked(struct replica *r, unsigned slot, const struct message *m,
                                const struct present *p, struct ballot *top)
 {
     bool restore =
@@ -65,7 +65,7 @@ int replica_foresee(struct replica_request *rq, bool *settled)
     int err = present_load(r, rq->m.key, false, &p);
 
     if (err == 0)
-        *settled = judge_accept_locked(r, slot, &rq->m, &p, &top) != 0;
+        *settled = check_accept_locked(r, slot, &rq->m, &p, &top) != 0;
     promises_unlock(r->promises, slot);
     present_fini(&p);
     return err < 0 ? replica_fail_load(rq, err) : 0;
@@ -132,7 +132,7 @@ static bool decide_locked(struct accept *a)
     }
     if (cuts_check_unheld(rq, &a->before.rec) < 0)
         return false;
-    verdict = judge_accept_locked(rq->r, a->slot, m, &a->before, &a->top);
+    verdict = check_accept_locked(rq->r, a->slot, m, &a->before, &a->top);
     if (verdict == 0 &&
         (m->flags & MSG_SAME_VALUE ? !has_same_value(m, &a->before) : rq->lacks_blocks))
         verdict = ANS_NEED_VALUE;
@@ -171,7 +171,7 @@ static int put_begin_locked(struct accept *a)
 
 static bool deletes_key(const struct message *m)
 {
-    return !record_is_live(&m->record) || key_is_vestige(m->key, m->record.mode);
+    return !record_is_live(&m->record) || key_is_soft_deleted(m->key, m->record.mode);
 }
 
 /* True for the tombstone that stands for a directory which was never written. */

@@ -309,7 +309,7 @@ static bool is_old_tombstone(const struct replica *r, struct span key, const str
 static bool may_be_dead(struct span key, const struct record *rec)
 {
     return (rec->flags & RECORD_TOMBSTONE) || record_is_alias(rec) ||
-           notes_count(rec->notes, NOTE_INTENT) > 0 || key_is_vestige(key, rec->mode);
+           notes_count(rec->notes, NOTE_INTENT) > 0 || key_is_soft_deleted(key, rec->mode);
 }
 
 static bool is_postdated(const struct replica *r, struct span key, const struct record *rec,

@@ -31,7 +31,7 @@ bool access_check(struct service *s, struct exchange *x, enum access access, str
 
 enum admission { ADMISSION_GRANTED, ADMISSION_DEFERRED, ADMISSION_UNKNOWN, ADMISSION_UNVERIFIABLE };
 
-/* Judges what keyring_find() said. In doubt defers the request, unless it has waited for that. */
+/* Checks keyring_find()'s result. In doubt defers the request, unless it has waited for that. */
 enum admission access_admit(struct service *s, struct exchange *x, enum token_state state,
                             bool has_waited);
 /* Counts a request without a token. True if it has all rights, false if none. */

@@ -1,4 +1,4 @@
-/* new_bytes.c - drafts, and for how long a node trusts that a directory hands nothing down. */
+/* new_bytes.c - drafts, and for how long a node caches that there is nothing to inherit. */
 #include "node/routes/new_bytes.h"
 
 #include <errno.h>
@@ -6,23 +6,24 @@
 #include "common/client/names/known_dirs.h"
 #include "common/proto/attrs/overwrite.h"
 
-#define TERM_US 100000U
-#define TERM_IF_TOLD_US RELIANCE_US /* on a node whose own replica gets every marker */
+#define GENERATION_US 100000U
+#define GENERATION_IF_TOLD_US RELIANCE_US /* on a node whose own replica gets every marker */
 
-static uint64_t present_term(struct inheritance *in)
+static uint64_t present_generation(struct inheritance *in)
 {
     struct service *s = container_of(in, struct service, inheritance);
     const struct layout *l = cluster_layout(s->cluster);
     bool is_told = s->changes != NULL && layout_is_member(l, s->self) && l->next == NULL &&
                    layout_replicas_max(l) >= layout_n_members(l);
-    uint64_t period = s->clock->mono_us(s->clock) / (is_told ? TERM_IF_TOLD_US : TERM_US);
+    uint64_t period =
+        s->clock->mono_us(s->clock) / (is_told ? GENERATION_IF_TOLD_US : GENERATION_US);
 
     return period << 32U | (s->changes != NULL ? changes_n_markers(s->changes) : 0);
 }
 
 int new_bytes_init(struct service *s)
 {
-    s->inheritance = (struct inheritance){known_dirs_new(), present_term};
+    s->inheritance = (struct inheritance){known_dirs_new(), present_generation};
     return s->inheritance.plain != NULL ? 0 : -ENOMEM;
 }
 

@@ -84,7 +84,7 @@ enum s3_code addressing_parse(struct s3_request *rq, struct err *why)
     return code != S3_OK || is_domain ? code : note_suspect(rq, host, why);
 }
 
-static void judge_listing(struct s3_request *rq)
+static void check_listing(struct s3_request *rq)
 {
     const struct list_args more = {
         .prefix = buf_span(&rq->suspect), .start_after = buf_span(&rq->listed.next), .limit = 1};
@@ -93,7 +93,7 @@ static void judge_listing(struct s3_request *rq)
     if (rq->listed.n > 0)
         s3_fail(rq, S3_INVALID_REQUEST, REFUSAL, (int)host.len, (const char *)host.data);
     else if (rq->listed.more)
-        s3_list(rq, &more, judge_listing);
+        s3_list(rq, &more, check_listing);
     else
         rq->with_bucket(rq);
 }
@@ -101,5 +101,5 @@ static void judge_listing(struct s3_request *rq)
 void addressing_verify(struct s3_request *rq, s3_step *then)
 {
     rq->with_bucket = then;
-    s3_list(rq, &(struct list_args){.prefix = buf_span(&rq->suspect), .limit = 1}, judge_listing);
+    s3_list(rq, &(struct list_args){.prefix = buf_span(&rq->suspect), .limit = 1}, check_listing);
 }

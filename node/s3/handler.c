@@ -1,5 +1,5 @@
 /*
- * handler.c - the life of a request: admit, parse, judge its origin, authenticate, choose the
+ * handler.c - the life of a request: admit, parse, check its origin, authenticate, choose the
  * operation, authorize, find its bucket or upload, receive the body, run.
  *
  * begin() is called again after each wait: for CORS rules, the token table, a bucket or an upload.
@@ -218,7 +218,7 @@ static void on_begin(void *ctx, struct exchange *x)
     if (rq->resume != NULL)
         rq->resume(rq);
     else if (origin_matters(rq))
-        defer(rq, origin_judge, authenticate);
+        defer(rq, origin_check, authenticate);
     else
         authenticate(rq);
 }

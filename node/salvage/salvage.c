@@ -25,7 +25,7 @@
 
 struct salvage {
     const struct salvage_opts *opts;
-    struct remains *remains; /* one for each of opts->dirs */
+    struct readable_parts *parts; /* one for each of opts->dirs */
     struct copier copier;
     char scratch[PATH_MAX];
     uint64_t cluster;    /* of the sources; 0: unknown */
@@ -167,7 +167,7 @@ static int merge_source(struct salvage *s, struct source src)
     return err;
 }
 
-static int merge_remains(struct salvage *s, const char *dir, const struct remains *r)
+static int merge_parts(struct salvage *s, const char *dir, const struct readable_parts *r)
 {
     struct source listed = {.dir = dir, .store = r->listed};
     struct source intact = {.dir = dir, .store = r->intact};
@@ -213,7 +213,7 @@ static int merge_all(struct salvage *s, struct err *err)
     int ret = found_cluster(s->opts);
 
     for (unsigned i = 0; ret == 0 && i < s->opts->n_dirs; i++)
-        ret = merge_remains(s, s->opts->dirs[i], &s->remains[i]);
+        ret = merge_parts(s, s->opts->dirs[i], &s->parts[i]);
     if (ret < 0)
         return err_set(err, ret, "%s is incomplete: %s; the same command continues it",
                        s->opts->target_dir, strerror(-ret));
@@ -233,7 +233,7 @@ static void add_source(struct salvage *s, struct store *store, uint64_t *cluster
         *cluster = 0;
 }
 
-static int open_remains(struct salvage *s, const char *dir, struct remains *r, struct err *err)
+static int open_parts(struct salvage *s, const char *dir, struct readable_parts *r, struct err *err)
 {
     int ret = s->opts->open(dir, s->scratch, r, err);
     uint64_t cluster = 0;
@@ -266,19 +266,19 @@ int salvage_run(const struct salvage_opts *opts, struct err *err)
         return ret;
     if (snprintf(s.scratch, PATH_MAX, "%s/salvage-scratch", opts->target_dir) >= PATH_MAX)
         return err_set(err, -ENAMETOOLONG, "the name of the data directory is too long");
-    s.copier.sources = calloc(opts->n_dirs, REMAINS_STORES_MAX * sizeof(struct store *));
-    s.remains = calloc(opts->n_dirs, sizeof(*s.remains));
-    if (s.copier.sources == NULL || s.remains == NULL)
+    s.copier.sources = calloc(opts->n_dirs, READABLE_PARTS_MAX * sizeof(struct store *));
+    s.parts = calloc(opts->n_dirs, sizeof(*s.parts));
+    if (s.copier.sources == NULL || s.parts == NULL)
         ret = err_set(err, -ENOMEM, "no memory");
     for (unsigned i = 0; ret == 0 && i < opts->n_dirs; i++)
-        ret = open_remains(&s, opts->dirs[i], &s.remains[i], err);
+        ret = open_parts(&s, opts->dirs[i], &s.parts[i], err);
     if (ret == 0)
         ret = merge_all(&s, err);
     for (unsigned i = 0; i < s.copier.n_sources; i++)
         s.copier.sources[i]->ops->close(s.copier.sources[i]);
     (void)nftw(s.scratch, remove_entry, 4, FTW_DEPTH | FTW_PHYS);
     free(s.copier.sources);
-    free(s.remains);
+    free(s.parts);
     buf_fini(&s.failures);
     return ret;
 }

@@ -8,7 +8,7 @@
 #define KVFS_NODE_SALVAGE_SALVAGE_H
 
 #include "common/ring/config.h"
-#include "node/store/remains.h"
+#include "node/store/readable_parts.h"
 
 struct salvage_opts {
     const struct config *cfg;
@@ -16,8 +16,8 @@ struct salvage_opts {
     const char *target_dir;
     const char *const *dirs; /* these are not changed */
     unsigned n_dirs;
-    /* Opens what is readable of dir, as wreck_open() does. */
-    int (*open)(const char *dir, const char *scratch, struct remains *out, struct err *err);
+    /* Opens what is readable of dir, as damaged_db_open() does. */
+    int (*open)(const char *dir, const char *scratch, struct readable_parts *out, struct err *err);
 };
 
 /*

@@ -33,7 +33,7 @@ def test_a_whole_tree_is_deleted_and_nothing_beside_it(site, claim, cluster, mak
     (mount.path / "out").symlink_to(f"../{neighbour.handle}")
     assert mount.stop(120) == 0
 
-    def markers():  # as the replicas store them, since listings hide vestiges
+    def markers():  # as the replicas store them, since listings hide soft-deleted ones
         return [path for path in ("", "a/", "a/b/")
                 if sum(cluster.replica(i, claim.directory + path)[0] == 200 for i in cluster.nodes()) >= 2]
 

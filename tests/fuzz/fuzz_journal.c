@@ -18,7 +18,7 @@ static void check_redo(const struct redo_set *set, const struct redo *rd)
     CLAIM(is_in_tree(set, rd->key) && is_in_tree(set, buf_span(&copy_key)));
     CLAIM(!record_is_alias(&rd->after) || is_in_tree(set, key_placed_as(rd->after.links.home)));
     CLAIM(redo_set_find(set, rd->key) == rd);
-    CLAIM(redo_judge(set, rd, &rd->after, APPLIERS_DECIDE) != MUTATION_PENDING);
+    CLAIM(redo_outcome(set, rd, &rd->after, APPLIERS_DECIDE) != MUTATION_PENDING);
     CLAIM(overlay_init(&value, &rd->patch, NULL) == 0); /* which asserts that the extents fit */
     overlay_fini(&value);
     buf_fini(&copy_key);

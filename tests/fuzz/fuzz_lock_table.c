@@ -1,10 +1,10 @@
 /*
  * fuzz_lock_table.c - a lock table, key, lease or tenancy that is accepted encodes to the same
- * bytes, and such a table can be changed and condensed, however its entries overlap.
+ * bytes, and such a table can be changed and coalesced, however its entries overlap.
  */
 #include "tests/fuzz/fuzz.h"
 
-#include "common/lock/condense.h"
+#include "common/lock/coalesce.h"
 #include "common/lock/keys.h"
 #include "common/lock/lease_value.h"
 #include "common/lock/table.h"

@@ -93,7 +93,7 @@ static int restore_locks(void *arg, struct state_slot slot, struct cursor *recor
     return err;
 }
 
-static void restore(struct state_table *t, enum succession after)
+static void restore(struct state_table *t, enum restart_cause after)
 {
     struct fs *fs;
 
@@ -112,7 +112,7 @@ static void restore(struct state_table *t, enum succession after)
 
 void fuzz_scheduled(void *input)
 {
-    enum succession after = input_pick(input, 2);
+    enum restart_cause after = input_pick(input, 2);
     struct state_table *t = NULL;
     int fd = memfd_create("state", 0);
 

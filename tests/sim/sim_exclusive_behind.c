@@ -77,7 +77,7 @@ static struct run *current;
 /* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
 __typeof__(client_list) __real_client_list, __wrap_client_list;
 __typeof__(present_put_end) __real_present_put_end, __wrap_present_put_end;
-__typeof__(redo_judge) __real_redo_judge, __wrap_redo_judge;
+__typeof__(redo_outcome) __real_redo_outcome, __wrap_redo_outcome;
 __typeof__(seals_found_absent) __real_seals_found_absent, __wrap_seals_found_absent;
 __typeof__(write_begin) __real_write_begin, __wrap_write_begin;
 
@@ -89,10 +89,10 @@ void __wrap_present_put_end(struct replica *r, const struct present *before,
 }
 
 /* Without ids, a replay takes any key that has the expected state to be untouched. */
-enum mutation_outcome __wrap_redo_judge(const struct redo_set *set, const struct redo *rd,
-                                        const struct record *cur, enum appliers others)
+enum mutation_outcome __wrap_redo_outcome(const struct redo_set *set, const struct redo *rd,
+                                          const struct record *cur, enum appliers others)
 {
-    enum mutation_outcome outcome = __real_redo_judge(set, rd, cur, others);
+    enum mutation_outcome outcome = __real_redo_outcome(set, rd, cur, others);
 
     if (rd->report != NULL)
         return outcome;

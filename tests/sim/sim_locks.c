@@ -69,12 +69,12 @@ struct run {
 
 /* --- mounts of 0.6.0 --- */
 
-void __real_succession_grant(const struct lock_register *r, struct lock_table *t);
-void __wrap_succession_grant(const struct lock_register *r, struct lock_table *t);
-void __real_succession_take(struct lock_register *r);
-void __wrap_succession_take(struct lock_register *r);
-uint64_t __real_succession_audience(const struct lock_register *r);
-uint64_t __wrap_succession_audience(const struct lock_register *r);
+void __real_grant_to_next(const struct lock_register *r, struct lock_table *t);
+void __wrap_grant_to_next(const struct lock_register *r, struct lock_table *t);
+void __real_grant_take(struct lock_register *r);
+void __wrap_grant_take(struct lock_register *r);
+uint64_t __real_grant_audience(const struct lock_register *r);
+uint64_t __wrap_grant_audience(const struct lock_register *r);
 
 static size_t n_taken; /* locks that their mounts got without a write */
 
@@ -83,24 +83,24 @@ static bool is_old(const struct lock_register *r)
     return ((const struct mount *)r->actor.m->opts.arg)->is_old;
 }
 
-void __wrap_succession_grant(const struct lock_register *r, struct lock_table *t)
+void __wrap_grant_to_next(const struct lock_register *r, struct lock_table *t)
 {
     if (!is_old(r))
-        __real_succession_grant(r, t);
+        __real_grant_to_next(r, t);
 }
 
-void __wrap_succession_take(struct lock_register *r)
+void __wrap_grant_take(struct lock_register *r)
 {
     size_t n_held = r->held.n;
 
     if (!is_old(r))
-        __real_succession_take(r);
+        __real_grant_take(r);
     n_taken += r->held.n > n_held;
 }
 
-uint64_t __wrap_succession_audience(const struct lock_register *r)
+uint64_t __wrap_grant_audience(const struct lock_register *r)
 {
-    return is_old(r) ? AUDIENCE_UNKNOWN : __real_succession_audience(r);
+    return is_old(r) ? AUDIENCE_UNKNOWN : __real_grant_audience(r);
 }
 
 /* --- mounts --- */

@@ -152,7 +152,7 @@ static void count_operations(struct workload *w, struct sim_client *cl)
     assert_int_equal(count_read(cl, read, "lookup"), s->opts.n_nodes > 3 ? 4 : 2);
     count_files(cl);
     assert_non_null(client_list(cl->client, &(struct list_args){.limit = 100}, on_listed, &err));
-    sim_run(s, SECOND_US / 10); /* which brings the roster, as a mount's probes do */
+    sim_run(s, SECOND_US / 10); /* which brings the member list, as a mount's probes do */
     m = measure(s, cl);
     assert_non_null(client_list(cl->client, &(struct list_args){.limit = 100}, on_listed, &err));
     sim_run(s, SECOND_US / 10);

@@ -112,7 +112,7 @@ static enum { HONEST, NO_JOURNAL, NO_CONDITIONS, EARLY_BARRIER, STAYS_COMPLETE }
 
 /* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
 __typeof__(journal_decode) __real_journal_decode, __wrap_journal_decode;
-__typeof__(redo_judge) __real_redo_judge, __wrap_redo_judge;
+__typeof__(redo_outcome) __real_redo_outcome, __wrap_redo_outcome;
 __typeof__(keycache_try_barrier) __real_keycache_try_barrier, __wrap_keycache_try_barrier;
 __typeof__(present_put_end) __real_present_put_end, __wrap_present_put_end;
 
@@ -121,12 +121,12 @@ int __wrap_journal_decode(struct span table, struct pinned *stored, struct redo_
     return planted == NO_JOURNAL ? 0 : __real_journal_decode(table, stored, set);
 }
 
-enum mutation_outcome __wrap_redo_judge(const struct redo_set *set, const struct redo *rd,
-                                        const struct record *cur, enum appliers others)
+enum mutation_outcome __wrap_redo_outcome(const struct redo_set *set, const struct redo *rd,
+                                          const struct record *cur, enum appliers others)
 {
     if (planted == NO_CONDITIONS && rd->report == NULL && !record_is_recent(cur, redo_id(set, rd)))
         return MUTATION_PENDING;
-    return __real_redo_judge(set, rd, cur, others);
+    return __real_redo_outcome(set, rd, cur, others);
 }
 
 bool __wrap_keycache_try_barrier(struct keycache *kc)

@@ -517,7 +517,7 @@ static void a_late_writer_revives_and_copies_nothing(void **state)
     assert_int_equal(r->mutations[0].outcome, MUTATION_SUPERSEDED);
     assert_false(record_is_live(look(r, "t/a")));
     assert_int_equal(redo_set_of_batch(&r->batch, &set), 0);
-    assert_int_equal(redo_judge(&set, &set.records[0], &r->got.rec.rec, APPLIERS_MAYBE),
+    assert_int_equal(redo_outcome(&set, &set.records[0], &r->got.rec.rec, APPLIERS_MAYBE),
                      MUTATION_COPIED);
     conflict_copy_key(set.records[0].key, redo_id(&set, &set.records[0]), COPY_WHOLE, &copy);
     assert_false(record_is_live(look_at(r, buf_span(&copy))));

@@ -8,7 +8,7 @@
 #include <cmocka.h>
 
 #include "common/base/limits.h"
-#include "common/lock/condense.h"
+#include "common/lock/coalesce.h"
 #include "common/lock/keys.h"
 #include "common/lock/table.h"
 #include "common/proto/keypath.h"
@@ -122,7 +122,7 @@ static void keys_are_internal_and_may_be_shortened(void **state)
     assert_int_equal(id, 0xfedc000000000000u);
 }
 
-static void a_condensed_table_blocks_the_same_requests_of_other_mounts(void **state)
+static void a_coalesced_table_blocks_the_same_requests_of_other_mounts(void **state)
 {
     struct lock_table t = {0}, stored = {0};
     uint64_t n_holders = 0;
@@ -136,7 +136,7 @@ static void a_condensed_table_blocks_the_same_requests_of_other_mounts(void **st
         l.flags |= i == 200 ? LOCK_ONE_MOUNT : 0;
         assert_int_equal(lock_table_append(&t, &l), 0);
     }
-    assert_int_equal(lock_table_condense(&t, 1, &stored), 0);
+    assert_int_equal(lock_table_coalesce(&t, 1, &stored), 0);
     assert_int_equal(stored.n, 2 * 3 * 5 + 2);
     for (size_t i = 0; i < stored.n; i++)
         n_holders += lock_n_holders(&stored.locks[i]);
@@ -166,7 +166,7 @@ static void a_full_table_fits_the_value_that_any_token_may_store(void **state)
 
         memset(l.host, 'h', LOCK_HOST_LEN_MAX);
         assert_int_equal(lock_table_append(&t, &l), 0);
-        assert_int_equal(lock_table_condense(&t, 1, &stored), 0);
+        assert_int_equal(lock_table_coalesce(&t, 1, &stored), 0);
         lock_table_encode(&bytes, &stored);
         assert_in_range(bytes.len, 1, INLINE_VALUE_MAX);
         buf_fini(&bytes);
@@ -180,7 +180,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(random_changes_match_the_model_and_survive_encoding),
         cmocka_unit_test(only_an_unblocked_waiter_keeps_others_back),
-        cmocka_unit_test(a_condensed_table_blocks_the_same_requests_of_other_mounts),
+        cmocka_unit_test(a_coalesced_table_blocks_the_same_requests_of_other_mounts),
         cmocka_unit_test(a_full_table_fits_the_value_that_any_token_may_store),
         cmocka_unit_test(keys_are_internal_and_may_be_shortened),
     };

@@ -212,7 +212,7 @@ static void a_refusal_does_not_count_for_another_thread_in_its_slot(void **state
     mounted_close(m, reader);
 }
 
-static void calls_that_stall_until_a_stray_name_has_ended_are_refused_once(void **state)
+static void calls_that_stall_until_an_outdated_name_has_ended_are_refused_once(void **state)
 {
     struct world *w = *state;
     struct mounted *m = &w->a;
@@ -303,7 +303,7 @@ int main(void)
         TEST(an_open_survives_two_replacements),
         TEST(the_lookup_of_another_link_does_not_vouch_for_a_cached_name),
         TEST(a_refusal_does_not_count_for_another_thread_in_its_slot),
-        TEST(calls_that_stall_until_a_stray_name_has_ended_are_refused_once),
+        TEST(calls_that_stall_until_an_outdated_name_has_ended_are_refused_once),
         TEST(a_slow_walk_through_an_old_name_is_remembered),
         TEST(a_recent_refusal_grants_no_rights),
         TEST(an_overwrite_under_an_unknown_reader_revokes_the_name),

@@ -104,7 +104,7 @@ static struct snap *find_own(const struct capture *cp, const struct catalog *c)
     return s != NULL && span_eq(s->name, cp->args->snap.name) ? s : NULL;
 }
 
-static int show_life(void *ctx, struct catalog *c)
+static int heartbeat(void *ctx, struct catalog *c)
 {
     const struct capture *cp = ctx;
     struct snap *s = find_own(cp, c);
@@ -300,7 +300,7 @@ struct op *client_capture(struct client *c, struct capture_args *args, op_done_f
         return NULL;
     cp->args = args;
     cp->ticker.fire = tick;
-    cp->beat = (struct catalog_change){show_life, cp};
+    cp->beat = (struct catalog_change){heartbeat, cp};
     cp->err = catalog_check_format(c->opts.health, &cp->why);
     cp->phase = cp->err < 0 ? DONE : RESERVE;
     return &cp->job.op;

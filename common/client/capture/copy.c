@@ -89,7 +89,7 @@ static void set_root(struct copy *cp, struct block_ref root)
 /* --- storing ---------------------------------------------------------------------------------- */
 
 /* Waiting for replicas beyond the quorum keeps them from falling ever further behind. */
-static void judge(struct copy *cp, struct round *r)
+static void evaluate(struct copy *cp, struct round *r)
 {
     struct op *op = &cp->job.op;
     int err;
@@ -125,7 +125,7 @@ static void on_accept_answer(struct round *r, struct leg *leg)
     (void)leg;
     while (tally_is_short(&r->tally) && round_next(r) < r->n)
         send_accept(cp, r);
-    judge(cp, r);
+    evaluate(cp, r);
 }
 
 static int attach_value(struct copy *cp, struct round *r)
@@ -197,7 +197,7 @@ static void copy_step(struct job *job)
     } else {
         while (round_next(job->op.round) < job->op.round->n)
             send_accept(cp, job->op.round);
-        judge(cp, job->op.round);
+        evaluate(cp, job->op.round);
     }
 }
 

@@ -160,9 +160,9 @@ static enum appliers other_appliers(const struct task *t)
     return now_us(t->a) < t->a->alone_until_us ? APPLIERS_NONE : APPLIERS_MAYBE;
 }
 
-static enum mutation_outcome judge(const struct task *t, const struct record *cur)
+static enum mutation_outcome evaluate(const struct task *t, const struct record *cur)
 {
-    return redo_judge(t->a->set, t->rd, cur, other_appliers(t));
+    return redo_outcome(t->a->set, t->rd, cur, other_appliers(t));
 }
 
 /*
@@ -204,7 +204,7 @@ static int change_edit(void *ctx, const struct record *cur, struct value cur_val
     const struct task *arrival = arrival_of(t);
 
     (void)cur_value;
-    if (judge(t, cur) != MUTATION_PENDING)
+    if (evaluate(t, cur) != MUTATION_PENDING)
         return may_merge(t, cur) ? draft_merge(t, cur, next) : -EALREADY;
     next->rec = t->rd->after;
     next->patch = &t->rd->patch;
@@ -216,7 +216,7 @@ static int change_edit(void *ctx, const struct record *cur, struct value cur_val
 
 static void take_verdict(struct task *t, const struct record *rec)
 {
-    enum mutation_outcome outcome = judge(t, rec);
+    enum mutation_outcome outcome = evaluate(t, rec);
     struct mutation *m = t->rd->report;
 
     if (outcome == MUTATION_SKIPPED || outcome == MUTATION_COPIED)
@@ -250,7 +250,7 @@ static void on_changed(void *arg, struct write_result *res)
         task_fail(t, -ENOMEM, NULL);
     else if (res->err < 0 && res->err != -EALREADY)
         task_fail(t, res->err, &res->why);
-    else if (judge(t, rec) == MUTATION_PENDING) /* later writes have undone it, and hide it */
+    else if (evaluate(t, rec) == MUTATION_PENDING) /* later writes have undone it, and hide it */
         task_conclude(t, MUTATION_SUPERSEDED, rec);
     else
         take_verdict(t, rec);

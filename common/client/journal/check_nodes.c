@@ -7,7 +7,7 @@
 
 #define HELLO_TIMEOUT_MS 1000U
 
-struct roll_call {
+struct node_check {
     struct job job;
     unsigned next;  /* node */
     struct buf old; /* their names */
@@ -15,7 +15,7 @@ struct roll_call {
 
 static void on_hello(void *arg, struct ask_result *res)
 {
-    struct roll_call *r = arg;
+    struct node_check *r = arg;
 
     if (res->err == 0 && !answer_find_known(res->answer, KNOWN_JOURNALS, &(uint64_t){0}))
         buf_addf(&r->old, "%s%s", r->old.len > 0 ? ", " : "",
@@ -24,7 +24,7 @@ static void on_hello(void *arg, struct ask_result *res)
     job_resume(r, r->old.err, &res->why);
 }
 
-static int verdict(struct roll_call *r)
+static int verdict(struct node_check *r)
 {
     if (health_format(client_health(r->job.op.c)) < 3)
         return err_set(&r->job.why, -EOPNOTSUPP, "write-behind needs format 3: run kvctl upgrade");
@@ -35,9 +35,9 @@ static int verdict(struct roll_call *r)
     return 0;
 }
 
-static void roll_call_step(struct job *job)
+static void node_check_step(struct job *job)
 {
-    struct roll_call *r = (struct roll_call *)job;
+    struct node_check *r = (struct node_check *)job;
     struct client *c = job->op.c;
     const struct layout *l = client_layout(c);
     struct message hello = {.kind = MSG_HELLO, .node = MESSAGE_NODE_NONE};
@@ -53,17 +53,17 @@ static void roll_call_step(struct job *job)
         job_finish(job, verdict(r));
 }
 
-static void roll_call_finish(struct job *job, int err)
+static void node_check_finish(struct job *job, int err)
 {
     (void)err;
-    buf_fini(&((struct roll_call *)job)->old);
+    buf_fini(&((struct node_check *)job)->old);
 }
 
 struct op *journal_check_nodes(struct client *c, op_done_fn *done, void *arg)
 {
-    static const struct job_type type = {sizeof(struct roll_call), OP_OF_NODE, roll_call_step,
-                                         roll_call_finish};
-    struct roll_call *r = job_new_untimed(&type, c, (struct span){0}, done, arg);
+    static const struct job_type type = {sizeof(struct node_check), OP_OF_NODE, node_check_step,
+                                         node_check_finish};
+    struct node_check *r = job_new_untimed(&type, c, (struct span){0}, done, arg);
 
     return r != NULL ? &r->job.op : NULL;
 }

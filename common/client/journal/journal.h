@@ -18,7 +18,7 @@
  *   - There is no quorum. The call fails, and the next one resumes. A mutation has the same
  *     operation id in every attempt, so none is applied twice.
  *   - The writer dies or stalls after the commit. A node, or the next writer, does steps 3 and 4
- *     (replay.c). All appliers judge a key by the same rules (redo.c).
+ *     (replay.c). All appliers evaluate a key by the same rules (redo.c).
  *   - Another client has changed a key. The writer merges the two changes if it can (merge.c).
  *     Otherwise, and in a replay, the other version stays and ours goes to a copy (conflict.c).
  *   - The disks are full. A committed batch, or one that adds nothing, continues from the nodes'

@@ -174,7 +174,7 @@ static bool is_self_contained(const struct mutation *m, const struct record *the
 {
     if (key_is_marker(m->key))
         return is_same_file(m->before, m->after) && !marker_is_moving(m->key, theirs) &&
-               !key_is_vestige(m->key, theirs->mode);
+               !key_is_soft_deleted(m->key, theirs->mode);
     return m->before->links.role == LINK_NONE && theirs->links.role == LINK_NONE &&
            !record_is_alias(m->after);
 }

@@ -19,7 +19,7 @@ static uint64_t digest(const uint64_t *words, size_t n)
 
 uint64_t marker_identity(uint32_t mode, uint32_t uid, uint32_t gid, uint64_t rdev)
 {
-    return digest((uint64_t[]){mode & ~MODE_VESTIGE, uid, gid, rdev}, 4);
+    return digest((uint64_t[]){mode & ~MODE_SOFT_DELETED, uid, gid, rdev}, 4);
 }
 
 /*
@@ -233,8 +233,8 @@ static bool may_be_hidden(const struct redo_set *set, const struct redo *rd,
            ballot_cmp(cur->version, set->born) > 0;
 }
 
-enum mutation_outcome redo_judge(const struct redo_set *set, const struct redo *rd,
-                                 const struct record *cur, enum appliers others)
+enum mutation_outcome redo_outcome(const struct redo_set *set, const struct redo *rd,
+                                   const struct record *cur, enum appliers others)
 {
     uint64_t id = redo_id(set, rd);
 

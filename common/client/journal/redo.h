@@ -71,7 +71,7 @@ enum appliers {
  * Returns what becomes of the change if its key has `cur`. MUTATION_PENDING: it is to be written.
  * MUTATION_COPIED: a conflict copy is.
  */
-enum mutation_outcome redo_judge(const struct redo_set *set, const struct redo *rd,
-                                 const struct record *cur, enum appliers others);
+enum mutation_outcome redo_outcome(const struct redo_set *set, const struct redo *rd,
+                                   const struct record *cur, enum appliers others);
 
 #endif

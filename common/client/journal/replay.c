@@ -112,7 +112,7 @@ static void parse(struct replay *r)
         want(r, STEP_TABLE, offset, length);
         job_yield(&r->job);
     } else {
-        client_saw(r->job.op.c, r->set.born); /* its writes must be newer: see redo_judge() */
+        client_saw(r->job.op.c, r->set.born); /* its writes must be newer: see redo_outcome() */
         TRANSITION(transitions, r->step, STEP_APPLY);
         job_yield(&r->job);
     }

@@ -8,7 +8,7 @@ struct key_copy_args {
     struct span from, to;
     uint64_t offset, length; /* the part of the source; READ_ALL: up to its end */
     /*
-     * An edit_fn for `to` that also judges the source, which is live. *next starts out as for any
+     * An edit_fn for `to` that also checks the source, which is live. *next starts out as for any
      * edit, but without an expiry. The client supplies the value.
      */
     int (*edit)(void *ctx, const struct record *source, const struct record *target,

@@ -1,6 +1,6 @@
 /*
- * delete_prefix.c - a listing, and a deletion for each entry. Markers go last, so that few leave a
- * vestige.
+ * delete_prefix.c - a listing, and a deletion for each entry. Markers go last, so that few of them
+ * are only soft-deleted.
  */
 #include "common/client/keys/delete_prefix.h"
 

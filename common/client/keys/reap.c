@@ -28,7 +28,7 @@ struct reaping {
     struct request requests[N_REAPS]; /* by slot */
 };
 
-static void judge(struct reap_item *item, enum reap_verdict verdict)
+static void set_verdict(struct reap_item *item, enum reap_verdict verdict)
 {
     if (verdict > item->verdict)
         item->verdict = verdict;
@@ -42,7 +42,7 @@ static void on_resolved(void *arg, struct read_result *res)
     struct reap_item *item = slot->item;
 
     if (res->err < 0 || ballot_cmp(res->rec.rec.version, item->version) != 0)
-        judge(item, REAP_UNKNOWN);
+        set_verdict(item, REAP_UNKNOWN);
     job_slot_ended(slot);
 }
 
@@ -74,10 +74,10 @@ static void on_reaped(void *arg, struct ask_result *res)
 
     for (unsigned i = 0; i < rq->n; i++) {
         if (!told) /* -EINVAL is what an older node makes of the message */
-            judge(rq->items[i], res->err == -EINVAL ? REAP_ALONE : REAP_UNKNOWN);
+            set_verdict(rq->items[i], res->err == -EINVAL ? REAP_ALONE : REAP_UNKNOWN);
         else if (res->answer->states.data[i] != TOMBSTONE_HELD &&
                  !(r->args->drops && res->answer->states.data[i] == TOMBSTONE_ABSENT))
-            judge(rq->items[i], REAP_ALONE);
+            set_verdict(rq->items[i], REAP_ALONE);
     }
     job_slot_ended(slot);
 }
@@ -106,7 +106,7 @@ static void gather(struct reaping *r, struct request *rq, struct buf *list)
             tombstone_list_add(list, item->key, item->version);
             rq->items[rq->n++] = item;
         } else {
-            judge(item, REAP_UNKNOWN);
+            set_verdict(item, REAP_UNKNOWN);
         }
     }
 }

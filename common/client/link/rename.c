@@ -172,7 +172,7 @@ static bool plan_transaction(struct renaming *r)
 /* --- the plan --------------------------------------------------------------------------------- */
 
 /* Asks the caller before anything is moved for its sake. */
-static int judge_names(struct renaming *r)
+static int check_names(struct renaming *r)
 {
     const struct record *source = &r->naming.from.found.rec.rec;
     const struct record *target = &r->naming.to.found.rec.rec;
@@ -208,7 +208,7 @@ static int plan(struct naming *n)
     struct renaming *r = (struct renaming *)n;
     const struct links *source = &n->from.found.rec.rec.links, *target = &n->to.found.rec.rec.links;
     bool exchanges = r->args->leaves == LEAVES_TARGET;
-    int err = n->n_looks > 0 ? judge_names(r) : 0;
+    int err = n->n_looks > 0 ? check_names(r) : 0;
 
     if (err < 0)
         return err;

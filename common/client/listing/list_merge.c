@@ -70,12 +70,13 @@ static enum item_state judge_key(const struct list_op *l, struct span name,
         return ITEM_GONE; /* held only by nodes that are not its replicas */
     *out = top;
     if (l->without_quorum) /* a READ could not settle it */
-        return (top->flags & (RECORD_TOMBSTONE | ENTRY_DAMAGED)) || key_is_vestige(name, top->mode)
+        return (top->flags & (RECORD_TOMBSTONE | ENTRY_DAMAGED)) ||
+                       key_is_soft_deleted(name, top->mode)
                    ? ITEM_GONE
                    : ITEM_SHOW;
     if (!is_confirmed(l, top) || (top->flags & (ENTRY_DAMAGED | ENTRY_INTENT)))
         return ITEM_DOUBTFUL;
-    if (key_is_vestige(name, top->mode))
+    if (key_is_soft_deleted(name, top->mode))
         return list_hides_vestige(l, name) ? ITEM_GONE : ITEM_DOUBTFUL;
     return top->flags & RECORD_TOMBSTONE ? ITEM_GONE : ITEM_SHOW;
 }
@@ -157,7 +158,7 @@ static enum item_state judge_prefix(const struct list_op *l, struct span name,
     }
     if (confirmed) {
         *out = first;
-        return (first->flags & ENTRY_INTENT) || key_is_vestige(first->key, first->mode)
+        return (first->flags & ENTRY_INTENT) || key_is_soft_deleted(first->key, first->mode)
                    ? ITEM_DOUBTFUL
                    : ITEM_SHOW;
     }

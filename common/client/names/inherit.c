@@ -1,6 +1,6 @@
 /*
- * inherit.c - climbs from a key to the nearest marker. If that hands something down, descends again
- * and makes each directory that does not exist yet.
+ * inherit.c - climbs from a key to the nearest marker. If that has inheritable rights, descends
+ * again and makes each directory that does not exist yet.
  */
 #include "common/client/names/inherit.h"
 
@@ -31,7 +31,7 @@ struct search {
     struct record_copy *found;
 
     enum phase phase;
-    uint64_t term;
+    uint64_t generation;
     struct span dir, last; /* in the job's key: the present directory, and the key's own */
     unsigned n_steps;
     struct buf attrs; /* of a new marker */
@@ -58,7 +58,7 @@ bool inherit_is_needless(struct inheritance *in, struct span key)
 {
     struct span dir = key_parent(key);
 
-    return dir.len == 0 || known_dirs_has(in->plain, dir, in->term(in));
+    return dir.len == 0 || known_dirs_has(in->plain, dir, in->generation(in));
 }
 
 /* --- results ---------------------------------------------------------------------------------- */
@@ -72,7 +72,7 @@ static void end_plain(struct search *s)
 static void remember_plain(const struct search *s)
 {
     for (struct span dir = s->last; dir.len > 0 && dir.len >= s->dir.len; dir = key_parent(dir))
-        known_dirs_add(s->in->plain, dir, s->term);
+        known_dirs_add(s->in->plain, dir, s->generation);
 }
 
 /* Goes on below s->dir, whose marker this is. */
@@ -80,7 +80,7 @@ static int descend(struct search *s, const struct record *marker)
 {
     const uint8_t *below = s->dir.data + s->dir.len;
 
-    if (!marker_hands_down(marker)) {
+    if (!marker_is_inheritable(marker)) {
         remember_plain(s);
         end_plain(s);
         return 0;
@@ -94,7 +94,7 @@ static int descend(struct search *s, const struct record *marker)
 static void climb(struct search *s)
 {
     s->dir = key_parent(s->dir);
-    if (s->dir.len == 0 || known_dirs_has(s->in->plain, s->dir, s->term)) {
+    if (s->dir.len == 0 || known_dirs_has(s->in->plain, s->dir, s->generation)) {
         remember_plain(s);
         end_plain(s);
     }
@@ -201,7 +201,7 @@ struct op *inherit_find(struct op *parent, struct inheritance *in, struct record
     s->job.arg = arg;
     s->in = in;
     s->found = dir;
-    s->term = in->term(in);
+    s->generation = in->generation(in);
     s->dir = s->last = key_parent(buf_span(&s->job.op.key));
     return &s->job.op;
 }

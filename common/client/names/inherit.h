@@ -9,17 +9,17 @@
 
 struct write_op;
 
-/* What a process remembers of directories that hand nothing down. Any thread. */
+/* What a process remembers of directories from which nothing is inherited. Any thread. */
 struct inheritance {
     struct known_dirs *plain;
     /* An entry holds while this returns what it did before the read: RELIANCE_US at most. */
-    uint64_t (*term)(struct inheritance *in);
+    uint64_t (*generation)(struct inheritance *in);
 };
 
 /* True if the key is known to inherit nothing. */
 bool inherit_is_needless(struct inheritance *in, struct span key);
 /*
- * Sets *dir to the marker of the key's directory if that hands something down, and else leaves it
+ * Sets *dir to the marker of the key's directory if that has inheritable rights, and else leaves it
  * {0}. Below such a directory it stores the missing markers, as mkdir -p would. Ends with 0, or an
  * error of a read or write.
  */

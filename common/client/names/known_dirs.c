@@ -10,7 +10,7 @@
 
 struct slot {
     struct buf dir;
-    uint64_t term;
+    uint64_t generation;
 };
 
 struct known_dirs {
@@ -37,29 +37,29 @@ void known_dirs_free(struct known_dirs *k)
     free(k);
 }
 
-uint64_t known_dirs_term(const struct health *h)
+uint64_t known_dirs_generation(const struct health *h)
 {
     return (uint64_t)health_layout(h)->epoch << 32U | health_n_new_stores(h);
 }
 
-void known_dirs_add(struct known_dirs *k, struct span dir, uint64_t term)
+void known_dirs_add(struct known_dirs *k, struct span dir, uint64_t generation)
 {
     struct slot *s = &k->slots[hash_xxh3(dir) % N_SLOTS];
 
     pthread_mutex_lock(&k->lock);
     if (buf_set(&s->dir, dir) < 0)
         buf_fini(&s->dir);
-    s->term = term;
+    s->generation = generation;
     pthread_mutex_unlock(&k->lock);
 }
 
-bool known_dirs_has(struct known_dirs *k, struct span dir, uint64_t term)
+bool known_dirs_has(struct known_dirs *k, struct span dir, uint64_t generation)
 {
     const struct slot *s = &k->slots[hash_xxh3(dir) % N_SLOTS];
     bool has;
 
     pthread_mutex_lock(&k->lock);
-    has = s->term == term && span_eq(buf_span(&s->dir), dir);
+    has = s->generation == generation && span_eq(buf_span(&s->dir), dir);
     pthread_mutex_unlock(&k->lock);
     return has;
 }

@@ -1,7 +1,7 @@
 /*
- * known_dirs.h - a set of directory keys: those that have a record (parents.h), or that hand
- * nothing down (inherit.h). Shared by the clients of a process. Any entry may be evicted at any
- * time. Any thread.
+ * known_dirs.h - a set of directory keys: those that have a record (parents.h), or from which
+ * nothing is inherited (inherit.h). Shared by the clients of a process. Any entry may be evicted at
+ * any time. Any thread.
  */
 #ifndef KVFS_COMMON_CLIENT_NAMES_KNOWN_DIRS_H
 #define KVFS_COMMON_CLIENT_NAMES_KNOWN_DIRS_H
@@ -14,12 +14,13 @@ struct known_dirs *known_dirs_new(void);    /* NULL: out of memory */
 void known_dirs_free(struct known_dirs *k); /* accepts NULL */
 
 /*
- * Returns the present *term*. An entry holds only in the term in which its read began: tombstones
- * may be dropped in another epoch, and a node with a new store may have lost the only copy.
+ * Returns the cache's present generation. An entry holds only in the generation in which its read
+ * began: tombstones may be dropped in another epoch, and a node with a new store may have lost the
+ * only copy.
  */
-uint64_t known_dirs_term(const struct health *h);
-void known_dirs_add(struct known_dirs *k, struct span dir, uint64_t term);
-bool known_dirs_has(struct known_dirs *k, struct span dir, uint64_t term);
-bool known_dirs_had(struct known_dirs *k, struct span dir); /* in any term */
+uint64_t known_dirs_generation(const struct health *h);
+void known_dirs_add(struct known_dirs *k, struct span dir, uint64_t generation);
+bool known_dirs_has(struct known_dirs *k, struct span dir, uint64_t generation);
+bool known_dirs_had(struct known_dirs *k, struct span dir); /* in any generation */
 
 #endif

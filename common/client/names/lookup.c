@@ -27,8 +27,8 @@ struct lookup {
     struct read_result file;
 
     struct buf dir;
-    uint64_t term;    /* of known_dirs.h, at the start */
-    struct op *below; /* the READ of dir, then perhaps its listing */
+    uint64_t generation; /* of known_dirs.h, at the start */
+    struct op *below;    /* the READ of dir, then perhaps its listing */
     bool lists;
     enum survey_state survey;
     struct read_result found; /* err, why, the child, followed and lone */
@@ -209,7 +209,7 @@ static void on_dir_read(void *arg, struct read_result *res)
     lk->found = (struct read_result){
         .err = res->err, .why = res->why, .followed = res->followed, .lone = res->lone};
     if (res->err == 0 && !res->lone && !ballot_is_none(rec->version))
-        known_dirs_add(c->opts.known_dirs, list.prefix, lk->term);
+        known_dirs_add(c->opts.known_dirs, list.prefix, lk->generation);
     if (res->err == 0 && record_is_live(rec)) {
         entry_of_record(&e, list.prefix, rec);
         take_child(lk, &e);
@@ -271,7 +271,7 @@ struct op *lookup_start(struct client *c, const struct read_args *args, read_don
     lk->strict = args->strict_peek;
     lk->done = done;
     lk->arg = arg;
-    lk->term = known_dirs_term(c->opts.health);
+    lk->generation = known_dirs_generation(c->opts.health);
     lk->found.followed = true;
     buf_add_span(&lk->dir, args->key);
     buf_u8(&lk->dir, '/');

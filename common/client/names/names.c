@@ -6,7 +6,7 @@
 #include "common/client/format1/format1.h"
 #include "common/client/link/link_impl.h"
 #include "common/client/names/lookup.h"
-#include "common/client/names/vestige.h"
+#include "common/client/names/soft_delete.h"
 #include "common/proto/attrs/marker.h"
 #include "common/proto/key_class.h"
 
@@ -16,7 +16,7 @@ struct op *client_read(struct client *c, const struct read_args *args, read_done
     if (args->peek && !key_is_internal(args->key) && lookup_is_in_use(c->opts.health))
         return lookup_start(c, args, done, arg);
     if (key_is_marker(args->key) && !args->peek && !args->raw && ballot_is_none(args->pin))
-        return vestige_read(c, args, done, arg);
+        return soft_delete_read(c, args, done, arg);
     return read_begin(c, args, done, arg);
 }
 
@@ -28,7 +28,7 @@ struct op *client_write(struct client *c, const struct write_args *args, write_d
     if (args->raw)
         return write_begin(c, args, done, arg);
     if (args->as_keys && key_is_marker(args->key))
-        return vestige_write(c, args, done, arg);
+        return soft_delete_write(c, args, done, arg);
     return write_following(c, args, done, arg);
 }
 

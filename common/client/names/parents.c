@@ -14,17 +14,17 @@
 
 struct parents_job {
     struct job job;
-    struct span next; /* the directory to ask about, within the job's key; empty: none is left */
-    uint64_t term;    /* in which the job began */
-    int err;          /* of the first request that failed */
+    struct span next;    /* the directory to ask about, within the job's key; empty: none is left */
+    uint64_t generation; /* in which the job began */
+    int err;             /* of the first request that failed */
     struct window window; /* an item is the end of its directory in the key */
 };
 
 static struct span first_unknown(const struct client *c, struct span dir)
 {
-    uint64_t term = known_dirs_term(c->opts.health);
+    uint64_t generation = known_dirs_generation(c->opts.health);
 
-    while (dir.len > 0 && known_dirs_has(c->opts.known_dirs, dir, term))
+    while (dir.len > 0 && known_dirs_has(c->opts.known_dirs, dir, generation))
         dir = key_parent(dir);
     return dir;
 }
@@ -53,7 +53,7 @@ static void on_delegated(void *arg, int err, const struct err *why)
     struct span key = buf_span(&p->job.op.key);
 
     for (struct span dir = key_parent(key); err == 0 && dir.len > 0; dir = key_parent(dir))
-        known_dirs_add(p->job.op.c->opts.known_dirs, dir, p->term);
+        known_dirs_add(p->job.op.c->opts.known_dirs, dir, p->generation);
     p->next.len = 0;
     p->err = 0;
     job_resume(p, err, why);
@@ -64,7 +64,7 @@ static void end_request(struct window_slot *slot, int err, struct err *why)
     struct parents_job *p = slot->window->owner;
 
     if (err == 0) {
-        known_dirs_add(p->job.op.c->opts.known_dirs, dir_of(slot), p->term);
+        known_dirs_add(p->job.op.c->opts.known_dirs, dir_of(slot), p->generation);
         if (p->next.len > 0)
             op_progress(&p->job.op, CHUNK_SIZE);
     } else if (p->err == 0) {
@@ -123,7 +123,7 @@ struct op *parents_store(struct client *c, struct span key, uint32_t timeout_ms,
     if (p == NULL)
         return NULL;
     p->next = key_parent(buf_span(&p->job.op.key));
-    p->term = known_dirs_term(c->opts.health);
+    p->generation = known_dirs_generation(c->opts.health);
     p->job.window = &p->window;
     window_init(&p->window, p, DIRS_AT_ONCE, UINT64_MAX);
     p->job.done = done;

@@ -1,4 +1,4 @@
-/* write_inherit.c - the step of a WRITE that gives a new file what its directory hands down. */
+/* write_inherit.c - the step of a WRITE that gives a new file the rights that it inherits. */
 #include <errno.h>
 
 #include "common/client/names/inherit.h"

@@ -126,7 +126,7 @@ void write_note_refusal(struct round *r, struct leg *leg)
     if (table != NULL && leg->err == 0 && leg->ans.kind == ANS_REFUSE &&
         ballot_owner(leg->ans.ballot) != ballot_owner(r->late_version) &&
         ballot_owner(leg->ans.ballot) != r->c->opts.proposer)
-        reservations_note_rival(table, buf_span(&r->key), now_of(r->c));
+        reservations_note_conflict(table, buf_span(&r->key), now_of(r->c));
 }
 
 void write_reserve_next(struct write_op *w)

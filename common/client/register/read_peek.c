@@ -131,7 +131,8 @@ int read_note_children(struct read_op *rd, const struct round *r)
         if ((e->flags & ~ENTRY_INTENT) != 0 || cmp > 0 || (cmp == 0 && confirmed))
             continue;
         first = e;
-        confirmed = e->flags == 0 && !key_is_vestige(e->key, e->mode) && child_confirmed(r, leg);
+        confirmed =
+            e->flags == 0 && !key_is_soft_deleted(e->key, e->mode) && child_confirmed(r, leg);
     }
     if (confirmed && seals_cover_entry(rd->op.c->opts.seals, first, rd->tried_us))
         return read_set_child(rd, first);

@@ -81,7 +81,7 @@ struct read_args {
     uint64_t file;
     /* For a node that reads on a token's behalf: -EACCES if a home is beyond it. Borrowed. */
     const struct scope *scope;
-    /* For HTTP and S3: the vestige of a marker is a tombstone (names/vestige.h). Not with peek. */
+    /* For HTTP and S3: a soft-deleted marker is a tombstone (soft_delete.h). Not with peek. */
     bool as_keys;
     bool accepts_patched;     /* a key cache may answer with a pinned_of_patch() and no bytes */
     bool seals_absent_marker; /* on an exclusive mount, even if that takes a tombstone */
@@ -126,7 +126,7 @@ static inline bool read_error_is_of_value(int err)
 }
 /* The client frees what *res holds after done(). To keep a field, copy it and zero it in *res. */
 typedef void read_done_fn(void *arg, struct read_result *res);
-/* Starts a READ of the key alone: no lookup, and a vestige is taken as it is. */
+/* Starts a READ of the key alone: no lookup, and a soft-deleted marker is taken as it is. */
 struct op *read_begin(struct client *c, const struct read_args *args, read_done_fn *done,
                       void *arg);
 void read_result_fini(struct read_result *r);
@@ -163,7 +163,7 @@ struct draft {
      * the write fails with -EOPNOTSUPP before format 3.
      */
     uint64_t ttl_ms;
-    /* If set, a new file without a mode gets what its directory hands down (inherit.h). */
+    /* If set, a new file without a mode inherits from its directory (inherit.h). */
     struct inheritance *inherits;
     struct buf *notes; /* empty; if filled, replaces the rename notes of the present record */
 };
@@ -179,6 +179,8 @@ struct draft {
  *
  * With hard links, a tombstone removes the name and leaves the file to its other names. Any other
  * draft changes the file, which keeps its number and links.
+ *
+ * An edit that returns EDIT_AWAITS_LEASE does not end the write, which tries again.
  */
 typedef int edit_fn(void *ctx, const struct record *cur, struct value cur_value,
                     struct draft *next);

@@ -200,7 +200,7 @@ void reservations_note_stored(struct reservations *t, struct span key, uint64_t 
     leave(t);
 }
 
-void reservations_note_rival(struct reservations *t, struct span key, uint64_t now_us)
+void reservations_note_conflict(struct reservations *t, struct span key, uint64_t now_us)
 {
     struct key_entry *e = enter(t, key);
 

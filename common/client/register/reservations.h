@@ -63,8 +63,8 @@ void reservation_fini(struct reservation *r);
 void reservations_note_read(struct reservations *t, struct span key, struct ballot version);
 void reservations_note_stored(struct reservations *t, struct span key, uint64_t id,
                               uint64_t now_us);
-void reservations_note_rival(struct reservations *t, struct span key, uint64_t now_us);
-/* Notes whether writers queue for the key. A queue suspends reservations, as a rival does. */
+void reservations_note_conflict(struct reservations *t, struct span key, uint64_t now_us);
+/* Notes whether writers queue for the key. A queue suspends reservations, as a conflict does. */
 void reservations_note_queue(struct reservations *t, struct span key, bool has_queue,
                              uint64_t now_us);
 bool reservations_has_queue(struct reservations *t, struct span key, uint64_t now_us);

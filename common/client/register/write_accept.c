@@ -61,8 +61,9 @@ static uint64_t reliance_us(const struct write_op *w, const struct round *r)
     uint64_t longest_us = 0, left_us;
 
     /* After an earlier attempt, cur no longer tells what the marker was. */
-    if (w->args.inherited || !key_is_marker(w->args.key) || !marker_hands_down(&w->at.draft.rec) ||
-        (w->at.purpose == FOR_WRITE && marker_hands_down(&w->at.cur.rec)))
+    if (w->args.inherited || !key_is_marker(w->args.key) ||
+        !marker_is_inheritable(&w->at.draft.rec) ||
+        (w->at.purpose == FOR_WRITE && marker_is_inheritable(&w->at.cur.rec)))
         return 0;
     for (const struct leg *leg = r->legs; leg < r->legs + r->n; leg++)
         if (leg->ended && leg->err == 0 && answer_find_known(&leg->ans, KNOWN_RELIANCE, &left_us))

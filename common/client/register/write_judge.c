@@ -30,9 +30,9 @@ static void draft_complete(struct write_op *w)
     struct record *rec = &w->at.draft.rec;
     const struct record *cur = &w->at.cur.rec;
 
-    /* A vestige that moves would be taken for that of an empty directory, until its keys follow. */
+    /* A moved marker must not stay soft-deleted: its directory is empty until the keys follow. */
     if (!w->args.as_keys && (!record_is_live(cur) || marker_is_moving(w->args.key, rec)))
-        rec->mode &= ~MODE_VESTIGE;
+        rec->mode &= ~MODE_SOFT_DELETED;
     rec->version = w->at.ballot;
     rec->notes = w->at.notes.len > 0 ? buf_span(&w->at.notes) : cur->notes;
     record_succeed(rec, cur, w->trace->id, w->last_id);
@@ -145,7 +145,7 @@ void write_await_lease(struct write_op *w)
     write_pause(w, op_backoff_us(&w->op, w->setbacks.n_pauses++));
 }
 
-static void judge_settling(struct write_op *w)
+static void evaluate_settling(struct write_op *w)
 {
     if (!ballot_is_none(w->at_most)) {
         if (ballot_cmp(w->at.cur.rec.version, w->at_most) > 0) {
@@ -164,7 +164,7 @@ void write_judge(struct write_op *w)
 
     write_enter(w, WRITE_DRAFTING);
     if (write_is_settling(w)) {
-        judge_settling(w);
+        evaluate_settling(w);
         return;
     }
     if (w->trace->fate == FATE_IN_DOUBT && (!may_go_on(w) || write_yields_to_urgent(w)))

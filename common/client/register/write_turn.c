@@ -389,8 +389,8 @@ void write_turn_is_late(struct write_op *w)
 }
 
 /*
- * Returns when a replica last refused the round for a rival's ballot, or 0. A restarted replica's
- * floor has no proposer, and this client's later ballots are no rivals.
+ * Returns when a replica last refused the round for another writer's ballot, or 0. A restarted
+ * replica's floor has no proposer, and this client's later ballots do not count.
  */
 static uint64_t outbid_at_us(const struct round *r)
 {
@@ -410,7 +410,7 @@ bool write_queues_after_loss(struct write_op *w)
     uint64_t outbid_us = w->op.round != NULL ? outbid_at_us(w->op.round) : 0;
     unsigned arbiter;
 
-    /* An attempt that the deadline cuts short does not show that the rivals have gone. */
+    /* An attempt that the deadline cuts short does not show that the other writers have gone. */
     if (outbid_us != 0) {
         q->outbid_us = outbid_us;
         q->n_losses++;

@@ -24,7 +24,7 @@ struct transaction {
     struct span sources[SOURCES_MAX]; /* claimed in this order; all keys differ */
     unsigned n_sources;
     struct span target;
-    /* Judges source i, which may be absent. *next starts out as cur, and *effect as a deletion. */
+    /* Checks source i, which may be absent. *next starts out as cur, and *effect as a deletion. */
     int (*claim)(void *ctx, unsigned i, const struct record *cur, struct record *next,
                  struct effect *effect);
     /* sources: the results of the claims, whose records cannot change meanwhile. */

@@ -165,7 +165,7 @@ void cluster_time_note(struct cluster_time *t, struct clock *own, const struct l
 }
 
 /* Updates t->skewed, with hysteresis. Returns true if the flag has changed. */
-static bool judge_locked(struct cluster_time *t, int64_t skew_us)
+static bool evaluate_locked(struct cluster_time *t, int64_t skew_us)
 {
     bool was = t->skewed;
 
@@ -191,7 +191,7 @@ struct time_reading cluster_time_read(struct cluster_time *t, struct clock *own)
     }
     if (llabs(r.skew_us) > OWN_CLOCK_TOLERANCE_US)
         r.now_us = r.reached_us;
-    if (judge_locked(t, r.skew_us) && t->on_skew != NULL)
+    if (evaluate_locked(t, r.skew_us) && t->on_skew != NULL)
         t->on_skew(t->on_skew_arg, t->skewed ? r.skew_us : 0);
     pthread_mutex_unlock(&t->lock);
     return r;

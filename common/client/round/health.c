@@ -46,7 +46,7 @@ struct health {
     struct membership *membership;
     struct table *table;        /* a pointer, so that a const health can be read */
     struct cluster_time *time;
-    struct roster_cache *rosters;
+    struct member_list_cache *rosters;
     struct scheduler *scheduler;
     health_changed_fn *changed; /* set before h is shared */
     void *changed_arg;
@@ -99,13 +99,13 @@ int health_new(struct membership *membership, struct health **out)
     struct health *h = calloc(1, sizeof(*h));
     struct table *t = calloc(1, sizeof(*t));
     struct cluster_time *time = cluster_time_new();
-    struct roster_cache *rosters = roster_cache_new();
+    struct member_list_cache *rosters = member_list_cache_new();
     struct scheduler *scheduler = scheduler_new();
 
     if (h == NULL || t == NULL || time == NULL || rosters == NULL || scheduler == NULL ||
         table_follow(t, membership_layout(membership)) < 0) {
         scheduler_free(scheduler);
-        roster_cache_free(rosters);
+        member_list_cache_free(rosters);
         cluster_time_free(time);
         free(t);
         free(h);
@@ -129,7 +129,7 @@ void health_free(struct health *h)
     free(h->table->rows);
     free(h->table);
     cluster_time_free(h->time);
-    roster_cache_free(h->rosters);
+    member_list_cache_free(h->rosters);
     scheduler_free(h->scheduler);
     free(h);
 }
@@ -149,7 +149,7 @@ struct cluster_time *health_time(const struct health *h)
     return h->time;
 }
 
-struct roster_cache *health_rosters(const struct health *h)
+struct member_list_cache *health_rosters(const struct health *h)
 {
     return h->rosters;
 }

@@ -12,7 +12,7 @@
 #include "common/base/buf.h"
 #include "common/client/round/capability.h"
 #include "common/client/round/cluster_time.h"
-#include "common/client/round/roster.h"
+#include "common/client/round/member_list.h"
 #include "common/client/round/scheduler.h"
 #include "common/proto/message.h"
 #include "common/ring/membership.h"
@@ -63,7 +63,7 @@ void health_free(struct health *h);
 struct membership *health_membership(const struct health *h);
 const struct layout *health_layout(const struct health *h); /* the newest */
 struct cluster_time *health_time(const struct health *h);   /* borrowed, as are the next two */
-struct roster_cache *health_rosters(const struct health *h);
+struct member_list_cache *health_rosters(const struct health *h);
 struct scheduler *health_scheduler(const struct health *h);
 
 /* What a node says about itself, as text. */

@@ -187,7 +187,7 @@ struct leg {
     struct call call;
     struct buf head;
     const struct rope *blocks; /* the round's, unless delivery.h has merged others into them */
-    struct roster *roster; /* that the head names, or NULL */
+    struct member_list *roster; /* that the head names, or NULL */
     struct buf known;      /* of ans, if restored from that */
     uint64_t newest; /* the newest incarnation of its node that an answer of the round names */
     int err;         /* once ended: 0, or why there is no usable answer */
@@ -223,7 +223,7 @@ struct round {
     struct timer stall_check; /* from the first failed leg on, while it has an op */
     struct tally tally; /* of the first n_votes legs */
     unsigned n_votes, n;
-    const struct roster *applied; /* whose incarnations are counted already */
+    const struct member_list *applied; /* whose incarnations are counted already */
     bool whole_ring; /* it has a leg for each node, and needs a majority of every replica set */
     bool adds_usage; /* otherwise a replica that names a quota is asked again with MSG_EXEMPT */
     bool credits_flat_value; /* its progress in a PREPARE or ACCEPT extends the timeout */

@@ -95,7 +95,7 @@ static void round_free(struct round *r)
     for (unsigned i = 0; i < r->n; i++) {
         buf_fini(&r->legs[i].head);
         buf_fini(&r->legs[i].known);
-        roster_unref(r->legs[i].roster);
+        member_list_unref(r->legs[i].roster);
         blob_unref(r->legs[i].body);
         value_fini(&r->legs[i].chunk);
     }
@@ -257,9 +257,9 @@ static void name_roster(struct leg *leg, struct message *m)
         (r->key.len > 0 && m->kind != MSG_LIST && !(m->flags & MSG_PEEK)))
         return;
     if (leg->roster == NULL)
-        leg->roster = roster_get(health_rosters(r->c->opts.health));
+        leg->roster = member_list_get(health_rosters(r->c->opts.health));
     m->flags |= MSG_ROSTER;
-    m->roster = roster_digest(leg->roster);
+    m->roster = member_list_digest(leg->roster);
 }
 
 /* Blocks rest on no earlier round, so their time begins when they are sent. */
@@ -623,8 +623,8 @@ static int leg_decode(struct leg *leg, struct blob *body)
         return -EPROTO;
     }
     err = is_of_another(leg) ? -ENOTUNIQ
-                             : roster_take(health_rosters(leg->round->c->opts.health), leg->roster,
-                                           leg->node, &leg->ans, &leg->known);
+                             : member_list_take(health_rosters(leg->round->c->opts.health),
+                                                leg->roster, leg->node, &leg->ans, &leg->known);
     if (err < 0) {
         leg->ans = (struct answer){0};
         return err;
@@ -680,7 +680,7 @@ static void leg_count(struct round *r, struct leg *leg)
     uint64_t incarnation = 0;
 
     if (leg->body != NULL) {
-        const struct roster *restored = leg->known.len > 0 ? leg->roster : NULL;
+        const struct member_list *restored = leg->known.len > 0 ? leg->roster : NULL;
 
         incarnation = leg->ans.incarnation;
         /* A roster names the same each time, and its first sender as that has named itself. */

@@ -1,6 +1,6 @@
 /*
  * acl.h - POSIX access control lists, in the extended attributes through which Linux passes them.
- * The kernel enforces them; writers keep them in step with the mode, and hand them down. Pure.
+ * The kernel enforces them; writers keep them in step with the mode, and apply inheritance. Pure.
  *
  * The functions edit a list of attributes (attr_list.h).
  */

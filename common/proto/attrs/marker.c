@@ -23,9 +23,9 @@ static bool is_directory(struct span key)
     return key_is_marker(key) && key_check(key) == 0;
 }
 
-struct record marker_vestige(const struct record *marker, struct span attrs)
+struct record marker_soft_deleted(const struct record *marker, struct span attrs)
 {
-    return (struct record){.mode = marker->mode | MODE_VESTIGE,
+    return (struct record){.mode = marker->mode | MODE_SOFT_DELETED,
                            .uid = marker->uid,
                            .gid = marker->gid,
                            .rdev = marker->rdev,
@@ -114,7 +114,7 @@ int marker_set_origin(struct span attrs, struct move_origin origin, struct buf *
     return set_only(attrs, ORIGIN_ATTR, &value, out);
 }
 
-bool marker_hands_down(const struct record *marker)
+bool marker_is_inheritable(const struct record *marker)
 {
     return (marker->mode & S_ISGID) || xattr_find(marker->attrs, ACL_DEFAULT_ATTR, NULL);
 }

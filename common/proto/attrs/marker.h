@@ -1,7 +1,7 @@
 /*
  * marker.h - what the marker of a directory says about a move of it, and whether its key is deleted
- * (docs/internals/names.md, Moving a directory, and Vestiges). Pure; decoded keys borrow from the
- * record, and a malformed attribute counts as none.
+ * (docs/internals/names.md, Moving a directory, and Soft-deleted markers). Pure; decoded keys
+ * borrow from the record, and a malformed attribute counts as none.
  */
 #ifndef KVFS_COMMON_PROTO_ATTRS_MARKER_H
 #define KVFS_COMMON_PROTO_ATTRS_MARKER_H
@@ -34,22 +34,22 @@ static inline bool key_is_marker(struct span key)
 }
 
 /* True if new entries inherit from the directory: it has a default ACL, or is set-group-ID. */
-bool marker_hands_down(const struct record *marker);
+bool marker_is_inheritable(const struct record *marker);
 
 /*
- * A *vestige* is a marker whose key was deleted, and which keeps the rights of its directory for as
+ * A soft-deleted marker counts as a deleted key, but keeps the rights of its directory for as
  * long as that has entries. The mode has this bit, since listings show it and older mounts drop it.
  */
-#define MODE_VESTIGE 0200000u
+#define MODE_SOFT_DELETED 0200000u
 
 /* mode: of the key's record or entry. */
-static inline bool key_is_vestige(struct span key, uint32_t mode)
+static inline bool key_is_soft_deleted(struct span key, uint32_t mode)
 {
-    return (mode & MODE_VESTIGE) != 0 && key_is_marker(key);
+    return (mode & MODE_SOFT_DELETED) != 0 && key_is_marker(key);
 }
 
-/* Returns the draft of a marker's vestige, which borrows attrs. */
-struct record marker_vestige(const struct record *marker, struct span attrs);
+/* Returns the draft that soft-deletes the marker. It borrows attrs. */
+struct record marker_soft_deleted(const struct record *marker, struct span attrs);
 
 struct move_claim marker_claim(struct span key, const struct record *marker);
 struct move_origin marker_origin(const struct record *marker);

@@ -27,7 +27,7 @@ struct usage usage_of(struct span key, const struct record *rec)
     struct usage u = stored(key, rec);
     struct note intent;
 
-    if (key_is_vestige(key, rec->mode))
+    if (key_is_soft_deleted(key, rec->mode))
         return (struct usage){0};
     if (!record_intent(rec, &intent) || record_effect(rec).kind == EFFECT_RELINK)
         return u;
@@ -65,7 +65,8 @@ struct demand usage_demand(struct span key, const struct record *from, const str
     if (is_marker && marker_origin(to).number != 0 && marker_origin(from).number == 0) {
         d.source = marker_origin(to).from;
         d.more.bytes = 1; /* keys will follow */
-    } else if (key_is_vestige(key, to->mode) || (is_marker && to->mode != 0 && to->rdev == 0)) {
+    } else if (key_is_soft_deleted(key, to->mode) ||
+               (is_marker && to->mode != 0 && to->rdev == 0)) {
         d.more.keys = 0; /* the directory exists already, and a deletion stores this to keep it */
     } else {
         find_rename(from, to, &d);

@@ -1,5 +1,5 @@
 /*
- * reliance.h - until when readers rely on a directory's handing nothing down
+ * reliance.h - until when readers may cache that nothing is inherited from a directory
  * (docs/internals/names.md, Inheritance). Keys share slots, which only makes a writer wait. Any
  * thread.
  */

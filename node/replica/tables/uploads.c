@@ -27,7 +27,7 @@ struct upload_charge *uploads_touch(struct uploads *u, struct span subject,
         if (is_over(&u->all[i], now_us))
             u->all[i] = u->all[--u->n];
     c = find(u, id);
-    if (c == NULL) { /* one that is pushed out is still judged when its record arrives */
+    if (c == NULL) { /* one that is pushed out is still checked when its record arrives */
         c = &u->all[u->n < UPLOADS_MAX ? u->n++ : id % UPLOADS_MAX];
         *c = (struct upload_charge){.id = id, .quota = quota};
     }

@@ -75,13 +75,13 @@ void bucket_store_marker(struct s3_request *rq, s3_step *then)
     s3_write(rq, rq->name.dir, edit_marker, then);
 }
 
-static void judge_keys(struct s3_request *rq)
+static void check_keys(struct s3_request *rq)
 {
     struct list_args args = {
         .prefix = rq->name.dir, .start_after = buf_span(&rq->listed.next), .limit = 1};
 
     if (rq->listed.n == 0 && rq->listed.more)
-        s3_list(rq, &args, judge_keys);
+        s3_list(rq, &args, check_keys);
     else if (rq->listed.n == 0)
         s3_fail(rq, S3_NO_SUCH_BUCKET, "there is no such bucket");
     else if (rq->op->role > ROLE_READ_ONLY)
@@ -90,13 +90,13 @@ static void judge_keys(struct s3_request *rq)
         rq->with_bucket(rq);
 }
 
-static void judge_marker(struct s3_request *rq)
+static void check_marker(struct s3_request *rq)
 {
     if (record_is_live(&rq->read.rec.rec)) {
         remember(rq);
         rq->with_bucket(rq);
     } else {
-        s3_list(rq, &(struct list_args){.prefix = rq->name.dir, .limit = 1}, judge_keys);
+        s3_list(rq, &(struct list_args){.prefix = rq->name.dir, .limit = 1}, check_keys);
     }
 }
 
@@ -107,7 +107,7 @@ void bucket_require(struct s3_request *rq, s3_step *then)
     if (bucket_is_known(rq))
         then(rq);
     else
-        s3_read(rq, rq->name.dir, WANTS_RECORD, judge_marker);
+        s3_read(rq, rq->name.dir, WANTS_RECORD, check_marker);
 }
 
 static void reply_no_such_key(struct s3_request *rq)

@@ -44,7 +44,7 @@ void claim_upload(struct s3_request *rq, s3_step *then)
 
 /* --- aborting, last step first ---------------------------------------------------------------- */
 
-static void judge_object(struct s3_request *rq)
+static void check_object(struct s3_request *rq)
 {
     if (claim_is_completed(rq, &rq->written.rec.rec, &rq->object.integrity))
         multipart_delete_parts(rq, multipart_reply_unknown);
@@ -68,7 +68,7 @@ static int edit_rewrite(void *ctx, const struct record *cur, struct value value,
 static void rewrite_if_claimed(struct s3_request *rq)
 {
     if (rq->multipart.may_be_claimed)
-        s3_write(rq, rq->name.key, edit_rewrite, judge_object);
+        s3_write(rq, rq->name.key, edit_rewrite, check_object);
     else
         multipart_delete_parts(rq, rq->multipart.then);
 }

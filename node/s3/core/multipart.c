@@ -125,7 +125,7 @@ void multipart_reply_unknown(struct s3_request *rq)
     s3_fail(rq, S3_NO_SUCH_UPLOAD, UNKNOWN_TEXT);
 }
 
-static void judge_record(struct s3_request *rq)
+static void check_record(struct s3_request *rq)
 {
     (multipart_note_record(rq) ? rq->multipart.then : multipart_reply_unknown)(rq);
 }
@@ -136,7 +136,7 @@ void multipart_require(struct s3_request *rq, s3_step *then)
 
     rq->multipart.then = then;
     if (key.len > 0)
-        s3_read(rq, key, WANTS_RECORD, judge_record);
+        s3_read(rq, key, WANTS_RECORD, check_record);
 }
 
 /* Another key's upload may have begun in the same microsecond. */

@@ -55,7 +55,7 @@ static void admit(struct s3_request *rq, struct span rules)
                 (const char *)asked.origin.data);
 }
 
-static void judge_marker(struct s3_request *rq)
+static void check_marker(struct s3_request *rq)
 {
     struct span rules = {0};
 
@@ -63,11 +63,11 @@ static void judge_marker(struct s3_request *rq)
     (is_preflight(rq) ? answer_preflight : admit)(rq, rules);
 }
 
-void origin_judge(struct s3_request *rq, s3_step *then)
+void origin_check(struct s3_request *rq, s3_step *then)
 {
     rq->with_bucket = then;
     if (rq->name.target == TARGET_SERVICE)
-        judge_marker(rq);
+        check_marker(rq);
     else
-        s3_read(rq, rq->name.dir, WANTS_RECORD, judge_marker);
+        s3_read(rq, rq->name.dir, WANTS_RECORD, check_marker);
 }

@@ -1,4 +1,4 @@
-/* origin.h - judges a browser's request by the CORS rules in the marker of its bucket. */
+/* origin.h - checks a browser's request against the CORS rules in the marker of its bucket. */
 #ifndef KVFS_NODE_S3_CORE_ORIGIN_H
 #define KVFS_NODE_S3_CORE_ORIGIN_H
 
@@ -13,6 +13,6 @@ bool origin_matters(const struct s3_request *rq);
  * Answers a preflight, and refuses a write from an origin that no rule allows. Otherwise adds the
  * headers of the rule, if any, to the coming reply, and takes the next step.
  */
-void origin_judge(struct s3_request *rq, s3_step *then);
+void origin_check(struct s3_request *rq, s3_step *then);
 
 #endif

@@ -230,7 +230,7 @@ static int edit(void *ctx, const struct record *cur, struct value value, struct 
 
 static s3_step claim;
 
-static void judge_write(struct s3_request *rq)
+static void check_write(struct s3_request *rq)
 {
     struct completion *c = rq->state;
 
@@ -247,7 +247,7 @@ static void judge_write(struct s3_request *rq)
 static void write_if_claimed(struct s3_request *rq)
 {
     if (record_is_live(&rq->written.rec.rec))
-        s3_write(rq, rq->name.key, edit, judge_write);
+        s3_write(rq, rq->name.key, edit, check_write);
     else
         end_without_upload(rq);
 }
@@ -294,7 +294,7 @@ static void begin_join(struct s3_request *rq)
     s3_begin_work(rq, p->size, shares_blocks ? 0 : S3_REWRITE_LEN, join_parts);
 }
 
-static void judge_object(struct s3_request *rq)
+static void check_object(struct s3_request *rq)
 {
     int err = preconditions_write(&rq->object.conditions, &rq->read.rec.rec);
 
@@ -306,7 +306,7 @@ static void judge_object(struct s3_request *rq)
         (rq->object.patch.n_extents > 1 ? begin_join : claim)(rq);
 }
 
-static void judge_parts(struct s3_request *rq)
+static void check_parts(struct s3_request *rq)
 {
     struct s3_object *o = &rq->object;
     struct err why;
@@ -319,14 +319,14 @@ static void judge_parts(struct s3_request *rq)
     if (code == S3_OK)
         code = make_table(rq, &why);
     if (code == S3_OK)
-        s3_read(rq, rq->name.key, WANTS_RECORD, judge_object);
+        s3_read(rq, rq->name.key, WANTS_RECORD, check_object);
     else
         s3_fail(rq, code, "%s", why.msg);
 }
 
-static void judge_parts_if_open(struct s3_request *rq)
+static void check_parts_if_open(struct s3_request *rq)
 {
-    (record_is_live(&rq->read.rec.rec) ? judge_parts : end_without_upload)(rq);
+    (record_is_live(&rq->read.rec.rec) ? check_parts : end_without_upload)(rq);
 }
 
 static bool has_all_parts(const struct completion *c)
@@ -343,12 +343,12 @@ static void on_parts_read(struct s3_request *rq)
     struct span key;
 
     if (has_all_parts(rq->state)) {
-        judge_parts(rq);
+        check_parts(rq);
         return;
     }
     key = multipart_upload_key(rq);
     if (key.len > 0)
-        s3_read(rq, key, WANTS_RECORD, judge_parts_if_open);
+        s3_read(rq, key, WANTS_RECORD, check_parts_if_open);
 }
 
 static void read_parts(struct s3_request *rq)

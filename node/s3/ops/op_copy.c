@@ -99,7 +99,7 @@ static void hash_if_needed(struct s3_request *rq)
 }
 
 /* Once the hashing has begun, the response may have too. */
-static void judge_target(struct s3_request *rq)
+static void check_target(struct s3_request *rq)
 {
     const struct copy *c = rq->state;
     int err = preconditions_write(&rq->object.conditions, &rq->read.rec.rec);
@@ -120,7 +120,7 @@ static void with_source(struct s3_request *rq)
     else if (c->checksum == ALGORITHM_NONE)
         copy(rq);
     else
-        s3_read(rq, rq->name.key, WANTS_RECORD, judge_target);
+        s3_read(rq, rq->name.key, WANTS_RECORD, check_target);
 }
 
 static void run(struct s3_request *rq)

@@ -21,7 +21,7 @@ static void reply_document(struct s3_request *rq, const char *root, const char *
     s3_reply_xml(rq, &r, root);
 }
 
-static void judge_object(struct s3_request *rq)
+static void check_object(struct s3_request *rq)
 {
     (record_is_live(&rq->read.rec.rec) ? rq->with_bucket : bucket_reply_absent)(rq);
 }
@@ -30,7 +30,7 @@ static void require_target(struct s3_request *rq, s3_step *then)
 {
     rq->with_bucket = then;
     if (rq->name.target == TARGET_OBJECT)
-        s3_read(rq, rq->name.key, WANTS_RECORD, judge_object);
+        s3_read(rq, rq->name.key, WANTS_RECORD, check_object);
     else
         then(rq);
 }

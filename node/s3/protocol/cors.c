@@ -41,7 +41,7 @@ static struct span next_item(struct span *list)
 /* --- parsing ---------------------------------------------------------------------------------- */
 
 /* Returns NULL, or what is wrong. */
-static const char *judge_item(enum list list, struct span text)
+static const char *check_item(enum list list, struct span text)
 {
     static const char *const methods[] = {"GET", "HEAD", "PUT", "POST", "DELETE"};
     unsigned n_stars = 0;
@@ -63,7 +63,7 @@ static const char *judge_item(enum list list, struct span text)
 
 static enum s3_code take_item(struct rule *r, enum list list, struct span text, struct err *why)
 {
-    const char *wrong = judge_item(list, text);
+    const char *wrong = check_item(list, text);
     struct buf *items = &r->lists[list];
 
     if (wrong != NULL)

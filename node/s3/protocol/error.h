@@ -1,7 +1,7 @@
 /*
  * error.h - S3's error codes, and the responses that carry them.
  *
- * An errno cannot tell these apart, so the functions of node/s3 that judge a request return an
+ * An errno cannot tell these apart, so the functions of node/s3 that check a request return an
  * enum s3_code, and explain it in a struct err.
  */
 #ifndef KVFS_NODE_S3_PROTOCOL_ERROR_H

@@ -15,7 +15,7 @@
     "policy signature x-amz-signature AWSAccessKeyId bucket x-ignore-* x-amz-checksum-*"
 #define DENIED "Invalid according to Policy: "
 
-struct judge {
+struct evaluation {
     const struct fields *form;
     struct span bucket;
     struct size_range *sizes;
@@ -36,17 +36,17 @@ static bool starts_with(const char *name, struct span value, struct span start)
     return true;
 }
 
-static enum s3_code compare(struct judge *j, enum comparison how, const char *name,
+static enum s3_code compare(struct evaluation *ev, enum comparison how, const char *name,
                             const char *wanted, struct err *why)
 {
     bool is_bucket = strcasecmp(name, "bucket") == 0;
-    struct span value = is_bucket ? j->bucket : fields_span(j->form, name);
+    struct span value = is_bucket ? ev->bucket : fields_span(ev->form, name);
 
     if (wanted == NULL)
         return err_set(why, S3_INVALID_POLICY_DOCUMENT, "the value for %.100s is no string", name);
-    j->covers_bucket |= is_bucket;
-    for (size_t i = 0; i < fields_count(j->form); i++)
-        j->covers[i] |= strcasecmp(fields_at(j->form, i)->name, name) == 0;
+    ev->covers_bucket |= is_bucket;
+    for (size_t i = 0; i < fields_count(ev->form); i++)
+        ev->covers[i] |= strcasecmp(fields_at(ev->form, i)->name, name) == 0;
     if (how == IS_EQUAL ? span_eq(value, span_str(wanted))
                         : starts_with(name, value, span_str(wanted)))
         return S3_OK;
@@ -62,7 +62,7 @@ static bool take_size(const json_t *number, uint64_t *out)
     return json_is_integer(number) && json_integer_value(number) >= 0;
 }
 
-static enum s3_code judge_list(struct judge *j, const json_t *list, struct err *why)
+static enum s3_code check_list(struct evaluation *ev, const json_t *list, struct err *why)
 {
     const json_t *subject = json_array_get(list, 1), *object = json_array_get(list, 2);
     const char *verb = json_string_value(json_array_get(list, 0)),
@@ -73,37 +73,37 @@ static enum s3_code judge_list(struct judge *j, const json_t *list, struct err *
     if (verb == NULL || json_array_size(list) != 3)
         verb = "";
     if (is_field && strcasecmp(verb, "eq") == 0)
-        return compare(j, IS_EQUAL, name + 1, json_string_value(object), why);
+        return compare(ev, IS_EQUAL, name + 1, json_string_value(object), why);
     if (is_field && strcasecmp(verb, "starts-with") == 0)
-        return compare(j, STARTS_WITH, name + 1, json_string_value(object), why);
+        return compare(ev, STARTS_WITH, name + 1, json_string_value(object), why);
     if (strcasecmp(verb, "content-length-range") != 0 || !take_size(subject, &range.min) ||
         !take_size(object, &range.max))
         return err_set(why, S3_INVALID_POLICY_DOCUMENT,
                        "expected {FIELD: TEXT}, [\"eq\" or \"starts-with\", \"$FIELD\", TEXT] or "
                        "[\"content-length-range\", MIN, MAX]");
-    j->sizes->min = max_u64(j->sizes->min, range.min);
-    j->sizes->max = min_u64(j->sizes->max, range.max);
+    ev->sizes->min = max_u64(ev->sizes->min, range.min);
+    ev->sizes->max = min_u64(ev->sizes->max, range.max);
     return S3_OK;
 }
 
-static enum s3_code judge_condition(struct judge *j, json_t *condition, struct err *why)
+static enum s3_code check_condition(struct evaluation *ev, json_t *condition, struct err *why)
 {
     void *only = json_object_size(condition) == 1 ? json_object_iter(condition) : NULL;
 
     if (only == NULL)
-        return judge_list(j, condition, why);
-    return compare(j, IS_EQUAL, json_object_iter_key(only),
+        return check_list(ev, condition, why);
+    return compare(ev, IS_EQUAL, json_object_iter_key(only),
                    json_string_value(json_object_iter_value(only)), why);
 }
 
-static enum s3_code judge_coverage(const struct judge *j, struct err *why)
+static enum s3_code check_coverage(const struct evaluation *ev, struct err *why)
 {
-    if (!j->covers_bucket)
+    if (!ev->covers_bucket)
         return err_set(why, S3_ACCESS_DENIED, DENIED "no condition is about the bucket");
-    for (size_t i = 0; i < fields_count(j->form); i++) {
-        const char *name = fields_at(j->form, i)->name;
+    for (size_t i = 0; i < fields_count(ev->form); i++) {
+        const char *name = fields_at(ev->form, i)->name;
 
-        if (!j->covers[i] && !text_lists(FREE_FIELDS, ' ', name))
+        if (!ev->covers[i] && !text_lists(FREE_FIELDS, ' ', name))
             return err_set(why, S3_ACCESS_DENIED, DENIED "no condition allows the field %.100s",
                            name);
     }
@@ -121,7 +121,7 @@ static bool take_time(const char *text, int64_t *out)
     return end != NULL && strcmp(end, "Z") == 0;
 }
 
-static enum s3_code judge_policy(struct judge *j, const json_t *policy, int64_t now_s,
+static enum s3_code check_policy(struct evaluation *ev, const json_t *policy, int64_t now_s,
                                  struct err *why)
 {
     const json_t *conditions = json_object_get(policy, "conditions");
@@ -134,14 +134,14 @@ static enum s3_code judge_policy(struct judge *j, const json_t *policy, int64_t 
     if (now_s >= until_s)
         return err_set(why, S3_ACCESS_DENIED, DENIED "Policy expired.");
     for (size_t i = 0; i < json_array_size(conditions); i++) {
-        enum s3_code code = judge_condition(j, json_array_get(conditions, i), why);
+        enum s3_code code = check_condition(ev, json_array_get(conditions, i), why);
 
         if (code == S3_INVALID_POLICY_DOCUMENT)
             return err_wrap(why, (int)code, "condition %zu", i + 1);
         if (code != S3_OK)
             return code;
     }
-    return judge_coverage(j, why);
+    return check_coverage(ev, why);
 }
 
 /* Some encoders break their output into lines. */
@@ -185,7 +185,7 @@ enum s3_code policy_check(const struct fields *form, struct span bucket, int64_t
                           struct size_range *out, struct err *why)
 {
     const char *base64 = fields_get(form, "policy");
-    struct judge j = {.form = form, .bucket = bucket, .sizes = out};
+    struct evaluation ev = {.form = form, .bucket = bucket, .sizes = out};
     json_error_t error = {.text = "it is not base64"};
     json_t *policy = NULL;
     struct buf text = {0};
@@ -199,7 +199,7 @@ enum s3_code policy_check(const struct fields *form, struct span bucket, int64_t
         policy = json_loadb((const char *)text.data, text.len, JSON_REJECT_DUPLICATES, &error);
     }
     if (policy != NULL)
-        code = judge_policy(&j, policy, now_s, why);
+        code = check_policy(&ev, policy, now_s, why);
     else
         code = err_set(why, S3_INVALID_POLICY_DOCUMENT, "the policy is not JSON: %s", error.text);
     json_decref(policy);

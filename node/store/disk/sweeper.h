@@ -2,7 +2,7 @@
  * sweeper.h - removes the value files that a crash has left, and measures the others, while the
  * store serves.
  *
- * A file exists before the database names it. So the sweep judges only the files of earlier
+ * A file exists before the database names it. So the sweep considers only the files of earlier
  * processes, and by a view of the database from before this one stored or dropped anything.
  *
  * A stop that leaves nothing to sweep writes DIR/swept: the size of the files, the sequence number

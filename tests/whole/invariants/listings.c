@@ -24,7 +24,8 @@ static bool is_decided(const struct stored_key *k, uint64_t since_us)
         if (is_older(v, c->held))
             return false;
     return v != NULL && k->changed_us < since_us && !is_transient(k) && !record_is_alias(&v->rec) &&
-           notes_count(v->rec.notes, NOTE_INTENT) == 0 && !key_is_vestige(k->name, v->rec.mode);
+           notes_count(v->rec.notes, NOTE_INTENT) == 0 &&
+           !key_is_soft_deleted(k->name, v->rec.mode);
 }
 
 static bool is_directory_of(struct span name, struct span key)

@@ -1,8 +1,8 @@
 /*
- * vestige_read.c - reads a marker. A vestige is followed by the steps of rmdir: list, delete, list
- * again, and store it anew if a key has appeared.
+ * soft_delete_read.c - reads a marker. If it is soft-deleted, the steps of rmdir follow: list,
+ * delete, list again, and store it anew if a key has appeared.
  */
-#include "common/client/names/vestige.h"
+#include "common/client/names/soft_delete.h"
 
 #include "common/client/register/write.h"
 #include "common/proto/attrs/marker.h"
@@ -29,7 +29,7 @@ static void end_as_deleted(struct reading *r)
 static void on_read(void *arg, struct read_result *res)
 {
     struct reading *r = arg;
-    bool found = res->err == 0 && key_is_vestige(r->args.key, res->rec.rec.mode);
+    bool found = res->err == 0 && key_is_soft_deleted(r->args.key, res->rec.rec.mode);
 
     read_result_fini(&r->res);
     r->res = *res;
@@ -75,7 +75,7 @@ static int edit_give_back(void *ctx, const struct record *cur, struct value cur_
     const struct reading *r = ctx;
 
     (void)cur_value;
-    next->rec = marker_vestige(&r->res.rec.rec, r->res.rec.rec.attrs);
+    next->rec = marker_soft_deleted(&r->res.rec.rec, r->res.rec.rec.attrs);
     return record_is_live(cur) ? -ESTALE : 0;
 }
 
@@ -139,8 +139,8 @@ static void reading_finish(struct job *job, int err)
     read_result_fini(&r->res);
 }
 
-struct op *vestige_read(struct client *c, const struct read_args *args, read_done_fn *done,
-                        void *arg)
+struct op *soft_delete_read(struct client *c, const struct read_args *args, read_done_fn *done,
+                            void *arg)
 {
     static const struct job_type type = {sizeof(struct reading), OP_OF_KEY, reading_step,
                                          reading_finish};

@@ -1,14 +1,14 @@
-/* root_bond.c - changes the bond of the root, and ends the directories below a removed one. */
+/* root_binding.c - changes the root's binding, and ends the directories below a removed one. */
 #include "fs/cache/table.h"
 
-struct root_bond root_bond(struct inode_table *t)
+struct root_binding root_binding(struct inode_table *t)
 {
-    struct root_bond bond;
+    struct root_binding binding;
 
     table_lock(t);
-    bond = t->root_bond;
+    binding = t->root_binding;
     table_unlock(t);
-    return bond;
+    return binding;
 }
 
 bool root_is_removed(struct inode_table *t)
@@ -29,29 +29,29 @@ static void end_directories_locked(struct inode_table *t)
     }
 }
 
-void root_bind_locked(struct inode_table *t, struct root_bond bond)
+void root_bind_locked(struct inode_table *t, struct root_binding binding)
 {
-    t->root_bond = bond;
+    t->root_binding = binding;
     table_save_root_locked(t);
-    if (bond.state >= ROOT_EXPOSED && !root_is_removed(t)) {
+    if (binding.state >= ROOT_EXPOSED && !root_is_removed(t)) {
         end_directories_locked(t);
         attrs_track_locked(t, t->root);
     }
 }
 
-static bool is_same_bond(struct root_bond a, struct root_bond b)
+static bool is_same_binding(struct root_binding a, struct root_binding b)
 {
     return a.state == b.state && a.number == b.number;
 }
 
-bool root_rebind(struct inode_table *t, struct root_bond old, struct root_bond bond)
+bool root_rebind(struct inode_table *t, struct root_binding old, struct root_binding binding)
 {
     bool is_current;
 
     table_lock(t);
-    is_current = is_same_bond(t->root_bond, old);
-    if (is_current && !is_same_bond(old, bond))
-        root_bind_locked(t, bond);
+    is_current = is_same_binding(t->root_binding, old);
+    if (is_current && !is_same_binding(old, binding))
+        root_bind_locked(t, binding);
     table_unlock(t);
     return is_current;
 }

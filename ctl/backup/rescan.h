@@ -1,5 +1,5 @@
 /*
- * roll_call.h - finds the files that a backup without a cut has missed. A file that is renamed
+ * rescan.h - finds the files that a backup without a cut has missed. A file that is renamed
  * during a listing may be in it under neither name.
  *
  * The keys are listed before the backup, and again after it. A file that the backup lacks has left
@@ -8,14 +8,14 @@
  *
  * Calls block; 0, or -errno with a text in err.
  */
-#ifndef KVFS_CTL_BACKUP_ROLL_CALL_H
-#define KVFS_CTL_BACKUP_ROLL_CALL_H
+#ifndef KVFS_CTL_BACKUP_RESCAN_H
+#define KVFS_CTL_BACKUP_RESCAN_H
 
 #include "common/base/id_map.h"
 #include "ctl/backup/union_listing.h"
 
 /* The caller sets the first three, which are borrowed. Keys are known by their hashes. */
-struct roll_call {
+struct rescan {
     struct cluster *cluster;
     struct union_listing *nodes;
     struct span prefix;
@@ -26,14 +26,14 @@ struct roll_call {
     struct id_map forwards; /* those that were seen */
 };
 
-int roll_call_take(struct roll_call *r, struct err *err);
+int rescan_begin(struct rescan *r, struct err *err);
 /* Call for each record that goes into the archive. 0 or -ENOMEM. */
-int roll_call_note_saved(struct roll_call *r, struct span key, const struct record *rec);
+int rescan_note_saved(struct rescan *r, struct span key, const struct record *rec);
 
 /* Adds to the archive what the key has now, if anything. */
-typedef int roll_call_save_fn(void *ctx, struct span key);
+typedef int rescan_save_fn(void *ctx, struct span key);
 /* Saves the missing files, and others that have appeared. -ESTALE: names change too fast. */
-int roll_call_catch_up(struct roll_call *r, roll_call_save_fn *save, void *ctx, struct err *err);
-void roll_call_fini(struct roll_call *r);
+int rescan_catch_up(struct rescan *r, rescan_save_fn *save, void *ctx, struct err *err);
+void rescan_fini(struct rescan *r);
 
 #endif

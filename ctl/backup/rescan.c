@@ -1,5 +1,5 @@
-/* roll_call.c - lists files and tombstones, and visits the keys that have changed. */
-#include "ctl/backup/roll_call.h"
+/* rescan.c - lists files and tombstones, and visits the keys that have changed. */
+#include "ctl/backup/rescan.h"
 
 #include "common/base/hash.h"
 #include "common/proto/attrs/marker.h"
@@ -15,8 +15,8 @@
 
 /* One listing. */
 struct pass {
-    struct roll_call *r;
-    roll_call_save_fn *save; /* NULL: it only notes the marks */
+    struct rescan *r;
+    rescan_save_fn *save; /* NULL: it only notes the marks */
     void *ctx;
     struct err *err;
     bool has_forwards; /* by the cluster's format */
@@ -43,7 +43,7 @@ static uint64_t id_of_file(struct span key, const struct record *rec)
     return key_is_marker(key) ? id_of_key(key) : record_file_id(rec);
 }
 
-static bool is_saved(const struct roll_call *r, uint64_t file)
+static bool is_saved(const struct rescan *r, uint64_t file)
 {
     uint64_t key = id_map_get(&r->saved, file);
     uint64_t last = key != 0 ? id_map_get(&r->replaced, key) : 0;
@@ -51,7 +51,7 @@ static bool is_saved(const struct roll_call *r, uint64_t file)
     return key != 0 && (last == 0 || last == file);
 }
 
-int roll_call_note_saved(struct roll_call *r, struct span key, const struct record *rec)
+int rescan_note_saved(struct rescan *r, struct span key, const struct record *rec)
 {
     uint64_t id = id_of_key(key), file = id_of_file(key, rec);
     int rc = id_map_set(&r->saved, file, id);
@@ -161,7 +161,7 @@ static int visit_with_leads(struct pass *p, const struct entry *e)
 
 static int call_entry(struct pass *p, const struct entry *e)
 {
-    struct roll_call *r = p->r;
+    struct rescan *r = p->r;
     uint64_t id = id_of_key(e->key), mark = mark_of(e), before = id_map_get(&r->listed, id);
     uint64_t file = id_map_get(&r->found, id);
     int rc = id_map_set(&r->listed, id, mark);
@@ -198,12 +198,12 @@ static int call_all(struct pass *p)
     return rc;
 }
 
-int roll_call_take(struct roll_call *r, struct err *err)
+int rescan_begin(struct rescan *r, struct err *err)
 {
     return call_all(&(struct pass){.r = r, .err = err});
 }
 
-int roll_call_catch_up(struct roll_call *r, roll_call_save_fn *save, void *ctx, struct err *err)
+int rescan_catch_up(struct rescan *r, rescan_save_fn *save, void *ctx, struct err *err)
 {
     bool has_forwards = health_format(cluster_health(r->cluster)) >= 2;
 
@@ -219,7 +219,7 @@ int roll_call_catch_up(struct roll_call *r, roll_call_save_fn *save, void *ctx, 
                    "lack some; update the nodes, or back up while fewer names change");
 }
 
-void roll_call_fini(struct roll_call *r)
+void rescan_fini(struct rescan *r)
 {
     id_map_fini(&r->listed);
     id_map_fini(&r->saved);

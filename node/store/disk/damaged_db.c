@@ -1,5 +1,5 @@
-/* wreck.c - builds scratch databases from the files of a damaged one. */
-#include "node/store/disk/wreck.h"
+/* damaged_db.c - builds scratch databases from the files of a damaged one. */
+#include "node/store/disk/damaged_db.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -20,23 +20,23 @@
 #include "node/store/disk/wal_files.h"
 
 /* The damaged store's files, and what has been found in them. */
-struct wreck {
+struct damaged_db {
     char dir[PATH_MAX];
     char db[PATH_MAX + 8], values[PATH_MAX + 8];
     struct dirent **files; /* of db, in the order of their numbers */
     int n_files;
-    struct remains found;
+    struct readable_parts found;
 };
 
 /* Fills s->dir, which is also open as s->db_fd, and opens it as s->rocks. */
-typedef int build_fn(struct wreck *w, struct disk *s, struct err *err);
+typedef int build_fn(struct damaged_db *w, struct disk *s, struct err *err);
 
-static bool matches(const struct wreck *w, int i, const char *pattern)
+static bool matches(const struct damaged_db *w, int i, const char *pattern)
 {
     return fnmatch(pattern, w->files[i]->d_name, 0) == 0;
 }
 
-static int link_tables(const struct wreck *w, int to)
+static int link_tables(const struct damaged_db *w, int to)
 {
     char path[sizeof(w->db) + NAME_MAX + 1];
 
@@ -49,7 +49,7 @@ static int link_tables(const struct wreck *w, int to)
 }
 
 /* CURRENT may be the damaged file, so this takes the newest MANIFEST. */
-static int copy_manifest(const struct wreck *w, int to)
+static int copy_manifest(const struct damaged_db *w, int to)
 {
     char current[NAME_MAX + 2];
     struct buf bytes = {0};
@@ -68,14 +68,14 @@ static int copy_manifest(const struct wreck *w, int to)
 }
 
 /* Keeps the first reason. */
-static void note_gap(struct wreck *w, const char *why)
+static void note_gap(struct damaged_db *w, const char *why)
 {
     if (w->found.gap.msg[0] == '\0')
         (void)err_set(&w->found.gap, 0, "%s", why);
 }
 
 /* The tables are of use even if a log cannot be read. */
-static void copy_logs(struct wreck *w, int to)
+static void copy_logs(struct damaged_db *w, int to)
 {
     int err = wal_files_copy(w->db, 0, to, "");
 
@@ -102,7 +102,7 @@ static const char *without_scratch(char *text, const char *scratch)
 }
 
 /* A replay skips what is missing without an error, so this makes the checks of a node's start. */
-static void find_lost_writes(struct wreck *w, const char *copy)
+static void find_lost_writes(struct damaged_db *w, const char *copy)
 {
     struct wal_report logs = {.verdict = WAL_INTACT};
     struct rocks_position reached = {0};
@@ -118,7 +118,7 @@ static void find_lost_writes(struct wreck *w, const char *copy)
         note_gap(w, "a log is corrupt or incomplete");
 }
 
-static int build_from_manifest(struct wreck *w, struct disk *s, struct err *err)
+static int build_from_manifest(struct damaged_db *w, struct disk *s, struct err *err)
 {
     int ret = copy_manifest(w, s->db_fd);
 
@@ -155,7 +155,7 @@ static bool is_readable(struct store *s)
 /* --- from the intact tables ------------------------------------------------------------------- */
 
 /* Adds the table to `tables`, unless it is corrupt. */
-static int add_table(const struct wreck *w, const char *name, const char *scratch,
+static int add_table(const struct damaged_db *w, const char *name, const char *scratch,
                      struct table_list *tables, struct err *err)
 {
     char path[sizeof(w->db) + NAME_MAX + 1];
@@ -169,7 +169,7 @@ static int add_table(const struct wreck *w, const char *name, const char *scratc
     return 0;
 }
 
-static int build_from_tables(struct wreck *w, struct disk *s, struct err *err)
+static int build_from_tables(struct damaged_db *w, struct disk *s, struct err *err)
 {
     struct table_list tables = {0};
     int ret = 0;
@@ -188,7 +188,7 @@ static int build_from_tables(struct wreck *w, struct disk *s, struct err *err)
 
 /* --- opening ---------------------------------------------------------------------------------- */
 
-static int open_view(struct wreck *w, const char *scratch, build_fn *build, struct store **out,
+static int open_view(struct damaged_db *w, const char *scratch, build_fn *build, struct store **out,
                      struct err *err)
 {
     char path[PATH_MAX];
@@ -214,10 +214,11 @@ static int open_view(struct wreck *w, const char *scratch, build_fn *build, stru
     return ret;
 }
 
-int wreck_open(const char *dir, const char *scratch, struct remains *out, struct err *err)
+int damaged_db_open(const char *dir, const char *scratch, struct readable_parts *out,
+                    struct err *err)
 {
-    struct wreck w = {0};
-    struct remains *found = &w.found;
+    struct damaged_db w = {0};
+    struct readable_parts *found = &w.found;
 
     if (realpath(dir, w.dir) == NULL)
         return err_set(err, -errno, "%s: %s", dir, strerror(errno));

@@ -1,12 +1,12 @@
-/* lineage.c - a thread's process and its ancestors. */
-#include "fs/base/lineage.h"
+/* ancestry.c - a thread's process and its ancestors. */
+#include "fs/base/ancestry.h"
 
 #include "common/base/clock.h"
 #include "fs/base/inspect.h"
 
 #define CACHED_US 1000000u /* far less than pids take to be reused */
 
-static struct parentage parentage_of(struct lineage_cache *cache, pid_t thread, uint64_t now_us)
+static struct parentage parentage_of(struct ancestry_cache *cache, pid_t thread, uint64_t now_us)
 {
     struct parentage *p = &cache->slots[(size_t)thread % (sizeof(cache->slots) / sizeof(*p))];
 
@@ -18,21 +18,21 @@ static struct parentage parentage_of(struct lineage_cache *cache, pid_t thread, 
     return *p;
 }
 
-struct lineage lineage_of(struct lineage_cache *cache, pid_t thread)
+struct ancestry ancestry_of(struct ancestry_cache *cache, pid_t thread)
 {
     uint64_t now_us = clock_awake_us();
-    struct lineage l = {0};
+    struct ancestry l = {0};
 
     do {
         struct parentage p = parentage_of(cache, thread, now_us);
 
         l.pids[l.n++] = p.process;
         thread = p.parent;
-    } while (thread != 0 && l.n < LINEAGE_MAX);
+    } while (thread != 0 && l.n < ANCESTRY_MAX);
     return l;
 }
 
-bool lineage_has(const struct lineage *l, pid_t process)
+bool ancestry_has(const struct ancestry *l, pid_t process)
 {
     for (unsigned i = 0; i < l->n; i++) {
         if (l->pids[i] == process)

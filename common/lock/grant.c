@@ -1,5 +1,5 @@
 /*
- * succession.c - passes a released lock to the next waiter (docs/internals/lock-protocol.md).
+ * grant.c - passes a released lock to the next waiter (docs/internals/lock-protocol.md).
  *
  * The releasing mount writes the table that the waiter would have written, so the waiter needs only
  * a read. Withdrawals and revocations are writes of the same register: they precede the grant, or
@@ -7,7 +7,7 @@
  */
 #include "common/lock/internal.h"
 
-void succession_grant(const struct lock_register *r, struct lock_table *t)
+void grant_to_next(const struct lock_register *r, struct lock_table *t)
 {
     size_t i = 0;
     struct lock *first;
@@ -26,7 +26,7 @@ void succession_grant(const struct lock_register *r, struct lock_table *t)
  * Unless the register is dirty, no write of this mount is in doubt or due. So an entry that `held`
  * lacks is not left from an earlier request, and only this mount or a revocation can remove it.
  */
-void succession_take(struct lock_register *r)
+void grant_take(struct lock_register *r)
 {
     struct lock_manager *m = r->actor.m;
 
@@ -56,7 +56,7 @@ static bool has_predecessor(const struct lock_table *t, size_t place)
 }
 
 /* Holders look for deadlocks, and mounts without an entry may be testing or polling. */
-uint64_t succession_audience(const struct lock_register *r)
+uint64_t grant_audience(const struct lock_register *r)
 {
     const struct lock_table *t = &r->seen;
     uint64_t behind = 0, concerned = t->delegate != 0 ? UINT64_MAX : 0;

@@ -1,5 +1,5 @@
-/* condense.c - fits a lock table into the value that any token may store. */
-#include "common/lock/condense.h"
+/* coalesce.c - fits a lock table into the value that any token may store. */
+#include "common/lock/coalesce.h"
 
 #include <stdlib.h>
 
@@ -62,7 +62,7 @@ static void merge_tail(struct lock_table *t, size_t first)
     t->n = n;
 }
 
-int lock_table_condense(const struct lock_table *t, uint64_t lease, struct lock_table *out)
+int lock_table_coalesce(const struct lock_table *t, uint64_t lease, struct lock_table *out)
 {
     size_t n_others;
     int err = lock_table_reserve(out, t->n);
@@ -92,7 +92,7 @@ int lock_table_condense(const struct lock_table *t, uint64_t lease, struct lock_
 size_t lock_table_n_stored(const struct lock_table *t, uint64_t lease)
 {
     struct lock_table stored = {0};
-    size_t n = lock_table_condense(t, lease, &stored) == 0 ? stored.n : t->n;
+    size_t n = lock_table_coalesce(t, lease, &stored) == 0 ? stored.n : t->n;
 
     lock_table_fini(&stored);
     return n;

@@ -1,4 +1,4 @@
-/* test_roster.c - a response that leaves out the members' incarnations reads like a whole one. */
+/* test_member_list.c - a response that omits the members' incarnations reads like a whole one. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -50,7 +50,7 @@ static void tell(struct sim *s, unsigned node, unsigned of, uint64_t number)
     assert_int_equal(replica_learn(s->nodes[node].replica, of, &hello), 0);
 }
 
-static void only_what_differs_from_the_roster_travels(void **state)
+static void only_what_differs_from_the_member_list_travels(void **state)
 {
     struct sim *s;
     struct seen seen;
@@ -72,7 +72,7 @@ static void only_what_differs_from_the_roster_travels(void **state)
     assert_false(seen.restored);
     assert_int_equal(seen.named[2], incarnation(s, 2) + 1);
     assert_true(list(s, 1).restored);
-    assert_false(list(s, 2).restored); /* the older store does not fit that roster */
+    assert_false(list(s, 2).restored); /* the older store does not fit that member list */
     assert_int_equal(list(s, 3).named[2], incarnation(s, 2));
     sim_free(s);
 }
@@ -80,7 +80,7 @@ static void only_what_differs_from_the_roster_travels(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(only_what_differs_from_the_roster_travels),
+        cmocka_unit_test(only_what_differs_from_the_member_list_travels),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,8 +1,9 @@
 /*
- * vestige_write.c - writes a marker as a key. The caller's edit sees a vestige as a tombstone. Its
- * deletion becomes a vestige, and its new key takes the rights of one.
+ * soft_delete_write.c - writes a marker as a key. The caller's edit sees a soft-deleted marker as a
+ * tombstone. If the edit deletes a marker, that is soft-deleted. If it creates one over a
+ * soft-deleted marker, the rights are kept.
  */
-#include "common/client/names/vestige.h"
+#include "common/client/names/soft_delete.h"
 
 #include "common/base/private_errors.h"
 #include "common/client/link/link_impl.h"
@@ -10,7 +11,7 @@
 
 enum phase {
     PHASE_WRITE,
-    PHASE_LOOK, /* a READ deletes the vestige if its time is over */
+    PHASE_LOOK, /* a READ deletes the soft-deleted marker if its directory is empty */
     PHASE_WRITE_AGAIN,
     PHASE_TIDY, /* the same READ, after a deletion */
     PHASE_DONE,
@@ -23,8 +24,8 @@ struct writing {
     void *arg;
 
     enum phase phase;
-    bool met_vestige; /* the last edit did */
-    struct buf attrs; /* of its draft */
+    bool met_soft_deleted; /* the last edit found a soft-deleted marker */
+    struct buf attrs;      /* of its draft */
     struct write_result res;
 };
 
@@ -46,23 +47,23 @@ static void add_rights(struct buf *out, struct span attrs)
             attr_add(out, kind, name, value);
 }
 
-static int leave_vestige(struct writing *w, const struct record *marker, struct draft *next)
+static int soft_delete(struct writing *w, const struct record *marker, struct draft *next)
 {
     buf_clear(&w->attrs);
     add_rights(&w->attrs, marker->attrs);
-    next->rec = marker_vestige(marker, buf_span(&w->attrs));
+    next->rec = marker_soft_deleted(marker, buf_span(&w->attrs));
     next->replaces = true;
     return w->attrs.err;
 }
 
-static int take_rights(struct writing *w, const struct record *vestige, struct draft *next)
+static int take_rights(struct writing *w, const struct record *soft_deleted, struct draft *next)
 {
     size_t value_id_at = 0;
     struct span name, value;
     enum attr_kind kind;
 
     buf_clear(&w->attrs);
-    add_rights(&w->attrs, vestige->attrs);
+    add_rights(&w->attrs, soft_deleted->attrs);
     for (size_t pos = 0; attr_next(next->rec.attrs, &pos, &kind, &name, &value) == 1;) {
         if (!is_right(kind, name))
             attr_add(&w->attrs, kind, name, value);
@@ -74,10 +75,10 @@ static int take_rights(struct writing *w, const struct record *vestige, struct d
         return w->attrs.err < 0 ? w->attrs.err : -E2BIG;
     next->value_id = value_id_at > 0 ? w->attrs.data + value_id_at : NULL;
     next->rec.attrs = buf_span(&w->attrs);
-    next->rec.mode = vestige->mode & ~MODE_VESTIGE;
-    next->rec.uid = vestige->uid;
-    next->rec.gid = vestige->gid;
-    next->rec.rdev = vestige->rdev;
+    next->rec.mode = soft_deleted->mode & ~MODE_SOFT_DELETED;
+    next->rec.uid = soft_deleted->uid;
+    next->rec.gid = soft_deleted->gid;
+    next->rec.rdev = soft_deleted->rdev;
     return 0;
 }
 
@@ -87,8 +88,8 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
     struct record shown = *cur;
     int err;
 
-    w->met_vestige = key_is_vestige(next->key, cur->mode);
-    if (w->met_vestige) {
+    w->met_soft_deleted = key_is_soft_deleted(next->key, cur->mode);
+    if (w->met_soft_deleted) {
         shown = record_tombstone(cur);
         next->rec = (struct record){0};
     }
@@ -96,8 +97,8 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
     if (err < 0 || !record_is_live(cur) || cur->mode == 0)
         return err;
     if (next->rec.flags & RECORD_TOMBSTONE)
-        return leave_vestige(w, cur, next);
-    if (!w->met_vestige)
+        return soft_delete(w, cur, next);
+    if (!w->met_soft_deleted)
         return 0;
     return w->phase == PHASE_WRITE ? MARKER_NEEDS_READ : take_rights(w, cur, next);
 }
@@ -112,9 +113,9 @@ static void on_written(void *arg, struct write_result *res)
     struct record *rec = &w->res.rec.rec;
 
     write_result_take(&w->res, res);
-    w->res.existed &= !w->met_vestige;
+    w->res.existed &= !w->met_soft_deleted;
     w->phase = w->res.err == MARKER_NEEDS_READ ? PHASE_LOOK : PHASE_DONE;
-    if (key_is_vestige(w->args.key, rec->mode)) {
+    if (key_is_soft_deleted(w->args.key, rec->mode)) {
         *rec = record_tombstone(rec);
         w->phase = w->res.err == 0 ? PHASE_TIDY : w->phase;
     }
@@ -170,8 +171,8 @@ static void writing_finish(struct job *job, int err)
     buf_fini(&w->attrs);
 }
 
-struct op *vestige_write(struct client *c, const struct write_args *args, write_done_fn *done,
-                         void *arg)
+struct op *soft_delete_write(struct client *c, const struct write_args *args, write_done_fn *done,
+                             void *arg)
 {
     static const struct job_type type = {sizeof(struct writing), OP_OF_KEY, writing_step,
                                          writing_finish};
