@@ -1,6 +1,6 @@
 #!/bin/bash
 # quickstart.sh - builds kvfs, starts the nodes of cluster.json with their data in ./data, and mounts ./mnt.
-#   The first node also serves S3, 1000 ports above its own.
+#   The first node also serves S3, 1000 ports above its own. Without FUSE, it starts only the nodes.
 # quickstart.sh join ID HOST:PORT - starts one more node, which waits for `kvctl node add`.
 # quickstart.sh kill ID - ends a node with SIGKILL, as in a crash.
 # quickstart.sh stop - unmounts and stops all of it; the data stays.
@@ -109,27 +109,58 @@ drop_dead_mount() {
     fi
 }
 
-start() {
+# Prints why this system cannot mount, and the remedy. Prints nothing if it knows no reason.
+fuse_problem() {
+    local cap_sys_admin=21 capabilities
+    capabilities=$(sed -n 's/^CapBnd:\t//p' /proc/self/status)
+    if [ ! -c /dev/fuse ]; then
+        echo "kvfs cannot mount here, because /dev/fuse is missing. On a host, run \`modprobe fuse\` as root."
+    elif ! (: <>/dev/fuse) 2>/dev/null; then
+        echo "kvfs cannot mount here, because you may not open /dev/fuse. On a host, run \`chmod 666 /dev/fuse\` as root."
+    elif ! ((0x$capabilities >> cap_sys_admin & 1)); then
+        echo "kvfs cannot mount here, because no process can get the capability SYS_ADMIN."
+    else
+        return 0
+    fi
+    echo "A container needs: --device /dev/fuse --cap-add SYS_ADMIN --security-opt apparmor=unconfined"
+}
+
+build() {
+    local ninja=(ninja -C build node/kvnode fs/kvfs ctl/kvctl) output
     bash deps.sh build
-    drop_dead_mount
-    [ -f build/build.ninja ] || meson setup build -Dtests=false >data-meson.log 2>&1 || { cat data-meson.log >&2; exit 1; }
-    rm -f data-meson.log
-    [[ $(ninja -C build -n) == *"no work to do"* ]] || ninja -C build
-    mkdir -p data mnt
-    for id in $(node_ids); do
-        start_node "$id"
-    done
+    [ -f build/build.ninja ] || output=$(meson setup build -Dtests=false 2>&1) || { echo "$output" >&2; exit 1; }
+    [[ $("${ninja[@]}" -n) != *"no work to do"* ]] || return 0
+    echo "Building kvfs. The first build takes a few minutes."
+    # Only on a terminal does ninja keep its progress to one line.
+    [[ -t 1 && ${TERM:-dumb} != dumb ]] || ninja+=(--quiet)
+    "${ninja[@]}"
+}
+
+mount_cluster() {
     if mountpoint -q mnt; then
         echo "mnt is already mounted"
     else
-        "$top/build/fs/kvfs" "$top/cluster.json" "$top/mnt"
-        echo "mnt is mounted"
+        mkdir -p mnt && "$top/build/fs/kvfs" "$top/cluster.json" "$top/mnt" && echo "mnt is mounted"
     fi
+}
+
+# Without the directory, a write to mnt/ fails instead of going to the local disk.
+remove_mount_point() {
+    [ ! -d mnt ] || rmdir mnt 2>/dev/null || echo "mnt is a local directory: its files are not in kvfs"
+}
+
+print_addresses() {
     cat <<END
 
 Status page: http://$(first_node addr)/
 S3 endpoint: http://$(s3_addr), with any key (see docs/guide/s3.md)
 
+END
+}
+
+end_with_mount() {
+    print_addresses
+    cat <<END
 Try these, or follow docs/guide/tutorial.md:
     echo hello > mnt/greeting; cat mnt/greeting; ls -la mnt
     curl $(each_node addr | head -n 2 | tail -n 1)/kv/greeting
@@ -137,6 +168,44 @@ Try these, or follow docs/guide/tutorial.md:
     curl $(first_node addr)/replicas/greeting
     ./quickstart.sh stop
 END
+}
+
+end_without_mount() {
+    remove_mount_point
+    print_addresses
+    cat <<END
+$1
+
+Nothing is mounted, but the nodes are running. Try HTTP:
+    echo hello | curl -sT - $(first_node addr)/kv/greeting
+    curl -s $(each_node addr | head -n 2 | tail -n 1)/kv/greeting
+Make an S3 bucket, store an object, and read it:
+    curl -sX PUT $(s3_addr)/notes
+    curl -sT cluster.json $(s3_addr)/notes/cluster.json
+    curl -s $(s3_addr)/notes/cluster.json
+Stop the nodes:
+    ./quickstart.sh stop
+END
+}
+
+start() {
+    local problem
+    problem=$(fuse_problem)
+    [ -z "$problem" ] || printf '%s\nContinuing without a mount: HTTP and S3 will work.\n\n' "$problem"
+    build
+    drop_dead_mount
+    mkdir -p data
+    for id in $(node_ids); do
+        start_node "$id"
+    done
+    if [ -n "$problem" ]; then
+        end_without_mount "$problem"
+    elif mount_cluster; then
+        end_with_mount
+    else
+        end_without_mount "Mounting failed, with the error above. See docs/guide/troubleshooting.md."
+        exit 1
+    fi
 }
 
 stop() {
@@ -148,6 +217,7 @@ stop() {
         echo "mnt is unmounted"
     fi
     [ -z "$pid" ] || wait_end "$pid"
+    remove_mount_point
     stop_nodes $(node_ids)
 }
 

@@ -11,6 +11,7 @@ from kvtest import KVNODE, ROOT, need_fuse
 from ports import free_ports
 
 S3_PORT_OFFSET = 50  # instead of the quick start's 1000, to stay within the reserved ports
+PROGRAMS = "node/kvnode fs/kvfs ctl/kvctl"
 SEPARATOR = "--- end of command ---"
 
 
@@ -22,7 +23,7 @@ class Checkout:
         (path / "build").mkdir(parents=True)
         for folder in "ctl", "fs", "node":
             (path / "build" / folder).symlink_to(pathlib.Path(KVNODE).resolve().parents[1] / folder)
-        (path / "build/build.ninja").touch()
+        (path / "build/build.ninja").write_text(f"build {PROGRAMS}: phony\n")
         (path / "deps.sh").touch()
         (path / "cluster.json").write_text(self.read("cluster.json"))
         (path / "quickstart.sh").write_text(self.read("quickstart.sh").replace("+ 1000", f"+ {S3_PORT_OFFSET}"))
@@ -79,3 +80,38 @@ def test_the_quick_start_starts_and_stops_after_a_taken_port_is_changed(checkout
         output = checkout.shell(f"sed -i s/{taken}/{free}/ cluster.json; ./quickstart.sh")
     assert f"curl localhost:{free}/kv/greeting" in output
     assert checkout.shell("./quickstart.sh stop").count("has stopped") == 3
+
+
+def check_ending_without_mount(checkout, output):
+    """Runs the commands that the quick start suggests."""
+    checkout.shell("! echo hello > mnt/greeting")
+    printed = checkout.shell("\n".join(re.findall(r"^    (.*)", output.partition("Nothing is mounted")[2], re.M)))
+    assert "hello\n" in printed and checkout.read("cluster.json") in printed
+    assert printed.count("has stopped") == 3
+
+
+@pytest.mark.root
+@pytest.mark.parametrize("command, reason", [
+    ("unshare -m sh -c 'mount --bind deps.sh /dev/fuse && ./quickstart.sh'", "/dev/fuse is missing"),
+    ("unshare -m sh -c 'mount --bind -o nodev /dev/fuse /dev/fuse && ./quickstart.sh'", "may not open /dev/fuse"),
+    ("setpriv --bounding-set -sys_admin ./quickstart.sh", "SYS_ADMIN")], ids=["device", "access", "capability"])
+def test_without_fuse_the_quick_start_says_so_first_and_shows_what_works(checkout, command, reason):
+    (checkout.path / "deps.sh").write_text("echo Installing")
+    (checkout.path / "mnt").mkdir()
+    output = checkout.shell(command)
+    first, second = output.splitlines()[:2]
+    assert reason in first and "--device /dev/fuse" in second
+    check_ending_without_mount(checkout, output)
+
+
+def test_after_a_failed_mount_the_quick_start_says_that_the_nodes_run(checkout):
+    (checkout.path / "mnt").touch()
+    check_ending_without_mount(checkout, checkout.shell("! ./quickstart.sh"))
+
+
+def test_into_a_pipe_the_quick_start_prints_errors_but_no_build_steps(checkout):
+    (checkout.path / "build/build.ninja").write_text(
+        "rule cc\n command = $run\n description = Compiling\nbuild a: cc\n run = true\n"
+        f"build b: cc a\n run = echo no such header; false\nbuild {PROGRAMS}: phony b\n")
+    output = checkout.shell("! ./quickstart.sh")
+    assert "no such header" in output and "Compiling" not in output
