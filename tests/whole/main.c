@@ -34,6 +34,7 @@
 #include "tests/whole/checks/errors.h"
 #include "tests/whole/checks/verdict.h"
 #include "tests/whole/faults/triggers.h"
+#include "tests/whole/machines/imports.h"
 #include "tests/whole/machines/launch.h"
 #include "tests/whole/report/messages.h"
 #include "tests/whole/report/tally.h"
@@ -229,6 +230,7 @@ static void prepare(const char *path)
     if (fingerprint == MAP_FAILED)
         abort();
     (void)unsetenv("JOURNAL_STREAM");
+    imports_replace("libfuse3.so");
     checks_invariants = true;
     tally_open();
     declare_counters();

@@ -24,9 +24,7 @@ endforeach
 whole_base = declare_dependency(dependencies: node_core, link_args: whole_link_args['base'],
   link_whole: static_library('kvwholebase', whole_sources['base'], dependencies: node_core))
 
-# libfuse must be static, or the linker could not replace its locks and its writes.
-fuse3_static = dependency('fuse3', static: true).as_system()
-fuse3_headers = fuse3_static.partial_dependency(compile_args: true, includes: true)
+fuse3_headers = fuse3.as_system().partial_dependency(compile_args: true, includes: true)
 whole_programs = []
 foreach name, source : {'kvnode': 'node/main.c', 'kvfs': 'fs/main.c', 'kvctl': 'ctl/main.c'}
   whole_programs += static_library('whole_' + name, meson.project_source_root() / source,
@@ -37,9 +35,11 @@ whole_programs += static_library('whole_pump', meson.project_source_root() / 'fs
   c_args: '-D_Thread_local=__attribute__((section("vt_locals")))', dependencies: [common, fuse3_headers])
 
 sim_whole = executable('sim_whole', whole_sources['rest'], link_whole: whole_programs, link_with: fs_process_lib,
-  link_args: whole_link_args['rest'], dependencies: [whole_base, fs_core, ctl_core, fuse3_static])
+  link_args: whole_link_args['rest'], dependencies: [whole_base, fs_core, ctl_core, fuse3.as_system()],
+  export_dynamic: true) # for machines/imports.c
 
 # Together these are CI's fixed seeds. tests/runner/plan.py chooses others through the environment.
 test('first_seeds', sim_whole, args: ['1', '20', '--repeat'], suite: 'whole', priority: 1, timeout: 900, kwargs: defaults)
 test('more_seeds', sim_whole, args: ['21', '240', '--reach'], suite: 'whole', priority: 3, timeout: 2400, kwargs: defaults)
+test('quick_seeds', sim_whole, args: ['1', '5'], suite: 'whole', priority: 1, timeout: 900, kwargs: defaults)
 alias_target('whole', sim_whole)

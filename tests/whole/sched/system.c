@@ -79,8 +79,7 @@ ssize_t __wrap_getrandom(void *out, size_t len, unsigned flags)
 REPLACES(getentropy);
 int __wrap_getentropy(void *out, size_t len)
 {
-    (void)__wrap_getrandom(out, len, 0);
-    return 0;
+    return __wrap_getrandom(out, len, 0) < 0 ? -1 : 0;
 }
 
 REPLACES(getpid);
