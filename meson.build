@@ -65,6 +65,8 @@ if get_option('tests') or get_option('fuzz')
   paths = import('fs')
   bash = find_program('bash')
   discover = [bash, files('tests/discover.sh')]
+  # Gold links the many test programs in half the time.
+  fast_linker = declare_dependency(link_args: cc.get_supported_link_arguments('-fuse-ld=gold'))
 endif
 if get_option('tests')
   cmocka = dependency('cmocka', version: '>=1.1.5')

@@ -65,7 +65,7 @@ foreach entry : run_command(discover, 'sim/*.c', 'unit/test_*.c', check: true).s
     link_args += '-Wl,--wrap=' + fields[i]
   endforeach
   # Most unit tests take longer to optimize than to run.
-  program = executable(name, fields[0], dependencies: test_deps[fields[1]], link_args: link_args,
+  program = executable(name, fields[0], dependencies: [test_deps[fields[1]], fast_linker], link_args: link_args,
     override_options: suite == 'unit' ? ['optimization=0'] : [])
   test_programs += {suite: test_programs[suite] + [program]}
   if name in ['test_power', 'test_store_damage'] # node/test_disk.py runs these

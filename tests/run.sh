@@ -1,6 +1,6 @@
 #!/bin/bash
-# run.sh [--full|--rest|--both|--soak [MINUTES]|--platform NAME] [FILTER] - installs what is missing, builds and tests.
-# Without arguments it takes about five minutes. The last line is "N passed, N failed".
+# run.sh [--full|--rest|--part NAME|--both|--soak [MINUTES]|--platform NAME] [FILTER] - installs what is missing, builds and tests.
+# Without arguments it is a quick proof that the build works. The last line is "N passed, N failed".
 # See docs/internals/testing.md, or --help.
 set -u
 cd "$(dirname "$(realpath "$0")")/.." || exit

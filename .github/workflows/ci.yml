@@ -4,22 +4,52 @@ on:
   push:
     branches: [main]
   pull_request:
+  workflow_call:
 
 permissions:
   contents: read
 
 concurrency:
-  group: ${{ github.workflow }}-${{ github.ref }}
+  group: ci-${{ github.ref }}
   cancel-in-progress: true
 
 jobs:
-  test:
+  # The README's two commands, as an ordinary user with sudo.
+  ubuntu:
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - name: Quick start
+        run: |
+          ./quickstart.sh
+          echo hello > mnt/greeting
+          test "$(curl -s localhost:8082/kv/greeting)" = hello
+          ./quickstart.sh stop
+      - run: tests/run.sh
+
+  # On amd64, the parts add up to `tests/run.sh --full`.
+  debian:
+    strategy:
+      fail-fast: false
+      matrix:
+        machine: [ubuntu-24.04]
+        part: [default, mount, node, simulation, asan, tsan, other]
+        include:
+          - {machine: ubuntu-24.04-arm, part: default}
+          - {machine: ubuntu-24.04-arm, part: mount}
+          - {machine: ubuntu-24.04-arm, part: node}
+    name: ${{ matrix.part }} on ${{ endsWith(matrix.machine, '-arm') && 'arm64' || 'amd64' }}
+    runs-on: ${{ matrix.machine }}
+    timeout-minutes: 60
     # The linters' versions are Debian 12's. The tests need FUSE, loop devices, namespaces, and an init that reaps.
     container:
       image: debian:12
       options: --privileged --init --volume /dev:/dev
+    env:
+      KVTEST_STRICT: 1
     steps:
       - name: Install git
         run: |
@@ -30,9 +60,12 @@ jobs:
         with:
           fetch-depth: 0 # the compatibility tests build earlier releases
           persist-credentials: false
-      - run: .ci/run
+      - if: matrix.part == 'default'
+        run: tests/run.sh
+      - if: matrix.part != 'default'
+        run: tests/run.sh --part ${{ matrix.part }}
       - if: failure()
         uses: actions/upload-artifact@v4
         with:
-          name: test-logs
+          name: test-logs-${{ matrix.machine }}-${{ matrix.part }}
           path: build*/test-logs

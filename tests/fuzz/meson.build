@@ -25,6 +25,7 @@ foreach entry : run_command(discover, 'fuzz/fuzz_*.c', check: true).stdout().spl
     link_args += '-Wl,--wrap=' + fields[i]
   endforeach
   dependencies = {'node': [node_core, ctl_core], 'csi': [csi_core]}.get(fields[1], [fs_core, node_core])
+  dependencies += fast_linker
   if fields[1] == 'testbed'
     # A library of its own, or the scheduler would also replace libFuzzer's threads and clocks.
     target = shared_library(name, name + '.c', testbed_sources, link_with: fuzz_lib,

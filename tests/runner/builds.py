@@ -7,7 +7,7 @@ import pathlib
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 SANITIZED = "-Db_sanitize=address,undefined", "-Db_lundef=false"
 # All that a sanitizer's report needs. Full debug information takes longer to compile, and above all to link.
-# Code that goes on after a report would double the time to compile, so only the soak has it.
+# Code that goes on after a report would double the time to compile.
 FOR_REPORTS = "-Doptimization=1", "-Ddebug=false", "-Dc_args=-gline-tables-only -fno-sanitize-recover=all"
 # The ninja target that the tests of a suite need, where that is not "programs"; see tests/meson.build.
 TARGETS = {"unit": "unit", "sim": "sim", "whole": "whole", "fuzz": "fuzz"}
@@ -30,11 +30,10 @@ class Build:
         return any(option.startswith("-Db_sanitize=") for option in self.options)
 
     def setup_command(self):
-        """Reconfiguring finds new tests. Gold links the many programs in half the time."""
+        """Reconfiguring finds new tests. The plain build keeps what the quick start has compiled."""
         again = ["--reconfigure"] if (self.path / "build.ninja").exists() else []
         werror = "true" if os.environ.get("KVTEST_STRICT") else "false"  # newer compilers and libraries warn of more
-        linker = 'command -v ld.gold >/dev/null && export CC_LD="${CC_LD:-gold}"; exec "$@"'
-        return [*self.prefix, "sh", "-c", linker, "sh", "env", *self.variables,
+        return [*self.prefix, "env", *self.variables,
                 "meson", "setup", self.directory, f"-Dwerror={werror}", *again, *self.options]
 
     def compile_command(self, tests):
@@ -51,10 +50,9 @@ class Build:
 PLAIN = Build("build", ("-Dtests=true",))
 ASAN = Build("build-asan", ("-Dtests=true", *FOR_REPORTS, *SANITIZED), ("CC=clang",))
 TSAN = Build("build-tsan", ("-Dtests=true", *FOR_REPORTS, "-Db_sanitize=thread", "-Db_lundef=false"), ("CC=clang",))
-# With the sanitizers, so that one long run serves both. The counters live in a mapped file, so a process that a test
-# kills still counts.
+# The counters live in a mapped file, so a process that a test kills still counts.
 COUNTERS = "-fprofile-instr-generate -fcoverage-mapping -mllvm -runtime-counter-relocation"
-COVERAGE = Build("build-coverage", ("-Dtests=true", "-Doptimization=1", *SANITIZED, f"-Dc_args={COUNTERS}",
+COVERAGE = Build("build-coverage", ("-Dtests=true", "-Doptimization=1", "-Ddebug=false", f"-Dc_args={COUNTERS}",
                                     "-Dc_link_args=-fprofile-instr-generate"),
                  ("CC=clang", "LLVM_PROFILE_FILE=/dev/null"))  # meson runs programs during its setup
 CLANG = Build("build-clang", ("-Dtests=true",), ("CC=clang",))

@@ -21,11 +21,13 @@ def processes_and_mounts():
 
 
 def parse_arguments():
-    parser = argparse.ArgumentParser("tests/run.sh", description="Without arguments, runs the unit tests, the "
-                                     "simulation and short tests of each feature. See docs/internals/testing.md.")
+    parser = argparse.ArgumentParser("tests/run.sh", description="Without arguments, runs the quick unit tests, a few "
+                                     "seeds of the simulation, and the main paths of the mount, HTTP and S3. "
+                                     "See docs/internals/testing.md.")
     mode = parser.add_mutually_exclusive_group()
     mode.add_argument("--full", action="store_true", help="what CI runs: also long tests, linters and sanitizers")
     mode.add_argument("--rest", action="store_true", help="only what --full adds to the default")
+    mode.add_argument("--part", choices=plan.PARTS, help="one part of --rest, so that machines can share it")
     mode.add_argument("--both", action="store_true", help="on the plain build and under sanitizers, and fuzzing")
     mode.add_argument("--soak", nargs="?", const=0, type=float, metavar="MINUTES",
                       help="fresh seeds, long runs, sanitizers and platforms. Continues what has not passed for this "
@@ -50,6 +52,8 @@ def choose_phases(args):
         return [*plan.default(), *plan.rest()]
     if args.rest:
         return plan.rest()
+    if args.part:
+        return plan.rest((args.part,))
     if args.both:
         return plan.both()
     return plan.plain() if args.filter else plan.default()
@@ -63,7 +67,7 @@ def main():
     args = parse_arguments()
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     before = processes_and_mounts()
-    if args.full or args.rest or args.soak is not None:
+    if args.full or args.rest or args.part or args.soak is not None:
         os.environ.setdefault("KVTEST_STRICT", "1")
     runner, soak = Runner(args.filter, tier_option(args)), None
     try:

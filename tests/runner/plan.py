@@ -14,6 +14,7 @@ CASES = "cases/*"
 FIRST_SEEDS = "whole/first_seeds"
 WITHOUT_SOAK = "-m 'not soak'"
 SANITIZED_JOBS = 3
+SHORT_JOBS = 4  # fewer than of the long tests, because these wait less
 SCRIPTS = "node/*", "mount/*", "s3/*", "csi/*", EXPLORER
 # Each builds a release. --full has the data of all releases, and the rolling upgrade from the last.
 UPGRADES = tuple(f"compat/test_{name}.py"
@@ -49,7 +50,13 @@ SHORT_SCRIPTS = (
     *tests_of("s3", "client_quirks doors multipart objects signatures"),
 )
 SHORT = *SHORT_SCRIPTS, *tests_of("compat", "expansion format1_fixtures")
-DEFAULT = "unit/*", "sim/*", FIRST_SEEDS, *SHORT
+PER_FEATURE = "unit/*", "sim/*", FIRST_SEEDS, *SHORT
+# The default run: a quick proof that a build works.
+DEFAULT = ("unit/*", "whole/quick_seeds", *mount_tests("basic locks tutorial"),
+           *tests_of("node", "http_clients key_operations"), *tests_of("s3", "objects"))
+# They cut the power, damage files or wait for Redis, for ten seconds or more each.
+LONG_UNIT = tuple(f"unit/test_{name}"
+                  for name in "power redis_refusals store store_blocks store_damage store_faults store_redis".split())
 # Where the mount would like to know its callers.
 IN_CONTAINER = (EXPLORER, *mount_tests("identity coherence hard_links append writeback failed_writes locks acl"),
                 *mount_tests("async_dio open_files twins"))
@@ -79,6 +86,17 @@ KERNEL_SOAK = (EXPLORER, *mount_tests("identity coherence late_news hard_links o
                *mount_tests("overwritten request_loop"))
 
 
+PARTS = "mount", "node", "simulation", "asan", "tsan", "other"
+
+
+def part_of(build, test):
+    """Divides --rest among machines."""
+    if build.is_sanitized:
+        return "tsan" if build == TSAN else "asan"
+    suites = {"mount": (*MOUNT_SUITE, CASES), "node": ("unit/*", "node/*", "s3/*"), "simulation": ("sim/*", "whole/*")}
+    return next((part for part, patterns in suites.items() if matches(test, patterns)), "other")
+
+
 @dataclasses.dataclass(frozen=True)
 class Phase:
     """Tests that share a build and an environment."""
@@ -93,13 +111,14 @@ class Phase:
     before: tuple = ()  # a command that is part of the build
     after: tuple = ()  # a command that prints a report, once the soak has run all tests of the phase
     scratch_variables: dict = dataclasses.field(default_factory=dict)  # for the tests that need no disk
+    parts: tuple = PARTS
 
     def variables_of(self, test):
         return self.variables if matches(test, NEED_DISK) else self.variables | self.scratch_variables
 
     def select(self, tests, text):
         return [test for test in tests if matches(test, self.patterns) and not matches(test, self.excluded)
-                and text in f"{self.label}/{test}"]
+                and part_of(self.build, test) in self.parts and text in f"{self.label}/{test}"]
 
     @staticmethod
     def only_computes(test):
@@ -119,9 +138,9 @@ def sanitized(label, build, patterns, excluded=(), **variables):
 
 def on_platform(name, patterns=MOUNT_SUITE, **variables):
     if name.startswith("debian-"):
-        return Phase(name, in_chroot(name.removeprefix("debian-")),
-                     (*patterns, "s3/*", "node/test_protocol_abuse.py", *ROCKSDB_FORMATS), ("s3/test_clients.py",),
-                     with_variables(PYTEST_ADDOPTS=WITHOUT_SOAK))
+        return Phase(name, in_chroot(name.removeprefix("debian-"), "-Dc_args=-D_FORTIFY_SOURCE=3"),  # as on Ubuntu
+                     (*DEFAULT, *patterns, "s3/*", "node/test_protocol_abuse.py", *ROCKSDB_FORMATS),
+                     ("s3/test_clients.py",), with_variables(PYTEST_ADDOPTS=WITHOUT_SOAK))
     if name.startswith("linux-"):
         return Phase(name, PLAIN, patterns, variables=with_variables(EXPLORE_SEQUENCES=3), jobs=2, slowdown=10,
                      wrapper=(f"{ROOT}/tests/platform/kernel.sh", name.removeprefix("linux-")))
@@ -146,19 +165,20 @@ PLATFORMS = ("container", "user", "six-nodes", "writebehind", "systemd", "kubern
 
 
 def default():
-    """Fewer tests run at a time than with --rest, because these wait less."""
-    return [Phase("plain", PLAIN, DEFAULT, jobs=4)]
+    return [Phase("plain", PLAIN, DEFAULT, LONG_UNIT, jobs=SHORT_JOBS)]
 
 
-def rest():
+def rest(parts=PARTS):
     """What --full adds. A test that is named nowhere runs here on the plain build, so no new one is left out."""
-    phases = [
+    short = [Phase("plain", PLAIN, LONG_UNIT, jobs=SHORT_JOBS),
+             Phase("plain", PLAIN, PER_FEATURE, DEFAULT, jobs=SHORT_JOBS)]
+    long = [
         # Alone, because its clients never wait. On a share of the processors, a round takes as long as its timeouts.
         Phase("plain", PLAIN, (FAULT_RUN,), variables=with_variables(NEMESIS_SECONDS=40, NEMESIS_PAUSE_MS=150), jobs=1),
         # Nearly alone, because their calls must be quicker than the change feed, and some wait only for its second.
         *(dataclasses.replace(on_platform(name, (CASES,), PYTEST_ADDOPTS=WITHOUT_SOAK), jobs=2)
           for name in ("host", "container")),
-        Phase("plain", PLAIN, ("*",), (FAULT_RUN, CASES, *DEFAULT, *UPGRADES, *COMPUTING, *ON_REQUEST),
+        Phase("plain", PLAIN, ("*",), (FAULT_RUN, CASES, *DEFAULT, *PER_FEATURE, *UPGRADES, *COMPUTING, *ON_REQUEST),
               with_variables(EXPLORE_SEQUENCES=6, PYTEST_ADDOPTS=WITHOUT_SOAK)),
         Phase("upgrade", PLAIN, UPGRADES, variables=with_variables(PYTEST_ADDOPTS=WITHOUT_SOAK), before=BUILD_RELEASE),
         Phase("behind", PLAIN, (EXPLORER,), variables=with_variables(EXPLORE_MODE="behind", EXPLORE_SEQUENCES=4)),
@@ -172,12 +192,13 @@ def rest():
                   FUZZ_RUNS=2000, FUZZ_SECONDS=0, KVFS_SIM_COUNT=4),
         sanitized("tsan", TSAN, (*THREADED, *DRIVER_SLICE)),
         # Beside the sanitized tests, because the builds for those take the spare time of the plain ones.
-        Phase("plain", PLAIN, COMPUTING, (*DEFAULT, *ON_REQUEST), with_variables(PYTEST_ADDOPTS=WITHOUT_SOAK),
-              jobs=SANITIZED_JOBS),
+        Phase("plain", PLAIN, COMPUTING, (*DEFAULT, *PER_FEATURE, *ON_REQUEST),
+              with_variables(PYTEST_ADDOPTS=WITHOUT_SOAK), jobs=SANITIZED_JOBS),
         dataclasses.replace(sanitized("asan", ASAN, (FAULT_RUN,)), jobs=1),  # alone, like the plain one
     ]
     in_memory = scratch.in_memory()
-    return [dataclasses.replace(phase, scratch_variables=in_memory) for phase in phases]
+    return [*(dataclasses.replace(phase, parts=parts) for phase in short),
+            *(dataclasses.replace(phase, parts=parts, scratch_variables=in_memory) for phase in long)]
 
 
 def plain():
@@ -230,10 +251,13 @@ def soak(seed, seconds, directory):
     """What the soak runs once for a commit, in this order. directory: for what a phase keeps between runs."""
     coverage = f"{ROOT}/tests/runner/coverage.sh", str(COVERAGE.path), str(directory / "coverage")
     return [
-        dataclasses.replace(sanitized("asan", COVERAGE, ("unit/*", "sim/*", *SCRIPTS), NEMESIS_SECONDS=100),
-                            wrapper=(*coverage, "run"), before=(*coverage, "prepare"), after=(*coverage, "report")),
+        sanitized("asan", ASAN, ("unit/*", "sim/*", *SCRIPTS), NEMESIS_SECONDS=100),
         sanitized("tsan", TSAN, SCRIPTS),
         *fresh_seeds(seed, seconds),
+        Phase("coverage", COVERAGE, ("unit/*", "sim/*", *SCRIPTS), ON_REQUEST,
+              with_variables(NEMESIS_SECONDS=40, NEMESIS_PAUSE_MS=150, EXPLORE_SEQUENCES=6,
+                             PYTEST_ADDOPTS=WITHOUT_SOAK), scratch_variables=scratch.in_memory(), slowdown=2,
+              wrapper=(*coverage, "run"), before=(*coverage, "prepare"), after=(*coverage, "report")),
         Phase("planted", PLAIN, ("whole/test_planted.py",), slowdown=8),
         Phase("plain", PLAIN, ON_REQUEST, (OLD_RELEASES, ARM64_PACKAGE)),
         Phase("upgrade", PLAIN, (*UPGRADES, OLD_RELEASES), slowdown=2, before=(*BUILD_RELEASE, "--all")),
@@ -241,7 +265,7 @@ def soak(seed, seconds, directory):
         Phase("cases", PLAIN, (CASES,)),
         Phase("links", PLAIN, (SLOW_LINKS,), slowdown=3),
         Phase("small", PLAIN, ("s3/test_small_nodes.py", *mount_tests("small_mounts")), jobs=1, slowdown=3),
-        Phase("clang", CLANG, ("unit/*", "sim/*", FIRST_SEEDS, *SHORT)),
+        Phase("clang", CLANG, PER_FEATURE),
         *(on_platform(name) for name in PLATFORMS if not name.startswith("linux-")),
         *(on_platform(name, KERNEL_SOAK) for name in PLATFORMS if name.startswith("linux-")),
     ]

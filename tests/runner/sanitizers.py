@@ -14,7 +14,7 @@ SUPPRESSIONS = pathlib.Path(__file__).with_name("tsan.supp")
 PROGRAM_OPTIONS = pathlib.Path(__file__).with_name("%b.tsan")
 OPTIONS = {
     "ASAN_OPTIONS": "abort_on_error=1:detect_leaks=1:quarantine_size_mb=32",
-    "UBSAN_OPTIONS": "print_stacktrace=1",  # in the soak the program goes on, so one finding hides no other
+    "UBSAN_OPTIONS": "print_stacktrace=1",
     # The deadlock detector aborts a thread that holds more than 64 locks, as a node does that takes all its key locks.
     "TSAN_OPTIONS": f"detect_deadlocks=0:exitcode=0:suppressions='{SUPPRESSIONS}':"
                     f"include_if_exists='{PROGRAM_OPTIONS}'",

@@ -1,6 +1,8 @@
 """test_runner.py - a hang and a sanitizer's report fail a run, and the soak continues where it has stopped."""
 import dataclasses
+import fnmatch
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -265,7 +267,33 @@ def test_only_the_added_tests_that_need_no_disk_run_in_memory(tmp_path, monkeypa
 
     monkeypatch.setattr(scratch, "is_usable", lambda _: is_usable)
     assert in_memory(plan.rest()) == ({"plain/node/test_watch.py", "asan/node/test_kv.py"} if is_usable else set())
-    assert in_memory([*plan.default(), *plan.soak(1, 60, tmp_path)]) == set()
+    soak_checks = [phase for phase in plan.soak(1, 60, tmp_path) if phase.label != "coverage"]
+    assert in_memory([*plan.default(), *soak_checks]) == set()
+
+
+def all_tests():
+    top = plan.ROOT / "tests"
+    return [*(str(path.relative_to(top)).removesuffix(".c") for pattern in ("*/test_*.py", "unit/test_*.c", "sim/*.c")
+              for path in top.glob(pattern)), "whole/quick_seeds", plan.FIRST_SEEDS, "whole/more_seeds", "lint/lint"]
+
+
+def selected(phases):
+    return sorted((phase.label, test) for phase in phases for test in phase.select(all_tests(), ""))
+
+
+def test_the_full_run_has_each_test_once_on_the_plain_build():
+    full = [test for label, test in selected([*plan.default(), *plan.rest()]) if label in ("plain", "host", "upgrade")]
+    assert sorted(full) == sorted(set(all_tests()) - set(plan.ON_REQUEST))
+
+
+def test_the_default_run_names_only_tests_that_exist():
+    assert [pattern for pattern in (*plan.DEFAULT, *plan.LONG_UNIT) if not fnmatch.filter(all_tests(), pattern)] == []
+
+
+def test_the_jobs_of_the_workflow_add_up_to_the_rest():
+    parts = re.search(r"part: \[(.*)\]", (plan.ROOT / ".github/workflows/ci.yml").read_text())[1].split(", ")
+    parts.remove("default")
+    assert selected(phase for part in parts for phase in plan.rest((part,))) == selected(plan.rest())
 
 
 def test_a_machine_with_little_memory_or_no_tmpfs_uses_its_disk(tmp_path, monkeypatch):
