@@ -2,7 +2,7 @@
 # deps.sh [--list] [build|test|full|soak] - installs the Debian packages that building (and testing) needs and that are missing.
 # As root, or by sudo; where neither is possible it says what to install, and fails.
 # It removes no package: it fails if one that is installed conflicts.
-# Without dpkg it installs nothing: it names the missing programs and libraries, if there are any.
+# Without dpkg it installs nothing: it prints the dnf or pacman command, or else the names, for what is missing.
 # --list only prints the packages; `--list chroot` those that the mount and S3 tests need on another release.
 set -eu
 
@@ -22,6 +22,17 @@ soak=(mmdebstrap debian-archive-keyring qemu-system-x86 qemu-user busybox-static
 services=(redis-server prometheus postgresql nginx) # that these packages start; the tests run their own
 programs=(cc meson ninja pkg-config curl fusermount3 pgrep pidwait findmnt)
 libraries=(expat fuse3 libarchive gnutls libcurl hiredis jansson libmicrohttpd libxxhash) # as pkg-config names them
+# The packages of Fedora and Arch, for each program or library whose name differs from one of them.
+declare -A elsewhere=(
+    [cc]="gcc gcc" [ninja]="ninja-build ninja" [pkg-config]="pkgconf-pkg-config pkgconf" [fusermount3]="fuse3 fuse3"
+    [pgrep]="procps-ng procps-ng" [pidwait]="procps-ng procps-ng" [findmnt]="util-linux util-linux"
+    [libexpat]="expat-devel expat" [libfuse3]="fuse3-devel fuse3" [libarchive]="libarchive-devel libarchive"
+    [libgnutls]="gnutls-devel gnutls" [libcurl]="libcurl-devel curl" [libhiredis]="hiredis-devel hiredis"
+    [libjansson]="jansson-devel jansson" [libmicrohttpd]="libmicrohttpd-devel libmicrohttpd"
+    [libxxhash]="xxhash-devel xxhash" [librocksdb]="rocksdb-devel rocksdb" [libcmocka]="libcmocka-devel cmocka"
+    [mime.types]="mailcap mailcap" [awk]="gawk gawk" [python3]="python3 python" [pytest]="python3-pytest python-pytest"
+    [redis-server]="valkey-compat-redis valkey" [setfacl]="acl acl" [setcap]="libcap libcap"
+)
 
 list=
 [ "${1:-}" != --list ] || { list=1; shift; }
@@ -37,15 +48,23 @@ full)
     ;&
 test)
     want+=("${test[@]}")
-    programs+=(python3 pytest openssl redis-server rsync xz setfacl setcap)
+    programs+=(awk python3 pytest openssl redis-server rsync xz setfacl setcap)
     libraries+=(cmocka)
     ;;
 *) echo "usage: deps.sh [--list] [build|test|full|soak]" >&2; exit 2 ;;
 esac
 [ -z "$list" ] || { printf '%s\n' "${want[@]}"; exit 0; }
 
+# packages_of COLUMN NAME... - prints their packages, from that column of `elsewhere`.
+packages_of() {
+    local name
+    for name in "${@:2}"; do
+        echo "${elsewhere[$name]:-$name}"
+    done | cut -d ' ' -f "$1" | sort -u | paste -sd ' '
+}
+
 missing=()
-if ! command -v dpkg-query >/dev/null; then
+if ! command -v dpkg-query >/dev/null || ! command -v apt-get >/dev/null; then
     for program in "${programs[@]}"; do
         command -v "$program" >/dev/null || missing+=("$program")
     done
@@ -53,8 +72,16 @@ if ! command -v dpkg-query >/dev/null; then
         pkg-config --exists "$library" 2>/dev/null || missing+=("lib${library#lib}")
     done
     cc -E - <<<'#include <rocksdb/c.h>' >/dev/null 2>&1 || missing+=(librocksdb)
+    [ -e /etc/mime.types ] || missing+=(mime.types)
     [ ${#missing[@]} -gt 0 ] || exit 0
     echo "Please install these first (libraries with their headers): ${missing[*]}" >&2
+    if [[ ${1:-} == full || ${1:-} == soak ]]; then
+        echo "The longer tests expect Debian 12. \`./deps.sh --list $1\` prints their packages there." >&2
+    elif command -v dnf >/dev/null; then
+        echo "    sudo dnf install $(packages_of 1 "${missing[@]}")" >&2
+    elif command -v pacman >/dev/null; then
+        echo "    sudo pacman -S --needed $(packages_of 2 "${missing[@]}")" >&2
+    fi
     exit 1
 fi
 
