@@ -1,23 +1,28 @@
 #!/bin/bash
-# debian.sh 13|unstable|arm64 COMMAND... - runs a command in this checkout, with that Debian's programs and libraries.
-# Needs root. arm64 is Debian 12 with a cross compiler, the libraries of that architecture, and qemu-user.
+# debian.sh 13|unstable|amd64|arm64 COMMAND... - runs a command in this checkout, with that Debian's programs and libraries.
+# Needs root. amd64 and arm64 are Debian 12 with what builds the package for that architecture. If it is not this
+# machine's, that includes a cross compiler and qemu-user.
 # The chroot is made from apt's sources once, in build-images/debian-RELEASE; delete it to get newer packages.
 # Inside it, build/ is build-images/debian-RELEASE-build, so the systems share no object file.
 set -eu
 case ${2:+$1} in
 13) suite=trixie ;;
 unstable) suite=unstable ;;
-arm64) suite=bookworm ;;
-*) echo "usage: tests/platform/debian.sh 13|unstable|arm64 COMMAND..." >&2; exit 2 ;;
+amd64 | arm64) suite=bookworm ;;
+*) echo "usage: tests/platform/debian.sh 13|unstable|amd64|arm64 COMMAND..." >&2; exit 2 ;;
 esac
 top=$(realpath "$(dirname "$(realpath "$0")")/../..")
 image=${KVTEST_IMAGES:-$top/build-images}/debian-$1
 build=$top/build-images/debian-$1-build
-if [ "$1" = arm64 ]; then
-    # shellcheck disable=SC2016 # mmdebstrap expands it
-    contents=("--architectures=$(dpkg --print-architecture),arm64" "--include=crossbuild-essential-arm64,redis-server,openssl"
-        "--customize-hook=copy-in ${top@Q}/debian /tmp"
-        '--customize-hook=chroot "$1" apt-get build-dep -qq -a arm64 -P cross /tmp')
+if [ $suite = bookworm ]; then
+    native=$(dpkg --print-architecture) cross=
+    contents=("--include=redis-server,openssl")
+    if [ "$1" != "$native" ]; then
+        cross="-a $1 -P cross"
+        contents+=("--architectures=$native,$1" "--include=crossbuild-essential-$1")
+    fi
+    contents+=("--customize-hook=copy-in ${top@Q}/debian /tmp"
+        "--customize-hook=chroot \"\$1\" apt-get build-dep -qq $cross /tmp")
 else
     contents=("--include=$(bash "$top/deps.sh" --list chroot | paste -sd,)")
 fi
@@ -30,7 +35,7 @@ if [ ! -d "$image" ]; then
     mapfile -t apt_options < <(apt-config dump --format='--aptopt=%f "%v"%n' Acquire::Check-Valid-Until)
     mkdir -p "$(dirname "$image")"
     unshare --mount mmdebstrap --quiet --variant=apt --dpkgopt=force-unsafe-io "${apt_options[@]}" \
-        "${contents[@]}" "$suite" "$image.$$" ${mirror:+"$mirror"}
+        "${contents[@]}" "$suite" "$image.$$" ${mirror:+"$mirror"} </dev/null >&2
     mv "$image.$$" "$image"
 fi
 
