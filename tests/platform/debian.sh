@@ -22,7 +22,7 @@ if [ $suite = bookworm ]; then
         contents+=("--architectures=$native,$1" "--include=crossbuild-essential-$1")
     fi
     contents+=("--customize-hook=copy-in ${top@Q}/debian /tmp"
-        "--customize-hook=chroot \"\$1\" apt-get build-dep -qq $cross /tmp")
+        "--customize-hook=chroot \"\$1\" apt-get build-dep -qq $cross /tmp >/dev/null")
 else
     contents=("--include=$(bash "$top/deps.sh" --list chroot | paste -sd,)")
 fi
