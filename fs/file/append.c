@@ -8,8 +8,6 @@
 #include "common/base/transition.h"
 #include "fs/base/inspect.h"
 
-#define INSPECT_EVERY_US 10000U /* /proc is slower than a short write */
-#define UNCHECKED_PAUSE_US 100000U
 #define PAUSE_MS 1500U        /* how long the next piece is waited for */
 #define PIECES_MS_MAX 2000U   /* and all pieces, */
 #define LATE_MS 500U          /* and before that limit, */
@@ -18,8 +16,7 @@
 
 static const unsigned transitions[] = {
     [APPEND_ENDED] = TO(APPEND_IN_PIECE),
-    [APPEND_IN_PIECE] = TO(APPEND_ENDED) | TO(APPEND_UNCHECKED) | TO(APPEND_PAUSED),
-    [APPEND_UNCHECKED] = TO(APPEND_ENDED) | TO(APPEND_IN_PIECE),
+    [APPEND_IN_PIECE] = TO(APPEND_ENDED) | TO(APPEND_PAUSED),
     [APPEND_PAUSED] = TO(APPEND_ENDED) | TO(APPEND_IN_PIECE),
 };
 
@@ -41,8 +38,6 @@ static bool may_go_on_locked(const struct file *f)
     const struct append *a = &f->append;
 
     if (a->state == APPEND_ENDED || batch_of_locked(f) == NULL)
-        return false;
-    if (a->state == APPEND_UNCHECKED && clock_now_us() >= a->paused_us + UNCHECKED_PAUSE_US)
         return false;
     if (a->state == APPEND_IN_PIECE)
         return true;
@@ -150,35 +145,15 @@ static bool may_continue(const struct piece *piece, size_t n_buffers)
     return may_be_full(piece->data.len, n_buffers);
 }
 
-/* True if a commit or a segment may want to end after this request. */
-static bool is_end_wanted_locked(const struct file *f, size_t len)
-{
-    const struct batch *b = file_top_locked(f);
-
-    return b == NULL || clock_now_us() >= f->append.inspected_us + INSPECT_EVERY_US ||
-           f->append.state == APPEND_PAUSED || f->append.has_short_pieces ||
-           !list_empty(&f->flushes) || (b->kind == BATCH_APPEND && batch_wants_call_end(b, len)) ||
-           file_users_locked(f).n_plain > 0;
-}
-
-static enum append_state state_after(const struct caller *who, struct file *f,
+static enum append_state state_after(const struct caller *who, const struct file *f,
                                      const struct piece *piece)
 {
-    bool inspects;
-
     if (piece->appender == NULL)
         return APPEND_ENDED;
     if (may_continue(piece, 1))
         return APPEND_PAUSED;
     if (who->pid == 0 || f->fs->policy.is_sole_writer || !may_continue(piece, IOV_MAX))
         return APPEND_ENDED;
-    file_lock(f);
-    inspects = is_end_wanted_locked(f, piece->data.len);
-    if (inspects)
-        f->append.inspected_us = clock_now_us();
-    file_unlock(f);
-    if (!inspects)
-        return APPEND_UNCHECKED;
     return may_continue(piece, inspect_write_buffers(who->pid)) ? APPEND_PAUSED : APPEND_ENDED;
 }
 
@@ -226,7 +201,6 @@ void append_note_piece_locked(const struct caller *who, struct file *f, const st
     a->proxy = who->proxy;
     a->thread = who->pid;
     a->number = piece->number;
-    a->has_short_pieces |= piece->next == APPEND_PAUSED && !may_continue(piece, 1);
     TRANSITION(transitions, a->state, APPEND_IN_PIECE);
     if (piece->next == APPEND_ENDED)
         end_locked(f, END_PROVEN);

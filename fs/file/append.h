@@ -13,9 +13,8 @@
 
 enum append_state {
     APPEND_ENDED,
-    APPEND_IN_PIECE,  /* one of its requests is under way */
-    APPEND_UNCHECKED, /* only a writev of very many buffers would go on; /proc was not asked */
-    APPEND_PAUSED,    /* its last request may have been full */
+    APPEND_IN_PIECE, /* one of its requests is under way */
+    APPEND_PAUSED,   /* its last request may have been full */
 };
 
 /* The file's latest append. Ticks are those of the write-back timer. */
@@ -27,8 +26,6 @@ struct append {
     pid_t thread;
     uint64_t number; /* inspect_write_call(); 0: not known */
     uint64_t paused_us, until_tick, limit_tick;
-    uint64_t inspected_us; /* /proc was last asked about any append of the file */
-    bool has_short_pieces; /* the file gets writev calls of so many buffers: always ask /proc */
 };
 
 /* One request to write. */

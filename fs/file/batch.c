@@ -308,7 +308,7 @@ bool batch_resolve(const struct batch *b, uint64_t below, struct extent *range)
 
 /* --- committing --- */
 
-bool batch_wants_call_end(const struct batch *b, size_t len)
+static bool may_end_segment(const struct batch *b)
 {
     uint64_t last = b->origin;
 
@@ -319,13 +319,13 @@ bool batch_wants_call_end(const struct batch *b, size_t len)
 
         last = cursor_u64(&c);
     }
-    return b->size + len >= last + SEGMENT_LEN_MIN;
+    return b->size >= last + SEGMENT_LEN_MIN;
 }
 
 /* Without memory, segments only get longer. */
 void batch_note_call_end(struct batch *b)
 {
-    if (batch_wants_call_end(b, 0))
+    if (may_end_segment(b))
         buf_u64(&b->call_ends, b->size);
 }
 

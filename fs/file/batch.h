@@ -137,8 +137,6 @@ uint64_t batch_size(const struct batch *b, uint64_t below);
  */
 bool batch_resolve(const struct batch *b, uint64_t below, struct extent *range);
 
-/* True if a segment could end after so many more bytes. */
-bool batch_wants_call_end(const struct batch *b, size_t len);
 /* Notes that the system call which has last appended to the batch has ended. */
 void batch_note_call_end(struct batch *b);
 /* Chooses the longest segment that uploads at most len_max bytes, or the shortest. 0: no limit. */

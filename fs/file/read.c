@@ -121,7 +121,7 @@ static bool may_await_commit_locked(const struct file *f)
         return false;
     if (f->commit != NULL)
         return commit_age_us(f->commit) < STALLED_COMMIT_US || file_has_quorum(f);
-    return f->append.state == APPEND_UNCHECKED || !append_delays_commit_locked(f);
+    return !append_delays_commit_locked(f);
 }
 
 enum placing {

@@ -171,9 +171,7 @@ static const char *find_obstacle_locked(const struct file *f, uint64_t *contents
         if (batch_is_withheld(f->batches[i]))
             return "is being overwritten, and has not been synced or closed";
     }
-    return f->append.state != APPEND_UNCHECKED && append_is_open_locked(f)
-               ? "is in the middle of a large append"
-               : NULL;
+    return append_is_open_locked(f) ? "is in the middle of a large append" : NULL;
 }
 
 static int blame_file(struct file *f, struct err *why, int err)

@@ -95,7 +95,8 @@ slow = memoryview(pages)[-1:]""", calls)
 @pytest.mark.parametrize("calls, length", [
     (f"os.writev(log, [b'x' * {2 * MIB}, slow])", 2 * MIB + 1),
     ("os.writev(log, [b'a'] * 300); os.writev(log, [b'x'] * 300 + [slow])", 301),
-], ids=["long", "in_a_series"])
+    ("os.write(log, b'a' * 300); os.writev(log, [b'x'] * 300 + [slow])", 301),
+], ids=["long", "in_a_series", "after_a_write"])
 def test_a_stalled_append_stays_whole(cluster, mount, brake, stack, calls, length):
     caller = appender(stack, mount, brake, calls)
     with brake.stalling(caller):
