@@ -362,7 +362,8 @@ int fs_copy_range(struct fs *fs, struct caller *who, struct handle *from, uint64
 
 /*
  * For `cmd > file` a shell opens the file, duplicates the descriptor and closes the original before
- * anything is written. That close must not replace the stored value with an empty one.
+ * anything is written. That close must not replace the stored value with an empty one. Nor must the
+ * exit of a script's child, which has inherited the descriptor.
  *
  * FLUSH does not say whether other descriptors remain. If /proc does not either, the first close of
  * a truncated file is assumed to be the shell's, unless a write has failed; the next close or
@@ -377,6 +378,8 @@ static bool is_redirection(struct fs *fs, struct caller *who, struct handle *h)
     if (!status.blank || status.n_writers != 1)
         return false;
     held = inspect_holds_open(who->pid, fs->device, status.st_ino);
+    if (held == 0 && h->opener != who->pid)
+        return inspect_holds_open(h->opener, fs->device, status.st_ino) > 0;
     return held >= 0 ? held : first && !h->mode.sync && !status.pending && !status.refused;
 }
 
