@@ -6,6 +6,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/capability.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -20,7 +21,8 @@
 #define FDS_LOOKED_AT_MAX 64u
 #define RUNNING_TRIES 200u /* while the thread has sent its request, but is not asleep yet */
 #define RUNNING_PAUSE_NS 100000
-#define STAT_MINFLT 10u /* numbers of fields, as in proc(5) */
+#define SYSCALL_FILES 8u /* that stay open */
+#define STAT_MINFLT 10u  /* numbers of fields, as in proc(5) */
 #define STAT_MAJFLT 12u
 #define STAT_STARTTIME 22u
 
@@ -382,6 +384,46 @@ static bool has_foreign_numbers(void)
     return numbers == FOREIGN;
 }
 
+/* The open file /proc/THREAD/syscall. Reading it again takes a fifth of the time of the first. */
+struct syscall_file {
+    _Alignas(8) pid_t thread; /* 0: none */
+    int fd;
+};
+
+static struct syscall_file open_syscall_file(pid_t thread)
+{
+    char path[64];
+    int fd;
+
+    (void)snprintf(path, sizeof(path), "/proc/%d/task/%d/syscall", (int)thread, (int)thread);
+    fd = is_visible(thread) ? open(path, O_RDONLY | O_CLOEXEC) : -1;
+    return (struct syscall_file){fd >= 0 ? thread : 0, fd};
+}
+
+static void close_syscall_file(struct syscall_file file)
+{
+    if (file.thread != 0)
+        (void)close(file.fd);
+}
+
+/* The file of an ended thread gives an error, even if another thread has its id now. */
+static bool read_syscall_file(pid_t thread, char *out, size_t size)
+{
+    static _Atomic struct syscall_file idle[SYSCALL_FILES];
+    _Atomic struct syscall_file *slot = &idle[(unsigned)thread % SYSCALL_FILES];
+    struct syscall_file file = atomic_exchange(slot, (struct syscall_file){0});
+    ssize_t n = file.thread == thread ? pread(file.fd, out, size - 1, 0) : -1;
+
+    if (n <= 0) {
+        close_syscall_file(file);
+        file = open_syscall_file(thread);
+        n = file.thread == thread ? pread(file.fd, out, size - 1, 0) : -1;
+    }
+    close_syscall_file(atomic_exchange(slot, file));
+    out[n > 0 ? n : 0] = 0;
+    return n > 0;
+}
+
 static bool read_syscall(pid_t thread, struct syscall *out)
 {
     char text[256] = "running", *at;
@@ -389,8 +431,8 @@ static bool read_syscall(pid_t thread, struct syscall *out)
     for (unsigned i = 0; text[0] == 'r'; i++) {
         if (i > 0)
             (void)nanosleep(&(struct timespec){.tv_nsec = RUNNING_PAUSE_NS}, NULL);
-        if (i == RUNNING_TRIES || !is_visible(thread) || has_foreign_numbers() ||
-            !read_proc(thread, "syscall", text, sizeof(text)))
+        if (i == RUNNING_TRIES || thread == 0 || has_foreign_numbers() ||
+            !read_syscall_file(thread, text, sizeof(text)))
             return false;
     }
     out->number = strtol(text, &at, 10);

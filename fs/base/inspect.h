@@ -1,6 +1,7 @@
 /*
  * inspect.h - asks /proc what FUSE does not tell about a caller. That fails for a thread outside
- * our pid namespace, and in part for that of another user. Any thread may call.
+ * our pid namespace, and in part for that of another user. Any thread may call that shares the
+ * process's descriptor table.
  */
 #ifndef KVFS_FS_BASE_INSPECT_H
 #define KVFS_FS_BASE_INSPECT_H
