@@ -1,6 +1,7 @@
 """A node and a mount with little memory make programs wait, or refuse their writes, and are not killed.
 
-With -s the tests print each process's peak. KVTEST_MEMORY_MIB sets another limit."""
+With -s the tests print each process's peak. KVTEST_MEMORY_MIB sets another limit.
+KVTEST_REPLICAS gives the longest test that many nodes, each with its own limit."""
 import concurrent.futures
 import contextlib
 import errno
@@ -15,29 +16,31 @@ from kvtest import Cluster, Mount, need_fuse, wait_until
 
 MIB = 1 << 20
 LIMIT_MIB = int(os.environ.get("KVTEST_MEMORY_MIB", 256))
+N_REPLICAS = int(os.environ.get("KVTEST_REPLICAS", 1))
 N_PROGRAMS = 64
 
 pytestmark = pytest.mark.root
 
 
 @contextlib.contextmanager
-def small_machines(*options, **arguments):
+def small_machines(*options, n_nodes=1, **arguments):
     class SmallCluster(Cluster):
         def command(self, i, extra=()):
-            return of_node.prefix + super().command(i, extra)
+            return of_nodes[i - 1].prefix + super().command(i, extra)
 
     need_fuse()
     if os.environ.get("KVFS_TEST_SANITIZED"):
         pytest.skip("sanitizers multiply the memory")
     with contextlib.ExitStack() as stack:
         try:
-            of_node, of_mount = [stack.enter_context(contextlib.closing(MemoryGroup(LIMIT_MIB))) for _ in range(2)]
+            of_mount, *of_nodes = [stack.enter_context(contextlib.closing(MemoryGroup(LIMIT_MIB)))
+                                   for _ in range(1 + n_nodes)]
         except OSError as error:
             pytest.skip(f"no cgroup with a memory limit: {error}")
-        cluster = stack.enter_context(SmallCluster(1, rf=1, **arguments))
+        cluster = stack.enter_context(SmallCluster(n_nodes, rf=n_nodes, **arguments))
         mount = stack.enter_context(Mount(cluster.config_path, cluster.dir / "mnt", options, prefix=of_mount.prefix))
         yield cluster, mount.path
-        for name, process in ("node", cluster.procs[1]), ("mount", mount.proc):
+        for name, process in *(("node", node) for node in cluster.procs.values()), ("mount", mount.proc):
             assert process.poll() is None
             print(name, re.search(r"VmHWM.*", pathlib.Path(f"/proc/{process.pid}/status").read_text())[0])
 
@@ -72,7 +75,7 @@ def test_128_programs():
 @pytest.mark.soak
 @pytest.mark.parametrize("mode", ["rw", "writebehind"])
 def test_a_gigabyte_and_20000_files_and_128_programs(mode):
-    with small_machines(mode) as (_, top):
+    with small_machines(mode, n_nodes=N_REPLICAS) as (_, top):
         with open(top / "large", "wb") as file:
             file.writelines(os.urandom(MIB) for _ in range(1024))
         for i in range(20000):
