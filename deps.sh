@@ -18,8 +18,10 @@ full=(clang libclang-rt-dev llvm clang-format clang-tidy shellcheck flake8 mypy 
       python3-pip fonts-dejavu-core
       postgresql mariadb-server-core nginx e2fsprogs python3-lmdb python3-psycopg2 python3-pymysql python3-redis)
 soak=(mmdebstrap debian-archive-keyring qemu-system-x86 qemu-user busybox-static cpio kmod xfsprogs
-      podman runc netavark aardvark-dns iptables docker-compose build-essential debhelper lintian systemd-container)
-services=(redis-server prometheus postgresql nginx) # that these packages start; the tests run their own
+      podman runc netavark aardvark-dns iptables docker-compose build-essential debhelper lintian systemd-container
+      samba samba-vfs-modules smbclient)
+# The services that these packages start. The tests run their own.
+services=(redis-server prometheus postgresql nginx smbd nmbd samba-ad-dc)
 programs=(cc meson ninja pkg-config curl fusermount3 pgrep pidwait findmnt)
 libraries=(expat fuse3 libarchive gnutls libcurl hiredis jansson libmicrohttpd libxxhash) # as pkg-config names them
 # The packages of Fedora and Arch, for each program or library whose name differs from one of them.

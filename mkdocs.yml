@@ -38,11 +38,13 @@ nav:
       - guide/locks.md
       - guide/caching.md
       - guide/writebehind.md
+      - guide/watching.md
       - guide/snapshots.md
       - guide/quotas.md
       - guide/http.md
       - guide/s3.md
       - guide/browser.md
+      - guide/samba.md
       - guide/replication.md
   - Operations:
       - operations/deploy.md
@@ -52,6 +54,7 @@ nav:
       - operations/redis.md
       - operations/security.md
       - operations/tls.md
+      - operations/nginx.md
       - operations/kvctl.md
       - operations/backups.md
       - operations/monitoring.md
