@@ -10,9 +10,11 @@ foreach entry : run_command(discover, 'lib/*/*.c', check: true).stdout().split()
   kind = fields[1]
   if kind == 'preload'
     # Not instrumented: these libraries are called before the sanitizers have started.
+    # Not fortified: they define the functions that fortified headers replace.
     name = paths.stem(source)
     preloads += shared_library(name == 'disk_shim' ? 'kvdisk' : name, source, include_directories: root,
-      dependencies: cc.find_library('dl', required: false), override_options: ['b_sanitize=none'])
+      dependencies: cc.find_library('dl', required: false), override_options: ['b_sanitize=none'],
+      c_args: '-U_FORTIFY_SOURCE')
   else
     lib_sources += {kind: lib_sources[kind] + [source]}
   endif
