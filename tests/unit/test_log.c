@@ -99,15 +99,32 @@ void openlog(const char *ident, int option, int facility)
     assert_int_equal(facility, LOG_DAEMON);
 }
 
+__attribute__((format(printf, 2, 0))) static void record(int priority, const char *fmt, va_list ap)
+{
+    (void)vsnprintf(system_log.text, sizeof(system_log.text), fmt, ap);
+    system_log.priority = priority;
+    system_log.n++;
+}
+
 void syslog(int priority, const char *fmt, ...)
 {
     va_list ap;
 
     va_start(ap, fmt);
-    (void)vsnprintf(system_log.text, sizeof(system_log.text), fmt, ap);
+    record(priority, fmt, ap);
     va_end(ap);
-    system_log.priority = priority;
-    system_log.n++;
+}
+
+/* _FORTIFY_SOURCE calls this instead. */
+__attribute__((format(printf, 3, 4))) void __wrap___syslog_chk(int, int, const char *, ...);
+void __wrap___syslog_chk(int priority, int level, const char *fmt, ...)
+{
+    va_list ap;
+
+    (void)level;
+    va_start(ap, fmt);
+    record(priority, fmt, ap);
+    va_end(ap);
 }
 
 #define N_THREADS 4
