@@ -16,15 +16,6 @@
 
 /* The static functions return true on success; GnuTLS fails in them only for lack of resources. */
 
-/* A 32-bit time_t ends in January 2038, which is within the lifetime of a CA. */
-static time_t expiry_after(time_t from, unsigned days)
-{
-    int64_t until = (int64_t)from + (int64_t)days * DAY_S - 1;
-    int64_t last = sizeof(time_t) < sizeof(until) ? INT32_MAX - 30 * DAY_S : INT64_MAX;
-
-    return (time_t)(until < last ? until : last);
-}
-
 static bool generate(struct key_pair *out, unsigned days)
 {
     unsigned curve = GNUTLS_CURVE_TO_BITS(GNUTLS_ECC_CURVE_SECP256R1);
@@ -43,7 +34,7 @@ static bool generate(struct key_pair *out, unsigned days)
     return gnutls_x509_crt_set_version(crt, 3) == 0 &&
            gnutls_x509_crt_set_serial(crt, serial, sizeof(serial)) == 0 &&
            gnutls_x509_crt_set_activation_time(crt, now) == 0 &&
-           gnutls_x509_crt_set_expiration_time(crt, expiry_after(now, days)) == 0 &&
+           gnutls_x509_crt_set_expiration_time(crt, now + (time_t)days * DAY_S - 1) == 0 &&
            gnutls_x509_crt_set_key(crt, out->key) == 0 &&
            gnutls_x509_crt_get_key_id(crt, 0, id, &id_len) == 0 &&
            gnutls_x509_crt_set_subject_key_id(crt, id, id_len) == 0;
