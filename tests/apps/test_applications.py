@@ -61,6 +61,14 @@ def need(application):
         kvtest.unavailable(f"{', '.join(missing)}, for {application.name}")
 
 
+def installed(applications):
+    """Leaves out the applications that are missing, unless this run allows no skips."""
+    for application in applications:
+        with contextlib.suppress(kvtest.Skip):
+            need(application)
+            yield application
+
+
 def tail(text):
     return "\n".join(line[:300] for line in text.splitlines()[-15:])
 
@@ -151,7 +159,7 @@ def test_the_recommended_mode_is_that_of_the_manual():
 @pytest.mark.soak
 def test_busy_databases_go_through_100_reloads(template_of):
     kvtest.need_fuse()
-    busy = [kind for kind in (BusySqliteWal, Volume, Pgbench) if not missing_for(kind)]
+    busy = list(installed([BusySqliteWal, Volume, Pgbench]))
     event = dataclasses.replace(EVENTS["worker_reloads"], happen=functools.partial(reloads, times=100))
     with Testbed() as cluster, contextlib.closing(Scenario(cluster, "recommended", event)) as finished:
         finished.run({kind: template_of(kind) for kind in busy})

@@ -18,7 +18,7 @@ from clusters.networked import CLIENT
 from failures.restarts import worker_of
 from servers import MariaDb, Nginx, Postgres, Redis
 from features.standby import stand_by
-from test_applications import missing_for, need, tail, template_of  # noqa: F401
+from test_applications import installed, tail, template_of  # noqa: F401
 from testbed import Testbed
 from worker import Worker
 from features.writebehind import barrier
@@ -127,12 +127,6 @@ def check_records(checker, writers, n_flushed):
     assert [n for n in done if record(n) not in stored] == [], f"{checker.application.name} has lost records"
 
 
-@pytest.mark.parametrize("application", APPLICATIONS, ids=lambda application: application.name)
-def test_the_application_takes_part(application):
-    """The failovers run with the applications that are installed. This reports each of the others."""
-    need(application)
-
-
 @pytest.mark.parametrize("n_failovers", [3, pytest.param(30, marks=pytest.mark.soak)])
 @pytest.mark.parametrize("mode", [(), ("writebehind",)], ids=["exclusive", "writebehind"])
 def test_nothing_that_either_side_acknowledged_is_lost(template_of, mode, n_failovers):  # noqa: F811
@@ -149,7 +143,7 @@ def test_nothing_that_either_side_acknowledged_is_lost(template_of, mode, n_fail
         return stand_by(cluster, f"mnt{len(terms)}", options, cluster.machines[MACHINES[len(terms) % 2]].prefix())
 
     kvtest.need_fuse()
-    templates = {kind: template_of(kind) for kind in APPLICATIONS if not missing_for(kind)}
+    templates = {kind: template_of(kind) for kind in installed(APPLICATIONS)}
     terms, options = [], [*OPTIONS, *mode]
     with Testbed(clients=MACHINES) as cluster, contextlib.ExitStack() as stack:
         for i in cluster.nodes():

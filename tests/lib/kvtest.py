@@ -57,6 +57,13 @@ def unavailable(what):
     raise Skip(f"needs {what}")
 
 
+def unavailable_on_host(what):
+    """Like unavailable(), but always skips in the chroot of another release, which has few packages and rights."""
+    if os.environ.get("KVTEST_CHROOT"):
+        raise Skip(f"needs {what}")
+    unavailable(what)
+
+
 @functools.cache
 def may_create_namespaces():
     """Root in an unprivileged container may not, and may not mount either."""

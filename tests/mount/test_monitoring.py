@@ -9,7 +9,7 @@ import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
-from kvtest import KVFS, ROOT, Claims, Skip, eq, metric, request, soon  # noqa: E402
+from kvtest import KVFS, ROOT, Claims, eq, metric, request, soon, unavailable_on_host  # noqa: E402
 from ports import free_ports
 from features.quotas import set_quota  # noqa: E402
 from clusters.secured import SecuredCluster  # noqa: E402
@@ -20,7 +20,7 @@ MONITORING = ROOT / "packaging/monitoring"
 
 def promtool(*args, text=None):
     if not shutil.which("promtool"):
-        raise Skip("needs promtool")
+        unavailable_on_host("promtool")
     done = subprocess.run(["promtool", *args], input=text, capture_output=True, text=True, timeout=120)
     eq(done.returncode, 0, done.stderr)
 

@@ -42,7 +42,7 @@ def nginx(cluster, settings):
 def test_files_of_any_size_pass_through_a_proxy(make_cluster, framing):
     kvtest.need_fuse()
     if not shutil.which("nginx"):
-        pytest.skip("needs nginx")
+        kvtest.unavailable_on_host("nginx")
     cluster = make_cluster(start=False)
     files = {f"f{size}": os.urandom(size) for size in (*range(10), 5000, 100_000, 3 << 20)}
     with nginx(cluster, SETTINGS[framing]):

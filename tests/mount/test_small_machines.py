@@ -12,7 +12,7 @@ import re
 import pytest
 
 from host.cgroups import MemoryGroup
-from kvtest import Cluster, Mount, need_fuse, wait_until
+from kvtest import Cluster, Mount, need_fuse, unavailable_on_host, wait_until
 
 MIB = 1 << 20
 LIMIT_MIB = int(os.environ.get("KVTEST_MEMORY_MIB", 256))
@@ -36,7 +36,7 @@ def small_machines(*options, n_nodes=1, **arguments):
             of_mount, *of_nodes = [stack.enter_context(contextlib.closing(MemoryGroup(LIMIT_MIB)))
                                    for _ in range(1 + n_nodes)]
         except OSError as error:
-            pytest.skip(f"no cgroup with a memory limit: {error}")
+            unavailable_on_host(f"a cgroup with a memory limit: {error}")
         cluster = stack.enter_context(SmallCluster(n_nodes, rf=n_nodes, **arguments))
         mount = stack.enter_context(Mount(cluster.config_path, cluster.dir / "mnt", options, prefix=of_mount.prefix))
         yield cluster, mount.path

@@ -13,7 +13,7 @@ import pytest
 
 from failures.outages import await_calls, error_of, opened, outage, proceed, program
 from host.cgroups import MemoryGroup
-from kvtest import Mount, need_fuse, not_on, soon, wait_until
+from kvtest import Mount, need_fuse, not_on, soon, unavailable, unavailable_on_host, wait_until
 
 MIB = 1 << 20
 LIMIT_S = 120
@@ -37,7 +37,7 @@ def small_mount(cluster, *options, temporary="/var/tmp"):
     try:
         group = MemoryGroup(256)
     except OSError as error:
-        pytest.skip(f"no cgroup with a memory limit: {error}")
+        unavailable_on_host(f"a cgroup with a memory limit: {error}")
     prefix = [*group.prefix, "env", f"TMPDIR={temporary}"]
     with contextlib.closing(group), Mount(cluster.config_path, cluster.dir / "mnt", options, prefix=prefix) as mount:
         yield mount
@@ -101,7 +101,7 @@ def test_a_hard_mount_carries_500_programs_through_an_outage(node, temporary):
     pytest.param(5000, 60000, "overwrite=inplace", marks=pytest.mark.soak)])
 def test_a_job_overwrites_many_open_files(node, count, length, mode):
     if resource.getrlimit(resource.RLIMIT_NOFILE)[0] < count + 100:
-        pytest.skip("too few descriptors")
+        unavailable("more descriptors")
     put_old_files(node, count)
     with small_mount(node, mode, "timeout=30") as m, contextlib.ExitStack() as stack:
         files = [opened(stack, m.path / str(i), "wb") for i in range(count)]

@@ -7,7 +7,7 @@ import subprocess
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from kvtest import Claims, Cluster, Skip, eq, need_root, not_on, wait_until
+from kvtest import Claims, Cluster, eq, need_root, not_on, unavailable, wait_until
 
 CLONE_NEWNS = 0x20000
 SYS_PIDFD_GETFD = 438
@@ -19,7 +19,7 @@ def need_fusectl():
     need_root()
     script = f"mount --make-rprivate / && mount -t fusectl none {FUSECTL}"
     if not os.path.ismount(FUSECTL) and (libc.unshare(CLONE_NEWNS) or subprocess.call(script, shell=True)):
-        raise Skip("needs fusectl")
+        unavailable("fusectl")
 
 
 def hold_connection(pid):
@@ -27,7 +27,7 @@ def hold_connection(pid):
     number = min(int(p.name) for p in pathlib.Path(f"/proc/{pid}/fd").iterdir() if os.path.realpath(p) == "/dev/fuse")
     fd = libc.syscall(SYS_PIDFD_GETFD, os.pidfd_open(pid), number, 0)
     if fd < 0:
-        raise Skip("needs pidfd_getfd")
+        unavailable("pidfd_getfd")
     return open(fd, "rb", buffering=0)
 
 

@@ -1,7 +1,6 @@
 """Background work keeps up with the clients, and leaves them their room: tombstones, and snapshots on small disks."""
 import pathlib
 import random
-import subprocess
 import sys
 
 sys.dont_write_bytecode = True
@@ -10,7 +9,7 @@ from features.backups import tar_of  # noqa: E402
 from clusters.disks import SmallDiskCluster  # noqa: E402
 from clusters.elastic import owners, refusal, run, status  # noqa: E402
 from kvctl import kvctl  # noqa: E402
-from kvtest import Claims, Cluster, Skip, eq, soon, wait_until  # noqa: E402
+from kvtest import Claims, Cluster, eq, need_root, soon, wait_until  # noqa: E402
 from ports import free_ports
 
 BASE = free_ports()
@@ -75,7 +74,6 @@ def snapshots(t, c):
 with Claims() as claims:
     with Cluster(4, BASE, fsync="never", config={"hash": "fnv1a-mix"}, args=["--tombstone-age", "1"]) as cluster:
         tombstones(claims, cluster)
-    if subprocess.run(["unshare", "--mount", "true"], capture_output=True, check=False).returncode != 0:
-        raise Skip("needs a mount namespace")
+    need_root()
     with SmallDiskCluster(96, n=1, rf=1, base_port=BASE, fsync="never") as cluster:
         snapshots(claims, cluster)

@@ -17,7 +17,7 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from clusters.clocks import WallClocks  # noqa: E402
 from clusters.elastic import run  # noqa: E402
 from kvctl import KVCTL, kvctl  # noqa: E402
-from kvtest import KVNODE, ROOT, Claims, Skip, eq, soon, wait_until  # noqa: E402
+from kvtest import KVNODE, ROOT, Claims, eq, soon, unavailable, wait_until  # noqa: E402
 from ports import free_ports
 from clusters.secured import SecuredCluster  # noqa: E402
 
@@ -257,7 +257,7 @@ def wrong_clock(heading):
 def full_disks(heading):
     if subprocess.run(["unshare", "--mount", "true"], capture_output=True).returncode != 0:
         executed.add((heading, 0))
-        raise Skip("no disk can be mounted that only a node sees")
+        unavailable("a mount namespace")
     with site(disk_mib=64) as c:
         token = kvctl(c, "token", "create", "mount-node-3").stdout.decode().strip()
         eq(c.http("PUT", "/kv/dump.sql", os.urandom(20 << 20), token=token).status, 201)

@@ -13,7 +13,7 @@ from clusters.elastic import join, run, throttled  # noqa: E402
 from features import wire  # noqa: E402
 from kvctl import kvctl  # noqa: E402
 from clusters.kvredis import RedisCluster  # noqa: E402
-from kvtest import Claims, Cluster, connect, eq, soon, wait_until  # noqa: E402
+from kvtest import Claims, Cluster, connect, eq, soon, unavailable, wait_until  # noqa: E402
 from ports import free_ports
 
 BASE = free_ports()
@@ -122,7 +122,8 @@ with Claims() as t, Cluster(1, rf=1, base_port=BASE + 6, fsync="never") as idle:
     if subprocess.run(["unshare", "--mount", "true"], capture_output=True, check=False).returncode == 0:
         check_full_disks()
     else:
-        print("# skipped: full disks: none can be mounted that only a node sees", flush=True)
+        with t.claim("full disks"):
+            unavailable("a mount namespace")
 
     with t.claim("the space of deleted small values returns on an idle node"):
         wait_until(lambda: used(idle) < 10 * MIB, 120, "the database has shrunk")

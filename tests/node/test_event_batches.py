@@ -6,14 +6,14 @@ import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from kvtest import Claims, Cluster, Skip, connect, eq, request  # noqa: E402
+from kvtest import Claims, Cluster, connect, eq, request, unavailable  # noqa: E402
 
 N_CONNECTIONS = 8 * 128  # libmicrohttpd deals them out to its eight threads by descriptor
 
 with Claims() as t, t.claim("a burst of 128 requests per thread is answered"), contextlib.ExitStack() as stack:
     _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
     if most < 8 * N_CONNECTIONS:
-        raise Skip("needs more descriptors")
+        unavailable("more descriptors")
     resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
     c = stack.enter_context(Cluster(1, rf=1, store="memory"))
     connections = [stack.enter_context(contextlib.closing(connect(c.port(1)))) for _ in range(N_CONNECTIONS)]

@@ -4,7 +4,6 @@ import http.client
 import os
 import re
 import signal
-import subprocess
 import sys
 import threading
 import time
@@ -12,7 +11,7 @@ import time
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from clusters.disks import SmallDiskCluster  # noqa: E402
-from kvtest import Claims, Threads, connect, eq, wait_until  # noqa: E402
+from kvtest import Claims, Threads, connect, eq, need_root, wait_until  # noqa: E402
 
 SIZE = 60_000  # of a value: about the largest that is stored in the database's tables
 FLUSHED = 18 << 20  # a larger table comes from a compaction, not from a flush
@@ -190,10 +189,8 @@ def full_during_compaction(t):
                 eq(c.http("GET", name_of(i)).body, value_of(i))
 
 
-if (may := subprocess.run(["unshare", "--mount", "true"], capture_output=True, text=True, check=False)).returncode == 0:
-    with Claims() as t:
-        full_disk(t)
-        full_of_blocks(t)
-        full_during_compaction(t)
-else:
-    print(f"# skipped: no disk can be mounted that only a node sees: {may.stderr.strip()}", flush=True)
+with Claims() as t:
+    need_root()
+    full_disk(t)
+    full_of_blocks(t)
+    full_during_compaction(t)

@@ -11,7 +11,7 @@ import zipfile
 import pytest
 
 from host.browser import ENTER, LIMIT_S, chromium
-from kvtest import Skip, soon
+from kvtest import soon, unavailable
 from ports import free_ports
 from clusters.s3 import SecuredS3
 
@@ -61,7 +61,7 @@ def write(folder, files):
 def run(home, program, *arguments, **env):
     """The program sees none of the user's settings, such as proxies."""
     if not shutil.which(program, path=os.defpath):
-        raise Skip(f"needs {program}")
+        unavailable(program)
     subprocess.run([program, *arguments], cwd=home, env={"PATH": os.defpath, "HOME": home, **env},
                    stdin=subprocess.DEVNULL, timeout=2 * LIMIT_S, check=True)
 

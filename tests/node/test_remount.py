@@ -10,7 +10,7 @@ import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from kvtest import Claims, Cluster, Skip, eq, need_root  # noqa: E402
+from kvtest import Claims, Cluster, eq, need_root, unavailable  # noqa: E402
 
 FS_IOC_SHUTDOWN, NO_LOG_FLUSH = 0x8004587D, 2
 KEYS = [f"k{i}" for i in range(20)]
@@ -25,13 +25,13 @@ class Disk:
         with open(self.image, "wb") as f:
             f.truncate(600 << 20)
         if not shutil.which("mkfs.ext4"):
-            raise Skip("needs mkfs.ext4")
+            unavailable("mkfs.ext4")
         subprocess.run(["mkfs.ext4", "-q", self.image], check=True)
 
     @contextlib.contextmanager
     def mounted(self):
         if subprocess.run(["mount", "-o", "loop", self.image, self.path], capture_output=True).returncode != 0:
-            raise Skip("needs loop devices")
+            unavailable("loop devices")
         try:
             yield
         finally:

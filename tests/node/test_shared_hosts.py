@@ -6,7 +6,7 @@ import pytest
 
 from clusters.elastic import join, run
 from kvctl import kvctl
-from kvtest import Cluster
+from kvtest import Cluster, unavailable
 
 WARNING = b"several replicas on the same host"
 
@@ -32,7 +32,7 @@ def test_node_add_and_status_warn_until_the_host_is_a_zone(make_cluster):
     try:
         socket.socket(socket.AF_INET6).close()
     except OSError:
-        pytest.skip("needs IPv6")
+        unavailable("IPv6")
 
     class Spread(Cluster):
         def host(self, i):

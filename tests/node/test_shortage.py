@@ -12,7 +12,7 @@ import time
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from clusters.disks import ShimCluster  # noqa: E402
-from kvtest import Claims, Cluster, Skip, Threads, eq, wait_until  # noqa: E402
+from kvtest import Claims, Cluster, Threads, eq, unavailable, wait_until  # noqa: E402
 from ports import free_ports
 
 BASE = free_ports()
@@ -60,7 +60,7 @@ def removed(port, name):
 
 def reload_time(port):
     if subprocess.run([*SUSPENDED, "true"], stderr=subprocess.DEVNULL).returncode != 0:
-        raise Skip("needs a time namespace")
+        unavailable("a time namespace")
     with Cluster(1, port, rf=1, start=False) as c, socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
         manager.bind(str(c.dir / "notify"))
         manager.settimeout(90)

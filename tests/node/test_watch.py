@@ -13,7 +13,7 @@ import time
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
-from kvtest import KVNODE, Claims, Cluster, Threads, connect, eq, raw, request, wait_until  # noqa: E402
+from kvtest import KVNODE, Claims, Cluster, Threads, connect, eq, request, unavailable, wait_until  # noqa: E402
 from ports import free_ports
 
 BASE = free_ports()
@@ -332,7 +332,8 @@ class Resumed(Cluster):
 
 def resumed(t):
     if subprocess.run([*SUSPENDED, "true"], stderr=subprocess.DEVNULL, check=False).returncode != 0:
-        print("# skipped: heartbeats after a suspend: no process can have a clock of its own here")
+        with t.claim("heartbeats after a suspend"):
+            unavailable("a time namespace")
         return
     with t.claim("heartbeats still come after the machine was suspended for an hour"), \
             Resumed(n=1, rf=1, base_port=BASE + 40, store="memory") as c, Watch(c.port(1)) as w:

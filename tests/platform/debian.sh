@@ -52,4 +52,4 @@ exec unshare --mount bash -ec '
     pivot_root . mnt
     umount --lazy /mnt
     cd "$top"
-    exec env -u TMPDIR -u CC -u CC_LD PATH=/usr/sbin:/usr/bin HOME=/root "$@"' debian "$image" "$top" "$build" "$@"
+    exec env -u TMPDIR -u CC -u CC_LD PATH=/usr/sbin:/usr/bin HOME=/root KVTEST_CHROOT=1 "$@"' debian "$image" "$top" "$build" "$@"

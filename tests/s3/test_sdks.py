@@ -9,7 +9,7 @@ import subprocess
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from kvtest import Claims, Skip, eq  # noqa: E402
+from kvtest import Claims, eq, unavailable  # noqa: E402
 from clusters.s3 import MIB, SecuredS3, enter_own_network  # noqa: E402
 
 HERE = pathlib.Path(__file__).resolve().parent
@@ -41,7 +41,7 @@ enter_own_network()
 with Claims() as claims, SecuredS3(1, rf=1, fsync="never", hosts={1: "127.0.0.1"}) as cluster:
     with claims.claim("boto3 transfers, copies, presigns, posts forms and empties a bucket"):
         if not succeeds(PYTHON, "-c", "import boto3"):
-            raise Skip("needs python3-boto3")
+            unavailable("python3-boto3")
         use(cluster, "boto3", PYTHON, HERE / "sdk/use_boto3.py")
     if succeeds(PYTHON, "-c", "from awscrt.s3 import S3ChecksumConfig, create_default_s3_signing_config"):
         with claims.claim("awscrt downloads empty and foreign objects, and uploads in parts"):

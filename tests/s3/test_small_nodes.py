@@ -17,7 +17,7 @@ import pytest
 
 from clusters.s3 import MIB, OpenS3, SecuredS3, fails, texts
 from host.cgroups import MemoryGroup
-from kvtest import wait_until
+from kvtest import unavailable_on_host, wait_until
 
 N_TRANSFERS = 32
 SIZE = 10 * MIB + 3
@@ -71,7 +71,7 @@ def limited_nodes(n, **arguments):
         try:
             Limited.groups = {i + 1: stack.enter_context(contextlib.closing(MemoryGroup(256))) for i in range(n)}
         except OSError as error:
-            pytest.skip(f"no cgroup with a memory limit: {error}")
+            unavailable_on_host(f"a cgroup with a memory limit: {error}")
         cluster = stack.enter_context(Limited(n, fsync="never", **arguments))
         cluster.s3().store("box")
         yield cluster

@@ -13,7 +13,7 @@ from urllib.parse import quote
 from xml.etree import ElementTree
 
 from kvctl import kvctl
-from kvtest import EXIT_SKIPPED, Cluster, connect, eq, request
+from kvtest import Claims, Cluster, connect, eq, request, unavailable
 from clusters.secured import SecuredCluster
 
 MIB = 1 << 20
@@ -27,8 +27,8 @@ def enter_own_network():
         return
     unshare = ["unshare", "--net", *(["--map-root-user", "--mount"] if os.geteuid() != 0 else [])]
     if subprocess.run([*unshare, "true"], capture_output=True, check=False).returncode != 0:
-        print("# skipped: all tests: needs a network namespace")
-        sys.exit(EXIT_SKIPPED)
+        with Claims():  # reports the skip or failure, and exits
+            unavailable("a network namespace")
     os.execvpe("unshare", [*unshare, sys.executable, *sys.argv], {**os.environ, "KVTEST_OWN_NETWORK": "1"})
 
 

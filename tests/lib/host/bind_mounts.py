@@ -6,7 +6,7 @@ import pathlib
 import struct
 import subprocess
 
-from kvtest import Skip
+from kvtest import unavailable_on_host
 
 OPEN_TREE, MOUNT_SETATTR = 428, 442  # the same on all architectures
 AT_FDCWD, AT_EMPTY_PATH, OPEN_TREE_CLONE, MOUNT_ATTR_IDMAP = -100, 0x1000, 1, 0x100000
@@ -24,7 +24,7 @@ def map_ids(tree):
     with subprocess.Popen(["unshare", "--user", "sh", "-c", "echo; read line"], stdin=subprocess.PIPE,
                           stdout=subprocess.PIPE) as member:
         if not member.stdout.readline():
-            raise Skip("user namespaces are not available")
+            unavailable_on_host("user namespaces")
         for name in "uid_map", "gid_map":
             pathlib.Path(f"/proc/{member.pid}/{name}").write_text(f"0 {SHIFT} 65536")
         with open(f"/proc/{member.pid}/ns/user", "rb") as namespace:

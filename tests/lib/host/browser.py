@@ -8,7 +8,7 @@ import signal
 import subprocess
 import tempfile
 
-from kvtest import Skip, request, soon, wait_until
+from kvtest import request, soon, unavailable_on_host, wait_until
 
 LIMIT_S = 60
 TAB, ENTER, ESCAPE, DOWN = "\ue004", "\ue007", "\ue00c", "\ue015"
@@ -22,7 +22,7 @@ def chromium(port):
     """Yields a Browser whose driver listens on this port."""
     binary = shutil.which("chromium")
     if not binary or not shutil.which("chromedriver"):
-        raise Skip("needs chromium and chromedriver")
+        unavailable_on_host("chromium and chromedriver")
 
     def listening():
         with contextlib.suppress(OSError):
