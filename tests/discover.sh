@@ -2,7 +2,7 @@
 # discover.sh PATTERN... - lists the files under tests/ that match, for meson, which has no globs.
 # Prints "PATH,KIND[,SYMBOL...]" for each. The symbols are those that it defines as __wrap_SYMBOL,
 # or declares with REPLACES(SYMBOL).
-#   preload   interposes on libc with RTLD_NEXT
+#   preload   is in lib/preload/, and becomes a library for LD_PRELOAD
 #   testbed   runs clients and replicas on the scheduler (lib/testbed/testbed.h)
 #   fs        uses the mount's code without that
 #   csi       uses the Kubernetes driver's code
@@ -19,7 +19,7 @@ done | xargs -r awk '
     function flush() { if (file != "") print file "," kind symbols }
     function add(symbol) { if (!seen[file, symbol]++) symbols = symbols "," symbol }
     FNR == 1 { flush(); file = FILENAME; kind = "node"; symbols = "" }
-    /RTLD_NEXT/ && file ~ /^lib\// { kind = "preload" }
+    file ~ /^lib\/preload\// { kind = "preload" }
     /^#include "fs\// && kind != "testbed" { kind = "fs" }
     /^#include "tests\/lib\/testbed\/(mounts|testbed[a-z_]*)\.h/ { kind = "testbed" }
     /^#include "csi\// { kind = "csi" }

@@ -61,6 +61,7 @@ struct supervisor {
 
     struct child worker, candidate;
     pid_t crashed_pid;    /* a worker that was replaced before it could be reaped */
+    pid_t retired_pid;    /* likewise, after it had handed over */
     uint64_t deadline_us; /* for the candidate's start or the worker's exit; 0: none */
     struct restarts restarts;
     unsigned n_faults;
@@ -191,15 +192,30 @@ static void hear_candidate(struct supervisor *s)
 
 /* --- the worker --- */
 
+static void log_fatal_signal(pid_t pid, int status)
+{
+    if (WIFSIGNALED(status))
+        log_event(EVENT_WORKER_KILLED, "pid=%d signal=%s", pid,
+                  log_text(strsignal(WTERMSIG(status))));
+}
+
+/*
+ * A crash after the hand-over loses nothing, but is still a bug. SIGKILL is not logged, because the
+ * supervisor itself sends it after EXIT_LIMIT_MS.
+ */
+static void check_retired_worker(pid_t pid, int status)
+{
+    if (!WIFSIGNALED(status) || WTERMSIG(status) != SIGKILL)
+        log_fatal_signal(pid, status);
+}
+
 /*
  * Counts a crash, and fails at FAULTS_MAX. SIGKILL does not count: it comes from outside, so the
  * next worker may well succeed.
  */
 static int count_fault(struct supervisor *s, pid_t pid, int status)
 {
-    if (WIFSIGNALED(status))
-        log_event(EVENT_WORKER_KILLED, "pid=%d signal=%s", pid,
-                  log_text(strsignal(WTERMSIG(status))));
+    log_fatal_signal(pid, status);
     if (WIFSIGNALED(status) && WTERMSIG(status) == SIGKILL)
         return 0;
     s->n_faults = clock_now_us() < s->fault_us + FAULT_PERIOD_US ? s->n_faults + 1 : 1;
@@ -235,6 +251,10 @@ static int replace_worker(struct supervisor *s)
     s->deadline_us = 0;
     if (s->worker.state != CHILD_HANDED_OVER || s->candidate.state != CHILD_READY)
         return restart_worker(s);
+    if (s->worker.is_reaped)
+        check_retired_worker(s->worker.pid, s->worker.status);
+    else
+        s->retired_pid = s->worker.pid;
     dismiss(&s->worker);
     s->worker = s->candidate;
     s->candidate = NO_CHILD;
@@ -322,6 +342,8 @@ static int reap_children(struct supervisor *s)
             c->status = status;
         } else if (pid == s->crashed_pid) {
             err = count_fault(s, pid, status);
+        } else if (pid == s->retired_pid) {
+            check_retired_worker(pid, status);
         }
     }
     return err;

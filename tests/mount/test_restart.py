@@ -4,6 +4,8 @@ import fcntl
 import json
 import mmap
 import os
+import pathlib
+import re
 import shutil
 import signal
 import subprocess
@@ -21,6 +23,22 @@ LARGE = os.urandom(3 << 20)
 NO_WRITEBACK = "writeback=3600"
 SHORT_LEASE = SHORT_TIMEOUT, f"lock_lease={3 * SHORT_TIMEOUT_S}"
 either_way = pytest.mark.parametrize("replace_worker", [crash, reload])
+
+
+def crashes_at_exit(log):
+    """Counts the workers that crashed after a hand-over or a stop. Each other crash causes a restart or an abort."""
+    n_signalled, n_handled = log.count(" worker-killed "), len(re.findall(" (worker-crashed|mount-aborted) ", log))
+    return max(n_signalled - n_handled, 0) + log.count("the worker has crashed while it stopped")
+
+
+@pytest.fixture
+def make_mount(make_mount, cluster):
+    """Also stops the test's mounts, and fails if a worker has crashed on its way out."""
+    yield make_mount
+    for made in reversed(cluster.mounts):
+        n_restarts = made.log().count(" worker-crashed ")
+        made.close()
+        assert (crashes_at_exit(made.log()), made.log().count(" worker-crashed ")) == (0, n_restarts), made.log()
 
 
 @pytest.fixture
@@ -442,6 +460,18 @@ def test_a_reload_names_a_broken_configuration(mount):
         json.dump({"nodes": 1}, f)
     assert str(mount.config_path) in refusal(mount)
     (mount.path / "f").write_text("it still works")
+
+
+def test_a_crash_at_exit_is_reported_after_a_reload_and_a_stop(cluster):
+    preload = ["env", f"LD_PRELOAD={pathlib.Path(KVFS).resolve().parents[1]}/tests/libexit_crash.so",
+               f"ASAN_OPTIONS={os.environ.get('ASAN_OPTIONS', '')}:verify_asan_link_order=0"]
+    with kvtest.Mount(cluster.config_path, cluster.dir / "mnt", ["restart"], prefix=preload) as mount:
+        # On a busy machine, the supervisor may kill a worker before that reaches its exit.
+        wait_until(lambda: reload(mount) and crashes_at_exit(mount.log()), LIMIT_S, "the crash is logged")
+        assert mount.status()["restart"]["n_crashes"] == 0
+        n_before = crashes_at_exit(mount.log())
+        assert mount.stop() == 32
+        assert crashes_at_exit(mount.log()) > n_before
 
 
 def test_a_reload_needs_the_option(make_mount):
