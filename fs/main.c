@@ -209,7 +209,7 @@ static int remount(const struct options *o)
 
     if (path != NULL && !is_mounted(path))
         code = fail(path, "no kvfs is mounted here");
-    else if (path == NULL || mount(NULL, path, NULL, MS_REMOUNT | o->flags, NULL) < 0)
+    else if (path == NULL || mount(NULL, path, NULL, MS_REMOUNT | MS_NOATIME | o->flags, NULL) < 0)
         code = fail(o->mountpoint, strerror(errno));
     else if (o->flags & MS_RDONLY)
         err = mountpoint_sync(path, SYNC_IF_DEFERRING);

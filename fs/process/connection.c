@@ -107,6 +107,7 @@ int connection_open(struct connection *c, const struct options *opts, bool is_re
         buf_add_str(&list, "nosymfollow,");
     if (is_read_only)
         buf_add_str(&list, "ro,");
+    buf_add_str(&list, "noatime,"); /* reading never updates the atime, whatever the options say */
     buf_add_str(&list, "subtype=kvfs");
     buf_u8(&list, 0);
     free(source);

@@ -432,8 +432,6 @@ static const struct cli_option general[] = {
      .help = "Accepted, but have no effect."},
     {.name = "noexec", .also = "exec", .set = pass_mount_flag, .bits = MS_NOEXEC,
      .visibility = CLI_HIDDEN},
-    {.name = "noatime", .also = "atime", .set = set_mount_flag, .bits = MS_NOATIME,
-     .visibility = CLI_HIDDEN},
     {.name = "auto_unmount", .set = pass_on, .visibility = CLI_HIDDEN},
     /* mount(8) reads these in /proc/self/mountinfo, for a remount. */
     {.name = "user_id", .also = "group_id", .value = "N", .is_value_optional = true, .set = ignore,
@@ -441,7 +439,8 @@ static const struct cli_option general[] = {
     /* mount(8)'s own, and those that describe how things are anyway */
     {.name = "auto", .set = ignore, .visibility = CLI_HIDDEN,
      .also = "noauto user nouser users owner group _netdev nofail defaults relatime norelatime "
-             "strictatime nolazytime noiversion nomand diratime nodiratime loud silent"},
+             "strictatime nolazytime noiversion nomand diratime nodiratime loud silent "
+             "atime noatime"},
     {0},
 };
 
@@ -760,8 +759,6 @@ int options_parse(int argc, char **argv, struct options *out, struct err *err)
         out->config += 5;
     if (out->flags & MS_SYNCHRONOUS)
         buf_add_str(&out->fuse, "sync,");
-    if (out->flags & MS_NOATIME)
-        buf_add_str(&out->fuse, "noatime,");
     buf_u8(&out->given, 0);
     return out->fuse.err < 0 ? out->fuse.err : out->given.err;
 }

@@ -43,9 +43,14 @@ with Claims() as t, Cluster(n=1, rf=1, fsync="never") as c:
             assert "fuse:" not in m.log(), m.log()
 
     with t.claim("of two opposite options the later one counts"):
-        for options, want in (("noatime,atime,async,sync", {"sync"}), ("atime,noatime,sync,async", {"noatime"})):
+        for options, want in (("noexec,exec,async,sync", {"sync"}), ("exec,noexec,sync,async", {"noexec"})):
             with c.mount(options=[options]) as m:
-                eq({"sync", "noatime"} & set(table_entry(m)[1]), want)
+                eq({"sync", "noexec"} & set(table_entry(m)[1]), want)
+
+    with t.claim("the mount table says noatime whatever was asked for, since no read updates the atime"):
+        for options in [], ["noatime"], ["atime"], ["relatime"]:
+            with c.mount(options=options) as m:
+                eq([option for option in table_entry(m)[1] if "atime" in option], ["noatime"])
 
     if os.getuid() == 0:
         with t.claim("with drop_privileges, mount.fuse3 mounts, and kvfs serves the descriptor that it is given"):
