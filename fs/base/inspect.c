@@ -44,15 +44,6 @@ bool inspect_may_trace(pid_t thread)
            (caps[0].effective & CAP_TO_MASK(CAP_SYS_PTRACE));
 }
 
-bool inspect_lacks_sys_admin(pid_t thread)
-{
-    struct __user_cap_header_struct head = {.version = _LINUX_CAPABILITY_VERSION_3, .pid = thread};
-    struct __user_cap_data_struct caps[_LINUX_CAPABILITY_U32S_3];
-
-    return thread != 0 && syscall(SYS_capget, &head, caps) == 0 &&
-           !(caps[0].effective & CAP_TO_MASK(CAP_SYS_ADMIN));
-}
-
 static FILE *open_proc(pid_t thread, const char *name)
 {
     char path[384];
@@ -91,6 +82,26 @@ static uint64_t stat_field(const char *text, unsigned number)
     for (unsigned i = 3; i <= number && at != NULL; i++)
         at = strchr(at + 1, ' ');
     return at != NULL ? strtoull(at, NULL, 10) : 0;
+}
+
+/* The initial user namespace maps all ids, in one range. False also if the map is unreadable. */
+static bool is_in_child_user_namespace(pid_t thread)
+{
+    char map[64];
+
+    return is_visible(thread) && read_proc(thread, "uid_map", map, sizeof(map)) &&
+           strstr(map, " 4294967295\n") == NULL;
+}
+
+/* capget() reports the capabilities within the thread's own user namespace, not on the host. */
+bool inspect_lacks_sys_admin(pid_t thread)
+{
+    struct __user_cap_header_struct head = {.version = _LINUX_CAPABILITY_VERSION_3, .pid = thread};
+    struct __user_cap_data_struct caps[_LINUX_CAPABILITY_U32S_3];
+
+    if (thread == 0 || syscall(SYS_capget, &head, caps) != 0)
+        return false;
+    return !(caps[0].effective & CAP_TO_MASK(CAP_SYS_ADMIN)) || is_in_child_user_namespace(thread);
 }
 
 /* --- descriptors and mappings --- */

@@ -6,7 +6,7 @@ import subprocess
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from kvtest import KVFS, Claims, Cluster, eq, need_root, soon, wait_feed
+from kvtest import KVFS, Claims, Cluster, eq, need_root, not_on, soon, unavailable_on_host, wait_feed
 from platform_marks import AS_USER, fails_on
 from host.users import ALICE, BOB, acting_as, failure
 
@@ -94,6 +94,16 @@ def privileged(t):
         with acting_as(ALICE):
             eq((os.listxattr(n / "open"), os.getxattr(n / "open", "security.a")), (["security.a"], b"1"))
             eq(failure(os.getxattr, n / "open", "trusted.a"), "ENODATA")
+
+    with t.claim("root of a user namespace sees no trusted.*, so it can copy all the attributes that it sees"):
+        not_on("container", "the caller's capabilities are unknown")
+        if subprocess.run(["unshare", "-Ur", "true"], capture_output=True, check=False).returncode != 0:
+            unavailable_on_host("user namespaces")
+        put("labelled", 0o644)
+        for name in "trusted.a", "user.a":
+            os.setxattr(m / "labelled", name, b"1")
+        run("unshare", "-Ur", "cp", "--preserve=xattr", m / "labelled", m / "labelled-copy")
+        eq(os.listxattr(m / "labelled-copy"), ["user.a"])
 
     with t.claim("a file capability counts only on a mount with suid"):
         shutil.copy(shutil.which("cat"), m / "cat")
