@@ -158,6 +158,14 @@ static int parse_options(int argc, char **argv, struct ctl *ctl, const char *giv
     return EXIT_OK;
 }
 
+/* Two edits would turn any short word into a short name, so at least half of it must remain. */
+static bool is_typo_of(const char *name, const char *word)
+{
+    size_t distance = nearest_distance(name, word);
+
+    return distance <= 2 && 2 * distance <= strlen(name);
+}
+
 /* Sets ctl->command by the first one or two words, and returns how many. 0: there is none. */
 static int find_command(const struct command_group *groups, char **words, struct ctl *ctl,
                         struct err *err)
@@ -178,10 +186,15 @@ static int find_command(const struct command_group *groups, char **words, struct
             }
             if (has_subcommand)
                 err_set(err, 0, "'%s' needs a subcommand, as in '%s'", words[0], name);
-            else if (nearest_distance(name, words[0]) <= 2)
+            else if (is_typo_of(name, words[0]))
                 err_set(err, 0, "unknown command '%s'; did you mean '%s'?", words[0], name);
         }
     }
+    if (text_lists("ls list cat get put set cp mv rm delete mkdir", ' ', words[0]))
+        err_set(err, 0,
+                "unknown command '%s'; to list, read or change keys, use a mount, or HTTP: "
+                "GET /kv?prefix=PREFIX lists them, and /kv/KEY is one key",
+                words[0]);
     return 0;
 }
 

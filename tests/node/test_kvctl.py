@@ -125,6 +125,7 @@ with Claims() as t, Cluster(base_port=BASE_PORT, store="memory", args=["--format
     with t.claim("a wrong command line exits with 2 and names the mistake"):
         for args, message in [
             ([], "no command"), (["stauts"], "did you mean 'status'"), (["backup"], "needs FILE"),
+            (["ls"], "use a mount, or HTTP: GET /kv?prefix="), (["up"], "command 'up'\n"), (["df"], "mean 'du'"),
             (["status", "x"], "argument 'x'"), (["status", "--overwrite"], "unknown option --overwrite"),
             (["backup", "-", "--prefix"], "needs a value"), (["backup", "-", "--prefix=a", "--prefix=b"], "twice"),
             (["backup", "-", "--prefix", "p" * 4097], "4096"), (["\x1b[2J"], "'\\x1b[2J'"),
