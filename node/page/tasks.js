@@ -1,5 +1,5 @@
 // tasks.js - the table of background tasks.
-import { byId, html, update } from "./dom.js";
+import { byId, html, inputById, update } from "./dom.js";
 import * as format from "./format.js";
 import { badge } from "./nodes.js";
 
@@ -10,6 +10,9 @@ const LEVELS = { failing: "bad", working: "good" };
 
 /** @param {Task} task */
 const urgency = (task) => Number(task.state === "failing") + Number(Boolean(task.last_error));
+
+/** @param {Task} task */
+const isQuiet = (task) => task.state === "idle" && !task.last_error;
 
 /** @param {{node: string, task: Task}} entry */
 function row({ node, task }) {
@@ -24,12 +27,18 @@ function row({ node, task }) {
 }
 
 /**
- * Lists failing tasks first, then those that have failed before.
+ * Lists failing tasks first, then those that have failed before. Idle ones show only on request.
  * @param {import("./api.js").Status[]} statuses
  */
 export function renderTasks(statuses) {
   const entries = statuses.flatMap(({ node, tasks = [] }) => tasks.map((task) => ({ node, task })));
   entries.sort((a, b) => urgency(b.task) - urgency(a.task) || a.node.localeCompare(b.node));
   byId("tasks-card").hidden = entries.length === 0;
-  update(byId("tasks"), ...entries.map(row));
+  const notable = entries.filter(({ task }) => !isQuiet(task));
+  const showIdle = inputById("show-idle");
+  const shown = showIdle.checked ? entries : notable;
+  showIdle.onchange = () => renderTasks(statuses);
+  update(byId("idle-tasks"), format.count(entries.length - notable.length, "idle task"));
+  byId("tasks-table").hidden = shown.length === 0;
+  update(byId("tasks"), ...shown.map(row));
 }

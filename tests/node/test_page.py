@@ -98,15 +98,18 @@ def check_figures(c):
                           {"node": "n", "nodes": peers[:1]})
         assert slow["label"] == "n is catching up" and slow["detail"].startswith("Do not stop a "), slow
 
-    with t.claim("each node's background tasks are listed, a failing one first, and its error stays text"):
-        scrubs = {f"scrub\nnode-{i}" for i in c.nodes()}
-        wait_until(lambda: scrubs <= set(page.texts("#tasks th")), LIMIT_S, "the tasks")
+    with t.claim("idle tasks are listed only on request, a failing one comes first, and its error stays text"):
         idle = {"name": "scrub", "state": "idle", "done": 3, "unit": "keys"}
         failing = dict(idle, name="reap", state="failing", last_error=MARKUP[0], last_error_at="2020-01-01T00:00:00Z")
-        shown = page.eval("import('/page/tasks.js').then(m => m.renderTasks(arguments[0])).then(() =>"
-                          "[...document.querySelectorAll('#tasks :is(.state, bdi, img)')].map(e => e.textContent))",
-                          [{"node": "old"}, {"node": "n", "tasks": [idle, failing]}])
-        eq(shown, ["failing", MARKUP[0], "idle"])
+        statuses = [{"node": "old"}, {"node": "n", "tasks": [idle, failing]}]
+        script = ("import('/page/tasks.js').then(m => m.renderTasks(arguments[0])).then(() => [..."
+                  "document.querySelectorAll('#idle-tasks, #tasks :is(.state, bdi, img)')].map(e => e.textContent))")
+        eq(page.eval(script, statuses), ["1 idle task", "failing", MARKUP[0]])
+        page.focus("#show-idle")
+        page.press(" ")
+        scrubs = {f"scrub\nnode-{i}" for i in c.nodes()}
+        wait_until(lambda: scrubs <= set(page.texts("#tasks th")), LIMIT_S, "the tasks")
+        eq(page.eval(script, statuses), ["1 idle task", "failing", MARKUP[0], "idle"])
 
     with t.claim("the page is light or dark as preferred, and fits a phone"):
         for name, width, height, scheme in [("phone", 360, 1800, "light"), ("dark", 1200, 950, "dark"),
