@@ -18,6 +18,7 @@
 #define HOUR_S 3600
 #define DAY_S 86400
 #define SNAPSHOT_WARNING_S 1800
+#define SNAPSHOT_AHEAD_WARNING_S 300
 #define CERTIFICATE_WARNING_DAYS 30
 #define DISK_WARNING_BYTES (4ull << 30) /* or a tenth of the disk, if that is less */
 
@@ -69,6 +70,10 @@ static const struct advice task_failing = {
     "task_failing", "Correct the cause before you restart the node. The task retries by itself."};
 static const struct advice clock_skew = {
     "clock_skew", "Correct its clock, and keep all clocks synchronized with NTP."};
+static const struct advice clocks_behind = {
+    "clocks_behind",
+    "Check the date on the nodes, and read 'A wrong clock' in docs/operations/disasters.md before "
+    "you correct it. If it is right, delete the snapshots that are dated in the future."};
 static const struct advice exposed = {"exposed",
                                       "Turn on TLS and tokens: see docs/operations/security.md."};
 static const struct advice shared_host = {"shared_host", SHARED_HOST_ADVICE};
@@ -180,6 +185,18 @@ static void check_schedule(struct buf *problems, const struct node_report *repor
     if (overdue_s > SNAPSHOT_WARNING_S)
         add(problems, snapshot_overdue, NULL, "a scheduled snapshot has been due for %s",
             diagnosis_duration((double)overdue_s).text);
+}
+
+/* Clocks that are all wrong agree with each other, so only a stored date can expose them. */
+static void check_clocks(struct buf *problems, const struct node_report *reports, unsigned n)
+{
+    for (const struct node_report *r = reports; r < reports + n; r++) {
+        if (r->state == STATE_UP && r->snapshot_ahead_s > SNAPSHOT_AHEAD_WARNING_S) {
+            add(problems, clocks_behind, NULL, "the nodes' clocks are %s behind a snapshot's date",
+                diagnosis_duration((double)r->snapshot_ahead_s).text);
+            return;
+        }
+    }
 }
 
 static void check_quotas(struct buf *problems, const struct node_report *reports, unsigned n)
@@ -350,6 +367,7 @@ int diagnosis_init(struct diagnosis *d, const struct layout *l, const struct nod
     }
     check_versions(&problems, reports, l->n_nodes);
     check_schedule(&problems, reports, l->n_nodes);
+    check_clocks(&problems, reports, l->n_nodes);
     check_quotas(&problems, reports, l->n_nodes);
     if (hosts_find_risk(l, &risk))
         add(&problems, shared_host, NULL, "%s", risk.msg);

@@ -114,6 +114,7 @@ static void read_details(const json_t *status, const json_t *self, struct node_r
     r->n_snapshots = number(snapshots, "count");
     r->snapshot_bytes = number(snapshots, "held_bytes");
     r->snapshot_overdue_s = number(snapshots, "overdue_s");
+    r->snapshot_ahead_s = number(snapshots, "ahead_s");
     read_quotas(json_object_get(status, "quotas"), r);
     r->certificate_expires = moment(status, "certificate_expires");
     err_set(&r->obstacle, 0, "%s", text(repair, "move_waits_for"));

@@ -67,7 +67,7 @@ struct node_report {
     bool disk_full; /* it has just refused data */
     enum { SCRUB_UNKNOWN, SCRUB_FIRST, SCRUB_COMPLETED } scrub;
     uint64_t scrub_age_s; /* since its last full pass, or since the first began */
-    uint64_t n_snapshots, snapshot_bytes, snapshot_overdue_s;
+    uint64_t n_snapshots, snapshot_bytes, snapshot_overdue_s, snapshot_ahead_s;
     size_t n_full_quotas;       /* at QUOTA_WARNING_PERCENT or more ... */
     struct err full_quotas;     /* ... and as many of them as fit, for people */
     time_t certificate_expires; /* 0: it has none */

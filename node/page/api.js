@@ -47,7 +47,7 @@
  * @property {Repair} [repair]
  * @property {Task[]} [tasks]
  * @property {Backup[]} [backups]
- * @property {{count: number, held_bytes: number, overdue_s: number}} [snapshots]
+ * @property {{count: number, held_bytes: number, overdue_s: number, ahead_s?: number}} [snapshots]
  * @property {number} [uptime_s]
  * @property {number} [live_keys]
  * @property {number} [tombstones]

@@ -11,6 +11,7 @@ const DISK_ROOM_MIN = 0.1;
 const CERTIFICATE_WARNING_MS = 30 * 86400e3;
 const CLOCK_SKEW_WARNING_S = 2;
 const SNAPSHOT_OVERDUE_S = 1800;
+const SNAPSHOT_AHEAD_S = 300;
 
 /** @param {Peer} peer @returns {State} */
 export function stateOf(peer) {
@@ -122,6 +123,11 @@ export function* ownProblems(own) {
  * @returns {Iterable<Problem>}
  */
 export function* scheduleProblems(statuses) {
+  const ahead = Math.max(0, ...statuses.map((s) => s.snapshots && s.snapshots.ahead_s || 0));
+  if (ahead > SNAPSHOT_AHEAD_S) {
+    const label = `The clocks are ${format.duration(ahead)} behind a snapshot's date`;
+    yield { level: "warn", label, detail: "Check the date on the nodes, and run kvctl status." };
+  }
   const late = Math.max(0, ...statuses.map(({ snapshots }) => snapshots ? snapshots.overdue_s : 0));
   if (late <= SNAPSHOT_OVERDUE_S) return;
   const detail = `It is ${format.duration(late)} late. Look for snapshot-failed in the logs.`;

@@ -103,6 +103,7 @@ static void add_snapshots(struct json *j, const struct task *t, bool hide_keys)
     field_number(j, "count", r.n_complete);
     field_number(j, "held_bytes", r.held_bytes);
     field_number(j, "overdue_s", r.overdue_us / 1000000);
+    field_number(j, "ahead_s", r.ahead_us / 1000000);
     if (!hide_keys) {
         json_key(j, "sole_bytes");
         snapshot_tasks_sole_json(upkeep_snapshot_tasks(t->service->upkeep), j,

@@ -334,17 +334,30 @@ void snapshot_tasks_free(struct snapshot_tasks *st)
     free(st);
 }
 
+/* Looks at all snapshots, because clocks that are behind may have dated the last ones. */
+static uint64_t lead_of(const struct catalog *c, uint64_t time_us)
+{
+    uint64_t latest_us = time_us;
+
+    for (unsigned i = 0; i < c->n; i++)
+        if (c->snaps[i].state == SNAP_COMPLETE)
+            latest_us = max_u64(latest_us, c->snaps[i].time_us);
+    return latest_us - time_us;
+}
+
 struct snapshot_tasks_report snapshot_tasks_report(struct snapshot_tasks *st)
 {
     struct snapshot_tasks_report report = {0};
-    uint64_t time_us = cluster_now(st->opts.cluster).now_us;
+    struct time_reading time = cluster_now(st->opts.cluster);
 
     report.held_bytes = st->held_bytes;
     report.n_failed = st->n_failed;
     pthread_mutex_lock(&st->lock);
     for (unsigned i = 0; i < st->catalog.n; i++)
         report.n_complete += st->catalog.snaps[i].state == SNAP_COMPLETE;
-    report.overdue_us = tiers_overdue_us(&st->catalog, time_us);
+    report.overdue_us = tiers_overdue_us(&st->catalog, time.now_us);
+    if (time.basis != TIME_OWN_CLOCK)
+        report.ahead_us = lead_of(&st->catalog, time.latest_us);
     pthread_mutex_unlock(&st->lock);
     return report;
 }

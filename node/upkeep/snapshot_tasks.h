@@ -37,6 +37,7 @@ struct snapshot_tasks_report {
     unsigned n_complete;
     uint64_t held_bytes; /* of this node's store, by snapshots alone */
     uint64_t overdue_us; /* see tiers_overdue_us() */
+    uint64_t ahead_us;   /* how far the latest date of a snapshot lies in the future */
     uint64_t n_failed;   /* scheduled snapshots that this node failed to take */
 };
 struct snapshot_tasks_report snapshot_tasks_report(struct snapshot_tasks *st); /* any thread */

@@ -12,7 +12,7 @@ from kvctl import kvctl  # noqa: E402
 from kvtest import Claims, Mount, eq, metric, soon, wait_until  # noqa: E402
 from clusters.tokens import TokenCluster, bearer  # noqa: E402
 
-HOUR, YEAR = 3600, 365 * 86400
+HOUR, DAY, YEAR = 3600, 86400, 365 * 86400
 
 
 class ClockCluster(TokenCluster):
@@ -63,7 +63,7 @@ def wait_validates(key, node):
 
 def problems():
     status = json.loads(kvctl(c, "--json", "status", code=5).stdout)
-    return [(p["node"], p["kind"], p["cause"]) for p in status["problems"]]
+    return [(p.get("node"), p["kind"], p["cause"]) for p in status["problems"]]
 
 
 with Claims() as t, ClockCluster() as c:
@@ -115,6 +115,21 @@ with Claims() as t, ClockCluster() as c:
         eq(c.http("GET", "/kv/session").body, b"value")
         eq(c.http("PUT", "/kv/restarted", b"lost", stale).status, 412)
         eq(version("session")[0], 0)
+
+    with t.claim("status notices that all clocks are behind a snapshot, even after a newer one, until they are right"):
+        def days_ahead():
+            return {round(c.http("GET", "/status", node=i).json()["snapshots"]["ahead_s"] / DAY) for i in c.nodes()}
+
+        kvctl(c, "snapshot", "create", "right", "--prefix", "session")
+        c.set_all(-30 * DAY)
+        kvctl(c, "snapshot", "create", "early", "--prefix", "session")
+        soon(lambda: [c.metric(i, "kvfs_snapshots") for i in c.nodes()], [2, 2, 2], 60)
+        soon(days_ahead, {30})
+        assert (None, "clocks_behind", "the nodes' clocks are 30 days behind a snapshot's date") in problems()
+        c.set_all(0)
+        soon(days_ahead, {0})
+        for name in "right", "early":
+            kvctl(c, "snapshot", "delete", name)
 
     with t.claim("after all clocks were a year ahead, new writes get present dates, also from the running mount"):
         c.set_all(YEAR)

@@ -143,6 +143,9 @@ def check_snapshots(c):
         eq([page.eval(script, [{}, *({"snapshots": {"overdue_s": s}} for s in late)])
             for late in ([0, 1800], [0, 1801, 1802])], [0, 1])
 
+    with t.claim("so is a snapshot that is dated over five minutes ahead of the clocks"):
+        eq([page.eval(script, [{"snapshots": {"overdue_s": 0, "ahead_s": s}}] * 2) for s in (300, 301)], [0, 1])
+
 
 def check_faults(c):
     with t.claim("a killed node turns red, in the table and on the ring"):
