@@ -1,8 +1,10 @@
 /* destination.c - opens the output of a backup, and replaces a regular file atomically. */
 #include "ctl/backup/destination.h"
 
+#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <fnmatch.h>
 #include <libgen.h>
 #include <limits.h>
 #include <signal.h>
@@ -10,7 +12,14 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <time.h>
 #include <unistd.h>
+
+#include "common/base/quantity.h"
+#include "ctl/base/output.h"
+
+#define PARTIAL_MARK ".partial-"
+#define ABANDONED_S 3600
 
 static char temporary[PATH_MAX];
 static atomic_bool temporary_exists;
@@ -21,6 +30,37 @@ static void on_signal(int signum)
         unlink(temporary);
     signal(signum, SIG_DFL);
     raise(signum);
+}
+
+/*
+ * Names the temporary files that killed backups have left beside `path`. Those of other archives
+ * count once they are old, since backups may run side by side. None is deleted: its writer may
+ * still run on another machine, and --keep-going can restore its keys.
+ */
+static void warn_of_leftovers(const char *path)
+{
+    const char *slash = strrchr(path, '/'), *name = slash != NULL ? slash + 1 : path;
+    int dir_len = (int)(name - path);
+    char dir_path[PATH_MAX];
+    DIR *dir;
+
+    snprintf(dir_path, sizeof(dir_path), "%.*s.", dir_len, path);
+    dir = opendir(dir_path);
+    if (dir == NULL)
+        return;
+    for (const struct dirent *e; (e = readdir(dir)) != NULL;) {
+        struct stat st;
+        struct span archive;
+
+        if (fnmatch("*" PARTIAL_MARK "??????", e->d_name, 0) != 0 ||
+            fstatat(dirfd(dir), e->d_name, &st, 0) != 0)
+            continue;
+        archive = span_of(e->d_name, strlen(e->d_name) - strlen(PARTIAL_MARK "XXXXXX"));
+        if (span_eq(archive, span_str(name)) || st.st_mtime < time(NULL) - ABANDONED_S)
+            output_warn("%.*s%s (%s) is an unfinished backup; delete it unless that still runs",
+                        dir_len, path, e->d_name, quantity_size((uint64_t)st.st_size).text);
+    }
+    closedir(dir);
 }
 
 /* These two return as system calls do. */
@@ -36,7 +76,8 @@ static int open_temporary(struct destination *d, const char *path, bool exists)
     d->path = exists ? realpath(path, NULL) : strdup(path);
     if (d->path == NULL)
         return -1;
-    snprintf(temporary, sizeof(temporary), "%s.partial-XXXXXX", d->path);
+    warn_of_leftovers(d->path);
+    snprintf(temporary, sizeof(temporary), "%s" PARTIAL_MARK "XXXXXX", d->path);
     sigfillset(&all);
     pthread_sigmask(SIG_BLOCK, &all, &before); /* until on_signal() knows of the file */
     fd = mkostemp(temporary, O_CLOEXEC);

@@ -1,5 +1,6 @@
 """test_backup_restart.py - a backup to a file starts again when the nodes lose the instant that it was saving."""
 import contextlib
+import os
 import random
 import signal
 import subprocess
@@ -35,3 +36,22 @@ def test_the_second_attempt_leaves_nothing_of_the_first(make_cluster):
     assert backup.returncode == 0 and b"starting again" in warnings, warnings
     assert files_of(file.read_bytes()) == {**small, "z-last": b"new"}
     assert file.read_bytes() == kvctl(cluster, "backup", "-").stdout
+
+
+def test_the_next_backup_names_the_file_that_a_killed_one_has_left(make_cluster):
+    def warnings(name):
+        return kvctl(cluster, "backup", cluster.dir / name).stderr.decode()
+
+    cluster = make_cluster(n=1, rf=1)
+    cluster.http("PUT", "/kv/held-key", b"value")
+    with contextlib.closing(Tripwire(cluster)) as relay, relay.holding(b"held-key", reads_too=True) as held, \
+            subprocess.Popen([KVCTL, "--config", relay.config_path, "backup", cluster.dir / "monday.tar"]) as backup:
+        held.wait(30)
+        backup.kill()
+    partial, = cluster.dir.glob("monday.tar.partial-*")
+    assert str(partial) in warnings("monday.tar")
+    assert warnings("tuesday.tar") == ""  # it could be running side by side
+    os.utime(partial, (0, partial.stat().st_mtime - 86400))
+    assert partial.name in warnings("tuesday.tar")
+    partial.unlink()
+    assert warnings("monday.tar") == ""
