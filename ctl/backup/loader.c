@@ -26,7 +26,6 @@
 #include "common/proto/attrs/acl.h"
 #include "common/proto/rename_note.h"
 #include "ctl/backup/markers.h"
-#include "ctl/base/command.h"
 #include "ctl/base/output.h"
 
 #define N_WRITES 64u
@@ -296,15 +295,20 @@ static bool can_link(struct loader *l, const struct tar_member *m, const struct 
     return has_links && record_n_links(file) < LINKS_MAX;
 }
 
+static void skip_broken_link(struct loader *l, const struct tar_member *m)
+{
+    output_warn("skipped '%.*s': it is a hard link to '%.*s', which was not restored",
+                (int)m->key.len, m->key.data, (int)m->copy_of.len, m->copy_of.data);
+    l->load->n_broken_links++;
+}
+
 static int restore_link(struct loader *l, struct tar_member m, struct buf *extents)
 {
     struct read_result target = {0};
-    int rc = span_has_prefix(m.copy_of, l->load->prefix) ? read_key(l, m.copy_of, &target) : 0;
+    int rc = selection_has(l->load->selection, m.copy_of) ? read_key(l, m.copy_of, &target) : 0;
 
     if (rc == 0 && !is_link_target(l, &m, &target.rec.rec)) {
-        output_warn("skipped '%.*s': it is a hard link to '%.*s', which was not restored",
-                    (int)m.key.len, m.key.data, (int)m.copy_of.len, m.copy_of.data);
-        l->load->n_broken_links++;
+        skip_broken_link(l, &m);
     } else if (rc == 0 && can_link(l, &m, &target.rec.rec)) {
         start_link(l, &m, &target.rec.rec);
     } else if (rc == 0) {
@@ -390,9 +394,33 @@ static int note_above(struct loader *l, const struct tar_member *m)
 
 static bool is_above(const struct loader *l, const struct tar_member *m)
 {
-    if (span_has_prefix(m->key, l->load->prefix))
+    if (selection_has(l->load->selection, m->key))
         return m->is_above;
-    return marker_is_above(m->key, l->load->prefix) || member_is_root(m->key, &m->rec);
+    return marker_is_above(m->key, l->load->selection.prefix) || member_is_root(m->key, &m->rec);
+}
+
+/* Reads the whole value, because a restore would leave out a damaged one. */
+static int preview_member(struct loader *l, const struct tar_member *m, struct value_source value)
+{
+    struct read_result cur = {0};
+    int rc = l->load->overwrite ? 0 : read_key(l, m->key, &cur);
+    bool exists = rc == 0 && !may_replace(l, m->key, &cur.rec.rec);
+    uint64_t offset, n_bytes = 0;
+    struct span bytes;
+
+    read_result_fini(&cur);
+    l->load->n_existing += exists;
+    if (rc < 0 || exists)
+        return rc;
+    if (m->copy_of.len > 0 && !selection_has(l->load->selection, m->copy_of)) {
+        skip_broken_link(l, m);
+        return 0;
+    }
+    while ((rc = value.next(value.ctx, &offset, &bytes)) == 1)
+        n_bytes += bytes.len;
+    if (rc == 0)
+        load_preview(l->load, m->key, n_bytes);
+    return rc;
 }
 
 int loader_add(struct loader *l, const struct tar_member *m, struct value_source value)
@@ -401,8 +429,8 @@ int loader_add(struct loader *l, const struct tar_member *m, struct value_source
     int rc;
 
     if (is_above(l, m))
-        return note_above(l, m);
-    if (!span_has_prefix(m->key, l->load->prefix) || span_eq(m->key, m->copy_of))
+        return l->load->mode == LOAD_STORE ? note_above(l, m) : 0;
+    if (!selection_has(l->load->selection, m->key) || span_eq(m->key, m->copy_of))
         return 0;
     l->load->n_matches++;
     if (expiry_is_due(m->rec.expires_ns, cluster_now(l->load->cluster))) {
@@ -417,6 +445,8 @@ int loader_add(struct loader *l, const struct tar_member *m, struct value_source
     if (m->lost.len > 0 && l->load->n_incomplete++ < N_WARNINGS_MAX)
         output_warn("'%.*s': cannot restore %.*s", (int)m->key.len, m->key.data, (int)m->lost.len,
                     m->lost.data);
+    if (l->load->mode != LOAD_STORE)
+        return output_blame_key(l->load->err, preview_member(l, m, value), m->key);
     rc = m->copy_of.len > 0 ? restore_link(l, *m, &extents) : restore_value(l, m, value, &extents);
     extent_list_fini(&extents);
     return output_blame_key(l->load->err, rc, m->key);
@@ -463,7 +493,7 @@ int loader_finish(struct loader *l, int rc)
         rc = finish_write(l, rc);
     if (rc == 0)
         rc = markers_delete(load->cluster, &l->soft_deleted, load->err);
-    if (rc < 0)
+    if (rc < 0 && load->mode == LOAD_STORE)
         err_wrap(load->err, rc, "failed after restoring %" PRIu64 " keys", load->progress->n_keys);
     if (remedy_for(rc) != NULL)
         err_set(load->err, rc, "%.400s; %s, then repeat the restore", load->err->msg,
@@ -472,63 +502,4 @@ int loader_finish(struct loader *l, int rc)
     buf_fini(&l->soft_deleted);
     free(l);
     return rc;
-}
-
-/* --- the result ------------------------------------------------------------------------------- */
-
-static int print_counts(const struct load *load, bool json, const char *verb)
-{
-    struct json j = {.out = &(struct buf){0}};
-
-    if (!json) {
-        progress_print(load->progress, stdout, verb);
-        if (load->n_expired > 0)
-            printf("Left out %" PRIu64 " keys that have expired since.\n", load->n_expired);
-        if (load->applied.n_quotas > 0)
-            printf("Restored %zu quota%s.\n", load->applied.n_quotas,
-                   load->applied.n_quotas > 1 ? "s" : "");
-        if (load->applied.schedule)
-            puts("Restored the snapshot schedule.");
-        return 0;
-    }
-    json_begin(&j, '{');
-    progress_json(load->progress, &j);
-    field_number(&j, "skipped", load->n_existing + load->n_broken_links);
-    if (load->n_expired > 0)
-        field_number(&j, "expired", load->n_expired);
-    if (load->n_damaged > 0)
-        field_number(&j, "damaged", load->n_damaged);
-    if (load->n_missing > 0)
-        field_number(&j, "missing", load->n_missing);
-    if (load->n_incomplete > 0)
-        field_number(&j, "incomplete", load->n_incomplete);
-    if (load->applied.n_quotas > 0 || load->applied.schedule)
-        field_number(&j, "settings_restored", load->applied.n_quotas + load->applied.schedule);
-    if (load->applied.n_skipped > 0)
-        field_number(&j, "settings_skipped", load->applied.n_skipped);
-    json_end(&j, '}');
-    return output_json(stdout, &j);
-}
-
-int load_report(const struct load *load, bool json, const char *verb)
-{
-    int rc = print_counts(load, json, verb);
-
-    if (rc < 0)
-        return rc;
-    if (load->n_damaged > 0)
-        return err_set(load->err, EXIT_FAILED, "damaged keys: %" PRIu64, load->n_damaged);
-    if (load->n_missing > 0)
-        return err_set(load->err, EXIT_ATTENTION,
-                       "keys that the archive lacks: at least %" PRIu64
-                       "; restore them from an older backup",
-                       load->n_missing);
-    if (load->n_existing > 0)
-        return err_set(load->err, EXIT_ATTENTION,
-                       "existing keys skipped: %" PRIu64 "; --overwrite replaces them",
-                       load->n_existing);
-    if (load->n_incomplete > 0)
-        return err_set(load->err, EXIT_ATTENTION, "keys restored with missing attributes: %" PRIu64,
-                       load->n_incomplete);
-    return load->n_broken_links > 0 ? EXIT_ATTENTION : EXIT_OK;
 }

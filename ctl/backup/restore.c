@@ -17,7 +17,7 @@ struct restore {
     struct load load;
     struct loader *loader;
     struct reader *reader;
-    /* By the hash of a key outside the prefix: the first link to it inside, which gets the file. */
+    /* By the hash of a key outside the selection: the first link to it inside, which gets the file. */
     struct link_table stand_ins;
     struct settings settings;
     struct err first_key; /* of the archive, as an example for the user */
@@ -29,7 +29,7 @@ struct restore {
 /* Returns the key under which this run stores what the archive has under `key`. */
 static struct span key_here(const struct restore *r, struct span key)
 {
-    struct span stand_in = key.len > 0 && !span_has_prefix(key, r->load.prefix)
+    struct span stand_in = key.len > 0 && !selection_has(r->load.selection, key)
                                ? link_table_find(&r->stand_ins, hash_xxh3(key))
                                : span_of(NULL, 0);
 
@@ -74,8 +74,8 @@ static int verify_member(struct restore *r, const struct tar_member *m)
     }
     if (rc == 0 && !m->is_substitute && !(m->is_above && member_is_root(m->key, &m->rec)))
         progress->n_keys++;
-    if (rc == 0 && m->copy_of.len > 0 && span_has_prefix(m->key, r->load.prefix) &&
-        !span_has_prefix(m->copy_of, r->load.prefix))
+    if (rc == 0 && m->copy_of.len > 0 && selection_has(r->load.selection, m->key) &&
+        !selection_has(r->load.selection, m->copy_of))
         rc = link_table_add(&r->stand_ins, hash_xxh3(m->copy_of), m->key);
     return output_blame_key(r->load.err, rc, m->key);
 }
@@ -148,6 +148,7 @@ static int each_member(struct restore *r, int fd, struct pass pass)
     int rc;
 
     progress_start(progress);
+    progress->visible &= r->load.mode != LOAD_LIST;
     progress->total = file_size(fd);
     rc = reader_new(fd, r->load.err, &r->reader);
     if (rc < 0)
@@ -209,11 +210,17 @@ static void warn_of_no_match(const struct restore *r)
 {
     if (r->first_key.msg[0] == '\0')
         output_warn("the archive has no keys; check the command that wrote it");
+    else if (r->load.selection.is_path)
+        output_warn("the archive has no file or directory '%.*s'; its first key is '%s', and "
+                    "'tar -tf' lists all",
+                    (int)r->load.selection.prefix.len, r->load.selection.prefix.data,
+                    r->first_key.msg);
     else
         output_warn("no key in the archive begins with '%.*s'; its first is '%s', and 'tar -tf' "
                     "lists all. --prefix only selects keys: to import into a directory, create "
                     "the archive with that directory in its paths",
-                    (int)r->load.prefix.len, r->load.prefix.data, r->first_key.msg);
+                    (int)r->load.selection.prefix.len, r->load.selection.prefix.data,
+                    r->first_key.msg);
 }
 
 /* Returns the exit code, or -errno. */
@@ -230,31 +237,33 @@ static int report(const struct restore *r, bool json, const char *verb, const ch
 
 static int run_restore(struct ctl *ctl, struct err *err)
 {
-    const char *prefix = ctl_option(ctl, "prefix");
     struct progress progress = {0};
     struct restore r = {.load = {.progress = &progress,
                                  .err = err,
-                                 .prefix = span_str(prefix != NULL ? prefix : ""),
+                                 .mode = load_mode_of(ctl),
                                  .overwrite = ctl_option(ctl, "overwrite") != NULL},
                         .keeps_going = ctl_option(ctl, "keep-going") != NULL};
-    int fd = open_archive(ctl->operands[0], err), rc;
+    const char *verb = r.load.mode == LOAD_STORE ? "Restored" : "Would restore";
+    int fd, rc;
 
+    if (selection_parse(ctl, &r.load.selection, err) != EXIT_OK)
+        return EXIT_USAGE;
+    fd = open_archive(ctl->operands[0], err);
     if (fd < 0)
         return fd;
-    if (prefix != NULL)
-        output_warn_if_path(prefix);
     rc = ctl_connect(ctl, err);
     r.load.cluster = ctl->cluster;
     if (rc == 0)
         rc = restore_archive(&r, ctl->operands[0], fd);
     if (rc == 0 && r.load.n_matches + r.load.n_damaged + r.load.n_missing == 0)
         warn_of_no_match(&r);
-    if (rc == 0 && r.load.prefix.len == 0) /* last, because the saved keys may exceed a quota */
+    /* Last, because the saved keys may exceed a quota. */
+    if (rc == 0 && r.load.selection.prefix.len == 0 && r.load.mode == LOAD_STORE)
         r.load.applied = settings_restore(ctl->cluster, &r.settings);
     close(fd);
     settings_fini(&r.settings);
     link_table_fini(&r.stand_ins);
-    return rc < 0 ? rc : report(&r, ctl->json, "Restored", "restore any from another backup");
+    return rc < 0 ? rc : report(&r, ctl->json, verb, "restore any from another backup");
 }
 
 static int run_verify(struct ctl *ctl, struct err *err)
@@ -282,10 +291,9 @@ const struct command restore_command = {
     .manual = "#restore",
     .n_operands_min = 1,
     .n_operands_max = 1,
-    .options = {{.name = "prefix",
-                 .value = "PREFIX",
-                 .help = "Include only keys that begin with PREFIX."},
+    .options = {SELECTION_OPTIONS,
                 {.name = "overwrite", .help = "Replace existing keys instead of skipping them."},
+                {.name = "dry-run", .help = "List what would be restored, and change nothing."},
                 {.name = "keep-going", .help = "Restore the intact keys of a damaged FILE."}},
     .run = run_restore,
 };

@@ -121,12 +121,13 @@ static int restore_mounted(struct restore *r, const char *mount_point, struct er
         return path_error("restic does not show the backup", err);
     args->saved_prefix = buf_span(&r->backup->prefix);
     progress_start(r->load.progress);
-    r->load.progress->visible &= !args->is_dry_run;
+    r->load.progress->visible &= r->load.mode == LOAD_STORE;
     r->load.progress->total = args->path.len == 0 ? r->backup->n_bytes : 0;
     rc = retrieve_keys(args, &r->load);
     progress_end(r->load.progress);
     /* Last, because the saved keys may exceed a quota. */
-    if (rc == 0 && is_everything && !args->is_dry_run && (rc = restore_settings(r, err)) < 0)
+    if (rc == 0 && is_everything && r->load.mode == LOAD_STORE &&
+        (rc = restore_settings(r, err)) < 0)
         err_wrap(err, rc, "the keys are restored, but not the quotas and the snapshot schedule");
     close(args->backup_fd);
     return rc;
@@ -150,7 +151,7 @@ static int restore_backup(struct restore *r, bool json, struct err *err)
         rc = restore_mounted(r, workspace.mount_point, err);
     workspace_close(&workspace);
     if (rc == 0)
-        rc = load_report(&r->load, json, r->args.is_dry_run ? "Would restore" : "Restored");
+        rc = load_report(&r->load, json, r->load.mode != LOAD_STORE ? "Would restore" : "Restored");
     if (rc >= 0 && !r->backup->is_complete) {
         output_warn("this backup is incomplete, so files may be missing");
         return rc == EXIT_OK ? EXIT_ATTENTION : rc;
@@ -170,9 +171,8 @@ static int read_options(struct restore *r, const struct ctl *ctl, struct err *er
     if (into != NULL)
         buf_addf(&r->into, "%s%s", into, key_is_marker(span_str(into)) ? "" : "/");
     r->args = (struct retrieval_args){.path = span_str(path != NULL ? path : ""),
-                                      .into = buf_span(&r->into),
-                                      .is_dry_run = ctl_option(ctl, "dry-run") != NULL,
-                                      .prints_keys = !ctl->json};
+                                      .into = buf_span(&r->into)};
+    r->load.mode = load_mode_of(ctl);
     r->load.overwrite = ctl_option(ctl, "overwrite") != NULL;
     return r->into.err < 0 ? r->into.err : repository_configure(&r->repository, ctl, err);
 }

@@ -134,7 +134,7 @@ static int fetch_head(struct item *it)
 {
     int rc = open_value(it);
 
-    if (rc < 0 || it->retrieval->args->is_dry_run)
+    if (rc < 0 || it->retrieval->load->mode != LOAD_STORE)
         return rc;
     rc = read_chunk(it);
     return rc < 0 ? rc : manifest_check_digests(&it->entry, buf_span(&it->chunk));
@@ -183,16 +183,12 @@ static int load_item(struct retrieval *r, struct item *it)
     m.key = buf_span(&it->key);
     if (it->entry.link != 0)
         m.copy_of = link_table_find(&r->first_names, it->entry.link);
-    if (!r->args->is_dry_run) {
+    if (r->load->mode == LOAD_STORE) {
         rc = loader_add(r->loader, &m, (struct value_source){next_bytes, it});
         return it->verdict == ITEM_UNREADABLE ? 0 : rc;
     }
-    if (!m.is_above) {
-        r->load->progress->n_keys++;
-        r->load->progress->n_bytes += m.copy_of.len == 0 ? m.rec.size : 0;
-        if (r->args->prints_keys)
-            output_line("%.*s", (int)m.key.len, m.key.data);
-    }
+    if (!m.is_above)
+        load_preview(r->load, m.key, m.copy_of.len == 0 ? m.rec.size : 0);
     return 0;
 }
 

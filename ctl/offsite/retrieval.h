@@ -9,8 +9,6 @@ struct retrieval_args {
     struct span saved_prefix; /* that of the backup */
     struct span path;         /* a key, with all below it; empty: everything */
     struct span into;         /* goes before each key */
-    bool is_dry_run;
-    bool prints_keys; /* of a dry run */
 };
 
 /*

@@ -11,10 +11,21 @@
 struct side {
     int (*list)(struct cluster *c, struct cut *cut, const struct cut_range *range,
                 struct cut_page *out, struct err *why);
+    struct span (*name_of)(const struct cut_row *row);
     struct span prefix;
     struct cut_page page;
     size_t at;
 };
+
+static struct span live_name(const struct cut_row *row)
+{
+    return buf_span(&row->name);
+}
+
+static struct span saved_name(const struct cut_row *row)
+{
+    return key_placed_as(buf_span(&row->key));
+}
 
 /*
  * Returns 1 if the row stands for a name, or 0. A snapshot keeps a key beyond its expiry, but
@@ -42,8 +53,13 @@ static int peek(const struct comparison *c, struct side *s, const struct cut_row
     for (*out = NULL; rc == 0;) {
         struct cut_page previous = s->page;
 
-        while (s->at < s->page.n && (rc = counts(c, &s->page.rows[s->at], err)) == 0)
-            s->at++;
+        for (; s->at < s->page.n; s->at++) {
+            const struct cut_row *row = &s->page.rows[s->at];
+
+            rc = selection_has(c->selection, s->name_of(row)) ? counts(c, row, err) : 0;
+            if (rc != 0)
+                break;
+        }
         if (rc == 1)
             *out = &s->page.rows[s->at];
         if (rc != 0 || !s->page.more)
@@ -142,8 +158,7 @@ static int compare(struct comparison *c, struct name_pair *p, struct err *err)
 
 static int visit_saved(const struct comparison *c, const struct cut_row *row)
 {
-    return c->visit(c->ctx, &(struct name_pair){DIFF_MISSING, key_placed_as(buf_span(&row->key)),
-                                                .saved = row});
+    return c->visit(c->ctx, &(struct name_pair){DIFF_MISSING, saved_name(row), .saved = row});
 }
 
 /* Returns 1 at the end of both sides. */
@@ -157,7 +172,7 @@ static int visit_next(struct comparison *c, struct side *live, struct side *save
     if (rc < 0 || (p.live == NULL && p.saved == NULL))
         return rc < 0 ? rc : 1;
     if (p.saved != NULL)
-        p.name = key_placed_as(buf_span(&p.saved->key));
+        p.name = saved_name(p.saved);
     order = p.live == NULL ? 1 : p.saved == NULL ? -1 : span_cmp(buf_span(&p.live->name), p.name);
     live->at += order <= 0;
     saved->at += order >= 0;
@@ -178,8 +193,8 @@ static int visit_next(struct comparison *c, struct side *live, struct side *save
 
 int differences_visit(struct comparison *c, struct err *err)
 {
-    struct side live = {cluster_cut_list, c->prefix, .page.more = true};
-    struct side saved = {cluster_cut_scan, .page.more = true};
+    struct side live = {cluster_cut_list, live_name, c->prefix, .page.more = true};
+    struct side saved = {cluster_cut_scan, saved_name, .page.more = true};
     const struct cut_row *first = NULL;
     struct buf prefix = {0};
     int rc;

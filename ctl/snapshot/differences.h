@@ -9,6 +9,7 @@
 
 #include "common/cluster/cluster_cut.h"
 #include "ctl/archive/link_table.h"
+#include "ctl/backup/selection.h"
 
 enum difference {
     DIFF_NONE,
@@ -32,6 +33,7 @@ struct comparison {
     struct cut *cut;
     uint64_t number; /* of the snapshot */
     struct span prefix;
+    struct key_selection selection; /* may leave out some of the names below the prefix */
     int (*visit)(void *ctx, const struct name_pair *p); /* in order of name; an error ends it */
     void *ctx;
     /*

@@ -176,15 +176,15 @@ static int run(struct ctl *ctl, struct err *err)
 {
     struct restoration r = {.compare.ctx = &r};
     struct saved_range saved = {0};
-    struct span prefix;
     int rc;
 
     if (snap_check_name(span_str(ctl->operands[0]), err) < 0 ||
-        ctl_option_prefix(ctl, &prefix, err) != EXIT_OK)
+        selection_parse(ctl, &r.compare.selection, err) != EXIT_OK)
         return EXIT_USAGE;
     rc = ctl_connect(ctl, err);
     if (rc == 0)
-        rc = saved_range_find(&saved, ctl->cluster, ctl->operands[0], prefix, err);
+        rc = saved_range_find(&saved, ctl->cluster, ctl->operands[0], r.compare.selection.prefix,
+                              err);
     r.compare.cluster = ctl->cluster;
     r.compare.number = saved.number;
     r.compare.prefix = saved.prefix;
@@ -221,9 +221,7 @@ const struct command snapshot_restore_command = {
     .choices = "@snapshots",
     .n_operands_min = 1,
     .n_operands_max = 1,
-    .options = {{.name = "prefix",
-                 .value = "PREFIX",
-                 .help = "Include only keys that begin with PREFIX."},
+    .options = {SELECTION_OPTIONS,
                 {.name = "dry-run", .help = "Show the plan, and change nothing."},
                 {.name = "yes", .help = "Do not ask for confirmation."}},
     .run = run,

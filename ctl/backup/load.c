@@ -1,0 +1,78 @@
+/* load.c - reports what a restore has done, or would do. */
+#include "ctl/backup/load.h"
+
+#include <inttypes.h>
+
+#include "ctl/base/output.h"
+
+enum load_mode load_mode_of(const struct ctl *ctl)
+{
+    if (ctl_option(ctl, "dry-run") == NULL)
+        return LOAD_STORE;
+    return ctl->json ? LOAD_COUNT : LOAD_LIST;
+}
+
+void load_preview(struct load *load, struct span key, uint64_t n_bytes)
+{
+    load->progress->n_keys++;
+    load->progress->n_bytes += n_bytes;
+    if (load->mode == LOAD_LIST)
+        output_line("%.*s", (int)key.len, key.data);
+}
+
+static int print_counts(const struct load *load, bool json, const char *verb)
+{
+    struct json j = {.out = &(struct buf){0}};
+
+    if (!json) {
+        progress_print(load->progress, stdout, verb);
+        if (load->n_expired > 0)
+            printf("Left out %" PRIu64 " keys that have expired since.\n", load->n_expired);
+        if (load->applied.n_quotas > 0)
+            printf("Restored %zu quota%s.\n", load->applied.n_quotas,
+                   load->applied.n_quotas > 1 ? "s" : "");
+        if (load->applied.schedule)
+            puts("Restored the snapshot schedule.");
+        return 0;
+    }
+    json_begin(&j, '{');
+    progress_json(load->progress, &j);
+    field_number(&j, "skipped", load->n_existing + load->n_broken_links);
+    if (load->n_expired > 0)
+        field_number(&j, "expired", load->n_expired);
+    if (load->n_damaged > 0)
+        field_number(&j, "damaged", load->n_damaged);
+    if (load->n_missing > 0)
+        field_number(&j, "missing", load->n_missing);
+    if (load->n_incomplete > 0)
+        field_number(&j, "incomplete", load->n_incomplete);
+    if (load->applied.n_quotas > 0 || load->applied.schedule)
+        field_number(&j, "settings_restored", load->applied.n_quotas + load->applied.schedule);
+    if (load->applied.n_skipped > 0)
+        field_number(&j, "settings_skipped", load->applied.n_skipped);
+    json_end(&j, '}');
+    return output_json(stdout, &j);
+}
+
+int load_report(const struct load *load, bool json, const char *verb)
+{
+    int rc = print_counts(load, json, verb);
+
+    if (rc < 0)
+        return rc;
+    if (load->n_damaged > 0)
+        return err_set(load->err, EXIT_FAILED, "damaged keys: %" PRIu64, load->n_damaged);
+    if (load->n_missing > 0)
+        return err_set(load->err, EXIT_ATTENTION,
+                       "keys that the archive lacks: at least %" PRIu64
+                       "; restore them from an older backup",
+                       load->n_missing);
+    if (load->n_existing > 0)
+        return err_set(load->err, EXIT_ATTENTION,
+                       "existing keys skipped: %" PRIu64 "; --overwrite replaces them",
+                       load->n_existing);
+    if (load->n_incomplete > 0)
+        return err_set(load->err, EXIT_ATTENTION, "keys restored with missing attributes: %" PRIu64,
+                       load->n_incomplete);
+    return load->n_broken_links > 0 ? EXIT_ATTENTION : EXIT_OK;
+}

@@ -1,0 +1,38 @@
+/* load.h - the arguments, counts and report of a restore. Calls block only to print. */
+#ifndef KVFS_CTL_BACKUP_LOAD_H
+#define KVFS_CTL_BACKUP_LOAD_H
+
+#include "ctl/backup/selection.h"
+#include "ctl/backup/settings.h"
+#include "ctl/base/progress.h"
+
+enum load_mode {
+    LOAD_STORE,
+    LOAD_COUNT, /* a dry run */
+    LOAD_LIST,  /* a dry run that prints each key */
+};
+
+/* The arguments and the result of one restore. Pointers are borrowed. */
+struct load {
+    struct cluster *cluster;
+    struct key_selection selection; /* other keys are left out */
+    bool overwrite;
+    enum load_mode mode;
+    struct progress *progress; /* counts what is stored */
+    struct err *err;
+
+    uint64_t n_existing, n_broken_links, n_expired, n_incomplete;
+    uint64_t n_matches; /* members within the selection */
+    uint64_t n_missing; /* the caller counts the keys that the backup could not read, ... */
+    uint64_t n_damaged; /* ... and those that were damaged since, ... */
+    struct settings_outcome applied; /* ... and restores the settings */
+};
+
+/* Returns the mode that --dry-run and --json ask for. */
+enum load_mode load_mode_of(const struct ctl *ctl);
+/* In a dry run, takes the place of storing a key. */
+void load_preview(struct load *load, struct span key, uint64_t n_bytes);
+/* Prints the result. Returns the command's exit code, or -errno. */
+int load_report(const struct load *load, bool json, const char *verb);
+
+#endif
