@@ -2,7 +2,9 @@
 #include "ctl/backup/load.h"
 
 #include <inttypes.h>
+#include <string.h>
 
+#include "common/base/date.h"
 #include "ctl/base/output.h"
 
 enum load_mode load_mode_of(const struct ctl *ctl)
@@ -23,9 +25,14 @@ void load_preview(struct load *load, struct span key, uint64_t n_bytes)
 static int print_counts(const struct load *load, bool json, const char *verb)
 {
     struct json j = {.out = &(struct buf){0}};
+    char changed[LIST_DATE_LEN];
 
+    list_date(load->last_change_ns, changed);
     if (!json) {
         progress_print(load->progress, stdout, verb);
+        if (load->last_change_ns > 0)
+            printf("The newest key was changed on %.10s at %.8s UTC.\n", changed,
+                   changed + strlen("YYYY-MM-DDT"));
         if (load->n_expired > 0)
             printf("Left out %" PRIu64 " keys that have expired since.\n", load->n_expired);
         if (load->applied.n_quotas > 0)
@@ -38,6 +45,8 @@ static int print_counts(const struct load *load, bool json, const char *verb)
     json_begin(&j, '{');
     progress_json(load->progress, &j);
     field_number(&j, "skipped", load->n_existing + load->n_broken_links);
+    if (load->last_change_ns > 0)
+        field_text(&j, "last_change", changed);
     if (load->n_expired > 0)
         field_number(&j, "expired", load->n_expired);
     if (load->n_damaged > 0)

@@ -22,9 +22,10 @@ struct load {
     struct err *err;
 
     uint64_t n_existing, n_broken_links, n_expired, n_incomplete;
-    uint64_t n_matches; /* members within the selection */
-    uint64_t n_missing; /* the caller counts the keys that the backup could not read, ... */
-    uint64_t n_damaged; /* ... and those that were damaged since, ... */
+    int64_t last_change_ns; /* the latest ctime that verify has found; 0: none */
+    uint64_t n_matches;     /* members within the selection */
+    uint64_t n_missing;     /* the caller counts the keys that the backup could not read, ... */
+    uint64_t n_damaged;     /* ... and those that were damaged since, ... */
     struct settings_outcome applied; /* ... and restores the settings */
 };
 

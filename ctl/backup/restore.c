@@ -80,6 +80,14 @@ static int verify_member(struct restore *r, const struct tar_member *m)
     return output_blame_key(r->load.err, rc, m->key);
 }
 
+/* An archive has no date of its own, so that backups of the same keys are identical. */
+static int verify_and_date_member(struct restore *r, const struct tar_member *m)
+{
+    if (!m->is_substitute && m->rec.ctime_ns > r->load.last_change_ns)
+        r->load.last_change_ns = m->rec.ctime_ns;
+    return verify_member(r, m);
+}
+
 /* Returns 0 for what is not a regular file. */
 static uint64_t file_size(int fd)
 {
@@ -273,8 +281,8 @@ static int run_verify(struct ctl *ctl, struct err *err)
 
     if (fd < 0)
         return fd;
-    rc =
-        each_member(&r, fd, (struct pass){verify_member, .names_damage = true, .names_gaps = true});
+    rc = each_member(
+        &r, fd, (struct pass){verify_and_date_member, .names_damage = true, .names_gaps = true});
     close(fd);
     settings_fini(&r.settings);
     return rc < 0 ? rc : report(&r, ctl->json, "Verified", KEEP_GOING_ADVICE);
@@ -302,6 +310,8 @@ const struct command verify_command = {
     .name = "verify",
     .operands = "FILE|-",
     .summary = "Check a backup, without contacting the cluster.",
+    .details =
+        "It also prints when the newest key was changed, which shows how recent the backup is.",
     .example = "team.tar",
     .n_operands_min = 1,
     .n_operands_max = 1,

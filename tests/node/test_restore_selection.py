@@ -89,3 +89,15 @@ def test_a_dry_run_stores_no_parent_and_no_quota(cluster, make_cluster):
     kvctl(empty, "restore", "-", "--dry-run", input=backup(cluster))
     assert backup(empty) == before
     assert b"top/" not in kvctl(empty, "quota", "list").stdout
+
+
+def test_verify_tells_when_the_newest_key_was_changed(cluster):
+    def verify(*options):
+        return kvctl(None, "verify", "-", *options, input=backup(cluster)).stdout
+
+    assert "last_change" not in json.loads(verify("--json"))
+    kvctl(cluster, "restore", "-", input=tar_with({"name": "a", "mtime": 10**9}, {"name": "b", "mtime": 5}))
+    assert b"changed on 2001-09-09 at 01:46:40 UTC" in verify()
+    assert json.loads(verify("--json"))["last_change"] == "2001-09-09T01:46:40.000000000Z"
+    cluster.http("PUT", "/kv/b", b"now")
+    assert json.loads(verify("--json"))["last_change"] > "2020"
