@@ -24,13 +24,18 @@ static int key_of_path(struct buf *key, const char *path, bool is_dir, struct er
         path += name.len + strspn(path + name.len, "/");
         if (name.len == 0 || span_eq(name, span_str(".")))
             continue;
+        if (span_eq(name, span_str("..")))
+            return err_set(err, -EBADMSG, "the path has '..'");
         if (len > 0)
             memcpy(prefix, key->data, len);
         buf_clear(key);
         rc = key_of_name(key, span_of(prefix, len), name, is_dir || *path != '\0');
+        if (rc == -EINVAL)
+            return err_set(err, MEMBER_RESERVED, "kvfs reserves the name '%.*s'", (int)name.len,
+                           name.data);
     }
-    if (rc == -EINVAL || (rc == 0 && !is_dir && (key->len == 0 || key->data[key->len - 1] == '/')))
-        return err_set(err, -EBADMSG, "the path has '..' or a reserved name");
+    if (rc == 0 && !is_dir && (key->len == 0 || key->data[key->len - 1] == '/'))
+        return err_set(err, -EBADMSG, "the file has no name");
     return rc == -ENAMETOOLONG ? err_set(err, -EBADMSG, "the path is too long") : rc;
 }
 

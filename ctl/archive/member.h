@@ -6,6 +6,8 @@
 #ifndef KVFS_CTL_ARCHIVE_MEMBER_H
 #define KVFS_CTL_ARCHIVE_MEMBER_H
 
+#include <errno.h>
+
 #include "common/proto/record.h"
 #include "ctl/archive/ustar.h"
 
@@ -17,6 +19,8 @@
 #define SETTINGS_XATTR "kvfs.settings"
 #define SETTINGS_LEN_MAX (384u << 10) /* libarchive reads no header over 1 MiB */
 #define TRAILER_MAGIC "kvfs backup xxh3="
+/* The path of an imported member has a name that stands for no key, such as a file "%00". */
+#define MEMBER_RESERVED (-ENOTNAM)
 #define NS_PER_S 1000000000
 
 /* All bytes are borrowed. */

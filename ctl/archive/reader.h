@@ -21,7 +21,7 @@ void reader_free(struct reader *r);
 /*
  * 1: *out is valid until the next member. 0: the archive has ended. Or -errno. READER_DAMAGED comes
  * once for each damaged part, whose keys `err` names. A substitute for each lost directory precedes
- * the keys in it.
+ * the keys in it. MEMBER_RESERVED: `err` names a member that is left out, and more may follow.
  */
 int reader_next(struct reader *r, struct tar_member *out);
 /*

@@ -44,7 +44,7 @@ static int print_counts(const struct load *load, bool json, const char *verb)
     }
     json_begin(&j, '{');
     progress_json(load->progress, &j);
-    field_number(&j, "skipped", load->n_existing + load->n_broken_links);
+    field_number(&j, "skipped", load->n_existing + load->n_broken_links + load->n_reserved);
     if (load->last_change_ns > 0)
         field_text(&j, "last_change", changed);
     if (load->n_expired > 0)
@@ -71,6 +71,11 @@ int load_report(const struct load *load, bool json, const char *verb)
         return rc;
     if (load->n_damaged > 0)
         return err_set(load->err, EXIT_FAILED, "damaged keys: %" PRIu64, load->n_damaged);
+    if (load->n_reserved > 0)
+        return err_set(load->err, EXIT_FAILED,
+                       "members skipped for a reserved name: %" PRIu64
+                       "; rename them, and import them again",
+                       load->n_reserved);
     if (load->n_missing > 0)
         return err_set(load->err, EXIT_ATTENTION,
                        "keys that the archive lacks: at least %" PRIu64

@@ -25,7 +25,8 @@ struct load {
     int64_t last_change_ns; /* the latest ctime that verify has found; 0: none */
     uint64_t n_matches;     /* members within the selection */
     uint64_t n_missing;     /* the caller counts the keys that the backup could not read, ... */
-    uint64_t n_damaged;     /* ... and those that were damaged since, ... */
+    uint64_t n_reserved;    /* ... the members with a reserved name, ... */
+    uint64_t n_damaged;     /* ... and the keys that were damaged since, ... */
     struct settings_outcome applied; /* ... and restores the settings */
 };
 

@@ -17,7 +17,7 @@ struct restore {
     struct load load;
     struct loader *loader;
     struct reader *reader;
-    /* By the hash of a key outside the selection: the first link to it inside, which gets the file. */
+    /* By the hash of an unselected key: the first selected link to it, which gets the file. */
     struct link_table stand_ins;
     struct settings settings;
     struct err first_key; /* of the archive, as an example for the user */
@@ -134,6 +134,14 @@ static int visit_next(struct restore *r, struct pass pass)
 
     if (rc == 0)
         return 0;
+    if (rc == MEMBER_RESERVED) {
+        if (pass.names_gaps) {
+            output_warn("skipped %s", r->load.err->msg);
+            r->load.n_reserved++;
+        }
+        *r->load.err = (struct err){0};
+        return 1;
+    }
     if (rc == 1) {
         rc = note_settings(r, &m);
         if (rc == 0)
@@ -263,7 +271,7 @@ static int run_restore(struct ctl *ctl, struct err *err)
     r.load.cluster = ctl->cluster;
     if (rc == 0)
         rc = restore_archive(&r, ctl->operands[0], fd);
-    if (rc == 0 && r.load.n_matches + r.load.n_damaged + r.load.n_missing == 0)
+    if (rc == 0 && r.load.n_matches + r.load.n_damaged + r.load.n_missing + r.load.n_reserved == 0)
         warn_of_no_match(&r);
     /* Last, because the saved keys may exceed a quota. */
     if (rc == 0 && r.load.selection.prefix.len == 0 && r.load.mode == LOAD_STORE)

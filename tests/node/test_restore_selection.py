@@ -101,3 +101,14 @@ def test_verify_tells_when_the_newest_key_was_changed(cluster):
     assert json.loads(verify("--json"))["last_change"] == "2001-09-09T01:46:40.000000000Z"
     cluster.http("PUT", "/kv/b", b"now")
     assert json.loads(verify("--json"))["last_change"] > "2020"
+
+
+@pytest.mark.parametrize("source", ["names.tar", "-"])
+def test_an_import_names_the_reserved_names_and_stores_all_others(cluster, source):
+    reserved, others = ["d/%00", "%00key", "d/%00key/f", ".kvfs/status"], ["a", "d/%00.txt", "d/%2500", "z"]
+    tar = tar_of(*((name, name.encode()) for name in [others[0], *reserved, *others[1:]]))
+    (cluster.dir / "names.tar").write_bytes(tar)
+    done = kvctl(cluster, "restore", "--json", source, input=tar, cwd=cluster.dir, code=1)
+    assert files_of(backup(cluster)) == {name: name.encode() for name in others}
+    assert json.loads(done.stdout)["skipped"] == len(reserved)
+    assert [done.stderr.decode().count(f"skipped member '{name}'") for name in reserved] == [1] * len(reserved)
