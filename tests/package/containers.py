@@ -11,6 +11,7 @@ import subprocess
 
 from kvtest import ROOT, wait_until
 
+IMAGES = pathlib.Path(os.environ.get("KVTEST_IMAGES", ROOT / "build-images"))
 LIMIT_S = 600
 ENV = {"PATH": "/usr/sbin:/usr/bin", "HOME": "/root", "LANG": "C.UTF-8", "DEBIAN_FRONTEND": "noninteractive"}
 SETUP = """
@@ -34,7 +35,7 @@ def run(*command, timeout=LIMIT_S, **how):
 def base_image():
     """Returns a minimal system of this Debian release, made from apt's sources once and then cached."""
     release = platform.freedesktop_os_release()["VERSION_CODENAME"]
-    image = ROOT / "build-images" / f"{release}-{hashlib.sha256((PACKAGES + SETUP).encode()).hexdigest()[:8]}"
+    image = IMAGES / f"{release}-{hashlib.sha256((PACKAGES + SETUP).encode()).hexdigest()[:8]}"
     if not image.exists():
         image.parent.mkdir(mode=0o700, exist_ok=True)
         partial = image.with_suffix(f".{os.getpid()}")

@@ -7,7 +7,7 @@ import shutil
 import tempfile
 from concurrent.futures import ThreadPoolExecutor
 
-from containers import Container, base_image, download, run
+from containers import IMAGES, Container, base_image, download, run
 from kvtest import ROOT
 
 PAGE = (ROOT / "docs/operations/deploy.md").read_text()
@@ -29,7 +29,7 @@ def get_package():
 
 def package_of(revision):
     commit = run("git", "-C", ROOT, "rev-parse", revision).strip()
-    package = ROOT / "build-images" / f"kvfs_{commit}.deb"
+    package = IMAGES / f"kvfs_{commit}.deb"
     if not package.exists():
         package.parent.mkdir(mode=0o700, exist_ok=True)
         with tempfile.TemporaryDirectory(dir=package.parent) as work:

@@ -10,9 +10,8 @@ import secrets
 import shutil
 
 import pod_image
-from containers import Container, run
+from containers import IMAGES, Container, run
 from deployment import ADDRESSES as NODES, deployment, in_parallel
-from kvtest import ROOT
 
 WORKERS = {"w1": "10.0.0.11", "w2": "10.0.0.12"}
 ADDRESSES = NODES | WORKERS
@@ -59,10 +58,10 @@ def find_programs():
         return pathlib.Path(os.environ["KVTEST_KUBERNETES"]).resolve()
     if not shutil.which("micromamba"):
         return None
-    prefix = ROOT / f"build-images/kubernetes-{VERSION}"
+    prefix = IMAGES / f"kubernetes-{VERSION}"
     if not (prefix / "bin/kubelet").exists():
         prefix.parent.mkdir(mode=0o700, exist_ok=True)
-        run("micromamba", "create", "-y", "-p", prefix, "-c", "conda-forge", "etcd",
+        run("micromamba", "create", "-y", "-p", prefix, "--override-channels", "-c", "conda-forge", "etcd",
             *(f"kubernetes-{part}={VERSION}" for part in ("server", "node", "client")))
     return prefix / "bin"
 
