@@ -13,22 +13,30 @@
 
 /* The directory and the files of one version of cgroups, and the labels in those. */
 struct hierarchy {
-    const char *dir, *limits[2], *usage, *file_pages[2];
+    const char *dir, *usage, *file_pages[2];
     struct {
         const char *file, *label;
-    } slab; /* the kernel's cached names and inodes */
+    } limits[2], slab; /* slab: the kernel's cached names and inodes */
 };
 
-static const struct hierarchy version_1 = {"/sys/fs/cgroup/memory",
-                                           {"memory.limit_in_bytes"},
-                                           "memory.usage_in_bytes",
-                                           {"total_active_file ", "total_inactive_file "},
-                                           {"memory.kmem.usage_in_bytes", ""}};
-static const struct hierarchy version_2 = {"/sys/fs/cgroup",
-                                           {"memory.max", "memory.high"},
-                                           "memory.current",
-                                           {"active_file ", "inactive_file "},
-                                           {"memory.stat", "slab_reclaimable "}};
+/*
+ * A container cannot see the cgroups above its own, such as its pod's. Version 1 still reports
+ * their tightest limit in memory.stat, but version 2 does not reveal it.
+ */
+static const struct hierarchy version_1 = {
+    .dir = "/sys/fs/cgroup/memory",
+    .usage = "memory.usage_in_bytes",
+    .file_pages = {"total_active_file ", "total_inactive_file "},
+    .limits = {{"memory.limit_in_bytes", ""}, {"memory.stat", "hierarchical_memory_limit "}},
+    .slab = {"memory.kmem.usage_in_bytes", ""},
+};
+static const struct hierarchy version_2 = {
+    .dir = "/sys/fs/cgroup",
+    .usage = "memory.current",
+    .file_pages = {"active_file ", "inactive_file "},
+    .limits = {{"memory.max", ""}, {"memory.high", ""}},
+    .slab = {"memory.stat", "slab_reclaimable "},
+};
 
 static _Atomic uint64_t own_limit; /* 0: none */
 
@@ -36,7 +44,7 @@ static FILE *open_in(const char *dir, const char *name)
 {
     char path[PATH_MAX];
 
-    if (name == NULL || snprintf(path, sizeof(path), "%s/%s", dir, name) >= (int)sizeof(path))
+    if (snprintf(path, sizeof(path), "%s/%s", dir, name) >= (int)sizeof(path))
         return NULL;
     return fopen(path, "re");
 }
@@ -77,8 +85,8 @@ static uint64_t reclaimable_slab(const struct hierarchy *h, const char *dir)
 
 static void apply_cgroup(struct host_memory *m, const struct hierarchy *h, const char *dir)
 {
-    uint64_t limit = min_u64(read_number(dir, h->limits[0], "", UINT64_MAX),
-                             read_number(dir, h->limits[1], "", UINT64_MAX));
+    uint64_t limit = min_u64(read_number(dir, h->limits[0].file, h->limits[0].label, UINT64_MAX),
+                             read_number(dir, h->limits[1].file, h->limits[1].label, UINT64_MAX));
     uint64_t used;
 
     if (limit > INT64_MAX / 2) /* version 1 shows no limit as a huge one */

@@ -76,6 +76,20 @@ static void a_container_of_version_1_has_its_limit_at_the_top(void **state)
     assert_memory(files, 4096, 0);
 }
 
+static void version_1_reports_the_limit_of_a_hidden_ancestor(void **state)
+{
+    const struct fake_file files[] = {
+        {"/proc/meminfo", MEMINFO},
+        {"/proc/self/cgroup", "4:memory:/\n"},
+        {"/sys/fs/cgroup/memory/memory.limit_in_bytes", "9223372036854771712\n"},
+        {"/sys/fs/cgroup/memory/memory.usage_in_bytes", "1000\n"},
+        {"/sys/fs/cgroup/memory/memory.stat", "rss 1000\nhierarchical_memory_limit 4096\n"},
+        {0}};
+
+    (void)state;
+    assert_memory(files, 4096, 3096);
+}
+
 static void cached_names_are_available_in_version_2(void **state)
 {
     const struct fake_file files[] = {
@@ -126,6 +140,7 @@ int main(void)
         cmocka_unit_test(without_a_limit_the_machine_counts),
         cmocka_unit_test(the_tightest_ancestor_counts_without_its_cached_files),
         cmocka_unit_test(a_container_of_version_1_has_its_limit_at_the_top),
+        cmocka_unit_test(version_1_reports_the_limit_of_a_hidden_ancestor),
         cmocka_unit_test(cached_names_are_available_in_version_2),
         cmocka_unit_test(kernel_memory_of_version_1_is_available_as_far_as_it_may_be_cache),
         cmocka_unit_test(a_stated_size_sets_the_budgets_and_counts_the_process),
