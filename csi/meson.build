@@ -2,9 +2,9 @@ subdir('plugin')
 subdir('provisioner')
 
 csi_deps = [common, nghttp2, protobuf_c, csi_messages]
-csi_lib = static_library('kvcsi', 'base/kvfs_client.c', 'base/kvfs_path.c', 'base/ledger.c', 'base/volume.c',
-  'grpc/server.c', 'grpc/session.c', 'volumes/inventory.c', 'volumes/options.c', plugin_sources, provisioner_sources,
-  dependencies: csi_deps)
+csi_lib = static_library('kvcsi', 'base/command_line.c', 'base/kvfs_client.c', 'base/kvfs_path.c', 'base/ledger.c',
+  'base/volume.c', 'grpc/server.c', 'grpc/session.c', 'volumes/inventory.c', 'volumes/options.c',
+  plugin_sources, provisioner_sources, dependencies: csi_deps)
 csi_core = declare_dependency(link_with: csi_lib, dependencies: csi_deps)
 
 foreach name : ['plugin', 'provisioner', 'volumes']

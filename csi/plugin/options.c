@@ -2,13 +2,10 @@
 #include "csi/plugin/options.h"
 
 #include <errno.h>
-#include <stdio.h>
 #include <string.h>
 
 #include "common/base/text.h"
-#include "common/cli/help.h"
-#include "common/cli/parser.h"
-#include "common/proto/version.h"
+#include "csi/base/command_line.h"
 #include "csi/base/volume.h"
 
 #define TIMEOUT_MAX_S 100u /* the kubelet gives up after two minutes */
@@ -39,8 +36,8 @@ static int set_seconds(const struct cli_arg *arg, void *settings, struct err *wh
 #define SECONDS(member)                                                                            \
     .set = set_seconds, .field = CLI_FIELD(struct plugin_options, member, uint64_t)
 #define TEXT(member)                                                                               \
-    .set = cli_set_text, .field = CLI_FIELD(struct plugin_options, member, const char *)
-#define FLAG(member) .set = cli_set_true, .field = CLI_FIELD(struct plugin_options, member, bool)
+    .set = command_line_set_nonempty,                                                              \
+    .field = CLI_FIELD(struct plugin_options, member, const char *)
 
 /* clang-format off */
 static const struct cli_option general[] = {
@@ -72,53 +69,33 @@ static const struct cli_option general[] = {
      .help = "Where running mounts are recorded. It must outlive the plugin."},
     {.name = "keep", .value = "NAME", TEXT(keep), .visibility = CLI_HIDDEN,
      .help = "Run the mount of one volume."},
-    {.name = "help", .letter = 'h', FLAG(help), .help = "Print the help."},
-    {.name = "version", FLAG(version), .help = "Print the version."},
+    {.name = "help", .letter = 'h', .help = "Print the help."},
+    {.name = "version", .help = "Print the version."},
     {0},
 };
 /* clang-format on */
 
 const struct cli_section csi_plugin_options[] = {{"Options", CLI_DASHED, general}, {0}};
 
-static int parse(int argc, char **argv, struct plugin_options *out, struct err *why)
+static int finish(void *settings, char *const *operands, struct err *why)
 {
-    struct cli_parser parser;
-    enum cli_result result;
-    struct cli_arg arg;
+    const struct plugin_options *o = settings;
 
-    *out = (struct plugin_options){0};
-    cli_apply_presets(csi_plugin_options, out);
-    cli_parser_init(&parser, csi_plugin_options, CLI_GNU, argc, argv);
-    while ((result = cli_parser_next(&parser, &arg)) == CLI_FOUND) {
-        if (arg.value != NULL && arg.value[0] == '\0')
-            return err_set(why, -EINVAL, "--%s: the value is empty", arg.name);
-        if (arg.option->set(&arg, out, why) < 0)
-            return -EINVAL;
-    }
-    if (result == CLI_UNKNOWN)
-        return err_set(why, -EINVAL, "unknown option %s", parser.culprit);
-    if (result == CLI_NO_VALUE)
-        return err_set(why, -EINVAL, "%s needs a value", parser.culprit);
-    if (parser.first_operand < argc)
-        return err_set(why, -EINVAL, "unexpected argument %s", argv[parser.first_operand]);
-    return volume_check_prefix(out->prefix, why);
+    (void)operands;
+    return volume_check_prefix(o->prefix, why);
 }
 
 int plugin_options_read(int argc, char **argv, struct plugin_options *out)
 {
-    struct err why;
+    static const struct command_line line = {
+        .program = PLUGIN_PROGRAM,
+        .usage = "usage: " PLUGIN_PROGRAM " [OPTION...]\n\n"
+                 "Mounts kvfs volumes for the pods of a Kubernetes worker. Run it as root, on the\n"
+                 "host. Stopping it leaves the volumes mounted.",
+        .table = csi_plugin_options,
+        .finish = finish,
+    };
 
-    if (parse(argc, argv, out, &why) < 0) {
-        fprintf(stderr, PLUGIN_PROGRAM ": %s (see --help)\n", why.msg);
-        return 2;
-    }
-    if (out->help) {
-        puts("usage: " PLUGIN_PROGRAM " [OPTION...]\n\n"
-             "Mounts kvfs volumes for the pods of a Kubernetes worker. Run it as root, on the\n"
-             "host. Stopping it leaves the volumes mounted.");
-        help_print_table(csi_plugin_options);
-    } else if (out->version) {
-        puts(PLUGIN_PROGRAM " " KVFS_VERSION);
-    }
-    return out->help || out->version ? 0 : -1;
+    *out = (struct plugin_options){0};
+    return command_line_read(&line, argc, argv, out);
 }

@@ -10,7 +10,6 @@
 enum launcher { LAUNCHER_AUTO, LAUNCHER_SYSTEMD, LAUNCHER_PROCESS };
 
 struct plugin_options {
-    bool help, version;
     const char *config, *prefix, *kubelet_dir, *run_dir;
     const char *token_file, *node_name, *kvfs; /* NULL: not given */
     enum launcher launcher;
@@ -20,10 +19,7 @@ struct plugin_options {
 
 extern const struct cli_section csi_plugin_options[];
 
-/*
- * Fills in *out, which borrows from argv. Returns -1 if the program should go on. Otherwise returns
- * the exit code: 0 after --help or --version, 2 after a usage error, which has been printed.
- */
+/* Fills in *out, and returns as command_line_read() does. */
 int plugin_options_read(int argc, char **argv, struct plugin_options *out);
 
 #endif

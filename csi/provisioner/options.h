@@ -8,12 +8,11 @@
 struct provisioner_options {
     const char *config, *token_file, *prefix, *kvfs;
     const char *server, *kube_ca_file, *kube_token_file;
-    bool help, version;
 };
 
 extern const struct cli_section csi_provisioner_options[];
 
-/* Returns -1 if the program should run. Otherwise it has printed, and returns the exit status. */
+/* Fills in *out, and returns as command_line_read() does. */
 int provisioner_options_read(int argc, char **argv, struct provisioner_options *out);
 
 #endif

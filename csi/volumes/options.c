@@ -2,18 +2,14 @@
 #include "csi/volumes/options.h"
 
 #include <errno.h>
-#include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 
-#include "common/cli/help.h"
-#include "common/cli/parser.h"
-#include "common/proto/version.h"
+#include "csi/base/command_line.h"
 #include "csi/base/volume.h"
 
 #define TEXT(member)                                                                               \
     .set = cli_set_text, .field = CLI_FIELD(struct volumes_options, member, const char *)
-#define FLAG(member) .set = cli_set_true, .field = CLI_FIELD(struct volumes_options, member, bool)
 
 static const struct cli_option options[] = {
     {.name = "config",
@@ -31,8 +27,8 @@ static const struct cli_option options[] = {
      .help = "Directory that holds the volumes.",
      .preset = VOLUME_PREFIX_DEFAULT,
      TEXT(prefix)},
-    {.name = "help", .letter = 'h', .help = "Show the help.", FLAG(help)},
-    {.name = "version", .help = "Show the version.", FLAG(version)},
+    {.name = "help", .letter = 'h', .help = "Show the help."},
+    {.name = "version", .help = "Show the version."},
     {0},
 };
 
@@ -59,52 +55,32 @@ static int read_operands(char *const *operands, struct volumes_options *out, str
     return 0;
 }
 
-static int parse(int argc, char **argv, struct volumes_options *out, struct err *why)
+static int finish(void *settings, char *const *operands, struct err *why)
 {
-    struct cli_parser parser;
-    enum cli_result result;
-    struct cli_arg arg;
+    struct volumes_options *o = settings;
 
-    *out = (struct volumes_options){0};
-    cli_apply_presets(csi_volumes_options, out);
-    cli_parser_init(&parser, csi_volumes_options, CLI_GNU, argc, argv);
-    while ((result = cli_parser_next(&parser, &arg)) == CLI_FOUND) {
-        if (arg.option->set(&arg, out, why) < 0)
-            return -EINVAL;
-        if (out->help || out->version)
-            return 0;
-    }
-    if (result == CLI_UNKNOWN)
-        return err_set(why, -EINVAL, "unknown option '%s'", parser.culprit);
-    if (result == CLI_NO_VALUE)
-        return err_set(why, -EINVAL, "%s needs a value", parser.culprit);
-    if (out->config == NULL)
-        out->config = access("cluster.json", F_OK) == 0 ? "cluster.json" : "/etc/kvfs/cluster.json";
-    if (volume_check_prefix(out->prefix, why) < 0)
-        return -EINVAL;
-    return read_operands(argv + parser.first_operand, out, why);
+    if (o->config == NULL)
+        o->config = access("cluster.json", F_OK) == 0 ? "cluster.json" : "/etc/kvfs/cluster.json";
+    return volume_check_prefix(o->prefix, why) < 0 ? -EINVAL : read_operands(operands, o, why);
 }
 
 int volumes_options_read(int argc, char **argv, struct volumes_options *out)
 {
-    struct err why;
+    static const struct command_line line = {
+        .program = VOLUMES_PROGRAM,
+        .usage = "usage: " VOLUMES_PROGRAM " list|objects [VOLUME...] [OPTION...]\n"
+                 "       " VOLUMES_PROGRAM " wait VOLUME... [OPTION...]\n"
+                 "\n"
+                 "Reads what kvfs has recorded of Kubernetes volumes. It needs no Kubernetes.\n"
+                 "\n"
+                 "  list     Show each volume's claim and size.\n"
+                 "  objects  Print volumes and claims for 'kubectl apply' in a new Kubernetes.\n"
+                 "  wait     Wait until no worker uses these volumes.",
+        .table = csi_volumes_options,
+        .takes_operands = true,
+        .finish = finish,
+    };
 
-    if (parse(argc, argv, out, &why) < 0) {
-        fprintf(stderr, VOLUMES_PROGRAM ": %s (see --help)\n", why.msg);
-        return 2;
-    }
-    if (out->help) {
-        puts("usage: " VOLUMES_PROGRAM " list|objects [VOLUME...] [OPTION...]\n"
-             "       " VOLUMES_PROGRAM " wait VOLUME... [OPTION...]\n"
-             "\n"
-             "Reads what kvfs has recorded of Kubernetes volumes. It needs no Kubernetes.\n"
-             "\n"
-             "  list     Show each volume's claim and size.\n"
-             "  objects  Print volumes and claims for 'kubectl apply' in a new Kubernetes.\n"
-             "  wait     Wait until no worker uses these volumes.");
-        help_print_table(csi_volumes_options);
-    } else if (out->version) {
-        puts(VOLUMES_PROGRAM " " KVFS_VERSION);
-    }
-    return out->help || out->version ? 0 : -1;
+    *out = (struct volumes_options){0};
+    return command_line_read(&line, argc, argv, out);
 }

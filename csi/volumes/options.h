@@ -9,14 +9,13 @@
 /* The strings borrow from argv. */
 struct volumes_options {
     const char *config, *token_file, *prefix;
-    bool help, version;
     enum { VOLUMES_LIST, VOLUMES_OBJECTS, VOLUMES_WAIT } action;
     char *const *handles; /* valid ones, up to a NULL */
 };
 
 extern const struct cli_section csi_volumes_options[];
 
-/* Returns -1 if the program should run. Otherwise it has printed, and returns the exit status. */
+/* Fills in *out, and returns as command_line_read() does. */
 int volumes_options_read(int argc, char **argv, struct volumes_options *out);
 
 #endif
