@@ -143,7 +143,7 @@ int admission_take(struct volume *v, struct err *why)
 {
     struct ledger ledger = volume_ledger(v);
     struct holder holder;
-    struct err text;
+    char text[sizeof(v->plugin->id) + sizeof(v->plugin->node_name) + 1];
     int err;
 
     assert(v->state == VOLUME_MOUNTED);
@@ -152,7 +152,7 @@ int admission_take(struct volume *v, struct err *why)
     err = bar_if_replaced(v, &holder, why);
     if (err < 0 || holder.who == HOLDER_SELF)
         return err;
-    err_set(&text, 0, "%s\n%s\n", v->plugin->id, v->plugin->node_name);
-    err = ledger_write(&ledger, key_of(v), holder.seq, span_str(text.msg), why);
+    (void)snprintf(text, sizeof(text), "%s\n%s\n", v->plugin->id, v->plugin->node_name);
+    err = ledger_write(&ledger, key_of(v), holder.seq, span_str(text), why);
     return explain(v, err, "record", why);
 }

@@ -17,7 +17,8 @@ static void change(struct volume *v, bool is_in_use)
     char worker[LEDGER_WORKER_LEN_MAX + 1];
     struct ledger_key key = {LEDGER_USER, v->name.handle, worker};
     struct ledger ledger = volume_ledger(v);
-    struct err text, why = {""};
+    char text[sizeof("4294967295\n\n") + sizeof(v->plugin->node_name)];
+    struct err why = {""};
     int err = 0;
 
     if (v->spec.sharing == SHARING_EXCLUSIVE) {
@@ -25,9 +26,9 @@ static void change(struct volume *v, bool is_in_use)
         return;
     }
     (void)snprintf(worker, sizeof(worker), "%s%s", v->plugin->id, v->name.suffix);
-    err_set(&text, 0, "%u\n%s\n", LEDGER_USER_LEASE_MS, v->plugin->node_name);
+    (void)snprintf(text, sizeof(text), "%u\n%s\n", LEDGER_USER_LEASE_MS, v->plugin->node_name);
     if (is_in_use)
-        err = ledger_write(&ledger, key, LEDGER_ANY_SEQ, span_str(text.msg), &why);
+        err = ledger_write(&ledger, key, LEDGER_ANY_SEQ, span_str(text), &why);
     else if (v->memory->renew_us != NO_LEASE)
         err = ledger_remove(&ledger, key, LEDGER_ANY_SEQ, &why);
     if (volumes_lack_ledger(v->plugin, err, &why))
