@@ -79,27 +79,22 @@ static int start_kvfs(struct keeper *k, const struct plugin_options *o)
     _exit(1);
 }
 
-/* Returns the part of a log line that may explain a failure or a delay, or NULL. */
-static const char *find_complaint(const char *line)
+static bool explains_failure_or_delay(const struct log_line *line)
 {
-    const char *error = strstr(line, " kvfs error ");
-
-    if (strncmp(line, "kvfs: ", strlen("kvfs: ")) == 0)
-        return line + strlen("kvfs: ");
-    return error != NULL ? error + strlen(" kvfs error ") : strstr(line, "waiting-for-");
+    return line->is_error || line->event == EVENT_WAITING_FOR_QUORUM ||
+           line->event == EVENT_WAITING_FOR_TREE;
 }
 
 static void end_line(struct keeper *k)
 {
-    const char *complaint;
+    struct log_line line;
 
     k->line[k->line_len] = '\0';
     k->line_len = 0;
-    loss_inspect_line(k->run_dir, &k->name, strstr(k->spec.options, ",writebehind") != NULL,
-                      k->line);
-    complaint = find_complaint(k->line);
-    if (complaint != NULL) {
-        err_set(&k->status.complaint, 0, "%s", complaint);
+    line = log_line_parse(k->line);
+    loss_inspect_line(k->run_dir, &k->name, strstr(k->spec.options, ",writebehind") != NULL, &line);
+    if (explains_failure_or_delay(&line)) {
+        err_set(&k->status.complaint, 0, "%s", line.message);
         (void)record_save_status(&k->record, &k->status);
     }
 }

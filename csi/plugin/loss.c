@@ -26,33 +26,17 @@ static int note_both(const char *run_dir, const struct mount_name *name, const c
     return err < 0 ? err : note(run_dir, name->text, NOTE_LOSS, text);
 }
 
-/* Returns the line from the event's name on, or NULL. */
-static const char *find_event(const char *line, const char *level_and_name)
-{
-    const char *program = strstr(line, " kvfs "), *rest;
-
-    if (program == NULL)
-        return NULL;
-    rest = program + strlen(" kvfs ");
-    return strncmp(rest, level_and_name, strlen(level_and_name)) == 0 ? strchr(rest, ' ') + 1
-                                                                      : NULL;
-}
-
 /* A worker that never returns cannot report its loss, so its successor does, but fails no call. */
 void loss_inspect_line(const char *run_dir, const struct mount_name *name, bool writes_behind,
-                       const char *line)
+                       const struct log_line *line)
 {
-    const char *discard = find_event(line, "error not_stored ");
-    const char *takeover = find_event(line, "warn tree-taken-over ");
     struct err text;
 
-    if (discard == NULL && writes_behind)
-        discard = find_event(line, "error subdir-removed ");
-    if (discard != NULL) {
-        err_set(&text, 0, "unflushed changes are lost: %s", discard);
+    if (line->event == EVENT_NOT_STORED || (line->event == EVENT_SUBDIR_REMOVED && writes_behind)) {
+        err_set(&text, 0, "unflushed changes are lost: %s", line->message);
         (void)note_both(run_dir, name, text.msg);
-    } else if (takeover != NULL) {
-        err_set(&text, 0, "the previous mount's unflushed changes may be lost: %s", takeover);
+    } else if (line->event == EVENT_TREE_TAKEN_OVER) {
+        err_set(&text, 0, "the previous mount's unflushed changes may be lost: %s", line->message);
         (void)note(run_dir, OUTBOX, name->handle, text.msg);
     }
 }

@@ -8,11 +8,12 @@
 #ifndef KVFS_CSI_PLUGIN_LOSS_H
 #define KVFS_CSI_PLUGIN_LOSS_H
 
+#include "csi/plugin/log_line.h"
 #include "csi/plugin/volumes.h"
 
 /* For the keeper: notes a loss if this line of kvfs's log shows one. */
 void loss_inspect_line(const char *run_dir, const struct mount_name *name, bool writes_behind,
-                       const char *line);
+                       const struct log_line *line);
 
 /* These need a locked and refreshed volume. Those with *why return 0 or -EIO. */
 

@@ -5,7 +5,7 @@
  *   services, request, paths   the gRPC methods, and the checks of their input
  *   node, publishing           stage, publish, their inverses, and statistics
  *   volumes, mount_name        a mount's state, from its record and the mount_table
- *   staging, launcher, keeper  the life of its kvfs process
+ *   staging, launcher, keeper  the life of its kvfs process, whose events log_line parses
  *   upkeep                     the work that no call asks for
  *   recovery, containers       what happens when a mount ends
  *   admission, presence, loss  what this worker learns from the ledger in kvfs, and records there

@@ -15,6 +15,7 @@ plugin_sources = files(
   'fs_group.c',
   'keeper.c',
   'launcher.c',
+  'log_line.c',
   'loss.c',
   'mount_name.c',
   'node.c',

@@ -3,14 +3,17 @@
 
 #include <errno.h>
 #include <signal.h>
-#include <string.h>
+#include <stdio.h>
 
+#include "common/cluster/cluster.h"
 #include "csi/plugin/containers.h"
 #include "csi/plugin/fs_group.h"
 #include "csi/plugin/launcher.h"
 #include "csi/plugin/loss.h"
 #include "csi/host/mounting.h"
 #include "csi/plugin/presence.h"
+
+#define READY_TIMEOUT_MS 1000U
 
 /*
  * Dead targets stay until the new mount is ready, because no container can start on them. A dead
@@ -38,11 +41,21 @@ int staging_start(struct volume *v, struct err *why)
     return err < 0 ? err : launch_keeper(v, why);
 }
 
-static int explain_failure(const struct volume *v, struct err *why)
+/* kvfs has one exit code for all failures to mount, so this asks the cluster. False if unknown. */
+static bool lacks_directory(const struct volume *v)
 {
-    bool is_absent = strstr(v->keeper.complaint.msg, "subdir: no such directory") != NULL;
+    char key[VOLUME_PREFIX_LEN_MAX + VOLUME_HANDLE_LEN_MAX + sizeof("/")];
+    struct list_args args = {.limit = 1, .timeout_ms = volume_timeout_ms(v)};
+    struct cluster *cluster = v->plugin->client.cluster;
+    struct list_result page = {0};
+    bool is_absent;
 
-    return volume_explain(v, is_absent ? -ENOENT : -EBUSY, why);
+    (void)snprintf(key, sizeof(key), "%s%s/", v->plugin->opts.prefix, v->name.handle);
+    args.prefix = span_str(key);
+    is_absent = cluster_wait_ready(cluster, READY_TIMEOUT_MS, NULL) == 0 &&
+                cluster_list(cluster, &args, NULL, &page) == 0 && page.n == 0 && !page.more;
+    list_result_fini(&page);
+    return is_absent;
 }
 
 int staging_mount(struct volume *v, struct err *why)
@@ -52,7 +65,7 @@ int staging_mount(struct volume *v, struct err *why)
 
     while (err == 0 && v->state != VOLUME_MOUNTED) {
         if (v->state == VOLUME_DOWN && has_started)
-            return explain_failure(v, why);
+            return volume_explain(v, lacks_directory(v) ? -ENOENT : -EBUSY, why);
         if (v->state == VOLUME_DOWN) {
             has_started = true;
             err = staging_start(v, why);

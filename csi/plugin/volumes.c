@@ -12,8 +12,8 @@
 #include "common/base/log.h"
 #include "common/base/minmax.h"
 
-#define LEDGER_TIMEOUT_MIN_MS 1000u
-#define LEDGER_TIMEOUT_MAX_MS 10000u
+#define REQUEST_TIMEOUT_MIN_MS 1000u
+#define REQUEST_TIMEOUT_MAX_MS 10000u
 
 struct slot {
     struct list link;
@@ -122,13 +122,16 @@ bool volumes_lack_ledger(struct plugin *p, int err, const struct err *why)
     return err == -EPERM;
 }
 
-struct ledger volume_ledger(const struct volume *v)
+uint32_t volume_timeout_ms(const struct volume *v)
 {
     uint64_t left_ms = (v->deadline_us - min_u64(clock_now_us(), v->deadline_us)) / 1000;
 
-    return (struct ledger){
-        v->plugin->client.cluster, v->plugin->opts.prefix,
-        (uint32_t)min_u64(max_u64(left_ms, LEDGER_TIMEOUT_MIN_MS), LEDGER_TIMEOUT_MAX_MS)};
+    return (uint32_t)min_u64(max_u64(left_ms, REQUEST_TIMEOUT_MIN_MS), REQUEST_TIMEOUT_MAX_MS);
+}
+
+struct ledger volume_ledger(const struct volume *v)
+{
+    return (struct ledger){v->plugin->client.cluster, v->plugin->opts.prefix, volume_timeout_ms(v)};
 }
 
 bool volume_owns(const struct volume *v, const struct mount_entry *m)

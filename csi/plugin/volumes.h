@@ -83,7 +83,9 @@ int volume_refresh(struct volume *v, struct err *why);
 int volume_explain(const struct volume *v, int code, struct err *why);
 /* Restarts the time for which the mount may stay without pods. v must be locked. */
 void volume_postpone_end(struct volume *v);
-/* Returns the ledger, with a timeout that suits the operation's deadline. */
+/* Returns a timeout for one request to the cluster that suits the operation's deadline. */
+uint32_t volume_timeout_ms(const struct volume *v);
+/* Returns the ledger, with that timeout. */
 struct ledger volume_ledger(const struct volume *v);
 
 bool volume_owns(const struct volume *v, const struct mount_entry *m); /* m may be NULL */

@@ -102,8 +102,17 @@ def test_only_the_volumes_own_paths_are_touched(worker):
     assert worker.mounts() == before and (outside / "mount").is_dir()
 
 
+def test_the_cluster_decides_whether_a_volume_is_missing(cluster, make_worker):
+    worker = make_worker("w1", "--kvfs", "/bin/false")  # it fails without a message
+    assert cluster.call("csi", "PUT", "/kv/volumes/implicit/f", b"x").status == 201
+    for handle, status in ("imp", "NOT_FOUND"), ("a", "FAILED_PRECONDITION"), ("implicit", "FAILED_PRECONDITION"):
+        with refused(f"{status}: .*exited with status 1"):
+            Volume(worker, MANY, handle=handle).stage()
+
+
 def test_a_failed_mount_names_its_cause_and_leaves_nothing(worker):
     for volume, cause in [(Volume(worker, MANY, handle="absent"), "NOT_FOUND: .*no such directory: volumes/absent"),
+                          (Volume(worker, ONCE, handle="absent"), "NOT_FOUND: .*no such directory: volumes/absent"),
                           (Volume(worker, MANY, "timeout=9999"), "FAILED_PRECONDITION: .*timeout")]:
         with refused(cause):
             volume.stage()
