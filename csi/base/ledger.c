@@ -16,7 +16,7 @@ struct key_text {
     char text[VOLUME_PREFIX_LEN_MAX + VOLUME_HANDLE_LEN_MAX + LEDGER_WORKER_LEN_MAX + 32];
 };
 
-static struct span spell(const struct ledger *l, struct ledger_key key, struct key_text *room)
+static struct span format_key(const struct ledger *l, struct ledger_key key, struct key_text *room)
 {
     static const char *const kinds[] = {[LEDGER_CLAIM] = "claim",
                                         [LEDGER_HOLDER] = "holder",
@@ -49,7 +49,7 @@ int ledger_read(const struct ledger *l, struct ledger_key key, struct ledger_ent
                 struct err *why)
 {
     struct key_text room;
-    struct read_args args = {.key = spell(l, key, &room),
+    struct read_args args = {.key = format_key(l, key, &room),
                              .want_value = true,
                              .length = TEXT_LEN_MAX,
                              .timeout_ms = l->timeout_ms};
@@ -93,7 +93,7 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
 static int apply(const struct ledger *l, struct ledger_key key, struct change c, struct err *why)
 {
     struct key_text room;
-    struct write_args args = {.key = spell(l, key, &room),
+    struct write_args args = {.key = format_key(l, key, &room),
                               .edit = edit,
                               .ctx = &c,
                               .timeout_ms = l->timeout_ms,
@@ -153,7 +153,7 @@ static int visit_key(const struct visit *v, struct span listed)
 
     if (!copy_name(text_until(&rest, ':'), handle, sizeof(handle)) ||
         !copy_name(rest, worker, sizeof(worker)) || volume_check_handle(handle, NULL) < 0 ||
-        !span_eq(spell(v->ledger, key, &room), listed))
+        !span_eq(format_key(v->ledger, key, &room), listed))
         return 0;
     err = ledger_read(v->ledger, key, &entry, &cause);
     if (err == 0)
@@ -168,7 +168,7 @@ int ledger_visit(const struct ledger *l, enum ledger_kind kind, const char *hand
                  ledger_visit_fn *visit, void *arg, struct err *why)
 {
     struct key_text room;
-    struct list_args args = {.prefix = spell(l, (struct ledger_key){kind, "", ""}, &room),
+    struct list_args args = {.prefix = format_key(l, (struct ledger_key){kind, "", ""}, &room),
                              .limit = LIST_LIMIT_DEFAULT,
                              .timeout_ms = l->timeout_ms};
     struct visit v = {l, kind, args.prefix.len, visit, arg, why};

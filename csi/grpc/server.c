@@ -15,7 +15,7 @@
 #include "common/base/log.h"
 
 #define CONNECTIONS_MAX 512
-#define UPKEEP_MS 1000
+#define POLL_MS 1000
 
 struct connection {
     const struct grpc_handler *handler; /* NULL: the slot is free */
@@ -126,7 +126,7 @@ static void *accept_all(void *arg)
         struct connection *c = reap(s);
         struct pollfd events[] = {{s->stop_fd, POLLIN, 0}, {s->fd, POLLIN, 0}};
 
-        if (poll(events, c != NULL ? 2 : 1, UPKEEP_MS) > 0 && events[0].revents != 0)
+        if (poll(events, c != NULL ? 2 : 1, POLL_MS) > 0 && events[0].revents != 0)
             return NULL;
         if (access(s->address.sun_path, F_OK) < 0 && listen_anew(s) == 0)
             log_event(EVENT_SOCKET_RESTORED, "path=%s", log_text(s->address.sun_path));
@@ -138,7 +138,7 @@ static void *accept_all(void *arg)
             if (pthread_create(&c->thread, NULL, serve, c) != 0)
                 release(c);
         } else if (errno != EAGAIN) {
-            (void)poll(events, 1, UPKEEP_MS); /* out of descriptors: do not spin */
+            (void)poll(events, 1, POLL_MS); /* out of descriptors: do not spin */
         }
     }
 }

@@ -94,7 +94,7 @@ static void end_line(struct keeper *k)
     line = log_line_parse(k->line);
     loss_inspect_line(k->run_dir, &k->name, strstr(k->spec.options, ",writebehind") != NULL, &line);
     if (explains_failure_or_delay(&line)) {
-        err_set(&k->status.complaint, 0, "%s", line.message);
+        err_set(&k->status.diagnostic, 0, "%s", line.message);
         (void)record_save_status(&k->record, &k->status);
     }
 }
@@ -130,7 +130,7 @@ static int await_kvfs(struct keeper *k)
 {
     struct pollfd events[] = {
         {k->log_pipe[0], POLLIN, 0}, {k->notify_fd, POLLIN, 0}, {k->signal_fd, POLLIN, 0}};
-    struct err *why = &k->status.complaint;
+    struct err *why = &k->status.diagnostic;
     struct signalfd_siginfo info;
     int status = 0;
 
@@ -175,9 +175,9 @@ int keeper_run(const struct plugin_options *o, struct err *why)
     if (err == 0)
         err = await_kvfs(&k);
     else
-        err_set(&k.status.complaint, err, "cannot start kvfs: %s", strerror(-err));
+        err_set(&k.status.diagnostic, err, "cannot start kvfs: %s", strerror(-err));
     k.status.phase = err == 0 ? KEEPER_FINISHED : KEEPER_FAILED;
     (void)record_save_status(&k.record, &k.status);
-    *why = k.status.complaint;
+    *why = k.status.diagnostic;
     return err;
 }

@@ -69,7 +69,7 @@ static bool has_writer(const struct volume *v)
 
 int loss_review(const struct volume *v, struct err *why)
 {
-    const char *complaint = v->keeper.complaint.msg;
+    const char *diagnostic = v->keeper.diagnostic.msg;
     struct err text;
     int err = 0;
 
@@ -79,8 +79,8 @@ int loss_review(const struct volume *v, struct err *why)
         return 0;
     if (v->keeper.phase != KEEPER_FINISHED) {
         err_set(&text, 0, "the mount has ended without a flush, so changes may be lost: %s",
-                complaint[0] != '\0' ? complaint : "its keeper was killed");
-        log_event(EVENT_NOT_FLUSHED, "volume=%s reason=%s", v->name.text, log_text(complaint));
+                diagnostic[0] != '\0' ? diagnostic : "its keeper was killed");
+        log_event(EVENT_NOT_FLUSHED, "volume=%s reason=%s", v->name.text, log_text(diagnostic));
         err = note_both(v->plugin->paths.run_dir, &v->name, text.msg);
     }
     if (err == 0)

@@ -6,12 +6,12 @@
  *   node, publishing           stage, publish, their inverses, and statistics
  *   volumes, mount_name        a mount's state, from its record and the mount_table
  *   staging, launcher, keeper  the life of its kvfs process, whose events log_line parses
- *   upkeep                     the work that no call asks for
+ *   maintenance                the work that no call asks for
  *   recovery, containers       what happens when a mount ends
- *   admission, presence, loss  what this worker learns from the ledger in kvfs, and records there
+ *   admission, heartbeat, loss what this worker learns from the ledger in kvfs, and records there
  *   ../host/, probe, fs_group  system calls on mounts; those that may hang run in a child
  *
- * The main thread starts the upkeep's threads, and "grpc" threads serve the calls. A stop signal is
+ * The main thread starts the maintenance jobs, and "grpc" threads serve the calls. A stop signal is
  * left pending, which ends every wait. The sockets are then closed, and the mounts stay.
  */
 #include <errno.h>
@@ -26,12 +26,12 @@
 
 #include "common/base/clock.h"
 #include "common/base/log.h"
-#include "common/host/process.h"
 #include "common/base/text.h"
+#include "common/host/process.h"
 #include "csi/grpc/server.h"
 #include "csi/plugin/keeper.h"
+#include "csi/plugin/maintenance.h"
 #include "csi/plugin/services.h"
-#include "csi/plugin/upkeep.h"
 
 #define ID_NOTE ".id" /* no valid name of a mount */
 
@@ -86,19 +86,19 @@ static void offer_again_if_due(struct plugin *p, const char *registration)
 static void tend_until_stopped(struct plugin *p, const char *registration)
 {
     struct pollfd stop = {.events = POLLIN};
-    struct upkeep upkeep;
+    struct maintenance maintenance;
     sigset_t signals;
 
     process_stop_signals(&signals);
     stop.fd = signalfd(-1, &signals, SFD_CLOEXEC); /* it only shortens the last pause */
-    upkeep_init(&upkeep, p);
+    maintenance_init(&maintenance, p);
     while (!process_is_told_to_stop()) {
-        upkeep_step(&upkeep);
+        maintenance_step(&maintenance);
         offer_again_if_due(p, registration);
-        (void)poll(&stop, 1, UPKEEP_PERIOD_MS);
+        (void)poll(&stop, 1, MAINTENANCE_PERIOD_MS);
     }
     kvfs_client_stop(&p->client);
-    upkeep_fini(&upkeep);
+    maintenance_fini(&maintenance);
     if (stop.fd >= 0)
         close(stop.fd);
 }

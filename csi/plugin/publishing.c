@@ -4,11 +4,11 @@
 #include <errno.h>
 #include <string.h>
 
+#include "csi/host/mounting.h"
 #include "csi/plugin/admission.h"
 #include "csi/plugin/fs_group.h"
+#include "csi/plugin/heartbeat.h"
 #include "csi/plugin/loss.h"
-#include "csi/host/mounting.h"
-#include "csi/plugin/presence.h"
 #include "csi/plugin/probe.h"
 #include "csi/plugin/staging.h"
 
@@ -63,7 +63,7 @@ static int prepare(struct volume *v, const struct volume_request *r, struct err 
         err = loss_expect_flush(v, why);
     if (err < 0)
         return err;
-    presence_renew(v);
+    heartbeat_send(v);
     return r->group != NO_GROUP && !r->is_read_only ? fs_group_apply(v, r->group, why) : 0;
 }
 

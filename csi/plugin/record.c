@@ -28,18 +28,18 @@ static char *path_of(const struct volume_record *r, const char *name, char out[P
 
 static int save(const struct volume_record *r, const char *name, const char *text)
 {
-    char path[PATH_MAX], draft[PATH_MAX];
+    char path[PATH_MAX], temporary[PATH_MAX];
     int fd, err = 0;
 
-    (void)snprintf(draft, sizeof(draft), "%s/.draft-%d", r->dir, gettid());
-    fd = open(draft, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
+    (void)snprintf(temporary, sizeof(temporary), "%s/.draft-%d", r->dir, gettid());
+    fd = open(temporary, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
     if (fd < 0)
         return -errno;
-    if (dprintf(fd, "%s", text) < 0 || rename(draft, path_of(r, name, path)) < 0)
+    if (dprintf(fd, "%s", text) < 0 || rename(temporary, path_of(r, name, path)) < 0)
         err = -errno;
     close(fd);
     if (err < 0)
-        (void)unlink(draft);
+        (void)unlink(temporary);
     return err;
 }
 
@@ -99,7 +99,7 @@ int record_save_status(const struct volume_record *r, const struct keeper_status
 {
     char text[FILE_CAP];
 
-    (void)snprintf(text, sizeof(text), "%d\n%s\n", (int)status->phase, status->complaint.msg);
+    (void)snprintf(text, sizeof(text), "%d\n%s\n", (int)status->phase, status->diagnostic.msg);
     return save(r, "status", text);
 }
 
@@ -136,7 +136,7 @@ int record_load_status(const struct volume_record *r, struct keeper_status *out)
     if (!text_number(text_until(&rest, '\n'), KEEPER_FAILED, &phase))
         return -EBADMSG;
     out->phase = (enum keeper_phase)phase;
-    take_line(&rest, out->complaint.msg, sizeof(out->complaint.msg));
+    take_line(&rest, out->diagnostic.msg, sizeof(out->diagnostic.msg));
     return 0;
 }
 

@@ -2,7 +2,7 @@
  * record.h - the files in RUN_DIR/NAME/, through which the plugin and a mount's keeper talk.
  *
  *   spec     from the plugin: how to mount. It exists while the volume is staged.
- *   status   from the keeper: its phase, and the last complaint of kvfs.
+ *   status   from the keeper: its phase, and the last diagnostic of kvfs.
  *   lock     locked while the keeper runs.
  *   notes    one line each, under names that loss.c and admission.c define.
  *
@@ -31,8 +31,8 @@ enum keeper_phase {
 
 struct keeper_status {
     enum keeper_phase phase;
-    struct err complaint; /* may be empty */
-    pid_t pid;            /* 0: no keeper is running */
+    struct err diagnostic; /* may be empty */
+    pid_t pid;             /* 0: no keeper is running */
 };
 
 void record_locate(struct volume_record *r, const char *run_dir, const char *name);

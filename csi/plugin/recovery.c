@@ -9,10 +9,10 @@
 
 #include "common/base/clock.h"
 #include "common/base/log.h"
+#include "csi/host/mounting.h"
 #include "csi/plugin/admission.h"
 #include "csi/plugin/containers.h"
 #include "csi/plugin/loss.h"
-#include "csi/host/mounting.h"
 #include "csi/plugin/staging.h"
 
 #define RETRY_US 3000000u
@@ -62,7 +62,7 @@ static int restart(struct volume *v, struct err *why)
         err = admission_review(v, why);
     if (err == 0 && admission_has_pods(v)) {
         log_event(EVENT_MOUNT_ENDED, "volume=%s reason=%s effect=\"mounts again\"", v->name.text,
-                  log_text(v->keeper.complaint.msg));
+                  log_text(v->keeper.diagnostic.msg));
         err = staging_start(v, why);
     }
     v->memory->retry_us = clock_now_us() + RETRY_US;

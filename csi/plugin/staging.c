@@ -6,12 +6,12 @@
 #include <stdio.h>
 
 #include "common/cluster/cluster.h"
+#include "csi/host/mounting.h"
 #include "csi/plugin/containers.h"
 #include "csi/plugin/fs_group.h"
+#include "csi/plugin/heartbeat.h"
 #include "csi/plugin/launcher.h"
 #include "csi/plugin/loss.h"
-#include "csi/host/mounting.h"
-#include "csi/plugin/presence.h"
 
 #define READY_TIMEOUT_MS 1000U
 
@@ -45,7 +45,7 @@ int staging_start(struct volume *v, struct err *why)
 static bool lacks_directory(const struct volume *v)
 {
     char key[VOLUME_PREFIX_LEN_MAX + VOLUME_HANDLE_LEN_MAX + sizeof("/")];
-    struct list_args args = {.limit = 1, .timeout_ms = volume_timeout_ms(v)};
+    struct list_args args = {.may_pause = true, .limit = 1, .timeout_ms = volume_timeout_ms(v)};
     struct cluster *cluster = v->plugin->client.cluster;
     struct list_result page = {0};
     bool is_absent;
@@ -139,7 +139,7 @@ int staging_end(struct volume *v, struct err *why)
     if (err < 0)
         return err;
     if (v->state != VOLUME_UNSTAGED)
-        presence_withdraw(v);
+        heartbeat_stop(v);
     err = loss_take(v, why);
     record_remove(&v->record); /* so the kubelet's retry succeeds */
     return err;

@@ -185,10 +185,10 @@ int volume_explain(const struct volume *v, int code, struct err *why)
         [VOLUME_ENDING] =
             "it was unmounted, but kvfs is still flushing, or a process still uses it",
     };
-    const char *complaint = v->keeper.complaint.msg;
+    const char *diagnostic = v->keeper.diagnostic.msg;
 
-    return err_set(why, code, "%s%s%s", texts[v->state], complaint[0] != '\0' ? ": " : "",
-                   complaint);
+    return err_set(why, code, "%s%s%s", texts[v->state], diagnostic[0] != '\0' ? ": " : "",
+                   diagnostic);
 }
 
 const struct mount_entry *volume_next_target(const struct volume *v,

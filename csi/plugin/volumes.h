@@ -44,7 +44,7 @@ struct volume_memory {
     unsigned n_checks; /* by the recovery, since the mount was last started */
     uint64_t retry_us; /* the recovery starts no mount before this time */
     uint64_t idle_us;  /* from this time on, a mount without pods ends */
-    uint64_t renew_us; /* see presence.h */
+    uint64_t renew_us; /* see heartbeat.h */
     int renew_err;     /* of the last attempt, so that it is logged once */
 };
 

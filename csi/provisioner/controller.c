@@ -92,7 +92,7 @@ static void *run_watcher(void *arg)
 
 /* --- the workers --- */
 
-static void report_failure(struct pass *p, struct kube_name name, int err)
+static void report_failure(struct reconcile_pass *p, struct kube_name name, int err)
 {
     if (p->why.msg[0] == '\0' || err == -ENOMEM)
         err_set(&p->why, err, "%s", strerror(-err));
@@ -113,18 +113,18 @@ static enum work_result run_pass(void *arg, struct kube_name name, struct buf *m
 {
     const struct thread *t = arg;
     const struct controller *c = t->controller;
-    struct pass p = {.kube = t->kube,
-                     .cluster = c->opts.cluster,
-                     .prefix = c->opts.prefix,
-                     .kvfs = c->opts.kvfs,
-                     .sightings = memory};
+    struct reconcile_pass p = {.kube = t->kube,
+                               .cluster = c->opts.cluster,
+                               .prefix = c->opts.prefix,
+                               .kvfs = c->opts.kvfs,
+                               .observations = memory};
     int err = kube_get(p.kube, c->kind, name, &p.object, &p.why);
     enum work_result result = WORK_DONE;
 
     if (err == -ENOENT)
         return WORK_DONE;
     if (err == 0)
-        err = c->kind == KUBE_CLAIM ? claim_pass(&p) : volume_pass(&p);
+        err = c->kind == KUBE_CLAIM ? reconcile_claim(&p) : reconcile_volume(&p);
     if (err == HOLDERS_UNDECIDED)
         result = WORK_WAITING;
     else if (err < 0)

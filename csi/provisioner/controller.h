@@ -2,7 +2,7 @@
 #ifndef KVFS_CSI_PROVISIONER_CONTROLLER_H
 #define KVFS_CSI_PROVISIONER_CONTROLLER_H
 
-#include "csi/provisioner/pass.h"
+#include "csi/provisioner/reconcile.h"
 
 struct controller;
 

@@ -15,7 +15,7 @@
 #define STEP_MAX_US (UINT64_C(3000) * HOLDERS_PERIOD_MS)
 #define LEASE_MAX_MS 3600000U
 
-struct sighting {
+struct observation {
     uint64_t holder; /* a hash of its record's key */
     uint64_t seq, seen_us, silent_us;
 };
@@ -23,7 +23,7 @@ struct sighting {
 struct search {
     const struct directory *dir;
     struct tenancies io;
-    struct span before; /* the sightings of the previous check */
+    struct span before; /* the observations of the previous check */
     struct buf after;
     struct err undecided; /* names a holder in `after` */
 };
@@ -31,8 +31,8 @@ struct search {
 /* Returns 0 if the holder's lease has expired, -EBUSY if it was renewed, or HOLDERS_UNDECIDED. */
 static int observe(struct search *s, struct span key, uint64_t seq, uint64_t lease_ms)
 {
-    struct sighting now = {hash_xxh3(key), seq, clock_now_us(), 0};
-    const struct sighting *all = (const void *)s->before.data;
+    struct observation now = {hash_xxh3(key), seq, clock_now_us(), 0};
+    const struct observation *all = (const void *)s->before.data;
 
     for (size_t i = 0; i < s->before.len / sizeof(*all); i++) {
         if (all[i].holder != now.holder)
@@ -83,9 +83,9 @@ static int check_user(void *arg, struct ledger_key key, struct ledger_entry *ent
     return err == -EBUSY ? err : 0;
 }
 
-int holders_check(const struct directory *dir, struct buf *sightings, struct err *why)
+int holders_check(const struct directory *dir, struct buf *observations, struct err *why)
 {
-    struct search s = {dir, {.cluster = dir->cluster}, buf_span(sightings), {0}, {""}};
+    struct search s = {dir, {.cluster = dir->cluster}, buf_span(observations), {0}, {""}};
     struct ledger ledger = directory_ledger(dir);
     int err = tenancies_visit(&s.io, span_str(dir->key), check_tenancy, &s);
 
@@ -93,9 +93,9 @@ int holders_check(const struct directory *dir, struct buf *sightings, struct err
         err = ledger_visit(&ledger, LEDGER_USER, dir->handle, check_user, &s, &s.io.why);
     if (err == 0)
         err = s.after.err;
-    buf_fini(sightings);
+    buf_fini(observations);
     if (err == 0 && s.after.len > 0) {
-        *sightings = s.after;
+        *observations = s.after;
         return err_set(why, HOLDERS_UNDECIDED, "%s", s.undecided.msg);
     }
     buf_fini(&s.after);

@@ -13,8 +13,8 @@
  *   0                  there is no holder left
  *   -EBUSY             one is alive, and *why names it
  *   HOLDERS_UNDECIDED  call again after HOLDERS_PERIOD_MS; *why names the holder
- * or another error. The caller keeps *sightings between calls, starting with {0}, and finishes it.
+ * or another error. The caller keeps *observations between calls, from {0} on, and finishes it.
  */
-int holders_check(const struct directory *dir, struct buf *sightings, struct err *why);
+int holders_check(const struct directory *dir, struct buf *observations, struct err *why);
 
 #endif

@@ -1,14 +1,14 @@
 /*
  * main.c - kvfs-csi-provisioner, which gives Kubernetes claims their volumes.
  *
- *   options.c       the command line
- *   controller.c    watches claims or volumes, and runs a pass for each name in its queue.c
- *   rules.c         decides what an object needs
- *   claim_pass.c    provisions and expands, with mount_check.c; draft.c builds the objects
- *   volume_pass.c   deletes, and records the description.c of a volume
- *   loss_events.c   passes the workers' reports of lost data on to Kubernetes
+ *   options.c            the command line
+ *   controller.c         watches claims or volumes, and reconciles each name in its queue.c
+ *   rules.c              decides what an object needs
+ *   reconcile_claim.c    provisions and expands, with mount_check.c; manifest.c builds the objects
+ *   reconcile_volume.c   deletes, and records the description.c of a volume
+ *   loss_events.c        passes the workers' reports of lost data on to Kubernetes
  *   directory.c, size.c, holders.c   a volume in kvfs: its keys, its quota and its mounts
- *   ../kube/        the client of the Kubernetes API
+ *   ../kube/             the client of the Kubernetes API
  *
  * A stop ends the requests to Kubernetes, then those to kvfs, and then joins the threads. It waits
  * for no pass, since the next process can continue from any step.

@@ -8,7 +8,7 @@
 #include "common/base/date.h"
 #include "common/base/log.h"
 #include "csi/provisioner/description.h"
-#include "csi/provisioner/draft.h"
+#include "csi/provisioner/manifest.h"
 
 struct row {
     struct directory dir;
@@ -140,8 +140,8 @@ static int check_unique(const struct inventory *v, size_t i)
 
 static int add_objects(json_t *items, const struct row *row)
 {
-    if (json_array_append_new(items, draft_adopted_volume(&row->dir, row->description)) < 0 ||
-        json_array_append_new(items, draft_adopting_claim(&row->dir, row->description)) < 0)
+    if (json_array_append_new(items, manifest_adopted_volume(&row->dir, row->description)) < 0 ||
+        json_array_append_new(items, manifest_adopting_claim(&row->dir, row->description)) < 0)
         return -ENOMEM;
     return 0;
 }

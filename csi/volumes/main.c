@@ -19,21 +19,21 @@
 
 static int await_unused(struct cluster *c, const char *prefix, const char *handle, struct err *why)
 {
-    struct buf sightings = {0};
+    struct buf observations = {0};
     struct err told = {""};
     struct directory dir;
     int err = directory_init(&dir, c, prefix, handle, why);
 
     if (err < 0)
         return err;
-    while ((err = holders_check(&dir, &sightings, why)) == -EBUSY || err == HOLDERS_UNDECIDED) {
+    while ((err = holders_check(&dir, &observations, why)) == -EBUSY || err == HOLDERS_UNDECIDED) {
         if (told.msg[0] == '\0' || (err == -EBUSY && strcmp(told.msg, why->msg) != 0)) {
             told = *why;
             fprintf(stderr, "Waiting: %s\n", told.msg);
         }
         (void)poll(NULL, 0, HOLDERS_PERIOD_MS);
     }
-    buf_fini(&sightings);
+    buf_fini(&observations);
     return err;
 }
 

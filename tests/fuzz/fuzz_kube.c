@@ -5,7 +5,7 @@
 #include "common/base/quantity.h"
 #include "csi/kube/watch.h"
 #include "csi/provisioner/description.h"
-#include "csi/provisioner/draft.h"
+#include "csi/provisioner/manifest.h"
 #include "csi/provisioner/rules.h"
 #include "tests/fuzz/fuzz.h"
 
@@ -35,7 +35,7 @@ static int visit(void *n_visits, const json_t *object)
         json_t *volume;
 
         CLAIM(directory_init(&dir, NULL, "v/", "pvc-1", &why) == 0);
-        volume = draft_volume(&dir, object, object);
+        volume = manifest_volume(&dir, object, object);
         CLAIM(volume == NULL || volume_is_dynamic(volume));
         CLAIM(volume_need(volume) != VOLUME_NEEDS_RECLAIMING);
         json_decref(volume);
@@ -70,7 +70,7 @@ static void check_description(struct span bytes)
     buf_add_span(&text, bytes);
     if (description_decode(&text, &description) == 0) {
         CLAIM(directory_init(&dir, NULL, "v/", "pvc-1", NULL) == 0);
-        volume = draft_adopted_volume(&dir, description);
+        volume = manifest_adopted_volume(&dir, description);
         CLAIM(volume_is_dynamic(volume) && !volume_has_first_claim(volume));
         CLAIM(volume_need(volume) == VOLUME_NEEDS_NOTHING);
         json_decref(volume);

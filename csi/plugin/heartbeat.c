@@ -1,5 +1,5 @@
-/* presence.c - a restarted plugin cannot know whether the lease exists, so it assumes that. */
-#include "csi/plugin/presence.h"
+/* heartbeat.c - a restarted plugin cannot know whether the lease exists, so it assumes that. */
+#include "csi/plugin/heartbeat.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -39,17 +39,17 @@ static void change(struct volume *v, bool is_in_use)
     v->memory->renew_us = err == 0 && !is_in_use ? NO_LEASE : clock_now_us() + RENEW_US;
 }
 
-void presence_renew(struct volume *v)
+void heartbeat_send(struct volume *v)
 {
     change(v, true);
 }
 
-void presence_withdraw(struct volume *v)
+void heartbeat_stop(struct volume *v)
 {
     change(v, false);
 }
 
-void presence_update(struct volume *v)
+void heartbeat_update(struct volume *v)
 {
     change(v, admission_has_pods(v) || loss_is_possible(v));
 }

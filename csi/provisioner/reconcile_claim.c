@@ -1,23 +1,24 @@
 /*
- * claim_pass.c - provisions and expands the volume of a claim.
+ * reconcile_claim.c - provisions and expands the volume of a claim.
  *
  * The order is: the claim's finalizer, the quota, the directory, the volume, its confirmation, and
  * the removal of the finalizer. So an object in Kubernetes always accounts for what is in kvfs.
- * Nothing here deletes. A claim that is deleted halfway still gets a volume, for volume_pass.c.
+ * Nothing here deletes. A claim that is deleted halfway still gets a volume, which
+ * reconcile_volume.c then deletes.
  */
-#include "csi/provisioner/pass.h"
+#include "csi/provisioner/reconcile.h"
 
 #include <errno.h>
 #include <string.h>
 
 #include "csi/kube/event.h"
-#include "csi/provisioner/draft.h"
+#include "csi/provisioner/manifest.h"
 #include "csi/provisioner/mount_check.h"
 #include "csi/provisioner/rules.h"
 #include "csi/provisioner/size.h"
 
 /* Leaves *out NULL if there is no such volume. */
-static int find_volume(struct pass *p, const char *name, json_t **out)
+static int find_volume(struct reconcile_pass *p, const char *name, json_t **out)
 {
     struct err why = {{0}};
     int err = kube_get(p->kube, KUBE_VOLUME, (struct kube_name){"", name}, out, &why);
@@ -26,13 +27,13 @@ static int find_volume(struct pass *p, const char *name, json_t **out)
 }
 
 /* Also proves that the claim is unchanged, if it has the finalizer already. */
-static int hold_claim(struct pass *p)
+static int hold_claim(struct reconcile_pass *p)
 {
     return kube_add_finalizer(p->kube, KUBE_CLAIM, &p->object, CLAIM_FINALIZER, &p->why);
 }
 
-static void report_size(struct pass *p, enum log_event reason, const struct directory *dir,
-                        const json_t *volume)
+static void report_size(struct reconcile_pass *p, enum log_event reason,
+                        const struct directory *dir, const json_t *volume)
 {
     struct err text;
 
@@ -47,7 +48,7 @@ static void report_size(struct pass *p, enum log_event reason, const struct dire
  * Both writes are conditional on what was read before hold_claim(). A deletion can only begin after
  * that, and changes both records, so a provisioner that was paused brings nothing back.
  */
-static int create_storage(struct pass *p, const struct directory *dir)
+static int create_storage(struct reconcile_pass *p, const struct directory *dir)
 {
     struct directory_state seen = {0};
     uint64_t serial = 0;
@@ -72,15 +73,15 @@ static int create_storage(struct pass *p, const struct directory *dir)
     return err;
 }
 
-static int create_volume(struct pass *p, json_t *draft, json_t **out)
+static int create_volume(struct reconcile_pass *p, json_t *manifest, json_t **out)
 {
-    int err = kube_create(p->kube, KUBE_VOLUME, draft, out, &p->why);
+    int err = kube_create(p->kube, KUBE_VOLUME, manifest, out, &p->why);
 
     return err == -EEXIST ? -ESTALE : err;
 }
 
 /* Leaves *out NULL while the claim waits for its first pod. */
-static int create_from_class(struct pass *p, const struct directory *dir, json_t **out)
+static int create_from_class(struct reconcile_pass *p, const struct directory *dir, json_t **out)
 {
     struct kube_name name = {"", claim_class(p->object)};
     json_t *class = NULL;
@@ -96,7 +97,7 @@ static int create_from_class(struct pass *p, const struct directory *dir, json_t
     if (err == 0 && !claim_awaits_consumer(p->object, class)) {
         err = create_storage(p, dir);
         if (err == 0)
-            err = create_volume(p, draft_volume(dir, p->object, class), out);
+            err = create_volume(p, manifest_volume(dir, p->object, class), out);
         if (err == 0)
             report_size(p, EVENT_PROVISIONING_SUCCEEDED, dir, *out);
     }
@@ -109,7 +110,7 @@ static int create_from_class(struct pass *p, const struct directory *dir, json_t
  * has retained the data and removed the first. The claim has no finalizer by then, so that volume
  * is never confirmed.
  */
-static int confirm(struct pass *p, json_t **volume)
+static int confirm(struct reconcile_pass *p, json_t **volume)
 {
     int err;
 
@@ -119,20 +120,20 @@ static int confirm(struct pass *p, json_t **volume)
     return err < 0 ? err : volume_confirm(p, volume);
 }
 
-static int finish(struct pass *p, const struct directory *dir, json_t **volume)
+static int finish(struct reconcile_pass *p, const struct directory *dir, json_t **volume)
 {
     int err = 0;
 
     if (*volume != NULL)
         err = confirm(p, volume);
     else if (!kube_is(p->object, "spec.volumeName", dir->handle)) /* so no pod has used it */
-        err = create_volume(p, draft_abandoned_volume(dir, p->object), volume);
+        err = create_volume(p, manifest_abandoned_volume(dir, p->object), volume);
     return err < 0
                ? err
                : kube_remove_finalizer(p->kube, KUBE_CLAIM, &p->object, CLAIM_FINALIZER, &p->why);
 }
 
-static int provision(struct pass *p, enum claim_need need)
+static int provision(struct reconcile_pass *p, enum claim_need need)
 {
     char handle[VOLUME_HANDLE_LEN_MAX + 2]; /* a truncated one is still too long */
     struct directory dir;
@@ -165,7 +166,7 @@ static json_t *capacity_patch(const char *section, const char *size)
     return json_pack("{s:{s:{s:s}}}", section, "capacity", "storage", size);
 }
 
-static int raise_quota(struct pass *p, const struct directory *dir, int64_t bytes)
+static int raise_quota(struct reconcile_pass *p, const struct directory *dir, int64_t bytes)
 {
     struct directory_state seen = {0};
     int err = directory_inspect(dir, &seen, &p->why);
@@ -176,7 +177,7 @@ static int raise_quota(struct pass *p, const struct directory *dir, int64_t byte
 }
 
 /* The claim's status comes last, since it is what shows that work is left. */
-static int expand_volume(struct pass *p, json_t **volume)
+static int expand_volume(struct reconcile_pass *p, json_t **volume)
 {
     const char *request = kube_text(p->object, "spec.resources.requests.storage");
     int64_t bytes = 0, capacity = 0;
@@ -209,7 +210,7 @@ static int expand_volume(struct pass *p, json_t **volume)
     return err;
 }
 
-static int expand(struct pass *p)
+static int expand(struct reconcile_pass *p)
 {
     json_t *volume = NULL;
     int err = find_volume(p, kube_text(p->object, "spec.volumeName"), &volume);
@@ -223,7 +224,7 @@ static int expand(struct pass *p)
     return err;
 }
 
-int claim_pass(struct pass *p)
+int reconcile_claim(struct reconcile_pass *p)
 {
     enum claim_need need = claim_need(p->object);
 

@@ -1,12 +1,12 @@
 /*
- * volume_pass.c - records bound volumes, and deletes released ones. No other code of the driver
- * decides to delete data.
+ * reconcile_volume.c - records bound volumes, and deletes released ones. No other code of the
+ * driver decides to delete data.
  *
  * After the checks, the order is: the volume becomes terminating, then the files, the marker, the
  * quota, the records and the finalizer go. The first step fails if the volume has changed since the
  * checks, and keeps Kubernetes from offering it to a claim. The marker outlasts the files.
  */
-#include "csi/provisioner/pass.h"
+#include "csi/provisioner/reconcile.h"
 
 #include <errno.h>
 #include <string.h>
@@ -20,7 +20,7 @@
 #include "csi/provisioner/rules.h"
 #include "csi/provisioner/size.h"
 
-int volume_directory(struct pass *p, const json_t *volume, struct directory *out)
+int volume_directory(struct reconcile_pass *p, const json_t *volume, struct directory *out)
 {
     const char *recorded = kube_annotation(volume, DIRECTORY_ANNOTATION);
     int err = directory_init(out, p->cluster, p->prefix, kube_name_of(volume).name, &p->why);
@@ -32,7 +32,7 @@ int volume_directory(struct pass *p, const json_t *volume, struct directory *out
     return err;
 }
 
-int volume_confirm(struct pass *p, json_t **volume)
+int volume_confirm(struct reconcile_pass *p, json_t **volume)
 {
     return kube_patch(p->kube, KUBE_VOLUME, volume,
                       json_pack("{s:{s:{s:s, s:s}}}", "metadata", "annotations", STATE_ANNOTATION,
@@ -50,7 +50,7 @@ static struct kube_name claim_name(const json_t *volume)
 }
 
 /* Reads whichever claim now has that name. Leaves *out NULL if there is none. */
-static int find_claim(struct pass *p, json_t **out)
+static int find_claim(struct reconcile_pass *p, json_t **out)
 {
     struct err why = {{0}};
     int err = kube_get(p->kube, KUBE_CLAIM, claim_name(p->object), out, &why);
@@ -59,7 +59,7 @@ static int find_claim(struct pass *p, json_t **out)
 }
 
 /* The phase Released comes from a controller's cache, so the claim is read too. */
-static int check_claim(struct pass *p, const struct directory *dir)
+static int check_claim(struct reconcile_pass *p, const struct directory *dir)
 {
     const json_t *reference = kube_member(p->object, "spec.claimRef");
     struct kube_name name = claim_name(p->object);
@@ -81,7 +81,7 @@ static int check_claim(struct pass *p, const struct directory *dir)
 
 static int check_other_volume(void *arg, const json_t *other)
 {
-    struct pass *p = arg;
+    struct reconcile_pass *p = arg;
     const char *handle = kube_name_of(p->object).name;
 
     if (kube_is(other, "spec.csi.driver", CSI_DRIVER_NAME) &&
@@ -90,7 +90,7 @@ static int check_other_volume(void *arg, const json_t *other)
     return 0;
 }
 
-static int check_other_volumes(struct pass *p)
+static int check_other_volumes(struct reconcile_pass *p)
 {
     struct kube_watch all = {.kind = KUBE_VOLUME, .visit = check_other_volume, .arg = p};
     int err = kube_list(p->kube, &all, &p->why);
@@ -99,7 +99,8 @@ static int check_other_volumes(struct pass *p)
     return err;
 }
 
-static int check_directory(struct pass *p, const struct directory *dir, struct directory_state *out)
+static int check_directory(struct reconcile_pass *p, const struct directory *dir,
+                           struct directory_state *out)
 {
     int err = directory_inspect(dir, out, &p->why);
 
@@ -112,13 +113,13 @@ static int check_directory(struct pass *p, const struct directory *dir, struct d
 
 /* --- actions --- */
 
-static int remove_finalizer(struct pass *p)
+static int remove_finalizer(struct reconcile_pass *p)
 {
     return kube_remove_finalizer(p->kube, KUBE_VOLUME, &p->object, VOLUME_FINALIZER, &p->why);
 }
 
 /* The policy records the decision, so the data stays even when the reason has gone. */
-static int retain(struct pass *p)
+static int retain(struct reconcile_pass *p)
 {
     int err = kube_patch(p->kube, KUBE_VOLUME, &p->object,
                          json_pack("{s:{s:s}}", "spec", "persistentVolumeReclaimPolicy", "Retain"),
@@ -132,7 +133,7 @@ static int retain(struct pass *p)
     return err;
 }
 
-static int retain_copy(struct pass *p, const char *cause)
+static int retain_copy(struct reconcile_pass *p, const char *cause)
 {
     err_set(&p->why, 0,
             "%s. To adopt the files, set this volume's spec.claimRef.uid to the UID of the claim "
@@ -142,7 +143,7 @@ static int retain_copy(struct pass *p, const char *cause)
 }
 
 /* Kubernetes never repeats a UID, so where the first claim exists, the volume is no import. */
-static int prove_or_retain(struct pass *p)
+static int prove_or_retain(struct reconcile_pass *p)
 {
     json_t *claim = NULL;
     int err = find_claim(p, &claim);
@@ -155,7 +156,7 @@ static int prove_or_retain(struct pass *p)
     return err;
 }
 
-static int delete_volume(struct pass *p, const struct directory *dir, bool has_entries)
+static int delete_volume(struct reconcile_pass *p, const struct directory *dir, bool has_entries)
 {
     struct ledger ledger = directory_ledger(dir);
     /* Repeated for a terminating volume, since its policy may have changed during the checks. */
@@ -177,9 +178,9 @@ static int delete_volume(struct pass *p, const struct directory *dir, bool has_e
 }
 
 /* While it only waits for a lease, a pass lists no volumes. */
-static int reclaim(struct pass *p)
+static int reclaim(struct reconcile_pass *p)
 {
-    bool has_waited = p->sightings->len > 0;
+    bool has_waited = p->observations->len > 0;
     struct directory_state seen = {0};
     struct directory dir;
     int err = volume_directory(p, p->object, &dir);
@@ -192,7 +193,7 @@ static int reclaim(struct pass *p)
     if (err == 0)
         err = check_directory(p, &dir, &seen);
     if (err == 0)
-        err = holders_check(&dir, p->sightings, &p->why);
+        err = holders_check(&dir, p->observations, &p->why);
     if (err == 0 && has_waited)
         err = check_other_volumes(p);
     if (err == 0) /* again, since a holder or its journal may have added files */
@@ -204,7 +205,7 @@ static int reclaim(struct pass *p)
 
 /* --- recording --- */
 
-static int check_unchanged(struct pass *p)
+static int check_unchanged(struct reconcile_pass *p)
 {
     json_t *now = NULL;
     int err = kube_get(p->kube, KUBE_VOLUME, kube_name_of(p->object), &now, &p->why);
@@ -216,7 +217,7 @@ static int check_unchanged(struct pass *p)
 }
 
 /* The write is conditional on a read before the check, so a paused provisioner undoes nothing. */
-static int store_description(struct pass *p, const struct directory *dir)
+static int store_description(struct reconcile_pass *p, const struct directory *dir)
 {
     struct ledger ledger = directory_ledger(dir);
     struct ledger_key key = {LEDGER_CLAIM, dir->handle, ""};
@@ -235,7 +236,7 @@ static int store_description(struct pass *p, const struct directory *dir)
     return err;
 }
 
-static int record(struct pass *p)
+static int record(struct reconcile_pass *p)
 {
     struct directory dir;
     int err = volume_directory(p, p->object, &dir);
@@ -250,7 +251,7 @@ static int record(struct pass *p)
                       &p->why);
 }
 
-int volume_pass(struct pass *p)
+int reconcile_volume(struct reconcile_pass *p)
 {
     switch (volume_need(p->object)) {
     case VOLUME_NEEDS_FINALIZER:

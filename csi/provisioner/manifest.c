@@ -1,5 +1,5 @@
-/* draft.c - the JSON of new PersistentVolumes and claims. */
-#include "csi/provisioner/draft.h"
+/* manifest.c - the JSON of new PersistentVolumes and claims. */
+#include "csi/provisioner/manifest.h"
 
 #include "csi/provisioner/rules.h"
 
@@ -98,7 +98,7 @@ static json_t *class_settings(const json_t *class)
 }
 /* clang-format on */
 
-json_t *draft_volume(const struct directory *dir, const json_t *claim, const json_t *class)
+json_t *manifest_volume(const struct directory *dir, const json_t *claim, const json_t *class)
 {
     json_t *volume = merged(basic_volume(dir, claim, STATE_CREATED), class_settings(class));
     const json_t *topologies = kube_member(class, "allowedTopologies");
@@ -106,13 +106,13 @@ json_t *draft_volume(const struct directory *dir, const json_t *claim, const jso
     return json_array_size(topologies) > 0 ? merged(volume, node_affinity(topologies)) : volume;
 }
 
-json_t *draft_abandoned_volume(const struct directory *dir, const json_t *claim)
+json_t *manifest_abandoned_volume(const struct directory *dir, const json_t *claim)
 {
     return basic_volume(dir, claim, STATE_ABANDONED);
 }
 
 /* clang-format off */
-json_t *draft_adopted_volume(const struct directory *dir, const json_t *description)
+json_t *manifest_adopted_volume(const struct directory *dir, const json_t *description)
 {
     json_t *spec = merged(json_deep_copy(description), json_pack("{s:s, s:{s:s, s:s}}",
         "persistentVolumeReclaimPolicy", "Retain",
@@ -129,7 +129,7 @@ json_t *draft_adopted_volume(const struct directory *dir, const json_t *descript
         "spec", spec);
 }
 
-json_t *draft_adopting_claim(const struct directory *dir, const json_t *description)
+json_t *manifest_adopting_claim(const struct directory *dir, const json_t *description)
 {
     return json_pack("{s:s, s:s, s:{s:s, s:s}, s:{s:s, s:s, s:O*, s:{s:{s:s}}}}",
         "apiVersion", "v1",

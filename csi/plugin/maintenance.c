@@ -1,5 +1,5 @@
-/* upkeep.c - locks each volume that has work due, and hands it over to a short-lived thread. */
-#include "csi/plugin/upkeep.h"
+/* maintenance.c - locks each volume that has work due, and hands it to a short-lived thread. */
+#include "csi/plugin/maintenance.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -8,17 +8,17 @@
 #include "common/base/clock.h"
 #include "common/base/log.h"
 #include "csi/plugin/admission.h"
+#include "csi/plugin/heartbeat.h"
 #include "csi/plugin/loss.h"
-#include "csi/plugin/presence.h"
 #include "csi/plugin/recovery.h"
 #include "csi/plugin/staging.h"
 
 #define SEND_PERIOD_US 1000000u
 
-struct upkeep_job {
+struct maintenance_job {
     struct list link;
     pthread_t thread;
-    struct upkeep *upkeep;
+    struct maintenance *maintenance;
     struct volume volume; /* locked; the thread finishes it. The sender has none */
     bool recovers;
 };
@@ -37,9 +37,9 @@ static int end_if_idle(struct volume *v, struct err *why)
     return staging_release(v, why);
 }
 
-static void *tend(void *arg)
+static void *maintain(void *arg)
 {
-    struct upkeep_job *job = arg;
+    struct maintenance_job *job = arg;
     struct volume *v = &job->volume;
     struct err why;
     int err = volume_refresh(v, &why);
@@ -49,7 +49,7 @@ static void *tend(void *arg)
         err = volume_refresh(v, &why);
     }
     if (err == 0 && v->state != VOLUME_UNSTAGED && clock_now_us() >= v->memory->renew_us)
-        presence_update(v);
+        heartbeat_update(v);
     if (err == 0)
         err = end_if_idle(v, &why);
     if (err < 0)
@@ -60,95 +60,96 @@ static void *tend(void *arg)
 
 static void *send_losses(void *arg)
 {
-    struct upkeep *u = ((struct upkeep_job *)arg)->upkeep;
+    struct maintenance *m = ((struct maintenance_job *)arg)->maintenance;
     struct err why = {""};
-    int err = loss_send_all(u->plugin, &why);
+    int err = loss_send_all(m->plugin, &why);
 
-    if (volumes_lack_ledger(u->plugin, err, &why))
+    if (volumes_lack_ledger(m->plugin, err, &why))
         err = 0;
-    if (err < 0 && err != -EHOSTDOWN && err != u->send_err) /* mounts log an outage */
+    if (err < 0 && err != -EHOSTDOWN && err != m->send_err) /* mounts log an outage */
         log_event(EVENT_RECORD_NOT_STORED, "reason=%s", log_text(why.msg));
-    u->send_err = err;
+    m->send_err = err;
     return NULL;
 }
 
 /* --- on the caller's thread --- */
 
 /* Returns NULL if resources are short. The work then stays due. */
-static struct upkeep_job *start(struct upkeep *u, void *(*run)(void *job), struct upkeep_job draft)
+static struct maintenance_job *start(struct maintenance *m, void *(*run)(void *job),
+                                     struct maintenance_job plan)
 {
-    struct upkeep_job *job = malloc(sizeof(*job));
+    struct maintenance_job *job = malloc(sizeof(*job));
 
     if (job == NULL)
         return NULL;
-    *job = draft;
-    job->upkeep = u;
+    *job = plan;
+    job->maintenance = m;
     if (pthread_create(&job->thread, NULL, run, job) != 0) {
         free(job);
         return NULL;
     }
-    list_insert(&u->jobs, &job->link);
+    list_insert(&m->jobs, &job->link);
     return job;
 }
 
-static void reap(struct upkeep *u, int (*join)(pthread_t thread, void **result))
+static void reap(struct maintenance *m, int (*join)(pthread_t thread, void **result))
 {
-    for (struct list *at = u->jobs.next, *next; at != &u->jobs; at = next) {
-        struct upkeep_job *job = container_of(at, struct upkeep_job, link);
+    for (struct list *at = m->jobs.next, *next; at != &m->jobs; at = next) {
+        struct maintenance_job *job = container_of(at, struct maintenance_job, link);
 
         next = at->next;
         if (join(job->thread, NULL) != 0)
             continue;
-        if (job == u->sender)
-            u->sender = NULL;
+        if (job == m->sender)
+            m->sender = NULL;
         list_remove(at);
         free(job);
     }
 }
 
-static bool is_due(struct upkeep_job *draft)
+static bool is_due(struct maintenance_job *plan)
 {
-    struct volume *v = &draft->volume;
+    struct volume *v = &plan->volume;
 
     if (child_is_running(v->memory->walk))
         volume_postpone_end(v);
-    draft->recovers = recovery_is_due(v);
-    return draft->recovers || clock_now_us() >= v->memory->idle_us ||
+    plan->recovers = recovery_is_due(v);
+    return plan->recovers || clock_now_us() >= v->memory->idle_us ||
            clock_now_us() >= v->memory->renew_us;
 }
 
-void upkeep_step(struct upkeep *u)
+void maintenance_step(struct maintenance *m)
 {
-    DIR *records = opendir(u->plugin->paths.run_dir);
+    DIR *records = opendir(m->plugin->paths.run_dir);
 
-    reap(u, pthread_tryjoin_np);
-    if (u->sender == NULL && clock_now_us() >= u->send_us) {
-        u->send_us = clock_now_us() + SEND_PERIOD_US;
-        u->sender = start(u, send_losses, (struct upkeep_job){0});
+    reap(m, pthread_tryjoin_np);
+    if (m->sender == NULL && clock_now_us() >= m->send_us) {
+        m->send_us = clock_now_us() + SEND_PERIOD_US;
+        m->sender = start(m, send_losses, (struct maintenance_job){0});
     }
     if (records == NULL)
         return;
     for (const struct dirent *entry; (entry = readdir(records)) != NULL;) {
-        struct upkeep_job draft = {0};
+        struct maintenance_job plan = {0};
         struct mount_name name;
 
         if (mount_name_parse(entry->d_name, &name, NULL) < 0)
             continue;
-        volume_init(&draft.volume, u->plugin, name);
-        if (volume_lock(&draft.volume, 0, NULL) < 0 || !is_due(&draft) ||
-            start(u, tend, draft) == NULL)
-            volume_fini(&draft.volume);
+        volume_init(&plan.volume, m->plugin, name);
+        if (volume_lock(&plan.volume, 0, NULL) < 0 || !is_due(&plan) ||
+            start(m, maintain, plan) == NULL)
+            volume_fini(&plan.volume);
     }
     closedir(records);
 }
 
-void upkeep_init(struct upkeep *u, struct plugin *p)
+void maintenance_init(struct maintenance *m, struct plugin *p)
 {
-    *u = (struct upkeep){.plugin = p};
-    list_init(&u->jobs);
+    *m = (struct maintenance){.plugin = p};
+    list_init(&m->jobs);
 }
 
-void upkeep_fini(struct upkeep *u)
+void maintenance_fini(struct maintenance *m)
 {
-    reap(u, pthread_join);
+    reap(m, pthread_join);
 }
