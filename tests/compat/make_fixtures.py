@@ -1,4 +1,4 @@
-"""make_fixtures.py COMMIT - writes a release's fixtures with its programs. It needs root.
+"""make_fixtures.py COMMIT - writes a release's fixtures with its programs. It needs root, and a Python with grpc.
 
 Run it for a new release. The fixtures of earlier ones stay as they are."""
 import pathlib
@@ -6,8 +6,9 @@ import socket
 import sys
 
 sys.dont_write_bytecode = True
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+sys.path[:0] = [str(pathlib.Path(__file__).resolve().parents[1] / folder) for folder in ("lib", "csi")]
 import archive
+import csi_driver
 import platforms
 from release import RELEASES
 
@@ -28,3 +29,5 @@ for store in release.data.clusters:
             archive.backup_path(release.commit).write_bytes(backup)
 for extra in release.extras:
     extra.write(release)
+if csi_driver.has_ledger(release):
+    csi_driver.write(release)

@@ -40,8 +40,10 @@ class Release:
         names = [release.name for release in RELEASES]
         return names.index(self.name) >= names.index(name)
 
-    def build(self):
-        """Returns a build directory: that of the variable, or one built from git history and cached."""
+    def build(self, *more_programs):
+        """Returns a build directory: that of the variable, or one built from git history and cached.
+
+        more_programs: the paths in it of those needed besides kvnode, kvfs and kvctl."""
         if given := os.environ.get(self.variable):
             return pathlib.Path(given).resolve()
         if not in_history(self.commit):
@@ -55,7 +57,7 @@ class Release:
                 run("tar", "-C", source, "-xf", source / "source.tar")
                 run("meson", "setup", source / "build", source, "-Doptimization=0", "-Ddebug=false", "-Dwerror=false",
                     "-Dtests=false")
-            programs = "node/kvnode", "fs/kvfs", "ctl/kvctl"  # 0.1.0 has no kvctl
+            programs = "node/kvnode", "fs/kvfs", "ctl/kvctl", *more_programs  # 0.1.0 has no kvctl
             run("ninja", "-C", source / "build", *(path for path in programs if (source / path).parent.is_dir()))
         return source / "build"
 
