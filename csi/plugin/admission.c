@@ -14,15 +14,19 @@
 #include "common/base/log.h"
 #include "common/base/text.h"
 
+#define NOTE_BARRED "barred"
+#define NOTE_REPORTED "reported"
+
 struct note_name {
     char text[32];
 };
 
-static struct note_name note_of(const char *target)
+static struct note_name note_of(const char *kind, const char *target)
 {
     struct note_name name;
 
-    (void)snprintf(name.text, sizeof(name.text), "barred-%016" PRIx64, hash_xxh3(span_str(target)));
+    (void)snprintf(name.text, sizeof(name.text), "%s-%016" PRIx64, kind,
+                   hash_xxh3(span_str(target)));
     return name;
 }
 
@@ -30,7 +34,7 @@ int admission_check(const struct volume *v, const char *target, struct err *why)
 {
     struct err reason;
 
-    if (!record_has_note(&v->record, note_of(target).text, &reason))
+    if (!record_has_note(&v->record, note_of(NOTE_BARRED, target).text, &reason))
         return 0;
     return err_set(why, -EBUSY, "%s, so only a new pod can mount it; delete this pod", reason.msg);
 }
@@ -44,15 +48,26 @@ const struct mount_entry *admission_next_target(const struct volume *v,
     return after;
 }
 
+bool admission_report_once(const struct volume *v, const char *target)
+{
+    struct note_name name = note_of(NOTE_REPORTED, target);
+
+    if (record_has_note(&v->record, name.text, NULL))
+        return false;
+    (void)record_save_note(&v->record, name.text, ""); /* a failure only repeats the report */
+    return true;
+}
+
 void admission_forget(const struct volume *v, const char *target)
 {
-    record_remove_note(&v->record, note_of(target).text);
+    record_remove_note(&v->record, note_of(NOTE_REPORTED, target).text);
+    record_remove_note(&v->record, note_of(NOTE_BARRED, target).text);
 }
 
 static int bar(struct volume *v, const char *target, const char *reason, struct err *why)
 {
     struct span pod = path_pod_uid(&v->plugin->paths, target);
-    int err = record_save_note(&v->record, note_of(target).text, reason);
+    int err = record_save_note(&v->record, note_of(NOTE_BARRED, target).text, reason);
 
     if (err < 0)
         return err_set(why, -EIO, "cannot write to %s: %s", v->record.dir, strerror(-err));

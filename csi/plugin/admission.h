@@ -34,6 +34,8 @@ int admission_review(struct volume *v, struct err *why);
 int admission_take(struct volume *v, struct err *why);
 int admission_bar_all(struct volume *v, const char *reason, struct err *why);
 
+/* True only at the first call for a barred pod, when the kubelet must be told of the bar. */
+bool admission_report_once(const struct volume *v, const char *target);
 /* Call it once the target is unpublished. */
 void admission_forget(const struct volume *v, const char *target);
 

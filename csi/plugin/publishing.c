@@ -19,6 +19,19 @@ static int check_admitted(struct volume *v, const char *target, struct err *why)
     return err < 0 ? err : admission_check(v, target, why);
 }
 
+/*
+ * The kubelet has one back-off for all pods of a volume, so endless refusals of a barred pod would
+ * starve the others. One refusal gives the pod its event, and its dead mount then keeps it out.
+ * On a bare guard a container could start, so there the refusals go on.
+ */
+static bool must_refuse_barred(const struct volume *v, const char *target)
+{
+    const struct mount_entry *top = mount_table_find(&v->mounts, target);
+    bool is_dead = volume_owns(v, top) && top->role == ROLE_VOLUME && top->device != v->device;
+
+    return admission_report_once(v, target) || !is_dead;
+}
+
 /* A restarted kubelet publishes again, also for a pod that has been replaced. */
 static int restore_target(struct volume *v, const char *target, enum mount_role guard,
                           struct err *why)
@@ -28,7 +41,9 @@ static int restore_target(struct volume *v, const char *target, enum mount_role 
     if (err == 0)
         err = staging_mount(v, why);
     if (err == 0)
-        err = check_admitted(v, target, why);
+        err = admission_review(v, why);
+    if (admission_check(v, target, why) < 0)
+        return must_refuse_barred(v, target) ? -EBUSY : 0;
     return err < 0 ? err : staging_bind(v, target, guard, why);
 }
 

@@ -92,6 +92,24 @@ def test_a_replaced_worker_stays_out(cluster, worker, replaced, successor):
     assert (new.up() / "f").read_text() == "moved"
 
 
+def test_a_barred_pod_is_refused_only_once_while_its_dead_mount_keeps_it_out(cluster, worker, replaced):
+    """Each refusal also delays the kubelet's calls for the volume's other pods."""
+    old, new, _ = replaced
+    new.down()
+    worker.start()
+    wait_abnormal(old, "delete this pod")
+    with refused("FAILED_PRECONDITION: .*delete this pod"):
+        old.publish()
+    old.publish()
+    assert held_trees(cluster) == []
+    assert (eventually(lambda: old.publish("next")) / "f").read_text() == "moved"
+    with pytest.raises(OSError, match="not connected"):
+        (old.publish() / "f").write_text("stale")
+    subprocess.run(["umount", "-ilc", old.target()], check=True)
+    with refused("FAILED_PRECONDITION: .*delete this pod"):
+        old.publish()
+
+
 def test_a_replaced_worker_mounts_only_for_a_new_pod(worker, replaced):
     old, new, _ = replaced
     new.down()

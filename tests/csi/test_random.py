@@ -150,8 +150,11 @@ class Run:
                 self.call(worker, lambda: pod.volume.publish(pod.name))
             except Refused as error:
                 assert pod.is_replaced and "delete this pod" in str(error)
-            else:
-                assert not pod.is_replaced, f"{pod.name} was published again"
+                continue
+            if pod.is_replaced:  # only its first call is refused
+                assert "delete this pod" in pod.volume.stats(pod.name).condition.text
+                with pytest.raises(OSError, match="not connected"):
+                    os.statvfs(pod.volume.target(pod.name))
 
     def working_fenced_pod(self):
         pod = self.pick([pod for pod in self.pods if pod.data.mode == ONCE and not pod.is_replaced and
