@@ -70,7 +70,8 @@ def give_values_to_directories(cluster):
         assert cluster.http("PUT", f"/kv/{name}", b"secret").status == 200
 
 
-def test_tar_protects_the_keys_that_have_no_path(cluster, mount, tmp_path):
+def test_tar_protects_the_keys_that_have_no_path(cluster, mount, tmp_path, stack):
+    stack.callback(run, "rm", "-rf", tmp_path / "team")  # too deep for pytest's recursive cleanup
     make_tree(mount.path)
     give_values_to_directories(cluster)
     escaped = "team/z" + "/" * 1000  # its path is four times as long
