@@ -403,10 +403,13 @@ def test_the_kubelet_works_in_an_outage_of_kvfs(user, db):
 
 @contextlib.contextmanager
 def killing(machine, unit):
-    """Kills and restarts a unit at random moments, a second apart on average."""
-    machine.write("/root/killer", f"""while sleep $((RANDOM % 2)).$((RANDOM % 10)); do
-        systemctl kill -s KILL {unit}; systemctl reset-failed {unit}; systemctl restart {unit}; done""")
-    machine.sh("systemd-run --unit killer bash /root/killer")
+    """Kills and restarts a unit at random moments, a second apart on average, for up to 30 s.
+
+    The kubelet needs up to 2 s to register a plugin, and doubles its pause after each failure, so under endless kills
+    it would succeed only by luck."""
+    machine.write("/root/killer", f"""while ((SECONDS < 30)) && sleep $((RANDOM % 2)).$((RANDOM % 10)); do
+        systemctl kill -s KILL {unit}; systemctl reset-failed {unit}; systemctl restart {unit}; done; true""")
+    machine.sh("systemd-run --remain-after-exit --unit killer bash /root/killer")
     try:
         yield
     finally:
@@ -429,6 +432,7 @@ def test_killing_the_driver_leaks_nothing_and_keeps_used_and_retained_volumes(us
         user.expect_ready("a")
         user.inside("a", "echo hello >/kept/f; echo hello >/used/f")
         kept = user.volume_of("kept")
+    with killing(user.machines["kv1"], "kvfs-csi-provisioner"), killing(db.worker, "kvfs-csi-plugin"):
         user.delete("pod/a pvc/kept pvc/used")
     user.delete(f"pv/{kept}")
     expect(lambda: stored() - before == {kept}, "only the retained volume remains")
@@ -457,7 +461,7 @@ def test_the_rows_return_in_a_rebuilt_kubernetes(user, objects):
     """These tests come last, because the database's volume is retained afterwards."""
     volume = user.volume_of("data-db-0")
     user.expect("timeout 20 kubectl exec db-0 -- psql -c 'select 1'")
-    user.inside("db-0", f"psql -c 'create table {objects} as select 42'")
+    user.inside("db-0", f"psql -c 'create table objects_{objects} as select 42'")
     user.follow("Rebuild Kubernetes", 0)
     rebuild(user.machines)
     user.follow("Rebuild Kubernetes", 1)
@@ -466,5 +470,5 @@ def test_the_rows_return_in_a_rebuilt_kubernetes(user, objects):
     user.follow("Rebuild Kubernetes", 2 if objects == "saved" else 3)
     user.follow("Run a StatefulSet")
     assert user.volume_of("data-db-0") == volume
-    assert user.inside("db-0", f"psql -XAtqc 'table {objects}'") == "42"
+    assert user.inside("db-0", f"psql -XAtqc 'table objects_{objects}'") == "42"
     assert user.get(f"pv/{volume}", ".spec.persistentVolumeReclaimPolicy") == "Retain"
