@@ -112,6 +112,8 @@ void kernel_note_descent(struct inode_table *t, const struct caller *who, const 
 
     table_lock(t);
     in = table_get_locked(t, id);
+    if (dir->misled_us == 0)
+        t->walks[slot_of(who->pid)] = (struct thread_walk){who->pid, who->begun_us};
     if (in->misled_us > dir->misled_us)
         claim_refusals_locked(t, who->pid)->followed_us = clock_now_us();
     else
@@ -220,18 +222,31 @@ static uint64_t reached_us_locked(const struct inode_table *t, const struct call
     return who->begun_us < us + LATE_WALK_US ? us : 0;
 }
 
+/*
+ * Returns a time after which an open has entered the moved directory; 0: none is known. A call with
+ * two paths may have entered it by the first, and be outside with the second.
+ */
+static uint64_t entered_us_locked(const struct inode_table *t, const struct caller *who)
+{
+    struct thread_walk walk = t->walks[slot_of(who->pid)];
+
+    return who->call == CALL_OPEN && walk.thread == who->pid ? walk.outside_us : 0;
+}
+
 static bool may_have_missed_move(struct inode_table *t, const struct caller *who, uint64_t moved_us)
 {
-    uint64_t walked_us;
+    uint64_t walked_us, entered_us;
 
     if (moved_us == 0)
         return false;
     table_lock(t);
     walked_us = max_u64(refused_us_locked(t, who), refusals_locked(t, who->pid).followed_us);
+    entered_us = entered_us_locked(t, who);
     table_unlock(t);
     if (walked_us >= moved_us)
         return false;
-    if (who->begun_us < moved_us + LATE_WALK_US || inspect_may_walk_since(who->pid, moved_us))
+    if (who->begun_us < moved_us + LATE_WALK_US ||
+        (entered_us <= moved_us && inspect_may_walk_since(who->pid, moved_us)))
         return true;
     table_lock(t);
     claim_refusals_locked(t, who->pid)->followed_us = moved_us; /* /proc is slow */

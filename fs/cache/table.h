@@ -44,6 +44,12 @@ struct thread_lookup {
     uint64_t open_call; /* inspect_open_call(), until that call has opened the file */
 };
 
+/* When a thread has last begun a LOOKUP outside all moved directories. */
+struct thread_walk {
+    pid_t thread;
+    uint64_t outside_us;
+};
+
 struct inode_table {
     struct cache_listener listener; /* constant while calls are under way */
 
@@ -74,8 +80,9 @@ struct inode_table {
     struct list granted;        /* struct inode, by kernel.granted_us */
     struct list outdated_names; /* kernel_names.c, as is the next */
     struct contention contended[CONTENDED_SLOTS];
-    struct thread_refusals refusals[THREAD_SLOTS]; /* retries.c, as is the next */
+    struct thread_refusals refusals[THREAD_SLOTS]; /* retries.c, as are the next two */
     struct thread_lookup lookups[THREAD_SLOTS];
+    struct thread_walk walks[THREAD_SLOTS];
     _Atomic uint64_t visited; /* the id of the last kernel_visit(), or 0 */
     cache_track_fn *track;    /* see cache_set_tracker() */
     void *track_arg;

@@ -82,6 +82,20 @@ def test_programs_go_on_in_a_working_directory_that_has_moved(mounts, brake, sta
     soon(lambda: sorted(os.listdir(there.path / "old")), ["f", "socket", "sub"])
 
 
+def test_an_open_from_outside_a_moved_directory_keeps_its_second_try(cluster, mounts, brake, stack):
+    """The kernel repeats a call only once, and the next move may need that."""
+    here, there = mounts
+    cluster.http("PUT", "/kv/other/f", b"")
+    caller = program(stack, here, "", "assert open('other/../old/f').read() == 'old'")
+    with brake.stalling(program(stack, brake.mount, "", "os.stat('dir')")):
+        replace_directory(here.path, there.path)
+        brake.hold_on()
+    (here.path / "old/f").stat()
+    proceed(caller)
+    assert caller.wait(60) == 0
+    assert 'call="open",error="ESTALE"' not in (here.path / ".kvfs/metrics").read_text()
+
+
 def appender(stack, mount, brake, calls):
     """`slow` is one byte that the kernel must first read from the brake."""
     return program(stack, mount, f"""
