@@ -10,6 +10,7 @@ SEEDS = ("SEED", "KVFS_SIM_SEED", "FUZZ_SEED", "NEMESIS_SEED", "BANK_SEED", "REN
 FIXED_SEEDS = {name: 1 for name in SEEDS if name != "KVFS_SIM_SEED"}  # each simulation has a first seed of its own
 EXPLORER, FAULT_RUN, ANALYZER, APPS = "explore/test_explore.py", "mount/test_nemesis.py", "lint/analyzer", "apps/*"
 SLOW_LINKS = "mount/test_slow_links.py"
+UNDER_LOAD = "s3/test_small_nodes.py", "mount/test_small_mounts.py"
 CASES = "cases/*"
 FIRST_SEEDS = "whole/first_seeds"
 WITHOUT_SOAK = "-m 'not soak'"
@@ -254,9 +255,9 @@ def soak(seed, seconds, directory):
         sanitized("asan", ASAN, ("unit/*", "sim/*", *SCRIPTS), NEMESIS_SECONDS=100),
         sanitized("tsan", TSAN, SCRIPTS),
         *fresh_seeds(seed, seconds),
-        Phase("coverage", COVERAGE, ("unit/*", "sim/*", *SCRIPTS), ON_REQUEST,
-              with_variables(NEMESIS_SECONDS=40, NEMESIS_PAUSE_MS=150, EXPLORE_SEQUENCES=6,
-                             PYTEST_ADDOPTS=WITHOUT_SOAK), scratch_variables=scratch.in_memory(), slowdown=2,
+        Phase("coverage", COVERAGE, ("unit/*", "sim/*", *SCRIPTS), ("csi/*", FAULT_RUN, *UNDER_LOAD, *ON_REQUEST),
+              with_variables(EXPLORE_SEQUENCES=6, PYTEST_ADDOPTS=WITHOUT_SOAK),
+              scratch_variables=scratch.in_memory(), slowdown=2,
               wrapper=(*coverage, "run"), before=(*coverage, "prepare"), after=(*coverage, "report")),
         Phase("planted", PLAIN, ("whole/test_planted.py",), slowdown=8),
         Phase("plain", PLAIN, ON_REQUEST, (OLD_RELEASES, ARM64_PACKAGE)),
@@ -264,7 +265,7 @@ def soak(seed, seconds, directory):
         *applications(),
         Phase("cases", PLAIN, (CASES,)),
         Phase("links", PLAIN, (SLOW_LINKS,), slowdown=3),
-        Phase("small", PLAIN, ("s3/test_small_nodes.py", *mount_tests("small_mounts")), jobs=1, slowdown=3),
+        Phase("small", PLAIN, UNDER_LOAD, jobs=1, slowdown=3),
         Phase("clang", CLANG, PER_FEATURE),
         *(on_platform(name) for name in PLATFORMS if not name.startswith("linux-")),
         *(on_platform(name, KERNEL_SOAK) for name in PLATFORMS if name.startswith("linux-")),
