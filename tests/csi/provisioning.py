@@ -2,13 +2,15 @@
 import contextlib
 import itertools
 import json
+import pathlib
 import subprocess
 import threading
 
 from fake_kube import CLAIMS, CLASSES, EVENTS, NAMESPACE, VOLUMES, FakeKube, merged
 from kvctl import kvctl
-from kvtest import BUILD, KVFS, unavailable, wait_until
+from kvtest import KVFS, unavailable, wait_until
 
+BUILD = pathlib.Path(KVFS).parents[1]
 PROVISIONER = BUILD / "csi/kvfs-csi-provisioner"
 VOLUMES_COMMAND = BUILD / "csi/kvfs-csi-volumes"
 LIMIT_S = 60

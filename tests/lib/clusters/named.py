@@ -2,8 +2,9 @@
 import json
 import os
 
+from clusters.disks import BUILD
 from kvctl import kvctl
-from kvtest import BUILD, Cluster, Mount
+from kvtest import Cluster, Mount
 
 BEFORE_GIVING_UP_S = 28  # a program waits 30 s for a name that it needs
 
