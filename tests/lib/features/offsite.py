@@ -45,7 +45,8 @@ class Repository:
         self.variables = {"PATH": os.environ["PATH"], "TMPDIR": str(self.scratch),
                           "RESTIC_REPOSITORY": str(self.path), "RESTIC_PASSWORD_FILE": str(self.password_file),
                           "RESTIC_CACHE_DIR": str(work / "cache"),
-                          **{name: value for name, value in os.environ.items() if name.endswith("SAN_OPTIONS")}}
+                          **{name: value for name, value in os.environ.items()
+                             if name.endswith(("SAN_OPTIONS", "LLVM_PROFILE_FILE"))}}
 
     def create(self):
         self.password_file.write_text("secret\n")

@@ -82,10 +82,11 @@ int __wrap_getentropy(void *out, size_t len)
     return __wrap_getrandom(out, len, 0) < 0 ? -1 : 0;
 }
 
+/* The runtime of a coverage build asks before main(). */
 REPLACES(getpid);
 pid_t __wrap_getpid(void)
 {
-    return vt_process()->pid;
+    return thread_self() != NULL ? vt_process()->pid : __real_getpid();
 }
 
 REPLACES(gettid);
