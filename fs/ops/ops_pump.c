@@ -270,8 +270,11 @@ static void serve_or_park_locked(struct pump_thread *t)
 {
     struct pump *p = t->pump;
     bool may_spool = p->parked_memory >= memory_budget(MEMORY_PARKED) / 2;
-    /* The outage may have ended during the read. */
-    bool is_pool_stuck = p->n_serving == p->n_threads && callers_lack_quorum(p->mount->callers);
+    /*
+     * The outage may have ended during the read. While it lasts, a free thread does not count: that
+     * may just be reading a request that will block it.
+     */
+    bool is_pool_stuck = callers_lack_quorum(p->mount->callers);
 
     t->state = THREAD_SERVES;
     pthread_mutex_unlock(&p->lock);
