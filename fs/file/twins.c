@@ -251,17 +251,17 @@ static void take_base_if_newer(struct file *f, struct file *twin)
 void twins_prepare_patch(struct caller *who, struct file *f)
 {
     struct file *twin;
+    bool needs_new_base = file_test(f, needs_new_base_locked);
 
-    if (!file_test(f, needs_new_base_locked))
-        return;
-    if (file_has_quorum(f))
+    if (needs_new_base && file_has_quorum(f))
         (void)base_refresh(who, f, REACH_HANDLE, (struct read_args){0}, ADVANCE_ALL);
     for (uint64_t after = 0; (twin = inode_twin_file(f->fs->inodes, f->entry.inode, after));) {
         take_base_if_newer(f, twin);
         after = twin->entry.inode->id;
         file_put(f->fs, twin);
     }
-    inode_track(f->fs->inodes, f->entry.inode);
+    if (needs_new_base)
+        inode_track(f->fs->inodes, f->entry.inode);
 }
 
 static int64_t base_ctime_ns(struct file *f)

@@ -4,7 +4,7 @@ import os
 
 import pytest
 
-from failures.outages import outage
+from failures.outages import opened, outage
 from kvtest import soon
 
 
@@ -90,3 +90,20 @@ def test_in_an_outage_a_later_writer_sees_the_write_and_its_close_fails(cluster,
             assert failure.value.errno == errno.EHOSTDOWN
     os.fsync(earlier.fileno())
     assert cluster.http("GET", "/kv/f").body == b"New contents"
+
+
+def test_a_new_descriptor_never_reads_what_was_overwritten_before_its_open(make_mount, stack):
+    mounts = make_mount(), make_mount()
+    for name in map(str, range(20)):  # each round races with the change feed
+        here, there = (mount.path / name for mount in mounts)
+        there.write_bytes(b"1" * 1000)
+        writer = opened(stack, here, "r+b")
+        assert opened(stack, here, "rb").read(10) == b"1" * 10
+        there.write_bytes(b"2" * 1000)
+        opened(stack, here, "rb")
+        os.pwrite(writer.fileno(), b"x", 0)
+        os.fsync(writer)
+        there.write_bytes(b"3" * 100)
+        latest = opened(stack, here, "rb")
+        os.pwrite(writer.fileno(), b"y", 0)
+        assert os.pread(latest.fileno(), 5000, 1) == b"3" * 99
