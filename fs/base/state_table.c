@@ -333,7 +333,7 @@ int state_table_open(int fd, struct state_table **out, struct err *why)
 
     if (pread(fd, &version, sizeof(version), 0) < 0)
         return err_set(why, -EBADF, "cannot read the state table: %s", strerror(errno));
-    if (version != STATE_TABLE_VERSION)
+    if (version == 0 || version > STATE_TABLE_VERSION)
         return err_set(why, -EPROTO, "the state table has version %u, and this program reads %u",
                        version, STATE_TABLE_VERSION);
     t = calloc(1, sizeof(*t));
@@ -348,6 +348,23 @@ int state_table_open(int fd, struct state_table **out, struct err *why)
 uint64_t state_table_first_id(const struct state_table *t)
 {
     return t->first_id;
+}
+
+uint32_t state_table_version(struct state_table *t)
+{
+    uint32_t version;
+
+    pthread_mutex_lock(&t->lock);
+    version = t->header->version;
+    pthread_mutex_unlock(&t->lock);
+    return version;
+}
+
+void state_table_upgrade(struct state_table *t)
+{
+    pthread_mutex_lock(&t->lock);
+    t->header->version = STATE_TABLE_VERSION;
+    pthread_mutex_unlock(&t->lock);
 }
 
 bool state_table_make_read_only(struct state_table *t)

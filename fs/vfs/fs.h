@@ -9,7 +9,7 @@
  *
  * Locks, in the order in which they may be taken:
  *     a directory handle's (dir.c)
- *     a file's sync_lock, then its lock (fs/file/internal.h)
+ *     a file's sync_gate, then its lock (fs/file/internal.h)
  *     the read cache's, and that of the write-back queue
  *     that of the directory times (dirtime.c)
  *     that of the directory moves (dir_moves.c)
@@ -17,7 +17,7 @@
  *     the inode table's (table.h), the walks' (walks.c)
  *     the notifier's (ops_notify.c)
  * No thread waits for the cluster or the kernel while it holds one of them, except a directory
- * handle's and a sync_lock.
+ * handle's and a sync_gate.
  */
 #ifndef KVFS_FS_VFS_FS_H
 #define KVFS_FS_VFS_FS_H

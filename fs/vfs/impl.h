@@ -20,9 +20,8 @@ int fs_take_free_name(struct fs *fs, struct caller *who, const struct name *n,
  * the source, which FUSE names only later, can be prepared in the same round. (rename.c)
  */
 void fs_prepare_rename(struct fs *fs, struct caller *who, const struct name *looked_up);
-/* Like fs_open(), but does not wait for the kernel. (handle.c) */
-int fs_open_inode(struct fs *fs, struct caller *who, struct inode *in, int flags,
-                  struct handle **out);
+/* Like fs_open() for a file from unique_file(), but does not wait for the kernel. (handle.c) */
+int fs_open_file(struct fs *fs, struct caller *who, struct file *f, int flags, struct handle **out);
 /* Like fs_copy_range(), from a source of its own. -EXDEV: no blocks would be shared. (handle.c) */
 int fs_share_range(struct fs *fs, struct caller *who, struct extent range, struct handle *to,
                    uint64_t to_off, uint64_t *done);
