@@ -8,7 +8,6 @@ Each test gets its own nodes on free ports. A failed test's report ends with the
 The programs are those in build/, or in the directory that KVTEST_BUILD names."""
 import contextlib
 import itertools
-import os
 import re
 import signal
 import subprocess
@@ -69,8 +68,7 @@ def stack(make_mount):
 
 
 def pytest_sessionstart():
-    os.environ.setdefault("KVFS_FATAL_TRANSITIONS", "1")
-    platforms.prepare()
+    kvtest.prepare()
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that fixtures clean up
 
 

@@ -15,11 +15,22 @@
 
 bool checks_invariants = IS_SANITIZED;
 
+static bool is_under_test(void)
+{
+    return getenv("KVFS_FATAL_TRANSITIONS") != NULL;
+}
+
+/* Runs before main(), so before any thread reads the flag. */
+__attribute__((constructor)) static void enable_checks_under_test(void)
+{
+    checks_invariants |= is_under_test();
+}
+
 unsigned transition_check(const unsigned *table, unsigned from, unsigned to, const char *file)
 {
     if (from != to && !(table[from] & TO(to))) {
         log_event(EVENT_UNEXPECTED_TRANSITION, "file=%s from=%u to=%u", file, from, to);
-        if (getenv("KVFS_FATAL_TRANSITIONS") != NULL)
+        if (is_under_test())
             abort();
     }
     return to;

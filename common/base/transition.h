@@ -11,8 +11,9 @@
 #include <stdbool.h>
 
 /*
- * Enables the checks of a state that cost too much for a release. True in a sanitized build. A test
- * may set it before it starts any thread.
+ * Enables the checks of a state that cost too much for a release. True in a sanitized build, and in
+ * a process that starts with KVFS_FATAL_TRANSITIONS in its environment. A test may also set it
+ * before it starts any thread.
  */
 extern bool checks_invariants;
 

@@ -100,6 +100,12 @@ def use_debian_python(module):
         os.execv(DEBIAN_PYTHON, [DEBIAN_PYTHON, *sys.argv])
 
 
+def prepare():
+    """Call it before the first test. The programs then check their transitions and invariants."""
+    os.environ.setdefault("KVFS_FATAL_TRANSITIONS", "1")
+    platforms.prepare()
+
+
 class Claims:
     """Counts failed claims. Leaving the `with` block ends the program, with exit code 1 if there are any."""
 
@@ -116,7 +122,7 @@ class Claims:
             except Skip as e:
                 print(f"# skipped: all tests: {e}", flush=True)
                 sys.exit(EXIT_SKIPPED)
-        platforms.prepare()
+        prepare()
         signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))  # so that `with` blocks clean up
         if suite == "compat":
             self.take_turns()
@@ -563,7 +569,11 @@ class Cluster:
         self.procs.clear()
         if self.ports:
             self.ports.release()
-        self.remove()
+        try:
+            for m in self.mounts:
+                m.check_assertions()
+        finally:
+            self.remove()
 
     def remove(self):
         if self.keep:
@@ -640,6 +650,13 @@ class Mount:
 
     def __exit__(self, *_):
         self.close()
+        self.check_assertions()
+
+    def check_assertions(self):
+        """A test may not notice that kvfs has aborted: it expects errors, or the option restart replaces the worker."""
+        with contextlib.suppress(FileNotFoundError):
+            failed = [line for line in self.log().splitlines() if ": Assertion `" in line]
+            assert not failed, failed[0]
 
     def start(self):
         self.spawn()

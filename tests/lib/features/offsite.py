@@ -46,7 +46,7 @@ class Repository:
                           "RESTIC_REPOSITORY": str(self.path), "RESTIC_PASSWORD_FILE": str(self.password_file),
                           "RESTIC_CACHE_DIR": str(work / "cache"),
                           **{name: value for name, value in os.environ.items()
-                             if name.endswith(("SAN_OPTIONS", "LLVM_PROFILE_FILE"))}}
+                             if name.endswith(("SAN_OPTIONS", "LLVM_PROFILE_FILE", "KVFS_FATAL_TRANSITIONS"))}}
 
     def create(self):
         self.password_file.write_text("secret\n")
