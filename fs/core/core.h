@@ -29,7 +29,6 @@ struct fs {
     struct attr_defaults defaults;
     struct policy policy;
     bool read_one, read_only, shows_snapshot, checks_permissions; /* see fs_opts */
-    unsigned max_threads;
     uint32_t hard_ms; /* see fs_opts */
     atomic_uint n_syncing;     /* threads that wait for the kernel, see show.c */
     _Atomic uint64_t walk_refused_us; /* when an unlink or rename may last have got -ESTALE */

@@ -60,6 +60,7 @@ enum unstored {
     UNSTORED_LOCKED_FILE,
     UNSTORED_OTHER_FILES, /* and perhaps the locked one */
     UNSTORED_IRREVOCABLE, /* among it mapped memory, another holder's data, or write-behind's */
+    UNSTORED_IN_KERNEL,   /* mapped memory that the mount could not collect; nothing was flushed */
 };
 
 /* holders.c */

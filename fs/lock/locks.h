@@ -50,7 +50,10 @@ void locks_acquire(struct locks *ls, struct lock_call *call);
 void locks_interrupt(struct locks *ls, struct lock_call *call);
 /* Replaces *l by a conflicting lock, or sets its type to LOCK_NONE. */
 int locks_test(struct locks *ls, struct caller *who, struct handle *h, struct lock *l);
-/* An error means that guarded data was not stored. The owner gives up the range all the same. */
+/*
+ * An error means that guarded data was not stored. The owner gives up the range all the same, except
+ * with -ENOBUFS: no thread could be started to collect what it has written to mapped memory.
+ */
 int locks_release(struct locks *ls, struct caller *who, struct handle *h, const struct lock *range);
 
 /* The rest accept NULL for ls, which is a mount with local_lock. */

@@ -34,31 +34,38 @@ static bool is_written_under(struct file *f, const struct holding *held)
 
 /*
  * Has the kernel write back what the holder has stored into shared mappings. Not for a close, which
- * writes back its own file anyway.
+ * writes back its own file anyway. -ENOBUFS: no thread is left to serve that write-back.
  */
-static void collect_mapped(struct locks *ls, struct caller *who, const struct holding *held)
+static int collect_mapped(struct locks *ls, struct caller *who, const struct holding *held)
 {
     struct fs *fs = ls->fs;
     struct file_list all;
     uint64_t n_faults, state;
-    struct meta view;
+    int err = 0;
 
     if (held->strongest != LOCK_EXCLUSIVE || held->is_wal)
-        return;
+        return 0;
     /* Reading a process's mappings is slow, and it cannot dirty a clean page without a fault. */
     n_faults = inspect_n_faults(held->process);
     state = n_faults << PID_BITS | (uint64_t)held->process;
     if ((n_faults != 0 && ls->collected == state) || (all = file_list(fs, NULL)).err < 0)
-        return;
+        return 0;
     for (struct file *f; (f = file_next(&all)) != NULL;) {
+        enum sync_result result = SYNC_NOT_NEEDED;
+        struct meta view;
+
         /* This drops the pages too, which is worth avoiding. */
         if (file_may_be_mapped(f) &&
-            inspect_has_mapped(held->process, fs->device, file_status(f).st_ino, MAPPING_SHARED) !=
-                0 &&
-            file_sync_kernel(fs, who, f, SYNC_MAPPINGS, &view) == SYNC_DONE)
+            inspect_has_mapped(held->process, fs->device, file_status(f).st_ino, MAPPING_SHARED))
+            result = file_sync_kernel(fs, who, f, SYNC_MAPPINGS, &view);
+        if (result != SYNC_NOT_NEEDED)
             file_guard_dirty(f, held->term, held->process);
+        if (result == SYNC_POSTPONED)
+            err = -ENOBUFS;
     }
-    ls->collected = state;
+    if (err == 0)
+        ls->collected = state;
+    return err;
 }
 
 /* --- guarded data --- */
@@ -126,9 +133,10 @@ static int discard_guarded(struct locks *ls, struct caller *who, struct file *lo
 struct guarded_flush flush_for_unlock(struct locks *ls, struct caller *who, struct handle *h,
                                       const struct holding *held)
 {
-    struct guarded_flush result;
+    struct guarded_flush result = {collect_mapped(ls, who, held), UNSTORED_IN_KERNEL};
 
-    collect_mapped(ls, who, held);
+    if (result.err < 0)
+        return result;
     result = flush_guarded(ls, who, h->file, held);
     if (result.unstored != UNSTORED_NONE && result.unstored != UNSTORED_IRREVOCABLE &&
         !caller_stopped(who) && holders_is_sole_guard(ls, held, result.unstored) &&
@@ -174,12 +182,16 @@ static int release(struct locks *ls, struct caller *who, struct handle *h,
 
 int locks_release(struct locks *ls, struct caller *who, struct handle *h, const struct lock *range)
 {
+    struct guarded_flush flush;
     struct holding held;
     int err;
 
     if (!holders_find(ls, h, range, &held))
         return 0;
-    err = release(ls, who, h, &held, range, flush_for_unlock(ls, who, h, &held));
+    flush = flush_for_unlock(ls, who, h, &held);
+    if (flush.unstored == UNSTORED_IN_KERNEL)
+        return flush.err; /* the owner keeps its lock */
+    err = release(ls, who, h, &held, range, flush);
     if (err == 0)
         err = file_fatal_error(h->file);
     return err < 0 || held.is_wal ? err : fs_barrier(ls->fs, who, BARRIER_REPORTS);

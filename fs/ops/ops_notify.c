@@ -372,16 +372,21 @@ static void *send_pages_isolated(void *arg)
 /* A thread that waits for a page outlives a killed worker, and must not hide its death. */
 static void notify_pages(struct notifier *n, struct page_notice p)
 {
+    bool may_wait = p.from != PAGES_NONE;
     pthread_t thread;
 
     if (!enter_kernel(n))
         return;
     p.session = n->session;
-    if (n->mount->fs->state != NULL && p.from != PAGES_NONE &&
+    if (may_wait)
+        pump_check_page_wait(n->mount->pump, true);
+    if (may_wait && n->mount->fs->state != NULL &&
         pthread_create(&thread, NULL, send_pages_isolated, &p) == 0)
         pthread_join(thread, NULL);
     else
         send_pages(&p);
+    if (may_wait)
+        pump_check_page_wait(n->mount->pump, false);
     leave_kernel(n);
 }
 

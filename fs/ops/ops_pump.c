@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "common/base/minmax.h"
+#include "common/base/transition.h"
 #include "common/host/budgets.h"
 #include "fs/ops/ops_parked.h"
 
@@ -40,7 +41,8 @@ struct pump {
     struct list parked;  /* oldest first */
     size_t parked_memory;
     struct list threads;
-    unsigned n_threads, n_serving; /* without the spare */
+    unsigned n_threads, n_serving; /* without the spare, as is the next */
+    unsigned n_awaiting_pages;     /* only with checks_invariants */
     struct pump_thread *spare;
     pthread_cond_t wakes_spare;
     bool spare_sleeps; /* without a time limit */
@@ -397,11 +399,24 @@ bool pump_outnumber_syncs(struct pump *p)
     /* The spare must not wait. */
     bool can = !pump_is_trying() && n_syncing < p->mount->max_threads + EXTRA_THREADS_MAX;
 
+    if (own_thread == NULL) /* it serves no requests */
+        return true;
     pthread_mutex_lock(&p->lock);
     while (can && p->n_threads <= n_syncing)
-        can = p->state == PUMP_RUNS && start_thread_locked(p) == 0;
+        can = p->state != PUMP_STOPS && start_thread_locked(p) == 0;
     pthread_mutex_unlock(&p->lock);
     return can;
+}
+
+void pump_check_page_wait(struct pump *p, bool begins)
+{
+    if (!checks_invariants || own_thread == NULL)
+        return;
+    pthread_mutex_lock(&p->lock);
+    if (own_thread != p->spare)
+        p->n_awaiting_pages += begins ? 1 : -1;
+    assert(IMPLIES(begins && p->state != PUMP_STOPS, p->n_awaiting_pages < p->n_threads));
+    pthread_mutex_unlock(&p->lock);
 }
 
 static bool serves_lower_read_locked(const struct pump *p, const struct request_cell *own)

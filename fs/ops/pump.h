@@ -39,10 +39,12 @@ bool pump_is_trying(void);
 /* Has that request parked when the handler returns, which must not reply. */
 void pump_try_later(void);
 /*
- * Threads that wait for the kernel's pages depend on another to serve the reads of those. Starts
- * one for that time, even a little beyond max_threads. False: it cannot.
+ * Threads that wait for the kernel's pages depend on another to serve the requests that hold
+ * those. Starts one for that time, even a little beyond max_threads. False: it cannot.
  */
 bool pump_outnumber_syncs(struct pump *p);
+/* Call before and after such a wait. With checks_invariants, aborts if no thread is left. */
+void pump_check_page_wait(struct pump *p, bool begins);
 /* Reads no more requests. True once none is served or parked; call it repeatedly until then. */
 bool pump_pause(struct pump *p);
 void pump_resume(struct pump *p);

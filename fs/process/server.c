@@ -151,8 +151,6 @@ static int make_core(struct server *s)
         .state = s->state,
         .policy = s->opts->policy,
         .checks_permissions = s->opts->default_permissions,
-        /* A thread may wait for the kernel, while the kernel waits for a second request. */
-        .max_threads = s->opts->max_threads > 1 ? s->opts->max_threads : 2,
         .max_names = s->opts->max_names,
         .hard_ms = s->opts->hard_ms,
         .writeback = {.delay_ms = choose_delay_ms(s->opts),
@@ -181,7 +179,8 @@ static int make_core(struct server *s)
                                               .timeout_ms = s->opts->timeout_ms});
     s->mount.path = s->opts->mountpoint;
     s->mount.attr_timeout_s = s->opts->attr_timeout_s;
-    s->mount.max_threads = opts.max_threads;
+    /* A thread may wait for the kernel, while the kernel waits for a second request. */
+    s->mount.max_threads = s->opts->max_threads > 1 ? s->opts->max_threads : 2;
     s->mount.checks_permissions = opts.checks_permissions;
     s->mount.idmap = s->opts->allow_idmap ? IDMAP_WANTED : IDMAP_OFF;
     s->mount.async_dio = s->opts->async_dio;

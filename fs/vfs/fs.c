@@ -41,7 +41,6 @@ int fs_new(const struct fs_opts *opts, struct fs **out)
                       .state = opts->state,
                       .hard_ms = opts->hard_ms,
                       .checks_permissions = opts->checks_permissions,
-                      .max_threads = opts->max_threads != 0 ? opts->max_threads : UINT_MAX,
                       .max_value_size = cluster_config(opts->cluster)->max_value_size};
     pthread_mutex_init(&fs->root_lock, NULL);
     start_gate_init(&fs->gate, opts->writeback.timeout_ms);

@@ -49,7 +49,6 @@ struct fs_opts {
     bool shows_snapshot; /* the mount's root is SNAPFS_ROOT, and no live key is used */
     struct policy policy;    /* the cluster's fence and key cache must match it */
     bool checks_permissions; /* the kernel does, by default_permissions */
-    unsigned max_threads;    /* that serve calls; 0: no limit */
     unsigned max_names;      /* the budget of inodes (budget.h); 0: the default */
     uint32_t hard_ms;        /* for how long calls wait through an outage; 0: they do not */
     struct writeback_opts writeback;

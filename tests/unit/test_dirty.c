@@ -416,7 +416,8 @@ static struct fake_kernel {
     struct handle *opened;
     uint64_t size, dropped_from;
     uint8_t last_byte;
-    bool is_served;
+    unsigned max_threads;
+    bool is_served; /* by a thread beyond those */
 } kernel;
 
 static void on_drop_pages(void *arg, uint64_t id, uint64_t from)
@@ -439,8 +440,9 @@ static void on_extend(void *arg, uint64_t id, uint64_t size, uint8_t last_byte)
 
 static bool on_keep_served(void *arg)
 {
-    (void)arg;
-    return kernel.is_served;
+    const struct fs *fs = arg;
+
+    return kernel.is_served || fs->n_syncing < kernel.max_threads;
 }
 
 /* Returns an appender on mount a of the file "0", of which its kernel has no pages yet. */
@@ -449,11 +451,11 @@ static struct handle *append_under_kernel(struct world *w, unsigned max_threads)
     struct mounted *m = &w->a;
 
     mounted_put(&w->b, "f", "0");
-    kernel = (struct fake_kernel){.dropped_from = PAGES_NONE};
+    kernel = (struct fake_kernel){.dropped_from = PAGES_NONE, .max_threads = max_threads};
     kernel_set_ops(m->fs->inodes, (struct kernel_ops){.drop_pages = on_drop_pages,
                                                       .extend = on_extend,
-                                                      .keep_served = on_keep_served});
-    m->fs->max_threads = max_threads;
+                                                      .keep_served = on_keep_served,
+                                                      .arg = m->fs});
     m->root.call = CALL_OPEN;
     return mounted_open(m, "f", O_WRONLY | O_APPEND, NULL);
 }
