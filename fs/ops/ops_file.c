@@ -141,10 +141,13 @@ static void reply_pages(fuse_req_t req, fuse_ino_t ino, uint64_t offset, size_t 
     if (bytes.len == 0 && asked_len <= page_len)
         pump_await_lower_reads(m->pump);
     if (bytes.len + page_len <= asked_len &&
-        kernel_refuse_read_ahead(fs_inodes(m->fs), ino, offset, asked_len, page_len))
+        kernel_refuse_read_ahead(fs_inodes(m->fs), ino, offset, asked_len, page_len)) {
         fuse_reply_err(req, ESTALE);
-    else
-        fuse_reply_buf(req, (const char *)bytes.data, bytes.len);
+        return;
+    }
+    if (bytes.len < asked_len)
+        kernel_read_short(fs_inodes(m->fs), ino, offset + bytes.len);
+    fuse_reply_buf(req, (const char *)bytes.data, bytes.len);
 }
 
 void on_read(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off, struct fuse_file_info *fi)

@@ -41,6 +41,16 @@ void rw_unlock(struct rw_lock *l)
 
 /* --- attributes --- */
 
+bool kernel_peek_size(const struct kernel *k, uint64_t id, uint64_t *out)
+{
+    const struct kinode *in = kinode_find(k, id);
+
+    if (in == NULL || in->lock.n_holders < 0)
+        return false;
+    *out = in->info.size;
+    return true;
+}
+
 /* time_to_jiffies(): a timeout begins when the kernel applies the reply. */
 uint64_t expiry_us(uint64_t seconds, uint32_t ns)
 {

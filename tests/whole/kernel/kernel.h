@@ -57,6 +57,8 @@ struct kernel *kernel_new(const struct kernel_opts *opts, int *fd);
 void kernel_disconnect(struct kernel *k);
 /* The same after the process has ended. Also closes its descriptor. */
 void kernel_close(struct kernel *k);
+/* Gets an inode's size. False: the kernel lacks it, or a call may be changing it. */
+bool kernel_peek_size(const struct kernel *k, uint64_t id, uint64_t *out);
 bool kernel_expires_names(const struct kernel *k); /* as from Linux 6.2 on */
 /* Looks the path up as mountpoint_visit() does, for the calling thread of kvfs. */
 void kernel_serve_visit(struct kernel *k, const char *path);
