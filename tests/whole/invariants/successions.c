@@ -3,6 +3,7 @@
 
 #include "common/base/id_map.h"
 #include "common/proto/rename_note.h"
+#include "tests/whole/invariants/changes.h"
 
 static struct id_map applied;    /* the writes that have taken effect, by key and id */
 static struct id_map evicted_us; /* by pid: when another mount revoked its tenancy */
@@ -122,6 +123,11 @@ static void note_tenancy(const struct version *v)
                 "%s revokes a tenancy that %s renewed at %.6f s", v->proposer->machine->name,
                 renewal->proposer->machine->name, (double)renewal->proposed_us / 1e6);
     }
+}
+
+bool has_lost_tenancy(const struct vt_process *p)
+{
+    return id_map_get(&evicted_us, (uint64_t)p->pid) != 0;
 }
 
 /* Seals overrule only the ballots that were promised before the takeover. */

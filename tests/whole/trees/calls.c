@@ -90,14 +90,20 @@ static bool may_have_moved_old_type(const struct tree *t, const struct version *
     return may_have_moved_old_type(t, source, o);
 }
 
+/* -EPERM: only regular files and directories can have user attributes. */
+static bool is_error_of_type(const struct session *s, int err)
+{
+    return err == -ELOOP || err == -EINVAL || err == -ENOTDIR || err == -EISDIR ||
+           (err == -EPERM && !kernel_expires_names(s->kernel));
+}
+
 /* Before Linux 6.2, a replaced name stays cached until a request uses it. These need none. */
 bool may_have_old_type(const struct tree *t, const struct session *s, unsigned place, int err)
 {
     struct observer o = {{s, .is_apart = false}, earlier_by(vt_now(), NAME_TIMEOUT_US), vt_now()};
     struct choice w;
 
-    if (s == NULL || place == 0 ||
-        (err != -ELOOP && err != -EINVAL && err != -ENOTDIR && err != -EISDIR))
+    if (s == NULL || place == 0 || !is_error_of_type(s, err))
         return false;
     o.horizon_us = max_u64(o.horizon_us, s->started_us);
     w = choice_of(t->places[place], o);
