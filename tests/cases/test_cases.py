@@ -10,7 +10,6 @@ import sys
 import pytest
 
 import kvtest
-import platforms
 from ports import free_ports
 from rig import Proxy
 
@@ -31,7 +30,6 @@ def kernel_limit(reason):
 MARKS = {
     "rwf_append": kernel_limit("the kernel does not pass RWF_APPEND and RWF_NOAPPEND on"),
     "writev_interleave": kernel_limit("the kernel splits a synchronous writev, and does not mark its last part"),
-    "mmap_after_close": pytest.mark.skipif(platforms.KERNEL < (6, 16), reason="munmap does not wait for write-back"),
     "sigstop": pytest.mark.soak,
 }
 CASES = [pytest.param(path, id=path.stem, marks=MARKS.get(path.stem, ()))
@@ -58,6 +56,7 @@ def test_case(cluster, make_mount, program):
 
 
 def test_stale_name_after_link_with_a_late_feed(cluster, mount):
-    """On a busy machine, a prompt feed could hide that bug."""
+    """A busy machine hides that bug with either feed. So the cases run alone, and compat/test_old_bugs.py checks that
+    both variants find it."""
     with Proxy(cluster, free_ports()) as proxy, kvtest.Mount(proxy.config_path, cluster.dir / "late") as late:
         run_case(HERE / "stale_name_after_link.py", cluster, late, mount)
