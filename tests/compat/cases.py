@@ -24,5 +24,5 @@ def with_data_of(condition, stores=None):
 
 
 def with_programs_of(condition, stores=None):
-    """The same for tests that build the release. Only the soak builds any but the latest."""
+    """The same for tests that build the release. Any but the latest is marked for the soak."""
     return parametrize(condition, stores, needs_build=True)

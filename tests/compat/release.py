@@ -1,4 +1,4 @@
-"""release.py [--all] - the table of releases, from which this suite takes its cases. Builds the latest, or all."""
+"""release.py --all|NAME - the table of releases, from which this suite takes its cases. Builds all, or one."""
 import contextlib
 import dataclasses
 import fcntl
@@ -10,6 +10,7 @@ import sys
 
 import bundles
 import doubts
+import repositories
 from archive import run
 from data_format1 import MissedDeletes
 from data_links import DueKey
@@ -72,6 +73,7 @@ RELEASES = (
     Release("0.5.0", "130bbe2e", 3, Tenancies(), extras=(bundles, doubts)),
     Release("0.6.0", "9ccf1d56", 3, Tenancies()),
     Release("0.7.0", "60241a0a", 3, Tenancies()),
+    Release("0.8.0", "9cf2ea96", 3, Tenancies(), extras=(repositories,)),
 )
 LATEST = RELEASES[-1]
 
@@ -82,8 +84,9 @@ def in_history(commit):
 
 
 if __name__ == "__main__":  # the runner builds before any test starts
-    if sys.argv[1:] not in ([], ["--all"]):
-        sys.exit("usage: release.py [--all]")
-    for wanted in RELEASES if sys.argv[1:] else [LATEST]:
+    chosen = [release for release in RELEASES if sys.argv[1:] in (["--all"], [release.name])]
+    if not chosen:
+        sys.exit("usage: release.py --all|NAME")
+    for wanted in chosen:
         with contextlib.suppress(Skip):
             wanted.build()
