@@ -34,15 +34,11 @@ test_env = {
   'UBSAN_OPTIONS': 'halt_on_error=1:print_stacktrace=1',
   'MALLOC_PERTURB_': '0', # meson's default makes malloc touch every page of a large buffer
 }
-# These begin first, so that none runs alone last.
-long_tests = ['applications', 'backup', 'clients', 'disasters', 'disk', 'displaced', 'explore', 'feed',
-  'fixtures', 'interrupt', 'links', 'memory', 'nemesis', 'old_releases', 'power', 'redis_refusals',
-  'replace_nodes', 'restart', 'shared_locks', 'slow_clients', 'slow_links', 'snapshot_commands', 'store',
-  'store_blocks', 'store_damage', 'store_faults', 'store_redis', 'upgrade']
 # Meson's timeouts only catch hangs.
 defaults = {'env': test_env, 'workdir': meson.project_source_root(), 'depends': preloads}
 
 test_programs = {'sim': [], 'unit': [], 'tools': []}
+python = find_program('python3')
 subdir('whole')
 
 test_deps = {
@@ -73,23 +69,21 @@ foreach entry : run_command(discover, 'sim/*.c', 'unit/test_*.c', check: true).s
   if name in ['test_power', 'test_store_damage'] # node/test_disk.py runs these
     test_programs += {'tools': test_programs['tools'] + [program]}
   endif
-  priority = name.substring(5) in long_tests ? 3 : 0
-  test(name, program, suite: suite, priority: suite == 'sim' ? 1 : priority, timeout: 600, kwargs: defaults)
+  test(name, program, suite: suite, timeout: 600, kwargs: defaults)
 endforeach
 
-# tests/runner/plan.py says which of these each tier runs, and on which build.
+# tests/runner/ says which of these each tier runs, and on which build.
 alias_target('unit', test_programs['unit'], preloads)
 alias_target('sim', test_programs['sim'])
 packaged = sanitized ? [] : reference_files # for the suite `package`; building them runs a program
 alias_target('programs', kvnode, kvfs, kvctl, csi_programs, preloads, packaged, test_programs['tools'])
 
-python = find_program('python3')
 # Debian's pytest-3 runs with Debian's Python, which sees the packages that deps.sh installs.
 pytest = find_program('pytest-3', 'pytest', required: false)
 pytest_command = (pytest.found() ? [pytest.full_path()] : ['python3', '-m', 'pytest']) + ['-rpsxfE']
 env = find_program('env')
 scripts = run_command(discover, '*/test_*.py', check: true)
-defaults += {'depends': [kvnode, kvfs, kvctl, csi_programs, preloads, packaged]}
+defaults += {'depends': [kvnode, kvfs, kvctl, csi_programs, preloads, packaged, test_programs['tools']]}
 foreach entry : scripts.stdout().split()
   script = entry.split(',')[0]
   name = paths.stem(script).substring(5)
@@ -99,10 +93,12 @@ foreach entry : scripts.stdout().split()
   endif
   how = {
     'suite': suite,
-    'priority': name in long_tests ? 3 : 2,
     # These sit through outages, or build an earlier release or the Debian package.
     'timeout': {'apps': 900, 'cases': 900, 'compat': 900, 'package': 3600}.get(suite, name == 'nemesis' ? 900 : 600),
   }
+  if suite == 'whole'
+    how += {'depends': sim_whole}
+  endif
   command = entry.split(',')[1] == 'pytest' ? pytest_command : [python.full_path()]
   test(script, env, args: [command, files(script)], kwargs: defaults + how)
 endforeach
@@ -110,6 +106,5 @@ endforeach
 test('tidy', bash, args: files('tidy.sh'), suite: 'lint', timeout: 300, kwargs: defaults)
 test('layers', python, args: [files('layers.py'), meson.project_build_root()], suite: 'lint',
   timeout: 300, kwargs: defaults)
-test('lint', bash, args: [files('lint.sh'), '--no-analyzer'], suite: 'lint', priority: 3, timeout: 900,
-  kwargs: defaults)
-test('analyzer', bash, args: files('lint.sh'), suite: 'lint', priority: 3, timeout: 3600, kwargs: defaults)
+test('lint', bash, args: [files('lint.sh'), '--no-analyzer'], suite: 'lint', timeout: 900, kwargs: defaults)
+test('analyzer', bash, args: files('lint.sh'), suite: 'lint', timeout: 3600, kwargs: defaults)

@@ -2,6 +2,7 @@
  * main.c - `sim_whole [FIRST COUNT [--reach|--repeat]]`: runs whole clusters in virtual time.
  * docs/internals/simulation.md describes it, and the variables that it reads. --reach also
  * requires the seeds to reach all modes, workloads and faults, and --repeat to run alike twice.
+ * `--reach-part FILE` leaves that first check to tests/runner/reach.py, which adds up such files.
  *
  *   sched/      processes and threads as coroutines, behind the functions of libc
  *   net/        the network, in place of the product's sockets
@@ -198,14 +199,40 @@ static bool repeats(uint64_t seed)
     return is_same;
 }
 
-static bool have_reached_all(void)
+/* Returns a name that the seeds must reach and have not, or NULL. */
+static const char *find_unreached(enum topic *topic_out)
 {
     static const enum topic topics[] = {TOPIC_WORLD,   TOPIC_MODE,  TOPIC_WORKLOAD,
                                         TOPIC_REQUEST, TOPIC_FAULT, TOPIC_CHECK};
     const char *missed = NULL;
 
-    for (size_t i = 0; missed == NULL && i < sizeof(topics) / sizeof(topics[0]); i++)
+    for (size_t i = 0; missed == NULL && i < sizeof(topics) / sizeof(topics[0]); i++) {
         missed = tally_find_unreached(topics[i]);
+        *topic_out = topics[i];
+    }
+    return missed;
+}
+
+/* Spoils the tally, so it comes last. */
+static bool write_report(const char *path)
+{
+    FILE *file = fopen(path, "w");
+    enum topic topic;
+
+    if (file == NULL)
+        return claim(false, "cannot write ", path);
+    tally_print(file);
+    for (const char *name; (name = find_unreached(&topic)) != NULL; tally_add(topic, name, 1))
+        (void)fprintf(file, "unreached: %s\n", name);
+    (void)fputs("end\n", file);
+    return fclose(file) == 0 || claim(false, "cannot write ", path);
+}
+
+static bool have_reached_all(void)
+{
+    enum topic topic;
+    const char *missed = find_unreached(&topic);
+
     return claim(missed == NULL,
                  missed == NULL
                      ? "the seeds reach all modes, workloads, requests, faults and checks"
@@ -256,6 +283,8 @@ int main(int argc, char **argv)
             (void)claim(true, "", guarantee_names[i]);
     if (strcmp(extra, "--reach") == 0)
         is_ok = have_reached_all();
+    else if (strcmp(extra, "--reach-part") == 0 && argc > 4)
+        is_ok = write_report(argv[4]);
     else if (strcmp(extra, "--repeat") == 0)
         is_ok = claim(repeats(first) && repeats(first + 1), "a seed repeats exactly", "");
     return n_failed > 0 || !is_ok;

@@ -39,7 +39,15 @@ sim_whole = executable('sim_whole', whole_sources['rest'], link_whole: whole_pro
   export_dynamic: true) # for machines/imports.c
 
 # Together these are CI's fixed seeds. tests/runner/plan.py chooses others through the environment.
-test('first_seeds', sim_whole, args: ['1', '20', '--repeat'], suite: 'whole', priority: 1, timeout: 900, kwargs: defaults)
-test('more_seeds', sim_whole, args: ['21', '240', '--reach'], suite: 'whole', priority: 3, timeout: 2400, kwargs: defaults)
-test('quick_seeds', sim_whole, args: ['1', '5'], suite: 'whole', priority: 1, timeout: 900, kwargs: defaults)
+test('first_seeds', sim_whole, args: ['1', '20', '--repeat'], suite: 'whole', timeout: 900, kwargs: defaults)
+reports = []
+foreach first : range(21, 261, 30)
+  name = 'more_seeds_@0@'.format(first)
+  reports += meson.current_build_dir() / name + '.report'
+  test(name, sim_whole, args: [first.to_string(), '30', '--reach-part', reports[-1]], suite: 'whole', timeout: 900,
+    kwargs: defaults)
+endforeach
+test('more_seeds_reach', python, args: [files('../runner/reach.py'), sim_whole, reports], suite: 'whole',
+  priority: -1, is_parallel: false, kwargs: defaults)
+test('quick_seeds', sim_whole, args: ['1', '5'], suite: 'whole', timeout: 900, kwargs: defaults)
 alias_target('whole', sim_whole)
