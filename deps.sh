@@ -16,8 +16,8 @@ scripts=(python3-hypothesis python3-boto3 git iproute2 ed make patch sqlite3 vim
 full=(clang libclang-rt-dev llvm clang-format clang-tidy shellcheck flake8 mypy eslint node-typescript chromium chromium-driver
       bash-completion man-db systemd awscli rclone restic prometheus mkdocs mkdocs-material cmark-gfm
       python3-pip fonts-dejavu-core
-      postgresql mariadb-server-core nginx e2fsprogs python3-lmdb python3-psycopg2 python3-pymysql python3-redis)
-soak=(mmdebstrap debian-archive-keyring qemu-system-x86 qemu-user busybox-static cpio kmod xfsprogs
+      postgresql mariadb-server-core nginx e2fsprogs xfsprogs python3-lmdb python3-psycopg2 python3-pymysql python3-redis)
+soak=(mmdebstrap debian-archive-keyring qemu-system-x86 qemu-user busybox-static cpio kmod
       podman runc netavark aardvark-dns iptables docker-compose build-essential debhelper lintian systemd-container
       samba samba-vfs-modules smbclient)
 # The services that these packages start. The tests run their own.

@@ -1,7 +1,8 @@
 #!/bin/bash
 # lint.sh [--no-analyzer] [FILE...] - runs the linters on these files, or on the whole tree, except for the files
 # in tests/lint-exempt.txt; it names each FILE that is exempt. Needs neither git nor a build. clang's static
-# analyzer takes nine tenths of the time.
+# analyzer takes nine tenths of the time. With LINT_TIDY_SINCE=COMMIT, clang-tidy gets only the files that git
+# shows as changed since then.
 set -u
 # One process per file: the analyzer's va_list check carries state from file to file.
 files_per_process=1 checks=
@@ -36,6 +37,12 @@ while read -r file; do
         ;;
     esac
 done < <(grep -vxFf tests/lint-exempt.txt <<<"$files")
+
+tidied=("${c[@]}")
+if [ -n "${LINT_TIDY_SINCE:-}" ] &&
+    changed=$(git diff --name-only "$LINT_TIDY_SINCE" -- && git ls-files --others --exclude-standard); then
+    mapfile -t tidied < <(printf '%s\n' "${c[@]}" | grep -xFf <(echo "$changed"))
+fi
 
 run_linter() {
     local flags generated i status=0
@@ -76,7 +83,7 @@ check() {
 }
 
 check clang-format "${c[@]}"
-check clang-tidy "${c[@]}"
+check clang-tidy "${tidied[@]}"
 check shellcheck "${shell[@]}"
 check flake8 "${python[@]}"
 check mypy "${typed[@]}"

@@ -30,7 +30,7 @@ jobs:
           ./quickstart.sh stop
       - run: tests/run.sh
 
-  # On amd64, the parts add up to `tests/run.sh --full`.
+  # On amd64, the parts add up to `tests/run.sh --full`: the default run and both tiers.
   debian:
     strategy:
       fail-fast: false

@@ -14,7 +14,7 @@ import pytest
 
 from kvtest import Cluster, Threads, need_fuse, wait_until
 
-pytestmark = [pytest.mark.root, pytest.mark.soak]
+pytestmark = pytest.mark.root
 
 SEED = os.environ.get("POWER_SEED", "1")
 FS_IOC_SHUTDOWN, NO_LOG_FLUSH = 0x8004587D, 2

@@ -36,15 +36,26 @@ class Build:
         return [*self.prefix, "env", *self.variables,
                 "meson", "setup", self.directory, f"-Dwerror={werror}", *again, *self.options]
 
+    @staticmethod
+    def targets(tests):
+        return sorted({TARGETS.get(test.partition("/")[0], "programs") for test in tests})
+
     def compile_command(self, tests):
-        targets = {TARGETS.get(test.partition("/")[0], "programs") for test in tests}
-        return [*self.prefix, "ninja", "-C", self.directory, "--quiet", *sorted(targets)]
+        return [*self.prefix, "ninja", "-C", self.directory, "--quiet", *self.targets(tests)]
+
+    def test_names(self, plain_tests):
+        """Returns what tests() will list, before the setup."""
+        fuzzers = [f"fuzz/{path.stem}" for path in sorted(ROOT.glob("tests/fuzz/fuzz_*.c"))]
+        return plain_tests * ("-Dtests=true" in self.options) + fuzzers * (SANITIZED[0] in self.options)
 
     def tests(self):
-        """After the setup: meson's description of each test, by SUITE/NAME."""
-        found = json.loads((self.path / "meson-info/intro-tests.json").read_text())
-        return {f"{test['suite'][0].removeprefix('kvfs:')}/{test['name'].rpartition('/')[2]}": test
-                for test in found}
+        """After the setup: meson's description of each test, by SUITE/NAME. "programs" has the files that it needs."""
+        tests, targets = (json.loads((self.path / f"meson-info/intro-{kind}.json").read_text())
+                          for kind in ("tests", "targets"))
+        files = {target["id"]: target["filename"] for target in targets}
+        return {f"{test['suite'][0].removeprefix('kvfs:')}/{test['name'].rpartition('/')[2]}":
+                test | {"programs": sorted(path for target in test["depends"] for path in files[target])}
+                for test in tests}
 
 
 PLAIN = Build("build", ("-Dtests=true",))

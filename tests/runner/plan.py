@@ -1,9 +1,11 @@
-"""plan.py - which tests run on which build and platform: by default, with --full, and in the soak."""
+"""plan.py - which tests run on which build and platform, by default and in the soak. tiers.py has those of CI."""
 import dataclasses
 import fnmatch
+import os
 
 import scratch
 from builds import ARM64, ASAN, CLANG, COVERAGE, FUZZ, PLAIN, ROOT, TSAN, Build, in_chroot
+from pool import Lane
 
 SEEDS = ("SEED", "KVFS_SIM_SEED", "FUZZ_SEED", "NEMESIS_SEED", "BANK_SEED", "RENAME_SEED", "DISK_SEED", "POWER_SEED",
          "KVTEST_SEED")
@@ -12,21 +14,26 @@ EXPLORER, FAULT_RUN, ANALYZER, APPS = "explore/test_explore.py", "mount/test_nem
 SLOW_LINKS = "mount/test_slow_links.py"
 UNDER_LOAD = "s3/test_small_nodes.py", "mount/test_small_mounts.py"
 CASES = "cases/*"
-FIRST_SEEDS = "whole/first_seeds"
+FIRST_SEEDS, MORE_SEEDS, REACH = "whole/first_seeds", "whole/more_seeds_[0-9]*", "whole/more_seeds_reach"
 WITHOUT_SOAK = "-m 'not soak'"
 SANITIZED_JOBS = 3
 SHORT_JOBS = 4  # fewer than of the long tests, because these wait less
-SCRIPTS = "node/*", "mount/*", "s3/*", "csi/*", EXPLORER
-# Each builds a release. --full has the data of all releases, and the rolling upgrade from the last.
+SCRIPTS = "node/*", "mount/*", "s3/*", "csi/*", CASES, EXPLORER
+# Each builds a release. Only the soak builds all of them.
 UPGRADES = tuple(f"compat/test_{name}.py"
-                 for name in "upgrade reload* contention backup_record new_archives offsite_backups".split())
+                 for name in "upgrade reload* contention backup_record new_archives offsite_backups old_bugs".split())
 OLD_RELEASES = "compat/test_old_releases.py"
 ARM64_PACKAGE = "package/test_arm64.py"
 BUILD_RELEASE = "env", "PYTHONPATH=tests/lib", "python3", "tests/compat/release.py"
-ON_REQUEST = ANALYZER, OLD_RELEASES, ARM64_PACKAGE, "node/test_power_cut.py", "package/test_container.py"
+ON_REQUEST = ANALYZER, OLD_RELEASES, ARM64_PACKAGE, "package/test_container.py"
 # No real timeout decides these, so they run in the spare lane of the pool.
 COMPUTING = "sim/*", "whole/*", "fuzz/*", "lint/lint", "lint/tidy", "lint/layers", ANALYZER
-MOUNT_SUITE = "mount/*", EXPLORER
+# They need only the packages of `deps.sh test`, so they run while CI installs the others.
+SELF_CONTAINED = "sim/*", FIRST_SEEDS, MORE_SEEDS
+# How many of them run at a time, and nothing else. The clients of the fault run never wait: on a share of the
+# processors, a round takes as long as its timeouts. The calls of the cases must be quicker than the change feed.
+ALONE = {FAULT_RUN: 1, CASES: 2, "compat/test_old_bugs.py": 2}
+MOUNT_SUITE = "mount/*", CASES, EXPLORER
 
 
 def tests_of(suite, names):
@@ -58,43 +65,33 @@ DEFAULT = ("unit/*", "whole/quick_seeds", *mount_tests("basic locks tutorial"),
 # They cut the power, damage files or wait for Redis, for ten seconds or more each.
 LONG_UNIT = tuple(f"unit/test_{name}"
                   for name in "power redis_refusals store store_blocks store_damage store_faults store_redis".split())
-# Where the mount would like to know its callers.
-IN_CONTAINER = (EXPLORER, *mount_tests("identity coherence hard_links append writeback failed_writes locks acl"),
-                *mount_tests("async_dio open_files twins"))
 # They take away two nodes for a majority, or look for each key on every node.
 FOR_THREE_NODES = mount_tests("""clocks control expiring_files faults feed gateways lifecycle other_ring patches
                               queued_calls read_one restart scopes sequential shared_locks sleep small_mounts
                               random_reads two_mounts writeback""")
 # They work on one mount, and expect nothing of the cluster that write-behind gives up.
 FOR_ONE_WRITER = mount_tests("basic builds git hard_names http_dates programs sqlite")
-# Where threads hand work to each other: requests, locks, write-behind, exclusive mounts, reloads and transfers.
-# The transfers are those of multipart and patches. node/test_big.py would nearly double the slice's processor time.
-THREADED = (*tests_of("node", "key_operations"), *tests_of("s3", "multipart small_nodes"),
-            *mount_tests("basic exclusive locks patches queued_calls random_reads restart writebehind"))
-# Each takes half a minute or more there, and is left to the soak.
-LONG_UNDER_ASAN = "unit/test_power", "unit/test_repair", *mount_tests("files hard_links")
-# Each runs the Kubernetes plugin and provisioner together. The soak sanitizes all of csi/.
-DRIVER_SLICE = tests_of("csi", "random volumes")
 # These depend on the private formats of RocksDB, of which other releases of Debian have later versions.
 ROCKSDB_FORMATS = "unit/test_store*", "unit/test_power", *tests_of("node", "doubtful_logs quarantine salvage")
 # These check how the store uses a disk, compare with a local directory, or limit memory, in which tmpfs would count.
 NEED_DISK = (FAULT_RUN, EXPLORER, "unit/*", "compat/*", "package/*",
              *mount_tests("cached_copies small_machines small_mounts space"),
-             *tests_of("node", "disk doubtful_logs quarantine salvage slow_disk store_health"),
+             *tests_of("node", "disk doubtful_logs power_cut quarantine salvage slow_disk store_health"),
              *tests_of("s3", "small_nodes"))
 # Where kernels differ. Under emulation the whole suite would take hours.
 KERNEL_SOAK = (EXPLORER, *mount_tests("identity coherence late_news hard_links open_flags locks acl restart watchdog"),
                *mount_tests("overwritten request_loop"))
+KERNELS = "linux-6.1", "linux-6.12"
 
 
 PARTS = "mount", "node", "simulation", "asan", "tsan", "other"
 
 
 def part_of(build, test):
-    """Divides --rest among machines."""
+    """Divides the tiers among machines."""
     if build.is_sanitized:
         return "tsan" if build == TSAN else "asan"
-    suites = {"mount": (*MOUNT_SUITE, CASES), "node": ("unit/*", "node/*", "s3/*"), "simulation": ("sim/*", "whole/*")}
+    suites = {"mount": MOUNT_SUITE, "node": ("unit/*", "node/*", "s3/*"), "simulation": ("sim/*", "whole/*")}
     return next((part for part, patterns in suites.items() if matches(test, patterns)), "other")
 
 
@@ -119,11 +116,21 @@ class Phase:
 
     def select(self, tests, text):
         return [test for test in tests if matches(test, self.patterns) and not matches(test, self.excluded)
-                and part_of(self.build, test) in self.parts and text in f"{self.label}/{test}"]
+                and part_of(self.build, test) in self.parts and text in self.label_of(test)]
 
-    @staticmethod
-    def only_computes(test):
-        return matches(test, COMPUTING)
+    def label_of(self, test):
+        return f"{self.label}/{test}"
+
+    def labels_before(self, test, tests):
+        """Returns those of the tests whose output this one reads."""
+        return [self.label_of(other) for other in tests if test == REACH and matches(other, (MORE_SEEDS,))]
+
+    def place_of(self, test):
+        """Returns its lane in the pool, and how many may run there at a time."""
+        if matches(test, COMPUTING):
+            return Lane.SPARE, len(os.sched_getaffinity(0))
+        return next(((Lane.ALONE, n) for pattern, n in ALONE.items() if matches(test, (pattern,))),
+                    (Lane.TIMED, self.jobs))
 
 
 def with_variables(**variables):
@@ -162,44 +169,11 @@ def on_platform(name, patterns=MOUNT_SUITE, **variables):
 
 
 PLATFORMS = ("container", "user", "six-nodes", "writebehind", "systemd", "kubernetes", "debian-13", "debian-unstable",
-             "arm64", "arm64-package", "linux-6.1", "linux-6.12")
+             "arm64", "arm64-package", *KERNELS)
 
 
 def default():
     return [Phase("plain", PLAIN, DEFAULT, LONG_UNIT, jobs=SHORT_JOBS)]
-
-
-def rest(parts=PARTS):
-    """What --full adds. A test that is named nowhere runs here on the plain build, so no new one is left out."""
-    short = [Phase("plain", PLAIN, LONG_UNIT, jobs=SHORT_JOBS),
-             Phase("plain", PLAIN, PER_FEATURE, DEFAULT, jobs=SHORT_JOBS)]
-    long = [
-        # Alone, because its clients never wait. On a share of the processors, a round takes as long as its timeouts.
-        Phase("plain", PLAIN, (FAULT_RUN,), variables=with_variables(NEMESIS_SECONDS=40, NEMESIS_PAUSE_MS=150), jobs=1),
-        # Nearly alone, because their calls must be quicker than the change feed, and some wait only for its second.
-        *(dataclasses.replace(on_platform(name, (CASES,), PYTEST_ADDOPTS=WITHOUT_SOAK), jobs=2)
-          for name in ("host", "container")),
-        Phase("plain", PLAIN, ("*",), (FAULT_RUN, CASES, *DEFAULT, *PER_FEATURE, *UPGRADES, *COMPUTING, *ON_REQUEST),
-              with_variables(EXPLORE_SEQUENCES=6, PYTEST_ADDOPTS=WITHOUT_SOAK)),
-        Phase("upgrade", PLAIN, UPGRADES, variables=with_variables(PYTEST_ADDOPTS=WITHOUT_SOAK), before=BUILD_RELEASE),
-        Phase("behind", PLAIN, (EXPLORER,), variables=with_variables(EXPLORE_MODE="behind", EXPLORE_SEQUENCES=4)),
-        Phase("hard", PLAIN, (EXPLORER,), variables=with_variables(EXPLORE_MODE="hard", EXPLORE_SEQUENCES=2)),
-        Phase("restart", PLAIN, (EXPLORER,), variables=with_variables(EXPLORE_MODE="restart", EXPLORE_SEQUENCES=2)),
-        Phase("exclusive", PLAIN, (EXPLORER,),
-              variables=with_variables(EXPLORE_MODE="exclusive exclusive-behind", EXPLORE_SEQUENCES=2)),
-        Phase("evict", PLAIN, (EXPLORER,), variables=with_variables(EXPLORE_MODE="turns+evict", EXPLORE_SEQUENCES=2)),
-        on_platform("container", IN_CONTAINER, SEED=2, EXPLORE_SEQUENCES=3),
-        sanitized("asan", ASAN, ("unit/*", "fuzz/*", FIRST_SEEDS, *SHORT_SCRIPTS, *DRIVER_SLICE), LONG_UNDER_ASAN,
-                  FUZZ_RUNS=2000, FUZZ_SECONDS=0, KVFS_SIM_COUNT=4),
-        sanitized("tsan", TSAN, (*THREADED, *DRIVER_SLICE)),
-        # Beside the sanitized tests, because the builds for those take the spare time of the plain ones.
-        Phase("plain", PLAIN, COMPUTING, (*DEFAULT, *PER_FEATURE, *ON_REQUEST),
-              with_variables(PYTEST_ADDOPTS=WITHOUT_SOAK), jobs=SANITIZED_JOBS),
-        dataclasses.replace(sanitized("asan", ASAN, (FAULT_RUN,)), jobs=1),  # alone, like the plain one
-    ]
-    in_memory = scratch.in_memory()
-    return [*(dataclasses.replace(phase, parts=parts) for phase in short),
-            *(dataclasses.replace(phase, parts=parts, scratch_variables=in_memory) for phase in long)]
 
 
 def plain():
@@ -249,26 +223,28 @@ def applications():
 
 
 def soak(seed, seconds, directory):
-    """What the soak runs once for a commit, in this order. directory: for what a phase keeps between runs."""
+    """What the soak runs, in this order if none has passed yet. directory: for what a phase keeps between runs."""
     coverage = f"{ROOT}/tests/runner/coverage.sh", str(COVERAGE.path), str(directory / "coverage")
     return [
+        Phase("planted", PLAIN, ("whole/test_planted.py",), slowdown=8),
+        Phase("small", PLAIN, UNDER_LOAD, jobs=1, slowdown=3),
+        on_platform(KERNELS[0], (CASES,)),
         sanitized("asan", ASAN, ("unit/*", "sim/*", *SCRIPTS), NEMESIS_SECONDS=100),
         sanitized("tsan", TSAN, SCRIPTS),
         *fresh_seeds(seed, seconds),
         Phase("coverage", COVERAGE,
               ("unit/*", "sim/*", *SCRIPTS, *tests_of("package", "backup_guide failover_command")),
-              ("csi/*", FAULT_RUN, *UNDER_LOAD, *ON_REQUEST),
+              ("csi/*", CASES, FAULT_RUN, *UNDER_LOAD, *ON_REQUEST),
               with_variables(EXPLORE_SEQUENCES=6, PYTEST_ADDOPTS=WITHOUT_SOAK),
               scratch_variables=scratch.in_memory(), slowdown=2,
               wrapper=(*coverage, "run"), before=(*coverage, "prepare"), after=(*coverage, "report")),
-        Phase("planted", PLAIN, ("whole/test_planted.py",), slowdown=8),
         Phase("plain", PLAIN, ON_REQUEST, (OLD_RELEASES, ARM64_PACKAGE)),
         Phase("upgrade", PLAIN, (*UPGRADES, OLD_RELEASES), slowdown=2, before=(*BUILD_RELEASE, "--all")),
         *applications(),
         Phase("cases", PLAIN, (CASES,)),
         Phase("links", PLAIN, (SLOW_LINKS,), slowdown=3),
-        Phase("small", PLAIN, UNDER_LOAD, jobs=1, slowdown=3),
         Phase("clang", CLANG, PER_FEATURE),
-        *(on_platform(name) for name in PLATFORMS if not name.startswith("linux-")),
-        *(on_platform(name, KERNEL_SOAK) for name in PLATFORMS if name.startswith("linux-")),
+        *(on_platform(name) for name in PLATFORMS if name not in KERNELS),
+        on_platform(KERNELS[0], KERNEL_SOAK),
+        on_platform(KERNELS[1], (CASES, *KERNEL_SOAK)),
     ]

@@ -1,7 +1,7 @@
-"""pool.py - runs jobs side by side, in two lanes.
+"""pool.py - one queue of jobs, which run side by side in lanes.
 
-Tests with real timeouts run a fixed number at a time, so each run puts the same load on them. They often wait, and
-jobs that only compute use that time at a lower priority."""
+Each job limits how many run in its lane, which bounds the load on the tests with real timeouts. They often wait,
+and builds and jobs that only compute use that time at a lower priority."""
 import contextlib
 import dataclasses
 import enum
@@ -15,26 +15,30 @@ import time
 import sanitizers
 
 # A tenth of the usual share. With much less, a job could hold a lock of the file system for as long as a timeout.
-SPARE_NICENESS = 10
+LOW_NICENESS = 10
 KILL_AFTER_S = 30  # a script that is told to end first stops its nodes and mounts
 EXIT_SKIPPED = 77
 TIMED_OUT = "timed out"
 
 
-class Lane(enum.Enum):
+class Lane(enum.IntEnum):
+    BUILD = enum.auto()  # uses all processors. Other jobs wait for it, so no spare one starts meanwhile
     TIMED = enum.auto()
     SPARE = enum.auto()  # its result must not depend on how slowly it runs
+    ALONE = enum.auto()  # load could hide its race, so it runs when all other lanes are empty
 
 
 @dataclasses.dataclass
 class Job:
     label: str
     command: list
-    repeat: str  # the command for a person
     log: pathlib.Path
-    priority: int
-    limit_s: float
     lane: Lane = Lane.TIMED
+    width: int = 1  # while it runs, its lane has at most so many jobs
+    limit_s: float = math.inf
+    expected_s: float = 0
+    repeat: str = ""  # the command for a person
+    inputs: str = ""  # a hash of all that its result depends on
 
 
 @dataclasses.dataclass
@@ -49,9 +53,9 @@ class Result:
 
 def lower_priority():
     """Linux may share the processors among sessions first, and each job has its own."""
-    os.nice(SPARE_NICENESS)
+    os.nice(LOW_NICENESS)
     with contextlib.suppress(OSError):
-        pathlib.Path("/proc/self/autogroup").write_text(str(SPARE_NICENESS))
+        pathlib.Path("/proc/self/autogroup").write_text(str(LOW_NICENESS))
 
 
 class Run:
@@ -59,11 +63,12 @@ class Run:
         self.job, self.began, self.ended_at = job, time.monotonic(), None
         self.deadline = self.began + job.limit_s
         self.reports = sanitizers.Reports()
+        is_low = job.lane in (Lane.BUILD, Lane.SPARE)
         job.log.parent.mkdir(parents=True, exist_ok=True)
         with open(job.log, "wb") as log:
             self.child = subprocess.Popen(job.command, cwd=directory, stdin=subprocess.DEVNULL, stdout=log, stderr=log,
                                           env={**os.environ, **self.reports.variables()}, start_new_session=True,
-                                          preexec_fn=lower_priority if job.lane is Lane.SPARE else None)
+                                          preexec_fn=lower_priority if is_low else None)
 
     def end(self):
         self.ended_at = self.ended_at or time.monotonic()
@@ -93,28 +98,46 @@ class Run:
 
 
 class Pool:
-    """Runs n_timed timed jobs at a time, and a spare one for each processor. Calls on_result(result) for each."""
+    """Calls on_result(result) for each job. That may add more jobs."""
 
-    def __init__(self, directory, n_timed, on_result):
+    def __init__(self, directory, on_result):
         self.directory, self.on_result = directory, on_result
-        self.widths = {Lane.TIMED: n_timed, Lane.SPARE: len(os.sched_getaffinity(0))}
-        self.running = []
+        self.waiting, self.running = [], []
 
-    def run(self, jobs, start_before=math.inf):
-        """Starts jobs in order, until that monotonic time. Each runs until it ends or reaches its own limit."""
-        waiting = list(jobs)
+    def add(self, *jobs):
+        """A lane starts wide and then narrows, so it seldom drains. Of equal widths, the longest job starts first."""
+        self.waiting += jobs
+        self.waiting.sort(key=lambda job: (job.lane, -job.width, -job.expected_s))
+
+    def run(self, start_before=math.inf):
+        """Starts jobs until that monotonic time. Each runs until it ends or reaches its own limit."""
         try:
-            while waiting or self.running:
+            while self.waiting or self.running:
                 if time.monotonic() >= start_before:
-                    waiting.clear()
-                for job in list(waiting):
-                    if len(self.in_lane(job.lane)) < self.widths[job.lane]:
-                        waiting.remove(job)
-                        self.running.append(Run(job, self.directory))
+                    self.waiting.clear()
+                self.start_jobs()
                 for result in self.collect():
                     self.on_result(result)
         finally:
             self.abandon()
+
+    def start_jobs(self):
+        """No job overtakes another of its lane, or a narrow one might never start."""
+        full_lanes = set()
+        for job in list(self.waiting):
+            if job.lane not in full_lanes and self.has_room_for(job):
+                self.waiting.remove(job)
+                self.running.append(Run(job, self.directory))
+            else:
+                full_lanes.add(job.lane)
+
+    def has_room_for(self, job):
+        jobs = [job, *(run.job for run in self.running)]
+        lanes = {other.lane for other in jobs}
+        if (Lane.ALONE in lanes and len(lanes) > 1) or (job.lane is Lane.SPARE and Lane.BUILD in lanes):
+            return False
+        widths = [other.width for other in jobs if other.lane is job.lane]
+        return len(widths) <= min(widths)
 
     def abandon(self):
         """Ends the jobs that an interruption has left running. Only a sanitizer's report counts against them."""
@@ -125,13 +148,11 @@ class Pool:
                 if result.reports:
                     self.on_result(dataclasses.replace(result, output="", error=""))
 
-    def in_lane(self, lane):
-        return [run for run in self.running if run.job.lane is lane]
-
     def collect(self):
         time.sleep(0.05)
-        if self.in_lane(Lane.TIMED):  # those may leave no processor time, so the limits of the others begin later
-            for run in self.in_lane(Lane.SPARE):
+        spare = [run for run in self.running if run.job.lane is Lane.SPARE]
+        if len(spare) < len(self.running):  # the others may leave no processor time, so these limits begin later
+            for run in spare:
                 run.deadline = time.monotonic() + run.job.limit_s
         results = []
         for run in list(self.running):

@@ -1,129 +1,94 @@
-"""soak.py - the long runs. They take many hours, so a record of each commit lets one run continue the last."""
-import hashlib
+"""soak.py - the long runs. They take many hours, so each begins with what has gone longest without a pass."""
+import itertools
 import math
 import random
-import subprocess
-import textwrap
 import time
 
-from builds import ROOT
-from pool import Pool
-from runner import must
+from record import FAIL, PASS, SKIP
+from report import print_names
+from runner import CommandFailed, must
 
 SEEDED_PHASE_S = 5 * 60  # at most
-
-
-def working_tree_id(root=ROOT):
-    """Returns the commit, followed by a hash of the uncommitted changes, if there are any."""
-    def git(*words):
-        return subprocess.run(["git", *words], cwd=root, capture_output=True, check=True).stdout
-
-    if not (root / ".git").exists():
-        return "unversioned"
-    commit = git("rev-parse", "--short=12", "HEAD").decode().strip()
-    new_files = git("ls-files", "-z", "--others", "--exclude-standard").decode().split("\0")[:-1]
-    changes = git("diff", "--binary", "HEAD") + (git("hash-object", "--", *new_files) if new_files else b"")
-    return f"{commit}+{hashlib.sha256(changes).hexdigest()[:8]}" if changes else commit
-
-
-def fresh_seed():
-    return random.randrange(1, 1 << 30)
-
-
-class Record:
-    """The verdicts of one commit's soak, as lines of "VERDICT LABEL", and its seed.
-
-    The seed stays, so that a test which has failed is repeated with the same one."""
-
-    def __init__(self, directory):
-        self.directory, self.path = directory, directory / "verdicts"
-        directory.mkdir(parents=True, exist_ok=True)
-        if not (directory / "seed").exists():
-            (directory / "seed").write_text(f"{fresh_seed()}\n")
-        self.seed = int((directory / "seed").read_text())
-        self.path.touch()
-        self.history = {}
-        for line in self.path.read_text().splitlines():
-            verdict, _, label = line.partition(" ")
-            self.history.setdefault(label, []).append(verdict)
-
-    def add(self, label, verdict):
-        self.history.setdefault(label, []).append(verdict)
-        with open(self.path, "a") as file:
-            print(verdict, label, file=file)
-
-    def verdict(self, label):
-        """Returns the latest one, or None if the test has not run."""
-        return self.history.get(label, [None])[-1]
+N_SEEDS = 1 << 30
 
 
 class Soak:
-    """make_phases(seed, seconds, directory) gives what runs once for a commit, and make_round(seed, seconds) what
-    fills the remaining time."""
+    """tree_id: a hash of all sources. It is the input of every job and gives the seed, so a failure repeats with that.
 
-    def __init__(self, runner, record, make_phases, make_round):
-        self.runner, self.record, self.make_round = runner, record, make_round
-        phases = make_phases(record.seed, SEEDED_PHASE_S, record.directory)
+    make_phases(seed, seconds, directory) gives what runs once for a tree, and make_round(seed, seconds) what fills the
+    remaining time."""
+
+    def __init__(self, runner, tree_id, directory, make_phases, make_round):
+        self.runner, self.record, self.tree_id, self.make_round = runner, runner.record, tree_id, make_round
+        self.seed = 1 + int(tree_id, 16) % N_SEEDS
+        phases = make_phases(self.seed, SEEDED_PHASE_S, directory / tree_id)
         self.selected = [(phase, tests) for phase in phases if (tests := runner.select(phase))]
 
+    def verdicts(self, phase, test):
+        """Returns those for this tree, in order."""
+        return [entry.verdict for entry in self.record.entries(phase.label_of(test), self.tree_id)]
+
     def having(self, verdict, phase, tests):
-        return [test for test in tests if self.record.verdict(f"{phase.label}/{test}") == verdict]
+        return [test for test in tests if [None, *self.verdicts(phase, test)][-1] == verdict]
+
+    def last_time(self, phase, test, verdicts=(PASS, SKIP)):
+        """Returns when it last had such a verdict for any tree, or 0."""
+        return max((entry.began for entry in self.record.entries(phase.label_of(test)) if entry.verdict in verdicts),
+                   default=0)
+
+    def due(self):
+        """What has failed for this tree comes last, so that a test which hangs cannot keep the others from running."""
+        return [pair for verdict in (None, FAIL)
+                for pair in sorted(((phase, test) for phase, tests in self.selected
+                                    for test in self.having(verdict, phase, tests)),
+                                   key=lambda pair: self.last_time(*pair))]
 
     def is_complete(self):
-        return bool(self.selected) and not any(self.having(verdict, *pair) for pair in self.selected
-                                               for verdict in (None, "FAIL"))
+        return bool(self.selected) and not self.due()
 
     def run(self, minutes):
         """Starts no test after so many minutes; 0 is no limit. A test that has started is never cut short."""
         end = time.monotonic() + (minutes * 60 or math.inf)
-        print(f"Record {self.record.directory.name}, seed {self.record.seed}", flush=True)
-        # What has failed before comes last, so that a test which hangs cannot keep the others from running.
-        due = [(phase, self.having(verdict, phase, tests)) for verdict in (None, "FAIL")
-               for phase, tests in self.selected]
-        try:
-            for phase, tests in due:
-                self.run_phase(phase, tests, end, self.add_to_record)
-            while minutes and self.is_complete() and not self.runner.report.failures and self.run_round(end):
-                pass
-        finally:
-            self.summarize()
+        print(f"Sources {self.tree_id}, seed {self.seed}", flush=True)
+        for phase, pairs in itertools.groupby(self.due(), lambda pair: pair[0]):
+            self.run_phase(phase, [test for _, test in pairs], end)
+        while minutes and self.is_complete() and not self.runner.report.failures and self.run_round(end):
+            pass
 
-    def add_to_record(self, result):
-        self.record.add(result.job.label, self.runner.report.add(result))
-
-    def run_phase(self, phase, tests, end, on_result):
-        if time.monotonic() < end:
-            Pool(ROOT, phase.jobs, on_result).run(self.runner.prepare(phase, tests), start_before=end)
+    def run_phase(self, phase, tests, end):
+        """One at a time, so that nothing is built for which no time will be left."""
+        if tests and time.monotonic() < end:
+            self.runner.run([(phase, tests)], start_before=end)
 
     def run_round(self, end):
         """Runs the seeded phases with a new seed. Returns False if there is no time, or the filter leaves none."""
-        seed, seconds_left = fresh_seed(), end - time.monotonic()
+        seed, seconds_left = random.randrange(1, N_SEEDS), end - time.monotonic()
         n_phases = sum(bool(self.runner.select(phase)) for phase in self.make_round(seed, SEEDED_PHASE_S))
         if seconds_left <= 0 or n_phases == 0:
             return False
         print(f"Seed {seed}", flush=True)
+        self.runner.inputs = lambda *_: f"{self.tree_id} with the seed {seed}"
         for phase in self.make_round(seed, int(min(SEEDED_PHASE_S, seconds_left / n_phases))):
-            self.run_phase(phase, self.runner.select(phase), end, self.runner.report.add)
+            self.run_phase(phase, self.runner.select(phase), end)
         return True
 
-    def summarize(self):
+    def summarize(self, release, released_at):
         """Prints the record, with earlier runs, and names each test that has not passed."""
         for phase, _ in self.selected:
             if phase.after and not self.having(None, phase, self.runner.select(phase, is_filtered=False)):
-                with self.runner.reporting(f"the report of {phase.label}"):
+                try:
                     print(must(phase.after), end="", flush=True)
-        print(f"Record {self.record.directory.name}:")
+                except CommandFailed as failure:
+                    self.runner.report.fail(f"the report of {phase.label}", str(failure))
+        print(f"Sources {self.tree_id}:")
         for phase, tests in self.selected:
-            passed = self.having("pass", phase, tests)
+            passed = self.having(PASS, phase, tests)
+            overdue = [test for test in tests if self.last_time(phase, test, [PASS]) <= released_at]
             print(f"{phase.label}: {len(passed)} of {len(tests)} files passed")
-            print_names("passed after a failure",
-                        [test for test in passed if "FAIL" in self.record.history[f"{phase.label}/{test}"]])
-            for title, verdict in ("skipped", "skip"), ("failed", "FAIL"), ("not run yet", None):
-                names = self.having(verdict, phase, tests)
-                print_names(title, ["all"] if len(names) == len(tests) > 1 else names)
-
-
-def print_names(title, names):
-    if names:
-        print(textwrap.fill(" ".join(names), 120, initial_indent=f"  {title}: ", subsequent_indent="    ",
-                            break_on_hyphens=False))
+            for title, names in {
+                "passed after a failure": [test for test in passed if FAIL in self.verdicts(phase, test)],
+                "skipped": self.having(SKIP, phase, tests),
+                "failed": self.having(FAIL, phase, tests),
+                f"no pass since {release}": overdue,
+            }.items():
+                print_names(f"  {title}", ["all"] if len(names) == len(tests) > 1 else names)

@@ -1,24 +1,14 @@
-"""test_runner.py - a hang and a sanitizer's report fail a run, and the soak continues where it has stopped."""
-import dataclasses
-import fnmatch
+"""test_runner.py - a hang and a sanitizer's report fail a run, and the pool keeps the load on its jobs fixed."""
 import os
-import re
 import shutil
 import subprocess
 import sys
-import time
 
 import pytest
 
 import kvtest
-import plan
-import scratch
-import soak
-from builds import Build
-from plan import Phase
 from pool import Job, Lane, Pool
 from report import Report
-from runner import Runner
 from sanitizers import OPTIONS
 
 # Each fault comes before "ready". The process then waits, as a node does until its test kills it.
@@ -70,13 +60,19 @@ print("ok it works")
 """
 
 
-def job(directory, label, command, limit_s=300, lane=Lane.TIMED):
-    return Job(label, command, "", directory / f"{label}.log", 0, limit_s, lane)
+def job(directory, label, command, **how):
+    return Job(label, command, directory / f"{label}.log", **how)
+
+
+def run_all(directory, on_result, *jobs):
+    pool = Pool(directory, on_result)
+    pool.add(*jobs)
+    pool.run()
 
 
 def run(directory, command, limit_s=300):
     report = Report()
-    Pool(directory, 1, report.add).run([job(directory, "test", command, limit_s)])
+    run_all(directory, report.add, job(directory, "test", command, limit_s=limit_s))
     return report
 
 
@@ -127,176 +123,33 @@ def test_a_hang_is_a_failure_even_if_the_test_then_exits_as_passed(tmp_path):
     assert report.finish() == 1
 
 
-def test_timed_jobs_run_a_fixed_number_at_a_time(tmp_path, monkeypatch):
-    """Each waits until the pool has started all that it allows, and has looked for more."""
-    report, counts = Report(), []
-    pool = Pool(tmp_path, 2, report.add)
-    collect = pool.collect
-
-    def count_and_collect():
-        counts.append(len(pool.running))
-        if len(counts) == 30:
-            (tmp_path / "go").touch()
-        return collect()
-
-    monkeypatch.setattr(pool, "collect", count_and_collect)
-    pool.run(job(tmp_path, str(i), ["sh", "-c", "until [ -e go ]; do sleep 0.05; done; echo ok"]) for i in range(5))
-    assert counts[:30] == [2] * 30 and max(counts) == 2
-
-
 def test_a_spare_job_yields_to_timed_ones_and_its_limit_begins_after_them(tmp_path):
     results = []
-    Pool(tmp_path, 1, results.append).run([
-        job(tmp_path, "timed", ["sh", "-c", "until [ -e begun ]; do sleep 0.05; done; sleep 1; nice"]),
-        job(tmp_path, "spare", ["sh", "-c", "nice; touch begun; sleep 300"], limit_s=0.3, lane=Lane.SPARE)])
+    run_all(tmp_path, results.append,
+            job(tmp_path, "timed", ["sh", "-c", "until [ -e begun ]; do sleep 0.05; done; sleep 1; nice"]),
+            job(tmp_path, "spare", ["sh", "-c", "nice; touch begun; sleep 300"], limit_s=0.3, lane=Lane.SPARE))
     assert [(result.job.label, result.error) for result in results] == [("timed", ""), ("spare", "timed out")]
     assert [int(result.output) for result in results] == [os.nice(0), min(os.nice(0) + 10, 19)]
 
 
-@dataclasses.dataclass(frozen=True)
-class ShellBuild(Build):
-    """Has one test, and notes in a file when it is compiled."""
-    compiler: str = "true"
-    test: str = "true"
-
-    def setup_command(self):
-        return ["true"]
-
-    def compile_command(self, tests):
-        return ["sh", "-c", f"touch '{self.path}.built'; {self.compiler}"]
-
-    def tests(self):
-        return {"unit/a": {"name": "a", "cmd": ["sh", "-c", f"{self.test}; echo ok a"], "env": {}, "priority": 0,
-                           "timeout": 60}}
+def waves(directory, **jobs):
+    """Returns the names of the jobs that start together, if they also end together. jobs: (lane, width, seconds)."""
+    pool, found = Pool(directory, None), []
+    pool.add(*(job(directory, name, ["sleep", "300"], lane=lane, width=width, expected_s=seconds)
+               for name, (lane, width, seconds) in jobs.items()))
+    while pool.waiting:
+        pool.start_jobs()
+        found.append("".join(sorted(run.job.label for run in pool.running)))
+        pool.abandon()
+    return found
 
 
-@pytest.mark.parametrize("compiler, n_passed, failures", [("true", 2, []),
-                                                          ("false", 1, ["FAILED the build for second"])])
-def test_the_next_build_begins_beside_the_tests_and_its_failure_counts_once(tmp_path, compiler, n_passed, failures):
-    first = ShellBuild(str(tmp_path / "first"), (), test=f"until [ -e '{tmp_path}/second.built' ]; do sleep 0.05; done")
-    second = ShellBuild(str(tmp_path / "second"), (), compiler=compiler)
-    runner = Runner("", "--full")
-    runner.run([Phase("first", first, ("*",), jobs=2), Phase("second", second, ("*",), jobs=1)])
-    assert (runner.report.n_passed, runner.report.failures) == (n_passed, failures)
+def test_each_job_limits_the_width_of_its_lane_and_the_longest_start_first(tmp_path):
+    assert waves(tmp_path, **{name: (Lane.TIMED, 3, i) for i, name in enumerate("abcde")}) == ["cde", "ab"]
+    assert waves(tmp_path, a=(Lane.TIMED, 2, 9), b=(Lane.TIMED, 2, 8), c=(Lane.TIMED, 6, 7), d=(Lane.TIMED, 6, 6),
+                 e=(Lane.SPARE, 2, 1)) == ["cde", "ab"]
 
 
-@dataclasses.dataclass
-class ShellPhase:
-    label: str
-    scripts: dict
-    jobs: int = 1
-    after: tuple = ()
-
-
-class ShellRunner:
-    """Stands in for the builds: its tests are shell commands, which note in `ran` that they have started."""
-
-    def __init__(self, directory):
-        self.directory, self.report = directory, Report()
-
-    @staticmethod
-    def select(phase):
-        return list(phase.scripts)
-
-    def prepare(self, phase, tests):
-        return [job(self.directory, f"{phase.label}/{test}",
-                    ["sh", "-c", f"cd '{self.directory}'; echo {test} >>ran; {phase.scripts[test]}"]) for test in tests]
-
-
-def run_soak(directory, phases, minutes=0):
-    """Returns the tests that it has started, its exit status and its seed."""
-    (directory / "ran").write_text("")
-    runner, record = ShellRunner(directory), soak.Record(directory / "record")
-    one = soak.Soak(runner, record, lambda *_: phases, lambda *_: [])
-    one.run(minutes)
-    status = runner.report.finish(is_anything_due=not one.is_complete())
-    return (directory / "ran").read_text().split(), status, record.seed
-
-
-def test_the_soak_lets_a_test_finish_names_the_rest_and_continues(tmp_path, monkeypatch, capsys):
-    real_time = time.monotonic
-    monkeypatch.setattr(time, "monotonic", lambda: real_time() + 120 * (tmp_path / "late").exists())
-    phases = [ShellPhase("one", {"a": "touch late; sleep 0.3; echo ok a", "b": "echo ok b"}),
-              ShellPhase("two", {"c": "echo ok c", "d": "echo '# skipped: d'"})]
-
-    ran, status, seed = run_soak(tmp_path, phases, minutes=1)
-    assert (ran, status) == (["a"], 0)
-    assert ("one: 1 of 2 files passed\n  not run yet: b\n"
-            "two: 0 of 2 files passed\n  not run yet: all\n") in capsys.readouterr().out
-
-    assert run_soak(tmp_path, phases) == (["b", "c", "d"], 0, seed)
-    assert "one: 2 of 2 files passed\ntwo: 1 of 2 files passed\n  skipped: d\n" in capsys.readouterr().out
-    assert run_soak(tmp_path, phases) == ([], 0, seed)
-
-
-def test_the_soak_repeats_a_failure_last_and_remembers_it(tmp_path, capsys):
-    flaky = ShellPhase("one", {"a": "test -e fixed && echo ok a", "b": "echo ok b"})
-    assert run_soak(tmp_path, [flaky])[:2] == (["a", "b"], 1)
-    assert "  failed: a\n" in capsys.readouterr().out
-    assert run_soak(tmp_path, [flaky, ShellPhase("two", {"c": "echo ok c"})])[:2] == (["c", "a"], 1)
-
-    (tmp_path / "fixed").touch()
-    assert run_soak(tmp_path, [flaky])[:2] == (["a"], 0)
-    assert "  passed after a failure: a\n" in capsys.readouterr().out
-
-
-def test_every_change_of_the_sources_has_its_own_record(tmp_path):
-    def commit():
-        for words in ["add", "."], ["-c", "user.name=test", "-c", "user.email=test@example.org", "commit", "-m", "x"]:
-            subprocess.run(["git", *words], cwd=tmp_path, check=True, capture_output=True)
-
-    subprocess.run(["git", "init", tmp_path], check=True, capture_output=True)
-    source = tmp_path / "a.c"
-    source.write_text("1")
-    commit()
-    ids = []
-    for change in (lambda: None, lambda: source.write_text("2"), lambda: source.write_text("3"),
-                   lambda: (tmp_path / "new.c").write_text("1"), lambda: (tmp_path / "new.c").write_text("2"), commit):
-        change()
-        ids.append(soak.working_tree_id(tmp_path))
-        assert soak.working_tree_id(tmp_path) == ids[-1]
-    assert len(set(ids)) == len(ids)
-
-
-@pytest.mark.parametrize("is_usable", [True, False])
-def test_only_the_added_tests_that_need_no_disk_run_in_memory(tmp_path, monkeypatch, is_usable):
-    def in_memory(phases):
-        tests = "node/test_disk.py", "node/test_kv.py", "node/test_watch.py", plan.FAULT_RUN
-        return {f"{phase.label}/{test}" for phase in phases for test in phase.select(tests, "")
-                if "TMPDIR" in phase.variables_of(test)}
-
-    monkeypatch.setattr(scratch, "is_usable", lambda _: is_usable)
-    assert in_memory(plan.rest()) == ({"plain/node/test_watch.py", "asan/node/test_kv.py"} if is_usable else set())
-    soak_checks = [phase for phase in plan.soak(1, 60, tmp_path) if phase.label != "coverage"]
-    assert in_memory([*plan.default(), *soak_checks]) == set()
-
-
-def all_tests():
-    top = plan.ROOT / "tests"
-    return [*(str(path.relative_to(top)).removesuffix(".c") for pattern in ("*/test_*.py", "unit/test_*.c", "sim/*.c")
-              for path in top.glob(pattern)), "whole/quick_seeds", plan.FIRST_SEEDS, "whole/more_seeds", "lint/lint"]
-
-
-def selected(phases):
-    return sorted((phase.label, test) for phase in phases for test in phase.select(all_tests(), ""))
-
-
-def test_the_full_run_has_each_test_once_on_the_plain_build():
-    full = [test for label, test in selected([*plan.default(), *plan.rest()]) if label in ("plain", "host", "upgrade")]
-    assert sorted(full) == sorted(set(all_tests()) - set(plan.ON_REQUEST))
-
-
-def test_the_default_run_names_only_tests_that_exist():
-    assert [pattern for pattern in (*plan.DEFAULT, *plan.LONG_UNIT) if not fnmatch.filter(all_tests(), pattern)] == []
-
-
-def test_the_jobs_of_the_workflow_add_up_to_the_rest():
-    parts = re.search(r"part: \[(.*)\]", (plan.ROOT / ".github/workflows/ci.yml").read_text())[1].split(", ")
-    parts.remove("default")
-    assert selected(phase for part in parts for phase in plan.rest((part,))) == selected(plan.rest())
-
-
-def test_a_machine_with_little_memory_or_no_tmpfs_uses_its_disk(tmp_path, monkeypatch):
-    assert not scratch.is_usable(tmp_path / "missing")
-    monkeypatch.setattr(scratch, "available_memory", lambda: scratch.MIN_FREE_BYTES - 1)
-    assert scratch.in_memory() == {}
+def test_spare_jobs_start_after_the_builds_and_some_jobs_run_alone(tmp_path):
+    assert waves(tmp_path, a=(Lane.ALONE, 2, 99), b=(Lane.ALONE, 1, 98), c=(Lane.ALONE, 2, 97), s=(Lane.SPARE, 2, 9),
+                 t=(Lane.TIMED, 6, 1), x=(Lane.BUILD, 1, 1), y=(Lane.BUILD, 1, 1)) == ["tx", "y", "s", "ac", "b"]

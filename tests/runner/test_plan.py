@@ -1,0 +1,129 @@
+"""test_plan.py - each test belongs to a tier, no run of 0.8.0's CI is lost, and a release needs both tiers."""
+import collections
+import fnmatch
+import json
+import re
+import subprocess
+import sys
+
+import pytest
+
+import kvtest
+import plan
+import release
+import scratch
+import sources
+import tiers
+from builds import PLAIN, ROOT
+from times import UNKNOWN, Row
+
+UNDIVIDED_CI = "9cf2ea96"  # 0.8.0, whose CI ran everything for every change
+LIST_ITS_RUNS = """
+import json, plan, sys
+print(json.dumps([(phase.label, test, phase.variables) for phase in (*plan.default(), *plan.rest())
+                  for test in phase.select(sys.argv[1:], "")]))
+"""
+
+
+@pytest.fixture(scope="module")
+def tests():
+    """Those of the plain build, as meson lists them."""
+    return list(PLAIN.tests())
+
+
+def runs(phases, tests):
+    """Returns the phase of each label."""
+    found = [(phase.label_of(test), phase) for phase in phases
+             for test in phase.select(phase.build.test_names(tests), "")]
+    assert [label for label, n in collections.Counter(label for label, _ in found).items() if n > 1] == []
+    return dict(found)
+
+
+def test_each_test_runs_in_a_tier_or_only_on_request(tests):
+    covered = {label.partition("/")[2] for label in runs([*plan.default(), *tiers.both()], tests)}
+    assert set(tests) - covered == set(plan.ON_REQUEST)
+    assert {str(path.relative_to(ROOT / "tests")) for path in ROOT.glob("tests/*/test_*.py")} <= set(tests)
+
+
+def test_each_run_of_the_undivided_ci_belongs_to_a_tier_or_repeats_one_under_asan(tests, tmp_path):
+    if not release.in_history(UNDIVIDED_CI):
+        kvtest.unavailable(f"commit {UNDIVIDED_CI} in git history")
+    archive = subprocess.check_output(["git", "archive", f"{UNDIVIDED_CI}:tests/runner"], cwd=ROOT)
+    subprocess.run(["tar", "-x"], input=archive, cwd=tmp_path, check=True)
+    old_runs = json.loads(subprocess.check_output([sys.executable, "-c", LIST_ITS_RUNS, *plan.ASAN.test_names(tests)],
+                                                  cwd=tmp_path))
+    now, first = runs([*plan.default(), *tiers.both()], tests), runs(tiers.first(), tests)
+    lost = []
+    for name, test, variables in old_runs:
+        if name == "plain" and plan.matches(test, ("fuzz/*", *plan.UPGRADES)):
+            continue  # that build had no fuzzers, and that plan does not know of newer tests with a release's programs
+        if name == "upgrade":  # from 0.7.0, whose cases are now selected by its name
+            name, variables = "upgrade-0.7.0" if test in tiers.FROM_EARLIER else name, plan.FIXED_SEEDS
+        is_repeat = name == "plain" and plan.matches(test, ("unit/*", *plan.SHORT)) and f"asan/{test}" in first
+        phase = now.get(f"{name}/{test}")
+        if not (variables.items() <= phase.variables.items() if phase else is_repeat):
+            lost.append(f"{name}/{test}")
+    assert len(old_runs) > len(tests) and lost == []
+
+
+def test_the_parts_of_the_seeds_leave_none_out():
+    commands = [test["cmd"] for name, test in PLAIN.tests().items() if name == plan.FIRST_SEEDS or
+                plan.matches(name, (plan.MORE_SEEDS,))]
+    seeds = sorted(seed for _, first, count, *_ in commands for seed in range(int(first), int(first) + int(count)))
+    last = re.search(r"^LAST_SEED = (\d+)", (ROOT / "tests/whole/test_planted.py").read_text(), re.M)[1]
+    assert seeds == list(range(1, int(last) + 1))
+
+
+def test_a_version_that_is_no_release_yet_needs_both_tiers(monkeypatch):
+    assert list(sources.releases().items()) == [(known.name, known.commit) for known in release.RELEASES]
+    assert subprocess.check_output([kvtest.KVNODE, "--version"], text=True).split()[1] == sources.version()
+    for version, tier in (release.LATEST.name, "1"), ("99.0.0", "both"):
+        monkeypatch.setattr(sources, "version", lambda version=version: version)
+        assert tiers.due() == tier
+
+
+def test_the_first_tier_adds_the_most_recently_changed_tests_that_fit(tests, monkeypatch):
+    changed = ["mount/test_basic.py", "lib/kvtest.py", "node/test_watch.py", "node/test_big.py", "node/test_cli.py",
+               "node/test_disk.py"]
+    monkeypatch.setattr(sources, "changed_tests", lambda: changed)
+    times = {"plain/node/test_watch.py": Row(0, tiers.RECENT_CPU_S - UNKNOWN.cpu_seconds),
+             "plain/node/test_big.py": Row(0, UNKNOWN.cpu_seconds + 1)}
+    added = runs([*plan.default(), *tiers.first_alone(tests, times)], tests).keys()
+    assert added - runs([*plan.default(), *tiers.first()], tests).keys() == {
+        "changed/lint/lint", "plain/node/test_watch.py", "plain/node/test_cli.py"}
+
+
+def test_the_jobs_of_the_workflow_add_up_to_both_tiers(tests):
+    parts = re.search(r"part: \[(.*)\]", (ROOT / ".github/workflows/ci.yml").read_text())[1].split(", ")
+    parts.remove("default")
+    phases = [phase for part in parts for phase in tiers.both(part)]
+    assert runs(phases, tests).keys() == runs(tiers.both(), tests).keys()
+
+
+def test_the_default_run_names_only_tests_that_exist(tests):
+    assert [pattern for pattern in (*plan.DEFAULT, *plan.LONG_UNIT) if not fnmatch.filter(tests, pattern)] == []
+
+
+def test_the_soak_runs_the_cases_sanitized_and_on_other_platforms(tests, tmp_path):
+    labels = runs(plan.soak(1, 60, tmp_path), tests)
+    for name in "asan", "tsan", "user", "six-nodes", "linux-6.1":
+        assert f"{name}/cases/test_cases.py" in labels
+
+
+@pytest.mark.parametrize("is_usable", [True, False])
+def test_only_the_added_tests_that_need_no_disk_run_in_memory(tmp_path, monkeypatch, is_usable):
+    def in_memory(phases):
+        tests = "node/test_disk.py", "node/test_kv.py", "node/test_watch.py", plan.FAULT_RUN
+        return {phase.label_of(test) for phase in phases for test in phase.select(tests, "")
+                if "TMPDIR" in phase.variables_of(test)}
+
+    monkeypatch.setattr(scratch, "is_usable", lambda _: is_usable)
+    assert in_memory(tiers.both()) == ({"plain/node/test_watch.py", "asan/node/test_kv.py"} if is_usable else set())
+    soak_checks = [phase for phase in plan.soak(1, 60, tmp_path) if phase.label != "coverage"]
+    assert in_memory([*plan.default(), *soak_checks]) == set()
+
+
+def test_a_machine_with_little_memory_or_no_tmpfs_uses_its_disk(tmp_path, monkeypatch):
+    assert not scratch.is_usable(tmp_path / "missing")
+    monkeypatch.setattr(scratch, "available_memory", lambda: scratch.MIN_FREE_BYTES - 1)
+    assert scratch.in_memory() == {}
