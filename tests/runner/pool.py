@@ -59,11 +59,10 @@ def lower_priority():
 
 
 class Run:
-    def __init__(self, job, directory):
+    def __init__(self, job, directory, is_low):
         self.job, self.began, self.ended_at = job, time.monotonic(), None
         self.deadline = self.began + job.limit_s
         self.reports = sanitizers.Reports()
-        is_low = job.lane in (Lane.BUILD, Lane.SPARE)
         job.log.parent.mkdir(parents=True, exist_ok=True)
         with open(job.log, "wb") as log:
             self.child = subprocess.Popen(job.command, cwd=directory, stdin=subprocess.DEVNULL, stdout=log, stderr=log,
@@ -127,9 +126,14 @@ class Pool:
         for job in list(self.waiting):
             if job.lane not in full_lanes and self.has_room_for(job):
                 self.waiting.remove(job)
-                self.running.append(Run(job, self.directory))
+                self.running.append(Run(job, self.directory, self.has_low_priority(job)))
             else:
                 full_lanes.add(job.lane)
+
+    def has_low_priority(self, job):
+        """A build yields only if there are timed jobs, since no more arrive before it ends."""
+        lanes = {other.lane for other in (*self.waiting, *(run.job for run in self.running))}
+        return job.lane is Lane.SPARE or (job.lane is Lane.BUILD and Lane.TIMED in lanes)
 
     def has_room_for(self, job):
         jobs = [job, *(run.job for run in self.running)]

@@ -132,6 +132,13 @@ def test_a_spare_job_yields_to_timed_ones_and_its_limit_begins_after_them(tmp_pa
     assert [int(result.output) for result in results] == [os.nice(0), min(os.nice(0) + 10, 19)]
 
 
+@pytest.mark.parametrize("n_timed", [0, 1])
+def test_a_build_yields_only_to_timed_jobs(tmp_path, n_timed):
+    run_all(tmp_path, lambda _: None, job(tmp_path, "build", ["nice"], lane=Lane.BUILD),
+            *[job(tmp_path, "timed", ["true"])] * n_timed)
+    assert int((tmp_path / "build.log").read_text()) == min(os.nice(0) + 10 * n_timed, 19)
+
+
 def waves(directory, **jobs):
     """Returns the names of the jobs that start together, if they also end together. jobs: (lane, width, seconds)."""
     pool, found = Pool(directory, None), []
