@@ -22,7 +22,8 @@ LONG_UNDER_ASAN = "unit/test_power", "unit/test_repair", *mount_tests("files har
 # Each runs the Kubernetes plugin and provisioner together. The soak sanitizes all of csi/.
 DRIVER_SLICE = tests_of("csi", "random volumes")
 # The part of the first tier that needs no phase of its own.
-ALWAYS_PLAIN = "compat/*", "runner/*", "whole/*", "lint/tidy", "lint/layers", "node/test_power_cut.py"
+ALWAYS_PLAIN = ("compat/*", "runner/*", "whole/*", "node/test_power_cut.py",
+                "lint/tidy", "lint/layers", "lint/test_*")
 ROLLING_UPGRADES = tests_of("compat", "upgrade reload")
 # The last release before off-site backups. On its nodes, these tests check what later nodes cannot show.
 EARLIER_RELEASE = "0.7.0"
