@@ -101,7 +101,6 @@ static void merge_locked(struct inode_table *t, struct inode *in, struct inode *
         proxy_unbind_locked(proxy);
         make_proxy_locked(t, proxy, into);
     }
-    kernel_forget_name_locked(in);
     in->state = INODE_STALE;
     in->is_parted = false;
     make_proxy_locked(t, in, into);
@@ -117,10 +116,8 @@ enum merge_result inode_merge(struct inode_table *t, uint64_t id, struct candida
     if (in == NULL || inode_is_gone(in) || activation_of(in) != 0 || inode_is_gone(c.inode) ||
         activation_of(c.inode) != c.activation)
         result = MERGE_OBSOLETE;
-    else if (kernel_has_name_locked(in))
-        result = MERGE_HAS_NAME;
-    else if (is_in_use_locked(in))
-        result = MERGE_IN_USE;
+    else if (kernel_has_name_locked(in) || is_in_use_locked(in))
+        result = MERGE_BUSY;
     if (result == MERGE_DONE) {
         merge_locked(t, in, c.inode);
         table_release_locked(t, in); /* only its proxies may have kept it */
@@ -153,8 +150,10 @@ void inode_merge_inherited(struct inode_table *t, uint64_t id)
     table_lock(t);
     in = table_get_locked(t, id);
     if (in != NULL && in->kind == INODE_FILE && !inode_is_gone(in) && !inode_is_named(in) &&
-        !is_in_use_locked(in) && (principal = choose_principal_locked(t, in)) != in)
+        !is_in_use_locked(in) && (principal = choose_principal_locked(t, in)) != in) {
+        kernel_forget_name_locked(in); /* its revocation is on its way */
         merge_locked(t, in, principal);
+    }
     table_unlock(t);
 }
 

@@ -8,7 +8,13 @@
 
 #define MERGE_STEP_NS 2000000
 
-enum merge_need { MERGE_IF_POSSIBLE, MERGE_REQUIRED };
+struct inode_request {
+    struct fs *fs;
+    struct caller *who;
+    uint64_t id;
+    enum reach reach;
+    enum { MERGE_IF_POSSIBLE, MERGE_REQUIRED } need;
+};
 
 /* --- comparing --- */
 
@@ -64,34 +70,29 @@ static int compare(struct fs *fs, struct caller *who, struct inode *in, struct i
 
 /* --- merging --- */
 
-/* Ends the duplicate's name, and the struct file that a lookup has kept. -ESTALE: refused. */
-static int release_duplicate(struct fs *fs, struct caller *who, struct inode *in, enum reach reach)
+/*
+ * Ends the duplicate's name, and the struct file that a lookup has kept. -ESTALE: the call may have
+ * used that name. The refusal waits for its end, since a bind mount tries the same inode again.
+ */
+static int release_duplicate(const struct inode_request *rq, struct inode *in)
 {
+    struct fs *fs = rq->fs;
     struct file *kept = inode_file(fs->inodes, in);
+    bool refuses;
 
     file_unkeep(fs, kept);
     file_put(fs, kept);
     inode_set_state(fs->inodes, in, INODE_DISPLACED);
-    if (!kernel_may_have_name(fs->inodes, NULL, in))
-        return 0;
-    if (bound_would_refuse(fs, who, in, reach))
-        return core_refuse(fs, who, in);
+    refuses = bound_would_refuse(fs, rq->who, in, rq->reach);
     kernel_await_name_end(fs->inodes, in);
-    return 0;
+    return refuses ? core_refuse(fs, rq->who, in) : 0;
 }
 
-/* Takes the reference to `in`, so that calls which merge it at once do not wait for each other. */
-static int merge(struct fs *fs, struct caller *who, struct inode *in, struct candidate c,
-                 enum reach reach, enum merge_need need)
+/* Holds no reference to the duplicate, or two calls that merge it would wait for each other. */
+static int merge(const struct inode_request *rq, uint64_t duplicate, struct candidate c)
 {
-    uint64_t id = in->id;
-    int err = release_duplicate(fs, who, in, reach);
-
-    inode_put(fs->inodes, in);
-    if (err < 0)
-        return err;
-    while (inode_merge(fs->inodes, id, c) > MERGE_OBSOLETE && !caller_stopped(who)) {
-        if (need == MERGE_IF_POSSIBLE)
+    while (inode_merge(rq->fs->inodes, duplicate, c) == MERGE_BUSY && !caller_stopped(rq->who)) {
+        if (rq->need == MERGE_IF_POSSIBLE)
             return 0;
         (void)nanosleep(&(struct timespec){.tv_nsec = MERGE_STEP_NS}, NULL);
     }
@@ -99,53 +100,49 @@ static int merge(struct fs *fs, struct caller *who, struct inode *in, struct can
 }
 
 /* Compares the inode with one candidate, and takes both references. LOOK_AGAIN: go on. */
-static int settle(struct fs *fs, struct caller *who, struct inode *in, struct candidate c,
-                  enum reach reach, enum merge_need need)
+static int settle(const struct inode_request *rq, struct inode *in, struct candidate c)
 {
+    struct inode_table *t = rq->fs->inodes;
+    uint64_t id = in->id;
     bool is_same;
-    int err = compare(fs, who, in, c.inode, &is_same);
+    int err = compare(rq->fs, rq->who, in, c.inode, &is_same);
 
-    if (err == 0 && is_same) {
-        err = merge(fs, who, in, c, reach, need);
-    } else {
-        if (err == 0)
-            inode_differs_from(fs->inodes, in, c);
-        inode_put(fs->inodes, in);
-        if (err == 0)
-            err = LOOK_AGAIN;
-        else if (err != LOOK_AGAIN && need == MERGE_IF_POSSIBLE)
-            err = 0; /* the caller's own read decides */
-    }
-    inode_put(fs->inodes, c.inode);
-    return err;
+    if (err == 0 && is_same)
+        err = release_duplicate(rq, in);
+    else if (err == 0)
+        inode_differs_from(t, in, c);
+    inode_put(t, in);
+    if (err == 0)
+        err = is_same ? merge(rq, id, c) : LOOK_AGAIN;
+    else if (err != LOOK_AGAIN && !is_same && rq->need == MERGE_IF_POSSIBLE)
+        err = 0; /* the caller's own read decides */
+    inode_put(t, c.inode);
+    return caller_stopped(rq->who) ? -EINTR : err;
 }
 
-static int get_settled(struct fs *fs, struct caller *who, uint64_t id, enum reach reach,
-                       enum merge_need need, struct inode **out)
+static int get_settled(const struct inode_request *rq, struct inode **out)
 {
+    struct caller *who = rq->who;
+    struct inode *in = inode_get_for(rq->fs->inodes, who, rq->id);
+    struct candidate c;
     int err = LOOK_AGAIN;
 
-    for (;;) {
-        struct inode *in = *out = inode_get_for(fs->inodes, who, id);
-        struct candidate c;
-
-        if (in == NULL)
-            return -ESTALE;
-        if (err != LOOK_AGAIN)
-            return err;
-        c = inode_next_candidate(fs->inodes, in);
-        if (c.inode == NULL)
-            return 0;
-        err = settle(fs, who, in, c, reach, need);
-        if (caller_stopped(who))
-            err = -EINTR;
+    /* The call may have come by a name that the proxy had before its merge. */
+    if (who->proxy != NULL && bound_would_refuse(rq->fs, who, who->proxy, rq->reach))
+        err = core_refuse(rq->fs, who, who->proxy);
+    while (in != NULL && err == LOOK_AGAIN &&
+           (c = inode_next_candidate(rq->fs->inodes, in)).inode != NULL) {
+        err = settle(rq, in, c);
+        in = inode_get_for(rq->fs->inodes, who, rq->id);
     }
+    *out = in;
+    return in == NULL ? -ESTALE : err == LOOK_AGAIN ? 0 : err;
 }
 
 int unique_inode(struct fs *fs, struct caller *who, uint64_t id, enum reach reach,
                  struct inode **out)
 {
-    return get_settled(fs, who, id, reach, MERGE_IF_POSSIBLE, out);
+    return get_settled(&(struct inode_request){fs, who, id, reach, MERGE_IF_POSSIBLE}, out);
 }
 
 int unique_file(struct fs *fs, struct caller *who, uint64_t id, struct file **out)
@@ -156,7 +153,7 @@ int unique_file(struct fs *fs, struct caller *who, uint64_t id, struct file **ou
         struct file *f = NULL;
         struct inode *in;
 
-        err = get_settled(fs, who, id, REACH_OPEN, MERGE_REQUIRED, &in);
+        err = get_settled(&(struct inode_request){fs, who, id, REACH_OPEN, MERGE_REQUIRED}, &in);
         if (err == 0)
             err = in->kind == INODE_DIR ? -EISDIR : file_get(fs, in, &f);
         if (err == 0 && !inode_activate(fs->inodes, in))

@@ -51,8 +51,8 @@ void locks_interrupt(struct locks *ls, struct lock_call *call);
 /* Replaces *l by a conflicting lock, or sets its type to LOCK_NONE. */
 int locks_test(struct locks *ls, struct caller *who, struct handle *h, struct lock *l);
 /*
- * An error means that guarded data was not stored. The owner gives up the range all the same, except
- * with -ENOBUFS: no thread could be started to collect what it has written to mapped memory.
+ * An error means that guarded data was not stored. The owner gives up the range all the same,
+ * except with -ENOBUFS: no thread could be started to collect its writes to mapped memory.
  */
 int locks_release(struct locks *ls, struct caller *who, struct handle *h, const struct lock *range);
 
