@@ -141,28 +141,71 @@ static int try_open(struct walk *w, struct open_file *f, const char *path)
     return err < 0 ? err : 0;
 }
 
-int sys_open(struct task *t, const char *path, int flags, struct open_file **out)
+static struct open_file *file_new(struct task *t, int flags)
 {
-    struct walk w = walk_begin(t, SYSCALL_BY_PATH);
     struct open_file *f = malloc(sizeof(*f));
-    int err;
 
     assert(f != NULL);
     *f = (struct open_file){.task = t, .flags = flags, .n_descriptors = 1};
+    return f;
+}
+
+static int end_open(struct open_file *f, int err, struct open_file **out)
+{
+    if (err < 0) {
+        dentry_unref(f->dentry);
+        free(f);
+        return err;
+    }
+    f->flags &= ~(O_CREAT | O_EXCL | O_TRUNC);
+    list_insert(&f->task->files, &f->link);
+    *out = f;
+    return 0;
+}
+
+int sys_open(struct task *t, const char *path, int flags, struct open_file **out)
+{
+    struct walk w = walk_begin(t, SYSCALL_BY_PATH);
+    struct open_file *f = file_new(t, flags);
+    int err;
+
     w.is_open = true;
     if (!(flags & O_DIRECTORY))
         t->open_call = (hash_xxh3(span_str(path)) + 2 * (uint64_t)flags) | 1U;
     do
         err = try_open(&w, f, path);
     while (walk_repeats(&w, err));
-    if (err < 0) {
-        free(f);
-        return err;
-    }
-    f->flags &= ~(O_CREAT | O_EXCL | O_TRUNC);
-    list_insert(&t->files, &f->link);
-    *out = f;
-    return 0;
+    return end_open(f, err, out);
+}
+
+int sys_open_path(struct task *t, const char *path, struct dentry **out)
+{
+    struct walk w = walk_begin(t, SYSCALL_BY_PATH);
+    int err;
+
+    do
+        err = walk(&w, path, out);
+    while (walk_repeats(&w, err));
+    return err;
+}
+
+/* nd_jump_link(): neither try looks a name up. */
+int sys_reopen(struct task *t, struct dentry *path, int flags, struct open_file **out)
+{
+    struct walk w = walk_begin(t, SYSCALL_BY_PATH);
+    struct open_file *f = file_new(t, flags);
+    int err;
+
+    f->dentry = dentry_ref(path);
+    do
+        err = open_existing(f);
+    while (walk_repeats(&w, err));
+    return end_open(f, err, out);
+}
+
+void sys_close_path(struct dentry *path)
+{
+    dentry_unref(path);
 }
 
 /* --- while it is open --- */

@@ -111,6 +111,11 @@ int sys_listxattr(struct subject s, size_t cap, struct buf *out);
 
 /* Also opens directories, and knows O_TMPFILE, O_DIRECT and O_SYNC. Special files give ENXIO. */
 int sys_open(struct task *t, const char *path, int flags, struct open_file **out);
+/* O_PATH, an open of such a descriptor through /proc/self/fd, and its close, which accepts NULL. */
+struct dentry;
+int sys_open_path(struct task *t, const char *path, struct dentry **out);
+int sys_reopen(struct task *t, struct dentry *path, int flags, struct open_file **out);
+void sys_close_path(struct dentry *path);
 /* Adds a descriptor, and returns f, which now takes one more sys_close(). */
 struct open_file *sys_dup(struct open_file *f);
 void sys_set_append(struct open_file *f, bool appends); /* F_SETFL */

@@ -22,6 +22,8 @@ void pairs_run(struct program *p)
     p->step_us = vt_now();
     require_success(p, do_mkdir(p, "shared"));
     require_success(p, do_mkdir(p, PAIRS_DIR));
+    if (chance(300))
+        meet_through_several_inodes(p);
     (chance(450) ? race_on_names : meet_unflushed_edits)(p);
 }
 

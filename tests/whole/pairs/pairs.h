@@ -16,6 +16,7 @@ void pairs_run(struct program *p);
 
 void race_on_names(struct program *checker);
 void meet_unflushed_edits(struct program *checker);
+void meet_through_several_inodes(struct program *checker);
 
 /* Starts a second mount, on which paths are keys. */
 struct session *mount_partner(enum mode mode);
