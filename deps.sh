@@ -11,7 +11,7 @@ build=(gcc libc6-dev meson ninja-build pkg-config curl fuse3 libfuse3-dev libcur
        lowdown media-types)
 test=(libcmocka-dev python3 python3-pytest acl libcap2-bin openssl redis-server rsync xz-utils
       libnghttp2-dev libprotobuf-c-dev protobuf-c-compiler protobuf-compiler python3-grpcio python3-protobuf)
-scripts=(python3-hypothesis python3-boto3 git iproute2 ed make patch sqlite3 vim-tiny openssh-client gocryptfs
+scripts=(python3-hypothesis python3-boto3 git iproute2 ed make patch sqlite3 vim-tiny openssh-client gocryptfs fuse-overlayfs
          rust-coreutils util-linux-extra)
 full=(clang libclang-rt-dev llvm clang-format clang-tidy shellcheck flake8 mypy eslint node-typescript chromium chromium-driver
       bash-completion man-db systemd awscli rclone restic prometheus mkdocs mkdocs-material cmark-gfm
