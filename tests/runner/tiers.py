@@ -12,7 +12,7 @@ from times import UNKNOWN
 LINT = "lint/lint"
 # Where the mount would like to know its callers.
 IN_CONTAINER = (EXPLORER, *mount_tests("identity coherence hard_links append writeback failed_writes locks acl"),
-                *mount_tests("async_dio open_files twins"))
+                *mount_tests("async_dio open_files pins"))
 # Where threads hand work to each other: requests, locks, write-behind, exclusive mounts, reloads and transfers.
 # The transfers are those of multipart and patches. node/test_big.py would nearly double the slice's processor time.
 THREADED = (*tests_of("node", "key_operations"), *tests_of("s3", "multipart small_nodes"),

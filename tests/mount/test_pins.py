@@ -1,11 +1,12 @@
-"""Descriptors on one mount see each other's changes, although an overwrite under a reader has come between them."""
+"""Readers keep an overwritten version, and the other descriptors of their mount still see each other's changes."""
 import errno
 import os
 
 import pytest
 
-from failures.outages import opened, outage
-from kvtest import soon
+from failures.outages import error_of, opened, outage
+from failures.restarts import crash, reload
+from kvtest import eq, soon
 
 
 def contents(f):
@@ -107,3 +108,34 @@ def test_a_new_descriptor_never_reads_what_was_overwritten_before_its_open(make_
         latest = opened(stack, here, "rb")
         os.pwrite(writer.fileno(), b"y", 0)
         assert os.pread(latest.fileno(), 5000, 1) == b"3" * 99
+
+
+@pytest.mark.parametrize("options", [(), ("writebehind",), ("restart",)], ids=" ".join)
+def test_each_reader_keeps_its_own_version(cluster, make_mount, stack, options):
+    mount = make_mount(*options)
+    versions, readers = [os.urandom(size) for size in (70000, 100, 200000)], []
+    for data in versions:
+        cluster.http("PUT", "/kv/f", data)
+        soon((mount.path / "f").read_bytes, data)
+        readers.append(opened(stack, mount.path / "f", "rb"))
+    writer = opened(stack, mount.path / "f")
+    writer.write(b"w")
+    versions[-1] = b"w" + versions[-1][1:]
+    for _ in range(2 if "restart" in options else 0):
+        reload(mount)
+    for reader, data in zip(readers, versions):
+        os.posix_fadvise(reader.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+        eq(os.pread(reader.fileno(), 1 << 20, 0), data)
+    os.fsync(writer)
+    eq(cluster.http("GET", "/kv/f").body, versions[-1])
+
+
+def test_after_a_crash_an_old_reader_never_gets_the_new_contents(cluster, make_mount, stack):
+    mount = make_mount("restart")
+    cluster.http("PUT", "/kv/f", b"old")
+    old = opened(stack, mount.path / "f", "rb")
+    cluster.http("PUT", "/kv/f", b"new contents")
+    new = opened(stack, mount.path / "f", "rb")
+    assert crash(mount)
+    assert contents(new) == b"new contents"
+    assert error_of(os.pread, old.fileno(), 100, 0) == errno.ESTALE
