@@ -11,6 +11,7 @@
 
 #include <cmocka.h>
 
+#include "fs/cache/duplicates.h"
 #include "fs/vfs/impl.h"
 
 static uint64_t look_up(struct mounted *m, const char *name)
@@ -66,6 +67,40 @@ static void a_rename_between_the_reads_does_not_split_a_file(void **state)
     mounted_close(&w->a, second);
 }
 
+static struct {
+    struct mounted *opens_on; /* just before the next activation; or NULL */
+    uint64_t id;
+    struct handle *opened;
+} rival;
+
+__typeof__(inode_activate) __real_inode_activate, __wrap_inode_activate;
+
+bool __wrap_inode_activate(struct inode_table *t, struct inode *in)
+{
+    struct mounted *m = rival.opens_on;
+
+    rival.opens_on = NULL;
+    if (m != NULL)
+        rival.opened = reopen(m, rival.id);
+    return __real_inode_activate(t, in);
+}
+
+static void an_open_that_another_overtakes_joins_that(void **state)
+{
+    struct world *w = *state;
+    struct handle *h;
+    uint64_t id = open_beside_old_inode(w, &h);
+
+    rival.id = file_inode(h->file)->id;
+    mounted_close(&w->a, h);
+    rival.opens_on = &w->a;
+    h = reopen(&w->a, id);
+    assert_ptr_equal(h->file, rival.opened->file);
+    assert_non_null(h->proxy);
+    mounted_close(&w->a, h);
+    mounted_close(&w->a, rival.opened);
+}
+
 static void an_open_that_cannot_compare_fails(void **state)
 {
     struct world *w = *state;
@@ -110,6 +145,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         TEST(a_rename_between_the_reads_does_not_split_a_file),
+        TEST(an_open_that_another_overtakes_joins_that),
         TEST(an_open_that_cannot_compare_fails),
         TEST(a_copy_with_the_same_number_stays_another_file),
     };
