@@ -25,6 +25,7 @@ static const struct fault {
     {"partition of a mount", isolate_mount, 2, DELAYS_LONG},
     {"slow link of a mount", slow_mount_link, 3, DELAYS_LONG | SLOWS_TRANSFERS},
     {"slow link of a node", slow_node_link, 1, DELAYS_LONG | SLOWS_TRANSFERS},
+    {"late change feed", delay_feeds, 4, 0},
     {"pause of a node", pause_node, 2, 0},
     {"pause of a mount", pause_mount, 2, DELAYS_LONG},
     {"crash of a node", crash_node, 2, 0},

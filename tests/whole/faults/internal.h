@@ -20,7 +20,7 @@ bool let_node_accept_first(const struct node *n);
 fault_fn crash_mount, restart_mount, pause_mount, cut_mount_power, set_mount_clock;
 /* on_network.c */
 fault_fn delay_messages, lose_messages, isolate_node, cut_link, isolate_mount, slow_mount_link,
-    slow_node_link;
+    slow_node_link, delay_feeds;
 /* on_ring.c */
 fault_fn change_ring;
 

@@ -6,6 +6,9 @@
 #include "tests/whole/machines/nodes.h"
 #include "tests/whole/report/trace.h"
 
+/* With the nodes' heartbeats, a mount still hears of each change within the manual's second. */
+#define FEED_LAG_MAX_US (700 * VT_MS)
+
 /* --- every link: any message may be affected, so any call may fail --- */
 
 bool delay_messages(void)
@@ -156,4 +159,33 @@ bool slow_node_link(void)
     is_done = slow_down(n->machine, &world.slow_node);
     node_restore(&n->impaired);
     return is_done;
+}
+
+/* --- late change feeds, which excuse nothing --- */
+
+static void set_feed_lag(const struct seat *only, uint64_t us)
+{
+    for (const struct seat *s = world.seats; s < world.seats + world.n_seats; s++)
+        if (only == NULL || s == only)
+            net_set_stream_lag(s->machine, us);
+}
+
+/* Locks, reads and writes stay fast, so a mount acts on caches that it has not yet invalidated. */
+bool delay_feeds(void)
+{
+    static bool is_late;
+    const struct seat *only = chance(600) ? NULL : fault_draw_seat();
+    uint64_t lag_us = draw_between(FEED_LAG_MAX_US / 10, FEED_LAG_MAX_US);
+
+    if (is_late)
+        return false;
+    is_late = true;
+    trace(TRACE_CALLS, "FAULT: the change feed of %s is %.3f s late",
+          only != NULL ? only->machine->name : "each mount", (double)lag_us / 1e6);
+    set_feed_lag(only, lag_us);
+    world_sleep(draw_between(world.duration_us / 4, world.duration_us));
+    trace(TRACE_CALLS, "FAULT ENDS: the change feeds are prompt");
+    set_feed_lag(only, 0);
+    is_late = false;
+    return true;
 }

@@ -11,6 +11,11 @@ enum connection_end {
     END_SILENT, /* the server's machine lost its power */
 };
 
+struct stream_part {
+    uint64_t written_us;
+    size_t len;
+};
+
 struct connection {
     unsigned n_refs;
 
@@ -29,6 +34,7 @@ struct connection {
     const struct vt_machine *server;
     unsigned status;
     struct buf response_headers, unsent;
+    struct buf parts; /* of a stream: a `struct stream_part` for each write in `unsent` */
     enum connection_end end;
     struct vt_queue wire; /* woken when one of those changes */
 };

@@ -22,6 +22,7 @@ enum direction { TO_SERVER, TO_CLIENT };
 struct link {
     unsigned mbit;
     uint64_t sending_until_us, receiving_until_us;
+    uint64_t stream_lag_us;
     bool is_off;
     unsigned n_isolations;
     uint8_t n_blocks[VT_MACHINES_MAX]; /* by the number of the receiver */
@@ -40,6 +41,11 @@ static struct vt_process *wire; /* its threads outlive both ends of a connection
 void net_set_rate(const struct vt_machine *m, unsigned mbit)
 {
     links[m->number].mbit = mbit;
+}
+
+void net_set_stream_lag(const struct vt_machine *m, uint64_t us)
+{
+    links[m->number].stream_lag_us = us;
 }
 
 void net_block(const struct vt_machine *from, const struct vt_machine *to, bool is_blocked)
@@ -191,6 +197,43 @@ static int send_request(struct connection *c)
     return err;
 }
 
+static void drop_front(struct buf *b, size_t len)
+{
+    b->len -= len;
+    memmove(b->data, b->data + len, b->len);
+}
+
+/* Moves the parts that are due to *bytes. Returns when the next one is due, or VT_NEVER. */
+static uint64_t take_due_parts(struct connection *c, struct buf *bytes)
+{
+    uint64_t lag_us = links[c->client->machine->number].stream_lag_us;
+    struct stream_part part;
+
+    while (c->parts.len > 0) {
+        memcpy(&part, c->parts.data, sizeof(part));
+        if (vt_now() < part.written_us + lag_us)
+            return part.written_us + lag_us;
+        buf_add(bytes, c->unsent.data, part.len);
+        drop_front(&c->unsent, part.len);
+        drop_front(&c->parts, sizeof(part));
+    }
+    return VT_NEVER;
+}
+
+/* Waits for the next bytes of a stream, or for the end of the response and all that is left. */
+static void await_bytes(struct connection *c, struct buf *bytes)
+{
+    while (c->end == END_NONE) {
+        uint64_t due_us = take_due_parts(c, bytes);
+
+        if (bytes->len > 0)
+            return;
+        (void)vt_wait(&c->wire, due_us);
+    }
+    *bytes = c->unsent;
+    c->unsent = (struct buf){0};
+}
+
 /* Leaves the last bytes in *bytes. Returns the status or an error. */
 static int receive_response(struct connection *c, struct buf *bytes)
 {
@@ -198,11 +241,8 @@ static int receive_response(struct connection *c, struct buf *bytes)
         enum connection_end end;
         int err;
 
-        while (c->end == END_NONE && !(c->is_stream && c->unsent.len > 0))
-            (void)vt_wait(&c->wire, VT_NEVER);
+        await_bytes(c, bytes);
         end = c->end;
-        *bytes = c->unsent;
-        c->unsent = (struct buf){0};
         if (end == END_SILENT || connection_is_closed(c))
             return LOST;
         err = cross(c, TO_CLIENT, buf_span(bytes));
@@ -263,7 +303,7 @@ void connection_abandon(struct connection *c)
 void connection_unref(struct connection *c)
 {
     struct buf *bufs[] = {&c->addr, &c->method,           &c->target, &c->headers,
-                          &c->body, &c->response_headers, &c->unsent};
+                          &c->body, &c->response_headers, &c->unsent, &c->parts};
 
     if (--c->n_refs > 0)
         return;

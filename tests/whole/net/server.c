@@ -125,8 +125,11 @@ static enum connection_end read_body(struct exchange *x)
             await_wake(x);
         x->n_out += (uint64_t)n;
         buf_add(&c->unsent, part, (size_t)n);
-        if (n > 0 && c->is_stream)
+        if (n > 0 && c->is_stream) {
+            buf_add(&c->parts, &(struct stream_part){vt_now(), (size_t)n},
+                    sizeof(struct stream_part));
             vt_wake(&c->wire);
+        }
     }
     return END_COMPLETE;
 }
