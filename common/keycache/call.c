@@ -94,6 +94,23 @@ bool calls_are_bypassing(const struct keycache *kc, struct span key)
     return false;
 }
 
+bool calls_are_moving(const struct keycache *kc, struct span key, bool is_listed)
+{
+    for (struct list *l = kc->bypassing.next; l != &kc->bypassing; l = l->next) {
+        const struct keycall *call = container_of(l, struct keycall, bypassing);
+
+        if (call->kind != CALL_MOVE || call->phase != CALL_BYPASSING)
+            continue;
+        for (unsigned i = 0; i < 2; i++) {
+            struct span marker = call->keys[i], name = span_of(marker.data, marker.len - 1);
+
+            if (span_has_prefix(key, marker) || span_eq(key, is_listed ? key_parent(name) : name))
+                return true;
+        }
+    }
+    return false;
+}
+
 static bool has_changes(struct keycache *kc, struct span key, bool below)
 {
     enum knowledge known;
@@ -310,8 +327,8 @@ static void on_moved(void *arg, int err, const struct err *why)
         /* A file may have had either name. */
         trie_doubt(call->kc, span_of(call->keys[i].data, call->keys[i].len - 1), BALLOT_NONE);
     }
-    trie_unlock(call->kc);
     TRANSITION(phases, call->phase, CALL_DONE);
+    trie_unlock(call->kc);
     job_resume(call, err, why);
 }
 

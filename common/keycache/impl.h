@@ -370,6 +370,11 @@ static inline bool is_resynchronizing(const struct keycache *kc)
 
 /* True if a call that concerns the key is going to the cluster, so that no change may be kept. */
 bool calls_are_bypassing(const struct keycache *kc, struct span key);
+/*
+ * True if a move that bypasses the cache changes this key, or the listing of this prefix. The cache
+ * learns of that only at the end, but a mount may acknowledge a long move before.
+ */
+bool calls_are_moving(const struct keycache *kc, struct span key, bool is_listed);
 /* On the loop: a try to store a batch has ended. */
 void calls_resume(struct keycache *kc, int err, const struct err *why);
 /* On the loop: data was lost. Fails the waiting calls that may remove what that was to replace. */

@@ -125,7 +125,7 @@ struct need view_read(struct keycache *kc, const struct read_args *args, struct 
     struct need need = NEED(CLUSTER);
 
     *out = (struct read_result){.followed = kc->live, .cached = true};
-    if (view_may_answer(kc, args))
+    if (view_may_answer(kc, args) && !calls_are_moving(kc, args->key, false))
         need = read_key(kc, args, out);
     if (need.kind != NEED_NOTHING) {
         read_result_fini(out);
@@ -209,7 +209,8 @@ struct need view_list(struct keycache *kc, const struct list_args *args, struct 
 
     *out = (struct list_result){.followed = kc->live};
     if (!(kc->opts.defers_changes || args->accepts_cached) ||
-        (args->prefix.len > 0 && !key_is_marker(args->prefix)))
+        (args->prefix.len > 0 && !key_is_marker(args->prefix)) ||
+        calls_are_moving(kc, args->prefix, true))
         return NEED(CLUSTER);
     dir = trie_find(kc, args->prefix, &known);
     if (dir == NULL)

@@ -82,6 +82,8 @@ void kernel_name_revoked(struct inode_table *t, uint64_t id, uint64_t sent_us);
 void kernel_name_removed(struct inode_table *t, struct span key, const struct found *file);
 /* The kernel moves its entry, whichever inode that has; with `exchange`, both. */
 void kernel_name_moved(struct inode_table *t, struct span from, struct span to, bool exchange);
+/* The kernel has moved a directory's entry to this key, but the directory has not got there. */
+void kernel_revoke_new_name(struct inode_table *t, struct inode *dir, struct span to);
 
 /* Revokes a name, whichever inode it leads to: a crash has interrupted its change. */
 void kernel_revoke_entry(struct inode_table *t, uint64_t parent, const char *name);

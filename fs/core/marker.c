@@ -5,10 +5,11 @@
 
 /* --- reading ---------------------------------------------------------------------------------- */
 
-int marker_peek(struct fs *fs, struct caller *who, struct span key, struct record_copy *out)
+static int peek(struct fs *fs, struct caller *who, struct span key, enum caching caching,
+                struct record_copy *out)
 {
     struct read_result res = {0};
-    int err = core_read(fs, who, &(struct read_args){.key = key}, &res);
+    int err = core_read(fs, who, &(struct read_args){.key = key, .caching = caching}, &res);
 
     record_copy_fini(out);
     *out = res.rec;
@@ -17,24 +18,41 @@ int marker_peek(struct fs *fs, struct caller *who, struct span key, struct recor
     return err;
 }
 
+int marker_peek(struct fs *fs, struct caller *who, struct span key, struct record_copy *out)
+{
+    return peek(fs, who, key, CACHE_IF_DEFERRING, out);
+}
+
 /* A marker that stays the same through a wait is left over from a move that was withdrawn. */
-int marker_read(struct fs *fs, struct caller *who, struct span key, struct record_copy *out)
+static int read_at_rest(struct fs *fs, struct caller *who, struct span key, enum caching caching,
+                        struct record_copy *out)
 {
     bool read_only = fs->read_only || cluster_is_read_only(fs->cluster);
     struct await_args args = {key, read_only ? AWAIT_READ_ONLY : AWAIT_OR_COMPLETE};
     struct ballot awaited = BALLOT_NONE;
-    int err = marker_peek(fs, who, key, out);
+    int err = peek(fs, who, key, caching, out);
 
     while (err == 0 && marker_is_moving(key, &out->rec) &&
            ballot_cmp(out->rec.version, awaited) != 0) {
         awaited = out->rec.version;
         err = cluster_await_move(fs->cluster, &args, who->waiter, &who->why);
         if (err == 0)
-            err = marker_peek(fs, who, key, out);
+            err = peek(fs, who, key, caching, out);
         if (err == 0 && ballot_cmp(out->rec.version, awaited) != 0)
             cache_invalidate(fs->inodes, key); /* the feed may be behind */
     }
     return err;
+}
+
+int marker_read(struct fs *fs, struct caller *who, struct span key, struct record_copy *out)
+{
+    return read_at_rest(fs, who, key, CACHE_IF_DEFERRING, out);
+}
+
+int marker_read_forwards(struct fs *fs, struct caller *who, struct span key,
+                         struct record_copy *out)
+{
+    return read_at_rest(fs, who, key, CACHE_NEVER, out);
 }
 
 int marker_check_listed(struct fs *fs, struct caller *who, const struct entry *e)

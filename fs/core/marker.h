@@ -11,6 +11,9 @@
 int marker_peek(struct fs *fs, struct caller *who, struct span key, struct record_copy *out);
 /* The same, once no move leads from or to it. */
 int marker_read(struct fs *fs, struct caller *who, struct span key, struct record_copy *out);
+/* The same from the cluster. The key cache may know a marker from a listing, without forwards. */
+int marker_read_forwards(struct fs *fs, struct caller *who, struct span key,
+                         struct record_copy *out);
 /* For a listed marker whose attributes may be those of a move. LOOK_AGAIN: it has changed. */
 int marker_check_listed(struct fs *fs, struct caller *who, const struct entry *e);
 /* Waits for the moves of the directories above a key. */

@@ -264,7 +264,7 @@ static int follow_forwards(struct search *s)
 
     for (unsigned hops = 0; err == 0 && s->number != 0 && hops < HOPS_MAX; hops++) {
         buf_set(&at, to);
-        err = at.err < 0 ? at.err : marker_read(s->fs, s->who, buf_span(&at), &marker);
+        err = at.err < 0 ? at.err : marker_read_forwards(s->fs, s->who, buf_span(&at), &marker);
         if (err == 0 && record_is_live(&marker.rec) && marker.rec.rdev == s->number) {
             err = span_eq(buf_span(&at), buf_span(&s->key)) ? LOOK_AGAIN : 0;
             s->moved_to = at;

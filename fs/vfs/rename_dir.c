@@ -92,6 +92,7 @@ static int move_alone(struct fs *fs, struct caller *who, struct inode *dir, stru
                   log_quote(args->from.data, args->from.len), strerrorname_np(-err));
         inode_set_state(fs->inodes, err == -ENOTEMPTY ? dir : NULL, INODE_STALE);
         kernel_name_moved(fs->inodes, args->from, args->to, false);
+        kernel_revoke_new_name(fs->inodes, dir, args->to);
     }
     inode_doubt_place(fs->inodes, dir); /* others may yet complete the move */
     return err;
