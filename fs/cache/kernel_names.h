@@ -26,6 +26,12 @@ struct inode;
 
 #define WALK_US 300000u /* how long the kernel may take from using a name to sending its request */
 
+/*
+ * A revocation waits for the lock of the name's parent, which a slow call may hold for long. A
+ * timeout needs no lock, so only that bounds how long the old name of a moved directory works.
+ */
+#define DIR_NAME_TIMEOUT_S 1U
+
 enum name_state {
     NAME_UNCACHED,
     NAME_CACHED,
@@ -55,7 +61,7 @@ struct kernel_name {
 
 /*
  * Returns for how many seconds the kernel may use the inode's name without asking. It was found,
- * or made, under the mark.
+ * or made, under the mark. The name counts as cached for that long, even if the reply says less.
  */
 unsigned kernel_grant_name(struct inode_table *t, struct inode *in, const struct cache_mark *mark,
                            enum found_source source);

@@ -487,6 +487,7 @@ struct anchor {
     struct inode *dir; /* NULL: there is none */
     struct buf prefix;
     struct record_copy marker;
+    int err; /* of reading that */
 };
 
 /* A change in the directory overrides such an mtime only if it has seen that: meta_touch(). */
@@ -513,7 +514,8 @@ static bool anchor_holds(struct fs *fs, struct caller *who, struct anchor *a, ui
     if (health_feed_has_passed(cluster_health(fs->cluster), prefix, since_us) &&
         inode_is_placed(fs->inodes, a->dir, 0))
         return true;
-    if (marker_peek(fs, who, prefix, &a->marker) < 0)
+    a->err = marker_peek(fs, who, prefix, &a->marker);
+    if (a->err < 0)
         return true;
     if (dir_check_marker(fs, a->dir, prefix, &a->marker.rec) == 0) {
         if (has_unseen_set_mtime(fs, a))
@@ -553,12 +555,13 @@ static uint64_t since_write_us(struct fs *fs, const struct caller *who)
 /* An anchor that the feed does not vouch for is checked by place_check() in any case. */
 int place_prove(struct fs *fs, struct caller *who, struct span prefix, uint64_t since_us)
 {
-    struct inode *dir = inode_anchor(fs->inodes, prefix);
-    bool placed = dir != NULL && inode_is_placed(fs->inodes, dir, 0);
-    bool settled = placed ? dir->proven_us >= since_us : !cache_is_live(fs->inodes);
+    struct anchor a = {.dir = inode_anchor(fs->inodes, prefix)};
+    bool placed = a.dir != NULL && inode_is_placed(fs->inodes, a.dir, 0);
+    bool settled = placed ? a.dir->proven_us >= since_us : !cache_is_live(fs->inodes);
+    int err = settled || anchor_holds(fs, who, &a, since_us) ? a.err : LOOK_AGAIN;
 
-    inode_put(fs->inodes, dir);
-    return settled || has_stayed(fs, who, prefix, since_us) ? 0 : LOOK_AGAIN;
+    anchor_fini(fs, &a);
+    return err;
 }
 
 /* The key is one that this call has created and not acknowledged yet. Any other version stays. */

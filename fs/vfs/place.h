@@ -36,7 +36,7 @@ bool place_may_be_replaced(struct fs *fs, const struct caller *who, struct inode
 /*
  * The feed's silence proves nothing. This checks that the directory with this prefix was in its
  * place at some moment after since_us, by the responses since then or else by a read. LOOK_AGAIN:
- * it was not, and the next place_check() finds out more.
+ * it was not, and the next place_check() finds out more. Any other error is that of the read.
  */
 int place_prove(struct fs *fs, struct caller *who, struct span prefix, uint64_t since_us);
 /*

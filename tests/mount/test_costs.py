@@ -10,7 +10,7 @@ import statistics
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from clusters.costs import PausableCluster, TimelessMount, check_costs, check_waste, costs_of
+from clusters.costs import PausableCluster, TimelessMount, check_costs, check_waste, costs_of, entered
 from kvtest import Claims, eq, metric, requests_sent, soon, wait_feed
 
 NAMES = [f"f{i:02}" for i in range(40)]
@@ -36,7 +36,8 @@ def rounds_sent(mount):
 
 
 def each(counter, directory, operation):
-    return costs_of(lambda: counter(directory.parent), operation, [directory / name for name in NAMES])
+    with entered(directory) as inside:
+        return costs_of(lambda: counter(directory.parent), operation, [inside / name for name in NAMES])
 
 
 def write(path, flags=os.O_TRUNC):

@@ -12,6 +12,7 @@ import threading
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 import platforms
+from clusters.costs import entered
 from kvtest import Claims, Cluster, cost, eq, is_frozen, requests_sent, soon, wait_feed, wait_until, with_steady_feed
 
 SHOWS_LIMIT_S = 30  # less than the minute after which the kernel drops a name by itself
@@ -161,11 +162,17 @@ with Claims() as t, Cluster() as c:
     kept = c.mount("kept", ["attr_timeout=3600"]).path  # nothing expires while requests are counted
     keeps(kept, "d/f000")
 
-    with t.claim("ls, ls -l and stat of cached entries cost no request"):  # but for a refill after a late change event
-        costs_less(kept, 0.2, lambda: os.listdir(kept / "d"), 100)
-        costs_less(kept, 1, lambda: subprocess.run(["ls", "-l", kept / "d"], stdout=subprocess.DEVNULL, check=True), 20)
-        costs_less(kept, 0.2, lambda: os.stat(kept / "d/f007"), 300)
-        costs_less(kept, 0.2, lambda: os.path.isfile(kept / "d/f008"), 300)
+    # The fractions are for a refill after a late change event.
+    with t.claim("listing and stat of cached entries cost no request"), entered(kept / "d") as d:
+        listed = os.open(d, os.O_DIRECTORY)
+        costs_less(kept, 0.2, lambda: os.listdir(listed), 100)
+        os.close(listed)
+        costs_less(kept, 0.2, lambda: os.stat(d / "f007"), 300)
+        costs_less(kept, 0.2, lambda: os.path.isfile(d / "f008"), 300)
+
+    with t.claim("ls and ls -l cost one round, in which opendir checks the directory"), entered(kept / "d") as d:
+        costs_less(kept, c.n + 0.2, lambda: os.listdir(d), 100)
+        costs_less(kept, c.n + 1, lambda: subprocess.run(["ls", "-l"], cwd=d, stdout=subprocess.DEVNULL, check=True), 20)
 
     with t.claim("what one mount creates, changes, renames or removes soon shows on the other"):
         f = "d/new"

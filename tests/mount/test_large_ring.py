@@ -11,7 +11,7 @@ import urllib.request
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from clusters import elastic
-from clusters.costs import TimelessMount, check_costs, costs_of
+from clusters.costs import TimelessMount, check_costs, costs_of, entered
 from kvctl import kvctl
 from kvtest import Claims, Cluster, eq, metric, need_fuse, requests_sent, soon, wait_feed
 from platform_marks import CONTAINER, fails_on
@@ -25,7 +25,8 @@ DEAD = {1, 2}
 
 
 def each(mount, operation):
-    return costs_of(lambda: requests_sent(mount.path), operation, [mount.path / "d" / name for name in NAMES])
+    with entered(mount.path / "d") as inside:
+        return costs_of(lambda: requests_sent(mount.path), operation, [inside / name for name in NAMES])
 
 
 def spend_checks(mount):

@@ -6,7 +6,8 @@ import sys
 
 import pytest
 
-from kvtest import Mount, connect, cost, requests_sent, soon, wait_feed, with_steady_feed
+from clusters.costs import listing_cost
+from kvtest import Mount, connect, requests_sent, soon, wait_feed, with_steady_feed
 from ports import free_ports
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "explore"))
@@ -56,7 +57,7 @@ def test_subdirectories_without_markers_are_cached_until_their_last_key_goes(clu
     mount = make_mount(mode)
     top = mount.path / "top"
     for removed, left in ("deep/a/b/1", ["deep", "flat"]), ("deep/a/b/2", ["flat"]):
-        assert with_steady_feed(mount.path, 1, lambda: cost(mount.path, lambda: names(top), 20)) < 1
+        assert with_steady_feed(mount.path, 1, lambda: listing_cost(mount.path, top, 20)) < 1
         change(cluster, "DELETE", f"top/{removed}")
         await_reports(cluster, mount)
         assert names(top) == left
@@ -72,14 +73,16 @@ def test_a_subdirectory_without_a_marker_goes_at_once_with_the_mounts_own_move(c
 
 
 @MODES
-def test_a_lookup_of_a_linked_file_leaves_its_listing_cached(cluster, make_mount, mode):
+def test_a_lookup_of_a_linked_file_leaves_its_listing_cached(cluster, make_mount, stack, mode):
     def cost_after_lookups():
-        names(store)
+        fd = os.open(store, os.O_DIRECTORY)  # takes a round of its own
+        stack.callback(os.close, fd)
+        names(fd)
         spent = 0
         for _ in range(20):
             assert (store / "file").read_text() == "data"
             before = requests_sent(mount.path)
-            assert names(store) == ["file"]
+            assert names(fd) == ["file"]
             spent += requests_sent(mount.path) - before
         return spent / 20
 

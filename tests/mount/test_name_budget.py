@@ -7,7 +7,8 @@ import subprocess
 import pytest
 
 import platforms
-from kvtest import connect, cost, metric, soon, wait_feed, wait_until, with_steady_feed
+from clusters.costs import listing_cost
+from kvtest import connect, metric, soon, wait_feed, wait_until, with_steady_feed
 
 BUDGET, N_FILES = 100, 600
 IN_MODIFY = 2
@@ -99,7 +100,7 @@ def test_a_listing_of_several_pages_is_cached_and_misses_no_change(cluster, make
         list(reader)
     expected = {"00000-theirs", "00000-ours", *(f"{i:05}" for i in range(2500) if i != 1)}
     soon(lambda: set(os.listdir(many)), expected)
-    assert with_steady_feed(mount.path, 1, lambda: cost(mount.path, lambda: os.listdir(many), 20)) < 1
+    assert with_steady_feed(mount.path, 1, lambda: listing_cost(mount.path, many, 20)) < 1
     assert set(os.listdir(many)) == expected
 
 

@@ -7,7 +7,9 @@ import pytest
 
 import platforms
 from failures.outages import await_calls, outage, proceed, program
-from kvtest import soon, wait_feed
+from failures.tripwire import Tripwire
+from host.users import failure
+from kvtest import Mount, soon, wait_feed
 
 MIB = 1 << 20
 STALL_MS = 2500  # the mount's longest pause is 2 s
@@ -58,12 +60,25 @@ def mounts(cluster, make_mount):
 
 
 @pytest.mark.parametrize("call", ["link", "rename"])
-def test_a_walk_does_not_end_in_a_directory_that_has_moved_since(mounts, brake, stack, call):
-    here, there = mounts
+def test_a_walk_does_not_end_in_a_directory_that_has_moved_since(cluster, make_mount, brake, stack, call):
+    """The call begins after the rename has returned, but before the mount has heard of that."""
+    wire = stack.enter_context(contextlib.closing(Tripwire(cluster)))
+    here, there = stack.enter_context(Mount(wire.config_path, cluster.dir / "late")), make_mount()
+    wait_feed(here.path, cluster.n)
+    (here.path / "d").mkdir()
+    (here.path / "d/f").write_bytes(b"old")
     detour = f"{brake.dir}/{os.path.relpath(here.path / 'g', brake.dir)}"
     caller = program(stack, here, "", f"os.{call}('d/f', {detour!r})")
-    with brake.stalling(caller):
-        replace_directory(here.path, there.path)
+    with outage(brake.cluster, list(brake.cluster.nodes())):
+        inode = (there.path / "d").stat().st_ino
+        assert failure((here.path / "d").mkdir) == "EEXIST"  # its lookup renews the cached name
+        with wire.holding_feed():
+            (there.path / "d").rename(there.path / "old")
+            (there.path / "d").mkdir()
+            (there.path / "d/f").write_bytes(b"new")
+            proceed(caller)
+            await_calls(brake.mount, 1, 100)
+        soon(lambda: (here.path / "old").stat().st_ino, inode)
         brake.hold_on()
     assert caller.wait(60) == 0
     assert ((there.path / "g").read_bytes(), (there.path / "old/f").read_bytes()) == (b"new", b"old")

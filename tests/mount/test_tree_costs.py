@@ -10,7 +10,7 @@ import subprocess
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from clusters.costs import TimelessMount, check_costs, check_waste
+from clusters.costs import TimelessMount, check_costs, check_waste, entered
 from kvtest import Claims, Cluster, eq, requests_sent, wait_feed
 
 DIRS = [f"d{i:02}" for i in range(40)]
@@ -82,8 +82,8 @@ with Claims() as t, Cluster(n=1, rf=1, fsync="never") as c:
     for directory in top, top / "old":
         directory.stat()
 
-    with t.claim("rounds of mkdir: 3, with the lookup"):
-        check_costs([messages(os.mkdir, top / "old" / name) for name in DIRS], (40, 3))
+    with t.claim("rounds of mkdir: 3, with the lookup"), entered(top / "old") as old:
+        check_costs([messages(os.mkdir, old / name) for name in DIRS], (40, 3))
 
     with t.claim("a move takes 5 messages a key, and few for the directory"):
         eq(messages(os.rename, top / "moved", top / "there"), 5 * N_KEYS + 15)
@@ -93,8 +93,9 @@ with Claims() as t, Cluster(n=1, rf=1, fsync="never") as c:
         eq([statistics.mode(column) for column in zip(*costs)], [0, 1, 1, 1, 3])
         eq(os.listdir(top / "removed"), [])
 
-    with t.claim("little that rm -r sends ahead is wasted: 2 messages a key, and 3 more a directory"):
-        check_waste(messages(subprocess.check_call, ["rm", "-r", top / "rm"]), 2 * N_KEYS + 3 * len(DIRS))
+    with t.claim("little that rm -r sends ahead is wasted: 2 messages a key, 3 more a directory, and 1 to open that"):
+        check_waste(messages(subprocess.check_call, ["rm", "-r", top / "rm"]), 2 * N_KEYS + 3 * len(DIRS),
+                    n_checks=1 + len(DIRS))
 
     top = mounted(c)
     with t.claim("rmdir leaves the marker alone if another client has just added a name"):

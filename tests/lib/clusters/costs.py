@@ -6,10 +6,11 @@ import contextlib
 import ctypes
 import itertools
 import mmap
+import os
 import pathlib
 import time
 
-from kvtest import KVNODE, Cluster, Mount, eq, wait_feed, wait_until
+from kvtest import KVNODE, Cluster, Mount, cost, eq, wait_feed, wait_until
 
 SLOW_CLOCK = pathlib.Path(KVNODE).resolve().parents[1] / "tests/libslow_clock.so"
 NOTICE_NS = 200_000_000
@@ -75,6 +76,25 @@ class TimelessMount(PausableMount):
             self.kill9()
 
 
+@contextlib.contextmanager
+def entered(directory):
+    """Yields a path that starts in the directory. The kernel looks up its name once a second, by the true clock."""
+    fd = os.open(directory, os.O_PATH)
+    try:
+        yield pathlib.Path(f"/proc/self/fd/{fd}")
+    finally:
+        os.close(fd)
+
+
+def listing_cost(mountpoint, directory, times):
+    """The requests of reading an open directory again. Opening it may take a round of its own."""
+    fd = os.open(directory, os.O_DIRECTORY)
+    try:
+        return cost(mountpoint, lambda: os.listdir(fd), times)
+    finally:
+        os.close(fd)
+
+
 def costs_of(counter, operation, arguments):
     """Returns by how much counter() rises in each call of the operation."""
     costs = []
@@ -87,9 +107,11 @@ def costs_of(counter, operation, arguments):
 
 def check_costs(got, *want):
     """want: each run of equal costs, as (how many, cost)."""
-    eq([(len(list(run)), cost) for cost, run in itertools.groupby(got)], list(want))
+    eq([(len(list(run)), each) for each, run in itertools.groupby(got)], list(want))
 
 
-def check_waste(got, needed):
-    """For work with messages that are sent ahead. The caller may overtake one, and then sends it again."""
-    assert needed <= got <= 1.1 * needed, f"{got} messages, for work that needs {needed}"
+def check_waste(got, needed, n_checks=0):
+    """For work with messages that are sent ahead. The caller may overtake one, and then sends it again.
+
+    n_checks: of a directory's place. Each takes a message, unless the clock has stood still since the last one."""
+    assert needed <= got <= 1.1 * needed + n_checks, f"{got} messages, for {needed} of work and {n_checks} checks"
