@@ -1,9 +1,11 @@
 /* directories.c - listings, after fs/fuse/readdir.c of Linux. */
 #include "tests/whole/kernel/internal.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <limits.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 
@@ -151,6 +153,31 @@ int sys_readdir(struct open_file *f, unsigned n_max, struct buf *out)
         rw_unlock(&f->inode->lock);
     }
     return err < 0 ? err : (int)b.n;
+}
+
+struct stall {
+    struct kinode *dir; /* referenced and locked */
+    uint64_t us;
+};
+
+static void end_stall(void *arg)
+{
+    struct stall *s = arg;
+
+    vt_sleep(s->us);
+    rw_unlock(&s->dir->lock);
+    kinode_unref(s->dir);
+    free(s);
+}
+
+void kernel_stall_listing(struct open_file *f, uint64_t stall_us)
+{
+    struct stall *s = malloc(sizeof(*s));
+
+    assert(s != NULL);
+    *s = (struct stall){kinode_ref(f->inode), stall_us};
+    rw_lock(&s->dir->lock, false);
+    vt_spawn_in(f->task->kernel->process, "listing", end_stall, s);
 }
 
 int sys_list(struct task *t, const char *path, struct buf *out)

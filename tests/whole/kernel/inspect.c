@@ -4,6 +4,7 @@
 #include <assert.h>
 #include <errno.h>
 
+#include "common/base/clock.h"
 #include "tests/whole/kernel/internal.h"
 
 #define TASKS_MAX 4096U
@@ -23,6 +24,7 @@ void task_init(struct task *t)
 {
     t->pid = PID_FIRST + (pid_t)n_tasks;
     t->umask = 022;
+    t->started_us = vt_now();
     task_register(t);
 }
 
@@ -139,11 +141,11 @@ enum syscall_class inspect_syscall(pid_t thread)
     return task_of(thread) != NULL ? task_of(thread)->call : SYSCALL_UNKNOWN;
 }
 
-/* Every task counts as older than its mount. */
+/* since_us is by the mount's own clock. */
 bool inspect_may_walk_since(pid_t thread, uint64_t since_us)
 {
-    (void)since_us;
-    return syscall_walks(inspect_syscall(thread));
+    return syscall_walks(inspect_syscall(thread)) &&
+           vt_now() - task_of(thread)->started_us >= clock_now_us() - since_us;
 }
 
 uint64_t inspect_open_call(pid_t thread)

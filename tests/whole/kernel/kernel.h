@@ -8,7 +8,8 @@
  *
  * Calls block, and return -errno, which is -ENOTCONN once the mount has gone. They fail by
  * themselves where Linux does, as with EISDIR, ENOTDIR or EBADF. Paths are relative to the mount's
- * root. Symbolic links are never followed: a call acts on the link, or fails with ELOOP.
+ * root, or to the task's `at`. Symbolic links are never followed: a call acts on the link, or fails
+ * with ELOOP.
  */
 #ifndef KVFS_TESTS_WHOLE_KERNEL_KERNEL_H
 #define KVFS_TESTS_WHOLE_KERNEL_KERNEL_H
@@ -30,7 +31,9 @@ struct task {
     uint32_t umask;    /* at first 022; new files ask for 0666, and directories for 0777 */
     uint64_t alarm_us; /* from this time on, a caught signal interrupts its requests; 0: never */
     uint64_t piece_pause_us; /* it is preempted for so long between the requests of one write */
+    struct open_file *at;    /* the directory of its paths, as for unlinkat(2); NULL: the root */
     /* What /proc would show: */
+    uint64_t started_us;
     enum syscall_class call;
     uint64_t open_call, n_writes;
     unsigned n_buffers; /* of its latest write */
@@ -133,6 +136,11 @@ int sys_close(struct open_file *f, bool awaits_release);
  * its NUL, and a directory's ends in '/'. Leaves out "." and "..". sys_seek(f, 0) rewinds.
  */
 int sys_readdir(struct open_file *f, unsigned n_max, struct buf *out);
+/*
+ * Locks the directory for so long, as a getdents(2) of another thread does while its buffer is
+ * paged in. Returns once that has the lock. The descriptor may then be closed.
+ */
+void kernel_stall_listing(struct open_file *f, uint64_t stall_us);
 /* These open the directory, read all of it or sync it, and close it. */
 int sys_list(struct task *t, const char *path, struct buf *out);
 int sys_sync_directory(struct task *t, const char *path);

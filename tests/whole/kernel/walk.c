@@ -110,7 +110,7 @@ static int step(struct task *t, struct place at, bool revalidates, struct dentry
 static int walk_once(struct task *t, const char *path, const char *end, bool revalidates,
                      struct dentry **out)
 {
-    struct dentry *d = dentry_ref(t->kernel->root);
+    struct dentry *d = dentry_ref(t->at != NULL ? t->at->dentry : t->kernel->root);
     int err = 0;
 
     for (size_t len; err == 0 && path < end; path += len + 1) {

@@ -11,7 +11,7 @@ static int creation_error(const struct tree *t, unsigned place)
     return !has_parent(t, place) ? -ENOENT : item_at(t, place) != NULL ? -EEXIST : 0;
 }
 
-static void make(struct tree *t, unsigned place, uint32_t mode)
+void make_name(struct tree *t, unsigned place, uint32_t mode)
 {
     struct contents target = contents_new(S_ISLNK(mode) ? draw_scale(1, 4000) : 0);
     struct key path = path_at(t, place), key = key_at(t, place);
@@ -42,12 +42,12 @@ void op_make(struct tree *t)
                                      S_IFSOCK | 0777, S_IFREG | 0660};
     unsigned place = draw_place(t, FOR_FILE | VACANT);
 
-    make(t, place, modes[draw_between(0, sizeof(modes) / sizeof(modes[0]) - 1)]);
+    make_name(t, place, modes[draw_between(0, sizeof(modes) / sizeof(modes[0]) - 1)]);
 }
 
 void op_mkdir(struct tree *t)
 {
-    make(t, draw_place(t, FOR_DIRECTORY | VACANT), S_IFDIR | 0777);
+    make_name(t, draw_place(t, FOR_DIRECTORY | VACANT), S_IFDIR | 0777);
 }
 
 void op_link(struct tree *t)
@@ -77,6 +77,21 @@ static int removal_error(const struct tree *t, unsigned place, bool as_directory
     if (is_a(item_at(t, place), S_IFDIR) != as_directory)
         return as_directory ? -ENOTDIR : -EISDIR;
     return has_entries(t, place) ? -ENOTEMPTY : 0;
+}
+
+int unlink_within(struct tree *t, unsigned place)
+{
+    struct task *task = task_of(t);
+    struct open_file *dir;
+    int err = sys_open(task, path_at(t, parent_of(place)).text, O_RDONLY | O_DIRECTORY, &dir);
+
+    if (err < 0)
+        return err;
+    task->at = dir;
+    err = sys_unlink(task, name_of(place));
+    task->at = NULL;
+    (void)sys_close(dir, false);
+    return err;
 }
 
 static void remove_name(struct tree *t, unsigned place, bool as_directory)
@@ -149,7 +164,7 @@ static int await_move(struct tree *t, unsigned dir)
     return err;
 }
 
-static void rename_place(struct tree *t, unsigned from, unsigned to, unsigned flags)
+void rename_place(struct tree *t, unsigned from, unsigned to, unsigned flags)
 {
     const struct item *source = item_at(t, from), *target = item_at(t, to);
     bool exchanges = flags == RENAME_EXCHANGE;

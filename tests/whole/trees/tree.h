@@ -13,6 +13,7 @@
  *   model.c       items, and how changes reach the cluster
  *   calls.c       compares a call's result with the expected one
  *   names.c, descriptors.c, data.c, attributes.c, locks.c, control.c   operations on a mount
+ *   old_paths.c   uses the path of a directory that another mount has just renamed
  *   objects.c, listings.c, uploads.c   operations over HTTP and S3
  *   audit.c       reads whole trees: live, in snapshots and backups, and at the end
  */
@@ -128,6 +129,7 @@ struct tree {
 
     /* The operation under way: */
     struct actor *actor; /* NULL: none */
+    struct actor *rival; /* on another mount; NULL: there is none */
     unsigned n_calls;
     struct net_response response;
     struct vt_queue watchers;                                    /* woken at its end */
@@ -274,7 +276,15 @@ bool is_path_current(const struct tree *t, unsigned place);
 
 operation_fn op_make, op_mkdir, op_link, op_unlink, op_rmdir, op_rename, op_move_directory,
     op_replace, op_list, op_readlink;
+void make_name(struct tree *t, unsigned place, uint32_t mode);
+void rename_place(struct tree *t, unsigned from, unsigned to, unsigned flags);
 void list_place(struct tree *t, unsigned place);
+/* Opens the place's parent, and unlinks the name relative to that, as `rm -r` does. */
+int unlink_within(struct tree *t, unsigned place);
+
+operation_fn op_use_old_path;
+/* These hinder the actor's whole mount, so they are for the time after the faults. */
+operation_fn op_use_old_path_with_late_feed, op_use_old_path_in_locked_parent;
 
 operation_fn op_open, op_open_directory, op_tmpfile, op_redirect, op_close, op_dup, op_fsync,
     op_sync_directory;

@@ -53,6 +53,7 @@ static const struct operation {
     {"rmdir", op_rmdir, 2, CHANGES},
     {"rename", op_rename, 8, CHANGES | OF_NAMES},
     {"rename a directory", op_move_directory, 3, CHANGES},
+    {"use an old path", op_use_old_path, 3, CHANGES},
     {"replace", op_replace, 5, CHANGES | OF_NAMES},
     {"list", op_list, 6, 0},
     {"readlink", op_readlink, 6, 0},
@@ -193,7 +194,7 @@ static void perform_here(void *arg)
     struct tree *t = p->tree;
 
     p->run(t);
-    t->actor = NULL;
+    t->actor = t->rival = NULL;
     t->handle = NULL;
     t->victim = NULL;
     t->path_places[0] = t->path_places[1] = 0;
@@ -260,6 +261,14 @@ static void close_all(struct tree *t)
         close_handle(t, h);
 }
 
+static struct actor *find_rival(struct plot *plot, const struct actor *a)
+{
+    for (struct actor *other = plot->actors; other < plot->actors + plot->n_actors; other++)
+        if (other->program->session != a->program->session && !is_cut_off(other))
+            return other;
+    return NULL;
+}
+
 /* A failed change retires the tree, so few are tried in an outage, which descriptors outlive. */
 static void operate(struct plot *plot)
 {
@@ -273,6 +282,7 @@ static void operate(struct plot *plot)
     a = &plot->actors[op->traits & BY_CLIENT ? ACTORS_MAX : draw_between(0, plot->n_actors - 1)];
     if (is_cut_off(a) && chance(op->traits & CHANGES ? 850 : 500))
         return;
+    plot->tree->rival = find_rival(plot, a);
     perform(plot->tree, a, op->run);
     tally_add(TOPIC_WORKLOAD, key_of("trees: %s", op->name).text, plot->tree->n_calls > n_calls);
     /* The next call after a change of names should rather overtake the change feed. */
@@ -438,6 +448,12 @@ static void grow_young_trees(struct forest *f)
         plot->actors[i] = actor_on(i == 0 ? a : b);
     for (unsigned i = 0; i < N_YOUNG_TREES && is_serving(a) && is_serving(b); i++)
         grow_young_tree(f, plot);
+    for (unsigned i = 0; i < 2 && is_serving(a) && is_serving(b); i++) {
+        plant(f, plot);
+        plot->tree->rival = find_rival(plot, plot->actors);
+        perform(plot->tree, plot->actors,
+                i == 0 ? op_use_old_path_with_late_feed : op_use_old_path_in_locked_parent);
+    }
 }
 
 static void finish(void *model)
