@@ -367,5 +367,5 @@ bool caller_owns_mount(const struct caller *who)
 bool caller_may_set_gid(const struct caller *who, gid_t group)
 {
     return caller_keeps_privileges(who) ||
-           (!who->is_mapped && (who->gid == group || inspect_is_in_group(who->pid, group)));
+           (!who->is_judged && (who->gid == group || inspect_is_in_group(who->pid, group)));
 }

@@ -39,7 +39,8 @@ void request_begin(fuse_req_t req, enum fs_call call, struct caller *who)
     caller_begin(mount_of(req)->callers, call, ctx->uid, ctx->gid, ctx->pid, who);
     who->umask = ctx->umask;
     who->is_mapped = mount_of(req)->idmap == IDMAP_ON;
-    who->keeps_setid = who->is_mapped && idmap_keeps_setid(pump_request());
+    who->is_judged = who->is_mapped || (call == CALL_SETXATTR && mount_of(req)->has_setxattr_flags);
+    who->keeps_setid = who->is_judged && idmap_keeps_setid(pump_request());
     fuse_req_interrupt_func(req, on_interrupt, who);
     if (pump_is_trying())
         caller_time_out(who);

@@ -34,6 +34,7 @@ struct mount {
     void *callback_arg;
     bool checks_permissions;
     enum { IDMAP_OFF, IDMAP_WANTED, IDMAP_ON } idmap; /* INIT turns it on, if the kernel can */
+    bool has_setxattr_flags; /* INIT has agreed on SETXATTR_EXT */
     bool noacl;           /* see on_getxattr() */
     bool async_dio;       /* the kernel may send the pieces of a direct read or write together */
     bool sync;            /* mounted with -o sync */

@@ -22,9 +22,8 @@
 
 /*
  * ALLOW_IDMAP (Linux 6.12) hides the ids of all callers, even on the mount itself, so it takes an
- * option. SETXATTR_EXT then tells whether setting an ACL clears the set-group-ID bit.
+ * option.
  */
-#define IDMAP_FLAGS FUSE_SETXATTR_EXT
 #define IDMAP_FLAGS2 (1U << 8)
 
 struct init_request {
@@ -106,6 +105,16 @@ static int capture_answer(struct fuse_session *session, struct buf *request,
     return len > 0 && (size_t)len == out->head.len ? out->head.error : -EPROTO;
 }
 
+/*
+ * With SETXATTR_EXT, a kernel that checks permissions tells whether setting an ACL clears the
+ * set-group-ID bit. But a worker of 0.8.0 or earlier can parse such requests only with allow_idmap,
+ * and a reload may start one.
+ */
+static bool wants_setxattr_flags(const struct mount *m)
+{
+    return m->idmap == IDMAP_ON || (m->checks_permissions && m->fs->state == NULL);
+}
+
 /* Returns the kernel's offer. All workers of a mount have the same options, and decide alike. */
 static struct fuse_init_in take_offer(struct mount *m, const struct buf *request)
 {
@@ -114,6 +123,7 @@ static struct fuse_init_in take_offer(struct mount *m, const struct buf *request
     memcpy(&offer, request->data, min_u64(request->len, sizeof(offer)));
     if (m->idmap == IDMAP_WANTED && (offer.body.flags2 & IDMAP_FLAGS2))
         m->idmap = IDMAP_ON;
+    m->has_setxattr_flags = wants_setxattr_flags(m) && (offer.body.flags & FUSE_SETXATTR_EXT);
     return offer.body;
 }
 
@@ -144,11 +154,11 @@ int ops_answer_init(struct mount *m, struct fuse_session *session, struct buf *r
         return err;
     answer.body.flags |= offer.flags & ADDED_FLAGS;
     answer.body.flags2 |= offer.flags2 & ADDED_FLAGS2;
-    if (m->idmap == IDMAP_ON) {
-        answer.body.flags |= IDMAP_FLAGS;
+    if (m->has_setxattr_flags)
+        answer.body.flags |= FUSE_SETXATTR_EXT;
+    if (m->idmap == IDMAP_ON)
         answer.body.flags2 |= IDMAP_FLAGS2;
-    } else if (m->idmap == IDMAP_WANTED) {
+    else if (m->idmap == IDMAP_WANTED)
         log_event(EVENT_NO_IDMAP, "reason=\"allow_idmap needs Linux 6.12\"");
-    }
     return write(fd, &answer, answer.head.len) < 0 ? -errno : 0;
 }

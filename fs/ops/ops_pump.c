@@ -126,7 +126,7 @@ static void run_handler(struct pump_thread *t)
     memcpy(t->buffer, t->logged->cell, min_u64(t->logged->cell->head.len, CELL_REQUEST_LEN));
     if (head->opcode == FUSE_TMPFILE) /* libfuse 3.14 lacks it; it is a CREATE of TMPFILE_NAME */
         head->opcode = FUSE_CREATE;
-    if (head->opcode == FUSE_SETXATTR && p->mount->idmap == IDMAP_ON)
+    if (head->opcode == FUSE_SETXATTR && p->mount->has_setxattr_flags)
         idmap_shorten_setxattr(head);
     fuse_session_process_buf(p->session, &(struct fuse_buf){.mem = t->buffer, .size = head->len});
 }

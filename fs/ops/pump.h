@@ -60,7 +60,7 @@ void pump_finish(struct pump *p, struct logged_request *r);
 /* Has this worker or the next repeat the request. False: it cannot, so the caller must reply. */
 bool pump_requeue(struct pump *p, struct logged_request *r);
 
-/* ops_idmap.c; only for IDMAP_ON. */
+/* ops_idmap.c; only for IDMAP_ON, or for a SETXATTR with has_setxattr_flags. */
 
 /* True if the kernel has found that this request leaves a file its set-ID bits. */
 bool idmap_keeps_setid(const struct request_cell *request);
