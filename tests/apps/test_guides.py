@@ -14,9 +14,10 @@ from urllib.parse import quote
 import pytest
 
 from clusters.s3 import MIB, Client, SecuredS3, fails
+from failures.tripwire import Tripwire
 from host.manual import shell_blocks
 from kvctl import KVCTL, kvctl
-from kvtest import connect, soon, unavailable, wait_until
+from kvtest import ROOT, Mount, connect, soon, unavailable, wait_until
 
 LIMIT_S = 60
 PATH = f"{pathlib.Path(KVCTL).parent}:{os.environ['PATH']}:/usr/sbin"
@@ -188,10 +189,16 @@ class TestSamba:
     USER = "daemon"  # an account that every Debian has; its password is only in this Samba's own database
 
     @pytest.fixture
-    def smb(self, cluster, make_mount, stack):
+    def wire(self, cluster, stack):
+        return stack.enter_context(contextlib.closing(Tripwire(cluster)))
+
+    @pytest.fixture
+    def smb(self, cluster, wire, stack):
         """Follows the page. smb(commands) then runs smbclient on the share."""
         need("smbd", "smbpasswd", "smbclient")
-        mount, port = make_mount("allow_other,hard,restart,overwrite=follow"), cluster.base_port + 50
+        options = re.search(r"`(allow_other,\S+)`", (ROOT / "docs" / self.PAGE).read_text())[1]
+        mount = stack.enter_context(Mount(wire.config_path, cluster.dir / "shared", [options]))
+        port = cluster.base_port + 50
         cluster.dir.chmod(0o755)
         state = cluster.dir / "samba"
         state.mkdir()
@@ -211,6 +218,15 @@ class TestSamba:
         assert shell(cluster, try_it).endswith("hello\n")
         return lambda commands, code=0: shell(
             cluster, f"{tools}smbclient //localhost/team -U {self.USER} -c '{commands}'", code=code)
+
+    def test_a_client_reads_a_file_that_another_machine_has_just_saved(self, wire, smb, mount):
+        for name in map(str, range(5)):
+            (mount.path / "team" / name).write_text("old contents")
+            assert "old contents" in smb(f"get {name} -")
+            with wire.holding_feed():
+                (mount.path / "team/draft").write_text("new contents")
+                (mount.path / "team/draft").rename(mount.path / "team" / name)
+                assert "new contents" in smb(f"get {name} -")
 
     def test_contents_streams_and_locks_are_shared_with_another_mount(self, smb, mount):
         report = mount.path / "team/Report.txt"
