@@ -159,6 +159,8 @@ static int prepare_locked(struct replica_request *rq, unsigned slot, struct pres
         err = replica_check_certain(rq);
     if (err == 0)
         err = load_good_locked(rq, m->flags & MSG_WANT_VALUE, p);
+    if (rq->is_unreadable) /* with an even number of replicas, the client counts on this promise */
+        (void)promises_raise(r->promises, slot, m->ballot);
     if (err == 0)
         err = defer_if_large(rq, &p->rec);
     if (err < 0)

@@ -96,6 +96,24 @@ void write_prepare_others(struct write_op *w)
         prepare_send(w, w->op.round, w->at.n_asked++);
 }
 
+static unsigned promises_needed(unsigned majority, const struct ring *ring, bool has_damaged)
+{
+    return has_damaged && majority > 0 ? (ring_n_replicas(ring) + 1) / 2 : majority;
+}
+
+/*
+ * A replica with a damaged record promises, but cannot report it. Half of an even number of
+ * replicas still meet every majority, so their records suffice. Otherwise nothing could ever
+ * replace a damaged one of two copies.
+ */
+static void count_damaged_promise(struct round *r, unsigned i)
+{
+    struct headcount *need = &r->tally.need, weight = r->tally.weights[i];
+
+    need->ring = promises_needed(need->ring, r->layout->ring, weight.ring > 0);
+    need->next = promises_needed(need->next, r->layout->next, weight.next > 0);
+}
+
 static void on_prepare_answer(struct round *r, struct leg *leg)
 {
     struct write_op *w = container_of(r->op, struct write_op, op);
@@ -106,6 +124,8 @@ static void on_prepare_answer(struct round *r, struct leg *leg)
     if (w->setbacks.avoid != 0 && leg->err == 0 &&
         record_is_recent(&leg->ans.record, w->setbacks.avoid))
         r->tally.votes[leg - r->legs] = VOTE_FAILED;
+    if (w->setbacks.damage == DAMAGE_TOLERATED && leg_found_damage(leg))
+        count_damaged_promise(r, (unsigned)(leg - r->legs));
     /* Replicas that were left out are asked after all if the others do not suffice. */
     while (tally_is_short(&r->tally) && w->at.n_asked < w->to.n)
         prepare_send(w, r, w->at.n_asked++);
