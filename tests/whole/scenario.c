@@ -2,6 +2,7 @@
 #include "tests/whole/scenario.h"
 
 #include <jansson.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "tests/whole/checks/disks.h"
@@ -197,13 +198,22 @@ static void check_leftovers(struct program *p)
     await_empty_disks();
 }
 
+/* Skipping the other worlds, instead of changing them, keeps each seed's meaning. */
+static bool is_wanted(void)
+{
+    const char *copies = getenv("KVFS_SIM_COPIES");
+
+    return faults_are_wanted() &&
+           (copies == NULL || strchr(copies, '0' + (int)world.n_replicas) != NULL);
+}
+
 void scenario_run(void *unused)
 {
     struct program *p;
 
     (void)unused;
     world_draw();
-    if (!faults_are_wanted())
+    if (!is_wanted())
         return;
     tally_add(TOPIC_TOTAL, "seeds", 1);
     set_up();

@@ -218,12 +218,28 @@ static void draw_settings(void)
     tally_add(TOPIC_WORLD, "short-lived tombstones", world.tombstone_age_s != 0);
 }
 
+static void draw_usual_cluster(void)
+{
+    world.replicas_min = REPLICAS_USUAL;
+    world.n_founders = chance(500) ? 3 : (unsigned)draw_between(4, FOUNDERS_MAX);
+    world.n_replicas = chance(750)
+                           ? REPLICAS_USUAL
+                           : (unsigned)min_u64(draw_between(4, REPLICAS_MAX), world.n_founders);
+}
+
+/* A few begin with three copies, which a ring change may then reduce. */
+static void draw_small_cluster(void)
+{
+    world.n_replicas = chance(100) ? REPLICAS_USUAL : chance(600) ? 2 : 1;
+    world.replicas_min = world.n_replicas > 1 && chance(600) ? 2 : 1;
+    world.n_founders = world.n_replicas + (chance(550) ? 0 : (unsigned)draw_between(1, 2));
+}
+
 void world_draw(void)
 {
     world.operator= vt_machine_new("operator");
-    world.n_founders = chance(500) ? 3 : (unsigned)draw_between(4, FOUNDERS_MAX);
-    world.n_replicas =
-        chance(750) ? REPLICAS_MIN : (unsigned)min_u64(draw_between(4, 5), world.n_founders);
+    (chance(250) ? draw_small_cluster : draw_usual_cluster)();
+    world.ring = (struct ring_size){world.n_founders, world.n_replicas};
     world.spares_majority = chance(350);
     faults_draw();
     draw_seats();
@@ -231,7 +247,11 @@ void world_draw(void)
     workloads_draw();
     draw_settings();
     tally_add(TOPIC_WORLD, "more nodes than replicas", world.n_founders > world.n_replicas);
-    tally_add(TOPIC_WORLD, "four or five replicas", world.n_replicas > REPLICAS_MIN);
+    tally_add(TOPIC_WORLD, "four or five replicas", world.n_replicas > REPLICAS_USUAL);
+    tally_add(TOPIC_WORLD, "one replica", world.n_replicas == 1);
+    tally_add(TOPIC_WORLD, "two replicas", world.n_replicas == 2);
+    tally_add(TOPIC_WORLD, "one node", world.n_founders == 1);
+    tally_add(TOPIC_WORLD, "two nodes", world.n_founders == 2);
     tally_add(TOPIC_WORLD, "faults on one node at a time", world.spares_majority);
     trace(TRACE_CALLS,
           "%u replicas on %u nodes%s; faults for %u s%s; values up to %zu bytes; timeout %u s; "
@@ -247,4 +267,14 @@ bool world_may_trust_wrong_time(uint64_t since_us)
 {
     return episode_touches(&world.clocks_ahead, since_us) ||
            (world.clock_wait_s != 0 && episode_touches(&world.clocks_behind, since_us));
+}
+
+uint64_t world_expiry_error_us(uint64_t dated_us)
+{
+    if (world_may_trust_wrong_time(dated_us))
+        return VT_NEVER;
+    if (!episode_touches(&world.clocks_behind, dated_us))
+        return 0;
+    /* A node that has started since does not know that the clocks have jumped. */
+    return world.node_started_us + VT_S > dated_us ? VT_NEVER : world.unnoticed_step_us;
 }

@@ -11,11 +11,13 @@
 #include "tests/whole/net/net.h"
 
 #define FOUNDERS_MAX 6U
-#define NODES_MAX 8U /* with those that join later */
-#define REPLICAS_MIN 3U
+#define NODES_MAX 8U      /* with those that join later */
+#define REPLICAS_USUAL 3U /* the fewest of which one may fail without an outage */
+#define REPLICAS_MAX 5U
 #define FOUNDING_VIRTUAL_NODES 16U
 #define SEATS_MAX 32U
 #define WORKLOADS_MAX 16U
+#define FULL_AFTERMATH_US (10 * VT_S) /* a node takes its disk for full that long after a refusal */
 #define CONFIG_FILE "cluster.json"
 
 enum mode {
@@ -81,6 +83,8 @@ struct node {
     struct vt_process *process; /* NULL: it is down */
     struct episode impaired; /* it may not count towards a quorum, unless only for lack of room */
     struct episode full, wiped;
+    unsigned n_losses; /* wipes, reverts and damages that it has not yet made up for */
+    enum { DISK_LATEST, DISK_REVERTED, DISK_SUPERSEDED } age; /* an old disk has its old config */
     bool is_manipulated; /* a fault is stopping, starting or pausing it */
 };
 
@@ -91,10 +95,15 @@ enum phase {
     PHASE_UNMOUNT, /* mounts are no longer restarted */
 };
 
+struct ring_size {
+    unsigned n_members, n_replicas;
+};
+
 struct world {
     /* Drawn: */
     unsigned n_founders, n_seats, n_areas;
     unsigned n_replicas;        /* of each key, until the ring changes */
+    unsigned replicas_min;      /* that a ring change may ask for */
     unsigned workloads, faults; /* sets, by index */
     bool spares_majority;       /* faults leave all nodes but one alone */
     uint64_t duration_us;       /* of PHASE_FAULTS */
@@ -115,8 +124,10 @@ struct world {
     struct node nodes[NODES_MAX];
     struct seat seats[SEATS_MAX + 1]; /* the last is for setting up and checking */
     struct area areas[SEATS_MAX + 1]; /* the first is the shared one */
+    struct ring_size ring;            /* during a change, the lower numbers of both rings */
     struct episode outage;            /* some keys may lack a quorum */
     struct episode disruption;        /* an outage that may affect any replica set */
+    struct episode lagging_node;      /* its messages or its disk are late */
     struct timeline slow_transfers;   /* a long message was moving over a slow link */
     struct episode full, slow_node, clocks_ahead, clocks_behind;
     bool has_changed_ring, has_skewed_mount;
@@ -147,5 +158,7 @@ static inline bool mode_is_write_behind(enum mode m)
 }
 /* True if most clocks were ahead since then, or behind with too short a --clock-wait. */
 bool world_may_trust_wrong_time(uint64_t since_us);
+/* How much too early wrong clocks may end a ttl that began then. VT_NEVER: by any time. */
+uint64_t world_expiry_error_us(uint64_t dated_us);
 
 #endif

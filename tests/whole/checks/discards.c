@@ -10,6 +10,7 @@
 #include "tests/whole/checks/leases.h"
 #include "tests/whole/checks/reach.h"
 #include "tests/whole/faults/faults.h"
+#include "tests/whole/invariants/findings.h"
 #include "tests/whole/machines/mounts.h"
 #include "tests/whole/sched/replaces.h"
 #include "tests/whole/trees/trees.h"
@@ -51,6 +52,8 @@ static bool may_be_unstorable(const struct session *s, struct file_ref file)
 {
     bool has_met_outage = may_have_lacked_quorum(s->seat, s->started_us);
 
+    if (has_upload_expired(s->started_us))
+        return true;
     if (world.block_lease_s != 0 || faults_include(DAMAGES_DATA))
         return has_met_outage || file_has_met(file, FILE_WRITTEN, s, s->started_us);
     return has_met_outage && world.node_started_us > s->started_us;

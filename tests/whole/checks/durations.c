@@ -39,11 +39,19 @@ static bool may_await_silent_mount(const struct answered *r)
     return world.n_abandoned > 0;
 }
 
+/* With fewer than three copies, a quorum cannot do without the node that is late. */
+static bool may_have_had_late_quorum(uint64_t since_us)
+{
+    return episode_touches(&world.disruption, since_us) ||
+           (world.replicas_min < REPLICAS_USUAL && episode_touches(&world.outage, since_us) &&
+            episode_touches(&world.lagging_node, since_us));
+}
+
 static unsigned count_timeouts(const struct answered *r)
 {
     const struct seat *seat = r->session->seat;
 
-    if (episode_touches(&world.disruption, r->sent_us) ||
+    if (may_have_had_late_quorum(r->sent_us) ||
         file_has_met(r->file, FILE_WRITTEN, r->session, r->sent_us + timeout_us()))
         return CONTENTION_TIMEOUTS;
     if (!may_have_lacked_quorum(seat, r->sent_us) && !episode_touches(&world.full, r->sent_us))

@@ -10,6 +10,7 @@
 #include "tests/whole/checks/history.h"
 #include "tests/whole/checks/verdict.h"
 #include "tests/whole/faults/faults.h"
+#include "tests/whole/invariants/findings.h"
 #include "tests/whole/machines/disk.h"
 #include "tests/whole/machines/mounts.h"
 #include "tests/whole/report/tally.h"
@@ -69,8 +70,15 @@ static bool may_have_freed_blocks(const struct attempt *a)
 
     return a->effect != LOOKS_UP &&
            file_has_met(a->file, fate, NULL, earlier_by(since_us, world.timeout_s * VT_S)) &&
-           (world.block_lease_s != 0 || episode_touches(&world.full, since_us) ||
+           (world.block_lease_s != 0 ||
+            episode_touches(&world.full, earlier_by(since_us, FULL_AFTERMATH_US)) ||
             world.node_started_us >= since_us);
+}
+
+/* A mount renews the blocks that it has sent ahead too rarely for a short lease. */
+static bool may_have_lost_upload(const struct attempt *a)
+{
+    return a->session != NULL && a->effect != LOOKS_UP && has_upload_expired(a->file.since_us);
 }
 
 static bool may_release_lock(const struct attempt *a)
@@ -133,7 +141,7 @@ static bool is_explained(const struct attempt *a, int err)
     case EINTR:
         return s != NULL && (s->state > SESSION_MOUNTED || s->has_lost_tree);
     default:
-        return may_have_freed_blocks(a);
+        return may_have_freed_blocks(a) || may_have_lost_upload(a);
     }
 }
 
@@ -187,6 +195,14 @@ static bool is_one_of(const char *name, const char *names)
     return false;
 }
 
+static bool is_on_superseded_disk(void)
+{
+    for (const struct node *n = world.nodes; n < world.nodes + NODES_MAX; n++)
+        if (n->machine == vt_process()->machine)
+            return n->age == DISK_SUPERSEDED;
+    return false;
+}
+
 /* Until it learns the layout, an empty node goes by a newer cluster.json than others have read. */
 static bool may_have_other_ring(struct span details)
 {
@@ -203,8 +219,9 @@ void vet_event(const char *name, struct span details)
 {
     struct session *s = session_of_thread();
 
-    if (is_one_of(name, " key-lost superseded displaced store-damaged "
+    if (is_one_of(name, " key-lost displaced store-damaged "
                         "ring-changed subdir-removed unexpected-transition ") ||
+        (strcmp(name, "superseded") == 0 && !is_on_superseded_disk()) ||
         (strcmp(name, "ring-differs") == 0 && !may_have_other_ring(details)) ||
         (is_one_of(name, " reverted key-outdated ") && !faults_include(REVERTS_DISKS)) ||
         (strcmp(name, "damaged") == 0 && !faults_include(DAMAGES_DATA)))

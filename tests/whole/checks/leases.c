@@ -5,7 +5,7 @@
 
 #include "tests/whole/checks/reach.h"
 #include "tests/whole/checks/verdict.h"
-#include "tests/whole/invariants/changes.h"
+#include "tests/whole/invariants/findings.h"
 #include "tests/whole/machines/disk.h"
 #include "tests/whole/report/tally.h"
 
@@ -128,11 +128,9 @@ void leases_sample(uint64_t previous_us)
 
 bool may_have_lost_lease(const struct seat *s, uint64_t since_us)
 {
-    /* A standby revokes the tenancy first, and may not get to the leases that end with it. */
-    if (s->session != NULL && has_lost_tenancy(s->session->process))
-        return true;
     for (const struct lease *l = newest; l != NULL; l = l->older)
         if (l->holder == s->session && l->state == LEASE_REVOKED && l->replaced_us >= since_us)
             return true;
-    return false;
+    /* A standby revokes the tenancy first, and the holder may notice before its leases follow. */
+    return s->session != NULL && has_lost_tenancy(s->session->process);
 }

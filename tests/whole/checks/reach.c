@@ -1,6 +1,7 @@
 /* reach.c - derives a mount's reach from the faults' episodes, and from the state of the wire. */
 #include "tests/whole/checks/reach.h"
 
+#include "common/base/minmax.h"
 #include "common/ring/ring.h"
 #include "tests/whole/machines/disk.h"
 
@@ -8,6 +9,7 @@
 
 /* Sets of nodes, by index. */
 struct sample {
+    unsigned connected; /* even a node that has died since may have responses under way */
     unsigned reached, fit;
 };
 
@@ -57,6 +59,11 @@ bool may_lack_quorum_of(const struct seat *s, struct span key)
     return 2 * n_affected >= world.n_replicas;
 }
 
+static bool is_below_every_quorum(unsigned n_nodes)
+{
+    return n_nodes <= min_u64(world.replicas_min, 2) / 2;
+}
+
 bool were_disks_known_full(uint64_t since_us)
 {
     uint64_t filled_by_us = earlier_by(since_us, EPISODE_AFTERMATH_US);
@@ -64,7 +71,7 @@ bool were_disks_known_full(uint64_t since_us)
 
     for (const struct node *n = world.nodes; n < world.nodes + NODES_MAX; n++)
         n_with_room += n->role != NODE_UNUSED && disk_filled_us(n->disk) > filled_by_us;
-    return n_with_room <= 1 && !episode_touches(&world.outage, filled_by_us);
+    return is_below_every_quorum(n_with_room) && !episode_touches(&world.outage, filled_by_us);
 }
 
 static struct sample take_sample(const struct seat *s)
@@ -74,8 +81,10 @@ static struct sample take_sample(const struct seat *s)
     for (unsigned i = 0; i < NODES_MAX; i++) {
         const struct node *n = &world.nodes[i];
 
-        if (n->process == NULL || n->process->state != VT_RUNNING ||
-            !net_connects(s->machine, n->machine))
+        if (n->machine == NULL || !net_connects(s->machine, n->machine))
+            continue;
+        now.connected |= 1U << i;
+        if (n->process == NULL || n->process->state != VT_RUNNING)
             continue;
         now.reached |= 1U << i;
         now.fit |= (unsigned)(n->impaired.depth + n->full.depth == 0) << i;
@@ -85,7 +94,13 @@ static struct sample take_sample(const struct seat *s)
 
 static bool lacks_every_quorum(struct sample s)
 {
-    return (unsigned)__builtin_popcount(s.reached) <= REPLICAS_MIN / 2;
+    return is_below_every_quorum((unsigned)__builtin_popcount(s.reached));
+}
+
+static bool has_gained(struct sample before, struct sample now)
+{
+    return ((now.connected & ~before.connected) | (now.reached & ~before.reached) |
+            (now.fit & ~before.fit)) != 0;
 }
 
 uint64_t reach_sample(void)
@@ -104,7 +119,7 @@ uint64_t reach_sample(void)
             timeline_add(&r->in_doubt, previous_us);
         if (lacks_every_quorum(now) && lacks_every_quorum(r->last))
             timeline_add(&r->lost, previous_us);
-        if ((now.reached & ~r->last.reached) != 0 || (now.fit & ~r->last.fit) != 0)
+        if (has_gained(r->last, now) || world.node_started_us > previous_us)
             timeline_add(&r->gains, vt_now());
         r->last = now;
     }

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "common/base/minmax.h"
+#include "common/base/text.h"
 #include "tests/whole/faults/triggers.h"
 #include "tests/whole/machines/nodes.h"
 #include "tests/whole/report/tally.h"
@@ -43,7 +44,7 @@ static const struct fault {
     {"full disk", fill_disk, 5, 0},
     {"wrong clock of a node", set_node_clock, 2, DELAYS_LONG | SKEWS_CLOCKS},
     {"wrong clock of a mount", set_mount_clock, 1, DELAYS_LONG},
-    {"ring change", change_ring, 8, 0},
+    {"ring change", change_ring, 8, CHANGES_RING},
 };
 
 #define WEIGHT_MAX 8U
@@ -64,31 +65,57 @@ bool faults_include(unsigned traits)
     return false;
 }
 
-/* Skipping the other worlds, instead of changing them, keeps each seed's meaning. */
+static bool has_fault_named(struct span part)
+{
+    for (unsigned i = 0; i < N_FAULTS; i++)
+        if (is_drawn(i) &&
+            memmem(faults[i].name, strlen(faults[i].name), part.data, part.len) != NULL)
+            return true;
+    return false;
+}
+
 bool faults_are_wanted(void)
 {
     const char *wanted = getenv("KVFS_SIM_FAULT");
 
-    for (unsigned i = 0; wanted != NULL && i < N_FAULTS; i++)
-        if (is_drawn(i) && strstr(faults[i].name, wanted) != NULL)
-            return true;
-    return wanted == NULL;
+    for (struct span rest = span_str(wanted != NULL ? wanted : ""); rest.len > 0;)
+        if (!has_fault_named(text_until(&rest, ',')))
+            return false;
+    return true;
+}
+
+static void add_all_with(enum fault_trait trait)
+{
+    for (unsigned i = 0; i < N_FAULTS; i++)
+        world.faults |= faults[i].traits & trait ? 1U << i : 0;
+}
+
+/* Independent draws would rarely bring these together. */
+static void add_companions(void)
+{
+    if (faults_include(LOSES_COPIES) && world.n_replicas > 1 && chance(300))
+        add_all_with(LOSES_COPIES);
+    if ((faults_include(REVERTS_DISKS) && chance(300)) ||
+        (world.replicas_min < REPLICAS_USUAL && world.n_replicas == REPLICAS_USUAL))
+        add_all_with(CHANGES_RING);
 }
 
 void faults_draw(void)
 {
-    for (unsigned i = 0; i < N_FAULTS; i++)
-        tally_add(TOPIC_FAULT, faults[i].name, 0);
     for (uint64_t n = chance(40) ? 0 : draw_between(1, 6); n > 0;) {
         unsigned i = (unsigned)draw_between(0, N_FAULTS - 1);
 
         if (draw_between(1, WEIGHT_MAX) > faults[i].weight ||
-            (world.spares_majority && (faults[i].traits & NEEDS_MAJORITY)) ||
-            faults_include(faults[i].traits & LOSES_COPIES))
+            (world.spares_majority && (faults[i].traits & NEEDS_MAJORITY)))
             continue;
         world.faults |= 1U << i;
-        trace(TRACE_CALLS, "this world has the fault: %s", faults[i].name);
         n--;
+    }
+    add_companions();
+    for (unsigned i = 0; i < N_FAULTS; i++) {
+        tally_add(TOPIC_FAULT, faults[i].name, 0);
+        if (is_drawn(i))
+            trace(TRACE_CALLS, "this world has the fault: %s", faults[i].name);
     }
 }
 
@@ -153,11 +180,17 @@ static void review_outage(void)
     is_outage = false;
     for (const struct node *n = world.nodes; n < world.nodes + NODES_MAX; n++)
         is_outage |= n->role != NODE_RETIRED && episode_touches(&n->impaired, vt_now()) &&
-                     count_others_affected(n) > 0;
+                     (count_others_affected(n) > 0 || world.ring.n_replicas < REPLICAS_USUAL);
     if (is_outage && !was_outage)
         episode_begin(&world.outage);
     else if (was_outage && !is_outage)
         episode_end(&world.outage);
+}
+
+void faults_note_ring(struct ring_size size)
+{
+    world.ring = size;
+    review_outage();
 }
 
 void disruption_begin(void)

@@ -7,16 +7,17 @@
 enum fault_trait {
     NEEDS_MAJORITY = 1, /* it affects several nodes, or every link */
     DELAYS_LONG = 2,    /* it can hold a client's write back, or misdate it, by many seconds */
-    LOSES_COPIES = 4,   /* a world has at most one such kind, or together they could lose data */
+    LOSES_COPIES = 4,   /* see on_copies.c */
     DAMAGES_DATA = 8,
     SLOWS_TRANSFERS = 16,
     SKEWS_CLOCKS = 32, /* of the nodes */
     REVERTS_DISKS = 64,
+    CHANGES_RING = 128,
 };
 
 /* Sets world.faults. */
 void faults_draw(void);
-/* False if KVFS_SIM_FAULT is set, and is in the name of none of them. */
+/* False if one of the comma-separated texts of KVFS_SIM_FAULT is in the name of none of them. */
 bool faults_are_wanted(void);
 /* True if the world has a fault with any of these traits. */
 bool faults_include(unsigned traits);

@@ -11,7 +11,11 @@ typedef bool fault_fn(void);
 /* on_nodes.c */
 fault_fn crash_node, restart_node, pause_node, cut_node_power, cut_all_power, set_node_clock;
 /* on_disks.c */
-fault_fn wipe_disk, fill_disk, damage_data, slow_disk, fail_disk, revert_disk;
+fault_fn fill_disk, slow_disk, fail_disk;
+/* on_copies.c */
+fault_fn wipe_disk, damage_data, revert_disk;
+/* True if so many copies of each key would survive the losses that nodes have now. */
+bool losses_allow(unsigned n_replicas);
 /* on_messages.c */
 fault_fn hinder_messages_of_node, hinder_messages_of_most;
 /* Delays the other nodes' ACCEPTs, and returns while some are under way. False: not now. */
@@ -42,6 +46,9 @@ bool node_release(struct node *n);
 /* Begin and end a node's episode `impaired` or `full`, and keep world.outage. The second waits. */
 void node_impair(struct episode *e);
 void node_restore(struct episode *e);
+
+/* Sets world.ring, and keeps world.outage. */
+void faults_note_ring(struct ring_size size);
 
 /* These bracket a fault that may take the quorum of any replica set. */
 void disruption_begin(void);

@@ -1,37 +1,9 @@
-/* on_disks.c - faults of the nodes' disks. */
+/* on_disks.c - full, slow and failing disks, which keep their data. */
 #include "tests/whole/faults/internal.h"
 
-#include "common/base/minmax.h"
-#include "tests/whole/machines/damage.h"
 #include "tests/whole/machines/disk.h"
 #include "tests/whole/machines/nodes.h"
 #include "tests/whole/report/trace.h"
-
-#define MARKS_SPREAD_US (3 * VT_S) /* by then its peers know that a node has stored something */
-#define POLL_US (100 * VT_MS)
-
-/* A node that is back at once meets rounds that still count the votes of its lost disk. */
-bool wipe_disk(void)
-{
-    static bool is_recovering;
-    struct node *n = is_recovering ? NULL : node_seize("loses its disk");
-    bool is_back_at_once;
-
-    if (n == NULL)
-        return false;
-    is_recovering = true;
-    is_back_at_once = chance(400) && let_node_accept_first(n);
-    node_kill(n);
-    n->disk = disk_install(n->machine, world.sync_us);
-    episode_begin(&n->wiped);
-    if (!is_back_at_once)
-        fault_last();
-    node_start(n);
-    (void)node_release(n);
-    episode_end(&n->wiped);
-    is_recovering = false;
-    return true;
-}
 
 /* All replicas get the same data, so when one disk is full, the next is often close. */
 static void fill_next_disk(void *unused)
@@ -68,22 +40,6 @@ bool fill_disk(void)
     return true;
 }
 
-/* Only one disk is ever damaged. Nobody knows when it is repaired, so it stays impaired. */
-bool damage_data(void)
-{
-    static struct node *victim;
-    struct node *n = victim != NULL ? victim : fault_draw_node();
-
-    if (n == NULL || !damage_disk(n))
-        return false;
-    trace(TRACE_CALLS, "FAULT: a bit flips on the disk of %s", n->machine->name);
-    victim = n;
-    node_impair(&n->impaired);
-    world_sleep(world.duration_us);
-    node_restore(&n->impaired);
-    return true;
-}
-
 /* This stretches the windows in which a node's threads can overtake each other. */
 bool slow_disk(void)
 {
@@ -95,11 +51,13 @@ bool slow_disk(void)
     trace(TRACE_CALLS, "FAULT: the disk of %s lags by up to %.3f s", n->machine->name,
           (double)lag_us / 1e6);
     node_impair(&n->impaired);
+    episode_begin(&world.lagging_node);
     disk_set_lag(n->disk, lag_us);
     world_sleep(draw_scale(VT_S, 20 * VT_S));
     trace(TRACE_CALLS, "FAULT ENDS: the disk of %s is fast", n->machine->name);
     disk_set_lag(n->disk, 0);
     vt_sleep(lag_us);
+    episode_end(&world.lagging_node);
     node_restore(&n->impaired);
     return true;
 }
@@ -129,56 +87,4 @@ bool fail_disk(void)
     for (unsigned i = 0; i < n_failing; i++)
         (void)node_release(failing[i]);
     return true;
-}
-
-/* --- an old copy of a disk --- */
-
-static bool are_all_nodes_well(void)
-{
-    for (const struct node *n = world.nodes; n < world.nodes + NODES_MAX; n++)
-        if (episode_touches(&n->impaired, vt_now()) || episode_touches(&n->full, vt_now()))
-            return false;
-    return !episode_touches(&world.outage, vt_now());
-}
-
-/* The manual promises to detect it only if the peers are up, and have seen a later state. */
-static bool revert_if_detectable(struct node *n, uint64_t imaged_us)
-{
-    while (world.phase == PHASE_FAULTS &&
-           (!are_all_nodes_well() ||
-            disk_stored_us(n->disk) <= max_u64(imaged_us, world.node_started_us)))
-        world_sleep(POLL_US);
-    world_sleep(MARKS_SPREAD_US);
-    if (world.phase != PHASE_FAULTS || !are_all_nodes_well() || world.has_changed_ring)
-        return false;
-    trace(TRACE_CALLS, "FAULT: the disk of %s is put back to %.6f s", n->machine->name,
-          (double)imaged_us / 1e6);
-    node_impair(&n->impaired);
-    episode_begin(&n->wiped);
-    node_kill(n);
-    disk_revert(n->disk);
-    node_start(n);
-    node_await_health(n);
-    episode_end(&n->wiped);
-    node_restore(&n->impaired);
-    return true;
-}
-
-bool revert_disk(void)
-{
-    static bool has_image;
-    struct node *n = node_draw_member();
-    uint64_t imaged_us = vt_now();
-    bool is_done;
-
-    if (has_image || world.has_changed_ring)
-        return false;
-    has_image = true;
-    disk_take_image(n->disk);
-    world_sleep(draw_between(0, world.duration_us / 2));
-    faults_hold_back(true);
-    is_done = revert_if_detectable(n, imaged_us);
-    faults_hold_back(false);
-    has_image = false;
-    return is_done;
 }

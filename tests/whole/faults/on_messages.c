@@ -92,7 +92,9 @@ bool hinder_messages_of_node(void)
         return false;
     filter.is_hit[n->machine->number] = true;
     node_impair(&n->impaired);
+    episode_begin(&world.lagging_node);
     hinder(n->machine->name);
+    episode_end(&world.lagging_node);
     node_restore(&n->impaired);
     return true;
 }

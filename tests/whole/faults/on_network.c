@@ -120,7 +120,8 @@ static unsigned lowest_mbit(void)
 {
     uint64_t n_bits = UINT64_C(2) * world.n_replicas * INLINE_VALUE_MAX * 8;
 
-    return 1 + (world.n_replicas > REPLICAS_MIN ? (unsigned)(n_bits / world.timeout_s / VT_S) : 0);
+    return 1 +
+           (world.n_replicas > REPLICAS_USUAL ? (unsigned)(n_bits / world.timeout_s / VT_S) : 0);
 }
 
 static bool slow_down(const struct vt_machine *m, struct episode *slow)

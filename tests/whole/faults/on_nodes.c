@@ -159,7 +159,7 @@ bool set_node_clock(void)
     static unsigned n_wrong;
     const struct node *n = node_draw_member();
     struct vt_machine *m = n->machine;
-    bool may_be_majority = n_wrong > 0;
+    bool may_be_majority = n_wrong > 0 || world.ring.n_members == 1;
     /* A node that trusts a wrong time refuses the ballots of a token that knows the right one. */
     bool may_refuse = may_be_majority && world.has_tokens && world.clock_wait_s != 0;
 

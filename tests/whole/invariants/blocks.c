@@ -9,13 +9,14 @@
 
 #include "common/base/hash.h"
 #include "common/base/minmax.h"
+#include "tests/whole/invariants/findings.h"
 #include "tests/whole/invariants/mirror.h"
 
 #define DEFAULT_LEASE_S 60U
-#define FULL_AFTERMATH_US (10 * VT_S) /* a node takes its disk for full that long after a refusal */
 
 struct block_copy {
     bool is_present;
+    bool is_staged;       /* and nothing has named it since */
     unsigned n_referrers; /* records and index blocks */
     uint64_t n_syncs;     /* of the disk, before it was stored */
     uint64_t leased_us;   /* 0: never */
@@ -30,6 +31,7 @@ struct stored_block {
 
 static struct hash_table blocks;
 static uint64_t n_syncs[NODES_MAX];
+static uint64_t upload_expired_us; /* most recently; 0: never */
 
 static struct stored_block *block_named(struct block_ref ref)
 {
@@ -46,6 +48,12 @@ static struct stored_block *block_named(struct block_ref ref)
     b->ref = ref;
     hash_table_add(&blocks, &b->link, hash);
     return b;
+}
+
+static void end_lease(struct block_copy *c)
+{
+    c->leased_us = 0;
+    c->is_staged = false;
 }
 
 static void set_present(unsigned node, struct stored_block *b, bool is_present)
@@ -67,7 +75,7 @@ static void set_present(unsigned node, struct stored_block *b, bool is_present)
         if (!child->is_present)
             violate(DURABLE, "node%u stores an index block without its child %u", node, i);
         if (is_present)
-            child->leased_us = 0;
+            end_lease(child);
         child->n_referrers = is_present ? child->n_referrers + 1 : child->n_referrers - 1;
     }
 }
@@ -96,7 +104,14 @@ void observe_block_drop(const struct vt_machine *m, struct block_ref ref)
         REQUIRE(SAFE_TO_SHARE, vt_now() >= leased_us + lease_s * VT_S,
                 "%s frees a block of level %u that was leased at %.6f s", m->name, ref.level,
                 (double)leased_us / 1e6);
+    if (b->copies[node].is_staged && world.block_lease_s != 0)
+        upload_expired_us = vt_now();
     set_present(node, b, false);
+}
+
+bool has_upload_expired(uint64_t since_us)
+{
+    return upload_expired_us > since_us;
 }
 
 void observe_block_undo(const struct vt_machine *m, struct block_ref ref, bool is_present)
@@ -125,13 +140,16 @@ void blocks_note_lease(unsigned node, struct block_ref ref, uint64_t since_us)
 
 void blocks_note_staged(unsigned node, struct block_ref ref, uint64_t since_us)
 {
-    if (block_named(ref)->copies[node].n_referrers == 0)
+    struct block_copy *c = &block_named(ref)->copies[node];
+
+    c->is_staged = c->n_referrers == 0;
+    if (c->is_staged)
         blocks_note_lease(node, ref, since_us);
 }
 
 void blocks_end_lease(unsigned node, struct block_ref ref)
 {
-    block_named(ref)->copies[node].leased_us = 0;
+    end_lease(&block_named(ref)->copies[node]);
 }
 
 void blocks_note_root(unsigned node, const struct stored_key *k, struct block_ref from,

@@ -24,7 +24,4 @@ void observe_block_drop(const struct vt_machine *m, struct block_ref ref);
 void observe_block_undo(const struct vt_machine *m, struct block_ref ref, bool is_present);
 void observe_sync(const struct vt_machine *m);
 
-/* True if another mount has revoked the tenancy of this exclusive mount. */
-bool has_lost_tenancy(const struct vt_process *p);
-
 #endif

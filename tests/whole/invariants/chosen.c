@@ -122,6 +122,7 @@ static void choose(struct version *v)
     REQUIRE(DURABLE, derives_from_chosen(k, v), "%s is chosen, but builds on %s of %s",
             show_ballot(v->ballot), show_ballot(ballot_of(v->parent)), show_key(k));
     take_effect(v);
+    v->chosen_before = k->chosen;
     k->chosen = v;
     k->changed_us = vt_now();
     if (k->class == KEY_CATALOG)

@@ -117,6 +117,22 @@ struct op *__wrap_write_begin(struct client *c, const struct write_args *args, w
     return __real_write_begin(c, args, on_written, o);
 }
 
+static bool meets_every_majority(unsigned nodes, const struct layout *l, const struct stored_key *k)
+{
+    return !is_majority(~nodes, replicas_in(l, l->ring, k)) &&
+           (l->phase != LAYOUT_MOVING || span_eq(k->name, LAYOUT_KEY) ||
+            !is_majority(~nodes, replicas_in(l, l->target, k)));
+}
+
+/* A replica whose record is damaged promises without reporting it. */
+static bool do_promises_suffice(unsigned backers, const struct version *v)
+{
+    const struct layout *l = layout_at(v->ballot.epoch);
+
+    return is_quorum(backers | v->key->damaged, l, v->key) &&
+           meets_every_majority(backers, l, v->key);
+}
+
 /* A ballot needs the promises of a quorum that had nothing newer, or its previous step chosen. */
 static void check_prepared(struct version *v)
 {
@@ -139,8 +155,7 @@ static void check_prepared(struct version *v)
         if (is_below(mirror.pasts[node].used_promise, v->ballot))
             mirror.pasts[node].used_promise = v->ballot;
     }
-    REQUIRE(CONSISTENT,
-            is_older(v->parent, v) && is_quorum(backers, layout_at(v->ballot.epoch), v->key),
+    REQUIRE(CONSISTENT, is_older(v->parent, v) && do_promises_suffice(backers, v),
             "%s is proposed on %s, which no quorum's promises allow, of %s", show_ballot(v->ballot),
             show_ballot(ballot_of(v->parent)), show_key(v->key));
 }
@@ -168,6 +183,7 @@ static void note_proposal(const struct write_op *w)
     }
     check_prepared(v);
     check_proposal(v);
+    check_expiry(v);
 }
 
 REPLACES(write_enter);

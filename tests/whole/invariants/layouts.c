@@ -11,6 +11,7 @@
 static struct epoch {
     const struct layout *layout; /* NULL: no node has stored it */
     struct buf encoded;
+    uint64_t begun_us;
 } epochs[EPOCHS_MAX];
 static uint32_t newest;
 
@@ -36,6 +37,11 @@ const struct layout *layout_at(uint32_t epoch)
 const struct layout *newest_layout(void)
 {
     return layout_at(newest);
+}
+
+uint64_t epoch_begun_us(uint32_t epoch)
+{
+    return epochs[epoch].begun_us;
 }
 
 /* --- quorums --- */
@@ -139,6 +145,7 @@ void layouts_note_stored(unsigned node, struct span encoded)
     e = &epochs[l->epoch];
     if (layout_at(l->epoch) == NULL) {
         e->layout = l;
+        e->begun_us = vt_now();
         buf_add_span(&e->encoded, encoded);
         enter_epoch(l);
         return;

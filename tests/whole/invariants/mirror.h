@@ -9,6 +9,8 @@
  *   replicas.c    what a replica responds
  *   clients.c     what a client proposes, and reports to its caller
  *   listings.c    what a listing shows
+ *   phases.c      what a node holds when it reports its part of a ring change as done
+ *   expiries.c    that no key expires before its time
  *   successions.c how a key's record may follow from the one before
  *
  * The checks use the product's codecs and its hash ring, but order ballots and count quorums by
@@ -39,8 +41,9 @@ struct version {
 
     struct buf encoded;
     struct record rec;
-    struct value value;     /* only of the catalog */
-    struct version *parent; /* on which its proposer has built; NULL: on no record */
+    struct value value;            /* only of the catalog */
+    struct version *parent;        /* on which its proposer has built; NULL: on no record */
+    struct version *chosen_before; /* the key's `chosen`, when this one took its place */
     const struct vt_process *proposer;
     uint64_t proposed_us;
     uint64_t write_id;                /* 0: it only settles its parent */
@@ -65,8 +68,8 @@ struct version {
 struct key_copy {
     struct version *held; /* NULL: no record */
     struct ballot promised;
-    bool is_unreadable;     /* the record is damaged */
-    struct version *imaged; /* what the disk's image holds */
+    bool is_unreadable, is_image_unreadable; /* the record is damaged */
+    struct version *imaged;                  /* what the disk's image holds */
 };
 
 struct stored_key {
@@ -74,6 +77,7 @@ struct stored_key {
     struct stored_key *next;
     struct span name;
     enum key_class class;
+    unsigned damaged;              /* the nodes on which its record has ever been */
     struct version *chosen;        /* the newest that is known to be; or NULL */
     struct version *purged;        /* the newest tombstone that a replica has dropped; or NULL */
     uint64_t changed_us;           /* on any disk, or in `chosen` */
@@ -86,6 +90,7 @@ struct stored_node {
     bool votes, was_reverted;
     unsigned n_unreadable;        /* records */
     uint32_t epoch, served_epoch; /* stored, and the highest of its responses */
+    uint32_t done_epoch;          /* the last whose phase it has reported as done */
     uint64_t floor, highest_promise;
     uint64_t incarnation;
     uint64_t installed_us, changed_us, audited_us;
@@ -134,6 +139,7 @@ const char *show_key(const struct stored_key *k); /* with what each node holds *
 
 const struct layout *layout_at(uint32_t epoch);
 const struct layout *newest_layout(void);
+uint64_t epoch_begun_us(uint32_t epoch);
 unsigned members_of(const struct layout *l);
 unsigned replicas_in(const struct layout *l, const struct ring *ring, const struct stored_key *k);
 unsigned owners_in(const struct layout *l, const struct stored_key *k); /* in either ring */
@@ -156,6 +162,11 @@ void review_all_keys(void);
 void check_proposal(const struct version *v);
 void check_effect(const struct version *v); /* it has just become EFFECT_TAKEN */
 void check_dispensable(const struct version *tombstone);
+
+/* --- phases.c and expiries.c --- */
+
+void check_phase_done(unsigned node, uint32_t epoch);
+void check_expiry(const struct version *v); /* it has just been proposed */
 
 /* --- blocks.c --- */
 

@@ -264,6 +264,8 @@ int __wrap_known_fill(const struct replica_request *rq, struct span key, struct 
     unsigned node = node_on(vt_process()->machine);
     int err = __real_known_fill(rq, key, a, own);
 
+    if (a->kind == ANS_HELLO && a->phase_done)
+        check_phase_done(node, rq->m.epoch);
     if (a->kind == ANS_HELLO)
         audit_if_quiet(node, rq->r);
     else if (a->kind != ANS_ERROR && a->kind != ANS_LAYOUT)

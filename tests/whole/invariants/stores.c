@@ -175,7 +175,9 @@ void observe_new_disk(const struct vt_machine *m)
     mirror.nodes[node] = (struct stored_node){.installed_us = vt_now()};
     mirror.pasts[node].lost_promise = mirror.pasts[node].used_promise;
     for (struct stored_key *k = mirror.keys; k != NULL; k = k->next)
-        k->copies[node] = (struct key_copy){.imaged = k->copies[node].imaged};
+        k->copies[node] =
+            (struct key_copy){.imaged = k->copies[node].imaged,
+                              .is_image_unreadable = k->copies[node].is_image_unreadable};
     blocks_forget(node);
 }
 
@@ -184,8 +186,10 @@ void observe_image(const struct vt_machine *m)
     unsigned node = node_on(m);
 
     mirror.images[node] = mirror.nodes[node];
-    for (struct stored_key *k = mirror.keys; k != NULL; k = k->next)
+    for (struct stored_key *k = mirror.keys; k != NULL; k = k->next) {
         k->copies[node].imaged = k->copies[node].held;
+        k->copies[node].is_image_unreadable = k->copies[node].is_unreadable;
+    }
     blocks_take_image(node);
 }
 
@@ -199,8 +203,11 @@ void observe_revert(const struct vt_machine *m)
     n->was_reverted = true;
     n->epoch = mirror.images[node].epoch;
     n->floor = mirror.images[node].floor;
-    for (struct stored_key *k = mirror.keys; k != NULL; k = k->next)
+    n->n_unreadable = mirror.images[node].n_unreadable;
+    for (struct stored_key *k = mirror.keys; k != NULL; k = k->next) {
         k->copies[node].held = k->copies[node].imaged;
+        k->copies[node].is_unreadable = k->copies[node].is_image_unreadable;
+    }
     blocks_revert(node);
 }
 
@@ -211,4 +218,5 @@ void observe_damaged_record(const struct vt_machine *m, struct span key)
 
     mirror.nodes[node].n_unreadable += !c->is_unreadable;
     c->is_unreadable = true;
+    key_named(key)->damaged |= NODE_BIT(node);
 }

@@ -3,7 +3,7 @@
 
 #include "common/base/id_map.h"
 #include "common/proto/rename_note.h"
-#include "tests/whole/invariants/changes.h"
+#include "tests/whole/invariants/findings.h"
 
 static struct id_map applied;    /* the writes that have taken effect, by key and id */
 static struct id_map evicted_us; /* by pid: when another mount revoked its tenancy */
@@ -125,9 +125,9 @@ static void note_tenancy(const struct version *v)
     }
 }
 
-bool has_lost_tenancy(const struct vt_process *p)
+bool has_lost_tenancy(const struct vt_process *mount)
 {
-    return id_map_get(&evicted_us, (uint64_t)p->pid) != 0;
+    return id_map_get(&evicted_us, (uint64_t)mount->pid) != 0;
 }
 
 /* Seals overrule only the ballots that were promised before the takeover. */

@@ -2,15 +2,19 @@
 #include "tests/whole/machines/damage.h"
 
 #include "common/base/log.h"
+#include "common/proto/record.h"
 #include "tests/whole/invariants/changes.h"
 #include "tests/whole/machines/disk.h"
 #include "tests/whole/report/trace.h"
 
 #define CANDIDATES_MAX 256U
 
+/* All that was ever hit, on any disk, since an image can bring it back. */
+static struct buf hit_keys, hit_refs;
+static uint8_t bytes[BLOCK_LEN_MAX];
+
 static bool damage_block(struct store *s)
 {
-    static uint8_t bytes[BLOCK_LEN_MAX];
     struct block_ref refs[CANDIDATES_MAX];
     int n = s->ops->blocks_list(s, BLOCK_HOLE, refs, CANDIDATES_MAX), len = 0;
     struct block block = {0};
@@ -22,6 +26,7 @@ static bool damage_block(struct store *s)
     if (len <= 0)
         return false;
     bytes[rng_below(&vt_rng, (uint64_t)len)] ^= 1;
+    buf_add(&hit_refs, &block.ref, sizeof(block.ref));
     block.bytes = span_of(bytes, (size_t)len);
     return s->ops->blocks_put(s, &block, 1, true) == 0;
 }
@@ -37,6 +42,7 @@ static void damage_key(const struct node *n, struct span key)
     hit = value.len > 0 && chance(700) ? &value : &item.record;
     hit->data[rng_below(&vt_rng, hit->len)] ^= 1;
     (void)s->ops->put(s, key, buf_span(&item.record), buf_span(&value), NULL, false);
+    buf_bytes16(&hit_keys, key);
     if (hit == &item.record)
         observe_damaged_record(n->machine, key);
     trace(TRACE_CALLS, "the %s of %s is hit", hit == &value ? "value" : "record",
@@ -64,4 +70,35 @@ bool damage_disk(const struct node *n)
         damage_key(n, buf_span(&key));
     buf_fini(&key);
     return n_keys > 0;
+}
+
+static bool is_key_damaged(struct store *s, struct span key)
+{
+    struct store_item item = STORE_ITEM_NONE;
+    struct record rec;
+    bool is_damaged =
+        s->ops->get(s, key, true, &item) == 0 &&
+        (record_decode(buf_span(&item.record), key, &rec) < 0 ||
+         (value_span(item.value).len > 0 && record_verify(&rec, 0, value_span(item.value)) < 0));
+
+    store_item_fini(&item);
+    return is_damaged;
+}
+
+bool damage_remains(const struct node *n)
+{
+    struct store *s = disk_contents(n->disk);
+
+    for (struct cursor c = cursor_of(buf_span(&hit_keys)); cursor_left(&c) > 0;)
+        if (is_key_damaged(s, cursor_bytes16(&c)))
+            return true;
+    for (unsigned i = 0; i < block_n_refs(buf_span(&hit_refs)); i++) {
+        struct block_ref ref = block_ref_at(buf_span(&hit_refs), i);
+        int len;
+
+        (void)s->ops->blocks_get(s, &ref, 1, bytes, &len);
+        if (len > 0 && block_verify(ref, span_of(bytes, (size_t)len)) < 0)
+            return true;
+    }
+    return false;
 }

@@ -473,12 +473,28 @@ void disk_revert(struct disk *d)
     forget_unsynced(d);
     d->inner = d->image;
     d->image = NULL;
+    d->lag_us = 0;
+    disk_set_room(d, DISK_ROOM_AMPLE, DISK_RESERVE_LEN);
+    disks[d->machine->number] = d;
     observe_revert(d->machine);
 }
 
 uint64_t disk_stored_us(const struct disk *d)
 {
     return d->stored_us;
+}
+
+uint64_t disk_incarnation(const struct disk *d)
+{
+    struct buf value = {0};
+    struct cursor c;
+    uint64_t incarnation;
+
+    (void)d->inner->ops->state_get(d->inner, "incarnation", &value);
+    c = cursor_of(buf_span(&value));
+    incarnation = cursor_u64(&c);
+    buf_fini(&value);
+    return incarnation;
 }
 
 /* --- lifetime --- */

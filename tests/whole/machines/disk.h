@@ -35,9 +35,10 @@ void disk_fail(struct disk *d);
 /* Ends that. The first failed put may appear after all. No node may be running there. */
 void disk_reopen(struct disk *d);
 void disk_take_image(struct disk *d);
-/* Puts the last image back, and uses it up. No node may be running there. */
+/* Puts the last image back, uses it up, and installs the disk. No node may be running there. */
 void disk_revert(struct disk *d);
-uint64_t disk_stored_us(const struct disk *d); /* when it last stored a record */
+uint64_t disk_stored_us(const struct disk *d);   /* when it last stored a record */
+uint64_t disk_incarnation(const struct disk *d); /* of its store; 0: it has none yet */
 
 /* Returns the contents, for checks. Its calls take no time. */
 struct store *disk_contents(const struct disk *d);

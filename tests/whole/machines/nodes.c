@@ -12,6 +12,7 @@
 #include "tests/whole/report/trace.h"
 
 #define ADMIN_TOKEN "kvfs_admin_0123456789abcdef0123456789abcdef"
+#define SAVED_CONFIG_FILE "saved.json"
 #define PROBE_TIMEOUT_US VT_S
 #define FETCH_TIMEOUT_US (90 * VT_S) /* beyond the node's own limits */
 #define POLL_US (250 * VT_MS)
@@ -132,6 +133,8 @@ void node_start(struct node *n)
     buf_addf(&options, " --s3 %s:%u", n->machine->name, S3_PORT);
     if (n->has_joined_later)
         buf_addf(&options, " --join %s", n->addr);
+    if (n->age != DISK_LATEST)
+        buf_add_str(&options, " --config " SAVED_CONFIG_FILE);
     buf_u8(&options, 0);
     n->process = launch(n->machine, kvnode_main, "kvnode --id %s --store memory%s",
                         n->machine->name, (const char *)options.data);
@@ -188,6 +191,15 @@ static bool is_healthy(const struct node *n)
     net_response_fini(&health);
     net_response_fini(&status);
     return is_ok;
+}
+
+bool node_is_superseded(const struct node *n)
+{
+    struct net_response health = {0};
+    bool is_superseded = probe(n, "/health", &health) == 503 && has_text(&health, "superseded");
+
+    net_response_fini(&health);
+    return is_superseded;
 }
 
 void node_await_health(const struct node *n)
@@ -250,6 +262,17 @@ static void write_file(const char *path, struct span text)
 
     if (f == NULL || fwrite(text.data, 1, text.len, f) != text.len || fclose(f) != 0)
         vt_fail("cannot write %s", path);
+}
+
+void nodes_save_config(void)
+{
+    char text[8192];
+    FILE *f = fopen(CONFIG_FILE, "re");
+    size_t len = f != NULL ? fread(text, 1, sizeof(text), f) : 0;
+
+    if (f == NULL || fclose(f) != 0 || len == sizeof(text))
+        vt_fail("cannot read " CONFIG_FILE);
+    write_file(SAVED_CONFIG_FILE, span_of(text, len));
 }
 
 static void add_auth(struct buf *config)

@@ -16,6 +16,9 @@ void node_kill(struct node *n);
 void node_stop(struct node *n); /* by SIGTERM */
 /* Waits until it has recovered, and votes. Fails the run if that takes long without faults. */
 void node_await_health(const struct node *n);
+bool node_is_superseded(const struct node *n);
+/* Copies cluster.json, for a node whose disk is later put back to this moment. Never waits. */
+void nodes_save_config(void);
 void nodes_restart_all(void); /* the members, one at a time */
 struct node *node_draw_member(void);
 

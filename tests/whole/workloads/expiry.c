@@ -48,23 +48,16 @@ static void put(struct expiring *e, unsigned i, struct program *p)
     }
 }
 
-/* A node that has started since does not know that the clocks have jumped. */
-static bool may_be_early(uint64_t put_us)
-{
-    return world_may_trust_wrong_time(put_us) ||
-           (episode_touches(&world.clocks_behind, put_us) && world.node_started_us + VT_S > put_us);
-}
-
 static void get(struct expiring *e, unsigned i, struct program *p)
 {
     uint64_t put_us = e->keys[i].put_us;
     int err = request(p, "GET", name_of(e, i), NULL);
-    uint64_t step_us = episode_touches(&world.clocks_behind, put_us) ? world.unnoticed_step_us : 0;
+    uint64_t error_us = world_expiry_error_us(put_us);
 
     if (err != -ENOENT)
         (void)succeeded(p, err);
-    else if (put_us != 0 && !may_be_early(put_us))
-        REQUIRE(EXPIRY, vt_now() + step_us >= put_us + e->keys[i].ttl_s * VT_S,
+    else if (put_us != 0 && error_us != VT_NEVER)
+        REQUIRE(EXPIRY, vt_now() + error_us >= put_us + e->keys[i].ttl_s * VT_S,
                 "%s is gone %.3f s after a PUT with ttl=%u", name_of(e, i).text,
                 (double)(vt_now() - put_us) / 1e6, e->keys[i].ttl_s);
 }
