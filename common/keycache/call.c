@@ -145,6 +145,26 @@ static void wait_for(struct keycall *call, uint64_t serial)
     assert(serial > call->kc->stored_serial && serial <= call->kc->last_serial);
     list_insert(&call->kc->waiting, &call->waiting);
     batches_hurry(call->kc, serial);
+    if (call->kind == CALL_WRITE && call->args.write.timeout_ms != 0)
+        op_wake_at(&call->job.op, call->job.op.began_us + 1000ULL * call->args.write.timeout_ms);
+}
+
+/*
+ * Each retry of a stalled batch has a whole timeout, of which a write's caller may have used a
+ * part. While a quorum responds, the batch may only be large, and the write goes on waiting.
+ */
+static void end_wait_if_stalled(struct keycall *call)
+{
+    struct keycache *kc = call->kc;
+    struct err why;
+    int err;
+
+    pthread_mutex_lock(&kc->lock);
+    err = kc->status.err;
+    why = kc->status.why;
+    pthread_mutex_unlock(&kc->lock);
+    if (err == -EHOSTDOWN && !client_quorum_is_fit(call->job.op.c, call->keys[0]))
+        job_resume(call, err, &why);
 }
 
 void calls_resume(struct keycache *kc, int err, const struct err *why)
@@ -446,6 +466,10 @@ static void call_step(struct job *job)
     struct need need = NEED(CLUSTER);
     int err = 0;
 
+    if (!list_empty(&call->waiting)) { /* its own timeout has woken it */
+        end_wait_if_stalled(call);
+        return;
+    }
     pthread_mutex_lock(&kc->lock);
     if (call->phase == CALL_TRYING)
         need = find_need(call);
