@@ -27,11 +27,16 @@ def test_a_release_accepts_only_whole_archives(make_cluster, release, tmp_path):
     assert source.http("PUT", "/kv/d/", b"a directory's value").status == 200
 
     assert released("restore", archive=backup(source, "--prefix=d/")) == 0
-    assert target.http("GET", "/kv/.kvfs-root").status == 404
+    root = target.http("GET", "/kv/.kvfs-root")
+    if release.is_at_least("0.8.0"):  # it restores the root's rights, which earlier ones must not store as a key
+        assert (root.status, root.body) == (200, b"")
+    else:
+        assert root.status == 404
     whole = backup(source)
     assert released("restore", "--overwrite", archive=whole) == 0
     assert backup(target) == whole and len(files_of(whole)) == 4
 
     assert released("verify", archive=whole[:MIB] + bytes(8) + whole[MIB + 8:]) == 1
     source.redis[1].ask("SETRANGE", "kvfs:r:d/b", 20, "garbage")
-    assert released("verify", archive=backup(source, "--keep-going", code=5)) == 1
+    with_gaps = backup(source, "--keep-going", code=5)
+    assert released("verify", archive=with_gaps) == (5 if release.is_at_least("0.8.0") else 1)
