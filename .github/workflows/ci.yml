@@ -41,6 +41,7 @@ jobs:
           - {machine: ubuntu-24.04-arm, part: default}
           - {machine: ubuntu-24.04-arm, part: mount}
           - {machine: ubuntu-24.04-arm, part: node}
+          - {machine: ubuntu-24.04-arm, part: asan} # the short tests run only there
     name: ${{ matrix.part }} on ${{ endsWith(matrix.machine, '-arm') && 'arm64' || 'amd64' }}
     runs-on: ${{ matrix.machine }}
     timeout-minutes: 60

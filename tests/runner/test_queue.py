@@ -130,14 +130,14 @@ def test_a_resumed_run_repeats_what_has_failed_or_changed(machine):
 
 
 FILES = {"tests/mount/test_a.py": "", "tests/mount/test_b.py": "from test_a import x", "tests/lib/helper.py": "",
-         "tests/mount/test_c.py": 'read("guide/page.md", environ["ROUNDS"])', "docs/page.md": "", "fs/main.c": "",
+         "tests/mount/test_c.py": 'read("README.md", environ["ROUNDS"])', "README.md": "", "fs/main.c": "",
          "tests/golden/a.bin": "", "tests/runner/plan.py": "", "build/program": "", "build/log": ""}
 TESTS = {"a": "mount/test_a.py", "b": "mount/test_b.py", "c": "mount/test_c.py", "u": "unit/test_u", "l": "lint/lint"}
 
 
 @pytest.mark.parametrize("change, repeated", [
     ("tests/mount/test_a.py", "abl"), ("tests/mount/test_b.py", "bl"), ("tests/lib/helper.py", "abcl"),
-    ("docs/page.md", "cl"), ("fs/main.c", "l"), ("tests/golden/a.bin", "abcul"), ("tests/runner/plan.py", "l"),
+    ("README.md", "cl"), ("fs/main.c", "l"), ("tests/golden/a.bin", "abcul"), ("tests/runner/plan.py", "l"),
     ("build/program", "abcul"), ("build/log", ""), ("ROUNDS", "abcul"), ("UNREAD", "")])
 def test_the_inputs_of_a_test_are_what_it_may_read(tmp_path, monkeypatch, change, repeated):
     def inputs():
