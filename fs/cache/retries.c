@@ -155,7 +155,7 @@ bool kernel_may_be_retrying(struct inode_table *t, const struct caller *who)
  */
 static bool was_refused_since_expiry(const struct kernel_name *n, const struct caller *who)
 {
-    return n->refused == who->pid && n->state == NAME_EXPIRED &&
+    return n->refused == who->pid && (n->state == NAME_EXPIRED || n->state == NAME_UNCACHED) &&
            (who->call != CALL_LINK || n->refused_call == CALL_LINK);
 }
 
