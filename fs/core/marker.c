@@ -117,13 +117,25 @@ int marker_take(struct fs *fs, struct caller *who, struct span key, uint64_t num
     return err;
 }
 
+struct giving {
+    const struct record *marker;
+    bool is_original; /* it is the very record that was deleted, not what a cache has of that */
+};
+
+/* Any change since the marker was given back would have advanced its ctime. */
+static bool is_stand_in(const struct record *cur, const struct record *original)
+{
+    return cur->rdev != 0 && cur->rdev == original->rdev && cur->ctime_ns <= original->ctime_ns;
+}
+
 static int give_back_edit(void *ctx, const struct record *cur, struct value cur_value,
                           struct draft *next)
 {
-    const struct record *taken = (const struct record *)ctx;
+    const struct giving *g = ctx;
+    const struct record *taken = g->marker;
 
     (void)cur_value;
-    if (record_is_live(cur))
+    if (record_is_live(cur) && !(g->is_original && is_stand_in(cur, taken)))
         return -EEXIST;
     next->rec.mode = taken->mode;
     next->rec.uid = taken->uid;
@@ -136,14 +148,24 @@ static int give_back_edit(void *ctx, const struct record *cur, struct value cur_
     return 0;
 }
 
-int marker_give_back(struct fs *fs, struct caller *who, struct span key, struct record *taken)
+static int give_back(struct fs *fs, struct caller *who, struct span key, struct giving g)
 {
-    struct write_args args = {.key = key, .edit = give_back_edit, .ctx = taken, .exempt = true};
+    struct write_args args = {.key = key, .edit = give_back_edit, .ctx = &g, .exempt = true};
     struct write_result res = {0};
     int err = core_write(fs, who, &args, &res);
 
     write_result_fini(&res);
     return err == -EEXIST ? 0 : err;
+}
+
+int marker_give_back(struct fs *fs, struct caller *who, struct span key, struct record *taken)
+{
+    return give_back(fs, who, key, (struct giving){taken, .is_original = false});
+}
+
+int marker_undo_take(struct fs *fs, struct caller *who, struct span key, struct record *taken)
+{
+    return give_back(fs, who, key, (struct giving){taken, .is_original = true});
 }
 
 /* --- the directory's inode -------------------------------------------------------------------- */

@@ -29,6 +29,8 @@ int marker_take(struct fs *fs, struct caller *who, struct span key, uint64_t num
                 struct record_copy *taken);
 /* Stores its attributes again, unless there is a new marker. */
 int marker_give_back(struct fs *fs, struct caller *who, struct span key, struct record *taken);
+/* The same after marker_take(). It also replaces what another mount has given back. */
+int marker_undo_take(struct fs *fs, struct caller *who, struct span key, struct record *taken);
 
 /* Returns the number that marker_check() expects for an inode. */
 uint64_t dir_number(struct fs *fs, struct inode *dir);

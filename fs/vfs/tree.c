@@ -400,7 +400,7 @@ static int remove_dir(struct fs *fs, struct caller *who, struct span prefix, uin
             space_release(fs->space, &(struct usage_change){.key = prefix, .amount.keys = 1});
             err = 0;
         } else { /* also if it cannot be known */
-            int given = marker_give_back(fs, who, prefix, &marker.rec);
+            int given = marker_undo_take(fs, who, prefix, &marker.rec);
 
             err = err < 0 ? err : given < 0 ? given : LOOK_AGAIN;
         }

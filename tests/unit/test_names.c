@@ -486,6 +486,40 @@ static void a_withdrawn_key_is_stored_again_if_rmdir_has_seen_it_and_failed(void
     assert_int_equal(e.st.st_uid, w->a.user.uid);
 }
 
+/* As a mount does whose rename has added a key, if it has never read the extended attributes. */
+static void add_key_and_stand_in(void *arg)
+{
+    struct removal *r = arg;
+    struct mounted *b = &r->w->b;
+
+    testbed_put(r->w->bed, "d/new", "theirs");
+    r->marker.rec.attrs = (struct span){0};
+    r->marker.rec.mode = S_IFDIR | 0700;
+    assert_int_equal(marker_give_back(b->fs, &b->root, span_str("d/"), &r->marker.rec), 0);
+    r->has_given_back = true;
+}
+
+static void a_failed_rmdir_leaves_the_attributes_although_another_mount_was_first(void **state)
+{
+    struct world *w = *state;
+    struct removal r = {.w = w};
+    struct buf label = {0};
+    struct fs_entry dir;
+
+    assert_int_equal(fs_mkdir(w->a.fs, &w->a.root, 1, "d", 0750, &dir), 0);
+    assert_int_equal(fs_setxattr(w->a.fs, &w->a.root, dir.id, "user.a", span_str("set"), 0), 0);
+    assert_int_equal(marker_peek(w->b.fs, &w->b.root, span_str("d/"), &r.marker), 0);
+    testbed_after_write(w->bed, add_key_and_stand_in, &r);
+    assert_int_equal(fs_rmdir(w->a.fs, &w->a.root, 1, "d"), -ENOTEMPTY);
+    assert_true(r.has_given_back);
+    assert_int_equal(look(&w->b, 1, "d", &dir), 0);
+    assert_int_equal(dir.st.st_mode, S_IFDIR | 0750);
+    assert_int_equal(fs_getxattr(w->b.fs, &w->b.root, dir.id, "user.a", &label), 0);
+    assert_true(span_eq(buf_span(&label), span_str("set")));
+    record_copy_fini(&r.marker);
+    buf_fini(&label);
+}
+
 static void take_marker_and_overwrite(void *bed)
 {
     testbed_delete(bed, "d/");
@@ -547,6 +581,7 @@ int main(void)
             a_directory_that_gets_a_key_while_its_vestige_is_deleted_stays_private,
             mounts_setup_one_node, mounts_teardown),
         TEST(a_withdrawn_key_is_stored_again_if_rmdir_has_seen_it_and_failed),
+        TEST(a_failed_rmdir_leaves_the_attributes_although_another_mount_was_first),
         TEST(a_key_that_another_client_has_overwritten_is_not_withdrawn),
         TEST(in_a_sticky_directory_a_user_cannot_delete_what_has_replaced_their_file),
     };
