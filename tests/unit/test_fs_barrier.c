@@ -87,6 +87,31 @@ static void an_fsync_fails_while_an_earlier_change_cannot_be_stored(void **state
     mounted_close(&w->a, h);
 }
 
+static int store_nothing(void *ctx, const struct record *cur, struct value value,
+                         struct draft *next)
+{
+    (void)ctx, (void)cur, (void)value, (void)next;
+    return 0;
+}
+
+static void a_write_waits_for_a_stalled_batch_no_longer_than_its_own_timeout(void **state)
+{
+    struct world *w = *state;
+    struct write_args args = {.key = span_str("f"), .edit = store_nothing, .timeout_ms = 5};
+    struct write_result res = {0};
+    uint64_t begun_us;
+
+    put_two(w);
+    testbed_fail(w->bed, (struct fault){.err = -EHOSTDOWN});
+    assert_int_equal(barrier(w), -EHOSTDOWN);
+    begun_us = vt_now();
+    assert_int_equal(cluster_write(w->a.cluster, &args, NULL, &res), -EHOSTDOWN);
+    assert_in_range(vt_now() - begun_us, 0, 2 * VT_MS * args.timeout_ms);
+    write_result_fini(&res);
+    assert_true(testbed_heal(w->bed));
+    assert_both_get_stored(w);
+}
+
 /* Also if the write at which the outage begins is stored, and the mount does not hear of it. */
 static void a_barrier_that_fails_anywhere_is_completed_without_a_conflict(void **state)
 {
@@ -233,6 +258,7 @@ int main(void)
         TEST(a_barrier_stores_closed_and_open_files),
         TEST(a_barrier_reports_what_keeps_the_changes_back_and_loses_none),
         TEST(an_fsync_fails_while_an_earlier_change_cannot_be_stored),
+        TEST(a_write_waits_for_a_stalled_batch_no_longer_than_its_own_timeout),
         TEST(a_barrier_that_fails_anywhere_is_completed_without_a_conflict),
         TEST(a_conflict_fails_one_barrier_and_one_sync),
         TEST(a_stopped_caller_leaves_the_changes_to_the_next_barrier),

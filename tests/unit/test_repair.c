@@ -366,12 +366,41 @@ static void with_data_loss_accepted_a_key_that_nobody_can_read_is_given_up(void 
     (void)state;
     for (unsigned n = 2; n <= 3; n++) {
         struct sim *s = cluster_with_damage(n, true);
+        struct record_copy rec = {0};
+        struct buf value = {0};
 
         assert_waits(s, 0, 30 * SECOND_US);
         accept_loss(s, 0);
-        assert_true(ballot_is_none(sim_disk_version(s->nodes[0].disk, span_str("000003"))));
+        if (n == 2) { /* a tombstone then replaces the only damaged record */
+            assert_true(sim_disk_get(s->nodes[0].disk, span_str("000003"), &rec, &value));
+            assert_true(rec.rec.flags & RECORD_TOMBSTONE);
+        } else {
+            assert_true(ballot_is_none(sim_disk_version(s->nodes[0].disk, span_str("000003"))));
+        }
+        record_copy_fini(&rec);
+        buf_fini(&value);
         sim_free(s);
     }
+}
+
+static void a_damaged_one_of_two_records_is_repaired_from_the_other(void **state)
+{
+    struct sim *s = cluster_new(2, 2);
+    struct sim_client *cl = sim_client_start(s, 5000);
+    struct record_copy rec = {0};
+    struct buf value = {0};
+
+    (void)state;
+    run_until_same(s, 10 * SECOND_US);
+    write_keys(s, cl, 10, "a");
+    run_until_same(s, 20 * SECOND_US);
+    damage_record(s, 1, span_str("000003"));
+    sim_run(s, 30 * SECOND_US);
+    assert_true(sim_disk_get(s->nodes[1].disk, span_str("000003"), &rec, &value));
+    assert_true(span_eq(buf_span(&value), span_str("a")));
+    record_copy_fini(&rec);
+    buf_fini(&value);
+    sim_free(s);
 }
 
 /* --- comparing and mending ----------------------------------------------------------------- */
@@ -567,6 +596,7 @@ int main(void)
         cmocka_unit_test(a_key_that_too_few_others_can_read_holds_a_recovery_up_and_is_named),
         cmocka_unit_test(with_data_loss_accepted_the_one_good_copy_of_a_damaged_key_is_taken),
         cmocka_unit_test(with_data_loss_accepted_a_key_that_nobody_can_read_is_given_up),
+        cmocka_unit_test(a_damaged_one_of_two_records_is_repaired_from_the_other),
         cmocka_unit_test(what_a_node_missed_is_copied_once),
         cmocka_unit_test(a_quiet_cluster_compares_but_mends_nothing),
         cmocka_unit_test(a_walk_over_the_keys_yields_to_clients),
