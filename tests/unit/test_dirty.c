@@ -416,7 +416,7 @@ static struct fake_kernel {
     struct handle *opened;
     uint64_t size, dropped_from;
     uint8_t last_byte;
-    unsigned max_threads;
+    unsigned n_drops, max_threads;
     bool is_served; /* by a thread beyond those */
 } kernel;
 
@@ -424,6 +424,7 @@ static void on_drop_pages(void *arg, uint64_t id, uint64_t from)
 {
     (void)arg, (void)id;
     kernel.dropped_from = from;
+    kernel.n_drops++;
 }
 
 static void on_extend(void *arg, uint64_t id, uint64_t size, uint8_t last_byte)
@@ -503,6 +504,24 @@ static void the_last_thread_drops_pages_if_another_can_take_its_place(void **sta
     assert_true(kernel.dropped_from <= 1);
     mounted_close(&w->a, writer);
     mounted_close(&w->a, reader);
+}
+
+/* The kernel would ignore the reply after a sync, and lseek(SEEK_END) would use its old size. */
+static void the_reply_with_a_lower_size_needs_no_sync_once_the_mount_has_followed(void **state)
+{
+    struct world *w = *state;
+    struct handle *writer = append_under_kernel(w, 2);
+    struct inode *in = file_inode(writer->file);
+    struct stat st;
+
+    mounted_put(&w->b, "f", "");
+    cache_on_live(w->a.fs->inodes, true);
+    assert_true(file_follow(w->a.fs, &w->a.root, writer->file));
+    kernel.n_drops = 0;
+    assert_int_equal(fs_getattr(w->a.fs, &w->a.root, in->id, writer, &st), 0);
+    assert_int_equal(st.st_size, 0);
+    assert_int_equal(kernel.n_drops, 0);
+    mounted_close(&w->a, writer);
 }
 
 /* Writes in an outage until the file may take no more memory. */
@@ -929,6 +948,7 @@ int main(void)
         TEST(the_byte_that_extends_the_kernels_file_keeps_its_offset),
         TEST(an_open_does_not_trust_pages_that_are_getting_a_false_last_byte),
         TEST(the_last_thread_drops_pages_if_another_can_take_its_place),
+        TEST(the_reply_with_a_lower_size_needs_no_sync_once_the_mount_has_followed),
         TEST(a_full_quota_does_not_refuse_a_commit),
         TEST(a_truncating_open_without_writes_is_queued),
         TEST(a_failed_truncate_is_not_queued),
