@@ -61,7 +61,7 @@ def old_rights_are_inherited(x, f):
     return f.what == "rights" and f.keys[0] not in x.before and x.has_old("rights", parents(f.keys[0])[:1])
 
 
-@limit("guide/caching.md", "| existing names | the kernel | a node reports that the name was removed or replaced")
+@limit("guide/caching.md", "| names of files | the kernel | a node reports that the name was removed or replaced")
 def old_type_refuses(x, f):
     """The kernel refuses a call by a name's type before it asks the mount, and follows a symlink that it has."""
     keys = with_parents(f.keys)
