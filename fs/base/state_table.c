@@ -10,6 +10,7 @@
 #include <errno.h>
 #include <pthread.h>
 #include <stdatomic.h>
+#include <stddef.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
@@ -31,6 +32,7 @@ struct header {
     uint64_t generation; /* counts the workers */
     _Atomic uint64_t end;
     _Atomic uint64_t replaced, replacement; /* slots; replacement 0: no change is under way */
+    _Atomic uint32_t successor_version;     /* the highest that it reads; 0: not announced */
 };
 _Static_assert(sizeof(struct header) <= UNIT, "the first slot follows it");
 
@@ -225,7 +227,7 @@ static int index_slots(struct state_table *t)
 
 static int map_file(struct state_table *t)
 {
-    struct header first = {.version = STATE_TABLE_VERSION, .end = UNIT};
+    struct header first = {.version = 1, .end = UNIT};
     struct stat st;
     void *mapping;
 
@@ -328,14 +330,18 @@ int state_restore_one(struct state_table *t, enum state_type type, struct state_
 
 int state_table_open(int fd, struct state_table **out, struct err *why)
 {
-    uint32_t version = STATE_TABLE_VERSION; /* of an empty file */
+    const uint32_t own = STATE_TABLE_VERSION;
+    uint32_t version = 1; /* of an empty file */
+    ssize_t len = pread(fd, &version, sizeof(version), 0);
     struct state_table *t;
 
-    if (pread(fd, &version, sizeof(version), 0) < 0)
+    if (len < 0)
         return err_set(why, -EBADF, "cannot read the state table: %s", strerror(errno));
     if (version == 0 || version > STATE_TABLE_VERSION)
         return err_set(why, -EPROTO, "the state table has version %u, and this program reads %u",
                        version, STATE_TABLE_VERSION);
+    if (len > 0 && pwrite(fd, &own, sizeof(own), offsetof(struct header, successor_version)) < 0)
+        return err_set(why, -EBADF, "cannot write the state table: %s", strerror(errno));
     t = calloc(1, sizeof(*t));
     if (t == NULL)
         return err_set(why, -ENOMEM, "no memory");
@@ -360,11 +366,28 @@ uint32_t state_table_version(struct state_table *t)
     return version;
 }
 
-void state_table_upgrade(struct state_table *t)
+void state_table_set_version(struct state_table *t, uint32_t version)
 {
     pthread_mutex_lock(&t->lock);
-    t->header->version = STATE_TABLE_VERSION;
+    t->header->version = version;
     pthread_mutex_unlock(&t->lock);
+}
+
+void state_table_expect_successor(struct state_table *t)
+{
+    pthread_mutex_lock(&t->lock);
+    t->header->successor_version = 0;
+    pthread_mutex_unlock(&t->lock);
+}
+
+uint32_t state_table_successor_version(struct state_table *t)
+{
+    uint32_t version;
+
+    pthread_mutex_lock(&t->lock);
+    version = t->header->successor_version;
+    pthread_mutex_unlock(&t->lock);
+    return version == 0 ? 1 : version < STATE_TABLE_VERSION ? version : STATE_TABLE_VERSION;
 }
 
 bool state_table_make_read_only(struct state_table *t)

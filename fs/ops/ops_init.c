@@ -107,8 +107,8 @@ static int capture_answer(struct fuse_session *session, struct buf *request,
 
 /*
  * With SETXATTR_EXT, a kernel that checks permissions tells whether setting an ACL clears the
- * set-group-ID bit. But all workers of a mount must agree, and a first worker of 0.8.0 or earlier
- * has asked for it only with allow_idmap.
+ * set-group-ID bit. But a worker of 0.8.0 or earlier can parse such requests only with allow_idmap,
+ * and a reload may start one.
  */
 static bool wants_setxattr_flags(const struct mount *m)
 {

@@ -1,4 +1,4 @@
-"""A reload from a release that gave one file several views merges them, and a reload back is refused."""
+"""A reload from a release that gave one file several views merges them, and a reload back waits for their end."""
 import os
 import shutil
 
@@ -41,7 +41,7 @@ def test_old_readers_keep_their_versions_and_writers_share_one_view(cluster, mak
 
 
 @WITH_TWINS
-def test_a_reload_back_is_refused_before_the_hand_over(release, cluster, make_old_mount, stack):  # noqa: F811
+def test_a_reload_back_is_refused_until_the_old_reader_has_closed(release, cluster, make_old_mount, stack):  # noqa: F811
     mount = make_old_mount()
     upgrade(mount)
     cluster.http("PUT", "/kv/f", b"old")
@@ -53,6 +53,11 @@ def test_a_reload_back_is_refused_before_the_hand_over(release, cluster, make_ol
     shutil.copy(release.build() / "fs/kvfs", installed)
 
     refused = restarts.try_reload(mount)
-    assert refused.returncode == 32 and "the state table has version 2" in refused.stderr
+    assert refused.returncode == 32 and "file f: it was overwritten or renamed" in refused.stderr
     assert restarts.worker_of(mount) == worker and mount.status()["restart"]["n_crashes"] == 0
     assert contents(reader) == b"old"
+
+    reader.close()
+    restarts.reload(mount)
+    assert restarts.worker_of(mount) != worker and mount.status()["restart"]["n_crashes"] == 0
+    assert (mount.path / "f").read_bytes() == b"new"
