@@ -1,16 +1,19 @@
 """The failure policy: what a mount keeps, waits for and reports while the cluster cannot take a write."""
+import contextlib
 import errno
 import fcntl
 import mmap
 import os
 import signal
 import subprocess
+import time
 
 import pytest
 
 import platforms
-from kvtest import KVFS, not_on, soon, wait_feed, wait_until
+from kvtest import KVFS, Mount, not_on, soon, wait_feed, wait_until
 from failures.outages import await_calls, error_of, opened, outage, proceed, program
+from failures.tripwire import Tripwire
 from features.quotas import set_quota
 
 LIMIT_S = 60
@@ -119,6 +122,27 @@ def test_a_lock_that_is_closed_in_an_outage_stays_until_its_data_is_stored(clust
         soon(lambda: [call for call in m.status()["calls"] if call["call"] == "release"], [])
     fcntl.flock(opened(stack, n.path / "lock"), fcntl.LOCK_EX)
     assert (n.path / "out").read_bytes() == b"kept"
+
+
+def test_a_lock_that_meets_an_outage_after_its_grant_fails_within_one_timeout(cluster, make_mount, stack):
+    timeout_s = 4
+    wire = stack.enter_context(contextlib.closing(Tripwire(cluster)))
+    m = stack.enter_context(Mount(wire.config_path, cluster.dir / "wired", [f"timeout={timeout_s}"]))
+    n = make_mount()
+    for name in "lock", "companion":
+        (n.path / name).write_bytes(b"x")
+    rival = opened(stack, n.path / "lock")
+    fcntl.flock(rival, fcntl.LOCK_SH)  # so the other mount must tell the nodes of its release
+    p = program(stack, m, "lock, companion = open('lock'), open('companion')",
+                "try: fcntl.flock(lock, fcntl.LOCK_SH)\nexcept OSError as e: print(e.errno, flush=True)\ninput()")
+    with wire.holding(b"companion", reads_too=True) as revalidating:
+        proceed(p)
+        assert revalidating.wait(LIMIT_S)
+        began = time.monotonic()
+        with outage(cluster):
+            assert int(p.stdout.readline()) == errno.EHOSTDOWN
+            assert time.monotonic() - began < 1.75 * timeout_s
+    soon(lambda: error_of(fcntl.flock, rival, fcntl.LOCK_EX | fcntl.LOCK_NB), 0)
 
 
 def test_a_failed_unlock_discards_no_data_of_another_lock(cluster, make_mount, stack):
