@@ -381,6 +381,27 @@ static void an_open_shows_a_kept_append_once_and_those_that_others_have_closed(v
     assert_true(holds(w, "0baced"));
 }
 
+/* A node that has restarted responds before a probe has found its store working again. */
+static void an_open_shows_kept_data_if_an_outage_ends_on_full_disks(void **state)
+{
+    struct world *w = *state;
+    struct handle *h;
+    uint64_t id;
+
+    mounted_put(&w->a, "f", "0");
+    h = mounted_open(&w->a, "f", O_WRONLY | O_APPEND, &id);
+    mounted_write(&w->a, h, 0, "a");
+    close_in_outage(w, h);
+    testbed_fail(w->bed, (struct fault){.err = -ENOSPC});
+    for (unsigned node = 0; node < TESTBED_NODES_MAX; node++)
+        health_store(cluster_health(w->a.cluster), node, clock_now_us(), 0, span_str("memory"),
+                     span_str("Input/output error"));
+    assert_int_equal(fs_open(w->a.fs, &w->a.root, id, O_RDONLY, &h), 0);
+    assert_true(reads(&w->a, h, 0, 100, span_str("0a")));
+    mounted_close(&w->a, h);
+    assert_true(testbed_heal(w->bed));
+}
+
 static void an_open_shows_what_has_overwritten_a_queued_file(void **state)
 {
     struct world *w = *state;
@@ -943,6 +964,7 @@ int main(void)
         ON_SMALL_MACHINE(a_file_takes_as_much_in_an_outage_as_with_ample_memory),
         TEST(an_overwrite_is_queued_after_any_refusal_and_shows_on_its_mount),
         TEST(an_open_shows_a_kept_append_once_and_those_that_others_have_closed),
+        TEST(an_open_shows_kept_data_if_an_outage_ends_on_full_disks),
         TEST(an_open_shows_what_has_overwritten_a_queued_file),
         TEST(a_reader_gets_its_mounts_appends_at_their_final_offsets),
         TEST(the_byte_that_extends_the_kernels_file_keeps_its_offset),
