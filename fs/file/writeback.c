@@ -288,6 +288,8 @@ static void visit(struct writeback *wb, struct file *f)
         unkeep_locked(wb->fs, f);
     if (append_is_open_locked(f))
         writeback_arm(wb);
+    if (f->commit != NULL && !file_has_quorum(f))
+        commit_note_outage_locked(f->commit);
     failure_drop_blank_locked(f);
     if (conflict_needs_copy_locked(f)) {
         inode_track(wb->fs->inodes, in); /* making the copy blocks */

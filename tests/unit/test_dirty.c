@@ -206,6 +206,37 @@ static void write_back_stores_all_but_an_overwrite(void **state)
     assert_false(testbed_run_delayed(w->bed));
 }
 
+/* Lets a background commit take 10 s, and returns whether the next one comes without a pause. */
+static bool commits_soon_after_long_commit(struct world *w, bool has_outage)
+{
+    struct handle *h = mounted_create(&w->a, "f", 0644, 0, NULL);
+
+    mounted_write(&w->a, h, 0, "old");
+    testbed_hold(w->bed);
+    pass_time(w);
+    for (unsigned node = 0; has_outage && node < TESTBED_NODES_MAX; node++)
+        testbed_set_node(w->bed, node, TESTBED_NODE_DOWN);
+    testbed_pass_time(w->bed, 10 * VT_S);
+    pass_time(w);
+    for (unsigned node = 0; node < TESTBED_NODES_MAX; node++)
+        testbed_set_node(w->bed, node, TESTBED_NODE_UP);
+    testbed_deliver(w->bed);
+    (void)testbed_heal(w->bed);
+    mounted_write(&w->a, h, 0, "new");
+    pass_time(w);
+    return holds(w, "new");
+}
+
+static void write_back_pauses_after_a_slow_commit(void **state)
+{
+    assert_false(commits_soon_after_long_commit(*state, false));
+}
+
+static void write_back_does_not_pause_for_the_time_of_an_outage(void **state)
+{
+    assert_true(commits_soon_after_long_commit(*state, true));
+}
+
 static void a_failed_close_is_retried_unless_the_file_was_overwritten(void **state)
 {
     static const struct {
@@ -957,6 +988,8 @@ int main(void)
         TEST(writes_of_two_mounts_to_different_bytes_merge),
         TEST(a_reader_keeps_its_generation_until_it_revalidates),
         TEST(write_back_stores_all_but_an_overwrite),
+        TEST(write_back_pauses_after_a_slow_commit),
+        TEST(write_back_does_not_pause_for_the_time_of_an_outage),
         TEST(a_failed_close_is_retried_unless_the_file_was_overwritten),
         ON_ONE_NODE(the_queue_is_bounded_and_forgets_deleted_files),
         TEST(an_overwrite_that_exceeded_the_dirty_limit_in_an_outage_is_not_published),
