@@ -118,10 +118,11 @@ struct file *fs_file_of_key(struct fs *fs, struct span key);
  * key. 0 or -ENOMEM. (tree.c) */
 int fs_file_to_hold(struct fs *fs, struct span key, struct file **out);
 /*
- * Returns the open file of a shared inode that is about to lose its last name, with a reference;
- * or NULL. Unless it is held, a flush would take the removal for another client's. (tree.c)
+ * Returns the open file of a shared inode if it must be held while this name changes, with a
+ * reference; or NULL. A flush would take the removal of its last name for another client's. And
+ * stat could not tell whether the new ctime includes a commit that is under way. (tree.c)
  */
-struct file *fs_last_link_to_hold(struct fs *fs, struct span key, const struct found *file);
+struct file *fs_link_to_hold(struct fs *fs, struct span key, const struct found *file);
 /* As file_check_link_count(), if the key is a name of a shared, open file. file: may be NULL. */
 int fs_check_link_count(struct fs *fs, struct caller *who, struct span key,
                         const struct found *file);

@@ -228,7 +228,7 @@ static int rename_file(struct fs *fs, struct caller *who, const struct name *fro
                          .flags = flags,
                          .source_guard = sticky_guard_of(fs, who, from),
                          .target_guard = sticky_guard_of(fs, who, to)};
-    struct file *moved = NULL, *replaced = NULL, *held;
+    struct file *moved = NULL, *replaced = NULL, *held_from, *held_to;
     int err;
 
     if (span_eq(r.from, r.to)) /* one file: its plain name, and the one it had while hidden */
@@ -249,16 +249,17 @@ static int rename_file(struct fs *fs, struct caller *who, const struct name *fro
         err = fs_store_for_rename(who, moved);
     if (err == 0 && (flags & RENAME_EXCHANGE))
         err = fs_store_for_rename(who, replaced);
-    held = replaced != NULL ? replaced : fs_last_link_to_hold(fs, r.to, target);
-    if (held == moved) { /* another client has linked the two names meanwhile */
-        file_put(fs, held);
-        held = NULL;
+    held_from = moved != NULL ? moved : fs_link_to_hold(fs, r.from, source);
+    held_to = replaced != NULL ? replaced : fs_link_to_hold(fs, r.to, target);
+    if (held_to == held_from) { /* the two names are links of one file */
+        file_put(fs, held_to);
+        held_to = NULL;
     }
     if (err == 0)
-        err = hold_two(who, moved, held);
+        err = hold_two(who, held_from, held_to);
     if (err < 0) {
-        file_put(fs, moved);
-        file_put(fs, held);
+        file_put(fs, held_from);
+        file_put(fs, held_to);
         return err;
     }
     r.expected_growth = usage_minus(usage_as_seen(moved, &source->meta), meta_usage(&target->meta));
@@ -266,8 +267,8 @@ static int rename_file(struct fs *fs, struct caller *who, const struct name *fro
     *source = r.moved;
     if (err == 0)
         walks_renamed(fs->walks, who, moved != NULL ? file_inode(moved)->id : 0);
-    fs_unhold(fs, moved);
-    fs_unhold(fs, held);
+    fs_unhold(fs, held_from);
+    fs_unhold(fs, held_to);
     return sticky_result(r.source_guard, sticky_result(r.target_guard, err));
 }
 

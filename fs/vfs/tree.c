@@ -199,12 +199,15 @@ int fs_file_to_hold(struct fs *fs, struct span key, struct file **out)
     return err;
 }
 
-struct file *fs_last_link_to_hold(struct fs *fs, struct span key, const struct found *file)
+struct file *fs_link_to_hold(struct fs *fs, struct span key, const struct found *file)
 {
     struct inode *in = inode_find_shared(fs->inodes, key, file);
-    bool is_last = in != NULL && inode_attrs(fs->inodes, in).meta.n_links <= 1;
-    struct file *f = is_last ? inode_file(fs->inodes, in) : NULL;
+    struct file *f = in != NULL ? inode_file(fs->inodes, in) : NULL;
 
+    if (f != NULL && inode_attrs(fs->inodes, in).meta.n_links > 1 && !file_status(f).dirty) {
+        file_put(fs, f);
+        f = NULL;
+    }
     inode_put(fs->inodes, in);
     return f;
 }
@@ -334,9 +337,11 @@ static int unlink_shared(struct fs *fs, struct caller *who, const struct name *n
     struct span key = buf_span(&n->file);
     struct lookup_result looked;
     const struct found *file = walks_take_lookup(fs->walks, key, &looked) ? &looked.found : NULL;
-    struct file *f = fs_last_link_to_hold(fs, key, file);
-    int err = f != NULL ? file_hold(who, f) : fs_check_link_count(fs, who, key, file);
+    int err = fs_check_link_count(fs, who, key, file);
+    struct file *f = err == 0 ? fs_link_to_hold(fs, key, file) : NULL;
 
+    if (f != NULL)
+        err = file_hold(who, f);
     if (err < 0) {
         file_put(fs, f);
         return err;

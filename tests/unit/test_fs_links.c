@@ -14,6 +14,7 @@
 
 #define ROOT 1u
 #define SWEEP_MAX 100u
+#define WRITEBACK_TICKS 8
 
 /* Returns the attributes behind a name; all zero if there is no such name. */
 static struct fs_entry look(struct mounted *m, const char *name)
@@ -229,6 +230,54 @@ static void a_rename_over_one_name_leaves_the_file_to_the_other(void **state)
     assert_int_equal(look(&w->a, "g").st.st_nlink, 1);
 }
 
+static void run_write_back(void *arg)
+{
+    struct world *w = arg;
+
+    for (int i = 0; i < WRITEBACK_TICKS; i++)
+        (void)testbed_run_delayed(w->bed);
+}
+
+/* Renames `from` to `to`, or unlinks it, just when the write-back of f and g is due. */
+static void check_ctime_after_name_change(struct world *w, const char *from, const char *to)
+{
+    struct mounted *a = &w->a;
+    struct handle *h;
+    int64_t shown_ns;
+
+    put_linked(w);
+    mounted_put(a, "other", "");
+    h = mounted_open(a, "f", O_WRONLY, NULL);
+    mounted_write(a, h, 0, "new");
+    (void)look(a, "g");
+    testbed_hold(w->bed);
+    testbed_after_write(w->bed, run_write_back, w);
+    assert_int_equal(to != NULL ? fs_rename(a->fs, &a->root, ROOT, from, ROOT, to, 0)
+                                : fs_unlink(a->fs, &a->root, ROOT, from),
+                     0);
+    shown_ns = file_status(h->file).meta.ctime_ns;
+    run_write_back(w);
+    testbed_deliver(w->bed);
+    assert_holds(w, "f", "new");
+    assert_int_equal(file_status(h->file).meta.ctime_ns, shown_ns);
+    mounted_close(a, h);
+}
+
+static void write_back_stores_the_ctime_shown_after_an_unlink(void **state)
+{
+    check_ctime_after_name_change(*state, "g", NULL);
+}
+
+static void write_back_stores_the_ctime_shown_after_a_rename_over_a_link(void **state)
+{
+    check_ctime_after_name_change(*state, "other", "g");
+}
+
+static void write_back_stores_the_ctime_shown_after_a_rename_of_a_link(void **state)
+{
+    check_ctime_after_name_change(*state, "g", "h");
+}
+
 static void a_file_that_another_mount_has_replaced_gets_no_link(void **state)
 {
     struct world *w = *state;
@@ -387,6 +436,9 @@ int main(void)
         TEST(a_cached_alias_does_not_lead_to_the_version_that_a_reader_keeps),
         TEST(a_container_revokes_the_alias_of_a_version_that_a_reader_keeps),
         TEST(a_rename_over_one_name_leaves_the_file_to_the_other),
+        TEST(write_back_stores_the_ctime_shown_after_an_unlink),
+        TEST(write_back_stores_the_ctime_shown_after_a_rename_over_a_link),
+        TEST(write_back_stores_the_ctime_shown_after_a_rename_of_a_link),
         TEST(a_file_that_another_mount_has_replaced_gets_no_link),
         TEST(the_link_count_is_the_number_of_names_after_a_link_fails_anywhere),
         TEST(the_link_count_is_the_number_of_names_after_an_unlink_fails_anywhere),
