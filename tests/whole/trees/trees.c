@@ -114,12 +114,13 @@ size_t take_huge_len(void)
 
 bool trees_note_discard(const struct session *s, const struct loss *loss)
 {
+    bool is_explained = false;
+
     for (struct tree *t = newest_tree; t != NULL; t = t->older)
-        if ((key_is_internal(loss->key) ||
-             span_has_prefix(loss->key, span_str(key_of("%s/", t->dir.text).text))) &&
-            model_note_discard(t, s, loss))
-            return true;
-    return false;
+        if (key_is_internal(loss->key) ||
+            span_has_prefix(loss->key, span_str(key_of("%s/", t->dir.text).text)))
+            is_explained |= model_note_discard(t, s, loss);
+    return is_explained;
 }
 
 bool trees_have_orphan(const struct session *s)
