@@ -576,6 +576,21 @@ static void the_reply_with_a_lower_size_needs_no_sync_once_the_mount_has_followe
     mounted_close(&w->a, writer);
 }
 
+static void a_failed_truncation_leaves_the_kernel_its_size(void **state)
+{
+    struct world *w = *state;
+    struct handle *writer = append_under_kernel(w, 2);
+    struct inode *in = file_inode(writer->file);
+    struct stat st;
+
+    testbed_fail(w->bed, (struct fault){.err = -ENOSPC});
+    assert_int_equal(
+        fs_setattr(w->a.fs, &w->a.root, in->id, NULL, &(struct attr_change){0}, 100, &st), -ENOSPC);
+    testbed_heal(w->bed);
+    assert_int_equal(kernel_state(w->a.fs->inodes, in).size_min, 1);
+    (void)fs_release(w->a.fs, &w->a.root, writer);
+}
+
 /* Writes in an outage until the file may take no more memory. */
 static void fail_write(struct world *w, struct handle *h)
 {
@@ -1003,6 +1018,7 @@ int main(void)
         TEST(the_byte_that_extends_the_kernels_file_keeps_its_offset),
         TEST(an_open_does_not_trust_pages_that_are_getting_a_false_last_byte),
         TEST(the_last_thread_drops_pages_if_another_can_take_its_place),
+        TEST(a_failed_truncation_leaves_the_kernel_its_size),
         TEST(the_reply_with_a_lower_size_needs_no_sync_once_the_mount_has_followed),
         TEST(a_full_quota_does_not_refuse_a_commit),
         TEST(a_truncating_open_without_writes_is_queued),
