@@ -459,3 +459,70 @@ void op_deadlock(struct tree *t)
     if (await_either(t, other, other)->result != -EDEADLK || loser->result != -ENOTCONN)
         end_lock(t, &other->request, other->result, fresh_us);
 }
+
+/* --- following another mount's holder --- */
+
+/* False: the actor has not got the lock. */
+static bool lock_whole(struct tree *t, struct opening *h, enum lock_kind kind)
+{
+    struct lock_call r = {h, kind, {F_WRLCK, .end = INT64_MAX}};
+
+    begin_change(t, &r, "trylock");
+    end_lock(t, &r, send_lock(&r, false), t->begun_us);
+    return t->state == TREE_ACTIVE && h->grants[kind].held != 0;
+}
+
+static void look_at_root(struct tree *t)
+{
+    for (unsigned i = 0; i < N_NAMES; i++)
+        stat_place(t, child_of(0, i));
+    list_place(t, 0);
+}
+
+/* Changes names and attributes as the holder. */
+static void change_and_unlock(struct tree *t, struct opening *h, enum lock_kind kind)
+{
+    static operation_fn *const changes[] = {op_make, op_mkdir, op_chmod, op_utimens};
+
+    for (uint64_t n = draw_between(1, 3); n > 0 && t->state == TREE_ACTIVE; n--) {
+        act_as(t, h->actor);
+        if (chance(300))
+            rename_place(t, child_of(0, 1), child_of(0, 2), 0);
+        else
+            changes[draw_between(0, sizeof(changes) / sizeof(changes[0]) - 1)](t);
+    }
+    unlock(t, &(struct lock_call){h, kind, {F_UNLCK, .end = INT64_MAX}});
+}
+
+/* The actor caches a new tree, and must see the rival's changes as soon as it has the lock. */
+static void follow_holder(struct tree *t)
+{
+    enum lock_kind kind = (enum lock_kind)draw_between(0, N_LOCK_KINDS - 1);
+    struct actor *follower = t->actor;
+    struct opening *first, *second;
+
+    for (unsigned i = 0; i < 2 && t->state == TREE_ACTIVE; i++)
+        make_name(t, child_of(0, i), S_IFREG | 0660);
+    second = open_place(t, child_of(0, 0), O_RDWR);
+    if (second == NULL)
+        return;
+    act_as(t, t->rival);
+    first = open_place(t, child_of(0, 0), O_RDWR);
+    if (first != NULL && lock_whole(t, first, kind)) {
+        /* This recalls the delegation, whose end the follower would learn only from its feed. */
+        (void)lock_whole(t, second, kind);
+        look_at_root(t);
+        change_and_unlock(t, first, kind);
+    }
+    act_as(t, follower);
+    if (t->state == TREE_ACTIVE && lock_whole(t, second, kind))
+        look_at_root(t);
+    FOR_EACH_HANDLE (h, t)
+        close_handle(t, h);
+}
+
+void op_follow_holder_with_late_feed(struct tree *t)
+{
+    if (t->rival != NULL && t->state == TREE_ACTIVE)
+        run_with_late_feed(t, follow_holder);
+}

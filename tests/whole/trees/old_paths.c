@@ -7,18 +7,7 @@
  */
 #include "tests/whole/trees/tree.h"
 
-#include "tests/whole/net/net.h"
-
 #define STALL_MAX_US (5 * VT_S)
-#define FEED_LAG_MAX_US (700 * VT_MS) /* as that of the fault */
-
-/* Starts a step of its own, for which the previous one's paths do not count. */
-static void act_as(struct tree *t, struct actor *a)
-{
-    t->actor = a;
-    t->victim = NULL;
-    t->paths = PATHS_CURRENT;
-}
 
 /* Returns the place of a file below the root's entries, with its path in the actor's caches. */
 static unsigned provide_file(struct tree *t)
@@ -102,13 +91,7 @@ void op_use_old_path(struct tree *t)
 
 void op_use_old_path_with_late_feed(struct tree *t)
 {
-    const struct vt_machine *machine = session_of(t)->seat->machine;
-    uint64_t lag_us = draw_between(0, FEED_LAG_MAX_US);
-
-    net_set_stream_lag(machine, lag_us);
-    op_use_old_path(t);
-    net_set_stream_lag(machine, 0);
-    vt_sleep(lag_us);
+    run_with_late_feed(t, op_use_old_path);
 }
 
 void op_use_old_path_in_locked_parent(struct tree *t)

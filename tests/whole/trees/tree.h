@@ -176,6 +176,9 @@ static inline bool can_read(const struct opening *h)
 /* --- trees.c --- */
 
 bool is_cut_off(const struct actor *a); /* its calls are likely to fail or wait */
+/* Starts a step of its own, for which the previous one's paths do not count. */
+void act_as(struct tree *t, struct actor *a);
+void run_with_late_feed(struct tree *t, operation_fn *run); /* on the actor's mount */
 /* Returns a length of many MiB if the world has one left, and otherwise 0. */
 size_t take_huge_len(void);
 
@@ -283,7 +286,6 @@ void list_place(struct tree *t, unsigned place);
 int unlink_within(struct tree *t, unsigned place);
 
 operation_fn op_use_old_path;
-/* These hinder the actor's whole mount, so they are for the time after the faults. */
 operation_fn op_use_old_path_with_late_feed, op_use_old_path_in_locked_parent;
 
 operation_fn op_open, op_open_directory, op_tmpfile, op_redirect, op_close, op_dup, op_fsync,
@@ -310,7 +312,8 @@ extern const char *const xattr_names[N_XATTRS];
 void stat_place(struct tree *t, unsigned place);
 void read_xattrs(struct tree *t, unsigned place);
 
-operation_fn op_lock, op_unlock, op_test_lock, op_wait_for_lock, op_deadlock;
+operation_fn op_lock, op_unlock, op_test_lock, op_wait_for_lock, op_deadlock,
+    op_follow_holder_with_late_feed;
 /* Gives the tree up if a holder may have lost its lease, and with it guarded changes. */
 void review_locks(struct tree *t);
 bool holds_locks(struct tree *t, const struct actor *a);

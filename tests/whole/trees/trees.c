@@ -7,6 +7,7 @@
 #include <stdlib.h>
 
 #include "tests/whole/faults/faults.h"
+#include "tests/whole/net/net.h"
 #include "tests/whole/report/tally.h"
 #include "tests/whole/trees/requests.h"
 
@@ -16,7 +17,8 @@
 #define N_YOUNG_TREES 14U
 #define N_YOUNG_OPERATIONS 3U /* in each */
 #define BURST_MAX 24U
-#define N_CALM_OPERATIONS 240U /* in a world, after its faults */
+#define N_CALM_OPERATIONS 240U        /* in a world, after its faults */
+#define FEED_LAG_MAX_US (700 * VT_MS) /* as that of the fault */
 
 static operation_fn op_rest;
 
@@ -84,6 +86,15 @@ static const struct operation {
 
 #define N_OPERATIONS (sizeof(operations) / sizeof(operations[0]))
 
+/* Each hinders a whole mount, so they follow the faults. */
+static operation_fn *const last_operations[] = {
+    op_use_old_path_with_late_feed,
+    op_use_old_path_in_locked_parent,
+    op_follow_holder_with_late_feed,
+};
+
+#define N_LAST_OPERATIONS (sizeof(last_operations) / sizeof(last_operations[0]))
+
 /* Has one tree after another. */
 struct plot {
     struct tree *tree; /* NULL: none yet */
@@ -149,6 +160,24 @@ bool is_cut_off(const struct actor *a)
 {
     return world.outage.depth > 0 ||
            (a->program->session != NULL && a->program->session->seat->cut_off.depth > 0);
+}
+
+void act_as(struct tree *t, struct actor *a)
+{
+    t->actor = a;
+    t->victim = NULL;
+    t->paths = PATHS_CURRENT;
+}
+
+void run_with_late_feed(struct tree *t, operation_fn *run)
+{
+    const struct vt_machine *machine = session_of(t)->seat->machine;
+    uint64_t lag_us = draw_between(0, FEED_LAG_MAX_US);
+
+    net_set_stream_lag(machine, lag_us);
+    run(t);
+    net_set_stream_lag(machine, 0);
+    vt_sleep(lag_us);
 }
 
 static struct session *draw_session(const struct area *a)
@@ -449,11 +478,10 @@ static void grow_young_trees(struct forest *f)
         plot->actors[i] = actor_on(i == 0 ? a : b);
     for (unsigned i = 0; i < N_YOUNG_TREES && is_serving(a) && is_serving(b); i++)
         grow_young_tree(f, plot);
-    for (unsigned i = 0; i < 2 && is_serving(a) && is_serving(b); i++) {
+    for (unsigned i = 0; i < N_LAST_OPERATIONS && is_serving(a) && is_serving(b); i++) {
         plant(f, plot);
         plot->tree->rival = find_rival(plot, plot->actors);
-        perform(plot->tree, plot->actors,
-                i == 0 ? op_use_old_path_with_late_feed : op_use_old_path_in_locked_parent);
+        perform(plot->tree, plot->actors, last_operations[i]);
     }
 }
 
