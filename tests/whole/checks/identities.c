@@ -14,10 +14,17 @@ struct occurrence {
     uint64_t at_us, by_other_us;
 };
 
+struct departure {
+    const struct departure *older;
+    const struct session *by;
+    uint64_t at_us;
+};
+
 struct identity {
     struct hash_link by_id, by_group;
     uint64_t generation;
     struct occurrence fates[N_FILE_FATES];
+    const struct departure *renames; /* the latest first */
 };
 
 /* The time for which one key has led to one file. */
@@ -26,6 +33,7 @@ struct naming {
     struct identity *file;
     const struct session *by;
     uint64_t seq, from_us;
+    uint64_t renamed_seq; /* the last value of seq from which the file was renamed; 0: none */
     uint64_t until_us; /* when the second later record without the file was proposed, or VT_NEVER */
 };
 
@@ -82,6 +90,20 @@ static struct identity *identity_of(const struct record *rec)
     return file;
 }
 
+/* Each replica gets the proposal, and other clients may repeat it. */
+static void note_rename(struct naming *n, const struct session *by)
+{
+    struct departure *d;
+
+    if (n->renamed_seq == n->seq)
+        return;
+    n->renamed_seq = n->seq;
+    d = malloc(sizeof(*d));
+    assert(d != NULL);
+    *d = (struct departure){n->file->renames, by, vt_now()};
+    n->file->renames = d;
+}
+
 /* Only a record that builds on the file's departure proves that the departure was chosen. */
 static void note_departure(struct naming *n, const struct session *by, const struct record *rec)
 {
@@ -89,7 +111,9 @@ static void note_departure(struct naming *n, const struct session *by, const str
 
     if (rec->seq > n->seq + 1)
         n->until_us = vt_now();
-    if (!record_forward(rec, n->file->by_id.hash, &to))
+    if (record_forward(rec, n->file->by_id.hash, &to))
+        note_rename(n, by);
+    else
         note_fate(n->file, FILE_REMOVED, by);
 }
 
@@ -130,6 +154,21 @@ bool file_has_met(struct file_ref file, enum file_fate fate, const struct sessio
             return true;
     }
     return false;
+}
+
+unsigned count_renames(struct file_ref file, const struct session *except, uint64_t after_us)
+{
+    unsigned most = 0;
+
+    for (struct naming *n = NULL; (n = next_file_of(file, n)) != NULL;) {
+        unsigned count = 0;
+
+        for (const struct departure *d = n->file->renames; d != NULL && d->at_us > after_us;
+             d = d->older)
+            count += d->by != except;
+        most = count > most ? count : most;
+    }
+    return most;
 }
 
 bool name_may_be_taken(struct file_ref file, const struct session *creator)

@@ -22,6 +22,8 @@ void identities_note_proposal(const struct session *by, struct span key, const s
 /* True if a client other than `except`, which may be NULL, has done that since after_us. */
 bool file_has_met(struct file_ref file, enum file_fate fate, const struct session *except,
                   uint64_t after_us);
+/* Returns how often clients other than `except` have renamed one such file since after_us. */
+unsigned count_renames(struct file_ref file, const struct session *except, uint64_t after_us);
 /* True if a new file may have lost its name or its directory to another client. */
 bool name_may_be_taken(struct file_ref file, const struct session *creator);
 bool may_be_one_file(struct file_ref a, struct file_ref b);

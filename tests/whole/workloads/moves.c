@@ -7,11 +7,13 @@
  */
 #include <stdio.h>
 
+#include "tests/whole/report/tally.h"
 #include "tests/whole/workloads/workload.h"
 
 #define NAMES_MAX 2048U
 #define N_SIBLINGS 4U /* of the log, in a directory that moves */
 #define LINE_LEN_MAX 20000U
+#define OLD_PATH_US (2 * VT_S) /* for which a mount may remember the path of a renamed directory */
 
 struct moving {
     struct site site;
@@ -61,6 +63,22 @@ static bool sees_all(const struct moving *m, const struct program *p)
 }
 
 /*
+ * The kernel repeats a refused call only once. So the latest call, on name i, may get ESTALE if
+ * other clients have renamed the directory twice: once during the call, and once more during it or
+ * just before.
+ */
+static bool may_be_refused(const struct moving *m, unsigned i, const struct program *p, int err)
+{
+    struct key marker = key_of("%s/", name_of(m, i).text);
+    struct file_ref dir = {span_str(marker.text), earlier_by(p->named_us, OLD_PATH_US)};
+    bool has_met_two = err == -ESTALE && count_renames(dir, p->session, p->named_us) >= 1 &&
+                       count_renames(dir, p->session, dir.since_us) >= 2;
+
+    tally_add(TOPIC_EXCUSE, "calls that got ESTALE amid two renames", has_met_two);
+    return has_met_two || may_be_misled(p, err);
+}
+
+/*
  * stat may be a second behind, so this opens each name. Returns the number of the one at which the
  * item was, or a negative one.
  */
@@ -74,7 +92,7 @@ static int find(struct moving *m, struct program *p)
         int err = do_open(p, log_at(m, i).text, O_RDONLY, &d);
 
         is_complete &= err != -ESTALE;
-        if (err == -ENOENT || may_be_misled(p, err))
+        if (err == -ENOENT || may_be_refused(m, i, p, err))
             continue;
         if (!succeeded(p, err))
             return -1;
@@ -91,9 +109,9 @@ static int find(struct moving *m, struct program *p)
 }
 
 /* It may have moved on since it was found. */
-static bool is_still_there(const struct program *p, int err)
+static bool is_still_there(const struct moving *m, unsigned at, const struct program *p, int err)
 {
-    return err != -ENOENT && !may_be_misled(p, err) && succeeded(p, err);
+    return err != -ENOENT && !may_be_refused(m, at, p, err) && succeeded(p, err);
 }
 
 static void move(struct moving *m, unsigned from, struct program *p)
@@ -102,8 +120,9 @@ static void move(struct moving *m, unsigned from, struct program *p)
 
     linger();
     to = m->n_names++;
-    if (!is_still_there(p, do_rename(p, name_of(m, from).text, name_of(m, to).text,
-                                     chance(300) ? RENAME_NOREPLACE : 0)))
+    if (!is_still_there(m, from, p,
+                        do_rename(p, name_of(m, from).text, name_of(m, to).text,
+                                  chance(300) ? RENAME_NOREPLACE : 0)))
         return;
     REQUIRE(ATOMIC,
             m->renamers[from] == NULL || (is_write_behind(m) && m->renamers[from] != p->session),
@@ -115,7 +134,7 @@ static void append(struct moving *m, unsigned at, struct program *p)
 {
     struct descriptor d;
 
-    if (!is_still_there(p, do_open(p, log_at(m, at).text, O_WRONLY | O_APPEND, &d)))
+    if (!is_still_there(m, at, p, do_open(p, log_at(m, at).text, O_WRONLY | O_APPEND, &d)))
         return;
     if (chance(500))
         world_sleep(draw_scale(VT_MS, 2 * VT_S));
@@ -126,7 +145,7 @@ static void list(struct moving *m, unsigned at, struct program *p)
 {
     struct buf names = {0};
 
-    if (is_still_there(p, do_list(p, key_of("%s/", name_of(m, at).text).text, &names)))
+    if (is_still_there(m, at, p, do_list(p, key_of("%s/", name_of(m, at).text).text, &names)))
         for (unsigned i = 0; i < N_SIBLINGS && m->site.area->n_setbacks == 0; i++)
             REQUIRE(ATOMIC, has_name(&names, key_of("file%u", i).text),
                     "a listing of %s lacks file%u", name_of(m, at).text, i);
@@ -147,7 +166,7 @@ static void step(void *model, struct program *p)
     else if (m->is_directory && chance(500))
         list(m, (unsigned)at, p);
     else
-        (void)is_still_there(p, read_log(p, log_at(m, (unsigned)at).text, &m->log));
+        (void)is_still_there(m, at, p, read_log(p, log_at(m, (unsigned)at).text, &m->log));
 }
 
 static void check_at_end(void *model, struct program *p)
