@@ -97,6 +97,12 @@ static bool lacks_every_quorum(struct sample s)
     return is_below_every_quorum((unsigned)__builtin_popcount(s.reached));
 }
 
+/* A step that a late response completes is followed by another, with its own timeout. */
+static bool has_heard_straggler(const struct seat *s, uint64_t since_us)
+{
+    return net_straggler_us(s->machine) > since_us;
+}
+
 static bool has_gained(struct sample before, struct sample now)
 {
     return ((now.connected & ~before.connected) | (now.reached & ~before.reached) |
@@ -117,7 +123,8 @@ uint64_t reach_sample(void)
 
         if (may_have_lacked_quorum(&world.seats[i], previous_us))
             timeline_add(&r->in_doubt, previous_us);
-        if (lacks_every_quorum(now) && lacks_every_quorum(r->last))
+        if (lacks_every_quorum(now) && lacks_every_quorum(r->last) &&
+            !has_heard_straggler(&world.seats[i], previous_us))
             timeline_add(&r->lost, previous_us);
         if (has_gained(r->last, now) || world.node_started_us > previous_us)
             timeline_add(&r->gains, vt_now());
