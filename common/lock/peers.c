@@ -122,8 +122,9 @@ static void on_revoked(void *arg, struct write_result *res)
 static bool has_left(const struct peer *p)
 {
     struct lock_manager *m = p->actor.m;
+    const struct lock_register *origin = p->file != 0 ? register_find(m, p->file) : NULL;
 
-    if (p->file == 0 || register_find(m, p->file) == NULL)
+    if (origin == NULL || origin->seen_us == 0) /* an unread register only looks empty */
         return false;
     for (struct lock_register *r = NULL; (r = register_next(m, r)) != NULL;) {
         if (lock_table_names(&r->seen, p->lease))

@@ -802,6 +802,37 @@ static void a_queued_try_keeps_its_grant(void **state)
     sim_free(s);
 }
 
+/* The watch takes a step while a sweep is reading the dead holder's register again. */
+static void an_unread_register_ends_no_watch(void **state)
+{
+    struct attempt holder = {0};
+    struct mount watcher = {0};
+    struct sim *s = healthy_cluster(1);
+    uint64_t lease;
+
+    (void)state;
+    mount_start_with(s, &holder.mount, LEASE_US);
+    mount_start_with(s, &watcher, LEASE_US);
+    attempt(&holder, LOCK_OP_WAIT, LOCK_EXCLUSIVE);
+    pass_time(s, 50000);
+    assert_int_equal(holder.err, 0);
+    lease = own_lease_id(holder.mount.manager);
+    mount_stop(s, &holder.mount);
+    peers_watch(watcher.manager, lease, FILE_ID, false);
+    pass_time(s, 5 * LEASE_US / 3); /* ends between two reads of the lease */
+    assert_null(register_find(watcher.manager, FILE_ID));
+    assert_int_equal(peers_revocation(watcher.manager, lease), 0);
+
+    register_get(watcher.manager, FILE_ID)->stale = true;
+    peers_watch(watcher.manager, lease, FILE_ID, true);
+    pass_time(s, LEASE_US / 5);
+    assert_int_not_equal(peers_revocation(watcher.manager, lease), 0);
+    mount_stop(s, &watcher);
+    lock_manager_free(watcher.manager);
+    lock_manager_free(holder.mount.manager);
+    sim_free(s);
+}
+
 /* A mount of 0.6.0 hands over a lease that it has drawn without regard to slots. */
 static void the_slot_follows_an_adopted_lease(void **state)
 {
@@ -828,6 +859,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(each_deadlock_fails_one_of_its_requests),
         cmocka_unit_test(a_queue_moves_on_without_timers),
         cmocka_unit_test(a_queued_try_keeps_its_grant),
+        cmocka_unit_test(an_unread_register_ends_no_watch),
         cmocka_unit_test(the_slot_follows_an_adopted_lease),
         cmocka_unit_test(a_waiter_with_a_fast_clock_is_caught),
         cmocka_unit_test(a_write_that_ignores_the_fence_is_caught),
