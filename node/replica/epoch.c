@@ -43,10 +43,8 @@ int epoch_save(struct replica *r)
 
 /* --- installing ------------------------------------------------------------------------------- */
 
-/* Holding all slots waits for the stores in flight; later ones fail epoch_check(). */
-static void publish(struct replica *r, const struct layout *l)
+static void enter_locked(struct replica *r, const struct layout *l)
 {
-    promises_lock_all(r->promises);
     promises_enter_epoch(r->promises, l->epoch);
     if (l->ring != replica_layout(r)->ring) {
         atomic_store(&r->indexed, false);
@@ -55,7 +53,22 @@ static void publish(struct replica *r, const struct layout *l)
     if (r->opts.changes != NULL)
         changes_gap(r->opts.changes, l);
     atomic_store(&r->layout, l);
+}
+
+/*
+ * Holding all slots waits for the stores in flight; later ones fail epoch_check(). A store that has
+ * failed is in flight until its doubt is settled, since its record may show at the next start.
+ */
+static int publish(struct replica *r, const struct layout *l)
+{
+    int err;
+
+    promises_lock_all(r->promises);
+    err = replica_settle_doubts(r);
+    if (err == 0)
+        enter_locked(r, l);
     promises_unlock_all(r->promises);
+    return err;
 }
 
 /*
@@ -72,9 +85,10 @@ static int install_locked(struct replica *r, const struct layout *l)
         err = placement_save(r->opts.store, r->opts.self, l);
     if (err == 0)
         err = incarnations_follow(r->incarnations, l);
+    if (err == 0)
+        err = publish(r, l);
     if (err < 0)
         return err;
-    publish(r, l);
     log_event(EVENT_LAYOUT_INSTALLED, "epoch=%" PRIu32 " phase=%s", l->epoch,
               layout_phase_name(l->phase));
     epoch_notify(r, LAYOUT_INSTALLED);

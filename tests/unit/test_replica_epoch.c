@@ -164,6 +164,38 @@ static void requests_admitted_before_an_install_are_not_carried_out(void **state
     assert_true(ballot_is_none(got.a.record.version));
 }
 
+static int fail_put(struct store *s, struct span key, struct span record, struct span value,
+                    struct store_file *file, bool keep)
+{
+    (void)s, (void)key, (void)record, (void)value, (void)file, (void)keep;
+    return -EIO;
+}
+
+static int fail_probe(struct store *s)
+{
+    (void)s;
+    return -EIO;
+}
+
+/* The record could show at the next start, after a bulk copy has listed this node without it. */
+static void no_epoch_is_installed_while_a_failed_put_is_in_doubt(void **state)
+{
+    const struct store_ops *working = f->store->ops;
+    struct store_ops failing = *working;
+
+    (void)state;
+    failing.put = fail_put;
+    failing.probe = fail_probe;
+    f->store->ops = &failing;
+    assert_int_equal(ask(accept_of("k", 0, 5, 0)), 503);
+    change(NODE_ADD, "n3", "h3:1", 0, LAYOUT_MOVING);
+    (void)push();
+    f->store->ops = working;
+    assert_int_equal(replica_layout(f->r)->epoch, 0);
+    assert_int_equal(push(), ANS_HELLO);
+    assert_int_equal(replica_layout(f->r)->epoch, chosen->epoch);
+}
+
 static void restore_passes_promises_but_no_newer_or_unreadable_record(void **state)
 {
     struct message drop;
@@ -357,6 +389,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(only_the_installed_epoch_is_served_also_after_a_restart),
         TEST(requests_admitted_before_an_install_are_not_carried_out),
+        TEST(no_epoch_is_installed_while_a_failed_put_is_in_doubt),
         TEST(restore_passes_promises_but_no_newer_or_unreadable_record),
         TEST(only_admins_bring_layouts_and_only_valid_ones),
         TEST(keys_of_other_nodes_are_hidden_and_then_erased),
