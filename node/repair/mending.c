@@ -38,7 +38,7 @@ struct job {
     uint64_t began_us;
     uint64_t above;
     struct op *op;
-    struct tree_repair *tree; /* under way in place of op */
+    struct tree_repair *tree;  /* under way in place of op */
     struct byte_range suspect; /* the part of a tree that the next try verifies */
 };
 
@@ -145,6 +145,15 @@ bool mending_add(struct mending *m, struct span key, uint64_t size, bool is_lack
     return true;
 }
 
+/* Ends a heal's rest. An outage may have made that a minute long, and a reader needs the key. */
+static void job_hurry(struct job *j)
+{
+    j->tries = 0;
+    j->due_us = 0;
+    list_move(&j->mending->waiting, &j->link);
+    mending_pump(j->mending);
+}
+
 void mending_heal(struct mending *m, struct span key)
 {
     struct job *j = m->part->work->stopped ? NULL : mending_find(m, key, true);
@@ -152,6 +161,8 @@ void mending_heal(struct mending *m, struct span key)
     if (j != NULL) {
         j->told_again = j->op != NULL;
         j->suspect = WHOLE_VALUE;
+        if (j->due_us > repair_now_us(m->part))
+            job_hurry(j);
     } else if (!m->part->work->stopped && m->n_heals < HEALS_MAX) {
         /* Beyond that, they are reported again by the next reader, or by the scrub. */
         mending_push(m, key, 0, true);

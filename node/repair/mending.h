@@ -31,7 +31,7 @@ void mending_begin(struct mending *m);
  * struct copy_totals, and then in n_missed unless it arrives.
  */
 bool mending_add(struct mending *m, struct span key, uint64_t size, bool is_lacking);
-/* Queues a key that is damaged on this node. Tried again until it is healed. */
+/* Queues a key that is damaged on this node. Tried again until it is healed, at once if resting. */
 void mending_heal(struct mending *m, struct span key);
 
 struct mending_counts {

@@ -403,6 +403,34 @@ static void a_damaged_one_of_two_records_is_repaired_from_the_other(void **state
     sim_free(s);
 }
 
+static void on_read(void *arg, struct read_result *res)
+{
+    *(int *)arg = res->err;
+}
+
+static void a_reader_ends_the_long_rest_of_a_repair_after_an_outage(void **state)
+{
+    struct sim *s = cluster_new(2, 2);
+    struct sim_client *cl = sim_client_start(s, 5000);
+    struct read_args args = {.key = span_str("000003")};
+    int err = 1;
+
+    (void)state;
+    run_until_same(s, 10 * SECOND_US);
+    write_keys(s, cl, 10, "a");
+    run_until_same(s, 20 * SECOND_US);
+    sim_node_crash(&s->nodes[0], 70 * SECOND_US);
+    damage_record(s, 1, args.key);
+    sim_run(s, 5 * SECOND_US);
+    assert_non_null(client_read(cl->client, &args, on_read, &err));
+    sim_run(s, 70 * SECOND_US);
+    assert_true(err < 0);
+    assert_non_null(client_read(cl->client, &args, on_read, &err));
+    sim_run(s, 10 * SECOND_US);
+    assert_false(ballot_is_none(sim_disk_version(s->nodes[1].disk, args.key)));
+    sim_free(s);
+}
+
 /* --- comparing and mending ----------------------------------------------------------------- */
 
 static void what_a_node_missed_is_copied_once(void **state)
@@ -597,6 +625,7 @@ int main(void)
         cmocka_unit_test(with_data_loss_accepted_the_one_good_copy_of_a_damaged_key_is_taken),
         cmocka_unit_test(with_data_loss_accepted_a_key_that_nobody_can_read_is_given_up),
         cmocka_unit_test(a_damaged_one_of_two_records_is_repaired_from_the_other),
+        cmocka_unit_test(a_reader_ends_the_long_rest_of_a_repair_after_an_outage),
         cmocka_unit_test(what_a_node_missed_is_copied_once),
         cmocka_unit_test(a_quiet_cluster_compares_but_mends_nothing),
         cmocka_unit_test(a_walk_over_the_keys_yields_to_clients),
