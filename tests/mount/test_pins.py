@@ -46,6 +46,16 @@ def test_unflushed_changes_show_through_every_descriptor(cluster, path, earlier)
     assert cluster.http("GET", "/kv/f").body == b"0123cont"
 
 
+def test_lseek_finds_the_end_after_another_inode_has_cut_the_file_before_an_append(cluster, path):
+    with open(path, "rb", 0) as reader, open(path, "ab", 0) as appender:
+        assert reader.read(3) == b"the"
+        cluster.http("PUT", "/kv/f", b"new contents")
+        assert path.read_bytes() == b"new contents"
+        os.truncate(path, 0)
+        appender.write(b"end")
+        assert os.lseek(appender.fileno(), 0, os.SEEK_END) == 3
+
+
 def test_o_trunc_affects_the_earlier_writer_and_stays_atomic(cluster, path, earlier):
     with open(path, "w+b", 0) as later:
         assert contents(earlier) == b""

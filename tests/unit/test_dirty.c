@@ -573,6 +573,9 @@ static void the_reply_with_a_lower_size_needs_no_sync_once_the_mount_has_followe
     assert_int_equal(fs_getattr(w->a.fs, &w->a.root, in->id, writer, &st), 0);
     assert_int_equal(st.st_size, 0);
     assert_int_equal(kernel.n_drops, 0);
+    kernel_extended(w->a.fs->inodes, in, 19); /* as after an append at the kernel's old size */
+    assert_int_equal(fs_getattr(w->a.fs, &w->a.root, in->id, writer, &st), 0);
+    assert_int_equal(kernel.n_drops, 0);
     mounted_close(&w->a, writer);
 }
 
