@@ -60,6 +60,7 @@ struct rescue {
     bool lacked_room; /* on this node, so the plan was not to blame */
     struct room_grant grant;
     struct search search;
+    unsigned n_settles; /* that searches have begun */
     bool stopped, stored, gave_up;
     uint64_t fetched_us; /* when the record was asked for */
     struct timer timer;
@@ -589,14 +590,24 @@ static bool may_yet_answer(struct rescue *r, int err)
     return now < *since_us + MISSING_US;
 }
 
-/* All were asked. Nothing may be given up that a majority of the replicas can still settle. */
-static void search_end(struct rescue *r)
+/* A tree's record can be read although its blocks are lost, and then no READ can settle it. */
+static bool may_settle(const struct rescue *r)
 {
     const struct layout *l = r->opts.layout;
     const struct search *s = &r->search;
 
-    if (!s->is_fence && s->n_told >= ring_majority(l->ring) &&
-        (l->next == NULL || s->n_told_next >= ring_majority(l->next))) {
+    return !s->is_fence && !(s->is_tree && r->n_settles > 0 && !s->must_wait) &&
+           s->n_told >= ring_majority(l->ring) &&
+           (l->next == NULL || s->n_told_next >= ring_majority(l->next));
+}
+
+/* All were asked. Nothing may be given up that a majority of the replicas can still settle. */
+static void search_end(struct rescue *r)
+{
+    const struct search *s = &r->search;
+
+    if (may_settle(r)) {
+        r->n_settles++;
         r->plan.way = RESCUE_SETTLE;
         rescue_fetch(r);
     } else if (s->must_wait) {
