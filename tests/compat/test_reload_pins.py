@@ -41,7 +41,7 @@ def test_old_readers_keep_their_versions_and_writers_share_one_view(cluster, mak
 
 
 @WITH_TWINS
-def test_a_reload_back_is_refused_until_the_old_reader_has_closed(release, cluster, make_old_mount, stack):  # noqa: F811
+def test_a_reload_back_is_refused_while_the_old_reader_is_open(release, cluster, make_old_mount, stack):  # noqa: F811
     mount = make_old_mount()
     upgrade(mount)
     cluster.http("PUT", "/kv/f", b"old")
