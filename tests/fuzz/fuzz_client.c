@@ -221,6 +221,8 @@ static void do_write(struct run *r, struct span key, struct input *in)
 static void step(struct run *r, struct input *in)
 {
     unsigned what = input_pick(in, N_WHATS + 2), key = input_u8(in) & 1;
+    /* A read of "a" may list "a/b". Each of three passes that settles it restarts the timeout. */
+    unsigned n_timeouts = what >= N_WHATS && key == 0 ? 4 : 1;
     uint64_t begun_us = r->net.now_us;
 
     r->done = false;
@@ -232,7 +234,7 @@ static void step(struct run *r, struct input *in)
         do_read(r, grammar_key(2 * key), in);
     /* Part of the time is for the bytes that travel, at 10 MiB/s. A liar may name any size. */
     net_run(&r->net, &r->done,
-            r->net.lies ? UINT64_MAX : begun_us + 1000 * NET_TIMEOUT_MS + 30000);
+            r->net.lies ? UINT64_MAX : begun_us + 1000 * n_timeouts * NET_TIMEOUT_MS + 30000);
 }
 
 /* From now on the network and all nodes are honest: the client writes and reads. */
