@@ -2,7 +2,7 @@
  * main.c - kvctl, the administration tool. Each command has a file of its name, in these folders:
  *
  *   archive/    the file format of backups
- *   base/       the command line, output, the connection to the cluster
+ *   base/       the command line, output, other programs, the connection to the cluster
  *   status/     surveys the nodes, and diagnoses what they report
  *   watch/      follows the change feed, and confirms each change with a quorum
  *   backup/     keeps a window of calls under way, and moves values by download and upload

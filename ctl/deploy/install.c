@@ -10,7 +10,7 @@
 #include "ctl/deploy/node_check.h"
 #include "ctl/deploy/node_unit.h"
 #include "ctl/deploy/paths.h"
-#include "ctl/deploy/program.h"
+#include "ctl/base/program.h"
 
 #define NODE_GROUP "kvfs"
 #define CSI_UNIT "kvfs-csi-plugin.service"

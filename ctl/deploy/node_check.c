@@ -13,7 +13,7 @@
 #include "common/transport/http_request.h"
 #include "common/transport/transport_http.h"
 #include "ctl/deploy/paths.h"
-#include "ctl/deploy/program.h"
+#include "ctl/base/program.h"
 
 #define REQUEST_TIMEOUT_MS 5000U
 #define RELOAD_LIMIT_US 10000000U /* a node looks for new credentials once a second */

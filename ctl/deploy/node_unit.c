@@ -11,7 +11,7 @@
 #include "common/io/binding.h"
 #include "ctl/deploy/node_check.h"
 #include "ctl/deploy/paths.h"
-#include "ctl/deploy/program.h"
+#include "ctl/base/program.h"
 
 /* kvnode also accepts one dash, and abbreviations. A false match only skips a check. */
 bool node_unit_mentions_listen(struct span text)
@@ -49,7 +49,7 @@ static bool is_exempt_from_binding(const char *unit, int bind_error)
     struct buf properties = {0};
     bool is_exempt = false;
 
-    (void)program_run(argv, STDOUT_FILENO, &properties, NULL);
+    (void)program_capture(argv, STDOUT_FILENO, &properties, NULL);
     for (struct span rest = buf_span(&properties); rest.len > 0 && !is_exempt;) {
         struct span value = text_until(&rest, '\n'), name = text_until(&value, '=');
 

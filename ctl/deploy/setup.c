@@ -12,7 +12,7 @@
 
 #include "ctl/base/output.h"
 #include "ctl/deploy/paths.h"
-#include "ctl/deploy/program.h"
+#include "ctl/base/program.h"
 
 static const char *const verbs[] = {
     [SETUP_MKDIR] = "create",  [SETUP_PROTECT] = "protect", [SETUP_UNPROTECT] = "unprotect",

@@ -5,7 +5,7 @@
 
 #include "ctl/base/output.h"
 #include "ctl/deploy/mount_point.h"
-#include "ctl/deploy/program.h"
+#include "ctl/base/program.h"
 #include "ctl/failover/drop_ins.h"
 #include "ctl/failover/mount_options.h"
 

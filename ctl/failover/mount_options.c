@@ -11,7 +11,7 @@
 #include "ctl/base/connection.h"
 #include "ctl/deploy/bundle_format.h"
 #include "ctl/deploy/paths.h"
-#include "ctl/deploy/program.h"
+#include "ctl/base/program.h"
 
 #define UNIT_OPTIONS "exclusive=wait,allow_other,hard,restart,overwrite=follow"
 #define MACHINE_TOKEN INSTALL_DIR "/" MOUNT_TOKEN_FILE
@@ -23,7 +23,7 @@ static int ask_kvfs(const char *list, struct err *err)
 {
     const char *argv[] = {"kvfs", "-o", UNIT_OPTIONS, "-o", list, "/dev/null", "/dev/null", NULL};
     struct buf errors = {0};
-    int rc = program_run(argv, STDERR_FILENO, &errors, err);
+    int rc = program_capture(argv, STDERR_FILENO, &errors, err);
 
     if (rc == KVFS_EXIT_USAGE) {
         struct span rest = buf_span(&errors), line = text_until(&rest, '\n');

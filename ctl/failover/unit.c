@@ -8,7 +8,7 @@
 #include <unistd.h>
 
 #include "common/base/text.h"
-#include "ctl/deploy/program.h"
+#include "ctl/base/program.h"
 
 #define TYPES "service socket timer path target mount automount swap device slice scope"
 
@@ -73,7 +73,7 @@ static void unquote(struct buf *text)
 int unit_load(struct unit *u, const char *name, struct err *err)
 {
     const char *argv[] = {"systemctl", "show", properties, "--", name, NULL};
-    int rc = program_run(argv, STDOUT_FILENO, &u->properties, err);
+    int rc = program_capture(argv, STDOUT_FILENO, &u->properties, err);
     struct span id;
 
     if (rc < 0)

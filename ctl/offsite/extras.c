@@ -17,7 +17,7 @@
 #include "ctl/base/output.h"
 #include "ctl/deploy/paths.h"
 #include "ctl/offsite/manifest.h"
-#include "ctl/offsite/stop.h"
+#include "ctl/base/stop.h"
 
 #define N_CUTS_MAX 3U
 #define NAME_SHOWN_MAX 200U

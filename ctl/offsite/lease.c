@@ -7,7 +7,7 @@
 #include <unistd.h>
 
 #include "ctl/base/output.h"
-#include "ctl/offsite/stop.h"
+#include "ctl/base/stop.h"
 
 #define RENEWAL_MS 3000U
 #define WATCH_MS 1000U

@@ -12,7 +12,7 @@
 #include "common/ring/config.h"
 #include "ctl/base/output.h"
 #include "ctl/deploy/paths.h"
-#include "ctl/offsite/stop.h"
+#include "ctl/base/stop.h"
 
 #define LOCATION_LEN_MAX 1024U
 #define N_OPTIONS_MAX 24U
@@ -142,7 +142,7 @@ static bool contains(struct span text, const char *part)
     return memmem(text.data, text.len, part, strlen(part)) != NULL;
 }
 
-static void on_line(void *ctx, int fd, struct span line)
+static int on_line(void *ctx, int fd, struct span line)
 {
     struct listener *l = ctx;
     bool is_json = line.data[0] == '{' || line.data[0] == '[';
@@ -159,11 +159,12 @@ static void on_line(void *ctx, int fd, struct span line)
         if (!l->is_quiet && l->failure == FAILED && !contains(line, "Fatal: "))
             output_warn("restic: %.*s", (int)line.len, line.data);
     }
+    return 0;
 }
 
 static int run_once(const struct command_line *c, struct listener l, struct err *err)
 {
-    int status = child_run(c, on_line, &l, err);
+    int status = program_run(c, &(struct program_listener){on_line, .ctx = &l}, err);
 
     if (status == -ENOENT)
         return err_set(err, -ENOPKG, "restic is not installed; run 'apt install restic'");

@@ -6,7 +6,7 @@
 #define KVFS_CTL_OFFSITE_REPOSITORY_H
 
 #include "ctl/base/command.h"
-#include "ctl/offsite/child.h"
+#include "ctl/base/program.h"
 
 /* The options of each command that opens a repository. */
 /* clang-format off */

@@ -16,7 +16,7 @@
 #include "ctl/offsite/job.h"
 #include "ctl/offsite/manifest.h"
 #include "ctl/offsite/retrieval.h"
-#include "ctl/offsite/stop.h"
+#include "ctl/base/stop.h"
 #include "ctl/offsite/workspace.h"
 
 struct restore {

@@ -16,7 +16,7 @@
 #include "ctl/backup/markers.h"
 #include "ctl/base/output.h"
 #include "ctl/offsite/manifest.h"
-#include "ctl/offsite/stop.h"
+#include "ctl/base/stop.h"
 
 #define N_AHEAD 16U
 

@@ -14,7 +14,7 @@
 #include "common/cluster/cluster_cut.h"
 #include "ctl/base/output.h"
 #include "ctl/offsite/lease.h"
-#include "ctl/offsite/stop.h"
+#include "ctl/base/stop.h"
 #include "ctl/offsite/transfer.h"
 
 #define CHECK_PARTS 100U /* so many good runs read all of the repository once */

@@ -10,7 +10,7 @@
 #include "common/base/text.h"
 #include "ctl/base/new_file.h"
 #include "ctl/deploy/paths.h"
-#include "ctl/deploy/program.h"
+#include "ctl/base/program.h"
 
 #define UNIT_DIRECTORY "/etc/systemd/system"
 #define SECRET_DIRECTORY "/etc/kvfs"

@@ -10,8 +10,8 @@
 #include <unistd.h>
 
 #include "ctl/deploy/paths.h"
-#include "ctl/deploy/program.h"
-#include "ctl/offsite/stop.h"
+#include "ctl/base/program.h"
+#include "ctl/base/stop.h"
 
 #define WALK_DESCRIPTORS 8
 
@@ -52,7 +52,7 @@ int workspace_check(const struct workspace *w, struct err *err)
     char line[sizeof(err->msg)] = "";
     FILE *log;
 
-    if (!child_has_ended(w->server) && is_mounted(w))
+    if (!program_has_ended(w->server) && is_mounted(w))
         return 0;
     log = open_log(w, "re");
     if (log != NULL) {
@@ -77,9 +77,9 @@ int workspace_mount(struct workspace *w, struct command_line server, struct err 
     if (log == NULL)
         return path_error(w->path, err);
     command_line_add(&server, w->mount_point, NULL);
-    rc = child_start(&server, fileno(log), fileno(log), &w->server, err);
+    rc = program_start(&server, fileno(log), fileno(log), &w->server, err);
     (void)fclose(log);
-    while (rc == 0 && !child_has_ended(w->server) && !is_mounted(w))
+    while (rc == 0 && !program_has_ended(w->server) && !is_mounted(w))
         rc = stop_wait(STOP_POLL_MS, err);
     return rc < 0 ? rc : workspace_check(w, err);
 }
@@ -96,14 +96,14 @@ static void unmount(const char *mount_point)
     const char *argv[] = {"fusermount3", "-uqz", "--", mount_point, NULL};
     struct buf ignored = {0};
 
-    (void)program_run(argv, STDERR_FILENO, &ignored, NULL);
+    (void)program_capture(argv, STDERR_FILENO, &ignored, NULL);
     buf_fini(&ignored);
 }
 
 void workspace_close(struct workspace *w)
 {
     if (w->server != 0)
-        child_stop(w->server);
+        program_stop(w->server);
     if (w->mount_point != NULL && rmdir(w->mount_point) < 0)
         unmount(w->mount_point);
     if (w->path != NULL)

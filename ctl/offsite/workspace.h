@@ -5,7 +5,7 @@
 #ifndef KVFS_CTL_OFFSITE_WORKSPACE_H
 #define KVFS_CTL_OFFSITE_WORKSPACE_H
 
-#include "ctl/offsite/child.h"
+#include "ctl/base/program.h"
 
 /* Starts as {0}, and is closed even if opening fails. */
 struct workspace {

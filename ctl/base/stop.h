@@ -1,6 +1,6 @@
 /* stop.h - a request to end the command early, but cleanly. Any thread. */
-#ifndef KVFS_CTL_OFFSITE_STOP_H
-#define KVFS_CTL_OFFSITE_STOP_H
+#ifndef KVFS_CTL_BASE_STOP_H
+#define KVFS_CTL_BASE_STOP_H
 
 #include "common/base/err.h"
 

@@ -1,5 +1,5 @@
 /* stop.c - one flag for the process, which signal handlers may set. */
-#include "ctl/offsite/stop.h"
+#include "ctl/base/stop.h"
 
 #include <errno.h>
 #include <poll.h>
