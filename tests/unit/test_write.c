@@ -386,6 +386,28 @@ static void a_write_that_waits_for_the_present_value_in_vain_says_for_whom(void 
     assert_true(o.done && o.certain && o.explained);
 }
 
+/* The third replica lags, so its silence is not unusual. It alone may have the old version. */
+static void a_write_starts_again_once_a_quorum_has_replaced_the_present_value(void **state)
+{
+    struct hand *h = *state;
+    struct answer newer = {.kind = ANS_STATE, .record = {.version = {6, 1, 0}, .seq = 2}};
+    struct outcome o;
+    const unsigned *replicas = ring_replicas(h->cfg->ring, span_str("k"));
+    bool has_started_again;
+
+    for (unsigned i = 0; i < 3; i++)
+        health_answered(h->health, replicas[i], START_US, i < 2 ? 100 : 500 * TIMEOUT_MS, false,
+                        1000, 0);
+    start_long_append(h, &o);
+    hand_answer(h, 3, newer, 0);
+    hand_answer(h, 4, newer, 0);
+    assert_int_equal(h->calls[5]->node, replicas[2]);
+    hand_run_until(h, START_US + 1000 * TIMEOUT_MS / 2);
+    has_started_again = h->n_calls > 6 && hand_message(h, 6).kind == MSG_PREPARE;
+    hand_run_out(h);
+    assert_true(has_started_again);
+}
+
 /* --- an unknown outcome ---------------------------------------------------------------------- */
 
 /* It looks soon again whether it was stored, but many writes must not keep a processor busy. */
@@ -710,6 +732,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(a_long_present_value_comes_by_a_bulk_call, setup, teardown),
         cmocka_unit_test_setup_teardown(
             a_write_that_waits_for_the_present_value_in_vain_says_for_whom, setup, teardown),
+        cmocka_unit_test_setup_teardown(
+            a_write_starts_again_once_a_quorum_has_replaced_the_present_value, setup, teardown),
         cmocka_unit_test_setup_teardown(
             a_write_of_unknown_outcome_does_not_hammer_nodes_that_are_gone, setup, teardown),
         cmocka_unit_test_setup_teardown(a_value_that_is_damaged_everywhere_can_be_replaced, setup,

@@ -284,12 +284,10 @@ static void read_fetch(struct read_op *rd, uint64_t offset, uint64_t length,
     op_wake_at(&rd->op, UINT64_MAX); /* no more hedging: the fetch does that */
     rd->after_fetch = then;
     rd->sub = read_begin(rd->op.c, &args, on_fetched, rd);
-    if (rd->sub == NULL) {
+    if (rd->sub == NULL)
         read_finish(rd, -ENOMEM);
-        return;
-    }
-    rd->sub->parent = &rd->op;
-    container_of(rd->sub, struct read_op, op)->is_fetch = true;
+    else
+        read_adopt_as_fetch(rd->sub, &rd->op);
 }
 
 static void on_tree_fetched(void *arg, int err, const struct err *why)

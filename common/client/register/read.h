@@ -27,7 +27,7 @@ struct read_op {
     uint64_t first_length; /* how much to ask for before the size is known */
     struct ballot pin, at_least;
     uint64_t pin_value, held_value;
-    bool is_fetch; /* of another read, for which a version newer than the pin is as good */
+    bool is_fetch; /* see read_adopt_as_fetch() */
     enum read_from from;
     read_done_fn *done;
     void *arg;
@@ -100,6 +100,11 @@ bool read_finish_seal(struct read_op *rd, const struct round *r);
 void read_on_pinned_answer(struct round *r, struct leg *leg);
 /* Handles the op's timer if a fetch's version has been replaced. Returns false otherwise. */
 bool read_superseded_wake(struct read_op *rd);
+/*
+ * Makes a pinned read the child of an operation that starts again if the version is outdated. Once
+ * a quorum has shown a newer one, the read then gets -ESTALE without waiting for a slow replica.
+ */
+void read_adopt_as_fetch(struct op *read, struct op *parent);
 
 /* --- read_one.c: one replica's word ----------------------------------------------------------- */
 

@@ -34,6 +34,12 @@ static bool has_met_newer(const struct read_op *rd, const struct round *r)
     return false;
 }
 
+void read_adopt_as_fetch(struct op *read, struct op *parent)
+{
+    read->parent = parent;
+    container_of(read, struct read_op, op)->is_fetch = true;
+}
+
 static bool is_superseded(const struct read_op *rd, const struct round *r)
 {
     return rd->is_fetch && round_heard_quorum(r) && has_met_newer(rd, r);

@@ -3,6 +3,7 @@
  * earlier attempt was applied, fetches the bytes that are needed, and calls the edit.
  */
 #include "common/client/register/expiry.h"
+#include "common/client/register/read.h"
 #include "common/client/register/seals.h"
 #include "common/client/register/write.h"
 #include "common/proto/attrs/marker.h"
@@ -272,5 +273,5 @@ void write_fetch(struct write_op *w, struct ballot pin)
     if (w->sub == NULL)
         write_finish(w, -ENOMEM);
     else
-        w->sub->parent = &w->op;
+        read_adopt_as_fetch(w->sub, &w->op);
 }
