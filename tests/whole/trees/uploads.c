@@ -16,6 +16,16 @@ struct upload {
     } parts[PARTS_MAX];
 };
 
+/* A completion that has failed may have stored the object, and left the parts behind. */
+struct failed_completion {
+    struct failed_completion *next;
+    const struct area *area;
+    struct key key, query;
+    struct buf xml;
+};
+
+static struct failed_completion *failed_completions;
+
 static struct key element_of(const struct tree *t, const char *name)
 {
     struct span xml = buf_span(&t->response.body), text = take_element(&xml, name);
@@ -113,6 +123,17 @@ static void add_part(struct tree *t)
         forget(t);
 }
 
+static void note_failed_completion(const struct tree *t, struct span xml)
+{
+    struct failed_completion *c = malloc(sizeof(*c));
+
+    assert(c != NULL);
+    *c = (struct failed_completion){failed_completions, t->area, key_at(t, t->upload->place),
+                                    .query = key_of("?uploadId=%s", t->upload->id.text)};
+    buf_add_span(&c->xml, xml);
+    failed_completions = c;
+}
+
 static int send_completion(struct tree *t)
 {
     struct buf xml = {0};
@@ -124,6 +145,8 @@ static int send_completion(struct tree *t)
                  t->upload->parts[i].etag.text);
     buf_add_str(&xml, "</CompleteMultipartUpload>");
     err = send_for_upload(t, 0, (struct http_call){"POST", .body = buf_span(&xml)});
+    if (err == EXCUSED)
+        note_failed_completion(t, buf_span(&xml));
     buf_fini(&xml);
     return err;
 }
@@ -165,6 +188,32 @@ void op_upload(struct tree *t)
     } while (t->upload != NULL && t->state == TREE_ACTIVE && chance(650));
 }
 
+/* Returns one of the area's, which the caller frees; or NULL. */
+static struct failed_completion *take_failed_completion(const struct area *area)
+{
+    for (struct failed_completion **at = &failed_completions, *c; (c = *at) != NULL; at = &c->next)
+        if (c->area == area) {
+            *at = c->next;
+            return c;
+        }
+    return NULL;
+}
+
+/* Call when no upload is open any more, so that this changes no object. */
+static void repeat_failed_completions(struct tree *t)
+{
+    for (struct failed_completion *c; (c = take_failed_completion(t->area)) != NULL;) {
+        struct http_call call = {"POST", c->key.text, .query = c->query.text,
+                                 .body = buf_span(&c->xml)};
+        int err = send_request(t, VIA_S3, call);
+
+        if (err != -ENOENT) /* it had not stored the object */
+            require_success(t->actor->program, err);
+        buf_fini(&c->xml);
+        free(c);
+    }
+}
+
 void abort_uploads(struct tree *t)
 {
     struct key bucket = bucket_of(t);
@@ -186,4 +235,5 @@ void abort_uploads(struct tree *t)
             require_success(t->actor->program, err);
     }
     buf_fini(&listing);
+    repeat_failed_completions(t);
 }
