@@ -11,6 +11,7 @@
 #include "tests/whole/checks/errors.h"
 #include "tests/whole/checks/verdict.h"
 #include "tests/whole/report/tally.h"
+#include "tests/whole/workloads/program.h"
 
 #define SLACK_US VT_S
 #define TAKE_OVER_US (2 * VT_S) /* for which an abandoned rename stands still */
@@ -47,11 +48,28 @@ static bool may_have_had_late_quorum(uint64_t since_us)
             episode_touches(&world.lagging_node, since_us));
 }
 
+/*
+ * A directory's rename needs each file below it, for which the mount takes turns with other writers.
+ * These may be completing the same rename, which any call on the directory waits for.
+ */
+static bool has_awaited_turns_of_rename(const struct answered *r)
+{
+    uint64_t due_us = r->sent_us + timeout_us();
+    struct key marker;
+
+    if (vt_now() <= due_us)
+        return false;
+    marker = key_of("%.*s/", (int)r->file.key.len, (const char *)r->file.key.data);
+    return has_taken_turns_below(span_str(marker.text), r->session, due_us) &&
+           (strncmp(r->request, "RENAME", strlen("RENAME")) == 0 ||
+            was_being_renamed(span_str(marker.text), due_us));
+}
+
 static unsigned count_timeouts(const struct answered *r)
 {
     const struct seat *seat = r->session->seat;
 
-    if (may_have_had_late_quorum(r->sent_us) ||
+    if (may_have_had_late_quorum(r->sent_us) || has_awaited_turns_of_rename(r) ||
         file_has_met(r->file, FILE_WRITTEN, r->session, r->sent_us + timeout_us()))
         return CONTENTION_TIMEOUTS;
     if (!may_have_lacked_quorum(seat, r->sent_us) && !episode_touches(&world.full, r->sent_us))

@@ -5,6 +5,8 @@
 
 #include "common/base/hash.h"
 #include "common/base/hash_table.h"
+#include "common/base/minmax.h"
+#include "common/proto/attrs/marker.h"
 #include "common/proto/key_class.h"
 #include "common/proto/rename_note.h"
 
@@ -35,9 +37,17 @@ struct naming {
     uint64_t seq, from_us;
     uint64_t renamed_seq; /* the last value of seq from which the file was renamed; 0: none */
     uint64_t until_us; /* when the second later record without the file was proposed, or VT_NEVER */
+    uint64_t claimed_until_us; /* of a marker, by a rename; VT_NEVER: it still is */
 };
 
-static struct hash_table ids, groups, namings;
+/* A mount has written a file below a directory after another client. */
+struct rivalry {
+    struct hash_link link; /* by the hash of the directory's marker */
+    const struct session *of;
+    uint64_t other_wrote_us;
+};
+
+static struct hash_table ids, groups, namings, rivalries;
 
 static struct naming *next_naming(struct span key, struct naming *after)
 {
@@ -55,7 +65,42 @@ static struct naming *next_file_of(struct file_ref ref, struct naming *n)
     return n;
 }
 
+static uint64_t last_us_except(const struct occurrence *o, const struct session *except)
+{
+    return except != NULL && o->by == except ? o->by_other_us : o->at_us;
+}
+
+static struct rivalry *find_rivalry(struct span marker, const struct session *of)
+{
+    struct hash_link *link = NULL;
+
+    while ((link = hash_table_find(&rivalries, hash_xxh3(marker), link)) != NULL)
+        if (container_of(link, struct rivalry, link)->of == of)
+            return container_of(link, struct rivalry, link);
+    return NULL;
+}
+
 /* --- recording --- */
+
+static void note_rivalry(struct span key, const struct session *of, uint64_t other_wrote_us)
+{
+    while (of != NULL && other_wrote_us != 0 && (key = key_parent(key)).len > 0) {
+        struct rivalry *r = find_rivalry(key, of);
+
+        if (r == NULL) {
+            r = malloc(sizeof(*r));
+            assert(r != NULL);
+            *r = (struct rivalry){.of = of};
+            hash_table_add(&rivalries, &r->link, hash_xxh3(key));
+        }
+        r->other_wrote_us = max_u64(r->other_wrote_us, other_wrote_us);
+    }
+}
+
+static void note_claim(struct naming *n, bool is_claimed)
+{
+    n->claimed_until_us = is_claimed ? VT_NEVER : min_u64(n->claimed_until_us, vt_now());
+}
 
 static void note_fate(struct identity *file, enum file_fate fate, const struct session *by)
 {
@@ -109,6 +154,7 @@ static void note_departure(struct naming *n, const struct session *by, const str
 {
     struct span to;
 
+    note_claim(n, false);
     if (rec->seq > n->seq + 1)
         n->until_us = vt_now();
     if (record_forward(rec, n->file->by_id.hash, &to))
@@ -136,7 +182,9 @@ void identities_note_proposal(const struct session *by, struct span key, const s
         hash_table_add(&namings, &own->link, hash_xxh3(key));
     }
     own->seq = rec->seq;
+    note_claim(own, marker_claim(key, rec).id != 0);
     if (rec->links.role != LINK_ALIAS) {
+        note_rivalry(key, by, last_us_except(&file->fates[FILE_WRITTEN], by));
         note_fate(file, rec->generation != file->generation ? FILE_OVERWRITTEN : FILE_WRITTEN, by);
         file->generation = rec->generation;
     }
@@ -147,12 +195,24 @@ void identities_note_proposal(const struct session *by, struct span key, const s
 bool file_has_met(struct file_ref file, enum file_fate fate, const struct session *except,
                   uint64_t after_us)
 {
-    for (struct naming *n = NULL; (n = next_file_of(file, n)) != NULL;) {
-        const struct occurrence *o = &n->file->fates[fate];
-
-        if ((except != NULL && o->by == except ? o->by_other_us : o->at_us) > after_us)
+    for (struct naming *n = NULL; (n = next_file_of(file, n)) != NULL;)
+        if (last_us_except(&n->file->fates[fate], except) > after_us)
             return true;
-    }
+    return false;
+}
+
+bool has_taken_turns_below(struct span marker, const struct session *s, uint64_t after_us)
+{
+    const struct rivalry *r = find_rivalry(marker, s);
+
+    return r != NULL && r->other_wrote_us > after_us;
+}
+
+bool was_being_renamed(struct span marker, uint64_t after_us)
+{
+    for (struct naming *n = NULL; (n = next_naming(marker, n)) != NULL;)
+        if (n->claimed_until_us > after_us)
+            return true;
     return false;
 }
 

@@ -22,6 +22,10 @@ void identities_note_proposal(const struct session *by, struct span key, const s
 /* True if a client other than `except`, which may be NULL, has done that since after_us. */
 bool file_has_met(struct file_ref file, enum file_fate fate, const struct session *except,
                   uint64_t after_us);
+/* True if another client, and then this mount, have written one file there since after_us. */
+bool has_taken_turns_below(struct span marker, const struct session *s, uint64_t after_us);
+/* True if the directory has had the claim of a rename at some time since after_us. */
+bool was_being_renamed(struct span marker, uint64_t after_us);
 /* Returns how often clients other than `except` have renamed one such file since after_us. */
 unsigned count_renames(struct file_ref file, const struct session *except, uint64_t after_us);
 /* True if a new file may have lost its name or its directory to another client. */
