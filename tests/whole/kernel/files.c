@@ -208,6 +208,11 @@ void sys_close_path(struct dentry *path)
     dentry_unref(path);
 }
 
+uint64_t path_revoked_us(const struct dentry *path)
+{
+    return path->parent->inode->revoked_us;
+}
+
 /* --- while it is open --- */
 
 struct open_file *sys_dup(struct open_file *f)

@@ -48,6 +48,7 @@ struct kinode {
     struct vt_queue page_waiters;
     struct cached_text text;
     struct dentry *dentry; /* of a directory, which has at most one; borrowed */
+    uint64_t revoked_us;   /* of a directory: a revocation has last got its lock */
 };
 
 /* A name. It holds a reference of its parent, and one of its inode. */

@@ -119,6 +119,8 @@ struct dentry;
 int sys_open_path(struct task *t, const char *path, struct dentry **out);
 int sys_reopen(struct task *t, struct dentry *path, int flags, struct open_file **out);
 void sys_close_path(struct dentry *path);
+/* Returns when a revocation has last taken effect in the directory of that descriptor's name. */
+uint64_t path_revoked_us(const struct dentry *path);
 /* Adds a descriptor, and returns f, which now takes one more sys_close(). */
 struct open_file *sys_dup(struct open_file *f);
 void sys_set_append(struct open_file *f, bool appends); /* F_SETFL */

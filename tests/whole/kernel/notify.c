@@ -99,6 +99,7 @@ static int invalidate_entry(struct kernel *k, struct span body)
     if (dir == NULL)
         return err;
     rw_lock(&dir->lock, true);
+    dir->revoked_us = vt_now();
     d = dir->dentry != NULL ? dentry_find(dir->dentry, name) : NULL;
     if (d != NULL) {
         trace(TRACE_REQUESTS, "  name %s %s", name, only_expires ? "expires" : "is dropped");

@@ -9,6 +9,7 @@
 
 #define N_FILES 6U
 #define USERS_MAX 4U
+#define REVOCATION_WAIT_US (200 * VT_MS) /* AWAIT_US in fs/ops/ops_notify.c */
 
 struct user {
     struct program *program;
@@ -53,6 +54,29 @@ static void require_bytes(struct descriptor *d, const struct buf *expected)
     buf_fini(&bytes);
 }
 
+static int reopen_once(struct user *u)
+{
+    u->d.opened_us = vt_now();
+    return VETTED(u->program, u->d.key, sys_reopen(&u->program->task, u->path, O_RDWR, &u->d.file));
+}
+
+/*
+ * The mount may only detect now that the old name is wrong. If its revocation is late, that name
+ * may have led to the second try too, so ESTALE is allowed for a second (mount-heuristics.md).
+ */
+static int reopen(struct user *u)
+{
+    int err = reopen_once(u);
+
+    if (err != -ESTALE)
+        return err;
+    await_caches();
+    if (path_revoked_us(u->path) < u->d.opened_us + REVOCATION_WAIT_US)
+        return err;
+    tally_add(TOPIC_EXCUSE, "reopens that get ESTALE after a late revocation", 1);
+    return reopen_once(u);
+}
+
 static void open_for_user(void *arg)
 {
     struct user *u = arg;
@@ -60,10 +84,7 @@ static void open_for_user(void *arg)
 
     if (chance(300))
         vt_sleep(draw_scale(1, 20 * VT_MS));
-    u->d.opened_us = vt_now();
-    require_success(p, u->path != NULL
-                           ? VETTED(p, u->d.key, sys_reopen(&p->task, u->path, O_RDWR, &u->d.file))
-                           : do_open(p, u->d.key.text, O_RDWR, &u->d));
+    require_success(p, u->path != NULL ? reopen(u) : do_open(p, u->d.key.text, O_RDWR, &u->d));
 }
 
 static void make_inodes(struct program *other, struct session *s, struct subject_file *f)
