@@ -14,6 +14,13 @@ enum load_mode load_mode_of(const struct ctl *ctl)
     return ctl->json ? LOAD_COUNT : LOAD_LIST;
 }
 
+void load_read_options(struct load *load, const struct ctl *ctl)
+{
+    load->mode = load_mode_of(ctl);
+    load->deletes = ctl_option(ctl, "delete") != NULL;
+    load->overwrite = load->deletes || ctl_option(ctl, "overwrite") != NULL;
+}
+
 void load_preview(struct load *load, struct span key, uint64_t n_bytes)
 {
     load->progress->n_keys++;
@@ -35,6 +42,10 @@ static int print_counts(const struct load *load, bool json, const char *verb)
                    changed + strlen("YYYY-MM-DDT"));
         if (load->n_expired > 0)
             printf("Left out %" PRIu64 " keys that have expired since.\n", load->n_expired);
+        if (load->deletes)
+            printf("%s %" PRIu64 " key%s that the backup lacks.\n",
+                   load->mode == LOAD_STORE ? "Deleted" : "Would delete", load->n_deleted,
+                   load->n_deleted == 1 ? "" : "s");
         if (load->applied.n_quotas > 0)
             printf("Restored %zu quota%s.\n", load->applied.n_quotas,
                    load->applied.n_quotas > 1 ? "s" : "");
@@ -49,6 +60,10 @@ static int print_counts(const struct load *load, bool json, const char *verb)
         field_text(&j, "last_change", changed);
     if (load->n_expired > 0)
         field_number(&j, "expired", load->n_expired);
+    if (load->deletes)
+        field_number(&j, "deleted", load->n_deleted);
+    if (load->n_left > 0)
+        field_number(&j, "left", load->n_left);
     if (load->n_damaged > 0)
         field_number(&j, "damaged", load->n_damaged);
     if (load->n_missing > 0)
@@ -85,6 +100,8 @@ int load_report(const struct load *load, bool json, const char *verb)
         return err_set(load->err, EXIT_ATTENTION,
                        "existing keys skipped: %" PRIu64 "; --overwrite replaces them",
                        load->n_existing);
+    if (load->deletes && load->n_left > 0)
+        return err_set(load->err, EXIT_ATTENTION, "keys not deleted: %" PRIu64, load->n_left);
     if (load->n_incomplete > 0)
         return err_set(load->err, EXIT_ATTENTION, "keys restored with missing attributes: %" PRIu64,
                        load->n_incomplete);

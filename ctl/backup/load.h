@@ -17,19 +17,33 @@ struct load {
     struct cluster *cluster;
     struct key_selection selection; /* other keys are left out */
     bool overwrite;
+    bool deletes; /* the keys that the backup lacks (leftovers.h); needs overwrite */
     enum load_mode mode;
     struct progress *progress; /* counts what is stored */
     struct err *err;
 
     uint64_t n_existing, n_broken_links, n_expired, n_incomplete;
-    int64_t last_change_ns; /* the latest ctime that verify has found; 0: none */
-    uint64_t n_matches;     /* members within the selection */
-    uint64_t n_missing;     /* the caller counts the keys that the backup could not read, ... */
-    uint64_t n_reserved;    /* ... the members with a reserved name, ... */
-    uint64_t n_damaged;     /* ... and the keys that were damaged since, ... */
+    uint64_t n_deleted, n_left; /* of the keys that the backup lacks */
+    int64_t last_change_ns;     /* the latest ctime that verify has found; 0: none */
+    uint64_t n_matches;         /* members within the selection */
+    uint64_t n_missing;         /* the caller counts the keys that the backup could not read, ... */
+    uint64_t n_reserved;        /* ... the members with a reserved name, ... */
+    uint64_t n_damaged;         /* ... and the keys that were damaged since, ... */
     struct settings_outcome applied; /* ... and restores the settings */
 };
 
+/* clang-format off */
+#define LOAD_OPTIONS \
+    {.name = "overwrite", .help = "Replace existing keys instead of skipping them."}, \
+    {.name = "delete", \
+     .help = "Also delete the keys that the backup lacks. Implies `--overwrite`.", \
+     .details = "It affects only the part of the cluster that is restored, and deletes nothing " \
+                "if the backup is damaged or incomplete."}, \
+    {.name = "dry-run", .help = "List what would be restored or deleted, and change nothing."}
+/* clang-format on */
+
+/* Sets mode, overwrite and deletes from the LOAD_OPTIONS of a command. */
+void load_read_options(struct load *load, const struct ctl *ctl);
 /* Returns the mode that --dry-run and --json ask for. */
 enum load_mode load_mode_of(const struct ctl *ctl);
 /* In a dry run, takes the place of storing a key. */

@@ -1,19 +1,10 @@
-/* markers.c - looks for markers, and deletes many at a time. */
+/* markers.c - looks for markers, and deletes them. */
 #include "ctl/backup/markers.h"
 
 #include <errno.h>
 
-#include "common/base/window.h"
+#include "ctl/backup/deleter.h"
 #include "ctl/base/output.h"
-
-#define N_DELETIONS 64u
-
-struct deletion {
-    struct write_args args;
-    int rc;
-    struct err why;
-    struct window_slot *slot;
-};
 
 int marker_is_missing(struct cluster *cluster, struct span key, bool *out, struct err *err)
 {
@@ -29,54 +20,20 @@ int marker_is_missing(struct cluster *cluster, struct span key, bool *out, struc
     return output_blame_key(err, rc, key);
 }
 
-static int edit(void *ctx, const struct record *cur, struct value cur_value, struct draft *next)
+static int on_deleted(void *ctx, struct span key, int rc)
 {
-    (void)ctx, (void)cur_value;
-    next->rec.flags = RECORD_TOMBSTONE;
-    return record_is_live(cur) ? 0 : -EALREADY;
-}
-
-static void on_written(void *arg, struct write_result *res)
-{
-    struct deletion *d = arg;
-
-    d->rc = res->err == -EALREADY ? 0 : res->err;
-    d->why = res->why;
-    window_post(d->slot);
-}
-
-static void start(struct cluster *cluster, struct deletion *d, struct span key)
-{
-    int rc;
-
-    d->args = (struct write_args){.key = key, .edit = edit, .as_keys = true};
-    rc = cluster_write_async(cluster, &d->args, on_written, d);
-    if (rc < 0)
-        on_written(d, &(struct write_result){.err = rc});
+    (void)ctx, (void)key;
+    return rc == -ENOENT ? 0 : rc;
 }
 
 int markers_delete(struct cluster *cluster, const struct buf *keys, struct err *err)
 {
-    struct deletion slots[N_DELETIONS];
     struct cursor left = cursor_of(buf_span(keys));
-    struct window window;
+    struct deleter deleter;
     int rc = keys->err;
 
-    window_init(&window, NULL, N_DELETIONS, 0);
-    while (window.n > 0 || (rc == 0 && cursor_left(&left) > 0)) {
-        if (rc == 0 && cursor_left(&left) > 0 && window_has_room(&window, 0)) {
-            struct window_slot *slot = window_enter(&window, NULL, 0);
-
-            slots[slot->index].slot = slot;
-            start(cluster, &slots[slot->index], cursor_bytes16(&left));
-        } else {
-            const struct deletion *d = &slots[window_await(&window)];
-
-            if (rc == 0 && d->rc < 0) {
-                *err = d->why;
-                rc = output_blame_key(err, d->rc, d->args.key);
-            }
-        }
-    }
-    return rc;
+    deleter_init(&deleter, cluster, on_deleted, NULL, err);
+    while (rc == 0 && cursor_left(&left) > 0)
+        rc = deleter_add(&deleter, cursor_bytes16(&left), (struct listed_state){0});
+    return deleter_wait(&deleter, rc);
 }
