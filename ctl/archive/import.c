@@ -141,6 +141,7 @@ int import_member(struct import *im, struct archive_entry *entry, struct tar_mem
         m->rec.size = m->symlink.len;
     }
     m->key = buf_span(&im->key);
+    m->is_imported = true;
     m->lost = span_str(im->lost.msg);
     if (m->key.len == 0) {
         m->key = span_str(ROOT_KEY);

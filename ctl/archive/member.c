@@ -215,6 +215,35 @@ int digests_decode(struct span text, struct buf *out)
                : -EBADMSG;
 }
 
+/* The length comes first because tar takes a header without a value for an absent one. */
+int prefix_encode(struct buf *out, struct span prefix)
+{
+    struct buf bytes = {0};
+    int rc;
+
+    buf_bytes16(&bytes, prefix);
+    base64_encode(out, buf_span(&bytes));
+    rc = bytes.err < 0 ? bytes.err : out->err;
+    buf_fini(&bytes);
+    return rc;
+}
+
+int prefix_decode(struct span text, struct buf *storage, struct span *out)
+{
+    struct cursor c;
+    struct span prefix;
+
+    buf_clear(storage);
+    if (base64_decode(storage, text) < 0)
+        return storage->err < 0 ? storage->err : -EBADMSG;
+    c = cursor_of(buf_span(storage));
+    prefix = cursor_bytes16(&c);
+    if (c.err < 0 || cursor_left(&c) > 0 || (prefix.len > 0 && key_check(prefix) < 0))
+        return -EBADMSG;
+    *out = prefix;
+    return 0;
+}
+
 void trailer_encode(char block[TAR_BLOCK_LEN], uint64_t checksum)
 {
     memset(block, 0, TAR_BLOCK_LEN);

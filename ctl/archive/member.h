@@ -16,6 +16,7 @@
 #define DIGESTS_XATTR "kvfs.digests"
 #define ABOVE_XATTR "kvfs.above"
 #define ROOT_XATTR "kvfs.root" /* in place of MEMBER_XATTR, if the root is above the backup */
+#define PREFIX_XATTR "kvfs.prefix"
 #define SETTINGS_XATTR "kvfs.settings"
 #define SETTINGS_LEN_MAX (384u << 10) /* libarchive reads no header over 1 MiB */
 #define TRAILER_MAGIC "kvfs backup xxh3="
@@ -38,6 +39,9 @@ struct tar_member {
     bool is_substitute;   /* see member_substitute() */
     struct span lost;     /* unless empty, names something of the member that a key cannot have */
     struct span settings; /* of the cluster, in the first member of a full backup; else empty */
+    bool is_imported;     /* the archive is no backup */
+    bool has_prefix;      /* it is the first member of a backup, which is of ... */
+    struct span prefix;   /* ... all keys that begin with this */
 };
 
 /* True if the record has the root directory's attributes, and is no user's file of that name. */
@@ -62,6 +66,11 @@ int member_decode(struct span text, struct buf *storage, struct tar_member *out)
 void digests_of_record(struct buf *out, const struct record *rec, struct span head);
 /* Decodes the value of DIGESTS_XATTR into *out, which is overwritten. -EBADMSG, -ENOMEM. */
 int digests_decode(struct span text, struct buf *out);
+
+/* Appends the value of PREFIX_XATTR. 0 or -ENOMEM. */
+int prefix_encode(struct buf *out, struct span prefix);
+/* *out borrows from *storage, which is overwritten. -EBADMSG, -ENOMEM. */
+int prefix_decode(struct span text, struct buf *storage, struct span *out);
 
 /* Makes the block that ends a backup, from the checksum of all bytes before it. */
 void trailer_encode(char block[TAR_BLOCK_LEN], uint64_t checksum);

@@ -45,9 +45,9 @@ struct reader {
     bool is_starved;        /* libarchive has asked for bytes beyond the input's end */
 
     struct tar_member member;
-    struct buf storage, digests; /* what it borrows, if it is of a backup ... */
-    struct import import;        /* ... or of another archive */
-    uint64_t offset;             /* in its value */
+    struct buf storage, digests, prefix; /* what it borrows, if it is of a backup ... */
+    struct import import;                /* ... or of another archive */
+    uint64_t offset;                     /* in its value */
 
     struct frames frames;
     uint64_t n_damaged;
@@ -203,6 +203,7 @@ void reader_free(struct reader *r)
     tar_input_fini(&r->in);
     buf_fini(&r->storage);
     buf_fini(&r->digests);
+    buf_fini(&r->prefix);
     buf_fini(&r->last_key);
     import_fini(&r->import);
     free(r);
@@ -236,6 +237,9 @@ static int decode_member(struct reader *r, struct archive_entry *entry, struct s
                   find_xattr(entry, ABOVE_XATTR, &text);
     if (find_xattr(entry, SETTINGS_XATTR, &text))
         m->settings = text;
+    m->has_prefix = find_xattr(entry, PREFIX_XATTR, &text);
+    if (m->has_prefix && (rc = prefix_decode(text, &r->prefix, &m->prefix)) < 0)
+        return rc == -EBADMSG ? corrupt(r, "bad " PREFIX_XATTR) : rc;
     if (find_xattr(entry, DIGESTS_XATTR, &text)) {
         rc = digests_decode(text, &r->digests);
         m->digests = buf_span(&r->digests);

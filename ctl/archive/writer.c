@@ -45,7 +45,7 @@ struct writer {
     struct buf gap_keys;
     uint64_t offset, size; /* of the current member's data */
     uint64_t n_spare;
-    struct span settings; /* until they are written */
+    struct span prefix, settings; /* for the first member */
     struct buf text;
     struct buf last_key;
     struct record_copy valued_marker; /* of the current member; mode 0: it is none */
@@ -93,13 +93,14 @@ static int flush(struct writer *w)
     return fflush(w->file) == 0 ? 0 : fail(w, strerror(errno));
 }
 
-int writer_new(FILE *file, struct err *err, struct writer **out)
+int writer_new(FILE *file, struct span prefix, struct err *err, struct writer **out)
 {
     struct writer *w = calloc(1, sizeof(*w));
 
     if (w == NULL)
         return -ENOMEM;
     w->file = file;
+    w->prefix = prefix;
     w->err = err;
     w->archive = archive_write_new();
     w->entry = archive_entry_new();
@@ -374,6 +375,18 @@ static int set_digests(struct writer *w, const struct writer_key *k)
     return rc;
 }
 
+/* The first member carries what concerns the whole backup. */
+static int set_backup_xattrs(struct writer *w)
+{
+    buf_clear(&w->text);
+    if (prefix_encode(&w->text, w->prefix) < 0)
+        return -ENOMEM;
+    archive_entry_xattr_add_entry(w->entry, PREFIX_XATTR, w->text.data, w->text.len);
+    if (w->settings.len > 0)
+        archive_entry_xattr_add_entry(w->entry, SETTINGS_XATTR, w->settings.data, w->settings.len);
+    return 0;
+}
+
 static void set_sparse_map(struct archive_entry *entry, const struct writer_key *k)
 {
     if (k->n_data == 0)
@@ -455,15 +468,14 @@ int writer_begin_key(struct writer *w, const struct writer_key *k)
         rc = set_xattrs(w, &m, place);
     if (rc == 0)
         rc = set_digests(w, k);
+    if (rc == 0 && writer_is_empty(w))
+        rc = set_backup_xattrs(w);
     if (rc == 0)
         rc = export_acls(w->entry, place == AT_OWN_PATH ? k->rec->attrs : (struct span){0}, &mode);
     if (rc != 0)
         return rc;
     if (k->is_above)
         archive_entry_xattr_add_entry(w->entry, ABOVE_XATTR, "1", 1);
-    if (w->settings.len > 0)
-        archive_entry_xattr_add_entry(w->entry, SETTINGS_XATTR, w->settings.data, w->settings.len);
-    w->settings = (struct span){0};
     return write_header(w, k, mode);
 }
 

@@ -25,8 +25,11 @@ struct writer_key {
     bool is_above; /* as in tar_member */
 };
 
-/* `file` and `err`, which explains the failure of any call, must outlive the writer. */
-int writer_new(FILE *file, struct err *err, struct writer **out);
+/*
+ * Begins a backup of all keys with this prefix. `err` explains the failure of any call. The first
+ * three arguments must outlive the writer.
+ */
+int writer_new(FILE *file, struct span prefix, struct err *err, struct writer **out);
 /* Has the first key's member carry this text as SETTINGS_XATTR. Borrows it until then. */
 void writer_set_settings(struct writer *w, struct span text);
 /*

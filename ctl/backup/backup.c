@@ -349,7 +349,7 @@ static int write_archive(struct backup *b, FILE *file)
     b->to.cluster = b->source.cluster;
     b->to.in_cut = b->source.kind == SOURCE_CUT;
     b->to.writer = NULL;
-    rc = writer_new(file, b->to.err, &b->to.writer);
+    rc = writer_new(file, b->source.prefix, b->to.err, &b->to.writer);
     window_init(&b->window, NULL, N_READS, 0);
     if (rc == 0 && b->source.prefix.len == 0)
         rc = save_settings(b, &settings, &settings_text);

@@ -147,7 +147,7 @@ static void round_trip(FILE *file, struct input *in)
     all.length = rec.size = k.head.len;
     if (key_check(k.key) < 0)
         return;
-    CLAIM(writer_new(file, NULL, &writer) == 0 && writer_begin_key(writer, &k) == 0);
+    CLAIM(writer_new(file, span_str(""), NULL, &writer) == 0 && writer_begin_key(writer, &k) == 0);
     CLAIM(writer_data(writer, 0, k.head) == 0 && writer_end_key(writer) == 0);
     CLAIM(writer_finish(writer) == 0);
     writer_free(writer);
@@ -163,7 +163,7 @@ static void write_backup(FILE *file, struct input *in)
     bool has_gap = input_pick(in, 2);
     struct writer *writer = NULL;
 
-    CLAIM(writer_new(file, NULL, &writer) == 0);
+    CLAIM(writer_new(file, span_str(""), NULL, &writer) == 0);
     for (size_t i = 0; i < sizeof(keys) / sizeof(*keys); i++) {
         struct span key = span_str(keys[i]);
         struct writer_key k = {key, &(struct record){.size = key.len},

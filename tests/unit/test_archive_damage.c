@@ -52,7 +52,7 @@ static FILE *write_archive(struct span value)
     FILE *file = fdopen(memfd_create("archive", 0), "w+");
     struct writer *w;
 
-    assert_int_equal(writer_new(file, NULL, &w), 0);
+    assert_int_equal(writer_new(file, span_str(""), NULL, &w), 0);
     for (size_t i = 0; i < N_SAMPLES; i++)
         write_sample(w, &samples[i], value);
     assert_int_equal(writer_finish(w), 0);
