@@ -39,7 +39,8 @@ struct load {
      .help = "Also delete the keys that the backup lacks. Implies `--overwrite`.", \
      .details = "It affects only the part of the cluster that is restored, and deletes nothing " \
                 "if the backup is damaged or incomplete."}, \
-    {.name = "dry-run", .help = "List what would be restored or deleted, and change nothing."}
+    {.name = "dry-run", .abbreviation = "d", \
+     .help = "List what would be restored or deleted, and change nothing."}
 /* clang-format on */
 
 /* Sets mode, overwrite and deletes from the LOAD_OPTIONS of a command. */

@@ -7,6 +7,7 @@
 #include "common/base/hash.h"
 #include "ctl/archive/link_table.h"
 #include "ctl/archive/reader.h"
+#include "ctl/backup/coverage.h"
 #include "ctl/backup/loader.h"
 #include "ctl/base/connection.h"
 #include "ctl/base/output.h"
@@ -19,6 +20,8 @@ struct restore {
     struct reader *reader;
     /* By the hash of an unselected key: the first selected link to it, which gets the file. */
     struct link_table stand_ins;
+    struct coverage coverage;
+    struct leftovers leftovers;
     struct settings settings;
     struct err first_key; /* of the archive, as an example for the user */
     bool keeps_going;
@@ -48,6 +51,7 @@ static int read_value(void *restore, uint64_t *offset, struct span *bytes)
 static int restore_member(struct restore *r, const struct tar_member *member)
 {
     struct tar_member m = *member;
+    int rc = coverage_add(&r->coverage, member, &r->leftovers);
 
     if (m.is_substitute)
         output_warn("the rights of the directory '%.*s' are lost; if it is created, it gets mode "
@@ -57,7 +61,9 @@ static int restore_member(struct restore *r, const struct tar_member *member)
         err_set(&r->first_key, 0, "%.*s", (int)m.key.len, m.key.data);
     m.key = key_here(r, m.key);
     m.copy_of = key_here(r, m.copy_of);
-    return loader_add(r->loader, &m, (struct value_source){read_value, r});
+    if (rc == 0 && !m.is_above && selection_has(r->load.selection, m.key))
+        rc = leftovers_note(&r->leftovers, m.key);
+    return rc < 0 ? rc : loader_add(r->loader, &m, (struct value_source){read_value, r});
 }
 
 static int verify_member(struct restore *r, const struct tar_member *m)
@@ -219,7 +225,12 @@ static int restore_archive(struct restore *r, const char *path, int fd)
 
     if (rc == 0)
         rc = loader_new(&r->load, &r->loader);
-    return rc < 0 ? rc : loader_finish(r->loader, each_member(r, fd, pass));
+    if (rc == 0)
+        rc = loader_finish(r->loader, each_member(r, fd, pass));
+    if (rc < 0 || r->load.n_matches == 0)
+        return rc;
+    rc = coverage_end(&r->coverage, &r->leftovers);
+    return rc < 0 ? rc : leftovers_finish(&r->leftovers, r->load.selection, !r->is_damaged);
 }
 
 static void warn_of_no_match(const struct restore *r)
@@ -254,16 +265,15 @@ static int report(const struct restore *r, bool json, const char *verb, const ch
 static int run_restore(struct ctl *ctl, struct err *err)
 {
     struct progress progress = {0};
-    struct restore r = {.load = {.progress = &progress,
-                                 .err = err,
-                                 .mode = load_mode_of(ctl),
-                                 .overwrite = ctl_option(ctl, "overwrite") != NULL},
+    struct restore r = {.load = {.progress = &progress, .err = err},
+                        .leftovers.load = &r.load,
                         .keeps_going = ctl_option(ctl, "keep-going") != NULL};
-    const char *verb = r.load.mode == LOAD_STORE ? "Restored" : "Would restore";
+    const char *verb = load_mode_of(ctl) == LOAD_STORE ? "Restored" : "Would restore";
     int fd, rc;
 
     if (selection_parse(ctl, &r.load.selection, err) != EXIT_OK)
         return EXIT_USAGE;
+    load_read_options(&r.load, ctl);
     fd = open_archive(ctl->operands[0], err);
     if (fd < 0)
         return fd;
@@ -279,6 +289,8 @@ static int run_restore(struct ctl *ctl, struct err *err)
     close(fd);
     settings_fini(&r.settings);
     link_table_fini(&r.stand_ins);
+    leftovers_fini(&r.leftovers);
+    coverage_fini(&r.coverage);
     return rc < 0 ? rc : report(&r, ctl->json, verb, "restore any from another backup");
 }
 
@@ -301,15 +313,15 @@ const struct command restore_command = {
     .operands = "FILE|-",
     .summary = "Load a backup or another tar archive.",
     .details = "FILE is verified before anything is written; standard input is verified as it is "
-               "read. Each key is restored completely or not at all, and no key is deleted. "
+               "read. Each key is restored completely or not at all. Keys that the archive lacks "
+               "are named, and only `--delete` deletes them. "
                "A new cluster also gets the quotas and the snapshot schedule of a full backup.",
     .example = "--overwrite team.tar",
     .manual = "#restore",
     .n_operands_min = 1,
     .n_operands_max = 1,
     .options = {SELECTION_OPTIONS,
-                {.name = "overwrite", .help = "Replace existing keys instead of skipping them."},
-                {.name = "dry-run", .help = "List what would be restored, and change nothing."},
+                LOAD_OPTIONS,
                 {.name = "keep-going", .help = "Restore the intact keys of a damaged FILE."}},
     .run = run_restore,
 };

@@ -1,0 +1,26 @@
+/*
+ * coverage.h - finds the keys that an archive is about, outside which nothing is a leftover.
+ *
+ * A backup records its prefix. One of 0.8.0 or older does not, so the longest prefix that its keys
+ * share stands in, which cannot be too wide. Any other tar archive covers the directories that it
+ * has as members, except for "./". No call blocks; 0 or -ENOMEM.
+ */
+#ifndef KVFS_CTL_BACKUP_COVERAGE_H
+#define KVFS_CTL_BACKUP_COVERAGE_H
+
+#include "ctl/archive/member.h"
+#include "ctl/backup/leftovers.h"
+
+/* {0} has seen no member. The fields are private. */
+struct coverage {
+    enum { COVERS_NOTHING, COVERS_DIRECTORIES, COVERS_SHARED_PREFIX, COVERS_SAVED_PREFIX } kind;
+    struct buf prefix;
+};
+
+/* Call for each member, selected or not. */
+int coverage_add(struct coverage *c, const struct tar_member *m, struct leftovers *l);
+/* Call after the last. Warns if --delete reaches less than the user may expect. */
+int coverage_end(const struct coverage *c, struct leftovers *l);
+void coverage_fini(struct coverage *c);
+
+#endif
