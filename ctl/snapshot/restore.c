@@ -32,6 +32,7 @@ struct restoration {
     struct rollback *rollback;
     struct progress progress;
     uint64_t counts[N_DIFFERENCES];
+    uint64_t n_examples_max;
     struct buf examples[N_DIFFERENCES]; /* the first names, as u16 bytes */
 };
 
@@ -39,8 +40,10 @@ static int count(void *ctx, const struct name_pair *p)
 {
     struct restoration *r = ctx;
 
-    if (r->counts[p->difference]++ < N_EXAMPLES && p->difference != DIFF_NONE)
+    if (r->counts[p->difference]++ < r->n_examples_max && p->difference != DIFF_NONE)
         buf_bytes16(&r->examples[p->difference], p->name);
+    if (r->examples[p->difference].err < 0)
+        return -ENOMEM;
     r->progress.n_keys++;
     progress_update(&r->progress);
     return forecast_add(&r->forecast, p);
@@ -82,7 +85,7 @@ static void print_plan(const struct restoration *r, const char *name)
 
             output_line("    %.*s", (int)key.len, key.data);
         }
-        if (r->counts[d] > N_EXAMPLES)
+        if (r->counts[d] > r->n_examples_max)
             output_line("    ...");
     }
     fflush(stdout);
@@ -174,7 +177,9 @@ static int plan_and_restore(struct ctl *ctl, struct restoration *r, struct err *
 
 static int run(struct ctl *ctl, struct err *err)
 {
-    struct restoration r = {.compare.ctx = &r};
+    struct restoration r = {.compare.ctx = &r,
+                            .n_examples_max =
+                                ctl_option(ctl, "list") != NULL ? UINT64_MAX : N_EXAMPLES};
     struct saved_range saved = {0};
     int rc;
 
@@ -223,6 +228,7 @@ const struct command snapshot_restore_command = {
     .n_operands_max = 1,
     .options = {SELECTION_OPTIONS,
                 {.name = "dry-run", .help = "Show the plan, and change nothing."},
+                {.name = "list", .help = "Name every key in the plan, not just five of each kind."},
                 {.name = "yes", .help = "Do not ask for confirmation."}},
     .run = run,
 };

@@ -267,3 +267,12 @@ def test_a_key_that_is_written_after_the_listing_stays(secured):
     assert b"may not delete it" in result[1] and b"has just been changed" in result[1]
     with tarfile.open(fileobj=io.BytesIO(backup(secured))) as saved:
         assert saved.getmember("team/z").mode == 0o700
+
+
+def test_a_snapshot_lists_all_that_it_would_delete(cluster):
+    kvctl(cluster, "snapshot", "create", "s")
+    store(cluster, *(f"new{n}" for n in range(8)))
+    for options, n_named in ([], 5), (["--list"], 8):
+        plan = kvctl(cluster, "snapshot", "restore", "s", "--dry-run", *options).stdout
+        assert (plan.count(b"    new"), b"..." in plan) == (n_named, n_named < 8)
+    assert len(keys(cluster)) == 8
