@@ -49,7 +49,7 @@ static int survey_when_formed(struct ctl *ctl, struct survey *s, struct err *err
            survey_select(s, is_unusable, NULL) == 0 && clock_awake_us() < limit_us)
         (void)poll(NULL, 0, FORMING_POLL_MS);
     if (rc == 0 && survey_covers(s, s->layout->ring, denies_access))
-        return err_set(err, -EACCES, "access denied: the token is missing, unknown or revoked");
+        return ctl_token_refused(ctl, err);
     return rc;
 }
 

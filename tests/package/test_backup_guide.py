@@ -194,6 +194,21 @@ def overlap_two_runs_and_stop_a_node(cluster, repository):
     soon(lambda: job_states(cluster), ["ok"])
 
 
+def burn(cluster):
+    cluster.kill9(*cluster.procs)
+    for i in cluster.nodes():
+        cluster.wipe(i)
+
+
+def rebuild(site):
+    """Follows the manual until the new nodes are up, and returns its remaining commands."""
+    prepare, remaining = shell_blocks(PAGE, "Rebuild after a fire")
+    site.sh(prepare)
+    site.cluster.admin_token = (site.cluster.dir / "admin.token").read_text().strip()
+    site.cluster.start()
+    return remaining.splitlines()
+
+
 def test_backups_survive_failed_runs_and_a_fire(cluster, mount, site):
     repository = site.repository
     make_tree(mount.path / "team")
@@ -221,13 +236,9 @@ def test_backups_survive_failed_runs_and_a_fire(cluster, mount, site):
 
     before, good = everything(cluster), repository.backups()
     kvctl(cluster, "config", "--write")  # as each kvctl bundle does
-    cluster.kill9(1, 3)
-    for i in cluster.nodes():
-        cluster.wipe(i)
+    burn(cluster)
     shutil.rmtree(site.home / "cache")
-    forget_old_id, restore, enable = "".join(shell_blocks(PAGE, "Rebuild after a fire")).splitlines()
-    site.sh(forget_old_id)
-    cluster.start()
+    restore, enable = rebuild(site)
     site.sh(restore)
     assert job_states(cluster) == []
     for name, after in everything(cluster).items():
@@ -237,6 +248,39 @@ def test_backups_survive_failed_runs_and_a_fire(cluster, mount, site):
     assert repository.backups()[:-1] == good
     site.sh("kvctl offsite disable")
     assert list((site.home / "etc").rglob("kvfs-*")) == []
+
+
+@pytest.mark.parametrize("copied", ["before", "after"])
+def test_a_rebuild_after_a_change_of_the_admin_token(cluster, site, copied):
+    """The safe copy of ~/cluster is made before or after that change."""
+    def copy():
+        return {path: path.read_bytes() for path in (cluster.config_path, *cluster.dir.glob("*.token"))}
+
+    assert cluster.http("PUT", "/kv/report", b"saved").status == 201
+    site.repository.create().offsite(cluster, "run")
+    kvctl(cluster, "bundle", "web1")
+    copies = {"before": copy()}
+    site.sh("""kvctl token create admin2 --role admin > new; mv new admin.token; kvctl token revoke admin
+               jq 'del(.auth.admin_sha256)' cluster.json > new; mv new cluster.json""")
+    copies["after"] = copy()
+    burn(cluster)
+    for path, data in copies[copied].items():
+        path.write_bytes(data)
+
+    site.sh(rebuild(site)[0])
+    assert cluster.http("GET", "/kv/report").body == b"saved"
+    assert b"created the token mount-web1" in kvctl(cluster, "bundle", "web1").stderr
+    assert {stat.S_IMODE(path.stat().st_mode) for path in cluster.dir.glob("*.token")} == {0o600}
+    old = {data.decode().strip() for files in copies.values() for path, data in files.items() if ".token" in path.name}
+    assert [cluster.http("GET", "/kv/report", token=token).status for token in old] == [401] * 4
+
+
+def test_a_refused_admin_is_told_how_to_get_a_token(cluster, site):
+    (cluster.dir / "admin.token").write_text("0" * 64)
+    for command in ["token", "list"], ["bundle", "web1"]:
+        error = kvctl(cluster, *command, code=4).stderr.decode()
+        assert "auth.admin_sha256" in error
+    site.sh(error.split("'")[-2] + " > new; mv new admin.token; kvctl token list")
 
 
 def test_moving_in_and_leaving(mount, site):
