@@ -171,6 +171,7 @@ static int find_command(const struct command_group *groups, char **words, struct
                         struct err *err)
 {
     size_t len = strlen(words[0]);
+    struct err subcommands = {0};
 
     err_set(err, 0, "unknown command '%s'", words[0]);
     for (; groups->title != NULL; groups++) {
@@ -185,11 +186,14 @@ static int find_command(const struct command_group *groups, char **words, struct
                 return has_subcommand ? 2 : 1;
             }
             if (has_subcommand)
-                err_set(err, 0, "'%s' needs a subcommand, as in '%s'", words[0], name);
+                err_set(&subcommands, 0, "%s%s%s", subcommands.msg,
+                        subcommands.msg[0] != '\0' ? ", " : "", name + len + 1);
             else if (is_typo_of(name, words[0]))
                 err_set(err, 0, "unknown command '%s'; did you mean '%s'?", words[0], name);
         }
     }
+    if (subcommands.msg[0] != '\0')
+        err_set(err, 0, "'%s' needs a subcommand: %s", words[0], subcommands.msg);
     if (text_lists("ls list cat get put set cp mv rm delete mkdir", ' ', words[0]))
         err_set(err, 0,
                 "unknown command '%s'; to list, read or change keys, use a mount, or HTTP: "
@@ -222,6 +226,11 @@ int command_parse(const struct command_group *groups, int argc, char **argv, str
 
     if (parse_options(argc, argv, ctl, given, err) != EXIT_OK)
         return EXIT_USAGE;
+    if (ctl->n_operands > 0 && strcmp(ctl->operands[0], "help") == 0) {
+        given[OPT_HELP] = "";
+        ctl->operands++;
+        ctl->n_operands--;
+    }
     if (ctl->n_operands > 0) {
         int n_words = find_command(groups, ctl->operands, ctl, err);
         int last_word = (int)(ctl->operands - argv) + (n_words == 2);

@@ -120,12 +120,15 @@ with Claims() as t, Cluster(base_port=BASE_PORT, store="memory", args=["--format
     with t.claim("help and version need no cluster"):
         assert b"restore FILE|-" in kvctl(None, "--help").stdout
         assert b"one instant" in kvctl(None, "backup", "--help").stdout
+        for command in [], ["backup"], ["token", "create"]:
+            eq(kvctl(None, "help", *command).stdout, kvctl(None, *command, "--help").stdout)
         eq(kvctl(None, "--version").stdout.decode().split(), ["kvctl", c.http("GET", "/health").json()["version"]])
 
     with t.claim("a wrong command line exits with 2 and names the mistake"):
         for args, message in [
             ([], "no command"), (["stauts"], "did you mean 'status'"), (["backup"], "needs FILE"),
             (["ls"], "use a mount, or HTTP: GET /kv?prefix="), (["up"], "command 'up'\n"), (["df"], "mean 'du'"),
+            (["token"], "subcommand: create, list, revoke\n"), (["token", "x"], "subcommand: create, list, revoke\n"),
             (["status", "x"], "argument 'x'"), (["status", "--overwrite"], "unknown option --overwrite"),
             (["backup", "-", "--prefix"], "needs a value"), (["backup", "-", "--prefix=a", "--prefix=b"], "twice"),
             (["backup", "-", "--prefix", "p" * 4097], "4096"), (["\x1b[2J"], "'\\x1b[2J'"),
