@@ -14,7 +14,7 @@ test=(libcmocka-dev python3 python3-pytest acl libcap2-bin openssl redis-server 
 scripts=(python3-hypothesis python3-boto3 git iproute2 ed make patch sqlite3 vim-tiny openssh-client gocryptfs fuse-overlayfs
          rust-coreutils util-linux-extra)
 full=(clang libclang-rt-dev llvm clang-format clang-tidy shellcheck flake8 mypy eslint node-typescript chromium chromium-driver
-      bash-completion man-db systemd awscli rclone restic jq prometheus mkdocs mkdocs-material cmark-gfm
+      bash-completion man-db systemd awscli rclone restic openssh-sftp-server jq prometheus mkdocs mkdocs-material cmark-gfm
       python3-pip fonts-dejavu-core
       postgresql mariadb-server-core nginx e2fsprogs xfsprogs python3-lmdb python3-psycopg2 python3-pymysql python3-redis)
 soak=(mmdebstrap debian-archive-keyring qemu-system-x86 qemu-user busybox-static cpio kmod

@@ -12,7 +12,7 @@
  *   security/   the CA, certificates and tokens
  *   deploy/     bundles a machine's files; install checks them, plans its changes, and applies them
  *   failover/   finds the units of a service, and binds them to an exclusive mount
- *   offsite/    has restic save a mounted snapshot and a list of its keys, and restores from those
+ *   offsite/    runs restic; job/ has it save a mounted snapshot, and restore/ gets that back
  */
 #include <errno.h>
 #include <locale.h>

@@ -31,6 +31,8 @@ static const struct key_rules classes[] = {
                      .of_tree = true},
     [KEY_TENANCY] = {PREFIX("\0tenancy/"), false, KEY_WRITERS_OF_SUBJECT, .feed = KEY_FEED_NEVER,
                      .of_tree = true},
+    [KEY_RESTORE] = {PREFIX("\0restore/"), false, KEY_WRITERS_OF_SUBJECT, .feed = KEY_FEED_NEVER,
+                     .of_tree = true},
     [KEY_SYSTEM] = {PREFIX("\0"), false, KEY_WRITERS_NONE, .feed = KEY_FEED_AT_ONCE},
 };
 

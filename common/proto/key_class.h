@@ -27,6 +27,7 @@ enum key_class {
     KEY_CATALOG, /* the list of snapshots, which every token may read */
     KEY_JOURNAL, /* the batch of a write-behind mount that is being stored (journal.h) */
     KEY_TENANCY, /* the exclusive mount that holds a tree (tenancy.h) */
+    KEY_RESTORE, /* an unfinished restore into a tree; a KEY_SYSTEM to nodes up to 0.8.0 */
     KEY_SYSTEM,  /* any other internal key, such as the layout and the tokens */
 };
 

@@ -17,7 +17,7 @@ enum exit_code {
     EXIT_ATTENTION,   /* the command ran to its end, and has reported problems */
 };
 
-#define COMMAND_OPTIONS_MAX 8u
+#define COMMAND_OPTIONS_MAX 12u
 
 struct ctl;
 

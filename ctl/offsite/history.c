@@ -10,8 +10,12 @@
 
 #include "common/base/text.h"
 #include "common/proto/keypath.h"
+#include "ctl/base/output.h"
 
 #define TAG_FORMAT "kvfs=1"
+#define TAG_SPARSE_FILE "kvfs-sparse" /* in place of that, so that 0.8.0 ignores the snapshot */
+
+/* --- tags --- */
 
 bool backup_is_of_series(const struct saved_backup *b, const struct saved_backup *other)
 {
@@ -20,7 +24,8 @@ bool backup_is_of_series(const struct saved_backup *b, const struct saved_backup
 
 void backup_series_tags(struct buf *out, const struct saved_backup *b)
 {
-    buf_addf(out, TAG_FORMAT ",origin=%" PRIu64 ",prefix=", b->origin);
+    buf_addf(out, "%s,origin=%" PRIu64 ",prefix=",
+             b->kind == BACKUP_SPARSE_FILE ? TAG_SPARSE_FILE : TAG_FORMAT, b->origin);
     text_uri_encode(out, buf_span(&b->prefix), SLASHES_KEPT);
 }
 
@@ -29,6 +34,10 @@ void backup_tags(struct buf *out, const struct saved_backup *b)
     backup_series_tags(out, b);
     buf_addf(out, "," TAG_RUN "%" PRIu64 ",taken=%" PRIu64 ",keys=%" PRIu64 ",bytes=%" PRIu64,
              b->run, b->taken_us, b->n_keys, b->n_bytes);
+    if (b->kind == BACKUP_SPARSE_FILE)
+        buf_addf(out, ",file=%" PRIu64, b->file_id);
+    else
+        buf_addf(out, ",files=%" PRIu64, b->n_files);
 }
 
 struct backup_date backup_date(const struct saved_backup *b)
@@ -81,12 +90,21 @@ static bool parse_backup(const json_t *snapshot, struct saved_backup *b)
     if (id == NULL || !text_unhex(span_str(id), hash, sizeof(hash)))
         return false;
     memcpy(b->id, id, sizeof(b->id));
-    b->is_complete = has_tag(tags, TAG_COMPLETE);
-    return has_tag(tags, TAG_FORMAT) && find_number(tags, "origin=", &b->origin) &&
-           find_number(tags, TAG_RUN, &b->run) && find_number(tags, "taken=", &b->taken_us) &&
-           find_number(tags, "keys=", &b->n_keys) && find_number(tags, "bytes=", &b->n_bytes) &&
-           find_tag(tags, "prefix=", &prefix) && url_decode(&b->prefix, prefix, KEY_LEN_MAX) == 0;
+    if (has_tag(tags, TAG_FORMAT))
+        b->kind = has_tag(tags, TAG_COMPLETE) ? BACKUP_COMPLETE : BACKUP_INCOMPLETE;
+    else if (has_tag(tags, TAG_SPARSE_FILE) && find_number(tags, "file=", &b->file_id))
+        b->kind = BACKUP_SPARSE_FILE;
+    else
+        return false;
+    if (!find_number(tags, "files=", &b->n_files))
+        b->n_files = FILES_UNKNOWN;
+    return find_number(tags, "origin=", &b->origin) && find_number(tags, TAG_RUN, &b->run) &&
+           find_number(tags, "taken=", &b->taken_us) && find_number(tags, "keys=", &b->n_keys) &&
+           find_number(tags, "bytes=", &b->n_bytes) && find_tag(tags, "prefix=", &prefix) &&
+           url_decode(&b->prefix, prefix, KEY_LEN_MAX) == 0;
 }
+
+/* --- loading --- */
 
 static int compare_times(const void *left, const void *right)
 {
@@ -115,23 +133,31 @@ int history_parse(struct history *h, struct span json)
     }
     if (rc == 0)
         qsort(h->backups, h->n, sizeof(*h->backups), compare_times);
+    for (struct saved_backup *b = h->backups; rc == 0 && b < h->backups + h->n; b++) {
+        if (b->kind == BACKUP_INCOMPLETE && history_find_in_run(h, b, BACKUP_COMPLETE, 0) != NULL)
+            b->kind = BACKUP_DUPLICATE;
+    }
     json_decref(all);
     return rc;
-}
-
-static void keep_message(void *buf, struct span json)
-{
-    buf_add_span(buf, json);
 }
 
 int history_load(struct history *h, const struct repository *r, struct err *err)
 {
     struct command_line c = r->restic;
+    struct retries retries = {0};
     struct buf json = {0};
     int rc;
 
     command_line_add(&c, "--no-lock", "--json", "snapshots", NULL);
-    rc = repository_run(r, &c, keep_message, &json, err) == 0 ? json.err : -EIO;
+    do {
+        struct restic_listener l = {restic_collect, .ctx = &json,
+                                    .idle_limit_s = retries_idle_limit_s(&retries)};
+
+        buf_clear(&json);
+        rc = restic_run(&c, l, err);
+    } while ((rc == RESTIC_DISCONNECTED || rc == -ETIMEDOUT) &&
+             (rc = retries_wait(&retries, rc, err)) == 0);
+    rc = rc > 0 ? RESTIC_FAILED : rc;
     if (rc == 0 && (rc = history_parse(h, buf_span(&json))) < 0)
         err_set(err, rc, "cannot read restic's list of snapshots: %s", strerror(-rc));
     buf_fini(&json);
@@ -144,4 +170,70 @@ void history_fini(struct history *h)
         buf_fini(&h->backups[i].prefix);
     free(h->backups);
     *h = (struct history){0};
+}
+
+/* --- searching --- */
+
+const struct saved_backup *history_find(const struct history *h, const char *id)
+{
+    for (size_t i = 0; i < h->n; i++) {
+        if (strcmp(h->backups[i].id, id) == 0)
+            return &h->backups[i];
+    }
+    return NULL;
+}
+
+const struct saved_backup *history_find_in_run(const struct history *h,
+                                               const struct saved_backup *b, enum backup_kind kind,
+                                               uint64_t file_id)
+{
+    for (size_t i = 0; i < h->n; i++) {
+        const struct saved_backup *other = &h->backups[i];
+
+        if (other->run == b->run && other->taken_us == b->taken_us && other->kind == kind &&
+            other->file_id == file_id && backup_is_of_series(other, b))
+            return other;
+    }
+    return NULL;
+}
+
+const struct saved_backup *history_previous(const struct history *h, const struct saved_backup *b)
+{
+    const struct saved_backup *last = NULL;
+
+    for (size_t i = 0; i < h->n; i++) {
+        const struct saved_backup *other = &h->backups[i];
+
+        if (other->kind == BACKUP_COMPLETE && other->run < b->run &&
+            (last == NULL || other->run > last->run) && backup_is_of_series(other, b))
+            last = other;
+    }
+    return last;
+}
+
+/* Returns its files, or its keys if one of the two backups lacks that count. */
+static uint64_t comparable_count(const struct saved_backup *b, const struct saved_backup *other)
+{
+    return b->n_files == FILES_UNKNOWN || other->n_files == FILES_UNKNOWN ? b->n_keys : b->n_files;
+}
+
+const struct saved_backup *history_shrunk_from(const struct history *h,
+                                               const struct saved_backup *b)
+{
+    const struct saved_backup *before = history_previous(h, b);
+
+    return before != NULL && 2 * comparable_count(b, before) < comparable_count(before, b) ? before
+                                                                                           : NULL;
+}
+
+void history_warn_if_shrunk(const struct history *h, const struct saved_backup *b)
+{
+    const struct saved_backup *before = history_shrunk_from(h, b);
+
+    if (before != NULL)
+        output_warn("the backup %.*s has far fewer files (%" PRIu64 ") than the one before, %.*s "
+                    "of %s (%" PRIu64 "); to get those back, restore with --backup %.*s",
+                    BACKUP_SHORT_ID_LEN, b->id, comparable_count(b, before), BACKUP_SHORT_ID_LEN,
+                    before->id, backup_date(before).text, comparable_count(before, b),
+                    BACKUP_SHORT_ID_LEN, before->id);
 }

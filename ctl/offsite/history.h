@@ -11,14 +11,24 @@
 #define BACKUP_SHORT_ID_LEN 8
 #define TAG_COMPLETE "kvfs-complete"
 #define TAG_RUN "run="
+#define FILES_UNKNOWN UINT64_MAX /* in a backup of 0.8.0 */
+
+enum backup_kind {
+    BACKUP_INCOMPLETE,
+    BACKUP_COMPLETE,
+    BACKUP_DUPLICATE,   /* a complete one as it was before its tag, if that could not be deleted */
+    BACKUP_SPARSE_FILE, /* no backup by itself, but one file of that of the same run */
+};
 
 struct saved_backup {
     char id[BACKUP_ID_LEN + 1];
+    enum backup_kind kind;
     uint64_t origin; /* see backup_table.h */
     struct buf prefix;
     uint64_t run; /* the number of its snapshot: ascends within an origin, whatever the clocks do */
     uint64_t taken_us, n_keys, n_bytes;
-    bool is_complete;
+    uint64_t n_files; /* keys other than directories */
+    uint64_t file_id; /* of a BACKUP_SPARSE_FILE: see manifest_file_id() */
 };
 
 /* Starts as {0}, and is finished even after an error. */
@@ -33,6 +43,25 @@ int history_parse(struct history *h, struct span json);
 int history_load(struct history *h, const struct repository *r, struct err *err);
 void history_fini(struct history *h);
 
+/* These return NULL if there is none. */
+const struct saved_backup *history_find(const struct history *h, const char *id);
+/* Finds the snapshot of b's run that has this kind and file_id. */
+const struct saved_backup *history_find_in_run(const struct history *h,
+                                               const struct saved_backup *b, enum backup_kind kind,
+                                               uint64_t file_id);
+/* Finds the last complete backup of b's series before b. */
+const struct saved_backup *history_previous(const struct history *h, const struct saved_backup *b);
+/* The same, but only if b has less than half as many files. */
+const struct saved_backup *history_shrunk_from(const struct history *h,
+                                               const struct saved_backup *b);
+/* Warns on stderr in that case. */
+void history_warn_if_shrunk(const struct history *h, const struct saved_backup *b);
+
+/* True if users see it as a backup. */
+static inline bool backup_is_listed(const struct saved_backup *b)
+{
+    return b->kind == BACKUP_INCOMPLETE || b->kind == BACKUP_COMPLETE;
+}
 bool backup_is_of_series(const struct saved_backup *b, const struct saved_backup *other);
 /* Append tags, separated by commas: those that its series shares, or all but TAG_COMPLETE. */
 void backup_series_tags(struct buf *out, const struct saved_backup *b);

@@ -14,7 +14,7 @@
 #include "common/proto/keypath.h"
 
 #define ANY_KEY "-"    /* in the record, since the line begins with the key */
-#define TIME_OF_FILE 1 /* `restic mount` garbles times before 1970, and kvfs replaces 0 */
+#define TIME_OF_FILE 1 /* 0.8.0 cannot read earlier times from restic, and kvfs replaces 0 */
 #define UNCHECKED "?"
 
 void manifest_entry_fini(struct manifest_entry *e)
@@ -30,10 +30,9 @@ static void omit_time(int64_t *ns)
     *ns = *ns > 0 ? TIME_OF_FILE : *ns;
 }
 
-static void take_time(int64_t *ns, struct timespec of_file)
+static void take_time(int64_t *ns, int64_t of_file_ns)
 {
-    if (*ns == TIME_OF_FILE)
-        *ns = (int64_t)((uint64_t)of_file.tv_sec * NS_PER_S + (uint64_t)of_file.tv_nsec);
+    *ns = *ns == TIME_OF_FILE ? of_file_ns : *ns;
 }
 
 int manifest_encode(struct buf *out, const struct manifest_entry *e)
@@ -102,16 +101,19 @@ int manifest_value_path(struct buf *out, const struct manifest_entry *e)
     return out->err;
 }
 
-void manifest_take_stat(struct manifest_entry *e, const struct stat *st)
+uint64_t manifest_file_id(const struct manifest_entry *e)
+{
+    return e->link != 0 ? e->link : hash_xxh3(e->member.key) | 1;
+}
+
+void manifest_take_stat(struct manifest_entry *e, const struct saved_stat *st)
 {
     struct record *rec = &e->member.rec;
 
-    if (e->place != VALUE_IN_FILES)
-        return;
-    rec->size = (uint64_t)st->st_size;
-    take_time(&rec->mtime_ns, st->st_mtim);
-    take_time(&rec->ctime_ns, st->st_ctim);
-    take_time(&rec->atime_ns, st->st_atim);
+    rec->size = st->size;
+    take_time(&rec->mtime_ns, st->mtime_ns);
+    take_time(&rec->ctime_ns, st->ctime_ns);
+    take_time(&rec->atime_ns, st->atime_ns);
 }
 
 int manifest_check_digests(struct manifest_entry *e, struct span head)

@@ -20,7 +20,13 @@
 enum value_place {
     VALUE_IN_LINE = '-',   /* it is empty, or the target of a symlink */
     VALUE_IN_FILES = 'f',  /* that file also has its size, and its times after 1970 */
-    VALUE_IN_EXTRAS = 'x', /* no path leads to it on a mount */
+    VALUE_IN_EXTRAS = 'x', /* no path leads to it on a mount, or it is in sparse_files.h */
+};
+
+/* What restic has saved of a file beside its contents. */
+struct saved_stat {
+    uint64_t size;
+    int64_t mtime_ns, ctime_ns, atime_ns;
 };
 
 /* {0} is empty. */
@@ -40,9 +46,12 @@ int manifest_encode(struct buf *out, const struct manifest_entry *e);
 int manifest_decode(struct span line, struct manifest_entry *e);
 /* Replaces *out by the path of a value that is not in its line, and a NUL. 0 or -ENOMEM. */
 int manifest_value_path(struct buf *out, const struct manifest_entry *e);
-/* Adds what a decoded entry leaves to its file. head: the value's first CHUNK_SIZE bytes. */
-void manifest_take_stat(struct manifest_entry *e, const struct stat *st);
-int manifest_check_digests(struct manifest_entry *e, struct span head); /* 0 or -ENOMEM */
+/* Returns a number that all names of the entry's file share. It is not 0. */
+uint64_t manifest_file_id(const struct manifest_entry *e);
+/* Adds what a decoded entry with VALUE_IN_FILES leaves to its file. */
+void manifest_take_stat(struct manifest_entry *e, const struct saved_stat *st);
+/* head: the value's first CHUNK_SIZE bytes. 0 or -ENOMEM. */
+int manifest_check_digests(struct manifest_entry *e, struct span head);
 
 /* Reads the next line into *e, and blocks as the file does. 1, 0 at the end, or -errno. */
 int manifest_next(FILE *manifest, struct manifest_entry *e);

@@ -11,8 +11,8 @@
 #include "common/base/text.h"
 #include "common/ring/config.h"
 #include "ctl/base/output.h"
-#include "ctl/deploy/paths.h"
 #include "ctl/base/stop.h"
+#include "ctl/deploy/paths.h"
 
 #define LOCATION_LEN_MAX 1024U
 #define N_OPTIONS_MAX 24U
@@ -58,6 +58,12 @@ int repository_locate(struct repository *r, const struct ctl *ctl, struct err *e
     return 0;
 }
 
+bool repository_has_password(void)
+{
+    return getenv("RESTIC_PASSWORD_FILE") != NULL || getenv("RESTIC_PASSWORD") != NULL ||
+           getenv("RESTIC_PASSWORD_COMMAND") != NULL;
+}
+
 static int set_password(const char *file, struct err *err)
 {
     char *path;
@@ -65,8 +71,7 @@ static int set_password(const char *file, struct err *err)
 
     if (file == NULL)
         file = getenv("RESTIC_PASSWORD_FILE");
-    if (file == NULL && getenv("RESTIC_PASSWORD") == NULL &&
-        getenv("RESTIC_PASSWORD_COMMAND") == NULL)
+    if (file == NULL && !repository_has_password())
         return err_set(err, EXIT_USAGE, "pass the repository's password with --password-file");
     if (file == NULL)
         return 0;
@@ -78,13 +83,9 @@ static int set_password(const char *file, struct err *err)
     return rc;
 }
 
-int repository_configure(struct repository *r, const struct ctl *ctl, struct err *err)
+int repository_set_access(struct repository *r, const char *password_file, const char *options,
+                          struct err *err)
 {
-    const char *options = ctl_option(ctl, "restic-options");
-    int rc = repository_locate(r, ctl, err);
-
-    if (rc != 0)
-        return rc;
     if (options != NULL && (r->options = strdup(options)) == NULL)
         return -ENOMEM;
     command_line_add(&r->restic, "restic", NULL);
@@ -94,7 +95,16 @@ int repository_configure(struct repository *r, const struct ctl *ctl, struct err
         if (word[0] != '\0')
             command_line_add(&r->restic, word, NULL);
     }
-    return set_password(ctl_option(ctl, "password-file"), err);
+    return set_password(password_file, err);
+}
+
+int repository_configure(struct repository *r, const struct ctl *ctl, struct err *err)
+{
+    int rc = repository_locate(r, ctl, err);
+
+    return rc != 0 ? rc
+                   : repository_set_access(r, ctl_option(ctl, "password-file"),
+                                           ctl_option(ctl, "restic-options"), err);
 }
 
 void repository_fini(struct repository *r)
@@ -106,93 +116,48 @@ void repository_fini(struct repository *r)
 
 /* --- running --- */
 
-enum failure { FAILED, FAILED_MISSING, FAILED_LOCKED, FAILED_FULL, N_FAILURES };
-
-/* Before 0.17, restic has one exit status for all of these. */
-static const struct {
-    const char *symptom, *remedy;
-    int rc;
-} failures[N_FAILURES] = {
-    [FAILED] = {NULL, "restic failed", -EIO},
-    [FAILED_MISSING] = {"Is there a repository at",
-                        "no repository was found; check that it can be reached, or create it with "
-                        "'kvctl offsite enable'",
-                        -ENODATA},
-    [FAILED_LOCKED] = {"is already locked",
-                       "another program has locked the repository; if none runs, use 'restic "
-                       "unlock --remove-all'",
-                       -EBUSY},
-    [FAILED_FULL] = {"no space left on device",
-                     "the repository or restic's cache is full; enlarge it, or remove old backups "
-                     "with 'restic forget --prune'",
-                     -ENOSPC},
-};
-
-struct listener {
-    restic_message_fn *on_message;
-    void *ctx;
-    bool is_quiet;     /* restic's errors are not shown as they come */
-    struct buf *plain; /* gets the standard output, unless it is NULL */
-    enum failure failure;
-    struct err reason; /* its fatal error, or else its first */
-};
-
-static bool contains(struct span text, const char *part)
+static int ignore_error(void *ctx, struct span line)
 {
-    return memmem(text.data, text.len, part, strlen(part)) != NULL;
-}
-
-static int on_line(void *ctx, int fd, struct span line)
-{
-    struct listener *l = ctx;
-    bool is_json = line.data[0] == '{' || line.data[0] == '[';
-
-    if (fd == STDOUT_FILENO && l->plain != NULL)
-        buf_add_span(l->plain, line);
-    if (is_json && l->on_message != NULL && !contains(line, "\"message_type\":\"exit_error\"")) {
-        l->on_message(l->ctx, line);
-    } else if (fd == STDERR_FILENO) {
-        for (enum failure f = FAILED + 1; f < N_FAILURES; f++)
-            l->failure = contains(line, failures[f].symptom) ? f : l->failure;
-        if (l->reason.msg[0] == '\0' || contains(line, "Fatal: "))
-            err_set(&l->reason, 0, "%.*s", (int)line.len, line.data);
-        if (!l->is_quiet && l->failure == FAILED && !contains(line, "Fatal: "))
-            output_warn("restic: %.*s", (int)line.len, line.data);
-    }
+    (void)ctx, (void)line;
     return 0;
 }
 
-static int run_once(const struct command_line *c, struct listener l, struct err *err)
+int repository_await_lock(const struct repository *r, int (*attempt)(void *ctx, struct err *err),
+                          void *ctx, struct err *err)
 {
-    int status = program_run(c, &(struct program_listener){on_line, .ctx = &l}, err);
-
-    if (status == -ENOENT)
-        return err_set(err, -ENOPKG, "restic is not installed; run 'apt install restic'");
-    if (status <= 0)
-        return status;
-    return err_set(err, status == RESTIC_INCOMPLETE ? status : failures[l.failure].rc, "%s (%s)",
-                   failures[l.failure].remedy, l.reason.msg);
-}
-
-int repository_run(const struct repository *r, const struct command_line *c,
-                   restic_message_fn *on_message, void *ctx, struct err *err)
-{
-    struct listener l = {.on_message = on_message, .ctx = ctx};
     struct command_line unlock = r->restic;
-    int rc = run_once(c, l, err);
+    int rc = attempt(ctx, err);
 
     command_line_add(&unlock, "unlock", NULL); /* only the locks of dead programs */
-    for (unsigned n = 0; rc == -EBUSY && n < LOCK_TRIES; n++) {
+    for (unsigned n = 0; rc == RESTIC_LOCKED && n < LOCK_TRIES; n++) {
         if (n == 1)
             output_warn("waiting for up to an hour: %s", err->msg);
         *err = (struct err){0};
         rc = stop_wait(n > 0 ? LOCK_PAUSE_MS : 0, err);
         if (rc == 0)
-            rc = run_once(&unlock, (struct listener){.is_quiet = true}, err);
+            rc = restic_run(&unlock, (struct restic_listener){.on_error = ignore_error}, err);
         if (rc == 0)
-            rc = run_once(c, l, err);
+            rc = attempt(ctx, err);
     }
     return rc;
+}
+
+struct restic_call {
+    const struct command_line *command;
+    struct restic_listener listener;
+};
+
+static int attempt_call(void *restic_call, struct err *err)
+{
+    const struct restic_call *call = restic_call;
+
+    return restic_run(call->command, call->listener, err);
+}
+
+int repository_run(const struct repository *r, const struct command_line *c,
+                   struct restic_listener l, struct err *err)
+{
+    return repository_await_lock(r, attempt_call, &(struct restic_call){c, l}, err);
 }
 
 int repository_open(struct repository *r, struct err *err)
@@ -203,7 +168,7 @@ int repository_open(struct repository *r, struct err *err)
     int rc;
 
     command_line_add(&c, "--no-lock", "--quiet", "cat", "config", NULL);
-    rc = run_once(&c, (struct listener){.plain = &config}, err);
+    rc = restic_run(&c, (struct restic_listener){.on_output = restic_collect, .ctx = &config}, err);
     if (rc >= 0 && (json_read(buf_span(&config), &id, 1) < 0 || !id.given))
         rc = err_set(err, -EBADMSG, "restic has not printed the repository's id");
     r->id = hash_xxh3(buf_span(&id.value));
@@ -217,10 +182,10 @@ int repository_open_or_create(struct repository *r, struct err *err)
     struct command_line c = r->restic;
     int rc = repository_open(r, err);
 
-    if (rc != failures[FAILED_MISSING].rc)
+    if (rc != RESTIC_NO_REPOSITORY)
         return rc;
     *err = (struct err){0};
     command_line_add(&c, "init", NULL);
-    rc = repository_run(r, &c, NULL, NULL, err);
+    rc = restic_run(&c, (struct restic_listener){0}, err);
     return rc != 0 ? rc : repository_open(r, err);
 }

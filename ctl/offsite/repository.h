@@ -1,12 +1,12 @@
 /*
- * repository.h - runs restic on one repository. For the main thread. Unless noted, calls block, and
- * return 0 or -errno with a text in err.
+ * repository.h - one repository of restic. Unless noted, calls block, and return 0 or -errno with a
+ * text in err.
  */
 #ifndef KVFS_CTL_OFFSITE_REPOSITORY_H
 #define KVFS_CTL_OFFSITE_REPOSITORY_H
 
 #include "ctl/base/command.h"
-#include "ctl/base/program.h"
+#include "ctl/offsite/restic.h"
 
 /* The options of each command that opens a repository. */
 /* clang-format off */
@@ -27,26 +27,26 @@ struct repository {
 };
 
 /*
- * These take the repository from the command's operand, and its password and options from
- * REPOSITORY_OPTIONS. They set restic's variables, so no other thread may exist yet. They may also
- * return EXIT_USAGE.
+ * These set restic's variables, so no other thread may exist yet. They may also return EXIT_USAGE.
+ * The first takes the repository from the command's operand. The second sets what
+ * REPOSITORY_OPTIONS name, of which either may be NULL. The third does both for the command line.
  */
 int repository_locate(struct repository *r, const struct ctl *ctl, struct err *err);
+int repository_set_access(struct repository *r, const char *password_file, const char *options,
+                          struct err *err);
 int repository_configure(struct repository *r, const struct ctl *ctl, struct err *err);
 void repository_fini(struct repository *r);
+/* True if restic's variables give it a password. Does not block. */
+bool repository_has_password(void);
 
 int repository_open(struct repository *r, struct err *err);
 int repository_open_or_create(struct repository *r, struct err *err);
 
-#define RESTIC_INCOMPLETE 3 /* its exit status if some files could not be read */
-
-/* The message is borrowed. */
-typedef void restic_message_fn(void *ctx, struct span json);
-/*
- * Runs a command, and passes it each line of JSON; on_message may be NULL. Waits up to an hour for
- * another program's lock. May also return RESTIC_INCOMPLETE.
- */
+/* Repeats attempt() for up to an hour while it returns RESTIC_LOCKED. Returns its last result. */
+int repository_await_lock(const struct repository *r, int (*attempt)(void *ctx, struct err *err),
+                          void *ctx, struct err *err);
+/* The same for restic_run(). */
 int repository_run(const struct repository *r, const struct command_line *c,
-                   restic_message_fn *on_message, void *ctx, struct err *err);
+                   struct restic_listener l, struct err *err);
 
 #endif

@@ -1,35 +1,133 @@
 /* workspace.c - the server's output goes to a file, whose end explains a failure. */
 #include "ctl/offsite/workspace.h"
 
+#include <dirent.h>
 #include <errno.h>
-#include <ftw.h>
+#include <fcntl.h>
+#include <fts.h>
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/file.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
-#include "ctl/deploy/paths.h"
-#include "ctl/base/program.h"
 #include "ctl/base/stop.h"
+#include "ctl/deploy/paths.h"
 
-#define WALK_DESCRIPTORS 8
+#define NAME_PREFIX "kvfs-work-"
+#define MODE_LOCKED (S_IFDIR | S_ISVTX | S_IRWXU) /* set once locked, so a new one is left alone */
 
-int workspace_open(struct workspace *w, const char *name, struct err *err)
+/* --- trees --- */
+
+/* A server that has crashed leaves its mount behind. */
+static void unmount(const char *mount_point)
+{
+    struct command_line c = {0};
+    pid_t pid;
+
+    command_line_add(&c, "fusermount3", "-uqz", "--", mount_point, NULL);
+    if (program_start(&c, STDERR_FILENO, STDERR_FILENO, &pid, NULL) == 0)
+        (void)waitpid(pid, NULL, 0); /* program_run() would refuse after an interrupt */
+}
+
+static void walk(const char *path, bool removes)
+{
+    char *roots[] = {strdup(path), NULL};
+    FTS *tree =
+        roots[0] != NULL ? fts_open(roots, FTS_PHYSICAL | FTS_NOCHDIR | FTS_XDEV, NULL) : NULL;
+
+    for (const FTSENT *e; tree != NULL && (e = fts_read(tree)) != NULL;) {
+        mode_t needed = e->fts_info == FTS_D ? S_IRWXU : S_IRUSR;
+
+        if (e->fts_info == FTS_D || (e->fts_info == FTS_F && !removes)) {
+            if ((e->fts_statp->st_mode & needed) != needed)
+                (void)chmod(e->fts_path, needed);
+        } else if (removes && remove(e->fts_path) < 0 && (errno == EBUSY || errno == ENOTCONN)) {
+            unmount(e->fts_path);
+            (void)rmdir(e->fts_path);
+        }
+    }
+    if (tree != NULL)
+        (void)fts_close(tree);
+    free(roots[0]);
+}
+
+void tree_make_readable(const char *path)
+{
+    walk(path, false);
+}
+
+void tree_remove(const char *path)
+{
+    walk(path, true);
+}
+
+/* --- the directory --- */
+
+static void remove_if_abandoned(const char *parent, const char *name)
+{
+    char path[PATH_MAX];
+    struct stat st;
+    int fd;
+
+    snprintf(path, sizeof(path), "%s/%s", parent, name);
+    fd = open(path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+    if (fd < 0)
+        return;
+    if (fstat(fd, &st) == 0 && st.st_uid == geteuid() && (st.st_mode & ~S_ISGID) == MODE_LOCKED &&
+        flock(fd, LOCK_EX | LOCK_NB) == 0)
+        tree_remove(path);
+    close(fd);
+}
+
+static void remove_abandoned(const char *parent)
+{
+    DIR *dir = opendir(parent);
+
+    if (dir == NULL)
+        return;
+    for (const struct dirent *e; (e = readdir(dir)) != NULL;) {
+        if (span_has_prefix(span_str(e->d_name), span_str(NAME_PREFIX)))
+            remove_if_abandoned(parent, e->d_name);
+    }
+    closedir(dir);
+}
+
+int workspace_open(struct workspace *w, struct err *err)
 {
     const char *parent = getenv("TMPDIR");
     char path[PATH_MAX];
 
     if (parent == NULL || parent[0] != '/')
         parent = "/var/tmp";
-    snprintf(path, sizeof(path), "%s/kvfs-offsite-XXXXXX", parent);
+    remove_abandoned(parent);
+    snprintf(path, sizeof(path), "%s/" NAME_PREFIX "XXXXXX", parent);
     if (mkdtemp(path) == NULL || (w->path = realpath(path, NULL)) == NULL)
         return err_wrap(err, path_error(parent, err), "set TMPDIR to a writable directory");
-    snprintf(path, sizeof(path), "%s/%s", w->path, name);
-    if (mkdir(path, 0700) < 0 || (w->mount_point = strdup(path)) == NULL)
-        return path_error(path, err);
+    w->lock_fd = open(w->path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (w->lock_fd < 0)
+        return path_error(w->path, err);
+    if (flock(w->lock_fd, LOCK_EX) == 0) /* not every filesystem has locks */
+        (void)fchmod(w->lock_fd, MODE_LOCKED & ALLPERMS);
     return 0;
 }
+
+void workspace_close(struct workspace *w)
+{
+    if (w->server != 0)
+        program_stop(w->server);
+    if (w->path != NULL)
+        tree_remove(w->path);
+    if (w->path != NULL && w->lock_fd >= 0)
+        close(w->lock_fd);
+    free(w->path);
+    free(w->mount_point);
+    *w = (struct workspace){0};
+}
+
+/* --- the mount --- */
 
 static FILE *open_log(const struct workspace *w, const char *mode)
 {
@@ -64,8 +162,10 @@ int workspace_check(const struct workspace *w, struct err *err)
                    line);
 }
 
-int workspace_mount(struct workspace *w, struct command_line server, struct err *err)
+int workspace_mount(struct workspace *w, const char *name, struct command_line server,
+                    struct err *err)
 {
+    char path[PATH_MAX];
     FILE *log;
     int rc;
 
@@ -73,6 +173,9 @@ int workspace_mount(struct workspace *w, struct command_line server, struct err 
         return err_set(err, -ENODEV,
                        "/dev/fuse: %s; install fuse3, or give the container that device",
                        strerror(errno));
+    snprintf(path, sizeof(path), "%s/%s", w->path, name);
+    if (mkdir(path, 0700) < 0 || (w->mount_point = strdup(path)) == NULL)
+        return path_error(path, err);
     log = open_log(w, "ae");
     if (log == NULL)
         return path_error(w->path, err);
@@ -82,33 +185,4 @@ int workspace_mount(struct workspace *w, struct command_line server, struct err 
     while (rc == 0 && !program_has_ended(w->server) && !is_mounted(w))
         rc = stop_wait(STOP_POLL_MS, err);
     return rc < 0 ? rc : workspace_check(w, err);
-}
-
-static int remove_entry(const char *path, const struct stat *st, int type, struct FTW *at)
-{
-    (void)st, (void)type, (void)at;
-    return remove(path);
-}
-
-/* A server that has crashed leaves its mount behind. */
-static void unmount(const char *mount_point)
-{
-    const char *argv[] = {"fusermount3", "-uqz", "--", mount_point, NULL};
-    struct buf ignored = {0};
-
-    (void)program_capture(argv, STDERR_FILENO, &ignored, NULL);
-    buf_fini(&ignored);
-}
-
-void workspace_close(struct workspace *w)
-{
-    if (w->server != 0)
-        program_stop(w->server);
-    if (w->mount_point != NULL && rmdir(w->mount_point) < 0)
-        unmount(w->mount_point);
-    if (w->path != NULL)
-        (void)nftw(w->path, remove_entry, WALK_DESCRIPTORS, FTW_DEPTH | FTW_MOUNT | FTW_PHYS);
-    free(w->path);
-    free(w->mount_point);
-    *w = (struct workspace){0};
 }

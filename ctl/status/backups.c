@@ -7,6 +7,7 @@
 #include "common/base/quantity.h"
 #include "common/cluster/backup_report.h"
 #include "ctl/base/output.h"
+#include "ctl/status/restores.h"
 
 #define LOG_HINT "(journalctl -u 'kvfs-offsite-*' on its machine)"
 
@@ -14,6 +15,7 @@ struct backups {
     enum { SOURCE_NONE, SOURCE_CACHE, SOURCE_QUORUM } source;
     json_t *jobs;
     struct err why; /* they do not come from a quorum */
+    struct restores restores;
 };
 
 /* --- fetching --- */
@@ -102,13 +104,17 @@ struct backups *backups_fetch(struct ctl *ctl, const struct survey *s)
         b->source = SOURCE_QUORUM;
     else if (cached != NULL && (b->jobs = json_loads(cached, 0, NULL)) != NULL)
         b->source = SOURCE_CACHE;
+    if (b->source == SOURCE_QUORUM && s->reports[node].format >= 2)
+        restores_fetch(&b->restores, ctl);
     return b;
 }
 
 void backups_free(struct backups *b)
 {
-    if (b != NULL)
-        json_decref(b->jobs);
+    if (b == NULL)
+        return;
+    json_decref(b->jobs);
+    restores_fini(&b->restores);
     free(b);
 }
 
@@ -239,6 +245,7 @@ void backups_print(const struct backups *b)
         output_line("No off-site backup of the whole cluster is set up: see 'kvctl offsite'.");
     if (b->source == SOURCE_CACHE && json_array_size(b->jobs) > 0)
         output_line("This record of backups may be outdated: %s.", b->why.msg);
+    restores_print(&b->restores);
 }
 
 static void put_job(struct json *j, json_t *job)
@@ -267,4 +274,5 @@ void backups_json(const struct backups *b, struct json *j)
         put_job(j, json_array_get(b->jobs, i));
     json_end(j, ']');
     field_text(j, "backups_source", sources[b->source]);
+    restores_json(&b->restores, j);
 }

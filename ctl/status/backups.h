@@ -16,7 +16,7 @@ void backups_free(struct backups *b);
 /* Adds a problem for each enabled job that is not ok. 0 or -ENOMEM. */
 int backups_diagnose(const struct backups *b, struct diagnosis *d);
 void backups_print(const struct backups *b);
-/* Adds "backups" and "backups_source" to an open object. */
+/* Adds "backups", "backups_source" and any "unfinished_restores" to an open object. */
 void backups_json(const struct backups *b, struct json *j);
 
 #endif

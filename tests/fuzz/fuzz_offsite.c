@@ -1,9 +1,12 @@
-/* fuzz_offsite.c - what off-site backups read: the cluster's table, restic's list, a manifest. */
+/* fuzz_offsite.c - what off-site backups read: records, units, restic's lists, a manifest. */
 #include <string.h>
 
 #include "common/proto/snapshot/backup_table.h"
+#include "ctl/base/restore_record.h"
+#include "ctl/offsite/restore/file_list.h"
 #include "ctl/offsite/history.h"
-#include "ctl/offsite/manifest.h"
+#include "ctl/offsite/job/policy.h"
+#include "ctl/offsite/job/unit_text.h"
 #include "tests/fuzz/fuzz.h"
 
 static void check_table(struct span bytes)
@@ -16,6 +19,74 @@ static void check_table(struct span bytes)
         CLAIM(span_eq(buf_span(&again), bytes));
     }
     buf_fini(&again);
+}
+
+static void check_records(struct span bytes)
+{
+    struct policy policy, again;
+    struct restore_record restore;
+    struct buf text = {0};
+
+    if (restore_record_decode(bytes, &restore) == 0) {
+        restore_record_encode(&text, &restore);
+        CLAIM(span_has_prefix(bytes, buf_span(&text)));
+    }
+    buf_clear(&text);
+    if (policy_decode(bytes, &policy) == 0) {
+        (void)retention_parse(bytes, &again.keep, NULL);
+        policy_encode(&text, &policy);
+        CLAIM(policy_decode(buf_span(&text), &again) == 0 && again.keep.kind == policy.keep.kind);
+        CLAIM(memcmp(again.keep.counts, policy.keep.counts, sizeof(again.keep.counts)) == 0);
+    }
+    buf_fini(&text);
+}
+
+static void check_unit(struct span any)
+{
+    struct span word =
+        span_of(any.data, any.len > 0 ? strnlen((const char *)any.data, any.len) : 0);
+    struct buf text = {0}, back = {0};
+
+    unit_split_words(&back, unit_setting(any, "A"));
+    unit_split_variables(&back, any);
+    CLAIM(back.len == 0 || back.data[back.len - 1] == 0);
+    buf_clear(&back);
+    unit_add_escaped(&text, word);
+    unit_split_words(&back, buf_span(&text));
+    CLAIM(back.len == word.len + (word.len > 0) && span_has_prefix(buf_span(&back), word));
+    buf_clear(&text);
+    buf_clear(&back);
+    unit_add_variable(&text, span_str("A"), word);
+    unit_split_variables(&back, buf_span(&text));
+    CLAIM(back.len == word.len + 3 && span_eq(span_of(back.data + 2, word.len), word));
+    buf_fini(&text);
+    buf_fini(&back);
+}
+
+/* The input is a line, and also the time in one. */
+static void check_file_list(struct span any)
+{
+    struct file_list list = {0};
+    struct buf line = {0};
+    struct saved_stat st;
+    bool is_listed;
+
+    buf_addf(&line,
+             "{\"type\":\"file\",\"path\":\"/a\",\"size\":7,\"ctime\":\"%s\",\"atime\":\"%s\",",
+             "1970-01-01T01:00:01.5+01:00", "1970-01-01T00:00:00Z");
+    buf_add_str(&line, "\"mtime\":\"");
+    buf_add_span(&line, any);
+    buf_add_str(&line, "\"}");
+    is_listed = any.len > 0 && memchr(any.data, '"', any.len) == NULL &&
+                file_list_add(&list, buf_span(&line)) == 0;
+    file_list_sort(&list);
+    CLAIM(file_list_take(&list, span_str("/a"), &st) == is_listed);
+    CLAIM(!is_listed || (st.size == 7 && st.ctime_ns == 1500000000));
+    CLAIM(file_list_take(&list, span_str("/a"), &st) == 0);
+    (void)file_list_add(&list, any);
+    (void)file_list_take(&list, any, &st);
+    file_list_fini(&list);
+    buf_fini(&line);
 }
 
 static void check_history(struct span json)
@@ -80,6 +151,9 @@ static void check_seek(struct input in)
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     check_table(span_of(data, size));
+    check_records(span_of(data, size));
+    check_unit(span_of(data, size));
+    check_file_list(span_of(data, size));
     check_history(span_of(data, size));
     check_line(span_of(data, size));
     check_seek((struct input){data, size});

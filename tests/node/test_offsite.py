@@ -5,49 +5,20 @@ import json
 import os
 import pty
 import random
-import shutil
 import signal
 import subprocess
 
 import pytest
 
-import kvtest
 from clusters.kvredis import RedisCluster
 from clusters.tokens import TokenCluster
-from features.backups import MIB, tar_of
-from features.offsite import LIMIT_S, Repository, job_states, snapshot_names
+from features.backups import MIB
+from features.offsite import LIMIT_S, job_states, put, snapshot_names, stored
+from features.offsite_fixtures import empty_repository, one_node, own_repository  # noqa: F401
 from kvctl import KVCTL, kvctl
 from kvtest import soon
 
 pytestmark = pytest.mark.root
-
-
-@pytest.fixture
-def cluster(make_cluster):
-    kvtest.need_fuse()
-    return make_cluster(n=1, rf=1)
-
-
-@pytest.fixture(scope="module")
-def template(tmp_path_factory):
-    return Repository(tmp_path_factory.mktemp("template")).create()
-
-
-@pytest.fixture
-def repository(template, tmp_path):
-    made = Repository(tmp_path, password_file=template.password_file)
-    shutil.copytree(template.path, made.path)
-    yield made
-    assert list(made.scratch.glob("kvfs-*")) == []
-
-
-def put(cluster, files):
-    kvctl(cluster, "restore", "--overwrite", "-", input=tar_of(*files.items()))
-
-
-def stored(cluster, prefix=""):
-    keys = [entry["key"] for entry in cluster.http("GET", f"/kv?prefix={prefix}").json()["keys"]]
-    return {key.removeprefix(prefix): cluster.http("GET", f"/kv/{key}").body for key in keys if key[-1] != "/"}
 
 
 def completeness(repository):
@@ -88,7 +59,7 @@ def test_a_run_that_loses_its_snapshot_or_mount_does_not_count(cluster, reposito
     assert completeness(repository) == [True, False, False]
     repository.offsite(cluster, "restore", "--overwrite")
     assert stored(cluster) == {"a": b"first"}
-    repository.offsite(cluster, "run")
+    repository.offsite(cluster, "run", "--keep=last=3")
     assert completeness(repository) == [True, True]
 
 
@@ -257,6 +228,9 @@ def test_errors_name_their_remedy(cluster, repository):
                              (["run", "--keep="], 2, "'' is not"),
                              (["enable", "--at=24:00"], 2, "is not a time"),
                              (["restore", "--into=/tmp"], 2, "without a leading '/'"),
+                             (["restore", "--space=1"], 2, "at least 1M"),
+                             (["restore", "--give-up"], 1, "no unfinished restore"),
+                             (["run", "--sparse", "--dense"], 2, "cannot be combined"),
                              (["restore", "--backup=0123"], 1, "offsite list"),
                              (["disable"], 1, "no job has"),
                              (["run", "--prefix=b/"], 1, "correct the job's --prefix"),

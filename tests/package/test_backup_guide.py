@@ -14,59 +14,18 @@ import pytest
 
 from clusters.s3 import SecuredS3
 from features.backups import MIB
-from features.offsite import LIMIT_S, Repository, job_states, snapshot_names
+from features.offsite import LIMIT_S, job_states, put, snapshot_names
+from features.offsite_site import PAGE, Site
 from host.manual import shell_blocks
 from host.users import ALICE, BOB
-from kvctl import KVCTL, kvctl
+from kvctl import kvctl
 from kvtest import soon, wait_until
 
 pytestmark = pytest.mark.root
 
-PAGE = "operations/backups.md"
-# Starting a service runs it to its end, with only its own variables.
-SYSTEMCTL = r"""#!/bin/bash
-echo "$3 ${4##*.}" >>~/calls
-[[ $3 == start ]] || exit 0
-value() { sed -n "s/^$1=//p" "/etc/systemd/system/$unit"; }
-unit=$4
-cd / && exec env -i bash -ac ". $(value EnvironmentFile); exec $(value ExecStart)"
-"""
 ODD_KEYS = ["odd/both", "odd/both/child", "odd/a//b", "odd/..", "odd/value/", "odd/" + "n" * 300, ".kvfs/x",
             "deep/" + "/".join(["d" * 200] * 20) + "/" + "e" * 71]
 HEADERS = "Content-Type", "Content-Length", "Cache-Control", "x-amz-meta-colour"
-
-
-class Site:
-    """The operator's machine, with a home and an /etc/systemd of its own."""
-
-    def __init__(self, home, cluster):
-        self.home, self.cluster = home, cluster
-        for name in "bin", "vault", "srv", "etc/systemd/system", "run/systemd/system":
-            (home / name).mkdir(parents=True)
-        for name in "hosts", "passwd", "group":
-            shutil.copy(f"/etc/{name}", home / "etc")
-        (home / "cluster").symlink_to(cluster.dir)
-        (home / "bin/kvctl").symlink_to(KVCTL)
-        for name, text in ("systemctl", SYSTEMCTL), ("ssh", '#!/bin/sh\nshift\nexec "$@"\n'):
-            (home / "bin" / name).write_text(text)
-            (home / "bin" / name).chmod(0o755)
-        self.repository = Repository(home, home / "vault/kvfs", home / "cluster/backup.password")
-
-    def sh(self, script):
-        script = shell_blocks(PAGE, "Set it up")[0] + script
-        for old, new in (("sftp:vault:/srv", self.home / "vault"), (" /srv", f" {self.home}/srv"),
-                         ("/mnt/kv", self.cluster.dir / "mnt")):
-            script = script.replace(old, str(new))
-        variables = {**self.repository.variables, "HOME": self.home, "PATH": f"{self.home}/bin:{os.environ['PATH']}",
-                     "RESTIC_REPOSITORY": "", "RESTIC_PASSWORD_FILE": ""}
-        script = f"mount -n --bind ~/run /run; mount -n --bind ~/etc /etc; cd ~/cluster\n{script}"
-        done = subprocess.run(["unshare", "--mount", "bash", "-eo", "pipefail", "-c", script], env=variables,
-                              stdout=subprocess.PIPE, stderr=subprocess.STDOUT, errors="replace", timeout=LIMIT_S)
-        assert done.returncode == 0, done.stdout
-        return done.stdout
-
-    def follow(self, heading):
-        return self.sh("".join(shell_blocks(PAGE, heading)))
 
 
 @pytest.fixture
@@ -290,3 +249,36 @@ def test_moving_in_and_leaving(mount, site):
     site.follow("Leave kvfs")
     for top in mount.path, site.home / "srv/export", site.home / "srv/recovered/files":
         assert describe(top / "projects") == describe(site.home / "srv/projects"), top
+
+
+def unit_text(site, suffix):
+    path, = (site.home / "etc/systemd/system").glob(f"kvfs-offsite-{'?' * 16}{suffix}")
+    return path.read_text()
+
+
+def test_a_second_enable_keeps_the_units_other_options(cluster, site):
+    put(cluster, {"a": b"a"})
+    site.repository.create()
+    site.sh("GOGC='1\"0' kvctl offsite enable --keep all --at 3:15 --restic-options '--limit-upload=99999 --no-cache'")
+    before = [unit_text(site, suffix) for suffix in (".service", ".timer", "-retry.timer")]
+    variables, = (site.home / "etc/kvfs").iterdir()
+    saved = sorted(variables.read_text().splitlines())
+    assert "these backups: all." in site.sh("unset RESTIC_PASSWORD_FILE; kvctl offsite enable")
+    assert [unit_text(site, suffix) for suffix in (".service", ".timer", "-retry.timer")] == before
+    assert sorted(variables.read_text().splitlines()) == saved and "03:15" in before[1]
+    site.sh("kvctl offsite enable --no-timer")
+    assert list((site.home / "etc").rglob("kvfs-*")) == []
+    assert "--no-cache" in next(cluster.dir.glob("offsite-*.json")).read_text()
+
+
+def test_restic_alone_restores_a_sparse_file_and_thins_out_a_repository(mount, site):
+    with open(mount.path / "disk.raw", "wb") as image:
+        image.truncate(1 << 40)
+        os.pwrite(image.fileno(), b"data", 1 << 39)
+    site.repository.create()
+    enable, by_hand = shell_blocks(PAGE, "Sparse files")
+    site.sh(enable)
+    site.sh(shell_blocks(PAGE, "Protect the backups from ransomware")[-1].replace("/srv/kvfs", "$RESTIC_REPOSITORY"))
+    site.sh(shell_blocks(PAGE, "Leave kvfs")[-1] + by_hand)
+    with open(site.home / "srv/recovered/files/disk.raw", "rb") as image:
+        assert (os.fstat(image.fileno()).st_size, os.pread(image.fileno(), 4, 1 << 39)) == (1 << 40, b"data")

@@ -245,7 +245,17 @@ def test_the_timer_saves_a_backup_over_sftp(machines):
     kv1.sh(f"{start}kvctl offsite enable {odd} --at $(date -d '+2 min' +%H:%M)")
     await_backups(3)  # one at once, and one by the timer
     assert failed_units(kv1) == []
-    kv1.sh(f"{start}kvctl status; kvctl offsite disable; kvctl offsite disable {odd}")
+    kv1.sh(f"{start}kvctl status; kvctl offsite disable {odd}")
+
+    machines["kv2"].sh("mv /srv/kvfs /srv/away")
+    kv1.sh("systemctl start $(cd /etc/systemd/system; echo kvfs-offsite-*.service)")
+    until(kv1, "systemctl show -P SubState 'kvfs-offsite-*.service' | grep -x auto-restart")
+    machines["kv2"].sh("mv /srv/away /srv/kvfs")
+    kv1.power_off()
+    kv1.boot()
+    await_backups(4)  # the failed run is repeated
+    assert kv1.sh("ls /var/lib/kvfs-offsite") == ""
+    kv1.sh(f"{start}kvctl offsite disable")
     assert kv1.sh("systemctl list-units --all --no-legend 'kvfs-offsite-*'") == ""
 
 

@@ -1,12 +1,15 @@
-"""offsite.py - a restic repository for `kvctl offsite`, and runs that can be held before restic reads the files."""
+"""offsite.py - a restic repository for `kvctl offsite`, and ways to hold or disturb what restic does in it."""
 import base64
 import contextlib
 import hashlib
 import json
 import os
+import pathlib
 import shutil
 import subprocess
+import urllib.parse
 
+from features.backups import tar_of
 from kvctl import KVCTL, kvctl
 from kvtest import wait_until
 
@@ -75,9 +78,12 @@ class Repository:
     def packs(self):
         return {path for path in (self.path / "data").rglob("*") if path.is_file()}
 
+    def ids(self):
+        return [backup["id"] for backup in self.backups()]
+
     @contextlib.contextmanager
-    def running(self, cluster, *args, **variables):
-        command = [KVCTL, "--config", cluster.config_path, "offsite", "run", *args]
+    def running(self, cluster, *args, command="run", **variables):
+        command = [KVCTL, "--config", cluster.config_path, "offsite", command, *args]
         with subprocess.Popen(command, env={**self.variables, **variables}, stdout=subprocess.DEVNULL,
                               stderr=subprocess.PIPE, errors="replace") as run:
             try:
@@ -101,12 +107,77 @@ class Repository:
         assert (run.returncode, error in errors) == (code, True), errors
 
 
+class Proxy:
+    """Puts restic_proxy.py in the place of restic and ssh, for one repository."""
+
+    def __init__(self, repository):
+        self.repository, self.control = repository, repository.work / "proxy"
+        self.control.mkdir()
+        (self.control / "restic-path").write_text(shutil.which("restic"))
+        for name in "restic", "ssh":
+            (self.control / name).symlink_to(pathlib.Path(__file__).with_name("restic_proxy.py"))
+        self.variables = {"PROXY_CONTROL": str(self.control), "PATH": f"{self.control}:/usr/bin:/bin"}
+        self.sftp = {**self.variables, "RESTIC_REPOSITORY": f"sftp:vault:{repository.path}"}
+
+    def commands(self, word):
+        return [line.split() for line in (self.control / "log").read_text().splitlines() if word in line.split()]
+
+    def drop_after(self, n_bytes, how="close"):
+        (self.control / "drop").write_text(f"{n_bytes} {how}")
+
+    def has_dropped(self):
+        return not (self.control / "drop").exists()
+
+    @contextlib.contextmanager
+    def held(self, cluster, command, *args, at):
+        """Runs the block while restic is about to start with an argument that ends in `at`. Then awaits the command."""
+        hold, held = self.control / "hold", self.control / "held"
+        hold.write_text(at)
+        with self.repository.running(cluster, *args, command=command, **self.variables) as process:
+            try:
+                wait_until(lambda: held.exists() or process.poll() is not None, LIMIT_S, f"restic gets {at}")
+                assert held.exists(), process.stderr.read()
+                yield process
+            finally:
+                hold.unlink()
+            process.errors = process.communicate(timeout=LIMIT_S)[1]
+        held.unlink()
+
+
+def put(cluster, files):
+    kvctl(cluster, "restore", "--overwrite", "-", input=tar_of(*files.items()))
+
+
+def keys_of(cluster, prefix=""):
+    return [entry["key"] for entry in cluster.http("GET", f"/kv?prefix={prefix}").json()["keys"]]
+
+
+def stored(cluster, prefix=""):
+    return {key.removeprefix(prefix): cluster.http("GET", f"/kv/{urllib.parse.quote(key)}").body
+            for key in keys_of(cluster, prefix) if key[-1] != "/"}
+
+
+def delete(cluster, prefix=""):
+    for key in reversed(keys_of(cluster, prefix)):
+        assert cluster.http("DELETE", f"/kv/{urllib.parse.quote(key)}").status == 204
+
+
 def snapshot_names(cluster):
     return [snapshot["name"] for snapshot in cluster.http("GET", "/snapshots").json()["snapshots"]]
 
 
-def job_states(cluster):
-    """What kvctl status says of each job. Its exit code also depends on the nodes."""
+def status(cluster):
+    """Its exit code also depends on the nodes."""
     done = subprocess.run([KVCTL, "--config", cluster.config_path, "--json", "status"], stdout=subprocess.PIPE,
                           timeout=LIMIT_S, check=False)
-    return [job["state"] for job in json.loads(done.stdout).get("backups", [])]
+    return json.loads(done.stdout)
+
+
+def job_states(cluster):
+    return [job["state"] for job in status(cluster).get("backups", [])]
+
+
+def unfinished_restores(cluster):
+    """Maps each one's --path and --into to its backup."""
+    return {(restore["path"], restore["into"]): restore["backup"]
+            for restore in status(cluster).get("unfinished_restores", [])}

@@ -49,7 +49,7 @@ static bool may_have_had_late_quorum(uint64_t since_us)
 }
 
 /*
- * A directory's rename needs each file below it, for which the mount takes turns with other writers.
+ * A directory's rename needs each file below it, for which the mount takes turns with others.
  * These may be completing the same rename, which any call on the directory waits for.
  */
 static bool has_awaited_turns_of_rename(const struct answered *r)

@@ -13,8 +13,11 @@ static int print_json(const struct history *h)
     json_begin(&j, '{');
     field_begin(&j, "backups", '[');
     for (const struct saved_backup *b = h->backups; b < h->backups + h->n; b++) {
+        const struct saved_backup *larger = history_shrunk_from(h, b);
         char origin[32];
 
+        if (!backup_is_listed(b))
+            continue;
         snprintf(origin, sizeof(origin), "%016" PRIx64, b->origin);
         json_begin(&j, '{');
         field_text(&j, "id", b->id);
@@ -23,7 +26,11 @@ static int print_json(const struct history *h)
         json_field_key(&j, "prefix", buf_span(&b->prefix));
         field_number(&j, "keys", b->n_keys);
         field_number(&j, "bytes", b->n_bytes);
-        field_flag(&j, "complete", b->is_complete);
+        field_flag(&j, "complete", b->kind == BACKUP_COMPLETE);
+        if (b->n_files != FILES_UNKNOWN)
+            field_number(&j, "files", b->n_files);
+        if (larger != NULL)
+            field_text(&j, "far_fewer_files_than", larger->id);
         json_end(&j, '}');
     }
     json_end(&j, ']');
@@ -35,9 +42,13 @@ static int print_table(const struct history *h)
 {
     static const char *const headings[] = {"ID",    "TAKEN", "ORIGIN", "PREFIX",
                                            ">KEYS", ">SIZE", "STATE",  NULL};
+    size_t n_listed = 0;
     struct table t;
+    int rc;
 
-    if (h->n == 0) {
+    for (size_t i = 0; i < h->n; i++)
+        n_listed += backup_is_listed(&h->backups[i]);
+    if (n_listed == 0) {
         output_line("The repository has no backups of kvfs.");
         return 0;
     }
@@ -45,15 +56,23 @@ static int print_table(const struct history *h)
     for (const struct saved_backup *b = h->backups; b < h->backups + h->n; b++) {
         struct span prefix = b->prefix.len > 0 ? buf_span(&b->prefix) : span_str("-");
 
+        if (!backup_is_listed(b))
+            continue;
         table_cell(&t, "%.*s", BACKUP_SHORT_ID_LEN, b->id);
         table_cell(&t, "%s", backup_date(b).text);
         table_cell(&t, "%08" PRIx64, b->origin >> 32);
         table_cell(&t, "%.*s", (int)prefix.len, prefix.data);
         table_cell(&t, "%" PRIu64, b->n_keys);
         table_cell(&t, "%s", quantity_size(b->n_bytes).text);
-        table_cell(&t, "%s", b->is_complete ? "complete" : "incomplete");
+        table_cell(&t, "%s", b->kind == BACKUP_COMPLETE ? "complete" : "incomplete");
     }
-    return table_print(&t);
+    rc = table_print(&t);
+    (void)fflush(stdout);
+    for (size_t i = 0; i < h->n; i++) {
+        if (backup_is_listed(&h->backups[i]))
+            history_warn_if_shrunk(h, &h->backups[i]);
+    }
+    return rc;
 }
 
 static int run_list(struct ctl *ctl, struct err *err)

@@ -5,20 +5,19 @@
  * seen that stand still for half a minute, so no clocks are compared. A holder that finds its lease
  * gone calls stop_request(). Calls block, and return 0 or -errno with a text in err.
  */
-#ifndef KVFS_CTL_OFFSITE_LEASE_H
-#define KVFS_CTL_OFFSITE_LEASE_H
+#ifndef KVFS_CTL_OFFSITE_JOB_LEASE_H
+#define KVFS_CTL_OFFSITE_JOB_LEASE_H
 
 #include <limits.h>
 #include <pthread.h>
 
-#include "ctl/offsite/job.h"
+#include "ctl/offsite/job/job.h"
 
 /* Must stay in place until it has ended. */
 struct run_lease {
     uint64_t id;
     /* From the table, when the lease began: */
-    uint64_t origin, n_good_runs;
-    bool is_enabled;
+    uint64_t origin, n_good_runs, enabled_us;
 
     /* Private: */
     const struct offsite_job *job;

@@ -1,54 +1,19 @@
-/* job.c - reads a job's options, and changes what the cluster stores about it. */
-#include "ctl/offsite/job.h"
+/* job.c - names a job, and changes what the cluster stores about it. */
+#include "ctl/offsite/job/job.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 #include <sys/random.h>
 
 #include "common/base/hash.h"
-#include "common/base/text.h"
 #include "ctl/base/connection.h"
+#include "ctl/base/small_key.h"
 
-#define KEEP_MAX 100000U
-
-/* --- options --- */
-
-static int parse_keep_rule(struct offsite_job *job, struct span rule, struct err *err)
+int offsite_locate(struct offsite_job *job, const struct ctl *ctl, struct err *err)
 {
-    static const char *const names[N_KEEP_RULES] = {"last",   "hourly",  "daily",
-                                                    "weekly", "monthly", "yearly"};
-    struct span count = rule, name = text_until(&count, '=');
-    uint64_t n;
-
-    for (unsigned i = 0; i < N_KEEP_RULES; i++) {
-        if (!text_is(name, names[i]) || !text_number(count, KEEP_MAX, &n) || n == 0)
-            continue;
-        if (job->keep[i][0] != '\0')
-            return err_set(err, EXIT_USAGE, "--keep: %s is given twice", names[i]);
-        snprintf(job->keep[i], sizeof(job->keep[i]), "--keep-%s=%u", names[i], (unsigned)n);
-        return 0;
-    }
-    return err_set(err, EXIT_USAGE,
-                   "--keep: '%.*s' is not last=N, hourly=N, daily=N, weekly=N, monthly=N or "
-                   "yearly=N, with N from 1 to %u",
-                   (int)rule.len, rule.data, KEEP_MAX);
-}
-
-int offsite_configure(struct offsite_job *job, const struct ctl *ctl, struct err *err)
-{
-    const char *keep = ctl_option(ctl, "keep");
-    struct span rules = span_str(keep != NULL ? keep : KEEP_DEFAULT);
     int rc = ctl_option_prefix(ctl, &job->prefix, err);
 
-    if (ctl->token_file != NULL && strpbrk(ctl->token_file, ",\"") != NULL)
-        return err_set(err, EXIT_USAGE,
-                       "--token-file: a mount cannot use a path with a comma or a quote");
-    if (rc == 0 && !text_is(rules, "all")) {
-        do
-            rc = parse_keep_rule(job, text_trim(text_until(&rules, ',')), err);
-        while (rc == 0 && rules.len > 0);
-    }
-    return rc != 0 ? rc : repository_configure(&job->repository, ctl, err);
+    return rc != 0 ? rc : repository_locate(&job->repository, ctl, err);
 }
 
 struct offsite_name offsite_name(const struct offsite_job *job)
@@ -77,17 +42,37 @@ static int explain(struct err *err, int rc, const struct err *why)
     return rc;
 }
 
+/* *out borrows from *storage. */
+static int read_table(struct cluster *cluster, struct backup_table *out, struct buf *storage,
+                      struct err *err)
+{
+    struct err why = {0};
+    int rc = small_key_read(cluster, BACKUP_TABLE_KEY, storage, &why);
+
+    return explain(err, rc < 0 ? rc : backup_table_decode(buf_span(storage), out), &why);
+}
+
 int offsite_read_origin(struct cluster *cluster, uint64_t *out, struct err *err)
 {
-    struct read_args args = {.key = BACKUP_TABLE_KEY, .want_value = true, .length = READ_ALL};
-    struct read_result res = {0};
-    struct backup_table table;
-    int rc = cluster_read(cluster, &args, NULL, &res);
+    struct backup_table table = {0};
+    struct buf bytes = {0};
+    int rc = read_table(cluster, &table, &bytes, err);
 
-    if (rc == 0 && (rc = backup_table_decode(value_span(res.value), &table)) == 0)
-        *out = table.origin;
-    rc = explain(err, rc, &res.why);
-    read_result_fini(&res);
+    *out = table.origin;
+    buf_fini(&bytes);
+    return rc;
+}
+
+int offsite_read_enabled(const struct offsite_job *job, uint64_t *out, struct err *err)
+{
+    struct backup_table table = {0};
+    struct buf bytes = {0};
+    int rc = read_table(job->cluster, &table, &bytes, err);
+    const struct backup_job *entry =
+        backup_table_find(&table, span_str(job->repository.location), job->prefix);
+
+    *out = entry != NULL ? entry->enabled_us : 0;
+    buf_fini(&bytes);
     return rc;
 }
 
@@ -184,27 +169,36 @@ struct span offsite_snapshot_name(const struct offsite_job *job, uint64_t run_id
 struct deletion {
     struct offsite_name name;
     size_t snapshot_name_len;
-    uint64_t below;
+    uint64_t first, last;
+    int n_deleted;
 };
 
 static int remove_own(void *ctx, struct catalog *c)
 {
-    const struct deletion *d = ctx;
+    struct deletion *d = ctx;
+    int n = 0;
 
     for (unsigned i = c->n; i-- > 0;) {
         struct snap *s = &c->snaps[i];
 
-        if (s->number < d->below && s->name.len == d->snapshot_name_len &&
-            span_has_prefix(s->name, span_str(d->name.text)))
+        if (s->number >= d->first && s->number <= d->last && s->name.len == d->snapshot_name_len &&
+            span_has_prefix(s->name, span_str(d->name.text))) {
             catalog_remove(c, s);
+            n++;
+        }
     }
+    d->n_deleted = n > 0 ? n : d->n_deleted; /* a repeated change finds them gone */
     return 0;
 }
 
-int offsite_delete_snapshots(const struct offsite_job *job, uint64_t below, struct err *err)
+int offsite_delete_snapshots(const struct offsite_job *job, uint64_t first, uint64_t last,
+                             struct err *err)
 {
     char any[CATALOG_NAME_LEN_MAX];
-    struct deletion d = {offsite_name(job), offsite_snapshot_name(job, 0, any).len, below};
+    struct deletion d = {offsite_name(job), offsite_snapshot_name(job, 0, any).len, first,
+                         .last = last};
+    int rc =
+        cluster_change_catalog(job->cluster, (struct catalog_change){remove_own, &d}, NULL, err);
 
-    return cluster_change_catalog(job->cluster, (struct catalog_change){remove_own, &d}, NULL, err);
+    return rc < 0 ? rc : d.n_deleted;
 }

@@ -1,12 +1,12 @@
 /* extras.c - scans the snapshot's records through a cut, which sends a page of them per request. */
-#include "ctl/offsite/extras.h"
+#include "ctl/offsite/job/extras.h"
 
 #include <fcntl.h>
 #include <limits.h>
 #include <unistd.h>
 
 #include "common/base/hash.h"
-#include "common/base/minmax.h"
+#include "common/base/quantity.h"
 #include "common/cluster/cluster_cut.h"
 #include "common/proto/attrs/marker.h"
 #include "common/proto/attrs/overwrite.h"
@@ -15,19 +15,18 @@
 #include "ctl/backup/footprint.h"
 #include "ctl/backup/settings.h"
 #include "ctl/base/output.h"
+#include "ctl/base/stop.h"
 #include "ctl/deploy/paths.h"
 #include "ctl/offsite/manifest.h"
-#include "ctl/base/stop.h"
 
 #define N_CUTS_MAX 3U
-#define NAME_SHOWN_MAX 200U
 
-struct extras {
+struct scan {
+    struct extras *extras;
     struct cluster *cluster;
-    const char *directory;
     int directory_fd;
     FILE *manifest;
-    uint64_t n_files;
+    bool has_named_sparse_file;
     struct footprint footprint;
     struct link_table first_names; /* by group */
     struct buf after;              /* the scan has reached this key */
@@ -36,22 +35,14 @@ struct extras {
     struct err *err;
 };
 
-void omissions_add(struct omissions *o, struct span name, const char *reason)
-{
-    output_warn("cannot save '%.*s': %s", (int)name.len, name.data, reason);
-    if (o->n++ == 0)
-        err_set(&o->first, 0, "'%.*s': %s", (int)min_u64(name.len, NAME_SHOWN_MAX), name.data,
-                reason);
-}
-
 /* --- files --- */
 
-static int write_error(struct extras *x)
+static int write_error(struct scan *x)
 {
-    return err_wrap(x->err, path_error(x->directory, x->err), "cannot write to $TMPDIR");
+    return err_wrap(x->err, path_error(x->extras->directory, x->err), "cannot write to $TMPDIR");
 }
 
-static int create_file(struct extras *x, const char *path, FILE **out)
+static int create_file(struct scan *x, const char *path, FILE **out)
 {
     int fd = openat(x->directory_fd, path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
 
@@ -62,22 +53,22 @@ static int create_file(struct extras *x, const char *path, FILE **out)
         close(fd);
         return -ENOMEM;
     }
-    x->n_files++;
+    x->extras->n_regular_files++;
     return 0;
 }
 
-static int put(struct extras *x, FILE *file, struct span bytes)
+static int put(struct scan *x, FILE *file, struct span bytes)
 {
     return bytes.len == 0 || fwrite(bytes.data, bytes.len, 1, file) == 1 ? 0 : write_error(x);
 }
 
 /* Returns its error, unless rc is one already. file may be NULL. */
-static int close_file(struct extras *x, FILE *file, int rc)
+static int close_file(struct scan *x, FILE *file, int rc)
 {
     return file != NULL && fclose(file) != 0 && rc == 0 ? write_error(x) : rc;
 }
 
-static int write_settings(struct extras *x)
+static int write_settings(struct scan *x)
 {
     struct settings settings = {0};
     struct buf text = {0};
@@ -96,7 +87,7 @@ static int write_settings(struct extras *x)
 }
 
 /* An unreadable value leaves a short file, which a restore reports. */
-static int write_value(struct extras *x, const struct cut_row *row, const struct manifest_entry *e)
+static int write_value(struct scan *x, const struct cut_row *row, const struct manifest_entry *e)
 {
     struct read_args args = cut_read_args(row, CHUNK_SIZE);
     FILE *file = NULL;
@@ -122,7 +113,7 @@ static int write_value(struct extras *x, const struct cut_row *row, const struct
 /* --- entries --- */
 
 /* restic skips sockets, and garbles symlinks that are not UTF-8, so it keeps only regular files. */
-static int choose_place(struct extras *x, struct manifest_entry *e, char target[PATH_MAX])
+static int choose_place(struct scan *x, struct manifest_entry *e, char target[PATH_MAX])
 {
     const struct record *rec = &e->member.rec;
     bool has_path;
@@ -132,7 +123,7 @@ static int choose_place(struct extras *x, struct manifest_entry *e, char target[
         return -ENOMEM;
     has_path = !key_is_marker(e->member.key) && x->path.len + strlen("/" KEY_SHADOWED) <= PATH_MAX;
     if (has_path && (rec->mode == 0 || S_ISREG(rec->mode))) {
-        x->n_files++;
+        x->extras->n_regular_files++;
         return 0;
     }
     if (has_path && S_ISLNK(rec->mode) &&
@@ -141,6 +132,37 @@ static int choose_place(struct extras *x, struct manifest_entry *e, char target[
         e->member.symlink = span_of(target, rec->size);
     e->place = e->member.symlink.len == rec->size ? VALUE_IN_LINE : VALUE_IN_EXTRAS;
     return 0;
+}
+
+bool key_is_file(struct span key, uint32_t mode, uint64_t size)
+{
+    return size > 0 || !(key_is_marker(key) || S_ISDIR(mode));
+}
+
+/* x->path is the file's. */
+static int separate_if_sparse(struct scan *x, const struct cut_row *row, struct manifest_entry *e)
+{
+    const struct record *rec = &row->rec.rec;
+    struct span key = e->member.key;
+    struct stat st;
+
+    if (e->place != VALUE_IN_FILES || !sparse_file_qualifies(rec))
+        return 0;
+    if (!x->extras->skips_holes && !x->has_named_sparse_file)
+        output_warn("'%.*s' has %s of holes, which restic reads whenever the file has changed; "
+                    "the option --sparse skips the holes of such files",
+                    (int)key.len, key.data,
+                    quantity_size(block_hole_len(rec->root, rec->size)).text);
+    x->has_named_sparse_file = true;
+    /* If a directory hides the key, leaving out its path would lose that directory. */
+    if (!x->extras->skips_holes || !sparse_files_have_room(&x->extras->separate) ||
+        fstatat(x->directory_fd, (const char *)x->path.data, &st, AT_SYMLINK_NOFOLLOW) < 0 ||
+        !S_ISREG(st.st_mode))
+        return 0;
+    e->place = VALUE_IN_EXTRAS;
+    x->extras->n_regular_files--;
+    return sparse_files_add(&x->extras->separate, row, manifest_file_id(e), x->extras->directory,
+                            (const char *)x->path.data);
 }
 
 /* The copy of a small value has another id than its digests name. Reading it costs a request. */
@@ -162,7 +184,7 @@ static int add_digests(struct manifest_entry *e)
 }
 
 /* A group's number differs in each snapshot, and would change its lines each night. */
-static int add_link(struct extras *x, struct manifest_entry *e)
+static int add_link(struct scan *x, struct manifest_entry *e)
 {
     uint64_t group = e->member.rec.links.group;
     int rc = group != 0 ? link_table_add(&x->first_names, group, e->member.key) : 0;
@@ -172,7 +194,7 @@ static int add_link(struct extras *x, struct manifest_entry *e)
     return rc;
 }
 
-static int write_entry(struct extras *x, const struct cut_row *row)
+static int write_entry(struct scan *x, const struct cut_row *row)
 {
     struct manifest_entry e = {
         .member = {.key = key_placed_as(buf_span(&row->key)), .rec = row->rec.rec}};
@@ -180,12 +202,13 @@ static int write_entry(struct extras *x, const struct cut_row *row)
     int rc = choose_place(x, &e, target);
 
     footprint_add(&x->footprint, &row->rec.rec);
-    if (rc == 0 && e.place == VALUE_IN_EXTRAS)
-        rc = write_value(x, row, &e);
-    if (rc == 0)
-        rc = add_digests(&e);
+    x->extras->n_files += key_is_file(e.member.key, row->rec.rec.mode, row->rec.rec.size);
     if (rc == 0)
         rc = add_link(x, &e);
+    if (rc == 0)
+        rc = e.place == VALUE_IN_EXTRAS ? write_value(x, row, &e) : separate_if_sparse(x, row, &e);
+    if (rc == 0)
+        rc = add_digests(&e);
     buf_clear(&x->line);
     if (rc == 0)
         rc = manifest_encode(&x->line, &e);
@@ -197,8 +220,9 @@ static int write_entry(struct extras *x, const struct cut_row *row)
 }
 
 /* -EAGAIN: the nodes have lost the cut. A snapshot never changes, so the next cut can go on. */
-static int scan(struct extras *x, const struct snap *snap)
+static int scan(struct scan *x)
 {
+    const struct snap *snap = x->extras->snap;
     struct cut_page page = {.more = true};
     struct buf prefix = {0};
     struct cut *cut = NULL;
@@ -222,24 +246,24 @@ static int scan(struct extras *x, const struct snap *snap)
     return rc;
 }
 
-int extras_write(struct ctl *ctl, const struct snap *snap, const char *directory,
-                 struct omissions *omissions, uint64_t *n_files, struct err *err)
+int extras_write(struct extras *extras, struct ctl *ctl, struct omissions *omissions,
+                 struct err *err)
 {
-    struct extras x = {ctl->cluster, directory, .omissions = omissions, .err = err};
+    struct scan x = {extras, ctl->cluster, .omissions = omissions, .err = err};
     int rc;
 
-    x.directory_fd = open(directory, O_PATH | O_DIRECTORY | O_CLOEXEC);
+    x.directory_fd = open(extras->directory, O_PATH | O_DIRECTORY | O_CLOEXEC);
     if (x.directory_fd < 0)
         return write_error(&x);
     rc = mkdirat(x.directory_fd, SAVED_EXTRAS, 0700) < 0 ? write_error(&x) : 0;
-    if (rc == 0 && snap->prefix.len == 0)
+    if (rc == 0 && extras->snap->prefix.len == 0)
         rc = write_settings(&x);
     if (rc == 0)
         rc = create_file(&x, SAVED_MANIFEST, &x.manifest);
     if (rc == 0)
-        rc = scan(&x, snap);
+        rc = scan(&x);
     for (unsigned n = 1; rc == -EAGAIN && n < N_CUTS_MAX; n++)
-        rc = scan(&x, snap);
+        rc = scan(&x);
     if (rc == 0)
         footprint_warn(&x.footprint, ctl);
     close(x.directory_fd);
@@ -247,6 +271,10 @@ int extras_write(struct ctl *ctl, const struct snap *snap, const char *directory
     buf_fini(&x.after);
     buf_fini(&x.path);
     buf_fini(&x.line);
-    *n_files = x.n_files;
     return close_file(&x, x.manifest, rc);
+}
+
+void extras_fini(struct extras *extras)
+{
+    sparse_files_fini(&extras->separate);
 }

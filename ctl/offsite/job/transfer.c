@@ -4,7 +4,7 @@
  * restic succeeds on an empty directory, so its exit status is not enough. The mount and the
  * snapshot must still exist afterwards, and restic must have saved as many files as there are.
  */
-#include "ctl/offsite/transfer.h"
+#include "ctl/offsite/job/transfer.h"
 
 #include <inttypes.h>
 #include <jansson.h>
@@ -14,14 +14,6 @@
 #include "common/base/text.h"
 #include "ctl/backup/saved_range.h"
 #include "ctl/offsite/manifest.h"
-#include "ctl/offsite/workspace.h"
-
-struct saving {
-    struct transfer *transfer;
-    struct workspace workspace;
-    uint64_t n_files_needed, n_files_saved;
-    uint64_t n_long_paths; /* at which restic has failed; the extras have those values */
-};
 
 /* --- the mount --- */
 
@@ -41,22 +33,22 @@ static const char *find_kvfs(char path[PATH_MAX])
     return "kvfs";
 }
 
-static int mount_snapshot(struct saving *s, struct err *err)
+static int mount_snapshot(struct transfer *t, struct err *err)
 {
-    const struct ctl *ctl = s->transfer->ctl;
+    const struct ctl *ctl = t->ctl;
     struct command_line c = {0};
     struct buf options = {0};
     char kvfs[PATH_MAX];
     int rc;
 
     buf_add_str(&options, "hard,snapshot=");
-    buf_add_span(&options, s->transfer->snap->name);
+    buf_add_span(&options, t->extras.snap->name);
     if (ctl->token_file != NULL)
         buf_addf(&options, ",token_file=%s", ctl->token_file);
     buf_u8(&options, 0);
     command_line_add(&c, find_kvfs(kvfs), "-f", "-o", (const char *)options.data, ctl->cfg->path,
                      NULL);
-    rc = options.err < 0 ? options.err : workspace_mount(&s->workspace, c, err);
+    rc = options.err < 0 ? options.err : workspace_mount(&t->workspace, SAVED_FILES, c, err);
     buf_fini(&options);
     return rc;
 }
@@ -85,9 +77,9 @@ static struct span below(struct span path, const char *directory)
 }
 
 /* Newer releases of restic describe an error, and older ones at most give its errno. */
-static void note_error(struct saving *s, const json_t *message)
+static void note_error(struct transfer *t, const json_t *message)
 {
-    struct span path = below(span_str(text_at(message, "item")), s->workspace.path);
+    struct span path = below(span_str(text_at(message, "item")), t->workspace.path);
     const json_t *error = json_object_get(message, "error");
     const char *reason = text_at(error, "message");
     int code = (int)number_at(error, "Err");
@@ -95,15 +87,15 @@ static void note_error(struct saving *s, const json_t *message)
     if (reason[0] == '\0')
         reason = code != 0 ? strerror(code) : "it cannot be read";
     if (path.len >= PATH_MAX)
-        s->n_long_paths++;
+        t->n_long_paths++;
     else
-        omissions_add(s->transfer->omissions, below(path, SAVED_FILES), reason);
+        omissions_add(t->omissions, below(path, SAVED_FILES), reason);
 }
 
-static void on_message(void *saving, struct span json)
+static int on_message(void *transfer, struct span json)
 {
-    struct saving *s = saving;
-    struct progress *progress = s->transfer->progress;
+    struct transfer *t = transfer;
+    struct progress *progress = t->progress;
     json_t *message = json_loadb((const char *)json.data, json.len, 0, NULL);
     const char *type = text_at(message, "message_type");
 
@@ -112,68 +104,80 @@ static void on_message(void *saving, struct span json)
         progress->done = progress->n_bytes = number_at(message, "bytes_done");
         progress_update(progress);
     } else if (strcmp(type, "summary") == 0) {
-        s->n_files_saved = number_at(message, "total_files_processed");
-        s->transfer->n_bytes_added = number_at(message, "data_added");
+        t->n_files_saved = number_at(message, "total_files_processed");
+        t->n_bytes_added += number_at(message, "data_added");
     } else if (strcmp(type, "error") == 0 && strcmp(text_at(message, "during"), "scan") != 0) {
-        note_error(s, message);
+        note_error(t, message);
     }
     json_decref(message);
+    return 0;
 }
 
 /* --- saving --- */
 
-static int run_restic(struct saving *s, struct err *err)
+static int run_restic(struct transfer *t, struct err *err)
 {
-    const struct transfer *t = s->transfer;
     struct backup_date date = backup_date(t->backup);
     struct command_line c = t->repository->restic;
+    struct restic_listener listener = {on_message, .ctx = t};
     struct buf tags = {0};
     int rc;
 
     backup_tags(&tags, t->backup);
     buf_u8(&tags, 0);
-    c.directory = s->workspace.path;
+    c.more = buf_span(&t->extras.separate.exclusions);
+    c.directory = t->workspace.path;
     command_line_add(&c, "backup", "--json", "--with-atime", "--time", date.text, "--tag",
                      (const char *)tags.data, SAVED_FILES, SAVED_EXTRAS, NULL);
     if (t->parent != NULL)
         command_line_add(&c, "--parent", t->parent->id, NULL);
     if (!t->progress->visible)
         command_line_add(&c, "--quiet", NULL);
-    t->progress->total = t->snap->n_bytes;
-    rc = tags.err < 0 ? tags.err : repository_run(t->repository, &c, on_message, s, err);
+    t->progress->total = t->extras.snap->n_bytes;
+    rc = tags.err < 0 ? tags.err : repository_run(t->repository, &c, listener, err);
     buf_fini(&tags);
     if (rc == RESTIC_INCOMPLETE)
-        return t->omissions->n + s->n_long_paths > 0 ? 0 : -EIO;
+        return t->omissions->n + t->n_long_paths > 0 ? 0 : -EIO;
     return rc;
 }
 
-static int confirm(const struct saving *s, struct err *err)
+static int confirm(const struct transfer *t, struct err *err)
 {
-    const struct transfer *t = s->transfer;
-    int rc = workspace_check(&s->workspace, err);
+    int rc = workspace_check(&t->workspace, err);
 
     if (rc == 0)
-        rc = saved_range_confirm(&(struct saved_range){.number = t->snap->number}, t->ctl->cluster,
-                                 err);
-    if (rc == 0 && t->omissions->n == 0 && s->n_files_saved < s->n_files_needed)
+        rc = saved_range_confirm(&(struct saved_range){.number = t->extras.snap->number},
+                                 t->ctl->cluster, err);
+    if (rc == 0 && t->omissions->n == 0 && t->n_files_saved < t->extras.n_regular_files)
         rc = err_set(err, -EIO, "restic has saved only %" PRIu64 " of %" PRIu64 " files",
-                     s->n_files_saved, s->n_files_needed);
+                     t->n_files_saved, t->extras.n_regular_files);
     return rc;
+}
+
+int transfer_open(struct transfer *t, struct err *err)
+{
+    int rc = workspace_open(&t->workspace, err);
+
+    if (rc == 0)
+        rc = mount_snapshot(t, err);
+    t->extras.directory = t->workspace.path;
+    return rc < 0 ? rc : extras_write(&t->extras, t->ctl, t->omissions, err);
 }
 
 int transfer_run(struct transfer *t, struct err *err)
 {
-    struct saving s = {.transfer = t};
-    int rc = workspace_open(&s.workspace, SAVED_FILES, err);
+    struct sparse_target target = {t->ctl->cluster, t->repository, t->backup,
+                                   .omissions = t->omissions};
+    int rc = sparse_files_save(&t->extras.separate, &target, err);
 
+    t->n_bytes_added = target.n_bytes_added;
     if (rc == 0)
-        rc = mount_snapshot(&s, err);
-    if (rc == 0)
-        rc = extras_write(t->ctl, t->snap, s.workspace.path, t->omissions, &s.n_files_needed, err);
-    if (rc == 0)
-        rc = run_restic(&s, err);
-    if (rc == 0)
-        rc = confirm(&s, err);
-    workspace_close(&s.workspace);
-    return rc;
+        rc = run_restic(t, err);
+    return rc < 0 ? rc : confirm(t, err);
+}
+
+void transfer_close(struct transfer *t)
+{
+    workspace_close(&t->workspace);
+    extras_fini(&t->extras);
 }

@@ -3,35 +3,22 @@
  * cluster's table of backups, and its snapshots. Unless noted, calls block, need an admin token,
  * and return 0 or -errno with a text in err.
  */
-#ifndef KVFS_CTL_OFFSITE_JOB_H
-#define KVFS_CTL_OFFSITE_JOB_H
+#ifndef KVFS_CTL_OFFSITE_JOB_JOB_H
+#define KVFS_CTL_OFFSITE_JOB_JOB_H
 
 #include "common/cluster/cluster_catalog.h"
 #include "common/proto/snapshot/backup_table.h"
 #include "ctl/offsite/repository.h"
 
-#define KEEP_DEFAULT "last=3,daily=7,weekly=5,monthly=12"
-#define N_KEEP_RULES 6U
-
-/* clang-format off */
-#define JOB_OPTIONS REPOSITORY_OPTIONS, \
-    {.name = "prefix", .value = "PREFIX", .help = "Save only keys that begin with PREFIX."}, \
-    {.name = "keep", .value = "RULES", .fallback = "`" KEEP_DEFAULT "`", \
-     .help = "Keep the last backup of so many days, weeks and months, or `all`.", \
-     .details = "The rules are `last`, `hourly`, `daily`, `weekly`, `monthly` and `yearly`, " \
-                "as in `restic forget`."}
-/* clang-format on */
-
 /* Starts as {0}. Its owner finishes the repository, even after an error. */
 struct offsite_job {
     struct repository repository;
     struct span prefix;
-    char keep[N_KEEP_RULES][32]; /* restic's option for each rule, or empty */
-    struct cluster *cluster;     /* borrowed */
+    struct cluster *cluster; /* borrowed */
 };
 
-/* Reads JOB_OPTIONS, as repository_configure() does. */
-int offsite_configure(struct offsite_job *job, const struct ctl *ctl, struct err *err);
+/* Sets the prefix, and calls repository_locate(). Needs no cluster. */
+int offsite_locate(struct offsite_job *job, const struct ctl *ctl, struct err *err);
 /* Sets job->cluster, and checks that it and the token allow backups. */
 int offsite_connect(struct offsite_job *job, struct ctl *ctl, struct err *err);
 
@@ -51,10 +38,13 @@ int offsite_change(const struct offsite_job *job, offsite_change_fn *change, voi
                    struct err *err);
 /* Sets *out to the table's origin, or to 0 if the cluster never had a job. */
 int offsite_read_origin(struct cluster *cluster, uint64_t *out, struct err *err);
+/* Sets *out to the enabled_us of the job's entry, or to 0 if it has none. */
+int offsite_read_enabled(const struct offsite_job *job, uint64_t *out, struct err *err);
 
 /* Names a run's snapshot. The result is in *out, which has CATALOG_NAME_LEN_MAX bytes. */
 struct span offsite_snapshot_name(const struct offsite_job *job, uint64_t run_id, char *out);
-/* Deletes the job's snapshots whose number is below this one. */
-int offsite_delete_snapshots(const struct offsite_job *job, uint64_t below, struct err *err);
+/* Deletes the job's snapshots with a number from `first` to `last`. Returns how many, or -errno. */
+int offsite_delete_snapshots(const struct offsite_job *job, uint64_t first, uint64_t last,
+                             struct err *err);
 
 #endif

@@ -1,5 +1,5 @@
 /* lease.c - each step is one conditional write of the table, and is safe to repeat. */
-#include "ctl/offsite/lease.h"
+#include "ctl/offsite/job/lease.h"
 
 #include <poll.h>
 #include <stdio.h>
@@ -128,7 +128,7 @@ static int acquire(void *ctx, struct backup_table *t, struct backup_job *entry)
     entry->run = (struct backup_run){l->id, l->job->repository.id, 0, a->now_us, span_str(l->host)};
     l->origin = t->origin;
     l->n_good_runs = entry->n_good_runs;
-    l->is_enabled = entry->enabled_us != 0;
+    l->enabled_us = entry->enabled_us;
     return 0;
 }
 
