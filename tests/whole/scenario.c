@@ -61,7 +61,7 @@ static void run_with_faults(void)
     for (unsigned i = 0; i < world.n_seats; i++)
         seat_occupy(&world.seats[i]);
     for (uint64_t n = workloads_use_http() ? draw_between(1, 3) : 0; n > 0; n--)
-        program_start(NULL);
+        program_spawn(NULL);
     cold_keys_start();
     faults_run();
 }

@@ -176,7 +176,7 @@ static void keep_mounted(void *arg)
         struct session *session = session_start(s);
 
         for (unsigned i = 0; session != NULL && i < s->n_programs; i++)
-            program_start(session);
+            program_spawn(session);
         if (session != NULL)
             session_await_end(session);
         vt_sleep(draw_scale(10 * VT_MS, RESTART_MAX_US));

@@ -50,7 +50,7 @@ static void run_steps(void *arg)
     list_remove(&p->link);
 }
 
-void program_start(struct session *session)
+void program_spawn(struct session *session)
 {
     struct program *p = program_new(session);
 

@@ -50,7 +50,7 @@ struct program {
 /* A program that the calling thread drives itself. Never freed. */
 struct program *program_new(struct session *session);
 /* Starts one that runs random steps, until its session or the faults have ended. */
-void program_start(struct session *session);
+void program_spawn(struct session *session);
 /* Returns a program that is still running, or NULL. */
 const struct program *program_find_running(void);
 struct file_ref program_file(const struct program *p); /* of its latest call */
