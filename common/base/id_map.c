@@ -3,6 +3,7 @@
 
 #include <assert.h>
 #include <errno.h>
+#include <stdbool.h>
 #include <stdlib.h>
 
 #include "common/base/hash.h"
@@ -49,13 +50,23 @@ int id_map_rehash(struct id_map *m)
     return 0;
 }
 
+static bool is_full(const struct id_map *m)
+{
+    return m->n_used >= m->cap / 4 * 3;
+}
+
+size_t id_map_len_after_add(const struct id_map *m)
+{
+    return (m->cap == 0 ? CAP_MIN : is_full(m) ? 2 * m->cap : m->cap) * sizeof(*m->slots);
+}
+
 int id_map_set(struct id_map *m, uint64_t id, uint64_t value)
 {
     assert(id != 0);
     if (m->cap == 0 || probe(m, id)->id != id) {
         if (value == 0)
             return 0;
-        if (m->n_used >= m->cap / 4 * 3 && id_map_rehash(m) < 0)
+        if (is_full(m) && id_map_rehash(m) < 0)
             return -ENOMEM;
         m->n_used++;
     }

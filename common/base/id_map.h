@@ -23,6 +23,8 @@ void id_map_fini(struct id_map *m); /* leaves it empty */
 uint64_t id_map_get(const struct id_map *m, uint64_t id);
 /* id must not be 0. 0 or -ENOMEM; changing or removing an id cannot fail. */
 int id_map_set(struct id_map *m, uint64_t id, uint64_t value);
+/* Returns the most bytes that the table may take once another id is added. */
+size_t id_map_len_after_add(const struct id_map *m);
 /* Resizes the table for the ids that remain. 0, or -ENOMEM with the table unchanged. */
 int id_map_rehash(struct id_map *m);
 

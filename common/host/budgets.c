@@ -35,6 +35,7 @@ static const struct {
     [MEMORY_TABLE_CACHE]  = { 32 * MIB,  8 * MIB},
     [MEMORY_WRITE_BUFFER] = { 16 * MIB,  4 * MIB},
     [MEMORY_REDIS_VIEWS]  = { 64 * MIB, 16 * MIB},
+    [MEMORY_SCRUB]        = { 64 * MIB,  2 * MIB},
 };
 /* clang-format on */
 

@@ -46,6 +46,7 @@ enum memory_use {
     MEMORY_TABLE_CACHE,  /* RocksDB evicts from it */
     MEMORY_WRITE_BUFFER, /* RocksDB has two for each column family; writers wait for a flush */
     MEMORY_REDIS_VIEWS,  /* the largest view is evicted and its walk fails; writers never wait */
+    MEMORY_SCRUB,        /* its table of verified blocks; others are read for each snapshot */
     N_MEMORY_USES,
 };
 

@@ -17,6 +17,7 @@
 #include "common/ring/config.h"
 #include "common/ring/membership.h"
 #include "node/replica/durable/incarnations.h"
+#include "node/replica/scrub_pass.h"
 #include "node/replica/tables/changes.h"
 #include "node/replica/tables/dead_ranges.h"
 #include "node/replica/tables/digests.h"
@@ -266,21 +267,20 @@ bool replica_index_needed(const struct replica *r);
 const struct digests *replica_digests(const struct replica *r);
 
 /*
- * Reads and verifies records and values in key order, from behind *pos (empty: from the start),
- * until about `bytes` are read, and advances *pos, which is opaque. A flat value is read whole; a
- * tree may take many calls. out->done: the end was reached. Damaged keys are reported to
- * on_damage(); unless only blocks are bad, they are refused until they are stored anew. Calls
- * on_tombstone(arg, key, version) for every tombstone dated before old_counter of which
- * this node is the first replica, and likewise for aliases and records with an intent. Blocks on
- * the disk; holds no lock for long. stop: as for replica_index(). -EBADMSG: the store itself is
- * damaged.
+ * Reads and verifies records and values in key order, from where the pass is, until about `bytes`
+ * are read. A flat value is read whole; a tree may take many calls. out->done: the end was reached,
+ * and the caller finishes the pass to begin the next. Damaged keys are reported to on_damage();
+ * unless only blocks are bad, they are refused until they are stored anew. Calls on_tombstone() for
+ * every tombstone dated before old_counter of which this node is the first replica, and likewise
+ * for aliases and records with an intent. Blocks on the disk; holds no lock for long. stop: as for
+ * replica_index(). -EBADMSG: the store itself is damaged.
  */
 struct scrub_result {
     uint64_t n_keys, n_bytes, n_damaged;
     bool done;
 };
 typedef void scrub_tombstone_fn(void *arg, struct span key, const struct record *rec);
-int replica_scrub(struct replica *r, struct buf *pos, uint64_t bytes, uint64_t old_counter,
+int replica_scrub(struct replica *r, struct scrub_pass *pass, uint64_t bytes, uint64_t old_counter,
                   scrub_tombstone_fn *on_tombstone, void *arg, const _Atomic bool *stop,
                   struct scrub_result *out);
 /*

@@ -257,13 +257,14 @@ static int scrub_present(struct replica *r, struct span key, const _Atomic bool 
 }
 
 /* Verifies a tree from *offset on, until res counts `bytes`. *offset is 0 once it is finished. */
-static int scrub_tree(struct replica *r, struct span key, const struct record *rec, uint64_t bytes,
-                      uint64_t *offset, struct scrub_result *res)
+static int scrub_tree(struct replica *r, struct span key, const struct record *rec,
+                      struct scrub_pass *pass, uint64_t bytes, uint64_t *offset,
+                      struct scrub_result *res)
 {
     int err = 0;
 
     while (err == 0 && *offset < rec->size && res->n_bytes < bytes)
-        err = stored_tree_verify(r, key, rec, offset, &res->n_bytes);
+        err = stored_tree_verify(r, key, rec, pass, offset, &res->n_bytes);
     if (err < 0 || *offset >= rec->size)
         *offset = 0;
     res->n_damaged += err == -EBADMSG; /* the repair verifies the rest */
@@ -274,16 +275,22 @@ static int scrub_tree(struct replica *r, struct span key, const struct record *r
  * A position of the scrub is a u64 offset within a tree, 0 if the key is finished, and the key.
  * Seeks to where the scrub goes on.
  */
-static int scrub_seek(struct store *s, struct store_iter *it, struct span pos, uint64_t *offset)
+static int scrub_seek(struct store *s, struct store_iter *it, struct scrub_pass *pass,
+                      uint64_t *offset)
 {
-    struct cursor c = cursor_of(pos);
+    struct cursor c = cursor_of(buf_span(&pass->pos));
     struct span key;
+    int err = scrub_pass_bound(pass, s, it);
 
     *offset = cursor_u64(&c);
     key = cursor_bytes(&c, cursor_left(&c));
-    if (*offset == 0)
-        return scan_seek_above(s, it, key);
-    s->ops->iter_seek(it, key);
+    if (err == 0 && *offset == 0)
+        err = scan_seek_above(s, it, key);
+    else if (err == 0)
+        s->ops->iter_seek(it, key);
+    if (err < 0)
+        return err;
+    scrub_pass_skip_later(pass, s, it);
     if (!s->ops->iter_valid(it) || !span_eq(s->ops->iter_key(it), key))
         *offset = 0;
     return 0;
@@ -376,7 +383,7 @@ int replica_find_crossing_aliases(struct replica *r, struct buf *pos, scrub_tomb
     return sweep(r, pos, is_crossing_alias, 0, found, arg);
 }
 
-int replica_scrub(struct replica *r, struct buf *pos, uint64_t bytes, uint64_t old_counter,
+int replica_scrub(struct replica *r, struct scrub_pass *pass, uint64_t bytes, uint64_t old_counter,
                   scrub_tombstone_fn *on_tombstone, void *arg, const _Atomic bool *stop,
                   struct scrub_result *out)
 {
@@ -389,7 +396,8 @@ int replica_scrub(struct replica *r, struct buf *pos, uint64_t bytes, uint64_t o
 
     if (err < 0)
         return err;
-    err = scrub_seek(s, it, buf_span(pos), &offset);
+    err = scrub_seek(s, it, pass, &offset);
+    replica_note_damage(r, err);
     while (err == 0 && s->ops->iter_valid(it) && res.n_bytes < bytes) {
         struct span key = s->ops->iter_key(it), record = s->ops->iter_record(it);
         bool is_tree;
@@ -400,21 +408,25 @@ int replica_scrub(struct replica *r, struct buf *pos, uint64_t bytes, uint64_t o
         is_tree = err == 0 && record_is_tree(&rec);
         if (err == -EBADMSG || (err == 0 && rec.size > 0))
             err = scrub_present(r, key, stop, &res);
+        if (err == -EINTR)
+            break; /* the next start verifies this key */
         if (err == 0 && is_tree)
-            err = scrub_tree(r, key, &rec, bytes, &offset, &res);
+            err = scrub_tree(r, key, &rec, pass, bytes, &offset, &res);
         else
             offset = 0;
         if (err == -EPROTO || err == -EREMCHG)
             err = 0; /* from a newer program, which alone can judge it, or about to be erased */
         res.n_keys += offset == 0;
         res.n_bytes += key.len + record.len;
-        buf_clear(pos);
-        buf_u64(pos, offset);
-        buf_add_span(pos, key);
+        buf_clear(&pass->pos);
+        buf_u64(&pass->pos, offset);
+        buf_add_span(&pass->pos, key);
         if (err == 0)
-            err = pos->err;
-        if (err == 0 && offset == 0)
+            err = pass->pos.err;
+        if (err == 0 && offset == 0) {
             s->ops->iter_next(it);
+            scrub_pass_skip_later(pass, s, it);
+        }
     }
     if (err == 0) {
         err = s->ops->iter_err(it);

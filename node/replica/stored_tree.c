@@ -140,8 +140,21 @@ static int descend(struct store *s, const struct record *rec, uint64_t offset,
     return 0;
 }
 
+static void omit_verified(struct chunk_map *map, const struct scrub_pass *pass)
+{
+    unsigned n = 0;
+
+    for (unsigned i = 0; i < map->n; i++) {
+        map->refs[n] = map->refs[i];
+        map->offsets[n] = map->offsets[i];
+        n += !scrub_pass_has_verified(pass, map->refs[n]);
+    }
+    map->n = n;
+}
+
+/* pass is NULL unless the scrub is reading. */
 static int load_chunk(struct replica *r, struct span key, const struct record *rec, uint64_t offset,
-                      struct block_buffer *b, struct chunk_map *map)
+                      const struct scrub_pass *pass, struct block_buffer *b, struct chunk_map *map)
 {
     uint64_t left = rec->size - offset;
     unsigned n_data = left < CHUNK_SIZE ? (unsigned)left / BLOCK_LEN_MAX + 1 : CHUNK_BLOCKS;
@@ -150,6 +163,8 @@ static int load_chunk(struct replica *r, struct span key, const struct record *r
     assert(offset % CHUNK_SIZE == 0 && offset < rec->size);
     if (err == 0)
         err = descend(r->opts.store, rec, offset, b, map);
+    if (err == 0 && pass != NULL)
+        omit_verified(map, pass);
     if (err == 0)
         err = load_all(b, r->opts.store, map->refs, map->n);
     /* On a full disk, a value may be replaced and collected while it is being read. */
@@ -163,16 +178,18 @@ int stored_tree_load_chunk(struct replica *r, struct span key, const struct reco
 {
     struct chunk_map map;
 
-    return load_chunk(r, key, rec, offset, out, &map);
+    return load_chunk(r, key, rec, offset, NULL, out, &map);
 }
 
 int stored_tree_verify(struct replica *r, struct span key, const struct record *rec,
-                       uint64_t *offset, uint64_t *n_bytes)
+                       struct scrub_pass *pass, uint64_t *offset, uint64_t *n_bytes)
 {
     struct block_buffer buffer;
     struct chunk_map map;
-    int err = load_chunk(r, key, rec, *offset, &buffer, &map);
+    int err = load_chunk(r, key, rec, *offset, pass, &buffer, &map);
 
+    for (unsigned i = 0; err == 0 && i < map.n; i++)
+        scrub_pass_note_verified(pass, map.refs[i]);
     if (err == 0)
         *offset = map.end;
     *n_bytes += buffer.len;
@@ -198,7 +215,7 @@ static int reader_read(struct store_reader *base, void *out, size_t len, uint64_
     int err;
 
     leases_hold(t->r->leases, t->rec.root);
-    err = load_chunk(t->r, span_of(t->key, t->key_len), &t->rec, offset, &buffer, &map);
+    err = load_chunk(t->r, span_of(t->key, t->key_len), &t->rec, offset, NULL, &buffer, &map);
     memset(out, 0, len);
     for (unsigned i = 0; err == 0 && i < map.n && map.offsets[i] < len; i++) {
         struct span bytes = buffer.blocks[buffer.n - map.n + i].bytes;

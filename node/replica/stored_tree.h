@@ -43,10 +43,10 @@ int stored_tree_load_chunk(struct replica *r, struct span key, const struct reco
                            uint64_t offset, struct block_buffer *out);
 /*
  * Verifies the chunk at *offset, with errors as above, and advances past it or past the hole that
- * it lies in. Adds the bytes that it has read to *n_bytes.
+ * it lies in. Skips the data blocks that the pass has verified. Adds the bytes read to *n_bytes.
  */
 int stored_tree_verify(struct replica *r, struct span key, const struct record *rec,
-                       uint64_t *offset, uint64_t *n_bytes);
+                       struct scrub_pass *pass, uint64_t *offset, uint64_t *n_bytes);
 /* Opens the value for verified reads of one chunk each. Every read renews its lease. */
 int stored_tree_open(struct replica *r, struct span key, const struct record *rec,
                      struct store_reader **out);

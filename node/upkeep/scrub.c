@@ -16,6 +16,8 @@
 #define SAVE_EVERY_MAX_US 60000000u
 /* u64 first_us, last_us, size and pass_bytes; then the position. Versions up to 0.4.0 ignore it. */
 #define STATE_SCRUB "scrub"
+/* u64 last_us, which identifies the pass, and its last_snapshot. Versions up to 0.8.0 ignore it. */
+#define STATE_BOUND "scrub-bound"
 
 static uint64_t mono_us(const struct scrub *s)
 {
@@ -25,6 +27,33 @@ static uint64_t mono_us(const struct scrub *s)
 static uint64_t wall_us(const struct scrub *s)
 {
     return s->opts.clock->wall_us(s->opts.clock);
+}
+
+/* A pass that an older version began has no bound, and takes one at its next step. */
+static void load_bound(struct scrub *s)
+{
+    struct buf state = {0};
+    struct cursor c;
+    uint64_t last_us;
+
+    (void)s->opts.store->ops->state_get(s->opts.store, STATE_BOUND, &state);
+    c = cursor_of(buf_span(&state));
+    last_us = cursor_u64(&c);
+    s->pass.last_snapshot = cursor_u64(&c);
+    s->pass.is_bounded = s->has_saved_bound = c.err == 0 && last_us == s->last_us;
+    buf_fini(&state);
+}
+
+static void save_bound(struct scrub *s)
+{
+    struct store *store = s->opts.store;
+    struct buf state = {0};
+
+    buf_u64(&state, s->last_us);
+    buf_u64(&state, s->pass.last_snapshot);
+    s->has_saved_bound =
+        state.err == 0 && store->ops->state_put(store, STATE_BOUND, buf_span(&state)) == 0;
+    buf_fini(&state);
 }
 
 void scrub_load(struct scrub *s)
@@ -39,7 +68,9 @@ void scrub_load(struct scrub *s)
     s->size = cursor_u64(&c);
     s->pass_bytes = cursor_u64(&c);
     if (c.err == 0)
-        buf_set(&s->pos, cursor_bytes(&c, cursor_left(&c)));
+        buf_set(&s->pass.pos, cursor_bytes(&c, cursor_left(&c)));
+    if (s->pass.pos.len > 0)
+        load_bound(s);
     s->saved_us = mono_us(s);
     buf_fini(&state);
 }
@@ -51,11 +82,13 @@ static void save(struct scrub *s)
 
     if (store->ops->reserve_is_at_stake != NULL && store->ops->reserve_is_at_stake(store))
         return;
+    if (s->pass.is_bounded && !s->has_saved_bound)
+        save_bound(s);
     buf_u64(&state, s->first_us);
     buf_u64(&state, s->last_us);
     buf_u64(&state, s->size);
     buf_u64(&state, s->pass_bytes);
-    buf_add_span(&state, buf_span(&s->pos));
+    buf_add_span(&state, buf_span(&s->pass.pos));
     if (state.err == 0)
         (void)store->ops->state_put(store, STATE_SCRUB, buf_span(&state));
     s->saved_us = mono_us(s);
@@ -64,7 +97,7 @@ static void save(struct scrub *s)
 
 void scrub_save(struct scrub *s)
 {
-    if (s->pos.len > 0)
+    if (s->pass.pos.len > 0)
         save(s);
 }
 
@@ -95,14 +128,20 @@ static int count_digests(struct scrub *s, struct bg_step *step)
 /*
  * Returns how long to pause after a step that read so much. The store may have grown a lot since
  * the last pass. A pause ends with the period at the latest; a pass that is late keeps its pace.
+ *
+ * A pass that has read more than the store holds is chasing writes, such as recordings that are
+ * named by time. It then speeds up so that all its further pauses add up to half a period.
  */
 static uint64_t pause_us(const struct scrub *s, uint64_t n_bytes, uint64_t size)
 {
     uint64_t period = s->opts.period_us, end = s->due_us, now = mono_us(s);
     uint64_t most = now < end ? end - now : period;
-    double us = (double)period * (double)n_bytes /
-                (double)max_u64(size, replica_n_bytes(s->opts.replica));
+    double expected = (double)max_u64(size, replica_n_bytes(s->opts.replica));
+    double us = (double)period * (double)n_bytes / expected;
+    double overrun = (double)s->pass_bytes / expected;
 
+    if (overrun > 1)
+        us /= overrun * overrun * overrun;
     return us < (double)most ? (uint64_t)us : most;
 }
 
@@ -112,7 +151,7 @@ static uint64_t pause_us(const struct scrub *s, uint64_t n_bytes, uint64_t size)
  */
 static uint64_t first_pause_us(const struct scrub *s, uint64_t n_bytes, uint64_t step_us)
 {
-    uint64_t size = max_u64(max_u64(s->size, s->pass_bytes), STEP_BYTES);
+    uint64_t size = s->size != 0 ? s->size : max_u64(s->pass_bytes, STEP_BYTES);
     uint64_t in_time_us = pause_us(s, n_bytes, size) / 2;
 
     return max_u64(pause_us(s, n_bytes, max_u64(size, SIZE_GUESS)),
@@ -134,7 +173,7 @@ static uint64_t sleep_us(const struct scrub *s)
 {
     uint64_t age_us = wall_us(s) - s->last_us;
 
-    if (!s->opts.in_bursts || s->pos.len > 0 || s->last_us == 0)
+    if (!s->opts.in_bursts || s->pass.pos.len > 0 || s->last_us == 0)
         return 0;
     return s->opts.period_us - min_u64(age_us, s->opts.period_us);
 }
@@ -148,9 +187,9 @@ static int verify(struct scrub *s, struct bg_step *step)
     step->pause_us = sleep_us(s);
     if (step->pause_us > 0)
         return BG_IDLE;
-    if (s->pos.len == 0)
+    if (s->pass.pos.len == 0)
         s->due_us = now + s->opts.period_us;
-    err = replica_scrub(s->opts.replica, &s->pos, STEP_BYTES, old, s->opts.on_tombstone,
+    err = replica_scrub(s->opts.replica, &s->pass, STEP_BYTES, old, s->opts.on_tombstone,
                         s->opts.arg, step->stop, &res);
     if (err < 0)
         return fail(s, "scrub", err, step);
@@ -170,7 +209,8 @@ static int verify(struct scrub *s, struct bg_step *step)
     s->n_passes++;
     s->size = max_u64(s->pass_bytes, STEP_BYTES);
     s->pass_bytes = 0;
-    buf_clear(&s->pos);
+    scrub_pass_fini(&s->pass);
+    s->has_saved_bound = false;
     save(s);
     step->pause_us = s->due_us - min_u64(mono_us(s), s->due_us);
     return BG_IDLE;
@@ -199,5 +239,5 @@ struct scrub_progress scrub_progress(const struct scrub *s)
 
 void scrub_fini(struct scrub *s)
 {
-    buf_fini(&s->pos);
+    scrub_pass_fini(&s->pass);
 }

@@ -39,7 +39,8 @@ struct scrub {
     uint64_t saved_us; /* when the progress was last stored */
 
     /* Of the pass under way: */
-    struct buf pos;
+    struct scrub_pass pass;
+    bool has_saved_bound;
     uint64_t due_us; /* when the next begins; 0 if this one was resumed */
     uint64_t pass_bytes;
     uint64_t size; /* of the whole store, by the last pass; 0: there was none */

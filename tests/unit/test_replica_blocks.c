@@ -777,7 +777,7 @@ static void a_bad_block_is_reported_and_the_others_are_served(void **state)
 static void the_scrub_resumes_within_a_tree_and_skips_its_holes(void **state)
 {
     struct scrub_result res = {0};
-    struct buf pos = {0};
+    struct scrub_pass pass = {0};
     unsigned n_steps = 0;
     struct tree t;
 
@@ -786,12 +786,12 @@ static void the_scrub_resumes_within_a_tree_and_skips_its_holes(void **state)
     corrupt(t.blocks[FAR_DATA].ref);
     for (; !res.done && n_steps < 10; n_steps++) {
         assert_int_equal(rig->n_damage_told, 0);
-        assert_int_equal(replica_scrub(rig->r, &pos, 1, 0, NULL, NULL, NULL, &res), 0);
+        assert_int_equal(replica_scrub(rig->r, &pass, 1, 0, NULL, NULL, NULL, &res), 0);
     }
     assert_int_equal(n_steps, 4); /* five chunks, of which two are one hole */
     assert_int_equal(res.n_damaged, 1);
     assert_int_equal(rig->n_damage_told, 1);
-    buf_fini(&pos);
+    scrub_pass_fini(&pass);
 }
 
 /* --- pulls ------------------------------------------------------------------------------------ */

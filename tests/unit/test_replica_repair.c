@@ -1122,18 +1122,18 @@ static struct scrub_result scrub(struct rig *f, uint64_t step, uint64_t old_coun
                                  struct found *found, unsigned *n_steps)
 {
     struct scrub_result sum = {0}, res;
-    struct buf pos = {0};
+    struct scrub_pass pass = {0};
 
     *n_steps = 0;
     do {
         assert_true(++*n_steps < 10000);
         assert_int_equal(
-            replica_scrub(f->r, &pos, step, old_counter, note_tombstone, found, NULL, &res), 0);
+            replica_scrub(f->r, &pass, step, old_counter, note_tombstone, found, NULL, &res), 0);
         sum.n_keys += res.n_keys;
         sum.n_bytes += res.n_bytes;
         sum.n_damaged += res.n_damaged;
     } while (!res.done);
-    buf_fini(&pos);
+    scrub_pass_fini(&pass);
     return sum;
 }
 
@@ -1210,7 +1210,8 @@ static void a_scrub_ends_in_the_midst_of_a_large_value_when_it_is_told_to(void *
     struct rig *f = *state;
     struct store_ops ops = *f->store->ops;
     struct scrub_result res;
-    struct buf pos = {0}, sums = {0}, record = {0};
+    struct scrub_pass pass = {0};
+    struct buf sums = {0}, record = {0};
     struct record rec = {.version = rig_ballot(10), .size = 100 * CHUNK_SIZE};
     uint8_t *zeros = calloc(1, CHUNK_SIZE);
 
@@ -1224,15 +1225,16 @@ static void a_scrub_ends_in_the_midst_of_a_large_value_when_it_is_told_to(void *
     plain_ops = f->store->ops;
     ops.get = get_endless;
     f->store->ops = &ops;
-    assert_int_equal(replica_scrub(f->r, &pos, 1, 0, note_tombstone, NULL, &stop_reading, &res),
+    assert_int_equal(replica_scrub(f->r, &pass, 1, 0, note_tombstone, NULL, &stop_reading, &res),
                      -EINTR);
     assert_int_equal(n_reads, 1);
+    assert_int_equal(pass.pos.len, 0); /* the key has not been verified */
     assert_int_equal(replica_n_damaged(f->r), 0);
     f->store->ops = plain_ops;
     free(zeros);
     buf_fini(&sums);
     buf_fini(&record);
-    buf_fini(&pos);
+    scrub_pass_fini(&pass);
 }
 
 static void a_scrub_names_old_tombstones_where_this_node_comes_first(void **state)
@@ -1279,7 +1281,7 @@ static void a_store_that_cannot_be_walked_is_reported(void **state)
     struct store_ops bad_ops = *f->store->ops;
     struct message m = rig_message(f, MSG_LIST, "");
     struct scrub_result res;
-    struct buf pos = {0};
+    struct scrub_pass pass = {0};
     struct got g = {0};
 
     plain_ops = f->store->ops;
@@ -1295,7 +1297,7 @@ static void a_store_that_cannot_be_walked_is_reported(void **state)
     assert_int_equal(f->n_store_damage_told, 2);
     assert_int_equal(replica_index(f->r, NULL), -EBADMSG);
     assert_int_equal(f->n_store_damage_told, 3);
-    assert_int_equal(replica_scrub(f->r, &pos, 1, 0, note_tombstone, NULL, NULL, &res), -EBADMSG);
+    assert_int_equal(replica_scrub(f->r, &pass, 1, 0, note_tombstone, NULL, NULL, &res), -EBADMSG);
     assert_int_equal(f->n_store_damage_told, 4);
     f->store->ops = plain_ops;
     got_fini(&g);

@@ -401,7 +401,7 @@ struct sim_node {
     struct timer expiry_timer;
     struct op *expiring; /* its batch, or NULL */
     uint64_t expiry_pause_us;
-    struct buf scrubbed; /* how far the scrub is */
+    struct scrub_pass scrubbed;
     struct buf *damaged; /* keys found damaged, which repair must be told */
     unsigned n_damaged;
 };

@@ -123,7 +123,7 @@ static void on_scrub(struct timer *t)
     (void)replica_scrub(n->replica, &n->scrubbed, bytes, repair_old_counter(n->repair),
                         on_tombstone, n, NULL, &res);
     if (res.done)
-        buf_clear(&n->scrubbed);
+        scrub_pass_fini(&n->scrubbed);
     if (replica_index_needed(n->replica))
         count_all(n);
     sim_timer_set(n->sim, t, n->sim->now_us + n->sim->opts.scrub_us, n->agent);
@@ -311,7 +311,7 @@ static void agent_end(struct sim_node *n)
     n->prober = NULL;
     n->agent = NULL;
     forget_damaged(n);
-    buf_fini(&n->scrubbed);
+    scrub_pass_fini(&n->scrubbed);
 }
 
 /* --- coming and going ------------------------------------------------------------------------ */
