@@ -194,6 +194,13 @@ static int visit_record(struct space_survey *t, struct span key, struct span enc
     return record_is_tree(&rec) ? visit_block(t, rec.root, rec.size) : 0;
 }
 
+static bool is_in_phase(struct store *s, struct store_iter *it, const struct space_survey *t)
+{
+    if (t->phase == SPACE_OF_LIVE)
+        return s->ops->iter_valid(it);
+    return is_at_snapshot(s, it) && key_number(s->ops->iter_key(it)) <= t->last_number;
+}
+
 /* Returns 1 at the end of the phase's keys. */
 static int visit_records(struct store *s, struct store_iter *it, struct space_survey *t)
 {
@@ -206,7 +213,7 @@ static int visit_records(struct store *s, struct store_iter *it, struct space_su
     for (unsigned n = 0; err == 0 && n < SURVEY_STEP; n++) {
         if (t->phase == SPACE_OF_LIVE && is_at_snapshot(s, it))
             s->ops->iter_seek(it, span_str("\1")); /* no internal key behind them has a file */
-        if (t->phase == SPACE_OF_LIVE ? !s->ops->iter_valid(it) : !is_at_snapshot(s, it))
+        if (!is_in_phase(s, it, t))
             return s->ops->iter_err(it) < 0 ? s->ops->iter_err(it) : 1;
         if (t->phase == SPACE_OF_SNAPSHOTS && t->unread.len > 0 &&
             key_number(s->ops->iter_key(it)) != t->number)

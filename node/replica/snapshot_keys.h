@@ -18,8 +18,10 @@ int replica_has_snapshots(struct replica *r);
  */
 int replica_erase_snapshots(struct replica *r, const struct catalog *c, struct buf *pos);
 
-/* A pass that counts the bytes which deleting snapshots would free. Starts as {0}. */
+/* A pass that counts the bytes which deleting snapshots would free. */
 struct space_survey {
+    /* The caller sets this, and zeroes the rest. Later snapshots could keep a pass from ending. */
+    uint64_t last_number;
     enum { SPACE_OF_LIVE, SPACE_OF_SNAPSHOTS } phase;
     uint64_t n_bytes;   /* for all of them, so far; a block below a root counts as full */
     struct id_map sole; /* likewise for each alone, by its number */

@@ -170,6 +170,7 @@ static bool begin_survey(struct snapshot_tasks *st, uint64_t now)
                      change / WALK_BYTES_GAIN, st->survey_us, now))
         return false;
     st->surveyed.last_number = is_creating(&st->catalog) ? 0 : st->catalog.last_number;
+    st->survey.last_number = st->catalog.last_number;
     st->surveyed.n_snapshots = st->catalog.n;
     st->surveyed.bytes_named = bytes_named;
     return true;
