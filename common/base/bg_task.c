@@ -31,6 +31,24 @@ static void pause_locked(struct bg_task *t, uint64_t us)
     t->woken = false;
 }
 
+static uint64_t unfinished_us_locked(const struct bg_task *t, uint64_t now_us)
+{
+    return t->status.unfinished_us + (t->counted_us != 0 ? now_us - t->counted_us : 0);
+}
+
+/* The result of a step decides whether the step counts, with the pauses before and after it. */
+static void count_locked(struct bg_task *t, const struct bg_step *step, int result)
+{
+    bool counts = result != BG_IDLE && result != -EHOSTDOWN;
+    uint64_t now_us = clock_awake_us();
+
+    if (step->has_finished && result >= 0)
+        t->status.unfinished_us = 0;
+    else if (counts)
+        t->status.unfinished_us = unfinished_us_locked(t, now_us);
+    t->counted_us = counts ? now_us : 0;
+}
+
 static void record_locked(struct bg_task *t, const struct bg_step *step, int result)
 {
     bool is_outage = result == -EHOSTDOWN || result == -ENOSPC;
@@ -64,8 +82,11 @@ static void *run(void *arg)
         int result;
 
         t->begun_us = clock_awake_us();
+        if (t->counted_us == 0) /* this step may never end */
+            t->counted_us = t->begun_us;
         pthread_mutex_unlock(&lock);
         step.pause_us = 0;
+        step.has_finished = false;
         step.why.msg[0] = '\0';
         result = type->step(t->arg, &step);
         if (result < 0) {
@@ -76,8 +97,11 @@ static void *run(void *arg)
         }
         pthread_mutex_lock(&lock);
         t->begun_us = 0;
+        count_locked(t, &step, result);
         record_locked(t, &step, result);
     }
+    t->status.unfinished_us = unfinished_us_locked(t, clock_awake_us());
+    t->counted_us = 0;
     t->thread_state = BG_THREAD_ENDED;
     pthread_cond_broadcast(&t->changed);
     pthread_mutex_unlock(&lock);
@@ -101,15 +125,32 @@ static int create_thread(struct bg_task *t)
     return err;
 }
 
+void bg_task_watch(struct bg_task *t, uint64_t limit_us, uint64_t unfinished_us)
+{
+    t->status.limit_us = limit_us;
+    t->status.unfinished_us = unfinished_us;
+}
+
+uint64_t bg_task_unfinished_us(const struct bg_task *t)
+{
+    uint64_t us;
+
+    pthread_mutex_lock(&lock);
+    us = unfinished_us_locked(t, clock_awake_us());
+    pthread_mutex_unlock(&lock);
+    return us;
+}
+
 int bg_task_start(struct bg_task *t, const struct bg_type *type, void *arg)
 {
     char name[16];
     int err;
 
     t->arg = arg;
-    t->status = (struct bg_status){.type = type};
     pthread_cond_init(&t->changed, NULL);
     pthread_mutex_lock(&lock);
+    t->status = (struct bg_status){
+        .type = type, .unfinished_us = t->status.unfinished_us, .limit_us = t->status.limit_us};
     err = create_thread(t);
     if (err == 0) {
         t->thread_state = BG_THREAD_RUNS;
@@ -170,6 +211,7 @@ void bg_tasks_visit(void (*fn)(void *arg, const struct bg_status *status), void 
         const struct bg_task *t = container_of(at, struct bg_task, link);
         struct bg_status status = t->status;
 
+        status.unfinished_us = unfinished_us_locked(t, clock_awake_us());
         if (t->begun_us != 0)
             status.step_us = clock_awake_us() - t->begun_us;
         if (t->begun_us != 0 && status.state == BG_IDLE)

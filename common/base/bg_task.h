@@ -29,6 +29,7 @@ struct bg_step {
     uint64_t n_done;          /* the task's progress in its unit; kept from step to step */
     uint64_t pause_us;        /* until the next step; 0 unless set */
     struct err why;           /* of a failure; strerror() unless set */
+    bool has_finished;        /* set by a step that has ended a pass, or has caught up */
 };
 
 struct bg_type {
@@ -49,6 +50,12 @@ struct bg_status {
     struct err why;
     uint64_t failed_us; /* when, by the wall clock */
     bool keeps_failing; /* its steps have failed without a break for long enough to be a problem */
+    /*
+     * The running time since a step last set has_finished, except while the task was idle or lacked
+     * a quorum. Neither the date nor a suspend affects it.
+     */
+    uint64_t unfinished_us;
+    uint64_t limit_us; /* the task is overdue beyond this; 0: it is not watched */
 };
 
 /* {0} is a task that has not started. The fields are private. */
@@ -62,8 +69,13 @@ struct bg_task {
     bool woken;
     uint64_t begun_us; /* of the step under way; 0: there is none */
     uint64_t failing_since_us;
+    uint64_t counted_us; /* status.unfinished_us is as of then, and grows; 0: it stands still */
     struct bg_status status;
 };
+
+/* Before the start: sets the task's limit, and the time that earlier processes have counted. */
+void bg_task_watch(struct bg_task *t, uint64_t limit_us, uint64_t unfinished_us);
+uint64_t bg_task_unfinished_us(const struct bg_task *t); /* any thread, also after the stop */
 
 /* Starts the thread, which takes no signals. Borrows type until bg_task_stop(). 0 or -errno. */
 int bg_task_start(struct bg_task *t, const struct bg_type *type, void *arg);

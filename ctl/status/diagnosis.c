@@ -68,6 +68,12 @@ static const struct advice certificate = {
     "certificate", "Renew it with 'kvctl cert', and copy the new files to the node."};
 static const struct advice task_failing = {
     "task_failing", "Correct the cause before you restart the node. The task retries by itself."};
+static const struct advice scrub_overdue = {
+    "scrub_overdue", "Damage may go unnoticed. Check its disk and its log, or raise --scrub-period "
+                     "if the disk is too slow."};
+static const struct advice task_overdue = {
+    "task_overdue", "Check its disk and its log, and let it run without a restart: see 'Overdue "
+                    "tasks' in docs/operations/operating.md."};
 static const struct advice clock_skew = {
     "clock_skew", "Correct its clock, and keep all clocks synchronized with NTP."};
 static const struct advice clocks_behind = {
@@ -254,10 +260,17 @@ static void check_node(struct buf *problems, const char *id, const struct node_r
 
 static void check_tasks(struct buf *problems, const char *id, const struct node_report *r)
 {
-    for (size_t i = 0; i < r->n_tasks; i++)
-        if (r->tasks[i].keeps_failing)
-            add(problems, task_failing, id, "its task '%s' keeps failing: %s", r->tasks[i].name,
-                r->tasks[i].error.msg);
+    for (size_t i = 0; i < r->n_tasks; i++) {
+        const struct task_report *t = &r->tasks[i];
+
+        if (t->keeps_failing)
+            add(problems, task_failing, id, "its task '%s' keeps failing: %s", t->name,
+                t->error.msg);
+        if (t->unfinished_s > t->limit_s)
+            add(problems, strcmp(t->name, "scrub") == 0 ? scrub_overdue : task_overdue, id,
+                "its task '%s' has worked for %s without finishing", t->name,
+                diagnosis_duration((double)t->unfinished_s).text);
+    }
 }
 
 static void check_links(struct buf *problems, const struct layout *l,

@@ -66,6 +66,8 @@ static void read_tasks(const json_t *tasks, struct node_report *r)
         err_set(&t->error, 0, "%s", text(task, "last_error"));
         t->done = number(task, "done");
         t->step_s = number(task, "step_s");
+        t->unfinished_s = number(task, "unfinished_s");
+        t->limit_s = number(task, "limit_s");
         t->keeps_failing = flag(task, "keeps_failing");
     }
 }

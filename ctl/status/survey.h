@@ -21,6 +21,7 @@ enum health_state {
 struct task_report {
     char name[32], state[16], unit[32], error_at[40];
     uint64_t done, step_s;
+    uint64_t unfinished_s, limit_s; /* both 0 unless the node watches that task */
     bool keeps_failing;
     struct err error; /* the last; may be empty */
 };

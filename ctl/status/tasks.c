@@ -61,6 +61,10 @@ void tasks_put(struct json *j, const struct node_report *r)
         field_number(j, "done", task->done);
         field_text(j, "unit", task->unit);
         field_number(j, "step_s", task->step_s);
+        if (task->limit_s != 0) {
+            field_number(j, "unfinished_s", task->unfinished_s);
+            field_number(j, "limit_s", task->limit_s);
+        }
         if (task->error.msg[0] != '\0') {
             field_text(j, "last_error", task->error.msg);
             field_text(j, "last_error_at", task->error_at);

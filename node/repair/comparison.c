@@ -76,7 +76,7 @@ struct comparison {
     uint64_t missed; /* n_missed of struct copy_totals, when the bulk copy began */
 
     uint64_t n_refusals, difference; /* as in struct peer_copies */
-    uint64_t same_us;
+    uint64_t ended_us, same_us;
     uint64_t caught_up; /* n_caught_up of struct copy_totals, when the bulk copy began */
     bool is_behind;     /* see comparison_is_behind() */
     bool sources[]; /* by node: a replica of a key that this node must copy */
@@ -160,7 +160,8 @@ static void comparison_done(struct comparison *c)
     uint64_t mended = c->opts.n_mended(c->opts.arg), rest_us;
 
     note_outcome(c);
-    c->rested_us = repair_now_us(c->part) + rest_after_walk_us(c);
+    c->ended_us = repair_now_us(c->part);
+    c->rested_us = c->ended_us + rest_after_walk_us(c);
     c->n_failed = 0;
     c->n_in_vain = c->step >= KEYS && mended == c->mended ? c->n_in_vain + 1 : 0;
     c->mended = mended;
@@ -621,6 +622,11 @@ void comparison_note_missed(struct comparison *c)
 {
     if (n_missed(c) > copies_of(c)->n_missing)
         copies_note_missing(copies_of(c), n_missed(c));
+}
+
+uint64_t comparison_ended_us(const struct comparison *c)
+{
+    return c->ended_us;
 }
 
 uint64_t comparison_same_us(const struct comparison *c)

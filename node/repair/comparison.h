@@ -53,6 +53,7 @@ bool comparison_is_behind(const struct comparison *c);
 uint64_t comparison_n_behind(const struct comparison *c);
 /* Of that one, too: enters its first failures in the peer's copies, without waiting for its end. */
 void comparison_note_missed(struct comparison *c);
+uint64_t comparison_ended_us(const struct comparison *c); /* monotonic: last completed; 0: never */
 uint64_t comparison_same_us(const struct comparison *c); /* wall clock: last found the same; 0 */
 
 #endif

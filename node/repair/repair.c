@@ -82,6 +82,20 @@ static uint64_t all_same_us(const struct repair *rp)
     return least == UINT64_MAX ? 0 : least;
 }
 
+static uint64_t all_compared_us(const struct repair *rp)
+{
+    uint64_t least = UINT64_MAX;
+
+    for (unsigned i = 0; i < rp->n_peers; i++) {
+        const struct repair_peer *peer = &rp->part.peers[i];
+
+        if (peer->whole && peer->comparison != NULL &&
+            comparison_ended_us(peer->comparison) < least)
+            least = comparison_ended_us(peer->comparison);
+    }
+    return least;
+}
+
 static bool is_behind_any(const struct repair *rp)
 {
     for (unsigned i = 0; i < rp->n_peers; i++) {
@@ -125,6 +139,7 @@ static void publish(void *arg)
         .n_dropped = tombstones_n_dropped(rp->tombstones),
         .is_catching_up = rp->comparisons.copying != NULL,
         .last_same_us = all_same_us(rp),
+        .all_compared_us = all_compared_us(rp),
     };
 
     recovery_progress(rp->recovery, &p);

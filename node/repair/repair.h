@@ -82,6 +82,8 @@ struct repair_progress {
     uint64_t n_mended, n_healed, n_dropped; /* since the start */
     uint64_t n_failed;                      /* attempts that failed; they will be repeated */
     uint64_t last_same_us; /* wall clock: each peer was found the same since; 0: not yet */
+    /* Monotonic: each peer that votes has been compared since. UINT64_MAX: there is none. */
+    uint64_t all_compared_us;
 };
 void repair_get_progress(struct repair *rp, struct repair_progress *out);
 /* Unknown for a peer that does not vote, or shares no keys with this node. Any thread. */

@@ -70,6 +70,7 @@ struct collector {
     struct id_map damaged_owners; /* the next MARK reports their keys */
     int last_err;
     unsigned n_failures; /* cycles in a row */
+    bool has_finished;   /* a cycle, since replica_collect() last reported that */
 };
 
 /* Marks blocks. owner 0: no record is known to reach them. */
@@ -228,8 +229,10 @@ static int compact_step(struct collector *c)
 
     if (more < 0)
         leases_collect_later(c->r->leases);
-    if (more <= 0)
+    if (more <= 0) {
+        c->has_finished = c->last_err == 0;
         TRANSITION(transitions, c->phase, IDLE);
+    }
     return 0;
 }
 
@@ -354,6 +357,12 @@ static void expire_leases(struct collector *c)
     retained_expire(c->r->retained, pressure);
 }
 
+/* Backups that always overlap would keep every cycle from beginning. */
+static bool is_held_up(const struct collector *c)
+{
+    return cuts_hold_blocks(c->r->cuts) && leases_want_cycle(c->r->leases);
+}
+
 int replica_collect(struct replica *r, struct bg_step *step)
 {
     struct collector *c = r->collector;
@@ -372,7 +381,9 @@ int replica_collect(struct replica *r, struct bg_step *step)
     if (step_locked(c))
         step->pause_us =
             collector_disk_is_full(c) ? 0 : STEP_REST * (replica_now_us(c->r) - start_us);
-    result = c->phase != IDLE ? BG_WORKING : BG_IDLE;
+    result = c->phase != IDLE || is_held_up(c) ? BG_WORKING : BG_IDLE;
+    step->has_finished = c->has_finished;
+    c->has_finished = false;
     if (c->last_err < 0)
         result = err_set(&step->why, c->last_err, "%s", explain(c->last_err));
     pthread_mutex_unlock(&c->lock);

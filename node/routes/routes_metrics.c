@@ -1,4 +1,5 @@
 /* routes_metrics.c - /metrics: the state of this process, for Prometheus. */
+#include <inttypes.h>
 #include <stdlib.h>
 
 #include "common/base/prometheus.h"
@@ -104,6 +105,29 @@ static void write_repair(struct upkeep *upkeep, struct buf *out)
                (double)scrub.age_us / 1e6);
     prom_gauge(out, "kvfs_scrub_period_seconds", "The time that a scrub should take.",
                (double)scrub.period_us / 1e6);
+}
+
+static void write_unfinished(void *out, const struct bg_status *s)
+{
+    if (s->limit_us != 0)
+        buf_addf(out, "kvfs_task_unfinished_seconds{task=\"%s\"} %" PRIu64 "\n", s->type->name,
+                 s->unfinished_us / 1000000);
+}
+
+static void write_limit(void *out, const struct bg_status *s)
+{
+    if (s->limit_us != 0)
+        buf_addf(out, "kvfs_task_limit_seconds{task=\"%s\"} %" PRIu64 "\n", s->type->name,
+                 s->limit_us / 1000000);
+}
+
+static void write_tasks(struct buf *out)
+{
+    prom_head(out, "kvfs_task_unfinished_seconds", "gauge",
+              "For how long a background task has worked since it last finished, across restarts.");
+    bg_tasks_visit(write_unfinished, out);
+    prom_head(out, "kvfs_task_limit_seconds", "gauge", "The task is overdue beyond this time.");
+    bg_tasks_visit(write_limit, out);
 }
 
 static void write_needed(struct service *s, struct buf *out)
@@ -240,6 +264,7 @@ static void send_metrics(struct task *t)
     if (s->replica != NULL) {
         write_replica(s->replica, out);
         write_repair(s->upkeep, out);
+        write_tasks(out);
         write_needed(s, out);
         write_expiry(upkeep_expirer(s->upkeep), cluster_now(s->cluster), out);
         write_snapshots(upkeep_snapshots(s->upkeep), out);

@@ -130,6 +130,10 @@ static void add_task(void *arg, const struct bg_status *s)
     field_number(j, "step_s", s->step_us / 1000000);
     if (s->keeps_failing)
         field_flag(j, "keeps_failing", true);
+    if (s->limit_us != 0) {
+        field_number(j, "unfinished_s", s->unfinished_us / 1000000);
+        field_number(j, "limit_s", s->limit_us / 1000000);
+    }
     if (s->err < 0) {
         field_text(j, "last_error", listing->hide_keys ? strerror(-s->err) : s->why.msg);
         peers_json_wall(j, "last_error_at", s->failed_us);

@@ -17,6 +17,7 @@
 #define OWN_PAGE 512u
 #define OVERDUE_PAGE 128u
 #define OVERDUE_NS 700000000
+#define BEHIND_NS INT64_C(60000000000) /* a busy node always has keys that are a little late */
 #define RETRY_US 400000u
 #define DOUBT_REST_US 1000000u
 #define END_NS (INT64_MAX - HORIZON_NS - 1)
@@ -165,6 +166,12 @@ static uint64_t pause_us(const struct expirer *e, int64_t now_ns)
     return max_u64(PAUSE_MIN_US, min_u64((uint64_t)own_in_ns / 1000, PAUSE_MAX_US));
 }
 
+static bool is_behind(const struct expirer *e, int64_t now_ns)
+{
+    return is_sweeping(&e->own) || is_sweeping(&e->overdue) ||
+           (e->oldest_ns != 0 && now_ns - e->oldest_ns > BEHIND_NS);
+}
+
 uint64_t expirer_step(struct expirer *e, struct time_reading now)
 {
     int64_t now_ns = (int64_t)now.reached_us * 1000, added_ns = expiries_take_earliest(e->replica);
@@ -175,6 +182,7 @@ uint64_t expirer_step(struct expirer *e, struct time_reading now)
     e->batch = (struct expire_batch){0};
     e->own.from_ns = earlier(e->own.from_ns, added_ns);
     e->overdue.from_ns = earlier(e->overdue.from_ns, added_ns);
+    e->state = EXPIRER_WAITING;
     if (now.basis == TIME_OWN_CLOCK || replica_format(e->replica) < 3 || !replica_votes(e->replica))
         return PAUSE_MAX_US;
     find_own(e, now_ns);
@@ -185,6 +193,7 @@ uint64_t expirer_step(struct expirer *e, struct time_reading now)
     }
     if (e->batch.keys.err < 0)
         buf_fini(&e->batch.keys);
+    e->state = e->err < 0 || is_behind(e, now_ns) ? EXPIRER_BEHIND : EXPIRER_CAUGHT_UP;
     return pause_us(e, now_ns);
 }
 

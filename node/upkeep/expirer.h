@@ -16,6 +16,12 @@ struct expiry_sweep {
     uint64_t rest_us; /* no pass begins before this monotonic time */
 };
 
+enum expirer_state {
+    EXPIRER_WAITING, /* this node may not expire keys now */
+    EXPIRER_BEHIND,  /* it is amid a sweep, or a key is long overdue */
+    EXPIRER_CAUGHT_UP,
+};
+
 /* The caller sets the first four, which are borrowed, and zeroes the rest. */
 struct expirer {
     struct replica *replica;
@@ -27,7 +33,8 @@ struct expirer {
     struct expiry_sweep own, overdue, doubtful;
     struct lineup lineup;
     struct buf rows;
-    int err; /* why the index could not be read the last time; else 0 */
+    enum expirer_state state; /* as of the last step */
+    int err;                  /* why the index could not be read the last time; else 0 */
     /* For any thread: */
     _Atomic uint64_t n_expired, n_failed;
     _Atomic int64_t oldest_ns; /* the expiry of the first overdue key; 0: there is none */

@@ -87,5 +87,6 @@ int quota_sync_step(struct quota_sync *s, struct bg_step *step)
     } else if (err == 0) {
         step->pause_us = s->refresh_us - now_us;
     }
+    step->has_finished = err == 0;
     return err < 0 && err != -EHOSTDOWN ? err : BG_IDLE; /* others report a lack of quorum */
 }

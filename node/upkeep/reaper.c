@@ -295,6 +295,7 @@ int reaper_step(struct reaper *r, struct bg_step *step)
         return BG_WORKING;
     }
     put_down(r);
+    step->has_finished = r->pos.len == 0 && list_empty(&r->resting);
     if (err < 0)
         step->pause_us = FAILED_US;
     else if (replica_is_busy(r->opts.replica))

@@ -207,6 +207,7 @@ static int verify(struct scrub *s, struct bg_step *step)
     }
     s->last_us = wall_us(s);
     s->n_passes++;
+    step->has_finished = true;
     s->size = max_u64(s->pass_bytes, STEP_BYTES);
     s->pass_bytes = 0;
     scrub_pass_fini(&s->pass);

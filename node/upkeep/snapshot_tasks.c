@@ -133,7 +133,7 @@ static void publish_survey(struct snapshot_tasks *st)
     st->survey.sole = (struct id_map){0};
 }
 
-static int survey(struct snapshot_tasks *st)
+static int survey(struct snapshot_tasks *st, struct bg_step *step)
 {
     uint64_t start_us = now_us(st);
     int ret = st->catalog.n > 0 ? replica_measure_snapshots(st->opts.replica, &st->survey) : 1;
@@ -143,6 +143,7 @@ static int survey(struct snapshot_tasks *st)
         return 0;
     if (ret == 1)
         publish_survey(st);
+    step->has_finished = ret == 1 && st->refresh_us != 0; /* or the catalog has yet to be read */
     space_survey_fini(&st->survey);
     st->survey_us =
         st->catalog.n > 0 ? now_us(st) + SURVEY_US + SURVEY_REST * st->survey_busy_us : 0;
@@ -194,7 +195,7 @@ int snapshot_tasks_maintain(struct snapshot_tasks *st, struct waiter *w, struct 
         step->pause_us = now_us(st) - start_us;
     } else {
         if (is_surveying(st) || begin_survey(st, start_us))
-            ret = survey(st);
+            ret = survey(st, step);
         if (is_surveying(st))
             step->pause_us = STEP_REST * (now_us(st) - start_us);
     }

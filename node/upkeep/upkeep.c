@@ -16,6 +16,7 @@
 #include "node/upkeep/reaper.h"
 #include "node/upkeep/redating.h"
 #include "node/upkeep/rehoming.h"
+#include "node/upkeep/task_times.h"
 #include "node/upkeep/watchlist.h"
 
 /* At most so many notes are on their way to the loop. What is dropped will be found again. */
@@ -29,6 +30,9 @@
 #define REPLAY_TURNS 4u
 #define SWEEP_RETRY_US 1000000u
 #define SWEEP_BUSY_REST 4u /* times the duration of a step */
+#define REPAIR_LOOK_US 10000000u /* after a start, all peers that are up have responded by then */
+#define DAY_US (86400 * UINT64_C(1000000))
+#define SCRUB_LIMIT_PERIODS 3u
 
 enum {
     SCRUB,
@@ -47,6 +51,8 @@ enum {
     SWEEP,
     TURNS,
     BACKUPS,
+    REPAIR,
+    TASK_TIMES,
     N_TASKS
 };
 
@@ -60,6 +66,9 @@ struct upkeep {
 
     struct bg_task tasks[N_TASKS];
     struct waiter *waiters[N_TASKS]; /* of their calls to the cluster */
+    uint64_t limits_us[N_TASKS];
+    struct task_times task_times;
+    uint64_t repaired_us; /* monotonic: when the task `repair` last finished */
     struct scrub scrub;
     struct snapshot_tasks *snapshot_tasks;
     struct reaper *reaper;
@@ -407,8 +416,11 @@ static int expire(void *arg, struct bg_step *step)
     int err;
 
     step->pause_us = expirer_step(&up->expirer, cluster_now(up->cluster));
-    if (batch->keys.len == 0)
+    step->has_finished = up->expirer.state == EXPIRER_CAUGHT_UP;
+    if (batch->keys.len == 0 && up->expirer.err < 0)
         return up->expirer.err;
+    if (batch->keys.len == 0)
+        return up->expirer.state == EXPIRER_BEHIND ? BG_WORKING : BG_IDLE;
     err = cluster_run(up->cluster, start_expiring, batch, up->waiters[EXPIRE], &step->why);
     step->n_done += batch->n_expired;
     if (err == 0 && batch->n_failed > 0)
@@ -472,6 +484,35 @@ static void on_earlier_turn(void *arg)
     bg_task_wake(&((struct upkeep *)arg)->tasks[TURNS]);
 }
 
+/*
+ * The engine runs on the loop, so this only follows it. Recoveries, ring changes and peers that are
+ * down have their own reports.
+ */
+static int follow_repair(void *arg, struct bg_step *step)
+{
+    struct upkeep *up = arg;
+    const struct layout *l = replica_layout(up->replica);
+    struct repair_progress p;
+
+    repair_get_progress(up->repair, &p);
+    step->n_done = p.n_compared;
+    step->pause_us = REPAIR_LOOK_US;
+    step->has_finished = ring_n_replicas(l->ring) == 1;
+    if (step->has_finished || p.recovering || l->phase != LAYOUT_STABLE ||
+        p.all_compared_us == UINT64_MAX)
+        return BG_IDLE;
+    if (p.all_compared_us <= up->repaired_us)
+        return BG_WORKING;
+    up->repaired_us = up->opts.clock->mono_us(up->opts.clock);
+    step->has_finished = true;
+    return BG_IDLE;
+}
+
+static int save_times(void *up, struct bg_step *step)
+{
+    return task_times_step(&((struct upkeep *)up)->task_times, step);
+}
+
 /* A task whose steps also have other work to do in time does not back off. */
 static const struct bg_type types[N_TASKS] = {
     [SCRUB] = {"scrub", "keys", verify, .backoff_max_us = BACKOFF_MAX_US},
@@ -490,7 +531,22 @@ static const struct bg_type types[N_TASKS] = {
     [SWEEP] = {"sweep", "steps", .step = sweep},
     [TURNS] = {"turns", "turns", .step = expire_turns},
     [BACKUPS] = {"backups", "reads", .step = follow_backups},
+    [REPAIR] = {"repair", "comparisons", follow_repair, .delay_us = REPAIR_LOOK_US},
+    [TASK_TIMES] = {"task-times", "checks", .step = save_times},
 };
+
+/* A walk reads less than the scrub, so an operator who allows for a slow disk covers both. */
+static void watch_tasks(struct upkeep *up)
+{
+    uint64_t *limits_us = up->limits_us, walk_us = max_u64(up->opts.scrub_period_us, 7 * DAY_US);
+
+    limits_us[SCRUB] = SCRUB_LIMIT_PERIODS * up->opts.scrub_period_us;
+    limits_us[REPAIR] = limits_us[COLLECT] = limits_us[REAP] = limits_us[SNAPSHOTS] = walk_us;
+    limits_us[EXPIRE] = limits_us[QUOTAS] = DAY_US;
+    up->task_times =
+        (struct task_times){up->opts.store, N_TASKS, up->tasks, types, .limits_us = limits_us};
+    task_times_load(&up->task_times);
+}
 
 /* --- life ------------------------------------------------------------------------------------- */
 
@@ -544,6 +600,7 @@ int upkeep_start(struct upkeep *up, struct cluster *cluster)
         .arg = up,
     };
     scrub_load(&up->scrub);
+    watch_tasks(up);
     up->redating = (struct redating){up->replica, cluster, .waiter = up->waiters[REDATE]};
     up->rehoming = (struct rehoming){up->replica, cluster, .waiter = up->waiters[LINKS]};
     up->quota_sync.opts = (struct quota_sync_opts){
@@ -570,6 +627,7 @@ void upkeep_stop(struct upkeep *up)
     for (unsigned i = 0; i < N_TASKS; i++)
         bg_task_stop(&up->tasks[i]);
     scrub_save(&up->scrub);
+    task_times_save(&up->task_times);
     /* Peers may have told this node their marks since the last step. */
     (void)replica_save_marks(up->replica, &(bool){false}, &(struct bg_step){0});
 }
@@ -581,6 +639,7 @@ void upkeep_free(struct upkeep *up)
     for (unsigned i = 0; i < N_TASKS; i++)
         waiter_free(up->waiters[i]);
     scrub_fini(&up->scrub);
+    task_times_fini(&up->task_times);
     snapshot_tasks_free(up->snapshot_tasks);
     reaper_free(up->reaper);
     cleanup_fini(&up->cleanup);

@@ -85,10 +85,20 @@ groups:
           summary: Damaged keys are not being repaired. Check the node's disk and the other replicas.
 
       - alert: KvfsScrubOverdue
-        expr: kvfs_scrub_age_seconds > 3 * kvfs_scrub_period_seconds
+        # Older nodes export only the age, which downtime and a wrong clock also raise.
+        expr: >
+          kvfs_task_unfinished_seconds{task="scrub"} > ignoring (task) kvfs_task_limit_seconds{task="scrub"}
+          or (kvfs_scrub_age_seconds > 3 * kvfs_scrub_period_seconds
+            unless ignoring (task) kvfs_task_limit_seconds)
         labels: {severity: warning}
         annotations:
           summary: No full scrub has ended for three periods. Check the task scrub, or raise --scrub-period if the disk is too slow.
+
+      - alert: KvfsTaskOverdue
+        expr: kvfs_task_unfinished_seconds{task!="scrub"} > kvfs_task_limit_seconds
+        labels: {severity: warning}
+        annotations:
+          summary: A background task has worked for too long without finishing. Run kvctl status.
 
       - alert: KvfsSnapshotOverdue
         expr: max by (job) (kvfs_snapshot_overdue_seconds) > 1800

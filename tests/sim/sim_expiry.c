@@ -316,11 +316,35 @@ static void only_due_rows_are_read_also_after_a_restart(void **state)
     sim_free(s);
 }
 
+static void an_expirer_is_behind_while_a_key_is_long_overdue(void **state)
+{
+    struct sim *s = start_sim(1, 3, 0);
+    struct sim_client *cl = sim_client_start(s, 5000);
+    const struct expirer *e = &s->nodes[0].expirer;
+
+    (void)state;
+    planted = NO_FAULT;
+    sim_run(s, LEARN_US);
+    put_keys(cl, "due", 1, TTL_MS);
+    sim_run(s, TTL_MS * 500);
+    for (unsigned i = 1; i < s->opts.n_nodes; i++)
+        sim_node_freeze(&s->nodes[i], s->now_us + 80 * SECOND_US);
+    sim_run(s, 30 * SECOND_US);
+    assert_int_equal(e->state, EXPIRER_CAUGHT_UP);
+    sim_run(s, 45 * SECOND_US);
+    assert_int_equal(e->state, EXPIRER_BEHIND);
+    sim_run(s, 15 * SECOND_US);
+    assert_expiring(s, "due", 1, false);
+    assert_int_equal(e->state, EXPIRER_CAUGHT_UP);
+    sim_free(s);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(keys_expire_on_time_whichever_way_a_node_fails),
         cmocka_unit_test(only_due_rows_are_read_also_after_a_restart),
+        cmocka_unit_test(an_expirer_is_behind_while_a_key_is_long_overdue),
         cmocka_unit_test(expiring_is_linearizable_and_never_early),
         cmocka_unit_test(planted_faults_are_noticed),
     };

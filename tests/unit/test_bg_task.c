@@ -13,6 +13,8 @@
 #include "common/base/bg_task.h"
 #include "common/base/clock.h"
 
+#define EARLIER_US 1000000000U
+
 /* A task whose steps begin freely, and end as the test says. */
 struct puppet {
     struct bg_task task;
@@ -20,6 +22,7 @@ struct puppet {
     int result;
     const char *why;
     uint64_t pause_us;
+    bool finishes;
     struct bg_step *step;
 };
 
@@ -32,6 +35,7 @@ static int puppet_step(void *arg, struct bg_step *step)
     sem_wait(&p->may_end);
     step->n_done++;
     step->pause_us = p->pause_us;
+    step->has_finished = p->finishes;
     return p->why != NULL ? err_set(&step->why, p->result, "%s", p->why) : p->result;
 }
 
@@ -74,6 +78,7 @@ static int setup(void **state)
     sem_init(&p.begun, 0, 0);
     sem_init(&p.may_end, 0, 0);
     bg_task_wake(&p.task); /* is allowed before the start */
+    bg_task_watch(&p.task, EARLIER_US, EARLIER_US);
     *state = &p;
     return bg_task_start(&p.task, &puppet_type, &p) < 0 ? -1 : sem_wait(&p.begun);
 }
@@ -152,9 +157,33 @@ static void failures_in_a_row_double_the_pause_up_to_the_limit(void **state)
     }
 }
 
+static void unfinished_time_adds_up_while_a_task_works_or_fails_until_it_finishes(void **state)
+{
+    struct puppet *p = *state;
+    uint64_t us;
+
+    while (status_now().unfinished_us == EARLIER_US) /* grows within a step, which may hang */
+        (void)poll(NULL, 0, 1);
+    assert_int_equal(end_step(p, BG_IDLE, NULL).unfinished_us, EARLIER_US);
+    assert_int_equal(end_step(p, -EHOSTDOWN, NULL).unfinished_us, EARLIER_US);
+    (void)poll(NULL, 0, 1);
+    (void)end_step(p, BG_WORKING, NULL);
+    us = end_step(p, BG_IDLE, NULL).unfinished_us;
+    assert_true(us > EARLIER_US);
+    p->finishes = true;
+    (void)poll(NULL, 0, 1);
+    (void)end_step(p, -EIO, NULL);
+    p->finishes = false;
+    assert_true(end_step(p, BG_IDLE, NULL).unfinished_us > us);
+    p->finishes = true;
+    assert_int_equal(end_step(p, BG_IDLE, NULL).unfinished_us, 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(
+            unfinished_time_adds_up_while_a_task_works_or_fails_until_it_finishes, setup, teardown),
         cmocka_unit_test_setup_teardown(the_state_follows_the_steps_and_the_last_error_outlasts_it,
                                         setup, teardown),
         cmocka_unit_test_setup_teardown(a_wake_up_during_a_step_is_not_lost, setup, teardown),

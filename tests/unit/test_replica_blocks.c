@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "common/proto/session_tag.h"
+#include "node/replica/cuts.h"
 #include "node/replica/tables/retained.h"
 #include "node/replica/tables/walk_cost.h"
 #include "tests/lib/unit/replica_rig.h"
@@ -32,6 +33,14 @@ static uint64_t counter;
 static struct got got;
 static struct store_ops real_ops, hooked_ops;
 static struct rig *rig;
+static bool is_backing_up;
+
+__typeof__(cuts_hold_blocks) __real_cuts_hold_blocks, __wrap_cuts_hold_blocks;
+
+bool __wrap_cuts_hold_blocks(const struct cuts *c)
+{
+    return is_backing_up || __real_cuts_hold_blocks(c);
+}
 
 static int setup(void **state)
 {
@@ -774,6 +783,26 @@ static void a_bad_block_is_reported_and_the_others_are_served(void **state)
     assert_true(got.a.has_value);
 }
 
+static void a_collection_that_backups_hold_up_counts_as_unfinished(void **state)
+{
+    struct bg_step last = {0};
+    struct tree t;
+
+    (void)state;
+    is_backing_up = true;
+    make_garbage(&t);
+    for (unsigned i = 0; i < CYCLE_STEPS; i++) {
+        assert_int_equal(replica_collect(rig->r, &last), BG_WORKING);
+        assert_false(last.has_finished);
+    }
+    is_backing_up = false;
+    for (unsigned i = 0; !last.has_finished; i++) {
+        assert_true(i < CYCLE_STEPS);
+        (void)replica_collect(rig->r, &last);
+    }
+    assert_int_equal(n_stored(&t), 0);
+}
+
 static void the_scrub_resumes_within_a_tree_and_skips_its_holes(void **state)
 {
     struct scrub_result res = {0};
@@ -856,6 +885,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         TEST(a_pull_stores_only_the_named_blocks_from_a_permitted_source),
+        TEST(a_collection_that_backups_hold_up_counts_as_unfinished),
         TEST(nothing_is_stored_before_its_children),
         TEST(a_block_damaged_in_transit_is_refused),
         TEST(a_refused_accept_leaves_its_blocks_for_the_next),
