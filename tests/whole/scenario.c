@@ -7,6 +7,7 @@
 
 #include "tests/whole/checks/disks.h"
 #include "tests/whole/checks/old_readers.h"
+#include "tests/whole/checks/progress.h"
 #include "tests/whole/faults/faults.h"
 #include "tests/whole/machines/cold_keys.h"
 #include "tests/whole/machines/mounts.h"
@@ -188,6 +189,8 @@ static void check_leftovers(struct program *p)
     if (restarts)
         nodes_restart_all();
     vt_sleep(EPISODE_AFTERMATH_US);
+    if (chance(400))
+        check_background_progress();
     p = mount_checker();
     require_success(p, do_open(p, "lock", O_RDWR | O_CREAT, &d));
     require_success(p, do_lock(&d, BY_FLOCK, F_WRLCK, true));
