@@ -30,6 +30,9 @@ bool restic_is_retrying(struct span line)
 
 /* --- failures --- */
 
+#define NO_REPOSITORY                                                                              \
+    "no repository was found; check that it can be reached, or create it with 'kvctl offsite "     \
+    "enable'"
 #define NO_SUCH_ID "no matching ID found"
 #define ABSENT "no such file or directory", "does not exist", "not found", "Not Found"
 
@@ -40,10 +43,10 @@ static const struct failure {
     const char *symptoms[N_SYMPTOMS_MAX + 1];
     const char *remedy;
 } failures[] = {
-    {RESTIC_NO_REPOSITORY, .is_lasting = true,
-     .symptoms = {"Is there a repository at", "bucket does not exist"},
-     .remedy = "no repository was found; check that it can be reached, or create it with 'kvctl "
-               "offsite enable'"},
+    {RESTIC_NO_REPOSITORY, .symptoms = {"Is there a repository at"}, .remedy = NO_REPOSITORY},
+    /* Each server has its own words for a missing bucket. */
+    {RESTIC_NO_REPOSITORY, .is_lasting = true, .subject = "Stat(<config",
+     .symptoms = {"bucket", "Bucket"}, .remedy = NO_REPOSITORY},
     {RESTIC_LOCKED, .symptoms = {"is already locked"},
      .remedy = "another program has locked the repository; if none runs, use 'restic unlock "
                "--remove-all'"},
