@@ -20,6 +20,9 @@ struct budget {
     _Atomic uint64_t used;
     _Atomic unsigned n_waiting;
     struct list queue, holders;
+    uint64_t small_len;  /* held by claims below BUDGET_LEAN_LEN */
+    uint64_t turn;       /* counts the heads of the queue, from 1 */
+    uint64_t passed_len; /* held by transfers that have passed the present head */
     uint64_t shed_us; /* when to shed a transfer, unless the queue moves before */
     bool is_stopped;
 };
@@ -36,6 +39,11 @@ static struct budget_claim *claim_at(struct list *link)
 
 /* --- accounting ------------------------------------------------------------------------------- */
 
+static uint64_t if_small(uint64_t len)
+{
+    return len < BUDGET_LEAN_LEN ? len : 0;
+}
+
 static void set_len_locked(struct budget_claim *c, uint64_t len)
 {
     struct budget *b = c->budget;
@@ -46,6 +54,9 @@ static void set_len_locked(struct budget_claim *c, uint64_t len)
         list_remove(&c->link);
     if (len < c->len && b->n_waiting > 0)
         bg_task_wake(&b->task);
+    if (c->passed_turn == b->turn)
+        b->passed_len = b->passed_len - c->len + len;
+    b->small_len = b->small_len - if_small(c->len) + if_small(len);
     b->used = b->used - c->len + len;
     c->len = len;
 }
@@ -61,14 +72,43 @@ static uint64_t limit_locked(const struct budget *b, enum budget_purpose purpose
     return purpose == FOR_LARGE_BUFFERS ? plentiful : plentiful / 3 * 2;
 }
 
-/* True if the claim has room for len bytes, and may have them before those that wait ahead. */
-static bool may_grant_locked(const struct budget_claim *c, uint64_t len, bool is_first)
+static bool fits_locked(const struct budget_claim *c, uint64_t len)
 {
     uint64_t max = c->budget->opts.max, of_others = c->budget->used - c->len;
 
     if (len < BUDGET_LEAN_LEN)
         return of_others + len <= max;
-    return is_first && (of_others == 0 || of_others + len <= max - max / 8);
+    return of_others == 0 || of_others + len <= max - max / 8;
+}
+
+/* The head must fit beside all who have passed it, however long they stay. */
+static bool may_pass_locked(const struct budget_claim *c, uint64_t len,
+                            const struct budget_claim *head)
+{
+    const struct budget *b = c->budget;
+    uint64_t max = b->opts.max, passed = b->passed_len + len;
+
+    if (len < BUDGET_LEAN_LEN)
+        return head->wanted >= BUDGET_LEAN_LEN && b->small_len - c->len + len <= max / 8;
+    return len < head->wanted && passed <= head->wanted && passed + head->wanted <= max - max / 4;
+}
+
+/* Raises the claim to len bytes, if they fit and it need not yield to the head of the queue. */
+static bool grant_locked(struct budget_claim *c, uint64_t len)
+{
+    struct budget *b = c->budget;
+    bool passes = !list_empty(&b->queue) && b->queue.next != &c->link;
+
+    if (!fits_locked(c, len) || (passes && !may_pass_locked(c, len, claim_at(b->queue.next))))
+        return false;
+    if (c->done != NULL)
+        list_remove(&c->link);
+    set_len_locked(c, len);
+    if (passes && len >= BUDGET_LEAN_LEN && c->passed_turn != b->turn) {
+        c->passed_turn = b->turn;
+        b->passed_len += len;
+    }
+    return true;
 }
 
 static bool is_covered(const struct budget_claim *c, uint64_t len)
@@ -166,10 +206,8 @@ static int reserve_locked(struct budget_claim *c, uint64_t len, budget_done_fn *
 {
     struct budget *b = c->budget;
 
-    if (may_grant_locked(c, len, b->n_waiting == 0)) {
-        set_len_locked(c, len);
+    if (grant_locked(c, len))
         return 0;
-    }
     if (b->is_stopped)
         return -EAGAIN;
     set_len_locked(c, 0);
@@ -206,14 +244,17 @@ static struct budget_claim *dequeue_locked(struct budget *b)
     for (struct list *at = b->queue.next; at != &b->queue; at = at->next) {
         struct budget_claim *c = claim_at(at);
         bool is_first = at == b->queue.next;
-        bool is_granted = !b->is_stopped && may_grant_locked(c, c->wanted, is_first);
+        bool is_granted = !b->is_stopped && grant_locked(c, c->wanted);
 
         if (!is_granted && !b->is_stopped && now < c->deadline_us)
             continue;
-        list_remove(at);
+        if (!is_granted)
+            list_remove(at);
         b->n_waiting--;
-        if (is_granted)
-            set_len_locked(c, c->wanted);
+        if (is_first) {
+            b->turn++;
+            b->passed_len = 0;
+        }
         if (is_granted && is_first)
             b->shed_us = now + BUDGET_STILL_US;
         return c;
@@ -284,6 +325,7 @@ int budget_new(const struct budget_opts *opts, struct budget **out)
     if (b == NULL)
         return -ENOMEM;
     b->opts = *opts;
+    b->turn = 1;
     pthread_mutex_init(&b->lock, NULL);
     list_init(&b->queue);
     list_init(&b->holders);

@@ -1,9 +1,12 @@
 /*
  * budget.h - the memory that requests share, and the queue in which they wait for it.
  *
- * A transfer takes large buffers while memory is plentiful, and otherwise BUDGET_LEAN_LEN. If even
- * that is lacking, it waits, first come first served. Smaller requests pass the queue, and have an
- * eighth of the budget to themselves. While the queue stands still, slow transfers are shed.
+ * A download takes large buffers while memory is plentiful, and otherwise BUDGET_LEAN_LEN. If even
+ * that is lacking, a transfer waits. While the queue stands still, slow transfers are shed.
+ *
+ * A request that fits may pass the head of the queue, but never starves it. Transfers that have
+ * passed hold no more in all than the head wants, and smaller requests no more than the eighth of
+ * the budget that they have to themselves.
  *
  * Nothing can deadlock: a request waits only while it holds nothing, and then gets all that it
  * needs to finish. The replica messages on which it depends never wait, and have their own room.
@@ -42,6 +45,7 @@ struct budget_claim {
     uint64_t len;
     struct list link; /* in the queue, or among the holders while len > 0 */
     uint64_t wanted, deadline_us;
+    uint64_t passed_turn; /* in which it has passed the head of the queue; 0: it has not */
     budget_done_fn *done;
 };
 

@@ -12,7 +12,7 @@
 #include "node/http/server.h"
 
 #define MIB (UINT64_C(1) << 20)
-#define N_REQUESTS 6U
+#define N_REQUESTS 20U
 
 static struct exchange {
     struct budget_claim claim;
@@ -117,19 +117,57 @@ static int teardown(void **state)
     return 0;
 }
 
-static void transfers_are_served_in_order_and_small_requests_at_once(void **state)
+static void equal_transfers_are_served_in_order_and_small_requests_at_once(void **state)
 {
     (void)state;
     assert_int_equal(reserve(2, 4 * MIB), BUDGET_WAIT);
-    assert_int_equal(reserve(3, BUDGET_LEAN_LEN), BUDGET_WAIT); /* although it would fit */
-    release(0);
+    budget_release(&requests[0].claim);
+    assert_int_equal(reserve(3, 4 * MIB), BUDGET_WAIT); /* before the task has run */
     assert_int_equal(requests[2].result, 0);
     assert_int_equal(reserve(4, BUDGET_LEAN_LEN - 1), 0);
     assert_true(budget_try(&requests[5].claim, 2 * MIB, FOR_MADE_RESPONSE));
     assert_int_equal(reserve(0, BUDGET_FREE_LEN), 0);
+    release(4);
+    release(5);
     assert_int_equal(requests[3].result, BUDGET_WAIT);
     release(2);
     assert_int_equal(requests[3].result, 0);
+}
+
+static void a_transfer_that_fits_passes_one_that_does_not(void **state)
+{
+    (void)state;
+    assert_int_equal(reserve(2, 2 * MIB), BUDGET_WAIT);
+    for (unsigned i = 0; i < 100; i++) {
+        assert_int_equal(reserve(3, MIB), 0);
+        assert_int_equal(reserve(4, MIB), BUDGET_WAIT);
+        release(3);
+        assert_int_equal(requests[4].result, 0);
+        release(4);
+    }
+    assert_int_equal(requests[2].result, BUDGET_WAIT);
+}
+
+/* Later requests, small or not, take each byte that request 0 gives back, if they may. */
+static void those_who_pass_do_not_starve_the_head(void **state)
+{
+    unsigned next = 3;
+
+    (void)state;
+    for (uint64_t len = BUDGET_LEAN_LEN - 1; len <= BUDGET_LEAN_LEN; len++) {
+        assert_int_equal(reserve(0, 3 * MIB), 0);
+        assert_int_equal(reserve(2, 2 * MIB), BUDGET_WAIT);
+        while (requests[2].result == BUDGET_WAIT) {
+            while (reserve(next++, len) == 0)
+                assert_true(next < N_REQUESTS);
+            assert_true(requests[0].claim.len > 0);
+            budget_give(&requests[0].claim, BUDGET_LEAN_LEN);
+            pass(0);
+        }
+        for (unsigned i = 2; i < next; i++)
+            release(i);
+        next = 3;
+    }
 }
 
 static void requests_that_need_more_do_not_deadlock(void **state)
@@ -193,7 +231,9 @@ static void only_the_slowest_is_shed_and_only_if_the_queue_stands_still(void **s
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        TEST(transfers_are_served_in_order_and_small_requests_at_once),
+        TEST(equal_transfers_are_served_in_order_and_small_requests_at_once),
+        TEST(a_transfer_that_fits_passes_one_that_does_not),
+        TEST(those_who_pass_do_not_starve_the_head),
         TEST(requests_that_need_more_do_not_deadlock),
         TEST(clients_and_replica_messages_cannot_starve_each_other),
         TEST(a_wait_fails_at_its_limit_or_at_the_stop),
