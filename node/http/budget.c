@@ -16,14 +16,15 @@ struct budget {
     struct budget_opts opts;
     struct bg_task task;
     _Atomic uint64_t blocks_used, reads_used;
-    pthread_mutex_t lock; /* for changes of all below, and of claims; taken before the server's */
-    _Atomic uint64_t used;
+    pthread_mutex_t lock; /* for all below but repayments, and claims; taken before the server's */
+    _Atomic uint64_t used, lent;
     _Atomic unsigned n_waiting;
+    unsigned n_borrowers;
     struct list queue, holders;
     uint64_t small_len;  /* held by claims below BUDGET_LEAN_LEN */
     uint64_t turn;       /* counts the heads of the queue, from 1 */
     uint64_t passed_len; /* held by transfers that have passed the present head */
-    uint64_t shed_us; /* when to shed a transfer, unless the queue moves before */
+    uint64_t shed_us;    /* when to shed a transfer, unless the queue moves before */
     bool is_stopped;
 };
 
@@ -67,9 +68,7 @@ static uint64_t limit_locked(const struct budget *b, enum budget_purpose purpose
 
     if (purpose == FOR_MADE_RESPONSE)
         return max + max / 4;
-    if (b->n_waiting > 0)
-        return 0;
-    return purpose == FOR_LARGE_BUFFERS ? plentiful : plentiful / 3 * 2;
+    return b->n_waiting > 0 ? 0 : plentiful;
 }
 
 static bool fits_locked(const struct budget_claim *c, uint64_t len)
@@ -150,10 +149,13 @@ void budget_release(struct budget_claim *c)
 
 void budget_detach(struct budget_claim *c)
 {
-    if (c->len == 0)
+    if (c->len == 0 && !c->is_borrower)
         return;
     pthread_mutex_lock(&c->budget->lock);
-    list_remove(&c->link);
+    if (c->len > 0)
+        list_remove(&c->link);
+    c->budget->n_borrowers -= c->is_borrower;
+    c->is_borrower = false;
     pthread_mutex_unlock(&c->budget->lock);
 }
 
@@ -180,7 +182,7 @@ void budget_end_read(struct budget *b, uint64_t n)
 
 bool budget_take_blocks(struct budget *b, uint64_t n)
 {
-    uint64_t unused = b->opts.max - min_u64(b->used, b->opts.max);
+    uint64_t unused = b->opts.max - min_u64(b->used + b->lent, b->opts.max);
 
     return take_below(&b->blocks_used, n, b->opts.blocks_max + unused);
 }
@@ -192,7 +194,59 @@ void budget_give_blocks(struct budget *b, uint64_t n)
 
 uint64_t budget_used(const struct budget *b)
 {
-    return b->used + b->blocks_used;
+    return b->used + b->lent + b->blocks_used;
+}
+
+/* --- loans ------------------------------------------------------------------------------------ */
+
+/* Returns how much more the claim may borrow, if all loans together must stay within the limit. */
+static uint64_t credit_locked(struct budget_claim *c, uint64_t limit)
+{
+    struct budget *b = c->budget;
+    uint64_t share, credit;
+
+    b->n_borrowers += !c->is_borrower;
+    c->is_borrower = true;
+    share = b->opts.max / 2 / b->n_borrowers;
+    credit = min_u64(share - min_u64(c->borrowed, share), limit - min_u64(b->lent, limit));
+    return credit - credit % BUDGET_LEAN_LEN;
+}
+
+static void lend_locked(struct budget_claim *c, uint64_t n)
+{
+    assert(n % BUDGET_LEAN_LEN == 0);
+    c->borrowed += n;
+    c->budget->lent += n;
+}
+
+void budget_borrow(struct budget_claim *c, uint64_t n)
+{
+    if (n == 0)
+        return;
+    pthread_mutex_lock(&c->budget->lock);
+    lend_locked(c, min_u64(n, credit_locked(c, c->budget->opts.max / 2)));
+    pthread_mutex_unlock(&c->budget->lock);
+}
+
+bool budget_borrow_ahead(struct budget_claim *c, uint64_t n)
+{
+    bool fits;
+
+    if (n == 0)
+        return true;
+    pthread_mutex_lock(&c->budget->lock);
+    fits = n <= credit_locked(c, c->budget->opts.max / 3);
+    if (fits)
+        lend_locked(c, n);
+    pthread_mutex_unlock(&c->budget->lock);
+    return fits;
+}
+
+void budget_repay(struct budget_claim *c, uint64_t n)
+{
+    assert(n <= c->borrowed);
+    c->borrowed -= n;
+    c->budget->lent -= n;
 }
 
 /* --- the queue -------------------------------------------------------------------------------- */

@@ -8,6 +8,9 @@
  * passed hold no more in all than the head wants, and smaller requests no more than the eighth of
  * the budget that they have to themselves.
  *
+ * An upload claims BUDGET_LEAN_LEN, and borrows the rest of its parts, since short parts cost
+ * syncs. Loans have their own room, half as large as the budget, which only uploads share.
+ *
  * Nothing can deadlock: a request waits only while it holds nothing, and then gets all that it
  * needs to finish. The replica messages on which it depends never wait, and have their own room.
  *
@@ -36,13 +39,14 @@ struct exchange;
 /* Ends a wait with 0 or -EAGAIN, on the budget's thread or in budget_stop(). Must not block. */
 typedef void budget_done_fn(struct budget_claim *c, int err);
 
-/* What one request holds. Its owner zeroes it, sets the first fields, and may read `len`. */
+/* What one request holds. Its owner zeroes it, sets the first fields, and may read two more. */
 struct budget_claim {
     struct budget *budget;
     struct exchange *x; /* may be shed while it holds memory */
     bool is_patient;    /* its client is kept alive, so BUDGET_WAIT_US does not apply */
 
-    uint64_t len;
+    uint64_t len, borrowed;
+    bool is_borrower; /* it counts when the room for loans is divided */
     struct list link; /* in the queue, or among the holders while len > 0 */
     uint64_t wanted, deadline_us;
     uint64_t passed_turn; /* in which it has passed the head of the queue; 0: it has not */
@@ -51,8 +55,7 @@ struct budget_claim {
 
 /* What memory is taken for without waiting. Each purpose may fill more than the one before. */
 enum budget_purpose {
-    FOR_PIPELINING,    /* a further buffer of a running transfer */
-    FOR_LARGE_BUFFERS, /* of a new transfer */
+    FOR_LARGE_BUFFERS, /* of a new download */
     FOR_MADE_RESPONSE, /* it exists already, so waiting would save nothing; may exceed the budget */
 };
 
@@ -76,9 +79,19 @@ bool budget_try(struct budget_claim *c, uint64_t len, enum budget_purpose purpos
  */
 int budget_reserve(struct budget_claim *c, uint64_t len, budget_done_fn *done);
 void budget_give(struct budget_claim *c, uint64_t n);
+
+/*
+ * Loans are multiples of BUDGET_LEAN_LEN, and never wait. budget_borrow() takes as much of n as is
+ * free and within the claim's share. budget_borrow_ahead() is for a buffer that only saves time. It
+ * takes all or nothing, and leaves a third of the room to those who have no buffer yet.
+ */
+void budget_borrow(struct budget_claim *c, uint64_t n);
+bool budget_borrow_ahead(struct budget_claim *c, uint64_t n);
+void budget_repay(struct budget_claim *c, uint64_t n);
+
 /* Call one of these two before the exchange is freed, and not during a wait. */
-void budget_release(struct budget_claim *c); /* gives all back */
-void budget_detach(struct budget_claim *c);  /* keeps the memory, until budget_give() */
+void budget_release(struct budget_claim *c); /* gives all back; not for a borrower */
+void budget_detach(struct budget_claim *c);  /* keeps the memory, until it is given or repaid */
 
 /*
  * For a read that may bring up to n bytes, before its request knows what to claim. Such reads have

@@ -1,14 +1,15 @@
 /*
  * upload.c - stages a request body part by part.
  *
- * Every staged value has a lease to renew. To keep their number logarithmic in the size of the
- * body, each run of BLOCK_FANOUT equally long ones is joined into one by a further stage.
+ * Each part begins in a small buffer that is not charged. The sender is then paused until there is
+ * memory for the part: a claim that suffices for a short one, and a loan for the rest (budget.h).
+ * A part is short only if the upload has no other in memory, for whose release it could wait. So
+ * admitted uploads never wait for each other, and a slow replica cannot use up the memory of other
+ * requests.
  *
- * The first bytes go to a buffer that is not charged. A longer body is then admitted with the
- * memory for two parts, which are short unless memory is plentiful. From there on the sender is
- * paused until the memory for the next part is reserved. That comes from the budget while much of
- * it is free, otherwise from the next own part that is released. So admitted uploads never wait for
- * each other, and a slow replica cannot use up the memory of other requests.
+ * Every staged value has a lease to renew. To keep their number logarithmic in the size of the
+ * body, a further stage joins those that fill a window: an aligned range of UPLOAD_PART_LEN, or of
+ * BLOCK_FANOUT smaller windows. No part crosses the end of a window.
  *
  * Nothing is sent before the replicas are known to have room. A write that only a minority stores
  * fails, but later writes may build on it, so a repeated append would show several times.
@@ -20,15 +21,17 @@
 #include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 
 #include "common/base/minmax.h"
 #include "common/cluster/cluster_usage.h"
+#include "common/host/budgets.h"
 
 #define FIRST_CAP (BUDGET_FREE_LEN + UPLOAD_PIECE_MAX)
-#define LEAN_PART_LEN (BUDGET_LEAN_LEN / 2)
 
-_Static_assert(FIRST_CAP < LEAN_PART_LEN, "the first buffer is never staged as a full part");
-_Static_assert(LEAN_PART_LEN % BLOCK_LEN_MAX == 0, "the value shares the data blocks of parts");
+_Static_assert(FIRST_CAP < BUDGET_LEAN_LEN, "the first buffer fits into any part");
+_Static_assert(BUDGET_LEAN_LEN % BLOCK_LEN_MAX == 0, "the value shares the data blocks of parts");
+_Static_assert(UPLOAD_PART_LEN % BUDGET_LEAN_LEN == 0, "short parts fill a window");
 
 enum upload_state {
     RECEIVING,
@@ -36,6 +39,7 @@ enum upload_state {
     PAUSED,   /* until there is memory and a free stage for another part */
     DRAINING, /* the body has ended; until no stage is under way */
     ENDED,
+    FREED, /* by its owner; parts and stages may remain */
 };
 
 enum room_state { ROOM_UNCHECKED, ROOM_CHECKING, ROOM_CHECKED };
@@ -43,14 +47,15 @@ enum room_state { ROOM_UNCHECKED, ROOM_CHECKING, ROOM_CHECKED };
 struct upload {
     struct upload_opts opts;
     struct buf key;
-    struct value part;    /* being filled; only the caller's thread uses it */
+    struct value part;    /* being filled; only the caller's thread uses it and the next */
+    bool is_charged;      /* `part` is no longer in its first buffer */
     pthread_mutex_t lock; /* all below. Dropping a part takes it */
     unsigned refs;        /* the owner, each part and each stage */
     enum upload_state state;
     struct budget_claim memory;
-    size_t part_len;    /* of a full part; 0 before the admission */
     uint64_t offset;    /* of `part` in the body */
-    size_t reserved;    /* of `memory`, for parts to come */
+    size_t granted;     /* the length of `part` once it leaves its first buffer; 0: not known */
+    uint64_t held;      /* of `memory`, by that grant and by the parts that exist */
     struct buf extents; /* struct extent[] up to `offset`; no source yet: being staged */
     unsigned n_stages;  /* under way; the check of the room counts as one */
     _Atomic enum room_state room;
@@ -86,38 +91,58 @@ static void release_sources(struct extent *extents, size_t n)
 
 /* --- flow control ----------------------------------------------------------------------------- */
 
-/* Returns the length of the part that starts at this offset; 0 beyond the end. */
-static size_t part_len_at(const struct upload *u, uint64_t offset)
+/* Returns the memory without which the upload cannot go on. */
+static uint64_t need_locked(const struct upload *u)
 {
-    uint64_t left = offset < u->opts.length ? u->opts.length - offset : 0;
+    uint64_t shift_len = min_u64(4 * memory_budget(MEMORY_REWRITE), 2 * UPLOAD_PART_LEN);
 
-    return (size_t)min_u64(left, u->part_len);
+    if (u->state == FREED)
+        return 0;
+    if (u->opts.appends && u->offset > 0) /* its write shifts the staged parts into place */
+        return roundup(shift_len, BUDGET_LEAN_LEN);
+    return min_u64(u->opts.length, BUDGET_LEAN_LEN);
 }
 
-static bool reserve_next_part_locked(struct upload *u)
+/* Returns the loan that would raise `has` to len. */
+static uint64_t shortfall(uint64_t has, uint64_t len)
 {
-    size_t len = part_len_at(u, u->offset + u->part_len);
+    return roundup(len - min_u64(has, len), BUDGET_LEAN_LEN);
+}
 
-    if (u->reserved >= len)
-        return true;
-    if (!budget_try(&u->memory, u->memory.len + len - u->reserved, FOR_PIPELINING))
+static void give_back_locked(struct upload *u)
+{
+    struct budget_claim *m = &u->memory;
+    uint64_t kept = max_u64(u->held, need_locked(u));
+
+    budget_repay(m, m->borrowed - min_u64(m->borrowed, shortfall(m->len, kept)));
+    if (u->state == FREED)
+        budget_give(m, m->len - min_u64(m->len, kept));
+}
+
+/* Finds memory for the current part of an admitted upload, without waiting. */
+static bool grant_part_locked(struct upload *u)
+{
+    struct budget_claim *m = &u->memory;
+    uint64_t len =
+        min_u64(u->opts.length - u->offset, UPLOAD_PART_LEN - u->offset % UPLOAD_PART_LEN);
+    uint64_t has = m->len + m->borrowed, need = need_locked(u);
+
+    if (u->held == 0 && has >= need)
+        budget_borrow(m, shortfall(has, len));
+    else if (!budget_borrow_ahead(m, shortfall(has, max_u64(u->held + len, need))))
         return false;
-    u->reserved = len;
+    u->granted = (size_t)min_u64(len, m->len + m->borrowed - u->held);
+    u->held += u->granted;
     return true;
-}
-
-static bool may_receive_locked(struct upload *u)
-{
-    return u->room != ROOM_CHECKING && u->n_stages < UPLOAD_STAGES_MAX &&
-           reserve_next_part_locked(u);
 }
 
 static void note_admission_locked(struct upload *u, int err)
 {
     u->state = RECEIVING;
-    u->reserved = (size_t)u->memory.len;
     if (err < 0)
         u->err = err_set(&u->why, err, NO_ROOM_TEXT);
+    else
+        (void)grant_part_locked(u); /* it has what it needs, and holds nothing */
 }
 
 static void on_admission(struct budget_claim *c, int err)
@@ -130,19 +155,24 @@ static void on_admission(struct budget_claim *c, int err)
     u->opts.wake(u->opts.arg);
 }
 
-/* An append is never lean: it needs the memory again, to shift its staged parts into place. */
-static void admit_locked(struct upload *u)
+/* Gets memory for the current part, or makes the upload wait. It is queued only with no part. */
+static void request_part_locked(struct upload *u)
 {
-    uint64_t len = min_u64(u->opts.length, 2 * UPLOAD_PART_LEN);
-    bool is_lean = len > BUDGET_LEAN_LEN && !u->opts.appends &&
-                   !budget_try(&u->memory, len, FOR_LARGE_BUFFERS);
-    int r = budget_reserve(&u->memory, is_lean ? BUDGET_LEAN_LEN : len, on_admission);
+    int r;
 
-    u->part_len = is_lean ? LEAN_PART_LEN : UPLOAD_PART_LEN;
-    if (r == BUDGET_WAIT)
-        u->state = QUEUED;
-    else
-        note_admission_locked(u, r);
+    u->state = PAUSED;
+    if (u->room == ROOM_CHECKING || u->n_stages >= UPLOAD_STAGES_MAX)
+        return;
+    if (u->memory.len > 0 && grant_part_locked(u)) {
+        u->state = RECEIVING;
+    } else if (u->held == 0) {
+        budget_repay(&u->memory, u->memory.borrowed);
+        r = budget_reserve(&u->memory, need_locked(u), on_admission);
+        if (r == BUDGET_WAIT)
+            u->state = QUEUED;
+        else
+            note_admission_locked(u, r);
+    }
 }
 
 /* Drops a reference, and wakes the owner if its wait is over. */
@@ -150,13 +180,18 @@ static void unref_unlock(struct upload *u)
 {
     const struct upload_opts opts = u->opts;
     bool last = --u->refs == 0;
-    bool resumes = u->state == PAUSED && (u->err < 0 || may_receive_locked(u));
-    bool drained = u->state == DRAINING && (u->err < 0 || u->n_stages == 0);
+    enum upload_state before = u->state;
+    bool wakes;
 
-    if (resumes || drained)
-        u->state = resumes ? RECEIVING : ENDED;
+    if (before == PAUSED && u->err < 0)
+        u->state = RECEIVING;
+    else if (before == PAUSED)
+        request_part_locked(u);
+    else if (before == DRAINING && (u->err < 0 || u->n_stages == 0))
+        u->state = ENDED;
+    wakes = u->state != before && u->state != QUEUED;
     pthread_mutex_unlock(&u->lock);
-    if (resumes || drained)
+    if (wakes)
         opts.wake(opts.arg);
     if (last) {
         pthread_mutex_destroy(&u->lock);
@@ -172,8 +207,9 @@ static struct stage *stage_new_locked(struct upload *u, size_t first, size_t n)
 {
     struct extent *run = extents_of(u) + first;
     struct stage *s = malloc(sizeof(*s));
-    uint64_t size = n * run->length;
+    uint64_t size = run[n - 1].offset + run[n - 1].length - run->offset;
 
+    assert(n <= BLOCK_FANOUT);
     if (s == NULL) {
         u->err = -ENOMEM;
         return NULL;
@@ -198,22 +234,27 @@ static struct stage *stage_new_locked(struct upload *u, size_t first, size_t n)
     return s;
 }
 
-/* Takes the result of a stage. Returns the stage that joins the run it completes, or NULL. */
+/* Takes the result of a stage. Returns the stage that joins the window it fills, or NULL. */
 static struct stage *add_staged_locked(struct upload *u, uint64_t offset, struct pinned *staged)
 {
     struct extent *extents = extents_of(u);
-    size_t at = 0, rank;
+    uint64_t window = UPLOAD_PART_LEN, start;
+    size_t first = 0, end;
 
-    while (extents[at].offset != offset)
-        at++;
-    extents[at].source = pinned_ref(staged);
-    rank = (size_t)(offset / extents[at].length % BLOCK_FANOUT);
-    if (at - rank + BLOCK_FANOUT > n_extents(u))
+    while (extents[first].offset != offset)
+        first++;
+    extents[first].source = pinned_ref(staged);
+    while (window <= extents[first].length)
+        window *= BLOCK_FANOUT;
+    start = offset - offset % window;
+    if (start + window > u->offset)
         return NULL;
-    for (size_t i = at - rank; i < at - rank + BLOCK_FANOUT; i++)
-        if (extents[i].source == NULL || extents[i].length != extents[at].length)
+    while (extents[first].offset > start)
+        first--;
+    for (end = first; end < n_extents(u) && extents[end].offset < start + window; end++)
+        if (extents[end].source == NULL)
             return NULL;
-    return stage_new_locked(u, at - rank, BLOCK_FANOUT);
+    return stage_new_locked(u, first, end - first);
 }
 
 static void note_end_locked(struct upload *u, const struct stage_result *res)
@@ -236,6 +277,7 @@ static struct stage *stage_end(struct stage *s, const struct stage_result *res)
     note_end_locked(u, res);
     if (u->err == 0)
         join = add_staged_locked(u, s->offset, res->pinned);
+    assert(join == NULL || u->refs > 1);
     unref_unlock(u);
     free(s);
     return join;
@@ -324,31 +366,31 @@ static void on_part_released(void *arg, void *data, size_t len)
 
     free(data);
     pthread_mutex_lock(&u->lock);
-    if (u->reserved == 0 && (u->state == RECEIVING || u->state == PAUSED))
-        u->reserved = len;
-    else
-        budget_give(&u->memory, len);
+    u->held -= len;
+    give_back_locked(u);
     unref_unlock(u);
 }
 
-/* Allocates an empty part with room for cap bytes. */
-static int part_new_locked(struct upload *u, size_t cap, struct value *out)
+/* Moves the current part out of its first buffer, if it has been granted memory. */
+static int grow_part_locked(struct upload *u)
 {
+    struct value first = u->part;
     struct blob *blob;
     void *data;
 
-    if (u->err < 0) /* it has ended a wait for memory */
-        return u->err;
-    assert(cap > 0 && cap <= u->reserved);
-    data = malloc(cap);
-    blob = data == NULL ? NULL : blob_borrow(data, cap, on_part_released, u);
+    if (u->granted == 0)
+        return 0;
+    data = malloc(u->granted);
+    blob = data == NULL ? NULL : blob_borrow(data, u->granted, on_part_released, u);
     if (blob == NULL) {
         free(data);
         return -ENOMEM;
     }
-    u->reserved -= cap;
+    u->part = (struct value){blob, memcpy(data, first.data, first.len), first.len};
+    u->is_charged = true;
+    u->granted = 0;
     u->refs++;
-    *out = (struct value){blob, blob->data, 0};
+    value_fini(&first);
     return 0;
 }
 
@@ -367,48 +409,38 @@ static int add_part_locked(struct upload *u)
     return 0;
 }
 
-/* Allocates the first buffer, or replaces it with a whole part. */
-static int grow_part(struct upload *u)
+/* Stages the current part, which is full. */
+static int stage_part(struct upload *u)
 {
-    struct value old = u->part;
-    int err;
-
-    if (old.blob == NULL) {
-        u->part.blob = blob_new((size_t)min_u64(u->opts.length, FIRST_CAP));
-        if (u->part.blob == NULL)
-            return -ENOMEM;
-        u->part.data = u->part.blob->data;
-        return 0;
-    }
-    pthread_mutex_lock(&u->lock);
-    err = part_new_locked(u, part_len_at(u, 0), &u->part);
-    pthread_mutex_unlock(&u->lock);
-    if (err < 0)
-        return err;
-    memcpy(u->part.blob->data, old.data, old.len);
-    u->part.len = old.len;
-    value_fini(&old);
-    return 0;
-}
-
-/* Stages the current part, which is full, and begins the next. */
-static int next_part(struct upload *u)
-{
-    struct value full = u->part;
     struct stage *s = NULL;
     int err;
 
+    assert(u->is_charged);
     pthread_mutex_lock(&u->lock);
     err = add_part_locked(u);
-    if (err == 0)
-        err = part_new_locked(u, part_len_at(u, u->offset), &u->part);
     if (err == 0)
         s = stage_new_locked(u, n_extents(u) - 1, 1);
     pthread_mutex_unlock(&u->lock);
     if (err < 0)
         return err;
-    value_fini(&full);
+    value_fini(&u->part);
+    u->is_charged = false;
     start_with_room(u, s);
+    return 0;
+}
+
+/* Stages the current part, if there is one, and begins the next in a first buffer. */
+static int next_part(struct upload *u)
+{
+    int err = u->part.blob != NULL ? stage_part(u) : 0;
+    struct blob *blob;
+
+    if (err < 0)
+        return err;
+    blob = blob_new((size_t)min_u64(u->opts.length - u->offset, FIRST_CAP));
+    if (blob == NULL)
+        return -ENOMEM;
+    u->part = (struct value){blob, blob->data, 0};
     return 0;
 }
 
@@ -467,9 +499,10 @@ void upload_free(struct upload *u)
         return;
     pthread_mutex_lock(&u->lock);
     assert(u->state == RECEIVING || u->state == ENDED);
-    u->state = ENDED;
+    u->state = FREED;
     u->err = -ECANCELED; /* from here on, stages leave the extents alone */
-    budget_give(&u->memory, u->reserved);
+    u->held -= u->granted;
+    give_back_locked(u);
     budget_detach(&u->memory);
     pthread_mutex_unlock(&u->lock);
     release_sources(extents_of(u), n_extents(u));
@@ -496,7 +529,7 @@ static int copy_to_parts(struct upload *u, struct span bytes)
         size_t n;
 
         if (u->part.blob == NULL || u->part.len == u->part.blob->len) {
-            int err = u->part.len <= FIRST_CAP ? grow_part(u) : next_part(u);
+            int err = next_part(u);
 
             if (err < 0)
                 return err;
@@ -515,14 +548,16 @@ int upload_add(struct upload *u, struct span bytes, struct err *why)
     int err;
 
     assert(bytes.len <= UPLOAD_PIECE_MAX && u->offset + u->part.len + bytes.len <= u->opts.length);
-    err = copy_to_parts(u, bytes);
+    pthread_mutex_lock(&u->lock);
+    err = u->err < 0 ? u->err : grow_part_locked(u);
+    pthread_mutex_unlock(&u->lock);
+    if (err == 0)
+        err = copy_to_parts(u, bytes);
     pthread_mutex_lock(&u->lock);
     if (u->err == 0)
         u->err = err;
-    if (u->err == 0 && u->part_len == 0 && u->part.len > BUDGET_FREE_LEN)
-        admit_locked(u);
-    else if (u->err == 0 && u->offset > 0 && !may_receive_locked(u))
-        u->state = PAUSED;
+    if (u->err == 0 && !u->is_charged && u->offset + u->part.len > BUDGET_FREE_LEN)
+        request_part_locked(u);
     return result_unlock(u, why);
 }
 

@@ -15,7 +15,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../
 from kvtest import Claims, Cluster, eq, read_all, wait_until
 
 VALUE = bytes(range(256)) * (5 << 12)  # 5 MiB
-N_HOGS = 48 + 64  # a node has room for so many uploads with large and with small buffers
+N_HOGS = 448  # a node has room for so many uploads
 HANG_S = 120
 past_limit = threading.Event()  # the slow clients have outlasted the inactivity limit
 
@@ -83,7 +83,7 @@ def run(t, c, pool):
         eq(select.select(hogs, [], [], 0)[0], [])
         eq(c.http("PUT", "/kv/fast", VALUE * 2, node=2, timeout=HANG_S).status, 201)
         shed = select.select(hogs, [], [], 0)[0]
-        assert 1 <= len(shed) < N_HOGS // 4, len(shed)
+        assert 1 <= len(shed) < N_HOGS // 16, len(shed)
         eq({status(s) for s in shed}, {408})
         for s in hogs:
             s.close()

@@ -13,6 +13,7 @@
 #include <cmocka.h>
 
 #include "common/client/usage/disk_query.h"
+#include "common/host/budgets.h"
 
 #define PART ((uint64_t)UPLOAD_PART_LEN)
 #define LEAN ((uint64_t)BUDGET_LEAN_LEN)
@@ -26,7 +27,7 @@ struct pending {
 };
 
 static struct pending pending[UPLOAD_STAGES_MAX];
-static unsigned n_pending, n_wakes;
+static unsigned n_pending, n_wakes, n_stages;
 static struct budget *memory;
 static struct err why;
 static uint8_t pattern[UPLOAD_PART_LEN + PERIOD];
@@ -40,6 +41,7 @@ int __wrap_cluster_stage_async(struct cluster *c, const struct stage_args *args,
 {
     (void)c;
     assert_in_range(n_pending, 0, UPLOAD_STAGES_MAX - 1);
+    n_stages++;
     pending[n_pending++] = (struct pending){args, done, arg};
     return 0;
 }
@@ -124,16 +126,35 @@ static void on_wake(void *arg)
     n_wakes++;
 }
 
-static struct upload *begin(uint64_t length, uint64_t budget)
+static struct upload *begin_with(struct upload_opts opts)
 {
-    struct upload_opts opts = {.length = length, .wake = on_wake};
     struct upload *u = NULL;
 
-    assert_int_equal(budget_new(&(struct budget_opts){clock_real(), budget, 0}, &memory), 0);
     opts.memory = memory;
-    n_sent = n_wakes = 0;
+    opts.wake = on_wake;
+    n_sent = n_wakes = n_stages = 0;
     assert_int_equal(upload_new(&opts, &u), 0);
     return u;
+}
+
+static void make_budget(uint64_t max)
+{
+    assert_int_equal(budget_new(&(struct budget_opts){clock_real(), max, 0}, &memory), 0);
+}
+
+static struct upload *begin(uint64_t length, uint64_t budget)
+{
+    make_budget(budget);
+    return begin_with((struct upload_opts){.length = length});
+}
+
+/* Downloads leave room for one lean transfer, in the budget of a small node. */
+static void fill_budget(struct budget_claim *downloads)
+{
+    make_budget(8 * PART);
+    *downloads = (struct budget_claim){.budget = memory};
+    assert_true(budget_try(downloads, 7 * PART - LEAN, FOR_MADE_RESPONSE));
+    budget_detach(downloads);
 }
 
 static void end(struct upload *u)
@@ -159,12 +180,9 @@ static int send_body(struct upload *u, uint64_t length)
     return r;
 }
 
-/* Ends the newest stages first, and only while the upload waits. Returns the number of extents. */
-static size_t round_trip(uint64_t length, uint64_t announced, uint64_t budget)
+/* Ends the newest stages first, and only while the upload waits. */
+static void send_and_finish(struct upload *u, uint64_t length)
 {
-    struct upload *u = begin(announced, budget);
-    struct patch p;
-
     for (;;) {
         int r = send_body(u, length);
 
@@ -176,6 +194,15 @@ static size_t round_trip(uint64_t length, uint64_t announced, uint64_t budget)
             end_stage(n_pending - 1, 0);
         assert_int_equal(n_wakes--, 1);
     }
+}
+
+/* Returns the number of extents. */
+static size_t round_trip(uint64_t length, uint64_t announced, uint64_t budget)
+{
+    struct upload *u = begin(announced, budget);
+    struct patch p;
+
+    send_and_finish(u, length);
     assert_pattern(upload_patch(u, 77), 0);
     p = upload_patch(u, 0);
     assert_pattern(p, 0);
@@ -202,19 +229,91 @@ static void runs_of_staged_parts_are_joined(void **state)
 {
     (void)state;
     assert_int_equal(round_trip(PART * (2 * BLOCK_FANOUT + 3), UINT64_MAX, 20 * PART), 2 + 3);
-    assert_int_equal(round_trip(LEAN / 2 * (2 * BLOCK_FANOUT + 3), UINT64_MAX, LEAN), 2 + 3);
+    assert_int_equal(round_trip(PART * (BLOCK_FANOUT + 2) + 3 * LEAN, UINT64_MAX, LEAN), 1 + 2 + 3);
 }
 
-static void the_largest_body_reserves_two_parts(void **state)
+static void downloads_cost_an_upload_no_stages(void **state)
+{
+    struct budget_claim downloads;
+    struct upload *u;
+
+    (void)state;
+    fill_budget(&downloads);
+    u = begin_with((struct upload_opts){.length = 9 * PART});
+    send_and_finish(u, 9 * PART);
+    assert_int_equal(n_stages, 8);
+    budget_release(&downloads);
+    end(u);
+}
+
+static void parts_are_whole_again_once_other_uploads_have_ended(void **state)
+{
+    struct upload *others[7], *u;
+
+    (void)state;
+    make_budget(8 * PART);
+    for (unsigned i = 0; i < 7; i++) {
+        others[i] = begin_with((struct upload_opts){.length = UINT64_MAX});
+        assert_int_equal(send_body(others[i], LEAN), 0);
+    }
+    u = begin_with((struct upload_opts){.length = UINT64_MAX});
+    assert_int_equal(send_body(u, PART), UPLOAD_WAIT);
+    assert_true(pending[0].args->patch.size < PART);
+    for (unsigned i = 0; i < 7; i++)
+        upload_free(others[i]);
+    send_and_finish(u, 9 * PART);
+    assert_int_equal(n_stages, 3 + 7); /* two parts and their join fill the first window */
+    assert_pattern(upload_patch(u, 0), 0);
+    end(u);
+}
+
+static void an_append_of_any_length_fits_beside_downloads(void **state)
+{
+    (void)state;
+    for (uint64_t length = 100 << 10; length < 9 * PART; length *= 7) {
+        struct budget_claim downloads;
+        struct upload *u;
+
+        fill_budget(&downloads);
+        u = begin_with((struct upload_opts){.length = UINT64_MAX, .appends = true});
+        send_and_finish(u, length);
+        budget_release(&downloads);
+        end(u);
+    }
+}
+
+static void an_append_waits_to_shift_its_parts_and_holds_nothing_meanwhile(void **state)
+{
+    struct budget_claim other;
+    struct upload *u;
+
+    (void)state;
+    make_budget(3 * LEAN);
+    other = (struct budget_claim){.budget = memory};
+    assert_true(budget_try(&other, LEAN, FOR_MADE_RESPONSE));
+    budget_detach(&other);
+    u = begin_with((struct upload_opts){.length = PART, .appends = true});
+    assert_int_equal(send_body(u, PART), UPLOAD_WAIT);
+    end_stage(0, 0);
+    assert_int_equal(budget_n_waiting(memory), 1);
+    assert_int_equal(budget_used(memory), LEAN);
+    budget_stop(memory);
+    assert_int_equal(n_wakes, 1);
+    assert_int_equal(send_body(u, PART), -EAGAIN);
+    budget_release(&other);
+    end(u);
+}
+
+static void the_largest_body_reserves_one_part(void **state)
 {
     (void)state;
     for (unsigned is_ample = 0; is_ample < 2; is_ample++) {
-        struct upload *u = begin(VALUE_SIZE_LIMIT, is_ample ? 20 * PART : 2 * PART);
+        struct upload *u = begin(VALUE_SIZE_LIMIT, is_ample ? 20 * PART : LEAN);
 
         assert_int_equal(send_body(u, BUDGET_FREE_LEN), 0);
         assert_int_equal(budget_used(memory), 0);
         assert_int_equal(send_body(u, BUDGET_FREE_LEN + 1), 0);
-        assert_int_equal(budget_used(memory), is_ample ? 2 * PART : LEAN);
+        assert_int_equal(budget_used(memory), is_ample ? PART : LEAN);
         end(u);
     }
 }
@@ -296,13 +395,18 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_body_keeps_its_bytes_with_ample_or_minimal_memory),
         cmocka_unit_test(runs_of_staged_parts_are_joined),
-        cmocka_unit_test(the_largest_body_reserves_two_parts),
+        cmocka_unit_test(downloads_cost_an_upload_no_stages),
+        cmocka_unit_test(parts_are_whole_again_once_other_uploads_have_ended),
+        cmocka_unit_test(an_append_of_any_length_fits_beside_downloads),
+        cmocka_unit_test(an_append_waits_to_shift_its_parts_and_holds_nothing_meanwhile),
+        cmocka_unit_test(the_largest_body_reserves_one_part),
         cmocka_unit_test(a_wait_for_memory_in_vain_fails_the_upload),
         cmocka_unit_test(a_part_is_charged_until_the_slowest_replica_has_it),
         cmocka_unit_test(a_failed_stage_wakes_and_fails_the_upload),
         cmocka_unit_test(nothing_is_sent_before_the_replicas_have_room),
     };
 
+    memory_budgets_set_total(256 << 20);
     for (size_t i = 0; i < sizeof(pattern); i++)
         pattern[i] = (uint8_t)(i % PERIOD);
     return cmocka_run_group_tests(tests, NULL, NULL);
