@@ -9,6 +9,8 @@
 #define MIB (UINT64_C(1) << 20)
 #define AMPLE_MEMORY (2048 * MIB)
 #define MEMORY_PER_THREAD (6 * MIB)
+#define MEMORY_PER_OPEN 8192U /* several times what an open file takes without contents */
+#define OPEN_CONTENTS_PART 32U
 
 /* clang-format off */
 static const struct {
@@ -53,6 +55,11 @@ uint64_t memory_budget(enum memory_use use)
 
     if (total == 0)
         total = host_memory().total;
+    /* These are no caches: programs decide how much they need, so any memory is of use. */
+    if (use == MEMORY_OPEN_CONTENTS)
+        return total / OPEN_CONTENTS_PART;
+    if (use == MEMORY_N_OPEN)
+        return total / MEMORY_PER_OPEN;
     if (total >= AMPLE_MEMORY)
         return budgets[use].max;
     share = use == MEMORY_N_THREADS ? total / MEMORY_PER_THREAD

@@ -20,7 +20,7 @@ enum memory_use {
      * file's error: each needs all its parts at once, so waiting for each other would deadlock.
      */
     MEMORY_SPOOL,
-    /* Of a mount. None of these fails a call while the cluster takes writes. */
+    /* Of a mount. Only those of open files fail a call while the cluster takes writes. */
     /* Unflushed data. Files are committed or staged early, and their writers wait for that. */
     MEMORY_DIRTY,
     /* Replaces that for a file that could not be stored. Writers wait, and get the next error. */
@@ -29,11 +29,11 @@ enum memory_use {
     MEMORY_DIRTY_PAGES,
     /* Requests without a thread in an outage. They go to temporary files, or stay in the kernel. */
     MEMORY_PARKED,
-    /*
-     * Contents of small open files. Further ones are fetched when read. Inline values exceed it
-     * while a reader or write-behind needs them, since no node retains an old version of those.
-     */
+    /* Contents that open files fetch in advance. Further ones are fetched when read. */
     MEMORY_PREFETCH,
+    /* All contents of open files. They go to temporary files (fs/file/spill.h). */
+    MEMORY_OPEN_CONTENTS,
+    MEMORY_N_OPEN,     /* files and directories; further opens fail */
     MEMORY_READ_AHEAD, /* windows shrink, and the least recently used blocks are evicted */
     MEMORY_KEY_CACHE,  /* stored entries are evicted; unstored ones have a limit of their own */
     MEMORY_LISTINGS,   /* old ones are evicted, and one that does not fit is read each time */

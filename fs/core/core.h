@@ -32,12 +32,13 @@ struct fs {
     uint32_t hard_ms; /* see fs_opts */
     atomic_uint n_syncing;     /* threads that wait for the kernel, see show.c */
     _Atomic uint64_t walk_refused_us; /* when an unlink or rename may last have got -ESTALE */
-    atomic_size_t base_memory; /* bytes that the open files hold of their versions */
+    atomic_size_t base_memory; /* bytes of their versions that open files hold or prefetch */
     _Atomic(const char *) refused_feature; /* the last that core_has_format_3() logged */
     dev_t device; /* st_dev of the mount, set before the first request; 0: not known */
     uint64_t max_value_size;
     struct read_cache *read_cache;
     struct small_values *small_values;
+    struct spill *spill;
     struct writeback *writeback;
     struct space *space;
     struct fence fence;

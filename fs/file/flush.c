@@ -112,6 +112,7 @@ int file_flush_through(struct caller *who, struct file *f, uint64_t serial)
     enum step step;
     int err = 0;
 
+    spill_excess(f->fs);
     who->why.msg[0] = 0;
     file_lock(f);
     flush.serial = MIN(serial, f->last_serial);

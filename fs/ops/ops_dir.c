@@ -99,7 +99,9 @@ void on_opendir(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 
     request_begin(req, CALL_OPENDIR, &who);
     ino = id_of(req, ino);
-    err = opened_add_dir(opened, &who, ino, fi->flags, &fi->fh);
+    err = open_table_admit(opened, ino);
+    if (err == 0)
+        err = opened_add_dir(opened, &who, ino, fi->flags, &fi->fh);
     if (request_succeeds(req, &who, err) && fuse_reply_open(req, fi) == -ENOENT)
         opened_remove(opened_find(opened, fi->fh));
 }

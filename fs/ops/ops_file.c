@@ -65,7 +65,9 @@ void on_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode,
     int err;
 
     request_begin(req, CALL_CREATE, &who);
-    err = check_append(m, &who, fi);
+    err = open_table_admit(m->opened, parent);
+    if (err == 0)
+        err = check_append(m, &who, fi);
     if (err == 0)
         err = fs_create(m->fs, &who, parent, strcmp(name, TMPFILE_NAME) != 0 ? name : NULL, mode,
                         open_flags(m, fi), &e, &h);
@@ -106,9 +108,10 @@ void on_open(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
     request_begin(req, CALL_OPEN, &who);
     if (fi->flags & O_TRUNC)
         locks_guard(m->locks, &who, NULL);
-    if (control_has(ino))
+    err = open_table_admit(m->opened, ino);
+    if (err == 0 && control_has(ino))
         err = open_control(m, &who, ino, fi);
-    else if ((err = check_append(m, &who, fi)) == 0 &&
+    else if (err == 0 && (err = check_append(m, &who, fi)) == 0 &&
              (err = fs_open(m->fs, &who, ino, open_flags(m, fi), &h)) == 0)
         err = fill_info(m, &who, h, fi);
     /* Any close releases the process's fcntl locks, of which only FLUSH would tell the mount. */

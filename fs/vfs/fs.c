@@ -11,6 +11,7 @@
 #include "fs/core/root.h"
 #include "fs/core/subdir.h"
 #include "fs/file/small_values.h"
+#include "fs/file/spill.h"
 
 #define STATFS_JOIN_MS 2000u /* a new worker knows no disk yet, but df must not hang */
 
@@ -61,10 +62,11 @@ int fs_new(const struct fs_opts *opts, struct fs **out)
     fs->walks = walks_new();
     fs->read_cache = read_cache_new(opts->cluster);
     fs->small_values = small_values_new();
+    fs->spill = spill_new();
     fs->writeback = writeback_new(fs, &opts->writeback);
     fs->space = space_new(opts->cluster, fs->subdir, fs->policy, files_settle_room, fs);
     if (fs->walks == NULL || fs->read_cache == NULL || fs->small_values == NULL ||
-        fs->writeback == NULL || fs->space == NULL)
+        fs->spill == NULL || fs->writeback == NULL || fs->space == NULL)
         err = -ENOMEM;
     if (err < 0)
         fs_free(fs);
@@ -119,6 +121,7 @@ void fs_free(struct fs *fs)
     writeback_free(fs->writeback);
     read_cache_free(fs->read_cache);
     small_values_free(fs->small_values);
+    spill_free(fs->spill);
     dirtimes_free(fs->dirtimes);
     listings_free(fs->listings);
     walks_free(fs->walks);

@@ -7,8 +7,11 @@
 
 #include "common/base/log.h"
 #include "common/base/minmax.h"
+#include "common/host/budgets.h"
 #include "fs/file/saved_files.h"
 #include "fs/vfs/saved_listing.h"
+
+#define CONTROL_RESERVE 64U /* opens beyond the limit, so that .kvfs stays readable */
 
 enum opened_kind {
     OPENED_DIR,
@@ -122,6 +125,17 @@ static int finish_open(struct opened *o, int err)
         list_insert(&t->texts, &o->text_link);
     pthread_mutex_unlock(&t->lock);
     return 0;
+}
+
+int open_table_admit(struct open_table *t, uint64_t ino)
+{
+    uint64_t reserve = control_has(ino) && !snapfs_has(ino) ? CONTROL_RESERVE : 0;
+    size_t n;
+
+    pthread_mutex_lock(&t->lock);
+    n = t->by_id.n;
+    pthread_mutex_unlock(&t->lock);
+    return n < memory_budget(MEMORY_N_OPEN) + reserve ? 0 : -ENFILE;
 }
 
 int opened_add_handle(struct open_table *t, struct handle *h)

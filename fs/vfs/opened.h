@@ -19,6 +19,8 @@ void open_table_free(struct open_table *t); /* accepts NULL; fs_free() closes th
 /* Returns 0 while anything is open, and otherwise a number that changes with each open. */
 uint64_t open_table_idle_mark(struct open_table *t);
 
+/* Call before an open of this inode, or a create in it. 0, or -ENFILE beyond MEMORY_N_OPEN. */
+int open_table_admit(struct open_table *t, uint64_t ino);
 /* Enters a handle, which stays the caller's, and sets its id. 0 or -ENOMEM. */
 int opened_add_handle(struct open_table *t, struct handle *h);
 /* These open a file below .kvfs, and any directory. flags: of open(2). */

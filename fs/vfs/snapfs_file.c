@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <sys/param.h>
 
+#include "common/host/budgets.h"
 #include "fs/file/extent_io.h"
 
 struct snapfs_file {
@@ -24,7 +25,8 @@ int snapfs_open(struct snapfs *s, struct caller *who, uint64_t id, int flags,
 
     if ((flags & O_ACCMODE) != O_RDONLY || (flags & O_TRUNC))
         return -EROFS;
-    if (err == 0 && st.st_size <= (off_t)INLINE_VALUE_MAX)
+    if (err == 0 && st.st_size <= (off_t)INLINE_VALUE_MAX &&
+        s->fs->base_memory < memory_budget(MEMORY_PREFETCH))
         args.length = INLINE_VALUE_MAX; /* which saves its reads a round trip */
     if (err == 0)
         err = snapfs_read_record(s, who, id, args, &res);
@@ -35,6 +37,7 @@ int snapfs_open(struct snapfs *s, struct caller *who, uint64_t id, int flags,
         f->all.source =
             res.value.len == f->all.length ? pinned_of_value(res.value) : pinned_ref(res.pinned);
         err = f->all.source != NULL ? 0 : -ENOMEM;
+        s->fs->base_memory += pinned_memory(f->all.source);
     }
     read_result_fini(&res);
     if (err < 0)
@@ -86,6 +89,7 @@ int snapfs_copy_range(struct snapfs_file *from, struct caller *who, uint64_t fro
 void snapfs_release(struct snapfs_file *f)
 {
     read_cache_evict(f->fs->read_cache, f);
+    f->fs->base_memory -= pinned_memory(f->all.source);
     pinned_unref(f->all.source);
     free(f);
 }

@@ -12,7 +12,9 @@ import subprocess
 import pytest
 
 from failures.outages import await_calls, error_of, opened, outage, proceed, program
+from failures.restarts import reload
 from host.cgroups import MemoryGroup
+from kvctl import kvctl
 from kvtest import Mount, need_fuse, not_on, soon, unavailable, unavailable_on_host, wait_until
 
 MIB = 1 << 20
@@ -98,6 +100,7 @@ def test_a_hard_mount_carries_500_programs_through_an_outage(node, temporary):
     (1500, 200000, "writebehind"),
     pytest.param(1500, 200000, "overwrite=inplace", marks=pytest.mark.soak),
     pytest.param(15000, 20000, "rw", marks=pytest.mark.soak),
+    pytest.param(15000, 20000, "writebehind", marks=pytest.mark.soak),
     pytest.param(5000, 60000, "overwrite=inplace", marks=pytest.mark.soak)])
 def test_a_job_overwrites_many_open_files(node, count, length, mode):
     if resource.getrlimit(resource.RLIMIT_NOFILE)[0] < count + 100:
@@ -138,3 +141,102 @@ def test_without_hard_many_writers_fail_in_an_outage_and_accepted_data_is_kept(n
         stack.close()
         wait_until(lambda: all(node.http("GET", f"/kv/{i}").body == (b"old" if errors[i] else contents(i, 1000000))
                                for i in range(N_WRITERS)), LIMIT_S, "the accepted writes are stored")
+
+
+# --- the contents of open files -------------------------------------------------------------------
+
+
+def put_files(node, count, length, shift=0):
+    if resource.getrlimit(resource.RLIMIT_NOFILE)[0] < count + 100:
+        unavailable("more descriptors")
+    with concurrent.futures.ThreadPoolExecutor(4) as pool:
+        statuses = pool.map(lambda i: node.http("PUT", f"/kv/{i}", contents(i + shift, length)).status, range(count))
+        assert set(statuses) <= {200, 201}
+
+
+def wrong_files(files, length):
+    for file in files:
+        os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+    return [i for i, file in enumerate(files) if os.pread(file.fileno(), length + 1, 0) != contents(i, length)]
+
+
+@pytest.mark.parametrize("count, length, mode", [
+    (5000, 60000, "rw"),
+    pytest.param(15000, 20000, "rw", marks=pytest.mark.soak),
+    pytest.param(15000, 20000, "writebehind", marks=pytest.mark.soak)])
+def test_readers_keep_their_versions(node, count, length, mode):
+    put_files(node, count, length)
+    with small_mount(node, mode, "timeout=30") as m, contextlib.ExitStack() as stack:
+        files = [opened(stack, m.path / str(i), "rb") for i in range(count)]
+        print(re.search(r"VmHWM.*", pathlib.Path(f"/proc/{m.proc.pid}/status").read_text())[0], "before any read")
+        put_files(node, count, 10, shift=1)
+        soon((m.path / "0").read_bytes, contents(1, 10))
+        assert not wrong_files(files, length)
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("count, length, mode, access", [
+    (5000, 60000, "writebehind", "wb"), (5000, 60000, "rw", "w+b"), (15000, 20000, "writebehind", "w+b")])
+def test_writers_keep_many_files_open(node, count, length, mode, access):
+    put_files(node, count, length, shift=1)
+    with small_mount(node, mode, "timeout=30") as m, contextlib.ExitStack() as stack:
+        files = [opened(stack, m.path / str(i), access) for i in range(count)]
+        for i, file in enumerate(files):
+            assert file.write(contents(i, length)) == length
+        for file in files:
+            os.fsync(file)
+        assert access == "wb" or not wrong_files(files, length)
+    assert all(node.http("GET", f"/kv/{i}").body == contents(i, length) for i in range(count))
+
+
+@pytest.mark.soak
+def test_a_reload_with_many_open_files(node):
+    put_files(node, 5000, 60000)
+    with small_mount(node, "restart", "timeout=30") as m, contextlib.ExitStack() as stack:
+        files = [opened(stack, m.path / str(i), "rb") for i in range(5000)]
+        reload(m)
+        assert not wrong_files(files, 60000)
+        assert m.status()["restart"]["n_reloads"] == 1
+
+
+@pytest.mark.soak
+def test_many_open_files_of_a_snapshot(node):
+    put_files(node, 5000, 60000)
+    kvctl(node, "snapshot", "create", "s")
+    with small_mount(node, "snapshot=s", "timeout=30") as m, contextlib.ExitStack() as stack:
+        assert not wrong_files([opened(stack, m.path / str(i), "rb") for i in range(5000)], 60000)
+
+
+def open_until_refused(stack, paths, code):
+    files = []
+    with pytest.raises(OSError) as refusal:
+        for path in paths:
+            files.append(opened(stack, path, "rb"))
+    assert refusal.value.errno == code
+    return files
+
+
+def test_without_a_disk_for_temporary_files_small_files_are_refused_in_time(node):
+    put_files(node, 1200, 60000)
+    assert node.http("PUT", "/kv/large", NOISE).status == 201
+    with small_mount(node, "timeout=30", temporary=node.dir / "missing") as m, contextlib.ExitStack() as stack:
+        writer = opened(stack, m.path / "new", "w+b")
+        files = open_until_refused(stack, (m.path / str(i) for i in range(1200)), errno.ENOMEM)
+        assert len(files) > 1100 and not wrong_files(files, 60000)
+        assert error_of(writer.write, b"x") == errno.ENOMEM
+        assert (m.path / "large").read_bytes() == NOISE
+        files.pop().close()
+        soon(lambda: error_of((m.path / "1199").read_bytes), 0)
+
+
+def test_opens_beyond_the_limit_fail_and_create_nothing(node):
+    put_files(node, 1, 10)
+    if resource.getrlimit(resource.RLIMIT_NOFILE)[0] < 9000:
+        unavailable("more descriptors")
+    with small_mount(node, "memory=64M") as m, contextlib.ExitStack() as stack:
+        files = open_until_refused(stack, [m.path / "0"] * 8193, errno.ENFILE)
+        assert len(files) > 8100 and m.status()
+        assert error_of(os.listdir, m.path) == error_of((m.path / "new").touch) == errno.ENFILE
+        files.pop().close()
+        soon(lambda: error_of(os.listdir, m.path), 0)
+        assert not (m.path / "new").exists()

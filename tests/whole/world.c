@@ -173,12 +173,13 @@ int __wrap_budget_reserve(struct budget_claim *c, uint64_t len, budget_done_fn *
     return r;
 }
 
-/* No workload writes enough to use up a real budget, and so to have small files staged. */
+/* No workload uses up a real budget, so small files would never be staged or moved to disk. */
 REPLACES(memory_budget);
 uint64_t __wrap_memory_budget(enum memory_use use)
 {
-    return use == MEMORY_DIRTY && world.dirty_budget != 0 ? world.dirty_budget
-                                                          : __real_memory_budget(use);
+    bool is_tiny = world.dirty_budget != 0 && (use == MEMORY_DIRTY || use == MEMORY_OPEN_CONTENTS);
+
+    return is_tiny ? world.dirty_budget : __real_memory_budget(use);
 }
 
 /* Short leases and ages let the nodes' background tasks run beside the programs. */

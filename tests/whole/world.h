@@ -116,7 +116,7 @@ struct world {
     unsigned block_lease_s, tombstone_age_s, scrub_period_s, clock_wait_s; /* 0: the default */
     unsigned page_len; /* keys in a node's page, and in a step of its collector; 0: the default */
     bool has_tokens, has_small_machines;
-    uint64_t dirty_budget; /* replaces MEMORY_DIRTY; 0: it follows from the memory */
+    uint64_t dirty_budget; /* also for MEMORY_OPEN_CONTENTS; 0: they follow from the memory */
 
     enum phase phase;
     struct vt_queue phase_waiters;

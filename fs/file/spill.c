@@ -1,0 +1,227 @@
+/*
+ * spill.c - appends contents to a temporary file, the segment, and begins another when it is full.
+ * Each copy references its segment, which thus disappears with the last of them.
+ */
+#include "fs/file/spill.h"
+
+#include <stdlib.h>
+
+#include "common/base/minmax.h"
+#include "common/io/spool.h"
+#include "fs/file/internal.h"
+
+#define SEGMENT_LEN (4U << 20)
+#define UNSPILLED_FACTOR 8U /* times the budget may stay in memory, if nothing can be moved */
+
+struct spill {
+    pthread_mutex_t move_lock; /* guards the next two; taken before a file's */
+    struct blob *segment;      /* or NULL */
+    size_t segment_used;
+
+    atomic_size_t memory; /* the sum of the files' shares */
+    pthread_mutex_t lock; /* guards the list; taken after a file's */
+    struct list files;    /* that have a share, oldest first */
+};
+
+struct spill *spill_new(void)
+{
+    struct spill *s = calloc(1, sizeof(*s));
+
+    if (s != NULL) {
+        pthread_mutex_init(&s->move_lock, NULL);
+        pthread_mutex_init(&s->lock, NULL);
+        list_init(&s->files);
+    }
+    return s;
+}
+
+void spill_free(struct spill *s)
+{
+    if (s == NULL)
+        return;
+    blob_unref(s->segment);
+    pthread_mutex_destroy(&s->lock);
+    pthread_mutex_destroy(&s->move_lock);
+    free(s);
+}
+
+/* --- accounting --- */
+
+/* A patched value does not count: write-behind limits it, and replaces it once it is stored. */
+static size_t resident_len(const struct pinned *p)
+{
+    struct value bytes;
+
+    return pinned_bytes(p, &bytes) && bytes.blob != NULL && !bytes.blob->mapped ? bytes.len : 0;
+}
+
+size_t spill_share_locked(const struct file *f)
+{
+    size_t len = resident_len(f->base.pinned);
+
+    for (struct list *l = f->pins.next; l != &f->pins; l = l->next)
+        len += resident_len(container_of(l, struct pin, link)->base.pinned);
+    return len;
+}
+
+void spill_update_locked(struct file *f)
+{
+    struct spill *s = f->fs->spill;
+    size_t share = spill_share_locked(f);
+
+    if ((share > 0) != (f->resident.len > 0)) {
+        pthread_mutex_lock(&s->lock);
+        list_remove(&f->resident.link);
+        if (share > 0) {
+            f->resident.id = f->entry.inode->id;
+            list_insert(&s->files, &f->resident.link);
+        }
+        pthread_mutex_unlock(&s->lock);
+    }
+    s->memory += share - f->resident.len;
+    f->resident.len = share;
+}
+
+static bool exceeds(const struct spill *s, unsigned n_budgets)
+{
+    return s->memory > n_budgets * memory_budget(MEMORY_OPEN_CONTENTS);
+}
+
+bool spill_may_copy_base_locked(const struct file *f)
+{
+    return resident_len(f->base.pinned) > 0 && !exceeds(f->fs->spill, 2);
+}
+
+/* --- moving --- */
+
+static int begin_segment(struct spill *s, size_t len)
+{
+    struct blob *fresh = NULL;
+    int err = spool_is_on_disk() ? spool_new_file(len, &fresh) : -ENOSPC;
+
+    if (err < 0 || !fresh->mapped) {
+        blob_unref(fresh);
+        return -ENOSPC;
+    }
+    if (s->segment != NULL)
+        spool_seal(s->segment);
+    blob_unref(s->segment);
+    s->segment = fresh;
+    s->segment_used = 0;
+    return 0;
+}
+
+/* Returns a copy in a temporary file, or NULL. */
+static struct pinned *copy_to_disk(struct spill *s, const struct pinned *p)
+{
+    struct value bytes;
+    size_t at;
+
+    (void)pinned_bytes(p, &bytes);
+    if ((s->segment == NULL || s->segment->len - s->segment_used < bytes.len) &&
+        begin_segment(s, (size_t)max_u64(bytes.len, SEGMENT_LEN)) < 0)
+        return NULL;
+    at = s->segment_used;
+    if (spool_write(s->segment, at, value_span(bytes)) < 0)
+        return NULL;
+    s->segment_used += bytes.len;
+    return pinned_of_value((struct value){s->segment, s->segment->data + at, bytes.len});
+}
+
+static struct pinned *find_resident_locked(const struct file *f)
+{
+    for (struct list *l = f->pins.next; l != &f->pins; l = l->next) {
+        struct pinned *p = container_of(l, struct pin, link)->base.pinned;
+
+        if (resident_len(p) > 0)
+            return p;
+    }
+    return resident_len(f->base.pinned) > 0 ? f->base.pinned : NULL;
+}
+
+static void replace(struct base *base, struct pinned *old, struct pinned *copy)
+{
+    if (base->pinned != old)
+        return;
+    base->pinned = pinned_ref(copy);
+    pinned_unref(old);
+}
+
+/* Moves one version of the file. False: it stays in memory. */
+static bool move_version(struct spill *s, struct file *f)
+{
+    struct pinned *old, *copy;
+
+    file_lock(f);
+    old = pinned_ref(find_resident_locked(f));
+    file_unlock(f);
+    if (old == NULL)
+        return true;
+    copy = copy_to_disk(s, old);
+    if (copy != NULL) {
+        file_lock(f);
+        replace(&f->base, old, copy);
+        for (struct list *l = f->pins.next; l != &f->pins; l = l->next)
+            replace(&container_of(l, struct pin, link)->base, old, copy);
+        spill_update_locked(f);
+        file_unlock(f);
+    }
+    pinned_unref(old);
+    pinned_unref(copy);
+    return copy != NULL;
+}
+
+/* False if there is nothing to move, or no room. A file that is being freed counts as nothing. */
+static bool move_oldest(struct fs *fs)
+{
+    struct spill *s = fs->spill;
+    struct inode *in;
+    struct file *f;
+    uint64_t id = 0;
+    bool is_moved;
+
+    pthread_mutex_lock(&s->lock);
+    if (!list_empty(&s->files)) {
+        struct list *oldest = s->files.next;
+
+        id = container_of(oldest, struct file, resident.link)->resident.id;
+        list_remove(oldest);
+        list_insert(&s->files, oldest); /* so that no file can block the others */
+    }
+    pthread_mutex_unlock(&s->lock);
+    in = id != 0 ? inode_peek(fs->inodes, id) : NULL;
+    f = in != NULL ? inode_file(fs->inodes, in) : NULL;
+    is_moved = f != NULL && move_version(s, f);
+    file_put(fs, f);
+    inode_put(fs->inodes, in);
+    return is_moved;
+}
+
+void spill_excess(struct fs *fs)
+{
+    struct spill *s = fs->spill;
+
+    for (bool goes_on = true; goes_on && exceeds(s, 1);) {
+        pthread_mutex_lock(&s->move_lock);
+        goes_on = exceeds(s, 1) && move_oldest(fs);
+        pthread_mutex_unlock(&s->move_lock);
+    }
+}
+
+int spill_admit(struct caller *who, struct file *f, bool will_read)
+{
+    bool keeps_contents;
+
+    spill_excess(f->fs);
+    if (!exceeds(f->fs->spill, UNSPILLED_FACTOR))
+        return 0;
+    file_lock(f);
+    keeps_contents =
+        (will_read || file_users_locked(f).n_readers > 0 || f->fs->policy.copies_conflicts) &&
+        inode_attrs(f->fs->inodes, f->entry.inode).meta.size <= CHUNK_SIZE;
+    file_unlock(f);
+    if (!keeps_contents)
+        return 0;
+    return err_set(&who->why, -ENOMEM, "open files fill the memory, and %s has no room on a disk",
+                   spool_get_dir());
+}
