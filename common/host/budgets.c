@@ -9,6 +9,7 @@
 #define MIB (UINT64_C(1) << 20)
 #define AMPLE_MEMORY (2048 * MIB)
 #define MEMORY_PER_THREAD (6 * MIB)
+#define OUTAGE_THREADS_FACTOR 4U
 #define MEMORY_PER_OPEN 8192U /* several times what an open file takes without contents */
 #define OPEN_CONTENTS_PART 32U
 
@@ -31,6 +32,7 @@ static const struct {
     [MEMORY_LISTINGS]     = { 32 * MIB,  4 * MIB},
     [MEMORY_N_NAMES]      = {   100000,    10000},
     [MEMORY_N_THREADS]    = {     1024,       16},
+    [MEMORY_N_OUTAGE_THREADS] = { 1024,       64},
     [MEMORY_BODIES]       = {256 * MIB, 32 * MIB},
     [MEMORY_BLOCK_BODIES] = { 64 * MIB, 16 * MIB},
     [MEMORY_FREE_HEAP]    = { 32 * MIB,  4 * MIB},
@@ -62,7 +64,11 @@ uint64_t memory_budget(enum memory_use use)
         return total / MEMORY_PER_OPEN;
     if (total >= AMPLE_MEMORY)
         return budgets[use].max;
-    share = use == MEMORY_N_THREADS ? total / MEMORY_PER_THREAD
-                                    : budgets[use].max * total / AMPLE_MEMORY;
+    if (use == MEMORY_N_THREADS)
+        share = total / MEMORY_PER_THREAD;
+    else if (use == MEMORY_N_OUTAGE_THREADS)
+        share = min_u64(total / MEMORY_PER_THREAD * OUTAGE_THREADS_FACTOR, budgets[use].max);
+    else
+        share = budgets[use].max * total / AMPLE_MEMORY;
     return max_u64(share, budgets[use].min);
 }

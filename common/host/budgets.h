@@ -39,6 +39,8 @@ enum memory_use {
     MEMORY_LISTINGS,   /* old ones are evicted, and one that does not fit is read each time */
     MEMORY_N_NAMES,    /* unused names are evicted; those in use may exceed it */
     MEMORY_N_THREADS,  /* each may hold three copies of a write request; further calls wait */
+    /* All threads in an outage. The further ones serve only calls with little data. */
+    MEMORY_N_OUTAGE_THREADS,
     /* Of a node: */
     MEMORY_BODIES,       /* transfers use smaller buffers, and then queue (node/http/budget.h) */
     MEMORY_BLOCK_BODIES, /* beyond that, for replica messages; their senders back off and retry */

@@ -29,6 +29,7 @@ struct mount {
     dev_t device;                /* set once it is mounted */
     double attr_timeout_s;       /* for attributes known to hold, see fs_attrs_hold() */
     unsigned max_threads;        /* threads that serve calls */
+    unsigned max_outage_threads; /* the same for parked calls, see pump.h */
     struct kernel_ops kernel;    /* the notifications that INIT allows */
     int (*on_reload)(void *arg, bool begins, struct reload_status *out); /* of a worker */
     void *callback_arg;

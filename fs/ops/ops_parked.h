@@ -33,6 +33,12 @@ static inline struct parked_request *parked_at(struct list *link)
 bool request_may_be_local(struct mount *m, const struct request_cell *request);
 
 /*
+ * True if serving the request may take more memory than an inline value does. Every READ counts, so
+ * that none passes an earlier one, which pump_await_lower_reads() would not see.
+ */
+bool request_is_large(const struct request_cell *request);
+
+/*
  * Copies the request, of which `buffer` has all but the cell's part, at its own offset. may_spool:
  * prefer a temporary file, which blocks on the disk. NULL: out of memory.
  */

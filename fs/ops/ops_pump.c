@@ -41,7 +41,8 @@ struct pump {
     struct list parked;  /* oldest first */
     size_t parked_memory;
     struct list threads;
-    unsigned n_threads, n_serving; /* without the spare, as is the next */
+    unsigned n_threads, n_serving; /* without the spare, as are the next two */
+    unsigned n_serving_large;      /* see request_is_large() */
     unsigned n_awaiting_pages;     /* only with checks_invariants */
     struct pump_thread *spare;
     pthread_cond_t wakes_spare;
@@ -159,7 +160,9 @@ static void resume(struct pump_thread *t, struct parked_request *r)
 static void serve_locked(struct pump_thread *t, struct parked_request *parked)
 {
     struct pump *p = t->pump;
+    bool is_large = request_is_large(t->logged->cell);
 
+    p->n_serving_large += is_large;
     t->state = THREAD_SERVES;
     t->opcode = t->logged->cell->head.opcode;
     if (++p->n_serving == p->n_threads && p->n_threads < p->mount->max_threads)
@@ -173,6 +176,7 @@ static void serve_locked(struct pump_thread *t, struct parked_request *parked)
         run_handler(t);
     pthread_mutex_lock(&p->lock);
     p->n_serving--;
+    p->n_serving_large -= is_large;
     t->state = THREAD_WAITS;
 }
 
@@ -187,10 +191,10 @@ static void repeat_locked(struct pump_thread *t)
     serve_locked(t, NULL);
 }
 
-static void serve_parked_locked(struct pump_thread *t)
+static void serve_parked_locked(struct pump_thread *t, struct list *link)
 {
     struct pump *p = t->pump;
-    struct parked_request *r = unpark_locked(p, p->parked.next);
+    struct parked_request *r = unpark_locked(p, link);
 
     request_log_give_back(&p->log, t->logged);
     t->logged = r->logged;
@@ -202,13 +206,31 @@ static bool has_surplus_locked(const struct pump *p)
     return p->n_threads > p->mount->max_threads && p->n_threads > p->mount->fs->n_syncing + 1;
 }
 
+/* Returns the oldest parked request that a surplus thread may serve in a pool of n, or NULL. */
+static struct list *find_for_surplus_locked(const struct pump *p, unsigned n)
+{
+    bool takes_large = p->n_serving_large < p->mount->max_threads;
+
+    if (n > p->mount->max_outage_threads)
+        return NULL;
+    for (struct list *l = p->parked.next; l != &p->parked; l = l->next) {
+        if (takes_large || !request_is_large(parked_at(l)->logged->cell))
+            return l;
+    }
+    return NULL;
+}
+
 static void run_pooled_locked(struct pump_thread *t)
 {
     struct pump *p = t->pump;
 
-    while (p->state != PUMP_STOPS && !has_surplus_locked(p)) {
-        if (!list_empty(&p->parked)) /* also in a pause: the next worker would lack their data */
-            serve_parked_locked(t);
+    while (p->state != PUMP_STOPS) {
+        struct list *next = p->parked.next;
+
+        if (has_surplus_locked(p) && (next = find_for_surplus_locked(p, p->n_threads)) == NULL)
+            break;
+        if (next != &p->parked) /* also in a pause: the next worker would lack their data */
+            serve_parked_locked(t, next);
         else if (p->state == PUMP_PAUSED)
             pthread_cond_wait(&p->changed, &p->lock);
         else if (!list_empty(&p->backlog))
@@ -299,6 +321,9 @@ static void run_spare_locked(struct pump_thread *t)
             p->spare_sleeps = false;
         } else if (p->state == PUMP_PAUSED || !callers_lack_quorum(p->mount->callers)) {
             caller_wait_step(&p->wakes_spare, &p->lock);
+        } else if (find_for_surplus_locked(p, p->n_threads + 1) != NULL &&
+                   start_thread_locked(p) == 0) {
+            continue;
         } else if (p->parked_memory >= memory_budget(MEMORY_PARKED)) {
             callers_poll_signals(p->mount->callers);
             caller_wait_step(&p->wakes_spare, &p->lock);

@@ -7,6 +7,10 @@
  * what needs no cluster, and parks the rest (ops_parked.h), which the others later serve in order.
  * Once MEMORY_PARKED is used up it stops reading, and the callers are polled for signals.
  *
+ * The files of parked requests may have a quorum. So the spare starts further threads for them, up
+ * to max_outage_threads, which end when none is left. Data is what makes a thread expensive, so
+ * these take a large request only while fewer than max_threads are served.
+ *
  * fuse_session_custom_io() is no alternative, because libfuse 3.18.3 disables it.
  */
 #ifndef KVFS_FS_OPS_PUMP_H

@@ -721,8 +721,10 @@ int options_parse(int argc, char **argv, struct options *out, struct err *err)
     memory_budgets_set_total(out->memory_len);
     if (out->max_names == 0)
         out->max_names = (unsigned)memory_budget(MEMORY_N_NAMES);
-    if (out->max_threads == 0)
+    if (out->max_threads == 0) {
         out->max_threads = (unsigned)memory_budget(MEMORY_N_THREADS);
+        out->max_outage_threads = (unsigned)memory_budget(MEMORY_N_OUTAGE_THREADS);
+    }
     if (out->help || out->version)
         return 0;
     if (out->command == COMMAND_SYNC || out->command == COMMAND_RELOAD) {

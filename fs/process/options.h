@@ -32,6 +32,7 @@ struct options {
     bool is_standby; /* it waits for a tree that another mount holds */
     bool local_lock, noacl, default_permissions, allow_root, allow_idmap, async_dio;
     unsigned max_threads, max_names;
+    unsigned max_outage_threads; /* 0: no more than max_threads, which the user has set */
     uint64_t memory_len; /* 0: that of the machine or cgroup */
     bool read_one, remount, restart;
     struct { /* as given, from which options.c derives the policy */

@@ -181,6 +181,7 @@ static int make_core(struct server *s)
     s->mount.attr_timeout_s = s->opts->attr_timeout_s;
     /* A thread may wait for the kernel, while the kernel waits for a second request. */
     s->mount.max_threads = s->opts->max_threads > 1 ? s->opts->max_threads : 2;
+    s->mount.max_outage_threads = s->opts->max_outage_threads;
     s->mount.checks_permissions = opts.checks_permissions;
     s->mount.idmap = s->opts->allow_idmap ? IDMAP_WANTED : IDMAP_OFF;
     s->mount.async_dio = s->opts->async_dio;

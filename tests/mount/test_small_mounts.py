@@ -95,6 +95,36 @@ def test_a_hard_mount_carries_500_programs_through_an_outage(node, temporary):
     assert all(node.http("GET", f"/kv/{i}").body == contents(i, MIB) for i in range(N_WRITERS))
 
 
+def test_calls_that_wait_for_other_files_do_not_hold_up_those_with_a_quorum(make_cluster):
+    def commit(file, length):
+        assert file.write(contents(0, length)) == length
+        os.fsync(file)
+
+    cluster = make_cluster(n=5, rf=3, store="memory")
+    stuck, spared = [], []
+    for name in map(str, range(10000)):
+        owners = cluster.http("GET", f"/replicas/{name}").body
+        (stuck if b'"node-4"' in owners and b'"node-5"' in owners else spared).append(name)
+        if len(stuck) >= 160 and spared:
+            break
+    assert len(stuck) >= 160
+    for name in *stuck, spared[0]:
+        assert cluster.http("PUT", f"/kv/{name}", b"old").status == 201
+    with small_mount(cluster, "hard", "timeout=2") as m, contextlib.ExitStack() as stack:
+        files = [opened(stack, m.path / name) for name in stuck]
+        healthy = opened(stack, m.path / spared[0])
+        for file in *files, healthy:  # the kernel sends a GETXATTR before a file's first write
+            commit(file, 1)
+        with concurrent.futures.ThreadPoolExecutor(len(files) + 1) as pool, outage(cluster, [4, 5]):
+            calls = [pool.submit(commit, file, 10) for file in files]
+            soon(lambda: m.status()["n_calls"] > len(files), True)
+            for length in 10, MIB:
+                pool.submit(commit, healthy, length).result(30)
+            assert cluster.http("GET", f"/kv/{spared[0]}").body.endswith(contents(0, MIB))
+            assert not any(call.done() for call in calls)
+        assert [call.exception() for call in calls] == [None] * len(files)
+
+
 @pytest.mark.parametrize("count, length, mode", [
     (1500, 200000, "rw"),
     (1500, 200000, "writebehind"),
@@ -230,11 +260,11 @@ def test_without_a_disk_for_temporary_files_small_files_are_refused_in_time(node
 
 
 def test_opens_beyond_the_limit_fail_and_create_nothing(node):
-    put_files(node, 1, 10)
+    put_files(node, 100, 10)
     if resource.getrlimit(resource.RLIMIT_NOFILE)[0] < 9000:
         unavailable("more descriptors")
     with small_mount(node, "memory=64M") as m, contextlib.ExitStack() as stack:
-        files = open_until_refused(stack, [m.path / "0"] * 8193, errno.ENFILE)
+        files = open_until_refused(stack, (m.path / str(i % 100) for i in range(8193)), errno.ENFILE)
         assert len(files) > 8100 and m.status()
         assert error_of(os.listdir, m.path) == error_of((m.path / "new").touch) == errno.ENFILE
         files.pop().close()
