@@ -219,6 +219,7 @@ int core_rename(struct fs *fs, struct caller *who, const struct rename_args *arg
                 struct write_result *out)
 {
     struct rename_args checked = *args;
+    int err;
 
     if (core_is_beyond_tree(fs, args->from) || core_is_beyond_tree(fs, args->to))
         return refuse_beyond_tree(who, out);
@@ -226,7 +227,14 @@ int core_rename(struct fs *fs, struct caller *who, const struct rename_args *arg
     checked.edit = fenced_commit;
     checked.ctx = &(struct fenced){fs, who, .rename = args};
     checked.deferral = core_deferral(who->term);
-    (void)cluster_rename(fs->cluster, &checked, who->waiter, out);
+    /* Only a write waits for the lease by itself, but a rename also checks before its writes. */
+    while (cluster_rename(fs->cluster, &checked, who->waiter, out) == EDIT_AWAITS_LEASE) {
+        write_result_fini(out);
+        err = core_await_lease(fs, who);
+        *out = (struct write_result){.err = err, .certain = true};
+        if (err < 0)
+            return err;
+    }
     cache_wrote(fs->inodes, args->from, BALLOT_NONE);
     core_wrote(fs, args->to, out);
     return keep_reason(who, out->err, &out->why);

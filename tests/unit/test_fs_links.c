@@ -5,6 +5,7 @@
 #include <fcntl.h>
 #include <setjmp.h>
 #include <stdarg.h>
+#include <stdio.h>
 
 #include <cmocka.h>
 
@@ -422,6 +423,59 @@ static void a_file_without_a_number_has_the_same_locks_under_every_name(void **s
     assert_holds(w, "h", "new");
 }
 
+/* Lets the root act under a lock whose lease is overdue. */
+static void let_lease_run_out(struct mounted *m)
+{
+    m->root.term = 1;
+    m->fs->fence.term = 1;
+    m->fs->fence.until_us = 0;
+}
+
+static void renew_lease(void *arg)
+{
+    struct mounted *m = arg;
+
+    m->fs->fence.until_us = UINT64_MAX;
+}
+
+/* An exchange, like a rename of a link, asks its caller before it begins any write. */
+static void an_exchange_waits_for_an_overdue_lease(void **state)
+{
+    struct world *w = *state;
+
+    mounted_put(&w->a, "f", "one");
+    mounted_put(&w->a, "g", "two");
+    let_lease_run_out(&w->a);
+    assert_int_equal(fs_rename(w->a.fs, &w->a.root, ROOT, "f", ROOT, "g", RENAME_EXCHANGE),
+                     -EHOSTDOWN);
+    assert_holds(w, "f", "one");
+    testbed_after_write(w->bed, renew_lease, &w->a);
+    assert_int_equal(fs_rename(w->a.fs, &w->a.root, ROOT, "f", ROOT, "g", RENAME_EXCHANGE), 0);
+    assert_holds(w, "f", "two");
+    assert_holds(w, "g", "one");
+}
+
+static void a_hidden_append_outlasts_an_overdue_lease(void **state)
+{
+    struct world *w = *state;
+    struct handle *h;
+
+    mounted_put(&w->a, "f", "-");
+    h = mounted_open(&w->a, "f", O_WRONLY | O_APPEND, NULL);
+    w->a.root.term = 1;
+    w->a.fs->fence.term = 1;
+    renew_lease(&w->a);
+    mounted_write(&w->a, h, 0, "mine");
+    testbed_fail(w->bed, (struct fault){.err = -EHOSTDOWN, .is_applied = true, .once = true});
+    assert_int_equal(fs_fsync(w->a.fs, &w->a.root, h), -EHOSTDOWN);
+    testbed_hide_writes(w->bed, "f");
+    let_lease_run_out(&w->a);
+    assert_int_equal(fs_fsync(w->a.fs, &w->a.root, h), -EHOSTDOWN);
+    renew_lease(&w->a);
+    mounted_close(&w->a, h);
+    assert_holds(w, "f", "-mine");
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, mounts_setup, mounts_teardown)
 
 int main(void)
@@ -443,6 +497,8 @@ int main(void)
         TEST(the_link_count_is_the_number_of_names_after_a_link_fails_anywhere),
         TEST(the_link_count_is_the_number_of_names_after_an_unlink_fails_anywhere),
         TEST(a_file_without_a_number_has_the_same_locks_under_every_name),
+        TEST(an_exchange_waits_for_an_overdue_lease),
+        TEST(a_hidden_append_outlasts_an_overdue_lease),
         cmocka_unit_test_setup_teardown(format_1_refuses_a_link, mounts_setup_format_1,
                                         mounts_teardown),
     };

@@ -173,6 +173,8 @@ static void compare(struct resumption *r)
     (void)resume_next_landing(resume, &at);
     if (r->length == 0 && r->read.rec.rec.size > at.offset)
         err = describe_append(r);
+    if (err == EDIT_AWAITS_LEASE) /* the outcome stays unknown, and the caller may resume again */
+        err = err_set(&r->job.why, -EHOSTDOWN, "the lock lease could not be renewed");
     if (err < 0) {
         job_finish(&r->job, err);
         return;
