@@ -2,6 +2,7 @@
  * extended attributes. */
 #include "fs/ops/ops.h"
 
+#include <assert.h>
 #include <string.h>
 
 #include "common/base/log.h"
@@ -13,6 +14,7 @@
 /* An entry reply may make an inode known to the kernel just after the notification that it has
  * changed. So limit how long the kernel believes such attributes. */
 #define NEW_ATTR_TIMEOUT_MAX_S 1.0
+#define ERRNO_MAX 4095
 
 /* --- what all share --------------------------------------------------------------------------- */
 
@@ -53,6 +55,7 @@ void request_begin(fuse_req_t req, enum fs_call call, struct caller *who)
  * "no such file". */
 static int errno_for_kernel(int err)
 {
+    assert(err >= -ERRNO_MAX); /* the codes of private_errors.h mean nothing to a program */
     switch (-err) {
     case EBADMSG: /* damaged on every replica */
     case EBADE:   /* the nodes hold another ring */
