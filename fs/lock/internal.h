@@ -97,6 +97,8 @@ void holder_save_locked(struct locks *ls, struct holder *o);
 /* identity.c */
 /* Finds the id that all mounts use for the file's locks. Stores a file that is new. */
 int lock_identify(struct locks *ls, struct caller *who, struct handle *h, uint64_t *out);
+/* Finds the id that a lock would get now. Stores nothing, so it works on full disks. */
+int lock_peek_id(struct locks *ls, struct caller *who, struct handle *h, uint64_t *out);
 
 /* release.c; all of these block */
 struct guarded_flush {

@@ -423,6 +423,41 @@ static void a_file_without_a_number_has_the_same_locks_under_every_name(void **s
     assert_holds(w, "h", "new");
 }
 
+/* Returns the id under which F_GETLK looks for locks, while the disks are full. */
+static uint64_t peek_id(struct world *w, struct handle *h)
+{
+    struct locks none_held = {.fs = w->a.fs, .mutex = PTHREAD_MUTEX_INITIALIZER};
+    uint64_t id;
+
+    list_init(&none_held.holders);
+    testbed_fail(w->bed, (struct fault){.err = -ENOSPC});
+    assert_int_equal(lock_peek_id(&none_held, &w->a.root, h, &id), 0);
+    (void)testbed_heal(w->bed);
+    return id;
+}
+
+static void a_test_for_locks_needs_no_space(void **state)
+{
+    struct world *w = *state;
+    struct handle *h = mounted_create(&w->a, "new", 0644, 0, NULL);
+    uint64_t id = peek_id(w, h);
+
+    assert_true(file_status(h->file).pending);
+    mounted_close(&w->a, h);
+    assert_int_equal(lock_id_of(&w->b, "new"), id);
+
+    h = mounted_create(&w->a, "twice", 0644, 0, NULL);
+    mounted_put(&w->b, "twice", "first");
+    assert_int_equal(peek_id(w, h), lock_id_of(&w->b, "twice"));
+    mounted_close(&w->a, h);
+
+    put_unnumbered(w, "old");
+    h = mounted_open(&w->a, "old", O_RDONLY, NULL);
+    id = peek_id(w, h);
+    assert_int_equal(lock_id_of(&w->b, "old"), id);
+    mounted_close(&w->a, h);
+}
+
 /* Lets the root act under a lock whose lease is overdue. */
 static void let_lease_run_out(struct mounted *m)
 {
@@ -497,6 +532,7 @@ int main(void)
         TEST(the_link_count_is_the_number_of_names_after_a_link_fails_anywhere),
         TEST(the_link_count_is_the_number_of_names_after_an_unlink_fails_anywhere),
         TEST(a_file_without_a_number_has_the_same_locks_under_every_name),
+        TEST(a_test_for_locks_needs_no_space),
         TEST(an_exchange_waits_for_an_overdue_lease),
         TEST(a_hidden_append_outlasts_an_overdue_lease),
         cmocka_unit_test_setup_teardown(format_1_refuses_a_link, mounts_setup_format_1,
