@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "common/base/log.h"
+#include "common/base/transition.h"
 #include "common/proto/attrs/acl.h"
 #include "fs/base/inspect.h"
 #include "fs/base/mountpoint.h"
@@ -55,7 +56,10 @@ void request_begin(fuse_req_t req, enum fs_call call, struct caller *who)
  * "no such file". */
 static int errno_for_kernel(int err)
 {
-    assert(err >= -ERRNO_MAX); /* the codes of private_errors.h mean nothing to a program */
+    if (err < -ERRNO_MAX) { /* of private_errors.h; an abort would cost users unflushed data */
+        assert(!checks_invariants);
+        return EIO;
+    }
     switch (-err) {
     case EBADMSG: /* damaged on every replica */
     case EBADE:   /* the nodes hold another ring */
