@@ -98,9 +98,15 @@ static bool lacks_every_quorum(struct sample s)
 }
 
 /* A step that a late response completes is followed by another, with its own timeout. */
-static bool has_heard_straggler(const struct seat *s, uint64_t since_us)
+static bool has_heard_straggler(const struct seat *s, struct sample now, uint64_t since_us)
 {
-    return net_straggler_us(s->machine) > since_us;
+    for (unsigned i = 0; i < NODES_MAX; i++) {
+        const struct vt_machine *node = world.nodes[i].machine;
+
+        if (node != NULL && !(now.reached >> i & 1) && net_response_us(s->machine, node) > since_us)
+            return true;
+    }
+    return false;
 }
 
 static bool has_gained(struct sample before, struct sample now)
@@ -124,7 +130,7 @@ uint64_t reach_sample(void)
         if (may_have_lacked_quorum(&world.seats[i], previous_us))
             timeline_add(&r->in_doubt, previous_us);
         if (lacks_every_quorum(now) && lacks_every_quorum(r->last) &&
-            !has_heard_straggler(&world.seats[i], previous_us))
+            !has_heard_straggler(&world.seats[i], now, previous_us))
             timeline_add(&r->lost, previous_us);
         if (has_gained(r->last, now) || world.node_started_us > previous_us)
             timeline_add(&r->gains, vt_now());

@@ -23,7 +23,7 @@ struct link {
     unsigned mbit;
     uint64_t sending_until_us, receiving_until_us;
     uint64_t stream_lag_us;
-    uint64_t straggler_us; /* see net_straggler_us() */
+    uint64_t response_us[VT_MACHINES_MAX]; /* see net_response_us(); by the number of the server */
     bool is_off;
     unsigned n_isolations;
     uint8_t n_blocks[VT_MACHINES_MAX]; /* by the number of the receiver */
@@ -93,9 +93,9 @@ bool net_connects(const struct vt_machine *a, const struct vt_machine *b)
     return !is_blocked(a, b) && !is_blocked(b, a);
 }
 
-uint64_t net_straggler_us(const struct vt_machine *m)
+uint64_t net_response_us(const struct vt_machine *client, const struct vt_machine *server)
 {
-    return links[m->number].straggler_us;
+    return links[client->number].response_us[server->number];
 }
 
 /* False: the client gave up first. What it had sent may still arrive, as TCP goes on trying. */
@@ -167,8 +167,8 @@ static int cross(struct connection *c, enum direction way, struct span bytes)
     }
     err = suffer_weather(c, way);
     vt_fingerprint_add(bytes);
-    if (err == 0 && way == TO_CLIENT && !c->is_stream && !net_connects(from, to))
-        in->straggler_us = vt_now();
+    if (err == 0 && way == TO_CLIENT && !c->is_stream)
+        in->response_us[from->number] = vt_now();
     if (err == 0 && net_on_arrival != NULL)
         net_on_arrival(&(struct net_arrival){from->name, to->name, (const char *)c->target.data,
                                              way == TO_SERVER, bytes});

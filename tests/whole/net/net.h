@@ -43,8 +43,8 @@ void net_set_stream_lag(const struct vt_machine *m, uint64_t us);
 void net_block(const struct vt_machine *from, const struct vt_machine *to, bool is_blocked);
 void net_block_all(const struct vt_machine *m, bool is_blocked); /* both directions, to everybody */
 bool net_connects(const struct vt_machine *a, const struct vt_machine *b); /* in both directions */
-/* Returns when a late response last reached the machine over a link that had broken; 0: never. */
-uint64_t net_straggler_us(const struct vt_machine *m);
+/* Returns when a response of the server last reached the client; 0: never. */
+uint64_t net_response_us(const struct vt_machine *client, const struct vt_machine *server);
 /* A machine without power resets no connection, so switch it off before ending its processes. */
 void net_set_power(const struct vt_machine *m, bool is_on);
 
