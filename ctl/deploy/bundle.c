@@ -100,7 +100,7 @@ static int issue(const struct config *cfg, const struct key_pair *ca, const stru
     char *host = NULL;
     uint16_t port;
     int rc = config_split_addr(b->addr, &host, &port, err);
-    struct subject subject = {b->name, (const char *[]){host}, 1, CERTIFICATE_DAYS, previous};
+    struct subject subject = {b->name, (const char *[]){host}, 1, .previous = previous};
 
     if (rc == 0)
         rc = authority_issue(ca, &subject, cfg->path, files, err);

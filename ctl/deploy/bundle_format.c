@@ -4,6 +4,7 @@
 #include <jansson.h>
 #include <stdlib.h>
 
+#include "common/base/identity.h"
 #include "common/base/json.h"
 #include "common/base/token.h"
 #include "ctl/base/connection.h"
@@ -94,20 +95,16 @@ static int check_identity(const struct bundle *b, struct err *err)
 {
     struct bundle_file_name chain_name = bundle_file_name(b, BUNDLE_CERTIFICATE);
     struct bundle_file_name key_name = bundle_file_name(b, BUNDLE_KEY);
-    struct certificates chain = {0};
-    gnutls_x509_privkey_t key = NULL;
+    struct identity *identity = NULL;
     char *host = NULL;
     uint16_t port;
     int rc = config_split_addr(b->addr, &host, &port, err);
 
     if (rc == 0)
-        rc = certificates_parse(chain_name.text, &b->files[BUNDLE_CERTIFICATE], &chain, err);
-    if (rc == 0)
-        rc = certificate_key_parse(key_name.text, &b->files[BUNDLE_KEY], &key, err);
-    if (rc == 0 && identity_verify(&chain, key, key_name.text, &b->cas, host, err) < 0)
-        rc = err_wrap(err, -EINVAL, "%s", chain_name.text);
-    gnutls_x509_privkey_deinit(key);
-    certificates_fini(&chain);
+        rc = identity_parse((struct pem_file){chain_name.text, &b->files[BUNDLE_CERTIFICATE]},
+                            (struct pem_file){key_name.text, &b->files[BUNDLE_KEY]}, &b->cas, host,
+                            &identity, err);
+    identity_free(identity);
     free(host);
     return rc;
 }

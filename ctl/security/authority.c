@@ -16,25 +16,30 @@
 
 /* The static functions return true on success; GnuTLS fails in them only for lack of resources. */
 
+/* Also draws a serial number, since each period makes another certificate. */
+static bool set_period(gnutls_x509_crt_t crt, time_t from, unsigned days)
+{
+    uint8_t serial[16] = {1}; /* positive, without a leading zero */
+
+    return gnutls_rnd(GNUTLS_RND_RANDOM, serial + 1, sizeof(serial) - 1) == 0 &&
+           gnutls_x509_crt_set_serial(crt, serial, sizeof(serial)) == 0 &&
+           gnutls_x509_crt_set_activation_time(crt, from) == 0 &&
+           gnutls_x509_crt_set_expiration_time(crt, from + (time_t)days * DAY_S - 1) == 0;
+}
+
 static bool generate(struct key_pair *out, unsigned days)
 {
     unsigned curve = GNUTLS_CURVE_TO_BITS(GNUTLS_ECC_CURVE_SECP256R1);
-    uint8_t serial[16], id[KEY_ID_LEN];
+    uint8_t id[KEY_ID_LEN];
     size_t id_len = sizeof(id);
-    time_t now = time(NULL);
+    time_t from = time(NULL) - DAY_S / 24; /* for machines whose clocks are behind */
     gnutls_x509_crt_t crt;
 
     if (gnutls_x509_crt_init(&out->certificate) < 0 || gnutls_x509_privkey_init(&out->key) < 0 ||
-        gnutls_x509_privkey_generate(out->key, GNUTLS_PK_ECDSA, curve, 0) < 0 ||
-        gnutls_rnd(GNUTLS_RND_RANDOM, serial, sizeof(serial)) < 0)
+        gnutls_x509_privkey_generate(out->key, GNUTLS_PK_ECDSA, curve, 0) < 0)
         return false;
-    serial[0] = 1; /* positive, without a leading zero */
     crt = out->certificate;
-    now -= DAY_S / 24; /* for machines whose clocks are behind */
-    return gnutls_x509_crt_set_version(crt, 3) == 0 &&
-           gnutls_x509_crt_set_serial(crt, serial, sizeof(serial)) == 0 &&
-           gnutls_x509_crt_set_activation_time(crt, now) == 0 &&
-           gnutls_x509_crt_set_expiration_time(crt, now + (time_t)days * DAY_S - 1) == 0 &&
+    return gnutls_x509_crt_set_version(crt, 3) == 0 && set_period(crt, from, days) &&
            gnutls_x509_crt_set_key(crt, out->key) == 0 &&
            gnutls_x509_crt_get_key_id(crt, 0, id, &id_len) == 0 &&
            gnutls_x509_crt_set_subject_key_id(crt, id, id_len) == 0;
@@ -102,6 +107,12 @@ static bool add_host(struct alt_names *names, const char *host)
     return add_alt_name(names, GNUTLS_SAN_DNSNAME, span_str(host));
 }
 
+static bool add_signature(gnutls_x509_crt_t crt, const struct key_pair *ca)
+{
+    return gnutls_x509_crt_sign2(crt, ca->certificate, ca->key, GNUTLS_DIG_SHA256, 0) == 0;
+}
+
+/* Also names the CA's key, which GnuTLS allows only once for a certificate. */
 static bool sign(gnutls_x509_crt_t crt, const struct key_pair *ca)
 {
     uint8_t id[64];
@@ -110,7 +121,7 @@ static bool sign(gnutls_x509_crt_t crt, const struct key_pair *ca)
     if (gnutls_x509_crt_get_subject_key_id(ca->certificate, id, &id_len, NULL) == 0 &&
         gnutls_x509_crt_set_authority_key_id(crt, id, id_len) < 0)
         return false;
-    return gnutls_x509_crt_sign2(crt, ca->certificate, ca->key, GNUTLS_DIG_SHA256, 0) == 0;
+    return add_signature(crt, ca);
 }
 
 int authority_create(struct key_pair *out, struct err *err)
@@ -119,7 +130,7 @@ int authority_create(struct key_pair *out, struct err *err)
     bool ok = gnutls_rnd(GNUTLS_RND_NONCE, &tag, sizeof(tag)) == 0;
     char name[32];
 
-    (void)snprintf(name, sizeof(name), "kvfs CA %08x", tag);
+    (void)snprintf(name, sizeof(name), AUTHORITY_NAME_PREFIX "%08x", tag);
     ok = ok && generate(out, AUTHORITY_DAYS) &&
          set_name(out->certificate, GNUTLS_OID_X520_COMMON_NAME, name) &&
          gnutls_x509_crt_set_basic_constraints(out->certificate, 1, 0) == 0 &&
@@ -149,7 +160,7 @@ int authority_load(const char *ca_file, const char *key_file, struct key_pair *o
 
 static bool issue(const struct key_pair *ca, const struct subject *subject, struct key_pair *out)
 {
-    bool ok = generate(out, subject->days);
+    bool ok = generate(out, subject->days != 0 ? subject->days : CERTIFICATE_DAYS);
     gnutls_x509_crt_t crt = out->certificate;
     struct alt_names names = {.crt = crt};
 
@@ -168,6 +179,21 @@ static bool issue(const struct key_pair *ca, const struct subject *subject, stru
            sign(crt, ca);
 }
 
+/* Appends renewals until one lasts as long as the CA. Each is made by changing the dates of crt. */
+static bool add_renewals(const struct key_pair *ca, gnutls_x509_crt_t crt, struct buf *out)
+{
+    time_t from = gnutls_x509_crt_get_activation_time(crt);
+    time_t end = gnutls_x509_crt_get_expiration_time(ca->certificate);
+
+    for (unsigned n = 0; n < RENEWALS_MAX && gnutls_x509_crt_get_expiration_time(crt) < end; n++) {
+        from += (time_t)RENEWAL_PERIOD_DAYS * DAY_S;
+        if (!set_period(crt, from, CERTIFICATE_DAYS) || !add_signature(crt, ca))
+            return false;
+        certificate_export(crt, out);
+    }
+    return true;
+}
+
 int authority_issue(const struct key_pair *ca, const struct subject *subject, const char *beside,
                     struct new_file out[2], struct err *err)
 {
@@ -180,6 +206,8 @@ int authority_issue(const struct key_pair *ca, const struct subject *subject, co
         rc = err_set(err, -EIO, "GnuTLS cannot issue the certificate of %s", subject->name);
     if (rc == 0)
         key_pair_export(&pair, &out[0].text, &out[1].text);
+    if (rc == 0 && subject->days == 0 && !add_renewals(ca, pair.certificate, &out[1].text))
+        rc = err_set(err, -EIO, "GnuTLS cannot issue the renewals of %s", subject->name);
     out[1].secret = true;
     key_pair_fini(&pair);
     return rc;

@@ -37,7 +37,7 @@ static int read_subject(const struct ctl *ctl, const char *hosts[HOSTS_MAX], str
 {
     int node = layout_find(ctl_layout(ctl), ctl->operands[0]);
 
-    *out = (struct subject){ctl->operands[0], hosts, .days = CERTIFICATE_DAYS};
+    *out = (struct subject){ctl->operands[0], hosts, .n_hosts = 0};
     if (authority_check_name(out->name, err) < 0)
         return EXIT_USAGE;
     if (node >= 0)
@@ -173,8 +173,8 @@ const struct command cert_command = {
     .n_operands_max = HOSTS_MAX,
     .options = {{.name = "days",
                  .value = "N",
-                 .fallback = "`825`",
-                 .help = "Days until the certificate expires."},
+                 .fallback = "825, with renewals",
+                 .help = "Days until the certificate expires. It then does not renew itself."},
                 {.name = "new-ca", .help = "Add a new CA to ca.pem, and replace ca.key."},
                 {.name = "retire-ca", .help = "Remove old CAs from ca.pem if no node needs them."},
                 {.name = "force", .help = "With `--retire-ca`, do not check the nodes."}},

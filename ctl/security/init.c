@@ -143,8 +143,7 @@ static int make_certificates(const struct config *cfg, struct new_file *files, s
     if (rc == 0)
         key_pair_export(&ca, &files[CA_CERT].text, &files[CA_KEY].text);
     for (unsigned i = 0; i < cfg->n_nodes && rc == 0; i++) {
-        struct subject subject = {cfg->nodes[i].id, &cfg->layout->nodes[i].host, 1,
-                                  .days = CERTIFICATE_DAYS};
+        struct subject subject = {cfg->nodes[i].id, &cfg->layout->nodes[i].host, .n_hosts = 1};
 
         rc = authority_issue(&ca, &subject, files[CONFIG].path, &files[N_SHARED + 2 * i], err);
     }

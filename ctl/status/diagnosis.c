@@ -65,7 +65,8 @@ static const struct advice snapshot_overdue = {"snapshot_overdue",
 static const struct advice quota_full = {
     "quota_full", "Delete data there, or raise the limit: see 'kvctl quota list'."};
 static const struct advice certificate = {
-    "certificate", "Renew it with 'kvctl cert', and copy the new files to the node."};
+    "certificate", "Renew it with 'kvctl cert', and copy the new files to the node. If its CA "
+                   "expires too, replace that first: see docs/operations/tls.md."};
 static const struct advice task_failing = {
     "task_failing", "Correct the cause before you restart the node. The task retries by itself."};
 static const struct advice scrub_overdue = {

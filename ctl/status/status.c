@@ -1,6 +1,7 @@
 /* status.c - kvctl status: prints the survey of the nodes, and its diagnosis. */
 #include <inttypes.h>
 
+#include "common/base/identity.h"
 #include "common/base/minmax.h"
 #include "common/base/quantity.h"
 #include "common/cluster/peers.h"
@@ -78,6 +79,23 @@ static void print_scrub(const struct layout *l, const struct node_report *report
                     diagnosis_duration((double)oldest->scrub_age_s).text);
 }
 
+/* This is no problem: such a certificate works, and becomes one only shortly before it expires. */
+static void print_missing_renewals(const struct layout *l, const struct node_report *reports)
+{
+    struct buf ids = {0};
+
+    for (unsigned i = 0; i < l->n_nodes; i++)
+        if (strcmp(reports[i].certificate_renewal, identity_renewal_name(RENEWAL_MISSING)) == 0)
+            buf_addf(&ids, "%s%s", ids.len > 0 ? ", " : "", l->nodes[i].id);
+    if (ids.len > 0) {
+        output_line("Note: the certificates of these nodes do not renew themselves: %.*s.",
+                    (int)ids.len, ids.data);
+        output_line("  Run 'kvctl bundle ID | ssh HOST kvctl install' once for each: see "
+                    "docs/operations/tls.md.");
+    }
+    buf_fini(&ids);
+}
+
 /* Says what the copies have to do with it, if not every node may be stopped. */
 static void print_copies(const struct layout *l, const struct node_report *reports)
 {
@@ -108,6 +126,7 @@ static int print_text(const struct layout *l, const struct node_report *reports,
     backups_print(backups);
     disks_print_gain(&d->disks);
     disks_print_unusable(&d->disks);
+    print_missing_renewals(l, reports);
     if (rc == 0)
         rc = zones_print(l, reports);
     if (l->phase != LAYOUT_STABLE)
@@ -154,6 +173,8 @@ static void put_details(struct json *j, const struct node_report *r)
     field_double(j, "clock_skew_s", r->clock_skew_s);
     if (r->certificate_expires > 0)
         peers_json_wall(j, "certificate_expires", (uint64_t)r->certificate_expires * 1000000);
+    if (r->certificate_renewal[0] != '\0')
+        field_text(j, "certificate_renewal", r->certificate_renewal);
     tasks_put(j, r);
 }
 

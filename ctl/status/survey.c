@@ -119,6 +119,8 @@ static void read_details(const json_t *status, const json_t *self, struct node_r
     r->snapshot_ahead_s = number(snapshots, "ahead_s");
     read_quotas(json_object_get(status, "quotas"), r);
     r->certificate_expires = moment(status, "certificate_expires");
+    snprintf(r->certificate_renewal, sizeof(r->certificate_renewal), "%s",
+             text(status, "certificate_renewal"));
     err_set(&r->obstacle, 0, "%s", text(repair, "move_waits_for"));
     r->clock_skew_s = json_number_value(json_object_get(status, "clock_skew_s"));
     r->exposed = flag(status, "exposed");

@@ -61,6 +61,7 @@ struct node_report {
     struct err why; /* unless it is up */
     int tls_error;  /* why it seems down, as for transport_strerror(); 0: not because of TLS */
     char version[32], store[32];
+    char certificate_renewal[16]; /* as identity_renewal_name(); empty: not reported */
     uint64_t format, max_format;
     uint64_t keys, bytes, disk_free, disk_total; /* disk_total 0: not known */
     uint64_t disk_room;                          /* of disk_free: what it would still admit */

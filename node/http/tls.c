@@ -9,7 +9,7 @@
 #include <string.h>
 #include <sys/socket.h>
 
-#include "common/base/certificate.h"
+#include "common/base/identity.h"
 #include "node/http/listener.h"
 
 #define READ_AHEAD_SIZE (8U << 10)
@@ -84,8 +84,7 @@ static int on_certificate(gnutls_session_t session, const gnutls_datum_t *issuer
     struct identity *id = credentials_get(t->server->opts.credentials)->identity;
 
     (void)issuers, (void)n_issuers, (void)algorithms, (void)n_algorithms;
-    *chain = id->chain;
-    *n_chain = id->n_chain;
+    *chain = identity_chain_at(id, time(NULL), n_chain);
     *key = id->key;
     return 0;
 }

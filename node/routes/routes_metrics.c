@@ -257,7 +257,7 @@ static void send_metrics(struct task *t)
                  "Requests without a token, except to public routes.", s->n_anonymous);
     if (credentials->expires != 0)
         prom_gauge(out, "kvfs_certificate_expiry_timestamp_seconds",
-                   "When the certificate or its CA expires.", (double)credentials->expires);
+                   "When the last certificate or its CA expires.", (double)credentials->expires);
     write_layout(s, out);
     if (s->store != NULL)
         write_store(s, out);

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "common/base/bg_task.h"
+#include "common/base/identity.h"
 #include "common/base/minmax.h"
 #include "common/cluster/cluster_usage.h"
 #include "common/cluster/peers.h"
@@ -262,8 +263,10 @@ static void add_process(struct json *j, struct service *s)
     field_text(j, "auth", access_mode(s->cfg));
     field_flag(j, "exposed", s->exposed);
     field_text(j, "tls", config_tls_mode_name(credentials->mode));
-    if (credentials->expires != 0)
+    if (credentials->expires != 0) {
         peers_json_wall(j, "certificate_expires", (uint64_t)credentials->expires * 1000000);
+        field_text(j, "certificate_renewal", identity_renewal_name(credentials->identity->renewal));
+    }
     if (digests != NULL) {
         field_number(j, "live_keys", digests_n_keys(digests, KEY_LIVE));
         field_number(j, "tombstones", digests_n_keys(digests, KEY_TOMBSTONE));

@@ -193,7 +193,9 @@ def test_a_terminal_is_refused_and_echoes_no_secret(machine, cluster):
     with open(master, "r+b", buffering=0) as screen:
         with open(terminal):
             kvctl_output = kvctl(cluster, "bundle", "node-1").stdout
-            assert screen.write(kvctl_output) == len(kvctl_output)
+            os.set_blocking(master, False)  # like ssh, which keeps what the terminal has no room for
+            assert b"kvfs_" in kvctl_output[:screen.write(kvctl_output)].partition(b"node.token\":")[2]
+            os.set_blocking(master, True)
             echo += screen.read(1)
             assert "from a pipe" in machine.refuses(terminal, code=2)
         with contextlib.suppress(OSError):  # EIO marks the end
