@@ -271,6 +271,7 @@ static bool request_add(struct request *rq, struct member *m)
     rq->call.head = buf_span(&rq->frame);
     rq->call.deadline_us = max_u64(rq->call.deadline_us, c->deadline_us);
     rq->call.fresh_us = max_u64(rq->call.fresh_us, c->fresh_us);
+    rq->call.suspect_us = max_u64(rq->call.suspect_us, c->suspect_us);
     rq->awaited |= !c->spare;
     m->request = rq;
     m->index = rq->n_sent++;

@@ -20,7 +20,6 @@
 #define SEND_PARTS_MAX 128U
 #define RECEIVE_SIZE (64U << 10)
 #define IDLE_BUFFER_MAX (8U << 10)
-#define IDLE_MAX_US 118000000U /* as in libcurl: a firewall may have dropped an older connection */
 
 enum channel_state { CHANNEL_CONNECTING, CHANNEL_SENDING, CHANNEL_RECEIVING, CHANNEL_IDLE };
 
@@ -328,20 +327,20 @@ static struct channel *channel_open(struct channel_pool *pool, uint64_t resolve_
 
 /* --- the pool --------------------------------------------------------------------------------- */
 
-static bool is_reusable(const struct channel *ch, uint64_t fresh_us)
+static bool is_reusable(const struct channel *ch, struct reuse_limits limits)
 {
     return ch->transfer.credentials == credentials_get(ch->pool->curl->credentials) &&
-           ch->opened_us >= fresh_us && now_us(ch->pool) - ch->rested_us < IDLE_MAX_US;
+           reuse_allows(limits, ch->opened_us, ch->rested_us);
 }
 
 /* Returns the first idle channel that is reusable, or NULL. Closes those before it. */
-static struct channel *take_idle(struct channel_pool *pool, uint64_t fresh_us)
+static struct channel *take_idle(struct channel_pool *pool, struct reuse_limits limits)
 {
     for (struct list *at = pool->idle.next, *next; at != &pool->idle; at = next) {
         struct channel *ch = container_of(at, struct channel, link);
 
         next = at->next;
-        if (is_reusable(ch, fresh_us)) {
+        if (is_reusable(ch, limits)) {
             list_remove(at);
             return ch;
         }
@@ -367,7 +366,7 @@ void channel_pool_fini(struct channel_pool *pool)
 
 int channel_request_send(struct channel_pool *pool, struct channel_request *rq)
 {
-    struct channel *ch = take_idle(pool, rq->fresh_us);
+    struct channel *ch = take_idle(pool, rq->reuse);
 
     if (ch == NULL)
         ch = channel_open(pool, rq->resolve_us);

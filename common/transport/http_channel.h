@@ -10,6 +10,7 @@
 
 #include "common/transport/curl_loop.h"
 #include "common/transport/payload.h"
+#include "common/transport/reuse.h"
 
 #define CHANNEL_REQUEST_MAX (128U << 10) /* unless it has blocks */
 
@@ -26,8 +27,8 @@ struct channel_pool {
 /* The caller fills in the first part, and keeps the struct until it has ended or is aborted. */
 struct channel_request {
     struct payload *payload; /* supplies the request's body, and receives that of the response */
-    uint64_t fresh_us;       /* no older connection is used */
-    uint64_t resolve_us;     /* the fresh_us of resolver_poll(), for a new connection */
+    struct reuse_limits reuse;
+    uint64_t resolve_us; /* the fresh_us of resolver_poll(), for a new connection */
     void (*progress)(struct channel_request *rq); /* the payload has received more */
     /*
      * Never called from inside channel_request_send(). err is as for a call, or -EAGAIN: the

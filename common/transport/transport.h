@@ -38,6 +38,7 @@ struct call {
     uint64_t wanted;         /* bytes of a value that the answer may bring; 0: not known */
     uint64_t deadline_us;    /* clock->mono_us; it then ends with -ETIMEDOUT. See call_poll() */
     uint64_t fresh_us;       /* likewise: no older connection may be used; 0: any may */
+    uint64_t suspect_us;     /* likewise: nor one that has been idle since before this time */
     /*
      * Called exactly once. If err is 0, answer holds the whole body of the node's answer, whatever
      * the HTTP status, and done() owns that reference. Otherwise answer is NULL, and err is one of

@@ -239,17 +239,20 @@ static struct handle *handle_new(struct peer *p)
     return hd;
 }
 
-/* No connection may be older than fresh_us. Curl counts whole seconds. */
-static CURLcode set_age(const struct handle *hd, struct http *h, uint64_t fresh_us)
+static CURLcode limit_reuse(const struct handle *hd, const struct request *rq)
 {
-    uint64_t now = transport_now_us(&h->base);
-    long age_s = now < fresh_us + 2000000 ? 1 : (long)((now - fresh_us) / 1000000);
+    uint64_t now = transport_now_us(&rq->http->base);
+    struct reuse_limits limits = reuse_limits_of(rq->call, now);
+    long lifetime_s = limits.opened_us != 0 ? reuse_curl_age_s(limits.opened_us, now) : 0;
+    long idle_s = limits.rested_us != 0 ? reuse_curl_age_s(limits.rested_us, now)
+                                        : (long)(REUSE_IDLE_MAX_US / 1000000);
+    CURLcode code = curl_easy_setopt(hd->easy, CURLOPT_MAXLIFETIME_CONN, lifetime_s);
 
-    return curl_easy_setopt(hd->easy, CURLOPT_MAXLIFETIME_CONN, age_s);
+    return code | curl_easy_setopt(hd->easy, CURLOPT_MAXAGE_CONN, idle_s);
 }
 
 /* Returns since when the node may have had a new address. */
-static uint64_t suspect_us(const struct request *rq)
+static uint64_t resolve_us(const struct request *rq)
 {
     return max_u64(rq->call->fresh_us, rq->peer->failed_us);
 }
@@ -271,9 +274,8 @@ static int handle_load(struct handle *hd, struct request *rq)
     code = curl_easy_setopt(hd->easy, CURLOPT_POSTFIELDS, bytes);
     code |= curl_easy_setopt(hd->easy, CURLOPT_POSTFIELDSIZE_LARGE, (curl_off_t)size);
     code |= curl_loop_target(hd->easy, &hd->transfer, &rq->peer->origin, "/replica");
-    code |= curl_loop_resolve(hd->easy, &hd->transfer, &rq->peer->origin, suspect_us(rq));
-    if (c->fresh_us != 0)
-        code |= set_age(hd, rq->http, c->fresh_us);
+    code |= curl_loop_resolve(hd->easy, &hd->transfer, &rq->peer->origin, resolve_us(rq));
+    code |= limit_reuse(hd, rq);
     return code == CURLE_OK ? 0 : -ENOMEM;
 }
 
@@ -356,8 +358,8 @@ static int start_on_channel(struct request *rq)
     rq->state = REQUEST_ON_CHANNEL;
     rq->on_channel = (struct channel_request){
         .payload = &rq->payload,
-        .fresh_us = rq->call->fresh_us,
-        .resolve_us = suspect_us(rq),
+        .reuse = reuse_limits_of(rq->call, transport_now_us(&rq->http->base)),
+        .resolve_us = resolve_us(rq),
         .progress = on_channel_progress,
         .ended = on_channel_ended,
     };

@@ -251,6 +251,17 @@ static void a_node_that_comes_back_recovering_does_not_seem_well_for_a_moment(vo
     assert_false(f->seemed_fit);
 }
 
+static void a_call_tells_its_transport_when_the_node_last_went_down(void **state)
+{
+    struct fixture *f = *state;
+    struct hello_args args = {.node = 1, .self = 2, .timeout_ms = 100};
+
+    health_failed(f->h.health, 1, f->h.now_us, -ETIMEDOUT);
+    assert_non_null(client_hello(f->h.client, &args, on_hello, f));
+    assert_int_equal(f->h.calls[0]->suspect_us, f->h.now_us);
+    hand_answer(&f->h, 0, (struct answer){.kind = ANS_HELLO}, 5);
+}
+
 static void what_this_process_lacks_says_nothing_of_the_node(void **state)
 {
     static const int own[] = {-ENOSPC, -EDQUOT, -EIO,   -EFBIG,  -ENOMEM,
@@ -333,6 +344,7 @@ int main(void)
         TEST(a_cancel_ends_it),
         TEST(a_hello_says_who_asks_and_tells_health_what_it_heard),
         TEST(a_node_that_comes_back_recovering_does_not_seem_well_for_a_moment),
+        TEST(a_call_tells_its_transport_when_the_node_last_went_down),
         TEST(what_this_process_lacks_says_nothing_of_the_node),
         TEST(who_says_that_it_is_no_replica_of_the_key_is_another_node),
         TEST(time_spent_waiting_for_a_connection_is_not_held_against_the_node),

@@ -369,10 +369,11 @@ static void a_node_without_batches_gets_each_message_alone(void **state)
 static void the_fate_of_the_connection_reaches_every_message(void **state)
 {
     (void)state;
-    send_key(MSG_READ, "a", 5);
+    send_key(MSG_READ, "a", 5)->call.suspect_us = 8;
     send_key(MSG_READ, "b", 5)->call.fresh_us = 7;
     assert_int_equal(n_requests(), 1);
     assert_int_equal(f.net.calls[0]->fresh_us, 7);
+    assert_int_equal(f.net.calls[0]->suspect_us, 8);
     f.net.calls[0]->begun_us = 9;
     f.net.calls[0]->begun(f.net.calls[0]);
     hand_fail(&f.net, 0, -ECONNRESET);

@@ -129,6 +129,34 @@ static void one_call_that_hangs_does_not_take_down_a_node_that_answers_others(vo
     assert_false(health_up(w->h, 2));
 }
 
+static void connections_from_before_an_outage_stay_suspect_after_it(void **state)
+{
+    struct world *w = *state;
+
+    health_slow(w->h, 1, 1000);
+    health_failed(w->h, 1, 2000, -EPROTO); /* a node that is not ready needs no new handshakes */
+    answered(w, 1, 3000, 100);
+    assert_int_equal(health_get(w->h, 1).suspect_us, 1000);
+    assert_int_equal(health_get(w->h, 2).suspect_us, 0);
+}
+
+static void a_call_that_hangs_makes_idle_connections_suspect_unless_the_link_is_full(void **state)
+{
+    struct world *w = *state;
+    uint64_t now = 1000000;
+
+    answered(w, 1, now, 100);
+    health_slow(w->h, 1, now);
+    assert_true(health_up(w->h, 1));
+    assert_int_equal(health_get(w->h, 1).suspect_us, now - HEALTH_SLOW_MIN_US);
+
+    answered(w, 2, now, 100);
+    health_note_remote(w->h, 2, true);
+    health_note_progress(w->h, 2, now);
+    health_slow(w->h, 2, now);
+    assert_int_equal(health_get(w->h, 2).suspect_us, 0);
+}
+
 static void a_high_latency_does_not_hide_an_outage(void **state)
 {
     struct world *w = *state;
@@ -410,6 +438,8 @@ int main(void)
         T(one_call_that_hangs_does_not_take_down_a_node_that_answers_others),
         T(the_cluster_id_is_that_of_most_nodes_unless_pinned),
         T(a_high_latency_does_not_hide_an_outage),
+        T(connections_from_before_an_outage_stay_suspect_after_it),
+        T(a_call_that_hangs_makes_idle_connections_suspect_unless_the_link_is_full),
         T(each_change_is_reported_once),
         T(what_hello_tells_is_kept_per_node),
         T(a_node_whose_store_fails_is_up_and_not_alive),

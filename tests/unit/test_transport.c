@@ -543,12 +543,11 @@ static void only_the_first_response_without_a_length_costs_a_second_request(void
     assert_int_equal(tiny_http_connections(&w->srv), 2);
 }
 
-/* Makes an ordinary call, and then one with these settings. */
-static unsigned n_connections_after(struct world *w, struct call settings)
+/* Makes a call with these settings. */
+static unsigned n_connections_with(struct world *w, struct call settings)
 {
     struct request rq = {.w = w, .job.fn = send_job, .call = settings};
 
-    assert_echo(w, "echo before");
     rq.call.head = span_str("echo");
     rq.call.done = on_done;
     rq.call.deadline_us = now_us() + 10000000;
@@ -560,10 +559,37 @@ static unsigned n_connections_after(struct world *w, struct call settings)
     return tiny_http_connections(&w->srv);
 }
 
+/* Makes an ordinary call first. */
+static unsigned n_connections_after(struct world *w, struct call settings)
+{
+    assert_echo(w, "echo before");
+    return n_connections_with(w, settings);
+}
+
 static void no_channel_is_older_than_a_call_allows(void **state)
 {
     assert_echo(*state, "echo first");
     assert_int_equal(n_connections_after(*state, (struct call){.fresh_us = now_us()}), 2);
+}
+
+static void a_channel_that_has_answered_since_an_outage_is_kept(void **state)
+{
+    assert_echo(*state, "echo first");
+    assert_int_equal(n_connections_after(*state, (struct call){.suspect_us = now_us()}), 1);
+}
+
+static void no_pool_uses_a_connection_that_was_idle_during_an_outage(void **state)
+{
+    struct world *w = *state;
+    uint64_t outage_us;
+
+    assert_int_equal(n_connections_after(w, (struct call){.bulk = true}), 2);
+    outage_us = now_us();
+    for (unsigned i = 0; i < 2; i++) /* libcurl has its own clock: see reuse_curl_age_s() */
+        outlast_a_second(NULL);
+    assert_int_equal(n_connections_with(w, (struct call){.suspect_us = outage_us}), 3);
+    assert_int_equal(n_connections_with(w, (struct call){.suspect_us = outage_us, .bulk = true}),
+                     4);
 }
 
 static void a_read_with_a_large_limit_uses_the_channel(void **state)
@@ -1002,6 +1028,10 @@ int main(void)
                                         setup_running, teardown),
         cmocka_unit_test_setup_teardown(no_channel_is_older_than_a_call_allows, setup_running,
                                         teardown),
+        cmocka_unit_test_setup_teardown(
+            a_channel_that_has_answered_since_an_outage_is_kept, setup_running, teardown),
+        cmocka_unit_test_setup_teardown(
+            no_pool_uses_a_connection_that_was_idle_during_an_outage, setup_running, teardown),
         cmocka_unit_test_setup_teardown(a_read_with_a_large_limit_uses_the_channel, setup_running,
                                         teardown),
         cmocka_unit_test_setup_teardown(blocks_in_many_pieces_overflow_the_socket_of_one_channel,

@@ -247,14 +247,30 @@ static uint64_t slow_after_us(const struct health_info *n)
     return wait < HEALTH_SLOW_MIN_US ? HEALTH_SLOW_MIN_US : wait;
 }
 
+static bool is_link_busy(const struct table *t, const struct health_info *n, uint64_t now_us)
+{
+    return t->link_used_us != 0 && now_us < t->link_used_us + slow_after_us(n);
+}
+
 /* One call that hangs does not make the node dead, if it answers others. */
 static bool has_answered_lately(const struct table *t, const struct health_info *n, uint64_t now_us)
 {
     uint64_t wait = slow_after_us(n);
 
-    if (t->link_used_us != 0 && now_us < t->link_used_us + wait)
+    if (is_link_busy(t, n, now_us))
         wait += FULL_LINK_GRACE_US;
     return n->seen_us != 0 && now_us < n->seen_us + wait;
+}
+
+/*
+ * After a change of address, new connections may answer so soon that the node never counts as down.
+ * The call that hangs is then the only sign that the old ones are dead, unless a full link explains
+ * it. Connections that have answered while it waited stay trusted.
+ */
+static void note_hanging_call(const struct table *t, struct health_info *n, uint64_t now_us)
+{
+    if (!is_link_busy(t, n, now_us) && now_us > slow_after_us(n))
+        n->suspect_us = max_u64(n->suspect_us, now_us - slow_after_us(n));
 }
 
 static void went_down(struct health *h, unsigned node, uint64_t now_us, int err)
@@ -265,8 +281,12 @@ static void went_down(struct health *h, unsigned node, uint64_t now_us, int err)
     if (n->missed_us == 0)
         n->missed_us = now_us;
     if (err == -ETIMEDOUT && now_us < n->missed_us + MISSED_MAX_US &&
-        has_answered_lately(h->table, n, now_us))
+        has_answered_lately(h->table, n, now_us)) {
+        note_hanging_call(h->table, n, now_us);
         goto out;
+    }
+    if (n->up)
+        n->suspect_us = max_u64(n->suspect_us, now_us);
     changed = set_locked(n, false, n->ailing, now_us);
     n->last_err = err;
     if (err == -ENOTUNIQ)

@@ -27,6 +27,7 @@ struct health_info {
     uint64_t latency_us;       /* smoothed time of small calls (EWMA) */
     int last_err;              /* -errno if the last call failed, else 0 */
     uint64_t strange_us;       /* monotonic: another node last answered in its place; 0: never */
+    uint64_t suspect_us;       /* monotonic: connections idle since before then may be dead */
     uint64_t node_clock_ms;    /* the node's clock in a recent small answer ... */
     uint64_t node_clock_at_us; /* ... and when it came, by ours */
     uint64_t n_requests;       /* sent to it, without probes */

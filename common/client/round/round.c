@@ -364,6 +364,7 @@ void leg_transmit(struct leg *leg)
     struct round *r = leg->round;
     struct client *c = r->c;
     uint64_t now = transport_now_us(c->opts.transport);
+    struct health_info info = health_get(c->opts.health, leg->node);
 
     leg->call.node = leg->node;
     leg->call.body = r->body;
@@ -373,7 +374,8 @@ void leg_transmit(struct leg *leg)
     leg->call.has_blocks = leg->asked == MSG_FETCH || leg->call.blocks.len > 0;
     leg->call.deadline_us = leg_deadline_us(leg, now);
     /* A name may lead to the right node by now, but only a new connection looks it up. */
-    leg->call.fresh_us = health_get(c->opts.health, leg->node).strange_us;
+    leg->call.fresh_us = info.strange_us;
+    leg->call.suspect_us = info.suspect_us;
     leg->call.done = leg_done;
     leg->call.arrived = leg_arrived;
     for (struct op *op = r->op; op != NULL; op = op->parent)
