@@ -22,7 +22,6 @@
 #include "common/transport/transport_http.h"
 
 #define THREADS_DEFAULT_MAX 4u
-#define LOOKUP_STEP_MS 250u
 
 /* --- which nodes answer ----------------------------------------------------------------------- */
 
@@ -345,6 +344,22 @@ int cluster_wait_ready(struct cluster *c, uint32_t timeout_ms, struct err *err)
     return code;
 }
 
+bool cluster_defers_tasks(struct cluster *c)
+{
+    bool defers;
+
+    if (!c->may_defer_tasks)
+        return false;
+    pthread_mutex_lock(&c->ready_lock);
+    defers = lookups_delay_any(&c->opts, c->layout) && !enough_answer_locked(c);
+    pthread_mutex_unlock(&c->ready_lock);
+    if (defers)
+        cluster_wake(c); /* a large cluster repeats failed probes only slowly */
+    else
+        c->may_defer_tasks = false;
+    return defers;
+}
+
 bool cluster_is_partly_ready(struct cluster *c)
 {
     bool is;
@@ -596,6 +611,8 @@ int cluster_open(const struct cluster_opts *opts, struct cluster **out, struct e
 {
     unsigned n_threads = opts->n_threads != 0 ? opts->n_threads : threads_default();
     struct cluster *c = calloc(1, sizeof(*c) + n_threads * sizeof(c->ios[0]));
+    const struct layout *layout =
+        opts->membership != NULL ? membership_layout(opts->membership) : opts->cfg->layout;
     int code;
 
     if (c == NULL)
@@ -603,8 +620,10 @@ int cluster_open(const struct cluster_opts *opts, struct cluster **out, struct e
     c->opts = *opts;
     if (c->opts.timeout_ms == 0)
         c->opts.timeout_ms = TIMEOUT_DEFAULT_MS;
-    lookups_await(opts, opts->membership != NULL ? membership_layout(opts->membership)
-                                                 : opts->cfg->layout);
+    if (opts->self_addr != NULL)
+        c->may_defer_tasks = lookups_delay_any(opts, layout);
+    else
+        lookups_await(opts, layout);
     code = cluster_init(c, n_threads);
     for (unsigned i = 0; i < n_threads && code == 0; i++)
         code = io_start(&c->ios[i], i);

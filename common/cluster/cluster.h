@@ -53,8 +53,9 @@ struct cluster_opts {
 };
 
 /*
- * Waits for the addresses of a quorum (lookups.h), and starts the threads. transport_http_setup()
- * must have been called.
+ * Waits for the addresses of a quorum (lookups.h), and starts the threads. With self_addr it does
+ * not wait, since a node has a replica to serve meanwhile; its first operations wait instead.
+ * transport_http_setup() must have been called.
  */
 int cluster_open(const struct cluster_opts *opts, struct cluster **out, struct err *err);
 /*

@@ -1,5 +1,6 @@
 /* cluster_call.c - calls to the cluster: tasks for its I/O threads, and callers that wait. */
 #include "common/cluster/io.h"
+#include "common/cluster/lookups.h"
 
 #include <assert.h>
 #include <errno.h>
@@ -56,19 +57,44 @@ static void task_release(struct task *task)
     io_stop_if_drained(io);
 }
 
-static void task_start(struct loop_job *job)
+static void task_fail(struct task *task, int err, const char *reason)
 {
-    struct task *task = container_of(job, struct task, start);
-    struct err why = {""};
-    int err = -ENOMEM;
+    struct err why;
 
-    list_insert(&task->io->active, &task->link);
-    task->op = task->begin(task);
-    if (task->op != NULL)
-        return;
+    err_set(&why, err, "%s", reason);
     task_ended(task, &err, &why);
     task->fail(task, err, &why);
     task_release(task);
+}
+
+static void task_begin_or_defer(struct task *task)
+{
+    struct transport *t = task->io->transport;
+
+    if (!task->of_one_node && cluster_defers_tasks(task->io->c))
+        t->ops->timer_set(t, &task->retry, transport_now_us(t) + LOOKUP_STEP_MS * UINT64_C(1000));
+    else if ((task->op = task->begin(task)) == NULL)
+        task_fail(task, -ENOMEM, "");
+}
+
+/* A deferred task has no operation to cancel, so it notices that here. */
+static void on_retry(struct timer *timer)
+{
+    struct task *task = container_of(timer, struct task, retry);
+
+    if (task->interrupted || task->io->draining)
+        task_fail(task, -EINTR, "interrupted");
+    else
+        task_begin_or_defer(task);
+}
+
+static void task_start(struct loop_job *job)
+{
+    struct task *task = container_of(job, struct task, start);
+
+    list_insert(&task->io->active, &task->link);
+    task->retry = (struct timer){.fire = on_retry};
+    task_begin_or_defer(task);
 }
 
 /* Writes of one key go to one client, which makes them take turns; all else goes round robin. */
@@ -170,7 +196,7 @@ static void wait_cancel(struct loop_job *job)
 {
     struct wait *wait = container_of(job, struct wait, cancel);
 
-    if (wait->task.op != NULL) {
+    if (!list_empty(&wait->task.link)) {
         wait->task.interrupted = true;
         op_cancel(wait->task.op);
     }

@@ -42,7 +42,7 @@ struct io {
     bool started;
     struct loop_job drain;
 
-    /* tasks whose operation is under way; only this thread uses it, and the next two */
+    /* tasks that are under way or deferred; only this thread uses it, and the next two */
     struct list active;
     bool draining;
     bool guest_idle; /* also true without a guest */
@@ -87,6 +87,7 @@ struct cluster {
     struct sign *signs;
     bool *scratch; /* by node */
     bool closing;
+    atomic_bool may_defer_tasks; /* see cluster_defers_tasks(); never set again */
 
     struct membership_watcher watcher;
     struct loop_job wake;
@@ -124,11 +125,17 @@ struct task {
 
     struct io *io;
     struct loop_job start;
-    struct list link; /* in io->active; only the I/O thread uses it, and the next two */
+    struct list link; /* in io->active; only the I/O thread uses it, and the next three */
+    struct timer retry; /* armed while the task is deferred */
     struct op *op;    /* while under way */
     bool interrupted; /* by its waiter, which expects -EINTR */
 };
 
+/*
+ * True while a node that has just started lacks a quorum, and the first lookup of a name may be
+ * why. That time counts towards no operation's timeout. Any thread; does not block.
+ */
+bool cluster_defers_tasks(struct cluster *c);
 /* Sets up all but the thread. 0 or -errno; io_fini() is needed in either case. */
 int io_init(struct io *io, struct cluster *c);
 void io_fini(struct io *io);

@@ -53,3 +53,12 @@ bool lookups_delay_node(const struct cluster_opts *opts, const struct layout *l,
     return lookup.state == NAME_PENDING ||
            (lookup.state == NAME_RESOLVED && clock_now_us() < lookup.ended_us + owed_us);
 }
+
+bool lookups_delay_any(const struct cluster_opts *opts, const struct layout *l)
+{
+    bool any = false;
+
+    for (unsigned i = 0; i < l->n_nodes; i++)
+        any |= lookups_delay_node(opts, l, i);
+    return any;
+}

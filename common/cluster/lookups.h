@@ -8,6 +8,8 @@
 
 #include "common/cluster/cluster.h"
 
+#define LOOKUP_STEP_MS 250U /* between two checks by whoever waits for delayed nodes */
+
 /*
  * Starts all lookups at once, and blocks until the names of a quorum are resolved, or cannot be, or
  * a stop signal is pending. That takes at most RESOLVER_PATIENCE_US.
@@ -15,5 +17,7 @@
 void lookups_await(const struct cluster_opts *opts, const struct layout *l);
 /* True if the lookup of this node's name may be why it has not responded yet. Does not block. */
 bool lookups_delay_node(const struct cluster_opts *opts, const struct layout *l, unsigned node);
+/* The same for any node. Starts all lookups. */
+bool lookups_delay_any(const struct cluster_opts *opts, const struct layout *l);
 
 #endif

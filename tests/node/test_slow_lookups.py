@@ -1,10 +1,11 @@
 """test_slow_lookups.py - a name lookup that outlasts a program's timeouts is no outage."""
+import contextlib
 import subprocess
 
 import pytest
 
 from clusters.named import BEFORE_GIVING_UP_S, NamedCluster
-from kvtest import KVFS, together, wait_until
+from kvtest import KVFS, connect, together, wait_until
 
 SLOW_MS = 5200  # a dead first name server adds 5 s
 NEVER_MS = 3_600_000
@@ -51,6 +52,20 @@ def test_a_starting_node_serves_its_first_request(cluster):
     cluster.start(1, wait=False)
     wait_until(lambda: cluster.log(1).count(" listening ") == 2, BEFORE_GIVING_UP_S, "node-1 is ready")
     assert cluster.http("GET", "/kv/k").body == b"the value"
+
+
+def test_a_node_serves_others_while_its_own_lookups_hang(cluster):
+    mount = cluster.mount()
+    cluster.stop(1)
+    cluster.delay(NEVER_MS, 2, 3)
+    cluster.start(1, wait=False)
+    wait_until(lambda: cluster.log(1).count(" listening ") == 2, BEFORE_GIVING_UP_S / 2, "node-1 listens")
+    assert cluster.http("GET", "/status").status == 200
+    assert (mount.path / "k").read_bytes() == b"the value"
+    with contextlib.closing(connect(cluster.port(1))) as waiting:
+        waiting.request("GET", "/kv/k")
+        cluster.http("GET", "/status")
+        assert cluster.stop(1) == [0]
 
 
 def test_a_stop_signal_ends_the_wait(cluster):
