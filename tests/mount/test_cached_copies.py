@@ -1,4 +1,5 @@
 """Only the replica that readers will ask keeps a stripe of a streamed file in its page cache."""
+import os
 import random
 import subprocess
 
@@ -46,3 +47,16 @@ def test_a_stream_and_its_reader_fill_one_cache(cluster, write):
     with open(reader.path / "large", "rb") as f, reader.clock_stopped():
         assert f.read() == DATA
     assert max(cached_len(cluster, node) for node in cluster.nodes()) <= CACHED_MAX
+
+
+def test_a_renamed_file_is_read_from_the_same_caches(cluster):
+    upload(cluster)
+    reader = PausableMount(cluster, "reader")
+    wait_feed(reader.path, cluster.n)
+    path = reader.path / "large"
+    for name in "a", "large.part", "film", "z" * 20:  # between them, these have both orders of the replicas
+        path = path.rename(reader.path / name)
+        with open(path, "rb") as f, reader.clock_stopped():
+            os.posix_fadvise(f.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+            assert f.read() == DATA
+        assert max(cached_len(cluster, node) for node in cluster.nodes()) <= CACHED_MAX, name

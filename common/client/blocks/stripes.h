@@ -18,10 +18,27 @@ static inline uint32_t stripe_at(uint64_t offset)
     return (uint32_t)(offset / STRIPE_LEN);
 }
 
-/* Returns the preferred replica of any other stripe. */
+/*
+ * Returns the preferred replica of any other stripe. It depends on the set of the key's replicas
+ * and not on their order, which a rename changes. Each set begins at another rank, or the nodes
+ * with the same rank in most sets would serve the second stripe of most values.
+ */
 static inline unsigned stripe_replica(const struct ring *ring, struct span key, uint32_t stripe)
 {
-    return ring_replicas(ring, key)[stripe % ring_n_replicas(ring)];
+    const unsigned *replicas = ring_replicas(ring, key);
+    unsigned n = ring_n_replicas(ring), turn = stripe % n;
+
+    for (unsigned i = 0; i < n; i++)
+        turn += replicas[i];
+    for (unsigned i = 1; i < n; i++) {
+        unsigned rank = 0;
+
+        for (unsigned k = 0; k < n; k++)
+            rank += replicas[k] < replicas[i];
+        if (rank == turn % n)
+            return replicas[i];
+    }
+    return replicas[0];
 }
 
 #endif
