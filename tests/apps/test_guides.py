@@ -89,22 +89,32 @@ class Proxy:
     """nginx with the page's configuration, on loopback. Clients choose a server by name, as they would through DNS."""
 
     PAGE = "operations/nginx.md"
+    DEBIAN_CONF = pathlib.Path("/etc/nginx/nginx.conf")
 
-    def __init__(self, cluster):
-        self.cluster, self.port = cluster, cluster.base_port + 50
-        kvctl(cluster, "cert", "example", "kv.example.org", "s3.example.org", "localhost")
+    def __init__(self, cluster, read_timeout_s):
+        self.cluster, self.port, self.read_timeout_s = cluster, cluster.base_port + 50, read_timeout_s
+        kvctl(cluster, "cert", "example", "kv.example.org", "s3.example.org", "box.s3.example.org", "localhost")
         shutil.copy(cluster.dir / "ca.pem", cluster.dir / "kvfs-ca.pem")
         shared, servers = map(self.localize, shell_blocks(self.PAGE, "Configure nginx", "nginx"))
         temp_paths = "".join(f"{use}_temp_path temp;" for use in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi"))
         (cluster.dir / "kvfs-proxy.conf").write_text(shared)
-        (cluster.dir / "nginx.conf").write_text(f"""
-            daemon off; master_process off; pid nginx.pid; error_log nginx.log;
-            events {{}}
-            http {{ access_log off; {temp_paths} {servers} }}""")
+        (cluster.dir / "kvfs.conf").write_text(temp_paths + servers)
+        (cluster.dir / "nginx.conf").write_text(self.debian_conf())
+
+    def debian_conf(self):
+        """Changes only the user and the paths, and leaves out the default site, which listens on port 80."""
+        text = self.DEBIAN_CONF.read_text()
+        for old, new in ((r"^user .*", "daemon off;"), (r"/run/|/var/log/nginx/", f"{self.cluster.dir}/"),
+                         (r"/etc/nginx/conf\.d/\*\.conf", "kvfs.conf"), (r"include /etc/nginx/sites-enabled/.*", "")):
+            text, n = re.subn(old, new, text, flags=re.M)
+            if n == 0:
+                unavailable("Debian's nginx.conf")
+        return text
 
     def localize(self, text):
         ports = {"8081": self.cluster.port, "9081": self.cluster.s3_port}
         text = re.sub(r"10\.0\.0\.(\d):(\d+)", lambda m: f"127.0.0.1:{ports[m[2]](int(m[1]))}", text)
+        text = text.replace("proxy_read_timeout 60s", f"proxy_read_timeout {self.read_timeout_s}s")
         return text.replace("listen 443", f"listen 127.0.0.1:{self.port}").replace("/etc/nginx", str(self.cluster.dir))
 
     def connect(self):
@@ -138,8 +148,8 @@ class TestNginx:
         return made
 
     @pytest.fixture
-    def proxy(self, cluster):
-        made = Proxy(cluster)
+    def proxy(self, cluster, request):
+        made = Proxy(cluster, read_timeout_s=getattr(request, "param", 60))
         with running(cluster, 'exec nginx -e stderr -p "$PWD" -c nginx.conf'):
             wait_until(lambda: is_listening(made.port), LIMIT_S, "nginx listens")
             yield made
@@ -180,6 +190,55 @@ class TestNginx:
             assert "gap" in next(lines) or "gap" in next(lines)
             s3.store("box/new")
             wait_until(lambda: next(lines).get("key") == "box/new", LIMIT_S, "the stream reports the key")
+
+    def test_a_bucket_may_be_in_the_host_name(self, cluster, proxy):
+        s3 = proxy.s3()
+        s3.authority = f"box.{s3.authority}"
+        s3.store("folder/key", b"hosted")
+        assert cluster.http("GET", "/kv/box/folder/key").body == b"hosted"
+
+    def test_a_client_that_accepts_gzip_can_write_conditionally(self, proxy):
+        page = b"<p>text</p>" * 100
+        proxy.http("PUT", "/kv/page.html", page, headers={"Content-Type": "text/html"})
+        etag = proxy.http("GET", "/kv/page.html", headers={"Accept-Encoding": "gzip"}).headers["ETag"]
+        assert proxy.http("PUT", "/kv/page.html", page, headers={"If-Match": etag}).status < 300
+
+    def test_asking_for_a_dead_nodes_status_disturbs_nobody(self, cluster, proxy):
+        proxy.http("PUT", "/kv/key", b"value")
+        own = proxy.http("GET", "/status").json()["node"]
+        dead = next(i for i in cluster.nodes() if own != f"node-{i}")
+        cluster.kill9(dead)
+        for _ in range(4):
+            assert proxy.http("GET", f"/status/node-{dead}").status == 503
+            assert proxy.http("GET", "/kv/key").body == b"value"
+            assert proxy.http("GET", "/status").json()["node"] == own
+
+    @pytest.mark.parametrize("proxy", [4], indirect=True)
+    def test_clients_go_on_when_their_node_freezes(self, cluster, proxy):
+        proxy.http("PUT", "/kv/key", b"value")
+        own = proxy.http("GET", "/status").json()["node"]
+        cluster.sigstop(int(own.removeprefix("node-")))
+        try:
+            for _ in range(10):
+                assert proxy.http("GET", "/kv/key").body == b"value"
+        finally:
+            cluster.sigcont(int(own.removeprefix("node-")))
+        assert (cluster.dir / "error.log").read_text().count("timed out") < 5, "nginx avoids the node"
+
+    def test_a_rolling_restart_fails_no_request(self, cluster, proxy):
+        s3 = proxy.s3()
+
+        def use():
+            for i in cluster.nodes():  # S3 requests take turns among the nodes
+                s3.store(f"box/{i}", b"value")
+                assert proxy.http("POST", f"/kv/box/{i}?append", b"!").status == 200
+                assert proxy.http("GET", f"/kv/box/{i}").body == b"value!"
+
+        for i in cluster.nodes():
+            cluster.stop(i)
+            use()
+            cluster.start(i)
+            use()
 
 
 @pytest.mark.soak
