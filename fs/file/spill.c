@@ -17,6 +17,7 @@ struct spill {
     pthread_mutex_t move_lock; /* guards the next two; taken before a file's */
     struct blob *segment;      /* or NULL */
     size_t segment_used;
+    atomic_bool lacks_room; /* the last copy has failed */
 
     atomic_size_t memory; /* the sum of the files' shares */
     pthread_mutex_t lock; /* guards the list; taken after a file's */
@@ -158,6 +159,7 @@ static bool move_version(struct spill *s, struct file *f)
     if (old == NULL)
         return true;
     copy = copy_to_disk(s, old);
+    s->lacks_room = copy == NULL;
     if (copy != NULL) {
         file_lock(f);
         replace(&f->base, old, copy);
@@ -213,7 +215,8 @@ int spill_admit(struct caller *who, struct file *f, bool will_read)
     bool keeps_contents;
 
     spill_excess(f->fs);
-    if (!exceeds(f->fs->spill, UNSPILLED_FACTOR))
+    /* Files that are being freed are still charged, but that is no reason to refuse a call. */
+    if (!f->fs->spill->lacks_room || !exceeds(f->fs->spill, UNSPILLED_FACTOR))
         return 0;
     file_lock(f);
     keeps_contents =
