@@ -16,7 +16,7 @@
 #include <unistd.h>
 
 #include "common/base/bg_task.h"
-#include "common/base/identity.h"
+#include "common/tls/identity.h"
 #include "common/base/log.h"
 #include "common/base/token.h"
 #include "common/ring/membership.h"

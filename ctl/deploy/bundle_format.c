@@ -4,7 +4,7 @@
 #include <jansson.h>
 #include <stdlib.h>
 
-#include "common/base/identity.h"
+#include "common/tls/identity.h"
 #include "common/base/json.h"
 #include "common/base/token.h"
 #include "ctl/base/connection.h"

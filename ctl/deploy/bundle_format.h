@@ -5,7 +5,7 @@
 #ifndef KVFS_CTL_DEPLOY_BUNDLE_FORMAT_H
 #define KVFS_CTL_DEPLOY_BUNDLE_FORMAT_H
 
-#include "common/base/certificate.h"
+#include "common/tls/certificate.h"
 #include "common/ring/config.h"
 
 #define INSTALL_DIR "/etc/kvfs"

@@ -2,7 +2,7 @@
 #ifndef KVFS_CTL_SECURITY_AUTHORITY_H
 #define KVFS_CTL_SECURITY_AUTHORITY_H
 
-#include "common/base/renewals.h"
+#include "common/tls/renewals.h"
 #include "ctl/base/new_file.h"
 
 #define AUTHORITY_DAYS 7300U

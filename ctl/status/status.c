@@ -1,7 +1,7 @@
 /* status.c - kvctl status: prints the survey of the nodes, and its diagnosis. */
 #include <inttypes.h>
 
-#include "common/base/identity.h"
+#include "common/tls/identity.h"
 #include "common/base/minmax.h"
 #include "common/base/quantity.h"
 #include "common/cluster/peers.h"

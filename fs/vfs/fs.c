@@ -10,7 +10,7 @@
 #include "fs/core/dirtime.h"
 #include "fs/core/root.h"
 #include "fs/core/subdir.h"
-#include "fs/file/small_values.h"
+#include "fs/cache/small_values.h"
 #include "fs/file/spill.h"
 
 #define STATFS_JOIN_MS 2000u /* a new worker knows no disk yet, but df must not hang */

@@ -9,7 +9,7 @@
 #include <string.h>
 #include <sys/socket.h>
 
-#include "common/base/identity.h"
+#include "common/tls/identity.h"
 #include "node/http/listener.h"
 
 #define READ_AHEAD_SIZE (8U << 10)

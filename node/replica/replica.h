@@ -17,7 +17,7 @@
 #include "common/ring/config.h"
 #include "common/ring/membership.h"
 #include "node/replica/durable/incarnations.h"
-#include "node/replica/scrub_pass.h"
+#include "node/replica/tables/scrub_pass.h"
 #include "node/replica/tables/changes.h"
 #include "node/replica/tables/dead_ranges.h"
 #include "node/replica/tables/digests.h"

@@ -4,7 +4,7 @@
 #include <stdlib.h>
 
 #include "common/base/bg_task.h"
-#include "common/base/identity.h"
+#include "common/tls/identity.h"
 #include "common/base/minmax.h"
 #include "common/cluster/cluster_usage.h"
 #include "common/cluster/peers.h"

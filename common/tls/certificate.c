@@ -1,5 +1,5 @@
 /* certificate.c - loads X.509 certificates and keys with GnuTLS. */
-#include "common/base/certificate.h"
+#include "common/tls/certificate.h"
 
 #include <errno.h>
 #include <stdio.h>

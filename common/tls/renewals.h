@@ -10,10 +10,10 @@
  *
  * Nothing here blocks, allocates for the caller, or reads the clock.
  */
-#ifndef KVFS_COMMON_BASE_RENEWALS_H
-#define KVFS_COMMON_BASE_RENEWALS_H
+#ifndef KVFS_COMMON_TLS_RENEWALS_H
+#define KVFS_COMMON_TLS_RENEWALS_H
 
-#include "common/base/certificate.h"
+#include "common/tls/certificate.h"
 
 #define AUTHORITY_NAME_PREFIX "kvfs CA " /* of the common name of each CA that kvctl makes */
 #define CERTIFICATE_DAYS 825U            /* the most that Apple's systems accept */

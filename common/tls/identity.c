@@ -1,5 +1,5 @@
 /* identity.c - checks a server's certificates as its clients will, and chooses among them. */
-#include "common/base/identity.h"
+#include "common/tls/identity.h"
 
 #include <errno.h>
 #include <stdlib.h>

@@ -3,8 +3,8 @@
  *
  * Loading blocks on the disk. Functions return 0 or -errno, and err names the file.
  */
-#ifndef KVFS_COMMON_BASE_CERTIFICATE_H
-#define KVFS_COMMON_BASE_CERTIFICATE_H
+#ifndef KVFS_COMMON_TLS_CERTIFICATE_H
+#define KVFS_COMMON_TLS_CERTIFICATE_H
 
 #include <gnutls/abstract.h>
 #include <gnutls/x509.h>

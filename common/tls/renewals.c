@@ -1,5 +1,5 @@
 /* renewals.c - decides which certificates continue a series. */
-#include "common/base/renewals.h"
+#include "common/tls/renewals.h"
 
 #include <string.h>
 

@@ -5,8 +5,8 @@
  * open file needs a copy in the mount. With this cache, opening it again need not download that.
  * Any thread; nothing here blocks.
  */
-#ifndef KVFS_FS_FILE_SMALL_VALUES_H
-#define KVFS_FS_FILE_SMALL_VALUES_H
+#ifndef KVFS_FS_CACHE_SMALL_VALUES_H
+#define KVFS_FS_CACHE_SMALL_VALUES_H
 
 #include "common/client/blocks/pinned.h"
 

@@ -5,10 +5,10 @@
  * An identity is immutable, so any thread may use it. Functions return 0 or -errno, and err names
  * the file.
  */
-#ifndef KVFS_COMMON_BASE_IDENTITY_H
-#define KVFS_COMMON_BASE_IDENTITY_H
+#ifndef KVFS_COMMON_TLS_IDENTITY_H
+#define KVFS_COMMON_TLS_IDENTITY_H
 
-#include "common/base/renewals.h"
+#include "common/tls/renewals.h"
 
 #define IDENTITY_CHAIN_MAX 16U
 

@@ -2,7 +2,7 @@
  * scrub_pass.c - keeps snapshots from prolonging a pass. They sort by number and before the live
  * keys, so each new one lies ahead of the position. And they share most blocks with each other.
  */
-#include "node/replica/scrub_pass.h"
+#include "node/replica/tables/scrub_pass.h"
 
 #include "common/host/budgets.h"
 #include "common/proto/key_class.h"

@@ -2,8 +2,8 @@
  * scrub_pass.h - the state of one pass of replica_scrub(): where it is, which snapshots it covers,
  * and which blocks it has verified. Not thread-safe.
  */
-#ifndef KVFS_NODE_REPLICA_SCRUB_PASS_H
-#define KVFS_NODE_REPLICA_SCRUB_PASS_H
+#ifndef KVFS_NODE_REPLICA_TABLES_SCRUB_PASS_H
+#define KVFS_NODE_REPLICA_TABLES_SCRUB_PASS_H
 
 #include "common/base/id_map.h"
 #include "node/store/store.h"

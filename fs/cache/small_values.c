@@ -1,5 +1,5 @@
 /* small_values.c - a direct-mapped table by inode. */
-#include "fs/file/small_values.h"
+#include "fs/cache/small_values.h"
 
 #include <pthread.h>
 #include <stdlib.h>
