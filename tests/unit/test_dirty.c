@@ -529,6 +529,21 @@ static void the_byte_that_extends_the_kernels_file_keeps_its_offset(void **state
     mounted_close(&w->a, reader);
 }
 
+/* Linux would otherwise cache the reply to a GETATTR that the fallocate has overtaken. */
+static void a_fallocate_that_keeps_the_size_outdates_earlier_attributes(void **state)
+{
+    struct world *w = *state;
+    struct handle *writer = append_under_kernel(w, 2);
+    unsigned n_drops = kernel.n_drops;
+
+    w->a.fs->policy.is_sole_writer = true;
+    assert_int_equal(fs_fallocate(w->a.fs, &w->a.root, writer, FALLOC_FL_KEEP_SIZE, 5, 5), 0);
+    w->a.fs->policy.is_sole_writer = false;
+    assert_int_equal(kernel.n_drops, n_drops + 1);
+    assert_true(kernel.dropped_from == PAGES_NONE);
+    mounted_close(&w->a, writer);
+}
+
 /* With a third thread, that open would wait for the end of the sync instead. */
 static void an_open_does_not_trust_pages_that_are_getting_a_false_last_byte(void **state)
 {
@@ -1019,6 +1034,7 @@ int main(void)
         TEST(an_open_shows_what_has_overwritten_a_queued_file),
         TEST(a_reader_gets_its_mounts_appends_at_their_final_offsets),
         TEST(the_byte_that_extends_the_kernels_file_keeps_its_offset),
+        TEST(a_fallocate_that_keeps_the_size_outdates_earlier_attributes),
         TEST(an_open_does_not_trust_pages_that_are_getting_a_false_last_byte),
         TEST(the_last_thread_drops_pages_if_another_can_take_its_place),
         TEST(a_failed_truncation_leaves_the_kernel_its_size),
