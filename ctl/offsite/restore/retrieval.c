@@ -348,7 +348,7 @@ static int settle_leftovers(struct retrieval *r)
 
 int retrieve_keys(const struct retrieval_args *args, struct load *load)
 {
-    struct retrieval r = {args, load, .leftovers = {load, stop_check}};
+    struct retrieval r = {args, load, .leftovers = {load, .check_stop = stop_check}};
     int rc = workspace_open(&r.workspace, load->err);
 
     r.source = (struct batch_source){args->repository, args->scope.backup->id,
