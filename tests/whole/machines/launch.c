@@ -111,6 +111,13 @@ void __wrap_log_open(const char *program, enum log_level most)
     __real_log_open("", LOG_LEVEL_DEBUG);
 }
 
+/* Every machine has a disk, even if this process keeps its temporary files in memory. */
+REPLACES(spool_is_on_disk);
+bool __wrap_spool_is_on_disk(void)
+{
+    return true;
+}
+
 /* Each thread then frees its own temporary files. */
 REPLACES(spool_set_workers);
 void __wrap_spool_set_workers(struct workers *w)
