@@ -14,6 +14,7 @@ from kvctl import kvctl
 from kvtest import wait_until
 
 DAY_S = 86400
+EXPIRY = "kvfs_certificate_expiry_timestamp_seconds"
 CERTIFICATE = re.compile(r"-----BEGIN CERTIFICATE-----.*?-----END CERTIFICATE-----\n", re.S)
 ASAN = {"ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"}
 
@@ -45,7 +46,7 @@ class AgingCluster(SecuredCluster):
     def renewal(self):
         """Returns how the certificate is renewed, and on which day the last one expires."""
         node, = json.loads(kvctl(self, "--json", "status").stdout)["nodes"]
-        expires = self.metric(1, "kvfs_certificate_expiry_timestamp_seconds")
+        expires = self.metric(1, EXPIRY)
         assert node["certificate_expires"].startswith(time.strftime("%FT%T", time.gmtime(expires)))
         return node.get("certificate_renewal"), round((expires - time.time()) / DAY_S)
 
@@ -83,8 +84,10 @@ def test_status_notes_a_key_without_renewals_until_the_next_bundle(cluster):
     assert cluster.renewal() == ("missing", 825)
     text = kvctl(cluster, "status").stdout.decode()
     assert "do not renew themselves: node-1." in text and "kvctl bundle" in text and "No problems found" in text
+    before = cluster.metric(1, EXPIRY)
     kvctl(cluster, "bundle", "node-1")
-    wait_until(lambda: cluster.renewal() == ("automatic", 7300), 30, "the node loads its renewals")
+    wait_until(lambda: cluster.metric(1, EXPIRY) != before, 30, "the node loads its renewals")
+    assert cluster.renewal() == ("automatic", 7300)
 
 
 def test_a_chosen_lifetime_gets_no_renewals(cluster):
