@@ -3,6 +3,7 @@
 
 #include <assert.h>
 #include <stdlib.h>
+#define XXH_STATIC_LINKING_ONLY /* the shared library exports these functions too */
 #include <xxhash.h>
 #if defined(__x86_64__) && __has_include(<xxh_x86dispatch.h>)
 #include <xxh_x86dispatch.h> /* makes XXH3 use AVX2 or AVX-512 where the CPU has it */
@@ -32,6 +33,11 @@ uint64_t hash_fmix64(uint64_t x)
 uint64_t hash_xxh3(struct span s)
 {
     return XXH3_64bits(s.data, s.len);
+}
+
+void hash_xxh3_secret(uint8_t out[HASH_XXH3_SECRET_LEN])
+{
+    XXH3_generateSecret_fromSeed(out, 0);
 }
 
 /* The library allocates the state itself, because it must be aligned to 64 bytes. */

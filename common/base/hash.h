@@ -16,6 +16,9 @@ uint64_t hash_fmix64(uint64_t x);
  * Not for secrets.
  */
 uint64_t hash_xxh3(struct span s);
+#define HASH_XXH3_SECRET_LEN 192U
+/* Writes the published constant with which that function keys its input. */
+void hash_xxh3_secret(uint8_t out[HASH_XXH3_SECRET_LEN]);
 
 /* The same checksum, computed piece by piece. */
 struct hash_stream;

@@ -19,6 +19,7 @@ static const struct {
 } budgets[N_MEMORY_USES] = {
     [MEMORY_INDEX_BLOCKS] = { 16 * MIB,  2 * MIB}, /* the index of about 20 GiB */
     [MEMORY_DATA_BLOCKS]  = {  8 * MIB,  2 * MIB},
+    [MEMORY_SKETCHES]     = {  4 * MIB,  MIB / 2}, /* those of about 60 MiB */
     [MEMORY_REWRITE]      = {  4 * MIB,  MIB / 2},
     [MEMORY_LATE_BLOCKS]  = { 32 * MIB,  8 * MIB},
     [MEMORY_SPOOL]        = {512 * MIB, 32 * MIB}, /* the parts of 256 MiB, and their join */

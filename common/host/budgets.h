@@ -10,8 +10,9 @@
 /* In bytes, unless the name begins with N. */
 enum memory_use {
     /* Of any process: */
-    MEMORY_INDEX_BLOCKS, /* a cache, as is the next: the least recently used are evicted */
+    MEMORY_INDEX_BLOCKS, /* a cache, as are the next two: the least recently used are evicted */
     MEMORY_DATA_BLOCKS,
+    MEMORY_SKETCHES,
     MEMORY_REWRITE, /* stored data that one copy loads at a time; the rest follows in steps */
     /* On their way to one replica that lags. Writers wait briefly, and then leave it to repair. */
     MEMORY_LATE_BLOCKS,

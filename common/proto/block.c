@@ -48,7 +48,7 @@ static uint64_t n_data_below(struct span refs)
     return n;
 }
 
-struct block_ref block_name(struct block_series *series, unsigned level, struct span bytes)
+static struct block_ref next_name(struct block_series *series, unsigned level, uint64_t sum)
 {
     struct block_ref ref = {.level = (uint8_t)level};
 
@@ -56,10 +56,22 @@ struct block_ref block_name(struct block_series *series, unsigned level, struct 
     memcpy(ref.series, series->id, sizeof(ref.series));
     put_le(level > 0 ? ref.index.number : ref.number, sizeof(ref.number),
            __builtin_bswap32(series->next++));
+    put_le(ref.sum, sizeof(ref.sum), sum);
+    return ref;
+}
+
+struct block_ref block_name(struct block_series *series, unsigned level, struct span bytes)
+{
+    struct block_ref ref = next_name(series, level, hash_xxh3(bytes));
+
     if (level > 0)
         put_le(ref.index.n_data, sizeof(ref.index.n_data), n_data_below(bytes));
-    put_le(ref.sum, sizeof(ref.sum), hash_xxh3(bytes));
     return ref;
+}
+
+struct block_ref block_name_by_sum(struct block_series *series, uint64_t sum)
+{
+    return next_name(series, 0, sum);
 }
 
 bool block_ref_eq(struct block_ref a, struct block_ref b)
@@ -70,6 +82,12 @@ bool block_ref_eq(struct block_ref a, struct block_ref b)
 bool block_is_hole(struct block_ref ref)
 {
     return block_ref_eq(ref, BLOCK_HOLE);
+}
+
+bool block_is_zeros(struct span bytes)
+{
+    return bytes.len == 0 ||
+           (bytes.data[0] == 0 && memcmp(bytes.data, bytes.data + 1, bytes.len - 1) == 0);
 }
 
 uint64_t block_ref_hash(struct block_ref ref)
@@ -127,13 +145,12 @@ struct block_ref block_ref_at(struct span refs, unsigned i)
     return ref;
 }
 
-uint64_t block_refs_len_max(struct span refs)
+uint64_t block_refs_len_max(struct span refs, size_t data_len)
 {
     uint64_t len = 0;
 
     for (unsigned i = 0; i < block_n_refs(refs); i++)
-        len += block_ref_at(refs, i).level > 0 ? BLOCK_FANOUT * sizeof(struct block_ref)
-                                               : BLOCK_LEN_MAX;
+        len += block_ref_at(refs, i).level > 0 ? BLOCK_FANOUT * sizeof(struct block_ref) : data_len;
     return len;
 }
 
@@ -178,10 +195,19 @@ void block_list_encode(struct buf *out, const struct block *blocks, unsigned n)
         buf_add_span(out, blocks[i].bytes);
 }
 
+size_t block_list_len(const struct block *blocks, unsigned n)
+{
+    size_t len = sizeof(uint32_t);
+
+    for (const struct block *b = blocks; b < blocks + n; b++)
+        len += sizeof(b->ref) * (b->ref.level > 0 ? 2 : 1) + sizeof(uint32_t) + b->bytes.len;
+    return len;
+}
+
 /* Reads one row of a list's table, and returns the length of its block. */
 static uint32_t read_row(struct cursor *table, struct block *out)
 {
-    out->ref = block_ref_decode(table);
+    *out = (struct block){.ref = block_ref_decode(table)};
     out->origin = out->ref.level > 0 ? block_ref_decode(table) : BLOCK_HOLE;
     return cursor_u32(table);
 }

@@ -52,11 +52,13 @@ struct block_ref {
 struct block {
     struct block_ref ref;
     /*
-     * For an index block: the one that it was derived from, or a hole. A replica that has that one
-     * need not look up the children that the two share.
+     * For an index block or a delta: the one that it was derived from, or a hole. A replica that
+     * has that one need not look up the children that the two share.
      */
     struct block_ref origin;
-    struct span bytes; /* borrowed */
+    struct span bytes;  /* borrowed */
+    uint64_t unchanged; /* for a delta (delta.h): the slots that it shares with its origin */
+    bool is_partial;    /* `bytes` lacks those slots */
 };
 
 /* Issues the names of the blocks of one write. */
@@ -69,9 +71,12 @@ struct block_series {
 struct block_series block_series_of(uint64_t random_a, uint64_t random_b);
 /* Returns a name that was never used, for a block with these bytes. */
 struct block_ref block_name(struct block_series *series, unsigned level, struct span bytes);
+/* The same for a data block of which only the checksum is known. */
+struct block_ref block_name_by_sum(struct block_series *series, uint64_t sum);
 
 bool block_ref_eq(struct block_ref a, struct block_ref b);
 bool block_is_hole(struct block_ref ref);
+bool block_is_zeros(struct span bytes); /* then a hole stands for them */
 uint64_t block_ref_hash(struct block_ref ref); /* for hash tables */
 void block_ref_encode(struct buf *out, struct block_ref ref);
 /* Sets c->err if the reference is truncated or has an impossible level. */
@@ -89,8 +94,8 @@ int block_verify(struct block_ref ref, struct span bytes);
 /* These two read an array of references, such as an index block. Beyond its end are holes. */
 unsigned block_n_refs(struct span refs);
 struct block_ref block_ref_at(struct span refs, unsigned i);
-/* Returns the most bytes that the blocks of an array of references can have. */
-uint64_t block_refs_len_max(struct span refs);
+/* Returns the most bytes that those blocks can have, if a data block has at most data_len. */
+uint64_t block_refs_len_max(struct span refs, size_t data_len);
 
 /*
  * A block list is the body of a message: a table (u32 count; for each block its reference, for an
@@ -99,6 +104,7 @@ uint64_t block_refs_len_max(struct span refs);
  */
 void block_list_encode_table(struct buf *out, const struct block *blocks, unsigned n);
 void block_list_encode(struct buf *out, const struct block *blocks, unsigned n); /* and bytes */
+size_t block_list_len(const struct block *blocks, unsigned n); /* of both */
 
 struct block_list {
     unsigned n; /* blocks in all */

@@ -201,7 +201,8 @@ static uint32_t flags_of_kind(enum message_kind kind)
     case MSG_PREPARE:
         return MSG_WANT_VALUE | MSG_RECORD_ONLY | MSG_GRACE;
     case MSG_ACCEPT:
-        return MSG_SAME_VALUE | MSG_RESTORE | MSG_EXEMPT | MSG_FOR_ACCESS | MSG_UNSTAMPED;
+        return MSG_SAME_VALUE | MSG_RESTORE | MSG_EXEMPT | MSG_FOR_ACCESS | MSG_UNSTAMPED |
+               MSG_DELTAS;
     case MSG_READ:
         return MSG_WANT_VALUE | MSG_PEEK | MSG_RECORD_ONLY | MSG_SETTLE | MSG_RESOLVE |
                MSG_PROMISE | MSG_PARENTS | MSG_LOOKUP | MSG_BOUNDED_WALK | MSG_CONDITIONAL;
@@ -221,9 +222,11 @@ static uint32_t flags_of_kind(enum message_kind kind)
     case MSG_REAP:
         return MSG_DROPS;
     case MSG_STAGE:
-        return MSG_RESTORE | MSG_FIRST | MSG_EXEMPT | MSG_FROM | MSG_FOR_ACCESS | MSG_UNCACHED;
-    case MSG_DROP:
+        return MSG_RESTORE | MSG_FIRST | MSG_EXEMPT | MSG_FROM | MSG_FOR_ACCESS | MSG_UNCACHED |
+               MSG_DELTAS;
     case MSG_FETCH:
+        return MSG_RESTORE | MSG_EXCERPTS;
+    case MSG_DROP:
     case MSG_HOLD:
         return MSG_RESTORE;
     }
@@ -280,6 +283,9 @@ static bool message_is_well_formed(const struct message *m)
     if (m->flags & ~(flags_of_kind(m->kind) | (m->frame == FRAME_3 ? MSG_ROSTER : 0)) ||
         m->grace_ms > GRACE_MS_MAX ||
         ((m->flags & MSG_WANT_VALUE) && (m->flags & MSG_RECORD_ONLY)))
+        return false;
+    if ((m->flags & MSG_DELTAS) && (!message_has_block_list(m) || m->length == 0 ||
+                                    m->expanded_len == 0 || m->expanded_len > BLOCK_LIST_LEN_MAX))
         return false;
     switch (m->kind) {
     case MSG_PREPARE:
@@ -519,6 +525,10 @@ void message_encode(struct buf *out, const struct message *m)
     start = frame_begin(out, request_magic,
                         (struct envelope){m->frame, m->format, m->cluster, m->epoch});
     add_message_fields(out, m);
+    if (m->flags & MSG_DELTAS)
+        buf_u32(out, m->expanded_len);
+    if (m->flags & MSG_EXCERPTS)
+        buf_u32(out, m->omitted);
     if (m->flags & MSG_ROSTER)
         buf_u64(out, m->roster);
     frame_end(out, start);
@@ -616,6 +626,10 @@ int message_decode(struct span bytes, struct message *out, size_t *head_len)
     m = (struct message){
         .frame = e.frame, .format = e.format, .cluster = e.cluster, .epoch = e.epoch};
     get_message_fields(&c, &m);
+    if (m.flags & MSG_DELTAS)
+        m.expanded_len = cursor_u32(&c);
+    if (m.flags & MSG_EXCERPTS)
+        m.omitted = cursor_u32(&c);
     if (m.flags & MSG_ROSTER)
         m.roster = cursor_u64(&c);
     if (c.err != 0)

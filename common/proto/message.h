@@ -100,6 +100,10 @@ enum message_flags {
      * source_key, and responds with -ENOLINK's status if it cannot. Only after KNOWN_PULLS.
      */
     MSG_FROM = 1 << 23,
+    /* FETCH: send each full data block as its excerpt (sketch.h). Only after KNOWN_READ_TIME. */
+    MSG_EXCERPTS = 1 << 24,
+    /* STAGE, ACCEPT of a tree: the blocks follow as a delta list (delta.h). Likewise. */
+    MSG_DELTAS = 1 << 25,
     /* HELLO: send watchers all changes up to KNOWN_FEED now. Only to a node that has sent that. */
     MSG_FLUSH_FEED = 1 << 26,
     /* READ: leave out a value as held_value and value_len_max say. Only after KNOWN_CONDITIONS. */
@@ -234,6 +238,15 @@ enum node_state {
 #define KNOWN_UNSTAMPED (KNOWN_WHOLE - 22)
 /* HELLO, in frame 3: the node supports MSG_UNCACHED. */
 #define KNOWN_UNCACHED (KNOWN_WHOLE - 23)
+/*
+ * HELLO, and with KNOWN_WORK_TIME: the node supports MSG_DELTAS and MSG_EXCERPTS. The number is its
+ * mean time to read the origin of a delta, in microseconds; 0: not measured.
+ */
+#define KNOWN_READ_TIME (KNOWN_WHOLE - 24)
+#define READ_TIME_STALE (UINT64_C(1) << 63) /* in that number: it should be measured again */
+#define READ_TIME_TRIAL_BLOCKS 4U           /* so many deltas measure it */
+/* To a FETCH, STAGE or ACCEPT of a tree, in frame 3: microseconds since the request's last byte. */
+#define KNOWN_WORK_TIME (KNOWN_WHOLE - 25)
 #define CHANGE_STAMP_BITS 44U
 
 /* A position in a node's change feed, shortened to fit a pair. */
@@ -278,6 +291,8 @@ struct message {
      * STAGE, and ACCEPT of a tree: length bytes of a block list follow, children before parents.
      */
     uint64_t offset, length;
+    uint32_t expanded_len;  /* MSG_DELTAS: of the block list that those bytes stand for */
+    uint32_t omitted;       /* MSG_EXCERPTS: the mask of the parts to leave out */
     uint64_t held_value;    /* MSG_CONDITIONAL: send no value with this record_value_id(); or 0 */
     uint64_t value_len_max; /* MSG_CONDITIONAL: send no value rather than more bytes of it */
     struct span refs; /* FETCH, HOLD, MSG_FROM: see block_ref_at() */
@@ -307,6 +322,11 @@ struct message {
     struct span earlier; /* USAGE: a bitmap of nodes, whose replica sets are left out */
     struct turn_request turn;
 };
+
+static inline bool message_has_block_list(const struct message *m)
+{
+    return m->kind == MSG_STAGE || (m->kind == MSG_ACCEPT && record_is_tree(&m->record));
+}
 
 /* True for a READ whose result is cached for RELIANCE_US. Older nodes would refuse a new flag. */
 static inline bool message_relies(const struct message *m)

@@ -142,6 +142,15 @@ static void add_turns(struct naming *n, struct span key, enum answer_kind kind)
         add_pair(n, KNOWN_QUEUE, queue);
 }
 
+static void add_times(struct naming *n, const struct replica_request *rq)
+{
+    uint64_t now_us = replica_now_us(rq->r);
+
+    add_pair(n, KNOWN_READ_TIME, read_time_report(&rq->r->read_time, now_us));
+    if (rq->m.kind != MSG_HELLO)
+        add_pair(n, KNOWN_WORK_TIME, now_us - rq->received_us);
+}
+
 static int publish(const struct naming *n, struct answer *a)
 {
     a->known = buf_span(n->pairs);
@@ -174,6 +183,8 @@ int known_fill(const struct replica_request *rq, struct span key, struct answer 
     }
     if (a->frame == FRAME_3 && a->kind == ANS_ACCEPTED)
         add_reliance(&n, key);
+    if (a->frame == FRAME_3 && (is_hello || m->kind == MSG_FETCH || message_has_block_list(m)))
+        add_times(&n, rq);
     if (a->frame == FRAME_3 && is_hello) {
         add_pair(&n, KNOWN_BOUNDED_WALKS, 1);
         add_pair(&n, KNOWN_JOURNALS, 1);

@@ -69,6 +69,7 @@ int replica_open(const struct replica_opts *opts, struct replica **out, struct e
     r->opts.replaces |= opts->cluster != 0;
     pthread_mutex_init(&r->install_lock, NULL);
     pthread_mutex_init(&r->report_lock, NULL);
+    read_time_init(&r->read_time);
     if (r->opts.floor_ahead_us == 0)
         r->opts.floor_ahead_us = FLOOR_AHEAD_US;
     ret = damage_new(&r->damage);
@@ -131,6 +132,7 @@ void replica_close(struct replica *r)
     membership_free(r->own_membership);
     pthread_mutex_destroy(&r->install_lock);
     pthread_mutex_destroy(&r->report_lock);
+    read_time_fini(&r->read_time);
     free(r);
 }
 

@@ -343,6 +343,7 @@ size_t replica_n_leases(struct replica *r); /* of trees: staged, replaced, erase
 /* Counted since replica_open(). */
 struct block_stats {
     _Atomic uint64_t n_stored, bytes_stored, bytes_served;
+    _Atomic uint64_t n_deltas, n_excerpts;
     _Atomic uint64_t n_collected, n_cycles, n_failed_cycles;
     _Atomic int64_t bytes_named; /* the growth of the trees that records name, shared or not */
 };

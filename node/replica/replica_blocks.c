@@ -131,6 +131,8 @@ int replica_fetch(struct replica_request *rq, struct reply *out)
     err = block_buffer_init(&buffer, rq->r, n);
     if (err == 0)
         err = block_buffer_load(&buffer, rq->r->opts.store, m->refs, states);
+    if (err == 0 && (m->flags & MSG_EXCERPTS))
+        atomic_fetch_add(&rq->r->blocks.n_excerpts, block_buffer_excerpt(&buffer, m->omitted));
     if (err == 0)
         err = answer_with_blocks(rq, &a, &buffer, out);
     block_buffer_fini(&buffer);
@@ -213,6 +215,10 @@ void replica_write_metrics(struct replica *r, struct buf *out)
                  b->bytes_stored);
     prom_counter(out, "kvnode_block_bytes_served_total", "Bytes of blocks sent in responses.",
                  b->bytes_served);
+    prom_counter(out, "kvnode_block_deltas_total",
+                 "Data blocks received as changes to a stored block.", b->n_deltas);
+    prom_counter(out, "kvnode_block_excerpts_total", "Data blocks sent only in part.",
+                 b->n_excerpts);
     prom_counter(out, "kvnode_blocks_collected_total", "Unreferenced blocks dropped.",
                  b->n_collected);
     prom_counter(out, "kvnode_collections_total", "Completed block collection cycles.",

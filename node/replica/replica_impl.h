@@ -21,6 +21,7 @@
 #include "node/replica/tables/damage.h"
 #include "node/replica/tables/leases.h"
 #include "node/replica/tables/load.h"
+#include "node/replica/tables/read_time.h"
 #include "node/replica/tables/reliance.h"
 #include "node/replica/tables/retained.h"
 
@@ -80,6 +81,7 @@ struct replica {
     struct damage *damaged_trees; /* keys with a bad or missing block */
     struct buffer_pool buffers;
     struct block_stats blocks;
+    struct read_time read_time;
 };
 
 static inline uint64_t replica_now_us(const struct replica *r)
@@ -101,7 +103,7 @@ struct replica_request {
     struct replica *r;
     const struct scope *scope; /* NULL: unrestricted */
     const struct layout *layout; /* in which it is answered */
-    uint64_t arrived_us;
+    uint64_t arrived_us, received_us; /* its first byte, and its last */
     uint64_t total, got; /* bytes announced, bytes fed */
     int err;             /* the first failure, which end() answers; why.msg: for people */
     struct err why;
@@ -120,7 +122,7 @@ struct replica_request {
     struct hash_stream *hash; /* with file: of the chunk that is arriving */
     uint64_t value_got;
     struct cursor sums; /* of the chunks still to come */
-    bool lacks_blocks;  /* see staging_store() */
+    bool lacks_blocks;  /* see staging.h */
     bool over_quota;    /* err is not the disk's own -EDQUOT */
     bool is_unreadable; /* err comes from reading this node's copy */
 

@@ -10,6 +10,7 @@
 #include <string.h>
 
 #include "node/replica/epoch.h"
+#include "node/replica/staging.h"
 
 /* Bytes to read before the length of the head is known; any surplus belongs to the value. */
 #define HEAD_FIRST 64u
@@ -73,15 +74,10 @@ static bool is_block_request(const struct message *m)
     return m->kind == MSG_STAGE || m->kind == MSG_FETCH || m->kind == MSG_HOLD;
 }
 
-static bool has_block_list(const struct message *m)
-{
-    return m->kind == MSG_STAGE || (m->kind == MSG_ACCEPT && record_is_tree(&m->record));
-}
-
 /* Returns how many bytes of value must follow the head. */
 static uint64_t value_expected(const struct message *m)
 {
-    if (has_block_list(m))
+    if (message_has_block_list(m))
         return m->length;
     if (m->kind != MSG_ACCEPT || (m->flags & MSG_SAME_VALUE))
         return 0;
@@ -189,8 +185,14 @@ static int check_head(struct replica_request *rq)
 
 bool replica_streams(const struct replica_request *rq)
 {
-    return rq->err == 0 && rq->decoded && !has_block_list(&rq->m) &&
+    return rq->err == 0 && rq->decoded && !message_has_block_list(&rq->m) &&
            value_expected(&rq->m) > INLINE_VALUE_MAX;
+}
+
+/* Returns the bytes of a block list, and of the deltas that it is expanded from. */
+static uint64_t list_memory(const struct message *m)
+{
+    return m->length + m->expanded_len;
 }
 
 uint64_t replica_memory_needed(const struct replica_request *rq)
@@ -199,8 +201,8 @@ uint64_t replica_memory_needed(const struct replica_request *rq)
         return 0;
     if (rq->m.flags & MSG_FROM)
         return (uint64_t)block_n_refs(rq->m.refs) * BLOCK_LEN_MAX;
-    if (has_block_list(&rq->m))
-        return rq->m.length > FEW_BLOCKS_LEN ? rq->m.length : 0;
+    if (message_has_block_list(&rq->m))
+        return list_memory(&rq->m) > FEW_BLOCKS_LEN ? list_memory(&rq->m) : 0;
     return rq->deferred_len;
 }
 
@@ -353,6 +355,8 @@ int replica_feed(struct replica_request *rq, struct span part)
             return rq->err;
     }
     rq->got += part.len;
+    if (rq->got == rq->total && (is_block_request(&rq->m) || message_has_block_list(&rq->m)))
+        rq->received_us = replica_now_us(rq->r);
     return feed_value(rq, part);
 }
 
@@ -365,8 +369,10 @@ int request_finish_value(struct replica_request *rq)
         return request_fail(rq, -EINVAL,
                             "the request was cut short: %" PRIu64 " of %" PRIu64 " bytes", rq->got,
                             rq->total);
-    if (has_block_list(&rq->m))
-        return request_defer_if_large(rq, rq->value_got); /* staging_store() verifies it */
+    if (message_has_block_list(&rq->m)) { /* staging_store() verifies it */
+        err = request_defer_if_large(rq, list_memory(&rq->m));
+        return err < 0 ? err : staging_expand(rq);
+    }
     if (rq->file != NULL) {
         err = s->ops->file_finish(rq->file);
         return err < 0 ? request_fail(rq, err, "cannot store the value: %s", strerror(-err)) : 0;

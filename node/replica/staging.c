@@ -1,4 +1,4 @@
-/* staging.c - a block list on its way into the store: verify, pin, check closure, put, lease. */
+/* staging.c - a block list on its way into the store: expand, verify, check closure, put, lease. */
 #include "node/replica/staging.h"
 
 #include <errno.h>
@@ -6,11 +6,76 @@
 #include <string.h>
 
 #include "common/base/id_map.h"
+#include "common/proto/delta.h"
 #include "node/replica/replica_impl.h"
 #include "node/replica/stored_tree.h"
 #include "node/store/lending.h"
 
 #define BLOCKS_MAX 65536u /* of one list; bounds the memory for a list of tiny blocks */
+
+/* --- deltas ----------------------------------------------------------------------------------- */
+
+struct expansion {
+    struct replica_request *rq;
+    unsigned n_reads; /* of data blocks */
+    uint64_t read_us;
+    uint8_t origin[BLOCK_LEN_MAX];
+};
+
+/* Naming an origin takes its whole reference, with which the token could fetch it as well. */
+static int load_origin(void *arg, struct block_ref ref, struct span *out)
+{
+    struct expansion *x = arg;
+    struct replica *r = x->rq->r;
+    uint64_t began_us = replica_now_us(r);
+    int len;
+
+    if (r->opts.store->ops->blocks_get(r->opts.store, &ref, 1, x->origin, &len) < 0 ||
+        len == -ENOENT)
+        return -ENOENT;
+    *out = span_of(x->origin, len > 0 ? (size_t)len : 0);
+    if (block_verify(ref, *out) < 0) {
+        replica_report_tree(r, x->rq->m.key);
+        return -ENOENT;
+    }
+    if (ref.level == 0) {
+        x->n_reads++;
+        x->read_us += replica_now_us(r) - began_us;
+    }
+    return 0;
+}
+
+int staging_expand(struct replica_request *rq)
+{
+    struct replica *r = rq->r;
+    struct expansion x;
+    struct blob *list;
+    int err = -ENOMEM;
+
+    if (!(rq->m.flags & MSG_DELTAS))
+        return 0;
+    rq->m.flags &= ~(uint32_t)MSG_DELTAS;
+    x = (struct expansion){.rq = rq};
+    list = buffer_pool_get(&r->buffers, rq->m.expanded_len);
+    if (list != NULL)
+        err = delta_list_expand(request_body(rq), load_origin, &x, list->data, list->len);
+    if (x.n_reads > 0)
+        read_time_note(&r->read_time, replica_now_us(r), x.n_reads, x.read_us);
+    blob_unref(rq->value);
+    rq->value = NULL;
+    if (err == 0) {
+        rq->value = list;
+        atomic_fetch_add(&r->blocks.n_deltas, x.n_reads);
+        return 0;
+    }
+    blob_unref(list);
+    rq->lacks_blocks = err == -ENOENT;
+    if (err == -EBADMSG)
+        return request_fail(rq, -EINVAL, "the delta list is malformed");
+    return rq->lacks_blocks ? 0 : request_fail(rq, err, "no memory to expand the deltas");
+}
+
+/* --- block lists ------------------------------------------------------------------------------ */
 
 struct staging {
     struct replica *r;
@@ -138,8 +203,11 @@ int staging_store(struct replica_request *rq, struct block_ref root)
 {
     struct staging st = {.r = rq->r};
     struct pin pin;
-    int err = parse(&st, rq);
+    int err;
 
+    if (rq->lacks_blocks)
+        return 0;
+    err = parse(&st, rq);
     if (err == 0)
         err = guard_check_blocks(rq, st.blocks, st.n);
     if (err < 0)

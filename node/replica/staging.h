@@ -9,6 +9,11 @@
 #include "node/replica/replica.h"
 
 /*
+ * Replaces the request's delta list, if it has one, by the block list. Sets rq->lacks_blocks if an
+ * origin cannot be read. Blocks on the disk. 0, or an error recorded in rq.
+ */
+int staging_expand(struct replica_request *rq);
+/*
  * Verifies, stores and leases the request's block list; syncs it for a STAGE. root: a block that
  * must be here afterwards, or a hole. If that or a child is missing, nothing is stored and
  * rq->lacks_blocks is set. Call without the key's lock. 0, or an error recorded in rq.

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/proto/sketch.h"
 #include "node/replica/present.h"
 #include "node/replica/replica_impl.h"
 
@@ -71,6 +72,24 @@ int block_buffer_load(struct block_buffer *b, struct store *s, struct span refs,
         from += len;
     }
     return err;
+}
+
+unsigned block_buffer_excerpt(struct block_buffer *b, uint32_t omitted)
+{
+    uint8_t excerpt[BLOCK_LEN_MAX];
+    unsigned n = 0;
+
+    b->len = 0;
+    for (struct block *at = b->blocks; at < b->blocks + b->n; at++) {
+        if (at->bytes.len == BLOCK_LEN_MAX && excerpt_len(omitted) < BLOCK_LEN_MAX) {
+            excerpt_make(at->bytes.data, omitted, excerpt);
+            at->bytes = span_of(excerpt, excerpt_len(omitted));
+            n++;
+        }
+        at->bytes.data = memmove(b->blob->data + HEADROOM + b->len, at->bytes.data, at->bytes.len);
+        b->len += at->bytes.len;
+    }
+    return n;
 }
 
 int block_buffer_attach(const struct block_buffer *b, struct reply *out)

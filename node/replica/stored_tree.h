@@ -32,6 +32,8 @@ int block_buffer_init(struct block_buffer *b, struct replica *r, unsigned n_max)
 void block_buffer_fini(struct block_buffer *b); /* also after a failed init */
 /* Appends those of the blocks that are intact, and sets an enum block_state for each reference. */
 int block_buffer_load(struct block_buffer *b, struct store *s, struct span refs, uint8_t *states);
+/* Replaces each full data block by its excerpt, unless that is longer. Returns how many. */
+unsigned block_buffer_excerpt(struct block_buffer *b, uint32_t omitted);
 /* Makes the block list the body of a reply that has its head. */
 int block_buffer_attach(const struct block_buffer *b, struct reply *out);
 

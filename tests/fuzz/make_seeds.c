@@ -212,6 +212,8 @@ static const struct {
     TEXT("mount_options", "ro,subdir=/a//%2E/b/,uid=7,umask=027,timeout=1.5,read=one,x-a=b"),
     TEXT("mount_options", "fsname=\"a,b\\\",allow_other,max_threads=9,attr_timeout=0,sync"),
     TEXT("block_list", "\1\0\0\0\0series-----\0\0\0\0checksum\3\0\0\0abc"),
+    TEXT("deltas", "\43\0\1\0\0\0\0series-----\0\0\0\0checksum\0series-----\0\0\0\1checksum"
+                   "\376\377\377\377\377\377\377\377\3\0\0\0abc"),
     /* sequences of choices: see step() of each */
     TEXT("replica", ""),
     TEXT("replica", "\0\1\0\0\2\6\0\0\0\2\0\0\2\6\0\2\1\0\3\11\0\0\0\0\0\1\2\1\0"),

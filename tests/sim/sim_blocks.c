@@ -3,7 +3,8 @@
  *
  * Checks that contents are linearizable, that a held snapshot keeps its bytes, that no replica has
  * a parent without its children, that replicas end up equal and without garbage, and that catching
- * up costs what was missed. Each check is also shown to catch a planted fault.
+ * up costs what was missed. Each check is also shown to catch a planted fault. Two thirds of the
+ * seeds use deltas, and in half of those node 0 refuses them and excerpts, as one of 0.8.0 does.
  *
  * sim_blocks [TEST] runs the tests that match a pattern. Seeds: see schedule_first_seed().
  */
@@ -16,6 +17,9 @@
 
 #include <cmocka.h>
 
+#include "common/client/blocks/encoding.h"
+#include "node/replica/replica_impl.h"
+#include "node/replica/staging.h"
 #include "tests/lib/sim/admin.h"
 #include "tests/lib/sim/patch_load.h"
 #include "tests/lib/sim/schedule.h"
@@ -28,7 +32,7 @@
 #define OUTAGES ((CHAOS_WITHOUT_LOSS & ~CHAOS_KILL_CLIENT) | CHAOS_LOSE_POWER)
 #define LOSSES (OUTAGES | CHAOS_WIPE | CHAOS_DAMAGE)
 
-enum leases {
+enum lease_mode {
     LEASES_RENEWED, /* snapshots are held for several lease times, and must stay readable */
     LEASES_EXPIRE,  /* too short for a client to renew, so collection races with everything */
     LEASES_IGNORED, /* a planted fault: as short, but clients rely on them */
@@ -36,7 +40,7 @@ enum leases {
 
 struct scenario {
     unsigned n_nodes, faults;
-    enum leases leases;
+    enum lease_mode leases;
     enum sim_format format;
     bool one_in_trouble; /* only node 0 has faults, so no operation may fail */
     bool everysec;
@@ -90,6 +94,49 @@ struct op *__wrap_client_write(struct client *c, const struct write_args *args, 
         changed.edit = edit_without_truncation;
     }
     return __real_client_write(c, &changed, done, arg);
+}
+
+/* --- encodings ------------------------------------------------------------------------------- */
+
+static enum delta_use delta_use;
+static bool has_old_node;
+static unsigned n_expanded, n_without_origin, n_refused;
+
+__typeof__(encoding_for_write) __wrap_encoding_for_write;
+__typeof__(staging_expand) __real_staging_expand, __wrap_staging_expand;
+__typeof__(replica_fetch) __real_replica_fetch, __wrap_replica_fetch;
+
+enum delta_use __wrap_encoding_for_write(const struct health *h, struct span key, uint64_t now_us)
+{
+    (void)h;
+    (void)key;
+    (void)now_us;
+    return delta_use;
+}
+
+static bool is_refused(struct replica_request *rq)
+{
+    if (!has_old_node || rq->r->opts.self != 0 || !(rq->m.flags & (MSG_DELTAS | MSG_EXCERPTS)))
+        return false;
+    n_refused++;
+    (void)request_fail(rq, -EINVAL, "the head of the request is damaged");
+    return true;
+}
+
+int __wrap_staging_expand(struct replica_request *rq)
+{
+    bool has_deltas = rq->m.flags & MSG_DELTAS;
+
+    if (is_refused(rq) || __real_staging_expand(rq) < 0)
+        return rq->err;
+    n_expanded += has_deltas && !rq->lacks_blocks;
+    n_without_origin += rq->lacks_blocks;
+    return 0;
+}
+
+int __wrap_replica_fetch(struct replica_request *rq, struct reply *out)
+{
+    return is_refused(rq) ? rq->err : __real_replica_fetch(rq, out);
 }
 
 /* --- checks ---------------------------------------------------------------------------------- */
@@ -167,6 +214,8 @@ static struct sim *make_cluster(const struct scenario *sc, uint64_t seed)
         opts.fail_put = rng_chance(&rng, 250) ? 10 : 0;
     }
     opts.may_batch = true;
+    delta_use = seed % 3 == 0 ? DELTAS_NONE : DELTAS_ALL;
+    has_old_node = seed % 3 == 2;
     assert_int_equal(sim_new(&opts, &s), 0);
     return s;
 }
@@ -241,6 +290,7 @@ static void all_checks_pass(void **state)
     uint64_t first = schedule_first_seed(1);
     struct totals t = {0};
 
+    n_expanded = n_without_origin = n_refused = 0;
     for (uint64_t seed = first; seed < first + count; seed++) {
         if (!run_schedule(sc, seed, stderr, &t))
             fail_msg("repeat with KVFS_SIM_SEED=%" PRIu64 " KVFS_SIM_COUNT=1", seed);
@@ -249,6 +299,12 @@ static void all_checks_pass(void **state)
                   "%u blocks collected\n",
                   count, t.n_faults, t.ops.n_written, t.ops.n_staged, t.ops.n_fetched,
                   t.ops.n_stale, t.n_dropped);
+    print_message("%u delta lists expanded, %u without an origin; %u refusals\n", n_expanded,
+                  n_without_origin, n_refused);
+    if (count >= 20 && sc->format == SIM_FORMAT_3) {
+        assert_true(n_expanded > 0 && n_refused > 0);
+        assert_true(n_without_origin > 0 || sc->leases != LEASES_EXPIRE);
+    }
     if (count > 1) {
         assert_true(t.ops.n_written > 0 && t.ops.n_staged > 0 && t.ops.n_fetched > 0);
         assert_int_equal(t.n_dropped > 0, sc->format != SIM_FORMAT_1);
@@ -343,6 +399,48 @@ static void catching_up_costs_what_was_missed(void **state)
     assert_true(catch_up_bytes((struct sim_lies){.deny_blocks = true}, 1) > CATCH_UP_BYTES_MAX);
 }
 
+static void damage_data_blocks(struct store *s)
+{
+    struct block_ref refs[64];
+    int n = s->ops->blocks_list(s, BLOCK_HOLE, refs, 64);
+
+    for (int i = 0; i < n && refs[i].level == 0; i++) {
+        struct block bad = {.ref = refs[i], .bytes = span_str("bad")};
+
+        assert_int_equal(s->ops->blocks_put(s, &bad, 1, true), 0);
+    }
+}
+
+static void a_replica_that_cannot_expand_a_delta_still_completes_the_quorum(void **state)
+{
+    struct scenario sc = {.n_nodes = 3, .format = SIM_FORMAT_3};
+    struct workload_opts client = {.n_clients = 1, .n_keys = 1, .timeout_ms = 3000};
+
+    (void)state;
+    n_without_origin = n_refused = 0;
+    for (uint64_t seed = 1; seed <= 6; seed++) {
+        struct sim *s = make_cluster(&sc, seed);
+        struct workload w;
+
+        delta_use = DELTAS_ALL;
+        workload_start(&w, s, &client);
+        write_range(&w, 0, (uint64_t)12 * BLOCK_LEN_MAX);
+        for (uint64_t i = 0; i < 12; i++) /* the client keeps their sketches, and reads no more */
+            write_range(&w, i * BLOCK_LEN_MAX + 8192, 4096);
+        await(&w, sim_converged, "unequal replicas");
+        sim_node_crash(&s->nodes[2], 10 * SECOND_US);
+        damage_data_blocks(sim_disk_inside(s->nodes[0].disk));
+        for (uint64_t i = 0; i < 12; i++)
+            write_range(&w, i * BLOCK_LEN_MAX + 1024, 4096);
+        await(&w, sim_converged, "unequal replicas");
+        assert_string_equal(w.complaint, "");
+        workload_fini(&w);
+        sim_free(s);
+    }
+    assert_true(n_without_origin > 0);
+    assert_true(n_refused > 0);
+}
+
 #define SCENARIO(title, test, ...)                                                                 \
     ((struct CMUnitTest){                                                                          \
         .name = (title), .test_func = (test), .initial_state = &(struct scenario){__VA_ARGS__}})
@@ -381,6 +479,7 @@ int main(int argc, char **argv)
         PLANTED("planted_leak", .n_nodes = 3, .leases = LEASES_EXPIRE, .lies.keep_blocks = true,
                 .caught_as = "garbage"),
         cmocka_unit_test(catching_up_costs_what_was_missed),
+        cmocka_unit_test(a_replica_that_cannot_expand_a_delta_still_completes_the_quorum),
     };
 
     if (argc > 1)

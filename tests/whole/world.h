@@ -95,6 +95,13 @@ enum phase {
     PHASE_UNMOUNT, /* mounts are no longer restarted */
 };
 
+/* When clients use deltas and excerpts. */
+enum encodings {
+    ENCODINGS_MEASURED, /* as shipped */
+    ENCODINGS_FORCED,
+    ENCODINGS_REFUSED, /* the same, and every other node refuses them, as one of 0.8.0 does */
+};
+
 struct ring_size {
     unsigned n_members, n_replicas;
 };
@@ -115,6 +122,7 @@ struct world {
     unsigned lock_lease_s;
     unsigned block_lease_s, tombstone_age_s, scrub_period_s, clock_wait_s; /* 0: the default */
     unsigned page_len; /* keys in a node's page, and in a step of its collector; 0: the default */
+    enum encodings encodings;
     bool has_tokens, has_small_machines;
     uint64_t dirty_budget; /* also for MEMORY_OPEN_CONTENTS; 0: they follow from the memory */
 

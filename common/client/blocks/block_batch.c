@@ -7,10 +7,19 @@
 #include <string.h>
 
 #include "common/client/blocks/block_map.h"
+#include "common/proto/delta.h"
 
 int block_batch_add(struct block_batch *b, struct block_ref ref, struct block_ref origin,
                     struct value bytes)
 {
+    return block_batch_add_block(b, &(struct block){.ref = ref, .origin = origin}, bytes);
+}
+
+int block_batch_add_block(struct block_batch *b, const struct block *block, struct value bytes)
+{
+    struct block added = *block;
+
+    assert(!block->is_partial || block->unchanged != 0);
     if (b->n == b->cap) {
         unsigned cap = b->cap > 0 ? 2 * b->cap : 8;
         struct block *blocks = reallocarray(b->blocks, cap, sizeof(*blocks));
@@ -22,27 +31,47 @@ int block_batch_add(struct block_batch *b, struct block_ref ref, struct block_re
     }
     if (rope_add(&b->bytes, bytes) < 0)
         return -ENOMEM;
-    b->blocks[b->n++] = (struct block){ref, origin, value_span(bytes)};
+    added.bytes = value_span(bytes);
+    b->blocks[b->n++] = added;
+    if (added.unchanged != 0) {
+        b->deltas_len += bytes.len;
+        b->changed_len += delta_changed_len(&added);
+    }
     return 0;
 }
 
 int block_batch_encode(const struct block_batch *b, struct rope *out)
 {
-    struct buf table = {0};
+    struct buf copied = {0};
     struct value shared = {0};
     int err;
 
     if (b->n == 0)
         return 0;
-    block_list_encode_table(&table, b->blocks, b->n);
-    err = table.err < 0 ? table.err : value_copy(buf_span(&table), &shared);
+    if (b->deltas_len > 0)
+        delta_list_encode(&copied, b->blocks, b->n);
+    else
+        block_list_encode_table(&copied, b->blocks, b->n);
+    err = copied.err < 0 ? copied.err : value_copy(buf_span(&copied), &shared);
     if (err == 0)
         err = rope_add(out, shared);
-    for (size_t i = 0; i < b->bytes.n && err == 0; i++)
+    for (size_t i = 0; b->deltas_len == 0 && i < b->bytes.n && err == 0; i++)
         err = rope_add(out, b->bytes.pieces[i]);
     value_fini(&shared);
-    buf_fini(&table);
+    buf_fini(&copied);
     return err;
+}
+
+uint32_t block_batch_expanded_len(const struct block_batch *b)
+{
+    return b->deltas_len > 0 ? (uint32_t)block_list_len(b->blocks, b->n) : 0;
+}
+
+void block_batch_origins(const struct block_batch *b, struct buf *refs)
+{
+    for (const struct block *block = b->blocks; block < b->blocks + b->n; block++)
+        if (block->unchanged != 0 && !block_is_hole(block->origin))
+            block_ref_encode(refs, block->origin);
 }
 
 int block_batch_dependencies(const struct block_batch *b, struct buf *refs)
@@ -82,7 +111,7 @@ int block_batch_add_from(struct block_batch *b, const struct block_batch *from, 
 {
     const struct block *block = &from->blocks[i];
 
-    return block_batch_add(b, block->ref, block->origin, bytes_of(from, block));
+    return block_batch_add_block(b, block, bytes_of(from, block));
 }
 
 int block_batch_add_all(struct block_batch *b, const struct block_batch *from)
@@ -94,6 +123,32 @@ int block_batch_add_all(struct block_batch *b, const struct block_batch *from)
     return err;
 }
 
+/* Appends `as`, with the bytes of a block of `from`. Those that it lacks come from `origin`. */
+static int add_filled(struct block_batch *b, const struct block *as, const struct block_batch *from,
+                      const struct block *block, struct span origin)
+{
+    struct value filled;
+    int err;
+
+    if (!block->is_partial)
+        return block_batch_add_block(b, as, bytes_of(from, block));
+    if (value_copy(block->bytes, &filled) < 0)
+        return -ENOMEM;
+    delta_fill(block, origin, filled.blob->data);
+    err = block_batch_add_block(b, as, filled);
+    value_fini(&filled);
+    return err;
+}
+
+int block_batch_add_whole(struct block_batch *b, const struct block_batch *from, unsigned i,
+                          struct span origin)
+{
+    const struct block *block = &from->blocks[i];
+
+    return add_filled(b, &(struct block){.ref = block->ref, .origin = block->origin}, from, block,
+                      origin);
+}
+
 static bool is_parent(const struct block *b, struct block_ref child)
 {
     for (size_t at = 0; b->ref.level == child.level + 1 && at < b->bytes.len; at += sizeof(child))
@@ -102,13 +157,21 @@ static bool is_parent(const struct block *b, struct block_ref child)
     return false;
 }
 
-/* An origin helps only a replica that has it. */
-static struct block_ref origin_before(const struct block_batch *skipped, struct block_ref origin)
+/* An origin helps only a replica that has it. So a block takes over that of a skipped one. */
+static int add_rebased(struct block_batch *b, const struct block_batch *from, unsigned i,
+                       const struct block_batch *skipped)
 {
-    for (unsigned i = 0; i < skipped->n; i++)
-        if (block_ref_eq(skipped->blocks[i].ref, origin))
-            return skipped->blocks[i].origin;
-    return origin;
+    struct block rebased = from->blocks[i];
+
+    for (const struct block *old = skipped->blocks; old < skipped->blocks + skipped->n; old++) {
+        if (block_ref_eq(old->ref, rebased.origin)) {
+            rebased.origin = old->origin;
+            rebased.unchanged &= old->unchanged;
+            rebased.is_partial &= old->is_partial && rebased.unchanged != 0;
+            return add_filled(b, &rebased, from, &from->blocks[i], old->bytes);
+        }
+    }
+    return block_batch_add_from(b, from, i);
 }
 
 int block_batch_merge(const struct block_batch *earlier, const struct block_batch *later,
@@ -131,11 +194,8 @@ int block_batch_merge(const struct block_batch *earlier, const struct block_batc
     for (unsigned i = 0; i < earlier->n && err == 0; i++)
         if (needed[i])
             err = block_batch_add_from(out, earlier, i);
-    for (unsigned i = 0; i < later->n && err == 0; i++) {
-        const struct block *b = &later->blocks[i];
-
-        err = block_batch_add(out, b->ref, origin_before(earlier, b->origin), bytes_of(later, b));
-    }
+    for (unsigned i = 0; i < later->n && err == 0; i++)
+        err = add_rebased(out, later, i, earlier);
     free(needed);
     return err;
 }

@@ -13,6 +13,7 @@
 #include "common/client/blocks/blocks_impl.h"
 #include "common/client/round/bandwidth.h"
 #include "common/proto/key_class.h"
+#include "common/proto/sketch.h"
 
 /* For fewer blocks, a round trip costs more than a cache miss on the replica. */
 #define BULK_BLOCKS_MIN 8U
@@ -58,6 +59,8 @@ static void ask_next(struct load *l, struct round *r)
 {
     size_t n = l->pool->n_missing - l->n_deferred;
     struct message m = {.kind = MSG_FETCH,
+                        .flags = l->pool->omitted != 0 ? MSG_EXCERPTS : 0,
+                        .omitted = l->pool->omitted,
                         .refs = span_of(l->pool->missing, n * sizeof(struct block_ref))};
 
     round_send(r, round_next(r), &m);
@@ -163,6 +166,12 @@ static void on_blocks(struct round *r, struct leg *leg)
     struct load *l = container_of(r->op, struct load, job.op);
     int err = leg->err < 0 ? leg->err : block_pool_add_list(l->pool, leg->value);
 
+    if (err == -EINVAL && l->pool->omitted != 0) { /* an older node takes the flag for damage */
+        health_doubt_capability(client_health(r->c), leg->node, CAN_SHORTEN_BLOCKS);
+        l->pool->omitted = 0;
+        begin_next_part(l);
+        return;
+    }
     l->node_ahead |= leg->ans.epoch > r->layout->epoch;
     l->damaged |= err == -EBADMSG || leg_found_damage(leg);
     for (size_t i = 0; i < leg->ans.states.len; i++)
@@ -197,11 +206,24 @@ static void prefer_stripe_replica(struct load *l, struct span key)
 static unsigned cut_part(struct load *l)
 {
     const struct op *op = &l->job.op;
-    unsigned n = l->pool->n_missing;
+    struct block_pool *pool = l->pool;
+    size_t data_len = pool->omitted != 0 ? excerpt_len(pool->omitted) : BLOCK_LEN_MAX;
+    uint64_t room =
+        bandwidth_n_blocks(op->c, *l->to.nodes, FLOW_DOWNLOAD) * (uint64_t)BLOCK_LEN_MAX;
+    unsigned n = pool->n_missing;
 
-    if (n >= BULK_BLOCKS_MIN)
-        n = block_pool_group(l->pool, ring_n_replicas(op->layout->ring));
-    return (unsigned)min_u64(n, bandwidth_n_blocks(op->c, *l->to.nodes, FLOW_DOWNLOAD));
+    /* Sketches lead to deltas, for which each replica reads all these blocks anyway. */
+    if (n >= BULK_BLOCKS_MIN && pool->omitted == 0)
+        n = block_pool_group(pool, ring_n_replicas(op->layout->ring));
+    for (unsigned i = 0; i < n; i++) {
+        struct span ref = span_of(&pool->missing[i], sizeof(pool->missing[i]));
+        uint64_t len = block_refs_len_max(ref, data_len);
+
+        if (len > room)
+            return i;
+        room -= len;
+    }
+    return n;
 }
 
 static void begin_round(struct load *l, struct span key)

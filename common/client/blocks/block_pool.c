@@ -5,16 +5,50 @@
 #include <string.h>
 
 #include "common/client/blocks/stripes.h"
+#include "common/proto/sketch.h"
 
-static void note_missing(struct block_pool *pool, struct block_ref ref, uint32_t stripe)
+static void note_missing(struct block_pool *pool, struct block_ref ref, uint64_t offset,
+                         uint32_t omitted)
 {
-    for (unsigned i = pool->n_missing; i > 0; i--)
-        if (block_ref_eq(pool->missing[i - 1], ref))
-            return;
-    if (pool->n_missing < BLOCK_FETCH_MAX) {
-        pool->stripes[pool->n_missing] = stripe;
+    bool is_listed = false, lists_data = false;
+
+    for (unsigned i = 0; i < pool->n_missing; i++) {
+        is_listed |= block_ref_eq(pool->missing[i], ref);
+        lists_data |= pool->missing[i].level == 0;
+    }
+    if (!is_listed && pool->n_missing == BLOCK_FETCH_MAX)
+        return;
+    if (!lists_data)
+        pool->omitted = omitted;
+    else if (ref.level == 0)
+        pool->omitted &= omitted;
+    if (!is_listed) {
+        pool->stripes[pool->n_missing] = stripe_at(offset);
         pool->missing[pool->n_missing++] = ref;
     }
+}
+
+typedef bool cache_get_fn(struct tree_cache *cache, struct block_ref ref, struct value *out);
+
+/* Looks in a map of the pool, and then in the cache unless get is NULL. 0, -EAGAIN or -ENOMEM. */
+static int find(struct block_pool *pool, struct block_map *map, cache_get_fn *get,
+                struct block_ref ref, struct value *out)
+{
+    const struct value *held = block_map_find(map, ref);
+    struct value cached;
+    int err;
+
+    if (held != NULL) {
+        *out = *held;
+        return 0;
+    }
+    if (pool->cache == NULL || get == NULL || !get(pool->cache, ref, &cached))
+        return -EAGAIN;
+    err = block_map_add(map, ref, cached);
+    if (err == 0)
+        *out = cached;
+    value_fini(&cached);
+    return err;
 }
 
 int block_pool_get(struct block_pool *pool, struct block_ref ref, struct value *out)
@@ -25,22 +59,29 @@ int block_pool_get(struct block_pool *pool, struct block_ref ref, struct value *
 int block_pool_get_at(struct block_pool *pool, struct block_ref ref, uint64_t offset,
                       struct value *out)
 {
-    const struct value *held = block_map_find(&pool->held, ref);
-    struct value cached;
+    int err = find(pool, &pool->held, tree_cache_get, ref, out);
+
+    if (err == -EAGAIN)
+        note_missing(pool, ref, offset, 0);
+    return err;
+}
+
+bool block_pool_peek(struct block_pool *pool, struct block_ref ref, struct value *out)
+{
+    return find(pool, &pool->held, tree_cache_get, ref, out) == 0;
+}
+
+int block_pool_get_excerpt(struct block_pool *pool, struct block_ref ref, uint64_t offset,
+                           uint32_t omitted, struct value *out)
+{
+    cache_get_fn *get = omitted == ALL_PARTS ? tree_cache_get_sketch : NULL;
     int err;
 
-    if (held != NULL) {
-        *out = *held;
-        return 0;
-    }
-    if (pool->cache == NULL || !tree_cache_get(pool->cache, ref, &cached)) {
-        note_missing(pool, ref, stripe_at(offset));
-        return -EAGAIN;
-    }
-    err = block_map_add(&pool->held, ref, cached);
-    if (err == 0)
-        *out = cached;
-    value_fini(&cached);
+    if (block_pool_peek(pool, ref, &(struct value){0}))
+        return -EEXIST;
+    err = find(pool, &pool->excerpts, get, ref, out);
+    if (err == -EAGAIN)
+        note_missing(pool, ref, offset, omitted);
     return err;
 }
 
@@ -63,6 +104,28 @@ unsigned block_pool_group(struct block_pool *pool, unsigned n_replicas)
     return n;
 }
 
+/* Returns 0, -EBADMSG or -ENOMEM. */
+static int add_verified(struct block_pool *pool, struct block_ref ref, struct value bytes)
+{
+    if (block_verify(ref, value_span(bytes)) == 0) {
+        if (ref.level > 0 && pool->cache != NULL)
+            tree_cache_put(pool->cache, ref, value_span(bytes));
+        return block_map_add(&pool->held, ref, bytes);
+    }
+    if (pool->omitted == 0 || excerpt_verify(ref, pool->omitted, value_span(bytes)) < 0)
+        return -EBADMSG;
+    /* A database often writes the page that it has read. A write replaces its own origins. */
+    if (pool->omitted != ALL_PARTS && pool->cache != NULL)
+        tree_cache_put_sketch(pool->cache, ref, bytes.data);
+    return block_map_add(&pool->excerpts, ref, bytes);
+}
+
+static bool has_arrived(struct block_pool *pool, struct block_ref ref)
+{
+    return block_map_find(&pool->held, ref) != NULL ||
+           (pool->omitted != 0 && block_map_find(&pool->excerpts, ref) != NULL);
+}
+
 int block_pool_add_list(struct block_pool *pool, struct value list)
 {
     struct block_list blocks;
@@ -73,17 +136,15 @@ int block_pool_add_list(struct block_pool *pool, struct value list)
     if (err < 0)
         return err;
     while (block_list_next(&blocks, &b)) {
-        struct value bytes = {list.blob, b.bytes.data, b.bytes.len};
+        int added = add_verified(pool, b.ref, (struct value){list.blob, b.bytes.data, b.bytes.len});
 
-        if (block_verify(b.ref, b.bytes) < 0)
-            err = -EBADMSG;
-        else if (block_map_add(&pool->held, b.ref, bytes) < 0)
-            return -ENOMEM;
-        else if (b.ref.level > 0 && pool->cache != NULL)
-            tree_cache_put(pool->cache, b.ref, b.bytes);
+        if (added == -ENOMEM)
+            return added;
+        if (added < 0)
+            err = added;
     }
     for (unsigned i = 0; i < pool->n_missing; i++) {
-        if (block_map_find(&pool->held, pool->missing[i]) == NULL) {
+        if (!has_arrived(pool, pool->missing[i])) {
             pool->stripes[n_missing] = pool->stripes[i];
             pool->missing[n_missing++] = pool->missing[i];
         }
@@ -92,8 +153,15 @@ int block_pool_add_list(struct block_pool *pool, struct value list)
     return err;
 }
 
+void block_pool_trim(struct block_pool *pool, size_t n_bytes)
+{
+    block_map_trim(&pool->held, n_bytes);
+    block_map_trim(&pool->excerpts, n_bytes / (BLOCK_LEN_MAX / SKETCH_LEN));
+}
+
 void block_pool_clear(struct block_pool *pool)
 {
     block_map_fini(&pool->held);
+    block_map_fini(&pool->excerpts);
     pool->n_missing = 0;
 }

@@ -12,10 +12,11 @@
 
 struct block_pool {
     struct tree_cache *cache; /* borrowed; may be NULL */
-    struct block_map held;
+    struct block_map held, excerpts;
     struct block_ref missing[BLOCK_FETCH_MAX];
     uint32_t stripes[BLOCK_FETCH_MAX]; /* of those */
     unsigned n_missing;
+    uint32_t omitted; /* the parts (sketch.h) that no missing data block needs */
 };
 
 /*
@@ -26,13 +27,23 @@ int block_pool_get(struct block_pool *pool, struct block_ref ref, struct value *
 /* The same for a data block whose offset in its value is known. */
 int block_pool_get_at(struct block_pool *pool, struct block_ref ref, uint64_t offset,
                       struct value *out);
+/* The same for a block that is not worth a request. False: it is not at hand. */
+bool block_pool_peek(struct block_pool *pool, struct block_ref ref, struct value *out);
+/*
+ * As block_pool_get_at(), for the block's excerpt. All calls on one pool omit the same parts.
+ * -EEXIST: the pool has the whole block instead.
+ */
+int block_pool_get_excerpt(struct block_pool *pool, struct block_ref ref, uint64_t offset,
+                           uint32_t omitted, struct value *out);
 /* Moves the missing blocks with the first one's preferred replica forward. Returns their number. */
 unsigned block_pool_group(struct block_pool *pool, unsigned n_replicas);
 /*
- * Verifies and references the blocks of an encoded list, and caches its index blocks. 0, -ENOMEM,
- * or -EBADMSG; the intact blocks are added even then.
+ * Verifies and references the blocks and excerpts of an encoded list, and caches its index blocks
+ * and sketches. 0, -ENOMEM, or -EBADMSG; the intact ones are added even then.
  */
 int block_pool_add_list(struct block_pool *pool, struct value list);
+/* Releases the least recently used blocks beyond n_bytes, and sketches beyond as many. */
+void block_pool_trim(struct block_pool *pool, size_t n_bytes);
 /* Releases all blocks. The pool can be used again. */
 void block_pool_clear(struct block_pool *pool);
 

@@ -13,6 +13,7 @@
 
 enum fetch_what {
     FETCH_BYTES,
+    FETCH_EXCERPT,   /* the same within one block, of which no more than those should travel */
     FETCH_NEXT_DATA, /* only find the first byte from offset on that is not in a hole */
     FETCH_NEXT_HOLE, /* or the first that is */
 };

@@ -54,6 +54,18 @@ struct op *block_load(struct job *parent, struct span donors, unsigned lacking,
 struct op *transfer_start(struct client *c, const struct transfer_args *args, struct span roots,
                           struct span donors, transfer_done_fn *done, void *arg);
 
+/* --- completion.c ----------------------------------------------------------------------------- */
+
+struct completion_args {
+    struct span key, donors;
+    const struct block_batch *batch;
+    struct block_batch *out; /* empty; the caller finishes it, also after an error */
+    uint32_t timeout_ms;     /* 0: the client's */
+};
+/* Makes a batch with the same blocks, and no deltas. Copies *args. Errors as of block_load(). */
+struct op *batch_complete(struct client *c, const struct completion_args *args, op_done_fn *done,
+                          void *arg);
+
 /* --- relocate.c ------------------------------------------------------------------------------- */
 
 /*

@@ -12,16 +12,23 @@ void fetch_result_fini(struct fetch_result *r)
     value_fini(&r->value);
 }
 
+static bool wants_bytes(const struct fetch_args *args)
+{
+    return args->what == FETCH_BYTES || args->what == FETCH_EXCERPT;
+}
+
 static void fetch_tree(struct fetch *f)
 {
     const struct pinned *s = f->args.from;
     int err;
 
-    if (f->args.what == FETCH_BYTES) {
+    if (f->args.what == FETCH_EXCERPT && f->args.length > 0) {
+        err = tree_read_excerpt(&f->pool, s->root, f->args.offset, f->args.length, &f->res.value);
+    } else if (wants_bytes(&f->args)) {
         err = tree_read(&f->pool, s->root, f->args.offset, f->args.length, &f->res.value);
     } else {
         err = tree_seek(&f->pool, s->root, f->args.what == FETCH_NEXT_HOLE, s->size, &f->res.found);
-        block_map_trim(&f->pool.held, SEEK_POOL_BYTES_MAX);
+        block_pool_trim(&f->pool, SEEK_POOL_BYTES_MAX);
     }
     if (err != -EAGAIN) {
         job_finish(&f->job, err);
@@ -82,7 +89,7 @@ struct op *client_fetch(struct client *c, const struct fetch_args *args, fetch_d
         op_needs(&f->job.op, OP_OF_REPLICA);
     f->args = *args;
     f->args.offset = f->res.found = min_u64(args->offset, size);
-    f->args.length = args->what == FETCH_BYTES ? min_u64(args->length, size - f->args.offset) : 0;
+    f->args.length = wants_bytes(args) ? min_u64(args->length, size - f->args.offset) : 0;
     assert(f->args.length <= FETCH_LEN_MAX);
     f->pool.cache = c->opts.cache;
     f->any_version = !pinned_is_retained(args->from) && !args->in_cut;

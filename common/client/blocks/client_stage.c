@@ -54,7 +54,7 @@ static void cache_batch(struct tree_cache *cache, const struct block_batch *batc
         const struct block *b = &batch->blocks[i];
 
         /* Index blocks are short, and so is the last data block, which an append needs. */
-        if (b->bytes.len < BLOCK_LEN_MAX || batch->bytes.len <= CACHED_LEN_MAX)
+        if (!b->is_partial && (b->bytes.len < BLOCK_LEN_MAX || batch->bytes.len <= CACHED_LEN_MAX))
             tree_cache_put(cache, b->ref, b->bytes);
     }
 }
@@ -99,8 +99,14 @@ static int deliver(struct staging *s)
 
 static bool fits_accept(struct staging *s)
 {
-    return s->may_keep && op_line_up(&s->job.op, &s->to) == 0 &&
-           s->builder.batch.bytes.len <= stage_plan(s->job.op.c, &s->to).accept_len;
+    const struct block_batch *batch = &s->builder.batch;
+    size_t whole_len = batch->bytes.len - batch->deltas_len;
+    struct stage_plan plan;
+
+    if (!s->may_keep || op_line_up(&s->job.op, &s->to) < 0)
+        return false;
+    plan = stage_plan(s->job.op.c, &s->to);
+    return whole_len <= plan.accept_len && whole_len + batch->changed_len <= plan.timely_len;
 }
 
 static void flush(struct staging *s, bool last)
@@ -227,6 +233,10 @@ static struct op *staging_start(struct op *parent, const struct overlay *l, enum
         return NULL;
     s->builder.overlay = l;
     s->builder.pool.cache = parent->c->opts.cache;
+    s->builder.n_replicas = ring_n_replicas(s->job.op.layout->ring);
+    if (!block_is_hole(l->base))
+        s->builder.deltas = encoding_for_write(client_health(parent->c), buf_span(&parent->key),
+                                               transport_now_us(parent->c->opts.transport));
     s->may_keep = use == FOR_WRITE;
     s->is_first = use == FOR_FIRST_STAGE;
     s->stripe = stripe;

@@ -34,14 +34,14 @@
 
 enum state { INACTIVE, QUEUED, SENT, LACKING, TRANSFERRING, RESENT };
 
-/* NEED_VALUE leads to LACKING. */
+/* NEED_VALUE leads to LACKING, and a second time only for deltas. */
 static const unsigned transitions[] = {
     [INACTIVE] = TO(QUEUED),
     [QUEUED] = TO(SENT) | TO(INACTIVE),
     [SENT] = TO(LACKING) | TO(INACTIVE),
     [LACKING] = TO(TRANSFERRING) | TO(INACTIVE),
     [TRANSFERRING] = TO(RESENT) | TO(LACKING),
-    [RESENT] = TO(INACTIVE),
+    [RESENT] = TO(LACKING) | TO(INACTIVE),
 };
 
 struct delivery {
@@ -50,9 +50,11 @@ struct delivery {
     struct leg *leg;
     uint64_t begun_us;
     uint64_t held_until_us; /* it waits for later ones to merge with; or 0 */
-    struct op *transfer;
-    struct block_batch merged; /* instead of the shipment's blocks, unless empty */
-    struct rope merged_body;
+    struct op *transfer;    /* or the completion of its deltas */
+    bool needs_whole;       /* the node cannot use its deltas */
+    struct block_batch own; /* instead of the shipment's blocks, unless empty */
+    struct rope own_body;
+    struct block_batch completed; /* the completion's output */
 };
 
 /* What a round has besides its message. */
@@ -60,7 +62,7 @@ struct shipment {
     struct buf dependencies; /* the trees that a replica must have to store it */
     struct buf donors;
     struct block_ref root;        /* of an ACCEPT that is small enough to merge; otherwise a hole */
-    struct block_batch blocks;    /* of such an ACCEPT */
+    struct block_batch blocks;    /* of such an ACCEPT, and of a message with deltas */
     struct delivery deliveries[]; /* by leg */
 };
 
@@ -77,6 +79,31 @@ static struct delivery *delivery_at(struct list *link)
 static struct delivery *delivery_of(const struct leg *leg)
 {
     return &leg->round->shipment->deliveries[leg - leg->round->legs];
+}
+
+static const struct block_batch *batch_of(const struct delivery *d)
+{
+    return d->own.n > 0 ? &d->own : &d->leg->round->shipment->blocks;
+}
+
+/* Makes the leg send this batch, which it takes in either case. 0 or -ENOMEM. */
+static int replace_batch(struct delivery *d, struct block_batch *batch)
+{
+    struct rope body = {0};
+
+    if (block_batch_encode(batch, &body) < 0) {
+        rope_fini(&body);
+        block_batch_fini(batch);
+        return -ENOMEM;
+    }
+    block_batch_fini(&d->own);
+    rope_fini(&d->own_body);
+    d->own = *batch;
+    d->own_body = body;
+    *batch = (struct block_batch){0};
+    d->leg->blocks = &d->own_body;
+    d->leg->expanded_len = block_batch_expanded_len(&d->own);
+    return 0;
 }
 
 static bool is_late(const struct delivery *d)
@@ -122,7 +149,7 @@ static struct backlog backlog_of(struct client *c, unsigned node)
         if (d->leg->node == node && is_late(d)) {
             b.n++;
             b.n_transfers += d->state == TRANSFERRING;
-            b.n_bytes += d->leg->blocks->len;
+            b.n_bytes += d->leg->blocks->len + d->leg->expanded_len;
         }
     }
     return b;
@@ -268,8 +295,12 @@ static void on_transferred(void *arg, struct transfer_result *res)
 
     if (d->state != TRANSFERRING)
         return; /* stopped */
-    TRANSITION(transitions, d->state, RESENT);
+    /* The lost block may be an origin that whole blocks do not need. */
+    d->needs_whole = d->leg->expanded_len > 0 && (res->err == -ESTALE || res->err == -EBADMSG);
+    TRANSITION(transitions, d->state, d->needs_whole ? LACKING : RESENT);
     reschedule(c);
+    if (d->needs_whole)
+        return;
     if (res->err == -ENOSPC)
         *refusal_of(d) = (struct refusal){d->leg->node, transport_now_us(c->opts.transport)};
     if (res->err < 0)
@@ -278,16 +309,61 @@ static void on_transferred(void *arg, struct transfer_result *res)
         transmit(d, RESENT);
 }
 
-static void start_transfer(struct delivery *d)
+static void on_completed(void *arg, int err, const struct err *why)
+{
+    struct delivery *d = arg;
+
+    (void)why;
+    if (err == 0)
+        err = replace_batch(d, &d->completed);
+    block_batch_fini(&d->completed);
+    if (d->state != TRANSFERRING)
+        return; /* stopped */
+    d->needs_whole = false;
+    TRANSITION(transitions, d->state, LACKING);
+    reschedule(d->leg->round->c);
+    if (err < 0)
+        fail(d, err);
+}
+
+static struct op *complete_deltas(struct delivery *d, uint32_t timeout_ms)
+{
+    struct round *r = d->leg->round;
+    struct completion_args args = {.key = buf_span(&r->key),
+                                   .donors = buf_span(&r->shipment->donors),
+                                   .batch = batch_of(d),
+                                   .out = &d->completed,
+                                   .timeout_ms = timeout_ms};
+
+    return batch_complete(r->c, &args, on_completed, d);
+}
+
+static struct op *transfer_dependencies(struct delivery *d, uint32_t timeout_ms)
 {
     struct round *r = d->leg->round;
     struct transfer_args args = {.key = buf_span(&r->key),
                                  .node = d->leg->node,
                                  .on_sent = on_blocks_stored,
-                                 .timeout_ms = r->op != NULL ? op_timeout_ms(r->op) : 0};
+                                 .timeout_ms = timeout_ms};
+    struct buf roots = {0};
+    struct op *op = NULL;
 
-    d->transfer = transfer_start(r->c, &args, buf_span(&r->shipment->dependencies),
-                                 buf_span(&r->shipment->donors), on_transferred, d);
+    buf_add_span(&roots, buf_span(&r->shipment->dependencies));
+    block_batch_origins(batch_of(d), &roots);
+    if (roots.err == 0)
+        op = transfer_start(r->c, &args, buf_span(&roots), buf_span(&r->shipment->donors),
+                            on_transferred, d);
+    buf_fini(&roots);
+    return op;
+}
+
+static void start_transfer(struct delivery *d)
+{
+    struct round *r = d->leg->round;
+    uint32_t timeout_ms = r->op != NULL ? op_timeout_ms(r->op) : 0;
+
+    d->transfer =
+        d->needs_whole ? complete_deltas(d, timeout_ms) : transfer_dependencies(d, timeout_ms);
     if (d->transfer == NULL) {
         fail(d, -ENOMEM);
         return;
@@ -397,18 +473,16 @@ static void merge_previous(struct delivery *d)
 {
     struct delivery *before = previous_in_lane(d);
     const struct round *r = d->leg->round;
-    const struct block_batch *earlier;
+    struct block_batch merged = {0};
 
     if (before == NULL || !may_merge(before) || !may_merge(d) ||
         ballot_cmp(before->leg->round->late_version, r->late_version) >= 0)
         return;
-    earlier = before->merged.n > 0 ? &before->merged : &before->leg->round->shipment->blocks;
-    if (block_batch_merge(earlier, &r->shipment->blocks, r->shipment->root, &d->merged) < 0 ||
-        !fits_merged(&d->merged) || block_batch_encode(&d->merged, &d->merged_body) < 0) {
-        block_batch_fini(&d->merged);
+    if (block_batch_merge(batch_of(before), &r->shipment->blocks, r->shipment->root, &merged) < 0 ||
+        !fits_merged(&merged) || replace_batch(d, &merged) < 0) {
+        block_batch_fini(&merged);
         return;
     }
-    d->leg->blocks = &d->merged_body;
     d->held_until_us = before->held_until_us;
     fail(before, -ECANCELED);
 }
@@ -470,7 +544,13 @@ bool delivery_continues(struct leg *leg)
 
     if (pacing_is_pull(&leg->pacing) && upload_instead(leg))
         return true;
-    if (lacking && d->state == SENT && !is_abandoned(leg->round)) {
+    if (leg->expanded_len > 0 && leg->err == -EINVAL) { /* an older node takes them for damage */
+        health_doubt_capability(leg->round->c->opts.health, leg->node, CAN_SHORTEN_BLOCKS);
+        lacking = d->needs_whole = true;
+    } else if (leg->expanded_len > 0 && d->state == RESENT) { /* an origin is damaged */
+        d->needs_whole = lacking;
+    }
+    if (lacking && (d->state == SENT || d->needs_whole) && !is_abandoned(leg->round)) {
         TRANSITION(transitions, d->state, LACKING);
         reschedule(leg->round->c);
         return true;
@@ -512,6 +592,7 @@ int delivery_attach(struct round *r, const struct block_batch *batch, struct blo
                     struct span donors)
 {
     struct shipment *s = calloc(1, sizeof(*s) + r->n * sizeof(s->deliveries[0]));
+    uint32_t expanded_len = block_batch_expanded_len(batch);
 
     if (s == NULL)
         return -ENOMEM;
@@ -521,8 +602,12 @@ int delivery_attach(struct round *r, const struct block_batch *batch, struct blo
         block_ref_encode(&s->dependencies, root);
     if (s->donors.err < 0 || block_batch_dependencies(batch, &s->dependencies) < 0)
         return -ENOMEM;
-    if (!block_is_hole(root) && fits_merged(batch) && block_batch_add_all(&s->blocks, batch) == 0)
+    if (fits_merged(batch))
         s->root = root;
+    if ((!block_is_hole(s->root) || expanded_len > 0) && block_batch_add_all(&s->blocks, batch) < 0)
+        return -ENOMEM;
+    for (unsigned i = 0; i < r->n; i++)
+        r->legs[i].expanded_len = expanded_len;
     return block_batch_encode(batch, &r->blocks);
 }
 
@@ -538,8 +623,8 @@ int delivery_attach_record(struct round *r, const struct record *rec, struct val
 void delivery_free(struct round *r)
 {
     for (unsigned i = 0; i < r->n; i++) {
-        block_batch_fini(&r->shipment->deliveries[i].merged);
-        rope_fini(&r->shipment->deliveries[i].merged_body);
+        block_batch_fini(&r->shipment->deliveries[i].own);
+        rope_fini(&r->shipment->deliveries[i].own_body);
     }
     block_batch_fini(&r->shipment->blocks);
     buf_fini(&r->shipment->dependencies);

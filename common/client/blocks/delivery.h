@@ -7,7 +7,8 @@
  * the key queue behind it, since each builds on the blocks of those before. So a slow replica gets
  * each block once, and one that was away catches up with a file that never stops changing.
  *
- * A replica that fails to pull the blocks of a STAGE (MSG_FROM) is sent them.
+ * A replica that fails to pull the blocks of a STAGE (MSG_FROM) is sent them. One that cannot
+ * expand deltas, even after a transfer of their origins, is sent whole blocks.
  *
  * Small ACCEPTs that queue for a replica merge into the last of them, which then takes one sync,
  * and leaves out the blocks that were replaced meanwhile. In a rapid series of patches, those to a

@@ -143,6 +143,11 @@ bool pinned_is_retained(const struct pinned *s)
     return s == NULL || s->kind != PINNED_FLAT || s->lease != NULL;
 }
 
+struct span pinned_key(const struct pinned *s)
+{
+    return buf_span(&s->key);
+}
+
 bool pinned_same(const struct pinned *a, const struct pinned *b)
 {
     return a->kind == b->kind && a->size == b->size && a->bytes.data == b->bytes.data &&

@@ -15,7 +15,7 @@
 #include "common/client/blocks/block_batch.h"
 #include "common/client/round/job.h"
 
-/* A node stores fewer data blocks than this in its database, instead of in a pack file. */
+/* A node stores fewer bytes of data than this in its database, instead of in a pack file. */
 #define STAGE_LEN_MIN (256U << 10)
 
 enum stage_route {
@@ -28,6 +28,7 @@ struct stage_plan {
     uint64_t message_len; /* of blocks in one STAGE */
     uint64_t whole_len;   /* a batch up to this long is sent directly, in one message */
     uint64_t accept_len;  /* and one up to this long may travel with its ACCEPT */
+    uint64_t timely_len;  /* if it is no longer than this with its deltas, which those two omit */
     uint64_t append_len;  /* that one write should upload while other writers wait */
     bool has_room;        /* a further STAGE would not have to wait */
 };
@@ -45,8 +46,8 @@ struct stage_blocks {
 /* A child (job.h) that stores a batch of any length. Copies *blocks. Errors as in stage_result. */
 struct op *stage_batch(struct job *parent, const struct stage_blocks *blocks);
 /*
- * A job that stores a batch with one STAGE for each replica. ROUTE_RELAYED takes only data blocks,
- * up to BLOCK_FETCH_MAX; the parent takes a step once they are uploaded.
+ * A job that stores a batch with one STAGE for each replica. ROUTE_RELAYED takes only whole data
+ * blocks, up to BLOCK_FETCH_MAX; the parent takes a step once they are uploaded.
  */
 struct op *stage_message(struct job *parent, const struct stage_blocks *blocks,
                          enum stage_route route, op_done_fn *done, void *arg);

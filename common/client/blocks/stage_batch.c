@@ -1,9 +1,9 @@
 /*
  * stage_batch.c - stores a batch in as many messages as the link calls for.
  *
- * Data blocks depend on nothing, so *slices* of them travel side by side, and by different routes.
- * Each is cut when it can be sent, to follow a changing link. The last message has all other
- * blocks, and waits for the slices. On a fast link it is the only one.
+ * Whole data blocks depend on nothing, so *slices* of them travel side by side, and by different
+ * routes. Each is cut when it can be sent, to follow a changing link. The last message has all
+ * other blocks, and waits for the slices. On a fast link it is the only one.
  */
 #include "common/base/minmax.h"
 #include "common/client/blocks/blocks_impl.h"
@@ -22,7 +22,7 @@ struct slicing {
     unsigned next;             /* the first block of the batch that is in no message yet */
     uint64_t len_left;         /* of the data blocks from there on */
     struct block_lease *lease; /* of the data blocks, which may wait long for their parents */
-    struct block_batch slices[SLICES_MAX], index;
+    struct block_batch slices[SLICES_MAX], rest;
     struct window window;
     int err; /* of the first slice that failed */
 };
@@ -42,6 +42,11 @@ static void on_slice_stored(void *arg, int err, const struct err *why)
     job_slot_ended(slot);
 }
 
+static bool belongs_in_slice(const struct block *b)
+{
+    return b->ref.level == 0 && b->unchanged == 0;
+}
+
 /* Moves the next data blocks into the slice. Equal lengths avoid a tiny last one. */
 static int cut_slice(struct slicing *s, uint64_t len_max, struct block_batch *slice)
 {
@@ -51,7 +56,7 @@ static int cut_slice(struct slicing *s, uint64_t len_max, struct block_batch *sl
     int err = 0;
 
     for (; err == 0 && slice->bytes.len < len && slice->n < BLOCK_FETCH_MAX; s->next++)
-        if (batch->blocks[s->next].ref.level == 0)
+        if (belongs_in_slice(&batch->blocks[s->next]))
             err = block_batch_add_from(slice, batch, s->next);
     s->len_left -= slice->bytes.len;
     return err;
@@ -91,12 +96,12 @@ static int begin_slices(struct slicing *s)
 
     s->phase = PHASE_SLICES;
     for (unsigned i = 0; err == 0 && i < batch->n; i++) {
-        if (batch->blocks[i].ref.level > 0)
-            err = block_batch_add_from(&s->index, batch, i);
+        if (!belongs_in_slice(&batch->blocks[i]))
+            err = block_batch_add_from(&s->rest, batch, i);
         else
             block_ref_encode(&refs, batch->blocks[i].ref);
     }
-    s->len_left = batch->bytes.len - s->index.bytes.len;
+    s->len_left = batch->bytes.len - s->rest.bytes.len;
     lease.roots = buf_span(&refs);
     if (err == 0 && refs.err == 0)
         s->lease = block_lease_new(op->c->blocks->renewer, &lease);
@@ -118,6 +123,7 @@ static void slicing_step(struct job *job)
 {
     struct slicing *s = container_of(job, struct slicing, job);
     int err = s->err < 0 ? s->err : op_line_up(&job->op, &s->replicas);
+    const struct block_batch *batch = s->blocks.batch;
     struct stage_plan plan;
 
     if (err < 0 || s->phase == PHASE_LAST_MESSAGE) {
@@ -125,13 +131,13 @@ static void slicing_step(struct job *job)
         return;
     }
     plan = stage_plan(job->op.c, &s->replicas);
-    if (s->phase == PHASE_PLANNING && s->blocks.batch->bytes.len <= plan.whole_len) {
-        send_last(s, s->blocks.batch);
+    if (s->phase == PHASE_PLANNING && batch->bytes.len - batch->deltas_len <= plan.whole_len) {
+        send_last(s, batch);
     } else if (s->phase == PHASE_PLANNING || wants_slice(s, &plan)) {
         s->err = s->phase == PHASE_PLANNING ? begin_slices(s) : start_slice(s, &plan);
         op_wake_at(&job->op, transport_now_us(job->op.c->opts.transport) + 1); /* after the slice */
     } else if (s->window.n == 0) {
-        send_last(s, &s->index);
+        send_last(s, &s->rest);
     }
 }
 
@@ -142,7 +148,7 @@ static void slicing_finish(struct job *job, int err)
     (void)err;
     for (unsigned i = 0; i < SLICES_MAX; i++)
         block_batch_fini(&s->slices[i]);
-    block_batch_fini(&s->index);
+    block_batch_fini(&s->rest);
     block_lease_free(s->lease);
     lineup_fini(&s->replicas);
 }

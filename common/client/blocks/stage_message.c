@@ -256,7 +256,8 @@ struct op *stage_message(struct job *parent, const struct stage_blocks *blocks,
                                          sending_finish};
     struct sending *s = job_new_child(&type, &parent->op, done, arg);
 
-    assert(route == ROUTE_DIRECT || blocks->batch->n <= BLOCK_FETCH_MAX);
+    assert(route == ROUTE_DIRECT ||
+           (blocks->batch->n <= BLOCK_FETCH_MAX && blocks->batch->deltas_len == 0));
     if (s == NULL)
         return NULL;
     s->blocks = *blocks;

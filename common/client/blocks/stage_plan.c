@@ -85,7 +85,8 @@ struct stage_plan stage_plan(const struct client *c, const struct lineup *replic
         plan.message_len = len_within(&uploads, SCHEDULER_HORIZON_US, STAGE_LEN_MIN);
         plan.whole_len = plan.message_len;
     }
-    plan.accept_len = min_u64(min_u64(plan.whole_len, in_time), ACCEPT_LEN_MAX);
+    plan.timely_len = min_u64(in_time, ACCEPT_LEN_MAX);
+    plan.accept_len = min_u64(plan.whole_len, plan.timely_len);
     plan.append_len = len_within(&uploads, APPEND_US, ACCEPT_LEN_MIN);
     plan.has_room = has_room(c, replicas, plan.route);
     return plan;

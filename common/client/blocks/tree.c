@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "common/base/minmax.h"
+#include "common/proto/sketch.h"
 
 /* Descends from *ref towards *level, and stops early at a hole: *level is then that of the hole. */
 static int descend(struct block_pool *pool, uint64_t offset, struct block_ref *ref, unsigned *level)
@@ -112,6 +113,24 @@ int tree_read(struct block_pool *pool, struct block_ref root, uint64_t offset, s
     (void)tree_copy(pool, root, offset, length, copy->data); /* the pool holds every block */
     *out = (struct value){copy, copy->data, length};
     return 0;
+}
+
+int tree_read_excerpt(struct block_pool *pool, struct block_ref root, uint64_t offset,
+                      size_t length, struct value *out)
+{
+    uint32_t omitted = ~parts_of_range(offset % BLOCK_LEN_MAX, length);
+    struct block_ref ref = BLOCK_HOLE;
+    struct value excerpt;
+    int err = tree_find(pool, root, 0, offset, &ref);
+
+    if (err < 0)
+        return err;
+    if (block_is_hole(ref))
+        return tree_read(pool, root, offset, length, out);
+    err = block_pool_get_excerpt(pool, ref, offset, omitted, &excerpt);
+    if (err == 0)
+        *out = value_slice(excerpt, SKETCH_LEN + offset % PART_LEN, length);
+    return err == -EEXIST ? tree_read(pool, root, offset, length, out) : err;
 }
 
 /* Lists the index blocks that follow offset as missing, so that a scan loads many at a time. */

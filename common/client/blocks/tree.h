@@ -27,5 +27,11 @@ int tree_seek(struct block_pool *pool, struct block_ref root, bool hole, uint64_
  */
 int tree_unpack_chunk(struct tree_cache *cache, const struct record *rec, uint64_t offset,
                       struct value list, struct value *out);
+/*
+ * As tree_read(), but fetches only an excerpt of the block. The range is not empty, and lies within
+ * one block.
+ */
+int tree_read_excerpt(struct block_pool *pool, struct block_ref root, uint64_t offset,
+                      size_t length, struct value *out);
 
 #endif

@@ -11,20 +11,25 @@
 #include <string.h>
 
 #include "common/base/minmax.h"
+#include "common/client/blocks/partial_block.h"
 #include "common/client/blocks/tree.h"
 #include "common/host/budgets.h"
+#include "common/proto/delta.h"
+#include "common/proto/sketch.h"
 
 /* A little more than 4 MiB, which therefore fits one message at any alignment. */
 #define FLUSH_DATA_BLOCKS 132u
 #define FLUSH_BLOCKS 512u
 #define SECTOR_LEN 512u
 #define LOOK_AHEAD_UNITS 8192u
+#define SMALL_BATCH_BLOCKS 8u /* these are never relayed */
 
 _Static_assert((FLUSH_DATA_BLOCKS * BLOCK_LEN_MAX) + (FLUSH_BLOCKS + BLOCK_LEVEL_MAX) *
                                                          sizeof(struct block_ref) *
                                                          (BLOCK_FANOUT + 3) <=
                    BLOCK_LIST_LEN_MAX,
                "a batch fits a message");
+_Static_assert(FLUSH_BLOCKS + BLOCK_LEVEL_MAX <= DELTA_BLOCKS_MAX, "and a delta list");
 
 /* A subtree of the new value. */
 struct unit {
@@ -107,12 +112,45 @@ static struct span shared_run(struct tree_builder *b, uint64_t at, unsigned leve
     return span_of(index.data + first * sizeof(parent), n * sizeof(parent));
 }
 
+/* --- planning data blocks --------------------------------------------------------------------- */
+
+/* True if a delta saves enough. Each replica is sent it, while a relayed block is sent once. */
+static bool is_short_delta(size_t changed_len, size_t len, unsigned n_copies)
+{
+    return changed_len <= len - len / 4 && changed_len * n_copies <= len;
+}
+
+/* A data block that can be made from the sketch of its origin. */
+struct partial_plan {
+    uint32_t parts; /* that change */
+    struct block_ref origin;
+    struct value sketch; /* borrowed */
+};
+
+/* Returns 1 if the block at this offset is such a one, and else 0, -EAGAIN or -ENOMEM. */
+static int plan_partial(struct tree_builder *b, uint64_t at, struct partial_plan *p)
+{
+    int err;
+
+    p->parts = b->deltas == DELTAS_ALL ? partial_block_parts(b->overlay, at) : 0;
+    if (p->parts == 0 || !is_short_delta((size_t)__builtin_popcount(p->parts) * PART_LEN,
+                                         BLOCK_LEN_MAX, b->n_replicas))
+        return 0;
+    err = tree_find(&b->pool, b->overlay->base, 0, at, &p->origin);
+    if (err < 0 || block_is_hole(p->origin))
+        return err;
+    err = block_pool_get_excerpt(&b->pool, p->origin, at, ALL_PARTS, &p->sketch);
+    return err == -EEXIST ? 0 : err < 0 ? err : 1;
+}
+
 /* Lists the blocks that are missing for the data block at this offset. */
 static void request_sources(struct tree_builder *b, uint64_t at)
 {
     const struct overlay *l = b->overlay;
     uint64_t end = at + BLOCK_LEN_MAX;
 
+    if (plan_partial(b, at, &(struct partial_plan){0}) != 0)
+        return;
     for (size_t i = overlay_find(l, at); i < l->n && l->extents[i].offset < end; i++) {
         const struct extent *e = &l->extents[i];
         uint64_t from = max_u64(at, e->offset);
@@ -158,11 +196,11 @@ static struct value in_memory(const struct tree_builder *b, const struct pinned 
                           : (struct value){0};
 }
 
-/* Copies e's bytes from b->filled up to `end` into the partial block. -ENODATA: needs a window. */
+/* Copies e's bytes from b->filled up to `end` into b->assembly. -ENODATA: needs a window. */
 static int fill_from(struct tree_builder *b, const struct extent *e, uint64_t end)
 {
     while (b->filled < end) {
-        uint8_t *to = b->partial->data + (b->filled - b->at);
+        uint8_t *to = b->assembly->data + (b->filled - b->at);
         uint64_t from = extent_source_at(e, b->filled), n = end - b->filled;
         struct value bytes = in_memory(b, e->source, from);
 
@@ -201,11 +239,11 @@ static int assemble(struct tree_builder *b, size_t len, struct value *out)
     const struct overlay *l = b->overlay;
     uint64_t end = b->at + len;
 
-    if (b->partial == NULL) {
-        b->partial = blob_new(len);
-        if (b->partial == NULL)
+    if (b->assembly == NULL) {
+        b->assembly = blob_new(len);
+        if (b->assembly == NULL)
             return -ENOMEM;
-        memset(b->partial->data, 0, len);
+        memset(b->assembly->data, 0, len);
         b->filled = b->at;
     }
     for (size_t i = overlay_find(l, b->filled); i < l->n && l->extents[i].offset < end; i++) {
@@ -217,53 +255,11 @@ static int assemble(struct tree_builder *b, size_t len, struct value *out)
         if (err < 0)
             return err;
     }
-    len = trimmed_len(b->partial->data, b->filled - b->at);
-    *out = (struct value){b->partial, b->partial->data, len};
-    b->partial = NULL;
+    len = trimmed_len(b->assembly->data, b->filled - b->at);
+    *out = (struct value){b->assembly, b->assembly->data, len};
+    b->assembly = NULL;
     return 0;
 }
-
-static bool is_zeros(struct value v)
-{
-    return v.len == 0 || (v.data[0] == 0 && memcmp(v.data, v.data + 1, v.len - 1) == 0);
-}
-
-/* Names a block and adds it to the batch, unless it is a hole. Takes the bytes. */
-static int emit(struct tree_builder *b, unsigned level, struct block_ref origin, struct value bytes,
-                struct block_ref *out)
-{
-    int err = 0;
-
-    *out = BLOCK_HOLE;
-    if (!is_zeros(bytes)) {
-        *out = block_name(&b->series, level, value_span(bytes));
-        err = block_batch_add(&b->batch, *out, origin, bytes);
-    }
-    value_fini(&bytes);
-    return err;
-}
-
-static int make_data_block(struct tree_builder *b, struct block_ref *out)
-{
-    const struct extent *e = &b->overlay->extents[overlay_find(b->overlay, b->at)];
-    size_t len = min_u64(BLOCK_LEN_MAX, b->overlay->size - b->at);
-    struct value bytes = {0};
-    int err = 0;
-
-    if (b->partial == NULL && e->offset <= b->at && extent_end(e) >= b->at + len)
-        bytes = in_memory(b, e->source, extent_source_at(e, b->at));
-    if (bytes.len >= len)
-        bytes = value_slice(bytes, 0, len);
-    else
-        err = assemble(b, len, &bytes);
-    if (err < 0)
-        return err;
-    b->n_made++;
-    b->n_loaded += e->source->kind == PINNED_TREE;
-    return emit(b, 0, BLOCK_HOLE, bytes, out);
-}
-
-/* --- index blocks ----------------------------------------------------------------------------- */
 
 /* Returns the block that the base has in this place. It is only a hint, and not worth a request. */
 static struct block_ref origin_of(struct tree_builder *b, unsigned level)
@@ -274,6 +270,97 @@ static struct block_ref origin_of(struct tree_builder *b, unsigned level)
     b->pool.n_missing = 0;
     return ref.level == level ? ref : BLOCK_HOLE;
 }
+
+/* Makes the block a delta if its origin is at hand, and that pays. */
+static void compare_with_origin(struct tree_builder *b, struct block *made)
+{
+    bool is_read = made->ref.level == 0 && !block_is_hole(made->origin);
+    bool is_direct = made->ref.level > 0 || b->batch.n < SMALL_BATCH_BLOCKS;
+    struct value origin = {0};
+
+    if ((is_read && b->deltas == DELTAS_ON_TRIAL && b->n_deltas >= READ_TIME_TRIAL_BLOCKS) ||
+        (!block_is_hole(made->origin) && !block_pool_peek(&b->pool, made->origin, &origin)))
+        return;
+    made->unchanged = delta_compare(made->ref.level, value_span(origin), made->bytes);
+    if (is_short_delta(delta_changed_len(made), made->bytes.len, is_direct ? 1 : b->n_replicas))
+        b->n_deltas += is_read;
+    else
+        made->unchanged = 0;
+}
+
+/*
+ * Names a block and adds it to the batch, unless it is a hole. Takes the bytes. is_patched: some of
+ * them may be the base's.
+ */
+static int emit(struct tree_builder *b, unsigned level, bool is_patched, struct value bytes,
+                struct block_ref *out)
+{
+    bool may_be_delta = is_patched && b->deltas != DELTAS_NONE;
+    struct block made = {.bytes = value_span(bytes)};
+    int err = 0;
+
+    if (!block_is_zeros(made.bytes)) {
+        made.ref = block_name(&b->series, level, made.bytes);
+        if (level > 0 || may_be_delta)
+            made.origin = origin_of(b, level);
+        if (may_be_delta)
+            compare_with_origin(b, &made);
+        err = block_batch_add_block(&b->batch, &made, bytes);
+    }
+    *out = made.ref;
+    value_fini(&bytes);
+    return err;
+}
+
+static int emit_partial(struct tree_builder *b, const struct partial_plan *p, struct block_ref *out)
+{
+    struct block made = {
+        .origin = p->origin, .unchanged = delta_slots_of_parts(~p->parts), .is_partial = true};
+    struct blob *bytes = blob_new(BLOCK_LEN_MAX);
+    uint8_t sketch[SKETCH_LEN];
+    int err;
+
+    if (bytes == NULL)
+        return -ENOMEM;
+    memset(bytes->data, 0, BLOCK_LEN_MAX);
+    memcpy(sketch, p->sketch.data, SKETCH_LEN);
+    partial_block_make(b->overlay, b->at, p->parts, bytes->data, sketch);
+    *out = made.ref = block_name_by_sum(&b->series, sketch_checksum(sketch));
+    if (b->pool.cache != NULL) /* the same places tend to be patched again */
+        tree_cache_put_sketch(b->pool.cache, made.ref, sketch);
+    err = block_batch_add_block(&b->batch, &made, (struct value){bytes, bytes->data, bytes->len});
+    blob_unref(bytes);
+    b->n_made++;
+    b->n_loaded++;
+    return err;
+}
+
+static int make_data_block(struct tree_builder *b, struct block_ref *out)
+{
+    const struct extent *e = &b->overlay->extents[overlay_find(b->overlay, b->at)];
+    size_t len = min_u64(BLOCK_LEN_MAX, b->overlay->size - b->at);
+    struct value bytes = {0};
+    struct partial_plan partial;
+    int err = b->assembly == NULL ? plan_partial(b, b->at, &partial) : 0;
+    bool is_patched;
+
+    if (err != 0)
+        return err < 0 ? err : emit_partial(b, &partial, out);
+    if (b->assembly == NULL && e->offset <= b->at && extent_end(e) >= b->at + len)
+        bytes = in_memory(b, e->source, extent_source_at(e, b->at));
+    is_patched = bytes.len < len;
+    if (is_patched)
+        err = assemble(b, len, &bytes);
+    else
+        bytes = value_slice(bytes, 0, len);
+    if (err < 0)
+        return err;
+    b->n_made++;
+    b->n_loaded += e->source->kind == PINNED_TREE;
+    return emit(b, 0, is_patched, bytes, out);
+}
+
+/* --- index blocks ----------------------------------------------------------------------------- */
 
 static int close_index_block(struct tree_builder *b, unsigned level, struct block_ref *out)
 {
@@ -286,7 +373,7 @@ static int close_index_block(struct tree_builder *b, unsigned level, struct bloc
     if (value_copy(span_of(children, n * sizeof(*children)), &bytes) < 0)
         return -ENOMEM;
     memset(children, 0, n * sizeof(*children));
-    return emit(b, level, origin_of(b, level), bytes, out);
+    return emit(b, level, true, bytes, out);
 }
 
 /* Adds the unit at b->at to the tree, and moves past it. */
@@ -342,7 +429,7 @@ int tree_builder_run(struct tree_builder *b)
         }
         if (err < 0)
             return err == -ENODATA ? BUILDER_NEED_WINDOW : err;
-        block_map_trim(&b->pool.held, 2 * memory_budget(MEMORY_REWRITE));
+        block_pool_trim(&b->pool, 2 * memory_budget(MEMORY_REWRITE));
     }
     return BUILDER_DONE;
 }
@@ -360,5 +447,5 @@ void tree_builder_fini(struct tree_builder *b)
     block_pool_clear(&b->pool);
     block_batch_fini(&b->batch);
     value_fini(&b->window.bytes);
-    blob_unref(b->partial);
+    blob_unref(b->assembly);
 }

@@ -9,6 +9,7 @@
 
 #include "common/client/blocks/block_batch.h"
 #include "common/client/blocks/block_pool.h"
+#include "common/client/blocks/encoding.h"
 #include "common/client/blocks/overlay.h"
 
 enum builder_status {
@@ -18,10 +19,12 @@ enum builder_status {
     BUILDER_NEED_WINDOW, /* set window.bytes to some bytes of window.source from window.offset on */
 };
 
-/* The caller zeroes it, and sets overlay, series and pool.cache. */
+/* The caller zeroes it, and sets the fields up to pool.cache. */
 struct tree_builder {
     const struct overlay *overlay; /* borrowed */
     struct block_series series;
+    enum delta_use deltas;
+    unsigned n_replicas; /* each of which is sent the deltas */
     struct block_pool pool;
     struct {
         struct pinned *source; /* a flat one, borrowed from the overlay */
@@ -33,9 +36,10 @@ struct tree_builder {
 
     uint64_t at;       /* the blocks before this offset are made */
     unsigned n_made;   /* data blocks since the last flush, counting those of zeros */
-    unsigned n_loaded; /* those of them that begin with data of a tree */
+    unsigned n_loaded; /* those of them that begin with data of a tree, or are partial */
+    unsigned n_deltas; /* data blocks so far whose origin the replicas must read */
     /* the data block at `at` while it is being assembled, and the next offset to fill */
-    struct blob *partial;
+    struct blob *assembly;
     uint64_t filled;
     /* by level: the children of the index block that is open above it */
     struct block_ref open[BLOCK_LEVEL_MAX][BLOCK_FANOUT];

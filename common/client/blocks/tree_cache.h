@@ -15,5 +15,8 @@ void tree_cache_free(struct tree_cache *cache);
 bool tree_cache_get(struct tree_cache *cache, struct block_ref ref, struct value *out);
 /* Keeps a copy, if there is memory for it. */
 void tree_cache_put(struct tree_cache *cache, struct block_ref ref, struct span bytes);
+/* The same two for the verified sketch (sketch.h) of a data block. */
+bool tree_cache_get_sketch(struct tree_cache *cache, struct block_ref ref, struct value *out);
+void tree_cache_put_sketch(struct tree_cache *cache, struct block_ref ref, const uint8_t *sketch);
 
 #endif

@@ -15,6 +15,7 @@ static const struct {
     {CAN_LEND_FOR_ACCESS, KNOWN_ACCESS_LOANS},
     {CAN_NOTE_UNSTAMPED, KNOWN_UNSTAMPED},
     {CAN_SKIP_CACHE, KNOWN_UNCACHED},
+    {CAN_SHORTEN_BLOCKS, KNOWN_READ_TIME},
 };
 
 /* A REFUSE announces turns too, so that a new client can queue before its first HELLO. */

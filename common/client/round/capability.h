@@ -15,6 +15,7 @@ enum capability {
     CAN_LEND_FOR_ACCESS = 1 << 7, /* MSG_FOR_ACCESS */
     CAN_NOTE_UNSTAMPED = 1 << 8,  /* MSG_UNSTAMPED */
     CAN_SKIP_CACHE = 1 << 9,      /* MSG_UNCACHED */
+    CAN_SHORTEN_BLOCKS = 1 << 10, /* MSG_DELTAS and MSG_EXCERPTS */
 };
 
 /* Returns a node's set of capabilities after this response, given the set before it. */

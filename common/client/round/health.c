@@ -7,6 +7,7 @@
 #include <stdlib.h>
 
 #include "common/base/minmax.h"
+#include "common/client/round/link_meter.h"
 
 #define LATENCY_SHARE 8u /* a new sample weighs 1/8 */
 #define HEDGE_FACTOR 4u
@@ -21,6 +22,7 @@
 #define PERIOD_CALLS_MIN 3u
 /* A node on this machine may wait this long for a processor. Beyond it, the address is a tunnel. */
 #define LOCAL_NOISE_US 20000u
+#define SHORT_CALL_LEN 4096u
 
 struct least_latency {
     uint64_t previous_us; /* in the last complete period; 0: there was none */
@@ -31,6 +33,9 @@ struct least_latency {
 struct row {
     struct health_info info;
     struct least_latency least;
+    struct least_latency round_trip; /* the same of short calls only, without the node's work */
+    struct link_meter upload, download;
+    uint64_t read_time; /* KNOWN_READ_TIME */
     struct health_about about;
 };
 
@@ -640,20 +645,63 @@ uint64_t health_hedge_us(const struct health *h, unsigned node)
     return wait < HEALTH_HEDGE_MIN_US ? HEALTH_HEDGE_MIN_US : wait;
 }
 
+static uint64_t least_of(const struct least_latency *l)
+{
+    if (l->previous_us != 0)
+        return min_u64(l->previous_us, l->present_us);
+    return l->n_calls >= PERIOD_CALLS_MIN ? l->present_us : 0; /* the first one has to connect */
+}
+
 uint64_t health_distance_us(const struct health *h, unsigned node)
 {
     const struct row *row = lock_row(h, node);
-    const struct least_latency *l = &row->least;
-    uint64_t us = 0;
+    uint64_t us = least_of(&row->least);
 
-    if (l->previous_us != 0)
-        us = min_u64(l->previous_us, l->present_us);
-    else if (l->n_calls >= PERIOD_CALLS_MIN) /* the first one also has to connect */
-        us = l->present_us;
     if (!row->info.is_remote)
         us -= min_u64(us, LOCAL_NOISE_US);
     unlock(h);
     return us;
+}
+
+void health_note_block_times(struct health *h, unsigned node, uint64_t sent_us, uint64_t now_us,
+                             const struct answer *a, uint64_t n_bytes)
+{
+    uint64_t work_us = 0, link_us = now_us - sent_us;
+    bool has_blocks = answer_find_known(a, KNOWN_WORK_TIME, &work_us);
+    struct row *row = lock_row(h, node);
+    uint64_t round_trip_us = least_of(&row->round_trip);
+
+    (void)answer_find_known(a, KNOWN_READ_TIME, &row->read_time);
+    link_us -= min_u64(link_us, work_us);
+    if (n_bytes <= SHORT_CALL_LEN)
+        note_latency(&row->round_trip, now_us, max_u64(link_us, 1));
+    else if (has_blocks && row->info.is_remote && round_trip_us > 0)
+        link_meter_note(a->kind == ANS_BLOCKS ? &row->download : &row->upload, now_us, n_bytes,
+                        link_us - min_u64(link_us, round_trip_us));
+    unlock(h);
+}
+
+struct block_times health_block_times(const struct health *h, unsigned node, uint64_t now_us)
+{
+    const struct row *row = lock_row(h, node);
+    struct block_times times = {.is_remote = row->info.is_remote,
+                                .upload_us = link_meter_block_us(&row->upload, now_us),
+                                .download_us = link_meter_block_us(&row->download, now_us),
+                                .round_trip_us = least_of(&row->round_trip),
+                                .read_us = row->read_time & ~READ_TIME_STALE,
+                                .is_read_stale = row->read_time & READ_TIME_STALE};
+
+    unlock(h);
+    return times;
+}
+
+void health_doubt_capability(struct health *h, unsigned node, enum capability c)
+{
+    struct health_info *n = &lock_row(h, node)->info;
+
+    n->capabilities &= ~(unsigned)c;
+    n->wanted = true;
+    unlock(h);
 }
 
 uint64_t health_slow_us(const struct health *h, unsigned node)

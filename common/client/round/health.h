@@ -117,6 +117,21 @@ void health_store(struct health *h, unsigned node, uint64_t now_us, uint64_t n_b
 void health_note_room(struct health *h, unsigned node, uint64_t now_us, const struct answer *a,
                       uint64_t n_sent);
 
+/* What a data block costs with one node, in microseconds. 0: not measured. */
+struct block_times {
+    bool is_remote;                  /* otherwise the link is not measured */
+    uint64_t upload_us, download_us; /* on the link */
+    uint64_t round_trip_us;          /* of a call without one */
+    uint64_t read_us;                /* this and the next: see KNOWN_READ_TIME */
+    bool is_read_stale;
+};
+/* Updates those from a successful call, and the bytes of values or blocks that it has moved. */
+void health_note_block_times(struct health *h, unsigned node, uint64_t sent_us, uint64_t now_us,
+                             const struct answer *a, uint64_t n_bytes);
+struct block_times health_block_times(const struct health *h, unsigned node, uint64_t now_us);
+/* Notes a refusal that suggests a downgrade. The capability is gone until the next HELLO. */
+void health_doubt_capability(struct health *h, unsigned node, enum capability c);
+
 void health_sent(struct health *h, unsigned node); /* counts a request */
 /* Notes since when the feed follows the node; 0: no longer. */
 void health_follow(struct health *h, unsigned node, uint64_t since_us);

@@ -187,6 +187,7 @@ struct leg {
     struct call call;
     struct buf head;
     const struct rope *blocks; /* the round's, unless delivery.h has merged others into them */
+    uint32_t expanded_len;     /* if those are a delta list: see MSG_DELTAS; otherwise 0 */
     struct member_list *roster; /* that the head names, or NULL */
     struct buf known;      /* of ans, if restored from that */
     uint64_t newest; /* the newest incarnation of its node that an answer of the round names */

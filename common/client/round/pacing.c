@@ -6,6 +6,7 @@
 #include "common/base/hash.h"
 #include "common/base/minmax.h"
 #include "common/client/round/op.h"
+#include "common/proto/sketch.h"
 
 /* Legs are polled, since no event reports TCP acknowledgements or admissions by other threads. */
 #define POLL_US 10000U
@@ -28,8 +29,10 @@ static uint64_t planned_len(const struct leg *leg, const struct message *m)
 {
     if (m->kind == MSG_READ && (m->flags & MSG_WANT_VALUE))
         return m->length == READ_ALL ? READ_ALL_PLANNED : m->length;
+    if (m->flags & MSG_EXCERPTS)
+        return block_refs_len_max(m->refs, excerpt_len(m->omitted));
     if (m->kind == MSG_FETCH || (m->flags & MSG_FROM))
-        return block_refs_len_max(m->refs);
+        return block_refs_len_max(m->refs, BLOCK_LEN_MAX);
     return leg->round->body.len + leg->blocks->len;
 }
 

@@ -317,7 +317,9 @@ static int leg_encode(struct leg *leg, struct message *m)
         m->length = m->flags & MSG_FROM ? 0 : r->body.len + leg->blocks->len;
         m->flags |= reserve_flag(leg);
     }
-    m->flags &= ~(uint32_t)MSG_UNSTAMPED;
+    m->flags &= ~(uint32_t)(MSG_UNSTAMPED | MSG_DELTAS);
+    m->flags |= leg->expanded_len > 0 ? MSG_DELTAS : 0;
+    m->expanded_len = leg->expanded_len;
     if (m->kind == MSG_ACCEPT && c->opts.is_unstamped &&
         health_supports(c->opts.health, leg->node, CAN_NOTE_UNSTAMPED))
         m->flags |= MSG_UNSTAMPED;
@@ -336,6 +338,8 @@ static int leg_encode(struct leg *leg, struct message *m)
 /* Returns how many bytes the leg asks its node to store. */
 static uint64_t leg_stored_len(const struct leg *leg)
 {
+    if (leg->expanded_len > 0)
+        return leg->expanded_len;
     return leg->asked == MSG_STAGE || leg->asked == MSG_ACCEPT ? leg->n_bytes : 0;
 }
 
@@ -724,8 +728,11 @@ static void leg_tell_health(struct leg *leg, size_t answer_len)
         client_fence_note_clock(
             c->opts.fence, leg->node,
             (struct clock_reading){leg->ans.clock_ms * 1000, leg->sent_us, now});
-    if (leg->err == 0)
+    if (leg->err == 0) {
         health_note_room(c->opts.health, leg->node, now, &leg->ans, leg_stored_len(leg));
+        health_note_block_times(c->opts.health, leg->node, leg->sent_us, now, &leg->ans,
+                                leg->call.body.len + leg->call.blocks.len + leg->value.len);
+    }
     if (leg->body != NULL) {
         /* First what it says of itself: a node that recovers must not seem well for a moment. */
         if (leg->err == 0 && leg->ans.kind == ANS_HELLO) {

@@ -6,6 +6,7 @@
 #include <string.h>
 #include <sys/param.h>
 
+#define KIB UINT64_C(1024)
 #define PATTERN_PERIOD 65521u /* a prime, so that a misplaced block shows */
 #define BLOCK ((uint64_t)BLOCK_LEN_MAX)
 
@@ -87,7 +88,7 @@ bool sparse_explains(const struct sparse *v, const struct fetch_args *args,
 {
     uint64_t offset = MIN(args->offset, v->size);
 
-    if (args->what == FETCH_BYTES)
+    if (args->what == FETCH_BYTES || args->what == FETCH_EXCERPT)
         return res->value.len == MIN(args->length, v->size - offset) &&
                sparse_matches(v, offset, value_span(res->value));
     if (res->found < offset)
@@ -129,10 +130,14 @@ struct fetch_args sparse_draw_fetch(struct rng *rng, struct sparse_source from)
     struct fetch_args args = {.from = from.pinned};
 
     args.offset = draw_position(rng, from.model, from.model->size);
-    if (rng_chance(rng, 800))
+    if (rng_chance(rng, 250)) {
+        args.what = FETCH_EXCERPT;
+        args.length = rng_between(rng, 1, BLOCK - args.offset % BLOCK);
+    } else if (rng_chance(rng, 800)) {
         args.length = 2 * draw_length(rng);
-    else
+    } else {
         args.what = rng_chance(rng, 500) ? FETCH_NEXT_DATA : FETCH_NEXT_HOLE;
+    }
     return args;
 }
 
@@ -208,6 +213,17 @@ static void draw_extent(struct rng *rng, const struct sparse *base, struct spars
             p, (struct sparse_run){at, MIN(length, size_max - at), rng_below(rng, PATTERN_PERIOD)});
 }
 
+/* Rewrites a few KiB at a multiple of that within a run, as a database does. */
+static void draw_page(struct rng *rng, const struct sparse *base, struct sparse_patch *p)
+{
+    struct sparse_run r = base->runs[rng_below(rng, base->n_runs)];
+    uint64_t at = (r.offset + rng_below(rng, r.length)) / KIB * KIB;
+    uint64_t length = KIB * rng_between(rng, 1, 12);
+
+    if (at >= end_of_extents(p) && at + length <= base->size)
+        sparse_patch_write(p, (struct sparse_run){at, length, rng_below(rng, PATTERN_PERIOD)});
+}
+
 void sparse_patch_draw(struct rng *rng, const struct sparse *base, struct sparse_source source,
                        uint64_t size_max, struct sparse_patch *out)
 {
@@ -215,8 +231,12 @@ void sparse_patch_draw(struct rng *rng, const struct sparse *base, struct sparse
 
     out->patch.keep = rng_chance(rng, 250) ? draw_position(rng, base, base->size) : base->size;
     out->patch.size = MAX(size, out->patch.keep);
-    for (uint64_t n = rng_between(rng, 0, SPARSE_EXTENTS_MAX); n > 0; n--)
-        draw_extent(rng, base, source, size_max, out);
+    for (uint64_t n = rng_between(rng, 0, SPARSE_EXTENTS_MAX); n > 0; n--) {
+        if (base->n_runs > 0 && rng_chance(rng, 300))
+            draw_page(rng, base, out);
+        else
+            draw_extent(rng, base, source, size_max, out);
+    }
 }
 
 struct sparse sparse_patch_apply(const struct sparse_patch *p, const struct sparse *base)

@@ -1,8 +1,12 @@
 /*
  * tuning.c - shrinks the nodes' pages and batches in some worlds. A world has so few keys that
- * listings, bulk copies and collections would otherwise end in their first step.
+ * listings, bulk copies and collections would otherwise end in their first step. Its links are
+ * mostly too fast for deltas and excerpts, so some worlds use those regardless.
  */
+#include "common/client/blocks/encoding.h"
 #include "node/replica/replica_impl.h"
+#include "node/replica/staging.h"
+#include "tests/whole/report/tally.h"
 #include "tests/whole/sched/replaces.h"
 #include "tests/whole/world.h"
 
@@ -22,4 +26,47 @@ int __wrap_replica_perform(struct replica_request *rq, struct reply *out)
     if (world.page_len != 0 && rq->m.limit > world.page_len)
         rq->m.limit = world.page_len;
     return __real_replica_perform(rq, out);
+}
+
+REPLACES(encoding_for_write);
+enum delta_use __wrap_encoding_for_write(const struct health *h, struct span key, uint64_t now_us)
+{
+    if (world.encodings == ENCODINGS_MEASURED)
+        return __real_encoding_for_write(h, key, now_us);
+    return chance(800) ? DELTAS_ALL : chance(500) ? DELTAS_ON_TRIAL : DELTAS_NONE;
+}
+
+REPLACES(encoding_prefers_excerpt);
+bool __wrap_encoding_prefers_excerpt(const struct health *h, struct span key, uint64_t now_us)
+{
+    return world.encodings != ENCODINGS_MEASURED || __real_encoding_prefers_excerpt(h, key, now_us);
+}
+
+static bool refuses_encoding(struct replica_request *rq)
+{
+    if (world.encodings != ENCODINGS_REFUSED || rq->r->opts.self % 2 != 0 ||
+        !(rq->m.flags & (MSG_DELTAS | MSG_EXCERPTS)))
+        return false;
+    tally_add(TOPIC_WORLD, "refused encodings", 1);
+    (void)request_fail(rq, -EINVAL, "the head of the request is damaged");
+    return true;
+}
+
+REPLACES(staging_expand);
+int __wrap_staging_expand(struct replica_request *rq)
+{
+    bool has_deltas = rq->m.flags & MSG_DELTAS;
+
+    if (refuses_encoding(rq) || __real_staging_expand(rq) < 0)
+        return rq->err;
+    tally_add(TOPIC_WORLD, "expanded deltas", has_deltas && !rq->lacks_blocks);
+    tally_add(TOPIC_WORLD, "deltas without an origin", rq->lacks_blocks);
+    return 0;
+}
+
+REPLACES(replica_fetch);
+int __wrap_replica_fetch(struct replica_request *rq, struct reply *out)
+{
+    tally_add(TOPIC_WORLD, "excerpts", (rq->m.flags & MSG_EXCERPTS) != 0);
+    return refuses_encoding(rq) ? rq->err : __real_replica_fetch(rq, out);
 }

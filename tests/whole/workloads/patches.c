@@ -4,7 +4,7 @@
 #include "tests/whole/workloads/workload.h"
 
 #define N_SLOTS 40U
-#define SLOT_LEN 2000U
+#define SLOT_LEN 2048U /* whole parts, so that a patch needs only a sketch of its block */
 #define STRIDE 8192U
 
 struct patched {

@@ -1,0 +1,79 @@
+/* encoding.c - compares the time that a block takes on the link with the cost of avoiding it. */
+#include "common/client/blocks/encoding.h"
+
+#include "common/base/minmax.h"
+#include "common/client/round/placement.h"
+
+/* About 1.3 Gbit/s. On a faster link, checksums and copies cost as much as the bytes. */
+#define SAVED_MIN_US 200U
+/* Deltas save a commit of many blocks several rounds: about one for each so many blocks. */
+#define BLOCKS_PER_ROUND 16U
+/* A reader that needs more of the block pays another round trip. Most must not. */
+#define EXCERPTS_PER_ROUND 4U
+
+/* The times of a key's fit replicas. */
+struct replica_times {
+    unsigned n, n_local;
+    uint64_t link_us, download_us; /* the least that is measured; 0: none is */
+    uint64_t round_trip_us;        /* the least */
+    uint64_t read_us;              /* the longest; UINT64_MAX: some is not measured */
+    uint64_t fresh_read_us;        /* the longest that is not due to be measured again */
+};
+
+static uint64_t least_measured(uint64_t a, uint64_t b)
+{
+    return a == 0 || b == 0 ? max_u64(a, b) : min_u64(a, b);
+}
+
+static void add_replica(struct replica_times *all, const struct block_times *t)
+{
+    all->n++;
+    all->n_local += !t->is_remote;
+    all->link_us = least_measured(all->link_us, max_u64(t->upload_us, t->download_us));
+    all->download_us = least_measured(all->download_us, t->download_us);
+    all->round_trip_us = least_measured(all->round_trip_us, t->round_trip_us);
+    all->read_us = max_u64(all->read_us, t->read_us != 0 ? t->read_us : UINT64_MAX);
+    if (!t->is_read_stale)
+        all->fresh_read_us = max_u64(all->fresh_read_us, t->read_us);
+}
+
+/* False if some replica needs whole blocks, or memory is short. */
+static bool gather(const struct health *h, struct span key, uint64_t now_us,
+                   struct replica_times *out)
+{
+    struct lineup replicas = {0};
+    bool is_supported = lineup_replicas(&replicas, health_layout(h), key, h) == 0;
+
+    *out = (struct replica_times){0};
+    for (unsigned i = 0; is_supported && i < replicas.n_fit; i++) {
+        struct block_times t = health_block_times(h, replicas.nodes[i], now_us);
+
+        is_supported = health_supports(h, replicas.nodes[i], CAN_SHORTEN_BLOCKS);
+        add_replica(out, &t);
+    }
+    lineup_fini(&replicas);
+    return is_supported;
+}
+
+/* A delta keeps its block off the link, but each replica must read the origin instead. */
+enum delta_use encoding_for_write(const struct health *h, struct span key, uint64_t now_us)
+{
+    struct replica_times t;
+    uint64_t saved_us;
+
+    if (!gather(h, key, now_us, &t) || t.n_local > t.n / 2 || t.link_us == 0)
+        return DELTAS_NONE;
+    saved_us = t.link_us + t.round_trip_us / BLOCKS_PER_ROUND;
+    if (saved_us <= max_u64(SAVED_MIN_US, t.fresh_read_us))
+        return DELTAS_NONE;
+    return saved_us > t.read_us ? DELTAS_ALL : DELTAS_ON_TRIAL;
+}
+
+/* The disk does not matter here: the replica reads the same block either way. */
+bool encoding_prefers_excerpt(const struct health *h, struct span key, uint64_t now_us)
+{
+    struct replica_times t;
+
+    return gather(h, key, now_us, &t) && t.n_local == 0 &&
+           t.download_us > max_u64(SAVED_MIN_US, t.round_trip_us / EXCERPTS_PER_ROUND);
+}

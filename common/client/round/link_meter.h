@@ -1,0 +1,26 @@
+/*
+ * link_meter.h - how long a data block takes on one direction of a link. It keeps the least time of
+ * recent calls, which load hardly raises. Unlike meter.h it needs no bulk traffic. It has no lock.
+ */
+#ifndef KVFS_COMMON_CLIENT_ROUND_LINK_METER_H
+#define KVFS_COMMON_CLIENT_ROUND_LINK_METER_H
+
+#include <stdint.h>
+
+#define LINK_METER_PERIOD_US 15000000U /* a call counts for one or two such periods */
+
+struct link_period {
+    uint64_t began_us, n_bytes, least_us;
+};
+
+/* {0} has measured nothing. */
+struct link_meter {
+    struct link_period present, previous;
+};
+
+/* Notes a call's time beyond the round trip and the node's work. Ignores less than a block. */
+void link_meter_note(struct link_meter *m, uint64_t now_us, uint64_t n_bytes, uint64_t link_us);
+/* Returns the time of BLOCK_LEN_MAX bytes, or 0 if too little has been measured lately. */
+uint64_t link_meter_block_us(const struct link_meter *m, uint64_t now_us);
+
+#endif
