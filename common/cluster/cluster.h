@@ -155,6 +155,8 @@ int cluster_fetch_async(struct cluster *c, const struct fetch_args *args, fetch_
  */
 int cluster_fetch_here(struct cluster *c, const struct fetch_args *args, fetch_done_fn *done,
                        void *arg);
+/* True if a short read of this value should use FETCH_EXCERPT (encoding.h). Never blocks. */
+bool cluster_prefers_excerpt(struct cluster *c, const struct pinned *from);
 int cluster_stage_async(struct cluster *c, const struct stage_args *args, stage_done_fn *done,
                         void *arg);
 int cluster_ask_async(struct cluster *c, const struct ask_args *args, ask_done_fn *done, void *arg);

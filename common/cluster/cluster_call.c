@@ -8,6 +8,7 @@
 #include <stdlib.h>
 
 #include "common/base/hash.h"
+#include "common/client/blocks/encoding.h"
 #include "common/client/names/parents.h"
 #include "common/cluster/token_table.h"
 #include "common/transport/transport_http.h"
@@ -555,6 +556,14 @@ int cluster_fetch_here(struct cluster *c, const struct fetch_args *args, fetch_d
     /* The read of a flat value may start a repair, and a long fetch gains too little. */
     task.may_borrow_loop = pinned_is_tree(args->from) && args->length <= INLINE_VALUE_MAX;
     return task_submit_copy(c, task);
+}
+
+bool cluster_prefers_excerpt(struct cluster *c, const struct pinned *from)
+{
+    struct clock *clock = clock_real();
+
+    return pinned_is_tree(from) &&
+           encoding_prefers_excerpt(cluster_health(c), pinned_key(from), clock->mono_us(clock));
 }
 
 int cluster_stage_async(struct cluster *c, const struct stage_args *args, stage_done_fn *done,

@@ -13,6 +13,9 @@
 #define AHEAD_MAX (8 * RUN_LEN_MAX)
 #define SEQUENTIAL_MIN ((uint64_t)128 << 10) /* bytes in sequence that start read-ahead */
 #define REORDER_MAX ((uint64_t)256 << 10)    /* the kernel's requests overtake each other */
+/* A read that continues a short one in its block outweighs this many that nothing continues. */
+#define FOLLOWER_WEIGHT 4u
+#define FOLLOWERS_MAX 64u
 
 struct run {
     struct read_cache *cache;
@@ -32,6 +35,7 @@ struct read_cache {
     pthread_cond_t fetched;
     struct list runs; /* least recently used first */
     unsigned n_runs, n_fetching;
+    unsigned followers; /* the weight of such reads lately: they need whole blocks */
 };
 
 static void unref_locked(struct run *r, unsigned n)
@@ -125,24 +129,29 @@ static struct run *find_locked(struct read_cache *c, const struct pinned *from, 
     return NULL;
 }
 
+/* Returns the run of whole blocks from `offset` towards `end`. */
+static struct fetch_args blocks_of(struct pinned *from, uint64_t offset, uint64_t end)
+{
+    offset -= offset % BLOCK_LEN_MAX;
+    end = MIN(roundup(end, (uint64_t)BLOCK_LEN_MAX), roundup(offset + 1, RUN_LEN_MAX));
+    end = MIN(end, pinned_size(from));
+    return (struct fetch_args){.from = from, .offset = offset, .length = end - offset};
+}
+
 /*
- * Starts fetching a run from `offset` towards `end`, and releases the lock meanwhile. Returns it
- * with a reference; NULL: out of memory. is_awaited: the caller has nothing else to start.
+ * Starts fetching a run, and releases the lock meanwhile. Returns it with a reference; NULL: out of
+ * memory. is_awaited: the caller has nothing else to start.
  */
-static struct run *fetch_locked(struct read_cache *c, const void *owner, struct pinned *from,
-                                uint64_t offset, uint64_t end, bool is_awaited)
+static struct run *fetch_locked(struct read_cache *c, const void *owner, struct fetch_args args,
+                                bool is_awaited)
 {
     struct run *r = malloc(sizeof(*r));
     int err;
 
     if (r == NULL)
         return NULL;
-    offset -= offset % BLOCK_LEN_MAX;
-    end = MIN(roundup(end, (uint64_t)BLOCK_LEN_MAX), roundup(offset + 1, RUN_LEN_MAX));
-    end = MIN(end, pinned_size(from));
-    *r = (struct run){.cache = c, .refs = 3, .owner = owner};
-    r->args =
-        (struct fetch_args){.from = pinned_ref(from), .offset = offset, .length = end - offset};
+    *r = (struct run){.cache = c, .refs = 3, .owner = owner, .args = args};
+    pinned_ref(args.from);
     list_insert(&c->runs, &r->link);
     c->n_fetching++;
     if (++c->n_runs > c->runs_max) {
@@ -175,6 +184,26 @@ static uint64_t track_locked(struct readahead *ra, uint64_t offset, uint64_t len
     return before < SEQUENTIAL_MIN ? 0 : MIN(8 * before, AHEAD_MAX);
 }
 
+/*
+ * Records a read after track_locked(). True if the rest of its block is unlikely to be read soon:
+ * it is short and random, as most have been lately, and the value is too large to be cached here.
+ */
+static bool is_isolated_locked(struct read_cache *c, const struct readahead *ra,
+                               const struct extent *range)
+{
+    uint64_t before = ra->run_len - range->length, skip = range->source_offset % BLOCK_LEN_MAX;
+
+    if (before > 0) {
+        if (before <= skip)
+            c->followers = MIN(c->followers + FOLLOWER_WEIGHT, FOLLOWERS_MAX);
+        return false;
+    }
+    c->followers -= c->followers > 0;
+    return c->followers < 2 * FOLLOWER_WEIGHT && range->source_offset > 0 &&
+           range->length <= MIN(BLOCK_LEN_MAX / 2, BLOCK_LEN_MAX - skip) &&
+           pinned_size(range->source) > (uint64_t)FOLLOWER_WEIGHT * c->runs_max * BLOCK_LEN_MAX;
+}
+
 static void read_ahead_locked(struct read_cache *c, struct readahead *ra, const struct run *current,
                               uint64_t end)
 {
@@ -186,7 +215,8 @@ static void read_ahead_locked(struct read_cache *c, struct readahead *ra, const 
         ra->issued = roundup(offset + 1, RUN_LEN_MAX);
         if (find_locked(c, current->args.from, offset) != NULL)
             continue;
-        r = fetch_locked(c, current->owner, current->args.from, offset, ra->issued, false);
+        r = fetch_locked(c, current->owner, blocks_of(current->args.from, offset, ra->issued),
+                         false);
         if (r != NULL)
             unref_locked(r, 1);
     }
@@ -215,17 +245,26 @@ int read_cache_read(struct read_cache *c, struct caller *who, const void *owner,
 {
     uint64_t offset = range->source_offset, ahead, end;
     struct run *r;
+    bool is_isolated;
     int err = -ENOMEM;
 
     pthread_mutex_lock(&c->lock);
     ahead = track_locked(ra, offset, range->length);
+    is_isolated = is_isolated_locked(c, ra, range);
     end = offset + range->length + MIN(ahead, window_max_locked(c));
     r = find_locked(c, range->source, offset);
     if (r != NULL) {
         list_move(&c->runs, &r->link);
         r->refs++;
+    } else if (is_isolated && cluster_prefers_excerpt(c->cluster, range->source)) {
+        struct fetch_args excerpt = {.from = range->source,
+                                     .what = FETCH_EXCERPT,
+                                     .offset = offset,
+                                     .length = range->length};
+
+        r = fetch_locked(c, owner, excerpt, true);
     } else {
-        r = fetch_locked(c, owner, range->source, offset, end, ahead == 0);
+        r = fetch_locked(c, owner, blocks_of(range->source, offset, end), ahead == 0);
     }
     if (r != NULL) {
         if (ahead > 0)

@@ -21,7 +21,8 @@ SHORT_JOBS = 4  # fewer than of the long tests, because these wait less
 SCRIPTS = "node/*", "mount/*", "s3/*", "csi/*", CASES, EXPLORER
 # Each builds a release. Only the soak builds all of them.
 UPGRADES = tuple(f"compat/test_{name}.py"
-                 for name in "upgrade reload* contention backup_record new_archives offsite_backups old_bugs".split())
+                 for name in "upgrade reload* contention deltas backup_record new_archives offsite_backups "
+                             "old_bugs".split())
 OLD_RELEASES = "compat/test_old_releases.py"
 ARM64_PACKAGE = "package/test_arm64.py"
 BUILD_RELEASE = "env", "PYTHONPATH=tests/lib", "python3", "tests/compat/release.py"

@@ -177,9 +177,9 @@ class Machines:
         for machine, device in (self.hub, self.all[name].port), (self.all[name], "eth0"):
             subprocess.run([*machine.prefix(), "tc", "qdisc", verb, "dev", device, "root", *settings], check=True)
 
-    def limit(self, name, mbit, queue_ms=QUEUE_MS):
+    def limit(self, name, mbit, queue_ms=QUEUE_MS, burst_kib=None):
         """Sets the rate of a machine's link, in each direction."""
-        self._qdisc(name, "replace", "tbf", "rate", f"{mbit}mbit", "burst", f"{BURST_KIB + mbit}kb",
+        self._qdisc(name, "replace", "tbf", "rate", f"{mbit}mbit", "burst", f"{burst_kib or BURST_KIB + mbit}kb",
                     "latency", f"{queue_ms}ms")
 
     def unlimit(self, name):

@@ -17,7 +17,8 @@ class NetworkedCluster(Cluster):
         self.machines = Machines([*nodes, *clients], wires or {})
         self.cleanup.callback(self.machines.close)
         self.cleanup.callback(enter_net, f"/proc/self/fd/{home.fileno()}")
-        super().__init__(len(nodes), hosts={i: self.machines[name].address for i, name in enumerate(nodes, 1)}, **how)
+        hosts = {i: self.machines[name].address for i, name in enumerate(nodes, 1)}
+        super().__init__(n=len(nodes), hosts=hosts, **how)
 
     def command(self, i, extra=()):
         return self.machines[f"node-{i}"].prefix() + super().command(i, extra)

@@ -3,6 +3,8 @@
  * listings, bulk copies and collections would otherwise end in their first step. Its links are
  * mostly too fast for deltas and excerpts, so some worlds use those regardless.
  */
+#include <errno.h>
+
 #include "common/client/blocks/encoding.h"
 #include "node/replica/replica_impl.h"
 #include "node/replica/staging.h"

@@ -1,0 +1,62 @@
+"""test_small_writes.py - on a slow link, small reads and writes in a large file move little more than their bytes.
+
+Speeds are left to the benchmark's group `small-writes`, and most faults to the simulations."""
+import os
+
+import pytest
+
+from clusters.networked import NetworkedCluster
+from clusters.secured import SecuredCluster
+from kvctl import kvctl
+from workloads.pages import Image
+
+pytestmark = pytest.mark.root
+
+
+class SecuredNetworkedCluster(NetworkedCluster, SecuredCluster):
+    pass
+
+
+def total(cluster, name):
+    return sum(cluster.metric(i, name) for i in cluster.nodes())
+
+
+def test_pages_travel_without_their_blocks_with_tls_and_a_token_for_one_prefix(make_cluster):
+    cluster = make_cluster(SecuredNetworkedCluster)
+    token = cluster.dir / "vm.token"
+    token.write_bytes(kvctl(cluster, "token", "create", "vm", "--role", "read-write", "--prefix", "vm/").stdout)
+    image = Image(cluster, "vm/image")
+    path = cluster.mount_on_client(["subdir=vm", f"token_file={token}"]).path / "image"
+    image.warm_up(path, 1)
+    # Whole blocks take 70 KiB for each such write, and 34 for each read.
+    assert image.kib_carried(lambda: image.commit(path, 64)) / 64 < 24
+    assert image.kib_carried(lambda: image.read_pages(path, 128)) / 128 < 14
+    assert total(cluster, "kvnode_block_excerpts_total") >= 128
+    image.check_replicas()
+
+
+def test_a_replica_that_has_missed_the_origins_takes_the_place_of_another(make_cluster):
+    cluster = make_cluster(NetworkedCluster)
+    image = Image(cluster, "image")
+    mount = cluster.mount_on_client()
+    image.warm_up(mount.path / "image", 1)
+    image.blocks = image.blocks[:16]
+    cluster.kill9(3)
+    image.commit(mount.path / "image", 16)
+    cluster.start(3)
+    mount.wait_alive(*cluster.nodes())
+    cluster.kill9(2)
+    image.commit(mount.path / "image", 16)
+    cluster.start(2)
+    image.check_replicas()
+
+
+def test_a_mount_on_the_nodes_machine_sends_whole_blocks(make_cluster):
+    cluster = make_cluster()
+    cluster.http("PUT", "/kv/image", b"x" * (16 << 20))
+    with open(cluster.mount().path / "image", "r+b", buffering=0) as f:
+        for i in range(40):
+            f.seek(i * 300 << 10)
+            f.write(b"y" * 4096)
+            os.fsync(f)
+    assert total(cluster, "kvnode_block_deltas_total") == total(cluster, "kvnode_block_excerpts_total") == 0
