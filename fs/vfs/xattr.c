@@ -2,9 +2,12 @@
  * xattr.c - extended attributes, kept in the record beside the value. The kernel checks the
  * privileges that each namespace needs, except for listing.
  *
+ * Invariant: a cached list belongs to the version of the inode's cached record, and is valid only
+ * while that is (fs/cache/attrs.h). So user.* and trusted.* are as fresh as stat.
+ *
  * Names that begin with user.kvfs. are answered by the mount: the version and the expiry that the
- * cluster has, and the nodes that keep the key. They are not listed, so that programs which copy
- * attributes leave them alone, and cannot be set.
+ * cluster has, which are never cached, and the nodes that keep the key. They are not listed, so
+ * that programs which copy attributes leave them alone, and cannot be set.
  */
 #include "fs/vfs/impl.h"
 
@@ -219,7 +222,7 @@ int xattr_show_value(struct span list, const char *name, struct buf *out)
 int fs_getxattr(struct fs *fs, struct caller *who, uint64_t id, const char *name, struct buf *out)
 {
     /* The kernel asks for ACLs and capabilities by itself, and `ls -l` does for each entry. */
-    static const enum xattrs_age ages[] = {[SPACE_USER] = XATTRS_FRESH,
+    static const enum xattrs_age ages[] = {[SPACE_USER] = XATTRS_CACHED,
                                            [SPACE_TRUSTED] = XATTRS_CACHED,
                                            [SPACE_SECURITY] = XATTRS_AS_SHOWN,
                                            [SPACE_ACL] = XATTRS_AS_SHOWN};

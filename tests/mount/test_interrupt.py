@@ -37,7 +37,7 @@ CALLS = {
     "symlink": "--- os.symlink('target', 'newlink')",
     "readlink": "os.lstat('link') --- os.readlink('link')",
     "mkfifo": "--- os.mkfifo('newfifo')",
-    "getxattr": "os.stat('file') --- os.getxattr('file', 'user.x')",
+    "getxattr": "os.stat('file') --- os.getxattr('file', 'user.kvfs.version')",
     "setxattr": "os.stat('file') --- os.setxattr('file', 'user.x', b'1')",
     "exit with a dirty file": "fd = os.open('left', os.O_CREAT | os.O_WRONLY); os.write(fd, b'x') --- os.stat('nothing')",
     "exec": "os.stat('program') --- os.execv('program', ['program'])",

@@ -120,7 +120,7 @@ def test_a_mount_without_a_free_thread_shows_its_directories_and_stops(cluster, 
     number = os.fstat(directory).st_ino
     blockers = blockers_of(stack, m)
     queued = program(stack, m, "os.chdir('d')", "os.listxattr('.')")
-    tried = program(stack, m, "os.chdir('d')", "os.getxattr('.', 'user.a')")
+    tried = program(stack, m, "os.chdir('d')", "os.getxattr('.', 'user.kvfs.version')")
     with outage(cluster):
         occupy_all_threads(m, blockers)
         proceed(queued, tried)

@@ -182,6 +182,7 @@ static void the_attributes_of_a_file_that_is_swapped_can_be_read_at_any_moment(v
         assert_int_equal(fs_mknod(w->b.fs, &w->b.root, 1, "new", S_IFREG | 0644, 0, &e), 0);
         assert_int_equal(fs_setxattr(w->b.fs, &w->b.root, e.id, "user.x", tags[attempt], 0), 0);
         assert_int_equal(fs_rename(w->b.fs, &w->b.root, 1, "new", 1, "f", false), 0);
+        hear(w, "f", FEED_PUT);
         assert_int_equal(fs_getxattr(m->fs, &m->root, old.id, "user.x", &value),
                          attempt == 0 ? -ESTALE : 0);
     }
