@@ -74,10 +74,10 @@ int __wrap_pthread_detach(pthread_t id)
     return 0;
 }
 
-static int join(struct vt_thread *t, void **result, uint64_t until_us)
+static int join(struct vt_thread *t, void **result)
 {
-    if (t->life != THREAD_ENDED && !vt_wait(&t->joiners, until_us))
-        return ETIMEDOUT;
+    if (t->life != THREAD_ENDED)
+        (void)vt_wait(&t->joiners, VT_NEVER);
     if (result != NULL)
         *result = t->result;
     thread_free(t);
@@ -87,21 +87,13 @@ static int join(struct vt_thread *t, void **result, uint64_t until_us)
 REPLACES(pthread_join);
 int __wrap_pthread_join(pthread_t id, void **result)
 {
-    return join(thread_of(id), result, VT_NEVER);
+    return join(thread_of(id), result);
 }
 
 REPLACES(pthread_tryjoin_np);
 int __wrap_pthread_tryjoin_np(pthread_t id, void **result)
 {
-    return thread_of(id)->life == THREAD_ENDED ? join(thread_of(id), result, VT_NEVER) : EBUSY;
-}
-
-REPLACES(pthread_clockjoin_np);
-int __wrap_pthread_clockjoin_np(pthread_t id, void **result, clockid_t clock,
-                                const struct timespec *until)
-{
-    assert(clock == CLOCK_MONOTONIC);
-    return join(thread_of(id), result, thread_deadline(until));
+    return thread_of(id)->life == THREAD_ENDED ? join(thread_of(id), result) : EBUSY;
 }
 
 REPLACES(pthread_kill);
