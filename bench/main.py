@@ -37,6 +37,12 @@ def milliseconds(text: str) -> float:
     return float(text)
 
 
+def seconds(text: str) -> float:
+    if not 0.01 <= float(text) <= 86_400:
+        raise ValueError(text)
+    return float(text)
+
+
 def default_groups(*, with_rate: bool) -> str:
     return ",".join(name for name, group in GROUPS.items() if group.default and group.needs_rate == with_rate)
 
@@ -53,11 +59,13 @@ def parse_arguments() -> argparse.Namespace:
     add("--groups", metavar="LIST", help=f"of {', '.join(GROUPS)} (default: {default_groups(with_rate=False)}; "
         f"with --rate: {default_groups(with_rate=True)})")
     add("--rounds", type=positive, metavar="N", help="rounds of every group")
-    add("--seconds", type=positive, metavar="S", help="time box of a repeated operation")
+    add("--slices", type=positive, metavar="N", help="slices of each row in a round (default: 1; 10 with --paired)")
+    add("--seconds", type=seconds, metavar="S", help="time box of a repeated operation")
     add("--delay", type=milliseconds, default=0, metavar="MS",
         help="add this to every round trip between clients and servers; at most 1000")
     add("--rate", type=positive, default=0, metavar="MBIT",
         help="put the mount and each replica on a link of so many Mbit/s in each direction")
+    add("--spinning", action="store_true", help="give each replica a simulated spinning disk")
     add("--timeout", type=positive, metavar="S", help="limit for one group on one system")
     add("--dir", type=Path, default="/var/tmp", help="where data goes (default: %(default)s)")
     add("--build", action="append", default=[], metavar="[COMMIT=]DIR",
@@ -77,6 +85,8 @@ def parse_arguments() -> argparse.Namespace:
             parser.error(f"the group '{name}' needs --rate")
         if args.rate and not GROUPS[name].needs_rate and GROUPS[name].needs != Feature.MOUNT:
             parser.error(f"the group '{name}' does not work with --rate")
+        if args.spinning and GROUPS[name].needs != Feature.MOUNT:
+            parser.error(f"the group '{name}' does not work with --spinning")
     return args
 
 
@@ -127,7 +137,8 @@ def measure(name: str, systems: dict[str, System], args: argparse.Namespace,
     sizes, rounds = (PAIRED, PAIRED_ROUNDS) if args.paired else (FULL, group.rounds)
     if args.short:
         sizes, rounds = replace(SHORT, slices=sizes.slices), 1
-    sizes = replace(sizes, seconds=args.seconds or sizes.seconds, delay_ms=args.delay, rate_mbit=args.rate)
+    sizes = replace(sizes, seconds=args.seconds or sizes.seconds, slices=args.slices or sizes.slices,
+                    delay_ms=args.delay, rate_mbit=args.rate, spinning=args.spinning)
     outcomes: dict[str, list[Outcome]] = {system: [] for system in systems}
     order = [system for system in systems if group.needs in systems[system].features]
     for n in range(args.rounds or rounds):
@@ -160,6 +171,9 @@ def main() -> None:
             run("cc", "-O2", "-D_GNU_SOURCE", "-I.", "-pthread", "-o", shared / program,
                 f"bench/{program}.c", "bench/load.c", "bench/sign.c", "-lgnutls", "-lcurl",
                 "-lmicrohttpd", cwd=ROOT)
+        if args.spinning:
+            run("cc", "-O2", "-o", shared / "spindle", "bench/spindle.c",
+                *run("pkg-config", "--cflags", "--libs", "fuse3").split(), cwd=ROOT)
         print(describe_run(args.dir, load), *legend(systems, paired=args.paired), sep="\n", flush=True)
         for name in args.groups:
             print("", *table(name, measure(name, systems, args, shared), paired=args.paired), sep="\n", flush=True)

@@ -64,17 +64,30 @@ def separate_servers(box: Sandbox, numbers: tuple[int, ...], rate_mbit: int) -> 
         limit_rate(box.servers[n], rate_mbit)
 
 
-def limit_rate(machine: Machine, mbit: int) -> None:
-    """Limits each direction of its link. The burst lets a late timer catch up."""
+def limit_rate(machine: Machine, mbit: int, *, strict: bool = False) -> None:
+    """Limits each direction of its link. The burst lets a late timer catch up.
+
+    strict: keep the burst below a small commit, which would otherwise take no time on the link."""
+    burst_kib = max(6, mbit // 32) if strict else 32 + mbit
     for side in ((), machine.enter):
         run(*side, "tc", "qdisc", "replace", "dev", machine.link, "root", "tbf", "rate", f"{mbit}mbit",
-            "burst", f"{32 + mbit}kb", "latency", f"{QUEUE_MS}ms")
+            "burst", f"{burst_kib}kb", "latency", f"{QUEUE_MS}ms")
+
+
+def lift_limit(machine: Machine) -> None:
+    for side in ((), machine.enter):
+        run(*side, "tc", "qdisc", "delete", "dev", machine.link, "root")
+
+
+def sent_and_received(machine: Machine) -> tuple[int, int]:
+    """The bytes that its limited link has carried, headers included."""
+    sent, received = (json.loads(run(*side, "tc", "-json", "-statistics", "qdisc", "show", "dev", machine.link))[0]
+                      for side in (machine.enter, ()))
+    return sent["bytes"], received["bytes"]
 
 
 def bytes_carried(machine: Machine) -> int:
-    """What its limited link has carried in both directions, headers included."""
-    return sum(json.loads(run(*side, "tc", "-json", "-statistics", "qdisc", "show", "dev", machine.link))[0]["bytes"]
-               for side in ((), machine.enter))
+    return sum(sent_and_received(machine))
 
 
 def round_trip_ms(box: Sandbox) -> float:

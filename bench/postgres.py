@@ -2,6 +2,7 @@
 import math
 import os
 import signal
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from sandbox import Failure, expect, run
@@ -11,6 +12,7 @@ from trial import Trial
 # The IPC namespace frees the shared memory of a server that is killed.
 AS_POSTGRES = ("unshare", "--ipc", "--map-user=postgres", "--map-group=postgres")
 CLIENTS = {1: "1 client", 8: "8 clients"}
+COPIERS = 8
 
 
 def program(name: str) -> Path:
@@ -22,6 +24,7 @@ def program(name: str) -> Path:
 
 
 def start_server(t: Trial, data: Path) -> None:
+    os.environ.update(PGHOST="127.0.0.1", PGUSER="postgres", PGDATABASE="postgres")
     t.box.spawn("postgres", *AS_POSTGRES, program("postgres"), "-D", data, "-k", "", "-h", "127.0.0.1",
                 "-c", "dynamic_shared_memory_type=sysv")
     t.box.wait_for("PostgreSQL", lambda: run(program("pg_isready")))
@@ -35,42 +38,93 @@ def stop_server(t: Trial) -> None:
 
 
 def query(sql: str) -> int:
-    return int(run(program("psql"), "--no-psqlrc", "--tuples-only", "--command", sql))
+    return int(run(program("psql"), "--no-psqlrc", "--quiet", "--tuples-only", "--command", sql))
 
 
-def pgbench(t: Trial, clients: int) -> int:
-    """Records the rate of transactions, and returns their number."""
-    report = run(program("pgbench"), "-N", "--no-vacuum", "--client", clients,
-                 "--time", math.ceil(5 * t.sizes.seconds))
-    t.record(f"pgbench -N, {CLIENTS[clients]}", "ops/s", float(report.split("tps = ")[1].split()[0]))
-    return int(report.split("actually processed: ")[1].split()[0])
+def pgbench(clients: int, seconds: int) -> tuple[float, int]:
+    """Returns the rate and the number of transactions."""
+    report = run(program("pgbench"), "-N", "--no-vacuum", "--client", clients, "--time", seconds)
+    return float(report.split("tps = ")[1].split()[0]), int(report.split("actually processed: ")[1].split()[0])
+
+
+def record_pgbench(t: Trial, clients: int) -> int:
+    """Returns the number of transactions."""
+    committed = 0
+    for _ in range(t.sizes.slices):
+        rate, count = pgbench(clients, math.ceil(5 * t.sizes.seconds))
+        t.record(f"pgbench -N, {CLIENTS[clients]}", "ops/s", rate)
+        committed += count
+    return committed
 
 
 def initdb(data: Path, *options: str) -> None:
     run(*AS_POSTGRES, program("initdb"), "--data-checksums", "--auth=trust", *options, data)
 
 
-def measure_and_check(t: Trial, data: Path) -> None:
-    os.environ.update(PGHOST="127.0.0.1", PGUSER="postgres", PGDATABASE="postgres")
-    start_server(t, data)
-    t.time("pgbench -i", lambda _: run(program("pgbench"), "-i", "--scale", t.sizes.pgbench_scale), 1)
-    committed = sum(pgbench(t, clients) for clients in CLIENTS for _ in range(t.sizes.slices))
-    stop_server(t)
+def create_tables(t: Trial) -> None:
+    run(program("pgbench"), "-i", "--scale", t.sizes.pgbench_scale)
 
-    start_server(t, data)  # with empty buffers, so that the checks read the files
-    expect(query("SELECT count(*) FROM pgbench_history") == committed, "pgbench_history")
-    expect(query("SELECT sum(abalance) FROM pgbench_accounts") == query("SELECT sum(delta) FROM pgbench_history"),
-           "pgbench_accounts")
-    stop_server(t)
+
+def copy_tree(source: Path, target: Path) -> None:
+    """Copies several files at a time, and leaves no holes."""
+    def copy(path: Path) -> None:
+        (target / path.relative_to(source)).write_bytes(path.read_bytes())
+
+    paths = sorted(source.rglob("*"))
+    target.mkdir(0o700)
+    for path in filter(Path.is_dir, paths):
+        (target / path.relative_to(source)).mkdir()
+    with ThreadPoolExecutor(COPIERS) as pool:
+        list(pool.map(copy, filter(Path.is_file, paths)))
+
+
+def install(t: Trial, *, with_tables: bool) -> Path:
+    """Copies a data directory to the mount, and returns it. The original is made once a run, on the local disk."""
+    template, data = t.shared / ("pg-tables" if with_tables else "pg-empty"), t.box.mount / "pg"
+    if not template.exists():
+        draft = t.box.dir / "pg"
+        initdb(draft, "--no-sync")
+        if with_tables:
+            start_server(t, draft)
+            create_tables(t)
+            stop_server(t)
+        draft.rename(template)
+    with t.unlimited(), t.nearby_mount():
+        copy_tree(template, data)
+    return data
+
+
+def stop_and_check(t: Trial, data: Path, committed: int) -> None:
+    with t.unlimited():
+        stop_server(t)
+        start_server(t, data)  # with empty buffers, so that the checks read the files
+        expect(query("SELECT count(*) FROM pgbench_history") == committed, "pgbench_history")
+        expect(query("SELECT sum(abalance) FROM pgbench_accounts") == query("SELECT sum(delta) FROM pgbench_history"),
+               "pgbench_accounts")
+        stop_server(t)
+
+
+def measure_and_check(t: Trial, data: Path) -> None:
+    start_server(t, data)
+    t.time("pgbench -i", lambda _: create_tables(t), 1)
+    stop_and_check(t, data, sum(record_pgbench(t, clients) for clients in CLIENTS))
 
 
 def transactions(t: Trial) -> None:
     """The group without its slowest step: initdb runs on the local disk."""
-    template, data = t.box.dir / "pg", t.box.mount / "pg"
-    initdb(template, "--no-sync")
-    run("cp", "-r", "--sparse=never", template, data)
-    run("sync", "--file-system", t.box.dir)
-    measure_and_check(t, data)
+    measure_and_check(t, install(t, with_tables=False))
+
+
+def one_client(t: Trial, warm_up_s: int) -> None:
+    """Only pgbench with one client, on tables that the server has in its buffers."""
+    data = install(t, with_tables=True)
+    with t.unlimited():
+        start_server(t, data)
+        query("CREATE EXTENSION pg_prewarm;"
+              "SELECT pg_prewarm('pgbench_accounts') + pg_prewarm('pgbench_accounts_pkey')")
+    t.end_turn()
+    _, warming = pgbench(1, warm_up_s)
+    stop_and_check(t, data, warming + record_pgbench(t, 1))
 
 
 def postgres(t: Trial) -> None:

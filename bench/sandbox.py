@@ -22,6 +22,7 @@ if os.geteuid() != 0:
 HOST = "10.99.0.1"
 MOUNT_CACHE = "cache"  # the directory for mounts that cache on disk
 START_TIMEOUT_S = 45
+DISK_BYTES = 16 << 30  # of a simulated disk, whose image is sparse
 CLONE_NEWNET = 0x40000000
 
 MountCommand = Callable[[Path], Sequence[object]]  # mounts at that path, and stays in the foreground
@@ -89,6 +90,8 @@ class Sandbox:
         self.start_s3: Callable[[], None] | None = None  # serves the bucket "bench"
         self.client = Machine(HOST)
         self.servers: dict[int, Machine] = {}
+        self.spindle: Path | None = None  # the program that simulates the replicas' disks, if any
+        self.disks: dict[Path, subprocess.Popen[bytes]] = {}  # their mount points and processes
         self.writes_behind = False  # whether the mount's changes are stored only by a barrier
         run("ip", "link", "set", "lo", "up")
         run("ip", "address", "add", f"{HOST}/32", "dev", "lo")
@@ -100,6 +103,27 @@ class Sandbox:
     def mkdir(self, name: str) -> Path:
         (self.dir / name).mkdir(parents=True, exist_ok=True)
         return self.dir / name
+
+    def data_dir(self, name: str) -> Path:
+        """The directory for one replica's data. With self.spindle, it is a simulated disk of its own."""
+        path = self.mkdir(name)
+        if self.spindle and path not in self.disks:
+            image, slowed = self.write(f"{name}.image"), self.write(f"{name}.slowed")
+            os.truncate(image, DISK_BYTES)
+            run("mkfs.ext4", "-q", "-E", "lazy_itable_init=0,lazy_journal_init=1", image)
+            self.spawn(f"spindle-{name}", self.spindle, image, slowed)
+            self.wait_for("the disk", lambda: slowed.stat().st_size)
+            run("mount", "--no-mtab", "-o", "loop", slowed, path)  # the device is freed with the sandbox
+            run("losetup", "--direct-io=on", run("findmnt", "-no", "SOURCE", path).strip())
+            self.disks[path] = self.daemons[f"spindle-{name}"]
+        return path
+
+    def slow_disks(self, slow: bool) -> None:
+        """Switches the simulated disks between a spinning disk's speed and that of their images."""
+        for path, spindle in self.disks.items():
+            if slow:
+                run("sync", "--file-system", path)
+            spindle.send_signal(signal.SIGUSR1 if slow else signal.SIGUSR2)
 
     def write(self, name: str, *lines: str) -> Path:
         (self.dir / name).write_text("".join(f"{line}\n" for line in lines))

@@ -11,8 +11,8 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from network import round_trip_ms, separate_clients, separate_servers
-from sandbox import Sandbox, run
+from network import lift_limit, limit_rate, round_trip_ms, separate_clients, separate_servers
+from sandbox import HOST, Machine, Sandbox, run
 from systems import NODES, Feature
 
 UNLIMITED_S = 86_400
@@ -40,6 +40,7 @@ class Sizes:
     slices: int = 1  # how often a trial measures each row that can be repeated
     delay_ms: float = 0  # added to the round trip between clients and servers
     rate_mbit: int = 0  # of each machine's link; 0 is unlimited
+    spinning: bool = False  # whether each replica has a simulated spinning disk
 
 
 @dataclass(frozen=True)
@@ -64,6 +65,7 @@ class Trial:
     box: Sandbox
     sizes: Sizes
     shared: Path  # the load generators, and input files that all trials use
+    strict_rate: bool = False  # for limit_rate(), from the end of unlimited() on
 
     def record(self, row: str, unit: str, value: float, before_barrier: float | None = None) -> None:
         """Reports a figure, and ends the turn. More is better only if the unit ends in /s or is SHARE_OF_LINK.
@@ -71,6 +73,40 @@ class Trial:
         A value of NaN shows as failed."""
         print(json.dumps([row, unit, value, before_barrier if self.box.writes_behind else None]), flush=True)
         await_turn()
+
+    def end_turn(self) -> None:
+        """Lets the other systems of a paired run catch up, so that no set-up lies between two paired slices."""
+        print(json.dumps(None), flush=True)
+        await_turn()
+
+    @contextmanager
+    def unlimited(self) -> Iterator[None]:
+        """Lifts the limits of links and disks, for work that is not measured. The delay stays."""
+        machines = (self.box.client, *self.box.servers.values()) if self.sizes.rate_mbit else ()
+        for machine in machines:
+            lift_limit(machine)
+        self.box.slow_disks(False)
+        try:
+            yield
+        finally:
+            self.box.slow_disks(True)
+            for machine in machines:
+                limit_rate(machine, self.sizes.rate_mbit, strict=self.strict_rate)
+
+    @contextmanager
+    def nearby_mount(self) -> Iterator[None]:
+        """Replaces the mount with one that has no delay, and then with a new one that has cached and timed nothing."""
+        client = self.box.client
+        self.barrier()
+        self.box.client = Machine(HOST)
+        try:
+            self.box.remount()
+            yield
+            self.barrier()
+        finally:
+            self.box.client = client
+        self.box.remount()
+        run("sync", "--file-system", self.box.dir)
 
     def note(self, text: str) -> None:
         """Adds a line to the failures below the table, for something that a row has counted."""
@@ -168,11 +204,13 @@ def main() -> None:
             separate_servers(box, NODES, sizes.rate_mbit)
         if sizes.delay_ms:
             trial.record("round trip of the network", "ms", round_trip_ms(box))
+        box.spindle = shared / "spindle" if sizes.spinning else None
         system.start(box)
         if Feature.MOUNT in system.features:
             box.write("mnt/warm-up", "Some systems allocate storage at the first write.").unlink()
             trial.barrier()
         run("sync", "--file-system", box.dir)  # or this trial pays for the last one's writes
+        box.slow_disks(True)
         with reporting_failure("workload"):
             group.work(trial)
 

@@ -42,6 +42,8 @@ class Child:
         assert self.process.stdout
         self.send(b"\n")
         for message in map(json.loads, self.process.stdout):
+            if message is None:
+                return True
             if isinstance(message, str):
                 self.outcome.errors.append(message)
                 continue
