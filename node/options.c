@@ -34,7 +34,7 @@ static int set_store(const struct cli_arg *arg, void *settings, struct err *err)
         return 0;
     o->store = STORE_KIND_REDIS;
     if (strncmp(arg->value, "redis", 5) != 0)
-        return refuse(err, "--store %.200s: it is rocksdb, memory, or redis://HOST:PORT/DB",
+        return refuse(err, "--store %.200s: must be rocksdb, memory, or redis://HOST:PORT/DB",
                       arg->value);
     if (redis_url_parse(arg->value, &url, err) < 0)
         return err_wrap(err, -EINVAL, "--store"); /* without the value: it may hold a password */
@@ -53,7 +53,7 @@ static int set_fsync(const struct cli_arg *arg, void *settings, struct err *err)
             return 0;
         }
     }
-    return refuse(err, "--fsync %.200s: it is always, everysec or never", arg->value);
+    return refuse(err, "--fsync %.200s: must be always, everysec or never", arg->value);
 }
 
 static int set_seconds(const struct cli_arg *arg, void *settings, struct err *err)
@@ -61,8 +61,8 @@ static int set_seconds(const struct cli_arg *arg, void *settings, struct err *er
     uint64_t s;
 
     if (!text_number(span_str(arg->value), SECONDS_MAX, &s) || s < 1)
-        return refuse(err, "--%s %.200s: it is a number of seconds, 1 to %u", arg->name, arg->value,
-                      SECONDS_MAX);
+        return refuse(err, "--%s %.200s: must be a number of seconds, 1 to %u", arg->name,
+                      arg->value, SECONDS_MAX);
     *(uint64_t *)cli_field(arg, settings) = s;
     return 0;
 }
@@ -73,7 +73,7 @@ static int set_cache_size(const struct cli_arg *arg, void *settings, struct err 
     int64_t len;
 
     if (quantity_parse(arg->value, QUANTITY_BYTES, &len) < 0 || len < CACHE_LEN_MIN)
-        return refuse(err, "--cache-size %.200s: it is a size of at least 8M, such as 256M or 1G",
+        return refuse(err, "--cache-size %.200s: must be a size of at least 8M, such as 256M or 1G",
                       arg->value);
     o->cache_len = (uint64_t)len;
     return 0;
@@ -85,7 +85,7 @@ static int set_memory(const struct cli_arg *arg, void *settings, struct err *err
     int64_t len;
 
     if (quantity_parse(arg->value, QUANTITY_BYTES, &len) < 0 || len < MEMORY_TOTAL_MIN)
-        return refuse(err, "--memory %.200s: it is a size of at least %dM, such as 256M or 1G",
+        return refuse(err, "--memory %.200s: must be a size of at least %dM, such as 256M or 1G",
                       arg->value, MEMORY_TOTAL_MIN >> 20);
     o->memory_len = (uint64_t)len;
     return 0;
@@ -96,7 +96,7 @@ static int set_format(const struct cli_arg *arg, void *settings, struct err *err
     struct options *o = settings;
 
     if (strlen(arg->value) != 1 || strchr("123", arg->value[0]) == NULL)
-        return refuse(err, "--format %.200s: it is 1, 2 or 3", arg->value);
+        return refuse(err, "--format %.200s: must be 1, 2 or 3", arg->value);
     o->format = (unsigned)(arg->value[0] - '0');
     return 0;
 }
@@ -107,7 +107,7 @@ static int set_domain(const struct cli_arg *arg, void *settings, struct err *err
     const char *name = arg->value;
 
     if (name[0] == '.' || strchr(name, ':') != NULL || config_check_host(name, err) != 0)
-        return refuse(err, "--s3-domain %.200s: it is a host name, such as s3.example.org", name);
+        return refuse(err, "--s3-domain %.200s: must be a host name, such as s3.example.org", name);
     if (o->s3_domain != NULL)
         return refuse(err, "--s3-domain may be given only once");
     o->s3_domain = name;

@@ -53,7 +53,7 @@ def usage(t):
             ("--id a --tombstone-age 0", "--tombstone-age 0"),
             ("--id a --tombstone-age -1", "seconds"),
             ("--id a --cache-size 32", "at least 8M"),
-            ("--id a --memory 256", "at least 64M"),
+            ("--id a --memory 256", "must be a size of at least 64M"),
             ("--id a --store memory --spin-down", "--store rocksdb"),
             ("--id a --scrub-period 1h", "--scrub-period 1h"),
             ("--id a --scrub-period 99999999999999999999", "seconds"),

@@ -295,7 +295,7 @@ def hosts(t, c, s3):
         c.stop(3)
         for bad in "store.example:80", ".store.example", "a b":
             done = subprocess.run(c.command(3, ["--s3-domain", bad]), capture_output=True, timeout=30, check=False)
-            assert done.returncode == 2 and b"it is a host name" in done.stderr, done
+            assert done.returncode == 2 and b"must be a host name" in done.stderr, done
         c.start(3, extra=["--s3-domain", "store.example"])
         dotted = at("My.Box.store.example", 3)
         dotted.store("")
