@@ -44,7 +44,8 @@ def query(sql: str) -> int:
 def pgbench(clients: int, seconds: int) -> tuple[float, int]:
     """Returns the rate and the number of transactions."""
     report = run(program("pgbench"), "-N", "--no-vacuum", "--client", clients, "--time", seconds)
-    return float(report.split("tps = ")[1].split()[0]), int(report.split("actually processed: ")[1].split()[0])
+    count = int(report.split("actually processed: ")[1].split()[0])
+    return float(report.split("tps = ")[1].split()[0]) if count else 0, count  # it gives no rate for none
 
 
 def record_pgbench(t: Trial, clients: int) -> int:
