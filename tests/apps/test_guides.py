@@ -9,6 +9,7 @@ import shutil
 import signal
 import socket
 import subprocess
+import time
 from urllib.parse import quote
 
 import pytest
@@ -59,7 +60,7 @@ class TestWatching:
     PAGE = "guide/watching.md"
 
     def test_a_service_is_reloaded_at_the_start_and_after_a_change(self, cluster, mount, stack):
-        loop, = shell_blocks(self.PAGE, "Reload a service when a file changes")
+        loop, writer = shell_blocks(self.PAGE, "Reload a service when a file changes")
         loaded = cluster.dir / "loaded"
         loaded.touch()
         cluster.http("PUT", "/kv/config/app.conf", b"first")
@@ -68,6 +69,22 @@ class TestWatching:
         soon(loaded.read_text, "first")
         cluster.http("PUT", "/kv/config/app.conf", b"second")
         soon(loaded.read_text, "second")
+        shell(cluster, "generate-config() { printf third; }\n" + on(mount, writer))
+        soon(loaded.read_text, "third")
+
+    def test_a_service_is_not_reloaded_between_a_truncation_and_its_write(self, cluster, mount, make_mount, stack):
+        loop, _ = shell_blocks(self.PAGE, "Reload a service when a file changes")
+        loaded = cluster.dir / "loaded"
+        loaded.touch()
+        cluster.http("PUT", "/kv/config/app.conf", b"first")
+        stub = on(mount, 'systemctl() { echo "[$(cat /mnt/kv/config/app.conf)]" >>loaded; }\n')
+        stack.enter_context(running(cluster, stub + loop))
+        soon(loaded.read_text, "[first]\n")
+        with open(make_mount("overwrite=follow").path / "config/app.conf", "w") as file:
+            soon(lambda: cluster.http("GET", "/kv/config/app.conf").body, b"")
+            time.sleep(1)  # the writer's pause
+            file.write("second")
+        soon(loaded.read_text, "[first]\n[second]\n")
 
     def test_two_workers_run_each_job_once(self, cluster, make_mount, stack):
         producer, worker = shell_blocks(self.PAGE, "Share a queue between machines")
@@ -252,8 +269,8 @@ class TestSamba:
         return stack.enter_context(contextlib.closing(Tripwire(cluster)))
 
     @pytest.fixture
-    def smb(self, cluster, wire, stack):
-        """Follows the page. smb(commands) then runs smbclient on the share."""
+    def smb(self, cluster, wire, stack, request):
+        """Follows the page's first section, and the one that a parameter names. smb(commands) then runs smbclient."""
         need("smbd", "smbpasswd", "smbclient")
         options = re.search(r"`(allow_other,\S+)`", (ROOT / "docs" / self.PAGE).read_text())[1]
         mount = stack.enter_context(Mount(wire.config_path, cluster.dir / "shared", [options]))
@@ -261,12 +278,13 @@ class TestSamba:
         cluster.dir.chmod(0o755)
         state = cluster.dir / "samba"
         state.mkdir()
+        sections = "Share a directory", *getattr(request, "param", ())
         directories = "private dir", "lock dir", "state directory", "cache directory", "pid directory", "ncalrpc dir"
         (cluster.dir / "smb.conf").write_text("\n".join([
             "[global]", "interfaces = 127.0.0.1", "bind interfaces only = yes", f"smb ports = {port}",
             "netbios name = localhost", "disable netbios = yes", "multicast dns register = no", "load printers = no",
             f"log file = {cluster.dir}/samba.log", *(f"{name} = {state}" for name in directories),
-            on(mount, shell_blocks(self.PAGE, "Share a directory", "ini")[0])]))
+            *(on(mount, shell_blocks(self.PAGE, section, "ini")[0]) for section in sections)]))
         tools = f"""smbpasswd() {{ command smbpasswd -c smb.conf -s "$@"; }}
                     smbclient() {{ PASSWD=secret command smbclient -s smb.conf -I 127.0.0.1 -p {port} "$@"; }}\n"""
         prepare, try_it = (tools + on(mount, re.sub(r"\bada\b", self.USER, block))
@@ -298,3 +316,24 @@ class TestSamba:
             fcntl.lockf(file, fcntl.LOCK_EX)
             assert "NT_STATUS_FILE_LOCK_CONFLICT" in smb("get Report.txt -", code=1)
         assert "from Linux" in smb("get Report.txt -")
+
+    @pytest.mark.parametrize("smb", [["Previous Versions"]], indirect=True)
+    def test_an_hourly_snapshot_is_a_previous_version(self, cluster, smb, mount):
+        shell(cluster, shell_blocks(self.PAGE, "Previous Versions")[0])
+        hourly = wait_until(lambda: list(mount.path.glob(".kvfs/snapshots/hourly-*")), LIMIT_S, "a snapshot is taken")
+        version = time.strftime("@GMT-%Y.%m.%d-%H.00.00", time.strptime(hourly[0].name, "hourly-%Y-%m-%dT%H"))
+        (mount.path / "team/Report.txt").write_text("from Linux")
+        wait_until(lambda: version in smb("allinfo Report.txt"), LIMIT_S, "Samba lists the version")
+        assert "from Linux" in smb("get Report.txt -")
+        assert "hello" in smb(f"get {version}/Report.txt -")
+        assert "NT_STATUS" in smb(f"put smb.conf {version}/Report.txt", code=1)
+        smb("put Report.txt Report.txt:note; del Report.txt")
+        assert "Report.txt" in smb(f"ls {version}/*")
+        assert "hello" in smb(f"get {version}/Report.txt -")
+
+    def test_new_files_get_the_users_group_after_chmod(self, cluster, smb, mount):
+        shell(cluster, on(mount, re.search(r"`(chmod g\+s .*?)`", (ROOT / "docs" / self.PAGE).read_text())[1]))
+        cluster.http("PUT", "/kv/team/uploaded", b"over HTTP")
+        smb("put Report.txt saved; put Report.txt uploaded")
+        for path in mount.path / "team/saved", mount.path / "team/uploaded":
+            assert (path.owner(), path.group(), path.read_text()) == (self.USER, self.USER, "hello\n")
