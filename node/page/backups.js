@@ -66,8 +66,7 @@ function row(job) {
 export function renderBackups(jobs) {
   byId("backups-card").hidden = !jobs;
   if (!jobs) return;
-  const hasWhole = jobs.some((job) => !prefixOf(job) && job.last_good_at);
-  update(byId("backups-note"), hasWhole ? "" : "none of the whole cluster");
+  byId("backups-note").hidden = jobs.some((job) => !prefixOf(job) && job.last_good_at);
   byId("backups-table").hidden = jobs.length === 0;
   update(byId("backups"), ...jobs.map(row));
 }

@@ -138,13 +138,14 @@ def test_the_page_shows_jobs_and_downtime(cluster):
         odd = job(markup, failure=markup, repository=markup, host=markup, renewed_s=0)
         store(cluster, odd)
         page.expect("#problems .bad strong", [f"The backup of the prefix {MARKUP} has failed."])
-        page.expect("#backups-note", ["none of the whole cluster"])
+        page.expect("#backups-note", ["No backup covers the whole cluster. To set one up, run kvctl offsite enable."])
         page.expect("#verdict", ["All nodes healthy"])
         assert page.eval("document.querySelectorAll('main img').length") == 0
 
         store(cluster, job(), odd, job(b"old/", age_s=99 * HOUR_S, enabled=False))
         page.expect("#backups .state", ["OK", "Failed", "Late"])
         page.expect("#backups-title", ["Off-site backups"])
+        page.expect("#backups-note", [])
         assert "old/" not in page.texts("#problems")[0]
 
         cluster.kill9(3)
