@@ -156,11 +156,6 @@ unsigned replica_format(const struct replica *r)
     return format_number(r->format);
 }
 
-int replica_upgrade(struct replica *r, unsigned format, uint64_t cluster)
-{
-    return format_enter(r->format, format, cluster);
-}
-
 static bool is_peer(const struct replica *r, const struct layout *l, uint32_t node)
 {
     return node != r->opts.self && layout_is_member(l, node);

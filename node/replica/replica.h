@@ -137,11 +137,10 @@ int replica_open(const struct replica_opts *opts, struct replica **out, struct e
 void replica_prepare_restart(struct replica *r);
 void replica_close(struct replica *r); /* no request or reply may be left; the store stays open */
 uint64_t replica_incarnation(const struct replica *r);
-/* See format_cluster(), format_undecided(), format_number() and format_enter() in format.h. */
+/* See format_cluster(), format_undecided() and format_number() in format.h. */
 uint64_t replica_cluster(const struct replica *r);
 bool replica_undecided(const struct replica *r);
 unsigned replica_format(const struct replica *r);
-int replica_upgrade(struct replica *r, unsigned format, uint64_t cluster);
 
 /* --- layouts ------------------------------------------------------------------------- */
 

@@ -3,6 +3,7 @@
 
 #include "node/replica/durable/marks.h"
 #include "tests/fuzz/grammar.h"
+#include "tests/lib/unit/replica_shortcuts.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
@@ -18,7 +19,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         CLAIM(marks_remember(before, "peer", 1, UINT64_MAX) == 0 && marks_save(before) == 0);
         CLAIM(marks_open(store, &after) == 0);
         CLAIM(marks_remembered(after, "peer", 1) == UINT64_MAX);
-        CLAIM(marks_own(after, "peer") == marks_own(before, "peer"));
+        CLAIM(own_mark(after, "peer") == own_mark(before, "peer"));
         CLAIM(marks_reverted(after) == (data[0] != 0));
         marks_close(before);
         marks_close(after);

@@ -14,6 +14,7 @@
 #include "node/replica/replica.h"
 #include "tests/fuzz/grammar.h"
 #include "tests/fuzz/sums.h"
+#include "tests/lib/unit/replica_shortcuts.h"
 
 #define STEPS_MAX 40u
 

@@ -11,6 +11,7 @@
 
 #include "common/ring/config.h"
 #include "tests/fuzz/sums.h"
+#include "tests/lib/unit/replica_shortcuts.h"
 
 #define HOP_US 1000u
 #define STEPS_MAX 20000u

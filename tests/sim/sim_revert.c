@@ -12,6 +12,7 @@
 
 #include "node/replica/durable/marks.h"
 #include "tests/lib/sim/batch.h"
+#include "tests/lib/unit/replica_shortcuts.h"
 
 #define SECOND_US 1000000ULL
 #define FOREVER_US (1000 * SECOND_US)
@@ -34,9 +35,11 @@ bool __wrap_replica_was_reverted(const struct replica *r);
 
 enum mark_verdict __wrap_marks_compare(struct marks *m, const char *peer, uint64_t remembered)
 {
-    if (planted == MARKS_IGNORED && remembered > marks_own(m, peer))
-        remembered = marks_own(m, peer);
-    return __real_marks_compare(m, peer, remembered);
+    enum mark_verdict verdict = __real_marks_compare(m, peer, remembered);
+
+    if (planted != MARKS_IGNORED || verdict != MARK_REVERTED)
+        return verdict;
+    return __real_marks_compare(m, peer, own_mark(m, peer));
 }
 
 bool __wrap_marks_are_settled(struct marks *m, const char *peer)

@@ -9,6 +9,7 @@
 #include "node/replica/replica_impl.h"
 #include "node/replica/tables/changes.h"
 #include "tests/lib/unit/replica_rig.h"
+#include "tests/lib/unit/replica_shortcuts.h"
 
 static struct changes *changes;
 

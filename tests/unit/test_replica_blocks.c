@@ -13,6 +13,7 @@
 #include "node/replica/tables/retained.h"
 #include "node/replica/tables/walk_cost.h"
 #include "tests/lib/unit/replica_rig.h"
+#include "tests/lib/unit/replica_shortcuts.h"
 
 #define LEASE_US (BLOCK_LEASE_MS * UINT64_C(1000))
 #define CYCLE_STEPS 24u /* more than a cycle over a few blocks takes */

@@ -12,6 +12,7 @@
 #include "node/upkeep/cleanup.h"
 #include "tests/lib/unit/layouts.h"
 #include "tests/lib/unit/replica_rig.h"
+#include "tests/lib/unit/replica_shortcuts.h"
 
 #define CLUSTER 77
 #define N_KEYS 600U

@@ -11,6 +11,7 @@
 #include "node/repair/rescue.h"
 #include "tests/lib/unit/hand.h"
 #include "tests/lib/unit/replica_rig.h"
+#include "tests/lib/unit/replica_shortcuts.h"
 
 #define N_NODES 3u
 #define SECOND_US 1000000u

@@ -222,11 +222,6 @@ void marks_note_change(struct marks *m)
     atomic_fetch_add(&m->n_changes, 1);
 }
 
-uint64_t marks_own(struct marks *m, const char *peer)
-{
-    return row_copy(m, peer).own;
-}
-
 enum mark_verdict marks_compare(struct marks *m, const char *peer, uint64_t remembered)
 {
     struct row *row = lock_row(m, peer);

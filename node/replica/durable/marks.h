@@ -28,8 +28,6 @@ int marks_save(struct marks *m);
 
 /* --- this store's marks ----------------------------------------------------------------------- */
 
-uint64_t marks_own(struct marks *m, const char *peer);
-
 enum mark_verdict { MARK_PLAUSIBLE, MARK_REVERTED };
 /* Takes what a peer remembers of this store. Without memory, the peer stays unsettled. */
 enum mark_verdict marks_compare(struct marks *m, const char *peer, uint64_t remembered);

@@ -10,6 +10,7 @@
 #include "node/replica/durable/marks.h"
 #include "node/replica/replica_impl.h"
 #include "tests/lib/sim/sim.h"
+#include "tests/lib/unit/replica_shortcuts.h"
 
 #define INDEX_WITHIN_US 50000u /* how soon after a start the digests are counted */
 #define ERASE_WITHIN_US 200000u
@@ -577,7 +578,7 @@ unsigned sim_node_count_witnesses(struct sim_node *n)
 
         if (i != n->index && !n->sim->nodes[i].dead && layout_is_member(l, i))
             count += marks_remembered(theirs, l->nodes[n->index].id, n->snapshot_incarnation) >
-                     marks_own(own, l->nodes[i].id);
+                     own_mark(own, l->nodes[i].id);
         marks_close(theirs);
     }
     marks_close(own);

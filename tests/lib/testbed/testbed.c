@@ -7,6 +7,7 @@
 
 #include "common/base/log.h"
 #include "common/client/round/health.h"
+#include "tests/lib/unit/replica_shortcuts.h"
 
 #define CLUSTER_ID 7u
 #define POLL_US 500u
