@@ -255,6 +255,9 @@ void check_background_progress(void)
     world.scrub_period_s = SCRUB_PERIOD_S;
     if (world.tombstone_age_s == 0)
         world.tombstone_age_s = TOMBSTONE_AGE_S;
+    /* Deletions keep the dates of clocks that were ahead until a node has run for that long. */
+    if (episode_touches(&world.clocks_ahead, 0))
+        world.clock_wait_s = 1;
     give_work(&c);
     do {
         REQUIRE(PROGRESS, c.n_beats < ROUNDS_MAX * BEATS_PER_ROUND, "%s", why.msg);
