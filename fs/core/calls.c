@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "common/base/log.h"
+#include "fs/core/dirtime.h"
 #include "fs/core/stale.h"
 
 #define MOVE_SHARED_US 150000u /* how long a move may keep other programs out of its directories */
@@ -165,6 +166,7 @@ struct fenced {
         const struct rename_args *rename;
         const struct move_args *move;
     };
+    struct inode *const *parents; /* the two of a move */
 };
 
 static int check_fence(void *ctx)
@@ -266,11 +268,15 @@ static void on_moved(void *ctx, struct span key, const struct write_result *res)
     core_wrote(m->fs, key, res);
     if (who->answer_early != NULL && m->move->successor == SUCCESSOR_NONE &&
         key.len > m->move->to.len && span_has_prefix(key, m->move->to) && res->err == 0 &&
-        caller_age_us(who) > (caller_has_company(who) ? MOVE_SHARED_US : MOVE_ALONE_US))
+        caller_age_us(who) > (caller_has_company(who) ? MOVE_SHARED_US : MOVE_ALONE_US)) {
+        dirtime_touch(m->fs, m->parents[0]);
+        dirtime_touch(m->fs, m->parents[1]);
         who->answer_early(who);
+    }
 }
 
-int core_move(struct fs *fs, struct caller *who, struct move_args *args)
+int core_move(struct fs *fs, struct caller *who, struct move_args *args,
+              struct inode *const parents[2])
 {
     struct err why = {0};
     int err;
@@ -279,7 +285,7 @@ int core_move(struct fs *fs, struct caller *who, struct move_args *args)
         return err_set(&who->why, -ESTALE, BEYOND_TREE);
     args->may_commit = check_fence;
     args->wrote = on_moved;
-    args->ctx = &(struct fenced){fs, who, .move = args};
+    args->ctx = &(struct fenced){fs, who, .move = args, .parents = parents};
     args->deferral = core_deferral(who->term);
     err = cluster_move(fs->cluster, args, who->waiter, &why);
     args->ctx = NULL;

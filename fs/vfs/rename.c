@@ -402,6 +402,7 @@ int fs_rename(struct fs *fs, struct caller *who, uint64_t parent, const char *te
     struct found source = {0};
     struct name from, to;
     uint64_t replaces = 0, interrupted = who->progress != NULL ? *who->progress : 0;
+    bool may_answer_early = who->answer_early != NULL;
     int err = start_gate_pass(&fs->gate, who, TO_CHANGE);
 
     if (err < 0)
@@ -432,8 +433,11 @@ int fs_rename(struct fs *fs, struct caller *who, uint64_t parent, const char *te
     } while (err == LOOK_AGAIN);
     if (err < 0)
         return err;
-    dirtime_touch(fs, from.dir);
-    dirtime_touch(fs, to.dir);
+    /* After an early answer, the program may have set these times already. */
+    if (!may_answer_early || who->answer_early != NULL) {
+        dirtime_touch(fs, from.dir);
+        dirtime_touch(fs, to.dir);
+    }
     name_fini(fs, &from);
     name_leave_named(fs, who, &to, found_file_id(&source), replaces);
     return 0;

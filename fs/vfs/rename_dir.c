@@ -60,7 +60,8 @@ static int add_entry(void *ctx, const struct entry *e)
 }
 
 /* Nothing stops a move once it is committed, so a directory that enters a quota is listed first. */
-static int move_if_room(struct fs *fs, struct caller *who, struct move_args *args)
+static int move_if_room(struct fs *fs, struct caller *who, struct move_args *args,
+                        struct inode *const parents[2])
 {
     struct measurement m = {fs, who, {.key = args->to, .from = args->from}};
     int err = 0;
@@ -71,20 +72,21 @@ static int move_if_room(struct fs *fs, struct caller *who, struct move_args *arg
         err = space_reserve(fs->space, who, &m.change);
     if (err < 0)
         return err;
-    err = core_move(fs, who, args);
+    err = core_move(fs, who, args, parents);
     if (err < 0)
         space_release(fs->space, &m.change);
     return err;
 }
 
-static int move_alone(struct fs *fs, struct caller *who, struct inode *dir, struct move_args *args)
+static int move_alone(struct fs *fs, struct caller *who, struct inode *dir, struct move_args *args,
+                      struct inode *const parents[2])
 {
     int err = fs_has_pending(fs, args->to) ? -ENOTEMPTY : store_tree(fs, who, args->from);
 
     if (err == 0)
         err = dir_keep(fs, who, dir);
     if (err == 0)
-        err = move_if_room(fs, who, args);
+        err = move_if_room(fs, who, args, parents);
     if (err == 0)
         return move_inodes(fs, dir, args);
     if (who->call == CALL_RENAME && who->answer_early == NULL) {
@@ -125,7 +127,7 @@ static int move_dir(struct fs *fs, struct caller *who, const struct name *from,
         err = dir_moves_begin(&fs->moves, who, &move, args.from);
     if (err == 0) {
         who->moves = true;
-        err = move_alone(fs, who, dir, &args);
+        err = move_alone(fs, who, dir, &args, (struct inode *[]){from->dir, to->dir});
         who->moves = false;
         dir_moves_end(&fs->moves, &move);
     }

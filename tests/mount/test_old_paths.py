@@ -127,6 +127,20 @@ def test_the_key_cache_shows_a_long_rename_as_soon_as_it_returns(wire, make_wire
         assert [os.listdir(top / name) for name in ("right", "left")] == [["new"], []]
 
 
+@pytest.mark.usefixtures("deep_tree")
+def test_a_long_rename_changes_the_times_of_both_parents_when_it_returns_and_not_later(cluster, wire, make_wired):
+    top = make_wired("timeout=60").path
+    began_ns = time.time_ns()
+    rename_slowly(wire, top)
+    shown_ns = [(top / name).stat().st_mtime_ns for name in ("left", "right")]
+    assert min(shown_ns) >= began_ns
+    wire.write_delay_s = 0
+    assert (top / "right/new" / DEEP_KEY).exists()  # it waits for the move to end
+    subprocess.run(["sync", top / "left", top / "right"], check=True)
+    fresh = cluster.mount("fresh").path
+    assert [(fresh / name).stat().st_mtime_ns for name in ("left", "right")] == shown_ns
+
+
 class TestUnfinishedRename:
     """A long rename has returned early, and its mount is then cut off. Write-behind caches names for longest."""
 
