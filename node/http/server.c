@@ -25,6 +25,11 @@
 #include "node/http/padding.h"
 #include "node/http/tls.h"
 
+#define OPTION_CLIENT_DISCIPLINE 38 /* the headers before 1.0 have no name for it */
+#if MHD_VERSION >= 0x01000000
+_Static_assert(OPTION_CLIENT_DISCIPLINE == MHD_OPTION_CLIENT_DISCIPLINE_LVL, "the same option");
+#endif
+
 #define N_THREADS 8
 #define LAST_ANSWERS_S 1
 #define SILENT_MAX 64u
@@ -100,6 +105,21 @@ unsigned server_front_threads(void)
     return n < 1 ? 1 : n < N_THREADS ? (unsigned)n : N_THREADS;
 }
 
+/*
+ * Passes a target with a space on to check_framing(), which also refuses the malformed header
+ * lines that this level admits. The default level redirects, which a script takes for a
+ * successful PUT; stricter levels refuse lines that end in a bare LF.
+ *
+ * The levels came with libmicrohttpd 1.0. A release runs with later versions than it was compiled
+ * with, so the loaded library decides.
+ */
+static struct MHD_OptionItem parser_option(void)
+{
+    if (strncmp(MHD_get_version(), "0.", 2) == 0)
+        return (struct MHD_OptionItem){MHD_OPTION_END, 0, NULL};
+    return (struct MHD_OptionItem){(enum MHD_OPTION)OPTION_CLIENT_DISCIPLINE, -2, NULL};
+}
+
 static struct MHD_Daemon *start_daemon(struct server *s, enum daemon_kind kind, bool tls)
 {
     bool front = kind == DAEMON_FRONT, standby = kind == DAEMON_STANDBY;
@@ -107,17 +127,7 @@ static struct MHD_Daemon *start_daemon(struct server *s, enum daemon_kind kind, 
     unsigned n_threads = front ? server_front_threads() : standby ? 1 : s->opts.n_threads;
     /* The limit is split among the threads, and one of them may get most of the connections. */
     unsigned never_reached = 2 * n_threads * s->opts.connections_max;
-    struct MHD_OptionItem parser[] = {
-#if MHD_VERSION >= 0x01000000
-        /*
- * Pass a target with a space on to check_framing(), which also refuses the malformed header
- * lines that this level admits. The default level redirects, which a script takes for a
- * successful PUT; stricter levels refuse lines that end in a bare LF.
- */
-        {MHD_OPTION_CLIENT_DISCIPLINE_LVL, -2, NULL},
-#endif
-        {MHD_OPTION_END, 0, NULL},
-    };
+    struct MHD_OptionItem parser[] = {parser_option(), {MHD_OPTION_END, 0, NULL}};
     struct MHD_OptionItem security[TLS_N_OPTIONS] = {{MHD_OPTION_END, 0, NULL}};
 
     if (tls)
