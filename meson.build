@@ -50,6 +50,13 @@ protobuf_c = dependency('libprotobuf-c', version: '>=1.4', required: get_option(
 protoc = find_program('protoc-c', required: get_option('csi'))
 have_csi = nghttp2.found() and protobuf_c.found() and protoc.found()
 
+# What each program links besides `common`. Our libraries take only the headers of these, and the tests always
+# link the shared ones, so -Dportable changes no object file.
+linked = {'kvnode': [hiredis, rocksdb], 'kvfs': [fuse3.partial_dependency(link_args: true)], 'kvctl': [], 'csi': [protobuf_c]}
+if get_option('portable')
+  subdir('packaging/portable')
+endif
+
 subdir('common')
 subdir('node')
 subdir('fs')

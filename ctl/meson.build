@@ -120,4 +120,4 @@ ctl_lib = static_library('kvctlcore',
   dependencies: [common, libarchive])
 ctl_core = declare_dependency(link_with: ctl_lib, dependencies: [common, libarchive])
 
-kvctl = executable('kvctl', 'main.c', dependencies: ctl_core, install: true)
+kvctl = executable('kvctl', 'main.c', dependencies: [linked['kvctl'], ctl_core], install: true)

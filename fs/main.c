@@ -30,6 +30,7 @@
 
 #include "common/base/limits.h"
 #include "common/base/log.h"
+#include "common/cli/linked.h"
 #include "common/host/process.h"
 #include "common/io/spool.h"
 #include "common/proto/version.h"
@@ -239,7 +240,7 @@ int main(int argc, char **argv)
     } else if (p.opts.help) {
         options_print_usage();
     } else if (p.opts.version) {
-        puts("kvfs " KVFS_VERSION);
+        printf("kvfs " KVFS_VERSION "\n%s", linked_libraries);
     } else if (p.opts.command == COMMAND_SYNC || p.opts.command == COMMAND_RELOAD) {
         code = sync_or_reload(&p.opts);
     } else if (p.opts.command == COMMAND_CHECK) {

@@ -109,6 +109,8 @@ fs_lib = static_library('kvfscore',
   dependencies: common)
 fs_core = declare_dependency(link_with: fs_lib, dependencies: common)
 
+fuse3_headers = fuse3.as_system().partial_dependency(compile_args: true, includes: true)
+
 # All that needs libfuse or is a whole process. The simulation links it too.
 fs_process_lib = static_library('kvfsprocess',
   'base/exporter.c',
@@ -136,7 +138,7 @@ fs_process_lib = static_library('kvfsprocess',
   'process/takeover.c',
   'process/tree_hold.c',
   'process/worker.c',
-  dependencies: [fs_core, fuse3.as_system(), microhttpd])
+  dependencies: [fs_core, fuse3_headers, microhttpd])
 
 kvfs = executable('kvfs', 'main.c', link_with: fs_process_lib,
-  dependencies: [fs_core, fuse3.as_system(), microhttpd], install: true)
+  dependencies: [linked['kvfs'], fs_core, fuse3_headers, microhttpd], install: true)

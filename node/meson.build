@@ -228,7 +228,7 @@ node_lib = static_library('kvnodecore',
   's3_port.c',
   'separation.c',
   page_files,
-  dependencies: [common, expat, hiredis, microhttpd, rocksdb])
+  dependencies: [common, expat, hiredis.partial_dependency(compile_args: true), microhttpd])
 node_core = declare_dependency(link_with: node_lib, dependencies: [common, expat, hiredis, microhttpd, rocksdb])
 
 # libstdc++ must be a direct dependency. Otherwise a RocksDB that was built with jemalloc gets
@@ -237,4 +237,4 @@ libstdcxx = '-Wl,--push-state,--no-as-needed,-l:libstdc++.so.6,--pop-state'
 
 kvnode = executable('kvnode', 'main.c',
   '../common/io/epoll_guard.c', # not in a library, where a sanitizer's epoll_wait() would displace it
-  link_args: libstdcxx, dependencies: node_core, install: true)
+  link_with: node_lib, link_args: libstdcxx, dependencies: [linked['kvnode'], common, expat, microhttpd], install: true)

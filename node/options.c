@@ -9,6 +9,7 @@
 #include "common/base/quantity.h"
 #include "common/base/text.h"
 #include "common/cli/help.h"
+#include "common/cli/linked.h"
 #include "common/cli/parser.h"
 #include "common/host/budgets.h"
 #include "common/proto/version.h"
@@ -392,6 +393,6 @@ int node_options_read(int argc, char **argv, struct options *out)
     if (out->help)
         print_help();
     else if (out->version)
-        puts("kvnode " KVFS_VERSION);
+        printf("kvnode " KVFS_VERSION "\n%s", linked_libraries);
     return out->help || out->version ? 0 : -1;
 }

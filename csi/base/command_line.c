@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "common/cli/help.h"
+#include "common/cli/linked.h"
 #include "common/cli/parser.h"
 #include "common/proto/version.h"
 
@@ -39,7 +40,7 @@ int command_line_read(const struct command_line *c, int argc, char **argv, void 
             return 0;
         }
         if (strcmp(arg.name, "version") == 0) {
-            printf("%s " KVFS_VERSION "\n", c->program);
+            printf("%s " KVFS_VERSION "\n%s", c->program, linked_libraries);
             return 0;
         }
         if (arg.option->set(&arg, settings, &why) < 0)

@@ -4,7 +4,7 @@ generated = custom_target('csi-messages', input: 'messages.proto', output: ['mes
 # The generated code casts const away, so it is compiled without our warnings.
 csi_messages = declare_dependency(sources: generated[1],
   link_with: static_library('kvcsimessages', generated, c_args: '-w', include_directories: root,
-    dependencies: protobuf_c))
+    dependencies: protobuf_c_headers))
 
 plugin_sources = files(
   '../host/child.c',

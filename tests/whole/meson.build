@@ -24,7 +24,6 @@ endforeach
 whole_base = declare_dependency(dependencies: node_core, link_args: whole_link_args['base'],
   link_whole: static_library('kvwholebase', whole_sources['base'], dependencies: node_core))
 
-fuse3_headers = fuse3.as_system().partial_dependency(compile_args: true, includes: true)
 whole_programs = []
 foreach name, source : {'kvnode': 'node/main.c', 'kvfs': 'fs/main.c', 'kvctl': 'ctl/main.c'}
   whole_programs += static_library('whole_' + name, meson.project_source_root() / source,

@@ -1,0 +1,44 @@
+# -Dportable: replaces `linked` by static libraries, since the names of these change between distributions.
+# What faces the network stays shared, so that it gets the system's security updates.
+# debian/rules lists the same libraries, for their licences.
+
+# It has the name of libcurl, and comes before it, so the linker ignores the real one.
+curl_stub = meson.current_build_dir() / 'curl.stub'
+run_command('curl-stub.sh', curl.get_variable('libdir') / 'libcurl.so', curl_stub, cc.cmd_array(), check: true)
+
+# bzip2 has no pkg-config file.
+bzip2_version = run_command('sh', '-c', 'grep -aoE "[0-9.]{5,}, [0-9]+-[A-Za-z]+-[0-9]+" "$("$@")"', 'sh',
+  cc.cmd_array(), '-print-file-name=libbz2.a', check: true).stdout().split(',')[0]
+
+# The name, the archive and the version of each.
+static_libraries = {
+  'kvnode': [
+    ['RocksDB', 'rocksdb', dependency('rocksdb', method: 'pkg-config').version()],
+    ['Snappy', 'snappy', dependency('snappy').version()],
+    ['LZ4', 'lz4', dependency('liblz4').version()],
+    ['Zstandard', 'zstd', dependency('libzstd').version()],
+    ['zlib', 'z', dependency('zlib').version()],
+    ['bzip2', 'bz2', bzip2_version],
+    ['hiredis', 'hiredis', hiredis.version()],
+  ],
+  'kvfs': [['libfuse', 'fuse3', fuse3.version()]],
+  'kvctl': [],
+  'csi': have_csi ? [['protobuf-c', 'protobuf-c', protobuf_c.version()]] : [],
+}
+
+foreach program, libraries : static_libraries
+  lines = ''
+  archives = []
+  link_args = [curl_stub]
+  foreach library : libraries
+    lines += '@0@ @1@\\n'.format(library[0], library[2])
+    archives += cc.find_library(library[1], static: true)
+    # Otherwise the system's libcurl would call this zlib or Zstandard instead of its own.
+    link_args += '-Wl,--exclude-libs=lib@0@.a'.format(library[1])
+  endforeach
+  if program == 'kvnode'
+    archives += [cc.find_library('stdc++'), cc.find_library('m')]
+  endif
+  source = configure_file(input: 'linked.c.in', output: 'linked_@0@.c'.format(program), configuration: {'lines': lines})
+  linked += {program: declare_dependency(sources: source, link_args: link_args, dependencies: archives)}
+endforeach
