@@ -1,7 +1,8 @@
 #!/bin/bash
 # release.sh DIRECTORY [TAG] - builds the files of a release from the current commit, in a new DIRECTORY:
-# a source archive, the Debian 12 packages for amd64 and arm64, and SHA256SUMS. TAG must be v and the version.
-# Needs root, git and mmdebstrap. The packages are built from the archive, each architecture in its own chroot.
+# the packages and the archive for each of ARCHITECTURES (default: amd64 arm64), the sources of kvfs and of the
+# linked libfuse, and SHA256SUMS. TAG must be v and the version.
+# Needs root, git and mmdebstrap. Each architecture is built from the source archive, in its own chroot of Debian 12.
 set -eu -o pipefail
 
 fail() {
@@ -22,9 +23,9 @@ git diff --quiet HEAD || fail "the release would lack your uncommitted changes"
 [ "$(id -u)" = 0 ] || fail "the chroots need root"
 command -v mmdebstrap >/dev/null || fail "please install mmdebstrap"
 
-# Reads the source archive from stdin, and writes a tar archive of the packages to stdout.
-build_packages() {
-    local architecture=$1 profiles=nocheck
+# Reads the source archive from stdin, and writes a tar archive of that architecture's files to stdout.
+build_for() {
+    local architecture=$1 profiles=nocheck,pkg.kvfs.portable
     [ "$architecture" = "$(dpkg --print-architecture)" ] || profiles+=,cross
     # shellcheck disable=SC2016 # the inner shell expands them
     tests/platform/debian.sh "$architecture" env DEB_BUILD_OPTIONS="nocheck terse" sh -ec '
@@ -32,8 +33,14 @@ build_packages() {
         trap "rm -r $work" EXIT
         cd "$work"
         tar -xz
-        (cd kvfs-*/ && dpkg-buildpackage --build=binary --no-sign "$@" >&2)
-        tar -c ./*.deb' sh --host-arch "$architecture" --build-profiles="$profiles"
+        cd kvfs-*/
+        {
+            packaging/portable/libfuse-source.sh .. "$1"
+            dpkg-buildpackage --build=binary --no-sign --host-arch "$1" --build-profiles="$2"
+            packaging/portable/archive.sh .. ../kvfs_*.deb ../kvfs-csi_*.deb
+        } >&2
+        cd ..
+        tar -c ./*.deb ./*.tar*' sh "$architecture" "$profiles"
 }
 
 # DIRECTORY appears only once it is complete.
@@ -42,9 +49,9 @@ mkdir -p "$partial"
 trap 'rm -rf "$partial"' EXIT
 archive=$partial/kvfs-$version.tar.gz
 git archive --prefix="kvfs-$version/" --output="$archive" HEAD
-for architecture in amd64 arm64; do
-    build_packages $architecture <"$archive" | tar -xC "$partial"
+for architecture in ${ARCHITECTURES:-amd64 arm64}; do
+    build_for "$architecture" <"$archive" | tar -xC "$partial"
 done
-(cd "$partial" && sha256sum kvfs* >SHA256SUMS)
+(cd "$partial" && sha256sum kvfs* libfuse* >SHA256SUMS)
 mv -T "$partial" "$out"
 cat "$out/SHA256SUMS"
