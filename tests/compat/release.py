@@ -10,6 +10,7 @@ import sys
 
 import bundles
 import doubts
+import other_rocksdb
 import repositories
 from archive import run
 from data_format1 import MissedDeletes
@@ -73,7 +74,7 @@ RELEASES = (
     Release("0.5.0", "130bbe2e", 3, Tenancies(), extras=(bundles, doubts)),
     Release("0.6.0", "9ccf1d56", 3, Tenancies()),
     Release("0.7.0", "60241a0a", 3, Tenancies()),
-    Release("0.8.0", "9cf2ea96", 3, Tenancies(), extras=(repositories,)),
+    Release("0.8.0", "9cf2ea96", 3, Tenancies(), extras=(repositories, other_rocksdb)),
 )
 LATEST = RELEASES[-1]
 
