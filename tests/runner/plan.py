@@ -25,6 +25,7 @@ UPGRADES = tuple(f"compat/test_{name}.py"
                              "old_bugs".split())
 OLD_RELEASES = "compat/test_old_releases.py"
 ARM64_PACKAGE = "package/test_arm64.py"
+DOWNLOAD = "package/test_release.py"  # it packages the last release too
 BUILD_RELEASE = "env", "PYTHONPATH=tests/lib", "python3", "tests/compat/release.py"
 ON_REQUEST = ANALYZER, OLD_RELEASES, ARM64_PACKAGE, "package/test_container.py"
 # No real timeout decides these, so they run in the spare lane of the pool.
@@ -240,7 +241,7 @@ def soak(seed, seconds, directory):
               scratch_variables=scratch.in_memory(), slowdown=2,
               wrapper=(*coverage, "run"), before=(*coverage, "prepare"), after=(*coverage, "report")),
         Phase("plain", PLAIN, ON_REQUEST, (OLD_RELEASES, ARM64_PACKAGE)),
-        Phase("upgrade", PLAIN, (*UPGRADES, OLD_RELEASES), slowdown=2, before=(*BUILD_RELEASE, "--all")),
+        Phase("upgrade", PLAIN, (*UPGRADES, OLD_RELEASES, DOWNLOAD), slowdown=2, before=(*BUILD_RELEASE, "--all")),
         *applications(),
         Phase("cases", PLAIN, (CASES,)),
         Phase("links", PLAIN, (SLOW_LINKS,), slowdown=3),

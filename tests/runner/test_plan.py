@@ -55,7 +55,7 @@ def test_each_run_of_the_undivided_ci_belongs_to_a_tier_or_repeats_one_under_asa
     now, first = runs([*plan.default(), *tiers.both()], tests), runs(tiers.first(), tests)
     lost = []
     for name, test, variables in old_runs:
-        if name == "plain" and plan.matches(test, ("fuzz/*", *plan.UPGRADES)):
+        if name == "plain" and plan.matches(test, ("fuzz/*", *plan.UPGRADES, plan.DOWNLOAD)):
             continue  # that build had no fuzzers, and that plan does not know of newer tests with a release's programs
         if name == "upgrade":  # from 0.7.0, whose cases are now selected by its name
             name, variables = "upgrade-0.7.0" if test in tiers.FROM_EARLIER else name, plan.FIXED_SEEDS

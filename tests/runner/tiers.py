@@ -5,8 +5,8 @@ import plan
 import scratch
 import sources
 from builds import ASAN, PLAIN, TSAN
-from plan import (CASES, DEFAULT, EXPLORER, FAULT_RUN, FIRST_SEEDS, ON_REQUEST, SHORT_SCRIPTS, UPGRADES, WITHOUT_SOAK,
-                  Phase, mount_tests, on_platform, sanitized, tests_of, with_variables)
+from plan import (CASES, DEFAULT, DOWNLOAD, EXPLORER, FAULT_RUN, FIRST_SEEDS, ON_REQUEST, SHORT_SCRIPTS, UPGRADES,
+                  WITHOUT_SOAK, Phase, mount_tests, on_platform, sanitized, tests_of, with_variables)
 from times import UNKNOWN
 
 LINT = "lint/lint"
@@ -70,8 +70,8 @@ def second():
     not_under_asan = Phase("plain", PLAIN, LONG_UNDER_ASAN, plan.default()[0].select(LONG_UNDER_ASAN, ""),
                            jobs=plan.SHORT_JOBS)
     return [not_under_asan, *in_memory(
-        plain(("*",), (*ALWAYS_PLAIN, *SHORT_SCRIPTS, "unit/*", FAULT_RUN, CASES)),
-        upgrades("upgrade", sources.last_release()[0], UPGRADES, (*ROLLING_UPGRADES, *ONLY_EARLIER)),
+        plain(("*",), (*ALWAYS_PLAIN, *SHORT_SCRIPTS, "unit/*", FAULT_RUN, CASES, DOWNLOAD)),
+        upgrades("upgrade", sources.last_release()[0], (*UPGRADES, DOWNLOAD), (*ROLLING_UPGRADES, *ONLY_EARLIER)),
         upgrades(f"upgrade-{EARLIER_RELEASE}", EARLIER_RELEASE, FROM_EARLIER, cases=f"-k {EARLIER_RELEASE}"),
         *(Phase(label, PLAIN, (EXPLORER,), variables=with_variables(EXPLORE_MODE=mode, EXPLORE_SEQUENCES=n))
           for label, (mode, n) in EXPLORER_MODES.items()),
