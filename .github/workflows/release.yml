@@ -33,8 +33,66 @@ jobs:
           path: build-release
           if-no-files-found: error
 
+  # The files that will be published, on minimal Debian 12 and 13.
+  install:
+    needs: build
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    container:
+      image: debian:12
+      options: --privileged --init --volume /dev:/dev
+    env:
+      KVTEST_STRICT: 1
+      KVTEST_RELEASE: build-release
+    steps:
+      - name: Install git
+        run: |
+          apt-get update
+          apt-get install -y --no-install-recommends ca-certificates git
+          git config --system --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0 # the test builds the last release
+          persist-credentials: false
+      - uses: actions/download-artifact@v4
+        with:
+          name: release
+          path: build-release
+      - run: tests/run.sh --tier 2 package/test_release
+
+  image:
+    needs: build
+    strategy:
+      matrix:
+        include:
+          - {architecture: amd64, machine: ubuntu-24.04}
+          - {architecture: arm64, machine: ubuntu-24.04-arm}
+    runs-on: ${{ matrix.machine }}
+    timeout-minutes: 15
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: actions/download-artifact@v4
+        with:
+          name: release
+          path: build-release
+      - name: Build the image from the package, and start a node
+        run: |
+          cp build-release/kvfs_*.deb .
+          docker build -f packaging/container/Containerfile --build-arg PROGRAMS=package -t localhost/kvfs .
+          docker run -d --name kvfs localhost/kvfs
+          timeout 120 sh -c 'until docker exec kvfs kvfs-container health; do sleep 1; done'
+          docker save localhost/kvfs -o "kvfs-${GITHUB_REF_NAME#v}-image-${{ matrix.architecture }}.tar"
+          gzip kvfs-*-image-*.tar
+      - uses: actions/upload-artifact@v4
+        with:
+          name: release-image-${{ matrix.architecture }}
+          path: kvfs-*-image-*.tar.gz
+          if-no-files-found: error
+
   publish:
-    needs: [test, build]
+    needs: [test, install, image]
     runs-on: ubuntu-24.04
     timeout-minutes: 10
     permissions:
@@ -42,12 +100,14 @@ jobs:
     steps:
       - uses: actions/download-artifact@v4
         with:
-          name: release
+          pattern: release*
+          merge-multiple: true
       - name: Publish the release
         env:
           GH_TOKEN: ${{ github.token }}
           GH_REPO: ${{ github.repository }}
         run: |
           sha256sum --check SHA256SUMS
+          sha256sum kvfs-*-image-*.tar.gz >>SHA256SUMS
           gh release create "$GITHUB_REF_NAME" ./* --verify-tag --title "kvfs ${GITHUB_REF_NAME#v}" \
             --notes "See [the changelog]($GITHUB_SERVER_URL/$GH_REPO/blob/$GITHUB_REF_NAME/CHANGELOG.md)."
