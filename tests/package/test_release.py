@@ -239,7 +239,7 @@ def check_installed_archive(system):
 @on_each_system
 def test_the_archive_replaces_the_last_release(system, make_cluster):
     assert re.search(r"install these libraries first: .*libcurl\.so\.4.*libmicrohttpd\.so\.12", refusal(system))
-    system.sh("apt-get install /old/kvfs_*.deb /old/lib*.deb systemd-standalone-sysusers")
+    system.sh("apt-get install /old/kvfs_*.deb /old/lib*.deb passwd systemd-standalone-sysusers")
     site = make_cluster(Site, system=system)
     expected = site.fill()
     assert "/usr/bin/kvnode exists" in refusal(system)
