@@ -155,7 +155,8 @@ class Site(Mixed):
 
 
 def state_of(system, directories):
-    return system.sh(f"find {directories} -printf '%p %i %m %U %s %C@\\n' | sort")
+    """Any change shows in a ctime. Inode numbers would not do: an overlay's directories get new ones when evicted."""
+    return system.sh(f"find {directories} -printf '%p %m %U %s %C@\\n' | sort")
 
 
 def kept_state(system):
@@ -247,6 +248,9 @@ def test_the_archive_replaces_the_last_release(system, make_cluster):
     system.sh("dpkg --purge kvfs librocksdb7.8 libhiredis0.14; userdel kvfs")
     before = kept_state(system)
 
+    assert system.sh("""mount -t tmpfs -o size=4M tmpfs /usr/local
+        /new/install.sh 2>&1 | tail -n 2; find /usr/local ! -type d
+        umount /usr/local""") == "install.sh: cannot write to /usr/local\nNothing was changed."
     system.sh("/new/install.sh")
     assert kept_state(system) == before
     check_installed_archive(system)
