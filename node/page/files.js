@@ -5,7 +5,8 @@ import * as format from "./format.js";
 
 /**
  * @typedef {import("./format.js").Bytes} Bytes
- * @typedef {{key?: string, key_base64?: string, size?: number, mtime?: string}} Entry
+ * @typedef {{key?: string, key_base64?: string, size?: number, mtime?: string,
+ *   type?: string}} Entry
  * @typedef {{keys: Entry[], prefixes?: string[], prefixes_base64?: string[],
  *   cursor: string | null}} Page
  */

@@ -265,7 +265,7 @@ export class KeyBrowser {
     return [
       select,
       html("th", { scope: "row" }, html("bdi", {}, name)),
-      html("td", {}, file.size === undefined ? "damaged" : format.bytes(file.size)),
+      html("td", {}, file.size === undefined ? "damaged" : file.type || format.bytes(file.size)),
       html("td", {}, file.mtime ? format.date(file.mtime) : ""),
       replicasCell(key, this.nodeIds),
       html("td", { class: "actions" },

@@ -7,6 +7,7 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 
 #include "common/base/base64.h"
 #include "common/base/json.h"
@@ -32,9 +33,28 @@ static struct span shown(const struct kv_list *l, struct span key)
     return l->snapshot.number != 0 ? key_placed_as(key) : key;
 }
 
+/* NULL: a regular file, a directory's marker, or a key without a mode. */
+static const char *special_type(uint32_t mode)
+{
+    switch (mode & S_IFMT) {
+    case S_IFLNK:
+        return "symlink";
+    case S_IFIFO:
+        return "fifo";
+    case S_IFSOCK:
+        return "socket";
+    case S_IFCHR:
+    case S_IFBLK:
+        return "device";
+    default:
+        return NULL;
+    }
+}
+
 static void add_key(const struct kv_list *l, struct json *j, const struct entry *e)
 {
     char version[BALLOT_TEXT_LEN], date[LIST_DATE_LEN];
+    const char *type = special_type(e->mode);
 
     ballot_text(e->version, version);
     list_date(e->mtime_ns, date);
@@ -43,6 +63,9 @@ static void add_key(const struct kv_list *l, struct json *j, const struct entry 
     field_number(j, "size", e->size);
     field_text(j, "version", version);
     field_text(j, "mtime", date);
+    if (type != NULL) {
+        field_text(j, "type", type);
+    }
     if (e->expires_ns != 0) {
         list_date(e->expires_ns, date);
         field_text(j, "expires", date);

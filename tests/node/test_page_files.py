@@ -80,6 +80,15 @@ def expect_within(page, selector, text):
     soon(lambda: [text in shown or shown for shown in page.texts(selector)], [True], LIMIT_S)
 
 
+def test_a_special_file_shows_its_type_instead_of_a_size(page, cluster, mount):
+    (mount.path / "file").write_text("some text")
+    (mount.path / "link").symlink_to("elsewhere")
+    os.mkfifo(mount.path / "pipe")
+    sign_in(page, cluster)
+    page.expect(NAMES, ["file", "link", "pipe"])
+    page.expect("#keys th + td", ["9 B", "symlink", "fifo"])
+
+
 def test_history_and_links_keep_the_folder(page, cluster):
     odd = "é %41?snapshot=x#/"
     for key in f"team/a/{odd}file", "team/a/other", "secret/a":
