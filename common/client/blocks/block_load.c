@@ -186,6 +186,19 @@ static void on_blocks(struct round *r, struct leg *leg)
         continue_round(l, r);
 }
 
+/*
+ * Read-ahead begins with two stripes. If one replica served both, no other would be measured
+ * meanwhile, and it could not be recognized as slow.
+ */
+static void avoid_second_stripe_replica(struct load *l, struct span key)
+{
+    const struct layout *layout = l->job.op.layout;
+
+    if (l->to.n_fit > 1 && l->to.nodes[0] == stripe_replica(layout->ring, key, 1) &&
+        lineup_is_near(&l->to, l->to.nodes[1], client_health(l->job.op.c)))
+        lineup_take_turn(&l->to, layout, key, 1);
+}
+
 /* The others share the stripes of a replica that is down or slow. */
 static void prefer_stripe_replica(struct load *l, struct span key)
 {
@@ -193,6 +206,8 @@ static void prefer_stripe_replica(struct load *l, struct span key)
     uint32_t stripe = l->pool->stripes[0];
     unsigned node = stripe_replica(layout->ring, key, stripe);
 
+    if (stripe == STRIPE_ANY && l->pool->is_striped && l->pool->n_missing >= BULK_BLOCKS_MIN)
+        avoid_second_stripe_replica(l, key);
     if (stripe == STRIPE_ANY || l->to.n_fit == 0)
         return;
     if (l->pool->n_missing < BULK_BLOCKS_MIN &&

@@ -17,6 +17,7 @@ struct block_pool {
     uint32_t stripes[BLOCK_FETCH_MAX]; /* of those */
     unsigned n_missing;
     uint32_t omitted; /* the parts (sketch.h) that no missing data block needs */
+    bool is_striped;  /* the value is known to have several stripes */
 };
 
 /*
