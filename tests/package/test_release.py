@@ -205,7 +205,9 @@ def test_the_package_upgrades_the_last_release(system, make_cluster):
     site = make_cluster(Site, system=system)
     expected = site.fill()
 
-    system.sh("apt-get install --autoremove /new/*.deb")
+    # Until the version is raised, apt does not take the new package for a later one.
+    forced = "--reinstall --allow-downgrades" if version() == LATEST.name else ""
+    system.sh(f"apt-get install --autoremove {forced} /new/*.deb")
     assert not re.search("librocksdb|libhiredis|libprotobuf", system.sh("ldconfig -p"))
     system.sh("kvfs --reload /mnt/kv")
     assert set(site.stop()) == {0}
