@@ -89,7 +89,9 @@ static void a_list_is_read_back_only_if_complete(void **state)
 {
     const struct block blocks[] = {
         {.ref = {.series = {1}}, .bytes = span_str("data")},
-        {{.level = 1, .series = {2}}, {.level = 1, .series = {3}}, span_str("index")},
+        {.ref = {.level = 1, .series = {2}},
+         .origin = {.level = 1, .series = {3}},
+         .bytes = span_str("index")},
     };
     struct buf encoded = {0};
     struct block_list list;
