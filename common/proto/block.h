@@ -76,7 +76,7 @@ struct block_ref block_name_by_sum(struct block_series *series, uint64_t sum);
 
 bool block_ref_eq(struct block_ref a, struct block_ref b);
 bool block_is_hole(struct block_ref ref);
-bool block_is_zeros(struct span bytes); /* then a hole stands for them */
+bool block_is_zeros(struct span bytes);        /* then a hole stands for them */
 uint64_t block_ref_hash(struct block_ref ref); /* for hash tables */
 void block_ref_encode(struct buf *out, struct block_ref ref);
 /* Sets c->err if the reference is truncated or has an impossible level. */
@@ -104,7 +104,7 @@ uint64_t block_refs_len_max(struct span refs, size_t data_len);
  */
 void block_list_encode_table(struct buf *out, const struct block *blocks, unsigned n);
 void block_list_encode(struct buf *out, const struct block *blocks, unsigned n); /* and bytes */
-size_t block_list_len(const struct block *blocks, unsigned n); /* of both */
+size_t block_list_len(const struct block *blocks, unsigned n);                   /* of both */
 
 struct block_list {
     unsigned n; /* blocks in all */

@@ -69,9 +69,9 @@ uint32_t block_batch_expanded_len(const struct block_batch *b)
 
 void block_batch_origins(const struct block_batch *b, struct buf *refs)
 {
-    for (const struct block *block = b->blocks; block < b->blocks + b->n; block++)
-        if (block->unchanged != 0 && !block_is_hole(block->origin))
-            block_ref_encode(refs, block->origin);
+    for (unsigned i = 0; i < b->n; i++)
+        if (b->blocks[i].unchanged != 0 && !block_is_hole(b->blocks[i].origin))
+            block_ref_encode(refs, b->blocks[i].origin);
 }
 
 int block_batch_dependencies(const struct block_batch *b, struct buf *refs)
@@ -163,7 +163,9 @@ static int add_rebased(struct block_batch *b, const struct block_batch *from, un
 {
     struct block rebased = from->blocks[i];
 
-    for (const struct block *old = skipped->blocks; old < skipped->blocks + skipped->n; old++) {
+    for (unsigned k = 0; k < skipped->n; k++) {
+        const struct block *old = &skipped->blocks[k];
+
         if (block_ref_eq(old->ref, rebased.origin)) {
             rebased.origin = old->origin;
             rebased.unchanged &= old->unchanged;

@@ -27,7 +27,7 @@ bool pinned_bytes(const struct pinned *s, struct value *out);
  * that a write has left in place without reading it.
  */
 bool pinned_is_retained(const struct pinned *s);
-bool pinned_is_tree(const struct pinned *s); /* of blocks, on the replicas */
+bool pinned_is_tree(const struct pinned *s);    /* of blocks, on the replicas */
 struct span pinned_key(const struct pinned *s); /* of such a one: whose replicas those are */
 
 /* A range of a new value, and where its bytes come from. */
