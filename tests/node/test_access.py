@@ -100,12 +100,12 @@ NODE_REQUESTS = [
 READS = [("READ", None), ("READ", "WANT_VALUE"), ("READ", "PEEK"), ("READ", "RECORD_ONLY"), ("READ", "SETTLE"),
          ("READ", "RESOLVE"), ("READ", "PROMISE"), ("READ", "LOOKUP"), ("LIST", "ROSTER"),
          ("LIST", None), ("LIST", "DELIMITER"), ("LIST", "BOUNDED_WALK"),
-         ("READ", "CONDITIONAL"), ("LIST", "NO_SKIP"), ("FETCH", None), ("HOLD", None)]
+         ("READ", "CONDITIONAL"), ("LIST", "NO_SKIP"), ("FETCH", None), ("FETCH", "EXCERPTS"), ("HOLD", None)]
 WRITES = [("PREPARE", {}), ("ACCEPT", {}), ("ACCEPT", {"flag": "SAME_VALUE"}), ("ACCEPT", {"tree": True}),
           ("PREPARE", {"flag": "GRACE"}), ("READ", {"flag": "PARENTS"}), ("STAGE", {"value": b"x"}),
           ("ACCEPT", {"flag": "EXEMPT"}), ("TURN", {}), ("ACCEPT", {"flag": "FOR_ACCESS"}),
           ("STAGE", {"flag": "FOR_ACCESS", "value": b"x"}), ("ACCEPT", {"flag": "UNSTAMPED"}),
-          ("STAGE", {"flag": "UNCACHED", "value": b"x"})]
+          ("STAGE", {"flag": "UNCACHED", "value": b"x"}), ("STAGE", {"flag": "DELTAS", "value": b"x"})]
 MESSAGES = [
     *((kind, key, {"flag": flag}, who) for kind, flag in READS
       for key, who in [(b"team/a", VALID), (b"team", READERS), (b"pub/a", READERS), (TABLE, ADMINS)]),

@@ -31,6 +31,12 @@ def block_ref(data):
     return b"\0" + b"test-series" + bytes(4) + checksum(data)
 
 
+def delta_from_hole(data):
+    """A delta list with one block, of which every slot has changed."""
+    ref = block_ref(data)
+    return struct.pack("<I", 1) + ref + bytes(len(ref)) + struct.pack("<Q", 0) + sized(data)
+
+
 def alias(group, home, link_id=1):
     return struct.pack("<IBQQ", 1, 3, group, link_id) + sized(home, "H")
 
@@ -67,6 +73,9 @@ def message(ring, kind, key=b"", flag=None, node=NONE, ahead_s=0, value=b"", not
     counter = counter or int((time.time() + ahead_s) * 1e6)
     ballot = struct.pack("<IQQ", 0, counter, 7)
     body = struct.pack("<I", 1) + block_ref(value) + sized(value) if kind == "STAGE" else value
+    flag_fields = bytes({"EXCERPTS": 4, "ROSTER": 8}.get(flag, 0))
+    if flag == "DELTAS":
+        flag_fields, body = struct.pack("<I", len(body)), delta_from_hole(value)
     stored = record(key, counter, value, notes, tree, links, rdev)
     fields = {
         "PREPARE": ballot + bytes(8) + bytes(4 * (flag == "GRACE")),
@@ -91,6 +100,6 @@ def message(ring, kind, key=b"", flag=None, node=NONE, ahead_s=0, value=b"", not
     if flag == "FROM":
         fields, body = struct.pack("<II", 0, node) + sized(source, "H") + sized(block_ref(value)), b""
     head = struct.pack("<QIBIQIQ", cluster, 0, KINDS.index(kind) + 1, FLAGS[flag] if flag else 0, ring, 30000, 0)
-    head += sized(key, "H") + fields + bytes(8 * (flag == "ROSTER"))
+    head += sized(key, "H") + fields + flag_fields
     head = b"KVM" + bytes([3 + 16 * form]) + struct.pack("<I", len(head) + 16) + head
     return head + checksum(head) + body
