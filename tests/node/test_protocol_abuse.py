@@ -159,10 +159,10 @@ def ended_sides(t, c):
 
 
 def too_many_bodies(t, c):
-    """There is room for 112 large uploads, so one of 113 does not fit."""
+    """Seven eighths of 256 MiB admit 448 large uploads with 512 KiB each, so one of 449 does not fit."""
     senders = []
     with t.claim("an upload for which there is no room waits; health, status and other nodes are still served"):
-        for i in range(113):
+        for i in range(449):
             conn = connect(c.port(1))
             senders.append(conn)
             conn.putrequest("PUT", f"/kv/heavy{i}", skip_accept_encoding=True)
