@@ -52,9 +52,9 @@ with Claims() as t, SecuredCluster(base_port=PORT, fsync="never") as c:
             eq(done.returncode, code)
             assert "option metrics" in done.stderr and reason in done.stderr, done.stderr
 
-    with t.claim("the expiry metric is that of the certificate served"):
-        with c.connect().sock as sock:
-            expires = ssl.cert_time_to_seconds(sock.getpeercert()["notAfter"])
+    with t.claim("the expiry metric is that of the CA, until whose end the certificate renews itself"):
+        ca, = ssl.create_default_context(cafile=c.dir / "ca.pem").get_ca_certs()
+        expires = ssl.cert_time_to_seconds(ca["notAfter"])
         eq(metric(scrape_node(), "kvfs_certificate_expiry_timestamp_seconds"), expires)
 
     with t.claim("every metric that the alerts, the dashboard and the manual name is exported"):
