@@ -507,6 +507,7 @@ struct table {
     struct sim *sim;
     struct diner diners[N_PROGRAMS];
     const struct diner *holders[N_FILES];
+    unsigned first_length; /* of the cycle that the first round forms */
     unsigned n_busy, n_by_length[N_PROGRAMS + 1];
 };
 
@@ -545,17 +546,29 @@ static void on_diner_decided(struct lock_request *rq, int err)
         t->n_busy--;
 }
 
+/* Random choices seldom form a long cycle, so the first round is arranged as one. */
+static void choose_files(struct diner *d)
+{
+    struct table *t = d->table;
+    unsigned seat = (unsigned)(d - t->diners);
+
+    if (d->n_rounds == 0 && seat < t->first_length) {
+        d->files[0] = seat;
+        d->files[1] = (seat + 1) % t->first_length;
+    } else {
+        d->files[0] = (unsigned)rng_below(&t->sim->rng, N_FILES);
+        d->files[1] = (d->files[0] + 1 + (unsigned)rng_below(&t->sim->rng, 2)) % N_FILES;
+    }
+}
+
 static void on_diner_step(struct timer *timer)
 {
     struct diner *d = container_of(timer, struct diner, timer);
-    struct rng *rng = &d->table->sim->rng;
     unsigned file;
     int err;
 
-    if (d->step == TAKES_FIRST) {
-        d->files[0] = (unsigned)rng_below(rng, N_FILES);
-        d->files[1] = (d->files[0] + 1 + (unsigned)rng_below(rng, 2)) % N_FILES;
-    }
+    if (d->step == TAKES_FIRST)
+        choose_files(d);
     file = d->files[d->step == TAKES_SECOND || d->step == DROPS_SECOND];
     d->waits = d->step <= TAKES_SECOND;
     if (!d->waits)
@@ -584,6 +597,7 @@ static void dine(struct table *t, unsigned long long seed)
     unsigned n_mounts = seed % 4 < 2 ? N_MOUNTS : N_PROGRAMS;
 
     assert_int_equal(sim_new(&opts, &t->sim), 0);
+    t->first_length = 3 + seed % 3;
     for (unsigned i = 0; i < n_mounts; i++)
         mount_start(t->sim, &mounts[i]);
     for (t->n_busy = 0; t->n_busy < N_PROGRAMS; t->n_busy++) {
@@ -617,7 +631,7 @@ static void each_deadlock_fails_one_of_its_requests(void **state)
         dine(&t, seed);
     print_message("deadlocks of 3, 4, 5 programs: %u, %u, %u\n", t.n_by_length[3], t.n_by_length[4],
                   t.n_by_length[5]);
-    assert_true(t.n_by_length[3] > 0 && t.n_by_length[4] > 0);
+    assert_true(t.n_by_length[3] > 0 && t.n_by_length[4] > 0 && t.n_by_length[5] > 0);
 }
 
 /* --- long queues --- */
