@@ -418,7 +418,7 @@ void schedule_run(const struct schedule *sc, FILE *out, struct schedule_result *
     workload_read_all(&w);
     if (sc->repair) {
         result->converge_us += converge(&w);
-        if (!cold_intact(s, n_cold, &why))
+        if (!cold_intact(s, n_cold, &why) || !sim_layouts_sound(s, &why))
             workload_complain(&w, "%s", why.msg);
         workload_read_all(&w);
     }

@@ -272,7 +272,7 @@ struct layout *sim_change_apply(const struct sim *s, struct sim_change *c);
 bool sim_was_chosen(const struct sim *s, const struct layout *l);
 /* True if the layout is stable, and every member knows it and stores no proposal. */
 bool sim_layout_settled(struct sim *s);
-/* False if an epoch had two layouts, or a member had a key of others in a stable one. */
+/* False if an epoch had two layouts, or a voting member had a key of others in a stable one. */
 bool sim_layouts_sound(struct sim *s, struct err *why);
 bool sim_node_has_foreign_keys(struct sim_node *n);
 

@@ -39,10 +39,12 @@ bool sim_node_has_foreign_keys(struct sim_node *n)
     return found;
 }
 
+/* A reverted store brings erased keys back. Its node must drop them before it votes again. */
 static void check_erased(struct sim *s)
 {
     for (unsigned i = 0; s->layout->phase == LAYOUT_STABLE && i < s->layout->n_nodes; i++) {
-        if (layout_is_member(s->layout, i) && sim_node_has_foreign_keys(&s->nodes[i]))
+        if (layout_is_member(s->layout, i) && !sim_node_recovering(&s->nodes[i]) &&
+            sim_node_has_foreign_keys(&s->nodes[i]))
             err_set(&s->unsound, 0, "node %u has a key of others in the stable epoch %u", i,
                     s->layout->epoch);
     }
