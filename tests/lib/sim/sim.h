@@ -272,7 +272,7 @@ struct layout *sim_change_apply(const struct sim *s, struct sim_change *c);
 bool sim_was_chosen(const struct sim *s, const struct layout *l);
 /* True if the layout is stable, and every member knows it and stores no proposal. */
 bool sim_layout_settled(struct sim *s);
-/* False if an epoch had two layouts, or a voting member had a key of others in a stable one. */
+/* False if an epoch had two layouts, or a member kept a key of others in a stable one. */
 bool sim_layouts_sound(struct sim *s, struct err *why);
 bool sim_node_has_foreign_keys(struct sim_node *n);
 
@@ -365,7 +365,7 @@ struct store *sim_disk_inside(struct sim_disk *d); /* the store below, which has
 
 struct sim_node {
     struct sim *sim;
-    unsigned index, n_starts;
+    unsigned index, n_starts, n_reverts;
     struct sim_clock clock;
     struct sim_disk *disk;   /* survives crashes */
     struct replica *replica; /* NULL: down */

@@ -40,10 +40,15 @@ bool sim_node_has_foreign_keys(struct sim_node *n)
 }
 
 /* A reverted store brings erased keys back. Its node must drop them before it votes again. */
+static bool may_have_erased_keys(const struct sim_node *n)
+{
+    return n->n_reverts > 0 && sim_node_recovering(n);
+}
+
 static void check_erased(struct sim *s)
 {
     for (unsigned i = 0; s->layout->phase == LAYOUT_STABLE && i < s->layout->n_nodes; i++) {
-        if (layout_is_member(s->layout, i) && !sim_node_recovering(&s->nodes[i]) &&
+        if (layout_is_member(s->layout, i) && !may_have_erased_keys(&s->nodes[i]) &&
             sim_node_has_foreign_keys(&s->nodes[i]))
             err_set(&s->unsound, 0, "node %u has a key of others in the stable epoch %u", i,
                     s->layout->epoch);

@@ -593,6 +593,7 @@ void sim_node_revert(struct sim_node *n)
     n->disk = n->snapshot;
     n->snapshot = NULL;
     n->outdated = n->reverted = true;
+    n->n_reverts++;
 }
 
 void sim_node_lose_power(struct sim_node *n)
