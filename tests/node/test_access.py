@@ -105,7 +105,8 @@ WRITES = [("PREPARE", {}), ("ACCEPT", {}), ("ACCEPT", {"flag": "SAME_VALUE"}), (
           ("PREPARE", {"flag": "GRACE"}), ("READ", {"flag": "PARENTS"}), ("STAGE", {"value": b"x"}),
           ("ACCEPT", {"flag": "EXEMPT"}), ("TURN", {}), ("ACCEPT", {"flag": "FOR_ACCESS"}),
           ("STAGE", {"flag": "FOR_ACCESS", "value": b"x"}), ("ACCEPT", {"flag": "UNSTAMPED"}),
-          ("STAGE", {"flag": "UNCACHED", "value": b"x"}), ("STAGE", {"flag": "DELTAS", "value": b"x"})]
+          ("STAGE", {"flag": "UNCACHED", "value": b"x"}), ("STAGE", {"flag": "DELTAS", "value": b"x"}),
+          ("ACCEPT", {"flag": "DELTAS", "value": b"x", "tree": True})]
 MESSAGES = [
     *((kind, key, {"flag": flag}, who) for kind, flag in READS
       for key, who in [(b"team/a", VALID), (b"team", READERS), (b"pub/a", READERS), (TABLE, ADMINS)]),

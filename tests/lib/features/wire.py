@@ -72,14 +72,15 @@ def message(ring, kind, key=b"", flag=None, node=NONE, ahead_s=0, value=b"", not
     With the flag FROM, that block is pulled from `node`, as one of the key `source`."""
     counter = counter or int((time.time() + ahead_s) * 1e6)
     ballot = struct.pack("<IQQ", 0, counter, 7)
-    body = struct.pack("<I", 1) + block_ref(value) + sized(value) if kind == "STAGE" else value
+    has_blocks = kind == "STAGE" or flag == "DELTAS"
+    body = struct.pack("<I", 1) + block_ref(value) + sized(value) if has_blocks else value
     flag_fields = bytes({"EXCERPTS": 4, "ROSTER": 8}.get(flag, 0))
     if flag == "DELTAS":
         flag_fields, body = struct.pack("<I", len(body)), delta_from_hole(value)
-    stored = record(key, counter, value, notes, tree, links, rdev)
+    stored = record(key, counter, b"" if has_blocks else value, notes, tree, links, rdev)
     fields = {
         "PREPARE": ballot + bytes(8) + bytes(4 * (flag == "GRACE")),
-        "ACCEPT": ballot * (flag == "SAME_VALUE") + sized(stored) + bytes(4 * tree),
+        "ACCEPT": ballot * (flag == "SAME_VALUE") + sized(stored) + struct.pack("<I", len(body)) * tree,
         "READ": bytes(len(ballot)) + struct.pack("<QQ", 0, length) + ballot * (flag == "PROMISE")
         + bytes(16 * (flag == "CONDITIONAL")),
         "LIST": struct.pack("<HI", 0, 100),
