@@ -3,12 +3,15 @@ import dataclasses
 import json
 import os
 import pathlib
+import shutil
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 SANITIZED = "-Db_sanitize=address,undefined", "-Db_lundef=false"
 # All that a sanitizer's report needs. Full debug information takes longer to compile, and above all to link.
 # Code that goes on after a report would double the time to compile.
 FOR_REPORTS = "-Doptimization=1", "-Ddebug=false", "-Dc_args=-gline-tables-only -fno-sanitize-recover=all"
+# meson uses an installed ccache by itself only if CC is not set.
+WITH_CLANG = "CC=ccache clang" if shutil.which("ccache") else "CC=clang"
 # The ninja target that the tests of a suite need, where that is not "programs"; see tests/meson.build.
 TARGETS = {"unit": "unit", "sim": "sim", "whole": "whole", "fuzz": "fuzz"}
 
@@ -59,15 +62,15 @@ class Build:
 
 
 PLAIN = Build("build", ("-Dtests=true",))
-ASAN = Build("build-asan", ("-Dtests=true", *FOR_REPORTS, *SANITIZED), ("CC=clang",))
-TSAN = Build("build-tsan", ("-Dtests=true", *FOR_REPORTS, "-Db_sanitize=thread", "-Db_lundef=false"), ("CC=clang",))
+ASAN = Build("build-asan", ("-Dtests=true", *FOR_REPORTS, *SANITIZED), (WITH_CLANG,))
+TSAN = Build("build-tsan", ("-Dtests=true", *FOR_REPORTS, "-Db_sanitize=thread", "-Db_lundef=false"), (WITH_CLANG,))
 # The counters live in a mapped file, so a process that a test kills still counts.
 COUNTERS = "-fprofile-instr-generate -fcoverage-mapping -mllvm -runtime-counter-relocation"
 COVERAGE = Build("build-coverage", ("-Dtests=true", "-Doptimization=1", "-Ddebug=false", f"-Dc_args={COUNTERS}",
                                     "-Dc_link_args=-fprofile-instr-generate"),
-                 ("CC=clang", "LLVM_PROFILE_FILE=/dev/null"))  # meson runs programs during its setup
-CLANG = Build("build-clang", ("-Dtests=true",), ("CC=clang",))
-FUZZ = Build("build-fuzz", ("-Dtests=false", "-Dfuzz=true", "-Doptimization=1", *SANITIZED), ("CC=clang",))
+                 (WITH_CLANG, "LLVM_PROFILE_FILE=/dev/null"))  # meson runs programs during its setup
+CLANG = Build("build-clang", ("-Dtests=true",), (WITH_CLANG,))
+FUZZ = Build("build-fuzz", ("-Dtests=false", "-Dfuzz=true", "-Doptimization=1", *SANITIZED), (WITH_CLANG,))
 
 
 def in_chroot(release, *options):
