@@ -534,6 +534,18 @@ static bool continue_if_empty(struct exchange *x)
     return exchange_send(x, span_str("HTTP/1.1 100 Continue\r\n\r\n"));
 }
 
+/* Counts the request as under way. False if server_drain() no longer waits for new ones. */
+static bool admit(struct exchange *x)
+{
+    struct server *s = x->server;
+
+    pthread_mutex_lock(&s->lock);
+    x->begun = atomic_load(&s->draining) != DRAIN_ALL;
+    s->n_exchanges += x->begun;
+    pthread_mutex_unlock(&s->lock);
+    return x->begun;
+}
+
 static enum MHD_Result begin(struct exchange *x, const char *url, const char *method,
                              const char *version)
 {
@@ -569,10 +581,8 @@ static enum MHD_Result begin(struct exchange *x, const char *url, const char *me
         conn_linger(x->conn);
         return queue(x);
     }
-    pthread_mutex_lock(&s->lock);
-    s->n_exchanges++;
-    pthread_mutex_unlock(&s->lock);
-    x->begun = true;
+    if (!admit(x))
+        return MHD_NO;
     MHD_get_connection_values_n(x->connection, MHD_HEADER_KIND, trim_header, NULL);
     return continue_if_empty(x) ? dispatch(x) : MHD_NO;
 }

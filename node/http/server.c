@@ -272,13 +272,11 @@ fail:
 }
 
 /* Waits until no request is under way, except those of nodes and mounts unless kept is set. */
-static void await_end(struct server *s, bool kept, const struct timespec *until)
+static void await_end_locked(struct server *s, bool kept, const struct timespec *until)
 {
-    pthread_mutex_lock(&s->lock);
     while (s->n_exchanges > (kept ? 0 : s->n_kept) &&
            pthread_cond_clockwait(&s->drained, &s->lock, CLOCK_MONOTONIC, until) == 0)
         ;
-    pthread_mutex_unlock(&s->lock);
 }
 
 /*
@@ -301,11 +299,13 @@ void server_drain(struct server *s, unsigned timeout_s)
     atomic_store(&s->draining, DRAIN_CLIENTS);
     listener_stop_accepting(s->opts.listener);
     conns_close_waiting(s->conns, false);
-    await_end(s, false, &until);
-    atomic_store(&s->draining, DRAIN_ALL);
-    conns_close_waiting(s->conns, true);
-    await_end(s, true, &until);
     pthread_mutex_lock(&s->lock);
+    await_end_locked(s, false, &until);
+    atomic_store(&s->draining, DRAIN_ALL); /* under the lock, so no request begins in between */
+    pthread_mutex_unlock(&s->lock);
+    conns_close_waiting(s->conns, true);
+    pthread_mutex_lock(&s->lock);
+    await_end_locked(s, true, &until);
     if (s->n_exchanges > 0)
         log_event(EVENT_DRAIN_TIMEOUT, "requests=%u", s->n_exchanges);
     pthread_mutex_unlock(&s->lock);
