@@ -1,14 +1,12 @@
 """What the releases with format 2 or 3 wrote (make_fixtures.py) opens whole, and can be changed."""
 import lzma
-import subprocess
 
 import pytest
 
 import archive
 import bundles
 import doubts
-from cases import with_data_of, with_programs_of
-from features.backups import files_of, tar_of
+from cases import with_data_of
 from kvctl import kvctl
 from clusters.s3 import OpenS3
 
@@ -33,17 +31,6 @@ def test_the_backup_is_valid_and_restores_everything(make_cluster, release):
     for want in expected["keys"].values():
         del want["etag"]
     release.data.check_backup(c, c.mount(), expected)
-
-
-@with_programs_of(lambda release: release.is_at_least("0.8.0"))
-def test_delete_stays_within_the_prefix_of_a_released_backup(make_cluster, release):
-    c = make_cluster(n=1, rf=1, store="memory")
-    kvctl(c, "restore", "-", input=tar_of(("app/a", b""), ("app/z", b""), ("other", b"")))
-    backup = subprocess.check_output([release.build() / "ctl/kvctl", "--config", c.config_path, "backup", "-",
-                                      "--prefix=app/"])
-    kvctl(c, "restore", "-", input=tar_of(("app/new", b""), ("app2", b"")))
-    kvctl(c, "restore", "-", "--delete", input=backup)
-    assert set(files_of(kvctl(c, "backup", "-").stdout)) == {"app/a", "app/z", "app2", "other"}
 
 
 @with_data_of(lambda release: bundles in release.extras)

@@ -1,10 +1,10 @@
-"""A released kvctl reads today's archives, and does not pass one that is damaged or has gaps."""
+"""A released kvctl and today's read each other's archives. None passes one that is damaged or has gaps."""
 import random
 import subprocess
 
 from cases import with_programs_of
 from clusters.kvredis import RedisCluster
-from features.backups import MIB, files_of
+from features.backups import MIB, files_of, tar_of
 from kvctl import kvctl
 
 
@@ -40,3 +40,14 @@ def test_a_release_accepts_only_whole_archives(make_cluster, release, tmp_path):
     source.redis[1].ask("SETRANGE", "kvfs:r:d/b", 20, "garbage")
     with_gaps = backup(source, "--keep-going", code=5)
     assert released("verify", archive=with_gaps) == (5 if release.is_at_least("0.8.0") else 1)
+
+
+@with_programs_of(lambda release: release.is_at_least("0.8.0"))
+def test_delete_stays_within_the_prefix_of_a_released_backup(make_cluster, release):
+    c = make_cluster(n=1, rf=1, store="memory")
+    kvctl(c, "restore", "-", input=tar_of(("app/a", b""), ("app/z", b""), ("other", b"")))
+    backup = subprocess.check_output([release.build() / "ctl/kvctl", "--config", c.config_path, "backup", "-",
+                                      "--prefix=app/"])
+    kvctl(c, "restore", "-", input=tar_of(("app/new", b""), ("app2", b"")))
+    kvctl(c, "restore", "-", "--delete", input=backup)
+    assert set(files_of(kvctl(c, "backup", "-").stdout)) == {"app/a", "app/z", "app2", "other"}

@@ -66,6 +66,15 @@ def test_each_run_of_the_undivided_ci_belongs_to_a_tier_or_repeats_one_under_asa
     assert len(old_runs) > len(tests) and lost == []
 
 
+def test_no_test_builds_a_release_within_its_own_time_limit():
+    """It would wait for the queue's build of that release, which has a low priority."""
+    outside_soak = re.compile(r"(?<!mark\.soak\n@)with_programs_of\(")
+    with_release = [f"compat/{path.name}" for path in ROOT.glob("tests/compat/test_*.py")
+                    if outside_soak.search(path.read_text())]
+    without_build = [test for phase in tiers.both() if not phase.before for test in phase.select(with_release, "")]
+    assert len(with_release) > 0 and without_build == []
+
+
 def test_the_parts_of_the_seeds_leave_none_out():
     commands = [test["cmd"] for name, test in PLAIN.tests().items() if name == plan.FIRST_SEEDS or
                 plan.matches(name, (plan.MORE_SEEDS,))]
