@@ -97,11 +97,18 @@ void kernel_note_lookup(struct inode_table *t, const struct caller *who, uint64_
     table_unlock(t);
 }
 
-void kernel_note_open(struct inode_table *t, const struct caller *who)
+void kernel_note_open(struct inode_table *t, const struct caller *who, int result)
 {
+    struct thread_refusals *refusals = &t->refusals[slot_of(who->pid)];
+    struct thread_lookup *lookup = &t->lookups[slot_of(who->pid)];
+
     table_lock(t);
-    if (t->lookups[slot_of(who->pid)].thread == who->pid)
-        t->lookups[slot_of(who->pid)].open_call = 0;
+    if (lookup->thread == who->pid) {
+        lookup->open_call = 0;
+        lookup->is_spent = true;
+    }
+    if (refusals->thread == who->pid && result != -ESTALE)
+        refusals->opened_us = clock_now_us();
     table_unlock(t);
 }
 
@@ -195,6 +202,20 @@ bool kernel_has_looked_up(struct inode_table *t, const struct caller *who, struc
     table_unlock(t);
     return who->begun_us < at_us + WALK_US &&
            (who->pid == 0 || (lookup.id == in->id && lookup.open_call == open_call));
+}
+
+bool kernel_would_repeat_open(struct inode_table *t, const struct caller *who,
+                              const struct inode *in)
+{
+    struct thread_refusals refusals;
+    struct thread_lookup lookup;
+
+    table_lock(t);
+    refusals = refusals_locked(t, who->pid);
+    lookup = lookup_locked(t, who->pid);
+    table_unlock(t);
+    return who->pid > 0 && who->call == CALL_OPEN && lookup.id == in->id && !lookup.is_spent &&
+           (refusals.last_us == 0 || refusals.last_us < refusals.opened_us);
 }
 
 /* Returns a time after which the thread's present walk has begun; 0: none is known. */

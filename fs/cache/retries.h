@@ -25,7 +25,8 @@ void kernel_refuse_key(struct inode_table *t, struct span key, pid_t thread); /*
  */
 void kernel_note_lookup(struct inode_table *t, const struct caller *who, uint64_t id,
                         struct span withheld, uint64_t open_call);
-void kernel_note_open(struct inode_table *t, const struct caller *who); /* when an OPEN ends */
+/* Call when an OPEN ends. */
+void kernel_note_open(struct inode_table *t, const struct caller *who, int result);
 /* Call for any LOOKUP in `dir` that has found the inode with this id. */
 void kernel_note_descent(struct inode_table *t, const struct caller *who, const struct inode *dir,
                          uint64_t id);
@@ -42,6 +43,12 @@ bool kernel_has_refused(struct inode_table *t, struct inode *in, const struct ca
 /* True if the thread has just looked the inode up, in a system call with this open_call. */
 bool kernel_has_looked_up(struct inode_table *t, const struct caller *who, struct inode *in,
                           uint64_t open_call);
+/*
+ * True if an OPEN may follow the thread's last lookup, which found this inode, and is a first try:
+ * the thread was not refused since its last open. No time limit applies to either.
+ */
+bool kernel_would_repeat_open(struct inode_table *t, const struct caller *who,
+                              const struct inode *in);
 /*
  * True if the thread may have used an outdated name that has ended since, or the old name of a
  * moved directory above the inode, and then stalled in the kernel. It is false after one refusal.

@@ -153,7 +153,7 @@ void failure_tell_handles_locked(struct file *f, int err, uint64_t term, bool of
         h->loss.fails_close |= of_open_writers && h->mode.write;
         if (term != 0) {
             h->lost_term = term;
-            h->lock_epoch = 0; /* so that its next lock reloads the pages */
+            h->lock_stamp = 0; /* so that its next lock reloads the pages */
         }
         handle_save_locked(h);
     }

@@ -40,6 +40,28 @@ def test_old_readers_keep_their_versions_and_writers_share_one_view(cluster, mak
     assert cluster.http("GET", "/kv/f").body == b"Lifth"
 
 
+@with_programs_of(lambda release: release.name == "0.9.0")
+@pytest.mark.parametrize("has_proxy", [False, True])
+def test_a_writer_leaves_the_version_that_a_reader_has_pinned(cluster, make_old_mount, stack, has_proxy):  # noqa: F811
+    mount = make_old_mount()
+    path, oldest = mount.path / "f", os.urandom(100000)
+    cluster.http("PUT", "/kv/f", oldest)
+    alone = opened(stack, path, "rb") if has_proxy else None
+    cluster.http("PUT", "/kv/f", b"second version")
+    writer, beside = opened(stack, path), opened(stack, path, "rb")
+    cluster.http("PUT", "/kv/f", b"third")
+    assert path.read_bytes() == b"third"
+    assert os.pread(writer.fileno(), 100, 0) == b"second version"
+
+    upgrade(mount)
+    kvtest.soon(lambda: os.pread(writer.fileno(), 100, 0), b"third")
+    os.pwrite(writer.fileno(), b"T", 0)
+    os.fsync(writer)
+    assert contents(beside) == path.read_bytes() == cluster.http("GET", "/kv/f").body == b"Third"
+    if alone:
+        kvtest.eq(contents(alone), oldest)
+
+
 @WITH_TWINS
 def test_a_reload_back_is_refused_while_the_old_reader_is_open(release, cluster, make_old_mount, stack):  # noqa: F811
     mount = make_old_mount()

@@ -24,7 +24,7 @@ def path(cluster, make_mount):
 
 @pytest.fixture(params=["reader stays", "reader leaves"])
 def earlier(request, cluster, path):
-    """An idle writer that has stayed with the reader of an overwritten version."""
+    """An idle writer that had opened an overwritten version, beside a reader."""
     with open(path, "rb", 0) as reader, open(path, "r+b", 0) as writer:
         assert reader.read(3) == b"the"
         cluster.http("PUT", "/kv/f", b"new contents")

@@ -184,7 +184,7 @@ static void a_reader_keeps_its_generation_until_it_revalidates(void **state)
     assert_int_not_equal(old_id, new_id);
     assert_true(reads(&w->b, new, 0, 9, span_str("BBBBBB")));
     assert_true(reads(&w->b, old, 0, 9, span_str("AAAA")));
-    assert_int_equal(file_catch_up(w->b.fs, &w->b.root, old->file, true), 0);
+    assert_int_equal(file_catch_up(&w->b.root, old->file, handle_inode(old), LOCKED_FILE), 0);
     assert_true(reads(&w->b, old, 0, 9, span_str("BBBBBB")));
 }
 

@@ -277,17 +277,75 @@ static void an_overwrite_under_an_unknown_reader_revokes_the_name(void **state)
     struct world *w = *state;
     struct mounted *m = &w->a;
     uint64_t id = cached_file(w, "d/f");
+    struct read_result res = {0};
     struct handle *reader;
 
     assert_int_equal(fs_open(m->fs, &m->root, id, O_RDONLY, &reader), 0);
     reopen_revoke_name(m->fs, reader->file);
     assert_true(kernel_trusts_name(m->fs->inodes, id));
     testbed_put(w->bed, "d/f", "longer");
-    assert_int_equal(file_catch_up(m->fs, &m->root, reader->file, false), 0);
+    assert_int_equal(bound_read(m->fs, &m->root, file_inode(reader->file), REACH_HANDLE,
+                                (struct read_args){0}, &res, &(struct found){0}),
+                     0);
+    read_result_fini(&res);
     assert_true(kernel_trusts_name(m->fs->inodes, id));
     reopen_revoke_name(m->fs, reader->file);
     assert_false(kernel_trusts_name(m->fs->inodes, id));
     mounted_close(m, reader);
+}
+
+/* Looks d/f up without getting a cached name. Another open then pins it, after an overwrite. */
+static uint64_t look_up_before_pin(struct world *w, struct caller *who, struct handle **first)
+{
+    struct mounted *m = &w->a;
+    struct fs_entry e;
+
+    who->pid = getpid();
+    testbed_put(w->bed, "d/f", "old");
+    cache_on_live(fs_inodes(m->fs), false);
+    assert_int_equal(fs_lookup(m->fs, request(who, CALL_LOOKUP), dir, "f", &e), 0);
+    assert_int_equal(e.name_s, 0);
+    assert_int_equal(fs_open(m->fs, request(&m->root, CALL_OPEN), e.id, O_RDONLY, first), 0);
+    testbed_put(w->bed, "d/f", "longer");
+    stall();
+    return e.id;
+}
+
+static void an_open_that_a_pin_has_overtaken_is_repeated_and_can_map(void **state)
+{
+    struct world *w = *state;
+    struct mounted *m = &w->a;
+    struct caller who = m->root;
+    struct handle *first, *h;
+    uint64_t id = look_up_before_pin(w, &who, &first);
+    struct fs_entry e;
+
+    assert_int_equal(fs_open(m->fs, request(&who, CALL_OPEN), id, O_RDONLY, &h), -ESTALE);
+    assert_int_equal(fs_lookup(m->fs, request(&who, CALL_LOOKUP), dir, "f", &e), 0);
+    assert_int_equal(e.st.st_size, strlen("longer"));
+    assert_int_equal(fs_open(m->fs, request(&who, CALL_OPEN), e.id, O_RDONLY, &h), 0);
+    assert_int_equal(h->page_use, PAGES_KEEP);
+    mounted_close(m, h);
+    mounted_close(m, first);
+}
+
+static void a_delayed_second_try_through_a_bind_mount_gets_the_new_version(void **state)
+{
+    struct world *w = *state;
+    struct mounted *m = &w->a;
+    struct caller who = m->root;
+    struct handle *first, *h;
+    uint64_t id = look_up_before_pin(w, &who, &first);
+
+    assert_int_equal(fs_open(m->fs, request(&who, CALL_OPEN), id, O_RDONLY, &h), -ESTALE);
+    for (int i = 0; i < 2;
+         i++) { /* no lookup precedes a later open there, so it is no second try */
+        stall();
+        assert_int_equal(fs_open(m->fs, request(&who, CALL_OPEN), id, O_RDONLY, &h), 0);
+        assert_int_equal(file_shown_meta(h->file, handle_inode(h)).size, strlen("longer"));
+        mounted_close(m, h);
+    }
+    mounted_close(m, first);
 }
 
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, mounts_teardown)
@@ -307,6 +365,8 @@ int main(void)
         TEST(a_slow_walk_through_an_old_name_is_remembered),
         TEST(a_recent_refusal_grants_no_rights),
         TEST(an_overwrite_under_an_unknown_reader_revokes_the_name),
+        TEST(an_open_that_a_pin_has_overtaken_is_repeated_and_can_map),
+        TEST(a_delayed_second_try_through_a_bind_mount_gets_the_new_version),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
