@@ -179,6 +179,18 @@ static bool is_proposed_here_locked(const struct inode_table *t, struct ballot v
     return false;
 }
 
+/*
+ * A later call such as fchmod may have got the record first, which makes the report obsolete. But
+ * that call has left an open file's base and pages as they were.
+ */
+static void track_open_files_locked(struct inode_table *t, struct span key)
+{
+    for (struct inode *in = NULL; (in = table_next_locked(t, in, key, INODE_FILE)) != NULL;) {
+        if (in->file != NULL)
+            attrs_track_locked(t, in);
+    }
+}
+
 void cache_on_change(void *arg, struct span key, struct ballot version, enum feed_kind kind)
 {
     struct inode_table *t = arg;
@@ -188,6 +200,8 @@ void cache_on_change(void *arg, struct span key, struct ballot version, enum fee
 
     table_lock(t);
     c.author = is_proposed_here_locked(t, version) ? AUTHOR_SELF_REPORTED : AUTHOR_OTHER;
+    if (c.author == AUTHOR_OTHER)
+        track_open_files_locked(t, key);
     if (own->hash == hash && ballot_cmp(version, own->version) <= 0)
         table_unlock(t);
     else
