@@ -266,14 +266,12 @@ static void close_while_cut_off(struct seat *s)
 
     require_success(p, do_open(p, PAIRS_DIR "/log", O_WRONLY | O_APPEND | O_CREAT, &log[0]));
     require_success(p, do_open(p, PAIRS_DIR "/log", O_RDONLY, &log[1]));
-    episode_begin(&s->cut_off);
-    net_block_all(s->machine, true);
+    cut_off(s);
     fork_call(log_and_watch, log);
     for_all_files(close_edited);
     vt_sleep(draw_scale(100 * VT_MS, 2 * world.timeout_s * VT_S));
     for_all_files(append_as_rival);
-    net_block_all(s->machine, false);
-    episode_end(&s->cut_off);
+    reconnect(s);
     for_all_files(lock_as_rival);
     vt_sleep(EPISODE_AFTERMATH_US);
 }
