@@ -59,6 +59,17 @@ static bool may_be_unstorable(const struct session *s, struct file_ref file)
     return has_met_outage && world.node_started_us > s->started_us;
 }
 
+/* outages.md, `file-replaced`: "or a call of this mount did so after it had failed". */
+static bool has_failed_to_remove(const struct session *s, struct file_ref file)
+{
+    for (const struct mishap *m = failures; m != NULL; m = m->older)
+        if (m->session == s &&
+            (strcmp(m->request, "UNLINK") == 0 || strncmp(m->request, "RENAME", 6) == 0) &&
+            may_be_one_file(file_of(m), file))
+            return true;
+    return false;
+}
+
 static bool is_explained_at_once(const struct session *s, const struct loss *loss)
 {
     struct file_ref file = {loss->key, s->started_us};
@@ -68,7 +79,7 @@ static bool is_explained_at_once(const struct session *s, const struct loss *los
         return may_have_lost_lease(s->seat, s->started_us) || s->state != SESSION_MOUNTED;
     case LOSS_FILE_REPLACED:
         return file_has_met(file, FILE_OVERWRITTEN, s, s->started_us) ||
-               name_may_be_taken(file, s) ||
+               name_may_be_taken(file, s) || has_failed_to_remove(s, file) ||
                (may_have_lacked_quorum(s->seat, s->started_us) && /* the retry is inconclusive */
                 file_has_met(file, FILE_WRITTEN, s, s->started_us));
     case LOSS_UNSTORABLE:

@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "common/base/minmax.h"
+#include "common/proto/key_class.h"
 #include "tests/whole/checks/errors.h"
 #include "tests/whole/checks/verdict.h"
 #include "tests/whole/report/tally.h"
@@ -29,7 +30,11 @@ static uint64_t timeout_us(void)
     return world.timeout_s * VT_S;
 }
 
-/* What another mount has left half done is taken over only after a wait. */
+/*
+ * What another mount has left half done is taken over only after a wait. mount.md, Renaming a
+ * directory: "the cluster completes or undoes it within seconds". locks.md, Failures: a request
+ * "may have to wait the full 15 s".
+ */
 static bool may_await_silent_mount(const struct answered *r)
 {
     uint64_t since_us = earlier_by(r->sent_us, world.lock_lease_s * VT_S);
@@ -40,11 +45,28 @@ static bool may_await_silent_mount(const struct answered *r)
     return world.n_abandoned > 0;
 }
 
-/* With fewer than three copies, a quorum cannot do without the node that is late. */
+/* The same holds if an outage has interrupted the mount's own rename of a directory on the path. */
+static bool may_await_own_rename(const struct answered *r)
+{
+    uint64_t since_us = earlier_by(r->sent_us, TAKE_OVER_US);
+    struct key marker = key_of("%.*s/", (int)r->file.key.len, (const char *)r->file.key.data);
+
+    if (!may_have_lacked_quorum(r->session->seat, since_us))
+        return false;
+    for (struct span dir = span_str(marker.text); dir.len > 0; dir = key_parent(dir))
+        if (was_being_renamed(dir, r->sent_us))
+            return true;
+    return false;
+}
+
+/*
+ * mount.md, Errors: "Each step of a call has its own `timeout`". A quorum needs the node that is
+ * late if another is down, or if there are fewer than three copies. Both count as an outage.
+ */
 static bool may_have_had_late_quorum(uint64_t since_us)
 {
     return episode_touches(&world.disruption, since_us) ||
-           (world.replicas_min < REPLICAS_USUAL && episode_touches(&world.outage, since_us) &&
+           (episode_touches(&world.outage, since_us) &&
             episode_touches(&world.lagging_node, since_us));
 }
 
@@ -87,6 +109,8 @@ static uint64_t limit_us(const struct answered *r)
         us += timeline_overlap(reach_in_doubt(seat), r->sent_us).total_us;
     if (may_await_silent_mount(r))
         us += strstr(r->request, "LK") != NULL ? world.lock_lease_s * VT_S : TAKE_OVER_US;
+    else if (may_await_own_rename(r))
+        us += TAKE_OVER_US;
     return us;
 }
 
