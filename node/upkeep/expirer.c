@@ -174,7 +174,8 @@ static bool is_behind(const struct expirer *e, int64_t now_ns)
 
 uint64_t expirer_step(struct expirer *e, struct time_reading now)
 {
-    int64_t now_ns = (int64_t)now.reached_us * 1000, added_ns = expiries_take_earliest(e->replica);
+    int64_t now_ns = (int64_t)time_surely_reached_us(now) * 1000;
+    int64_t added_ns = expiries_take_earliest(e->replica);
 
     e->n_expired += e->batch.n_expired;
     e->n_failed += e->batch.n_failed;

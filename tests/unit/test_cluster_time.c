@@ -154,6 +154,45 @@ static void a_ttl_outlasts_the_correction_of_clocks_that_jumped_back(void **stat
     assert_int_equal(expiry_postponement_ms(after_ns, now), 0);
 }
 
+/* The clocks show wall_us now. Either the requests or the responses have been under way so long. */
+static struct time_reading hear_all_late(struct fixture *f, uint64_t wall_us, uint64_t request_us,
+                                         uint64_t response_us)
+{
+    for (unsigned i = 0; i < 3; i++)
+        hear(f, i, wall_us - response_us, request_us + response_us);
+    return client_time(f->cl->client);
+}
+
+static void slow_responses_do_not_shorten_a_ttl(void **state)
+{
+    struct fixture *f = *state;
+    uint64_t wall_us = f->true_us + HOUR_US;
+
+    assert_int_equal(expiry_after(hear_all_late(f, wall_us, 0, 3000), 1000),
+                     (wall_us + SECOND_US) * 1000);
+}
+
+static void slow_requests_make_no_key_due_early(void **state)
+{
+    struct fixture *f = *state;
+    uint64_t wall_us = f->true_us - HOUR_US;
+    struct time_reading now = hear_all_late(f, wall_us, 3000, 0);
+
+    assert_true(expiry_is_due((int64_t)wall_us * 1000, now));
+    assert_false(expiry_is_due((int64_t)(wall_us + 1) * 1000, now));
+}
+
+static void a_slow_call_after_a_fast_one_delays_no_expiry(void **state)
+{
+    struct fixture *f = *state;
+    struct time_reading now;
+
+    (void)hear_all(f, f->true_us);
+    now = hear_all_late(f, f->true_us, SECOND_US, SECOND_US);
+    assert_int_equal(expiry_after(now, 1000), (f->true_us + SECOND_US) * 1000);
+    assert_true(expiry_is_due((int64_t)f->true_us * 1000, now));
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
 int main(void)
@@ -165,6 +204,9 @@ int main(void)
         TEST(a_client_whose_clock_is_set_back_becomes_a_new_proposer),
         TEST(ballots_have_the_present_time_in_the_era_last_seen),
         TEST(a_ttl_outlasts_the_correction_of_clocks_that_jumped_back),
+        TEST(slow_responses_do_not_shorten_a_ttl),
+        TEST(slow_requests_make_no_key_due_early),
+        TEST(a_slow_call_after_a_fast_one_delays_no_expiry),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

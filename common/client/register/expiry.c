@@ -28,7 +28,8 @@ static uint64_t recorded_ttl_ms(int64_t expires_ns)
 int64_t expiry_after(struct time_reading now, uint64_t ttl_ms)
 {
     const uint64_t last_us = INT64_MAX / 1000 - EXPIRY_MARKS;
-    uint64_t at_us = min_u64(now.latest_us + min_u64(ttl_ms, last_us / 1000) * 1000, last_us);
+    uint64_t from_us = now.latest_us + now.latest_error_us;
+    uint64_t at_us = min_u64(from_us + min_u64(ttl_ms, last_us / 1000) * 1000, last_us);
 
     if (now.basis == TIME_OWN_CLOCK)
         return 0;
@@ -44,10 +45,11 @@ uint64_t expiry_postponement_ms(int64_t expires_ns, struct time_reading now)
 {
     uint64_t at_us = (uint64_t)expires_ns / 1000, ttl_ms = recorded_ttl_ms(expires_ns);
     uint64_t corrected_us = at_us + now.correction.len_us;
+    uint64_t reached_us = time_surely_reached_us(now);
 
-    if (at_us > now.correction.middle_us + ttl_ms * 1000 || corrected_us <= now.reached_us)
+    if (at_us > now.correction.middle_us + ttl_ms * 1000 || corrected_us <= reached_us)
         return 0;
-    return min_u64((corrected_us - now.reached_us) / 1000 + 1, ttl_ms);
+    return min_u64((corrected_us - reached_us) / 1000 + 1, ttl_ms);
 }
 
 enum expiry_dating expiry_dating(int64_t expires_ns, struct time_reading now)
@@ -64,5 +66,5 @@ enum expiry_dating expiry_dating(int64_t expires_ns, struct time_reading now)
 
 bool expiry_is_due(int64_t expires_ns, struct time_reading now)
 {
-    return expires_ns > 0 && (uint64_t)expires_ns / 1000 <= now.reached_us;
+    return expires_ns > 0 && (uint64_t)expires_ns / 1000 <= time_surely_reached_us(now);
 }

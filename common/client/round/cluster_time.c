@@ -13,12 +13,18 @@
 
 /* Up to this skew the local clock is used, since a clock read over a network is less exact. */
 #define OWN_CLOCK_TOLERANCE_US 500000
+/* NTP changes a clock's rate by at most 500 ppm, so two clocks drift apart by one part in this. */
+#define DRIFT_DIVISOR 1000
 
 enum report { REPORT_NONE, REPORT_NO_CLOCK, REPORT_CLOCK };
 
+/* What is known of a clock's offset. */
+enum guess { GUESS_LEAST, GUESS_LIKELY, GUESS_MOST, N_GUESSES };
+
 struct node_clock {
     enum report report;
-    int64_t offset_us;
+    int64_t offsets_us[N_GUESSES];
+    uint64_t sampled_us;
 };
 
 struct cluster_time {
@@ -30,8 +36,8 @@ struct cluster_time {
     int64_t *sorted; /* scratch space */
     unsigned n_nodes;
     enum time_basis basis;
-    int64_t reached_us, latest_us; /* offsets from the local monotonic clock */
-    uint64_t provisional_until_us; /* monotonic */
+    int64_t reached_us[N_GUESSES], latest_us[N_GUESSES]; /* offsets from the monotonic clock */
+    uint64_t provisional_until_us;                       /* monotonic */
     struct time_correction correction;
     bool skewed; /* the state last reported to on_skew() */
 };
@@ -93,21 +99,30 @@ static bool grow_locked(struct cluster_time *t, unsigned n)
     return true;
 }
 
+static int64_t clamp(int64_t value, int64_t least, int64_t most)
+{
+    return value < least ? least : value > most ? most : value;
+}
+
 /*
  * The node read its clock between sent_us and received_us, which bounds the offset. The estimate
  * moves only as far as these bounds require, so a slow call costs no precision. The first estimate
- * is the local wall clock.
+ * is the local wall clock. Earlier bounds still hold, apart from drift, unless the clock has jumped.
  */
 static void estimate(struct node_clock *n, struct clock *own, struct clock_sample s)
 {
     int64_t least = offset_of(s.wall_us, s.received_us), most = offset_of(s.wall_us, s.sent_us);
+    int64_t drift_us = llabs((int64_t)(s.received_us - n->sampled_us)) / DRIFT_DIVISOR;
+    int64_t *us = n->offsets_us;
+    int64_t old_least = us[GUESS_LEAST] - drift_us, old_most = us[GUESS_MOST] + drift_us;
+    bool is_steady = n->report == REPORT_CLOCK && old_least <= most && least <= old_most;
 
     if (n->report != REPORT_CLOCK)
-        n->offset_us = offset_of(own->wall_us(own), own->mono_us(own));
-    if (n->offset_us < least)
-        n->offset_us = least;
-    else if (n->offset_us > most)
-        n->offset_us = most;
+        us[GUESS_LIKELY] = offset_of(own->wall_us(own), own->mono_us(own));
+    us[GUESS_LIKELY] = clamp(us[GUESS_LIKELY], least, most);
+    us[GUESS_LEAST] = is_steady ? clamp(old_least, least, most) : least;
+    us[GUESS_MOST] = is_steady ? clamp(old_most, least, most) : most;
+    n->sampled_us = s.received_us;
     n->report = s.wall_us != 0 ? REPORT_CLOCK : REPORT_NO_CLOCK;
 }
 
@@ -117,15 +132,30 @@ static int compare_offsets(const void *a, const void *b)
            (*(const int64_t *)a < *(const int64_t *)b);
 }
 
-static void note_jump_locked(struct cluster_time *t, int64_t jump_us, uint64_t mono_us)
+static void note_jump_locked(struct cluster_time *t, const int64_t latest_us[N_GUESSES],
+                             uint64_t mono_us)
 {
+    int64_t jump_us = latest_us[GUESS_LIKELY] - t->latest_us[GUESS_LIKELY];
+
     if (t->basis == TIME_OWN_CLOCK || jump_us < -CLOCK_SKEW_WARNING_US) {
         t->provisional_until_us = mono_us + t->wait_us;
         t->correction = (struct time_correction){0};
     } else if (jump_us > CLOCK_SKEW_WARNING_US && mono_us < t->provisional_until_us) {
-        t->correction.len_us += (uint64_t)jump_us;
-        t->correction.middle_us = time_at(mono_us, t->latest_us + jump_us / 2);
+        t->correction.len_us += (uint64_t)(latest_us[GUESS_MOST] - t->latest_us[GUESS_LEAST]);
+        t->correction.middle_us = time_at(mono_us, t->latest_us[GUESS_LIKELY] + jump_us / 2);
     }
+}
+
+/* Fills t->sorted from the members whose clocks are known, and returns their number. */
+static unsigned sort_locked(struct cluster_time *t, const struct layout *l, enum guess guess)
+{
+    unsigned n = 0;
+
+    for (unsigned i = 0; i < l->n_nodes; i++)
+        if (layout_is_member(l, i) && t->nodes[i].report == REPORT_CLOCK)
+            t->sorted[n++] = t->nodes[i].offsets_us[guess];
+    qsort(t->sorted, n, sizeof(*t->sorted), compare_offsets);
+    return n;
 }
 
 /*
@@ -134,22 +164,23 @@ static void note_jump_locked(struct cluster_time *t, int64_t jump_us, uint64_t m
  */
 static void elect_locked(struct cluster_time *t, const struct layout *l, uint64_t mono_us)
 {
-    unsigned n = 0, majority = layout_n_members(l) / 2 + 1;
-    enum time_basis basis = TIME_MAJORITY;
+    unsigned majority = layout_n_members(l) / 2 + 1;
+    int64_t latest_us[N_GUESSES];
 
-    for (unsigned i = 0; i < l->n_nodes; i++) {
-        if (layout_is_member(l, i) && t->nodes[i].report == REPORT_CLOCK)
-            t->sorted[n++] = t->nodes[i].offset_us;
-        else if (layout_is_member(l, i) && t->nodes[i].report == REPORT_NO_CLOCK)
-            basis = TIME_MIXED;
+    for (enum guess guess = 0; guess < N_GUESSES; guess++) {
+        unsigned n = sort_locked(t, l, guess);
+
+        if (n < majority)
+            return;
+        t->reached_us[guess] = t->sorted[n - majority];
+        latest_us[guess] = t->sorted[majority - 1];
     }
-    if (n < majority)
-        return;
-    qsort(t->sorted, n, sizeof(*t->sorted), compare_offsets);
-    note_jump_locked(t, t->sorted[majority - 1] - t->latest_us, mono_us);
-    t->basis = basis;
-    t->reached_us = t->sorted[n - majority];
-    t->latest_us = t->sorted[majority - 1];
+    note_jump_locked(t, latest_us, mono_us);
+    memcpy(t->latest_us, latest_us, sizeof(latest_us));
+    t->basis = TIME_MAJORITY;
+    for (unsigned i = 0; i < l->n_nodes; i++)
+        if (layout_is_member(l, i) && t->nodes[i].report == REPORT_NO_CLOCK)
+            t->basis = TIME_MIXED;
 }
 
 void cluster_time_note(struct cluster_time *t, struct clock *own, const struct layout *l,
@@ -183,9 +214,11 @@ struct time_reading cluster_time_read(struct cluster_time *t, struct clock *own)
     r = (struct time_reading){.basis = t->basis, .now_us = own->wall_us(own)};
     r.latest_us = r.now_us;
     if (r.basis != TIME_OWN_CLOCK) {
-        r.skew_us = offset_of(r.now_us, mono_us) - t->reached_us;
-        r.reached_us = time_at(mono_us, t->reached_us);
-        r.latest_us = time_at(mono_us, t->latest_us);
+        r.skew_us = offset_of(r.now_us, mono_us) - t->reached_us[GUESS_LIKELY];
+        r.reached_us = time_at(mono_us, t->reached_us[GUESS_LIKELY]);
+        r.latest_us = time_at(mono_us, t->latest_us[GUESS_LIKELY]);
+        r.reached_error_us = r.reached_us - time_at(mono_us, t->reached_us[GUESS_LEAST]);
+        r.latest_error_us = time_at(mono_us, t->latest_us[GUESS_MOST]) - r.latest_us;
         r.is_provisional = mono_us < t->provisional_until_us;
         r.correction = t->correction;
     }

@@ -26,7 +26,7 @@ enum time_basis {
 
 /* The forward jumps of a provisional time. */
 struct time_correction {
-    uint64_t len_us;    /* of all together; 0: there was none */
+    uint64_t len_us;    /* of all together, at most; 0: there was none */
     uint64_t middle_us; /* of the last: what is dated earlier was dated before it */
 };
 
@@ -36,10 +36,17 @@ struct time_reading {
     uint64_t reached_us; /* a majority of the clocks show at least this; 0 with TIME_OWN_CLOCK */
     uint64_t latest_us;  /* a majority of the clocks show no more than this */
     int64_t skew_us;     /* the local wall clock minus reached_us */
+    /* Clocks are read over the network, so those two may be this much too high and too low. */
+    uint64_t reached_error_us, latest_error_us;
     /* The clocks may be behind: they have been known only briefly, or have just jumped back. */
     bool is_provisional;
     struct time_correction correction;
 };
+
+static inline uint64_t time_surely_reached_us(struct time_reading t)
+{
+    return t.reached_us - min_u64(t.reached_error_us, t.reached_us);
+}
 
 /* True if the clocks that are known leave the majority's time open. */
 static inline bool time_is_disputed(struct time_reading t)

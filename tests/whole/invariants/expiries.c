@@ -3,7 +3,6 @@
 
 #include "common/base/id_map.h"
 #include "common/client/register/expiry.h"
-#include "tests/whole/faults/faults.h"
 #include "tests/whole/report/tally.h"
 #include "tests/whole/sched/replaces.h"
 
@@ -23,12 +22,6 @@ int64_t __wrap_expiry_after(struct time_reading now, uint64_t ttl_ms)
     return expires_ns;
 }
 
-/* Unless all clocks are right, a node knows those of others only to within a round trip. */
-static uint64_t precision_us(void)
-{
-    return faults_include(SKEWS_CLOCKS) ? 2 * net_weather.delay_us : 0;
-}
-
 void check_expiry(const struct version *v)
 {
     uint64_t id, since_us, until_us, error_us;
@@ -44,7 +37,7 @@ void check_expiry(const struct version *v)
     until_us = id_map_get(&due_us, id);
     error_us = world_expiry_error_us(since_us);
     tally_add(TOPIC_WORLD, "an expiry that must be on time", error_us != VT_NEVER);
-    REQUIRE(EXPIRY, vt_now() + precision_us() >= earlier_by(until_us, error_us),
+    REQUIRE(EXPIRY, vt_now() >= earlier_by(until_us, error_us),
             "%s expires a key %.6f s before its ttl of %.3f s has passed: %s",
             v->proposer->machine->name, (double)(until_us - vt_now()) / 1e6,
             (double)(until_us - since_us) / 1e6, show_key(v->key));
