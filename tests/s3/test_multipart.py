@@ -2,6 +2,7 @@
 import hashlib
 import os
 import pathlib
+import socket
 import sys
 import zlib
 
@@ -30,6 +31,11 @@ def stored_bytes(c):
 
 def live_keys(c):
     return sum(c.http("GET", "/status", node=i).json()["live_keys"] for i in c.procs)
+
+
+def used_bytes(c):
+    """Unlike live_keys(), this counts parts."""
+    return c.http("GET", "/usage").json()["bytes"]
 
 
 def uploads(t, c, s3):
@@ -125,6 +131,19 @@ def uploads(t, c, s3):
             fails(s3.put(f"big/{key}", b"late", uploadId=upload, partNumber=1), 404, "NoSuchUpload")
         soon(lambda: live_keys(c), 3 * 4)
 
+    with t.claim("a repeated abort removes the parts that have outlived their upload"):
+        before, upload = used_bytes(c), s3.begin_upload("big/late")
+        with socket.create_connection(("127.0.0.1", c.s3_port(1))) as sender, sender.makefile("rb") as answer:
+            sender.sendall(f"PUT /big/late?partNumber=1&uploadId={upload} HTTP/1.1\r\nHost: 127.0.0.1\r\n"
+                           "Content-Length: 4\r\nExpect: 100-continue\r\n\r\n".encode())
+            eq((answer.readline().split()[1], answer.readline()), (b"100", b"\r\n"))
+            eq(s3.call("DELETE", "big/late", uploadId=upload).status, 204)
+            sender.sendall(b"late")
+            eq(answer.readline().split()[1], b"200")
+        soon(lambda: used_bytes(c), before + len(b"late"))
+        fails(s3.call("DELETE", "big/late", uploadId=upload), 404, "NoSuchUpload")
+        soon(lambda: used_bytes(c), before)
+
     with t.claim("an abandoned upload expires with its parts"):
         c.stop(5)
         c.start(5, extra=["--s3-upload-ttl", "3"])
@@ -175,6 +194,7 @@ with Claims() as claims:
             eq(client.get("old/p").headers["ETag"], md5_etag(PARTS[1]))
             assert "kvctl upgrade" in fails(client.call("POST", "old/o", uploads=""), 501, "NotImplemented")
             fails(client.get("old/o", uploadId="0123456789ab"), 404, "NoSuchUpload")
+            fails(client.call("DELETE", "old/o", uploadId="0123456789ab"), 404, "NoSuchUpload")
             eq(texts(client.get("old", uploads=""), "Upload"), [])
             assert b"kvctl upgrade" in kvctl(cluster, "token", "create", "t", "--s3", code=1).stderr
             kvctl(cluster, "upgrade")

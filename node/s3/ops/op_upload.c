@@ -98,9 +98,23 @@ static void reply_aborted(struct s3_request *rq)
     s3_reply_status(rq, 204);
 }
 
+/* Parts outlive their upload if an abort has failed halfway, or if they have arrived meanwhile. */
+static void abort_if_open(struct s3_request *rq)
+{
+    if (multipart_note_record(rq))
+        claim_abort(rq, reply_aborted);
+    else if (multipart_is_available(rq))
+        multipart_delete_parts(rq, multipart_reply_unknown);
+    else
+        multipart_reply_unknown(rq);
+}
+
 static void abort_upload(struct s3_request *rq)
 {
-    claim_abort(rq, reply_aborted);
+    struct span key = multipart_upload_key(rq);
+
+    if (key.len > 0)
+        s3_read(rq, key, WANTS_RECORD, abort_if_open);
 }
 
 const struct s3_operation op_abort_upload = {
@@ -108,7 +122,6 @@ const struct s3_operation op_abort_upload = {
     .target = TARGET_OBJECT,
     .param = "uploadId",
     .role = ROLE_READ_WRITE,
-    .needs = NEEDS_UPLOAD,
     .check = multipart_take_id,
     .run = abort_upload,
 };
