@@ -16,15 +16,16 @@ struct upload {
     } parts[PARTS_MAX];
 };
 
-/* A completion that has failed may have stored the object, and left the parts behind. */
-struct failed_completion {
-    struct failed_completion *next;
+/* A completion or an abort that has failed may have ended the upload, and left the parts behind. */
+struct failed_end {
+    struct failed_end *next;
     const struct area *area;
+    const char *method;
     struct key key, query;
     struct buf xml;
 };
 
-static struct failed_completion *failed_completions;
+static struct failed_end *failed_ends;
 
 static struct key element_of(const struct tree *t, const char *name)
 {
@@ -123,15 +124,20 @@ static void add_part(struct tree *t)
         forget(t);
 }
 
-static void note_failed_completion(const struct tree *t, struct span xml)
+static int send_end(struct tree *t, const char *method, struct span xml)
 {
-    struct failed_completion *c = malloc(sizeof(*c));
+    int err = send_for_upload(t, 0, (struct http_call){method, .body = xml});
+    struct failed_end *c;
 
+    if (err != EXCUSED)
+        return err;
+    c = malloc(sizeof(*c));
     assert(c != NULL);
-    *c = (struct failed_completion){failed_completions, t->area, key_at(t, t->upload->place),
-                                    .query = key_of("?uploadId=%s", t->upload->id.text)};
+    *c = (struct failed_end){failed_ends, t->area, method, key_at(t, t->upload->place),
+                             .query = key_of("?uploadId=%s", t->upload->id.text)};
     buf_add_span(&c->xml, xml);
-    failed_completions = c;
+    failed_ends = c;
+    return err;
 }
 
 static int send_completion(struct tree *t)
@@ -144,9 +150,7 @@ static int send_completion(struct tree *t)
         buf_addf(&xml, "<Part><PartNumber>%u</PartNumber><ETag>%s</ETag></Part>", i + 1,
                  t->upload->parts[i].etag.text);
     buf_add_str(&xml, "</CompleteMultipartUpload>");
-    err = send_for_upload(t, 0, (struct http_call){"POST", .body = buf_span(&xml)});
-    if (err == EXCUSED)
-        note_failed_completion(t, buf_span(&xml));
+    err = send_end(t, "POST", buf_span(&xml));
     buf_fini(&xml);
     return err;
 }
@@ -169,7 +173,7 @@ static void end(struct tree *t)
 {
     if (chance(850) && prepare_store(t, t->upload->place))
         complete(t);
-    else if (has_result(t, send_for_upload(t, 0, (struct http_call){.method = "DELETE"}), 0))
+    else if (has_result(t, send_end(t, "DELETE", span_of(NULL, 0)), 0))
         (void)has_result(t, send_completion(t), -ENOENT);
     forget(t);
 }
@@ -189,9 +193,9 @@ void op_upload(struct tree *t)
 }
 
 /* Returns one of the area's, which the caller frees; or NULL. */
-static struct failed_completion *take_failed_completion(const struct area *area)
+static struct failed_end *take_failed_end(const struct area *area)
 {
-    for (struct failed_completion **at = &failed_completions, *c; (c = *at) != NULL; at = &c->next)
+    for (struct failed_end **at = &failed_ends, *c; (c = *at) != NULL; at = &c->next)
         if (c->area == area) {
             *at = c->next;
             return c;
@@ -200,14 +204,14 @@ static struct failed_completion *take_failed_completion(const struct area *area)
 }
 
 /* Call when no upload is open any more, so that this changes no object. */
-static void repeat_failed_completions(struct tree *t)
+static void repeat_failed_ends(struct tree *t)
 {
-    for (struct failed_completion *c; (c = take_failed_completion(t->area)) != NULL;) {
-        struct http_call call = {"POST", c->key.text, .query = c->query.text,
+    for (struct failed_end *c; (c = take_failed_end(t->area)) != NULL;) {
+        struct http_call call = {c->method, c->key.text, .query = c->query.text,
                                  .body = buf_span(&c->xml)};
         int err = send_request(t, VIA_S3, call);
 
-        if (err != -ENOENT) /* it had not stored the object */
+        if (err != -ENOENT) /* the upload has ended without an object */
             require_success(t->actor->program, err);
         buf_fini(&c->xml);
         free(c);
@@ -235,5 +239,5 @@ void abort_uploads(struct tree *t)
             require_success(t->actor->program, err);
     }
     buf_fini(&listing);
-    repeat_failed_completions(t);
+    repeat_failed_ends(t);
 }
