@@ -20,6 +20,8 @@
 #include "fs/cache/walks.h"
 #include "fs/space/space.h"
 
+#define REFUSED_REMOVALS_MAX 64u
+
 struct fs {
     struct cluster *cluster;
     struct inode_table *inodes;
@@ -32,6 +34,10 @@ struct fs {
     uint32_t hard_ms; /* see fs_opts */
     atomic_uint n_syncing;     /* threads that wait for the kernel, see show.c */
     _Atomic uint64_t walk_refused_us; /* when an unlink or rename may last have got -ESTALE */
+    struct refused_removal {
+        _Atomic uint64_t name; /* a hash of the key and the thread; 0: none */
+        _Atomic uint64_t at_us;
+    } refused_removals[REFUSED_REMOVALS_MAX]; /* by that hash; see file/link_count.c */
     atomic_size_t base_memory; /* bytes of their versions that open files hold or prefetch */
     _Atomic(const char *) refused_feature; /* the last that core_has_format_3() logged */
     dev_t device; /* st_dev of the mount, set before the first request; 0: not known */

@@ -50,30 +50,32 @@ static bool may_be_within_walk(const struct caller *who, uint64_t event_us)
 }
 
 /*
- * The kernel repeats a call only once, so a second refusal would reach the program. The file may be
- * closed or replaced before the second try, so a refusal bars others on the whole mount until then.
+ * The kernel repeats a call only once, so a second refusal would reach the program. The second try
+ * may take any time, and find another file, so the mount keeps each refusal until then.
  */
-static bool begin_refusal(const struct caller *who, struct file *f, uint64_t name)
+static bool begin_refusal(const struct caller *who, struct fs *fs, uint64_t name)
 {
-    uint64_t last_us = f->fs->walk_refused_us;
+    struct refused_removal *r = &fs->refused_removals[name % REFUSED_REMOVALS_MAX];
+    uint64_t last_us = fs->walk_refused_us;
     uint64_t refused_us = clock_now_us() - 1; /* differs from that of any later -ESTALE */
 
     if (may_be_within_walk(who, last_us) ||
-        !atomic_compare_exchange_strong(&f->fs->walk_refused_us, &last_us, refused_us))
+        !atomic_compare_exchange_strong(&fs->walk_refused_us, &last_us, refused_us))
         return false;
-    f->links.refused_us = refused_us;
-    f->links.refused_name = name;
+    r->at_us = refused_us;
+    r->name = name;
     return true;
 }
 
-/* True if this is the second try of the file's refused removal. */
-static bool end_refusal(struct file *f, uint64_t name)
+/* True if this is the second try of a refused removal. */
+static bool end_refusal(struct fs *fs, uint64_t name)
 {
-    uint64_t refused_us = f->links.refused_us;
+    struct refused_removal *r = &fs->refused_removals[name % REFUSED_REMOVALS_MAX];
+    uint64_t refused_us = r->at_us;
 
-    if (!atomic_compare_exchange_strong(&f->links.refused_name, &name, 0))
+    if (!atomic_compare_exchange_strong(&r->name, &name, 0))
         return false;
-    (void)atomic_compare_exchange_strong(&f->fs->walk_refused_us, &refused_us, 0);
+    (void)atomic_compare_exchange_strong(&fs->walk_refused_us, &refused_us, 0);
     return true;
 }
 
@@ -83,13 +85,13 @@ int file_check_link_count(struct caller *who, struct file *f, struct span key)
     struct file_status status = file_status(f);
     uint64_t name = hash_xxh3(key) ^ (uint64_t)who->pid;
 
-    if (end_refusal(f, name) || f->fs->policy.is_sole_writer || !status.in_use ||
+    if (end_refusal(f->fs, name) || f->fs->policy.is_sole_writer || !status.in_use ||
         status.meta.n_links <= 1 || !may_be_within_walk(who, d->synced_us) ||
         may_be_within_walk(who, f->fs->walk_refused_us))
         return 0;
     /* This leaves no sync that could overtake the next lookup too. */
     (void)file_sync_kernel(f->fs, who, f, SYNC_SIZE, &status.meta);
-    if (!begin_refusal(who, f, name))
+    if (!begin_refusal(who, f->fs, name))
         return 0;
     d->looked_up_us = clock_now_us();
     who->repeats_lookup = true;

@@ -174,6 +174,23 @@ static void an_unlink_is_refused_only_once_although_its_file_is_reopened(void **
     assert_int_equal(look(b, "f").st.st_nlink, 1);
 }
 
+static void an_unlink_is_refused_only_once_although_its_second_try_is_slow(void **state)
+{
+    struct world *w = *state;
+    struct mounted *b = &w->b;
+    struct handle *h;
+
+    put_linked(w);
+    assert_int_equal(link_to(&w->a, look(&w->a, "f").id, "h"), 0);
+    h = open_synced(b);
+    assert_int_equal(look_and_unlink(b, "h"), -ESTALE);
+    b->fs->walk_refused_us = 0; /* as if that was long ago */
+    assert_int_equal(look_and_unlink(b, "g"), -ESTALE);
+    assert_int_equal(look_and_unlink(b, "g"), 0);
+    assert_int_equal(look_and_unlink(b, "h"), 0);
+    mounted_close(b, h);
+}
+
 /* An older kernel of mount a still caches f when b has linked it and overwritten it. */
 static struct handle *read_overwritten_alias(struct world *w, uint64_t *id)
 {
@@ -522,6 +539,7 @@ int main(void)
         TEST(a_file_keeps_its_inode_when_a_reused_name_becomes_its_last),
         TEST(a_retried_unlink_leaves_the_file_although_its_home_has_moved),
         TEST(an_unlink_is_refused_only_once_although_its_file_is_reopened),
+        TEST(an_unlink_is_refused_only_once_although_its_second_try_is_slow),
         TEST(a_cached_alias_does_not_lead_to_the_version_that_a_reader_keeps),
         TEST(a_container_revokes_the_alias_of_a_version_that_a_reader_keeps),
         TEST(a_rename_over_one_name_leaves_the_file_to_the_other),
