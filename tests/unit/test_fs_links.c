@@ -248,6 +248,27 @@ static void a_rename_over_one_name_leaves_the_file_to_the_other(void **state)
     assert_int_equal(look(&w->a, "g").st.st_nlink, 1);
 }
 
+static void stat_adds_unflushed_appends_to_the_newest_size(void **state)
+{
+    struct world *w = *state;
+    struct mounted *a = &w->a;
+    struct handle *mine, *theirs;
+    struct stat st;
+
+    put_linked(w);
+    testbed_follow(w->bed);
+    cache_on_live(fs_inodes(a->fs), true);
+    mine = mounted_open(a, "f", O_WRONLY | O_APPEND, NULL);
+    theirs = mounted_open(&w->b, "f", O_WRONLY | O_APPEND, NULL);
+    mounted_write(&w->b, theirs, 3, "+b");
+    mounted_close(&w->b, theirs);
+    mounted_write(a, mine, 3, "+a");
+    assert_int_equal(fs_getattr(a->fs, &a->root, look(a, "g").id, NULL, &st), 0);
+    assert_int_equal(st.st_size, 7);
+    mounted_close(a, mine);
+    assert_holds(w, "f", "old+b+a");
+}
+
 static void run_write_back(void *arg)
 {
     struct world *w = arg;
@@ -540,6 +561,7 @@ int main(void)
         TEST(a_retried_unlink_leaves_the_file_although_its_home_has_moved),
         TEST(an_unlink_is_refused_only_once_although_its_file_is_reopened),
         TEST(an_unlink_is_refused_only_once_although_its_second_try_is_slow),
+        TEST(stat_adds_unflushed_appends_to_the_newest_size),
         TEST(a_cached_alias_does_not_lead_to_the_version_that_a_reader_keeps),
         TEST(a_container_revokes_the_alias_of_a_version_that_a_reader_keeps),
         TEST(a_rename_over_one_name_leaves_the_file_to_the_other),
