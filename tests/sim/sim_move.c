@@ -522,6 +522,32 @@ static void a_mover_that_wakes_up_late_succeeds_and_disturbs_nothing(void **stat
     assert_true(n_taken_over > 20);
 }
 
+/* Another client withdraws the claim, after which the mover may still reserve the empty target. */
+static void an_exchange_that_wakes_up_late_succeeds(void **state)
+{
+    const struct record empty = {.version = {.counter = 1}, .rdev = 50};
+    bool stopped = true;
+
+    (void)state;
+    for (unsigned n = 1; stopped; n++) {
+        struct sim_client *cl = plant_tree(1, SIM_FORMAT_3, false);
+        struct stopper s = {.n_left = n, .pause_us = 5000000, .leaves = &empty};
+        struct outcome o = {0};
+        struct tree t;
+
+        put(cl, "b/x/", empty.rdev);
+        stopped = stop_mover(cl->sim, &s, &o);
+        assert_int_equal(await_move(cl, "a/", AWAIT_OR_COMPLETE), 0);
+        while (!o.done)
+            sim_step(cl->sim);
+        assert_int_equal(o.err, 0);
+        assert_string_equal(keys_of(cl), "a/ " MOVED_KEYS);
+        list_tree(cl, &t);
+        assert_int_equal(t.numbers[0], empty.rdev);
+        sim_free(cl->sim);
+    }
+}
+
 /* --- refusals --------------------------------------------------------------------------------- */
 
 static void a_move_that_is_refused_leaves_nothing_behind(void **state)
@@ -608,6 +634,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(after_a_kill_at_any_step_either_name_leads_to_the_old_tree_or_the_new),
         cmocka_unit_test(after_a_kill_at_any_step_an_exchange_has_lost_neither_directory),
         cmocka_unit_test(a_mover_that_wakes_up_late_succeeds_and_disturbs_nothing),
+        cmocka_unit_test(an_exchange_that_wakes_up_late_succeeds),
         cmocka_unit_test(of_two_renames_by_copy_the_loser_takes_its_copy_back),
         cmocka_unit_test(crossing_and_nested_moves_leave_a_tree),
         cmocka_unit_test(the_tree_is_whole_after_faults),

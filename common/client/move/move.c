@@ -63,6 +63,7 @@ struct move {
     bool is_mover; /* otherwise it has taken the move over */
     enum step step;
     unsigned n_attempts;
+    bool has_reserved; /* an attempt has replaced the target's marker */
 
     uint64_t claim_id, number;
     struct record_copy source, target; /* as last seen */
@@ -161,6 +162,14 @@ static int add_forward(const struct record *cur, uint64_t number, struct span to
     return notes->err;
 }
 
+/* An attempt that was withdrawn leaves its reservation, or nothing, in place of that directory. */
+static bool is_exchanged_directory(const struct move *m, const struct record *cur)
+{
+    if (!record_is_live(cur) || marker_origin(cur).number == m->number)
+        return m->has_reserved;
+    return cur->rdev == m->args.leaves->rdev;
+}
+
 /* The target has no number yet, since programs take two directories with one number for one. */
 static int reserve_edit(struct move *m, const struct record *cur, struct draft *next)
 {
@@ -171,7 +180,7 @@ static int reserve_edit(struct move *m, const struct record *cur, struct draft *
 
     if (!is_as_seen(cur, &m->target.rec))
         return OBSTRUCTED;
-    if (leaves != NULL && (!record_is_live(cur) || cur->rdev != leaves->rdev))
+    if (leaves != NULL && !is_exchanged_directory(m, cur))
         return -ENOENT;
     err = marker_set_origin(source->attrs, origin, &m->attrs);
     if (err == 0 && leaves != NULL && leaves->rdev != 0)
@@ -274,6 +283,7 @@ static void on_written(void *arg, struct write_result *res)
 
     if (m->args.wrote != NULL)
         m->args.wrote(m->args.ctx, written_key(m), res);
+    m->has_reserved |= m->step == STEP_RESERVE && err == 0;
     if (m->step == STEP_CLAIM || (m->step == STEP_COMMIT && err == 0)) {
         record_copy_fini(&m->source);
         m->source = res->rec;
