@@ -107,7 +107,7 @@ static int64_t clamp(int64_t value, int64_t least, int64_t most)
 /*
  * The node read its clock between sent_us and received_us, which bounds the offset. The estimate
  * moves only as far as these bounds require, so a slow call costs no precision. The first estimate
- * is the local wall clock. Earlier bounds still hold, apart from drift, unless the clock has jumped.
+ * is the local wall clock. Earlier bounds still hold, but for drift, unless the clock has jumped.
  */
 static void estimate(struct node_clock *n, struct clock *own, struct clock_sample s)
 {
