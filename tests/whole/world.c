@@ -273,12 +273,15 @@ bool world_may_trust_wrong_time(uint64_t since_us)
            (world.clock_wait_s != 0 && episode_touches(&world.clocks_behind, since_us));
 }
 
+/*
+ * http.md, Expiry: keys keep the time that most clocks gave them, unless NTP sets those forward "by
+ * over 2 s", and "A node forgets that correction when it restarts".
+ */
 uint64_t world_expiry_error_us(uint64_t dated_us)
 {
     if (world_may_trust_wrong_time(dated_us))
         return VT_NEVER;
     if (!episode_touches(&world.clocks_behind, dated_us))
         return 0;
-    /* A node that has started since does not know that the clocks have jumped. */
     return world.node_started_us + VT_S > dated_us ? VT_NEVER : world.unnoticed_step_us;
 }

@@ -83,7 +83,8 @@ struct node {
     struct vt_process *process; /* NULL: it is down */
     struct episode impaired; /* it may not count towards a quorum, unless only for lack of room */
     struct episode full, wiped;
-    unsigned n_losses; /* wipes, reverts and damages that it has not yet made up for */
+    uint64_t started_us; /* most recently */
+    unsigned n_losses;   /* wipes, reverts and damages that it has not yet made up for */
     enum { DISK_LATEST, DISK_REVERTED, DISK_SUPERSEDED } age; /* an old disk has its old config */
     bool is_manipulated; /* a fault is stopping, starting or pausing it */
 };
@@ -137,7 +138,7 @@ struct world {
     struct episode disruption;        /* an outage that may affect any replica set */
     struct episode lagging_node;      /* its messages or its disk are late */
     struct timeline slow_transfers;   /* a long message was moving over a slow link */
-    struct episode full, slow_node, clocks_ahead, clocks_behind;
+    struct episode full, damage, slow_node, clocks_ahead, clocks_behind;
     bool has_changed_ring, has_skewed_mount;
     uint64_t unnoticed_step_us; /* the sum of the corrections that nodes take for noise */
     uint64_t node_started_us;   /* most recently */

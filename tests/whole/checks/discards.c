@@ -9,8 +9,7 @@
 #include "tests/whole/checks/history.h"
 #include "tests/whole/checks/leases.h"
 #include "tests/whole/checks/reach.h"
-#include "tests/whole/faults/faults.h"
-#include "tests/whole/invariants/findings.h"
+#include "tests/whole/checks/staging.h"
 #include "tests/whole/machines/mounts.h"
 #include "tests/whole/sched/replaces.h"
 #include "tests/whole/trees/trees.h"
@@ -47,16 +46,20 @@ static struct file_ref file_of(const struct mishap *m)
 
 /* --- causes that are known at once --- */
 
-/* The nodes keep blocks that were sent ahead unless their lease ends, or a power cut takes them. */
+/*
+ * outages.md, `unstorable`: "Data that the mount had uploaded ahead of the flush has expired or is
+ * damaged". configuration.md on a short `--block-lease`: "open files and uploads may lose data".
+ */
 static bool may_be_unstorable(const struct session *s, struct file_ref file)
 {
     bool has_met_outage = may_have_lacked_quorum(s->seat, s->started_us);
 
-    if (has_upload_expired(s->started_us))
+    if (has_upload_expired(s, file) ||
+        (world.block_lease_s != 0 && file_has_met(file, FILE_WRITTEN, s, s->started_us)))
         return true;
-    if (world.block_lease_s != 0 || faults_include(DAMAGES_DATA))
-        return has_met_outage || file_has_met(file, FILE_WRITTEN, s, s->started_us);
-    return has_met_outage && world.node_started_us > s->started_us;
+    return has_met_outage && has_uploaded(s, file) &&
+           (world.block_lease_s != 0 || episode_touches(&world.damage, s->started_us) ||
+            world.node_started_us > s->started_us);
 }
 
 /* outages.md, `file-replaced`: "or a call of this mount did so after it had failed". */
@@ -77,10 +80,10 @@ static bool is_explained_at_once(const struct session *s, const struct loss *los
     switch (loss->cause) {
     case LOSS_LOCK_REVOKED: /* a mount that stops gives its locks up */
         return may_have_lost_lease(s->seat, s->started_us) || s->state != SESSION_MOUNTED;
-    case LOSS_FILE_REPLACED:
+    case LOSS_FILE_REPLACED: /* mount.md, A node's response is lost: it "can be inconclusive" */
         return file_has_met(file, FILE_OVERWRITTEN, s, s->started_us) ||
                name_may_be_taken(file, s) || has_failed_to_remove(s, file) ||
-               (may_have_lacked_quorum(s->seat, s->started_us) && /* the retry is inconclusive */
+               (may_have_lacked_quorum(s->seat, s->started_us) &&
                 file_has_met(file, FILE_WRITTEN, s, s->started_us));
     case LOSS_UNSTORABLE:
         return may_be_unstorable(s, file);
@@ -152,7 +155,7 @@ void discards_check(const struct session *s)
                     (double)m->ended_us / 1e6);
 }
 
-/* --- what a discard excuses --- */
+/* --- what a discard excuses: mount.md, When a flush fails --- */
 
 static bool is_reported_as(const struct mishap *discard, int err)
 {

@@ -1,9 +1,9 @@
 /*
  * durations.c - checks how long a mount takes to answer one request of the kernel.
  *
- * Each step of a call waits for one `timeout`. So a call gets that long, and as long again for each
- * time that a quorum may have come back. The time of slow transfers does not count, nor with `hard`
- * that of outages.
+ * mount.md, Errors: "Each step of a call has its own `timeout`, so a call can take longer to fail
+ * if the quorum comes and goes. It also waits while a transfer makes progress, or while other
+ * writers have their turns." With `hard`, the time of outages does not count either.
  */
 #include <string.h>
 
@@ -71,8 +71,8 @@ static bool may_have_had_late_quorum(uint64_t since_us)
 }
 
 /*
- * A directory's rename needs each file below it, for which the mount takes turns with others.
- * These may be completing the same rename, which any call on the directory waits for.
+ * mount.md, Renaming a directory: "kvfs must rename every file below the directory", for which it
+ * takes turns with others, and "calls inside the directory wait until the rename is complete".
  */
 static bool has_awaited_turns_of_rename(const struct answered *r)
 {

@@ -6,7 +6,7 @@
 
 #include "tests/whole/sched/vt.h"
 
-/* How long clients may take to notice that a fault has ended. */
+/* limits.md: how long clients may take to notice that a fault has ended. */
 #define EPISODE_AFTERMATH_US (3 * VT_S)
 
 static inline uint64_t earlier_by(uint64_t us, uint64_t span_us)

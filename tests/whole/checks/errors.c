@@ -8,9 +8,9 @@
 #include "common/base/text.h"
 #include "tests/whole/checks/discards.h"
 #include "tests/whole/checks/history.h"
+#include "tests/whole/checks/staging.h"
 #include "tests/whole/checks/verdict.h"
 #include "tests/whole/faults/faults.h"
-#include "tests/whole/invariants/findings.h"
 #include "tests/whole/machines/disk.h"
 #include "tests/whole/machines/mounts.h"
 #include "tests/whole/report/tally.h"
@@ -18,6 +18,7 @@
 
 /* --- errors --- */
 
+/* mount.md, Errors: "A call that finds no quorum fails". http.md, Errors: 503. */
 static bool is_outage(const struct attempt *a)
 {
     if (a->session != NULL)
@@ -26,7 +27,7 @@ static bool is_outage(const struct attempt *a)
            episode_touches(&a->gateway->impaired, a->since_us);
 }
 
-/* The calls of a hard mount wait for longer than any run lasts. */
+/* outages.md: "With `hard`, a call waits for up to an hour", which is longer than any run. */
 static bool must_wait(const struct session *s)
 {
     return s != NULL && s->seat->mode == MODE_HARD && s->state == SESSION_MOUNTED;
@@ -37,7 +38,7 @@ static uint64_t back_to_start_of(const struct episode *e, uint64_t us)
     return episode_touches(e, us) ? min_u64(e->begun_us, us) : us;
 }
 
-/* In an outage, a mount admits writes by the room that the nodes reported last. */
+/* mount.md, Errors: the disks "were full when the nodes last responded". */
 static uint64_t room_known_us(const struct attempt *a)
 {
     uint64_t us = a->since_us;
@@ -50,18 +51,33 @@ static uint64_t room_known_us(const struct attempt *a)
     return us;
 }
 
+/* operating.md, A full disk: writes fail, as does what needs more of the reserve than is left. */
 static bool is_lack_of_room(const struct attempt *a)
 {
     if (!episode_touches(&world.full, room_known_us(a)))
         return false;
-    /* Write-behind fails its deletions and barriers too, and all changes depend on earlier ones. */
+    /* writebehind.md: "barriers and new changes fail. [...] Even deletions fail then". */
     if (a->effect == STORES || (a->session != NULL && mode_is_write_behind(a->session->seat->mode)))
         return true;
     return disks_shortages().of_reserve_us >= a->since_us ||
            (a->effect == READS && disks_shortages().of_value_us >= a->since_us);
 }
 
-/* Nodes free a replaced value early with short leases, on full disks, or when they restart. */
+/* limits.md: "restarts of a majority of its replicas" free an old version. */
+static bool may_quorum_have_restarted(uint64_t since_us)
+{
+    unsigned n_started = 0;
+
+    for (const struct node *n = world.nodes; n < world.nodes + NODES_MAX; n++)
+        n_started += n->started_us > since_us;
+    return n_started > world.replicas_min / 2;
+}
+
+/*
+ * mount.md, Open files: readers "get `ESTALE` only if the nodes have freed that version", as when
+ * "the nodes' disks ran low". http.md, Limits says the same of downloads. configuration.md on a
+ * short `--block-lease`: "open files and uploads may lose data".
+ */
 static bool may_have_freed_blocks(const struct attempt *a)
 {
     uint64_t since_us = a->file.since_us;
@@ -72,51 +88,85 @@ static bool may_have_freed_blocks(const struct attempt *a)
            file_has_met(a->file, fate, NULL, earlier_by(since_us, world.timeout_s * VT_S)) &&
            (world.block_lease_s != 0 ||
             episode_touches(&world.full, earlier_by(since_us, FULL_AFTERMATH_US)) ||
-            world.node_started_us >= since_us);
+            may_quorum_have_restarted(since_us));
 }
 
-/* A mount renews the blocks that it has sent ahead too rarely for a short lease. */
+/* The same sentence of configuration.md: uploads are renewed too rarely for a short lease. */
 static bool may_have_lost_upload(const struct attempt *a)
 {
-    return a->session != NULL && a->effect != LOOKS_UP && has_upload_expired(a->file.since_us);
+    return a->session != NULL && a->effect != LOOKS_UP && has_upload_expired(a->session, a->file);
+}
+
+/* verbs: separated by spaces. */
+static bool is_call_of(const struct attempt *a, const char *verbs)
+{
+    struct span what = span_str(a->what), verb = text_until(&what, ' ');
+
+    for (struct span rest = span_str(verbs); rest.len > 0;)
+        if (span_eq(text_until(&rest, ' '), verb))
+            return true;
+    return false;
 }
 
 static bool may_release_lock(const struct attempt *a)
 {
-    struct span rest = span_str(a->what), verb = text_until(&rest, ' ');
-
-    return a->locked_us != 0 && (text_is(verb, "unlock") || text_is(verb, "close") ||
-                                 text_is(verb, "lock") || text_is(verb, "trylock"));
+    return a->locked_us != 0 && is_call_of(a, "unlock close lock trylock");
 }
 
-/* With write-behind, a barrier reports the conflicts and losses of all files. */
+/* writebehind.md, Barriers. A write is one if its descriptor has O_SYNC, which is unknown here. */
+static bool may_be_barrier(const struct attempt *a)
+{
+    return may_release_lock(a) ||
+           is_call_of(a, "fsync fdatasync ioctl write writev append appendv");
+}
+
+/* mount.md, When a flush fails: "Each open descriptor of the file gets an error once". */
 static bool may_report_loss(const struct attempt *a, int err)
 {
     const struct session *s = a->session;
 
-    /* The release of a lock also flushes appends to other files, but does not discard them. */
+    /* mount.md, Locks: a release "first flushes the guarded changes", and reports their errors. */
     if (err == -ESTALE && may_release_lock(a) && trees_have_orphan(s))
         return true;
     if (s == NULL || s->n_setbacks == 0)
         return false;
-    if (mode_is_write_behind(s->seat->mode) && (err == -EIO || err == -ESTALE))
+    /* writebehind.md: "The next barrier fails with `ESTALE` after a conflict, and with `EIO`". */
+    if (mode_is_write_behind(s->seat->mode) && (err == -EIO || err == -ESTALE) && may_be_barrier(a))
         return true;
-    /* The release of a lock flushes the other files that it guards, and reports their loss. */
     if (may_release_lock(a) && has_discarded_since(s, a->since_us, err))
         return true;
     return a->effect != LOOKS_UP && discard_explains(s, a->file, err);
 }
 
-/* Callers that the mount cannot see count as one holder. */
+/*
+ * mount.md, Losing a lock: "its guarded writes fail with `EIO`". In a container, kvfs "treats them
+ * all as the holder of the lock". failover.md: for a lost tree, "that covers every process".
+ */
 static bool may_have_lost_lock(const struct attempt *a)
 {
     const struct session *s = a->session;
 
     if (s == NULL)
         return false;
-    if (s->seat->area->kind != AREA_SHARED || (s->seat->kernel.hides_callers && s->has_locked))
+    if (s->seat->area->kind == AREA_EXCLUSIVE)
+        return may_have_lost_lease(s->seat, s->started_us);
+    if (a->effect == LOOKS_UP)
+        return false;
+    if (s->seat->kernel.hides_callers && s->has_locked)
         return may_have_lost_lease(s->seat, s->started_us);
     return a->locked_us != 0 && may_have_lost_lease(s->seat, a->locked_us);
+}
+
+/* limits.md: "a read fails with `EIO` if the only copies in reach are damaged". */
+static bool may_reach_only_damage(const struct attempt *a)
+{
+    return a->effect != LOOKS_UP && episode_touches(&world.damage, a->since_us) && is_outage(a);
+}
+
+/* outages.md, Stopping kvfs: "It gives running calls 5 s to finish". */
+static bool is_ending(const struct session *s)
+{
+    return s != NULL && s->state > SESSION_MOUNTED;
 }
 
 static bool is_explained(const struct attempt *a, int err)
@@ -128,18 +178,18 @@ static bool is_explained(const struct attempt *a, int err)
     switch (-err) {
     case EHOSTDOWN:
         return is_outage(a) && !must_wait(s);
-    case EBUSY:
-        return vt_now() - a->since_us >= CONTENTION_TIMEOUTS * VT_S * world.timeout_s;
+    case EBUSY: /* mount.md, Many writers: "has not got its turn after one minute" */
+        return vt_now() - a->since_us >= CONTENTION_TIMEOUTS * VT_S * world.timeout_s &&
+               !must_wait(s);
     case ENOSPC:
         return is_lack_of_room(a);
     case EIO:
-        return (a->effect != LOOKS_UP && faults_include(DAMAGES_DATA) && is_outage(a)) ||
-               may_have_lost_lock(a) || (s != NULL && s->state > SESSION_MOUNTED);
-    case EROFS:
+        return may_reach_only_damage(a) || may_have_lost_lock(a) || is_ending(s);
+    case EROFS: /* writebehind.md: without its tree, a mount "fails new changes with `EROFS`" */
         return s != NULL && s->has_lost_tree;
     case ENOTCONN:
-    case EINTR:
-        return s != NULL && (s->state > SESSION_MOUNTED || s->has_lost_tree);
+    case EINTR: /* failover.md: "The mount logs `tree-lost` and exits" */
+        return is_ending(s) || (s != NULL && s->has_lost_tree);
     default:
         return may_have_freed_blocks(a) || may_have_lost_upload(a);
     }
@@ -203,7 +253,10 @@ static bool is_on_superseded_disk(void)
     return false;
 }
 
-/* Until it learns the layout, an empty node goes by a newer cluster.json than others have read. */
+/*
+ * operating.md, When cluster.json differs: programs with different rings "log `ring-differs`".
+ * Until it learns the layout, an empty node goes by a newer cluster.json than others have read.
+ */
 static bool may_have_other_ring(struct span details)
 {
     struct span name = text_until(&details, ' ');

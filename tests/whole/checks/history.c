@@ -106,6 +106,7 @@ static void confirm(struct change *c)
     c->stored_us = min_u64(c->stored_us, vt_now());
 }
 
+/* outages.md, What the mount discards. writebehind.md, Lost data: that affects other files too. */
 static void show(struct change *c)
 {
     if (c->n_setbacks != c->by->n_setbacks &&
@@ -200,13 +201,13 @@ static bool precedes(const struct change *a, const struct change *b)
            (a->by != NULL && a->by == b->by && a->shown_us < b->begun_us);
 }
 
-/* In a container, all programs count as a lock's holder, so any unlock publishes an overwrite. */
+/* mount.md, In a container: "An unlock can publish another program's unfinished overwrite". */
 static bool may_be_split(const struct change *c)
 {
     return c->by != NULL && c->by->seat->kernel.hides_callers && c->by->has_locked;
 }
 
-/* A mount that is stopped also publishes what a program has written so far. */
+/* mount.md, Overwriting a file: a stopped kvfs "publishes what has been written so far". */
 static bool may_be_cut_short(const struct change *c, const struct view *v)
 {
     if (may_be_split(c) && c->stored_us >= v->horizon_us)
@@ -248,7 +249,7 @@ static bool is_overlay(struct span bytes, const struct change *above, const stru
     return bytes.len >= bottom.len && bytes.len <= max_u64(top.len, bottom.len);
 }
 
-/* The rest of a split overwrite is written in place, so it lands in any concurrent one. */
+/* The "remaining writes appear as they are flushed", so they land in any concurrent overwrite. */
 static const struct change *find_split(const struct register_model *r, const struct view *v,
                                        struct span bytes)
 {
@@ -302,7 +303,7 @@ struct change *log_begin(struct log_model *l, struct session *by, size_t len)
     return change_new(l, &l->newest, by, len);
 }
 
-/* Once a successor has looked, a former holder's change must not arrive, unless by write-behind. */
+/* failover.md: "A delayed write cannot change a file that the new holder has seen". */
 static void note_absent(const struct view *v, struct change *c)
 {
     if (v->by != NULL && v->by->seat->mode == MODE_EXCLUSIVE && c->by != NULL &&
@@ -310,7 +311,10 @@ static void note_absent(const struct view *v, struct change *c)
         c->absent_us = min_u64(c->absent_us, vt_now());
 }
 
-/* While a mount cannot flush its appends, it shows them where they may not end up. */
+/*
+ * mount.md, A program reads its own mount's appends: if "the flush fails", the reader finds them at
+ * the end, and "they move to a later offset".
+ */
 static bool may_have_moved(const struct log_model *l, const struct view *v)
 {
     for (const struct change *c = l->newest; v->n_pieces > 1 && c != NULL; c = c->older)
@@ -321,7 +325,7 @@ static bool may_have_moved(const struct log_model *l, const struct view *v)
     return false;
 }
 
-/* The kernel may keep the size from before a flush that has moved the mount's own append. */
+/* The same section: "the reader may reach the end of the file in the middle of an append". */
 static bool may_end_with(const struct log_model *l, const struct view *v, struct span rest)
 {
     bool meets_flush = false, is_start = false;

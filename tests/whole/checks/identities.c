@@ -5,6 +5,7 @@
 
 #include "common/base/hash.h"
 #include "common/base/hash_table.h"
+#include "common/base/id_map.h"
 #include "common/base/minmax.h"
 #include "common/proto/attrs/marker.h"
 #include "common/proto/key_class.h"
@@ -34,9 +35,10 @@ struct naming {
     struct hash_link link; /* by the hash of the key */
     struct identity *file;
     const struct session *by;
-    uint64_t seq, from_us;
+    uint64_t first_seq, seq, from_us;
     uint64_t renamed_seq; /* the last value of seq from which the file was renamed; 0: none */
     uint64_t until_us; /* when the second later record without the file was proposed, or VT_NEVER */
+    struct occurrence left;    /* the file has been renamed or removed */
     uint64_t claimed_until_us; /* of a marker, by a rename; VT_NEVER: it still is */
 };
 
@@ -48,6 +50,7 @@ struct rivalry {
 };
 
 static struct hash_table ids, groups, namings, rivalries;
+static struct id_map helped_us; /* by the hash of a directory's marker */
 
 static struct naming *next_naming(struct span key, struct naming *after)
 {
@@ -102,10 +105,15 @@ static void note_claim(struct naming *n, bool is_claimed)
     n->claimed_until_us = is_claimed ? VT_NEVER : min_u64(n->claimed_until_us, vt_now());
 }
 
+static void note_occurrence(struct occurrence *o, const struct session *by)
+{
+    *o = (struct occurrence){by, vt_now(), o->by == by ? o->by_other_us : o->at_us};
+}
+
 static void note_fate(struct identity *file, enum file_fate fate, const struct session *by)
 {
     for (struct occurrence *o = file->fates; o <= file->fates + fate; o++)
-        *o = (struct occurrence){by, vt_now(), o->by == by ? o->by_other_us : o->at_us};
+        note_occurrence(o, by);
 }
 
 /* NULL: the record is a tombstone, or an alias of no known file. */
@@ -155,6 +163,7 @@ static void note_departure(struct naming *n, const struct session *by, const str
     struct span to;
 
     note_claim(n, false);
+    note_occurrence(&n->left, by);
     if (rec->seq > n->seq + 1)
         n->until_us = vt_now();
     if (record_forward(rec, n->file->by_id.hash, &to))
@@ -173,12 +182,16 @@ void identities_note_proposal(const struct session *by, struct span key, const s
             own = n;
         else if (rec->seq >= n->seq)
             note_departure(n, by, rec);
+    if (by != NULL &&
+        (!record_is_live(rec) || (own != NULL && own->by != by && own->first_seq == rec->seq)))
+        (void)id_map_set(&helped_us, hash_xxh3(key_parent(key)), vt_now());
     if (file == NULL || (own != NULL && rec->seq < own->seq))
         return;
     if (own == NULL) {
         own = malloc(sizeof(*own));
         assert(own != NULL);
         *own = (struct naming){.file = file, .by = by, .from_us = vt_now(), .until_us = VT_NEVER};
+        own->first_seq = rec->seq;
         hash_table_add(&namings, &own->link, hash_xxh3(key));
     }
     own->seq = rec->seq;
@@ -229,6 +242,20 @@ unsigned count_renames(struct file_ref file, const struct session *except, uint6
         most = count > most ? count : most;
     }
     return most;
+}
+
+bool has_path_changed(struct span key, const struct session *except, uint64_t after_us)
+{
+    for (; key.len > 0; key = key_parent(key))
+        for (struct naming *n = NULL; (n = next_naming(key, n)) != NULL;)
+            if (last_us_except(&n->left, except) > after_us || n->claimed_until_us > after_us)
+                return true;
+    return false;
+}
+
+bool may_mount_have_helped(struct span marker, uint64_t after_us)
+{
+    return id_map_get(&helped_us, hash_xxh3(marker)) > after_us;
 }
 
 bool name_may_be_taken(struct file_ref file, const struct session *creator)

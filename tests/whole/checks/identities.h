@@ -28,6 +28,10 @@ bool has_taken_turns_below(struct span marker, const struct session *s, uint64_t
 bool was_being_renamed(struct span marker, uint64_t after_us);
 /* Returns how often clients other than `except` have renamed one such file since after_us. */
 unsigned count_renames(struct file_ref file, const struct session *except, uint64_t after_us);
+/* True if a client other than `except` has moved or removed the key or a directory above it. */
+bool has_path_changed(struct span key, const struct session *except, uint64_t after_us);
+/* True if a mount may have completed another process's creation or removal in the directory. */
+bool may_mount_have_helped(struct span marker, uint64_t after_us);
 /* True if a new file may have lost its name or its directory to another client. */
 bool name_may_be_taken(struct file_ref file, const struct session *creator);
 bool may_be_one_file(struct file_ref a, struct file_ref b);

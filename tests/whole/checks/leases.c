@@ -9,7 +9,10 @@
 #include "tests/whole/machines/disk.h"
 #include "tests/whole/report/tally.h"
 
-/* Shares of `lock_lease`, in percent. The last renewal may precede an outage by 2 s of 15. */
+/*
+ * locks.md, Failures: "If the renewals stop for 15 s", other mounts may take the locks. These are
+ * shares of that time, in percent. The last renewal may precede an outage by 2 s of 15.
+ */
 #define UNCHANGED_MIN 90U
 #define OUT_OF_REACH_MIN 70U
 

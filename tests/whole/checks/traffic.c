@@ -7,6 +7,7 @@
 #include "tests/whole/checks/identities.h"
 #include "tests/whole/checks/leases.h"
 #include "tests/whole/checks/reach.h"
+#include "tests/whole/checks/staging.h"
 #include "tests/whole/machines/mounts.h"
 #include "tests/whole/sched/replaces.h"
 
@@ -29,5 +30,7 @@ void __wrap_message_encode(struct buf *out, const struct message *m)
         leases_sample(previous_us);
     if (m->kind == MSG_ACCEPT)
         note_proposal(m->key, &m->record);
+    else if (m->kind == MSG_STAGE)
+        staging_note_upload(session_of_thread(), m->key);
     __real_message_encode(out, m);
 }

@@ -123,7 +123,9 @@ bool damage_data(void)
         return false;
     trace(TRACE_CALLS, "FAULT: a bit flips on the disk of %s", n->machine->name);
     begin_loss(n, LOSS_DAMAGE);
+    episode_begin(&world.damage);
     await_intact_disk(n);
+    episode_end(&world.damage);
     end_loss(n);
     return true;
 }

@@ -113,8 +113,8 @@ static void note_slow_transfer(uint64_t since_us)
 }
 
 /*
- * KNOWN: a small value travels in each PROMISE and ACCEPT, whose deadline no progress extends. With
- * more than three replicas, the slowest links cannot carry all those copies within a timeout.
+ * KNOWN: a small value travels in each PROMISE and ACCEPT, whose deadline no progress extends.
+ * mount.md, Errors: "down to about 1 Mbit/s with three replicas, or 3 Mbit/s with more".
  */
 static unsigned lowest_mbit(void)
 {

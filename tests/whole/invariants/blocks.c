@@ -9,17 +9,17 @@
 
 #include "common/base/hash.h"
 #include "common/base/minmax.h"
-#include "tests/whole/invariants/findings.h"
+#include "tests/whole/checks/staging.h"
 #include "tests/whole/invariants/mirror.h"
 
 #define DEFAULT_LEASE_S 60U
 
 struct block_copy {
     bool is_present;
-    bool is_staged;       /* and nothing has named it since */
-    unsigned n_referrers; /* records and index blocks */
-    uint64_t n_syncs;     /* of the disk, before it was stored */
-    uint64_t leased_us;   /* 0: never */
+    const struct stored_key *staged_for; /* NULL once something has named it */
+    unsigned n_referrers;                /* records and index blocks */
+    uint64_t n_syncs;                    /* of the disk, before it was stored */
+    uint64_t leased_us;                  /* 0: never */
 };
 
 struct stored_block {
@@ -31,7 +31,6 @@ struct stored_block {
 
 static struct hash_table blocks;
 static uint64_t n_syncs[NODES_MAX];
-static uint64_t upload_expired_us; /* most recently; 0: never */
 
 static struct stored_block *block_named(struct block_ref ref)
 {
@@ -53,7 +52,7 @@ static struct stored_block *block_named(struct block_ref ref)
 static void end_lease(struct block_copy *c)
 {
     c->leased_us = 0;
-    c->is_staged = false;
+    c->staged_for = NULL;
 }
 
 static void set_present(unsigned node, struct stored_block *b, bool is_present)
@@ -99,19 +98,15 @@ void observe_block_drop(const struct vt_machine *m, struct block_ref ref)
     uint64_t leased_us = b->copies[node].leased_us;
     uint64_t lease_s = world.block_lease_s != 0 ? world.block_lease_s : DEFAULT_LEASE_S;
 
+    /* operating.md, A full disk: deleted data is freed "at once if the disk is full". */
     if (leased_us != 0 && !episode_touches(&world.nodes[node].full,
                                            leased_us - min_u64(leased_us, FULL_AFTERMATH_US)))
         REQUIRE(SAFE_TO_SHARE, vt_now() >= leased_us + lease_s * VT_S,
                 "%s frees a block of level %u that was leased at %.6f s", m->name, ref.level,
                 (double)leased_us / 1e6);
-    if (b->copies[node].is_staged && world.block_lease_s != 0)
-        upload_expired_us = vt_now();
+    if (b->copies[node].staged_for != NULL && world.block_lease_s != 0)
+        staging_note_expiry(b->copies[node].staged_for->name);
     set_present(node, b, false);
-}
-
-bool has_upload_expired(uint64_t since_us)
-{
-    return upload_expired_us > since_us;
 }
 
 void observe_block_undo(const struct vt_machine *m, struct block_ref ref, bool is_present)
@@ -138,12 +133,13 @@ void blocks_note_lease(unsigned node, struct block_ref ref, uint64_t since_us)
     c->leased_us = max_u64(c->leased_us, since_us);
 }
 
-void blocks_note_staged(unsigned node, struct block_ref ref, uint64_t since_us)
+void blocks_note_staged(unsigned node, const struct stored_key *k, struct block_ref ref,
+                        uint64_t since_us)
 {
     struct block_copy *c = &block_named(ref)->copies[node];
 
-    c->is_staged = c->n_referrers == 0;
-    if (c->is_staged)
+    c->staged_for = c->n_referrers == 0 ? k : NULL;
+    if (c->staged_for != NULL)
         blocks_note_lease(node, ref, since_us);
 }
 

@@ -6,7 +6,5 @@
 
 /* True if another mount has revoked the tenancy of this one. */
 bool has_lost_tenancy(const struct vt_process *mount);
-/* True if a short lease has ended since then, on a block that was staged but never committed. */
-bool has_upload_expired(uint64_t since_us);
 
 #endif

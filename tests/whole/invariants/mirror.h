@@ -175,7 +175,8 @@ void blocks_note_root(unsigned node, const struct stored_key *k, struct block_re
                       struct block_ref to);
 void blocks_note_lease(unsigned node, struct block_ref ref, uint64_t since_us);
 /* The lease of a staged block ends when an index block or an ACCEPT names it. */
-void blocks_note_staged(unsigned node, struct block_ref ref, uint64_t since_us);
+void blocks_note_staged(unsigned node, const struct stored_key *k, struct block_ref ref,
+                        uint64_t since_us);
 void blocks_end_lease(unsigned node, struct block_ref ref);
 bool block_is_synced(unsigned node, struct block_ref ref);
 void blocks_forget(unsigned node);

@@ -32,7 +32,10 @@ static unsigned holders_of(const struct stored_key *k, const struct version *v)
     return nodes;
 }
 
-/* A full node may skip the keys that it had before. The check of quorums covers those. */
+/*
+ * operating.md, A full disk: "writes succeed with two copies". So a full node may skip the keys
+ * that it had before. The check of quorums covers those.
+ */
 static bool may_skip(unsigned node, const struct layout *l, const struct stored_key *k)
 {
     return (replicas_in(l, l->ring, k) & NODE_BIT(node)) &&

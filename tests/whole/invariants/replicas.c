@@ -103,7 +103,7 @@ static void check_staged(unsigned node, const struct replica_request *rq)
     while (is_prompt && block_list_next(&list, &b)) {
         REQUIRE(DURABLE, block_is_synced(node, b.ref), "node%u confirms blocks before their sync",
                 node);
-        blocks_note_staged(node, b.ref, arrival_us(rq));
+        blocks_note_staged(node, key_named(rq->m.key), b.ref, arrival_us(rq));
     }
 }
 

@@ -133,7 +133,7 @@ static bool awaits_quorum(const struct session *s)
            (s->seat->mode == MODE_HARD || s->seat->area->kind == AREA_EXCLUSIVE);
 }
 
-/* A stop fails the calls under way, and so may lose their changes. */
+/* outages.md, Stopping kvfs: "It logs each file whose changes are lost, and exits with 32". */
 static bool may_exit_with_error(const struct session *s)
 {
     return s->state == SESSION_KILLED || s->has_lost_tree || s->n_setbacks > 0 ||

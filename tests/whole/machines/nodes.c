@@ -125,7 +125,7 @@ void node_start(struct node *n)
     struct buf options = {0};
 
     assert(n->process == NULL);
-    world.node_started_us = vt_now();
+    world.node_started_us = n->started_us = vt_now();
     add_option(&options, "clock-wait", world.clock_wait_s);
     add_option(&options, "block-lease", world.block_lease_s);
     add_option(&options, "tombstone-age", world.tombstone_age_s);

@@ -8,7 +8,7 @@
 #define PIECE_LEN (1U << 20)
 #define SPLIT_CALLS_MAX 10U
 #define BUFFERS_MAX 1024U
-#define PAUSE_MAX_US (100 * VT_MS) /* after which the mount may take a call for ended */
+#define PIECE_PAUSE_US (20 * VT_MS)
 #define IN_MEMORY_LEN (60U << 10)
 #define LONG_WRITES_MAX 3U
 #define LOG_LEN_MAX (2500U << 10) /* then the writers begin the next log */
@@ -95,6 +95,12 @@ static void append_line(struct logs *l, unsigned i, struct descriptor *d)
         check_one(l, i, p);
 }
 
+/* mount.md, Very large appends: one may be split if it "takes over 10 s", in a container 2 s. */
+static uint64_t whole_for_us(const struct program *p)
+{
+    return (p->session->seat->kernel.hides_callers ? 2 : 10) * VT_S;
+}
+
 /* One call that the kernel splits: a write of over 1 MiB, or a writev of very many buffers. */
 static int write_in_pieces(struct descriptor *d, struct log_model *log, struct change **out)
 {
@@ -112,7 +118,7 @@ static int write_in_pieces(struct descriptor *d, struct log_model *log, struct c
                 sizeof(struct span));
     log->whole_us = VT_NEVER;
     err = do_writev(d, (const void *)parts.data, n);
-    if (succeeded(d->program, err) && vt_now() < c->begun_us + PAUSE_MAX_US)
+    if (succeeded(d->program, err) && vt_now() < c->begun_us + whole_for_us(d->program))
         log->whole_us = vt_now();
     buf_fini(&bytes);
     buf_fini(&parts);
@@ -127,7 +133,7 @@ static void append_in_pieces(struct logs *l, struct descriptor *d, struct log_mo
     int err;
 
     l->has_long_append = true;
-    d->program->task.piece_pause_us = n_wanted > 1 ? PAUSE_MAX_US / 5 : 0;
+    d->program->task.piece_pause_us = n_wanted > 1 ? PIECE_PAUSE_US : 0;
     do {
         if (n == 1)
             vt_sleep(draw_between(600 * VT_MS, VT_S));

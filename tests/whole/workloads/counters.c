@@ -49,6 +49,7 @@ static void check_at_end(void *model, struct program *p)
 
 /* --- under a lock --- */
 
+/* mount.md, Losing a lock: "other mounts can take its locks". */
 static bool may_have_lost_lock(const struct program *p, uint64_t since_us)
 {
     const struct session *s = p->session;
@@ -120,7 +121,9 @@ static void step_with_lock(void *model, struct program *p)
         value = increment_locked(c, &lock,
                                  may_have_lost_lock(p, p->step_us) ? at_least : c->counter.highest);
         c->holder = c->holder == p ? NULL : c->holder;
-        if (unlocks && !succeeded(p, do_lock(&lock, c->kind, F_UNLCK, false)))
+        if (unlocks && succeeded(p, do_lock(&lock, c->kind, F_UNLCK, false)))
+            p->locked_us = 0; /* its writes fail only "until the program unlocks" */
+        else if (unlocks)
             value = 0;
     }
     if (succeeded(p, do_close(&lock)) && value != 0)

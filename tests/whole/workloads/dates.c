@@ -41,7 +41,8 @@ static void check_at_end(void *model, struct program *p)
 
     (void)p;
     net_response_fini(&r);
-    if (world.clock_wait_s == 0)
+    /* disasters.md: after `--clock-wait`, "the nodes take the wrong date for the right one". */
+    if (world.clock_wait_s == 0 || !world_may_trust_wrong_time(0))
         REQUIRE(DATES, err == -EEXIST, "a writer with an old date overwrites a newer value");
 }
 

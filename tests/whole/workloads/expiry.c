@@ -73,7 +73,7 @@ static void check_at_end(void *model, struct program *p)
     uint64_t until_us = vt_now() + TTL_MAX_S * VT_S + LATENESS_MAX_US;
     struct buf names = {0};
 
-    /* Clocks that were ahead may have dated a key for any time, from now to days ahead. */
+    /* http.md, Expiry: a key "written while they were a day ahead lives a day longer". */
     for (unsigned i = 0; episode_touches(&world.clocks_ahead, 0) && i < N_KEYS; i++) {
         int err = do_remove(p, name_of(e, i).text);
 

@@ -48,7 +48,7 @@ static void check_one(struct files *f, unsigned i, struct program *p)
     int err = read_file(p, key.text, &bytes);
 
     REQUIRE(ATOMIC, err != -ENOENT, "%s has vanished", key.text);
-    if (!(p->session != NULL && may_be_misled(p, err)) && succeeded(p, err))
+    if (!(p->session != NULL && may_be_misled(p, key.text, err)) && succeeded(p, err))
         (void)register_check(&f->contents[i], &v, buf_span(&bytes));
     buf_fini(&bytes);
 }
@@ -102,7 +102,7 @@ static void put_or_get(void *model, struct program *p)
         check_one(model, i, p);
 }
 
-/* Write-behind overwrites in place, so a reader may see any part of the new contents. */
+/* writebehind.md: others see an overwrite "while it is being written". */
 const struct workload overwrites = {"overwrites",      AREA_SHARED, sizeof(struct files), set_up,
                                     overwrite_or_read, put_or_get,  .check = check};
 
@@ -123,7 +123,7 @@ static void replace(struct files *f, unsigned i, struct program *p)
     linger();
     c->begun_us = vt_now(); /* no reader can see it before the rename */
     err = do_rename(p, draft.text, name_of(f, i).text, 0);
-    if (!may_be_misled(p, err) && succeeded(p, err))
+    if (!may_be_misled(p, name_of(f, i).text, err) && succeeded(p, err))
         change_acknowledge(c);
 }
 
@@ -147,7 +147,7 @@ static void open_repeatedly(struct files *f, unsigned i, struct program *p)
         int err = do_open(p, key.text, chance(500) ? O_RDWR : O_WRONLY | O_APPEND, &d);
 
         REQUIRE(ATOMIC, err != -ENOENT, "%s has vanished", key.text);
-        if (may_be_misled(p, err) || !succeeded(p, err))
+        if (may_be_misled(p, key.text, err) || !succeeded(p, err))
             return;
         (void)succeeded(p, do_close(&d));
     }

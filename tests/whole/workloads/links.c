@@ -47,13 +47,16 @@ static unsigned draw_present(const struct linked *l)
     return i;
 }
 
-/* Another program may have begun to remove the name, or a cache may not have it yet. */
+/* Another program may have begun to remove the name, or with nocto a cache may not have it yet. */
 static bool was_there(const struct linked *l, unsigned i, const struct program *p,
                       const struct view *v, int err)
 {
     bool is_certain = l->names[i].state == NAME_PRESENT && l->names[i].since_us <= v->horizon_us;
 
-    return !(!is_certain && (err == -ENOENT || err == -ESTALE)) && succeeded(p, err);
+    if (!is_certain &&
+        (err == -ENOENT || (p->session != NULL && may_be_misled(p, name_of(l, i).text, err))))
+        return false;
+    return succeeded(p, err);
 }
 
 static void add_name(struct linked *l, unsigned from, struct program *p, const struct view *v)

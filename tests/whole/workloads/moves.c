@@ -7,13 +7,13 @@
  */
 #include <stdio.h>
 
+#include "common/base/minmax.h"
 #include "tests/whole/report/tally.h"
 #include "tests/whole/workloads/workload.h"
 
 #define NAMES_MAX 2048U
 #define N_SIBLINGS 4U /* of the log, in a directory that moves */
 #define LINE_LEN_MAX 20000U
-#define OLD_PATH_US (2 * VT_S) /* for which a mount may remember the path of a renamed directory */
 
 struct moving {
     struct site site;
@@ -55,27 +55,33 @@ static bool is_write_behind(const struct moving *m)
     return mode_is_write_behind(m->site.area->mode);
 }
 
-/* A cache, or a conflict with a late batch, may hide a name. */
+/* writebehind.md, Conflicts: "The order of the changes is no longer guaranteed". */
+static bool may_have_conflict(const struct moving *m)
+{
+    return is_write_behind(m) && m->site.area->n_setbacks > 0;
+}
+
+/* caching.md, nocto: absent names are cached. failover.md: a former holder reads "old data". */
 static bool sees_all(const struct moving *m, const struct program *p)
 {
-    return p->session->seat->mode != MODE_NOCTO && m->site.area->n_setbacks == 0 &&
+    return p->session->seat->mode != MODE_NOCTO && !may_have_conflict(m) &&
            (m->site.area->kind == AREA_SHARED || m->site.area->latest == p->session);
 }
 
 /*
- * The kernel repeats a refused call only once. So the latest call, on name i, may get ESTALE if
- * other clients have renamed the directory twice: once during the call, and once more during it or
- * just before.
+ * mount.md, The old path: a call "can fail with `ESTALE` if it meets two renames [...] The first
+ * may be an earlier one, if this is the thread's first call in that directory since". This checks
+ * the latest call, on name i.
  */
 static bool may_be_refused(const struct moving *m, unsigned i, const struct program *p, int err)
 {
     struct key marker = key_of("%s/", name_of(m, i).text);
     struct file_ref dir = {span_str(marker.text), earlier_by(p->named_us, OLD_PATH_US)};
     bool has_met_two = err == -ESTALE && count_renames(dir, p->session, p->named_us) >= 1 &&
-                       count_renames(dir, p->session, dir.since_us) >= 2;
+                       count_renames(dir, p->session, min_u64(dir.since_us, p->visited_us)) >= 2;
 
     tally_add(TOPIC_EXCUSE, "calls that got ESTALE amid two renames", has_met_two);
-    return has_met_two || may_be_misled(p, err);
+    return has_met_two || may_be_misled(p, log_at(m, i).text, err);
 }
 
 /*
@@ -96,6 +102,8 @@ static int find(struct moving *m, struct program *p)
             continue;
         if (!succeeded(p, err))
             return -1;
+        if (m->is_directory)
+            p->visited_us = d.opened_us;
         (void)succeeded(p, do_close(&d));
         if (is_write_behind(m) || i > m->first) {
             m->first = i;
@@ -124,6 +132,7 @@ static void move(struct moving *m, unsigned from, struct program *p)
                         do_rename(p, name_of(m, from).text, name_of(m, to).text,
                                   chance(300) ? RENAME_NOREPLACE : 0)))
         return;
+    /* writebehind.md: "A crash loses the latest changes", so the next mount may repeat one. */
     REQUIRE(ATOMIC,
             m->renamers[from] == NULL || (is_write_behind(m) && m->renamers[from] != p->session),
             "two renames of %s succeed", name_of(m, from).text);
@@ -146,7 +155,7 @@ static void list(struct moving *m, unsigned at, struct program *p)
     struct buf names = {0};
 
     if (is_still_there(m, at, p, do_list(p, key_of("%s/", name_of(m, at).text).text, &names)))
-        for (unsigned i = 0; i < N_SIBLINGS && m->site.area->n_setbacks == 0; i++)
+        for (unsigned i = 0; i < N_SIBLINGS && !may_have_conflict(m); i++)
             REQUIRE(ATOMIC, has_name(&names, key_of("file%u", i).text),
                     "a listing of %s lacks file%u", name_of(m, at).text, i);
     buf_fini(&names);
@@ -184,7 +193,7 @@ static void check_at_end(void *model, struct program *p)
         }
     }
     buf_fini(&names);
-    if (is_write_behind(m) && m->site.area->n_setbacks > 0)
+    if (may_have_conflict(m))
         return;
     REQUIRE(ATOMIC, n_found == 1, "the item in %s has %u names", m->site.dir.text, n_found);
     require_success(p, read_log(p, log_at(m, at).text, &m->log));

@@ -12,8 +12,9 @@
 #include "tests/whole/report/trace.h"
 #include "tests/whole/workloads/workload.h"
 
-#define IO_LEN (128U << 10)               /* as cat uses */
-#define NOCTO_LAG_US (VT_S + 250 * VT_MS) /* and the time for a notification to travel */
+#define IO_LEN (128U << 10) /* as cat uses */
+/* caching.md, nocto: "up to a second old". limits.md adds the time for a notification to travel. */
+#define NOCTO_LAG_US (VT_S + 250 * VT_MS)
 
 static struct list running = {&running, &running};
 
@@ -90,9 +91,19 @@ bool succeeded(const struct program *p, int err)
     return err >= 0;
 }
 
-bool may_be_misled(const struct program *p, int err)
+/*
+ * mount.md, The old path: "If kvfs cannot inspect the caller, a call may fail with `ESTALE`".
+ * limits.md: the two seconds for that count from the end of an outage.
+ */
+bool may_be_misled(const struct program *p, const char *key, int err)
 {
-    return err == -ESTALE && p->session->seat->kernel.hides_callers;
+    const struct session *s = p->session;
+    uint64_t since_us = earlier_by(p->named_us, OLD_PATH_US);
+
+    if (err != -ESTALE || !s->seat->kernel.hides_callers)
+        return false;
+    return has_path_changed(span_str(key), s,
+                            may_have_lacked_quorum(s->seat, since_us) ? s->started_us : since_us);
 }
 
 struct view view_begin(const struct program *p, const char *key)
@@ -225,7 +236,8 @@ int do_lock(struct descriptor *d, enum lock_kind kind, unsigned type, bool waits
         d->program->has_failed_unlock = true;
     else if (type != F_UNLCK && err == 0)
         d->program->has_failed_unlock = false;
-    /* Taking a lock needs no room, unless the previous holder's changes are still to be flushed. */
+    /* Taking a lock needs no room. But mount.md, Locks: "the mount keeps the lock until it has
+     * flushed the changes" of the previous holder. */
     if (type == F_UNLCK || d->program->has_failed_unlock ||
         d->program->session->n_failed_closes > 0)
         return vet_on(d, err);
@@ -439,7 +451,7 @@ static int request(struct program *p, bool is_s3, struct http_call call, struct 
     if (status < 0 || status >= 500 || errno_of(status, out) == -EPROTO)
         trace(TRACE_CALLS, "[%d] %d %.*s", p->task.pid, status, (int)min_u64(out->body.len, 300),
               (const char *)out->body.data);
-    /* A download that fails after its header can only be cut. */
+    /* http.md, Limits: a download "can break off if its replicas fail", or free its version. */
     if (status == -ECONNRESET && effect == READS && vet(p, effect, n, -ESTALE) == EXCUSED)
         return EXCUSED;
     return vet(p, effect, n, errno_of(status, out));

@@ -15,6 +15,7 @@
 #include "tests/whole/checks/history.h"
 
 #define KEY_CAP 128U
+#define OLD_PATH_US (2 * VT_S) /* mount.md: a mount forgets an old path "within two seconds" */
 
 struct key {
     char text[KEY_CAP];
@@ -45,6 +46,7 @@ struct program {
     bool reads_from_memory;  /* its mount has all of that file */
     bool has_failed_unlock;  /* for lack of room, so its mount may still keep that lock */
     uint64_t locked_us;      /* see struct attempt */
+    uint64_t visited_us;     /* when its last successful open in the moving directory began */
 };
 
 /* A program that the calling thread drives itself. Never freed. */
@@ -62,8 +64,8 @@ int program_vet(struct program *p, enum effect effect, int err);
 bool succeeded(const struct program *p, int err);
 /* Begins a read. It may be a second behind if the mount has nocto. */
 struct view view_begin(const struct program *p, const char *key);
-/* True if a call that has raced with another mount's rename may fail with ESTALE. */
-bool may_be_misled(const struct program *p, int err);
+/* True if the latest call, in a container, may get this error since the key's path has changed. */
+bool may_be_misled(const struct program *p, const char *key, int err);
 
 /* --- on a mount; see kernel.h --- */
 

@@ -56,7 +56,7 @@ static int delete (struct limited *l, struct program *p)
     return err == -ENOENT ? 0 : err;
 }
 
-/* A file may be deleted while it is written. */
+/* mount.md, Open files: "Writers get `ESTALE`" if another client deletes their file. */
 static void step(void *model, struct program *p)
 {
     struct limited *l = model;
@@ -66,7 +66,8 @@ static void step(void *model, struct program *p)
     if (err == -EDQUOT)
         REQUIRE(QUOTAS, stores && l->offered_len > QUOTA_LEN, "%s is refused within the quota",
                 p->call);
-    else if (err != -ESTALE)
+    else if (err != -ESTALE || !stores ||
+             !file_has_met(program_file(p), FILE_REMOVED, p->session, p->step_us))
         (void)succeeded(p, err);
 }
 

@@ -5,7 +5,7 @@
 #include "tests/whole/workloads/workload.h"
 
 #define SNAPSHOTS_MAX 4U
-#define CATALOG_LAG_US (2 * VT_S) /* until every mount shows a new snapshot */
+#define CATALOG_LAG_US (2 * VT_S) /* limits.md: until every mount shows a new snapshot */
 #define GIVEN_UP "given up by the nodes"
 #define SCHEDULED_NAME "weekly-2027-W02" /* of VT_EPOCH_US */
 
@@ -81,7 +81,10 @@ static void check_snapshot(const struct snapshot *s)
     workloads_check(reader);
 }
 
-/* An outage, a full disk or a write-behind batch may prevent it. */
+/*
+ * snapshots.md: a node aborts it for lack of space, and "you cannot take a snapshot while [a batch]
+ * is half applied". limits.md: the nodes may give it up in an outage, or if their clocks jump.
+ */
 static bool take(struct catalog *c)
 {
     struct snapshot *s = &c->snapshots[c->n_snapshots];
@@ -145,8 +148,8 @@ static void step(void *model, struct program *p)
 }
 
 /*
- * The file that only the first scheduled snapshot has must still be there. But clocks that run
- * ahead rotate the schedule early, and nothing can tell them from right ones.
+ * The file that only the first scheduled snapshot has must still be there. But disasters.md, A
+ * wrong clock: "the next scheduled snapshots replace the oldest ones".
  */
 static void check_schedule(const struct catalog *c, struct program *client)
 {
