@@ -178,6 +178,9 @@ static void check_unstamped(struct tree *t, const struct opening *h, const struc
         c->begun_us < session_of(t)->started_us + CACHE_LAG_US || world.has_skewed_mount ||
         faults_include(SKEWS_CLOCKS) || !is_undisturbed(session_of(t), c->begun_us - CACHE_LAG_US))
         return;
+    /* limits.md: "If a mount's read completes a change that HTTP or S3 has begun". */
+    if (may_mount_have_helped(span_str(key_of("%s/", h->key.text).text), c->begun_us))
+        return;
     EXPECT(t, DATES, st->mtime_ns >= date_ns(c->begun_us),
            "shows an mtime from before the upload at %.6f", (double)c->begun_us / VT_S);
 }
