@@ -17,8 +17,8 @@ static bool is_id(uint32_t expected, uint32_t shown)
 }
 
 /*
- * A delayed time is hidden from a thread that has had the directory open only since that change.
- * In a container, all threads count as one.
+ * limits.md: a thread that has had a directory open only since another mount's change there "keeps
+ * seeing the old times". In a container, all threads count as one.
  */
 static bool is_hidden_by_listing(struct tree *t, const struct item *dir)
 {
@@ -33,7 +33,7 @@ static bool is_hidden_by_listing(struct tree *t, const struct item *dir)
     return first_us > dir->data->shown_us && first_us < dir->data->stored_us + CACHE_LAG_US;
 }
 
-/* A mount shows its own changes in a directory at once, and those of others after their fsync. */
+/* mount.md, Times: "A directory's times reach other mounts late", or after their fsync. */
 static bool has_directory_mtime(struct tree *t, const struct item *dir, struct observer o,
                                 int64_t mtime_ns)
 {
@@ -121,10 +121,18 @@ static void require_fields(struct tree *t, const char *wrong, const struct file_
            (double)st->mtime_ns / 1e9 - (double)VT_EPOCH_US / 1e6);
 }
 
-/* In an outage, a directory shows its last known attributes, and so does an unflushed file. */
+/*
+ * outages.md: `stat` of a "directory returns its last known attributes". limits.md says the same of
+ * a file with unflushed data.
+ */
 static bool may_be_last_known(const struct tree *t, const struct file_info *st)
 {
-    return (S_ISDIR(st->mode) || (S_ISREG(st->mode) && has_unflushed_data(t, session_of(t)))) &&
+    bool is_dirty = false;
+
+    for (const struct item *it = t->items; it != NULL; it = it->next)
+        is_dirty |=
+            (it->ino == st->ino || it->ino == 0) && has_unflushed_item(t, it, session_of(t));
+    return (S_ISDIR(st->mode) || (S_ISREG(st->mode) && is_dirty)) &&
            may_have_lacked_quorum(session_of(t)->seat, t->begun_us);
 }
 
@@ -167,7 +175,7 @@ static bool is_attached(const struct opening *h)
     return h->state == ATTACHED;
 }
 
-/* A mount that had the directory open has heard of an upload in it, unless its feed broke. */
+/* mount.md, Times: a mount advances them, but "misses changes [...] while it is disconnected". */
 static void check_unstamped(struct tree *t, const struct opening *h, const struct file_info *st)
 {
     const struct item *dir = h->item;

@@ -31,7 +31,7 @@ void check_value(const struct tree *t, const struct program *p, unsigned place, 
     struct choice names = choice_of(t->places[place], o);
     bool is_right = false;
 
-    if (err == EXCUSED || may_have_old_type(t, p->session, place, err))
+    if (err == EXCUSED || may_have_old_type(t, p, place, err))
         return;
     FOR_EACH_VERSION (v, &names)
         is_right = is_right || explains(v->item, o, err, bytes);

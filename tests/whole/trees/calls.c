@@ -5,7 +5,8 @@
 
 #include "tests/whole/trees/tree.h"
 
-#define NAME_TIMEOUT_US (61 * VT_S)
+#define NAME_TIMEOUT_US (61 * VT_S) /* caching.md: before Linux 6.2 */
+#define OLD_PATH_US (2 * VT_S)      /* mount.md: "within two seconds at worst" */
 
 /* --- results --- */
 
@@ -33,11 +34,15 @@ void begin_call(struct tree *t, const char *fmt, ...)
     t->is_doubtful = false;
 }
 
+/*
+ * mount.md, Open files: "Writers get `ESTALE`". In a container: "A call just after another client's
+ * rename may fail", which limits.md extends to other changes of a name.
+ */
 static bool may_be_stale(const struct tree *t)
 {
     const struct opening *h = t->handle;
 
-    if (h != NULL && h->state >= ORPHANED && (can_write(h) || h->item->type == S_IFDIR))
+    if (h != NULL && h->state >= ORPHANED && can_write(h))
         return true;
     return t->paths != PATHS_CURRENT && session_of(t)->seat->kernel.hides_callers;
 }
@@ -97,30 +102,33 @@ static bool is_error_of_type(const struct session *s, int err)
            (err == -EPERM && !kernel_expires_names(s->kernel));
 }
 
-/* Before Linux 6.2, a replaced name stays cached until a request uses it. These need none. */
-bool may_have_old_type(const struct tree *t, const struct session *s, unsigned place, int err)
+/* caching.md: "The kernel may refuse a call by the old file's type" while it caches the name. */
+bool may_have_old_type(const struct tree *t, const struct program *p, unsigned place, int err)
 {
-    struct observer o = {{s, .is_apart = false}, earlier_by(vt_now(), NAME_TIMEOUT_US), vt_now()};
+    const struct session *s = p->session;
+    struct observer o = {{s, .is_apart = false}, .ended_us = vt_now()};
     struct choice w;
 
     if (s == NULL || place == 0 || !is_error_of_type(s, err))
         return false;
+    o.horizon_us =
+        earlier_by(p->step_us, kernel_expires_names(s->kernel) ? OLD_PATH_US : NAME_TIMEOUT_US);
     o.horizon_us = max_u64(o.horizon_us, s->started_us);
     w = choice_of(t->places[place], o);
     FOR_EACH_VERSION (v, &w)
         if (v->item != NULL && !is_a(w.newest->item, v->item->type))
             return true;
     return may_have_moved_old_type(t, w.newest, o) ||
-           may_have_old_type(t, s, parent_of(place), err);
+           may_have_old_type(t, p, parent_of(place), err);
 }
 
-/* The kernel refuses some calls by the names and types that it has cached. */
+/* limits.md: "The kernel refuses some calls by the type that it has cached"; caching.md, nocto. */
 static bool is_refused_by_cache(const struct tree *t, int result)
 {
     if (result == -ESTALE)
         return may_be_stale(t);
     for (unsigned i = 0; i < 2; i++)
-        if (may_have_old_type(t, session_of(t), t->path_places[i], result))
+        if (may_have_old_type(t, t->actor->program, t->path_places[i], result))
             return true;
     return t->paths == PATHS_MISLEADING &&
            (result == -ENOENT || result == -EEXIST || result == -ENOTDIR || result == -EISDIR ||
@@ -179,6 +187,7 @@ bool is_path_current(const struct tree *t, unsigned place)
            (place == 0 || is_path_current(t, parent_of(place)));
 }
 
+/* mount.md, The old path: "`stat` may show the old file". old_paths.c checks the other calls. */
 bool may_walk_astray(const struct tree *t, unsigned place)
 {
     while (place > 0) {

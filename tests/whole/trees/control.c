@@ -34,15 +34,32 @@ static void check_withheld(struct tree *t)
     EXPECT(t, DURABLE, n >= n_expected, "reports only %u unfinished overwrites", (unsigned)n);
 }
 
-/* It also reports the losses of files outside the tree. */
+static struct buf reporters; /* pointers to the sessions whose sync has reported a loss */
+
+/* The open writer of a replaced file keeps its data until it closes, so the discard may follow. */
+void check_reported_losses(void)
+{
+    const struct session *const *sessions = (const void *)reporters.data;
+
+    for (size_t i = 0; i < reporters.len / sizeof(void *); i++)
+        REQUIRE(DOCUMENTED_ERRORS,
+                sessions[i]->n_setbacks > 0 || sessions[i]->state == SESSION_KILLED ||
+                    sessions[i]->has_lost_tree,
+                "a sync of %s has reported a loss, but nothing was discarded",
+                sessions[i]->seat->machine->name);
+}
+
+/* writebehind.md: it fails "if there was a conflict or a loss", also outside the tree. */
 void op_sync_mount(struct tree *t)
 {
     int err;
 
     begin_call(t, "fsync .kvfs");
     err = sys_sync_directory(task_of(t), ".kvfs");
-    if (err == -ESTALE || err == -EIO || (err < 0 && session_of(t)->n_setbacks > 0))
+    if (err == -ESTALE || err == -EIO) {
+        buf_add(&reporters, &t->actor->program->session, sizeof(void *));
         return;
+    }
     if (has_result(t, end_call(t, STORES, err), 0))
         note_barrier(t, session_of(t));
     check_withheld(t);

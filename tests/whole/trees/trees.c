@@ -542,6 +542,7 @@ static void check_at_end(void *model, struct program *p)
         if (t->area == f->site.area && t->state != TREE_DAMAGED)
             perform(t, &checker, read_attributes);
     }
+    check_reported_losses();
     perform(&bucket, &f->plots[0].actors[ACTORS_MAX], abort_uploads);
     net_response_fini(&bucket.response);
 }

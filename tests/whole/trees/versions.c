@@ -43,7 +43,10 @@ struct choice choice_of(const struct version *newest, struct observer o)
     return (struct choice){newest, own != NULL ? own : v, o};
 }
 
-/* A stop publishes an unfinished overwrite. In a container, so does any program's unlock. */
+/*
+ * mount.md, Overwriting a file: if "kvfs is stopped [...] the mount publishes what has been written
+ * so far". In a container: "An unlock can publish another program's unfinished overwrite".
+ */
 static bool is_visible(const struct choice *w, const struct version *v)
 {
     const struct session *s = v->by.session;
@@ -73,9 +76,8 @@ bool is_current(const struct version *newest, struct observer o)
 
 struct bounds {
     size_t size_min, size_max;
-    size_t
-        zeros_from; /* a write beyond an outdated end, or a truncation under a read, gives some */
-    size_t placed_until; /* from here on, appends may show at an outdated end */
+    size_t zeros_from;   /* limits.md: a read that meets a truncation "may return zeros" */
+    size_t placed_until; /* mount.md, A program reads its own mount's appends: "they move" */
 };
 
 static struct bounds bounds_of(const struct choice *w)
@@ -135,13 +137,14 @@ bool choice_has_bytes(const struct choice *w, size_t offset, size_t len, struct 
     return true;
 }
 
-/* The kernel splits a write, and a flush may come between its pieces. */
+/* limits.md: "Only appends are atomic"; mount.md, Very large appends. */
 static bool is_half_written(const struct version *v, struct span bytes)
 {
     struct contents old = v->older->bytes;
     size_t n = contents_match(v->bytes, 0, bytes);
 
-    return v->by.session != NULL && bytes.len == max_u64(n, old.size) &&
+    return v->by.session != NULL && (!v->is_atomic || v->is_doubtful) &&
+           bytes.len == max_u64(n, old.size) &&
            contents_match(old, n, text_from(bytes, n)) == bytes.len - n;
 }
 

@@ -40,7 +40,7 @@ struct version {
         struct {
             struct contents bytes;
             int64_t mtime_min_ns, mtime_max_ns;
-            bool is_append;
+            bool is_append, is_atomic;
         };
     };
 };
