@@ -63,7 +63,7 @@ static bool is_lack_of_room(const struct attempt *a)
            (a->effect == READS && disks_shortages().of_value_us >= a->since_us);
 }
 
-/* limits.md: "restarts of a majority of its replicas" free an old version. */
+/* mount.md, Open files: an old version is freed if "most of its replicas restarted". */
 static bool may_quorum_have_restarted(uint64_t since_us)
 {
     unsigned n_started = 0;

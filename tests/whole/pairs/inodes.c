@@ -9,6 +9,7 @@
 
 #define N_FILES 6U
 #define USERS_MAX 4U
+#define NOTES_MAX 16U
 #define REVOCATION_WAIT_US (200 * VT_MS) /* AWAIT_US in fs/ops/ops_notify.c */
 
 struct user {
@@ -155,6 +156,35 @@ static void meet_on(struct program *other, struct session *s, struct subject_fil
     buf_fini(&stored);
 }
 
+/*
+ * The mount itself moves an open file's data, by a link that it removes again. Others then use that
+ * name so often that the note of the move is lost (mount.md, Rare exceptions).
+ */
+static void idle_after_own_link(struct program *other, struct session *s)
+{
+    struct key key = key_of(PAIRS_DIR "/idle"), link = key_of(PAIRS_DIR "/idle.link");
+    struct program *p = program_new(s);
+    struct file_info info;
+    struct descriptor d;
+
+    put_value(key, span_str("old"));
+    require_success(p, do_open(p, key.text, O_RDWR, &d));
+    require_success(p, do_link(p, key.text, link.text));
+    require_success(p, do_remove(p, link.text));
+    await_caches();
+    net_set_stream_lag(s->seat->machine, 700 * VT_MS); /* a report would lead it to the note */
+    for (unsigned i = 0; i <= NOTES_MAX; i++) {
+        put_value(link, span_str("another file"));
+        require_success(other, do_rename(other, link.text, key_of("%s%u", link.text, i).text, 0));
+    }
+    net_set_stream_lag(s->seat->machine, 0);
+    require_success(p, VETTED(p, key, sys_fstat(d.file, &info)));
+    REQUIRE(CONSISTENT, info.n_links == 1, "%s shows %u links", key.text, info.n_links);
+    require_success(p, do_write(&d, span_str("new")));
+    require_success(p, do_close(&d));
+    REQUIRE(DURABLE, has_value(key, span_str("new")), "%s has lost a write", key.text);
+}
+
 void meet_through_several_inodes(struct program *checker)
 {
     struct session *s = mount_partner(MODE_DEFAULT);
@@ -166,6 +196,8 @@ void meet_through_several_inodes(struct program *checker)
         buf_fini(&f.bytes);
         buf_fini(&f.old_bytes);
     }
+    if (chance(300))
+        idle_after_own_link(checker, s);
     session_stop(s, false);
     session_await_end(s);
     tally_add(TOPIC_WORKLOAD, "pairs: several inodes", 1);
