@@ -8,6 +8,7 @@
 
 /* With the nodes' heartbeats, a mount still hears of each change within the manual's second. */
 #define FEED_LAG_MAX_US (700 * VT_MS)
+#define DEFAULT_TIMEOUT_S 5U
 
 /* --- every link: any message may be affected, so any call may fail --- */
 
@@ -114,14 +115,16 @@ static void note_slow_transfer(uint64_t since_us)
 
 /*
  * KNOWN: a small value travels in each PROMISE and ACCEPT, whose deadline no progress extends.
- * mount.md, Errors: "down to about 1 Mbit/s with three replicas, or 3 Mbit/s with more".
+ * mount.md, Errors: "down to about 1 Mbit/s with three replicas, or 3 Mbit/s with more". limits.md:
+ * "A shorter `timeout` needs a faster link".
  */
 static unsigned lowest_mbit(void)
 {
     uint64_t n_bits = UINT64_C(2) * world.n_replicas * INLINE_VALUE_MAX * 8;
+    uint64_t for_copies = world.n_replicas > REPLICAS_USUAL ? n_bits / world.timeout_s / VT_S : 0;
 
-    return 1 +
-           (world.n_replicas > REPLICAS_USUAL ? (unsigned)(n_bits / world.timeout_s / VT_S) : 0);
+    return (unsigned)max_u64(1 + for_copies,
+                             (DEFAULT_TIMEOUT_S + world.timeout_s - 1) / world.timeout_s);
 }
 
 static bool slow_down(const struct vt_machine *m, struct episode *slow)
