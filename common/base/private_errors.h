@@ -31,6 +31,13 @@ PRIVATE_ERROR(LINKS_CHANGED, 5020);
 PRIVATE_ERROR(MARKER_NEEDS_READ, 5030);
 /* The lease of the writer's locks is overdue. The write tries again, until its deadline. */
 PRIVATE_ERROR(EDIT_AWAITS_LEASE, 5040);
+/* The edit of a copy cannot decide without the source's bytes. */
+PRIVATE_ERROR(COPY_NEEDS_BYTES, 5050);
+
+/* --- common/client: results of writes --- */
+
+/* The new key would turn a symlink into a directory (inherit.h). */
+PRIVATE_ERROR(HIDES_SYMLINK, 5060);
 
 /* --- csi/provisioner --- */
 
@@ -39,10 +46,13 @@ PRIVATE_ERROR(MUST_RETAIN, 5075);
 /* It is not yet known whether a mount of the volume is alive (holders.h). */
 PRIVATE_ERROR(HOLDERS_UNDECIDED, 5076);
 
-/* --- node/routes: a condition of an HTTP copy or move has failed --- */
+/* --- node/routes: results of edits --- */
 
+/* A condition of a copy or move has failed. */
 PRIVATE_ERROR(TARGET_DIFFERS, 6000);
 PRIVATE_ERROR(SOURCE_DIFFERS, 6001);
+/* The value does not suit the type of the file (special_files.h). */
+PRIVATE_ERROR(BREAKS_SPECIAL_FILE, 6002);
 
 #undef PRIVATE_ERROR
 

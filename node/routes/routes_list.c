@@ -7,11 +7,11 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
 
 #include "common/base/base64.h"
 #include "common/base/json.h"
 #include "common/cluster/peers.h"
+#include "common/proto/attrs/special_files.h"
 #include "node/routes/paging.h"
 
 enum { DELIMITER = N_PAGING_PARAMS, SNAPSHOT, N_PARAMS };
@@ -31,24 +31,6 @@ struct kv_list {
 static struct span shown(const struct kv_list *l, struct span key)
 {
     return l->snapshot.number != 0 ? key_placed_as(key) : key;
-}
-
-/* NULL: a regular file, a directory's marker, or a key without a mode. */
-static const char *special_type(uint32_t mode)
-{
-    switch (mode & S_IFMT) {
-    case S_IFLNK:
-        return "symlink";
-    case S_IFIFO:
-        return "fifo";
-    case S_IFSOCK:
-        return "socket";
-    case S_IFCHR:
-    case S_IFBLK:
-        return "device";
-    default:
-        return NULL;
-    }
 }
 
 static void add_key(const struct kv_list *l, struct json *j, const struct entry *e)

@@ -6,6 +6,7 @@
 #include "common/base/private_errors.h"
 #include "common/proto/attrs/marker.h"
 #include "common/proto/attrs/overwrite.h"
+#include "common/proto/attrs/special_files.h"
 #include "common/proto/ctime.h"
 #include "node/routes/routes.h"
 
@@ -52,8 +53,18 @@ static int edit_move(void *ctx, const struct record *source, const struct record
     return check(t, &t->of_target, target);
 }
 
-static int edit_copy(void *ctx, const struct record *source, const struct record *target,
-                     struct draft *next)
+static int check_special(const struct record *source, const struct span *bytes,
+                         const struct record *special)
+{
+    if (!special_takes_size(special, source->size))
+        return BREAKS_SPECIAL_FILE;
+    if (bytes == NULL)
+        return COPY_NEEDS_BYTES;
+    return special_takes_bytes(*bytes) ? 0 : BREAKS_SPECIAL_FILE;
+}
+
+static int edit_copy(void *ctx, const struct record *source, const struct span *bytes,
+                     const struct record *target, struct draft *next)
 {
     struct kv_transfer *t = ctx;
     struct span type = {0};
@@ -61,6 +72,8 @@ static int edit_copy(void *ctx, const struct record *source, const struct record
 
     if (err == 0)
         err = check(t, &t->of_target, target);
+    if (err == 0 && source != target && special_is(target))
+        err = check_special(source, bytes, target);
     if (err < 0)
         return err;
     (void)attr_find(source->attrs, ATTR_CONTENT_TYPE, (struct span){0}, &type);

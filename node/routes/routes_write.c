@@ -4,17 +4,21 @@
  */
 #include "node/routes/routes.h"
 
+#include <assert.h>
 #include <ctype.h>
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
+#include <sys/stat.h>
 
 #include "common/base/json.h"
 #include "common/base/limits.h"
+#include "common/base/private_errors.h"
 #include "common/client/round/health.h"
 #include "common/cluster/peers.h"
 #include "common/proto/attrs/overwrite.h"
+#include "common/proto/attrs/special_files.h"
 #include "common/proto/ctime.h"
 #include "node/http/query.h"
 #include "node/routes/new_bytes.h"
@@ -83,6 +87,16 @@ static int edit_append(struct kv_write *w, uint64_t keep, struct draft *next)
     return err != 0 ? err : edit_value(w, keep, next);
 }
 
+static bool retargets(struct kv_write *w, const struct record *special)
+{
+    struct patch body = upload_patch(w->upload, 0);
+    struct value bytes;
+
+    /* The last part of a body stays in memory, and so short a body has no other. */
+    return w->kind == KV_PUT && special_takes_size(special, body.size) &&
+           pinned_bytes(body.extents[0].source, &bytes) && special_takes_bytes(value_span(bytes));
+}
+
 static int edit(void *ctx, const struct record *cur, struct value cur_value, struct draft *next)
 {
     struct kv_write *w = ctx;
@@ -99,6 +113,8 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
         return -ENOENT;
     if (w->kind == KV_DELETE) {
         next->rec = (struct record){.flags = RECORD_TOMBSTONE};
+    } else if (special_is(cur) && !retargets(w, cur)) {
+        return BREAKS_SPECIAL_FILE;
     } else {
         if (!live)
             next->rec = (struct record){.atime_ns = now_ns};
@@ -201,6 +217,21 @@ static void reply_too_large(struct kv_write *w)
                   (unsigned long long)w->size_max, lowered ? " until POST /admin/upgrade" : "");
 }
 
+static void reply_special(struct exchange *x, const struct record *rec)
+{
+    assert(special_is(rec));
+    if (S_ISLNK(rec->mode))
+        reply_problem(x, 409,
+                      "nothing was stored: the key is a symlink, which takes only a whole target "
+                      "of 1 to %u bytes without NUL or a newline. To store a file, delete the key "
+                      "first",
+                      SYMLINK_LEN_MAX);
+    else
+        reply_problem(x, 409,
+                      "nothing was stored: the key is a %s. To store a file, delete the key first",
+                      special_type(rec->mode));
+}
+
 void reply_write_failed(struct exchange *x, const struct write_result *res)
 {
     const char *outcome = res->certain ? "nothing was stored: " : "outcome unknown: ";
@@ -209,7 +240,10 @@ void reply_write_failed(struct exchange *x, const struct write_result *res)
         reply_problem(x, 413,
                       "nothing was stored: the extended attributes of this key leave no room for a "
                       "Content-Type");
-    else if (res->err == -EOPNOTSUPP) /* not 405: the method is right, but the cluster's format */
+    else if (res->err == BREAKS_SPECIAL_FILE)
+        reply_special(x, &res->rec.rec);
+    else if (res->err == HIDES_SYMLINK ||
+             res->err == -EOPNOTSUPP) /* not 405: the method is right, but the cluster's format */
         reply_problem(x, 409, "%s%s", outcome, res->why.msg);
     else
         reply_failed(x, res->err, outcome, &res->why);

@@ -1,6 +1,9 @@
 /* copy.c - a READ that pins the value of the source, and a WRITE whose patch names it. */
 #include "common/client/keys/copy.h"
 
+#include <assert.h>
+
+#include "common/base/private_errors.h"
 #include "common/client/register/write.h"
 #include "common/client/usage/disk_query.h"
 
@@ -46,13 +49,15 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
 {
     struct copying *cp = ctx;
     const struct record *source = is_in_place(cp->args) ? cur : &cp->source.rec.rec;
+    struct span bytes = value_span(cp->source.value);
     int err;
 
     (void)cur_value;
     if (!record_is_live(source))
         return -ENOENT;
     next->rec.expires_ns = 0;
-    err = cp->args->edit(cp->args->ctx, source, cur, next);
+    err =
+        cp->args->edit(cp->args->ctx, source, bytes.len == source->size ? &bytes : NULL, cur, next);
     next->same_value = source == cur;
     return err < 0 || source == cur ? err : patch_with_part(cp, source->size, next);
 }
@@ -73,13 +78,15 @@ static void on_written(void *arg, struct write_result *res)
 {
     struct copying *cp = arg;
     bool source_is_lost = res->err == -ESTALE && res->certain && cp->n_reads > 0;
+    bool reads_again = source_is_lost || res->err == COPY_NEEDS_BYTES;
 
-    cp->phase = source_is_lost && cp->n_reads < READS_MAX ? PHASE_READ : PHASE_DONE;
+    assert(res->err != COPY_NEEDS_BYTES || cp->n_reads == 1);
+    cp->phase = reads_again && cp->n_reads < READS_MAX ? PHASE_READ : PHASE_DONE;
     write_result_take(&cp->res, res);
     job_resume(cp, 0, NULL);
 }
 
-/* No lease keeps a small value. Its bytes come along once it was replaced before the write. */
+/* No lease keeps a small value. So any read after the first brings its bytes along. */
 static struct op *start_read(struct copying *cp)
 {
     struct read_args args = {.key = cp->args->from,

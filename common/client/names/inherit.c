@@ -1,6 +1,7 @@
 /*
- * inherit.c - climbs from a key to the nearest marker. If that has inheritable rights, descends
- * again and makes each directory that does not exist yet.
+ * inherit.c - climbs from a key to the nearest marker, and looks for a symlink at each level that
+ * has none. If that marker has inheritable rights, descends again and makes each directory that
+ * does not exist yet.
  */
 #include "common/client/names/inherit.h"
 
@@ -8,6 +9,7 @@
 #include <string.h>
 #include <sys/stat.h>
 
+#include "common/base/private_errors.h"
 #include "common/client/names/known_dirs.h"
 #include "common/client/round/job.h"
 #include "common/proto/attrs/acl.h"
@@ -19,8 +21,10 @@
 
 enum phase {
     PHASE_CLIMB,
-    PHASE_LIST,   /* a directory without a marker exists if it has a key */
-    PHASE_REREAD, /* that key may be of a writer who has just stored the marker */
+    PHASE_READ_NAME, /* of a directory without a marker */
+    PHASE_LIST_LINK, /* that is a symlink, which other keys may hide already */
+    PHASE_LIST,      /* a directory without a marker exists if it has a key */
+    PHASE_REREAD,    /* that key may be of a writer who has just stored the marker */
     PHASE_MAKE,
     PHASE_DONE,
 };
@@ -33,6 +37,7 @@ struct search {
     enum phase phase;
     uint64_t generation;
     struct span dir, last; /* in the job's key: the present directory, and the key's own */
+    bool has_met_link;     /* which shows again once the keys below it are deleted */
     unsigned n_steps;
     struct buf attrs; /* of a new marker */
 };
@@ -54,11 +59,18 @@ int inherit_apply(const struct record *dir, struct span key, struct record *rec,
     return attrs->err;
 }
 
+/* True if the key is the marker of a directory that a mount can show. */
+static bool is_directory(struct span key)
+{
+    return key_is_marker(key) && !key_is_internal(key);
+}
+
 bool inherit_is_needless(struct inheritance *in, struct span key)
 {
     struct span dir = key_parent(key);
 
-    return dir.len == 0 || known_dirs_has(in->plain, dir, in->generation(in));
+    return !is_directory(key) &&
+           (dir.len == 0 || known_dirs_has(in->plain, dir, in->generation(in)));
 }
 
 /* --- results ---------------------------------------------------------------------------------- */
@@ -71,6 +83,8 @@ static void end_plain(struct search *s)
 
 static void remember_plain(const struct search *s)
 {
+    if (s->has_met_link)
+        return;
     for (struct span dir = s->last; dir.len > 0 && dir.len >= s->dir.len; dir = key_parent(dir))
         known_dirs_add(s->in->plain, dir, s->generation);
 }
@@ -93,11 +107,26 @@ static int descend(struct search *s, const struct record *marker)
 
 static void climb(struct search *s)
 {
+    s->phase = PHASE_CLIMB;
     s->dir = key_parent(s->dir);
     if (s->dir.len == 0 || known_dirs_has(s->in->plain, s->dir, s->generation)) {
         remember_plain(s);
         end_plain(s);
     }
+}
+
+/* Goes on at s->dir, which has no marker. Only the directory "/" has no name to read. */
+static void check_name(struct search *s)
+{
+    if (s->dir.len > 1)
+        s->phase = PHASE_READ_NAME;
+    else
+        climb(s);
+}
+
+static struct span name_of(struct span dir)
+{
+    return span_of(dir.data, dir.len > 0 ? dir.len - 1 : 0);
 }
 
 static void resume(struct search *s, int err, struct err *why)
@@ -122,9 +151,39 @@ static void on_read(void *arg, struct read_result *res)
     } else if (err == 0 && record_is_live(&res->rec.rec)) {
         err = descend(s, &res->rec.rec);
     } else if (err == 0) {
-        (s->phase == PHASE_CLIMB ? climb : end_plain)(s);
+        (s->phase == PHASE_CLIMB ? check_name : end_plain)(s);
     }
     resume(s, err, &res->why);
+}
+
+static void on_name_read(void *arg, struct read_result *res)
+{
+    struct search *s = arg;
+    int err = res->err == -EHOSTDOWN && known_dirs_had(s->in->plain, s->dir) ? 0 : res->err;
+
+    if (res->err == 0 && record_is_live(&res->rec.rec) && S_ISLNK(res->rec.rec.mode))
+        s->phase = PHASE_LIST_LINK;
+    else if (err == 0)
+        climb(s);
+    resume(s, err, &res->why);
+}
+
+static void on_link_listed(void *arg, struct list_result *res)
+{
+    struct search *s = arg;
+    struct span link = name_of(s->dir);
+
+    if (res->err == 0 && res->n == 0) {
+        err_set(&res->why, HIDES_SYMLINK,
+                "the key would hide a symlink. Write below the link's target, or first delete the "
+                "key '%.*s'",
+                (int)link.len, (const char *)link.data);
+        job_resume(s, HIDES_SYMLINK, &res->why);
+        return;
+    }
+    s->has_met_link = true;
+    climb(s);
+    resume(s, res->err, &res->why);
 }
 
 static void on_listed(void *arg, struct list_result *res)
@@ -167,12 +226,17 @@ static void search_step(struct job *job)
     struct client *c = job->op.c;
     uint32_t timeout_ms = op_left_ms(&job->op) / 2 + 1; /* the write needs the rest */
     const struct read_args read = {.key = s->dir, .relies = true, .timeout_ms = timeout_ms};
+    const struct read_args name = {.key = name_of(s->dir), .timeout_ms = timeout_ms};
     const struct list_args list = {.prefix = s->dir, .limit = 1, .timeout_ms = timeout_ms};
     const struct write_args write = {
         .key = s->dir, .edit = edit_marker, .ctx = s, .inherited = true, .timeout_ms = timeout_ms};
 
     if (s->phase == PHASE_DONE)
         job_finish(job, 0);
+    else if (s->phase == PHASE_READ_NAME)
+        job_await(job, client_read(c, &name, on_name_read, s));
+    else if (s->phase == PHASE_LIST_LINK)
+        job_await(job, client_list(c, &list, on_link_listed, s));
     else if (s->phase == PHASE_LIST)
         job_await(job, client_list(c, &list, on_listed, s));
     else if (s->phase == PHASE_MAKE)
@@ -202,6 +266,8 @@ struct op *inherit_find(struct op *parent, struct inheritance *in, struct record
     s->in = in;
     s->found = dir;
     s->generation = in->generation(in);
-    s->dir = s->last = key_parent(buf_span(&s->job.op.key));
+    s->dir = buf_span(&s->job.op.key);
+    s->last = key_parent(s->dir);
+    (is_directory(s->dir) ? check_name : climb)(s);
     return &s->job.op;
 }

@@ -1,6 +1,9 @@
 /*
  * inherit.h - finds the directory from which a new key inherits a default ACL or a group
  * (docs/internals/names.md, "Inheritance"). Mounts do that for themselves.
+ *
+ * The same search finds a symlink that the key would hide: as a directory wins over a file of its
+ * name, one key below the link would take away every path that leads through it.
  */
 #ifndef KVFS_COMMON_CLIENT_NAMES_INHERIT_H
 #define KVFS_COMMON_CLIENT_NAMES_INHERIT_H
@@ -9,19 +12,19 @@
 
 struct write_op;
 
-/* What a process remembers of directories from which nothing is inherited. Any thread. */
+/* What a process remembers of directories that pass nothing on, and are no symlinks. Any thread. */
 struct inheritance {
     struct known_dirs *plain;
     /* An entry holds while this returns what it did before the read: RELIANCE_US at most. */
     uint64_t (*generation)(struct inheritance *in);
 };
 
-/* True if the key is known to inherit nothing. */
+/* True if the key is known to inherit nothing, and to hide no symlink. */
 bool inherit_is_needless(struct inheritance *in, struct span key);
 /*
  * Sets *dir to the marker of the key's directory if that has inheritable rights, and else leaves it
- * {0}. Below such a directory it stores the missing markers, as mkdir -p would. Ends with 0, or an
- * error of a read or write.
+ * {0}. Below such a directory it stores the missing markers, as mkdir -p would. Ends with 0, an
+ * error of a read or write, or HIDES_SYMLINK, before which it has stored nothing.
  */
 struct op *inherit_find(struct op *parent, struct inheritance *in, struct record_copy *dir,
                         op_done_fn *done, void *arg);

@@ -1,7 +1,7 @@
 /*
- * known_dirs.h - a set of directory keys: those that have a record (parents.h), or from which
- * nothing is inherited (inherit.h). Shared by the clients of a process. Any entry may be evicted at
- * any time. Any thread.
+ * known_dirs.h - a set of directory keys: those that have a record (parents.h), or in which a
+ * new key needs no search (inherit.h). Shared by the clients of a process. Any entry may be evicted
+ * at any time. Any thread.
  */
 #ifndef KVFS_COMMON_CLIENT_NAMES_KNOWN_DIRS_H
 #define KVFS_COMMON_CLIENT_NAMES_KNOWN_DIRS_H

@@ -163,7 +163,7 @@ struct draft {
      * the write fails with -EOPNOTSUPP before format 3.
      */
     uint64_t ttl_ms;
-    /* If set, a new file without a mode inherits from its directory (inherit.h). */
+    /* If set, a new file without a mode inherits from its directory, or fails (inherit.h). */
     struct inheritance *inherits;
     struct buf *notes; /* empty; if filled, replaces the rename notes of the present record */
 };

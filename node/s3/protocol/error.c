@@ -9,6 +9,7 @@
 
 #include "common/base/clock.h"
 #include "common/base/log.h"
+#include "common/base/private_errors.h"
 #include "node/s3/protocol/xml_write.h"
 
 static const struct {
@@ -58,6 +59,7 @@ static const struct {
     [S3_SERVICE_UNAVAILABLE] = {"ServiceUnavailable", 503},
     [S3_SIGNATURE_DOES_NOT_MATCH] = {"SignatureDoesNotMatch", 403},
     [S3_SLOW_DOWN] = {"SlowDown", 503},
+    [S3_SYMLINK_CONFLICT] = {"SymlinkConflict", 409},
 };
 
 const char *s3_code_name(enum s3_code code)
@@ -86,6 +88,8 @@ enum s3_code s3_code_of_errno(int err, struct err *why)
         return S3_INSUFFICIENT_STORAGE;
     case EDQUOT:
         return S3_QUOTA_EXCEEDED;
+    case -HIDES_SYMLINK:
+        return S3_SYMLINK_CONFLICT;
     case EOPNOTSUPP:
         return S3_NOT_IMPLEMENTED;
     case EAGAIN:

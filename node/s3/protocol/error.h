@@ -55,6 +55,7 @@ enum s3_code {
     S3_SERVICE_UNAVAILABLE,
     S3_SIGNATURE_DOES_NOT_MATCH,
     S3_SLOW_DOWN,
+    S3_SYMLINK_CONFLICT,
 };
 
 const char *s3_code_name(enum s3_code code);
