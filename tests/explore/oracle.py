@@ -3,9 +3,11 @@
 Calls on a mount are repeated in it. The methods here say what the other interfaces do to files. What Linux has no
 field for is kept in trusted.* attributes, so it follows links, renames and restores by itself."""
 import contextlib
+import dataclasses
 import os
 import shutil
 import stat
+import time
 import zlib
 
 import tree
@@ -102,6 +104,16 @@ class Oracle:
                 os.fchmod(f.fileno(), bits & ~dropped)
         self.set_xattr(key, CAPABILITY, None)
         self.set_xattr(key, ETAG_BASIS, None)
+
+    def retarget(self, key, target):
+        """Linux cannot change a symlink, so a new one takes all of its names."""
+        entry = self.entries[key]
+        first, *others = self.names(entry.number)
+        for name in first, *others:
+            os.unlink(self.place(name))
+        self.recreate(first, dataclasses.replace(entry, data=target, mtime_ns=time.time_ns()))
+        for name in others:
+            os.link(self.place(first), self.place(name), follow_symlinks=False)
 
     def move(self, source, target):
         self.make_parents(target)

@@ -2,6 +2,8 @@
 import contextlib
 import dataclasses
 import hashlib
+import os
+import time
 from urllib.parse import quote
 
 import checks
@@ -16,16 +18,18 @@ from features.watching import LIMIT_S, Watch
 
 TOKEN = Choice("admin", "admin", "team")
 TTL = Choice(None, None, None, 3600)
+SPECIAL = Key("symlink", "socket")
+VALUES = {"target": b"elsewhere", "text": b"text\n", "empty": b"", "long": b"x" * 4096}
 UPLOADS_MAX = 2
 
 
-def request(x, token, method, key, query="", body=None):
-    """Returns the response to a request that must succeed, unless the token lacks one of the step's keys."""
+def request(x, token, method, key, query="", body=None, want="ok"):
+    """Returns the response to a request with this result, unless the token lacks one of the step's keys."""
     answer = x.rig.http(method, key, query, body, token)
     x.by_token = token == "team"
     allowed = token == "admin" or all(name.startswith(TEAM) for name in x.keys)
     finding = Finding(Invariant.RESULT if allowed else Invariant.ACCESS, "result", tuple(x.keys),
-                      "ok" if answer.status < 300 else answer.status, "ok" if allowed else 403)
+                      "ok" if answer.status < 300 else answer.status, want if allowed else 403)
     if finding.got != "ok":
         x.forgive_refusal(finding)
     if finding.got != finding.want:
@@ -81,6 +85,31 @@ def http_move(x, token, source, key):
         raise StepOver
     request(x, token, "POST", key, f"move_from={quote(source)}", b"")
     x.oracle.move(source, key)
+
+
+@step(token=TOKEN, key=SPECIAL, value=Choice("target", *VALUES), query=Choice("", "", "append"))
+def http_write_special(x, token, key, value, query):
+    data, retargets = VALUES[value], x.oracle.kind(key) == "symlink" and value == "target" and not query
+    request(x, token, "POST" if query else "PUT", key, query, data, "ok" if retargets else 409)
+    if retargets:
+        x.oracle.retarget(key, data)
+
+
+@step(token=TOKEN, source=FILE, key=SPECIAL)
+def http_copy_to_special(x, token, source, key):
+    x.will_access(source)
+    data = x.oracle.entries[source].data
+    retargets = x.oracle.kind(key) == "symlink" and 0 < len(data) < 4096 and not {*data} & {*b"\0\n"}
+    request(x, token, "POST", key, f"copy_from={quote(source)}", b"", "ok" if retargets else 409)
+    if retargets:
+        x.oracle.retarget(key, data)
+
+
+@step(0.25, token=TOKEN, link=Key("symlink"), below=Choice("a", "d/a", ""))
+def put_below_symlink(x, token, link, below):
+    time.sleep(1)  # for as long, a node may miss a new link
+    require(Invariant.RESULT, "S3's status", link, x.rig.s3.put(f"{link}/{below}").status, 409)
+    request(x, token, "PUT", f"{link}/{below}", "", b"", 409)
 
 
 def marker_or_key(x, key):
@@ -166,6 +195,15 @@ def store_object(x, key, data, etag, note=None):
 def s3_put(x, key, data):
     x.will_overwrite(key)
     succeed(x, x.rig.s3.put(key, data, checks.upload_headers(data)))
+    store_object(x, key, data, md5_etag(data))
+
+
+@step(key=SPECIAL, data=DATA)
+def s3_put_on_special(x, key, data):
+    if x.oracle.entries[key].links > 1:
+        raise StepOver  # no local file can change its type
+    succeed(x, x.rig.s3.put(key, data, checks.upload_headers(data)))
+    os.unlink(x.oracle.place(key))
     store_object(x, key, data, md5_etag(data))
 
 

@@ -1,4 +1,5 @@
 /* objects.c - reads, writes, copies, moves and deletes a tree's files over HTTP and S3. */
+#include <limits.h>
 #include <string.h>
 
 #include "common/base/text.h"
@@ -142,7 +143,7 @@ static bool passes(struct tree *t, const struct condition *c, int err)
            takes_effect(t, err, c->truth == FAILS ? -EEXIST : 0);
 }
 
-/* --- writing --- */
+/* --- storing a value --- */
 
 static bool prepare_key(struct tree *t, unsigned place)
 {
@@ -173,7 +174,114 @@ void note_store(struct tree *t, unsigned place, struct contents bytes,
     note_flush(t, it, party_of(t));
 }
 
-void op_put(struct tree *t)
+/* --- special files --- */
+
+static bool is_special(const struct item *it)
+{
+    return it != NULL && it->type != S_IFREG && it->type != S_IFDIR;
+}
+
+/* Returns a special file that the client can see, or NOWHERE. */
+static unsigned draw_special(const struct tree *t)
+{
+    unsigned drawn = NOWHERE, n = 0;
+
+    for (unsigned place = 1; place < N_PLACES; place++)
+        if (is_special(item_at(t, place)) && is_stored(t->places[place]) &&
+            is_stored(item_at(t, place)->data) && draw_between(0, n++) == 0)
+            drawn = place;
+    return drawn;
+}
+
+static int send_value(struct tree *t, enum interface via, bool is_append, const char *key,
+                      struct contents value)
+{
+    struct buf bytes = contents_bytes(value);
+    int err =
+        send_request(t, via,
+                     (struct http_call){is_append ? "POST" : "PUT", key,
+                                        is_append ? "?append" : NULL, .body = buf_span(&bytes)});
+
+    buf_fini(&bytes);
+    return err;
+}
+
+/* verb: "copy" or "move". */
+static int send_transfer(struct tree *t, const char *verb, unsigned from, const char *key)
+{
+    struct key query = key_of("?%s_from=%s", verb, key_at(t, from).text);
+
+    return send_request(t, VIA_HTTP, (struct http_call){"POST", key, .query = query.text});
+}
+
+/* Returns a regular file whose value the model knows, or NOWHERE. */
+static unsigned draw_source(struct tree *t)
+{
+    unsigned from = draw_place(t, FOR_FILE | TAKEN);
+
+    return item_at(t, from) != NULL && prepare_store(t, from) ? from : NOWHERE;
+}
+
+/* Contents have no newline, but their holes are NULs. */
+static bool can_be_target(struct contents value)
+{
+    struct buf bytes = contents_bytes(value);
+    bool can =
+        value.size > 0 && value.size < PATH_MAX && strlen((const char *)bytes.data) == value.size;
+
+    buf_fini(&bytes);
+    return can;
+}
+
+static void write_special(struct tree *t, unsigned place, unsigned from)
+{
+    struct item *it = item_at(t, place);
+    struct contents value =
+        contents_new(chance(300) ? PATH_MAX - draw_between(0, 1) : draw_scale(1, 2 * PATH_MAX) - 1);
+    bool is_append = from == NOWHERE && chance(250), retargets;
+    int err;
+
+    if (from != NOWHERE)
+        value = item_at(t, from)->data->bytes;
+    else if (chance(150))
+        value = contents_slice(value, 0, value.size + 1);
+    retargets = it->type == S_IFLNK && !is_append && can_be_target(value);
+    err = from != NOWHERE ? send_transfer(t, "copy", from, key_at(t, place).text)
+                          : send_value(t, VIA_HTTP, is_append, key_at(t, place).text, value);
+    if (!takes_effect(t, err, retargets ? 0 : -ENXIO))
+        return;
+    note_store(t, place, value, NULL);
+    vt_sleep(CACHE_LAG_US); /* the check of readlink knows only the newest target */
+}
+
+static void write_below_link(struct tree *t, unsigned place, unsigned from)
+{
+    static const char *const tails[] = {"f", "d/f", "", "d/"}; /* a move takes only the first two */
+    struct key key =
+        key_of("%s/%s", key_at(t, place).text, tails[draw_between(0, from != NOWHERE ? 1 : 3)]);
+    enum interface via = draw_interface();
+    int err;
+
+    if (vt_now() < t->places[place]->stored_us + CACHE_LAG_US)
+        vt_sleep(CACHE_LAG_US); /* http.md lets a younger link be missed */
+    err = from != NOWHERE
+              ? send_transfer(t, chance(500) ? "copy" : "move", from, key.text)
+              : send_value(t, via, via == VIA_HTTP && chance(300), key.text, contents_new(0));
+    (void)takes_effect(t, err, -ENOTDIR);
+}
+
+static void put_special(struct tree *t, unsigned place)
+{
+    unsigned from = chance(400) ? draw_source(t) : NOWHERE;
+
+    if (prepare_key(t, place))
+        (is_a(item_at(t, place), S_IFLNK) && chance(500) ? write_below_link
+                                                         : write_special)(t, place, from);
+}
+
+/* --- the operations that write --- */
+
+static void put_file(struct tree *t)
 {
     unsigned place = draw_place(t, FOR_FILE);
     enum interface via = draw_interface();
@@ -207,6 +315,16 @@ void op_put(struct tree *t)
                                     contents_write(it->data->bytes, it->data->bytes.size, data)));
     else
         note_store(t, place, data, via == VIA_S3 ? &metadata : NULL);
+}
+
+void op_put(struct tree *t)
+{
+    unsigned special = draw_special(t);
+
+    if (special != NOWHERE && chance(600))
+        put_special(t, special);
+    else
+        put_file(t);
 }
 
 void op_delete(struct tree *t)

@@ -80,6 +80,16 @@ static void sign(struct http_call call, struct buf *query)
     buf_fini(&text);
 }
 
+/* Tells the refusals that protect a special file from the other statuses that have no errno. */
+static int errno_of_conflict(const struct net_response *r)
+{
+    struct span body = buf_span(&r->body);
+
+    if (text_after(body, "the key would hide a symlink").len > 0)
+        return -ENOTDIR;
+    return text_after(body, "nothing was stored: the key is a ").len > 0 ? -ENXIO : -EPROTO;
+}
+
 int send_request(struct tree *t, enum interface via, struct http_call call)
 {
     struct buf query = {0};
@@ -98,6 +108,8 @@ int send_request(struct tree *t, enum interface via, struct http_call call)
     net_response_fini(&t->response);
     err = (via == VIA_S3 ? do_s3 : do_http)(t->actor->program, call, &t->response);
     buf_fini(&query);
+    if (err == -EPROTO)
+        err = errno_of_conflict(&t->response);
     return t->state == TREE_DAMAGED ? EXCUSED : err;
 }
 

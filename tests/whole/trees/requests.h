@@ -12,6 +12,7 @@ void requests_set_up(void);
 /*
  * Like do_http(), as the tree's next call. Its response stays in t->response until the next one.
  * For S3, list the x-amz-* headers and the query's parameters in sorted order.
+ * -ENXIO: the value would break a special file. -ENOTDIR: the key would hide a symlink.
  */
 int send_request(struct tree *t, enum interface via, struct http_call call);
 struct key header_of(const struct tree *t, const char *name); /* or "" */
