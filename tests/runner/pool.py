@@ -11,12 +11,14 @@ import pathlib
 import signal
 import subprocess
 import time
+import uuid
 
+import connections
 import sanitizers
 
 # A tenth of the usual share. With much less, a job could hold a lock of the file system for as long as a timeout.
 LOW_NICENESS = 10
-KILL_AFTER_S = 30  # a script that is told to end first stops its nodes and mounts
+GRACE_S = 15  # for a script that is told to end to stop its nodes and mounts; as long again once those are aborted
 EXIT_SKIPPED = 77
 TIMED_OUT = "timed out"
 
@@ -62,16 +64,25 @@ class Run:
     def __init__(self, job, directory, is_low):
         self.job, self.began, self.ended_at = job, time.monotonic(), None
         self.deadline = self.began + job.limit_s
-        self.reports = sanitizers.Reports()
+        self.reports, self.mark = sanitizers.Reports(), uuid.uuid4().hex
+        self.last_resorts = [self.abort_mounts, self.kill]
+        variables = {**os.environ, **self.reports.variables(), connections.MARK: self.mark}
         job.log.parent.mkdir(parents=True, exist_ok=True)
         with open(job.log, "wb") as log:
             self.child = subprocess.Popen(job.command, cwd=directory, stdin=subprocess.DEVNULL, stdout=log, stderr=log,
-                                          env={**os.environ, **self.reports.variables()}, start_new_session=True,
+                                          env=variables, start_new_session=True,
                                           preexec_fn=lower_priority if is_low else None)
 
     def end(self):
         self.ended_at = self.ended_at or time.monotonic()
         self.send(signal.SIGTERM)
+
+    def abort_mounts(self):
+        connections.abort(self.child.pid, self.mark)
+
+    def kill(self):
+        self.abort_mounts()
+        self.send(signal.SIGKILL)
 
     def send(self, number):
         with contextlib.suppress(ProcessLookupError):
@@ -84,9 +95,12 @@ class Run:
         if pid == 0:
             if self.ended_at is None and now > self.deadline:
                 self.end()
-            elif self.ended_at is not None and now > self.ended_at + KILL_AFTER_S:
-                self.send(signal.SIGKILL)
+            elif self.ended_at is not None and self.last_resorts and now > self.ended_at + GRACE_S:
+                self.ended_at = now
+                self.last_resorts.pop(0)()
             return None
+        if self.ended_at is not None:
+            self.abort_mounts()  # its other processes may still wait for them
         code = self.child.returncode = os.waitstatus_to_exitcode(status)
         error = "" if code in (0, EXIT_SKIPPED) else f"exit status {code}"
         output, reports = self.job.log.read_text(errors="replace"), self.reports.take()

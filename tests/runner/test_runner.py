@@ -1,13 +1,14 @@
 """test_runner.py - a hang and a sanitizer's report fail a run, and the pool keeps the load on its jobs fixed."""
 import os
 import shutil
+import signal
 import subprocess
 import sys
 
 import pytest
 
 import kvtest
-from pool import Job, Lane, Pool
+from pool import TIMED_OUT, Job, Lane, Pool, Run
 from report import Report
 from sanitizers import OPTIONS
 
@@ -121,6 +122,37 @@ def test_a_hang_is_a_failure_even_if_the_test_then_exits_as_passed(tmp_path):
     report = run(tmp_path, ["sh", "-c", "trap 'exit 0' TERM; echo ok it works; sleep 300"], limit_s=0.5)
     assert "test: timed out" in report.failures[0]
     assert report.finish() == 1
+
+
+# Its kvfs is in another session, and stopped. No signal ends the wait for the flush of a file that is being closed.
+STUCK_TEST = """
+import pathlib, sys
+import kvtest
+config, path = sys.argv[1:]
+mount = kvtest.Mount(config, path, prefix=["setsid"])
+pathlib.Path("pid").write_text(str(mount.proc.pid))
+with open(mount.path / "file", "wb", buffering=0) as file:
+    file.write(b"data")
+    mount.sigstop()
+    kvtest.wait_until(lambda: kvtest.is_frozen(mount.proc.pid), 60, "kvfs has stopped")
+    pathlib.Path("stuck").touch()
+"""
+
+
+@pytest.mark.root
+def test_a_job_that_waits_for_its_own_mount_is_ended_and_other_mounts_stay(cluster, mount, tmp_path, monkeypatch):
+    monkeypatch.setattr("pool.GRACE_S", 0.2)
+    monkeypatch.setenv("PYTHONPATH", os.path.dirname(kvtest.__file__))
+    own = tmp_path / "mnt"
+    stuck = Run(job(tmp_path, "test", [sys.executable, "-c", STUCK_TEST, cluster.config_path, own]), tmp_path, False)
+    try:
+        kvtest.wait_until((tmp_path / "stuck").exists, 60, "the job closes its file")
+        stuck.deadline = 0
+        assert kvtest.wait_until(stuck.poll, 60, "the job has ended").error == TIMED_OUT
+    finally:
+        os.kill(int((tmp_path / "pid").read_text()), signal.SIGKILL)
+        subprocess.run(["umount", "--lazy", own], check=True)
+    (mount.path / "other").write_text("still mounted")
 
 
 def test_a_spare_job_yields_to_timed_ones_and_its_limit_begins_after_them(tmp_path):
