@@ -2,13 +2,13 @@
 #include "common/base/bg_task.h"
 
 #include <errno.h>
-#include <signal.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "common/base/clock.h"
 #include "common/base/log.h"
 #include "common/base/minmax.h"
+#include "common/base/thread.h"
 
 #define SLOW_STOP_US 2000000U
 #define FAILURE_GRACE_US 10000000U
@@ -108,23 +108,6 @@ static void *run(void *arg)
     return NULL;
 }
 
-/* The thread inherits the mask. Faults stay open, or a sanitizer could not report them. */
-static int create_thread(struct bg_task *t)
-{
-    sigset_t blocked, before;
-    int err;
-
-    sigfillset(&blocked);
-    sigdelset(&blocked, SIGSEGV);
-    sigdelset(&blocked, SIGBUS);
-    sigdelset(&blocked, SIGFPE);
-    sigdelset(&blocked, SIGILL);
-    pthread_sigmask(SIG_SETMASK, &blocked, &before);
-    err = -pthread_create(&t->thread, NULL, run, t);
-    pthread_sigmask(SIG_SETMASK, &before, NULL);
-    return err;
-}
-
 void bg_task_watch(struct bg_task *t, uint64_t limit_us, uint64_t unfinished_us)
 {
     t->status.limit_us = limit_us;
@@ -151,7 +134,7 @@ int bg_task_start(struct bg_task *t, const struct bg_type *type, void *arg)
     pthread_mutex_lock(&lock);
     t->status = (struct bg_status){
         .type = type, .unfinished_us = t->status.unfinished_us, .limit_us = t->status.limit_us};
-    err = create_thread(t);
+    err = thread_start_masked(&t->thread, run, t);
     if (err == 0) {
         t->thread_state = BG_THREAD_RUNS;
         list_insert(&running, &t->link);

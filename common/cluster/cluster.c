@@ -5,7 +5,6 @@
 #include "common/cluster/cluster.h"
 
 #include <errno.h>
-#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -15,6 +14,7 @@
 
 #include "common/base/json.h"
 #include "common/base/log.h"
+#include "common/base/thread.h"
 #include "common/cluster/io.h"
 #include "common/cluster/lookups.h"
 #include "common/host/process.h"
@@ -473,18 +473,13 @@ static void *io_run(void *arg)
     return NULL;
 }
 
-/* Starts the thread with all signals blocked: they are for the program's other threads. */
 static int io_start(struct io *io, unsigned i)
 {
-    sigset_t all, before;
     char name[16];
     int err;
 
     io->accepting = true; /* the guest may post as soon as it runs */
-    sigfillset(&all);
-    pthread_sigmask(SIG_SETMASK, &all, &before);
-    err = -pthread_create(&io->thread, NULL, io_run, io);
-    pthread_sigmask(SIG_SETMASK, &before, NULL);
+    err = thread_start_masked(&io->thread, io_run, io);
     if (err < 0) {
         io->accepting = false;
         return err;

@@ -2,8 +2,9 @@
 #include "common/io/workers.h"
 
 #include <errno.h>
-#include <signal.h>
 #include <stdlib.h>
+
+#include "common/base/thread.h"
 
 struct workers {
     pthread_mutex_t lock;
@@ -40,7 +41,6 @@ static void *worker_main(void *arg)
 int workers_new(unsigned n, const char *name, struct workers **out)
 {
     struct workers *w = calloc(1, sizeof(*w) + n * sizeof(w->threads[0]));
-    sigset_t all, before;
     int err = 0;
 
     if (w == NULL)
@@ -48,14 +48,11 @@ int workers_new(unsigned n, const char *name, struct workers **out)
     list_init(&w->jobs);
     pthread_mutex_init(&w->lock, NULL);
     pthread_cond_init(&w->wake, NULL);
-    sigfillset(&all);
-    pthread_sigmask(SIG_SETMASK, &all, &before); /* signals are for other threads */
     while (err == 0 && w->n < n) {
-        err = -pthread_create(&w->threads[w->n], NULL, worker_main, w);
+        err = thread_start_masked(&w->threads[w->n], worker_main, w);
         if (err == 0)
             (void)pthread_setname_np(w->threads[w->n++], name);
     }
-    pthread_sigmask(SIG_SETMASK, &before, NULL);
     if (err < 0) {
         workers_free(w);
         return err;

@@ -8,13 +8,13 @@
 #include <errno.h>
 #include <netdb.h>
 #include <pthread.h>
-#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
 
 #include "common/base/clock.h"
+#include "common/base/thread.h"
 
 #define SECOND_US UINT64_C(1000000)
 #define RETRY_US SECOND_US /* the shortest pause between two lookups of a name */
@@ -92,19 +92,14 @@ static bool is_due_locked(const struct host *host, uint64_t fresh_us)
     return host->state == LOOKUP_NONE || clock_now_us() - host->ended_us >= max_age_us;
 }
 
-/* The thread blocks all signals, which are for the program's other threads. */
 static void start_locked(struct host *host)
 {
-    sigset_t all, before;
     pthread_t thread;
 
-    sigfillset(&all);
-    pthread_sigmask(SIG_SETMASK, &all, &before);
-    if (pthread_create(&thread, NULL, lookup_main, host) == 0) {
+    if (thread_start_masked(&thread, lookup_main, host) == 0) {
         host->state = LOOKUP_RUNNING;
         pthread_detach(thread);
     }
-    pthread_sigmask(SIG_SETMASK, &before, NULL);
 }
 
 bool resolver_poll(struct host *host, uint64_t fresh_us, uint64_t generation,

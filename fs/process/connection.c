@@ -9,6 +9,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "fs/base/crash_guard.h"
 #include "fs/base/mountpoint.h"
 
 /* --- aborting --- */
@@ -56,13 +57,14 @@ static _Noreturn void watch(int abort_fd, pid_t parent)
 
     sigfillset(&set);
     (void)sigprocmask(SIG_SETMASK, &set, NULL);
-    if (prctl(PR_SET_PDEATHSIG, SIGRTMIN) < 0 || getppid() != parent || dup2(abort_fd, 0) < 0)
+    if (prctl(PR_SET_PDEATHSIG, WATCHDOG_SIGNAL) < 0 || getppid() != parent ||
+        dup2(abort_fd, 0) < 0)
         _exit(0);
     closefrom(1);
     (void)setsid();
     (void)prctl(PR_SET_NAME, "fuse-watchdog"); /* to outlive `pkill -9 kvfs` */
     sigemptyset(&set);
-    sigaddset(&set, SIGRTMIN);
+    sigaddset(&set, WATCHDOG_SIGNAL);
     while (sigwaitinfo(&set, NULL) < 0)
         continue;
     _exit(write(0, "1", 1) < 0);

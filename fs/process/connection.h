@@ -29,9 +29,10 @@ void connection_abort(struct connection *c);
 void connection_close(struct connection *c);
 
 /*
- * Starts a child process that aborts the connection if the calling thread dies. The kernel itself
- * aborts only once all threads have ended, but a thread that invalidates pages or a name may wait
- * uninterruptibly for a request that will never be answered. Returns the pid, or -errno.
+ * Starts a child process that aborts the connection if the calling thread dies, or when it gets
+ * WATCHDOG_SIGNAL. The kernel itself aborts only once all threads have ended, but a thread that
+ * invalidates pages or a name may wait uninterruptibly for a request that will never be answered.
+ * Returns the pid, or -errno.
  */
 pid_t connection_start_watchdog(const struct connection *c);
 /* Kills and reaps the watchdog. Does nothing if `child` is 0 or an error. */

@@ -1,6 +1,7 @@
 /* standalone.c - prepares a server, mounts, and runs the server until the mount ends. */
 #include "fs/process/standalone.h"
 
+#include "fs/base/crash_guard.h"
 #include "fs/process/daemonize.h"
 #include "fs/process/server.h"
 
@@ -16,12 +17,14 @@ int standalone_run(struct options *opts, const struct config *cfg, int ready_fd,
         err = connection_mount(&s.connection, opts, why);
     if (err == 0) {
         watchdog = connection_start_watchdog(&s.connection);
+        crash_guard_install(watchdog);
         err = server_start(&s, why);
     }
     if (err == 0) {
         daemon_announce(ready_fd, cfg->path, opts->mountpoint);
         err = server_run(&s, why);
     }
+    crash_guard_check();
     if (server_stop(&s, END_MOUNT, why) < 0)
         err = -EIO;
     server_fini(&s, END_MOUNT);

@@ -11,6 +11,7 @@
 #include "common/base/log.h"
 #include "common/proto/version.h"
 #include "common/ring/config.h"
+#include "fs/base/crash_guard.h"
 #include "fs/process/daemonize.h"
 #include "fs/process/ipc.h"
 #include "fs/process/handover.h"
@@ -228,6 +229,7 @@ int worker_run(struct options *opts, struct err *why)
         return err_set(why, -EINVAL, "--worker is only for the supervisor of the option restart");
     (void)prctl(PR_SET_NAME, "kvfs");
     stop_with_supervisor();
+    crash_guard_install(0); /* the connection must outlive a worker */
     w.server.role = m.role;
     w.reload.restarts = m.restarts;
     if (w.server.role != WORKER_FIRST && !opts->foreground)

@@ -4,14 +4,12 @@ import errno
 import itertools
 import os
 import pathlib
-import signal
 import stat
 import subprocess
 import sys
 import threading
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-import platforms
 from clusters.costs import entered
 from kvtest import Claims, Cluster, cost, eq, is_frozen, requests_sent, soon, wait_feed, wait_until, with_steady_feed
 
@@ -98,39 +96,6 @@ def read_at_once(path):
         return os.read(fd, 100)
     finally:
         os.close(fd)
-
-
-def revokes(pid):
-    """True if a thread of this kvfs waits in the kernel to revoke a name."""
-    return any("fuse_reverse_inval_entry" in p.read_text() for p in pathlib.Path(f"/proc/{pid}/task").glob("*/stack"))
-
-
-def caught_revoking(c, other, m, end):
-    """Ends the mount's process by a signal while it revokes a name in a directory that a waiting call holds. Returns the exit code."""
-    folder = f"revoked-{end}"
-    os.makedirs(other / folder / "name")
-    (other / folder / "file").write_bytes(b"")
-    keeps(m.path, f"{folder}/name")
-    os.stat(m.path / folder / "file")
-    holder = None
-    try:
-        m.sigstop()
-        os.rmdir(other / folder / "name")
-        for node in (2, 3):
-            c.sigstop(node)
-        holder = subprocess.Popen(["unlink", m.path / folder / "file"], stderr=subprocess.DEVNULL)
-        wait_until(lambda: "request_wait_answer" in pathlib.Path(f"/proc/{holder.pid}/stack").read_text(), 30, "unlink waits")
-        m.sigcont()
-        wait_until(lambda: revokes(m.proc.pid), 30, "the mount waits for the directory")
-        m.proc.send_signal(end)
-        return m.proc.wait(30)
-    finally:
-        m.sigcont()
-        for node in (2, 3):
-            c.sigcont(node)
-        if holder:
-            holder.kill()
-            holder.wait()
 
 
 class Tail:
@@ -326,12 +291,6 @@ with Claims() as t, Cluster() as c:
             os.rmdir(a / "hides")
             soon(lambda: fails(lambda: open(b / "hides", "ab").close()), 0, SHOWS_LIMIT_S)
             os.unlink(b / "hides")
-
-    with t.claim("kvfs ends when it is killed or crashes while it waits to revoke a name"):
-        # In a container kvfs has pid 1, to which Linux does not deliver SIGABRT.
-        for end in [signal.SIGKILL] + [signal.SIGABRT] * (platforms.NAME != "container"):
-            with c.mount(f"ends{end}", options=["timeout=60"]) as m:
-                eq(caught_revoking(c, a, m, end), -end)
 
     with t.claim("`tail -f` of a file that another mount appends to shows each line"):
         for options in ((), ("---disable-inotify",)):

@@ -1,0 +1,93 @@
+"""A mount that is killed or crashes ends, and so do its callers, even while it waits in the kernel to revoke a name.
+
+A core dump waits for all threads, whatever the limit on its size."""
+import contextlib
+import ctypes
+import os
+import pathlib
+import resource
+import signal
+import subprocess
+
+import pytest
+
+import platforms
+from kvtest import is_mounted, wait_feed, wait_until
+
+pytestmark = pytest.mark.root
+LIMIT_S = 30
+
+
+def threads(pid):
+    return pathlib.Path(f"/proc/{pid}/task").iterdir()
+
+
+def thread_in(pid, function):
+    """Returns the id of a thread that waits in this function of the kernel, or None."""
+    for task in threads(pid):
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # the thread has ended
+            if function in (task / "stack").read_text():
+                return int(task.name)
+    return None
+
+
+def children(pid):
+    return [int(child) for child in pathlib.Path(f"/proc/{pid}/task/{pid}/children").read_text().split()]
+
+
+@pytest.fixture
+def stuck(cluster, make_mount):
+    """Yields a mount that revokes a name in a directory whose lock a waiting call holds, and that call."""
+    for key in "d/name/", "d/file":
+        assert cluster.http("PUT", f"/kv/{key}", b"").status == 201
+    resource.setrlimit(resource.RLIMIT_CORE, (0, resource.getrlimit(resource.RLIMIT_CORE)[1]))
+    mount = make_mount("timeout=60")
+    wait_feed(mount.path, 3)
+    for name in "name", "file":
+        os.stat(mount.path / "d" / name)
+    mount.sigstop()
+    assert cluster.http("DELETE", "/kv/d/name/").status == 204
+    for node in 2, 3:
+        cluster.sigstop(node)
+    with subprocess.Popen(["unlink", mount.path / "d/file"], stderr=subprocess.DEVNULL) as call:
+        try:
+            wait_until(lambda: thread_in(call.pid, "request_wait_answer"), LIMIT_S, "unlink waits")
+            mount.sigcont()
+            wait_until(lambda: thread_in(mount.proc.pid, "fuse_reverse_inval_entry"), LIMIT_S, "the mount waits")
+            yield mount, call
+        finally:
+            subprocess.run(["umount", "--force", mount.path], stderr=subprocess.DEVNULL, check=False)
+
+
+def check_end(mount, call, number):
+    """pid 1 ignores its own signals, so in a container only the failure is certain."""
+    if platforms.NAME == "user" and not os.path.ismount("/sys/fs/fuse/connections"):
+        number = signal.SIGKILL  # it cannot have a watchdog
+    code = mount.wait_ended(LIMIT_S)
+    assert code == -number or (platforms.NAME == "container" and code != 0)
+    assert (call.wait(LIMIT_S), is_mounted(mount.path)) == (1, True)
+
+
+@pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGABRT])
+def test_it_ends_by_the_signal_so_that_a_core_is_kept(stuck, number):
+    stuck[0].proc.send_signal(number)
+    check_end(*stuck, number)
+
+
+@pytest.mark.skipif(bool(os.environ.get("KVFS_TEST_SANITIZED")), reason="the sanitizer would report the fault")
+@pytest.mark.skipif(platforms.NAME == "container", reason="its threads have no names there")
+def test_so_it_does_after_a_fault_on_a_thread_that_takes_no_other_signals(stuck):
+    pid = stuck[0].proc.pid
+    io_thread = next(int(task.name) for task in threads(pid) if (task / "comm").read_text() == "kvfs-io-0\n")
+    assert ctypes.CDLL(None).tgkill(pid, io_thread, signal.SIGSEGV) == 0
+    check_end(*stuck, signal.SIGSEGV)
+
+
+def test_without_its_watchdog_it_ends_without_a_core(stuck):
+    mount = stuck[0]
+    for child in children(mount.proc.pid):
+        os.kill(child, signal.SIGKILL)
+        wait_until(lambda: ") Z " in pathlib.Path(f"/proc/{child}/stat").read_text(), LIMIT_S,
+                   "the watchdog has ended")
+    mount.proc.send_signal(signal.SIGABRT)
+    check_end(*stuck, signal.SIGKILL)
