@@ -10,6 +10,7 @@ import sys
 
 import bundles
 import doubts
+import jobs
 import other_rocksdb
 import repositories
 from archive import run
@@ -75,6 +76,7 @@ RELEASES = (
     Release("0.6.0", "9ccf1d56", 3, Tenancies()),
     Release("0.7.0", "60241a0a", 3, Tenancies()),
     Release("0.8.0", "9cf2ea96", 3, Tenancies(), extras=(repositories, other_rocksdb)),
+    Release("0.9.0", "23a2f2d2", 3, Tenancies(), extras=(bundles, repositories, jobs)),
 )
 LATEST = RELEASES[-1]
 

@@ -39,6 +39,11 @@ def test_a_bundle_is_installed(tmp_path, release, name):
     bundles.check(release, name, tmp_path.resolve())
 
 
+@with_data_of(lambda release: bundles in release.extras and release.is_at_least("0.9.0"))
+def test_a_key_file_renews_its_certificate(release):
+    bundles.check_renewals(release)
+
+
 @with_data_of(lambda release: doubts in release.extras)
 @pytest.mark.parametrize("mark", doubts.MARKS)
 def test_a_mark_of_doubt_is_obeyed(release, mark):

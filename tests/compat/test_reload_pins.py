@@ -9,6 +9,7 @@ from failures.outages import opened
 from test_reload import make_old_mount, upgrade  # noqa: F401 (a fixture)
 
 WITH_TWINS = with_programs_of(lambda release: release.name == "0.8.0")
+SINCE_TWINS = with_programs_of(lambda release: release.is_at_least("0.8.0"))
 
 
 def contents(f):
@@ -16,7 +17,7 @@ def contents(f):
     return os.pread(f.fileno(), 1 << 20, 0)
 
 
-@WITH_TWINS
+@SINCE_TWINS
 def test_old_readers_keep_their_versions_and_writers_share_one_view(cluster, make_old_mount, stack):  # noqa: F811
     mount = make_old_mount()
     path, versions, readers = mount.path / "f", [os.urandom(size) for size in (100000, 50, 9000)], []

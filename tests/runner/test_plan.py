@@ -58,7 +58,7 @@ def test_each_run_of_the_undivided_ci_belongs_to_a_tier_or_repeats_one_under_asa
         if name == "plain" and plan.matches(test, ("fuzz/*", *plan.UPGRADES, plan.DOWNLOAD)):
             continue  # that build had no fuzzers, and that plan does not know of newer tests with a release's programs
         if name == "upgrade":  # from 0.7.0, whose cases are now selected by its name
-            name, variables = "upgrade-0.7.0" if test in tiers.FROM_EARLIER else name, plan.FIXED_SEEDS
+            name, variables = "upgrade-0.7.0" if test in tiers.FROM_EARLIER["0.7.0"] else name, plan.FIXED_SEEDS
         is_repeat = name == "plain" and plan.matches(test, ("unit/*", *plan.SHORT)) and f"asan/{test}" in first
         phase = now.get(f"{name}/{test}")
         if not (variables.items() <= phase.variables.items() if phase else is_repeat):

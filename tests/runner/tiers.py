@@ -25,11 +25,13 @@ DRIVER_SLICE = tests_of("csi", "random volumes")
 ALWAYS_PLAIN = ("compat/*", "runner/*", "whole/*", "node/test_power_cut.py",
                 "lint/tidy", "lint/layers", "lint/test_*")
 ROLLING_UPGRADES = tests_of("compat", "upgrade reload")
-# The last release before off-site backups. On its nodes, these tests check what later nodes cannot show.
-EARLIER_RELEASE = "0.7.0"
-ONLY_EARLIER = tests_of("compat", "backup_record old_bugs")
-FROM_EARLIER = (*ONLY_EARLIER, *tests_of("compat", "upgrade reload reload_csi reload_volumes contention new_archives"),
-                *tests_of("compat", "offsite_backups"))
+# With the programs of these releases, these tests check what later ones cannot show.
+FROM_EARLIER = {
+    "0.7.0": tests_of("compat", """backup_record old_bugs upgrade reload reload_csi reload_volumes contention
+                                new_archives offsite_backups"""),  # the last without off-site backups
+    "0.8.0": tests_of("compat", "deltas reload_pins offsite_backups"),  # the last without deltas, pins and job records
+}
+ONLY_EARLIER = tests_of("compat", "backup_record old_bugs deltas")
 EXPLORER_MODES = {"behind": ("behind", 4), "hard": ("hard", 2), "restart": ("restart", 2),
                   "exclusive": ("exclusive exclusive-behind", 2), "evict": ("turns+evict", 2)}  # with their sequences
 RECENT_CPU_S = 400  # what the first tier spends on tests of the second, if it runs without that
@@ -72,7 +74,7 @@ def second():
     return [not_under_asan, *in_memory(
         plain(("*",), (*ALWAYS_PLAIN, *SHORT_SCRIPTS, "unit/*", FAULT_RUN, CASES, DOWNLOAD)),
         upgrades("upgrade", sources.last_release()[0], (*UPGRADES, DOWNLOAD), (*ROLLING_UPGRADES, *ONLY_EARLIER)),
-        upgrades(f"upgrade-{EARLIER_RELEASE}", EARLIER_RELEASE, FROM_EARLIER, cases=f"-k {EARLIER_RELEASE}"),
+        *(upgrades(f"upgrade-{name}", name, tests, cases=f"-k {name}") for name, tests in FROM_EARLIER.items()),
         *(Phase(label, PLAIN, (EXPLORER,), variables=with_variables(EXPLORE_MODE=mode, EXPLORE_SEQUENCES=n))
           for label, (mode, n) in EXPLORER_MODES.items()),
         on_platform("container", IN_CONTAINER, SEED=2, EXPLORE_SEQUENCES=3),
