@@ -30,6 +30,8 @@ class Handle:
     twin: int
     number: int  # of the twin's inode
     readable: bool = False
+    writable: bool = False
+    was_locked: bool = False
     locks: set = dataclasses.field(default_factory=set)
     overwritten: bool = False  # so it may stay with the version that it has
     revoked: bool = False  # it is on T, and a name of its file has left the team's prefix
@@ -261,7 +263,7 @@ class Run(contextlib.ExitStack):
     def will_overwrite(self, key):
         self.will_access(key)
         for handle in self.handles:
-            if "overwrite=follow" not in self.rig.mounts[handle.mount].options:
+            if not handle.writable and "overwrite=follow" not in self.rig.mounts[handle.mount].options:
                 handle.overwritten |= handle.number == self.number_at(key)
 
     def write_through(self, handle, user, data, offset):

@@ -239,7 +239,7 @@ def open_file(x, who, key, how):
 
     make_room(x)
     x.will_access(key)
-    x.hold("file", who, x.call(who, open_and_store, key), readable=how != "append")
+    x.hold("file", who, x.call(who, open_and_store, key), readable=how != "append", writable=how != "read")
 
 
 @step(races=True, handle=handles("file", "path", "socket"))
@@ -273,13 +273,18 @@ def set_lock(fd, kind, how):
 
 @step(4, races=True, handle=DESCRIPTOR, kind=Choice("flock", "flock", "range"), how=Choice("exclusive", "shared"))
 def lock(x, handle, kind, how):
-    """Taking a lock brings the descriptor up to date."""
+    """Taking a lock brings the descriptor up to date. Its first lock does that for all others on its mount too."""
     if kind in handle.locks:
         raise StepOver
     x.call_on(handle, "root", lambda fd: set_lock(fd, kind, how))
     handle.locks.add(kind)
-    if handle.readable and not handle.overwritten and handle.number not in x.unstored and not x.is_gone(handle):
-        x.expect("contents under a lock", x.oracle.names(handle.number), x.call_on(handle, "root", tree.read_all))
+    refreshed = [handle] if handle.was_locked else [other for other in x.handles if other.mount == handle.mount]
+    for other in refreshed:
+        if other.readable and not other.revoked and other.number not in x.unstored and not x.is_gone(other):
+            other.overwritten &= handle.was_locked
+            if not other.overwritten:
+                x.expect("contents under a lock", x.oracle.names(other.number), x.call_on(other, "root", tree.read_all))
+    handle.was_locked = True
 
 
 @step(3, races=True, destroys=True, handle=DESCRIPTOR, data=DATA)

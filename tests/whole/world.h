@@ -66,7 +66,8 @@ struct session {
     struct kernel *kernel;
     enum { SESSION_STARTING, SESSION_MOUNTED, SESSION_STOPPING, SESSION_KILLED } state;
     uint64_t started_us, mounted_us;
-    unsigned n_setbacks; /* discards and conflicts that it has logged */
+    unsigned n_setbacks;          /* discards and conflicts that it has logged */
+    unsigned n_reported_setbacks; /* by a barrier of write-behind */
     unsigned n_failed_closes;
     bool has_lost_tree, has_locked;
     bool has_got_signal;   /* SIGTERM, while its programs still ran */

@@ -120,6 +120,21 @@ static bool may_be_barrier(const struct attempt *a)
            is_call_of(a, "fsync fdatasync ioctl write writev append appendv");
 }
 
+/*
+ * writebehind.md: "The next barrier fails with `ESTALE` after a conflict, and with `EIO` after data
+ * was lost. Each error is reported only once".
+ */
+static bool takes_setback(const struct attempt *a, int err)
+{
+    struct session *s = a->session;
+
+    if (s == NULL || !mode_is_write_behind(s->seat->mode) || (err != -EIO && err != -ESTALE) ||
+        !may_be_barrier(a) || s->n_reported_setbacks == s->n_setbacks)
+        return false;
+    s->n_reported_setbacks++;
+    return true;
+}
+
 /* mount.md, When a flush fails: "Each open descriptor of the file gets an error once". */
 static bool may_report_loss(const struct attempt *a, int err)
 {
@@ -130,9 +145,6 @@ static bool may_report_loss(const struct attempt *a, int err)
         return true;
     if (s == NULL || s->n_setbacks == 0)
         return false;
-    /* writebehind.md: "The next barrier fails with `ESTALE` after a conflict, and with `EIO`". */
-    if (mode_is_write_behind(s->seat->mode) && (err == -EIO || err == -ESTALE) && may_be_barrier(a))
-        return true;
     if (may_release_lock(a) && has_discarded_since(s, a->since_us, err))
         return true;
     return a->effect != LOOKS_UP && discard_explains(s, a->file, err);
@@ -219,11 +231,11 @@ int vet_error(const struct attempt *a, int err)
     case EROFS:
     case ENOTCONN:
     case EINTR:
-        REQUIRE(DOCUMENTED_ERRORS, is_explained(a, err),
+        REQUIRE(DOCUMENTED_ERRORS, is_explained(a, err) || takes_setback(a, err),
                 "%s fails with %s, which no fault explains", a->what, strerrorname_np(-err));
         break;
     case ESTALE:
-        if (!is_explained(a, err))
+        if (!is_explained(a, err) && !takes_setback(a, err))
             return err;
         break;
     default:

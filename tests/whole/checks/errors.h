@@ -14,8 +14,8 @@
 enum effect { LOOKS_UP, READS, DELETES, STORES };
 
 struct attempt {
-    const struct session *session; /* NULL: it went over HTTP */
-    const struct node *gateway;    /* to this node */
+    struct session *session;    /* NULL: it went over HTTP */
+    const struct node *gateway; /* to this node */
     enum effect effect;
     uint64_t since_us; /* faults from then on may have affected it */
     const char *what;
