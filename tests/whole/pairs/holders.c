@@ -75,7 +75,7 @@ static void open_and_lock(void *arg)
     struct contest *c = arg;
 
     FOR_EACH_FILE (f, c) {
-        int flags = f->edit == EDIT_APPEND ? O_WRONLY | O_APPEND : O_RDWR;
+        int flags = O_RDWR | (f->edit == EDIT_APPEND ? O_APPEND : 0);
 
         require_success(c->next,
                         do_open(c->next, f->key.text, chance(700) ? O_RDONLY : O_RDWR, &f->viewer));
