@@ -267,6 +267,12 @@ void spool_seal(struct blob *b)
     }
 }
 
+void spool_discard(struct blob *b, size_t from, size_t to)
+{
+    assert(b->mapped && from <= to && to <= b->len);
+    (void)madvise(b->data + from, to - from, MADV_REMOVE); /* needs no descriptor */
+}
+
 uint64_t spool_bytes(void)
 {
     return spooled_bytes;

@@ -43,6 +43,11 @@ int spool_reserve(struct blob **b, size_t used, size_t cap);
 int spool_new_file(size_t cap, struct blob **out);
 /* Closes the blob's file descriptor, if it has one. It cannot be written or grown afterwards. */
 void spool_seal(struct blob *b);
+/*
+ * Returns the disk space of the whole pages from..to of a mapped blob, if its file system can.
+ * Nobody may use those bytes again. Blocks on the disk.
+ */
+void spool_discard(struct blob *b, size_t from, size_t to);
 /* Returns the bytes in the temporary files of all blobs. Any thread. */
 uint64_t spool_bytes(void);
 /* Writes bytes at off, within len. 0, -EIO, ... May block on the disk, for a large blob only. */

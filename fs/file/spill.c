@@ -1,12 +1,10 @@
-/*
- * spill.c - appends contents to a temporary file, the segment, and begins another when it is full.
- * Each copy references its segment, which thus disappears with the last of them.
- */
+/* spill.c - appends contents to a temporary file (segment.h) and, once that is full, the next. */
 #include "fs/file/spill.h"
 
 #include <stdlib.h>
 
 #include "common/base/minmax.h"
+#include "common/io/segment.h"
 #include "common/io/spool.h"
 #include "fs/file/internal.h"
 
@@ -14,10 +12,9 @@
 #define UNSPILLED_FACTOR 8U /* times the budget may stay in memory, if nothing can be moved */
 
 struct spill {
-    pthread_mutex_t move_lock; /* guards the next two; taken before a file's */
-    struct blob *segment;      /* or NULL */
-    size_t segment_used;
-    atomic_bool lacks_room; /* the last copy has failed */
+    pthread_mutex_t move_lock; /* guards the next; taken before a file's */
+    struct segment *segment;   /* or NULL */
+    atomic_bool lacks_room;    /* the last copy has failed */
 
     atomic_size_t memory; /* the sum of the files' shares */
     pthread_mutex_t lock; /* guards the list; taken after a file's */
@@ -40,7 +37,7 @@ void spill_free(struct spill *s)
 {
     if (s == NULL)
         return;
-    blob_unref(s->segment);
+    segment_close(s->segment);
     pthread_mutex_destroy(&s->lock);
     pthread_mutex_destroy(&s->move_lock);
     free(s);
@@ -97,36 +94,31 @@ bool spill_may_copy_base_locked(const struct file *f)
 
 static int begin_segment(struct spill *s, size_t len)
 {
-    struct blob *fresh = NULL;
-    int err = spool_is_on_disk() ? spool_new_file(len, &fresh) : -ENOSPC;
+    struct segment *fresh;
+    int err = segment_new(len, &fresh);
 
-    if (err < 0 || !fresh->mapped) {
-        blob_unref(fresh);
-        return -ENOSPC;
-    }
-    if (s->segment != NULL)
-        spool_seal(s->segment);
-    blob_unref(s->segment);
+    if (err < 0)
+        return err;
+    segment_close(s->segment);
     s->segment = fresh;
-    s->segment_used = 0;
     return 0;
 }
 
 /* Returns a copy in a temporary file, or NULL. */
 static struct pinned *copy_to_disk(struct spill *s, const struct pinned *p)
 {
-    struct value bytes;
-    size_t at;
+    struct value bytes, on_disk;
+    struct pinned *copy;
 
     (void)pinned_bytes(p, &bytes);
-    if ((s->segment == NULL || s->segment->len - s->segment_used < bytes.len) &&
+    if (segment_room(s->segment) < bytes.len &&
         begin_segment(s, (size_t)max_u64(bytes.len, SEGMENT_LEN)) < 0)
         return NULL;
-    at = s->segment_used;
-    if (spool_write(s->segment, at, value_span(bytes)) < 0)
+    if (segment_add(s->segment, value_span(bytes), &on_disk) < 0)
         return NULL;
-    s->segment_used += bytes.len;
-    return pinned_of_value((struct value){s->segment, s->segment->data + at, bytes.len});
+    copy = pinned_of_value(on_disk);
+    value_fini(&on_disk);
+    return copy;
 }
 
 static struct pinned *find_resident_locked(const struct file *f)

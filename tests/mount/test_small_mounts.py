@@ -4,6 +4,7 @@ import contextlib
 import errno
 import os
 import pathlib
+import random
 import re
 import resource
 import signal
@@ -188,6 +189,33 @@ def wrong_files(files, length):
     for file in files:
         os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
     return [i for i, file in enumerate(files) if os.pread(file.fileno(), length + 1, 0) != contents(i, length)]
+
+
+def temporary_bytes(pid):
+    """Returns the disk space of the nameless files that the process has mapped."""
+    sizes = {}
+    for mapping in pathlib.Path(f"/proc/{pid}/map_files").iterdir():
+        with contextlib.suppress(FileNotFoundError):  # it has been unmapped
+            if os.readlink(mapping).startswith("/var/tmp/") and (st := mapping.stat()).st_nlink == 0:
+                sizes[st.st_ino] = st.st_blocks * 512
+    return sum(sizes.values())
+
+
+def test_a_few_files_of_each_burst_do_not_hold_the_disk_space_of_all(node):
+    length, rng, kept = 30000, random.Random(1), {}
+    put_files(node, 1500, length)
+    with small_mount(node, "timeout=30") as m, contextlib.ExitStack() as stack:
+        for _ in range(12):
+            burst = [(i, opened(stack, m.path / str(i), "rb")) for i in rng.sample(range(1500), 900)]
+            assert temporary_bytes(m.proc.pid) > 10 * MIB
+            rng.shuffle(burst)
+            kept.update((file, i) for i, file in burst[:5])
+            for _, file in burst[5:]:
+                file.close()
+        wait_until(lambda: temporary_bytes(m.proc.pid) < 10 * MIB, LIMIT_S, "the space is returned")
+        for file, i in kept.items():
+            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+            assert file.read() == contents(i, length)
 
 
 @pytest.mark.parametrize("count, length, mode", [
