@@ -188,6 +188,22 @@ static void a_reader_keeps_its_generation_until_it_revalidates(void **state)
     assert_true(reads(&w->b, old, 0, 9, span_str("BBBBBB")));
 }
 
+static void full_disks_do_not_keep_a_lock_from_the_reader_of_a_new_file(void **state)
+{
+    struct world *w = *state;
+    struct handle *alone = mounted_create(&w->a, "f", 0644, O_RDWR, NULL);
+    struct handle *joined = mounted_create(&w->a, "g", 0644, O_RDWR, NULL);
+
+    mounted_put(&w->b, "g", "theirs");
+    mounted_write(&w->a, joined, 0, "T");
+    testbed_fail(w->bed, (struct fault){.err = -ENOSPC});
+    assert_int_equal(file_catch_up(&w->a.root, alone->file, handle_inode(alone), COMPANION_FILE),
+                     0);
+    assert_int_equal(file_catch_up(&w->a.root, joined->file, handle_inode(joined), COMPANION_FILE),
+                     0);
+    assert_true(reads(&w->a, joined, 0, 9, span_str("Theirs")));
+}
+
 /* --- write-back --- */
 
 static void write_back_stores_all_but_an_overwrite(void **state)
@@ -1020,6 +1036,7 @@ int main(void)
         ON_ONE_NODE(random_changes_and_failed_commits_match_a_byte_array),
         TEST(writes_of_two_mounts_to_different_bytes_merge),
         TEST(a_reader_keeps_its_generation_until_it_revalidates),
+        TEST(full_disks_do_not_keep_a_lock_from_the_reader_of_a_new_file),
         TEST(write_back_stores_all_but_an_overwrite),
         TEST(write_back_pauses_after_a_slow_commit),
         TEST(write_back_does_not_pause_for_the_time_of_an_outage),
