@@ -47,17 +47,25 @@ void change_encode(const struct change *c, struct buf *out)
     out->len += c->len;
 }
 
-/* Returns the change of the object that the bytes begin with, or NULL. */
-static struct change *decode(const void *object, struct span bytes)
+/* Returns the change of the object whose first word the bytes begin with, or NULL. */
+static struct change *identify(const void *object, struct span bytes)
 {
-    static struct buf expected;
     uint64_t head = 0;
     struct change *c;
 
     if (bytes.len >= sizeof(head))
         memcpy(&head, bytes.data, sizeof(head));
     c = (uint32_t)head == MAGIC && head >> 32 < n_changes ? changes[head >> 32] : NULL;
-    if (c == NULL || c->object != object)
+    return c != NULL && c->object == object ? c : NULL;
+}
+
+/* The same if they begin with all of it. */
+static struct change *decode(const void *object, struct span bytes)
+{
+    static struct buf expected;
+    struct change *c = identify(object, bytes);
+
+    if (c == NULL)
         return NULL;
     buf_clear(&expected);
     change_encode(c, &expected);
@@ -265,6 +273,24 @@ static const struct change *find_split(const struct register_model *r, const str
 }
 
 /*
+ * mount.md, In a container: a reader "may switch to the new contents [...] if any program takes a
+ * lock". Returns the change that it has begun to read, if another mount has overwritten that since.
+ */
+static const struct change *find_abandoned(const struct register_model *r, const struct view *v,
+                                           struct span bytes)
+{
+    const struct change *first = identify(r, bytes);
+
+    if (first == NULL || v->by == NULL || !v->by->seat->kernel.hides_callers ||
+        !kernel_has_locked_since(v->by->kernel, v->begun_us))
+        return NULL;
+    for (const struct change *c = r->newest; c != NULL; c = c->older)
+        if (c != first && c->by != v->by && c->stored_us >= v->horizon_us)
+            return first;
+    return NULL;
+}
+
+/*
  * Values are unique, so a history is linearizable unless two changes must each precede the other
  * (Gibbons and Korach, "Testing shared memories", 1997).
  */
@@ -278,6 +304,8 @@ const struct change *register_check(const struct register_model *r, const struct
 
     if (part == NULL && !is_whole)
         part = find_split(r, v, bytes);
+    if (part == NULL && !is_whole)
+        part = find_abandoned(r, v, bytes);
     if (part != NULL)
         return part;
     REQUIRE(v->copied_us != 0 ? v->guarantee : SAFE_TO_SHARE, is_whole,
