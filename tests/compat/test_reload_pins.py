@@ -2,6 +2,8 @@
 import os
 import shutil
 
+import pytest
+
 import kvtest
 from cases import with_programs_of
 from failures import restarts
