@@ -263,8 +263,13 @@ static int rename_file(struct fs *fs, struct caller *who, const struct name *fro
         return err;
     }
     r.expected_growth = usage_minus(usage_as_seen(moved, &source->meta), meta_usage(&target->meta));
-    err = rename_held(fs, who, &r, moved, replaced);
+    if (held_to != replaced && held_to != NULL) /* this may be the last name of a shared file */
+        err = file_retain(fs, who, held_to, false);
+    if (err == 0)
+        err = rename_held(fs, who, &r, moved, replaced);
     *source = r.moved;
+    if (flags & RENAME_EXCHANGE) /* the kernel keeps the name, which now has another file */
+        (void)walks_take_lookup(fs->walks, r.from, &(struct lookup_result){0});
     if (err == 0)
         walks_renamed(fs->walks, who, moved != NULL ? file_inode(moved)->id : 0);
     fs_unhold(fs, held_from);

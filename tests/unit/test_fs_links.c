@@ -269,6 +269,63 @@ static void stat_adds_unflushed_appends_to_the_newest_size(void **state)
     assert_holds(w, "f", "old+b+a");
 }
 
+/* Opens f for reading and writing, and exchanges it with g. The mount has not loaded its bytes. */
+static struct handle *open_and_exchange(struct world *w)
+{
+    struct mounted *a = &w->a;
+    struct handle *h;
+
+    testbed_follow(w->bed);
+    cache_on_live(fs_inodes(a->fs), true);
+    mounted_put(a, "f", "old");
+    mounted_put(a, "g", "other");
+    mounted_put(a, "h", "successor");
+    (void)look(a, "f"); /* corrects the listing, so that the next lookup may grant the name */
+    assert_int_not_equal(look(a, "f").name_s, 0);
+    h = mounted_open(a, "f", O_RDWR, NULL);
+    (void)look(a, "g");
+    assert_int_equal(fs_rename(a->fs, &a->root, ROOT, "g", ROOT, "f", RENAME_EXCHANGE), 0);
+    file_lock(h->file);
+    base_set_pinned_locked(h->file, NULL); /* as after a commit of write-behind */
+    file_unlock(h->file);
+    return h;
+}
+
+static void assert_reads_old(struct mounted *m, struct handle *h)
+{
+    struct value v = {0};
+
+    assert_int_equal(fs_read(m->fs, &m->root, h, 0, 9, &v), 0);
+    assert_true(span_eq(value_span(v), span_str("old")));
+    value_fini(&v);
+    mounted_close(m, h);
+}
+
+static void an_exchanged_file_stays_readable_after_its_own_mount_has_replaced_it(void **state)
+{
+    struct world *w = *state;
+    struct handle *h = open_and_exchange(w);
+
+    assert_int_equal(fs_rename(w->a.fs, &w->a.root, ROOT, "h", ROOT, "g", 0), 0);
+    assert_reads_old(&w->a, h);
+}
+
+static void assert_held(void *file)
+{
+    assert_int_equal(((struct file *)file)->state, FILE_HELD);
+}
+
+/* Otherwise a refresh meanwhile would take the deletion for another client's. */
+static void an_exchanged_file_is_held_and_stays_readable_when_its_mount_deletes_it(void **state)
+{
+    struct world *w = *state;
+    struct handle *h = open_and_exchange(w);
+
+    testbed_after_write(w->bed, assert_held, h->file);
+    assert_int_equal(fs_unlink(w->a.fs, &w->a.root, ROOT, "g"), 0);
+    assert_reads_old(&w->a, h);
+}
+
 static void run_write_back(void *arg)
 {
     struct world *w = arg;
@@ -561,6 +618,8 @@ int main(void)
         TEST(a_retried_unlink_leaves_the_file_although_its_home_has_moved),
         TEST(an_unlink_is_refused_only_once_although_its_file_is_reopened),
         TEST(an_unlink_is_refused_only_once_although_its_second_try_is_slow),
+        TEST(an_exchanged_file_stays_readable_after_its_own_mount_has_replaced_it),
+        TEST(an_exchanged_file_is_held_and_stays_readable_when_its_mount_deletes_it),
         TEST(stat_adds_unflushed_appends_to_the_newest_size),
         TEST(a_cached_alias_does_not_lead_to_the_version_that_a_reader_keeps),
         TEST(a_container_revokes_the_alias_of_a_version_that_a_reader_keeps),
