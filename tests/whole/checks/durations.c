@@ -99,10 +99,18 @@ static unsigned count_timeouts(const struct answered *r)
     return 1 + timeline_overlap(reach_gains(seat), r->sent_us).n_periods;
 }
 
+/* limits.md: "A call that flushes several files [...] can take a second longer to fail". */
+static uint64_t spread_us(const struct answered *r)
+{
+    bool may_release_lock = r->session->has_locked && strstr("FLUSH SETLK RELEASE", r->request);
+
+    return may_release_lock && may_have_lacked_quorum(r->session->seat, r->sent_us) ? VT_S : 0;
+}
+
 static uint64_t limit_us(const struct answered *r)
 {
     const struct seat *seat = r->session->seat;
-    uint64_t us = count_timeouts(r) * timeout_us();
+    uint64_t us = count_timeouts(r) * timeout_us() + spread_us(r);
 
     us += timeline_overlap(&world.slow_transfers, r->sent_us).total_us;
     if (seat->mode == MODE_HARD)
@@ -136,7 +144,8 @@ void vet_duration(const struct session *s, struct file_ref file, const char *req
             (double)took_us / 1e6, (double)allowed_us / 1e6);
     lost_us = timeline_overlap(reach_lost(seat), sent_us).longest_us;
     allowed_us = (1 + timeline_overlap(reach_gains(seat), sent_us).n_periods) * timeout_us() +
-                 timeline_overlap(&world.slow_transfers, sent_us).total_us;
+                 timeline_overlap(&world.slow_transfers, sent_us).total_us +
+                 spread_us(&(struct answered){s, file, request, sent_us});
     if (seat->mode != MODE_HARD && lost_us > 0)
         REQUIRE(AVAILABLE, lost_us <= allowed_us + SLACK_US,
                 "%s on %s waits %.1f s without a quorum", request, seat->machine->name,

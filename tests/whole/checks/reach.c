@@ -126,13 +126,15 @@ uint64_t reach_sample(void)
     for (unsigned i = 0; i <= world.n_seats; i++) {
         struct sample now = take_sample(&world.seats[i]);
         struct reach *r = &reaches[i];
+        bool has_heard = has_heard_straggler(&world.seats[i], now, previous_us);
 
         if (may_have_lacked_quorum(&world.seats[i], previous_us))
             timeline_add(&r->in_doubt, previous_us);
-        if (lacks_every_quorum(now) && lacks_every_quorum(r->last) &&
-            !has_heard_straggler(&world.seats[i], now, previous_us))
+        if (lacks_every_quorum(now) && lacks_every_quorum(r->last) && !has_heard)
             timeline_add(&r->lost, previous_us);
-        if (has_gained(r->last, now) || world.node_started_us > previous_us)
+        /* A node that responds although both samples find it out of reach was back between them. */
+        if (has_gained(r->last, now) || (has_heard && now.reached == r->last.reached) ||
+            world.node_started_us > previous_us)
             timeline_add(&r->gains, vt_now());
         r->last = now;
     }
