@@ -5,9 +5,11 @@
 #include <stdlib.h>
 #define XXH_STATIC_LINKING_ONLY /* the shared library exports these functions too */
 #include <xxhash.h>
-#if defined(__x86_64__) && __has_include(<xxh_x86dispatch.h>)
-#include <xxh_x86dispatch.h> /* makes XXH3 use AVX2 or AVX-512 where the CPU has it */
-#endif
+
+/* These use AVX2 or AVX-512 where the CPU has it. They are weak, and so NULL with a libxxhash that
+ * lacks them, as upstream's default build does. */
+extern __typeof__(XXH3_64bits) XXH3_64bits_dispatch __attribute__((weak));
+extern __typeof__(XXH3_64bits_update) XXH3_64bits_update_dispatch __attribute__((weak));
 
 uint64_t hash_fnv1a(struct span s)
 {
@@ -32,6 +34,8 @@ uint64_t hash_fmix64(uint64_t x)
 
 uint64_t hash_xxh3(struct span s)
 {
+    if (XXH3_64bits_dispatch != NULL)
+        return XXH3_64bits_dispatch(s.data, s.len);
     return XXH3_64bits(s.data, s.len);
 }
 
@@ -73,7 +77,10 @@ void hash_stream_add(struct hash_stream *h, struct span s)
 
     if (s.len == 0)
         return;
-    code = XXH3_64bits_update(h->state, s.data, s.len);
+    if (XXH3_64bits_update_dispatch != NULL)
+        code = XXH3_64bits_update_dispatch(h->state, s.data, s.len);
+    else
+        code = XXH3_64bits_update(h->state, s.data, s.len);
     assert(code == XXH_OK);
 }
 
