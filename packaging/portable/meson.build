@@ -2,9 +2,13 @@
 # What faces the network stays shared, so that it gets the system's security updates.
 # debian/rules lists the same libraries, for their licences.
 
-# It has the name of libcurl, and comes before it, so the linker ignores the real one.
-curl_stub = meson.current_build_dir() / 'curl.stub'
-run_command('curl-stub.sh', curl.get_variable('libdir') / 'libcurl.so', curl_stub, cc.cmd_array(), check: true)
+# Debian gives libcurl's symbols a version, and upstream none. Jansson's version depends on whether CMake built it.
+# A stub has the name of its library, and comes before it, so the linker ignores the real one.
+stubs = []
+foreach name, library : {'curl': curl, 'jansson': jansson}
+  stubs += meson.current_build_dir() / name + '.stub'
+  run_command('stub.sh', library.get_variable('libdir') / 'lib@0@.so'.format(name), stubs[-1], cc.cmd_array(), check: true)
+endforeach
 
 # bzip2 has no pkg-config file.
 bzip2_version = run_command('sh', '-c', 'grep -aoE "[0-9.]{5,}, [0-9]+-[A-Za-z]+-[0-9]+" "$("$@")"', 'sh',
@@ -29,7 +33,7 @@ static_libraries = {
 foreach program, libraries : static_libraries
   lines = ''
   archives = []
-  link_args = [curl_stub]
+  link_args = stubs
   foreach library : libraries
     lines += '@0@ @1@\\n'.format(library[0], library[2])
     archives += cc.find_library(library[1], static: true)
