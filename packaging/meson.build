@@ -46,6 +46,14 @@ endforeach
 install_data('systemd/kvnode.target', 'systemd/kvfs-standby@.service', install_dir: get_option('unitdir'))
 install_data('systemd/kvfs-generator', install_mode: 'rwxr-xr-x',
   install_dir: import('fs').parent(get_option('unitdir')) / 'system-generators')
+meson.add_install_script('systemd/kvfs-boot-copies', 'update')
+# Also now, because without a terminal Meson 1.0 shows nothing of an install script.
+find_others = [files('kvfs-other-installations'), 'source', get_option('prefix') / get_option('bindir')]
+meson.add_install_script(find_others)
+others = run_command(find_others, check: false).stderr()
+if others != ''
+  warning('This matters only if you install this build:\n' + others)
+endif
 install_data('systemd/sysusers.conf', rename: 'kvfs.conf', install_dir: 'lib/sysusers.d')
 install_data('systemd/mnt-kv.mount', install_dir: datadir / 'doc/kvfs/examples')
 

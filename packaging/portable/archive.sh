@@ -19,7 +19,7 @@ mv "$work/root/usr" "$top/files"
 rm -r "$top/files/share/doc/kvfs-csi"
 sed -i -E 's#/usr/(bin/kv|libexec/kvfs)#/usr/local/\1#g' "$top"/files/lib/systemd/system/*.service
 install "$(dirname "$0")/install.sh" "$top/"
-install "$top/install.sh" "$top/files/libexec/kvfs/"
+install "$top/install.sh" "$(dirname "$0")"/../{kvfs-other-installations,systemd/kvfs-boot-copies} "$top/files/libexec/kvfs/"
 
 glibc=$(for package in "$2" "$3"; do dpkg-deb --field "$package" Depends; done |
     sed -n 's/.*libc6 (>= \([0-9.]*\).*/\1/p' | sort --version-sort | tail -n 1)

@@ -4,6 +4,7 @@
 set -eu
 umask 022
 export LC_ALL=C
+unset DESTDIR # the helpers would follow it
 top=$(dirname "$(realpath "$0")")
 prefix=/usr/local
 list=$prefix/share/kvfs/installed-files
@@ -33,7 +34,8 @@ check_system() {
         output=$(LD_BIND_NOW=1 "$program" --version 2>&1) || refuse "${program##*/} cannot run here: $output"
     done
     [ ! -e /usr/bin/kvnode ] ||
-        refuse "/usr/bin/kvnode exists. Upgrade that package, or remove it first, which keeps its data and configuration."
+        refuse "/usr/bin/kvnode exists. Upgrade that installation, or remove it first, which keeps its data and configuration:
+'apt-get remove kvfs' removes the package, and 'ninja uninstall' in its build directory one from source."
     getent passwd kvfs >/dev/null || has systemd-sysusers || has useradd ||
         refuse "please create the user kvfs first; this system has neither systemd-sysusers nor useradd"
 }
@@ -78,9 +80,19 @@ replace_files() {
     mv $list.kvfs-new $list
 }
 
+# `meson install` uses the same paths, but does not compress the man pages.
+report_source_installation() {
+    ! $was_from_source || echo "This replaces the installation from source in $prefix. Do not run its 'ninja uninstall'."
+    pages=$(archive_files | sed -n "s|^\(share/man/.*\)\.gz\$|$prefix/\1|p" | xargs -r ls -d 2>/dev/null | paste -sd ' ')
+    [ -z "$pages" ] || echo "To remove the man pages of the installation from source, run: rm $pages"
+}
+
 install_kvfs() {
     check_system
+    was_from_source=false
+    [ -e $list ] || [ ! -e $prefix/bin/kvnode ] || was_from_source=true
     replace_files
+    $prefix/libexec/kvfs/kvfs-boot-copies update
     [ -e $helper ] || ln -sf $prefix$helper $helper
     mkdir -p /etc/kvfs
     if has systemd-sysusers; then
@@ -88,7 +100,7 @@ install_kvfs() {
     elif ! getent passwd kvfs >/dev/null; then
         useradd --system --user-group --home-dir /var/lib/kvfs --no-create-home --shell /usr/sbin/nologin kvfs
     fi
-    DESTDIR='' $prefix/libexec/kvfs/kvfs-move-failovers upgrade
+    $prefix/libexec/kvfs/kvfs-move-failovers upgrade
     if has_systemd; then
         systemctl daemon-reload
         systemctl try-restart kvfs-csi-plugin.service kvfs-csi-provisioner.service
@@ -96,20 +108,42 @@ install_kvfs() {
     has fusermount3 || echo "To mount a cluster on this machine, also install fuse3."
     has chattr || echo "To let kvctl protect a mount point, also install chattr, from e2fsprogs."
     [ -e /etc/mime.types ] || echo "To serve files with the types of their extensions, also install /etc/mime.types."
+    report_source_installation
+    $prefix/libexec/kvfs/kvfs-other-installations archive $prefix/bin
     echo "Installed $($prefix/bin/kvfs --version | head -n 1) in $prefix. Running nodes and mounts keep their version."
     echo "Continue with $prefix/share/doc/kvfs/operations/deploy.md, or upgrading.md beside it."
 }
 
-remove_kvfs() {
-    [ -e $list ] || refuse "this script has not installed kvfs: $list does not exist"
+# A mount could no longer store its changes without the nodes and the helper of umount(8).
+stop_kvfs() {
+    mounts=$(findmnt --raw --noheadings --types fuse.kvfs --output TARGET | paste -sd ' ')
+    [ -z "$mounts" ] || refuse "please unmount these first: $mounts"
     if has_systemd; then
         systemctl stop system-kvnode.slice kvfs-csi-plugin.service kvfs-csi-provisioner.service || true
     fi
+}
+
+# These stay, as after the removal of the package, so that the next installation starts what this one did.
+report_boot_settings() {
+    settings=$(find /etc/systemd/system -type l \( -name 'kvnode@*' -o -name 'kvfs-*' \) -path '*.wants/*' 2>/dev/null || true
+        grep -HsE '^[^#]*(fuse\.kvfs|kvfs#)' /etc/fstab || true)
+    [ -z "$settings" ] || printf '%s\n' "Unless you install kvfs again, remove these links and lines too:" "$settings"
+}
+
+remove_kvfs() {
+    [ -e $list ] || refuse "this script has not installed kvfs: $list does not exist"
+    [ -e /usr/bin/kvnode ] || stop_kvfs
+    [ ! -e $prefix/libexec/kvfs/kvfs-boot-copies ] || $prefix/libexec/kvfs/kvfs-boot-copies remove
     [ "$(readlink $helper)" != $prefix$helper ] || rm $helper
     remove_files <$list
     echo "${list#"$prefix"/}" | remove_files
     ! has_systemd || systemctl daemon-reload
     echo "Removed kvfs. Its data, its configuration and the user kvfs remain."
+    if [ -e /usr/bin/kvnode ]; then
+        echo "Restart the nodes, the mounts and the Kubernetes driver, so that they run the programs in /usr/bin."
+    else
+        report_boot_settings
+    fi
 }
 
 case $#:${1:-} in
