@@ -182,6 +182,19 @@ def test_a_program_takes_any_libcurl_and_lends_it_no_compressor(unpacked, progra
     assert re.findall(r" \.text\s.* ((?:inflate|deflate|ZSTD_|LZ4_|BZ2_)\w*)", symbols) == []
 
 
+def test_the_programs_need_nothing_that_only_debian_has(unpacked):
+    run(ROOT / "packaging/portable/check-imports.sh", *(unpacked / "bin" / program for program in LINKED))
+
+
+@pytest.mark.parametrize("page", ["README.md", "docs/operations/deploy.md"])
+def test_the_download_names_the_oldest_glibc_and_libstdcxx(unpacked, page):
+    symbols = run("objdump", "--dynamic-syms", *(unpacked / "bin" / program for program in LINKED))
+    glibc, glibcxx = (max(re.findall(rf"\b{name}_([\d.]+)", symbols), key=lambda text: [*map(int, text.split("."))])
+                      for name in ("GLIBC", "GLIBCXX"))
+    assert re.findall(r"need glibc (\S+) and the libstdc\+\+ of GCC \d+ \(`GLIBCXX_(\S+)`\)",
+                      (ROOT / page).read_text()) == [(glibc, glibcxx)]
+
+
 def run_tests_with(unpacked, *words):
     programs = {os.path.basename(path).upper(): str(unpacked / path) for path in BUILD_PATHS}
     run(sys.executable, "-m", "pytest", *words, cwd=ROOT, env=os.environ | programs, timeout=3600)
@@ -267,6 +280,7 @@ def test_the_archive_replaces_the_last_release(system, make_cluster):
     check_installed_archive(system)
     site.check_service(expected)
 
+    assert "unmount these first: /mnt/kv" in refusal(system, "/usr/local/libexec/kvfs/install.sh remove")
     site.shut_down()
     before = kept_state(system)
     system.sh("/usr/local/libexec/kvfs/install.sh remove")

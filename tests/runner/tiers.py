@@ -22,7 +22,7 @@ LONG_UNDER_ASAN = "unit/test_power", "unit/test_repair", *mount_tests("files har
 # Each runs the Kubernetes plugin and provisioner together. The soak sanitizes all of csi/.
 DRIVER_SLICE = tests_of("csi", "random volumes")
 # The part of the first tier that needs no phase of its own.
-ALWAYS_PLAIN = ("compat/*", "runner/*", "whole/*", "node/test_power_cut.py",
+ALWAYS_PLAIN = ("compat/*", "runner/*", "whole/*", "node/test_power_cut.py", "package/test_installers.py",
                 "lint/tidy", "lint/layers", "lint/test_*")
 ROLLING_UPGRADES = tests_of("compat", "upgrade reload")
 # With the programs of these releases, these tests check what later ones cannot show.
