@@ -339,16 +339,25 @@ static void note_absent(const struct view *v, struct change *c)
         c->absent_us = min_u64(c->absent_us, vt_now());
 }
 
+/* True if another client's append may have been stored while this one was not. */
+static bool may_be_overtaken(const struct log_model *l, const struct change *own)
+{
+    for (const struct change *c = l->newest; c != NULL; c = c->older)
+        if (c->by != own->by && c->stored_us >= own->begun_us && c->begun_us <= own->stored_us)
+            return true;
+    return false;
+}
+
 /*
- * mount.md, A program reads its own mount's appends: if "the flush fails", the reader finds them at
- * the end, and "they move to a later offset".
+ * mount.md, A program reads its own mount's appends: if "the flush fails", or "waits for a very
+ * large append", the reader finds them at the end, and "they move to a later offset".
  */
 static bool may_have_moved(const struct log_model *l, const struct view *v)
 {
     for (const struct change *c = l->newest; v->n_pieces > 1 && c != NULL; c = c->older)
         if (is_own(v, c) && c->stored_us >= v->begun_us &&
             (may_have_lacked_quorum(v->by->seat, c->begun_us) ||
-             episode_touches(&world.full, c->begun_us)))
+             episode_touches(&world.full, c->begun_us) || (c->is_split && may_be_overtaken(l, c))))
             return true;
     return false;
 }

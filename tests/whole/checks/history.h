@@ -26,6 +26,7 @@ struct change {
     uint64_t n_check;     /* of the last read of a log that found it */
     struct list link;     /* in by->unflushed */
     struct file_ref file; /* if it has failed */
+    bool is_split;        /* the kernel hands it to its mount in pieces */
     bool has_failed;      /* at close, so its mount only keeps it */
     bool is_refused;      /* on disks that were known to be full, so no replica may have it */
 };

@@ -112,6 +112,7 @@ static int write_in_pieces(struct descriptor *d, struct log_model *log, struct c
     struct buf bytes = {0}, parts = {0};
     int err;
 
+    c->is_split = true;
     change_encode(c, &bytes);
     for (size_t i = 0; i < n; i++)
         buf_add(&parts, &(struct span){bytes.data + len * i / n, len * (i + 1) / n - len * i / n},
