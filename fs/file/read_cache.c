@@ -13,7 +13,10 @@
 #define AHEAD_MAX (8 * RUN_LEN_MAX)
 #define SEQUENTIAL_MIN ((uint64_t)128 << 10) /* bytes in sequence that start read-ahead */
 #define REORDER_MAX ((uint64_t)256 << 10)    /* the kernel's requests overtake each other */
-/* A read that continues a short one in its block outweighs this many that nothing continues. */
+/* Enough to keep each block of a region of 4 MiB, whose pages may then be read in any order. */
+#define RUNS_MAX ((4u << 20) / BLOCK_LEN_MAX + 1)
+#define EXCERPTED_SIZE_MIN ((uint64_t)8 << 20) /* much of a smaller value stays cached here */
+/* A read that follows a short one in its block outweighs this many that nothing follows. */
 #define FOLLOWER_WEIGHT 4u
 #define FOLLOWERS_MAX 64u
 
@@ -30,10 +33,11 @@ struct run {
 
 struct read_cache {
     struct cluster *cluster;
-    unsigned runs_max;
+    uint64_t len_max;     /* of all runs */
     pthread_mutex_t lock; /* guards all below, and the runs */
     pthread_cond_t fetched;
     struct list runs; /* least recently used first */
+    uint64_t len;
     unsigned n_runs, n_fetching;
     unsigned followers; /* the weight of such reads lately: they need whole blocks */
 };
@@ -56,6 +60,7 @@ static unsigned unlist_locked(struct run *r)
         return 0;
     list_remove(&r->link);
     r->cache->n_runs--;
+    r->cache->len -= r->args.length;
     return 1;
 }
 
@@ -66,7 +71,7 @@ struct read_cache *read_cache_new(struct cluster *cluster)
     if (c == NULL)
         return NULL;
     c->cluster = cluster;
-    c->runs_max = (unsigned)(memory_budget(MEMORY_READ_AHEAD) / RUN_LEN_MAX);
+    c->len_max = memory_budget(MEMORY_READ_AHEAD);
     pthread_mutex_init(&c->lock, NULL);
     pthread_cond_init(&c->fetched, NULL);
     list_init(&c->runs);
@@ -118,12 +123,19 @@ static void on_fetched(void *arg, struct fetch_result *res)
     pthread_mutex_unlock(&c->lock);
 }
 
-static struct run *find_locked(struct read_cache *c, const struct pinned *from, uint64_t offset)
+static bool covers(const struct run *r, uint64_t offset, uint64_t length)
+{
+    return offset < r->args.offset + r->args.length && r->args.offset < offset + length;
+}
+
+/* Returns the latest run that has some of these bytes, or NULL. */
+static struct run *find_locked(struct read_cache *c, const struct pinned *from, uint64_t offset,
+                               uint64_t length)
 {
     for (struct list *l = c->runs.prev; l != &c->runs; l = l->prev) {
         struct run *r = container_of(l, struct run, link);
 
-        if (r->args.from == from && offset - r->args.offset < r->args.length)
+        if (r->args.from == from && covers(r, offset, length))
             return r;
     }
     return NULL;
@@ -154,7 +166,9 @@ static struct run *fetch_locked(struct read_cache *c, const void *owner, struct 
     pinned_ref(args.from);
     list_insert(&c->runs, &r->link);
     c->n_fetching++;
-    if (++c->n_runs > c->runs_max) {
+    c->n_runs++;
+    c->len += args.length;
+    while (c->n_runs > RUNS_MAX || c->len > c->len_max) {
         struct run *oldest = container_of(c->runs.next, struct run, link);
 
         assert(oldest != r && !list_empty(&oldest->link));
@@ -171,49 +185,50 @@ static struct run *fetch_locked(struct read_cache *c, const void *owner, struct 
     return r;
 }
 
-/* Records a read. Returns how many bytes beyond it are worth fetching. */
+/* Records a read. Returns how many bytes its reader has read in sequence before it. */
 static uint64_t track_locked(struct readahead *ra, uint64_t offset, uint64_t length)
 {
-    uint64_t slack = MIN(ra->run_len, REORDER_MAX), before;
+    uint64_t slack = MIN(ra->run_len, REORDER_MAX), end = offset + length, before;
 
-    if (offset > ra->next + slack || offset + length + slack < ra->next)
+    if (offset > ra->next + slack || end + slack < ra->next)
         *ra = (struct readahead){0};
     before = ra->run_len;
-    ra->next = MAX(ra->next, offset + length);
-    ra->run_len += length;
-    return before < SEQUENTIAL_MIN ? 0 : MIN(8 * before, AHEAD_MAX);
+    if (end > ra->next) { /* a step back must not widen the slack for the next */
+        ra->run_len += MIN(length, end - ra->next);
+        ra->next = end;
+    }
+    return before;
 }
 
 /*
- * Records a read after track_locked(). True if the rest of its block is unlikely to be read soon:
- * it is short and random, as most have been lately, and the value is too large to be cached here.
+ * Records whether a read follows another in its block. True if the rest of that block is unlikely
+ * to be read soon: the read is short and random, as most have been lately, and the value is large.
  */
-static bool is_isolated_locked(struct read_cache *c, const struct readahead *ra,
-                               const struct extent *range)
+static bool is_isolated_locked(struct read_cache *c, const struct extent *range, uint64_t before,
+                               bool is_block_known)
 {
-    uint64_t before = ra->run_len - range->length, skip = range->source_offset % BLOCK_LEN_MAX;
+    uint64_t skip = range->source_offset % BLOCK_LEN_MAX;
 
-    if (before > 0) {
-        if (before <= skip)
-            c->followers = MIN(c->followers + FOLLOWER_WEIGHT, FOLLOWERS_MAX);
+    if (is_block_known && before < BLOCK_LEN_MAX)
+        c->followers = MIN(c->followers + FOLLOWER_WEIGHT, FOLLOWERS_MAX);
+    if (is_block_known || before > 0)
         return false;
-    }
     c->followers -= c->followers > 0;
     return c->followers < 2 * FOLLOWER_WEIGHT && range->source_offset > 0 &&
            range->length <= MIN(BLOCK_LEN_MAX / 2, BLOCK_LEN_MAX - skip) &&
-           pinned_size(range->source) > (uint64_t)FOLLOWER_WEIGHT * c->runs_max * BLOCK_LEN_MAX;
+           pinned_size(range->source) > EXCERPTED_SIZE_MIN;
 }
 
 static void read_ahead_locked(struct read_cache *c, struct readahead *ra, const struct run *current,
                               uint64_t end)
 {
     ra->issued = MAX(ra->issued, current->args.offset + current->args.length);
-    while (ra->issued < end && c->n_fetching < c->runs_max / 2) {
+    while (ra->issued < end && c->n_fetching < c->len_max / RUN_LEN_MAX / 2) {
         uint64_t offset = ra->issued;
-        struct run *r;
+        struct run *r = find_locked(c, current->args.from, offset, 1);
 
         ra->issued = roundup(offset + 1, RUN_LEN_MAX);
-        if (find_locked(c, current->args.from, offset) != NULL)
+        if (r != NULL && r->args.what != FETCH_EXCERPT)
             continue;
         r = fetch_locked(c, current->owner, blocks_of(current->args.from, offset, ra->issued),
                          false);
@@ -225,7 +240,7 @@ static void read_ahead_locked(struct read_cache *c, struct readahead *ra, const 
 /* Limits a reader's window to its share, so that many readers do not evict each other's runs. */
 static uint64_t window_max_locked(const struct read_cache *c)
 {
-    return RUN_LEN_MAX * MAX(2, (c->runs_max - c->n_runs) / 2);
+    return RUN_LEN_MAX * MAX(2, (c->len_max - c->len) / RUN_LEN_MAX / 2);
 }
 
 static int wait_locked(struct caller *who, const struct run *r)
@@ -240,35 +255,51 @@ static int wait_locked(struct caller *who, const struct run *r)
     return r->result.err;
 }
 
+/* Returns the run that has the start of the range, with a reference; NULL: out of memory. */
+static struct run *provide_locked(struct read_cache *c, const void *owner,
+                                  const struct extent *range, uint64_t before, uint64_t ahead)
+{
+    uint64_t offset = range->source_offset, block = offset - offset % BLOCK_LEN_MAX;
+    struct run *r = find_locked(c, range->source, block, BLOCK_LEN_MAX);
+    bool is_isolated = is_isolated_locked(c, range, before, r != NULL);
+    struct fetch_args args = blocks_of(range->source, offset, offset + range->length + ahead);
+
+    if (r != NULL && covers(r, offset, 1)) {
+        list_move(&c->runs, &r->link);
+        r->refs++;
+        return r;
+    }
+    if (r != NULL) /* an excerpt, so the block is asked for a second and last time */
+        unref_locked(r, unlist_locked(r));
+    if (is_isolated && cluster_prefers_excerpt(c->cluster, range->source))
+        args = (struct fetch_args){.from = range->source,
+                                   .what = FETCH_EXCERPT,
+                                   .offset = offset,
+                                   .length = range->length};
+    return fetch_locked(c, owner, args, ahead == 0);
+}
+
+/* An excerpt stays, to show that its block was asked for. */
+static bool is_used_up(const struct run *r)
+{
+    return r->n_read >= r->args.length && r->args.what != FETCH_EXCERPT;
+}
+
 int read_cache_read(struct read_cache *c, struct caller *who, const void *owner,
                     struct readahead *ra, const struct extent *range, struct value *out)
 {
-    uint64_t offset = range->source_offset, ahead, end;
+    uint64_t offset = range->source_offset, before, ahead;
     struct run *r;
-    bool is_isolated;
     int err = -ENOMEM;
 
     pthread_mutex_lock(&c->lock);
-    ahead = track_locked(ra, offset, range->length);
-    is_isolated = is_isolated_locked(c, ra, range);
-    end = offset + range->length + MIN(ahead, window_max_locked(c));
-    r = find_locked(c, range->source, offset);
-    if (r != NULL) {
-        list_move(&c->runs, &r->link);
-        r->refs++;
-    } else if (is_isolated && cluster_prefers_excerpt(c->cluster, range->source)) {
-        struct fetch_args excerpt = {.from = range->source,
-                                     .what = FETCH_EXCERPT,
-                                     .offset = offset,
-                                     .length = range->length};
-
-        r = fetch_locked(c, owner, excerpt, true);
-    } else {
-        r = fetch_locked(c, owner, blocks_of(range->source, offset, end), ahead == 0);
-    }
+    before = track_locked(ra, offset, range->length);
+    ahead = before < SEQUENTIAL_MIN ? 0 : MIN(MIN(8 * before, AHEAD_MAX), window_max_locked(c));
+    r = provide_locked(c, owner, range, before, ahead);
     if (r != NULL) {
         if (ahead > 0)
-            read_ahead_locked(c, ra, r, MIN(end, pinned_size(range->source)));
+            read_ahead_locked(c, ra, r,
+                              MIN(offset + range->length + ahead, pinned_size(range->source)));
         err = wait_locked(who, r);
         if (err == 0) {
             uint64_t skip = offset - r->args.offset;
@@ -276,7 +307,7 @@ int read_cache_read(struct read_cache *c, struct caller *who, const void *owner,
             *out = value_slice(r->result.value, skip, MIN(range->length, r->args.length - skip));
             r->n_read += out->len;
         }
-        unref_locked(r, 1 + (r->n_read >= r->args.length ? unlist_locked(r) : 0));
+        unref_locked(r, 1 + (is_used_up(r) ? unlist_locked(r) : 0));
     }
     pthread_mutex_unlock(&c->lock);
     return err;

@@ -2,15 +2,17 @@
 
 Speeds are left to the benchmark's group `small-writes`, and most faults to the simulations."""
 import os
+import random
 
 import pytest
 
 from clusters.networked import NetworkedCluster
 from clusters.secured import SecuredCluster
 from kvctl import kvctl
-from workloads.pages import Image
+from workloads.pages import BLOCK, PAGE, Image
 
 pytestmark = pytest.mark.root
+MIB = 1 << 20
 
 
 class SecuredNetworkedCluster(NetworkedCluster, SecuredCluster):
@@ -33,6 +35,37 @@ def test_pages_travel_without_their_blocks_with_tls_and_a_token_for_one_prefix(m
     assert image.kib_carried(lambda: image.read_pages(path, 128)) / 128 < 14
     assert total(cluster, "kvnode_block_excerpts_total") >= 128
     image.check_replicas()
+
+
+def test_the_pages_of_a_region_cost_two_requests_for_each_block_in_any_order(make_cluster):
+    cluster = make_cluster(NetworkedCluster)
+    image = Image(cluster, "image")
+    path = cluster.mount_on_client().path / "image"
+    pages = range(0, MIB // 2, PAGE)
+    orders = {
+        "interleaved": [start + at for at in pages[:len(pages) // 2] for start in (0, MIB // 4)],
+        "by column": sorted(pages, key=lambda at: at % BLOCK),
+        "shuffled": random.Random(1).sample(pages, len(pages)),
+    }
+    for i, (name, order) in enumerate(orders.items()):
+        image.blocks = [block for block in image.blocks if block * BLOCK >= 4 * MIB]
+        image.read_pages(path, 100)  # so that the mount expects isolated reads
+        before = total(cluster, "kvnode_block_excerpts_total"), total(cluster, "kvnode_block_bytes_served_total")
+        image.read_at(path, [(i + 1) * MIB + at for at in order])
+        n_blocks = len(pages) * PAGE // BLOCK
+        assert 0 < total(cluster, "kvnode_block_excerpts_total") - before[0] <= n_blocks, name
+        assert total(cluster, "kvnode_block_bytes_served_total") - before[1] <= 2 * n_blocks * BLOCK, name
+
+
+@pytest.mark.parametrize("flags", [0, os.O_DIRECT], ids=["cached", "direct"])
+def test_reading_backwards_fetches_little_more_than_it_reads(cluster, mount, stack, flags):
+    contents = random.Random(1).randbytes(32 * MIB)
+    cluster.http("PUT", "/kv/log", contents)
+    stack.callback(os.close, fd := os.open(mount.path / "log", os.O_RDONLY | flags))
+    before = total(cluster, "kvnode_block_bytes_served_total")
+    for at in range(10 * MIB - PAGE, 8 * MIB - PAGE, -PAGE):
+        assert os.pread(fd, PAGE, at) == contents[at:at + PAGE]
+    assert total(cluster, "kvnode_block_bytes_served_total") - before < 3 * MIB
 
 
 def test_a_replica_that_has_missed_the_origins_takes_the_place_of_another(make_cluster):

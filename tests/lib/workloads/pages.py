@@ -36,8 +36,11 @@ class Image:
             os.fsync(f)
 
     def read_pages(self, path, n_pages):
+        self.read_at(path, [self.next_page() for _ in range(n_pages)])
+
+    def read_at(self, path, offsets):
         with open(os.open(path, os.O_RDONLY | os.O_DIRECT), "rb", buffering=0) as f, mmap.mmap(-1, PAGE) as page:
-            for at in [self.next_page() for _ in range(n_pages)]:
+            for at in offsets:
                 assert os.preadv(f.fileno(), [page], at) == PAGE and page[:] == self.contents[at:at + PAGE]
 
     def warm_up(self, path, node):
