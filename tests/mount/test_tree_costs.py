@@ -76,7 +76,7 @@ def remove_like_rm(tree):
 
 
 with Claims() as t, Cluster(n=1, rf=1, fsync="never") as c:
-    cold_trees(c, "moved", "removed", "rm")
+    cold_trees(c, "moved", "removed", "rm", "listed")
     c.http("PUT", "/kv/old/", b"")
     top = TimelessMount(c, "counted").path
     for directory in top, top / "old":
@@ -84,6 +84,12 @@ with Claims() as t, Cluster(n=1, rf=1, fsync="never") as c:
 
     with t.claim("rounds of mkdir: 3, with the lookup"), entered(top / "old") as old:
         check_costs([messages(os.mkdir, old / name) for name in DIRS], (40, 3))
+
+    with t.claim("rounds of a directory's first listing: 1, with its opendir"), entered(top / "listed") as listed:
+        eq(sorted(os.listdir(listed)), DIRS)
+        for name in DIRS:
+            (listed / name).stat()
+        check_costs([messages(os.listdir, listed / name) for name in DIRS], (40, 1))
 
     with t.claim("a move takes 5 messages a key, and few for the directory"):
         eq(messages(os.rename, top / "moved", top / "there"), 5 * N_KEYS + 15)
