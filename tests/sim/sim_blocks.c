@@ -106,11 +106,13 @@ __typeof__(encoding_for_write) __wrap_encoding_for_write;
 __typeof__(staging_expand) __real_staging_expand, __wrap_staging_expand;
 __typeof__(replica_fetch) __real_replica_fetch, __wrap_replica_fetch;
 
-enum delta_use __wrap_encoding_for_write(const struct health *h, struct span key, uint64_t now_us)
+enum delta_use __wrap_encoding_for_write(const struct health *h, struct span key, uint64_t now_us,
+                                         size_t n_changes)
 {
     (void)h;
     (void)key;
     (void)now_us;
+    (void)n_changes;
     return delta_use;
 }
 

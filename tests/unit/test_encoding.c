@@ -18,6 +18,7 @@
 /* The time of a block at these rates. */
 #define MBIT_20_US 13000U
 #define MBIT_100_US 2600U
+#define MBIT_1000_US 262U
 #define MBIT_10000_US 26U
 
 static struct layout *layout;
@@ -98,7 +99,7 @@ static void expand_on_all(unsigned n_blocks, uint64_t read_us)
 
 static enum delta_use choice(void)
 {
-    return encoding_for_write(health, KEY, now_us);
+    return encoding_for_write(health, KEY, now_us, 1);
 }
 
 static void assert_whole_blocks(void)
@@ -135,6 +136,72 @@ static void a_fast_link_gets_whole_blocks_despite_slow_calls(void **state)
     move_blocks(MBIT_20_US);
     expand_on_all(64, 1);
     assert_whole_blocks();
+}
+
+/* Fetches so many blocks. Every other call finds the shaper's bucket full. */
+static void fetch_with_bursts(unsigned n, uint64_t sustained_us)
+{
+    for (unsigned i = 0; i < n; i++)
+        respond(i % N_NODES, ANS_BLOCKS, i % 2 == 0 ? 1 : 2 * sustained_us, SSD_US);
+}
+
+static void near_link(void)
+{
+    distance_us = 80;
+    greet();
+    expand_on_all(64, SSD_US);
+}
+
+static void a_shaped_link_counts_by_what_it_sustains(void **state)
+{
+    (void)state;
+    near_link();
+    fetch_with_bursts(200, MBIT_1000_US);
+    assert_int_equal(choice(), DELTAS_ALL);
+    assert_true(encoding_prefers_excerpt(health, KEY, now_us));
+}
+
+static void a_load_that_has_used_up_the_burst_shows_within_a_second(void **state)
+{
+    uint64_t began_us;
+
+    (void)state;
+    near_link();
+    fetch_with_bursts(20000, 1);
+    assert_whole_blocks();
+    for (began_us = now_us; !encoding_prefers_excerpt(health, KEY, now_us);)
+        fetch_with_bursts(2, MBIT_1000_US);
+    assert_in_range(now_us - began_us, 1, 1000000);
+}
+
+static void one_stall_does_not_make_a_link_slow(void **state)
+{
+    (void)state;
+    near_link();
+    fetch_with_bursts(200, MBIT_10000_US);
+    respond(0, ANS_BLOCKS, 1000000, 0);
+    assert_whole_blocks();
+}
+
+static void on_a_fast_link_only_large_commits_to_fast_disks_get_deltas(void **state)
+{
+    (void)state;
+    near_link();
+    fetch_with_bursts(200, MBIT_10000_US);
+    assert_whole_blocks();
+    assert_int_equal(encoding_for_write(health, KEY, now_us, 64), DELTAS_ALL);
+    expand(1, 256, SPINNING_US);
+    assert_int_equal(encoding_for_write(health, KEY, now_us, 64), DELTAS_NONE);
+}
+
+static void calls_that_overlap_share_their_time(void **state)
+{
+    struct link_meter m = {0};
+
+    (void)state;
+    for (uint64_t i = 1; i <= 1000; i++) /* each has queued behind seven others */
+        link_meter_note(&m, now_us + i * MBIT_10000_US, BLOCK_LEN_MAX, UINT64_C(8) * MBIT_10000_US);
+    assert_in_range(link_meter_block_us(&m, now_us), MBIT_10000_US - 1, MBIT_10000_US + 1);
 }
 
 static void one_spinning_disk_stops_deltas_but_for_rare_trials(void **state)
@@ -217,6 +284,11 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(a_slow_link_gets_deltas_once_all_disks_have_proved_fast),
         TEST(a_fast_link_gets_whole_blocks_despite_slow_calls),
+        TEST(a_shaped_link_counts_by_what_it_sustains),
+        TEST(a_load_that_has_used_up_the_burst_shows_within_a_second),
+        TEST(one_stall_does_not_make_a_link_slow),
+        TEST(on_a_fast_link_only_large_commits_to_fast_disks_get_deltas),
+        TEST(calls_that_overlap_share_their_time),
         TEST(one_spinning_disk_stops_deltas_but_for_rare_trials),
         TEST(trials_notice_that_a_disk_was_slow_only_for_a_moment),
         TEST(a_link_that_is_slower_than_a_spinning_disk_gets_deltas),

@@ -218,6 +218,15 @@ static int new_series(struct client *c, struct block_series *out)
     return 0;
 }
 
+static size_t count_changes(const struct overlay *l)
+{
+    size_t n = 0;
+
+    for (size_t i = 0; i < l->n; i++)
+        n += l->extents[i].source->kind != PINNED_TREE;
+    return n;
+}
+
 enum staging_use { FOR_WRITE, FOR_FIRST_STAGE, FOR_LATER_STAGE };
 
 static struct op *staging_start(struct op *parent, const struct overlay *l, enum staging_use use,
@@ -235,8 +244,9 @@ static struct op *staging_start(struct op *parent, const struct overlay *l, enum
     s->builder.pool.cache = parent->c->opts.cache;
     s->builder.n_replicas = ring_n_replicas(s->job.op.layout->ring);
     if (!block_is_hole(l->base))
-        s->builder.deltas = encoding_for_write(client_health(parent->c), buf_span(&parent->key),
-                                               transport_now_us(parent->c->opts.transport));
+        s->builder.deltas =
+            encoding_for_write(client_health(parent->c), buf_span(&parent->key),
+                               transport_now_us(parent->c->opts.transport), count_changes(l));
     s->may_keep = use == FOR_WRITE;
     s->is_first = use == FOR_FIRST_STAGE;
     s->stripe = stripe;

@@ -4,8 +4,11 @@
 #include "common/base/minmax.h"
 #include "common/client/round/placement.h"
 
-/* About 1.3 Gbit/s. On a faster link, checksums and copies cost as much as the bytes. */
-#define SAVED_MIN_US 200U
+/* What these encodings cost in checksums and copies, where a call waits for that. */
+#define DELTA_US 100U
+#define EXCERPT_US 40U
+/* What a whole block costs beyond its time on the link if it must be staged, and relayed. */
+#define STAGING_US 300U
 /* Deltas save a commit of many blocks several rounds: about one for each so many blocks. */
 #define BLOCKS_PER_ROUND 16U
 /* A reader that needs more of the block pays another round trip. Most must not. */
@@ -14,7 +17,7 @@
 /* The times of a key's fit replicas. */
 struct replica_times {
     unsigned n, n_local;
-    uint64_t link_us, download_us; /* the least that is measured; 0: none is */
+    uint64_t link_us, download_us; /* 0: not measured */
     uint64_t round_trip_us;        /* the least */
     uint64_t read_us;              /* the longest; UINT64_MAX: some is not measured */
     uint64_t fresh_read_us;        /* the longest that is not due to be measured again */
@@ -29,8 +32,8 @@ static void add_replica(struct replica_times *all, const struct block_times *t)
 {
     all->n++;
     all->n_local += !t->is_remote;
-    all->link_us = least_measured(all->link_us, max_u64(t->upload_us, t->download_us));
-    all->download_us = least_measured(all->download_us, t->download_us);
+    all->link_us = max_u64(t->upload_us, t->download_us);
+    all->download_us = t->download_us;
     all->round_trip_us = least_measured(all->round_trip_us, t->round_trip_us);
     all->read_us = max_u64(all->read_us, t->read_us != 0 ? t->read_us : UINT64_MAX);
     if (!t->is_read_stale)
@@ -55,8 +58,12 @@ static bool gather(const struct health *h, struct span key, uint64_t now_us,
     return is_supported;
 }
 
-/* A delta keeps its block off the link, but each replica must read the origin instead. */
-enum delta_use encoding_for_write(const struct health *h, struct span key, uint64_t now_us)
+/*
+ * A delta keeps its block off the link, but each replica must read the origin instead. A commit of
+ * many blocks also saves rounds and the staging of its blocks, which outweighs their encoding.
+ */
+enum delta_use encoding_for_write(const struct health *h, struct span key, uint64_t now_us,
+                                  size_t n_changes)
 {
     struct replica_times t;
     uint64_t saved_us;
@@ -64,7 +71,9 @@ enum delta_use encoding_for_write(const struct health *h, struct span key, uint6
     if (!gather(h, key, now_us, &t) || t.n_local > t.n / 2 || t.link_us == 0)
         return DELTAS_NONE;
     saved_us = t.link_us + t.round_trip_us / BLOCKS_PER_ROUND;
-    if (saved_us <= max_u64(SAVED_MIN_US, t.fresh_read_us))
+    if (n_changes >= BLOCKS_PER_ROUND)
+        saved_us += STAGING_US;
+    if (saved_us <= max_u64(DELTA_US, t.fresh_read_us))
         return DELTAS_NONE;
     return saved_us > t.read_us ? DELTAS_ALL : DELTAS_ON_TRIAL;
 }
@@ -75,5 +84,5 @@ bool encoding_prefers_excerpt(const struct health *h, struct span key, uint64_t 
     struct replica_times t;
 
     return gather(h, key, now_us, &t) && t.n_local == 0 &&
-           t.download_us > max_u64(SAVED_MIN_US, t.round_trip_us / EXCERPTS_PER_ROUND);
+           t.download_us > max_u64(EXCERPT_US, t.round_trip_us / EXCERPTS_PER_ROUND);
 }

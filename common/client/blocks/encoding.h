@@ -14,8 +14,9 @@ enum delta_use {
     DELTAS_ALL,
 };
 
-/* Returns which changed blocks of a write of this key should travel as deltas (delta.h). */
-enum delta_use encoding_for_write(const struct health *h, struct span key, uint64_t now_us);
+/* Returns which blocks of a write with so many changed ranges should travel as deltas (delta.h). */
+enum delta_use encoding_for_write(const struct health *h, struct span key, uint64_t now_us,
+                                  size_t n_changes);
 /* True if a short read of this key should fetch an excerpt (sketch.h) instead of its block. */
 bool encoding_prefers_excerpt(const struct health *h, struct span key, uint64_t now_us);
 

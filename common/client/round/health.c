@@ -34,7 +34,7 @@ struct row {
     struct health_info info;
     struct least_latency least;
     struct least_latency round_trip; /* the same of short calls only, without the node's work */
-    struct link_meter upload, download;
+    struct least_latency block_call; /* and of the others */
     uint64_t read_time; /* KNOWN_READ_TIME */
     struct health_about about;
 };
@@ -44,6 +44,7 @@ struct table {
     const struct layout *layout; /* the one that rows is indexed by */
     struct row *rows;
     struct row spare; /* stands in for a number that has no row */
+    struct link_meter upload, download; /* with all remote nodes, which share this machine's link */
     uint64_t link_used_us; /* the last progress of a transfer with any remote node */
 };
 
@@ -663,21 +664,29 @@ uint64_t health_distance_us(const struct health *h, unsigned node)
     return us;
 }
 
+/* Under load the only short calls may be probes, which are slower than a busy connection's calls. */
+static uint64_t round_trip_of(const struct row *row)
+{
+    uint64_t short_us = least_of(&row->round_trip), long_us = least_of(&row->block_call);
+
+    return long_us != 0 ? min_u64(short_us, long_us) : short_us;
+}
+
 void health_note_block_times(struct health *h, unsigned node, uint64_t sent_us, uint64_t now_us,
                              const struct answer *a, uint64_t n_bytes)
 {
     uint64_t work_us = 0, link_us = now_us - sent_us;
     bool has_blocks = answer_find_known(a, KNOWN_WORK_TIME, &work_us);
     struct row *row = lock_row(h, node);
-    uint64_t round_trip_us = least_of(&row->round_trip);
+    uint64_t round_trip_us = round_trip_of(row);
 
     (void)answer_find_known(a, KNOWN_READ_TIME, &row->read_time);
     link_us -= min_u64(link_us, work_us);
-    if (n_bytes <= SHORT_CALL_LEN)
-        note_latency(&row->round_trip, now_us, max_u64(link_us, 1));
-    else if (has_blocks && row->info.is_remote && round_trip_us > 0)
-        link_meter_note(a->kind == ANS_BLOCKS ? &row->download : &row->upload, now_us, n_bytes,
-                        link_us - min_u64(link_us, round_trip_us));
+    note_latency(n_bytes <= SHORT_CALL_LEN ? &row->round_trip : &row->block_call, now_us,
+                 max_u64(link_us, 1));
+    if (has_blocks && row->info.is_remote && round_trip_us > 0)
+        link_meter_note(a->kind == ANS_BLOCKS ? &h->table->download : &h->table->upload, now_us,
+                        n_bytes, link_us - min_u64(link_us, round_trip_us));
     unlock(h);
 }
 
@@ -685,9 +694,9 @@ struct block_times health_block_times(const struct health *h, unsigned node, uin
 {
     const struct row *row = lock_row(h, node);
     struct block_times times = {.is_remote = row->info.is_remote,
-                                .upload_us = link_meter_block_us(&row->upload, now_us),
-                                .download_us = link_meter_block_us(&row->download, now_us),
-                                .round_trip_us = least_of(&row->round_trip),
+                                .upload_us = link_meter_block_us(&h->table->upload, now_us),
+                                .download_us = link_meter_block_us(&h->table->download, now_us),
+                                .round_trip_us = round_trip_of(row),
                                 .read_us = row->read_time & ~READ_TIME_STALE,
                                 .is_read_stale = row->read_time & READ_TIME_STALE};
 

@@ -1,30 +1,40 @@
-/* link_meter.c - the least time per block within two periods. */
+/* link_meter.c - the mean time per block within two periods, or the least while calls are few. */
 #include "common/client/round/link_meter.h"
 
 #include "common/base/minmax.h"
 #include "common/proto/block.h"
 
 /* A single call may have had to connect first. */
-#define MEASURED_LEN_MIN (UINT64_C(3) * BLOCK_LEN_MAX)
+#define LEAST_LEN_MIN (UINT64_C(3) * BLOCK_LEN_MAX)
+/* A few stalls would dominate the mean of less. */
+#define MEAN_LEN_MIN (UINT64_C(128) * BLOCK_LEN_MAX)
+/* So much ends a period early, so that a load which has just used up a shaper's burst shows. */
+#define PERIOD_LEN_MAX (UINT64_C(2048) * BLOCK_LEN_MAX)
 
 void link_meter_note(struct link_meter *m, uint64_t now_us, uint64_t n_bytes, uint64_t link_us)
 {
     struct link_period *p = &m->present;
+    uint64_t own_us = min_u64(link_us, now_us - min_u64(m->ended_us, now_us));
 
     if (n_bytes < BLOCK_LEN_MAX)
         return;
-    if (p->n_bytes == 0 || now_us >= p->began_us + LINK_METER_PERIOD_US) {
+    if (p->n_bytes == 0 || p->n_bytes >= PERIOD_LEN_MAX ||
+        now_us >= p->began_us + LINK_METER_PERIOD_US) {
         m->previous = *p;
         *p = (struct link_period){.began_us = now_us, .least_us = UINT64_MAX};
     }
+    m->ended_us = now_us;
     p->n_bytes += n_bytes;
-    p->least_us = min_u64(p->least_us, 1 + link_us * BLOCK_LEN_MAX / n_bytes);
+    p->busy_us += own_us;
+    p->longest_us = max_u64(p->longest_us, own_us);
+    p->least_us = min_u64(p->least_us, link_us * BLOCK_LEN_MAX / n_bytes);
 }
 
 static void add_if_recent(struct link_period *sum, const struct link_period *p, uint64_t now_us)
 {
     if (p->n_bytes > 0 && now_us < p->began_us + UINT64_C(2) * LINK_METER_PERIOD_US) {
         sum->n_bytes += p->n_bytes;
+        sum->busy_us += p->busy_us - p->longest_us;
         sum->least_us = min_u64(sum->least_us, p->least_us);
     }
 }
@@ -35,5 +45,8 @@ uint64_t link_meter_block_us(const struct link_meter *m, uint64_t now_us)
 
     add_if_recent(&sum, &m->present, now_us);
     add_if_recent(&sum, &m->previous, now_us);
-    return sum.n_bytes >= MEASURED_LEN_MIN ? sum.least_us : 0;
+    if (sum.n_bytes < LEAST_LEN_MIN)
+        return 0;
+    return 1 +
+           (sum.n_bytes < MEAN_LEN_MIN ? sum.least_us : sum.busy_us * BLOCK_LEN_MAX / sum.n_bytes);
 }

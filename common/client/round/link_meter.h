@@ -1,6 +1,7 @@
 /*
- * link_meter.h - how long a data block takes on one direction of a link. It keeps the least time of
- * recent calls, which load hardly raises. Unlike meter.h it needs no bulk traffic. It has no lock.
+ * link_meter.h - how long a data block takes in one direction of a process's links, as far as they
+ * sustain it. A traffic shaper lets single calls pass at once, so this is a mean. Calls that overlap
+ * share their time. Unlike meter.h it needs no bulk traffic. It has no lock.
  */
 #ifndef KVFS_COMMON_CLIENT_ROUND_LINK_METER_H
 #define KVFS_COMMON_CLIENT_ROUND_LINK_METER_H
@@ -10,12 +11,16 @@
 #define LINK_METER_PERIOD_US 15000000U /* a call counts for one or two such periods */
 
 struct link_period {
-    uint64_t began_us, n_bytes, least_us;
+    uint64_t began_us, n_bytes;
+    uint64_t busy_us;    /* of all calls */
+    uint64_t longest_us; /* of one call, which may have had to connect */
+    uint64_t least_us;   /* for a block */
 };
 
 /* {0} has measured nothing. */
 struct link_meter {
     struct link_period present, previous;
+    uint64_t ended_us; /* the latest call */
 };
 
 /* Notes a call's time beyond the round trip and the node's work. Ignores less than a block. */

@@ -31,10 +31,11 @@ int __wrap_replica_perform(struct replica_request *rq, struct reply *out)
 }
 
 REPLACES(encoding_for_write);
-enum delta_use __wrap_encoding_for_write(const struct health *h, struct span key, uint64_t now_us)
+enum delta_use __wrap_encoding_for_write(const struct health *h, struct span key, uint64_t now_us,
+                                         size_t n_changes)
 {
     if (world.encodings == ENCODINGS_MEASURED)
-        return __real_encoding_for_write(h, key, now_us);
+        return __real_encoding_for_write(h, key, now_us, n_changes);
     return chance(800) ? DELTAS_ALL : chance(500) ? DELTAS_ON_TRIAL : DELTAS_NONE;
 }
 
