@@ -1,4 +1,5 @@
 ctl_lib = static_library('kvctlcore',
+  'archive/dumpdir.c',
   'archive/export_acl.c',
   'archive/frames.c',
   'archive/import.c',

@@ -40,6 +40,8 @@ struct tar_member {
     struct span lost;     /* unless empty, names something of the member that a key cannot have */
     struct span settings; /* of the cluster, in the first member of a full backup; else empty */
     bool is_imported;     /* the archive is no backup */
+    bool has_dumpdir;     /* it is a directory of `tar -g`, whose names are in ... */
+    struct span dumpdir;  /* ... this list, which may be malformed */
     bool has_prefix;      /* it is the first member of a backup, which is of ... */
     struct span prefix;   /* ... all keys that begin with this */
 };

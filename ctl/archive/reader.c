@@ -16,10 +16,13 @@
 #include <locale.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 
 #include "common/base/minmax.h"
+#include "common/base/text.h"
 #include "common/proto/attrs/marker.h"
 #include "common/proto/keypath.h"
+#include "ctl/archive/dumpdir.h"
 #include "ctl/archive/frames.h"
 #include "ctl/archive/import.h"
 
@@ -44,9 +47,14 @@ struct reader {
     bool is_backup;         /* a member had MEMBER_XATTR, so there must be a trailer */
     bool is_starved;        /* libarchive has asked for bytes beyond the input's end */
 
+    struct span piece;  /* what libarchive has got last, from the member's first header on */
+    struct buf headers; /* the earlier pieces since that header, ... */
+    bool is_in_headers; /* ... while libarchive reads the headers of a member without a label */
+
     struct tar_member member;
     struct buf storage, digests, prefix; /* what it borrows, if it is of a backup ... */
     struct import import;                /* ... or of another archive */
+    struct buf dumpdir;                  /* ... if that has it as data */
     uint64_t offset;                     /* in its value */
 
     struct frames frames;
@@ -59,13 +67,15 @@ struct reader {
 static la_ssize_t on_read(struct archive *archive, void *arg, const void **out)
 {
     struct reader *r = arg;
-    struct span bytes =
-        r->state == WITHOUT_LABELS ? tar_input_take(&r->in, UINT64_MAX) : frames_read(&r->frames);
 
     (void)archive;
-    r->is_starved = bytes.len == 0 && r->in.state != INPUT_OPEN;
-    *out = bytes.data;
-    return (la_ssize_t)bytes.len;
+    if (r->is_in_headers)
+        buf_add_span(&r->headers, r->piece);
+    r->piece =
+        r->state == WITHOUT_LABELS ? tar_input_take(&r->in, UINT64_MAX) : frames_read(&r->frames);
+    r->is_starved = r->piece.len == 0 && r->in.state != INPUT_OPEN;
+    *out = r->piece.data;
+    return (la_ssize_t)r->piece.len;
 }
 
 uint64_t reader_position(const struct reader *r)
@@ -201,6 +211,8 @@ void reader_free(struct reader *r)
         freelocale(r->bytes_locale);
     frames_fini(&r->frames);
     tar_input_fini(&r->in);
+    buf_fini(&r->headers);
+    buf_fini(&r->dumpdir);
     buf_fini(&r->storage);
     buf_fini(&r->digests);
     buf_fini(&r->prefix);
@@ -283,13 +295,59 @@ static int read_header(struct reader *r, struct archive_entry **out)
     return status;
 }
 
+/* Like read_header(), but sets *raw to bytes that begin with the headers, or else to none. */
+static int read_raw_header(struct reader *r, struct archive_entry **out, struct span *raw)
+{
+    uint64_t n_unread;
+    bool has_start;
+    int status;
+
+    if (archive_file_count(r->archive) > 0 && archive_read_data_skip(r->archive) != ARCHIVE_OK)
+        return ARCHIVE_FATAL;
+    n_unread = r->in.position - (uint64_t)archive_filter_bytes(r->archive, 0);
+    has_start = n_unread <= r->piece.len;
+    if (has_start)
+        r->piece = text_from(r->piece, r->piece.len - n_unread);
+    buf_clear(&r->headers);
+    r->is_in_headers = true;
+    status = read_header(r, out);
+    r->is_in_headers = false;
+    if (r->headers.len > 0)
+        buf_add_span(&r->headers, r->piece);
+    if (has_start && r->headers.err == 0)
+        *raw = r->headers.len > 0 ? buf_span(&r->headers) : r->piece;
+    return status;
+}
+
+/* 1 or -errno. A list that cannot be found is empty, which is malformed. */
+static int take_dumpdir(struct reader *r, struct span headers)
+{
+    enum dumpdir_place place = dumpdir_find(headers, &r->member.dumpdir);
+    const void *data;
+    size_t len;
+    int64_t at;
+    int status;
+
+    r->member.has_dumpdir = place != DUMPDIR_NONE;
+    if (place != DUMPDIR_IN_DATA)
+        return 1;
+    buf_clear(&r->dumpdir);
+    while ((status = archive_read_data_block(r->archive, &data, &len, &at)) == ARCHIVE_OK)
+        buf_add(&r->dumpdir, data, len);
+    r->member.dumpdir = buf_span(&r->dumpdir);
+    if (status != ARCHIVE_EOF)
+        return fail(r);
+    return r->dumpdir.err < 0 ? r->dumpdir.err : 1;
+}
+
 static int next_without_labels(struct reader *r, struct tar_member *out)
 {
     int rc = 0;
 
     while (rc == 0) {
         struct archive_entry *entry;
-        int status = read_header(r, &entry);
+        struct span headers = {0};
+        int status = read_raw_header(r, &entry, &headers);
 
         if (status == ARCHIVE_EOF)
             return check_end(r);
@@ -297,6 +355,8 @@ static int next_without_labels(struct reader *r, struct tar_member *out)
             rc = take_header(r, entry, status);
         else
             rc = fail(r);
+        if (rc == 1 && r->member.is_imported && S_ISDIR(r->member.rec.mode))
+            rc = take_dumpdir(r, headers);
     }
     if (rc == 1)
         *out = r->member;

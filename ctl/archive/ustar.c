@@ -54,6 +54,14 @@ bool ustar_is_header(const uint8_t block[TAR_BLOCK_LEN])
     return end > text && (sum == checksum(block, false) || sum == checksum(block, true));
 }
 
+uint64_t ustar_size(const uint8_t block[TAR_BLOCK_LEN])
+{
+    char text[SIZE_LEN + 1] = "";
+
+    memcpy(text, block + USTAR_SIZE, SIZE_LEN);
+    return strtoull(text, NULL, 8);
+}
+
 void ustar_path(struct buf *out, const uint8_t block[TAR_BLOCK_LEN])
 {
     const char *name = (const char *)block, *prefix = name + USTAR_PREFIX;

@@ -29,6 +29,7 @@ void ustar_init_global(uint8_t block[TAR_BLOCK_LEN], unsigned len);
 void ustar_set_mode(uint8_t block[TAR_BLOCK_LEN], unsigned mode);
 void ustar_set_checksum(uint8_t block[TAR_BLOCK_LEN]);
 bool ustar_is_header(const uint8_t block[TAR_BLOCK_LEN]);
+uint64_t ustar_size(const uint8_t block[TAR_BLOCK_LEN]); /* if that field is octal */
 /* Appends the path, which is abbreviated if it was too long for the block. */
 void ustar_path(struct buf *out, const uint8_t block[TAR_BLOCK_LEN]);
 

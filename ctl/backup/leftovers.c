@@ -23,7 +23,7 @@
 #define N_NAMED_MAX 20u
 #define PAGE_LEN 1000u
 
-enum name_flags { NAME_IN_BACKUP = 1, NAME_COVERED = 2 };
+enum name_flags { NAME_IN_BACKUP = 1, NAME_COVERED = 2, NAME_SPARED = 4 };
 
 /* One leftovers_finish(). */
 struct sweep {
@@ -76,10 +76,27 @@ static bool is_below_covered(const struct leftovers *l, struct span prefix)
 
 int leftovers_cover(struct leftovers *l, struct span prefix)
 {
-    if (has_flag(l, prefix, NAME_COVERED) || is_below_covered(l, prefix))
-        return 0;
-    buf_bytes16(&l->covered, prefix);
+    if (!has_flag(l, prefix, NAME_COVERED) && !is_below_covered(l, prefix))
+        buf_bytes16(&l->covered, prefix);
     return l->covered.err < 0 ? l->covered.err : set_flag(l, prefix, NAME_COVERED);
+}
+
+int leftovers_spare(struct leftovers *l, struct span key)
+{
+    l->has_spared_keys = true;
+    return set_flag(l, key, NAME_SPARED);
+}
+
+/* The nearest directory that is covered or spared decides. */
+static bool is_spared(const struct leftovers *l, struct span key)
+{
+    for (; l->has_spared_keys && key.len > 0; key = key_parent(key)) {
+        if (key_is_marker(key) && has_flag(l, key, NAME_COVERED))
+            return false;
+        if (has_flag(l, key, NAME_SPARED))
+            return true;
+    }
+    return false;
 }
 
 void leftovers_fini(struct leftovers *l)
@@ -127,7 +144,7 @@ static size_t depth_of(struct span key)
 
 static bool is_leftover(const struct sweep *s, const struct entry *e)
 {
-    return !has_flag(s->leftovers, e->key, NAME_IN_BACKUP) &&
+    return !has_flag(s->leftovers, e->key, NAME_IN_BACKUP) && !is_spared(s->leftovers, e->key) &&
            !member_is_root(e->key, &(struct record){.mode = e->mode, .size = e->size}) &&
            !expiry_is_due(e->expires_ns, cluster_now(s->load->cluster));
 }

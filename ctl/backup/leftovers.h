@@ -26,7 +26,7 @@ struct leftovers {
     int (*check_stop)(struct err *err); /* may be NULL; its error ends leftovers_finish() */
     struct id_map names;                /* by the hash of a key or prefix: enum name_flags */
     struct buf covered;                 /* prefixes, each as by buf_bytes16() */
-    bool has_keys;
+    bool has_keys, has_spared_keys;
 };
 
 /*
@@ -41,10 +41,15 @@ int leftovers_note(struct leftovers *l, struct span key);
  */
 int leftovers_cover(struct leftovers *l, struct span prefix);
 /*
+ * Declares that this key was left out of the backup although it existed. For a directory, so were
+ * the keys in it, unless it is covered itself. 0 or -ENOMEM.
+ */
+int leftovers_spare(struct leftovers *l, struct span key);
+/*
  * Lists the keys that are both covered and in `range`, and names or deletes those that were not
- * noted; load_report() prints the counts. Call it once, and only if the restore has succeeded. It
- * does nothing if no key was noted. It deletes only if the backup `is_whole`, and *load counts no
- * damaged, missing or reserved keys and no broken links.
+ * noted or spared; load_report() prints the counts. Call it once, and only if the restore has
+ * succeeded. It does nothing if no key was noted. It deletes only if the backup `is_whole`, and
+ * *load counts no damaged, missing or reserved keys and no broken links.
  *
  * 0, or -errno with a text in load->err. Without load->deletes, only check_stop() makes it fail.
  */

@@ -218,6 +218,11 @@ static int check_file(struct restore *r, int fd)
     return lseek(fd, 0, SEEK_SET) < 0 ? -errno : 0;
 }
 
+static bool is_in_doubt(const struct restore *r)
+{
+    return r->load.n_matches > 0 && r->coverage.doubt.msg[0] != '\0';
+}
+
 static int restore_archive(struct restore *r, const char *path, int fd)
 {
     struct pass pass = {restore_member, .names_damage = true, .names_gaps = true};
@@ -230,7 +235,9 @@ static int restore_archive(struct restore *r, const char *path, int fd)
     if (rc < 0 || r->load.n_matches == 0)
         return rc;
     rc = coverage_end(&r->coverage, &r->leftovers);
-    return rc < 0 ? rc : leftovers_finish(&r->leftovers, r->load.selection, !r->is_damaged);
+    if (rc < 0)
+        return rc;
+    return leftovers_finish(&r->leftovers, r->load.selection, !r->is_damaged && !is_in_doubt(r));
 }
 
 static void warn_of_no_match(const struct restore *r)
@@ -255,6 +262,8 @@ static int report(const struct restore *r, bool json, const char *verb, const ch
 {
     int rc = load_report(&r->load, json, verb);
 
+    if (rc == EXIT_OK && r->load.deletes && is_in_doubt(r))
+        rc = EXIT_ATTENTION;
     if (rc < 0 || !r->is_damaged)
         return rc;
     return err_set(r->load.err, EXIT_FAILED,

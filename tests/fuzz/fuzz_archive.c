@@ -2,7 +2,7 @@
  * fuzz_archive.c - what kvctl reads from an archive.
  *
  * Input: what (0 a member's record, 1 a ustar header, 2 a key to back up, 3 an ACL, 4 damage to a
- * backup), then bytes.
+ * backup, 5 a dumpdir), then bytes.
  */
 #include "tests/fuzz/fuzz.h"
 
@@ -15,6 +15,7 @@
 #include "common/proto/attrs/acl.h"
 #include "common/proto/attrs/overwrite.h"
 #include "common/proto/keypath.h"
+#include "ctl/archive/dumpdir.h"
 #include "ctl/archive/label.h"
 #include "ctl/archive/reader.h"
 #include "ctl/archive/writer.h"
@@ -233,10 +234,45 @@ static void read_damaged(FILE *file, struct input *in)
     reader_free(reader);
 }
 
+static enum dumpdir_place find_dumpdir_in(struct span records, struct buf *headers,
+                                          struct span *list)
+{
+    uint8_t pax[TAR_BLOCK_LEN] = {[USTAR_TYPE] = 'x'};
+    uint8_t member[TAR_BLOCK_LEN] = {[USTAR_TYPE] = '5'};
+
+    snprintf((char *)pax + USTAR_SIZE, 12, "%011o", (unsigned)records.len);
+    buf_clear(headers);
+    buf_add(headers, pax, sizeof(pax));
+    buf_add_span(headers, records);
+    buf_addf(headers, "%*s", (int)ustar_padding(records.len), "");
+    buf_add(headers, member, sizeof(member));
+    return dumpdir_find(buf_span(headers), list);
+}
+
+/* The input is a member's headers, the records in one, and the list in one of those. */
+static void read_dumpdir(struct span any)
+{
+    struct buf record = {0}, headers = {0};
+    struct dumpdir_entry e;
+    struct span list;
+
+    (void)dumpdir_find(any, &list);
+    CLAIM(find_dumpdir_in(any, &headers, &list) != DUMPDIR_IN_DATA);
+    buf_addf(&record, "%08zu GNU.dumpdir=", any.len + strlen("12345678 GNU.dumpdir=\n"));
+    buf_add_span(&record, any);
+    buf_u8(&record, '\n');
+    CLAIM(find_dumpdir_in(buf_span(&record), &headers, &list) == DUMPDIR_IN_HEADER);
+    CLAIM(span_eq(list, any));
+    while (dumpdir_next(&list, &e) == 1)
+        CLAIM(e.name.data[-1] == e.kind && strlen((const char *)e.name.data) == e.name.len);
+    buf_fini(&record);
+    buf_fini(&headers);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     struct input in = {data, size};
-    unsigned what = input_pick(&in, 5);
+    unsigned what = input_pick(&in, 6);
     FILE *file = fdopen(memfd_create("archive", 0), "w+");
 
     CLAIM(file != NULL);
@@ -248,8 +284,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         round_trip(file, &in);
     else if (what == 3)
         read_acl(file, &in);
-    else
+    else if (what == 4)
         read_damaged(file, &in);
+    else
+        read_dumpdir(input_rest(&in));
     fclose(file);
     return 0;
 }
