@@ -84,6 +84,8 @@ int load_report(const struct load *load, bool json, const char *verb)
 
     if (rc < 0)
         return rc;
+    if (load->has_unknown_damage)
+        return err_set(load->err, EXIT_FAILED, "the backup is damaged; check each restored file");
     if (load->n_damaged > 0)
         return err_set(load->err, EXIT_FAILED, "damaged keys: %" PRIu64, load->n_damaged);
     if (load->n_reserved > 0)

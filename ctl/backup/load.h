@@ -30,6 +30,7 @@ struct load {
     uint64_t n_reserved;        /* ... the members with a reserved name, ... */
     uint64_t n_damaged;         /* ... and the keys that were damaged since, ... */
     struct settings_outcome applied; /* ... and restores the settings */
+    bool has_unknown_damage;         /* the backup has lost data, of keys that it cannot name */
 };
 
 /* clang-format off */

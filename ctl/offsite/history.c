@@ -37,7 +37,10 @@ void backup_tags(struct buf *out, const struct saved_backup *b)
     if (b->kind == BACKUP_SPARSE_FILE)
         buf_addf(out, ",file=%" PRIu64, b->file_id);
     else
-        buf_addf(out, ",files=%" PRIu64, b->n_files);
+        buf_addf(out,
+                 ",files=%" PRIu64 ",keys-sum=%" PRIu64 ",sizes-sum=%" PRIu64
+                 ",settings-sum=%" PRIu64,
+                 b->n_files, b->sums.manifest, b->sums.sizes, b->sums.settings);
 }
 
 struct backup_date backup_date(const struct saved_backup *b)
@@ -79,6 +82,18 @@ static bool find_number(const json_t *tags, const char *start, uint64_t *out)
     return find_tag(tags, start, &rest) && text_number(rest, UINT64_MAX, out);
 }
 
+static void parse_marks(const json_t *snapshot, const json_t *tags, struct saved_backup *b)
+{
+    const json_t *summary = json_object_get(snapshot, "summary");
+
+    if (has_tag(tags, "repaired"))
+        b->mark = MARK_REPAIRED;
+    else if (json_is_string(json_object_get(snapshot, "original")))
+        b->mark = MARK_REPLACED;
+    b->n_bytes_read =
+        (uint64_t)json_integer_value(json_object_get(summary, "total_bytes_processed"));
+}
+
 /* False: it is another program's. */
 static bool parse_backup(const json_t *snapshot, struct saved_backup *b)
 {
@@ -98,6 +113,10 @@ static bool parse_backup(const json_t *snapshot, struct saved_backup *b)
         return false;
     if (!find_number(tags, "files=", &b->n_files))
         b->n_files = FILES_UNKNOWN;
+    b->has_sums = find_number(tags, "keys-sum=", &b->sums.manifest) &&
+                  find_number(tags, "sizes-sum=", &b->sums.sizes) &&
+                  find_number(tags, "settings-sum=", &b->sums.settings);
+    parse_marks(snapshot, tags, b);
     return find_number(tags, "origin=", &b->origin) && find_number(tags, TAG_RUN, &b->run) &&
            find_number(tags, "taken=", &b->taken_us) && find_number(tags, "keys=", &b->n_keys) &&
            find_number(tags, "bytes=", &b->n_bytes) && find_tag(tags, "prefix=", &prefix) &&
@@ -106,10 +125,13 @@ static bool parse_backup(const json_t *snapshot, struct saved_backup *b)
 
 /* --- loading --- */
 
+/* A restore takes the first, since a later run may have given an original its lost data back. */
 static int compare_times(const void *left, const void *right)
 {
     const struct saved_backup *a = left, *b = right;
 
+    if (a->taken_us == b->taken_us)
+        return (a->mark == MARK_REPAIRED) - (b->mark == MARK_REPAIRED);
     return (a->taken_us > b->taken_us) - (a->taken_us < b->taken_us);
 }
 
@@ -205,7 +227,7 @@ const struct saved_backup *history_previous(const struct history *h, const struc
         const struct saved_backup *other = &h->backups[i];
 
         if (other->kind == BACKUP_COMPLETE && other->run < b->run &&
-            (last == NULL || other->run > last->run) && backup_is_of_series(other, b))
+            (last == NULL || other->run >= last->run) && backup_is_of_series(other, b))
             last = other;
     }
     return last;

@@ -6,6 +6,7 @@
 #define KVFS_CTL_OFFSITE_HISTORY_H
 
 #include "ctl/offsite/repository.h"
+#include "ctl/offsite/sizes.h"
 
 #define BACKUP_ID_LEN 64
 #define BACKUP_SHORT_ID_LEN 8
@@ -20,6 +21,13 @@ enum backup_kind {
     BACKUP_SPARSE_FILE, /* no backup by itself, but one file of that of the same run */
 };
 
+/* What restic has done to a snapshot since it saved it. */
+enum snapshot_mark {
+    MARK_NONE,
+    MARK_REPLACED, /* a tag looks the same as `repair snapshots --forget` */
+    MARK_REPAIRED, /* without --forget, which leaves the original too */
+};
+
 struct saved_backup {
     char id[BACKUP_ID_LEN + 1];
     enum backup_kind kind;
@@ -29,11 +37,15 @@ struct saved_backup {
     uint64_t taken_us, n_keys, n_bytes;
     uint64_t n_files; /* keys other than directories */
     uint64_t file_id; /* of a BACKUP_SPARSE_FILE: see manifest_file_id() */
+    bool has_sums;    /* and SAVED_SIZES; not up to 0.9.0 */
+    struct extras_sums sums;
+    enum snapshot_mark mark;
+    uint64_t n_bytes_read; /* by restic, in all paths; 0 before restic 0.17 */
 };
 
 /* Starts as {0}, and is finished even after an error. */
 struct history {
-    struct saved_backup *backups; /* by their time */
+    struct saved_backup *backups; /* by their time; a repaired one follows its original */
     size_t n;
 };
 

@@ -14,6 +14,7 @@
 #define SAVED_FILES "files"
 #define SAVED_EXTRAS "kvfs"
 #define SAVED_MANIFEST SAVED_EXTRAS "/keys"
+#define SAVED_SIZES SAVED_EXTRAS "/sizes"
 #define SAVED_SETTINGS SAVED_EXTRAS "/settings"
 
 /* Where a key's value is. The letters are stored. */

@@ -101,7 +101,8 @@ enum damage restic_damage(struct span message)
 
 enum damage restic_damage_in_line(struct span line)
 {
-    static const char *const subjects[] = {"<data/", "blob", "cannot dump file", NULL};
+    static const char *const subjects[] = {"<data/", "blob", "cannot dump file",
+                                           " not found in repository", NULL};
 
     return says_any(line, subjects) ? restic_damage(line) : DAMAGE_NONE;
 }

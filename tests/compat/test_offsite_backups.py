@@ -56,6 +56,23 @@ def test_an_old_kvctl_restores_new_backups_and_shares_their_job(make_cluster, re
     assert (stored(cluster, "back/"), len(repository.backups())) == (files, 2)
 
 
+@with_programs_of(lambda release: release.name in ("0.8.0", "0.9.0"))
+def test_an_old_backup_is_restored_whole_or_refused_once_it_is_cut(make_cluster, release, tmp_path):
+    cluster = make_cluster(mixed.Mixed, old_build=release.build(), n=1, rf=1)
+    repository, files = Repository(tmp_path).create(), {"team/a": b"a" * 100_000, "team/z": b"z"}
+    put(cluster, files)
+    assert cluster.http("PUT", "/kv/team/", b"a directory's value").status == 201
+    with cluster.old_kvctl():
+        repository.offsite(cluster, "run")
+    assert repository.offsite(cluster, "restore", "--into=back").stderr == ""
+    assert stored(cluster, "back/") == files
+
+    with repository.rewriting() as tree:
+        os.truncate(tree / "files/team/a", 99_999)
+    assert "--salvage" in repository.offsite(cluster, "restore", "--path=team/a", "--overwrite", code=1).stderr
+    assert cluster.http("GET", "/kv/team/a").body == files["team/a"]
+
+
 @without_records
 def test_an_old_kvctl_names_a_sparse_file_that_it_cannot_restore(make_cluster, release, tmp_path):
     cluster = make_cluster(mixed.Mixed, old_build=release.build(), n=1, rf=1)

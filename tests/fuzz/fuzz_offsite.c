@@ -1,8 +1,10 @@
 /* fuzz_offsite.c - what off-site backups read: records, units, restic's lists, a manifest. */
 #include <string.h>
+#include <sys/mman.h>
 
 #include "common/proto/snapshot/backup_table.h"
 #include "ctl/base/restore_record.h"
+#include "ctl/offsite/restore/blob_reports.h"
 #include "ctl/offsite/restore/file_list.h"
 #include "ctl/offsite/history.h"
 #include "ctl/offsite/job/policy.h"
@@ -102,6 +104,84 @@ static void check_history(struct span json)
     history_fini(&h);
 }
 
+#define SOME_ID "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef"
+
+static int check_indexed_blob(void *ctx, const struct indexed_blob *blob)
+{
+    (void)ctx;
+    CLAIM(blob->id.len == RESTIC_ID_LEN && blob->pack.len == RESTIC_ID_LEN);
+    return 0;
+}
+
+static struct span surround(struct buf *out, const char *before, struct span any, const char *after)
+{
+    buf_clear(out);
+    buf_add_str(out, before);
+    buf_add_span(out, any);
+    buf_add_str(out, after);
+    return buf_span(out);
+}
+
+/* The input is a report, and also a part of one. */
+static void check_blob_reports(struct span any)
+{
+    struct span text = any, name, id;
+    struct buf report = {0};
+    uint64_t len;
+
+    (void)report_of_unknown_blob(any, &name, &id);
+    (void)report_of_pack_len(any, &id, &len);
+    (void)report_of_index(any, check_indexed_blob, NULL);
+    while (report_of_found_blob(&text, SOME_ID, &name))
+        continue;
+    text = surround(&report, "  file \"", any, "\" blob " SOME_ID " not found in index");
+    CLAIM(report_of_unknown_blob(text, &name, &id) && span_eq(name, any));
+    CLAIM(span_eq(id, span_str(SOME_ID)));
+    text = surround(&report, "pack " SOME_ID ": unexpected file size: got 7,", any, "");
+    CLAIM(report_of_pack_len(text, &id, &len) && len == 7);
+    text = surround(&report, "{\"packs\":[{\"id\":\"" SOME_ID "\",\"blobs\":[{\"type\":\"data\",",
+                    any, "}]}]}");
+    (void)report_of_index(text, check_indexed_blob, NULL);
+    text = surround(&report, "Found blob " SOME_ID "\n ... in file ", any,
+                    "\n     (tree " SOME_ID ")\n ... in snapshot 01234567 (date)\n");
+    if (!restic_says(any, "01234567"))
+        CLAIM(report_of_found_blob(&text, SOME_ID, &name) && span_eq(name, any));
+    buf_fini(&report);
+}
+
+static FILE *file_of(struct span bytes)
+{
+    FILE *file = fdopen(memfd_create("list", 0), "w+");
+
+    CLAIM(file != NULL && (bytes.len == 0 || fwrite(bytes.data, bytes.len, 1, file) == 1));
+    CLAIM(fflush(file) == 0);
+    return file;
+}
+
+/* The input is a manifest, and its bytes choose the lines. The last may have no size. */
+static void check_sizes(struct span any)
+{
+    struct buf entries = {0};
+    struct sizes sizes;
+    uint64_t size;
+
+    for (uint64_t line = 0; line < any.len / 16; line++)
+        sizes_encode(&entries, line << 32);
+    sizes = (struct sizes){file_of(any), .file = file_of(buf_span(&entries))};
+    for (size_t i = 0; i < any.len && i < 8; i++) {
+        size_t at = any.data[i] * any.len / 256;
+        uint64_t line = 0;
+
+        for (size_t k = 0; k < at; k++)
+            line += any.data[k] == '\n';
+        CLAIM(fseeko(sizes.manifest, (off_t)at + 1, SEEK_SET) == 0);
+        CLAIM(sizes_find(&sizes, &size) == (line < any.len / 16 ? 0 : -EBADMSG));
+        CLAIM(line >= any.len / 16 || size == line << 32);
+    }
+    CLAIM(fclose(sizes.manifest) == 0 && fclose(sizes.file) == 0);
+    buf_fini(&entries);
+}
+
 static void check_line(struct span line)
 {
     struct manifest_entry e = {0}, again = {0};
@@ -155,6 +235,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     check_unit(span_of(data, size));
     check_file_list(span_of(data, size));
     check_history(span_of(data, size));
+    check_blob_reports(span_of(data, size));
+    check_sizes(span_of(data, size));
     check_line(span_of(data, size));
     check_seek((struct input){data, size});
     return 0;

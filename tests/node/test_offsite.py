@@ -65,7 +65,7 @@ def test_a_run_that_loses_its_snapshot_or_mount_does_not_count(cluster, reposito
 
 def test_a_run_in_which_restic_passes_over_a_file_does_not_count(cluster, repository):
     put(cluster, {"a": b"a", "b": b"b"})
-    with repository.held_run(cluster, code=1, error="only 3 of 4 files") as (_, files):
+    with repository.held_run(cluster, code=1, error="only 4 of 5 files") as (_, files):
         (files.parent / "kvfs/settings").unlink()
     assert completeness(repository) == [False]
 

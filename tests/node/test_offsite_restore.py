@@ -3,6 +3,7 @@ import json
 import os
 import pathlib
 import random
+import shutil
 import signal
 import subprocess
 
@@ -13,7 +14,7 @@ from features.backups import MIB
 from features.offsite import LIMIT_S, Proxy, delete, keys_of, put, stored, unfinished_restores
 from features.offsite_fixtures import empty_repository, one_node, own_repository  # noqa: F401
 from kvctl import KVCTL, kvctl
-from kvtest import wait_until
+from kvtest import unavailable, wait_until
 
 pytestmark = pytest.mark.root
 
@@ -175,39 +176,27 @@ def test_damage_costs_one_file_which_is_never_stored(cluster, repository, space,
     assert unfinished_restores(cluster) == {}
 
 
-def blob_at(repository, path):
-    """Returns the pack and the offset of a directory's tree."""
-    tree = json.loads(repository.restic("snapshots", "--json"))[-1]["tree"]
-    for name in path.split("/"):
-        tree, = (node["subtree"] for node in json.loads(repository.restic("cat", "blob", tree))["nodes"]
-                 if node["name"] == name)
-    for index in repository.restic("list", "index", "--quiet").split():
-        for pack in json.loads(repository.restic("cat", "index", index))["packs"]:
-            for blob in pack["blobs"]:
-                if blob["id"] == tree:
-                    return repository.path / "data" / pack["id"][:2] / pack["id"], blob["offset"]
-    pytest.fail(f"no index has {path}")
-
-
 def test_a_damaged_directory_costs_only_its_files(cluster, repository):
     back_up(cluster, repository, {f"{directory}/{name}": name.encode() for directory in "abc" for name in "xy"})
-    pack, offset = blob_at(repository, "files/b")
-    flip(pack, offset + 20)
+    tree = repository.blobs_by_path(repository.snapshots()[-1]["tree"])["/files/b"][-1]
+    (pack, place), = ((pack, place) for blob, pack, place in repository.blobs() if blob == tree)
+    flip(pack, place.start + 20)
     errors = repository.offsite(cluster, "restore", "--into=back", "--restic-options=--no-cache", code=1).stderr
     assert errors.count("cannot restore 'back/b/") == 2
     assert stored(cluster, "back/") == {"a/x": b"x", "a/y": b"y", "c/x": b"x", "c/y": b"y", "other": b"other"}
 
 
 @pytest.mark.soak
-def test_a_truncated_pack_costs_only_the_files_in_its_lost_part(cluster, repository):
-    files = team(8, 100_000)
+def test_a_truncated_pack_costs_only_the_files_in_its_lost_part(cluster, repository, proxy):
+    files = team(16, 100_000)
     back_up(cluster, repository, files, "--prefix=team/")
     pack = largest_pack(repository)
     back_up(cluster, repository, {})  # whose manifest is in another pack
     os.truncate(pack, 650_000)
-    repository.offsite(cluster, "restore", "--path=team", "--into=back", code=1)
+    repository.offsite(cluster, "restore", "--path=team", "--into=back", code=1, **proxy.variables)
     restored = stored(cluster, "back/")
     assert len(restored) == 6 and restored.items() <= files.items()
+    assert len(proxy.commands("restore")) <= 4
 
 
 # --- local space and rights ---
@@ -219,6 +208,22 @@ def test_a_small_directory_suffices_for_files_of_any_size(cluster, repository, s
     stack.callback(subprocess.run, ["umount", repository.scratch], check=True)
     repository.offsite(cluster, "restore", "--path=team", "--into=back")
     assert stored(cluster, "back/") == files
+
+
+def test_a_directory_that_folds_names_mixes_no_files(cluster, repository, stack):
+    if not shutil.which("mount.exfat-fuse") or not shutil.which("mkfs.exfat"):
+        unavailable("exfat-fuse and exfatprogs")
+    names = [f"{user}/{name}" for user in ("Ann", "ann") for name in ("key", "KEY", "é", "É")] + ["B", "b/c", "c:d"]
+    files = {name: random.randbytes(411) for name in names} | {"E": b"", "e": b"e"}
+    back_up(cluster, repository, files)
+    disk = repository.work / "disk"
+    disk.touch()
+    os.truncate(disk, 32 * MIB)
+    subprocess.run(["mkfs.exfat", disk], check=True)
+    subprocess.run(["mount", "-t", "exfat-fuse", "-o", "loop", disk, repository.scratch], check=True)
+    stack.callback(subprocess.run, ["umount", repository.scratch], check=True)
+    repository.offsite(cluster, "restore", "--into=back")
+    assert stored(cluster, "back/") == {**files, "other": b"other"}
 
 
 def test_names_that_look_like_patterns_or_alike_select_only_themselves(cluster, mount, repository):

@@ -3,6 +3,7 @@
 
 #include <fcntl.h>
 #include <limits.h>
+#include <string.h>
 #include <unistd.h>
 
 #include "common/base/hash.h"
@@ -25,7 +26,7 @@ struct scan {
     struct extras *extras;
     struct cluster *cluster;
     int directory_fd;
-    FILE *manifest;
+    FILE *manifest, *sizes;
     bool has_named_sparse_file;
     struct footprint footprint;
     struct link_table first_names; /* by group */
@@ -44,7 +45,7 @@ static int write_error(struct scan *x)
 
 static int create_file(struct scan *x, const char *path, FILE **out)
 {
-    int fd = openat(x->directory_fd, path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+    int fd = openat(x->directory_fd, path, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
 
     if (fd < 0)
         return write_error(x);
@@ -68,6 +69,16 @@ static int close_file(struct scan *x, FILE *file, int rc)
     return file != NULL && fclose(file) != 0 && rc == 0 ? write_error(x) : rc;
 }
 
+/* The same, but first sets *sum to the file's checksum. */
+static int close_with_sum(struct scan *x, FILE *file, uint64_t *sum, int rc)
+{
+    if (rc == 0 && fflush(file) != 0)
+        rc = write_error(x);
+    if (rc == 0 && (rc = extras_sum_of(fileno(file), sum)) < 0)
+        err_set(x->err, rc, "cannot read from $TMPDIR: %s", strerror(-rc));
+    return close_file(x, file, rc);
+}
+
 static int write_settings(struct scan *x)
 {
     struct settings settings = {0};
@@ -83,7 +94,7 @@ static int write_settings(struct scan *x)
         rc = put(x, file, buf_span(&text));
     settings_fini(&settings);
     buf_fini(&text);
-    return close_file(x, file, rc);
+    return close_with_sum(x, file, &x->extras->sums.settings, rc);
 }
 
 /* An unreadable value leaves a short file, which a restore reports. */
@@ -194,6 +205,21 @@ static int add_link(struct scan *x, struct manifest_entry *e)
     return rc;
 }
 
+static int list_entry(struct scan *x, const struct manifest_entry *e)
+{
+    int rc;
+
+    buf_clear(&x->line);
+    rc = manifest_encode(&x->line, e);
+    if (rc == 0)
+        rc = put(x, x->manifest, buf_span(&x->line));
+    if (rc < 0)
+        return rc;
+    buf_clear(&x->line);
+    sizes_encode(&x->line, e->member.rec.size);
+    return x->line.err < 0 ? x->line.err : put(x, x->sizes, buf_span(&x->line));
+}
+
 static int write_entry(struct scan *x, const struct cut_row *row)
 {
     struct manifest_entry e = {
@@ -209,11 +235,8 @@ static int write_entry(struct scan *x, const struct cut_row *row)
         rc = e.place == VALUE_IN_EXTRAS ? write_value(x, row, &e) : separate_if_sparse(x, row, &e);
     if (rc == 0)
         rc = add_digests(&e);
-    buf_clear(&x->line);
     if (rc == 0)
-        rc = manifest_encode(&x->line, &e);
-    if (rc == 0)
-        rc = put(x, x->manifest, buf_span(&x->line));
+        rc = list_entry(x, &e);
     rc = output_blame_key(x->err, rc, e.member.key);
     manifest_entry_fini(&e);
     return rc;
@@ -261,6 +284,8 @@ int extras_write(struct extras *extras, struct ctl *ctl, struct omissions *omiss
     if (rc == 0)
         rc = create_file(&x, SAVED_MANIFEST, &x.manifest);
     if (rc == 0)
+        rc = create_file(&x, SAVED_SIZES, &x.sizes);
+    if (rc == 0)
         rc = scan(&x);
     for (unsigned n = 1; rc == -EAGAIN && n < N_CUTS_MAX; n++)
         rc = scan(&x);
@@ -271,7 +296,8 @@ int extras_write(struct extras *extras, struct ctl *ctl, struct omissions *omiss
     buf_fini(&x.after);
     buf_fini(&x.path);
     buf_fini(&x.line);
-    return close_file(&x, x.manifest, rc);
+    rc = close_with_sum(&x, x.sizes, &extras->sums.sizes, rc);
+    return close_with_sum(&x, x.manifest, &extras->sums.manifest, rc);
 }
 
 void extras_fini(struct extras *extras)

@@ -1,4 +1,4 @@
-/* extras.h - writes what a backup has beside its files: the manifest, settings, and odd values. */
+/* extras.h - writes what a backup has beside its files: its lists, settings, and odd values. */
 #ifndef KVFS_CTL_OFFSITE_JOB_EXTRAS_H
 #define KVFS_CTL_OFFSITE_JOB_EXTRAS_H
 
@@ -14,6 +14,7 @@ struct extras {
     uint64_t n_files;             /* keys other than directories */
     uint64_t n_regular_files;     /* in SAVED_FILES and SAVED_EXTRAS, which a restore needs */
     struct sparse_files separate; /* left out of that count, and still to be saved */
+    struct extras_sums sums;
 };
 
 /*

@@ -140,6 +140,7 @@ static int count_files(struct run *r)
         .progress = &r->progress};
     rc = transfer_open(&r->transfer, r->err);
     r->backup.n_files = r->transfer.extras.n_files;
+    r->backup.sums = r->transfer.extras.sums;
     return rc;
 }
 

@@ -1,7 +1,7 @@
 /*
  * batch.c - each round takes the suspect files, or else the pending ones. After a round that has
- * failed without naming a file, the next takes half as many. That finds the file at fault, and
- * also makes progress on a link that often fails.
+ * failed without showing which files are at fault, the next takes half as many. That finds them,
+ * and also makes progress on a link that often fails.
  */
 #include "ctl/offsite/restore/batch.h"
 
@@ -16,6 +16,7 @@
 #include "common/base/hash.h"
 #include "common/base/minmax.h"
 #include "common/base/text.h"
+#include "ctl/base/stop.h"
 #include "ctl/offsite/workspace.h"
 
 #define N_PATTERNS_MAX 1000
@@ -94,7 +95,7 @@ static void blame_files(struct round *r, struct span error)
     }
 }
 
-/* restic 0.14 blames all files of a pack that it can read only in part, so they are halved. */
+/* restic 0.14 blames all files of a pack that it can read only in part, but only a minute later. */
 static bool is_hopeless(struct round *r, struct span line)
 {
     uint64_t request = hash_xxh3(text_until(&(struct span){line.data, line.len}, ')'));
@@ -199,6 +200,24 @@ static size_t count_strikes(const struct round *r)
     return n;
 }
 
+/* The same if restic has named no file, or -errno. */
+static int count_lost_files(const struct round *r, struct err *err)
+{
+    const struct batch_source *s = r->batch->source;
+    int n = lost_files_search(s->lost, s->repository, s->backup_id, err);
+
+    for (size_t i = 0; n >= 0 && i < batch_count(r->batch); i++) {
+        struct batch_file *f = batch_at(r->batch, i);
+
+        if (f->round == r->number && lost_files_has(s->lost, buf_span(&f->path))) {
+            f->state = FILE_DAMAGED;
+            (void)buf_set(&f->reason, span_str("the repository has lost some of its data"));
+            n++;
+        }
+    }
+    return n;
+}
+
 /* *limit: the most files to take, which it adjusts for the next round. */
 static int play_round(struct round *r, size_t *limit, struct retries *retries, struct err *err)
 {
@@ -212,8 +231,12 @@ static int play_round(struct round *r, size_t *limit, struct retries *retries, s
         return 0;
     }
     tree_remove(r->directory);
-    if (rc == RESTIC_FAILED && r->damage.msg[0] != '\0' && count_strikes(r) > 0)
-        return 0;
+    if (rc == RESTIC_FAILED && r->damage.msg[0] != '\0') {
+        int n_traced = count_strikes(r) > 0 ? 1 : count_lost_files(r, err);
+
+        if (n_traced != 0)
+            return n_traced < 0 ? n_traced : 0;
+    }
     *limit = max_u64(r->n_files / 2, 1);
     if (r->is_full && r->n_files == 1)
         set_states(r, FILE_TOO_LARGE);
@@ -267,6 +290,13 @@ int batch_await(struct batch *b, struct err *err)
         pthread_join(b->thread, NULL);
     b->state = BATCH_ENDED;
     return b->rc < 0 ? err_set(err, b->rc, "%s", b->why.msg) : 0;
+}
+
+void batch_cancel(struct batch *b)
+{
+    if (b->state == BATCH_RUNNING)
+        stop_request("the restore has failed");
+    (void)batch_await(b, NULL);
 }
 
 int batch_open(const struct batch *b, const struct batch_file *f)

@@ -2,20 +2,22 @@
  * batch.h - has `restic restore` download consecutive files of a backup into a local directory.
  *
  * restic leaves corrupt files behind, so a file counts as fetched only after a *round* of restic
- * without any error in data. It counts as damaged only after two rounds have found it so.
+ * without any error in data. It counts as damaged only after two rounds have found it so, or
+ * after one has met damage, and the file is among the lost_files.
  */
 #ifndef KVFS_CTL_OFFSITE_RESTORE_BATCH_H
 #define KVFS_CTL_OFFSITE_RESTORE_BATCH_H
 
 #include <pthread.h>
 
-#include "ctl/offsite/repository.h"
+#include "ctl/offsite/restore/lost_files.h"
 
 /* One for all batches. The pointers are borrowed. */
 struct batch_source {
     const struct repository *repository;
     const char *backup_id;
     const char *directory; /* private, and with a name that no path in the backup has */
+    struct lost_files *lost;
 };
 
 enum file_state {
@@ -69,6 +71,8 @@ int batch_start(struct batch *b);
  * minutes, or stop_request() was called.
  */
 int batch_await(struct batch *b, struct err *err);
+/* The same, but ends a running download through stop_request(). */
+void batch_cancel(struct batch *b);
 /* Opens a fetched file. Returns its descriptor, or -errno. -ENOENT: the backup has no such file. */
 int batch_open(const struct batch *b, const struct batch_file *f);
 /* Deletes the local copies. The batch must not be running. */

@@ -61,7 +61,11 @@ int file_list_add(struct file_list *l, struct span json)
             parse_time(node, "ctime", &f.stat.ctime_ns) &&
             parse_time(node, "atime", &f.stat.atime_ns)) {
             f.path_hash = hash_xxh3(span_str(path));
-            buf_add(&l->files, &f, sizeof(f));
+            l->n_bytes += f.stat.size;
+            if (span_has_prefix(span_str(path), span_str("/" SAVED_FILES "/")))
+                l->n_bytes_in_files += f.stat.size;
+            if (!l->has_only_totals)
+                buf_add(&l->files, &f, sizeof(f));
         } else {
             rc = -EBADMSG;
         }
@@ -123,6 +127,7 @@ int file_list_load(struct file_list *l, const struct repository *r, const char *
                                            retries_idle_limit_s(&retries)};
 
         buf_clear(&l->files);
+        l->n_bytes = l->n_bytes_in_files = 0;
         rc = restic_run(&c, listener, err);
         l->is_partial = rc == RESTIC_FAILED && state.has_met_damage && was_damaged;
         was_damaged = rc == RESTIC_FAILED && state.has_met_damage;

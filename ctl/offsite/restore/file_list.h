@@ -10,8 +10,10 @@
 
 /* {0} is empty. */
 struct file_list {
-    struct buf files; /* private */
-    bool is_partial;  /* restic has stopped at a damaged directory, so any file may be missing */
+    bool has_only_totals; /* the caller may set it, and then needs no file_list_fini() */
+    struct buf files;     /* private */
+    uint64_t n_bytes, n_bytes_in_files; /* of all, and of those in SAVED_FILES */
+    bool is_partial; /* restic has stopped at a damaged directory, so any file may be missing */
 };
 
 /* Lists what is at or below the absolute path. Blocks. 0, or -errno with a text in err. */

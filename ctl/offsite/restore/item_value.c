@@ -9,6 +9,7 @@
 #include "ctl/offsite/job/sparse_files.h"
 
 #define LACKING "the backup lacks it"
+#define PARTIAL "the backup has only a part of it"
 
 static int set_damaged(struct item_value *v, const char *reason)
 {
@@ -27,7 +28,7 @@ static int explain_end(struct item_value *v)
         v->kind = VALUE_IN_MEMORY;
     }
     if (rc == 0 || rc == -EBADMSG)
-        return set_damaged(v, rc == 0 ? "the backup has only a part of it" : why.msg);
+        return set_damaged(v, rc == 0 ? PARTIAL : why.msg);
     *v->load->err = why;
     return rc;
 }
@@ -130,11 +131,13 @@ static int open_copy(struct item_value *v, const struct batch *batch)
         return err_set(v->load->err, -EIO, "cannot open the local copy: %s",
                        strerror(fd < 0 ? -fd : errno));
     if (v->item->source == FROM_UNLISTED) {
+        if (!item_check_size(v->item, (uint64_t)st.st_size))
+            return -EBADMSG;
         manifest_take_stat(e, &(struct saved_stat){(uint64_t)st.st_size, time_ns(st.st_mtim),
                                                    time_ns(st.st_mtim), time_ns(st.st_atim)});
         e->member.lost = span_str("its change time");
     }
-    return (uint64_t)st.st_size == e->member.rec.size ? 0 : set_damaged(v, LACKING);
+    return (uint64_t)st.st_size == e->member.rec.size ? 0 : set_damaged(v, PARTIAL);
 }
 
 static int open_file(struct item_value *v, const struct batch *batch)

@@ -25,6 +25,7 @@ struct restore {
     struct span path;
     struct buf into;
     uint64_t space;
+    bool salvages;
     enum {
         RECORD_NONE,
         RECORD_FOUND, /* of an earlier attempt */
@@ -163,10 +164,11 @@ static void write_record(struct restore *r)
     r->recorded = r->recorded == RECORD_FOUND ? RECORD_FOUND : RECORD_NEW;
 }
 
-/* A first attempt that has had nothing to restore leaves no record either. */
+/* A first attempt that has had nothing to restore, or was refused, leaves no record either. */
 static void end_record(const struct restore *r, int rc)
 {
-    bool has_ended = rc == 0 || (rc == -ENOENT && r->recorded == RECORD_NEW);
+    bool has_ended =
+        rc == 0 || ((rc == -ENOENT || rc == BACKUP_REFUSED) && r->recorded == RECORD_NEW);
     struct err why = {0};
 
     if (r->recorded == RECORD_NONE || r->load.mode != LOAD_STORE)
@@ -225,7 +227,8 @@ static int restore_keys(struct restore *r, struct err *err)
     struct retrieval_args args = {&r->repository,
                                   {&r->history, r->backup, r->path, buf_span(&r->into)},
                                   r->space,
-                                  is_everything && r->load.mode == LOAD_STORE ? &settings : NULL};
+                                  is_everything && r->load.mode == LOAD_STORE ? &settings : NULL,
+                                  r->salvages};
     int rc;
 
     progress_start(progress);
@@ -283,6 +286,7 @@ static int read_options(struct restore *r, const struct ctl *ctl, struct err *er
     if (r->path.len > KEY_LEN_MAX || r->into.len > KEY_LEN_MAX)
         return err_set(err, -ENAMETOOLONG, "--path or --into is longer than %u bytes", KEY_LEN_MAX);
     r->space = (uint64_t)n_bytes;
+    r->salvages = ctl_option(ctl, "salvage") != NULL;
     load_read_options(&r->load, ctl);
     if (ctl_option(ctl, "give-up") != NULL && r->load.mode != LOAD_STORE)
         return err_set(err, EXIT_USAGE, "--give-up cannot be combined with --dry-run");
@@ -347,6 +351,10 @@ const struct command offsite_restore_command = {
                  .fallback = "4G, or half of what is free",
                  .help = "Keep at most so many downloaded bytes in `$TMPDIR` or `/var/tmp`.",
                  .details = "A file of over half this size is streamed, which is slower."},
+                {.name = "salvage",
+                 .help = "Restore what a repair has left of a backup that cannot tell which files "
+                         "it has cut.",
+                 .details = "Any of them may lack a part, so use `--into`."},
                 {.name = "give-up",
                  .help = "End the unfinished restore with this `--path` and `--into`.",
                  .details = "Its backup may then expire. The repository is not needed."}},

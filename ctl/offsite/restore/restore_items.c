@@ -1,6 +1,7 @@
 /* restore_items.c - asks the cluster about the next keys, so that none is downloaded in vain. */
 #include "ctl/offsite/restore/restore_items.h"
 
+#include <inttypes.h>
 #include <limits.h>
 #include <stdlib.h>
 #include <string.h>
@@ -30,8 +31,7 @@ struct probe {
 
 struct restore_items {
     const struct restore_scope *scope;
-    FILE *manifest;
-    struct file_list *files;
+    struct contents *contents;
     const struct load *load;
     enum range range;
     struct buf start;    /* the range's key or prefix */
@@ -46,6 +46,18 @@ void item_set_unreadable(struct item *it, const char *reason)
 {
     it->verdict = ITEM_UNREADABLE;
     (void)buf_set(&it->file.reason, span_str(reason));
+}
+
+bool item_check_size(struct item *it, uint64_t size)
+{
+    struct err reason;
+
+    if (it->saved_size == SIZE_UNKNOWN || it->saved_size == size)
+        return true;
+    err_set(&reason, 0, "it is damaged: the backup has %" PRIu64 " of its %" PRIu64 " bytes", size,
+            it->saved_size);
+    item_set_unreadable(it, reason.msg);
+    return false;
 }
 
 void item_free(struct item *it)
@@ -68,7 +80,8 @@ static int seek_range(struct restore_items *s, enum range range, struct span sta
     (void)buf_set(&s->start, start);
     if (range == RANGE_BELOW && start.len > 0 && !key_is_marker(start))
         buf_u8(&s->start, '/');
-    return s->start.err < 0 ? s->start.err : manifest_seek(s->manifest, buf_span(&s->start));
+    return s->start.err < 0 ? s->start.err
+                            : manifest_seek(s->contents->manifest, buf_span(&s->start));
 }
 
 static int next_range(struct restore_items *s)
@@ -88,19 +101,28 @@ static int next_range(struct restore_items *s)
     return seek_range(s, path.len > 0 && !key_is_marker(path) ? RANGE_KEY : RANGE_BELOW, path);
 }
 
-/* 1, 0 at the end, or -errno. */
-static int next_entry(struct restore_items *s, struct manifest_entry *e)
+static int read_saved_size(struct restore_items *s, struct item *it)
 {
-    const struct tar_member *m = &e->member;
+    struct sizes *sizes = &s->contents->sizes;
+
+    it->saved_size = SIZE_UNKNOWN;
+    return sizes->file != NULL ? sizes_find(sizes, &it->saved_size) : 0;
+}
+
+/* 1, 0 at the end, or -errno. */
+static int next_entry(struct restore_items *s, struct item *it)
+{
+    const struct tar_member *m = &it->entry.member;
+    FILE *manifest = s->contents->manifest;
     int rc = 0;
 
-    while (rc >= 0 && s->range != RANGE_NONE && (rc = manifest_next(s->manifest, e)) >= 0) {
+    while (rc >= 0 && s->range != RANGE_NONE && (rc = manifest_next(manifest, &it->entry)) >= 0) {
         struct span start = buf_span(&s->start);
 
         if (rc == 0 || !(s->range == RANGE_BELOW ? span_has_prefix : span_eq)(m->key, start))
             rc = next_range(s);
         else if (member_is_root(m->key, &m->rec) == (s->range == RANGE_ROOT))
-            return 1;
+            return (rc = read_saved_size(s, it)) < 0 ? rc : 1;
     }
     return rc;
 }
@@ -155,11 +177,12 @@ static int take_listed(struct restore_items *s, struct item *it)
     struct batch_file *f = &it->file;
     size_t len = f->path.len;
     struct saved_stat st;
-    int rc = file_list_take(s->files, buf_span(&f->path), &st);
+    struct file_list *files = &s->contents->files;
+    int rc = file_list_take(files, buf_span(&f->path), &st);
 
     if (rc == 0) { /* a directory may hide it */
         buf_add_str(&f->path, "/" KEY_SHADOWED);
-        rc = f->path.err < 0 ? f->path.err : file_list_take(s->files, buf_span(&f->path), &st);
+        rc = f->path.err < 0 ? f->path.err : file_list_take(files, buf_span(&f->path), &st);
         f->path.len = rc == 1 ? f->path.len : len;
         f->is_out_of_order |= rc == 1;
         end_path(f);
@@ -179,12 +202,14 @@ static int find_source(struct restore_items *s, struct item *it)
     if (e->place == VALUE_IN_EXTRAS)
         it->archive = history_find_in_run(s->scope->history, s->scope->backup, BACKUP_SPARSE_FILE,
                                           manifest_file_id(e));
-    if (rc == 0 && !s->files->is_partial)
+    if (rc == 0 && !s->contents->files.is_partial)
         item_set_unreadable(it, "the backup lacks it");
     else if (rc == 0)
         it->source = FROM_UNLISTED;
     else if (e->member.rec.size > 0)
         it->source = it->archive != NULL ? FROM_ARCHIVE : FROM_FILE;
+    if (rc == 1)
+        (void)item_check_size(it, e->member.rec.size);
     return 0;
 }
 
@@ -252,7 +277,7 @@ static int read_ahead(struct restore_items *s)
     while (rc == 1 && window_has_room(&s->window, 0)) {
         struct item *it = calloc(1, sizeof(*it));
 
-        rc = it != NULL ? next_entry(s, &it->entry) : -ENOMEM;
+        rc = it != NULL ? next_entry(s, it) : -ENOMEM;
         if (rc == 1 && fill_item(s, it) < 0)
             rc = -ENOMEM;
         if (rc == 1)
@@ -312,7 +337,7 @@ size_t restore_items_shared_at_end(const struct restore_items *s)
     return shared_with_outside(s);
 }
 
-int restore_items_new(const struct restore_scope *scope, FILE *manifest, struct file_list *files,
+int restore_items_new(const struct restore_scope *scope, struct contents *contents,
                       const struct load *load, struct restore_items **out)
 {
     struct restore_items *s = calloc(1, sizeof(*s));
@@ -321,8 +346,7 @@ int restore_items_new(const struct restore_scope *scope, FILE *manifest, struct 
     if (s == NULL)
         return -ENOMEM;
     s->scope = scope;
-    s->manifest = manifest;
-    s->files = files;
+    s->contents = contents;
     s->load = load;
     window_init(&s->window, NULL, N_AHEAD, 0);
     /* First, because its rights guard all other keys. */

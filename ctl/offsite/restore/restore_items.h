@@ -6,9 +6,7 @@
 #define KVFS_CTL_OFFSITE_RESTORE_RESTORE_ITEMS_H
 
 #include "ctl/backup/load.h"
-#include "ctl/offsite/history.h"
-#include "ctl/offsite/restore/batch.h"
-#include "ctl/offsite/restore/file_list.h"
+#include "ctl/offsite/restore/contents.h"
 
 /* The pointers and spans are borrowed. */
 struct restore_scope {
@@ -24,14 +22,17 @@ enum verdict { ITEM_WANTED, ITEM_EXISTS, ITEM_EXPIRED, ITEM_UNREADABLE };
 enum item_source {
     FROM_LINE,     /* the manifest has it, or it is empty, or the restore needs none */
     FROM_FILE,     /* item.file */
-    FROM_UNLISTED, /* the same, but its size and times are not known yet */
+    FROM_UNLISTED, /* the same, but restic has not listed its size and times */
     FROM_ARCHIVE,  /* item.archive */
     FROM_LINK,     /* an earlier name of the same file */
 };
 
+#define SIZE_UNKNOWN UINT64_MAX
+
 struct item {
     struct manifest_entry entry;
-    struct buf key; /* to restore it under */
+    uint64_t saved_size; /* that the key had in the cluster, or SIZE_UNKNOWN */
+    struct buf key;      /* to restore it under */
     enum verdict verdict;
     enum item_source source;
     struct batch_file file;             /* its reason also explains ITEM_UNREADABLE */
@@ -39,12 +40,14 @@ struct item {
 };
 
 void item_set_unreadable(struct item *it, const char *reason);
+/* Takes the size that restic has for the item's file. If that is wrong, makes it unreadable. */
+bool item_check_size(struct item *it, uint64_t size);
 void item_free(struct item *it); /* accepts NULL */
 
 struct restore_items;
 
 /* Borrows all arguments. The caller frees *out even after an error. */
-int restore_items_new(const struct restore_scope *scope, FILE *manifest, struct file_list *files,
+int restore_items_new(const struct restore_scope *scope, struct contents *contents,
                       const struct load *load, struct restore_items **out);
 /*
  * Sets *out to the next item, which the caller frees, or to NULL at the end. The directories above

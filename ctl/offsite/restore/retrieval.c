@@ -11,17 +11,16 @@
 #include <limits.h>
 #include <string.h>
 #include <sys/statvfs.h>
-#include <unistd.h>
 
 #include "common/base/minmax.h"
-#include "common/proto/keypath.h"
+#include "common/proto/attrs/marker.h"
 #include "ctl/archive/link_table.h"
 #include "ctl/backup/leftovers.h"
 #include "ctl/backup/loader.h"
-#include "ctl/base/new_file.h"
 #include "ctl/base/output.h"
 #include "ctl/base/stop.h"
 #include "ctl/offsite/restore/item_value.h"
+#include "ctl/offsite/restore/name_trial.h"
 #include "ctl/offsite/workspace.h"
 
 #define SPACE_DEFAULT (UINT64_C(4) << 30)
@@ -36,8 +35,8 @@ struct retrieval {
     struct load *load;
     struct workspace workspace;
     struct batch_source source;
-    struct file_list files;
-    FILE *manifest;
+    struct lost_files lost;
+    struct contents contents;
     struct restore_items *items;
     struct item *next; /* of no batch yet; NULL: there are no more */
     uint64_t batch_len_max, batch_len_goal;
@@ -50,109 +49,6 @@ struct retrieval {
 static struct item *item_at(const struct batch *b, size_t i)
 {
     return container_of(batch_at(b, i), struct item, file);
-}
-
-static void cancel_batch(struct batch *b)
-{
-    if (b->state == BATCH_RUNNING)
-        stop_request("the restore has failed");
-    (void)batch_await(b, NULL);
-}
-
-/* --- the backup's own files --- */
-
-static int list_files(struct retrieval *r)
-{
-    struct span path = r->args->scope.path;
-    struct buf saved = {0};
-    int rc;
-
-    buf_add_str(&saved, "/" SAVED_FILES "/");
-    if (path.len > 0)
-        key_to_path(&saved, path);
-    buf_u8(&saved, 0);
-    rc = saved.err < 0 ? saved.err
-                       : file_list_load(&r->files, r->args->repository, r->source.backup_id,
-                                        (const char *)saved.data, r->load->err);
-    buf_fini(&saved);
-    return rc;
-}
-
-static void add_extra(struct batch *b, struct batch_file *f, const char *path)
-{
-    *f = (struct batch_file){.state = FILE_PENDING, .is_out_of_order = true};
-    buf_add(&f->path, path, strlen(path) + 1);
-    f->path.len = f->path.err == 0 ? strlen(path) : 0;
-    buf_add(&b->files, &f, sizeof(struct batch_file *));
-    b->files.err = f->path.err < 0 ? f->path.err : b->files.err;
-}
-
-/* Returns a descriptor, or -errno with the reason in err. */
-static int open_extra(const struct batch *b, const struct batch_file *f, struct err *err)
-{
-    int fd = f->state == FILE_FETCHED ? batch_open(b, f) : -EIO;
-
-    if (f->state == FILE_TOO_LARGE)
-        return err_set(err, fd, "it does not fit into $TMPDIR");
-    if (f->state == FILE_DAMAGED)
-        return err_set(err, fd, "%.*s", (int)f->reason.len, f->reason.data);
-    return fd < 0 ? err_set(err, -EIO, "%s", strerror(-fd)) : fd;
-}
-
-static void read_settings(struct retrieval *r, const struct batch *b, const struct batch_file *f)
-{
-    struct err why = {0};
-    int fd = open_extra(b, f, &why);
-
-    if (fd < 0 || text_file_read_fd(fd, SAVED_SETTINGS, r->args->settings, &why) < 0) {
-        output_warn("cannot restore the quotas and the snapshot schedule: %s", why.msg);
-        buf_clear(r->args->settings);
-        r->load->n_damaged++;
-    }
-    if (fd >= 0)
-        close(fd);
-}
-
-static int open_manifest(struct retrieval *r, const struct batch *b, const struct batch_file *f)
-{
-    int fd = open_extra(b, f, r->load->err);
-
-    if (fd < 0)
-        return err_set(r->load->err, fd,
-                       "cannot read the backup's list of keys: %.300s; choose another with "
-                       "--backup, or get the files with 'restic restore'",
-                       r->load->err->msg);
-    r->manifest = fdopen(fd, "r");
-    if (r->manifest == NULL)
-        close(fd);
-    return r->manifest != NULL ? 0 : -ENOMEM;
-}
-
-static int fetch_lists(struct retrieval *r)
-{
-    struct batch_file manifest, settings = {0};
-    struct batch b = {.source = &r->source};
-    int rc;
-
-    add_extra(&b, &manifest, "/" SAVED_MANIFEST);
-    if (r->args->settings != NULL)
-        add_extra(&b, &settings, "/" SAVED_SETTINGS);
-    rc = batch_start(&b);
-    if (rc == 0)
-        rc = list_files(r);
-    if (rc == 0)
-        rc = batch_await(&b, r->load->err);
-    if (rc == 0)
-        rc = open_manifest(r, &b, &manifest);
-    if (rc == 0 && r->args->settings != NULL)
-        read_settings(r, &b, &settings);
-    cancel_batch(&b);
-    for (size_t i = 0; i < batch_count(&b); i++) {
-        buf_fini(&batch_at(&b, i)->path);
-        buf_fini(&batch_at(&b, i)->reason);
-    }
-    batch_fini(&b);
-    return rc;
 }
 
 /* --- planning --- */
@@ -181,13 +77,29 @@ static uint64_t claim_space(const struct retrieval *r, struct item *it)
     return f->state == FILE_PENDING || f->state == FILE_INCIDENTAL ? len : 0;
 }
 
+/* False: the item must go into the next batch. If it is the first, it is streamed instead. */
+static bool claim_name(struct name_trial *names, struct item *it, bool is_first)
+{
+    struct batch_file *f = &it->file;
+    bool is_directory = f->state == FILE_INCIDENTAL && key_is_marker(it->entry.member.key);
+
+    if ((f->state != FILE_PENDING && f->state != FILE_INCIDENTAL) ||
+        name_trial_add(names, (const char *)f->path.data, is_directory))
+        return true;
+    if (is_first)
+        f->state = f->state == FILE_PENDING ? FILE_TOO_LARGE : FILE_UNWANTED;
+    return is_first;
+}
+
 static int plan_batch(struct retrieval *r, struct batch *b)
 {
     uint64_t len = 0;
     size_t n_files = 0, n_files_max = r->n_batches == 0 ? N_FIRST_FILES : SIZE_MAX;
+    struct name_trial names;
     int rc = 0;
 
     *b = (struct batch){.source = &r->source, .number = ++r->n_batches};
+    name_trial_begin(&names, r->workspace.path);
     while (rc == 0 && r->next != NULL && batch_count(b) < N_ITEMS_MAX) {
         struct batch_file *f = &r->next->file;
 
@@ -195,9 +107,12 @@ static int plan_batch(struct retrieval *r, struct batch *b)
         n_files += f->state == FILE_PENDING;
         if (batch_count(b) > 0 && (len > r->batch_len_goal || n_files > n_files_max))
             break;
+        if (r->load->mode == LOAD_STORE && !claim_name(&names, r->next, batch_count(b) == 0))
+            break;
         buf_add(&b->files, &f, sizeof(struct batch_file *));
         rc = b->files.err < 0 ? b->files.err : restore_items_next(r->items, &r->next);
     }
+    name_trial_end(&names);
     b->n_shared_after =
         r->next != NULL ? r->next->file.n_shared : restore_items_shared_at_end(r->items);
     r->batch_len_goal = min_u64(2 * r->batch_len_goal, r->batch_len_max);
@@ -206,7 +121,7 @@ static int plan_batch(struct retrieval *r, struct batch *b)
 
 static void discard_batch(struct batch *b)
 {
-    cancel_batch(b);
+    batch_cancel(b);
     for (size_t i = 0; i < batch_count(b); i++)
         item_free(item_at(b, i));
     batch_fini(b);
@@ -340,9 +255,21 @@ static int settle_leftovers(struct retrieval *r)
     if (rc == 0)
         rc = leftovers_finish(&r->leftovers,
                               (struct key_selection){buf_span(&range), scope->path.len > 0},
-                              scope->backup->kind == BACKUP_COMPLETE);
+                              scope->backup->kind == BACKUP_COMPLETE && !r->contents.is_cut);
     buf_fini(&covered);
     buf_fini(&range);
+    return rc;
+}
+
+static int load_contents(struct retrieval *r)
+{
+    const struct retrieval_args *args = r->args;
+    struct contents_args wanted = {&r->source, args->scope.backup, args->scope.path, args->salvages,
+                                   args->settings};
+    int rc = contents_load(&r->contents, &wanted, r->load->err);
+
+    r->load->n_damaged += r->contents.has_lost_settings;
+    r->load->has_unknown_damage = r->contents.is_cut;
     return rc;
 }
 
@@ -351,13 +278,14 @@ int retrieve_keys(const struct retrieval_args *args, struct load *load)
     struct retrieval r = {args, load, .leftovers = {load, .check_stop = stop_check}};
     int rc = workspace_open(&r.workspace, load->err);
 
-    r.source = (struct batch_source){args->repository, args->scope.backup->id,
-                                     .directory = r.workspace.path};
+    lost_files_init(&r.lost);
+    r.source =
+        (struct batch_source){args->repository, args->scope.backup->id, r.workspace.path, &r.lost};
     if (rc == 0)
-        rc = fetch_lists(&r);
+        rc = load_contents(&r);
     if (rc == 0) {
         set_limits(&r);
-        rc = restore_items_new(&args->scope, r.manifest, &r.files, load, &r.items);
+        rc = restore_items_new(&args->scope, &r.contents, load, &r.items);
     }
     if (rc == 0)
         rc = loader_new(load, &r.loader);
@@ -369,9 +297,8 @@ int retrieve_keys(const struct retrieval_args *args, struct load *load)
     restore_items_free(r.items);
     leftovers_fini(&r.leftovers);
     link_table_fini(&r.first_names);
-    file_list_fini(&r.files);
-    if (r.manifest != NULL)
-        (void)fclose(r.manifest);
+    contents_fini(&r.contents);
+    lost_files_fini(&r.lost);
     workspace_close(&r.workspace);
     return rc;
 }

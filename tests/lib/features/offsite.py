@@ -63,8 +63,8 @@ class Repository:
             old.unlink()
         (self.path / "keys" / hashlib.sha256(key).hexdigest()).write_bytes(key)
 
-    def restic(self, *args):
-        return subprocess.check_output(["restic", *args], env=self.variables, timeout=LIMIT_S)
+    def restic(self, *args, cwd=None):
+        return subprocess.check_output(["restic", *args], env=self.variables, timeout=LIMIT_S, cwd=cwd)
 
     def offsite(self, cluster, *args, code=0, **variables):
         return kvctl(cluster, "offsite", *args, code=code, env={**self.variables, **variables}, errors="replace")
@@ -77,6 +77,47 @@ class Repository:
 
     def packs(self):
         return {path for path in (self.path / "data").rglob("*") if path.is_file()}
+
+    def has_command(self, *words):
+        """Tells what this release of restic can do."""
+        usage = subprocess.run(["restic", *words[:-1], "--help"], env=self.variables, capture_output=True, text=True,
+                               timeout=LIMIT_S, check=False).stdout
+        return f"restic {' '.join(words[:-1])}".strip() + " [command]" in usage and f"\n  {words[-1]} " in usage
+
+    def snapshots(self):
+        return json.loads(self.restic("snapshots", "--json"))
+
+    def blobs(self):
+        """Yields the id, pack and byte range of each blob in the index."""
+        for index in self.restic("list", "index", "--quiet").split():
+            for pack in json.loads(self.restic("cat", "index", index))["packs"]:
+                for blob in pack["blobs"]:
+                    yield (blob["id"], self.path / "data" / pack["id"][:2] / pack["id"],
+                           slice(blob["offset"], blob["offset"] + blob["length"]))
+
+    def blobs_by_path(self, tree, path="", above=()):
+        """Maps each path in the tree to the blobs that it needs, from the root's tree to its own."""
+        found = {path: [*above, tree]}
+        for node in json.loads(self.restic("cat", "blob", tree))["nodes"]:
+            if node["type"] == "dir":
+                found |= self.blobs_by_path(node["subtree"], f"{path}/{node['name']}", found[path])
+            else:
+                found[f"{path}/{node['name']}"] = found[path] + (node["content"] or [])
+        return found
+
+    @contextlib.contextmanager
+    def rewriting(self):
+        """Replaces the last backup by the tree that the block leaves, as `repair snapshots --forget` would.
+
+        Debian 12's restic lacks that command."""
+        old, tree = self.snapshots()[-1], self.work / "rewritten"
+        self.restic("restore", old["id"], "--target", tree)
+        yield tree
+        tags = ",".join(tag for tag in old["tags"] if tag != "kvfs-complete")
+        self.restic("backup", "--tag", tags, "files", "kvfs", cwd=tree)
+        self.restic("forget", old["id"])
+        self.restic("tag", "--add", "kvfs-complete", "latest")
+        shutil.rmtree(tree)
 
     def ids(self):
         return [backup["id"] for backup in self.backups()]
