@@ -199,10 +199,10 @@ void on_write(fuse_req_t req, fuse_ino_t ino, const char *data, size_t size, off
         h->append_now = fi->flags & O_APPEND;
     locks_guard(m->locks, &who, h);
     err = check_append(m, &who, fi);
-    if (err == 0)
-        err = fs_write(m->fs, &who, h, (uint64_t)off, span_of(data, size), fi->writepage);
     if (err == 0 && must_sync(m, h, fi))
-        err = fs_fsync(m->fs, &who, h);
+        err = fs_write_synced(m->fs, &who, h, (uint64_t)off, span_of(data, size));
+    else if (err == 0)
+        err = fs_write(m->fs, &who, h, (uint64_t)off, span_of(data, size), fi->writepage);
     if (request_succeeds(req, &who, err)) {
         metrics_written(m->metrics, size);
         fuse_reply_write(req, size);

@@ -121,6 +121,9 @@ int fs_read(struct fs *fs, struct caller *who, struct handle *h, uint64_t off, s
  * `off` even if that handle was opened for appending, and are stored at once if it is closed. */
 int fs_write(struct fs *fs, struct caller *who, struct handle *h, uint64_t off, struct span data,
              bool writeback);
+/* A program's write and fs_fsync() in one request. */
+int fs_write_synced(struct fs *fs, struct caller *who, struct handle *h, uint64_t off,
+                    struct span data);
 /* mode: as for fallocate(2). -EOPNOTSUPP for anything but sizes, zeros and holes. */
 int fs_fallocate(struct fs *fs, struct caller *who, struct handle *h, int mode, uint64_t off,
                  uint64_t len);
