@@ -7,6 +7,7 @@
 #include <stdio.h>
 
 #include "common/base/log.h"
+#include "common/base/text.h"
 #include "fs/core/marker.h"
 
 /* Stores all open files below prefix, so that the records that move have what is seen here. */
@@ -18,6 +19,49 @@ static int store_tree(struct fs *fs, struct caller *who, struct span prefix)
     for (struct file *f; (f = file_next(&all)) != NULL;)
         err = err < 0 ? err : fs_store_for_rename(who, f);
     return err;
+}
+
+/* True if the file's forwards lead from its key in the moved directory to another than the new. */
+static bool had_left(struct fs *fs, struct caller *who, struct inode *in,
+                     const struct move_args *move)
+{
+    struct found file = inode_attrs(fs->inodes, in);
+    struct read_args args = {.file = found_file_id(&file)};
+    struct read_result res = {0};
+    struct buf key = {0}, expected = {0};
+    bool has_left = false;
+    int err = inode_last_key(fs->inodes, in, &key);
+
+    args.key = buf_span(&key);
+    if (err == 0 && span_has_prefix(args.key, move->from) && core_read(fs, who, &args, &res) == 0) {
+        buf_add_span(&expected, move->to);
+        buf_add_span(&expected, text_from(args.key, move->from.len));
+        has_left = expected.err == 0 && res.moved_to.len > 0 && record_is_live(&res.rec.rec) &&
+                   !span_eq(buf_span(&res.moved_to), buf_span(&expected));
+    }
+    read_result_fini(&res);
+    buf_fini(&expected);
+    buf_fini(&key);
+    return has_left;
+}
+
+/*
+ * Another mount may have renamed an open file out of the directory just before. Its inode keeps the
+ * old key, because only that has the forward.
+ */
+static void leave_departed_files(struct fs *fs, struct caller *who, const struct move_args *move)
+{
+    struct file_list all = file_list(fs, &move->from);
+
+    for (struct file *f; (f = file_next(&all)) != NULL;) {
+        struct inode *in = file_inode(f);
+
+        if (!fs->policy.is_sole_writer && in->state == INODE_LINKED && file_status(f).in_use &&
+            had_left(fs, who, in, move)) {
+            inode_set_state(fs->inodes, in, INODE_DISPLACED);
+            inode_track(fs->inodes, in);
+        }
+    }
 }
 
 /* The inode of an empty directory that is exchanged waits under a key that nothing else has. */
@@ -87,8 +131,10 @@ static int move_alone(struct fs *fs, struct caller *who, struct inode *dir, stru
         err = dir_keep(fs, who, dir);
     if (err == 0)
         err = move_if_room(fs, who, args, parents);
-    if (err == 0)
+    if (err == 0) {
+        leave_departed_files(fs, who, args);
         return move_inodes(fs, dir, args);
+    }
     if (who->call == CALL_RENAME && who->answer_early == NULL) {
         log_event(EVENT_MOVE_UNFINISHED, "from=%s error=%s",
                   log_quote(args->from.data, args->from.len), strerrorname_np(-err));

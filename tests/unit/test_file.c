@@ -1237,6 +1237,95 @@ static void an_open_sees_a_write_that_is_flushed_and_closed_during_its_read(void
     mounted_close(&w->a, reader);
 }
 
+static struct handle *create_in_d(struct mounted *m, const char *text, struct fs_entry *file)
+{
+    struct fs_entry dir;
+    struct handle *h;
+
+    assert_int_equal(fs_mkdir(m->fs, &m->root, 1, "d", 0700, &dir), 0);
+    assert_int_equal(fs_create(m->fs, &m->root, dir.id, "f", 0600, O_CREAT | O_RDWR, file, &h), 0);
+    mounted_write(m, h, 0, text);
+    assert_int_equal(fs_fsync(m->fs, &m->root, h), 0);
+    return h;
+}
+
+static void an_open_file_that_has_left_a_directory_does_not_move_with_it(void **state)
+{
+    struct world *w = *state;
+    struct fs_entry e;
+    struct handle *h = create_in_d(&w->a, "old", &e);
+
+    assert_int_equal(fs_lookup(w->b.fs, &w->b.root, 1, "d", &e), 0);
+    assert_int_equal(fs_rename(w->b.fs, &w->b.root, e.id, "f", 1, "out", false), 0);
+    assert_int_equal(rename_it(&w->a, "d", "n"), 0);
+    mounted_write(&w->a, h, 0, "new");
+    mounted_close(&w->a, h);
+    assert_holds(w, "out", "new");
+    assert_holds(w, "n/f", NULL);
+}
+
+static void note_tracked(void *arg, uint64_t id, enum inode_kind kind)
+{
+    if (kind == INODE_FILE)
+        *(uint64_t *)arg = id;
+}
+
+/* The feed reports the other's change under the old key, too late to find the inode. */
+static void assert_tracked_after_rename(struct world *w, const char *name, const char *key,
+                                        uint64_t id)
+{
+    uint64_t tracked = 0;
+
+    testbed_update(w->bed, key, "theirs");
+    cache_set_tracker(w->a.fs->inodes, note_tracked, &tracked);
+    assert_int_equal(rename_it(&w->a, name, "moved"), 0);
+    cache_set_tracker(w->a.fs->inodes, NULL, NULL);
+    assert_int_equal(tracked, id);
+}
+
+static void an_open_file_catches_up_when_its_directory_is_renamed_here(void **state)
+{
+    struct world *w = *state;
+    struct fs_entry e;
+    struct handle *h = create_in_d(&w->a, "old", &e);
+
+    assert_tracked_after_rename(w, "d", "d/f", e.id);
+    mounted_close(&w->a, h);
+}
+
+static void an_open_file_catches_up_when_it_is_renamed_here(void **state)
+{
+    struct world *w = *state;
+    struct handle *h;
+    uint64_t id;
+
+    mounted_put(&w->a, "f", "old");
+    h = mounted_open(&w->a, "f", O_RDWR, &id);
+    assert_tracked_after_rename(w, "f", "f", id);
+    mounted_close(&w->a, h);
+}
+
+static void a_synchronous_change_that_fails_does_not_raise_the_kernels_size(void **state)
+{
+    struct world *w = *state;
+    struct mounted *a = &w->a;
+    struct handle *h;
+    struct inode *in;
+    uint64_t id;
+
+    mounted_put(a, "f", "old");
+    h = mounted_open(a, "f", O_RDWR | O_SYNC, &id);
+    in = inode_get(a->fs->inodes, id);
+    testbed_fail(w->bed, (struct fault){.err = -EHOSTDOWN});
+    assert_int_equal(fs_write_synced(a->fs, &a->root, h, 3, span_str("more")), -EHOSTDOWN);
+    assert_int_equal(kernel_state(a->fs->inodes, in).size_min, 3);
+    assert_int_equal(fs_fallocate(a->fs, &a->root, h, 0, 0, 100), -EHOSTDOWN);
+    assert_int_equal(kernel_state(a->fs->inodes, in).size_min, 3);
+    testbed_heal(w->bed);
+    inode_put(a->fs->inodes, in);
+    mounted_close(a, h);
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, mounts_setup, mounts_teardown)
 #define ON_ONE_NODE(name)                                                                          \
     cmocka_unit_test_setup_teardown(name, mounts_setup_one_node, mounts_teardown)
@@ -1246,6 +1335,10 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         TEST(an_open_sees_a_write_that_is_flushed_and_closed_during_its_read),
+        TEST(an_open_file_that_has_left_a_directory_does_not_move_with_it),
+        TEST(an_open_file_catches_up_when_its_directory_is_renamed_here),
+        TEST(an_open_file_catches_up_when_it_is_renamed_here),
+        TEST(a_synchronous_change_that_fails_does_not_raise_the_kernels_size),
         TEST(a_flush_keeps_the_ctime_of_a_change_that_utimens_has_overridden),
         TEST(a_truncate_by_path_cuts_what_is_stored_also_where_an_older_one_is_open),
         TEST(a_truncate_by_path_ends_though_others_store_before_each_of_its_calls),
