@@ -161,6 +161,17 @@ static void a_shaped_link_counts_by_what_it_sustains(void **state)
     assert_true(encoding_prefers_excerpt(health, KEY, now_us));
 }
 
+static void a_disk_may_take_longer_than_one_crossing_of_the_link(void **state)
+{
+    (void)state;
+    near_link();
+    fetch_with_bursts(200, MBIT_1000_US);
+    expand_on_all(256, MBIT_1000_US * 3 / 2);
+    assert_int_equal(choice(), DELTAS_ALL);
+    expand_on_all(256, MBIT_1000_US * 3);
+    assert_int_equal(choice(), DELTAS_NONE);
+}
+
 static void a_load_that_has_used_up_the_burst_shows_within_a_second(void **state)
 {
     uint64_t began_us;
@@ -285,6 +296,7 @@ int main(void)
         TEST(a_slow_link_gets_deltas_once_all_disks_have_proved_fast),
         TEST(a_fast_link_gets_whole_blocks_despite_slow_calls),
         TEST(a_shaped_link_counts_by_what_it_sustains),
+        TEST(a_disk_may_take_longer_than_one_crossing_of_the_link),
         TEST(a_load_that_has_used_up_the_burst_shows_within_a_second),
         TEST(one_stall_does_not_make_a_link_slow),
         TEST(on_a_fast_link_only_large_commits_to_fast_disks_get_deltas),

@@ -73,7 +73,10 @@ enum delta_use encoding_for_write(const struct health *h, struct span key, uint6
     saved_us = t.link_us + t.round_trip_us / BLOCKS_PER_ROUND;
     if (n_changes >= BLOCKS_PER_ROUND)
         saved_us += STAGING_US;
-    if (saved_us <= max_u64(DELTA_US, t.fresh_read_us))
+    if (saved_us <= DELTA_US)
+        return DELTAS_NONE;
+    saved_us += t.link_us; /* the origin's download, which a sketch replaces */
+    if (saved_us <= t.fresh_read_us)
         return DELTAS_NONE;
     return saved_us > t.read_us ? DELTAS_ALL : DELTAS_ON_TRIAL;
 }
