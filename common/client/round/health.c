@@ -664,7 +664,7 @@ uint64_t health_distance_us(const struct health *h, unsigned node)
     return us;
 }
 
-/* Under load the only short calls may be probes, which are slower than a busy connection's calls. */
+/* Under load only probes may be short, and they are slower than a busy connection's calls. */
 static uint64_t round_trip_of(const struct row *row)
 {
     uint64_t short_us = least_of(&row->round_trip), long_us = least_of(&row->block_call);

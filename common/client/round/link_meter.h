@@ -1,7 +1,7 @@
 /*
  * link_meter.h - how long a data block takes in one direction of a process's links, as far as they
- * sustain it. A traffic shaper lets single calls pass at once, so this is a mean. Calls that overlap
- * share their time. Unlike meter.h it needs no bulk traffic. It has no lock.
+ * sustain it. A traffic shaper lets single calls pass at once, so this is a mean. Calls that
+ * overlap share their time. Unlike meter.h it needs no bulk traffic. It has no lock.
  */
 #ifndef KVFS_COMMON_CLIENT_ROUND_LINK_METER_H
 #define KVFS_COMMON_CLIENT_ROUND_LINK_METER_H
