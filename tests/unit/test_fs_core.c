@@ -811,6 +811,15 @@ static void the_size_of_an_open_file_follows_what_only_grows(void **state)
     world_free(w);
 }
 
+/* Three polls get nothing, and the fourth gets the new size. */
+static void assert_waits_for(struct world *w, uint64_t id, struct handle *h, off_t old, off_t new)
+{
+    for (int i = 0; i < 4; i++) {
+        testbed_pass_time(w->bed, 1000000);
+        assert_int_equal(size_of(w, id, h), i < 3 ? old : new);
+    }
+}
+
 static void a_reader_moves_to_an_overwrite_only_after_the_end_of_its_version(void **state)
 {
     struct world *w = world_new();
@@ -824,12 +833,13 @@ static void a_reader_moves_to_an_overwrite_only_after_the_end_of_its_version(voi
     assert_int_equal(fs_open(w->fs, &w->who, id, O_RDONLY, &h), 0);
     put_elsewhere(w, "f", "other than that", false);
     before = testbed_n_calls(w->bed);
-    for (int i = 0; i < 2; i++) { /* the last bytes, then the end of the file */
+    for (int i = 0; i < 5; i++) { /* each further pass gets the same version */
         assert_int_equal(size_of(w, id, h), 3);
         assert_reads(w, h, "one");
+        testbed_pass_time(w->bed, 60000);
     }
     assert_int_equal(testbed_n_calls(w->bed) - before, 1);
-    assert_int_equal(size_of(w, id, h), 15);
+    assert_waits_for(w, id, h, 3, 15);
     assert_reads(w, h, "other than that");
     assert_int_equal(fs_release(w->fs, &w->who, h), 0);
     world_free(w);
@@ -850,9 +860,8 @@ static void a_read_past_an_earlier_end_does_not_make_a_reader_move_on(void **sta
     assert_int_equal(size_of(w, id, h), 7);
     assert_reads(w, h, "one two");
     put_elsewhere(w, "f", "other than that", false);
-    for (int i = 0; i < 2; i++) /* the last bytes, then the end of the file */
-        assert_int_equal(size_of(w, id, h), 7);
-    assert_int_equal(size_of(w, id, h), 15);
+    assert_int_equal(size_of(w, id, h), 7); /* the kernel gets the last byte, which is a read */
+    assert_waits_for(w, id, h, 7, 15);
     assert_int_equal(fs_release(w->fs, &w->who, h), 0);
     world_free(w);
 }
