@@ -34,6 +34,7 @@ class Handle:
     was_locked: bool = False
     locks: set = dataclasses.field(default_factory=set)
     overwritten: bool = False  # so it may stay with the version that it has
+    may_lag: bool = False  # behind an overwrite that no lock has ordered, until a lock refreshes the caches
     revoked: bool = False  # it is on T, and a name of its file has left the team's prefix
 
     def __repr__(self):
@@ -263,6 +264,7 @@ class Run(contextlib.ExitStack):
     def will_overwrite(self, key):
         self.will_access(key)
         for handle in self.handles:
+            handle.may_lag |= handle.number == self.number_at(key)
             if not handle.writable and "overwrite=follow" not in self.rig.mounts[handle.mount].options:
                 handle.overwritten |= handle.number == self.number_at(key)
 

@@ -273,7 +273,11 @@ def set_lock(fd, kind, how):
 
 @step(4, races=True, handle=DESCRIPTOR, kind=Choice("flock", "flock", "range"), how=Choice("exclusive", "shared"))
 def lock(x, handle, kind, how):
-    """Taking a lock brings the descriptor up to date. Its first lock does that for all others on its mount too."""
+    """Taking a lock brings the descriptor up to date. Its first lock does that for all others on its mount too.
+
+    mount.md: "If the process locks the same descriptor again, and no other mount has had the lock in between, the
+    caches stay."
+    """
     if kind in handle.locks:
         raise StepOver
     x.call_on(handle, "root", lambda fd: set_lock(fd, kind, how))
@@ -282,7 +286,8 @@ def lock(x, handle, kind, how):
     for other in refreshed:
         if other.readable and not other.revoked and other.number not in x.unstored and not x.is_gone(other):
             other.overwritten &= handle.was_locked
-            if not other.overwritten:
+            other.may_lag &= handle.was_locked
+            if not other.overwritten and not other.may_lag:
                 x.expect("contents under a lock", x.oracle.names(other.number), x.call_on(other, "root", tree.read_all))
     handle.was_locked = True
 
