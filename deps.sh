@@ -15,7 +15,7 @@ scripts=(python3-hypothesis python3-boto3 git iproute2 ed make patch sqlite3 vim
          rust-coreutils util-linux-extra)
 full=(clang libclang-rt-dev llvm clang-format clang-tidy shellcheck flake8 mypy eslint node-typescript chromium chromium-driver
       bash-completion man-db systemd awscli rclone restic openssh-sftp-server jq prometheus mkdocs mkdocs-material cmark-gfm
-      exfat-fuse exfatprogs python3-pip fonts-dejavu-core debhelper mmdebstrap debian-archive-keyring
+      universal-ctags exfat-fuse exfatprogs python3-pip fonts-dejavu-core debhelper mmdebstrap debian-archive-keyring
       postgresql mariadb-server-core nginx e2fsprogs xfsprogs python3-lmdb python3-psycopg2 python3-pymysql python3-redis)
 soak=(qemu-system-x86 qemu-user busybox-static cpio kmod
       podman runc netavark aardvark-dns iptables docker-compose build-essential lintian systemd-container
@@ -46,7 +46,7 @@ soak) want+=("${soak[@]}") ;&
 full)
     want+=("${scripts[@]}" "${full[@]}")
     programs+=(clang git ip ed make patch sqlite3 vim clang-format clang-tidy shellcheck flake8 mypy eslint tsc man
-               systemd-analyze aws rclone restic jq ssh-keygen lowdown mkdocs cmark-gfm)
+               systemd-analyze aws rclone restic jq ssh-keygen lowdown mkdocs cmark-gfm ctags-universal)
     ;&
 test)
     want+=("${test[@]}")
