@@ -13,8 +13,9 @@
 #define AHEAD_MAX (8 * RUN_LEN_MAX)
 #define SEQUENTIAL_MIN ((uint64_t)128 << 10) /* bytes in sequence that start read-ahead */
 #define REORDER_MAX ((uint64_t)256 << 10)    /* the kernel's requests overtake each other */
-/* Enough to keep each block of a region of 4 MiB, whose pages may then be read in any order. */
-#define RUNS_MAX ((4u << 20) / BLOCK_LEN_MAX + 1)
+/* Each block of such a region stays, so that its pages may be read in any order. */
+#define REGION_LEN ((uint64_t)4 << 20)
+#define RUNS_MAX (REGION_LEN / BLOCK_LEN_MAX + 1)
 #define EXCERPTED_SIZE_MIN ((uint64_t)8 << 20) /* much of a smaller value stays cached here */
 /* A read that follows a short one in its block outweighs this many that nothing follows. */
 #define FOLLOWER_WEIGHT 4u
@@ -29,6 +30,12 @@ struct run {
     bool done;
     struct fetch_result result;
     uint64_t n_read; /* bytes handed out */
+};
+
+/* How a read relates to its reader's earlier ones. */
+struct stride {
+    uint64_t before; /* bytes read in sequence before it */
+    bool is_nearby;  /* it is within one region of the last */
 };
 
 struct read_cache {
@@ -185,35 +192,37 @@ static struct run *fetch_locked(struct read_cache *c, const void *owner, struct 
     return r;
 }
 
-/* Records a read. Returns how many bytes its reader has read in sequence before it. */
-static uint64_t track_locked(struct readahead *ra, uint64_t offset, uint64_t length)
+static struct stride track_locked(struct readahead *ra, uint64_t offset, uint64_t length)
 {
-    uint64_t slack = MIN(ra->run_len, REORDER_MAX), end = offset + length, before;
+    uint64_t slack = MIN(ra->run_len, REORDER_MAX), end = offset + length;
+    struct stride stride = {.is_nearby =
+                                MAX(offset, ra->next) - MIN(offset, ra->next) <= REGION_LEN};
 
     if (offset > ra->next + slack || end + slack < ra->next)
         *ra = (struct readahead){0};
-    before = ra->run_len;
+    stride.before = ra->run_len;
     if (end > ra->next) { /* a step back must not widen the slack for the next */
         ra->run_len += MIN(length, end - ra->next);
         ra->next = end;
     }
-    return before;
+    return stride;
 }
 
 /*
  * Records whether a read follows another in its block. True if the rest of that block is unlikely
  * to be read soon: the read is short and random, as most have been lately, and the value is large.
+ * A reader that comes from afar may meet a known block by chance.
  */
-static bool is_isolated_locked(struct read_cache *c, const struct extent *range, uint64_t before,
-                               bool is_block_known)
+static bool is_isolated_locked(struct read_cache *c, const struct extent *range,
+                               struct stride stride, bool is_block_known)
 {
     uint64_t skip = range->source_offset % BLOCK_LEN_MAX;
 
-    if (is_block_known && before < BLOCK_LEN_MAX)
+    if (is_block_known && stride.before < BLOCK_LEN_MAX)
         c->followers = MIN(c->followers + FOLLOWER_WEIGHT, FOLLOWERS_MAX);
-    if (is_block_known || before > 0)
+    if (stride.before > 0 || (is_block_known && stride.is_nearby))
         return false;
-    c->followers -= c->followers > 0;
+    c->followers -= c->followers > 0 && !is_block_known;
     return c->followers < 2 * FOLLOWER_WEIGHT && range->source_offset > 0 &&
            range->length <= MIN(BLOCK_LEN_MAX / 2, BLOCK_LEN_MAX - skip) &&
            pinned_size(range->source) > EXCERPTED_SIZE_MIN;
@@ -257,11 +266,11 @@ static int wait_locked(struct caller *who, const struct run *r)
 
 /* Returns the run that has the start of the range, with a reference; NULL: out of memory. */
 static struct run *provide_locked(struct read_cache *c, const void *owner,
-                                  const struct extent *range, uint64_t before, uint64_t ahead)
+                                  const struct extent *range, struct stride stride, uint64_t ahead)
 {
     uint64_t offset = range->source_offset, block = offset - offset % BLOCK_LEN_MAX;
     struct run *r = find_locked(c, range->source, block, BLOCK_LEN_MAX);
-    bool is_isolated = is_isolated_locked(c, range, before, r != NULL);
+    bool is_isolated = is_isolated_locked(c, range, stride, r != NULL);
     struct fetch_args args = blocks_of(range->source, offset, offset + range->length + ahead);
 
     if (r != NULL && covers(r, offset, 1)) {
@@ -269,7 +278,7 @@ static struct run *provide_locked(struct read_cache *c, const void *owner,
         r->refs++;
         return r;
     }
-    if (r != NULL) /* an excerpt, so the block is asked for a second and last time */
+    if (r != NULL) /* an excerpt of other bytes */
         unref_locked(r, unlist_locked(r));
     if (is_isolated && cluster_prefers_excerpt(c->cluster, range->source))
         args = (struct fetch_args){.from = range->source,
@@ -288,14 +297,16 @@ static bool is_used_up(const struct run *r)
 int read_cache_read(struct read_cache *c, struct caller *who, const void *owner,
                     struct readahead *ra, const struct extent *range, struct value *out)
 {
-    uint64_t offset = range->source_offset, before, ahead;
+    uint64_t offset = range->source_offset, ahead = 0;
+    struct stride stride;
     struct run *r;
     int err = -ENOMEM;
 
     pthread_mutex_lock(&c->lock);
-    before = track_locked(ra, offset, range->length);
-    ahead = before < SEQUENTIAL_MIN ? 0 : MIN(MIN(8 * before, AHEAD_MAX), window_max_locked(c));
-    r = provide_locked(c, owner, range, before, ahead);
+    stride = track_locked(ra, offset, range->length);
+    if (stride.before >= SEQUENTIAL_MIN)
+        ahead = MIN(MIN(8 * stride.before, AHEAD_MAX), window_max_locked(c));
+    r = provide_locked(c, owner, range, stride, ahead);
     if (r != NULL) {
         if (ahead > 0)
             read_ahead_locked(c, ra, r,

@@ -57,6 +57,21 @@ def test_the_pages_of_a_region_cost_two_requests_for_each_block_in_any_order(mak
         assert total(cluster, "kvnode_block_bytes_served_total") - before[1] <= 2 * n_blocks * BLOCK, name
 
 
+def test_a_random_reader_that_meets_a_block_again_gets_another_excerpt(make_cluster):
+    cluster = make_cluster(NetworkedCluster)
+    image = Image(cluster, "image")
+    path = cluster.mount_on_client().path / "image"
+    image.blocks = [block for block in image.blocks if 4 * MIB <= block * BLOCK < 12 * MIB]
+    image.read_pages(path, 100)  # so that the mount expects isolated reads
+    offsets = []
+    for i in range(1, 6):
+        far = [16 * MIB + (16 * i + j) * 2 * BLOCK for j in range(8)]
+        offsets += [i * 2 * BLOCK, *far, i * 2 * BLOCK + 4 * PAGE]
+    before = total(cluster, "kvnode_block_excerpts_total")
+    image.read_at(path, offsets)
+    assert total(cluster, "kvnode_block_excerpts_total") - before == len(offsets)
+
+
 @pytest.mark.parametrize("flags", [0, os.O_DIRECT], ids=["cached", "direct"])
 def test_reading_backwards_fetches_little_more_than_it_reads(cluster, mount, stack, flags):
     contents = random.Random(1).randbytes(32 * MIB)
