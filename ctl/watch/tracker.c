@@ -33,7 +33,7 @@ struct tracked {
     struct awaited file; /* of the record that holds its file, if that has hard links */
     uint64_t group;      /* of that file, or 0 */
     uint64_t state;      /* as last confirmed */
-    uint64_t settled_us; /* when that state may be reported; 0: it is not held back */
+    uint64_t stable_us;  /* when that state may be reported; 0: it is not held back */
     uint64_t due_us, give_up_us;
     size_t key_len;
     uint8_t key[];
@@ -49,7 +49,7 @@ struct tracker {
     struct tracker_opts opts;
     struct hash_table keys, groups;
     /* Each key is in one of these, oldest first, except while it is read. */
-    struct list fresh, retried, settling, idle;
+    struct list fresh, retried, held_back, idle;
     size_t n_bytes;
     bool knows_links; /* every key of the prefix that has hard links is in the table */
     bool has_missed;
@@ -134,7 +134,7 @@ struct tracker *tracker_new(struct tracker_opts opts)
     *t = (struct tracker){.opts = opts};
     list_init(&t->fresh);
     list_init(&t->retried);
-    list_init(&t->settling);
+    list_init(&t->held_back);
     list_init(&t->idle);
     window_init(&t->window, NULL, N_READS, 0);
     return t;
@@ -144,7 +144,7 @@ void tracker_free(struct tracker *t)
 {
     list_splice(&t->idle, &t->fresh);
     list_splice(&t->idle, &t->retried);
-    list_splice(&t->idle, &t->settling);
+    list_splice(&t->idle, &t->held_back);
     (void)shrink(t, 0);
     list_result_fini(&t->scan);
     free(t);
@@ -286,19 +286,19 @@ static bool confirm(struct awaited *a, struct ballot version)
 
 static void hold_back(const struct tracker *t, struct tracked *k)
 {
-    k->settled_us = clock_now_us() + t->opts.settle_us;
+    k->stable_us = clock_now_us() + t->opts.settle_us;
 }
 
-static void report_if_settled(struct tracker *t, struct tracked *k, const struct record *rec)
+static void report_if_stable(struct tracker *t, struct tracked *k, const struct record *rec)
 {
     uint64_t state = hash_fmix64(record_generation(rec)) ^ record_value_id(rec);
 
     if (key_is_marker(key_of(k)) || (rec->mode != 0 && !S_ISREG(rec->mode))) {
-        k->settled_us = 0;
+        k->stable_us = 0;
     } else if (state != k->state) {
         hold_back(t, k);
-    } else if (k->settled_us != 0 && k->settled_us <= t->batch_us) {
-        k->settled_us = 0;
+    } else if (k->stable_us != 0 && k->stable_us <= t->batch_us) {
+        k->stable_us = 0;
         t->opts.report(t->opts.arg, key_of(k), rec);
     }
     k->state = state;
@@ -310,10 +310,10 @@ static void report(struct tracker *t, struct tracked *k, const struct record *re
     uint64_t state;
 
     if (t->opts.settle_us > 0 && record_is_live(&shown)) {
-        report_if_settled(t, k, &shown);
+        report_if_stable(t, k, &shown);
         return;
     }
-    k->settled_us = 0;
+    k->stable_us = 0;
     if (key_is_marker(key_of(k))) /* mounts touch a directory whenever its entries change */
         shown.mtime_ns = shown.ctime_ns = 0;
     state = record_is_live(&shown) ? record_state_id(&shown) : STATE_DELETED;
@@ -331,7 +331,7 @@ static void take_records(struct tracker *t, struct tracked *k, const struct reco
     changed |= confirm(&k->file, file->version);
     changed |= k->group != 0 && k->group != file->links.group;
     set_group(t, k, file->links.group);
-    if (changed || k->settled_us != 0)
+    if (changed || k->stable_us != 0)
         report(t, k, file);
 }
 
@@ -385,14 +385,14 @@ static void start_reads(struct tracker *t, struct list *queue, unsigned n_max)
 static void requeue(struct tracker *t, struct tracked *k)
 {
     /* The read failed. An outage stalls the writer too, so it does not count as quiet time. */
-    if (k->settled_us != 0 && k->settled_us <= t->batch_us)
+    if (k->stable_us != 0 && k->stable_us <= t->batch_us)
         hold_back(t, k);
     if (is_pending(k)) {
         k->due_us = clock_now_us() + RETRY_US;
         list_insert(&t->retried, &k->link);
     } else {
-        k->due_us = k->settled_us;
-        list_insert(k->settled_us != 0 ? &t->settling : &t->idle, &k->link);
+        k->due_us = k->stable_us;
+        list_insert(k->stable_us != 0 ? &t->held_back : &t->idle, &k->link);
     }
 }
 
@@ -417,7 +417,7 @@ bool tracker_confirm(struct tracker *t)
 
     t->batch_us = clock_now_us();
     start_reads(t, &t->retried, N_READS / 2);
-    start_reads(t, &t->settling, N_READS * 3 / 4);
+    start_reads(t, &t->held_back, N_READS * 3 / 4);
     start_reads(t, &t->fresh, N_READS);
     is_busy = t->window.n >= N_READS / 2;
     while (t->window.n > 0)

@@ -41,7 +41,7 @@ static struct inode *current_locked(const struct inode *principal)
 {
     struct inode *proxy = principal->proxy;
 
-    while (proxy != NULL && (proxy->kernel.is_pinned || proxy->nlookup == 0))
+    while (proxy != NULL && (proxy->kernel.has_preimage || proxy->nlookup == 0))
         proxy = proxy->proxy;
     return proxy;
 }
@@ -59,7 +59,7 @@ bool proxy_keeps_name_locked(const struct inode *principal)
     const struct inode *proxy = current_locked(principal);
 
     return principal->is_parted &&
-           (principal->kernel.is_pinned || (proxy != NULL && proxy->refs > 0));
+           (principal->kernel.has_preimage || (proxy != NULL && proxy->refs > 0));
 }
 
 struct inode *inode_add_proxy(struct inode_table *t, struct inode *principal,

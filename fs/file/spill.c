@@ -57,8 +57,8 @@ size_t spill_share_locked(const struct file *f)
 {
     size_t len = resident_len(f->base.pinned);
 
-    for (struct list *l = f->pins.next; l != &f->pins; l = l->next)
-        len += resident_len(container_of(l, struct pin, link)->base.pinned);
+    for (struct list *l = f->preimages.next; l != &f->preimages; l = l->next)
+        len += resident_len(container_of(l, struct preimage, link)->base.pinned);
     return len;
 }
 
@@ -123,8 +123,8 @@ static struct pinned *copy_to_disk(struct spill *s, const struct pinned *p)
 
 static struct pinned *find_resident_locked(const struct file *f)
 {
-    for (struct list *l = f->pins.next; l != &f->pins; l = l->next) {
-        struct pinned *p = container_of(l, struct pin, link)->base.pinned;
+    for (struct list *l = f->preimages.next; l != &f->preimages; l = l->next) {
+        struct pinned *p = container_of(l, struct preimage, link)->base.pinned;
 
         if (resident_len(p) > 0)
             return p;
@@ -155,8 +155,8 @@ static bool move_version(struct spill *s, struct file *f)
     if (copy != NULL) {
         file_lock(f);
         replace(&f->base, old, copy);
-        for (struct list *l = f->pins.next; l != &f->pins; l = l->next)
-            replace(&container_of(l, struct pin, link)->base, old, copy);
+        for (struct list *l = f->preimages.next; l != &f->preimages; l = l->next)
+            replace(&container_of(l, struct preimage, link)->base, old, copy);
         spill_update_locked(f);
         file_unlock(f);
     }

@@ -100,7 +100,7 @@ static int merge(const struct inode_request *rq, uint64_t duplicate, struct cand
 }
 
 /* Compares the inode with one candidate, and takes both references. LOOK_AGAIN: go on. */
-static int settle(const struct inode_request *rq, struct inode *in, struct candidate c)
+static int resolve_candidate(const struct inode_request *rq, struct inode *in, struct candidate c)
 {
     struct inode_table *t = rq->fs->inodes;
     uint64_t id = in->id;
@@ -120,7 +120,7 @@ static int settle(const struct inode_request *rq, struct inode *in, struct candi
     return caller_stopped(rq->who) ? -EINTR : err;
 }
 
-static int get_settled(const struct inode_request *rq, struct inode **out)
+static int get_merged(const struct inode_request *rq, struct inode **out)
 {
     struct caller *who = rq->who;
     struct inode *in = inode_get_for(rq->fs->inodes, who, rq->id);
@@ -132,7 +132,7 @@ static int get_settled(const struct inode_request *rq, struct inode **out)
         err = core_refuse(rq->fs, who, who->proxy);
     while (in != NULL && err == LOOK_AGAIN &&
            (c = inode_next_candidate(rq->fs->inodes, in)).inode != NULL) {
-        err = settle(rq, in, c);
+        err = resolve_candidate(rq, in, c);
         in = inode_get_for(rq->fs->inodes, who, rq->id);
     }
     *out = in;
@@ -142,7 +142,7 @@ static int get_settled(const struct inode_request *rq, struct inode **out)
 int unique_inode(struct fs *fs, struct caller *who, uint64_t id, enum reach reach,
                  struct inode **out)
 {
-    return get_settled(&(struct inode_request){fs, who, id, reach, MERGE_IF_POSSIBLE}, out);
+    return get_merged(&(struct inode_request){fs, who, id, reach, MERGE_IF_POSSIBLE}, out);
 }
 
 int unique_file(struct fs *fs, struct caller *who, uint64_t id, struct file **out)
@@ -153,7 +153,7 @@ int unique_file(struct fs *fs, struct caller *who, uint64_t id, struct file **ou
         struct file *f = NULL;
         struct inode *in;
 
-        err = get_settled(&(struct inode_request){fs, who, id, REACH_OPEN, MERGE_REQUIRED}, &in);
+        err = get_merged(&(struct inode_request){fs, who, id, REACH_OPEN, MERGE_REQUIRED}, &in);
         if (err == 0)
             err = in->kind == INODE_DIR ? -EISDIR : file_get(fs, in, &f);
         if (err == 0 && !inode_activate(fs->inodes, in))

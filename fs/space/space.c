@@ -20,7 +20,7 @@
 #define NEAR_BYTES (INT64_C(64) << 20)
 #define NEAR_KEYS 1000
 
-#define SETTLINGS_MAX 8U /* for one change, while other threads keep writing */
+#define COMMIT_PASSES_MAX 8U /* for one change, while other threads keep writing */
 
 #define DISK_MARGIN (UINT64_C(1) << 20) /* for records and other writers: the mount refuses first */
 #define JOURNAL_MARGIN (UINT64_C(8) << 20) /* a write-behind batch is briefly stored twice */
@@ -38,8 +38,8 @@ struct refresh {
 struct space {
     struct cluster *cluster;
     struct span subdir;
-    space_settle_fn *settle;
-    void *settle_arg;
+    space_commit_fn *commit;
+    void *commit_arg;
     uint64_t disk_margin, disk_max_age_us;
     _Atomic uint64_t unsent_bytes; /* of all holds */
 
@@ -55,7 +55,7 @@ struct space {
 };
 
 struct space *space_new(struct cluster *cluster, struct span subdir, struct policy policy,
-                        space_settle_fn *settle, void *settle_arg)
+                        space_commit_fn *commit, void *commit_arg)
 {
     struct space *s = calloc(1, sizeof(*s));
 
@@ -63,8 +63,8 @@ struct space *space_new(struct cluster *cluster, struct span subdir, struct poli
         return NULL;
     s->cluster = cluster;
     s->subdir = subdir;
-    s->settle = settle;
-    s->settle_arg = settle_arg;
+    s->commit = commit;
+    s->commit_arg = commit_arg;
     s->disk_margin = DISK_MARGIN + (policy.defers_changes ? JOURNAL_MARGIN : 0);
     s->disk_max_age_us = policy.defers_changes ? BEHIND_STALE_US : STALE_US;
     s->background_args = (struct run_args){cluster_query_quotas, &s->background.query};
@@ -290,11 +290,11 @@ int space_check_quotas(struct space *s, struct caller *who, const struct usage_c
     bool grows = change->amount.bytes > 0 || change->amount.keys > 0;
     enum fit fit = grows ? find_fit(s, who, change) : FIT_EASILY;
 
-    for (unsigned i = 0; fit == FIT_NOT && i < SETTLINGS_MAX; i++) {
-        bool has_settled = s->settle(s->settle_arg, who);
+    for (unsigned i = 0; fit == FIT_NOT && i < COMMIT_PASSES_MAX; i++) {
+        bool has_committed = s->commit(s->commit_arg, who);
 
-        fit = fit_by_estimate(s, change, &who->why); /* another thread may have settled */
-        if (!has_settled)
+        fit = fit_by_estimate(s, change, &who->why); /* another thread may have committed */
+        if (!has_committed)
             break;
     }
     return fit == FIT_NOT ? -EDQUOT : 0;

@@ -25,11 +25,11 @@
 struct space;
 
 /* Commits the files whose holds may be too large. Blocks. False: it has committed none. */
-typedef bool space_settle_fn(void *arg, struct caller *who);
+typedef bool space_commit_fn(void *arg, struct caller *who);
 
 /* Borrows the cluster, and the prefix of the mount's keys. NULL: out of memory. */
 struct space *space_new(struct cluster *cluster, struct span subdir, struct policy policy,
-                        space_settle_fn *settle, void *settle_arg);
+                        space_commit_fn *commit, void *commit_arg);
 void space_free(struct space *s); /* once the cluster has stopped; accepts NULL */
 
 /* --- checking; a refusal leaves its reason in who->why --- */
@@ -39,7 +39,7 @@ void space_free(struct space *s); /* once the cluster has stopped; accepts NULL 
  * it refuses, it drains the write-behind queue, which may wait and fail as a barrier does.
  */
 int space_check_disks(struct space *s, struct caller *who, struct span key, uint64_t n_bytes);
-/* Returns 0 or -EDQUOT. A change that adds nothing always fits. Settles before it refuses. */
+/* Returns 0 or -EDQUOT. A change that adds nothing always fits. Commits before it refuses. */
 int space_check_quotas(struct space *s, struct caller *who, const struct usage_change *change);
 /* Runs both checks for a call that adds a name. */
 int space_check_name(struct space *s, struct caller *who, const struct usage_change *change);

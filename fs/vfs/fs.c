@@ -64,7 +64,7 @@ int fs_new(const struct fs_opts *opts, struct fs **out)
     fs->small_values = small_values_new();
     fs->spill = spill_new();
     fs->writeback = writeback_new(fs, &opts->writeback);
-    fs->space = space_new(opts->cluster, fs->subdir, fs->policy, files_settle_room, fs);
+    fs->space = space_new(opts->cluster, fs->subdir, fs->policy, files_commit_sparse, fs);
     if (fs->walks == NULL || fs->read_cache == NULL || fs->small_values == NULL ||
         fs->spill == NULL || fs->writeback == NULL || fs->space == NULL)
         err = -ENOMEM;

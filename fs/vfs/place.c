@@ -557,8 +557,8 @@ int place_prove(struct fs *fs, struct caller *who, struct span prefix, uint64_t 
 {
     struct anchor a = {.dir = inode_anchor(fs->inodes, prefix)};
     bool placed = a.dir != NULL && inode_is_placed(fs->inodes, a.dir, 0);
-    bool settled = placed ? a.dir->proven_us >= since_us : !cache_is_live(fs->inodes);
-    int err = settled || anchor_holds(fs, who, &a, since_us) ? a.err : LOOK_AGAIN;
+    bool is_known = placed ? a.dir->proven_us >= since_us : !cache_is_live(fs->inodes);
+    int err = is_known || anchor_holds(fs, who, &a, since_us) ? a.err : LOOK_AGAIN;
 
     anchor_fini(fs, &a);
     return err;

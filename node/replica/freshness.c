@@ -18,7 +18,7 @@ static bool is_witness(const struct replica *r, const struct layout *l, unsigned
            layout_shares(l, r->opts.self, node);
 }
 
-static void end_check_if_settled(struct replica *r)
+static void end_check_if_done(struct replica *r)
 {
     const struct layout *l = replica_layout(r);
     enum freshness checking = FRESHNESS_CHECKING;
@@ -26,7 +26,7 @@ static void end_check_if_settled(struct replica *r)
     if (replica_freshness(r) != FRESHNESS_CHECKING)
         return;
     for (unsigned i = 0; i < l->n_nodes; i++)
-        if (is_witness(r, l, i) && !marks_are_settled(r->marks, l->nodes[i].id))
+        if (is_witness(r, l, i) && !marks_are_checked(r->marks, l->nodes[i].id))
             return;
     (void)atomic_compare_exchange_strong(&r->freshness, &checking, FRESHNESS_FRESH);
 }
@@ -45,7 +45,7 @@ void freshness_begin(struct replica *r)
 {
     r->opened_us = replica_now_us(r);
     r->freshness = r->opts.probes && !replica_recovering(r) ? FRESHNESS_CHECKING : FRESHNESS_FRESH;
-    end_check_if_settled(r);
+    end_check_if_done(r);
 }
 
 enum freshness replica_freshness(const struct replica *r)
@@ -147,7 +147,7 @@ void replica_check_mark(struct replica *r, unsigned node, const struct answer *h
             marks_give_up(r->marks, id);
     }
     reopen_if_reverted(r);
-    end_check_if_settled(r);
+    end_check_if_done(r);
 }
 
 int replica_save_marks(struct replica *r, bool *has_news, struct bg_step *step)
@@ -155,7 +155,7 @@ int replica_save_marks(struct replica *r, bool *has_news, struct bg_step *step)
     const struct layout *l = replica_layout(r);
     int err = marks_save(r->marks); /* the next step tries again */
 
-    end_check_if_settled(r);
+    end_check_if_done(r);
     *has_news = false;
     for (unsigned i = 0; i < l->n_nodes && replica_votes(r) && r->reached; i++)
         *has_news |= is_witness(r, l, i) && marks_to_tell(r->marks, l->nodes[i].id) != 0;

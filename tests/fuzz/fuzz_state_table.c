@@ -54,7 +54,7 @@ static void fill(int fd, struct input *in)
         enum state_type type = 1 + input_pick(in, N_STATE_TYPES - 1);
         struct buf record = {0};
 
-        if (type == STATE_FILE || type == STATE_HANDLE || type == STATE_PIN)
+        if (type == STATE_FILE || type == STATE_HANDLE || type == STATE_PREIMAGE)
             buf_u64(&record, input_pick(in, 5)); /* the inode */
         buf_add_span(&record, input_bytes(in, input_u8(in)));
         state_put(t, &slots[input_pick(in, 4)], type, &record);

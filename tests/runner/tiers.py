@@ -12,7 +12,7 @@ from times import UNKNOWN
 LINT = "lint/lint"
 # Where the mount would like to know its callers.
 IN_CONTAINER = (EXPLORER, *mount_tests("identity coherence hard_links append writeback failed_writes locks acl"),
-                *mount_tests("async_dio open_files pins"))
+                *mount_tests("async_dio open_files preimages"))
 # Where threads hand work to each other: requests, locks, write-behind, exclusive mounts, reloads and transfers.
 # The transfers are those of multipart and patches. node/test_big.py would nearly double the slice's processor time.
 THREADED = (*tests_of("node", "key_operations"), *tests_of("s3", "multipart small_nodes"),
@@ -29,7 +29,7 @@ ROLLING_UPGRADES = tests_of("compat", "upgrade reload")
 FROM_EARLIER = {
     "0.7.0": tests_of("compat", """backup_record old_bugs upgrade reload reload_csi reload_volumes contention
                                 new_archives offsite_backups"""),  # the last without off-site backups
-    "0.8.0": tests_of("compat", "deltas reload_pins offsite_backups"),  # the last without deltas, pins and job records
+    "0.8.0": tests_of("compat", "deltas reload_preimages offsite_backups"),  # the last without deltas, pre-images and job records
 }
 ONLY_EARLIER = tests_of("compat", "backup_record old_bugs deltas")
 EXPLORER_MODES = {"behind": ("behind", 4), "hard": ("hard", 2), "restart": ("restart", 2),

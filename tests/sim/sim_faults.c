@@ -380,7 +380,7 @@ static void retry_after_a_deletion(struct script *sc)
     script_rule(sc, (struct rule){.client = deaf, .answers = true, .fate = SIM_HOLD});
     for (unsigned i = 0; i < 3; i++)
         sim_client_release(deaf, i, SIM_DELIVER);
-    script_settle(sc);
+    script_quiesce(sc);
     script_do(sc, HISTORY_DELETE, "ABC");
     assert_true(script_await_drop(sc, 'A'));
     for (unsigned i = 0; i < 3; i++)

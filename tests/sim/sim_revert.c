@@ -28,8 +28,8 @@ static enum planted {
 
 enum mark_verdict __real_marks_compare(struct marks *m, const char *peer, uint64_t remembered);
 enum mark_verdict __wrap_marks_compare(struct marks *m, const char *peer, uint64_t remembered);
-bool __real_marks_are_settled(struct marks *m, const char *peer);
-bool __wrap_marks_are_settled(struct marks *m, const char *peer);
+bool __real_marks_are_checked(struct marks *m, const char *peer);
+bool __wrap_marks_are_checked(struct marks *m, const char *peer);
 bool __real_replica_was_reverted(const struct replica *r);
 bool __wrap_replica_was_reverted(const struct replica *r);
 
@@ -42,9 +42,9 @@ enum mark_verdict __wrap_marks_compare(struct marks *m, const char *peer, uint64
     return __real_marks_compare(m, peer, own_mark(m, peer));
 }
 
-bool __wrap_marks_are_settled(struct marks *m, const char *peer)
+bool __wrap_marks_are_checked(struct marks *m, const char *peer)
 {
-    return planted == SERVES_AT_ONCE || __real_marks_are_settled(m, peer);
+    return planted == SERVES_AT_ONCE || __real_marks_are_checked(m, peer);
 }
 
 bool __wrap_replica_was_reverted(const struct replica *r)

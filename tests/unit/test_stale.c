@@ -294,8 +294,8 @@ static void an_overwrite_under_an_unknown_reader_revokes_the_name(void **state)
     mounted_close(m, reader);
 }
 
-/* Looks d/f up without getting a cached name. Another open then pins it, after an overwrite. */
-static uint64_t look_up_before_pin(struct world *w, struct caller *who, struct handle **first)
+/* Looks d/f up without getting a cached name. Another open and an overwrite make a pre-image. */
+static uint64_t look_up_before_preimage(struct world *w, struct caller *who, struct handle **first)
 {
     struct mounted *m = &w->a;
     struct fs_entry e;
@@ -311,13 +311,13 @@ static uint64_t look_up_before_pin(struct world *w, struct caller *who, struct h
     return e.id;
 }
 
-static void an_open_that_a_pin_has_overtaken_is_repeated_and_can_map(void **state)
+static void an_open_that_a_preimage_has_overtaken_is_repeated_and_can_map(void **state)
 {
     struct world *w = *state;
     struct mounted *m = &w->a;
     struct caller who = m->root;
     struct handle *first, *h;
-    uint64_t id = look_up_before_pin(w, &who, &first);
+    uint64_t id = look_up_before_preimage(w, &who, &first);
     struct fs_entry e;
 
     assert_int_equal(fs_open(m->fs, request(&who, CALL_OPEN), id, O_RDONLY, &h), -ESTALE);
@@ -335,7 +335,7 @@ static void a_delayed_second_try_through_a_bind_mount_gets_the_new_version(void 
     struct mounted *m = &w->a;
     struct caller who = m->root;
     struct handle *first, *h;
-    uint64_t id = look_up_before_pin(w, &who, &first);
+    uint64_t id = look_up_before_preimage(w, &who, &first);
 
     assert_int_equal(fs_open(m->fs, request(&who, CALL_OPEN), id, O_RDONLY, &h), -ESTALE);
     for (int i = 0; i < 2;
@@ -365,7 +365,7 @@ int main(void)
         TEST(a_slow_walk_through_an_old_name_is_remembered),
         TEST(a_recent_refusal_grants_no_rights),
         TEST(an_overwrite_under_an_unknown_reader_revokes_the_name),
-        TEST(an_open_that_a_pin_has_overtaken_is_repeated_and_can_map),
+        TEST(an_open_that_a_preimage_has_overtaken_is_repeated_and_can_map),
         TEST(a_delayed_second_try_through_a_bind_mount_gets_the_new_version),
     };
 

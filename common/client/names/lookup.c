@@ -90,7 +90,7 @@ static void finish_with_error(struct lookup *lk, const struct read_result *faile
 
 static void begin_survey(struct lookup *lk);
 
-/* Settles for one half if the other is out of reach, or fails if nothing is left to wait for. */
+/* Accepts one half if the other is out of reach, or fails if nothing is left to wait for. */
 static void decide_without_quorum(struct lookup *lk, const struct read_result *failed)
 {
     bool is_file = lk->file.err == 0 && record_is_live(&lk->file.rec.rec);

@@ -294,7 +294,7 @@ static int read_ahead(struct restore_items *s)
 }
 
 /* A file is downloaded for its first name, and not at all if that exists. */
-static int settle_source(struct restore_items *s, struct item *it)
+static int choose_source(struct restore_items *s, struct item *it)
 {
     uint64_t link = it->entry.link;
 
@@ -324,7 +324,7 @@ int restore_items_next(struct restore_items *s, struct item **out)
     p = &s->probes[window_await(&s->window)];
     if (p->rc < 0)
         *s->load->err = p->why;
-    rc = output_blame_key(s->load->err, p->rc < 0 ? p->rc : settle_source(s, p->item), p->args.key);
+    rc = output_blame_key(s->load->err, p->rc < 0 ? p->rc : choose_source(s, p->item), p->args.key);
     if (rc == 0)
         *out = p->item;
     else

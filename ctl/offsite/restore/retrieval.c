@@ -240,7 +240,7 @@ static int import_all(struct retrieval *r)
     return rc;
 }
 
-static int settle_leftovers(struct retrieval *r)
+static int finish_leftovers(struct retrieval *r)
 {
     const struct restore_scope *scope = &r->args->scope;
     struct buf covered = {0}, range = {0};
@@ -292,7 +292,7 @@ int retrieve_keys(const struct retrieval_args *args, struct load *load)
     if (rc == 0)
         rc = loader_finish(r.loader, import_all(&r));
     if (rc == 0)
-        rc = settle_leftovers(&r);
+        rc = finish_leftovers(&r);
     item_free(r.next);
     restore_items_free(r.items);
     leftovers_fini(&r.leftovers);

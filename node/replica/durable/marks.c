@@ -24,7 +24,7 @@ struct row {
     enum link link;
     uint64_t covered; /* n_changes when own was last raised; 0: not since marks_open() */
     uint64_t raising; /* n_changes, while a save raises own; else 0 */
-    bool settled;
+    bool is_checked;
 };
 
 struct marks {
@@ -162,7 +162,7 @@ static void end_save(struct marks *m, int err)
         if (row->raising == 0)
             continue;
         if (err < 0) {
-            row->settled = true;
+            row->is_checked = true;
             continue;
         }
         row->own++;
@@ -232,7 +232,7 @@ enum mark_verdict marks_compare(struct marks *m, const char *peer, uint64_t reme
         verdict = MARK_REVERTED;
     } else if (row != NULL) {
         row->link = remembered < row->own ? LINK_BEHIND : LINK_CONFIRMED;
-        row->settled |= row->link == LINK_CONFIRMED && row->covered != 0;
+        row->is_checked |= row->link == LINK_CONFIRMED && row->covered != 0;
     }
     pthread_mutex_unlock(&m->lock);
     return verdict;
@@ -244,7 +244,7 @@ void marks_give_up(struct marks *m, const char *peer)
 
     if (row != NULL) {
         row->link = LINK_UNKNOWN;
-        row->settled = true;
+        row->is_checked = true;
     }
     pthread_mutex_unlock(&m->lock);
 }
@@ -256,9 +256,9 @@ uint64_t marks_to_tell(struct marks *m, const char *peer)
     return row.link == LINK_BEHIND ? row.own : 0;
 }
 
-bool marks_are_settled(struct marks *m, const char *peer)
+bool marks_are_checked(struct marks *m, const char *peer)
 {
-    return row_copy(m, peer).settled;
+    return row_copy(m, peer).is_checked;
 }
 
 /* --- the peers' marks ------------------------------------------------------------------------- */

@@ -29,13 +29,13 @@ int marks_save(struct marks *m);
 /* --- this store's marks ----------------------------------------------------------------------- */
 
 enum mark_verdict { MARK_PLAUSIBLE, MARK_REVERTED };
-/* Takes what a peer remembers of this store. Without memory, the peer stays unsettled. */
+/* Takes what a peer remembers of this store. Without memory, the peer stays unchecked. */
 enum mark_verdict marks_compare(struct marks *m, const char *peer, uint64_t remembered);
 /* The peer did not respond, or keeps no marks. It is told nothing until the next comparison. */
 void marks_give_up(struct marks *m, const char *peer);
 uint64_t marks_to_tell(struct marks *m, const char *peer); /* 0: nothing */
 /* True once the peer has confirmed a mark that was raised since marks_open(), or was given up. */
-bool marks_are_settled(struct marks *m, const char *peer);
+bool marks_are_checked(struct marks *m, const char *peer);
 
 /* The durable note that the store was reverted, and has not recovered. Setting it blocks. */
 bool marks_reverted(const struct marks *m);

@@ -23,7 +23,7 @@ struct source {
 /* Parses x-amz-copy-source and its conditions, and checks that the token may read it. */
 enum s3_code source_take(struct source *s, const struct s3_request *rq, struct err *why);
 /*
- * Settles s->name, and takes the next step. As at Amazon a '+' is a space. Clients of 0.3.0 may
+ * Decides s->name, and takes the next step. As at Amazon a '+' is a space. Clients of 0.3.0 may
  * mean a plus, which counts if no key has the space.
  */
 void source_resolve(struct source *s, struct s3_request *rq, s3_step *then);

@@ -47,7 +47,7 @@ static int find_live(struct disk *s, struct pack *p)
 }
 
 /* Waits until neither a crash nor a running read can need the blocks that are dead by now. */
-static int settle(struct disk *s)
+static int quiesce(struct disk *s)
 {
     pthread_rwlock_wrlock(&s->pack_readers);
     pthread_rwlock_unlock(&s->pack_readers);
@@ -81,7 +81,7 @@ static int reclaim_packs(struct disk *s, const struct row_key *rows, unsigned n_
         err = find_live(s, &packs[n++]);
     }
     if (err == 0)
-        err = settle(s);
+        err = quiesce(s);
     for (unsigned i = 0; i < n; i++) {
         if (err == 0)
             err = shrink(s, &packs[i], batch);

@@ -97,7 +97,7 @@ struct rule *script_rule(struct script *sc, struct rule rule)
     return &sc->rules[sc->n_rules++];
 }
 
-void script_settle(struct script *sc)
+void script_quiesce(struct script *sc)
 {
     sim_run(sc->sim, SETTLE_US);
 }
@@ -128,7 +128,7 @@ void script_reach(struct script *sc, const struct sim_client *cl, const char *no
 void script_begin(struct script *sc, const struct sim_client *cl, enum history_kind kind)
 {
     workload_begin(&sc->workload, cl->index, kind);
-    script_settle(sc);
+    script_quiesce(sc);
 }
 
 static void release(struct script *sc, const struct sim_client *cl, const char *nodes)
@@ -142,7 +142,7 @@ void script_finish(struct script *sc, const struct sim_client *cl, const char *n
     script_reach(sc, cl, nodes);
     release(sc, cl, nodes);
     while (workload_is_busy(&sc->workload, cl->index))
-        script_settle(sc);
+        script_quiesce(sc);
 }
 
 void script_do(struct script *sc, enum history_kind kind, const char *nodes)
@@ -165,8 +165,8 @@ struct sim_client *script_prepare(struct script *sc, enum history_kind kind, con
     script_rule(sc, (struct rule){.client = cl, .kinds = KIND(ACCEPT), .fate = SIM_HOLD});
     script_begin(sc, cl, kind);
     while (cl->n_held == 0 && workload_is_busy(&sc->workload, cl->index))
-        script_settle(sc);
-    script_settle(sc);
+        script_quiesce(sc);
+    script_quiesce(sc);
     return cl;
 }
 
@@ -175,7 +175,7 @@ void script_abandon(struct script *sc, struct sim_client *cl, const char *nodes)
     cl->killed = true;
     workload_killed(&sc->workload, cl);
     release(sc, cl, nodes);
-    script_settle(sc);
+    script_quiesce(sc);
 }
 
 /* --- nodes ----------------------------------------------------------------------------------- */
@@ -217,7 +217,7 @@ void script_repair(struct script *sc, char letter)
     if (client_mend(script_node(sc, letter)->agent->client, &args, on_repaired, &done) == NULL)
         abort();
     while (!done)
-        script_settle(sc);
+        script_quiesce(sc);
 }
 
 void script_await_voting(struct script *sc, char letter)
@@ -225,7 +225,7 @@ void script_await_voting(struct script *sc, char letter)
     uint64_t until_us = sc->sim->now_us + SCRIPT_TIMEOUT_US;
 
     while (sim_node_recovering(script_node(sc, letter)) && sc->sim->now_us < until_us)
-        script_settle(sc);
+        script_quiesce(sc);
     if (sim_node_recovering(script_node(sc, letter)))
         workload_complain(&sc->workload, "node %c does not recover", letter);
 }
@@ -239,8 +239,8 @@ bool script_await_drop(struct script *sc, char letter)
             n->scrub_timer.fire(&n->scrub_timer);
     }
     while (!ballot_is_none(script_version(sc, letter)) && sc->sim->now_us < until_us)
-        script_settle(sc);
-    script_settle(sc);
+        script_quiesce(sc);
+    script_quiesce(sc);
     return ballot_is_none(script_version(sc, letter));
 }
 

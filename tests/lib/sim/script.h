@@ -62,7 +62,7 @@ struct ballot script_version(struct script *sc, char letter);
 /* Returns the rule, which the caller may change later. */
 struct rule *script_rule(struct script *sc, struct rule rule);
 /* Runs long enough for all messages that can arrive to do so. */
-void script_settle(struct script *sc);
+void script_quiesce(struct script *sc);
 
 /* Returns a new client, which knows the newest layout. */
 struct sim_client *script_client(struct script *sc);

@@ -1,45 +1,46 @@
 /*
- * pins.c - keeps an overwritten version for the readers that have opened it.
+ * preimages.c - keeps an overwritten version for the readers that have opened it.
  *
  * The file's base always advances. But all handles of one inode of the kernel share its pages, so
- * an inode with only read-only handles is *pinned*: it shows the old base instead of the view, and
- * the name leads to a proxy (proxy.h). A pin is never dirty and never advances. It can only end.
+ * an inode with only read-only handles gets a *pre-image*: it shows the old base instead of the
+ * view, and the name leads to a proxy (proxy.h). A pre-image is never dirty and never advances. It
+ * can only end.
  */
 #include "fs/file/internal.h"
 
 #include <elf.h>
 #include <stdlib.h>
 
-static struct pin *pin_at(struct list *link)
+static struct preimage *preimage_at(struct list *link)
 {
-    return container_of(link, struct pin, link);
+    return container_of(link, struct preimage, link);
 }
 
-struct pin *pin_of_locked(const struct file *f, const struct inode *in)
+struct preimage *preimage_of_locked(const struct file *f, const struct inode *in)
 {
-    for (struct list *l = f->pins.next; l != &f->pins; l = l->next) {
-        if (pin_at(l)->inode == in)
-            return pin_at(l);
+    for (struct list *l = f->preimages.next; l != &f->preimages; l = l->next) {
+        if (preimage_at(l)->inode == in)
+            return preimage_at(l);
     }
     return NULL;
 }
 
-struct pin *pin_add_locked(struct file *f, struct inode *in, const struct base *base)
+struct preimage *preimage_add_locked(struct file *f, struct inode *in, const struct base *base)
 {
-    struct pin *p = malloc(sizeof(*p));
+    struct preimage *p = malloc(sizeof(*p));
 
     if (p == NULL)
         return NULL;
-    *p = (struct pin){.inode = in, .base = {base->found, pinned_ref(base->pinned)}};
+    *p = (struct preimage){.inode = in, .base = {base->found, pinned_ref(base->pinned)}};
     f->fs->base_memory += pinned_memory(p->base.pinned);
-    list_insert(&f->pins, &p->link);
+    list_insert(&f->preimages, &p->link);
     spill_update_locked(f);
-    kernel_set_pinned(f->fs->inodes, in, true);
+    kernel_set_preimage(f->fs->inodes, in, true);
     f->fs->n_pins_taken++;
     return p;
 }
 
-void pin_free_locked(struct file *f, struct pin *p)
+void preimage_free_locked(struct file *f, struct preimage *p)
 {
     list_remove(&p->link);
     spill_update_locked(f);
@@ -60,14 +61,14 @@ static bool is_overwrite_locked(const struct file *f, const struct found *found)
 }
 
 /* Descriptors that were opened since that overwrite must never show the base. */
-void pins_note_clean_locked(struct file *f)
+void preimages_note_clean_locked(struct file *f)
 {
     struct found now = inode_attrs(f->fs->inodes, f->entry.inode);
 
     f->is_base_passed |= is_overwrite_locked(f, &now);
 }
 
-int pins_take_locked(struct file *f, const struct found *found)
+int preimages_take_locked(struct file *f, const struct found *found)
 {
     const struct inode *last = NULL;
 
@@ -76,38 +77,38 @@ int pins_take_locked(struct file *f, const struct found *found)
     for (struct list *l = f->handles.next; l != &f->handles; l = l->next) {
         struct inode *in = handle_inode(container_of(l, struct handle, file_link));
         bool is_known = in == last; /* a file may have thousands of handles */
-        struct pin *p;
+        struct preimage *p;
 
         last = in;
-        if (is_known || pin_of_locked(f, in) != NULL || !pin_is_needed_locked(f, in))
+        if (is_known || preimage_of_locked(f, in) != NULL || !preimage_is_needed_locked(f, in))
             continue;
-        if ((p = pin_add_locked(f, in, &f->base)) == NULL)
+        if ((p = preimage_add_locked(f, in, &f->base)) == NULL)
             return -ENOMEM;
-        pin_save_locked(f, p);
+        preimage_save_locked(f, p);
     }
     return 0;
 }
 
-void pins_take_known_locked(struct file *f)
+void preimages_take_known_locked(struct file *f)
 {
     struct found now = inode_attrs(f->fs->inodes, f->entry.inode);
 
-    (void)pins_take_locked(f, &now); /* the base does not advance before that succeeds */
+    (void)preimages_take_locked(f, &now); /* the base does not advance before that succeeds */
 }
 
-void pin_end_locked(struct file *f, struct inode *in)
+void preimage_end_locked(struct file *f, struct inode *in)
 {
-    struct pin *p = pin_of_locked(f, in);
+    struct preimage *p = preimage_of_locked(f, in);
 
     if (p == NULL)
         return;
-    pin_free_locked(f, p);
-    kernel_set_pinned(f->fs->inodes, in, false);
+    preimage_free_locked(f, p);
+    kernel_set_preimage(f->fs->inodes, in, false);
     inode_track(f->fs->inodes, f->entry.inode);
 }
 
-/* 1 if the pinned version is a program or library. A library is opened like any other file. */
-static int pin_has_code(struct caller *who, struct file *f, struct inode *in)
+/* 1 if the pre-image is a program or library. A library is opened like any other file. */
+static int preimage_has_code(struct caller *who, struct file *f, struct inode *in)
 {
     struct handle reader = {.file = f, .proxy = in != f->entry.inode ? in : NULL};
     struct value magic = {0};
@@ -119,19 +120,19 @@ static int pin_has_code(struct caller *who, struct file *f, struct inode *in)
 }
 
 /* Code that is running would crash if its pages changed, and no lock orders its page faults. */
-int pin_end_for_lock(struct caller *who, struct file *f, struct inode *in, enum lock_role role)
+int preimage_end_for_lock(struct caller *who, struct file *f, struct inode *in, enum lock_role role)
 {
-    int keeps = role == COMPANION_FILE && file_is_pinned(f, in) ? pin_has_code(who, f, in) : 0;
+    int keeps = role == COMPANION_FILE && file_has_preimage(f, in) ? preimage_has_code(who, f, in) : 0;
 
     if (keeps != 0)
         return keeps < 0 ? keeps : 0;
     file_lock(f);
-    pin_end_locked(f, in);
+    preimage_end_locked(f, in);
     file_unlock(f);
     return 0;
 }
 
-bool pin_is_needed_locked(const struct file *f, const struct inode *in)
+bool preimage_is_needed_locked(const struct file *f, const struct inode *in)
 {
     struct users users = inode_users_locked(f, in);
     bool follows = writeback_overwrite_mode(f->fs->writeback) == OVERWRITE_FOLLOW;
@@ -139,16 +140,16 @@ bool pin_is_needed_locked(const struct file *f, const struct inode *in)
     return users.n_writers == 0 && (follows ? users.n_programs : users.n_plain) > 0;
 }
 
-void pins_review_locked(struct file *f)
+void preimages_review_locked(struct file *f)
 {
-    for (struct list *l = f->pins.next, *next; l != &f->pins; l = next) {
+    for (struct list *l = f->preimages.next, *next; l != &f->preimages; l = next) {
         next = l->next;
-        if (!pin_is_needed_locked(f, pin_at(l)->inode))
-            pin_end_locked(f, pin_at(l)->inode);
+        if (!preimage_is_needed_locked(f, preimage_at(l)->inode))
+            preimage_end_locked(f, preimage_at(l)->inode);
     }
 }
 
-bool pins_may_follow_locked(const struct file *f)
+bool preimages_may_follow_locked(const struct file *f)
 {
     struct found now = inode_attrs(f->fs->inodes, f->entry.inode);
 
@@ -157,7 +158,7 @@ bool pins_may_follow_locked(const struct file *f)
 
 struct meta inode_meta_locked(const struct file *f, const struct inode *in)
 {
-    const struct pin *p = pin_of_locked(f, in);
+    const struct preimage *p = preimage_of_locked(f, in);
     struct meta m = file_meta_locked(f);
 
     if (p != NULL) {
@@ -178,13 +179,13 @@ struct meta file_shown_meta(struct file *f, const struct inode *in)
     return m;
 }
 
-bool file_is_pinned(struct file *f, const struct inode *in)
+bool file_has_preimage(struct file *f, const struct inode *in)
 {
     bool is;
 
     file_lock(f);
-    pins_take_known_locked(f);
-    is = pin_of_locked(f, in) != NULL;
+    preimages_take_known_locked(f);
+    is = preimage_of_locked(f, in) != NULL;
     file_unlock(f);
     return is;
 }

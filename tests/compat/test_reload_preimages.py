@@ -45,7 +45,7 @@ def test_old_readers_keep_their_versions_and_writers_share_one_view(cluster, mak
 
 @with_programs_of(lambda release: release.name == "0.9.0")
 @pytest.mark.parametrize("has_proxy", [False, True])
-def test_a_writer_leaves_the_version_that_a_reader_has_pinned(cluster, make_old_mount, stack, has_proxy):  # noqa: F811
+def test_a_writer_leaves_the_preimage_of_a_reader(cluster, make_old_mount, stack, has_proxy):  # noqa: F811
     mount = make_old_mount()
     path, oldest = mount.path / "f", os.urandom(100000)
     cluster.http("PUT", "/kv/f", oldest)

@@ -165,7 +165,7 @@ def test_after_a_crash_an_old_reader_never_gets_the_new_contents(cluster, make_m
     assert error_of(os.pread, old.fileno(), 100, 0) == errno.ESTALE
 
 
-def test_a_reader_is_not_pinned_to_a_version_that_an_unfinished_overwrite_has_hidden(cluster, path, stack):
+def test_a_reader_does_not_keep_a_version_that_an_unfinished_overwrite_has_hidden(cluster, path, stack):
     writer = opened(stack, path)
     opened(stack, path, "rb")
     cluster.http("PUT", "/kv/f", b"second")
