@@ -41,6 +41,9 @@ claim "only main.c and the handlers (ops*) include fuse" "$(only_in 'fuse' 'fs/(
 
 banned='(strcpy|strcat|sprintf|vsprintf|gets|atoi|atol|sleep|usleep|strtok|rand)'
 claim "no banned function is called" "$(grep -nE "(^|[^A-Za-z0-9_>.])$banned\(" $sources | grep -vE ':[0-9]+: *\* |/\*.*'"$banned")"
+claim "a code with a meaning of its own is in private_errors.h, and is no other name for an errno" \
+    "$(grep -nE '^ *# *define +\w+ +\(? *-E[A-Z0-9]+\b|\b[A-Z][A-Z0-9_]+ = -E[A-Z0-9]+\b' $product |
+        grep -vE '#define (FILE_CRASHED|RESTIC_(FAILED|FULL|DISCONNECTED)) ')"
 claim "every header has an include guard named after its path" "$(awk '
     function check() { if (file != "" && seen != 2) print file ": " guard }
     FNR == 1 {

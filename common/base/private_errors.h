@@ -1,6 +1,9 @@
 /*
  * private_errors.h - all error codes that are not errnos.
  * No system call, node or library returns them, so each has only the meaning given here.
+ *
+ * A result that the code itself must recognize belongs here, and not in a macro for an errno, which
+ * a real failure could also return (tests/tidy.sh). None may be shown, sent or stored.
  */
 #ifndef KVFS_COMMON_BASE_PRIVATE_ERRORS_H
 #define KVFS_COMMON_BASE_PRIVATE_ERRORS_H
@@ -33,11 +36,24 @@ PRIVATE_ERROR(MARKER_NEEDS_READ, 5030);
 PRIVATE_ERROR(EDIT_AWAITS_LEASE, 5040);
 /* The edit of a copy cannot decide without the source's bytes. */
 PRIVATE_ERROR(COPY_NEEDS_BYTES, 5050);
+/* The key was written since it was read or listed for a rename. */
+PRIVATE_ERROR(KEY_CHANGED, 5051);
+/* The key has not expired. */
+PRIVATE_ERROR(NOT_DUE, 5052);
+/* The record already is as the edit wants it. For the edits of any program. */
+PRIVATE_ERROR(NOTHING_TO_DO, 5053);
 
 /* --- common/client: results of writes --- */
 
 /* The new key would turn a symlink into a directory (inherit.h). */
 PRIVATE_ERROR(HIDES_SYMLINK, 5060);
+
+/* --- common/client/move: results of steps --- */
+
+/* Another directory move is in the way, so the attempt is repeated. */
+PRIVATE_ERROR(OBSTRUCTED, 5065);
+/* Somebody else has completed or withdrawn the move. */
+PRIVATE_ERROR(CLAIM_LOST, 5066);
 
 /* --- csi/provisioner --- */
 
@@ -53,6 +69,40 @@ PRIVATE_ERROR(TARGET_DIFFERS, 6000);
 PRIVATE_ERROR(SOURCE_DIFFERS, 6001);
 /* The value does not suit the type of the file (special_files.h). */
 PRIVATE_ERROR(BREAKS_SPECIAL_FILE, 6002);
+
+/* --- fs --- */
+
+/* A concurrent change has outdated a result, so the caller repeats its step. */
+PRIVATE_ERROR(LOOK_AGAIN, 7000);
+/* The key of a bound write (bound.h) has another file than the inode's, or none. */
+PRIVATE_ERROR(OTHER_FILE, 7010);
+/* A bound write was begun before inode_divert(). It must begin again. */
+PRIVATE_ERROR(BOUND_DIVERTED, 7011);
+/* Another client has overwritten the file that is being committed. Callers get -ESTALE. */
+PRIVATE_ERROR(OVERWRITTEN, 7020);
+
+/* --- ctl: results of edits --- */
+
+/* The key to be deleted was written after it was listed. */
+PRIVATE_ERROR(DELETION_OVERTAKEN, 8000);
+/* The name to be replaced has hard links, and must be deleted first. */
+PRIVATE_ERROR(NAME_IS_LINKED, 8001);
+
+/* --- ctl: failures that come with a message, which is all that a command shows of them --- */
+
+/* The path of an imported member has a name that stands for no key, such as a file "%00". */
+PRIVATE_ERROR(MEMBER_RESERVED, 8010);
+/* A part of a backup is damaged, but reader_next() can go on with the rest. */
+PRIVATE_ERROR(READER_DAMAGED, 8011);
+/* Another run has taken over the repository, or the job was disabled. */
+PRIVATE_ERROR(LEASE_IS_LOST, 8020);
+/* The backup is too damaged to be restored, and nothing has been changed. */
+PRIVATE_ERROR(BACKUP_REFUSED, 8021);
+/* What restic has said (restic.h). */
+PRIVATE_ERROR(RESTIC_NO_REPOSITORY, 8030);
+PRIVATE_ERROR(RESTIC_NO_BACKUP, 8031);
+PRIVATE_ERROR(RESTIC_LOCKED, 8032);
+PRIVATE_ERROR(RESTIC_APPEND_ONLY, 8033);
 
 #undef PRIVATE_ERROR
 

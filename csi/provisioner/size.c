@@ -4,11 +4,11 @@
 #include <errno.h>
 #include <string.h>
 
+#include "common/base/private_errors.h"
 #include "common/base/quantity.h"
 #include "common/cluster/cluster_usage.h"
 
 #define ANNOUNCE_TIMEOUT_MS 500U
-#define NO_CHANGE (-EALREADY)
 
 struct edit {
     struct span key;
@@ -66,7 +66,7 @@ static int change(const struct directory *dir, int (*apply)(void *ctx, struct us
     err = cluster_change_quotas(dir->cluster, &c, &cause);
     if (err == 0)
         announce(dir, c.serial);
-    if (err == 0 || err == NO_CHANGE)
+    if (err == 0 || err == NOTHING_TO_DO)
         return 0;
     return err_set(why, err, "quota of %s: %s", dir->key,
                    cause.msg[0] != '\0' ? cause.msg : strerror(-err));
@@ -78,7 +78,7 @@ static int apply_raise(void *ctx, struct usage_table *quotas)
     struct usage_row *row = usage_table_find(quotas, e->key);
 
     if (row == NULL || row->limit.bytes >= e->bytes)
-        return NO_CHANGE;
+        return NOTHING_TO_DO;
     row->limit.bytes = e->bytes;
     return 0;
 }

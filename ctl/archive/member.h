@@ -8,6 +8,7 @@
 
 #include <errno.h>
 
+#include "common/base/private_errors.h"
 #include "common/proto/record.h"
 #include "ctl/archive/ustar.h"
 
@@ -20,8 +21,6 @@
 #define SETTINGS_XATTR "kvfs.settings"
 #define SETTINGS_LEN_MAX (384u << 10) /* libarchive reads no header over 1 MiB */
 #define TRAILER_MAGIC "kvfs backup xxh3="
-/* The path of an imported member has a name that stands for no key, such as a file "%00". */
-#define MEMBER_RESERVED (-ENOTNAM)
 #define NS_PER_S 1000000000
 
 /* All bytes are borrowed. */

@@ -8,10 +8,8 @@
 #include <errno.h>
 
 #include "common/base/err.h"
+#include "common/base/private_errors.h"
 #include "ctl/archive/member.h"
-
-/* A part of a backup is damaged, but reader_next() can go on with the rest. */
-#define READER_DAMAGED (-EILSEQ)
 
 struct reader;
 

@@ -5,11 +5,11 @@
 #ifndef KVFS_CTL_BACKUP_DELETER_H
 #define KVFS_CTL_BACKUP_DELETER_H
 
+#include "common/base/private_errors.h"
 #include "common/base/window.h"
 #include "common/cluster/cluster.h"
 
 #define DELETER_WINDOW 64u
-#define DELETION_OVERTAKEN (-ECANCELED) /* the key was written after it was listed */
 
 /* What a listing has shown of a key. {0} matches any state. */
 struct listed_state {

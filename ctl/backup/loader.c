@@ -19,6 +19,7 @@
 #include <sys/stat.h>
 
 #include "common/base/hash.h"
+#include "common/base/private_errors.h"
 #include "common/base/quantity.h"
 #include "common/base/window.h"
 #include "common/client/cut/cut.h"
@@ -31,7 +32,6 @@
 #define N_WRITES 64u
 #define N_WARNINGS_MAX 20u
 #define WRITE_BYTES_MAX (16u << 20)
-#define NAME_IS_TAKEN (-EBUSY) /* the failed condition of a key that must be deleted first */
 
 struct key_write {
     const struct loader *loader;
@@ -92,7 +92,7 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
     if (!may_replace(w->loader, w->args.key, cur))
         return -EEXIST;
     if (record_is_home(cur))
-        return NAME_IS_TAKEN;
+        return NAME_IS_LINKED;
     next->rec.mode = rec->mode & ~MODE_SOFT_DELETED;
     next->rec.uid = rec->uid;
     next->rec.gid = rec->gid;
@@ -196,7 +196,7 @@ static void retry_on_free_name(struct loader *l, struct key_write *w)
         else
             (void)cluster_write(l->load->cluster, &w->args, NULL, &res);
     }
-    w->rc = res.err;
+    w->rc = res.err == NAME_IS_LINKED ? -EBUSY : res.err; /* somebody has linked it again */
     w->why = res.why;
     write_result_fini(&res);
 }
@@ -206,7 +206,7 @@ static int finish_write(struct loader *l, int rc)
 {
     struct key_write *w = &l->writes[window_await(&l->window)];
 
-    if (rc == 0 && w->rc == (w->link_to.len > 0 ? -EEXIST : NAME_IS_TAKEN))
+    if (rc == 0 && w->rc == (w->link_to.len > 0 ? -EEXIST : NAME_IS_LINKED))
         retry_on_free_name(l, w);
     if (w->rc == 0 && w->only_if_absent && member_is_root(w->args.key, &w->rec.rec)) {
         output_warn("the root directory now has owner %u:%u and mode %04o, to protect the restored "

@@ -8,17 +8,15 @@
 
 #include <errno.h>
 
+#include "common/base/private_errors.h"
 #include "ctl/base/program.h"
 
 #define RESTIC_INCOMPLETE 3 /* its exit status if some files could not be read */
 
-#define RESTIC_FAILED (-EIO) /* for none of the following reasons */
-#define RESTIC_NO_REPOSITORY (-ENODATA)
-#define RESTIC_NO_BACKUP (-EIDRM)
-#define RESTIC_LOCKED (-EBUSY)
+/* restic's failures are these errnos, and the RESTIC_ codes of private_errors.h. */
+#define RESTIC_FAILED (-EIO) /* for none of the other reasons */
 #define RESTIC_FULL (-ENOSPC)
 #define RESTIC_DISCONNECTED (-ECONNRESET)
-#define RESTIC_APPEND_ONLY (-EPERM)
 
 /* Any member may be 0. Messages are borrowed. An error from a function ends the command. */
 struct restic_listener {

@@ -12,13 +12,13 @@
 #include <stdlib.h>
 #include <sys/random.h>
 
+#include "common/base/private_errors.h"
 #include "common/base/window.h"
 #include "common/proto/ctime.h"
 #include "ctl/backup/markers.h"
 #include "ctl/base/output.h"
 
 #define N_CHANGES 64u
-#define NAME_IS_LINKED (-EMLINK) /* the failed condition of a name that must be deleted first */
 
 enum step { STEP_STORE, STEP_MAKE_ROOM, STEP_DELETE };
 

@@ -114,7 +114,8 @@ void core_invalidate_caches(struct fs *fs)
 /* True if a write failed on a record that the caller, and so perhaps the cache, did not expect. */
 static bool is_conflict(int err)
 {
-    return err == -EEXIST || err == -ENOENT || err == -ESTALE || err == -EIDRM;
+    return err == -EEXIST || err == -ENOENT || err == -ESTALE || err == OTHER_FILE ||
+           err == KEY_CHANGED;
 }
 
 void core_wrote(struct fs *fs, struct span key, const struct write_result *res)

@@ -11,10 +11,8 @@
 #ifndef KVFS_FS_FILE_BOUND_H
 #define KVFS_FS_FILE_BOUND_H
 
+#include "common/base/private_errors.h"
 #include "fs/core/core.h"
-
-/* The error of a write that was begun before inode_divert(). It must begin again. */
-#define BOUND_DIVERTED (-EREMCHG)
 
 /* How a call has reached the inode. */
 enum reach {

@@ -7,10 +7,8 @@
 #ifndef KVFS_FS_FILE_FAILURE_H
 #define KVFS_FS_FILE_FAILURE_H
 
+#include "common/base/private_errors.h"
 #include "fs/file/file.h"
-
-/* A commit's error if another client has overwritten the file. Callers get -ESTALE for it. */
-#define OVERWRITTEN (-EOWNERDEAD)
 
 enum commit_cause { COMMIT_BACKGROUND, COMMIT_FLUSH };
 

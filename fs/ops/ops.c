@@ -56,6 +56,8 @@ void request_begin(fuse_req_t req, enum fs_call call, struct caller *who)
  * "no such file". */
 static int errno_for_kernel(int err)
 {
+    if (err == LOOK_AGAIN)
+        return EHOSTDOWN;
     if (err < -ERRNO_MAX) { /* of private_errors.h; an abort would cost users unflushed data */
         assert(!checks_invariants);
         return EIO;
@@ -71,7 +73,7 @@ static int errno_for_kernel(int err)
     case EUSERS: /* too many writers of one key */
         return EBUSY;
     default:
-        return error_is_outage(err) || err == LOOK_AGAIN ? EHOSTDOWN : -err;
+        return error_is_outage(err) ? EHOSTDOWN : -err;
     }
 }
 

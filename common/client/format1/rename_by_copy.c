@@ -3,11 +3,11 @@
  * then deleted unless it has changed meanwhile. If this stops half way, the key has both names; and
  * two clients may both succeed.
  */
+#include "common/base/private_errors.h"
 #include "common/client/format1/format1.h"
 #include "common/client/link/link_impl.h"
 
 #define TRIES_LIMIT_US 10000000U /* for a key that others keep writing */
-#define CHANGED (-ECANCELED)
 
 enum phase { PHASE_READ, PHASE_COPY, PHASE_TAKE_BACK, PHASE_UPGRADED, PHASE_DONE };
 
@@ -69,7 +69,7 @@ static int delete_edit(void *ctx, const struct record *cur, struct value cur_val
         return -ENOENT;
     return (takes_back ? is_own_copy(cp, cur) : record_same_write(cur, &cp->source.rec.rec))
                ? 0
-               : CHANGED;
+               : KEY_CHANGED;
 }
 
 /* Somebody else has moved or deleted the key. What our copy has replaced cannot come back. */
@@ -84,7 +84,7 @@ static void on_taken_back(void *arg, struct write_result *res)
     struct copying *cp = arg;
 
     cp->phase = PHASE_DONE; /* if others have gone on with the copy, it stays */
-    job_resume(cp, res->err == CHANGED ? 0 : res->err == 0 ? -ENOENT : res->err, &res->why);
+    job_resume(cp, res->err == KEY_CHANGED ? 0 : res->err == 0 ? -ENOENT : res->err, &res->why);
 }
 
 static void on_copied(void *arg, struct write_result res[2])
@@ -101,7 +101,7 @@ static void on_copied(void *arg, struct write_result res[2])
         return;
     }
     cp->phase = err == 0 ? PHASE_DONE : PHASE_READ;
-    if (err == CHANGED || (err == -ESTALE && last == &res[0]))
+    if (err == KEY_CHANGED || (err == -ESTALE && last == &res[0]))
         err = transport_now_us(cp->job.op.c->opts.transport) < cp->until_us ? 0 : -EBUSY;
     job_resume(cp, err, &why);
 }

@@ -1,12 +1,12 @@
 /* expire.c - deletes the keys that are due. */
 #include "common/client/keys/expire.h"
 
+#include "common/base/private_errors.h"
 #include "common/client/keys/each.h"
 #include "common/client/register/write.h"
 #include "common/proto/attrs/marker.h"
 #include "common/proto/key_class.h"
 
-#define NOT_DUE (-ECANCELED)
 #define TIMEOUT_MS 1000u /* the next batch waits for this one */
 
 static int edit(void *ctx, const struct record *cur, struct value cur_value, struct draft *next)

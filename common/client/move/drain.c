@@ -9,6 +9,7 @@
  */
 #include <stdlib.h>
 
+#include "common/base/private_errors.h"
 #include "common/client/move/steps.h"
 
 #define WINDOW_KEYS 128U
@@ -16,7 +17,6 @@
 #define PASSES_MAX 8U /* then the keys that HTTP clients keep adding count as written afterwards */
 #define HEARTBEAT_US (MOVE_ABANDONED_US / 4)
 #define KEEPALIVE_AFTER_US (HEARTBEAT_US * 3 / 2)
-#define CHANGED (-ESTALE)
 
 enum phase { PHASE_LIST, PHASE_AWAIT_INNER, PHASE_CHECK_CLAIM, PHASE_RENAME };
 
@@ -65,7 +65,7 @@ static int check_source(void *ctx, const struct record *source)
     const struct item *it = ctx;
 
     if (it->state == ITEM_LISTED && ballot_cmp(source->version, it->entry.version) != 0)
-        return CHANGED;
+        return KEY_CHANGED;
     /* Another move has just begun here. The next pass waits until that has withdrawn. */
     return it->state == ITEM_CLEARED && marker_origin(source).number != 0 ? -EBUSY : 0;
 }
@@ -100,8 +100,9 @@ static void on_renamed(void *arg, struct write_result *res)
     struct window_slot *slot = arg;
     struct item *it = slot->item;
     struct drain *d = window_leave(slot);
+    bool is_changed = has_source_changed(res->err);
 
-    it->state = res->err == CHANGED && it->state == ITEM_LISTED ? ITEM_CHANGED : ITEM_DONE;
+    it->state = is_changed && it->state == ITEM_LISTED ? ITEM_CHANGED : ITEM_DONE;
     d->n_changed += it->state == ITEM_CHANGED;
     d->n_kept += res->err == -EEXIST || res->same_file;
     if (d->args->wrote != NULL) {
@@ -109,7 +110,7 @@ static void on_renamed(void *arg, struct write_result *res)
         d->args->wrote(d->args->ctx, it->rename.to, res);
     }
     /* What is left after a conflict shows in the next pass. */
-    if (res->err < 0 && res->err != CHANGED && res->err != -EEXIST && res->err != -ENOENT &&
+    if (res->err < 0 && !is_changed && res->err != -EEXIST && res->err != -ENOENT &&
         res->err != -EBUSY && d->err == 0)
         d->err = err_set(&d->job.why, res->err, "%s", res->why.msg);
     if (!d->job.ending)

@@ -7,13 +7,13 @@
  */
 #include <string.h>
 
+#include "common/base/private_errors.h"
 #include "common/base/transition.h"
 #include "common/client/move/steps.h"
 #include "common/proto/dir_times.h"
 #include "common/proto/rename_note.h"
 
 #define ATTEMPTS_MAX 32U
-#define OBSTRUCTED (-EAGAIN) /* by another move; the attempt is repeated */
 
 enum step {
     STEP_MEASURE,

@@ -2,11 +2,10 @@
 #ifndef KVFS_COMMON_CLIENT_MOVE_STEPS_H
 #define KVFS_COMMON_CLIENT_MOVE_STEPS_H
 
+#include "common/base/private_errors.h"
 #include "common/client/move/move.h"
 #include "common/client/round/job.h"
 #include "common/proto/attrs/marker.h"
-
-#define CLAIM_LOST (-ECANCELED) /* somebody else has completed or withdrawn the move */
 
 /* A move goes through the first five in order. */
 enum move_stage {
@@ -28,6 +27,12 @@ struct move_survey {
 static inline bool survey_is_claimed(const struct move_survey *s)
 {
     return s->stage >= STAGE_CLAIMED && s->stage <= STAGE_COMMITTED;
+}
+
+/* For a rename of the move: its check has failed, or the value that it was copying is gone. */
+static inline bool has_source_changed(int err)
+{
+    return err == KEY_CHANGED || err == -ESTALE;
 }
 
 /* Replaces *out by the move from or to a directory. -EACCES: one end is not ours to read. */

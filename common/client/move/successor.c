@@ -8,12 +8,12 @@
  */
 #include <sys/stat.h>
 
+#include "common/base/private_errors.h"
 #include "common/client/move/steps.h"
 #include "common/proto/ctime.h"
 
 #define TAG_FILE 'F'
 #define TAG_WHITEOUT 'W' /* its owner, group, number and time follow */
-#define CHANGED (-ESTALE)
 
 enum phase { PHASE_READ, PHASE_CHECK_CLAIM, PHASE_WRITE, PHASE_DONE };
 
@@ -67,7 +67,7 @@ static enum successor decode(struct span bytes, struct record *whiteout)
 
 static int check_version(void *ctx, const struct record *cur)
 {
-    return ballot_cmp(cur->version, ((const struct succession *)ctx)->seen) == 0 ? 0 : CHANGED;
+    return ballot_cmp(cur->version, ((const struct succession *)ctx)->seen) == 0 ? 0 : KEY_CHANGED;
 }
 
 static int keep_target(void *ctx, const struct record *source, const struct record *target,
@@ -109,13 +109,13 @@ static void on_read(void *arg, struct read_result *res)
 static void on_written(void *arg, struct write_result *res)
 {
     struct succession *s = arg;
-    bool goes_on = res->err == CHANGED || res->err == -EEXIST || res->err == -ENOENT;
+    bool goes_on = has_source_changed(res->err) || res->err == -EEXIST || res->err == -ENOENT;
 
     if (s->args->wrote != NULL) {
         s->args->wrote(s->args->ctx, s->rename.from, &(struct write_result){.err = -ENOENT});
         s->args->wrote(s->args->ctx, s->rename.to, res);
     }
-    s->phase = res->err == CHANGED ? PHASE_READ : PHASE_DONE;
+    s->phase = has_source_changed(res->err) ? PHASE_READ : PHASE_DONE;
     job_resume(s, goes_on ? 0 : res->err, &res->why);
 }
 

@@ -6,13 +6,13 @@
 #include <sys/random.h>
 #include <unistd.h>
 
+#include "common/base/private_errors.h"
 #include "ctl/base/output.h"
 #include "ctl/base/stop.h"
 
 #define RENEWAL_MS 3000U
 #define WATCH_MS 1000U
 #define N_WATCHES_TO_EXPIRY 30U
-#define LEASE_IS_LOST (-ENOLCK)
 #define LOST_TEXT "another run has taken over the repository, or the job was disabled"
 
 /* --- holding --- */

@@ -5,12 +5,10 @@
 #ifndef KVFS_CTL_OFFSITE_RESTORE_CONTENTS_H
 #define KVFS_CTL_OFFSITE_RESTORE_CONTENTS_H
 
+#include "common/base/private_errors.h"
 #include "ctl/offsite/history.h"
 #include "ctl/offsite/restore/batch.h"
 #include "ctl/offsite/restore/file_list.h"
-
-/* The backup is too damaged to be restored, and nothing has been changed. */
-#define BACKUP_REFUSED (-EUCLEAN)
 
 /* The pointers and the span are borrowed. */
 struct contents_args {
