@@ -375,7 +375,7 @@ bool calls_are_bypassing(const struct keycache *kc, struct span key);
  * learns of that only at the end, but a mount may acknowledge a long move before.
  */
 bool calls_are_moving(const struct keycache *kc, struct span key, bool is_listed);
-/* On the loop: a try to store a batch has ended. */
+/* On the loop, after a try to store a batch. All waiting calls go on, or fail with err if set. */
 void calls_resume(struct keycache *kc, int err, const struct err *why);
 /* On the loop: data was lost. Fails the waiting calls that may remove what that was to replace. */
 void calls_fail_removals(struct keycache *kc);

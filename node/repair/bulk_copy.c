@@ -1,4 +1,8 @@
-/* bulk_copy.c - lists keys, has each planned, and runs the rescues within the throttle. */
+/*
+ * bulk_copy.c - copies many keys to this node. It merges the key listings of this node and its
+ * peers, decides for each key whether and from where to copy it (bulk_copy_plan.h), and runs as
+ * many of those copies (rescue.h) at a time as the rate limit allows (throttle.h).
+ */
 #include "node/repair/bulk_copy.h"
 
 #include <errno.h>

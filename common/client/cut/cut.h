@@ -76,8 +76,8 @@ struct cut_range {
 /*
  * Replaces *out by a page of the files. A rename or directory move shows as complete if it had
  * committed, and as not begun otherwise. An alias has its file's record, unless that is denied. The
- * prefix must extend the cut's; another one is only good for finding a marker above it, or
- * ROOT_KEY. -EBADMSG: too many copies of a record are corrupt.
+ * range's prefix must begin with the cut's. Any other prefix serves only to find ROOT_KEY, or a
+ * marker above the cut's prefix. -EBADMSG: too many copies of a record are corrupt.
  * -EBUSY: a file was in the way of a directory move.
  */
 struct op *cut_list(struct cut *cut, const struct cut_range *range, struct cut_page *out,
