@@ -4,7 +4,7 @@ Hypothesis draws sequences of steps (steps.py), and shrinks one that fails. chec
 
     EXPLORE_MODE       some of: turns race hard behind behind-eager exclusive exclusive-behind restart restart-behind
                        With +evict, as in behind+evict, the mounts get max_names=100.
-    SEED               the seed of the first batch
+    KVTEST_SEED        the seed of the first batch
     EXPLORE_SEQUENCES  the least number of sequences in a batch, for each mode
     EXPLORE_SECONDS    continues with the next seeds for this long
     EXPLORE_SHRINK_S   the time for shrinking a failure
@@ -37,7 +37,7 @@ from search import Search
 from steps import STEPS
 
 SCRIPT = "tests/explore/test_explore.py"
-SEED = int(os.environ.get("SEED", 1))
+SEED = int(os.environ.get("KVTEST_SEED", 1))
 MODES = os.environ.get("EXPLORE_MODE", "turns race").split()
 SEQUENCES = int(os.environ.get("EXPLORE_SEQUENCES", 40))
 SHRINK_S = float(os.environ.get("EXPLORE_SHRINK_S", 90))
@@ -81,7 +81,7 @@ def seeds():
 
 def explore(t):
     for seed, mode in ((seed, mode) for seed in seeds() for mode in MODES):
-        with_seed = f"SEED={seed} EXPLORE_SEQUENCES={SEQUENCES}"
+        with_seed = f"KVTEST_SEED={seed} EXPLORE_SEQUENCES={SEQUENCES}"
         with t.claim(f"at least {SEQUENCES} sequences with all main steps, mode {mode}, seed {seed}"), \
                 searching(mode, (lambda _: with_seed) if mode.startswith("race") else with_steps) as search:
             search.explore(seed, SEQUENCES, SHRINK_S)

@@ -1,7 +1,7 @@
 """Three mounts make sqlite bank transfers while nodes and mounts are killed and frozen, and snapshots are taken.
 
     BANK_SECONDS=600   how long (default: each fault once)
-    BANK_SEED=7        repeats the choice of faults
+    KVTEST_SEED=7      repeats the choice of faults
 """
 import contextlib
 import os
@@ -17,7 +17,7 @@ from kvtest import Claims, Cluster, eq, wait_until
 from faultrun.photographer import BANK, BANK_FOLDER, Photographer
 
 SECONDS = float(os.environ.get("BANK_SECONDS", "0"))
-SEED = int(os.environ.get("BANK_SEED", 1))
+SEED = int(os.environ.get("KVTEST_SEED", 1))
 LEASE_S = 2
 LIMIT_S = 120
 

@@ -10,7 +10,7 @@ import urllib.parse
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvtest import Claims, Cluster, eq, soon
 
-SEED = int(os.environ.get("SEED", 1))
+SEED = int(os.environ.get("KVTEST_SEED", 1))
 
 
 def url(key):
@@ -196,7 +196,7 @@ with Claims() as t, Cluster(config={"max_value_size": 64 << 20}) as c:
         eq(os.stat(at(b"max")).st_size, 64 << 20)
         os.unlink(at(b"max"))
 
-    with t.claim(f"files with random names can be created, listed and read (SEED={SEED})"):
+    with t.claim(f"files with random names can be created, listed and read (KVTEST_SEED={SEED})"):
         rnd = random.Random(SEED)
         alphabet = [b"%", b"0", b"2", b"5", b"E", b".", b"k", b"\xff", b" ", b"+", b"\\", b"00", b"key"]
         names = set()

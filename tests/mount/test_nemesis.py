@@ -2,7 +2,7 @@
 fail. What the clients saw must be linearizable, and in the end all replicas must agree.
 
     NEMESIS_SECONDS=3600   how long (default: 12)
-    NEMESIS_SEED=7         repeats the choices of clients and faults (not the timing)
+    KVTEST_SEED=7          repeats the choices of clients and faults (not the timing)
     NEMESIS_FAULTS=a,b     only these faults, of: kill restart freeze mount unplug oneway partial clock fill wipe
                            flip revert; and beside one of those: change abort (of the ring)
     NEMESIS_NODES=5        how many nodes at first (default: 3 to 5, at random)
@@ -45,7 +45,7 @@ from features.quotas import by_prefix, set_quota
 from faultrun.world import GATE, REPAIRS, World
 
 SECONDS = float(os.environ.get("NEMESIS_SECONDS", "12"))
-SEED = int(os.environ.get("NEMESIS_SEED", random.randrange(1 << 30)))
+SEED = int(os.environ.get("KVTEST_SEED", random.randrange(1 << 30)))
 N_CLIENTS = int(os.environ.get("NEMESIS_CLIENTS", "3"))
 DISTANCE_S = float(os.environ.get("NEMESIS_DISTANCE_MS", "15")) / 1000
 JUDGE_LIMIT_S = 300 + SECONDS

@@ -11,7 +11,7 @@ import time
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvtest import Claims, Cluster, eq
 
-SEED = int(os.environ.get("SEED", 1))
+SEED = int(os.environ.get("KVTEST_SEED", 1))
 LIMIT_S = float(os.environ.get("RANDOM_S", 6))
 STEPS_MIN = 100  # however slow the machine is
 SIZES_MAX = (3 << 20, 3 << 20, 12 << 20)  # the last is more than the mount keeps in memory
@@ -191,7 +191,7 @@ class Model:
 
 with Claims() as t, Cluster() as c:
     a, b = c.mount("a").path, c.mount("b").path
-    with t.claim(f"after random operations, the file has the contents that the model has (SEED={SEED})"):
+    with t.claim(f"after random operations, the file has the contents that the model has (KVTEST_SEED={SEED})"):
         m = Model(random.Random(SEED), a, b)
         end = time.monotonic() + LIMIT_S
         try:

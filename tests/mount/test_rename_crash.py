@@ -11,7 +11,7 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvtest import Claims, Cluster, eq, soon, together, wait_until
 
 N = int(os.environ.get("RENAME_FILES", "120"))
-SEED = int(os.environ.get("RENAME_SEED", str(random.SystemRandom().randrange(1 << 32))))
+SEED = int(os.environ.get("KVTEST_SEED", str(random.SystemRandom().randrange(1 << 32))))
 
 
 def contents():
@@ -61,7 +61,7 @@ with Claims() as t, Cluster() as c:
     m = mount.path
     want = contents()
     rng = random.Random(SEED)
-    print(f"# RENAME_SEED={SEED}", flush=True)
+    print(f"# KVTEST_SEED={SEED}", flush=True)
 
     other = c.mount("other")
 

@@ -1,5 +1,5 @@
 """test_writebehind_lifecycle.py - how a mount with -o writebehind begins and ends: refusals, the tree's lock, umount,
-signals and kills. WRITEBEHIND_KILLS sets the number of kills, and SEED their moments."""
+signals and kills. WRITEBEHIND_KILLS sets the number of kills, and KVTEST_SEED their moments."""
 import json
 import os
 import pathlib
@@ -19,7 +19,7 @@ from host.users import failure
 from features.writebehind import barrier, unstored
 
 N_KILLS = int(os.environ.get("WRITEBEHIND_KILLS", 3))
-SEED = int(os.environ.get("SEED", random.randrange(1 << 30)))
+SEED = int(os.environ.get("KVTEST_SEED", random.randrange(1 << 30)))
 LIMIT_S = 60
 PORT = free_ports()
 
@@ -155,7 +155,7 @@ def endings():
 
 
 def kills():
-    print(f"# SEED={SEED}", flush=True)
+    print(f"# KVTEST_SEED={SEED}", flush=True)
     rng = random.Random(SEED)
     (c.dir / "scratch").mkdir()
     (other / "kills").mkdir()

@@ -23,7 +23,7 @@ from kvtest import Claims, Cluster, eq, meanwhile, wait_until  # noqa: E402
 
 POWER = BUILD / "tests/test_power"
 CUTS = int(os.environ.get("DISK_CUTS", "2"))
-SEED = int(os.environ.get("DISK_SEED", 1))
+SEED = int(os.environ.get("KVTEST_SEED", 1))
 LARGE = 300_000  # bytes of a value that is stored in a file of its own
 
 

@@ -10,7 +10,7 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvtest import Claims, eq
 from faultrun.linear import NEVER, Op, judge
 
-SEED = int(os.environ.get("SEED", 1))
+SEED = int(os.environ.get("KVTEST_SEED", 1))
 
 
 def op(start, end, kind, token=None, value=None, out="ok", old=None):
@@ -161,7 +161,7 @@ with Claims() as t:
         bad(*GONE, op(6, 7, "delete"), op(8, 9, "put", "b", out="unknown"))
         bad(*GONE, op(4, 5, "match", "b", out="unknown", old=("a",)), op(6, 7, "delete"))
 
-    with t.claim(f"300 random histories of a correct register are accepted (SEED={SEED})"):
+    with t.claim(f"300 random histories of a correct register are accepted (KVTEST_SEED={SEED})"):
         for i in range(300):
             verdict = judge(made_up(random.Random(SEED + i)))
             assert verdict.good, f"history {SEED + i}: {verdict.why}"

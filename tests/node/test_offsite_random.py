@@ -1,7 +1,7 @@
 """Seeded sequences of runs and restores with real restic, which are interrupted, overlapped and repeated.
 
 After each step: only a chosen rule has removed a backup, every unfinished restore is shown and has its backup, and an
-emptied cluster has displaced nothing. OFFSITE_SEEDS=FIRST:END chooses other seeds."""
+emptied cluster has displaced nothing. KVTEST_SEED is the first seed, and OFFSITE_RUNS their number."""
 import os
 import random
 import signal
@@ -13,7 +13,8 @@ from features.offsite_fixtures import empty_repository, one_node, own_repository
 
 pytestmark = pytest.mark.root
 
-SEEDS = range(*map(int, os.environ.get("OFFSITE_SEEDS", "1:3").split(":")))
+FIRST_SEED = int(os.environ.get("KVTEST_SEED", 1))
+SEEDS = range(FIRST_SEED, FIRST_SEED + int(os.environ.get("OFFSITE_RUNS", 2)))
 N_STEPS = 14
 DIRECTORIES = "a", "b"
 RULES = {"all": None, "last=1": 1, "last=2": 2}

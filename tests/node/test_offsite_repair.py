@@ -1,6 +1,7 @@
 """kvctl offsite restore from a repository that has lost data, and has been repaired as restic's manual says.
 
-OFFSITE_SEEDS=FIRST:END chooses other seeds. Put a restic of 0.17 or later on the PATH to test all its repairs."""
+KVTEST_SEED is the first seed, and OFFSITE_RUNS their number.
+Put a restic of 0.17 or later on the PATH to test all its repairs."""
 import os
 import random
 import re
@@ -15,7 +16,8 @@ from kvctl import kvctl
 
 pytestmark = pytest.mark.root
 
-SEEDS = range(*map(int, os.environ.get("OFFSITE_SEEDS", "3:7").split(":")))
+FIRST_SEED = int(os.environ.get("KVTEST_SEED", 1))
+SEEDS = range(FIRST_SEED, FIRST_SEED + int(os.environ.get("OFFSITE_RUNS", 4)))
 FILES = {"a/cut": b"c" * 3000, "a/emptied": b"e", "a/empty": b"", "b/gone": b"g", "z": b"z"}
 LIVE = dict.fromkeys([*FILES, "extra"], b"live")
 
@@ -245,7 +247,7 @@ class Accident:
 
 @pytest.mark.parametrize("seed", SEEDS)
 def test_each_file_is_restored_or_named_after_each_repair(cluster, repository, seed):
-    accident = Accident(cluster, repository, seed)
+    accident = Accident(cluster, repository, seed + 2)  # by default, the accidents 3 to 6
     packs = {accident.damage() for _ in range(accident.random.randint(1, 2))}
     run, = (tag for tag in accident.backup["tags"] if tag.startswith("run="))
     for repair in accident.repairs(packs):

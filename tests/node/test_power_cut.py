@@ -16,7 +16,7 @@ from kvtest import Cluster, Threads, need_fuse, wait_until
 
 pytestmark = pytest.mark.root
 
-SEED = os.environ.get("POWER_SEED", "1")
+SEED = os.environ.get("KVTEST_SEED", "1")
 FS_IOC_SHUTDOWN, NO_LOG_FLUSH = 0x8004587D, 2
 SIZES = [30] * 12 + [3000] * 12 + [50_000] * 4 + [200_000, 200_000, 1_500_000, 9_000_000]  # the last has stripes
 N_CUTS = 3

@@ -7,8 +7,7 @@ import scratch
 from builds import ARM64, ASAN, CLANG, COVERAGE, FUZZ, PLAIN, ROOT, TSAN, Build, in_chroot
 from pool import Lane
 
-SEEDS = ("SEED", "KVFS_SIM_SEED", "FUZZ_SEED", "NEMESIS_SEED", "BANK_SEED", "RENAME_SEED", "DISK_SEED", "POWER_SEED",
-         "KVTEST_SEED")
+SEEDS = "KVTEST_SEED", "KVFS_SIM_SEED", "FUZZ_SEED", "POWER_SEED"  # the first is that of all Python tests
 FIXED_SEEDS = {name: 1 for name in SEEDS if name != "KVFS_SIM_SEED"}  # each simulation has a first seed of its own
 EXPLORER, FAULT_RUN, ANALYZER, APPS = "explore/test_explore.py", "mount/test_nemesis.py", "lint/analyzer", "apps/*"
 SLOW_LINKS = "mount/test_slow_links.py"
@@ -197,13 +196,14 @@ def fresh_seeds(seed, seconds):
                 variables={"KVFS_SIM_SEED": seed + 1_000_000 * i, "KVFS_SIM_SECONDS": share})
           for i, (label, build) in enumerate((("whole", PLAIN), ("whole-asan", ASAN)))),
         *(Phase(f"explore-{platform}", PLAIN, (EXPLORER,), slowdown=1 + share / 600,
-                variables={"SEED": seed + 10_000 * i, "EXPLORE_SECONDS": share // 2, "KVTEST_PLATFORM": platform})
+                variables={"KVTEST_SEED": seed + 10_000 * i, "EXPLORE_SECONDS": share // 2,
+                           "KVTEST_PLATFORM": platform})
           for i, platform in enumerate(("host", "container"))),
         Phase("explore-options", PLAIN, (EXPLORER,), slowdown=1 + share / 600,
-              variables={"SEED": seed, "EXPLORE_SECONDS": share // 2, "EXPLORE_SEQUENCES": 20,
+              variables={"KVTEST_SEED": seed, "EXPLORE_SECONDS": share // 2, "EXPLORE_SEQUENCES": 20,
                          "EXPLORE_MODE": "behind behind-eager hard restart restart-behind exclusive exclusive-behind"}),
         Phase("explore-evict", PLAIN, (EXPLORER,), slowdown=1 + share / 600,
-              variables={"SEED": seed, "EXPLORE_SECONDS": share // 4, "EXPLORE_SEQUENCES": 10,
+              variables={"KVTEST_SEED": seed, "EXPLORE_SECONDS": share // 4, "EXPLORE_SEQUENCES": 10,
                          "EXPLORE_MODE": "turns+evict race+evict behind+evict restart+evict"}),
         Phase("faults", PLAIN, (FAULT_RUN,), slowdown=1 + share / 450,
               variables={**seeds, "NEMESIS_SECONDS": share, "NEMESIS_PAUSE_MS": 150}),

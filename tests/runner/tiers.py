@@ -77,7 +77,7 @@ def second():
         *(upgrades(f"upgrade-{name}", name, tests, cases=f"-k {name}") for name, tests in FROM_EARLIER.items()),
         *(Phase(label, PLAIN, (EXPLORER,), variables=with_variables(EXPLORE_MODE=mode, EXPLORE_SEQUENCES=n))
           for label, (mode, n) in EXPLORER_MODES.items()),
-        on_platform("container", IN_CONTAINER, SEED=2, EXPLORE_SEQUENCES=3),
+        on_platform("container", IN_CONTAINER, KVTEST_SEED=2, EXPLORE_SEQUENCES=3),
         sanitized("asan", ASAN, (FAULT_RUN,)),
         sanitized("tsan", TSAN, (*THREADED, *DRIVER_SLICE)))]
 
