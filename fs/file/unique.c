@@ -88,7 +88,12 @@ static int release_duplicate(const struct inode_request *rq, struct inode *in)
     return refuses ? core_refuse(fs, rq->who, in) : 0;
 }
 
-/* Holds no reference to the duplicate, or two calls that merge it would wait for each other. */
+/*
+ * Holds no reference to the duplicate, or two calls that merge it would wait for each other.
+ *
+ * This polls, since a condition variable would miss two of the events that end the wait: the
+ * kernel's name of the duplicate expires by the clock, and an interrupt only marks the caller.
+ */
 static int merge(const struct inode_request *rq, uint64_t duplicate, struct candidate c)
 {
     while (inode_merge(rq->fs->inodes, duplicate, c) == MERGE_BUSY && !caller_stopped(rq->who)) {
