@@ -177,7 +177,7 @@ static int sync_mount(const char *path)
 
     if (err < 0)
         return fail_sync(path, err);
-    mountpoint_list_withheld(path, &withheld);
+    (void)mountpoint_list_withheld(path, &withheld);
     if (withheld.n > 0)
         fprintf(stderr, "kvfs: %s: warning: overwrites that await fsync or close (%llu): %s\n",
                 path, (unsigned long long)withheld.n, withheld.names);

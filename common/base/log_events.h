@@ -146,6 +146,7 @@
     X(EVENT_TLS_FAILED, ERROR, "tls-failed")                                                       \
     X(EVENT_TLS_OFF, WARN, "tls-off")                                                              \
     X(EVENT_TOO_FEW_NODES, WARN, "too-few-nodes")                                                  \
+    X(EVENT_TOO_MANY_OPEN_FILES, WARN, "too-many-open-files")                                      \
     X(EVENT_TREE_LOCK_LOST, ERROR, "tree-lock-lost")                                               \
     X(EVENT_TREE_LOCK_REGAINED, INFO, "tree-lock-regained")                                        \
     X(EVENT_TREE_LOST, ERROR, "tree-lost")                                                         \

@@ -85,31 +85,40 @@ static int sync_directory(int root, const char *name, enum sync_when when)
     return err;
 }
 
-/* A bind mount of a subdirectory has no .kvfs, and an older kvfs ignores its fsync. */
+/*
+ * A bind mount of a subdirectory has no .kvfs, and an older kvfs ignores its fsync. At the limit of
+ * open files only .kvfs opens. That is enough for any kvfs that knows the later LIST_WITHHELD.
+ */
 int mountpoint_sync(const char *path, enum sync_when when)
 {
     int root = open(path, O_PATH | O_CLOEXEC), err;
+    bool has_synced;
 
     if (root < 0)
         return -errno;
     err = sync_directory(root, KEY_CONTROL, when);
-    if (err == -ENOENT || (err == 0 && when == SYNC_ALWAYS))
+    has_synced = err == 0;
+    if (err == -ENOENT || (has_synced && when == SYNC_ALWAYS))
         err = sync_directory(root, ".", SYNC_IF_DEFERRING);
+    if (err == -ENFILE && has_synced && mountpoint_list_withheld(path, &(struct withheld_files){0}))
+        err = 0;
     close(root);
     return err;
 }
 
-void mountpoint_list_withheld(const char *path, struct withheld_files *out)
+bool mountpoint_list_withheld(const char *path, struct withheld_files *out)
 {
     char name[PATH_MAX + sizeof("/" KEY_CONTROL)];
+    bool is_listed;
     int control;
 
     *out = (struct withheld_files){0};
     (void)snprintf(name, sizeof(name), "%s/" KEY_CONTROL, path);
     control = open(name, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (control < 0)
-        return;
-    (void)ioctl(control, LIST_WITHHELD, out);
+        return false;
+    is_listed = ioctl(control, LIST_WITHHELD, out) == 0;
     out->names[sizeof(out->names) - 1] = '\0';
     close(control);
+    return is_listed;
 }

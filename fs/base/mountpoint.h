@@ -28,7 +28,7 @@ struct withheld_files {
     char names[4088]; /* quoted and separated by spaces, as many as fit */
 };
 #define LIST_WITHHELD _IOR('k', 0xe2, struct withheld_files) /* an ioctl of .kvfs */
-/* Asks the kvfs at path. If that cannot tell, out->n is 0. */
-void mountpoint_list_withheld(const char *path, struct withheld_files *out);
+/* Asks the kvfs at path. False: that cannot tell, and out->n is 0. */
+bool mountpoint_list_withheld(const char *path, struct withheld_files *out);
 
 #endif

@@ -3,8 +3,10 @@
 
 #include <assert.h>
 #include <fcntl.h>
+#include <inttypes.h>
 #include <stdlib.h>
 
+#include "common/base/clock.h"
 #include "common/base/log.h"
 #include "common/base/minmax.h"
 #include "common/host/budgets.h"
@@ -12,6 +14,7 @@
 #include "fs/vfs/saved_listing.h"
 
 #define CONTROL_RESERVE 64U /* opens beyond the limit, so that .kvfs stays readable */
+#define REFUSAL_LOG_PAUSE_US 60000000U
 
 enum opened_kind {
     OPENED_DIR,
@@ -53,7 +56,8 @@ struct open_table {
     _Atomic uint64_t next_id;
     pthread_mutex_t lock; /* guards all below; innermost */
     struct hash_table by_id;
-    struct list texts; /* oldest first */
+    struct list texts;      /* oldest first */
+    uint64_t log_again_us;  /* no refusal is logged before this */
 };
 
 static struct opened *opened_at(struct hash_link *link)
@@ -130,12 +134,19 @@ static int finish_open(struct opened *o, int err)
 int open_table_admit(struct open_table *t, uint64_t ino)
 {
     uint64_t reserve = control_has(ino) && !snapfs_has(ino) ? CONTROL_RESERVE : 0;
-    size_t n;
+    uint64_t limit = memory_budget(MEMORY_N_OPEN);
+    bool is_full, logs;
 
     pthread_mutex_lock(&t->lock);
-    n = t->by_id.n;
+    is_full = t->by_id.n >= limit + reserve;
+    logs = is_full && clock_now_us() >= t->log_again_us;
+    if (logs)
+        t->log_again_us = clock_now_us() + REFUSAL_LOG_PAUSE_US;
     pthread_mutex_unlock(&t->lock);
-    return n < memory_budget(MEMORY_N_OPEN) + reserve ? 0 : -ENFILE;
+    if (logs)
+        log_event(EVENT_TOO_MANY_OPEN_FILES, "limit=%" PRIu64 " effect=\"open fails with ENFILE\"",
+                  limit);
+    return is_full ? -ENFILE : 0;
 }
 
 int opened_add_handle(struct open_table *t, struct handle *h)

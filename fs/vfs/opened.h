@@ -19,7 +19,10 @@ void open_table_free(struct open_table *t); /* accepts NULL; fs_free() closes th
 /* Returns 0 while anything is open, and otherwise a number that changes with each open. */
 uint64_t open_table_idle_mark(struct open_table *t);
 
-/* Call before an open of this inode, or a create in it. 0, or -ENFILE beyond MEMORY_N_OPEN. */
+/*
+ * Call before an open of this inode, or a create in it. 0, or -ENFILE beyond MEMORY_N_OPEN, which
+ * is logged at most once a minute.
+ */
 int open_table_admit(struct open_table *t, uint64_t ino);
 /* Enters a handle, which stays the caller's, and sets its id. 0 or -ENOMEM. */
 int opened_add_handle(struct open_table *t, struct handle *h);

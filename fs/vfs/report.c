@@ -27,10 +27,21 @@ static void add_dirty(struct json *j, struct span key, const struct file_status 
     json_end(j, '}');
 }
 
+static uint64_t count_open_dirs(struct fs *fs)
+{
+    uint64_t n = 0;
+
+    pthread_mutex_lock(&fs->open_lock);
+    for (struct list *l = fs->open_dirs.next; l != &fs->open_dirs; l = l->next)
+        n++;
+    pthread_mutex_unlock(&fs->open_lock);
+    return n;
+}
+
 struct file_usage report_files(struct fs *fs, struct json *dirty)
 {
     struct file_list all = file_list(fs, &(struct span){0});
-    struct file_usage u = {0};
+    struct file_usage u = {.n_open = count_open_dirs(fs)};
     unsigned n_named = 0;
 
     for (struct file *f; (f = file_next(&all)) != NULL;) {
@@ -175,7 +186,7 @@ void report_metrics(const struct report_source *src, struct buf *out)
                  src->fs->n_lock_keeps);
     prom_counter(out, "kvfs_lock_cache_drops_total", "Locks that emptied the metadata cache.",
                  src->fs->n_lock_drops);
-    prom_gauge(out, "kvfs_open_files", "Files that are open.", (double)u.n_open);
+    prom_gauge(out, "kvfs_open_files", "Files and directories that are open.", (double)u.n_open);
     prom_gauge(out, "kvfs_dirty_files", "Files with something that is not stored yet.",
                (double)u.n_dirty);
     prom_gauge(out, "kvfs_dirty_bytes", "Their sizes together.", (double)u.dirty_bytes);

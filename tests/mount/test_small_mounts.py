@@ -16,7 +16,7 @@ from failures.outages import await_calls, error_of, opened, outage, proceed, pro
 from failures.restarts import reload
 from host.cgroups import MemoryGroup
 from kvctl import kvctl
-from kvtest import Mount, need_fuse, not_on, soon, unavailable, unavailable_on_host, wait_until
+from kvtest import KVFS, Mount, need_fuse, not_on, soon, unavailable, unavailable_on_host, wait_until
 
 MIB = 1 << 20
 LIMIT_S = 120
@@ -298,3 +298,18 @@ def test_opens_beyond_the_limit_fail_and_create_nothing(node):
         files.pop().close()
         soon(lambda: error_of(os.listdir, m.path), 0)
         assert not (m.path / "new").exists()
+
+
+def test_a_mount_at_its_limit_of_opens_says_so_and_can_be_synced(node):
+    if resource.getrlimit(resource.RLIMIT_NOFILE)[0] < 9000:
+        unavailable("more descriptors")
+    with small_mount(node, "memory=64M", "writeback=60") as m, contextlib.ExitStack() as stack:
+        stack.enter_context(open(m.path / "log", "ab", 0)).write(b"line")
+        with pytest.raises(OSError, match=os.strerror(errno.ENFILE)):
+            for _ in range(8192):
+                stack.callback(os.close, os.open(m.path, os.O_DIRECTORY))
+        assert error_of(os.listdir, m.path) == errno.ENFILE
+        assert re.findall(r"too-many-open-files limit=(\d+)", m.log()) == ["8192"]
+        assert m.status()["files"]["n_open"] == 8192
+        subprocess.run([KVFS, "--sync", m.path], check=True)
+        assert node.http("GET", "/kv/log").body == b"line"
