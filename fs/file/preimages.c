@@ -122,7 +122,8 @@ static int preimage_has_code(struct caller *who, struct file *f, struct inode *i
 /* Code that is running would crash if its pages changed, and no lock orders its page faults. */
 int preimage_end_for_lock(struct caller *who, struct file *f, struct inode *in, enum lock_role role)
 {
-    int keeps = role == COMPANION_FILE && file_has_preimage(f, in) ? preimage_has_code(who, f, in) : 0;
+    int keeps =
+        role == COMPANION_FILE && file_has_preimage(f, in) ? preimage_has_code(who, f, in) : 0;
 
     if (keeps != 0)
         return keeps < 0 ? keeps : 0;

@@ -56,8 +56,8 @@ struct open_table {
     _Atomic uint64_t next_id;
     pthread_mutex_t lock; /* guards all below; innermost */
     struct hash_table by_id;
-    struct list texts;      /* oldest first */
-    uint64_t log_again_us;  /* no refusal is logged before this */
+    struct list texts;     /* oldest first */
+    uint64_t log_again_us; /* no refusal is logged before this */
 };
 
 static struct opened *opened_at(struct hash_link *link)
