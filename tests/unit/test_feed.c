@@ -58,6 +58,12 @@ static void on_idle(void *arg)
     ((struct fixture *)arg)->n_idle++;
 }
 
+static void on_probed(void *arg, struct hello_result *res)
+{
+    (void)arg;
+    assert_int_equal(res->err, 0);
+}
+
 static int setup_with(void **state, const char *query)
 {
     struct fixture *f = calloc(1, sizeof *f);
@@ -258,6 +264,77 @@ static void a_pause_of_the_process_loses_all_nodes_before_any_timer_fires(void *
     assert_false(health_feed_is_overdue(f->h.health, f->h.now_us));
     hand_run_until(&f->h, f->h.now_us + 2 * FEED_SILENT_US);
     assert_false(health_feed_is_overdue(f->h.health, f->h.now_us)); /* it follows none */
+}
+
+/* --- a backlog -------------------------------------------------------------------------------- */
+
+/* The node's response to a probe names its latest change. */
+static void probe(struct fixture *f, unsigned node, uint64_t life, uint64_t latest)
+{
+    struct hello_args args = {.node = node, .self = MESSAGE_NODE_NONE, .timeout_ms = 1000};
+    struct buf known = {0};
+
+    assert_non_null(client_hello(f->h.client, &args, on_probed, NULL));
+    hand_run(&f->h);
+    answer_add_known(&known, KNOWN_FEED, change_stamp(life, latest));
+    hand_answer(&f->h, hand_find(&f->h, MSG_HELLO, node),
+                (struct answer){.kind = ANS_HELLO, .n_known = 1, .known = buf_span(&known)}, 1);
+    buf_fini(&known);
+}
+
+/* Node 0's stream delivers these changes, 100 ms apart. The other nodes are idle. */
+static void trickle(struct fixture *f, uint64_t first, uint64_t last)
+{
+    for (uint64_t number = first; number <= last; number++) {
+        change(f, 0, number, "a", 1);
+        say(f, 1, 5, "");
+        say(f, 2, 5, "");
+        hand_run_until(&f->h, f->h.now_us + FEED_SILENT_US / 10);
+    }
+}
+
+static void a_node_whose_changes_come_a_second_late_is_lost_until_they_catch_up(void **state)
+{
+    struct fixture *f = *state;
+
+    greet_all(f);
+    probe(f, 0, LIFE, 20);
+    trickle(f, 6, 14);
+    assert_int_equal(f->n_false, 0);
+    trickle(f, 15, 15);
+    assert_int_equal(f->n_false, 1); /* the cache is emptied */
+    assert_int_equal(followed_us(f, 0), 0);
+
+    probe(f, 0, LIFE, 40);
+    trickle(f, 16, 39); /* it passes 20, but is no less late */
+    assert_int_equal(f->n_false, 1);
+    assert_int_equal(followed_us(f, 0), 0);
+    trickle(f, 40, 40);
+    assert_int_not_equal(followed_us(f, 0), 0);
+    assert_int_equal(f->n_changes, 35);
+    assert_int_equal(f->h.n_streams, N_NODES); /* none was opened again */
+}
+
+static void a_node_that_is_always_a_little_behind_counts(void **state)
+{
+    struct fixture *f = *state;
+
+    greet_all(f);
+    for (uint64_t number = 6; number < 56; number += 5) {
+        probe(f, 0, LIFE, number + 8);
+        trickle(f, number, number + 4);
+    }
+    assert_int_equal(f->n_false, 0);
+}
+
+static void a_position_from_another_run_of_the_node_is_no_backlog(void **state)
+{
+    struct fixture *f = *state;
+
+    greet_all(f);
+    probe(f, 0, LIFE + N_NODES, 1000);
+    trickle(f, 6, 30);
+    assert_int_equal(f->n_false, 0);
 }
 
 /* --- resuming --------------------------------------------------------------------------------- */
@@ -507,6 +584,9 @@ int main(void)
         TEST(a_lost_node_is_reported_even_if_the_others_cover_the_ring),
         TEST(a_silent_node_is_lost_after_a_second),
         TEST(a_pause_of_the_process_loses_all_nodes_before_any_timer_fires),
+        TEST(a_node_whose_changes_come_a_second_late_is_lost_until_they_catch_up),
+        TEST(a_node_that_is_always_a_little_behind_counts),
+        TEST(a_position_from_another_run_of_the_node_is_no_backlog),
         TEST(a_broken_connection_is_resumed_after_the_last_change),
         TEST(a_node_whose_connection_is_resumed_too_late_was_lost),
         TEST(a_node_that_catches_up_too_slowly_is_lost),

@@ -8,6 +8,10 @@
  * that came. If that succeeds before the silence has lasted too long, nothing was missed, and the
  * node has counted all the time.
  *
+ * Data alone does not show that a stream is keeping up. But each response to a probe (prober.h)
+ * names the node's latest change. A stream is *behind* until that has come, and this time counts as
+ * silence.
+ *
  * All nodes that count are in the feed's epoch. A node reports its next one as a gap, and counts
  * again when the feed is there too. The feed starts over whenever the process adopts a layout.
  */
@@ -55,7 +59,12 @@ struct follow {
     uint64_t opened_us;
     uint64_t gained_us; /* since when it counts */
     uint64_t came_us;   /* when the last bytes came, or it was opened */
-    uint64_t heard_us;  /* when the last bytes came while it was current */
+    uint64_t heard_us;  /* when the last bytes came while it was current, and not behind */
+    struct backlog {
+        uint64_t stamp;    /* of a change that the node has stored, but that has not come */
+        uint64_t since_us; /* 0: the stream is not known to be behind */
+        bool is_chronic;   /* the previous such change took longer than FEED_SILENT_US */
+    } behind;
     unsigned n_failed;  /* streams since one was current for a while */
     struct timer again; /* opens the next stream */
     struct timer silence;
@@ -452,6 +461,38 @@ static int take_lines(struct follow *fl)
     return 0;
 }
 
+static uint64_t stamp_of(const struct follow *fl)
+{
+    return change_stamp(fl->position.counter, fl->position.proposer);
+}
+
+/* False for a change from another life of the node. */
+static bool has_yet_to_come(const struct follow *fl, uint64_t stamp)
+{
+    return stamp != stamp_of(fl) && change_stamp_reaches(stamp, stamp_of(fl));
+}
+
+/* Awaits one change at a time. A filtered feed vouches for no cache, so it may lag. */
+static void review_backlog(struct follow *fl, uint64_t now)
+{
+    uint64_t latest;
+    bool was_late;
+
+    if (fl->feed->opts.query != NULL ||
+        (fl->behind.since_us != 0 && has_yet_to_come(fl, fl->behind.stamp)))
+        return;
+    was_late = fl->behind.since_us != 0 && now >= fl->behind.since_us + FEED_SILENT_US;
+    latest = health_get(fl->feed->health, fl->node).latest;
+    fl->behind = has_yet_to_come(fl, latest) ? (struct backlog){latest, now, was_late}
+                                             : (struct backlog){0};
+}
+
+static bool keeps_up(const struct follow *fl, uint64_t now)
+{
+    return fl->behind.since_us == 0 ||
+           (!fl->behind.is_chronic && now < fl->behind.since_us + FEED_SILENT_US);
+}
+
 static void on_data(struct stream *s, struct span bytes)
 {
     struct follow *fl = container_of(s, struct follow, stream);
@@ -468,12 +509,14 @@ static void on_data(struct stream *s, struct span bytes)
     }
     fl->came_us = now;
     if (fl->feed->opts.query == NULL)
-        health_note_feed(fl->feed->health, fl->node,
-                         change_stamp(fl->position.counter, fl->position.proposer));
+        health_note_feed(fl->feed->health, fl->node, stamp_of(fl));
     if (fl->greeted && fl->position.proposer >= fl->latest.proposer)
         fl->current = true;
-    if (fl->current) {
-        fl->heard_us = now;
+    review_backlog(fl, now);
+    if (!keeps_up(fl, now)) {
+        lose(fl);
+    } else if (fl->current) {
+        fl->heard_us = fl->behind.since_us != 0 ? fl->behind.since_us : now;
         set_deadline(fl->feed, now + FEED_SILENT_US);
         if (now >= fl->opened_us + AGAIN_MAX_US)
             fl->n_failed = 0;

@@ -75,7 +75,10 @@ struct feed_opts {
 
 #define FEED_QUERY_LEN_MAX 1024
 
-/* A node sends something at least every 250 ms; one that is silent for this long counts as lost. */
+/*
+ * A node sends something at least every 250 ms; one that is silent for this long counts as lost. So
+ * does one that takes this long to send a change that it has named in a response to a probe.
+ */
 #define FEED_SILENT_US 1000000u
 
 /* Creates a feed, which starts by itself. On the thread, or before it runs. 0 or -ENOMEM. */

@@ -425,6 +425,15 @@ void health_note_feed(struct health *h, unsigned node, uint64_t stamp)
     unlock(h);
 }
 
+void health_note_latest(struct health *h, unsigned node, uint64_t stamp)
+{
+    struct health_info *info = &lock_row(h, node)->info;
+
+    if (!change_stamp_reaches(info->latest, stamp))
+        info->latest = stamp;
+    unlock(h);
+}
+
 void health_set_feed_deadline(struct health *h, uint64_t deadline_us)
 {
     h->feed_deadline_us = deadline_us;

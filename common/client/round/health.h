@@ -43,6 +43,7 @@ struct health_info {
     bool wanted;     /* see health_want_probe() */
     uint64_t followed_us; /* monotonic: the feed has followed it ever since (feed.h); 0: no */
     uint64_t feed_stamp;  /* change_stamp() of the last line that the feed has applied */
+    uint64_t latest;      /* the newest KNOWN_FEED in its responses */
     uint64_t departure;   /* the newest KNOWN_DEPARTURE in its responses */
     uint64_t asked_us;    /* monotonic: when the last request that got one was sent */
     uint32_t epoch;       /* of its layout, by its answers */
@@ -136,6 +137,7 @@ void health_sent(struct health *h, unsigned node); /* counts a request */
 /* Notes since when the feed follows the node; 0: no longer. */
 void health_follow(struct health *h, unsigned node, uint64_t since_us);
 void health_note_feed(struct health *h, unsigned node, uint64_t stamp);
+void health_note_latest(struct health *h, unsigned node, uint64_t stamp); /* a KNOWN_FEED */
 /* Sets by when the feed will have heard from a node again, or lost them all; 0: it follows none. */
 void health_set_feed_deadline(struct health *h, uint64_t deadline_us);
 /* True if that has passed, as after a pause of the process: nothing that is cached is valid. */

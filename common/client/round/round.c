@@ -717,11 +717,13 @@ static void leg_tell_health(struct leg *leg, size_t answer_len)
     struct client *c = leg->round->c;
     uint64_t now = transport_now_us(c->opts.transport);
     bool large = leg_stored_len(leg) + answer_len > LARGE_CALL || leg->call.held;
-    uint64_t departure, serial;
+    uint64_t departure, latest, serial;
 
     leg_begun(leg, now);
     if (leg->err == 0 && answer_find_known(&leg->ans, KNOWN_DEPARTURE, &departure))
         health_note_departure(c->opts.health, leg->node, leg->sent_us, departure);
+    if (leg->err == 0 && answer_find_known(&leg->ans, KNOWN_FEED, &latest))
+        health_note_latest(c->opts.health, leg->node, latest);
     if (leg->err == 0 && answer_find_known(&leg->ans, KNOWN_QUOTAS, &serial))
         health_note_quotas(c->opts.health, serial);
     if (leg->err == 0 && c->opts.fence != NULL && !leg->call.held)
