@@ -39,6 +39,16 @@ def runs(phases, tests):
     return dict(found)
 
 
+def with_one_seed(variables):
+    """KVTEST_SEED has replaced SEED, and four variables that 0.8.0 always set to 1."""
+    variables = dict(variables)
+    for name in "NEMESIS_SEED", "BANK_SEED", "RENAME_SEED", "DISK_SEED":
+        assert variables.pop(name, 1) == 1
+    if "SEED" in variables:
+        variables["KVTEST_SEED"] = variables.pop("SEED")
+    return variables
+
+
 def test_each_test_runs_in_a_tier_or_only_on_request(tests):
     covered = {label.partition("/")[2] for label in runs([*plan.default(), *tiers.both()], tests)}
     assert set(tests) - covered == set(plan.ON_REQUEST)
@@ -54,7 +64,8 @@ def test_each_run_of_the_undivided_ci_belongs_to_a_tier_or_repeats_one_under_asa
                                                   cwd=tmp_path))
     now, first = runs([*plan.default(), *tiers.both()], tests), runs(tiers.first(), tests)
     lost = []
-    for name, test, variables in old_runs:
+    for name, test, old_variables in old_runs:
+        variables = with_one_seed(old_variables)
         if name == "plain" and plan.matches(test, ("fuzz/*", *plan.UPGRADES, plan.DOWNLOAD)):
             continue  # that build had no fuzzers, and that plan does not know of newer tests with a release's programs
         if name == "upgrade":  # from 0.7.0, whose cases are now selected by its name

@@ -29,7 +29,8 @@ ROLLING_UPGRADES = tests_of("compat", "upgrade reload")
 FROM_EARLIER = {
     "0.7.0": tests_of("compat", """backup_record old_bugs upgrade reload reload_csi reload_volumes contention
                                 new_archives offsite_backups"""),  # the last without off-site backups
-    "0.8.0": tests_of("compat", "deltas reload_preimages offsite_backups"),  # the last without deltas, pre-images and job records
+    # The last without deltas, pre-images and job records.
+    "0.8.0": tests_of("compat", "deltas reload_preimages offsite_backups"),
 }
 ONLY_EARLIER = tests_of("compat", "backup_record old_bugs deltas")
 EXPLORER_MODES = {"behind": ("behind", 4), "hard": ("hard", 2), "restart": ("restart", 2),
