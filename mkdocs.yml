@@ -66,6 +66,8 @@ nav:
       - operations/disasters.md
   - Internals:
       - internals/architecture.md
+      - internals/tour.md
+      - internals/guarantees.md
       - internals/registers.md
       - internals/transfers.md
       - internals/names.md
