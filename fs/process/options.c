@@ -454,7 +454,7 @@ static const struct cli_option permissions[] = {
     {.name = "allow_root", .set = pass_switch, BOOL(allow_root),
      .help = "Let root use the mount as well as the mounting user."},
     {.name = "allow_idmap", .set = set_switch, BOOL(allow_idmap),
-     .help = "Allow [ID-mapped mounts](../guide/mount.md#id-mapped-mounts), for containers with "
+     .help = "Allow [ID-mapped mounts](../guide/limits.md#id-mapped-mounts), for containers with "
              "user namespaces.",
      .details = "Needs Linux 6.12, and `allow_other` or `default_permissions`."},
     {.name = "default_permissions", .set = pass_switch, BOOL(default_permissions),

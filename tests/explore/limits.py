@@ -102,7 +102,7 @@ def exchange_of_trees(x, f):
     return refused(f, "EINVAL") and x.step.name == "exchange" and all(x.may_have_entries(key) for key in f.keys)
 
 
-@limit("guide/mount.md", "If two mounts create a file and a directory of one name at once, both may succeed")
+@limit("guide/limits.md", "If two mounts create a file and a directory of one name at once, both may succeed")
 def file_beside_directory(x, f):
     return f.what == "files beside a directory of their name"
 

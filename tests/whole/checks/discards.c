@@ -80,7 +80,7 @@ static bool is_explained_at_once(const struct session *s, const struct loss *los
     switch (loss->cause) {
     case LOSS_LOCK_REVOKED: /* a mount that stops gives its locks up */
         return may_have_lost_lease(s->seat, s->started_us) || s->state != SESSION_MOUNTED;
-    case LOSS_FILE_REPLACED: /* mount.md, A node's response is lost: it "can be inconclusive" */
+    case LOSS_FILE_REPLACED: /* limits.md, A node's response is lost: it "can be inconclusive" */
         return file_has_met(file, FILE_OVERWRITTEN, s, s->started_us) ||
                name_may_be_taken(file, s) || has_failed_to_remove(s, file) ||
                (may_have_lacked_quorum(s->seat, s->started_us) &&

@@ -209,7 +209,7 @@ static bool precedes(const struct change *a, const struct change *b)
            (a->by != NULL && a->by == b->by && a->shown_us < b->begun_us);
 }
 
-/* mount.md, In a container: "An unlock can publish another program's unfinished overwrite". */
+/* limits.md, In a container: "An unlock can publish another program's unfinished overwrite". */
 static bool may_be_split(const struct change *c)
 {
     return c->by != NULL && c->by->seat->kernel.hides_callers && c->by->has_locked;
@@ -273,7 +273,7 @@ static const struct change *find_split(const struct register_model *r, const str
 }
 
 /*
- * mount.md, In a container: a reader "may switch to the new contents [...] if any program takes a
+ * limits.md, In a container: a reader "may switch to the new contents [...] if any program takes a
  * lock". Returns the change that it has begun to read, if another mount has overwritten that since.
  */
 static const struct change *find_abandoned(const struct register_model *r, const struct view *v,
@@ -349,7 +349,7 @@ static bool may_be_overtaken(const struct log_model *l, const struct change *own
 }
 
 /*
- * mount.md, A program reads its own mount's appends: if "the flush fails", or "waits for a very
+ * limits.md, A program reads its own mount's appends: if "the flush fails", or "waits for a very
  * large append", the reader finds them at the end, and "they move to a later offset".
  */
 static bool may_have_moved(const struct log_model *l, const struct view *v)

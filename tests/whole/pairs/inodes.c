@@ -158,7 +158,7 @@ static void meet_on(struct program *other, struct session *s, struct subject_fil
 
 /*
  * The mount itself moves an open file's data, by a link that it removes again. Others then use that
- * name so often that the note of the move is lost (mount.md, Rare exceptions).
+ * name so often that the note of the move is lost (limits.md, Rare exceptions).
  */
 static void idle_after_own_link(struct program *other, struct session *s)
 {

@@ -202,7 +202,7 @@ void overwrite_open_files(struct program *checker)
             chance(500) ? poll_end(&f, &f.reader) : require_old(&f);
         if (chance(400))
             read_again_and_again(&f);
-        else if (where == ON_HOST && chance(300)) /* mount.md, In a container */
+        else if (where == ON_HOST && chance(300)) /* limits.md, In a container */
             pause_beside_others(&f);
         else if (where == ON_HOST && chance(250))
             link_after_replacement(&f);

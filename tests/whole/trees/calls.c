@@ -6,7 +6,7 @@
 #include "tests/whole/trees/tree.h"
 
 #define NAME_TIMEOUT_US (61 * VT_S) /* caching.md: before Linux 6.2 */
-#define OLD_PATH_US (2 * VT_S)      /* mount.md: "within two seconds at worst" */
+#define OLD_PATH_US (2 * VT_S)      /* limits.md: "within two seconds at worst" */
 
 /* --- results --- */
 
@@ -187,7 +187,7 @@ bool is_path_current(const struct tree *t, unsigned place)
            (place == 0 || is_path_current(t, parent_of(place)));
 }
 
-/* mount.md, The old path: "`stat` may show the old file". old_paths.c checks the other calls. */
+/* limits.md, The old path: "`stat` may show the old file". old_paths.c checks the other calls. */
 bool may_walk_astray(const struct tree *t, unsigned place)
 {
     while (place > 0) {

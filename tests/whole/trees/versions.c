@@ -77,7 +77,7 @@ bool is_current(const struct version *newest, struct observer o)
 struct bounds {
     size_t size_min, size_max;
     size_t zeros_from;   /* limits.md: a read that meets a truncation "may return zeros" */
-    size_t placed_until; /* mount.md, A program reads its own mount's appends: "they move" */
+    size_t placed_until; /* limits.md, A program reads its own mount's appends: "they move" */
 };
 
 static struct bounds bounds_of(const struct choice *w)
@@ -137,7 +137,7 @@ bool choice_has_bytes(const struct choice *w, size_t offset, size_t len, struct 
     return true;
 }
 
-/* limits.md: "Only appends are atomic"; mount.md, Very large appends. */
+/* limits.md: "Only appends are atomic", and Very large appends. */
 static bool is_half_written(const struct version *v, struct span bytes)
 {
     struct contents old = v->older->bytes;

@@ -95,7 +95,7 @@ static void append_line(struct logs *l, unsigned i, struct descriptor *d)
         check_one(l, i, p);
 }
 
-/* mount.md, Very large appends: one may be split if it "takes over 10 s", in a container 2 s. */
+/* limits.md, Very large appends: one may be split if it "takes over 10 s", in a container 2 s. */
 static uint64_t whole_for_us(const struct program *p)
 {
     return (p->session->seat->kernel.hides_callers ? 2 : 10) * VT_S;

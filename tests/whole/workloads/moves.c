@@ -69,7 +69,7 @@ static bool sees_all(const struct moving *m, const struct program *p)
 }
 
 /*
- * mount.md, The old path: a call "can fail with `ESTALE` if it meets two renames [...] The first
+ * limits.md, The old path: a call "can fail with `ESTALE` if it meets two renames [...] The first
  * may be an earlier one, if this is the thread's first call in that directory since". This checks
  * the latest call, on name i.
  */

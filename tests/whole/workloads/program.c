@@ -92,7 +92,7 @@ bool succeeded(const struct program *p, int err)
 }
 
 /*
- * mount.md, The old path: "If kvfs cannot inspect the caller, a call may fail with `ESTALE`".
+ * limits.md, The old path: "If kvfs cannot inspect the caller, a call may fail with `ESTALE`".
  * limits.md: the two seconds for that count from the end of an outage.
  */
 bool may_be_misled(const struct program *p, const char *key, int err)

@@ -15,7 +15,7 @@
 #include "tests/whole/checks/history.h"
 
 #define KEY_CAP 128U
-#define OLD_PATH_US (2 * VT_S) /* mount.md: a mount forgets an old path "within two seconds" */
+#define OLD_PATH_US (2 * VT_S) /* limits.md: a mount forgets an old path "within two seconds" */
 
 struct key {
     char text[KEY_CAP];

@@ -52,7 +52,7 @@ static int take_by_put(struct program *p, const char *key)
     return err;
 }
 
-/* mount.md, Two clients race: "a file and a directory of one name" may both succeed. */
+/* limits.md, Two clients race: "a file and a directory of one name" may both succeed. */
 static void step(void *model, struct program *p)
 {
     struct contest *c = model;
