@@ -545,6 +545,29 @@ static void the_byte_that_extends_the_kernels_file_keeps_its_offset(void **state
     mounted_close(&w->a, reader);
 }
 
+/* After a reply has raised the size, Linux zeroes what later appends have put into that page. */
+static void a_reader_learns_the_size_of_a_direct_append_by_a_notification(void **state)
+{
+    struct world *w = *state;
+    struct handle *writer = append_under_kernel(w, 2);
+    struct handle *reader = mounted_open(&w->a, "f", O_RDONLY, NULL);
+    uint64_t id = file_inode(reader->file)->id;
+    unsigned n_drops;
+    struct stat st;
+
+    mounted_write(&w->a, writer, 1, "ab");
+    assert_int_equal(fs_getattr(w->a.fs, &w->a.root, id, NULL, &st), 0);
+    assert_true(file_status(writer->file).dirty);
+    assert_int_equal(fs_getattr(w->a.fs, &w->a.root, id, reader, &st), 0);
+    assert_int_equal(kernel.size, 3);
+    assert_int_equal(kernel.last_byte, 'b');
+    n_drops = kernel.n_drops;
+    assert_int_equal(fs_getattr(w->a.fs, &w->a.root, id, reader, &st), 0);
+    assert_int_equal(kernel.n_drops, n_drops);
+    mounted_close(&w->a, writer);
+    mounted_close(&w->a, reader);
+}
+
 /* Linux would otherwise cache the reply to a GETATTR that the fallocate has overtaken. */
 static void a_fallocate_that_keeps_the_size_outdates_earlier_attributes(void **state)
 {
@@ -1051,6 +1074,7 @@ int main(void)
         TEST(an_open_shows_what_has_overwritten_a_queued_file),
         TEST(a_reader_gets_its_mounts_appends_at_their_final_offsets),
         TEST(the_byte_that_extends_the_kernels_file_keeps_its_offset),
+        TEST(a_reader_learns_the_size_of_a_direct_append_by_a_notification),
         TEST(a_fallocate_that_keeps_the_size_outdates_earlier_attributes),
         TEST(an_open_does_not_trust_pages_that_are_getting_a_false_last_byte),
         TEST(the_last_thread_drops_pages_if_another_can_take_its_place),
