@@ -487,6 +487,44 @@ static void on_written(void *arg, struct write_result *res)
     on_done(arg, res->err, &res->why);
 }
 
+static void on_asked(void *arg, struct ask_result *res)
+{
+    on_done(arg, res->err, &res->why);
+}
+
+static void a_cut_leaves_out_a_write_that_only_a_minority_has(void **state)
+{
+    (void)state;
+    planted = HONEST;
+    for (unsigned node = 0; node < 3; node++) {
+        struct run run = {.sim = sim_new_steady(3, 3)};
+        struct client *c = sim_client_start(run.sim, 2000)->client;
+        struct write_args write = {.key = span_str("a"), .edit = make_open, .ctx = &write.key};
+        struct message accept = {.kind = MSG_ACCEPT, .key = write.key};
+        struct ask_args ask = {.node = node, .m = &accept};
+        struct cut_range all = {0};
+        struct cut_page page = {0};
+        struct ballot chosen;
+        struct cut *cut;
+
+        assert_int_equal(await(&run, client_write(c, &write, on_written, &run)), 0);
+        sim_drain(run.sim);
+        accept.record.version = chosen = sim_disk_version(run.sim->nodes[node].disk, write.key);
+        accept.record.version.counter++;
+        assert_int_equal(await(&run, client_ask(c, &ask, on_asked, &run)), 0);
+        assert_true(ballot_cmp(sim_disk_version(run.sim->nodes[node].disk, write.key), chosen) > 0);
+
+        assert_int_equal(await(&run, cut_open(c, (struct span){0}, &cut, on_done, &run)), 0);
+        assert_int_equal(await(&run, cut_list(cut, &all, &page, on_done, &run)), 0);
+        assert_int_equal(page.n, 1);
+        assert_int_equal(ballot_cmp(page.rows[0].rec.rec.version, chosen), 0);
+        cut_page_fini(&page);
+        cut_free(cut);
+        sim_drain(run.sim);
+        sim_free(run.sim);
+    }
+}
+
 static void note_unreadable(void *names, struct span key, const struct err *why)
 {
     (void)why;
@@ -542,6 +580,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(nodes_resume_by_themselves),
         cmocka_unit_test(a_distant_node_is_a_spare_for_one_that_dies),
         cmocka_unit_test(a_client_that_is_too_distant_is_told_so),
+        cmocka_unit_test(a_cut_leaves_out_a_write_that_only_a_minority_has),
         cmocka_unit_test(a_snapshot_can_leave_out_records_that_most_replicas_have_lost),
         cmocka_unit_test(a_cut_keeps_its_values_while_it_is_open),
         cmocka_unit_test(each_cut_is_one_instant_amid_faults),

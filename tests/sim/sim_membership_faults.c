@@ -507,6 +507,111 @@ static void a_wiped_sole_founder_rejoins_with_a_slow_clock(void **state)
     assert_true(script_fini(&sc, stderr));
 }
 
+static void assert_has_not_spread(struct script *sc, struct ballot version)
+{
+    for (const char *node = "BCDEF"; *node != '\0'; node++)
+        assert_int_not_equal(ballot_cmp(script_version(sc, *node), version), 0);
+}
+
+static void a_move_restores_no_record_of_a_minority(void **state)
+{
+    struct ballot beaten;
+    struct script sc;
+
+    (void)state;
+    fault = HONEST;
+    script_init(&sc, (struct sim_opts){.n_nodes = 3});
+    script_do(&sc, HISTORY_SET, "ABC");
+    half_write(&sc, "AB", "A");
+    beaten = script_version(&sc, 'A');
+    change(&sc, "DEF", 3, LAYOUT_MOVING);
+    assert_has_not_spread(&sc, beaten);
+    script_repair(&sc, 'A');
+    assert_has_not_spread(&sc, beaten);
+    advance(&sc, LAYOUT_STABLE);
+    script_do(&sc, HISTORY_READ, "DEF");
+    assert_true(script_fini(&sc, stderr));
+}
+
+static void moving_begins_only_when_all_joining_nodes_vote(void **state)
+{
+    struct script sc;
+    struct rule *mute;
+
+    (void)state;
+    fault = HONEST;
+    script_init(&sc, (struct sim_opts){.n_nodes = 3});
+    mute = script_rule(&sc, (struct rule){.from = "D", .fate = SIM_RESET});
+    change(&sc, "ABD", 3, LAYOUT_JOINING);
+    held_phase = LAYOUT_MOVING;
+    sim_run(sc.sim, 20 * SECOND_US);
+    assert_int_equal(sc.sim->layout->phase, LAYOUT_JOINING);
+    mute->fate = SIM_DELIVER;
+    advance(&sc, LAYOUT_STABLE);
+    assert_true(script_fini(&sc, stderr));
+}
+
+/* A move does not wait for a dead node as such. */
+static void moving_ends_only_when_a_new_majority_has_copied(void **state)
+{
+    struct script sc;
+    struct rule *delay;
+
+    (void)state;
+    fault = HONEST;
+    script_init(&sc, (struct sim_opts){.n_nodes = 3});
+    script_do(&sc, HISTORY_SET, "ABC");
+    change(&sc, "DEF", 3, LAYOUT_JOINING);
+    delay = script_rule(&sc, (struct rule){.from = "EF", .kinds = KIND(KEYS), .fate = SIM_HOLD});
+    advance(&sc, LAYOUT_MOVING);
+    stop_nodes(&sc, "EF");
+    held_phase = LAYOUT_CLEANUP;
+    sim_run(sc.sim, 20 * SECOND_US);
+    assert_int_equal(sc.sim->layout->phase, LAYOUT_MOVING);
+    delay->fate = SIM_DELIVER;
+    start(&sc, "E");
+    advance(&sc, LAYOUT_CLEANUP);
+    start(&sc, "F");
+    script_do(&sc, HISTORY_READ, "EF");
+    assert_true(script_fini(&sc, stderr));
+}
+
+static struct buf known;
+
+/* In their responses to polls, the other nodes know of a newer store of D. */
+static void outdate_in_polls(struct exchange *x)
+{
+    const struct sim_node *d = script_node(x->script, 'D');
+
+    exchange_serve(x, x->node);
+    if (x->answer.kind != ANS_HELLO || x->request.node != MESSAGE_NODE_NONE || x->node == d)
+        return;
+    buf_clear(&known);
+    answer_add_known(&known, d->index, replica_incarnation(d->replica) + 2);
+    x->answer.n_known = 1;
+    x->answer.known = buf_span(&known);
+}
+
+static void the_report_of_a_lost_store_ends_no_phase(void **state)
+{
+    struct script sc;
+
+    (void)state;
+    fault = HONEST;
+    script_init(&sc, (struct sim_opts){.n_nodes = 3});
+    script_do(&sc, HISTORY_SET, "ABC");
+    change(&sc, "ABD", 3, LAYOUT_MOVING);
+    sc.lie = outdate_in_polls;
+    sim_run(sc.sim, 3 * SECOND_US); /* earlier polls end */
+    held_phase = LAYOUT_STABLE;
+    sim_run(sc.sim, 20 * SECOND_US);
+    assert_int_equal(sc.sim->layout->phase, LAYOUT_MOVING);
+    sc.lie = NULL;
+    buf_fini(&known);
+    advance(&sc, LAYOUT_STABLE);
+    assert_true(script_fini(&sc, stderr));
+}
+
 #define PLANTED(fault, script, n_nodes, symptom)                                                   \
     {                                                                                              \
 #fault, only_the_fault_fails, NULL, NULL, &(struct planted)                                \
@@ -535,6 +640,10 @@ int main(int argc, char **argv)
         PLANTED(LAYOUT_BY_MINORITY, rival_proposals, 3, "two layouts"),
         PLANTED(LAYOUT_BY_BOTH_RINGS, abort_after_the_new_nodes_died, 3, "stuck"),
         cmocka_unit_test(random_schedules_reveal_a_missing_majority),
+        cmocka_unit_test(a_move_restores_no_record_of_a_minority),
+        cmocka_unit_test(moving_begins_only_when_all_joining_nodes_vote),
+        cmocka_unit_test(moving_ends_only_when_a_new_majority_has_copied),
+        cmocka_unit_test(the_report_of_a_lost_store_ends_no_phase),
         cmocka_unit_test(a_wiped_sole_founder_rejoins_with_a_slow_clock),
     };
 

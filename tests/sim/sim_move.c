@@ -493,12 +493,11 @@ static void after_a_kill_at_any_step_an_exchange_has_lost_neither_directory(void
 }
 
 /* Another client takes the move over, and then makes a new directory of the old name. */
-static void a_mover_that_wakes_up_late_succeeds_and_disturbs_nothing(void **state)
+static void sweep_pauses(bool deletes_moved_file, const char *keys_if_taken_over)
 {
     unsigned n_taken_over = 0;
     bool stopped = true;
 
-    (void)state;
     for (unsigned n = 1; stopped; n++) {
         struct sim_client *cl = plant_tree(1, SIM_FORMAT_3, false);
         struct stopper s = {.n_left = n, .pause_us = 5000000};
@@ -512,14 +511,24 @@ static void a_mover_that_wakes_up_late_succeeds_and_disturbs_nothing(void **stat
             n_taken_over++;
             put(cl, "a/", 50);
             put(cl, "a/f", 51);
+            if (deletes_moved_file)
+                put(cl, "b/x/f", 0);
         }
         while (!o.done)
             sim_step(cl->sim);
         assert_int_equal(o.err, 0);
-        assert_string_equal(keys_of(cl), moved ? "a/ a/f " MOVED_KEYS : MOVED_KEYS);
+        assert_string_equal(keys_of(cl), moved ? keys_if_taken_over : MOVED_KEYS);
         sim_free(cl->sim);
     }
     assert_true(n_taken_over > 20);
+}
+
+static void a_mover_that_wakes_up_late_succeeds_and_disturbs_nothing(void **state)
+{
+    (void)state;
+    sweep_pauses(false, "a/ a/f " MOVED_KEYS);
+    /* With its target free, only the version keeps the new a/f from being renamed. */
+    sweep_pauses(true, "a/ a/f b/ b/f b/x/ b/x/s/ b/x/s/f b/x/s/t/ b/x/s/t/f c/ c/f");
 }
 
 /* Another client withdraws the claim, after which the mover may still reserve the empty target. */

@@ -514,17 +514,23 @@ static const char *drop_tombstone_of_target(void)
     return run.violation;
 }
 
+/* Renames other files to name 1, until that has dropped its first receipt. */
+static void push_out_receipt(struct run *run)
+{
+    for (unsigned i = 0; i < 2 * RECEIPTS_MAX; i++) {
+        run->actors[1].client = sim_client_start(run->sim, 5000); /* knows of no earlier rename */
+        perform(&run->actors[1], CREATE, 2, 0);
+        perform(&run->actors[1], RENAME_OVER, 2, 1);
+    }
+    require(run, run->n_failed == 0, "a rename failed");
+}
+
 static const char *overflow_receipts_of_target(void)
 {
     struct run run;
 
     rename_and_die(&run);
-    for (unsigned i = 0; i < 2 * RECEIPTS_MAX; i++) {
-        run.actors[1].client = sim_client_start(run.sim, 5000); /* knows of no earlier rename */
-        perform(&run.actors[1], CREATE, 2, 0);
-        perform(&run.actors[1], RENAME_OVER, 2, 1);
-    }
-    require(&run, run.n_failed == 0, "a rename failed");
+    push_out_receipt(&run);
     run_end(&run);
     return run.violation;
 }
@@ -539,6 +545,70 @@ static void an_intent_does_not_outlive_its_receipt(void **state)
     assert_non_null(overflow_receipts_of_target());
     planted = RECEIPT_UNCONFIRMED;
     assert_non_null(drop_tombstone_of_target());
+}
+
+struct slow_reader {
+    struct sim_tap tap;
+    const struct sim_client *client;
+};
+
+static enum sim_fate hold_reads_of_target(struct sim_tap *tap, const struct sim_client *from,
+                                          unsigned node, const struct message *m, bool is_answer)
+{
+    bool is_slow = from == container_of(tap, struct slow_reader, tap)->client;
+
+    (void)node;
+    return is_slow && !is_answer && span_eq(m->key, span_str(names[1])) ? SIM_HOLD : SIM_DELIVER;
+}
+
+/* The reader meets a committed intent, but reaches the target only after its receipt is gone. */
+static void a_reader_that_finds_no_receipt_reads_the_source_again(void **state)
+{
+    struct read_args args = {.key = span_str(names[0])};
+    struct slow_reader reader = {.tap.route = hold_reads_of_target};
+    struct look look = {0};
+    struct run run;
+
+    (void)state;
+    planted = READS_CLEAR_NOTHING;
+    rename_and_die(&run);
+    reader.client = sim_client_start(run.sim, 20000);
+    run.sim->tap = &reader.tap;
+    assert_non_null(client_read(reader.client->client, &args, on_looked, &look));
+    sim_run(run.sim, 10000);
+    assert_true(reader.client->n_held > 0);
+    push_out_receipt(&run);
+    assert_false(look.done);
+    run.sim->tap = NULL;
+    for (unsigned node = 0; node < run.sim->opts.n_nodes; node++)
+        sim_client_release(reader.client, node, SIM_DELIVER);
+    while (!look.done)
+        sim_step(run.sim);
+    assert_int_equal(look.file, 0);
+    run_end(&run);
+    assert_null(run.violation);
+}
+
+/* Each rename claims the other's target. A writer that waits for a receipt does so for 0.5 s. */
+static void of_two_crossing_renames_one_aborts_the_other_at_once(void **state)
+{
+    struct run run;
+
+    (void)state;
+    planted = HONEST;
+    run_init(&run, 1, 5000);
+    run.sim->net.delay_us = 20;
+    perform(&run.actors[0], CREATE, 0, 0);
+    perform(&run.actors[1], CREATE, 1, 0);
+    run.actors[0].n_left = run.actors[1].n_left = 1;
+    run.n_busy = 2;
+    begin_action(&run.actors[0], RENAME_OVER, 0, 1);
+    begin_action(&run.actors[1], RENAME_OVER, 1, 0);
+    await_actors(&run);
+    assert_int_equal(run.n_renamed, 2);
+    assert_in_range(run.sim->now_us - run.actors[0].began_us, 0, 250000);
+    run_end(&run);
+    assert_null(run.violation);
 }
 
 /* With a fixed delay, elapsed time counts round trips. */
@@ -588,6 +658,8 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_rename_takes_three_rounds_and_delays_no_successor),
         cmocka_unit_test(a_frozen_replica_delays_each_prepare_by_one_hedge_at_most),
         cmocka_unit_test(an_intent_does_not_outlive_its_receipt),
+        cmocka_unit_test(a_reader_that_finds_no_receipt_reads_the_source_again),
+        cmocka_unit_test(of_two_crossing_renames_one_aborts_the_other_at_once),
         cmocka_unit_test(crossing_renames_and_chains_all_complete),
         cmocka_unit_test(each_file_has_exactly_one_name_after_faults),
         cmocka_unit_test(each_file_has_exactly_one_name_after_changes),

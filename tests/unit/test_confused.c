@@ -105,6 +105,24 @@ static void an_answer_to_another_kind_of_request_counts_for_nothing(void **state
     assert_int_equal(f->n_done, 0);
 }
 
+/* A node names the incarnations of its peers, but never its own. */
+static void a_response_through_a_wrong_address_does_not_count(void **state)
+{
+    struct fixture *f = *state;
+    struct buf known = {0};
+
+    client_read(f->h.client, &(struct read_args){.key = span_str("k")}, on_read, f);
+    hand_answer(&f->h, 0, (struct answer){.kind = ANS_STATE}, 1);
+    answer_add_known(&known, f->h.calls[1]->node, 1); /* as the first node would respond */
+    hand_answer(&f->h, 1,
+                (struct answer){.kind = ANS_STATE, .n_known = 1, .known = buf_span(&known)}, 1);
+    buf_fini(&known);
+    assert_int_equal(f->n_done, 0);
+    hand_answer(&f->h, 2, (struct answer){.kind = ANS_STATE}, 1);
+    assert_int_equal(f->n_done, 1);
+    assert_int_equal(f->err, 0);
+}
+
 static void a_dead_node_does_not_hide_that_the_others_deny_access(void **state)
 {
     struct fixture *f = *state;
@@ -214,6 +232,8 @@ int main(void)
     static const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(an_answer_to_another_kind_of_request_counts_for_nothing,
                                         setup, teardown),
+        cmocka_unit_test_setup_teardown(a_response_through_a_wrong_address_does_not_count, setup,
+                                        teardown),
         cmocka_unit_test_setup_teardown(a_dead_node_does_not_hide_that_the_others_deny_access,
                                         setup, teardown),
         cmocka_unit_test_setup_teardown(a_pinned_read_goes_on_until_someone_brings_the_bytes, setup,

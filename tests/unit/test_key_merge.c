@@ -161,6 +161,25 @@ static void a_node_that_fails_ends_the_merge_and_is_named(void **state)
     assert_non_null(strstr(why->msg, "refused"));
 }
 
+static void a_page_of_a_lost_store_ends_the_merge(void **state)
+{
+    struct fixture *f = *state;
+    struct answer last = {.kind = ANS_KEYS};
+    struct buf known = {0};
+    const struct err *why;
+
+    merge_two(f);
+    assert_result(f, -EAGAIN);
+    hand_answer(&f->h, hand_find(&f->h, MSG_KEYS, 1), last, 5);
+    answer_add_known(&known, 1, 7);
+    last.n_known = 1;
+    last.known = buf_span(&known);
+    hand_answer(&f->h, hand_find(&f->h, MSG_KEYS, 2), last, 5);
+    buf_fini(&known);
+    assert_result(f, -ESTALE);
+    assert_int_equal(key_merge_failed(f->m, &why), 1);
+}
+
 static void a_page_that_leads_nowhere_is_an_error_and_no_endless_loop(void **state)
 {
     struct fixture *f = *state;
@@ -198,6 +217,7 @@ int main(void)
             teardown),
         cmocka_unit_test_setup_teardown(a_node_that_fails_ends_the_merge_and_is_named, setup,
                                         teardown),
+        cmocka_unit_test_setup_teardown(a_page_of_a_lost_store_ends_the_merge, setup, teardown),
         cmocka_unit_test_setup_teardown(a_page_that_leads_nowhere_is_an_error_and_no_endless_loop,
                                         setup, teardown),
         cmocka_unit_test_setup_teardown(closing_in_the_middle_waits_for_what_is_under_way, setup,

@@ -521,6 +521,35 @@ static void a_failed_rmdir_leaves_the_attributes_although_another_mount_was_firs
     buf_fini(&label);
 }
 
+static void move_directory(void *arg)
+{
+    struct mounted *b = arg;
+
+    assert_int_equal(look(b, 1, "d", &(struct fs_entry){0}), 0);
+    assert_int_equal(fs_rename(b->fs, &b->root, 1, "d", 1, "e", 0), 0);
+}
+
+/* Another mount makes the whole move before the n-th round of the creation. */
+static void a_key_that_is_stored_after_a_move_follows_its_directory(void **state)
+{
+    for (unsigned n = 0;; n++) {
+        struct world *w = *state;
+        struct fs_entry dir, e;
+
+        assert_int_equal(fs_mkdir(w->a.fs, &w->a.root, 1, "d", 0777, &dir), 0);
+        testbed_before_round(w->bed, n, move_directory, &w->b);
+        assert_int_equal(fs_symlink(w->a.fs, &w->a.root, "target", dir.id, "new", &e), 0);
+        if (testbed_cancel_before_round(w->bed)) {
+            assert_true(n >= 2);
+            return;
+        }
+        assert_true(is_stored(w, "e/new"));
+        assert_false(is_stored(w, "d/new"));
+        assert_int_equal(mounts_teardown(state), 0);
+        assert_int_equal(mounts_setup(state), 0);
+    }
+}
+
 static void take_marker_and_overwrite(void *bed)
 {
     testbed_delete(bed, "d/");
@@ -583,6 +612,7 @@ int main(void)
             mounts_setup_one_node, mounts_teardown),
         TEST(a_withdrawn_key_is_stored_again_if_rmdir_has_seen_it_and_failed),
         TEST(a_failed_rmdir_leaves_the_attributes_although_another_mount_was_first),
+        TEST(a_key_that_is_stored_after_a_move_follows_its_directory),
         TEST(a_key_that_another_client_has_overwritten_is_not_withdrawn),
         TEST(in_a_sticky_directory_a_user_cannot_delete_what_has_replaced_their_file),
     };

@@ -376,6 +376,36 @@ static void a_reservation_expires_counting_from_its_prepare(void **state)
     assert_int_equal(append(f, f->us), 2);
 }
 
+struct accept_watch {
+    struct sim_tap tap;
+    uint32_t budget_ms; /* of the last ACCEPT */
+};
+
+static enum sim_fate note_budget(struct sim_tap *tap, const struct sim_client *from, unsigned node,
+                                 const struct message *m, bool is_answer)
+{
+    (void)from, (void)node, (void)is_answer;
+    if (m->kind == MSG_ACCEPT)
+        container_of(tap, struct accept_watch, tap)->budget_ms = m->budget_ms;
+    return SIM_DELIVER;
+}
+
+static void the_deadline_of_an_accept_counts_from_the_promise(void **state)
+{
+    const uint32_t idle_ms = RESERVATION_US / 2000;
+    struct accept_watch watch = {.tap.route = note_budget};
+    struct fixture *f = *state;
+    unsigned n_prepares;
+
+    append(f, f->us);
+    sim_run(f->sim, idle_ms * UINT64_C(1000));
+    f->sim->tap = &watch.tap;
+    n_prepares = append(f, f->us);
+    f->sim->tap = NULL;
+    assert_int_equal(n_prepares, 0);
+    assert_in_range(watch.budget_ms, 1, client_options(f->us)->timeout_ms - idle_ms);
+}
+
 static void a_version_tells_the_second_of_its_write(void **state)
 {
     struct fixture *f = *state;
@@ -457,6 +487,7 @@ int main(void)
         TEST(a_contended_key_takes_two_rounds_for_a_while),
         TEST(a_read_that_a_minority_promised_reserves_nothing),
         TEST(a_reservation_expires_counting_from_its_prepare),
+        TEST(the_deadline_of_an_accept_counts_from_the_promise),
         TEST(a_version_tells_the_second_of_its_write),
         TEST(without_a_quorum_nothing_is_stored),
         cmocka_unit_test_setup_teardown(format_1_has_neither_steps_nor_gaps, setup_format1,

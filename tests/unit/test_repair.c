@@ -9,7 +9,9 @@
 
 #include <cmocka.h>
 
-#include "tests/lib/sim/sim.h"
+#include "node/repair/repair_impl.h"
+#include "node/replica/replica_impl.h"
+#include "tests/lib/sim/script.h"
 
 #define SECOND_US 1000000u
 #define HOUR_US (3600 * 1000000ull)
@@ -18,12 +20,14 @@
 /* --- fixture ------------------------------------------------------------------------------- */
 
 /* Makes a cluster whose nodes know each other and vote. */
-static struct sim *cluster_new(unsigned n_nodes, unsigned replication_factor)
+static struct sim *cluster_in_format(unsigned n_nodes, unsigned replication_factor,
+                                     enum sim_format format)
 {
     struct sim_opts opts = {
         .seed = 11,
         .n_nodes = n_nodes,
         .replication_factor = replication_factor,
+        .format = format,
         .net = {.delay_us = 1000},
         .clocks_apart_us = 1000,
         .repair = true,
@@ -34,6 +38,11 @@ static struct sim *cluster_new(unsigned n_nodes, unsigned replication_factor)
 
     assert_int_equal(sim_new(&opts, &s), 0);
     return s;
+}
+
+static struct sim *cluster_new(unsigned n_nodes, unsigned replication_factor)
+{
+    return cluster_in_format(n_nodes, replication_factor, SIM_FORMAT_3);
 }
 
 static void on_written(void *arg, struct write_result *res)
@@ -154,12 +163,78 @@ static void of_five_replicas_three_others_are_enough_to_recover_and_two_are_not(
     sim_free(s);
 }
 
-static void two_wiped_nodes_are_no_new_cluster_while_the_third_is_only_down(void **state)
+/* Counts the pages of keys that node 0 asks its peers for while it recovers. */
+struct listing_watch {
+    struct sim_tap tap;
+    unsigned n_announced, n_unannounced; /* by whether both peers had stored its announcement */
+};
+
+static enum sim_fate watch_listings(struct sim_tap *tap, const struct sim_client *from,
+                                    unsigned node, const struct message *m, bool is_answer)
 {
+    struct listing_watch *w = container_of(tap, struct listing_watch, tap);
+    const struct sim_node *nodes = from->sim->nodes;
+    uint64_t own;
+
+    if (from->node != 0 || node == 0 || is_answer || m->kind != MSG_KEYS ||
+        !sim_node_recovering(&nodes[0]))
+        return SIM_DELIVER;
+    own = replica_incarnation(nodes[0].replica);
+    if (incarnations_whole(nodes[1].replica->incarnations, 0) == own &&
+        incarnations_whole(nodes[2].replica->incarnations, 0) == own)
+        w->n_announced++;
+    else
+        w->n_unannounced++;
+    return SIM_DELIVER;
+}
+
+static void a_new_store_copies_only_after_its_peers_have_stored_its_announcement(void **state)
+{
+    struct listing_watch watch = {.tap.route = watch_listings};
     struct sim *s = cluster_new(3, 3);
-    struct sim_client *cl = sim_client_start(s, 5000);
 
     (void)state;
+    run_until_same(s, 10 * SECOND_US);
+    write_keys(s, sim_client_start(s, 5000), 5, "a");
+    wipe(s, 0);
+    s->tap = &watch.tap;
+    sim_node_start(&s->nodes[0]);
+    run_until_same(s, 10 * SECOND_US);
+    assert_true(watch.n_announced > 0);
+    assert_int_equal(watch.n_unannounced, 0);
+    sim_free(s);
+}
+
+/* C responds as to a HELLO from before the announcement, which may be late. */
+static void miss_announcements(struct exchange *x)
+{
+    if (x->request.kind == MSG_HELLO && x->request.recovering == NODE_ANNOUNCING &&
+        x->node == script_node(x->script, 'C'))
+        x->request.recovering = NODE_RECOVERING;
+    exchange_serve(x, x->node);
+}
+
+static void a_peer_counts_only_once_it_has_stored_the_announcement(void **state)
+{
+    struct script sc;
+
+    (void)state;
+    script_init(&sc, (struct sim_opts){.n_nodes = 3});
+    script_do(&sc, HISTORY_SET, "ABC");
+    sc.lie = miss_announcements;
+    script_rule(&sc, (struct rule){.from = "C", .to = "B", .fate = SIM_RESET}); /* B would tell */
+    script_wipe(&sc, 'A');
+    assert_waits(sc.sim, 0, 10 * SECOND_US);
+    sc.lie = NULL;
+    script_await_voting(&sc, 'A');
+    assert_true(script_fini(&sc, stderr));
+}
+
+static void wipe_two_beside_a_dead_node(enum sim_format format)
+{
+    struct sim *s = cluster_in_format(3, 3, format);
+    struct sim_client *cl = sim_client_start(s, 5000);
+
     run_until_same(s, 10 * SECOND_US);
     write_keys(s, cl, 5, "a");
     sim_node_crash(&s->nodes[2], 1000 * SECOND_US);
@@ -172,6 +247,13 @@ static void two_wiped_nodes_are_no_new_cluster_while_the_third_is_only_down(void
     sim_node_start(&s->nodes[2]);
     assert_waits(s, 0, 20 * SECOND_US); /* two of three disks are lost: a person must decide */
     sim_free(s);
+}
+
+static void two_wiped_nodes_are_no_new_cluster_while_the_third_is_only_down(void **state)
+{
+    (void)state;
+    wipe_two_beside_a_dead_node(SIM_FORMAT_3);
+    wipe_two_beside_a_dead_node(SIM_FORMAT_1); /* where no founder waits to choose a format */
 }
 
 static void with_data_loss_accepted_what_one_node_has_left_is_taken(void **state)
@@ -457,6 +539,51 @@ static void what_a_node_missed_is_copied_once(void **state)
     sim_free(s);
 }
 
+/* Holds the responses to node 2's READs, and notes its first RESTORE. */
+struct restore_watch {
+    struct sim_tap tap;
+    bool holds;
+    uint32_t budget_ms;
+};
+
+static enum sim_fate watch_restores(struct sim_tap *tap, const struct sim_client *from,
+                                    unsigned node, const struct message *m, bool is_answer)
+{
+    struct restore_watch *w = container_of(tap, struct restore_watch, tap);
+
+    if (from->node == 2 && m->kind == MSG_ACCEPT && (m->flags & MSG_RESTORE) && w->budget_ms == 0)
+        w->budget_ms = m->budget_ms;
+    if (from->node == 2 && node != 2 && m->kind == MSG_READ && is_answer && w->holds)
+        return SIM_HOLD;
+    /* The peers must not bring the key themselves. */
+    return from->node != 2 && node == 2 && m->kind == MSG_ACCEPT ? SIM_RESET : SIM_DELIVER;
+}
+
+static void in_anti_entropy_the_deadline_of_a_restore_counts_from_its_read(void **state)
+{
+    struct restore_watch watch = {.tap.route = watch_restores, .holds = true};
+    struct sim *s = cluster_new(3, 3);
+    struct sim_node *late = &s->nodes[2];
+
+    (void)state;
+    run_until_same(s, 10 * SECOND_US);
+    sim_node_crash(late, 1000 * SECOND_US);
+    write_keys(s, sim_client_start(s, 5000), 1, "a");
+    s->tap = &watch.tap;
+    sim_node_start(late);
+    for (unsigned i = 0; late->agent->n_held == 0; i++) {
+        assert_true(i < 600);
+        sim_run(s, SECOND_US / 10);
+    }
+    sim_run(s, SECOND_US);
+    watch.holds = false;
+    sim_client_release(late->agent, 0, SIM_DELIVER);
+    sim_client_release(late->agent, 1, SIM_DELIVER);
+    run_until_same(s, 10 * SECOND_US);
+    assert_in_range(watch.budget_ms, 1, REPAIR_TIMEOUT_MS - 1000);
+    sim_free(s);
+}
+
 static void a_quiet_cluster_compares_but_mends_nothing(void **state)
 {
     struct sim *s = cluster_new(3, 3);
@@ -616,6 +743,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_node_whose_clock_went_back_takes_a_higher_incarnation_than_before),
         cmocka_unit_test(of_five_replicas_three_others_are_enough_to_recover_and_two_are_not),
+        cmocka_unit_test(a_new_store_copies_only_after_its_peers_have_stored_its_announcement),
+        cmocka_unit_test(a_peer_counts_only_once_it_has_stored_the_announcement),
         cmocka_unit_test(two_wiped_nodes_are_no_new_cluster_while_the_third_is_only_down),
         cmocka_unit_test(with_data_loss_accepted_what_one_node_has_left_is_taken),
         cmocka_unit_test(with_data_loss_accepted_the_newest_that_is_left_is_taken),
@@ -627,6 +756,7 @@ int main(void)
         cmocka_unit_test(a_damaged_one_of_two_records_is_repaired_from_the_other),
         cmocka_unit_test(a_reader_ends_the_long_rest_of_a_repair_after_an_outage),
         cmocka_unit_test(what_a_node_missed_is_copied_once),
+        cmocka_unit_test(in_anti_entropy_the_deadline_of_a_restore_counts_from_its_read),
         cmocka_unit_test(a_quiet_cluster_compares_but_mends_nothing),
         cmocka_unit_test(a_walk_over_the_keys_yields_to_clients),
         cmocka_unit_test(a_scan_for_dead_ranges_yields_to_clients),

@@ -381,6 +381,32 @@ static void a_key_of_other_nodes_is_answered_with_its_replicas(void **state)
     got_fini(&g);
 }
 
+static bool is_named_dead(void *arg, struct span key)
+{
+    (void)arg;
+    return span_eq(key, span_str("dead"));
+}
+
+static void an_accept_for_a_deleted_snapshot_is_acknowledged_but_not_stored(void **state)
+{
+    struct rig *f = *state;
+    struct replica_opts opts = {.store = f->store,
+                                .layout = f->cfg->layout,
+                                .clock = &f->clock,
+                                .is_dead_key = is_named_dead};
+    struct got g = {0};
+
+    replica_close(f->r);
+    assert_int_equal(replica_open(&opts, &f->r, NULL), 0);
+    assert_int_equal(rig_accept_value(f, "dead", 1000, "x", &g), ANS_ACCEPTED);
+    assert_int_equal(rig_read_value(f, "dead", &g), ANS_STATE);
+    assert_true(ballot_is_none(g.a.record.version));
+    assert_int_equal(rig_accept_value(f, "other", 1000, "x", &g), ANS_ACCEPTED);
+    assert_int_equal(rig_read_value(f, "other", &g), ANS_STATE);
+    rig_assert_value(&g, "x");
+    got_fini(&g);
+}
+
 static void what_comes_after_its_deadline_has_no_effect(void **state)
 {
     struct rig *f = *state;
@@ -1133,6 +1159,7 @@ int main(void)
         TEST(a_page_ends_early_when_it_becomes_long),
         TEST(peek_finds_the_first_live_key_below_or_tells_of_the_dead),
         TEST(each_deletion_in_a_dead_group_changes_its_digest),
+        TEST(an_accept_for_a_deleted_snapshot_is_acknowledged_but_not_stored),
         TEST(replica_peek_reads_this_nodes_own_copy),
         cmocka_unit_test_setup_teardown(
             a_conditional_read_leaves_out_a_value_that_is_held_or_too_long, rig_setup,

@@ -214,6 +214,28 @@ static void restore_passes_promises_but_no_newer_or_unreadable_record(void **sta
     assert_int_equal(ask(drop), 400);
 }
 
+static void no_tombstone_is_dropped_during_a_change(void **state)
+{
+    static const enum layout_phase phases[] = {LAYOUT_JOINING, LAYOUT_MOVING, LAYOUT_CLEANUP,
+                                               LAYOUT_STABLE};
+
+    (void)state;
+    assert_int_equal(rig_accept_tombstone(f, "k", 5, &got), ANS_ACCEPTED);
+    change(NODE_ADD, "n3", "h3:1", 4, LAYOUT_JOINING);
+    for (size_t i = 0; i < sizeof(phases) / sizeof(phases[0]); i++) {
+        bool is_stable = phases[i] == LAYOUT_STABLE;
+        struct message drop;
+
+        advance_to(phases[i]);
+        assert_int_equal(push(), ANS_HELLO);
+        drop = message(MSG_DROP, "k");
+        drop.ballot = rig_ballot(5);
+        assert_int_equal(ask(drop), is_stable ? ANS_ACCEPTED : 400);
+        assert_int_equal(ask(message(MSG_READ, "k")), ANS_STATE);
+        assert_int_equal(ballot_is_none(got.a.record.version), is_stable);
+    }
+}
+
 static void only_admins_bring_layouts_and_only_valid_ones(void **state)
 {
     const struct scope writer = {.role = ROLE_READ_WRITE};
@@ -392,6 +414,7 @@ int main(void)
         TEST(requests_admitted_before_an_install_are_not_carried_out),
         TEST(no_epoch_is_installed_while_a_failed_put_is_in_doubt),
         TEST(restore_passes_promises_but_no_newer_or_unreadable_record),
+        TEST(no_tombstone_is_dropped_during_a_change),
         TEST(only_admins_bring_layouts_and_only_valid_ones),
         TEST(keys_of_other_nodes_are_hidden_and_then_erased),
         TEST(a_leaving_node_outlasts_the_probe_interval_of_a_large_cluster),

@@ -692,6 +692,19 @@ static enum answer_kind ask_record(struct rig *f, enum message_kind kind, uint64
 }
 
 /* Perhaps no other copy is left that could heal it. */
+static void a_prepare_of_a_damaged_record_fails_but_raises_the_promise(void **state)
+{
+    struct rig *f = *state;
+    struct got g = {0};
+
+    assert_int_equal(rig_accept_value(f, "k", 10, "ten", &g), ANS_ACCEPTED);
+    rig_damage(f, "k");
+    assert_int_equal(rig_prepare(f, "k", 20, &g), ANS_ERROR);
+    assert_int_equal(rig_accept_value(f, "k", 19, "late", &g), ANS_REFUSE);
+    assert_int_equal(rig_accept_value(f, "k", 20, "new", &g), ANS_ACCEPTED);
+    got_fini(&g);
+}
+
 static void a_damaged_value_can_be_replaced_and_deleted(void **state)
 {
     struct rig *f = *state;
@@ -1343,6 +1356,7 @@ int main(void)
         TEST(while_a_put_is_in_doubt_no_tombstone_is_dropped),
         TEST(a_drop_that_fails_is_in_doubt_as_a_put_is),
         TEST(a_damaged_record_is_healed_by_what_is_not_below_the_promise),
+        TEST(a_prepare_of_a_damaged_record_fails_but_raises_the_promise),
         TEST(a_damaged_value_can_be_replaced_and_deleted),
         TEST(a_damaged_value_is_not_kept_by_a_change_of_attributes),
         TEST(a_damaged_value_is_stored_again_under_its_own_version_whatever_was_promised),

@@ -13,6 +13,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/client/keys/reap.h"
 #include "node/repair/dead_scan.h"
 #include "node/repair/tombstones.h"
 #include "tests/lib/unit/layouts.h"
@@ -404,6 +405,41 @@ static void repair_late(struct tap *tap, unsigned from, unsigned to)
     sim_run(sim, SECOND_US);
 }
 
+static void on_reaped(void *arg, int err, const struct err *why)
+{
+    (void)why;
+    *(struct outcome *)arg = (struct outcome){.err = err};
+}
+
+/* Asks for A whether the tombstone of k may begin or end its rest. */
+static enum reap_verdict check_tombstone(void)
+{
+    struct reap_item item = {.key = span_str("k"), .version = tombstone.version};
+    struct reap_args args = {.items = &item,
+                             .n = 1,
+                             .layout = client_layout(user.process->client),
+                             .timeout_ms = TIMEOUT_MS};
+    struct outcome outcome = {.err = PENDING};
+
+    assert_non_null(client_reap(user.process->client, &args, on_reaped, &outcome));
+    await(&outcome);
+    return item.verdict;
+}
+
+static void a_tombstone_is_cleared_for_dropping_only_by_all_replicas(void **state)
+{
+    (void)state;
+    cluster_start_as(3, 3, SIM_FORMAT_3);
+    store("k", &value, A | B | C);
+    store("k", &tombstone, A | B);
+    assert_int_equal(check_tombstone(), REAP_ALONE);
+    store("k", &tombstone, C);
+    assert_int_equal(check_tombstone(), REAP_HELD);
+    tap_cut(&user, C);
+    assert_int_equal(check_tombstone(), REAP_UNKNOWN);
+    sim_free(sim);
+}
+
 /* Every delayed message arrives within its deadline. */
 static void late_repairs_cannot_relay_a_deleted_value_past_the_drop(void **state)
 {
@@ -459,6 +495,7 @@ int main(void)
         cmocka_unit_test(listings_skip_deleted_keys_until_they_are_written_again),
         cmocka_unit_test(a_tombstone_of_a_minority_stays_listed),
         cmocka_unit_test(in_cleanup_a_node_scans_once_it_has_erased),
+        cmocka_unit_test(a_tombstone_is_cleared_for_dropping_only_by_all_replicas),
         cmocka_unit_test(late_repairs_cannot_relay_a_deleted_value_past_the_drop),
     };
 

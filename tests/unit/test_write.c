@@ -19,7 +19,7 @@
 #define REPORT_MS 100u
 
 struct outcome {
-    bool done, certain, explained;
+    bool done, certain, explained, existed;
     int err;
     uint64_t at_us;
     struct hand *h;
@@ -57,6 +57,7 @@ static void on_write(void *arg, struct write_result *res)
     o->done = true;
     o->err = res->err;
     o->certain = res->certain;
+    o->existed = res->existed;
     o->explained = strstr(res->why.msg, "no answer yet") != NULL;
     o->at_us = o->h->now_us;
 }
@@ -98,6 +99,55 @@ static void a_counter_that_no_clock_can_reach_is_not_believed(void **state)
     assert_true(after > before && after < BALLOT_COUNTER_MAX);
     hand_run_out(h);
     assert_true(first.done);
+}
+
+/*
+ * Waits for the next attempt, and has the nodes promise. All but node 1 name this record, as stored
+ * just below the ballot. Returns the record of the ACCEPT.
+ */
+static struct record promise_with(struct hand *h, struct record rec)
+{
+    while (hand_n_open(h) == 0)
+        hand_run_until(h, h->now_us + 1000);
+    if (rec.seq > 0) {
+        rec.version = hand_message(h, hand_find(h, MSG_PREPARE, 0)).ballot;
+        rec.version.counter--;
+    }
+    for (unsigned node = 0; node < 3; node++) {
+        struct answer a = {.kind = ANS_PROMISE};
+
+        if (node != 1)
+            a.record = rec;
+        hand_answer(h, hand_find(h, MSG_PREPARE, node), a, 1);
+    }
+    return hand_message(h, hand_find(h, MSG_ACCEPT, 0)).record;
+}
+
+static void end_accepts(struct hand *h, struct answer a)
+{
+    for (unsigned node = 0; node < 3; node++)
+        hand_answer(h, hand_find(h, MSG_ACCEPT, node), a, 1);
+}
+
+/* The second attempt meets another writer's record, which then loses to that of the first. */
+static void a_retried_write_knows_that_it_created_the_key(void **state)
+{
+    struct record rival = {.seq = 1, .n_recent = 1, .recent = {99}}, own;
+    struct answer refusal = {.kind = ANS_REFUSE, .ballot = {.proposer = 1}};
+    struct hand *h = *state;
+    struct outcome o;
+
+    start(h, &o, "k", 0, 0);
+    own = promise_with(h, (struct record){0});
+    refusal.ballot.counter = own.version.counter + 1;
+    end_accepts(h, refusal);
+    refusal.ballot.counter = promise_with(h, rival).version.counter + 1;
+    end_accepts(h, refusal);
+    (void)promise_with(h, own);
+    end_accepts(h, (struct answer){.kind = ANS_ACCEPTED});
+    assert_true(o.done);
+    assert_int_equal(o.err, 0);
+    assert_false(o.existed);
 }
 
 /* --- conditions ------------------------------------------------------------------------------- */
@@ -748,6 +798,8 @@ int main(void)
             a_refusal_does_not_end_a_large_value_that_others_are_still_storing, setup, teardown),
         cmocka_unit_test_setup_teardown(
             a_large_value_that_one_has_refused_is_sent_again_if_another_is_down, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_retried_write_knows_that_it_created_the_key, setup,
+                                        teardown),
         cmocka_unit_test_setup_teardown(a_large_value_gets_more_time_while_a_quorum_is_up, setup,
                                         teardown),
         cmocka_unit_test_setup_teardown(a_large_value_gets_no_more_time_where_no_quorum_is_up,

@@ -1,0 +1,87 @@
+/*
+ * test_inherit.c - what a new key inherits from its directory (docs/internals/names.md,
+ * "Inheritance"), with a node's cache and real replicas.
+ */
+#include "common/client/names/inherit.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <sys/stat.h>
+
+#include <cmocka.h>
+
+#include "common/client/names/known_dirs.h"
+#include "tests/lib/sim/sim.h"
+
+#define TEAM 77U
+
+struct fixture {
+    struct inheritance cache;
+    struct sim *sim;
+    struct record next; /* for the next write; without a mode, it inherits */
+    bool done;
+    uint32_t gid; /* that the last write has stored */
+};
+
+/* Entries last for as long as any node's may. */
+static uint64_t generation(struct inheritance *cache)
+{
+    return 1 + container_of(cache, struct fixture, cache)->sim->now_us / RELIANCE_US;
+}
+
+static int edit(void *ctx, const struct record *cur, struct value cur_value, struct draft *next)
+{
+    struct fixture *f = ctx;
+
+    (void)cur, (void)cur_value;
+    next->rec = f->next;
+    next->inherits = f->next.mode == 0 ? &f->cache : NULL;
+    return 0;
+}
+
+static void on_written(void *arg, struct write_result *res)
+{
+    struct fixture *f = arg;
+
+    assert_int_equal(res->err, 0);
+    f->gid = res->rec.rec.gid;
+    f->done = true;
+}
+
+/* Returns the key's group. */
+static uint32_t put(struct fixture *f, const char *key, uint32_t mode, uint32_t gid)
+{
+    struct write_args args = {.key = span_str(key), .edit = edit, .ctx = f};
+
+    f->next = (struct record){.mode = mode, .gid = gid};
+    assert_non_null(client_write(f->sim->clients[0]->client, &args, on_written, f));
+    for (f->done = false; !f->done;)
+        sim_step(f->sim);
+    return f->gid;
+}
+
+static void a_write_of_inheritable_rights_waits_for_cached_reads(void **state)
+{
+    struct fixture f = {.cache = {known_dirs_new(), generation}, .sim = sim_new_steady(3, 3)};
+
+    (void)state;
+    assert_non_null(f.cache.plain);
+    put(&f, "d/", S_IFDIR | 0755, TEAM);
+    sim_run(f.sim, RELIANCE_US - f.sim->now_us % RELIANCE_US);
+    assert_int_equal(put(&f, "d/before", 0, 0), 0);
+    assert_true(inherit_is_needless(&f.cache, span_str("d/after")));
+    put(&f, "d/", S_IFDIR | S_ISGID | 0755, TEAM);
+    assert_int_equal(put(&f, "d/after", 0, 0), TEAM);
+    sim_drain(f.sim);
+    sim_free(f.sim);
+    known_dirs_free(f.cache.plain);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_write_of_inheritable_rights_waits_for_cached_reads),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
