@@ -656,6 +656,56 @@ static void an_accept_keeps_its_deadline_and_is_retried_with_staged_blocks(void 
     tear_down();
 }
 
+static uint64_t extended_us[3]; /* by node: when the append last extended its turn there */
+static bool has_turn;
+
+static void assert_turn_is_fresh(void)
+{
+    assert_true(has_turn);
+    for (unsigned i = 0; i < 3; i++)
+        assert_in_range(sim->now_us - extended_us[i], 0, TURN_LENGTH_MS_MAX * 1000);
+}
+
+static enum sim_fate watch_turn(struct sim_tap *tap, const struct sim_client *from, unsigned node,
+                                const struct message *m, bool is_answer)
+{
+    (void)tap;
+    if (from != user)
+        return SIM_DELIVER;
+    if (m->kind == MSG_TURN && is_answer && m->turn.action == TURN_TAKE)
+        has_turn = true; /* nobody else asks for it */
+    if (m->kind == MSG_TURN && !is_answer && m->turn.action == TURN_EXTEND)
+        extended_us[node] = sim->now_us;
+    if ((m->kind == MSG_STAGE || m->kind == MSG_ACCEPT) && !is_answer)
+        assert_turn_is_fresh();
+    return SIM_DELIVER;
+}
+
+/* It has no rival yet, but any append during the upload would make it send everything again. */
+static void a_slow_append_holds_a_turn_while_it_uploads(void **state)
+{
+    struct sim_opts opts = options(2);
+    struct sim_tap tap = {.route = watch_turn};
+    struct file *f = &files[0];
+    struct write_args args = {.edit = edit, .ctx = f, .appends = true};
+
+    (void)state;
+    opts.may_batch = false;
+    start(opts, 1, MIB);
+    (void)run_copies(stage_ahead, NULL);
+    sim_run(sim, TIMEOUT_US);
+    sim->tap = &tap;
+    args.key = f->key;
+    f->extents[0] = (struct extent){file_len, file_len - 1, f->bytes, 1}; /* shares no block */
+    f->patch = (struct patch){file_len, 2 * file_len - 1, f->extents, 1};
+    n_pending = 1;
+    assert_non_null(client_write(user->client, &args, on_written, f));
+    RUN_UNTIL(n_pending == 0);
+    assert_int_equal(failure, 0);
+    assert_true(has_turn);
+    tear_down();
+}
+
 static int make_noise(void **state)
 {
     struct blob *blob = blob_new(FILE_LEN_MAX + FILES_MAX);
@@ -690,6 +740,7 @@ int main(void)
         cmocka_unit_test(a_lost_majority_fails_a_transfer_within_the_timeout),
         cmocka_unit_test(the_ring_may_change_during_a_copy),
         cmocka_unit_test(an_accept_keeps_its_deadline_and_is_retried_with_staged_blocks),
+        cmocka_unit_test(a_slow_append_holds_a_turn_while_it_uploads),
         cmocka_unit_test(large_reads_go_through_the_scheduler_unless_the_link_has_room),
     };
 

@@ -162,6 +162,98 @@ static void a_read_brings_the_newest_record_to_a_majority(void **state)
     give_up(f, op);
 }
 
+/* No newer version was chosen before the READ began, and this one takes no room. */
+static void on_full_disks_the_version_of_a_majority_is_read(void **state)
+{
+    struct answer full = {.kind = ANS_ERROR, .status = status_from_errno(-ENOSPC)};
+    struct fixture *f = *state;
+    struct op *op = read_up_to_mending(f);
+
+    hand_answer(&f->h, 3, full, 6);
+    hand_answer(&f->h, 4, full, 7);
+    for (unsigned i = 5; i < 8; i++) {
+        unsigned place = hand_place(&f->h, i);
+
+        assert_int_equal(hand_message(&f->h, i).kind, MSG_READ);
+        hand_state(&f->h, i, place == 0 ? &newer : &older, 5 + place);
+    }
+    assert_int_equal(f->n_done, 1);
+    assert_int_equal(f->err, 0);
+    assert_int_equal(ballot_cmp(f->version, older.version), 0);
+    give_up(f, op);
+}
+
+static void announce_reserves(struct fixture *f)
+{
+    struct answer hello = {.kind = ANS_HELLO, .n_known = 1};
+    struct buf known = {0};
+
+    answer_add_known(&known, KNOWN_ACCESS_LOANS, 1);
+    hello.known = buf_span(&known);
+    for (unsigned node = 0; node < 3; node++)
+        health_note_frame(f->h.health, node, &hello);
+    buf_fini(&known);
+}
+
+/* Each replica holds another version. Only that of small_seq fits without the reserve. */
+static void read_from_full_disks(struct fixture *f, uint64_t small_seq, enum last_resort resort)
+{
+    static const struct record held[] = {
+        {.version = {30, 7, 0}, .seq = 3, .n_recent = 3, .recent = {3, 2, 1}},
+        {.version = {20, 7, 0}, .seq = 2, .n_recent = 2, .recent = {2, 1}},
+        {.version = {10, 7, 0}, .seq = 1, .n_recent = 1, .recent = {1}},
+    };
+    struct answer full = {.kind = ANS_ERROR, .status = status_from_errno(-ENOSPC)};
+    struct read_args args = {.key = span_str("k"), .resort = resort};
+    struct op *op;
+
+    announce_reserves(f);
+    op = client_read(f->h.client, &args, on_read, f);
+    for (unsigned i = 0; f->n_done == 0; i++) {
+        struct message m;
+
+        while (f->n_done == 0 && f->h.n_calls == i)
+            hand_run_until(&f->h, f->h.now_us + 1000);
+        if (f->n_done > 0 || f->h.calls[i] == NULL)
+            continue;
+        m = hand_message(&f->h, i);
+        if (m.kind != MSG_ACCEPT)
+            hand_answer(&f->h, i,
+                        (struct answer){.kind = m.kind == MSG_READ ? ANS_STATE : ANS_PROMISE,
+                                        .record = held[hand_place(&f->h, i)]},
+                        5);
+        else if (m.record.seq == small_seq || (m.flags & MSG_FOR_ACCESS))
+            hand_answer(&f->h, i, (struct answer){.kind = ANS_ACCEPTED}, 5);
+        else
+            hand_answer(&f->h, i, full, 5);
+    }
+    give_up(f, op);
+}
+
+static void on_full_disks_a_majority_without_the_highest_record_settles_the_key(void **state)
+{
+    struct fixture *f = *state;
+
+    read_from_full_disks(f, 2, RESORT_TO_NOTHING);
+    assert_int_equal(f->err, 0);
+}
+
+static void on_full_disks_the_reserve_is_the_last_resort(void **state)
+{
+    struct fixture *f = *state;
+
+    read_from_full_disks(f, 0, RESORT_TO_RESERVE);
+    assert_int_equal(f->err, 0);
+}
+
+static void a_read_that_may_not_use_the_reserve_fails_on_full_disks(void **state)
+{
+    struct fixture *f = *state;
+
+    read_from_full_disks(f, 0, RESORT_TO_NOTHING);
+    assert_int_equal(f->err, -ENOSPC);
+}
+
 /*
  * A node lost its disk after it had answered and before the other one accepted the record. Its new
  * incarnation may have copied its data from replicas that did not have the record yet.
@@ -1115,6 +1207,15 @@ int main(void)
     static const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(a_read_brings_the_newest_record_to_a_majority, setup,
                                         hand_teardown),
+        cmocka_unit_test_setup_teardown(on_full_disks_the_version_of_a_majority_is_read, setup,
+                                        hand_teardown),
+        cmocka_unit_test_setup_teardown(
+            on_full_disks_a_majority_without_the_highest_record_settles_the_key, setup,
+            hand_teardown),
+        cmocka_unit_test_setup_teardown(on_full_disks_the_reserve_is_the_last_resort, setup,
+                                        hand_teardown),
+        cmocka_unit_test_setup_teardown(a_read_that_may_not_use_the_reserve_fails_on_full_disks,
+                                        setup, hand_teardown),
         cmocka_unit_test_setup_teardown(a_read_that_meets_a_stale_replica_ends_as_soon_as_two_agree,
                                         setup, hand_teardown),
         cmocka_unit_test_setup_teardown(

@@ -19,6 +19,7 @@
 #include "common/base/hash.h"
 #include "common/base/list.h"
 #include "node/replica/durable/promises.h"
+#include "node/replica/era.h"
 #include "tests/lib/unit/replica_rig.h"
 
 /* --- promises ------------------------------------------------------------------------ */
@@ -124,6 +125,23 @@ static void after_a_restart_all_below_the_floor_is_refused(void **state)
     assert_true(top.proposer == BALLOT_PROPOSER_MAX);
     assert_int_equal(rig_prepare(f, "k", top.counter + 1, &g), ANS_PROMISE);
     got_fini(&g);
+}
+
+/* The promise may be right, and the clocks behind. */
+static void no_era_begins_while_the_time_is_provisional(void **state)
+{
+    struct rig *f = *state;
+    struct got g = {0};
+    struct time_reading time = {
+        .basis = TIME_MAJORITY, .now_us = 1000, .latest_us = 1000, .is_provisional = true};
+
+    assert_int_equal(rig_prepare(f, "k", 2 * BALLOT_LEAD_MAX_US, &g), ANS_PROMISE);
+    got_fini(&g);
+    era_follow_time(f->r, time);
+    assert_int_equal(era_current(f->r), 0);
+    time.is_provisional = false;
+    era_follow_time(f->r, time);
+    assert_int_equal(era_current(f->r), BALLOT_ERA_LEN);
 }
 
 static void the_floor_is_above_all_promises_and_accepts_and_grows_seldom(void **state)
@@ -1126,6 +1144,7 @@ int main(void)
         TEST(the_promised_ballot_itself_is_accepted),
         TEST(an_accept_that_comes_twice_is_accepted_twice_and_stored_once),
         TEST(after_a_restart_all_below_the_floor_is_refused),
+        TEST(no_era_begins_while_the_time_is_provisional),
         TEST(the_floor_is_above_all_promises_and_accepts_and_grows_seldom),
         TEST(after_a_failed_put_nothing_is_promised_until_the_store_can_write_again),
         TEST(after_a_failed_put_nothing_is_called_absent_until_the_store_can_write_again),

@@ -376,6 +376,23 @@ static void an_empty_sole_founder_serves_only_if_no_peer_finds_it(void **state)
     layout_free(stale);
 }
 
+/* The layout would lead a client of this copy to the original cluster. */
+static void a_displaced_node_hands_out_no_layout(void **state)
+{
+    struct replica_opts opts = {
+        .layout = f->cfg->layout, .store = f->store, .clock = &f->clock, .displaced = true};
+    struct message stale = message(MSG_READ, "k");
+
+    (void)state;
+    change(NODE_ADD, "n3", "h3:1", 0, LAYOUT_MOVING);
+    assert_int_equal(push(), ANS_HELLO);
+    assert_int_equal(ask(stale), ANS_LAYOUT);
+    replica_close(f->r);
+    assert_int_equal(replica_open(&opts, &f->r, NULL), 0);
+    assert_int_equal(ask(stale), 503);
+    assert_int_equal(ask(message(MSG_READ, "k")), 503);
+}
+
 static void a_peer_that_was_added_again_inherits_no_incarnation(void **state)
 {
     const uint64_t expected[] = {[2] = 20, [3] = 10};
@@ -420,6 +437,7 @@ int main(void)
         TEST(a_leaving_node_outlasts_the_probe_interval_of_a_large_cluster),
         TEST(only_a_new_store_takes_the_number_of_an_id_that_was_added_again),
         TEST(an_empty_sole_founder_serves_only_if_no_peer_finds_it),
+        TEST(a_displaced_node_hands_out_no_layout),
         TEST(a_peer_that_was_added_again_inherits_no_incarnation),
     };
 
