@@ -320,12 +320,50 @@ static void without_the_fence_the_old_mount_goes_on(void **state)
     assert_true(found.n_changed > 0 && found.n_late_acks > 0);
 }
 
+static enum sim_fate hold_confirmations(struct sim_tap *tap, const struct sim_client *from,
+                                        unsigned node, const struct message *m, bool is_answer)
+{
+    (void)tap, (void)from, (void)node;
+    return m->kind == MSG_ACCEPT && is_answer ? SIM_HOLD : SIM_DELIVER;
+}
+
+static void a_write_that_is_stored_as_the_lease_ends_is_not_acknowledged(void **state)
+{
+    struct sim_opts opts = {.seed = 1,
+                            .n_nodes = 3,
+                            .replication_factor = 3,
+                            .net.delay_us = 500,
+                            .clients_probe_all = true};
+    struct findings found = {0};
+    struct run r = {.tap.route = hold_confirmations, .n_old_ops = 1, .found = &found};
+    struct write_args write = {.key = key_of(0), .edit = edit_stamp, .ctx = &r};
+    struct client_fence *fence = client_fence_new();
+
+    (void)state;
+    assert_int_equal(sim_new(&opts, &r.sim), 0);
+    r.old = mount_start(&r, fence, NULL);
+    r.sim->tap = &r.tap;
+    assert_non_null(client_write(r.old->client, &write, on_changed_late, &r));
+    sim_run(r.sim, QUIET_US);
+    assert_true(r.old->n_held >= 2);
+    client_fence_end(fence);
+    r.sim->tap = NULL;
+    for (unsigned node = 0; node < opts.n_nodes; node++)
+        sim_client_release(r.old, node, SIM_DELIVER);
+    while (r.n_old_ops > 0)
+        sim_step(r.sim);
+    assert_int_equal(found.n_late_acks, 0);
+    sim_free(r.sim);
+    client_fence_free(fence);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_key_stays_as_the_successor_saw_it),
         cmocka_unit_test(without_seals_late_messages_change_keys),
         cmocka_unit_test(without_the_fence_the_old_mount_goes_on),
+        cmocka_unit_test(a_write_that_is_stored_as_the_lease_ends_is_not_acknowledged),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -10,10 +10,13 @@
  * In runs without faults, programs instead lock two files in any order. Each deadlock must be
  * reported to one of its members, and nothing else may be. Or many mounts queue for one file, and
  * no waiter may need its timer. In all runs, some mounts act like those of 0.6.0.
+ *
+ * Fixed schedules at the end check single rules of docs/internals/lock-protocol.md.
  */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
+#include <stdlib.h>
 
 #include <cmocka.h>
 
@@ -865,6 +868,369 @@ static void the_slot_follows_an_adopted_lease(void **state)
     sim_free(s);
 }
 
+/* --- single rules --- */
+
+#define N_ACTORS 3U
+#define SECOND_US UINT64_C(1000000)
+#define STEP_US 50000U /* enough for a few rounds and a report of the feed */
+
+/* Three mounts with the default lease, and a client without locks. */
+struct scene {
+    struct sim_tap tap;
+    struct sim *sim;
+    struct attempt all[N_ACTORS];
+    struct sim_client *observer;
+    const struct sim_client *delayed; /* its ACCEPTs for this key are held */
+    struct span delayed_key;
+    struct lock_key lease_key;
+    bool delays_responses;
+    int call_err;
+    bool is_live; /* the key that the observer has read */
+};
+
+static enum sim_fate delay_accepts(struct sim_tap *tap, const struct sim_client *from,
+                                   unsigned node, const struct message *m, bool is_answer)
+{
+    const struct scene *sc = container_of(tap, struct scene, tap);
+
+    (void)node;
+    return from == sc->delayed && m->kind == MSG_ACCEPT && is_answer == sc->delays_responses &&
+                   span_eq(m->key, sc->delayed_key)
+               ? SIM_HOLD
+               : SIM_DELIVER;
+}
+
+static void end_delay(struct scene *sc)
+{
+    const struct sim_client *delayed = sc->delayed;
+
+    sc->delayed = NULL;
+    for (unsigned node = 0; node < N_NODES; node++)
+        sim_client_release(delayed, node, SIM_DELIVER);
+    pass_time(sc->sim, STEP_US);
+}
+
+static struct scene *scene_new(bool has_slow_nodes)
+{
+    struct sim_opts opts = {.seed = 1,
+                            .n_nodes = N_NODES,
+                            .replication_factor = N_NODES,
+                            .format = SIM_FORMAT_3,
+                            .clocks_apart_us = 1,
+                            .slow_nodes = has_slow_nodes,
+                            .net.delay_us = 1000};
+    struct scene *sc = sim_alloc(sizeof(*sc));
+
+    assert_int_equal(sim_new(&opts, &sc->sim), 0);
+    sc->tap.route = delay_accepts;
+    sc->sim->tap = &sc->tap;
+    sc->observer = sim_client_start(sc->sim, 60000);
+    for (unsigned i = 0; i < N_ACTORS; i++) {
+        sc->all[i].mount.feed_us = 2000;
+        mount_start_with(sc->sim, &sc->all[i].mount, QUEUE_LEASE_US);
+    }
+    return sc;
+}
+
+static int scene_setup(void **state)
+{
+    *state = scene_new(false);
+    return 0;
+}
+
+/* No deadline stops a late message. */
+static int scene_setup_slow_nodes(void **state)
+{
+    *state = scene_new(true);
+    return 0;
+}
+
+static int scene_teardown(void **state)
+{
+    struct scene *sc = *state;
+
+    for (unsigned i = 0; i < N_ACTORS; i++) {
+        mount_stop(sc->sim, &sc->all[i].mount);
+        lock_manager_free(sc->all[i].mount.manager);
+    }
+    sim_free(sc->sim);
+    free(sc);
+    return 0;
+}
+
+/* Returns the result of a blocking lock call so far. */
+static int ask(struct scene *sc, struct attempt *a, uint64_t file, enum lock_type type)
+{
+    a->rq = (struct lock_request){.op = LOCK_OP_WAIT,
+                                  .file = file,
+                                  .key = FILE_KEY,
+                                  .lock = {.type = type, .end = 1},
+                                  .done = on_attempt_decided};
+    a->err = lock_submit(a->mount.manager, &a->rq);
+    pass_time(sc->sim, STEP_US);
+    return a->err;
+}
+
+/* The first mount holds the lock, and the others wait in their order. */
+static void form_queue(struct scene *sc, unsigned n)
+{
+    for (unsigned i = 0; i < n; i++)
+        assert_int_equal(ask(sc, &sc->all[i], FILE_ID, LOCK_EXCLUSIVE), i == 0 ? 0 : -EINPROGRESS);
+}
+
+static void on_observed(void *arg, struct read_result *res)
+{
+    struct scene *sc = arg;
+
+    sc->call_err = res->err;
+    sc->is_live = record_is_live(&res->rec.rec);
+}
+
+static bool exists(struct scene *sc, struct span key)
+{
+    struct read_args args = {.key = key};
+
+    assert_non_null(client_read(sc->observer->client, &args, on_observed, sc));
+    for (sc->call_err = -EINPROGRESS; sc->call_err == -EINPROGRESS;)
+        sim_step(sc->sim);
+    assert_int_equal(sc->call_err, 0);
+    return sc->is_live;
+}
+
+static struct span lease_key_of(struct scene *sc, const struct attempt *a)
+{
+    return lock_key_make(LOCK_LEASE_PREFIX, own_lease_id(a->mount.manager), &sc->lease_key);
+}
+
+static int fence_of(struct attempt *a)
+{
+    return fence_check(&a->mount.fence, a->rq.term, transport_now_us(&a->mount.process->transport));
+}
+
+static void await_write_of_lease(struct scene *sc, const struct mount *m)
+{
+    for (uint64_t last_us = m->manager->lease.sent_us; m->manager->lease.sent_us == last_us;)
+        sim_step(sc->sim);
+}
+
+static void a_grant_is_not_taken_while_a_write_is_in_doubt(void **state)
+{
+    struct scene *sc = *state;
+    struct attempt *waiter = &sc->all[1];
+    struct lock_register *r;
+
+    form_queue(sc, 2);
+    r = register_find(waiter->mount.manager, FILE_ID);
+    assert_int_equal(r->seen.n, 2);
+    lock_table_remove(&r->seen, r->seen.locks[0].wait_id != 0);
+    r->seen.locks[0].wait_id = 0; /* as a read finds it after the hand-over */
+    r->dirty = true;
+    grant_take(r);
+    assert_int_equal(waiter->err, -EINPROGRESS);
+    r->dirty = false;
+    grant_take(r);
+    assert_int_equal(waiter->err, 0);
+}
+
+static uint64_t lease_in(unsigned slot)
+{
+    uint64_t lease = 1;
+
+    while (audience_slot_of(lease) != slot)
+        lease++;
+    return lease;
+}
+
+/* The mount in slot 2 is behind the holder, and that in slot 5 behind a waiter. */
+static void the_audience_lacks_only_waiters_behind_the_same_lock(void **state)
+{
+    struct lock locks[] = {
+        {.lease = lease_in(1), .type = LOCK_EXCLUSIVE, .end = 1},
+        {.lease = lease_in(2), .type = LOCK_EXCLUSIVE, .end = 1, .wait_id = 1},
+        {.lease = lease_in(3), .type = LOCK_SHARED, .end = 1, .wait_id = 2},
+        {.lease = lease_in(4), .type = LOCK_EXCLUSIVE, .end = 2, .wait_id = 3},
+        {.lease = lease_in(5), .type = LOCK_EXCLUSIVE, .end = 2, .wait_id = 4},
+    };
+    struct lock_register r = {.seen = {.locks = locks, .n = 5}};
+
+    (void)state;
+    assert_int_equal(~__real_grant_audience(&r), audience_of_slot(2) | audience_of_slot(5));
+}
+
+static void a_waiter_outside_the_audience_reads_after_a_delay(void **state)
+{
+    struct scene *sc = *state;
+    struct attempt *last = &sc->all[2];
+    struct lock_key room;
+    struct span key = lock_key_make(LOCK_TABLE_PREFIX, FILE_ID, &room);
+
+    form_queue(sc, 3);
+    sim_timer_clear(sc->sim, &last->mount.feed);
+    assert_int_equal(ask(sc, &sc->all[0], FILE_ID, LOCK_NONE), 0);
+    assert_int_equal(ask(sc, &sc->all[1], FILE_ID, LOCK_NONE), 0);
+    lock_manager_changed(last->mount.manager, key, sim_disk_version(sc->sim->nodes[0].disk, key),
+                         ~audience_of_slot(lock_manager_slot(last->mount.manager)));
+    pass_time(sc->sim, 90000);
+    assert_int_equal(last->err, -EINPROGRESS);
+    pass_time(sc->sim, STEP_US);
+    assert_int_equal(last->err, 0);
+}
+
+/* A call that needs no message has ended when lock_submit() returns. */
+static void a_lone_mount_grants_from_memory_until_it_is_recalled(void **state)
+{
+    struct scene *sc = *state;
+    struct attempt *first = &sc->all[0];
+
+    assert_int_equal(ask(sc, first, FILE_ID, LOCK_EXCLUSIVE), 0);
+    attempt(first, LOCK_OP_TRY, LOCK_NONE);
+    assert_int_equal(first->err, 0);
+    attempt(first, LOCK_OP_TRY, LOCK_EXCLUSIVE);
+    assert_int_equal(first->err, 0);
+    assert_int_equal(ask(sc, first, FILE_ID, LOCK_NONE), 0);
+    assert_int_equal(ask(sc, &sc->all[1], FILE_ID, LOCK_EXCLUSIVE), 0);
+    attempt(first, LOCK_OP_TRY, LOCK_EXCLUSIVE);
+    assert_int_equal(first->err, -EINPROGRESS);
+    pass_time(sc->sim, SECOND_US);
+    assert_int_equal(first->err, -EAGAIN);
+}
+
+static void a_lease_is_renewed_after_2_s_and_usable_for_9_s_from_sending(void **state)
+{
+    struct scene *sc = *state;
+    struct attempt *holder = &sc->all[0];
+    uint64_t sent_us;
+
+    form_queue(sc, 1);
+    await_write_of_lease(sc, &holder->mount);
+    sent_us = sc->sim->now_us;
+    await_write_of_lease(sc, &holder->mount);
+    assert_in_range(sc->sim->now_us - sent_us, 2 * SECOND_US, 2 * SECOND_US + STEP_US);
+
+    sent_us = sc->sim->now_us;
+    sc->delayed = holder->mount.process;
+    sc->delayed_key = lease_key_of(sc, holder);
+    sc->delays_responses = true;
+    pass_time(sc->sim, 2 * STEP_US);
+    end_delay(sc);
+    sc->delayed = holder->mount.process; /* no later renewal ends */
+    pass_time(sc->sim, sent_us + 9 * SECOND_US - STEP_US - sc->sim->now_us);
+    assert_int_equal(fence_of(holder), 0);
+    pass_time(sc->sim, STEP_US);
+    assert_int_equal(fence_of(holder), -EHOSTDOWN);
+}
+
+static void a_blocking_lease_is_revoked_after_14_s_without_a_change(void **state)
+{
+    struct scene *sc = *state;
+
+    form_queue(sc, 2);
+    await_write_of_lease(sc, &sc->all[0].mount);
+    pass_time(sc->sim, STEP_US);
+    sc->all[0].mount.process->thaw_us = sc->sim->now_us + 16 * SECOND_US;
+    pass_time(sc->sim, 14 * SECOND_US - STEP_US);
+    assert_int_equal(sc->all[1].err, -EINPROGRESS);
+    pass_time(sc->sim, SECOND_US);
+    assert_int_equal(sc->all[1].err, 0);
+    pass_time(sc->sim, 2 * SECOND_US);
+    assert_int_equal(fence_of(&sc->all[0]), -ENOLCK);
+}
+
+static void ignore_write(void *arg, struct write_result *res)
+{
+    (void)arg, (void)res;
+}
+
+static int edit_renew(void *ctx, const struct record *cur, struct value cur_value,
+                      struct draft *next)
+{
+    (void)ctx, (void)cur_value;
+    assert_true(record_is_live(cur));
+    next->same_value = true;
+    return 0;
+}
+
+/* Any write renews a lease, so the observer can send the frozen holder's late renewal. */
+static void a_renewal_that_overtakes_the_revocation_keeps_the_lock(void **state)
+{
+    struct scene *sc = *state;
+    struct attempt *holder = &sc->all[0], *waiter = &sc->all[1];
+    struct write_args renewal = {.edit = edit_renew};
+
+    form_queue(sc, 2);
+    sc->delayed = waiter->mount.process;
+    sc->delayed_key = renewal.key = lease_key_of(sc, holder);
+    holder->mount.process->thaw_us = sc->sim->now_us + 16 * SECOND_US;
+    for (; sc->delayed->n_held == 0; sim_step(sc->sim))
+        assert_true(sc->sim->now_us < holder->mount.process->thaw_us);
+    assert_non_null(client_write(sc->observer->client, &renewal, ignore_write, NULL));
+    pass_time(sc->sim, STEP_US);
+    end_delay(sc);
+    pass_time(sc->sim, 5 * SECOND_US);
+    assert_int_equal(fence_of(holder), 0);
+    assert_int_equal(waiter->err, -EINPROGRESS);
+}
+
+static int edit_if_held(void *ctx, const struct record *cur, struct value cur_value,
+                        struct draft *next)
+{
+    (void)cur, (void)cur_value, (void)next;
+    return fence_of(ctx);
+}
+
+static void a_write_that_passed_the_fence_cannot_follow_the_next_holder(void **state)
+{
+    struct scene *sc = *state;
+    struct attempt *holder = &sc->all[0];
+    struct write_args args = {.key = FILE_KEY, .edit = edit_if_held, .ctx = holder};
+
+    form_queue(sc, 2);
+    sc->delayed = holder->mount.process;
+    sc->delayed_key = FILE_KEY;
+    assert_non_null(client_write(holder->mount.process->client, &args, ignore_write, NULL));
+    pass_time(sc->sim, STEP_US);
+    assert_true(holder->mount.process->n_held > 0);
+    holder->mount.process->thaw_us = sc->sim->now_us + 20 * SECOND_US;
+    pass_time(sc->sim, 17 * SECOND_US);
+    assert_int_equal(sc->all[1].err, 0);
+    assert_false(exists(sc, FILE_KEY));
+    end_delay(sc);
+    pass_time(sc->sim, 10 * SECOND_US); /* until the write has ended */
+    assert_false(exists(sc, FILE_KEY));
+}
+
+static void a_cycle_loses_its_highest_wait_id(void **state)
+{
+    struct scene *sc = *state;
+
+    for (unsigned i = 0; i < N_ACTORS; i++)
+        assert_int_equal(ask(sc, &sc->all[i], FILE_ID + i, LOCK_EXCLUSIVE), 0);
+    for (unsigned i = 0; i < N_ACTORS; i++)
+        (void)ask(sc, &sc->all[i], FILE_ID + (i + 1) % N_ACTORS, LOCK_EXCLUSIVE);
+    pass_time(sc->sim, 10 * SECOND_US);
+    for (unsigned i = 0; i < N_ACTORS; i++)
+        assert_int_equal(sc->all[i].err, i == N_ACTORS - 1 ? -EDEADLK : -EINPROGRESS);
+}
+
+static void a_dead_mount_that_blocks_nobody_is_removed_after_20_lease_times(void **state)
+{
+    struct scene *sc = *state;
+    struct attempt *dead = &sc->all[0];
+    struct lock_key room;
+    struct span table = lock_key_make(LOCK_TABLE_PREFIX, FILE_ID, &room), lease;
+
+    form_queue(sc, 1);
+    lease = lease_key_of(sc, dead);
+    mount_stop(sc->sim, &dead->mount);
+    assert_int_equal(ask(sc, &sc->all[1], FILE_ID + 1, LOCK_EXCLUSIVE), 0);
+    pass_time(sc->sim, 18 * QUEUE_LEASE_US);
+    assert_true(exists(sc, lease) && exists(sc, table));
+    pass_time(sc->sim, 12 * QUEUE_LEASE_US); /* a sweep comes every four lease times */
+    assert_false(exists(sc, lease) || exists(sc, table));
+}
+
+#define SCENE(f) cmocka_unit_test_setup_teardown(f, scene_setup, scene_teardown)
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -875,6 +1241,17 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_queued_try_keeps_its_grant),
         cmocka_unit_test(an_unread_register_ends_no_watch),
         cmocka_unit_test(the_slot_follows_an_adopted_lease),
+        SCENE(a_grant_is_not_taken_while_a_write_is_in_doubt),
+        cmocka_unit_test(the_audience_lacks_only_waiters_behind_the_same_lock),
+        SCENE(a_waiter_outside_the_audience_reads_after_a_delay),
+        SCENE(a_lone_mount_grants_from_memory_until_it_is_recalled),
+        SCENE(a_lease_is_renewed_after_2_s_and_usable_for_9_s_from_sending),
+        SCENE(a_blocking_lease_is_revoked_after_14_s_without_a_change),
+        SCENE(a_renewal_that_overtakes_the_revocation_keeps_the_lock),
+        cmocka_unit_test_setup_teardown(a_write_that_passed_the_fence_cannot_follow_the_next_holder,
+                                        scene_setup_slow_nodes, scene_teardown),
+        SCENE(a_cycle_loses_its_highest_wait_id),
+        SCENE(a_dead_mount_that_blocks_nobody_is_removed_after_20_lease_times),
         cmocka_unit_test(a_waiter_with_a_fast_clock_is_caught),
         cmocka_unit_test(a_write_that_ignores_the_fence_is_caught),
     };

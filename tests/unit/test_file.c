@@ -127,6 +127,142 @@ static void a_truncate_by_path_cuts_what_is_stored_also_where_an_older_one_is_op
     mounted_close(&w->b, h);
 }
 
+struct rival {
+    struct mounted *m;
+    const char *name;
+    bool makes_directory;
+    int err;
+};
+
+static void take_name(void *arg)
+{
+    struct rival *r = arg;
+    struct handle *h;
+    struct fs_entry e;
+
+    if (r->makes_directory)
+        r->err = fs_mkdir(r->m->fs, &r->m->root, 1, r->name, 0755, &e);
+    else if ((r->err = fs_create(r->m->fs, &r->m->root, 1, r->name, 0644,
+                                 O_WRONLY | O_CREAT | O_EXCL, &e, &h)) == 0)
+        mounted_close(r->m, h);
+}
+
+/* Mount b takes the name during each round of mount a's call in turn. */
+static void of_two_who_create_one_name_exactly_one_succeeds(void **state)
+{
+    struct world *w = *state;
+
+    for (int makes_directory = 0; makes_directory < 2; makes_directory++) {
+        for (unsigned n = 0;; n++) {
+            char name[] = {makes_directory ? 'd' : 'f', (char)('a' + n), 0};
+            struct rival a = {&w->a, name, makes_directory, 0};
+            struct rival b = {&w->b, name, makes_directory, 0};
+
+            testbed_before_round(w->bed, n, take_name, &b);
+            take_name(&a);
+            if (testbed_cancel_before_round(w->bed)) {
+                assert_true(n > 0);
+                break;
+            }
+            assert_int_equal(a.err + b.err, -EEXIST);
+        }
+    }
+}
+
+static void rename_f(void *arg)
+{
+    struct rival *r = arg;
+
+    r->err = rename_it(r->m, "f", r->name);
+}
+
+static void of_two_who_rename_one_file_exactly_one_succeeds(void **state)
+{
+    struct world *w = *state;
+
+    for (unsigned n = 0;; n++) {
+        struct rival a = {.m = &w->a, .name = "a"}, b = {.m = &w->b, .name = "b"};
+
+        testbed_put(w->bed, "f", "text");
+        testbed_before_round(w->bed, n, rename_f, &b);
+        rename_f(&a);
+        if (testbed_cancel_before_round(w->bed)) {
+            assert_true(n > 1);
+            break;
+        }
+        assert_int_equal(a.err + b.err, -ENOENT);
+        assert_int_equal(testbed_n_live(w->bed), 1);
+        assert_holds(w, a.err == 0 ? "a" : "b", "text");
+        testbed_delete(w->bed, a.err == 0 ? "a" : "b");
+    }
+}
+
+static void appends_of_two_mounts_follow_each_other(void **state)
+{
+    struct world *w = *state;
+    struct handle *a, *b;
+
+    mounted_put(&w->a, "f", "-");
+    a = mounted_open(&w->a, "f", O_WRONLY | O_APPEND, NULL);
+    b = mounted_open(&w->b, "f", O_WRONLY | O_APPEND, NULL);
+    mounted_write(&w->a, a, 1, "aa");
+    mounted_write(&w->b, b, 1, "b");
+    mounted_close(&w->a, a);
+    mounted_close(&w->b, b);
+    assert_holds(w, "f", "-aab");
+}
+
+static void writes_of_two_mounts_to_different_parts_both_survive(void **state)
+{
+    struct world *w = *state;
+    struct handle *a, *b;
+
+    mounted_put(&w->a, "f", "----");
+    a = mounted_open(&w->a, "f", O_RDWR, NULL);
+    b = mounted_open(&w->b, "f", O_RDWR, NULL);
+    mounted_write(&w->a, a, 3, "aa");
+    mounted_write(&w->b, b, 1, "b");
+    mounted_close(&w->a, a);
+    mounted_close(&w->b, b);
+    assert_holds(w, "f", "-b-aa");
+}
+
+static void a_writer_follows_a_file_that_another_mount_renames(void **state)
+{
+    struct world *w = *state;
+    struct handle *h;
+
+    mounted_put(&w->a, "f", "old");
+    h = mounted_open(&w->a, "f", O_WRONLY, NULL);
+    assert_int_equal(rename_it(&w->b, "f", "g"), 0);
+    mounted_write(&w->a, h, 0, "new");
+    mounted_close(&w->a, h);
+    assert_holds(w, "g", "new");
+    assert_holds(w, "f", NULL);
+}
+
+static void revoke_locks(void *arg)
+{
+    ((struct fs *)arg)->fence.term++;
+}
+
+static void a_guarded_write_fails_if_its_lock_is_lost_during_the_prepare(void **state)
+{
+    struct world *w = *state;
+    struct mounted *a = &w->a;
+    struct handle *h;
+
+    mounted_put(&w->b, "f", "old");
+    h = mounted_open(a, "f", O_RDWR, NULL);
+    a->root.term = a->fs->fence.term = 1;
+    a->fs->fence.until_us = UINT64_MAX;
+    mounted_write(a, h, 0, "new");
+    testbed_before_round(w->bed, 0, revoke_locks, a->fs);
+    assert_int_equal(fs_fsync(a->fs, &a->root, h), -ENOLCK);
+    (void)fs_release(a->fs, &a->root, h);
+    assert_holds(w, "f", "old");
+}
+
 struct busy_writer {
     struct testbed *bed;
     unsigned n_left;
@@ -1341,6 +1477,12 @@ int main(int argc, char **argv)
         TEST(a_synchronous_change_that_fails_does_not_raise_the_kernels_size),
         TEST(a_flush_keeps_the_ctime_of_a_change_that_utimens_has_overridden),
         TEST(a_truncate_by_path_cuts_what_is_stored_also_where_an_older_one_is_open),
+        TEST(of_two_who_create_one_name_exactly_one_succeeds),
+        TEST(of_two_who_rename_one_file_exactly_one_succeeds),
+        TEST(appends_of_two_mounts_follow_each_other),
+        TEST(writes_of_two_mounts_to_different_parts_both_survive),
+        TEST(a_writer_follows_a_file_that_another_mount_renames),
+        TEST(a_guarded_write_fails_if_its_lock_is_lost_during_the_prepare),
         TEST(a_truncate_by_path_ends_though_others_store_before_each_of_its_calls),
         TEST(the_kernel_learns_the_size_of_what_others_stored_after_a_truncating_open),
         ON_ONE_NODE(a_name_can_go_while_an_old_large_version_of_it_is_being_read),

@@ -18,6 +18,7 @@
 #include "common/proto/rename_note.h"
 #include "common/proto/scope.h"
 #include "node/replica/tables/quotas.h"
+#include "node/store/lending.h"
 #include "tests/lib/sim/sim.h"
 
 #define EDITS_MAX 600U
@@ -525,6 +526,81 @@ static void a_late_writer_revives_and_copies_nothing(void **state)
     buf_fini(&copy);
 }
 
+static void a_replay_that_later_batches_overtake_changes_nothing(void **state)
+{
+    struct rig *r = *state;
+    struct buf copy = {0};
+    struct redo_set set;
+    struct op *late;
+
+    put(r, "t/a", "0");
+    store_and_begin(r);
+    put(r, "t/a", "1");
+    put(r, "t/b", "2");
+    commit_only(r);
+    r->fate = SIM_HOLD;
+    late = journal_replay(r->writer->client, JOURNAL, on_done, r);
+    sim_run(r->sim, 10000);
+    assert_true(r->writer->n_held > 0);
+    recover(r, "t/");
+    for (unsigned i = 0; i < RECENT_MAX; i++) {
+        rival(r, "t/a", "later");
+        rival(r, "t/b", "later");
+    }
+    rival(r, "t/b", NULL);
+    r->fate = SIM_DELIVER;
+    for (unsigned i = 0; i < 3; i++)
+        sim_client_release(r->writer, i, SIM_DELIVER);
+    assert_int_equal(await(r, late), 0);
+    assert_text(r, "t/a", "later");
+    assert_false(record_is_live(look(r, "t/b")));
+    assert_int_equal(redo_set_of_batch(&r->batch, &set), 0);
+    for (const struct redo *rd = set.records; rd < set.records + set.n; rd++) {
+        buf_clear(&copy);
+        conflict_copy_key(rd->key, redo_id(&set, rd), COPY_WHOLE, &copy);
+        assert_false(record_is_live(look_at(r, buf_span(&copy))));
+    }
+    redo_set_fini(&set);
+    buf_fini(&copy);
+}
+
+static int append_edit(void *ctx, const struct record *cur, struct value cur_value,
+                       struct draft *next)
+{
+    (void)cur, (void)cur_value;
+    next->patch = ctx;
+    next->rec.mtime_ns++;
+    return 0;
+}
+
+static void the_writer_merges_an_append_and_a_replay_copies_it(void **state)
+{
+    struct rig *r = *state;
+    struct extent written = {.offset = 1, .length = 1}, theirs;
+    struct delta delta = {DELTA_APPENDS, .written = {.at = &written, .n = 1}};
+    struct patch patch = {1, 2, &theirs, 1};
+    struct write_args append = {.key = span_str("t/log"), .edit = append_edit, .ctx = &patch};
+
+    for (unsigned is_replayed = 0; is_replayed < 2; is_replayed++) {
+        put(r, "t/log", "-");
+        store_and_begin(r);
+        put(r, "t/log", "-A");
+        r->mutations[0].delta = &delta;
+        theirs = write_at(r, "t/other", 1, span_str("B"))->extent;
+        assert_int_equal(await(r, write_begin(r->other->client, &append, on_written, r)), 0);
+        if (is_replayed) {
+            commit_only(r);
+            recover(r, "t/");
+        }
+        assert_int_equal(store(r), 0);
+        assert_int_equal(r->mutations[0].outcome, is_replayed ? MUTATION_COPIED : MUTATION_MERGED);
+        assert_text(r, "t/log", is_replayed ? "-B" : "-BA");
+        if (is_replayed)
+            assert_value(r, buf_span(&r->mutations[0].copy_key), span_str("-A"));
+        begin(r);
+    }
+}
+
 static void a_name_that_is_used_often_is_no_conflict(void **state)
 {
     struct rig *r = *state;
@@ -613,6 +689,24 @@ static void a_dead_writers_commit_cannot_follow_a_recovery(void **state)
     assert_false(record_is_live(look_at(r, JOURNAL)));
 }
 
+static void a_commit_on_one_replica_cannot_follow_a_recovery(void **state)
+{
+    struct rig *r = *state;
+
+    put(r, "t/a", "1");
+    put(r, "t/b", "2");
+    r->commits_on_one_node = true;
+    assert_int_equal(store(r), -EHOSTDOWN);
+    r->commits_on_one_node = false;
+    assert_false(ballot_is_none(sim_disk_version(r->sim->nodes[0].disk, JOURNAL)));
+    sim_node_crash(&r->sim->nodes[0], 1000000000);
+    recover(r, "t/");
+    sim_node_start(&r->sim->nodes[0]);
+    sim_node_kill(&r->sim->nodes[1]);
+    sim_run(r->sim, 3000000);
+    assert_false(record_is_live(look_at(r, JOURNAL)));
+}
+
 static void limit_to(struct rig *r, const char *prefix, struct usage limit)
 {
     for (unsigned i = 0; i < 3; i++) {
@@ -640,6 +734,28 @@ static void no_quota_refuses_a_batch(void **state)
     store_and_begin(r);
     assert_text(r, "t/q/alone", "5678");
     assert_int_equal(r->n_usage_messages, 0);
+}
+
+static bool has_large_reserve(struct store *s, uint64_t len, struct reserve_floor floor)
+{
+    (void)s, (void)len;
+    return floor.sixty_fourths > 0; /* a batch must leave a part */
+}
+
+static void a_full_store_lends_to_a_committed_batch_and_no_other_write(void **state)
+{
+    const struct store_ops disk = {.reserve_lends = has_large_reserve}, redis = {0};
+    struct store stores[] = {{.ops = &disk}, {.ops = &redis}};
+    struct span keys[] = {JOURNAL, span_str("t/a")};
+
+    (void)state;
+    for (unsigned i = 0; i < 4; i++) {
+        struct message m = {.kind = MSG_ACCEPT, .key = keys[i % 2]};
+
+        assert_false(lending_allows(&stores[i / 2], &m, LARGE_LEN));
+        m.flags = MSG_EXEMPT;
+        assert_true(lending_allows(&stores[i / 2], &m, LARGE_LEN));
+    }
 }
 
 static void on_staged(void *arg, struct stage_result *res)
@@ -817,8 +933,11 @@ int main(void)
         TEST(only_the_rights_of_a_marker_conflict),
         TEST(the_trace_of_a_completed_move_is_no_conflict),
         TEST(a_late_writer_revives_and_copies_nothing),
+        TEST(a_replay_that_later_batches_overtake_changes_nothing),
+        TEST(the_writer_merges_an_append_and_a_replay_copies_it),
         TEST(a_name_that_is_used_often_is_no_conflict),
         TEST(a_dead_writers_commit_cannot_follow_a_recovery),
+        TEST(a_commit_on_one_replica_cannot_follow_a_recovery),
         TEST(no_quota_refuses_a_batch),
         TEST(expired_data_takes_only_deletions_with_it),
         TEST(a_replayed_rename_that_conflicts_leaves_two_numbers),
@@ -826,6 +945,7 @@ int main(void)
         TEST(a_cut_that_waits_for_a_batch_does_not_outlast_its_timeout),
         TEST(a_replay_stays_in_its_tree),
         cmocka_unit_test(a_journal_needs_the_right_to_its_whole_tree),
+        cmocka_unit_test(a_full_store_lends_to_a_committed_batch_and_no_other_write),
     };
 
     return cmocka_run_group_tests_name("journal", tests, NULL, NULL);
