@@ -706,6 +706,51 @@ static void a_slow_append_holds_a_turn_while_it_uploads(void **state)
     tear_down();
 }
 
+/* Appends all of the file's bytes to whatever the key holds. */
+static int edit_append(void *file, const struct record *cur, struct value value, struct draft *next)
+{
+    struct file *f = file;
+
+    f->extents[0].offset = cur->size;
+    f->patch = (struct patch){cur->size, cur->size + f->extents[0].length, f->extents, 1};
+    return edit(file, cur, value, next);
+}
+
+static void begin_append(struct sim_client *c, struct file *f, uint64_t len)
+{
+    struct write_args args = {.key = files[0].key, .edit = edit_append, .ctx = f, .appends = true};
+
+    f->extents[0] = (struct extent){0, len, f->bytes, 0};
+    n_pending++;
+    assert_non_null(client_write(c->client, &args, on_written, f));
+}
+
+static void a_rival_waits_for_a_slow_append_even_to_an_empty_file(void **state)
+{
+    (void)state;
+    for (uint64_t old_len = 2; old_len-- > 0;) {
+        struct sim_client *rival;
+        uint64_t n_bytes_before;
+
+        start(options(1000), 2, 2 * MIB);
+        user->wire.mbit = 2;
+        rival = sim_client_start(sim, TIMEOUT_US / 1000);
+        if (old_len > 0)
+            begin_append(rival, &files[1], old_len);
+        sim_run(sim, TIMEOUT_US);
+        n_bytes_before = user->wire.up.n_bytes;
+        begin_append(user, &files[0], MIB);
+        sim_run(sim, TURN_LENGTH_MS_MAX * 1000 + SECOND_US); /* longer than an unextended turn */
+        assert_int_equal(n_pending, 1);
+        begin_append(rival, &files[1], 1);
+        RUN_UNTIL(n_pending == 0);
+        assert_int_equal(failure, 0);
+        assert_in_range(user->wire.up.n_bytes - n_bytes_before, MIB, MIB * 115 / 100);
+        assert_int_equal(files[1].patch.keep, old_len + MIB);
+        tear_down();
+    }
+}
+
 static int make_noise(void **state)
 {
     struct blob *blob = blob_new(FILE_LEN_MAX + FILES_MAX);
@@ -741,6 +786,7 @@ int main(void)
         cmocka_unit_test(the_ring_may_change_during_a_copy),
         cmocka_unit_test(an_accept_keeps_its_deadline_and_is_retried_with_staged_blocks),
         cmocka_unit_test(a_slow_append_holds_a_turn_while_it_uploads),
+        cmocka_unit_test(a_rival_waits_for_a_slow_append_even_to_an_empty_file),
         cmocka_unit_test(large_reads_go_through_the_scheduler_unless_the_link_has_room),
     };
 

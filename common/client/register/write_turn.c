@@ -202,8 +202,8 @@ static bool transfer_needs_turn(const struct write_op *w)
 {
     const struct patch *patch = w->at.draft.patch;
 
-    if (w->phase == WRITE_DRAFTING)
-        return patch != NULL && patch->keep > 0;
+    if (w->phase == WRITE_DRAFTING) /* an append depends even on an empty value */
+        return patch != NULL && (patch->keep > 0 || w->args.appends);
     return w->phase != WRITE_WAITING && !op_try_has_expired(&w->op, w->at.prepared_us);
 }
 
