@@ -904,6 +904,26 @@ static void a_retried_overwrite_keeps_the_times_of_its_first_commit(void **state
     }
 }
 
+static void a_segment_is_the_whole_calls_that_fit_or_else_one(void **state)
+{
+    enum { CALL_LEN = 100001, LEN = 4 * CALL_LEN };
+    static uint8_t bytes[CALL_LEN];
+    struct batch *b = batch_new(BATCH_APPEND, 0);
+
+    (void)state;
+    memset(bytes, 'x', sizeof(bytes));
+    for (uint64_t at = 0; at < LEN; batch_note_call_end(b))
+        for (struct span rest = span_of(bytes, sizeof(bytes)); rest.len > 0;)
+            assert_int_equal(batch_write(b, &at, &rest), 0);
+    batch_choose_segment(b, 0, CALL_LEN * 5 / 2);
+    assert_int_equal(b->segment_end, 2 * CALL_LEN);
+    batch_choose_segment(b, 0, 1);
+    assert_int_equal(b->segment_end, CALL_LEN);
+    batch_choose_segment(b, 0, LEN);
+    assert_int_equal(b->segment_end, 0); /* the whole batch */
+    batch_free(b);
+}
+
 static void each_segment_advances_the_ctime_up_to_that_of_its_batch(void **state)
 {
     enum { N_APPENDS = 3 };
@@ -1093,6 +1113,7 @@ int main(void)
         TEST(the_rest_of_a_queued_overwrite_follows_unless_the_file_was_overwritten),
         TEST(the_rest_of_a_queued_overwrite_follows_after_a_touch),
         TEST(a_retried_overwrite_keeps_the_times_of_its_first_commit),
+        cmocka_unit_test(a_segment_is_the_whole_calls_that_fit_or_else_one),
         cmocka_unit_test(each_segment_advances_the_ctime_up_to_that_of_its_batch),
         TEST(each_byte_of_a_large_file_travels_once),
         ON_ONE_NODE(folding_stages_keeps_the_newest_bytes_and_sends_none_again),

@@ -425,6 +425,46 @@ static void an_accept_for_a_deleted_snapshot_is_acknowledged_but_not_stored(void
     got_fini(&g);
 }
 
+static const struct store_ops *roomy_ops;
+
+static int put_on_full_disk(struct store *s, struct span key, struct span record, struct span value,
+                            struct store_file *file, bool keep)
+{
+    (void)s, (void)key, (void)record, (void)value, (void)file, (void)keep;
+    return -ENOSPC;
+}
+
+static void put_into_reserve(struct store *s, struct store_put *p)
+{
+    p->err = roomy_ops->put(s, p->key, p->record, p->value, p->file, p->keep);
+}
+
+static void a_full_disk_lends_its_reserve_to_a_read_but_not_to_repair(void **state)
+{
+    struct rig *f = *state;
+    static struct store_ops full; /* the teardown uses it after a failure */
+    struct message m = rig_message(f, MSG_ACCEPT, "k");
+    struct got g = {0};
+
+    roomy_ops = f->store->ops;
+    full = *roomy_ops;
+    full.put = put_on_full_disk;
+    full.put_essential = put_into_reserve;
+    full.reserve_lends = NULL;
+    f->store->ops = &full;
+    m.record.version = rig_ballot(10);
+    for (unsigned restores = 0; restores <= 1; restores++) {
+        m.flags = restores ? MSG_RESTORE : 0;
+        rig_send(f, &m, (struct span){0}, &g);
+        assert_int_equal(g.status, 507);
+    }
+    m.flags = MSG_FOR_ACCESS;
+    rig_send(f, &m, (struct span){0}, &g);
+    f->store->ops = roomy_ops;
+    assert_int_equal(g.a.kind, ANS_ACCEPTED);
+    got_fini(&g);
+}
+
 static void what_comes_after_its_deadline_has_no_effect(void **state)
 {
     struct rig *f = *state;
@@ -1152,6 +1192,7 @@ int main(void)
         TEST(counters_that_no_clock_makes_are_refused_and_leave_no_trace),
         TEST(another_ring_is_refused_and_told_of_ours),
         TEST(a_key_of_other_nodes_is_answered_with_its_replicas),
+        TEST(a_full_disk_lends_its_reserve_to_a_read_but_not_to_repair),
         TEST(what_comes_after_its_deadline_has_no_effect),
         TEST(a_request_that_took_too_long_to_arrive_has_no_effect),
         TEST(values_come_back_whole_whatever_their_size_and_the_pieces_they_came_in),

@@ -322,6 +322,22 @@ static void a_leaving_node_outlasts_the_probe_interval_of_a_large_cluster(void *
     cleanup_fini(&cleanup);
 }
 
+static void cleanup_waits_until_the_parent_records_are_stored(void **state)
+{
+    struct cleanup cleanup = {.replica = f->r, .clock = &f->clock};
+    struct phase_progress progress;
+
+    (void)state;
+    change(NODE_ADD, "n3", "h3:1", 3, LAYOUT_CLEANUP);
+    chosen->parents = PARENTS_KEPT;
+    assert_int_equal(push(), ANS_HELLO);
+    cleanup_step(&cleanup, &(struct bg_step){0});
+    assert_false(replica_reported(f->r, chosen->epoch, &progress));
+    replica_report_parents(f->r, chosen->epoch);
+    assert_true(replica_reported(f->r, chosen->epoch, &progress));
+    cleanup_fini(&cleanup);
+}
+
 static void note_rejoin(void *arg, const struct rejoin *how)
 {
     (void)arg;
@@ -435,6 +451,7 @@ int main(void)
         TEST(only_admins_bring_layouts_and_only_valid_ones),
         TEST(keys_of_other_nodes_are_hidden_and_then_erased),
         TEST(a_leaving_node_outlasts_the_probe_interval_of_a_large_cluster),
+        TEST(cleanup_waits_until_the_parent_records_are_stored),
         TEST(only_a_new_store_takes_the_number_of_an_id_that_was_added_again),
         TEST(an_empty_sole_founder_serves_only_if_no_peer_finds_it),
         TEST(a_displaced_node_hands_out_no_layout),
