@@ -52,7 +52,9 @@ int kv_draft_replacement(struct service *s, struct draft *next, struct span type
     xattr_remove(attrs, ENCODING_ATTR);
     if (type.len > 0)
         attr_add(attrs, ATTR_CONTENT_TYPE, (struct span){0}, type);
-    if (encoding.len > 0) { /* the integrity attribute makes it end with these bytes */
+    /* Linux lists a symlink's user.* attributes, but refuses to read them. */
+    if (encoding.len > 0 && special_type(next->rec.mode) == NULL) {
+        /* The integrity attribute makes the encoding end with these bytes. */
         attr_add(attrs, ATTR_XATTR, span_str(ENCODING_ATTR), encoding);
         attr_add(attrs, ATTR_XATTR, span_str(INTEGRITY_ATTR), (struct span){0});
     }

@@ -60,6 +60,14 @@ def move(cluster, key, value, **how):
 # --- onto a special file ---
 
 
+def test_a_copy_gives_a_symlink_no_attribute_that_linux_cannot_read(cluster, site):
+    (site / "target").write_text("releases/6")
+    os.setxattr(site / "target", "user.Content-Encoding", b"gzip")
+    assert cluster.http("POST", "/kv/site/current?copy_from=site/target").status == 200
+    soon(lambda: os.readlink(site / "current"), "releases/6")
+    assert os.listxattr(cluster.mount("fresh").path / "site/current", follow_symlinks=False) == []
+
+
 def test_a_symlink_takes_only_a_value_that_can_be_its_target(cluster, site):
     os.link(site / "current", site / "twin", follow_symlinks=False)
     for key in "site/current", "site/twin":
