@@ -555,6 +555,7 @@ static void a_reader_learns_the_size_of_a_direct_append_by_a_notification(void *
     unsigned n_drops;
     struct stat st;
 
+    assert_true(reads(&w->a, reader, 0, 100, span_str("0")));
     mounted_write(&w->a, writer, 1, "ab");
     assert_int_equal(fs_getattr(w->a.fs, &w->a.root, id, NULL, &st), 0);
     assert_true(file_status(writer->file).dirty);
