@@ -254,7 +254,8 @@ static void a_guarded_write_fails_if_its_lock_is_lost_during_the_prepare(void **
 
     mounted_put(&w->b, "f", "old");
     h = mounted_open(a, "f", O_RDWR, NULL);
-    a->root.term = a->fs->fence.term = 1;
+    a->fs->fence.term = 1;
+    a->root.term = 1;
     a->fs->fence.until_us = UINT64_MAX;
     mounted_write(a, h, 0, "new");
     testbed_before_round(w->bed, 0, revoke_locks, a->fs);
