@@ -26,6 +26,14 @@ def gauge(mount, name):
     return metric((mount / ".kvfs/metrics").read_text(), name)
 
 
+def first_difference(got, want):
+    """Returns its offset, and what was read from there; or None."""
+    if got == want:
+        return None
+    offset = len(os.path.commonprefix([bytes(got), want]))
+    return offset, bytes(got[offset:offset + 120])
+
+
 def follow_log(name, writer, reader):
     lines = [b"%099d\n" % i for i in range(300)]
     first = b"old line\n" * (MIB // 4)
@@ -39,7 +47,7 @@ def follow_log(name, writer, reader):
                 log.write(line)
                 os.fsync(log.fileno())
             wait_until(lambda: all(len(g) == len(first) + 100 * len(lines) for g in got), LIMIT_S, "all is read")
-    eq([g == first + b"".join(lines) for g in got], [True] * len(files))
+    eq([first_difference(g, first + b"".join(lines)) for g in got], [None] * len(files))
 
 
 with Claims() as t, Cluster(fsync="never") as c:
@@ -92,6 +100,15 @@ with Claims() as t, Cluster(fsync="never") as c:
                 assert os.fstat(f.fileno()).st_blocks > 0
                 assert os.lseek(f.fileno(), 0, os.SEEK_DATA) <= 5 * MIB
             eq([failure(os.lseek, f.fileno(), -1, whence) for whence in (os.SEEK_DATA, os.SEEK_HOLE)], ["ENXIO"] * 2)
+
+    with t.claim("a mapping's change to the last byte of an append survives a read to the end of the file"):
+        (m / "tail").write_bytes(b"0")
+        with open(m / "tail", "ab", buffering=0) as log, open(m / "tail", "r+b", buffering=0) as f:
+            log.write(b"abc")
+            with mmap.mmap(f.fileno(), 4) as pages:
+                pages[3:] = b"X"
+                eq(os.pread(f.fileno(), 100, 0), b"0abX")
+        eq(stored("tail"), b"0abX")
 
     with t.claim("an unlock stores the holder's mapped pages, also those of another file"):
         for lock, counter in (fcntl.flock, "lock"), (fcntl.lockf, "lock"), (fcntl.flock, "counter"):

@@ -569,6 +569,43 @@ static void a_reader_learns_the_size_of_a_direct_append_by_a_notification(void *
     mounted_close(&w->a, reader);
 }
 
+static void no_byte_is_stored_over_a_pending_append_that_may_be_mapped(void **state)
+{
+    struct world *w = *state;
+    struct handle *writer = append_under_kernel(w, 2);
+    struct handle *mapper = mounted_open(&w->a, "f", O_RDWR, NULL);
+    struct stat st;
+
+    mounted_write(&w->a, writer, 1, "ab");
+    assert_true(reads(&w->a, mapper, 0, 100, span_str("0ab")));
+    kernel.size = 0;
+    assert_int_equal(fs_getattr(w->a.fs, &w->a.root, file_inode(mapper->file)->id, mapper, &st), 0);
+    assert_int_equal(kernel.size, 0);
+    mounted_close(&w->a, writer);
+    mounted_close(&w->a, mapper);
+}
+
+/* Without a spare thread, a reply tells the size. A mapping can then write the last byte. */
+static void a_mapped_last_page_is_written_back_before_a_byte_is_stored_in_it(void **state)
+{
+    struct world *w = *state;
+    struct handle *writer = append_under_kernel(w, 1);
+    struct handle *mapper = mounted_open(&w->a, "f", O_RDWR, NULL);
+    uint64_t id = file_inode(mapper->file)->id;
+    struct stat st;
+
+    append_on(&w->b, "b");
+    assert_int_equal(fs_getattr(w->a.fs, &w->a.root, id, NULL, &st), 0);
+    assert_int_equal(st.st_size, 2);
+    assert_true(reads(&w->a, mapper, 0, 100, span_str("0b")));
+    kernel.is_served = true;
+    assert_int_equal(fs_getattr(w->a.fs, &w->a.root, id, NULL, &st), 0);
+    assert_int_equal(kernel.size, 2);
+    assert_true(kernel.dropped_from <= 1);
+    mounted_close(&w->a, writer);
+    mounted_close(&w->a, mapper);
+}
+
 /* Linux would otherwise cache the reply to a GETATTR that the fallocate has overtaken. */
 static void a_fallocate_that_keeps_the_size_outdates_earlier_attributes(void **state)
 {
@@ -1096,6 +1133,8 @@ int main(void)
         TEST(a_reader_gets_its_mounts_appends_at_their_final_offsets),
         TEST(the_byte_that_extends_the_kernels_file_keeps_its_offset),
         TEST(a_reader_learns_the_size_of_a_direct_append_by_a_notification),
+        TEST(no_byte_is_stored_over_a_pending_append_that_may_be_mapped),
+        TEST(a_mapped_last_page_is_written_back_before_a_byte_is_stored_in_it),
         TEST(a_fallocate_that_keeps_the_size_outdates_earlier_attributes),
         TEST(an_open_does_not_trust_pages_that_are_getting_a_false_last_byte),
         TEST(the_last_thread_drops_pages_if_another_can_take_its_place),
