@@ -343,6 +343,38 @@ static void a_busy_rival_does_not_hide_the_outcome(void **state)
     assert_int_equal(f->rec.size, 3 * RECENT_MAX + 1);
 }
 
+/* The write expects an empty value, and its process knows that writers queue for the key. */
+static void lose_beside_a_queue(struct fixture *f, bool expects_version)
+{
+    uint64_t if_size = 0;
+    struct write_args args = {.key = span_str("k"),
+                              .edit = append_edit,
+                              .ctx = &if_size,
+                              .expects_version = expects_version};
+
+    reservations_note_queue(client_options(f->us)->reservations, args.key, true, f->sim->now_us);
+    sim_reset_counts(f->sim);
+    assert_int_equal(await(f, client_write(f->us, &args, on_written, f)), -ECANCELED);
+}
+
+static void a_write_whose_version_is_gone_takes_no_turn(void **state)
+{
+    struct fixture *f = *state;
+
+    append(f, f->rival);
+    for (unsigned node = 0; node < 3; node++) { /* the response says that it supports turns */
+        struct message hello = {.kind = MSG_HELLO, .node = MESSAGE_NODE_NONE};
+        struct ask_args args = {.node = node, .m = &hello};
+
+        assert_int_equal(await(f, client_ask(f->us, &args, on_asked, f)), 0);
+    }
+    lose_beside_a_queue(f, true);
+    assert_int_equal(n_calls(f, MSG_TURN), 0);
+    assert_int_equal(n_calls(f, MSG_PREPARE), 0);
+    lose_beside_a_queue(f, false);
+    assert_true(n_calls(f, MSG_TURN) > 0);
+}
+
 static void a_contended_key_takes_two_rounds_for_a_while(void **state)
 {
     struct fixture *f = *state;
@@ -484,6 +516,7 @@ int main(void)
         TEST(a_condition_that_holds_only_on_the_kept_record_fails),
         TEST(a_refused_write_that_a_minority_stored_applies_once),
         TEST(a_busy_rival_does_not_hide_the_outcome),
+        TEST(a_write_whose_version_is_gone_takes_no_turn),
         TEST(a_contended_key_takes_two_rounds_for_a_while),
         TEST(a_read_that_a_minority_promised_reserves_nothing),
         TEST(a_reservation_expires_counting_from_its_prepare),

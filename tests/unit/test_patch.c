@@ -247,6 +247,26 @@ static void a_chunk_is_read_in_one_round(void **state)
     assert_int_equal(n_calls(f), 3); /* a majority, and read repair's check of the third */
 }
 
+static void on_read_unchecked(void *arg, struct read_result *res)
+{
+    ended(arg, res->err, NULL);
+}
+
+static void a_long_read_fetches_from_every_replica(void **state)
+{
+    struct fixture *f = *state;
+    struct read_args args = {.key = span_str(f->key), .want_value = true, .length = READ_ALL};
+
+    put(f, SIZE);
+    assert_int_equal(
+        write_extent(f, SIZE, 2 * SIZE - 1, (struct extent){SIZE, SIZE - 1, f->source, 1}), 0);
+    sim_run(f->sim, SECOND_US);
+    sim_reset_counts(f->sim);
+    assert_int_equal(await(f, client_read(f->client, &args, on_read_unchecked, f)), 0);
+    for (unsigned i = 0; i < 3; i++)
+        assert_true(f->sim->nodes[i].n_calls[MSG_FETCH] > 0);
+}
+
 static void a_refused_try_is_not_staged_again(void **state)
 {
     struct fixture *f = *state;
@@ -506,6 +526,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(appends_take_two_rounds_and_keep_the_generation, setup,
                                         teardown),
         cmocka_unit_test_setup_teardown(a_chunk_is_read_in_one_round, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_long_read_fetches_from_every_replica, setup, teardown),
         cmocka_unit_test_setup_teardown(a_refused_try_is_not_staged_again, setup, teardown),
         cmocka_unit_test_setup_teardown(a_copy_sends_blocks_only_to_other_replicas, setup,
                                         teardown),
