@@ -246,6 +246,40 @@ static void a_new_owner_loses_its_disk_during_a_slow_move(void **state)
     assert_placed();
 }
 
+static void anti_entropy_pauses_during_a_move(void **state)
+{
+    uint64_t n_compared;
+
+    (void)state;
+    start(3, 3);
+    begin_replacing_third(20000);
+    sim_run(sim, 3 * SECOND_US);
+    n_compared = progress(0).n_compared;
+    sim_run(sim, 20 * SECOND_US);
+    assert_int_equal(sim->layout->phase, LAYOUT_MOVING);
+    assert_int_equal(progress(0).n_compared, n_compared);
+    assert_placed();
+    RUN_UNTIL(progress(0).n_compared > n_compared);
+}
+
+static void empty_nodes_found_no_cluster_after_epoch_0(void **state)
+{
+    uint64_t rate = 100000;
+
+    (void)state;
+    start_empty(3, 3);
+    propose(&(struct sim_change){.change.copy_rate = &rate});
+    sim_run(sim, 10 * SECOND_US);
+    assert_true(sim->layout->epoch > 0);
+    for (unsigned node = 0; node < 3; node++) {
+        wipe(node);
+        sim->nodes[node].first_epoch = sim->layout->epoch;
+    }
+    sim_run(sim, 30 * SECOND_US);
+    for (unsigned node = 0; node < 3; node++)
+        assert_true(progress(node).recovering);
+}
+
 /* Clients would have to wait behind a burst. */
 static void under_a_rate_large_values_come_one_by_one(void **state)
 {
@@ -440,6 +474,8 @@ int main(void)
         TEST(a_dead_node_is_replaced),
         TEST(a_move_survives_its_driver_but_cleanup_waits_for_it),
         TEST(a_new_owner_loses_its_disk_during_a_slow_move),
+        TEST(anti_entropy_pauses_during_a_move),
+        TEST(empty_nodes_found_no_cluster_after_epoch_0),
         TEST(under_a_rate_large_values_come_one_by_one),
         TEST(a_node_that_every_quorum_needs_recovers_a_key_without_a_majority),
         TEST(a_recovery_ends_although_ascending_keys_come_faster_than_it_copies),

@@ -9,6 +9,33 @@
 
 #include "tests/lib/unit/layouts.h"
 
+/* cluster: the cluster_id in the file of a new, sole node; or 0. */
+static bool founds_cluster(uint64_t cluster)
+{
+    struct layout *layout = test_layout((const char *[]){"a"}, 1, 1, RING_FNV1A_MIX, 1);
+    struct replica_opts opts = {.cluster = cluster};
+    struct format *f;
+    struct err why;
+    bool has_founded;
+
+    assert_int_equal(membership_new(layout, &opts.membership), 0);
+    assert_int_equal(store_memory_open(&opts.store), 0);
+    assert_int_equal(format_open(&opts, layout, &f, &why), 0);
+    has_founded = !format_undecided(f);
+    format_close(f);
+    opts.store->ops->close(opts.store);
+    membership_free(opts.membership);
+    layout_free(layout);
+    return has_founded;
+}
+
+static void a_node_with_a_cluster_id_founds_no_cluster(void **state)
+{
+    (void)state;
+    assert_true(founds_cluster(0));
+    assert_false(founds_cluster(7));
+}
+
 static void only_an_expected_format_is_taken_from_a_request(void **state)
 {
     const char *const ids[] = {"a", "b", "c"};
@@ -57,6 +84,7 @@ static void only_an_expected_format_is_taken_from_a_request(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_node_with_a_cluster_id_founds_no_cluster),
         cmocka_unit_test(only_an_expected_format_is_taken_from_a_request),
     };
 

@@ -85,6 +85,22 @@ static void one_node_more_or_less_concerns_only_its_neighbours(void **state)
     assert_in_range(check((struct layout_change){.nodes = &removal, .n_nodes = 1}), 3, 18);
 }
 
+static void a_key_whose_replicas_stay_concerns_no_node(void **state)
+{
+    const struct node_change add = {NODE_ADD, "new", "new:1", NULL, 0};
+    struct layout *l = moving((struct layout_change){.nodes = &add, .n_nodes = 1});
+
+    (void)state;
+    for (uint32_t i = 0; i < N_KEYS; i++) {
+        struct span key = span_of(&i, sizeof(i));
+        bool stays = !ring_is_replica(l->next, key, N_NODES);
+
+        for (unsigned place = 0; place < 3; place++)
+            assert_int_equal(move_concerns(l, key, ring_replicas(l->next, key)[place]), !stays);
+    }
+    layout_free(l);
+}
+
 static void another_hash_or_factor_concerns_all(void **state)
 {
     const enum ring_hash hash = RING_FNV1A;
@@ -98,6 +114,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(one_node_more_or_less_concerns_only_its_neighbours),
+        cmocka_unit_test(a_key_whose_replicas_stay_concerns_no_node),
         cmocka_unit_test(another_hash_or_factor_concerns_all),
     };
 

@@ -584,6 +584,58 @@ static void in_anti_entropy_the_deadline_of_a_restore_counts_from_its_read(void 
     sim_free(s);
 }
 
+static unsigned n_peers_in_state(struct sim *s, enum copies_state state)
+{
+    return (repair_get_copies(s->nodes[2].repair, 0).state == state) +
+           (repair_get_copies(s->nodes[2].repair, 1).state == state);
+}
+
+static void one_lacking_key_makes_the_state_of_all_peers_unknown(void **state)
+{
+    struct restore_watch watch = {.tap.route = watch_restores};
+    struct sim *s = cluster_new(3, 3);
+
+    (void)state;
+    sim_run(s, 20 * SECOND_US);
+    s->tap = &watch.tap;
+    write_keys(s, sim_client_start(s, 5000), 1, "a");
+    assert_int_equal(n_peers_in_state(s, COPIES_COMPLETE), 2);
+    for (uint64_t end_us = s->now_us + 20 * SECOND_US; n_peers_in_state(s, COPIES_COMPLETE) == 2;) {
+        assert_true(s->now_us < end_us);
+        sim_step(s);
+    }
+    assert_int_equal(n_peers_in_state(s, COPIES_UNKNOWN), 2);
+    run_until_same(s, 10 * SECOND_US);
+    sim_run(s, 20 * SECOND_US);
+    assert_int_equal(n_peers_in_state(s, COPIES_COMPLETE), 2);
+    sim_free(s);
+}
+
+static void a_full_node_copies_tombstones_while_values_wait(void **state)
+{
+    struct restore_watch watch = {.tap.route = watch_restores};
+    struct sim *s = cluster_new(3, 3);
+    struct sim_client *cl = sim_client_start(s, 5000);
+
+    (void)state;
+    write_keys(s, cl, 20, "a");
+    run_until_same(s, 20 * SECOND_US);
+    s->tap = &watch.tap;
+    sim_disk_set_full(s->nodes[2].disk, true);
+    write_keys(s, cl, 20, "bb");
+    sim_run(s, 300 * SECOND_US);
+    assert_int_equal(progress_of(s, 2).n_missing, 20);
+    write_keys(s, cl, 10, NULL);
+    sim_run(s, 120 * SECOND_US);
+    for (unsigned i = 0; i < 20; i++) {
+        int order = ballot_cmp(sim_disk_version(s->nodes[2].disk, s->keys[i]),
+                               sim_disk_version(s->nodes[0].disk, s->keys[i]));
+
+        assert_int_equal(order == 0, i < 10);
+    }
+    sim_free(s);
+}
+
 static void a_quiet_cluster_compares_but_mends_nothing(void **state)
 {
     struct sim *s = cluster_new(3, 3);
@@ -757,6 +809,8 @@ int main(void)
         cmocka_unit_test(a_reader_ends_the_long_rest_of_a_repair_after_an_outage),
         cmocka_unit_test(what_a_node_missed_is_copied_once),
         cmocka_unit_test(in_anti_entropy_the_deadline_of_a_restore_counts_from_its_read),
+        cmocka_unit_test(one_lacking_key_makes_the_state_of_all_peers_unknown),
+        cmocka_unit_test(a_full_node_copies_tombstones_while_values_wait),
         cmocka_unit_test(a_quiet_cluster_compares_but_mends_nothing),
         cmocka_unit_test(a_walk_over_the_keys_yields_to_clients),
         cmocka_unit_test(a_scan_for_dead_ranges_yields_to_clients),
