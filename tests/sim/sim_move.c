@@ -13,6 +13,7 @@
 #include <cmocka.h>
 
 #include "common/client/move/steps.h"
+#include "common/proto/rename_note.h"
 #include "tests/lib/sim/admin.h"
 #include "tests/lib/sim/schedule.h"
 
@@ -580,6 +581,95 @@ static void a_move_that_is_refused_leaves_nothing_behind(void **state)
     sim_free(cl->sim);
 }
 
+static int attrs_edit(void *ctx, const struct record *cur, struct value cur_value,
+                      struct draft *next)
+{
+    (void)cur_value;
+    next->rec.rdev = cur->rdev;
+    next->rec.attrs = buf_span(ctx);
+    return 0;
+}
+
+/* A token that may write only this marker could store these attributes. */
+static void assert_moves_nothing(const char *marker, struct buf *attrs)
+{
+    struct sim_client *cl = plant_tree(1, SIM_FORMAT_3, false);
+    struct write_args args = {.key = span_str(marker), .edit = attrs_edit, .ctx = attrs};
+    struct outcome o = {0};
+
+    assert_int_equal(wait_for(cl, client_write(cl->client, &args, on_written, &o), &o), 0);
+    assert_int_equal(await_move(cl, marker, AWAIT_OR_COMPLETE), 0);
+    assert_string_equal(keys_of(cl), FIRST_KEYS);
+    sim_free(cl->sim);
+    buf_fini(attrs);
+}
+
+static void a_claim_or_an_origin_alone_moves_nothing(void **state)
+{
+    struct move_claim claim = {.id = 7, .committed = true, .to = span_str("x/")};
+    struct move_origin origin = {.number = 1, .from = span_str("a/")};
+    struct buf attrs = {0};
+
+    (void)state;
+    assert_int_equal(marker_set_claim((struct span){0}, claim, &attrs), 0);
+    assert_moves_nothing("a/", &attrs);
+    assert_int_equal(marker_set_origin((struct span){0}, origin, &attrs), 0);
+    assert_moves_nothing("x/", &attrs);
+}
+
+#define N_DEPARTURES 20U
+
+static int allow_rename(void *ctx, const struct record *source, const struct record *target,
+                        struct record *next)
+{
+    (void)ctx, (void)source, (void)target, (void)next;
+    return 0;
+}
+
+static void on_forwards_read(void *arg, struct read_result *res)
+{
+    struct span to;
+
+    for (unsigned i = 1; i <= N_DEPARTURES; i++)
+        assert_int_equal(record_forward(&res->rec.rec, FILE_BASE * 2 + i, &to),
+                         i > N_DEPARTURES - 16);
+    on_ended(arg, res->err, NULL);
+}
+
+/* One file or directory after another is created at the key, and renamed. */
+static void assert_keeps_16_forwards(const char *key)
+{
+    struct sim_client *cl = plant_tree(1, SIM_FORMAT_3, false);
+    struct read_args read = {.key = span_str(key)};
+    struct outcome o = {0};
+    char to[PATH_LEN];
+
+    for (unsigned i = 1; i <= N_DEPARTURES; i++) {
+        struct rename_args args = {.from = read.key, .edit = allow_rename};
+        struct outcome renamed = {0};
+
+        (void)snprintf(to, sizeof(to), "%u%s", i, key);
+        args.to = span_str(to);
+        put(cl, key, FILE_BASE * 2 + i);
+        if (key_is_marker(read.key))
+            assert_int_equal(move(cl, key, to, false), 0);
+        else
+            assert_int_equal(
+                wait_for(cl, client_rename(cl->client, &args, on_written, &renamed), &renamed), 0);
+        sim_run(cl->sim, 1000000);
+    }
+    assert_int_equal(wait_for(cl, client_read(cl->client, &read, on_forwards_read, &o), &o), 0);
+    sim_run(cl->sim, 2000000);
+    sim_free(cl->sim);
+}
+
+static void a_key_keeps_its_last_16_forwards(void **state)
+{
+    (void)state;
+    assert_keeps_16_forwards("file");
+    assert_keeps_16_forwards("directory/");
+}
+
 static void a_key_whose_new_name_is_taken_stays_until_the_move_is_repeated(void **state)
 {
     struct sim_client *cl = NULL;
@@ -639,6 +729,8 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_move_that_is_refused_leaves_nothing_behind),
+        cmocka_unit_test(a_claim_or_an_origin_alone_moves_nothing),
+        cmocka_unit_test(a_key_keeps_its_last_16_forwards),
         cmocka_unit_test(a_key_whose_new_name_is_taken_stays_until_the_move_is_repeated),
         cmocka_unit_test(after_a_kill_at_any_step_either_name_leads_to_the_old_tree_or_the_new),
         cmocka_unit_test(after_a_kill_at_any_step_an_exchange_has_lost_neither_directory),

@@ -60,6 +60,25 @@ static uint32_t put(struct fixture *f, const char *key, uint32_t mode, uint32_t 
     return f->gid;
 }
 
+static void a_new_key_inherits_from_the_nearest_marker(void **state)
+{
+    struct fixture f = {.cache = {known_dirs_new(), generation}, .sim = sim_new_steady(3, 3)};
+
+    (void)state;
+    assert_non_null(f.cache.plain);
+    put(&f, "d/", S_IFDIR | S_ISGID | 0755, TEAM);
+    put(&f, "d/inner/", S_IFDIR | S_ISGID | 0755, TEAM + 1);
+    put(&f, "d/plain/", S_IFDIR | 0755, TEAM);
+    put(&f, "d/unmarked/old", S_IFREG | 0644, TEAM);
+    assert_int_equal(put(&f, "d/x/y/new", 0, 0), TEAM);
+    assert_int_equal(put(&f, "d/inner/x/new", 0, 0), TEAM + 1);
+    assert_int_equal(put(&f, "d/plain/x/new", 0, 0), 0);
+    assert_int_equal(put(&f, "d/unmarked/new", 0, 0), 0);
+    sim_drain(f.sim);
+    sim_free(f.sim);
+    known_dirs_free(f.cache.plain);
+}
+
 static void a_write_of_inheritable_rights_waits_for_cached_reads(void **state)
 {
     struct fixture f = {.cache = {known_dirs_new(), generation}, .sim = sim_new_steady(3, 3)};
@@ -80,6 +99,7 @@ static void a_write_of_inheritable_rights_waits_for_cached_reads(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_new_key_inherits_from_the_nearest_marker),
         cmocka_unit_test(a_write_of_inheritable_rights_waits_for_cached_reads),
     };
 

@@ -529,6 +529,45 @@ static void move_directory(void *arg)
     assert_int_equal(fs_rename(b->fs, &b->root, 1, "d", 1, "e", 0), 0);
 }
 
+/* The mover loses its connections after n rounds. */
+static void another_mount_shows_a_half_moved_directory_whole_under_one_name(void **state)
+{
+    for (unsigned n = 0;; n++) {
+        struct world *w = *state;
+        struct fs_entry from, to, e;
+        bool has_from, has_to;
+
+        assert_int_equal(fs_mkdir(w->b.fs, &w->b.root, 1, "d", 0777, &from), 0);
+        testbed_put(w->bed, "d/f", "1");
+        testbed_fail(w->bed, (struct fault){.err = -EHOSTDOWN, .after_rounds = n});
+        (void)fs_rename(w->b.fs, &w->b.root, 1, "d", 1, "e", 0);
+        if (!testbed_heal(w->bed)) {
+            assert_true(n >= 5);
+            return;
+        }
+        has_from = look(&w->a, 1, "d", &from) == 0;
+        has_to = look(&w->a, 1, "e", &to) == 0;
+        assert_true(has_from != has_to);
+        assert_int_equal(look(&w->a, has_to ? to.id : from.id, "f", &e), 0);
+        assert_int_equal(mounts_teardown(state), 0);
+        assert_int_equal(mounts_setup(state), 0);
+    }
+}
+
+static void a_directory_without_a_marker_outlasts_its_last_entry(void **state)
+{
+    struct world *w = *state;
+    struct fs_entry dir, e;
+
+    testbed_put(w->bed, "d/f", "1");
+    assert_int_equal(look(&w->a, 1, "d", &dir), 0);
+    assert_int_equal(look(&w->a, dir.id, "f", &e), 0);
+    assert_false(is_stored(w, "d/"));
+    assert_int_equal(fs_unlink(w->a.fs, &w->a.root, dir.id, "f"), 0);
+    assert_true(is_stored(w, "d/"));
+    assert_int_equal(look(&w->b, 1, "d", &dir), 0);
+}
+
 /* Another mount makes the whole move before the n-th round of the creation. */
 static void a_key_that_is_stored_after_a_move_follows_its_directory(void **state)
 {
@@ -612,6 +651,8 @@ int main(void)
             mounts_setup_one_node, mounts_teardown),
         TEST(a_withdrawn_key_is_stored_again_if_rmdir_has_seen_it_and_failed),
         TEST(a_failed_rmdir_leaves_the_attributes_although_another_mount_was_first),
+        TEST(another_mount_shows_a_half_moved_directory_whole_under_one_name),
+        TEST(a_directory_without_a_marker_outlasts_its_last_entry),
         TEST(a_key_that_is_stored_after_a_move_follows_its_directory),
         TEST(a_key_that_another_client_has_overwritten_is_not_withdrawn),
         TEST(in_a_sticky_directory_a_user_cannot_delete_what_has_replaced_their_file),
