@@ -751,6 +751,48 @@ static void a_rival_waits_for_a_slow_append_even_to_an_empty_file(void **state)
     }
 }
 
+static void waiting_for_a_slow_append_counts_against_no_limit(void **state)
+{
+    struct sim_client *waiter;
+    uint64_t began_us;
+
+    (void)state;
+    start(options(1000), 2, 20 * MIB);
+    user->wire.mbit = 1;
+    waiter = sim_client_start(sim, TIMEOUT_US / 1000);
+    begin_append(user, &files[0], 10 * MIB);
+    sim_run(sim, TIMEOUT_US);
+    began_us = sim->now_us;
+    begin_append(waiter, &files[1], 1);
+    RUN_UNTIL(n_pending == 0);
+    assert_int_equal(failure, 0);
+    assert_true(sim->now_us - began_us > 12 * TIMEOUT_US);
+    assert_int_equal(files[1].patch.keep, 10 * MIB);
+    tear_down();
+}
+
+/* The waiter's timeout is shorter than the turn of the holder, which is cut off. */
+static void a_writer_goes_ahead_if_the_queue_stalls(void **state)
+{
+    struct sim_client *waiter;
+
+    (void)state;
+    start(options(1000), 2, 2 * MIB);
+    user->wire.mbit = 2;
+    waiter = sim_client_start(sim, 1000);
+    begin_append(user, &files[0], MIB);
+    sim_run(sim, 3 * SECOND_US);
+    for (unsigned i = 0; i < 3; i++)
+        user->cut_to[i] = sim->now_us + 2 * SECOND_US;
+    begin_append(waiter, &files[1], 1);
+    RUN_UNTIL(n_pending == 1);
+    assert_int_equal(failure, 0);
+    assert_true(waiter->queued_us > 0);
+    assert_int_equal(files[1].patch.keep, 0);
+    RUN_UNTIL(n_pending == 0);
+    tear_down();
+}
+
 static int make_noise(void **state)
 {
     struct blob *blob = blob_new(FILE_LEN_MAX + FILES_MAX);
@@ -787,6 +829,8 @@ int main(void)
         cmocka_unit_test(an_accept_keeps_its_deadline_and_is_retried_with_staged_blocks),
         cmocka_unit_test(a_slow_append_holds_a_turn_while_it_uploads),
         cmocka_unit_test(a_rival_waits_for_a_slow_append_even_to_an_empty_file),
+        cmocka_unit_test(waiting_for_a_slow_append_counts_against_no_limit),
+        cmocka_unit_test(a_writer_goes_ahead_if_the_queue_stalls),
         cmocka_unit_test(large_reads_go_through_the_scheduler_unless_the_link_has_room),
     };
 

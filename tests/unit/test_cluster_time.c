@@ -154,6 +154,22 @@ static void a_ttl_outlasts_the_correction_of_clocks_that_jumped_back(void **stat
     assert_int_equal(expiry_postponement_ms(after_ns, now), 0);
 }
 
+static void the_time_is_provisional_after_a_start_and_after_a_jump_back(void **state)
+{
+    struct fixture *f = *state;
+    uint64_t wall_us = f->true_us;
+
+    cluster_time_set_wait(health_time(f->cl->health), 60 * SECOND_US);
+    for (unsigned n_jumps = 0; n_jumps < 2; n_jumps++) {
+        assert_true(hear_all(f, wall_us).is_provisional);
+        f->cl->clock.mono_base += 59 * SECOND_US;
+        assert_true(hear_all(f, wall_us + 59 * SECOND_US).is_provisional);
+        f->cl->clock.mono_base += 2 * SECOND_US;
+        assert_false(hear_all(f, wall_us + 61 * SECOND_US).is_provisional);
+        wall_us -= HOUR_US;
+    }
+}
+
 /* The clocks show wall_us now. Either the requests or the responses have been under way so long. */
 static struct time_reading hear_all_late(struct fixture *f, uint64_t wall_us, uint64_t request_us,
                                          uint64_t response_us)
@@ -204,6 +220,7 @@ int main(void)
         TEST(a_client_whose_clock_is_set_back_becomes_a_new_proposer),
         TEST(ballots_have_the_present_time_in_the_era_last_seen),
         TEST(a_ttl_outlasts_the_correction_of_clocks_that_jumped_back),
+        TEST(the_time_is_provisional_after_a_start_and_after_a_jump_back),
         TEST(slow_responses_do_not_shorten_a_ttl),
         TEST(slow_requests_make_no_key_due_early),
         TEST(a_slow_call_after_a_fast_one_delays_no_expiry),

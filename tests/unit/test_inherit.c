@@ -6,6 +6,7 @@
 
 #include <setjmp.h>
 #include <stdarg.h>
+#include <stdio.h>
 #include <sys/stat.h>
 
 #include <cmocka.h>
@@ -96,11 +97,41 @@ static void a_write_of_inheritable_rights_waits_for_cached_reads(void **state)
     known_dirs_free(f.cache.plain);
 }
 
+static void a_directory_without_a_quorum_keeps_its_last_cached_result(void **state)
+{
+    struct fixture f = {.cache = {known_dirs_new(), generation}, .sim = sim_new_steady(5, 3)};
+    unsigned n_down = 0, down[2] = {0};
+    char key[16];
+
+    (void)state;
+    assert_non_null(f.cache.plain);
+    put(&f, "d/", S_IFDIR | 0755, TEAM);
+    assert_int_equal(put(&f, "d/before", 0, 0), 0);
+    sim_run(f.sim, 2 * RELIANCE_US);
+    assert_false(inherit_is_needless(&f.cache, span_str("d/after")));
+    for (unsigned i = 0; n_down < 2; i++) {
+        if (ring_is_replica(f.sim->ring, span_str("d/"), i)) {
+            f.sim->nodes[i].refuses = true;
+            down[n_down++] = i;
+        }
+    }
+    for (unsigned i = 0; n_down == 2; i++) { /* until the key itself has a quorum */
+        (void)snprintf(key, sizeof(key), "d/%u", i);
+        n_down = ring_is_replica(f.sim->ring, span_str(key), down[0]) +
+                 ring_is_replica(f.sim->ring, span_str(key), down[1]);
+    }
+    assert_int_equal(put(&f, key, 0, 0), 0);
+    sim_run(f.sim, RELIANCE_US);
+    sim_free(f.sim);
+    known_dirs_free(f.cache.plain);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_new_key_inherits_from_the_nearest_marker),
         cmocka_unit_test(a_write_of_inheritable_rights_waits_for_cached_reads),
+        cmocka_unit_test(a_directory_without_a_quorum_keeps_its_last_cached_result),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -321,6 +321,42 @@ static void the_longest_key_has_an_internal_home(void **state)
     finish(s, &call);
 }
 
+static int require_version(void *ctx, const struct record *source)
+{
+    return ballot_cmp(source->version, *(const struct ballot *)ctx) == 0 ? 0 : -ECANCELED;
+}
+
+static int replace_by_version(void *ctx, const struct record *source, const struct record *target,
+                              struct record *next)
+{
+    (void)target, (void)next;
+    return require_version(ctx, source);
+}
+
+/* The home moves to an internal key, and is then claimed. Both give the file a new version. */
+static void a_renames_own_writes_fail_no_condition_on_the_version(void **state)
+{
+    struct sim *s = sim_new_steady(3, 3);
+    struct ballot version, other = {0};
+    struct rename_args args = {.from = span_str("b"),
+                               .to = span_str("c"),
+                               .check = require_version,
+                               .edit = replace_by_version,
+                               .ctx = &other,
+                               .looks_first = true};
+    struct client *c = s->clients[0]->client;
+    struct awaited call = {0};
+
+    (void)state;
+    store(s, span_str("a"), plain);
+    assert_int_equal(make_link(s, (struct link_args){span_str("a"), .to = args.from}, &call), 0);
+    version = call.res.rec.rec.version;
+    assert_int_equal(await(s, client_rename(c, &args, on_written, &call), &call), -ECANCELED);
+    args.ctx = &version;
+    assert_int_equal(await(s, client_rename(c, &args, on_written, &call), &call), 0);
+    finish(s, &call);
+}
+
 static void older_formats_refuse_links_and_name_the_remedy(void **state)
 {
     (void)state;
@@ -352,6 +388,7 @@ int main(void)
         cmocka_unit_test(a_link_follows_its_file_and_refuses_what_posix_does),
         cmocka_unit_test(a_file_without_a_number_gets_one),
         cmocka_unit_test(the_longest_key_has_an_internal_home),
+        cmocka_unit_test(a_renames_own_writes_fail_no_condition_on_the_version),
         cmocka_unit_test(older_formats_refuse_links_and_name_the_remedy),
     };
 

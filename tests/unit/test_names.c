@@ -441,6 +441,38 @@ static void a_directory_that_gets_a_key_while_its_vestige_is_deleted_stays_priva
     }
 }
 
+static void a_soft_deleted_marker_is_a_tombstone_only_for_http(void **state)
+{
+    struct world *w = *state;
+    struct read_args as_http = {.key = span_str("d/"), .as_keys = true};
+    struct read_result res = {0};
+    struct fs_entry e;
+
+    leave_a_vestige(w);
+    put_secret(w->bed);
+    assert_int_equal(cluster_read(w->b.cluster, &as_http, NULL, &res), 0);
+    assert_false(record_is_live(&res.rec.rec));
+    read_result_fini(&res);
+    assert_int_equal(look(&w->a, 1, "d", &e), 0);
+    assert_int_equal(e.st.st_mode, S_IFDIR | 0700);
+}
+
+static void rmdir_does_not_write_the_marker_of_a_directory_with_keys(void **state)
+{
+    struct world *w = *state;
+    struct read_args marker = {.key = span_str("d/")};
+    struct read_result before = {0}, after = {0};
+
+    assert_int_equal(fs_mkdir(w->a.fs, &w->a.root, 1, "d", 0755, &(struct fs_entry){0}), 0);
+    put_secret(w->bed);
+    assert_int_equal(cluster_read(w->b.cluster, &marker, NULL, &before), 0);
+    assert_int_equal(fs_rmdir(w->a.fs, &w->a.root, 1, "d"), -ENOTEMPTY);
+    assert_int_equal(cluster_read(w->b.cluster, &marker, NULL, &after), 0);
+    assert_true(record_same_write(&before.rec.rec, &after.rec.rec));
+    read_result_fini(&before);
+    read_result_fini(&after);
+}
+
 /* The steps of an rmdir of d on mount b, between the writes of mount a. */
 struct removal {
     struct world *w;
@@ -648,6 +680,12 @@ int main(void)
         TEST(a_directory_made_anew_is_listed_though_it_was_missed_in_between),
         cmocka_unit_test_setup_teardown(
             a_directory_that_gets_a_key_while_its_vestige_is_deleted_stays_private,
+            mounts_setup_one_node, mounts_teardown),
+        cmocka_unit_test_setup_teardown(
+            a_soft_deleted_marker_is_a_tombstone_only_for_http,
+            mounts_setup_one_node, mounts_teardown),
+        cmocka_unit_test_setup_teardown(
+            rmdir_does_not_write_the_marker_of_a_directory_with_keys,
             mounts_setup_one_node, mounts_teardown),
         TEST(a_withdrawn_key_is_stored_again_if_rmdir_has_seen_it_and_failed),
         TEST(a_failed_rmdir_leaves_the_attributes_although_another_mount_was_first),

@@ -12,6 +12,7 @@
 #include "common/io/spool.h"
 #include "tests/lib/rng.h"
 #include "tests/lib/sim/sim.h"
+#include "tests/lib/sim/sim_trees.h"
 
 #define MIB (1ull << 20)
 #define SIZE (8 * MIB)
@@ -265,6 +266,52 @@ static void a_long_read_fetches_from_every_replica(void **state)
     assert_int_equal(await(f, client_read(f->client, &args, on_read_unchecked, f)), 0);
     for (unsigned i = 0; i < 3; i++)
         assert_true(f->sim->nodes[i].n_calls[MSG_FETCH] > 0);
+}
+
+static void only_a_value_over_64_kib_is_a_tree(void **state)
+{
+    struct fixture *f = *state;
+
+    put(f, 65536);
+    assert_false(record_is_tree(&f->rec));
+    put(f, 65537);
+    assert_true(record_is_tree(&f->rec));
+}
+
+static void on_fetched(void *arg, struct fetch_result *res)
+{
+    struct fixture *f = arg;
+
+    f->done = true;
+    f->err = res->err;
+}
+
+static void a_read_tells_damaged_blocks_from_those_that_are_gone(void **state)
+{
+    struct fixture *f = *state;
+    struct fetch_args args = {.length = MIB};
+    struct block bad = {.bytes = span_str("rotten")};
+    struct buf refs = {0};
+
+    put(f, MIB);
+    args.from = f->pinned;
+    (void)sim_tree_collect(sim_disk_inside(f->sim->nodes[0].disk), f->rec.root, &refs);
+    for (size_t at = 0; at < refs.len; at += sizeof(bad.ref))
+        if (((const struct block_ref *)(refs.data + at))->level == 0)
+            memcpy(&bad.ref, refs.data + at, sizeof(bad.ref));
+    buf_fini(&refs);
+    for (unsigned i = 0; i < 3; i++) {
+        struct store *store = sim_disk_inside(f->sim->nodes[i].disk);
+
+        assert_int_equal(store->ops->blocks_put(store, &bad, 1, true), 0);
+    }
+    assert_int_equal(await(f, client_fetch(f->client, &args, on_fetched, f)), -EBADMSG);
+
+    stage(f, MIB);
+    args.from = f->pinned;
+    client_stop_background(f->client);
+    collect_for(f, 200);
+    assert_int_equal(await(f, client_fetch(f->client, &args, on_fetched, f)), -ESTALE);
 }
 
 static void a_refused_try_is_not_staged_again(void **state)
@@ -527,6 +574,9 @@ int main(void)
                                         teardown),
         cmocka_unit_test_setup_teardown(a_chunk_is_read_in_one_round, setup, teardown),
         cmocka_unit_test_setup_teardown(a_long_read_fetches_from_every_replica, setup, teardown),
+        cmocka_unit_test_setup_teardown(only_a_value_over_64_kib_is_a_tree, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_read_tells_damaged_blocks_from_those_that_are_gone, setup,
+                                        teardown),
         cmocka_unit_test_setup_teardown(a_refused_try_is_not_staged_again, setup, teardown),
         cmocka_unit_test_setup_teardown(a_copy_sends_blocks_only_to_other_replicas, setup,
                                         teardown),

@@ -246,6 +246,34 @@ static void on_full_disks_the_reserve_is_the_last_resort(void **state)
     assert_int_equal(f->err, 0);
 }
 
+static void on_full_disks_without_a_reserve_a_lookup_takes_the_highest_record(void **state)
+{
+    struct fixture *f = *state;
+    struct answer full = {.kind = ANS_ERROR, .status = status_from_errno(-ENOSPC)};
+    struct read_args args = {.key = span_str("k"), .resort = RESORT_TO_NEWEST};
+    struct answer held = {.record = {.flags = RECORD_TREE, .size = 1U << 20, .generation = 1}};
+    struct op *op;
+
+    announce_reserves(f);
+    op = client_read(f->h.client, &args, on_read, f);
+    for (unsigned i = 0; f->n_done == 0; i++) {
+        enum message_kind kind;
+
+        while (f->n_done == 0 && f->h.n_calls == i)
+            hand_run_until(&f->h, f->h.now_us + 1000);
+        if (f->n_done > 0 || f->h.calls[i] == NULL)
+            continue;
+        kind = hand_message(&f->h, i).kind;
+        held.kind = kind == MSG_READ ? ANS_STATE : ANS_PROMISE;
+        held.record.version = (struct ballot){30 - 10 * hand_place(&f->h, i), 7, 0};
+        hand_answer(&f->h, i, kind == MSG_READ || kind == MSG_PREPARE ? held : full, 5);
+    }
+    give_up(f, op);
+    assert_int_equal(f->err, 0);
+    assert_int_equal(f->version.counter, 30);
+    assert_false(f->followed);
+}
+
 static void a_read_that_may_not_use_the_reserve_fails_on_full_disks(void **state)
 {
     struct fixture *f = *state;
@@ -1214,6 +1242,9 @@ int main(void)
             hand_teardown),
         cmocka_unit_test_setup_teardown(on_full_disks_the_reserve_is_the_last_resort, setup,
                                         hand_teardown),
+        cmocka_unit_test_setup_teardown(
+            on_full_disks_without_a_reserve_a_lookup_takes_the_highest_record, setup,
+            hand_teardown),
         cmocka_unit_test_setup_teardown(a_read_that_may_not_use_the_reserve_fails_on_full_disks,
                                         setup, hand_teardown),
         cmocka_unit_test_setup_teardown(a_read_that_meets_a_stale_replica_ends_as_soon_as_two_agree,

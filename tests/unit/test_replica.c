@@ -373,6 +373,35 @@ static void another_ring_is_refused_and_told_of_ours(void **state)
     got_fini(&g);
 }
 
+static void a_store_that_another_ring_has_placed_serves_no_key(void **state)
+{
+    struct rig *f = *state;
+    struct replica_opts opts = {.store = f->store,
+                                .layout = f->cfg->layout,
+                                .clock = &f->clock,
+                                .placed_by = span_str(rig_no_copies)};
+    struct got g = {0};
+
+    replica_close(f->r);
+    assert_int_equal(replica_open(&opts, &f->r, NULL), 0);
+    (void)rig_read_value(f, "k", &g);
+    assert_int_equal(g.status, 409);
+    rig_restart(f);
+    assert_int_equal(rig_read_value(f, "k", &g), ANS_STATE);
+    got_fini(&g);
+}
+
+static void a_token_that_may_write_a_key_may_not_restore_it(void **state)
+{
+    struct message m = rig_message(*state, MSG_ACCEPT, "k");
+    const struct scope writer = {.role = ROLE_READ_WRITE}, admin = {.role = ROLE_ADMIN};
+
+    assert_true(scope_allows_message(&writer, &m));
+    m.flags = MSG_RESTORE;
+    assert_false(scope_allows_message(&writer, &m));
+    assert_true(scope_allows_message(&admin, &m));
+}
+
 static void a_key_of_other_nodes_is_answered_with_its_replicas(void **state)
 {
     struct rig *f = *state;
@@ -1191,6 +1220,8 @@ int main(void)
         TEST(versions_only_grow_however_many_store_at_once),
         TEST(counters_that_no_clock_makes_are_refused_and_leave_no_trace),
         TEST(another_ring_is_refused_and_told_of_ours),
+        TEST(a_store_that_another_ring_has_placed_serves_no_key),
+        TEST(a_token_that_may_write_a_key_may_not_restore_it),
         TEST(a_key_of_other_nodes_is_answered_with_its_replicas),
         TEST(a_full_disk_lends_its_reserve_to_a_read_but_not_to_repair),
         TEST(what_comes_after_its_deadline_has_no_effect),

@@ -336,6 +336,26 @@ static void a_restart_leaves_time_to_renew_leases(void **state)
     assert_int_equal(n_stored(&t), 0);
 }
 
+static uint64_t a_day_ahead_us(struct clock *c)
+{
+    return c->mono_us(c) + UINT64_C(86400000000);
+}
+
+static void a_jump_of_the_wall_clock_shortens_no_lease(void **state)
+{
+    struct tree t;
+
+    (void)state;
+    collect_after(LEASE_US);
+    write_tree("k", &t);
+    delete_key("k");
+    rig->clock.wall_us = a_day_ahead_us;
+    collect_after(LEASE_US - 1);
+    assert_int_equal(n_stored(&t), N_BLOCKS);
+    collect_after(LEASE_US);
+    assert_int_equal(n_stored(&t), 0);
+}
+
 static void no_cycle_runs_without_garbage(void **state)
 {
     struct tree t;
@@ -895,6 +915,7 @@ int main(void)
         TEST(the_local_copy_reads_as_bytes_with_zeros_for_holes),
         TEST(a_replaced_tree_stays_while_held_and_then_only_what_is_shared),
         TEST(a_restart_leaves_time_to_renew_leases),
+        TEST(a_jump_of_the_wall_clock_shortens_no_lease),
         TEST(no_cycle_runs_without_garbage),
         TEST(a_full_disk_gives_up_deleted_values_at_once_but_not_staged_ones),
         TEST(a_full_disk_gives_up_the_pieces_of_a_deleted_value),

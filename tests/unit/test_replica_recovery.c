@@ -263,6 +263,21 @@ static void a_recovering_store_reports_exactly_whether_it_is_empty(void **state)
     got_fini(&g);
 }
 
+static void a_store_that_replaces_a_quarantined_one_never_reports_itself_empty(void **state)
+{
+    struct rig *f = *state;
+    struct replica_opts opts = {
+        .store = f->store, .layout = f->cfg->layout, .clock = &f->clock, .replaces = true};
+    struct got g = {0};
+
+    replica_close(f->r);
+    assert_int_equal(replica_open(&opts, &f->r, NULL), 0);
+    rig_hello(f, MESSAGE_NODE_NONE, 0, &g);
+    assert_int_equal(g.a.kind, ANS_HELLO);
+    assert_true(g.a.n_keys > 0);
+    got_fini(&g);
+}
+
 static int failing_stats(struct store *s, struct store_stats *out)
 {
     (void)s, (void)out;
@@ -769,6 +784,7 @@ int main(void)
         TEST(a_distrusted_store_has_a_new_life_wherever_a_crash_interrupts_it),
         TEST(a_distrusted_store_keeps_its_records_and_lists_them_for_itself),
         TEST(a_recovering_store_reports_exactly_whether_it_is_empty),
+        TEST(a_store_that_replaces_a_quarantined_one_never_reports_itself_empty),
         TEST(hello_reports_a_store_that_fails_and_does_not_call_it_empty),
         TEST(a_renewed_incarnation_is_above_what_others_know_and_stays),
         TEST(a_node_that_votes_is_superseded_by_a_later_life),

@@ -146,10 +146,32 @@ static size_t count_appended(void)
     return n;
 }
 
+static int to_tombstone(void *ctx, const struct record *cur, struct value cur_value,
+                        struct draft *next)
+{
+    (void)ctx, (void)cur, (void)cur_value;
+    next->rec = (struct record){.flags = RECORD_TOMBSTONE};
+    return 0;
+}
+
+/* Deletes the key, and drops its tombstone from all replicas ten minutes later. */
+static void purge(const char *key)
+{
+    struct write_args args = {.key = span_str(key), .edit = to_tombstone};
+    struct append result = {0};
+
+    assert_non_null(client_write(sim->clients[0]->client, &args, on_written, &result));
+    assert_int_equal(await(&result), 0);
+    append_fini(&result);
+    sim_run(sim, 600000000);
+    for (unsigned i = 0; i < 3; i++)
+        assert_int_equal(store_drop_many(sim_disk_inside(sim->nodes[i].disk), &args.key, 1), 0);
+}
+
 /* What others do between the cut and the resumption, in this order. */
 struct meanwhile {
     unsigned n_appends;
-    bool replace, rename;
+    bool replace, rename, purge;
 };
 
 struct tallies {
@@ -176,6 +198,8 @@ static bool cut_and_resume(struct append a, struct meanwhile m, const char *key,
         write_other("a", true);
     if (m.rename)
         rename_file("a", "b");
+    if (m.purge && in_doubt)
+        purge("a");
 
     start(&a, key);
     if (await(&a) == 0) {
@@ -267,6 +291,16 @@ static void the_edit_decides_on_a_hidden_write_that_cannot_be_recognized(void **
     assert_true(replaced.n_refused > 0 && replaced.n_applied + replaced.n_void == 0);
 }
 
+static void a_key_whose_tombstone_was_dropped_counts_as_never_written(void **state)
+{
+    struct append a = {.len = 3, .is_opaque = true};
+    struct tallies t = sweep(2, a, (struct meanwhile){.purge = true}, "a");
+
+    (void)state;
+    assert_true(t.n_void > 0);
+    assert_int_equal(t.n_applied + t.n_refused, 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -275,6 +309,7 @@ int main(void)
         cmocka_unit_test(a_write_resumed_under_the_new_key_looks_at_the_old_one_first),
         cmocka_unit_test(a_hidden_append_is_known_by_its_bytes),
         cmocka_unit_test(the_edit_decides_on_a_hidden_write_that_cannot_be_recognized),
+        cmocka_unit_test(a_key_whose_tombstone_was_dropped_counts_as_never_written),
     };
 
     return cmocka_run_group_tests_name("resume", tests, NULL, NULL);

@@ -1,4 +1,4 @@
-/* test_snapshot_survey.c - the walk that measures what snapshots hold. */
+/* test_snapshot_survey.c - the walks that measure what snapshots hold, and erase deleted ones. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -6,6 +6,7 @@
 
 #include <cmocka.h>
 
+#include "common/proto/key_class.h"
 #include "node/replica/snapshot_keys.h"
 #include "tests/lib/unit/replica_rig.h"
 #include "tests/lib/unit/stored_files.h"
@@ -28,10 +29,35 @@ static void a_survey_ends_although_a_new_snapshot_always_lies_ahead(void **state
     space_survey_fini(&survey);
 }
 
+/* Snapshot 1 has left the catalog, and 3 is newer than the catalog. */
+static void only_a_deleted_snapshot_is_erased_and_leaves_no_tombstone(void **state)
+{
+    struct rig *f = *state;
+    struct catalog catalog = {.last_number = 2, .snaps = &(struct snap){.number = 2}, .n = 1};
+    struct buf pos = {0}, key = {0};
+
+    for (uint64_t number = 1; number <= 3; number++)
+        stored_file_link(f->store, number, "a", stored_file_make(f->store));
+    assert_int_equal(replica_erase_snapshots(f->r, &catalog, &pos), 1);
+    for (uint64_t number = 1; number <= 3; number++) {
+        struct store_item item = {0};
+
+        buf_clear(&key);
+        key_derive(&key, KEY_SNAPSHOT, number, span_str("a"));
+        assert_int_equal(f->store->ops->get(f->store, buf_span(&key), false, &item), 0);
+        assert_int_equal(item.record.len == 0, number == 1);
+        store_item_fini(&item);
+    }
+    buf_fini(&key);
+    buf_fini(&pos);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(a_survey_ends_although_a_new_snapshot_always_lies_ahead,
+                                        rig_setup, rig_teardown),
+        cmocka_unit_test_setup_teardown(only_a_deleted_snapshot_is_erased_and_leaves_no_tombstone,
                                         rig_setup, rig_teardown),
     };
 

@@ -485,6 +485,39 @@ static void late_repairs_cannot_relay_a_deleted_value_past_the_drop(void **state
     sim_free(sim);
 }
 
+static void a_jump_of_the_wall_clocks_shortens_no_rest_of_a_tombstone(void **state)
+{
+    struct repair_opts opts = {.tombstone_age_us = REST_US};
+    struct work work = {0};
+    struct pace pace = {0};
+    struct repair_part part = {
+        .opts = &opts, .work = &work, .pace = &pace, .changed = ignore_progress};
+    struct tombstones *collector;
+
+    (void)state;
+    cluster_start(3);
+    opts.client = user.process->client;
+    opts.transport = &user.process->transport;
+    opts.clock = opts.transport->clock;
+    assert_int_equal(tombstones_new(&part, &collector), 0);
+    store("k", &tombstone, A | B | C);
+    store("later", &tombstone, A | B | C);
+    sim_run(sim, 2 * REST_US);
+    tombstones_add(collector, span_str("k"), tombstone.version);
+    sim_run(sim, SECOND_US / 10);
+
+    user.process->clock.wall_base += 2 * REST_US;
+    for (unsigned i = 0; i < 3; i++)
+        sim->nodes[i].clock.wall_base += 2 * REST_US;
+    tombstones_add(collector, span_str("later"), tombstone.version); /* wakes the collector */
+    sim_run(sim, REST_US / 2);
+    assert_int_equal(tombstones_n_dropped(collector), 0);
+    sim_run(sim, REST_US);
+    assert_int_equal(tombstones_n_dropped(collector), 2);
+    tombstones_free(collector);
+    sim_free(sim);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -497,6 +530,7 @@ int main(void)
         cmocka_unit_test(in_cleanup_a_node_scans_once_it_has_erased),
         cmocka_unit_test(a_tombstone_is_cleared_for_dropping_only_by_all_replicas),
         cmocka_unit_test(late_repairs_cannot_relay_a_deleted_value_past_the_drop),
+        cmocka_unit_test(a_jump_of_the_wall_clocks_shortens_no_rest_of_a_tombstone),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
