@@ -13,6 +13,7 @@
 
 #include <cmocka.h>
 
+#include "common/client/keys/propose.h"
 #include "common/client/names/lookup.h"
 #include "common/client/names/parents.h"
 #include "common/client/register/write.h"
@@ -275,6 +276,44 @@ static void lookups_find_every_directory(void **state)
     assert_true(count < 20 || (t.n_turned_on > 0 && t.n_relied > 0));
 }
 
+static void on_proposed(void *arg, int err, const struct err *why)
+{
+    (void)arg, (void)why;
+    assert_int_equal(err, 0);
+}
+
+/* Three nodes have stored no parent records, so lookups cannot trust them while a fourth joins. */
+static void lookups_trust_parent_records_only_after_cleanup(void **state)
+{
+    struct sim_opts opts = draw_sim(&(struct rng){1});
+    struct run r = {.totals = &(struct totals){0}};
+    struct sim_change change = {0};
+    struct client *client;
+    struct layout *next;
+
+    (void)state;
+    planted = NOTHING;
+    opts.n_nodes = 3;
+    opts.format = SIM_FORMAT_3;
+    opts.net.lose = opts.net.linger = 0;
+    assert_int_equal(sim_new(&opts, &r.sim), 0);
+    client = sim_client_start(r.sim, TIMEOUT_MS)->client;
+    sim_run(r.sim, SECOND_US);
+    begin_write(&r, client, 0, "/s/file", false);
+    drain(&r);
+    assert_true(r.dirs[0].has_file);
+    sim_change_node(&change, NODE_ADD, 3);
+    next = sim_change_apply(r.sim, &change);
+    assert_non_null(client_propose(client, next, on_proposed, NULL));
+    layout_free(next);
+    for (uint64_t end_us = r.sim->now_us + 30 * SECOND_US; r.totals->n_relied < 100; drain(&r)) {
+        assert_true(r.sim->now_us < end_us);
+        begin_lookup(&r, client, 0, "");
+    }
+    assert_string_equal(r.wrong.msg, "");
+    sim_free(r.sim);
+}
+
 static void a_planted_fault_is_caught(void **state)
 {
     struct totals t = {0};
@@ -290,6 +329,7 @@ int main(void)
     enum planted faults[] = {WRITERS_SKIP_PARENTS, PASS_SKIPS_KEYS, TOMBSTONES_ARE_DROPPED};
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(lookups_find_every_directory),
+        cmocka_unit_test(lookups_trust_parent_records_only_after_cleanup),
         {"writers_that_skip_parents_are_caught", a_planted_fault_is_caught, NULL, NULL, &faults[0]},
         {"a_pass_that_skips_keys_is_caught", a_planted_fault_is_caught, NULL, NULL, &faults[1]},
         {"dropped_parents_are_caught", a_planted_fault_is_caught, NULL, NULL, &faults[2]},
