@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <setjmp.h>
 #include <stdarg.h>
+#include <stdio.h>
 #include <string.h>
 
 #include <cmocka.h>
@@ -218,6 +219,67 @@ static void invalid_changes_are_refused_with_the_reason(void **state)
     assert_int_equal(begin(f, UPDATE("a", .addr = "h0:1")), -EALREADY);
 }
 
+static void parent_records_are_off_while_every_node_holds_every_key(void **state)
+{
+    struct fixture *f = *state;
+    struct node_change node = ADD("d", .addr = "new:1");
+    struct layout_change change = {.cluster = CLUSTER, .format = 3, .nodes = &node, .n_nodes = 1};
+    struct layout *next;
+
+    assert_int_equal(layout_parents(f->l, 3), PARENTS_OFF);
+    assert_int_equal(layout_begin(f->l, &change, &next, &f->why), 0);
+    replace(f, next);
+    while (f->l->phase != LAYOUT_STABLE) {
+        assert_int_equal(layout_parents(f->l, 3), PARENTS_KEPT);
+        assert_int_equal(step(f, layout_advance), 0);
+    }
+    assert_int_equal(layout_parents(f->l, 3), PARENTS_TRUSTED);
+    complete(f, REMOVE("d"));
+    assert_int_equal(layout_parents(f->l, 3), PARENTS_OFF);
+}
+
+static void epoch_0_trusts_parent_records_only_in_format_3(void **state)
+{
+    struct layout *l = test_layout(ids, 4, 20, RING_FNV1A_MIX, 3);
+
+    (void)state;
+    assert_int_equal(layout_parents(l, 2), PARENTS_OFF);
+    assert_int_equal(layout_parents(l, 3), PARENTS_TRUSTED);
+    layout_free(l);
+}
+
+/* Tries to grow the fixture's three nodes to n, and leaves its layout as it is. */
+static int try_size(struct fixture *f, unsigned n, unsigned virtual_nodes)
+{
+    static struct node_change nodes[4097];
+    static char names[4097][16];
+    struct layout_change change = {
+        .cluster = CLUSTER, .nodes = nodes, .n_nodes = n - 3, .virtual_nodes = virtual_nodes};
+    struct layout *next;
+    int err;
+
+    for (unsigned i = 0; i < change.n_nodes; i++) {
+        (void)snprintf(names[i], sizeof(names[i]), "n%u:1", i);
+        nodes[i] = ADD(names[i], .addr = names[i]);
+    }
+    err = layout_begin(f->l, &change, &next, &f->why);
+    if (err == 0)
+        layout_free(next);
+    return err;
+}
+
+static void a_layout_has_a_limit_of_nodes_and_of_points(void **state)
+{
+    struct fixture *f = *state;
+
+    assert_int_equal(try_size(f, 4096, 1), 0);
+    assert_int_equal(try_size(f, 4097, 1), -EINVAL);
+    assert_non_null(strstr(f->why.msg, "over 4096 nodes"));
+    assert_int_equal(try_size(f, 128, (1U << 20) / 128), 0);
+    assert_int_equal(try_size(f, 128, (1U << 20) / 128 + 1), -EINVAL);
+    assert_non_null(strstr(f->why.msg, "points is too large"));
+}
+
 /* The printed file numbers the nodes anew, but must place every key on the same ids. */
 static void check_printed_file(const struct config *old, const struct layout *l)
 {
@@ -358,6 +420,9 @@ int main(void)
         TEST(a_change_passes_through_every_phase),
         TEST(an_abort_restores_the_ring_and_retires_the_number),
         TEST(invalid_changes_are_refused_with_the_reason),
+        TEST(parent_records_are_off_while_every_node_holds_every_key),
+        TEST(epoch_0_trusts_parent_records_only_in_format_3),
+        TEST(a_layout_has_a_limit_of_nodes_and_of_points),
         TEST(placement_does_not_depend_on_the_history),
         TEST(truncated_and_overlong_encodings_are_refused),
         TEST(invalid_fields_of_the_file_are_named),

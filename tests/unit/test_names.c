@@ -272,6 +272,27 @@ static void a_truncate_by_path_cuts_what_was_written_last(void **state)
     }
 }
 
+static void do_nothing(void *arg)
+{
+    (void)arg;
+}
+
+static void after_an_open_with_o_trunc_the_write_takes_one_round(void **state)
+{
+    struct world *w = *state;
+    struct handle *h;
+    struct span value;
+
+    mounted_put(&w->b, "f", "old");
+    h = mounted_open(&w->a, "f", O_WRONLY | O_TRUNC, NULL);
+    testbed_before_round(w->bed, 1, do_nothing, NULL);
+    mounted_write(&w->a, h, 0, "new");
+    mounted_close(&w->a, h);
+    assert_true(testbed_cancel_before_round(w->bed));
+    assert_true(testbed_get(w->bed, "f", &value));
+    assert_true(span_eq(value, span_str("new")));
+}
+
 static void link_f(void *arg)
 {
     struct world *w = arg;
@@ -640,6 +661,48 @@ static void a_key_that_another_client_has_overwritten_is_not_withdrawn(void **st
     assert_true(span_eq(value, span_str("theirs")));
 }
 
+static void take_marker_and_add_key(void *bed)
+{
+    testbed_delete(bed, "d/");
+    testbed_put(bed, "d/other", "theirs");
+}
+
+/* Mount a renames a file into d just as d's marker is deleted. Returns the mode that d then has. */
+static mode_t mode_after_late_creation(struct world *w)
+{
+    struct fs_entry dir, e;
+
+    mounted_put(&w->a, "f", "1");
+    assert_int_equal(look(&w->a, 1, "d", &dir), 0);
+    testbed_after_write(w->bed, take_marker_and_add_key, w->bed);
+    assert_int_equal(fs_rename(w->a.fs, &w->a.root, 1, "f", dir.id, "new", 0), 0);
+    assert_true(is_stored(w, "d/new"));
+    assert_true(is_stored(w, "d/"));
+    assert_int_equal(look(&w->b, 1, "d", &e), 0);
+    return e.st.st_mode;
+}
+
+static void a_late_creator_restores_the_directory_with_its_rights(void **state)
+{
+    struct world *w = *state;
+
+    assert_int_equal(fs_mkdir(w->b.fs, &w->b.root, 1, "d", 0750, &(struct fs_entry){0}), 0);
+    assert_int_equal(mode_after_late_creation(w), S_IFDIR | 0750);
+}
+
+/* A lookup does not bring attributes of this size, which might include an ACL. */
+static void a_late_creator_that_has_not_seen_the_acl_restores_it_as_private(void **state)
+{
+    static const char large[4096];
+    struct world *w = *state;
+    struct span value = span_of(large, sizeof(large));
+    struct fs_entry dir;
+
+    assert_int_equal(fs_mkdir(w->b.fs, &w->b.root, 1, "d", 0750, &dir), 0);
+    assert_int_equal(fs_setxattr(w->b.fs, &w->b.root, dir.id, "user.a", value, 0), 0);
+    assert_int_equal(mode_after_late_creation(w), S_IFDIR | 0700);
+}
+
 /* --- sticky directories ----------------------------------------------------------------------- */
 
 /* The kernel has allowed the unlink, by the owner of the file that had the name before. */
@@ -673,6 +736,7 @@ int main(void)
         TEST(after_setting_an_extended_attribute_a_stat_needs_no_request),
         TEST(a_truncate_by_path_fetches_only_the_block_that_it_cuts),
         TEST(a_truncate_by_path_cuts_what_was_written_last),
+        TEST(after_an_open_with_o_trunc_the_write_takes_one_round),
         TEST(a_truncate_by_path_leaves_a_symlink_alone_that_has_replaced_the_file),
         TEST(attributes_are_not_those_of_a_symlink_that_has_replaced_the_file),
         TEST(a_file_that_was_removed_elsewhere_has_no_attributes_but_is_missing),
@@ -693,6 +757,8 @@ int main(void)
         TEST(a_directory_without_a_marker_outlasts_its_last_entry),
         TEST(a_key_that_is_stored_after_a_move_follows_its_directory),
         TEST(a_key_that_another_client_has_overwritten_is_not_withdrawn),
+        TEST(a_late_creator_restores_the_directory_with_its_rights),
+        TEST(a_late_creator_that_has_not_seen_the_acl_restores_it_as_private),
         TEST(in_a_sticky_directory_a_user_cannot_delete_what_has_replaced_their_file),
     };
 

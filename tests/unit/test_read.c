@@ -162,6 +162,20 @@ static void a_read_brings_the_newest_record_to_a_majority(void **state)
     give_up(f, op);
 }
 
+static void a_read_settles_the_key_if_the_stale_replicas_refuse(void **state)
+{
+    struct fixture *f = *state;
+    struct op *op = read_up_to_mending(f);
+    struct answer refusal = {.kind = ANS_REFUSE, .ballot = {.counter = 20, .proposer = 1}};
+
+    hand_answer(&f->h, 3, refusal, 6);
+    hand_answer(&f->h, 4, refusal, 7);
+    assert_int_equal(f->n_done, 0);
+    assert_true(f->h.n_calls > 5);
+    assert_int_equal(hand_message(&f->h, 5).kind, MSG_PREPARE);
+    give_up(f, op);
+}
+
 /* No newer version was chosen before the READ began, and this one takes no room. */
 static void on_full_disks_the_version_of_a_majority_is_read(void **state)
 {
@@ -1234,6 +1248,8 @@ int main(void)
 {
     static const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(a_read_brings_the_newest_record_to_a_majority, setup,
+                                        hand_teardown),
+        cmocka_unit_test_setup_teardown(a_read_settles_the_key_if_the_stale_replicas_refuse, setup,
                                         hand_teardown),
         cmocka_unit_test_setup_teardown(on_full_disks_the_version_of_a_majority_is_read, setup,
                                         hand_teardown),

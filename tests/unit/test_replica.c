@@ -85,6 +85,20 @@ static void an_accept_raises_the_promise(void **state)
     got_fini(&g);
 }
 
+static void a_read_with_promise_prepares_its_ballot(void **state)
+{
+    struct rig *f = *state;
+    struct message m = rig_message(f, MSG_READ, "k");
+    struct got g = {0};
+
+    m.flags = MSG_PROMISE;
+    m.ballot = rig_ballot(20);
+    rig_send(f, &m, (struct span){0}, &g);
+    assert_int_equal(rig_prepare(f, "k", 19, &g), ANS_REFUSE);
+    assert_int_equal(rig_prepare(f, "k", 21, &g), ANS_PROMISE);
+    got_fini(&g);
+}
+
 static void the_promised_ballot_itself_is_accepted(void **state)
 {
     struct rig *f = *state;
@@ -1210,6 +1224,7 @@ int main(void)
         TEST(a_lower_or_equal_ballot_is_refused_naming_the_highest),
         TEST(what_was_accepted_is_promised_and_read_with_its_value),
         TEST(an_accept_raises_the_promise),
+        TEST(a_read_with_promise_prepares_its_ballot),
         TEST(the_promised_ballot_itself_is_accepted),
         TEST(an_accept_that_comes_twice_is_accepted_twice_and_stored_once),
         TEST(after_a_restart_all_below_the_floor_is_refused),

@@ -239,6 +239,21 @@ static void a_refused_accept_leaves_its_blocks_for_the_next(void **state)
     assert_int_equal(accept_root("k", t.root, NULL, 0), ANS_ACCEPTED);
 }
 
+static void a_failed_upload_keeps_its_blocks_until_its_lease_ends(void **state)
+{
+    struct tree t, garbage;
+
+    (void)state;
+    make_garbage(&garbage);
+    make_tree(&t);
+    assert_int_equal(stage(t.blocks, N_BLOCKS), ANS_ACCEPTED);
+    collect_after(LEASE_US - 1);
+    assert_int_equal(n_stored(&garbage), 0);
+    assert_int_equal(n_stored(&t), N_BLOCKS);
+    collect_after(LEASE_US);
+    assert_int_equal(n_stored(&t), 0);
+}
+
 static void read_and_prepare_bring_the_blocks_of_one_chunk(void **state)
 {
     struct tree t;
@@ -910,6 +925,7 @@ int main(void)
         TEST(nothing_is_stored_before_its_children),
         TEST(a_block_damaged_in_transit_is_refused),
         TEST(a_refused_accept_leaves_its_blocks_for_the_next),
+        TEST(a_failed_upload_keeps_its_blocks_until_its_lease_ends),
         TEST(read_and_prepare_bring_the_blocks_of_one_chunk),
         TEST(a_prepare_that_is_left_to_a_worker_does_not_refuse_itself),
         TEST(the_local_copy_reads_as_bytes_with_zeros_for_holes),

@@ -81,6 +81,19 @@ static void a_node_has_16_views_and_guests_get_8(void **state)
         assert_int_equal(open_view(NULL, 0), n < 16);
 }
 
+static void a_view_does_not_survive_a_restart(void **state)
+{
+    struct message m = rig_message(f, MSG_RESUME, "");
+
+    (void)state;
+    m.view = pause_node(NULL);
+    m.cut = last_cut;
+    assert_int_equal(ask(&m, NULL).kind, ANS_VIEW);
+    assert_int_equal(ask(&m, NULL).kind, ANS_VIEW);
+    rig_restart(f);
+    assert_int_equal(ask(&m, NULL).kind, ANS_ERROR);
+}
+
 static void guests_pause_a_node_for_a_fifth_of_the_time(void **state)
 {
     (void)state;
@@ -127,6 +140,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         TEST(a_node_has_16_views_and_guests_get_8),
+        TEST(a_view_does_not_survive_a_restart),
         TEST(guests_pause_a_node_for_a_fifth_of_the_time),
         TEST(repeated_pauses_hold_back_new_batches_for_4_s),
     };

@@ -305,6 +305,23 @@ static void assert_echo(struct world *w, const char *text)
     assert_int_equal(call_text(w, text, text), 0);
 }
 
+/* --- displacement ----------------------------------------------------------------------------- */
+
+static void an_isolated_transport_calls_only_its_own_node(void **state)
+{
+    struct world *w = *state;
+    struct span echo = span_str("echo");
+    unsigned self = NODE_REFUSING;
+    char addr[32];
+
+    snprintf(addr, sizeof(addr), "127.0.0.1:%u", (unsigned)w->srv.port);
+    assert_int_equal(transport_http_reroute(w->t, self, addr, NULL), 0);
+    transport_http_isolate(w->t);
+    world_run(w);
+    assert_int_equal(call_text(w, "echo", "echo"), -EHOSTDOWN);
+    assert_int_equal(call_node(w, self, echo, span_str(""), echo, 10000000), 0);
+}
+
 /* --- bytes ------------------------------------------------------------------------------------ */
 
 static struct value borrowed(const char *s)
@@ -1073,6 +1090,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(
             an_idle_connection_closed_by_its_node_does_not_keep_the_loop_busy, setup_running,
             teardown),
+        cmocka_unit_test_setup_teardown(an_isolated_transport_calls_only_its_own_node, setup,
+                                        teardown),
         cmocka_unit_test(timers_come_in_the_order_of_their_time_however_they_are_moved),
     };
 
