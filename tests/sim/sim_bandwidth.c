@@ -771,6 +771,33 @@ static void waiting_for_a_slow_append_counts_against_no_limit(void **state)
     tear_down();
 }
 
+static void a_holder_that_stalls_loses_its_turn_within_2_s(void **state)
+{
+    const uint32_t timeout_ms = 60000; /* so long that it ends neither the turn nor the wait */
+    struct sim_client *holder, *waiter;
+    uint64_t stalled_us;
+
+    (void)state;
+    start(options(1000), 2, 2 * MIB);
+    holder = sim_client_start(sim, timeout_ms);
+    holder->wire.mbit = 1;
+    waiter = sim_client_start(sim, timeout_ms);
+    sim_run(sim, 3 * SECOND_US); /* both learn that the nodes offer turns */
+    begin_append(holder, &files[0], MIB);
+    sim_run(sim, 3 * SECOND_US);
+    begin_append(waiter, &files[1], 1);
+    sim_run(sim, 3 * SECOND_US);
+    assert_int_equal(n_pending, 2);
+    stalled_us = sim->now_us;
+    for (unsigned i = 0; i < 3; i++)
+        holder->cut_to[i] = stalled_us + 10 * SECOND_US;
+    RUN_UNTIL(n_pending == 1);
+    assert_in_range(sim->now_us - stalled_us, 0, 2 * SECOND_US + SECOND_US / 100); /* and a write */
+    RUN_UNTIL(n_pending == 0);
+    assert_int_equal(failure, 0);
+    tear_down();
+}
+
 /* The waiter's timeout is shorter than the turn of the holder, which is cut off. */
 static void a_writer_goes_ahead_if_the_queue_stalls(void **state)
 {
@@ -830,6 +857,7 @@ int main(void)
         cmocka_unit_test(a_slow_append_holds_a_turn_while_it_uploads),
         cmocka_unit_test(a_rival_waits_for_a_slow_append_even_to_an_empty_file),
         cmocka_unit_test(waiting_for_a_slow_append_counts_against_no_limit),
+        cmocka_unit_test(a_holder_that_stalls_loses_its_turn_within_2_s),
         cmocka_unit_test(a_writer_goes_ahead_if_the_queue_stalls),
         cmocka_unit_test(large_reads_go_through_the_scheduler_unless_the_link_has_room),
     };

@@ -262,6 +262,24 @@ static void anti_entropy_pauses_during_a_move(void **state)
     RUN_UNTIL(progress(0).n_compared > n_compared);
 }
 
+static void a_node_that_restarts_during_a_move_stays_unknown(void **state)
+{
+    (void)state;
+    start(3, 3);
+    begin_replacing_third(20000);
+    sim_run(sim, 3 * SECOND_US);
+    assert_int_equal(repair_get_copies(sim->nodes[0].repair, 1).state, COPIES_COMPLETE);
+    sim_node_crash(&sim->nodes[0], FOREVER_US);
+    sim_node_start(&sim->nodes[0]);
+    for (unsigned i = 0; i < 20; i++) {
+        sim_run(sim, SECOND_US);
+        assert_int_equal(sim->layout->phase, LAYOUT_MOVING);
+        assert_int_equal(repair_get_copies(sim->nodes[0].repair, 1).state, COPIES_UNKNOWN);
+    }
+    RUN_UNTIL(repair_get_copies(sim->nodes[0].repair, 1).state == COPIES_COMPLETE);
+    assert_int_not_equal(sim->layout->phase, LAYOUT_MOVING);
+}
+
 static void empty_nodes_found_no_cluster_after_epoch_0(void **state)
 {
     uint64_t rate = 100000;
@@ -475,6 +493,7 @@ int main(void)
         TEST(a_move_survives_its_driver_but_cleanup_waits_for_it),
         TEST(a_new_owner_loses_its_disk_during_a_slow_move),
         TEST(anti_entropy_pauses_during_a_move),
+        TEST(a_node_that_restarts_during_a_move_stays_unknown),
         TEST(empty_nodes_found_no_cluster_after_epoch_0),
         TEST(under_a_rate_large_values_come_one_by_one),
         TEST(a_node_that_every_quorum_needs_recovers_a_key_without_a_majority),

@@ -35,6 +35,27 @@ static void the_counter_decides_then_the_proposer(void **state)
     }
 }
 
+static void the_epoch_decides_before_counter_and_proposer(void **state)
+{
+    const struct ballot earlier = {.epoch = 1, .counter = 9, .proposer = 9};
+    const struct ballot later = {.epoch = 2, .counter = 1, .proposer = 1};
+
+    (void)state;
+    assert_true(ballot_cmp(earlier, later) < 0);
+    assert_true(ballot_cmp(later, earlier) > 0);
+}
+
+static void a_counter_is_the_time_or_just_above_the_highest_seen(void **state)
+{
+    const uint64_t now_us = 1000000;
+
+    (void)state;
+    assert_int_equal(ballot_next_counter(0, now_us), now_us);
+    assert_int_equal(ballot_next_counter(now_us - 1, now_us), now_us);
+    for (uint64_t seen = now_us; seen < now_us + 10; seen++)
+        assert_in_range(ballot_next_counter(seen, now_us), seen + 1, seen + 2);
+}
+
 static void only_zero_and_zero_is_no_ballot(void **state)
 {
     (void)state;
@@ -108,6 +129,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(the_counter_decides_then_the_proposer),
+        cmocka_unit_test(the_epoch_decides_before_counter_and_proposer),
+        cmocka_unit_test(a_counter_is_the_time_or_just_above_the_highest_seen),
         cmocka_unit_test(only_zero_and_zero_is_no_ballot),
         cmocka_unit_test(text_is_two_numbers_of_sixteen_digits),
         cmocka_unit_test(text_reads_back_as_the_same_ballot),

@@ -36,6 +36,36 @@ static void a_node_with_a_cluster_id_founds_no_cluster(void **state)
     assert_false(founds_cluster(7));
 }
 
+/* Asks a node in format 2 and epoch 0, with three copies of each key, to enter format 3. */
+static unsigned format_after_upgrade(unsigned n_nodes)
+{
+    const char *const ids[] = {"a", "b", "c", "d"};
+    struct layout *layout = test_layout(ids, n_nodes, 1, RING_FNV1A_MIX, 3);
+    struct replica_opts opts = {.self = 1, .format = 1};
+    struct format *f;
+    struct err why;
+    unsigned number;
+
+    assert_int_equal(membership_new(layout, &opts.membership), 0);
+    assert_int_equal(store_memory_open(&opts.store), 0);
+    assert_int_equal(format_open(&opts, layout, &f, &why), 0);
+    assert_int_equal(format_upgrade(f, &(struct message){.cluster = 7, .format = 2}), 0);
+    (void)format_upgrade(f, &(struct message){.cluster = 7, .format = 3});
+    number = format_number(f);
+    format_close(f);
+    opts.store->ops->close(opts.store);
+    membership_free(opts.membership);
+    layout_free(layout);
+    return number;
+}
+
+static void a_cluster_that_needs_parent_records_is_not_upgraded_in_epoch_0(void **state)
+{
+    (void)state;
+    assert_int_equal(format_after_upgrade(3), 3);
+    assert_int_equal(format_after_upgrade(4), 2);
+}
+
 static void only_an_expected_format_is_taken_from_a_request(void **state)
 {
     const char *const ids[] = {"a", "b", "c"};
@@ -85,6 +115,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_node_with_a_cluster_id_founds_no_cluster),
+        cmocka_unit_test(a_cluster_that_needs_parent_records_is_not_upgraded_in_epoch_0),
         cmocka_unit_test(only_an_expected_format_is_taken_from_a_request),
     };
 

@@ -12,6 +12,7 @@
 #include <cmocka.h>
 
 #include "common/client/names/known_dirs.h"
+#include "node/routes/new_bytes.h"
 #include "tests/lib/sim/sim.h"
 
 #define TEAM 77U
@@ -80,6 +81,55 @@ static void a_new_key_inherits_from_the_nearest_marker(void **state)
     known_dirs_free(f.cache.plain);
 }
 
+static void a_directory_with_inheritable_rights_is_not_cached(void **state)
+{
+    struct fixture f = {.cache = {known_dirs_new(), generation}, .sim = sim_new_steady(3, 3)};
+
+    (void)state;
+    assert_non_null(f.cache.plain);
+    put(&f, "d/", S_IFDIR | S_ISGID | 0755, TEAM);
+    assert_int_equal(put(&f, "d/before", 0, 0), TEAM);
+    assert_false(inherit_is_needless(&f.cache, span_str("d/after")));
+    put(&f, "d/", S_IFDIR | S_ISGID | 0755, TEAM + 1);
+    assert_int_equal(put(&f, "d/after", 0, 0), TEAM + 1);
+    sim_drain(f.sim);
+    sim_free(f.sim);
+    known_dirs_free(f.cache.plain);
+}
+
+static const struct layout *node_layout;
+
+const struct layout *__wrap_cluster_layout(const struct cluster *c);
+
+const struct layout *__wrap_cluster_layout(const struct cluster *c)
+{
+    (void)c;
+    return node_layout;
+}
+
+static void a_node_caches_for_up_to_a_second(void **state)
+{
+    (void)state;
+    for (unsigned n_nodes = 3; n_nodes <= 4; n_nodes++) { /* with every key, and with some */
+        struct sim *sim = sim_new_steady(n_nodes, 3);
+        struct service s = {.clock = &sim->nodes[0].clock.clock};
+        struct inheritance *in = &s.inheritance;
+
+        node_layout = sim->layout;
+        assert_int_equal(changes_new(1, 16, 1U << 20, &s.changes), 0);
+        assert_int_equal(new_bytes_init(&s), 0);
+        for (unsigned i = 0; i < 10; i++) {
+            known_dirs_add(in->plain, span_str("d/"), in->generation(in));
+            assert_true(inherit_is_needless(in, span_str("d/new")));
+            sim_run(sim, 1000000);
+            assert_false(inherit_is_needless(in, span_str("d/new")));
+        }
+        new_bytes_fini(&s);
+        changes_free(s.changes);
+        sim_free(sim);
+    }
+}
+
 static void a_write_of_inheritable_rights_waits_for_cached_reads(void **state)
 {
     struct fixture f = {.cache = {known_dirs_new(), generation}, .sim = sim_new_steady(3, 3)};
@@ -130,6 +180,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_new_key_inherits_from_the_nearest_marker),
+        cmocka_unit_test(a_directory_with_inheritable_rights_is_not_cached),
+        cmocka_unit_test(a_node_caches_for_up_to_a_second),
         cmocka_unit_test(a_write_of_inheritable_rights_waits_for_cached_reads),
         cmocka_unit_test(a_directory_without_a_quorum_keeps_its_last_cached_result),
     };

@@ -611,6 +611,51 @@ static void one_lacking_key_makes_the_state_of_all_peers_unknown(void **state)
     sim_free(s);
 }
 
+static void a_node_that_cannot_copy_a_key_reports_missing(void **state)
+{
+    struct restore_watch watch = {.tap.route = watch_restores};
+    struct sim *s = cluster_new(3, 3);
+
+    (void)state;
+    sim_run(s, 20 * SECOND_US);
+    s->tap = &watch.tap;
+    sim_disk_set_full(s->nodes[2].disk, true);
+    write_keys(s, sim_client_start(s, 5000), 1, "a");
+    sim_run(s, 60 * SECOND_US);
+    assert_int_equal(n_peers_in_state(s, COPIES_MISSING), 2);
+    sim_disk_set_full(s->nodes[2].disk, false);
+    sim_run(s, 300 * SECOND_US);
+    assert_int_equal(n_peers_in_state(s, COPIES_COMPLETE), 2);
+    sim_free(s);
+}
+
+/* Node 2 misses all writes, and no node can list keys. */
+static enum sim_fate fail_listings(struct sim_tap *tap, const struct sim_client *from,
+                                   unsigned node, const struct message *m, bool is_answer)
+{
+    (void)tap, (void)from, (void)is_answer;
+    return m->kind == MSG_KEYS || (node == 2 && m->kind == MSG_ACCEPT) ? SIM_RESET : SIM_DELIVER;
+}
+
+static void a_node_that_differs_and_cannot_list_reports_failing(void **state)
+{
+    struct sim_tap tap = {.route = fail_listings};
+    struct sim *s = cluster_new(3, 3);
+
+    (void)state;
+    sim_run(s, 20 * SECOND_US);
+    s->tap = &tap;
+    sim_run(s, 60 * SECOND_US);
+    assert_int_equal(n_peers_in_state(s, COPIES_COMPLETE), 2);
+    write_keys(s, sim_client_start(s, 5000), 1, "a");
+    sim_run(s, 60 * SECOND_US);
+    assert_int_equal(n_peers_in_state(s, COPIES_FAILING), 2);
+    s->tap = NULL;
+    sim_run(s, 300 * SECOND_US);
+    assert_int_equal(n_peers_in_state(s, COPIES_COMPLETE), 2);
+    sim_free(s);
+}
+
 static void a_full_node_copies_tombstones_while_values_wait(void **state)
 {
     struct restore_watch watch = {.tap.route = watch_restores};
@@ -810,6 +855,8 @@ int main(void)
         cmocka_unit_test(what_a_node_missed_is_copied_once),
         cmocka_unit_test(in_anti_entropy_the_deadline_of_a_restore_counts_from_its_read),
         cmocka_unit_test(one_lacking_key_makes_the_state_of_all_peers_unknown),
+        cmocka_unit_test(a_node_that_cannot_copy_a_key_reports_missing),
+        cmocka_unit_test(a_node_that_differs_and_cannot_list_reports_failing),
         cmocka_unit_test(a_full_node_copies_tombstones_while_values_wait),
         cmocka_unit_test(a_quiet_cluster_compares_but_mends_nothing),
         cmocka_unit_test(a_walk_over_the_keys_yields_to_clients),

@@ -13,6 +13,7 @@
 #include <string.h>
 
 #include "tests/lib/unit/hand.h"
+#include "tests/lib/unit/layouts.h"
 
 #define START_US HAND_START_US
 #define TIMEOUT_MS 1000u
@@ -460,6 +461,55 @@ static void a_write_starts_again_once_a_quorum_has_replaced_the_present_value(vo
 
 /* --- an unknown outcome ---------------------------------------------------------------------- */
 
+/* The client learns of a new layout between the write's two rounds. */
+static int edit_in_next_epoch(void *ctx, const struct record *cur, struct value cur_value,
+                              struct draft *next)
+{
+    struct hand *h = ctx;
+
+    if (membership_layout(h->membership)->epoch == 0)
+        test_change_node(h->membership, (struct node_change){NODE_ADD, "n3", .addr = "h3:1"},
+                         LAYOUT_JOINING);
+    return edit(NULL, cur, cur_value, next);
+}
+
+static void an_attempt_stays_in_the_epoch_of_its_prepare(void **state)
+{
+    struct hand *h = *state;
+    struct outcome o = {.h = h};
+    struct write_args args = {.key = span_str("k"), .edit = edit_in_next_epoch, .ctx = h};
+    unsigned n_strays = 0;
+
+    assert_non_null(client_write(h->client, &args, on_write, &o));
+    for (unsigned i = 0; i < 3; i++)
+        hand_say(h, i, ANS_PROMISE);
+    hand_run(h);
+    assert_true(membership_layout(h->membership)->epoch > 0);
+    assert_true(hand_n_open(h) > 0);
+    for (unsigned i = 3; i < h->n_calls; i++)
+        if (h->calls[i] != NULL && hand_message(h, i).kind == MSG_ACCEPT)
+            n_strays += hand_message(h, i).epoch != 0;
+    hand_run_out(h);
+    assert_int_equal(n_strays, 0);
+    assert_true(o.done);
+}
+
+static void a_write_succeeds_once_a_majority_has_accepted(void **state)
+{
+    struct hand *h = *state;
+    struct outcome o;
+
+    start(h, &o, "k", 0, 0);
+    (void)promise_with(h, (struct record){0});
+    hand_say(h, hand_find(h, MSG_ACCEPT, 0), ANS_ACCEPTED);
+    hand_run(h);
+    assert_false(o.done);
+    hand_say(h, hand_find(h, MSG_ACCEPT, 1), ANS_ACCEPTED);
+    hand_run(h);
+    assert_true(o.done);
+    assert_int_equal(o.err, 0);
+}
+
 /* It looks soon again whether it was stored, but many writes must not keep a processor busy. */
 static void a_write_of_unknown_outcome_does_not_hammer_nodes_that_are_gone(void **state)
 {
@@ -784,6 +834,10 @@ int main(void)
             a_write_that_waits_for_the_present_value_in_vain_says_for_whom, setup, teardown),
         cmocka_unit_test_setup_teardown(
             a_write_starts_again_once_a_quorum_has_replaced_the_present_value, setup, teardown),
+        cmocka_unit_test_setup_teardown(an_attempt_stays_in_the_epoch_of_its_prepare, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(a_write_succeeds_once_a_majority_has_accepted, setup,
+                                        teardown),
         cmocka_unit_test_setup_teardown(
             a_write_of_unknown_outcome_does_not_hammer_nodes_that_are_gone, setup, teardown),
         cmocka_unit_test_setup_teardown(a_value_that_is_damaged_everywhere_can_be_replaced, setup,
