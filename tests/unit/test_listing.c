@@ -13,6 +13,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/client/round/op.h"
 #include "common/proto/status.h"
 #include "tests/lib/unit/hand.h"
 
@@ -521,6 +522,22 @@ static void a_directory_that_has_left_only_its_own_tombstone_is_listed_once(void
     assert_true(f->done && f->err == 0 && f->n == 0);
 }
 
+/* As when a client stops. The last settling then ends while the listing cancels it. */
+static void a_listing_can_end_at_once_while_it_settles_keys(void **state_)
+{
+    struct fixture *f = *state_;
+    struct op *op = client_list(f->h.client, &(struct list_args){.limit = 10}, on_list, f);
+    unsigned n_pages = f->h.n_calls;
+
+    answer_key(f, 0, "a", &tombstone);
+    answer_key(f, 1, "b", &tombstone);
+    if (n_pages > 2)
+        answer_key(f, 2, "c", &tombstone);
+    assert_true(!f->done && f->h.n_calls > n_pages);
+    op_end_now(op);
+    assert_true(f->done && f->err == -EINTR);
+}
+
 /* --- how much is asked for, and which nodes are asked ----------------------------------------- */
 
 static void skipping_is_tried_again_with_a_small_page(void **state_)
@@ -789,6 +806,7 @@ int main(void)
             hand_teardown),
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, hand_teardown)
         TEST(a_directory_that_has_left_only_its_own_tombstone_is_listed_once),
+        TEST(a_listing_can_end_at_once_while_it_settles_keys),
         TEST(a_third_node_is_asked_only_if_one_lags_behind_the_other),
         TEST(a_third_node_is_asked_if_the_first_two_are_slow),
         TEST(skipping_is_tried_again_with_a_small_page),

@@ -85,8 +85,11 @@ static void list_end(struct op *op, int err)
     op->deadline_us = UINT64_MAX;
     op->cancelled = false;
     op_wake_at(op, UINT64_MAX);
+    l->n_subs++; /* a settling may end within op_cancel(), and the last one would free l */
     for (unsigned i = 0; i < l->n_items; i++)
         op_cancel(l->items[i].sub);
+    if (--l->n_subs == 0)
+        list_finish(l, err);
 }
 
 static void list_retry(struct list_op *l)
