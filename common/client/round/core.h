@@ -68,7 +68,10 @@ struct health *client_health(const struct client *c);    /* as given in client_o
  * starts one returns NULL only when out of memory; done() is not called then.
  */
 struct op;
-/* Ends the operation soon with -EINTR. A write may still take effect (write_result.certain). */
+/*
+ * Ends the operation soon with -EINTR. A write may still take effect (write_result.certain).
+ * Within op_end_now(), done() runs before this returns, and may free the caller's own state.
+ */
 void op_cancel(struct op *op); /* NULL is allowed */
 /* The done() of an operation whose result is 0 or an error, which `why` may explain. */
 typedef void op_done_fn(void *arg, int err, const struct err *why);
