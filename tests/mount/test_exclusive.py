@@ -11,6 +11,7 @@ from failures import restarts
 from kvctl import kvctl
 from kvtest import Threads, is_mounted, wait_until
 from failures.outages import error_of, opened, outage, proceed, program
+from features import wire
 from features.quotas import set_quota
 from features.standby import LIMIT_S, frozen, refusal, stand_by
 from clusters.tokens import TokenCluster
@@ -166,6 +167,33 @@ def test_a_reload_keeps_the_tree_and_a_crash_ends_the_mount(cluster, make_mount,
     new.wait_mounted(LIMIT_S)
     fcntl.flock(opened(stack, new.path / "f"), TRY_LOCK)
     assert (new.path / "f").read_text() == "xxx"
+
+
+@pytest.mark.parametrize("reloads", [False, True], ids=["remounted", "reloaded"])
+def test_a_successor_seals_again_after_a_clean_handover(cluster, make_mount, reloads):
+    mount = make_mount("exclusive", "restart", *OPTIONS)
+    ring = int(cluster.http("GET", "/status").json()["ring"]["fingerprint"], 16)
+    keys = "used", "unused"
+
+    def send_to_all(kind, counter, **fields):
+        for key in keys:
+            for node in cluster.nodes():
+                message = wire.message(ring, kind, key.encode(), counter=counter, **fields)
+                assert cluster.http("POST", "/replica", message, node=node).status == 200
+
+    for key in keys:
+        cluster.http("PUT", f"/kv/{key}", b"old")
+    assert (mount.path / "used").read_bytes() == b"old"
+    promised = int((time.time() + 10) * 1e6)  # above the ballot of that seal
+    send_to_all("PREPARE", promised)
+    if reloads:
+        restarts.reload(mount)
+    else:
+        mount.stop()
+        mount = make_mount("exclusive", *OPTIONS)
+    assert (mount.path / "used").read_bytes() == b"old"
+    send_to_all("ACCEPT", promised, value=b"late")
+    assert [cluster.http("GET", f"/kv/{key}").body for key in keys] == [b"old", b"late"]
 
 
 def test_only_a_token_that_may_write_the_tree_can_take_it(make_cluster):

@@ -874,7 +874,7 @@ static void the_slot_follows_an_adopted_lease(void **state)
 #define SECOND_US UINT64_C(1000000)
 #define STEP_US 50000U /* enough for a few rounds and a report of the feed */
 
-/* Three mounts with the default lease, and a client without locks. */
+/* Three mounts, usually with the default lease, and a client without locks. */
 struct scene {
     struct sim_tap tap;
     struct sim *sim;
@@ -910,7 +910,7 @@ static void end_delay(struct scene *sc)
     pass_time(sc->sim, STEP_US);
 }
 
-static struct scene *scene_new(bool has_slow_nodes)
+static struct scene *scene_new(bool has_slow_nodes, uint64_t lease_us)
 {
     struct sim_opts opts = {.seed = 1,
                             .n_nodes = N_NODES,
@@ -927,21 +927,21 @@ static struct scene *scene_new(bool has_slow_nodes)
     sc->observer = sim_client_start(sc->sim, 60000);
     for (unsigned i = 0; i < N_ACTORS; i++) {
         sc->all[i].mount.feed_us = 2000;
-        mount_start_with(sc->sim, &sc->all[i].mount, QUEUE_LEASE_US);
+        mount_start_with(sc->sim, &sc->all[i].mount, lease_us);
     }
     return sc;
 }
 
 static int scene_setup(void **state)
 {
-    *state = scene_new(false);
+    *state = scene_new(false, QUEUE_LEASE_US);
     return 0;
 }
 
 /* No deadline stops a late message. */
 static int scene_setup_slow_nodes(void **state)
 {
-    *state = scene_new(true);
+    *state = scene_new(true, QUEUE_LEASE_US);
     return 0;
 }
 
@@ -1095,9 +1095,8 @@ static void a_lone_mount_grants_from_memory_until_it_is_recalled(void **state)
     assert_int_equal(first->err, -EAGAIN);
 }
 
-static void a_lease_is_renewed_after_2_s_and_usable_for_9_s_from_sending(void **state)
+static void check_renewal(struct scene *sc, uint64_t tick_us)
 {
-    struct scene *sc = *state;
     struct attempt *holder = &sc->all[0];
     uint64_t sent_us;
 
@@ -1105,7 +1104,7 @@ static void a_lease_is_renewed_after_2_s_and_usable_for_9_s_from_sending(void **
     await_write_of_lease(sc, &holder->mount);
     sent_us = sc->sim->now_us;
     await_write_of_lease(sc, &holder->mount);
-    assert_in_range(sc->sim->now_us - sent_us, 2 * SECOND_US, 2 * SECOND_US + STEP_US);
+    assert_in_range(sc->sim->now_us - sent_us, 2 * tick_us, 2 * tick_us + STEP_US);
 
     sent_us = sc->sim->now_us;
     sc->delayed = holder->mount.process;
@@ -1114,26 +1113,48 @@ static void a_lease_is_renewed_after_2_s_and_usable_for_9_s_from_sending(void **
     pass_time(sc->sim, 2 * STEP_US);
     end_delay(sc);
     sc->delayed = holder->mount.process; /* no later renewal ends */
-    pass_time(sc->sim, sent_us + 9 * SECOND_US - STEP_US - sc->sim->now_us);
+    pass_time(sc->sim, sent_us + 9 * tick_us - STEP_US - sc->sim->now_us);
     assert_int_equal(fence_of(holder), 0);
     pass_time(sc->sim, STEP_US);
     assert_int_equal(fence_of(holder), -EHOSTDOWN);
 }
 
-static void a_blocking_lease_is_revoked_after_14_s_without_a_change(void **state)
+static void a_lease_is_renewed_after_2_s_and_usable_for_9_s_from_sending(void **state)
 {
-    struct scene *sc = *state;
+    check_renewal(*state, SECOND_US);
+}
 
+static void check_revocation(struct scene *sc, uint64_t tick_us)
+{
     form_queue(sc, 2);
     await_write_of_lease(sc, &sc->all[0].mount);
     pass_time(sc->sim, STEP_US);
-    sc->all[0].mount.process->thaw_us = sc->sim->now_us + 16 * SECOND_US;
-    pass_time(sc->sim, 14 * SECOND_US - STEP_US);
+    sc->all[0].mount.process->thaw_us = sc->sim->now_us + 16 * tick_us;
+    pass_time(sc->sim, 14 * tick_us - STEP_US);
     assert_int_equal(sc->all[1].err, -EINPROGRESS);
-    pass_time(sc->sim, SECOND_US);
+    pass_time(sc->sim, tick_us);
     assert_int_equal(sc->all[1].err, 0);
-    pass_time(sc->sim, 2 * SECOND_US);
+    pass_time(sc->sim, 2 * tick_us);
     assert_int_equal(fence_of(&sc->all[0]), -ENOLCK);
+}
+
+static void a_blocking_lease_is_revoked_after_14_s_without_a_change(void **state)
+{
+    check_revocation(*state, SECOND_US);
+}
+
+static void the_times_of_a_lease_scale_with_its_length(void **state)
+{
+    static const uint64_t ticks_us[] = {SECOND_US / 2, 4 * SECOND_US};
+
+    for (unsigned i = 0; i < 2; i++) {
+        *state = scene_new(false, 15 * ticks_us[i]);
+        check_renewal(*state, ticks_us[i]);
+        (void)scene_teardown(state);
+        *state = scene_new(false, 15 * ticks_us[i]);
+        check_revocation(*state, ticks_us[i]);
+        (void)scene_teardown(state);
+    }
 }
 
 static void ignore_write(void *arg, struct write_result *res)
@@ -1247,6 +1268,7 @@ int main(int argc, char **argv)
         SCENE(a_lone_mount_grants_from_memory_until_it_is_recalled),
         SCENE(a_lease_is_renewed_after_2_s_and_usable_for_9_s_from_sending),
         SCENE(a_blocking_lease_is_revoked_after_14_s_without_a_change),
+        cmocka_unit_test(the_times_of_a_lease_scale_with_its_length),
         SCENE(a_renewal_that_overtakes_the_revocation_keeps_the_lock),
         cmocka_unit_test_setup_teardown(a_write_that_passed_the_fence_cannot_follow_the_next_holder,
                                         scene_setup_slow_nodes, scene_teardown),

@@ -176,6 +176,40 @@ static void a_read_settles_the_key_if_the_stale_replicas_refuse(void **state)
     give_up(f, op);
 }
 
+static void a_contended_key_is_read_again_twice_before_it_is_settled(void **state)
+{
+    const struct record held[] = {newer, older, {.version = {4, 7, 0}}}; /* no majority agrees */
+    struct answer refusal = {
+        .kind = ANS_REFUSE, .ballot = {.counter = 20, .proposer = 1}, .n_known = 1};
+    struct fixture *f = *state;
+    struct op *op = read_up_to_mending(f);
+    unsigned i = 3, n_rereads = 0;
+    struct buf known = {0};
+
+    answer_add_known(&known, KNOWN_QUEUE, QUEUE_HAS_WAITERS);
+    refusal.known = buf_span(&known);
+    for (;; i++) {
+        unsigned place;
+
+        while (i == f->h.n_calls && f->n_done == 0)
+            hand_run_until(&f->h, f->h.now_us + 1000);
+        assert_int_equal(f->n_done, 0);
+        place = hand_place(&f->h, i);
+        if (hand_message(&f->h, i).kind == MSG_ACCEPT) {
+            hand_answer(&f->h, i, refusal, 5 + place);
+        } else if (hand_message(&f->h, i).kind == MSG_READ) {
+            n_rereads += place == 0;
+            hand_state(&f->h, i, &held[place], 5 + place);
+        } else {
+            break;
+        }
+    }
+    buf_fini(&known);
+    assert_int_equal(hand_message(&f->h, i).kind, MSG_PREPARE);
+    assert_int_equal(n_rereads, 2);
+    give_up(f, op);
+}
+
 /* No newer version was chosen before the READ began, and this one takes no room. */
 static void on_full_disks_the_version_of_a_majority_is_read(void **state)
 {
@@ -1249,6 +1283,8 @@ int main(void)
     static const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(a_read_brings_the_newest_record_to_a_majority, setup,
                                         hand_teardown),
+        cmocka_unit_test_setup_teardown(a_contended_key_is_read_again_twice_before_it_is_settled,
+                                        setup, hand_teardown),
         cmocka_unit_test_setup_teardown(a_read_settles_the_key_if_the_stale_replicas_refuse, setup,
                                         hand_teardown),
         cmocka_unit_test_setup_teardown(on_full_disks_the_version_of_a_majority_is_read, setup,

@@ -349,6 +349,34 @@ static void one_byte_of_the_largest_value_costs_one_path(void **state)
     run_fini(&run);
 }
 
+/* Returns how many data blocks it takes to shift a value of n blocks by so many bytes. */
+static unsigned n_blocks_to_shift(unsigned n, uint64_t shift)
+{
+    struct extent all = {.offset = shift, .length = (uint64_t)n * BLOCK_LEN_MAX};
+    struct patch patch = {.size = shift + all.length, .extents = &all, .n_extents = 1};
+    struct run run = {0};
+    unsigned n_built = 0;
+
+    fill_tree(&run, &all.source, 0, all.length, 'a');
+    pinned_unref(build(&run, &patch, all.source));
+    for (unsigned i = 0; i < run.last.n; i++)
+        n_built += run.last.blocks[i].ref.level == 0;
+    pinned_unref(all.source);
+    run_fini(&run);
+    return n_built;
+}
+
+static void only_a_shift_by_a_multiple_of_32_kib_keeps_the_blocks(void **state)
+{
+    const uint64_t kib = 1024;
+
+    (void)state;
+    assert_int_equal(n_blocks_to_shift(4, 32 * kib), 0);
+    assert_int_equal(n_blocks_to_shift(4, 96 * kib), 0);
+    assert_int_equal(n_blocks_to_shift(4, 1), 5);
+    assert_int_equal(n_blocks_to_shift(4, 48 * kib), 5);
+}
+
 int main(void)
 {
     static const struct CMUnitTest tests[] = {
@@ -357,6 +385,7 @@ int main(void)
         cmocka_unit_test(a_block_that_is_zeroed_piecewise_becomes_a_hole),
         cmocka_unit_test(a_trial_makes_the_replicas_read_only_a_few_blocks),
         cmocka_unit_test(one_byte_of_the_largest_value_costs_one_path),
+        cmocka_unit_test(only_a_shift_by_a_multiple_of_32_kib_keeps_the_blocks),
     };
 
     return cmocka_run_group_tests_name("tree_builder", tests, NULL, NULL);

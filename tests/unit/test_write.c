@@ -130,6 +130,59 @@ static void end_accepts(struct hand *h, struct answer a)
         hand_answer(h, hand_find(h, MSG_ACCEPT, node), a, 1);
 }
 
+/* Each replica may have stored the ACCEPT, and refused its duplicate after a rival's PREPARE. */
+static void a_refusal_by_all_replicas_leaves_the_outcome_unknown(void **state)
+{
+    struct answer refusal = {.kind = ANS_REFUSE, .ballot = {.proposer = 1}};
+    struct hand *h = *state;
+    struct outcome o;
+
+    start(h, &o, "k", 0, 0);
+    refusal.ballot.counter = promise_with(h, (struct record){0}).version.counter + 1;
+    end_accepts(h, refusal);
+    hand_run_out(h);
+    assert_true(o.done && o.err < 0);
+    assert_false(o.certain);
+}
+
+/* Outbids a write until it asks for a turn. Returns that replica's place in the ring's order. */
+static unsigned place_of_arbiter(struct hand *h, unsigned n_down)
+{
+    struct answer refusal = {.kind = ANS_REFUSE, .ballot = {.proposer = 1}, .n_known = 1};
+    unsigned i = h->n_calls, place;
+    struct buf known = {0};
+    struct outcome o;
+
+    answer_add_known(&known, KNOWN_TURNS, 1);
+    refusal.known = buf_span(&known);
+    for (place = 0; place < n_down; place++)
+        (void)node_down(h, place);
+    for (start(h, &o, "k", 0, 0);; i++) {
+        while (i == h->n_calls && !o.done)
+            hand_run_until(h, h->now_us + 1000);
+        assert_false(o.done);
+        if (hand_message(h, i).kind == MSG_TURN)
+            break;
+        refusal.ballot.counter = hand_message(h, i).ballot.counter + 1;
+        if (hand_place(h, i) < n_down)
+            hand_fail(h, i, -ECONNREFUSED);
+        else
+            hand_answer(h, i, refusal, 5);
+    }
+    place = hand_place(h, i);
+    hand_run_out(h);
+    buf_fini(&known);
+    return place;
+}
+
+static void the_arbiter_is_the_first_live_replica(void **state)
+{
+    struct hand *h = *state;
+
+    assert_int_equal(place_of_arbiter(h, 0), 0);
+    assert_int_equal(place_of_arbiter(h, 1), 1);
+}
+
 /* The second attempt meets another writer's record, which then loses to that of the first. */
 static void a_retried_write_knows_that_it_created_the_key(void **state)
 {
@@ -852,6 +905,9 @@ int main(void)
             a_refusal_does_not_end_a_large_value_that_others_are_still_storing, setup, teardown),
         cmocka_unit_test_setup_teardown(
             a_large_value_that_one_has_refused_is_sent_again_if_another_is_down, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_refusal_by_all_replicas_leaves_the_outcome_unknown, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(the_arbiter_is_the_first_live_replica, setup, teardown),
         cmocka_unit_test_setup_teardown(a_retried_write_knows_that_it_created_the_key, setup,
                                         teardown),
         cmocka_unit_test_setup_teardown(a_large_value_gets_more_time_while_a_quorum_is_up, setup,
