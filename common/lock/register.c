@@ -40,6 +40,8 @@ static void note_seen(struct lock_register *r, struct ballot version)
 {
     r->version = version;
     r->seen_us = manager_now_us(r->actor.m);
+    if (!register_has_changed(r))
+        r->n_reported = 0; /* the feed may report a version before its operation ends */
 }
 
 /* Call when an operation starts: its result is current for all that has come so far. */
@@ -233,8 +235,8 @@ static bool needs_lease(struct lock_register *r)
 
 /*
  * If every waiter read every version, a hand-over would cost a read for each of them. So a waiter
- * reads those that address it. Older mounts and nodes name no audience, and then it lets as many
- * versions pass as there are waiters ahead. The timer covers skipped versions and withdrawals.
+ * reads those that address it. Older mounts and nodes name no audience, and then it reads after as
+ * many versions as there are waiters ahead. The timer covers skipped versions and withdrawals.
  */
 static uint64_t change_due_us(const struct lock_register *r)
 {

@@ -870,11 +870,11 @@ static void the_slot_follows_an_adopted_lease(void **state)
 
 /* --- single rules --- */
 
-#define N_ACTORS 3U
+#define N_ACTORS 4U
 #define SECOND_US UINT64_C(1000000)
 #define STEP_US 50000U /* enough for a few rounds and a report of the feed */
 
-/* Three mounts, usually with the default lease, and a client without locks. */
+/* Four mounts, usually with the default lease, and a client without locks. */
 struct scene {
     struct sim_tap tap;
     struct sim *sim;
@@ -1057,14 +1057,13 @@ static void the_audience_lacks_only_waiters_behind_the_same_lock(void **state)
     assert_int_equal(~__real_grant_audience(&r), audience_of_slot(2) | audience_of_slot(5));
 }
 
-static void a_waiter_outside_the_audience_reads_after_a_delay(void **state)
+/* The third mount waits behind the holder and one waiter. */
+static void check_delayed_read(struct scene *sc)
 {
-    struct scene *sc = *state;
     struct attempt *last = &sc->all[2];
     struct lock_key room;
     struct span key = lock_key_make(LOCK_TABLE_PREFIX, FILE_ID, &room);
 
-    form_queue(sc, 3);
     sim_timer_clear(sc->sim, &last->mount.feed);
     assert_int_equal(ask(sc, &sc->all[0], FILE_ID, LOCK_NONE), 0);
     assert_int_equal(ask(sc, &sc->all[1], FILE_ID, LOCK_NONE), 0);
@@ -1072,6 +1071,49 @@ static void a_waiter_outside_the_audience_reads_after_a_delay(void **state)
                          ~audience_of_slot(lock_manager_slot(last->mount.manager)));
     pass_time(sc->sim, 90000);
     assert_int_equal(last->err, -EINPROGRESS);
+    pass_time(sc->sim, STEP_US);
+    assert_int_equal(last->err, 0);
+}
+
+static void a_waiter_outside_the_audience_reads_after_a_delay(void **state)
+{
+    form_queue(*state, 3);
+    check_delayed_read(*state);
+}
+
+/* The feed reports the waiter's write before the nodes' responses arrive. */
+static void a_report_of_its_own_write_shortens_no_delay(void **state)
+{
+    struct scene *sc = *state;
+    struct lock_key room;
+
+    form_queue(sc, 2);
+    sc->delayed = sc->all[2].mount.process;
+    sc->delayed_key = lock_key_make(LOCK_TABLE_PREFIX, FILE_ID, &room);
+    sc->delays_responses = true;
+    assert_int_equal(ask(sc, &sc->all[2], FILE_ID, LOCK_EXCLUSIVE), -EINPROGRESS);
+    end_delay(sc);
+    check_delayed_read(sc);
+}
+
+static void without_an_audience_a_waiter_counts_versions(void **state)
+{
+    struct scene *sc = *state;
+    struct attempt *last = &sc->all[3]; /* behind the holder and two waiters */
+    struct lock_key room;
+    struct span key = lock_key_make(LOCK_TABLE_PREFIX, FILE_ID, &room);
+    struct ballot versions[3];
+
+    form_queue(sc, 4);
+    sim_timer_clear(sc->sim, &last->mount.feed);
+    for (unsigned i = 0; i < 3; i++) {
+        assert_int_equal(ask(sc, &sc->all[i], FILE_ID, LOCK_NONE), 0);
+        versions[i] = sim_disk_version(sc->sim->nodes[0].disk, key);
+    }
+    lock_manager_changed(last->mount.manager, key, versions[0], AUDIENCE_UNKNOWN);
+    pass_time(sc->sim, STEP_US);
+    assert_int_equal(last->err, -EINPROGRESS);
+    lock_manager_changed(last->mount.manager, key, versions[1], AUDIENCE_UNKNOWN);
     pass_time(sc->sim, STEP_US);
     assert_int_equal(last->err, 0);
 }
@@ -1265,6 +1307,8 @@ int main(int argc, char **argv)
         SCENE(a_grant_is_not_taken_while_a_write_is_in_doubt),
         cmocka_unit_test(the_audience_lacks_only_waiters_behind_the_same_lock),
         SCENE(a_waiter_outside_the_audience_reads_after_a_delay),
+        SCENE(a_report_of_its_own_write_shortens_no_delay),
+        SCENE(without_an_audience_a_waiter_counts_versions),
         SCENE(a_lone_mount_grants_from_memory_until_it_is_recalled),
         SCENE(a_lease_is_renewed_after_2_s_and_usable_for_9_s_from_sending),
         SCENE(a_blocking_lease_is_revoked_after_14_s_without_a_change),
