@@ -573,6 +573,76 @@ static void a_snapshot_can_leave_out_records_that_most_replicas_have_lost(void *
     sim_free(run.sim);
 }
 
+/* Counts the nodes whose catalog has the snapshot, in this state or a later one. */
+static unsigned count_entries(struct sim *sim, uint64_t number, enum snap_state least)
+{
+    unsigned n = 0;
+
+    for (unsigned node = 0; node < sim->opts.n_nodes; node++) {
+        struct record_copy rec = {0};
+        struct buf bytes = {0};
+        struct catalog catalog;
+        const struct snap *s;
+        struct value value;
+
+        assert_true(sim_disk_get(sim->nodes[node].disk, CATALOG_KEY, &rec, &bytes));
+        assert_int_equal(value_copy(buf_span(&bytes), &value), 0);
+        assert_int_equal(catalog_decode(value, &catalog), 0);
+        s = catalog_find_number(&catalog, number);
+        n += s != NULL && s->state >= least;
+        catalog_fini(&catalog);
+        value_fini(&value);
+        buf_fini(&bytes);
+        record_copy_fini(&rec);
+    }
+    return n;
+}
+
+static unsigned count_copies(struct sim *sim, uint64_t number, const char *name)
+{
+    struct buf key = {0};
+    unsigned n = 0;
+
+    key_derive(&key, KEY_SNAPSHOT, number, span_str(name));
+    for (unsigned node = 0; node < sim->opts.n_nodes; node++)
+        n += !ballot_is_none(sim_disk_version(sim->nodes[node].disk, buf_span(&key)));
+    buf_fini(&key);
+    return n;
+}
+
+static void a_snapshot_is_reserved_then_copied_and_only_then_complete(void **state)
+{
+    static const char *const names[] = {"a", "b", "c"};
+    const unsigned n_names = sizeof(names) / sizeof(*names), majority = 2;
+    struct run run = {.sim = sim_new_steady(3, 3)};
+    struct capture_args args = {.snap.name = span_str("s")};
+    struct client *c = sim_client_start(run.sim, 2000)->client;
+
+    (void)state;
+    planted = HONEST;
+    for (unsigned i = 0; i < n_names; i++) {
+        struct write_args write = {.key = span_str(names[i]), .edit = make_open, .ctx = &write.key};
+
+        assert_int_equal(await(&run, client_write(c, &write, on_written, &run)), 0);
+    }
+    assert_non_null(client_capture(c, &args, on_done, &run));
+    for (run.done = false; !run.done;) {
+        sim_step(run.sim);
+        for (unsigned i = 0; i < n_names && args.snap.number != 0; i++) {
+            unsigned n_copies = count_copies(run.sim, args.snap.number, names[i]);
+
+            if (n_copies > 0)
+                assert_true(count_entries(run.sim, args.snap.number, SNAP_CREATING) >= majority);
+            if (n_copies < majority)
+                assert_int_equal(count_entries(run.sim, args.snap.number, SNAP_COMPLETE), 0);
+        }
+    }
+    assert_int_equal(run.err, 0);
+    assert_true(count_entries(run.sim, args.snap.number, SNAP_COMPLETE) >= majority);
+    sim_drain(run.sim);
+    sim_free(run.sim);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -581,6 +651,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_distant_node_is_a_spare_for_one_that_dies),
         cmocka_unit_test(a_client_that_is_too_distant_is_told_so),
         cmocka_unit_test(a_cut_leaves_out_a_write_that_only_a_minority_has),
+        cmocka_unit_test(a_snapshot_is_reserved_then_copied_and_only_then_complete),
         cmocka_unit_test(a_snapshot_can_leave_out_records_that_most_replicas_have_lost),
         cmocka_unit_test(a_cut_keeps_its_values_while_it_is_open),
         cmocka_unit_test(each_cut_is_one_instant_amid_faults),

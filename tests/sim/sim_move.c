@@ -13,6 +13,7 @@
 #include <cmocka.h>
 
 #include "common/client/move/steps.h"
+#include "common/proto/attrs/attr_list.h"
 #include "common/proto/rename_note.h"
 #include "tests/lib/sim/admin.h"
 #include "tests/lib/sim/schedule.h"
@@ -558,6 +559,116 @@ static void an_exchange_that_wakes_up_late_succeeds(void **state)
     }
 }
 
+/* --- a move that nothing disturbs ------------------------------------------------------------- */
+
+/* Counts the writes of keys below a/ and b/x/. One write has one key and one ballot. */
+struct write_count {
+    struct sim_tap tap;
+    unsigned n;
+    struct {
+        char key[PATH_LEN];
+        struct ballot version;
+    } writes[KEYS_MAX];
+};
+
+static bool is_below(struct span key, const char *dir)
+{
+    return key.len > strlen(dir) && span_has_prefix(key, span_str(dir));
+}
+
+static enum sim_fate count_write(struct sim_tap *tap, const struct sim_client *from, unsigned node,
+                                 const struct message *m, bool is_answer)
+{
+    struct write_count *w = container_of(tap, struct write_count, tap);
+
+    (void)from, (void)node;
+    if (is_answer || m->kind != MSG_ACCEPT || !(is_below(m->key, "a/") || is_below(m->key, "b/x/")))
+        return SIM_DELIVER;
+    for (unsigned i = 0; i < w->n; i++) {
+        if (span_eq(m->key, span_str(w->writes[i].key)) &&
+            ballot_cmp(m->record.version, w->writes[i].version) == 0)
+            return SIM_DELIVER;
+    }
+    assert_true(w->n < KEYS_MAX);
+    (void)snprintf(w->writes[w->n].key, PATH_LEN, "%.*s", (int)m->key.len, m->key.data);
+    w->writes[w->n++].version = m->record.version;
+    return SIM_DELIVER;
+}
+
+static void a_move_renames_every_key_at_three_writes_each(void **state)
+{
+    const unsigned n_below = 5; /* a/f a/s/ a/s/f a/s/t/ a/s/t/f */
+    struct sim_client *cl = plant_tree(1, SIM_FORMAT_3, false);
+    struct write_count count = {.tap.route = count_write};
+
+    (void)state;
+    sim_run(cl->sim, 1000000);
+    cl->sim->tap = &count.tap;
+    assert_int_equal(move(cl, "a/", "b/x/", false), 0);
+    sim_run(cl->sim, 2000000); /* writes in the background count too */
+    assert_string_equal(keys_of(cl), MOVED_KEYS);
+    assert_int_equal(count.n, 3 * n_below);
+    sim_free(cl->sim);
+}
+
+/* From its first rename on, the mover is so distant that the rest outlasts an unrenewed claim. */
+static void a_slow_mover_renews_its_claim(void **state)
+{
+    struct sim_client *cl = plant_tree(1, SIM_FORMAT_3, false);
+    struct sim_client *mover = sim_client_start(cl->sim, 60000);
+    struct move_args args = {.from = span_str("a/"), .to = span_str("b/x/")};
+    struct write_count count = {.tap.route = count_write};
+    struct outcome o = {0};
+
+    (void)state;
+    sim_run(cl->sim, 1000000);
+    cl->sim->tap = &count.tap;
+    assert_non_null(client_move(mover->client, &args, on_ended, &o));
+    while (count.n == 0)
+        sim_step(cl->sim);
+    mover->distance_us = MOVE_ABANDONED_US / 10;
+    for (unsigned i = 0; i < 3; i++)
+        assert_int_equal(await_move(cl, "a/", AWAIT_IF_ABANDONED), -EBUSY);
+    while (!o.done)
+        sim_step(cl->sim);
+    assert_int_equal(o.err, 0);
+    assert_string_equal(keys_of(cl), MOVED_KEYS);
+    sim_run(cl->sim, 2000000);
+    sim_free(cl->sim);
+}
+
+static void on_source_read(void *arg, struct read_result *res)
+{
+    struct span to;
+
+    assert_false(record_is_live(&res->rec.rec));
+    assert_true(record_forward(&res->rec.rec, 1, &to));
+    assert_true(span_eq(to, span_str("b/x/")));
+    on_ended(arg, res->err, NULL);
+}
+
+static void on_target_read(void *arg, struct read_result *res)
+{
+    assert_true(record_is_live(&res->rec.rec));
+    assert_false(xattr_find(res->rec.rec.attrs, ORIGIN_ATTR, NULL));
+    on_ended(arg, res->err, NULL);
+}
+
+static void a_move_ends_with_a_forward_and_without_an_origin(void **state)
+{
+    struct sim_client *cl = plant_tree(1, SIM_FORMAT_3, false);
+    struct read_args source = {.key = span_str("a/")}, target = {.key = span_str("b/x/")};
+    struct outcome o = {0};
+
+    (void)state;
+    assert_int_equal(move(cl, "a/", "b/x/", false), 0);
+    assert_int_equal(wait_for(cl, client_read(cl->client, &source, on_source_read, &o), &o), 0);
+    o.done = false;
+    assert_int_equal(wait_for(cl, client_read(cl->client, &target, on_target_read, &o), &o), 0);
+    sim_run(cl->sim, 2000000);
+    sim_free(cl->sim);
+}
+
 /* --- refusals --------------------------------------------------------------------------------- */
 
 static void a_move_that_is_refused_leaves_nothing_behind(void **state)
@@ -728,6 +839,9 @@ static void of_two_renames_by_copy_the_loser_takes_its_copy_back(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_move_renames_every_key_at_three_writes_each),
+        cmocka_unit_test(a_slow_mover_renews_its_claim),
+        cmocka_unit_test(a_move_ends_with_a_forward_and_without_an_origin),
         cmocka_unit_test(a_move_that_is_refused_leaves_nothing_behind),
         cmocka_unit_test(a_claim_or_an_origin_alone_moves_nothing),
         cmocka_unit_test(a_key_keeps_its_last_16_forwards),

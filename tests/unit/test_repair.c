@@ -795,6 +795,86 @@ static void a_scan_for_dead_ranges_yields_to_clients(void **state)
 
 /* --- tombstones ---------------------------------------------------------------------------- */
 
+#define TOMBSTONE_AGE_US (20 * SECOND_US)
+
+static unsigned count_tombstones(struct sim *s)
+{
+    unsigned n = 0;
+
+    for (unsigned node = 0; node < s->opts.n_nodes; node++)
+        n += !ballot_is_none(sim_disk_version(s->nodes[node].disk, s->keys[0]));
+    return n;
+}
+
+/* Makes a cluster that scrubs often, and whose three nodes have just got a tombstone. */
+static struct sim *cluster_with_tombstone(void)
+{
+    struct sim_opts opts = {
+        .seed = 11,
+        .n_nodes = 3,
+        .replication_factor = 3,
+        .net = {.delay_us = 1000},
+        .clocks_apart_us = 1000,
+        .repair = true,
+        .scrub_us = SECOND_US,
+        .tombstone_age_us = TOMBSTONE_AGE_US,
+        .repair_timeout_ms = 1000,
+    };
+    struct sim *s;
+
+    assert_int_equal(sim_new(&opts, &s), 0);
+    sim_run(s, 2 * TOMBSTONE_AGE_US);
+    write_keys(s, sim_client_start(s, 5000), 1, NULL);
+    sim_run(s, SECOND_US);
+    assert_int_equal(count_tombstones(s), 3);
+    return s;
+}
+
+/* The first check waits for that age, and the second follows after as long again. */
+static void only_a_tombstone_older_than_the_age_is_dropped(void **state)
+{
+    struct sim *s = cluster_with_tombstone();
+
+    (void)state;
+    sim_run(s, 2 * TOMBSTONE_AGE_US - 2 * SECOND_US);
+    assert_int_equal(count_tombstones(s), 3);
+    sim_run(s, TOMBSTONE_AGE_US);
+    assert_int_equal(count_tombstones(s), 0);
+    sim_free(s);
+}
+
+static enum sim_fate stall_recovery(struct sim_tap *tap, const struct sim_client *from,
+                                    unsigned node, const struct message *m, bool is_answer)
+{
+    (void)tap, (void)node, (void)is_answer;
+    return m->kind == MSG_KEYS && from->node != SIM_NO_NODE &&
+                   sim_node_recovering(&from->sim->nodes[from->node])
+               ? SIM_HOLD
+               : SIM_DELIVER;
+}
+
+/* The recovery begins before the tombstone's first check, or between its two. */
+static void no_tombstone_is_dropped_while_one_of_its_replicas_recovers(void **state)
+{
+    (void)state;
+    for (unsigned i = 0; i < 2; i++) {
+        struct sim_tap tap = {.route = stall_recovery};
+        struct sim *s = cluster_with_tombstone();
+        unsigned node = ring_replicas(s->ring, s->keys[0])[1]; /* the first one does the checks */
+
+        sim_run(s, i * TOMBSTONE_AGE_US * 3 / 2);
+        s->tap = &tap;
+        wipe(s, node);
+        sim_node_start(&s->nodes[node]);
+        assert_waits(s, node, 4 * TOMBSTONE_AGE_US);
+        assert_int_equal(count_tombstones(s), 2);
+        s->tap = NULL;
+        sim_run(s, 4 * TOMBSTONE_AGE_US);
+        assert_int_equal(count_tombstones(s), 0);
+        sim_free(s);
+    }
+}
+
 /* Each look at one costs as much as a read. */
 static void while_a_replica_is_down_nobody_looks_after_old_tombstones(void **state)
 {
@@ -861,6 +941,8 @@ int main(void)
         cmocka_unit_test(a_quiet_cluster_compares_but_mends_nothing),
         cmocka_unit_test(a_walk_over_the_keys_yields_to_clients),
         cmocka_unit_test(a_scan_for_dead_ranges_yields_to_clients),
+        cmocka_unit_test(only_a_tombstone_older_than_the_age_is_dropped),
+        cmocka_unit_test(no_tombstone_is_dropped_while_one_of_its_replicas_recovers),
         cmocka_unit_test(while_a_replica_is_down_nobody_looks_after_old_tombstones),
         cmocka_unit_test(while_there_is_room_no_old_tombstone_is_turned_away),
     };

@@ -48,9 +48,37 @@ static void each_group_gets_a_verdict_and_the_worst_decides(void **state)
     assert_int_equal(trend_of(same_thrice, same_twice), TREND_DIFFERENT);
 }
 
+/* Of three nodes that report neither states nor digests, the last has so many keys `behind`. */
+static bool may_stop_first(uint64_t behind)
+{
+    struct layout *l = test_layout((const char *const[]){"a", "b", "c"}, 3, 1, RING_FNV1A_MIX, 3);
+    struct copies_report copies[3] = {{.state = COMPARED_UNREPORTED},
+                                      {.state = COMPARED_UNREPORTED},
+                                      {.state = COMPARED_UNREPORTED}};
+    struct err peer_errors[3] = {0};
+    struct node_report reports[3];
+    bool may_stop[3];
+
+    for (unsigned node = 0; node < 3; node++)
+        reports[node] =
+            (struct node_report){.state = STATE_UP, .peer_errors = peer_errors, .copies = copies};
+    reports[2].behind = behind;
+    assert_int_equal(spare_find(l, reports, may_stop), 0);
+    layout_free(l);
+    return may_stop[0];
+}
+
+static void a_node_without_a_state_is_complete_unless_keys_are_behind(void **state)
+{
+    (void)state;
+    assert_true(may_stop_first(0));
+    assert_false(may_stop_first(1));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_node_without_a_state_is_complete_unless_keys_are_behind),
         cmocka_unit_test(each_group_gets_a_verdict_and_the_worst_decides),
     };
 
