@@ -407,6 +407,31 @@ static void echo_one_node(struct exchange *x)
     x->answer.known = own.known;
 }
 
+/* C is full and has an older record than B, so no READ can settle the key. */
+static void recovery_copies_the_newest_record_once_all_have_promised(void **state)
+{
+    struct rule *no_promise;
+    struct ballot newest;
+    struct script sc;
+
+    (void)state;
+    script_init(&sc, (struct sim_opts){.n_nodes = 3});
+    script_do(&sc, HISTORY_SET, "ABC");
+    sim_disk_set_full(script_node(&sc, 'C')->disk, true);
+    script_do(&sc, HISTORY_SET, "AB");
+    newest = script_version(&sc, 'B');
+    no_promise = script_rule(
+        &sc, (struct rule){.from = "A", .to = "C", .kinds = KIND(PREPARE), .fate = SIM_RESET});
+    script_wipe(&sc, 'A');
+    sim_run(sc.sim, 3 * SCRIPT_TIMEOUT_US);
+    assert_true(sim_node_recovering(script_node(&sc, 'A')));
+    assert_true(ballot_is_none(script_version(&sc, 'A')));
+    no_promise->fate = SIM_DELIVER;
+    script_await_voting(&sc, 'A');
+    assert_int_equal(ballot_cmp(script_version(&sc, 'A'), newest), 0);
+    assert_true(script_fini(&sc, stderr));
+}
+
 struct planted {
     void (*script)(struct script *sc);
     /* One of these is the fault: */
@@ -461,6 +486,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(taking_damage_for_absence_is_noticed),
         cmocka_unit_test(a_node_may_give_up_lives_at_once),
         cmocka_unit_test(writers_may_retry_around_a_drop),
+        cmocka_unit_test(recovery_copies_the_newest_record_once_all_have_promised),
         SCRIPTED(restart_after_a_promise, .opts.lies.forget_floor = true),
         SCRIPTED(lost_disk_after_a_promise, .flag = &recovery_ignores_floors),
         SCRIPTED(lost_disk_after_a_write, .opts.lies.vote_while_recovering = true),

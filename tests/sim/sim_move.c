@@ -669,6 +669,58 @@ static void a_move_ends_with_a_forward_and_without_an_origin(void **state)
     sim_free(cl->sim);
 }
 
+typedef bool record_test(const struct record *rec);
+
+static bool has_origin_c(const struct record *rec)
+{
+    return span_eq(marker_origin(rec).from, span_str("c/"));
+}
+
+static bool has_committed_claim(const struct record *rec)
+{
+    return marker_claim(span_str("c/"), rec).committed;
+}
+
+static bool has_intent(const struct record *rec)
+{
+    return notes_count(rec->notes, NOTE_INTENT) > 0;
+}
+
+static unsigned count_disks(struct sim *sim, const char *key, record_test *matches)
+{
+    unsigned n = 0;
+
+    for (unsigned i = 0; i < sim->opts.n_nodes; i++) {
+        struct record_copy copy = {0};
+
+        assert_true(sim_disk_get(sim->nodes[i].disk, span_str(key), &copy, NULL));
+        n += matches(&copy.rec);
+        record_copy_fini(&copy);
+    }
+    return n;
+}
+
+static void a_move_reserves_then_commits_and_only_then_renames(void **state)
+{
+    struct sim_client *cl = plant_tree(1, SIM_FORMAT_3, false);
+    struct move_args args = {.from = span_str("c/"), .to = span_str("b/x/")};
+    struct sim *sim = cl->sim;
+    struct outcome o = {0};
+    struct op *op = client_move(cl->client, &args, on_ended, &o);
+
+    (void)state;
+    while (!o.done && count_disks(sim, "c/", has_committed_claim) == 0 &&
+           count_disks(sim, "c/f", has_intent) == 0)
+        sim_step(sim);
+    assert_true(count_disks(sim, "b/x/", has_origin_c) >= ring_majority(sim->ring));
+    while (!o.done && count_disks(sim, "c/f", has_intent) == 0)
+        sim_step(sim);
+    assert_true(count_disks(sim, "c/", has_committed_claim) >= ring_majority(sim->ring));
+    assert_int_equal(wait_for(cl, op, &o), 0);
+    sim_run(sim, 2000000);
+    sim_free(sim);
+}
+
 /* --- refusals --------------------------------------------------------------------------------- */
 
 static void a_move_that_is_refused_leaves_nothing_behind(void **state)
@@ -842,6 +894,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_move_renames_every_key_at_three_writes_each),
         cmocka_unit_test(a_slow_mover_renews_its_claim),
         cmocka_unit_test(a_move_ends_with_a_forward_and_without_an_origin),
+        cmocka_unit_test(a_move_reserves_then_commits_and_only_then_renames),
         cmocka_unit_test(a_move_that_is_refused_leaves_nothing_behind),
         cmocka_unit_test(a_claim_or_an_origin_alone_moves_nothing),
         cmocka_unit_test(a_key_keeps_its_last_16_forwards),

@@ -314,6 +314,63 @@ static void lookups_trust_parent_records_only_after_cleanup(void **state)
     sim_free(r.sim);
 }
 
+/* Returns a directory whose file has no replica in common with its parent record. */
+static unsigned find_scattered_dir(const struct ring *ring)
+{
+    char parent[NAME_LEN], file[NAME_LEN];
+
+    for (unsigned dir = 0; dir < N_DIRS; dir++) {
+        const unsigned *nodes = ring_replicas(ring, name_of(parent, dir, "/"));
+        bool shares = false;
+
+        for (unsigned i = 0; i < ring_n_replicas(ring); i++)
+            shares |= ring_is_replica(ring, name_of(file, dir, "/s/file"), nodes[i]);
+        if (!shares)
+            return dir;
+    }
+    fail();
+    return 0;
+}
+
+static void a_lost_parent_record_is_stored_again(void **state)
+{
+    struct sim_opts opts = draw_sim(&(struct rng){1});
+    struct run r = {.totals = &(struct totals){0}};
+    char name[NAME_LEN];
+    struct client *client;
+    struct span parent;
+    unsigned dir;
+
+    (void)state;
+    planted = NOTHING;
+    opts.n_nodes = 8;
+    opts.format = SIM_FORMAT_3;
+    opts.net.lose = opts.net.linger = 0;
+    assert_int_equal(sim_new(&opts, &r.sim), 0);
+    client = sim_client_start(r.sim, TIMEOUT_MS)->client;
+    dir = find_scattered_dir(r.sim->ring);
+    parent = name_of(name, dir, "/");
+    sim_run(r.sim, SECOND_US);
+    begin_write(&r, client, dir, "/s/file", false);
+    drain(&r);
+    assert_true(r.dirs[dir].has_file);
+    for (unsigned i = 0; i < ring_n_replicas(r.sim->ring); i++) {
+        struct sim_node *n = &r.sim->nodes[ring_replicas(r.sim->ring, parent)[i]];
+
+        sim_node_crash(n, SECOND_US);
+        sim_node_wipe(n);
+        n->accept_data_loss = true;
+    }
+    assert_int_equal(count_copies(r.sim, parent), 0);
+    sim_run(r.sim, 120 * SECOND_US);
+    check_disks(&r);
+    begin_lookup(&r, client, dir, "");
+    drain(&r);
+    assert_string_equal(r.wrong.msg, "");
+    assert_int_equal(r.totals->n_relied, 1);
+    sim_free(r.sim);
+}
+
 static void a_planted_fault_is_caught(void **state)
 {
     struct totals t = {0};
@@ -330,6 +387,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(lookups_find_every_directory),
         cmocka_unit_test(lookups_trust_parent_records_only_after_cleanup),
+        cmocka_unit_test(a_lost_parent_record_is_stored_again),
         {"writers_that_skip_parents_are_caught", a_planted_fault_is_caught, NULL, NULL, &faults[0]},
         {"a_pass_that_skips_keys_is_caught", a_planted_fault_is_caught, NULL, NULL, &faults[1]},
         {"dropped_parents_are_caught", a_planted_fault_is_caught, NULL, NULL, &faults[2]},

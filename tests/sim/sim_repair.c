@@ -406,6 +406,52 @@ static void a_node_that_was_started_on_its_old_disk_does_not_vote(void **state)
     sim_disk_free(disk);
 }
 
+static enum sim_fate keep_node_0_ignorant(struct sim_tap *tap, const struct sim_client *from,
+                                          unsigned node, const struct message *m, bool is_answer)
+{
+    (void)tap, (void)is_answer;
+    return m->kind == MSG_HELLO && from->node == 0 && node != 0 ? SIM_RESET : SIM_DELIVER;
+}
+
+static void a_restarted_superseded_node_serves_only_read_one(void **state)
+{
+    struct sim *s = calm_cluster(13);
+    struct sim_client *cl = sim_client_start(s, 5000);
+    struct read_args one = {.key = span_str("key"), .from = READ_ONE};
+    struct sim_tap tap = {.route = keep_node_0_ignorant};
+    struct sim_disk *disk = sim_disk_new(s);
+
+    (void)state;
+    sim_use_key(s, one.key);
+    store(s, cl, one.key, "on both disks");
+    run_until_same(s);
+    swap_disks(&s->nodes[0], &disk);
+    sim_node_start(&s->nodes[0]);
+    run_until_same(s);
+    swap_disks(&s->nodes[0], &disk);
+    sim_node_start(&s->nodes[0]);
+    sim_run(s, 3 * SECOND_US);
+    assert_true(replica_superseded(s->nodes[0].replica));
+
+    s->tap = &tap;
+    sim_node_crash(&s->nodes[0], 1000);
+    sim_node_crash(&s->nodes[2], 1000 * SECOND_US);
+    sim_run(s, 10 * SECOND_US);
+    assert_true(replica_votes(s->nodes[0].replica));
+    assert_true(replica_votes(s->nodes[1].replica));
+    assert_int_not_equal(ask(s, cl, one.key).err, 0);
+    sim_node_crash(&s->nodes[1], 1000 * SECOND_US);
+    sim_run(s, 10 * SECOND_US);
+    assert_true(ask_with(s, cl, &one).live);
+
+    s->tap = NULL;
+    sim_node_start(&s->nodes[1]);
+    sim_run(s, 10 * SECOND_US);
+    assert_true(replica_superseded(s->nodes[0].replica));
+    sim_free(s);
+    sim_disk_free(disk);
+}
+
 /*
  * Nodes 1, 2 and 3 heard the newer incarnation of node 0 announce itself, node 4 did not. When node
  * 0 starts on its old disk, only node 4 is up; node 3 follows, and supersedes it.
@@ -723,6 +769,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_cluster_that_lost_its_majority_waits_and_does_not_lie),
         cmocka_unit_test(a_life_that_never_voted_is_given_up_when_one_that_votes_goes_on),
         cmocka_unit_test(a_node_that_was_started_on_its_old_disk_does_not_vote),
+        cmocka_unit_test(a_restarted_superseded_node_serves_only_read_one),
         cmocka_unit_test(a_node_that_heard_the_announcement_supersedes_an_old_disk),
         cmocka_unit_test(a_node_on_its_old_disk_hides_nothing_below_a_key),
         cmocka_unit_test(an_old_disk_that_lost_power_brings_no_deleted_key_back),

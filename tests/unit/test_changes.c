@@ -15,7 +15,10 @@
 
 #include "common/base/limits.h"
 #include "common/lock/keys.h"
+#include "common/proto/attrs/marker.h"
 #include "common/proto/audience.h"
+#include "node/replica/replica_impl.h"
+#include "tests/lib/unit/replica_rig.h"
 
 #define BYTES (16u << 10)
 
@@ -193,6 +196,43 @@ static void a_lock_concerns_its_audience_and_watchers_without_a_slot(void **stat
     changes_free(c);
 }
 
+/* Has the replica store a live marker, and returns whether its change is a deletion. */
+static bool is_reported_as_deleted(struct rig *f, uint32_t mode)
+{
+    struct changes *c = f->r->opts.changes;
+    struct message m = rig_message(f, MSG_ACCEPT, "d/");
+    uint64_t latest = changes_latest(c);
+    struct buf reported = {0};
+    struct change change;
+    struct got g = {0};
+    struct cursor from;
+
+    m.record.version = rig_ballot(f->now_us + latest);
+    m.record.mode = mode;
+    rig_send(f, &m, (struct span){0}, &g);
+    assert_int_equal(g.a.kind, ANS_ACCEPTED);
+    assert_int_equal(changes_read(c, latest, 1, &reported, &latest), 0);
+    from = cursor_of(buf_span(&reported));
+    assert_true(changes_next(&from, &change));
+    got_fini(&g);
+    buf_fini(&reported);
+    return change.deleted;
+}
+
+static void a_soft_deleted_marker_is_reported_as_deleted(void **state)
+{
+    struct changes *c = make(10);
+    struct rig *f;
+
+    assert_int_equal(rig_setup(state), 0);
+    f = *state;
+    f->r->opts.changes = c;
+    assert_false(is_reported_as_deleted(f, 0700));
+    assert_true(is_reported_as_deleted(f, 0700 | MODE_SOFT_DELETED));
+    rig_teardown(state);
+    changes_free(c);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -201,6 +241,7 @@ int main(void)
         cmocka_unit_test(memory_is_bounded_in_bytes_too_and_the_ring_goes_round),
         cmocka_unit_test(waiting_ends_with_a_change_a_kick_or_its_time),
         cmocka_unit_test(a_lock_concerns_its_audience_and_watchers_without_a_slot),
+        cmocka_unit_test(a_soft_deleted_marker_is_reported_as_deleted),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

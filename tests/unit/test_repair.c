@@ -611,6 +611,37 @@ static void one_lacking_key_makes_the_state_of_all_peers_unknown(void **state)
     sim_free(s);
 }
 
+static uint64_t root_digest(struct sim *s, unsigned node, unsigned peer)
+{
+    return digests_root(replica_digests(s->nodes[node].replica), peer);
+}
+
+static void a_node_that_has_all_of_a_peer_reports_complete_and_the_difference(void **state)
+{
+    struct restore_watch watch = {.tap.route = watch_restores};
+    struct sim *s = cluster_new(3, 3);
+    struct peer_copies copies;
+
+    (void)state;
+    sim_run(s, 20 * SECOND_US);
+    s->tap = &watch.tap;
+    sim_disk_set_full(s->nodes[2].disk, true);
+    write_keys(s, sim_client_start(s, 5000), 1, "a");
+    sim_run(s, 60 * SECOND_US);
+    assert_int_equal(n_peers_in_state(s, COPIES_COMPLETE), 0);
+    copies = repair_get_copies(s->nodes[0].repair, 2);
+    assert_int_equal(copies.state, COPIES_COMPLETE);
+    assert_int_not_equal(copies.difference, 0);
+    assert_int_equal(copies.difference, root_digest(s, 0, 2) ^ root_digest(s, 2, 0));
+
+    sim_disk_set_full(s->nodes[2].disk, false);
+    run_until_same(s, 120 * SECOND_US);
+    sim_run(s, 120 * SECOND_US);
+    assert_int_equal(n_peers_in_state(s, COPIES_COMPLETE), 2);
+    assert_int_equal(repair_get_copies(s->nodes[0].repair, 2).difference, 0);
+    sim_free(s);
+}
+
 static void a_node_that_cannot_copy_a_key_reports_missing(void **state)
 {
     struct restore_watch watch = {.tap.route = watch_restores};
@@ -935,6 +966,7 @@ int main(void)
         cmocka_unit_test(what_a_node_missed_is_copied_once),
         cmocka_unit_test(in_anti_entropy_the_deadline_of_a_restore_counts_from_its_read),
         cmocka_unit_test(one_lacking_key_makes_the_state_of_all_peers_unknown),
+        cmocka_unit_test(a_node_that_has_all_of_a_peer_reports_complete_and_the_difference),
         cmocka_unit_test(a_node_that_cannot_copy_a_key_reports_missing),
         cmocka_unit_test(a_node_that_differs_and_cannot_list_reports_failing),
         cmocka_unit_test(a_full_node_copies_tombstones_while_values_wait),

@@ -2,6 +2,8 @@
  * test_replica_cuts.c - how far cuts may burden one replica (docs/internals/names.md, "Cuts"): its
  * views, its pauses, and the batches that it holds back.
  */
+#include <pthread.h>
+#include <semaphore.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -105,6 +107,86 @@ static void guests_pause_a_node_for_a_fifth_of_the_time(void **state)
     assert_true(open_view(&guest, 0));
 }
 
+/* A PAUSE that arrives on another thread while a put is in the store. */
+static struct {
+    const struct store_ops *ops; /* the store's own */
+    pthread_t thread;
+    sem_t *has_arrived; /* posted when it waits for the writes, and when it has ended */
+    uint64_t view;
+} race;
+
+/* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
+__typeof__(promises_lock_all) __real_promises_lock_all, __wrap_promises_lock_all;
+
+void __wrap_promises_lock_all(struct promises *p)
+{
+    if (race.has_arrived != NULL)
+        sem_post(race.has_arrived);
+    __real_promises_lock_all(p);
+}
+/* NOLINTEND(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
+
+static void *send_pause(void *arg)
+{
+    race.view = pause_node(NULL);
+    sem_post(race.has_arrived);
+    return arg;
+}
+
+static int put_amid_pause(struct store *s, struct span key, struct span record, struct span value,
+                          struct store_file *file, bool keep)
+{
+    assert_int_equal(pthread_create(&race.thread, NULL, send_pause, NULL), 0);
+    assert_int_equal(sem_wait(race.has_arrived), 0);
+    return race.ops->put(s, key, record, value, file, keep);
+}
+
+static void store_key(const char *key)
+{
+    struct message m = rig_message(f, MSG_ACCEPT, key);
+
+    m.record.version = rig_ballot(++last_counter);
+    assert_int_equal(ask(&m, NULL).kind, ANS_ACCEPTED);
+}
+
+static unsigned count_in_view(const char *prefix)
+{
+    struct message m = rig_message(f, MSG_VIEW, prefix);
+    struct answer a;
+
+    m.cut = last_cut;
+    m.limit = 10;
+    a = ask(&m, NULL);
+    assert_int_equal(a.kind, ANS_VIEW);
+    return a.n_entries;
+}
+
+static void a_view_has_the_write_in_flight_and_no_later_one(void **state)
+{
+    struct message resume = rig_message(f, MSG_RESUME, "");
+    struct store_ops ops = *f->store->ops;
+    sem_t has_arrived;
+
+    (void)state;
+    assert_int_equal(sem_init(&has_arrived, 0, 0), 0);
+    race.has_arrived = &has_arrived;
+    race.ops = f->store->ops;
+    ops.put = put_amid_pause;
+    f->store->ops = &ops;
+    store_key("in flight");
+    assert_int_equal(pthread_join(race.thread, NULL), 0);
+    f->store->ops = race.ops;
+    race.has_arrived = NULL;
+    sem_destroy(&has_arrived);
+
+    resume.cut = last_cut;
+    resume.view = race.view;
+    assert_int_equal(ask(&resume, NULL).kind, ANS_VIEW);
+    store_key("later");
+    assert_int_equal(count_in_view("in flight"), 1);
+    assert_int_equal(count_in_view("later"), 0);
+}
+
 /* Sends a live journal, or its tombstone. Returns false if it is refused for now. */
 static bool store_journal(const char *tree, bool is_live, uint32_t budget_ms)
 {
@@ -142,6 +224,7 @@ int main(void)
         TEST(a_node_has_16_views_and_guests_get_8),
         TEST(a_view_does_not_survive_a_restart),
         TEST(guests_pause_a_node_for_a_fifth_of_the_time),
+        TEST(a_view_has_the_write_in_flight_and_no_later_one),
         TEST(repeated_pauses_hold_back_new_batches_for_4_s),
     };
 

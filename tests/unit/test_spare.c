@@ -48,6 +48,40 @@ static void each_group_gets_a_verdict_and_the_worst_decides(void **state)
     assert_int_equal(trend_of(same_thrice, same_twice), TREND_DIFFERENT);
 }
 
+/* Takes the differences of two nodes' root digests. Only the first node reports groups. */
+static enum copies_trend trend_without_groups(const uint64_t roots[N])
+{
+    struct layout *l = test_layout((const char *const[]){"a", "b"}, 2, 1, RING_FNV1A_MIX, 2);
+    uint64_t groups[DIGEST_GROUPS] = {0};
+    struct copies_report copies[N][2][2] = {0};
+    struct node_report reports[N][2];
+    struct survey surveys[N];
+
+    for (unsigned i = 0; i < N; i++) {
+        copies[i][0][1] = (struct copies_report){.has_digest = true, .groups = groups};
+        copies[i][1][0] = (struct copies_report){.has_digest = true, .digest = roots[i]};
+        for (unsigned node = 0; node < 2; node++)
+            reports[i][node] = (struct node_report){.state = STATE_UP, .copies = copies[i][node]};
+        surveys[i] = (struct survey){.layout = l, .reports = reports[i]};
+    }
+    (void)spare_find_trends(surveys, N);
+    layout_free(l);
+    assert_int_equal(copies[N - 1][0][1].trend, copies[N - 1][1][0].trend);
+    return copies[N - 1][0][1].trend;
+}
+
+static void with_a_node_without_groups_all_keys_form_one(void **state)
+{
+    static const uint64_t agrees_once[N] = {1, 0, 1, 1, 1, 1, 1, 1, 1};
+    static const uint64_t same_twice[N] = {1, 2, 3, 4, 1, 5, 6, 7, 8};
+    static const uint64_t same_thrice[N] = {1, 2, 3, 4, 1, 5, 6, 7, 1};
+
+    (void)state;
+    assert_int_equal(trend_without_groups(agrees_once), TREND_EQUAL);
+    assert_int_equal(trend_without_groups(same_twice), TREND_IN_FLUX);
+    assert_int_equal(trend_without_groups(same_thrice), TREND_DIFFERENT);
+}
+
 /* Of three nodes that report neither states nor digests, the last has so many keys `behind`. */
 static bool may_stop_first(uint64_t behind)
 {
@@ -80,6 +114,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_node_without_a_state_is_complete_unless_keys_are_behind),
         cmocka_unit_test(each_group_gets_a_verdict_and_the_worst_decides),
+        cmocka_unit_test(with_a_node_without_groups_all_keys_form_one),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
