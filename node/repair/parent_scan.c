@@ -21,6 +21,7 @@ struct parent_scan {
     const struct layout *layout; /* of the pass, also after its end */
     bool due;                    /* it has not ended */
     bool repeats;                /* another was asked for */
+    struct buf new_stores;       /* that have asked for a pass: u32 node, u64 incarnation */
     uint64_t retry_us;
 
     struct buf after, next; /* where the page began, and where the next one does */
@@ -41,6 +42,20 @@ static void note_failure(struct parent_scan *s, int err, const struct err *why)
     s->err = err;
 }
 
+/* A note that cannot be cleared only costs another pass after the next start. */
+static void clear_replacements(struct parent_scan *s)
+{
+    for (struct cursor c = cursor_of(buf_span(&s->new_stores)); cursor_left(&c) > 0;) {
+        unsigned node = cursor_u32(&c);
+        uint64_t incarnation = cursor_u64(&c);
+
+        if (c.err < 0)
+            break;
+        (void)replica_clear_replacement(s->part->opts->replica, node, incarnation);
+    }
+    buf_fini(&s->new_stores);
+}
+
 static void end_page(struct parent_scan *s)
 {
     struct buf done = s->after;
@@ -53,6 +68,8 @@ static void end_page(struct parent_scan *s)
     }
     if (!s->due)
         replica_report_parents(s->part->opts->replica, s->layout->epoch);
+    if (!s->due && !s->repeats)
+        clear_replacements(s);
     parent_scan_poll(s);
     work_end(s->part->work);
 }
@@ -145,8 +162,10 @@ void parent_scan_poll(struct parent_scan *s)
         work_begin(s->part->work);
 }
 
-void parent_scan_repeat(struct parent_scan *s)
+void parent_scan_repeat(struct parent_scan *s, unsigned node, uint64_t incarnation)
 {
+    buf_u32(&s->new_stores, node);
+    buf_u64(&s->new_stores, incarnation);
     s->repeats = true;
 }
 
@@ -173,6 +192,7 @@ void parent_scan_free(struct parent_scan *s)
 {
     if (s == NULL)
         return;
+    buf_fini(&s->new_stores);
     buf_fini(&s->after);
     buf_fini(&s->next);
     buf_fini(&s->keys);

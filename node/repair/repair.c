@@ -392,8 +392,9 @@ static void on_recovered(void *arg)
     update_epoch(rp);
 }
 
-static void note_peer(struct repair *rp, struct repair_peer *p, const struct hello_result *res)
+static void note_peer(struct repair *rp, unsigned node, const struct hello_result *res)
 {
+    struct repair_peer *p = &rp->part.peers[node];
     bool was_whole = p->whole;
 
     p->whole = res->err == 0 && res->answer.recovering != NODE_RECOVERING;
@@ -407,8 +408,9 @@ static void note_peer(struct repair *rp, struct repair_peer *p, const struct hel
         return;
     if (p->comparison != NULL && (!was_whole || p->incarnation != res->answer.incarnation))
         comparison_hurry(p->comparison);
-    if (p->incarnation != 0 && p->incarnation != res->answer.incarnation)
-        parent_scan_repeat(rp->parent_scan);
+    if (p->incarnation != 0 ? p->incarnation != res->answer.incarnation
+                            : replica_has_replacement(rp->opts.replica, node))
+        parent_scan_repeat(rp->parent_scan, node, res->answer.incarnation);
     p->epoch = res->answer.epoch;
     p->incarnation = res->answer.incarnation;
     p->voted_us = repair_now_us(&rp->part);
@@ -434,7 +436,7 @@ void repair_on_hello(struct repair *rp, unsigned node, const struct hello_result
         !layout_is_member(rp->layout, rp->opts.self))
         return;
     era_follow_time(rp->opts.replica, client_time(rp->opts.client));
-    note_peer(rp, &rp->part.peers[node], res);
+    note_peer(rp, node, res);
     if (node == rp->opts.self && res->err == 0)
         note_room(rp, &res->answer);
     recovery_on_hello(rp->recovery, node, res);

@@ -190,6 +190,16 @@ int replica_learn(struct replica *r, unsigned node, const struct answer *hello)
     return err;
 }
 
+bool replica_has_replacement(const struct replica *r, unsigned node)
+{
+    return incarnations_has_replacement(r->incarnations, node);
+}
+
+int replica_clear_replacement(struct replica *r, unsigned node, uint64_t incarnation)
+{
+    return incarnations_clear_replacement(r->incarnations, node, incarnation);
+}
+
 /* --- recovery ------------------------------------------------------------------------ */
 
 bool replica_recovering(const struct replica *r)

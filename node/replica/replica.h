@@ -458,5 +458,12 @@ int replica_peek(struct replica *r, struct span key, struct record_copy *rec, st
  * returns 0.
  */
 int replica_learn(struct replica *r, unsigned node, const struct answer *hello);
+/*
+ * True if a new incarnation of that peer has replaced a voting one, and may have lost records. That
+ * note is durable, and stays until it is cleared. Never blocks.
+ */
+bool replica_has_replacement(const struct replica *r, unsigned node);
+/* Clears that note, unless it is of a later incarnation. Syncs. 0, or the store's error. */
+int replica_clear_replacement(struct replica *r, unsigned node, uint64_t incarnation);
 
 #endif

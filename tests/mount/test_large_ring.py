@@ -6,6 +6,7 @@ import itertools
 import json
 import os
 import pathlib
+import shutil
 import sys
 import urllib.request
 
@@ -182,6 +183,14 @@ def special_cases(t):
         c.http("PUT", f"/kv/{key}", b"v")
         c.kill9(holder)
         c.start(holder)
+        soon((c.mount().path / key).exists, True)
+    with t.claim("so are those that were lost while all nodes were down"), \
+            Cluster(3, PORT, rf=1, config=MIXED) as c:
+        soon(lambda: {elastic.status(c, i)["format"] for i in c.nodes()}, {3})
+        c.http("PUT", f"/kv/{key}", b"v")
+        c.kill9()
+        shutil.rmtree(c.data_dir(holder))
+        c.start()
         soon((c.mount().path / key).exists, True)
 
 

@@ -332,16 +332,47 @@ static unsigned find_scattered_dir(const struct ring *ring)
     return 0;
 }
 
-static void a_lost_parent_record_is_stored_again(void **state)
+/* When the nodes that keep their disks restart. */
+enum restart { RESTART_NEVER, RESTART_WITH_LOSS, RESTART_AMID_PASS };
+
+/* Fails the writes of one parent record while `blocked` is set, and counts the reads of it. */
+struct parent_watch {
+    struct sim_tap tap;
+    struct span key;
+    bool blocked;
+    unsigned n_reads;
+};
+
+static enum sim_fate watch_parent(struct sim_tap *tap, const struct sim_client *from, unsigned node,
+                                  const struct message *m, bool is_answer)
+{
+    struct parent_watch *w = container_of(tap, struct parent_watch, tap);
+
+    (void)from, (void)node;
+    if (is_answer || !span_eq(m->key, w->key))
+        return SIM_DELIVER;
+    w->n_reads += m->kind == MSG_READ;
+    return w->blocked && m->kind == MSG_ACCEPT ? SIM_RESET : SIM_DELIVER;
+}
+
+static void restart_other_nodes(struct sim *s, struct span parent)
+{
+    for (unsigned i = 0; i < s->opts.n_nodes; i++) {
+        if (!ring_is_replica(s->ring, parent, i))
+            sim_node_crash(&s->nodes[i], SECOND_US);
+    }
+}
+
+static void lose_parent_record(enum restart restart)
 {
     struct sim_opts opts = draw_sim(&(struct rng){1});
     struct run r = {.totals = &(struct totals){0}};
+    struct parent_watch watch = {.tap.route = watch_parent};
     char name[NAME_LEN];
     struct client *client;
     struct span parent;
     unsigned dir;
 
-    (void)state;
     planted = NOTHING;
     opts.n_nodes = 8;
     opts.format = SIM_FORMAT_3;
@@ -361,6 +392,16 @@ static void a_lost_parent_record_is_stored_again(void **state)
         sim_node_wipe(n);
         n->accept_data_loss = true;
     }
+    watch.key = parent;
+    r.sim->tap = &watch.tap;
+    if (restart == RESTART_AMID_PASS) {
+        watch.blocked = true;
+        sim_run(r.sim, 120 * SECOND_US);
+        assert_true(watch.n_reads > 0);
+    }
+    if (restart != RESTART_NEVER)
+        restart_other_nodes(r.sim, parent);
+    watch.blocked = false;
     assert_int_equal(count_copies(r.sim, parent), 0);
     sim_run(r.sim, 120 * SECOND_US);
     check_disks(&r);
@@ -368,7 +409,30 @@ static void a_lost_parent_record_is_stored_again(void **state)
     drain(&r);
     assert_string_equal(r.wrong.msg, "");
     assert_int_equal(r.totals->n_relied, 1);
+
+    watch.n_reads = 0; /* a pass that has ended is not repeated at each start */
+    restart_other_nodes(r.sim, parent);
+    sim_run(r.sim, 120 * SECOND_US);
+    assert_int_equal(watch.n_reads, 0);
     sim_free(r.sim);
+}
+
+static void a_lost_parent_record_is_stored_again(void **state)
+{
+    (void)state;
+    lose_parent_record(RESTART_NEVER);
+}
+
+static void a_node_that_was_down_stores_a_lost_parent_record(void **state)
+{
+    (void)state;
+    lose_parent_record(RESTART_WITH_LOSS);
+}
+
+static void a_restart_does_not_end_the_pass_for_lost_parent_records(void **state)
+{
+    (void)state;
+    lose_parent_record(RESTART_AMID_PASS);
 }
 
 static void a_planted_fault_is_caught(void **state)
@@ -388,6 +452,8 @@ int main(void)
         cmocka_unit_test(lookups_find_every_directory),
         cmocka_unit_test(lookups_trust_parent_records_only_after_cleanup),
         cmocka_unit_test(a_lost_parent_record_is_stored_again),
+        cmocka_unit_test(a_node_that_was_down_stores_a_lost_parent_record),
+        cmocka_unit_test(a_restart_does_not_end_the_pass_for_lost_parent_records),
         {"writers_that_skip_parents_are_caught", a_planted_fault_is_caught, NULL, NULL, &faults[0]},
         {"a_pass_that_skips_keys_is_caught", a_planted_fault_is_caught, NULL, NULL, &faults[1]},
         {"dropped_parents_are_caught", a_planted_fault_is_caught, NULL, NULL, &faults[2]},

@@ -23,8 +23,8 @@ enum wholeness {
 };
 
 /* What is known of each node; 0: nothing. All but the last are stored, as lists. */
-enum column { NEWEST, OVER, FOUNDERS, VOTING, HEARD_US, N_COLUMNS };
-static const char *const state_names[] = {"known", "over", "founders", "whole"};
+enum column { NEWEST, OVER, FOUNDERS, REPLACING, VOTING, HEARD_US, N_COLUMNS };
+static const char *const state_names[] = {"known", "over", "founders", "replacing", "whole"};
 
 /* The nodes that one layout has added. Rows never move, so readers need no lock. */
 struct segment {
@@ -466,8 +466,29 @@ int incarnations_learn(struct incarnations *in, unsigned node, uint64_t incarnat
         if (err == 0)
             atomic_store(cell(in, HEARD_US, node), 0);
     }
-    if (err == 0 && is_whole && incarnation > incarnations_whole(in, node))
-        err = note(in, VOTING, node, incarnation);
+    if (err == 0 && is_whole && incarnation > incarnations_whole(in, node)) {
+        if (incarnations_whole(in, node) != 0)
+            err = note(in, REPLACING, node, incarnation);
+        if (err == 0)
+            err = note(in, VOTING, node, incarnation);
+    }
+    pthread_mutex_unlock(&in->lock);
+    return err;
+}
+
+bool incarnations_has_replacement(const struct incarnations *in, unsigned node)
+{
+    return node < n_nodes(in) && atomic_load(cell(in, REPLACING, node)) != 0;
+}
+
+int incarnations_clear_replacement(struct incarnations *in, unsigned node, uint64_t incarnation)
+{
+    int err = 0;
+
+    pthread_mutex_lock(&in->lock);
+    if (incarnations_has_replacement(in, node) &&
+        atomic_load(cell(in, REPLACING, node)) <= incarnation)
+        err = note(in, REPLACING, node, 0);
     pthread_mutex_unlock(&in->lock);
     return err;
 }

@@ -45,6 +45,9 @@ uint64_t incarnations_highest(const struct incarnations *in, unsigned node);
  * the newest that is whole. Durable when this returns 0.
  */
 int incarnations_learn(struct incarnations *in, unsigned node, uint64_t incarnation, bool is_whole);
+/* See replica_has_replacement() and replica_clear_replacement(). */
+bool incarnations_has_replacement(const struct incarnations *in, unsigned node);
+int incarnations_clear_replacement(struct incarnations *in, unsigned node, uint64_t incarnation);
 
 #define INCARNATION_SILENT_US 10000000u /* a recovering node says HELLO ten times a second */
 /*
