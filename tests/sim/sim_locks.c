@@ -1032,6 +1032,20 @@ static void a_grant_is_not_taken_while_a_write_is_in_doubt(void **state)
     assert_int_equal(waiter->err, 0);
 }
 
+/* The hash is that of docs/internals/formats.md. */
+static void a_slot_is_a_hash_of_the_lease(void **state)
+{
+    struct scene *sc = *state;
+
+    form_queue(sc, N_ACTORS);
+    for (unsigned i = 0; i < N_ACTORS; i++) {
+        struct lock_manager *m = sc->all[i].mount.manager;
+
+        assert_int_equal(audience_of_slot(lock_manager_slot(m)),
+                         UINT64_C(1) << hash_fmix64(own_lease_id(m)) % 64);
+    }
+}
+
 static uint64_t lease_in(unsigned slot)
 {
     uint64_t lease = 1;
@@ -1262,6 +1276,42 @@ static void a_write_that_passed_the_fence_cannot_follow_the_next_holder(void **s
     assert_false(exists(sc, FILE_KEY));
 }
 
+static void on_lease_read(void *value, struct read_result *res)
+{
+    assert_int_equal(res->err, 0);
+    *(struct value *)value = value_ref(res->value);
+}
+
+/* Two mounts wait for a lock of the waiter: one since before its own request, and one after. */
+static void a_lease_names_the_higher_ids_behind_its_waiter(void **state)
+{
+    struct scene *sc = *state;
+    struct attempt *waiter = &sc->all[1], *lower = &sc->all[2], *higher = &sc->all[3];
+    struct read_args args = {.want_value = true, .length = READ_ALL};
+    struct value lease = {0};
+    struct wait_chain chain;
+    struct cursor chains;
+
+    form_queue(sc, 1);
+    assert_int_equal(ask(sc, waiter, FILE_ID + 1, LOCK_EXCLUSIVE), 0);
+    assert_int_equal(ask(sc, lower, FILE_ID + 1, LOCK_EXCLUSIVE), -EINPROGRESS);
+    assert_int_equal(ask(sc, waiter, FILE_ID, LOCK_EXCLUSIVE), -EINPROGRESS);
+    assert_int_equal(ask(sc, higher, FILE_ID + 1, LOCK_EXCLUSIVE), -EINPROGRESS);
+    pass_time(sc->sim, 5 * SECOND_US);
+    assert_in_range(waiter->rq.lock.wait_id, lower->rq.lock.wait_id + 1,
+                    higher->rq.lock.wait_id - 1);
+
+    args.key = lease_key_of(sc, waiter);
+    assert_non_null(client_read(sc->observer->client, &args, on_lease_read, &lease));
+    pass_time(sc->sim, STEP_US);
+    chains = cursor_of(lease_value_decode(value_span(lease)).chains);
+    assert_true(lease_chains_next(&chains, &chain));
+    assert_int_equal(chain.waiter, waiter->rq.lock.wait_id);
+    assert_int_equal(chain.behind, higher->rq.lock.wait_id);
+    assert_false(lease_chains_next(&chains, &chain));
+    value_fini(&lease);
+}
+
 static void a_cycle_loses_its_highest_wait_id(void **state)
 {
     struct scene *sc = *state;
@@ -1305,6 +1355,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(an_unread_register_ends_no_watch),
         cmocka_unit_test(the_slot_follows_an_adopted_lease),
         SCENE(a_grant_is_not_taken_while_a_write_is_in_doubt),
+        SCENE(a_slot_is_a_hash_of_the_lease),
         cmocka_unit_test(the_audience_lacks_only_waiters_behind_the_same_lock),
         SCENE(a_waiter_outside_the_audience_reads_after_a_delay),
         SCENE(a_report_of_its_own_write_shortens_no_delay),
@@ -1316,6 +1367,7 @@ int main(int argc, char **argv)
         SCENE(a_renewal_that_overtakes_the_revocation_keeps_the_lock),
         cmocka_unit_test_setup_teardown(a_write_that_passed_the_fence_cannot_follow_the_next_holder,
                                         scene_setup_slow_nodes, scene_teardown),
+        SCENE(a_lease_names_the_higher_ids_behind_its_waiter),
         SCENE(a_cycle_loses_its_highest_wait_id),
         SCENE(a_dead_mount_that_blocks_nobody_is_removed_after_20_lease_times),
         cmocka_unit_test(a_waiter_with_a_fast_clock_is_caught),

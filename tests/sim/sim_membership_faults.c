@@ -13,6 +13,9 @@
 
 #include "common/client/keys/propose.h"
 #include "common/client/round/placement.h"
+#include "common/cluster/token_table.h"
+#include "common/lock/keys.h"
+#include "common/proto/rename_note.h"
 #include "node/repair/census.h"
 #include "node/replica/durable/promises.h"
 #include "tests/lib/sim/schedule.h"
@@ -551,6 +554,77 @@ static void moving_begins_only_when_all_joining_nodes_vote(void **state)
     assert_true(script_fini(&sc, stderr));
 }
 
+/* In turn, each of the staying, leaving and joining nodes is the only one whose PREPAREs arrive. */
+static void any_node_may_propose_the_next_phase(void **state)
+{
+    static const char *const others[] = {"BCD", "ACD", "ABD", "ABC"};
+
+    (void)state;
+    fault = HONEST;
+    for (unsigned i = 0; i < 4; i++) {
+        struct script sc;
+
+        script_init(&sc, (struct sim_opts){.n_nodes = 3});
+        script_rule(&sc,
+                    (struct rule){.from = others[i], .kinds = KIND(PREPARE), .fate = SIM_RESET});
+        change(&sc, "ABD", 3, LAYOUT_MOVING);
+        assert_int_equal(sc.sim->layout->phase, LAYOUT_MOVING);
+        advance(&sc, LAYOUT_STABLE);
+        assert_true(script_fini(&sc, stderr));
+    }
+}
+
+/* A user's key becomes the source of a pending rename. */
+static int edit_state(void *ctx, const struct record *cur, struct value cur_value,
+                      struct draft *next)
+{
+    struct rename_ref rename = {
+        .id = {.counter = 1, .proposer = 1}, .from = next->key, .to = span_str("target")};
+
+    (void)ctx, (void)cur, (void)cur_value;
+    if (!key_is_internal(next->key))
+        notes_add_intent(next->notes, rename, &(struct effect){.kind = EFFECT_DELETE});
+    return value_copy(span_str("state"), &next->value);
+}
+
+static void on_state_written(void *version, struct write_result *res)
+{
+    assert_int_equal(res->err, 0);
+    *(struct ballot *)version = res->rec.rec.version;
+}
+
+static void the_keys_of_locks_renames_and_tokens_move(void **state)
+{
+    struct lock_key table, lease;
+    const struct span keys[] = {lock_key_make(LOCK_TABLE_PREFIX, 1, &table),
+                                lock_key_make(LOCK_LEASE_PREFIX, 1, &lease), TOKEN_TABLE_KEY,
+                                span_str("source")};
+    struct ballot versions[4] = {0};
+    struct script sc;
+
+    (void)state;
+    fault = HONEST;
+    script_init(&sc, (struct sim_opts){.n_nodes = 3, .format = SIM_FORMAT_3});
+    for (unsigned i = 0; i < 4; i++) {
+        struct write_args args = {.key = keys[i], .edit = edit_state};
+
+        assert_non_null(client_write(sim_client_start(sc.sim, 1000)->client, &args,
+                                     on_state_written, &versions[i]));
+        script_quiesce(&sc);
+        assert_false(ballot_is_none(versions[i]));
+    }
+    change(&sc, "DEF", 3, LAYOUT_MOVING);
+    advance(&sc, LAYOUT_STABLE);
+    for (unsigned i = 0; i < 4; i++) {
+        for (const char *node = "DEF"; *node != '\0'; node++) {
+            struct ballot moved = sim_disk_version(script_node(&sc, *node)->disk, keys[i]);
+
+            assert_int_equal(ballot_cmp(moved, versions[i]), 0);
+        }
+    }
+    assert_true(script_fini(&sc, stderr));
+}
+
 /* A move does not wait for a dead node as such. */
 static void moving_ends_only_when_a_new_majority_has_copied(void **state)
 {
@@ -642,6 +716,8 @@ int main(int argc, char **argv)
         cmocka_unit_test(random_schedules_reveal_a_missing_majority),
         cmocka_unit_test(a_move_restores_no_record_of_a_minority),
         cmocka_unit_test(moving_begins_only_when_all_joining_nodes_vote),
+        cmocka_unit_test(any_node_may_propose_the_next_phase),
+        cmocka_unit_test(the_keys_of_locks_renames_and_tokens_move),
         cmocka_unit_test(moving_ends_only_when_a_new_majority_has_copied),
         cmocka_unit_test(the_report_of_a_lost_store_ends_no_phase),
         cmocka_unit_test(a_wiped_sole_founder_rejoins_with_a_slow_clock),

@@ -381,6 +381,24 @@ static int offer(const struct layout *l, struct config *cfg, uint64_t pinned, ui
     return result;
 }
 
+static void epoch_0_is_the_founding_file(void **state)
+{
+    struct config *cfg = file_with("h0", "h1", "h2", ",\"virtual_nodes\":7");
+    const struct layout *l = cfg->layout;
+
+    (void)state;
+    assert_int_equal(l->epoch, 0);
+    assert_int_equal(l->phase, LAYOUT_STABLE);
+    assert_null(l->target);
+    assert_int_equal(l->n_nodes, 3);
+    for (unsigned i = 0; i < 3; i++)
+        assert_string_equal(l->nodes[i].id, ids[i]);
+    assert_string_equal(l->nodes[2].addr, "h2:1");
+    assert_int_equal(ring_replication_factor(l->ring), 3);
+    assert_int_equal(ring_virtual_nodes(l->ring), 7);
+    config_free(cfg);
+}
+
 static void a_stale_file_finds_its_cluster_and_no_other(void **state)
 {
     struct fixture *f = *state;
@@ -426,6 +444,7 @@ int main(void)
         TEST(placement_does_not_depend_on_the_history),
         TEST(truncated_and_overlong_encodings_are_refused),
         TEST(invalid_fields_of_the_file_are_named),
+        TEST(epoch_0_is_the_founding_file),
         TEST(a_stale_file_finds_its_cluster_and_no_other),
         TEST(a_files_own_addresses_hold_until_the_cluster_assigns_one),
     };

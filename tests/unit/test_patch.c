@@ -314,6 +314,27 @@ static void a_read_tells_damaged_blocks_from_those_that_are_gone(void **state)
     assert_int_equal(await(f, client_fetch(f->client, &args, on_fetched, f)), -ESTALE);
 }
 
+/* Either way, no replica has to ask for a block, which would take a second ACCEPT. */
+static void blocks_travel_with_the_accept_or_are_staged_ahead(void **state)
+{
+    struct fixture *f = *state;
+
+    append(f, SIZE);
+    sim_run(f->sim, SECOND_US);
+    for (unsigned i = 0; i < 3; i++) {
+        assert_true(f->sim->nodes[i].n_calls[MSG_STAGE] > 0);
+        assert_int_equal(f->sim->nodes[i].n_calls[MSG_ACCEPT], 1);
+    }
+    sim_reset_counts(f->sim);
+    rewrite(f, 1);
+    sim_run(f->sim, SECOND_US);
+    for (unsigned i = 0; i < 3; i++) {
+        assert_int_equal(f->sim->nodes[i].n_calls[MSG_STAGE], 0);
+        assert_int_equal(f->sim->nodes[i].n_calls[MSG_ACCEPT], 1);
+    }
+    assert_value(f);
+}
+
 static void a_refused_try_is_not_staged_again(void **state)
 {
     struct fixture *f = *state;
@@ -558,6 +579,7 @@ static void format_1_expands_patches_until_the_upgrade(void **state)
     spool_set_dir(NULL);
     assert_int_equal(write_extent(f, 0, 5 * MIB, (struct extent){0, 5 * MIB, f->pinned, 0}), 0);
     append(f, 100);
+    assert_false(record_is_tree(&f->rec));
     assert_int_equal(f->rec.generation, 0);
     assert_false(pinned_is_retained(f->pinned));
     assert_value(f);
@@ -576,6 +598,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(a_long_read_fetches_from_every_replica, setup, teardown),
         cmocka_unit_test_setup_teardown(only_a_value_over_64_kib_is_a_tree, setup, teardown),
         cmocka_unit_test_setup_teardown(a_read_tells_damaged_blocks_from_those_that_are_gone, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(blocks_travel_with_the_accept_or_are_staged_ahead, setup,
                                         teardown),
         cmocka_unit_test_setup_teardown(a_refused_try_is_not_staged_again, setup, teardown),
         cmocka_unit_test_setup_teardown(a_copy_sends_blocks_only_to_other_replicas, setup,

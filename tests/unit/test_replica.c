@@ -416,6 +416,18 @@ static void a_token_that_may_write_a_key_may_not_restore_it(void **state)
     assert_true(scope_allows_message(&admin, &m));
 }
 
+/* So its holder cannot bring a replaced value to new nodes. */
+static void a_read_only_token_may_hold_blocks_but_not_stage_them(void **state)
+{
+    struct message hold = rig_message(*state, MSG_HOLD, "k");
+    struct message stage = rig_message(*state, MSG_STAGE, "k");
+    const struct scope reader = {.role = ROLE_READ_ONLY}, writer = {.role = ROLE_READ_WRITE};
+
+    assert_true(scope_allows_message(&reader, &hold));
+    assert_false(scope_allows_message(&reader, &stage));
+    assert_true(scope_allows_message(&writer, &stage));
+}
+
 static void a_key_of_other_nodes_is_answered_with_its_replicas(void **state)
 {
     struct rig *f = *state;
@@ -1237,6 +1249,7 @@ int main(void)
         TEST(another_ring_is_refused_and_told_of_ours),
         TEST(a_store_that_another_ring_has_placed_serves_no_key),
         TEST(a_token_that_may_write_a_key_may_not_restore_it),
+        TEST(a_read_only_token_may_hold_blocks_but_not_stage_them),
         TEST(a_key_of_other_nodes_is_answered_with_its_replicas),
         TEST(a_full_disk_lends_its_reserve_to_a_read_but_not_to_repair),
         TEST(what_comes_after_its_deadline_has_no_effect),

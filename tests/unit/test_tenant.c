@@ -10,6 +10,7 @@
 
 #include <cmocka.h>
 
+#include "common/client/round/client_fence.h"
 #include "common/cluster/tenancies.h"
 #include "common/proto/key_class.h"
 #include "tests/lib/testbed/testbed.h"
@@ -124,6 +125,39 @@ static void of_two_overlapping_mounts_that_start_together_one_withdraws(void **s
     assert_int_equal(end_taking(&f->mounts[0]) + end_taking(&f->mounts[1]), -EBUSY);
 }
 
+/* Returns when the next renewal was seen. */
+static uint64_t await_renewal(struct fixture *f)
+{
+    struct stored_tenancy before, seen;
+    uint64_t end_us = vt_now() + LEASE_MS * VT_MS;
+
+    assert_int_equal(tenancies_read(&f->io, TREE, &before), 0);
+    do {
+        assert_true(vt_now() < end_us);
+        vt_sleep(10 * VT_MS);
+        assert_int_equal(tenancies_read(&f->io, TREE, &seen), 0);
+    } while (seen.seq == before.seq);
+    return vt_now();
+}
+
+static void a_tenancy_is_renewed_after_2_s_and_usable_for_9_s(void **state)
+{
+    struct fixture *f = *state;
+    struct client_fence *fence = cluster_fence(f->mounts[1].cluster);
+    uint64_t first_us, second_us;
+
+    begin_taking(&f->mounts[1], TREE);
+    assert_int_equal(end_taking(&f->mounts[1]), 0);
+    first_us = await_renewal(f);
+    second_us = await_renewal(f);
+    assert_in_range(second_us - first_us, 1900 * VT_MS, 2100 * VT_MS);
+    set_all_nodes(f, TESTBED_NODE_DOWN);
+    vt_sleep(8900 * VT_MS);
+    assert_int_equal(client_fence_state(fence, clock_now_us()), FENCE_VALID);
+    vt_sleep(101 * VT_MS);
+    assert_int_equal(client_fence_state(fence, clock_now_us()), FENCE_OVERDUE);
+}
+
 static void a_renewal_defeats_a_revocation_that_has_not_seen_it(void **state)
 {
     struct fixture *f = *state;
@@ -195,6 +229,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         TEST(of_two_overlapping_mounts_that_start_together_one_withdraws),
+        TEST(a_tenancy_is_renewed_after_2_s_and_usable_for_9_s),
         TEST(a_renewal_defeats_a_revocation_that_has_not_seen_it),
         TEST(an_outage_restarts_the_wait_for_the_expiry),
         TEST(an_eviction_fails_the_next_renewal_but_does_not_free_the_tree),

@@ -12,6 +12,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/client/round/op.h"
 #include "tests/lib/unit/hand.h"
 #include "tests/lib/unit/layouts.h"
 
@@ -83,6 +84,21 @@ static unsigned node_down(struct hand *h, unsigned place)
 }
 
 /* --- ballots ---------------------------------------------------------------------------------- */
+
+/* The clock stands still, jumps a day ahead, is set back, and reaches the same times again. */
+static void no_ballot_is_used_twice(void **state)
+{
+    static const unsigned days[] = {0, 0, 1, 1, 0, 0, 1, 1};
+    struct ballot used[sizeof(days) / sizeof(days[0])];
+    struct hand *h = *state;
+
+    for (size_t i = 0; i < sizeof(days) / sizeof(days[0]); i++) {
+        h->now_us = START_US + days[i] * UINT64_C(86400000000);
+        used[i] = client_ballot(h->client, 0);
+        for (size_t k = 0; k < i; k++)
+            assert_int_not_equal(ballot_cmp(used[k], used[i]), 0);
+    }
+}
 
 static void a_counter_that_no_clock_can_reach_is_not_believed(void **state)
 {
@@ -202,6 +218,59 @@ static void a_retried_write_knows_that_it_created_the_key(void **state)
     assert_true(o.done);
     assert_int_equal(o.err, 0);
     assert_false(o.existed);
+}
+
+static int edit_once(void *n_edits, const struct record *cur, struct value cur_value,
+                     struct draft *next)
+{
+    (void)cur, (void)cur_value, (void)next;
+    return (*(unsigned *)n_edits)++ == 0 ? 0 : -EEXIST;
+}
+
+/* Waits for the next attempt, and has every node that it still waits for name this record. */
+static void promise_all(struct hand *h, struct record rec)
+{
+    while (hand_n_open(h) == 0)
+        hand_run_until(h, h->now_us + 1000);
+    for (unsigned i = 0, n = h->n_calls; i < n; i++)
+        if (h->calls[i] != NULL)
+            hand_answer(h, i, (struct answer){.kind = ANS_PROMISE, .record = rec}, 1);
+}
+
+/*
+ * A write's ACCEPT is refused, and its condition then fails on a chosen record: the one that it
+ * built on, or a newer one. True if it settles that record before it reports the failure.
+ */
+static bool settles_after_a_refusal(struct hand *h, bool finds_newer)
+{
+    struct record chosen = {
+        .version = {.counter = 1, .proposer = 1}, .seq = 1, .n_recent = 1, .recent = {99}};
+    struct answer refusal = {.kind = ANS_REFUSE, .ballot = {.proposer = 1}};
+    unsigned n_edits = 0;
+    struct write_args args = {.key = span_str("k"), .edit = edit_once, .ctx = &n_edits};
+    struct outcome o = {.h = h};
+    bool settles;
+
+    assert_non_null(client_write(h->client, &args, on_write, &o));
+    promise_all(h, chosen);
+    refusal.ballot.counter =
+        hand_message(h, hand_find(h, MSG_ACCEPT, 0)).record.version.counter + 1;
+    end_accepts(h, refusal);
+    if (finds_newer)
+        chosen.version = refusal.ballot;
+    promise_all(h, chosen);
+    settles = !o.done;
+    if (settles)
+        end_accepts(h, (struct answer){.kind = ANS_ACCEPTED});
+    hand_run_out(h);
+    assert_int_equal(o.err, -EEXIST);
+    return settles;
+}
+
+static void an_accept_stays_in_doubt_until_a_newer_record_is_chosen(void **state)
+{
+    assert_true(settles_after_a_refusal(*state, false));
+    assert_false(settles_after_a_refusal(*state, true));
 }
 
 /* --- conditions ------------------------------------------------------------------------------- */
@@ -861,6 +930,7 @@ static void a_large_value_gets_no_more_time_where_no_quorum_is_up(void **state)
 int main(void)
 {
     static const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(no_ballot_is_used_twice, setup, teardown),
         cmocka_unit_test_setup_teardown(a_counter_that_no_clock_can_reach_is_not_believed, setup,
                                         teardown),
         cmocka_unit_test_setup_teardown(a_failed_condition_keeps_a_version_of_a_majority, setup,
@@ -910,6 +980,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(the_arbiter_is_the_first_live_replica, setup, teardown),
         cmocka_unit_test_setup_teardown(a_retried_write_knows_that_it_created_the_key, setup,
                                         teardown),
+        cmocka_unit_test_setup_teardown(an_accept_stays_in_doubt_until_a_newer_record_is_chosen,
+                                        setup, teardown),
         cmocka_unit_test_setup_teardown(a_large_value_gets_more_time_while_a_quorum_is_up, setup,
                                         teardown),
         cmocka_unit_test_setup_teardown(a_large_value_gets_no_more_time_where_no_quorum_is_up,
