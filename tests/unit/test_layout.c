@@ -187,6 +187,7 @@ static void an_abort_restores_the_ring_and_retires_the_number(void **state)
     assert_int_equal(begin(f, ADD("d", .addr = "new:1")), 0);
     assert_int_equal(step(f, layout_abort), 0);
     assert_true(f->l->aborted);
+    assert_int_equal(f->l->phase, LAYOUT_CLEANUP);
     assert_int_equal(ring_fingerprint(f->l->ring), before);
     assert_int_equal(f->l->nodes[3].state, MEMBER_LEAVING);
     complete(f, ADD("d", .addr = "new:1"));
