@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <jansson.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
@@ -51,6 +52,15 @@ struct backup_date backup_date(const struct saved_backup *b)
 
     if (localtime_r(&seconds, &local) != NULL)
         (void)strftime(date.text, sizeof(date.text), "%F %T", &local);
+    return date;
+}
+
+struct backup_date backup_exact_date(const struct saved_backup *b)
+{
+    struct backup_date date = backup_date(b);
+    size_t len = strlen(date.text);
+
+    (void)snprintf(date.text + len, sizeof(date.text) - len, ".%06" PRIu64, b->taken_us % 1000000);
     return date;
 }
 

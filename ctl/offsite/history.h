@@ -82,6 +82,8 @@ void backup_tags(struct buf *out, const struct saved_backup *b);
 struct backup_date {
     char text[32];
 };
-struct backup_date backup_date(const struct saved_backup *b); /* local, as restic's --time */
+struct backup_date backup_date(const struct saved_backup *b); /* local, in whole seconds */
+/* The same with microseconds, for restic's --time: its rules cannot order backups of one time. */
+struct backup_date backup_exact_date(const struct saved_backup *b);
 
 #endif

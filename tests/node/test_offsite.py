@@ -5,6 +5,7 @@ import json
 import os
 import pty
 import random
+import re
 import signal
 import subprocess
 
@@ -94,6 +95,16 @@ def test_a_job_for_another_prefix_waits_for_its_turn(cluster, repository, stack)
     assert "no complete backup" in repository.offsite(cluster, "restore", code=1).stderr
     repository.offsite(cluster, "restore", "--path=a", "--into=back")
     assert stored(cluster, "back/") == {"a/file": b"a"}
+
+
+def test_restic_can_order_the_backups_of_one_second(cluster, repository):
+    """It applies `--keep` by their times. Among equal ones, it may take an earlier backup for the last."""
+    put(cluster, {"file": b""})
+    repository.offsite(cluster, "run")
+    (snapshot,) = json.loads(repository.restic("snapshots", "--json"))
+    (taken_us,) = (int(tag.removeprefix("taken=")) for tag in snapshot["tags"] if tag.startswith("taken="))
+    fraction = re.search(r"T\d\d:\d\d:\d\d\.?(\d*)", snapshot["time"])[1]
+    assert int(fraction.ljust(6, "0")) == taken_us % 1_000_000
 
 
 def test_a_job_removes_only_its_own_snapshots_and_backups(cluster, make_cluster, repository):

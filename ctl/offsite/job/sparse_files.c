@@ -137,7 +137,7 @@ static int save_file(struct sparse_target *target, const struct cut_row *row, ui
     struct saving s = {target, row, .command = target->repository->restic};
     struct span key = key_placed_as(buf_span(&row->key));
     struct saved_backup part = *target->backup;
-    struct backup_date date = backup_date(&part);
+    struct backup_date date = backup_exact_date(&part);
     struct buf tags = {0};
     int rc;
 

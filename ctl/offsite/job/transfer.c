@@ -117,7 +117,7 @@ static int on_message(void *transfer, struct span json)
 
 static int run_restic(struct transfer *t, struct err *err)
 {
-    struct backup_date date = backup_date(t->backup);
+    struct backup_date date = backup_exact_date(t->backup);
     struct command_line c = t->repository->restic;
     struct restic_listener listener = {on_message, .ctx = t};
     struct buf tags = {0};
