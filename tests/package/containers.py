@@ -18,7 +18,7 @@ SETUP = """
 ssh-keygen -q -t ed25519 -N '' -f /root/.ssh/id_ed25519
 cp /root/.ssh/id_ed25519.pub /root/.ssh/authorized_keys
 echo "* $(cat /etc/ssh/ssh_host_ed25519_key.pub)" >/root/.ssh/known_hosts
-systemctl mask timers.target console-getty.service
+cd /lib/systemd/system; systemctl mask *.timer console-getty.service  # the timers of kvfs must start at boot
 """
 PACKAGES = "systemd-sysv,dbus,openssh-server,curl,e2fsprogs,ifupdown,plocate"
 
