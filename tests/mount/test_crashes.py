@@ -42,12 +42,12 @@ def stuck(cluster, make_mount):
         assert cluster.http("PUT", f"/kv/{key}", b"").status == 201
     resource.setrlimit(resource.RLIMIT_CORE, (0, resource.getrlimit(resource.RLIMIT_CORE)[1]))
     mount = make_mount("timeout=60")
-    wait_feed(mount.path, 3)
+    wait_feed(mount.path, cluster.n)
     for name in "name", "file":
         os.stat(mount.path / "d" / name)
     mount.sigstop()
     assert cluster.http("DELETE", "/kv/d/name/").status == 204
-    for node in 2, 3:
+    for node in range(2, cluster.n + 1):
         cluster.sigstop(node)
     with subprocess.Popen(["unlink", mount.path / "d/file"], stderr=subprocess.DEVNULL) as call:
         try:

@@ -10,6 +10,7 @@ import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 import platforms
+from clusters.elastic import owners
 from kvtest import Claims, Cluster, Skip, eq, meanwhile, wait_until
 
 KEEP_SIZE, PUNCH_HOLE, COLLAPSE_RANGE, ZERO_RANGE, INSERT_RANGE = 1, 2, 8, 16, 32
@@ -304,17 +305,19 @@ with Claims() as t, Cluster(fsync="never", config={"max_value_size": MAX}) as c:
         with opened(p, os.O_RDWR) as fd:
             os.ftruncate(fd, 0)
             os.pwrite(fd, b"new contents", 0)
-            c.sigstop(1)
-            c.sigstop(2)
+            majority = sorted(owners(c, "fs"))[:2]
+            others = [f"node-{i}" for i in c.nodes() if i not in majority]
+            for i in majority:
+                c.sigstop(i)
             try:
-                # Until the mount has noticed the outage, a one-round write may reach node 3 and take effect later.
-                wait_until(lambda: [n["id"] for n in m.status()["nodes"] if n["alive"]] == ["node-3"], 30,
+                # Until the mount has noticed the outage, a one-round write may reach the third replica, and count later.
+                wait_until(lambda: [n["id"] for n in m.status()["nodes"] if n["alive"]] == others, 30,
                            "the mount notices the outage")
                 fails(errno.EHOSTDOWN, os.fsync, fd)
                 fails(errno.EHOSTDOWN, os.close, os.dup(fd))
             finally:
-                c.sigcont(1)
-                c.sigcont(2)
+                for i in majority:
+                    c.sigcont(i)
             eq(wait_until(lambda: stored("fs"), 20, "the nodes are back"), b"old")
             os.pwrite(fd, b"NEW", 0)
             wait_until(lambda: not attempt(os.fsync, fd), 20, "it can be stored")

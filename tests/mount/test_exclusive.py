@@ -14,6 +14,7 @@ from failures.outages import error_of, opened, outage, proceed, program
 from features import wire
 from features.quotas import set_quota
 from features.standby import LIMIT_S, frozen, refusal, stand_by
+from clusters.elastic import owners
 from clusters.tokens import TokenCluster
 
 LEASE_S = 5
@@ -177,7 +178,7 @@ def test_a_successor_seals_again_after_a_clean_handover(cluster, make_mount, rel
 
     def send_to_all(kind, counter, **fields):
         for key in keys:
-            for node in cluster.nodes():
+            for node in owners(cluster, key):
                 message = wire.message(ring, kind, key.encode(), counter=counter, **fields)
                 assert cluster.http("POST", "/replica", message, node=node).status == 200
 

@@ -23,7 +23,7 @@ BEHIND = *PLAIN, "writebehind", "writeback=600"
 
 def deferring(mount):
     """A mount keeps changes back only while its change feed is live."""
-    wait_feed(mount.path, 3)
+    wait_feed(mount.path, len(mount.status()["nodes"]))
     return mount
 
 
