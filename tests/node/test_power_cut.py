@@ -89,9 +89,14 @@ class Writer:
     def allows(self, name, value):
         return value in self.allowed[name]
 
+    def describe(self, name, response):
+        sizes = [None if value is None else len(value) for value in self.allowed[name]]
+        return (f"{self.prefix}{name}: status {response.status} and {len(response.body)} bytes, beginning with "
+                f"{response.body[:80]}; allowed sizes: {sizes}; {self.n_acknowledged} changes were acknowledged")
+
     def wrong_keys(self):
         responses = ((name, self.cluster.http("GET", f"/kv/{self.prefix}{name}")) for name in self.allowed)
-        return [self.prefix + name for name, r in responses
+        return [self.describe(name, r) for name, r in responses
                 if not self.allows(name, None if r.status == 404 else r.body)]
 
 
