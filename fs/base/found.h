@@ -22,6 +22,7 @@ enum found_facts {
     FOUND_NO_XATTRS = 4,
     FOUND_NAMED_HERE = 8, /* by this mount, and no other client is known to have written it since */
     FOUND_SOFT_DELETED = 16, /* a directory that has its own rights, but goes with its last key */
+    FOUND_NAME_ONLY = 32,    /* listed without its record, so `meta` is void: it gets no inode */
 };
 
 struct found {

@@ -1,6 +1,7 @@
 /* attrs.c - decides which result is the newest, and whether it is still valid. */
 #include "fs/cache/table.h"
 
+#include <assert.h>
 #include <errno.h>
 
 #include "common/base/clock.h"
@@ -65,6 +66,7 @@ enum update_result attrs_update_locked(struct inode_table *t, struct inode *in, 
     bool same =
         found->source == SOURCE_WRITE || in == t->root || found_is_same_file(&have->found, found);
 
+    assert(!(found->facts & FOUND_NAME_ONLY));
     found->key_serial = have->found.key_serial;
     if (is_older(in, found, mark))
         return same ? UPDATE_OLDER : UPDATE_VOID;

@@ -89,6 +89,17 @@ def test_a_file_that_cannot_be_settled_fails_only_its_own_read(cluster, make_mou
     assert os.listdir(log.parent) == ["other"]
 
 
+@pytest.mark.parametrize("cluster", [2], indirect=True)
+def test_a_listing_invents_no_attributes_for_a_file_that_cannot_be_settled(cluster, make_mount):
+    first, second = b"first\n", os.urandom(100 * KIB)
+    assert append(cluster, first).status == 201
+    append_on_node_1_alone(cluster, make_mount("writeback=600"), second)
+    log = make_mount("attr_timeout=0").path / LOG  # the change feed would often discard what was listed
+    assert os.listdir(log.parent) == ["log"]
+    assert log.stat().st_size == len(first + second)  # a lookup takes the highest record
+    log.unlink()
+
+
 @pytest.mark.parametrize("size", [KIB, 5 * MIB])
 def test_a_refused_append_reaches_no_replica(cluster, size):
     assert append(cluster, b"first\n").status == 201
