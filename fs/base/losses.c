@@ -75,19 +75,27 @@ static void remove_at(struct buf *list, size_t at)
     memmove(list->data + at, list->data + at + sizeof(struct unreported), list->len - at);
 }
 
-/* only: the error that is wanted; 0: any. */
-static int take_locked(struct losses *l, uint64_t file, int only)
+/* Returns the file's error, or 0. *at: its offset in the list. */
+static int find_locked(const struct losses *l, uint64_t file, size_t *at)
 {
     struct unreported u;
 
-    for (size_t at = 0; at < l->unreported.len; at += sizeof(u)) {
-        memcpy(&u, l->unreported.data + at, sizeof(u));
-        if (u.file == file && (only == 0 || u.err == only)) {
-            remove_at(&l->unreported, at);
+    for (*at = 0; *at < l->unreported.len; *at += sizeof(u)) {
+        memcpy(&u, l->unreported.data + *at, sizeof(u));
+        if (u.file == file)
             return (int)u.err;
-        }
     }
     return 0;
+}
+
+static int take_locked(struct losses *l, uint64_t file)
+{
+    size_t at;
+    int err = find_locked(l, file, &at);
+
+    if (err < 0)
+        remove_at(&l->unreported, at);
+    return err;
 }
 
 /* Write-behind never defers such data, so its loss concerns only the descriptors of its file. */
@@ -109,7 +117,7 @@ void losses_record(struct losses *l, const struct loss *loss)
     l->n++;
     l->n_reported[READER_BARRIER] += concerns_only_file(loss->cause);
     if (loss->file != 0) {
-        (void)take_locked(l, loss->file, 0);
+        (void)take_locked(l, loss->file);
         if (l->unreported.len == UNREPORTED_MAX * sizeof(u))
             remove_at(&l->unreported, 0);
         buf_add(&l->unreported, &u, sizeof(u));
@@ -118,19 +126,27 @@ void losses_record(struct losses *l, const struct loss *loss)
     pthread_mutex_unlock(&l->lock);
 }
 
-int losses_take_only(struct losses *l, uint64_t file, int err)
+int losses_peek(struct losses *l, uint64_t file)
 {
+    size_t at;
+    int err;
+
     pthread_mutex_lock(&l->lock);
-    err = take_locked(l, file, err);
-    if (err < 0)
-        save_locked(l);
+    err = find_locked(l, file, &at);
     pthread_mutex_unlock(&l->lock);
     return err;
 }
 
 int losses_take(struct losses *l, uint64_t file)
 {
-    return losses_take_only(l, file, 0);
+    int err;
+
+    pthread_mutex_lock(&l->lock);
+    err = take_locked(l, file);
+    if (err < 0)
+        save_locked(l);
+    pthread_mutex_unlock(&l->lock);
+    return err;
 }
 
 bool losses_have_grown(struct losses *l, enum loss_reader reader)

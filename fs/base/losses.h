@@ -45,10 +45,10 @@ void losses_init(struct losses *l);
 void losses_fini(struct losses *l);
 /* Logs the loss as not_stored, counts it, and keeps its error for losses_take(). */
 void losses_record(struct losses *l, const struct loss *loss);
-/* Returns the file's error if no call has reported it yet, and forgets it. Otherwise 0. */
+/* Returns the file's error if no call has reported it yet. Otherwise 0. */
+int losses_peek(struct losses *l, uint64_t file);
+/* The same, and forgets it. */
 int losses_take(struct losses *l, uint64_t file);
-/* The same, but only if it is this error. */
-int losses_take_only(struct losses *l, uint64_t file, int err);
 /* True if there was a loss since this reader's last call. */
 bool losses_have_grown(struct losses *l, enum loss_reader reader);
 /* Continues the previous worker's record, and saves each change from now on. -EBADMSG, -ENOMEM. */

@@ -6,18 +6,57 @@
  */
 #include "fs/vfs/impl.h"
 
+#include <assert.h>
 #include <stdio.h>
 #include <string.h>
 
+#include "common/base/transition.h"
 #include "fs/core/dirtime.h"
 #include "fs/core/marker.h"
 #include "fs/vfs/place.h"
 #include "fs/vfs/sticky.h"
 
+/* --- the call --------------------------------------------------------------------------------- */
+
+#define NOT_RESUMABLE UINT64_MAX
+
+struct rename_call {
+    struct name from, to;
+    unsigned flags;
+    struct found source; /* what has the old name */
+    uint64_t replaces;   /* the id of what has the new one; 0: nothing is replaced */
+    /*
+     * The caller's word that outlasts a crash; may be NULL. It is 0 until the call can have changed
+     * a name, and then the id of the file that it moves, or NOT_RESUMABLE.
+     */
+    _Atomic uint64_t *progress;
+    uint64_t interrupted; /* its value when the call began */
+};
+
+/* NOT_RESUMABLE is final: a value that is corrected later would be wrong for a crash in between. */
+static void note_progress(const struct rename_call *c, uint64_t file)
+{
+    if (c->progress != NULL && *c->progress != NOT_RESUMABLE)
+        *c->progress = file;
+}
+
+/* Call before `source` is changed. -ENOENT: the interrupted attempt was moving another file. */
+static int choose_source(const struct rename_call *c, const struct found *source)
+{
+    uint64_t file = found_file_id(source);
+    bool is_resumable = file != 0 && source->kind == INODE_FILE && !(c->flags & RENAME_EXCHANGE);
+
+    if (c->interrupted != 0 && file != c->interrupted)
+        return -ENOENT;
+    note_progress(c, is_resumable ? file : NOT_RESUMABLE);
+    return 0;
+}
+
 /* --- the key ---------------------------------------------------------------------------------- */
 
 struct renaming {
     struct fs *fs;
+    const struct rename_call *call;
     struct span from, to;
     unsigned flags;
     struct sticky_guard source_guard, target_guard;
@@ -33,9 +72,11 @@ struct renaming {
 static int check_source(void *ctx, const struct record *source)
 {
     struct renaming *r = ctx;
+    int err;
 
     r->moved = found_of_record(&r->fs->defaults, source, INODE_FILE, SOURCE_QUORUM);
-    return sticky_check(r->source_guard, &r->moved.meta);
+    err = sticky_check(r->source_guard, &r->moved.meta);
+    return err < 0 ? err : choose_source(r->call, &r->moved);
 }
 
 static int edit_target(void *ctx, const struct record *source, const struct record *target,
@@ -80,6 +121,7 @@ static int rename_key(struct fs *fs, struct caller *who, struct renaming *r)
     }
     r->result.mark = cache_mark(fs->inodes, r->to, r->to);
     err = core_rename(fs, who, &args, &res);
+    assert(!checks_invariants || err < 0 || r->call->progress == NULL || *r->call->progress != 0);
     if (err == 0 && res.rec_is != WRITE_SUPERSEDED) {
         r->result.to = found_of_record(&fs->defaults, &res.rec.rec, INODE_FILE, SOURCE_WRITE);
         r->result.pinned = pinned_ref(res.pinned);
@@ -201,13 +243,14 @@ int fs_store_for_rename(struct caller *who, struct file *f)
     return err == -ESTALE ? 0 : err;
 }
 
-#define NOT_RESUMABLE UINT64_MAX
-
-/* Tells resume() which file the rename is about to move. */
-static void note_progress(const struct caller *who, uint64_t file)
+/* A program that ignores close, or renames first, would publish what a crash has left. */
+static int refuse_if_crashed(struct fs *fs, const struct rename_call *c)
 {
-    if (who->progress != NULL)
-        *who->progress = file != 0 ? file : NOT_RESUMABLE;
+    if (fs->losses.n == 0 || losses_peek(&fs->losses, c->source.meta.ino) != FILE_CRASHED)
+        return 0;
+    note_progress(c, NOT_RESUMABLE); /* a repeated call would no longer find the loss */
+    (void)losses_take(&fs->losses, c->source.meta.ino);
+    return FILE_CRASHED;
 }
 
 /* An open file may have grown since its name was looked up. */
@@ -218,11 +261,14 @@ static struct usage usage_as_seen(struct file *f, const struct meta *looked_up)
     return meta_usage(status.in_use ? &status.meta : looked_up);
 }
 
-static int rename_file(struct fs *fs, struct caller *who, const struct name *from,
-                       const struct name *to, unsigned flags, struct found *source,
+static int rename_file(struct fs *fs, struct caller *who, struct rename_call *c,
                        const struct found *target)
 {
+    const struct name *from = &c->from, *to = &c->to;
+    struct found *source = &c->source;
+    unsigned flags = c->flags;
     struct renaming r = {.fs = fs,
+                         .call = c,
                          .from = buf_span(&from->file),
                          .to = buf_span(&to->file),
                          .flags = flags,
@@ -233,12 +279,9 @@ static int rename_file(struct fs *fs, struct caller *who, const struct name *fro
 
     if (span_eq(r.from, r.to)) /* one file: its plain name, and the one it had while hidden */
         return 0;
-    /* A program that ignores close, or renames first, would publish what a crash has left. */
-    err = fs->losses.n > 0 ? losses_take_only(&fs->losses, source->meta.ino, FILE_CRASHED) : 0;
+    err = refuse_if_crashed(fs, c);
     if (err == 0 && !(flags & RENAME_EXCHANGE) && target->meta.n_links > 1)
         err = fs_check_link_count(fs, who, r.to, target);
-    if (err == 0 && !(flags & RENAME_EXCHANGE))
-        note_progress(who, found_file_id(source));
     if (err == 0)
         err = fs_file_to_hold(fs, r.from, &moved);
     if (err == 0)
@@ -315,50 +358,58 @@ static int find_target(struct fs *fs, struct caller *who, const struct name *to,
     return out->meta.mode != 0 ? 0 : -ENOENT;
 }
 
-static int rename_found(struct fs *fs, struct caller *who, const struct name *from,
-                        const struct name *to, unsigned flags, struct found *source,
-                        uint64_t *replaces)
+/* Moves a directory, or exchanges it with the source or the target. */
+static int rename_with_dir(struct fs *fs, struct caller *who, const struct rename_call *c,
+                           const struct found *target)
 {
-    struct found target = {0};
-    int there = find_target(fs, who, to, flags, &target);
-    int err = there == -ENOENT ? name_seal(fs, who, to) : 0;
+    int err = choose_source(c, &c->source);
 
     if (err < 0)
         return err;
-    note_progress(who, NOT_RESUMABLE);
-    *replaces = there == 0 && flags == 0 ? found_file_id(&target) : 0;
-    if (there < 0 && (there != -ENOENT || (flags & RENAME_EXCHANGE)))
+    if (!(c->flags & RENAME_EXCHANGE))
+        return fs_rename_dir(fs, who, &c->from, &c->to, &c->source, c->flags);
+    return c->source.kind == INODE_DIR
+               ? fs_exchange_dir(fs, who, &c->from, &c->to, &c->source, target)
+               : fs_exchange_dir(fs, who, &c->to, &c->from, target, &c->source);
+}
+
+static int rename_found(struct fs *fs, struct caller *who, struct rename_call *c)
+{
+    struct found target = {0};
+    bool exchanges = c->flags & RENAME_EXCHANGE;
+    int there = find_target(fs, who, &c->to, c->flags, &target);
+    int err = there == -ENOENT ? name_seal(fs, who, &c->to) : 0;
+
+    if (err < 0)
+        return err;
+    c->replaces = there == 0 && c->flags == 0 ? found_file_id(&target) : 0;
+    if (there < 0 && (there != -ENOENT || exchanges))
         return there;
-    if (there == 0 && (flags & RENAME_NOREPLACE))
+    if (there == 0 && (c->flags & RENAME_NOREPLACE))
         return -EEXIST;
-    if ((flags & RENAME_EXCHANGE) && source->kind == INODE_DIR)
-        return fs_exchange_dir(fs, who, from, to, source, &target);
-    if ((flags & RENAME_EXCHANGE) && target.kind == INODE_DIR)
-        return fs_exchange_dir(fs, who, to, from, &target, source);
-    if (there == 0 && source->kind != target.kind)
-        return source->kind == INODE_DIR ? -ENOTDIR : -EISDIR;
-    return source->kind == INODE_FILE ? rename_file(fs, who, from, to, flags, source, &target)
-                                      : fs_rename_dir(fs, who, from, to, source, flags);
+    if (there == 0 && !exchanges && c->source.kind != target.kind)
+        return c->source.kind == INODE_DIR ? -ENOTDIR : -EISDIR;
+    return c->source.kind == INODE_DIR || (exchanges && target.kind == INODE_DIR)
+               ? rename_with_dir(fs, who, c, &target)
+               : rename_file(fs, who, c, &target);
 }
 
 /*
- * *source: gets what has the old name. A cached file is not read first: its claim checks it, and
- * may need no PREPARE. But an error may come from the cache's age.
+ * Sets c->source. A cached file is not read first: its claim checks it, and may need no PREPARE.
+ * But an error may come from the cache's age.
  */
-static int rename_names(struct fs *fs, struct caller *who, const struct name *from,
-                        const struct name *to, unsigned flags, struct found *source,
-                        uint64_t *replaces)
+static int rename_names(struct fs *fs, struct caller *who, struct rename_call *c)
 {
     int err;
 
-    if (!(flags & RENAME_EXCHANGE) &&
-        inode_recall_at(fs->inodes, buf_span(&from->file), INODE_FILE, source)) {
-        err = rename_found(fs, who, from, to, flags, source, replaces);
+    if (!(c->flags & RENAME_EXCHANGE) &&
+        inode_recall_at(fs->inodes, buf_span(&c->from.file), INODE_FILE, &c->source)) {
+        err = rename_found(fs, who, c);
         if (err != -ENOENT && err != -EEXIST && err != -EISDIR)
             return err;
     }
-    err = find_name(fs, who, from, source);
-    return err < 0 ? err : rename_found(fs, who, from, to, flags, source, replaces);
+    err = find_name(fs, who, &c->from, &c->source);
+    return err < 0 ? err : rename_found(fs, who, c);
 }
 
 /* Leaves both directories, and only then asks whether one of them has moved. */
@@ -387,26 +438,25 @@ static bool has_file(struct fs *fs, struct caller *who, const struct name *n, ui
 }
 
 /*
- * For a rename of this file that a crash has interrupted. Programs undo their other steps after an
- * error, so it should not fail if it has taken effect. 1: it has. 0: it can start again.
+ * For a rename that a crash has interrupted. Programs undo their other steps after an error, so it
+ * should not fail if it has taken effect. 1: it has. 0: it can start again.
  */
-static int resume(struct fs *fs, struct caller *who, const struct name *from, const struct name *to,
-                  uint64_t file)
+static int resume(struct fs *fs, struct caller *who, const struct rename_call *c)
 {
-    if (file != NOT_RESUMABLE && has_file(fs, who, from, file))
+    if (c->interrupted != NOT_RESUMABLE && has_file(fs, who, &c->from, c->interrupted))
         return 0;
-    if (file == NOT_RESUMABLE || !has_file(fs, who, to, file))
+    if (c->interrupted == NOT_RESUMABLE || !has_file(fs, who, &c->to, c->interrupted))
         return FILE_CRASHED;
-    kernel_name_moved(fs->inodes, buf_span(&from->file), buf_span(&to->file), false);
+    kernel_name_moved(fs->inodes, buf_span(&c->from.file), buf_span(&c->to.file), false);
     return 1;
 }
 
 int fs_rename(struct fs *fs, struct caller *who, uint64_t parent, const char *text,
               uint64_t new_parent, const char *new_text, unsigned flags)
 {
-    struct found source = {0};
-    struct name from, to;
-    uint64_t replaces = 0, interrupted = who->progress != NULL ? *who->progress : 0;
+    struct rename_call c = {.flags = flags,
+                            .progress = who->progress,
+                            .interrupted = who->progress != NULL ? *who->progress : 0};
     bool may_answer_early = who->answer_early != NULL;
     int err = start_gate_pass(&fs->gate, who, TO_CHANGE);
 
@@ -423,27 +473,27 @@ int fs_rename(struct fs *fs, struct caller *who, uint64_t parent, const char *te
         if (err == 0 && new_parent != parent)
             err = fs_check_dir(fs, who, new_parent);
         if (err == 0)
-            err = names_resolve(fs, who, parent, text, &from, new_parent, new_text, &to);
+            err = names_resolve(fs, who, parent, text, &c.from, new_parent, new_text, &c.to);
         if (err < 0)
             return err;
-        if (interrupted != 0)
-            err = resume(fs, who, &from, &to, interrupted);
-        if (err == 0 && (from.dir != to.dir || strcmp(text, new_text) != 0))
-            err = rename_names(fs, who, &from, &to, flags, &source, &replaces);
-        if (err == -ENOENT && interrupted != 0) /* the first attempt may have overtaken this one */
-            err = resume(fs, who, &from, &to, interrupted) > 0 ? 0 : FILE_CRASHED;
+        if (c.interrupted != 0)
+            err = resume(fs, who, &c);
+        if (err == 0 && (c.from.dir != c.to.dir || strcmp(text, new_text) != 0))
+            err = rename_names(fs, who, &c);
+        if (err == -ENOENT && c.interrupted != 0) /* the first attempt may have overtaken it */
+            err = resume(fs, who, &c) > 0 ? 0 : FILE_CRASHED;
         if (err >= 0)
             break;
-        err = leave_both(fs, who, &from, &to, err);
+        err = leave_both(fs, who, &c.from, &c.to, err);
     } while (err == LOOK_AGAIN);
     if (err < 0)
         return err;
     /* After an early answer, the program may have set these times already. */
     if (!may_answer_early || who->answer_early != NULL) {
-        dirtime_touch(fs, from.dir);
-        dirtime_touch(fs, to.dir);
+        dirtime_touch(fs, c.from.dir);
+        dirtime_touch(fs, c.to.dir);
     }
-    name_fini(fs, &from);
-    name_leave_named(fs, who, &to, found_file_id(&source), replaces);
+    name_fini(fs, &c.from);
+    name_leave_named(fs, who, &c.to, found_file_id(&c.source), c.replaces);
     return 0;
 }
