@@ -243,16 +243,6 @@ int fs_store_for_rename(struct caller *who, struct file *f)
     return err == -ESTALE ? 0 : err;
 }
 
-/* A program that ignores close, or renames first, would publish what a crash has left. */
-static int refuse_if_crashed(struct fs *fs, const struct rename_call *c)
-{
-    if (fs->losses.n == 0 || losses_peek(&fs->losses, c->source.meta.ino) != FILE_CRASHED)
-        return 0;
-    note_progress(c, NOT_RESUMABLE); /* a repeated call would no longer find the loss */
-    (void)losses_take(&fs->losses, c->source.meta.ino);
-    return FILE_CRASHED;
-}
-
 /* An open file may have grown since its name was looked up. */
 static struct usage usage_as_seen(struct file *f, const struct meta *looked_up)
 {
@@ -275,12 +265,11 @@ static int rename_file(struct fs *fs, struct caller *who, struct rename_call *c,
                          .source_guard = sticky_guard_of(fs, who, from),
                          .target_guard = sticky_guard_of(fs, who, to)};
     struct file *moved = NULL, *replaced = NULL, *held_from, *held_to;
-    int err;
+    int err = 0;
 
     if (span_eq(r.from, r.to)) /* one file: its plain name, and the one it had while hidden */
         return 0;
-    err = refuse_if_crashed(fs, c);
-    if (err == 0 && !(flags & RENAME_EXCHANGE) && target->meta.n_links > 1)
+    if (!(flags & RENAME_EXCHANGE) && target->meta.n_links > 1)
         err = fs_check_link_count(fs, who, r.to, target);
     if (err == 0)
         err = fs_file_to_hold(fs, r.from, &moved);
@@ -358,6 +347,16 @@ static int find_target(struct fs *fs, struct caller *who, const struct name *to,
     return out->meta.mode != 0 ? 0 : -ENOENT;
 }
 
+/* A program that ignores close, or renames first, would publish what a crash has left. */
+static int refuse_if_crashed(struct fs *fs, const struct rename_call *c, const struct found *moved)
+{
+    if (fs->losses.n == 0 || losses_peek(&fs->losses, moved->meta.ino) != FILE_CRASHED)
+        return 0;
+    note_progress(c, NOT_RESUMABLE); /* a repeated call would no longer find the loss */
+    (void)losses_take(&fs->losses, moved->meta.ino);
+    return FILE_CRASHED;
+}
+
 /* Moves a directory, or exchanges it with the source or the target. */
 static int rename_with_dir(struct fs *fs, struct caller *who, const struct rename_call *c,
                            const struct found *target)
@@ -389,6 +388,11 @@ static int rename_found(struct fs *fs, struct caller *who, struct rename_call *c
         return -EEXIST;
     if (there == 0 && !exchanges && c->source.kind != target.kind)
         return c->source.kind == INODE_DIR ? -ENOTDIR : -EISDIR;
+    err = refuse_if_crashed(fs, c, &c->source);
+    if (err == 0 && exchanges)
+        err = refuse_if_crashed(fs, c, &target);
+    if (err < 0)
+        return err;
     return c->source.kind == INODE_DIR || (exchanges && target.kind == INODE_DIR)
                ? rename_with_dir(fs, who, c, &target)
                : rename_file(fs, who, c, &target);

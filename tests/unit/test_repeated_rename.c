@@ -122,17 +122,34 @@ static void it_does_not_undo_an_exchange(void **state)
     assert_holds(w, "to", "one");
 }
 
+static void put_half(struct mounted *m, const char *name)
+{
+    struct loss loss = {.key = span_str(name), .cause = LOSS_CRASH, .err = FILE_CRASHED};
+    struct fs_entry entry;
+
+    mounted_put(m, name, "half");
+    assert_int_equal(fs_lookup(m->fs, &m->root, ROOT, name, &entry), 0);
+    loss.file = entry.st.st_ino;
+    losses_record(&m->fs->losses, &loss);
+}
+
+static void an_exchange_refuses_a_target_that_has_lost_data(void **state)
+{
+    struct world *w = *state;
+
+    mounted_put(&w->a, "from", "good");
+    put_half(&w->a, "to");
+    assert_int_equal(rename_with(&w->a, NULL, RENAME_EXCHANGE), FILE_CRASHED);
+    assert_holds(w, "from", "good");
+    assert_int_equal(rename_with(&w->a, NULL, RENAME_EXCHANGE), 0);
+}
+
 static void it_still_refuses_a_file_that_has_lost_data(void **state)
 {
     struct world *w = *state;
-    struct loss loss = {.key = span_str("from"), .cause = LOSS_CRASH, .err = FILE_CRASHED};
     _Atomic uint64_t progress = 0;
-    struct fs_entry entry;
 
-    mounted_put(&w->a, "from", "half");
-    assert_int_equal(fs_lookup(w->a.fs, &w->a.root, ROOT, "from", &entry), 0);
-    loss.file = entry.st.st_ino;
-    losses_record(&w->a.fs->losses, &loss);
+    put_half(&w->a, "from");
     assert_int_equal(rename_with(&w->a, &progress, 0), FILE_CRASHED);
     assert_int_equal(rename_with(&w->b, &progress, 0), FILE_CRASHED);
     assert_holds(w, "to", NULL);
@@ -149,6 +166,7 @@ int main(void)
         TEST(it_succeeds_although_the_cache_had_another_file),
         TEST(it_leaves_the_next_file_of_that_name_alone),
         TEST(it_does_not_undo_an_exchange),
+        TEST(an_exchange_refuses_a_target_that_has_lost_data),
         TEST(it_still_refuses_a_file_that_has_lost_data),
     };
 
