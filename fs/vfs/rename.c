@@ -44,11 +44,10 @@ static void note_progress(const struct rename_call *c, uint64_t file)
 static int choose_source(const struct rename_call *c, const struct found *source)
 {
     uint64_t file = found_file_id(source);
-    bool is_resumable = file != 0 && source->kind == INODE_FILE && !(c->flags & RENAME_EXCHANGE);
 
     if (c->interrupted != 0 && file != c->interrupted)
         return -ENOENT;
-    note_progress(c, is_resumable ? file : NOT_RESUMABLE);
+    note_progress(c, file != 0 ? file : NOT_RESUMABLE);
     return 0;
 }
 
@@ -361,8 +360,10 @@ static int refuse_if_crashed(struct fs *fs, const struct rename_call *c, const s
 static int rename_with_dir(struct fs *fs, struct caller *who, const struct rename_call *c,
                            const struct found *target)
 {
-    int err = choose_source(c, &c->source);
+    int err;
 
+    note_progress(c, NOT_RESUMABLE);
+    err = choose_source(c, &c->source);
     if (err < 0)
         return err;
     if (!(c->flags & RENAME_EXCHANGE))
@@ -388,6 +389,8 @@ static int rename_found(struct fs *fs, struct caller *who, struct rename_call *c
         return -EEXIST;
     if (there == 0 && !exchanges && c->source.kind != target.kind)
         return c->source.kind == INODE_DIR ? -ENOTDIR : -EISDIR;
+    if (exchanges && found_file_id(&c->source) == found_file_id(&target))
+        note_progress(c, NOT_RESUMABLE); /* resume() could not tell the two apart */
     err = refuse_if_crashed(fs, c, &c->source);
     if (err == 0 && exchanges)
         err = refuse_if_crashed(fs, c, &target);
@@ -451,7 +454,8 @@ static int resume(struct fs *fs, struct caller *who, const struct rename_call *c
         return 0;
     if (c->interrupted == NOT_RESUMABLE || !has_file(fs, who, &c->to, c->interrupted))
         return FILE_CRASHED;
-    kernel_name_moved(fs->inodes, buf_span(&c->from.file), buf_span(&c->to.file), false);
+    kernel_name_moved(fs->inodes, buf_span(&c->from.file), buf_span(&c->to.file),
+                      c->flags & RENAME_EXCHANGE);
     return 1;
 }
 

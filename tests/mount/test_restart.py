@@ -17,6 +17,7 @@ from kvctl import kvctl
 from kvtest import KVFS, SHORT_TIMEOUT, SHORT_TIMEOUT_S, metric, soon, wait_until
 from failures.outages import await_calls, error_of, opened, outage, proceed, program
 from failures.restarts import LIMIT_S, crash, reload, try_reload, worker_of
+from host.renames import EXCHANGE, renameat2
 
 PAGE = mmap.PAGESIZE
 LARGE = os.urandom(3 << 20)
@@ -171,6 +172,23 @@ def test_a_rename_in_a_crash_succeeds_and_happens_once(mount):
             assert crash(mount)
     assert [name for name in names if (mount.path / name).exists()] == names[-1:]
     assert (mount.path / names[-1]).read_text() == "moving"
+
+
+def test_an_exchange_in_a_crash_succeeds_and_happens_once(cluster, mount, stack):
+    def exchange(*_):
+        renameat2(mount.path / "a", mount.path / "b", EXCHANGE)
+        at_a.append(b"b" if at_a[-1] == b"a" else b"a")
+        assert (mount.path / "a").read_bytes() == stored(cluster, "a") == at_a[-1]
+        assert [uncached_read(f) for f in readers] == [b"a", b"b"]
+
+    at_a = [b"a"]
+    for name in "ab":
+        (mount.path / name).write_text(name)
+    readers = [opened(stack, mount.path / name, "rb") for name in "ab"]
+    with kvtest.meanwhile(1, exchange):
+        for _ in range(10):
+            wait_until(lambda before=len(at_a): len(at_a) > before + 3, LIMIT_S, "exchanges continue")
+            assert crash(mount)
 
 
 def test_the_name_of_a_new_file_outlasts_a_crash(cluster, mount, stack):

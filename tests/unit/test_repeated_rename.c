@@ -110,16 +110,38 @@ static void it_leaves_the_next_file_of_that_name_alone(void **state)
     }
 }
 
-static void it_does_not_undo_an_exchange(void **state)
+static void an_exchange_happens_once_wherever_the_crash_comes(void **state)
+{
+    struct world *w = *state;
+    bool was_cut = true;
+
+    for (unsigned n = 0; was_cut; n++) {
+        _Atomic uint64_t progress = 0;
+
+        mounted_put(&w->a, "from", "one");
+        mounted_put(&w->a, "to", "two");
+        testbed_fail(w->bed, (struct fault){.err = -EHOSTDOWN, .after_rounds = n});
+        was_cut = rename_with(&w->a, &progress, RENAME_EXCHANGE) < 0;
+        (void)testbed_heal(w->bed);
+        assert_true(was_cut || n > 0);
+        assert_int_equal(rename_with(&w->b, &progress, RENAME_EXCHANGE), 0);
+        assert_holds(w, "from", "two");
+        assert_holds(w, "to", "one");
+        assert_int_equal(fs_unlink(w->a.fs, &w->a.root, ROOT, "from"), 0);
+        assert_int_equal(fs_unlink(w->a.fs, &w->a.root, ROOT, "to"), 0);
+    }
+}
+
+static void it_does_not_undo_an_exchange_with_a_directory(void **state)
 {
     struct world *w = *state;
     _Atomic uint64_t progress = 0;
 
-    mounted_put(&w->a, "from", "one");
-    mounted_put(&w->a, "to", "two");
+    mounted_put(&w->a, "from", "file");
+    assert_int_equal(fs_mkdir(w->a.fs, &w->a.root, ROOT, "to", 0755, &(struct fs_entry){0}), 0);
     assert_int_equal(rename_with(&w->a, &progress, RENAME_EXCHANGE), 0);
     assert_int_equal(rename_with(&w->b, &progress, RENAME_EXCHANGE), FILE_CRASHED);
-    assert_holds(w, "to", "one");
+    assert_holds(w, "to", "file");
 }
 
 static void put_half(struct mounted *m, const char *name)
@@ -165,7 +187,8 @@ int main(void)
         TEST(it_starts_again_if_nothing_has_changed),
         TEST(it_succeeds_although_the_cache_had_another_file),
         TEST(it_leaves_the_next_file_of_that_name_alone),
-        TEST(it_does_not_undo_an_exchange),
+        TEST(an_exchange_happens_once_wherever_the_crash_comes),
+        TEST(it_does_not_undo_an_exchange_with_a_directory),
         TEST(an_exchange_refuses_a_target_that_has_lost_data),
         TEST(it_still_refuses_a_file_that_has_lost_data),
     };
