@@ -18,24 +18,39 @@ static struct parentage parentage_of(struct ancestry_cache *cache, pid_t thread,
     return *p;
 }
 
-struct ancestry ancestry_of(struct ancestry_cache *cache, pid_t thread)
+void ancestry_of(struct ancestry_cache *cache, pid_t thread, struct buf *out)
 {
     uint64_t now_us = clock_awake_us();
-    struct ancestry l = {0};
+    pid_t landmark = 0; /* reused ids could close a cycle, which leads back to this one */
 
-    do {
+    for (size_t depth = 1;; depth++) {
         struct parentage p = parentage_of(cache, thread, now_us);
 
-        l.pids[l.n++] = p.process;
+        buf_u32(out, (uint32_t)p.process);
+        if (p.parent == 0 || p.parent == landmark)
+            return;
         thread = p.parent;
-    } while (thread != 0 && l.n < ANCESTRY_MAX);
-    return l;
+        if ((depth & (depth - 1)) == 0)
+            landmark = thread;
+    }
 }
 
-bool ancestry_has(const struct ancestry *l, pid_t process)
+pid_t ancestry_process_of(struct ancestry_cache *cache, pid_t thread)
 {
-    for (unsigned i = 0; i < l->n; i++) {
-        if (l->pids[i] == process)
+    return parentage_of(cache, thread, clock_awake_us()).process;
+}
+
+bool ancestry_begins_with(struct span ancestry, pid_t process)
+{
+    struct cursor c = cursor_of(ancestry);
+
+    return cursor_left(&c) > 0 && cursor_u32(&c) == (uint32_t)process;
+}
+
+bool ancestry_has(struct span ancestry, pid_t process)
+{
+    for (struct cursor c = cursor_of(ancestry); cursor_left(&c) >= sizeof(uint32_t);) {
+        if (cursor_u32(&c) == (uint32_t)process)
             return true;
     }
     return false;

@@ -6,13 +6,7 @@
 #include <stdint.h>
 #include <sys/types.h>
 
-#define ANCESTRY_MAX 12u
-
-/* All callers outside our pid namespace count as the one process 0. */
-struct ancestry {
-    unsigned n;
-    pid_t pids[ANCESTRY_MAX]; /* the process, its parent, and so on */
-};
+#include "common/base/buf.h"
 
 /* {0} is empty. Not locked. */
 struct ancestry_cache {
@@ -22,8 +16,16 @@ struct ancestry_cache {
     } slots[256];
 };
 
-/* A thread that cannot be inspected is a process without ancestors. */
-struct ancestry ancestry_of(struct ancestry_cache *cache, pid_t thread);
-bool ancestry_has(const struct ancestry *l, pid_t process);
+/*
+ * An *ancestry* is a process, its parent, and so on to any depth, each by buf_u32(). All callers
+ * outside our pid namespace count as the one process 0. A thread that cannot be inspected is a
+ * process without ancestors.
+ */
+
+/* Appends the thread's ancestry. */
+void ancestry_of(struct ancestry_cache *cache, pid_t thread, struct buf *out);
+pid_t ancestry_process_of(struct ancestry_cache *cache, pid_t thread);
+bool ancestry_begins_with(struct span ancestry, pid_t process);
+bool ancestry_has(struct span ancestry, pid_t process);
 
 #endif

@@ -65,7 +65,7 @@ static bool told_to_stop(const struct caller *who)
     return (due & wish) != 0 && !who->callers->policy.hard && is_slow && lacks_quorum(who);
 }
 
-static void stop_locked(struct caller *who, enum caller_state why)
+static void stop_one_locked(struct caller *who, enum caller_state why)
 {
     if (caller_stopped(who))
         return;
@@ -75,6 +75,18 @@ static void stop_locked(struct caller *who, enum caller_state why)
         waiter_interrupt(who->waiter);
     if (who->on_stop != NULL)
         who->on_stop(who);
+}
+
+/* Helpers are younger than the caller that they help. */
+static void stop_locked(struct caller *who, enum caller_state why)
+{
+    if (caller_stopped(who))
+        return;
+    stop_one_locked(who, why);
+    for (struct list *l = who->link.next; who->has_helpers && l != &who->callers->all; l = l->next) {
+        if (container_of(l, struct caller, link)->helped == who)
+            stop_one_locked(container_of(l, struct caller, link), why);
+    }
 }
 
 void caller_stop(struct caller *who)
@@ -185,6 +197,8 @@ static void *watch(void *arg)
                 stop_locked(who, CALLER_TIMED_OUT);
             else if (who->is_polled && told_to_stop(who))
                 stop_locked(who, CALLER_INTERRUPTED);
+            if (next != &c->watched && list_empty(next)) /* that was one of its helpers */
+                next = c->watched.next;
         }
     }
     pthread_mutex_unlock(&c->lock);
@@ -267,6 +281,20 @@ void caller_begin(struct callers *c, enum fs_call call, uid_t uid, gid_t gid, pi
     pthread_mutex_unlock(&c->lock);
 }
 
+void caller_begin_helper(struct caller *who, struct caller *helper)
+{
+    struct callers *c = who->callers;
+
+    caller_begin(c, CALL_NONE, 0, 0, who->pid, helper);
+    helper->moves = who->moves;
+    pthread_mutex_lock(&c->lock);
+    helper->helped = who;
+    who->has_helpers = true;
+    if (caller_stopped(who))
+        stop_one_locked(helper, who->state);
+    pthread_mutex_unlock(&c->lock);
+}
+
 uint64_t caller_age_us(const struct caller *who)
 {
     return clock_now_us() - who->begun_us;
@@ -287,6 +315,7 @@ void caller_end(struct caller *who)
     }
     pthread_mutex_unlock(&c->lock);
     waiter_free(who->waiter);
+    buf_fini(&who->lineage);
 }
 
 void callers_stop_others(struct callers *c, const struct caller *spared)

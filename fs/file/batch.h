@@ -12,7 +12,6 @@
 
 #include "common/client/blocks/extents.h"
 #include "common/client/register/resume.h"
-#include "fs/base/ancestry.h"
 #include "fs/base/attr.h"
 
 enum batch_kind {
@@ -76,7 +75,7 @@ struct batch {
     uint64_t segment_end; /* the latest attempt stores only up to here; 0: it stores all */
 
     uint64_t term;      /* of the locks under which it was written; 0: none */
-    struct buf writers; /* a struct ancestry for each process whose unlock stores it */
+    struct buf writers; /* the ancestry of each process whose unlock stores it, by buf_bytes32() */
     bool has_pages;     /* some of it was written through a mapping */
 
     struct gap { /* of an INCOMPLETE batch */

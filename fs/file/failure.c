@@ -418,7 +418,8 @@ bool failure_on_commit_locked(struct file *f, enum commit_cause cause)
     outcome = decide_locked(f, commit_event_locked(f, cause), err);
     if (outcome != SUPERSEDE && outcome != DROP_OLDEST && outcome != DROP_QUEUED)
         return true;
-    if (outcome == SUPERSEDE || (n_queued > 0 && f->n_batches > 0)) /* a later flush goes on */
+    /* A flush goes on with the other batches. */
+    if (outcome == SUPERSEDE || ((n_queued > 0 || outcome == DROP_OLDEST) && f->n_batches > 0))
         failure_clear_locked(f);
     return false;
 }

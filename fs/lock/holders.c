@@ -30,14 +30,27 @@ void holders_free(struct locks *ls)
     }
 }
 
-struct ancestry locks_ancestry(struct locks *ls, pid_t thread)
+pid_t locks_process_of(struct locks *ls, pid_t thread)
 {
-    struct ancestry ancestry;
+    pid_t process;
 
     pthread_mutex_lock(&ls->mutex);
-    ancestry = ancestry_of(&ls->ancestries, thread);
+    process = ancestry_process_of(&ls->ancestries, thread);
     pthread_mutex_unlock(&ls->mutex);
-    return ancestry;
+    return process;
+}
+
+bool locks_descends_from(struct locks *ls, pid_t thread, pid_t ancestor)
+{
+    struct buf ancestry = {0};
+    bool does;
+
+    pthread_mutex_lock(&ls->mutex);
+    ancestry_of(&ls->ancestries, thread, &ancestry);
+    does = ancestry_has(buf_span(&ancestry), ancestry_process_of(&ls->ancestries, ancestor));
+    pthread_mutex_unlock(&ls->mutex);
+    buf_fini(&ancestry);
+    return does;
 }
 
 /* --- changes --- */
@@ -83,7 +96,7 @@ static int add_locked(struct locks *ls, struct handle *h, const struct lock_requ
     o->handle = h;
     o->is.process = o->is.opener = (pid_t)rq->lock.pid;
     if (rq->lock.flags & LOCK_FLOCK) /* as in `exec 9>file; flock 9` */
-        o->is.opener = ancestry_of(&ls->ancestries, h->opener).pids[0];
+        o->is.opener = ancestry_process_of(&ls->ancestries, h->opener);
     return set_locked(ls, o, &rq->lock);
 }
 
@@ -116,7 +129,8 @@ static bool is_wal_range(const struct holder *o, const struct lock *range)
     bool is_user = false;
 
     for (size_t i = 0; i < o->ranges.n; i++)
-        is_user |= (o->ranges.locks[i].flags & LOCK_ONE_MOUNT) != 0;
+        is_user |= (o->ranges.locks[i].flags & LOCK_ONE_MOUNT) &&
+                   o->ranges.locks[i].start == WAL_USERS_OFFSET;
     return is_user && range->start >= WAL_LOCKS_OFFSET && range->end <= WAL_USERS_OFFSET;
 }
 
@@ -246,22 +260,29 @@ int holders_adopt(struct locks *ls, struct caller *who, struct handle *h,
 
 /* --- guarding changes --- */
 
-static bool acts_for(const struct ancestry *ancestry, const struct holding *held)
+static bool acts_for(const struct buf *ancestry, const struct holding *held)
 {
+    struct span pids = buf_span(ancestry);
+
+    if (ancestry->err < 0) /* the missing part could have the holder */
+        return true;
     if (held->whole.flags & LOCK_FLOCK)
-        return ancestry_has(ancestry, held->process) || ancestry_has(ancestry, held->opener);
-    return ancestry->pids[0] == held->process;
+        return ancestry_has(pids, held->process) || ancestry_has(pids, held->opener);
+    return ancestry_begins_with(pids, held->process);
 }
 
 /* True if h has taken the holder's lock, or shows a file whose data went with that lock. */
 static bool depends_on_locked(struct locks *ls, const struct handle *h, const struct holder *o)
 {
-    struct ancestry ancestry;
+    struct buf ancestry = {0};
+    bool depends;
 
     if (o->handle == h || o->is.term != h->lost_term)
         return o->handle == h;
-    ancestry = ancestry_of(&ls->ancestries, h->opener);
-    return acts_for(&ancestry, &o->is);
+    ancestry_of(&ls->ancestries, h->opener, &ancestry);
+    depends = acts_for(&ancestry, &o->is);
+    buf_fini(&ancestry);
+    return depends;
 }
 
 int locks_check(struct locks *ls, const struct handle *h)
@@ -280,21 +301,27 @@ int locks_check(struct locks *ls, const struct handle *h)
 
 static void guard_locked(struct locks *ls, struct caller *who, const struct handle *h)
 {
-    struct ancestry ancestry = ancestry_of(&ls->ancestries, who->pid);
-    bool appends = who->call == CALL_WRITE && h != NULL && h->append_now;
+    bool is_guarded = false, changes_locked_file = false;
 
+    buf_clear(&who->lineage);
+    ancestry_of(&ls->ancestries, who->pid, &who->lineage);
     for (struct list *l = ls->holders.next; l != &ls->holders; l = l->next) {
         const struct holder *o = holder_at(l);
         bool locked = h != NULL && (o->handle->file == h->file || o->is.file == h->lock_id);
 
         if (o->handle != h &&
-            !(acts_for(&ancestry, &o->is) && (locked || o->is.strongest == LOCK_EXCLUSIVE)))
+            !(acts_for(&who->lineage, &o->is) && (locked || o->is.strongest == LOCK_EXCLUSIVE)))
             continue;
-        who->lineage = ancestry;
-        /* Appends destroy nothing, and a program that has lost its lock can still log that. */
-        if ((locked || !appends) && (who->term == 0 || o->is.term < who->term))
+        is_guarded = true;
+        changes_locked_file |= locked;
+        if (who->term == 0 || o->is.term < who->term)
             who->term = o->is.term;
     }
+    /* All invisible callers count as the holder, but other programs' logs must lose no line. */
+    who->is_presumed_holder = is_guarded && !changes_locked_file && who->pid == 0 &&
+                              who->call == CALL_WRITE && h != NULL && h->append_now;
+    if (!is_guarded)
+        buf_clear(&who->lineage);
 }
 
 void locks_guard(struct locks *ls, struct caller *who, const struct handle *h)

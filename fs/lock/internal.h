@@ -5,6 +5,7 @@
 #include <semaphore.h>
 
 #include "common/base/bg_task.h"
+#include "fs/base/ancestry.h"
 #include "fs/core/core.h"
 #include "fs/lock/locks.h"
 
@@ -64,7 +65,8 @@ enum unstored {
 };
 
 /* holders.c */
-struct ancestry locks_ancestry(struct locks *ls, pid_t thread);
+pid_t locks_process_of(struct locks *ls, pid_t thread);
+bool locks_descends_from(struct locks *ls, pid_t thread, pid_t ancestor);
 /* Records a granted request. -ENOLCK: the owner's earlier locks are lost. -ENOMEM. */
 int holders_add(struct locks *ls, struct handle *h, const struct lock_request *rq);
 int holders_remove(struct locks *ls, uint64_t file, const struct lock *range); /* or -ENOMEM */
@@ -90,6 +92,10 @@ void holders_finish_ending(struct locks *ls, struct ending *e);
 int holders_adopt(struct locks *ls, struct caller *who, struct handle *h,
                   const struct lock_request *rq);
 void holders_free(struct locks *ls);
+
+/* refresh.c; for a lock that has been granted */
+bool refresh_is_needed(const struct lock_call *call);
+int refresh_for_lock(struct lock_call *call); /* blocks, also for the kernel */
 
 /* saved_locks.c */
 void holder_save_locked(struct locks *ls, struct holder *o);

@@ -43,7 +43,7 @@ struct lock_call {
 /*
  * Calls done() once, at once or from another thread; waiting for the lock occupies no thread.
  * -EBUSY: a conflict. -ENOLCK: the owner has lost its locks. -ENOBUFS: the file has too many.
- * -EXDEV: it is the shared memory of an SQLite database that another mount has open.
+ * -EXDEV: it is the shared memory of a database that another mount has open.
  */
 void locks_acquire(struct locks *ls, struct lock_call *call);
 /* Ends the wait with -EINTR. Does not call done() itself. */

@@ -13,16 +13,17 @@
 
 #define PID_BITS 22u /* PID_MAX_LIMIT */
 
-static bool is_holder(const struct ancestry *writer, const void *holding)
+static bool is_holder(struct span writer, const void *holding)
 {
     const struct holding *held = holding;
 
     if (held->whole.flags & LOCK_FLOCK) /* which children inherit */
         return ancestry_has(writer, held->process) || ancestry_has(writer, held->opener);
-    return writer->pids[0] == held->process || writer->pids[0] == held->opener;
+    return ancestry_begins_with(writer, held->process) ||
+           ancestry_begins_with(writer, held->opener);
 }
 
-static bool is_not_holder(const struct ancestry *writer, const void *holding)
+static bool is_not_holder(struct span writer, const void *holding)
 {
     return !is_holder(writer, holding);
 }

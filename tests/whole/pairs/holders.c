@@ -214,9 +214,9 @@ static void draw_contest(struct contest *c, bool is_cut_off)
     *c = (struct contest){.kind = (enum lock_kind)draw_between(BY_FLOCK, BY_OFD)};
     c->release = (enum release)draw_between(BY_UNLOCK, last_releases[c->kind]);
     c->type = downgrades(c) || chance(750) ? F_WRLCK : F_RDLCK;
-    /* Appends to other files are not guarded, and under a shared lock nothing there is. */
+    /* A shared lock guards no other file. */
     c->files[0].edit = (enum edit)draw_between(EDIT_NONE, EDIT_APPEND);
-    c->files[1].edit = (enum edit)draw_between(EDIT_NONE, c->type == F_WRLCK ? EDIT_OVERWRITE : 0);
+    c->files[1].edit = (enum edit)draw_between(EDIT_NONE, c->type == F_WRLCK ? EDIT_APPEND : 0);
     FOR_EACH_FILE (f, c) {
         if (is_cut_off && (f->edit == EDIT_TRUNCATE || f->edit == EDIT_OVERWRITE))
             f->edit = EDIT_PATCH; /* one call, so that a discard takes all or nothing */

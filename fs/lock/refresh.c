@@ -1,0 +1,190 @@
+/*
+ * refresh.c - lets a new holder of a lock see all that the previous one has written.
+ *
+ * Nothing tells which files a holder will read, so a lock refreshes the whole mount: its names, its
+ * attributes and all open files. The open files besides the locked one are its *companions*.
+ */
+#include "fs/lock/internal.h"
+
+#include "common/base/hash.h"
+#include "fs/file/parallel.h"
+#include "fs/lock/feed_barrier.h"
+
+/* In lookups. A database that uses only its own few files between locks rarely pays it. */
+#define FEED_BARRIER_PRICE 32U
+#define COMPANION_OUTAGE_MS 500U /* how long a lock waits for companions while keys lack a quorum */
+
+static bool has_read_companion(struct lock_call *call)
+{
+    struct fs *fs = call->locks->fs;
+    bool has = false;
+
+    pthread_mutex_lock(&fs->open_lock);
+    for (struct list *l = fs->open_files.next; !has && l != &fs->open_files; l = l->next) {
+        const struct handle *h = container_of(l, struct handle, link);
+
+        has = h->file != call->handle->file && h->mode.read && !h->mode.exec;
+    }
+    pthread_mutex_unlock(&fs->open_lock);
+    return has;
+}
+
+/* The previous holder's changes may still be on their way through the change feed. */
+static void refresh_metadata(struct lock_call *call)
+{
+    struct locks *ls = call->locks;
+    struct fs *fs = ls->fs;
+
+    if (cache_is_live(fs->inodes) &&
+        (has_read_companion(call) || budget_spend_credit(fs->inodes, FEED_BARRIER_PRICE)) &&
+        feed_barrier(fs->cluster, ls->opts.client)) {
+        fs->n_lock_keeps++;
+        return;
+    }
+    core_invalidate_caches(fs);
+    budget_clear_credit(fs->inodes);
+    fs->n_lock_drops++;
+}
+
+/* Makes the kernel ask for the attributes of all files. Each grant costs this once. */
+static int expire_attrs(struct fs *fs)
+{
+    uint64_t now_us = clock_now_us();
+    struct inode *in;
+    int err = 0;
+
+    while (err == 0 && (in = kernel_oldest_grant(fs->inodes, now_us)) != NULL) {
+        err = file_expire_attrs(fs, in);
+        inode_put(fs->inodes, in);
+    }
+    return err;
+}
+
+struct companions {
+    const struct file *locked;
+    uint64_t begun_us;
+};
+
+static bool doubt_companion(void *arg, struct file *f)
+{
+    return f != ((const struct companions *)arg)->locked && file_doubt(f);
+}
+
+/* A companion may have nothing to do with the lock, so its failure is left to its next read. */
+static int catch_up_companion(void *arg, struct caller *helper, struct file *f)
+{
+    helper->begun_us = ((const struct companions *)arg)->begun_us;
+    caller_limit_outage(helper, COMPANION_OUTAGE_MS);
+    (void)file_catch_up(helper, f, COMPANION_FILE);
+    return 0;
+}
+
+/* A new holder must not read changes that will never be stored, in whichever file it opens. */
+static int discard_revoked(struct lock_call *call)
+{
+    struct locks *ls = call->locks;
+    struct file_list all;
+    int err;
+
+    if (ls->clean_term == call->request.term)
+        return 0;
+    all = file_list(ls->fs, NULL);
+    err = all.err;
+    for (struct file *f; (f = file_next(&all)) != NULL;) {
+        if (err == 0)
+            err = file_discard_revoked(&call->who, f);
+    }
+    if (err == 0)
+        ls->clean_term = call->request.term;
+    return err;
+}
+
+/* Ends the pre-images of what the caller or an ancestor has open for reading. */
+static int end_preimages(struct lock_call *call)
+{
+    struct fs *fs = call->locks->fs;
+    struct buf readers = {0};
+    struct reader_of_preimage {
+        struct file *file;
+        struct inode *inode;
+    } r;
+    int err;
+
+    pthread_mutex_lock(&fs->open_lock);
+    for (struct list *l = fs->open_files.next; l != &fs->open_files; l = l->next) {
+        const struct handle *h = container_of(l, struct handle, link);
+
+        if ((handle_inode(h) == handle_inode(call->handle) ||
+             (fs->n_pins_taken > 0 && h->mode.read && !h->mode.exec &&
+              locks_descends_from(call->locks, call->who.pid, h->opener))) &&
+            buf_reserve(&readers, sizeof(r)) != NULL) {
+            r.file = inode_file(fs->inodes, file_inode(h->file));
+            r.inode = inode_ref(fs->inodes, handle_inode(h));
+            buf_add(&readers, &r, sizeof(r));
+        }
+    }
+    pthread_mutex_unlock(&fs->open_lock);
+    err = readers.err;
+    for (size_t at = 0; at < readers.len; at += sizeof(r)) {
+        memcpy(&r, readers.data + at, sizeof(r));
+        if (err == 0)
+            err = file_end_preimage(&call->who, r.file, r.inode,
+                                    r.inode == handle_inode(call->handle) ? LOCKED_FILE
+                                                                          : COMPANION_FILE);
+        inode_put(fs->inodes, r.inode);
+        file_put(fs, r.file);
+    }
+    buf_fini(&readers);
+    return err == -EACCES ? 0 : err;
+}
+
+/*
+ * A refresh holds for as long as this stays the same: no other mount has had the lock, the same
+ * process takes it, and no file of that process can have got a pre-image. Never 0.
+ */
+static uint64_t stamp_of(const struct lock_call *call)
+{
+    uint64_t parts[] = {call->request.epoch, call->request.lock.pid, call->locks->fs->n_pins_taken};
+
+    return hash_xxh3(span_of(parts, sizeof(parts))) | 1;
+}
+
+static int refresh_companions(struct lock_call *call)
+{
+    struct companions c = {call->handle->file, clock_now_us()};
+
+    return files_run_parallel(&call->who, file_list(call->locks->fs, NULL),
+                              (struct file_job){doubt_companion, catch_up_companion, &c});
+}
+
+int refresh_for_lock(struct lock_call *call)
+{
+    struct fs *fs = call->locks->fs;
+    struct handle *h = call->handle;
+    uint64_t stamp = stamp_of(call);
+    int err = discard_revoked(call);
+
+    caller_use_proxy(&call->who, h->proxy);
+    if (err == 0)
+        err = fs_barrier(fs, &call->who, BARRIER_DRAINS); /* others must find the locked file */
+    refresh_metadata(call);
+    if (err == 0)
+        err = expire_attrs(fs);
+    if (err == 0)
+        err = file_catch_up(&call->who, h->file, LOCKED_FILE);
+    if (err == 0)
+        err = refresh_companions(call);
+    if (err == 0)
+        err = end_preimages(call);
+    if (err == 0)
+        h->lock_stamp = stamp;
+    return err;
+}
+
+bool refresh_is_needed(const struct lock_call *call)
+{
+    struct fs *fs = call->locks->fs;
+
+    return health_format(cluster_health(fs->cluster)) >= 2 &&
+           (call->handle->lock_stamp != stamp_of(call) || file_is_behind(fs, call->handle));
+}
