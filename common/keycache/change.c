@@ -115,7 +115,7 @@ static int revise_by_draft(struct keycache *kc, struct operand *o, const struct 
     if (rec.flags & RECORD_TOMBSTONE)
         return revise_to_tombstone(kc, o);
     if (d->replaces || rec.generation == 0)
-        rec.generation = keycache_random(kc);
+        rec.generation = generation_after(rec.generation, keycache_random(kc));
     if (d->same_value)
         return revise_attributes(kc, o, rec);
     if (d->patch == NULL && d->value.len > 0 && (all.source = pinned_of_value(d->value)) == NULL)

@@ -10,6 +10,7 @@
 #include "common/base/limits.h"
 #include "common/proto/ballot.h"
 #include "common/proto/block.h"
+#include "common/proto/generation.h"
 
 enum record_flags {
     RECORD_TOMBSTONE = 1, /* deleted: no value, no attributes */
@@ -64,7 +65,7 @@ struct record {
     /* one u64 per CHUNK_SIZE of the value: the XXH3 of that chunk */
     struct span sums;
     /*
-     * Random, and new whenever the value does not derive from the one before. 0: the record is of
+     * See generation.h. New whenever the value does not derive from the one before. 0: the record is of
      * format 1; see record_generation().
      */
     uint64_t generation;

@@ -23,7 +23,7 @@ struct write_trace {
     bool replaces_live;   /* of all ACCEPTs alike: see trace_admits() */
 };
 
-/* Returns the generation of a value that the write puts in place of another, in every attempt. */
+/* Returns the random bits for the generation of a value that the write puts in place of another. */
 uint64_t trace_generation(const struct write_trace *t);
 /*
  * False if an ACCEPT that replaces cur must wait until the earlier ones can no longer count. A

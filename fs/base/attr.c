@@ -39,6 +39,7 @@ static struct meta settle(const struct attr_defaults *d, struct meta m, bool dir
         type = S_IFREG;
     m.mode = type | (m.mode & 07777u);
     m.ino = m.rdev;
+    m.n_uploads = type == S_IFREG ? generation_n_uploads(m.generation) : 0;
     if (is_device(m.mode)) {
         m.ino &= ~DEVICE_MASK;
         m.rdev &= DEVICE_MASK;
@@ -137,12 +138,20 @@ static struct timespec ts_of_ns(int64_t ns)
     return ts;
 }
 
+uint64_t meta_st_ino(const struct meta *m, uint64_t path_ino)
+{
+    uint64_t ino = m->ino != 0 ? m->ino : path_ino;
+
+    return m->n_uploads != 0 ? inode_number_from(hash_fmix64(ino) + hash_fmix64(m->n_uploads)) | 2
+                             : ino;
+}
+
 void meta_to_stat(const struct meta *m, uint64_t path_ino, bool has_name, struct stat *out)
 {
     bool sparse = S_ISREG(m->mode) && m->hole_len <= m->size;
 
     *out = (struct stat){
-        .st_ino = m->ino != 0 ? m->ino : path_ino,
+        .st_ino = meta_st_ino(m, path_ino),
         .st_mode = m->mode,
         .st_nlink = has_name ? MAX(m->n_links, 1) : 0,
         .st_uid = m->uid,

@@ -17,6 +17,7 @@
  * every mount. The number is stored in the record's rdev, which otherwise only devices need: they
  * keep their 32-bit device number in the low half, and st_ino in the high half. Keys that nodes up
  * to 0.3.0 stored, and directories not made by mkdir, have none, and show a hash of their path.
+ * After an upload (generation.h), stat shows a hash of the number and the count of uploads.
  */
 
 #define LOCK_ID_ATTR "kvfs.lock" /* hidden; identifies the locks of a file without a number */
@@ -32,6 +33,7 @@ struct attr_defaults {
 struct meta {
     uint32_t mode, uid, gid; /* mode includes the type */
     uint32_t n_links;        /* 0 counts as 1 */
+    uint16_t n_uploads;      /* by which st_ino is shown; normally that of the generation */
     uint64_t rdev, size;
     uint64_t hole_len; /* at least this many bytes of size take no space */
     uint64_t ino;      /* st_ino, kept through renames; 0: it has that of its path */
@@ -83,6 +85,7 @@ struct meta meta_new(uint32_t mode, uint64_t rdev, uint32_t uid, uint32_t gid, i
 /* Writes all attributes but the size into a record. */
 void meta_to_record(const struct meta *m, struct record *r);
 /* path_ino: attr_st_ino() of its key, shown if it has no number of its own. */
+uint64_t meta_st_ino(const struct meta *m, uint64_t path_ino);
 void meta_to_stat(const struct meta *m, uint64_t path_ino, bool has_name, struct stat *out);
 /* Applies the change. A new owner or group takes away the privileges of a program. */
 void meta_apply(struct meta *m, const struct attr_change *ch);

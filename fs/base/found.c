@@ -152,6 +152,7 @@ struct found found_decode(struct cursor *c)
     m->ino = cursor_u64(c);
     m->value_id = cursor_u64(c);
     m->generation = cursor_u64(c);
+    m->n_uploads = S_ISREG(m->mode) ? generation_n_uploads(m->generation) : 0;
     m->mtime_ns = (int64_t)cursor_u64(c);
     m->ctime_ns = (int64_t)cursor_u64(c);
     m->atime_ns = (int64_t)cursor_u64(c);

@@ -62,24 +62,6 @@ bool proxy_keeps_name_locked(const struct inode *principal)
            (principal->kernel.has_preimage || (proxy != NULL && proxy->refs > 0));
 }
 
-struct inode *inode_add_proxy(struct inode_table *t, struct inode *principal,
-                              const struct inode *used)
-{
-    struct inode *proxy;
-
-    table_lock(t);
-    proxy = add_locked(t, principal);
-    if (proxy != NULL) { /* the kernel has checked the open against these */
-        proxy->kernel.mode = used->kernel.mode;
-        proxy->kernel.uid = used->kernel.uid;
-        proxy->kernel.gid = used->kernel.gid;
-        proxy->refs++;
-        table_save_locked(t, proxy);
-    }
-    table_unlock(t);
-    return proxy;
-}
-
 void proxy_restore_locked(struct inode *principal, struct inode *proxy)
 {
     if (principal == NULL || proxy == NULL || principal->principal != NULL)

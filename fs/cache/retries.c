@@ -79,10 +79,9 @@ static void renew_refusals_locked(struct kernel_name *n)
 }
 
 void kernel_note_lookup(struct inode_table *t, const struct caller *who, uint64_t id,
-                        struct span withheld, uint64_t open_call)
+                        struct span withheld)
 {
-    struct thread_lookup lookup = {
-        .thread = who->pid, .id = id, .at_us = clock_now_us(), .open_call = open_call};
+    struct thread_lookup lookup = {.thread = who->pid, .id = id, .at_us = clock_now_us()};
     struct inode *in;
 
     table_lock(t);
@@ -94,21 +93,6 @@ void kernel_note_lookup(struct inode_table *t, const struct caller *who, uint64_
         kernel_has_withheld_locked(in))
         lookup.ended_grant = in->name.n_grants;
     t->lookups[slot_of(who->pid)] = lookup;
-    table_unlock(t);
-}
-
-void kernel_note_open(struct inode_table *t, const struct caller *who, int result)
-{
-    struct thread_refusals *refusals = &t->refusals[slot_of(who->pid)];
-    struct thread_lookup *lookup = &t->lookups[slot_of(who->pid)];
-
-    table_lock(t);
-    if (lookup->thread == who->pid) {
-        lookup->open_call = 0;
-        lookup->is_spent = true;
-    }
-    if (refusals->thread == who->pid && result != -ESTALE)
-        refusals->opened_us = clock_now_us();
     table_unlock(t);
 }
 
@@ -188,34 +172,6 @@ bool kernel_has_refused(struct inode_table *t, struct inode *in, const struct ca
               (may_be_retrying_locked(t, who) && has_ended_grant_locked(t, in, who));
     table_unlock(t);
     return has;
-}
-
-bool kernel_has_looked_up(struct inode_table *t, const struct caller *who, struct inode *in,
-                          uint64_t open_call)
-{
-    struct thread_lookup lookup;
-    uint64_t at_us;
-
-    table_lock(t);
-    lookup = lookup_locked(t, who->pid);
-    at_us = min_u64(lookup.at_us, in->name.withheld_us);
-    table_unlock(t);
-    return who->begun_us < at_us + WALK_US &&
-           (who->pid == 0 || (lookup.id == in->id && lookup.open_call == open_call));
-}
-
-bool kernel_would_repeat_open(struct inode_table *t, const struct caller *who,
-                              const struct inode *in)
-{
-    struct thread_refusals refusals;
-    struct thread_lookup lookup;
-
-    table_lock(t);
-    refusals = refusals_locked(t, who->pid);
-    lookup = lookup_locked(t, who->pid);
-    table_unlock(t);
-    return who->pid > 0 && who->call == CALL_OPEN && lookup.id == in->id && !lookup.is_spent &&
-           (refusals.last_us == 0 || refusals.last_us < refusals.opened_us);
 }
 
 /* Returns a time after which the thread's present walk has begun; 0: none is known. */

@@ -21,12 +21,9 @@ void kernel_refuse_key(struct inode_table *t, struct span key, pid_t thread); /*
 /*
  * Call for a LOOKUP that has found the file with this id. withheld: the key that it has just read,
  * if the name was its ordinary one and the reply forbids caching that; otherwise empty.
- * open_call: from inspect_open_call(), or 0.
  */
 void kernel_note_lookup(struct inode_table *t, const struct caller *who, uint64_t id,
-                        struct span withheld, uint64_t open_call);
-/* Call when an OPEN ends. */
-void kernel_note_open(struct inode_table *t, const struct caller *who, int result);
+                        struct span withheld);
 /* Call for any LOOKUP in `dir` that has found the inode with this id. */
 void kernel_note_descent(struct inode_table *t, const struct caller *who, const struct inode *dir,
                          uint64_t id);
@@ -40,15 +37,6 @@ bool kernel_note_revalidation(struct inode_table *t, struct inode *dir, const st
 bool kernel_may_be_retrying(struct inode_table *t, const struct caller *who);
 /* True if the thread was refused, and no walk that it has begun since can have used the name. */
 bool kernel_has_refused(struct inode_table *t, struct inode *in, const struct caller *who);
-/* True if the thread has just looked the inode up, in a system call with this open_call. */
-bool kernel_has_looked_up(struct inode_table *t, const struct caller *who, struct inode *in,
-                          uint64_t open_call);
-/*
- * True if an OPEN may follow the thread's last lookup, which found this inode, and is a first try:
- * the thread was not refused since its last open. No time limit applies to either.
- */
-bool kernel_would_repeat_open(struct inode_table *t, const struct caller *who,
-                              const struct inode *in);
 /*
  * True if the thread may have used an outdated name that has ended since, or the old name of a
  * moved directory above the inode, and then stalled in the kernel. It is false after one refusal.

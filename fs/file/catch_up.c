@@ -101,14 +101,12 @@ int file_catch_up(struct caller *who, struct file *f, enum lock_role role)
     return err;
 }
 
-int file_end_preimage(struct caller *who, struct file *f, struct inode *in, enum lock_role role)
+void file_end_preimage(struct caller *who, const struct handle *h)
 {
     struct meta view;
-    int err;
 
-    if (!file_has_preimage(f, in))
-        return 0;
-    err = preimage_end_for_lock(who, f, in, role);
-    (void)file_sync_kernel(f->fs, who, f, SYNC_SIZE, &view);
-    return err;
+    if (!file_has_preimage(h->file, handle_inode(h)))
+        return;
+    preimage_end_for_lock(h->file, handle_inode(h));
+    (void)file_sync_kernel(h->file->fs, who, h->file, SYNC_SIZE, &view);
 }

@@ -17,7 +17,7 @@ struct writeback;
 enum overwrite_mode {
     OVERWRITE_ATOMIC,   /* it is published by its first flush */
     OVERWRITE_IN_PLACE, /* it is written back like other changes */
-    OVERWRITE_FOLLOW,   /* the same, and open readers follow those of other clients */
+    OVERWRITE_FOLLOW,   /* the same, and open readers follow uploads too */
 };
 
 struct writeback_opts {

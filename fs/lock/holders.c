@@ -40,19 +40,6 @@ pid_t locks_process_of(struct locks *ls, pid_t thread)
     return process;
 }
 
-bool locks_descends_from(struct locks *ls, pid_t thread, pid_t ancestor)
-{
-    struct buf ancestry = {0};
-    bool does;
-
-    pthread_mutex_lock(&ls->mutex);
-    ancestry_of(&ls->ancestries, thread, &ancestry);
-    does = ancestry_has(buf_span(&ancestry), ancestry_process_of(&ls->ancestries, ancestor));
-    pthread_mutex_unlock(&ls->mutex);
-    buf_fini(&ancestry);
-    return does;
-}
-
 /* --- changes --- */
 
 static struct holder *find_locked(struct locks *ls, uint64_t file, const struct lock *owner)

@@ -66,7 +66,6 @@ enum unstored {
 
 /* holders.c */
 pid_t locks_process_of(struct locks *ls, pid_t thread);
-bool locks_descends_from(struct locks *ls, pid_t thread, pid_t ancestor);
 /* Records a granted request. -ENOLCK: the owner's earlier locks are lost. -ENOMEM. */
 int holders_add(struct locks *ls, struct handle *h, const struct lock_request *rq);
 int holders_remove(struct locks *ls, uint64_t file, const struct lock *range); /* or -ENOMEM */

@@ -99,54 +99,10 @@ static int discard_revoked(struct lock_call *call)
     return err;
 }
 
-/* Ends the pre-images of what the caller or an ancestor has open for reading. */
-static int end_preimages(struct lock_call *call)
-{
-    struct fs *fs = call->locks->fs;
-    struct buf readers = {0};
-    struct reader_of_preimage {
-        struct file *file;
-        struct inode *inode;
-    } r;
-    int err;
-
-    pthread_mutex_lock(&fs->open_lock);
-    for (struct list *l = fs->open_files.next; l != &fs->open_files; l = l->next) {
-        const struct handle *h = container_of(l, struct handle, link);
-
-        if ((handle_inode(h) == handle_inode(call->handle) ||
-             (fs->n_pins_taken > 0 && h->mode.read && !h->mode.exec &&
-              locks_descends_from(call->locks, call->who.pid, h->opener))) &&
-            buf_reserve(&readers, sizeof(r)) != NULL) {
-            r.file = inode_file(fs->inodes, file_inode(h->file));
-            r.inode = inode_ref(fs->inodes, handle_inode(h));
-            buf_add(&readers, &r, sizeof(r));
-        }
-    }
-    pthread_mutex_unlock(&fs->open_lock);
-    err = readers.err;
-    for (size_t at = 0; at < readers.len; at += sizeof(r)) {
-        memcpy(&r, readers.data + at, sizeof(r));
-        if (err == 0)
-            err = file_end_preimage(&call->who, r.file, r.inode,
-                                    r.inode == handle_inode(call->handle) ? LOCKED_FILE
-                                                                          : COMPANION_FILE);
-        inode_put(fs->inodes, r.inode);
-        file_put(fs, r.file);
-    }
-    buf_fini(&readers);
-    return err == -EACCES ? 0 : err;
-}
-
-/*
- * A refresh holds for as long as this stays the same: no other mount has had the lock, the same
- * process takes it, and no file of that process can have got a pre-image. Never 0.
- */
+/* A refresh holds until another mount has had the lock. Never 0. */
 static uint64_t stamp_of(const struct lock_call *call)
 {
-    uint64_t parts[] = {call->request.epoch, call->request.lock.pid, call->locks->fs->n_pins_taken};
-
-    return hash_xxh3(span_of(parts, sizeof(parts))) | 1;
+    return hash_fmix64(call->request.epoch) | 1;
 }
 
 static int refresh_companions(struct lock_call *call)
@@ -175,7 +131,7 @@ int refresh_for_lock(struct lock_call *call)
     if (err == 0)
         err = refresh_companions(call);
     if (err == 0)
-        err = end_preimages(call);
+        file_end_preimage(&call->who, h);
     if (err == 0)
         h->lock_stamp = stamp;
     return err;

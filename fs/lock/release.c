@@ -57,7 +57,7 @@ static int collect_mapped(struct locks *ls, struct caller *who, const struct hol
 
         /* This drops the pages too, which is worth avoiding. */
         if (file_may_be_mapped(f) &&
-            inspect_has_mapped(held->process, fs->device, file_status(f).st_ino, MAPPING_SHARED))
+            inspect_has_mapped(held->process, fs->device, file_status(f).st_ino))
             result = file_sync_kernel(fs, who, f, SYNC_MAPPINGS, &view);
         if (result != SYNC_NOT_NEEDED)
             file_guard_dirty(f, held->term, held->process);

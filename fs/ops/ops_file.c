@@ -121,12 +121,6 @@ void on_open(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
         undo_open(m, fi);
 }
 
-/* Only direct reads have an owner. A reopened file must not fill the pages of another version. */
-static int check_read(struct mount *m, const struct handle *h, uint64_t owner)
-{
-    return h->reopened_id != 0 && owner == 0 ? -ESTALE : locks_check(m->locks, h);
-}
-
 /*
  * If another client has shortened a file, the kernel may learn that only from a short read. It
  * believes the first one that returns, even from far beyond the end, and shows zeros up to there.
@@ -164,12 +158,12 @@ void on_read(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off, struct fuse
     request_begin(req, CALL_READ, &who);
     if (control_has(ino))
         err = opened_read_control(o, &who, (uint64_t)off, size, &v);
-    else if ((err = check_read(m, opened_handle(o), fi->lock_owner)) == 0)
+    else if ((err = locks_check(m->locks, opened_handle(o))) == 0)
         err = fs_read(m->fs, &who, opened_handle(o), (uint64_t)off, size, &v);
     if (err == 0 && (snapfs_has(ino) || !control_has(ino)))
         metrics_read(m->metrics, v.len);
     if (request_succeeds(req, &who, err)) {
-        if (fi->lock_owner == 0 && !control_has(ino))
+        if (fi->lock_owner == 0 && !control_has(ino)) /* only direct reads have an owner */
             reply_pages(req, ino, (uint64_t)off, size, value_span(v));
         else
             fuse_reply_buf(req, (const char *)v.data, v.len);

@@ -503,8 +503,8 @@ static const struct cli_option writing[] = {
      .help = "When other clients see a file that is [truncated and rewritten]"
              "(../guide/mount.md#overwriting-a-file). `atomic`: all at once, at the first fsync or "
              "close. `inplace`: while it is being written. `follow`: like `inplace`, and [files "
-             "that are open here](../guide/mount.md#open-files) show other clients' overwrites, as "
-             "on a local disk."},
+             "that are open here](../guide/mount.md#open-files) also follow uploads over HTTP "
+             "and S3."},
     {.name = "writebehind", .set = set_switch, BOOL(asks.writebehind),
      .help = "Return from changes at once, and [flush them in order](../guide/writebehind.md) in "
              "the background. Use it only if this mount is the only writer of its directory tree.",

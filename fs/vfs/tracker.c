@@ -3,9 +3,8 @@
 
 #include <stdlib.h>
 
-#include "fs/file/bound.h"
+#include "fs/file/file.h"
 #include "fs/vfs/place.h"
-#include "fs/vfs/reopen.h"
 
 #define FILE_PAUSE_US 200000u /* bounds the reads of a file that others keep changing */
 
@@ -37,6 +36,26 @@ static void enqueue(void *arg, uint64_t id, enum inode_kind kind)
     pthread_mutex_unlock(&t->lock);
 }
 
+void tracker_revoke_replaced_name(struct fs *fs, struct file *f)
+{
+    struct inode *in = file_inode(f);
+    bool is_blind = false, is_alias = kernel_keeps_alias(fs->inodes, in);
+
+    if (!(is_alias || kernel_trusts_name(fs->inodes, in->id)) || !file_has_preimage(f, in))
+        return;
+    pthread_mutex_lock(&fs->open_lock);
+    for (struct list *l = fs->open_files.next; l != &fs->open_files; l = l->next) {
+        const struct handle *h = container_of(l, struct handle, link);
+
+        is_blind |= handle_inode(h) == in && h->opener == 0;
+    }
+    pthread_mutex_unlock(&fs->open_lock);
+    if (is_blind && is_alias) /* as its next lookup would; that revokes the outdated name */
+        inode_part(fs->inodes, in);
+    else if (is_blind)
+        kernel_expire_name(fs->inodes, in);
+}
+
 static void track(struct fs *fs, struct caller *who, struct inode *in)
 {
     struct file *f = inode_file(fs->inodes, in);
@@ -49,7 +68,7 @@ static void track(struct fs *fs, struct caller *who, struct inode *in)
     if (kernel_keeps_alias(fs->inodes, in)) /* after a failure, the next call by path checks it */
         (void)bound_check_outdated(fs, who, in);
     if (f != NULL)
-        reopen_revoke_name(fs, f);
+        tracker_revoke_replaced_name(fs, f);
     file_put(fs, f);
 }
 

@@ -17,4 +17,10 @@ void tracker_stop(struct tracker *t);
 bool tracker_pause(struct tracker *t);
 void tracker_resume(struct tracker *t);
 
+/*
+ * One of its steps. A stat from another pid namespace cannot be refused, since it may be an fstat.
+ * So the name of a pre-image's inode must go, even if the kernel cannot expire names gently.
+ */
+void tracker_revoke_replaced_name(struct fs *fs, struct file *f);
+
 #endif

@@ -176,7 +176,7 @@ def handle_follows(x, handle):
     if handle.kind == "socket":
         for key in keys:
             reading("connect", [key], connect, x.rig.place(handle.mount, key))
-    elif keys and handle.readable and not handle.overwritten:
+    elif keys and handle.readable and not handle.replaced:
         data = reading("read of a descriptor", keys, tree.read_all, handle.fd)
         require(Invariant.LAG, "data of a descriptor", keys, data, tree.read_all(handle.twin))
 

@@ -33,7 +33,7 @@ class Handle:
     writable: bool = False
     was_locked: bool = False
     locks: set = dataclasses.field(default_factory=set)
-    overwritten: bool = False  # so it may stay with the version that it has
+    replaced: bool = False  # by an upload, so it may stay with the version that it has
     may_lag: bool = False  # behind an overwrite that no lock has ordered, until a lock refreshes the caches
     revoked: bool = False  # it is on T, and a name of its file has left the team's prefix
 
@@ -265,8 +265,16 @@ class Run(contextlib.ExitStack):
         self.will_access(key)
         for handle in self.handles:
             handle.may_lag |= handle.number == self.number_at(key)
+
+    def will_upload(self, key):
+        """To readers and to stat, that is a rename, unless the file has hard links."""
+        self.will_overwrite(key)
+        if len(self.oracle.names(number := self.number_at(key))) != 1:
+            return
+        self.seen.numbers.pop(number, None)
+        for handle in self.handles:
             if not handle.writable and "overwrite=follow" not in self.rig.mounts[handle.mount].options:
-                handle.overwritten |= handle.number == self.number_at(key)
+                handle.replaced |= handle.number == number
 
     def write_through(self, handle, user, data, offset):
         """A write to a deleted file stays on its mount."""

@@ -49,7 +49,7 @@ def set_expiry(x, key, answer):
 
 @step(3, token=TOKEN, key=OBJECT, data=DATA, ttl=TTL)
 def http_put(x, token, key, data, ttl):
-    x.will_overwrite(key)
+    x.will_upload(key)
     answer = request(x, token, "PUT", key, with_ttl(ttl), data)
     require(Invariant.RESULT, "an expiry", key, "expires" in answer.json(), bool(ttl))
     x.oracle.write(key, data)
@@ -73,7 +73,7 @@ def http_append(x, token, key, data):
 @step(token=TOKEN, source=FILE, key=OBJECT, ttl=TTL)
 def http_copy(x, token, source, key, ttl):
     x.will_access(source)
-    x.will_overwrite(key)
+    x.will_upload(key)
     answer = request(x, token, "POST", key, with_ttl(ttl, f"copy_from={quote(source)}"), b"")
     x.oracle.write(key, x.oracle.entries[source].data)
     set_expiry(x, key, answer)
@@ -140,7 +140,7 @@ def delete_prefix(x, token, directory, limit):
 
 @step(0.25, key=FILE)
 def expire(x, key):
-    x.will_overwrite(key)
+    x.will_upload(key)
     request(x, "admin", "PUT", key, "ttl=1", b"")
     names = x.oracle.names(x.number_at(key))
     checks.eventually(x, lambda: require(Invariant.DATA, "what stays", names, checks.listed(x).keys() & names, set()))
@@ -193,7 +193,7 @@ def store_object(x, key, data, etag, note=None):
 
 @step(3, key=OBJECT, data=DATA)
 def s3_put(x, key, data):
-    x.will_overwrite(key)
+    x.will_upload(key)
     succeed(x, x.rig.s3.put(key, data, checks.upload_headers(data)))
     store_object(x, key, data, md5_etag(data))
 
@@ -210,7 +210,7 @@ def s3_put_on_special(x, key, data):
 @step(source=FILE, key=OBJECT)
 def s3_copy(x, source, key):
     x.will_access(source)
-    x.will_overwrite(key)
+    x.will_upload(key)
     succeed(x, x.rig.s3.copy(source, key))
     entry = x.oracle.entries[source]
     store_object(x, key, entry.data, s3_etag_of(entry), entry.xattrs.get(NOTE))
@@ -247,7 +247,7 @@ def end_upload(x, upload, how):
     if how == "abort":
         succeed(x, x.rig.s3.call("DELETE", key, uploadId=upload.id))
         return
-    x.will_overwrite(key)
+    x.will_upload(key)
     succeed(x, x.rig.s3.complete(key, upload.id, {1: md5_etag(upload.data)}))
     store_object(x, key, upload.data, f'"{hashlib.md5(hashlib.md5(upload.data).digest()).hexdigest()}-1"')
 

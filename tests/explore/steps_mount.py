@@ -285,9 +285,9 @@ def lock(x, handle, kind, how):
     refreshed = [handle] if handle.was_locked else [other for other in x.handles if other.mount == handle.mount]
     for other in refreshed:
         if other.readable and not other.revoked and other.number not in x.unstored and not x.is_gone(other):
-            other.overwritten &= handle.was_locked
+            other.replaced &= handle.was_locked or other is not handle
             other.may_lag &= handle.was_locked
-            if not other.overwritten and not other.may_lag:
+            if not other.replaced and not other.may_lag:
                 x.expect("contents under a lock", x.oracle.names(other.number), x.call_on(other, "root", tree.read_all))
     handle.was_locked = True
 
@@ -327,7 +327,7 @@ def reopen(x, handle):
 
     x.store(handle.number)
     contents = x.call_on(handle, "root", through_proc)
-    if handle.mount not in x.diverged[handle.number]:
+    if handle.mount not in x.diverged[handle.number] and not handle.replaced:
         x.expect("contents by O_PATH", x.oracle.names(handle.number), contents)
 
 

@@ -32,7 +32,7 @@ def crash_worker(x):
         for kind in handle.locks:
             result, _ = attempt("root", set_lock, handle.fd, kind, "shared")
             require(Invariant.RESULT, "whether a lost lock can be converted", (), result == "ok", False)
-        if handle.locks or handle.overwritten or x.is_gone(handle):
+        if handle.locks or handle.replaced or x.is_gone(handle):
             abandon(x, handle)
         elif handle.readable:
             with contextlib.suppress(OSError):  # later steps judge that; this makes the mount hold its version

@@ -8,7 +8,6 @@ import time
 
 import pytest
 
-import platforms
 from kvtest import soon
 
 OLD = b"old " * 5000
@@ -40,20 +39,6 @@ def test_stat_shows_the_overwrite_below_a_write_beside_an_old_reader(cluster, ma
         writer.write(b"N")
         soon(lambda: path.stat().st_size, len(new), 15)
         soon(lambda: (os.fstat(writer.fileno()).st_size, os.pread(writer.fileno(), 3, 0)), (len(new), b"New"))
-
-
-@pytest.mark.skipif(platforms.BLIND, reason="only /proc shows the position of a reader")
-def test_polls_before_the_end_do_not_make_a_reader_continue_in_the_new_version(cluster, mount):
-    path = mount.path / "f"
-    path.write_bytes(b"old old")
-    with open(path, "rb", buffering=0) as reader:
-        assert reader.read(4) == b"old "
-        cluster.http("PUT", "/kv/f", b"new new new")
-        assert path.read_bytes() == b"new new new"
-        for _ in range(4):
-            time.sleep(0.06)  # quicker calls count as one poll
-            assert os.fstat(reader.fileno()).st_size == 7
-        assert reader.read(3) + reader.read(4) == b"old"
 
 
 def read_without_fstat(path):
@@ -105,6 +90,11 @@ def test_one_page_beyond_the_new_end_does_not_overtake_the_last_page(cluster, ma
 
 
 @pytest.fixture
+def there(make_mount):
+    return make_mount().path / "f"
+
+
+@pytest.fixture
 def bound(mount, tmp_path):
     target = tmp_path / "bound"
     target.touch()
@@ -115,61 +105,30 @@ def bound(mount, tmp_path):
 
 
 @pytest.mark.root
-def test_a_bind_mount_opens_the_new_version_beside_a_reader_of_the_old(cluster, bound, tmp_path, new):
+def test_a_bind_mount_shows_the_overwrite_beside_a_reader(there, bound, tmp_path, new):
     with open(bound, "rb", buffering=0) as reader:
         assert reader.read(4) == b"old "
-        cluster.http("PUT", "/kv/f", new)
+        there.write_bytes(new)
         with open(bound, "rb", buffering=0) as later:
             assert os.fstat(later.fileno()).st_size == len(new)
             assert later.read() == new
             assert later.seek(0, os.SEEK_END) == len(new)
+            with mmap.mmap(later.fileno(), 0, prot=mmap.PROT_READ) as mapping:
+                assert mapping[:] == new
         subprocess.run(["cp", bound, tmp_path / "copy"], check=True)
         assert (tmp_path / "copy").read_bytes() == new
-        assert reader.read() == OLD[4:]
-    assert bound.read_bytes() == new
+        assert shutil.copyfile(bound, tmp_path / "sent").read_bytes() == new
+        assert reader.read() == new[4:]
 
 
 @pytest.mark.root
-@pytest.mark.skipif(platforms.BLIND, reason="only /proc tells the lookup of a stat from that of an open")
-def test_a_stat_by_name_does_not_let_a_bind_mount_open_the_old_version(cluster, mount, bound):
-    os.link(mount.path / "f", mount.path / "link")  # so that each walk looks the name up
-    time.sleep(1)  # until the name from before the link has ended
-    with open(bound, "rb", buffering=0) as reader:
-        assert reader.read(4) == b"old "
-        (mount.path / "f").stat()
-        cluster.http("PUT", "/kv/f", b"new")
-        assert bound.read_bytes() == b"new"
-
-
-@pytest.mark.root
-def test_a_bind_mount_of_a_deleted_file_does_not_open_an_overwritten_version(cluster, mount, bound):
+def test_a_bind_mount_of_a_deleted_file_lets_no_writer_end_the_version_of_a_reader(cluster, mount, bound):
     with open(bound, "rb", buffering=0) as reader:
         assert reader.read(4) == b"old "
         cluster.http("PUT", "/kv/f", b"new")
         assert (mount.path / "f").read_bytes() == b"new"
         (mount.path / "f").unlink()
         with pytest.raises(OSError) as refusal:
-            bound.read_bytes()
+            open(bound, "r+b")
         assert refusal.value.errno == errno.ESTALE
         assert reader.read() == OLD[4:]
-
-
-@pytest.mark.root
-def test_sendfile_through_a_bind_mount_gives_the_new_version_or_an_error(cluster, bound, tmp_path, new):
-    def is_right(source):
-        with open(tmp_path / "sent", "wb") as out:
-            try:
-                os.sendfile(out.fileno(), source.fileno(), 0, 1 << 20)
-            except OSError as e:
-                return e.errno == errno.ESTALE
-        return (tmp_path / "sent").read_bytes() == new
-
-    with open(bound, "rb", buffering=0) as reader:
-        assert reader.read(4) == b"old "
-        cluster.http("PUT", "/kv/f", new)
-        with open(bound, "rb", buffering=0) as later:
-            assert is_right(later)
-            assert shutil.copyfile(bound, tmp_path / "copy").read_bytes() == new
-            assert reader.read(4) == b"old "
-            soon(lambda: is_right(later), True)
-        assert reader.read() == OLD[8:]

@@ -1,7 +1,6 @@
-"""Readers keep an overwritten version, and the other descriptors of their mount still see each other's changes."""
+"""Readers keep the version from before an upload, and other descriptors of their mount see each other's changes."""
 import errno
 import os
-import time
 
 import pytest
 
@@ -139,19 +138,6 @@ def test_each_reader_keeps_its_own_version(cluster, make_mount, stack, options):
         eq(os.pread(reader.fileno(), 1 << 20, 0), data)
     os.fsync(writer)
     eq(cluster.http("GET", "/kv/f").body, versions[-1])
-
-
-@pytest.mark.parametrize("position", [os.SEEK_SET, os.SEEK_END], ids=["at the start", "at the end"])
-def test_polls_of_the_new_version_do_not_move_an_old_reader(cluster, path, stack, position):
-    old = opened(stack, path, "rb")
-    old.seek(0, position)
-    cluster.http("PUT", "/kv/f", b"new")
-    new = opened(stack, path, "rb")
-    for _ in range(5):
-        time.sleep(0.06)  # quicker calls count as one poll
-        assert os.fstat(new.fileno()).st_size == path.stat().st_size == 3
-    os.posix_fadvise(old.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
-    assert contents(old) == b"the old contents"
 
 
 def test_after_a_crash_an_old_reader_never_gets_the_new_contents(cluster, make_mount, stack):

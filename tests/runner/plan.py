@@ -55,7 +55,7 @@ SHORT_SCRIPTS = (
                       kvctl listen openapi quorum reinstate shared_hosts snapshots tls tokens usage"""),
     *mount_tests("""acl basic expiring_files failed_writes files hard_links hard_names http_dates listxattr locks meta
                  mount_options open_flags pid_namespace restored_attributes scopes snapshot_trees
-                 stale_config overwritten tutorial preimages readers writebehind writebehind_cuts"""),
+                 stale_config overwritten tutorial preimages readers uploads writebehind writebehind_cuts"""),
     *tests_of("s3", "client_quirks doors multipart objects signatures special_files"),
 )
 SHORT = *SHORT_SCRIPTS, *tests_of("compat", "expansion format1_fixtures")

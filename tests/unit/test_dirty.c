@@ -171,7 +171,7 @@ static void writes_of_two_mounts_to_different_bytes_merge(void **state)
     assert_true(holds(w, "AB"));
 }
 
-static void a_reader_keeps_its_generation_until_it_revalidates(void **state)
+static void a_reader_follows_an_overwrite(void **state)
 {
     struct world *w = *state;
     struct handle *old, *new;
@@ -181,10 +181,8 @@ static void a_reader_keeps_its_generation_until_it_revalidates(void **state)
     old = mounted_open(&w->b, "f", O_RDONLY, &old_id);
     mounted_put(&w->a, "f", "BBBBBB");
     new = mounted_open(&w->b, "f", O_RDONLY, &new_id);
-    assert_int_not_equal(old_id, new_id);
+    assert_int_equal(old_id, new_id);
     assert_true(reads(&w->b, new, 0, 9, span_str("BBBBBB")));
-    assert_true(reads(&w->b, old, 0, 9, span_str("AAAA")));
-    assert_int_equal(file_catch_up(&w->b.root, old->file, handle_inode(old), LOCKED_FILE), 0);
     assert_true(reads(&w->b, old, 0, 9, span_str("BBBBBB")));
 }
 
@@ -197,10 +195,9 @@ static void full_disks_do_not_keep_a_lock_from_the_reader_of_a_new_file(void **s
     mounted_put(&w->b, "g", "theirs");
     mounted_write(&w->a, joined, 0, "T");
     testbed_fail(w->bed, (struct fault){.err = -ENOSPC});
-    assert_int_equal(file_catch_up(&w->a.root, alone->file, handle_inode(alone), COMPANION_FILE),
-                     0);
-    assert_int_equal(file_catch_up(&w->a.root, joined->file, handle_inode(joined), COMPANION_FILE),
-                     0);
+    assert_true(file_doubt(alone->file) && file_doubt(joined->file));
+    assert_int_equal(file_catch_up(&w->a.root, alone->file, COMPANION_FILE), 0);
+    assert_int_equal(file_catch_up(&w->a.root, joined->file, COMPANION_FILE), 0);
     assert_true(reads(&w->a, joined, 0, 9, span_str("Theirs")));
 }
 
@@ -1116,7 +1113,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         ON_ONE_NODE(random_changes_and_failed_commits_match_a_byte_array),
         TEST(writes_of_two_mounts_to_different_bytes_merge),
-        TEST(a_reader_keeps_its_generation_until_it_revalidates),
+        TEST(a_reader_follows_an_overwrite),
         TEST(full_disks_do_not_keep_a_lock_from_the_reader_of_a_new_file),
         TEST(write_back_stores_all_but_an_overwrite),
         TEST(write_back_pauses_after_a_slow_commit),

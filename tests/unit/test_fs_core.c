@@ -811,16 +811,7 @@ static void the_size_of_an_open_file_follows_what_only_grows(void **state)
     world_free(w);
 }
 
-/* Three polls get nothing, and the fourth gets the new size. */
-static void assert_waits_for(struct world *w, uint64_t id, struct handle *h, off_t old, off_t new)
-{
-    for (int i = 0; i < 4; i++) {
-        testbed_pass_time(w->bed, 1000000);
-        assert_int_equal(size_of(w, id, h), i < 3 ? old : new);
-    }
-}
-
-static void a_reader_moves_to_an_overwrite_only_after_the_end_of_its_version(void **state)
+static void a_reader_stays_with_its_version_after_an_upload_at_no_cost(void **state)
 {
     struct world *w = world_new();
     struct handle *h;
@@ -833,35 +824,12 @@ static void a_reader_moves_to_an_overwrite_only_after_the_end_of_its_version(voi
     assert_int_equal(fs_open(w->fs, &w->who, id, O_RDONLY, &h), 0);
     put_elsewhere(w, "f", "other than that", false);
     before = testbed_n_calls(w->bed);
-    for (int i = 0; i < 5; i++) { /* each further pass gets the same version */
+    for (int i = 0; i < 5; i++) {
         assert_int_equal(size_of(w, id, h), 3);
-        assert_reads(w, h, "one");
         testbed_pass_time(w->bed, 60000);
     }
+    assert_reads(w, h, "one");
     assert_int_equal(testbed_n_calls(w->bed) - before, 1);
-    assert_waits_for(w, id, h, 3, 15);
-    assert_reads(w, h, "other than that");
-    assert_int_equal(fs_release(w->fs, &w->who, h), 0);
-    world_free(w);
-}
-
-static void a_read_past_an_earlier_end_does_not_make_a_reader_move_on(void **state)
-{
-    struct world *w = world_new();
-    struct handle *h;
-    uint64_t id;
-
-    (void)state;
-    testbed_put(w->bed, "f", "one");
-    assert_int_equal(find(w, "f", &id), 0);
-    assert_int_equal(fs_open(w->fs, &w->who, id, O_RDONLY, &h), 0);
-    put_elsewhere(w, "f", "one two", true);
-    assert_int_equal(size_of(w, id, NULL), 7); /* a stat overtakes the reader's request */
-    assert_int_equal(size_of(w, id, h), 7);
-    assert_reads(w, h, "one two");
-    put_elsewhere(w, "f", "other than that", false);
-    assert_int_equal(size_of(w, id, h), 7); /* the kernel gets the last byte, which is a read */
-    assert_waits_for(w, id, h, 7, 15);
     assert_int_equal(fs_release(w->fs, &w->who, h), 0);
     world_free(w);
 }
@@ -1085,8 +1053,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(the_size_of_an_open_file_follows_what_only_grows),
-        cmocka_unit_test(a_reader_moves_to_an_overwrite_only_after_the_end_of_its_version),
-        cmocka_unit_test(a_read_past_an_earlier_end_does_not_make_a_reader_move_on),
+        cmocka_unit_test(a_reader_stays_with_its_version_after_an_upload_at_no_cost),
         cmocka_unit_test(pages_that_could_not_be_written_back_are_not_kept),
         cmocka_unit_test(an_open_after_a_listing_asks_the_cluster),
         cmocka_unit_test(what_changed_here_since_it_was_listed_is_looked_up_anew),

@@ -11,7 +11,7 @@
 
 #include "fs/file/internal.h"
 #include "fs/lock/internal.h"
-#include "fs/vfs/reopen.h"
+#include "fs/vfs/tracker.h"
 
 #define ROOT 1u
 #define SWEEP_MAX 100u
@@ -191,7 +191,9 @@ static void an_unlink_is_refused_only_once_although_its_second_try_is_slow(void 
     mounted_close(b, h);
 }
 
-/* An older kernel of mount a still caches f when b has linked it and overwritten it. */
+#define OPEN_FOR_EXEC 0x20 /* the kernel's __FMODE_EXEC */
+
+/* An older kernel of mount a runs f, and still caches it when b has linked it and overwritten it. */
 static struct handle *read_overwritten_alias(struct world *w, uint64_t *id)
 {
     struct mounted *a = &w->a;
@@ -203,7 +205,7 @@ static struct handle *read_overwritten_alias(struct world *w, uint64_t *id)
     cache_on_live(fs_inodes(a->fs), true);
     *id = look(a, "f").id;
     assert_int_equal(link_to(&w->b, look(&w->b, "f").id, "g"), 0);
-    assert_int_equal(fs_open(a->fs, &a->root, *id, O_RDONLY, &reader), 0);
+    assert_int_equal(fs_open(a->fs, &a->root, *id, O_RDONLY | OPEN_FOR_EXEC, &reader), 0);
     mounted_put(&w->b, "g", "longer");
     cache_invalidate_all(fs_inodes(a->fs));
     assert_int_equal(fs_getattr(a->fs, &a->root, *id, reader, &st), 0);
@@ -212,7 +214,7 @@ static struct handle *read_overwritten_alias(struct world *w, uint64_t *id)
     return reader;
 }
 
-static void a_cached_alias_does_not_lead_to_the_version_that_a_reader_keeps(void **state)
+static void a_cached_alias_does_not_lead_to_the_version_that_a_program_keeps(void **state)
 {
     struct world *w = *state;
     uint64_t id;
@@ -223,7 +225,7 @@ static void a_cached_alias_does_not_lead_to_the_version_that_a_reader_keeps(void
     mounted_close(&w->a, reader);
 }
 
-static void a_container_revokes_the_alias_of_a_version_that_a_reader_keeps(void **state)
+static void a_container_revokes_the_alias_of_a_version_that_a_program_keeps(void **state)
 {
     struct world *w = *state;
     uint64_t id;
@@ -231,7 +233,7 @@ static void a_container_revokes_the_alias_of_a_version_that_a_reader_keeps(void 
 
     w->a.root.pid = 0;
     reader = read_overwritten_alias(w, &id);
-    reopen_revoke_name(w->a.fs, reader->file);
+    tracker_revoke_replaced_name(w->a.fs, reader->file);
     assert_false(kernel_keeps_alias(fs_inodes(w->a.fs), file_inode(reader->file)));
     mounted_close(&w->a, reader);
 }
@@ -621,8 +623,8 @@ int main(void)
         TEST(an_exchanged_file_stays_readable_after_its_own_mount_has_replaced_it),
         TEST(an_exchanged_file_is_held_and_stays_readable_when_its_mount_deletes_it),
         TEST(stat_adds_unflushed_appends_to_the_newest_size),
-        TEST(a_cached_alias_does_not_lead_to_the_version_that_a_reader_keeps),
-        TEST(a_container_revokes_the_alias_of_a_version_that_a_reader_keeps),
+        TEST(a_cached_alias_does_not_lead_to_the_version_that_a_program_keeps),
+        TEST(a_container_revokes_the_alias_of_a_version_that_a_program_keeps),
         TEST(a_rename_over_one_name_leaves_the_file_to_the_other),
         TEST(write_back_stores_the_ctime_shown_after_an_unlink),
         TEST(write_back_stores_the_ctime_shown_after_a_rename_over_a_link),

@@ -291,7 +291,7 @@ static void calls_on_other_files_do_not_admit_an_unknown_thread(void **state)
     inode_set_state(t, old, INODE_DISPLACED);
     while (kernel_may_have_name(t, NULL, old))
         nanosleep(&(struct timespec){.tv_nsec = 10000000}, NULL);
-    kernel_note_lookup(t, &unknown, other->id, (struct span){0}, 0);
+    kernel_note_lookup(t, &unknown, other->id, (struct span){0});
     kernel_refuse(t, other, &unknown);
     assert_true(may_have_stalled(t, 0, old));
     kernel_refuse(t, old, &unknown);
@@ -311,7 +311,7 @@ static void a_slow_second_try_of_an_unknown_thread_is_admitted(void **state)
     kernel_refuse(t, in, &unknown);
     while (!may_have_stalled(t, 0, in))
         nanosleep(&(struct timespec){.tv_nsec = 10000000}, NULL);
-    kernel_note_lookup(t, &unknown, in->id, (struct span){0}, 0);
+    kernel_note_lookup(t, &unknown, in->id, (struct span){0});
     assert_false(may_have_stalled(t, 0, in));
 }
 
@@ -339,9 +339,9 @@ static void a_second_try_ends_a_stray_name_only_by_looking_up_that_name(void **s
     kernel_refuse(t, in, &who);
     assert_int_equal(inode_relocate(t, in, span_str("old"), span_str("new")), 0);
     kernel_withhold_name(t, in);
-    kernel_note_lookup(t, &who, in->id, span_str("new"), 0);
+    kernel_note_lookup(t, &who, in->id, span_str("new"));
     assert_false(kernel_has_refused(t, in, &who));
-    kernel_note_lookup(t, &who, in->id, span_str("old"), 0);
+    kernel_note_lookup(t, &who, in->id, span_str("old"));
     assert_true(kernel_has_refused(t, in, &who));
 }
 

@@ -8,7 +8,7 @@
 #include <cmocka.h>
 
 #include "fs/core/core.h"
-#include "fs/vfs/reopen.h"
+#include "fs/vfs/tracker.h"
 #include "tests/lib/testbed/mounts.h"
 
 static uint64_t dir, file; /* the inodes of d and d/old on mount a */
@@ -272,7 +272,7 @@ static void invalidation_for_a_lock_drops_listings(void **state)
     assert_int_equal(n_listed(&w->a), 3);
 }
 
-static void an_overwrite_under_an_unknown_reader_revokes_the_name(void **state)
+static void an_upload_under_an_unknown_reader_revokes_the_name(void **state)
 {
     struct world *w = *state;
     struct mounted *m = &w->a;
@@ -281,7 +281,7 @@ static void an_overwrite_under_an_unknown_reader_revokes_the_name(void **state)
     struct handle *reader;
 
     assert_int_equal(fs_open(m->fs, &m->root, id, O_RDONLY, &reader), 0);
-    reopen_revoke_name(m->fs, reader->file);
+    tracker_revoke_replaced_name(m->fs, reader->file);
     assert_true(kernel_trusts_name(m->fs->inodes, id));
     testbed_put(w->bed, "d/f", "longer");
     assert_int_equal(bound_read(m->fs, &m->root, file_inode(reader->file), REACH_HANDLE,
@@ -289,12 +289,12 @@ static void an_overwrite_under_an_unknown_reader_revokes_the_name(void **state)
                      0);
     read_result_fini(&res);
     assert_true(kernel_trusts_name(m->fs->inodes, id));
-    reopen_revoke_name(m->fs, reader->file);
+    tracker_revoke_replaced_name(m->fs, reader->file);
     assert_false(kernel_trusts_name(m->fs->inodes, id));
     mounted_close(m, reader);
 }
 
-/* Looks d/f up without getting a cached name. Another open and an overwrite make a pre-image. */
+/* Looks d/f up without getting a cached name. Another open and an upload make a pre-image. */
 static uint64_t look_up_before_preimage(struct world *w, struct caller *who, struct handle **first)
 {
     struct mounted *m = &w->a;
@@ -311,7 +311,7 @@ static uint64_t look_up_before_preimage(struct world *w, struct caller *who, str
     return e.id;
 }
 
-static void an_open_that_a_preimage_has_overtaken_is_repeated_and_can_map(void **state)
+static void an_open_that_an_upload_has_overtaken_shares_the_old_version(void **state)
 {
     struct world *w = *state;
     struct mounted *m = &w->a;
@@ -320,31 +320,13 @@ static void an_open_that_a_preimage_has_overtaken_is_repeated_and_can_map(void *
     uint64_t id = look_up_before_preimage(w, &who, &first);
     struct fs_entry e;
 
-    assert_int_equal(fs_open(m->fs, request(&who, CALL_OPEN), id, O_RDONLY, &h), -ESTALE);
+    assert_int_equal(fs_open(m->fs, request(&who, CALL_OPEN), id, O_RDONLY, &h), 0);
+    assert_int_equal(h->page_use, PAGES_KEEP);
+    assert_int_equal(file_shown_meta(h->file, handle_inode(h)).size, strlen("old"));
     assert_int_equal(fs_lookup(m->fs, request(&who, CALL_LOOKUP), dir, "f", &e), 0);
     assert_int_equal(e.st.st_size, strlen("longer"));
-    assert_int_equal(fs_open(m->fs, request(&who, CALL_OPEN), e.id, O_RDONLY, &h), 0);
-    assert_int_equal(h->page_use, PAGES_KEEP);
+    assert_int_not_equal(e.id, id);
     mounted_close(m, h);
-    mounted_close(m, first);
-}
-
-static void a_delayed_second_try_through_a_bind_mount_gets_the_new_version(void **state)
-{
-    struct world *w = *state;
-    struct mounted *m = &w->a;
-    struct caller who = m->root;
-    struct handle *first, *h;
-    uint64_t id = look_up_before_preimage(w, &who, &first);
-
-    assert_int_equal(fs_open(m->fs, request(&who, CALL_OPEN), id, O_RDONLY, &h), -ESTALE);
-    for (int i = 0; i < 2;
-         i++) { /* no lookup precedes a later open there, so it is no second try */
-        stall();
-        assert_int_equal(fs_open(m->fs, request(&who, CALL_OPEN), id, O_RDONLY, &h), 0);
-        assert_int_equal(file_shown_meta(h->file, handle_inode(h)).size, strlen("longer"));
-        mounted_close(m, h);
-    }
     mounted_close(m, first);
 }
 
@@ -364,9 +346,8 @@ int main(void)
         TEST(calls_that_stall_until_an_outdated_name_has_ended_are_refused_once),
         TEST(a_slow_walk_through_an_old_name_is_remembered),
         TEST(a_recent_refusal_grants_no_rights),
-        TEST(an_overwrite_under_an_unknown_reader_revokes_the_name),
-        TEST(an_open_that_a_preimage_has_overtaken_is_repeated_and_can_map),
-        TEST(a_delayed_second_try_through_a_bind_mount_gets_the_new_version),
+        TEST(an_upload_under_an_unknown_reader_revokes_the_name),
+        TEST(an_open_that_an_upload_has_overtaken_shares_the_old_version),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -27,7 +27,7 @@ enum write_fate write_resume_fate_in(const struct write_resume *r, struct span k
 
 bool write_resume_has_made(const struct write_resume *r, uint64_t generation)
 {
-    return generation == trace_generation(&r->trace);
+    return generation == generation_after(generation, trace_generation(&r->trace));
 }
 
 int resume_note_draft(struct write_resume *r, struct span key, const struct record *cur,

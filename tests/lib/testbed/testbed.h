@@ -64,7 +64,7 @@ uint64_t testbed_incarnation_told(struct testbed *t, unsigned node);
 /* False: the key is not live. value may be NULL; it outlasts the next call, but not two. */
 bool testbed_get(struct testbed *t, const char *key, struct span *value);
 unsigned testbed_n_live(struct testbed *t); /* keys, without internal ones */
-/* Overwrites a key without attributes, which stays the same file. Replaces any other file. */
+/* Uploads to a key without attributes, which stays the same file. Replaces any other file. */
 void testbed_put(struct testbed *t, const char *key, const char *value);
 void testbed_update(struct testbed *t, const char *key, const char *value); /* in place */
 void testbed_symlink(struct testbed *t, const char *key, const char *target);

@@ -24,7 +24,10 @@ static int change_edit(void *ctx, const struct record *cur, struct value cur_val
     if (ch->keeps == KEEPS_NOTHING || (ch->keeps == KEEPS_PLAIN_KEY && cur->mode != 0))
         next->rec = (struct record){.mode = ch->mode};
     else if (ch->keeps != KEEPS_GENERATION)
-        next->rec = (struct record){.mode = next->rec.mode, .rdev = next->rec.rdev};
+        next->rec = (struct record){
+            .mode = next->rec.mode,
+            .rdev = next->rec.rdev,
+            .generation = record_is_live(cur) ? generation_count_upload(next->rec.generation) : 0};
     next->replaces = ch->keeps != KEEPS_GENERATION;
     return value_copy(span_str(ch->value), &next->value);
 }

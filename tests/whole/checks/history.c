@@ -272,22 +272,42 @@ static const struct change *find_split(const struct register_model *r, const str
     return NULL;
 }
 
-/*
- * limits.md, In a container: a reader "may switch to the new contents [...] if any program takes a
- * lock". Returns the change that it has begun to read, if another mount has overwritten that since.
- */
-static const struct change *find_abandoned(const struct register_model *r, const struct view *v,
-                                           struct span bytes)
+/* Returns the length of the longest run at the offset that a change which the read may see has. */
+static size_t match_any(const struct register_model *r, const struct view *v, struct span bytes,
+                        size_t at)
 {
-    const struct change *first = identify(r, bytes);
+    static struct buf value;
+    size_t longest = 0;
 
-    if (first == NULL || v->by == NULL || !v->by->seat->kernel.hides_callers ||
-        !kernel_has_locked_since(v->by->kernel, v->begun_us))
-        return NULL;
-    for (const struct change *c = r->newest; c != NULL; c = c->older)
-        if (c != first && c->by != v->by && c->stored_us >= v->horizon_us)
-            return first;
-    return NULL;
+    for (const struct change *c = r->newest; c != NULL; c = c->older) {
+        size_t end = at;
+
+        if (find_successor(r, v, c) != NULL)
+            continue;
+        buf_clear(&value);
+        change_encode(c, &value);
+        while (end < bytes.len && bytes.data[end] == (end < value.len ? value.data[end] : 0))
+            end++;
+        longest = max_u64(longest, end - at);
+    }
+    return longest;
+}
+
+/*
+ * mount.md, Open files: a reader that races with another mount's overwrite "may read a mix", as on
+ * a local disk. Returns that overwrite, unless the mix has outdated bytes.
+ */
+static const struct change *find_racing(const struct register_model *r, const struct view *v,
+                                        struct span bytes)
+{
+    const struct change *c = r->is_overwritten && v->by != NULL ? r->newest : NULL;
+
+    while (c != NULL && (c->by == NULL || c->by == v->by || c->stored_us < v->horizon_us))
+        c = c->older;
+    for (size_t at = 0, n; c != NULL && at < bytes.len; at += n)
+        if ((n = match_any(r, v, bytes, at)) == 0)
+            return NULL;
+    return bytes.len >= CHANGE_LEN_MIN ? c : NULL;
 }
 
 /*
@@ -305,7 +325,7 @@ const struct change *register_check(const struct register_model *r, const struct
     if (part == NULL && !is_whole)
         part = find_split(r, v, bytes);
     if (part == NULL && !is_whole)
-        part = find_abandoned(r, v, bytes);
+        part = find_racing(r, v, bytes);
     if (part != NULL)
         return part;
     REQUIRE(v->copied_us != 0 ? v->guarantee : SAFE_TO_SHARE, is_whole,

@@ -61,6 +61,7 @@ void history_note_setback(struct session *s, struct file_ref file);
 struct register_model {
     struct change *newest;
     unsigned n_changes;
+    bool is_overwritten; /* mounts change it in place, and not by a rename */
 };
 
 struct change *register_begin(struct register_model *r, struct session *by, size_t len);

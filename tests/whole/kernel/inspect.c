@@ -39,22 +39,6 @@ static const struct task *task_of(pid_t thread)
     return NULL;
 }
 
-static int has_descriptor(pid_t thread, uint64_t st_ino, uint64_t offset, bool must_write)
-{
-    const struct task *t = task_of(thread);
-
-    if (t == NULL)
-        return -ESRCH;
-    for (struct list *at = t->files.next; at != &t->files; at = at->next) {
-        const struct open_file *f = container_of(at, struct open_file, link);
-
-        if (f->inode->info.ino == st_ino && f->position >= offset &&
-            (!must_write || kfile_writes(f)))
-            return 1;
-    }
-    return 0;
-}
-
 bool inspect_may_trace(pid_t thread)
 {
     return task_of(thread) != NULL;
@@ -62,19 +46,23 @@ bool inspect_may_trace(pid_t thread)
 
 int inspect_holds_open(pid_t thread, dev_t device, uint64_t st_ino)
 {
+    const struct task *t = task_of(thread);
+
     (void)device;
-    return has_descriptor(thread, st_ino, 0, true);
+    if (t == NULL)
+        return -ESRCH;
+    for (struct list *at = t->files.next; at != &t->files; at = at->next) {
+        const struct open_file *f = container_of(at, struct open_file, link);
+
+        if (f->inode->info.ino == st_ino && kfile_writes(f))
+            return 1;
+    }
+    return 0;
 }
 
-int inspect_has_reached(pid_t thread, dev_t device, uint64_t st_ino, uint64_t offset)
+int inspect_has_mapped(pid_t thread, dev_t device, uint64_t st_ino)
 {
-    (void)device;
-    return has_descriptor(thread, st_ino, offset, false);
-}
-
-int inspect_has_mapped(pid_t thread, dev_t device, uint64_t st_ino, enum mapping_kind kind)
-{
-    (void)device, (void)st_ino, (void)kind;
+    (void)device, (void)st_ino;
     return task_of(thread) != NULL ? 0 : -ESRCH;
 }
 

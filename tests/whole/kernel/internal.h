@@ -78,8 +78,6 @@ struct kernel {
     unsigned n_background;
     struct vt_queue readers, background_waiters;
     uint64_t n_requests;
-    unsigned n_locking; /* calls under way that ask for a lock */
-    uint64_t locked_us; /* when the last has ended */
 
     uint64_t attr_version;
     struct dentry *root;

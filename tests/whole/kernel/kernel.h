@@ -177,7 +177,6 @@ struct lock_range {
 
 int sys_lock(struct open_file *f, enum lock_kind kind, unsigned type, bool waits); /* all of it */
 int sys_lock_range(struct open_file *f, enum lock_kind kind, struct lock_range range, bool waits);
-bool kernel_has_locked_since(const struct kernel *k, uint64_t since_us); /* or asks for a lock */
 /* F_GETLK: replaces *range by a lock that conflicts with it, or sets its type to F_UNLCK. */
 int sys_test_lock(struct open_file *f, enum lock_kind kind, struct lock_range *range);
 

@@ -27,7 +27,6 @@ static struct fuse_lk_in arguments_of(const struct open_file *f, enum lock_kind 
 int sys_lock_range(struct open_file *f, enum lock_kind kind, struct lock_range range, bool waits)
 {
     struct fuse_lk_in args = arguments_of(f, kind, range);
-    struct kernel *k = f->task->kernel;
     int err;
 
     if (kind != BY_FLOCK && range.type != F_UNLCK &&
@@ -40,17 +39,9 @@ int sys_lock_range(struct open_file *f, enum lock_kind kind, struct lock_range r
     /* libfuse passes these to two handlers. */
     tally_add(TOPIC_REQUEST, "SETLK or SETLKW of flock", kind == BY_FLOCK);
     tally_add(TOPIC_REQUEST, "SETLK or SETLKW of fcntl", kind != BY_FLOCK);
-    k->n_locking += range.type != F_UNLCK;
     err = kernel_call(f->task, (struct kernel_request){waits ? FUSE_SETLKW : FUSE_SETLK, f->inode,
                                                        .parts = {BYTES_OF(args)}});
-    k->n_locking -= range.type != F_UNLCK;
-    k->locked_us = range.type != F_UNLCK ? vt_now() : k->locked_us;
     return err;
-}
-
-bool kernel_has_locked_since(const struct kernel *k, uint64_t since_us)
-{
-    return k->n_locking > 0 || k->locked_us >= since_us;
 }
 
 int sys_lock(struct open_file *f, enum lock_kind kind, unsigned type, bool waits)

@@ -1,6 +1,6 @@
 /*
  * inodes.c - one file gets several inodes on a mount: O_PATH descriptors keep those of its earlier
- * names, and a reader that of an overwritten version. Programs then open them all at once, and each
+ * names, and a reader that from before an upload. Programs then open them all at once, and each
  * must see the others' unflushed writes.
  */
 #include "tests/whole/machines/mounts.h"
@@ -28,12 +28,12 @@ struct subject_file {
     struct buf old_bytes;
 };
 
-static void overwrite(struct program *other, struct subject_file *f, uint8_t filler)
+static void upload(struct subject_file *f, uint8_t filler)
 {
     buf_clear(&f->bytes);
     for (uint64_t len = draw_scale(USERS_MAX, 20000); f->bytes.len < len;)
         buf_u8(&f->bytes, filler);
-    require_success(other, create_file(other, f->key.text, O_TRUNC, buf_span(&f->bytes)));
+    put_value(f->key, buf_span(&f->bytes));
 }
 
 static void rename_elsewhere(struct program *other, struct subject_file *f, struct key to)
@@ -92,14 +92,14 @@ static void make_inodes(struct program *other, struct session *s, struct subject
 {
     struct key first = f->key;
 
-    overwrite(other, f, 'o');
+    upload(f, 'o');
     if (chance(400)) {
         struct program *p = program_new(s);
         struct file_info info;
 
         require_success(p, do_open(p, f->key.text, O_RDONLY, &f->old_reader));
         buf_add_span(&f->old_bytes, buf_span(&f->bytes));
-        overwrite(other, f, 'n');
+        upload(f, 'n');
         await_caches();
         /* A writer that reopened the reader's inode would take the reader along. */
         require_success(p, do_stat(p, f->key.text, &info));

@@ -1,7 +1,7 @@
 /*
- * readers.c - another mount overwrites a file under descriptors that stay open. A writer and the
- * holder of a lock get the new contents, a reader keeps the old ones, and one that waits at the end
- * switches (docs/guide/mount.md, Open files).
+ * readers.c - another client changes a file under descriptors that stay open. All follow an
+ * overwrite. An upload is a rename to a reader, but not to a writer or the holder of the file's lock
+ * (docs/guide/mount.md, Open files).
  */
 #include <string.h>
 #include <unistd.h>
@@ -13,8 +13,6 @@
 #define N_FILES 8U
 #define N_ROUNDS 5U
 #define POLL_US (100 * VT_MS)
-#define POLLS_MIN 3U  /* that make a reader one that waits */
-#define POLLS_MAX 40U /* which outlast the pause that its earlier reads have caused */
 
 struct open_subject {
     struct program *other, *here;
@@ -28,6 +26,29 @@ static void overwrite(struct open_subject *f, struct program *p)
     buf_clear(&f->now);
     add_random_bytes(&f->now, draw_scale(16, 50000));
     require_success(p, create_file(p, f->key.text, O_TRUNC, buf_span(&f->now)));
+}
+
+static void upload(struct open_subject *f)
+{
+    buf_clear(&f->now);
+    add_random_bytes(&f->now, draw_scale(16, 50000));
+    put_value(f->key, buf_span(&f->now));
+}
+
+static uint64_t number_of_name(struct open_subject *f, struct program *p)
+{
+    struct file_info info;
+
+    require_success(p, do_stat(p, f->key.text, &info));
+    return info.ino;
+}
+
+static uint64_t number_of(struct descriptor *d)
+{
+    struct file_info info;
+
+    require_success(d->program, VETTED(d->program, d->key, sys_fstat(d->file, &info)));
+    return info.ino;
 }
 
 static bool shows(struct descriptor *d, const struct buf *expected)
@@ -62,42 +83,83 @@ static void require_old(struct open_subject *f)
             f->key.text);
 }
 
-static void read_again_and_again(struct open_subject *f)
+static void follow_overwrites(struct open_subject *f)
 {
+    uint64_t number = number_of(&f->reader);
+
     for (unsigned i = 0; i < N_ROUNDS; i++) {
-        if (i == 0 || chance(300))
+        overwrite(f, f->other);
+        await_caches();
+        REQUIRE(CONSISTENT, shows(&f->reader, &f->now), "the reader of %s misses an overwrite",
+                f->key.text);
+        REQUIRE(CONSISTENT, number_of(&f->reader) == number && number_of_name(f, f->here) == number,
+                "an overwrite changes the inode number of %s", f->key.text);
+    }
+}
+
+/* Neither polls, nor later overwrites, nor a later writer, nor another file's lock move it. */
+static void outlast_uploads(struct open_subject *f)
+{
+    struct program *p = program_new(f->here->session);
+    uint64_t first = number_of(&f->reader), last = first, number;
+    struct descriptor lock, writer;
+
+    for (unsigned i = 0; i < N_ROUNDS; i++) {
+        upload(f);
+        if (chance(300))
             overwrite(f, f->other);
-        vt_sleep(draw_scale(VT_MS, VT_S));
-        for (uint64_t n = draw_between(0, POLLS_MIN - 1); n > 0; n--)
+        for (uint64_t n = draw_between(0, N_ROUNDS); n > 0; n--)
             poll_end(f, &f->reader);
         require_old(f);
+        await_caches();
+        number = number_of_name(f, p);
+        REQUIRE(CONSISTENT,
+                number != first && number != last && number == number_of_name(f, f->other) &&
+                    number_of(&f->reader) == first,
+                "the inode numbers of %s do not show an upload as a rename", f->key.text);
+        last = number;
     }
-    await_caches();
-    for (unsigned i = 0; i < POLLS_MAX; i++)
-        poll_end(f, &f->reader);
-    REQUIRE(CONSISTENT, shows(&f->reader, &f->now), "the reader of %s waits at its end in vain",
+    require_success(p, do_open(p, f->key.text, O_RDWR, &writer));
+    REQUIRE(CONSISTENT, shows(&writer, &f->now), "a new writer of %s misses an upload",
+            f->key.text);
+    require_success(f->here, do_open(f->here, f->lock_key.text, O_RDWR, &lock));
+    require_success(f->here, do_lock(&lock, BY_FLOCK, F_WRLCK, true));
+    require_old(f);
+    require_success(f->here, do_close(&lock));
+    require_success(p, do_close(&writer));
+}
+
+static void lock_after_upload(struct open_subject *f)
+{
+    struct descriptor rival;
+
+    require_success(f->other, do_open(f->other, f->key.text, O_RDONLY, &rival));
+    require_success(f->other, do_lock(&rival, BY_FLOCK, F_WRLCK, true));
+    upload(f);
+    require_success(f->other, do_close_and_release(&rival));
+    require_success(f->here, do_lock(&f->reader, BY_FLOCK, F_WRLCK, true));
+    REQUIRE(CONSISTENT, shows(&f->reader, &f->now), "the holder of the lock of %s misses an upload",
             f->key.text);
 }
 
-/* Neither a reader that waits, nor a writer that comes later, nor another's lock moves it. */
-static void pause_beside_others(struct open_subject *f)
+static void write_after_upload(struct open_subject *f)
 {
-    struct program *p = program_new(f->here->session);
-    struct descriptor waiting, lock, writer;
+    struct program *p = f->here;
+    struct descriptor writer;
+    uint64_t number;
 
-    require_success(p, do_open(p, f->key.text, O_RDONLY, &waiting));
-    overwrite(f, f->other);
-    require_success(p, do_open(p, f->key.text, O_RDWR, &writer));
-    REQUIRE(CONSISTENT, shows(&writer, &f->now), "a new writer of %s misses an overwrite",
+    require_success(p, do_open(p, f->key.text, O_WRONLY | O_APPEND, &writer));
+    number = number_of(&writer);
+    upload(f);
+    if (chance(500))
+        await_caches();
+    require_success(p, VETTED(p, f->key, sys_pwrite(writer.file, 0, span_str("more"))));
+    REQUIRE(CONSISTENT, number_of(&writer) == number, "the inode number of the open %s changes",
             f->key.text);
-    for (unsigned i = 0; i < 2 * POLLS_MIN; i++)
-        poll_end(f, &waiting);
-    require_success(p, do_close_and_release(&waiting));
-    require_success(p, do_open(p, f->lock_key.text, O_RDWR, &lock));
-    require_success(p, do_lock(&lock, BY_FLOCK, F_WRLCK, true));
-    require_old(f);
-    require_success(p, do_close(&lock));
     require_success(p, do_close(&writer));
+    buf_add_span(&f->now, span_str("more"));
+    REQUIRE(DURABLE, has_value(f->key, buf_span(&f->now)), "%s lacks what followed an upload",
+            f->key.text);
 }
 
 static void overwrite_under_lock(struct open_subject *f, struct program *p)
@@ -129,7 +191,7 @@ static void work_under_lock(struct open_subject *f)
             overwrite(f, f->other);
             overwrite_under_lock(f, program_new(p->session));
         }
-        if (flags == O_RDONLY || chance(500))
+        if (chance(600))
             require_success(p, do_lock(&lock, BY_FLOCK, chance(700) ? F_WRLCK : F_RDLCK, true));
         else
             await_caches();
@@ -198,12 +260,14 @@ void overwrite_open_files(struct program *checker)
         overwrite(&f, checker);
         buf_set(&f.old, buf_span(&f.now));
         require_success(f.here, do_open(f.here, f.key.text, O_RDONLY, &f.reader));
-        for (uint64_t n = draw_between(0, 4); n > 0; n--) /* which proves nothing about later */
+        for (uint64_t n = draw_between(0, 4); n > 0; n--)
             chance(500) ? poll_end(&f, &f.reader) : require_old(&f);
-        if (chance(400))
-            read_again_and_again(&f);
-        else if (where == ON_HOST && chance(300)) /* limits.md, In a container */
-            pause_beside_others(&f);
+        if (chance(200))
+            follow_overwrites(&f);
+        else if (chance(300))
+            outlast_uploads(&f);
+        else if (chance(300))
+            chance(500) ? lock_after_upload(&f) : write_after_upload(&f);
         else if (where == ON_HOST && chance(250))
             link_after_replacement(&f);
         else if (chance(200))

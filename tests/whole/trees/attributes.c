@@ -49,6 +49,20 @@ static bool has_directory_mtime(struct tree *t, const struct item *dir, struct o
            (dir->has_unstamped_below && mtime_ns >= date_ns(v->shown_us));
 }
 
+static bool has_shown_number(const struct item *it, uint64_t ino)
+{
+    for (struct cursor c = cursor_of(buf_span(&it->inos)); cursor_left(&c) > 0;)
+        if (cursor_u64(&c) == ino)
+            return true;
+    return false;
+}
+
+/* Which of them shows depends on what is open. pairs/readers.c checks that. */
+static bool may_have_number(const struct item *it, uint64_t ino)
+{
+    return has_shown_number(it, ino) || it->inos.len / sizeof(ino) <= it->n_uploads;
+}
+
 /* Returns a field that no visible version of the item has, or NULL. */
 static const char *find_wrong_field(struct tree *t, const struct item *it, struct observer o,
                                     const struct file_info *st)
@@ -59,7 +73,7 @@ static const char *find_wrong_field(struct tree *t, const struct item *it, struc
 
     if ((st->mode & S_IFMT) != it->type)
         return "type";
-    if (it->ino != 0 && st->ino != it->ino)
+    if (!may_have_number(it, st->ino))
         return "inode number";
     FOR_EACH_VERSION (v, &attrs) {
         has_mode |= is_id(v->attrs.mode, st->mode & 07777);
@@ -86,11 +100,12 @@ static void check_sighting(struct tree *t, struct item *it, struct observer o,
 {
     const struct sighting *last = &it->seen;
 
-    it->ino = st->ino;
+    if (!has_shown_number(it, st->ino))
+        buf_u64(&it->inos, st->ino);
     EXPECT(t, CONSISTENT, st->ino <= INT64_MAX, "shows the inode number %llu, which needs 64 bits",
            (unsigned long long)st->ino);
     for (const struct item *other = t->items; other != NULL; other = other->next)
-        EXPECT(t, CONSISTENT, other == it || other->ino != it->ino,
+        EXPECT(t, CONSISTENT, other == it || !has_shown_number(other, st->ino),
                "shows another file's inode number %llu", (unsigned long long)st->ino);
     if (it->type == S_IFDIR || st->n_links == 0 || !is_current(it->data, o) ||
         !is_current(it->attrs, o))
@@ -130,8 +145,7 @@ static bool may_be_last_known(const struct tree *t, const struct file_info *st)
     bool is_dirty = false;
 
     for (const struct item *it = t->items; it != NULL; it = it->next)
-        is_dirty |=
-            (it->ino == st->ino || it->ino == 0) && has_unflushed_item(t, it, session_of(t));
+        is_dirty |= may_have_number(it, st->ino) && has_unflushed_item(t, it, session_of(t));
     return (S_ISDIR(st->mode) || (S_ISREG(st->mode) && is_dirty)) &&
            may_have_lacked_quorum(session_of(t)->seat, t->begun_us);
 }

@@ -14,7 +14,7 @@
 /* Those who see each other's changes at once. */
 struct party {
     const struct session *session; /* NULL: an HTTP or S3 client */
-    bool is_apart; /* it may miss its mount's changes, like a reader of an overwritten version */
+    bool is_apart; /* it may miss its mount's changes, like a reader after an upload */
 };
 
 struct attributes {
@@ -41,6 +41,7 @@ struct version {
             struct contents bytes;
             int64_t mtime_min_ns, mtime_max_ns;
             bool is_append, is_atomic;
+            bool is_upload; /* which readers take for a rename */
         };
     };
 };

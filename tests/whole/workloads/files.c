@@ -65,8 +65,10 @@ static void overwrite(struct files *f, unsigned i, struct program *p)
 {
     struct change *c = begin_change(f, i, p);
     struct descriptor d;
-    int err = do_open(p, name_of(f, i).text, O_WRONLY | O_TRUNC, &d);
+    int err;
 
+    f->contents[i].is_overwritten = true;
+    err = do_open(p, name_of(f, i).text, O_WRONLY | O_TRUNC, &d);
     if (!succeeded(p, err))
         return;
     if (chance(100))
