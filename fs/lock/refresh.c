@@ -7,7 +7,6 @@
 #include "fs/lock/internal.h"
 
 #include "common/base/hash.h"
-#include "fs/file/parallel.h"
 #include "fs/lock/feed_barrier.h"
 
 /* In lookups. A database that uses only its own few files between locks rarely pays it. */

@@ -5,59 +5,53 @@
 #include "fs/vfs/impl.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "common/base/log.h"
-#include "common/base/text.h"
 #include "fs/core/marker.h"
+
+static bool is_unstored(void *arg, struct file *f)
+{
+    struct file_status status = file_status(f);
+
+    (void)arg;
+    return status.dirty || status.fresh;
+}
+
+static int store_file(void *arg, struct caller *helper, struct file *f)
+{
+    (void)arg;
+    return fs_store_for_rename(helper, f);
+}
 
 /* Stores all open files below prefix, so that the records that move have what is seen here. */
 static int store_tree(struct fs *fs, struct caller *who, struct span prefix)
 {
-    struct file_list all = file_list(fs, &prefix);
-    int err = all.err;
-
-    for (struct file *f; (f = file_next(&all)) != NULL;)
-        err = err < 0 ? err : fs_store_for_rename(who, f);
-    return err;
+    return files_run_parallel(who, file_list(fs, &prefix),
+                              (struct file_job){.selects = is_unstored, .run = store_file});
 }
 
-/* True if the file's forwards lead from its key in the moved directory to another than the new. */
-static bool had_left(struct fs *fs, struct caller *who, struct inode *in,
-                     const struct move_args *move)
+static int compare_ids(const void *a, const void *b)
 {
-    struct found file = inode_attrs(fs->inodes, in);
-    struct read_args args = {.file = found_file_id(&file)};
-    struct read_result res = {0};
-    struct buf key = {0}, expected = {0};
-    bool has_left = false;
-    int err = inode_last_key(fs->inodes, in, &key);
-
-    args.key = buf_span(&key);
-    if (err == 0 && span_has_prefix(args.key, move->from) && core_read(fs, who, &args, &res) == 0) {
-        buf_add_span(&expected, move->to);
-        buf_add_span(&expected, text_from(args.key, move->from.len));
-        has_left = expected.err == 0 && res.moved_to.len > 0 && record_is_live(&res.rec.rec) &&
-                   !span_eq(buf_span(&res.moved_to), buf_span(&expected));
-    }
-    read_result_fini(&res);
-    buf_fini(&expected);
-    buf_fini(&key);
-    return has_left;
+    return memcmp(a, b, sizeof(uint64_t));
 }
 
 /*
- * Another mount may have renamed an open file out of the directory just before. Its inode keeps the
- * old key, because only that has the forward.
+ * Another mount may have renamed an open file just before, and only its old key has the forward. So
+ * an inode gets the new key only if this move has renamed its file. Any other finds its own way.
  */
-static void leave_departed_files(struct fs *fs, struct caller *who, const struct move_args *move)
+static void leave_unmoved_files(struct fs *fs, struct span prefix, struct buf *moved)
 {
-    struct file_list all = file_list(fs, &move->from);
+    struct file_list all = file_list(fs, &prefix);
+    size_t n = moved->len / sizeof(uint64_t);
 
+    if (n > 0)
+        qsort(moved->data, n, sizeof(uint64_t), compare_ids);
     for (struct file *f; (f = file_next(&all)) != NULL;) {
         struct inode *in = file_inode(f);
 
-        if (!fs->policy.is_sole_writer && in->state == INODE_LINKED && file_status(f).in_use &&
-            had_left(fs, who, in, move)) {
+        if (in->state == INODE_LINKED && file_status(f).in_use &&
+            (n == 0 || bsearch(&in->id, moved->data, n, sizeof(uint64_t), compare_ids) == NULL)) {
             inode_set_state(fs->inodes, in, INODE_DISPLACED);
             inode_track(fs->inodes, in);
         }
@@ -105,7 +99,7 @@ static int add_entry(void *ctx, const struct entry *e)
 
 /* Nothing stops a move once it is committed, so a directory that enters a quota is listed first. */
 static int move_if_room(struct fs *fs, struct caller *who, struct move_args *args,
-                        struct inode *const parents[2])
+                        struct inode *const parents[2], struct buf *moved)
 {
     struct measurement m = {fs, who, {.key = args->to, .from = args->from}};
     int err = 0;
@@ -116,7 +110,7 @@ static int move_if_room(struct fs *fs, struct caller *who, struct move_args *arg
         err = space_reserve(fs->space, who, &m.change);
     if (err < 0)
         return err;
-    err = core_move(fs, who, args, parents);
+    err = core_move(fs, who, args, parents, moved);
     if (err < 0)
         space_release(fs->space, &m.change);
     return err;
@@ -126,15 +120,17 @@ static int move_alone(struct fs *fs, struct caller *who, struct inode *dir, stru
                       struct inode *const parents[2])
 {
     int err = fs_has_pending(fs, args->to) ? -ENOTEMPTY : store_tree(fs, who, args->from);
+    struct buf moved = {0};
 
     if (err == 0)
         err = dir_keep(fs, who, dir);
     if (err == 0)
-        err = move_if_room(fs, who, args, parents);
-    if (err == 0) {
-        leave_departed_files(fs, who, args);
+        err = move_if_room(fs, who, args, parents, &moved);
+    if (err == 0 && !fs->policy.is_sole_writer)
+        leave_unmoved_files(fs, args->from, &moved);
+    buf_fini(&moved);
+    if (err == 0)
         return move_inodes(fs, dir, args);
-    }
     if (who->call == CALL_RENAME && who->answer_early == NULL) {
         log_event(EVENT_MOVE_UNFINISHED, "from=%s error=%s",
                   log_quote(args->from.data, args->from.len), strerrorname_np(-err));

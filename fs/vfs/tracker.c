@@ -3,6 +3,8 @@
 
 #include <stdlib.h>
 
+#include "common/base/text.h"
+#include "fs/base/parallel.h"
 #include "fs/file/file.h"
 #include "fs/vfs/place.h"
 
@@ -72,11 +74,27 @@ static void track(struct fs *fs, struct caller *who, struct inode *in)
     file_put(fs, f);
 }
 
-static void track_locked(struct lane *lane, uint64_t id)
+struct round {
+    struct fs *fs;
+    struct span ids;
+};
+
+static int track_nth(void *arg, struct caller *who, size_t index)
+{
+    const struct round *r = arg;
+    struct cursor c = cursor_of(text_from(r->ids, index * sizeof(uint64_t)));
+    struct inode *in = inode_get(r->fs->inodes, cursor_u64(&c));
+
+    if (in != NULL)
+        track(r->fs, who, in);
+    inode_put(r->fs->inodes, in);
+    return 0;
+}
+
+static void track_locked(struct lane *lane, struct span ids)
 {
     struct tracker *t = lane->tracker;
     struct caller who;
-    struct inode *in;
 
     while (t->state == TRACKER_PAUSED)
         pthread_cond_wait(&t->changed, &t->lock);
@@ -85,10 +103,7 @@ static void track_locked(struct lane *lane, uint64_t id)
     caller_begin(t->callers, CALL_NONE, 0, 0, 0, &who);
     lane->who = &who;
     pthread_mutex_unlock(&t->lock);
-    in = inode_get(t->fs->inodes, id);
-    if (in != NULL)
-        track(t->fs, &who, in);
-    inode_put(t->fs->inodes, in);
+    (void)parallel_run(&who, ids.len / sizeof(uint64_t), track_nth, &(struct round){t->fs, ids});
     pthread_mutex_lock(&t->lock);
     lane->who = NULL;
     caller_end(&who);
@@ -103,12 +118,14 @@ static void *run(void *arg)
     while (t->state != TRACKER_STOPS) {
         struct timespec until = clock_after_us(FILE_PAUSE_US);
         struct buf ids = lane->ids;
+        /* Directories go one by one, since the move of one takes those below it along. */
+        size_t step = lane == &t->lanes[INODE_FILE] ? ids.len : sizeof(uint64_t);
 
         lane->ids = (struct buf){0};
         if (ids.len == 0)
             pthread_cond_wait(&t->changed, &t->lock);
-        for (struct cursor c = cursor_of(buf_span(&ids)); cursor_left(&c) >= sizeof(uint64_t);)
-            track_locked(lane, cursor_u64(&c));
+        for (size_t at = 0; at < ids.len; at += step)
+            track_locked(lane, span_of(ids.data + at, step));
         while (ids.len > 0 && lane == &t->lanes[INODE_FILE] && t->state != TRACKER_STOPS &&
                pthread_cond_clockwait(&t->changed, &t->lock, CLOCK_MONOTONIC, &until) == 0)
             continue;

@@ -533,6 +533,51 @@ static void a_mover_that_wakes_up_late_succeeds_and_disturbs_nothing(void **stat
     sweep_pauses(true, "a/ a/f b/ b/f b/x/ b/x/s/ b/x/s/f b/x/s/t/ b/x/s/t/f c/ c/f");
 }
 
+/* True if the mover was paused at one request, and killed so many later. */
+static bool pause_then_kill(const struct record *leaves, unsigned n_first, unsigned n_more)
+{
+    struct sim_client *cl = plant_tree(1, SIM_FORMAT_3, true);
+    struct stopper s = {.n_left = n_first, .pause_us = 5000000, .leaves = leaves};
+    struct outcome o = {0};
+    struct tree t;
+
+    put(cl, "b/x/", 50);
+    assert_true(stop_mover(cl->sim, &s, &o));
+    assert_int_equal(await_move(cl, "a/", AWAIT_OR_COMPLETE), 0);
+    s.n_left = n_more;
+    s.pause_us = 0;
+    while (s.n_left > 0 && !o.done)
+        sim_step(cl->sim);
+    sim_run(cl->sim, 6000000);
+    assert_int_equal(await_move(cl, "a/", AWAIT_OR_COMPLETE), 0);
+    assert_int_equal(await_move(cl, "b/x/", AWAIT_OR_COMPLETE), 0);
+    list_tree(cl, &t);
+    if (strcmp(keys_of(cl), leaves != NULL ? "a/ " MOVED_KEYS : MOVED_KEYS) != 0) {
+        assert_string_equal(keys_of(cl), "a/ a/f a/s/ a/s/f a/s/t/ a/s/t/f b/ b/f b/x/ c/ c/f");
+        assert_int_equal(t.numbers[8], 50); /* of b/x/ */
+    }
+    while (!o.done)
+        sim_step(cl->sim);
+    sim_free(cl->sim);
+    return s.n_left == 0;
+}
+
+/* The mover may reserve the target after another client has withdrawn its claim. */
+static void a_late_mover_that_is_killed_leaves_its_empty_target(void **state)
+{
+    const struct record empty = {.version = {.counter = 1}, .rdev = 50};
+    unsigned n_killed = 0;
+
+    (void)state;
+    for (unsigned n_first = 1; n_first <= 24; n_first++) {
+        for (unsigned n_more = 1; n_more <= 30; n_more += 2) {
+            n_killed += pause_then_kill(NULL, n_first, n_more);
+            n_killed += pause_then_kill(&empty, n_first, n_more);
+        }
+    }
+    assert_true(n_killed > 300);
+}
+
 /* Another client withdraws the claim, after which the mover may still reserve the empty target. */
 static void an_exchange_that_wakes_up_late_succeeds(void **state)
 {
@@ -903,6 +948,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(after_a_kill_at_any_step_an_exchange_has_lost_neither_directory),
         cmocka_unit_test(a_mover_that_wakes_up_late_succeeds_and_disturbs_nothing),
         cmocka_unit_test(an_exchange_that_wakes_up_late_succeeds),
+        cmocka_unit_test(a_late_mover_that_is_killed_leaves_its_empty_target),
         cmocka_unit_test(of_two_renames_by_copy_the_loser_takes_its_copy_back),
         cmocka_unit_test(crossing_and_nested_moves_leave_a_tree),
         cmocka_unit_test(the_tree_is_whole_after_faults),

@@ -491,7 +491,8 @@ static void the_trace_of_a_completed_move_is_no_conflict(void **state)
     struct buf attrs = {0};
 
     assert_int_equal(
-        marker_set_origin((struct span){0}, (struct move_origin){5, span_str("t/old/")}, &attrs),
+        marker_set_origin((struct span){0},
+                          (struct move_origin){.number = 5, .from = span_str("t/old/")}, &attrs),
         0);
     change(r, "t/new/")->after.attrs = buf_span(&attrs);
     store_and_begin(r);

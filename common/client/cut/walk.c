@@ -207,8 +207,11 @@ static int resolve_marker(const struct cut *cut, struct cut_row *row)
     struct buf attrs = {0};
     int err;
 
-    if (source != NULL && is_only_reserved(row, origin.from, source))
-        return record_replace(&row->rec, &(struct record){0});
+    if (source != NULL && is_only_reserved(row, origin.from, source)) {
+        rec = marker_decode(buf_span(&row->key), origin.replaced);
+        rec.version = row->rec.rec.version;
+        return record_replace(&row->rec, record_is_live(&rec) ? &rec : &(struct record){0});
+    }
     err = marker_set_claim(rec.attrs, (struct move_claim){0}, &attrs);
     if (source != NULL &&
         (source->rdev != origin.number || (m != NULL && span_eq(m->from, origin.from))))

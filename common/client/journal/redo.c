@@ -33,7 +33,7 @@ static uint64_t marker_state(struct span key, const struct record *r)
     enum attr_kind kind;
 
     for (size_t pos = 0; attr_next(r->attrs, &pos, &kind, &name, &value) == 1;)
-        if (!span_eq(name, span_str(ORIGIN_ATTR)))
+        if (!span_eq(name, span_str(ORIGIN_ATTR)) && !span_eq(name, span_str(SUCCESSOR_ATTR)))
             state = digest((uint64_t[]){state, hash_xxh3(name), hash_xxh3(value)}, 3);
     return digest((uint64_t[]){state, marker_is_moving(key, r)}, 2);
 }

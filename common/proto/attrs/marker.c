@@ -53,7 +53,7 @@ struct move_claim marker_claim(struct span key, const struct record *marker)
 
 struct move_origin marker_origin(const struct record *marker)
 {
-    struct move_origin origin;
+    struct move_origin origin = {0};
     struct cursor c;
 
     if (!find(marker, ORIGIN_ATTR, &c))
@@ -62,7 +62,25 @@ struct move_origin marker_origin(const struct record *marker)
     origin.from = cursor_bytes(&c, cursor_left(&c));
     if (c.err != 0 || origin.number == 0 || marker->rdev != 0 || !is_directory(origin.from))
         return (struct move_origin){0};
+    (void)xattr_find(marker->attrs, SUCCESSOR_ATTR, &origin.replaced);
     return origin;
+}
+
+struct record marker_decode(struct span key, struct span encoded)
+{
+    struct record r;
+
+    if (record_decode(encoded, key, &r) < 0)
+        return (struct record){.flags = RECORD_TOMBSTONE};
+    return (struct record){.mode = r.mode,
+                           .uid = r.uid,
+                           .gid = r.gid,
+                           .rdev = r.rdev,
+                           .mtime_ns = r.mtime_ns,
+                           .ctime_ns = r.ctime_ns,
+                           .atime_ns = r.atime_ns,
+                           .attrs = r.attrs,
+                           .expires_ns = r.expires_ns};
 }
 
 bool marker_is_moving(struct span key, const struct record *rec)
@@ -71,7 +89,8 @@ bool marker_is_moving(struct span key, const struct record *rec)
 }
 
 /* Takes value, which is empty for none. */
-static int set_only(struct span attrs, const char *name, struct buf *value, struct buf *out)
+static int set_only(struct span attrs, const char *name, struct buf *value, struct span successor,
+                    struct buf *out)
 {
     int err = value->err;
 
@@ -82,25 +101,22 @@ static int set_only(struct span attrs, const char *name, struct buf *value, stru
     if (err == 0)
         err = value->len > 0 ? xattr_set(out, name, buf_span(value)) : out->err;
     buf_fini(value);
-    return err;
+    if (err < 0 || successor.len == 0)
+        return err;
+    return successor.len <= ATTR_VALUE_LEN_MAX ? xattr_set(out, SUCCESSOR_ATTR, successor)
+                                               : -ENOSPC;
 }
 
 int marker_set_claim(struct span attrs, struct move_claim claim, struct buf *out)
 {
     struct buf value = {0};
-    int err;
 
     if (claim.id != 0) {
         buf_u64(&value, claim.id);
         buf_u8(&value, claim.committed);
         buf_add_span(&value, claim.to);
     }
-    err = set_only(attrs, CLAIM_ATTR, &value, out);
-    if (err < 0 || claim.successor.len == 0)
-        return err;
-    return claim.successor.len <= ATTR_VALUE_LEN_MAX
-               ? xattr_set(out, SUCCESSOR_ATTR, claim.successor)
-               : -ENOSPC;
+    return set_only(attrs, CLAIM_ATTR, &value, claim.successor, out);
 }
 
 int marker_set_origin(struct span attrs, struct move_origin origin, struct buf *out)
@@ -111,7 +127,7 @@ int marker_set_origin(struct span attrs, struct move_origin origin, struct buf *
         buf_u64(&value, origin.number);
         buf_add_span(&value, origin.from);
     }
-    return set_only(attrs, ORIGIN_ATTR, &value, out);
+    return set_only(attrs, ORIGIN_ATTR, &value, origin.replaced, out);
 }
 
 bool marker_is_inheritable(const struct record *marker)

@@ -26,6 +26,7 @@ struct move_claim {
 struct move_origin {
     uint64_t number; /* 0: there is no origin, or its move has ended */
     struct span from;
+    struct span replaced; /* encoded: the marker that a withdrawal puts back; empty: none */
 };
 
 static inline bool key_is_marker(struct span key)
@@ -53,6 +54,8 @@ struct record marker_soft_deleted(const struct record *marker, struct span attrs
 
 struct move_claim marker_claim(struct span key, const struct record *marker);
 struct move_origin marker_origin(const struct record *marker);
+/* Returns the draft of the directory that a claim's successor or an origin has, or a tombstone. */
+struct record marker_decode(struct span key, struct span encoded);
 /* True if the record is a marker with a claim or an origin. */
 bool marker_is_moving(struct span key, const struct record *rec);
 

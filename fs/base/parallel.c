@@ -1,5 +1,5 @@
-/* parallel.c - threads that exist for one job, and take its files from a shared list. */
-#include "fs/file/parallel.h"
+/* parallel.c - threads that exist for one job, and take its pieces in turn. */
+#include "fs/base/parallel.h"
 
 #include <sys/param.h>
 
@@ -7,9 +7,9 @@
 
 struct crew {
     struct caller *who;
-    struct file_job job;
-    struct file **files;
-    size_t n_files;
+    piece_fn *fn;
+    void *arg;
+    size_t n;
     atomic_size_t n_begun;
     atomic_int err; /* whoever sets it also sets who->why */
 };
@@ -18,12 +18,12 @@ static void *work(void *arg)
 {
     struct crew *c = arg;
 
-    for (size_t i; c->err == 0 && (i = c->n_begun++) < c->n_files;) {
+    for (size_t i; c->err == 0 && (i = c->n_begun++) < c->n;) {
         struct caller helper;
         int none = 0, err;
 
         caller_begin_helper(c->who, &helper);
-        err = c->job.run(c->job.arg, &helper, c->files[i]);
+        err = c->fn(c->arg, &helper, i);
         if (err < 0 && atomic_compare_exchange_strong(&c->err, &none, err))
             c->who->why = helper.why;
         caller_end(&helper);
@@ -31,28 +31,18 @@ static void *work(void *arg)
     return NULL;
 }
 
-int files_run_parallel(struct caller *who, struct file_list files, struct file_job job)
+int parallel_run(struct caller *who, size_t n, piece_fn *fn, void *arg)
 {
-    struct crew c = {.who = who, .job = job, .files = files.files, .err = files.err};
+    struct crew c = {.who = who, .fn = fn, .arg = arg, .n = n};
     pthread_t threads[THREADS_MAX];
     size_t n_threads = 0;
 
-    for (size_t i = 0; i < files.n; i++) {
-        struct file *f = c.files[i];
-
-        if (job.selects(job.arg, f)) {
-            c.files[i] = c.files[c.n_files];
-            c.files[c.n_files++] = f;
-        }
-    }
     /* With fewer threads, the job only takes longer. */
-    while (n_threads + 1 < MIN(c.n_files, THREADS_MAX + 1) &&
+    while (n_threads + 1 < MIN(n, THREADS_MAX + 1) && c.n_begun < n &&
            pthread_create(&threads[n_threads], NULL, work, &c) == 0)
         n_threads++;
     (void)work(&c);
     while (n_threads > 0)
         pthread_join(threads[--n_threads], NULL);
-    while (file_next(&files) != NULL)
-        continue;
     return c.err;
 }
