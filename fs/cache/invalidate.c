@@ -224,6 +224,24 @@ void cache_invalidate(struct inode_table *t, struct span key)
     cache_wrote(t, key, BALLOT_NONE);
 }
 
+void cache_invalidate_duplicates(struct inode_table *t, const struct inode *in)
+{
+    struct buf keys = {0};
+
+    table_lock(t);
+    for (struct inode *other = NULL;
+         (other = table_next_numbered_locked(t, other, in->number, INODE_FILE)) != NULL;) {
+        if (other != in && inode_is_named(other))
+            buf_bytes16(&keys, key_of(other));
+    }
+    table_unlock(t);
+    if (keys.err < 0)
+        cache_invalidate_all(t);
+    for (struct cursor c = cursor_of(buf_span(&keys)); keys.err == 0 && cursor_left(&c) > 0;)
+        cache_invalidate(t, cursor_bytes16(&c));
+    buf_fini(&keys);
+}
+
 void cache_proposed(struct inode_table *t, struct ballot version)
 {
     table_lock(t);

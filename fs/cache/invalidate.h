@@ -22,6 +22,7 @@
 #include "common/client/listing/feed.h"
 #include "fs/base/found.h"
 
+struct inode;
 struct inode_table;
 
 /* The callbacks of the feed (feed_opts), whose arg is the inode table. */
@@ -41,6 +42,11 @@ void cache_wrote(struct inode_table *t, struct span key, struct ballot version);
 void cache_proposed(struct inode_table *t, struct ballot version);
 /* Invalidates what a change of the key would; for a marker, also the directory's listing. */
 void cache_invalidate(struct inode_table *t, struct span key);
+/*
+ * Call after this mount has written a file. An inode under a former name may be of the same file,
+ * which can get that name back before the feed has reported either rename.
+ */
+void cache_invalidate_duplicates(struct inode_table *t, const struct inode *in);
 /* Invalidates all attributes and listings in the mount, but nothing in the kernel. */
 void cache_invalidate_all(struct inode_table *t);
 

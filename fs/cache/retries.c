@@ -160,6 +160,16 @@ static bool has_ended_grant_locked(const struct inode_table *t, const struct ino
            lookup.ended_grant == in->name.n_grants;
 }
 
+/*
+ * True if no reply that has granted the name can have overtaken the thread's lookup. That needs no
+ * recent refusal, which a second try lacks if its lookups have waited for the cluster.
+ */
+static bool follows_grant_locked(const struct inode_table *t, const struct inode *in,
+                                 const struct caller *who)
+{
+    return lookup_locked(t, who->pid).at_us > in->name.granted_us + WALK_US;
+}
+
 bool kernel_has_refused(struct inode_table *t, struct inode *in, const struct caller *who)
 {
     bool has;
@@ -169,7 +179,8 @@ bool kernel_has_refused(struct inode_table *t, struct inode *in, const struct ca
         has = in->name.refused == who->pid || kernel_has_withheld_locked(in);
     else
         has = was_refused_since_expiry(&in->name, who) ||
-              (may_be_retrying_locked(t, who) && has_ended_grant_locked(t, in, who));
+              ((may_be_retrying_locked(t, who) || follows_grant_locked(t, in, who)) &&
+               has_ended_grant_locked(t, in, who));
     table_unlock(t);
     return has;
 }

@@ -35,7 +35,7 @@ bool kernel_note_revalidation(struct inode_table *t, struct inode *dir, const st
 
 /* True if the thread was refused a moment ago. This is a heuristic, and must not admit a call. */
 bool kernel_may_be_retrying(struct inode_table *t, const struct caller *who);
-/* True if the thread was refused, and no walk that it has begun since can have used the name. */
+/* True if no walk that the thread has begun since its refusal or lookup can have used the name. */
 bool kernel_has_refused(struct inode_table *t, struct inode *in, const struct caller *who);
 /*
  * True if the thread may have used an outdated name that has ended since, or the old name of a

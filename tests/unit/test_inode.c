@@ -345,6 +345,24 @@ static void a_second_try_ends_a_stray_name_only_by_looking_up_that_name(void **s
     assert_true(kernel_has_refused(t, in, &who));
 }
 
+static void a_second_try_counts_even_if_its_lookups_were_slow(void **state)
+{
+    struct inode_table *t = *state;
+    struct inode *in = inode_get(t, look_up(t, "old", &a_file));
+    struct caller who = {.call = CALL_OPEN, .pid = 1};
+
+    kernel_lend_name(t, in);
+    kernel_refuse(t, in, &who);
+    nanosleep(&(struct timespec){.tv_nsec = (WALK_US + 1000) * 1000L}, NULL);
+    kernel_withhold_name(t, in);
+    kernel_note_lookup(t, &who, in->id, span_str("old"));
+    who.begun_us = in->name.withheld_us;
+    assert_int_equal(inode_relocate(t, in, span_str("old"), span_str("new")), 0);
+    assert_true(kernel_has_refused(t, in, &who));
+    kernel_lend_name(t, in);
+    assert_false(kernel_has_refused(t, in, &who));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -354,6 +372,8 @@ int main(void)
                                         unfixture),
         cmocka_unit_test_setup_teardown(a_second_try_ends_a_stray_name_only_by_looking_up_that_name,
                                         fixture, unfixture),
+        cmocka_unit_test_setup_teardown(a_second_try_counts_even_if_its_lookups_were_slow, fixture,
+                                        unfixture),
         cmocka_unit_test_setup_teardown(the_root_is_never_forgotten, fixture, unfixture),
         cmocka_unit_test_setup_teardown(a_dropped_inode_is_gone_and_its_key_free, fixture,
                                         unfixture),
