@@ -179,7 +179,7 @@ static int sync_mount(const char *path)
         return fail_sync(path, err);
     (void)mountpoint_list_withheld(path, &withheld);
     if (withheld.n > 0)
-        fprintf(stderr, "kvfs: %s: warning: overwrites that await fsync or close (%llu): %s\n",
+        fprintf(stderr, "kvfs: %s: warning: unfinished overwrites were not flushed (%llu): %s\n",
                 path, (unsigned long long)withheld.n, withheld.names);
     return 0;
 }

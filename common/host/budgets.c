@@ -24,7 +24,7 @@ static const struct {
     [MEMORY_LATE_BLOCKS]  = { 32 * MIB,  8 * MIB},
     [MEMORY_SPOOL]        = {512 * MIB, 32 * MIB}, /* the parts of 256 MiB, and their join */
     [MEMORY_DIRTY]        = {128 * MIB, 16 * MIB},
-    [MEMORY_DIRTY_STUCK]  = {128 * MIB, 64 * MIB}, /* at least the queue of closed files */
+    [MEMORY_DIRTY_STUCK]  = {128 * MIB, 64 * MIB},
     [MEMORY_DIRTY_PAGES]  = {512 * MIB, 64 * MIB},
     [MEMORY_PARKED]       = {128 * MIB,  8 * MIB},
     [MEMORY_READ_AHEAD]   = { 64 * MIB, 16 * MIB},

@@ -20,7 +20,6 @@ static const char *const cause_names[] = {
     [LOSS_FILE_REPLACED] = "file-replaced",
     [LOSS_OVERWRITE_FAILED] = "overwrite-failed",
     [LOSS_UNSTORABLE] = "unstorable",
-    [LOSS_QUEUE_FULL] = "queue-full",
     [LOSS_EXIT] = "exit",
     [LOSS_CRASH] = "crash",
 };
@@ -147,6 +146,17 @@ int losses_take(struct losses *l, uint64_t file)
         save_locked(l);
     pthread_mutex_unlock(&l->lock);
     return err;
+}
+
+bool losses_include(struct losses *l, int err)
+{
+    struct unreported u = {0};
+
+    pthread_mutex_lock(&l->lock);
+    for (size_t at = 0; at < l->unreported.len && u.err != err; at += sizeof(u))
+        memcpy(&u, l->unreported.data + at, sizeof(u));
+    pthread_mutex_unlock(&l->lock);
+    return u.err == err;
 }
 
 bool losses_have_grown(struct losses *l, enum loss_reader reader)

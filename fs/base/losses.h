@@ -16,9 +16,8 @@ enum loss_cause {
     LOSS_FILE_REPLACED,    /* another client has replaced or deleted the file */
     LOSS_OVERWRITE_FAILED, /* a write of an atomic overwrite, or a truncate(2), has failed */
     LOSS_UNSTORABLE,       /* its blocks have expired or are corrupt, or the nodes reject it */
-    LOSS_QUEUE_FULL,
-    LOSS_EXIT,  /* kvfs had to exit */
-    LOSS_CRASH, /* of the previous worker */
+    LOSS_EXIT,             /* kvfs had to exit */
+    LOSS_CRASH,            /* of the previous worker */
 };
 
 /* Each reports the losses since it last did. A barrier omits those of locks and failed calls. */
@@ -49,6 +48,8 @@ void losses_record(struct losses *l, const struct loss *loss);
 int losses_peek(struct losses *l, uint64_t file);
 /* The same, and forgets it. */
 int losses_take(struct losses *l, uint64_t file);
+/* True if no call has reported this error of some file yet. */
+bool losses_include(struct losses *l, int err);
 /* True if there was a loss since this reader's last call. */
 bool losses_have_grown(struct losses *l, enum loss_reader reader);
 /* Continues the previous worker's record, and saves each change from now on. -EBADMSG, -ENOMEM. */

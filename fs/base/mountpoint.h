@@ -22,7 +22,7 @@ enum sync_when { SYNC_ALWAYS, SYNC_IF_DEFERRING };
 /* Has the kvfs at path run fs_sync(), and returns its result. -EPERM: it may not be entered. */
 int mountpoint_sync(const char *path, enum sync_when when);
 
-/* The unfinished atomic overwrites, which a sync omits. Other releases use this layout too. */
+/* The overwrites that a sync omits, as a write has failed. Other releases use this layout too. */
 struct withheld_files {
     uint64_t n;
     char names[4088]; /* quoted and separated by spaces, as many as fit */

@@ -1,11 +1,10 @@
 /*
  * unstamped.h - advances the times of directories in which HTTP, S3 or expiry has changed a name.
  *
- * Nodes do not stamp a directory's marker as mounts do (dirtime.h). That would cost an upload a
- * second write, and change the marker's ETag under a client's conditional write. Instead the feed
- * reports such changes, and each mount shows a later time for as long as it has the directory's
- * inode. Every replica's report advances the time, because a listing may still miss the name after
- * the first.
+ * Nodes store such times only later (node/routes/dir_stamps.h), only in directories that have a
+ * marker, and not for an expiry. So the feed reports these changes, and each mount shows a later
+ * time for as long as it has the directory's inode. Every replica's report advances the time,
+ * because a listing may still miss the name after the first.
  *
  * Any thread may call; nothing here blocks.
  */

@@ -9,10 +9,10 @@
 #include "fs/base/inspect.h"
 
 #define PAUSE_MS 1500U        /* how long the next piece is waited for */
-#define PIECES_MS_MAX 2000U   /* and all pieces, */
+#define PIECES_MS_MAX 2000U   /* and all pieces, without their waits for the cluster, */
 #define LATE_MS 500U          /* and before that limit, */
 #define LATE_PAUSE_US 100000U /* so short a pause is taken for the end, to spare the next append */
-#define CALL_MS_MAX 10000U    /* replaces those four if /proc shows when the call returns */
+#define LONG_PAUSE_MS 10000U  /* replaces those four if /proc shows when the call returns */
 
 static const unsigned transitions[] = {
     [APPEND_ENDED] = TO(APPEND_IN_PIECE),
@@ -181,6 +181,7 @@ static bool continue_locked(const struct caller *who, struct file *f, const stru
 
 void append_begin_piece(const struct caller *who, struct file *f, struct piece *piece)
 {
+    piece->begun_tick = tick_after(f, 0);
     piece->next = state_after(who, f, piece);
     piece->number = piece->next == APPEND_PAUSED ? inspect_write_call(who->pid) : 0;
     file_lock(f);
@@ -195,7 +196,7 @@ void append_note_piece_locked(const struct caller *who, struct file *f, const st
     if (piece->appender == NULL)
         return;
     if (a->state == APPEND_ENDED || a->number != piece->number)
-        a->limit_tick = tick_after(f, piece->number != 0 ? CALL_MS_MAX : PIECES_MS_MAX);
+        a->limit_tick = tick_after(f, PIECES_MS_MAX);
     a->serial = f->batches[f->n_batches - 1]->serial;
     a->handle = piece->appender;
     a->proxy = who->proxy;
@@ -215,6 +216,10 @@ void append_end_piece(const struct caller *who, struct file *f, const struct pie
     file_lock(f);
     if (a->state == APPEND_IN_PIECE && a->handle == piece->appender && a->thread == who->pid) {
         a->paused_us = clock_now_us();
+        if (a->number != 0)
+            a->limit_tick = tick_after(f, LONG_PAUSE_MS);
+        else if (piece->continues_call && list_empty(&f->flushes)) /* or a stream would starve it */
+            a->limit_tick += tick_after(f, 0) - piece->begun_tick;
         a->until_tick = MIN(tick_after(f, PAUSE_MS), a->limit_tick);
         if (err < 0)
             end_locked(f, END_PROVEN);

@@ -35,7 +35,7 @@ struct piece {
     struct span data;
     /* Set by append_begin_piece(): */
     enum append_state next; /* after this request */
-    uint64_t number;
+    uint64_t number, begun_tick;
     bool continues_call;
 };
 

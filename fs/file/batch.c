@@ -75,6 +75,11 @@ bool batch_is_withheld(const struct batch *b)
     return b->policy != BATCH_WRITE_BACK && b->policy != BATCH_QUEUED;
 }
 
+bool batch_needs_writer(const struct batch *b)
+{
+    return b->policy == BATCH_INCOMPLETE || b->policy == BATCH_TRUNCATION;
+}
+
 bool batch_may_be_stored(const struct batch *b)
 {
     return b->phase == BATCH_COMMITTING || b->phase == BATCH_IN_DOUBT;

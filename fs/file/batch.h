@@ -20,10 +20,10 @@ enum batch_kind {
     BATCH_REPLACE, /* a truncation to zero and all that followed: a new generation */
 };
 
-/* When it is committed. The three in the middle are *withheld*: only a flush commits them. */
+/* When it is committed. The three in the middle are *withheld*: they wait for a flush. */
 enum batch_policy {
     BATCH_WRITE_BACK, /* also in the background */
-    BATCH_OVERWRITE,  /* an atomic overwrite */
+    BATCH_OVERWRITE,  /* an atomic overwrite, for which the timer waits until publish_tick */
     BATCH_INCOMPLETE, /* one whose commits fail until a refused write is repeated */
     BATCH_TRUNCATION, /* a truncate(2), which reports a failure, and so is never queued */
     BATCH_QUEUED,     /* its writers are gone: retried until somebody replaces the file */
@@ -55,7 +55,8 @@ struct batch {
     enum batch_kind kind;
     enum batch_policy policy;
     enum batch_phase phase;
-    uint64_t serial; /* ascending within a file */
+    uint64_t serial;       /* ascending within a file */
+    uint64_t publish_tick; /* of the write-back timer */
     struct extents extents;
     uint64_t origin;          /* APPEND: the expected `below`, at which the extents start */
     uint64_t keep;            /* the value below is truncated to this; UINT64_MAX: not at all */
@@ -93,6 +94,8 @@ void batch_free(struct batch *b);
 void batch_set_policy(struct batch *b, enum batch_policy next);
 void batch_set_phase(struct batch *b, enum batch_phase next);
 bool batch_is_withheld(const struct batch *b);
+/* True for an overwrite that lacks a write, or a truncation whose caller gets any error. */
+bool batch_needs_writer(const struct batch *b);
 bool batch_may_be_stored(const struct batch *b); /* by a commit under way, or one that has failed */
 /* True if it may be part of a newer version, or may have to yield to one. */
 bool batch_is_immutable(const struct batch *b);

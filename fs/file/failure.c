@@ -35,7 +35,7 @@ enum custody { WRITER, WRITER_AND_QUEUE, QUEUE, NOBODY, N_CUSTODIES };
 
 enum outcome {
     KEEP,
-    ENQUEUE, /* all but a failed overwrite, if the queue has room; the rest is dropped */
+    ENQUEUE, /* all but a failed overwrite, which is dropped */
     DROP_UNQUEUED,
     DROP_QUEUED,
     DROP_OLDEST,
@@ -238,6 +238,11 @@ void file_lose_at_exit(struct file *f, int err, const char *reason)
     file_unlock(f);
 }
 
+int fs_take_crash(struct fs *fs, uint64_t st_ino)
+{
+    return losses_peek(&fs->losses, st_ino) == FILE_CRASHED ? losses_take(&fs->losses, st_ino) : 0;
+}
+
 int file_take_loss(struct handle *h, enum loss_report by)
 {
     struct file *f = h->file;
@@ -286,12 +291,6 @@ void failure_drop_blank_locked(struct file *f)
     base_set_locked(f, &view, view.meta.size > 0 ? f->base.pinned : NULL, true);
 }
 
-/* True for an overwrite that lacks a write, or a truncation whose caller has got the error. */
-static bool has_failed(const struct batch *b)
-{
-    return b->policy == BATCH_INCOMPLETE || b->policy == BATCH_TRUNCATION;
-}
-
 /* Returns the index of the latest REPLACE among the oldest n batches, or 0. */
 static unsigned find_replace_locked(const struct file *f, unsigned n)
 {
@@ -300,21 +299,17 @@ static unsigned find_replace_locked(const struct file *f, unsigned n)
     return n > 0 ? n - 1 : 0;
 }
 
-/* Queues all that precedes a failed overwrite. False: the queue has no room. */
-static bool enqueue_locked(struct file *f)
+/* Queues all that precedes a failed overwrite. */
+static void enqueue_locked(struct file *f)
 {
     unsigned n = 0, replace;
 
-    if (!writeback_enqueue_locked(f))
-        return false;
-    while (n < f->n_batches && !has_failed(f->batches[n]))
+    writeback_enqueue_locked(f);
+    while (n < f->n_batches && !batch_needs_writer(f->batches[n]))
         batch_set_policy(f->batches[n++], BATCH_QUEUED);
     replace = find_replace_locked(f, n);
-    if (replace > 0) {
+    if (replace > 0)
         file_supersede_locked(f, f->commit != NULL, replace);
-        (void)writeback_enqueue_locked(f); /* its share has shrunk */
-    }
-    return true;
 }
 
 static enum custody custody_locked(const struct file *f)
@@ -349,7 +344,8 @@ static enum outcome decide_locked(struct file *f, enum event event, int err)
         file_supersede_locked(f, 0, find_replace_locked(f, f->n_batches));
         return outcome;
     case ENQUEUE:
-        cause = enqueue_locked(f) ? LOSS_OVERWRITE_FAILED : LOSS_QUEUE_FULL;
+        enqueue_locked(f);
+        cause = LOSS_OVERWRITE_FAILED;
         __attribute__((fallthrough));
     case DROP_UNQUEUED:
         discard_range_locked(f, file_n_queued_locked(f), f->n_batches, cause, err);
@@ -451,5 +447,5 @@ void failure_on_replaced_locked(struct file *f)
 void failure_on_overwrite_locked(struct file *f)
 {
     if (f->n_batches > 0 && failure_is_temporary(failure_flush_error_locked(f)))
-        (void)enqueue_locked(f);
+        enqueue_locked(f);
 }

@@ -119,16 +119,15 @@ int fs_barrier(struct fs *fs, struct caller *who, enum barrier_kind kind)
     return err;
 }
 
-/* Returns the serial of the last batch that is no part of an unfinished overwrite, or 0. */
+/* Returns the serial of the last batch that precedes a failed overwrite, or 0. */
 static uint64_t last_publishable(struct file *f)
 {
     uint64_t serial;
-    unsigned n;
+    unsigned n = 0;
 
     file_lock(f);
-    n = f->n_batches;
-    if (n > 0 && batch_is_withheld(f->batches[n - 1]))
-        n = file_n_queued_locked(f);
+    while (n < f->n_batches && !batch_needs_writer(f->batches[n]))
+        n++;
     serial = n > 0 ? f->batches[n - 1]->serial : 0;
     file_unlock(f);
     return serial;

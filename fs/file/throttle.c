@@ -48,8 +48,17 @@ static bool is_exhausted(const struct writeback *wb)
     return writeback_level(wb, MEMORY_DIRTY_STUCK) == DIRTY_FAR_OVER_BUDGET;
 }
 
+/* A file with a quorum normally frees its memory again, unless something else fails its commits. */
+static bool must_wait_locked(const struct file *f)
+{
+    const struct writeback *wb = f->fs->writeback;
+
+    return f->wb.memory == 0 && is_exhausted(wb) &&
+           (!file_has_quorum(f) || writeback_is_at_ceiling(wb));
+}
+
 /* A file without dirty memory is within any limit, so in an outage each could add a request. */
-int throttle_first_write(struct caller *who, struct file *f)
+int file_await_memory(struct caller *who, struct file *f)
 {
     const struct writeback *wb = f->fs->writeback;
     int err = 0;
@@ -57,11 +66,13 @@ int throttle_first_write(struct caller *who, struct file *f)
     if (!is_exhausted(wb))
         return 0;
     file_lock(f);
-    while (err == 0 && f->wb.memory == 0 && is_exhausted(wb) && !file_has_quorum(f)) {
-        if (caller_age_us(who) / 1000 >= writeback_timeout_ms(wb))
-            err = err_set(&who->why, -EHOSTDOWN, "no quorum, and no memory for unflushed data");
-        else
+    while (err == 0 && must_wait_locked(f)) {
+        if (caller_age_us(who) / 1000 < writeback_timeout_ms(wb))
             err = file_wait(who, f);
+        else if (file_has_quorum(f))
+            err = err_set(&who->why, -ENOMEM, "no memory for unflushed data");
+        else
+            err = err_set(&who->why, -EHOSTDOWN, "no quorum, and no memory for unflushed data");
     }
     file_unlock(f);
     return err;

@@ -7,15 +7,14 @@
 
 #define WRITEBACK_DEFAULT_MS 1000u
 #define DIRTY_FILE_MAX (32u << 20) /* bytes in memory at which a file's writers wait */
-#define QUEUE_FILES_MAX 1024u
-#define QUEUE_MEMORY_MAX (64u << 20)
+#define WITHHELD_MS 9500u          /* of an atomic overwrite, whose commit ends within 10 s */
 
 struct fs;
 struct writeback;
 
 /* How a truncating overwrite behaves. */
 enum overwrite_mode {
-    OVERWRITE_ATOMIC,   /* it is published by its first flush */
+    OVERWRITE_ATOMIC,   /* it is published by its first flush, or after WITHHELD_MS */
     OVERWRITE_IN_PLACE, /* it is written back like other changes */
     OVERWRITE_FOLLOW,   /* the same, and open readers follow uploads too */
 };

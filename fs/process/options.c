@@ -384,8 +384,8 @@ static const struct cli_option flags[] = {
     {.name = "sync", .operands = "MOUNTPOINT", .set = set_command, .bits = COMMAND_SYNC,
      .help = "[Flush the changes](../guide/writebehind.md#barriers) of an existing mount. Exit "
              "with 32 if that fails, or if any were lost or had conflicts since the last `--sync`. "
-             "Mapped pages and unfinished atomic overwrites are not flushed; the overwrites are "
-             "named in a warning."},
+             "Mapped pages are not flushed. Nor is an overwrite in which a write has failed, which "
+             "a warning names."},
     {.name = "reload", .operands = "MOUNTPOINT", .set = set_command, .bits = COMMAND_RELOAD,
      .help = "[Switch an existing mount](../guide/restart.md#upgrading) to the installed version "
              "of kvfs, without a failed call. Exit with 32 if something cannot be handed over; the "
@@ -502,9 +502,9 @@ static const struct cli_option writing[] = {
      .fallback = "`atomic`",
      .help = "When other clients see a file that is [truncated and rewritten]"
              "(../guide/mount.md#overwriting-a-file). `atomic`: all at once, at the first fsync or "
-             "close. `inplace`: while it is being written. `follow`: like `inplace`, and [files "
-             "that are open here](../guide/mount.md#open-files) also follow uploads over HTTP "
-             "and S3."},
+             "close, or after 10 s. `inplace`: while it is being written. `follow`: like "
+             "`inplace`, and [files that are open here](../guide/mount.md#open-files) also follow "
+             "uploads over HTTP and S3."},
     {.name = "writebehind", .set = set_switch, BOOL(asks.writebehind),
      .help = "Return from changes at once, and [flush them in order](../guide/writebehind.md) in "
              "the background. Use it only if this mount is the only writer of its directory tree.",

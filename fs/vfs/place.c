@@ -158,8 +158,10 @@ static int quiesce(struct search *s, bool ends)
 
     for (struct file *f; (f = file_next(&all)) != NULL;) {
         if (err == 0 && (err = file_hold(s->who, f)) == 0) {
-            if (ends && file_status(f).pending)
+            if (ends && file_status(f).pending) {
+                file_inode(f)->is_lost = true;
                 inode_set_state(s->fs->inodes, file_inode(f), INODE_STALE);
+            }
             file_unhold(f);
         }
     }
@@ -205,23 +207,35 @@ static int relocate(struct search *s)
     return err;
 }
 
+/* True if the directory was made again for the same users, so that it may take the new files. */
+static bool has_like_successor(const struct search *s)
+{
+    struct meta old = inode_attrs(s->fs->inodes, s->dir).meta;
+    const struct meta *now = &s->found.meta;
+
+    return now->mode == old.mode && now->uid == old.uid && now->gid == old.gid;
+}
+
 /*
- * The marker is deleted. Keys that this mount has stored behind the back of that rmdir must not
- * show in a directory that is open to all. They may be newer than s->found.
+ * The marker is deleted, by an rmdir that has not seen this mount's new files. Stored or not, they
+ * bring the directory back, and must not show in one that is open to all. They may be newer than
+ * s->found.
  */
 static int outlive_marker(struct search *s)
 {
     int err = quiesce(s, false);
 
     if (err == 0 && s->number != 0 && !(s->found.facts & (FOUND_MARKER | FOUND_SOFT_DELETED)))
-        err = core_each_key(s->fs, s->who, buf_span(&s->key), find_stray, s->fs);
+        err = fs_has_pending(s->fs, buf_span(&s->key))
+                  ? 1
+                  : core_each_key(s->fs, s->who, buf_span(&s->key), find_stray, s->fs);
     if (err != 0)
         return err > 0 ? give_back(s) : err;
     if (s->found.meta.mode != 0 && !(s->found.facts & FOUND_MARKER)) {
         inode_adopt(s->fs->inodes, s->dir, &s->found);
         return 0;
     }
-    err = quiesce(s, true);
+    err = quiesce(s, !has_like_successor(s));
     if (s->telling == TELL_BY_NOTICE)
         kernel_expire_name(s->fs->inodes, s->dir);
     inode_set_state(s->fs->inodes, s->dir, INODE_STALE);
@@ -631,6 +645,11 @@ int place_confirm(struct fs *fs, struct caller *who, struct span key, struct bal
         err = withdraw(fs, who, key, version, &a);
     anchor_fini(fs, &a);
     return err;
+}
+
+bool place_holds(struct fs *fs, struct caller *who, struct span key)
+{
+    return has_stayed(fs, who, parent_of(key), since_write_us(fs, who));
 }
 
 void place_follow(struct fs *fs, struct caller *who, struct span key)

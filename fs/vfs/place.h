@@ -12,7 +12,8 @@
  * kernel walks its path again, and comes back only if that began in the directory.
  *
  * All of this may block, and fail with -EINTR or an error of the cluster. Except for
- * place_prove() and place_confirm(), the caller has entered no directory (dir_moves.h).
+ * place_prove(), place_confirm() and place_holds(), the caller has entered no directory
+ * (dir_moves.h).
  */
 #ifndef KVFS_FS_VFS_PLACE_H
 #define KVFS_FS_VFS_PLACE_H
@@ -45,7 +46,12 @@ int place_prove(struct fs *fs, struct caller *who, struct span prefix, uint64_t 
  * is the key now.
  */
 int place_confirm(struct fs *fs, struct caller *who, struct span key, struct ballot version);
-/* Takes along what this mount has named in a directory while that left. Ignores errors. */
+/* The same for a file whose open has succeeded, which therefore stays. False: as LOOK_AGAIN. */
+bool place_holds(struct fs *fs, struct caller *who, struct span key);
+/*
+ * Takes along what this mount has named in a directory while that left, or brings a removed
+ * directory back for it. Ignores errors.
+ */
 void place_follow(struct fs *fs, struct caller *who, struct span key);
 
 /* Moves or ends the inode that a LOOKUP has contradicted, whose reply corrects the kernel. */

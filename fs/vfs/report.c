@@ -71,7 +71,7 @@ void report_withheld(struct fs *fs, struct withheld_files *out)
         size_t len = strlen(out->names);
         struct buf key = {0};
 
-        if (file_status(f).withheld && inode_key(fs->inodes, file_inode(f), &key) == 0) {
+        if (file_status(f).refused && inode_key(fs->inodes, file_inode(f), &key) == 0) {
             struct span name = buf_span(&key);
 
             (void)key_subject(name, &name); /* a linked file goes by a name that it has had */

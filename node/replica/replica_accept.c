@@ -218,6 +218,15 @@ static enum change_cause cause_of(const struct accept *a)
     return is_same ? CAUSE_SETTLE : CAUSE_WRITE;
 }
 
+/* Nodes store the times of directories so often that these must not empty their caches. */
+static bool keeps_rights(const struct accept *a)
+{
+    const struct record *old = &a->before.rec, *rec = &a->rq->m.record;
+
+    return key_is_marker(a->rq->m.key) && a->before.state == PRESENT_WHOLE && record_is_live(old) &&
+           record_is_live(rec) && old->mode == rec->mode && span_eq(old->attrs, rec->attrs);
+}
+
 /*
  * Reports the change under the key's lock, and so in the order of the versions. A failed put is
  * reported too, since it may be on disk.
@@ -242,6 +251,7 @@ static void put_end_locked(struct accept *a)
                                                      .deleted = deletes_key(m),
                                                      .cause = cause_of(a),
                                                      .departs = departs,
+                                                     .keeps_rights = keeps_rights(a),
                                                      .group = group,
                                                      .audience = audience});
     if (r->opts.on_work != NULL && (key_is_marker(m->key) || key_class_of(m->key) == KEY_JOURNAL))

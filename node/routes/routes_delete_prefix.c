@@ -25,6 +25,8 @@ static void on_deleted(void *arg, int err, const struct err *why)
     struct json j = {.out = &text};
     char lead[80];
 
+    if (err < 0 ? d->listed : d->n_deleted > 0)
+        dir_stamps_note(t->task.service->dir_stamps, d->list.prefix);
     if (err < 0) {
         (void)snprintf(lead, sizeof(lead),
                        "outcome unknown: at least %" PRIu64 " keys were deleted: ", d->n_deleted);

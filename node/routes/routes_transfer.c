@@ -120,10 +120,23 @@ static void reply_done(struct kv_transfer *t, const struct write_result *res)
     exchange_reply(t->task.x, &r);
 }
 
+static void stamp_directories(const struct kv_transfer *t, const struct write_result *res)
+{
+    struct dir_stamps *stamps = t->task.service->dir_stamps;
+
+    if (t->query.kind == KV_COPY) {
+        dir_stamps_note_write(stamps, buf_span(&t->key), res);
+    } else if (res->err == 0 ? !res->same_file : !res->certain) {
+        dir_stamps_note(stamps, buf_span(&t->query.source));
+        dir_stamps_note(stamps, buf_span(&t->key));
+    }
+}
+
 static void on_done(void *arg, struct write_result *res)
 {
     struct kv_transfer *t = arg;
 
+    stamp_directories(t, res);
     if (res->err == TARGET_DIFFERS || res->err == SOURCE_DIFFERS)
         reply_refused(t, res->err == SOURCE_DIFFERS);
     else if (res->err == -ENOENT)

@@ -17,6 +17,7 @@
 #include "node/http/server.h"
 #include "node/replica/replica.h"
 #include "node/routes/access.h"
+#include "node/routes/dir_stamps.h"
 #include "node/routes/metrics.h"
 #include "node/routes/watchers.h"
 #include "node/store/watch.h"
@@ -50,6 +51,7 @@ struct service {
     uint64_t started_us;
     struct budget *memory; /* for request bodies and large answers */
     struct inheritance inheritance; /* new_bytes.h */
+    struct dir_stamps *dir_stamps;
     unsigned clients_max;
     _Atomic unsigned n_clients; /* client requests under way */
 };

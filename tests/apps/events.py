@@ -142,7 +142,7 @@ def signals_in_outage(scenario):
 
 @contextlib.contextmanager
 def reloads(scenario, times=N_RESTARTS):
-    """A reload may be refused while a file is being overwritten, but not for good."""
+    """A reload may be refused while a long call is under way, but not for good."""
     def has_reloaded():
         done = restarts.try_reload(scenario.mount)
         print(done.stderr, end="")

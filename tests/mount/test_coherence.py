@@ -4,7 +4,6 @@ import fcntl
 import mmap
 import os
 import pathlib
-import subprocess
 import sys
 import time
 
@@ -55,10 +54,6 @@ with Claims() as t, Cluster(fsync="never") as c:
     m, n = (mount.path for mount in mounts)
     for mount in m, n:
         wait_feed(mount, c.n)
-    (m / "server.log").write_bytes(b"old")
-    # The last test waits for its warning.
-    server = subprocess.Popen(["sh", "-c", 'exec cat > "$0"', m / "server.log"], stdin=subprocess.PIPE, bufsize=0)
-    server.stdin.write(b"new")
 
     with t.claim("programs that follow a log read only what was written, on the writer's mount and on another"):
         follow_log("log", m, n)
@@ -167,11 +162,3 @@ with Claims() as t, Cluster(fsync="never") as c:
             for _ in range(2):
                 os.pwrite(f.fileno(), b"abc", 7)
             eq(gauge(idle, "kvfs_dirty_bytes"), 3)
-
-    with t.claim("an overwrite that stays open is logged once, with the option that stores it"):
-        wait_until(lambda: "overwrite-withheld" in mounts[0].log(), LIMIT_S, "the warning")
-        server.stdin.write(b" output")
-        eq(stored("server.log"), b"old")
-        server.communicate()
-        warnings = [x for x in mounts[0].log().splitlines() if "overwrite-withheld" in x and "server.log" in x]
-        eq((len(warnings), "overwrite=inplace" in warnings[0], stored("server.log")), (1, True, b"new output"))

@@ -136,8 +136,6 @@ def privileges():
             p = put("suid", mode=0o6777)
             as_user(call)
             eq(mode(p), oct(0o777), what)
-            if platforms.BLIND and what == "O_TRUNC":  # a file that is only truncated is flushed just after its close
-                soon(lambda: mode(other.path / "suid"), oct(0o777))
             eq(mode(other.path / "suid"), oct(0o777), f"{what}, on the other mount")
 
     with t.claim("the set-group-ID bit of a file that its group may not execute stays"):

@@ -283,17 +283,6 @@ def test_with_write_behind_a_lost_lock_fails_only_its_own_file(make_mount, stack
     assert subprocess.call([KVFS, "--sync", m.path]) == 32
 
 
-def test_sync_names_the_overwrites_that_it_leaves(mount, stack):
-    def warnings():
-        return subprocess.run([KVFS, "--sync", mount.path], capture_output=True, text=True, check=True).stderr
-
-    (mount.path / "f").write_text("old")
-    writer = program(stack, mount, "f = open('f', 'wb', 0); f.write(b'new')", "f.close()")
-    assert warnings().endswith("overwrites that await fsync or close (1): f\n")
-    writer.communicate(b"\n")
-    assert warnings() == ""
-
-
 def test_sigterm_stores_mapped_pages(cluster, mount, stack):
     (mount.path / "f").write_bytes(bytes(PAGE))
     program(stack, mount, "f = open('f', 'r+b'); memory = mmap.mmap(f.fileno(), 0); memory[:4] = b'kept'", "")

@@ -30,12 +30,12 @@ with Claims() as t, Cluster(n=1, rf=1, fsync="never") as c:
         signal.setitimer(signal.ITIMER_REAL, 0)
         eq(results, {0})
 
-    with t.claim("a shell redirection keeps the old value until the command ends"):
+    with t.claim("a shell redirection empties the file at once, as on a local disk"):
         c.http("PUT", "/kv/f", b"old")
         with subprocess.Popen(["sh", "-xc", "{ read x; printf new; } > f"], cwd=m.path,
                               stdin=subprocess.PIPE, stderr=subprocess.PIPE) as shell:
             shell.stderr.readline()  # the trace of `read`
-            eq(stored("f"), b"old")
+            eq(stored("f"), b"")
             shell.communicate(timeout=LIMIT_S)
         eq(stored("f"), b"new")
 
@@ -44,10 +44,10 @@ with Claims() as t, Cluster(n=1, rf=1, fsync="never") as c:
         (m.path / "empty").write_bytes(b"")
         eq((stored("f"), stored("empty")), (b"", b""))
 
-    with t.claim("a file that is truncated and closed once is stored on release"):
+    with t.claim("a file that is truncated and closed once is stored on return"):
         (m.path / "f").write_bytes(b"old")
         (m.path / "f").write_bytes(b"")
-        wait_until(lambda: stored("f") == b"", LIMIT_S, "the empty value is stored")
+        eq(stored("f"), b"")
 
     with t.claim("sendfile copies all of a file that another client has just extended"):
         c.http("PUT", "/kv/log", b"x")

@@ -423,14 +423,13 @@ def test_a_reload_stores_accepted_data_at_a_full_quota(cluster, mount, stack):
     assert stored(cluster, "q/f") == b"accepted"
 
 
-def test_a_reload_does_not_publish_half_an_overwrite(cluster, mount, stack):
+def test_a_reload_publishes_an_overwrite_and_its_writer_continues(cluster, mount, stack):
     (mount.path / "f").write_text("old")
     writer = program(stack, mount, "f = open('f', 'wb', 0); f.write(b'ne')", "f.write(b'w'); f.close()")
-    assert "file f: it is being overwritten" in refusal(mount)
-    assert stored(cluster, "f") == b"old"
+    reload(mount)
+    assert stored(cluster, "f") == b"ne"
     proceed(writer)
     assert writer.wait(LIMIT_S) == 0
-    reload(mount)
     assert stored(cluster, "f") == b"new"
 
 

@@ -203,8 +203,6 @@ with Claims() as t, Cluster() as c:
         for i, data in enumerate([b"one", b"a longer one", b"x", b"", b"y" * 70000, b"z" * (3 << 20), b"w" * 5]):
             w, r = (a, b) if i % 2 == 0 else (b, a)
             (w / "f").write_bytes(data)
-            if platforms.BLIND and not data:  # a file that is only truncated is flushed just after its close
-                wait_until(lambda: c.http("GET", "/kv/f").body == b"", 30, "the file is empty")
             eq(stat(r / "f"), stat(w / "f"), f"step {i}")
             eq(stat(r / "f")[0], len(data), f"step {i}")
             eq((r / "f").read_bytes() == data, True, f"step {i}")

@@ -7,7 +7,6 @@ import subprocess
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-import platforms
 from kvtest import Claims, Cluster, eq, soon, wait_until
 from faultrun.large_files import version_bytes
 
@@ -83,8 +82,6 @@ with Claims() as t, Cluster() as c:
             log.write(b"before\n")
             os.fsync(log.fileno())
             (n / "rotated").write_bytes(b"")
-            if platforms.BLIND:  # a file that is only truncated is flushed just after its close
-                soon(lambda: stored("rotated"), b"")
             eq(stored("rotated"), b"")
             log.write(b"after\n")
         eq(stored("rotated"), b"after\n")

@@ -21,6 +21,7 @@
 #define MIB ((size_t)1 << 20)
 #define MODEL_LEN_MAX (2 * MIB)
 #define WRITEBACK_TICKS 8
+#define WITHHELD_TICKS 40
 #define OVERHEAD_MAX (128u << 10) /* on the network: headers, index blocks, a patched block */
 
 static uint8_t noise[2 * MIB];
@@ -203,7 +204,7 @@ static void full_disks_do_not_keep_a_lock_from_the_reader_of_a_new_file(void **s
 
 /* --- write-back --- */
 
-static void write_back_stores_all_but_an_overwrite(void **state)
+static void write_back_stores_an_overwrite_only_after_ten_seconds(void **state)
 {
     struct world *w = *state;
     struct handle *h = mounted_create(&w->a, "f", 0644, O_TRUNC, NULL);
@@ -214,9 +215,28 @@ static void write_back_stores_all_but_an_overwrite(void **state)
     mounted_write(&w->a, mounted_open(&w->a, "f", O_WRONLY | O_TRUNC, NULL), 0, "new");
     pass_time(w);
     assert_true(holds(w, "old"));
-    for (int i = 0; i < 100 && testbed_run_delayed(w->bed); i++) /* until it is logged */
-        assert_true(holds(w, "old"));
+    for (int i = 0; i < WITHHELD_TICKS / WRITEBACK_TICKS - 1; i++)
+        pass_time(w);
+    assert_true(holds(w, "new"));
     assert_false(testbed_run_delayed(w->bed));
+}
+
+static void an_overdue_overwrite_stays_withheld_while_it_lacks_a_write(void **state)
+{
+    struct world *w = *state;
+    struct handle *h;
+
+    mounted_put(&w->a, "f", "old");
+    h = mounted_open(&w->a, "f", O_WRONLY | O_TRUNC, NULL);
+    mounted_write(&w->a, h, 0, "ne");
+    file_note_failed_write(h->file, 3, -EDQUOT);
+    for (int i = 0; i < 2 * WITHHELD_TICKS / WRITEBACK_TICKS; i++)
+        pass_time(w);
+    assert_int_equal(fs_sync(w->a.fs, &w->a.root), 0);
+    assert_true(holds(w, "old"));
+    mounted_write(&w->a, h, 2, "w");
+    pass_time(w);
+    assert_true(holds(w, "new"));
 }
 
 /* Lets a background commit take 10 s, and returns whether the next one comes without a pause. */
@@ -275,13 +295,14 @@ static void a_failed_close_is_retried_unless_the_file_was_overwritten(void **sta
     }
 }
 
-static void the_queue_is_bounded_and_forgets_deleted_files(void **state)
+static void the_queue_keeps_all_files_but_deleted_ones(void **state)
 {
     struct world *w = *state;
+    const unsigned n = 1500;
     char name[16];
 
     testbed_fail(w->bed, (struct fault){.err = -EHOSTDOWN});
-    for (unsigned i = 0; i <= QUEUE_FILES_MAX; i++) {
+    for (unsigned i = 0; i < n; i++) {
         struct handle *h;
 
         (void)snprintf(name, sizeof(name), "%u", i);
@@ -290,10 +311,10 @@ static void the_queue_is_bounded_and_forgets_deleted_files(void **state)
         assert_int_equal(fs_release(w->a.fs, &w->a.root, h), -EHOSTDOWN);
     }
     testbed_heal(w->bed);
-    assert_int_equal(n_queued(&w->a), QUEUE_FILES_MAX);
+    assert_int_equal(n_queued(&w->a), n);
     assert_int_equal(fs_unlink(w->a.fs, &w->a.root, 1, "0"), 0);
     pass_time(w);
-    assert_int_equal(testbed_n_live(w->bed), QUEUE_FILES_MAX - 1);
+    assert_int_equal(testbed_n_live(w->bed), n - 1);
 }
 
 static void an_overwrite_that_exceeded_the_dirty_limit_in_an_outage_is_not_published(void **state)
@@ -352,6 +373,53 @@ static void the_timer_stages_the_largest_idle_overwrites_and_publishes_none(void
 static void a_file_takes_as_much_in_an_outage_as_with_ample_memory(void **state)
 {
     an_overwrite_that_exceeded_the_dirty_limit_in_an_outage_is_not_published(state);
+}
+
+/* Returns the error of the open or write that ends a series of jobs, all of whose closes fail. */
+static int run_jobs_in_outage(struct world *w, size_t len, unsigned *n_done)
+{
+    int err = 0;
+
+    testbed_fail(w->bed, (struct fault){.err = -EHOSTDOWN});
+    for (*n_done = 0; err == 0; *n_done += err == 0) {
+        struct fs_entry e;
+        struct handle *h;
+        char name[16];
+
+        assert_in_range(*n_done, 0, 10000);
+        (void)snprintf(name, sizeof(name), "%u", *n_done);
+        err = fs_create(w->a.fs, &w->a.root, 1, name, 0644, O_WRONLY | O_CREAT, &e, &h);
+        if (err < 0)
+            break;
+        err = len > 0 ? write_noise(&w->a, h, 0, len) : 0;
+        assert_int_equal(fs_flush(w->a.fs, &w->a.root, h), -EHOSTDOWN);
+        assert_int_equal(fs_release(w->a.fs, &w->a.root, h), -EHOSTDOWN);
+    }
+    testbed_heal(w->bed);
+    return err;
+}
+
+static void assert_jobs_are_refused_early(struct world *w, size_t len, unsigned n_min)
+{
+    unsigned n;
+
+    assert_true(run_jobs_in_outage(w, len, &n) < 0);
+    assert_in_range(n, n_min, 2 * n_min);
+    while (n_queued(&w->a) > 0)
+        pass_time(w);
+    assert_int_equal(w->a.fs->losses.n, 0);
+    assert_int_equal(testbed_n_live(w->bed), n);
+    assert_int_equal(writeback_level(w->a.fs->writeback, MEMORY_DIRTY), DIRTY_WITHIN_BUDGET);
+}
+
+static void closed_files_keep_all_that_writes_have_accepted(void **state)
+{
+    assert_jobs_are_refused_early(*state, MIB, 70);
+}
+
+static void empty_closed_files_count_against_the_budget(void **state)
+{
+    assert_jobs_are_refused_early(*state, 0, 4500);
 }
 
 /* --- queued overwrites --- */
@@ -847,15 +915,20 @@ static void a_failed_overwrite_leaves_the_queued_one_before_it(void **state)
     }
 }
 
-static void sync_stores_a_queued_overwrite_but_not_the_unfinished_next(void **state)
+static void sync_stores_a_queued_overwrite_and_the_next_unless_that_has_failed(void **state)
 {
     struct world *w = *state;
+    struct handle *h;
 
     mounted_put(&w->b, "f", "old");
     close_in_outage(w, overwrite_with(w, "first"));
-    (void)overwrite_with(w, "second");
+    h = overwrite_with(w, "second");
+    file_note_failed_write(h->file, 7, -EDQUOT);
     assert_int_equal(fs_sync(w->a.fs, &w->a.root), 0);
     assert_true(holds(w, "first"));
+    mounted_write(&w->a, h, 6, "!");
+    assert_int_equal(fs_sync(w->a.fs, &w->a.root), 0);
+    assert_true(holds(w, "second!"));
 }
 
 static void queued_data_does_not_block_a_truncation_on_full_disks(void **state)
@@ -1115,14 +1188,17 @@ int main(void)
         TEST(writes_of_two_mounts_to_different_bytes_merge),
         TEST(a_reader_follows_an_overwrite),
         TEST(full_disks_do_not_keep_a_lock_from_the_reader_of_a_new_file),
-        TEST(write_back_stores_all_but_an_overwrite),
+        TEST(write_back_stores_an_overwrite_only_after_ten_seconds),
+        TEST(an_overdue_overwrite_stays_withheld_while_it_lacks_a_write),
         TEST(write_back_pauses_after_a_slow_commit),
         TEST(write_back_does_not_pause_for_the_time_of_an_outage),
         TEST(a_failed_close_is_retried_unless_the_file_was_overwritten),
-        ON_ONE_NODE(the_queue_is_bounded_and_forgets_deleted_files),
+        ON_ONE_NODE(the_queue_keeps_all_files_but_deleted_ones),
         TEST(an_overwrite_that_exceeded_the_dirty_limit_in_an_outage_is_not_published),
         ON_SMALL_MACHINE(the_timer_stages_the_largest_idle_overwrites_and_publishes_none),
         ON_SMALL_MACHINE(a_file_takes_as_much_in_an_outage_as_with_ample_memory),
+        ON_SMALL_MACHINE(closed_files_keep_all_that_writes_have_accepted),
+        ON_SMALL_MACHINE(empty_closed_files_count_against_the_budget),
         TEST(an_overwrite_is_queued_after_any_refusal_and_shows_on_its_mount),
         TEST(an_open_shows_a_kept_append_once_and_those_that_others_have_closed),
         TEST(an_open_shows_kept_data_if_an_outage_ends_on_full_disks),
@@ -1145,7 +1221,7 @@ int main(void)
         TEST(a_copy_whose_source_fails_leaves_the_old_contents),
         TEST(the_last_of_many_queued_overwrites_wins),
         TEST(a_failed_overwrite_leaves_the_queued_one_before_it),
-        TEST(sync_stores_a_queued_overwrite_but_not_the_unfinished_next),
+        TEST(sync_stores_a_queued_overwrite_and_the_next_unless_that_has_failed),
         TEST(queued_data_does_not_block_a_truncation_on_full_disks),
         TEST(the_rest_of_a_queued_overwrite_follows_unless_the_file_was_overwritten),
         TEST(the_rest_of_a_queued_overwrite_follows_after_a_touch),

@@ -330,6 +330,24 @@ static void an_open_that_an_upload_has_overtaken_shares_the_old_version(void **s
     mounted_close(m, first);
 }
 
+static void stat_shows_own_appends_to_a_file_that_was_renamed_and_renamed_back(void **state)
+{
+    struct world *w = *state;
+    struct handle *h;
+    struct fs_entry e;
+    struct stat st;
+
+    mounted_put(&w->b, "f", "old");
+    assert_int_equal(fs_lookup(w->a.fs, &w->a.root, INODE_ROOT, "f", &e), 0);
+    testbed_rename(w->bed, "f", "g");
+    h = mounted_open(&w->a, "g", O_WRONLY | O_APPEND, NULL);
+    mounted_write(&w->a, h, 3, "+new");
+    mounted_close(&w->a, h);
+    testbed_rename(w->bed, "g", "f");
+    assert_int_equal(fs_getattr(w->a.fs, &w->a.root, e.id, NULL, &st), 0);
+    assert_int_equal(st.st_size, 7);
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, mounts_teardown)
 
 int main(void)
@@ -339,6 +357,7 @@ int main(void)
         TEST(listings_follow_lookups),
         TEST(listings_follow_failed_changes),
         TEST(stat_and_listings_follow_a_failed_open),
+        TEST(stat_shows_own_appends_to_a_file_that_was_renamed_and_renamed_back),
         TEST(invalidation_for_a_lock_drops_listings),
         TEST(an_open_survives_two_replacements),
         TEST(the_lookup_of_another_link_does_not_vouch_for_a_cached_name),

@@ -71,6 +71,7 @@ struct session {
     unsigned n_failed_closes;
     bool has_lost_tree, has_locked;
     bool has_got_signal;   /* SIGTERM, while its programs still ran */
+    struct episode sync;   /* kvfs --sync */
     struct list unflushed; /* changes, see history.h */
 };
 

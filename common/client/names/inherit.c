@@ -73,6 +73,11 @@ bool inherit_is_needless(struct inheritance *in, struct span key)
            (dir.len == 0 || known_dirs_has(in->plain, dir, in->generation(in)));
 }
 
+bool inherit_is_unmarked(struct inheritance *in, struct span dir)
+{
+    return in->unmarked != NULL && known_dirs_has(in->unmarked, dir, in->generation(in));
+}
+
 /* --- results ---------------------------------------------------------------------------------- */
 
 static void end_plain(struct search *s)
@@ -105,11 +110,23 @@ static int descend(struct search *s, const struct record *marker)
     return record_replace(s->found, marker);
 }
 
+/* Call when no directory below s->dir has had a marker. */
+static void remember_unmarked(const struct search *s)
+{
+    struct known_dirs *unmarked = s->in->unmarked;
+
+    if (unmarked == NULL || (s->dir.len > 0 && !known_dirs_has(unmarked, s->dir, s->generation)))
+        return;
+    for (struct span dir = s->last; dir.len > s->dir.len; dir = key_parent(dir))
+        known_dirs_add(unmarked, dir, s->generation);
+}
+
 static void climb(struct search *s)
 {
     s->phase = PHASE_CLIMB;
     s->dir = key_parent(s->dir);
     if (s->dir.len == 0 || known_dirs_has(s->in->plain, s->dir, s->generation)) {
+        remember_unmarked(s);
         remember_plain(s);
         end_plain(s);
     }

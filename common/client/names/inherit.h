@@ -17,10 +17,13 @@ struct inheritance {
     struct known_dirs *plain;
     /* An entry holds while this returns what it did before the read: RELIANCE_US at most. */
     uint64_t (*generation)(struct inheritance *in);
+    struct known_dirs *unmarked; /* those with no marker at or above them; may be NULL */
 };
 
 /* True if the key is known to inherit nothing, and to hide no symlink. */
 bool inherit_is_needless(struct inheritance *in, struct span key);
+/* True if a recent search has found no marker at or above the directory. */
+bool inherit_is_unmarked(struct inheritance *in, struct span dir);
 /*
  * Sets *dir to the marker of the key's directory if that has inheritable rights, and else leaves it
  * {0}. Below such a directory it stores the missing markers, as mkdir -p would. Ends with 0, an

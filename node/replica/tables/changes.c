@@ -178,7 +178,7 @@ void changes_add(struct changes *c, struct change change)
 {
     if (key_rules(key_class_of(change.key))->feed == KEY_FEED_NEVER)
         return;
-    if (key_is_marker(change.key))
+    if (key_is_marker(change.key) && !change.keeps_rights)
         c->n_markers++;
     pthread_mutex_lock(&c->lock);
     add_locked(c, change);

@@ -29,6 +29,7 @@ struct change {
     bool deleted;
     enum change_cause cause;
     bool departs;    /* it is a marker that is deleted or moving; only for changes_add() */
+    bool keeps_rights; /* it is a marker that stays, and hands down the same; likewise */
     uint64_t group;  /* of a file with several names (links.h); otherwise 0 */
     uint64_t audience; /* of a lock register (audience.h); otherwise 0 */
     struct span key; /* empty: the layout of version.epoch was installed */
@@ -62,7 +63,7 @@ uint64_t changes_latest(struct changes *c);
  */
 uint64_t changes_latest_of_files(const struct changes *c);
 uint64_t changes_latest_of_locks(const struct changes *c, unsigned slot);
-/* Counts the changes of markers of directories. Takes no lock. */
+/* Counts the changes of markers of directories, without `keeps_rights`. Takes no lock. */
 uint32_t changes_n_markers(const struct changes *c);
 uint64_t changes_departure(const struct changes *c); /* the number of the last with `departs` */
 

@@ -92,7 +92,6 @@ static bool is_explained_at_once(const struct session *s, const struct loss *los
     case LOSS_UNLOCK_FAILED:
     case LOSS_OVERWRITE_FAILED:
         return true; /* until discards_check() */
-    case LOSS_QUEUE_FULL:
     case LOSS_CRASH:
         break;
     }
@@ -123,6 +122,19 @@ void discards_note_failure(const struct session *s, struct file_ref file, const 
                (struct mishap){.session = s, .begun_us = sent_us, .request = request});
 }
 
+static bool changes_data(const struct mishap *failure)
+{
+    return strstr("WRITE SETATTR FALLOCATE COPY_FILE_RANGE", failure->request) != NULL;
+}
+
+bool has_failed_to_write(const struct session *s)
+{
+    for (const struct mishap *m = failures; m != NULL; m = m->older)
+        if (m->session == s && changes_data(m))
+            return true;
+    return false;
+}
+
 static bool is_cause_of(const struct mishap *failure, const struct mishap *discard)
 {
     if (failure->session != discard->session || failure->begun_us > discard->ended_us)
@@ -130,8 +142,7 @@ static bool is_cause_of(const struct mishap *failure, const struct mishap *disca
     if (discard->cause == LOSS_UNLOCK_FAILED)
         return strncmp(failure->request, "SETLK", strlen("SETLK")) == 0 &&
                failure->ended_us >= discard->ended_us;
-    return strstr("WRITE SETATTR FALLOCATE COPY_FILE_RANGE", failure->request) != NULL &&
-           may_be_one_file(file_of(failure), file_of(discard));
+    return changes_data(failure) && may_be_one_file(file_of(failure), file_of(discard));
 }
 
 static bool has_failure_as_cause(const struct mishap *discard)

@@ -12,6 +12,7 @@ void discards_note_failure(const struct session *s, struct file_ref file, const 
                            uint64_t sent_us);
 /* True if the mount has discarded data of the file, which a call may report with this error. */
 bool discard_explains(const struct session *s, struct file_ref file, int err);
+bool has_failed_to_write(const struct session *s); /* to any file */
 /* Call when the mount has ended: a discard can precede the failure that explains it. */
 void discards_check(const struct session *s);
 /* True if the mount has discarded data of any file with this error. */

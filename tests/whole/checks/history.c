@@ -209,10 +209,20 @@ static bool precedes(const struct change *a, const struct change *b)
            (a->by != NULL && a->by == b->by && a->shown_us < b->begun_us);
 }
 
-/* limits.md, In a container: "An unlock can publish another program's unfinished overwrite". */
+/*
+ * mount.md, Overwriting a file: it is published "after 10 s", or by `kvfs --sync`. limits.md, In a
+ * container: "An unlock can publish another program's unfinished overwrite".
+ */
+bool may_have_published(const struct session *s, uint64_t begun_us, uint64_t until_us)
+{
+    return until_us > begun_us + 9 * VT_S || episode_touches(&s->sync, begun_us) ||
+           (s->seat->kernel.hides_callers && s->has_locked);
+}
+
 static bool may_be_split(const struct change *c)
 {
-    return c->by != NULL && c->by->seat->kernel.hides_callers && c->by->has_locked;
+    return c->written_us != 0 &&
+           may_have_published(c->by, c->begun_us, min_u64(c->written_us, vt_now()));
 }
 
 /* mount.md, Overwriting a file: a stopped kvfs "publishes what has been written so far". */

@@ -19,6 +19,7 @@ struct change {
     struct session *by;   /* NULL: an HTTP client */
     unsigned n_setbacks;  /* of that session, when it began */
     uint64_t begun_us;
+    uint64_t written_us;  /* of an overwrite in place: its last write has returned; otherwise 0 */
     uint64_t shown_us;    /* its own mount has acknowledged it */
     uint64_t stored_us;   /* the cluster is known to have it */
     uint64_t current_us;  /* of a register: the latest time at which it was still the newest */
@@ -44,6 +45,9 @@ struct view {
 };
 
 /* --- changes --- */
+
+/* True if the mount may have published, by until_us, an overwrite that is still open. */
+bool may_have_published(const struct session *s, uint64_t begun_us, uint64_t until_us);
 
 /* Appends its bytes. */
 void change_encode(const struct change *c, struct buf *out);

@@ -7,6 +7,8 @@
 
 #define XATTR_LEN_MAX 20000U
 
+#define STAMP_LAG_US (3 * VT_S)
+
 const char *const xattr_names[N_XATTRS] = {"user.a", "user.ab", "trusted.a"};
 
 /* --- stat --- */
@@ -189,19 +191,27 @@ static bool is_attached(const struct opening *h)
     return h->state == ATTACHED;
 }
 
-/* mount.md, Times: a mount advances them, but "misses changes [...] while it is disconnected". */
+/* mount.md, Times: a mount that watches the directory shows them "at once", as a rule. */
+static bool must_have_noticed(struct tree *t, const struct opening *h)
+{
+    const struct unstamped_change *c = &h->item->unstamped;
+
+    return h->opened_us <= c->begun_us && t->begun_us >= c->ended_us + CACHE_LAG_US &&
+           c->begun_us >= session_of(t)->started_us + CACHE_LAG_US &&
+           !may_mount_have_helped(span_str(key_of("%s/", h->key.text).text), c->begun_us);
+}
+
+/* mount.md, Times: the node stores them "after a second or two", unless it is killed. */
 static void check_unstamped(struct tree *t, const struct opening *h, const struct file_info *st)
 {
     const struct item *dir = h->item;
     const struct unstamped_change *c = &dir->unstamped;
+    bool is_stamped = t->begun_us >= c->ended_us + STAMP_LAG_US + CACHE_LAG_US;
 
     if (c->data != dir->data || c->attrs != dir->attrs || dir->was_moved ||
-        h->opened_us > c->begun_us || t->begun_us < c->ended_us + CACHE_LAG_US ||
-        c->begun_us < session_of(t)->started_us + CACHE_LAG_US || world.has_skewed_mount ||
-        faults_include(SKEWS_CLOCKS) || !is_undisturbed(session_of(t), c->begun_us - CACHE_LAG_US))
-        return;
-    /* limits.md: "If a mount's read completes a change that HTTP or S3 has begun". */
-    if (may_mount_have_helped(span_str(key_of("%s/", h->key.text).text), c->begun_us))
+        world.has_skewed_mount || faults_include(SKEWS_CLOCKS) ||
+        !is_undisturbed(session_of(t), c->begun_us - min_u64(c->begun_us, CACHE_LAG_US)) ||
+        !(is_stamped || must_have_noticed(t, h)))
         return;
     EXPECT(t, DATES, st->mtime_ns >= date_ns(c->begun_us),
            "shows an mtime from before the upload at %.6f", (double)c->begun_us / VT_S);

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "fs/base/mountpoint.h"
+#include "tests/whole/checks/discards.h"
 #include "tests/whole/trees/tree.h"
 
 static int count_withheld(struct task *task, uint64_t *out)
@@ -21,17 +22,14 @@ static int count_withheld(struct task *task, uint64_t *out)
     return err;
 }
 
+/* A sync omits only an overwrite in which a write has failed. */
 static void check_withheld(struct tree *t)
 {
-    uint64_t n = 0, n_expected = 0;
+    uint64_t n = 0;
 
-    if (!has_result(t, CALL(t, LOOKS_UP, count_withheld(task_of(t), &n), "ioctl .kvfs"), 0) ||
-        session_of(t)->seat->kernel.hides_callers)
-        return;
-    for (const struct item *it = t->items; it != NULL; it = it->next)
-        n_expected += it->writing == OVERWRITE_WITHHELD && it->attrs->attrs.n_links > 0 &&
-                      it->data->by.session == session_of(t);
-    EXPECT(t, DURABLE, n >= n_expected, "reports only %u unfinished overwrites", (unsigned)n);
+    if (has_result(t, CALL(t, LOOKS_UP, count_withheld(task_of(t), &n), "ioctl .kvfs"), 0))
+        EXPECT(t, DURABLE, n == 0 || has_failed_to_write(session_of(t)),
+               "reports %u unfinished overwrites", (unsigned)n);
 }
 
 static struct buf reporters; /* pointers to the sessions whose sync has reported a loss */
@@ -55,7 +53,9 @@ void op_sync_mount(struct tree *t)
     int err;
 
     begin_call(t, "fsync .kvfs");
+    episode_begin(&session_of(t)->sync);
     err = sys_sync_directory(task_of(t), ".kvfs");
+    episode_end(&session_of(t)->sync);
     if (err == -ESTALE || err == -EIO) {
         buf_add(&reporters, &t->actor->program->session, sizeof(void *));
         return;

@@ -3,6 +3,7 @@
 
 #include "common/base/minmax.h"
 #include "common/base/text.h"
+#include "tests/whole/checks/history.h"
 #include "tests/whole/report/trace.h"
 
 #define EXPLAINED_MAX 8U
@@ -43,18 +44,16 @@ struct choice choice_of(const struct version *newest, struct observer o)
     return (struct choice){newest, own != NULL ? own : v, o};
 }
 
-/*
- * mount.md, Overwriting a file: if "kvfs is stopped [...] the mount publishes what has been written
- * so far". In a container: "An unlock can publish another program's unfinished overwrite".
- */
+/* mount.md, Overwriting a file: a stopped kvfs "publishes what has been written so far". */
 static bool is_visible(const struct choice *w, const struct version *v)
 {
     const struct session *s = v->by.session;
 
     if (v == w->oldest || v->shown_us <= w->of.ended_us)
         return true;
-    return s != NULL && (s == w->of.party.session || s->has_got_signal ||
-                         (s->seat->kernel.hides_callers && s->has_locked));
+    return s != NULL &&
+           (s == w->of.party.session || s->has_got_signal ||
+            (v->withheld_us != 0 && may_have_published(s, v->withheld_us, w->of.ended_us)));
 }
 
 const struct version *next_version(const struct choice *w, const struct version *v)

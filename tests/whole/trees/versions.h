@@ -29,11 +29,12 @@ struct attributes {
 struct version {
     struct version *older;
     struct party by;
-    unsigned call;      /* the number of its call in the tree */
-    uint64_t shown_us;  /* other parties may see it from then on; VT_NEVER: it is withheld */
-    uint64_t stored_us; /* the cluster is known to have it, or a later one; or VT_NEVER */
-    bool is_doubtful;   /* its call has failed, so it may take effect at any time, or never */
-    bool is_whole;      /* it owes nothing to the older ones */
+    unsigned call;        /* the number of its call in the tree */
+    uint64_t shown_us;    /* other parties may see it from then on; VT_NEVER: it is withheld */
+    uint64_t withheld_us; /* the start of that overwrite */
+    uint64_t stored_us;   /* the cluster is known to have it, or a later one; or VT_NEVER */
+    bool is_doubtful;     /* its call has failed, so it may take effect at any time, or never */
+    bool is_whole;        /* it owes nothing to the older ones */
     union {
         struct item *item; /* that the name has; NULL: none */
         struct attributes attrs;

@@ -95,10 +95,10 @@ static void append_line(struct logs *l, unsigned i, struct descriptor *d)
         check_one(l, i, p);
 }
 
-/* limits.md, Very large appends: one may be split if it "takes over 10 s", in a container 2 s. */
-static uint64_t whole_for_us(const struct program *p)
+/* limits.md, Very large appends: in a container, if another flush waits "for over 2 s". */
+static bool may_be_split(const struct program *p, const struct change *c)
 {
-    return (p->session->seat->kernel.hides_callers ? 2 : 10) * VT_S;
+    return p->session->seat->kernel.hides_callers && vt_now() >= c->begun_us + 2 * VT_S;
 }
 
 /* One call that the kernel splits: a write of over 1 MiB, or a writev of very many buffers. */
@@ -119,7 +119,7 @@ static int write_in_pieces(struct descriptor *d, struct log_model *log, struct c
                 sizeof(struct span));
     log->whole_us = VT_NEVER;
     err = do_writev(d, (const void *)parts.data, n);
-    if (succeeded(d->program, err) && vt_now() < c->begun_us + whole_for_us(d->program))
+    if (succeeded(d->program, err) && !may_be_split(d->program, c))
         log->whole_us = vt_now();
     buf_fini(&bytes);
     buf_fini(&parts);

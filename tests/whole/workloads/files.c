@@ -71,9 +71,12 @@ static void overwrite(struct files *f, unsigned i, struct program *p)
     err = do_open(p, name_of(f, i).text, O_WRONLY | O_TRUNC, &d);
     if (!succeeded(p, err))
         return;
+    c->written_us = VT_NEVER;
     if (chance(100))
         world_sleep(draw_scale(VT_MS, 2 * VT_S));
     err = write_change(&d, c, true);
+    if (err == 0)
+        c->written_us = vt_now();
     (void)succeeded(p, err);
     linger();
     (void)close_with_change(&d, c, err);
