@@ -248,7 +248,7 @@ with Claims() as t, Cluster(fsync="never", config={"max_value_size": MAX}) as c:
     with t.claim("the reader of a large file that another mount replaces goes on with the old contents"):
         with opened(other.path / "part", os.O_RDONLY) as fd:
             eq(os.pread(fd, 4, 0), text[:4])
-            put("part", pattern(LARGE, seed=9))
+            put("part.new", pattern(LARGE, seed=9)).rename(mnt / "part")
             eq(os.pread(fd, 4, LARGE - MIB), text[LARGE - MIB:LARGE - MIB + 4])
         other.stop()
 

@@ -86,7 +86,7 @@ with Claims() as t, Cluster() as c:
             log.write(b"after\n")
         eq(stored("rotated"), b"after\n")
 
-    with t.claim("a reader that has followed an append ends there, and does not go on in an overwrite"):
+    with t.claim("a reader that has followed an append goes on in an overwrite"):
         (m / "grown").write_bytes(b"AAAA")
         with open(n / "grown", "rb", buffering=0) as reader:
             eq(reader.read(100), b"AAAA")
@@ -96,7 +96,7 @@ with Claims() as t, Cluster() as c:
             eq(reader.read(100), b"aaa")
             (m / "grown").write_bytes(b"B" * 20)
             eq((n / "grown").read_bytes(), b"B" * 20)
-            eq(reader.read(100), b"")
+            eq(reader.read(100), b"B" * 12)
 
     with t.claim("O_SYNC and O_DSYNC writes are stored when they return"):
         for flag in os.O_SYNC, os.O_DSYNC:

@@ -98,9 +98,13 @@ class Reader:
     def step(self, rng):
         op = Op("get", start=time.monotonic(), who=self.name)
         with open(self.path, "rb", buffering=0) as f:
+            mtime_ns = os.fstat(f.fileno()).st_mtime_ns
             head = f.read(1000)
             time.sleep(rng.choice((0, 0, 0.1, 1)))
-            op.value = (version_of(head + f.readall()),)
+            data = head + f.readall()
+            if self.path.name == OVERWRITTEN and os.fstat(f.fileno()).st_mtime_ns != mtime_ns:
+                return  # it may be a mix, as on a local disk
+            op.value = (version_of(data),)
         op.out, op.end = "ok", time.monotonic()
         self.history.append(op)
 
