@@ -193,15 +193,17 @@ CURLcode curl_loop_target(CURL *easy, struct transfer *t, const struct origin *o
 {
     const struct credential_set *now = credentials_get(t->curl->credentials);
     /* Those without a value suppress what curl would add by itself. */
-    const char *const lines[] = {"Expect:", "Accept:", "Content-Type:", now->authorization, NULL};
+    const char *const lines[] = {"Expect:", "Accept:", "Content-Type:", now->authorization,
+                                 t->own_header};
     CURLcode code;
 
     if (now == t->credentials)
         return CURLE_OK;
     curl_slist_free_all(t->headers);
     t->headers = NULL;
-    for (const char *const *line = lines; *line != NULL; line++) {
-        struct curl_slist *more = curl_slist_append(t->headers, *line);
+    for (size_t i = 0; i < sizeof(lines) / sizeof(lines[0]); i++) {
+        struct curl_slist *more =
+            lines[i] != NULL ? curl_slist_append(t->headers, lines[i]) : t->headers;
 
         if (more == NULL)
             return CURLE_OUT_OF_MEMORY;

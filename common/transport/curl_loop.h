@@ -39,6 +39,7 @@ struct transfer {
     struct curl_slist *addresses; /* for CURLOPT_RESOLVE */
     uint64_t generation;          /* of these addresses */
     const struct credential_set *credentials; /* that the handle was last set up with */
+    const char *own_header;                   /* a static line that its owner adds; may be NULL */
     struct curl_slist *headers;
 };
 

@@ -143,6 +143,7 @@ int streams_open(struct streams *ss, struct stream *s, const struct origin *orig
     if (st == NULL)
         return -ENOMEM;
     *st = (struct stream_transfer){.transfer.ended = on_transfer, .streams = ss, .stream = s};
+    st->transfer.own_header = s->is_of_mount ? MOUNT_STREAM_HEADER ": 1" : NULL;
     list_insert(&ss->all, &st->link);
     st->easy = curl_easy_init();
     if (st->easy != NULL)

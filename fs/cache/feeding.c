@@ -68,7 +68,8 @@ static void start(struct loop_job *job)
                              .unstamped = on_unstamped,
                              .live = on_live,
                              .partial = on_partial,
-                             .arg = f};
+                             .arg = f,
+                             .is_of_mount = true};
 
     if (!f->stopped && feed_new(&opts, &f->feed) < 0)
         log_event(EVENT_NO_FEED, "reason=\"no memory\" effect=\"nothing is cached\"");

@@ -9,6 +9,9 @@
 #include "fs/vfs/place.h"
 
 #define FILE_PAUSE_US 200000u /* bounds the reads of a file that others keep changing */
+#define POLL_TICK_US 200000u
+
+enum { LANE_POLLS = INODE_DIR + 1, N_LANES }; /* the others go by enum inode_kind */
 
 struct lane {
     struct tracker *tracker;
@@ -23,7 +26,7 @@ struct tracker {
     struct callers *callers;
     pthread_mutex_t lock; /* guards all below; innermost but for the callers' */
     pthread_cond_t changed;
-    struct lane lanes[2]; /* by enum inode_kind */
+    struct lane lanes[N_LANES];
     enum { TRACKER_RUNS, TRACKER_PAUSED, TRACKER_STOPS } state;
 };
 
@@ -74,6 +77,28 @@ static void track(struct fs *fs, struct caller *who, struct inode *in)
     file_put(fs, f);
 }
 
+/* Releases the lock for one piece of work, until end_work(). False: the tracker stops instead. */
+static bool begin_work_locked(struct lane *lane, struct caller *who)
+{
+    struct tracker *t = lane->tracker;
+
+    while (t->state == TRACKER_PAUSED)
+        pthread_cond_wait(&t->changed, &t->lock);
+    if (t->state == TRACKER_STOPS)
+        return false;
+    caller_begin(t->callers, CALL_NONE, 0, 0, 0, who);
+    lane->who = who;
+    pthread_mutex_unlock(&t->lock);
+    return true;
+}
+
+static void end_work(struct lane *lane, struct caller *who)
+{
+    pthread_mutex_lock(&lane->tracker->lock);
+    lane->who = NULL;
+    caller_end(who);
+}
+
 struct round {
     struct fs *fs;
     struct span ids;
@@ -93,20 +118,36 @@ static int track_nth(void *arg, struct caller *who, size_t index)
 
 static void track_locked(struct lane *lane, struct span ids)
 {
+    struct round round = {lane->tracker->fs, ids};
+    struct caller who;
+
+    if (!begin_work_locked(lane, &who))
+        return;
+    (void)parallel_run(&who, ids.len / sizeof(uint64_t), track_nth, &round);
+    end_work(lane, &who);
+}
+
+static void sleep_locked(struct tracker *t, struct timespec until)
+{
+    while (t->state != TRACKER_STOPS &&
+           pthread_cond_clockwait(&t->changed, &t->lock, CLOCK_MONOTONIC, &until) == 0)
+        continue;
+}
+
+static void *run_polls(void *arg)
+{
+    struct lane *lane = arg;
     struct tracker *t = lane->tracker;
     struct caller who;
 
-    while (t->state == TRACKER_PAUSED)
-        pthread_cond_wait(&t->changed, &t->lock);
-    if (t->state == TRACKER_STOPS)
-        return;
-    caller_begin(t->callers, CALL_NONE, 0, 0, 0, &who);
-    lane->who = &who;
-    pthread_mutex_unlock(&t->lock);
-    (void)parallel_run(&who, ids.len / sizeof(uint64_t), track_nth, &(struct round){t->fs, ids});
     pthread_mutex_lock(&t->lock);
-    lane->who = NULL;
-    caller_end(&who);
+    while (begin_work_locked(lane, &who)) {
+        files_poll_unreported(t->fs, &who);
+        end_work(lane, &who);
+        sleep_locked(t, clock_after_us(POLL_TICK_US));
+    }
+    pthread_mutex_unlock(&t->lock);
+    return NULL;
 }
 
 static void *run(void *arg)
@@ -126,9 +167,8 @@ static void *run(void *arg)
             pthread_cond_wait(&t->changed, &t->lock);
         for (size_t at = 0; at < ids.len; at += step)
             track_locked(lane, span_of(ids.data + at, step));
-        while (ids.len > 0 && lane == &t->lanes[INODE_FILE] && t->state != TRACKER_STOPS &&
-               pthread_cond_clockwait(&t->changed, &t->lock, CLOCK_MONOTONIC, &until) == 0)
-            continue;
+        if (ids.len > 0 && lane == &t->lanes[INODE_FILE])
+            sleep_locked(t, until);
         buf_fini(&ids);
     }
     pthread_mutex_unlock(&t->lock);
@@ -145,9 +185,10 @@ int tracker_start(struct fs *fs, struct callers *callers, struct tracker **out)
     *t = (struct tracker){.fs = fs, .callers = callers};
     pthread_mutex_init(&t->lock, NULL);
     pthread_cond_init(&t->changed, NULL);
-    for (struct lane *lane = t->lanes; lane < t->lanes + 2 && err == 0; lane++) {
+    for (struct lane *lane = t->lanes; lane < t->lanes + N_LANES && err == 0; lane++) {
         lane->tracker = t;
-        err = -pthread_create(&lane->thread, NULL, run, lane);
+        err = -pthread_create(&lane->thread, NULL, lane == &t->lanes[LANE_POLLS] ? run_polls : run,
+                              lane);
         lane->started = err == 0;
         if (err == 0)
             pthread_setname_np(lane->thread, "tracker");
@@ -163,13 +204,15 @@ int tracker_start(struct fs *fs, struct callers *callers, struct tracker **out)
 
 bool tracker_pause(struct tracker *t)
 {
-    bool is_idle;
+    bool is_idle = true;
 
     pthread_mutex_lock(&t->lock);
     t->state = TRACKER_PAUSED;
-    if (t->lanes[INODE_FILE].who != NULL) /* its read may be lost, and is repeated later */
-        caller_stop(t->lanes[INODE_FILE].who);
-    is_idle = t->lanes[INODE_FILE].who == NULL && t->lanes[INODE_DIR].who == NULL;
+    for (struct lane *lane = t->lanes; lane < t->lanes + N_LANES; lane++) {
+        if (lane->who != NULL && lane != &t->lanes[INODE_DIR]) /* a read is repeated later */
+            caller_stop(lane->who);
+        is_idle &= lane->who == NULL;
+    }
     pthread_mutex_unlock(&t->lock);
     return is_idle;
 }
@@ -187,7 +230,7 @@ void tracker_stop(struct tracker *t)
     if (t == NULL)
         return;
     cache_set_tracker(t->fs->inodes, NULL, NULL);
-    for (struct lane *lane = t->lanes; lane < t->lanes + 2; lane++) {
+    for (struct lane *lane = t->lanes; lane < t->lanes + N_LANES; lane++) {
         pthread_mutex_lock(&t->lock);
         t->state = TRACKER_STOPS;
         if (lane->who != NULL)

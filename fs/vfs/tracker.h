@@ -1,6 +1,7 @@
 /*
  * tracker.h - threads that follow other clients' changes as the feed reports them: the directories
  * that move or go, and open files. getcwd(), cached pages and mappings ask the mount nothing.
+ * While the feed is not live, one more thread polls the open files in its place.
  */
 #ifndef KVFS_FS_VFS_TRACKER_H
 #define KVFS_FS_VFS_TRACKER_H

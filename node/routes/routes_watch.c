@@ -17,6 +17,7 @@
 #include "common/cluster/peers.h"
 #include "common/proto/audience.h"
 #include "common/proto/keypath.h"
+#include "common/transport/transport.h"
 #include "node/http/query.h"
 
 /* Well within the promised 250 ms. */
@@ -239,7 +240,7 @@ static int64_t watch_read(void *arg, uint64_t pos, void *out, size_t cap)
     int err;
 
     (void)pos;
-    if (watchers_stopped(w->task.service->watchers))
+    if (w->watcher.must_end)
         return RESPONSE_END;
     if (w->sent == w->lines.len) {
         if (access_is_revoked(w->task.service, &w->task.grant))
@@ -277,6 +278,7 @@ static void watch_end(struct task *t)
         return;
     }
     w->watcher.x = t->x;
+    w->watcher.is_of_mount = exchange_header(t->x, MOUNT_STREAM_HEADER) != NULL;
     w->watcher.keys = key_class_of(w->prefix);
     atomic_store(&w->watcher.due_us, clock->mono_us(clock) + HEARTBEAT_US);
     atomic_store(&w->watcher.seen, UINT64_MAX); /* until it has looked for the first time */

@@ -21,7 +21,7 @@
 #define BURST_WAKES 16u
 /* When to wake a watcher again that has not looked since it was woken. */
 #define AGAIN_US 100000u
-/* How long after watchers_stop() a client that reads nothing is cut. */
+/* How long after it was asked to end a client that reads nothing is cut. */
 #define STOP_US 200000u
 
 struct watchers {
@@ -31,8 +31,9 @@ struct watchers {
     pthread_t thread;
     pthread_mutex_t lock;
     struct list all; /* lock */
-    unsigned n;      /* lock */
-    _Atomic bool stopped, end;
+    unsigned n;      /* lock; without those that must end */
+    bool stopped;    /* lock */
+    _Atomic bool end;
 };
 
 /* How far the watchers of files have been woken. Only the thread uses it. */
@@ -96,7 +97,7 @@ static void *watchers_thread(void *arg)
             release(&pace, of_files, now);
         pthread_mutex_lock(&ws->lock);
         next = wake_locked(ws, &pace, latest, now);
-        any = ws->n > 0;
+        any = !list_empty(&ws->all);
         pthread_mutex_unlock(&ws->lock);
         if (any && now < pace.resume_us)
             changes_await(ws->changes, UINT64_MAX, min_u64(next, pace.resume_us - now));
@@ -141,12 +142,32 @@ void watchers_free(struct watchers *ws)
     free(ws);
 }
 
+static void end_locked(struct watchers *ws, struct watcher *w)
+{
+    ws->n -= !atomic_exchange(&w->must_end, true);
+    exchange_hurry(w->x, STOP_US);
+    exchange_wake(w->x);
+}
+
+/* A watcher can resume its stream later, whereas a mount without one can cache nothing. */
+static void make_room_locked(struct watchers *ws)
+{
+    for (struct list *l = ws->all.prev; l != &ws->all && ws->n >= ws->max; l = l->prev) {
+        struct watcher *w = container_of(l, struct watcher, link);
+
+        if (!w->is_of_mount && !w->must_end)
+            end_locked(ws, w);
+    }
+}
+
 int watchers_add(struct watchers *ws, struct watcher *w)
 {
     int err = 0;
 
     pthread_mutex_lock(&ws->lock);
-    if (atomic_load(&ws->stopped))
+    if (w->is_of_mount)
+        make_room_locked(ws);
+    if (ws->stopped)
         err = -ESHUTDOWN;
     else if (ws->n >= ws->max)
         err = -EBUSY;
@@ -164,7 +185,7 @@ void watchers_remove(struct watchers *ws, struct watcher *w)
 {
     pthread_mutex_lock(&ws->lock);
     list_remove(&w->link);
-    ws->n--;
+    ws->n -= !w->must_end;
     pthread_mutex_unlock(&ws->lock);
 }
 
@@ -183,17 +204,8 @@ void watchers_stop(struct watchers *ws)
     if (ws == NULL)
         return;
     pthread_mutex_lock(&ws->lock);
-    atomic_store(&ws->stopped, true);
-    for (struct list *l = ws->all.next; l != &ws->all; l = l->next) {
-        struct watcher *w = container_of(l, struct watcher, link);
-
-        exchange_hurry(w->x, STOP_US);
-        exchange_wake(w->x);
-    }
+    ws->stopped = true;
+    for (struct list *l = ws->all.next; l != &ws->all; l = l->next)
+        end_locked(ws, container_of(l, struct watcher, link));
     pthread_mutex_unlock(&ws->lock);
-}
-
-bool watchers_stopped(const struct watchers *ws)
-{
-    return atomic_load(&ws->stopped);
 }

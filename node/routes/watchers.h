@@ -21,6 +21,8 @@ struct watcher {
     struct exchange *x; /* woken by exchange_wake() */
     enum key_class keys; /* of its prefix */
     uint32_t slot;       /* of a mount that watches locks (audience.h); or 0 */
+    bool is_of_mount;
+    _Atomic bool must_end; /* the node stops, or a mount has taken its place */
     struct list link;   /* under the lock of watchers */
     /*
      * The number of the last change it has seen, and when to wake it if there is no other. Set both
@@ -35,19 +37,15 @@ int watchers_new(struct changes *changes, struct clock *clock, unsigned max, str
 void watchers_free(struct watchers *ws); /* accepts NULL; no watcher may be left */
 
 /*
- * Adds a watcher. Returns 0, -EBUSY if there are already `max`, or -ESHUTDOWN after
- * watchers_stop(). Any thread.
+ * Adds a watcher. If there are already `max`, a mount's ends the newest other one. Returns 0,
+ * -EBUSY if there is no room, or -ESHUTDOWN after watchers_stop(). Any thread.
  */
 int watchers_add(struct watchers *ws, struct watcher *w);
 /* Removes a watcher. Afterwards it is not woken any more. */
 void watchers_remove(struct watchers *ws, struct watcher *w);
 unsigned watchers_count(struct watchers *ws);
 
-/*
- * Asks all watchers to end: wakes them, so that they see watchers_stopped(), and soon cuts those
- * whose clients read nothing.
- */
+/* Asks all watchers to end, and soon cuts those whose clients read nothing. */
 void watchers_stop(struct watchers *ws);
-bool watchers_stopped(const struct watchers *ws);
 
 #endif

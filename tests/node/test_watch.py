@@ -25,13 +25,13 @@ WATCHERS_MAX = 512
 class Watch:
     """One watcher. greeting is the first line; line() returns the others, as dicts."""
 
-    def __init__(self, port, query="", receive_buffer=0):
+    def __init__(self, port, query="", receive_buffer=0, headers=""):
         self.sock = socket.socket()
         if receive_buffer:
             self.sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, receive_buffer)
         self.sock.settimeout(LIMIT_S)
         self.sock.connect(("127.0.0.1", port))
-        self.sock.sendall(f"GET /watch{query} HTTP/1.1\r\nHost: x\r\n\r\n".encode())
+        self.sock.sendall(f"GET /watch{query} HTTP/1.1\r\nHost: x\r\n{headers}\r\n".encode())
         self.answer = http.client.HTTPResponse(self.sock)
         self.answer.begin()
         eq(self.answer.status, 200)
@@ -239,6 +239,20 @@ def crowd(t, c):
         a = request(c.port(1), "GET", "/watch")
         eq((a.status, "Retry-After" in a.headers), (503, True))
         eq(c.http("PUT", "/kv/crowd", b"x").status, 201)
+        stack.close()
+        wait_until(lambda: metric(c, "kvfs_watchers") == 0, LIMIT_S, "they have left")
+
+    with t.claim("a mount's stream takes the place of the newest watcher, but never of another mount's"), \
+            contextlib.ExitStack() as stack:
+        watches = [stack.enter_context(Watch(c.port(1))) for _ in range(2)]
+        for _ in range(WATCHERS_MAX - 1):
+            stack.enter_context(Watch(c.port(1), headers="Kvfs-Mount: 1\r\n"))
+        wait_until(lambda: watches[1].line() is None, LIMIT_S, "the newest watcher's stream ends")
+        eq(c.http("PUT", "/kv/crowd", b"y").status, 200)
+        eq(watches[0].changes(1)[0]["key"], "crowd")
+        stack.enter_context(Watch(c.port(1), headers="Kvfs-Mount: 1\r\n"))
+        eq(request(c.port(1), "GET", "/watch", headers={"Kvfs-Mount": "1"}).status, 503)
+        eq(metric(c, "kvfs_watchers"), WATCHERS_MAX)
         stack.close()
         wait_until(lambda: metric(c, "kvfs_watchers") == 0, LIMIT_S, "they have left")
 

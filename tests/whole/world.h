@@ -52,6 +52,7 @@ struct seat {
     enum mode mode;
     struct area *area;
     const char *subdir; /* its area's directory, or "" */
+    enum { FEED_FOLLOWED, FEED_TURNED_OFF, FEED_REFUSED } feed; /* by attr_timeout=0; by nodes */
     struct kernel_opts kernel;
     unsigned n_programs;
     struct session *session; /* NULL: no kvfs is running */

@@ -68,6 +68,7 @@ struct feed_opts {
     void (*missed)(void *arg);
     void (*linked)(void *arg, uint64_t group, struct ballot version);
     void *arg;
+    bool is_of_mount; /* a node that has no stream left ends a watcher's to make room */
     bool only_writes; /* do not report what repair, migration or settling stores again */
     /* A filter such as "prefix=a"; borrowed. Nothing may be cached by such a feed. NULL: none. */
     const char *query;

@@ -63,6 +63,8 @@ static void add_options(const struct seat *s, struct buf *out)
 
     buf_addf(out, "timeout=%u%s", world.timeout_s, mode_options[s->mode]);
     buf_addf(out, ",lock_lease=%u", world.lock_lease_s);
+    if (s->feed == FEED_TURNED_OFF)
+        buf_add_str(out, ",attr_timeout=0");
     if (world.dirty_budget != 0 && s->mode == MODE_HARD) /* so that requests are parked */
         buf_add_str(out, ",max_threads=2");
     if (len > 0)
@@ -93,6 +95,7 @@ struct session *session_start(struct seat *s)
     s->kernel.on_reply = on_reply;
     session->kernel = kernel_new(&s->kernel, &fd);
     add_options(s, &options);
+    net_refuse_feeds(s->machine, s->feed == FEED_REFUSED);
     session->process = launch(s->machine, kvfs_main, "kvfs " CONFIG_FILE " /dev/fd/%d -f -o %s", fd,
                               (const char *)options.data);
     buf_fini(&options);

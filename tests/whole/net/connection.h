@@ -24,6 +24,7 @@ struct connection {
     struct buf addr, method, target, headers; /* strings, with their NUL */
     struct buf body;
     bool is_stream;    /* the response is delivered in parts */
+    bool is_feed;      /* of a mount */
     bool is_abandoned; /* the client has closed its side, and gets no more deliveries */
     /* Takes *bytes. result: 0 for a part of a stream; else the status or -errno, and the end. */
     void (*deliver)(struct connection *c, int result, struct buf *bytes);

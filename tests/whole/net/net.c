@@ -24,7 +24,7 @@ struct link {
     uint64_t sending_until_us, receiving_until_us;
     uint64_t stream_lag_us;
     uint64_t response_us[VT_MACHINES_MAX]; /* see net_response_us(); by the number of the server */
-    bool is_off;
+    bool is_off, refuses_feeds;
     unsigned n_isolations;
     uint8_t n_blocks[VT_MACHINES_MAX]; /* by the number of the receiver */
 };
@@ -47,6 +47,11 @@ void net_set_rate(const struct vt_machine *m, unsigned mbit)
 void net_set_stream_lag(const struct vt_machine *m, uint64_t us)
 {
     links[m->number].stream_lag_us = us;
+}
+
+void net_refuse_feeds(const struct vt_machine *m, bool refuses)
+{
+    links[m->number].refuses_feeds = refuses;
 }
 
 void net_block(const struct vt_machine *from, const struct vt_machine *to, bool is_blocked)
@@ -191,7 +196,7 @@ static int send_request(struct connection *c)
     int err;
 
     c->server = server_machine_at((const char *)c->addr.data);
-    if (c->server == NULL)
+    if (c->server == NULL || (c->is_feed && links[client->number].refuses_feeds))
         return -ECONNREFUSED;
     for (unsigned s = 1;
          c->is_stream && (is_blocked(client, c->server) || is_blocked(c->server, client)); s++) {

@@ -39,6 +39,8 @@ extern void (*net_on_slow_packet)(uint64_t queued_us);
 void net_set_rate(const struct vt_machine *m, unsigned mbit);
 /* Delays each byte of the streams to this machine, which are its change feeds, by that long. */
 void net_set_stream_lag(const struct vt_machine *m, uint64_t us);
+/* Fails the change feeds that this machine opens, as nodes do that have no stream left. */
+void net_refuse_feeds(const struct vt_machine *m, bool refuses);
 /* Blocks or unblocks one direction. Calls nest. */
 void net_block(const struct vt_machine *from, const struct vt_machine *to, bool is_blocked);
 void net_block_all(const struct vt_machine *m, bool is_blocked); /* both directions, to everybody */

@@ -175,6 +175,7 @@ static void request_connect(struct request *rq, struct net_request request)
     request.headers = authorization(rq->client->credentials, headers, sizeof(headers));
     rq->connection = connection_new(&request);
     rq->connection->is_stream = rq->stream != NULL;
+    rq->connection->is_feed = rq->stream != NULL && rq->stream->is_of_mount;
     rq->connection->deliver = deliver;
     rq->connection->arg = rq;
 }

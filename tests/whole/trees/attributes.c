@@ -211,7 +211,7 @@ static void check_unstamped(struct tree *t, const struct opening *h, const struc
     if (c->data != dir->data || c->attrs != dir->attrs || dir->was_moved ||
         world.has_skewed_mount || faults_include(SKEWS_CLOCKS) ||
         !is_undisturbed(session_of(t), c->begun_us - min_u64(c->begun_us, CACHE_LAG_US)) ||
-        !(is_stamped || must_have_noticed(t, h)))
+        !(is_stamped || (session_of(t)->seat->feed == FEED_FOLLOWED && must_have_noticed(t, h))))
         return;
     EXPECT(t, DATES, st->mtime_ns >= date_ns(c->begun_us),
            "shows an mtime from before the upload at %.6f", (double)c->begun_us / VT_S);
