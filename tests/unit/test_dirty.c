@@ -634,6 +634,50 @@ static void a_reader_learns_the_size_of_a_direct_append_by_a_notification(void *
     mounted_close(&w->a, reader);
 }
 
+static void the_reply_to_a_stat_cannot_raise_a_pending_size(void **state)
+{
+    struct world *w = *state;
+    struct handle *writer = append_under_kernel(w, 2);
+    struct handle *reader = mounted_open(&w->a, "f", O_RDONLY, NULL);
+    struct attr_change ch = {.set = CHANGE_MODE, .mode = 0600};
+    uint64_t id = file_inode(reader->file)->id;
+    unsigned n_drops;
+    struct stat st;
+
+    assert_true(reads(&w->a, reader, 0, 100, span_str("0")));
+    mounted_write(&w->a, writer, 1, "ab");
+    n_drops = kernel.n_drops;
+    assert_int_equal(fs_getattr(w->a.fs, &w->a.root, id, NULL, &st), 0);
+    assert_int_equal(st.st_size, 3);
+    assert_int_equal(kernel.n_drops, n_drops + 1);
+    assert_true(kernel.dropped_from == PAGES_NONE && file_status(writer->file).dirty);
+    inode_change_locally(w->a.fs->inodes, file_inode(reader->file), &ch); /* it must learn that */
+    assert_int_equal(fs_getattr(w->a.fs, &w->a.root, id, NULL, &st), 0);
+    assert_int_equal(kernel.n_drops, n_drops + 1);
+    mounted_close(&w->a, writer);
+    mounted_close(&w->a, reader);
+}
+
+static void appends_drop_pages_only_after_a_read(void **state)
+{
+    struct world *w = *state;
+    struct handle *writer = append_under_kernel(w, 2);
+    struct handle *reader = mounted_open(&w->a, "f", O_RDONLY, NULL);
+    uint64_t size = 1;
+
+    for (unsigned round = 0; round < 3; round++) {
+        unsigned n_drops = kernel.n_drops;
+
+        assert_true(reads(&w->a, reader, 0, 1, span_str("0")));
+        for (unsigned i = 0; i < 100; i++)
+            mounted_write(&w->a, writer, size++, "a");
+        assert_int_equal(kernel.n_drops, n_drops + 1);
+        assert_int_equal(kernel.dropped_from, size - 100);
+    }
+    mounted_close(&w->a, writer);
+    mounted_close(&w->a, reader);
+}
+
 static void no_byte_is_stored_over_a_pending_append_that_may_be_mapped(void **state)
 {
     struct world *w = *state;
@@ -1206,6 +1250,8 @@ int main(void)
         TEST(a_reader_gets_its_mounts_appends_at_their_final_offsets),
         TEST(the_byte_that_extends_the_kernels_file_keeps_its_offset),
         TEST(a_reader_learns_the_size_of_a_direct_append_by_a_notification),
+        TEST(the_reply_to_a_stat_cannot_raise_a_pending_size),
+        TEST(appends_drop_pages_only_after_a_read),
         TEST(no_byte_is_stored_over_a_pending_append_that_may_be_mapped),
         TEST(a_mapped_last_page_is_written_back_before_a_byte_is_stored_in_it),
         TEST(a_fallocate_that_keeps_the_size_outdates_earlier_attributes),

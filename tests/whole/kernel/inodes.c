@@ -103,12 +103,7 @@ void kinode_set_attrs(struct kinode *in, const struct fuse_attr_out *reply)
         trace(TRACE_REQUESTS, "  inode %llu goes from %llu to %llu bytes by a reply",
               (unsigned long long)in->id, (unsigned long long)old.size,
               (unsigned long long)in->info.size);
-        /*
-         * KNOWN: Linux also truncates after growth. If an append comes while it waits for the last
-         * page, it zeroes the appended bytes there, and a reader may see that.
-         */
-        if (in->info.size < old.size)
-            pages_truncate(in, in->info.size, FILE_END);
+        pages_truncate(in, in->info.size, FILE_END); /* even after growth */
         drops_pages = !(flags & FUSE_EXPLICIT_INVAL_DATA);
     }
     if (drops_pages)
