@@ -159,7 +159,7 @@ with Claims() as t, Cluster() as c:
         eq(stored("overwritten"), b"new")
         eq((m / "overwritten").read_bytes(), b"new")
 
-    with t.claim("the queue holds 64 MiB at most, and what does not fit is logged and dropped"):
+    with t.claim("the queue keeps all that writes have accepted"):
         data = version_bytes("bounded", 3 * MIB)
         files = {f"bounded{i}": open(m / f"bounded{i}", "wb", buffering=0) for i in range(23)}
         for f in files.values():
@@ -169,10 +169,8 @@ with Claims() as t, Cluster() as c:
             f.write(data)
             eq(close_error(f), errno.EHOSTDOWN)
         wait_until(lambda: (s := mount.status()["files"])["n_dirty"] == s["n_queued"], LIMIT_S, "all are released")
-        queued = unstored(mount)
-        assert 32 * MIB < len(queued) * len(data) <= 64 * MIB, queued
+        eq(len(unstored(mount)), len(files))
         c.start(2)
         wait_until(lambda: not unstored(mount), LIMIT_S, "the queue is empty")
         for name in files:
-            eq(stored(name), data if name in queued else b"", name)
-            assert name in queued or name in mount.log(), name
+            eq(stored(name), data, name)
