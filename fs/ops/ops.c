@@ -4,6 +4,7 @@
 
 #include <assert.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "common/base/log.h"
 #include "common/base/transition.h"
@@ -11,6 +12,7 @@
 #include "fs/base/inspect.h"
 #include "fs/base/mountpoint.h"
 #include "fs/ops/pump.h"
+#include "fs/vfs/access.h"
 
 /* An entry reply may make an inode known to the kernel just after the notification that it has
  * changed. So limit how long the kernel believes such attributes. */
@@ -240,9 +242,10 @@ static void on_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
     who.dir = parent;
     if (!control_is_name(parent, name))
         parent = id_of(req, parent);
-    if (control_has(parent) || control_is_name(parent, name))
+    err = snapfs_has(parent) ? snapfs_access(snapfs_of(req), &who, parent, X_OK) : 0;
+    if (err == 0 && (control_has(parent) || control_is_name(parent, name)))
         err = control_lookup(m->control, &who, parent, name, &e);
-    else
+    else if (err == 0)
         err = fs_lookup(m->fs, &who, parent, name, &e);
     reply_entry(req, &who, err, &e);
 }
@@ -306,6 +309,8 @@ static void on_access(fuse_req_t req, fuse_ino_t ino, int mask)
         err = control_access(mount_of(req)->control, ino, mask);
     else
         err = fs_access(mount_of(req)->fs, &who, ino, mask);
+    if (err == 0 && snapfs_has(ino))
+        err = snapfs_access(snapfs_of(req), &who, ino, mask);
     reply_status(req, &who, err);
 }
 
@@ -333,13 +338,17 @@ static void on_setattr(fuse_req_t req, fuse_ino_t ino, struct stat *attr, int to
 {
     struct attr_change ch = change_of(attr, to_set);
     uint64_t size = to_set & FUSE_SET_ATTR_SIZE ? (uint64_t)attr->st_size : UINT64_MAX;
+    bool is_touch = (to_set & FUSE_SET_ATTR_MTIME_NOW) && (to_set & FUSE_SET_ATTR_ATIME_NOW);
     struct caller who;
     struct stat st;
-    int err = -EROFS;
+    int err;
 
     request_begin(req, CALL_SETATTR, &who);
     ino = id_of(req, ino);
-    if (!control_has(ino)) {
+    err = control_has(ino) ? -EROFS : 0;
+    if (err == 0 && size == UINT64_MAX) /* a truncation opens the file, or has it open */
+        err = access_check_change(mount_of(req)->fs, &who, ino, &ch, is_touch);
+    if (err == 0) {
         locks_guard(mount_of(req)->locks, &who, handle_of(req, fi));
         err = fs_setattr(mount_of(req)->fs, &who, ino, handle_of(req, fi), &ch, size, &st);
     }
@@ -378,8 +387,12 @@ static void reply_xattr(fuse_req_t req, struct caller *who, int err, const struc
 static int get_xattr(fuse_req_t req, struct caller *who, fuse_ino_t ino, const char *name,
                      struct buf *out)
 {
-    if (snapfs_has(ino))
-        return snapfs_getxattr(snapfs_of(req), who, ino, name, out);
+    if (snapfs_has(ino)) {
+        bool is_of_user = span_has_prefix(span_str(name), span_str("user."));
+        int err = is_of_user ? snapfs_access(snapfs_of(req), who, ino, R_OK) : 0;
+
+        return err < 0 ? err : snapfs_getxattr(snapfs_of(req), who, ino, name, out);
+    }
     return control_has(ino) ? -ENODATA : fs_getxattr(mount_of(req)->fs, who, ino, name, out);
 }
 

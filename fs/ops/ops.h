@@ -33,7 +33,6 @@ struct mount {
     struct kernel_ops kernel;    /* the notifications that INIT allows */
     int (*on_reload)(void *arg, bool begins, struct reload_status *out); /* of a worker */
     void *callback_arg;
-    bool checks_permissions;
     enum { IDMAP_OFF, IDMAP_WANTED, IDMAP_ON } idmap; /* INIT turns it on, if the kernel can */
     bool has_setxattr_flags; /* INIT has agreed on SETXATTR_EXT */
     bool noacl;           /* see on_getxattr() */

@@ -59,8 +59,9 @@ void on_init(void *userdata, struct fuse_conn_info *conn)
     conn->want &= ~(unsigned)(FUSE_CAP_AUTO_INVAL_DATA | FUSE_CAP_HANDLE_KILLPRIV |
                               FUSE_CAP_READDIRPLUS_AUTO | (m->async_dio ? 0 : FUSE_CAP_ASYNC_DIO));
     /* DONT_MASK: a default ACL overrides the umask. POSIX_ACL implies default_permissions. */
-    conn->want |= conn->capable & (FUSE_CAP_READDIRPLUS | FUSE_CAP_DONT_MASK |
-                                   (m->checks_permissions ? FUSE_CAP_POSIX_ACL : 0));
+    conn->want |= conn->capable & (FUSE_CAP_READDIRPLUS | FUSE_CAP_DONT_MASK);
+    if (m->fs->permissions == PERMISSIONS_BY_KERNEL)
+        conn->want |= conn->capable & FUSE_CAP_POSIX_ACL;
     if (m->fs->shows_snapshot)
         conn->want |= conn->capable & FUSE_CAP_CACHE_SYMLINKS;
     if (m->locks == NULL)
@@ -112,7 +113,8 @@ static int capture_answer(struct fuse_session *session, struct buf *request,
  */
 static bool wants_setxattr_flags(const struct mount *m)
 {
-    return m->idmap == IDMAP_ON || (m->checks_permissions && m->fs->state == NULL);
+    return m->idmap == IDMAP_ON ||
+           (m->fs->permissions == PERMISSIONS_BY_KERNEL && m->fs->state == NULL);
 }
 
 /* Returns the kernel's offer. All workers of a mount have the same options, and decide alike. */

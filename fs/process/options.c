@@ -458,7 +458,12 @@ static const struct cli_option permissions[] = {
              "user namespaces.",
      .details = "Needs Linux 6.12, and `allow_other` or `default_permissions`."},
     {.name = "default_permissions", .set = pass_switch, BOOL(default_permissions),
-     .help = "Enforce file modes and ACLs."},
+     .help = "Let the kernel enforce file modes and ACLs, instead of kvfs.",
+     .details = "That is slower for small files, but has none of [these "
+                "limits](../guide/limits.md#permissions)."},
+    {.name = "no_permissions", .set = set_switch, BOOL(no_permissions),
+     .help = "Ignore file modes, owners and ACLs.",
+     .details = "Cannot be combined with `default_permissions` or `allow_other`."},
     {.name = "uid", .value = "N", .set = set_id, U32(uid), .fallback = "the mounting user",
      .help = "The owner of keys that were stored without one, as over HTTP."},
     {.name = "gid", .value = "N", .set = set_id, U32(gid), .fallback = "the mounting user's group",
@@ -750,6 +755,10 @@ int options_parse(int argc, char **argv, struct options *out, struct err *err)
         return err_set(err, -EINVAL,
                        "option noacl cannot be combined with default_permissions or allow_other: "
                        "the kernel needs a file's ACL to check permissions");
+    if (out->no_permissions && out->default_permissions && !out->remount)
+        return err_set(err, -EINVAL,
+                       "option no_permissions cannot be combined with default_permissions or "
+                       "allow_other");
     if (out->allow_idmap && (!out->default_permissions || out->allow_root) && !out->remount)
         return err_set(err, -EINVAL,
                        "option allow_idmap needs allow_other or default_permissions, and excludes "

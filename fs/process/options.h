@@ -30,7 +30,7 @@ struct options {
     enum overwrite_mode overwrite;
     struct policy policy;
     bool is_standby; /* it waits for a tree that another mount holds */
-    bool local_lock, noacl, default_permissions, allow_root, allow_idmap, async_dio;
+    bool local_lock, noacl, default_permissions, no_permissions, allow_root, allow_idmap, async_dio;
     unsigned max_threads, max_names;
     unsigned max_outage_threads; /* 0: no more than max_threads, which the user has set */
     uint64_t memory_len; /* 0: that of the machine or cgroup */

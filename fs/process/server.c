@@ -150,7 +150,9 @@ static int make_core(struct server *s)
         .shows_snapshot = s->opts->snapshot.len > 0,
         .state = s->state,
         .policy = s->opts->policy,
-        .checks_permissions = s->opts->default_permissions,
+        .permissions = s->opts->default_permissions ? PERMISSIONS_BY_KERNEL
+                       : s->opts->no_permissions    ? PERMISSIONS_IGNORED
+                                                    : PERMISSIONS_BY_MOUNT,
         .max_names = s->opts->max_names,
         .hard_ms = s->opts->hard_ms,
         .writeback = {.delay_ms = choose_delay_ms(s->opts),
@@ -182,7 +184,6 @@ static int make_core(struct server *s)
     /* A thread may wait for the kernel, while the kernel waits for a second request. */
     s->mount.max_threads = s->opts->max_threads > 1 ? s->opts->max_threads : 2;
     s->mount.max_outage_threads = s->opts->max_outage_threads;
-    s->mount.checks_permissions = opts.checks_permissions;
     s->mount.idmap = s->opts->allow_idmap ? IDMAP_WANTED : IDMAP_OFF;
     s->mount.async_dio = s->opts->async_dio;
     s->mount.noacl = s->opts->noacl;

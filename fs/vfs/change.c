@@ -11,7 +11,7 @@ struct changing {
     struct inode *in;
     const struct record_change *change;
     const struct caller *user;  /* whose rights depend on the attributes; else NULL */
-    struct meta checked;        /* by which the kernel has allowed the change */
+    struct meta checked;        /* by which the change was allowed */
     struct meta unflushed;      /* the same with the changes that wait in the open file */
     struct dirtime_joined time; /* that the last try took along */
     struct buf xattrs;
@@ -153,7 +153,8 @@ static int change_subdir(struct changing *c, struct caller *who, enum reach reac
 int change_store(struct fs *fs, struct caller *who, struct inode *in, enum reach reach,
                  const struct record_change *change)
 {
-    bool checks = fs->checks_permissions && reach != REACH_HANDLE && !caller_is_root(who);
+    bool checks =
+        fs->permissions != PERMISSIONS_IGNORED && reach != REACH_HANDLE && !caller_is_root(who);
     struct meta known = inode_attrs(fs->inodes, in).meta;
     struct changing c = {.fs = fs,
                          .in = in,

@@ -32,6 +32,8 @@
 #include "fs/file/file.h"
 #include "fs/file/writeback.h"
 
+#define OPEN_FOR_EXEC 0x20 /* among the flags of an open: the kernel's __FMODE_EXEC */
+
 struct dir_handle; /* an open directory */
 
 struct fs_opts {
@@ -48,7 +50,7 @@ struct fs_opts {
     bool read_only;
     bool shows_snapshot; /* the mount's root is SNAPFS_ROOT, and no live key is used */
     struct policy policy;    /* the cluster's fence and key cache must match it */
-    bool checks_permissions; /* the kernel does, by default_permissions */
+    enum permissions permissions;
     unsigned max_names;      /* the budget of inodes (budget.h); 0: the default */
     uint32_t hard_ms;        /* for how long calls wait through an outage; 0: they do not */
     struct writeback_opts writeback;
@@ -85,11 +87,7 @@ int fs_lookup(struct fs *fs, struct caller *who, uint64_t parent, const char *na
 void fs_forget(struct fs *fs, uint64_t id, uint64_t nlookup);
 /* h: the open file through which the program asks, or NULL. */
 int fs_getattr(struct fs *fs, struct caller *who, uint64_t id, struct handle *h, struct stat *out);
-/*
- * access(2), which comes here only if the kernel does not check permissions (without
- * default_permissions). Then everybody may do everything, except execute a file that nobody may
- * execute.
- */
+/* access(2) and chdir(2), which come here only if the kernel does not check permissions. */
 int fs_access(struct fs *fs, struct caller *who, uint64_t id, int mask);
 /* size: UINT64_MAX leaves it alone. h: as above. */
 int fs_setattr(struct fs *fs, struct caller *who, uint64_t id, struct handle *h,

@@ -1,6 +1,6 @@
 /*
- * sticky.h - whose file a call may remove from a sticky directory. The kernel has checked the file
- * that it knows by the name, but another mount may have given that name to another user's file.
+ * sticky.h - whose file a call may remove from a sticky directory. The kernel may have checked the
+ * file that it knows by the name, but another mount may have given that to another user's file.
  * Any thread may call; nothing blocks.
  */
 #ifndef KVFS_FS_VFS_STICKY_H

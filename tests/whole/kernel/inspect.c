@@ -84,9 +84,16 @@ uid_t inspect_fsuid(pid_t thread)
     return task_of(thread) != NULL ? task_of(thread)->uid : (uid_t)-1;
 }
 
-bool inspect_lacks_sys_admin(pid_t thread)
+int inspect_capability(pid_t thread, unsigned capability)
 {
-    return task_of(thread) != NULL && task_of(thread)->uid != 0;
+    (void)capability;
+    return task_of(thread) != NULL ? task_of(thread)->uid == 0 : -ESRCH;
+}
+
+bool inspect_is_in_user_namespace(pid_t thread)
+{
+    (void)thread;
+    return false;
 }
 
 bool inspect_is_in_group(pid_t thread, gid_t group)
