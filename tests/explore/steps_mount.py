@@ -5,12 +5,13 @@ import os
 import select
 import socket
 import struct
+import subprocess
 
 import checks
 import platforms
 import tree
 from findings import Finding, Invariant, SequenceOver, StepOver, require
-from kvtest import Mount, Threads, metric
+from kvtest import KVFS, Mount, Threads, metric
 from host.renames import EXCHANGE, NOREPLACE, renameat2
 from rig import BALLAST, N_BALLAST, OPTIONS
 from run import attempt, once_open, tally
@@ -67,6 +68,18 @@ def read(x, who, key):
 def overwrite(x, who, key, data):
     x.will_overwrite(key)
     x.call(who, writer(data, os.O_TRUNC), key)
+
+
+@step(0.5, destroys=True, handle=DESCRIPTOR, data=DATA)
+def overwrite_and_sync_mount(x, handle, data):
+    """`kvfs --sync` publishes an overwrite whose file stays open."""
+    if x.rig.mode != "turns" or x.is_gone(handle):
+        raise StepOver
+    x.store_all()
+    x.will_overwrite(x.oracle.names(handle.number)[0])
+    x.call_on(handle, "root", lambda fd: os.ftruncate(fd, 0))
+    x.write_through(handle, "root", data, 0)
+    subprocess.run([KVFS, "--sync", x.rig.mounts[handle.mount].path], capture_output=True)  # may report older losses
 
 
 @step(2, races=True, opens=True, who=WHO, key=FILE_OR_NEW, data=DATA)
@@ -171,6 +184,22 @@ def rmdir(x, who, key):
 def create_below(x, who, key, data):
     """The name may be a directory no longer."""
     x.call(who, writer(data, os.O_EXCL), f"{key}/b")
+
+
+@step(opens=True, who=WHO, key=NEW, data=DATA)
+def create_beside_cleaner(x, who, key, data):
+    """Another mount tries to remove the directory while its first file is open. Whatever that returns, both stay."""
+    def job(path):
+        with opened(path, os.O_WRONLY | os.O_CREAT) as fd:
+            if path != x.oracle.place(f"{key}/b"):
+                with contextlib.suppress(OSError):
+                    os.rmdir(x.rig.place("M" if who.mount == "N" else "N", key))
+            os.write(fd, data)
+
+    if x.rig.mode != "turns":
+        raise StepOver
+    mkdir(x, who, key, "750")
+    x.call(who, job, f"{key}/b")
 
 
 @step(3, races=True, who=WHO, key=NAME)

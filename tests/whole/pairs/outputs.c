@@ -3,12 +3,16 @@
  * client removes its directory or rotates its log. What a write has accepted must be stored, as
  * docs/guide/mount.md says. An upload must likewise show in its directory's stored times.
  */
+#include <string.h>
+
 #include "tests/whole/faults/faults.h"
 #include "tests/whole/machines/mounts.h"
 #include "tests/whole/pairs/pairs.h"
 #include "tests/whole/report/tally.h"
 
 #define OUTPUTS_DIR PAIRS_DIR "/outputs"
+#define SLOW_KEY OUTPUTS_DIR "/slow"
+#define N_BUFFERS 1024
 #define PRIVATE_MODE 0750U
 #define ROTATIONS_MAX 16U /* that a mount can follow */
 #define SETTLE_US (4 * VT_S)
@@ -104,6 +108,39 @@ static void rotate_out_of_reach(struct program *job, struct program *rotator)
             "a write to %s returns %d after %u rotations", key.text, err, n_rotations);
 }
 
+static void append_meanwhile(void *rival)
+{
+    for (unsigned i = 0; i < 4; i++) {
+        vt_sleep(SETTLE_US);
+        require_success(rival, create_file(rival, SLOW_KEY, O_APPEND, span_str("-")));
+    }
+}
+
+/* The kernel splits this call into pieces that take longer in all than one of them may. */
+static void append_slowly(struct program *job, struct program *rival)
+{
+    static struct span parts[N_BUFFERS];
+    struct buf bytes = {0};
+    struct descriptor d;
+    const uint8_t *first;
+
+    for (unsigned i = 0; i < N_BUFFERS; i++)
+        parts[i] = span_str("x");
+    put_value(key_of(SLOW_KEY), span_str("-"));
+    require_success(job, do_open(job, SLOW_KEY, O_WRONLY | O_APPEND, &d));
+    fork_call(append_meanwhile, rival);
+    job->task.piece_pause_us = 6 * VT_S;
+    REQUIRE(PROGRESS, sys_writev(d.file, parts, N_BUFFERS) >= 0, "a slow append fails");
+    job->task.piece_pause_us = 0;
+    require_success(job, do_close(&d));
+    join_all();
+    require_success(rival, read_file(rival, SLOW_KEY, &bytes));
+    first = memchr(bytes.data, 'x', bytes.len);
+    REQUIRE(ATOMIC, bytes.len == N_BUFFERS + 5 && memchr(first, '-', N_BUFFERS) == NULL,
+            "a slow append is torn");
+    buf_fini(&bytes);
+}
+
 /* No mount has the directory in its cache when the upload comes. */
 static void upload_unwatched(struct program *checker)
 {
@@ -132,6 +169,8 @@ void keep_outputs(struct program *checker)
         remove_directories_of_new_file(job, checker, i);
     if (world.tombstone_age_s == 0)
         rotate_out_of_reach(job, checker);
+    if (!s->seat->kernel.hides_callers)
+        append_slowly(job, checker);
     if (!faults_include(SKEWS_CLOCKS))
         upload_unwatched(checker);
     session_stop(s, false);
