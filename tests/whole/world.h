@@ -51,7 +51,7 @@ struct seat {
     struct vt_machine *machine;
     enum mode mode;
     struct area *area;
-    const char *subdir; /* its area's directory, or "" */
+    const char *subdir;                                         /* its area's directory, or "" */
     enum { FEED_FOLLOWED, FEED_TURNED_OFF, FEED_REFUSED } feed; /* by attr_timeout=0; by nodes */
     struct kernel_opts kernel;
     unsigned n_programs;
