@@ -30,6 +30,12 @@ enum mode {
     N_MODES,
 };
 
+enum feed_use {
+    FEED_FOLLOWED,
+    FEED_TURNED_OFF, /* by attr_timeout=0 */
+    FEED_REFUSED,    /* by all nodes */
+};
+
 enum area_kind {
     AREA_SHARED = 1,    /* written by all ordinary mounts, and over HTTP */
     AREA_PRIVATE = 2,   /* written by one write-behind mount */
@@ -51,8 +57,8 @@ struct seat {
     struct vt_machine *machine;
     enum mode mode;
     struct area *area;
-    const char *subdir;                                         /* its area's directory, or "" */
-    enum { FEED_FOLLOWED, FEED_TURNED_OFF, FEED_REFUSED } feed; /* by attr_timeout=0; by nodes */
+    const char *subdir; /* its area's directory, or "" */
+    enum feed_use feed;
     struct kernel_opts kernel;
     unsigned n_programs;
     struct session *session; /* NULL: no kvfs is running */

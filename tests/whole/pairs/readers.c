@@ -13,6 +13,8 @@
 #define N_FILES 8U
 #define N_ROUNDS 5U
 #define POLL_US (100 * VT_MS)
+#define UNREPORTED_LAG_US (2 * VT_S) /* limits.md: without a feed, "up to two seconds" */
+#define OUTAGE_US (60 * VT_S)
 
 struct open_subject {
     struct program *other, *here;
@@ -281,4 +283,51 @@ void overwrite_open_files(struct program *checker)
     session_stop(s, false);
     session_await_end(s);
     tally_add(TOPIC_WORKLOAD, "pairs: open files", 1);
+}
+
+/* A stat would refresh the file, and so would a read that passes its end. */
+static void require_starts(struct open_subject *files)
+{
+    for (struct open_subject *f = files; f < files + N_FILES; f++) {
+        struct buf start = {0};
+
+        require_success(f->here, VETTED(f->here, f->key, sys_pread(f->reader.file, 0, 8, &start)));
+        REQUIRE(CONSISTENT, span_eq(buf_span(&start), span_of(f->now.data, 8)),
+                "the reader of %s has outdated pages", f->key.text);
+        buf_fini(&start);
+    }
+}
+
+void poll_open_files(struct program *checker)
+{
+    struct session *s = mount_partner_without_feed(chance(300) ? MODE_HARD : MODE_DEFAULT);
+    struct open_subject files[N_FILES];
+
+    for (unsigned i = 0; i < N_FILES; i++) {
+        struct open_subject *f = &files[i];
+
+        *f =
+            (struct open_subject){checker, program_new(s), .key = key_of(PAIRS_DIR "/polled%u", i)};
+        overwrite(f, checker);
+        require_success(f->here, do_open(f->here, f->key.text, O_RDONLY, &f->reader));
+    }
+    require_starts(files);
+    if (chance(300)) {
+        cut_off(s->seat);
+        vt_sleep(OUTAGE_US);
+        require_starts(files);
+        reconnect(s->seat);
+        vt_sleep(EPISODE_AFTERMATH_US);
+    }
+    for (unsigned i = 0; i < N_FILES; i++)
+        overwrite(&files[i], checker);
+    vt_sleep(UNREPORTED_LAG_US);
+    require_starts(files);
+    for (struct open_subject *f = files; f < files + N_FILES; f++) {
+        require_success(f->here, do_close(&f->reader));
+        buf_fini(&f->now);
+    }
+    session_stop(s, false);
+    session_await_end(s);
+    tally_add(TOPIC_WORKLOAD, "pairs: open files without a feed", 1);
 }
