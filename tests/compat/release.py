@@ -77,6 +77,7 @@ RELEASES = (
     Release("0.7.0", "60241a0a", 3, Tenancies()),
     Release("0.8.0", "9cf2ea96", 3, Tenancies(), extras=(repositories, other_rocksdb)),
     Release("0.9.0", "23a2f2d2", 3, Tenancies(), extras=(bundles, repositories, jobs)),
+    Release("0.10.0", "2ede1ab1", 3, Tenancies(), extras=(bundles, repositories, jobs)),
 )
 LATEST = RELEASES[-1]
 
