@@ -36,7 +36,7 @@ endif
 helperdir = get_option('prefix') / get_option('libexecdir') / 'kvfs'
 install_data('systemd/kvfs-drain', 'systemd/kvfs-exclusive', 'systemd/kvfs-monitor', 'systemd/kvfs-move-failovers',
   install_mode: 'rwxr-xr-x', install_dir: helperdir)
-meson.add_install_script('systemd/kvfs-move-failovers', 'upgrade')
+meson.add_install_script('systemd/kvfs-move-failovers')
 foreach unit : ['kvnode@.service', 'kvfs-drain@.service', 'kvfs-exclusive@.service', 'kvfs-failover@.service',
                 'kvfs-monitor@.service'] + (have_csi ? ['kvfs-csi-plugin.service', 'kvfs-csi-provisioner.service'] : [])
   configure_file(input: 'systemd' / unit + '.in', output: unit,

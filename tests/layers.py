@@ -8,7 +8,7 @@ import sys
 
 ROOT = pathlib.Path(__file__).resolve().parents[1]
 # Lowest first: a folder may use itself and those before it.
-CLIENT = ["client/" + layer for layer in ["round", "blocks", "register", "rename", "link", "format1", "listing",
+CLIENT = ["client/" + layer for layer in ["round", "blocks", "register", "rename", "link", "listing",
                                           "names", "usage", "keys", "move", "journal", "cut", "capture"]]
 LAYERS = {
     "common": ["base", "host", "tls", "cli", "proto", "proto/attrs", "proto/snapshot", "proto/usage",

@@ -43,6 +43,7 @@ subdir('whole')
 
 test_deps = {
   'node': declare_dependency(dependencies: [node_core, ctl_core, cmocka],
+    link_args: '-Wl,--wrap=stage_for_write', # defined in lib/stores/flat_writer.c
     link_with: static_library('kvtest', lib_sources['node'], dependencies: [node_core, cmocka])),
   'fs': declare_dependency(dependencies: [fs_core, cmocka]),
   'csi': declare_dependency(dependencies: [csi_core, cmocka]),

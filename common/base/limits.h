@@ -8,7 +8,7 @@
 #define DERIVED_HEAD_LEN 23u                /* what a derived key has in front, see key_class.h */
 #define STORED_KEY_LEN_MAX (DERIVED_HEAD_LEN + KEY_LEN_MAX)
 #define VALUE_SIZE_LIMIT (1ull << 40)       /* the default of max_value_size, and its maximum */
-#define FLAT_SIZE_DEFAULT_MAX (1ull << 30)  /* its default in format 1 */
+#define FLAT_SIZE_DEFAULT_MAX (1ull << 30)  /* its default for the flat values of format 1 */
 #define CHUNK_SIZE (1u << 20)               /* a value has one checksum per chunk of this size */
 #define INLINE_VALUE_MAX (64u << 10)        /* larger values are kept in a file of their own */
 #define MEMORY_BLOB_MAX (8u << 20)          /* larger ones live in temporary files, see spool.h */

@@ -26,7 +26,7 @@ struct cli_parser {
     int argc;
     char **argv;
     const struct cli_option *options[CLI_OPTIONS_MAX];
-    struct option names[2 * CLI_OPTIONS_MAX + 1];
+    struct option names[CLI_OPTIONS_MAX + 1];
     char letters[sizeof("+:") + 2 * CLI_OPTIONS_MAX], short_culprit[sizeof("-x")];
 };
 

@@ -88,8 +88,7 @@ struct time_reading cluster_now(struct cluster *c);
 /* Probes all nodes now, because one of them has a newer layout. Any thread; does not block. */
 void cluster_wake(struct cluster *c);
 void cluster_seek_layout(struct cluster *c); /* the same for prober_follow() */
-/* Returns the largest value that the cluster takes, as far as its format is known. */
-uint64_t cluster_value_size_max(struct cluster *c);
+uint64_t cluster_value_size_max(const struct cluster *c); /* max_value_size of its cluster.json */
 /*
  * True if the node holds another ring, by the last probe that could tell; *why then names the
  * difference, as config_ring_compare() does. Any thread.
@@ -166,8 +165,6 @@ int cluster_list_async(struct cluster *c, const struct list_args *args, list_don
 /* parents_store() for args->key. */
 int cluster_store_parents_async(struct cluster *c, const struct read_args *args, op_done_fn *done,
                                 void *arg);
-int cluster_propose_async(struct cluster *c, const struct layout *next, op_done_fn *done,
-                          void *arg);
 /* Runs the operation that start() makes. All of these share one I/O thread and client. */
 typedef struct op *cluster_start_fn(struct client *c, void *ctx, op_done_fn *done, void *arg);
 struct run_args {

@@ -584,11 +584,6 @@ int cluster_store_parents_async(struct cluster *c, const struct read_args *args,
     return task_submit_copy(c, parents_task(args, done, arg));
 }
 
-int cluster_propose_async(struct cluster *c, const struct layout *args, op_done_fn *done, void *arg)
-{
-    return task_submit_copy(c, propose_task(args, done, arg));
-}
-
 int cluster_run_async(struct cluster *c, const struct run_args *args, op_done_fn *done, void *arg)
 {
     return task_submit_copy(c, run_task(args, done, arg));

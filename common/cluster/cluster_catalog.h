@@ -9,7 +9,7 @@
 #include "common/client/capture/catalog_io.h"
 #include "common/cluster/cluster.h"
 
-/* On success the caller owns *out. Before format 3 the catalog is empty. */
+/* On success the caller owns *out. */
 int cluster_read_catalog(struct cluster *c, struct waiter *w, struct catalog *out, struct err *why);
 /* If `change` itself returns the error, *why is left unchanged. */
 int cluster_change_catalog(struct cluster *c, struct catalog_change change, struct waiter *w,

@@ -8,7 +8,7 @@
 /* Adds id, addr, membership, weight and any zone to an open object. */
 void peers_json_member(struct json *j, const struct layout *l, unsigned node);
 /* Adds "format" and, unless it is 0, "cluster_id". */
-void peers_json_format(struct json *j, unsigned format, uint64_t cluster);
+void peers_json_format(struct json *j, uint64_t cluster);
 /* Adds alive, since and so on, as last heard; sends no requests. */
 void peers_json_state(struct json *j, struct cluster *c, unsigned node);
 /* True if something is wrong with the node, as last heard; *out then describes it. */

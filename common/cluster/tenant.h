@@ -28,8 +28,8 @@ struct tenant_opts {
 
 int tenant_new(const struct tenant_opts *opts, struct tenant **out); /* 0 or -errno */
 /*
- * Blocks until the mount holds the tree. -EBUSY: another holder is alive; -EOPNOTSUPP: the cluster
- * is in format 1; -EACCES; -EINTR; or an error of the cluster, after which the caller may retry.
+ * Blocks until the mount holds the tree. -EBUSY: another holder is alive; -EACCES; -EINTR; or
+ * an error of the cluster, after which the caller may retry.
  */
 int tenant_take(struct tenant *t, struct err *why);
 uint64_t tenant_id(const struct tenant *t);

@@ -22,7 +22,7 @@ struct token_row {
     char name[TOKEN_NAME_MAX + 1];
     struct scope scope;
     uint64_t created_s;           /* Unix time */
-    char secret[SECRET_KEY_SIZE]; /* the S3 secret key, which needs format 3; or empty */
+    char secret[SECRET_KEY_SIZE]; /* the S3 secret key, or empty */
 };
 
 /* {0} is an empty table. */

@@ -34,8 +34,7 @@ int tree_lock_new(const struct tree_lock_opts *opts, struct tree_lock **out); /*
 struct lock_manager *tree_lock_manager(struct tree_lock *tl);                 /* borrowed */
 /*
  * Takes the lock, and replays the journals of earlier holders. Blocks while another holder is
- * closing or may be dead. -EBUSY: another holder is alive; -EOPNOTSUPP: the nodes cannot replay
- * journals; -EINTR.
+ * closing or may be dead. -EBUSY: another holder is alive; -EINTR.
  */
 int tree_lock_take(struct tree_lock *tl, struct err *why);
 /*

@@ -17,7 +17,7 @@ enum memory_use {
     /* On their way to one replica that lags. Writers wait briefly, and then leave it to repair. */
     MEMORY_LATE_BLOCKS,
     /*
-     * Large values of format 1 for which no temporary file has room. Further ones fail with that
+     * Large flattened values for which no temporary file has room. Further ones fail with that
      * file's error: each needs all its parts at once, so waiting for each other would deadlock.
      */
     MEMORY_SPOOL,

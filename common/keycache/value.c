@@ -156,7 +156,7 @@ static int join_small(struct revision *r, uint64_t size, struct buf *sums)
     return err < 0 ? err : sums->err;
 }
 
-/* A flat value of format 1 may be replaced before the patch is stored. */
+/* A flat value may be replaced before the patch is stored. */
 static bool can_wait(const struct patch *patch)
 {
     for (size_t i = 0; i < patch->n_extents; i++) {

@@ -2,8 +2,8 @@
  * key_class.h - the classes of stored keys, and what follows from a key's class. Pure.
  *
  * An internal key begins with a NUL byte, so no URL or file name can reach it. Replicas store and
- * repair it like any other, but not in format 1. A listing or change feed includes it only if its
- * prefix is internal, too.
+ * repair it like any other. A listing or change feed includes it only if its prefix is internal,
+ * too.
  *
  * A *derived* key is its class's prefix, a number in 16 hex digits, '/', and a user's key: its
  * *subject*. It is placed on the ring as the subject is, so the two can share blocks, and a token
@@ -27,7 +27,7 @@ enum key_class {
     KEY_CATALOG, /* the list of snapshots, which every token may read */
     KEY_JOURNAL, /* the batch of a write-behind mount that is being stored (journal.h) */
     KEY_TENANCY, /* the exclusive mount that holds a tree (tenancy.h) */
-    KEY_RESTORE, /* an unfinished restore into a tree; a KEY_SYSTEM to nodes up to 0.8.0 */
+    KEY_RESTORE, /* an unfinished restore into a tree */
     KEY_SYSTEM,  /* any other internal key, such as the layout and the tokens */
 };
 

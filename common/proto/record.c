@@ -143,15 +143,10 @@ static uint32_t fields_of(const struct record *r)
     return (r->links.role != LINK_NONE ? FIELD_LINKS : 0) | (r->expires_ns != 0 ? FIELD_EXPIRY : 0);
 }
 
-bool record_needs_format_3(const struct record *r)
-{
-    return fields_of(r) != 0 || notes_count(r->notes, NOTE_EFFECT) > 0;
-}
-
 /* Returns the oldest format that can hold the record, which is the one that it is encoded in. */
 static int format_of(const struct record *r)
 {
-    if (record_needs_format_3(r))
+    if (fields_of(r) != 0 || notes_count(r->notes, NOTE_EFFECT) > 0)
         return 3;
     return r->generation != 0 || r->version.epoch != 0 ? 2 : 1;
 }

@@ -124,9 +124,6 @@ static inline uint64_t inode_number_from(uint64_t bits)
  */
 uint64_t record_renumbered(const struct record *r, uint64_t number);
 
-/* True if only programs of format 3 can decode the record. */
-bool record_needs_format_3(const struct record *r);
-
 /* Returns r as a tombstone, which keeps its version, history, mtime and notes. */
 struct record record_tombstone(const struct record *r);
 

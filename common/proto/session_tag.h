@@ -1,7 +1,6 @@
 /*
  * session_tag.h - what a mount's HELLO says about its session (docs/internals/registers.md,
- * Leases). It takes the place of a node's incarnation, which earlier releases ignore in a client's
- * HELLO.
+ * Leases). It takes the place of a node's incarnation.
  */
 #ifndef KVFS_COMMON_PROTO_SESSION_TAG_H
 #define KVFS_COMMON_PROTO_SESSION_TAG_H

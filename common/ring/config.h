@@ -51,7 +51,7 @@ struct config {
     unsigned replication_factor, virtual_nodes;
     enum ring_hash hash;
     uint64_t max_value_size;
-    uint64_t flat_size_max; /* the same for format 1, which has a lower default */
+    uint64_t flat_size_max; /* the largest flat value that format 1 may have stored */
     bool plus_is_space;     /* "query_plus": "space" */
     struct config_tls tls;
     struct config_auth auth;

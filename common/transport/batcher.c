@@ -206,7 +206,7 @@ static void on_batch_done(struct call *c, int err, struct blob *answer)
     struct batcher *b = rq->queue->batcher;
     struct span items[BATCH_ITEMS_MAX];
     int n = err < 0 ? err : batch_frame_decode(span_of(answer->data, answer->len), items);
-    bool understood = n > 0 && (unsigned)n <= rq->n_sent; /* not by version 0.1.0 */
+    bool understood = n > 0 && (unsigned)n <= rq->n_sent;
 
     for (struct list *at = rq->members.next, *next; at != &rq->members; at = next) {
         struct member *m = member_at(at);

@@ -58,24 +58,13 @@ int loss_expect_flush(const struct volume *v, struct err *why)
     return explain(v, note(v->plugin->paths.run_dir, v->name.text, NOTE_UNFLUSHED, ""), why);
 }
 
-static bool has_writer(const struct volume *v)
-{
-    for (const struct mount_entry *m = NULL; (m = volume_next_target(v, m)) != NULL;) {
-        if (m->role == ROLE_GUARD_RW && volume_serves(v, m))
-            return true;
-    }
-    return false;
-}
-
 int loss_review(const struct volume *v, struct err *why)
 {
     const char *diagnostic = v->keeper.diagnostic.msg;
     struct err text;
     int err = 0;
 
-    if (v->keeper.pid != 0) /* 0.6.0 has published without the note */
-        return has_writer(v) ? loss_expect_flush(v, why) : 0;
-    if (!loss_is_possible(v))
+    if (v->keeper.pid != 0 || !loss_is_possible(v))
         return 0;
     if (v->keeper.phase != KEEPER_FINISHED) {
         err_set(&text, 0, "the mount has ended without a flush, so changes may be lost: %s",

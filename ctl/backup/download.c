@@ -108,10 +108,8 @@ static int copy_data(const struct download *d, const struct writer_key *k,
         for (uint64_t at = k->data[i].offset; rc == 0 && at < end; at += PART_LEN) {
             struct window_slot *slot = window_enter(&window, NULL, 0);
 
-            parts[slot->index].args = (struct fetch_args){.from = found->pinned,
-                                                          .offset = at,
-                                                          .length = min_u64(end - at, PART_LEN),
-                                                          .in_cut = d->in_cut};
+            parts[slot->index].args = (struct fetch_args){
+                .from = found->pinned, .offset = at, .length = min_u64(end - at, PART_LEN)};
             parts[slot->index].slot = slot;
             start_part(d, &parts[slot->index], found->value);
             if (!window_has_room(&window, 0))

@@ -11,7 +11,6 @@ struct download {
     struct writer *writer;
     struct progress *progress;
     struct err *err;
-    bool in_cut; /* see fetch_args */
     enum { SKIP_NOTHING, SKIP_DAMAGED, SKIP_UNREACHABLE_TOO } skips;
 };
 

@@ -40,7 +40,7 @@ struct load {
      .help = "Also delete the keys that the backup lacks. Implies `--overwrite`.", \
      .details = "It affects only the part of the cluster that is restored, and deletes nothing " \
                 "if the backup is damaged or incomplete."}, \
-    {.name = "dry-run", .abbreviation = "d", \
+    {.name = "dry-run", \
      .help = "List what would be restored or deleted, and change nothing."}
 /* clang-format on */
 

@@ -12,7 +12,7 @@ struct key_selection {
 
 /* clang-format off */
 #define SELECTION_OPTIONS \
-    {.name = "prefix", .abbreviation = "p", .value = "PREFIX", \
+    {.name = "prefix", .value = "PREFIX", \
      .help = "Include only keys that begin with PREFIX."}, \
     {.name = "path", .value = "KEY", \
      .help = "Restore only this file or directory, named from the mount's root."}

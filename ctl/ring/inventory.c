@@ -227,8 +227,7 @@ int inventory_take(struct cluster *cluster, const struct survey *s, struct node_
     if (rc == 1) /* the internal keys */
         rc = place_rows(&inv, cut, span_of("", 1), err);
     *complete = rc == 1;
-    /* Nodes that are too old for a cut, or a corrupt key, leave the rest to an estimate. */
-    if (rc == -EOPNOTSUPP || rc == -EBADMSG) {
+    if (rc == -EBADMSG) { /* a corrupt key leaves the rest to an estimate */
         *err = (struct err){0};
         rc = 0;
     }

@@ -34,7 +34,7 @@ static bool is_proven(const struct node_report *reports, unsigned a, unsigned b)
            (now == 0 || (c->state == COMPARED_COMPLETE && now == c->difference));
 }
 
-/* Where digests cannot tell, a's comparisons decide. Every release counts the keys `behind`. */
+/* Where digests cannot tell, a's comparisons decide. */
 static bool holds_all(const struct node_report *reports, unsigned a, unsigned b)
 {
     const struct copies_report *c = &reports[a].copies[b];
@@ -43,9 +43,7 @@ static bool holds_all(const struct node_report *reports, unsigned a, unsigned b)
         return true;
     if (reports[a].behind > 0 || reports[a].missing > 0)
         return false;
-    return c->state == COMPARED_UNREPORTED ||
-           (c->state == COMPARED_COMPLETE &&
-            (c->trend == TREND_IN_FLUX || reports[b].copies[a].state == COMPARED_UNREPORTED));
+    return c->state == COMPARED_COMPLETE && c->trend == TREND_IN_FLUX;
 }
 
 static bool hold_same(const struct node_report *reports, unsigned a, unsigned b)
@@ -74,7 +72,7 @@ static bool are_comparable(const struct node_report *reports, unsigned a, unsign
     return are_up(reports, a, b) && have_digests(reports, a, b);
 }
 
-/* With a node that reports no groups, the whole digest stands for each. */
+/* In a survey without groups, the whole digest stands for each. */
 static uint64_t group_difference(const struct node_report *reports, unsigned a, unsigned b,
                                  unsigned group)
 {

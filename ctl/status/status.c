@@ -158,7 +158,7 @@ static void put_details(struct json *j, const struct node_report *r)
 {
     field_text(j, "version", r->version);
     field_text(j, "store", r->store);
-    field_number(j, "format", r->format);
+    field_number(j, "format", FORMAT_NEWEST);
     field_number(j, "keys", r->keys);
     field_number(j, "bytes", r->bytes);
     field_number(j, "disk_free", r->disk_free);

@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "common/proto/keypath.h"
+#include "common/proto/release.h"
 
 #define POLL_NS 10000000
 
@@ -24,6 +25,24 @@ static int explain(int code, struct err *why)
     if (code == ENOENT)
         return err_set(why, -code, "this is a bind mount; name the mount point itself");
     return err_set(why, -code, "%s", strerror(code));
+}
+
+/* A new worker would learn of an old state table only after the hand-over, which is too late. */
+static int check_release(int control, struct err *why)
+{
+    int fd = openat(control, "version", O_RDONLY | O_CLOEXEC), err;
+    char version[32] = "";
+
+    if (fd < 0)
+        return explain(errno, why);
+    err = read(fd, version, sizeof(version) - 1) < 0 ? explain(errno, why) : 0;
+    close(fd);
+    version[strcspn(version, "\n")] = '\0';
+    if (release_is_too_old(release_of_version(version)))
+        return err_set(why, -EPROTONOSUPPORT,
+                       "it runs kvfs %s, which is too old; unmount it, and mount it again",
+                       version);
+    return err;
 }
 
 static int reload_through(int control, struct err *why)
@@ -53,7 +72,9 @@ int reload_mount(const char *path, struct err *why)
     control = open(name, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (control < 0)
         return explain(errno, why);
-    err = reload_through(control, why);
+    err = check_release(control, why);
+    if (err == 0)
+        err = reload_through(control, why);
     close(control);
     return err;
 }

@@ -32,7 +32,7 @@ struct header {
     uint64_t generation; /* counts the workers */
     _Atomic uint64_t end;
     _Atomic uint64_t replaced, replacement; /* slots; replacement 0: no change is under way */
-    _Atomic uint32_t successor_version;     /* the highest that it reads; 0: not announced */
+    _Atomic uint32_t successor_version;     /* the highest that a starting worker reads */
 };
 _Static_assert(sizeof(struct header) <= UNIT, "the first slot follows it");
 
@@ -227,7 +227,7 @@ static int index_slots(struct state_table *t)
 
 static int map_file(struct state_table *t)
 {
-    struct header first = {.version = 1, .end = UNIT};
+    struct header first = {.version = STATE_TABLE_VERSION, .end = UNIT};
     struct stat st;
     void *mapping;
 
@@ -255,6 +255,7 @@ int state_table_load(struct state_table *t, struct err *why)
         return err_set(why, -EOVERFLOW, "the mount has had %u workers", GENERATION_MAX);
     if (index_slots(t) < 0)
         return err_set(why, -EBADMSG, "the state table is damaged");
+    t->header->version = STATE_TABLE_VERSION;
     t->first_id = (t->header->generation++ << IDS_PER_WORKER_BITS) + 1;
     t->state = TABLE_LOADED;
     return 0;
@@ -331,12 +332,13 @@ int state_restore_one(struct state_table *t, enum state_type type, struct state_
 int state_table_open(int fd, struct state_table **out, struct err *why)
 {
     const uint32_t own = STATE_TABLE_VERSION;
-    uint32_t version = 1; /* of an empty file */
+    uint32_t version = own; /* of an empty file */
     ssize_t len = pread(fd, &version, sizeof(version), 0);
     struct state_table *t;
 
     if (len < 0)
         return err_set(why, -EBADF, "cannot read the state table: %s", strerror(errno));
+    /* Only for 0.10.0: its header says 1 until it hands over, in the version announced here. */
     if (version == 0 || version > STATE_TABLE_VERSION)
         return err_set(why, -EPROTO, "the state table has version %u, and this program reads %u",
                        version, STATE_TABLE_VERSION);
@@ -354,40 +356,6 @@ int state_table_open(int fd, struct state_table **out, struct err *why)
 uint64_t state_table_first_id(const struct state_table *t)
 {
     return t->first_id;
-}
-
-uint32_t state_table_version(struct state_table *t)
-{
-    uint32_t version;
-
-    pthread_mutex_lock(&t->lock);
-    version = t->header->version;
-    pthread_mutex_unlock(&t->lock);
-    return version;
-}
-
-void state_table_set_version(struct state_table *t, uint32_t version)
-{
-    pthread_mutex_lock(&t->lock);
-    t->header->version = version;
-    pthread_mutex_unlock(&t->lock);
-}
-
-void state_table_expect_successor(struct state_table *t)
-{
-    pthread_mutex_lock(&t->lock);
-    t->header->successor_version = 0;
-    pthread_mutex_unlock(&t->lock);
-}
-
-uint32_t state_table_successor_version(struct state_table *t)
-{
-    uint32_t version;
-
-    pthread_mutex_lock(&t->lock);
-    version = t->header->successor_version;
-    pthread_mutex_unlock(&t->lock);
-    return version == 0 ? 1 : version < STATE_TABLE_VERSION ? version : STATE_TABLE_VERSION;
 }
 
 bool state_table_make_read_only(struct state_table *t)

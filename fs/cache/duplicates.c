@@ -128,35 +128,6 @@ enum merge_result inode_merge(struct inode_table *t, uint64_t id, struct candida
 
 /* --- after a hand-over --- */
 
-/* The inode that has the name must stay the principal, since the kernel may have cached that. */
-static struct inode *choose_principal_locked(struct inode_table *t, struct inode *in)
-{
-    struct inode *best = in, *other = NULL;
-
-    while ((other = table_next_locked(t, other, key_of(in), INODE_FILE)) != NULL) {
-        bool is_better =
-            other->state != best->state ? other->state < best->state : other->id > best->id;
-
-        if (is_better && found_is_same_file(&in->attrs.found, &other->attrs.found))
-            best = other;
-    }
-    return best;
-}
-
-void inode_merge_inherited(struct inode_table *t, uint64_t id)
-{
-    struct inode *in, *principal;
-
-    table_lock(t);
-    in = table_get_locked(t, id);
-    if (in != NULL && in->kind == INODE_FILE && !inode_is_gone(in) && !inode_is_named(in) &&
-        !is_in_use_locked(in) && (principal = choose_principal_locked(t, in)) != in) {
-        kernel_forget_name_locked(in); /* its revocation is on its way */
-        merge_locked(t, in, principal);
-    }
-    table_unlock(t);
-}
-
 void inode_activate_inherited(struct inode_table *t, struct inode *in)
 {
     table_lock(t);

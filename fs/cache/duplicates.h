@@ -38,8 +38,6 @@ enum merge_result {
 /* Makes the duplicate with this id a proxy of the candidate. Hold no reference to the duplicate. */
 enum merge_result inode_merge(struct inode_table *t, uint64_t id, struct candidate c);
 
-/* Up to 0.8.0, a worker hands over duplicates that are open. This merges one, if it is one. */
-void inode_merge_inherited(struct inode_table *t, uint64_t id);
 /* As inode_activate(), without comparing: the previous worker has done that. */
 void inode_activate_inherited(struct inode_table *t, struct inode *in);
 

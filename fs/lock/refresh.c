@@ -140,6 +140,5 @@ bool refresh_is_needed(const struct lock_call *call)
 {
     struct fs *fs = call->locks->fs;
 
-    return health_format(cluster_health(fs->cluster)) >= 2 &&
-           (call->handle->lock_stamp != stamp_of(call) || file_is_behind(fs, call->handle));
+    return call->handle->lock_stamp != stamp_of(call) || file_is_behind(fs, call->handle);
 }

@@ -108,8 +108,8 @@ static int capture_answer(struct fuse_session *session, struct buf *request,
 
 /*
  * With SETXATTR_EXT, a kernel that checks permissions tells whether setting an ACL clears the
- * set-group-ID bit. But a worker of 0.8.0 or earlier can parse such requests only with allow_idmap,
- * and a reload may start one.
+ * set-group-ID bit. But the state table does not record what INIT has agreed on, and a worker of
+ * 0.10.0 expects such requests only with allow_idmap. So a mount with restart must do the same.
  */
 static bool wants_setxattr_flags(const struct mount *m)
 {

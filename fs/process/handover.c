@@ -95,7 +95,6 @@ static int save_final_state(struct mount *m, struct err *why)
         return err;
     if (!locks_export(m->locks, &record))
         return err_set(why, -EBUSY, "data that was written under a lock is not stored yet");
-    state_table_set_version(m->fs->state, state_table_successor_version(m->fs->state));
     inodes_save_all(fs_inodes(m->fs));
     state_put(m->fs->state, &slot, STATE_HAND_OVER, &record);
     if (!state_table_make_read_only(m->fs->state))

@@ -187,7 +187,6 @@ int take_over(struct mount *m, struct err *why)
     if (m->locks == NULL && has_lost)
         return err_set(why, -ENOTRECOVERABLE, "a file has lost data on a mount with local_lock");
     state_drop(m->fs->state, &recovery.saved);
-    state_table_set_version(m->fs->state, 1);
     inodes_finish_restore(fs_inodes(m->fs));
     track_open_files(m->fs);
     return 0;

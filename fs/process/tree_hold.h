@@ -30,7 +30,7 @@ struct tree_hold {
 int tree_hold_prepare(struct tree_hold *h, const struct options *opts, struct mount *m);
 /*
  * Blocks until the mount holds its tree, and may be repeated. -EBUSY: another holder is alive;
- * -EROFS, -EACCES, -EOPNOTSUPP, -EINTR, or an error of the cluster.
+ * -EROFS, -EACCES, -EINTR, or an error of the cluster.
  */
 int tree_hold_take(struct tree_hold *h, struct err *why);
 void tree_hold_interrupt(struct tree_hold *h); /* may run beside tree_hold_take(); does not block */

@@ -42,7 +42,6 @@ static int on_reload_request(void *arg, bool begins, struct reload_status *out)
         err = -EBUSY;
     } else if (begins) {
         w->reload.is_pending = true;
-        state_table_expect_successor(w->server.state);
         ipc_say(WORKER_FD_IPC, IPC_WANTS_RELOAD, "");
     }
     *out = w->reload;

@@ -24,6 +24,7 @@
 
 #include <assert.h>
 #include <errno.h>
+#include <netdb.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -873,6 +874,18 @@ bool exchange_has_length(const struct exchange *x)
 bool exchange_is_tls(const struct exchange *x)
 {
     return conn_tls(x->conn) != NULL;
+}
+
+struct peer_host exchange_peer_host(const struct exchange *x)
+{
+    const union MHD_ConnectionInfo *info =
+        MHD_get_connection_info(x->connection, MHD_CONNECTION_INFO_CLIENT_ADDRESS);
+    struct peer_host host;
+
+    if (info == NULL || getnameinfo(info->client_addr, sizeof(struct sockaddr_in6), host.text,
+                                    sizeof(host.text), NULL, 0, NI_NUMERICHOST) != 0)
+        return (struct peer_host){"unknown"};
+    return host;
 }
 
 bool exchange_may_block(const struct exchange *x)

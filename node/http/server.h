@@ -105,6 +105,10 @@ void exchange_header_list(const struct exchange *x, const char *name, struct buf
 uint64_t exchange_body_length(const struct exchange *x);
 bool exchange_has_length(const struct exchange *x); /* Content-Length or chunked was given */
 bool exchange_is_tls(const struct exchange *x);
+struct peer_host {
+    char text[64]; /* a numeric address, or "unknown" */
+};
+struct peer_host exchange_peer_host(const struct exchange *x);
 bool exchange_may_block(const struct exchange *x); /* false: the handler must not use the disk */
 uint64_t exchange_started_us(const struct exchange *x);
 unsigned exchange_connections(const struct exchange *x); /* open connections of its server */

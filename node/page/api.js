@@ -35,7 +35,7 @@
  */
 
 /**
- * @typedef {object} Status Gateways and version 0.1.0 lack some of the optional fields.
+ * @typedef {object} Status Gateways lack some of the optional fields.
  * @property {string} node
  * @property {string} version
  * @property {Peer[]} nodes

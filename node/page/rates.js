@@ -38,7 +38,7 @@ export function measure(histories, routes) {
     const { requests: then, uptime_s: start = 0 } = statuses[statuses.length - 1];
     if (!now || !then) continue;
     bounds = now.bounds_us;
-    for (const route of routes.filter((r) => r in now)) { // older nodes lack some
+    for (const route of routes) {
       errors += (now[route].errors - then[route].errors) / (end - start);
       now[route].buckets.forEach((n, i) => {
         buckets[i] = (buckets[i] || 0) + (n - then[route].buckets[i]) / (end - start);

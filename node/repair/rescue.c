@@ -10,7 +10,7 @@
  *   verify  A tree may share blocks with what a store kept that lost writes. So a parent proves
  *           nothing here, and all blocks are read back (tree_repair.h).
  *   inspect A voting node did not store the record. What it holds instead is overwritten under a
- *           fresh ballot if it is damaged, if it is older (in format 1 a promise stops RESTORE), or
+ *           fresh ballot if it is damaged, if it is older, or
  *           if a migration finds an unchosen write of an earlier epoch.
  *   hand over  A migration has failed for lack of room. It ends all the same if the new ring has
  *           the key (handover.h). Otherwise the newest record goes to the replicas that have room.

@@ -97,7 +97,9 @@ int replica_serve_batch(struct replica *r, const struct scope *scope, struct spa
             continue;
         }
         commit_accepts(&b);
-        if (rq == NULL || (i > 0 && rq->err == 0 && clock->mono_us(clock) > until_us))
+        /* A refusal of an old sender is logged only outside a batch. */
+        if (rq == NULL || rq->too_old != NULL ||
+            (i > 0 && rq->err == 0 && clock->mono_us(clock) > until_us))
             decline(&b, rq);
         else
             respond(&b, rq);

@@ -44,8 +44,7 @@ static int check_accept_locked(struct replica *r, unsigned slot, const struct me
                                const struct present *p, struct ballot *top)
 {
     bool restore =
-        (m->flags & MSG_RESTORE) &&
-        (replica_recovering(r) || (replica_cluster(r) != 0 && p->state != PRESENT_DAMAGED_RECORD));
+        (m->flags & MSG_RESTORE) && (replica_recovering(r) || p->state != PRESENT_DAMAGED_RECORD);
     struct ballot b = m->record.version;
 
     if (ballot_cmp(b, p->rec.version) == 0)

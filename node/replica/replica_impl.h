@@ -124,6 +124,7 @@ struct replica_request {
     struct cursor sums; /* of the chunks still to come */
     bool lacks_blocks;  /* see staging.h */
     bool over_quota;    /* err is not the disk's own -EDQUOT */
+    const char *too_old; /* as in struct reply */
     bool is_unreadable; /* err comes from reading this node's copy */
 
     struct turn_ask turn; /* of a TURN; turn.key is set once the queues have seen it */

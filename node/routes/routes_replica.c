@@ -15,7 +15,9 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/base/hash.h"
 #include "common/base/limits.h"
+#include "common/base/log.h"
 #include "common/io/relay.h"
 #include "common/proto/attrs/marker.h"
 #include "common/proto/batch_frame.h"
@@ -24,6 +26,7 @@
 
 /* A value in memory of up to this size is copied behind its head, so that both go out together. */
 #define COPY_MAX (128u << 10)
+#define TOO_OLD_LOG_US 60000000U
 
 /* --- POST /replica ---------------------------------------------------------------------------- */
 
@@ -126,11 +129,26 @@ static void send_body(struct task *t, struct response *r, struct reply *reply)
     exchange_reply(x, r);
 }
 
+/* An old program cannot decode the refusal, and repeats its probe every second. */
+static void log_too_old(struct task *t, const char *reason)
+{
+    struct service *s = t->service;
+    struct peer_host host = exchange_peer_host(t->x);
+    size_t n_slots = sizeof(s->too_old_due_us) / sizeof(s->too_old_due_us[0]);
+    _Atomic uint64_t *slot = &s->too_old_due_us[hash_xxh3(span_str(host.text)) % n_slots];
+    uint64_t now_us = s->clock->mono_us(s->clock), due_us = atomic_load(slot);
+
+    if (now_us >= due_us && atomic_compare_exchange_strong(slot, &due_us, now_us + TOO_OLD_LOG_US))
+        log_event(EVENT_PEER_TOO_OLD, "addr=%s reason=%s", host.text, log_text(reason));
+}
+
 /* Takes *reply. */
 static void send_reply(struct task *t, struct reply *reply)
 {
     struct response r = {.status = reply->status};
 
+    if (reply->too_old != NULL)
+        log_too_old(t, reply->too_old);
     response_header(&r, "Content-Type", "application/octet-stream");
     send_body(t, &r, reply);
 }

@@ -165,7 +165,7 @@ static void on_quotas(void *arg, int err, const struct err *why)
     struct buf text = {0};
     struct json j = {.out = &text};
 
-    if (err < 0 && err != -EOPNOTSUPP) { /* nodes that know no quotas have none */
+    if (err < 0) {
         reply_failed(q->task.x, err, "cannot read the quotas: ", why);
         return;
     }

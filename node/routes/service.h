@@ -52,6 +52,7 @@ struct service {
     struct budget *memory; /* for request bodies and large answers */
     struct inheritance inheritance; /* new_bytes.h */
     struct dir_stamps *dir_stamps;
+    _Atomic uint64_t too_old_due_us[64]; /* when to log a refused host again, by its hash */
     unsigned clients_max;
     _Atomic unsigned n_clients; /* client requests under way */
 };

@@ -30,10 +30,7 @@ groups:
           summary: A node cannot write to its store. Its /health gives the reason.
 
       - alert: KvfsDiskLow
-        # Older nodes export only the free bytes.
-        expr: >
-          (kvfs_store_disk_room_bytes or kvfs_store_disk_free_bytes)
-            < 0.1 * kvfs_store_disk_total_bytes
+        expr: kvfs_store_disk_room_bytes < 0.1 * kvfs_store_disk_total_bytes
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -85,11 +82,7 @@ groups:
           summary: Damaged keys are not being repaired. Check the node's disk and the other replicas.
 
       - alert: KvfsScrubOverdue
-        # Older nodes export only the age, which downtime and a wrong clock also raise.
-        expr: >
-          kvfs_task_unfinished_seconds{task="scrub"} > ignoring (task) kvfs_task_limit_seconds{task="scrub"}
-          or (kvfs_scrub_age_seconds > 3 * kvfs_scrub_period_seconds
-            unless ignoring (task) kvfs_task_limit_seconds)
+        expr: kvfs_task_unfinished_seconds{task="scrub"} > ignoring (task) kvfs_task_limit_seconds{task="scrub"}
         labels: {severity: warning}
         annotations:
           summary: No full scrub has ended for three periods. Check the task scrub, or raise --scrub-period if the disk is too slow.

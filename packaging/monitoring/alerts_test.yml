@@ -219,7 +219,7 @@ tests:
       - {alertname: KvfsScrubOverdue, eval_time: 30m, exp_alerts: []}
       - alertname: KvfsScrubOverdue
         eval_time: 31m
-        exp_alerts: &scrub_overdue
+        exp_alerts:
           - exp_labels: {job: kvfs, instance: a, severity: warning}
             exp_annotations:
               summary: No full scrub has ended for three periods. Check the task scrub, or raise --scrub-period if the disk is too slow.
@@ -230,15 +230,6 @@ tests:
           - exp_labels: {job: kvfs, instance: a, task: collect, severity: warning}
             exp_annotations:
               summary: A background task has worked for too long without finishing. Run kvctl status.
-
-  - name: the scrub of an older node does not finish
-    interval: 1m
-    input_series:
-      - {series: 'kvfs_scrub_age_seconds{job="kvfs", instance="a"}', values: 0+60x40}
-      - {series: 'kvfs_scrub_period_seconds{job="kvfs", instance="a"}', values: 600x40}
-    alert_rule_test:
-      - {alertname: KvfsScrubOverdue, eval_time: 30m, exp_alerts: []}
-      - {alertname: KvfsScrubOverdue, eval_time: 31m, exp_alerts: *scrub_overdue}
 
   - name: a first backup takes long, a later one is late, and one of a prefix fails
     interval: 1m

@@ -100,7 +100,7 @@ install_kvfs() {
     elif ! getent passwd kvfs >/dev/null; then
         useradd --system --user-group --home-dir /var/lib/kvfs --no-create-home --shell /usr/sbin/nologin kvfs
     fi
-    $prefix/libexec/kvfs/kvfs-move-failovers upgrade
+    $prefix/libexec/kvfs/kvfs-move-failovers
     if has_systemd; then
         systemctl daemon-reload
         systemctl try-restart kvfs-csi-plugin.service kvfs-csi-provisioner.service

@@ -4,11 +4,11 @@ import pytest
 from release import LATEST, RELEASES
 
 
-def parametrize(condition, stores, needs_build):
+def with_data_of(condition, stores=None):
+    """For tests of fixtures. stores(data set) gives the values of a second argument, `store`."""
     cases = []
     for release in filter(condition, RELEASES):
         marks = [pytest.mark.root] * release.data.needs_root
-        marks += [pytest.mark.soak] * (needs_build and release is not LATEST)
         if stores:
             cases += [pytest.param(release, store, marks=marks, id=f"{release.name}-{store}")
                       for store in stores(release.data)]
@@ -18,11 +18,5 @@ def parametrize(condition, stores, needs_build):
     return pytest.mark.parametrize("release, store" if stores else "release", cases)
 
 
-def with_data_of(condition, stores=None):
-    """For tests of fixtures. stores(data set) gives the values of a second argument, `store`."""
-    return parametrize(condition, stores, needs_build=False)
-
-
-def with_programs_of(condition, stores=None):
-    """The same for tests that build the release. Any but the latest is marked for the soak."""
-    return parametrize(condition, stores, needs_build=True)
+# For tests that build the release. Programs work beside only that one.
+with_previous_release = with_data_of(lambda release: release is LATEST)

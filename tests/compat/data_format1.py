@@ -1,11 +1,10 @@
 """The data of format 1: keys, files and tombstones."""
 import dataset
-import mixed
 from kvtest import eq
 
 
 class MissedDeletes(dataset.DataSet):
-    upgrade_clusters = mixed.CLUSTERS
+    is_of_old_format = True
 
     def make_fixture(self, c):
         c.start()
@@ -31,11 +30,6 @@ class MissedDeletes(dataset.DataSet):
         copies = c.wait_same(dataset.DELETED, 120, "all replicas agree")
         eq({status for status, _, _ in copies.values()}, {404}, "deleted keys")
         check_conditional_appends(c, expected)
-
-    def work_together(self, c, old, new, expected):
-        if 0 < len(c.upgraded) < c.n:
-            refusal = mixed.upgrade(c)
-            assert refusal.status == 409 and b"node-3 runs version 0.1.0" in refusal.body, refusal
 
 
 def check_conditional_appends(c, expected):

@@ -1,5 +1,6 @@
 """What format 3 can store beyond dataset.py: links, ACLs, snapshots, expiries, S3 objects and uploads."""
 import contextlib
+import itertools
 import json
 import os
 import subprocess
@@ -21,6 +22,7 @@ OBJECT, JOINED, UPLOAD = "data/objects/put", "data/objects/joined", "data/object
 OBJECT_DATA, PARTS = dataset.pattern(100_000), (dataset.pattern(5 * MIB), b"the last part")
 OBJECT_HEADERS = {"Content-Type": "text/css", "Content-Encoding": "gzip", "Cache-Control": "max-age=60",
                   "x-amz-meta-camera": "left", "x-amz-meta-mtime": "1234567890"}
+STAGES = itertools.count()  # of rolling upgrades
 BRIEF = "brief"  # a key that is due soon after the cluster has stopped
 
 
@@ -44,7 +46,6 @@ class Links(dataset.DataSet):
     needs_root = True  # to see trusted.* attributes
     port = 32200
     clusters = {"rocksdb": OnRocksDB, "redis": OnRedis}
-    upgrade_clusters = {"rocksdb": OnRocksDB}
 
     def cluster_options(self, store):
         return {"args": ["--s3-upload-ttl", str(TEN_YEARS_S)]}
@@ -118,8 +119,9 @@ class Links(dataset.DataSet):
             eq(headers[name], OBJECT_HEADERS[name])
 
     def work_together(self, c, old, new, expected):
-        share_names(c, (old.path, new.path))
-        take_snapshots(c, (old.path, new.path))
+        stage = next(STAGES)
+        share_names(c, (old.path, new.path), stage)
+        take_snapshots(c, (old.path, new.path), stage)
 
     def finish_upgrade(self, c, old, expected):
         complete(c.s3(expected["credentials"], 3), UPLOAD, expected["upload"])
@@ -229,10 +231,10 @@ def read_with_links(path):
         return f.read(), os.fstat(f.fileno()).st_nlink
 
 
-def share_names(c, top):
+def share_names(c, top, stage):
     """Each mount goes on from what the other has done."""
     for i, (one, other) in enumerate((top, top[::-1])):
-        one, other = (mount / f"names-{len(c.upgraded)}-{i}" for mount in (one, other))
+        one, other = (mount / f"names-{stage}-{i}" for mount in (one, other))
         (one / "dir").mkdir(parents=True)
         eq(c.http("PUT", f"/kv/{one.name}/dir/a", b"a").status, 201)
         (other / "b").write_bytes(b"b")
@@ -246,10 +248,10 @@ def share_names(c, top):
         eq(read_with_links(one / "moved/a"), (b"a+", 1))
 
 
-def take_snapshots(c, mounts):
+def take_snapshots(c, mounts, stage):
     """With each kvctl; both mounts read them."""
     for name, program in ("old", c.old_kvctl()), ("new", contextlib.nullcontext()):
-        name += f"-{len(c.upgraded)}"
+        name += f"-{stage}"
         with program:
             kvctl(c, "snapshot", "create", name, "--prefix", "data/team/")
         for mount in mounts:

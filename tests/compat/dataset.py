@@ -175,7 +175,7 @@ class DataSet:
     needs_root = False
     port = None  # of the fixtures
     clusters = mixed.CLUSTERS  # of the fixtures, by store
-    upgrade_clusters = {"rocksdb": mixed.Mixed}
+    is_of_old_format = False
 
     def cluster_options(self, store):
         return {}
@@ -184,6 +184,8 @@ class DataSet:
     def fixture_cluster(self, store, old_build=None):
         """Yields a cluster that has not started."""
         options = {"base_port": self.port, "start": False, **self.cluster_options(store)}
+        if self.is_of_old_format and not old_build:
+            options["args"] = ["--upgrade"]
         with fixed_ports(self.port), self.clusters[store](old_build, **options) as c:
             yield c
 

@@ -86,8 +86,10 @@ class Load:
             eq(c.http("GET", f"/kv/{name}/log").body, b"".join(b"%d;" % n for n in range(done)), name)
 
 
-def roll(c, old, new, before_stop):
-    """Upgrades the nodes in turn. While node 2 is down, every quorum has one node of each version."""
+def roll(c, old, new, before_stop, reload):
+    """Upgrades the nodes in turn and then the old mount, and goes back. reload(is_upgrade) replaces its program.
+
+    While node 2 is down, every quorum has one node of each version."""
     serving = [2, 3]
     with Load({
         "http-a": key_client(c, "http-a", lambda: serving[0]),
@@ -95,27 +97,24 @@ def roll(c, old, new, before_stop):
         "old-mount": file_client("old-mount", old, new),
         "new-mount": file_client("new-mount", new, old),
     }) as load:
-        for i in c.nodes():
-            serving[:] = [k for k in c.nodes() if k != i]
+        for is_upgrade in True, False:
+            for i in c.nodes():
+                serving[:] = [k for k in c.nodes() if k != i]
+                load.advance()
+                before_stop()
+                eq(c.stop(i), [0])
+                load.advance()
+                c.upgraded ^= {i}
+                c.start(i)
+            eq(c.upgraded, set(c.nodes()) if is_upgrade else set())
             load.advance()
             before_stop()
-            eq(c.stop(i), [0])
-            load.advance()
-            c.start_upgraded(i)
+            reload(is_upgrade)
         load.advance()
     load.check_logs(c)
 
 
-def roll_with_an_open_file(c, old, new, before_stop):
-    """For format 1, which has no locks and keeps no deleted file."""
-    with open(old.path / "open", "wb", buffering=0) as f:
-        f.write(b"before ")
-        roll(c, old, new, before_stop)
-        f.write(b"after")
-    eq(c.http("GET", "/kv/open").body, b"before after")
-
-
-def roll_with_open_files(c, old, new, before_stop):
+def roll_with_open_files(c, old, new, before_stop, reload):
     """No operation fails during a rolling restart, locks exclude, and open files stay usable."""
     (old.path / "counter").write_text("0")
     (old.path / "deleted").write_bytes(LARGE)
@@ -123,7 +122,7 @@ def roll_with_open_files(c, old, new, before_stop):
             contextlib.closing(Lockers([mount.path / "counter" for mount in (old, new)])) as lockers:
         writer.write(LARGE)
         os.unlink(new.path / "deleted")
-        roll(c, old, new, before_stop)
+        roll(c, old, new, before_stop, reload)
         writer.write(b"after")
         assert reader.read() == LARGE
         lockers.stop()

@@ -1,4 +1,4 @@
-"""Clusters that mix a release with the version under test, and the format of their stores."""
+"""Clusters that mix a release with the version under test."""
 import hashlib
 import json
 from unittest import mock
@@ -6,12 +6,8 @@ from unittest import mock
 import kvctl
 import kvtest
 from clusters.kvredis import RedisCluster
-from kvtest import Cluster, Gateway, eq, soon, wait_until
+from kvtest import Cluster, eq, soon, wait_until
 from clusters.tokens import TokenCluster, bearer
-
-
-def upgrade(server, **kw):
-    return server.http("POST", "/admin/upgrade", b"", **kw)
 
 
 def own_status(c, i):
@@ -23,9 +19,9 @@ def formats(c):
     return [own_status(c, i)["format"] for i in sorted(c.procs)]
 
 
-def wait_format(c, number=3):
+def wait_cluster_id(c):
     """Returns the cluster id, which all nodes must share."""
-    soon(lambda: formats(c), [number] * c.n)
+    soon(lambda: all("cluster_id" in own_status(c, i) for i in c.nodes()), True)
     ids = {own_status(c, i)["cluster_id"] for i in c.nodes()}
     eq(len(ids), 1, "cluster ids")
     return ids.pop()
@@ -56,10 +52,6 @@ class Mixed(Cluster):
     def old_mount(self, name="old", options=()):
         with mock.patch.object(kvtest, "KVFS", str(self.old_build / "fs/kvfs")):
             return self.mount(name, options)
-
-    def old_gateway(self):
-        with mock.patch.object(kvtest, "KVNODE", str(self.old_build / "node/kvnode")):
-            return Gateway(self.config_path, self.port(9), self.dir / "gateway.log")
 
     def old_kvctl(self):
         return kvctl_of(self.old_build)

@@ -1,4 +1,4 @@
-"""release.py --all|NAME - the table of releases, from which this suite takes its cases. Builds all, or one."""
+"""release.py - the table of releases, from which this suite takes its cases. As a program, it builds the latest."""
 import contextlib
 import dataclasses
 import fcntl
@@ -6,13 +6,13 @@ import os
 import pathlib
 import shutil
 import subprocess
-import sys
 
 import bundles
 import doubts
 import jobs
 import other_rocksdb
 import repositories
+import wide_rings
 from archive import run
 from data_format1 import MissedDeletes
 from data_links import DueKey
@@ -35,9 +35,6 @@ class Release:
     def variable(self):
         """Names a ready build."""
         return f"KVTEST_BUILD_{self.commit}"
-
-    def has(self, data_set):
-        return isinstance(self.data, data_set)
 
     def is_at_least(self, name):
         names = [release.name for release in RELEASES]
@@ -67,8 +64,8 @@ class Release:
 
 # Oldest first.
 RELEASES = (
-    Release("0.1.0", "3a04dd6", 1, MissedDeletes()),
-    Release("0.2.0", "e692939", 2, ChangedRing()),
+    Release("0.1.0", "3a04dd6", 1, MissedDeletes(), extras=(wide_rings,)),
+    Release("0.2.0", "e692939", 2, ChangedRing(), extras=(wide_rings,)),
     Release("0.3.0", "097bd39a", 3, DueKey()),
     Release("0.4.0-pre", "eb010172", 3, Quotas()),
     Release("0.4.0", "c595497b", 3, KilledNodes()),
@@ -88,9 +85,5 @@ def in_history(commit):
 
 
 if __name__ == "__main__":  # the runner builds before any test starts
-    chosen = [release for release in RELEASES if sys.argv[1:] in (["--all"], [release.name])]
-    if not chosen:
-        sys.exit("usage: release.py --all|NAME")
-    for wanted in chosen:
-        with contextlib.suppress(Skip):
-            wanted.build()
+    with contextlib.suppress(Skip):
+        LATEST.build()

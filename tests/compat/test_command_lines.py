@@ -1,7 +1,7 @@
-"""test_command_lines.py - the spellings of options that a release accepts stay valid, and keep their meaning.
+"""test_command_lines.py - the options that a release accepts stay valid, and so do unambiguous abbreviations.
 
-In the lists, "con/fig" means that con, conf, confi and config all name --config. If a new option of kvnode makes one of
-them ambiguous, give the older option an `abbreviation`. No command line here starts a server or reaches one.
+In the lists, "con/fig" means that con, conf, confi and config all name --config. No command line here starts a server
+or reaches one.
 """
 import subprocess
 
@@ -9,9 +9,9 @@ import pytest
 from kvctl import KVCTL
 from kvtest import KVFS, KVNODE
 
-KVNODE_NAMES = """a/ccept-data-loss b/lock-lease ca/che-size c/onfig d/ata fo/rmat f/sync g/ateway h/elp i/d j/oin
+KVNODE_NAMES = """a/ccept-data-loss b/lock-lease ca/che-size co/nfig d/ata f/sync g/ateway h/elp i/d j/oin
     l/isten n/o-forward p/ublic red/is-password-file rei/nstate s3/ s3-d/omain s3-u/pload-ttl sa/lvage sc/rub-period
-    se/parate sp/in-down st/ore tls-c/ert tls-k/ey t/ombstone-age v/ersion"""
+    se/parate sp/in-down st/ore tls-c/ert tls-k/ey to/mbstone-age u/pgrade v/ersion"""
 KVCTL_NAMES = {
     "backup": "c/onfig= t/oken-file= j/son p/refix= s/napshot= w/ithout-quorum",
     "cert": "d/ays= n/ew-ca r/etire-ca f/orce",
@@ -57,7 +57,7 @@ def test_kvnode_stops_at_the_first_error_or_request_for_help():
 
 
 @pytest.mark.parametrize("option", ["--data=d", "--store=rocksdb", "--fsync=always", "--no-forward", "--scrub-period=9",
-                                    "--tombstone-age=9", "--accept-data-loss", "--format=3", "--block-lease=9"])
+                                    "--tombstone-age=9", "--accept-data-loss", "--upgrade", "--block-lease=9"])
 def test_a_gateway_refuses_the_options_of_a_node(option, tmp_path):
     code, out, err = run(KVNODE, option, "--gateway", "localhost:1", "--config", tmp_path / "absent.json")
     assert (code, out) == (2, "") and f"a gateway has no {option.split('=')[0]} " in err

@@ -1,9 +1,9 @@
-"""Old mounts and nodes share a log and a lock with new ones through a rolling upgrade. 0.5.0 has no turns."""
+"""Old mounts and nodes share a log and a lock with new ones through a rolling upgrade."""
 import pytest
 
 import mixed
 from workloads import sharing
-from cases import with_programs_of
+from cases import with_previous_release
 
 N_OLD, N_NEW, N_LINES = 2, 4, 5
 
@@ -13,7 +13,7 @@ def cluster(make_cluster, release):
     return make_cluster(mixed.Mixed, old_build=release.build())
 
 
-@with_programs_of(lambda release: release.is_at_least("0.5.0"))
+@with_previous_release
 def test_old_and_new_share_a_log_and_a_lock(cluster, make_mount):
     mounts = [make_mount() for _ in range(N_NEW)] + [cluster.old_mount(f"old{i}") for i in range(N_OLD)]
     top = mounts[0].path

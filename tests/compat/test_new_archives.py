@@ -2,13 +2,13 @@
 import random
 import subprocess
 
-from cases import with_programs_of
+from cases import with_previous_release
 from clusters.kvredis import RedisCluster
 from features.backups import MIB, files_of, tar_of
 from kvctl import kvctl
 
 
-@with_programs_of(lambda release: release.format == 3)
+@with_previous_release
 def test_a_release_accepts_only_whole_archives(make_cluster, release, tmp_path):
     source, target = make_cluster(RedisCluster, n=1, rf=1), make_cluster(n=1, rf=1, store="memory")
 
@@ -28,10 +28,7 @@ def test_a_release_accepts_only_whole_archives(make_cluster, release, tmp_path):
 
     assert released("restore", archive=backup(source, "--prefix=d/")) == 0
     root = target.http("GET", "/kv/.kvfs-root")
-    if release.is_at_least("0.8.0"):  # it restores the root's rights, which earlier ones must not store as a key
-        assert (root.status, root.body) == (200, b"")
-    else:
-        assert root.status == 404
+    assert (root.status, root.body) == (200, b"")
     whole = backup(source)
     assert released("restore", "--overwrite", archive=whole) == 0
     assert backup(target) == whole and len(files_of(whole)) == 4
@@ -39,10 +36,10 @@ def test_a_release_accepts_only_whole_archives(make_cluster, release, tmp_path):
     assert released("verify", archive=whole[:MIB] + bytes(8) + whole[MIB + 8:]) == 1
     source.redis[1].ask("SETRANGE", "kvfs:r:d/b", 20, "garbage")
     with_gaps = backup(source, "--keep-going", code=5)
-    assert released("verify", archive=with_gaps) == (5 if release.is_at_least("0.8.0") else 1)
+    assert released("verify", archive=with_gaps) == 5
 
 
-@with_programs_of(lambda release: release.is_at_least("0.8.0"))
+@with_previous_release
 def test_delete_stays_within_the_prefix_of_a_released_backup(make_cluster, release):
     c = make_cluster(n=1, rf=1, store="memory")
     kvctl(c, "restore", "-", input=tar_of(("app/a", b""), ("app/z", b""), ("other", b"")))

@@ -3,7 +3,7 @@ import pytest
 
 import archive
 import other_rocksdb
-from cases import with_data_of, with_programs_of
+from cases import with_data_of, with_previous_release
 from mixed import Mixed
 from other_rocksdb import ENDINGS, FIXTURE_KEYS, FIXTURE_ROUNDS, change, check, end, rocksdb_version
 
@@ -30,7 +30,7 @@ def test_a_store_from_debian_13_opens_whole(release, ending):
 
 @pytest.mark.root
 @pytest.mark.soak
-@with_programs_of(has_fixtures)
+@with_previous_release
 @pytest.mark.parametrize("ending", ENDINGS)
 @pytest.mark.parametrize("founder", ["debian-13", "tested"])
 def test_a_store_passes_back_and_forth(make_cluster, tmp_path, release, ending, founder):

@@ -15,15 +15,14 @@ import pytest
 import kvtest
 from failures import restarts
 from features import wire
-from cases import with_programs_of
-from data_tenancies import Tenancies, describe_trees
+from cases import with_previous_release
+from data_tenancies import describe_trees
 from failures.outages import await_calls, error_of, opened, proceed, program
 from features.standby import stand_by
 
 LARGE = os.urandom(3 << 20)
 N_ENTRIES = 20
 TENANCY = b"\0tenancy/holder"  # of the root; see docs/internals/formats.md
-RELOADABLE = with_programs_of(lambda release: release.is_at_least("0.4.0"))
 
 
 def version_of(path):
@@ -64,7 +63,7 @@ def upgrade(mount):
     assert mount.status()["version"] == version_of(kvtest.KVFS)
 
 
-@RELOADABLE
+@with_previous_release
 def test_open_files_mappings_and_listings_continue(cluster, old_mount, stack):
     top = old_mount.path
     (top / "dir").mkdir()
@@ -94,7 +93,7 @@ def test_open_files_mappings_and_listings_continue(cluster, old_mount, stack):
     kvtest.eq(cluster.http("GET", "/kv/mapped").body, b"old;new" + LARGE[7:])
 
 
-@RELOADABLE
+@with_previous_release
 def test_a_lock_stays_held_and_its_waiter_gets_it_next(old_mount, make_mount, stack):
     holder = opened(stack, old_mount.path / "lock", "ab")
     os.fsync(holder)
@@ -111,7 +110,7 @@ def test_a_lock_stays_held_and_its_waiter_gets_it_next(old_mount, make_mount, st
     assert waiter.wait(restarts.LIMIT_S) == 0
 
 
-@RELOADABLE
+@with_previous_release
 def test_the_old_supervisor_replaces_and_stops_new_workers(cluster, old_mount, stack):
     log = opened(stack, old_mount.path / "log", "ab")
     upgrade(old_mount)
@@ -129,7 +128,7 @@ def tenancy_ids(cluster):
     """Returns the ids in the replicas' copies of the tenancy. A mount that takes the tree anew draws another."""
     status = cluster.http("GET", "/status").json()
     read = wire.message(int(status["ring"]["fingerprint"], 16), "READ", TENANCY, "WANT_VALUE", length=1024,
-                        cluster=int(status["cluster_id"], 16), form=3)
+                        cluster=int(status["cluster_id"], 16))
     responses = [cluster.http("POST", "/replica", read, node=i).body for i in cluster.nodes()]
     values = [response[struct.unpack_from("<I", response, 4)[0]:] for response in responses]
     return {struct.unpack_from("<Q", value, 1)[0] for value in values if value}
@@ -140,7 +139,7 @@ def tenancy_version(cluster):
     return entry["version"]
 
 
-@with_programs_of(lambda release: release.has(Tenancies))
+@with_previous_release
 def test_an_exclusive_mount_keeps_its_tree_and_its_fence(cluster, make_old_mount, stack):
     old = make_old_mount("exclusive", "hard", "lock_lease=5")
     changes = {"append": "f.write(b'OLD'); os.fsync(f)", "unlink": "os.unlink(f.name)"}

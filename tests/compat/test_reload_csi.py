@@ -6,12 +6,12 @@ import signal
 import pytest
 
 import kubelet
-from cases import with_programs_of
-from csi_driver import PLUGIN, has_ledger, running_worker
+from cases import with_previous_release
+from csi_driver import PLUGIN, running_worker
 from kubelet import LIMIT_S, MANY, ONCE, SHORT_LEASE, Volume, crash, refused, server_pid, write_durably
 from kvtest import KVFS, need_fuse, unavailable, wait_until
 
-pytestmark = [pytest.mark.root, with_programs_of(has_ledger)]
+pytestmark = [pytest.mark.root, with_previous_release]
 
 
 @pytest.fixture

@@ -1,17 +1,13 @@
-"""A reload from a release that gave one file several views merges them, and a reload back waits for their end."""
+"""A reload from the previous release keeps the overwritten versions that readers hold."""
 import os
-import shutil
 
 import pytest
 
 import kvtest
-from cases import with_programs_of
+from cases import with_previous_release
 from failures import restarts
 from failures.outages import opened
 from test_reload import make_old_mount, upgrade  # noqa: F401 (a fixture)
-
-WITH_TWINS = with_programs_of(lambda release: release.name == "0.8.0")
-SINCE_TWINS = with_programs_of(lambda release: release.is_at_least("0.8.0"))
 
 
 def contents(f):
@@ -19,7 +15,7 @@ def contents(f):
     return os.pread(f.fileno(), 1 << 20, 0)
 
 
-@SINCE_TWINS
+@with_previous_release
 def test_old_readers_keep_their_versions_and_writers_share_one_view(cluster, make_old_mount, stack):  # noqa: F811
     mount = make_old_mount()
     path, versions, readers = mount.path / "f", [os.urandom(size) for size in (100000, 50, 9000)], []
@@ -43,7 +39,7 @@ def test_old_readers_keep_their_versions_and_writers_share_one_view(cluster, mak
     assert cluster.http("GET", "/kv/f").body == b"Lifth"
 
 
-@with_programs_of(lambda release: release.name == "0.9.0")
+@with_previous_release
 @pytest.mark.parametrize("has_proxy", [False, True])
 def test_a_writer_leaves_the_preimage_of_a_reader(cluster, make_old_mount, stack, has_proxy):  # noqa: F811
     mount = make_old_mount()
@@ -63,26 +59,3 @@ def test_a_writer_leaves_the_preimage_of_a_reader(cluster, make_old_mount, stack
     assert contents(beside) == path.read_bytes() == cluster.http("GET", "/kv/f").body == b"Third"
     if alone:
         kvtest.eq(contents(alone), oldest)
-
-
-@WITH_TWINS
-def test_a_reload_back_is_refused_while_the_old_reader_is_open(release, cluster, make_old_mount, stack):  # noqa: F811
-    mount = make_old_mount()
-    upgrade(mount)
-    cluster.http("PUT", "/kv/f", b"old")
-    reader = opened(stack, mount.path / "f", "rb")
-    cluster.http("PUT", "/kv/f", b"new")
-    assert (mount.path / "f").read_bytes() == b"new"
-    worker, installed = restarts.worker_of(mount), mount.path.parent / "kvfs"
-    installed.unlink()
-    shutil.copy(release.build() / "fs/kvfs", installed)
-
-    refused = restarts.try_reload(mount)
-    assert refused.returncode == 32 and "file f: it was overwritten or renamed" in refused.stderr
-    assert restarts.worker_of(mount) == worker and mount.status()["restart"]["n_crashes"] == 0
-    assert contents(reader) == b"old"
-
-    reader.close()
-    restarts.reload(mount)
-    assert restarts.worker_of(mount) != worker and mount.status()["restart"]["n_crashes"] == 0
-    assert (mount.path / "f").read_bytes() == b"new"

@@ -1,45 +1,57 @@
-"""Nodes and mounts of each release work beside new ones, through a rolling upgrade under load."""
+"""Nodes and mounts of the previous release work beside new ones, through a rolling upgrade under load and back."""
+import pathlib
+import shutil
+from unittest import mock
+
 import pytest
 
 import data_quotas
-import dataset
+import kvtest
 import mixed
-from cases import with_programs_of
-from data_quotas import Quotas
-from kvtest import Threads, need_fuse
-from load import roll_with_an_open_file, roll_with_open_files
+from cases import with_previous_release
+from failures import restarts
+from kvtest import Threads, need_fuse, soon
+from load import roll_with_open_files
 
 
-@with_programs_of(lambda release: True, stores=lambda data: data.upgrade_clusters)
-def test_rolling_upgrade(make_cluster, release, store):
-    def work_together():
+@with_previous_release
+def test_rolling_upgrade_and_the_way_back(make_cluster, release):
+    def install(program):
+        installed.unlink(missing_ok=True)
+        return str(shutil.copy(program, installed))
+
+    def reload(is_upgrade):
+        install(kvtest.KVFS if is_upgrade else release.build() / "fs/kvfs")
+        restarts.reload(old)
+        soon(lambda: pathlib.Path(f"/proc/{restarts.worker_of(old)}/exe").samefile(installed), True)
+
+    def check_and_work_together():
+        if not c.upgraded or c.upgraded == set(c.nodes()):
+            for mount in old, new:
+                data.check(c, mount, expected)
         data.work_together(c, old, new, expected)
 
     need_fuse()
     data = release.data
-    c = make_cluster(data.upgrade_clusters[store], old_build=release.build(), fsync="always", start=False,
-                     **data.cluster_options(store))
-    expected = data.fill(c)
-    old, new = c.old_mount(options=["timeout=60"]), c.mount("new", ["timeout=60"])
-    data.check(c, new, expected)
+    c = make_cluster(data.clusters["rocksdb"], old_build=release.build(), fsync="always", start=False,
+                     **data.cluster_options("rocksdb"))
+    expected, installed = data.fill(c), c.dir / "kvfs"
+    with mock.patch.object(kvtest, "KVFS", install(release.build() / "fs/kvfs")):
+        old = c.mount("old", ["restart", "timeout=60"])
+    new = c.mount("new", ["timeout=60"])
 
-    roll = roll_with_an_open_file if release.format == 1 else roll_with_open_files
-    roll(c, old, new, work_together)
-    assert c.upgraded == set(c.nodes())
+    roll_with_open_files(c, old, new, check_and_work_together, reload)
     c.check_stores_kept()
-    if release.format < 3:  # with hard links, a node's copy of a name is not the file
-        for i in c.nodes():
-            dataset.check_replica(c, i, expected)
     for mount in old, new:
         data.check(c, mount, expected)
-    work_together()
     data.finish_upgrade(c, old, expected)
+    assert old.status()["restart"]["n_crashes"] == 0
     assert [old.stop(), new.stop(), *c.stop()] == [0] * 5
 
 
-@with_programs_of(lambda release: release.is_at_least("0.4.0-pre"))
+@with_previous_release
 def test_going_back_after_a_clean_stop(make_cluster, release):
-    """0.4.0-pre takes zeros in any log but the last for damage. The values fill several write buffers."""
+    """The values fill several write buffers."""
     c = make_cluster(mixed.Mixed, old_build=release.build(), start=False)
     values = {f"/kv/{i}": i.to_bytes(4, "big") * 3000 for i in range(2000)}
     c.upgraded.update(c.nodes())
@@ -57,7 +69,7 @@ def test_going_back_after_a_clean_stop(make_cluster, release):
     assert [path for path, value in values.items() if c.http("GET", path).body != value] == []
 
 
-@with_programs_of(lambda release: release.has(Quotas))
+@with_previous_release
 @pytest.mark.parametrize("old", ["nodes", "mount"])
 def test_an_abandoned_batch_is_replayed_by_the_other_version(make_cluster, release, old):
     c = make_cluster(mixed.Mixed, old_build=release.build(), start=False)

@@ -1,5 +1,5 @@
 /*
- * fuzz_blocks.c - a replica in format 2 gets good and damaged requests while leases expire and its
+ * fuzz_blocks.c - a replica gets good and damaged requests while leases expire and its
  * collector runs. It never has a parent without its children, serves only blocks that verify, keeps
  * what it has leased, and in the end has no garbage.
  *
@@ -141,7 +141,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct run r = {0};
 
     net_init(&r.net, &in);
-    net_upgrade(&r.net);
+    net_give_id(&r.net);
     for (unsigned i = 0; i < STEPS_MAX && in.len > 0; i++)
         step(&r, &in);
     for (unsigned i = 0; sim_trees_n_garbage(r.net.stores[0]) > 0; i++) {

@@ -25,7 +25,7 @@ static void claim_kvnode(int argc, char **argv)
     if (err < 0 || o.help || o.version)
         return;
     CLAIM((o.id == NULL) != (o.gateway == NULL));
-    CLAIM(o.config[0] != '\0' && o.format <= 3 && o.n_public_scopes <= PUBLIC_SCOPES_MAX);
+    CLAIM(o.config[0] != '\0' && o.n_public_scopes <= PUBLIC_SCOPES_MAX);
     CLAIM(o.scrub_period_s > 0 && o.tombstone_age_s > 0 && o.s3_upload_ttl_s > 0);
     CLAIM(o.store != STORE_KIND_REDIS || o.redis != NULL);
     CLAIM(o.salvage == (o.n_salvage_dirs > 0));

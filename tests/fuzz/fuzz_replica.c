@@ -3,7 +3,7 @@
  * pieces: good, late and damaged ones, and some that end in the middle. A small model says what
  * each answer must be. Requests about blocks are left to fuzz_blocks.c.
  *
- * Input: how (1: recovering, 2: in format 2), then a sequence of choices, see step().
+ * Input: how (1: recovering, 2: with a cluster id), then a sequence of choices, see step().
  */
 #include <string.h>
 
@@ -32,7 +32,7 @@ struct world {
     struct config *cfg;
     struct store *store;
     struct replica *r;
-    bool recovering, upgraded;
+    bool recovering, has_id;
     uint64_t floor;                    /* the highest counter promised or accepted */
     struct model models[GRAMMAR_KEYS]; /* in byte order of the keys */
 };
@@ -63,7 +63,6 @@ static void world_open(struct world *w)
                                 .store = w->store,
                                 .clock = &w->clock,
                                 .seed = 1,
-                                .format = 2,
                                 .floor_ahead_us = 1};
     struct err err = {""};
 
@@ -82,9 +81,9 @@ static void world_init(struct world *w, unsigned how)
     *w = (struct world){.clock = {clock_us, clock_us}, .now_us = 1000000, .cfg = cfg};
     CLAIM(store_memory_open(&w->store) == 0);
     world_open(w);
-    w->upgraded = how & 2;
-    if (w->upgraded)
-        CLAIM(replica_upgrade(w->r, 2, GRAMMAR_CLUSTER) == 0);
+    w->has_id = how & 2;
+    if (w->has_id)
+        CLAIM(replica_join(w->r, GRAMMAR_CLUSTER) == 0);
     w->recovering = recovering;
     CLAIM(replica_recovering(w->r));
     if (!recovering)
@@ -193,9 +192,9 @@ static bool same_value(const struct model *k, const struct message *m)
            k->rec.size == m->record.size && span_eq(k->rec.sums, m->record.sums);
 }
 
-static bool is_restore(const struct world *w, const struct message *m)
+static bool is_restore(const struct message *m)
 {
-    return (w->recovering || w->upgraded) && (m->flags & MSG_RESTORE);
+    return m->flags & MSG_RESTORE;
 }
 
 static bool accept_is_wrong(const struct world *w, const struct model *k, const struct message *m,
@@ -211,20 +210,16 @@ static bool accept_is_wrong(const struct world *w, const struct model *k, const 
     if (value.len != (keep ? 0 : m->record.size))
         return true;
     /* The bytes of a large value are not even looked at if the answer is clear before. */
-    if (value.len > INLINE_VALUE_MAX && judge(k, m->record.version, is_restore(w, m), &top) != 0)
+    if (value.len > INLINE_VALUE_MAX && judge(k, m->record.version, is_restore(m), &top) != 0)
         return false;
     return value.len > 0 && record_verify(&m->record, 0, value) < 0;
 }
 
 static bool fits_format(const struct world *w, const struct message *m)
 {
-    if (m->format > 2 && m->kind != MSG_HELLO && m->kind != MSG_READ && m->kind != MSG_LIST)
+    if (m->kind == MSG_ACCEPT && m->format != FORMAT_NEWEST)
         return false;
-    if (!w->upgraded)
-        return m->record.generation == 0;
-    if (m->frame == FRAME_1)
-        return m->kind == MSG_HELLO;
-    return m->cluster == 0 || m->cluster == GRAMMAR_CLUSTER;
+    return !w->has_id || m->cluster == 0 || m->cluster == GRAMMAR_CLUSTER;
 }
 
 static bool reap_is_wrong(const struct world *w, const struct message *m)
@@ -260,8 +255,7 @@ static bool is_wrong(struct world *w, const struct message *m, struct span value
         return accept_is_wrong(w, k != NULL ? k : &unknown, m, value);
     if (value.len > 0 || (of_ballot && !ballot_is_possible(m->ballot)) || reap_is_wrong(w, m))
         return true;
-    if (m->kind == MSG_HELLO &&
-        (m->node == MESSAGE_NODE_NONE || (m->frame == FRAME_1 && w->upgraded)))
+    if (m->kind == MSG_HELLO && m->node == MESSAGE_NODE_NONE)
         return false;
     return (m->kind == MSG_HELLO || m->kind == MSG_DIGEST || m->kind == MSG_KEYS) &&
            m->node >= ring_n_nodes(w->cfg->ring);
@@ -320,7 +314,7 @@ static void claim_accept(struct world *w, struct model *k, const struct message 
                          struct span value, const struct got *got)
 {
     struct ballot b = m->record.version, top;
-    unsigned verdict = judge(k, b, is_restore(w, m), &top);
+    unsigned verdict = judge(k, b, is_restore(m), &top);
 
     if (verdict != 0) {
         CLAIM(got->a.kind == verdict);
@@ -539,8 +533,7 @@ static void claim_answer(struct world *w, const struct message *m, struct span v
 
     if (k == NULL)
         k = &unknown;
-    CLAIM(got->a.frame == m->frame);
-    CLAIM(got->a.cluster == (w->upgraded && m->frame != FRAME_1 ? GRAMMAR_CLUSTER : 0));
+    CLAIM(got->a.cluster == (w->has_id ? GRAMMAR_CLUSTER : 0));
     switch (m->kind) {
     case MSG_PREPARE:
         claim_prepare(w, k, m, got);
@@ -555,10 +548,6 @@ static void claim_answer(struct world *w, const struct message *m, struct span v
         claim_list(w, m, got);
         break;
     case MSG_HELLO:
-        if (m->frame == FRAME_1 && w->upgraded) {
-            CLAIM(got->a.ailment.len > 0 && got->a.n_known == 0);
-            break;
-        }
         CLAIM(got->a.kind == ANS_HELLO && got->a.floor >= w->floor);
         CLAIM((got->a.recovering == NODE_RECOVERING) == w->recovering);
         break;
@@ -626,7 +615,7 @@ static void step_with(struct world *w, struct input *in, struct span bytes, uint
 
 /*
  * False for a request that would leave a promise or a record of a key that the model does not know
- * (an edit can make one), is about blocks or grace, or changes the format. It is not sent.
+ * (an edit can make one), or is about blocks or grace. It is not sent.
  */
 static bool is_of_model(struct world *w, struct span bytes)
 {
@@ -640,7 +629,7 @@ static bool is_of_model(struct world *w, struct span bytes)
         if (model_of(w, key) == NULL)
             return false;
     if ((m.kind >= MSG_STAGE && m.kind != MSG_REAP) || record_is_tree(&m.record) ||
-        (m.flags & (MSG_UPGRADE | MSG_GRACE | MSG_LOOKUP | MSG_ROSTER | MSG_CONDITIONAL)) ||
+        (m.flags & (MSG_GRACE | MSG_LOOKUP | MSG_ROSTER | MSG_CONDITIONAL)) ||
         (m.kind == MSG_DROP && (m.flags & MSG_RESTORE)))
         return false;
     if (model_of(w, m.key) != NULL)

@@ -117,7 +117,7 @@ void fuzz_scheduled(void *input)
     int fd = memfd_create("state", 0);
 
     if (bed == NULL) {
-        bed = testbed_new(FORMAT_NEWEST, 1, 1 << 20);
+        bed = testbed_new(1, 1 << 20);
         cluster = testbed_connect(bed);
     }
     fill(fd, input);

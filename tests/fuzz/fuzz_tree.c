@@ -151,7 +151,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct run r = {0};
 
     net_init(&r.net, &in);
-    net_upgrade(&r.net);
+    net_give_id(&r.net);
     r.net.lies = input_u8(&in) & 1;
     r.net.hostile = r.net.lies ? hostile : hostile & (~hostile + 1);
     for (unsigned i = 0; i < STEPS_MAX && in.len > 0; i++)

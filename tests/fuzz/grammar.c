@@ -267,7 +267,7 @@ void grammar_request(struct input *in, uint64_t ring, struct made *made, struct 
     struct message m = {.kind = requests[kind].kind, .ring = ring, .budget_ms = 1000};
 
     m.flags = input_u8(in);
-    m.frame = m.flags >> 5 == 7 ? FRAME_1 : m.flags >> 5 == 3 ? FRAME_2 : FRAME_3;
+    m.format = FORMAT_NEWEST;
     m.cluster = m.flags >> 7 ? GRAMMAR_CLUSTER + (m.flags >> 6 & 1) : 0;
     m.flags |= how & 128 ? MSG_PROMISE | MSG_DROPS | MSG_FROM : 0;
     m.flags &= requests[kind].flags;

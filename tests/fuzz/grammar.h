@@ -14,7 +14,7 @@
 #define GRAMMAR_KEYS 8u
 struct span grammar_key(unsigned i);
 
-#define GRAMMAR_CLUSTER 0x51u /* the id of a cluster in format 2 */
+#define GRAMMAR_CLUSTER 0x51u /* the cluster's id */
 
 /* The blocks in use: trees that share some of them. Children come before their parents. */
 #define GRAMMAR_BLOCKS 8u

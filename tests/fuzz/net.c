@@ -395,10 +395,10 @@ void net_init(struct net *n, struct input *in)
     CLAIM(client_new(&opts, &n->client) == 0);
 }
 
-void net_upgrade(struct net *n)
+void net_give_id(struct net *n)
 {
     for (unsigned i = 0; i < NET_NODES; i++)
-        CLAIM(replica_upgrade(n->replicas[i], 2, GRAMMAR_CLUSTER) == 0);
+        CLAIM(replica_join(n->replicas[i], GRAMMAR_CLUSTER) == 0);
     health_pin_cluster(n->health, GRAMMAR_CLUSTER);
 }
 

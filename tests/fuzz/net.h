@@ -40,7 +40,7 @@ struct net {
 };
 
 void net_init(struct net *n, struct input *in);
-void net_upgrade(struct net *n); /* moves all nodes to format 2 */
+void net_give_id(struct net *n); /* gives all nodes and the client GRAMMAR_CLUSTER */
 /* Waits for the calls that are still under way. All operations must have called done(). */
 void net_fini(struct net *n);
 /* Goes from event to event until *done. Fails after until_us, or after too many steps. */

@@ -108,7 +108,7 @@ def check_sparse(top):
 with (Claims() as t,
       Cluster(base_port=BASE_PORT, fsync="never") as source,
       Cluster(4, BASE_PORT + 10, rf=2, store="memory") as target,
-      Cluster(1, BASE_PORT + 20, rf=1, store="memory", args=["--format", "1"]) as old):
+      Cluster(1, BASE_PORT + 20, rf=1, store="memory", config={"max_value_size": 1 << 30}) as single):
     work, file = source.dir, source.dir / "backup.tar"
     mount = source.mount()
     here = mount.path
@@ -128,7 +128,7 @@ with (Claims() as t,
         put(source, key, b"odd %d" % n, {"Content-Type": f"text/x-{n}"})
     kvctl(source, "backup", file)
 
-    for name, cluster in (("another shape and store", target), ("format 1", old)):
+    for name, cluster in (("another shape and store", target), ("one node", single)):
         with t.claim(f"every key, attribute and content type is restored into {name}"):
             kvctl(cluster, "restore", file)
             there = cluster.mount().path
@@ -179,7 +179,7 @@ with (Claims() as t,
         eq(backup(target, "sparse/"), archive)
         check_sparse(there / "sparse")
         check_sparse(untar(archive, work / "holes") / "sparse")
-        assert b"limit" in kvctl(old, "restore", "-", input=archive, code=1).stderr
+        assert b"limit" in kvctl(single, "restore", "-", input=archive, code=1).stderr
 
     with t.claim("truncation anywhere is an error, and stores no partial value"):
         values = {"cut/a": b"a" * 1024, "cut/b": b"b" * 700, "large-cut": rng.randbytes(6 * MIB)}
@@ -200,8 +200,8 @@ with (Claims() as t,
                         archive[second:], archive * 2, archive[:-512], gzip.compress(archive)):
             (work / "bad.tar").write_bytes(damaged)
             kvctl(None, "verify", work / "bad.tar", code=1)
-            assert b"nothing was restored" in kvctl(old, "restore", work / "bad.tar", code=1).stderr
-        eq([get(old, "cut/a"), get(old, "cut/b")], [None, None])
+            assert b"nothing was restored" in kvctl(single, "restore", work / "bad.tar", code=1).stderr
+        eq([get(single, "cut/a"), get(single, "cut/b")], [None, None])
 
     with t.claim("an empty backup restores"):
         eq(json.loads(kvctl(target, "restore", "--json", "-", input=backup(source, "nothing")).stdout)["keys"], 0)
@@ -222,9 +222,9 @@ with (Claims() as t,
             same_trees(there / dialect, top, times=times)
 
     with t.claim("a hard link does not copy a key that was skipped"):
-        put(old, "gnu/link-size-1", b"other")
-        assert b"hard link" in kvctl(old, "restore", "-", input=archive, code=5).stderr
-        eq(get(old, "gnu/size-1"), None)
+        put(single, "gnu/link-size-1", b"other")
+        assert b"hard link" in kvctl(single, "restore", "-", input=archive, code=5).stderr
+        eq(get(single, "gnu/size-1"), None)
 
     with t.claim("a restore that is run again makes the hard links to files of the first run"):
         eq(target.http("DELETE", "/kv/gnu/size-65537").status, 204)
@@ -236,7 +236,7 @@ with (Claims() as t,
         eq(get(target, "x/twice"), b"19")
         assert b"x/../y" in kvctl(target, "restore", "-", input=tar_of(("x/../y", b"")), code=1).stderr
 
-    for name, cluster in (("memory", target), ("format 1", old), ("RocksDB", source)):
+    for name, cluster in (("memory", target), ("one node", single), ("RocksDB", source)):
         with t.claim(f"a backup shows the keys as they were when it began ({name})"):
             check_one_instant(cluster)
 
@@ -265,11 +265,11 @@ with (Claims() as t,
         done = kvctl(source, "backup", file, code=1,
                      preexec_fn=lambda: resource.setrlimit(resource.RLIMIT_FSIZE, (MIB, MIB)))
         assert b"File too large" in done.stderr, done.stderr
-        old.sigstop(1)
-        with subprocess.Popen([KVCTL, "--config", old.config_path, "backup", file]) as process:
+        single.sigstop(1)
+        with subprocess.Popen([KVCTL, "--config", single.config_path, "backup", file]) as process:
             wait_until(lambda: list(work.glob("backup.tar.*")), 30, "the backup has begun")
             process.terminate()
-        old.sigcont(1)
+        single.sigcont(1)
         eq(process.returncode, -signal.SIGTERM)
         eq((list(work.glob("backup.tar*")), file.read_bytes()), ([file], before))
 
@@ -292,8 +292,8 @@ with (Claims() as t,
     if "--long" in sys.argv:
         with t.claim("a stream that loses its cluster looks truncated, to tar too"):
             result = []
-            with paused_backup(old, "live/", result):
-                old.kill9()
+            with paused_backup(single, "live/", result):
+                single.kill9()
             eq(result[0], 3)
             kvctl(None, "verify", "-", input=result[1], code=1)
             eq(subprocess.run(["tar", "-t"], input=result[1], capture_output=True).returncode, 2)

@@ -123,19 +123,6 @@ def without_an_id(t):
             Cluster(1, rf=1, config={"cluster_id": NEW_ID}, args=["--separate"]) as c:
         eq(c.http("GET", "/health").json()["state"], "waiting")
 
-    with t.claim("--separate refuses a store in format 1, which then serves as before"), \
-            Cluster(1, rf=1, args=["--format", "1"]) as c:
-        eq(c.http("PUT", "/kv/k", b"v").status, 201)
-        c.stop()
-        c.args = []
-        write_file(c, c.config, cluster_id=NEW_ID)
-        c.start(1, wait=False, extra=["--separate"])
-        wait_until(lambda: "a copy is separate as it is" in c.log(1), 30, "the node refuses")
-        eq(c.procs.pop(1).wait(60), 1)
-        write_file(c, c.config, cluster_id=None)
-        c.start()
-        eq(c.http("GET", "/kv/k").body, b"v")
-
 
 def relocate(c, config, hosts):
     c.stop()

@@ -146,16 +146,7 @@ def finds_old_and_new(c, mount):
 
 
 def turning_on(t):
-    for form in "12":
-        with t.claim(f"an upgrade from format {form} gives older keys their parents"), \
-                Cluster(6, PORT, store="memory", config=MIXED, args=["--format", form]) as c:
-            soon(lambda: c.http("GET", "/status").json()["format"], int(form))
-            c.http("PUT", "/kv/old/below/key", b"v")
-            mount = c.mount()
-            kvctl(c, "upgrade")
-            soon(lambda: {(s["epoch"], s["phase"]) for s in (elastic.status(c, i) for i in c.nodes())}, {(3, "stable")})
-            finds_old_and_new(c, mount)
-    with t.claim("so does the growth of a cluster in which every node held every key"), \
+    with t.claim("the growth of a cluster in which every node held every key gives older keys their parents"), \
             Cluster(3, PORT, store="memory", config=MIXED) as c:
         c.http("PUT", "/kv/old/below/key", b"v")
         mount = c.mount()

@@ -384,17 +384,6 @@ with Claims() as t:
             await_waiters(m, "end", 2)
             eq([n.stop(), m.stop()], [0, 0])
             eq([int(p.stdout.readline()) for p in waiters], [errno.ENOTCONN] * 2)
-    with t.claim("locks are local in format 1, and hold across mounts from the upgrade on"):
-        with Cluster(base_port=PORT, store="memory", args=["--format", "1"]) as c, stack:
-            m, n = c.mount("m"), c.mount("n")
-            (m.path / "f").touch()
-            b = opened(n, "f")
-            eq([gets(opened(m, "f")), gets(opened(m, "f")), gets(b)], [True, False, True])
-            flock(b, LOCK_UN)
-            eq(internal_keys(c), [])
-            eq(c.http("POST", "/admin/upgrade", b"").status, 200)
-            soon(lambda: len(listed(n, "f", "held")), 1)
-            eq(gets(b), False)
     with t.claim("subdir mounts with prefix tokens share locks with a mount of the root, also 1,500 at once"):
         with TokenCluster(base_port=PORT, store="memory") as c, stack:
             c.start()

@@ -68,10 +68,6 @@ def refusals():
             code, text = outcome(start(c, "refused", f"{option},writebehind"))
             eq((code, f"writebehind cannot be combined with {option}:" in text), (1, True), text)
 
-    with t.claim("a cluster of an older format is refused"), Cluster(1, PORT + 5, rf=1, args=["--format", "2"]) as old:
-        code, text = outcome(start(old, "refused", "writebehind"))
-        eq((code, "kvctl upgrade" in text), (32, True), text)
-
 
 def tree_lock():
     for name in "a/b/c", "a/bb":

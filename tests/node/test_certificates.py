@@ -117,7 +117,7 @@ with Claims() as t, SecuredCluster(1, store="memory", start=False) as c:
         with t.claim(f"a node and a client both explain a certificate that is {name}"):
             has(refusal(c, "--tls-cert", f"{name}.pem", "--tls-key", f"{name}.key"), f"certificate {message}")
             with stand_in(c, name):
-                has(kvctl(c, "upgrade", code=3).stderr.decode(), message)
+                has(kvctl(c, "du", code=3).stderr.decode(), message)
                 problem = json.loads(kvctl(c, "--json", "status", code=3).stdout)["problems"][-1]
                 has(problem["cause"], message)
                 has(problem["next_step"], "kvctl cert")
@@ -140,13 +140,13 @@ with Claims() as t, SecuredCluster(1, store="memory", start=False) as c:
                           "no-signing": "lacks digitalSignature"}.items():
         with t.claim(f"a node refuses the certificate {name}, as its peers would"):
             with stand_in(c, name):
-                has(kvctl(c, "upgrade", code=3).stderr.decode(), "is not trusted")
+                has(kvctl(c, "du", code=3).stderr.decode(), "is not trusted")
             has(refusal(c, "--tls-cert", f"{name}.pem", "--tls-key", f"{name}.key"), message)
 
     with t.claim("an IP address is verified like a name"), stand_in(c, "node-1"):
         by_ip = {**c.config, "nodes": [{"id": "node-1", "addr": f"127.0.0.1:{c.port(1)}"}]}
         (c.dir / "ip.json").write_text(json.dumps(by_ip))
-        has(kvctl(None, "--config", c.dir / "ip.json", "upgrade", code=3).stderr, b"is not valid for")
+        has(kvctl(None, "--config", c.dir / "ip.json", "du", code=3).stderr, b"is not valid for")
 
     with t.claim("a node refuses the key of another certificate"):
         has(refusal(c, "--tls-key", "ca.key"), "does not match the key")

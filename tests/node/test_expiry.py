@@ -172,9 +172,5 @@ with Claims() as t:
         await_expiry("moved/", seconds(when[0]), node=2)
         soon(lambda: c.metric(2, "kvfs_expired_keys_total") > 0, True)
 
-    with t.claim("format 2 refuses a backup with an expiry"), \
-            Cluster(1, BASE, rf=1, store="memory", args=["--format", "2"]) as c:
-        assert b"kvctl upgrade" in kvctl(c, "restore", "-", input=archive, code=1).stderr
-
     with t.claim("keys in Redis expire after a restart"), RedisCluster(n=1, rf=1, base_port=BASE) as c:
         check_restart()

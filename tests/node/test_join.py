@@ -146,7 +146,6 @@ def check_moving(c, values):
         eq(c.http("GET", f"/replica/{key}").status, 421)
         ring = c.http("GET", "/ring").json()
         eq((numbers(ring["nodes"]), set(ring["samples"])), ({0, 2, 3}, {0, 1, 2}))
-        eq(c.http("POST", "/admin/upgrade").status, 200)
         found = kvctl(None, *file_of(c, {**edited(c, 1), "replication_factor": 1}), "config")
         eq(numbers(json.loads(found.stdout)["nodes"]), {0, 2, 3})
     with t.claim("an id that was added again recovers under its new number from the stale file"):

@@ -9,7 +9,7 @@ import tarfile
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvctl import kvctl  # noqa: E402
-from kvtest import Claims, Cluster, eq, metric, together, wait_until  # noqa: E402
+from kvtest import Claims, eq, metric, together, wait_until  # noqa: E402
 from ports import free_ports
 from clusters.tokens import TokenCluster, bearer  # noqa: E402
 
@@ -173,15 +173,3 @@ with Claims() as t:
             eq(call("POST", "/down/b?move_from=down/a").status, 201)
             eq(value("down/b"), LARGE)
             eq(call("DELETE", "?prefix=down/").json()["deleted"], 1)
-
-    for number in "1", "2":
-        with t.claim(f"format {number} copies, moves and deletes, and refuses a ttl"), \
-                Cluster(1, BASE, rf=1, store="memory", args=["--format", number]) as c:
-            eq(c.http("PUT", "/kv/d/a", LARGE).status, 201)
-            for target in "b?copy_from=d/a", "c?move_from=d/b":
-                eq(c.http("POST", f"/kv/d/{target}", headers={"If-None-Match": "*"}).status, 201)
-            eq(c.http("POST", "/kv/d/c?move_from=d/a", headers={"If-None-Match": "*"}).status, 412)
-            refused = c.http("PUT", "/kv/d/c?ttl=5", b"v")
-            eq((refused.status, "kvctl upgrade" in refused.json()["detail"]), (409, True))
-            eq(c.http("GET", "/kv/d/c").body, LARGE)
-            eq(c.http("DELETE", "/kv?prefix=d/").json()["deleted"], 2)

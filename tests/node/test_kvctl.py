@@ -52,21 +52,15 @@ def expiring(days):
     return lambda s: s.update(certificate_expires=f"{when:%Y-%m-%dT%H:%M:%S}.000Z")
 
 
-def as_older_node(**disk):
-    return lambda s: (s["nodes"][0].pop("disk_room"), s["nodes"][0].update(disk))
-
-
 def with_copies(**fields):
     return lambda s: [node["copies"].update(fields) for node in s["nodes"][1:]]
 
 
-def under_writes(text, groups, is_old=False, state="complete", behind=0):
+def under_writes(text, groups, state="complete", behind=0):
     """Returns a document whose digests change: groups(n) gives those that are not 0 in response n."""
     numbers = itertools.count(1)
 
     def document(path):
-        if is_old and "?" in path:
-            return {"status": 400}
         status, digests = json.loads(text), groups(next(numbers))
         status["repair"]["behind"] = behind
         for copies in (node["copies"] for node in status["nodes"] if "copies" in node):
@@ -84,8 +78,6 @@ BUSY = [
     (lambda n: {n: n, 63: 256}, {}, [1]),  # one was missed, and no comparison has found it yet
     (lambda n: {0: n}, {}, [1, 2, 3]),  # one key changes all the time
     (lambda n: {0: n}, {"state": "unknown"}, [1]),
-    (lambda n: {0: n}, {"is_old": True}, [1, 2, 3]),
-    (lambda n: {0: n}, {"is_old": True, "behind": 1}, [1]),
 ]
 
 # A change to the status of node 1, the problem that it is, and the nodes that may then stop.
@@ -95,8 +87,6 @@ FAULTS = [
     (lambda s: s.update(exposed=True), "node-1 exposed", [1, 2, 3]),
     (lambda s: s.update(version="9.9"), "cluster mixed_versions", [1, 2, 3]),
     (lambda s: s["nodes"][0].update(disk_room=1 << 20, disk_total=1 << 30), "node-1 low_space", [1, 2, 3]),
-    (as_older_node(disk_free=1 << 20, disk_total=1 << 30), "node-1 low_space", [1, 2, 3]),
-    (as_older_node(disk_free=1 << 29, disk_total=1 << 30), None, [1, 2, 3]),
     (lambda s: s["repair"].update(damaged=2), "node-1 damaged", [1]),
     (lambda s: s["repair"].update(disk_full=True), None, [1]),
     (with_copies(state="unknown"), None, [1, 2, 3]),
@@ -105,18 +95,19 @@ FAULTS = [
     (lambda s: (with_copies(digest="1", state="missing")(s), s["repair"].update(missing=3)),
      "node-1 missing_copies", [1]),
     (lambda s: s["nodes"][1]["copies"].update(digest="1", state="failing"), "node-1 incomparable", [1, 2]),
-    (lambda s: [node.pop("copies") for node in s["nodes"][1:]], None, [1, 2, 3]),
-    (lambda s: ([node.pop("copies") for node in s["nodes"][1:]], s["repair"].update(behind=1)), None, [1]),
+    (lambda s: [node.pop("copies") for node in s["nodes"][1:]], None, [1]),
     (lambda s: s["nodes"][0].update(recovering=True), "node-1 recovering", [1]),
     (lambda s: s["nodes"][0].update(alive=False), "node-1 unhealthy", [1]),
     (lambda s: s["nodes"][1].update(alive=False), "node-1 partition", [1, 2]),
     (lambda s: s.update(node="node-2"), "node-1 misconfigured", [1]),
     (lambda s: s["ring"].update(fingerprint="1"), "node-1 misconfigured", [1]),
     (lambda s: s.clear(), "node-1 misconfigured", [1]),
+    (lambda s: s.update(version="0.8.0"), "node-1 down", [1]),
+    (lambda s: s["nodes"][0].update(format=2), "node-1 down", [1]),
     (lambda s: s.update(status=401), "node-1 denied", [1]),
 ]
 
-with Claims() as t, Cluster(base_port=BASE_PORT, store="memory", args=["--format", "1"]) as c:
+with Claims() as t, Cluster(base_port=BASE_PORT, store="memory") as c:
     with t.claim("help and version need no cluster"):
         assert b"restore FILE|-" in kvctl(None, "--help").stdout
         assert b"one instant" in kvctl(None, "backup", "--help").stdout
@@ -140,11 +131,7 @@ with Claims() as t, Cluster(base_port=BASE_PORT, store="memory", args=["--format
         (c.dir / "huge.json").write_text(json.dumps({"nodes": [{}] * 4097, "replication_factor": 3}))
         assert b"more than the 4096" in kvctl(None, "--config", c.dir / "huge.json", "status", code=1).stderr
 
-    with t.claim("status suggests the upgrade, which can be repeated"):
-        soon(lambda: diagnosis(c), (5, ["cluster old_format"], [1, 2, 3]))
-        kvctl(c, "upgrade")
-        eq(c.http("GET", "/status").json()["format"], 3)
-        eq(json.loads(kvctl(c, "--json", "upgrade").stdout)["format"], 3)
+    with t.claim("status finds no problem in a new cluster"):
         soon(lambda: diagnosis(c), (0, [], [1, 2, 3]))
     soon(lambda: [node["copies"]["state"] for i in c.nodes()
                   for node in c.http("GET", "/status", node=i).json()["nodes"] if "copies" in node], ["complete"] * 6)
@@ -161,7 +148,7 @@ with Claims() as t, Cluster(base_port=BASE_PORT, store="memory", args=["--format
         c.kill9(2)
         eq(diagnosis(c), (3, ["cluster no_quorum", "node-1 down", "node-2 down"], []))
         c.kill9(3)
-        assert b"no node responds" in kvctl(c, "upgrade", code=3).stderr
+        assert b"no node responds" in kvctl(c, "du", code=3).stderr
 
     documents = {i: json.loads(text) for i, text in healthy.items()}
     with replaying(c, documents):
@@ -171,7 +158,7 @@ with Claims() as t, Cluster(base_port=BASE_PORT, store="memory", args=["--format
                 change(documents[1])
                 eq(diagnosis(c), (5, [problem], may_stop) if problem else (0, [], may_stop))
 
-        with t.claim("status tells writes under way from a missed one, also with an older node"):
+        with t.claim("status tells writes under way from a missed one"):
             documents.update({i: under_writes(healthy[i], lambda n: {}) for i in (2, 3)})
             for row, (groups, how, may_stop) in enumerate(BUSY):
                 documents[1] = under_writes(healthy[1], groups, **how)

@@ -15,7 +15,7 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from features import wire  # noqa: E402
 from features.backups import files_of  # noqa: E402
 from kvctl import kvctl  # noqa: E402
-from kvtest import Claims, Cluster, eq, wait_until  # noqa: E402
+from kvtest import Claims, eq, wait_until  # noqa: E402
 from ports import free_ports
 from clusters.tokens import TokenCluster, bearer  # noqa: E402
 
@@ -208,8 +208,3 @@ with Claims() as t:
             eq(files_of(salvaged), files_of(path.read_bytes()))
             assert len(salvaged) < 2 * len(LARGE)
         archive = path.read_bytes()
-
-    with t.claim("format 2 gets copies, with a warning"), Cluster(1, BASE, rf=1, args=["--format", "2"]) as c:
-        assert b"kvctl upgrade" in kvctl(c, "restore", "-", input=archive).stderr
-        answer = c.http("GET", "/kv/day/2/large")
-        eq((answer.body, answer.headers.get("Kvfs-Links")), (LARGE, None))

@@ -272,13 +272,6 @@ def test_a_deletion_in_the_readable_part_of_a_corrupt_table_holds(make_cluster, 
     assert "removed" not in files and "salvage-corrupt-table" in log
 
 
-def test_a_store_in_format_1_is_exported(make_cluster, export):
-    cluster = make_cluster(n=1, rf=1, args=["--format", "1"])
-    values = put(cluster, {"empty": b"", "dir/small": b"v", "large": LARGE})
-    cluster.stop()
-    assert export(cluster.data_dir(1))[0] == values
-
-
 def test_a_salvage_refuses_to_mix_clusters(make_cluster, stopped):
     def refusal(cluster, *dirs):
         done = subprocess.run(cluster.command(1, ["--salvage", *dirs]), capture_output=True, text=True, timeout=30)

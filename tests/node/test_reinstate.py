@@ -24,31 +24,6 @@ def wait_logged(c, i, text):
 
 
 with Claims() as t:
-    for order in ([[1], [2], [3]], [[1, 2, 3]]):
-        with t.claim(f"a superseded cluster has all its data after --reinstate of {order}"), \
-                Cluster(3, args=["--format", "1"]) as c:  # in format 2 the cluster ids differ
-            eq(c.http("PUT", "/kv/deleted", b"v").status, 201)
-            c.stop(1)
-            eq(c.http("PUT", "/kv/late", b"v", node=2).status, 201)
-            eq(c.http("DELETE", "/kv/deleted", node=2).status, 204)
-            c.stop()
-            for i in c.nodes():
-                unmount(c, i)
-            c.start()
-            for i in c.nodes():
-                remount(c, i)
-                assert "empty" not in c.log(i), c.log(i)
-            for group in order:
-                c.stop(*group)
-                c.start(*group, wait=False, extra=["--reinstate"])
-                for i in group:
-                    c.wait_ready(i)
-            c.stop()
-            c.start()
-            for i in c.nodes():
-                eq(c.http("GET", "/kv/late", node=i).body, b"v")
-                eq(c.http("GET", "/kv/deleted", node=i).status, 404)
-
     with Cluster(3) as c:
         with t.claim("--reinstate on a directory that is out of date loses no acknowledged write"):
             eq(c.http("PUT", "/kv/k", b"old").status, 201)

@@ -160,12 +160,7 @@ def check_shrinking(c, values):
 
 
 def check_one_to_three(c, store):
-    values, c.args = fill(c), []
-    with t.claim(f"{store}: a cluster in format 1 must be upgraded first"):
-        operands = join(c, 2, 3)
-        has(refusal(c, "node", "add", *operands), "kvctl upgrade")
-        kvctl(c, "upgrade")
-
+    values, operands = fill(c), join(c, 2, 3)
     with t.claim(f"{store}: an abort restores service after all new nodes have died"), throttled(c):
         run(c, "node", "add", *join(c, 4), "--no-wait")
         wait_phase(c, 1, "moving")
@@ -204,7 +199,7 @@ with Claims() as t:
         check_refusals(cluster, operand)
         check_growing(cluster, stored, operand)
         check_shrinking(cluster, stored)
-    single = {"n": 1, "rf": 1, "config": MIXED, "args": ["--format", "1"]}
+    single = {"n": 1, "rf": 1, "config": MIXED}
     with Cluster(base_port=BASE_PORT + 20, store="memory", **single) as cluster:
         check_one_to_three(cluster, "memory")
     with Cluster(n=1, rf=1, base_port=BASE_PORT + 20, store="memory") as cluster:

@@ -37,21 +37,19 @@ def live(values):
 
 
 with Claims() as t:
-    for form in "2", "1":
-        with t.claim(f"format {form}: the last node of three gives up every key"), \
-                Cluster(3, BASE, args=["--format", form]) as c:
-            values = fill(c) | put(c, {"large": random.Random(2).randbytes(5 << 20), "a": b"1", "a.txt": b"2",
-                                       "a/b": b"3"})
-            c.wait_same(values, 60, "all nodes have the keys")
-            c.kill9(2, 3)
-            problem, *_ = json.loads(kvctl(c, "--json", "status", code=3).stdout)["problems"]
-            assert all(word in problem["next_step"] for word in ("--without-quorum", "--accept-data-loss")), problem
-            files, warnings = salvage(c)
-            values["a/%00key"] = values.pop("a")
-            eq(files, live(values))
-            assert "may be stale" in warnings and "without node-2" in warnings, warnings
-            c.kill9(1)
-            kvctl(c, "backup", "--without-quorum", c.dir / "none.tar", code=3)
+    with t.claim("the last node of three gives up every key"), Cluster(3, BASE) as c:
+        values = fill(c) | put(c, {"large": random.Random(2).randbytes(5 << 20), "a": b"1", "a.txt": b"2",
+                                   "a/b": b"3"})
+        c.wait_same(values, 60, "all nodes have the keys")
+        c.kill9(2, 3)
+        problem, *_ = json.loads(kvctl(c, "--json", "status", code=3).stdout)["problems"]
+        assert all(word in problem["next_step"] for word in ("--without-quorum", "--accept-data-loss")), problem
+        files, warnings = salvage(c)
+        values["a/%00key"] = values.pop("a")
+        eq(files, live(values))
+        assert "may be stale" in warnings and "without node-2" in warnings, warnings
+        c.kill9(1)
+        kvctl(c, "backup", "--without-quorum", c.dir / "none.tar", code=3)
 
     with t.claim("of two remaining nodes the newer version wins, also a deletion, across pages"), \
             Cluster(5, BASE, rf=5, fsync="never") as c:

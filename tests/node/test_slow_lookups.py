@@ -30,7 +30,7 @@ def assert_programs_work(cluster, states, *more):
 def test_slow_names_are_looked_up_at_once(cluster):
     running = cluster.mount("running", ["restart"])
     cluster.delay(SLOW_MS, *cluster.nodes())
-    assert_programs_work(cluster, ["up"] * 7, lambda: cluster.kvctl("du"), lambda: cluster.kvctl("upgrade"),
+    assert_programs_work(cluster, ["up"] * 7, lambda: cluster.kvctl("du"), lambda: cluster.kvctl("ring", "status"),
                          lambda: subprocess.run([KVFS, "--reload", running.path], check=True, timeout=60))
     assert (running.path / "k").read_bytes() == b"the value"
 

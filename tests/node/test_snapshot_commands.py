@@ -349,10 +349,6 @@ with Claims() as claims:
         change(cluster)
         run(cluster, "snapshot", "restore", "one")
         assert contents(cluster) == FILES
-    with claims.claim("before the upgrade, snapshots are refused with advice"), \
-            Cluster(1, BASE, rf=1, store="memory", args=["--format", "2"]) as cluster:
-        assert "kvctl upgrade" in refusal(cluster, "snapshot", "create", "one")
-        eq(names(cluster), [])
     if subprocess.run(["unshare", "--mount", "true"], capture_output=True, check=False).returncode == 0:
         with SmallDiskCluster(48, n=1, rf=1, base_port=BASE, fsync="never") as cluster:
             full_disk(claims, cluster)

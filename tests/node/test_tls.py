@@ -62,10 +62,8 @@ with Claims() as t, SecuredCluster(3, PORT, store="memory", hosts={3: "127.0.0.1
     with t.claim("a node sleeps while a handshake is incomplete"):
         wait_until(lambda: is_asleep(c.pid(1)), 8, "no thread runs")
 
-    with t.claim("values of all sizes round-trip, in both formats"):
+    with t.claim("values of all sizes round-trip"):
         round_trips(c)
-        with SecuredCluster(2, PORT + 10, store="memory", args=["--format", "1"]) as old:
-            round_trips(old)
 
     with t.claim("TLS 1.2 and 1.3 are accepted, and 1.1 is not"):
         for version, accepted in ("-tls1_1", False), ("-tls1_2", True), ("-tls1_3", True):

@@ -157,17 +157,13 @@ def test_drop_ins_that_were_never_moved_still_count(machine):
     assert not list(machine.root.rglob("*.conf"))
 
 
-def test_a_removal_keeps_the_drop_ins_and_a_downgrade_moves_them_back(machine):
+def test_a_removal_keeps_the_drop_ins(machine):
     machine.enable_as("0.6.0")
-    former = machine.files()
     machine.maintain("postinst", "configure", "0.6.0")
     current = machine.files()
     for step in ("prerm", "upgrade", "9.0"), ("postinst", "configure"), ("prerm", "remove"), ("postrm", "purge"):
         machine.maintain(*step)
         assert machine.files() == current
-    machine.maintain("prerm", "upgrade", "0.6.0")
-    (machine.root / "etc/systemd/system.attached").rmdir()
-    assert machine.files() == former
 
 
 def test_an_interrupted_command_can_be_repeated(machine):

@@ -142,7 +142,11 @@ def test_a_start_on_the_standby_is_skipped_and_a_restart_keeps_the_tree(pair):
 def test_an_upgrade_keeps_the_server_running_and_protects_it_from_a_revert(pair):
     pid = pair.active.sh("systemctl show -P MainPID redis-server")
     for machine in pair.active, pair.other:
-        machine.sh("""/usr/libexec/kvfs/kvfs-move-failovers downgrade
+        machine.sh("""cd /etc/systemd/system.attached # move the drop-ins to where 0.7.0 wrote them
+            for dir in *.d; do
+                mkdir -p "../system/$dir"; mv "$dir/~kvfs-failover.conf" "../system/$dir/kvfs-failover.conf"
+            done
+            cd -; systemctl daemon-reload
             test -e /etc/systemd/system/redis-server.service.d/kvfs-failover.conf
             dpkg -i kvfs_*.deb; systemctl revert redis-server; systemctl start redis-server""")
     pair.expect_standby()

@@ -17,11 +17,11 @@ from kube_machines import ADDRESSES, NODES, RUNTIME, find_programs, kubernetes, 
 from kube_user import LIMIT_S, User, expect
 from clusters.machines import Machines
 from pod_image import POSTGRES
+from release import LATEST
 
 pytestmark = pytest.mark.root
 
 MIB = 1 << 20
-FIRST_RELEASE = "9ccf1d56"  # 0.6.0, the first with the driver
 LIST_MOUNTS = "systemctl list-units --plain --no-legend --state active 'kvfs-volume-*' | cut -d' ' -f1"
 
 
@@ -344,14 +344,14 @@ def test_restarts_and_upgrades_disturb_no_pod(user, db):
     user.start("a", db.name, "later")
 
 
-def test_an_upgrade_from_the_first_release_disturbs_no_pod(user, db):
+def test_an_upgrade_from_the_last_release_disturbs_no_pod(user, db):
     def install(directory):
         in_parallel(lambda name: user.machines[name].sh(f"dpkg -i {directory}/kvfs*.deb"), ["kv1", "w1", "w2"])
 
     def lines(claim):
         return int(user.inside("a", f"stat -c %s /{claim}/log"))
 
-    old, claims = package_of(FIRST_RELEASE), {"once": "ReadWriteOnce", "many": "ReadWriteMany"}
+    old, claims = package_of(LATEST.commit), {"once": "ReadWriteOnce", "many": "ReadWriteMany"}
     for name in "kv1", "w1", "w2":
         for file in old, csi_package(old):
             shutil.copy(file, user.machines[name].root / "opt")
@@ -363,7 +363,6 @@ def test_an_upgrade_from_the_first_release_disturbs_no_pod(user, db):
         user.inside("a", """exec 3>/once/log 4>/many/log
                             while echo >&3 && echo >&4; do sleep 0.1; done >/dev/null 2>&1 &""")
         volumes = [user.volume_of(claim) for claim in claims]
-        assert [user.get(f"pv/{volume}", ".metadata.annotations.kvfs/owner-uid") for volume in volumes] == ["", ""]
     finally:
         install("/root")
     for volume in volumes:

@@ -18,22 +18,20 @@ WITHOUT_SOAK = "-m 'not soak'"
 SANITIZED_JOBS = 3
 SHORT_JOBS = 4  # fewer than of the long tests, because these wait less
 SCRIPTS = "node/*", "mount/*", "s3/*", "csi/*", CASES, EXPLORER
-# Each builds a release. Only the soak builds all of them.
+# Each builds the previous release.
 UPGRADES = tuple(f"compat/test_{name}.py"
-                 for name in "upgrade reload* contention deltas backup_record new_archives offsite_backups "
-                             "old_bugs".split())
-OLD_RELEASES = "compat/test_old_releases.py"
+                 for name in "upgrade reload* old_formats contention new_archives offsite_backups".split())
 ARM64_PACKAGE = "package/test_arm64.py"
 DOWNLOAD = "package/test_release.py"  # it packages the last release too
 BUILD_RELEASE = "env", "PYTHONPATH=tests/lib", "python3", "tests/compat/release.py"
-ON_REQUEST = ANALYZER, OLD_RELEASES, ARM64_PACKAGE, "package/test_container.py"
+ON_REQUEST = ANALYZER, ARM64_PACKAGE, "package/test_container.py"
 # No real timeout decides these, so they run in the spare lane of the pool.
 COMPUTING = "sim/*", "whole/*", "fuzz/*", "lint/lint", "lint/tidy", "lint/layers", ANALYZER
 # They need only the packages of `deps.sh test`, so they run while CI installs the others.
 SELF_CONTAINED = "sim/*", FIRST_SEEDS, MORE_SEEDS
 # How many of them run at a time, and nothing else. The clients of the fault run never wait: on a share of the
 # processors, a round takes as long as its timeouts. The calls of the cases must be quicker than the change feed.
-ALONE = {FAULT_RUN: 1, CASES: 2, "compat/test_old_bugs.py": 2}
+ALONE = {FAULT_RUN: 1, CASES: 2}
 MOUNT_SUITE = "mount/*", CASES, EXPLORER
 
 
@@ -58,7 +56,7 @@ SHORT_SCRIPTS = (
                  stale_config overwritten tutorial preimages readers uploads writebehind writebehind_cuts"""),
     *tests_of("s3", "client_quirks doors multipart objects signatures special_files"),
 )
-SHORT = *SHORT_SCRIPTS, *tests_of("compat", "expansion format1_fixtures")
+SHORT = *SHORT_SCRIPTS, *tests_of("compat", "format1_fixtures")
 PER_FEATURE = "unit/*", "sim/*", FIRST_SEEDS, *SHORT
 # The default run: a quick proof that a build works.
 DEFAULT = ("unit/*", "whole/quick_seeds", *mount_tests("basic locks tutorial"),
@@ -240,8 +238,8 @@ def soak(seed, seconds, directory):
               with_variables(EXPLORE_SEQUENCES=6, PYTEST_ADDOPTS=WITHOUT_SOAK),
               scratch_variables=scratch.in_memory(), slowdown=2,
               wrapper=(*coverage, "run"), before=(*coverage, "prepare"), after=(*coverage, "report")),
-        Phase("plain", PLAIN, ON_REQUEST, (OLD_RELEASES, ARM64_PACKAGE)),
-        Phase("upgrade", PLAIN, (*UPGRADES, OLD_RELEASES, DOWNLOAD), slowdown=2, before=(*BUILD_RELEASE, "--all")),
+        Phase("plain", PLAIN, ON_REQUEST, (ARM64_PACKAGE,)),
+        Phase("upgrade", PLAIN, (*UPGRADES, DOWNLOAD), slowdown=2, before=BUILD_RELEASE),
         *applications(),
         Phase("cases", PLAIN, (CASES,)),
         Phase("links", PLAIN, (SLOW_LINKS,), slowdown=3),

@@ -68,8 +68,8 @@ def test_each_run_of_the_undivided_ci_belongs_to_a_tier_or_repeats_one_under_asa
         variables = with_one_seed(old_variables)
         if name == "plain" and plan.matches(test, ("fuzz/*", *plan.UPGRADES, plan.DOWNLOAD)):
             continue  # that build had no fuzzers, and that plan does not know of newer tests with a release's programs
-        if name == "upgrade":  # from 0.7.0, whose cases are now selected by its name
-            name, variables = "upgrade-0.7.0" if test in tiers.FROM_EARLIER["0.7.0"] else name, plan.FIXED_SEEDS
+        if name == "upgrade":  # from 0.7.0 then, and from the previous release now
+            variables = plan.FIXED_SEEDS
         is_repeat = name == "plain" and plan.matches(test, ("unit/*", *plan.SHORT)) and f"asan/{test}" in first
         phase = now.get(f"{name}/{test}")
         if not (variables.items() <= phase.variables.items() if phase else is_repeat):
@@ -79,7 +79,7 @@ def test_each_run_of_the_undivided_ci_belongs_to_a_tier_or_repeats_one_under_asa
 
 def test_no_test_builds_a_release_within_its_own_time_limit():
     """It would wait for the queue's build of that release, which has a low priority."""
-    outside_soak = re.compile(r"(?<!mark\.soak\n@)with_programs_of\(")
+    outside_soak = re.compile(r"(?<!mark\.soak\n)@with_previous_release|pytestmark = .*with_previous_release")
     with_release = [f"compat/{path.name}" for path in ROOT.glob("tests/compat/test_*.py")
                     if outside_soak.search(path.read_text())]
     without_build = [test for phase in tiers.both() if not phase.before for test in phase.select(with_release, "")]

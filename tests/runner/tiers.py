@@ -24,15 +24,7 @@ DRIVER_SLICE = tests_of("csi", "random volumes")
 # The part of the first tier that needs no phase of its own.
 ALWAYS_PLAIN = ("compat/*", "runner/*", "whole/*", "node/test_power_cut.py", "package/test_installers.py",
                 "lint/tidy", "lint/layers", "lint/test_*")
-ROLLING_UPGRADES = tests_of("compat", "upgrade reload")
-# With the programs of these releases, these tests check what later ones cannot show.
-FROM_EARLIER = {
-    "0.7.0": tests_of("compat", """backup_record old_bugs upgrade reload reload_csi reload_volumes contention
-                                new_archives offsite_backups"""),  # the last without off-site backups
-    # The last without deltas, pre-images and job records.
-    "0.8.0": tests_of("compat", "deltas reload_preimages offsite_backups"),
-}
-ONLY_EARLIER = tests_of("compat", "backup_record old_bugs deltas")
+ROLLING_UPGRADES = tests_of("compat", "upgrade reload old_formats")
 EXPLORER_MODES = {"behind": ("behind", 4), "hard": ("hard", 2), "restart": ("restart", 2),
                   "exclusive": ("exclusive exclusive-behind", 2), "evict": ("turns+evict", 2)}  # with their sequences
 RECENT_CPU_S = 400  # what the first tier spends on tests of the second, if it runs without that
@@ -48,9 +40,9 @@ def plain(patterns, excluded):
                  with_variables(EXPLORE_SEQUENCES=6, PYTEST_ADDOPTS=WITHOUT_SOAK))
 
 
-def upgrades(label, release, patterns, excluded=(), cases=WITHOUT_SOAK):
-    return Phase(label, PLAIN, patterns, excluded, with_variables(PYTEST_ADDOPTS=cases),
-                 before=(*plan.BUILD_RELEASE, release))
+def upgrades(patterns, excluded=()):
+    return Phase("upgrade", PLAIN, patterns, excluded, with_variables(PYTEST_ADDOPTS=WITHOUT_SOAK),
+                 before=plan.BUILD_RELEASE)
 
 
 def in_memory(*phases):
@@ -61,7 +53,7 @@ def in_memory(*phases):
 def first():
     return in_memory(
         plain(ALWAYS_PLAIN, UPGRADES),
-        upgrades("upgrade", sources.last_release()[0], ROLLING_UPGRADES),
+        upgrades(ROLLING_UPGRADES),
         sanitized("asan", ASAN, ("unit/*", "fuzz/*", FIRST_SEEDS, *SHORT_SCRIPTS, *DRIVER_SLICE), LONG_UNDER_ASAN,
                   FUZZ_RUNS=2000, FUZZ_SECONDS=0, KVFS_SIM_COUNT=4),
         Phase("plain", PLAIN, (FAULT_RUN,), variables=with_variables(NEMESIS_SECONDS=40, NEMESIS_PAUSE_MS=150)),
@@ -74,8 +66,7 @@ def second():
                            jobs=plan.SHORT_JOBS)
     return [not_under_asan, *in_memory(
         plain(("*",), (*ALWAYS_PLAIN, *SHORT_SCRIPTS, "unit/*", FAULT_RUN, CASES, DOWNLOAD)),
-        upgrades("upgrade", sources.last_release()[0], (*UPGRADES, DOWNLOAD), (*ROLLING_UPGRADES, *ONLY_EARLIER)),
-        *(upgrades(f"upgrade-{name}", name, tests, cases=f"-k {name}") for name, tests in FROM_EARLIER.items()),
+        upgrades((*UPGRADES, DOWNLOAD), ROLLING_UPGRADES),
         *(Phase(label, PLAIN, (EXPLORER,), variables=with_variables(EXPLORE_MODE=mode, EXPLORE_SEQUENCES=n))
           for label, (mode, n) in EXPLORER_MODES.items()),
         on_platform("container", IN_CONTAINER, KVTEST_SEED=2, EXPLORE_SEQUENCES=3),

@@ -184,18 +184,3 @@ with Claims() as claims:
         races(claims, cluster, cluster.s3())
         with claims.claim("the nodes stop cleanly"):
             eq(cluster.stop(), [0] * 5)
-    for old in "1", "2":
-        with claims.claim(f"format {old} has objects, and asks for the upgrade before multipart and credentials"), \
-                OpenS3(1, rf=1, fsync="never", args=["--format", old]) as cluster:
-            client = cluster.s3()
-            client.store("old")
-            client.store("old/o", PARTS[1])
-            eq(texts(client.copy("old/o", "old/p"), "ETag"), [md5_etag(PARTS[1])])
-            eq(client.get("old/p").headers["ETag"], md5_etag(PARTS[1]))
-            assert "kvctl upgrade" in fails(client.call("POST", "old/o", uploads=""), 501, "NotImplemented")
-            fails(client.get("old/o", uploadId="0123456789ab"), 404, "NoSuchUpload")
-            fails(client.call("DELETE", "old/o", uploadId="0123456789ab"), 404, "NoSuchUpload")
-            eq(texts(client.get("old", uploads=""), "Upload"), [])
-            assert b"kvctl upgrade" in kvctl(cluster, "token", "create", "t", "--s3", code=1).stderr
-            kvctl(cluster, "upgrade")
-            soon(lambda: client.call("POST", "old/o", uploads="").status, 200)

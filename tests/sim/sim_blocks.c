@@ -4,7 +4,7 @@
  * Checks that contents are linearizable, that a held snapshot keeps its bytes, that no replica has
  * a parent without its children, that replicas end up equal and without garbage, and that catching
  * up costs what was missed. Each check is also shown to catch a planted fault. Two thirds of the
- * seeds use deltas, and in half of those node 0 refuses them and excerpts, as one of 0.8.0 does.
+ * seeds use deltas.
  *
  * sim_blocks [TEST] runs the tests that match a pattern. Seeds: see schedule_first_seed().
  */
@@ -41,7 +41,7 @@ enum lease_mode {
 struct scenario {
     unsigned n_nodes, faults;
     enum lease_mode leases;
-    enum sim_format format;
+    bool begins_flat;    /* the first large values are stored in one piece, as in format 1 */
     bool one_in_trouble; /* only node 0 has faults, so no operation may fail */
     bool everysec;
     bool changes;         /* of the membership */
@@ -99,12 +99,10 @@ struct op *__wrap_client_write(struct client *c, const struct write_args *args, 
 /* --- encodings ------------------------------------------------------------------------------- */
 
 static enum delta_use delta_use;
-static bool has_old_node;
-static unsigned n_expanded, n_without_origin, n_refused;
+static unsigned n_expanded, n_without_origin;
 
 __typeof__(encoding_for_write) __wrap_encoding_for_write;
 __typeof__(staging_expand) __real_staging_expand, __wrap_staging_expand;
-__typeof__(replica_fetch) __real_replica_fetch, __wrap_replica_fetch;
 
 enum delta_use __wrap_encoding_for_write(const struct health *h, struct span key, uint64_t now_us,
                                          size_t n_changes)
@@ -116,29 +114,15 @@ enum delta_use __wrap_encoding_for_write(const struct health *h, struct span key
     return delta_use;
 }
 
-static bool is_refused(struct replica_request *rq)
-{
-    if (!has_old_node || rq->r->opts.self != 0 || !(rq->m.flags & (MSG_DELTAS | MSG_EXCERPTS)))
-        return false;
-    n_refused++;
-    (void)request_fail(rq, -EINVAL, "the head of the request is damaged");
-    return true;
-}
-
 int __wrap_staging_expand(struct replica_request *rq)
 {
     bool has_deltas = rq->m.flags & MSG_DELTAS;
 
-    if (is_refused(rq) || __real_staging_expand(rq) < 0)
+    if (__real_staging_expand(rq) < 0)
         return rq->err;
     n_expanded += has_deltas && !rq->lacks_blocks;
     n_without_origin += rq->lacks_blocks;
     return 0;
-}
-
-int __wrap_replica_fetch(struct replica_request *rq, struct reply *out)
-{
-    return is_refused(rq) ? rq->err : __real_replica_fetch(rq, out);
 }
 
 /* --- checks ---------------------------------------------------------------------------------- */
@@ -196,7 +180,6 @@ static struct sim *make_cluster(const struct scenario *sc, uint64_t seed)
         .replication_factor = 3,
         .least_factor = sc->changes ? 3 : 0,
         .clients_probe_all = sc->changes,
-        .format = sc->format,
         .net = {.delay_us = 1000, .linger_us = SECOND_US},
         .lies = sc->lies,
         .sync_us = sc->everysec ? 300000 : 0,
@@ -217,7 +200,6 @@ static struct sim *make_cluster(const struct scenario *sc, uint64_t seed)
     }
     opts.may_batch = true;
     delta_use = seed % 3 == 0 ? DELTAS_NONE : DELTAS_ALL;
-    has_old_node = seed % 3 == 2;
     assert_int_equal(sim_new(&opts, &s), 0);
     return s;
 }
@@ -232,8 +214,8 @@ static struct patch_load_opts draw_load(const struct scenario *sc, struct rng *r
         .may_expire = sc->leases == LEASES_EXPIRE,
     };
 
-    /* Format 1 stores the zeros too. */
-    opts.size_max = sizes[sc->format == SIM_FORMAT_3 ? rng_below(rng, 4) : rng_chance(rng, 100)];
+    /* A flat value stores the zeros too. */
+    opts.size_max = sizes[sc->begins_flat ? rng_chance(rng, 100) : rng_below(rng, 4)];
     opts.think_us = rng_chance(rng, 300) ? 5000 : 2 * SHORT_LEASE_US;
     return opts;
 }
@@ -263,7 +245,8 @@ static bool run_schedule(const struct scenario *sc, uint64_t seed, FILE *report,
     if (sc->was_full)
         s->full_until_us = s->now_us + 1;
     load = patch_load_start(&w, &opts, &t->ops);
-    sim_upgrade_within(s, opts.n_ops * opts.think_us / 2);
+    if (sc->begins_flat)
+        sim_write_flat_within(s, opts.n_ops * opts.think_us);
     admin_start(&admin);
     chaos_start(&chaos);
     while (w.n_running > 0)
@@ -292,7 +275,7 @@ static void all_checks_pass(void **state)
     uint64_t first = schedule_first_seed(1);
     struct totals t = {0};
 
-    n_expanded = n_without_origin = n_refused = 0;
+    n_expanded = n_without_origin = 0;
     for (uint64_t seed = first; seed < first + count; seed++) {
         if (!run_schedule(sc, seed, stderr, &t))
             fail_msg("repeat with KVFS_SIM_SEED=%" PRIu64 " KVFS_SIM_COUNT=1", seed);
@@ -301,15 +284,14 @@ static void all_checks_pass(void **state)
                   "%u blocks collected\n",
                   count, t.n_faults, t.ops.n_written, t.ops.n_staged, t.ops.n_fetched,
                   t.ops.n_stale, t.n_dropped);
-    print_message("%u delta lists expanded, %u without an origin; %u refusals\n", n_expanded,
-                  n_without_origin, n_refused);
-    if (count >= 20 && sc->format == SIM_FORMAT_3) {
-        assert_true(n_expanded > 0 && n_refused > 0);
+    print_message("%u delta lists expanded, %u without an origin\n", n_expanded, n_without_origin);
+    if (count >= 20) {
+        assert_true(n_expanded > 0);
         assert_true(n_without_origin > 0 || sc->leases != LEASES_EXPIRE);
     }
     if (count > 1) {
         assert_true(t.ops.n_written > 0 && t.ops.n_staged > 0 && t.ops.n_fetched > 0);
-        assert_int_equal(t.n_dropped > 0, sc->format != SIM_FORMAT_1);
+        assert_true(t.n_dropped > 0);
     }
 }
 
@@ -370,7 +352,7 @@ static void write_range(struct workload *w, uint64_t offset, uint64_t length)
 /* Returns the bytes that a replica receives for 4 KiB that it missed of a value with 6 MiB. */
 static uint64_t catch_up_bytes(struct sim_lies lies, uint64_t seed)
 {
-    struct scenario sc = {.n_nodes = 3, .format = SIM_FORMAT_3};
+    struct scenario sc = {.n_nodes = 3};
     struct workload_opts client = {.n_clients = 1, .n_keys = 1, .timeout_ms = 3000};
     struct sim *s = make_cluster(&sc, seed);
     struct sim_node *late = &s->nodes[seed % 3];
@@ -415,11 +397,11 @@ static void damage_data_blocks(struct store *s)
 
 static void a_replica_that_cannot_expand_a_delta_still_completes_the_quorum(void **state)
 {
-    struct scenario sc = {.n_nodes = 3, .format = SIM_FORMAT_3};
+    struct scenario sc = {.n_nodes = 3};
     struct workload_opts client = {.n_clients = 1, .n_keys = 1, .timeout_ms = 3000};
 
     (void)state;
-    n_without_origin = n_refused = 0;
+    n_without_origin = 0;
     for (uint64_t seed = 1; seed <= 6; seed++) {
         struct sim *s = make_cluster(&sc, seed);
         struct workload w;
@@ -440,32 +422,28 @@ static void a_replica_that_cannot_expand_a_delta_still_completes_the_quorum(void
         sim_free(s);
     }
     assert_true(n_without_origin > 0);
-    assert_true(n_refused > 0);
 }
 
 #define SCENARIO(title, test, ...)                                                                 \
     ((struct CMUnitTest){                                                                          \
         .name = (title), .test_func = (test), .initial_state = &(struct scenario){__VA_ARGS__}})
 #define HONEST(title, ...) SCENARIO(title, all_checks_pass, __VA_ARGS__)
-#define PLANTED(title, ...) SCENARIO(title, a_check_fails, .format = SIM_FORMAT_3, __VA_ARGS__)
+#define PLANTED(title, ...) SCENARIO(title, a_check_fails, __VA_ARGS__)
 
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        HONEST("no_faults", 5, 0, LEASES_RENEWED, SIM_FORMAT_3, .count = 20),
-        HONEST("one_faulty_node", 4, OUTAGES & ~CHAOS_FREEZE_CLIENT, LEASES_RENEWED, SIM_FORMAT_3,
+        HONEST("no_faults", 5, 0, LEASES_RENEWED, .count = 20),
+        HONEST("one_faulty_node", 4, OUTAGES & ~CHAOS_FREEZE_CLIENT, LEASES_RENEWED,
                .one_in_trouble = true, .count = 20),
-        HONEST("outages", 3, OUTAGES, LEASES_RENEWED, SIM_FORMAT_3, .count = 30),
-        HONEST("expiring_leases", 3, OUTAGES, LEASES_EXPIRE, SIM_FORMAT_3, .count = 100),
-        HONEST("wipes_and_damage", 3, LOSSES, LEASES_EXPIRE, SIM_FORMAT_3, .count = 100),
-        HONEST("five_nodes", 5, LOSSES, LEASES_EXPIRE, SIM_FORMAT_3, .count = 50),
-        HONEST("unsynced_writes", 3, LOSSES, LEASES_EXPIRE, SIM_FORMAT_3, .everysec = true,
-               .count = 50),
-        HONEST("format_1", 3, LOSSES, LEASES_EXPIRE, SIM_FORMAT_1, .count = 20),
-        HONEST("upgrade", 4, LOSSES, LEASES_EXPIRE, SIM_UPGRADE, .count = 50),
-        HONEST("changes", 3, 0, LEASES_RENEWED, SIM_FORMAT_3, .changes = true, .count = 10),
-        HONEST("changes_and_faults", 3, LOSSES, LEASES_EXPIRE, SIM_FORMAT_3, .changes = true,
-               .count = 20),
+        HONEST("outages", 3, OUTAGES, LEASES_RENEWED, .count = 30),
+        HONEST("expiring_leases", 3, OUTAGES, LEASES_EXPIRE, .count = 100),
+        HONEST("wipes_and_damage", 3, LOSSES, LEASES_EXPIRE, .count = 100),
+        HONEST("five_nodes", 5, LOSSES, LEASES_EXPIRE, .count = 50),
+        HONEST("unsynced_writes", 3, LOSSES, LEASES_EXPIRE, .everysec = true, .count = 50),
+        HONEST("flat_values", 4, LOSSES, LEASES_EXPIRE, .begins_flat = true, .count = 70),
+        HONEST("changes", 3, 0, LEASES_RENEWED, .changes = true, .count = 10),
+        HONEST("changes_and_faults", 3, LOSSES, LEASES_EXPIRE, .changes = true, .count = 20),
         PLANTED("planted_lost_record", .n_nodes = 3, .leases = LEASES_EXPIRE, .lies.skip_put = 500,
                 .caught_as = "not linearizable"),
         PLANTED("planted_missing_truncation", .n_nodes = 3, .leases = LEASES_EXPIRE,

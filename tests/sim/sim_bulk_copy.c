@@ -69,7 +69,6 @@ static void start_empty(unsigned n_nodes, unsigned replication_factor)
                             .n_nodes = n_nodes,
                             .replication_factor = replication_factor,
                             .least_factor = 1,
-                            .format = SIM_FORMAT_3,
                             .net = {.delay_us = 1000},
                             .clocks_apart_us = 1000,
                             .repair = true,

@@ -115,7 +115,6 @@ static bool run_schedule(uint64_t seed, enum wrong_clocks wrong, FILE *out)
     struct sim_opts sim_opts = {.seed = seed,
                                 .n_nodes = n_nodes,
                                 .replication_factor = 3,
-                                .format = seed % 3 == 0 ? SIM_FORMAT_1 : SIM_FORMAT_3,
                                 .net = {.delay_us = 3000, .linger_us = 50000},
                                 .clocks_apart_us = 1000,
                                 .clients_probe_all = true,

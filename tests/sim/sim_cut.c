@@ -447,7 +447,7 @@ static void a_distant_node_is_a_spare_for_one_that_dies(void **state)
 
 static int open_from_afar(uint64_t round_trip_us, struct err *why)
 {
-    struct run run = {.sim = sim_new_steady(3, 3)};
+    struct run run = {.sim = sim_new_steady(3)};
     struct cut *cut = NULL;
 
     planted = HONEST;
@@ -497,7 +497,7 @@ static void a_cut_leaves_out_a_write_that_only_a_minority_has(void **state)
     (void)state;
     planted = HONEST;
     for (unsigned node = 0; node < 3; node++) {
-        struct run run = {.sim = sim_new_steady(3, 3)};
+        struct run run = {.sim = sim_new_steady(3)};
         struct client *c = sim_client_start(run.sim, 2000)->client;
         struct write_args write = {.key = span_str("a"), .edit = make_open, .ctx = &write.key};
         struct message accept = {.kind = MSG_ACCEPT, .key = write.key};
@@ -537,7 +537,7 @@ static void a_snapshot_can_leave_out_records_that_most_replicas_have_lost(void *
         const char *key;
         unsigned n_damaged, saved_mode;
     } files[] = {{"a", 2, 0}, {"b", 1, 0755}, {"d/", 3, 0700}, {"d/f", 0, 0755}};
-    struct run run = {.sim = sim_new_steady(3, 3)};
+    struct run run = {.sim = sim_new_steady(3)};
     struct buf text = {0};
     struct capture_args args = {.snap.name = span_str("s"), .ctx = &text};
     struct client *c = sim_client_start(run.sim, 2000)->client;
@@ -614,7 +614,7 @@ static void a_snapshot_is_reserved_then_copied_and_only_then_complete(void **sta
 {
     static const char *const names[] = {"a", "b", "c"};
     const unsigned n_names = sizeof(names) / sizeof(*names), majority = 2;
-    struct run run = {.sim = sim_new_steady(3, 3)};
+    struct run run = {.sim = sim_new_steady(3)};
     struct capture_args args = {.snap.name = span_str("s")};
     struct client *c = sim_client_start(run.sim, 2000)->client;
 

@@ -59,7 +59,7 @@ static struct sim_client *mount_start(struct run *r, struct client_fence *fence,
 {
     struct sim_client *cl = sim_client_start_exclusive(r->sim, TIMEOUT_MS, fence, seals);
 
-    sim_run(r->sim, 2 * (uint64_t)HEALTH_PROBE_US); /* it learns the format and the clocks */
+    sim_run(r->sim, 2 * (uint64_t)HEALTH_PROBE_US); /* it learns the cluster's id and the clocks */
     if (fence != NULL) {
         client_fence_begin_renewal(fence, transport_now_us(&cl->transport));
         client_fence_renewed(fence, USABLE_US);
@@ -262,7 +262,6 @@ static void run_schedule(uint64_t seed, enum planted planted, struct findings *f
     struct sim_opts opts = {.seed = seed,
                             .n_nodes = seed % 3 == 0 ? 5 : 3,
                             .replication_factor = 3,
-                            .format = seed % 3 == 0 ? SIM_FORMAT_2 : SIM_FORMAT_3,
                             .net.delay_us = 500,
                             .clients_probe_all = true};
     struct run r = {.tap.route = hold_accepts, .found = found};

@@ -407,7 +407,6 @@ static const char *run_schedule(uint64_t seed)
     struct sim_opts opts = {.seed = seed,
                             .n_nodes = seed % 3 == 0 ? 5 : 3,
                             .replication_factor = 3,
-                            .format = SIM_FORMAT_3,
                             .net.delay_us = 500,
                             .clients_probe_all = true};
     struct run r = {.tap.route = delay_some, .n_states = 1, .n_confirmed = 1};
@@ -422,7 +421,7 @@ static const char *run_schedule(uint64_t seed)
     new = sim_client_start_exclusive(r.sim, TIMEOUT_MS, NULL, removed == SEALS ? NULL : seals);
     r.replayer = sim_client_start(r.sim, TIMEOUT_MS);
     r.other = sim_client_start(r.sim, TIMEOUT_MS);
-    sim_run(r.sim, 2 * (uint64_t)HEALTH_PROBE_US); /* they learn the format and the clocks */
+    sim_run(r.sim, 2 * (uint64_t)HEALTH_PROBE_US); /* they learn the cluster's id and the clocks */
     client_fence_begin_renewal(fence, transport_now_us(&old->transport));
     client_fence_renewed(fence, USABLE_US);
     mount_and_list(&r, &r.old, old, TREE);

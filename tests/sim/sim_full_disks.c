@@ -69,7 +69,6 @@ static unsigned run_schedule(uint64_t seed, enum shortage shortage, bool faulty)
     struct sim_opts sim_opts = {.seed = seed,
                                 .n_nodes = n_nodes,
                                 .replication_factor = n_nodes,
-                                .format = SIM_FORMAT_3,
                                 .net = {.delay_us = 300, .linger_us = LINGER_US},
                                 .clocks_apart_us = 1000};
     struct workload_opts workload_opts = {.n_clients = 2,

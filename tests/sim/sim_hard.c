@@ -96,7 +96,6 @@ static void run_schedule(uint64_t seed, size_t padding)
     struct sim_opts sim_opts = {.seed = seed,
                                 .n_nodes = N_NODES,
                                 .replication_factor = N_NODES,
-                                .format = SIM_FORMAT_3,
                                 .net = {.delay_us = 300},
                                 .clocks_apart_us = 1000,
                                 .message_timeout_ms = TIMEOUT_MS};

@@ -24,7 +24,6 @@ static void the_same_seed_gives_the_same_run(void **state)
         struct schedule_result once, again;
 
         sc.padding = sc.seed % 2 * INLINE_VALUE_MAX;
-        sc.format = sim_format_of_seed(sc.seed);
         schedule_run(&sc, stderr, &once);
         schedule_run(&sc, stderr, &again);
         assert_int_equal(once.trace, again.trace);
@@ -73,14 +72,6 @@ static void large_values_in_every_trouble_are_linearizable(void **state)
     batch_run(sc, 200);
 }
 
-static void writes_that_follow_others_in_every_trouble_are_linearizable(void **state)
-{
-    struct schedule sc = {.n_nodes = 3, .replication_factor = 3, .faults = CHAOS_ALL, .then = true};
-
-    (void)state;
-    batch_run(sc, 1000);
-}
-
 static void without_trouble_every_operation_succeeds(void **state)
 {
     (void)state;
@@ -110,7 +101,6 @@ int main(int argc, char **argv)
         cmocka_unit_test(four_copies_in_every_trouble_are_linearizable),
         cmocka_unit_test(a_single_node_in_every_trouble_is_linearizable),
         cmocka_unit_test(large_values_in_every_trouble_are_linearizable),
-        cmocka_unit_test(writes_that_follow_others_in_every_trouble_are_linearizable),
         cmocka_unit_test(without_trouble_every_operation_succeeds),
         cmocka_unit_test(with_one_node_of_three_in_trouble_every_operation_succeeds),
     };

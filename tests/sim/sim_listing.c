@@ -396,9 +396,7 @@ static bool run_one(struct sim_opts so, uint64_t seed, bool quiet, struct totals
     bool good;
 
     draw(&rng, quiet, &so, &wo, &trouble.chaos);
-    so.format = sim_format_of_seed(seed);
     if (so.least_factor > 0) {
-        so.format = SIM_FORMAT_3;
         wo.think_us = 100000;
         trouble.chaos.gap_us *= 10;
     }
@@ -407,7 +405,6 @@ static bool run_one(struct sim_opts so, uint64_t seed, bool quiet, struct totals
     workload_start(&w, s, &wo);
     for (unsigned i = 0; i < 2; i++)
         lister_start(&listers[i], &w, s->clients[i], i);
-    sim_upgrade_within(s, wo.n_ops * (wo.think_us / 2 + 2 * so.net.delay_us));
     trouble.w = &w;
     trouble.chaos.sim = s;
     admin.sim = s;

@@ -165,10 +165,10 @@ static void on_hello(void *arg, struct hello_result *res)
     *(bool *)arg = true;
 }
 
-/* Like a real mount, learns the cluster's format before it serves. */
+/* Like a real mount, learns the cluster's id before it serves. */
 static void greet(struct sim_client *process)
 {
-    while (health_format(process->health) < 2) {
+    while (health_cluster(process->health) == 0) {
         struct hello_args args = {.self = MESSAGE_NODE_NONE, .timeout_ms = 100};
         bool done = false;
 
@@ -401,7 +401,6 @@ static void run(uint64_t seed, enum planted planted, bool changes, struct findin
         .repair = changes,
         .scrub_us = 10 * LEASE_US,
         .repair_timeout_ms = 1000,
-        .format = SIM_FORMAT_3,
         .slow_nodes = seed % 2, /* then only ballots stop late writes */
         .net = {.delay_us = 1000,
                 .lose = seed % 3 * 10,
@@ -593,7 +592,6 @@ static void dine(struct table *t, unsigned long long seed)
     struct sim_opts opts = {.seed = seed,
                             .n_nodes = N_NODES,
                             .replication_factor = N_NODES,
-                            .format = SIM_FORMAT_3,
                             .clocks_apart_us = seed % 2 * 1000000,
                             .net.delay_us = 1000};
     struct mount mounts[N_PROGRAMS] = {0};
@@ -705,11 +703,8 @@ static void on_contender_step(struct timer *timer)
 
 static struct sim *healthy_cluster(unsigned long long seed)
 {
-    struct sim_opts opts = {.seed = seed,
-                            .n_nodes = N_NODES,
-                            .replication_factor = N_NODES,
-                            .format = SIM_FORMAT_3,
-                            .net.delay_us = 1000};
+    struct sim_opts opts = {
+        .seed = seed, .n_nodes = N_NODES, .replication_factor = N_NODES, .net.delay_us = 1000};
     struct sim *s;
 
     assert_int_equal(sim_new(&opts, &s), 0);
@@ -915,7 +910,6 @@ static struct scene *scene_new(bool has_slow_nodes, uint64_t lease_us)
     struct sim_opts opts = {.seed = 1,
                             .n_nodes = N_NODES,
                             .replication_factor = N_NODES,
-                            .format = SIM_FORMAT_3,
                             .clocks_apart_us = 1,
                             .slow_nodes = has_slow_nodes,
                             .net.delay_us = 1000};

@@ -40,7 +40,7 @@ static struct schedule draw(uint64_t seed)
 {
     static const unsigned least_factors[] = {1, 1, 2, 3, 3, 3, 3, 5};
     static const enum schedule_shape shapes[] = {SHAPE_ANY, SHAPE_ANY, SHAPE_LATE, SHAPE_DROPS};
-    struct schedule sc = {.seed = seed, .format = SIM_FORMAT_3, .repair = true};
+    struct schedule sc = {.seed = seed, .repair = true};
     struct rng rng = {~seed};
 
     sc.least_factor = least_factors[rng_below(&rng, 8)];

@@ -473,7 +473,6 @@ static void random_schedules_reveal_a_missing_majority(void **state)
     struct schedule sc = {.n_nodes = 1,
                           .replication_factor = 1,
                           .least_factor = 1,
-                          .format = SIM_FORMAT_3,
                           .repair = true,
                           .shape = SHAPE_LATE};
     struct schedule_result r = {0};
@@ -604,7 +603,7 @@ static void the_keys_of_locks_renames_and_tokens_move(void **state)
 
     (void)state;
     fault = HONEST;
-    script_init(&sc, (struct sim_opts){.n_nodes = 3, .format = SIM_FORMAT_3});
+    script_init(&sc, (struct sim_opts){.n_nodes = 3});
     for (unsigned i = 0; i < 4; i++) {
         struct write_args args = {.key = keys[i], .edit = edit_state};
 

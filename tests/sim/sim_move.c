@@ -155,12 +155,11 @@ static const char *keys_of(struct sim_client *cl)
 #define FIRST_KEYS "a/ a/f a/s/ a/s/f a/s/t/ a/s/t/f b/ b/f c/ c/f"
 #define MOVED_KEYS "b/ b/f b/x/ b/x/f b/x/s/ b/x/s/f b/x/s/t/ b/x/s/t/f c/ c/f"
 
-static struct sim_client *plant_tree(uint64_t seed, enum sim_format format, bool repair)
+static struct sim_client *plant_tree(uint64_t seed, bool repair)
 {
     struct sim_opts opts = {.seed = seed,
                             .n_nodes = seed % 2 ? 3 : 5,
                             .replication_factor = 3,
-                            .format = format,
                             .net = {.delay_us = 1000},
                             .clocks_apart_us = 1000000,
                             .repair = repair,
@@ -301,7 +300,7 @@ enum trouble { NO_TROUBLE, FAULTS, FAULTS_AND_CHANGES };
 
 static const char *run_random(struct run *run, uint64_t seed, enum trouble trouble)
 {
-    struct sim *sim = plant_tree(seed, seed % 3 ? SIM_FORMAT_3 : SIM_FORMAT_2, true)->sim;
+    struct sim *sim = plant_tree(seed, true)->sim;
     struct chaos chaos = {.sim = sim,
                           .faults = CHAOS_WITHOUT_LOSS & ~CHAOS_SET_CLOCK,
                           .gap_us = 150000,
@@ -430,13 +429,13 @@ static bool stop_mover(struct sim *sim, struct stopper *s, struct outcome *o)
     return s->n_left == 0;
 }
 
-static void sweep_kills(enum sim_format format, const char *met_at)
+static void sweep_kills(const char *met_at)
 {
     unsigned n_old = 0, n_new = 0;
     bool stopped = true;
 
     for (unsigned n = 1; stopped; n++) {
-        struct sim_client *cl = plant_tree(1, format, true);
+        struct sim_client *cl = plant_tree(1, true);
         struct stopper s = {.n_left = n};
         struct outcome o = {0};
         const char *keys;
@@ -458,9 +457,8 @@ static void sweep_kills(enum sim_format format, const char *met_at)
 static void after_a_kill_at_any_step_either_name_leads_to_the_old_tree_or_the_new(void **state)
 {
     (void)state;
-    sweep_kills(SIM_FORMAT_3, "a/");
-    sweep_kills(SIM_FORMAT_3, "b/x/");
-    sweep_kills(SIM_FORMAT_1, "a/");
+    sweep_kills("a/");
+    sweep_kills("b/x/");
 }
 
 static void after_a_kill_at_any_step_an_exchange_has_lost_neither_directory(void **state)
@@ -471,7 +469,7 @@ static void after_a_kill_at_any_step_an_exchange_has_lost_neither_directory(void
 
     (void)state;
     for (unsigned n = 1; stopped; n++) {
-        struct sim_client *cl = plant_tree(1, SIM_FORMAT_3, true);
+        struct sim_client *cl = plant_tree(1, true);
         struct stopper s = {.n_left = n, .leaves = &empty};
         struct outcome o = {0};
         struct tree t;
@@ -501,7 +499,7 @@ static void sweep_pauses(bool deletes_moved_file, const char *keys_if_taken_over
     bool stopped = true;
 
     for (unsigned n = 1; stopped; n++) {
-        struct sim_client *cl = plant_tree(1, SIM_FORMAT_3, false);
+        struct sim_client *cl = plant_tree(1, false);
         struct stopper s = {.n_left = n, .pause_us = 5000000};
         struct outcome o = {0};
         bool moved;
@@ -536,7 +534,7 @@ static void a_mover_that_wakes_up_late_succeeds_and_disturbs_nothing(void **stat
 /* True if the mover was paused at one request, and killed so many later. */
 static bool pause_then_kill(const struct record *leaves, unsigned n_first, unsigned n_more)
 {
-    struct sim_client *cl = plant_tree(1, SIM_FORMAT_3, true);
+    struct sim_client *cl = plant_tree(1, true);
     struct stopper s = {.n_left = n_first, .pause_us = 5000000, .leaves = leaves};
     struct outcome o = {0};
     struct tree t;
@@ -586,7 +584,7 @@ static void an_exchange_that_wakes_up_late_succeeds(void **state)
 
     (void)state;
     for (unsigned n = 1; stopped; n++) {
-        struct sim_client *cl = plant_tree(1, SIM_FORMAT_3, false);
+        struct sim_client *cl = plant_tree(1, false);
         struct stopper s = {.n_left = n, .pause_us = 5000000, .leaves = &empty};
         struct outcome o = {0};
         struct tree t;
@@ -643,7 +641,7 @@ static enum sim_fate count_write(struct sim_tap *tap, const struct sim_client *f
 static void a_move_renames_every_key_at_three_writes_each(void **state)
 {
     const unsigned n_below = 5; /* a/f a/s/ a/s/f a/s/t/ a/s/t/f */
-    struct sim_client *cl = plant_tree(1, SIM_FORMAT_3, false);
+    struct sim_client *cl = plant_tree(1, false);
     struct write_count count = {.tap.route = count_write};
 
     (void)state;
@@ -659,7 +657,7 @@ static void a_move_renames_every_key_at_three_writes_each(void **state)
 /* From its first rename on, the mover is so distant that the rest outlasts an unrenewed claim. */
 static void a_slow_mover_renews_its_claim(void **state)
 {
-    struct sim_client *cl = plant_tree(1, SIM_FORMAT_3, false);
+    struct sim_client *cl = plant_tree(1, false);
     struct sim_client *mover = sim_client_start(cl->sim, 60000);
     struct move_args args = {.from = span_str("a/"), .to = span_str("b/x/")};
     struct write_count count = {.tap.route = count_write};
@@ -701,7 +699,7 @@ static void on_target_read(void *arg, struct read_result *res)
 
 static void a_move_ends_with_a_forward_and_without_an_origin(void **state)
 {
-    struct sim_client *cl = plant_tree(1, SIM_FORMAT_3, false);
+    struct sim_client *cl = plant_tree(1, false);
     struct read_args source = {.key = span_str("a/")}, target = {.key = span_str("b/x/")};
     struct outcome o = {0};
 
@@ -747,7 +745,7 @@ static unsigned count_disks(struct sim *sim, const char *key, record_test *match
 
 static void a_move_reserves_then_commits_and_only_then_renames(void **state)
 {
-    struct sim_client *cl = plant_tree(1, SIM_FORMAT_3, false);
+    struct sim_client *cl = plant_tree(1, false);
     struct move_args args = {.from = span_str("c/"), .to = span_str("b/x/")};
     struct sim *sim = cl->sim;
     struct outcome o = {0};
@@ -770,7 +768,7 @@ static void a_move_reserves_then_commits_and_only_then_renames(void **state)
 
 static void a_move_that_is_refused_leaves_nothing_behind(void **state)
 {
-    struct sim_client *cl = plant_tree(1, SIM_FORMAT_3, false);
+    struct sim_client *cl = plant_tree(1, false);
     char far[KEY_LEN_MAX] = {0};
 
     (void)state;
@@ -801,7 +799,7 @@ static int attrs_edit(void *ctx, const struct record *cur, struct value cur_valu
 /* A token that may write only this marker could store these attributes. */
 static void assert_moves_nothing(const char *marker, struct buf *attrs)
 {
-    struct sim_client *cl = plant_tree(1, SIM_FORMAT_3, false);
+    struct sim_client *cl = plant_tree(1, false);
     struct write_args args = {.key = span_str(marker), .edit = attrs_edit, .ctx = attrs};
     struct outcome o = {0};
 
@@ -847,7 +845,7 @@ static void on_forwards_read(void *arg, struct read_result *res)
 /* One file or directory after another is created at the key, and renamed. */
 static void assert_keeps_16_forwards(const char *key)
 {
-    struct sim_client *cl = plant_tree(1, SIM_FORMAT_3, false);
+    struct sim_client *cl = plant_tree(1, false);
     struct read_args read = {.key = span_str(key)};
     struct outcome o = {0};
     char to[PATH_LEN];
@@ -890,7 +888,7 @@ static void a_key_whose_new_name_is_taken_stays_until_the_move_is_repeated(void 
             sim_run(cl->sim, 2000000);
             sim_free(cl->sim);
         }
-        cl = plant_tree(1, SIM_FORMAT_3, false);
+        cl = plant_tree(1, false);
         s = (struct stopper){.n_left = n};
         o = (struct outcome){0};
         assert_true(stop_mover(cl->sim, &s, &o));
@@ -903,34 +901,6 @@ static void a_key_whose_new_name_is_taken_stays_until_the_move_is_repeated(void 
     assert_int_equal(move(cl, "a/", "b/x/", false), 0);
     assert_null(check_tree(cl));
     sim_free(cl->sim);
-}
-
-/* --- format 1 --------------------------------------------------------------------------------- */
-
-static int take_free_name(void *ctx, const struct record *source, const struct record *target,
-                          struct record *next)
-{
-    (void)ctx, (void)source, (void)next;
-    return record_is_live(target) ? -EEXIST : 0;
-}
-
-static void of_two_renames_by_copy_the_loser_takes_its_copy_back(void **state)
-{
-    (void)state;
-    for (uint64_t seed = 1; seed <= 20; seed++) {
-        struct sim_client *cl = plant_tree(seed, SIM_FORMAT_1, false);
-        struct rename_args x = {span_str("c/f"), span_str("c/x"), .edit = take_free_name};
-        struct rename_args y = {span_str("c/f"), span_str("c/y"), .edit = take_free_name};
-        struct outcome to_x = {0}, to_y = {0};
-        struct op *other =
-            client_rename(sim_client_start(cl->sim, 5000)->client, &y, on_written, &to_y);
-
-        (void)wait_for(cl, client_rename(cl->client, &x, on_written, &to_x), &to_x);
-        (void)wait_for(cl, other, &to_y);
-        assert_int_equal(to_x.err + to_y.err, -ENOENT);
-        assert_string_equal(strstr(keys_of(cl), "c/"), to_x.err == 0 ? "c/ c/x" : "c/ c/y");
-        sim_free(cl->sim);
-    }
 }
 
 int main(int argc, char **argv)
@@ -949,7 +919,6 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_mover_that_wakes_up_late_succeeds_and_disturbs_nothing),
         cmocka_unit_test(an_exchange_that_wakes_up_late_succeeds),
         cmocka_unit_test(a_late_mover_that_is_killed_leaves_its_empty_target),
-        cmocka_unit_test(of_two_renames_by_copy_the_loser_takes_its_copy_back),
         cmocka_unit_test(crossing_and_nested_moves_leave_a_tree),
         cmocka_unit_test(the_tree_is_whole_after_faults),
         cmocka_unit_test(the_tree_is_whole_after_changes_of_the_ring),

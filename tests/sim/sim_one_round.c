@@ -21,7 +21,6 @@ static void run_schedule(uint64_t seed, bool faulty, struct reservation_counts *
     struct sim_opts sim_opts = {.seed = seed * 4 + WITH_RESERVATIONS,
                                 .n_nodes = n_nodes,
                                 .replication_factor = n_nodes,
-                                .format = SIM_FORMAT_3,
                                 .net = {.delay_us = 300, .linger_us = LINGER_US},
                                 .clocks_apart_us = 1000};
     struct workload_opts workload_opts = {.n_clients = 2,

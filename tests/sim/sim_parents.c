@@ -1,5 +1,5 @@
 /*
- * sim_parents.c - parent records amid faults, ring changes and the upgrade.
+ * sim_parents.c - parent records amid faults, ring changes, and after a conversion from format 1 or 2.
  *
  * Clients create files in ever new directories, make and remove their markers, and look them up.
  * Files are never deleted, so a lookup must find a directory once a file in it was acknowledged.
@@ -192,7 +192,7 @@ static void settle(struct run *r, struct admin *admin)
         sim_run(s, SECOND_US);
         if (!admin_finish(admin, &r->wrong))
             return;
-        if (i > 1 && sim_converged(s, &why) && !layout_lacks_parents(s->layout, FORMAT_NEWEST))
+        if (i > 1 && sim_converged(s, &why) && !layout_lacks_parents(s->layout))
             return;
     }
     err_set(&r->wrong, 0, "the cluster does not come to rest");
@@ -212,15 +212,36 @@ static struct sim_opts draw_sim(struct rng *rng)
                          .tombstone_age_us = 3 * SECOND_US / 2};
 
     o.n_nodes = (unsigned)rng_between(rng, 3, 5);
-    o.format = rng_chance(rng, 500) ? SIM_FORMAT_2 : SIM_FORMAT_3;
     o.net.lose = o.net.linger = rng_chance(rng, 500) ? 50 : 0;
     return o;
+}
+
+static void on_proposed(void *arg, int err, const struct err *why)
+{
+    (void)why;
+    assert_int_equal(err, 0);
+    if (arg != NULL)
+        *(bool *)arg = true;
+}
+
+/* Gives the empty cluster the layout of kvnode --upgrade, which promises no parent records. */
+static void convert(struct sim *s)
+{
+    struct layout *next;
+    bool is_chosen = false;
+
+    assert_int_equal(layout_leave_first_epoch(s->layout, SIM_CLUSTER_ID, &next, NULL), 0);
+    assert_non_null(client_propose(s->clients[0]->client, next, on_proposed, &is_chosen));
+    while (!is_chosen)
+        sim_step(s);
+    layout_free(next);
 }
 
 static void run_schedule(uint64_t seed, struct totals *t)
 {
     struct rng rng = {seed};
     struct sim_opts opts = draw_sim(&rng);
+    bool is_converted = opts.n_nodes > 3 && rng_chance(&rng, 500);
     struct run r = {.totals = t};
     struct chaos chaos = {.faults = CHAOS_ALL & ~(CHAOS_KILL_CLIENT | CHAOS_DAMAGE),
                           .gap_us = SECOND_US / 2,
@@ -235,8 +256,8 @@ static void run_schedule(uint64_t seed, struct totals *t)
     r.sim = chaos.sim = admin.sim = s;
     for (unsigned i = 0; i < N_CLIENTS; i++)
         (void)sim_client_start(s, TIMEOUT_MS);
-    if (opts.format == SIM_FORMAT_2)
-        sim_upgrade_at(s, s->now_us + rng_below(&rng, 4 * SECOND_US));
+    if (is_converted)
+        convert(s);
     chaos_start(&chaos);
     admin_start(&admin);
     for (unsigned i = 0; i < N_OPS; i++) {
@@ -250,7 +271,7 @@ static void run_schedule(uint64_t seed, struct totals *t)
         begin_lookup(&r, s->clients[0]->client, i / 2, i % 2 ? "" : "/s");
     if (lookup_is_in_use(s->clients[0]->health)) {
         check_disks(&r);
-        t->n_turned_on += opts.format == SIM_FORMAT_2 || opts.n_nodes == 3;
+        t->n_turned_on += is_converted || opts.n_nodes == 3;
     }
     sim_repaired(s, &repaired);
     t->n_dropped += repaired.n_dropped;
@@ -276,12 +297,6 @@ static void lookups_find_every_directory(void **state)
     assert_true(count < 20 || (t.n_turned_on > 0 && t.n_relied > 0));
 }
 
-static void on_proposed(void *arg, int err, const struct err *why)
-{
-    (void)arg, (void)why;
-    assert_int_equal(err, 0);
-}
-
 /* Three nodes have stored no parent records, so lookups cannot trust them while a fourth joins. */
 static void lookups_trust_parent_records_only_after_cleanup(void **state)
 {
@@ -294,7 +309,6 @@ static void lookups_trust_parent_records_only_after_cleanup(void **state)
     (void)state;
     planted = NOTHING;
     opts.n_nodes = 3;
-    opts.format = SIM_FORMAT_3;
     opts.net.lose = opts.net.linger = 0;
     assert_int_equal(sim_new(&opts, &r.sim), 0);
     client = sim_client_start(r.sim, TIMEOUT_MS)->client;
@@ -375,7 +389,6 @@ static void lose_parent_record(enum restart restart)
 
     planted = NOTHING;
     opts.n_nodes = 8;
-    opts.format = SIM_FORMAT_3;
     opts.net.lose = opts.net.linger = 0;
     assert_int_equal(sim_new(&opts, &r.sim), 0);
     client = sim_client_start(r.sim, TIMEOUT_MS)->client;

@@ -337,7 +337,6 @@ static void run_init(struct run *run, uint64_t seed, uint32_t timeout_ms)
     struct sim_opts opts = {.seed = seed,
                             .n_nodes = seed % 2 ? 3 : 5,
                             .replication_factor = 3,
-                            .format = SIM_FORMAT_3,
                             .net = {.delay_us = 1000},
                             .clocks_apart_us = 1000000,
                             .repair = true,

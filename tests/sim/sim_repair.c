@@ -42,7 +42,6 @@ static void the_same_seed_gives_the_same_run(void **state)
     for (sc.seed = first; sc.seed < first + 20; sc.seed++) {
         struct schedule_result once, again;
 
-        sc.format = sim_format_of_seed(sc.seed);
         schedule_run(&sc, stderr, &once);
         schedule_run(&sc, stderr, &again);
         assert_int_equal(once.trace, again.trace);

@@ -106,7 +106,6 @@ static void stores_are_reverted_while_the_ring_changes(void **state)
 
     (void)state;
     sc.least_factor = 3;
-    sc.format = SIM_FORMAT_3;
     for (unsigned i = 0; i < count; i++) {
         struct schedule_result r;
 
@@ -187,7 +186,6 @@ static struct sim *cluster_with_snapshot(void)
     struct sim_opts opts = {.seed = 1,
                             .n_nodes = 3,
                             .replication_factor = 3,
-                            .format = SIM_FORMAT_3,
                             .net = {.delay_us = 1000},
                             .clocks_apart_us = 1000,
                             .repair = true,

@@ -212,6 +212,7 @@ static void a_late_answer_of_another_node_says_nothing_of_the_key(void **state_)
 
     hand_fini(&f->h);
     hand_init(&f->h, 4, 3, TIMEOUT_MS);
+    hand_convert(&f->h);
     while (ring_is_replica(f->h.cfg->ring, span_str("k"), other))
         other++;
     assert_non_null(client_read(f->h.client, &args, on_read, f));

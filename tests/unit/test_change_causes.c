@@ -45,12 +45,7 @@ static enum change_cause store_with(struct rig *f, uint64_t seq, const char *val
     m.record.n_recent = seq > 0;
     m.record.notes = notes;
     m.flags |= flags;
-    if (notes.len > 0) { /* they need format 2 */
-        m.record.generation = 1;
-        m.frame = FRAME_2;
-        m.format = 2;
-        m.cluster = 1;
-    }
+    m.record.generation = notes.len > 0; /* notes need one */
     if (value == NULL)
         m.record = record_tombstone(&m.record);
     rig_send(f, &m, bytes, &g);
@@ -83,7 +78,7 @@ static enum change_cause store_note(struct rig *f, uint64_t seq, enum note_kind 
 static void a_file_that_returns_to_its_uncleared_source_changes_the_directory(void **state)
 {
     assert_int_equal(store(*state, 1, "a"), CAUSE_WRITE);
-    assert_int_equal(replica_upgrade(((struct rig *)*state)->r, 2, 1), 0);
+    assert_int_equal(replica_join(((struct rig *)*state)->r, 1), 0);
     assert_int_equal(store_note(*state, 2, NOTE_INTENT), CAUSE_WRITE);
     assert_int_equal(store_note(*state, 3, NOTE_RECEIPT), CAUSE_UNSTAMPED);
 }

@@ -60,7 +60,7 @@ static int setup(void **state)
     struct fixture *f = test_calloc(1, sizeof(*f));
     struct client_opts opts = {.seed = 2, .proposer = BALLOT_STEP_MAX + 1, .timeout_ms = 1000};
 
-    f->sim = sim_new_steady(N_NODES, 2);
+    f->sim = sim_new_steady(N_NODES);
     f->admin = f->sim->clients[0]->client;
     choose_key(f);
     for (unsigned i = 0; i < LARGE_LEN; i++)

@@ -73,7 +73,7 @@ static int setup_dead(void **state)
     struct fixture *w = calloc(1, sizeof(*w));
 
     assert_non_null(w);
-    w->bed = testbed_new(1, N_NODES, 1 << 20);
+    w->bed = testbed_new(N_NODES, 1 << 20);
     for (unsigned i = 0; i < N_NODES; i++)
         set_listening(w, i, false);
     w->opts = (struct cluster_opts){.cfg = testbed_config(w->bed),
@@ -515,7 +515,7 @@ static void a_cluster_that_nobody_answers_closes_as_well(void **state)
 /* The third replica has stored the write, so the settling of the key completes it. */
 static void a_write_at_its_quota_does_not_wait_for_a_silent_replica(void **state)
 {
-    struct fixture w = {.bed = testbed_new(3, N_NODES, 1 << 20)};
+    struct fixture w = {.bed = testbed_new(N_NODES, 1 << 20)};
 
     (void)state;
     w.c = testbed_connect(w.bed);
@@ -531,7 +531,7 @@ static void a_read_hedges_in_time_whatever_latency_it_expects(void **state)
 {
     (void)state;
     for (unsigned silent = 0; silent < N_NODES; silent++) {
-        struct fixture w = {.bed = testbed_new(3, N_NODES, 1 << 20)};
+        struct fixture w = {.bed = testbed_new(N_NODES, 1 << 20)};
 
         testbed_put(w.bed, "k", "value");
         w.c = testbed_connect(w.bed);

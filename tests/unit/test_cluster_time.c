@@ -21,7 +21,7 @@ struct fixture {
 
 static int setup(void **state)
 {
-    struct sim_opts opts = {.n_nodes = 3, .replication_factor = 3, .format = SIM_FORMAT_3};
+    struct sim_opts opts = {.n_nodes = 3, .replication_factor = 3};
     struct fixture *f = sim_alloc(sizeof(*f));
 
     assert_int_equal(sim_new(&opts, &f->sim), 0);

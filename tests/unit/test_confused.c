@@ -132,6 +132,11 @@ static void a_dead_node_does_not_hide_that_the_others_deny_access(void **state)
     hand_answer(&f->h, 0, denial, 1);
     hand_fail(&f->h, 2, -ECONNREFUSED);
     hand_answer(&f->h, 1, denial, 1);
+    hand_run(&f->h);
+    for (unsigned i = 3; i < f->h.n_calls; i++) { /* it asks them to bring a linked file in reach */
+        hand_answer(&f->h, i, denial, 1);
+        hand_run(&f->h);
+    }
     assert_int_equal(f->n_done, 1);
     assert_int_equal(f->err, -EACCES);
 }

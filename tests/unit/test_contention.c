@@ -111,7 +111,7 @@ static void a_slow_writer_and_a_frequent_one_both_succeed(void **state)
     struct client_opts opts;
 
     (void)state;
-    sim = sim_new_steady(3, 2);
+    sim = sim_new_steady(3);
     for (unsigned i = 0; i < 3; i++)
         sim->nodes[i].blocks_us = 200000;
     slow.client = sim->clients[0]->client;

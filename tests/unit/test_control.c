@@ -31,7 +31,7 @@ static struct world *world_new(void)
     struct control_opts opts;
 
     assert_non_null(w);
-    w->bed = testbed_new(FORMAT_NEWEST, TESTBED_NODES_MAX, 1 << 20);
+    w->bed = testbed_new(TESTBED_NODES_MAX, 1 << 20);
     w->metrics = mount_metrics_new();
     assert_int_equal(callers_new(&w->callers), 0);
     assert_int_equal(fs_new(&(struct fs_opts){.cluster = testbed_connect(w->bed)}, &w->fs), 0);

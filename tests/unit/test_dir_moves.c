@@ -345,18 +345,6 @@ static int open_there(struct worker *k)
     return err < 0 ? err : fs_release(k->w->a.fs, &k->who, h);
 }
 
-/* Without a lookup. From format 2 on, a file that a move has brought does not count as the same. */
-static int create_there(struct worker *k)
-{
-    struct handle *h = NULL;
-    int err = -ESTALE;
-
-    for (int i = 0; i < 2 && err == -ESTALE; i++)
-        err = fs_create(k->w->a.fs, &k->who, k->d, "g", 0600, O_CREAT | O_RDWR,
-                        &(struct fs_entry){0}, &h);
-    return err < 0 ? err : fs_release(k->w->a.fs, &k->who, h);
-}
-
 static void a_directory_that_moves_is_seen_whole_and_can_be_changed(void **state)
 {
     (void)state;
@@ -364,7 +352,6 @@ static void a_directory_that_moves_is_seen_whole_and_can_be_changed(void **state
     sweep(list, all_was_listed);
     sweep(get_attr, all_was_there);
     sweep(open_there, all_was_there);
-    sweep_in(mounts_setup_format_1, create_there, all_was_there);
     sweep(change_mode, modes_are_changed);
     sweep(set_attr, attr_is_set);
 }

@@ -1159,14 +1159,12 @@ static void folding_stages_keeps_the_newest_bytes_and_sends_none_again(void **st
         assert_memory_equal(all.data + i * MIB, noise + (i >= 2 && i < 6 ? i : 0), MIB);
 }
 
-/* Format 1 keeps a large value only under its key, so the unlink must copy it first. */
-static void a_large_file_stays_readable_after_its_unlink_in_format_1(void **state)
+static void a_large_flat_file_stays_readable_after_its_unlink(void **state)
 {
     struct world *w = *state;
-    struct handle *h = mounted_create(&w->b, "f", 0644, 0, NULL);
+    struct handle *h;
 
-    assert_int_equal(write_noise(&w->b, h, 0, sizeof(noise)), 0);
-    mounted_close(&w->b, h);
+    testbed_plant(w->bed, "f", span_of(noise, sizeof(noise)));
     h = mounted_open(&w->a, "f", O_RDONLY, NULL);
     assert_int_equal(fs_unlink(w->a.fs, &w->a.root, 1, "f"), 0);
     assert_false(testbed_get(w->bed, "f", NULL));
@@ -1276,8 +1274,7 @@ int main(void)
         cmocka_unit_test(each_segment_advances_the_ctime_up_to_that_of_its_batch),
         TEST(each_byte_of_a_large_file_travels_once),
         ON_ONE_NODE(folding_stages_keeps_the_newest_bytes_and_sends_none_again),
-        cmocka_unit_test_setup_teardown(a_large_file_stays_readable_after_its_unlink_in_format_1,
-                                        mounts_setup_format_1, mounts_teardown),
+        TEST(a_large_flat_file_stays_readable_after_its_unlink),
         TEST(holes_are_found_before_and_after_the_commit),
         TEST(a_superseded_creation_keeps_its_own_inode_number),
     };

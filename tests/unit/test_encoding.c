@@ -269,7 +269,7 @@ static void a_distant_link_gets_deltas_for_their_fewer_rounds_but_no_excerpts(vo
     assert_false(encoding_prefers_excerpt(health, KEY, now_us));
 }
 
-static void local_and_older_replicas_get_whole_blocks(void **state)
+static void local_replicas_get_whole_blocks(void **state)
 {
     (void)state;
     move_blocks(MBIT_20_US);
@@ -278,13 +278,6 @@ static void local_and_older_replicas_get_whole_blocks(void **state)
     assert_int_equal(choice(), DELTAS_ALL);
     assert_false(encoding_prefers_excerpt(health, KEY, now_us));
     health_note_remote(health, 1, false);
-    assert_whole_blocks();
-    greet();
-    health_note_frame(health, 2, &(struct answer){.kind = ANS_HELLO});
-    assert_whole_blocks();
-    greet();
-    assert_int_equal(choice(), DELTAS_ALL);
-    health_doubt_capability(health, 2, CAN_SHORTEN_BLOCKS);
     assert_whole_blocks();
 }
 
@@ -305,7 +298,7 @@ int main(void)
         TEST(trials_notice_that_a_disk_was_slow_only_for_a_moment),
         TEST(a_link_that_is_slower_than_a_spinning_disk_gets_deltas),
         TEST(a_distant_link_gets_deltas_for_their_fewer_rounds_but_no_excerpts),
-        TEST(local_and_older_replicas_get_whole_blocks),
+        TEST(local_replicas_get_whole_blocks),
     };
 
     return cmocka_run_group_tests_name("encoding", tests, NULL, NULL);

@@ -551,7 +551,7 @@ static void during_a_migration_both_rings_must_be_followed(void **state)
     assert_int_equal(f->last_version.epoch, 2);
 }
 
-static void a_slot_is_named_unless_the_node_refuses_it(void **state)
+static void a_slot_is_named_to_the_nodes(void **state)
 {
     struct fixture *f = *state;
 
@@ -559,18 +559,6 @@ static void a_slot_is_named_unless_the_node_refuses_it(void **state)
     feed_set_slot(f->feed, 64);
     hand_run(&f->h);
     assert_non_null(strstr(f->h.targets[1], "/watch?prefix=p&slot=64&after="));
-    greet(f, 0, 5);
-    greet(f, 2, 5);
-    hand_stream_end(&f->h, 1, -EINVAL);
-    beat(f, (bool[N_NODES]){true, false, true}, 400000);
-    assert_non_null(f->h.streams[1]);
-    assert_non_null(strstr(f->h.targets[1], "/watch?prefix=p&after="));
-    greet(f, 1, 5);
-    assert_true(f->live && f->n_false == 0);
-
-    hand_stream_end(&f->h, 1, -ECONNRESET); /* it may have been updated */
-    beat(f, (bool[N_NODES]){true, false, true}, 400000);
-    assert_non_null(strstr(f->h.targets[1], "&slot=64"));
 }
 
 int main(void)
@@ -598,7 +586,7 @@ int main(void)
         TEST(a_line_without_end_is_not_kept),
         TEST(a_node_in_a_later_epoch_does_not_count),
         TEST(during_a_migration_both_rings_must_be_followed),
-        cmocka_unit_test_setup_teardown(a_slot_is_named_unless_the_node_refuses_it, setup_prefix,
+        cmocka_unit_test_setup_teardown(a_slot_is_named_to_the_nodes, setup_prefix,
                                         teardown),
     };
 

@@ -347,17 +347,22 @@ static void a_read_at_the_end_of_a_renamed_file_does_not_ask_the_cluster(void **
 
 static void a_large_file_is_read_on_under_its_new_name(void **state)
 {
+    static const char *const names[] = {"tree", "flat"};
+    static char flat[LARGE];
     struct world *w = *state;
     struct handle *h;
     char byte = 0;
 
-    put_large(&w->a, "f", '1');
-    h = mounted_open(&w->b, "f", O_RDONLY, NULL);
-    assert_int_equal(read_at(&w->b, h, 0, &byte), 0);
-    assert_int_equal(rename_it(&w->b, "f", "g"), 0);
-    assert_int_equal(read_at(&w->b, h, LARGE - 1, &byte), 0);
-    assert_int_equal(byte, '1');
-    mounted_close(&w->b, h);
+    put_large(&w->a, "tree", '1');
+    testbed_plant(w->bed, "flat", span_of(memset(flat, '1', LARGE), LARGE));
+    for (int i = 0; i < 2; i++) {
+        h = mounted_open(&w->b, names[i], O_RDONLY, NULL);
+        assert_int_equal(read_at(&w->b, h, 0, &byte), 0);
+        assert_int_equal(rename_it(&w->b, names[i], "g"), 0);
+        assert_int_equal(read_at(&w->b, h, LARGE - 1, &byte), 0);
+        assert_int_equal(byte, '1');
+        mounted_close(&w->b, h);
+    }
 }
 
 static void a_read_within_a_chunk_of_a_large_file_copies_nothing(void **state)
@@ -960,7 +965,7 @@ static void pages_written_back_after_the_close_are_stored_though_others_still_re
     mounted_close(&w->a, reader);
 }
 
-/* A rename in format 1 leaves no forward. */
+/* Leaves no forward, unlike a rename. */
 static void rotate_by_copy(struct world *w)
 {
     testbed_put(w->bed, "f.1", "old");
@@ -1466,7 +1471,6 @@ static void a_synchronous_change_that_fails_does_not_raise_the_kernels_size(void
 #define TEST(name) cmocka_unit_test_setup_teardown(name, mounts_setup, mounts_teardown)
 #define ON_ONE_NODE(name)                                                                          \
     cmocka_unit_test_setup_teardown(name, mounts_setup_one_node, mounts_teardown)
-#define IN_FORMAT_1(name) {#name "_in_format_1", name, mounts_setup_format_1, mounts_teardown, NULL}
 
 int main(int argc, char **argv)
 {
@@ -1530,12 +1534,6 @@ int main(int argc, char **argv)
         TEST(what_is_written_in_a_directory_that_moves_is_stored),
         TEST(a_hole_of_any_length_is_punched_up_to_the_end_of_the_file),
         TEST(a_rmdir_that_cannot_look_again_leaves_the_directory),
-        IN_FORMAT_1(a_truncate_by_path_cuts_what_is_stored_also_where_an_older_one_is_open),
-        IN_FORMAT_1(a_large_file_is_read_on_under_its_new_name),
-        IN_FORMAT_1(what_was_renamed_here_and_is_deleted_elsewhere_does_not_come_back),
-        IN_FORMAT_1(an_append_of_unknown_outcome_is_known_by_its_id_and_not_by_its_bytes),
-        IN_FORMAT_1(who_creates_a_file_second_can_write_to_it_and_open_it_again),
-        IN_FORMAT_1(what_is_written_in_a_directory_that_moves_is_stored),
     };
 
     if (argc > 1)

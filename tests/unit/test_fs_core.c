@@ -33,12 +33,12 @@ struct world {
 
 /* --- fixture ---------------------------------------------------------------------------------- */
 
-static struct world *world_in_format(unsigned format)
+static struct world *world_new(void)
 {
     struct world *w = calloc(1, sizeof(*w));
 
     assert_non_null(w);
-    w->bed = testbed_new(format, TESTBED_NODES_MAX, VALUE_MAX);
+    w->bed = testbed_new(TESTBED_NODES_MAX, VALUE_MAX);
     w->cluster = testbed_connect(w->bed);
     assert_int_equal(callers_new(&w->callers), 0);
     assert_int_equal(fs_new(&(struct fs_opts){.cluster = w->cluster, .defaults = {10, 0, 022}},
@@ -46,11 +46,6 @@ static struct world *world_in_format(unsigned format)
                      0);
     caller_begin(w->callers, CALL_NONE, 10, 20, 0, &w->who);
     return w;
-}
-
-static struct world *world_new(void)
-{
-    return world_in_format(FORMAT_NEWEST);
 }
 
 static void world_free(struct world *w)
@@ -159,7 +154,7 @@ static void assert_stored(struct world *w, const char *key, const char *want)
 
 /* Runs op in a fresh world with an outage from its n-th round on, for n = 0, 1, 2, ... until it
  * ends before that; checks each time. Of a long operation, each turn takes every third round. */
-static void sweep(unsigned format, void (*prepare)(struct world *), int (*op)(struct world *),
+static void sweep(void (*prepare)(struct world *), int (*op)(struct world *),
                   void (*check)(struct world *, int), struct fault fault, unsigned turn)
 {
     unsigned n_failures = 0;
@@ -173,7 +168,7 @@ static void sweep(unsigned format, void (*prepare)(struct world *), int (*op)(st
         assert_true(fault.after_rounds < SWEEP_MAX); /* it must succeed at some point */
         if (fault.after_rounds >= SWEEP_DENSE && fault.after_rounds % 3 != turn)
             continue;
-        w = world_in_format(format);
+        w = world_new();
         prepare(w);
         testbed_fail(w->bed, fault);
         err = op(w);
@@ -187,15 +182,20 @@ static void sweep(unsigned format, void (*prepare)(struct world *), int (*op)(st
     assert_true(n_failures > 0 || fault.is_applied); /* a read has no ACCEPT */
 }
 
-static void sweep_all(unsigned format, void (*prepare)(struct world *), int (*op)(struct world *),
+static void sweep_all(void (*prepare)(struct world *), int (*op)(struct world *),
                       void (*check)(struct world *, int))
 {
-    sweep(format, prepare, op, check, (struct fault){.once = true}, 0);
-    sweep(format, prepare, op, check, (struct fault){0}, 1);
-    sweep(format, prepare, op, check, (struct fault){.is_applied = true}, 2);
+    sweep(prepare, op, check, (struct fault){.once = true}, 0);
+    sweep(prepare, op, check, (struct fault){0}, 1);
+    sweep(prepare, op, check, (struct fault){.is_applied = true}, 2);
 }
 
 /* --- files ------------------------------------------------------------------------------------ */
+
+static void plant_old(struct world *w)
+{
+    testbed_plant(w->bed, "f", span_str("old"));
+}
 
 static void put_old(struct world *w)
 {
@@ -222,8 +222,8 @@ static void old_or_new(struct world *w, int err)
 static void an_overwrite_leaves_the_old_or_the_new_value_after_any_failure(void **state)
 {
     (void)state;
-    sweep_all(FORMAT_NEWEST, put_old, overwrite, old_or_new);
-    sweep_all(1, put_old, overwrite, old_or_new);
+    sweep_all(put_old, overwrite, old_or_new);
+    sweep_all(plant_old, overwrite, old_or_new);
 }
 
 static int read_old(struct world *w)
@@ -245,8 +245,8 @@ static void nothing(struct world *w, int err)
 static void a_read_gives_the_value_or_the_clusters_error(void **state)
 {
     (void)state;
-    sweep_all(FORMAT_NEWEST, put_old, read_old, nothing);
-    sweep_all(1, put_old, read_old, nothing);
+    sweep_all(put_old, read_old, nothing);
+    sweep_all(plant_old, read_old, nothing);
 }
 
 static void prepare_dir(struct world *w)
@@ -270,7 +270,7 @@ static int list_d(struct world *w)
 static void a_listing_is_whole_or_an_error(void **state)
 {
     (void)state;
-    sweep_all(FORMAT_NEWEST, prepare_dir, list_d, nothing);
+    sweep_all(prepare_dir, list_d, nothing);
 }
 
 static void a_failed_flush_keeps_the_data_for_the_next(void **state)
@@ -433,39 +433,8 @@ static void an_extended_attribute_of_a_new_file_leaves_its_owner_and_mode(void *
 static void a_file_is_whole_under_one_name_or_both_after_a_rename_fails_anywhere(void **state)
 {
     (void)state;
-    sweep_all(FORMAT_NEWEST, put_old, rename_f, renamed_or_not);
-    sweep_all(1, put_old, rename_f, renamed_or_not);
-}
-
-/* After each read, another client gives f a newer version with the same contents. */
-static void settle_f(void *arg)
-{
-    struct world *w = arg;
-
-    testbed_settle(w->bed, "f");
-    testbed_after_read(w->bed, settle_f, w);
-}
-
-/* A second copy would undo what others have written under the new name since the first. */
-static void a_rename_copies_once_also_when_its_file_is_settled_meanwhile(void **state)
-{
-    struct world *w = world_in_format(1);
-    unsigned before, n_calls;
-
-    (void)state;
-    put_old(w);
-    before = testbed_n_calls(w->bed);
-    assert_int_equal(rename_f(w), 0);
-    n_calls = testbed_n_calls(w->bed) - before;
-    testbed_delete(w->bed, "g");
-    put_old(w);
-    testbed_after_read(w->bed, settle_f, w);
-    before = testbed_n_calls(w->bed);
-    assert_int_equal(rename_f(w), 0);
-    assert_int_equal(testbed_n_calls(w->bed) - before, n_calls);
-    assert_stored(w, "g", "old");
-    assert_int_equal(testbed_n_live(w->bed), 1);
-    world_free(w);
+    sweep_all(put_old, rename_f, renamed_or_not);
+    sweep_all(plant_old, rename_f, renamed_or_not);
 }
 
 #define N_KEYS 4
@@ -523,7 +492,7 @@ static void each_key_is_somewhere(struct world *w, int err)
 static void a_directory_move_that_fails_anywhere_leaves_each_key_whole_and_completes(void **state)
 {
     (void)state;
-    sweep_all(FORMAT_NEWEST, prepare_tree, rename_d, each_key_is_somewhere);
+    sweep_all(prepare_tree, rename_d, each_key_is_somewhere);
 }
 
 /* The kernel has just looked up both names. */
@@ -620,10 +589,9 @@ static void put_newer(void *arg)
     testbed_put(w->bed, "f", "newer");
 }
 
-/* In format 1, one of these rounds lies between the copy and the deletion. */
 static void a_write_to_the_old_name_survives_a_rename_at_any_round(void **state)
 {
-    static const unsigned formats[] = {1, FORMAT_NEWEST};
+    void (*const stores[])(struct world *) = {plant_old, put_old};
 
     (void)state;
     for (unsigned i = 0; i < 2; i++) {
@@ -631,10 +599,10 @@ static void a_write_to_the_old_name_survives_a_rename_at_any_round(void **state)
         unsigned n = 0;
 
         while (has_written) {
-            struct world *w = world_in_format(formats[i]);
+            struct world *w = world_new();
             struct span moved;
 
-            put_old(w);
+            stores[i](w);
             testbed_before_round(w->bed, n++, put_newer, w);
             assert_int_equal(rename_f(w), 0);
             has_written = !testbed_cancel_before_round(w->bed);
@@ -1071,7 +1039,6 @@ int main(void)
         cmocka_unit_test(a_new_file_is_stored_once_with_its_owner_and_mode),
         cmocka_unit_test(an_extended_attribute_of_a_new_file_leaves_its_owner_and_mode),
         cmocka_unit_test(a_file_is_whole_under_one_name_or_both_after_a_rename_fails_anywhere),
-        cmocka_unit_test(a_rename_copies_once_also_when_its_file_is_settled_meanwhile),
         cmocka_unit_test(a_rename_asks_nothing_twice),
         cmocka_unit_test(a_new_name_that_others_made_a_directory_is_not_taken_for_missing),
         cmocka_unit_test(a_directory_move_that_fails_anywhere_leaves_each_key_whole_and_completes),

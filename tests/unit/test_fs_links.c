@@ -461,15 +461,6 @@ static void the_link_count_is_the_number_of_names_after_an_unlink_fails_anywhere
     sweep(state, remove_f, 1);
 }
 
-static void format_1_refuses_a_link(void **state)
-{
-    struct world *w = *state;
-
-    mounted_put(&w->a, "f", "old");
-    assert_int_equal(link_to(&w->a, look(&w->a, "f").id, "g"), -EPERM);
-    assert_int_equal(testbed_n_live(w->bed), 1);
-}
-
 static int to_old_value(void *ctx, const struct record *cur, struct value cur_value,
                         struct draft *next)
 {
@@ -636,8 +627,6 @@ int main(void)
         TEST(a_test_for_locks_needs_no_space),
         TEST(an_exchange_waits_for_an_overdue_lease),
         TEST(a_hidden_append_outlasts_an_overdue_lease),
-        cmocka_unit_test_setup_teardown(format_1_refuses_a_link, mounts_setup_format_1,
-                                        mounts_teardown),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -98,7 +98,7 @@ static int setup_apart(void **state)
 
     assert_non_null(w);
     assert_int_equal(sem_init(&w->guest.began, 0, 0), 0);
-    w->bed = testbed_new(1, TESTBED_NODES_MAX, 1 << 20);
+    w->bed = testbed_new(TESTBED_NODES_MAX, 1 << 20);
     w->opts = (struct cluster_opts){.cfg = testbed_config(w->bed),
                                     .n_threads = 2,
                                     .timeout_ms = 10000,

@@ -8,6 +8,7 @@
 
 #include <cmocka.h>
 
+#include "common/proto/release.h"
 #include "tests/lib/unit/layouts.h"
 
 #define N_NODES 3
@@ -363,11 +364,9 @@ static void the_cluster_id_is_that_of_most_nodes_unless_pinned(void **state)
 {
     struct health *h = ((struct world *)*state)->h;
 
-    assert_int_equal(health_format(h), 1);
     assert_int_equal(cluster_after(h, 0, 1, 7), 7);
-    assert_int_equal(cluster_after(h, 1, 1, 0), 7); /* not upgraded yet */
+    assert_int_equal(cluster_after(h, 1, 1, 0), 7); /* undecided */
     assert_int_equal(cluster_after(h, 0, 1, 0), 7); /* a late answer */
-    assert_int_equal(health_format(h), 2);
     assert_int_equal(cluster_after(h, 0, 2, 0), 0); /* another store */
     assert_int_equal(cluster_after(h, 2, 2, 7), 7);
     assert_int_equal(cluster_after(h, 0, 2, 8), 7);
@@ -392,15 +391,48 @@ static void the_table_grows_and_forgets_a_node_that_moves(void **state)
     assert_int_equal(health_get(w->h, 3).n_requests, 1);
 }
 
+static int note_hello(struct health *h, struct answer hello, uint32_t pair, uint64_t number)
+{
+    struct buf known = {0};
+    int err;
+
+    answer_add_known(&known, pair, number);
+    hello.kind = ANS_HELLO;
+    hello.n_known = 1;
+    hello.known = buf_span(&known);
+    err = health_note_frame(h, 0, &hello);
+    buf_fini(&known);
+    return err;
+}
+
+static void no_answer_counts_while_the_last_hello_names_too_old_a_release(void **state)
+{
+    struct health *h = ((struct world *)*state)->h;
+    const struct answer hello = {.cluster = 7}, other = {.kind = ANS_STATE, .cluster = 7};
+
+    assert_int_equal(note_hello(h, hello, KNOWN_DISK_ROOM, 1), -EPROTONOSUPPORT); /* 0.8.0 */
+    assert_int_equal(health_note_frame(h, 0, &other), -EPROTONOSUPPORT);
+    assert_int_equal(note_hello(h, hello, KNOWN_RELEASE, RELEASE_PREVIOUS - 1), -EPROTONOSUPPORT);
+    assert_int_equal(health_cluster(h), 0);
+
+    assert_int_equal(note_hello(h, hello, KNOWN_READ_TIME, 0), 0);
+    assert_int_equal(health_get(h, 0).release, RELEASE(0, 10));
+    assert_int_equal(health_note_frame(h, 0, &other), 0);
+    assert_int_equal(note_hello(h, hello, KNOWN_RELEASE, RELEASE_THIS + 1), 0);
+    assert_true(release_is_at_least(health_get(h, 0).release, RELEASE_THIS));
+    health_failed(h, 0, 1, -ECONNREFUSED); /* it may come back as the previous release */
+    assert_false(release_is_at_least(health_get(h, 0).release, RELEASE_THIS));
+}
+
 static void progress_counts_only_in_its_epoch(void **state)
 {
     struct world *w = *state;
-    struct answer done = {.kind = ANS_HELLO, .epoch = 2, .phase_done = true};
+    struct answer done = {.epoch = 2, .phase_done = true};
 
-    health_note_frame(w->h, 0, &done);
+    note_hello(w->h, done, KNOWN_RELEASE, RELEASE_THIS);
     assert_true(health_get(w->h, 0).phase_done);
     health_note_frame(w->h, 0, &(struct answer){.kind = ANS_ERROR, .epoch = 3});
-    health_note_frame(w->h, 0, &done); /* late */
+    note_hello(w->h, done, KNOWN_RELEASE, RELEASE_THIS); /* late */
     assert_int_equal(health_get(w->h, 0).epoch, 3);
     assert_false(health_get(w->h, 0).phase_done);
 }
@@ -455,6 +487,7 @@ int main(void)
                                         setup, teardown),
         T(the_table_grows_and_forgets_a_node_that_moves),
         T(progress_counts_only_in_its_epoch),
+        T(no_answer_counts_while_the_last_hello_names_too_old_a_release),
         T(one_unreported_departure_outweighs_a_majority_of_earlier_answers),
     };
 #undef T

@@ -64,7 +64,7 @@ static uint32_t put(struct fixture *f, const char *key, uint32_t mode, uint32_t 
 
 static void a_new_key_inherits_from_the_nearest_marker(void **state)
 {
-    struct fixture f = {.cache = {known_dirs_new(), generation}, .sim = sim_new_steady(3, 3)};
+    struct fixture f = {.cache = {known_dirs_new(), generation}, .sim = sim_new_steady(3)};
 
     (void)state;
     assert_non_null(f.cache.plain);
@@ -83,7 +83,7 @@ static void a_new_key_inherits_from_the_nearest_marker(void **state)
 
 static void a_directory_with_inheritable_rights_is_not_cached(void **state)
 {
-    struct fixture f = {.cache = {known_dirs_new(), generation}, .sim = sim_new_steady(3, 3)};
+    struct fixture f = {.cache = {known_dirs_new(), generation}, .sim = sim_new_steady(3)};
 
     (void)state;
     assert_non_null(f.cache.plain);
@@ -111,7 +111,7 @@ static void a_node_caches_for_up_to_a_second(void **state)
 {
     (void)state;
     for (unsigned n_nodes = 3; n_nodes <= 4; n_nodes++) { /* with every key, and with some */
-        struct sim *sim = sim_new_steady(n_nodes, 3);
+        struct sim *sim = sim_new_steady(n_nodes);
         struct service s = {.clock = &sim->nodes[0].clock.clock};
         struct inheritance *in = &s.inheritance;
 
@@ -132,7 +132,7 @@ static void a_node_caches_for_up_to_a_second(void **state)
 
 static void a_write_of_inheritable_rights_waits_for_cached_reads(void **state)
 {
-    struct fixture f = {.cache = {known_dirs_new(), generation}, .sim = sim_new_steady(3, 3)};
+    struct fixture f = {.cache = {known_dirs_new(), generation}, .sim = sim_new_steady(3)};
 
     (void)state;
     assert_non_null(f.cache.plain);
@@ -149,7 +149,7 @@ static void a_write_of_inheritable_rights_waits_for_cached_reads(void **state)
 
 static void a_directory_without_a_quorum_keeps_its_last_cached_result(void **state)
 {
-    struct fixture f = {.cache = {known_dirs_new(), generation}, .sim = sim_new_steady(5, 3)};
+    struct fixture f = {.cache = {known_dirs_new(), generation}, .sim = sim_new_steady(5)};
     unsigned n_down = 0, down[2] = {0};
     char key[16];
 

@@ -278,7 +278,6 @@ static void a_batch_stores_its_records_as_they_are(void **state)
     assert_value(r, span_str("t/large"), large());
     assert_false(record_is_live(look_at(r, JOURNAL)));
     assert_int_equal(r->got.rec.rec.seq, 2);
-    assert_int_equal(await(r, journal_check_nodes(r->writer->client, on_done, r)), 0);
 }
 
 static void one_mutation_needs_no_journal(void **state)

@@ -283,6 +283,7 @@ static void transfers_do_not_prolong_a_lookup_that_lacks_a_quorum(void **state)
     struct read_args args = {.key = KEY, .peek = true};
     struct fixture *f = *state;
 
+    hand_convert(&f->h);
     assert_non_null(client_read(f->h.client, &args, on_read, f));
     assert_one_timeout_without_the_other_sets(f);
 }

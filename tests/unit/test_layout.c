@@ -224,28 +224,27 @@ static void parent_records_are_off_while_every_node_holds_every_key(void **state
 {
     struct fixture *f = *state;
     struct node_change node = ADD("d", .addr = "new:1");
-    struct layout_change change = {.cluster = CLUSTER, .format = 3, .nodes = &node, .n_nodes = 1};
+    struct layout_change change = {.cluster = CLUSTER, .nodes = &node, .n_nodes = 1};
     struct layout *next;
 
-    assert_int_equal(layout_parents(f->l, 3), PARENTS_OFF);
+    assert_int_equal(layout_parents(f->l), PARENTS_OFF);
     assert_int_equal(layout_begin(f->l, &change, &next, &f->why), 0);
     replace(f, next);
     while (f->l->phase != LAYOUT_STABLE) {
-        assert_int_equal(layout_parents(f->l, 3), PARENTS_KEPT);
+        assert_int_equal(layout_parents(f->l), PARENTS_KEPT);
         assert_int_equal(step(f, layout_advance), 0);
     }
-    assert_int_equal(layout_parents(f->l, 3), PARENTS_TRUSTED);
+    assert_int_equal(layout_parents(f->l), PARENTS_TRUSTED);
     complete(f, REMOVE("d"));
-    assert_int_equal(layout_parents(f->l, 3), PARENTS_OFF);
+    assert_int_equal(layout_parents(f->l), PARENTS_OFF);
 }
 
-static void epoch_0_trusts_parent_records_only_in_format_3(void **state)
+static void epoch_0_trusts_parent_records(void **state)
 {
     struct layout *l = test_layout(ids, 4, 20, RING_FNV1A_MIX, 3);
 
     (void)state;
-    assert_int_equal(layout_parents(l, 2), PARENTS_OFF);
-    assert_int_equal(layout_parents(l, 3), PARENTS_TRUSTED);
+    assert_int_equal(layout_parents(l), PARENTS_TRUSTED);
     layout_free(l);
 }
 
@@ -440,7 +439,7 @@ int main(void)
         TEST(an_abort_restores_the_ring_and_retires_the_number),
         TEST(invalid_changes_are_refused_with_the_reason),
         TEST(parent_records_are_off_while_every_node_holds_every_key),
-        TEST(epoch_0_trusts_parent_records_only_in_format_3),
+        TEST(epoch_0_trusts_parent_records),
         TEST(a_layout_has_a_limit_of_nodes_and_of_points),
         TEST(placement_does_not_depend_on_the_history),
         TEST(truncated_and_overlong_encodings_are_refused),

@@ -240,7 +240,7 @@ static void a_file_has_at_most_so_many_names(void **state)
     struct sim *s;
 
     (void)state;
-    s = sim_new_steady(3, 3);
+    s = sim_new_steady(3);
     for (uint64_t id = 1; id <= LINKS_MAX - 2; id++)
         buf_u64(&ids, id);
     store(s, KEY, home_with(buf_span(&ids)));
@@ -261,7 +261,7 @@ static void a_link_follows_its_file_and_refuses_what_posix_does(void **state)
     struct sim *s;
 
     (void)state;
-    s = sim_new_steady(3, 3);
+    s = sim_new_steady(3);
     store(s, KEY, plain);
     store(s, span_str("dir/"), plain);
     assert_int_equal(make_link(s, args, &call), -ENOENT);
@@ -284,7 +284,7 @@ static void a_file_without_a_number_gets_one(void **state)
     struct sim *s;
 
     (void)state;
-    s = sim_new_steady(3, 3);
+    s = sim_new_steady(3);
     store(s, KEY, (struct record){0});
     assert_int_equal(make_link(s, args, &call), 0);
     assert_int_equal(call.res.rec.rec.rdev, 77);
@@ -309,7 +309,7 @@ static void the_longest_key_has_an_internal_home(void **state)
     struct sim *s;
 
     (void)state;
-    s = sim_new_steady(5, 3);
+    s = sim_new_steady(5);
     store(s, KEY, plain);
     assert_int_equal(make_link(s, args, &call), 0);
     assert_int_equal(
@@ -336,7 +336,7 @@ static int replace_by_version(void *ctx, const struct record *source, const stru
 /* The home moves to an internal key, and is then claimed. Both give the file a new version. */
 static void a_renames_own_writes_fail_no_condition_on_the_version(void **state)
 {
-    struct sim *s = sim_new_steady(3, 3);
+    struct sim *s = sim_new_steady(3);
     struct ballot version, other = {0};
     struct rename_args args = {.from = span_str("b"),
                                .to = span_str("c"),
@@ -357,24 +357,6 @@ static void a_renames_own_writes_fail_no_condition_on_the_version(void **state)
     finish(s, &call);
 }
 
-static void older_formats_refuse_links_and_name_the_remedy(void **state)
-{
-    (void)state;
-    for (unsigned format = 1; format < 3; format++) {
-        struct link_args args = {KEY, .to = span_str("b")};
-        struct awaited call = {0};
-        struct sim *s;
-
-        s = sim_new_steady(3, format);
-        store(s, KEY, (struct record){0});
-        assert_int_equal(make_link(s, args, &call), -EOPNOTSUPP);
-        assert_non_null(strstr(call.res.why.msg, "kvctl upgrade"));
-        sim_upgrade_now(s, 3);
-        assert_int_equal(make_link(s, args, &call), 0);
-        finish(s, &call);
-    }
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -389,7 +371,6 @@ int main(void)
         cmocka_unit_test(a_file_without_a_number_gets_one),
         cmocka_unit_test(the_longest_key_has_an_internal_home),
         cmocka_unit_test(a_renames_own_writes_fail_no_condition_on_the_version),
-        cmocka_unit_test(older_formats_refuse_links_and_name_the_remedy),
     };
 
     return cmocka_run_group_tests_name("links", tests, NULL, NULL);

@@ -56,7 +56,7 @@ static void only_what_differs_from_the_member_list_travels(void **state)
     struct seen seen;
 
     (void)state;
-    s = sim_new_steady(N_NODES, 3);
+    s = sim_new_steady(N_NODES);
     for (unsigned i = 0; i < N_NODES * N_NODES; i++)
         if (i / N_NODES != i % N_NODES)
             tell(s, i / N_NODES, i % N_NODES, incarnation(s, i % N_NODES));

@@ -178,7 +178,7 @@ static bool sweep_once(unsigned n, unsigned failures)
     unsigned least = 0, most = 0;
     bool through;
 
-    s = sim_new_steady(3, 1);
+    s = sim_new_steady(3);
     until_failure = n;
     n_failures = failures;
     for (unsigned i = 0; i < 3; i++) {
@@ -253,7 +253,7 @@ static bool sweep_patches_once(unsigned n, struct pinned *byte)
     struct outcome got;
     struct sim *s;
 
-    s = sim_new_steady(3, 2);
+    s = sim_new_steady(3);
     until_failure = n;
     n_failures = 1;
     for (unsigned i = 0; i < 3; i++) {
@@ -323,7 +323,7 @@ static void a_page_of_a_listing_is_whole_or_an_error(void **state)
     struct sim *s;
 
     (void)state;
-    s = sim_new_steady(3, 1);
+    s = sim_new_steady(3);
     for (unsigned i = 0; i < 4; i++) {
         struct write_args put = {.key = span_str(keys[i]), .edit = edit_make};
         struct outcome o = {0};

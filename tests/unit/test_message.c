@@ -497,7 +497,7 @@ static void flags_of_another_kind_are_refused(void **state)
         [MSG_READ] = MSG_WANT_VALUE | MSG_PEEK | MSG_RECORD_ONLY | MSG_SETTLE | MSG_RESOLVE |
                      MSG_PARENTS | MSG_LOOKUP | MSG_BOUNDED_WALK,
         [MSG_LIST] = MSG_DELIMITER | MSG_NO_SKIP | MSG_BOUNDED_WALK,
-        [MSG_HELLO] = MSG_UPGRADE | MSG_RECLAIM | MSG_FLUSH_FEED,
+        [MSG_HELLO] = MSG_RECLAIM | MSG_FLUSH_FEED,
         [MSG_DIGEST] = 0,
         [MSG_KEYS] = 0,
         [MSG_DROP] = MSG_RESTORE,

@@ -49,26 +49,16 @@ static void process_free(struct fixture *f, struct client *c)
     reservations_free(table);
 }
 
-static int setup_format(void **state, unsigned format)
+static int setup(void **state)
 {
     struct fixture *f = test_calloc(1, sizeof(*f));
 
-    f->sim = sim_new_steady(3, format);
+    f->sim = sim_new_steady(3);
     f->client = f->sim->clients[0]->client;
     f->us = process_new(f, 1, NULL);
     f->rival = process_new(f, 2, NULL);
     *state = f;
     return 0;
-}
-
-static int setup(void **state)
-{
-    return setup_format(state, 2);
-}
-
-static int setup_format1(void **state)
-{
-    return setup_format(state, 1);
 }
 
 static int teardown(void **state)
@@ -462,17 +452,6 @@ static void without_a_quorum_nothing_is_stored(void **state)
     assert_true(f->certain);
 }
 
-static void format_1_has_neither_steps_nor_gaps(void **state)
-{
-    struct fixture *f = *state;
-
-    for (unsigned i = 0; i < 3; i++) {
-        read_key(f, f->us, true);
-        assert_int_equal(append(f, f->us), 2);
-    }
-    assert_int_equal(f->rec.n_recent, 3);
-}
-
 /* Reserves n keys, and returns how many of the last ones are kept. */
 static unsigned count_kept(unsigned n, size_t value_len)
 {
@@ -523,8 +502,6 @@ int main(void)
         TEST(the_deadline_of_an_accept_counts_from_the_promise),
         TEST(a_version_tells_the_second_of_its_write),
         TEST(without_a_quorum_nothing_is_stored),
-        cmocka_unit_test_setup_teardown(format_1_has_neither_steps_nor_gaps, setup_format1,
-                                        teardown),
         cmocka_unit_test(the_table_is_bounded),
     };
 

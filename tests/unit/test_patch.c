@@ -12,6 +12,7 @@
 #include "common/io/spool.h"
 #include "tests/lib/rng.h"
 #include "tests/lib/sim/sim.h"
+#include "tests/lib/stores/flat_writer.h"
 #include "tests/lib/sim/sim_trees.h"
 
 #define MIB (1ull << 20)
@@ -44,7 +45,7 @@ static int setup(void **state)
     f->bytes = (struct value){b, b->data, SIZE};
     f->source = pinned_of_value(f->bytes);
     f->key = "k";
-    f->sim = sim_new_steady(3, 2);
+    f->sim = sim_new_steady(3);
     f->client = f->sim->clients[0]->client;
     *state = f;
     return 0;
@@ -353,7 +354,7 @@ static void a_copy_sends_blocks_only_to_other_replicas(void **state)
     unsigned n_shared = 3;
 
     sim_free(f->sim);
-    f->sim = sim_new_steady(6, 2);
+    f->sim = sim_new_steady(6);
     f->client = f->sim->clients[0]->client;
     put(f, SIZE);
     for (unsigned i = 0; n_shared != 1; i++) {
@@ -528,7 +529,7 @@ static void staging_leaves_a_frozen_replica_behind(void **state)
     assert_true(f->sim->now_us - began_us < SECOND_US / 3); /* simulated time: one pause */
 }
 
-/* --- leases and format 1 ---------------------------------------------------------------------- */
+/* --- leases and flat values ---------------------------------------------------------------------- */
 
 static void staged_blocks_last_while_their_lease_is_renewed(void **state)
 {
@@ -563,27 +564,17 @@ static void a_small_pinned_value_always_has_its_bytes(void **state)
     assert_true(span_eq(value_span(bytes), span_of(f->bytes.data, 100)));
 }
 
-static void format_1_expands_patches_until_the_upgrade(void **state)
+static void a_patch_turns_a_large_flat_value_into_a_tree(void **state)
 {
     struct fixture *f = *state;
-    struct extent byte = {0, 1, f->source, 0};
 
-    sim_free(f->sim);
-    f->sim = sim_new_steady(3, 1);
-    f->client = f->sim->clients[0]->client;
-    assert_int_equal(write_extent(f, 0, VALUE_SIZE_LIMIT, byte), -EFBIG);
-    stage(f, MIB);
-    assert_int_equal(spool_bytes(), MIB);
-    spool_set_dir("/dev/null"); /* without temporary files, memory will do */
+    writes_flat_values = true;
     stage(f, 5 * MIB);
-    spool_set_dir(NULL);
     assert_int_equal(write_extent(f, 0, 5 * MIB, (struct extent){0, 5 * MIB, f->pinned, 0}), 0);
-    append(f, 100);
     assert_false(record_is_tree(&f->rec));
-    assert_int_equal(f->rec.generation, 0);
-    assert_false(pinned_is_retained(f->pinned));
+    assert_true(pinned_is_retained(f->pinned));
     assert_value(f);
-    sim_upgrade_now(f->sim, FORMAT_NEWEST);
+    writes_flat_values = false;
     append(f, 100);
     assert_true(record_is_tree(&f->rec));
     assert_value(f);
@@ -621,7 +612,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(staged_blocks_last_while_their_lease_is_renewed, setup,
                                         teardown),
         cmocka_unit_test_setup_teardown(a_small_pinned_value_always_has_its_bytes, setup, teardown),
-        cmocka_unit_test_setup_teardown(format_1_expands_patches_until_the_upgrade, setup,
+        cmocka_unit_test_setup_teardown(a_patch_turns_a_large_flat_value_into_a_tree, setup,
                                         teardown),
     };
 

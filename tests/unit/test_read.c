@@ -231,18 +231,6 @@ static void on_full_disks_the_version_of_a_majority_is_read(void **state)
     give_up(f, op);
 }
 
-static void announce_reserves(struct fixture *f)
-{
-    struct answer hello = {.kind = ANS_HELLO, .n_known = 1};
-    struct buf known = {0};
-
-    answer_add_known(&known, KNOWN_ACCESS_LOANS, 1);
-    hello.known = buf_span(&known);
-    for (unsigned node = 0; node < 3; node++)
-        health_note_frame(f->h.health, node, &hello);
-    buf_fini(&known);
-}
-
 /* Each replica holds another version. Only that of small_seq fits without the reserve. */
 static void read_from_full_disks(struct fixture *f, uint64_t small_seq, enum last_resort resort)
 {
@@ -255,7 +243,6 @@ static void read_from_full_disks(struct fixture *f, uint64_t small_seq, enum las
     struct read_args args = {.key = span_str("k"), .resort = resort};
     struct op *op;
 
-    announce_reserves(f);
     op = client_read(f->h.client, &args, on_read, f);
     for (unsigned i = 0; f->n_done == 0; i++) {
         struct message m;
@@ -302,7 +289,6 @@ static void on_full_disks_without_a_reserve_a_lookup_takes_the_highest_record(vo
     struct answer held = {.record = {.flags = RECORD_TREE, .size = 1U << 20, .generation = 1}};
     struct op *op;
 
-    announce_reserves(f);
     op = client_read(f->h.client, &args, on_read, f);
     for (unsigned i = 0; f->n_done == 0; i++) {
         enum message_kind kind;
@@ -948,6 +934,7 @@ static void the_child_that_a_read_returns_is_the_first_in_order(void **state)
     struct fixture *f = *state;
     char name[8];
 
+    hand_convert(&f->h);
     for (unsigned n = 0; n < 30; n++) {
         struct read_args args = {.peek = true};
         unsigned first = f->h.n_calls;
@@ -967,8 +954,10 @@ static void a_node_of_another_ring_that_is_needed_below_ends_the_read_at_once(vo
     struct fixture *f = *state;
     struct read_args args = {.key = span_str("k"), .peek = true};
     struct answer strange = {.kind = ANS_ERROR, .status = status_from_errno(-EBADE)};
-    struct op *op = client_read(f->h.client, &args, on_read, f);
+    struct op *op;
 
+    hand_convert(&f->h);
+    op = client_read(f->h.client, &args, on_read, f);
     assert_int_equal(f->h.n_calls, 3);
     hand_state(&f->h, 0, &newer, 5);
     hand_state(&f->h, 1, &newer, 5);
@@ -1063,18 +1052,6 @@ static unsigned replica_at(const struct fixture *f, unsigned place)
     return ring_replicas(f->h.cfg->ring, span_str("k"))[place];
 }
 
-static void announce_conditions(struct fixture *f, unsigned place)
-{
-    struct answer hello = {.kind = ANS_HELLO, .n_known = 1};
-    struct buf known = {0};
-
-    answer_add_known(&known, KNOWN_CONDITIONS, 1);
-    hello.known = buf_span(&known);
-    health_note_frame(f->h.health, replica_at(f, place), &hello);
-    health_note_remote(f->h.health, replica_at(f, place), true);
-    buf_fini(&known);
-}
-
 /* Lets the time of two hedges pass, in which the answer of a call keeps arriving. */
 static void keep_arriving(struct fixture *f, unsigned i)
 {
@@ -1144,35 +1121,13 @@ static void a_pinned_read_asks_no_third_replica_while_the_second_sends(void **st
     give_up(f, op);
 }
 
-static void only_a_node_that_supports_conditions_gets_them(void **state)
-{
-    struct fixture *f = *state;
-    struct op *ops[3];
-
-    for (unsigned i = 0; i < 3; i++) {
-        struct read_args args = {.key = span_str("k"), .want_value = true, .length = CHUNK_SIZE};
-
-        if (i == 1)
-            announce_conditions(f, 0);
-        if (i == 2) { /* it has been restarted, perhaps as an older program */
-            health_failed(f->h.health, replica_at(f, 0), f->h.now_us, -ECONNRESET);
-            health_answered(f->h.health, replica_at(f, 0), f->h.now_us, 100, false, 0, 0);
-        }
-        ops[i] = client_read(f->h.client, &args, on_read, f);
-        assert_int_equal(hand_message(&f->h, 2 * i).flags,
-                         MSG_WANT_VALUE | (i == 1 ? MSG_CONDITIONAL : 0));
-    }
-    for (unsigned i = 0; i < 3; i++)
-        op_end_now(ops[i]);
-}
-
 static void reads_share_the_window_and_never_wait_for_it(void **state)
 {
     struct fixture *f = *state;
     struct read_args args = {.key = span_str("k"), .want_value = true, .length = CHUNK_SIZE};
     struct op *second, *third;
 
-    announce_conditions(f, 0);
+    health_note_remote(f->h.health, replica_at(f, 0), true);
     assert_non_null(client_read(f->h.client, &args, on_read, f));
     second = client_read(f->h.client, &args, on_read, f);
     assert_int_equal(hand_message(&f->h, 0).value_len_max, SCHEDULER_WINDOW_MIN);
@@ -1377,8 +1332,6 @@ int main(void)
             a_value_that_stops_arriving_is_asked_for_again, setup, hand_teardown),
         cmocka_unit_test_setup_teardown(
             a_pinned_read_asks_no_third_replica_while_the_second_sends, setup, hand_teardown),
-        cmocka_unit_test_setup_teardown(
-            only_a_node_that_supports_conditions_gets_them, setup, hand_teardown),
         cmocka_unit_test_setup_teardown(
             reads_share_the_window_and_never_wait_for_it, setup, hand_teardown),
         cmocka_unit_test_setup_teardown(

@@ -387,7 +387,7 @@ static void in_need_one_with_a_whole_value_is_believed(void **state)
             hand_fail(&f->h, i, -ECONNREFUSED);
     }
     assert_int_equal(hand_place(&f->h, i), 0);
-    assert_int_equal(hand_message(&f->h, i).flags, MSG_WANT_VALUE);
+    assert_int_equal(hand_message(&f->h, i).flags, MSG_WANT_VALUE | MSG_CONDITIONAL);
     hand_damaged(&f->h, i);
     assert_int_equal(hand_place(&f->h, i + 1), 4);
     says(f, i + 1, &older);
@@ -488,6 +488,7 @@ static void all_nodes_that_are_up_are_asked_what_is_below(void **state)
     unsigned stranger = 5;
 
     args.peek = true;
+    hand_convert(&f->h);
     start(f, &args);
     assert_int_equal(f->h.n_calls, 5);
     for (unsigned i = 0; i < 5; i++)

@@ -82,7 +82,7 @@ static void only_an_old_tombstone_is_reaped(void **state)
     struct reaper *r;
 
     (void)state;
-    sim = sim_new_steady(3, 3);
+    sim = sim_new_steady(3);
     assert_non_null(client_write(sim->clients[0]->client, &args, on_deleted, NULL));
     sim_drain(sim);
     opts.self = ring_replicas(sim->ring, KEY)[0];

@@ -20,14 +20,12 @@
 /* --- fixture ------------------------------------------------------------------------------- */
 
 /* Makes a cluster whose nodes know each other and vote. */
-static struct sim *cluster_in_format(unsigned n_nodes, unsigned replication_factor,
-                                     enum sim_format format)
+static struct sim *cluster_new(unsigned n_nodes, unsigned replication_factor)
 {
     struct sim_opts opts = {
         .seed = 11,
         .n_nodes = n_nodes,
         .replication_factor = replication_factor,
-        .format = format,
         .net = {.delay_us = 1000},
         .clocks_apart_us = 1000,
         .repair = true,
@@ -38,11 +36,6 @@ static struct sim *cluster_in_format(unsigned n_nodes, unsigned replication_fact
 
     assert_int_equal(sim_new(&opts, &s), 0);
     return s;
-}
-
-static struct sim *cluster_new(unsigned n_nodes, unsigned replication_factor)
-{
-    return cluster_in_format(n_nodes, replication_factor, SIM_FORMAT_3);
 }
 
 static void on_written(void *arg, struct write_result *res)
@@ -230,11 +223,12 @@ static void a_peer_counts_only_once_it_has_stored_the_announcement(void **state)
     assert_true(script_fini(&sc, stderr));
 }
 
-static void wipe_two_beside_a_dead_node(enum sim_format format)
+static void two_wiped_nodes_are_no_new_cluster_while_the_third_is_only_down(void **state)
 {
-    struct sim *s = cluster_in_format(3, 3, format);
+    struct sim *s = cluster_new(3, 3);
     struct sim_client *cl = sim_client_start(s, 5000);
 
+    (void)state;
     run_until_same(s, 10 * SECOND_US);
     write_keys(s, cl, 5, "a");
     sim_node_crash(&s->nodes[2], 1000 * SECOND_US);
@@ -247,13 +241,6 @@ static void wipe_two_beside_a_dead_node(enum sim_format format)
     sim_node_start(&s->nodes[2]);
     assert_waits(s, 0, 20 * SECOND_US); /* two of three disks are lost: a person must decide */
     sim_free(s);
-}
-
-static void two_wiped_nodes_are_no_new_cluster_while_the_third_is_only_down(void **state)
-{
-    (void)state;
-    wipe_two_beside_a_dead_node(SIM_FORMAT_3);
-    wipe_two_beside_a_dead_node(SIM_FORMAT_1); /* where no founder waits to choose a format */
 }
 
 static void with_data_loss_accepted_what_one_node_has_left_is_taken(void **state)

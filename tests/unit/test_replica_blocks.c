@@ -47,7 +47,7 @@ static int setup(void **state)
 {
     rig_setup(state);
     rig = *state;
-    assert_int_equal(replica_upgrade(rig->r, 2, 1), 0);
+    assert_int_equal(replica_join(rig->r, 1), 0);
     series = block_series_of(1, 2);
     real_ops = hooked_ops = *rig->store->ops;
     rig->store->ops = &hooked_ops;

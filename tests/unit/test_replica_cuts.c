@@ -27,7 +27,7 @@ static int setup(void **state)
     int err = rig_setup(state);
 
     f = *state;
-    return err != 0 ? err : replica_upgrade(f->r, 3, 77);
+    return err != 0 ? err : replica_join(f->r, 77);
 }
 
 /* The response's spans are not valid. scope: NULL for an admin. */

@@ -29,7 +29,7 @@ static int setup(void **state)
 {
     rig_setup(state);
     rig = *state;
-    assert_int_equal(replica_upgrade(rig->r, 2, 1), 0);
+    assert_int_equal(replica_join(rig->r, 1), 0);
     series = block_series_of(1, 2);
     for (size_t i = 0; i < BLOCK_LEN_MAX; i++)
         old_bytes[i] = new_bytes[i] = (uint8_t)(i % 251);

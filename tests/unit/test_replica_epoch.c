@@ -32,7 +32,7 @@ static int setup(void **state)
     int err = rig_setup(state);
 
     f = *state;
-    return err != 0 ? err : replica_upgrade(f->r, 2, CLUSTER);
+    return err != 0 ? err : replica_join(f->r, CLUSTER);
 }
 
 static int teardown(void **state)
@@ -138,7 +138,7 @@ static void only_the_installed_epoch_is_served_also_after_a_restart(void **state
     assert_int_equal(ask(message(MSG_READ, "k")), 503);
     assert_int_equal(got.a.epoch, 0);
     assert_int_equal(push(), ANS_HELLO);
-    assert_int_equal(got.a.n_known, 3 + 11); /* its peers, though unheard of, and 11 facts */
+    assert_int_equal(got.a.n_known, 3 + 12); /* its peers, though unheard of, and 12 facts */
     for (unsigned i = 0; i < 2; i++, rig_restart(f)) {
         assert_int_equal(ask(stale), ANS_LAYOUT);
         assert_int_equal(ask(hold), ANS_BLOCKS);
@@ -290,6 +290,7 @@ static void keys_of_other_nodes_are_hidden_and_then_erased(void **state)
     assert_int_equal(stats.n_keys, n_own);
     assert_int_equal(digests_n_keys(replica_digests(f->r), KEY_LIVE), n_own);
     replica_report(f->r, e.epoch, e.done, &e.progress);
+    replica_report_parents(f->r, e.epoch);
     assert_int_equal(push(), ANS_HELLO);
     assert_true(got.a.phase_done);
     assert_int_equal(got.a.progress.keys_done, N_KEYS - n_own);

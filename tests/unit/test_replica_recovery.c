@@ -15,6 +15,7 @@
 #include "node/replica/durable/incarnations.h"
 #include "node/replica/durable/promises.h"
 #include "tests/lib/unit/replica_rig.h"
+#include "tests/lib/unit/replica_shortcuts.h"
 
 /* --- fixture -------------------------------------------------------------------------- */
 
@@ -188,6 +189,7 @@ static void a_distrusted_store_has_a_new_life_wherever_a_crash_interrupts_it(voi
         f->distrusted = false;
         rig_new_store(f);
         assert_int_equal(replica_found(f->r, NULL, 0), 0);
+        assert_int_equal(replica_join(f->r, 1), 0);
         before = replica_incarnation(f->r);
         replica_close(f->r);
         f->distrusted = true;
@@ -640,16 +642,16 @@ static void what_is_restored_is_stored_below_the_floor(void **state)
     got_fini(&g);
 }
 
-static void a_node_that_votes_treats_a_restore_like_any_other_accept(void **state)
+static void a_node_that_votes_takes_a_restore_below_its_promise(void **state)
 {
     struct rig *f = *state;
     struct got g = {0};
 
     assert_int_equal(replica_found(f->r, NULL, 0), 0);
     assert_int_equal(rig_prepare(f, "k", 20, &g), ANS_PROMISE);
-    assert_int_equal(rig_restore(f, "k", 10, "late", &g), ANS_REFUSE);
+    assert_int_equal(rig_restore(f, "k", 10, "chosen", &g), ANS_ACCEPTED);
+    assert_int_equal(rig_accept_value(f, "k", 15, "late", &g), ANS_REFUSE);
     assert_int_equal(ballot_cmp(g.a.ballot, rig_ballot(20)), 0);
-    assert_int_equal(rig_restore(f, "k", 20, "fine", &g), ANS_ACCEPTED);
     got_fini(&g);
 }
 
@@ -801,7 +803,7 @@ int main(void)
         TEST(the_reported_floor_covers_promises_made_before_a_new_life_was_known),
         TEST(what_is_restored_replaces_the_older_and_never_the_newer),
         TEST(what_is_restored_is_stored_below_the_floor),
-        TEST(a_node_that_votes_treats_a_restore_like_any_other_accept),
+        TEST(a_node_that_votes_takes_a_restore_below_its_promise),
         TEST(what_was_restored_counts_as_promised),
         TEST(a_large_value_is_restored_too),
         TEST(after_a_recovery_every_key_counts_as_promised_up_to_the_floor),

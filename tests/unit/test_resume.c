@@ -218,7 +218,7 @@ static bool cut_and_resume(struct append a, struct meanwhile m, const char *key,
     return was_cut;
 }
 
-static struct tallies sweep(unsigned format, struct append a, struct meanwhile m, const char *key)
+static struct tallies sweep(struct append a, struct meanwhile m, const char *key)
 {
     struct tallies t = {0};
 
@@ -228,7 +228,7 @@ static struct tallies sweep(unsigned format, struct append a, struct meanwhile m
 
         for (unsigned n = 0; was_cut; n++) {
             assert_true(n < STEPS_MAX);
-            sim = sim_new_steady(3, format);
+            sim = sim_new_steady(3);
             write_other("a", false);
             write_other("a", false);
             for (unsigned i = 0; i < 3; i++) /* if its blocks are slow, other writes overtake it */
@@ -242,8 +242,8 @@ static struct tallies sweep(unsigned format, struct append a, struct meanwhile m
 
 static void assert_exactly_once(struct meanwhile m, const char *key)
 {
-    struct tallies small = sweep(2, (struct append){.len = 3}, m, key);
-    struct tallies large = sweep(2, (struct append){.len = INLINE_VALUE_MAX + 1}, m, key);
+    struct tallies small = sweep((struct append){.len = 3}, m, key);
+    struct tallies large = sweep((struct append){.len = INLINE_VALUE_MAX + 1}, m, key);
 
     assert_true(small.n_applied > 0 && large.n_applied > 0);
     assert_true(large.n_void > 0);
@@ -272,10 +272,8 @@ static void a_write_resumed_under_the_new_key_looks_at_the_old_one_first(void **
 static void a_hidden_append_is_known_by_its_bytes(void **state)
 {
     struct meanwhile hide = {.n_appends = HIDING};
-    struct tallies format1 = sweep(1, (struct append){.len = 3}, hide, "a");
 
     (void)state;
-    assert_true(format1.n_applied > 0 && format1.n_refused == 0);
     assert_exactly_once(hide, "a");
     assert_exactly_once((struct meanwhile){.n_appends = HIDING, .rename = true}, "a");
 }
@@ -283,8 +281,8 @@ static void a_hidden_append_is_known_by_its_bytes(void **state)
 static void the_edit_decides_on_a_hidden_write_that_cannot_be_recognized(void **state)
 {
     struct meanwhile hide = {.n_appends = HIDING}, replace = {.n_appends = HIDING, .replace = true};
-    struct tallies opaque = sweep(2, (struct append){.len = 3, .is_opaque = true}, hide, "a");
-    struct tallies replaced = sweep(2, (struct append){.len = 3}, replace, "a");
+    struct tallies opaque = sweep((struct append){.len = 3, .is_opaque = true}, hide, "a");
+    struct tallies replaced = sweep((struct append){.len = 3}, replace, "a");
 
     (void)state;
     assert_true(opaque.n_refused > 0 && opaque.n_applied + opaque.n_void == 0);
@@ -294,7 +292,7 @@ static void the_edit_decides_on_a_hidden_write_that_cannot_be_recognized(void **
 static void a_key_whose_tombstone_was_dropped_counts_as_never_written(void **state)
 {
     struct append a = {.len = 3, .is_opaque = true};
-    struct tallies t = sweep(2, a, (struct meanwhile){.purge = true}, "a");
+    struct tallies t = sweep(a, (struct meanwhile){.purge = true}, "a");
 
     (void)state;
     assert_true(t.n_void > 0);

@@ -70,7 +70,7 @@ static enum copies_trend trend_without_groups(const uint64_t roots[N])
     return copies[N - 1][0][1].trend;
 }
 
-static void with_a_node_without_groups_all_keys_form_one(void **state)
+static void in_a_survey_without_groups_all_keys_form_one(void **state)
 {
     static const uint64_t agrees_once[N] = {1, 0, 1, 1, 1, 1, 1, 1, 1};
     static const uint64_t same_twice[N] = {1, 2, 3, 4, 1, 5, 6, 7, 8};
@@ -82,39 +82,11 @@ static void with_a_node_without_groups_all_keys_form_one(void **state)
     assert_int_equal(trend_without_groups(same_thrice), TREND_DIFFERENT);
 }
 
-/* Of three nodes that report neither states nor digests, the last has so many keys `behind`. */
-static bool may_stop_first(uint64_t behind)
-{
-    struct layout *l = test_layout((const char *const[]){"a", "b", "c"}, 3, 1, RING_FNV1A_MIX, 3);
-    struct copies_report copies[3] = {{.state = COMPARED_UNREPORTED},
-                                      {.state = COMPARED_UNREPORTED},
-                                      {.state = COMPARED_UNREPORTED}};
-    struct err peer_errors[3] = {0};
-    struct node_report reports[3];
-    bool may_stop[3];
-
-    for (unsigned node = 0; node < 3; node++)
-        reports[node] =
-            (struct node_report){.state = STATE_UP, .peer_errors = peer_errors, .copies = copies};
-    reports[2].behind = behind;
-    assert_int_equal(spare_find(l, reports, may_stop), 0);
-    layout_free(l);
-    return may_stop[0];
-}
-
-static void a_node_without_a_state_is_complete_unless_keys_are_behind(void **state)
-{
-    (void)state;
-    assert_true(may_stop_first(0));
-    assert_false(may_stop_first(1));
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_node_without_a_state_is_complete_unless_keys_are_behind),
         cmocka_unit_test(each_group_gets_a_verdict_and_the_worst_decides),
-        cmocka_unit_test(with_a_node_without_groups_all_keys_form_one),
+        cmocka_unit_test(in_a_survey_without_groups_all_keys_form_one),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

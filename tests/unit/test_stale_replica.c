@@ -99,12 +99,11 @@ static void tap_cut(struct tap *tap, unsigned nodes)
         tap->process->cut_to[i] = nodes >> i & 1 ? UINT64_MAX : 0;
 }
 
-static void cluster_start_as(unsigned n, unsigned n_replicas, enum sim_format format)
+static void cluster_start_as(unsigned n, unsigned n_replicas)
 {
     struct sim_opts opts = {.seed = 5,
                             .n_nodes = n,
                             .replication_factor = n_replicas,
-                            .format = format,
                             .net = {.delay_us = 500},
                             .clocks_apart_us = 1000};
     struct clock *clock;
@@ -120,7 +119,7 @@ static void cluster_start_as(unsigned n, unsigned n_replicas, enum sim_format fo
 
 static void cluster_start(unsigned n)
 {
-    cluster_start_as(n, n, SIM_FORMAT_1);
+    cluster_start_as(n, n);
 }
 
 static void await(const struct outcome *outcome)
@@ -303,7 +302,7 @@ static void listings_skip_deleted_keys_until_they_are_written_again(void **state
     unsigned n_entries = 0;
 
     (void)state;
-    cluster_start_as(5, 3, SIM_FORMAT_3);
+    cluster_start_as(5, 3);
     store_many(9000, "a", &tombstone, all);
     store("04000/b", &value, all);
     for (unsigned i = 0; i < 5; i++) {
@@ -326,7 +325,7 @@ static void listings_skip_deleted_keys_until_they_are_written_again(void **state
 static void a_tombstone_of_a_minority_stays_listed(void **state)
 {
     (void)state;
-    cluster_start_as(3, 3, SIM_FORMAT_3);
+    cluster_start_as(3, 3);
     store_many(200, "a", &tombstone, A | B);
     store("00100/b", &value, A | C);
     store("00100/b", &tombstone, A);
@@ -365,11 +364,12 @@ static void in_cleanup_a_node_scans_once_it_has_erased(void **state)
     struct cleanup cleanup = {0};
 
     (void)state;
-    cluster_start_as(4, 4, SIM_FORMAT_3);
+    cluster_start_as(4, 4);
     store_many(2000, "a", &tombstone, A | B | C | D);
     enter_cleanup_with(3);
     cleanup.replica = sim->nodes[0].replica;
     cleanup.clock = &sim->nodes[0].clock.clock;
+    replica_report_parents(cleanup.replica, replica_layout(cleanup.replica)->epoch);
     while (!cleanup.erasure.done) {
         assert_false(scan_for_dead_ranges(0));
         cleanup_step(&cleanup, &(struct bg_step){0});
@@ -429,7 +429,7 @@ static enum reap_verdict check_tombstone(void)
 static void a_tombstone_is_cleared_for_dropping_only_by_all_replicas(void **state)
 {
     (void)state;
-    cluster_start_as(3, 3, SIM_FORMAT_3);
+    cluster_start_as(3, 3);
     store("k", &value, A | B | C);
     store("k", &tombstone, A | B);
     assert_int_equal(check_tombstone(), REAP_ALONE);

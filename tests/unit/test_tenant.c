@@ -39,7 +39,7 @@ static int setup(void **state)
     struct fixture *f = *state = calloc(1, sizeof(*f));
 
     assert_non_null(f);
-    f->bed = testbed_new(FORMAT_NEWEST, TESTBED_NODES_MAX, 1 << 20);
+    f->bed = testbed_new(TESTBED_NODES_MAX, 1 << 20);
     for (struct mount *m = f->mounts; m < f->mounts + N_MOUNTS; m++) {
         struct cluster_opts opts = {.cfg = testbed_config(f->bed),
                                     .n_threads = 1,

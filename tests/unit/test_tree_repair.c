@@ -70,7 +70,7 @@ static int setup(void **state)
 
         rig_setup(&rig);
         f->nodes[i] = rig;
-        assert_int_equal(replica_upgrade(f->nodes[i]->r, 2, 1), 0);
+        assert_int_equal(replica_join(f->nodes[i]->r, 1), 0);
     }
     f->opts = (struct repair_opts){.client = f->h.client,
                                    .transport = &f->h.transport,

@@ -13,6 +13,7 @@
 #include <string.h>
 
 #include "common/client/round/op.h"
+#include "tests/lib/stores/flat_writer.h"
 #include "tests/lib/unit/hand.h"
 #include "tests/lib/unit/layouts.h"
 
@@ -35,6 +36,7 @@ static int setup(void **state)
 /* All operations must have ended. */
 static int teardown(void **state)
 {
+    writes_flat_values = false;
     hand_fini(*state);
     free(*state);
     return 0;
@@ -64,11 +66,9 @@ static void on_write(void *arg, struct write_result *res)
     o->at_us = o->h->now_us;
 }
 
-static void start(struct hand *h, struct outcome *o, const char *key, uint32_t report_ms,
-                  uint64_t size)
+static void start(struct hand *h, struct outcome *o, const char *key, uint32_t report_ms)
 {
-    struct write_args args = {
-        .key = span_str(key), .edit = edit, .report_wait_ms = report_ms, .size_hint = size};
+    struct write_args args = {.key = span_str(key), .edit = edit, .report_wait_ms = report_ms};
 
     *o = (struct outcome){.h = h};
     assert_non_null(client_write(h->client, &args, on_write, o));
@@ -106,7 +106,7 @@ static void a_counter_that_no_clock_can_reach_is_not_believed(void **state)
     struct outcome first;
     uint64_t before, after;
 
-    start(h, &first, "k", 0, 0);
+    start(h, &first, "k", 0);
     before = hand_message(h, 0).ballot.counter;
     for (unsigned i = 0; i < 3; i++)
         hand_refuse(h, i, (struct ballot){UINT64_MAX, 1, 0});
@@ -118,14 +118,25 @@ static void a_counter_that_no_clock_can_reach_is_not_believed(void **state)
     assert_true(first.done);
 }
 
+/* Grants a turn at once, if the write asks for one. */
+static void await_attempt(struct hand *h)
+{
+    for (;; hand_run_until(h, h->now_us + 1000)) {
+        for (unsigned i = 0; i < h->n_calls; i++)
+            if (h->calls[i] != NULL && hand_message(h, i).kind == MSG_TURN)
+                hand_answer(h, i, (struct answer){.kind = ANS_TURN, .turn.status = TURN_GRANTED}, 1);
+        if (hand_n_open(h) > 0)
+            return;
+    }
+}
+
 /*
  * Waits for the next attempt, and has the nodes promise. All but node 1 name this record, as stored
  * just below the ballot. Returns the record of the ACCEPT.
  */
 static struct record promise_with(struct hand *h, struct record rec)
 {
-    while (hand_n_open(h) == 0)
-        hand_run_until(h, h->now_us + 1000);
+    await_attempt(h);
     if (rec.seq > 0) {
         rec.version = hand_message(h, hand_find(h, MSG_PREPARE, 0)).ballot;
         rec.version.counter--;
@@ -153,7 +164,7 @@ static void a_refusal_by_all_replicas_leaves_the_outcome_unknown(void **state)
     struct hand *h = *state;
     struct outcome o;
 
-    start(h, &o, "k", 0, 0);
+    start(h, &o, "k", 0);
     refusal.ballot.counter = promise_with(h, (struct record){0}).version.counter + 1;
     end_accepts(h, refusal);
     hand_run_out(h);
@@ -164,16 +175,13 @@ static void a_refusal_by_all_replicas_leaves_the_outcome_unknown(void **state)
 /* Outbids a write until it asks for a turn. Returns that replica's place in the ring's order. */
 static unsigned place_of_arbiter(struct hand *h, unsigned n_down)
 {
-    struct answer refusal = {.kind = ANS_REFUSE, .ballot = {.proposer = 1}, .n_known = 1};
+    struct answer refusal = {.kind = ANS_REFUSE, .ballot = {.proposer = 1}};
     unsigned i = h->n_calls, place;
-    struct buf known = {0};
     struct outcome o;
 
-    answer_add_known(&known, KNOWN_TURNS, 1);
-    refusal.known = buf_span(&known);
     for (place = 0; place < n_down; place++)
         (void)node_down(h, place);
-    for (start(h, &o, "k", 0, 0);; i++) {
+    for (start(h, &o, "k", 0);; i++) {
         while (i == h->n_calls && !o.done)
             hand_run_until(h, h->now_us + 1000);
         assert_false(o.done);
@@ -187,7 +195,6 @@ static unsigned place_of_arbiter(struct hand *h, unsigned n_down)
     }
     place = hand_place(h, i);
     hand_run_out(h);
-    buf_fini(&known);
     return place;
 }
 
@@ -207,7 +214,7 @@ static void a_retried_write_knows_that_it_created_the_key(void **state)
     struct hand *h = *state;
     struct outcome o;
 
-    start(h, &o, "k", 0, 0);
+    start(h, &o, "k", 0);
     own = promise_with(h, (struct record){0});
     refusal.ballot.counter = own.version.counter + 1;
     end_accepts(h, refusal);
@@ -230,8 +237,7 @@ static int edit_once(void *n_edits, const struct record *cur, struct value cur_v
 /* Waits for the next attempt, and has every node that it still waits for name this record. */
 static void promise_all(struct hand *h, struct record rec)
 {
-    while (hand_n_open(h) == 0)
-        hand_run_until(h, h->now_us + 1000);
+    await_attempt(h);
     for (unsigned i = 0, n = h->n_calls; i < n; i++)
         if (h->calls[i] != NULL)
             hand_answer(h, i, (struct answer){.kind = ANS_PROMISE, .record = rec}, 1);
@@ -350,11 +356,11 @@ static void writes_of_one_key_begin_when_the_one_before_is_decided(void **state)
     struct hand *h = *state;
     struct outcome first, second, other;
 
-    start(h, &first, "k", 0, 0);
+    start(h, &first, "k", 0);
     assert_int_equal(h->n_calls, 3);
-    start(h, &second, "k", 0, 0);
+    start(h, &second, "k", 0);
     assert_int_equal(h->n_calls, 3);
-    start(h, &other, "another", 0, 0);
+    start(h, &other, "another", 0);
     assert_int_equal(h->n_calls, 6);
     hand_say(h, 0, ANS_PROMISE);
     hand_say(h, 1, ANS_PROMISE);
@@ -376,8 +382,8 @@ static void the_next_write_does_not_wait_for_the_report_of_the_one_before(void *
     struct hand *h = *state;
     struct outcome first, second;
 
-    start(h, &first, "k", REPORT_MS, 0);
-    start(h, &second, "k", REPORT_MS, 0);
+    start(h, &first, "k", REPORT_MS);
+    start(h, &second, "k", REPORT_MS);
     hand_say(h, 0, ANS_PROMISE);
     hand_say(h, 1, ANS_PROMISE);
     hand_say(h, 3, ANS_ACCEPTED);
@@ -394,8 +400,8 @@ static void a_write_goes_ahead_when_the_one_before_takes_half_its_timeout(void *
     struct hand *h = *state;
     struct outcome first, second;
 
-    start(h, &first, "k", 0, 0);
-    start(h, &second, "k", 0, 0);
+    start(h, &first, "k", 0);
+    start(h, &second, "k", 0);
     hand_run_until(h, START_US + 500 * TIMEOUT_MS - 1);
     assert_int_equal(h->n_calls, 3);
     hand_run_until(h, START_US + 500 * TIMEOUT_MS);
@@ -412,7 +418,7 @@ static void the_report_waits_for_a_replica_that_is_up(void **state)
     struct hand *h = *state;
     struct outcome o;
 
-    start(h, &o, "k", REPORT_MS, 0);
+    start(h, &o, "k", REPORT_MS);
     hand_say(h, 0, ANS_PROMISE);
     hand_say(h, 1, ANS_PROMISE);
     hand_say(h, 3, ANS_ACCEPTED);
@@ -430,7 +436,7 @@ static void the_report_does_not_wait_for_a_replica_that_is_down(void **state)
     struct outcome o;
     unsigned down = node_down(h, 2);
 
-    start(h, &o, "k", REPORT_MS, 0);
+    start(h, &o, "k", REPORT_MS);
     assert_int_equal(h->n_calls, 2);
     hand_say(h, 0, ANS_PROMISE);
     hand_say(h, 1, ANS_PROMISE);
@@ -452,7 +458,7 @@ static void a_replica_that_recovers_is_asked_when_the_others_do_not_suffice(void
 
     health_answered(h->health, recovering, START_US, 100, false, 1000, 5);
     health_hello(h->health, recovering, 0, 0, 0, true);
-    start(h, &o, "k", 0, 0);
+    start(h, &o, "k", 0);
     assert_int_equal(h->n_calls, 2);
     hand_say(h, 0, ANS_PROMISE);
     hand_fail(h, 1, -ECONNREFUSED);
@@ -621,7 +627,7 @@ static void a_write_succeeds_once_a_majority_has_accepted(void **state)
     struct hand *h = *state;
     struct outcome o;
 
-    start(h, &o, "k", 0, 0);
+    start(h, &o, "k", 0);
     (void)promise_with(h, (struct record){0});
     hand_say(h, hand_find(h, MSG_ACCEPT, 0), ANS_ACCEPTED);
     hand_run(h);
@@ -638,7 +644,7 @@ static void a_write_of_unknown_outcome_does_not_hammer_nodes_that_are_gone(void 
     struct hand *h = *state;
     struct outcome o;
 
-    start(h, &o, "k", 0, 0);
+    start(h, &o, "k", 0);
     for (unsigned i = 0; i < 3; i++)
         hand_say(h, i, ANS_PROMISE);
     for (unsigned i = 3; h->now_us < START_US + 100000;) {
@@ -678,7 +684,7 @@ static void a_value_that_is_damaged_everywhere_can_be_replaced(void **state)
     struct answer a = {.kind = ANS_PROMISE, .record = damaged};
 
     a.record.sums = span_of(&sum, sizeof sum);
-    start(h, &o, "k", 0, 0);
+    start(h, &o, "k", 0);
     find_damage(h, MSG_RECORD_ONLY);
     hand_answer(h, 3, a, 0);
     hand_answer(h, 4, a, 0);
@@ -808,25 +814,26 @@ static int edit_large(void *ctx, const struct record *cur, struct value cur_valu
     (void)ctx;
     (void)cur;
     (void)cur_value;
-    return value_copy(span_of(bytes, sizeof bytes), &next->value);
+    return value_copy(span_of(memset(bytes, 1, sizeof bytes), sizeof bytes), &next->value);
 }
 
 /* Otherwise two clients that write large values to one key would spoil each other's tries. */
 static void a_client_whose_large_value_was_refused_leaves_the_other_time(void **state)
 {
     enum { TRIES = 8, TOOK_US = 20000 };
-    struct write_args args = {.key = span_str("k"), .edit = edit_large};
     struct hand *h = *state;
-    struct outcome o = {.h = h};
     uint64_t paused_us = 0;
 
-    assert_non_null(client_write(h->client, &args, on_write, &o));
-    for (unsigned i = 0; i < TRIES; i++) {
-        unsigned prepare = h->n_calls - 3, accept = h->n_calls;
+    for (unsigned i = 0; i < TRIES; i++) { /* after more than one loss, a write queues instead */
+        struct write_args args = {.key = span_of(&"abcdefgh"[i], 1), .edit = edit_large};
+        unsigned prepare = h->n_calls, accept = prepare + 3;
+        struct outcome o = {.h = h};
+        struct op *op = client_write(h->client, &args, on_write, &o);
         uint64_t refused_us;
 
         for (unsigned k = 0; k < 3; k++)
             hand_say(h, prepare + k, ANS_PROMISE);
+        hand_run(h);
         assert_int_equal(h->n_calls, accept + 3);
         hand_run_until(h, h->now_us + TOOK_US);
         refused_us = h->now_us;
@@ -836,9 +843,10 @@ static void a_client_whose_large_value_was_refused_leaves_the_other_time(void **
             hand_run_until(h, h->now_us + 100);
         assert_false(o.done);
         paused_us += h->now_us - refused_us;
+        op_cancel(op);
+        hand_run(h);
+        assert_true(o.done);
     }
-    hand_run_out(h);
-    assert_true(o.done);
     assert_true(paused_us > TRIES * TOOK_US);
 }
 
@@ -853,6 +861,7 @@ static void a_refusal_does_not_end_a_large_value_that_others_are_still_storing(v
     assert_non_null(client_write(h->client, &args, on_write, &o));
     for (unsigned i = 0; i < 3; i++)
         hand_say(h, i, ANS_PROMISE);
+    hand_run(h);
     hand_refuse(h, 3, (struct ballot){START_US, 9, 0});
     hand_run_until(h, START_US + HEALTH_SLOW_MIN_US);
     assert_int_equal(h->n_calls, 6);
@@ -881,6 +890,7 @@ static void a_large_value_that_one_has_refused_is_sent_again_if_another_is_down(
     struct hand *h = *state;
     struct outcome o = {.h = h};
 
+    writes_flat_values = true; /* blocks would travel in parts */
     assert_non_null(client_write(h->client, &args, on_write, &o));
     for (unsigned i = 0; i < 3; i++)
         hand_say(h, i, ANS_PROMISE);
@@ -900,12 +910,28 @@ static void a_large_value_that_one_has_refused_is_sent_again_if_another_is_down(
     assert_true(o.done && o.err == 0);
 }
 
+static void on_large_read(void *arg, struct read_result *res)
+{
+    struct outcome *o = arg;
+
+    o->done = true;
+    o->err = res->err;
+}
+
+static void start_large(struct hand *h, struct outcome *o)
+{
+    struct read_args args = {.key = span_str("k"), .want_value = true, .length = 64 << 20};
+
+    *o = (struct outcome){.h = h};
+    assert_non_null(client_read(h->client, &args, on_large_read, o));
+}
+
 static void a_large_value_gets_more_time_while_a_quorum_is_up(void **state)
 {
     struct hand *h = *state;
     struct outcome o;
 
-    start(h, &o, "k", 0, 64 << 20);
+    start_large(h, &o);
     hand_run_until(h, START_US + 900 * TIMEOUT_MS);
     for (unsigned i = 0; i < 2; i++)
         health_answered(h->health, h->calls[i]->node, h->now_us, 100, true, 1000, 5);
@@ -922,14 +948,18 @@ static void a_large_value_gets_no_more_time_where_no_quorum_is_up(void **state)
 
     (void)node_down(h, 1);
     (void)node_down(h, 2);
-    start(h, &o, "k", 0, 64 << 20);
+    start_large(h, &o);
     hand_run_until(h, START_US + 1300 * TIMEOUT_MS);
-    assert_true(o.done && o.err == -EHOSTDOWN && o.certain);
+    assert_true(o.done && o.err == -EHOSTDOWN);
 }
 
 int main(void)
 {
     static const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(a_large_value_gets_more_time_while_a_quorum_is_up, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(a_large_value_gets_no_more_time_where_no_quorum_is_up,
+                                        setup, teardown),
         cmocka_unit_test_setup_teardown(no_ballot_is_used_twice, setup, teardown),
         cmocka_unit_test_setup_teardown(a_counter_that_no_clock_can_reach_is_not_believed, setup,
                                         teardown),
@@ -981,10 +1011,6 @@ int main(void)
         cmocka_unit_test_setup_teardown(a_retried_write_knows_that_it_created_the_key, setup,
                                         teardown),
         cmocka_unit_test_setup_teardown(an_accept_stays_in_doubt_until_a_newer_record_is_chosen,
-                                        setup, teardown),
-        cmocka_unit_test_setup_teardown(a_large_value_gets_more_time_while_a_quorum_is_up, setup,
-                                        teardown),
-        cmocka_unit_test_setup_teardown(a_large_value_gets_no_more_time_where_no_quorum_is_up,
                                         setup, teardown),
     };
 

@@ -216,9 +216,7 @@ static void draw_settings(void)
     world.has_small_machines = chance(200);
     if (world.has_small_machines && chance(500))
         world.dirty_budget = draw_scale(16, world.value_len_max);
-    world.encodings = chance(500)   ? ENCODINGS_MEASURED
-                      : chance(700) ? ENCODINGS_FORCED
-                                    : ENCODINGS_REFUSED;
+    world.encodings = chance(500) ? ENCODINGS_MEASURED : ENCODINGS_FORCED;
     tally_add(TOPIC_WORLD, "tiny budgets", world.dirty_budget != 0);
     tally_add(TOPIC_WORLD, "small machines", world.has_small_machines);
     tally_add(TOPIC_WORLD, "short pages", world.page_len != 0);

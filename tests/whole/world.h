@@ -109,7 +109,6 @@ enum phase {
 enum encodings {
     ENCODINGS_MEASURED, /* as shipped */
     ENCODINGS_FORCED,
-    ENCODINGS_REFUSED, /* the same, and every other node refuses them, as one of 0.8.0 does */
 };
 
 struct ring_size {

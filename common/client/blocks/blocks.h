@@ -24,7 +24,6 @@ struct fetch_args {
     enum fetch_what what;
     uint64_t offset, length; /* length: FETCH_LEN_MAX at most */
     uint32_t timeout_ms;     /* 0: the client's */
-    bool in_cut;             /* views of the replicas keep the value, even in format 1 (cut.h) */
 };
 struct fetch_result {
     int err; /* 0, -ESTALE (its lease was lost), -EHOSTDOWN, -EBADMSG, -EINTR, -ENOMEM */
@@ -39,9 +38,8 @@ void fetch_result_fini(struct fetch_result *r);
 
 /*
  * Moves bytes out of memory ahead of the write that will name them: pins the value of the patch,
- * whose `keep` is 0, on a majority of the key's replicas (format 1: in a temporary file). Nobody
- * else sees it. Several may be under way for one key. A write fails with -ESTALE if staged blocks
- * that it needs have expired.
+ * whose `keep` is 0, on a majority of the key's replicas. Nobody else sees it. Several may be under
+ * way for one key. A write fails with -ESTALE if staged blocks that it needs have expired.
  */
 struct stage_args {
     struct span key;

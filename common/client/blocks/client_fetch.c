@@ -93,7 +93,7 @@ struct op *client_fetch(struct client *c, const struct fetch_args *args, fetch_d
     assert(f->args.length <= FETCH_LEN_MAX);
     f->pool.cache = c->opts.cache;
     f->pool.is_striped = size > STRIPE_LEN;
-    f->any_version = !pinned_is_retained(args->from) && !args->in_cut;
+    f->any_version = !pinned_is_retained(args->from);
     f->done = done;
     f->arg = arg;
     return &f->job.op;

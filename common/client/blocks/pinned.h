@@ -23,8 +23,7 @@ uint64_t pinned_data_len(const struct pinned *s); /* its size without holes */
 bool pinned_bytes(const struct pinned *s, struct value *out);
 /*
  * True if the pinned value outlives a change of its key; otherwise stage a copy to keep it. False
- * for a large value in a cluster of format 1, whose nodes may not know leases, and for a small one
- * that a write has left in place without reading it.
+ * for a small value that a write has left in place without reading it.
  */
 bool pinned_is_retained(const struct pinned *s);
 bool pinned_is_tree(const struct pinned *s);    /* of blocks, on the replicas */

@@ -23,9 +23,9 @@ struct capture_args {
 
 /*
  * An operation as in core.h, without a deadline; args is in use until done(). Errors are those of
- * writes and of cut.h, and -EEXIST, -EMLINK (too many), -EOPNOTSUPP (before format 3), -ECANCELED
- * (it was deleted meanwhile). After an error there is no such snapshot, unless `why` says that
- * there may be. After op_cancel() its name stays taken until the nodes give it up.
+ * writes and of cut.h, and -EEXIST, -EMLINK (too many), -ECANCELED (it was deleted meanwhile).
+ * After an error there is no such snapshot, unless `why` says that there may be. After op_cancel()
+ * its name stays taken until the nodes give it up.
  */
 struct op *client_capture(struct client *c, struct capture_args *args, op_done_fn *done, void *arg);
 

@@ -17,7 +17,7 @@
 
 struct cut;
 
-/* Sets *out on success. -EOPNOTSUPP: too many nodes run a version without cuts. */
+/* Sets *out on success. */
 struct op *cut_open(struct client *c, struct span prefix, struct cut **out, op_done_fn *done,
                     void *arg);
 /* Has the nodes close their views, and frees the cut, even if it returns NULL. Never fails. */

@@ -44,8 +44,7 @@ struct rename_args {
 };
 /*
  * Moves a value to another key atomically. args is borrowed until done(), which gets the result of
- * writing the target. Further errors: -ENOENT, -EBUSY (other writers kept aborting it), -EOPNOTSUPP
- * (something is to be left, and the cluster is not in format 3).
+ * writing the target. Further errors: -ENOENT, -EBUSY (other writers kept aborting it).
  */
 struct op *rename_begin(struct client *c, const struct rename_args *args, write_done_fn *done,
                         void *arg);
@@ -64,7 +63,7 @@ struct link_args {
 /*
  * Gives a file another name, atomically. args is borrowed until done(), whose result has the file's
  * record, and `home` unless that is at `to`. Further errors: -ENOENT, -EEXIST, -EPERM (a
- * directory), -EMLINK (it has LINKS_MAX names), -EBUSY, -EOPNOTSUPP (not in format 3).
+ * directory), -EMLINK (it has LINKS_MAX names), -EBUSY.
  */
 struct op *client_link(struct client *c, const struct link_args *args, write_done_fn *done,
                        void *arg);

@@ -27,7 +27,7 @@ struct list_args {
      * deleted, and attributes outdated or absent, so the result must not be cached or acted on.
      */
     bool without_quorum;
-    /* Lists nothing. `more` tells whether there is any record, even a tombstone. From format 2. */
+    /* Lists nothing. `more` tells whether there is any record, even a tombstone. */
     bool seeks_any_record;
 };
 

@@ -70,7 +70,7 @@ static int check_source(void *ctx, const struct record *source)
     return it->state == ITEM_CLEARED && marker_origin(source).number != 0 ? -EBUSY : 0;
 }
 
-/* In format 1 a rename that was interrupted leaves the file under both names. */
+/* A rename of format 1 that was interrupted has left the file under both names. */
 static bool is_copy(const struct record *a, const struct record *b)
 {
     return a->rdev == b->rdev && a->mode == b->mode && a->size == b->size &&

@@ -17,7 +17,7 @@
 /* A move whose claim stays unchanged for this long is taken over. */
 #define MOVE_ABANDONED_US 2000000U
 
-/* What has the directory's old name afterwards. All but the first need format 3. */
+/* What has the directory's old name afterwards. */
 enum successor {
     SUCCESSOR_NONE,
     SUCCESSOR_MARKER,   /* move_args.leaves, which is the marker of the empty target */

@@ -3,8 +3,7 @@
  * retires. As in drain.c, the write is conditional on a version that was read before the claim was
  * last checked, so a late mover does no harm.
  *
- * The claim has a tag byte in place of an encoded marker. Programs of 0.3.0 take that for no
- * successor, so a move that they complete leaves the file hidden under the new name.
+ * The claim has a tag byte in place of an encoded marker.
  */
 #include <sys/stat.h>
 

@@ -16,7 +16,7 @@ struct op *client_read(struct client *c, const struct read_args *args, read_done
                        void *arg);
 struct op *client_write(struct client *c, const struct write_args *args, write_done_fn *done,
                         void *arg);
-/* As rename_begin(), but also in format 1, where it is not atomic. */
+/* As rename_begin(). The two keys differ. */
 struct op *client_rename(struct client *c, const struct rename_args *args, write_done_fn *done,
                          void *arg);
 

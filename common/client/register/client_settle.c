@@ -91,7 +91,7 @@ void settle_bring_value(struct write_op *w)
 struct op *client_settle(struct client *c, const struct settle_args *args, write_done_fn *done,
                          void *arg)
 {
-    struct write_op *w = write_new(c, args->key, args->timeout_ms, 0, done, arg);
+    struct write_op *w = write_new(c, args->key, args->timeout_ms, done, arg);
 
     if (w == NULL)
         return NULL;

@@ -39,9 +39,9 @@ struct transaction {
 };
 
 /*
- * res: of writing the target. Further errors: -EBUSY (other writers kept aborting it), -EOPNOTSUPP
- * (the cluster's format is too old). On success `sources` have their effects applied, under the
- * versions of their claims. done() may take from both.
+ * res: of writing the target. Further errors: -EBUSY (other writers kept aborting it). On success
+ * `sources` have their effects applied, under the versions of their claims. done() may take from
+ * both.
  */
 typedef void transaction_done_fn(void *arg, struct write_result *res, struct write_result *sources);
 /* *t is borrowed until done(). */

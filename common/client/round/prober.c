@@ -41,7 +41,7 @@ struct probe {
 struct prober {
     struct prober_opts opts;
     bool stopped;
-    bool undecided; /* this process is a node that waits to learn the format */
+    bool undecided; /* this process is a node that waits to learn the cluster's id */
     void (*on_idle)(void *arg); /* after prober_stop() */
     void *on_idle_arg;
     unsigned n_under_way;

@@ -28,7 +28,7 @@ static void on_totals(void *arg, struct ask_result *res)
         g->q->counted = res->answer->counted;
     }
     if (g->err < 0) {
-        g->err = err == -EINVAL ? -EOPNOTSUPP : err == -EACCES || err == 0 ? err : -EHOSTDOWN;
+        g->err = err == -EACCES || err == 0 ? err : -EHOSTDOWN;
         g->job.why = res->why;
     }
     job_resume(g, 0, NULL);

@@ -17,7 +17,7 @@ struct quota_query {
 };
 
 /*
- * Borrows q until done(). -EOPNOTSUPP: the node's version knows no quotas. NULL: out of memory.
+ * Borrows q until done(). NULL: out of memory.
  */
 struct op *client_query_quotas(struct client *c, struct quota_query *q, op_done_fn *done,
                                void *arg);

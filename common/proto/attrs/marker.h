@@ -39,7 +39,7 @@ bool marker_is_inheritable(const struct record *marker);
 
 /*
  * A soft-deleted marker counts as a deleted key, but keeps the rights of its directory for as
- * long as that has entries. The mode has this bit, since listings show it and older mounts drop it.
+ * long as that has entries. The mode has this bit, since listings show it.
  */
 #define MODE_SOFT_DELETED 0200000u
 

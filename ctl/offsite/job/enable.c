@@ -48,14 +48,10 @@ static int parse_schedule(const struct ctl *ctl, struct schedule *out, struct er
     return at != NULL ? err_set(err, EXIT_USAGE, "--at cannot be combined with --no-timer") : 0;
 }
 
-/*
- * Completes the given options by the recorded ones. A unit of 0.8.0 comes first where it names a
- * rule, since that is what prunes on this machine. A job that was disabled passes on its rule.
- */
+/* Completes the given options by the recorded ones. A job that was disabled passes on its rule. */
 static int merge_policy(struct enabling *e, struct err *err)
 {
     const struct installed_timer *timer = &e->options.timer;
-    const char *unit_rule = installed_timer_option(timer, "keep");
     struct policy *p = &e->policy, recorded, last_resort = {0};
     int rc = offsite_read_enabled(&e->job, &p->enabled_us, err);
 
@@ -69,10 +65,6 @@ static int merge_policy(struct enabling *e, struct err *err)
     } else if (recorded.enabled_us != p->enabled_us) {
         recorded = (struct policy){0};
     }
-    if (unit_rule != NULL && (rc = retention_parse(span_str(unit_rule), &recorded.keep, err)) != 0)
-        return err_wrap(err, rc, "the job's unit");
-    if (installed_timer_has_own_rule(timer))
-        (void)retention_parse(span_str(KEEP_DEFAULT), &last_resort.keep, NULL);
     last_resort.schedule = timer->schedule;
     if (timer->schedule.kind == SCHEDULE_UNSET)
         (void)schedule_parse(span_str(AT_DEFAULT), &last_resort.schedule);

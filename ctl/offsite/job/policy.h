@@ -21,7 +21,7 @@
                 "as in `restic forget`."}, \
     {.name = "sparse", \
      .help = "Save large [sparse files](backups.md#sparse-files) without reading their holes.", \
-     .details = "kvctl 0.8.0 and `restic restore` then cannot restore those files."}, \
+     .details = "`restic restore` then cannot restore those files."}, \
     {.name = "dense", .help = "Save sparse files like all others, which is the default."}
 /* clang-format on */
 

@@ -50,16 +50,12 @@ static int restic(struct run *r, const struct command_line *c)
 
 static int load_policy(struct run *r)
 {
-    const struct installed_timer *timer = &r->options.timer;
     struct policy recorded;
     int rc = policy_read(r->job.cluster, offsite_name(&r->job).text, &recorded, r->err);
 
     r->policy = r->options.given;
     if (rc == 0 && r->lease.enabled_us != 0 && recorded.enabled_us == r->lease.enabled_us)
         policy_fill(&r->policy, &recorded);
-    if (rc == 0 && r->policy.keep.kind == RETAIN_UNCHOSEN && installed_timer_has_own_rule(timer) &&
-        installed_timer_is_caller(timer))
-        rc = retention_parse(span_str(KEEP_DEFAULT), &r->policy.keep, r->err);
     return rc;
 }
 

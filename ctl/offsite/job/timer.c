@@ -113,7 +113,6 @@ static int write_command(struct buf *out, const struct ctl *ctl, const char *res
         return path_error("/proc/self/exe", err);
     buf_add_str(out, "ExecStart=");
     unit_add_escaped(out, span_str(kvctl));
-    /* 0.8.0 refuses this option, so after a downgrade it cannot apply its own default rule. */
     buf_add_str(out, " offsite run --" SCHEDULED_OPTION);
     add_path_option(out, "config", ctl->cfg->path);
     add_path_option(out, "token-file", ctl->token_file);
@@ -277,29 +276,4 @@ const char *installed_timer_option(const struct installed_timer *t, const char *
             return (const char *)word.data + word.len - value.len;
     }
     return NULL;
-}
-
-bool installed_timer_has_own_rule(const struct installed_timer *t)
-{
-    return t->words.len > 0 && installed_timer_option(t, SCHEDULED_OPTION) == NULL;
-}
-
-bool installed_timer_is_caller(const struct installed_timer *t)
-{
-    FILE *file = fopen("/proc/self/cmdline", "re");
-    struct span its = buf_span(&t->words), ours;
-    struct buf words = {0};
-    bool is_equal;
-
-    if (file == NULL)
-        return false;
-    for (int c; (c = getc(file)) != EOF;)
-        buf_u8(&words, (uint8_t)c);
-    (void)fclose(file);
-    ours = buf_span(&words);
-    (void)text_until(&its, '\0'); /* the program's path */
-    (void)text_until(&ours, '\0');
-    is_equal = its.len > 0 && span_eq(its, ours);
-    buf_fini(&words);
-    return is_equal;
 }

@@ -31,9 +31,5 @@ int offsite_timer_read(const struct offsite_job *job, struct installed_timer *ou
 void installed_timer_fini(struct installed_timer *t);
 /* As ctl_option() for the service's command. The result is borrowed from *t. */
 const char *installed_timer_option(const struct installed_timer *t, const char *name);
-/* True if 0.8.0 has written it. Its --keep, or else the default, is then the rule of its runs. */
-bool installed_timer_has_own_rule(const struct installed_timer *t);
-/* True if this process has the service's arguments, word for word. */
-bool installed_timer_is_caller(const struct installed_timer *t);
 
 #endif

@@ -90,8 +90,6 @@ enum s3_code s3_code_of_errno(int err, struct err *why)
         return S3_QUOTA_EXCEEDED;
     case -HIDES_SYMLINK:
         return S3_SYMLINK_CONFLICT;
-    case EOPNOTSUPP:
-        return S3_NOT_IMPLEMENTED;
     case EAGAIN:
     case EBUSY:
     case EUSERS:

@@ -66,7 +66,7 @@ def journal(files):
 
 
 def message(ring, kind, key=b"", flag=None, node=NONE, ahead_s=0, value=b"", notes=b"", tree=False, cluster=0,
-            form=0, links=b"", counter=None, question=0, rdev=0, source=b"", length=0):
+            form=3, links=b"", counter=None, question=0, rdev=0, source=b"", length=0):
     """ahead_s: how far the ballot leads the clock. value: of an ACCEPT, or the one block of a STAGE. length: of a READ.
 
     With the flag FROM, that block is pulled from `node`, as one of the key `source`."""

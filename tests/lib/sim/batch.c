@@ -65,7 +65,6 @@ struct totals batch_run(struct schedule sc, unsigned usual)
     for (sc.seed = first; sc.seed < first + count; sc.seed++) {
         struct schedule_result r = {.good = false};
 
-        sc.format = sim_format_of_seed(sc.seed);
         schedule_run(&sc, stderr, &r);
         if (!r.good)
             fail_msg("seed %" PRIu64 " failed; repeat it with KVFS_SIM_SEED=%" PRIu64

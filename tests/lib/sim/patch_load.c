@@ -289,12 +289,6 @@ static void start_write(struct actor *a, unsigned key)
 
 /* --- actors ---------------------------------------------------------------------------------- */
 
-/* A client that has not heard of format 2 would stage a huge value in a temporary file. */
-static bool knows_format(const struct actor *a)
-{
-    return health_format(a->cl->health) >= sim_first_format(a->cl->sim->opts.format);
-}
-
 static void on_next(struct timer *t)
 {
     struct actor *a = container_of(t, struct actor, next);
@@ -315,7 +309,7 @@ static void on_next(struct timer *t)
         start_fetch(a, sparse_draw_fetch(l->rng, *a->slot));
     else if (rng_chance(l->rng, 600))
         start_write(a, key);
-    else if (rng_chance(l->rng, 650) || !knows_format(a))
+    else if (rng_chance(l->rng, 650))
         start_read(a, key);
     else
         start_stage(a, key);

@@ -65,7 +65,6 @@ static struct sim_opts draw_sim(const struct schedule *sc, struct rng *rng, uint
         .n_nodes = sc->n_nodes,
         .replication_factor = sc->replication_factor,
         .least_factor = sc->least_factor,
-        .format = sc->format,
         .net = {.delay_us = PICK(rng, 100, 1000, 20000)},
         .lies = sc->lies,
         .may_batch = true,
@@ -101,7 +100,6 @@ static struct workload_opts draw_workload(const struct schedule *sc, struct rng 
         .timeout_ms = timeout_ms,
         .think_us = PICK(rng, 0, 5000, 200000),
         .padding = sc->padding,
-        .then = sc->then,
     };
 
     o.n_actors = o.n_clients + PICK(rng, 0, 1, 2);
@@ -398,7 +396,8 @@ void schedule_run(const struct schedule *sc, FILE *out, struct schedule_result *
         spread_writes(s);
     etags = cold_versions(s, n_cold);
     workload_start(&w, s, &workload_opts);
-    sim_upgrade_within(s, w.opts.n_ops * (w.opts.think_us / 2 + 2 * s->net.delay_us));
+    if (sc->padding > 0 && sc->seed % 2 == 1)
+        sim_write_flat_within(s, w.opts.n_ops * (w.opts.think_us + 4 * s->net.delay_us));
     k.chaos = draw_chaos(sc, &rng, s);
     k.chaos.on_kill = on_kill;
     k.workload = &w;

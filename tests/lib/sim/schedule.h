@@ -34,15 +34,13 @@ struct schedule {
     unsigned n_nodes, replication_factor;
     unsigned least_factor; /* if not 0, the membership changes; see sim_opts */
     bool dead_node;        /* with changes: one node is dead until it is removed */
-    enum sim_format format;
     bool quiet;          /* no faults, and no message is lost: no operation may fail */
     unsigned faults;     /* enum chaos_fault; those not set never happen */
     bool one_in_trouble; /* only node 0 has faults, and no message is lost: no operation may fail */
     bool repair;         /* nodes repair, and all replicas must be equal in the end */
     bool everysec;       /* stores sync only now and then, so that a power loss loses something */
     enum schedule_shape shape;
-    size_t padding;  /* bytes, of each value */
-    bool then;       /* each write follows one of another key */
+    size_t padding; /* bytes, of each value. With odd seeds, the first large ones are flat */
     struct sim_lies lies;
 };
 

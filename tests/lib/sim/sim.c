@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "common/base/log.h"
+#include "tests/lib/stores/flat_writer.h"
 #include "tests/lib/unit/layouts.h"
 
 #define DAY_US (24 * 3600 * 1000000ull)
@@ -123,6 +124,19 @@ void sim_run(struct sim *s, uint64_t for_us)
         sim_step(s);
     while (s->opts.steady && s->n_armed > 0 && s->heap[0].due_us <= s->now_us)
         sim_step(s);
+}
+
+static void end_flat_values(struct timer *t)
+{
+    (void)t;
+    writes_flat_values = false;
+}
+
+void sim_write_flat_within(struct sim *s, uint64_t within_us)
+{
+    writes_flat_values = true;
+    s->flat_end.fire = end_flat_values;
+    sim_timer_set(s, &s->flat_end, s->now_us + rng_between(&s->rng, 0, within_us), NULL);
 }
 
 void sim_drain(struct sim *s)
@@ -250,21 +264,18 @@ int sim_new(const struct sim_opts *opts, struct sim **out)
     return 0;
 }
 
-struct sim *sim_new_steady(unsigned n_nodes, unsigned format)
+struct sim *sim_new_steady(unsigned n_nodes)
 {
     struct sim_opts opts = {.n_nodes = n_nodes,
                             .replication_factor = 3,
                             .virtual_nodes = 8,
-                            .format = SIM_FORMAT_1,
                             .steady = true};
     struct sim *s;
 
     log_open("sim", LOG_LEVEL_WARN);
     if (sim_new(&opts, &s) < 0)
         abort();
-    (void)sim_client_start(s, STEADY_TIMEOUT_MS);
-    if (format > 1)
-        sim_upgrade_now(s, format);
+    health_pin_cluster(sim_client_start(s, STEADY_TIMEOUT_MS)->health, SIM_CLUSTER_ID);
     return s;
 }
 
@@ -298,6 +309,8 @@ void sim_free(struct sim *s)
 {
     if (s == NULL)
         return;
+    sim_timer_clear(s, &s->flat_end);
+    writes_flat_values = false;
     for (unsigned i = 0; i < s->opts.n_nodes; i++)
         sim_node_fini(&s->nodes[i]);
     for (unsigned i = 0; i < s->n_clients; i++)

@@ -103,29 +103,11 @@ struct sim_lies {
     bool deny_blocks;       /* HOLD is answered as if the node had no blocks */
 };
 
-/* SIM_UPGRADE: format 1 until sim_upgrade_within() takes effect. */
-enum sim_format { SIM_FORMAT_3, SIM_FORMAT_2, SIM_FORMAT_1, SIM_UPGRADE };
-
-/* Returns the format in which the cluster starts. */
-static inline unsigned sim_first_format(enum sim_format format)
-{
-    return format == SIM_FORMAT_3 ? 3 : format == SIM_FORMAT_2 ? 2 : 1;
-}
-
-static inline enum sim_format sim_format_of_seed(uint64_t seed)
-{
-    static const enum sim_format formats[] = {SIM_FORMAT_1, SIM_FORMAT_3, SIM_UPGRADE,
-                                              SIM_FORMAT_3, SIM_FORMAT_2, SIM_UPGRADE};
-
-    return formats[seed % 6];
-}
-
 struct sim_opts {
     uint64_t seed;
     unsigned n_nodes, replication_factor; /* n_nodes grows with each node that is added */
     unsigned virtual_nodes;               /* 0: 20 */
     unsigned least_factor; /* no change leaves fewer replicas; 0: the layout is fixed */
-    enum sim_format format;
     uint64_t lease_us; /* of blocks; 0: what clients expect */
     struct sim_net net;
     unsigned link_mbit; /* of each machine, with repair; 0: all processes are on one machine */
@@ -209,6 +191,7 @@ struct sim {
     unsigned n_superseded;           /* superseded ones among these */
     unsigned n_blocks_dropped;       /* on all disks */
     uint64_t turn_completed_us;      /* when a node last heard of a completed turn */
+    struct timer flat_end;
     uint64_t full_until_us;          /* until then a node may revoke leases for lack of space */
 };
 
@@ -227,12 +210,14 @@ int sim_new(const struct sim_opts *opts, struct sim **out);
  * now_us, and events of one time run in order. A request takes its node's delay_us, and the
  * response no time. Nothing happens unless the test begins it: no probes, and no collection.
  */
-struct sim *sim_new_steady(unsigned n_nodes, unsigned format);
+struct sim *sim_new_steady(unsigned n_nodes);
 /* All operations of its clients must have called done(). */
 void sim_free(struct sim *s);
 /* Goes to the next event, which must exist. */
 void sim_step(struct sim *s);
 void sim_run(struct sim *s, uint64_t for_us);
+/* Until a random time within this, clients store large values in one piece (flat_writer.h). */
+void sim_write_flat_within(struct sim *s, uint64_t within_us);
 void sim_drain(struct sim *s); /* runs all events of a steady cluster */
 void sim_reset_counts(struct sim *s); /* n_calls and n_value_bytes of all nodes */
 void sim_clock_init(struct sim_clock *c, struct sim *s);
@@ -389,7 +374,7 @@ struct sim_node {
     unsigned n_calls[MSG_TURN + 1]; /* requests sent to it, by kind */
     uint64_t n_value_bytes;         /* of the values and blocks in those */
     struct sim_link wire;
-    struct timer restart, trapped, upgrade, collect, turns_timer;
+    struct timer restart, trapped, collect, turns_timer;
     /* with sim_opts.repair, while it is up: */
     struct sim_client *agent;
     struct prober *prober;
@@ -412,12 +397,6 @@ void sim_node_fini(struct sim_node *n);
 void sim_node_crash(struct sim_node *n, uint64_t down_us);
 void sim_node_start(struct sim_node *n); /* does nothing if it is up, or dead */
 void sim_node_kill(struct sim_node *n);
-/* The nodes enter format 3 one by one. A fixed layout whose ring is not full gets to format 2. */
-void sim_upgrade_at(struct sim *s, uint64_t at_us);
-/* All nodes and clients of a steady cluster enter the format at once. */
-void sim_upgrade_now(struct sim *s, unsigned format);
-/* With SIM_UPGRADE: sim_upgrade_at() from a random time on. */
-void sim_upgrade_within(struct sim *s, uint64_t within_us);
 /* Freezes the client in it, too. */
 void sim_node_freeze(struct sim_node *n, uint64_t until_us);
 /* These two need the node to be down. */

@@ -171,7 +171,6 @@ struct layout *sim_change_apply(const struct sim *s, struct sim_change *c)
     struct err why;
 
     c->change.cluster = SIM_CLUSTER_ID;
-    c->change.format = sim_first_format(s->opts.format);
     c->change.nodes = c->nodes;
     return layout_begin(s->layout, &c->change, &next, &why) == 0 ? next : NULL;
 }

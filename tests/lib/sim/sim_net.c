@@ -506,7 +506,6 @@ static struct sim_client *process_new(struct sim *s, unsigned node, struct clien
         opts.hard_ms = opts.timeout_ms;
         opts.timeout_ms = s->opts.message_timeout_ms;
     }
-    opts.flat_size_max = s->opts.steady ? FLAT_SIZE_DEFAULT_MAX : 0;
     opts.transport = &cl->transport;
     opts.health = cl->health;
     opts.seed = rng_next(&s->rng);

@@ -14,7 +14,6 @@
 
 #define INDEX_WITHIN_US 50000u /* how soon after a start the digests are counted */
 #define ERASE_WITHIN_US 200000u
-#define UPGRADE_STEP_US 20000u
 #define STEADY_DELAY_US 100u
 #define COLLECT_STEP_US 2000u /* the longest that a step of the collector takes */
 
@@ -329,65 +328,6 @@ static void on_trapped(struct timer *t)
     sim_node_crash(n, rng_below(&n->sim->rng, 50000));
 }
 
-static bool can_upgrade(const struct sim_node *n)
-{
-    return n->replica != NULL && replica_votes(n->replica);
-}
-
-/* As POST /admin/upgrade, which first has all nodes leave epoch 0 unless the ring is full. */
-static bool may_enter_format_3(const struct sim *s)
-{
-    if (s->layout->epoch == 0)
-        return ring_is_full(s->ring);
-    for (unsigned i = 0; i < s->opts.n_nodes; i++)
-        if (layout_is_member(s->layout, i) &&
-            (!can_upgrade(&s->nodes[i]) || replica_layout(s->nodes[i].replica)->epoch == 0))
-            return false;
-    return true;
-}
-
-/* With repair, a node that misses the upgrade learns of it from its peers. */
-static void on_upgrade(struct timer *t)
-{
-    struct sim_node *n = container_of(t, struct sim_node, upgrade);
-    struct sim *s = n->sim;
-    unsigned format = may_enter_format_3(s) ? 3 : 2;
-
-    if (format == 2 && s->opts.least_factor > 0)
-        sim_timer_set(s, t, s->now_us + 10 * UPGRADE_STEP_US, NULL);
-    for (unsigned i = 1; n->index == 0 && i < s->opts.n_nodes; i++)
-        if (can_upgrade(&s->nodes[i])) /* announces it, as POST /admin/upgrade does */
-            (void)format_upgrade(s->nodes[i].replica->format, &(struct message){0});
-    if ((!can_upgrade(n) || replica_upgrade(n->replica, format, SIM_CLUSTER_ID) < 0) &&
-        !s->opts.repair)
-        sim_timer_set(s, t, s->now_us + UPGRADE_STEP_US, NULL);
-}
-
-void sim_upgrade_within(struct sim *s, uint64_t within_us)
-{
-    if (s->opts.format == SIM_UPGRADE)
-        sim_upgrade_at(s, s->now_us + rng_between(&s->rng, 0, within_us));
-}
-
-void sim_upgrade_at(struct sim *s, uint64_t at_us)
-{
-    for (unsigned i = 0; i < s->opts.n_nodes; i++) {
-        sim_timer_set(s, &s->nodes[i].upgrade, at_us, NULL);
-        at_us += rng_below(&s->rng, UPGRADE_STEP_US);
-    }
-}
-
-void sim_upgrade_now(struct sim *s, unsigned format)
-{
-    for (unsigned i = 0; i < s->opts.n_nodes; i++)
-        if (replica_upgrade(s->nodes[i].replica, format, SIM_CLUSTER_ID) < 0)
-            abort();
-    for (unsigned i = 0; i < s->n_clients; i++) {
-        health_pin_cluster(s->clients[i]->health, SIM_CLUSTER_ID);
-        health_note_format(s->clients[i]->health, SIM_CLUSTER_ID, format);
-    }
-}
-
 void sim_node_init(struct sim_node *n, struct sim *s, unsigned index)
 {
     n->sim = s;
@@ -396,7 +336,6 @@ void sim_node_init(struct sim_node *n, struct sim *s, unsigned index)
     n->delay_us = STEADY_DELAY_US;
     n->restart.fire = on_restart;
     n->trapped.fire = on_trapped;
-    n->upgrade.fire = on_upgrade;
     n->collect.fire = on_collect;
     n->turns_timer.fire = on_turns_due;
     n->index_timer.fire = on_index;
@@ -437,7 +376,6 @@ static void process_end(struct sim_node *n)
 void sim_node_fini(struct sim_node *n)
 {
     sim_timer_clear(n->sim, &n->restart);
-    sim_timer_clear(n->sim, &n->upgrade);
     if (n->replica != NULL)
         process_end(n);
     free(n->damaged);
@@ -458,14 +396,12 @@ static bool is_trusted(const struct sim_node *n)
 
 void sim_node_start(struct sim_node *n)
 {
-    enum sim_format format = n->sim->opts.format;
     struct replica_opts opts = {
         .self = n->index,
         .clock = &n->clock.clock,
         .distrusted = n->power_lost,
         .origin = n->origin,
         .probes = n->sim->opts.repair && n->n_starts > 0,
-        .format = format == SIM_UPGRADE && n->n_starts > 0 ? 0 : sim_first_format(format),
         .lease_us = n->sim->opts.lease_us,
         .collect_batch = 1 + (n->index + n->n_starts) % 4, /* requests come in mid-cycle */
         .on_damage = on_damage,
@@ -489,20 +425,20 @@ void sim_node_start(struct sim_node *n)
         sim_disk_forget_floor(n->disk);
     n->forgets_once = false;
     opts.membership = n->view.membership;
-    if (n->n_starts == 1 && is_trusted(n))
-        opts.format = 1; /* a sole node would choose a cluster id of its own */
     opts.store = sim_disk_open(n->disk);
     if (n->sim->opts.steady) {
         opts.store = sim_disk_inside(n->disk);
-        opts.format = opts.collect_batch = 0;
+        opts.collect_batch = 0;
     }
     opts.seed = rng_next(&n->sim->rng);
     n->power_lost = false;
     n->reverted &= n->origin != ORIGIN_REVERTED;
     n->origin = ORIGIN_AS_STORED;
-    err = replica_open(&opts, &n->replica, &why);
-    if (err == 0 && sim_first_format(format) > 1 && is_trusted(n))
-        err = replica_upgrade(n->replica, sim_first_format(format), SIM_CLUSTER_ID);
+    err = is_trusted(n)
+              ? format_assign(opts.store, SIM_CLUSTER_ID, ring_fingerprint(n->sim->first->ring))
+              : 0;
+    if (err == 0)
+        err = replica_open(&opts, &n->replica, &why);
     if (err == 0 && replica_recovering(n->replica) && is_trusted(n))
         err = replica_found(n->replica, NULL, 0);
     if (err < 0) {
@@ -512,7 +448,7 @@ void sim_node_start(struct sim_node *n)
     turn_queues_on_earlier(replica_turns(n->replica), on_earlier_turn, n);
     if (n->sim->opts.repair)
         agent_start(n);
-    if (format != SIM_FORMAT_1)
+    if (!n->sim->opts.steady)
         sim_timer_set(n->sim, &n->collect, n->sim->now_us, n->agent);
 }
 

@@ -9,7 +9,6 @@
 #include <string.h>
 
 #include "common/base/minmax.h"
-#include "common/client/format1/format1.h"
 
 #define OVERDUE_US 1000u /* an operation may end this long after its timeout */
 
@@ -37,8 +36,6 @@ struct workload_actor {
     struct ballot expect;
     unsigned n_edits;
     uint64_t started_us;
-    struct write_args writes[2]; /* with opts.then */
-    char before[24], name[64];   /* their keys */
 };
 
 void workload_complain(struct workload *w, const char *fmt, ...)
@@ -242,7 +239,7 @@ static void op_ended(struct workload_actor *a, enum history_outcome outcome, con
         a->w->n_reads++;
     else
         a->w->n_reads_failed++;
-    if (took_us > (a->w->opts.then ? 2 : 1) * (a->w->opts.timeout_ms * 1000ull + OVERDUE_US) &&
+    if (took_us > a->w->opts.timeout_ms * 1000ull + OVERDUE_US &&
         !a->cl->was_frozen)
         workload_complain(a->w, "an operation took %" PRIu64 " us, over its timeout: %s", took_us,
                           why);
@@ -287,26 +284,6 @@ static void write_done(void *arg, struct write_result *res)
     if (res->err == -EDQUOT && !res->certain)
         workload_complain(a->w, "write %" PRIu32 " met a quota, but may be stored", a->op->id);
     op_ended(a, outcome, &res->rec.rec, res->why.msg);
-}
-
-static int edit_before(void *ctx, const struct record *cur, struct value cur_value,
-                       struct draft *next)
-{
-    (void)ctx;
-    (void)cur;
-    (void)cur_value;
-    (void)next; /* an empty value */
-    return 0;
-}
-
-static void write_then_done(void *arg, struct write_result res[2])
-{
-    struct workload_actor *a = arg;
-
-    if (res[0].err < 0 && (a->n_edits > 0 || res[1].err == 0 || !res[1].certain))
-        workload_complain(
-            a->w, "write %" PRIu32 " went ahead although the one before it had failed", a->op->id);
-    write_done(a, &res[1]);
 }
 
 static void read_done(void *arg, struct read_result *res)
@@ -368,13 +345,7 @@ static void op_start(struct workload_actor *a, enum history_kind kind)
 
         args.reserve = hint;
         args.as_keys = kind == HISTORY_CAS; /* as If-Match, whose failure keeps the version */
-        a->writes[0] = (struct write_args){.key = span_str(a->before), .edit = edit_before};
-        a->writes[1] = args;
-        a->writes[1].key = span_of(a->name, args.key.len);
-        assert(args.key.len <= sizeof a->name);
-        memcpy(a->name, args.key.data, args.key.len);
-        op = w->opts.then ? client_write_then(c, a->writes, write_then_done, a)
-                          : client_write(c, &args, write_done, a);
+        op = client_write(c, &args, write_done, a);
     }
     assert(op != NULL);
 }
@@ -440,9 +411,6 @@ void workload_start(struct workload *w, struct sim *s, const struct workload_opt
         a->n_left = opts->n_ops;
         a->met = sim_alloc(opts->n_keys * sizeof *a->met);
         a->next.fire = on_next;
-        snprintf(a->before, sizeof a->before, "before-%u", i);
-        if (opts->then)
-            sim_use_key(s, span_str(a->before));
         pause_before_next(a);
     }
 }

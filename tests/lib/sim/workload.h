@@ -21,7 +21,6 @@ struct workload_opts {
     uint32_t timeout_ms;
     uint64_t think_us;       /* longest pause before an operation */
     size_t padding;          /* bytes after the ids in each value */
-    bool then;               /* each write follows one of a key that nobody reads */
     uint64_t ttl_ms;         /* writes with an odd id set this expiry; the others clear it */
     const char *const *keys; /* n_keys names; NULL: "key-0" and so on */
 };

@@ -29,13 +29,13 @@ static void mount_one(struct world *w, struct mounted *m, bool write_behind)
     caller_begin(w->callers, CALL_NONE, 10, 20, 0, &m->user);
 }
 
-static struct world *world_new(unsigned format, unsigned n_nodes, bool write_behind)
+static struct world *world_new(unsigned n_nodes, bool write_behind)
 {
     struct world *w = calloc(1, sizeof(*w));
 
     assert_non_null(w);
     checks_invariants = true;
-    w->bed = testbed_new(format, n_nodes, MOUNTS_VALUE_MAX);
+    w->bed = testbed_new(n_nodes, MOUNTS_VALUE_MAX);
     assert_int_equal(callers_new(&w->callers), 0);
     mount_one(w, &w->a, write_behind);
     mount_one(w, &w->b, false);
@@ -44,25 +44,19 @@ static struct world *world_new(unsigned format, unsigned n_nodes, bool write_beh
 
 int mounts_setup(void **state)
 {
-    *state = world_new(FORMAT_NEWEST, TESTBED_NODES_MAX, false);
+    *state = world_new(TESTBED_NODES_MAX, false);
     return 0;
 }
 
 int mounts_setup_one_node(void **state)
 {
-    *state = world_new(FORMAT_NEWEST, 1, false);
-    return 0;
-}
-
-int mounts_setup_format_1(void **state)
-{
-    *state = world_new(1, TESTBED_NODES_MAX, false);
+    *state = world_new(1, false);
     return 0;
 }
 
 int mounts_setup_write_behind(void **state)
 {
-    struct world *w = world_new(FORMAT_NEWEST, TESTBED_NODES_MAX, true);
+    struct world *w = world_new(TESTBED_NODES_MAX, true);
     struct keycache_opts opts = {.defers_changes = true,
                                  .delay_ms = BEHIND_DELAY_MS,
                                  .clean_bytes_max = memory_budget(MEMORY_KEY_CACHE),

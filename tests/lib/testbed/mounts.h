@@ -22,9 +22,8 @@ struct world {
 };
 
 /* *state is a struct world. */
-int mounts_setup(void **state); /* three nodes, in format 3 */
+int mounts_setup(void **state); /* three nodes */
 int mounts_setup_one_node(void **state); /* quicker, for much data or many repetitions */
-int mounts_setup_format_1(void **state);
 int mounts_setup_write_behind(void **state); /* which only mount a has */
 int mounts_teardown(void **state);
 

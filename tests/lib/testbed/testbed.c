@@ -142,7 +142,7 @@ static void reset_scheduler(void)
     vt_rng.state = 0;
 }
 
-struct testbed *testbed_new(unsigned format, unsigned n_nodes, uint64_t max_value_size)
+struct testbed *testbed_new(unsigned n_nodes, uint64_t max_value_size)
 {
     static struct vt_process *other, *connected; /* the scheduler never frees a process */
     struct testbed *t = calloc(1, sizeof(*t));
@@ -166,11 +166,8 @@ struct testbed *testbed_new(unsigned format, unsigned n_nodes, uint64_t max_valu
     for (unsigned i = 0; i < n_nodes; i++) {
         open_node(t, i, n_nodes);
         testbed_let_vote(t, i);
-        if (format > 1)
-            testbed_check(replica_upgrade(t->nodes[i].replica, format, CLUSTER_ID), "upgrade",
-                          NULL);
+        testbed_check(replica_join(t->nodes[i].replica, CLUSTER_ID), "joining", NULL);
     }
-    assert(replica_format(t->nodes[0].replica) == format);
     (void)testbed_connect(t);
     return t;
 }

@@ -25,7 +25,7 @@
 struct testbed;
 
 /* Each node is a replica of every key. */
-struct testbed *testbed_new(unsigned format, unsigned n_nodes, uint64_t max_value_size);
+struct testbed *testbed_new(unsigned n_nodes, uint64_t max_value_size);
 /* Returns a further client, which has heard from all nodes. The testbed owns it. */
 struct cluster *testbed_connect(struct testbed *t);
 /* For a client that the test opens, and closes before testbed_free(). */
@@ -67,6 +67,8 @@ unsigned testbed_n_live(struct testbed *t); /* keys, without internal ones */
 /* Uploads to a key without attributes, which stays the same file. Replaces any other file. */
 void testbed_put(struct testbed *t, const char *key, const char *value);
 void testbed_update(struct testbed *t, const char *key, const char *value); /* in place */
+/* Gives a new key a record of format 1: no generation, no number, and a value in one piece. */
+void testbed_plant(struct testbed *t, const char *key, struct span value);
 void testbed_symlink(struct testbed *t, const char *key, const char *target);
 void testbed_delete(struct testbed *t, const char *key);
 void testbed_rename(struct testbed *t, const char *from, const char *to); /* one key */

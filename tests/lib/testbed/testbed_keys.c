@@ -1,6 +1,7 @@
 /* testbed_keys.c - the other client, which reads and changes keys for a test. */
 #include "tests/lib/testbed/testbed_impl.h"
 
+#include <assert.h>
 #include <sys/stat.h>
 
 enum keeps { KEEPS_NOTHING, KEEPS_PLAIN_KEY, KEEPS_ATTRIBUTES, KEEPS_GENERATION };
@@ -60,6 +61,35 @@ void testbed_put(struct testbed *t, const char *key, const char *value)
 void testbed_update(struct testbed *t, const char *key, const char *value)
 {
     change(t, span_str(key), (struct key_change){.value = value, .keeps = KEEPS_GENERATION});
+}
+
+void testbed_plant(struct testbed *t, const char *key, struct span value)
+{
+    struct message m = {.kind = MSG_ACCEPT,
+                        .ring = ring_fingerprint(t->cfg->ring),
+                        .budget_ms = TESTBED_TIMEOUT_MS,
+                        .key = span_str(key)};
+    struct buf sums = {0}, bytes = {0};
+
+    record_sums(&sums, value);
+    m.record = (struct record){.version = {clock_real()->wall_us(clock_real()), 1, 0},
+                               .seq = 1,
+                               .size = value.len,
+                               .sums = buf_span(&sums)};
+    message_encode(&bytes, &m);
+    buf_add_span(&bytes, value);
+    for (unsigned i = 0; i < t->n_nodes; i++) {
+        struct replica_request *rq;
+        struct reply reply;
+
+        testbed_check(replica_begin(t->nodes[i].replica, bytes.len, &rq), "planting", NULL);
+        testbed_check(replica_feed(rq, buf_span(&bytes)), "planting", NULL);
+        replica_end(rq, &reply);
+        assert(reply.status == 200);
+        reply_fini(&reply);
+    }
+    buf_fini(&sums);
+    buf_fini(&bytes);
 }
 
 void testbed_symlink(struct testbed *t, const char *key, const char *target)

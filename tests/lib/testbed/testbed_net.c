@@ -65,8 +65,6 @@ static void refuse(const struct request *rq, int err, struct buf *out)
 {
     const struct replica *r = rq->node->replica;
     struct answer a = {.kind = ANS_ERROR,
-                       .frame = rq->first.frame,
-                       .format = (uint8_t)replica_format(r),
                        .cluster = replica_cluster(r),
                        .clock_ms = clock_now_us() / 1000,
                        .incarnation = replica_incarnation(r),

@@ -11,7 +11,9 @@
 
 #include <cmocka.h>
 
+#include "common/proto/release.h"
 #include "common/proto/status.h"
+#include "tests/lib/unit/layouts.h"
 
 #define LIFE 5u /* the incarnation of every node, unless a test sets it */
 
@@ -131,6 +133,15 @@ void hand_init(struct hand *h, unsigned n_nodes, unsigned replication_factor, ui
     assert_int_equal(client_new(&opts, &h->client), 0);
 }
 
+void hand_convert(struct hand *h)
+{
+    struct layout *l;
+
+    assert_int_equal(layout_leave_first_epoch(h->cfg->layout, TEST_LAYOUT_CLUSTER, &l, NULL), 0);
+    assert_int_equal(test_adopt(h->membership, l), 1);
+    layout_free(l);
+}
+
 void hand_fini(struct hand *h)
 {
     for (unsigned i = 0; i < h->n_calls; i++)
@@ -220,8 +231,14 @@ static void answer_with(struct hand *h, unsigned i, struct answer a, uint64_t in
 {
     bool has_record = a.kind == ANS_STATE || a.kind == ANS_PROMISE;
     struct message m = hand_message(h, i);
-    struct buf bytes = {0};
+    struct buf bytes = {0}, known = {0};
 
+    if (a.kind == ANS_HELLO) {
+        buf_add_span(&known, a.known);
+        answer_add_known(&known, KNOWN_RELEASE, RELEASE_THIS);
+        a.known = buf_span(&known);
+        a.n_known++;
+    }
     a.clock_ms = h->now_us / 1000;
     a.incarnation = incarnation;
     answer_encode(&bytes, has_record ? m.key : span_of(NULL, 0), &a);
@@ -229,6 +246,7 @@ static void answer_with(struct hand *h, unsigned i, struct answer a, uint64_t in
     assert_int_equal(bytes.err, 0);
     hand_answer_bytes(h, i, buf_span(&bytes));
     buf_fini(&bytes);
+    buf_fini(&known);
 }
 
 void hand_answer(struct hand *h, unsigned i, struct answer a, uint64_t incarnation)

@@ -31,6 +31,8 @@ struct hand {
 
 /* Makes nodes n0, n1, ..., and a client whose operations have this timeout. */
 void hand_init(struct hand *h, unsigned n_nodes, unsigned replication_factor, uint32_t timeout_ms);
+/* Gives it the layout of kvnode --upgrade, in which a lookup cannot rely on parent records. */
+void hand_convert(struct hand *h);
 /* Ends calls that are still under way with -ECANCELED. All operations must have ended. */
 void hand_fini(struct hand *h);
 

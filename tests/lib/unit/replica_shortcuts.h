@@ -4,10 +4,10 @@
 
 #include "node/replica/replica_impl.h"
 
-/* Blocks on the store. See format_enter(). */
-static inline int replica_upgrade(struct replica *r, unsigned format, uint64_t cluster)
+/* Gives an undecided store its cluster id. Blocks on the store. */
+static inline int replica_join(struct replica *r, uint64_t cluster)
 {
-    return format_enter(r->format, format, cluster);
+    return format_enter(r->format, cluster);
 }
 
 /* Returns the store's mark for a peer. That peer then counts as having forgotten it. */

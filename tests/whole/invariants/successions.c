@@ -85,7 +85,7 @@ static void check_parent_records(const struct version *v)
     const struct layout *l = layout_at(v->ballot.epoch);
     struct span name = v->key->name;
 
-    if (layout_parents(l, FORMAT_NEWEST) != PARENTS_TRUSTED)
+    if (layout_parents(l) != PARENTS_TRUSTED)
         return;
     for (size_t len = 1; len < name.len; len++) {
         const struct stored_key *dir;
@@ -101,7 +101,7 @@ static void check_parent_records(const struct version *v)
 static bool were_parents_off_since(uint32_t epoch)
 {
     for (; epoch <= newest_layout()->epoch; epoch++)
-        if (layout_parents(layout_at(epoch), FORMAT_NEWEST) == PARENTS_OFF)
+        if (layout_parents(layout_at(epoch)) == PARENTS_OFF)
             return true;
     return false;
 }

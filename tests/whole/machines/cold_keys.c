@@ -4,7 +4,23 @@
 #include <stdio.h>
 
 #include "common/base/limits.h"
+#include "tests/lib/stores/flat_writer.h"
 #include "tests/whole/machines/nodes.h"
+#include "tests/whole/report/tally.h"
+
+#define PREFIX "cold/"
+#define FLAT_VALUES "large flat values"
+
+static bool is_converted; /* the world's large cold values are flat, like those of format 1 */
+
+struct op *__wrap_stage_for_write(struct op *parent, const struct overlay *l, bool stages_all,
+                                  struct built_tree *out, op_done_fn *done, void *arg)
+{
+    if (!is_converted || !span_has_prefix(buf_span(&parent->key), span_str(PREFIX)))
+        return __real_stage_for_write(parent, l, stages_all, out, done, arg);
+    tally_add(TOPIC_WORLD, FLAT_VALUES, 1);
+    return flatten_for_write(parent, done, arg);
+}
 
 static void request(unsigned key, const char *method, uint64_t len)
 {
@@ -12,7 +28,7 @@ static void request(unsigned key, const char *method, uint64_t len)
     struct buf body = {0};
     char target[32];
 
-    (void)snprintf(target, sizeof(target), "/kv/cold/%u", key);
+    (void)snprintf(target, sizeof(target), "/kv/" PREFIX "%u", key);
     for (uint64_t word = rng_next(&vt_rng); body.len < len; word++)
         buf_u64(&body, word);
     (void)node_fetch(
@@ -50,6 +66,8 @@ static void tend(void *arg)
 
 void cold_keys_start(void)
 {
+    is_converted = chance(400);
+    tally_add(TOPIC_WORLD, FLAT_VALUES, 0);
     for (uintptr_t key = draw_between(4, 16); key > 0; key--) {
         world.n_faults++;
         vt_spawn("cold key", tend, (void *)key);

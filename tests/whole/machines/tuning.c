@@ -45,22 +45,12 @@ bool __wrap_encoding_prefers_excerpt(const struct health *h, struct span key, ui
     return world.encodings != ENCODINGS_MEASURED || __real_encoding_prefers_excerpt(h, key, now_us);
 }
 
-static bool refuses_encoding(struct replica_request *rq)
-{
-    if (world.encodings != ENCODINGS_REFUSED || rq->r->opts.self % 2 != 0 ||
-        !(rq->m.flags & (MSG_DELTAS | MSG_EXCERPTS)))
-        return false;
-    tally_add(TOPIC_WORLD, "refused encodings", 1);
-    (void)request_fail(rq, -EINVAL, "the head of the request is damaged");
-    return true;
-}
-
 REPLACES(staging_expand);
 int __wrap_staging_expand(struct replica_request *rq)
 {
     bool has_deltas = rq->m.flags & MSG_DELTAS;
 
-    if (refuses_encoding(rq) || __real_staging_expand(rq) < 0)
+    if (__real_staging_expand(rq) < 0)
         return rq->err;
     tally_add(TOPIC_WORLD, "expanded deltas", has_deltas && !rq->lacks_blocks);
     tally_add(TOPIC_WORLD, "deltas without an origin", rq->lacks_blocks);
@@ -71,5 +61,5 @@ REPLACES(replica_fetch);
 int __wrap_replica_fetch(struct replica_request *rq, struct reply *out)
 {
     tally_add(TOPIC_WORLD, "excerpts", (rq->m.flags & MSG_EXCERPTS) != 0);
-    return refuses_encoding(rq) ? rq->err : __real_replica_fetch(rq, out);
+    return __real_replica_fetch(rq, out);
 }

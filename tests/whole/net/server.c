@@ -387,6 +387,12 @@ bool exchange_is_tls(const struct exchange *x)
     return false;
 }
 
+struct peer_host exchange_peer_host(const struct exchange *x)
+{
+    (void)x;
+    return (struct peer_host){"unknown"};
+}
+
 bool exchange_may_block(const struct exchange *x)
 {
     (void)x;
