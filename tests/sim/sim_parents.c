@@ -1,5 +1,5 @@
 /*
- * sim_parents.c - parent records amid faults, ring changes, and after a conversion from format 1 or 2.
+ * sim_parents.c - parent records amid faults and ring changes, and after `kvnode --upgrade`.
  *
  * Clients create files in ever new directories, make and remove their markers, and look them up.
  * Files are never deleted, so a lookup must find a directory once a file in it was acknowledged.
