@@ -197,8 +197,7 @@ static bool is_restore(const struct message *m)
     return m->flags & MSG_RESTORE;
 }
 
-static bool accept_is_wrong(const struct world *w, const struct model *k, const struct message *m,
-                            struct span value)
+static bool accept_is_wrong(const struct model *k, const struct message *m, struct span value)
 {
     bool keep = m->flags & MSG_SAME_VALUE;
     struct ballot top;
@@ -252,7 +251,7 @@ static bool is_wrong(struct world *w, const struct message *m, struct span value
         !(m->kind == MSG_ACCEPT && (m->flags & MSG_RESTORE)))
         return true;
     if (m->kind == MSG_ACCEPT)
-        return accept_is_wrong(w, k != NULL ? k : &unknown, m, value);
+        return accept_is_wrong(k != NULL ? k : &unknown, m, value);
     if (value.len > 0 || (of_ballot && !ballot_is_possible(m->ballot)) || reap_is_wrong(w, m))
         return true;
     if (m->kind == MSG_HELLO && m->node == MESSAGE_NODE_NONE)
