@@ -15,7 +15,7 @@ LAYERS = {
                "ring", "io", "transport",
                *CLIENT, "client", "lock", "keycache", "cluster"],
     "node": ["store", "store/disk", "store/redis", "replica/durable", "replica/tables", "replica", "salvage",
-             "repair", "upkeep", "http", "routes",
+             "repair", "upkeep", "http", "page", "routes",
              "s3/protocol", "s3/core", "s3/ops", "s3", ""],
     "fs": ["base", "space", "cache", "core", "file", "vfs", "lock", "ops", "process", ""],
     "ctl": ["archive", "base", "status", "watch", "backup", "snapshot", "usage", "tree", "ring", "security", "deploy",

@@ -7,8 +7,8 @@
 #include <stdlib.h>
 
 #include "common/client/register/write.h"
-#include "common/proto/ctime.h"
-#include "common/proto/dir_times.h"
+#include "common/proto/attrs/ctime.h"
+#include "common/proto/attrs/dir_times.h"
 #include "common/proto/rename_note.h"
 
 /* A key of the call, as it shows. */

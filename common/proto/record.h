@@ -65,8 +65,8 @@ struct record {
     /* one u64 per CHUNK_SIZE of the value: the XXH3 of that chunk */
     struct span sums;
     /*
-     * See generation.h. New whenever the value does not derive from the one before. 0: the record is of
-     * format 1; see record_generation().
+     * See generation.h. New whenever the value does not derive from the one before. 0: the record
+     * is of format 1; see record_generation().
      */
     uint64_t generation;
     struct block_ref root; /* with RECORD_TREE; a hole if the whole value is zeros */

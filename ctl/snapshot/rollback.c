@@ -14,7 +14,7 @@
 
 #include "common/base/private_errors.h"
 #include "common/base/window.h"
-#include "common/proto/ctime.h"
+#include "common/proto/attrs/ctime.h"
 #include "ctl/backup/markers.h"
 #include "ctl/base/output.h"
 

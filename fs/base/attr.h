@@ -7,7 +7,7 @@
 #include <sys/stat.h>
 
 #include "common/proto/attrs/overwrite.h"
-#include "common/proto/dir_times.h"
+#include "common/proto/attrs/dir_times.h"
 #include "common/proto/message.h"
 #include "common/proto/record.h"
 #include "common/proto/usage/usage.h"

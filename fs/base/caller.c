@@ -83,7 +83,9 @@ static void stop_locked(struct caller *who, enum caller_state why)
     if (caller_stopped(who))
         return;
     stop_one_locked(who, why);
-    for (struct list *l = who->link.next; who->has_helpers && l != &who->callers->all; l = l->next) {
+    if (!who->has_helpers)
+        return;
+    for (struct list *l = who->link.next; l != &who->callers->all; l = l->next) {
         if (container_of(l, struct caller, link)->helped == who)
             stop_one_locked(container_of(l, struct caller, link), why);
     }

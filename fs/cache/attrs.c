@@ -5,7 +5,7 @@
 #include <errno.h>
 
 #include "common/base/clock.h"
-#include "common/proto/ctime.h"
+#include "common/proto/attrs/ctime.h"
 #include "common/proto/key_class.h"
 
 #define XATTRS_KEPT_MAX 1024U /* enough for ACLs, which the kernel asks for with each open */

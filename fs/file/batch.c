@@ -10,7 +10,7 @@
 #include "common/base/transition.h"
 #include "common/client/blocks/stripes.h"
 #include "common/proto/block.h"
-#include "common/proto/ctime.h"
+#include "common/proto/attrs/ctime.h"
 
 #define BUFFER_LEN_MAX ((size_t)1 << 20)
 #define DENSE_RUN_MIN ((size_t)8 * BLOCK_LEN_MAX)

@@ -13,8 +13,8 @@
 #include "common/base/log.h"
 #include "common/base/minmax.h"
 #include "common/proto/attrs/marker.h"
-#include "common/proto/ctime.h"
-#include "common/proto/dir_times.h"
+#include "common/proto/attrs/ctime.h"
+#include "common/proto/attrs/dir_times.h"
 #include "common/proto/key_class.h"
 
 #define ROUND_MS 1000U

@@ -1,5 +1,5 @@
 /* routes_page.c - /, /page/{file} and /openapi.json: static files, which hold no data. */
-#include "node/routes/page_files.h"
+#include "node/page/files.h"
 #include "node/routes/routes.h"
 
 /*

@@ -7,7 +7,7 @@
 #include "common/proto/attrs/marker.h"
 #include "common/proto/attrs/overwrite.h"
 #include "common/proto/attrs/special_files.h"
-#include "common/proto/ctime.h"
+#include "common/proto/attrs/ctime.h"
 #include "node/routes/routes.h"
 
 struct kv_transfer {

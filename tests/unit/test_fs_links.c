@@ -193,7 +193,7 @@ static void an_unlink_is_refused_only_once_although_its_second_try_is_slow(void 
 
 #define OPEN_FOR_EXEC 0x20 /* the kernel's __FMODE_EXEC */
 
-/* An older kernel of mount a runs f, and still caches it when b has linked it and overwritten it. */
+/* An older kernel of mount a runs f, and still caches it when b has linked and overwritten it. */
 static struct handle *read_overwritten_alias(struct world *w, uint64_t *id)
 {
     struct mounted *a = &w->a;

@@ -529,7 +529,7 @@ static void staging_leaves_a_frozen_replica_behind(void **state)
     assert_true(f->sim->now_us - began_us < SECOND_US / 3); /* simulated time: one pause */
 }
 
-/* --- leases and flat values ---------------------------------------------------------------------- */
+/* --- leases and flat values ----------------------------------------------------------------- */
 
 static void staged_blocks_last_while_their_lease_is_renewed(void **state)
 {

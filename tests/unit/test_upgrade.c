@@ -1,4 +1,4 @@
-/* test_upgrade.c - the conversion of a store of format 1 or 2, interrupted at each of its writes. */
+/* test_upgrade.c - converts a store of format 1 or 2, interrupted at each of its writes. */
 #include "node/upgrade.h"
 
 #include <errno.h>

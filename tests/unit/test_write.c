@@ -124,7 +124,8 @@ static void await_attempt(struct hand *h)
     for (;; hand_run_until(h, h->now_us + 1000)) {
         for (unsigned i = 0; i < h->n_calls; i++)
             if (h->calls[i] != NULL && hand_message(h, i).kind == MSG_TURN)
-                hand_answer(h, i, (struct answer){.kind = ANS_TURN, .turn.status = TURN_GRANTED}, 1);
+                hand_answer(h, i, (struct answer){.kind = ANS_TURN, .turn.status = TURN_GRANTED},
+                            1);
         if (hand_n_open(h) > 0)
             return;
     }

@@ -9,7 +9,7 @@
 #include "common/proto/attrs/acl.h"
 #include "common/proto/attrs/marker.h"
 #include "common/proto/attrs/overwrite.h"
-#include "common/proto/ctime.h"
+#include "common/proto/attrs/ctime.h"
 #include "common/proto/rename_note.h"
 
 void merge_fini(struct merge *mg)

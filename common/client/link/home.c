@@ -3,7 +3,7 @@
 
 #include <sys/stat.h>
 
-#include "common/proto/ctime.h"
+#include "common/proto/attrs/ctime.h"
 #include "common/proto/key_class.h"
 
 #define DEVICE_BITS UINT64_C(0xffffffff) /* of rdev */

@@ -7,7 +7,7 @@
  */
 #include "common/client/link/naming.h"
 #include "common/proto/attrs/marker.h"
-#include "common/proto/ctime.h"
+#include "common/proto/attrs/ctime.h"
 
 struct linking {
     struct naming naming;

@@ -8,7 +8,7 @@
  */
 #include "common/client/link/naming.h"
 
-#include "common/proto/ctime.h"
+#include "common/proto/attrs/ctime.h"
 
 /* A file as the caller's callbacks last accepted it. */
 struct accepted {

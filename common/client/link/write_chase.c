@@ -13,7 +13,7 @@
 #include "common/base/transition.h"
 #include "common/client/link/link_impl.h"
 #include "common/client/register/write.h"
-#include "common/proto/ctime.h"
+#include "common/proto/attrs/ctime.h"
 #include "common/proto/scope.h"
 
 #define MOVES_MAX 256U /* ends the chase if forwards form a cycle */

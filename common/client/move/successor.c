@@ -9,7 +9,7 @@
 
 #include "common/base/private_errors.h"
 #include "common/client/move/steps.h"
-#include "common/proto/ctime.h"
+#include "common/proto/attrs/ctime.h"
 
 #define TAG_FILE 'F'
 #define TAG_WHITEOUT 'W' /* its owner, group, number and time follow */

@@ -1,7 +1,7 @@
 /*
  * readers.c - another client changes a file under descriptors that stay open. All follow an
- * overwrite. An upload is a rename to a reader, but not to a writer or the holder of the file's lock
- * (docs/guide/mount.md, Open files).
+ * overwrite. An upload is a rename to a reader, but not to a writer or the holder of the file's
+ * lock (docs/guide/mount.md, Open files).
  */
 #include <string.h>
 #include <unistd.h>

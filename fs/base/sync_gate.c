@@ -1,5 +1,5 @@
 /* sync_gate.c - a mutex that refuses a thread for which its holder may be waiting. */
-#include "fs/file/sync_gate.h"
+#include "fs/base/sync_gate.h"
 
 void sync_gate_init(struct sync_gate *g)
 {

@@ -1,6 +1,6 @@
-/* page_files.h - the files of node/page, which the build embeds with node/page/embed.sh. */
-#ifndef KVFS_NODE_ROUTES_PAGE_FILES_H
-#define KVFS_NODE_ROUTES_PAGE_FILES_H
+/* files.h - the files of node/page, which the build embeds with node/page/embed.sh. */
+#ifndef KVFS_NODE_PAGE_FILES_H
+#define KVFS_NODE_PAGE_FILES_H
 
 #include "common/base/buf.h"
 

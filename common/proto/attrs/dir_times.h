@@ -6,8 +6,8 @@
  * and ctime equal. A chmod or rename then parts them just as utimens does, so it rounds its ctime
  * up to a multiple of DIR_CTIME_STEP_NS, which utimens avoids. Versions up to 0.7.0 do neither.
  */
-#ifndef KVFS_COMMON_PROTO_DIR_TIMES_H
-#define KVFS_COMMON_PROTO_DIR_TIMES_H
+#ifndef KVFS_COMMON_PROTO_ATTRS_DIR_TIMES_H
+#define KVFS_COMMON_PROTO_ATTRS_DIR_TIMES_H
 
 #include <stdbool.h>
 #include <stdint.h>

@@ -4,8 +4,8 @@
  * It is a mutex that knows for whose pages its holder waits. A write has locked pages of its own
  * inode while it shows its change through the file's others, so it must not wait for that holder.
  */
-#ifndef KVFS_FS_FILE_SYNC_GATE_H
-#define KVFS_FS_FILE_SYNC_GATE_H
+#ifndef KVFS_FS_BASE_SYNC_GATE_H
+#define KVFS_FS_BASE_SYNC_GATE_H
 
 #include <pthread.h>
 #include <stdbool.h>

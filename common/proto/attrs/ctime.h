@@ -5,8 +5,8 @@
  * whatever its writer's clock shows. Only the author of a change applies this rule: settling,
  * intents, snapshots and archives carry a ctime along unchanged.
  */
-#ifndef KVFS_COMMON_PROTO_CTIME_H
-#define KVFS_COMMON_PROTO_CTIME_H
+#ifndef KVFS_COMMON_PROTO_ATTRS_CTIME_H
+#define KVFS_COMMON_PROTO_ATTRS_CTIME_H
 
 #include <stdbool.h>
 #include <stdint.h>
