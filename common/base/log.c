@@ -5,6 +5,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
+#include <poll.h>
 #include <stdarg.h>
 #include <stdatomic.h>
 #include <stdbool.h>
@@ -12,7 +13,10 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/socket.h>
 #include <sys/stat.h>
+#include <sys/syscall.h>
+#include <sys/un.h>
 #include <syslog.h>
 #include <time.h>
 #include <unistd.h>
@@ -129,7 +133,7 @@ static void compose(char *out, size_t cap, const char *event, const char *fmt, v
     }
 }
 
-static void write_stderr(enum log_level level, const char *text)
+static void write_stderr(int fd, enum log_level level, const char *text)
 {
     char line[LINE_CAP], prefix[64];
     int n;
@@ -148,7 +152,7 @@ static void write_stderr(enum log_level level, const char *text)
         line[n - 1] = '\n';
     }
     do {
-        done = write(STDERR_FILENO, line, (size_t)n);
+        done = write(fd, line, (size_t)n);
     } while (done < 0 && errno == EINTR);
 }
 
@@ -167,8 +171,46 @@ void log_event(enum log_event event, const char *fmt, ...)
     if (atomic_load(&syslog_on))
         syslog(levels[level].priority, "%s", text);
     else
-        write_stderr(level, text);
+        write_stderr(STDERR_FILENO, level, text);
     errno = saved_errno;
+}
+
+/* syslog(3) allocates, and takes a lock. */
+static void send_to_syslog(enum log_level level, const char *text)
+{
+    struct sockaddr_un to = {.sun_family = AF_UNIX, .sun_path = _PATH_LOG};
+    int fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+    char line[LINE_CAP];
+
+    if (fd < 0)
+        return;
+    (void)snprintf(line, sizeof(line), "<%d>%s[%d]: %s", LOG_DAEMON | levels[level].priority,
+                   program_name, (int)getpid(), text);
+    (void)sendto(fd, line, strlen(line), MSG_DONTWAIT, (struct sockaddr *)&to, sizeof(to));
+    close(fd);
+}
+
+/* A thread with a descriptor table of its own borrows the process's stderr. */
+static int find_stderr(void)
+{
+    if (fcntl(STDERR_FILENO, F_GETFD) >= 0)
+        return STDERR_FILENO;
+    return (int)syscall(SYS_pidfd_getfd, syscall(SYS_pidfd_open, getpid(), 0), STDERR_FILENO, 0);
+}
+
+void log_event_in_handler(enum log_event event, const char *fmt, ...)
+{
+    struct pollfd out = {.events = POLLOUT};
+    char text[256];
+    va_list ap;
+
+    va_start(ap, fmt);
+    compose(text, sizeof(text), log_event_name(event), fmt, ap);
+    va_end(ap);
+    if (atomic_load(&syslog_on))
+        send_to_syslog(events[event].level, text);
+    else if ((out.fd = find_stderr()) >= 0 && poll(&out, 1, 0) == 1 && out.revents == POLLOUT)
+        write_stderr(out.fd, events[event].level, text);
 }
 
 /* Bytes that would end the quotes or the line, or fool the reader. */

@@ -30,6 +30,9 @@ void log_to_syslog(void);
  * info listening addr=localhost:8081".
  */
 void log_event(enum log_event event, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
+/* The same for the handler of a fatal signal. It allocates nothing, and waits for no reader. */
+void log_event_in_handler(enum log_event event, const char *fmt, ...)
+    __attribute__((format(printf, 2, 3)));
 const char *log_event_name(enum log_event event);
 /*
  * Returns a key or text as a value for such a line, quoted and escaped where needed. Each thread

@@ -5,6 +5,7 @@ import contextlib
 import ctypes
 import os
 import pathlib
+import re
 import resource
 import signal
 import subprocess
@@ -12,7 +13,7 @@ import subprocess
 import pytest
 
 import platforms
-from kvtest import is_mounted, wait_feed, wait_until
+from kvtest import Mount, is_mounted, wait_feed, wait_until
 
 pytestmark = pytest.mark.root
 LIMIT_S = 30
@@ -81,6 +82,7 @@ def test_so_it_does_after_a_fault_on_a_thread_that_takes_no_other_signals(stuck)
     io_thread = next(int(task.name) for task in threads(pid) if (task / "comm").read_text() == "kvfs-io-0\n")
     assert ctypes.CDLL(None).tgkill(pid, io_thread, signal.SIGSEGV) == 0
     check_end(*stuck, signal.SIGSEGV)
+    assert " error crashed signal=SEGV " in stuck[0].log()
 
 
 def test_without_its_watchdog_it_ends_without_a_core(stuck):
@@ -91,3 +93,28 @@ def test_without_its_watchdog_it_ends_without_a_core(stuck):
                    "the watchdog has ended")
     mount.proc.send_signal(signal.SIGABRT)
     check_end(*stuck, signal.SIGKILL)
+    assert " error crashed signal=ABRT " in mount.log()
+
+
+OVERFLOW = """
+#include <signal.h>
+static int descend(volatile char *above) { volatile char frame[256] = {*above}; return descend(frame) + frame[1]; }
+static void overflow(int number) { descend((volatile char *)&number); }
+__attribute__((constructor)) static void install(void) { signal(SIGFPE, overflow); }
+"""
+
+
+@pytest.mark.skipif(bool(os.environ.get("KVFS_TEST_SANITIZED")), reason="the sanitizer would report the fault")
+@pytest.mark.skipif(platforms.NAME != "host", reason="it needs the names of threads, and preloads a library")
+@pytest.mark.parametrize("name", ["kvfs", "kvfs-io-0", "notify"])
+def test_a_stack_overflow_is_logged_on_any_thread(cluster, stack, name):
+    """The notifier has a descriptor table of its own, without stderr."""
+    library = cluster.dir / "overflow.so"
+    subprocess.run(["cc", "-shared", "-fPIC", "-xc", "-", "-o", library], input=OVERFLOW.encode(), check=True)
+    resource.setrlimit(resource.RLIMIT_CORE, (0, resource.getrlimit(resource.RLIMIT_CORE)[1]))
+    mount = stack.enter_context(Mount(cluster.config_path, cluster.dir / "mnt", prefix=["env", f"LD_PRELOAD={library}"]))
+    wait_feed(mount.path, cluster.n)
+    thread = next(int(task.name) for task in threads(mount.proc.pid) if (task / "comm").read_text() == f"{name}\n")
+    assert ctypes.CDLL(None).tgkill(mount.proc.pid, thread, signal.SIGFPE) == 0
+    assert mount.wait_ended(LIMIT_S) == -signal.SIGSEGV
+    assert re.search(" error crashed signal=SEGV address=0x[0-9a-f]{8,} instruction=0x", mount.log())
