@@ -41,10 +41,10 @@ static uintptr_t instruction_of(const ucontext_t *context)
 /* Linux logs only faults without a handler. `entry` shows where the program was loaded. */
 static void log_crash(int sig, const siginfo_t *info, const ucontext_t *context)
 {
-    log_event_in_handler(
-        EVENT_CRASHED, "signal=%s address=0x%" PRIxPTR " instruction=0x%" PRIxPTR " entry=0x%lx",
-        sigabbrev_np(sig), info->si_code > 0 ? (uintptr_t)info->si_addr : 0,
-        instruction_of(context), getauxval(AT_ENTRY));
+    log_event_in_handler(EVENT_CRASHED,
+                         "signal=%s address=0x%" PRIxPTR " instruction=0x%" PRIxPTR " entry=0x%lx",
+                         sigabbrev_np(sig), info->si_code > 0 ? (uintptr_t)info->si_addr : 0,
+                         instruction_of(context), getauxval(AT_ENTRY));
 }
 
 /* raise() returns only to pid 1 of a container, which ignores its own signals. */
@@ -81,9 +81,9 @@ void crash_guard_install(pid_t watchdog)
     static const int signals[] = {SIGABRT, SIGBUS, SIGFPE,  SIGILL,  SIGQUIT,
                                   SIGSEGV, SIGSYS, SIGTRAP, SIGXCPU, SIGXFSZ};
     static struct crash_stack main_stack;
-    struct sigaction action = {
-        .sa_sigaction = on_fatal_signal,
-        .sa_flags = (int)(SA_RESETHAND | SA_NODEFER | SA_SIGINFO | SA_ONSTACK)};
+    struct sigaction action = {.sa_sigaction = on_fatal_signal,
+                               .sa_flags =
+                                   (int)(SA_RESETHAND | SA_NODEFER | SA_SIGINFO | SA_ONSTACK)};
     struct sigaction old;
 
     watchdog_pid = watchdog;

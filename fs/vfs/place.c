@@ -657,6 +657,17 @@ void place_follow(struct fs *fs, struct caller *who, struct span key)
     (void)locate_anchor(fs, who, parent_of(key), 0);
 }
 
+void place_join_refusal(struct fs *fs, struct caller *who, struct span prefix)
+{
+    struct inode *dir = fs->policy.is_sole_writer ? NULL : inode_anchor(fs->inodes, prefix);
+
+    if (dir != NULL) {
+        (void)place_prove(fs, who, prefix, who->begun_us);
+        (void)place_check(fs, who, dir, REACH_NAME);
+    }
+    inode_put(fs->inodes, dir);
+}
+
 int name_leave(struct fs *fs, struct caller *who, struct name *n, enum reach reach, int err)
 {
     struct inode *dir = inode_ref(fs->inodes, n->dir);

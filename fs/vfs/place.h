@@ -54,6 +54,13 @@ bool place_holds(struct fs *fs, struct caller *who, struct span key);
  */
 void place_follow(struct fs *fs, struct caller *who, struct span key);
 
+/*
+ * Call when a call is being refused for another reason, with the prefix of a directory that it has
+ * used. Linux tries only once more, so this refusal must also stand for that directory's move or
+ * removal. Ignores errors.
+ */
+void place_join_refusal(struct fs *fs, struct caller *who, struct span prefix);
+
 /* Moves or ends the inode that a LOOKUP has contradicted, whose reply corrects the kernel. */
 int place_correct(struct fs *fs, struct caller *who, struct inode *dir);
 /* The same without a call, for a change that the feed has reported. */

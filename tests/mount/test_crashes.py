@@ -112,7 +112,8 @@ def test_a_stack_overflow_is_logged_on_any_thread(cluster, stack, name):
     library = cluster.dir / "overflow.so"
     subprocess.run(["cc", "-shared", "-fPIC", "-xc", "-", "-o", library], input=OVERFLOW.encode(), check=True)
     resource.setrlimit(resource.RLIMIT_CORE, (0, resource.getrlimit(resource.RLIMIT_CORE)[1]))
-    mount = stack.enter_context(Mount(cluster.config_path, cluster.dir / "mnt", prefix=["env", f"LD_PRELOAD={library}"]))
+    preloading = ["env", f"LD_PRELOAD={library}"]
+    mount = stack.enter_context(Mount(cluster.config_path, cluster.dir / "mnt", prefix=preloading))
     wait_feed(mount.path, cluster.n)
     thread = next(int(task.name) for task in threads(mount.proc.pid) if (task / "comm").read_text() == f"{name}\n")
     assert ctypes.CDLL(None).tgkill(mount.proc.pid, thread, signal.SIGFPE) == 0

@@ -1391,6 +1391,24 @@ static struct handle *create_in_d(struct mounted *m, const char *text, struct fs
     return h;
 }
 
+static void an_open_file_adds_no_call_to_the_rename_of_its_directory(void **state)
+{
+    struct world *w = *state;
+    struct fs_entry e;
+    struct handle *h = create_in_d(&w->a, "old", &e);
+    unsigned before, n_with_file;
+
+    assert_int_equal(rename_it(&w->a, "d", "m"), 0);
+    before = testbed_n_calls(w->bed);
+    assert_int_equal(rename_it(&w->a, "m", "n"), 0);
+    n_with_file = testbed_n_calls(w->bed) - before;
+    assert_int_equal(file_inode(h->file)->state, INODE_LINKED);
+    mounted_close(&w->a, h);
+    before = testbed_n_calls(w->bed);
+    assert_int_equal(rename_it(&w->a, "n", "o"), 0);
+    assert_int_equal(n_with_file, testbed_n_calls(w->bed) - before);
+}
+
 static void an_open_file_that_has_left_a_directory_does_not_move_with_it(void **state)
 {
     struct world *w = *state;
@@ -1477,6 +1495,7 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         TEST(an_open_sees_a_write_that_is_flushed_and_closed_during_its_read),
         TEST(an_open_file_that_has_left_a_directory_does_not_move_with_it),
+        TEST(an_open_file_adds_no_call_to_the_rename_of_its_directory),
         TEST(an_open_file_catches_up_when_its_directory_is_renamed_here),
         TEST(an_open_file_catches_up_when_it_is_renamed_here),
         TEST(a_synchronous_change_that_fails_does_not_raise_the_kernels_size),
