@@ -20,8 +20,8 @@
 #define ROUND_MS 1000U
 #define DRAIN_US 500000U
 #define STORING_MAX 16U
-#define ROUND_MIN 32U       /* directories in a round; */
-#define NOTES_PER_STAMP 32U /* more only at this rate, so that requests keep their speed, */
+#define ROUND_MIN 16U       /* directories in a round; */
+#define NOTES_PER_STAMP 64U /* more only at this rate, so that requests keep their speed, */
 #define BACKLOG_MAX 4096U   /* unless so many are waiting */
 #define MEMORY_MAX (16U << 20)
 

@@ -158,6 +158,27 @@ static void upload_unwatched(struct program *checker)
             "%s has an mtime from before an upload", dir.text);
 }
 
+/* No node can store the times of a directory without a marker. */
+static void upload_watched(struct program *checker)
+{
+    struct key dir = key_of(OUTPUTS_DIR "/implicit");
+    struct descriptor d;
+    struct file_info st;
+    uint64_t begun_us;
+
+    put_value(key_of("%s/a", dir.text), span_str("old"));
+    await_caches();
+    require_success(checker, do_open(checker, dir.text, O_RDONLY | O_DIRECTORY, &d));
+    await_caches();
+    begun_us = vt_now();
+    put_value(key_of("%s/b", dir.text), span_str("new"));
+    await_caches();
+    require_success(checker, VETTED(checker, dir, sys_fstat(d.file, &st)));
+    REQUIRE(DATES, st.mtime_ns >= (int64_t)(VT_EPOCH_US + begun_us) * 1000,
+            "%s has an mtime from before an upload", dir.text);
+    require_success(checker, do_close(&d));
+}
+
 void keep_outputs(struct program *checker)
 {
     struct session *s = mount_partner_in(MODE_DEFAULT, chance(250) ? IN_CONTAINER : ON_HOST);
@@ -172,7 +193,7 @@ void keep_outputs(struct program *checker)
     if (!s->seat->kernel.hides_callers)
         append_slowly(job, checker);
     if (!faults_include(SKEWS_CLOCKS))
-        upload_unwatched(checker);
+        (chance(500) ? upload_unwatched : upload_watched)(checker);
     session_stop(s, false);
     session_await_end(s);
     tally_add(TOPIC_WORKLOAD, "pairs: outputs", 1);
