@@ -16,18 +16,6 @@
 #define STATUS_TIMEOUT_MS 2000U
 #define FREES "frees_bytes_estimate"
 
-/* Replaces *out by the document. Nodes that are too old for snapshots do not have the route. */
-static int get_document(struct ctl *ctl, const struct catalog *c, struct buf *out, struct err *err)
-{
-    struct http_request request = {"GET", "/snapshots", .timeout_ms = TIMEOUT_MS};
-
-    if (c->n > 0)
-        return ctl_request(ctl, &request, out, err);
-    catalog_json(&(struct json){.out = out}, c, (struct span){0});
-    buf_u8(out, '\n');
-    return out->err;
-}
-
 static const json_t *find_shown(const json_t *document, const struct snap *s)
 {
     const json_t *all = json_object_get(document, "snapshots");
@@ -126,6 +114,7 @@ static int print_table(const struct catalog *c, const json_t *document)
 
 static int snapshots_print(struct ctl *ctl, bool with_frees, struct err *err)
 {
+    const struct http_request request = {"GET", "/snapshots", .timeout_ms = TIMEOUT_MS};
     struct buf text = {0};
     json_t *document = NULL;
     struct catalog c;
@@ -133,7 +122,7 @@ static int snapshots_print(struct ctl *ctl, bool with_frees, struct err *err)
 
     if (rc < 0)
         return rc;
-    rc = get_document(ctl, &c, &text, err);
+    rc = ctl_request(ctl, &request, &text, err);
     if (rc == 0)
         document = json_loadb((const char *)text.data, text.len, 0, NULL);
     if (rc == 0 && document == NULL)

@@ -10,19 +10,16 @@
 
 #define TIMEOUT_MS 3600000U /* a count takes as long as there are keys */
 
-/* A node that is too old has no such route, so the others are tried as well. */
 static int fetch(struct ctl *ctl, const char *target, struct buf *body, struct err *err)
 {
     const struct http_request request = {"GET", target, .timeout_ms = TIMEOUT_MS};
     const struct layout *l = ctl_layout(ctl);
     int rc = -EHOSTDOWN;
 
-    for (unsigned i = 0; i < l->n_nodes && (rc == -EHOSTDOWN || rc == -ENOENT); i++)
+    for (unsigned i = 0; i < l->n_nodes && rc == -EHOSTDOWN; i++)
         if (layout_is_member(l, i) && ctl_can_ask(ctl, l, i))
             rc = ctl_request_node(ctl, ctl_address(ctl, l, i), &request, body, err);
-    return rc == -ENOENT
-               ? err_set(err, rc, "the nodes are too old for this command; upgrade them first")
-               : rc;
+    return rc;
 }
 
 int document_show(struct ctl *ctl, const char *target, struct document_view view, struct err *err)

@@ -148,7 +148,7 @@ with Claims() as t, Cluster(base_port=BASE_PORT, store="memory") as c:
         c.kill9(2)
         eq(diagnosis(c), (3, ["cluster no_quorum", "node-1 down", "node-2 down"], []))
         c.kill9(3)
-        assert b"no node responds" in kvctl(c, "du", code=3).stderr
+        assert b"not enough nodes for a quorum" in kvctl(c, "du", code=3).stderr
 
     documents = {i: json.loads(text) for i, text in healthy.items()}
     with replaying(c, documents):

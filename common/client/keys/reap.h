@@ -9,7 +9,7 @@
 /* Later ones outweigh earlier ones. */
 enum reap_verdict {
     REAP_HELD,    /* every replica has this very tombstone, or has now dropped it */
-    REAP_ALONE,   /* some replica has another record or none, or is too old to know REAP */
+    REAP_ALONE,   /* some replica has another record or none */
     REAP_UNKNOWN, /* some replica did not tell */
 };
 
