@@ -416,6 +416,19 @@ static void disk_close(struct store *s)
 
 /* --- images --- */
 
+static struct store_file *copy_large(struct store_reader *from, struct store *to)
+{
+    uint8_t *bytes = malloc(from->size);
+    struct store_file *file;
+
+    if (bytes == NULL || from->ops->read(from, bytes, from->size, 0) < 0 ||
+        to->ops->file_begin(to, from->size, &file) < 0 ||
+        to->ops->file_write(file, span_of(bytes, from->size)) < 0 || to->ops->file_finish(file) < 0)
+        abort();
+    free(bytes);
+    return file;
+}
+
 static void copy_keys(struct store *from, struct store *to)
 {
     const struct store_ops *ops = from->ops;
@@ -426,9 +439,9 @@ static void copy_keys(struct store *from, struct store *to)
     for (ops->iter_seek(it, span_str("")); ops->iter_valid(it); ops->iter_next(it)) {
         struct store_item item = STORE_ITEM_NONE;
 
-        if (ops->get(from, ops->iter_key(it), true, &item) < 0 || item.large != NULL ||
-            ops->put(to, ops->iter_key(it), ops->iter_record(it), value_span(item.value), NULL,
-                     false) < 0)
+        if (ops->get(from, ops->iter_key(it), true, &item) < 0 ||
+            ops->put(to, ops->iter_key(it), ops->iter_record(it), value_span(item.value),
+                     item.large != NULL ? copy_large(item.large, to) : NULL, false) < 0)
             abort();
         store_item_fini(&item);
     }
