@@ -29,6 +29,11 @@ int bound_check(struct fs *fs, struct caller *who, struct inode *in, enum reach 
 int bound_check_outdated(struct fs *fs, struct caller *who, struct inode *in);
 /* True if the call would be refused, had the inode lost its name. */
 bool bound_would_refuse(struct fs *fs, struct caller *who, struct inode *in, enum reach reach);
+/*
+ * Returns -ESTALE. An unknown thread's open of an inode with a pre-image first waits for the end of
+ * its name, since a bind mount's second try has the same inode.
+ */
+int bound_refuse(struct fs *fs, struct caller *who, struct inode *in, enum reach reach);
 
 /*
  * Reads the file with these arguments, except for the key. *res is {0} before, and the caller
