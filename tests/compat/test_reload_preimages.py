@@ -1,13 +1,17 @@
-"""A reload from the previous release keeps the overwritten versions that readers hold."""
+"""A reload from 0.10.0, whose readers keep any overwritten version, and back to it."""
 import os
+import shutil
+import subprocess
 
 import pytest
 
 import kvtest
 from cases import with_previous_release
 from failures import restarts
-from failures.outages import opened
+from failures.outages import opened, proceed, program
 from test_reload import make_old_mount, upgrade  # noqa: F401 (a fixture)
+
+pytestmark = with_previous_release
 
 
 def contents(f):
@@ -15,19 +19,24 @@ def contents(f):
     return os.pread(f.fileno(), 1 << 20, 0)
 
 
-@with_previous_release
-def test_old_readers_keep_their_versions_and_writers_share_one_view(cluster, make_old_mount, stack):  # noqa: F811
+@pytest.fixture(params=["overwrite", "upload"])
+def change(request, cluster, make_mount):
+    if request.param == "upload":
+        return lambda data: cluster.http("PUT", "/kv/f", data)
+    return (make_mount().path / "f").write_bytes
+
+
+def test_old_readers_keep_their_versions_beside_writers(cluster, make_old_mount, change, stack):  # noqa: F811
     mount = make_old_mount()
     path, versions, readers = mount.path / "f", [os.urandom(size) for size in (100000, 50, 9000)], []
     for data in versions:
-        cluster.http("PUT", "/kv/f", data)
+        change(data)
         readers.append(opened(stack, path, "rb"))
-    cluster.http("PUT", "/kv/f", b"fourth")
+    change(b"fourth")
     earlier = opened(stack, path)
-    with open(path, "rb", 0) as passing:
-        cluster.http("PUT", "/kv/f", b"fifth")
-        later = opened(stack, path)
-        assert contents(passing) == b"fourth"
+    change(b"fifth")
+    later = opened(stack, path)
+    numbers = [os.fstat(f.fileno()).st_ino for f in (*readers, earlier, later)]
 
     upgrade(mount)
     for _ in "of the release", "of the new program":
@@ -35,27 +44,64 @@ def test_old_readers_keep_their_versions_and_writers_share_one_view(cluster, mak
         for writer, data in (earlier, b"E"), (later, b"L"):
             os.pwrite(writer.fileno(), data, 0)
             assert contents(earlier) == contents(later) == path.read_bytes() == data + b"ifth"
+        assert [os.fstat(f.fileno()).st_ino for f in (*readers, earlier, later)] == numbers
         restarts.reload(mount)
     assert cluster.http("GET", "/kv/f").body == b"Lifth"
 
 
-@with_previous_release
-@pytest.mark.parametrize("has_proxy", [False, True])
-def test_a_writer_leaves_the_preimage_of_a_reader(cluster, make_old_mount, stack, has_proxy):  # noqa: F811
-    mount = make_old_mount()
-    path, oldest = mount.path / "f", os.urandom(100000)
-    cluster.http("PUT", "/kv/f", oldest)
-    alone = opened(stack, path, "rb") if has_proxy else None
-    cluster.http("PUT", "/kv/f", b"second version")
-    writer, beside = opened(stack, path), opened(stack, path, "rb")
-    cluster.http("PUT", "/kv/f", b"third")
-    assert path.read_bytes() == b"third"
-    assert os.pread(writer.fileno(), 100, 0) == b"second version"
-
+def test_a_reader_from_before_the_reload_follows_a_later_overwrite(make_old_mount, make_mount, stack):  # noqa: F811
+    mount, there = make_old_mount(), make_mount().path / "f"
+    there.write_bytes(b"old")
+    reader = opened(stack, mount.path / "f", "rb")
+    assert reader.read(9) == b"old"
     upgrade(mount)
-    kvtest.soon(lambda: os.pread(writer.fileno(), 100, 0), b"third")
-    os.pwrite(writer.fileno(), b"T", 0)
-    os.fsync(writer)
-    assert contents(beside) == path.read_bytes() == cluster.http("GET", "/kv/f").body == b"Third"
-    if alone:
-        kvtest.eq(contents(alone), oldest)
+    there.write_bytes(b"the new")
+    kvtest.soon(lambda: os.pread(reader.fileno(), 9, 0), b"the new")
+
+
+@pytest.mark.root
+def test_a_late_open_through_a_bind_mount_takes_the_old_reader_along(make_old_mount, change, stack,  # noqa: F811
+                                                                     tmp_path):
+    mount, bound = make_old_mount(), tmp_path / "bound"
+    change(b"old")
+    bound.touch()
+    subprocess.run(["mount", "--bind", mount.path / "f", bound], check=True)
+    stack.callback(subprocess.run, ["umount", "-l", bound], check=True)
+    reader = opened(stack, bound, "rb")
+    change(b"the new")
+    late = opened(stack, bound, "rb")
+    assert (contents(reader), contents(late)) == (b"old", b"the new")
+    upgrade(mount)
+    assert contents(late) == b"the new"
+    kvtest.soon(lambda: os.pread(reader.fileno(), 9, 0), b"the new")
+    restarts.reload(mount)
+    assert contents(reader) == contents(late) == b"the new"
+
+
+def test_the_old_worker_refuses_during_an_unfinished_overwrite(cluster, make_old_mount, stack):  # noqa: F811
+    mount = make_old_mount()
+    cluster.http("PUT", "/kv/f", b"old")
+    writer = program(stack, mount, "f = open('f', 'wb', 0); f.write(b'half')", "f.write(b' and half'); f.close()")
+    worker, refused = restarts.worker_of(mount), restarts.try_reload(mount)
+    assert refused.returncode == 32 and "file f: it is being overwritten" in refused.stderr
+    assert restarts.worker_of(mount) == worker and cluster.http("GET", "/kv/f").body == b"old"
+    proceed(writer)
+    assert writer.wait() == 0
+    upgrade(mount)
+    assert (mount.path / "f").read_bytes() == b"half and half"
+
+
+def test_a_reload_back_keeps_the_version_from_before_an_upload(release, cluster, make_old_mount, stack):  # noqa: F811
+    mount = make_old_mount()
+    upgrade(mount)
+    readers = []
+    for data in b"first", b"second", b"the third":
+        cluster.http("PUT", "/kv/f", data)
+        readers.append(opened(stack, mount.path / "f", "rb"))
+    worker, installed = restarts.worker_of(mount), mount.path.parent / "kvfs"
+    installed.unlink()
+    shutil.copy(release.build() / "fs/kvfs", installed)
+
+    restarts.reload(mount)
+    assert restarts.worker_of(mount) != worker and mount.status()["restart"]["n_crashes"] == 0
+    assert [contents(reader) for reader in readers] == [b"first", b"second", b"the third"]
