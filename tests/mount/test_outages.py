@@ -129,13 +129,13 @@ def test_a_lock_that_meets_an_outage_after_its_grant_fails_within_one_timeout(cl
     wire = stack.enter_context(contextlib.closing(Tripwire(cluster)))
     m = stack.enter_context(Mount(wire.config_path, cluster.dir / "wired", [f"timeout={timeout_s}"]))
     n = make_mount()
-    for name in "lock", "companion":
-        (n.path / name).write_bytes(b"x")
-    rival = opened(stack, n.path / "lock")
+    (n.path / "guarded").write_bytes(b"x")
+    rival = opened(stack, n.path / "guarded")
     fcntl.flock(rival, fcntl.LOCK_SH)  # so the other mount must tell the nodes of its release
-    p = program(stack, m, "lock, companion = open('lock'), open('companion')",
+    p = program(stack, m, "lock = open('guarded')",
                 "try: fcntl.flock(lock, fcntl.LOCK_SH)\nexcept OSError as e: print(e.errno, flush=True)\ninput()")
-    with wire.holding(b"companion", reads_too=True) as revalidating:
+    read_of_any_version = b"guarded" + bytes(16)  # the lock's table has the name too
+    with wire.holding(read_of_any_version, reads_too=True) as revalidating:
         proceed(p)
         assert revalidating.wait(LIMIT_S)
         began = time.monotonic()
