@@ -6,10 +6,12 @@
 #include <string.h>
 
 #include "tests/whole/machines/mounts.h"
+#include "tests/whole/net/net.h"
 #include "tests/whole/pairs/pairs.h"
 #include "tests/whole/report/tally.h"
 
 #define N_LOCKS 10U
+#define FEED_LAG_US_MAX (800 * VT_MS)
 #define RANGE_END 9U /* of the bytes that the next holder asks for */
 
 enum release {
@@ -245,6 +247,17 @@ static void give_way_while_cut_off(struct seat *s)
     for_all_contests(follow);
 }
 
+/* A prompt feed would bring the next holder's files up to date without the lock. */
+static void meet_with_late_feed(const struct seat *s)
+{
+    uint64_t lag_us = draw_between(0, FEED_LAG_US_MAX);
+
+    net_set_stream_lag(s->machine, lag_us);
+    for_all_contests(meet);
+    net_set_stream_lag(s->machine, 0);
+    vt_sleep(lag_us);
+}
+
 void hand_locks_over(struct program *checker)
 {
     static const enum mode modes[] = {MODE_DEFAULT, MODE_NOCTO, MODE_WRITEBEHIND};
@@ -265,7 +278,7 @@ void hand_locks_over(struct program *checker)
     if (is_cut_off)
         give_way_while_cut_off(s->seat);
     else
-        for_all_contests(meet);
+        meet_with_late_feed((chance(500) ? s : checker->session)->seat);
     for_all_contests(close_all);
     session_stop(s, false);
     session_await_end(s);
