@@ -533,9 +533,27 @@ static void damage_in_a_list_of_attributes_is_not_taken_for_its_end(void **state
     }
 }
 
+static void only_an_upload_changes_the_count_in_a_generation(void **state)
+{
+    const uint64_t tagged = UPLOAD_TAG << 48U | UINT64_C(7) << 32U | 1U;
+    uint64_t generation = generation_after(0, tagged);
+
+    (void)state;
+    assert_int_equal(generation_n_uploads(generation), 0);
+    assert_int_equal(generation_n_uploads(tagged - 1), 0); /* a snapshot's fingerprint */
+    for (uint32_t i = 0; i <= UINT16_MAX; i++) {
+        uint64_t uploaded = generation_count_upload(generation);
+
+        generation = generation_after(uploaded, 2 * (uint64_t)i + 4);
+        assert_int_not_equal(generation, uploaded);
+        assert_int_equal(generation_n_uploads(generation), i % UINT16_MAX + 1);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(only_an_upload_changes_the_count_in_a_generation),
         cmocka_unit_test_setup_teardown(a_record_comes_back_as_it_was, setup, teardown),
         cmocka_unit_test(a_key_never_written_has_a_record_too),
         cmocka_unit_test(a_tombstone_is_not_live),
