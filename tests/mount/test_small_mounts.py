@@ -9,6 +9,7 @@ import re
 import resource
 import signal
 import subprocess
+import time
 
 import pytest
 
@@ -20,6 +21,7 @@ from kvtest import KVFS, Mount, need_fuse, not_on, soon, unavailable, unavailabl
 
 MIB = 1 << 20
 LIMIT_S = 120
+WITHHELD_S = 9.5  # an unfinished overwrite is published after this
 N_PROGRAMS = 500
 N_WRITERS = 300  # their requests alone exceed the memory
 NOISE = os.urandom(2 * MIB)
@@ -138,11 +140,13 @@ def test_a_job_overwrites_many_open_files(node, count, length, mode):
         unavailable("more descriptors")
     put_old_files(node, count)
     with small_mount(node, mode, "timeout=30") as m, contextlib.ExitStack() as stack:
+        began = time.monotonic()
         files = [opened(stack, m.path / str(i), "wb") for i in range(count)]
         for i, file in enumerate(files):
             assert file.write(contents(i, length)) == length
-        if mode == "rw":
-            assert {node.http("GET", f"/kv/{i}").body for i in range(count)} == {b"old"}
+        for i in range(count if mode == "rw" else 0):
+            body = node.http("GET", f"/kv/{i}").body
+            assert body == b"old" or (time.monotonic() - began >= WITHHELD_S and contents(i, length).startswith(body))
         for file in files:
             file.close()
     assert all(node.http("GET", f"/kv/{i}").body == contents(i, length) for i in range(count))
