@@ -109,8 +109,10 @@ def test_no_trace_of_a_deleted_directory_remains(cluster, archive):
     assert backup(cluster) == archive
 
 
-def test_the_shortest_abbreviation_still_means_a_dry_run(cluster, archive):
-    assert b"Would restore" in restore(cluster, archive, "--overwrite", "--d").stdout
+def test_an_abbreviation_that_may_mean_a_dry_run_or_a_deletion_is_refused(cluster, archive):
+    before = backup(cluster)
+    restore(cluster, archive, "--overwrite", "--d", code=2)
+    assert backup(cluster) == before
 
 
 def test_many_keys_are_counted_but_few_are_named(cluster, archive):
