@@ -109,14 +109,12 @@ def identity(t, m, n, tag, has_feed):
         soon(lambda: (keys(f"{tag}-job"), keys(f"{tag}-done/")), ([], ["", "result"]))
         eq((n / f"{tag}-done/result").read_bytes(), b"private")
 
-    with t.claim(f"{tag}: rmdir is final, though a file in it is not stored yet"), acting_as(ALICE):
+    with t.claim(f"{tag}: a file that is not stored yet outlives the rmdir of its directory"), acting_as(ALICE):
         fd = begin_file(m / f"{tag}-tmp")
-        if failure(os.rmdir, n / f"{tag}-tmp"):  # write-back was faster
-            os.close(fd)
-        else:
-            settled(f"{tag}-tmp")
-            eq(failure(os.close, fd), "ESTALE")
-            eq(keys(f"{tag}-tmp"), [])
+        assert failure(os.rmdir, n / f"{tag}-tmp") in (None, "ENOTEMPTY")  # write-back may be faster
+        os.close(fd)
+        soon(lambda: keys(f"{tag}-tmp/"), ["", "result"])
+        eq((n / f"{tag}-tmp/result").read_bytes(), b"private")
 
     with t.claim(f"{tag}: what is created in a directory while it keeps moving ends up in it"):
         (m / f"{tag}-race0").mkdir()
