@@ -151,7 +151,10 @@ def test_no_permissions_turns_the_checks_off(cluster, make_mount):
 
 
 @pytest.mark.parametrize("owner, mode", [(USER, 0o644), (ALICE, 0o666)], ids=["own", "foreign"])
-def test_the_checks_cost_no_request(cluster, mount, stack, monkeypatch, owner, mode):
+def test_the_checks_cost_no_request(make_cluster, stack, monkeypatch, owner, mode):
+    cluster = make_cluster(n=1, rf=1, fsync="everysec")  # a read of several replicas may be hedged
+    mount = cluster.mount("root")
+
     def cost(name, *options):
         (mount.path / name).mkdir()
         for i in range(100):
@@ -164,7 +167,8 @@ def test_the_checks_cost_no_request(cluster, mount, stack, monkeypatch, owner, m
             wait_feed(top, cluster.n)
             before = requests_sent(top)
             assert not fails([*AS_USER, "--clear-groups"], top / name,
-                             "cat old* old* && for i in $(seq 100); do echo x >new$i; done && ls -l && rm *")
+                             "cat old* old* && for i in $(seq 100); do echo x >new$i; done && ls -l &&"
+                             "for f in old*; do cat $f && unlink $f; done")
             return requests_sent(top) - before
 
     assert cost("checked") < cost("unchecked", "no_permissions") * 1.05
