@@ -29,6 +29,7 @@ OPENING_STEPS, LATER_STEPS = 3, 30
 SHRINKING_LAG_LIMIT_S = 1.5
 STEPS_MIN = 15  # Hypothesis begins with nearly empty sequences, which do not count
 EXTRA_SEQUENCES_MAX = 30  # to reach the main steps
+FOR_WRITES = "open_file", {"who": "M root", "key": 0, "how": "update"}  # Hypothesis may keep an opening without one
 DRAWS_PER_SEQUENCE = 10  # at most
 ON_FILES = "read", "overwrite", "append", "write", "rename", "link", "unlink", "mkdir", "chmod", "lock"
 # By mode: a batch goes on until each of these has succeeded, and fails if one never does.
@@ -154,6 +155,8 @@ class Search:
                     raise SearchOver
                 if not self.is_worth_running(example if mode == "race" else [example], self.n_sequences >= n_sequences):
                     return
+                if mode != "race" and self.n_sequences >= n_sequences and "write" in self.unreached():
+                    example = [FOR_WRITES, *example]
                 self.n_sequences += 1
             try:
                 function(example)
