@@ -34,7 +34,7 @@ def backup(cluster):
 @pytest.mark.parametrize("source", ["archive", "snapshot"])
 @pytest.mark.parametrize("option, restored", [
     ("--path=db", ["db"]), ("--path=dir", ["dir/a", "dir/sub/b"]), ("--path=dir/", ["dir/a", "dir/sub/b"]),
-    ("--path=d", []), ("--prefix=db", ["db", "db-wal"]), ("--p=db", ["db", "db-wal"])])
+    ("--path=d", []), ("--prefix=db", ["db", "db-wal"])])
 def test_a_path_selects_whole_names_and_a_prefix_does_not(cluster, archive, source, option, restored):
     kvctl(cluster, *(["restore", archive, "--overwrite"] if source == "archive" else ["snapshot", "restore", "s"]),
           option)

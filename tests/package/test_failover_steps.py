@@ -76,7 +76,6 @@ def test_the_tree_is_given_up_at_the_last_of_these_states(machine, states, reaso
 def test_a_service_is_killed_before_its_dead_mount_is_removed(machine, by_hand):
     machine.unit(machine.mount, BoundBy=listed(APP if by_hand else machine.failover))
     machine.unit(machine.failover, ConsistsOf="" if by_hand else listed(APP, "app.socket"))
-    (machine.root / "run/kvfs-exclusive").rmdir()
     step(machine, "admit")
     marker, = machine.root.glob("run/*/*.active")
     go_through(machine, ["deactivating SubState=stop"] * 31 + ["failed SubState=failed"])

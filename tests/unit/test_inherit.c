@@ -64,7 +64,8 @@ static uint32_t put(struct fixture *f, const char *key, uint32_t mode, uint32_t 
 
 static void a_new_key_inherits_from_the_nearest_marker(void **state)
 {
-    struct fixture f = {.cache = {known_dirs_new(), generation}, .sim = sim_new_steady(3)};
+    struct fixture f = {.cache = {.plain = known_dirs_new(), .generation = generation},
+                        .sim = sim_new_steady(3)};
 
     (void)state;
     assert_non_null(f.cache.plain);
@@ -83,7 +84,8 @@ static void a_new_key_inherits_from_the_nearest_marker(void **state)
 
 static void a_directory_with_inheritable_rights_is_not_cached(void **state)
 {
-    struct fixture f = {.cache = {known_dirs_new(), generation}, .sim = sim_new_steady(3)};
+    struct fixture f = {.cache = {.plain = known_dirs_new(), .generation = generation},
+                        .sim = sim_new_steady(3)};
 
     (void)state;
     assert_non_null(f.cache.plain);
@@ -132,7 +134,8 @@ static void a_node_caches_for_up_to_a_second(void **state)
 
 static void a_write_of_inheritable_rights_waits_for_cached_reads(void **state)
 {
-    struct fixture f = {.cache = {known_dirs_new(), generation}, .sim = sim_new_steady(3)};
+    struct fixture f = {.cache = {.plain = known_dirs_new(), .generation = generation},
+                        .sim = sim_new_steady(3)};
 
     (void)state;
     assert_non_null(f.cache.plain);
@@ -149,7 +152,8 @@ static void a_write_of_inheritable_rights_waits_for_cached_reads(void **state)
 
 static void a_directory_without_a_quorum_keeps_its_last_cached_result(void **state)
 {
-    struct fixture f = {.cache = {known_dirs_new(), generation}, .sim = sim_new_steady(5)};
+    struct fixture f = {.cache = {.plain = known_dirs_new(), .generation = generation},
+                        .sim = sim_new_steady(5)};
     unsigned n_down = 0, down[2] = {0};
     char key[16];
 
