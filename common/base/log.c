@@ -23,6 +23,7 @@
 
 #include "common/base/clock.h"
 
+#define DAY_MS 86400000u
 #define LINE_CAP 4096u /* PIPE_BUF: lines written to a pipe are never mixed */
 #define QUOTE_SLOTS 4u
 #define QUOTE_CAP 512u
@@ -94,18 +95,29 @@ void log_to_syslog(void)
     atomic_store(&syslog_on, true);
 }
 
-/* "2026-01-02T03:04:05.678Z " */
+static unsigned days_of_month(unsigned year, unsigned month)
+{
+    static const uint8_t days[] = {31, 28, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31};
+    bool is_leap = year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
+
+    return days[month - 1] + (month == 2 && is_leap ? 1u : 0u);
+}
+
+/* "2026-01-02T03:04:05.678Z ". gmtime_r() locks and allocates, which a signal handler must not. */
 static void timestamp(char *out, size_t cap)
 {
     struct clock *c = clock_real();
-    uint64_t us = c->wall_us(c);
-    time_t seconds = (time_t)(us / 1000000u);
-    struct tm tm;
-    size_t len;
+    uint64_t ms = c->wall_us(c) / 1000u;
+    unsigned day = (unsigned)(ms / DAY_MS), in_day = (unsigned)(ms % DAY_MS);
+    unsigned year = 1970, month = 1;
 
-    (void)gmtime_r(&seconds, &tm);
-    len = strftime(out, cap, "%Y-%m-%dT%H:%M:%S", &tm);
-    (void)snprintf(out + len, cap - len, ".%03uZ ", (unsigned)(us / 1000u % 1000u));
+    while (day >= days_of_month(year, month)) {
+        day -= days_of_month(year, month);
+        year += month / 12;
+        month = month % 12 + 1;
+    }
+    (void)snprintf(out, cap, "%u-%02u-%02uT%02u:%02u:%02u.%03uZ ", year, month, day + 1,
+                   in_day / 3600000u, in_day / 60000u % 60u, in_day / 1000u % 60u, in_day % 1000u);
 }
 
 static void compose(char *out, size_t cap, const char *event, const char *fmt, va_list ap)
