@@ -1,13 +1,16 @@
 """What a write has accepted is stored, even if its program never closes the file or ignores the result."""
+import contextlib
 import errno
+import fcntl
 import os
 import subprocess
 
 import pytest
 
-from kvtest import KVFS, soon, wait_until
+from kvtest import KVFS, Mount, soon, wait_until
 from failures.outages import error_of, opened, program
 from failures.restarts import LIMIT_S, crash
+from failures.tripwire import Tripwire
 
 NO_WRITEBACK = "writeback=3600"
 
@@ -111,3 +114,20 @@ def test_a_file_that_lost_data_in_a_crash_is_not_published_without_an_error(make
     error_of(f.close)
     os.rename(mount.path / "other", mount.path / "moved")
     assert [error_of(publish, mount.path) for _ in range(2)] == [errno.EIO, 0]
+
+
+def test_a_lock_does_not_publish_an_overwrite_behind_a_queued_close(cluster, stack):
+    wire = stack.enter_context(contextlib.closing(Tripwire(cluster)))
+    m = stack.enter_context(Mount(wire.config_path, cluster.dir / "wired", ["timeout=1", "attr_timeout=0"]))
+    (m.path / "f").write_text("old")
+    lock = opened(stack, m.path / "lock", "wb")
+    os.fsync(lock.fileno())
+    with wire.holding(b"queued contents"):
+        assert error_of((m.path / "f").write_text, "queued contents") == errno.EHOSTDOWN
+        f = opened(stack, m.path / "f", "wb")
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        assert os.fstat(f.fileno()).st_size == 0
+    soon(lambda: stored(cluster, "f"), b"queued contents")
+    f.write(b"new")
+    f.close()
+    assert stored(cluster, "f") == b"new"
