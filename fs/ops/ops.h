@@ -101,6 +101,8 @@ bool notifier_pause(struct notifier *n);
 void notifier_resume(struct notifier *n);
 /* Begins no more notifications. Until it returns true, requests must still be served. */
 bool notifier_leave(struct notifier *n);
+/* If so, a call that relies on a notification must fail: the kernel may have kept old pages. */
+bool notifier_has_left(const struct notifier *n);
 void notifier_stop(struct notifier *n);
 void notifier_free(struct notifier *n); /* accepts NULL; nobody may notify any more */
 /* True if threads may have descriptor tables of their own. For a process with one thread. */

@@ -121,6 +121,10 @@ void on_open(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
     else if (err == 0 && (err = check_append(m, &who, fi)) == 0 &&
              (err = fs_open(m->fs, &who, ino, open_flags(m, fi), &h)) == 0)
         err = fill_info(m, &who, h, fi);
+    if (err == 0 && !(fi->flags & O_TRUNC) && notifier_has_left(m->notifier)) {
+        (void)release(m, &who, fi);
+        err = -ENOTCONN;
+    }
     /* Any close releases the process's fcntl locks, of which only FLUSH would tell the mount. */
     fi->noflush =
         m->fs->policy.defers_changes && m->locks == NULL && (fi->flags & O_ACCMODE) == O_RDONLY;

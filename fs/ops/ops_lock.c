@@ -44,9 +44,12 @@ static int lock_request_end(fuse_req_t req, struct caller *who, int err)
 static void on_acquired(struct lock_call *call, int err)
 {
     struct pending_lock *p = container_of(call, struct pending_lock, call);
-    struct pump *pump = mount_of(p->req)->pump;
+    struct mount *m = mount_of(p->req);
+    struct pump *pump = m->pump;
     int code = lock_request_end(p->req, &call->who, err);
 
+    if (code == 0 && notifier_has_left(m->notifier))
+        code = ENOTCONN;
     if (code == ENOTCONN && pump_requeue(pump, p->logged)) { /* a hand-over has stopped the wait */
         fuse_reply_none(p->req);
     } else {
