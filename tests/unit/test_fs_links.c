@@ -191,6 +191,30 @@ static void an_unlink_is_refused_only_once_although_its_second_try_is_slow(void 
     mounted_close(b, h);
 }
 
+/* The call has stalled since its walk, and the kernel has dropped that name meanwhile. */
+static void a_link_of_a_replaced_file_is_refused_so_that_it_walks_again(void **state)
+{
+    struct world *w = *state;
+    struct handle *h;
+    struct stat st;
+    uint64_t id;
+
+    mounted_put(&w->b, "f", "old");
+    id = look(&w->a, "f").id;
+    h = mounted_open(&w->a, "f", O_RDONLY, NULL);
+    assert_int_equal(fs_unlink(w->b.fs, &w->b.root, ROOT, "f"), 0);
+    mounted_put(&w->b, "f", "new");
+    assert_int_not_equal(look(&w->a, "f").id, id);
+    assert_int_equal(fs_getattr(w->a.fs, &w->a.root, id, h, &st), 0);
+    kernel_name_revoked(fs_inodes(w->a.fs), id, clock_now_us());
+    kernel_await_name_end(fs_inodes(w->a.fs), file_inode(h->file));
+    w->a.root.begun_us = clock_now_us();
+    assert_int_equal(link_to(&w->a, id, "g"), -ESTALE);
+    assert_int_equal(link_to(&w->a, look(&w->a, "f").id, "g"), 0);
+    assert_holds(w, "g", "new");
+    mounted_close(&w->a, h);
+}
+
 #define OPEN_FOR_EXEC 0x20 /* the kernel's __FMODE_EXEC */
 
 /* An older kernel of mount a runs f, and still caches it when b has linked and overwritten it. */
@@ -627,6 +651,7 @@ int main(void)
         TEST(a_test_for_locks_needs_no_space),
         TEST(an_exchange_waits_for_an_overdue_lease),
         TEST(a_hidden_append_outlasts_an_overdue_lease),
+        TEST(a_link_of_a_replaced_file_is_refused_so_that_it_walks_again),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
