@@ -209,10 +209,12 @@ static void apply_put(struct disk *d, struct store_put *p)
 
 static void fail_put(struct disk *d, struct store_put *p)
 {
-    buf_bytes32(&d->failed_puts, p->key);
-    buf_bytes32(&d->failed_puts, p->record);
-    buf_bytes32(&d->failed_puts, p->value);
-    buf_u8(&d->failed_puts, p->keep);
+    if (p->file == NULL) { /* its caller discards a large value */
+        buf_bytes32(&d->failed_puts, p->key);
+        buf_bytes32(&d->failed_puts, p->record);
+        buf_bytes32(&d->failed_puts, p->value);
+        buf_u8(&d->failed_puts, p->keep);
+    }
     d->health = DISK_HAS_FAILED;
     p->err = -EIO;
 }
