@@ -336,6 +336,7 @@ def unlock(x, handle):
     while handle.locks:
         kind = min(handle.locks)
         handle.locks.remove(kind)
+        set_lock(handle.twin, kind, None)  # an unlock that reports lost data releases the lock too
         x.call_on(handle, "root", lambda fd: set_lock(fd, kind, None))
         x.synced(handle)
 
