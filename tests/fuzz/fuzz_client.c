@@ -47,13 +47,15 @@ static bool claims_truth(const struct run *r)
     return !r->net.lies;
 }
 
-/* Returns 0 if absent or deleted, 1 if empty, else the checksum of its first chunk. */
+/* Returns 0 if absent or deleted, 1 if empty, a tree's unique owner, or the first checksum. */
 static uint64_t id_of(const struct record *rec)
 {
     struct cursor c = cursor_of(rec->sums);
 
     if (!record_is_live(rec))
         return 0;
+    if (rec->size > INLINE_VALUE_MAX)
+        return (uint64_t)rec->uid + 2;
     return rec->size == 0 ? 1 : cursor_u64(&c);
 }
 
@@ -155,6 +157,8 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
     else
         fill(r, r->what == APPEND ? value_span(cur_value) : span_of(NULL, 0), &next->value);
     next->rec.mode = r->what == DELETE ? 0 : 0100600;
+    made.uid = r->what == TOUCH ? cur->uid : r->counter;
+    next->rec.uid = r->what == DELETE ? 0 : made.uid;
     record_sums(&sums, value_span(next->value));
     made.size = next->value.len;
     made.sums = buf_span(&sums);

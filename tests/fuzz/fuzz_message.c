@@ -15,7 +15,8 @@
 
 static void claim_error(int err, size_t head_len, size_t len)
 {
-    CLAIM(err == -EAGAIN || err == -EBADMSG || err == -EPROTO || err == -EFBIG);
+    CLAIM(err == -EAGAIN || err == -EBADMSG || err == -EPROTO || err == -EPROTONOSUPPORT ||
+          err == -EFBIG);
     if (err == -EAGAIN)
         CLAIM(head_len == 0 || (head_len > len && head_len <= MESSAGE_HEAD_MAX));
 }
