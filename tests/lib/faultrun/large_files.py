@@ -20,6 +20,9 @@ RENAMED, OVERWRITTEN, SHARED = "large-renamed", "large-overwritten", "large-shar
 FIRST_VERSION = "first"
 SLOT_WIDTHS = (1, 100, 4096, 5000, 40_000) * 4
 SLOT_GAP = 150_001
+WITHHELD_S = 9.5  # an overwrite that takes longer is published unfinished
+
+closed_at = {}  # by the token of a version
 
 
 def version_bytes(version, size):
@@ -61,6 +64,18 @@ def write_all(f, data):
             time.sleep(0.05)
 
 
+def may_be_unfinished(history, data, since):
+    """True if data is the start of a long overwrite, and no complete version was stored after that before `since`."""
+    now = time.monotonic()
+    for op in reversed([op for op in history if op.kind == "put"]):
+        if op.out == "ok" and op.end < since:
+            return False
+        if closed_at.get(op.token, now) - op.start >= WITHHELD_S and any(
+                size > len(data) and version_bytes(op.token, size).startswith(data) for size in SIZES):
+            return True
+    return False
+
+
 class Replacer:
     """Publishes new versions: of RENAMED by write and rename, of OVERWRITTEN by a truncating overwrite."""
 
@@ -82,6 +97,7 @@ class Replacer:
                 written.rename(self.path)
             op.out, op.end = "ok", time.monotonic()
         finally:
+            closed_at[op.token] = time.monotonic()
             if op.out != "ok" and written != self.path:
                 with contextlib.suppress(OSError):
                     written.unlink()
@@ -104,6 +120,8 @@ class Reader:
             data = head + f.readall()
             if self.path.name == OVERWRITTEN and os.fstat(f.fileno()).st_mtime_ns != mtime_ns:
                 return  # it may be a mix, as on a local disk
+            if self.path.name == OVERWRITTEN and may_be_unfinished(self.history, data, op.start):
+                return
             op.value = (version_of(data),)
         op.out, op.end = "ok", time.monotonic()
         self.history.append(op)
