@@ -173,6 +173,7 @@ static int give_back(struct search *s)
 {
     struct record marker;
     struct buf xattrs = {0};
+    struct inode *parent;
     int err;
 
     if (!has_stayed(s->fs, s->who, parent_of(buf_span(&s->key)), clock_now_us()))
@@ -180,6 +181,11 @@ static int give_back(struct search *s)
     marker = dir_last_marker(s->fs, s->dir, &xattrs);
     if (s->stray != 0)
         marker.rdev = inode_number_from(record_renumbered(&marker, s->stray));
+    /* An rmdir of the parent may pass before this write, which must then count as a stray. */
+    parent = inode_find(s->fs->inodes, key_parent(buf_span(&s->key)), INODE_DIR);
+    if (parent != NULL && parent->last_named.key_hash == 0)
+        parent->last_named.file = marker.rdev;
+    inode_put(s->fs->inodes, parent);
     err = marker_give_back(s->fs, s->who, buf_span(&s->key), &marker);
     buf_fini(&xattrs);
     return err;
