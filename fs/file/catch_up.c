@@ -61,10 +61,13 @@ static bool needs_commit_locked(const struct file *f)
 static int advance(struct caller *who, struct file *f, enum lock_role role)
 {
     uint64_t n_raised = f->doubts.n_raised;
-    /* An overwrite hides all that others have stored, and a flush would publish it unfinished. */
-    bool is_current = role == COMPANION_FILE && file_test(f, file_is_replacing_locked);
-    int err = !is_current && file_test(f, needs_commit_locked) ? file_flush(who, f) : 0;
+    bool commits = file_test(f, needs_commit_locked);
+    int err;
 
+    /* An overwrite hides all that others have stored, and a flush would publish it unfinished. */
+    if (commits && role == COMPANION_FILE)
+        commits = !file_test(f, file_is_replacing_locked);
+    err = commits ? file_flush(who, f) : 0;
     /* On full disks, data that is kept in another file than the locked one stays on top of it. */
     if (err == -ENOSPC && role == COMPANION_FILE)
         err = f->entry.inode->state == INODE_NEW ? file_join_if_created(f->fs, who, f) : 0;
