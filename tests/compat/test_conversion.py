@@ -57,6 +57,7 @@ def test_directories_without_parent_records_are_found_at_every_stage(wide):
     c.start(1, 2, wait=False, extra=["--upgrade"])  # it does nothing to a new or converted store
     c.start(3, 4, 5)
     c.wait_ready(1)
+    c.wait_ready(2)
     assert mixed.wait_cluster_id(c) == cluster_id
     check_whole(c, expected, "recovered")
     c.check_stores_kept()
