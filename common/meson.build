@@ -263,6 +263,13 @@ common_lib = static_library('kvcommon',
   'cluster/tenancies.c',
   'cluster/tenant.c',
   'cluster/tree_lock.c',
+  'status/backup_jobs.c',
+  'status/diagnosis.c',
+  'status/disks.c',
+  'status/hosts.c',
+  'status/observe.c',
+  'status/report.c',
+  'status/spare.c',
   include_directories: root,
   implicit_include_directories: false, # or <limits.h> would be ours
   dependencies: [threads, curl, gnutls, jansson, xxhash])

@@ -13,9 +13,9 @@ CLIENT = ["client/" + layer for layer in ["round", "blocks", "register", "rename
 LAYERS = {
     "common": ["base", "host", "tls", "cli", "proto", "proto/attrs", "proto/snapshot", "proto/usage",
                "ring", "io", "transport",
-               *CLIENT, "client", "lock", "keycache", "cluster"],
+               *CLIENT, "client", "lock", "keycache", "cluster", "status"],
     "node": ["store", "store/disk", "store/redis", "replica/durable", "replica/tables", "replica", "salvage",
-             "repair", "upkeep", "http", "page", "routes",
+             "repair", "upkeep", "status", "http", "page", "routes",
              "s3/protocol", "s3/core", "s3/ops", "s3", ""],
     "fs": ["base", "space", "cache", "core", "file", "vfs", "lock", "ops", "process", ""],
     "ctl": ["archive", "base", "status", "watch", "backup", "snapshot", "usage", "tree", "ring", "security", "deploy",

@@ -4,7 +4,7 @@
 #include "common/base/quantity.h"
 #include "ctl/ring/change.h"
 #include "ctl/ring/transition.h"
-#include "ctl/status/disks.h"
+#include "ctl/status/capacity.h"
 #include "ctl/status/zones.h"
 
 #define ENOUGH 0.99   /* of the possible capacity */

@@ -3,10 +3,10 @@
 #include <limits.h>
 
 #include "common/base/quantity.h"
+#include "common/status/diagnosis.h"
 #include "ctl/base/operand.h"
 #include "ctl/ring/change.h"
 #include "ctl/ring/transition.h"
-#include "ctl/status/diagnosis.h"
 #include "ctl/status/zones.h"
 
 static void print_ring(const char *title, const struct ring *ring)

@@ -8,7 +8,8 @@
 #include "common/base/minmax.h"
 #include "common/base/quantity.h"
 #include "common/cluster/peers.h"
-#include "ctl/status/diagnosis.h"
+#include "common/status/diagnosis.h"
+#include "ctl/status/survey.h"
 
 #define POLL_MIN_MS 50u
 #define POLL_MAX_MS 1000u

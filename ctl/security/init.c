@@ -9,12 +9,12 @@
 #include "common/base/token.h"
 #include "common/ring/address.h"
 #include "common/ring/config.h"
+#include "common/status/hosts.h"
 #include "ctl/base/command.h"
 #include "ctl/base/new_file.h"
 #include "ctl/base/operand.h"
 #include "ctl/base/output.h"
 #include "ctl/security/authority.h"
-#include "ctl/status/hosts.h"
 #include "ctl/status/zones.h"
 
 #define REPLICATION_FACTOR_DEFAULT 3U

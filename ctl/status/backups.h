@@ -2,7 +2,8 @@
 #ifndef KVFS_CTL_STATUS_BACKUPS_H
 #define KVFS_CTL_STATUS_BACKUPS_H
 
-#include "ctl/status/diagnosis.h"
+#include "common/status/diagnosis.h"
+#include "ctl/status/survey.h"
 
 struct backups;
 
@@ -13,8 +14,8 @@ struct backups;
 struct backups *backups_fetch(struct ctl *ctl, const struct survey *s);
 void backups_free(struct backups *b);
 
-/* Adds a problem for each enabled job that is not ok. 0 or -ENOMEM. */
-int backups_diagnose(const struct backups *b, struct diagnosis *d);
+/* As backup_jobs_diagnose(). */
+void backups_diagnose(const struct backups *b, struct diagnosis *d);
 void backups_print(const struct backups *b);
 /* Adds "backups", "backups_source" and any "unfinished_restores" to an open object. */
 void backups_json(const struct backups *b, struct json *j);

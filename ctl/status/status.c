@@ -1,18 +1,17 @@
 /* status.c - kvctl status: prints the survey of the nodes, and its diagnosis. */
 #include <inttypes.h>
 
-#include "common/tls/identity.h"
 #include "common/base/minmax.h"
 #include "common/base/quantity.h"
 #include "common/cluster/peers.h"
+#include "common/status/diagnosis.h"
+#include "common/status/observe.h"
+#include "common/tls/identity.h"
 #include "ctl/base/output.h"
 #include "ctl/status/backups.h"
-#include "ctl/status/diagnosis.h"
-#include "ctl/status/spare.h"
+#include "ctl/status/capacity.h"
 #include "ctl/status/tasks.h"
 #include "ctl/status/zones.h"
-
-#define SURVEY_PAUSE_NS 100000000L
 
 /* --- text ------------------------------------------------------------------------------------- */
 
@@ -96,28 +95,11 @@ static void print_missing_renewals(const struct layout *l, const struct node_rep
     buf_fini(&ids);
 }
 
-/* Says what the copies have to do with it, if not every node may be stopped. */
-static void print_copies(const struct layout *l, const struct node_report *reports)
-{
-    unsigned pair[2];
-
-    for (unsigned i = 0; i < l->n_nodes; i++)
-        if (reports[i].state == STATE_UP && reports[i].disk_full)
-            output_line("%s has just refused data: its disk is full.", l->nodes[i].id);
-    if (spare_find_unequal(l, reports, pair))
-        output_line("%s and %s are not known to hold the same keys yet.", l->nodes[pair[0]].id,
-                    l->nodes[pair[1]].id);
-}
-
 static int print_text(const struct layout *l, const struct node_report *reports,
                       const struct diagnosis *d, const struct backups *backups, bool all_tasks)
 {
-    struct buf spare = {0};
     int rc = print_nodes(l, reports);
 
-    for (unsigned i = 0; i < l->n_nodes; i++)
-        if (d->may_stop[i] && reports[i].state == STATE_UP)
-            buf_addf(&spare, "%s%s", spare.len > 0 ? ", " : "", l->nodes[i].id);
     putchar('\n');
     if (rc == 0)
         rc = tasks_print(l, reports, all_tasks);
@@ -131,19 +113,12 @@ static int print_text(const struct layout *l, const struct node_report *reports,
         rc = zones_print(l, reports);
     if (l->phase != LAYOUT_STABLE)
         output_line("The ring is changing: see 'kvctl ring status'.");
-    if (!d->may_stop_any)
-        print_copies(l, reports);
-    if (d->may_stop_any)
-        output_line("Any one node may be stopped.");
-    else if (spare.len > 0)
-        output_line("Only one of these may be stopped: %.*s.", (int)spare.len, spare.data);
-    else
-        output_line("Do not stop a node that is up: keys would lose their quorum.");
-    buf_fini(&spare);
-    if (d->n_problems == 0)
+    for (const char *line = NULL; (line = diagnosis_next_stopping(d, line)) != NULL;)
+        output_line("%s", line);
+    if (diagnosis_n_problems(d) == 0)
         output_line("No problems found.");
-    for (size_t i = 0; i < d->n_problems; i++) {
-        const struct problem *p = &d->problems[i];
+    for (size_t i = 0; i < diagnosis_n_problems(d); i++) {
+        const struct problem *p = diagnosis_problem(d, i);
 
         putchar('\n');
         output_line("%s: %s", p->node != NULL ? p->node : "cluster", p->cause);
@@ -178,17 +153,6 @@ static void put_details(struct json *j, const struct node_report *r)
     tasks_put(j, r);
 }
 
-static void put_problem(struct json *j, const struct problem *p)
-{
-    json_begin(j, '{');
-    field_text(j, "kind", p->kind);
-    if (p->node != NULL)
-        field_text(j, "node", p->node);
-    field_text(j, "cause", p->cause);
-    field_text(j, "next_step", p->next_step);
-    json_end(j, '}');
-}
-
 static int print_json(const struct layout *l, const struct node_report *reports,
                       const struct diagnosis *d, const struct backups *backups)
 {
@@ -218,10 +182,7 @@ static int print_json(const struct layout *l, const struct node_report *reports,
     zones_json(l, reports, &j);
     disks_json(&d->disks, NULL, &j);
     backups_json(backups, &j);
-    field_begin(&j, "problems", '[');
-    for (size_t i = 0; i < d->n_problems; i++)
-        put_problem(&j, &d->problems[i]);
-    json_end(&j, ']');
+    diagnosis_problems_json(d, KEYS_SHOWN, &j);
     json_end(&j, '}');
     return output_json(stdout, &j);
 }
@@ -241,28 +202,14 @@ static int report(const struct ctl *ctl, const struct survey *s, const struct di
             return err_set(err, EXIT_DENIED, "%s: %s", l->nodes[i].id, reports[i].why.msg);
     rc = ctl->json ? print_json(l, reports, d, backups)
                    : print_text(l, reports, d, backups, ctl_option(ctl, "tasks") != NULL);
-    if (rc < 0 || d->n_problems == 0)
+    if (rc < 0 || diagnosis_n_problems(d) == 0)
         return rc;
     return d->available ? EXIT_ATTENTION : EXIT_UNAVAILABLE;
 }
 
-/* Repeats the survey while the nodes' digests differ. *out is the last, as from survey_take(). */
-static int observe(struct ctl *ctl, struct survey *out, struct err *err)
+static int take_survey(void *ctl, struct survey *s, struct err *err)
 {
-    struct survey surveys[SPARE_SURVEYS_MAX] = {0};
-    int rc = survey_take(ctl, &surveys[0], err);
-    unsigned n = 1;
-
-    for (; rc == 0 && spare_find_trends(surveys, n) && n < SPARE_SURVEYS_MAX; n++) {
-        (void)nanosleep(&(struct timespec){.tv_nsec = SURVEY_PAUSE_NS}, NULL);
-        surveys[n].repeats = &surveys[n - 1];
-        rc = survey_take(ctl, &surveys[n], err);
-    }
-    *out = surveys[--n];
-    out->repeats = NULL;
-    while (n > 0)
-        survey_fini(&surveys[--n]);
-    return rc;
+    return survey_take(ctl, s, err);
 }
 
 static int run(struct ctl *ctl, struct err *err)
@@ -270,15 +217,19 @@ static int run(struct ctl *ctl, struct err *err)
     struct survey s = {0};
     struct diagnosis d = {0};
     struct backups *backups = NULL;
-    int rc = observe(ctl, &s, err);
+    int rc = observe(take_survey, ctl, &s, err);
 
     if (rc == 0) {
         survey_count_snapshots(ctl, &s);
         backups = backups_fetch(ctl, &s);
         rc = backups != NULL ? diagnosis_init(&d, s.layout, s.reports, time(NULL)) : -ENOMEM;
     }
-    if (rc == 0 && ctl_option(ctl, "ignore-backups") == NULL)
-        rc = backups_diagnose(backups, &d);
+    if (rc == 0) {
+        diagnosis_add_quotas(&d, &s, (struct span){0}); /* the nodes have applied the token */
+        if (ctl_option(ctl, "ignore-backups") == NULL)
+            backups_diagnose(backups, &d);
+        rc = d.problems.err;
+    }
     if (rc == 0)
         rc = report(ctl, &s, &d, backups, err);
     backups_free(backups);

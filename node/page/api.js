@@ -16,7 +16,6 @@
  * @property {number} [disk_total]
  * @property {string} [membership]
  * @property {string} [zone]
- * @property {{state: string, needed: boolean}} [copies] only in another node's status
  * @property {boolean} [phase_done]
  * @property {{keys_done: number, bytes_done: number}} [progress]
  */
@@ -47,14 +46,17 @@
  * @property {Repair} [repair]
  * @property {Task[]} [tasks]
  * @property {Backup[]} [backups]
- * @property {{count: number, held_bytes: number, overdue_s: number, ahead_s?: number}} [snapshots]
  * @property {number} [uptime_s]
  * @property {number} [live_keys]
  * @property {number} [tombstones]
- * @property {boolean} [exposed]
- * @property {number} [clock_skew_s]
- * @property {string} [certificate_expires]
  * @property {{bounds_us: number[]} & Record<Route, Counters>} [requests]
+ */
+
+/**
+ * @typedef {object} Diagnosis
+ * @property {{kind: string, node?: string, cause: string, next_step: string}[]} problems
+ * @property {boolean} may_stop_any
+ * @property {string[]} stopping
  */
 
 const TOKEN_ITEM = "kvfs-token";

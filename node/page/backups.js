@@ -1,16 +1,16 @@
-// backups.js - the table of off-site backup jobs, and their problems.
+// backups.js - the table of off-site backup jobs.
 import { byId, html, update } from "./dom.js";
 import * as format from "./format.js";
 import { badge } from "./nodes.js";
 
 /** @typedef {import("./api.js").Backup} Backup */
 
-/** @type {Record<string, import("./health.js").State & {problem?: string}>} */
+/** @type {Record<string, import("./health.js").State>} */
 const STATES = {
   ok: { level: "good", label: "OK" },
-  failed: { level: "bad", label: "Failed", problem: "has failed" },
-  never: { level: "warn", label: "No backup yet", problem: "has never completed" },
-  late: { level: "warn", label: "Late", problem: "is late" },
+  failed: { level: "bad", label: "Failed" },
+  never: { level: "warn", label: "No backup yet" },
+  late: { level: "warn", label: "Late" },
 };
 
 /** @param {Backup} job */
@@ -18,8 +18,6 @@ const stateOf = ({ state }) => STATES[state] || { level: "unknown", label: state
 
 /** @param {Backup} job */
 const prefixOf = (job) => format.key(format.bytesOfField(job.prefix, job.prefix_base64));
-
-const printable = (text = "") => format.key(format.bytesOf(text));
 
 /**
  * Returns the jobs by the first status that has them. Gateways and starting nodes have none.
@@ -29,31 +27,17 @@ export function findBackups(statuses) {
   return statuses.map(({ backups }) => backups).find(Boolean);
 }
 
-/**
- * @param {Backup[]} [jobs]
- * @returns {Iterable<import("./health.js").Problem>}
- */
-export function* backupProblems(jobs = []) {
-  for (const job of jobs.filter(({ enabled }) => enabled)) {
-    const { level, problem } = stateOf(job);
-    const subject = prefixOf(job) ? `the prefix ${prefixOf(job)}` : "the cluster";
-    const detail = (job.failure ? `Reason: ${printable(job.failure)}. ` : "") +
-      (job.running ? "A run is under way." : "Check the job's log, then run kvctl offsite run.");
-    if (problem) yield { level, label: `The backup of ${subject} ${problem}`, detail };
-  }
-}
-
 /** @param {Backup} job */
 function row(job) {
   const { last_good_at: at, last_good_age_s: age, last_good_keys: keys, running_on: host } = job;
   const { level, label } = stateOf(job);
-  const run = host ? `running on ${printable(host)}` : "running";
+  const run = host ? `running on ${format.printable(host)}` : "running";
   const notes = [!job.enabled && "not scheduled", job.running && run].filter(Boolean);
   const when = age === undefined ? "Dated in the future" : `${format.duration(age)} ago`;
   return html("tr", {},
     html("th", { scope: "row" },
       ...(prefixOf(job) ? ["Only ", html("bdi", {}, prefixOf(job))] : ["The whole cluster"]),
-      html("small", {}, html("bdi", {}, printable(job.repository)))),
+      html("small", {}, html("bdi", {}, format.printable(job.repository)))),
     html("td", {}, badge({ level: job.enabled ? level : "unknown", label }),
       html("small", {}, notes.join(" · "))),
     html("td", { "data-label": "Last good backup" },

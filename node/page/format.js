@@ -72,3 +72,6 @@ export function key(raw) {
     return raw.replace(/[^ -~]/g, (c) => `\\x${hex(c)}`);
   }
 }
+
+/** @param {string} text from a node, which may quote a key */
+export const printable = (text = "") => key(bytesOf(text));

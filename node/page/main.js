@@ -2,12 +2,11 @@
 //
 // Health comes from the /status of the origin, the process that served the page, which never waits
 // for peers. Each node's figures are fetched separately, so a frozen node cannot stall the page.
+// So is the list of problems, for which the origin asks all nodes.
 import { explain, get, getToken, hasStatus, setToken } from "./api.js";
-import { backupProblems, findBackups, renderBackups } from "./backups.js";
+import { findBackups, renderBackups } from "./backups.js";
 import { byId, html, inputById, onSubmit, update } from "./dom.js";
-import {
-  copyProblems, ownProblems, peerProblems, ringProblems, scheduleProblems, stateOf, verdict,
-} from "./health.js";
+import { noticesOf, stateOf, verdict } from "./health.js";
 import { KeyBrowser } from "./keys.js";
 import { renderMove } from "./move.js";
 import { badge, renderNodes } from "./nodes.js";
@@ -19,13 +18,12 @@ import { startViews } from "./views.js";
 
 /** @typedef {import("./api.js").Status} Status */
 /** @typedef {import("./health.js").State} State */
-/**
- * @typedef {{status: Status, hasQuorum: boolean, samples: number[],
- *   uneven?: {cause: string, command: string}}} Cluster
- */
+/** @typedef {{status: Status, hasQuorum: boolean, samples: number[]}} Cluster */
 
 const POLL_MS = 1000;
 const POLL_TIMEOUT_MS = 3000;
+const PROBLEMS_POLL_MS = 2000;
+const PROBLEMS_TIMEOUT_MS = 60e3;
 const HISTORY_LENGTH = 3; // rates are averaged over this many statuses
 const RELAY_WAIT_MS = 250; // a slower node's figures are shown by the next poll
 const RELAYS_MAX = 3; // at a time; a browser has six connections to the origin
@@ -38,6 +36,10 @@ const due = new Set();
 const relaying = new Set();
 /** @type {string[]} the current members; the key browser shares this array */
 const nodeIds = [];
+/** @type {import("./api.js").Diagnosis["problems"]} */
+let problems = [];
+/** @type {import("./health.js").Notice[]} */
+let notices = [];
 
 /**
  * Adds a status to its history, which begins anew after a restart.
@@ -77,37 +79,29 @@ async function refreshHistories(status) {
   ]);
 }
 
-/** @param {State} state @param {import("./health.js").Problem[]} problems */
-function renderSummary(state, problems) {
+/** @param {State} state @param {import("./health.js").Notice[]} shown */
+function renderSummary(state, shown) {
   if (!placeOf(location.hash)) document.title = `${state.label} · kvfs`;
   update(byId("verdict"), badge(state));
-  update(byId("problems"), ...problems.map(({ level, label, detail }) =>
-    html("li", { class: level }, html("strong", {}, `${label}.`), ` ${detail}`)));
+  update(byId("problems"), ...shown.map(({ level, label, detail }) =>
+    html("li", { class: level }, html("strong", {}, label), ` ${detail}`)));
 }
 
 /** @param {Cluster} cluster @param {State[]} states by node index */
 function renderDashboard({ status, samples }, states) {
   update(byId("origin"), `Seen from ${status.node}`);
-  renderMove(status);
+  renderMove(status, histories);
   renderRing(status, states, samples);
   renderTraffic([...histories.values()]);
-  renderNodes(status.nodes, states, histories);
+  renderNodes(status.nodes, states, histories, problems);
   renderTasks([...histories.values()].map(([newest]) => newest));
 }
 
 /** @param {Cluster} cluster */
 function render(cluster) {
   const peers = cluster.status.nodes;
-  const lacking = [...histories.values()].flatMap(([status]) => copyProblems(status));
   const backups = findBackups([cluster.status, ...[...histories.values()].flat()]);
-  renderSummary(verdict(peers, cluster.hasQuorum, lacking.length === 0), [
-    ...peers.flatMap((peer) => [...peerProblems(peer)]),
-    ...lacking,
-    ...[...histories.values()].flatMap(([status]) => [...ownProblems(status)]),
-    ...scheduleProblems([...histories.values()].map(([status]) => status)),
-    ...backupProblems(backups),
-    ...ringProblems(cluster.uneven),
-  ]);
+  renderSummary(verdict(peers, cluster.hasQuorum, problems), notices);
   renderDashboard(cluster, peers.map(stateOf));
   renderBackups(backups);
 }
@@ -118,7 +112,7 @@ function render(cluster) {
  * @param {Cluster} [last]
  */
 function renderDisconnected(error, last) {
-  const label = `Cannot read the status of ${location.host}: ${explain(error)}`;
+  const label = `Cannot read the status of ${location.host}: ${explain(error)}.`;
   const detail = "Retrying. Every node serves this page.";
   renderSummary({ level: "bad", label: "Disconnected" }, [{ level: "bad", label, detail }]);
   histories.clear();
@@ -157,15 +151,31 @@ async function fetchCluster(last) {
       (error) => hasStatus(error, 503) ? false : Promise.reject(error)),
   ]);
   const isCurrent = last && last.status.epoch === status.epoch;
-  const { samples, uneven } = isCurrent ? last : await get("ring");
-  return { status, hasQuorum, samples, uneven };
+  const { samples } = isCurrent ? last : await get("ring");
+  return { status, hasQuorum, samples };
+}
+
+/** The next poll() shows the result. */
+async function pollProblems() {
+  if (!document.getElementById("dashboard")) return; // signed out
+  try {
+    const diagnosis = await get("problems", PROBLEMS_TIMEOUT_MS);
+    [problems, notices] = [diagnosis.problems, noticesOf(diagnosis)];
+  } catch (error) {
+    const label = `Cannot list the problems: ${explain(error)}.`;
+    [problems, notices] = [[], [{ level: "warn", label, detail: "Run kvctl status." }]];
+  }
+  setTimeout(pollProblems, PROBLEMS_POLL_MS);
 }
 
 /** @param {Cluster} [last] the result of the last poll that succeeded */
 async function poll(last) {
   try {
     const cluster = await fetchCluster(last);
-    if (!last) startViews(new KeyBrowser(nodeIds, await get("token")));
+    if (!last) {
+      startViews(new KeyBrowser(nodeIds, await get("token")));
+      pollProblems();
+    }
     await refreshHistories(cluster.status);
     render(cluster);
     setTimeout(poll, POLL_MS, cluster);

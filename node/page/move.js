@@ -2,6 +2,8 @@
 import { byId, html, hue, update } from "./dom.js";
 import * as format from "./format.js";
 
+/** @typedef {import("./api.js").Status} Status */
+
 /** @type {Record<string, string>} */
 const PHASES = {
   joining: "New nodes announce themselves.",
@@ -20,13 +22,20 @@ function work(phase, { alive, membership, recovering, phase_done: done, progress
   return `Copied ${keys}, ${format.bytes(progress.bytes_done)}`;
 }
 
-/** @param {import("./api.js").Status} status */
-export function renderMove({ phase = "stable", aborted, nodes }) {
+/** @param {Status[] | undefined} statuses of one node, newest first */
+function obstacle(statuses) {
+  const { move_waits_for: cause = "" } = statuses && statuses[0].repair || {};
+  return html("small", { class: "error" }, cause && `Waiting: ${format.printable(cause)}`);
+}
+
+/** @param {Status} status @param {Map<string, Status[]>} histories by node */
+export function renderMove({ phase = "stable", aborted, nodes }, histories) {
   byId("move").hidden = phase === "stable";
   if (phase === "stable") return;
   update(byId("move-phase"), `${aborted ? "Aborted. " : ""}${PHASES[phase]}`);
   update(byId("move-nodes"), ...nodes.map((peer, i) => html("li", {},
     html("span", { class: `node ${hue(i)}` }, peer.id),
     html("span", { class: "muted" }, peer.membership === "active" ? "" : ` ${peer.membership}`),
-    html("div", {}, work(phase, peer)))));
+    html("div", {}, work(phase, peer)),
+    obstacle(histories.get(peer.id)))));
 }

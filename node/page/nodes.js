@@ -1,12 +1,15 @@
 // nodes.js - the table of nodes.
 import { byId, html, hue, update } from "./dom.js";
 import * as format from "./format.js";
-import { downtimeOf, spaceOf } from "./health.js";
+import { downtimeOf } from "./health.js";
 import { measure } from "./rates.js";
 
 /** @typedef {import("./api.js").Peer} Peer */
 /** @typedef {import("./api.js").Status} Status */
-/** @typedef {(statuses: Status[]) => import("./dom.js").Child[]} Cell */
+/**
+ * Takes a node's statuses, and the kinds of its problems.
+ * @typedef {(statuses: Status[], kinds: string[]) => import("./dom.js").Child[]} Cell
+ */
 
 /** @param {string} text */
 const note = (text) => html("small", {}, text);
@@ -17,13 +20,13 @@ function bar(label, value, max, tone) {
 }
 
 /** @type {Cell} */
-function spaceCell([status]) {
-  const { room, total, isLow } = spaceOf(status);
+function spaceCell([{ node, nodes }], kinds) {
+  const { disk_room: room = 0, disk_total: total = 0 } = nodes.find(({ id }) => id === node) || {};
   if (!total) return [format.UNKNOWN];
   return [
     `${format.bytes(room)} left`,
     html("span", { class: "muted" }, ` of ${format.bytes(total)}`),
-    bar("Space used", total - room, total, isLow ? "warn" : "unknown"),
+    bar("Space used", total - room, total, kinds.includes("low_space") ? "warn" : "unknown"),
   ];
 }
 
@@ -71,11 +74,13 @@ export function badge({ level, label }) {
  * @param {Peer[]} peers
  * @param {import("./health.js").State[]} states by node index
  * @param {Map<string, Status[]>} histories by id, of the nodes that respond
+ * @param {import("./api.js").Diagnosis["problems"]} problems
  */
-export function renderNodes(peers, states, histories) {
+export function renderNodes(peers, states, histories, problems) {
   const titles = ["Node", "State", ...COLUMNS.map(([title]) => title)];
   const rows = peers.map((peer, i) => {
     const statuses = histories.get(peer.id);
+    const kinds = problems.filter(({ node }) => node === peer.id).map(({ kind }) => kind);
     const about = statuses ? [statuses[0].version, peer.store].filter(Boolean).join(" · ") : "";
     const downtime = states[i].level === "bad" ? downtimeOf(peer) : "";
     const name = html("span", { class: `node ${hue(i)}` }, peer.id);
@@ -83,7 +88,7 @@ export function renderNodes(peers, states, histories) {
       html("th", { scope: "row" }, name, note([peer.addr, peer.zone].filter(Boolean).join(" · "))),
       html("td", {}, badge(states[i]), note(downtime || about)),
       ...COLUMNS.map(([title, cell]) =>
-        html("td", { "data-label": title }, ...(statuses ? cell(statuses) : []))));
+        html("td", { "data-label": title }, ...(statuses ? cell(statuses, kinds) : []))));
   });
   update(byId("nodes"),
     html("thead", {}, html("tr", {}, ...titles.map((title) => html("th", {}, title)))),

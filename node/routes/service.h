@@ -36,6 +36,7 @@ struct service {
     unsigned n_public_scopes;
     struct media_types *media_types; /* NULL without --public */
     struct tickets *tickets;
+    struct surveyor *surveyor;
     const char *name; /* the node's id or the gateway's address */
     const char *addr;
     struct store *store; /* NULL in a gateway, like the next */

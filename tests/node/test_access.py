@@ -40,6 +40,7 @@ REQUESTS = [
     ("GET /page/index.html", ANYONE),
     ("GET /status", VALID),
     ("GET /status/node-2", VALID),
+    ("GET /problems", VALID),
     ("GET /ring", VALID),
     ("GET /layout", VALID),
     ("GET /metrics", VALID),

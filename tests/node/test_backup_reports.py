@@ -137,7 +137,7 @@ def test_the_page_shows_jobs_and_downtime(cluster):
         page.press(ENTER)
         odd = job(markup, failure=markup, repository=markup, host=markup, renewed_s=0)
         store(cluster, odd)
-        page.expect("#problems .bad strong", [f"The backup of the prefix {MARKUP} has failed."])
+        page.expect("#problems .bad strong", [f"The backup of the prefix '{MARKUP}' to {MARKUP} has failed: {MARKUP}."])
         page.expect("#backups-note", ["No backup covers the whole cluster. To set one up, run kvctl offsite enable."])
         page.expect("#verdict", ["All nodes healthy"])
         assert page.eval("document.querySelectorAll('main img').length") == 0

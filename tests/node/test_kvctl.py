@@ -142,7 +142,7 @@ with Claims() as t, Cluster(base_port=BASE_PORT, store="memory") as c:
         soon(lambda: diagnosis(c), (5, ["node-1 down"], [1]))
         text = kvctl(c, "status", code=5).stdout.decode()
         eq([line.split()[2] for line in text.splitlines()[:4]], ["STATE", "down", "up", "up"])
-        assert "Do not stop" in text and "Connection refused" in text, text
+        assert "Do not stop node-" in text and "Connection refused" in text, text
 
     with t.claim("without a quorum the exit code is 3"):
         c.kill9(2)

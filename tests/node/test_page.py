@@ -11,7 +11,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../
 from host.browser import DOWN, ENTER, LIMIT_S, TAB, chromium  # noqa: E402
 from clusters.elastic import fill, join, run, throttled  # noqa: E402
 from kvctl import kvctl  # noqa: E402
-from kvtest import Claims, Cluster, Gateway, eq, wait_until  # noqa: E402
+from kvtest import Claims, Cluster, Gateway, eq, soon, wait_until  # noqa: E402
 from ports import free_ports
 from clusters.secured import SecuredCluster  # noqa: E402
 
@@ -34,6 +34,10 @@ def submit(selector, text=""):
     page.focus(selector)
     page.paste(text)
     page.press(ENTER)
+
+
+def expect_problem(pattern, is_shown=True):
+    soon(lambda: any(re.match(pattern, text) for text in page.texts("#problems li")), is_shown, LIMIT_S)
 
 
 def check_keys(c):
@@ -80,24 +84,6 @@ def check_figures(c):
         load = page.eval("import('/page/rates.js').then(m => m.measure(arguments[0], ['kv']))", histories)
         eq(load, {"rate": 100, "errors": 2, "p50": 300, "p99": 500})
 
-    with t.claim("little room, a wrong clock, an exposed process and damaged keys are warnings"):
-        disk = {"id": "n", "disk_total": 100, "disk_free": 50, "disk_room": 9}
-        labels = page.eval("import('/page/health.js').then(m => [...m.ownProblems(arguments[0])].map(p => p.label))",
-                           {"node": "n", "nodes": [disk], "clock_skew_s": -7200, "exposed": True,
-                            "repair": {"damaged": 2}})
-        eq(labels, ["n is low on space", "n has a wrong clock", "n is open without authentication",
-                    "n has 2 damaged keys"])
-
-    with t.claim("missing copies are a warning that names the nodes which must keep running"):
-        peers = [{"id": "a", "copies": {"needed": True}}, {"id": "b", "copies": {"state": "failing"}}]
-        shown = page.eval("import('/page/health.js').then(m => arguments[0].flatMap(m.copyProblems))",
-                          [{"node": "n", "nodes": peers, "repair": {"missing": n}} for n in (9, 0)] + [{"node": "old"}])
-        eq([p["label"] for p in shown], ["n lacks copies of about 9 keys", "n cannot compare its copies with b"])
-        assert shown[0]["detail"].startswith("Do not stop a. "), shown
-        slow, = page.eval("import('/page/health.js').then(m => m.copyProblems(arguments[0]))",
-                          {"node": "n", "nodes": peers[:1]})
-        assert slow["label"] == "n is catching up" and slow["detail"].startswith("Do not stop a "), slow
-
     with t.claim("idle tasks are listed only on request, a failing one comes first, and its error stays text"):
         idle = {"name": "scrub", "state": "idle", "done": 3, "unit": "keys"}
         failing = dict(idle, name="reap", state="failing", last_error=MARKUP[0], last_error_at="2020-01-01T00:00:00Z")
@@ -138,14 +124,6 @@ def check_snapshots(c):
         page.press("C")  # Current
         page.expect("#keys-note", ["No files here."])
 
-    with t.claim("a scheduled snapshot that any node finds over 30 minutes late is one warning"):
-        script = "import('/page/health.js').then(m => [...m.scheduleProblems(arguments[0])].length)"
-        eq([page.eval(script, [{}, *({"snapshots": {"overdue_s": s}} for s in late)])
-            for late in ([0, 1800], [0, 1801, 1802])], [0, 1])
-
-    with t.claim("so is a snapshot that is dated over five minutes ahead of the clocks"):
-        eq([page.eval(script, [{"snapshots": {"overdue_s": 0, "ahead_s": s}}] * 2) for s in (300, 301)], [0, 1])
-
 
 def check_faults(c):
     with t.claim("a killed node turns red, in the table and on the ring"):
@@ -157,15 +135,19 @@ def check_faults(c):
             assert red > 2 * max(green, blue), (red, green, blue)
         page.expect("#verdict", ["Degraded, still serving"])
 
+    with t.claim("the page says which nodes must keep running"):
+        page.expect("#problems li:first-child strong", ["Do not stop node-1 or node-3: keys would lose their quorum."])
+
     with t.claim("a recovery shows its progress and what it waits for"):
         c.kill9(3)
         c.wipe(3)
         c.start(3, wait=False)
         page.expect(STATES, ["Healthy", "Down", "Recovering"])
         page.expect("#verdict", ["No quorum"])
-        page.expect("#problems .bad strong", ["node-2 is down."])
+        expect_problem("No quorum: ")
+        expect_problem("node-2: down: ")
         page.expect("progress[aria-label=Recovery]", [""])
-        wait_until(lambda: "node-2" in page.texts("#problems li")[-1], LIMIT_S, "it names node-2")
+        expect_problem("node-3: recovering: .*; waiting: .*node-2")
         screenshot("faults")
         c.start(2)
         page.expect("#verdict", ["All nodes healthy"])
@@ -191,10 +173,9 @@ def check_move(c):
         page.expect(STATES, ["Healthy"] * 4)
 
     with t.claim("an uneven ring is a warning that names the command, until that has run"):
-        wait_until(lambda: any("run: kvctl ring set hash=fnv1a-mix" in text for text in page.texts("#problems li")),
-                   LIMIT_S, "a warning")
+        expect_problem("The ring is uneven: .* Run 'kvctl ring set hash=fnv1a-mix")
         run(c, "ring", "set", "hash=fnv1a-mix")
-        wait_until(lambda: "The ring is uneven." not in page.texts("#problems strong"), LIMIT_S, "no warning")
+        expect_problem("The ring is uneven", False)
 
 
 def check_secured(c):
@@ -216,10 +197,6 @@ def check_secured(c):
         urls = page.eval("performance.getEntries().map(entry => entry.name)")
         assert c.url(1, "/status") in urls and token not in str(urls), urls
 
-    with t.claim("another node's expiring certificate is a warning"):
-        kvctl(c, "cert", "node-2", "--days", "3")
-        wait_until(lambda: "node-2 needs a new certificate." in page.texts("#problems strong"), LIMIT_S, "a warning")
-
     with t.claim("revoking the token signs the page out"):
         kvctl(c, "token", "revoke", "viewer")
         page.expect("main h2", ["This cluster requires a token"])
@@ -234,6 +211,7 @@ def check_usage(c):
         page.expect("#usage tr:first-child th", ["<b>/"])
         page.expect("#quotas [data-label='Size']", ["9 MiB of 10 MiB"])
         eq(page.eval("document.querySelector('#quotas progress.warn').value"), 90)
+        expect_problem(r"1 quota is full or nearly so: <b>/ \(90%\)")
 
 
 with Claims() as t, chromium(BASE) as page:

@@ -1,5 +1,5 @@
 /* test_spare.c - kvctl's verdicts on groups (docs/internals/repair.md, "Missing copies"). */
-#include "ctl/status/spare.h"
+#include "common/status/spare.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

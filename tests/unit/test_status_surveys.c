@@ -6,8 +6,8 @@
 
 #include <cmocka.h>
 
+#include "common/status/spare.h"
 #include "ctl/status/backups.h"
-#include "ctl/status/spare.h"
 #include "tests/lib/unit/layouts.h"
 
 #define SURVEYS_MAX 16U

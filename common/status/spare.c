@@ -1,7 +1,8 @@
 /* spare.c - decides which nodes may be stopped, from the links and the copies that exist. */
-#include "ctl/status/spare.h"
+#include "common/status/spare.h"
 
 #include <assert.h>
+#include <errno.h>
 #include <stdlib.h>
 
 #define LASTING_SURVEYS 3U /* a difference that so many surveys show is no write under way */

@@ -1,18 +1,20 @@
 /* diagnosis.c - finds the problems of a cluster, and which nodes it can spare. */
-#include "ctl/status/diagnosis.h"
+#include "common/status/diagnosis.h"
 
+#include <errno.h>
 #include <inttypes.h>
 #include <math.h>
 #include <stdarg.h>
+#include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "common/base/minmax.h"
 #include "common/base/quantity.h"
 #include "common/client/round/cluster_time.h"
 #include "common/ring/balance.h"
-#include "ctl/base/output.h"
-#include "ctl/status/hosts.h"
-#include "ctl/status/spare.h"
+#include "common/status/hosts.h"
+#include "common/status/spare.h"
 
 #define MINUTE_S 60
 #define HOUR_S 3600
@@ -104,6 +106,18 @@ __attribute__((format(printf, 4, 5))) static void add(struct buf *problems, stru
     vsnprintf(p.cause, sizeof(p.cause), fmt, ap);
     va_end(ap);
     buf_add(problems, &p, sizeof(p));
+}
+
+/* Continues the last problem's cause with text that may name keys. */
+static void add_keys(struct buf *problems, const char *separator, const char *text)
+{
+    struct problem *p;
+
+    if (problems->err < 0 || text[0] == '\0')
+        return;
+    p = (struct problem *)(void *)(problems->data + problems->len) - 1;
+    p->keys_at = strlen(p->cause);
+    (void)snprintf(p->cause + p->keys_at, sizeof(p->cause) - p->keys_at, "%s%s", separator, text);
 }
 
 static unsigned unit_of(double seconds, const char **name)
@@ -204,17 +218,6 @@ static void check_clocks(struct buf *problems, const struct node_report *reports
     }
 }
 
-static void check_quotas(struct buf *problems, const struct node_report *reports, unsigned n)
-{
-    for (const struct node_report *r = reports; r < reports + n; r++) {
-        if (r->state == STATE_UP && r->n_full_quotas > 0) {
-            add(problems, quota_full, NULL, "%zu %s full or nearly so: %s", r->n_full_quotas,
-                r->n_full_quotas > 1 ? "quotas are" : "quota is", r->full_quotas.msg);
-            return;
-        }
-    }
-}
-
 static void check_state(struct buf *problems, const struct layout *l,
                         const struct node_report *reports, unsigned node)
 {
@@ -229,11 +232,15 @@ static void check_state(struct buf *problems, const struct layout *l,
                  down.kind == DOWNTIME_AT_LEAST ? "at least " : "",
                  diagnosis_duration((double)down.seconds).text);
     }
-    if (r->displaced)
+    if (r->displaced) {
         add(problems, displaced, id, "%s", r->why.msg);
-    else if (r->state != STATE_UP)
-        add(problems, advice_for_state(r), id, "%s: %s%s", by_state[r->state].kind, r->why.msg,
-            since);
+    } else if (r->state != STATE_UP) {
+        size_t len = strnlen(r->why.msg, r->why_keys_at > 0 ? r->why_keys_at : sizeof(r->why.msg));
+
+        add(problems, advice_for_state(r), id, "%s: %.*s%s", by_state[r->state].kind, (int)len,
+            r->why.msg, since);
+        add_keys(problems, "", r->why.msg + len);
+    }
 }
 
 static void check_node(struct buf *problems, const char *id, const struct node_report *r,
@@ -262,9 +269,10 @@ static void check_tasks(struct buf *problems, const char *id, const struct node_
     for (size_t i = 0; i < r->n_tasks; i++) {
         const struct task_report *t = &r->tasks[i];
 
-        if (t->keeps_failing)
-            add(problems, task_failing, id, "its task '%s' keeps failing: %s", t->name,
-                t->error.msg);
+        if (t->keeps_failing) {
+            add(problems, task_failing, id, "its task '%s' keeps failing", t->name);
+            add_keys(problems, ": ", t->error.msg);
+        }
         if (t->unfinished_s > t->limit_s)
             add(problems, strcmp(t->name, "scrub") == 0 ? scrub_overdue : task_overdue, id,
                 "its task '%s' has worked for %s without finishing", t->name,
@@ -345,6 +353,63 @@ static int check_disks(struct buf *problems, struct disks *disks, const struct l
     return ret == -ENOMEM ? ret : 0;
 }
 
+/* Lists the nodes that are up and whose may_stop has this value. Returns their number. */
+static unsigned list_nodes(struct buf *out, const struct diagnosis *d, const struct layout *l,
+                           const struct node_report *reports, bool may_stop)
+{
+    unsigned n = 0, n_listed = 0;
+
+    for (unsigned i = 0; i < l->n_nodes; i++)
+        n += reports[i].state == STATE_UP && d->may_stop[i] == may_stop;
+    for (unsigned i = 0; i < l->n_nodes; i++) {
+        if (reports[i].state != STATE_UP || d->may_stop[i] != may_stop)
+            continue;
+        if (n_listed++ > 0)
+            buf_add_str(out, n_listed == n && !may_stop ? " or " : ", ");
+        buf_add_str(out, l->nodes[i].id);
+    }
+    return n;
+}
+
+static void describe_stopping(struct diagnosis *d, const struct layout *l,
+                              const struct node_report *reports)
+{
+    struct buf *out = &d->stopping, ids = {0};
+    unsigned pair[2];
+
+    for (unsigned i = 0; !d->may_stop_any && i < l->n_nodes; i++) {
+        if (reports[i].state == STATE_UP && reports[i].disk_full) {
+            buf_addf(out, "%s has just refused data: its disk is full.", l->nodes[i].id);
+            buf_u8(out, 0);
+        }
+    }
+    if (!d->may_stop_any && spare_find_unequal(l, reports, pair)) {
+        buf_addf(out, "%s and %s are not known to hold the same keys yet.", l->nodes[pair[0]].id,
+                 l->nodes[pair[1]].id);
+        buf_u8(out, 0);
+    }
+    if (d->may_stop_any)
+        buf_add_str(out, "Any one node may be stopped.");
+    else if (list_nodes(&ids, d, l, reports, true) > 0)
+        buf_addf(out, "Only one of these may be stopped: %.*s.", (int)ids.len, ids.data);
+    else if (list_nodes(&ids, d, l, reports, false) > 0)
+        buf_addf(out, "Do not stop %.*s: keys would lose their quorum.", (int)ids.len, ids.data);
+    else
+        buf_add_str(out, "Do not stop any node: none is up.");
+    buf_u8(out, 0);
+    if (ids.err < 0)
+        out->err = ids.err;
+    buf_fini(&ids);
+}
+
+const char *diagnosis_next_stopping(const struct diagnosis *d, const char *previous)
+{
+    const char *first = (const char *)d->stopping.data;
+    const char *next = previous != NULL ? previous + strlen(previous) + 1 : first;
+
+    return next < first + d->stopping.len ? next : NULL;
+}
+
 int diagnosis_init(struct diagnosis *d, const struct layout *l, const struct node_report *reports,
                    time_t now)
 {
@@ -376,20 +441,67 @@ int diagnosis_init(struct diagnosis *d, const struct layout *l, const struct nod
     check_versions(&problems, reports, l->n_nodes);
     check_schedule(&problems, reports, l->n_nodes);
     check_clocks(&problems, reports, l->n_nodes);
-    check_quotas(&problems, reports, l->n_nodes);
     if (hosts_find_risk(l, &risk))
         add(&problems, shared_host, NULL, "%s", risk.msg);
     if (check_balance(&problems, l) < 0 || check_disks(&problems, &d->disks, l, reports) < 0)
         problems.err = -ENOMEM;
     free(voting);
-    d->problems = (void *)problems.data;
-    d->n_problems = problems.len / sizeof(struct problem);
-    return problems.err;
+    d->problems = problems;
+    describe_stopping(d, l, reports);
+    return problems.err < 0 ? problems.err : d->stopping.err;
 }
 
 void diagnosis_fini(struct diagnosis *d)
 {
     disks_fini(&d->disks);
     free(d->may_stop);
-    free(d->problems);
+    buf_fini(&d->stopping);
+    buf_fini(&d->problems);
+}
+
+void diagnosis_add_outsider(struct diagnosis *d, const char *name, const struct node_report *r,
+                            time_t now)
+{
+    check_node(&d->problems, name, r, now);
+}
+
+void diagnosis_add_quotas(struct diagnosis *d, const struct survey *s, struct span prefix)
+{
+    struct err names = {0};
+    size_t n = 0;
+
+    for (unsigned i = 0; n == 0 && i < s->layout->n_nodes; i++) {
+        struct cursor c = cursor_of(buf_span(&s->reports[i].full_quotas));
+        struct full_quota q;
+
+        while (s->reports[i].state == STATE_UP && report_next_quota(&c, &q)) {
+            struct span name = q.name.len > 0 ? q.name : span_str("all keys");
+
+            if (span_has_prefix(q.prefix, prefix))
+                err_set(&names, 0, "%s%s%.*s (%" PRIu64 "%%)", names.msg, n++ > 0 ? ", " : "",
+                        (int)name.len, name.data, q.percent);
+        }
+    }
+    if (n > 0)
+        add(&d->problems, quota_full, NULL, "%zu %s full or nearly so: %s", n,
+            n > 1 ? "quotas are" : "quota is", names.msg);
+}
+
+void diagnosis_problems_json(const struct diagnosis *d, enum key_visibility keys, struct json *j)
+{
+    field_begin(j, "problems", '[');
+    for (size_t i = 0; i < diagnosis_n_problems(d); i++) {
+        struct problem p = *diagnosis_problem(d, i);
+
+        if (keys == KEYS_HIDDEN && p.keys_at > 0)
+            p.cause[p.keys_at] = '\0';
+        json_begin(j, '{');
+        field_text(j, "kind", p.kind);
+        if (p.node != NULL)
+            field_text(j, "node", p.node);
+        field_text(j, "cause", p.cause);
+        field_text(j, "next_step", p.next_step);
+        json_end(j, '}');
+    }
+    json_end(j, ']');
 }

@@ -1,5 +1,5 @@
 /* hosts.c - compares the hosts within each replica set. */
-#include "ctl/status/hosts.h"
+#include "common/status/hosts.h"
 
 #include <arpa/inet.h>
 #include <errno.h>

@@ -2,10 +2,10 @@
  * spare.h - which nodes a cluster can spare: each key must keep a majority of replicas that reach
  * each other and hold the same (docs/internals/repair.md, Missing copies). No I/O.
  */
-#ifndef KVFS_CTL_STATUS_SPARE_H
-#define KVFS_CTL_STATUS_SPARE_H
+#ifndef KVFS_COMMON_STATUS_SPARE_H
+#define KVFS_COMMON_STATUS_SPARE_H
 
-#include "ctl/status/survey.h"
+#include "common/status/report.h"
 
 /* Fills may_stop, by node number. 0 or -ENOMEM. */
 int spare_find(const struct layout *l, const struct node_report *reports, bool *may_stop);

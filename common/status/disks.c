@@ -1,14 +1,12 @@
 /* disks.c - applies common/ring/capacity.h to the disks that the nodes report. */
-#include "ctl/status/disks.h"
+#include "common/status/disks.h"
 
+#include <errno.h>
 #include <stdlib.h>
 
 #include "common/base/minmax.h"
-#include "common/base/quantity.h"
-#include "ctl/base/output.h"
 
 #define GAIN_MIN 1.1
-#define USABLE_MIN 0.9 /* of a disk; less is worth a remark */
 #define EXCESS_MAX (4.0 / 3)
 
 static int find_gain(struct disks *d, const struct ring *ring)
@@ -104,52 +102,4 @@ int disks_find_missed_weight(const struct disks *d, struct err *why)
     ret = find_excess(d->layout, weights, why);
     free(weights);
     return ret;
-}
-
-void disks_print_gain(const struct disks *d)
-{
-    if (d->can_gain)
-        output_line("The first disk is full at %s of data. 'kvctl ring balance' can raise that to "
-                    "at most %s.",
-                    quantity_size((uint64_t)d->capacity.current).text,
-                    quantity_size((uint64_t)d->capacity.possible).text);
-}
-
-static uint64_t usable(const struct disks *d, unsigned node)
-{
-    return (uint64_t)(d->capacity.loads[node] * d->capacity.possible);
-}
-
-void disks_print_unusable(const struct disks *d)
-{
-    for (unsigned i = 0; d->layout != NULL && i < d->layout->n_nodes; i++)
-        if (ring_has(d->layout->ring, i) && (double)usable(d, i) < USABLE_MIN * (double)d->sizes[i])
-            output_line("No weights can fill %s: other disks are full when it holds %s of its %s.",
-                        d->layout->nodes[i].id, quantity_size(usable(d, i)).text,
-                        quantity_size(d->sizes[i]).text);
-}
-
-void disks_json(const struct disks *d, const struct ring *fitted, struct json *j)
-{
-    if (d->layout == NULL)
-        return;
-    field_begin(j, "capacity", '{');
-    field_number(j, "current", (uint64_t)d->capacity.current);
-    field_number(j, "possible", (uint64_t)d->capacity.possible);
-    field_flag(j, "can_gain", d->can_gain);
-    if (fitted != NULL)
-        field_number(j, "fitted", (uint64_t)capacity_of(fitted, d->sizes));
-    field_begin(j, "nodes", '[');
-    for (unsigned i = 0; i < d->layout->n_nodes; i++) {
-        if (!ring_has(d->layout->ring, i))
-            continue;
-        json_begin(j, '{');
-        field_text(j, "id", d->layout->nodes[i].id);
-        field_number(j, "usable", usable(d, i));
-        if (fitted != NULL)
-            field_double(j, "weight", (double)ring_spec(fitted)->nodes[i].weight / RING_WEIGHT_ONE);
-        json_end(j, '}');
-    }
-    json_end(j, ']');
-    json_end(j, '}');
 }

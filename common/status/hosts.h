@@ -2,8 +2,8 @@
  * hosts.h - nodes that share a machine, and therefore fail together. Host names are compared as
  * they are written, without resolving them. All loopback addresses count as one host.
  */
-#ifndef KVFS_CTL_STATUS_HOSTS_H
-#define KVFS_CTL_STATUS_HOSTS_H
+#ifndef KVFS_COMMON_STATUS_HOSTS_H
+#define KVFS_COMMON_STATUS_HOSTS_H
 
 #include "common/ring/layout.h"
 
