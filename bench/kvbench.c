@@ -5,6 +5,7 @@
  * Each thread has one persistent connection. It uses a plain socket because the client shares its
  * processors with the servers. A value holds its key's number, which GET checks.
  * With $KVBENCH_TOKEN it speaks TLS, trusting any certificate, and sends that token.
+ * With $KVBENCH_RECONNECT, each request gets a new connection.
  * With $KVBENCH_DIRECTORIES, PUT and GET at a kvnode spread the keys over so many directories.
  */
 #include <arpa/inet.h>
@@ -16,6 +17,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
+#include <unistd.h>
 
 #include "bench/load.h"
 #include "bench/sign.h"
@@ -24,7 +26,7 @@ enum { TEXT_CAP = 256, MESSAGE_CAP = 4096 };
 
 static uint16_t port;
 static long n_keys, n_directories;
-static bool writing;
+static bool writing, reconnects;
 static char (*signatures)[SIGN_HEADERS_CAP]; /* by key; NULL unless it speaks S3 */
 static char authorization[TEXT_CAP];         /* a header line, or empty */
 static _Thread_local int connection;
@@ -32,9 +34,9 @@ static _Thread_local gnutls_session_t tls; /* NULL without a token */
 
 static void start_tls(void)
 {
-    gnutls_certificate_credentials_t credentials;
+    static _Thread_local gnutls_certificate_credentials_t credentials;
 
-    if (gnutls_certificate_allocate_credentials(&credentials) < 0 ||
+    if ((credentials == NULL && gnutls_certificate_allocate_credentials(&credentials) < 0) ||
         gnutls_init(&tls, GNUTLS_CLIENT | GNUTLS_NO_TICKETS) < 0 ||
         gnutls_set_default_priority(tls) < 0 ||
         gnutls_credentials_set(tls, GNUTLS_CRD_CERTIFICATE, credentials) < 0)
@@ -67,6 +69,14 @@ static void open_connection(void)
         err(1, "connect to port %d", port);
     if (authorization[0] != '\0')
         start_tls();
+}
+
+static void reconnect(void)
+{
+    if (tls)
+        gnutls_deinit(tls);
+    close(connection);
+    open_connection();
 }
 
 /* The body of a response, or NULL while some of it is missing. */
@@ -109,6 +119,8 @@ static void call(const char *method, const char *path, const char *credentials, 
         errx(1, "%s %s: %.12s %s", method, path, message, body);
     if (strstr(body, expected) == NULL)
         errx(1, "%s %s: wrong value", method, path);
+    if (reconnects)
+        reconnect();
 }
 
 /* Visits every key once in n_keys steps, scattered: the stride is a prime above any n_keys. */
@@ -202,6 +214,7 @@ int main(int argc, char **argv)
 
     if (token != NULL)
         (void)snprintf(authorization, sizeof authorization, "Authorization: Bearer %s\r\n", token);
+    reconnects = getenv("KVBENCH_RECONNECT") != NULL;
     if (argc != 8)
         errx(2, "usage: kvbench kvnode|etcd|s3 PORT PUT|GET|DELETE|EXPIRE KEYS " LOAD_USAGE);
     port = (uint16_t)load_number(argv[2], UINT16_MAX);

@@ -2,6 +2,7 @@
 
 A machine is a network namespace. Its link leads to the sandbox's own namespace, which routes between the links."""
 import json
+import os
 import socket
 import statistics
 import sys
@@ -20,6 +21,7 @@ PROBES = 100
 
 def start_machine(box: Sandbox, link: str, address: str, *command: object) -> Machine:
     """command: stays running in a new network namespace."""
+    os.environ["KVNODE_OPEN"] = "1"  # for the nodes that start later; 0.10.0 would refuse --open
     box.spawn(link, *command)
     namespace = Path(f"/proc/{box.daemons[link].pid}/ns/net")
     box.wait_for(f"the namespace of {link}", lambda: not namespace.samefile("/proc/self/ns/net"))

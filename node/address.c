@@ -1,38 +1,37 @@
 /* address.c - the address that this process listens on. */
 #include "node/address.h"
 
+#include <errno.h>
 #include <stdlib.h>
 #include <string.h>
-#include <strings.h>
 
 #include "common/base/log.h"
+#include "common/base/text.h"
+#include "common/transport/transport.h"
+#include "node/http/authority.h"
 
-/* True if each address of a comma-separated list is plainly a loopback address. */
-static bool is_loopback(const char *list)
+bool address_is_loopback(struct span list)
 {
-    while (strncmp(list, "127.", 4) == 0 || strncmp(list, "[::1]", 5) == 0 ||
-           strncasecmp(list, "localhost:", 10) == 0) {
-        list = strchr(list, ',');
-        if (list == NULL)
-            return true;
-        list++;
-    }
-    return false;
+    while (list.len > 0)
+        if (!host_is_loopback(host_name(text_until(&list, ','))))
+            return false;
+    return true;
 }
 
-bool address_is_loopback(struct span bound)
+int address_check_reach(const struct options *opts, const struct config *cfg, struct span bound,
+                        struct err *err)
 {
-    char *list = bound.len > 0 ? strndup((const char *)bound.data, bound.len) : NULL;
-    bool loopback = list != NULL && is_loopback(list);
-
-    free(list);
-    return loopback;
+    if (!node_is_private(opts, cfg) || address_is_loopback(bound))
+        return 0;
+    return err_set(err, -EREMOTE,
+                   "a cluster without tokens listens only on loopback, not on %.*s. %s",
+                   (int)bound.len, (const char *)bound.data, TRANSPORT_PRIVATE_REMEDIES);
 }
 
 /* Debian maps a machine's own name to 127.0.1.1. */
 static void warn_if_unreachable(const char *advertised, struct span bound)
 {
-    if (address_is_loopback(bound) && !is_loopback(advertised))
+    if (address_is_loopback(bound) && !address_is_loopback(span_str(advertised)))
         log_event(EVENT_LOOPBACK_ONLY,
                   "addr=%s bound=%.*s reason=\"the name resolves to loopback here\" "
                   "effect=\"other machines cannot connect\" "

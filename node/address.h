@@ -13,7 +13,10 @@
  */
 int address_bind(const struct options *opts, const char *advertised, struct listener **out,
                  struct buf *bound, struct err *err);
-/* True if the `bound` of address_bind() has only loopback addresses. */
-bool address_is_loopback(struct span bound);
+/* True if a list such as the `bound` of address_bind() has only loopback addresses. */
+bool address_is_loopback(struct span list);
+/* Call before listening. 0, or -EREMOTE if a private node has bound more than loopback. */
+int address_check_reach(const struct options *opts, const struct config *cfg, struct span bound,
+                        struct err *err);
 
 #endif

@@ -51,15 +51,18 @@ int endpoint_open(struct endpoint *e, const struct options *opts, const struct c
     *e = (struct endpoint){.addr = strdup(addr)};
     ret = open_credentials(e, opts, cfg, err);
     if (ret == 0)
-        ret = endpoint_bind(e, opts, err);
+        ret = endpoint_bind(e, opts, cfg, err);
     if (ret < 0)
         endpoint_close(e);
     return ret;
 }
 
-int endpoint_bind(struct endpoint *e, const struct options *opts, struct err *err)
+int endpoint_bind(struct endpoint *e, const struct options *opts, const struct config *cfg,
+                  struct err *err)
 {
-    return e->listener != NULL ? 0 : address_bind(opts, e->addr, &e->listener, &e->bound, err);
+    int ret = e->listener != NULL ? 0 : address_bind(opts, e->addr, &e->listener, &e->bound, err);
+
+    return ret < 0 ? ret : address_check_reach(opts, cfg, buf_span(&e->bound), err);
 }
 
 void endpoint_close(struct endpoint *e)

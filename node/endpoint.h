@@ -18,7 +18,8 @@ struct endpoint {
 int endpoint_open(struct endpoint *e, const struct options *opts, const struct config *cfg,
                   const char *addr, struct err *err);
 /* Binds again if the listener was taken. Whoever took it must have closed it. */
-int endpoint_bind(struct endpoint *e, const struct options *opts, struct err *err);
+int endpoint_bind(struct endpoint *e, const struct options *opts, const struct config *cfg,
+                  struct err *err);
 void endpoint_close(struct endpoint *e); /* also if it is not open */
 
 #endif

@@ -7,9 +7,10 @@
 #include "common/base/log.h"
 #include "common/base/minmax.h"
 #include "common/ring/address.h"
-#include "node/http/listener.h"
+#include "node/address.h"
 
-int s3_port_bind(struct s3_port *p, const struct options *opts, struct err *err)
+int s3_port_bind(struct s3_port *p, const struct options *opts, const struct config *cfg,
+                 struct err *err)
 {
     char *host = NULL;
     uint16_t port;
@@ -21,10 +22,11 @@ int s3_port_bind(struct s3_port *p, const struct options *opts, struct err *err)
     if (ret == 0)
         ret = listener_bind(host, port, &p->listener, err);
     free(host);
-    if (ret < 0)
-        return err_wrap(err, ret, "--s3");
-    listener_addresses(p->listener, &p->bound);
-    return 0;
+    if (ret == 0) {
+        listener_addresses(p->listener, &p->bound);
+        ret = address_check_reach(opts, cfg, buf_span(&p->bound), err);
+    }
+    return ret < 0 ? err_wrap(err, ret, "--s3") : 0;
 }
 
 int s3_port_serve(struct s3_port *p, const struct options *opts, struct service *service,

@@ -13,7 +13,8 @@ struct s3_port {
     struct server *server;
 };
 
-int s3_port_bind(struct s3_port *p, const struct options *opts, struct err *err);
+int s3_port_bind(struct s3_port *p, const struct options *opts, const struct config *cfg,
+                 struct err *err);
 /* Borrows the service, and shares its certificate. */
 int s3_port_serve(struct s3_port *p, const struct options *opts, struct service *service,
                   unsigned connections_max, struct err *err);

@@ -54,7 +54,7 @@ struct io {
 /* The outcome of the last probe of a node. */
 struct sign {
     struct err why; /* why it cannot be counted on; empty: it can, or was not heard from yet */
-    bool denied;    /* it refused our token */
+    int denial;     /* -EACCES: it refused our token; -EREMOTE: our user; else 0 */
     bool read_only; /* it allows our token only to read */
     bool answers;
     bool ring_differs;

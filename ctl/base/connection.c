@@ -110,13 +110,12 @@ int ctl_open_cluster_with(struct ctl *ctl, struct cluster_opts opts, struct err 
     return cluster_open(&opts, &ctl->cluster, err);
 }
 
-int ctl_token_refused(const struct ctl *ctl, struct err *err)
+int ctl_advise_denied(const struct ctl *ctl, struct err *err)
 {
     const struct config_auth *auth = &ctl->cfg->auth;
     bool is_admin_token = ctl->token_file == NULL && is_readable(auth->token_file) &&
                           is_readable(auth->node_token_file);
 
-    err_set(err, -EACCES, "access denied: the token is missing, unknown or revoked");
     if (is_admin_token)
         err_set(err, -EACCES,
                 "%s. A new or rebuilt cluster accepts only the admin token whose hash is "
@@ -133,7 +132,7 @@ int ctl_connect(struct ctl *ctl, struct err *err)
     if (rc < 0)
         return rc;
     rc = cluster_wait_ready(ctl->cluster, TIMEOUT_DEFAULT_MS, err);
-    return rc == -EACCES ? ctl_token_refused(ctl, err) : rc;
+    return rc == -EACCES ? ctl_advise_denied(ctl, err) : rc;
 }
 
 void ctl_close(struct ctl *ctl)

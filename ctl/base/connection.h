@@ -26,8 +26,8 @@ int ctl_open_cluster(struct ctl *ctl, struct err *err);
 int ctl_open_cluster_with(struct ctl *ctl, struct cluster_opts opts, struct err *err);
 /* As ctl_open_cluster(), and waits for a quorum. */
 int ctl_connect(struct ctl *ctl, struct err *err);
-/* Returns -EACCES for a token that the nodes do not accept at all, with advice for an admin. */
-int ctl_token_refused(const struct ctl *ctl, struct err *err);
+/* Adds advice for an admin to err, which says why the nodes deny all access. Returns -EACCES. */
+int ctl_advise_denied(const struct ctl *ctl, struct err *err);
 void ctl_close(struct ctl *ctl);
 
 /*

@@ -43,14 +43,18 @@ static bool has_quorum(const struct survey *s)
 static int survey_when_formed(struct ctl *ctl, struct survey *s, struct err *err)
 {
     uint64_t limit_us = clock_awake_us() + FORMING_LIMIT_US;
+    unsigned node = 0;
     int rc;
 
     while ((rc = survey_take(ctl, s, err)) == 0 && !has_quorum(s) &&
            survey_select(s, is_unusable, NULL) == 0 && clock_awake_us() < limit_us)
         (void)poll(NULL, 0, FORMING_POLL_MS);
-    if (rc == 0 && survey_covers(s, s->layout->ring, denies_access))
-        return ctl_token_refused(ctl, err);
-    return rc;
+    if (rc < 0 || !survey_covers(s, s->layout->ring, denies_access))
+        return rc;
+    while (!denies_access(s, node))
+        node++;
+    err_set(err, -EACCES, "access denied: %s", s->reports[node].why.msg);
+    return ctl_advise_denied(ctl, err);
 }
 
 /*

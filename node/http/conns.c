@@ -33,6 +33,8 @@ struct conn {
     struct list link; /* lock */
     int fd;
     struct tls *tls;
+    bool has_peer_uid;
+    uid_t peer_uid;
     struct buf last; /* lock; see conn_take_last() */
     _Atomic enum conn_state state; /* EVICTED is final, and set under lock */
     _Atomic bool linger, keep;
@@ -511,6 +513,16 @@ void conn_keep(struct conn *c)
 int conn_fd(const struct conn *c)
 {
     return c->fd;
+}
+
+int conn_peer_uid(struct conn *c, struct socket_owners *owners, uid_t *out)
+{
+    int err = c->has_peer_uid ? 0 : socket_owners_find(owners, c->fd, &c->peer_uid);
+
+    c->has_peer_uid = err == 0;
+    if (err == 0)
+        *out = c->peer_uid;
+    return err;
 }
 
 struct tls *conn_tls(const struct conn *c)

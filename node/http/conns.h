@@ -19,6 +19,7 @@
 #include "common/base/buf.h"
 #include "common/base/clock.h"
 #include "node/http/response.h"
+#include "node/http/socket_owner.h"
 
 struct conns;
 struct conn;
@@ -91,6 +92,8 @@ const char *conn_cut_text(enum conn_cut why); /* static */
  */
 void conn_keep(struct conn *c);
 int conn_fd(const struct conn *c);
+/* As socket_owners_find(), which it calls until that has succeeded once. Only for c's owner. */
+int conn_peer_uid(struct conn *c, struct socket_owners *owners, uid_t *out);
 struct tls *conn_tls(const struct conn *c);
 /*
  * Only the owner may write to a TLS session, so an evicted connection is shut down just for reading

@@ -888,6 +888,11 @@ struct peer_host exchange_peer_host(const struct exchange *x)
     return host;
 }
 
+int exchange_peer_uid(const struct exchange *x, struct socket_owners *owners, uid_t *out)
+{
+    return conn_peer_uid(x->conn, owners, out);
+}
+
 bool exchange_may_block(const struct exchange *x)
 {
     return !x->on_standby;

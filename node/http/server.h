@@ -24,6 +24,7 @@
 #include "common/transport/credentials.h"
 #include "node/http/framing.h"
 #include "node/http/response.h"
+#include "node/http/socket_owner.h"
 
 struct listener;
 struct server;
@@ -109,6 +110,8 @@ struct peer_host {
     char text[64]; /* a numeric address, or "unknown" */
 };
 struct peer_host exchange_peer_host(const struct exchange *x);
+/* As socket_owners_find(), but asks the kernel only once for each connection. */
+int exchange_peer_uid(const struct exchange *x, struct socket_owners *owners, uid_t *out);
 bool exchange_may_block(const struct exchange *x); /* false: the handler must not use the disk */
 uint64_t exchange_started_us(const struct exchange *x);
 unsigned exchange_connections(const struct exchange *x); /* open connections of its server */

@@ -8,6 +8,7 @@
 #include "common/base/log.h"
 #include "common/base/text.h"
 #include "common/proto/keypath.h"
+#include "node/http/authority.h"
 #include "node/http/visit.h"
 #include "node/routes/routes.h"
 #include "node/routes/tickets.h"
@@ -19,6 +20,28 @@ const char *access_mode(const struct config *cfg)
     if (!cfg->auth.enabled)
         return "off";
     return cfg->auth.allow_anonymous ? "optional" : "required";
+}
+
+/* Peers and clients call a node by its address in the layout, or in their cluster.json. */
+static bool is_configured_host(const struct service *s, struct span host)
+{
+    const struct layout *l = cluster_layout(s->cluster);
+
+    for (unsigned i = 0; i < s->cfg->n_nodes; i++)
+        if (host_is_named_in(host, s->cfg->nodes[i].addr))
+            return true;
+    return host_is_named_in(host, s->addr) || host_is_named_in(host, s->listen) ||
+           (s->self < l->n_nodes && host_is_named_in(host, l->nodes[s->self].addr));
+}
+
+bool access_passes_gate(struct service *s, struct exchange *x, bool is_own_host, struct err *why)
+{
+    struct span host;
+
+    if (s->gate == NULL)
+        return true;
+    host = host_name(request_host(x));
+    return gate_admits(s->gate, x, host, is_own_host || is_configured_host(s, host), why);
 }
 
 static void reply_unauthorized(struct exchange *x, bool has_token)

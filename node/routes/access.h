@@ -25,6 +25,11 @@ struct grant {
     uint8_t hash[TOKEN_HASH_LEN];
 };
 
+/*
+ * Comes first on every port. False, with the reason: a private node refuses the request.
+ * is_own_host: the port knows the request's host by a name of its own.
+ */
+bool access_passes_gate(struct service *s, struct exchange *x, bool is_own_host, struct err *why);
 /* In the server's begin(). Returns false if it has replied, or has deferred the request. */
 bool access_check(struct service *s, struct exchange *x, enum access access, struct span rest,
                   struct grant *out);

@@ -42,7 +42,7 @@ static void reply_no_vote(struct service *s, struct exchange *x)
     struct buf text = {0};
 
     upkeep_get(s->upkeep, &p, &scrub);
-    if (s->keyring != NULL) /* /health needs no token */
+    if (s->keyring != NULL || s->gate != NULL) /* anyone may ask for /health */
         repair_hide_keys(&p);
     if (replica_superseded(s->replica)) {
         reply_problem(x, 503, "superseded: %s", p.waits_for);

@@ -13,6 +13,7 @@
 #include "common/cluster/cluster.h"
 #include "common/io/workers.h"
 #include "node/http/budget.h"
+#include "node/http/gate.h"
 #include "node/http/media_types.h"
 #include "node/http/server.h"
 #include "node/replica/replica.h"
@@ -31,6 +32,7 @@ struct service {
     struct workers *workers; /* for long disk accesses */
     struct metrics *metrics;
     struct keyring *keyring;      /* NULL: cluster.json has no "auth" */
+    struct gate *gate;            /* NULL unless it serves only its own user */
     _Atomic uint64_t n_anonymous; /* requests without a token, public routes and files aside */
     const struct scope *public_scopes; /* of --public */
     unsigned n_public_scopes;
@@ -39,6 +41,7 @@ struct service {
     struct surveyor *surveyor;
     const char *name; /* the node's id or the gateway's address */
     const char *addr;
+    const char *listen; /* NULL without --listen */
     struct store *store; /* NULL in a gateway, like the next */
     struct watch *watch;
     uint32_t self; /* MESSAGE_NODE_NONE: a gateway or a waiting node, which have none of these: */

@@ -7,7 +7,6 @@
 
 #include <ctype.h>
 #include <string.h>
-#include <strings.h>
 
 #include "node/s3/core/calls.h"
 #include "node/s3/protocol/host.h"
@@ -19,11 +18,11 @@
 /* Keeps the shortest LABELS of a host that is "LABELS.OWN". Returns true if the host is OWN. */
 static bool compare(struct span host, const char *own, struct span *labels)
 {
-    struct span name = host_name(span_str(own)), found = host_below(host, name);
+    struct span found = host_below(host, host_name(span_str(own)));
 
     if (found.len > 0 && (labels->len == 0 || found.len < labels->len))
         *labels = found;
-    return host.len == name.len && strncasecmp((const char *)host.data, own, host.len) == 0;
+    return host_is_named_in(host, own);
 }
 
 static bool changes(const char *method)
@@ -69,6 +68,15 @@ static enum s3_code note_suspect(struct s3_request *rq, struct span host, struct
         return err_set(why, S3_INVALID_REQUEST, REFUSAL, (int)host.len, (const char *)host.data);
     buf_u8(&rq->suspect, '/');
     return rq->suspect.err < 0 ? s3_no_memory(why) : S3_OK;
+}
+
+bool addressing_is_own_host(const struct s3_request *rq)
+{
+    const char *domain = rq->s3->opts.domain;
+    struct span host = host_name(request_host(rq->x)), bucket = {0};
+
+    return host_is_named_in(host, rq->s3->opts.addr) ||
+           (domain != NULL && (compare(host, domain, &bucket) || bucket.len > 0));
 }
 
 enum s3_code addressing_parse(struct s3_request *rq, struct err *why)

@@ -4,6 +4,8 @@
 
 #include "node/s3/core/request.h"
 
+/* True if the request's host is that of --s3, or at or below --s3-domain. */
+bool addressing_is_own_host(const struct s3_request *rq);
 /* Sets rq->name, and rq->suspect if a host outside --s3-domain looks like that of a bucket. */
 enum s3_code addressing_parse(struct s3_request *rq, struct err *why);
 /*

@@ -38,6 +38,8 @@ static enum s3_code parse(struct s3_request *rq, struct err *why)
     exchange_headers(rq->x, add_header, &rq->headers);
     if (rq->headers.list.err < 0)
         return s3_no_memory(why);
+    if (!access_passes_gate(s, rq->x, addressing_is_own_host(rq), why))
+        return S3_ACCESS_DENIED;
     if (s->displaced)
         return err_set(why, S3_SERVICE_UNAVAILABLE, DISPLACED_TEXT);
     code = addressing_parse(rq, why);

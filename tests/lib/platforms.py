@@ -55,6 +55,7 @@ def prepare():
             raise
     if NAME == "user":
         open_fuse_to_users()
+        os.environ["KVNODE_OPEN"] = "1"  # the nodes are root's
 
 
 def open_fuse_to_users():

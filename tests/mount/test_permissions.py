@@ -48,7 +48,7 @@ print([sorted(r) if call.startswith('listdir') and type(r) is list else r for r,
 
 @pytest.fixture
 def cluster(make_cluster):
-    return make_cluster(fsync="everysec")
+    return make_cluster(fsync="everysec", args=["--open"])
 
 
 def own_mount(cluster, stack, monkeypatch, *options):
@@ -152,7 +152,7 @@ def test_no_permissions_turns_the_checks_off(cluster, make_mount):
 
 @pytest.mark.parametrize("owner, mode", [(USER, 0o644), (ALICE, 0o666)], ids=["own", "foreign"])
 def test_the_checks_cost_no_request(make_cluster, stack, monkeypatch, owner, mode):
-    cluster = make_cluster(n=1, rf=1, fsync="everysec")  # a read of several replicas may be hedged
+    cluster = make_cluster(n=1, rf=1, fsync="everysec", args=["--open"])  # a read of several replicas may be hedged
     mount = cluster.mount("root")
 
     def cost(name, *options):

@@ -93,7 +93,7 @@ def blanks(t, c):
     with t.claim("trailing blanks are not part of a header's value, with either line end"):
         for blank in ("", " ", "\t", " \t  "):
             for end in ("\r\n", "\n"):
-                lines = ["PUT /kv/blank HTTP/1.1", "Host: x" + blank, "Empty:" + blank, "Content-Length: 1",
+                lines = ["PUT /kv/blank HTTP/1.1", "Host: localhost" + blank, "Empty:" + blank, "Content-Length: 1",
                          "Connection: close", "Content-Type: a/b" + blank, "", "x"]
                 eq(raw(c.port(1), end.join(lines).encode())[:12], b"HTTP/1.1 201", repr(blank + end))
                 eq(c.http("GET", "/kv/blank").headers["Content-Type"], "a/b")

@@ -117,7 +117,7 @@ def conditions(t, c):
 
     with t.claim("If-Match and If-None-Match may be spread over several lines; dates so spread are ignored"):
         tag = c.http("GET", "/kv/once").headers["ETag"].encode()
-        get = b"GET /kv/once HTTP/1.1\r\nHost: x\r\nConnection: close\r\n"
+        get = b"GET /kv/once HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n"
         for lines, status in (
             (b'If-Match: "else"\r\nif-match: ' + tag, b"200"),
             (b'If-Match: "else"\r\nIf-Match: "other"', b"412"),
@@ -220,16 +220,17 @@ def ranges(t, c):
         eq((a.status, a.headers["Content-Range"], a.body), (200, None, b""))
 
     with t.claim("a condition with two dates is ignored, and an absolute target may have either scheme"):
-        start = b"GET %s HTTP/1.1\r\nHost: x\r\nConnection: close\r\n"
+        start = b"GET %s HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n"
         for name, year in (b"If-Unmodified-Since", 1994), (b"If-Modified-Since", 2094), (b"If-Range", 1994):
             line = b"%s: Sun, 06 Nov %d 08:49:37 GMT\r\n" % (name, year)
             eq(raw(c.port(1), start % b"/kv/empty" + 2 * line + b"\r\n")[:12], b"HTTP/1.1 200", name)
-        for target in b"http://x/kv/empty", b"https://x:1/kv/empty", b"HTTPS://x/kv/empty", b"https://x":
+        for target in (b"http://localhost/kv/empty", b"https://localhost:1/kv/empty", b"HTTPS://localhost/kv/empty",
+                       b"https://localhost"):
             eq(raw(c.port(1), start % target + b"\r\n")[:12], b"HTTP/1.1 200", target)
 
     with t.claim("a response that the server writes by hand has a Date, and no body for HEAD"):
         for method in b"GET", b"HEAD":
-            sent = method + b" /kv/empty HTTP/1.1\r\nHost: x\r\nA: " + b"a" * 30700 + b"\r\n\r\n"
+            sent = method + b" /kv/empty HTTP/1.1\r\nHost: localhost\r\nA: " + b"a" * 30700 + b"\r\n\r\n"
             head, body = raw(c.port(1), sent).split(b"\r\n\r\n")
             eq((head[:12], head.count(b"\r\nDate: "), b"too long" in body), (b"HTTP/1.1 431", 1, method == b"GET"))
 

@@ -20,7 +20,7 @@ BASE = free_ports()
 HEAVY = 16 << 20
 # transport_http.c: 32 channels, 32 transfers for requests that outgrow a channel, 16 bulk transfers, and a stream.
 POOL_MAX = 32 + 32 + 16 + 1
-HEAD = b"PUT /kv/slow HTTP/1.1\r\nHost: x\r\n"
+HEAD = b"PUT /kv/slow HTTP/1.1\r\nHost: localhost\r\n"
 CROWDS = (
     ("silent connections", b""),
     ("connections that stop in the middle of a header", HEAD + b"X-Slow: y"),
@@ -177,7 +177,7 @@ def of_mounts(t, c):
     """Many mounts that were busy a moment ago. A connection counts as theirs once it has brought a message."""
     with t.claim("with 2100 idle connections of nodes and mounts, health, status, other nodes and clients are still answered"):
         with others(c) as o, contextlib.ExitStack() as stack:
-            message = b"POST /replica HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\nx"
+            message = b"POST /replica HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\n\r\nx"
             oldest = crowd(c, 1, message, stack)[0]
             for _ in range(21):
                 socks = crowd(c, 100, message, stack)
@@ -191,7 +191,7 @@ def of_mounts(t, c):
 def of_busy_mounts(t, c):
     with t.claim("with 700 idle and 900 busy connections of nodes and mounts, whoever connects is still answered"):
         with contextlib.ExitStack() as stack:
-            message = b"POST /replica HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\nx"
+            message = b"POST /replica HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\nx"
             for size, n in ((1, 700), (100, 900)):  # the longer ones are still arriving
                 for _ in range(n // 100):
                     crowd(c, 100, message % size, stack)
@@ -208,7 +208,7 @@ def never_read(t, c, size):
             for s in socks:
                 s.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
                 s.connect(("127.0.0.1", c.port(1)))
-                s.sendall(b"GET /kv/big HTTP/1.1\r\nHost: x\r\n\r\n")
+                s.sendall(b"GET /kv/big HTTP/1.1\r\nHost: localhost\r\n\r\n")
             before = o.reached
             wait_until(lambda: o.reached > before + 5, 20, "the other clients are served")
             wait_until(lambda: n_open(socks) == 0, 20, "all answers have begun")
@@ -226,7 +226,7 @@ def unread_answers(t, c):
         with t.claim(f"{what} that its client does not read counts as memory in use"), socket.socket() as s:
             s.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
             s.connect(("127.0.0.1", c.port(1)))
-            s.sendall(f"GET {path} HTTP/1.1\r\nHost: x\r\n\r\n".encode())
+            s.sendall(f"GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n".encode())
             eq(s.recv(15), b"HTTP/1.1 200 OK")
             assert metric(c, "kvfs_memory_bytes") >= 1 << 20
         wait_until(lambda: metric(c, "kvfs_memory_bytes") == 0, 30, "no memory is held")

@@ -243,7 +243,7 @@ def test_a_full_quota_and_an_outage(cluster):
 @pytest.mark.parametrize("prefixes, code, message", [
     (["www"], 2, "must end in /"), (["/"], 2, "not begin with it"), ([""], 2, "empty"),
     (["w" * 255 + "/"], 2, "at most 255 bytes"), (["www/"] * 33, 2, "at most 32 times"),
-    (["www/"], 1, "anyone can already read and write all keys"),
+    (["www/"], 1, "--public needs a cluster with tokens"),
 ])
 def test_a_wrong_option_is_refused(make_cluster, prefixes, code, message):
     command = make_cluster(start=False).command(1, [f"--public={prefix}" for prefix in prefixes])

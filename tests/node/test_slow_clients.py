@@ -25,7 +25,7 @@ def begin(c, request, rest="\r\n", node=1):
     s.settimeout(HANG_S)
     s.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 16384)
     s.connect(("127.0.0.1", c.port(node)))
-    s.sendall(f"{request} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n{rest}".encode())
+    s.sendall(f"{request} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n{rest}".encode())
     return s
 
 

@@ -31,7 +31,7 @@ class Watch:
             self.sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, receive_buffer)
         self.sock.settimeout(LIMIT_S)
         self.sock.connect(("127.0.0.1", port))
-        self.sock.sendall(f"GET /watch{query} HTTP/1.1\r\nHost: x\r\n{headers}\r\n".encode())
+        self.sock.sendall(f"GET /watch{query} HTTP/1.1\r\nHost: localhost\r\n{headers}\r\n".encode())
         self.answer = http.client.HTTPResponse(self.sock)
         self.answer.begin()
         eq(self.answer.status, 200)

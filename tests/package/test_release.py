@@ -104,7 +104,8 @@ class Site(Mixed):
     def command(self, i, extra=()):
         if i != 1:
             return super().command(i, extra)
-        return [*self.system.prefix, "kvnode", "--config", CONFIG, "--id", "node-1", "--data", "/var/lib/kvfs/node-1"]
+        return [*self.system.prefix, "env", "KVNODE_OPEN=1",  # for the mount of another user
+                "kvnode", "--config", CONFIG, "--id", "node-1", "--data", "/var/lib/kvfs/node-1"]
 
     def fill(self):
         """Returns the description of the data."""

@@ -71,13 +71,15 @@ def buckets(t, c, s3):
 
     with t.claim("a PUT to an absent bucket is refused before its body"):
         with socket.create_connection(("127.0.0.1", s3.port), timeout=15) as conn:
-            conn.sendall(b"PUT /absent/a HTTP/1.1\r\nHost: x\r\nExpect: 100-continue\r\nContent-Length: 9\r\n\r\n")
+            conn.sendall(b"PUT /absent/a HTTP/1.1\r\nHost: localhost\r\nExpect: 100-continue\r\n"
+                         b"Content-Length: 9\r\n\r\n")
             assert read_all(conn).startswith(b"HTTP/1.1 404")
 
     with t.claim("a PUT does not bring back a bucket that is deleted while its body arrives"):
         s3.store("brief")
         with socket.create_connection(("127.0.0.1", s3.port), timeout=15) as conn:
-            conn.sendall(b"PUT /brief/a HTTP/1.1\r\nHost: x\r\nExpect: 100-continue\r\nContent-Length: 1\r\n\r\n")
+            conn.sendall(b"PUT /brief/a HTTP/1.1\r\nHost: localhost\r\nExpect: 100-continue\r\n"
+                         b"Content-Length: 1\r\n\r\n")
             assert conn.recv(1000).startswith(b"HTTP/1.1 100")
             eq(c.s3(2).call("DELETE", "brief").status, 204)
             conn.sendall(b"a")
@@ -267,6 +269,8 @@ def hosts(t, c, s3):
         client.authority = f"{host}:{client.port}"
         return client
 
+    c.stop(1)
+    c.start(1, extra=["--open"])  # or it would refuse other names than its own
     for bucket in "box", "logs", "spare":
         s3.store(bucket)
     s3.store("logs/today", b"precious")
@@ -332,7 +336,7 @@ def refusals(t, c, s3):
         fails(s3.send("PUT", "/data/huge", None, {"Content-Length": str(1 << 41)}), 400, "EntityTooLarge")
         fails(s3.send("GET", "/data/%00"), 400, "InvalidURI")
         fails(s3.send("GET", "/", None, {"A": "a" * 30700}), 400, "RequestHeaderSectionTooLarge")
-        assert b"<Code>InvalidRequest</Code>" in raw(s3.port, b"GET /a\x7f HTTP/1.1\r\nHost: x\r\n\r\n")
+        assert b"<Code>InvalidRequest</Code>" in raw(s3.port, b"GET /a\x7f HTTP/1.1\r\nHost: localhost\r\n\r\n")
 
     with t.claim("requests are counted under the route s3"):
         assert c.metric(1, 'kvfs_http_requests_total{route="s3",method="PUT",status="501"}') >= 12

@@ -51,8 +51,9 @@ def continues(t, s3):
     with t.claim("an empty PUT that expects 100 Continue gets exactly one, whatever follows"):
         for path, status in ("box/empty", b"200"), ("absent/empty", b"404"), ("box/empty?policy", b"501"):
             with socket.create_connection(("127.0.0.1", s3.port), timeout=15) as conn:
-                conn.sendall(f"PUT /{path} HTTP/1.1\r\nHost: x\r\nExpect: 100-continue\r\nContent-Length: 0\r\n\r\n"
-                             "HEAD /box HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n".encode())
+                conn.sendall(f"PUT /{path} HTTP/1.1\r\nHost: localhost\r\nExpect: 100-continue\r\n"
+                             "Content-Length: 0\r\n\r\n"
+                             "HEAD /box HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n".encode())
                 eq([line[:3] for line in read_all(conn).split(b"HTTP/1.1 ")[1:]], [b"100", status, b"200"], path)
 
 

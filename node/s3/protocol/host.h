@@ -2,12 +2,8 @@
 #ifndef KVFS_NODE_S3_PROTOCOL_HOST_H
 #define KVFS_NODE_S3_PROTOCOL_HOST_H
 
-#include "common/base/buf.h"
+#include "node/http/authority.h"
 
-/* Returns the name in "NAME[.][:PORT]". Each result is a part of the first argument. */
-struct span host_name(struct span authority);
-/* Returns the LABELS in "LABELS.DOMAIN"; empty if the name is not below the domain. */
-struct span host_below(struct span name, struct span domain);
 /* Returns what precedes the last label that is "s3" or begins with "s3-"; may be empty. */
 struct span host_before_s3(struct span name);
 /*

@@ -95,8 +95,10 @@ class Machine:
         self.net = f"/proc/{os.getpid()}/fd/{fd}"
 
     def prefix(self):
-        """Words to put before a command so that it runs on this machine, and is killed when this program ends."""
-        return ["nsenter", f"--net={self.net}", "setpriv", "--pdeathsig", "KILL"]
+        """Words to put before a command so that it runs on this machine, and is killed when this program ends.
+
+        A kvnode there serves the other machines, even without tokens."""
+        return ["nsenter", f"--net={self.net}", "env", "KVNODE_OPEN=1", "setpriv", "--pdeathsig", "KILL"]
 
     def open_tap(self, name, offloads):
         """Returns the descriptor of a new TAP device of this machine."""

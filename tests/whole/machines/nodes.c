@@ -131,6 +131,8 @@ void node_start(struct node *n)
     add_option(&options, "tombstone-age", world.tombstone_age_s);
     add_option(&options, "scrub-period", world.scrub_period_s);
     buf_addf(&options, " --s3 %s:%u", n->machine->name, S3_PORT);
+    if (!world.has_tokens)
+        buf_add_str(&options, " --open");
     if (n->has_joined_later)
         buf_addf(&options, " --join %s", n->addr);
     if (n->age != DISK_LATEST)

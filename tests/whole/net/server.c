@@ -393,6 +393,15 @@ struct peer_host exchange_peer_host(const struct exchange *x)
     return (struct peer_host){"unknown"};
 }
 
+/* Simulated clients are on other machines. */
+int exchange_peer_uid(const struct exchange *x, struct socket_owners *owners, uid_t *out)
+{
+    (void)x;
+    (void)owners;
+    (void)out;
+    return -EREMOTE;
+}
+
 bool exchange_may_block(const struct exchange *x)
 {
     (void)x;

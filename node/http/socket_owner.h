@@ -1,0 +1,25 @@
+/*
+ * socket_owner.h - asks the kernel which user has opened the other end of a loopback connection.
+ * That needs no privileges (sock_diag(7)). Any thread; nothing waits for another process.
+ */
+#ifndef KVFS_NODE_HTTP_SOCKET_OWNER_H
+#define KVFS_NODE_HTTP_SOCKET_OWNER_H
+
+#include <sys/types.h>
+
+struct socket_owners;
+
+/*
+ * 0; -ENOSYS if this kernel or sandbox does not name the owners of sockets; or another -errno if
+ * that could not be tried.
+ */
+int socket_owners_open(struct socket_owners **out);
+void socket_owners_close(struct socket_owners *o); /* accepts NULL */
+
+/*
+ * fd is an accepted TCP connection. -EREMOTE: it has not come over loopback. -ENOTCONN: the client
+ * has closed it, so nobody owns that end. If o is NULL, a client on loopback counts as this user.
+ */
+int socket_owners_find(struct socket_owners *o, int fd, uid_t *out);
+
+#endif
