@@ -133,25 +133,31 @@ static uint64_t last_publishable(struct file *f)
     return serial;
 }
 
-static int flush_files(struct fs *fs, struct caller *who)
+static bool has_publishable(void *lost, struct file *f)
 {
-    struct file_list all = file_list(fs, NULL);
-    int result = all.err;
+    (void)lost;
+    return last_publishable(f) != 0;
+}
 
-    for (struct file *f; (f = file_next(&all)) != NULL;) {
-        uint64_t serial = last_publishable(f);
-        int err = has_drained(result) && serial != 0 ? file_flush_through(who, f, serial) : 0;
+/* A loss is no reason to leave the other files unstored, so it is only noted. */
+static int publish(void *lost, struct caller *helper, struct file *f)
+{
+    uint64_t serial = last_publishable(f);
+    int err = serial != 0 ? file_flush_through(helper, f, serial) : 0;
 
-        result = err < 0 ? err : result;
-    }
-    return result;
+    if (err < 0 && has_drained(err))
+        *(atomic_bool *)lost = true;
+    return has_drained(err) ? 0 : err;
 }
 
 int fs_sync(struct fs *fs, struct caller *who)
 {
-    int flush_err = flush_files(fs, who);
-    int err = has_drained(flush_err) ? dirtimes_sync(fs, who) : flush_err;
+    atomic_bool lost = false;
+    int err = files_run_parallel(who, file_list(fs, NULL),
+                                 (struct file_job){has_publishable, publish, &lost});
 
+    if (err == 0)
+        err = dirtimes_sync(fs, who);
     if (err == 0)
         err = fs_barrier(fs, who, BARRIER_REPORTS);
     if (!has_drained(err))
@@ -159,5 +165,5 @@ int fs_sync(struct fs *fs, struct caller *who)
     if (has_news(&fs->n_synced_conflicts,
                  cluster_cache_status(fs->cluster, NULL, NULL).n_conflicts))
         err = -ESTALE;
-    return losses_have_grown(&fs->losses, READER_SYNC) || flush_err < 0 ? report_loss(who) : err;
+    return losses_have_grown(&fs->losses, READER_SYNC) || lost ? report_loss(who) : err;
 }

@@ -71,16 +71,44 @@ static int collect_mapped(struct locks *ls, struct caller *who, const struct hol
 
 /* --- guarded data --- */
 
-static void flush_file(struct caller *who, struct file *f, enum unstored where,
-                       struct guarded_flush *result)
-{
-    int err = file_flush(who, f);
+struct guarding {
+    struct caller *who;
+    const struct file *locked;
+    const struct holding *held;
+    pthread_mutex_t lock; /* result, and who->why */
+    struct guarded_flush result;
+};
 
-    if (err < 0 && (failure_is_temporary(err) || file_discard_guarded(who, f, err) < 0))
-        result->unstored =
-            file_has_dirty_pages(f) ? UNSTORED_IRREVOCABLE : MAX(result->unstored, where);
-    if (result->err == 0)
-        result->err = err;
+static bool is_guarded_other(void *arg, struct file *f)
+{
+    const struct guarding *g = arg;
+
+    return f != g->locked && is_written_under(f, g->held);
+}
+
+/* Returns 0, since a failure must not keep the other files from being stored. */
+static int flush_file(void *arg, struct caller *helper, struct file *f)
+{
+    struct guarding *g = arg;
+    enum unstored where = f == g->locked                               ? UNSTORED_LOCKED_FILE
+                          : file_has_writer(f, is_not_holder, g->held) ? UNSTORED_IRREVOCABLE
+                                                                       : UNSTORED_OTHER_FILES;
+    int err = file_flush(helper, f);
+
+    if (err == 0)
+        return 0;
+    if (!failure_is_temporary(err) && file_discard_guarded(helper, f, err) == 0)
+        where = UNSTORED_NONE;
+    else if (file_has_dirty_pages(f))
+        where = UNSTORED_IRREVOCABLE;
+    pthread_mutex_lock(&g->lock);
+    g->result.unstored = MAX(g->result.unstored, where);
+    if (g->result.err == 0) {
+        g->result.err = err;
+        g->who->why = helper->why;
+    }
+    pthread_mutex_unlock(&g->lock);
+    return 0;
 }
 
 /* Lists the files that the holding may guard besides the locked one. */
@@ -92,29 +120,23 @@ static struct file_list list_others(struct locks *ls, const struct holding *held
 struct guarded_flush flush_guarded(struct locks *ls, struct caller *who, struct file *locked,
                                    const struct holding *held)
 {
-    struct guarded_flush result = {0};
-    struct file_list all;
+    struct guarding g = {who, locked, held, PTHREAD_MUTEX_INITIALIZER, {0}};
+    int err;
 
     if (held->is_wal)
-        return result;
-    all = list_others(ls, held);
-    if (all.err < 0)
-        return (struct guarded_flush){all.err, UNSTORED_OTHER_FILES};
+        return g.result;
     /* Other files go first: they may be journals of the locked one. */
-    for (struct file *f; (f = file_next(&all)) != NULL;) {
-        if (f != locked && is_written_under(f, held))
-            flush_file(who, f,
-                       file_has_writer(f, is_not_holder, held) ? UNSTORED_IRREVOCABLE
-                                                               : UNSTORED_OTHER_FILES,
-                       &result);
-    }
+    err = files_run_parallel(who, list_others(ls, held),
+                             (struct file_job){is_guarded_other, flush_file, &g});
+    if (err < 0)
+        return (struct guarded_flush){err, UNSTORED_OTHER_FILES};
     if (held->strongest == LOCK_EXCLUSIVE || is_written_under(locked, held))
-        flush_file(who, locked, UNSTORED_LOCKED_FILE, &result);
-    if (result.err == 0) {
-        result.err = fs_barrier(ls->fs, who, BARRIER_DRAINS);
-        result.unstored = failure_is_temporary(result.err) ? UNSTORED_IRREVOCABLE : UNSTORED_NONE;
-    }
-    return result;
+        (void)flush_file(&g, who, locked);
+    if (g.result.err < 0)
+        return g.result;
+    err = fs_barrier(ls->fs, who, BARRIER_DRAINS);
+    return (struct guarded_flush){err,
+                                  failure_is_temporary(err) ? UNSTORED_IRREVOCABLE : UNSTORED_NONE};
 }
 
 static int discard_guarded(struct locks *ls, struct caller *who, struct file *locked,

@@ -22,14 +22,24 @@ static int worse(int err, int next)
     return next == 0 || failure_is_temporary(err) ? err : next;
 }
 
+static int flush_file(void *worst, struct caller *helper, struct file *f)
+{
+    int err = file_flush(helper, f), old = *(atomic_int *)worst;
+
+    while (!atomic_compare_exchange_weak((atomic_int *)worst, &old, worse(old, err)))
+        continue;
+    return 0;
+}
+
 int fs_flush_all(struct fs *fs, struct caller *who)
 {
-    struct file_list all = file_list(fs, &(struct span){0});
-    int err = all.err;
+    atomic_int worst = 0;
+    int err;
 
     fs->is_stopping = true;
-    for (struct file *f; (f = file_next(&all)) != NULL;)
-        err = worse(err, file_flush(who, f));
+    err = files_run_parallel(who, file_list(fs, &(struct span){0}),
+                             (struct file_job){file_is_unstored, flush_file, &worst});
+    err = worse(err, worst);
     dirtimes_store_all(fs, who);
     return worse(err, cluster_barrier(fs->cluster, BARRIER_DRAINS, who->waiter, &who->why));
 }

@@ -10,14 +10,6 @@
 #include "common/base/log.h"
 #include "fs/core/marker.h"
 
-static bool is_unstored(void *arg, struct file *f)
-{
-    struct file_status status = file_status(f);
-
-    (void)arg;
-    return status.dirty || status.fresh;
-}
-
 static int store_file(void *arg, struct caller *helper, struct file *f)
 {
     (void)arg;
@@ -28,7 +20,7 @@ static int store_file(void *arg, struct caller *helper, struct file *f)
 static int store_tree(struct fs *fs, struct caller *who, struct span prefix)
 {
     return files_run_parallel(who, file_list(fs, &prefix),
-                              (struct file_job){.selects = is_unstored, .run = store_file});
+                              (struct file_job){.selects = file_is_unstored, .run = store_file});
 }
 
 static int compare_ids(const void *a, const void *b)

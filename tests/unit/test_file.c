@@ -1379,6 +1379,78 @@ static void an_open_sees_a_write_that_is_flushed_and_closed_during_its_read(void
     mounted_close(&w->a, reader);
 }
 
+static void append_meanwhile(void *mount)
+{
+    struct handle *h = mounted_open(mount, "f", O_WRONLY | O_APPEND, NULL);
+
+    mounted_write(mount, h, 3, "+new");
+    mounted_close(mount, h);
+}
+
+/* The kernel has the longer size, so a reader of the shorter version would get zeros. */
+static void an_open_sees_an_append_that_begins_and_ends_during_its_read(void **state)
+{
+    struct world *w = *state;
+    struct handle *reader;
+    struct fs_entry e;
+
+    mounted_put(&w->b, "f", "old");
+    assert_int_equal(fs_lookup(w->a.fs, &w->a.root, 1, "f", &e), 0);
+    testbed_after_read(w->bed, append_meanwhile, &w->a);
+    assert_int_equal(fs_open(w->a.fs, &w->a.user, e.id, O_RDONLY, &reader), 0);
+    assert_reads(&w->a, reader, "old+new");
+    mounted_close(&w->a, reader);
+}
+
+/* A full disk frees the blocks of the old key at once, whatever leases they have. */
+static void a_reader_gets_the_blocks_of_a_renamed_file_from_its_new_key(void **state)
+{
+    struct world *w = *state;
+    struct handle *first, *second;
+    struct extent e;
+
+    put_large(&w->b, "f", 'x');
+    first = mounted_open(&w->a, "f", O_RDONLY, NULL);
+    assert_int_equal(rename_it(&w->b, "f", "g"), 0);
+    second = mounted_open(&w->a, "g", O_RDONLY, NULL);
+    assert_int_equal(file_map(&w->a.root, first, 0, 1, &e), 0);
+    assert_true(span_eq(pinned_key(e.source), span_str("g")));
+    pinned_unref(e.source);
+    mounted_close(&w->a, second);
+    mounted_close(&w->a, first);
+}
+
+static void assert_flushes_in_parallel(struct world *w, int (*flush)(struct fs *, struct caller *))
+{
+    struct handle *all[26];
+    char name[2] = "";
+
+    for (unsigned i = 0; i < 26; i++) {
+        name[0] = (char)('a' + i);
+        mounted_put(&w->b, name, "old");
+        all[i] = mounted_open(&w->a, name, O_WRONLY, NULL);
+        mounted_write(&w->a, all[i], 0, "new");
+    }
+    testbed_fail(w->bed, (struct fault){.err = -EHOSTDOWN, .after_rounds = 10});
+    assert_int_equal(flush(w->a.fs, &w->a.root), 0);
+    assert_false(testbed_heal(w->bed));
+    for (unsigned i = 0; i < 26; i++) {
+        name[0] = (char)('a' + i);
+        assert_holds(w, name, "new");
+        mounted_close(&w->a, all[i]);
+    }
+}
+
+static void a_sync_takes_fewer_rounds_than_there_are_files(void **state)
+{
+    assert_flushes_in_parallel(*state, fs_sync);
+}
+
+static void the_last_flush_takes_fewer_rounds_than_there_are_files(void **state)
+{
+    assert_flushes_in_parallel(*state, fs_flush_all);
+}
+
 static struct handle *create_in_d(struct mounted *m, const char *text, struct fs_entry *file)
 {
     struct fs_entry dir;
@@ -1553,6 +1625,10 @@ int main(int argc, char **argv)
         TEST(what_is_written_in_a_directory_that_moves_is_stored),
         TEST(a_hole_of_any_length_is_punched_up_to_the_end_of_the_file),
         TEST(a_rmdir_that_cannot_look_again_leaves_the_directory),
+        TEST(an_open_sees_an_append_that_begins_and_ends_during_its_read),
+        TEST(a_reader_gets_the_blocks_of_a_renamed_file_from_its_new_key),
+        TEST(a_sync_takes_fewer_rounds_than_there_are_files),
+        TEST(the_last_flush_takes_fewer_rounds_than_there_are_files),
     };
 
     if (argc > 1)
