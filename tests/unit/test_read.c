@@ -134,6 +134,24 @@ static void a_third_replica_that_does_not_answer_in_its_usual_time_is_not_waited
     give_up(f, op);
 }
 
+static void a_mend_turns_to_the_third_replica_in_time_however_slow_the_stale_one_is(void **state)
+{
+    struct fixture *f = *state;
+    struct op *op = read_up_to_the_third(f);
+    unsigned stale = ring_replicas(f->h.cfg->ring, span_str("k"))[1];
+
+    for (int i = 0; i < 20; i++)
+        health_answered(f->h.health, stale, f->h.now_us, 900000, false, 0, 6);
+    hand_run_until(&f->h, f->h.now_us + 500000);
+    assert_int_equal(f->h.n_calls, 5);
+    assert_int_equal(hand_message(&f->h, 4).kind, MSG_ACCEPT);
+    assert_int_equal(hand_place(&f->h, 4), 2);
+    hand_answer(&f->h, 4, (struct answer){.kind = ANS_ACCEPTED}, 7);
+    assert_int_equal(f->n_done, 1);
+    assert_int_equal(f->err, 0);
+    give_up(f, op);
+}
+
 static void a_third_replica_that_is_not_fit_is_not_asked(void **state)
 {
     struct fixture *f = *state;
@@ -1236,6 +1254,9 @@ static void the_accept_to_a_far_replica_is_the_spare_one(void **state)
 int main(void)
 {
     static const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(
+            a_mend_turns_to_the_third_replica_in_time_however_slow_the_stale_one_is, setup,
+            hand_teardown),
         cmocka_unit_test_setup_teardown(a_read_brings_the_newest_record_to_a_majority, setup,
                                         hand_teardown),
         cmocka_unit_test_setup_teardown(a_contended_key_is_read_again_twice_before_it_is_settled,
