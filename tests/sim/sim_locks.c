@@ -972,6 +972,21 @@ static void form_queue(struct scene *sc, unsigned n)
         assert_int_equal(ask(sc, &sc->all[i], FILE_ID, LOCK_EXCLUSIVE), i == 0 ? 0 : -EINPROGRESS);
 }
 
+static void a_repeated_shared_lock_has_a_new_epoch_if_others_may_have_shared_it(void **state)
+{
+    struct scene *sc = *state;
+    struct attempt *a = &sc->all[0];
+    uint64_t epoch;
+
+    for (unsigned i = 0; i < 2; i++)
+        assert_int_equal(ask(sc, &sc->all[i], FILE_ID, LOCK_SHARED), 0);
+    assert_int_equal(ask(sc, a, FILE_ID, LOCK_SHARED), 0);
+    epoch = a->rq.epoch;
+    assert_int_equal(ask(sc, &sc->all[2], FILE_ID, LOCK_SHARED), 0);
+    assert_int_equal(ask(sc, a, FILE_ID, LOCK_SHARED), 0);
+    assert_int_not_equal(a->rq.epoch, epoch);
+}
+
 static void on_observed(void *arg, struct read_result *res)
 {
     struct scene *sc = arg;
@@ -1349,6 +1364,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(an_unread_register_ends_no_watch),
         cmocka_unit_test(the_slot_follows_an_adopted_lease),
         SCENE(a_grant_is_not_taken_while_a_write_is_in_doubt),
+        SCENE(a_repeated_shared_lock_has_a_new_epoch_if_others_may_have_shared_it),
         SCENE(a_slot_is_a_hash_of_the_lease),
         cmocka_unit_test(the_audience_lacks_only_waiters_behind_the_same_lock),
         SCENE(a_waiter_outside_the_audience_reads_after_a_delay),
