@@ -86,6 +86,11 @@ void kernel_name_revoked(struct inode_table *t, uint64_t id, uint64_t sent_us);
 
 /* The kernel drops its entry for this key, which this mount has found to be a name of the file. */
 void kernel_name_removed(struct inode_table *t, struct span key, const struct found *file);
+/*
+ * True if the kernel's entry for the key may be an outdated one of another file, which a rename
+ * would carry to the new name. It is false from then on, since the second try looks the key up.
+ */
+bool kernel_would_move_other(struct inode_table *t, struct span key, const struct found *file);
 /* The kernel moves its entry, whichever inode that has; with `exchange`, both. */
 void kernel_name_moved(struct inode_table *t, struct span from, struct span to, bool exchange);
 /* The kernel has moved a directory's entry to this key, but the directory has not got there. */

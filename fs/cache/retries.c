@@ -123,6 +123,20 @@ bool kernel_note_revalidation(struct inode_table *t, struct inode *dir, const st
     return is_first;
 }
 
+bool kernel_ends_revalidation(struct inode_table *t, struct inode *dir, const struct caller *who)
+{
+    bool ends;
+
+    if (dir->misled_us == 0)
+        return false;
+    table_lock(t);
+    ends = dir->name.revalidator == who->pid;
+    if (ends)
+        dir->name.revalidator = -1;
+    table_unlock(t);
+    return ends;
+}
+
 /* --- deciding --- */
 
 static bool may_be_retrying_locked(const struct inode_table *t, const struct caller *who)

@@ -28,10 +28,12 @@ void kernel_note_lookup(struct inode_table *t, const struct caller *who, uint64_
 void kernel_note_descent(struct inode_table *t, const struct caller *who, const struct inode *dir,
                          uint64_t id);
 /*
- * True once for a thread whose LOOKUP in a removed directory may only revalidate an entry. -ESTALE
- * is then no refusal: the kernel drops the entry, and asks again within the same walk.
+ * True once for a thread whose LOOKUP in a removed or moved directory may only revalidate an entry.
+ * -ESTALE is then no refusal: the kernel drops the entry, and asks again within the same walk.
  */
 bool kernel_note_revalidation(struct inode_table *t, struct inode *dir, const struct caller *who);
+/* True for that second LOOKUP in a moved directory. */
+bool kernel_ends_revalidation(struct inode_table *t, struct inode *dir, const struct caller *who);
 
 /* True if the thread was refused a moment ago. This is a heuristic, and must not admit a call. */
 bool kernel_may_be_retrying(struct inode_table *t, const struct caller *who);

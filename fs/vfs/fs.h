@@ -84,7 +84,7 @@ bool fs_attrs_hold(struct fs *fs, uint64_t id, const struct stat *st);
 
 int fs_lookup(struct fs *fs, struct caller *who, uint64_t parent, const char *name,
               struct fs_entry *out);
-void fs_forget(struct fs *fs, uint64_t id, uint64_t nlookup);
+bool fs_forget(struct fs *fs, uint64_t id, uint64_t nlookup); /* true: it was the last */
 /* h: the open file through which the program asks, or NULL. */
 int fs_getattr(struct fs *fs, struct caller *who, uint64_t id, struct handle *h, struct stat *out);
 /* access(2) and chdir(2), which come here only if the kernel does not check permissions. */

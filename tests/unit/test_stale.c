@@ -231,6 +231,43 @@ static void calls_that_stall_until_an_outdated_name_has_ended_are_refused_once(v
     assert_int_equal(fs_link(m->fs, request(&who, CALL_LINK), id, dir, "g", &e), 0);
 }
 
+/* The kernel would give the new name to its entry of the replaced file, which stat would show. */
+static void a_rename_by_the_cached_name_of_a_replaced_file_is_refused_once(void **state)
+{
+    struct world *w = *state;
+    struct mounted *m = &w->a;
+    struct span value;
+
+    (void)cached_file(w, "d/f");
+    testbed_rename(w->bed, "d/old", "d/f");
+    assert_int_equal(fs_rename(m->fs, request(&m->root, CALL_RENAME), dir, "f", dir, "g", 0),
+                     -ESTALE);
+    assert_false(testbed_get(w->bed, "d/g", NULL));
+    assert_int_equal(look_up(m, "f"), 0);
+    testbed_rename(w->bed, "d/sub/f", "d/f");
+    assert_int_equal(fs_rename(m->fs, request(&m->root, CALL_RENAME), dir, "f", dir, "g", 0), 0);
+    assert_true(testbed_get(w->bed, "d/g", &value));
+    assert_true(span_eq(value, span_str("1")));
+}
+
+/* ESTALE for a revalidation ends no walk, and an unknown thread has no evidence of its own. */
+static void a_walk_through_a_moved_directory_is_refused_after_its_revalidation_too(void **state)
+{
+    struct world *w = *state;
+    struct mounted *m = &w->a;
+    struct caller who = m->root;
+    struct fs_entry e;
+
+    who.pid = 0;
+    assert_int_equal(fs_lookup(m->fs, request(&who, CALL_LOOKUP), INODE_ROOT, "d", &e), 0);
+    assert_int_not_equal(e.name_s, 0);
+    assert_int_equal(fs_lookup(w->b.fs, &w->b.root, INODE_ROOT, "d", &e), 0);
+    assert_int_equal(fs_rename(w->b.fs, &w->b.root, INODE_ROOT, "d", INODE_ROOT, "e", 0), 0);
+    for (int i = 0; i < 3; i++) /* the third is a second try, as from a working directory */
+        assert_int_equal(fs_lookup(m->fs, request(&who, CALL_LOOKUP), dir, "old", &e),
+                         i < 2 ? -ESTALE : 0);
+}
+
 static void a_slow_walk_through_an_old_name_is_remembered(void **state)
 {
     struct world *w = *state;
@@ -363,6 +400,8 @@ int main(void)
         TEST(the_lookup_of_another_link_does_not_vouch_for_a_cached_name),
         TEST(a_refusal_does_not_count_for_another_thread_in_its_slot),
         TEST(calls_that_stall_until_an_outdated_name_has_ended_are_refused_once),
+        TEST(a_rename_by_the_cached_name_of_a_replaced_file_is_refused_once),
+        TEST(a_walk_through_a_moved_directory_is_refused_after_its_revalidation_too),
         TEST(a_slow_walk_through_an_old_name_is_remembered),
         TEST(a_recent_refusal_grants_no_rights),
         TEST(an_upload_under_an_unknown_reader_revokes_the_name),
