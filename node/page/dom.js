@@ -41,6 +41,22 @@ export function onSubmit(id, action) {
   });
 }
 
+/** @param {Event} event */
+export function swallow(event) {
+  event.preventDefault();
+  event.stopImmediatePropagation();
+}
+
+/** The second click of a double click must not reach what the first has put under the pointer. */
+export function ignoreStrayClicks() {
+  /** @type {EventTarget | null} */
+  let first = null;
+  window.addEventListener("click", (event) => {
+    if (event.detail === 1) first = event.target;
+    else if (event.detail > 1 && event.target !== first) swallow(event);
+  }, { capture: true });
+}
+
 /**
  * Sets an element's content, replacing only what differs, so that a selection or a screen reader's
  * position survives. Not for content with event listeners.

@@ -2,6 +2,7 @@
 import { hasStatus, request } from "./api.js";
 import { html } from "./dom.js";
 import * as format from "./format.js";
+import { folderOf } from "./places.js";
 
 /**
  * @typedef {import("./format.js").Bytes} Bytes
@@ -10,6 +11,8 @@ import * as format from "./format.js";
  * @typedef {{keys: Entry[], prefixes?: string[], prefixes_base64?: string[],
  *   cursor: string | null}} Page
  */
+
+const NAME_BYTES_MAX = 255; // a mount cannot show a longer name
 
 /** @param {Entry} entry */
 export const keyOf = (entry) => format.bytesOfField(entry.key, entry.key_base64);
@@ -20,6 +23,33 @@ export const keyOf = (entry) => format.bytesOfField(entry.key, entry.key_base64)
  * @param {Bytes} key
  */
 export const fitsInPath = (key) => key !== "." && key !== "..";
+
+/**
+ * Returns why a new file or folder should not have this name, or "".
+ * @param {Bytes} name
+ */
+export function nameProblem(name) {
+  if (!format.editable(name).trim()) return "a name cannot be empty, or only spaces";
+  if (name.includes("/")) return "a name cannot contain /";
+  if (!fitsInPath(name)) return "a name cannot be . or ..";
+  return lengthProblem(name);
+}
+
+/** @param {Bytes} name */
+function lengthProblem({ length }) {
+  return length > NAME_BYTES_MAX
+    ? `a name can have ${NAME_BYTES_MAX} bytes, and this has ${format.number(length)}`
+    : "";
+}
+
+/**
+ * Other systems count a name's characters, so an upload may bring one that is too long.
+ * @param {Bytes} key
+ */
+function refuseLongName(key) {
+  const problem = lengthProblem(key.slice(folderOf(key).length));
+  if (problem) throw new Error(problem);
+}
 
 /** @param {Bytes} key */
 const pathOf = (key) => `kv/${format.percentEncode(key)}`;
@@ -83,6 +113,7 @@ export async function renameFile(key, target) {
 
 /** @param {Bytes} key @param {boolean} mayReplace @param {import("./api.js").Options} options */
 export async function storeFile(key, mayReplace, options) {
+  refuseLongName(key);
   await refuseFolder(key);
   try {
     await request("PUT", pathOf(key),
@@ -94,14 +125,28 @@ export async function storeFile(key, mayReplace, options) {
 }
 
 /**
- * Leaves an existing folder as it is, and refuses the name of a file.
- * @param {Bytes} folder
+ * Resolves to true if the folder exists. Rejects if it, or one above it, would hide a file.
+ * @param {Bytes} folder @param {Bytes} root the token's prefix
+ * @returns {Promise<boolean>}
  */
-export async function createFolder(folder) {
+export async function checkFolder(folder, root) {
+  if (folder.length <= root.length || await firstEntry(folder)) return true;
   const name = folder.slice(0, -1);
-  if (await firstEntry(folder)) return;
-  if (await stat(name)) throw new Error(`${format.key(name)} is a file`);
+  const entry = await stat(name);
+  if (entry) throw new Error(`${format.key(name)} is a ${entry.type || "file"}`);
+  refuseLongName(name);
+  await checkFolder(folderOf(name), root);
+  return false;
+}
+
+/**
+ * Resolves to false if the folder exists, which it leaves as it is.
+ * @param {Bytes} folder @param {Bytes} root the token's prefix
+ */
+export async function createFolder(folder, root) {
+  if (await checkFolder(folder, root)) return false;
   await request("PUT", pathOf(folder));
+  return true;
 }
 
 /**

@@ -14,6 +14,9 @@ export function count(n, noun) {
   return `${number(n)} ${noun}${n === 1 ? "" : "s"}`;
 }
 
+/** @param {string} text */
+export const sentence = (text) => text[0].toUpperCase() + text.slice(1);
+
 /** @param {number} n */
 export function bytes(n) {
   const power = Math.floor(Math.log2(Math.max(n, 1)) / 10);
@@ -60,6 +63,34 @@ const hex = (c) => Number(c.codePointAt(0)).toString(16).padStart(2, "0");
 /** @param {Bytes} raw */
 export const percentEncode = (raw) => raw.replace(/[^\w-]/g, (c) => `%${hex(c)}`);
 
+// Joiners are part of the spelling of emoji and of scripts such as Persian.
+const INVISIBLE = /(?!(?<=\P{ASCII})\p{Join_Control}\P{ASCII})[\p{Cc}\p{Cf}]/gu;
+const NOT_PLAIN =
+  /[\xc2-\xdf][\x80-\xbf]|[\xe0-\xef][\x80-\xbf]{2}|[\xf0-\xf4][\x80-\xbf]{3}|[^ -~]/g;
+const STAND_IN = 0xdc00; // plus a byte: a lone surrogate, which no UTF-8 decodes to
+
+/**
+ * Returns text for a field, from which bytesOfEditable() gets every byte back. Line breaks, which a
+ * field would drop, and bytes that are not UTF-8 become stand-ins.
+ * @param {Bytes} raw
+ */
+export function editable(raw) {
+  /** @param {Bytes} odd */
+  const standIns = (odd) =>
+    odd.replace(/./gs, (c) => String.fromCharCode(STAND_IN + c.charCodeAt(0)));
+  return raw.replace(NOT_PLAIN, (part) => {
+    try {
+      return part < " " ? standIns(part) : decodeURIComponent(percentEncode(part));
+    } catch {
+      return standIns(part);
+    }
+  });
+}
+
+/** @param {string} text @returns {Bytes} */
+export const bytesOfEditable = (text) => text.replace(/./gsu, (c) =>
+  /\p{Surrogate}/u.test(c) ? String.fromCharCode(c.charCodeAt(0) & 0xff) : bytesOf(c));
+
 /**
  * Escapes invisible characters, and bytes that are not UTF-8.
  * @param {Bytes} raw
@@ -67,7 +98,7 @@ export const percentEncode = (raw) => raw.replace(/[^\w-]/g, (c) => `%${hex(c)}`
 export function key(raw) {
   try {
     const text = decodeURIComponent(percentEncode(raw));
-    return text.replace(/[\p{Cc}\p{Cf}]/gu, (c) => `\\u{${hex(c)}}`);
+    return text.replace(INVISIBLE, (c) => `\\u{${hex(c)}}`);
   } catch {
     return raw.replace(/[^ -~]/g, (c) => `\\x${hex(c)}`);
   }

@@ -35,7 +35,7 @@ export function downtimeOf({ down_s: seconds, down_at_least: atLeast }) {
 export function noticesOf({ problems, may_stop_any: mayStopAny, stopping }) {
   /** @type {Notice[]} */
   const notices = problems.map(({ kind, node, cause, next_step: detail }) => {
-    const sentence = node ? `${node}: ${cause}` : cause[0].toUpperCase() + cause.slice(1);
+    const sentence = node ? `${node}: ${cause}` : format.sentence(cause);
     const level = GRAVE_KINDS.includes(kind) ? "bad" : "warn";
     return { level, label: `${format.printable(sentence)}.`, detail };
   });

@@ -5,11 +5,13 @@ import { button, byId, html, inputById, onSubmit } from "./dom.js";
 import * as files from "./files.js";
 import * as format from "./format.js";
 import { Listing } from "./listing.js";
-import { folderOf, urlOf } from "./places.js";
+import { folderOf, placeOf, urlOf } from "./places.js";
 import { replicasCell } from "./replicas.js";
 import { Rows } from "./rows.js";
+import { snapshotNote } from "./snapshots.js";
 import { startUploads } from "./uploads.js";
 import { showVersions } from "./versions.js";
+import { underWay } from "./work.js";
 
 /**
  * @typedef {import("./format.js").Bytes} Bytes
@@ -18,8 +20,27 @@ import { showVersions } from "./versions.js";
  */
 
 // Requests may end after a sign-out has removed these from the document.
-const [card, note, progress, failure, more, crumbs, deleteSelected] = ["keys-card", "keys-note",
-  "keys-progress", "keys-error", "more", "crumbs", "delete-selected"].map(byId);
+const [card, note, partial, progress, failure, more, crumbs, deleteSelected] = ["keys-card",
+  "keys-note", "keys-partial", "keys-progress", "keys-error", "more", "crumbs", "delete-selected",
+].map(byId);
+
+// Carries the position across a reload. It names a folder, so it stays no longer than that.
+const POSITION_ITEM = "kvfs-position";
+const positionsBeforeReload = JSON.parse(sessionStorage.getItem(POSITION_ITEM) || "[]");
+sessionStorage.removeItem(POSITION_ITEM);
+
+/**
+ * Says what a listing holds, or why it is empty.
+ * @param {Listing} listing
+ */
+function describe({ place, items, cursor }) {
+  const sought = format.key(place.prefix.slice(folderOf(place.prefix).length));
+  const count = `${cursor ? "The first " : ""}${format.count(items.length, "item")}`;
+  if (items.length > 0 || cursor) return sought ? `${count} beginning with "${sought}"` : count;
+  return snapshotNote(place) || (sought
+    ? `No name here begins with "${sought}". Find needs the exact beginning, in the same case.`
+    : "No files here.");
+}
 
 /**
  * Runs an action of the user, and shows its error. Resolves to true if it has succeeded.
@@ -48,11 +69,15 @@ export class KeyBrowser {
     this.listing = new Listing({ prefix: this.root, snapshot: "" });
     this.generation = 0; // of the latest request; responses to earlier ones are dropped
     /** @type {Map<string, {count: number, top: number}>} by URL: how the user left each place */
-    this.positions = new Map();
+    this.positions = new Map(positionsBeforeReload);
     this.rows = new Rows((item) => this.cellsOf(item), (count) => {
       deleteSelected.hidden = count === 0;
       deleteSelected.textContent = `Delete ${format.count(count, "item")}`;
-    });
+    }, (items) => this.askToDelete(items));
+  }
+
+  get position() {
+    return { count: this.listing.items.length, top: scrollY };
   }
 
   get place() {
@@ -65,20 +90,28 @@ export class KeyBrowser {
 
   start() {
     onSubmit("search", () => {
-      const prefix = folderOf(this.place.prefix) + format.bytesOf(inputById("prefix").value);
-      location.hash = urlOf(prefix, this.place.snapshot);
+      const sought = format.bytesOfEditable(inputById("prefix").value);
+      const prefix = folderOf(this.place.prefix) + sought;
+      if (prefix === this.place.prefix) this.listAgain();
+      else location.hash = urlOf(prefix, this.place.snapshot);
     });
     byId("snapshot").addEventListener("change", () => {
       location.hash = urlOf(this.place.prefix, inputById("snapshot").value);
     });
-    crumbs.addEventListener("click", ({ target }) => {
+    document.addEventListener("click", ({ target }) => {
       const link = /** @type {Element} */ (target).closest("a");
-      if (link && link.hash === this.url) this.refresh();
+      if (link && link.hash === this.url && !card.hidden) this.listAgain();
     });
+    window.addEventListener("pagehide", () => {
+      if (!card.isConnected || card.hidden || !placeOf(location.hash)) return;
+      sessionStorage.setItem(POSITION_ITEM, JSON.stringify([[this.url, this.position]]));
+    });
+    byId("refresh").addEventListener("click", () => this.listAgain());
     more.addEventListener("click", () => this.showMore());
     deleteSelected.addEventListener("click", () => this.askToDelete(this.rows.selected()));
     byId("new-folder").addEventListener("click", () => this.askForFolder());
-    startUploads(() => this.mayCreate() ? this.place.prefix : null, (keys) => this.refresh(keys));
+    startUploads(this.root, () => this.mayCreate() ? this.place.prefix : null,
+      (keys) => this.refresh(keys));
   }
 
   mayWrite() {
@@ -95,7 +128,7 @@ export class KeyBrowser {
   /** Hides the view, and remembers the position in it. */
   leave() {
     if (card.hidden) return;
-    this.positions.set(this.url, { count: this.listing.items.length, top: scrollY });
+    this.positions.set(this.url, this.position);
     this.generation++;
     card.hidden = true;
   }
@@ -111,6 +144,7 @@ export class KeyBrowser {
     history.replaceState(null, "", this.url);
     card.hidden = false;
     this.rows.show([]);
+    partial.hidden = true;
     this.renderTools();
     if (!card.contains(document.activeElement)) crumbs.focus();
 
@@ -131,9 +165,9 @@ export class KeyBrowser {
     }
     crumbs.replaceChildren(...links);
     byId("keys-title").textContent = snapshot ? `Files in ${snapshot}` : "Files";
-    inputById("prefix").value = format.key(prefix.slice(folderOf(prefix).length));
+    inputById("prefix").value = format.editable(prefix.slice(folderOf(prefix).length));
     byId("write-tools").hidden = byId("drop-hint").hidden = !this.mayCreate();
-    byId("select-all").hidden = !this.mayWrite();
+    byId("select-all-label").hidden = !this.mayWrite();
     failure.textContent = "";
   }
 
@@ -150,9 +184,8 @@ export class KeyBrowser {
       if (generation !== this.generation) return false;
       this.listing = listing;
       this.rows.show(listing.items);
-      const count = format.count(listing.items.length, "item");
-      if (listing.cursor) note.textContent = `The first ${count}`;
-      else note.textContent = listing.items.length > 0 ? count : "No files here.";
+      note.textContent = describe(listing);
+      partial.hidden = !listing.cursor;
       return true;
     } catch (error) {
       if (generation === this.generation) {
@@ -181,6 +214,11 @@ export class KeyBrowser {
     this.rows.highlight(new Set(created));
   }
 
+  listAgain() {
+    failure.textContent = "";
+    return this.refresh();
+  }
+
   /** @param {string} what @param {Bytes} key @param {() => Promise<void>} action */
   async create(what, key, action) {
     const isCreated = await attempt(what, action);
@@ -192,16 +230,19 @@ export class KeyBrowser {
     const { prefix } = this.place;
     const name = await askForName("New folder", "Create");
     if (!name) return;
-    const folder = `${prefix}${format.bytesOf(name)}/`;
-    await this.create("create the folder", folder, () => files.createFolder(folder));
+    const folder = `${prefix}${name}/`;
+    await this.create("create the folder", folder, async () => {
+      if (await files.createFolder(folder, this.root)) return;
+      throw new Error(`${format.key(folder)} already exists`);
+    });
   }
 
   /** @param {Bytes} key */
   async askToRename(key) {
-    const old = format.key(this.nameOf(key));
-    const name = await askForName(`Rename ${old}`, "Rename", old);
+    const old = this.nameOf(key);
+    const name = await askForName(`Rename ${format.key(old)}`, "Rename", old);
     if (!name || name === old) return;
-    const target = folderOf(key) + format.bytesOf(name);
+    const target = folderOf(key) + name;
     await this.create(`rename ${format.key(key)}`, target, () => files.renameFile(key, target));
   }
 
@@ -220,6 +261,7 @@ export class KeyBrowser {
     if (document.activeElement === deleteSelected) {
       this.rows.focus(items[0].key, { preventScroll: true });
     }
+    underWay.add(items);
     for (const { key, file } of items) {
       const name = format.key(key);
       const remove = () => file ? files.deleteFile(key) : files.deleteFolder(key, (nDeleted) => {
@@ -228,6 +270,7 @@ export class KeyBrowser {
       progress.textContent = `Deleting ${name}…`;
       if (!await attempt(`delete ${name}`, remove)) break;
     }
+    underWay.delete(items);
     progress.textContent = "";
     await this.refresh();
   }

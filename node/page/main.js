@@ -3,15 +3,16 @@
 // Health comes from the /status of the origin, the process that served the page, which never waits
 // for peers. Each node's figures are fetched separately, so a frozen node cannot stall the page.
 // So is the list of problems, for which the origin asks all nodes.
-import { explain, get, getToken, hasStatus, setToken } from "./api.js";
+import { explain, get, hasStatus } from "./api.js";
 import { findBackups, renderBackups } from "./backups.js";
-import { byId, html, inputById, onSubmit, update } from "./dom.js";
+import { byId, html, ignoreStrayClicks, update } from "./dom.js";
 import { noticesOf, stateOf, verdict } from "./health.js";
 import { KeyBrowser } from "./keys.js";
 import { renderMove } from "./move.js";
 import { badge, renderNodes } from "./nodes.js";
 import { placeOf } from "./places.js";
 import { renderRing } from "./ring.js";
+import { askForToken, startSession } from "./session.js";
 import { renderTasks } from "./tasks.js";
 import { renderTraffic } from "./traffic.js";
 import { startViews } from "./views.js";
@@ -123,25 +124,6 @@ function renderDisconnected(error, last) {
     : { level: "unknown", label: "Unknown" }));
 }
 
-function askForToken() {
-  renderSummary({ level: "unknown", label: "Signed out" }, []);
-  update(byId("sign-in-error"), getToken() && "The token is wrong or has been revoked.");
-  setToken("");
-  byId("dashboard").remove();
-  byId("tabs").hidden = byId("sign-out").hidden = true;
-  byId("sign-in").hidden = false;
-  byId("token").focus();
-}
-
-/**
- * Reloads, so that nothing fetched with another token stays.
- * @param {string} token
- */
-function switchToken(token) {
-  setToken(token);
-  location.reload();
-}
-
 /** @param {Cluster} [last] @returns {Promise<Cluster>} */
 async function fetchCluster(last) {
   const [status, hasQuorum] = await Promise.all([
@@ -181,6 +163,7 @@ async function poll(last) {
     setTimeout(poll, POLL_MS, cluster);
   } catch (error) {
     if (hasStatus(error, 401)) {
+      renderSummary({ level: "unknown", label: "Signed out" }, []);
       askForToken();
       return;
     }
@@ -189,10 +172,6 @@ async function poll(last) {
   }
 }
 
-onSubmit("sign-in", () => switchToken(inputById("token").value.trim()));
-byId("sign-out").addEventListener("click", () => {
-  history.replaceState(null, "", location.pathname); // the next token may have another prefix
-  switchToken("");
-});
-byId("sign-out").hidden = !getToken();
+ignoreStrayClicks();
+startSession();
 poll();

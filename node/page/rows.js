@@ -13,6 +13,11 @@ const [body, crumbs, selectAll] = [byId("keys"), byId("crumbs"), inputById("sele
 const controlsOf = (row) => /** @type {HTMLElement[]} */ (
   [...row.querySelectorAll("a, button, input")]);
 
+/** @param {Element} row @param {number} index */
+function setTabIndex(row, index) {
+  for (const control of controlsOf(row)) control.tabIndex = index;
+}
+
 /**
  * Focuses the row's control of this class, or else its link, or else its first.
  * @param {Element} row @param {string} kind @param {FocusOptions} [options]
@@ -34,15 +39,26 @@ function onKey(event) {
 }
 
 export class Rows {
-  /** @param {(item: Item) => Element[]} cellsOf @param {(count: number) => void} onSelect */
-  constructor(cellsOf, onSelect) {
+  /**
+   * @param {(item: Item) => Element[]} cellsOf
+   * @param {(count: number) => void} onSelect
+   * @param {(items: Item[]) => void} onDelete for the Delete key
+   */
+  constructor(cellsOf, onSelect, onDelete) {
     this.cellsOf = cellsOf;
     this.onSelect = onSelect;
     /** @type {Map<Bytes, Row>} in the order shown */
     this.rows = new Map();
     /** @type {HTMLInputElement | null} where a range that is selected with Shift begins */
     this.anchor = null;
+    /** @type {Element | null} the only row that Tab visits; the arrow keys lead to the others */
+    this.current = null;
+    body.addEventListener("focusin", ({ target }) =>
+      this.setCurrent(/** @type {Element} */ (target).closest("tr")));
     body.addEventListener("keydown", onKey);
+    body.addEventListener("keydown", ({ key }) => {
+      if (key === "Delete" && this.selected().length > 0) onDelete(this.selected());
+    });
     body.addEventListener("click", ({ target, shiftKey }) => {
       if (target instanceof HTMLInputElement) this.toggle(target, shiftKey);
     });
@@ -50,6 +66,13 @@ export class Rows {
       for (const box of body.querySelectorAll("input")) box.checked = selectAll.checked;
       this.reportSelection();
     });
+  }
+
+  /** @param {Element | null} row */
+  setCurrent(row) {
+    if (this.current) setTabIndex(this.current, -1);
+    if (row) setTabIndex(row, 0);
+    this.current = row;
   }
 
   /** @param {HTMLInputElement} box @param {boolean} isRange */
@@ -79,7 +102,9 @@ export class Rows {
   rowOf(item) {
     const old = this.rows.get(item.key);
     if (old && JSON.stringify(old.item) === JSON.stringify(item)) return old;
-    return { item, element: html("tr", {}, ...this.cellsOf(item)) };
+    const element = html("tr", {}, ...this.cellsOf(item));
+    setTabIndex(element, -1);
+    return { item, element };
   }
 
   /**
@@ -98,6 +123,7 @@ export class Rows {
       else body.insertBefore(element, next);
     }
     this.reportSelection();
+    if (!body.contains(this.current)) this.setCurrent(body.firstElementChild);
 
     if (index < 0 || !focused || focused.isConnected) return;
     const successor = old.slice(index).map(({ item }) => this.rows.get(item.key)).find(Boolean);

@@ -12,8 +12,26 @@ import { placeOf, urlOf } from "./places.js";
 
 const POLL_MS = 3000;
 
-/** @type {string[]} of the complete snapshots, newest first */
-let names = [];
+/** @type {Snapshot[]} the complete ones, newest first */
+let complete = [];
+
+/** @param {Snapshot} snapshot */
+const prefixOf = (snapshot) => format.bytesOfField(snapshot.prefix, snapshot.prefix_base64);
+
+/** @param {Snapshot} snapshot @param {format.Bytes} prefix */
+const overlaps = (snapshot, prefix) =>
+  prefix.startsWith(prefixOf(snapshot)) || prefixOf(snapshot).startsWith(prefix);
+
+/**
+ * Returns a sentence if the place lies outside its snapshot, or else "".
+ * @param {import("./places.js").Place} place
+ */
+export function snapshotNote({ prefix, snapshot }) {
+  const found = complete.find(({ name }) => name === snapshot);
+  return found && !overlaps(found, prefix)
+    ? `The snapshot ${snapshot} covers only ${format.key(prefixOf(found))}`
+    : "";
+}
 
 /** @param {Snapshot} snapshot */
 function row({ name, prefix, prefix_base64: base64, taken, keys, bytes }) {
@@ -29,7 +47,8 @@ function row({ name, prefix, prefix_base64: base64, taken, keys, bytes }) {
 }
 
 export function renderSnapshotChoice() {
-  const { snapshot } = placeOf(location.hash) || { snapshot: "" };
+  const { prefix, snapshot } = placeOf(location.hash) || { prefix: "", snapshot: "" };
+  const names = complete.filter((each) => overlaps(each, prefix)).map(({ name }) => name);
   const choices = [...new Set(["", ...names, snapshot])]; // the URL may name a deleted one
   const menu = inputById("snapshot");
   update(menu, ...choices.map((value) => html("option", { value }, value || "Current")));
@@ -43,7 +62,7 @@ function render({ snapshots, schedule }) {
   byId("snapshots-card").hidden = snapshots.length + tiers.length === 0;
   update(byId("schedule"), tiers.length > 0 ? `keeps ${tiers.join(", ")}` : "no schedule");
   update(byId("snapshots"), ...snapshots.reverse().map(row));
-  names = snapshots.filter(({ taken }) => taken).map(({ name }) => name);
+  complete = snapshots.filter(({ taken }) => taken);
   renderSnapshotChoice();
 }
 

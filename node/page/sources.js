@@ -6,6 +6,7 @@ import { byId, inputById } from "./dom.js";
  * @typedef {object} Source one file, or one folder with its contents
  * @property {string} name the path of its first part
  * @property {Iterable<Part> | AsyncIterable<Part>} parts each folder precedes its contents
+ * @property {boolean} [lacksEmptyFolders] the browser does not tell whether there are any
  */
 
 const card = byId("keys-card");
@@ -52,7 +53,7 @@ function sourceOfFolder(files) {
     }
   }
   const parts = [...byPath.values()];
-  return { name: parts[0].path, parts };
+  return { name: parts[0].path, parts, lacksEmptyFolders: true };
 }
 
 /** @param {() => boolean} isAllowed @param {(sources: Source[]) => void} onDrop */

@@ -4,20 +4,23 @@
 import { explain, hasStatus } from "./api.js";
 import { ask } from "./dialog.js";
 import { button, byId, html, update } from "./dom.js";
-import { createFolder, stat, storeFile } from "./files.js";
+import { checkFolder, createFolder, stat, storeFile } from "./files.js";
 import * as format from "./format.js";
 import { acceptDrops, acceptPicks } from "./sources.js";
+import { underWay } from "./work.js";
 
 /**
  * @typedef {import("./format.js").Bytes} Bytes
  * @typedef {import("./sources.js").Source} Source
  */
 
-const [panel, rows, summary, bar, closeButton] =
-  ["uploads-card", "uploads", "uploads-total", "uploads-bar", "uploads-close"].map(byId);
+const [panel, rows, summary, bar, closeButton, hint] = ["uploads-card", "uploads", "uploads-total",
+  "uploads-bar", "uploads-close", "uploads-hint"].map(byId);
 
 /** @type {Set<Upload>} those that wait or run */
 const pending = new Set();
+/** @type {Set<Upload>} those whose row says why they did not finish */
+const abandoned = new Set();
 // bytesDone includes what was skipped, cancelled or has failed, so that the bar reaches its end.
 const NO_TOTAL = { files: 0, filesStored: 0, bytes: 0, bytesDone: 0 };
 let total = { ...NO_TOTAL }; // since the queue was last empty
@@ -32,15 +35,24 @@ function renderTotal() {
   update(closeButton, pending.size > 0 ? "Cancel all" : "Dismiss");
 }
 
+/** Starts the panel's account anew, while nothing is pending. */
+function clearPanel() {
+  total = { ...NO_TOTAL };
+  abandoned.clear();
+  rows.replaceChildren();
+  hint.hidden = panel.hidden = true;
+}
+
 function cancelAll() {
   for (const upload of pending) upload.cancel();
 }
 
 /** What was dropped or chosen at once. */
 class Batch {
-  /** @param {Source[]} sources @param {Bytes} folder */
-  constructor(sources, folder) {
+  /** @param {Source[]} sources @param {Bytes} folder @param {Bytes} root the token's prefix */
+  constructor(sources, folder, root) {
     this.folder = folder;
+    this.root = root;
     this.choice = ""; // the user's latest about an existing file
     this.uploads = sources.map((source) => new Upload(source, this));
   }
@@ -59,7 +71,7 @@ class Batch {
   /** Resolves to the keys of the sources of which a file was stored. */
   async run() {
     for (const upload of this.uploads) await upload.run();
-    return this.uploads.filter(({ hasStored }) => hasStored).map(({ key }) => key);
+    return this.uploads.filter(({ filesStored }) => filesStored > 0).map(({ key }) => key);
   }
 }
 
@@ -74,14 +86,18 @@ class Upload {
     this.parts = [];
     this.bytes = 0;
     this.bytesDone = 0;
-    this.hasStored = false;
+    this.files = 0;
+    this.filesStored = 0;
     this.controller = new AbortController();
     this.name = html("bdi", {}, format.key(format.bytesOf(source.name)));
     this.status = html("span", { class: "muted" }, "Waiting");
     this.row = html("li", {}, this.name, this.status,
       button({ class: "link" }, "Cancel", () => this.cancel()));
     rows.append(this.row);
+    for (const earlier of abandoned) if (earlier.key === this.key) earlier.forget();
+    if (source.lacksEmptyFolders) hint.hidden = false;
     pending.add(this);
+    underWay.add(this);
     this.counted = this.count(source).catch((error) => this.fail(error));
   }
 
@@ -100,6 +116,7 @@ class Upload {
       if (!part.file) continue;
       this.bytes += part.file.size;
       total.bytes += part.file.size;
+      this.files++;
       total.files++;
       renderTotal();
     }
@@ -114,7 +131,8 @@ class Upload {
   }
 
   end() {
-    pending.delete(this);
+    if (!pending.delete(this)) return;
+    underWay.delete(this);
     this.row.remove();
     this.advanceTo(this.bytes);
   }
@@ -141,19 +159,33 @@ class Upload {
    * @param {Record<string, string>} attributes @param {string} text
    */
   abandon(attributes, text) {
-    this.row.before(html("li", {}, this.name, html("span", attributes, text)));
+    const next = this.row.nextSibling;
     this.cancel();
+    this.row.replaceChildren(this.name, html("span", attributes, text));
+    rows.insertBefore(this.row, next);
+    abandoned.add(this);
+  }
+
+  /** Takes an abandoned upload out of the account, since it is being repeated. */
+  forget() {
+    abandoned.delete(this);
+    this.row.remove();
+    total.files -= this.files;
+    total.filesStored -= this.filesStored;
+    total.bytes -= this.bytes;
+    total.bytesDone -= this.bytesDone;
   }
 
   async run() {
     await this.counted;
     try {
+      if (!this.isCancelled) await checkFolder(this.batch.folder, this.batch.root);
       for (const { path, file } of this.parts) {
         if (this.isCancelled) return;
         const key = this.batch.folder + format.bytesOf(path);
         this.name.textContent = format.key(format.bytesOf(path));
         if (file) await this.send(key, file);
-        else await createFolder(key);
+        else await createFolder(key, this.batch.root);
       }
       this.end();
     } catch (error) {
@@ -169,11 +201,15 @@ class Upload {
       if (!this.isCancelled) this.advanceTo(before + sent);
     };
     onProgress(0);
-    const exists = Boolean(await stat(key));
+    const old = await stat(key);
     if (this.isCancelled) return;
-    if (!exists || await this.batch.confirmReplace(key)) {
-      await storeFile(key, exists, { body: file, onProgress, signal: this.controller.signal });
-      this.hasStored = true;
+    if (old && old.type && this.batch.choice !== "Skip all") {
+      throw new Error(`${format.key(key)} is a ${old.type}; delete it first`);
+    }
+    if (!old || await this.batch.confirmReplace(key)) {
+      const options = { body: file, onProgress, signal: this.controller.signal };
+      await storeFile(key, Boolean(old), options);
+      this.filesStored++;
       total.filesStored++;
     }
     onProgress(file.size);
@@ -181,17 +217,18 @@ class Upload {
 }
 
 /**
+ * @param {Bytes} root the token's prefix
  * @param {() => Bytes | null} destination the folder that takes uploads now, if any
  * @param {(keys: Bytes[]) => void} onChange called with the result of each batch
  */
-export function startUploads(destination, onChange) {
+export function startUploads(root, destination, onChange) {
   let queue = Promise.resolve();
   /** @param {Source[]} sources */
   const enqueue = (sources) => {
     const folder = destination();
     if (folder === null) return;
-    if (pending.size === 0) total = { ...NO_TOTAL };
-    const batch = new Batch(sources, folder);
+    if (pending.size === 0) clearPanel();
+    const batch = new Batch(sources, folder, root);
     panel.hidden = false;
     renderTotal();
     queue = queue.then(async () => {
@@ -202,15 +239,5 @@ export function startUploads(destination, onChange) {
   acceptDrops(() => destination() !== null, enqueue);
   acceptPicks("upload", "picker", enqueue);
   acceptPicks("upload-folder", "folder-picker", enqueue);
-  closeButton.addEventListener("click", () => {
-    if (pending.size > 0) {
-      cancelAll();
-    } else {
-      rows.replaceChildren();
-      panel.hidden = true;
-    }
-  });
-  window.addEventListener("beforeunload", (event) => {
-    if (pending.size > 0 && panel.isConnected) event.preventDefault();
-  });
+  closeButton.addEventListener("click", () => pending.size > 0 ? cancelAll() : clearPanel());
 }

@@ -23,9 +23,10 @@ async function snapshotsOf(key) {
 function row({ name, taken }, { size, mtime }, save) {
   const label = name || "Current version";
   return html("tr", {},
-    html("th", { scope: "row" }, label, taken ? html("small", {}, format.date(taken)) : ""),
-    html("td", {}, size === undefined ? "damaged" : format.bytes(size)),
-    html("td", {}, mtime ? format.date(mtime) : ""),
+    html("th", { scope: "row" }, label,
+      taken ? html("small", {}, `Taken ${format.date(taken)}`) : ""),
+    html("td", { "data-label": "Size" }, size === undefined ? "damaged" : format.bytes(size)),
+    html("td", { "data-label": "Modified" }, mtime ? format.date(mtime) : ""),
     html("td", { class: "actions" },
       button({ class: "link", "aria-label": `Download ${label}` }, "Download", save)));
 }

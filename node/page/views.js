@@ -1,7 +1,8 @@
 // views.js - switches between the views Status and Files, as the URL says.
+import { closeDialogs } from "./dialog.js";
 import { byId } from "./dom.js";
 import * as format from "./format.js";
-import { placeOf } from "./places.js";
+import { placeOf, urlOf } from "./places.js";
 import { pollSnapshots, renderSnapshotChoice } from "./snapshots.js";
 import { countDirectoriesOnce, renderFolderQuota, startUsage } from "./usage.js";
 
@@ -12,6 +13,7 @@ function showView(browser) {
   if (!status.isConnected) return; // signed out
   // A token with a prefix belongs to someone who has come for the files.
   const place = placeOf(location.hash || (browser.root ? "#files" : "#status"));
+  closeDialogs();
   browser.leave();
   status.hidden = byId("problems").hidden = Boolean(place);
   statusTab.setAttribute("aria-current", place ? "false" : "page");
@@ -36,6 +38,11 @@ export function startViews(browser) {
   browser.start();
   pollSnapshots();
   startUsage();
+  // The URL may be left over from another token.
+  const { prefix } = placeOf(location.hash) || { prefix: "" };
+  if (!prefix.startsWith(browser.root) && !browser.root.startsWith(prefix)) {
+    history.replaceState(null, "", urlOf(browser.root));
+  }
   window.addEventListener("hashchange", () => showView(browser));
   showView(browser);
 }

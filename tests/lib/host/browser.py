@@ -11,7 +11,7 @@ import tempfile
 from kvtest import request, soon, unavailable_on_host, wait_until
 
 LIMIT_S = 60
-TAB, ENTER, ESCAPE, DOWN = "\ue004", "\ue007", "\ue00c", "\ue015"
+TAB, ENTER, SHIFT, ESCAPE, END, DOWN, DELETE = "\ue004", "\ue007", "\ue008", "\ue00c", "\ue010", "\ue015", "\ue017"
 FLAGS = ["--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking",
          "--disable-component-update", "--disable-sync", "--disable-dev-shm-usage", "--hide-scrollbars",
          "--no-proxy-server", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE localhost, EXCLUDE 127.0.0.1"]
@@ -78,19 +78,37 @@ class Browser:
     def focus(self, selector):
         self.eval("document.querySelector(arguments[0]).focus()", selector)
 
-    def press(self, keys):
-        strokes = [{"type": kind, "value": key} for key in keys for kind in ("keyDown", "keyUp")]
+    def press(self, keys, holding=""):
+        strokes = [*({"type": "keyDown", "value": key} for key in holding),
+                   *({"type": kind, "value": key} for key in keys for kind in ("keyDown", "keyUp")),
+                   *({"type": "keyUp", "value": key} for key in holding)]
         self.command("/actions", actions=[{"type": "key", "id": "keyboard", "actions": strokes}])
 
     def paste(self, text):
         self.devtools("Input.insertText", text=text)
 
+    def control(self, label, use):
+        """Waits for a usable control with this label or text, and returns what the function `use` makes of it."""
+        script = f"""[...(document.querySelector('dialog[open]') || document).querySelectorAll('a, button, input')]
+            .filter(e => e.checkVisibility() && (e.ariaLabel || e.innerText) === arguments[0])
+            .filter(e => !e.closest('dialog:has([aria-disabled])')).slice(0, 1).map({use})"""
+        found = []
+        wait_until(lambda: found.extend(self.eval(script, label)) or found, LIMIT_S, f"a control {label!r}")
+        return found[0]
+
     def click(self, *labels):
-        """Waits for a visible control with each label or text in turn, and activates it."""
-        script = """[...(document.querySelector('dialog[open]') || document).querySelectorAll('a, button, input')]
-            .some(e => e.checkVisibility() && (e.ariaLabel || e.innerText) === arguments[0] && (e.click(), true))"""
         for label in labels:
-            wait_until(lambda: self.eval(script, label), LIMIT_S, f"a control {label!r}")
+            self.control(label, "e => e.click()")
+
+    def centre(self, label):
+        """Returns the point [x, y] of a control, for tap()."""
+        return self.control(label, "e => (r => [r.x + r.width / 2, r.y + r.height / 2])(e.getBoundingClientRect())")
+
+    def tap(self, point, count=1):
+        """Clicks as a mouse does. count is 2 for the second click of a double click."""
+        for kind in "mousePressed", "mouseReleased":
+            self.devtools("Input.dispatchMouseEvent", type=kind, x=point[0], y=point[1], button="left",
+                          clickCount=count)
 
     def choose(self, selector, *paths):
         """Selects files in an <input type=file>."""
