@@ -314,7 +314,8 @@ def test_a_read_only_token_is_offered_no_changes(page, cluster, download, tmp_pa
     cluster.put("team/a")
     cluster.put("team/d/a")
     sign_in(page, cluster, "--role", "read-only", "--prefix", "team/")
-    page.expect("#keys-card :is(a, button, [type=checkbox])", ["team/", "Find", "Refresh", "d/", "Download", "Versions"])
+    page.expect("#keys-card :is(a, button, [type=checkbox])",
+                ["team/", "Refresh", "Find", "d/", "Download", "Versions"])
     page.drop("#keys-card", local(tmp_path / "b"))
     assert download("a").read_bytes() == b"value"
     assert page.texts("#uploads li, #drop-hint") == []
@@ -345,7 +346,7 @@ def test_a_full_quota_and_an_outage_are_reported(page, cluster, download, tmp_pa
 
 
 def stop_timers(page):
-    """Keeps the page's new timeouts from expiring until the result is called, however slow the test is."""
+    """Holds back the page's new timeouts until the result is called, however slow the test is."""
     page.eval("void (held = [], start = setTimeout, setTimeout = (...call) => void held.push(call))")
     return lambda: page.eval("void (setTimeout = start, held.forEach(call => setTimeout(...call)))")
 
