@@ -1,6 +1,6 @@
 /*
- * inventory.c - reads the records from a cut, and each tree down to its index blocks of level 1.
- * Those stand for the 2 MiB below them, so a part that two values share only in part counts twice.
+ * inventory.c - reads the records from a cut, and the index blocks of the first trees. Any other
+ * stands for all below it, even if values share that in part. The nodes' sizes correct the sum.
  */
 #include "ctl/ring/inventory.h"
 
@@ -15,7 +15,9 @@
 #include "common/proto/key_class.h"
 
 #define ROWS_MAX 200000u
-#define FETCHES_MAX 2048u /* enough for 256 GiB; further trees count whole */
+#define FETCHES_MAX 2048u    /* enough for 192 GiB; further trees count whole */
+#define LOW_FETCHES_MAX 512u /* of those: up to here also for level 1, which covers 2 MiB */
+#define SIZES_TOLERANCE 1.25 /* the nodes only estimate theirs */
 #define FETCH_TIMEOUT_MS 2000u
 
 enum held { HELD_BEFORE = 1, HELD_AFTER = 2 };
@@ -141,8 +143,10 @@ static int place_tree(struct inventory *inv, struct span key, struct block_ref r
     if (block_is_hole(ref) || (is_noted(inv, l->ring, HELD_BEFORE, key, ref) &&
                                is_noted(inv, l->target, HELD_AFTER, key, ref)))
         return 0;
-    if (ref.level > 1 && inv->n_fetches++ < FETCHES_MAX)
+    if (ref.level > 0 && inv->n_fetches < (ref.level > 1 ? FETCHES_MAX : LOW_FETCHES_MAX)) {
+        inv->n_fetches++;
         children = fetch_children(inv, key, ref);
+    }
     for (unsigned i = 0; rc == 0 && i < block_n_refs(buf_span(&children)); i++) {
         uint64_t reach = block_reach(ref.level - 1), left = size - min_u64(size, i * reach);
 
@@ -159,15 +163,18 @@ static int place_tree(struct inventory *inv, struct span key, struct block_ref r
 static void add_trees(struct inventory *inv)
 {
     const struct survey *s = inv->survey;
-    double counted = 0, stored = 0, factor;
+    double counted = 0, flat = 0, stored = 0, factor = 1;
 
     for (unsigned i = 0; i < s->layout->n_nodes; i++) {
         if (s->reports[i].state == STATE_UP && s->reports[i].bytes > 0) {
             counted += inv->trees[i].before.bytes;
+            flat += inv->nodes[i].before.bytes;
             stored += (double)s->reports[i].bytes;
         }
     }
-    factor = counted > 2 * stored ? stored / counted : 1;
+    if (inv->n_fetches >= LOW_FETCHES_MAX && stored > flat &&
+        flat + counted > SIZES_TOLERANCE * stored)
+        factor = (stored - flat) / counted;
     for (unsigned i = 0; i < s->layout->n_nodes; i++) {
         inv->nodes[i].before.bytes += inv->trees[i].before.bytes * factor;
         inv->nodes[i].gained.bytes += inv->trees[i].gained.bytes * factor;

@@ -188,7 +188,7 @@ def check_shared_data(c, second):
         eq(planned(), (2, 9 * MIB))
         run(c, "snapshot", "create", "one")
         eq(c.http("POST", "/kv/a?append", b"more").status, 200)
-        eq(planned(), (4, 10 * MIB + 4))  # the last MiB is shared only in part
+        eq(planned(), (4, 9 * MIB + 4))
         eq([c.http("DELETE", f"/kv/{key}").status for key in "ab"], [204] * 2)
         eq(planned(), (2, 9 * MIB))
 
