@@ -8,6 +8,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from statistics import median
 from typing import Any
+from urllib.request import urlopen
 
 from sandbox import Failure, run
 from systems import NODES, fetch
@@ -15,6 +16,7 @@ from trial import Trial
 
 MIB = 1 << 20
 N_FILES = 4
+N_SNAPSHOTS = 31
 QUIET_S = 2.5  # until no node counts as busy
 
 
@@ -120,3 +122,36 @@ def copy_large(t: Trial) -> None:
 
     mib = t.sizes.large_mib[1]
     measure(t, write, N_FILES, N_FILES * mib, "MiB")
+
+
+def recover_with_snapshots(t: Trial, n_files: int, size: int) -> None:
+    def cost() -> tuple[float, float]:
+        kill_third(t, wipe=True)
+        run("sync", "--file-system", t.box.dir)
+        time.sleep(QUIET_S)
+        before, began = served(1) + served(2), time.perf_counter()
+        recover(t)
+        return time.perf_counter() - began, sum(map(served, NODES)) - before
+
+    def served(node: int) -> float:
+        with urlopen(f"http://127.0.0.1:{8080 + node}/metrics") as response:
+            return sum(float(line.split()[-1]) for line in response
+                       if line.startswith(b'kvfs_http_sent_bytes_total{route="replica"'))
+
+    for n in range(n_files):
+        (t.box.mount / f"file-{n}").write_bytes(os.urandom(size))
+    plain_s, _ = cost()
+    for n in range(N_SNAPSHOTS):
+        run(t.box.dir / "kvctl", "--config", t.box.dir / "cluster.json", "snapshot", "create", f"s{n}")
+    seconds, n_read = cost()
+    row = f"recovery of {n_files:,} files of {size >> 10:,} KiB with {N_SNAPSHOTS} snapshots"
+    t.record(f"{row}: time", "x without", seconds / plain_s)
+    t.record(f"{row}: read", "x data", n_read / (n_files * size))
+
+
+def snapshots_small(t: Trial) -> None:
+    recover_with_snapshots(t, 4 * t.sizes.files, 32 << 10)
+
+
+def snapshots_large(t: Trial) -> None:
+    recover_with_snapshots(t, t.sizes.files // 4, 4 * MIB)

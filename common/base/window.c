@@ -36,6 +36,12 @@ struct window_slot *window_enter(struct window *w, void *item, uint64_t n_bytes)
     return slot;
 }
 
+void window_grow(struct window_slot *slot, uint64_t n_bytes)
+{
+    slot->n_bytes += n_bytes;
+    slot->window->n_bytes += n_bytes;
+}
+
 void *window_leave(struct window_slot *slot)
 {
     struct window *w = slot->window;

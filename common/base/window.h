@@ -37,6 +37,7 @@ void window_init(struct window *w, void *owner, unsigned size, uint64_t bytes_ma
 bool window_has_room(const struct window *w, uint64_t n_bytes);
 /* Takes a slot, of which one must be vacant. */
 struct window_slot *window_enter(struct window *w, void *item, uint64_t n_bytes);
+void window_grow(struct window_slot *slot, uint64_t n_bytes); /* by so many */
 /* Notes the handle of its call. NULL, for lack of memory, vacates it and returns -ENOMEM. */
 int window_begun(struct window_slot *slot, void *op);
 /* Vacates it, and returns the window's owner. Its fields stay until the next window_enter(). */

@@ -33,9 +33,11 @@ enum bulk_copy_pass { PASS_NOTE, PASS_COPY };
 struct bulk_copy {
     struct bulk_copy_opts opts;
     enum bulk_copy_state state;
-    struct timer timer;       /* the next step */
-    struct throttle throttle; /* its window has the rescues */
-    bool is_stopping;         /* a rescue that ends now must not free the bulk copy */
+    struct timer timer;                   /* the next step */
+    struct throttle throttle;             /* its window has the rescues */
+    bool is_stopping;                     /* a rescue that ends now must not free the bulk copy */
+    uint64_t n_expected[WINDOW_SIZE_MAX]; /* by slot: the bytes that it has added to the counts */
+    struct verified verified;
 
     enum bulk_copy_pass pass;
     struct key_filter *noted; /* owned; NULL unless it is a recovery */
@@ -55,6 +57,7 @@ void bulk_copy_wake(struct bulk_copy *bc)
 
 static void bulk_copy_free(struct bulk_copy *bc)
 {
+    verified_fini(&bc->verified);
     buf_fini(&bc->position);
     free(bc->noted);
     free(bc);
@@ -99,6 +102,23 @@ static uint64_t on_bytes(void *arg, uint64_t n)
     return throttle_charge(&bc->throttle, n);
 }
 
+static void on_turn(void *arg)
+{
+    if (bulk_copy_of(arg)->state != BULK_COPY_CLOSED)
+        bulk_copy_wake(bulk_copy_of(arg));
+}
+
+/* Most blocks of a snapshot's key were here already. */
+static void count_done(struct bulk_copy *bc, const struct window_slot *slot, const struct rescue *r)
+{
+    struct phase_progress *copied = &bc->opts.counts->copied;
+    uint64_t n_expected = bc->n_expected[slot->index];
+
+    copied->keys_done++;
+    copied->bytes_found -= min_u64(n_expected - min_u64(n_expected, rescue_n_copied(r)),
+                                   copied->bytes_found - copied->bytes_done);
+}
+
 static void on_rescued(void *arg, struct rescue *r)
 {
     struct bulk_copy *bc = bulk_copy_of(arg);
@@ -112,7 +132,7 @@ static void on_rescued(void *arg, struct rescue *r)
         return;
     }
     throttle_end_key(&bc->throttle);
-    bc->opts.counts->copied.keys_done++;
+    count_done(bc, arg, r);
     if (rescue_gave_up(r) && bc->opts.purpose == COPY_CATCH_UP) {
         bc->opts.part->copied->n_failed++;
         /* -ESTALE: the key is being written, and its writer brings it here. */
@@ -122,6 +142,11 @@ static void on_rescued(void *arg, struct rescue *r)
         log_key(EVENT_KEY_LOST, r);
     }
     bulk_copy_wake(bc);
+}
+
+static bool may_have_lost_blocks(const struct bulk_copy *bc)
+{
+    return bc->opts.purpose == COPY_RECOVERY && !replica_began_empty(bc->opts.part->opts->replica);
 }
 
 /* 0, -ENOMEM, or -EAGAIN: the bulk copy is woken when it may go on. */
@@ -136,24 +161,67 @@ static int start_rescue(struct bulk_copy *bc, const struct key_plan *plan)
         .n_new_bytes = plan->n_new_bytes,
         .suspect = plan->suspect,
         .census = bc->opts.census,
+        .verified = may_have_lost_blocks(bc) ? &bc->verified : NULL,
+        .on_turn = on_turn,
         .again = on_failed,
         .on_bytes = on_bytes,
         .done = on_rescued,
     };
+    uint64_t size = opts.plan.is_tree ? 0 : opts.plan.size; /* blocks count from its turn on */
     struct window_slot *slot;
     struct rescue *r;
 
-    if (!throttle_has_room(&bc->throttle, opts.plan.size))
+    if (!throttle_has_room(&bc->throttle, size))
         return -EAGAIN;
-    opts.arg = slot = window_enter(&bc->throttle.window, NULL, opts.plan.size);
+    opts.arg = slot = window_enter(&bc->throttle.window, NULL, size);
     if (window_begun(slot, rescue_start(&opts, &r) == 0 ? r : NULL) < 0)
         return -ENOMEM;
+    bc->n_expected[slot->index] = plan->n_bytes;
     bc->opts.counts->copied.keys_found++;
     bc->opts.counts->copied.bytes_found += plan->n_bytes;
-    throttle_begin_key(&bc->throttle, opts.plan.size);
+    throttle_begin_key(&bc->throttle, size);
     if (throttle_is_ahead(&bc->throttle))
         bulk_copy_wake(bc); /* to set its timer */
     return 0;
+}
+
+enum rivalry { RIVALS_NONE, RIVALS_APART, RIVALS_SHARE };
+
+/* Compares a rescue that awaits a turn with those that hold one. */
+static enum rivalry find_rivals(const struct bulk_copy *bc, const struct rescue *r)
+{
+    enum rivalry found = RIVALS_NONE;
+
+    for (struct window_slot *at = NULL; (at = window_next(&bc->throttle.window, at)) != NULL;) {
+        if (rescue_turn(at->op) != TURN_HELD)
+            continue;
+        if (rescue_may_share_blocks(at->op, r))
+            return RIVALS_SHARE;
+        found = RIVALS_APART;
+    }
+    return found;
+}
+
+/* Oldest first. False: one waits for the throttle, so that no further key should begin. */
+static bool grant_turns(struct bulk_copy *bc)
+{
+    struct throttle *t = &bc->throttle;
+
+    for (struct window_slot *at = window_next(&t->window, NULL), *next; at != NULL; at = next) {
+        enum rivalry rivals;
+        uint64_t growth;
+
+        next = window_next(&t->window, at);
+        if (rescue_turn(at->op) != TURN_AWAITED ||
+            (rivals = find_rivals(bc, at->op)) == RIVALS_SHARE)
+            continue;
+        growth = max_u64(rescue_turn_size(at->op), at->n_bytes) - at->n_bytes;
+        if (rivals == RIVALS_NONE ? throttle_is_ahead(t) : !throttle_may_grow(t, growth))
+            return false;
+        throttle_grow(t, at, growth);
+        rescue_take_turn(at->op);
+    }
+    return true;
 }
 
 void bulk_copy_explain(const struct bulk_copy *bc, char text[WAITS_FOR_LEN],
@@ -285,11 +353,13 @@ static void step(struct timer *t)
     struct bulk_copy *bc = container_of(t, struct bulk_copy, timer);
     const struct repair_part *part = bc->opts.part;
     int err = -EAGAIN;
+    bool has_granted;
 
     throttle_update(&bc->throttle);
-    if (bc->state == BULK_COPY_LISTING && throttle_is_ahead(&bc->throttle))
+    has_granted = grant_turns(bc);
+    if ((bc->state == BULK_COPY_LISTING || !has_granted) && throttle_is_ahead(&bc->throttle))
         repair_timer_set(part, t, bc->throttle.next_us);
-    else if (bc->state == BULK_COPY_LISTING)
+    else if (bc->state == BULK_COPY_LISTING && has_granted)
         err = take_keys(bc);
     part->changed(part->arg);
     if (err == 0)

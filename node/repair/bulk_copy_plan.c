@@ -90,7 +90,8 @@ static struct key_plan copy(const struct listed_key *k, unsigned source, enum re
 
     return (struct key_plan){
         .action = KEY_COPY,
-        .rescue = {way, k->sources[source].node, e->version, repair_planned_size(e)},
+        .rescue = {way, k->sources[source].node, e->version, repair_planned_size(e),
+                   entry_may_be_tree(e)},
         .n_bytes = data_len(e),
         .n_new_bytes = room_needed(k, e),
     };

@@ -8,7 +8,7 @@
  *           large value may be here already: it is fetched only once this node
  *           has said that it is not. Of a tree, only the blocks that it lacks are transferred.
  *   verify  A tree may share blocks with what a store kept that lost writes. So a parent proves
- *           nothing here, and all blocks are read back (tree_repair.h).
+ *           nothing there, and each block is read back once (tree_repair.h).
  *   inspect A voting node did not store the record. What it holds instead is overwritten under a
  *           fresh ballot if it is damaged, if it is older, or
  *           if a migration finds an unchosen write of an earlier epoch.
@@ -26,6 +26,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/base/minmax.h"
+#include "common/proto/key_class.h"
 #include "node/repair/handover.h"
 #include "node/repair/tree_repair.h"
 
@@ -35,15 +37,15 @@
 #define MISSING_US 10000000u
 
 struct search {
-    unsigned next;   /* of the key's replicas: the next to be asked */
+    unsigned next;                /* of the key's replicas: the next to be asked */
     unsigned n_told, n_told_next; /* named their version: of the ring, and of the next one */
-    bool is_fence;   /* it is for RESCUE_FENCE */
-    bool fenced;     /* the next one has refused the fence */
-    bool must_wait;  /* a node did not answer that may yet do so */
+    bool is_fence;                /* it is for RESCUE_FENCE */
+    bool fenced;                  /* the next one has refused the fence */
+    bool must_wait;               /* a node did not answer that may yet do so */
     struct ballot newest;
     unsigned source; /* which node has it */
     bool is_tree;
-    uint64_t size;   /* to be fetched with the record */
+    uint64_t size; /* to be fetched with the record */
 };
 
 struct rescue {
@@ -55,8 +57,8 @@ struct rescue {
     struct ballot suspect;
     bool with_value; /* fetch the value, too, whatever its size */
     unsigned tries;
-    struct err why; /* the last try failed */
-    int err;        /* with this */
+    struct err why;   /* the last try failed */
+    int err;          /* with this */
     bool lacked_room; /* on this node, so the plan was not to blame */
     struct room_grant grant;
     struct search search;
@@ -68,6 +70,9 @@ struct rescue {
     struct tree_repair *verifying; /* under way in place of op */
     struct handover *handover;     /* likewise */
     bool transferred;              /* in this try */
+    enum rescue_turn turn;
+    void (*in_turn)(struct rescue *r); /* what it is awaited for */
+    uint64_t n_copied;
     struct record_copy rec;
     struct value value;
     unsigned *replicas, n_replicas; /* for a search; behind missing_since_us */
@@ -102,6 +107,10 @@ static void rescue_end(struct rescue *r)
 static void rescue_rest(struct rescue *r)
 {
     release_room(r, ROOM_UNUSED);
+    if (r->turn != TURN_NONE) { /* the others need not wait for its pauses */
+        r->turn = TURN_NONE;
+        r->opts.on_turn(r->opts.arg);
+    }
     if (r->stopped || (r->opts.purpose == COPY_CATCH_UP && (r->tries > 0 || r->lacked_room))) {
         r->gave_up = !r->stopped;
         rescue_end(r);
@@ -223,6 +232,7 @@ static uint64_t count_bytes(void *arg, uint64_t n)
 {
     struct rescue *r = arg;
 
+    r->n_copied += n;
     return r->opts.on_bytes != NULL ? r->opts.on_bytes(r->opts.arg, n) : 0;
 }
 
@@ -287,6 +297,36 @@ static void rescue_inspect(struct rescue *r)
 
 /* --- trees ------------------------------------------------------------------------------------ */
 
+static void await_turn(struct rescue *r, void (*in_turn)(struct rescue *r))
+{
+    if (r->turn == TURN_HELD || r->opts.on_turn == NULL) {
+        in_turn(r);
+        return;
+    }
+    r->turn = TURN_AWAITED;
+    r->in_turn = in_turn;
+    r->opts.on_turn(r->opts.arg);
+}
+
+void rescue_take_turn(struct rescue *r)
+{
+    assert(r->turn == TURN_AWAITED);
+    r->turn = TURN_HELD;
+    r->in_turn(r);
+}
+
+/* The versions of a file share blocks, and so does a copy under another name. */
+bool rescue_may_share_blocks(const struct rescue *a, const struct rescue *b)
+{
+    return block_ref_eq(a->rec.rec.root, b->rec.rec.root) ||
+           span_eq(key_placed_as(rescue_key(a)), key_placed_as(rescue_key(b)));
+}
+
+uint64_t rescue_turn_size(const struct rescue *r)
+{
+    return min_u64(r->rec.rec.size, REPAIR_LARGE);
+}
+
 /* True if a search has heard all that may still answer, and found no newer record. */
 static bool is_last_resort(const struct rescue *r)
 {
@@ -309,12 +349,20 @@ static void on_verified(void *arg, const struct tree_repair_result *res)
         rescue_fail(r, res->err, NULL);
 }
 
+static bool is_unverified(const struct rescue *r)
+{
+    return r->opts.verified != NULL && !block_is_hole(r->rec.rec.root) &&
+           !verified_has(r->opts.verified, r->rec.rec.root);
+}
+
 static void rescue_verify(struct rescue *r)
 {
-    struct tree_repair_args args = {r->part->opts, buf_span(&r->key), r->rec.rec.root, WHOLE_VALUE};
+    struct tree_repair_args args = {r->part->opts, buf_span(&r->key), r->rec.rec.root, WHOLE_VALUE,
+                                    r->opts.verified};
 
-    r->verifying = tree_repair_start(&args, on_verified, r);
-    if (r->verifying == NULL)
+    if (!is_unverified(r))
+        rescue_end(r);
+    else if ((r->verifying = tree_repair_start(&args, on_verified, r)) == NULL)
         rescue_fail(r, -ENOMEM, NULL);
 }
 
@@ -381,13 +429,13 @@ static void on_stored(void *arg, struct ask_result *res)
     } else if (res->err < 0) {
         rescue_fail_here(r, res->err, &res->why);
     } else if (res->answer->kind == ANS_NEED_VALUE && record_is_tree(&r->rec.rec)) {
-        rescue_transfer(r);
+        await_turn(r, rescue_transfer);
     } else if (res->answer->kind == ANS_NEED_VALUE && !value_is_here(r)) {
         r->with_value = true;
         r->plan.size = r->rec.rec.size;
         rescue_fetch(r);
-    } else if (r->opts.purpose == COPY_RECOVERY && !block_is_hole(r->rec.rec.root)) {
-        rescue_verify(r);
+    } else if (is_unverified(r)) {
+        await_turn(r, rescue_verify);
     } else if (!r->stored) {
         rescue_inspect(r);
     } else {
@@ -714,7 +762,7 @@ int rescue_start(const struct rescue_opts *opts, struct rescue **out)
     r->plan = opts->plan;
     r->has_suspect = opts->suspect != NULL;
     r->suspect = r->has_suspect ? opts->suspect->version : BALLOT_NONE;
-    r->with_value = opts->plan.size <= INLINE_VALUE_MAX;
+    r->with_value = opts->plan.size <= INLINE_VALUE_MAX && !opts->plan.is_tree;
     r->timer.fire = on_rested;
     buf_add_span(&r->key, opts->key);
     if (r->key.err != 0) {
@@ -745,6 +793,16 @@ void rescue_stop(struct rescue *r)
     }
     repair_timer_clear(r->part, &r->timer);
     rescue_end(r);
+}
+
+enum rescue_turn rescue_turn(const struct rescue *r)
+{
+    return r->turn;
+}
+
+uint64_t rescue_n_copied(const struct rescue *r)
+{
+    return r->n_copied;
 }
 
 struct span rescue_key(const struct rescue *r)

@@ -7,6 +7,7 @@
 
 #include "node/repair/census.h"
 #include "node/repair/repair_impl.h"
+#include "node/replica/tables/verified.h"
 
 enum copy_purpose {
     COPY_RECOVERY,  /* this node does not vote, and its store may have lost blocks */
@@ -39,7 +40,11 @@ struct rescue_plan {
     unsigned source;       /* PINNED, NEWEST */
     struct ballot version; /* PINNED */
     uint64_t size;         /* of the value, as far as is known */
+    bool is_tree;          /* probably; its blocks may be here already */
 };
+
+/* A rescue needs a *turn* to copy or verify blocks, so that two never work on the same ones. */
+enum rescue_turn { TURN_NONE, TURN_AWAITED, TURN_HELD };
 
 struct rescue;
 
@@ -52,6 +57,9 @@ struct rescue_opts {
     uint64_t n_new_bytes; /* the room that its value is expected to take; 0: wait for none */
     const struct entry *suspect; /* this node's, to be dropped unless the others have it; or NULL */
     const struct census *census; /* borrowed: which of the others count in a recovery */
+    struct verified *verified;   /* borrowed; NULL: the store has lost no blocks */
+    /* It awaits a turn, or has given one up. NULL: it needs none. */
+    void (*on_turn)(void *arg);
     /* Called after try number `tries` has failed: changes *plan for the next one. */
     void (*again)(void *arg, const struct rescue *r, unsigned tries, struct rescue_plan *plan);
     /* Bytes of the value have arrived. Returns the time before which no more may. Optional. */
@@ -68,6 +76,13 @@ struct rescue_opts {
 int rescue_start(const struct rescue_opts *opts, struct rescue **out);
 void rescue_stop(struct rescue *r); /* cancels; done() is called soon, perhaps from inside */
 
+enum rescue_turn rescue_turn(const struct rescue *r);
+/* These three are for a rescue that awaits or holds a turn. */
+bool rescue_may_share_blocks(const struct rescue *a, const struct rescue *b);
+uint64_t rescue_turn_size(const struct rescue *r); /* the bytes to plan for */
+void rescue_take_turn(struct rescue *r);           /* done() may be called from inside */
+
+uint64_t rescue_n_copied(const struct rescue *r); /* bytes */
 struct span rescue_key(const struct rescue *r);
 const char *rescue_why(const struct rescue *r); /* the last try failed */
 int rescue_error(const struct rescue *r);       /* of that try; 0: none has failed */

@@ -4,7 +4,7 @@
 #include "common/base/minmax.h"
 
 #define WINDOW_KEYS 256U
-#define WINDOW_BYTES (8U << 20) /* a tree counts as 1 MiB, and holds up to 4 MiB at a time */
+#define WINDOW_BYTES (8U << 20) /* a tree in its turn counts as 1 MiB, and holds up to 4 MiB */
 /* Under a rate, a window holds this fraction of a second: more than a busy node takes for a key. */
 #define WINDOWS_PER_S 4U
 #define RECORD_COST 256U
@@ -39,21 +39,25 @@ bool throttle_is_ahead(const struct throttle *t)
     return t->next_us > repair_now_us(t->part);
 }
 
-static bool mode_has_room(const struct throttle *t, uint64_t size)
+static uint64_t bytes_max(const struct throttle *t)
 {
-    uint64_t n_keys = t->window.n, n_bytes = t->window.n_bytes + size;
+    if (t->mode == THROTTLE_RATE)
+        return min_u64(WINDOW_BYTES, t->layout->copy_rate / WINDOWS_PER_S);
+    return t->mode == THROTTLE_SHARE ? WINDOW_BYTES / SHARE_WINDOW_PARTS : WINDOW_BYTES;
+}
 
-    if (t->mode == THROTTLE_SHARE)
-        return n_keys < WINDOW_KEYS / SHARE_WINDOW_PARTS &&
-               n_bytes <= WINDOW_BYTES / SHARE_WINDOW_PARTS;
-    return t->mode == THROTTLE_OFF ||
-           n_bytes + n_keys * RECORD_COST <= t->layout->copy_rate / WINDOWS_PER_S;
+bool throttle_may_grow(const struct throttle *t, uint64_t size)
+{
+    return !throttle_is_ahead(t) && t->window.n_bytes + size <= bytes_max(t);
 }
 
 bool throttle_has_room(const struct throttle *t, uint64_t size)
 {
-    return t->window.n == 0 ||
-           (!throttle_is_ahead(t) && mode_has_room(t, size) && window_has_room(&t->window, size));
+    unsigned n = t->window.n;
+
+    if (n >= (t->mode == THROTTLE_SHARE ? WINDOW_KEYS / SHARE_WINDOW_PARTS : WINDOW_KEYS))
+        return false;
+    return n == 0 || throttle_may_grow(t, size + (t->mode == THROTTLE_RATE ? n * RECORD_COST : 0));
 }
 
 static void charge_bytes(struct throttle *t, uint64_t n_bytes)
@@ -86,14 +90,24 @@ static void charge_time(struct throttle *t)
     }
 }
 
+static void prepay(struct throttle *t, uint64_t size)
+{
+    t->prepaid += min_u64(size, CHUNK_SIZE);
+    charge_bytes(t, min_u64(size, CHUNK_SIZE));
+}
+
 void throttle_begin_key(struct throttle *t, uint64_t size)
 {
-    uint64_t first = min_u64(size, CHUNK_SIZE);
-
-    t->prepaid += first;
-    charge_bytes(t, RECORD_COST + first);
+    charge_bytes(t, RECORD_COST);
+    prepay(t, size);
     if (t->window.n == 1)
         t->resumed_us = repair_now_us(t->part);
+}
+
+void throttle_grow(struct throttle *t, struct window_slot *slot, uint64_t size)
+{
+    window_grow(slot, size);
+    prepay(t, size);
 }
 
 uint64_t throttle_charge(struct throttle *t, uint64_t n_bytes)

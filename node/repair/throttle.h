@@ -30,6 +30,9 @@ bool throttle_is_ahead(const struct throttle *t); /* of its pace, until next_us 
 bool throttle_has_room(const struct throttle *t, uint64_t size);
 /* Charges a key's first bytes as it begins, or all that fit in the window would begin at once. */
 void throttle_begin_key(struct throttle *t, uint64_t size);
+/* The same two for a key in the window that turns out to need so many more bytes. */
+bool throttle_may_grow(const struct throttle *t, uint64_t size);
+void throttle_grow(struct throttle *t, struct window_slot *slot, uint64_t size);
 uint64_t throttle_charge(struct throttle *t, uint64_t n_bytes); /* on arrival; returns next_us */
 /* Refunds what the keys that remain in the window cannot use: blocks may have been here. */
 void throttle_end_key(struct throttle *t);

@@ -66,6 +66,12 @@ static void note_bad(struct tree_repair *t, struct byte_range range, int err)
     t->res.err = err;
 }
 
+static void note_verified(struct tree_repair *t, struct block_ref ref)
+{
+    if (t->args.verified != NULL)
+        verified_add(t->args.verified, ref);
+}
+
 static void on_answer(void *arg, struct ask_result *res)
 {
     struct tree_repair *t = arg;
@@ -197,6 +203,8 @@ static int on_fetched(struct tree_repair *t, const struct ask_result *res)
         descend(t, &blocks[0], from_peer);
     else if (n > 0 && from_peer)
         return stage(t, blocks, n);
+    for (unsigned i = 0; i < n && blocks[i].ref.level == 0; i++)
+        note_verified(t, blocks[i].ref);
     return find_rest(t);
 }
 
@@ -232,6 +240,8 @@ static void want_children(struct tree_repair *t, struct frame *f)
 
         if (block_is_hole(child) || from >= t->args.range.to || from + reach <= t->args.range.from)
             continue;
+        if (t->args.verified != NULL && verified_has(t->args.verified, child))
+            continue;
         if (t->n_wanted == 0)
             t->range.from = from;
         t->range.to = from + reach;
@@ -257,6 +267,8 @@ static int walk(struct tree_repair *t)
             t->range = f->range;
             return stage(t, &(struct block){.ref = f->ref, .bytes = bytes}, 1);
         }
+        if (t->res.err == 0 && t->depth > 0)
+            note_verified(t, f->ref);
     }
     return t->res.err < 0 ? poll_next(t) : WALK_DONE;
 }

@@ -8,6 +8,7 @@
 #define KVFS_NODE_REPAIR_TREE_REPAIR_H
 
 #include "node/repair/repair_impl.h"
+#include "node/replica/tables/verified.h"
 
 struct tree_repair;
 
@@ -21,6 +22,8 @@ struct tree_repair_args {
     struct span key;         /* borrowed until done() */
     struct block_ref root;   /* a hole: that of this node's record, if any */
     struct byte_range range; /* WHOLE_VALUE, or what an earlier try has left */
+    /* With WHOLE_VALUE: subtrees to skip, which it adds to. It lacks the root. May be NULL. */
+    struct verified *verified;
 };
 
 struct tree_repair_result {

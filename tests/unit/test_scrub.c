@@ -261,11 +261,11 @@ static void the_table_of_verified_blocks_keeps_its_budget_and_its_first_blocks(v
 
         last = block_name(&series, 0, span_str("x"));
         first = n == 1 ? last : first;
-        scrub_pass_note_verified(&pass, last);
+        verified_add(&pass.verified, last);
     }
-    assert_int_equal(pass.verified.cap * sizeof(struct id_slot), memory_budget(MEMORY_SCRUB));
-    assert_true(scrub_pass_has_verified(&pass, first));
-    assert_false(scrub_pass_has_verified(&pass, last));
+    assert_int_equal(pass.verified.runs.cap * sizeof(struct id_slot), memory_budget(MEMORY_SCRUB));
+    assert_true(verified_has(&pass.verified, first));
+    assert_false(verified_has(&pass.verified, last));
     scrub_pass_fini(&pass);
     memory_budgets_set_total(0);
 }

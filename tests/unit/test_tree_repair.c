@@ -200,10 +200,12 @@ static void on_rescued(void *arg, struct rescue *r)
 
 static void recover(struct fixture *f, enum rescue_way way)
 {
+    struct verified verified = {0};
     struct rescue_opts opts = {.part = &f->part,
                                .layout = client_layout(f->h.client),
                                .key = KEY,
-                               .plan = {way, 1, rig_ballot(2), REPAIR_LARGE},
+                               .plan = {way, 1, rig_ballot(2), REPAIR_LARGE, true},
+                               .verified = &verified,
                                .again = on_failed,
                                .done = on_rescued,
                                .arg = f};
@@ -215,6 +217,7 @@ static void recover(struct fixture *f, enum rescue_way way)
     assert_int_equal(rescue_start(&opts, &r), 0);
     run(f, 2);
     assert_true(f->rescued);
+    verified_fini(&verified);
 }
 
 /* --- tests ------------------------------------------------------------------------------------ */

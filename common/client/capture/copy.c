@@ -10,9 +10,6 @@
 #include "common/client/blocks/blocks_impl.h"
 #include "common/proto/key_class.h"
 
-/* A longer value takes more room than the reference to a block that snapshots share. */
-#define FLAT_LEN_MAX 24u
-
 enum phase { READING, BUILDING, STORING };
 
 struct copy {
@@ -29,7 +26,7 @@ struct copy {
 
 bool copy_needs_blocks(const struct record *rec)
 {
-    return !record_is_tree(rec) && rec->size > FLAT_LEN_MAX;
+    return !record_is_tree(rec) && rec->size > COPY_FLAT_LEN_MAX;
 }
 
 /* A copy needs no history of its own, and has the original's version in its place. */

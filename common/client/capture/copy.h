@@ -4,6 +4,9 @@
 
 #include "common/client/cut/cut.h"
 
+/* A longer value takes more room than the reference to a block that snapshots share. */
+#define COPY_FLAT_LEN_MAX 24u
+
 /* True if the copy of this record makes new blocks, unless an earlier copy has them. */
 bool copy_needs_blocks(const struct record *rec);
 /* True if `copy` was made of this very version. */

@@ -5,7 +5,7 @@
 #ifndef KVFS_NODE_REPLICA_TABLES_SCRUB_PASS_H
 #define KVFS_NODE_REPLICA_TABLES_SCRUB_PASS_H
 
-#include "common/base/id_map.h"
+#include "node/replica/tables/verified.h"
 #include "node/store/store.h"
 
 /* {0} is a new pass. After a restart, the owner may restore the first three fields, or only pos. */
@@ -13,7 +13,7 @@ struct scrub_pass {
     struct buf pos; /* opaque; empty before the first step */
     bool is_bounded;
     uint64_t last_snapshot; /* if bounded: higher numbers are left to the next pass */
-    struct id_map verified; /* a bitmap for each run of block ids, up to MEMORY_SCRUB */
+    struct verified verified;
 };
 
 void scrub_pass_fini(struct scrub_pass *p); /* leaves {0} */
@@ -27,9 +27,5 @@ void scrub_pass_fini(struct scrub_pass *p); /* leaves {0} */
 int scrub_pass_bound(struct scrub_pass *p, struct store *s, struct store_iter *it);
 /* If the iterator is at a snapshot beyond the bound, seeks past all snapshots. Blocks for that. */
 void scrub_pass_skip_later(const struct scrub_pass *p, struct store *s, struct store_iter *it);
-
-bool scrub_pass_has_verified(const struct scrub_pass *p, struct block_ref ref);
-/* Never fails: a block for which there is no room is only read again. */
-void scrub_pass_note_verified(struct scrub_pass *p, struct block_ref ref);
 
 #endif

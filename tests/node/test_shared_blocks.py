@@ -1,0 +1,80 @@
+"""test_shared_blocks.py - a recovery or ring change moves and verifies each stored byte once, whatever shares it."""
+import random
+
+import pytest
+
+from clusters.elastic import CHANGE_LIMIT_S, join, run, status
+from kvtest import wait_until
+
+N_SNAPSHOTS = 12
+KIB = 1 << 10
+SIZES = pytest.mark.parametrize("n_files, size", [(20, 60 * KIB), (3, 3000 * KIB)], ids=["small", "large"])
+
+
+def fill(cluster, n_files, size):
+    """Each snapshot has another version of a large file. Returns the first versions, and the bytes of one copy."""
+    rng = random.Random(1)
+    values = {f"file-{rng.getrandbits(32)}": rng.randbytes(size) for _ in range(n_files)}
+    for key, value in values.items():
+        assert cluster.http("PUT", f"/kv/{key}", value).status == 201
+    is_small = size <= 64 * KIB
+    for i in range(N_SNAPSHOTS):
+        run(cluster, "snapshot", "create", f"s{i}")
+        for key in values if not is_small else ():
+            assert cluster.http("POST", f"/kv/{key}?append", b"more").status == 200
+    return values, n_files * size * (2 if is_small else 1)  # snapshots share a copy of a small file
+
+
+def served(cluster, i):
+    return cluster.metric(i, 'kvfs_http_sent_bytes_total{route="replica"}')
+
+
+def await_recovery(cluster, i):
+    wait_until(lambda: " recovered " in cluster.log(i), CHANGE_LIMIT_S, "the node recovers")
+
+
+def assert_has_first_snapshot(cluster, i, values):
+    cluster.stop(*(other for other in list(cluster.procs) if other != i and other != 1))
+    for key, value in values.items():
+        assert cluster.http("GET", f"/kv/{key}?snapshot=s0", node=i).body == value
+
+
+@SIZES
+def test_a_new_disk_gets_each_byte_once_and_reads_none_back(cluster, n_files, size):
+    values, stored = fill(cluster, n_files, size)
+    cluster.stop(2)
+    cluster.wipe(2)
+    before = served(cluster, 1) + served(cluster, 3)
+    cluster.start(2)
+    await_recovery(cluster, 2)
+    assert stored <= served(cluster, 1) + served(cluster, 3) - before < 1.25 * stored
+    assert served(cluster, 2) < 0.25 * stored
+    assert_has_first_snapshot(cluster, 2, values)
+
+
+@SIZES
+def test_a_store_that_may_have_lost_writes_reads_each_block_back_once(make_cluster, n_files, size):
+    cluster = make_cluster(fsync="everysec")
+    values, _ = fill(cluster, n_files, size)
+    cluster.kill9(2)
+    (cluster.data_dir(2) / "in-use").write_text("01234567-89ab-cdef-0123-456789abcdef\n")  # the id of another boot
+    cluster.start(2)
+    await_recovery(cluster, 2)
+    assert n_files * size <= served(cluster, 2) < 1.5 * n_files * size
+    assert_has_first_snapshot(cluster, 2, values)
+
+
+@SIZES
+@pytest.mark.parametrize("action", ["add", "remove"])
+def test_a_ring_change_sends_what_its_plan_says(make_cluster, action, n_files, size):
+    def copied():
+        return sum(status(cluster, i).get("repair", {}).get("bytes_copied", 0) for i in gaining)
+
+    cluster = make_cluster(n=3 if action == "add" else 4, config={"hash": "fnv1a-mix"})
+    _, stored = fill(cluster, n_files, size)
+    operand, gaining = (join(cluster, 4)[0] + ",weight=100", [4]) if action == "add" else ("node-4", [1, 2, 3])
+    before = copied()
+    planned = run(cluster, "node", action, operand, "--dry-run")["plan"]["bytes"]
+    run(cluster, "node", action, operand)
+    assert 0 < planned <= 1.25 * stored
+    assert planned <= copied() - before <= 1.1 * planned
