@@ -129,36 +129,54 @@ static bool admit_ticket(struct service *s, struct exchange *x, struct span id, 
     return true;
 }
 
-static bool cover_public_prefix(const struct service *s, struct span key, struct scope *scope)
+struct public_prefixes access_public_prefixes(const struct service *s, struct span key)
 {
-    bool is_public = false;
+    struct public_prefixes found = {0};
 
     for (unsigned i = 0; i < s->n_public_scopes; i++) {
-        struct span prefix = scope_prefix(&s->public_scopes[i]);
+        const struct scope *scope = &s->public_scopes[i];
 
-        if (!span_has_prefix(key, prefix))
+        if (!span_has_prefix(key, scope_prefix(scope)))
             continue;
-        is_public = true;
-        /* Of nested prefixes the shortest counts, since it allows the most hard links. */
-        if (!scope_allows_key(scope, ROLE_READ_ONLY, prefix))
-            *scope = s->public_scopes[i];
+        if (found.outer == NULL || scope->prefix_len < found.outer->prefix_len)
+            found.outer = scope;
+        if (found.inner == NULL || scope->prefix_len > found.inner->prefix_len)
+            found.inner = scope;
     }
-    return is_public;
+    return found;
 }
 
 bool access_grant_public(const struct service *s, const struct exchange *x, struct span key,
-                         struct scope *scope)
+                         struct scope *scope, enum public_use *use)
 {
-    return request_is_read(x) && key.len > 0 && key.data[key.len - 1] != '/' &&
-           cover_public_prefix(s, key, scope);
+    const struct scope *public = access_public_prefixes(s, key).outer;
+
+    if (public == NULL || !request_is_read(x) || key.data[key.len - 1] == '/')
+        return false;
+    if (scope->role == ROLE_NONE && s->cfg->auth.allow_anonymous)
+        scope->role = ROLE_ADMIN;
+    if (scope_allows_key(scope, ROLE_READ_ONLY, scope_prefix(public))) {
+        *use = PUBLIC_UNUSED;
+    } else if (scope_allows_key(scope, ROLE_READ_ONLY, key)) {
+        *use = PUBLIC_SPARE;
+    } else {
+        *use = PUBLIC_ONLY;
+        *scope = *public;
+    }
+    return true;
 }
 
 bool access_grant_visit(const struct service *s, const struct exchange *x, struct span path,
                         struct scope *scope)
 {
+    const struct scope *public = access_public_prefixes(s, path).outer;
+
     /* With allow_anonymous, clients of the API lack credentials too, and they mean exact keys. */
-    return !s->cfg->auth.allow_anonymous && request_is_read(x) && visit_is_possible(path) &&
-           cover_public_prefix(s, path, scope);
+    if (public == NULL || s->cfg->auth.allow_anonymous || !request_is_read(x) ||
+        !visit_is_possible(path))
+        return false;
+    *scope = *public;
+    return true;
 }
 
 void access_share_page_asset(const struct service *s, struct exchange *x, struct span path)
@@ -199,7 +217,8 @@ static bool admit_public(const struct service *s, struct exchange *x, struct spa
         grant->is_visitor = !grant->has_token && !selects_version(query) &&
                             access_grant_visit(s, x, buf_span(&key), &grant->scope);
         is_public = grant->is_visitor ||
-                    (query.len == 0 && access_grant_public(s, x, buf_span(&key), &grant->scope));
+                    (query.len == 0 &&
+                     access_grant_public(s, x, buf_span(&key), &grant->scope, &grant->public_use));
     }
     if (grant->is_visitor)
         access_share_page_asset(s, x, buf_span(&key));

@@ -17,11 +17,19 @@ enum access {
     ACCESS_PUBLIC,
 };
 
+/* How a request relies on --public, which gives it only the rights of others (others.h). */
+enum public_use {
+    PUBLIC_UNUSED,
+    PUBLIC_SPARE, /* its own scope has the key, but perhaps not the home of a hard link */
+    PUBLIC_ONLY,
+};
+
 /* The rights of one request. */
 struct grant {
     struct scope scope;
     bool has_token;
     bool is_visitor; /* see visit.h */
+    enum public_use public_use;
     uint8_t hash[TOKEN_HASH_LEN];
 };
 
@@ -42,18 +50,26 @@ enum admission access_admit(struct service *s, struct exchange *x, enum token_st
 /* Counts a request without a token. True if it has all rights, false if none. */
 bool access_admit_anonymous(struct service *s);
 /*
- * If x is a GET or HEAD and the key is a public file, makes *scope cover the public prefix, and
- * returns true. That scope would also allow listings and snapshots, so the caller must know that x
- * asks only for the key's current value.
+ * If x is a GET or HEAD of a file below a public prefix, makes *scope cover it, and returns true.
+ * That scope could also allow listings and snapshots, so the caller must know that x asks only for
+ * the key's current value, and must respond by a download that has *use.
  */
 bool access_grant_public(const struct service *s, const struct exchange *x, struct span key,
-                         struct scope *scope);
+                         struct scope *scope, enum public_use *use);
 /*
  * The same for a request without credentials, whose decoded path may also name a directory. If it
  * returns true, the caller must respond by download_visit().
  */
 bool access_grant_visit(const struct service *s, const struct exchange *x, struct span path,
                         struct scope *scope);
+
+/* Nested prefixes of --public may cover a key. Both are NULL if none does. */
+struct public_prefixes {
+    const struct scope *outer; /* allows the most hard links */
+    const struct scope *inner; /* the modes of the directories above it do not matter */
+};
+struct public_prefixes access_public_prefixes(const struct service *s, struct span key);
+
 /*
  * Lets pages of any origin read the coming response to a visitor, if the path names a script, a
  * style sheet or a font. A sandboxed page has no origin, so it needs this even for its own. Other

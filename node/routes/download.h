@@ -8,6 +8,7 @@
 #define KVFS_NODE_ROUTES_DOWNLOAD_H
 
 #include "node/http/conditions.h"
+#include "node/http/others.h"
 #include "node/http/visit.h"
 #include "node/routes/service.h"
 
@@ -27,15 +28,18 @@ struct download_ops {
     void (*fail)(struct download *d, int err, const struct err *why);
 };
 
-/* The route zeroes it and sets the first five fields, of `args` all but the wanted bytes. */
+/* The route zeroes it and sets the first six fields, of `args` all but the wanted bytes. */
 struct download {
     const struct download_ops *ops;
     struct service *service;
     struct exchange *x;
     struct read_args args;
     struct range range; /* as requested */
+    enum public_use public_use;
 
     struct visit visit;
+    struct others_walk walk; /* with PUBLIC_ONLY, as is the next */
+    struct read_args walk_args;
     unsigned tries;
     enum { FOUND_NOTHING, FOUND_TREE, FOUND_FLAT } found; /* by an earlier read of this try */
     struct budget_claim memory;

@@ -242,6 +242,7 @@ static void read_chosen(struct task *t)
         return;
     }
     g->download.args.key = buf_span(&g->key);
+    g->download.public_use = t->grant.public_use;
     if (t->grant.is_visitor)
         download_visit(&g->download);
     else

@@ -24,7 +24,7 @@ static enum s3_code admit_anonymous(struct s3_request *rq, struct err *why)
 static bool grant_public(struct s3_request *rq)
 {
     return rq->service->n_public_scopes > 0 && operation_is_plain_read(rq) &&
-           access_grant_public(rq->service, rq->x, rq->name.key, &rq->scope);
+           access_grant_public(rq->service, rq->x, rq->name.key, &rq->scope, &rq->public_use);
 }
 
 static enum s3_code admit_unsigned(struct s3_request *rq, struct err *why)

@@ -3,6 +3,7 @@ import contextlib
 import dataclasses
 import hashlib
 import os
+import stat
 import time
 from urllib.parse import quote
 
@@ -11,6 +12,7 @@ from findings import Finding, Invariant, StepOver, require
 from kvtest import wait_until
 from oracle import EXPIRES, s3_etag_of
 from rig import TEAM
+from tree import parents, peek
 from clusters.s3 import md5_etag
 from steps import DATA, DIR, FILE, OBJECT, Choice, Key, Pick, step
 from tree import NOTE, parents
@@ -154,9 +156,14 @@ def outcome(answer):
 
 @step(key=Key("file", "symlink", None))
 def public_read(x, key):
-    """Anyone gets what the token for the public prefix gets, which the checks compare with the oracle."""
+    """Anyone gets what the token for the public prefix gets, if the oracle's modes allow that to others."""
     x.will_access(key)
     want = outcome(x.rig.http("GET", key, token="team"))
+    entry, *directories = (peek(x.oracle.place(path)) for path in (key, *parents(key)))
+    if key.startswith(TEAM) and any(d and d.kind == "dir" and not d.mode & stat.S_IXOTH for d in directories):
+        want = 403
+    elif entry and entry.kind != "dir" and want != 403:
+        want = 404 if entry.kind != "file" else want if entry.mode & stat.S_IROTH else 403
     require(Invariant.ACCESS, "unsigned GET over S3", key, outcome(x.rig.s3.send("GET", f"/{quote(key)}")), want)
     require(Invariant.ACCESS, "GET without a token", key, outcome(x.rig.http("GET", key, token="nobody")),
             want if key.startswith(TEAM) else 401)

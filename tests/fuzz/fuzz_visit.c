@@ -11,9 +11,28 @@
 #include "common/base/text.h"
 #include "common/proto/keypath.h"
 #include "node/http/media_types.h"
+#include "node/http/others.h"
 #include "node/http/visit.h"
 
 #define PREFIX "a/.//b/" /* simplified, it would be another prefix */
+
+/* The walk names each directory from the public one down, in order. */
+static void try_walk(struct span key)
+{
+    struct others_walk w = others_walk_begin(strlen(PREFIX));
+
+    for (size_t len = strlen(PREFIX); len <= key.len; len++) {
+        struct span next;
+
+        if (key.data[len - 1] != '/')
+            continue;
+        next = others_walk_next(&w, key);
+        if (w.state == WALK_FILE)
+            next = others_walk_next(&w, key);
+        CLAIM(span_eq(next, span_of(key.data, len)));
+    }
+    CLAIM(others_walk_next(&w, key).len == 0);
+}
 
 static void try_visit(struct span path, const struct media_types *types)
 {
@@ -26,6 +45,7 @@ static void try_visit(struct span path, const struct media_types *types)
 
         CLAIM(++n_keys <= 3 && key_check(key) == 0);
         CLAIM(span_has_prefix(key, span_str(PREFIX)) && key.data[key.len - 1] != '/');
+        try_walk(key);
         CLAIM(strchr(type, '/') != NULL && strlen(type) <= 255);
         for (; *type != '\0'; type++)
             CLAIM(isprint((unsigned char)*type));

@@ -6,7 +6,7 @@ import subprocess
 import pytest
 
 from kvctl import kvctl
-from kvtest import soon
+from kvtest import Gateway, soon, wait_until
 from features.quotas import set_quota
 from clusters.s3 import Client, SecuredS3, fails, texts
 
@@ -193,10 +193,101 @@ def test_credentials_for_another_prefix_read_until_they_are_revoked(cluster):
     fails(s3.get("www/a"), 403, "InvalidAccessKeyId")
 
 
-def test_modes_and_links(cluster, mount):
+@pytest.fixture
+def everywhere(cluster):
+    """everywhere(target, ...) is the one result of anyone() at a node, and at a gateway."""
+    gateway = 9
+    with Gateway(cluster.config_path, cluster.port(gateway), cluster.dir / "gateway.log",
+                 ["--s3", f"localhost:{cluster.s3_port(gateway)}", "--public", "www/", "--tls-cert",
+                  cluster.dir / "node-1.pem", "--tls-key", cluster.dir / "node-1.key"]):
+        def ask(*request, **options):
+            result, = {*cluster.anyone(*request, **options), *cluster.anyone(*request, node=gateway, **options)}
+            return result
+
+        wait_until(lambda: " listening " in (cluster.dir / "gateway.log").read_text(), 60, "the gateway listens")
+        soon(lambda: cluster.anyone("www/a", node=gateway), [b"public"] * 2)
+        yield ask
+
+
+def test_a_visitor_counts_as_other(cluster, mount, everywhere):
+    www = mount.path / "www"
+    (www / "d/e").mkdir(parents=True)
+    (page := www / "d/e/index.html").write_text("page")
+    etag = cluster.http("GET", "/kv/www/d/e/index.html").headers["ETag"]
+    for path, closed, opened in ((page, 0o771, 0o004), (www / "d/e", 0o776, 0o701), (www / "d", 0o700, 0o755),
+                                 (www, 0o750, 0o711)):
+        path.chmod(closed)
+        for target in "www/d/e/index.html", "www/d/e/", "www/./d//e/index.html", "www/d%2Fe%2Findex.html?v=1":
+            for method in "GET", "HEAD":
+                for headers in (None, {"Range": "bytes=0-1"}, {"Range": "bytes=9-"}, {"If-None-Match": "*"},
+                                {"If-Match": etag}, {"If-Modified-Since": "Sun, 06 Nov 2094 08:49:37 GMT"}):
+                    assert everywhere(target, method, headers) == 403, (path, target, method, headers)
+        assert everywhere("www/d/e", headers=BROWSER) == 403
+        assert everywhere("www/d/e/absent") == (404 if path == page else 403)
+        for response in cluster.visit("www/d/e/"):
+            assert b"chmod o+" in response.body and "ETag" not in response.headers
+        assert cluster.http("GET", "/kv/www/d/e/index.html").body == b"page"
+        path.chmod(opened)
+        assert everywhere("www/d/e/") == b"page"
+
+
+def test_a_directory_stays_closed_without_its_marker_and_at_any_depth(cluster, mount, everywhere):
+    (mount.path / "www/closed").mkdir(0o700)
+    cluster.put("www/closed/no/marker", b"secret")
+    assert cluster.http("DELETE", "/kv/www/closed/").status == 204
+    assert everywhere("www/closed/no/marker") == 403
+
+    deep = "www/" + "d/" * 20
+    cluster.put(deep + "a", b"deep")
+    assert everywhere(deep + "a") == b"deep"
+    for depth in 7, 8, 9, 20:
+        (directory := mount.path / "www" / ("d/" * depth)).chmod(0o700)
+        assert everywhere(deep + "a") == everywhere(deep + "absent") != b"deep"
+        directory.chmod(0o755)
+
+
+def test_a_long_path_to_nothing_costs_few_reads(cluster):
+    def n_requests():
+        return cluster.metric(1, "kvfs_peer_requests_total")
+
+    before = n_requests()
+    assert cluster.anyone("www/" + "d/" * 2000 + "a") == [404] * 2
+    assert n_requests() - before < 1000
+
+
+def test_only_a_regular_file_is_served(cluster, mount, everywhere):
+    (mount.path / "www/latest").symlink_to("a")
+    (mount.path / "www/index.html").symlink_to("a")
+    os.mkfifo(mount.path / "www/fifo", 0o644)
+    for target in "www/latest", "www/", "www/fifo":
+        assert everywhere(target) == everywhere(target, "HEAD") == everywhere(target, headers=BROWSER) == 404
+
+
+def test_credentials_count_as_other_beyond_their_prefix(cluster, mount):
+    def reader(prefix):
+        name = prefix.replace("/", "-")
+        token = kvctl(cluster, "token", "create", name, "--prefix", prefix).stdout.decode().strip()
+        s3 = cluster.s3(cluster.credentials(f"{name}s3", "--prefix", prefix))
+        return lambda key: [cluster.http("GET", f"/kv/{key}", token=token).status, s3.get(key).status]
+
+    stranger, owner, www = reader("other/"), reader("www/own/"), mount.path / "www"
+    neighbour = reader("www/next/")  # so the link does not hand its file over
+    (www / "own").mkdir()
+    (www / "own/a").write_text("own")
+    (www / "next").mkdir()
+    (www / "next/a").write_text("next")
+    os.link(www / "next/a", www / "own/link")
+    assert stranger("www/own/a") == owner("www/own/link") == [200] * 2
+    for path in "own/a", "next/a":
+        (www / path).chmod(0o600)
+    assert stranger("www/own/a") == owner("www/own/link") == owner("www/next/a") == [403] * 2
+    assert owner("www/own/a") == neighbour("www/next/a") == [200] * 2
+
+
+def test_links(cluster, mount):
     public, secret = mount.path / "box/pub", mount.path / "private/a"
-    (public / "a").chmod(0)
-    (public / "inner").mkdir(0o700)
+    (public / "inner").mkdir()
+    (mount.path / "box").chmod(0o700)  # above the public directory
     os.link(public / "a", public / "inner/b")
     os.link(public / "a", mount.path / "box/outside")
     assert cluster.anyone("box/pub/a") == cluster.anyone("box/pub/inner/b") == [b"public"] * 2
@@ -217,8 +308,10 @@ def test_modes_and_links(cluster, mount):
 
     (public / "soft").symlink_to("../secret")
     (public / "up").symlink_to("..")
-    assert cluster.anyone("box/pub/soft") == [b"../secret"] * 2
-    assert cluster.anyone("box/pub/up/secret") == [404] * 2
+    assert cluster.anyone("box/pub/soft") == cluster.anyone("box/pub/up/secret") == [404] * 2
+
+    public.chmod(0o700)  # its subdirectory is public by an option of its own
+    assert (cluster.anyone("box/pub/a"), cluster.anyone("box/pub/inner/b")) == ([403] * 2, [b"public"] * 2)
 
     (mount.path / "www/a").rename(mount.path / "private/withdrawn")
     assert cluster.anyone("www/a") == [404] * 2

@@ -154,6 +154,7 @@ static void run(struct s3_request *rq)
         .x = rq->x,
         .args = s3_read_args(rq, rq->name.key, WANTS_SNAPSHOT),
         .range = range_parse(fields_get(&rq->headers, "Range")),
+        .public_use = rq->public_use,
     };
     if (g->part > 1) /* like a suffix, it starts where only the record tells */
         g->download.range.kind = RANGE_SUFFIX;
